@@ -5,6 +5,7 @@ package imapcyrus
 import (
 	"bufio"
 	"compress/flate"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -13,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/cyrus"
+	"murder/test/imapline"
 )
 
 func TestMessages(t *testing.T) {
@@ -184,48 +185,40 @@ func TestMessages(t *testing.T) {
 		has(t, e.ok("FETCH 1:* UID"), "* 3 FETCH...")
 	})
 	t.Run("a mailbox is deleted while it is selected", func(t *testing.T) {
-		// What its server says then.
-		for user, node := range map[string]*cyrus.Node{"erin": world.Be1, "carol": world.Be2} {
-			deletedWhileSelected(t, user, node)
+		// Cyrus: with delete_mode immediate the sessions of that mailbox end, without a word. A command would race with that.
+		reader := bereft(at(t, "erin"), direct(t, world.Be1, "erin"), "Doomed")
+		if line, err := reader.Line(imapline.Timeout); !strings.HasPrefix(line, "* BYE [UNAVAILABLE] ") {
+			t.Errorf("the session ends with %q, %v", line, err)
+		}
+		if line, err := reader.Line(imapline.Timeout); !errors.Is(err, io.EOF) {
+			t.Errorf("after BYE comes %q, %v", line, err)
+		}
+
+		// Else they go on, and hear through the frontend what the server says.
+		var told [2][]string
+		for i, reader := range []*client{at(t, "carol"), direct(t, world.Be2, "carol")} {
+			bereft(reader, direct(t, world.Be2, "carol"), fmt.Sprint("Doomed", i)) // of those deleted within a second Cyrus keeps one of a name
+			for _, cmd := range []string{"NOOP", "FETCH 1 FLAGS", "NOOP"} {
+				r, err := reader.Do("%s", cmd)
+				if err != nil {
+					t.Fatal(err)
+				}
+				told[i] = append(append(told[i], r.Lines...), r.Status)
+			}
+		}
+		if !slices.Equal(told[0], told[1]) {
+			t.Errorf("%q, at the server %q", told[0], told[1])
 		}
 	})
 }
 
-// deletedWhileSelected compares what a client is told through the frontend with what the server says. That it ends without
-// a word is told in ours.
-func deletedWhileSelected(t *testing.T, user string, node *cyrus.Node) {
-	t.Helper()
-	owner := direct(t, node, user)
-	var told [2][]string
-	for i, reader := range []*client{at(t, user), direct(t, node, user)} {
-		name := fmt.Sprint("Doomed", i) // of those deleted within a second Cyrus keeps one of a name
-		owner.ok("CREATE %s", name)
-		owner.append(name, message("doomed"))
-		reader.ok("SELECT %s", name)
-		owner.ok("DELETE %s", name)
-		for _, cmd := range []string{"NOOP", "FETCH 1 FLAGS", "NOOP"} {
-			r, err := reader.Conn.Do("%s", cmd)
-			for _, l := range r.Lines {
-				if strings.HasPrefix(l, "* BYE") {
-					l = "* BYE"
-				}
-				told[i] = append(told[i], l)
-			}
-			if err != nil {
-				told[i] = append(told[i], "the end")
-				break
-			}
-			told[i] = append(told[i], r.Status)
-		}
-	}
-	want := told[1]
-	if n := len(want); want[n-1] == "the end" && (n == 1 || want[n-2] != "* BYE") {
-		want = slices.Insert(want, n-1, "* BYE")
-	}
-	if !slices.Equal(told[0], want) {
-		t.Errorf("%q, at %s %q", told[0], node.Name, told[1])
-	}
-	t.Logf("%s: %q", node.Name, told)
+// bereft returns reader when he has selected a mailbox, and its owner has deleted it.
+func bereft(reader, owner *client, name string) *client {
+	owner.ok("CREATE %s", name)
+	owner.append(name, message("doomed"))
+	reader.ok("SELECT %s", name)
+	owner.ok("DELETE %s", name)
+	return reader
 }
 
 // 17: a message of 10 MB, compressed.
