@@ -15,6 +15,7 @@ import (
 	"github.com/emersion/go-sasl"
 
 	"murder/internal/auth"
+	"murder/internal/socket"
 )
 
 // TLSMode says how a client secures its connection.
@@ -213,6 +214,13 @@ func (c *Client) Reset() {
 		_ = tc.SetLinger(0)
 	}
 	c.nc.Close()
+}
+
+// DeliverWithin drops the connection when a command has not reached the server's host after so long: it arrives soon, or never.
+func (c *Client) DeliverWithin(limit time.Duration) {
+	if tc, ok := c.base.(*net.TCPConn); ok {
+		_ = socket.BoundRetransmission(tc, limit) // it has been closed meanwhile
+	}
 }
 
 // bounded makes the end of ctx, and a silence of Timeout, end what the connection is doing. Each

@@ -39,6 +39,11 @@ const watchAfter = time.Second
 // keepAlive asks a silent server three times whether it is there.
 var keepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 10 * time.Second, Count: 3}
 
+// unanswered is how long a server may leave what it is sent unacknowledged. The kernel ends a silent connection
+// after that time too, however few of the questions of keepAlive have been lost, so it is as long as all of them
+// take: one that is lost is no reason.
+var unanswered = keepAlive.Idle + time.Duration(keepAlive.Count)*keepAlive.Interval
+
 // Dial connects to a service of a server, over TLS if the policy is Implicit. It tries every address
 // for at most 2 s, the last one for 4 s, for 5 s in all. A server that failed three times in a row, or once after 2 s,
 // is left alone for 5 s, doubling to 60 s, then tried by one caller at a time; not one that has greeted others
@@ -213,9 +218,7 @@ func (c *Conn) watch() {
 	if !ok {
 		return
 	}
-	if raw, err := tcp.SyscallConn(); err == nil {
-		_ = errors.Join(tcp.SetKeepAliveConfig(keepAlive), boundRetransmission(raw)) // it has been closed meanwhile
-	}
+	_ = errors.Join(tcp.SetKeepAliveConfig(keepAlive), socket.BoundRetransmission(tcp, unanswered)) // it has been closed meanwhile
 }
 
 // judge tells the breaker, once, what this connection says about the server.

@@ -54,7 +54,8 @@ func (l *lane) allow(limit time.Duration) time.Duration {
 
 // job is one use of a lane. Once sent, what it asks for may come true; before that its caller can take it back.
 type job struct {
-	over bool // of the lane's mu
+	over  bool      // of the lane's mu
+	until time.Time // then its caller leaves, who may not have run yet in a process that stood still
 
 	mu         sync.Mutex
 	sent, left bool
@@ -64,6 +65,7 @@ type job struct {
 func (j *job) send() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.left = j.left || time.Now().After(j.until)
 	j.sent = j.sent || !j.left
 	return !j.left
 }
@@ -111,7 +113,8 @@ func use[T any](ctx context.Context, m *Master, l *lane, limit time.Duration, pa
 		value T
 		err   error
 	}
-	done, j := make(chan result, 1), &job{}
+	until, _ := ctx.Deadline()
+	done, j := make(chan result, 1), &job{until: until}
 	m.tasks.Go(func() {
 		value, err := run(m, l, j, do)
 		l.mu.Lock()
@@ -152,14 +155,18 @@ func run[T any](m *Master, l *lane, j *job, do step[T]) (value T, err error) {
 			if c, err = m.reach(); err != nil {
 				break
 			}
+			c.DeliverWithin(travelTime)
 			l.carry(c)
 		}
 		stop := m.guard(l.client)
 		value, err = do(l.client, j)
 		stop()
 		var refusal *mupdate.ResponseError
-		if err == nil || errors.Is(err, errLeft) || errors.As(err, &refusal) && refusal.Status != "BYE" {
+		if err == nil || errors.As(err, &refusal) && refusal.Status != "BYE" {
 			return value, err
+		}
+		if errors.Is(err, errLeft) {
+			break
 		}
 		l.drop()
 		if j.abandoned() || m.ctx.Err() != nil {

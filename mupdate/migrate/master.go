@@ -62,6 +62,9 @@ type bounds struct {
 const (
 	connectTime = 3 * time.Second
 	dumpTime    = time.Minute // of silence: a dump for somebody else may take that long
+	// travelTime is how long the network may keep a write. One that came when a cut has healed would undo what the next leader
+	// has written meanwhile.
+	travelTime = time.Second
 )
 
 // Master is the connection to the master of before. It is safe for concurrent use.

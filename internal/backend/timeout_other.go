@@ -1,7 +1,0 @@
-//go:build !linux
-
-package backend
-
-import "syscall"
-
-func boundRetransmission(syscall.RawConn) error { return nil }
