@@ -119,6 +119,14 @@ func (g *Gate) passOn(u *commit.Unit, writes []mbox.Write) {
 	g.setOpen(writes, 1)
 	begun := time.Now()
 	for i, w := range writes {
+		if err := g.mandated(ctx); err != nil {
+			if i > 0 {
+				err = outcome.Unknown("%v", err)
+			}
+			g.setOpen(writes, -1)
+			u.Done(nil, 0, err)
+			return
+		}
 		v, err := g.passOne(ctx, w)
 		if err != nil {
 			g.setOpen(writes, -1)

@@ -45,7 +45,8 @@ type Gate struct {
 
 	mu      sync.Mutex
 	phase   Phase
-	stopped error // why nothing is taken any more
+	stopped error     // why nothing is taken any more
+	mandate time.Time // when this node has last led for certain
 	holding bool
 	held    []*commit.Unit
 	under   int           // units under way

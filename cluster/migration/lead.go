@@ -411,7 +411,7 @@ func (g *Gate) keepLane(ctx context.Context, l *lane) {
 				return
 			}
 		}
-		if g.pay(ctx, l, name) {
+		if g.awaitMandate(ctx) && g.pay(ctx, l, name) {
 			continue
 		}
 		select {

@@ -1,0 +1,51 @@
+package migration
+
+import (
+	"context"
+	"time"
+
+	"murder/cluster/commit"
+	"murder/cluster/outcome"
+)
+
+// mandateLasts is how long the voters' word counts that this node leads: less than they wait before they elect another.
+const mandateLasts = 100 * time.Millisecond
+
+// mandated returns nil if this node has led a moment ago, and so may write to the master. The log refuses a leader that was
+// replaced while it stood still or was cut off; the master knows no terms, and would take its stale write over a newer one.
+func (g *Gate) mandated(ctx context.Context) error {
+	g.mu.Lock()
+	fresh := time.Since(g.mandate) < mandateLasts
+	g.mu.Unlock()
+	if fresh {
+		return nil
+	}
+	asked, confirmed := time.Now(), make(chan error, 1)
+	err := g.Host.Read(commit.PendingRead{Done: func(_ uint64, err error) { confirmed <- err }})
+	if err == nil {
+		select {
+		case err = <-confirmed:
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	if err != nil {
+		return outcome.NotProposed("this node may no longer lead: %v", err)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mandate = asked
+	return nil
+}
+
+// awaitMandate asks until this node may write to the master, and returns false if ctx ends before.
+func (g *Gate) awaitMandate(ctx context.Context) bool {
+	for g.mandated(ctx) != nil {
+		select {
+		case <-time.After(busyPause):
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
