@@ -81,6 +81,9 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 			stop := c.follow(ctx, cmd, client, arrived)
 			begun = true
 			a, err = client.Migrate(ctx, do, req)
+			if err == nil && a.Applied && a.Status.Phase == admin.PhaseFollow {
+				a.Status, err = awaitMap(ctx, client, a.Status)
+			}
 			stop()
 			if err != nil {
 				return err
@@ -184,58 +187,13 @@ func (c *ctl) showStep(cmd *cobra.Command, a admin.MigrationAnswer) error {
 	if a.Applied {
 		switch a.Status.Phase {
 		case admin.PhaseFollow:
+			if s := a.Status; s.Stream == admin.StreamFollowing {
+				t.Foot += fmt.Sprintf("\n%d records are here as they are at %s", s.Rows, s.Master)
+			}
 			t.Foot += "\nthe old master decides; murderctl migrate status shows what comes"
 		case admin.PhaseLead:
 			t.Foot += "\nthis cluster decides, and the old master is kept current. To go back: murderctl migrate rollback"
 		}
 	}
 	return c.show(cmd, a, t)
-}
-
-// follow shows how a long change goes on, until the function that it returns is called.
-func (c *ctl) follow(ctx context.Context, cmd *cobra.Command, client *admin.Client, arrived func()) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		var p progress
-		tick := time.NewTicker(2 * time.Second)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-			}
-			if s, err := client.Migration(ctx); err == nil {
-				arrived()
-				if line := p.line(s, time.Now()); line != "" {
-					cmd.PrintErrln(line)
-				}
-			}
-		}
-	}()
-	return func() { cancel(); <-ended }
-}
-
-// progress remembers where something stood, to say how long the rest will take.
-type progress struct {
-	begun time.Time
-	first int
-}
-
-func (p *progress) line(s admin.MigrationStatus, now time.Time) string {
-	switch {
-	case s.Stream == admin.StreamDump:
-		return fmt.Sprintf("the old master's map is coming: %d records so far", s.DumpRows)
-	case s.Owed == 0:
-		return ""
-	case p.begun.IsZero() || s.Owed > p.first:
-		p.begun, p.first = now, s.Owed
-		return fmt.Sprintf("%d names are owed to the old master", s.Owed)
-	case s.Owed == p.first:
-		return fmt.Sprintf("%d names are owed to the old master, and it takes none: %s", s.Owed, s.Problem)
-	}
-	left := time.Duration(float64(now.Sub(p.begun)) * float64(s.Owed) / float64(p.first-s.Owed))
-	return fmt.Sprintf("%d names are owed to the old master, about %v left", s.Owed, max(left, time.Second).Round(time.Second))
 }

@@ -232,3 +232,15 @@ func TestProgress(t *testing.T) {
 		now = now.Add(5 * time.Second)
 	}
 }
+
+func TestProgressOfAMap(t *testing.T) {
+	var p progress
+	now := time.Now()
+	s := admin.MigrationStatus{Phase: admin.PhaseFollow, Stream: admin.StreamDump, DumpRows: 600, OldRows: 600}
+	for _, want := range []string{"100 of 600 records are taken over", "200 of 600 records are taken over, about 8s left"} {
+		s.Rows, now = s.Rows+100, now.Add(2*time.Second)
+		if line := p.line(s, now); line != want {
+			t.Errorf("%q, want %q", line, want)
+		}
+	}
+}
