@@ -14,6 +14,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"murder/fsm"
 	"murder/internal/atomicfile"
 	"murder/internal/config"
 )
@@ -112,7 +113,7 @@ func (b *backups) save(ctx context.Context, cfg config.Backup, now time.Time) {
 		return
 	}
 	b.log.Info("backup saved", "file", path, "octets", size)
-	for _, old := range surplus(backupFiles(cfg.Dir), cfg.Keep) {
+	for _, old := range surplus(ofCluster(backupFiles(cfg.Dir), clusterOf(path)), cfg.Keep) {
 		if err := os.Remove(old); err != nil {
 			b.log.Warn("old backup not removed", "file", old, "err", err)
 		}
@@ -141,6 +142,25 @@ func backupTime(path string) time.Time {
 		return time.Time{}
 	}
 	return t
+}
+
+// ofCluster leaves out the backups of other clusters: they may be all that is left of one that was lost.
+func ofCluster(files []string, id string) []string {
+	return slices.DeleteFunc(files, func(path string) bool { return clusterOf(path) != id })
+}
+
+// clusterOf is the cluster that has made a backup, "" if the file does not tell.
+func clusterOf(path string) string {
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	h, err := fsm.ReadSnapshotHeader(f)
+	if err != nil {
+		return ""
+	}
+	return h.ClusterID
 }
 
 func surplus(files []string, keep int) []string { return files[:max(0, len(files)-keep)] }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"murder/fsm"
 	"murder/internal/config"
 )
 
@@ -56,5 +57,28 @@ func TestBackups(t *testing.T) {
 	}
 	if off := newBackups(config.Backup{}, source, b.log, nil); off.trouble(last) != "" {
 		t.Error("trouble without backups")
+	}
+}
+
+// The backups of a new cluster do not push out those of one that was lost.
+func TestBackupsOfALostClusterStay(t *testing.T) {
+	cfg, now := config.Backup{Dir: t.TempDir(), Keep: 2}, time.Now()
+	for _, id := range []string{"lost", "lost", "new", "new", "new"} {
+		m := fsm.New()
+		if _, err := m.Apply(1, fsm.AppendBatch(nil, 0, []fsm.Envelope{{Command: fsm.SetSetting{Key: fsm.SettingClusterID, Value: id}}})); err != nil {
+			t.Fatal(err)
+		}
+		now = now.Add(time.Hour)
+		newBackups(cfg, func(_ context.Context, w io.Writer) error {
+			_, err := m.Snapshot().WriteTo(w)
+			return err
+		}, slog.New(slog.DiscardHandler), nil).save(t.Context(), cfg, now)
+	}
+	var kept []string
+	for _, file := range backupFiles(cfg.Dir) {
+		kept = append(kept, clusterOf(file))
+	}
+	if got := strings.Join(kept, " "); got != "lost lost new new" {
+		t.Errorf("kept are backups of: %s", got)
 	}
 }
