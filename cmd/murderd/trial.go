@@ -35,6 +35,7 @@ func (d *daemon) TryUser(ctx context.Context, q admin.UserQuestion) (admin.UserT
 			return *refused, nil
 		}
 		proven, proof, q.User = append(proven, answer), p, p.Name
+		conn.Shown = true
 	}
 	trial := login.Try(ctx, q.User, q.Password, conn)
 	if proof.AcceptUnknown && trial.Decides < 0 && errors.Is(trial.Err, auth.ErrUnknownUser) {

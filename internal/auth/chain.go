@@ -103,7 +103,8 @@ func (n Named) sign(a Account, err error) (Account, error) {
 	return Account{}, &SourceError{Source: cmp.Or(from.Source, n.Name), Server: from.Server, Err: err}
 }
 
-// Lookup believes in a user that no source knows if one of them cannot look up.
+// Lookup believes in a user that no source knows if one of them cannot look up, but not for a token or a ticket: their
+// issuers know others, too.
 func (ch chain) Lookup(ctx context.Context, user string, c Conn) (Account, error) {
 	blind := false
 	for _, source := range ch {
@@ -119,7 +120,7 @@ func (ch chain) Lookup(ctx context.Context, user string, c Conn) (Account, error
 			return source.sign(a, err)
 		}
 	}
-	if blind {
+	if blind && !c.Shown {
 		return Account{Name: user}, nil
 	}
 	return Account{}, ErrUnknownUser

@@ -146,6 +146,9 @@ func TestChain(t *testing.T) {
 	if a, err := Chain(first, down).(AccountSource).Lookup(t.Context(), "c", local); err != nil || a.Name != "c" {
 		t.Errorf("%+v %v", a, err)
 	}
+	if a, err := Chain(first, down).(AccountSource).Lookup(t.Context(), "c", Conn{Shown: true}); !errors.Is(err, ErrUnknownUser) {
+		t.Errorf("with a token, and known to nobody: %+v %v", a, err)
+	}
 }
 
 func TestSaslauthd(t *testing.T) {

@@ -48,6 +48,8 @@ func TestMessages(t *testing.T) {
 		{"half a certificate", "[tls]\ncert_file = \"" + secret + "\"\n", `f:2:1: tls.cert_file: needs tls.key_file`},
 		{"no such file", "[tls]\nclient_ca_file = \"/nonexistent/ca\"\n", `cannot read /nonexistent/ca: no such file or directory; create it`},
 		{"no users", "[node]\nrole = \"frontend\"\n", `f: users.file: nobody could log in`},
+		{"tickets that nobody knows", "[node]\nrole = \"frontend\"\n[users]\npassthrough = true\n[users.kerberos]\nkeytab = \"k\"\n", `nobody could log in by ticket`},
+		{"tokens that nobody knows", "[node]\nrole = \"frontend\"\n[users]\npassthrough = true\n[users.oidc.a]\nissuer = \"https://a.test\"\n", `no source knows the users of the tokens`},
 		{"no certificate", "[node]\nrole = \"frontend\"\n", `imap.listen: nobody could log in without a certificate; set tls.cert_file`},
 		{"no certificate for TLS", "[node]\nrole = \"frontend\"\n", `imap.listen_tls: needs a certificate; set tls.cert_file and tls.key_file, or imap.listen_tls = []`},
 		{"no identity", "[node]\nrole = \"frontend\"\n", `f: backends.default.authname: is not set`},

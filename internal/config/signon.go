@@ -187,8 +187,12 @@ func (u *Users) validateOIDC(k *checker) {
 		}
 		open = open || o.AcceptUnknown
 	}
-	if len(u.OIDC) > 0 && !open && len(u.sources()) == 0 {
-		k.add("users.oidc", "set accept_unknown, or name a source that knows the users", "nobody could log in: no source knows the users of the tokens")
+	knows := slices.ContainsFunc(u.sources(), func(s string) bool { return s != "saslauthd" && s != "passthrough" })
+	if u.Kerberos.Keytab != "" && !u.Kerberos.AcceptUnknown && !knows && len(u.sources()) > 0 {
+		k.add("users.kerberos", "set accept_unknown", "nobody could log in by ticket: saslauthd and passthrough know users only with their password")
+	}
+	if len(u.OIDC) > 0 && !open && !knows {
+		k.add("users.oidc", "set accept_unknown, or name a file, directory or database that knows the users", "nobody could log in: no source knows the users of the tokens")
 	}
 }
 
