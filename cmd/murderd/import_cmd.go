@@ -95,6 +95,9 @@ func newConfigImport() *cobra.Command {
 func readBackends(args []string) (files []config.CyrusBackend, err error) {
 	for _, arg := range args {
 		file, version, _ := strings.Cut(arg, "=")
+		if version != "" && !config.IsCyrusVersion(version) {
+			return nil, usageError{fmt.Errorf("--backend %s: %q is no version of Cyrus, such as 3.4", arg, version)}
+		}
 		options, err := config.ReadIMAPDConf(file)
 		if err != nil {
 			return nil, err
@@ -110,6 +113,11 @@ func readBackends(args []string) (files []config.CyrusBackend, err error) {
 func writeImported(to string, text []byte, secrets map[string]string) error {
 	if _, err := os.Stat(to); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s exists already: name another file, or move it away", to)
+	}
+	for _, path := range slices.Sorted(maps.Keys(secrets)) {
+		if have, err := os.ReadFile(path); err == nil && strings.TrimRight(string(have), "\r\n") != secrets[path] {
+			return fmt.Errorf("%s holds another password, so nothing was written: name another directory with --secrets, or move the file away", path)
+		}
 	}
 	put := func(path string, mode os.FileMode, data []byte) error {
 		_, err := atomicfile.Edit(path, mode, func(w io.Writer) error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -87,5 +88,29 @@ func TestConfigImportOfBackends(t *testing.T) {
 	root.SetArgs([]string{"config", "import", "--imapd-conf", frontend, "--cyrus-conf", file("fe-cyrus.conf", "SERVICES {\n imap cmd=\"imapd\" listen=\"imap\"\n}\n"), "--backend", master})
 	if err := root.Execute(); err == nil || !strings.Contains(err.Error(), "no MUPDATE master") {
 		t.Errorf("a frontend took backends: %v", err)
+	}
+}
+
+// A second import does not replace the password that a running node signs on with.
+func TestImportKeepsPasswords(t *testing.T) {
+	dir := t.TempDir()
+	secret := filepath.Join(dir, "backends")
+	write := func(to, password string) error {
+		return writeImported(filepath.Join(dir, to), nil, map[string]string{secret: password})
+	}
+	if err := errors.Join(write("first.toml", "sesame"), write("again.toml", "sesame")); err != nil {
+		t.Fatal(err)
+	}
+	if err := write("other.toml", "barley"); err == nil || !strings.Contains(err.Error(), secret+" holds another password") {
+		t.Errorf("with another password: %v", err)
+	}
+	if data, _ := os.ReadFile(secret); string(data) != "sesame\n" {
+		t.Errorf("the file holds %q", data)
+	}
+}
+
+func TestImportOfAWrongVersion(t *testing.T) {
+	if _, err := readBackends([]string{"be1.conf=3,4"}); err == nil || !strings.Contains(err.Error(), `"3,4" is no version`) {
+		t.Error(err)
 	}
 }

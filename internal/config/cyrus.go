@@ -256,6 +256,9 @@ func FromCyrus(options []Option, services []CyrusService, secretsDir string) Imp
 		return t.in
 	}
 	t.services(services)
+	if _, said := t.options["auth_mech"]; !said && t.in.Config.Node.Role != Coordinator { // Cyrus: lib/imapoptions, the default is unix
+		t.option(Option{Key: "auth_mech", Value: "unix"})
+	}
 	for _, o := range slices.SortedFunc(maps.Values(t.options), byPlace) {
 		t.option(o)
 	}

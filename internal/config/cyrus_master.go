@@ -7,6 +7,7 @@ import (
 	"net"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -19,6 +20,9 @@ func (t *translation) master(services []CyrusService) {
 	allowed, _ := t.first("allowplaintext")
 	c.MUPDATE.AllowPlaintext = on(allowed)
 	c.MUPDATE.ServerName, _ = t.first("servername")
+	if n, err := strconv.Atoi(t.options["mupdate_connections_max"].Value); err == nil {
+		c.MUPDATE.MaxConnections = max(c.MUPDATE.MaxConnections, n)
+	}
 	kinds := map[string][]string{}
 	for _, o := range slices.SortedFunc(maps.Values(t.options), byPlace) {
 		switch {
@@ -57,6 +61,19 @@ func CyrusOrder(version string, improved bool) string {
 		return "mboxsort"
 	}
 	return "octet"
+}
+
+// IsCyrusVersion reports whether a text names a version of Cyrus.
+func IsCyrusVersion(text string) bool { return cyrusRelease.MatchString(text) }
+
+// CyrusForcesMechs reports whether an option may say how a backend signs on at its master, which is "" if it is not known.
+// Cyrus: backend.c takes SHORTHOST_mechs of the master's name, else force_sasl_client_mech.
+func CyrusForcesMechs(option, master string) bool {
+	host, ofHost := strings.CutSuffix(option, "_mechs")
+	if end := strings.IndexAny(master, ".:"); end >= 0 {
+		master = master[:end]
+	}
+	return option == "force_sasl_client_mech" || ofHost && (master == "" || strings.EqualFold(host, master))
 }
 
 // login is what backends sign on with: one, or all of a site.
@@ -117,9 +134,7 @@ func (t *translation) backend(version string, logins map[string]*login) {
 		t.note("%s:%d: mupdate_username: %s signs on for %s, which needs mupdate.allow_proxy", o.File, o.Line, name, authz)
 	}
 	for _, o := range slices.SortedFunc(maps.Values(t.options), byPlace) {
-		// Cyrus: backend.c takes SHORTHOST_mechs of the master's name, else force_sasl_client_mech.
-		forced := o.Key == "force_sasl_client_mech" || strings.HasSuffix(o.Key, "_mechs")
-		if forced && !slices.ContainsFunc(upperFields(o.Value), func(m string) bool { return slices.Contains(clientMechs, m) || m == "LOGIN" }) {
+		if CyrusForcesMechs(o.Key, t.options["mupdate_server"].Value) && !slices.ContainsFunc(upperFields(o.Value), func(m string) bool { return slices.Contains(clientMechs, m) || m == "LOGIN" }) {
 			t.note("%s:%d: %s: %s is not offered here, and no other is allowed: %s could not sign on. Allow SCRAM-SHA-256 there first", o.File, o.Line, o.Key, o.Value, server)
 		}
 	}

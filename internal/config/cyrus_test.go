@@ -95,9 +95,25 @@ func TestImportMaster(t *testing.T) {
 	if in := FromCyrus(nil, services, "/s"); in.Config.Node.Role != Coordinator || in.Config.MUPDATE.Listen[0] != ":3905" {
 		t.Errorf("%+v", in.Config.Node)
 	}
+	if n := FromCyrus([]Option{{Key: "mupdate_connections_max", Value: "9000"}}, services, "/s").Config.MUPDATE.MaxConnections; n != 9000 {
+		t.Errorf("%d connections, where the master took 9000", n)
+	}
 	for _, bad := range []string{"SERVICES {\n imap listen=143\n}", "SERVICES {", "nonsense", "SERVICES {\n imap cmd=\"imapd\n}"} {
 		if _, err := ReadCyrusConf(strings.NewReader(bad)); err == nil {
 			t.Errorf("%q is accepted", bad)
+		}
+	}
+}
+
+// Cyrus takes groups from the system unless it is told otherwise.
+func TestImportGroups(t *testing.T) {
+	for mech, want := range map[string]string{"": "/etc/group", "unix": "/etc/group", "pts": ""} {
+		options := []Option{{Key: "mupdate_server", Value: "mupdate.example.org"}}
+		if mech != "" {
+			options = append(options, Option{Key: "auth_mech", Value: mech})
+		}
+		if got := FromCyrus(options, nil, "/s").Config.Users.GroupsFile; got != want {
+			t.Errorf("auth_mech %q: groups from %q, want %q", mech, got, want)
 		}
 	}
 }
