@@ -200,6 +200,8 @@ func TestPost(t *testing.T) {
 		"Newsgroups: comp.a, comp.b\r\n":   "441 Posting failed: these newsgroups are on several servers",
 		"Newsgroups: comp.c\r\n":           "441 Posting failed: the server is not available",
 		"Newsgroups: a\r\nControl: x\r\n":  "441 Posting failed: control messages",
+		"X: 1\r\n\r.\r\n":                  "441 Posting failed: a line holds",
+		"X: \x00\r\n":                      "441 Posting failed: a line holds",
 		"X: " + strings.Repeat("x", 5000):  "441 Posting failed: a line is too long",
 		strings.Repeat("X: 0123\r\n", 9e3): "441 Posting failed: the header is too long",
 	} {

@@ -2,6 +2,7 @@ package nntp
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"strings"
@@ -40,6 +41,8 @@ func (s *session) post(_, _ string) error {
 		case failure != nil:
 		case length > maxLine:
 			failure = errArticle("a line is too long")
+		case endsEarly(piece):
+			failure = errArticle("a line holds a NUL, or a CR before a dot alone")
 		case l != nil:
 			_, failure = out.Write(piece)
 		default:
@@ -78,6 +81,12 @@ func (s *session) post(_, _ string) error {
 		return s.Say("441 Posting failed: " + text + "\r\n")
 	}
 	return s.Say(answer + "\r\n")
+}
+
+// endsEarly reports whether a backend might take a line for the end of the article, and what follows for commands. Cyrus:
+// spool_copy_msg removes each CR that stands alone before it looks for the dot, and reads a line up to its first NUL.
+func endsEarly(line []byte) bool {
+	return string(bytes.Trim(line, "\r\n")) == "." || bytes.IndexByte(line, 0) >= 0
 }
 
 // postTo begins to post an article at the backend of its groups.
