@@ -110,3 +110,13 @@ func TestPasswd(t *testing.T) {
 		t.Error(s)
 	}
 }
+
+// A decision between two servers leaves a name alone that a third one claims: he would wipe his copy.
+func TestResolveAgainstSparesAThird(t *testing.T) {
+	const claims = `[{"name":"user.a","holder":"b1","claimant":"b2"},{"name":"user.a","holder":"b1","claimant":"b3"}]`
+	node := answers(t, map[string]string{"GET /v1/conflicts": claims, "POST /v1/repair": `{"name":"user.a","index":9,"claims":` + claims + `}`})
+	code, out, _ := ctlRun(t, "", "--addr", node, "mailbox", "resolve", "--against", "b1", "--holder", "b2", "--yes")
+	if code != 1 || !strings.Contains(out, "b3 claims it too") || !strings.Contains(out, "0 names are at b2") {
+		t.Errorf("exit %d: %s", code, out)
+	}
+}

@@ -133,6 +133,11 @@ func (d *decision) plan(names []string) string {
 func (d *decision) make(ctx context.Context, name string) error {
 	req := admin.RepairRequest{Do: admin.DoResolve, Name: name, Holder: d.holder, Force: d.force, By: operator()}
 	plan, err := d.client.Repair(ctx, req)
+	for _, k := range plan.Claims {
+		if k.Claimant != d.holder && k.Claimant != d.against { // he would wipe a copy that the plan has not named
+			err = fmt.Errorf("%s claims it too: murderctl mailbox resolve decides for this name alone", k.Claimant)
+		}
+	}
 	if err == nil {
 		req.Apply, req.Index = true, plan.Index
 		_, err = d.client.Repair(ctx, req)
