@@ -144,7 +144,7 @@ func (f *finder) records(v *fsm.View) {
 	total := 0
 	for c := range v.Conflicts {
 		if total++; total <= maxFindings {
-			f.problem("conflict", string(c.Name), fmt.Sprintf("murderctl mailbox resolve %s --holder SERVER", c.Name),
+			f.problem("conflict", string(c.Name), fmt.Sprintf("murderctl mailbox resolve %s --holder SERVER", admin.ShellWord(c.Name)),
 				"held by %s, claimed %d times by %s", c.Holder, c.Count, c.Claimant)
 		}
 	}
@@ -153,7 +153,7 @@ func (f *finder) records(v *fsm.View) {
 	for c := range v.CutRenames {
 		if total++; total <= maxFindings {
 			t, _ := v.Tombstone(c.Name)
-			f.problem("cut-rename", string(c.Name), fmt.Sprintf("murderctl mailbox restore %s, or murderctl mailbox resolve %s --deleted", c.Name, c.Name),
+			f.problem("cut-rename", string(c.Name), fmt.Sprintf("murderctl mailbox restore %s, or murderctl mailbox resolve %[1]s --deleted", admin.ShellWord(c.Name)),
 				"was deleted at %s by a session that broke off; if it was being renamed, the mailbox is still there", t.Location)
 		}
 	}
@@ -173,7 +173,7 @@ func (f *finder) transfers(v *fsm.View) {
 		if total++; total > maxFindings {
 			continue
 		}
-		next := fmt.Sprintf("murderctl mailbox resolve %s --holder SERVER", h.Name)
+		next := fmt.Sprintf("murderctl mailbox resolve %s --holder SERVER", admin.ShellWord(h.Name))
 		if h.SourceDropped {
 			f.problem("transfer", r.Name, next, "%s dropped its copy in the middle of a move: mail for it waits", h.Location.Server())
 		} else {
@@ -205,7 +205,7 @@ func (f *finder) unconfirmed(v *fsm.View) {
 			break
 		}
 		e := last[name]
-		f.problem("unconfirmed", string(name), fmt.Sprintf("look on %s; if it is not there: murderctl mailbox remove %s", e.Location.Server(), name),
+		f.problem("unconfirmed", string(name), fmt.Sprintf("look on %s; if it is not there: murderctl mailbox remove %s", e.Location.Server(), admin.ShellWord(name)),
 			"%s broke off before it heard that the record at %s was made, and may have undone its part", e.Identity, e.Location)
 	}
 	f.few("unconfirmed", "murderctl mailbox history NAME", len(names))

@@ -88,6 +88,7 @@ func operator() string {
 
 // detailFoot says what else is known about a name, and what can be done about it.
 func detailFoot(name string, d admin.Detail) string {
+	name = admin.ShellWord(name)
 	var lines []string
 	for _, k := range d.Claims {
 		lines = append(lines, k.Claimant+" claims it too, at "+k.Claim+" (by "+k.Identity+" from "+k.Peer+
