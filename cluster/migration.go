@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"murder/cluster/admin"
@@ -126,6 +127,31 @@ func (m migrator) ask(ctx context.Context, c migrationCall) (r migrationReply, e
 	return r, err
 }
 
+// leaderlessLimit is how long an operator waits while no leader answers.
+const leaderlessLimit = 10 * time.Second
+
+// askLong is ask for what may take minutes, as long as there is a leader: no command lies in wait until a majority is back.
+func (m migrator) askLong(ctx context.Context, c migrationCall) (migrationReply, error) {
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	watch.Go(func() {
+		defer giveUp()
+		for err := error(nil); err == nil; {
+			select {
+			case <-time.After(time.Second):
+			case <-ctx.Done():
+				return
+			}
+			limited, cancel := context.WithTimeout(ctx, leaderlessLimit)
+			_, err = m.ask(limited, migrationCall{})
+			cancel()
+		}
+	})
+	return m.ask(ctx, c)
+}
+
 const migrationStatusLimit = 3 * time.Second
 
 // Migration implements admin.Migrator. Without a leader there is only what this node's copy says.
@@ -142,13 +168,13 @@ func (m migrator) Migration(ctx context.Context) (admin.MigrationStatus, error) 
 
 // Migrate implements admin.Migrator.
 func (m migrator) Migrate(ctx context.Context, do string, req admin.MigrationRequest) (admin.MigrationAnswer, error) {
-	r, err := m.ask(ctx, migrationCall{Do: do, Request: req})
+	r, err := m.askLong(ctx, migrationCall{Do: do, Request: req})
 	return r.Answer, err
 }
 
 // MigrationDifferences implements admin.Migrator.
 func (m migrator) MigrationDifferences(ctx context.Context) (admin.MigrationDifferences, error) {
-	r, err := m.ask(ctx, migrationCall{Compare: true})
+	r, err := m.askLong(ctx, migrationCall{Compare: true})
 	return r.Differences, err
 }
 

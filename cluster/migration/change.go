@@ -1,7 +1,6 @@
 package migration
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -189,7 +188,7 @@ func (g *Gate) planFollow(ctx context.Context, p *plan, req admin.MigrationReque
 func (g *Gate) follow(ctx context.Context, p *plan, req admin.MigrationRequest) error {
 	ended := make(chan error, 1)
 	g.mu.Lock()
-	g.probe = ended
+	g.probe, g.complete = ended, time.Time{} // what differs since an earlier migration is nobody's direct write
 	g.mu.Unlock()
 	g.wanted.give()
 	begun := false
@@ -306,6 +305,7 @@ func (g *Gate) planTakeover(ctx context.Context, p *plan, req admin.MigrationReq
 		g.directs(p, s, g.quiet, "lead its writes to this cluster: the name of its mupdate_server, or the rule of murderctl migrate redirect")
 	}
 	g.strangers(p, s, against)
+	g.shutOut(p, s, against)
 	p.say("this cluster decides from then on; the old master is told of every change")
 	p.say("writes wait for less than a second meanwhile; murderctl migrate rollback goes back at any time")
 	p.carryOut = func(context.Context) error {
@@ -320,34 +320,6 @@ func (g *Gate) planTakeover(ctx context.Context, p *plan, req admin.MigrationReq
 		})
 	}
 	return nil
-}
-
-// directs names the backends that have lately written to the master themselves.
-func (g *Gate) directs(p *plan, s admin.MigrationStatus, quiet time.Duration, next string) {
-	for _, b := range s.Backends {
-		if ago := time.Since(b.Direct.Last); b.Direct.Count > 0 && ago < quiet {
-			p.against(admin.ObstacleWait, b.Server, next, "%s wrote to the old master %s ago", orElse(b.Server, "a backend"), ago.Round(time.Second))
-		}
-	}
-}
-
-// recall adds the direct writes that former leaders have decided on: the history has them.
-func (g *Gate) recall(s *admin.MigrationStatus) {
-	g.Copy.View().Events(0, func(e fsm.Event) bool {
-		if e.Identity != directIdentity {
-			return true
-		}
-		server, at := string(cmp.Or(e.Location, e.Old).Server()), time.Unix(e.At, 0)
-		i := slices.IndexFunc(s.Backends, func(b admin.MigrationBackend) bool { return b.Server == server })
-		if i < 0 {
-			i = len(s.Backends)
-			s.Backends = append(s.Backends, admin.MigrationBackend{Server: server})
-		}
-		if d := &s.Backends[i].Direct; at.After(d.Last) {
-			d.Count, d.Last = max(d.Count, 1), at
-		}
-		return true
-	})
 }
 
 // awaitStream gives a leader that has just begun the time to follow the master.

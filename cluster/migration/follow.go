@@ -18,6 +18,8 @@ import (
 const (
 	// passLimit is how long the master may take for one unit. Cyrus: a backend waits ten seconds.
 	passLimit = 5500 * time.Millisecond
+	// waitedLong is a wait after which no time is left for another.
+	waitedLong = 4 * time.Second
 	// probeEvery is how often a write is tried while the master has been silent for long; the others are refused.
 	probeEvery = time.Second
 	// backWithin is how long who would be refused waits for the master to come back.
@@ -162,9 +164,16 @@ func (g *Gate) passOne(ctx context.Context, w mbox.Write) (mbox.Verdict, error) 
 		return mbox.Verdict{Outcome: mbox.Changed, Holder: cur.Location}, nil
 	case w.Kind == mbox.Remove:
 		w.Kind, w.By.Servers = mbox.Delete, []mbox.Server{cur.Location.Server()}
+	case w.Kind == mbox.Delete && ok && foreign(w.By, cur): // the stream will not say who it was
+		g.refused(w.By.Servers[0], w.Name)
 	}
 	w.IfIndex = 0
 	return g.old.Pass(ctx, w)
+}
+
+// foreign reports whether our rules would not let a session delete a record.
+func foreign(by mbox.Session, e mbox.Entry) bool {
+	return len(by.Servers) > 0 && by.Flags&mbox.Permissive == 0 && !slices.Contains(by.Servers, e.Location.Server())
 }
 
 // setOpen notes that rows of these names are our own echo, or are no longer.
@@ -252,6 +261,9 @@ func (g *Gate) unanswered(begun time.Time, done int, err error) error {
 	defer g.mu.Unlock()
 	if g.silent.IsZero() {
 		g.silent = begun
+	}
+	if time.Since(begun) >= waitedLong && time.Since(g.silent) < briefly && g.hangs() {
+		g.silent = time.Now().Add(-briefly) // or this unit would come again, and wait as long once more
 	}
 	g.probed = time.Now()
 	text := fmt.Sprintf("the old master: %v", err)

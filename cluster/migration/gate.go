@@ -75,7 +75,7 @@ func New(h Host, c Config) *Gate {
 	g.leader.init()
 	g.began = h.Copy.View().Index()
 	g.tally.init()
-	g.names = c.Frontends
+	g.names, g.admits = c.Frontends, c.Admits
 	return g
 }
 
@@ -91,6 +91,7 @@ func (g *Gate) Run(ctx context.Context) {
 	wg.Go(func() { g.keepRows(ctx) })
 	wg.Go(func() { g.keepRounds(ctx) })
 	wg.Go(func() { g.keepDebts(ctx) })
+	wg.Go(func() { g.keepDirect(ctx) })
 	wg.Go(func() { g.keepFrontends(ctx) })
 	wg.Go(func() { g.keepSignOns(ctx) })
 	<-ctx.Done()

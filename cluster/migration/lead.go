@@ -33,21 +33,22 @@ const (
 
 // leader is what happens while this cluster decides, and keeps the old master current.
 type leader struct {
-	changed signal // the phase
-	noted   mark   // up to this index all changes of our map are in debts
-	debts   map[mbox.Name]*debt
-	owed    int // of debts
-	lanes   [laneCount]lane
-	answers []*answer // of writes whose changes are not noted yet
-	echoes  []mbox.Name
-	leads   time.Time // since when this node decides
-	latest  uint64    // index of the last change of our map
-	brought uint64    // counts
-	direct  time.Time // the last write that a backend sent to the master itself
-	telling bool      // of names that are only being created, too: the master decides next
-	began   uint64    // index of our map when this term began
-	differ  int       // names that the master has changed without us
-	over    bool      // the term: nobody tells the master any more
+	changed  signal // the phase
+	noted    mark   // up to this index all changes of our map are in debts
+	debts    map[mbox.Name]*debt
+	owed     int // of debts
+	lanes    [laneCount]lane
+	answers  []*answer // of writes whose changes are not noted yet
+	echoes   []mbox.Name
+	leads    time.Time   // since when this node decides
+	latest   uint64      // index of the last change of our map
+	brought  uint64      // counts
+	direct   time.Time   // the last write that a backend sent to the master itself
+	directBy mbox.Server // and which
+	telling  bool        // of names that are only being created, too: the master decides next
+	began    uint64      // index of our map when this term began
+	differ   int         // names that the master has changed without us
+	over     bool        // the term: nobody tells the master any more
 }
 
 var errOver = outcome.Unknown("this node no longer leads, and the old master may not have heard of the change")

@@ -40,6 +40,8 @@ type Config struct {
 	Master   string // its address, as configured
 	Old      Old
 	Backends []mbox.Server // that the configuration names; may be none
+	// Admits reports whether the configuration lets anybody write for a backend; nil admits all.
+	Admits func(mbox.Server) bool
 	// Hosts are where backends are whose names do not lead there.
 	Hosts map[mbox.Server]string
 	// Frontends are the Cyrus frontends that follow the master, by name or address; may be none.

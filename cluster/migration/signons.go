@@ -2,10 +2,12 @@ package migration
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"murder/cluster/admin"
+	"murder/internal/mbox"
 )
 
 // signOnsEvery is how often the nodes are asked how backends sign on.
@@ -16,6 +18,7 @@ const nextSignOn = "its imapd.conf: force_sasl_client_mech must allow SCRAM-SHA-
 
 // signOns are how backends sign on at this cluster.
 type signOns struct {
+	admits func(mbox.Server) bool
 	asking sync.Mutex
 	signs  []admin.MigrationBackend // as they were when last looked at
 }
@@ -49,6 +52,17 @@ func (g *Gate) strangers(p *plan, s admin.MigrationStatus, level string) {
 	for _, b := range s.Backends {
 		if b.SignOnProblem != "" {
 			p.against(level, b.Server, nextSignOn, "%s has tried to sign on here, %s", b.Server, b.SignOnProblem)
+		}
+	}
+}
+
+// shutOut names the backends of the map for which nobody may write here, unless they have done so at another node.
+func (g *Gate) shutOut(p *plan, s admin.MigrationStatus, level string) {
+	for c := range g.Copy.View().Servers {
+		wrote := slices.ContainsFunc(s.Backends, func(b admin.MigrationBackend) bool { return b.Server == string(c.Server) && b.Through.Count > 0 })
+		if g.admits != nil && !g.admits(c.Server) && !wrote {
+			p.against(level, string(c.Server), "name it in the servers of one of mupdate.identities, on every coordinator, and restart them",
+				"%s has %d mailboxes, and no identity may write for it here", c.Server, c.Active)
 		}
 	}
 }

@@ -168,7 +168,7 @@ func (g *Gate) streamLost(err error, r *receiver) time.Duration {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	followed := g.state == admin.StreamFollowing
+	followed, before := g.state == admin.StreamFollowing, g.problem
 	g.state, g.problem = admin.StreamBroken, fmt.Sprintf("%.*s", maxErrorLength, err)
 	if followed || g.lost.IsZero() {
 		g.lost = time.Now()
@@ -180,8 +180,12 @@ func (g *Gate) streamLost(err error, r *receiver) time.Duration {
 	if !g.phase.Decides() {
 		return 0
 	}
-	g.reconnects++
-	g.Log.Warn("stream from the old master broke", "err", err, "dumped", r.whole)
+	if r.whole || r.dump.size > 0 {
+		g.reconnects++
+		g.Log.Warn("stream from the old master broke", "err", err, "dumped", r.whole)
+	} else if g.problem != before {
+		g.Log.Warn("the old master cannot be followed", "err", err)
+	}
 	for len(g.dumps) > 0 && time.Since(g.dumps[0]) > dumpsRemember {
 		g.dumps = g.dumps[1:]
 	}

@@ -43,7 +43,7 @@ func (g *Gate) through(s mbox.Server) {
 // countDirect counts a write that a backend sent to the master itself. It is called with mu held.
 func (g *Gate) countDirect(s mbox.Server) {
 	more(&g.backend(s).Direct)
-	g.direct = time.Now()
+	g.direct, g.directBy = time.Now(), s
 }
 
 // refused counts a write that the master took, and our rules would not have.

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"murder/cluster/migration"
 	"murder/internal/config"
@@ -46,6 +47,7 @@ func (d *daemon) migration() (*migration.Config, error) {
 			c.Hosts[mbox.Server(name)] = b.Host
 		}
 	}
+	c.Admits = func(s mbox.Server) bool { return mayWriteFor(d.cfg.MUPDATE.Identities, s) }
 	for _, id := range d.cfg.MUPDATE.Identities {
 		for _, s := range id.Servers {
 			c.Backends = append(c.Backends, mbox.Server(s))
@@ -57,4 +59,14 @@ func (d *daemon) migration() (*migration.Config, error) {
 		}
 	}
 	return c, nil
+}
+
+// mayWriteFor reports whether any of some identities may write for a backend.
+func mayWriteFor(identities map[string]config.Identity, s mbox.Server) bool {
+	for _, id := range identities {
+		if id.Role == "admin" || id.Role == "backend" && (len(id.Servers) == 0 || slices.Contains(id.Servers, string(s))) {
+			return true
+		}
+	}
+	return false
 }
