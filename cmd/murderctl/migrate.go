@@ -63,7 +63,7 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		begun := false
 		err := c.stream(cmd, migrateSilence, func(ctx context.Context, client *admin.Client, arrived func()) error {
-			a, err := client.Migrate(ctx, do, req)
+			a, err := planStep(ctx, client, do, req)
 			switch {
 			case err != nil:
 				return err
@@ -89,6 +89,10 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 				return err
 			}
 			begun = false
+			if !a.Applied { // something has come up since the plan
+				a.Plan = nil
+				return c.mayStep(cmd, a, false)
+			}
 			return c.showStep(cmd, a)
 		})
 		if begun && !errors.As(err, new(*admin.Error)) { // Ctrl-C, or the node is gone
@@ -97,6 +101,19 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 		return c.unasked(err)
 	}
 	return cmd
+}
+
+// planStep asks what a change of phase would do. A cluster that lacks a coordinator takes over only from a master that is dead.
+func planStep(ctx context.Context, client *admin.Client, do string, req admin.MigrationRequest) (admin.MigrationAnswer, error) {
+	a, err := client.Migrate(ctx, do, req)
+	if err != nil || a.Applied || do != admin.MigrateTakeover || req.OldIsGone {
+		return a, err
+	}
+	status, err := client.Status(ctx)
+	if o := checkVoters(status); o.Level != levelGood {
+		a.Obstacles = append(a.Obstacles, o)
+	}
+	return a, err
 }
 
 // mayStep shows a plan and what stands against it, and is an error if it is not to be carried out.

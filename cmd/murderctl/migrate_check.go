@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"os/exec"
 	"regexp"
@@ -58,6 +59,9 @@ func newMigrateCheck(c *ctl) *cobra.Command {
 			if *line != "" {
 				backends, err = backendNames(ctx, client)
 			}
+			if len(backends) > 1 && !strings.Contains(*line, "{server}") {
+				return usageError{fmt.Errorf("--exec would ask the same one for all %d backends: write {server} where its name belongs", len(backends))}
+			}
 			return err
 		})
 		for _, server := range backends {
@@ -104,22 +108,26 @@ func checkStep(ctx context.Context, client *admin.Client, s admin.MigrationStatu
 		return nil, err
 	}
 	found = a.Obstacles
-	if s.Stream == admin.StreamFollowing {
+	if s.Problem != "" && s.Phase == admin.PhaseLead { // which does not stand against the end
+		found = append(found, admin.Obstacle{Level: admin.ObstacleNote, Subject: s.Master, Detail: s.Problem, Next: "murderctl doctor"})
+	} else if s.Stream == admin.StreamFollowing {
 		found = append(found, good(s.Master, "the stream is complete, %.1f s late", s.Late.Seconds()))
 	}
 	status, err := client.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
+	return append(found, checkVoters(status), good("", "this is the check for: murderctl migrate %s", next)), nil
+}
+
+func checkVoters(s admin.Status) admin.Obstacle {
 	switch {
-	case status.VotersUp < status.Voters:
-		found = append(found, admin.Obstacle{Level: admin.ObstacleWait, Detail: fmt.Sprintf("%d of %d coordinators answer", status.VotersUp, status.Voters), Next: "murderctl cluster status"})
-	case status.Voters < 3:
-		found = append(found, admin.Obstacle{Level: admin.ObstacleNote, Detail: fmt.Sprintf("%d coordinators vote: none may fail. Three can do without one", status.Voters)})
-	default:
-		found = append(found, good("", "%d coordinators vote", status.Voters))
+	case s.VotersUp < s.Voters:
+		return admin.Obstacle{Level: admin.ObstacleWait, Detail: fmt.Sprintf("%d of %d coordinators answer", s.VotersUp, s.Voters), Next: "murderctl cluster status"}
+	case s.Voters < 3:
+		return admin.Obstacle{Level: admin.ObstacleNote, Detail: fmt.Sprintf("%d coordinators vote: none may fail. Three can do without one", s.Voters)}
 	}
-	return append(found, good("", "next step: murderctl migrate %s", next)), nil
+	return good("", "%d coordinators vote", s.Voters)
 }
 
 func checkDifferences(d admin.MigrationDifferences) []admin.Obstacle {
@@ -138,7 +146,7 @@ func checkDifferences(d admin.MigrationDifferences) []admin.Obstacle {
 		if e.Here != nil && e.Old != nil && e.Here.State == e.Old.State && e.Here.Server == e.Old.Server {
 			what = "other rights here than there"
 		}
-		found = append(found, admin.Obstacle{Level: admin.ObstacleStop, Subject: e.Name, Detail: what, Next: "murderctl mailbox history " + e.Name})
+		found = append(found, admin.Obstacle{Level: admin.ObstacleStop, Subject: e.Name, Detail: what, Next: "murderctl mailbox history " + admin.ShellWord(e.Name)})
 	}
 	if rest := d.Differ - len(d.Examples); rest > 0 {
 		found = append(found, admin.Obstacle{Level: admin.ObstacleStop, Detail: fmt.Sprintf("%d more records differ", rest)})
@@ -150,7 +158,7 @@ func checkDifferences(d admin.MigrationDifferences) []admin.Obstacle {
 const backendScript = `
 conf=${IMAPD_CONF:-/etc/imapd.conf}
 PATH=$PATH:/usr/sbin:/usr/lib/cyrus/bin:/usr/lib/cyrus-imapd:/usr/libexec/cyrus-imapd:/usr/cyrus/bin:/usr/local/cyrus/bin
-sed -n 's/^\(force_sasl_client_mech\|[a-z0-9_-]*_mechs\|improved_mboxlist_sort\)[[:space:]]*:/option \1:/p' "$conf"
+sed -n 's/^\(force_sasl_client_mech\|[a-z0-9_-]*_mechs\|mupdate_server\|improved_mboxlist_sort\)[[:space:]]*:/option \1:/p' "$conf"
 echo "version $(cyr_info -C "$conf" version 2>/dev/null)"
 case $(id -un) in cyrus) ctl_mboxlist -C "$conf" -mw ;; *) su cyrus -s /bin/sh -c "PATH='$PATH' ctl_mboxlist -C '$conf' -mw" ;; esac 2>&1
 echo "exit $?"
@@ -195,7 +203,7 @@ func (c *ctl) checkBackend(cmd *cobra.Command, server, line string, limit time.D
 	}
 	var found []admin.Obstacle
 	for name, value := range a.options {
-		if strings.Contains(name, "mech") && !ourMechs.MatchString(value) {
+		if config.CyrusForcesMechs(name, a.options["mupdate_server"]) && !ourMechs.MatchString(value) {
 			found = append(found, stop("allow SCRAM-SHA-256 there before it is led over", "%s: %s allows no sign-on that this cluster offers", name, value))
 		}
 	}
@@ -231,6 +239,9 @@ func (c *ctl) checkBackend(cmd *cobra.Command, server, line string, limit time.D
 	})
 	if len(found) == 0 {
 		found = append(found, good(server, "the map says of it what it says itself"))
+	}
+	if a.unplaced > 0 {
+		found = append(found, good(server, "%d mailboxes have no partition in the map, which does no harm; their rights cannot be compared", a.unplaced))
 	}
 	return found, err
 }
@@ -274,6 +285,9 @@ func askBackend(ctx context.Context, server, line string) (a answer, complaint s
 	ask.Stderr = &stderr
 	ask.WaitDelay = time.Second
 	said, err := ask.Output()
+	if err == nil {
+		err = errors.New("the command has not run the script on its standard input")
+	}
 	return readAnswer(string(said)), fmt.Sprintf("%v: %s", err, strings.TrimSpace(string(stderr)))
 }
 
@@ -305,6 +319,7 @@ type answer struct {
 	exit           string
 	push           [][2]string // what ctl_mboxlist would do, and to which mailbox
 	other          []string
+	unplaced       int // left out of push for want of a partition
 }
 
 func readAnswer(said string) answer {
@@ -353,7 +368,11 @@ func (a *answer) forgetPassing(ctx context.Context, client *admin.Client, server
 		m := known[p[1]]
 		switch p[0] {
 		case activates:
-			return m != nil && (m.Index > began || strings.HasSuffix(m.Location, "!"))
+			if m != nil && strings.HasSuffix(m.Location, "!") {
+				a.unplaced++
+				return true
+			}
+			return m != nil && m.Index > began
 		case deletes:
 			return m == nil || m.Index > began
 		}

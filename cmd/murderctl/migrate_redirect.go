@@ -40,8 +40,8 @@ func newMigrateRedirect(c *ctl) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if m.Master == "" {
-					return codedError{fmt.Errorf("no old master is known: murderctl migrate follow comes first"), 1}
+				if m.Phase == admin.PhaseNone {
+					return codedError{fmt.Errorf("no old master is followed, so it would not hear what backends tell this cluster: murderctl migrate follow comes first"), 1}
 				}
 				s, err := client.Status(ctx)
 				if err != nil {

@@ -38,6 +38,9 @@ func newMigrateStatus(c *ctl) *cobra.Command {
 			if err := c.show(cmd, s, migrationTable(s, time.Now())); err != nil {
 				return err
 			}
+			if !*watch && s.Leader == "" {
+				return exitCode(2)
+			}
 			if !*watch && s.Problem != "" {
 				return exitCode(1)
 			}
@@ -69,6 +72,9 @@ func migrationHead(s admin.MigrationStatus) string {
 		return head
 	}
 	head += "\nold master " + s.Master
+	if s.Leader == "" { // who alone knows the rest
+		return head + "\n" + s.Problem
+	}
 	if s.Software != "" {
 		head += fmt.Sprintf(" (%s), signed on by %s", s.Software, s.Mechanism)
 	}

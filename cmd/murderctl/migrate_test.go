@@ -18,7 +18,9 @@ import (
 type migrating struct {
 	status    admin.MigrationStatus
 	obstacles []admin.Obstacle
-	dies      bool // while it does what it is asked
+	later     []admin.Obstacle // that come up after the plan
+	down      int              // coordinators
+	dies      bool             // while it does what it is asked
 	applied   []string
 	url       string
 }
@@ -26,7 +28,7 @@ type migrating struct {
 func newMigrating(t *testing.T, phase string) *migrating {
 	now := time.Now()
 	m := &migrating{status: admin.MigrationStatus{
-		Configured: true, Phase: phase, Since: now.Add(-time.Hour), By: "jane", Index: 7, Master: "127.0.0.9:3905", Software: "Cyrus IMAP 3.6.1",
+		Configured: true, Leader: "c1", Phase: phase, Since: now.Add(-time.Hour), By: "jane", Index: 7, Master: "127.0.0.9:3905", Software: "Cyrus IMAP 3.6.1",
 		Mechanism: "SCRAM-SHA-256", Stream: admin.StreamFollowing, Late: 100 * time.Millisecond, Rows: 20, OldRows: 20,
 		Backends: []admin.MigrationBackend{
 			{Server: "be1", Through: admin.Activity{Count: 1402, Last: now.Add(-2 * time.Second)}, SignOn: "SCRAM-SHA-256"},
@@ -39,7 +41,7 @@ func newMigrating(t *testing.T, phase string) *migrating {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/migration", func(w http.ResponseWriter, _ *http.Request) { reply(w, m.status) })
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, _ *http.Request) {
-		reply(w, admin.Status{Voters: 3, VotersUp: 3, Nodes: []admin.NodeStatus{
+		reply(w, admin.Status{Voters: 3, VotersUp: 3 - m.down, Nodes: []admin.NodeStatus{
 			{ID: "c1", Role: "coordinator", Services: map[string]string{"mupdate": "127.0.0.1:3905"}},
 			{ID: "c2", Role: "coordinator", Services: map[string]string{"mupdate": "127.0.0.2:3905"}},
 			{ID: "f1", Role: "frontend", Services: map[string]string{"mupdate": "127.0.0.3:3905"}},
@@ -68,7 +70,9 @@ func newMigrating(t *testing.T, phase string) *migrating {
 		}
 		do := r.PathValue("do")
 		a := admin.MigrationAnswer{Plan: []string{"this is what " + do + " does"}, Index: m.status.Index, Obstacles: m.obstacles}
-		if req.Apply {
+		if req.Apply && m.later != nil {
+			a.Obstacles = m.later
+		} else if req.Apply {
 			if m.dies {
 				panic(http.ErrAbortHandler)
 			}
@@ -108,10 +112,14 @@ func TestMigrateSteps(t *testing.T) {
 		if code, _, stderr := m.run(t, append(args, "--yes")...); code != 1 || !strings.Contains(stderr, "wait  be2 wrote to the old master 4 s ago -> lead it over") {
 			t.Errorf("%s: exit %d: %s", do, code, stderr)
 		}
+		m.obstacles, m.later = nil, m.obstacles
+		if code, _, stderr := m.run(t, append(args, "--yes")...); code != 1 || !strings.Contains(stderr, "wait  be2 wrote") {
+			t.Errorf("%s, with an obstacle since the plan: exit %d: %s", do, code, stderr)
+		}
 		if len(m.applied) != done {
 			t.Errorf("done: %q", m.applied)
 		}
-		m.obstacles = nil
+		m.later = nil
 		if code, stdout, stderr := m.run(t, append(args, "--yes")...); code != 0 || !strings.Contains(stdout, "held for 40ms") || len(m.applied) != done+1 {
 			t.Errorf("%s: exit %d: %s%s", do, code, stdout, stderr)
 		}
@@ -122,6 +130,17 @@ func TestMigrateSteps(t *testing.T) {
 	m.dies = true
 	if code, _, stderr := m.run(t, "rollback", "--yes"); code != 2 || !strings.Contains(stderr, "may be done all the same: murderctl migrate status") {
 		t.Errorf("exit %d: %s", code, stderr)
+	}
+}
+
+func TestTakeoverWithoutACoordinator(t *testing.T) {
+	m := newMigrating(t, admin.PhaseFollow)
+	m.down = 1
+	if code, _, stderr := m.run(t, "takeover", "--yes", "--backup", ""); code != 1 || !strings.Contains(stderr, "2 of 3 coordinators answer") {
+		t.Errorf("exit %d: %s", code, stderr)
+	}
+	if code, _, stderr := m.run(t, "takeover", "--yes", "--backup", "", "--old-is-gone"); code != 0 {
+		t.Errorf("from a dead master: exit %d: %s", code, stderr)
 	}
 }
 
@@ -155,8 +174,8 @@ func TestMigrateStatus(t *testing.T) {
 // Without an answer from the leader nobody is told that there is no migration.
 func TestMigrateStatusUnknown(t *testing.T) {
 	m := newMigrating(t, admin.PhaseNone)
-	m.status.Problem = "no leader can be asked"
-	if code, stdout, _ := m.run(t, "status"); code != 1 || !strings.Contains(stdout, "known: no leader can be asked") {
+	m.status.Leader, m.status.Problem = "", "no leader can be asked"
+	if code, stdout, _ := m.run(t, "status"); code != 2 || !strings.Contains(stdout, "known: no leader can be asked") {
 		t.Errorf("exit %d: %s", code, stdout)
 	}
 }
@@ -181,19 +200,19 @@ func TestMigrateCheck(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	file("imapd.conf", "mupdate_password: secret\nforce_sasl_client_mech: DIGEST-MD5\n")
+	file("imapd.conf", "mupdate_password: secret\nmupdate_server: mupdate.example.org\notherhost_mechs: GSSAPI\nforce_sasl_client_mech: DIGEST-MD5\n")
 	file("cyr_info", "#!/bin/sh\necho 'version: 3.4.2'\n")
 	file("ctl_mboxlist", "#!/bin/sh\necho 'Force Activate: user.moved'\necho 'Remove Local Mailbox: user.jane'\necho 'Force Activate: user.new'\n"+
 		"echo 'Force Activate: user.busy'\necho 'Remove from MUPDATE: user.left'\necho 'Remove from MUPDATE: user.gone'\n")
 	file("su", "#!/bin/sh\nexec sh -c \"$5\"\n")
 	line := fmt.Sprintf("env IMAPD_CONF=%s/imapd.conf PATH=%s:$PATH sh", dir, dir)
 	code, stdout, stderr := m.run(t, "check", "--exec", line)
-	for _, want := range []string{"force_sasl_client_mech: DIGEST-MD5 allows no sign-on", "user.jane (held by be2)", "user.new", "user.left", `order = "octet"`} {
+	for _, want := range []string{"force_sasl_client_mech: DIGEST-MD5 allows no sign-on", "user.jane (held by be2)", "user.new", "user.left", "1 mailboxes have no partition", `order = "octet"`} {
 		if !strings.Contains(stdout, want) {
 			t.Errorf("no %q", want)
 		}
 	}
-	for _, passing := range []string{"user.moved", "user.busy", "user.gone", "secret"} {
+	for _, passing := range []string{"user.moved", "user.busy", "user.gone", "secret", "otherhost"} {
 		if strings.Contains(stdout+stderr, passing) {
 			t.Errorf("%q is said", passing)
 		}
@@ -207,6 +226,9 @@ func TestMigrateCheck(t *testing.T) {
 }
 
 func TestMigrateRedirect(t *testing.T) {
+	if code, stdout, stderr := newMigrating(t, admin.PhaseNone).run(t, "redirect"); code != 1 || stdout != "" {
+		t.Errorf("before follow: exit %d: %s%s", code, stdout, stderr)
+	}
 	m := newMigrating(t, admin.PhaseFollow)
 	code, stdout, stderr := m.run(t, "redirect")
 	for _, want := range []string{
