@@ -8,7 +8,8 @@ FUZZTIME ?= 30s
 MAILBOXES ?= 5000000
 MESSAGES ?= 100000
 COUNT ?= 1
-STRETCH ?= 12s
+STRETCH ?= 4s
+PARALLEL ?= 3
 
 # Packages that talk to many goroutines at once and are cheap enough to run with the race detector.
 RACE = ./fsm/... ./mupdate/... ./lmtp/... ./proxy/... ./internal/...
@@ -63,8 +64,8 @@ test-cyrus: build ## the same stories against real Cyrus; needs root, which inst
 	go test -count=1 -p 1 -timeout 15m -tags 'hashicorpmetrics cyrus' ./test/cyrus/... ./test/imapcyrus/... \
 		./test/delivery/... ./test/clients/... ./test/signon/ ./test/migration/
 
-test-migration: build ## the move from a running Cyrus Murder and back, all stories; RUN=NAME, COUNT=N, STRETCH=12s of load between two steps; root and test-deps
-	MURDER_REQUIRE_CYRUS=1 MURDER_MIGRATION=$(STRETCH) go test -count=$(COUNT) -timeout 0 -v \
+test-migration: build ## the move from a running Cyrus Murder and back, all stories; RUN=NAME, COUNT=N, PARALLEL=3 at a time, STRETCH=4s of load between two steps; root and test-deps
+	MURDER_REQUIRE_CYRUS=1 MURDER_MIGRATION=$(STRETCH) go test -count=$(COUNT) -parallel $(PARALLEL) -timeout 0 -v \
 		-tags 'hashicorpmetrics cyrus' -run '$(RUN)' ./test/migration/
 
 test-alerts: $(PROMTOOL) ## does each alert fire when it should, and only then? needs Debian's promtool

@@ -23,6 +23,7 @@ func alone(t *testing.T) bool {
 		return true
 	}
 	cyrus.Require(t, "ip", "nsenter")
+	t.Parallel()
 	bin, err := harness.Binaries()
 	if err != nil {
 		t.Fatal(err)
@@ -30,7 +31,7 @@ func alone(t *testing.T) bool {
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=0")
 	cmd.Env = append(os.Environ(), here+"="+t.Name(), "MURDER_BIN="+bin)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGTERM}
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr // a long story shows where it is
+	cmd.Stdout, cmd.Stderr = t.Output(), t.Output() // a long story shows where it is
 	if err := cmd.Run(); err != nil {
 		t.Errorf("in a network of its own: %v", err)
 	}

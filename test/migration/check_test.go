@@ -45,7 +45,7 @@ func TestCheckFindsWhatIsWrong(t *testing.T) {
 	s.follow()
 	s.lead(true)
 	s.Load = s.Begin()
-	s.goOn()
+	s.check() // a leader looks on for a while
 	var subjects []string
 	for _, o := range s.checkAll() {
 		if o.Level != "good" {

@@ -96,7 +96,7 @@ func (s *story) lateness() (ours, bare []time.Duration) {
 		}
 		answered[name] = time.Now()
 	}
-	for end, i := time.Now().Add(5*stretch), 0; time.Now().Before(end); i++ {
+	for end, i := time.Now().Add(lasting), 0; time.Now().Before(end); i++ {
 		write(fmt.Sprintf("user.late.n%d", i))
 		time.Sleep(time.Duration(30+i%7*10) * time.Millisecond) // in step with nobody
 	}
@@ -128,7 +128,7 @@ func TestLedOverByConfiguration(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.breathe()
-		s.excuse(reloaded) // Cyrus: the signal reaches processes that serve, and cuts short the connect of a change
+		s.excuseInterrupted(n, reloaded)
 		s.goOn()
 	}
 	for _, n := range s.Backends() {
@@ -144,9 +144,21 @@ func TestLedOverByConfiguration(t *testing.T) {
 		s.await("direct writes of "+n.Server, func(m admin.MigrationStatus) bool { return direct(m) > before })
 	}
 	s.refused("be1", "takeover")
-	s.Rest() // ends their sessions
+	s.rest() // ends their sessions
 	s.migrate("takeover")
 	s.judge()
+}
+
+// excuseInterrupted excuses as many commands since a moment as a backend says that a signal has cut short. Cyrus: SIGHUP
+// reaches processes that serve, and prot_fill gives up a read that is interrupted, whoever the MUPDATE server is.
+func (s *story) excuseInterrupted(n *cyrus.Node, since time.Time) {
+	failed := s.where(func(e Event) bool { return e.kind != letter && !e.good && e.At.Add(e.Took).After(since) })
+	for _, line := range n.Log() {
+		if len(failed) > 0 && strings.Contains(line, "/imap[") && strings.Contains(line, "Interrupted system call") {
+			s.t.Logf("%s: %s", failed[0], line)
+			s.interrupted, failed = append(s.interrupted, failed[0]), failed[1:]
+		}
+	}
 }
 
 // The name of the MUPDATE server turns there and back, five times in a minute.
@@ -156,7 +168,7 @@ func TestNameTurnsOften(t *testing.T) {
 	s.follow()
 	for i := range 10 {
 		s.lead(i%2 == 0)
-		if err := s.GoOn(15, stretch/2); err != nil {
+		if err := s.GoOn(15, lasting/10); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -169,7 +181,6 @@ func TestSameNamesOnBothSides(t *testing.T) {
 	s := begin(t, Options{})
 	s.follow()
 	s.lead(true, "be1")
-	s.Rest()
 	const names = 100
 	var made, refused atomic.Int64
 	var both sync.WaitGroup
@@ -288,9 +299,8 @@ func TestUnknownNamesDoNotReachOld(t *testing.T) {
 // them.
 func TestOurFrontendBesideOthers(t *testing.T) {
 	whole(t)
-	s := begin(t, Options{})
+	s := prepare(t, Options{})
 	s.follow()
-	s.Rest()
 	all := append(s.theirs(), s.ours())
 	s.Load = s.Begin(all...)
 	s.goOn()

@@ -42,6 +42,7 @@ type Load struct {
 	record
 	world     *World
 	name      string // in all names that it makes: no other load of this world has made them
+	began     time.Time
 	frontends []frontend
 	stop      context.CancelFunc
 	work      sync.WaitGroup
@@ -106,7 +107,7 @@ func (w *World) Begin(at ...frontend) *Load {
 	}
 	ctx, stop := context.WithCancel(context.Background())
 	w.loads++
-	l := &Load{world: w, name: fmt.Sprintf("l%d", w.loads), stop: stop, frontends: at, sent: map[string][]string{}}
+	l := &Load{world: w, name: fmt.Sprintf("l%d", w.loads), began: time.Now(), stop: stop, frontends: at, sent: map[string][]string{}}
 	for i, u := range users {
 		f := l.frontends[i%len(l.frontends)]
 		l.work.Go(func() { l.user(ctx, l.client(u, f.name, f.imap)) })
@@ -246,6 +247,7 @@ func (l *Load) mail(f frontend, user string) {
 			return
 		}
 	}
+	l.add(Event{At: time.Now(), Who: "mail at " + f.name, What: id + " for " + user, Answer: "put off for " + patience.String(), kind: look})
 }
 
 // read strikes off what has been seen of a user's letters, and returns what is left.

@@ -12,8 +12,8 @@ import (
 	"murder/test/cyrus"
 )
 
-// There and back: the backends are led over one after the other, ours decides, users move both ways, old decides again,
-// the backends are led back, and each pushes its list. That last step destroys mail where a map has missed a move.
+// There and back: the backends are led over one after the other, ours decides, old decides again, users move both ways in
+// each phase, the backends are led back, and each pushes its list. That last step destroys mail where a map has missed a move.
 func TestThereAndBack(t *testing.T) {
 	s := begin(t, Options{})
 	s.follow()
@@ -23,16 +23,18 @@ func TestThereAndBack(t *testing.T) {
 		s.goOn()
 	}
 	movers := s.movers("a", 4)
+	s.move(s.movers("b", 2))
 	s.check()
 	s.migrate("takeover")
 	s.goOn()
 	s.move(movers)
 	s.goOn()
 	s.migrate("rollback")
+	s.move(s.movers("c", 2))
 	s.goOn()
 	s.lead(false)
 	s.goOn()
-	s.Rest()
+	s.rest()
 	s.push(s.Backends()...)
 	s.judge()
 }
@@ -40,26 +42,25 @@ func TestThereAndBack(t *testing.T) {
 // Users who have moved while ours decided are at their new homes whatever the order in which the backends push.
 func TestPushInEveryOrder(t *testing.T) {
 	whole(t)
-	s := begin(t, Options{})
+	s := prepare(t, Options{})
 	s.follow()
-	s.Rest() // Cyrus: a push straight to its master stops at a name that changes meanwhile
+	s.lasted = true // all six loads together
 	all := s.Backends()
 	for i, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
 		s.lead(true)
+		s.Load = s.Begin()
+		s.goOn()
 		movers := s.movers(fmt.Sprintf("o%d", i), 10)
 		s.migrate("takeover")
 		s.move(movers)
 		s.migrate("rollback")
 		s.lead(false)
+		s.goOn()
+		s.Rest() // Cyrus: a push straight to its master stops at a name that changes meanwhile
+		t.Logf("the backends push in the order %v", order)
 		s.push(all[order[0]], all[order[1]], all[order[2]])
-		for _, m := range movers {
-			lines, err := s.mailbox(s.frontends[0], m.user)
-			if left := s.read(m.user, lines); len(left) > 0 {
-				t.Errorf("pushed in the order %v, %s lacks %v: %v", order, m.user, left, err)
-			}
-		}
+		s.judge()
 	}
-	s.judge()
 }
 
 // mover is a user with folders and mail who is moved between two backends.
@@ -199,7 +200,7 @@ func TestTakeoverNamesWhoWritesToOld(t *testing.T) {
 		return false
 	})
 	s.refused(s.Node("be2").Server, "takeover")
-	s.Rest()
+	s.rest()
 	s.countsWrites("be1", "be2")
 	s.lead(true)
 	s.migrate("takeover")
@@ -313,7 +314,7 @@ func TestRenamesWhileThePhaseChanges(t *testing.T) {
 	default:
 	}
 	<-renamed
-	s.Rest()
+	s.rest()
 	rows, err := s.Rows(s.Cluster.Addr("f1", "mupdate"))
 	if err != nil {
 		t.Fatal(err)

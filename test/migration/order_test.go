@@ -34,7 +34,7 @@ func TestOldBackendPushes(t *testing.T) {
 		}
 		s.Load = s.Begin(s.ours())
 		s.goOn()
-		if s.Rest(); phase == admin.PhaseFinal {
+		if phase == admin.PhaseFinal {
 			s.judgeAlone()
 		} else {
 			s.judge()

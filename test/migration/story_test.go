@@ -22,11 +22,14 @@ func TestMain(m *testing.M) { harness.Main(m) }
 // stretch is how long the load lasts, at least, between two steps of a story. 0 is for the short form that CI has time for.
 var stretch, _ = time.ParseDuration(os.Getenv("MURDER_MIGRATION"))
 
+// lasting is how long the load of a whole story lasts at least, and a long outage.
+const lasting = time.Minute
+
 // whole skips a story that belongs to the whole alone.
 func whole(t *testing.T) {
 	t.Helper()
 	if stretch == 0 {
-		t.Skip("MURDER_MIGRATION=12s tells it")
+		t.Skip("make test-migration tells it")
 	}
 }
 
@@ -34,9 +37,10 @@ func whole(t *testing.T) {
 type story struct {
 	*World
 	*Load
-	t       *testing.T
-	excused []window
-	late    bool // frontends that follow old may miss names for a moment
+	t           *testing.T
+	excused     []window
+	interrupted []Event // by a signal to their backend
+	lasted      bool    // a load has lasted long enough
 }
 
 // window is a time in which changes may be refused, for nobody was there who could decide.
@@ -46,7 +50,7 @@ type window struct{ from, to time.Time }
 func (s *story) excuse(from time.Time) { s.excused = append(s.excused, window{from, time.Now()}) }
 
 func (s *story) isExcused(e Event) bool {
-	return slices.ContainsFunc(s.excused, func(w window) bool { return e.At.Before(w.to) && e.At.Add(e.Took).After(w.from) })
+	return slices.Contains(s.interrupted, e) || slices.ContainsFunc(s.excused, func(w window) bool { return e.At.Before(w.to) && e.At.Add(e.Took).After(w.from) })
 }
 
 // begin starts a world with the mailboxes of the load, and the load at Cyrus's frontends. Both end with the test.
@@ -60,7 +64,7 @@ func begin(t *testing.T, o Options) *story {
 // beginAtOurs is begin where old is followed already, and users and mail come in through our frontend alone.
 func beginAtOurs(t *testing.T) *story {
 	t.Helper()
-	s := prepare(t, Options{})
+	s := prepare(t, Options{Frontends: -1})
 	s.follow()
 	s.Load = s.Begin(s.ours())
 	return s
@@ -69,6 +73,14 @@ func beginAtOurs(t *testing.T) *story {
 func prepare(t *testing.T, o Options) *story {
 	t.Helper()
 	cyrus.Require(t)
+	if stretch > 0 && !o.Machines { // those are in a process of their own
+		t.Parallel()
+		// Cyrus signs on anew for each change, and by SCRAM that takes much of a machine that tells several stories.
+		if o.Conf == nil {
+			o.Conf = map[string][]string{}
+		}
+		o.Conf[""] = append(o.Conf[""], "force_sasl_client_mech: PLAIN")
+	}
 	w, err := New(o)
 	if err != nil {
 		t.Fatal(err)
@@ -102,7 +114,16 @@ func (s *story) goOn() {
 	}
 }
 
-// breathe lets a few changes through.
+// rest ends the load. In a whole story the first one lasts a minute at least.
+func (s *story) rest() {
+	if stretch > 0 && !s.lasted {
+		time.Sleep(time.Until(s.began.Add(lasting)))
+	}
+	s.lasted = true
+	s.Rest()
+}
+
+// breathe lets// breathe lets a few changes through.
 func (s *story) breathe() {
 	s.t.Helper()
 	if err := s.GoOn(15, 0); err != nil {
@@ -126,8 +147,9 @@ func (s *story) migrate(do string, args ...string) admin.MigrationAnswer {
 // follow begins to follow old, and waits until the whole map is here.
 func (s *story) follow() {
 	s.t.Helper()
-	s.migrate("follow")
-	s.await("the stream of old", func(m admin.MigrationStatus) bool { return m.Stream == admin.StreamFollowing })
+	if m := s.migrate("follow").Status; m.Stream != admin.StreamFollowing {
+		s.t.Fatalf("follow has ended before the map is here: %+v", m)
+	}
 }
 
 // check asks until nothing stands against the next step: a backend that has written to old lately does.
@@ -197,6 +219,7 @@ func (s *story) judge(maps ...string) {
 	if len(maps) == 0 {
 		maps = []string{s.Cluster.Addr("f1", "mupdate")}
 	}
+	s.rest()
 	tally, err := s.End(maps...)
 	if err != nil {
 		t.Fatal(err)
@@ -223,7 +246,7 @@ func (s *story) judgeAlone() {
 // left traces. Cyrus: ctl_mboxlist also names what has no partition in the map, as old tells it after RENAME and DELETE.
 func (s *story) compareBackends() {
 	s.t.Helper()
-	s.Rest()
+	s.rest()
 	rows, err := s.Rows(s.Cluster.Addr("f1", "mupdate"))
 	if err != nil {
 		s.t.Fatal(err)
@@ -262,15 +285,11 @@ func (s *story) report(tally Tally) {
 	t := s.t
 	t.Helper()
 	t.Log(tally)
-	if s.late && len(tally.Failed) > 0 {
-		t.Logf("%d times a frontend that follows old was late: %v", len(tally.Failed), tally.Failed)
-		tally.Failed = nil
-	}
 	refused := len(tally.Refused) + len(tally.Failed)
 	tally.Refused = slices.DeleteFunc(tally.Refused, s.isExcused)
 	tally.Failed = slices.DeleteFunc(tally.Failed, s.isExcused)
 	if n := refused - len(tally.Refused) - len(tally.Failed); n > 0 {
-		t.Logf("%d refusals while nobody could decide", n)
+		t.Logf("%d refusals are excused", n)
 	}
 	complaints := tally.Complaints()
 	for i, c := range complaints {
@@ -296,7 +315,7 @@ func TestOldAlone(t *testing.T) {
 	s.goOn()
 	s.move(s.movers("a", 4))
 	s.goOn()
-	s.Rest()
+	s.rest()
 	s.push(s.Backends()...)
 	var slaves []string
 	for _, n := range s.Frontends() {

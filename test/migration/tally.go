@@ -52,17 +52,15 @@ func (l *Load) End(maps ...string) (Tally, error) {
 	l.Rest()
 	rest := time.Now()
 	t := Tally{Deferred: map[string]int{}}
-	if err := eventually(func() (err error) {
-		if len(maps) == 0 {
-			return nil
+	for last := len(maps) == 0; !last; time.Sleep(50 * time.Millisecond) {
+		last = time.Since(rest) > l.world.settling(maps)
+		var err error
+		if t.Differ, t.Without, err = l.world.Differences(maps); err != nil {
+			return t, err
 		}
-		t.Differ, t.Without, err = l.world.Differences(maps)
-		if err == nil && len(t.Differ) > 0 {
-			err = fmt.Errorf("%d rows differ", len(t.Differ))
+		if len(t.Differ) == 0 {
+			break
 		}
-		return err
-	}); err != nil && len(t.Differ) == 0 {
-		return t, err
 	}
 	t.Equal = time.Since(rest)
 	l.fetch()
@@ -85,6 +83,14 @@ func (l *Load) End(maps ...string) (Tally, error) {
 		}
 	}
 	return t, nil
+}
+
+// settling is the rest after which some maps must be equal to old's. Cyrus: a master tells its slaves every five seconds.
+func (w *World) settling(maps []string) time.Duration {
+	if slices.ContainsFunc(w.Frontends(), func(n *cyrus.Node) bool { return slices.Contains(maps, n.Addr(cyrus.MupdatePort)) }) {
+		return patience / 3
+	}
+	return time.Second
 }
 
 // Differences compares the maps of MUPDATE servers with old's, and counts the rows to which only the partition lacks. A

@@ -207,25 +207,9 @@ func TestIdleThroughTheMove(t *testing.T) {
 	s.migrate("takeover")
 	s.goOn()
 	news("while ours decides")
-	follows := func(n *cyrus.Node) {
-		t.Helper()
-		const complete = "mailbox list synchronization complete"
-		before := strings.Count(strings.Join(n.Log(), "\n"), complete)
-		if err := errors.Join(n.SetMupdate(s.Cluster.Addr("c1", "mupdate")), n.Reload()); err != nil {
-			t.Fatal(err)
-		}
-		if err := eventually(func() error {
-			if strings.Count(strings.Join(n.Log(), "\n"), complete) == before {
-				return errors.New(n.Name + " has not got the map of ours")
-			}
-			return nil
-		}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	follows(fe2)
+	s.turnFrontend(fe2)
 	balancer.Lead(fe2.Addr(cyrus.IMAPPort)) // fe1 is drained: only who is there stays
-	follows(fe1)
+	s.turnFrontend(fe1)
 	news("while the frontends follow ours")
 	s.judge()
 	s.migrate("finalize")

@@ -95,7 +95,7 @@ func New(o Options) (_ *World, err error) {
 	}
 	master := w.Old.Addr(cyrus.MupdatePort)
 	if !o.Machines {
-		if err = w.Heal(); err != nil {
+		if w.line, err = dialogue.Listen(w.net.Host(50)+":"+strconv.Itoa(cyrus.MupdatePort), master); err != nil {
 			return nil, err
 		}
 		master = w.line.Addr()
@@ -160,18 +160,6 @@ func (w *World) fill(mailboxes int) error {
 	return err
 }
 
-// Cut takes ours and old apart; the backends still reach both. Heal joins them again.
-func (w *World) Cut() {
-	w.line.Close()
-	w.line = nil
-}
-
-// Heal opens the way from ours to old.
-func (w *World) Heal() (err error) {
-	w.line, err = dialogue.Listen(w.net.Host(50)+":"+strconv.Itoa(cyrus.MupdatePort), w.Old.Addr(cyrus.MupdatePort))
-	return err
-}
-
 // Close ends all of it.
 func (w *World) Close() error {
 	var err error
@@ -192,17 +180,26 @@ func (w *World) Close() error {
 
 // Lead turns the names of the MUPDATE server of some backends, be1 .., to our coordinators or back to old.
 func (w *World) Lead(toOurs bool, backends ...string) error {
-	addrs := []string{w.Old.Host}
 	if toOurs {
-		addrs = nil
-		for _, id := range w.Cluster.Coordinators() {
-			host, _, err := net.SplitHostPort(w.Cluster.Addr(id, "mupdate"))
-			if err != nil {
-				return err
-			}
-			addrs = append(addrs, host)
-		}
+		return w.LeadTo(w.Cluster.Coordinators(), backends...)
 	}
+	return w.turn([]string{w.Old.Host}, backends)
+}
+
+// LeadTo turns them to some of our nodes.
+func (w *World) LeadTo(nodes []string, backends ...string) error {
+	var addrs []string
+	for _, id := range nodes {
+		host, _, err := net.SplitHostPort(w.Cluster.Addr(id, "mupdate"))
+		if err != nil {
+			return err
+		}
+		addrs = append(addrs, host)
+	}
+	return w.turn(addrs, backends)
+}
+
+func (w *World) turn(addrs, backends []string) error {
 	for _, b := range backends {
 		i, err := strconv.Atoi(b[len("be"):])
 		if err != nil {
