@@ -46,8 +46,10 @@ func TestOldBackendPushes(t *testing.T) {
 				t.Errorf("in %s a push ends with %v, and changes %q", phase, err, changes)
 			}
 		}
-		if _, err := pushByOctets(s.Cluster.Addr("c2", "mupdate"), s.Admin(), s.Password(), be1.Server, own); !errors.Is(err, errNotUs) {
-			t.Errorf("in %s a list in another order does not trouble it: %v", phase, err)
+		// With a list in another order it sends more than it need, and removes nothing.
+		changes, err := pushByOctets(s.Cluster.Addr("c2", "mupdate"), s.Admin(), s.Password(), be1.Server, own)
+		if err != nil || len(changes) == 0 || slices.ContainsFunc(changes, func(c string) bool { return strings.HasPrefix(c, "Remove") }) {
+			t.Errorf("in %s a push against another order ends with %v, and changes %q", phase, err, changes)
 		}
 		s.push(s.Backends()...)
 		if again := s.live(be1); !slices.Equal(again, own) {
@@ -110,10 +112,10 @@ func pushByOctets(addr, user, password, server string, own []string) (changes []
 			continue
 		}
 		switch row, err := c.Find(name); {
+		case errors.As(err, new(*mupdateline.RefusedError)), err == nil && row.Kind == "":
+			changes = append(changes, "Force Activate: "+name)
 		case err != nil:
 			return changes, err
-		case row.Kind == "":
-			changes = append(changes, "Force Activate: "+name)
 		case strings.HasPrefix(row.Location, server+"!"):
 			return changes, fmt.Errorf("%w: %s", errNotUs, name)
 		default:
