@@ -30,7 +30,7 @@ func (m migrator) openGate(t *lead.Term) error {
 		return nil
 	}
 	g := migration.New(migration.Host{
-		Copy: n.replica, Log: n.log, Now: n.now, Submit: t.Batcher.Submit, Read: t.Reader.Read, Notify: n.notifier.Now,
+		Copy: n.replica, Log: n.log, Now: n.now, Lease: n.timing.lease, Submit: t.Batcher.Submit, Read: t.Reader.Read, Notify: n.notifier.Now,
 		Without: m.withoutMaster, Backends: m.knownBackends, Frontends: m.frontends,
 		SignOns: (&signOns{m, make(map[mbox.Server]whereabouts)}).look,
 	}, *n.cfg.Migration)

@@ -19,6 +19,8 @@ type Host struct {
 	Copy *replica.Replica
 	Log  *slog.Logger
 	Now  func() time.Time // the wall clock
+	// Lease is how long the voters' word counts that this node leads: less than they wait before they elect another.
+	Lease time.Duration
 	// Submit puts a unit into the log, Read asks for a linearizable read, Notify tells another node what is committed.
 	Submit func(*commit.Unit) error
 	Read   func(commit.PendingRead) error

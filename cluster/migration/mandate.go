@@ -8,18 +8,24 @@ import (
 	"murder/cluster/outcome"
 )
 
-// mandateLasts is how long the voters' word counts that this node leads: less than they wait before they elect another.
-const mandateLasts = 100 * time.Millisecond
-
 // mandated returns nil if this node has led a moment ago, and so may write to the master. The log refuses a leader that was
 // replaced while it stood still or was cut off; the master knows no terms, and would take its stale write over a newer one.
 func (g *Gate) mandated(ctx context.Context) error {
-	g.mu.Lock()
-	fresh := time.Since(g.mandate) < mandateLasts
-	g.mu.Unlock()
-	if fresh {
-		return nil
+	for {
+		g.mu.Lock()
+		fresh := time.Since(g.mandate) < g.Lease
+		g.mu.Unlock()
+		if fresh {
+			return nil
+		}
+		if err := g.renewMandate(ctx); err != nil {
+			return err
+		}
 	}
+}
+
+// renewMandate asks the voters. Their word counts from the question on: the answer may have lain here while this node stood still.
+func (g *Gate) renewMandate(ctx context.Context) error {
 	asked, confirmed := time.Now(), make(chan error, 1)
 	err := g.Host.Read(commit.PendingRead{Done: func(_ uint64, err error) { confirmed <- err }})
 	if err == nil {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"log/slog"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"murder/cluster/commit"
 	"murder/cluster/outcome"
@@ -57,4 +59,25 @@ func TestReplacedLeaderWritesNothing(t *testing.T) {
 	g.debts["user.a"] = newDebt()
 	g.owe("user.a", g.debts["user.a"], 1)
 	g.keepLane(term, g.laneOf("user.a"))
+}
+
+// A confirmation that comes after the lease does not count. One that comes in time is not asked for twice.
+func TestLateMandate(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		asked := 0
+		g := &Gate{Host: Host{Lease: time.Second, Read: func(p commit.PendingRead) error {
+			after := time.Millisecond
+			if asked++; asked == 1 {
+				after = time.Minute
+			}
+			time.AfterFunc(after, func() { p.Done(0, nil) })
+			return nil
+		}}}
+		for range 2 {
+			if err := g.mandated(t.Context()); err != nil || asked != 2 {
+				t.Errorf("the voters were asked %d times: %v", asked, err)
+			}
+		}
+	})
 }

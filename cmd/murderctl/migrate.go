@@ -204,7 +204,7 @@ func (c *ctl) showStep(cmd *cobra.Command, a admin.MigrationAnswer) error {
 	if a.Applied {
 		switch a.Status.Phase {
 		case admin.PhaseFollow:
-			if s := a.Status; s.Stream == admin.StreamFollowing {
+			if s := a.Status; cmd.Name() == admin.MigrateFollow && s.Stream == admin.StreamFollowing {
 				t.Foot += fmt.Sprintf("\n%d records are here as they are at %s", s.Rows, s.Master)
 			}
 			t.Foot += "\nthe old master decides; murderctl migrate status shows what comes"
