@@ -311,10 +311,7 @@ func (g *Gate) planTakeover(ctx context.Context, p *plan, req admin.MigrationReq
 	p.carryOut = func(context.Context) error {
 		return g.shift(p, func(ctx context.Context) error {
 			if req.OldIsGone {
-				g.mu.Lock()
-				received := g.received
-				g.mu.Unlock()
-				return g.applied.reach(ctx, received)
+				return g.adoptLastWords(ctx)
 			}
 			return g.settled(ctx)
 		})

@@ -46,8 +46,9 @@ type follower struct {
 
 	open      map[mbox.Name]int          // names with writes of ours whose rows may still come
 	authors   map[mbox.Name]mbox.Session // who made the last of these
-	rowsIndex uint64                     // of the last rows in our map
-	silent    time.Time                  // since when the master has answered no write, zero if it did
+	unheard   map[mbox.Name]unheardRow
+	rowsIndex uint64    // of the last rows in our map
+	silent    time.Time // since when the master has answered no write, zero if it did
 	probed    time.Time
 
 	// Rounds: one NOOP for all that came before it.
@@ -62,7 +63,7 @@ type follower struct {
 func (f *follower) init() {
 	f.running = make(chan struct{})
 	f.flows, f.open = make(map[string][]func()), make(map[mbox.Name]int)
-	f.authors = make(map[mbox.Name]mbox.Session)
+	f.authors, f.unheard = make(map[mbox.Name]mbox.Session), make(map[mbox.Name]unheardRow)
 	f.asked, f.wanted, f.arrived = newSignal(), newSignal(), newSignal()
 }
 
@@ -138,11 +139,14 @@ func (g *Gate) passOn(u *commit.Unit, writes []mbox.Write) {
 		results[i].Verdict = v
 	}
 	g.answered(writes)
-	g.soon(func() {
+	g.soon(func(heard bool) {
 		g.setOpen(writes, -1)
 		if err := g.lostMap(); err != nil { // the master has taken it without knowing the name
 			u.Done(nil, 0, outcome.Unknown("%v", err))
 			return
+		}
+		if !heard {
+			g.noteUnheard(writes, results)
 		}
 		answer()
 	})
@@ -344,21 +348,21 @@ func (g *Gate) afterRound(f func(error)) {
 
 // soon calls f after a good round, or after streamPatience: without a stream the master's answer counts all the same, and our
 // map follows later.
-func (g *Gate) soon(f func()) {
+func (g *Gate) soon(f func(heard bool)) {
 	patience, cancel := context.WithTimeout(g.theLine(), streamPatience)
 	g.passing.Add(1)
-	give := func() {
+	give := func(heard bool) {
 		defer g.passing.Done()
-		f()
+		f(heard)
 	}
-	late := context.AfterFunc(patience, give)
+	late := context.AfterFunc(patience, func() { give(false) })
 	var ask func()
 	ask = func() {
 		g.afterRound(func(err error) {
 			switch {
 			case err == nil && late():
 				cancel()
-				give()
+				give(true)
 			case patience.Err() == nil:
 				time.AfterFunc(streamAgain, ask)
 			}
@@ -440,6 +444,7 @@ func (g *Gate) doRound() {
 	if err == nil {
 		g.mu.Lock()
 		g.late, g.silent = begun, time.Time{}
+		g.heard(begun)
 		g.mu.Unlock()
 		g.echoed(round)
 	}

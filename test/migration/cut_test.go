@@ -63,6 +63,7 @@ func TestNoWriteOutlivesACut(t *testing.T) {
 	if err := bring(former, "be2!default"); !errors.Is(err, mbox.ErrUnknownOutcome) {
 		t.Fatalf("across the cut: %v", err)
 	}
+	former.Close()              // its kernel goes on
 	time.Sleep(3 * time.Second) // of the cut
 	heal()
 	if err := bring(next, "be3!default"); err != nil {

@@ -83,7 +83,15 @@ func TestOldDiesWhileItDecides(t *testing.T) {
 // Old dies for good while it decides: ours takes over on the operator's word, and lacks nothing that was acknowledged.
 func TestOldIsGone(t *testing.T) {
 	s := inPhase(t, admin.PhaseFollow, beginAtOurs)
+	// Its last word is an OK, of which the stream tells nothing any more.
+	s.line.Decide(func(l dialogue.Line) dialogue.Fate {
+		if strings.Contains(l.Text, " MAILBOX ") && strings.Contains(l.Text, "user.last") || strings.HasSuffix(l.Text, " UPDATE") {
+			return dialogue.CutBefore
+		}
+		return dialogue.Pass
+	})
 	died := time.Now()
+	s.create(s.Node("be1"), "user.last")
 	s.Old.Kill()
 	time.Sleep(5 * time.Second)
 	s.migrate("takeover", "--old-is-gone")
