@@ -85,17 +85,27 @@ func TestOldIsGone(t *testing.T) {
 	s := inPhase(t, admin.PhaseFollow, beginAtOurs)
 	// Its last word is an OK, of which the stream tells nothing any more.
 	s.line.Decide(func(l dialogue.Line) dialogue.Fate {
-		if strings.Contains(l.Text, " MAILBOX ") && strings.Contains(l.Text, "user.last") || strings.HasSuffix(l.Text, " UPDATE") {
+		if !l.Client && strings.Contains(l.Text, "user.last") || strings.HasSuffix(l.Text, " UPDATE") {
 			return dialogue.CutBefore
 		}
 		return dialogue.Pass
 	})
 	died := time.Now()
-	s.create(s.Node("be1"), "user.last")
+	c, err := mupdateline.Login(s.Cluster.Addr("c2", "mupdate"), s.Admin(), s.Password())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Do("ACTIVATE", "user.last", "be0.rig.test!default", "last\tlrs\t"); err != nil {
+		t.Fatal(err)
+	}
 	s.Old.Kill()
 	time.Sleep(5 * time.Second)
 	s.migrate("takeover", "--old-is-gone")
 	s.excuse(died)
+	if row, err := c.Find("user.last"); err != nil || row.Kind != "MAILBOX" {
+		t.Fatalf("what old has acknowledged is missing: %+v, %v", row, err)
+	}
 	s.goOn()
 	s.judgeAlone()
 }
