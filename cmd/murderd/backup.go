@@ -146,7 +146,10 @@ func backupTime(path string) time.Time {
 
 // ofCluster leaves out the backups of other clusters: they may be all that is left of one that was lost.
 func ofCluster(files []string, id string) []string {
-	return slices.DeleteFunc(files, func(path string) bool { return clusterOf(path) != id })
+	return slices.DeleteFunc(files, func(path string) bool {
+		of := clusterOf(path)
+		return of != id && of != ""
+	})
 }
 
 // clusterOf is the cluster that has made a backup, "" if the file does not tell.
