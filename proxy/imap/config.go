@@ -30,7 +30,7 @@ type Directory interface {
 	// Changes blocks until something after an index is applied; mbox.ErrLagged means that a
 	// fresh View must be taken.
 	Changes(ctx context.Context, after uint64) ([]mbox.Change, uint64, error)
-	// Write changes the map: here, only conditional removals.
+	// Write changes the map: here, only by conditional writes.
 	Write(ctx context.Context, writes []mbox.Write) ([]mbox.Verdict, error)
 	// Synced reports whether the local copy has ever been complete.
 	Synced() bool

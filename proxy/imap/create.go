@@ -47,6 +47,10 @@ func (s *session) create(c *command) error {
 			return err
 		}
 		s.special.forget()
+		if mupdateFailed(x.tagged) {
+			s.rollBack(server, mbox.Entry{}, name)
+			return refusalOf(x.tagged)
+		}
 		if st, _, _ := condition(x.tagged); st == statusNo && s.outgrown(name, server) {
 			return errMoving
 		}

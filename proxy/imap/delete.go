@@ -27,6 +27,10 @@ func (s *session) remove(c *command) error {
 			return false
 		}}
 		err := s.ask(e.Location.Server(), c.verb.idempotent, x, func(string) []byte { return append(bytes.Clone(c.line), "\r\n"...) })
+		if err == nil && mupdateFailed(x.tagged) {
+			s.rollBack(e.Location.Server(), e, "")
+			return nil, refusalOf(x.tagged)
+		}
 		return x, err
 	})
 	if err != nil {
@@ -66,8 +70,7 @@ func (s *session) removeGhosts(gone []mbox.Entry) {
 		view := s.cfg.Directory.View()
 		for _, e := range gone {
 			if now, ok := view.Get(e.Name); ok && now.State == mbox.Active && now.Index == e.Index {
-				writes = append(writes, mbox.Write{Kind: mbox.Remove, Name: e.Name, IfIndex: e.Index,
-					By: mbox.Session{ID: "imap-" + s.id, Identity: string(s.user), Peer: s.peer.String()}})
+				writes = append(writes, mbox.Write{Kind: mbox.Remove, Name: e.Name, IfIndex: e.Index, By: s.origin()})
 			}
 		}
 		return writes

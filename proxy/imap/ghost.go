@@ -66,18 +66,24 @@ func (srv *Server) reconcile(ctx context.Context) {
 	}
 }
 
-// lacks asks a server under our own identity, which must be an administrator's there, because others
-// do not see everything.
+// lacks reports whether a server denies the mailbox of a record.
 func (srv *Server) lacks(ctx context.Context, e mbox.Entry) (bool, error) {
+	line, err := srv.listed(ctx, e)
+	return err == nil && line == "", err
+}
+
+// listed returns the LIST line that a server has for a record, "" if it has none. It asks under our own
+// identity, which must be an administrator's there, because others do not see everything.
+func (srv *Server) listed(ctx context.Context, e mbox.Entry) (string, error) {
 	so, err := srv.connect(ctx, e.Location.Server(), "", "")
 	if err != nil {
-		return false, err
+		return "", err
 	}
 	defer so.nc.Close()
 	so.nc.SetDeadline(time.Now().Add(srv.cfg.Limits.BackendReply))
 	spaces, err := so.ask("NAMESPACE")
 	if err != nil {
-		return false, err
+		return "", err
 	}
 	admin := false
 	for _, line := range spaces {
@@ -86,19 +92,19 @@ func (srv *Server) lacks(ctx context.Context, e mbox.Entry) (bool, error) {
 		admin = admin || len(kinds) == 3 && kinds[0] == ""
 	}
 	if !admin {
-		return false, errors.New("our identity is no administrator there")
+		return "", errors.New("our identity is no administrator there")
 	}
 	name, ok := srv.cfg.Namespace.View("", true, false).External(e.Name)
 	if !ok || strings.ContainsAny(string(name), "*%") {
-		return false, fmt.Errorf("no way to ask for %s", e.Name)
+		return "", fmt.Errorf("no way to ask for %s", e.Name)
 	}
 	found, err := so.ask(`LIST "" ` + astring(string(name)))
 	for _, line := range found {
 		if strings.HasPrefix(line, "* LIST ") {
-			return false, err
+			return line, err
 		}
 	}
-	return err == nil, err
+	return "", err
 }
 
 // takeOff removes records, each only if it is as it was seen.

@@ -43,10 +43,15 @@ func (s *session) rename(c *command) error {
 			return nil, no("CANNOT", "The new place is on another server")
 		}
 		x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendStall, removes: true}
-		return x, s.ask(e.Location.Server(), false, x, func(tag string) []byte {
+		err = s.ask(e.Location.Server(), false, x, func(tag string) []byte {
 			raw := appendName(appendName([]byte(tag+" RENAME"), from), to)
 			return append(raw, "\r\n"...)
 		})
+		if err == nil && mupdateFailed(x.tagged) {
+			s.rollBack(e.Location.Server(), e, name)
+			return nil, refusalOf(x.tagged)
+		}
+		return x, err
 	})
 	if err != nil {
 		return err

@@ -127,6 +127,8 @@ var plain = []struct{ text, code string }{
 	{"over quota", "OVERQUOTA"},
 	{"mupdate", "UNAVAILABLE"},                 // the map could not be told
 	{"no connection to server", "UNAVAILABLE"}, // nor could it be reached
+	{"no authentication to server", "UNAVAILABLE"},
+	{"timed out waiting for server", "UNAVAILABLE"},
 	{"unavailable", "UNAVAILABLE"},
 	{"currently reserved", "UNAVAILABLE"},
 	{"moved to another server", "UNAVAILABLE"},
