@@ -66,7 +66,7 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 			a, err := planStep(ctx, client, do, req)
 			switch {
 			case err != nil:
-				return err
+				return c.showRefusal(ctx, cmd, client, err)
 			case a.Applied: // before
 				return c.showStep(cmd, a)
 			}
@@ -86,7 +86,7 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 			}
 			stop()
 			if err != nil {
-				return err
+				return c.showRefusal(ctx, cmd, client, err)
 			}
 			begun = false
 			if !a.Applied { // something has come up since the plan
@@ -138,6 +138,20 @@ func (c *ctl) mayStep(cmd *cobra.Command, a admin.MigrationAnswer, yes bool) err
 		return codedError{errors.New("nothing was done: see what stands against it"), 1}
 	}
 	return codedError{errors.New("nothing was done: repeat with --yes to do it"), 1}
+}
+
+// showRefusal gives scripts the leader's refusal of a step in the shape of any other obstacle. It returns err.
+func (c *ctl) showRefusal(ctx context.Context, cmd *cobra.Command, client *admin.Client, err error) error {
+	var refusal *admin.Error
+	if output.Format(c.format) != output.JSONFormat || !errors.As(err, &refusal) || refusal.Code >= 500 {
+		return err
+	}
+	status, unknown := client.Migration(ctx)
+	if unknown != nil {
+		return err
+	}
+	return errors.Join(err, c.showStep(cmd, admin.MigrationAnswer{Plan: []string{}, Index: status.Index, Status: status,
+		Obstacles: []admin.Obstacle{{Level: admin.ObstacleStop, Detail: refusal.Message, Next: refusal.Hint}}}))
 }
 
 // goneLimit is how long a backup may keep users waiting whose master is dead: it may not be possible without him.

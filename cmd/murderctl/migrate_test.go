@@ -21,6 +21,7 @@ type migrating struct {
 	later     []admin.Obstacle // that come up after the plan
 	down      int              // coordinators
 	dies      bool             // while it does what it is asked
+	refusal   string           // of every step
 	applied   []string
 	url       string
 }
@@ -67,6 +68,11 @@ func newMigrating(t *testing.T, phase string) *migrating {
 		var req admin.MigrationRequest
 		if err := json.NewDecoder(r.Body).Decode(&req); err != nil || req.By == "" && req.Apply {
 			t.Errorf("%v: %+v", err, req)
+		}
+		if m.refusal != "" {
+			w.WriteHeader(http.StatusConflict)
+			reply(w, admin.Error{Message: m.refusal})
+			return
 		}
 		do := r.PathValue("do")
 		a := admin.MigrationAnswer{Plan: []string{"this is what " + do + " does"}, Index: m.status.Index, Obstacles: m.obstacles}
@@ -130,6 +136,20 @@ func TestMigrateSteps(t *testing.T) {
 	m.dies = true
 	if code, _, stderr := m.run(t, "rollback", "--yes"); code != 2 || !strings.Contains(stderr, "may be done all the same: murderctl migrate status") {
 		t.Errorf("exit %d: %s", code, stderr)
+	}
+}
+
+func TestRefusedStepAsJSON(t *testing.T) {
+	m := newMigrating(t, admin.PhaseFollow)
+	m.refusal = "this cluster does not decide yet"
+	code, stdout, stderr := m.run(t, "finalize", "--yes", "-o", "json")
+	var a admin.MigrationAnswer
+	if err := json.Unmarshal([]byte(stdout), &a); err != nil || code != 1 || !strings.Contains(stderr, m.refusal) {
+		t.Fatalf("exit %d (%v): %s%s", code, err, stdout, stderr)
+	}
+	want := admin.Obstacle{Level: admin.ObstacleStop, Detail: m.refusal}
+	if a.Applied || a.Status.Phase != admin.PhaseFollow || len(a.Obstacles) != 1 || a.Obstacles[0] != want {
+		t.Errorf("the answer is %+v", a)
 	}
 }
 
