@@ -138,6 +138,7 @@ func (g *Gate) passOn(u *commit.Unit, writes []mbox.Write) {
 		}
 		results[i].Verdict = v
 	}
+	acknowledged := time.Now()
 	g.answered(writes)
 	g.soon(func(heard bool) {
 		g.setOpen(writes, -1)
@@ -146,7 +147,7 @@ func (g *Gate) passOn(u *commit.Unit, writes []mbox.Write) {
 			return
 		}
 		if !heard {
-			g.noteUnheard(writes, results)
+			g.noteUnheard(writes, results, acknowledged)
 		}
 		answer()
 	})

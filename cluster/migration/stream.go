@@ -190,6 +190,7 @@ func (g *Gate) streamLost(err error, r *receiver) time.Duration {
 		g.dumps = g.dumps[1:]
 	}
 	if r.refused { // it may have been restored since, and nothing can be changed meanwhile
+		g.dumps = nil // else the restart with its restored map would count as one too many
 		return time.Second + 10*time.Since(r.begun)
 	}
 	g.shrunk = nil
@@ -274,6 +275,7 @@ func (r *receiver) Complete() error {
 	r.whole = true
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.heard(r.begun)
 	g.oldRows = r.dump.size
 	if g.dumpRows = g.oldRows; g.dumpRows > 0 {
 		g.dumpTook = time.Since(g.dumpBegun)

@@ -17,7 +17,7 @@ type unheardRow struct {
 }
 
 // noteUnheard keeps what some writes have made until a round has brought it. A reservation is no mailbox yet.
-func (g *Gate) noteUnheard(writes []mbox.Write, results []fsm.Result) {
+func (g *Gate) noteUnheard(writes []mbox.Write, results []fsm.Result, acknowledged time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for i, w := range writes {
@@ -25,16 +25,18 @@ func (g *Gate) noteUnheard(writes []mbox.Write, results []fsm.Result) {
 		switch {
 		case results[i].Outcome != mbox.Done, w.Kind == mbox.Reserve, !asks(w):
 			continue
+		case g.unheard[w.Name].since.After(acknowledged): // writes that wait for one round give up in any order
+			continue
 		case w.Kind == mbox.Activate:
 			e.State, e.Location, e.ACL = mbox.Active, w.Location, w.ACL
 		case w.Kind == mbox.Deactivate:
 			e.State, e.Location = mbox.Reserved, w.Location
 		}
-		g.unheard[w.Name] = unheardRow{row{e}, time.Now()}
+		g.unheard[w.Name] = unheardRow{row{e}, acknowledged}
 	}
 }
 
-// heard forgets what a good round has brought that began at some time. It is called with mu held.
+// heard forgets what a good round or a dump has brought that began at some time. It is called with mu held.
 func (g *Gate) heard(begun time.Time) {
 	maps.DeleteFunc(g.unheard, func(_ mbox.Name, u unheardRow) bool { return u.since.Before(begun) })
 }
