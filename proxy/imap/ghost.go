@@ -95,11 +95,15 @@ func (srv *Server) listed(ctx context.Context, e mbox.Entry) (string, error) {
 		return "", errors.New("our identity is no administrator there")
 	}
 	name, ok := srv.cfg.Namespace.View("", true, false).External(e.Name)
-	if !ok || strings.ContainsAny(string(name), "*%") {
+	if !ok {
 		return "", fmt.Errorf("no way to ask for %s", e.Name)
 	}
 	found, err := so.ask(`LIST "" ` + astring(string(name)))
+	wild := strings.ContainsAny(string(name), "*%") // then the name finds others besides itself
 	for _, line := range found {
+		if _, other, ok := parseListLine([]byte(line), "LIST"); wild && ok && other != name {
+			continue
+		}
 		if strings.HasPrefix(line, "* LIST ") {
 			return line, err
 		}

@@ -42,13 +42,20 @@ func (s *session) rename(c *command) error {
 		if found && above.Location.Server() != e.Location.Server() {
 			return nil, no("CANNOT", "The new place is on another server")
 		}
-		x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendStall, removes: true}
+		before, complaint := s.cfg.Directory.View(), ""
+		x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendStall, removes: true, take: func(line []byte) bool {
+			if mupdateFailed(line) {
+				complaint = string(line)
+			}
+			return false
+		}}
 		err = s.ask(e.Location.Server(), false, x, func(tag string) []byte {
 			raw := appendName(appendName([]byte(tag+" RENAME"), from), to)
 			return append(raw, "\r\n"...)
 		})
 		if err == nil && mupdateFailed(x.tagged) {
-			s.rollBack(e.Location.Server(), e, name)
+			old, made := s.stoppedAt(before, e, name, complaint)
+			s.rollBack(e.Location.Server(), old, made)
 			return nil, refusalOf(x.tagged)
 		}
 		return x, err

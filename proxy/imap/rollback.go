@@ -3,6 +3,7 @@ package imap
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -35,6 +36,23 @@ func (s *session) rollBack(server mbox.Server, old mbox.Entry, made mbox.Name) {
 		s.log().Warn("a change that broke off may have stayed on the map", "backend", server, "mailbox", old.Name, "new", made,
 			"err", err, "hint", "murderctl doctor")
 	}
+}
+
+// stoppedAt returns the mailbox at which the RENAME of root has broken off, and the name that it was to get.
+//
+// Cyrus: cmd_rename takes root first, then those below it, and stops at a failure with "* NO rename OLD NEW: why", unquoted.
+func (s *session) stoppedAt(before mbox.View, root mbox.Entry, to mbox.Name, complaint string) (old mbox.Entry, made mbox.Name) {
+	old, made = root, to
+	mbox.Subtree(before, root.Name, func(e mbox.Entry) bool {
+		name := to + e.Name[len(root.Name):]
+		source, _ := s.view.External(e.Name)
+		target, _ := s.view.External(name)
+		if e.State == mbox.Active && strings.HasPrefix(complaint, fmt.Sprintf("* NO rename %s %s: ", source, target)) {
+			old, made = e, name
+		}
+		return complaint != ""
+	})
+	return old, made
 }
 
 // restore puts a record back if its name is still free and its server has the mailbox.

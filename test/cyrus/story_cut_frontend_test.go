@@ -5,6 +5,7 @@ package cyrus
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"murder/test/dialogue"
@@ -56,5 +57,24 @@ func TestCutInHalfBehindAFrontend(t *testing.T) {
 			})
 		}
 	}
+	t.Run("RENAME of a tree, at a folder with an awkward name", func(t *testing.T) {
+		for _, name := range []string{"tree", "tree.a b", "tree.a*", "tree.z"} {
+			ok(t, u1, `CREATE "INBOX.%s"`, name)
+		}
+		var renamed atomic.Int32
+		relay.Decide(answered("ACTIVATE", func() dialogue.Fate {
+			if renamed.Add(1) == 3 {
+				return dialogue.CutBefore
+			}
+			return dialogue.Pass
+		}))
+		refused(t, u1, "RENAME INBOX.tree INBOX.wood")
+		relay.Decide(nil)
+		for _, name := range []string{"wood", "wood.a b", "tree.a*", "tree.z"} {
+			ok(t, u1, `STATUS "INBOX.%s" (MESSAGES)`, name)
+		}
+		ok(t, u1, `RENAME "INBOX.tree.a*" "INBOX.wood.a*"`)
+		ok(t, u1, "RENAME INBOX.tree.z INBOX.wood.z")
+	})
 	m.push(t, be1) // clears what is left in the tree of deleted mailboxes
 }
