@@ -10,7 +10,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
-	"murder/test/loopback"
+	"murder/test/kit/loopback"
 )
 
 const bootSecret = "sixteen octets and more"

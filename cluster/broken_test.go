@@ -11,8 +11,8 @@ import (
 	"murder/cluster/lead"
 	"murder/fsm"
 	"murder/internal/mbox"
-	"murder/test/history"
-	"murder/test/seed"
+	"murder/test/kit/history"
+	"murder/test/kit/seed"
 )
 
 // Builds that are broken on purpose. Under the same events the histories of a sound one are linearizable, and those

@@ -14,8 +14,8 @@ import (
 
 	"murder/cluster/outcome"
 	"murder/internal/mbox"
-	"murder/test/history"
-	"murder/test/seed"
+	"murder/test/kit/history"
+	"murder/test/kit/seed"
 )
 
 // chaosNames is few, so that clients meet.

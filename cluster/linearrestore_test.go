@@ -9,8 +9,8 @@ import (
 
 	"murder/fsm"
 	"murder/internal/mbox"
-	"murder/test/history"
-	"murder/test/seed"
+	"murder/test/kit/history"
+	"murder/test/kit/seed"
 )
 
 // A restore from a backup, while everybody writes and reads, is a write like any other to each name that it does not

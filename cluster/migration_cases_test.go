@@ -12,7 +12,7 @@ import (
 	"murder/cluster/migration"
 	"murder/internal/mbox"
 	"murder/mupdate/migrate"
-	"murder/test/oldmaster"
+	"murder/test/kit/oldmaster"
 )
 
 // besideMaster is a cluster beside a master that is asked over the wire.

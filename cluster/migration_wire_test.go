@@ -10,7 +10,7 @@ import (
 	"murder/cluster/migration"
 	"murder/internal/mbox"
 	"murder/mupdate/migrate"
-	"murder/test/oldmaster"
+	"murder/test/kit/oldmaster"
 )
 
 // The whole way over the wire, there and back, beside a master that dies of what Cyrus's dies of.

@@ -11,7 +11,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/internal/mbox"
-	"murder/test/slowlink"
+	"murder/test/kit/slowlink"
 )
 
 // Nodes with a slow link between them work together, though what they send takes longer than any may be silent: a new one

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
-	"murder/test/oldmaster"
+	"murder/test/kit/oldmaster"
 )
 
 // A master that tells nothing by itself tells all when it is asked, to each of many who ask at once.

@@ -15,7 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"murder/internal/mbox"
-	"murder/test/oldmaster"
+	"murder/test/kit/oldmaster"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

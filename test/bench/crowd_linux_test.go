@@ -13,7 +13,7 @@ import (
 
 	"murder/internal/mbox"
 	"murder/mupdate"
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // crowd are the sessions that a node holds at a time, and how many of them follow the map.

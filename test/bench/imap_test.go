@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // onPaths runs a benchmark on a backend directly and through the frontend.

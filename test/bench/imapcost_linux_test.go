@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"murder/internal/mbox"
-	"murder/test/harness"
-	"murder/test/imapline"
-	"murder/test/loopback"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+	"murder/test/kit/loopback"
 )
 
 // stubWorld is a frontend of ours, and the peers that are here, in front of a backend that costs nothing.

@@ -12,7 +12,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/mbox"
 	"murder/proxy/imap"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // How long does LIST "" "*" take, from the command to the last line, for a user with 5 folders, and for one

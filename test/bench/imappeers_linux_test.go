@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/imapline"
-	"murder/test/loopback"
+	"murder/test/kit/imapline"
+	"murder/test/kit/loopback"
 )
 
 // operation is something that users do all day, on a connection that is kept, or (session) on a new one

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"murder/mupdate"
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/lmtpline"
+	"murder/test/kit/lmtpline"
 )
 
 func dialLMTP(addr string) func(int) (*lmtpline.Conn, error) {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/lmtpline"
-	"murder/test/loopback"
+	"murder/test/kit/lmtpline"
+	"murder/test/kit/loopback"
 )
 
 // What of a backend's rate of deliveries of 2 kB is left through the frontend, for one recipient, for

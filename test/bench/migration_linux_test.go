@@ -13,9 +13,9 @@ import (
 	"murder/internal/mbox"
 	"murder/mupdate"
 	"murder/test/cyrus"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
+	"murder/test/kit/mupdateline"
 	"murder/test/migration"
-	"murder/test/mupdateline"
 )
 
 // moving starts a Cyrus Murder with our cluster beside it.

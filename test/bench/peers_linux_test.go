@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"murder/internal/tlsconf"
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // The proxies that a site could use instead, where they are installed or unpacked: $MURDER_BENCH_PEERS is a

@@ -20,8 +20,8 @@ import (
 	"murder/internal/auth/ldap"
 	"murder/internal/auth/oidc"
 	"murder/internal/tlsconf"
-	"murder/test/harness"
-	"murder/test/imapline"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
 )
 
 const (

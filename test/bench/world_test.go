@@ -14,9 +14,9 @@ import (
 	"murder/internal/mbox"
 	"murder/mupdate"
 	"murder/test/cyrus"
-	"murder/test/harness"
-	"murder/test/imapline"
-	"murder/test/loopback"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+	"murder/test/kit/loopback"
 )
 
 const (

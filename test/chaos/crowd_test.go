@@ -13,8 +13,8 @@ import (
 
 	"murder/internal/mbox"
 	"murder/mupdate"
-	"murder/test/harness"
-	"murder/test/history"
+	"murder/test/kit/harness"
+	"murder/test/kit/history"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // A coordinator whose files were changed while it was stopped ends at once with code 76 and the

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/harness"
-	"murder/test/ledger"
+	"murder/test/kit/harness"
+	"murder/test/kit/ledger"
 )
 
 // The leader's disk is full: it ends with code 74, and another leads in less than two seconds.

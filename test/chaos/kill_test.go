@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/harness"
-	"murder/test/ledger"
+	"murder/test/kit/harness"
+	"murder/test/kit/ledger"
 )
 
 // The leader is stopped like a machine that swaps, wakes, and is killed: everybody saw one map.

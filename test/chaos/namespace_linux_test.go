@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // alone runs a test again in network and mount namespaces of its own, with programs that are built with some

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // Packets are lost, one way and both ways, and late, between real processes in networks of their own.

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/harness"
-	"murder/test/history"
-	"murder/test/ledger"
-	"murder/test/seed"
+	"murder/test/kit/harness"
+	"murder/test/kit/history"
+	"murder/test/kit/ledger"
+	"murder/test/kit/seed"
 )
 
 // report is what came of one test: one line, shown when all have run.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"murder/cluster/outcome"
-	"murder/test/harness"
-	"murder/test/ledger"
+	"murder/test/kit/harness"
+	"murder/test/kit/ledger"
 )
 
 // storm is a cluster on which one fault after the other falls, drawn by a seed, while a crowd reads and writes

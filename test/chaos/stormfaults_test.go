@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"murder/test/harness"
-	"murder/test/history"
+	"murder/test/kit/harness"
+	"murder/test/kit/history"
 )
 
 func undecided(err error) bool { return errors.Is(err, history.ErrUndecided) }

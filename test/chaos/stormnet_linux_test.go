@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // A storm of faults on processes, on the network between them, and on their disks.

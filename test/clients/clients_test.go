@@ -17,7 +17,7 @@ import (
 
 	"murder/test/cyrus"
 	"murder/test/imapcyrus"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 var world *imapcyrus.World

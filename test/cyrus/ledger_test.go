@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/ledger"
+	"murder/test/kit/ledger"
 )
 
 // The ledger itself, at Cyrus's own master, which keeps what it has promised when it is killed and

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"murder/test/dialogue"
+	"murder/test/kit/dialogue"
 )
 
 // when lets do decide about one moment of every dialogue: the line in which a client sends the

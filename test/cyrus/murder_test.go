@@ -13,12 +13,12 @@ import (
 	"time"
 
 	operator "murder/cluster/admin"
-	"murder/test/dialogue"
-	"murder/test/harness"
-	"murder/test/imapline"
-	"murder/test/lmtpline"
-	"murder/test/loopback"
-	"murder/test/mupdateline"
+	"murder/test/kit/dialogue"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+	"murder/test/kit/lmtpline"
+	"murder/test/kit/loopback"
+	"murder/test/kit/mupdateline"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 const (

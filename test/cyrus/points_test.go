@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/dialogue"
-	"murder/test/loopback"
+	"murder/test/kit/dialogue"
+	"murder/test/kit/loopback"
 )
 
 // What Cyrus 3.6 to 3.12 really do, where its source left a doubt. These tests have Cyrus on both ends:

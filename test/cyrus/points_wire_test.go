@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"murder/internal/mbox"
-	"murder/test/loopback"
+	"murder/test/kit/loopback"
 )
 
 // taught starts a rig whose MUPDATE server is a scribe.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/test/loopback"
+	"murder/test/kit/loopback"
 )
 
 // Ports of every node, on its own address.

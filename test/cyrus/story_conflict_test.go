@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	operator "murder/cluster/admin"
-	"murder/test/mupdateline"
+	"murder/test/kit/mupdateline"
 )
 
 // One name on two backends. The second to CREATE it is refused and keeps nothing.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"murder/test/dialogue"
+	"murder/test/kit/dialogue"
 )
 
 // A user's change is cut off between backend and map, at each of its steps. The frontend tells him to try again, his folders

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/dialogue"
+	"murder/test/kit/dialogue"
 )
 
 // The session is cut off in the middle of a CREATE, at each of its steps. The backend takes everything

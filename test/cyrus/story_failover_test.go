@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // The leader is killed while a backend makes mailboxes. What the backend said OK to is in the map;

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"murder/test/lmtpline"
+	"murder/test/kit/lmtpline"
 )
 
 // A Cyrus frontend of the old installation follows one of our nodes and serves the same mailboxes:

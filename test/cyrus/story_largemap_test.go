@@ -13,7 +13,7 @@ import (
 
 	"murder/internal/mbox"
 	"murder/mupdate"
-	"murder/test/lmtpline"
+	"murder/test/kit/lmtpline"
 )
 
 // largeMap is how many mailboxes of a server that is not there fill the map, unless MURDER_LARGE_MAP

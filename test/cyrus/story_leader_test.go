@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // The leader is killed at the very moment in which a backend's command arrives, once for every kind

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/test/lmtpline"
+	"murder/test/kit/lmtpline"
 )
 
 // readMail is a user's session with Python's imaplib: prints the folders and the subjects in INBOX.

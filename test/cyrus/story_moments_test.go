@@ -12,8 +12,8 @@ import (
 	"time"
 
 	operator "murder/cluster/admin"
-	"murder/test/dialogue"
-	"murder/test/imapline"
+	"murder/test/kit/dialogue"
+	"murder/test/kit/imapline"
 )
 
 // moment is one MUPDATE command of an operation, the nth of those that the backends send for it: the leader is

@@ -12,8 +12,8 @@ import (
 
 	"murder/internal/mbox"
 	"murder/mupdate/migrate"
-	"murder/test/mupdateline"
-	"murder/test/oldmaster"
+	"murder/test/kit/mupdateline"
+	"murder/test/kit/oldmaster"
 )
 
 // The small master of other tests answers as the installed Cyrus does.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"murder/internal/mbox"
-	"murder/test/seed"
+	"murder/test/kit/seed"
 )
 
 // crowded are names that Cyrus's slave mixes up when it merges a dump, because it compares by octets what is sorted

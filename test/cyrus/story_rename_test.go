@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"murder/test/dialogue"
+	"murder/test/kit/dialogue"
 )
 
 // A rename onto a name that another backend holds: Cyrus deletes the old name in the map before it

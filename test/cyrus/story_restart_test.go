@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // Backends and coordinators come back in every order; nothing is forgotten and nothing is wiped.

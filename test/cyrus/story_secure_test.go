@@ -16,9 +16,9 @@ import (
 
 	"github.com/pires/go-proxyproto"
 
-	"murder/test/dialogue"
-	"murder/test/loopback"
-	"murder/test/mupdateline"
+	"murder/test/kit/dialogue"
+	"murder/test/kit/loopback"
+	"murder/test/kit/mupdateline"
 )
 
 // serverFlags give every node the server's certificate.

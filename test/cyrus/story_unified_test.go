@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // A unified Murder: every server has mailboxes and is a frontend to the others. With Cyrus's own master

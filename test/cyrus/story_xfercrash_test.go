@@ -5,8 +5,8 @@ package cyrus
 import (
 	"testing"
 
-	"murder/test/dialogue"
-	"murder/test/imapline"
+	"murder/test/kit/dialogue"
+	"murder/test/kit/imapline"
 )
 
 // moving prepares a user with a folder and a message on be1, and returns be1's administrator, the

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"murder/test/cyrus"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // Addresses of a site with domains, "/" between levels, forgiving names and somebody who gets the rest.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"murder/internal/mbox"
-	"murder/test/harness"
-	"murder/test/lmtpline"
+	"murder/test/kit/harness"
+	"murder/test/kit/lmtpline"
 )
 
 // A mailbox is made through one node, and mail for it comes to another at once: it must not bounce.

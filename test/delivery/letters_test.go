@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"murder/test/cyrus"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // letters makes messages by their numbers, the same ones whenever it is asked, so that what arrives can be told

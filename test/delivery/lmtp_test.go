@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/dialogue"
+	"murder/test/kit/dialogue"
 )
 
 // What an MTA says to us, and what Cyrus makes of it.

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"murder/internal/mbox"
-	"murder/test/harness"
-	"murder/test/imapline"
-	"murder/test/loopback"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+	"murder/test/kit/loopback"
 )
 
 // A record names the first frontend itself, whether its operator has foreseen that (backends.self) or only the

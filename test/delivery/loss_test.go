@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/seed"
+	"murder/test/kit/seed"
 )
 
 // Backends, frontends and the leader are killed at random while mail comes in from Postfix and from a

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // postfix is an instance of Postfix with files of its own, made of deploy/postfix.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/lmtpline"
+	"murder/test/kit/lmtpline"
 )
 
 // ledger is what senders were told. Its keys are "ID RCPT".

@@ -17,10 +17,10 @@ import (
 
 	"murder/mupdate"
 	"murder/test/cyrus"
-	"murder/test/dialogue"
-	"murder/test/harness"
-	"murder/test/imapline"
-	"murder/test/loopback"
+	"murder/test/kit/dialogue"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+	"murder/test/kit/loopback"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

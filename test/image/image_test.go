@@ -16,8 +16,8 @@ import (
 
 	"murder/internal/config"
 	"murder/internal/tlsconf"
-	"murder/test/imapline"
-	"murder/test/lmtpline"
+	"murder/test/kit/imapline"
+	"murder/test/kit/lmtpline"
 )
 
 const (

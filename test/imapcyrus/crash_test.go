@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // 96, 97: $MURDER_ROUNDS times, by default 6, messages are moved from be1 to be2 while one of the three servers that take part is killed at

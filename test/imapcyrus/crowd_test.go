@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // setting is a number from the environment.

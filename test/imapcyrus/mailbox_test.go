@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 func TestMailboxes(t *testing.T) {

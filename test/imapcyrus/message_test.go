@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 func TestMessages(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"murder/internal/mbox"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 var referral = regexp.MustCompile(`^\[REFERRAL imap://;AUTH=\*@([^/]+)/([^]]*)\] `)

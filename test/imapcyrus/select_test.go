@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 func TestGeneral(t *testing.T) {

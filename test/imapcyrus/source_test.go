@@ -10,7 +10,7 @@ import (
 
 	"murder/internal/tlsconf"
 
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // Users whom only Cyrus knows log in through a real saslauthd on one frontend, and by their own backend's

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"murder/test/cyrus"
-	"murder/test/harness"
-	"murder/test/imapline"
-	"murder/test/loopback"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+	"murder/test/kit/loopback"
 )
 
 // space is a frontend before two backends with a namespace other than that of the world, and without the rest of it.

@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/harness"
-	"murder/test/imapline"
-	"murder/test/loopback"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+	"murder/test/kit/loopback"
 )
 
 // warmWorld is two frontends before two backends. The first keeps connections for as long as it does by default, the

@@ -13,8 +13,8 @@ import (
 
 	"murder/internal/tlsconf"
 	"murder/test/cyrus"
-	"murder/test/harness"
-	"murder/test/loopback"
+	"murder/test/kit/harness"
+	"murder/test/kit/loopback"
 )
 
 // Password is that of every account.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // world is the system all stories share.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/manual"
+	"murder/test/kit/manual"
 )
 
 const password = "correct horse"

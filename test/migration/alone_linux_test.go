@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"murder/test/cyrus"
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // alone tells a story again in a process that has a network of its own, and reports whether this is that process.

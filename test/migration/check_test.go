@@ -15,7 +15,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/test/cyrus"
-	"murder/test/mupdateline"
+	"murder/test/kit/mupdateline"
 )
 
 // Five things are wrong in old's map. A check names these, and nothing that is right, although the site goes on working.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/test/dialogue"
-	"murder/test/mupdateline"
+	"murder/test/kit/dialogue"
+	"murder/test/kit/mupdateline"
 )
 
 // start begins a world that follows old already, under load.

@@ -14,7 +14,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/test/cyrus"
-	"murder/test/mupdateline"
+	"murder/test/kit/mupdateline"
 )
 
 // Old is followed under load: a change is here within a quarter of a second.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // How often the load does what. It is a ceiling: who waits for an answer asks nothing else, and nobody makes up for

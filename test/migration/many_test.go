@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/test/mupdateline"
+	"murder/test/kit/mupdateline"
 )
 
 // makeMany sends changes through ours as fast as it takes them: each of several backends' sessions makes mailboxes, and

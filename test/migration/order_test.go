@@ -11,7 +11,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/test/cyrus"
-	"murder/test/mupdateline"
+	"murder/test/kit/mupdateline"
 )
 
 // A backend of Cyrus 2.5 pushes its list twice in each phase. Its order of names is that of their octets, which ours is told.

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"murder/test/imapline"
-	"murder/test/lmtpline"
+	"murder/test/kit/imapline"
+	"murder/test/kit/lmtpline"
 )
 
 // kind says what an answer was about.

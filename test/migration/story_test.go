@@ -14,7 +14,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/test/cyrus"
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/mupdateline"
+	"murder/test/kit/mupdateline"
 )
 
 // Tally is what a run is judged by.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"murder/test/cyrus"
-	"murder/test/dialogue"
-	"murder/test/imapline"
+	"murder/test/kit/dialogue"
+	"murder/test/kit/imapline"
 )
 
 // questions are what a mail client asks when it starts.

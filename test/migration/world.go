@@ -15,10 +15,10 @@ import (
 
 	"murder/cluster/admin"
 	"murder/test/cyrus"
-	"murder/test/dialogue"
-	"murder/test/harness"
-	"murder/test/loopback"
-	"murder/test/mupdateline"
+	"murder/test/kit/dialogue"
+	"murder/test/kit/harness"
+	"murder/test/kit/loopback"
+	"murder/test/kit/mupdateline"
 )
 
 // Options say what a world holds.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	adminapi "murder/cluster/admin"
-	"murder/test/harness"
-	"murder/test/loopback"
+	"murder/test/kit/harness"
+	"murder/test/kit/loopback"
 )
 
 // fleet is nodes that automation has set up, each with the same file but for its name and address.

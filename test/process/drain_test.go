@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/harness"
-	"murder/test/mupdateline"
+	"murder/test/kit/harness"
+	"murder/test/kit/mupdateline"
 )
 
 // A frontend that is drained lets its clients go as when it is stopped, and takes them again afterwards.

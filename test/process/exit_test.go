@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // Monitoring and scripts go by these exit codes; they are a promise. docs/exit-codes.md has the whole table.

@@ -10,8 +10,8 @@ import (
 
 	adminapi "murder/cluster/admin"
 	"murder/cluster/identity"
-	"murder/test/harness"
-	"murder/test/ledger"
+	"murder/test/kit/harness"
+	"murder/test/kit/ledger"
 )
 
 // authorities returns what each node trusts.

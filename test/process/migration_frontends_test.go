@@ -8,8 +8,8 @@ import (
 	"time"
 
 	adminapi "murder/cluster/admin"
-	"murder/test/harness"
-	"murder/test/oldmaster"
+	"murder/test/kit/harness"
+	"murder/test/kit/oldmaster"
 )
 
 // A Cyrus frontend counts as led over when it follows any node of ours, and only then.

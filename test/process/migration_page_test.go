@@ -13,9 +13,9 @@ import (
 
 	"murder/internal/config"
 	"murder/internal/mbox"
-	"murder/test/harness"
-	"murder/test/manual"
-	"murder/test/oldmaster"
+	"murder/test/kit/harness"
+	"murder/test/kit/manual"
+	"murder/test/kit/oldmaster"
 )
 
 // reader types what the page on migration says, at a site whose other machines are files.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	adminapi "murder/cluster/admin"
-	"murder/test/harness"
-	"murder/test/loopback"
-	"murder/test/oldmaster"
+	"murder/test/kit/harness"
+	"murder/test/kit/loopback"
+	"murder/test/kit/oldmaster"
 )
 
 // The status says by which mechanism a backend signs on at any node, and names one that leaves after the greeting.

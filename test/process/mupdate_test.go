@@ -17,8 +17,8 @@ import (
 	"github.com/xdg-go/scram"
 
 	"murder/internal/tlsconf"
-	"murder/test/harness"
-	"murder/test/mupdateline"
+	"murder/test/kit/harness"
+	"murder/test/kit/mupdateline"
 )
 
 func session(t *testing.T, addr, user string) *mupdateline.Conn {

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	adminapi "murder/cluster/admin"
-	"murder/test/harness"
-	"murder/test/mupdateline"
+	"murder/test/kit/harness"
+	"murder/test/kit/mupdateline"
 )
 
 // desk is an operator at one node.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/harness"
-	"murder/test/ledger"
+	"murder/test/kit/harness"
+	"murder/test/kit/ledger"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"murder/cluster"
-	"murder/test/harness"
-	"murder/test/mupdateline"
+	"murder/test/kit/harness"
+	"murder/test/kit/mupdateline"
 )
 
 // Two of three coordinators are lost for good. The one that is left is made the only voter, the

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // Every thread of a node may sleep longer than it asks for, those of the runtime first.

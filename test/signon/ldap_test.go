@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"murder/internal/auth/authtest"
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 // campus is a directory of the documentation's kind, and a frontend before it.

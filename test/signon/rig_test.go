@@ -16,8 +16,8 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 
-	"murder/test/harness"
-	"murder/test/imapline"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

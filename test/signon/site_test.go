@@ -15,9 +15,9 @@ import (
 
 	"murder/internal/auth/authtest"
 	"murder/test/cyrus"
-	"murder/test/harness"
-	"murder/test/imapline"
-	"murder/test/loopback"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+	"murder/test/kit/loopback"
 )
 
 // site is a university: a directory that permits protocols, an issuer, tickets, app passwords, and a real Cyrus backend

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"murder/internal/auth/authtest"
-	"murder/test/imapline"
+	"murder/test/kit/imapline"
 )
 
 // Tokens open all three protocols, and whatever a client says to a refusal, it hears of it once and goes on.

@@ -18,7 +18,7 @@ import (
 
 	"murder/internal/mbox"
 	"murder/mupdate"
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 const patience = 30 * time.Second

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/test/harness"
+	"murder/test/kit/harness"
 )
 
 var (

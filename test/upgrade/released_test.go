@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/harness"
-	"murder/test/ledger"
+	"murder/test/kit/harness"
+	"murder/test/kit/ledger"
 )
 
 // What the first release has stored opens whole: coordinators, a frontend, an agent and a backup. On the way its nodes

@@ -20,8 +20,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/fsm"
-	"murder/test/harness"
-	"murder/test/ledger"
+	"murder/test/kit/harness"
+	"murder/test/kit/ledger"
 )
 
 const (

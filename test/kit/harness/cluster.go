@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/test/loopback"
+	"murder/test/kit/loopback"
 )
 
 const (

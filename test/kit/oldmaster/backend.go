@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"murder/internal/mbox"
-	"murder/test/mupdateline"
+	"murder/test/kit/mupdateline"
 )
 
 // Backend makes changes as a Cyrus backend does: a new connection for each, to whatever address the name of its master

@@ -18,7 +18,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/mbox"
-	"murder/test/loopback"
+	"murder/test/kit/loopback"
 )
 
 // Who may sign on, and how.

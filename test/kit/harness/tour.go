@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"murder/test/loopback"
+	"murder/test/kit/loopback"
 )
 
 // Tour plays the guided tour of `murderd dev` and returns what it wrote if it did not end well.

@@ -8,7 +8,7 @@ import (
 	"go.uber.org/goleak"
 
 	"murder/internal/mbox"
-	"murder/test/mupdateline"
+	"murder/test/kit/mupdateline"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
