@@ -15,7 +15,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cmd/murderctl/output"
-	"murder/internal/config"
+	"murder/internal/config/cyrusimport"
 )
 
 // levelGood is an obstacle that is none.
@@ -203,7 +203,7 @@ func (c *ctl) checkBackend(cmd *cobra.Command, server, line string, limit time.D
 	}
 	var found []admin.Obstacle
 	for name, value := range a.options {
-		if config.CyrusForcesMechs(name, a.options["mupdate_server"]) && !ourMechs.MatchString(value) {
+		if cyrusimport.ForcesMechs(name, a.options["mupdate_server"]) && !ourMechs.MatchString(value) {
 			found = append(found, stop("allow SCRAM-SHA-256 there before it is led over", "%s: %s allows no sign-on that this cluster offers", name, value))
 		}
 	}
@@ -337,7 +337,7 @@ func readAnswer(said string) answer {
 			a.options[name] = strings.TrimSpace(value)
 		case word == "version":
 			a.version = strings.TrimPrefix(strings.TrimSpace(rest), "version: ")
-			a.order = config.CyrusOrder(a.version, strings.HasPrefix(a.options["improved_mboxlist_sort"], "y"))
+			a.order = cyrusimport.Order(a.version, strings.HasPrefix(a.options["improved_mboxlist_sort"], "y"))
 		case word == "exit":
 			a.exit = rest
 		case len(a.other) < 5:

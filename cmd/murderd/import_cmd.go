@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/internal/atomicfile"
-	"murder/internal/config"
+	"murder/internal/config/cyrusimport"
 )
 
 func newConfigImport() *cobra.Command {
@@ -33,21 +33,21 @@ func newConfigImport() *cobra.Command {
 	backends := f.StringArray("backend", nil, "imapd.conf `file` of a backend, with its version of Cyrus behind it if that is known (FILE=3.4); repeatable")
 	secrets := f.String("secrets", "/etc/murder/secrets", "`directory` for passwords")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		options, err := config.ReadIMAPDConf(*imapd)
+		options, err := cyrusimport.ReadIMAPDConf(*imapd)
 		if err != nil {
 			return err
 		}
 		if len(options) == 0 {
 			fmt.Fprintln(cmd.ErrOrStderr(), *imapd+": holds no option")
 		}
-		var services []config.CyrusService
+		var services []cyrusimport.Service
 		if *cyrus != "" {
 			file, err := os.Open(*cyrus)
 			if err != nil {
 				return err
 			}
 			defer file.Close()
-			if services, err = config.ReadCyrusConf(file); err != nil {
+			if services, err = cyrusimport.ReadCyrusConf(file); err != nil {
 				return fmt.Errorf("%s: %w", *cyrus, err)
 			}
 			if len(services) == 0 {
@@ -55,9 +55,9 @@ func newConfigImport() *cobra.Command {
 			}
 		}
 		if len(*backends) > 0 && len(services) == 0 {
-			services = []config.CyrusService{{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true}}
+			services = []cyrusimport.Service{{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true}}
 		}
-		in := config.FromCyrus(options, services, *secrets)
+		in := cyrusimport.Translate(options, services, *secrets)
 		if len(*backends) > 0 {
 			if !in.Config.Votes() {
 				return usageError{fmt.Errorf("%s is of no MUPDATE master but of a %s: --backend goes with a master's", *imapd, in.Config.Node.Role)}
@@ -92,20 +92,20 @@ func newConfigImport() *cobra.Command {
 	return cmd
 }
 
-func readBackends(args []string) (files []config.CyrusBackend, err error) {
+func readBackends(args []string) (files []cyrusimport.Backend, err error) {
 	for _, arg := range args {
 		file, version, _ := strings.Cut(arg, "=")
-		if version != "" && !config.IsCyrusVersion(version) {
+		if version != "" && !cyrusimport.IsVersion(version) {
 			return nil, usageError{fmt.Errorf("--backend %s: %q is no version of Cyrus, such as 3.4", arg, version)}
 		}
-		options, err := config.ReadIMAPDConf(file)
+		options, err := cyrusimport.ReadIMAPDConf(file)
 		if err != nil {
 			return nil, err
 		}
 		if len(options) == 0 {
 			return nil, fmt.Errorf("%s: holds no option", file)
 		}
-		files = append(files, config.CyrusBackend{Options: options, Version: version})
+		files = append(files, cyrusimport.Backend{Options: options, Version: version})
 	}
 	return files, nil
 }

@@ -52,14 +52,3 @@ func (c *Config) validateReferrals(k *checker) {
 		}
 	}
 }
-
-// referrals says which clients are sent to the backends. ManageSieve's have an option of their own.
-//
-// Cyrus: imapd refers those who ask for it unless it is told not to.
-func (t *translation) referrals() {
-	disabled, _ := t.first("proxyd_disable_mailbox_referrals")
-	status, _ := t.first("proxyd_allow_status_referral")
-	imap := &t.in.Config.IMAP
-	imap.Referrals = !on(disabled) && (disabled != "" || on(status))
-	imap.ReferralStatus = imap.Referrals && on(status)
-}

@@ -1,4 +1,5 @@
-package config
+// Package cyrusimport translates the imapd.conf and cyrus.conf of a Cyrus host into our configuration.
+package cyrusimport
 
 import (
 	"cmp"
@@ -13,15 +14,14 @@ import (
 	"strconv"
 	"strings"
 
+	"murder/internal/config"
 	"murder/internal/textfile"
 )
-
-// Import turns the files of a Cyrus frontend or MUPDATE master into ours.
 
 // Imported is the result: a configuration, the secrets that belong into files of their own, and what
 // could not be taken over.
 type Imported struct {
-	Config *Config
+	Config *config.Config
 	// Secrets are passwords by the path that the configuration names for them.
 	Secrets map[string]string
 	// Notes say, one each, which option was left out and why, or what to check.
@@ -97,8 +97,8 @@ func logicalLines(text string) iter.Seq2[int, string] {
 	}
 }
 
-// CyrusService is one line of the SERVICES section of a cyrus.conf.
-type CyrusService struct {
+// Service is one line of the SERVICES section of a cyrus.conf.
+type Service struct {
 	Name, Program, Listen string
 	TLS                   bool   // from the first octet
 	Master                bool   // mupdate -m
@@ -108,12 +108,12 @@ type CyrusService struct {
 }
 
 // ReadCyrusConf reads the services of a cyrus.conf.
-func ReadCyrusConf(r io.Reader) ([]CyrusService, error) {
+func ReadCyrusConf(r io.Reader) ([]Service, error) {
 	data, err := textfile.From(r, "cyrus.conf")
 	if err != nil {
 		return nil, err
 	}
-	var services []CyrusService
+	var services []Service
 	section, n := "", 0
 	for text := range strings.SplitSeq(string(data), "\n") {
 		n++
@@ -144,7 +144,7 @@ func ReadCyrusConf(r io.Reader) ([]CyrusService, error) {
 	return services, nil
 }
 
-func parseService(text string) (s CyrusService, err error) {
+func parseService(text string) (s Service, err error) {
 	text = strings.ReplaceAll(text, "\t", " ")
 	name, rest, _ := strings.Cut(text, " ")
 	s.Name = name
@@ -214,7 +214,7 @@ var cyrusPorts = map[string]int{"imap": 143, "imaps": 993, "pop3": 110, "pop3s":
 	"nntp": 119, "nntps": 563, "kpop": 1109}
 
 // address translates listen= of cyrus.conf: a path, [host:]port or [host:]service name.
-func (s CyrusService) address() (string, error) {
+func (s Service) address() (string, error) {
 	if strings.HasPrefix(s.Listen, "/") {
 		return s.Listen, nil
 	}
@@ -235,28 +235,28 @@ func (s CyrusService) address() (string, error) {
 	return net.JoinHostPort(host, strconv.Itoa(port)), nil
 }
 
-// FromCyrus makes a configuration of the options and services of a Cyrus host. secretsDir is where
+// Translate makes a configuration of the options and services of a Cyrus host. secretsDir is where
 // passwords shall be kept.
-func FromCyrus(options []Option, services []CyrusService, secretsDir string) Imported {
+func Translate(options []Option, services []Service, secretsDir string) Imported {
 	t := &translation{dir: secretsDir, options: map[string]Option{}}
 	// Of an option that stands more than once, the last counts.
 	for _, o := range options {
 		t.options[o.Key] = o
 	}
 	t.clean()
-	t.in.Config, t.in.Secrets = Default(t.role(services)), map[string]string{}
+	t.in.Config, t.in.Secrets = config.Default(t.role(services)), map[string]string{}
 	t.known = counterpartsIn(t.in.Config)
 	t.general()
-	if t.in.Config.Node.Role == Agent {
+	if t.in.Config.Node.Role == config.Agent {
 		t.agent()
 		return t.in
 	}
-	if t.in.Config.Node.Role == Coordinator && slices.ContainsFunc(services, func(s CyrusService) bool { return s.Master }) {
+	if t.in.Config.Node.Role == config.Coordinator && slices.ContainsFunc(services, func(s Service) bool { return s.Master }) {
 		t.master(services)
 		return t.in
 	}
 	t.services(services)
-	if _, said := t.options["auth_mech"]; !said && t.in.Config.Node.Role != Coordinator { // Cyrus: lib/imapoptions, the default is unix
+	if _, said := t.options["auth_mech"]; !said && t.in.Config.Node.Role != config.Coordinator { // Cyrus: lib/imapoptions, the default is unix
 		t.option(Option{Key: "auth_mech", Value: "unix"})
 	}
 	for _, o := range slices.SortedFunc(maps.Values(t.options), byPlace) {
@@ -280,7 +280,7 @@ func byPlace(a, b Option) int {
 
 // role tells what a host is by its services, and by its options as Cyrus does: what asks a MUPDATE server is a
 // backend if it has proxyservers, else a frontend.
-func (t *translation) role(services []CyrusService) string {
+func (t *translation) role(services []Service) string {
 	_, asks := t.options["mupdate_server"]
 	_, proxied := t.options["proxyservers"]
 	whole := t.options["mupdate_config"].Value
@@ -294,13 +294,13 @@ func (t *translation) role(services []CyrusService) string {
 	}
 	switch {
 	case asks && proxied && !master && (whole == "" || whole == "standard"):
-		return Agent
+		return config.Agent
 	case serves && master:
-		return Both
+		return config.Both
 	case serves:
-		return Frontend
+		return config.Frontend
 	}
-	return Coordinator
+	return config.Coordinator
 }
 
 // cyrusServices says what becomes of those that are no listener of ours.
@@ -323,7 +323,7 @@ func (t *translation) note(format string, args ...any) {
 	t.in.Notes = append(t.in.Notes, fmt.Sprintf(format, args...))
 }
 
-func (t *translation) services(list []CyrusService) {
+func (t *translation) services(list []Service) {
 	c := t.in.Config
 	if len(list) == 0 {
 		return
@@ -375,9 +375,7 @@ func (t *translation) services(list []CyrusService) {
 			t.note("cyrus.conf: %v", err)
 			continue
 		}
-		if !slices.ContainsFunc(*to, func(other string) bool { return covers(other, addr) }) {
-			*to = append(slices.DeleteFunc(*to, func(other string) bool { return covers(addr, other) }), addr)
-		}
+		*to = config.AddListener(*to, addr)
 	}
 	if len(c.MUPDATE.Listen) == 0 {
 		c.MUPDATE.Listen = []string{":3905"}

@@ -1,4 +1,4 @@
-package config
+package cyrusimport
 
 import (
 	"cmp"
@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"murder/internal/config"
 	"murder/internal/textfile"
 )
 
@@ -31,9 +32,9 @@ func (t *translation) option(o Option) {
 	case o.Key == "proxy_password":
 		t.in.Config.Backends.Default.PasswordFile = t.secret("backends", v)
 	case o.Key == "sasl_mech_list":
-		c.Users.Mechs = t.mechs(o, serverMechs)
+		c.Users.Mechs = t.mechs(o, config.ServerMechs())
 	case o.Key == "force_sasl_client_mech":
-		c.Backends.Default.Mechs = t.mechs(o, clientMechs)
+		c.Backends.Default.Mechs = t.mechs(o, config.ClientMechs())
 	case slices.Contains(cyrusJoined, o.Key):
 	case o.Key == "auth_mech" && v == "unix":
 		c.Users.GroupsFile = "/etc/group"
@@ -187,14 +188,14 @@ func (t *translation) perBackend(o Option) bool {
 	}
 	host, c := found[1], t.in.Config
 	if c.Backends.Servers == nil {
-		c.Backends.Servers = map[string]Backend{}
+		c.Backends.Servers = map[string]config.Backend{}
 	}
 	b, seen := c.Backends.Servers[host]
 	switch found[2] {
 	case "password":
 		b.PasswordFile = t.secret(host, o.Value)
 	case "mechs":
-		b.Mechs = t.mechs(o, clientMechs)
+		b.Mechs = t.mechs(o, config.ClientMechs())
 	case "client_cert":
 		b.CertFile = o.Value
 		b.KeyFile = cmp.Or(b.KeyFile, o.Value)

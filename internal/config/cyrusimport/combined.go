@@ -1,10 +1,11 @@
-package config
+package cyrusimport
 
 import (
 	"cmp"
-	"reflect"
 	"slices"
 	"strings"
+
+	"murder/internal/config"
 )
 
 // joined takes over the options that mean something together only, in whatever order they stand.
@@ -85,7 +86,7 @@ func (t *translation) pair(cert, key string, at Option) (certFile, keyFile strin
 // agent makes the configuration of what stands beside a backend, which itself goes on as it is.
 func (t *translation) agent() {
 	name, _ := t.first("mupdate_authname", "mupdate_username")
-	id := Identity{Role: "backend"}
+	id := config.Identity{Role: "backend"}
 	if server, _ := t.first("servername"); server != "" {
 		id.Servers = []string{server}
 	}
@@ -94,7 +95,7 @@ func (t *translation) agent() {
 			password = "{PLAIN}" + password // or it is taken for a hash
 		}
 		id.PasswordFile = t.secret("mupdate", password)
-		t.in.Config.MUPDATE.Identities = map[string]Identity{name: id}
+		t.in.Config.MUPDATE.Identities = map[string]config.Identity{name: id}
 	}
 	t.note("node.role: this is a backend, and stays one of Cyrus's. murderd runs beside it as agent: in imapd.conf write mupdate_server: localhost")
 }
@@ -141,10 +142,8 @@ func (in *Imported) Complete() {
 	}
 	c.LMTP.Listen = in.sockets("lmtp.listen", c.LMTP.Listen, "/run/murder/lmtp.sock")
 	c.Socketmap.Listen = in.sockets("socketmap.listen", c.Socketmap.Listen, "/run/murder/socketmap.sock")
-	for _, p := range c.validate() {
-		if p.Hint != missingHint && p.Hint != unreadableHint && in.reset(p.Key) {
-			in.note(p.Key, "left out: "+p.Message)
-		}
+	for _, p := range c.ResetInvalid() {
+		in.note(p.Key, "left out: "+p.Message)
 	}
 }
 
@@ -168,15 +167,15 @@ func (in *Imported) withoutCertificate() {
 			if l.tls {
 				continue
 			}
-			if !Loopback(addr) && !c.Users.AllowPlaintext {
+			if !config.Loopback(addr) && !c.Users.AllowPlaintext {
 				addr = "127.0.0.1" + addr[strings.LastIndexByte(addr, ':'):]
 			}
 			now = append(now, addr)
 		}
 		if !slices.Equal(was, now) {
 			*l.addrs = slices.Compact(now)
-			in.Later = append(in.Later, l.key+" = "+literal(reflect.ValueOf(was)))
-			in.note(l.key, "needs a certificate: with tls.cert_file and tls.key_file make it "+literal(reflect.ValueOf(was)))
+			in.Later = append(in.Later, l.key+" = "+config.ListLiteral(was))
+			in.note(l.key, "needs a certificate: with tls.cert_file and tls.key_file make it "+config.ListLiteral(was))
 		}
 	}
 }
@@ -195,19 +194,13 @@ func (in *Imported) sockets(key string, addrs []string, here string) []string {
 	return append(now, here)
 }
 
-// reset gives a key its default again, and reports whether there is such a key.
-func (in *Imported) reset(key string) bool {
-	value, def := reflect.ValueOf(in.Config).Elem(), reflect.ValueOf(Default(in.Config.Node.Role)).Elem()
-	for part := range strings.SplitSeq(key, ".") {
-		if value.Kind() != reflect.Struct {
-			return false
-		}
-		f, ok := field(value.Type(), part)
-		if !ok {
-			return false
-		}
-		value, def = value.FieldByIndex(f.Index), def.FieldByIndex(f.Index)
-	}
-	value.Set(def)
-	return true
+// referrals says which clients are sent to the backends. ManageSieve's have an option of their own.
+//
+// Cyrus: imapd refers those who ask for it unless it is told not to.
+func (t *translation) referrals() {
+	disabled, _ := t.first("proxyd_disable_mailbox_referrals")
+	status, _ := t.first("proxyd_allow_status_referral")
+	imap := &t.in.Config.IMAP
+	imap.Referrals = !on(disabled) && (disabled != "" || on(status))
+	imap.ReferralStatus = imap.Referrals && on(status)
 }

@@ -1,13 +1,14 @@
-package config
+package cyrusimport
 
 import (
 	"errors"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"murder/internal/config"
 )
 
 func conf(t *testing.T, name, text string) []Option {
@@ -27,8 +28,8 @@ func conf(t *testing.T, name, text string) []Option {
 func TestMasterImport(t *testing.T) {
 	options := conf(t, "imapd.conf", "servername: mupdate.example.org\nadmins: cyrus murder\nallowplaintext: yes\nsasl_mech_list: PLAIN DIGEST-MD5\n"+
 		"defaultdomain: example.org\nquotawarn: 90\naltnamespace: no\nproxy_password: sesame\nhttpmodules: caldav\nserverlist: be1\n")
-	in := FromCyrus(options, []CyrusService{{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true}}, "/s")
-	want := Default(Coordinator)
+	in := Translate(options, []Service{{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true}}, "/s")
+	want := config.Default(config.Coordinator)
 	want.MUPDATE.ServerName, want.MUPDATE.AllowPlaintext, want.Namespace.DefaultDomain = "mupdate.example.org", true, "example.org"
 	var got, expected strings.Builder
 	if err := errors.Join(in.Config.Dump(&got, true, false), want.Dump(&expected, true, false)); err != nil || got.String() != expected.String() {
@@ -40,6 +41,7 @@ func TestMasterImport(t *testing.T) {
 }
 
 func TestBackendImport(t *testing.T) {
+	secrets := t.TempDir()
 	backend := func(server, login, password, more string) []Option {
 		return conf(t, server+".conf", "servername: "+server+"\nmupdate_authname: "+login+"\nmupdate_password: "+password+"\n"+more)
 	}
@@ -49,15 +51,15 @@ func TestBackendImport(t *testing.T) {
 		}
 		return nil, errors.New("no such host")
 	}
-	in := FromCyrus(nil, []CyrusService{{Program: "mupdate", Listen: "3905", Master: true}}, "/s")
-	in.AddBackends([]CyrusBackend{
+	in := Translate(nil, []Service{{Program: "mupdate", Listen: "3905", Master: true}}, secrets)
+	in.AddBackends([]Backend{
 		{backend("be1.example", "shared", "sesame", ""), "3.6.1"},
 		{backend("be2.example", "shared", "sesame", ""), "3.4"},
 		{backend("be3.example", "shared", "sesame", "force_sasl_client_mech: DIGEST-MD5\n"), "3.12.2"},
 		{backend("be4.example", "own", "{x}", "improved_mboxlist_sort: yes\n"), "2.5.17"},
 		{backend("be5.example", "shared", "other", ""), "3.8"},
 		{conf(t, "x.conf", "admins: cyrus\n"), "3.8"},
-	}, "/s", lookup)
+	}, secrets, lookup)
 	m := in.Config.MUPDATE
 	if id := m.Identities["shared"]; id.Role != "backend" || len(id.Servers) > 0 || in.Secrets[id.PasswordFile] != "sesame" {
 		t.Errorf("%+v", id)
@@ -77,16 +79,12 @@ func TestBackendImport(t *testing.T) {
 	if strings.Contains(notes, "sesame") || strings.Contains(notes, "name each backend here") {
 		t.Error(notes)
 	}
-	for _, p := range in.Config.validate() {
-		if p.Hint != missingHint {
-			t.Errorf("%+v, secrets %v", p, slices.Sorted(maps.Keys(in.Secrets)))
-		}
-	}
+	usable(t, "backends", in)
 }
 
 func TestCyrusOrder(t *testing.T) {
 	for version, want := range map[string]string{"2.4.22": "octet", "3.0.18": "octet", "3.4.2-Debian": "octet", "3.6.1-Debian-3.6.1-4+deb12u5": "", "3.12.2": "", "3.10": "", "": ""} {
-		if got := CyrusOrder(version, false); got != want {
+		if got := Order(version, false); got != want {
 			t.Errorf("%s: %q", version, got)
 		}
 	}

@@ -1,4 +1,4 @@
-package config
+package cyrusimport
 
 import (
 	"bytes"
@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"murder/internal/config"
 )
 
 // imported writes text into an imapd.conf, in which DIR is a directory with files, and imports it.
@@ -30,7 +32,7 @@ func imported(t *testing.T, text, services string) (in Imported, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return FromCyrus(options, list, dir), dir
+	return Translate(options, list, dir), dir
 }
 
 // usable checks that a configuration has no fault when it is written and read.
@@ -45,7 +47,11 @@ func usable(t *testing.T, name string, in Imported) {
 	if err := in.Config.Dump(&b, true, false); err != nil {
 		t.Fatal(err)
 	}
-	if _, tolerated, err := examine(b.Bytes(), "f"); err != nil || len(tolerated) > 0 {
+	file := filepath.Join(t.TempDir(), "murderd.toml")
+	if err := os.WriteFile(file, b.Bytes(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, tolerated, err := config.Examine(file); err != nil || len(tolerated) > 0 {
 		t.Errorf("%s: %v %v in\n%s", name, err, tolerated, b.String())
 	}
 }
@@ -147,9 +153,9 @@ func TestImportShowsNoSecret(t *testing.T) {
 func TestImportedRole(t *testing.T) {
 	const frontend, backend = "mupdate_server: m\n", "mupdate_server: m\nproxyservers: fe\n"
 	for _, c := range []struct{ options, services, want string }{
-		{"", "", Coordinator}, {frontend, "", Frontend}, {backend, "", Agent}, {backend, "SERVICES {\n imap cmd=\"imapd\" listen=\"imap\"\n}\n", Agent},
-		{frontend, "SERVICES {\n mupdate cmd=\"mupdate -m\" listen=3905\n imap cmd=\"proxyd\" listen=\"imap\"\n}\n", Both},
-		{"mupdate_config: unified\n" + backend, "services {\n imap cmd=\"/usr/sbin/cyrus imapd\" listen=\"imap\"\n}\n", Frontend},
+		{"", "", config.Coordinator}, {frontend, "", config.Frontend}, {backend, "", config.Agent}, {backend, "SERVICES {\n imap cmd=\"imapd\" listen=\"imap\"\n}\n", config.Agent},
+		{frontend, "SERVICES {\n mupdate cmd=\"mupdate -m\" listen=3905\n imap cmd=\"proxyd\" listen=\"imap\"\n}\n", config.Both},
+		{"mupdate_config: unified\n" + backend, "services {\n imap cmd=\"/usr/sbin/cyrus imapd\" listen=\"imap\"\n}\n", config.Frontend},
 	} {
 		if in, _ := imported(t, c.options, c.services); in.Config.Node.Role != c.want {
 			t.Errorf("%q with %q: %s, want %s", c.options, c.services, in.Config.Node.Role, c.want)
@@ -161,7 +167,7 @@ func TestImportedRole(t *testing.T) {
 func TestServicePorts(t *testing.T) {
 	for listen, want := range map[string]string{"imap": ":143", "*:imaps": ":993", "[2001:db8::7]:pop3": "[2001:db8::7]:110", "192.0.2.7:managesieve": "192.0.2.7:4190",
 		"smmap": ":2004", "localhost:mupdate": "localhost:3905", "2424": ":2424", "/run/x": "/run/x", "": "", "nosuchservice": "", "70000": ""} {
-		if got, err := (CyrusService{Listen: listen}).address(); got != want || (err == nil) != (want != "") {
+		if got, err := (Service{Listen: listen}).address(); got != want || (err == nil) != (want != "") {
 			t.Errorf("%q: %q %v, want %q", listen, got, err, want)
 		}
 	}

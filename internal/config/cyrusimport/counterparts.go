@@ -1,17 +1,19 @@
-package config
+package cyrusimport
 
 import (
 	"cmp"
 	"strconv"
 	"strings"
 	"time"
+
+	"murder/internal/config"
 )
 
 // A counterpart takes over the value of an option of imapd.conf, or says why it cannot.
 type counterpart func(value string) (why string)
 
 // counterpartsIn returns them for all options that mean something by themselves.
-func counterpartsIn(c *Config) map[string]counterpart {
+func counterpartsIn(c *config.Config) map[string]counterpart {
 	ns, be := &c.Namespace, &c.Backends.Default
 	return map[string]counterpart{
 		"altnamespace": truth(&ns.Alt), "unixhierarchysep": truth(&ns.UnixHierarchy), "crossdomains": truth(&ns.CrossDomains),
@@ -102,13 +104,13 @@ func size(to ...*int64) counterpart {
 }
 
 // span has the unit of a number without one.
-func span(to *Duration, unit string) counterpart {
+func span(to *config.Duration, unit string) counterpart {
 	return func(v string) string {
 		d, ok := cyrusSpan(v, unit)
 		if !ok {
 			return "no duration that is understood"
 		}
-		*to = Duration{d}
+		*to = config.Duration{d}
 		return ""
 	}
 }

@@ -1,4 +1,4 @@
-package config
+package cyrusimport
 
 import (
 	"cmp"
@@ -9,14 +9,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"murder/internal/config"
 )
 
 // master makes the configuration of a coordinator of that of a MUPDATE master: it keeps the map and nothing else.
-func (t *translation) master(services []CyrusService) {
+func (t *translation) master(services []Service) {
 	t.services(services)
 	c := t.in.Config
 	t.certificates()
-	c.Backends = Default(Coordinator).Backends
+	c.Backends = config.Default(config.Coordinator).Backends
 	allowed, _ := t.first("allowplaintext")
 	c.MUPDATE.AllowPlaintext = on(allowed)
 	c.MUPDATE.ServerName, _ = t.first("servername")
@@ -42,17 +44,17 @@ func (t *translation) master(services []CyrusService) {
 	t.note("mupdate.identities: name each backend here, with its password; --backend does it")
 }
 
-// CyrusBackend is the imapd.conf of a backend.
-type CyrusBackend struct {
+// Backend is the imapd.conf of a backend.
+type Backend struct {
 	Options []Option
 	Version string // of Cyrus there; "" if nobody has said it
 }
 
 var cyrusRelease = regexp.MustCompile(`\b([23])\.(\d+)`)
 
-// CyrusOrder is the sort order of a Cyrus version, with or without improved_mboxlist_sort; "" for the default here, and
+// Order is the sort order of a Cyrus version, with or without improved_mboxlist_sort; "" for the default here, and
 // for text that names no version.
-func CyrusOrder(version string, improved bool) string {
+func Order(version string, improved bool) string {
 	m := cyrusRelease.FindStringSubmatch(version)
 	switch {
 	case m == nil, m[1] == "3" && (len(m[2]) > 1 || m[2] >= "6"):
@@ -63,12 +65,12 @@ func CyrusOrder(version string, improved bool) string {
 	return "octet"
 }
 
-// IsCyrusVersion reports whether a text names a version of Cyrus.
-func IsCyrusVersion(text string) bool { return cyrusRelease.MatchString(text) }
+// IsVersion reports whether a text names a version of Cyrus.
+func IsVersion(text string) bool { return cyrusRelease.MatchString(text) }
 
-// CyrusForcesMechs reports whether an option may say how a backend signs on at its master, which is "" if it is not known.
+// ForcesMechs reports whether an option may say how a backend signs on at its master, which is "" if it is not known.
 // Cyrus: backend.c takes SHORTHOST_mechs of the master's name, else force_sasl_client_mech.
-func CyrusForcesMechs(option, master string) bool {
+func ForcesMechs(option, master string) bool {
 	host, ofHost := strings.CutSuffix(option, "_mechs")
 	if end := strings.IndexAny(master, ".:"); end >= 0 {
 		master = master[:end]
@@ -86,7 +88,7 @@ type backendLogin struct{ server, order string }
 
 // AddBackends lets backends in as they sign on already, each to write for itself only. Where several share a login they
 // are told apart by their addresses, which lookup finds.
-func (in *Imported) AddBackends(files []CyrusBackend, secretsDir string, lookup func(host string) ([]string, error)) {
+func (in *Imported) AddBackends(files []Backend, secretsDir string, lookup func(host string) ([]string, error)) {
 	t := &translation{dir: secretsDir}
 	t.in.Secrets = in.Secrets
 	logins := map[string]*login{}
@@ -100,11 +102,11 @@ func (in *Imported) AddBackends(files []CyrusBackend, secretsDir string, lookup 
 	}
 	m := &in.Config.MUPDATE
 	if m.Identities == nil {
-		m.Identities = map[string]Identity{}
+		m.Identities = map[string]config.Identity{}
 	}
 	for _, name := range slices.Sorted(maps.Keys(logins)) {
 		l := logins[name]
-		id := Identity{Role: "backend", PasswordFile: t.secret("mupdate-"+fileName.ReplaceAllString(name, "_"), l.password)}
+		id := config.Identity{Role: "backend", PasswordFile: t.secret("mupdate-"+fileName.ReplaceAllString(name, "_"), l.password)}
 		if len(l.backends) == 1 {
 			id.Servers, id.Order = []string{l.backends[0].server}, l.backends[0].order
 		} else {
@@ -134,7 +136,7 @@ func (t *translation) backend(version string, logins map[string]*login) {
 		t.note("%s:%d: mupdate_username: %s signs on for %s, which needs mupdate.allow_proxy", o.File, o.Line, name, authz)
 	}
 	for _, o := range slices.SortedFunc(maps.Values(t.options), byPlace) {
-		if CyrusForcesMechs(o.Key, t.options["mupdate_server"].Value) && !slices.ContainsFunc(upperFields(o.Value), func(m string) bool { return slices.Contains(clientMechs, m) || m == "LOGIN" }) {
+		if ForcesMechs(o.Key, t.options["mupdate_server"].Value) && !slices.ContainsFunc(upperFields(o.Value), func(m string) bool { return slices.Contains(config.ClientMechs(), m) || m == "LOGIN" }) {
 			t.note("%s:%d: %s: %s is not offered here, and no other is allowed: %s could not sign on. Allow SCRAM-SHA-256 there first", o.File, o.Line, o.Key, o.Value, server)
 		}
 	}
@@ -154,13 +156,13 @@ func (t *translation) backend(version string, logins map[string]*login) {
 		t.note("%s: left out: %s has another password there than in a file before; an identity has one", file, name)
 		return
 	}
-	l.backends = append(l.backends, backendLogin{server, CyrusOrder(version, on(sorted))})
+	l.backends = append(l.backends, backendLogin{server, Order(version, on(sorted))})
 }
 
 // peers tells backends that share a login apart.
-func (t *translation) peers(m *MUPDATE, name string, backends []backendLogin, lookup func(string) ([]string, error)) {
+func (t *translation) peers(m *config.MUPDATE, name string, backends []backendLogin, lookup func(string) ([]string, error)) {
 	if m.Peers == nil {
-		m.Peers = map[string]PeerSettings{}
+		m.Peers = map[string]config.PeerSettings{}
 	}
 	for _, b := range backends {
 		host := b.server
