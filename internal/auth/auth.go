@@ -72,10 +72,16 @@ func (c Conn) Private() bool {
 
 // Account is a user as a source knows it.
 type Account struct {
-	Name   string // canonical
-	Groups []string
-	Admin  bool // administrator of the whole system; may act as anybody
-	Proxy  bool // may act as any user who is not an administrator
+	Name   string   // canonical
+	State  State    // anything but Active refuses every credential
+	Groups []string // as ACLs name them
+	Admin  bool     // administrator of the whole system; may act as anybody
+	Proxy  bool     // may act as any user who is not an administrator
+
+	StateDetail string // what the source read to find State, for the log: "accountExpires"
+	// GroupAliases are further names of the account's groups, such as full DNs. Lists in the configuration may use
+	// them as group:NAME, in any letter case; ACLs may not.
+	GroupAliases []string
 
 	Home       string // server on which a new user's mailbox shall be, "" for any
 	Source     string // that knows the account, as the configuration calls it: "file", "ldap.NAME"; "" if none does
@@ -129,7 +135,7 @@ type Source interface {
 
 // AccountSource is a Source that knows accounts without a password, which certificates, tokens, tickets
 // and authorization identities ask for. A directory may allow one protocol and refuse another, which is
-// ErrUnknownUser too. Lookup returns ErrUnknownUser or ErrUnavailable (wrapped).
+// ErrUnknownUser too. A disabled, expired or locked account is returned with its State. Lookup returns ErrUnknownUser or ErrUnavailable (wrapped).
 type AccountSource interface {
 	Source
 	Lookup(ctx context.Context, user string, c Conn) (Account, error)

@@ -102,6 +102,10 @@ func (m *Mechanisms) flagged(a Account) Account {
 func (a Account) StandsIn(list []string) bool {
 	return slices.ContainsFunc(list, func(name string) bool {
 		group, isGroup := strings.CutPrefix(name, "group:")
-		return name == a.Name || isGroup && slices.Contains(a.Groups, group)
+		return name == a.Name || isGroup && a.inGroup(group)
 	})
+}
+
+func (a Account) inGroup(group string) bool {
+	return slices.Contains(a.Groups, group) || slices.ContainsFunc(a.GroupAliases, func(alias string) bool { return strings.EqualFold(alias, group) })
 }

@@ -269,6 +269,9 @@ func (m *Mechanisms) known(a Account, typed string) (Account, error) {
 	if a.Name = name; typed != name {
 		a.Typed = typed
 	}
+	if err := a.refusal(); err != nil {
+		return Account{}, err
+	}
 	return m.flagged(a), nil
 }
 
