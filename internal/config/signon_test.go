@@ -14,6 +14,11 @@ func TestSignOnExamples(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	ldap, err := os.ReadFile("../../docs/ldap.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	page = append(ldap, page...)
 	blocks := regexp.MustCompile("(?s)```toml\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) < 7 {
 		t.Fatalf("%d examples", len(blocks))

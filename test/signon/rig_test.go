@@ -44,17 +44,21 @@ func startWith(t testing.TB, o harness.Options, set ...string) *rig {
 	return &rig{harness.Start(t, o), t}
 }
 
-// example returns the settings of a table as docs/sign-on.md shows it. replace has other values for some of its keys:
+// example returns the settings of a table as the documentation shows it. replace has other values for some of its keys:
 // addresses and files of the test.
 func example(t testing.TB, table string, replace map[string]string) (set []string) {
 	t.Helper()
-	return exampleOf(t, "# Sign-on", table, replace)
+	return exampleOf(t, "# ", table, replace)
 }
 
 // exampleOf is example for a table of which the page has several: the first below a heading.
 func exampleOf(t testing.TB, heading, table string, replace map[string]string) (set []string) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/sign-on.md")
+	file := "../../docs/sign-on.md"
+	if strings.HasPrefix(table, "users.ldap.") {
+		file = "../../docs/ldap.md"
+	}
+	page, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
