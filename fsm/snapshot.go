@@ -217,6 +217,10 @@ func (s *Snapshot) writeProposers(b *blockWriter) {
 }
 
 func writeRows[K cmp.Ordered, V any](b *blockWriter, t section, rows *btree.Map[K, *V], appendRow func([]byte, V) []byte) {
+	// Binaries of cluster version 3 refuse later sections. Those tables stay empty until version 4 is final.
+	if t > sectionDepartures && rows.Len() == 0 {
+		return
+	}
 	b.begin(t)
 	eachRow(rows, func(v V) bool { return b.row(appendRow(b.rowBuf(), v)) })
 	b.end()
