@@ -2,6 +2,7 @@ package lmtp
 
 import (
 	"errors"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -45,6 +46,34 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "murder_lmtp_spool_bytes", Help: "Octets of messages under way, by place (memory, file).",
 		}, []string{"place"})),
 	}
+}
+
+type barrierMetrics struct {
+	total   *prometheus.CounterVec
+	seconds prometheus.Histogram
+}
+
+func newBarrierMetrics(r prometheus.Registerer) barrierMetrics {
+	return barrierMetrics{
+		total: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "murder_lmtp_barriers_total",
+			Help: "Read barriers made for delivery and for the MTA's look-ups, by result (ok, failed).",
+		}, []string{"result"})),
+		seconds: register(r, prometheus.NewHistogram(prometheus.HistogramOpts{
+			Name:    "murder_lmtp_barrier_seconds",
+			Help:    "Time that read barriers took.",
+			Buckets: []float64{.001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2},
+		})),
+	}
+}
+
+func (m barrierMetrics) observe(took time.Duration, err error) {
+	result := "ok"
+	if err != nil {
+		result = "failed"
+	}
+	m.total.WithLabelValues(result).Inc()
+	m.seconds.Observe(took.Seconds())
 }
 
 // register adds c to r, or returns what has been added under that name before.

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -58,15 +60,19 @@ type ResolverConfig struct {
 // Resolver finds the backends of addresses. It is safe for concurrent use.
 type Resolver struct {
 	cfg     ResolverConfig
-	barrier *barrier
+	locator locate.Locator
 }
+
+// barrierLimit is how long a lookup waits for the map.
+const barrierLimit = 2 * time.Second
 
 // NewResolver returns a resolver.
 func NewResolver(cfg ResolverConfig) (*Resolver, error) {
 	if cfg.Directory == nil {
 		return nil, errors.New("lmtp: no directory")
 	}
-	return &Resolver{cfg: cfg, barrier: newBarrier(cfg.Directory, cfg.Metrics)}, nil
+	limiter := locate.NewLimiter(cfg.Directory, barrierLimit, newBarrierMetrics(cfg.Metrics).observe)
+	return &Resolver{cfg: cfg, locator: locate.Locator{Directory: cfg.Directory, Timeout: barrierLimit, Limiter: limiter}}, nil
 }
 
 // Synced reports whether there is a map to look at.
@@ -90,7 +96,7 @@ func (r *Resolver) Peek(a Address, poster mbox.UserID) (route Route, sure bool) 
 		return Route{Status: NotSynced, Path: a.Path}, true
 	}
 	t, ok := r.cfg.Mapping.Target(a)
-	route = r.look(a, t, ok, poster)
+	route = r.look(r.cfg.Directory.View(), a, t, ok, poster)
 	return route, route.sure()
 }
 
@@ -104,25 +110,27 @@ func (r *Resolver) resolve(ctx context.Context, a Address, poster mbox.UserID, f
 		return Route{Status: NotSynced, Path: a.Path}
 	}
 	t, ok := r.cfg.Mapping.Target(a)
-	if !fresh {
-		if route := r.look(a, t, ok, poster); route.sure() {
-			return route
-		}
+	if !ok && r.cfg.Mapping.Catchall == "" {
+		// No mailbox can have this name, so a barrier would change nothing.
+		route := r.look(r.cfg.Directory.View(), a, t, ok, poster)
+		route.Fresh = true
+		return route
 	}
-	// What nobody can be called is not worth a question, but the catch-all may be.
-	if ok || r.cfg.Mapping.Catchall != "" {
-		if err := r.barrier.wait(ctx, cmp.Or(t.Name, mbox.Name(a.Path))); err != nil {
-			return Route{Status: Unsure, Target: t, Path: a.Path}
-		}
+	var route Route
+	confirmed := false
+	err := r.locator.Read(ctx, cmp.Or(t.Name, mbox.Name(a.Path)), func(v mbox.View) bool {
+		route = r.look(v, a, t, ok, poster)
+		route.Fresh, confirmed = confirmed, true // a second call follows the barrier
+		return !fresh && route.sure()
+	})
+	if err != nil {
+		return Route{Status: Unsure, Target: t, Path: a.Path}
 	}
-	route := r.look(a, t, ok, poster)
-	route.Fresh = true
 	return route
 }
 
 // look consults the local copy: the mailbox itself, then what stands in for unknown ones.
-func (r *Resolver) look(a Address, t Target, ok bool, poster mbox.UserID) Route {
-	v := r.cfg.Directory.View()
+func (r *Resolver) look(v mbox.View, a Address, t Target, ok bool, poster mbox.UserID) Route {
 	route := Route{Status: Unknown, Target: t, Path: strings.TrimSuffix(a.Path, a.domain) + r.cfg.Mapping.domain(a), Index: v.Index()}
 	if ok {
 		r.find(v, &route, a, poster)
@@ -132,9 +140,9 @@ func (r *Resolver) look(a Address, t Target, ok bool, poster mbox.UserID) Route 
 	}
 	if catchall := r.cfg.Mapping.Catchall; catchall != "" {
 		name := r.cfg.Mapping.Namespace.Inbox(catchall)
-		if e, found := v.Get(name); found {
+		if found := locate.In(v, name); found.Status != locate.NotFound {
 			route.Target, route.Path, route.Instead = Target{Name: name, Folder: name, User: catchall}, string(catchall), true
-			r.settle(&route, e)
+			r.settle(&route, found)
 			return route
 		}
 	}
@@ -145,9 +153,10 @@ func (r *Resolver) look(a Address, t Target, ok bool, poster mbox.UserID) Route 
 }
 
 func (r *Resolver) find(v mbox.View, route *Route, a Address, poster mbox.UserID) {
-	e, found := v.Get(route.Name)
-	if !found && route.Shared && r.cfg.Mapping.Fuzzy {
-		if e, found = fuzzyMatch(v, route.Name, r.cfg.Mapping.addressable); found {
+	found := locate.In(v, route.Name)
+	if found.Status == locate.NotFound && route.Shared && r.cfg.Mapping.Fuzzy {
+		if e, ok := fuzzyMatch(v, route.Name, r.cfg.Mapping.addressable); ok {
+			found = locate.In(v, e.Name)
 			route.Instead = fuzzyForm(e.Name) != fuzzyForm(route.Name)
 			route.Name, route.Folder = e.Name, e.Name
 			// The backend gets the name as it is: it need not be set to match fuzzily.
@@ -158,14 +167,14 @@ func (r *Resolver) find(v mbox.View, route *Route, a Address, poster mbox.UserID
 			}
 		}
 	}
-	if !found {
+	if found.Status == locate.NotFound {
 		return
 	}
-	r.settle(route, e)
+	r.settle(route, found)
 	if route.Shared && route.Status == Found {
 		// RFC 4314 section 4: p is the right to post. Who may not even see it learns nothing.
 		// Cyrus: who is not known is "anonymous".
-		rights := e.ACL.RightsOf(cmp.Or(poster, "anonymous"), nil)
+		rights := found.Entry.ACL.RightsOf(cmp.Or(poster, "anonymous"), nil)
 		switch {
 		case rights.Has(mbox.Post):
 		case rights.Has(mbox.Lookup):
@@ -176,11 +185,13 @@ func (r *Resolver) find(v mbox.View, route *Route, a Address, poster mbox.UserID
 	}
 }
 
-func (r *Resolver) settle(route *Route, e mbox.Entry) {
-	route.Server, route.State = e.Location.Server(), e.State
+func (r *Resolver) settle(route *Route, found locate.Result) {
+	route.Server, route.State = found.Server(), found.Entry.State
 	switch {
-	case e.State != mbox.Active:
+	case found.Status == locate.Creating, found.Status == locate.Moving:
 		route.Status = Moving
+	case found.Status != locate.Found:
+		route.Status = Unsure
 	case slices.Contains(r.cfg.Self, route.Server):
 		route.Status = Loop
 	default:
@@ -188,9 +199,7 @@ func (r *Resolver) settle(route *Route, e mbox.Entry) {
 	}
 }
 
-// State returns the state of a mailbox in the local copy, for those who ask about folders and do not
-// want the fallback to INBOX.
-func (r *Resolver) State(name mbox.Name) mbox.State {
-	e, _ := r.cfg.Directory.View().Get(name)
-	return e.State
+// Folder returns the status of a mailbox in the local map, without the fallback to INBOX.
+func (r *Resolver) Folder(name mbox.Name) locate.Status {
+	return locate.In(r.cfg.Directory.View(), name).Status
 }

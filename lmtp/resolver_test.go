@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -102,7 +103,7 @@ func TestBarriersOfOneName(t *testing.T) {
 				t.Errorf("%d: got %v", i, route.Status)
 			}
 		}
-		if d := time.Since(began); d != 4*barrierEvery {
+		if d := time.Since(began); d != 4*locate.NameInterval {
 			t.Errorf("five questions took %v", d)
 		}
 		dir.set(absentEntry("user.nobody"))
@@ -138,22 +139,12 @@ func TestBarrierFails(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
-		if err := r.barrier.wait(ctx, "x"); !errors.Is(err, context.Canceled) {
+		if err := r.locator.Find(ctx, "x").Err; !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v", err)
 		}
 		close(dir.block)
 		synctest.Wait()
 	})
-}
-
-func TestBarrierMemoryIsBounded(t *testing.T) {
-	b := newBarrier(newDirectory(), nil)
-	for i := range 3 * barrierNames {
-		<-b.ask(mbox.Name(fmt.Sprint(i))).done
-	}
-	if len(b.names) > barrierNames {
-		t.Errorf("%d names remembered", len(b.names))
-	}
 }
 
 // Names that nobody can have need no barrier.

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"murder/internal/backend"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 	"murder/lmtp"
 )
@@ -78,16 +79,19 @@ func (s *Server) ask(ctx context.Context, table, key string) answer {
 func (s *Server) value(ctx context.Context, table, key string, address lmtp.Address, route lmtp.Route) answer {
 	switch table {
 	case "mailbox-strict":
-		if s.cfg.Resolver.State(route.Folder) != mbox.Active && !route.Fresh {
+		if s.cfg.Resolver.Folder(route.Folder) != locate.Found && !route.Fresh {
 			if route = s.cfg.Resolver.ResolveFresh(ctx, address, ""); !route.Fresh {
 				return answer{temporary, "mailbox directory unavailable"}
 			}
 		}
-		switch s.cfg.Resolver.State(route.Folder) {
-		case mbox.Absent:
+		switch s.cfg.Resolver.Folder(route.Folder) {
+		case locate.Found:
+		case locate.NotFound:
 			return s.unknown()
-		case mbox.Reserved:
+		case locate.Creating, locate.Moving:
 			return answer{temporary, "mailbox is being moved or created"}
+		default:
+			return answer{temporary, "mailbox directory unavailable"}
 		}
 	case "transport":
 		if route.Server == "" {

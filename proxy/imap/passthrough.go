@@ -15,6 +15,7 @@ import (
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/imapwire"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -58,16 +59,9 @@ func (p *PassThrough) Verify(ctx context.Context, user, password string, _ auth.
 
 // server is where a user's password is checked.
 func (p *PassThrough) server(ctx context.Context, user string) (mbox.Server, error) {
-	inbox := p.Namespace.Inbox(mbox.UserID(user))
-	e, ok := p.Directory.View().Get(inbox)
-	if !ok || e.State != mbox.Active {
-		if _, err := p.Directory.Barrier(ctx); err != nil {
-			return "", err
-		}
-		e, ok = p.Directory.View().Get(inbox)
-	}
-	if ok {
-		return e.Location.Server(), nil
+	r := locate.Locator{Directory: p.Directory}.Find(ctx, p.Namespace.Inbox(mbox.UserID(user)))
+	if r.Status != locate.NotFound {
+		return r.Server(), r.Err
 	}
 	servers := p.Backends.Servers()
 	if len(servers) == 0 {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"murder/internal/backend"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -63,23 +64,21 @@ func (s *session) forMap() time.Duration {
 	return s.cfg.Limits.Barrier
 }
 
-// find returns the record of an active mailbox. Presence is believed at once; absence, and a
-// reservation, only after a barrier. Errors: errNoMailbox, errMoving, or mbox.ErrUnavailable when
-// absence cannot be proved.
+// find returns the record of an active mailbox. Errors: errNoMailbox, errMoving, or one that wraps mbox.ErrUnavailable.
 func (s *session) find(name mbox.Name) (mbox.Entry, error) {
-	if !s.unsynced {
-		if e, ok := s.active(name); ok {
-			return e, nil
-		}
+	var r locate.Result
+	if s.unsynced {
+		r = s.locator().Confirm(s.ctx, name)
+	} else {
+		r = s.locator().Find(s.ctx, name)
 	}
-	e, err := s.confirm(name)
-	if errors.Is(err, mbox.ErrUnavailable) {
+	if r.Status == locate.Unavailable {
 		// Reading mail works without a quorum.
-		if e, ok := s.active(name); ok {
-			return e, nil
+		if local := locate.In(s.cfg.Directory.View(), name); local.Status == locate.Found {
+			r = local
 		}
 	}
-	return e, err
+	return located(r)
 }
 
 // active looks at the local copy.
@@ -90,39 +89,32 @@ func (s *session) active(name mbox.Name) (mbox.Entry, bool) {
 
 // confirm is find after a barrier in any case.
 func (s *session) confirm(name mbox.Name) (mbox.Entry, error) {
-	if err := s.barrier(); err != nil {
-		return mbox.Entry{}, err
-	}
-	e, ok := s.cfg.Directory.View().Get(name)
-	switch {
-	case ok && e.State == mbox.Active:
-		return e, nil
-	case ok && e.Transfer:
-		return s.awaitMove(name)
-	}
-	return mbox.Entry{}, errNoMailbox
+	return located(s.locator().Confirm(s.ctx, name))
 }
 
-// awaitMove waits for a mailbox that is being moved.
-func (s *session) awaitMove(name mbox.Name) (mbox.Entry, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, s.cfg.Limits.MoveWait)
-	defer cancel()
-	for {
-		step := s.srv.follow.next()
-		e, ok := s.cfg.Directory.View().Get(name)
-		switch {
-		case ok && e.State == mbox.Active:
-			return e, nil
-		case !ok:
-			return mbox.Entry{}, errNoMailbox
-		}
-		select {
-		case <-step:
-		case <-ctx.Done():
-			return mbox.Entry{}, errMoving
-		}
+// located translates the result of a lookup into IMAP's errors.
+func located(r locate.Result) (mbox.Entry, error) {
+	switch r.Status {
+	case locate.Found:
+		return r.Entry, nil
+	case locate.NotFound, locate.Creating:
+		return mbox.Entry{}, errNoMailbox
+	case locate.Moving:
+		return mbox.Entry{}, errMoving
 	}
+	return mbox.Entry{}, r.Err
 }
+
+func (s *session) locator() locate.Locator {
+	return locate.Locator{Directory: sessionMap{s}, Changed: s.srv.mapChange, MoveWait: s.cfg.Limits.MoveWait}
+}
+
+// sessionMap routes the barriers of lookups through the session, which limits their time and records their outcome.
+type sessionMap struct{ s *session }
+
+func (m sessionMap) View() mbox.View { return m.s.cfg.Directory.View() }
+
+func (m sessionMap) Barrier(context.Context) (uint64, error) { return 0, m.s.barrier() }
 
 // resolve translates a name of the client and finds its record.
 func (s *session) resolve(ext string) (mbox.Entry, error) {

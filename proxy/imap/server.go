@@ -33,6 +33,8 @@ type Server struct {
 	pause   signOnPauses
 	spaces  namespaces
 	warm    *warmPool
+	// mapChange is follow.next, bound once so that lookups do not allocate.
+	mapChange func() <-chan struct{}
 	// meetings are the visits to backends that logins wait for.
 	meetings singleflight.Group
 	// sights are questions whether a server has a mailbox (see vanish.go).
@@ -67,6 +69,7 @@ func New(cfg Config) (*Server, error) {
 	s.metrics = newMetrics(cfg.Metrics)
 	s.warm = newWarmPool(cfg.WarmFor, cfg.Logger, s.metrics)
 	s.follow = newFollower(cfg.Directory, cfg.Namespace, s.warm)
+	s.mapChange = s.follow.next
 	s.conns = limit.NewConns(cfg.Limits.Connections, cfg.Limits.PerAddress)
 	s.users = limit.NewUsers(cfg.Limits.PerUser)
 	if s.lot = newLot(&s.work); s.lot != nil {

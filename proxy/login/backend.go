@@ -11,6 +11,7 @@ import (
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/imapwire"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -155,22 +156,22 @@ func (c *Session) find(ctx context.Context, name mbox.Name, fresh bool) (mbox.Se
 	if !c.cfg.Directory.Synced() {
 		return "", fmt.Errorf("finding %s: no complete copy of the map yet: %w", name, mbox.ErrUnavailable)
 	}
-	e, ok := c.cfg.Directory.View().Get(name)
-	if fresh || !ok || e.State != mbox.Active {
-		ctx, cancel := context.WithTimeout(ctx, c.cfg.Limits.Barrier)
-		defer cancel()
-		if _, err := c.cfg.Directory.Barrier(ctx); err != nil {
-			return "", fmt.Errorf("finding %s: %w: %w", name, mbox.ErrUnavailable, err)
-		}
-		e, ok = c.cfg.Directory.View().Get(name)
+	locator := locate.Locator{Directory: c.cfg.Directory, Timeout: c.cfg.Limits.Barrier}
+	find := locator.Find
+	if fresh {
+		find = locator.Confirm
 	}
-	switch {
-	case !ok || e.State == mbox.Absent:
+	r := find(ctx, name)
+	switch r.Status {
+	case locate.Found:
+	case locate.NotFound:
 		return "", fmt.Errorf("finding %s: %w", name, ErrNoMailbox)
-	case e.State != mbox.Active:
+	case locate.Creating, locate.Moving:
 		return "", fmt.Errorf("finding %s: %w", name, ErrMoving)
+	default:
+		return "", fmt.Errorf("finding %s: %w", name, r.Err)
 	}
-	server := e.Location.Server()
+	server := r.Server()
 	if c.cfg.Self != "" && server == c.cfg.Self {
 		c.Log.Error("map names this frontend as a backend", "mailbox", string(name), "backend", string(server))
 		return "", fmt.Errorf("finding %s: the map names ourselves: %w", name, backend.ErrDown)

@@ -32,6 +32,8 @@ var rules = []struct {
 		why: "protocols ask for an interface; cmd/murderd hands them what fits"},
 	{room: "murder/internal", forbid: []string{"murder/"}, allow: []string{"murder/internal/"}, except: []string{"murder/internal/demo"},
 		why: "leaf packages have no way back up"},
+	{room: "murder/internal/locate", forbid: []string{"murder/", "github.com/", "net", "os"}, allow: []string{"murder/internal/mbox"},
+		why: "a lookup reads the map; replies and metrics belong to the protocols"},
 	{room: "murder/cluster/outcome", forbid: []string{"murder/", "net", "github.com/"},
 		why: "what is known about a request depends on nothing"},
 	{room: "murder/cluster/identity", forbid: []string{"murder/", "github.com/"},
