@@ -15,6 +15,7 @@ import (
 
 	"murder/cmd/murderctl/output"
 	"murder/internal/auth"
+	"murder/internal/auth/pwhash"
 	"murder/internal/config"
 	"murder/internal/mbox"
 	"murder/internal/textfile"
@@ -50,7 +51,7 @@ func newUserSet(file *string) *cobra.Command {
 }
 
 func formFlag(cmd *cobra.Command, form *string) {
-	cmd.Flags().StringVar(form, "form", auth.FormScramSHA256, "`form` of the hash: scram-sha-256 (serves every mechanism), argon2id or bcrypt (PLAIN and LOGIN only)")
+	cmd.Flags().StringVar(form, "form", pwhash.FormScramSHA256, "`form` of the hash: scram-sha-256 (serves every mechanism), argon2id or bcrypt (PLAIN and LOGIN only)")
 }
 
 func newUserPasswd(file *string) *cobra.Command {
@@ -89,7 +90,7 @@ func setPassword(cmd *cobra.Command, file string, u auth.User, form string) erro
 	if err != nil {
 		return err
 	}
-	if u.Password, err = auth.HashPassword(form, password); err != nil {
+	if u.Password, err = pwhash.New(form, password); err != nil {
 		return usageError{err}
 	}
 	return noFolder(file, auth.SetUser(file, canonical(file), u))

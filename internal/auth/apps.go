@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"murder/internal/auth/pwhash"
 	"murder/internal/textfile"
 )
 
@@ -56,7 +57,7 @@ func parseAppPassword(line string) (AppPassword, error) {
 	if len(fields) == 4 {
 		p.Protocol = strings.ToLower(fields[3])
 	}
-	_, err := parseCredential(p.hash)
+	_, err := pwhash.Parse(p.hash)
 	return p, err
 }
 
@@ -177,7 +178,7 @@ func (f *AppFile) Verify(ctx context.Context, user, password string, c Conn) (Ac
 		return Account{}, errNoApps
 	}
 	for _, p := range list {
-		if (p.Protocol == "" || p.Protocol == c.Protocol) && CheckPassword(ctx, p.hash, password) == nil {
+		if (p.Protocol == "" || p.Protocol == c.Protocol) && pwhash.Check(ctx, p.hash, password) == nil {
 			return Account{Name: name, Label: p.Label}, nil
 		}
 	}

@@ -18,6 +18,8 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+
+	"murder/internal/auth/pwhash"
 )
 
 // What callers branch on. Everything else that Start, Next and Password return wraps one of these.
@@ -154,11 +156,8 @@ type KeySource interface {
 
 // StoredKeys is what a server keeps for one account and one SCRAM hash (RFC 5802 section 5.1).
 type StoredKeys struct {
-	Account    Account
-	Salt       []byte
-	Iterations int
-	StoredKey  []byte
-	ServerKey  []byte
+	Account Account
+	pwhash.Keys
 }
 
 // Result is the outcome of a successful exchange.

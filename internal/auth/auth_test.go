@@ -20,6 +20,7 @@ import (
 	"github.com/xdg-go/scram"
 	"go.uber.org/goleak"
 
+	"murder/internal/auth/pwhash"
 	"murder/internal/limit"
 )
 
@@ -61,8 +62,8 @@ func mechanisms(t testing.TB, cfg Config) *Mechanisms {
 }
 
 func TestNames(t *testing.T) {
-	scramOnly := users(t, "a:"+hashed(t, FormScramSHA256, "x"))
-	mixed := users(t, "a:{PLAIN}x", "b:"+hashed(t, FormArgon2id, "x"))
+	scramOnly := users(t, "a:"+hashed(t, pwhash.FormScramSHA256, "x"))
+	mixed := users(t, "a:{PLAIN}x", "b:"+hashed(t, pwhash.FormArgon2id, "x"))
 	noKeys := &Saslauthd{}
 	for _, c := range []struct {
 		name string
@@ -171,8 +172,8 @@ func TestExchange(t *testing.T) {
 }
 
 func TestScram(t *testing.T) {
-	src := users(t, "alice:{PLAIN}secret", "bob:"+hashed(t, FormScramSHA256, "geheim"), "cyrus:{PLAIN}labpass:@admin", "c,d=e:{PLAIN}x")
-	old := users(t, "alice:"+hashed(t, FormScramSHA1, "secret"))
+	src := users(t, "alice:{PLAIN}secret", "bob:"+hashed(t, pwhash.FormScramSHA256, "geheim"), "cyrus:{PLAIN}labpass:@admin", "c,d=e:{PLAIN}x")
+	old := users(t, "alice:"+hashed(t, pwhash.FormScramSHA1, "secret"))
 	for _, c := range []struct {
 		name, mech, user, password, authz string
 		src                               *Users
@@ -275,7 +276,7 @@ func TestPassword(t *testing.T) {
 		{"", "x", local, "", false, ErrRejected},
 		{"a\nb", "x", local, "", false, ErrRejected},
 		{strings.Repeat("a", maxUser+1), "x", local, "", false, ErrRejected},
-		{"alice", strings.Repeat("a", maxPassword+1), local, "", false, ErrRejected},
+		{"alice", strings.Repeat("a", pwhash.MaxPassword+1), local, "", false, ErrRejected},
 		{"alice", "secret", remote, "", false, ErrNeedsTLS},
 	} {
 		got, err := m.Password(t.Context(), c.user, c.password, c.conn)

@@ -15,6 +15,7 @@ import (
 	"github.com/emersion/go-sasl"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"murder/internal/auth/pwhash"
 	"murder/internal/limit"
 )
 
@@ -26,9 +27,9 @@ const (
 	GSSAPI          = "GSSAPI"
 	OAuthBearer     = sasl.OAuthBearer
 	XOAuth2         = "XOAUTH2"
-	ScramSHA1       = "SCRAM-SHA-1"
+	ScramSHA1       = pwhash.ScramSHA1
 	ScramSHA1Plus   = "SCRAM-SHA-1-PLUS"
-	ScramSHA256     = "SCRAM-SHA-256"
+	ScramSHA256     = pwhash.ScramSHA256
 	ScramSHA256Plus = "SCRAM-SHA-256-PLUS"
 )
 
@@ -40,8 +41,7 @@ const (
 	defaultTimeout = 30 * time.Second
 	slowed         = 3 // times the pause for an address from which many names have failed
 
-	maxUser     = 512
-	maxPassword = 4096
+	maxUser = 512
 )
 
 // Config says what Mechanisms offers and to whom.
@@ -241,13 +241,13 @@ func (m *Mechanisms) counted(user string) string {
 
 // verify asks the source, and flags the account.
 func (m *Mechanisms) verify(ctx context.Context, user, password string, c Conn) (account Account, err error) {
-	if password == "" || len(password) > maxPassword || strings.Contains(password, "\x00") {
+	if password == "" || len(password) > pwhash.MaxPassword || strings.Contains(password, "\x00") {
 		return Account{}, ErrRejected
 	}
 	err = m.ask(ctx, user, func(ctx context.Context, name string) error {
 		account, err = m.cfg.Source.Verify(ctx, name, password, c)
 		if errors.Is(err, ErrUnknownUser) {
-			dummy.check(ctx, password)
+			pwhash.Dummy(ctx, password)
 		}
 		return err
 	})

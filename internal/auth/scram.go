@@ -4,25 +4,19 @@ import (
 	"cmp"
 	"context"
 	"crypto/hmac"
-	"crypto/pbkdf2"
 	"crypto/rand"
-	"crypto/sha1"
 	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"hash"
 	"strings"
 
 	"github.com/xdg-go/scram"
-	"github.com/xdg-go/stringprep"
+
+	"murder/internal/auth/pwhash"
 )
 
 const plusSuffix = "-PLUS"
-
-// scramIterations is the RFC's minimum and what libsasl uses itself; its clients accept at most 65536,
-// and every login of a Cyrus backend pays for them.
-const scramIterations = 4096
 
 // scramServer adapts xdg-go's conversation to sasl.Server.
 type scramServer struct {
@@ -96,15 +90,9 @@ func (s *scramServer) keys(mech, user string) (scram.StoredCredentials, error) {
 
 // nobody returns keys that no password fits, with a salt that does not change between attempts.
 func (m *Mechanisms) nobody(mech, user string) StoredKeys {
-	h := scramHash(mech)
 	mac := hmac.New(sha256.New, m.salts)
 	mac.Write([]byte(mech + "\x00" + user))
-	return StoredKeys{
-		Salt:       mac.Sum(nil)[:16],
-		Iterations: scramIterations,
-		StoredKey:  randomBytes(h().Size()),
-		ServerKey:  randomBytes(h().Size()),
-	}
+	return StoredKeys{Keys: pwhash.RandomKeys(mech, mac.Sum(nil)[:16])}
 }
 
 func (s *scramServer) Next(response []byte) (challenge []byte, done bool, err error) {
@@ -134,39 +122,6 @@ func (s *scramServer) Next(response []byte) (challenge []byte, done bool, err er
 	}
 	s.sent = true
 	return []byte(answer), false, nil
-}
-
-func scramHash(mech string) func() hash.Hash {
-	if mech == ScramSHA1 {
-		return sha1.New
-	}
-	return sha256.New
-}
-
-// prepared makes the same octets of a password, however its accents are typed. Like libsasl, it leaves alone what
-// SASLprep (RFC 4013) forbids.
-func prepared(password string) string {
-	if same, err := stringprep.SASLprep.Prepare(password); err == nil {
-		return same
-	}
-	return password
-}
-
-// deriveKeys computes what a server stores for a password (RFC 5802 section 3).
-func deriveKeys(mech, password string, salt []byte, iterations int) (StoredKeys, error) {
-	h := scramHash(mech)
-	salted, err := pbkdf2.Key(h, prepared(password), salt, iterations, h().Size())
-	if err != nil {
-		return StoredKeys{}, fmt.Errorf("deriving %s keys: %w", mech, err)
-	}
-	sign := func(text string) []byte {
-		mac := hmac.New(h, salted)
-		mac.Write([]byte(text))
-		return mac.Sum(nil)
-	}
-	stored := h()
-	stored.Write(sign("Client Key"))
-	return StoredKeys{Salt: salt, Iterations: iterations, StoredKey: stored.Sum(nil), ServerKey: sign("Server Key")}, nil
 }
 
 func randomBytes(n int) []byte {

@@ -13,11 +13,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"murder/internal/auth/pwhash"
 )
 
 func hashed(t testing.TB, form, password string) string {
 	t.Helper()
-	h, err := HashPassword(form, password)
+	h, err := pwhash.New(form, password)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -25,9 +27,9 @@ func hashed(t testing.TB, form, password string) string {
 }
 
 func TestHashPassword(t *testing.T) {
-	for _, form := range []string{FormArgon2id, FormBcrypt, FormScramSHA256, FormScramSHA1, FormPlain} {
+	for _, form := range []string{pwhash.FormArgon2id, pwhash.FormBcrypt, pwhash.FormScramSHA256, pwhash.FormScramSHA1, pwhash.FormPlain} {
 		h := hashed(t, form, "pässword")
-		if again := hashed(t, form, "pässword"); form != FormPlain && again == h {
+		if again := hashed(t, form, "pässword"); form != pwhash.FormPlain && again == h {
 			t.Errorf("%s: no salt", form)
 		}
 		u := users(t, "a:"+h)
@@ -38,8 +40,8 @@ func TestHashPassword(t *testing.T) {
 			t.Errorf("%s: wrong password: %v", form, err)
 		}
 	}
-	for _, c := range [][2]string{{FormArgon2id, ""}, {"md5", "x"}, {FormPlain, "a:b"}, {FormArgon2id, "a\nb"}, {FormBcrypt, strings.Repeat("x", 73)}} {
-		if h, err := HashPassword(c[0], c[1]); err == nil {
+	for _, c := range [][2]string{{pwhash.FormArgon2id, ""}, {"md5", "x"}, {pwhash.FormPlain, "a:b"}, {pwhash.FormArgon2id, "a\nb"}, {pwhash.FormBcrypt, strings.Repeat("x", 73)}} {
+		if h, err := pwhash.New(c[0], c[1]); err == nil {
 			t.Errorf("%s of %q gave %s", c[0], c[1], h)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"murder/internal/auth/pwhash"
 	"murder/internal/textfile"
 )
 
@@ -17,7 +18,7 @@ import (
 //
 //	name:password[:group,group,...]
 //
-// The password is in one of the forms that HashPassword writes, or in one that a site brings along. The groups
+// The password is in one of the forms that pwhash.New writes, or in one that a site brings along. The groups
 // @admin and @proxy are not groups but set Account.Admin and Account.Proxy. Empty lines and lines that begin with
 // # are skipped. Blanks around the fields do not count.
 //
@@ -32,7 +33,7 @@ const (
 // User is one line of a users file.
 type User struct {
 	Account
-	Password string    // in a form of HashPassword
+	Password string    // in a form of pwhash.New
 	Expires  time.Time // of the account in a shadow file; zero for never
 }
 
@@ -72,7 +73,7 @@ func ParseUser(line string) (u User, doubt string, err error) {
 		fields[i] = strings.TrimSpace(fields[i])
 	}
 	u = User{Account: Account{Name: fields[0]}, Password: fields[1]}
-	old := desForm.MatchString(u.Password)
+	old := pwhash.IsDES(u.Password)
 	if old { // as in a passwd file of NIS, or of htpasswd -d
 		u.Password = "{CRYPT}" + u.Password
 	}
@@ -109,7 +110,7 @@ func ParseUser(line string) (u User, doubt string, err error) {
 			}
 		}
 	}
-	if scheme, _ := cutScheme(u.Password); len(u.Groups) > 0 && readable(scheme) && !strings.Contains(doubt, "rights are") {
+	if len(u.Groups) > 0 && pwhash.IsReadable(u.Password) && !strings.Contains(doubt, "rights are") {
 		doubt = "user " + u.Name + ": what follows the second colon is taken for groups; if it belongs to the password, let murderctl user passwd write a hash"
 	}
 	return u, doubt, nil
@@ -144,9 +145,19 @@ type Users struct {
 
 type stored struct {
 	Account
-	credential
+	pwhash.Hash
 	written string // the name as it stands in the file
 	line    int
+}
+
+// expiring is the password of an account that ends.
+type expiring struct {
+	pwhash.Hash
+	end time.Time
+}
+
+func (e expiring) Matches(ctx context.Context, password string) bool {
+	return e.Hash.Matches(ctx, password) && time.Now().Before(e.end)
 }
 
 // NewUsers returns the list of users.
@@ -181,12 +192,9 @@ func ReadUsers(text []byte, name string, canonical func(string) (string, error))
 }
 
 func (t *Users) add(u User, line int, canonical func(string) (string, error)) error {
-	c, err := parseCredential(u.Password)
+	c, err := pwhash.ParseFor(u.Name, u.Password)
 	if err != nil {
 		return fmt.Errorf("user %s: %w", u.Name, err)
-	}
-	if d, ok := c.(digestMD5); ok {
-		c = d.of(u.Name)
 	}
 	if !u.Expires.IsZero() {
 		c = expiring{c, u.Expires}
@@ -215,11 +223,11 @@ func (t *Users) finish() *Users {
 	for _, mech := range []string{ScramSHA256, ScramSHA1} {
 		some, all := false, true
 		for _, a := range t.accounts {
-			if _, none := a.credential.(noPassword); none {
+			if _, none := a.Hash.(pwhash.None); none {
 				continue
 			}
-			k, ok := a.credential.(keyed)
-			some, all = true, ok && k.has(mech)
+			k, ok := a.Hash.(pwhash.Keyed)
+			some, all = true, ok && k.Has(mech)
 			if !all {
 				break
 			}
@@ -240,7 +248,7 @@ func (t *Users) Verify(ctx context.Context, user, password string, _ Conn) (Acco
 	switch {
 	case !ok:
 		return Account{}, ErrUnknownUser
-	case a.check(ctx, password):
+	case a.Matches(ctx, password):
 		return a.Account, nil
 	case ctx.Err() != nil:
 		return Account{}, fmt.Errorf("hashing: %w", ErrUnavailable)
@@ -250,8 +258,8 @@ func (t *Users) Verify(ctx context.Context, user, password string, _ Conn) (Acco
 
 // refusal says why an account's password is refused: whatever it is, if the account is barred.
 func (a stored) refusal() error {
-	switch c := a.credential.(type) {
-	case noPassword:
+	switch c := a.Hash.(type) {
+	case pwhash.None:
 		return fmt.Errorf("%w: the account is locked, or has no password", ErrRejected)
 	case expiring:
 		if !time.Now().Before(c.end) {
@@ -267,7 +275,7 @@ func (t *Users) Lookup(_ context.Context, user string, _ Conn) (Account, error) 
 	if !ok {
 		return Account{}, ErrUnknownUser
 	}
-	if c, ends := a.credential.(expiring); ends && !time.Now().Before(c.end) { // who may not log in may not by a token either
+	if c, ends := a.Hash.(expiring); ends && !time.Now().Before(c.end) { // who may not log in may not by a token either
 		return Account{}, a.refusal()
 	}
 	return a.Account, nil
@@ -282,11 +290,9 @@ func (t *Users) Keys(_ context.Context, user, mech string) (StoredKeys, error) {
 	if !ok {
 		return StoredKeys{}, ErrUnknownUser
 	}
-	source, ok := a.credential.(keyed)
-	if !ok || !source.has(mech) {
+	source, ok := a.Hash.(pwhash.Keyed)
+	if !ok || !source.Has(mech) {
 		return StoredKeys{}, a.refusal()
 	}
-	k := source.keys(mech)
-	k.Account = a.Account
-	return k, nil
+	return StoredKeys{a.Account, source.ScramKeys(mech)}, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/internal/auth"
+	"murder/internal/auth/pwhash"
 	"murder/internal/auth/servers"
 	"murder/internal/auth/template"
 )
@@ -110,13 +111,13 @@ func (s *Source) Verify(ctx context.Context, user, password string, c auth.Conn)
 		if r["password"] == "" {
 			continue
 		}
-		switch wrong := auth.CheckPassword(ctx, r["password"], password); {
+		switch wrong := pwhash.Check(ctx, r["password"], password); {
 		case wrong == nil && barred(r):
 			return auth.Account{}, auth.From(server, fmt.Errorf("%w: nologin is set", auth.ErrRejected))
 		case wrong == nil:
 			return s.account(user, server, r), nil
-		case !errors.Is(wrong, auth.ErrRejected):
-			err = fmt.Errorf("password of %s: %w", user, wrong)
+		case !errors.Is(wrong, pwhash.ErrMismatch):
+			err = fmt.Errorf("password of %s: %w: %w", user, auth.ErrUnavailable, wrong)
 		}
 	}
 	return auth.Account{}, auth.From(server, err)

@@ -1,4 +1,4 @@
-package auth
+package pwhash
 
 import "strings"
 

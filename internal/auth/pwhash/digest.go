@@ -1,4 +1,4 @@
-package auth
+package pwhash
 
 import (
 	"bytes"
@@ -24,7 +24,7 @@ import (
 // digestForms are passwords that do not say themselves what they are, by the scheme before them.
 //
 // OpenLDAP: slapd-sha2, slapd-pbkdf2. 389 Directory Server, and with it FreeIPA: pbkdf2_pwd.c. Dovecot: the names in doveadm-pw(1).
-var digestForms = map[string]func(string) (credential, error){}
+var digestForms = map[string]func(string) (Hash, error){}
 
 func init() {
 	for _, form := range []struct {
@@ -39,7 +39,7 @@ func init() {
 		{"SHA512 SSHA512", sha512.New},
 	} {
 		for name := range strings.FieldsSeq(form.names) {
-			digestForms[name] = func(s string) (credential, error) { return parseDigest(form.new, s) }
+			digestForms[name] = func(s string) (Hash, error) { return parseDigest(form.new, s) }
 		}
 	}
 	digestForms["PBKDF2"] = parsePBKDF2(sha1.New)
@@ -84,7 +84,7 @@ type digest struct {
 }
 
 // parseDigest reads a sum and the salt behind it, in hexadecimal or base64.
-func parseDigest(newHash func() hash.Hash, s string) (credential, error) {
+func parseDigest(newHash func() hash.Hash, s string) (Hash, error) {
 	size := newHash().Size()
 	data, err := hex.DecodeString(s)
 	if err != nil || len(data) < size {
@@ -96,7 +96,7 @@ func parseDigest(newHash func() hash.Hash, s string) (credential, error) {
 	return digest{new: newHash, sum: data[:size], salt: data[size:]}, nil
 }
 
-func (d digest) check(_ context.Context, password string) bool {
+func (d digest) Matches(_ context.Context, password string) bool {
 	h := d.new()
 	h.Write([]byte(d.before + password))
 	h.Write(d.salt)
@@ -106,11 +106,11 @@ func (d digest) check(_ context.Context, password string) bool {
 // digestMD5 is what a server needs for the DIGEST-MD5 mechanism (RFC 2831): the sum of user:realm:password. Without the
 // user nothing can be compared with it.
 type digestMD5 struct {
-	noPassword
+	None
 	sum []byte
 }
 
-func parseDigestMD5(s string) (credential, error) {
+func parseDigestMD5(s string) (Hash, error) {
 	sum, err := hex.DecodeString(s)
 	if err != nil || len(sum) != md5.Size {
 		return nil, errDigest
@@ -119,7 +119,7 @@ func parseDigestMD5(s string) (credential, error) {
 }
 
 // of returns the password of a user. Dovecot: the realm is what follows "@" in his name.
-func (d digestMD5) of(user string) credential {
+func (d digestMD5) of(user string) Hash {
 	name, realm, _ := strings.Cut(user, "@")
 	return digest{new: md5.New, sum: d.sum, before: name + ":" + realm + ":"}
 }
@@ -132,8 +132,8 @@ type pbkdf2Hash struct {
 
 // parsePBKDF2 reads ITERATIONS$SALT$KEY in base64, as OpenLDAP writes it, and $1$SALT$ITERATIONS$KEY with a
 // readable salt and a hexadecimal key, as Dovecot does.
-func parsePBKDF2(newHash func() hash.Hash) func(string) (credential, error) {
-	return func(s string) (credential, error) {
+func parsePBKDF2(newHash func() hash.Hash) func(string) (Hash, error) {
+	return func(s string) (Hash, error) {
 		h := pbkdf2Hash{new: newHash}
 		var errs [3]error
 		switch fields := strings.Split(s, "$"); len(fields) {
@@ -153,7 +153,7 @@ func parsePBKDF2(newHash func() hash.Hash) func(string) (credential, error) {
 	}
 }
 
-func (h pbkdf2Hash) check(ctx context.Context, password string) bool {
+func (h pbkdf2Hash) Matches(ctx context.Context, password string) bool {
 	return slow(ctx, func() bool {
 		key, err := pbkdf2.Key(h.new, password, h.salt, h.iterations, len(h.key))
 		return err == nil && subtle.ConstantTimeCompare(key, h.key) == 1
@@ -162,7 +162,7 @@ func (h pbkdf2Hash) check(ctx context.Context, password string) bool {
 
 // parse389 reads what 389 Directory Server writes: four octets of iterations, 64 of salt and 256 of key, whose
 // beginning is proof enough and costs an eighth.
-func parse389(s string) (credential, error) {
+func parse389(s string) (Hash, error) {
 	data, err := anyBase64(s)
 	if err != nil || len(data) != 4+64+256 {
 		return nil, errDigest
@@ -177,7 +177,7 @@ func parse389(s string) (credential, error) {
 // ntHash is the MD4 of Windows.
 type ntHash []byte
 
-func parseNT(s string) (credential, error) {
+func parseNT(s string) (Hash, error) {
 	sum, err := hex.DecodeString(s)
 	if err != nil || len(sum) != md4.Size {
 		return nil, errDigest
@@ -185,7 +185,7 @@ func parseNT(s string) (credential, error) {
 	return ntHash(sum), nil
 }
 
-func (h ntHash) check(_ context.Context, password string) bool {
+func (h ntHash) Matches(_ context.Context, password string) bool {
 	sum := md4.New()
 	for _, unit := range utf16.Encode([]rune(password)) {
 		sum.Write([]byte{byte(unit), byte(unit >> 8)})
@@ -197,7 +197,7 @@ func (h ntHash) check(_ context.Context, password string) bool {
 // "doveadm pw" of Dovecot 2.2 writes unless told otherwise.
 type cramMD5 [2 * md5.Size]byte
 
-func parseCramMD5(s string) (credential, error) {
+func parseCramMD5(s string) (Hash, error) {
 	var c cramMD5
 	if n, err := hex.Decode(c[:], []byte(s[:min(len(s), 2*len(c))])); err != nil || n != len(c) || len(s) != 2*len(c) {
 		return nil, errDigest
@@ -205,7 +205,7 @@ func parseCramMD5(s string) (credential, error) {
 	return c, nil
 }
 
-func (c cramMD5) check(_ context.Context, password string) bool {
+func (c cramMD5) Matches(_ context.Context, password string) bool {
 	key := []byte(password)
 	if len(key) > md5.BlockSize {
 		sum := md5.Sum(key)

@@ -1,4 +1,4 @@
-package auth
+package pwhash
 
 import (
 	"context"
@@ -24,7 +24,7 @@ import (
 // those who bring their users along, and never written.
 var cryptForms = []struct {
 	prefix string
-	parse  func(string) (credential, error)
+	parse  func(string) (Hash, error)
 }{
 	{"$argon2id$", parseArgon},
 	{"$argon2i$", parseArgon},
@@ -42,7 +42,7 @@ var cryptForms = []struct {
 	{"$pbkdf2$", after("$pbkdf2$", parsePBKDF2(sha1.New))},
 	{"$pbkdf2-sha256$", after("$pbkdf2-sha256$", parsePBKDF2(sha256.New))},
 	{"$pbkdf2-sha512$", after("$pbkdf2-sha512$", parsePBKDF2(sha512.New))},
-	{"$apr1$", func(s string) (credential, error) { return apacheHash(s), nil }},
+	{"$apr1$", func(s string) (Hash, error) { return apacheHash(s), nil }},
 }
 
 // desForm is a hash of the first crypt(3): two characters of salt and 64 bits. bigForm has more of these, one for each
@@ -54,7 +54,7 @@ var (
 
 // parseCrypt reads a password of crypt(3); ok tells whether it is one. A hash with DES looks like a word, so
 // it needs a scheme before it; ParseUser writes one where none stood.
-func parseCrypt(scheme, s string) (c credential, ok bool, err error) {
+func parseCrypt(scheme, s string) (c Hash, ok bool, err error) {
 	if (scheme == "CRYPT" || scheme == "DES-CRYPT") && desForm.MatchString(s) {
 		return desHash(s), true, nil
 	}
@@ -70,7 +70,7 @@ func parseCrypt(scheme, s string) (c credential, ok bool, err error) {
 	return nil, false, nil
 }
 
-func parseBcrypt(s string) (credential, error) {
+func parseBcrypt(s string) (Hash, error) {
 	if _, err := bcrypt.Cost([]byte(s)); err != nil {
 		return nil, err
 	}
@@ -78,8 +78,8 @@ func parseBcrypt(s string) (credential, error) {
 }
 
 // decoded adapts a decoder. What it says of a damaged hash may hold the hash, which belongs into no log.
-func decoded(decode func(string) (algorithm.Digest, error)) func(string) (credential, error) {
-	return func(s string) (credential, error) {
+func decoded(decode func(string) (algorithm.Digest, error)) func(string) (Hash, error) {
+	return func(s string) (Hash, error) {
 		digest, err := decode(s)
 		if err != nil {
 			return nil, errors.New("crypt: the hash is damaged")
@@ -89,27 +89,27 @@ func decoded(decode func(string) (algorithm.Digest, error)) func(string) (creden
 }
 
 // after leaves out the beginning that a parser does not want.
-func after(prefix string, parse func(string) (credential, error)) func(string) (credential, error) {
-	return func(s string) (credential, error) { return parse(strings.TrimPrefix(s, prefix)) }
+func after(prefix string, parse func(string) (Hash, error)) func(string) (Hash, error) {
+	return func(s string) (Hash, error) { return parse(strings.TrimPrefix(s, prefix)) }
 }
 
 type cryptHash struct{ algorithm.Digest }
 
-func (h cryptHash) check(ctx context.Context, password string) bool {
+func (h cryptHash) Matches(ctx context.Context, password string) bool {
 	return slow(ctx, func() bool { return h.Match(password) })
 }
 
 // apacheHash is the MD5 of htpasswd.
 type apacheHash string
 
-func (h apacheHash) check(ctx context.Context, password string) bool {
+func (h apacheHash) Matches(ctx context.Context, password string) bool {
 	return slow(ctx, func() bool { return apr1_crypt.New().Verify(string(h), []byte(password)) == nil })
 }
 
 // desHash is a hash of the first crypt(3), which knows eight characters of a password.
 type desHash string
 
-func (h desHash) check(ctx context.Context, password string) bool {
+func (h desHash) Matches(ctx context.Context, password string) bool {
 	return slow(ctx, func() bool { return sameText(desCrypt(password, string(h[:2])), string(h)) })
 }
 
@@ -118,7 +118,7 @@ func (h desHash) check(ctx context.Context, password string) bool {
 // libxcrypt: crypt-des.c, where the beginning of one part is the salt of the next.
 type bigHash string
 
-func (h bigHash) check(ctx context.Context, password string) bool {
+func (h bigHash) Matches(ctx context.Context, password string) bool {
 	return slow(ctx, func() bool {
 		whole, salt := string(h[:2]), string(h[:2])
 		for len(whole) < len(h) && password != "" {
@@ -140,7 +140,7 @@ type scryptHash struct {
 	salt, key string
 }
 
-func parseScrypt(s string) (credential, error) {
+func parseScrypt(s string) (Hash, error) {
 	numbers, rest := s[3:min(14, len(s))], s[min(14, len(s)):]
 	salt, key, ok := strings.Cut(rest, "$")
 	if !ok || len(key) != 43 || strings.Trim(numbers, crypt64) != "" {
@@ -157,7 +157,7 @@ func parseScrypt(s string) (credential, error) {
 	return h, nil
 }
 
-func (h scryptHash) check(ctx context.Context, password string) bool {
+func (h scryptHash) Matches(ctx context.Context, password string) bool {
 	return slow(ctx, func() bool {
 		key, err := basescrypt.Key([]byte(password), []byte(h.salt), 1<<h.n, h.r, h.p, 32)
 		var text []byte

@@ -1,4 +1,4 @@
-package auth
+package pwhash
 
 import (
 	"bytes"
@@ -12,13 +12,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"golang.org/x/crypto/argon2"
 	"golang.org/x/crypto/bcrypt"
 )
 
-// Forms in which HashPassword stores a password.
+// Forms in which New stores a password.
 const (
 	FormArgon2id    = "argon2id"      // the strongest; no SCRAM
 	FormBcrypt      = "bcrypt"        // passwords of at most 72 octets; no SCRAM
@@ -42,24 +41,24 @@ const (
 // hashing bounds the slow hashes computed at a time, and with them the memory of argon2.
 var hashing = make(chan struct{}, max(2, runtime.GOMAXPROCS(0)))
 
-// A credential is a stored password.
-type credential interface {
-	// check reports whether password is right. It may take tens of milliseconds and returns false
+// A Hash is a stored password.
+type Hash interface {
+	// Matches reports whether password is right. It may take tens of milliseconds and returns false
 	// when ctx ends first.
-	check(ctx context.Context, password string) bool
+	Matches(ctx context.Context, password string) bool
 }
 
-// keyed is a credential with SCRAM keys.
-type keyed interface {
-	credential
-	has(mech string) bool
-	keys(mech string) StoredKeys // of a mechanism that it has
+// Keyed is a Hash with SCRAM keys.
+type Keyed interface {
+	Hash
+	Has(mech string) bool
+	ScramKeys(mech string) Keys // of a mechanism that it has
 }
 
-// HashPassword writes a password in one of the forms, for the second field of a users file.
-func HashPassword(form, password string) (string, error) {
-	if password == "" || len(password) > maxPassword || strings.ContainsAny(password, "\x00\r\n") {
-		return "", fmt.Errorf("hashing a password: it must have 1 to %d octets on one line", maxPassword)
+// New writes a password in one of the forms, for the second field of a users file.
+func New(form, password string) (string, error) {
+	if password == "" || len(password) > MaxPassword || strings.ContainsAny(password, "\x00\r\n") {
+		return "", fmt.Errorf("hashing a password: it must have 1 to %d octets on one line", MaxPassword)
 	}
 	switch form {
 	case FormArgon2id:
@@ -89,9 +88,9 @@ func HashPassword(form, password string) (string, error) {
 	return "", fmt.Errorf("hashing a password: unknown form %q", form)
 }
 
-// parseCredential reads what HashPassword writes, and the passwords that sites bring along: those of crypt(3),
+// Parse reads what New writes, and the passwords that sites bring along: those of crypt(3),
 // of LDAP directories and of Dovecot. A hash of crypt(3) says itself what it is, whatever stands before it.
-func parseCredential(s string) (credential, error) {
+func Parse(s string) (Hash, error) {
 	scheme, rest := unpacked(cutScheme(s))
 	switch {
 	case readable(scheme):
@@ -101,7 +100,7 @@ func parseCredential(s string) (credential, error) {
 	case rest == "x" && scheme == "":
 		return nil, errors.New("the password stands in the shadow file, which has the same form")
 	case locked(scheme, rest):
-		return noPassword{}, nil
+		return None{}, nil
 	case scheme == ScramSHA256, scheme == ScramSHA1:
 		return parseScram(scheme, rest)
 	}
@@ -117,7 +116,7 @@ func parseCredential(s string) (credential, error) {
 		return parse(rest)
 	}
 	if whole, err := base64.StdEncoding.DecodeString(s); err == nil && bytes.HasPrefix(whole, []byte("{")) {
-		return parseCredential(string(whole)) // as LDIF has it after "userPassword::"
+		return Parse(string(whole)) // as LDIF has it after "userPassword::"
 	}
 	return nil, errors.New("unknown form of password: want a hash of crypt(3) such as $6$ or $2b$, $argon2id$, {SSHA512} or another of LDAP or Dovecot, {SCRAM-SHA-256}, {SCRAM-SHA-1} or {PLAIN}")
 }
@@ -145,11 +144,11 @@ func cutScheme(s string) (scheme, rest string) {
 	return "", s
 }
 
-// noPassword is what stands for an account that has none: nobody gets in by password, but the account is known.
-type noPassword struct{}
+// None is what stands for an account that has none: nobody gets in by password, but the account is known.
+type None struct{}
 
-func (noPassword) check(ctx context.Context, password string) bool {
-	dummy.check(ctx, password)
+func (None) Matches(ctx context.Context, password string) bool {
+	dummy.Matches(ctx, password)
 	return false
 }
 
@@ -164,16 +163,6 @@ func slow(ctx context.Context, f func() bool) bool {
 	}
 }
 
-// expiring is the password of an account that ends.
-type expiring struct {
-	credential
-	end time.Time
-}
-
-func (e expiring) check(ctx context.Context, password string) bool {
-	return e.credential.check(ctx, password) && time.Now().Before(e.end)
-}
-
 type argonHash struct {
 	derive       func(password, salt []byte, time, memory uint32, threads uint8, keyLen uint32) []byte
 	time, memory uint32
@@ -181,7 +170,7 @@ type argonHash struct {
 	salt, key    []byte
 }
 
-func parseArgon(s string) (credential, error) {
+func parseArgon(s string) (Hash, error) {
 	var version int
 	var h argonHash
 	fields := strings.Split(s, "$") // "", argon2id, v=, m=..., salt, key
@@ -214,7 +203,7 @@ func parseArgon(s string) (credential, error) {
 	return h, nil
 }
 
-func (h argonHash) check(ctx context.Context, password string) bool {
+func (h argonHash) Matches(ctx context.Context, password string) bool {
 	return slow(ctx, func() bool {
 		key := h.derive([]byte(password), h.salt, h.time, h.memory, h.threads, uint32(len(h.key)))
 		return subtle.ConstantTimeCompare(key, h.key) == 1
@@ -226,16 +215,16 @@ var dummy = argonHash{derive: argon2.IDKey, time: argonTime, memory: argonMemory
 
 type bcryptHash string
 
-func (h bcryptHash) check(ctx context.Context, password string) bool {
+func (h bcryptHash) Matches(ctx context.Context, password string) bool {
 	return slow(ctx, func() bool { return bcrypt.CompareHashAndPassword([]byte(h), []byte(password)) == nil })
 }
 
 type scramKeys struct {
 	mech string
-	StoredKeys
+	Keys
 }
 
-func parseScram(mech, s string) (credential, error) {
+func parseScram(mech, s string) (Hash, error) {
 	fields := strings.Split(s, ",")
 	if len(fields) != 4 {
 		return nil, fmt.Errorf("%s: want iterations,salt,storedkey,serverkey", mech)
@@ -256,30 +245,30 @@ func parseScram(mech, s string) (credential, error) {
 	return k, nil
 }
 
-func (k scramKeys) check(ctx context.Context, password string) bool {
+func (k scramKeys) Matches(ctx context.Context, password string) bool {
 	return slow(ctx, func() bool {
 		got, err := deriveKeys(k.mech, password, k.Salt, k.Iterations)
 		return err == nil && hmac.Equal(got.StoredKey, k.StoredKey)
 	})
 }
 
-func (k scramKeys) has(mech string) bool   { return mech == k.mech }
-func (k scramKeys) keys(string) StoredKeys { return k.StoredKeys }
+func (k scramKeys) Has(mech string) bool  { return mech == k.mech }
+func (k scramKeys) ScramKeys(string) Keys { return k.Keys }
 
 // plainPassword is a readable password. Its SCRAM keys are derived when they are asked for.
 type plainPassword struct {
 	password string
-	derived  map[string]func() StoredKeys
+	derived  map[string]func() Keys
 }
 
-func newPlain(password string) (credential, error) {
+func newPlain(password string) (Hash, error) {
 	if password == "" {
 		return nil, errors.New("empty password")
 	}
-	p := plainPassword{password: password, derived: make(map[string]func() StoredKeys)}
+	p := plainPassword{password: password, derived: make(map[string]func() Keys)}
 	for _, mech := range []string{ScramSHA256, ScramSHA1} {
 		salt := randomBytes(16)
-		p.derived[mech] = sync.OnceValue(func() StoredKeys {
+		p.derived[mech] = sync.OnceValue(func() Keys {
 			keys, err := deriveKeys(mech, password, salt, scramIterations)
 			if err != nil {
 				panic(err) // the parameters are our own
@@ -290,9 +279,9 @@ func newPlain(password string) (credential, error) {
 	return p, nil
 }
 
-func (p plainPassword) check(_ context.Context, password string) bool {
+func (p plainPassword) Matches(_ context.Context, password string) bool {
 	return hmac.Equal([]byte(prepared(p.password)), []byte(prepared(password)))
 }
 
-func (p plainPassword) has(mech string) bool        { return p.derived[mech] != nil }
-func (p plainPassword) keys(mech string) StoredKeys { return p.derived[mech]() }
+func (p plainPassword) Has(mech string) bool       { return p.derived[mech] != nil }
+func (p plainPassword) ScramKeys(mech string) Keys { return p.derived[mech]() }
