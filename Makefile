@@ -110,10 +110,11 @@ lint: $(GOLANGCI) ## gofmt, vet of every variant, go.mod tidy; golangci-lint on 
 	@base=$$(sed -n 's/^ *new-from-rev: //p' .golangci.yml); if git cat-file -e $$base; then $(GOLANGCI) run; else \
 		echo "commit $$base is not here, so nobody can tell what is new: git fetch --unshallow"; fi
 
-docs: man ## docs/config.md, docs/metrics.md, docs/imap-verbs.md, docs/alerts.md; man pages and shell completion in docs/generated
+docs: man ## docs/config.md, docs/metrics.md, docs/imap-verbs.md, docs/admin-api.md, docs/alerts.md; man pages and shell completion in docs/generated
 	bin/murderd config reference >docs/config.md
 	bin/murderd metrics-reference >docs/metrics.md
 	bin/murderd imap-verbs >docs/imap-verbs.md
+	bin/murderd admin-api >docs/admin-api.md
 	deploy/prometheus/page >docs/alerts.md
 
 man: build ## man pages and shell completion, in docs/generated

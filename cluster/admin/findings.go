@@ -25,10 +25,6 @@ type Finder interface {
 	Findings(context.Context) []Finding
 }
 
-func (h handler) findings(ctx context.Context, _ *http.Request) (any, error) {
-	return h.node.Findings(ctx), nil
-}
-
 // Findings lists what needs a human.
 func (c *Client) Findings(ctx context.Context) (a []Finding, err error) {
 	return a, c.do(ctx, http.MethodGet, "/v1/findings", nil, &a)

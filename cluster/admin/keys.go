@@ -38,14 +38,6 @@ type Rotator interface {
 	RotateKeys(context.Context, RotateRequest) (Keys, error)
 }
 
-func (h handler) rotateKeys(ctx context.Context, r *http.Request) (any, error) {
-	var req RotateRequest
-	if err := read(r, &req); err != nil {
-		return nil, err
-	}
-	return h.node.RotateKeys(ctx, req)
-}
-
 // RotateKeys begins the next step of replacing the cluster's keys, if all nodes have taken the one before.
 func (c *Client) RotateKeys(ctx context.Context, req RotateRequest) (a Keys, err error) {
 	return a, c.do(ctx, http.MethodPost, "/v1/cluster/rotate-keys", req, &a)

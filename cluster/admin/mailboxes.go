@@ -54,14 +54,14 @@ func parseMailboxQuery(v url.Values) (MailboxQuery, error) {
 	return q, nil
 }
 
-func (h handler) mailboxes(ctx context.Context, r *http.Request) (any, error) {
+func (h handler) mailboxes(ctx context.Context, r *http.Request, _ None) (MailboxPage, error) {
 	q, err := parseMailboxQuery(r.URL.Query())
 	if err != nil {
-		return nil, err
+		return MailboxPage{}, err
 	}
 	if q.Consistent {
 		if _, err := h.node.Barrier(ctx); err != nil {
-			return nil, err
+			return MailboxPage{}, err
 		}
 	}
 	return list(h.node.View(), q), nil
@@ -121,16 +121,16 @@ func MailboxOf(e mbox.Entry) Mailbox {
 	}
 }
 
-func (h handler) mailbox(ctx context.Context, r *http.Request) (any, error) {
+func (h handler) mailbox(ctx context.Context, r *http.Request, _ None) (Mailbox, error) {
 	name := r.PathValue("name")
 	if r.URL.Query().Has("consistent") {
 		if _, err := h.node.Barrier(ctx); err != nil {
-			return nil, err
+			return Mailbox{}, err
 		}
 	}
 	e, ok := h.node.View().Get(mbox.Name(name))
 	if !ok {
-		return nil, &Error{Code: http.StatusNotFound, Message: "no mailbox " + strconv.Quote(name),
+		return Mailbox{}, &Error{Code: http.StatusNotFound, Message: "no mailbox " + strconv.Quote(name),
 			Hint: "names are internal: user.jane, not user/jane; list them with a prefix"}
 	}
 	return MailboxOf(e), nil

@@ -168,26 +168,28 @@ type Migrator interface {
 // migrateLimit is for what waits until the master has been given all that it is owed.
 const migrateLimit = time.Hour
 
-// HandleMigration adds the requests of migrations. Without a Migrator they are there and say so.
-func HandleMigration(mux *http.ServeMux, m Migrator) {
-	handle := func(path string, f func(context.Context, *http.Request) (any, error)) {
-		mux.HandleFunc(path, patient(workEvery, answer(migrateLimit, func(ctx context.Context, r *http.Request) (any, error) {
-			if m == nil {
-				return nil, &Error{Code: http.StatusNotFound, Message: "this node takes part in no migration"}
-			}
-			return f(ctx, r)
-		})))
+// MigrationRoutes are the routes of a migration from a Cyrus Murder.
+func MigrationRoutes(m Migrator) []Route {
+	step := func(do, summary string) Route {
+		return JSON(Route{Method: "POST", Path: "/v1/migration/" + do, Access: AccessAdmin, Timeout: migrateLimit, Summary: summary},
+			func(ctx context.Context, _ *http.Request, req MigrationRequest) (MigrationAnswer, error) {
+				req.By = CallerOf(ctx).Operator(req.By)
+				return m.Migrate(ctx, do, req)
+			})
 	}
-	handle("GET /v1/migration", func(ctx context.Context, _ *http.Request) (any, error) { return m.Migration(ctx) })
-	handle("GET /v1/migration/differences", func(ctx context.Context, _ *http.Request) (any, error) { return m.MigrationDifferences(ctx) })
-	for _, do := range []string{MigrateFollow, MigrateTakeover, MigrateRollback, MigrateFinalize, MigrateAbort} {
-		handle("POST /v1/migration/"+do, func(ctx context.Context, r *http.Request) (any, error) {
-			var req MigrationRequest
-			if err := read(r, &req); err != nil {
-				return nil, err
-			}
-			return m.Migrate(ctx, do, req)
-		})
+	return []Route{
+		JSON(Route{Method: "GET", Path: "/v1/migration", Access: AccessRead, Timeout: migrateLimit, Summary: "Describe the state of the migration."},
+			func(ctx context.Context, _ *http.Request, _ None) (MigrationStatus, error) { return m.Migration(ctx) }),
+		JSON(Route{Method: "GET", Path: "/v1/migration/differences", Access: AccessAdmin, Timeout: migrateLimit,
+			Summary: "Compare the map with the old master's. Writes at the old master wait meanwhile."},
+			func(ctx context.Context, _ *http.Request, _ None) (MigrationDifferences, error) {
+				return m.MigrationDifferences(ctx)
+			}),
+		step(MigrateFollow, "Plan or start following the old master."),
+		step(MigrateTakeover, "Plan or apply the takeover: this cluster becomes authoritative."),
+		step(MigrateRollback, "Plan or apply a rollback: the old master becomes authoritative again."),
+		step(MigrateFinalize, "Plan or apply the end of the migration: the old master is no longer updated."),
+		step(MigrateAbort, "Plan or apply the cancellation of the migration."),
 	}
 }
 

@@ -78,33 +78,33 @@ type Process interface {
 	AllowShrink() error
 }
 
-// HandleProcess adds the requests about the running program to mux.
-func HandleProcess(mux *http.ServeMux, p Process) {
-	handle := func(path string, f func(context.Context, *http.Request) (any, error)) {
-		mux.HandleFunc(path, answer(requestLimit, f))
+// ProcessRoutes are the routes about the running program.
+func ProcessRoutes(p Process) []Route {
+	return []Route{
+		JSON(Route{Method: "GET", Path: "/v1/sessions", Access: AccessRead, Summary: "List the client sessions of the frontends.",
+			Query: []Param{{"user", "only this user's sessions"}}},
+			func(ctx context.Context, r *http.Request, _ None) (SessionList, error) {
+				return p.Sessions(ctx, r.URL.Query().Get("user"))
+			}),
+		JSON(Route{Method: "DELETE", Path: "/v1/sessions/{id}", Access: AccessAdmin, Summary: "Disconnect a client session.",
+			Query: []Param{{"reason", "text that the client receives"}}},
+			func(ctx context.Context, r *http.Request, _ None) (KickAnswer, error) {
+				return p.Kick(ctx, r.PathValue("id"), r.URL.Query().Get("reason"))
+			}),
+		JSON(Route{Method: "GET", Path: "/v1/backends", Access: AccessLocal, Summary: "List the backends and whether the frontends can reach them."},
+			func(ctx context.Context, _ *http.Request, _ None) (BackendList, error) { return p.Backends(ctx) }),
+		JSON(Route{Method: "POST", Path: "/v1/users/test", Access: AccessAdmin, Summary: "Test a login against every authentication source."},
+			func(ctx context.Context, _ *http.Request, q UserQuestion) (UserTrial, error) {
+				return p.TryUser(ctx, q)
+			}),
+		JSON(Route{Method: "POST", Path: "/v1/users/forget", Access: AccessAdmin, Summary: "Clear the authentication cache for one user, or for all."},
+			func(ctx context.Context, _ *http.Request, f ForgetRequest) (None, error) {
+				return None{}, p.ForgetUser(ctx, f.User, f.AllNodes)
+			}),
+		JSON(Route{Method: "POST", Path: "/v1/mupdate/allow-shrink", Access: AccessAdmin,
+			Summary: "Allow this node's next MUPDATE dump to be much smaller than the previous one."},
+			func(context.Context, *http.Request, None) (None, error) { return None{}, p.AllowShrink() }),
 	}
-	handle("GET /v1/sessions", func(ctx context.Context, r *http.Request) (any, error) {
-		return p.Sessions(ctx, r.URL.Query().Get("user"))
-	})
-	handle("DELETE /v1/sessions/{id}", func(ctx context.Context, r *http.Request) (any, error) {
-		return p.Kick(ctx, r.PathValue("id"), r.URL.Query().Get("reason"))
-	})
-	handle("GET /v1/backends", func(ctx context.Context, _ *http.Request) (any, error) { return p.Backends(ctx) })
-	handle("POST /v1/users/test", func(ctx context.Context, r *http.Request) (any, error) {
-		var q UserQuestion
-		if err := read(r, &q); err != nil {
-			return nil, err
-		}
-		return p.TryUser(ctx, q)
-	})
-	handle("POST /v1/users/forget", func(ctx context.Context, r *http.Request) (any, error) {
-		var f forgetUser
-		if err := read(r, &f); err != nil {
-			return nil, err
-		}
-		return nil, p.ForgetUser(ctx, f.User, f.AllNodes)
-	})
-	handle("POST /v1/mupdate/allow-shrink", func(context.Context, *http.Request) (any, error) { return nil, p.AllowShrink() })
 }
 
 // Sessions lists the clients of the mail frontends, of one user if it is not empty.

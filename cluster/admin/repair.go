@@ -60,18 +60,10 @@ type Repairer interface {
 	Detail(name string) Detail
 }
 
-func (h handler) repair(ctx context.Context, r *http.Request) (any, error) {
-	var req RepairRequest
-	if err := read(r, &req); err != nil {
-		return nil, err
-	}
-	return h.node.Repair(ctx, req)
-}
-
-func (h handler) detail(ctx context.Context, r *http.Request) (any, error) {
+func (h handler) detail(ctx context.Context, r *http.Request, _ None) (Detail, error) {
 	if r.URL.Query().Has("consistent") {
 		if _, err := h.node.Barrier(ctx); err != nil {
-			return nil, err
+			return Detail{}, err
 		}
 	}
 	return h.node.Detail(r.PathValue("name")), nil

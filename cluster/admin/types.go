@@ -1,5 +1,5 @@
 // Package admin is the operator's interface to a node: JSON over HTTP on a unix socket or a TCP port.
-// This package has its types, a client and a handler; it knows nothing of how a cluster works.
+// This package has its types, a client and the table of routes; it knows nothing of how a cluster works.
 //
 // Every error is {"error": ..., "hint": ...}: what went wrong, and what to try next.
 package admin

@@ -40,7 +40,8 @@ type SourceAnswer struct {
 	Decides bool   `json:"decides,omitempty"` // at a login; those behind it are not asked
 }
 
-type forgetUser struct {
+// ForgetRequest clears the authentication cache; an empty User means all users.
+type ForgetRequest struct {
 	User     string `json:"user"`
 	AllNodes bool   `json:"all_nodes"`
 }
@@ -52,5 +53,5 @@ func (c *Client) TryUser(ctx context.Context, q UserQuestion) (t UserTrial, err 
 
 // ForgetUser makes the next login of a user ask his source; "" is all users.
 func (c *Client) ForgetUser(ctx context.Context, user string, allNodes bool) error {
-	return c.do(ctx, http.MethodPost, "/v1/users/forget", forgetUser{user, allNodes}, nil)
+	return c.do(ctx, http.MethodPost, "/v1/users/forget", ForgetRequest{user, allNodes}, nil)
 }

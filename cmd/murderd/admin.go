@@ -6,37 +6,80 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"murder/cluster"
 	"murder/cluster/admin"
 	"murder/internal/config"
+	listening "murder/internal/listen"
 	"murder/internal/obs"
+	"murder/lmtp/socketmap"
 )
 
-// openAdmin serves the admin API on its socket, and health and metrics on a TCP port.
+// routes is the table of the admin API: the socket, the TCP port and docs/admin-api.md all come from it.
+// The docs call it on an empty daemon, so nothing here may use a service before a request arrives.
+func (d *daemon) routes() []admin.Route {
+	return slices.Concat(
+		admin.NodeRoutes(host{d.node, d}),
+		admin.ProcessRoutes(d),
+		admin.MigrationRoutes(cluster.Migrator(d.node)),
+		d.ownRoutes(),
+	)
+}
+
+// ownRoutes have handlers in packages that do not import the cluster.
+func (d *daemon) ownRoutes() []admin.Route {
+	return []admin.Route{
+		admin.Raw(admin.Route{Method: "GET", Path: "/metrics", Access: admin.AccessPublic, Summary: "Export the [metrics](metrics.md).",
+			Response: admin.Body{Format: "Prometheus text format"}},
+			obs.MetricsHandler(d.reg).ServeHTTP),
+		admin.Raw(admin.Route{Method: "GET", Path: "/v1/recipients/{addr}", Access: admin.AccessLocal,
+			Summary:  "Check whether mail for an address can be delivered, on a node that delivers mail.",
+			Query:    []admin.Param{{Name: "stale", Summary: "`ok` accepts \"not found\" from the local map without a consistent read"}},
+			Response: admin.BodyOf[socketmap.Recipient]("with status 200, 404 or 503")},
+			d.recipient),
+	}
+}
+
+func newAdminReference() *cobra.Command {
+	return &cobra.Command{
+		Use: "admin-api", Short: "Write docs/admin-api.md", Args: cobra.NoArgs, Hidden: true,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return admin.WriteReference(cmd.OutOrStdout(), new(daemon).routes())
+		},
+	}
+}
+
+// openAdmin serves the admin API on its socket, and the unauthenticated part of it on a TCP port.
 func (d *daemon) openAdmin() error {
-	mux := http.NewServeMux()
-	mux.Handle("/", admin.Handler(host{d.node, d}))
-	mux.HandleFunc("GET /v1/recipients/{addr}", d.recipient)
-	admin.HandleProcess(mux, d)
-	admin.HandleMigration(mux, cluster.Migrator(d.node))
-	var api http.Handler = mux
+	api := admin.NewHandler(d.routes())
 	if path := d.cfg.Admin.Socket; path != "" {
 		ln, err := listenUnix(path, 0o660)
 		if err != nil {
 			return fmt.Errorf("listening for the admin API: %w", err)
 		}
-		d.serveHTTP(ln, api)
+		d.serveHTTP(ln, api, socketCaller)
 	}
 	if addr := d.cfg.Admin.Listen; addr != "" {
 		ln, err := net.Listen("tcp", addr)
 		if err != nil {
 			return fmt.Errorf("listening for health checks and metrics: %w", err)
 		}
-		d.serveHTTP(ln, d.public(api, config.Loopback(addr)))
+		anonymous := admin.Caller{Access: admin.AccessPublic}
+		if config.Loopback(addr) {
+			anonymous.Access = admin.AccessLocal
+		}
+		d.serveHTTP(ln, api, func(net.Conn) admin.Caller { return anonymous })
 	}
 	return nil
+}
+
+// socketCaller identifies a client of the admin socket, whose file mode has already authorized it.
+func socketCaller(conn net.Conn) admin.Caller {
+	return admin.Caller{Name: listening.PeerUser(conn), Access: admin.AccessAdmin, Delegate: true}
 }
 
 // host is a node in its process, which can serve only with what it has on this machine.
@@ -72,29 +115,10 @@ func (d *daemon) recipient(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, "this node delivers no mail", http.StatusNotFound)
 }
 
-// public is what anybody may ask who reaches the port: health and metrics. On this machine also what
-// changes nothing.
-func (d *daemon) public(api http.Handler, local bool) http.Handler {
-	mux := http.NewServeMux()
-	for _, path := range []string{"GET /livez", "GET /readyz", "GET /healthz/cluster"} {
-		mux.Handle(path, api)
-	}
-	mux.Handle("GET /metrics", obs.MetricsHandler(d.reg))
-	if local {
-		for _, path := range []string{"GET /v1/status", "GET /v1/digest", "GET /v1/mailboxes", "GET /v1/mailboxes/{name...}", "GET /v1/recipients/{addr}",
-			"GET /v1/list", "GET /v1/changes", "GET /v1/details/{name...}", "GET /v1/findings", "GET /v1/backends"} {
-			mux.Handle(path, api)
-		}
-	}
-	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		http.Error(w, "here are /livez, /readyz, /healthz/cluster and /metrics; changes go through the admin socket", http.StatusNotFound)
-	})
-	return mux
-}
-
-func (d *daemon) serveHTTP(ln net.Listener, h http.Handler) {
+func (d *daemon) serveHTTP(ln net.Listener, h http.Handler, identify func(net.Conn) admin.Caller) {
 	srv := &http.Server{
 		Handler: h, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context { return admin.WithCaller(ctx, identify(conn)) },
 	}
 	d.admin = append(d.admin, srv)
 	go func() {

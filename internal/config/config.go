@@ -79,7 +79,7 @@ type Cluster struct {
 // Admin is the operator's side.
 type Admin struct {
 	Socket string `toml:"socket" doc:"Unix socket of the admin API; who can open it may do everything."`
-	Listen string `toml:"listen" doc:"Address of health checks and metrics; on loopback also of the part of the admin API that changes nothing. \"\" for none."`
+	Listen string `toml:"listen" doc:"Address of health checks and metrics; no authentication. On loopback, any local user can also read the cluster status and the mailbox map there (access level local in admin-api.md). \"\" for none."`
 }
 
 // Backup is the schedule of backups.

@@ -1,0 +1,25 @@
+package listen
+
+import (
+	"net"
+	"os/user"
+	"strconv"
+)
+
+// PeerUser returns the login name of the user at the other end of a unix socket, the numeric ID if it has no name,
+// or "" if the system does not report it.
+func PeerUser(conn net.Conn) string {
+	unix, ok := conn.(*net.UnixConn)
+	if !ok {
+		return ""
+	}
+	uid, err := peerUID(unix)
+	if err != nil {
+		return ""
+	}
+	id := strconv.FormatUint(uint64(uid), 10)
+	if u, err := user.LookupId(id); err == nil {
+		return u.Username
+	}
+	return id
+}
