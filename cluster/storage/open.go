@@ -101,7 +101,7 @@ func Open(d *DataDir, durable bool, applied func() uint64) (*Stores, error) {
 		bolt.Close()
 		return nil, err
 	}
-	s.Log, s.Stable = cache, s.watchdog
+	s.Log, s.Stable = cache, &voteStore{StableStore: s.watchdog}
 	ctx, stopMetrics := context.WithCancel(context.Background())
 	go bolt.RunMetrics(ctx, 0)
 	s.Close = func() error {
