@@ -37,6 +37,25 @@ func (r Request) Leaving(node string) bool {
 
 // Change makes one, or says why not.
 func (m *Members) Change(ctx context.Context, req Request) error {
+	if req.Do == "drain" || req.Do == "undrain" { // these wait for other nodes, and leave raft's configuration alone
+		return m.change(ctx, req)
+	}
+	return m.exclusively(ctx, func(ctx context.Context) error { return m.change(ctx, req) })
+}
+
+// exclusively runs one decision about raft's configuration at a time, from reading it to changing it. Raft's own guard, the
+// prevIndex argument, is of no use: GetConfiguration never sets the index (api.go), and 0 disables the check.
+func (m *Members) exclusively(ctx context.Context, decide func(context.Context) error) error {
+	select {
+	case m.changing <- struct{}{}:
+	case <-ctx.Done():
+		return outcome.NotProposed("another change of the members takes long: %v", ctx.Err())
+	}
+	defer func() { <-m.changing }()
+	return decide(ctx)
+}
+
+func (m *Members) change(ctx context.Context, req Request) error {
 	rec, ok := m.Copy.View().Node(req.Node)
 	if !ok {
 		return outcome.Refuse("node %s is not a member: see murderctl cluster status", req.Node)
@@ -70,10 +89,9 @@ func (m *Members) Change(ctx context.Context, req Request) error {
 			return outcome.Refuse("node %s leads: move the leader first with murderctl cluster transfer", req.Node)
 		}
 		if voter {
-			if err := m.begin(ctx, req.Voters); err != nil {
+			if err := m.expectVoters(req.Voters); err != nil {
 				return err
 			}
-			defer func() { <-m.changing }()
 			if err := m.spare(ctx, req.Node); err != nil {
 				return err
 			}
@@ -109,13 +127,8 @@ func (m *Members) Change(ctx context.Context, req Request) error {
 	return outcome.Refuse("unknown change %q of a member", req.Do)
 }
 
-// begin lets one operator after the other take voters away. Whoever comes second has decided by what is no longer true.
-func (m *Members) begin(ctx context.Context, expected []string) error {
-	select {
-	case m.changing <- struct{}{}:
-	case <-ctx.Done():
-		return outcome.NotProposed("another change of the members takes long: %v", ctx.Err())
-	}
+// expectVoters refuses a request that was based on other voters than the current ones.
+func (m *Members) expectVoters(expected []string) error {
 	var now []string
 	for _, s := range lead.Voters(m.Raft) {
 		now = append(now, string(s.ID))
@@ -123,7 +136,6 @@ func (m *Members) begin(ctx context.Context, expected []string) error {
 	slices.Sort(now)
 	expected = slices.Sorted(slices.Values(expected))
 	if len(expected) > 0 && !slices.Equal(now, expected) {
-		<-m.changing
 		return outcome.Refuse("somebody else has changed the cluster meanwhile: %s voted, now %s vote: look at murderctl cluster status, and give the command again if it is still right",
 			strings.Join(expected, ", "), strings.Join(now, ", "))
 	}
@@ -171,25 +183,16 @@ func (m *Members) changeVoters(ctx context.Context, f func() raft.Future) error 
 	return nil
 }
 
-// remove takes a node out of the registry; that raft's configuration follows is Keep's work,
-// which a new leader takes up if this one is lost.
+// remove takes a node out of the registry and then out of raft's configuration. If this leader is lost in between, the next
+// one's Keep finishes the work.
 func (m *Members) remove(ctx context.Context, node string) error {
 	if err := m.node.Propose(ctx, fsm.RemoveNode{ID: node}); err != nil {
 		return err
 	}
-	for failures := 0; ; failures++ {
-		gone := true
-		for _, s := range lead.Servers(m.Raft) {
-			gone = gone && string(s.ID) != node
-		}
-		if gone {
-			return nil
-		}
-		m.kickSoon()
-		if err := m.node.Pause(ctx, failures); err != nil {
-			return fmt.Errorf("node %s is no longer registered, but still counted among the servers: %w", node, err)
-		}
+	if err := m.forgetServer(ctx, node); err != nil {
+		return fmt.Errorf("node %s is no longer registered, but still counted among the servers: %w", node, err)
 	}
+	return nil
 }
 
 // spare checks that the voters that are alive are enough without one of them. They are asked: what was

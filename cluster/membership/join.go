@@ -77,7 +77,7 @@ func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 		return JoinAnswer{}, outcome.Refuse("node %s has %d MiB free in its data directory: a coordinator needs %d", req.Node, req.Free>>20, storage.MinFree>>20)
 	}
 	// Nothing can be remembered of a member that comes back with an empty disk, least of all a vote.
-	if err := m.forgetServer(ctx, req.Node); err != nil {
+	if err := m.exclusively(ctx, func(ctx context.Context) error { return m.forgetServer(ctx, req.Node) }); err != nil {
 		return JoinAnswer{}, outcome.NotProposed("removing the former node %s: %v", req.Node, err)
 	}
 	if err := m.node.Propose(ctx, use); err != nil {

@@ -21,7 +21,7 @@ type Members struct {
 	rules Rules
 	kick  chan struct{} // capacity 1
 
-	changing chan struct{} // a slot: who takes voters away
+	changing chan struct{} // a slot: see exclusively
 }
 
 // Node is what these decisions need of the node that leads, beyond its term.
@@ -89,7 +89,7 @@ func (m *Members) Round(ctx context.Context) {
 		{"raising the cluster version", m.finalizeWhenDue},
 		{"replacing a dead node", m.cleanUp},
 	} {
-		if err := part.do(ctx); err != nil && ctx.Err() == nil {
+		if err := m.exclusively(ctx, part.do); err != nil && ctx.Err() == nil {
 			m.Log.Warn(part.what+" failed", "err", err)
 		}
 	}
@@ -120,14 +120,14 @@ func (m *Members) reconcile(ctx context.Context) error {
 		switch {
 		case at < 0:
 			m.Log.Info("adding node", "peer", rec.ID, "address", rec.Address)
-			err, done = lead.Await(ctx, m.Raft.AddNonvoter(id, addr, f.Index(), lead.CallLimit)), true
+			err, done = lead.Await(ctx, m.Raft.AddNonvoter(id, addr, 0, lead.CallLimit)), true
 		case servers[at].Address != addr:
 			m.Log.Info("node has a new address", "peer", rec.ID, "address", rec.Address)
 			change := m.Raft.AddNonvoter
 			if servers[at].Suffrage == raft.Voter {
 				change = m.Raft.AddVoter
 			}
-			err, done = lead.Await(ctx, change(id, addr, f.Index(), lead.CallLimit)), true
+			err, done = lead.Await(ctx, change(id, addr, 0, lead.CallLimit)), true
 		}
 		return !done
 	})
@@ -140,7 +140,7 @@ func (m *Members) reconcile(ctx context.Context) error {
 		}
 		return err
 	}
-	return m.promote(ctx, f.Index(), servers)
+	return m.promote(ctx, servers)
 }
 
 // dropUnregistered takes one server out that has been removed from the registry.

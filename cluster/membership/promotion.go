@@ -15,7 +15,7 @@ import (
 func promotedAtOnce(voters int) int { return 1 + voters%2 }
 
 // promote makes voters of coordinators that have kept up for a while.
-func (m *Members) promote(ctx context.Context, index uint64, servers []raft.Server) error {
+func (m *Members) promote(ctx context.Context, servers []raft.Server) error {
 	voters := 0
 	var ready []raft.Server
 	for _, s := range servers {
@@ -31,7 +31,7 @@ func (m *Members) promote(ctx context.Context, index uint64, servers []raft.Serv
 	}
 	s := ready[0]
 	m.Log.Info("node becomes a voter", "peer", string(s.ID), "voters", voters+1)
-	err := lead.Await(ctx, m.Raft.AddVoter(s.ID, s.Address, index, lead.CallLimit))
+	err := lead.Await(ctx, m.Raft.AddVoter(s.ID, s.Address, 0, lead.CallLimit))
 	m.kickSoon()
 	return err
 }
