@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"murder/cluster/replica"
 	"murder/cluster/transport"
 )
 
@@ -79,17 +80,15 @@ func takeTurns(t raftTransport, self raft.RPCHeader, done <-chan struct{}) *inTu
 }
 
 // pass hands on what comes in.
-func (t *inTurn) pass() {
+func (t *inTurn) pass(r *raft.Raft, log raft.LogStore) {
+	t.raft.Store(r)
+	overlap := replica.Overlap{Raft: r, Log: log, Loop: t.loop, Done: t.done}
 	for {
-		var rpc raft.RPC
 		select {
-		case rpc = <-t.raftTransport.Consumer():
-		case rpc = <-t.last:
-		case <-t.done:
-			return
-		}
-		select {
-		case t.loop <- rpc:
+		case rpc := <-t.raftTransport.Consumer():
+			overlap.Deliver(rpc)
+		case rpc := <-t.last:
+			overlap.Deliver(rpc)
 		case <-t.done:
 			return
 		}

@@ -12,6 +12,7 @@ import (
 
 	"murder/cluster/identity"
 	"murder/cluster/lead"
+	"murder/cluster/replica"
 	"murder/cluster/storage"
 	"murder/cluster/transport"
 )
@@ -60,10 +61,6 @@ type raftFeed struct {
 	ending   sync.Once
 }
 
-// learnerThreshold is after how many entries a learner takes a snapshot: its log is in memory only, and
-// what it has to fetch again after a restart is what came since.
-const learnerThreshold = 1024
-
 // openRaft takes up a node's part in raft.
 func (n *Node) openRaft(role identity.Role) (*raftFeed, error) {
 	st, err := storage.Open(n.dir, role == identity.Coordinator, func() uint64 { index, _ := n.replica.Applied(); return index })
@@ -80,16 +77,12 @@ func (n *Node) openRaft(role identity.Role) (*raftFeed, error) {
 		Logger:          newHCLog(n.log, "transport"),
 	})
 	rc := n.cfg.raftConfig()
-	if role != identity.Coordinator {
-		rc.SnapshotThreshold = min(rc.SnapshotThreshold, learnerThreshold)
-	}
 	var carrier raftTransport = trans
 	if n.cfg.hooks.transport != nil {
 		carrier = n.cfg.hooks.transport(trans)
 	}
 	done := make(chan struct{})
 	heard := takeTurns(carrier, headerOf(trans, n.cfg.NodeID, n.port.Advertise), done)
-	n.wg.Go(heard.pass)
 	log, raftSide := newAhead(n, st.Log, heard)
 	if n.cfg.hooks.outOfTurn {
 		raftSide.raftTransport = carrier
@@ -101,7 +94,7 @@ func (n *Node) openRaft(role identity.Role) (*raftFeed, error) {
 		st.Close()
 		return nil, fmt.Errorf("starting raft: %w", err)
 	}
-	heard.raft.Store(r)
+	n.wg.Go(func() { heard.pass(r, st.Log) })
 	f := &raftFeed{raft: r, trans: trans, carrier: carrier, stores: st, observed: make(chan raft.Observation, 64), leaders: make(chan string), done: done}
 	f.observer = raft.NewObserver(f.observed, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
@@ -109,6 +102,14 @@ func (n *Node) openRaft(role identity.Role) (*raftFeed, error) {
 	})
 	r.RegisterObserver(f.observer)
 	n.wg.Go(f.observe)
+	if n.cfg.Role != identity.Coordinator { // role "both" too: without a leader it cannot apply its log
+		saver := replica.Saver{
+			Replica: n.replica, Saved: st.SnapshotIndex, Save: f.keep,
+			Interval: func() time.Duration { return r.ReloadableConfig().SnapshotInterval },
+			Allowed:  func() bool { return n.synced.Load() && !n.spaceLow.Load() && n.confirmCopy() == nil },
+		}
+		n.wg.Go(func() { saver.Run(n.ctx) })
+	}
 	return f, nil
 }
 
@@ -134,9 +135,6 @@ func (n *Node) Tune(t Tuning) error {
 	}
 	if t.SnapshotInterval != 0 {
 		rc.SnapshotInterval = t.SnapshotInterval
-	}
-	if e.identity.Role != identity.Coordinator {
-		rc.SnapshotThreshold = min(rc.SnapshotThreshold, learnerThreshold)
 	}
 	if err := e.raft.ReloadConfig(rc); err != nil {
 		return fmt.Errorf("changing when snapshots are taken: %w", err)

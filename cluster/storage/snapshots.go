@@ -60,6 +60,14 @@ func (g *snapshotGate) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error
 	return meta, &gatedReader{ReadCloser: r, slots: g.slots}, nil
 }
 
+// SnapshotIndex is the index of the newest readable snapshot, or 0.
+func (s *Stores) SnapshotIndex() uint64 {
+	if list, err := s.Snapshots.List(); err == nil && len(list) > 0 {
+		return list[0].Index
+	}
+	return 0
+}
+
 // Reading is how many are read at the moment.
 func (s *Stores) Reading() int {
 	return len(s.gate.slots)

@@ -65,7 +65,7 @@ type Cluster struct {
 	Timing            string   `toml:"timing" doc:"How soon a silent leader is replaced: lan, lan-fast or wan."`
 	Voters            int      `toml:"voters" doc:"How many coordinators shall vote: 1, 3 or 5."`
 	PromoteAfter      Duration `toml:"promote_after" doc:"How long a new coordinator must keep up before it votes."`
-	SnapshotInterval  Duration `toml:"snapshot_interval" doc:"Time between two looks whether a snapshot of the map is due."`
+	SnapshotInterval  Duration `toml:"snapshot_interval" doc:"How often to check whether a snapshot of the map is due. On frontends and agents one is due whenever the map has changed."`
 	SnapshotThreshold uint64   `toml:"snapshot_threshold" doc:"A snapshot is due after this many log entries."`
 	TrailingLogs      uint64   `toml:"trailing_logs" doc:"Log entries kept for nodes that were away; who is further behind gets a snapshot."`
 	AutoFinalize      string   `toml:"auto_finalize" doc:"When the cluster version is raised after the last node has been upgraded: a duration, now or never (murderctl cluster finalize). Until then nodes can go back."`
