@@ -4,6 +4,7 @@ import (
 	"murder/cluster/bootstrap"
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
+	"murder/cluster/service"
 )
 
 // Role says what a node is for.
@@ -22,3 +23,6 @@ type Bootstrap = bootstrap.Config
 
 // ExitVersion ends a process whose program is too old for its cluster.
 const ExitVersion = outcome.ExitVersion
+
+// Reply is one node's response to Node.AskAll.
+type Reply = service.Reply

@@ -7,6 +7,7 @@ import (
 	"murder/cluster/commit"
 	"murder/cluster/identity"
 	"murder/cluster/membership"
+	"murder/cluster/migration"
 	"murder/fsm"
 )
 
@@ -17,7 +18,7 @@ func (n *Node) record(e *engine) fsm.Node {
 		services = withService(services, gossipService, g.Address)
 	}
 	if m := n.cfg.Migration; m != nil {
-		services = withService(services, migrationService, m.Master)
+		services = withService(services, migration.Advertised, m.Master)
 	}
 	state := fsm.NodeActive
 	if n.draining.Load() {

@@ -53,7 +53,8 @@ func TestLeaderOfTomorrow(t *testing.T) {
 			before := l.engine.Load().keys.Certificate()
 			r.jump(id, time.Duration(days)*24*time.Hour)
 			r.eventually("it has tried to get a certificate of its time", func() bool {
-				return l.untimely.Load() != nil || !l.engine.Load().keys.Certificate().Equal(before)
+				return slices.ContainsFunc(l.ownStatus().Findings, func(f admin.Finding) bool { return f.Kind == "certificate" }) ||
+					!l.engine.Load().keys.Certificate().Equal(before)
 			})
 			if says := slices.ContainsFunc(l.Findings(testContext(t)), func(f admin.Finding) bool {
 				return f.Kind == "certificate" && f.Subject == id && strings.Contains(f.Detail, "the time here is")

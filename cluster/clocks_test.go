@@ -63,7 +63,7 @@ func TestTokensOfWrongClocks(t *testing.T) {
 		}
 		wantRefusal(t, fmt.Sprint("ended, by ", by), joins.Join(ctx, old.Token), "expired at")
 		made, err := lead.CreateToken(ctx, admin.TokenRequest{Role: "frontend"})
-		if left := time.Until(made.Expires); err != nil || left > tokenLife || left < tokenLife-time.Minute {
+		if left := time.Until(made.Expires); err != nil || left > time.Hour || left < time.Hour-time.Minute {
 			t.Errorf("by %v: a token lives for %v: %v", by, left, err)
 		}
 		tok, err := other.CreateToken(ctx, admin.TokenRequest{Role: "frontend"})

@@ -17,6 +17,7 @@ import (
 	"murder/cluster/identity"
 	"murder/cluster/membership"
 	"murder/cluster/migration"
+	"murder/cluster/service"
 	"murder/cluster/storage"
 	"murder/cluster/transport"
 )
@@ -66,6 +67,8 @@ type Config struct {
 	Serving func() bool
 	// Answers are requests of coordinators to this process that Node.AskAll sends.
 	Answers map[string]Answerer
+	// Register adds services to the node (package service). Open calls it once, before the node starts.
+	Register func(*service.Host)
 	// Migration is how a coordinator reaches the MUPDATE master that the site had before; nil without one.
 	Migration *migration.Config
 

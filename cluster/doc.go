@@ -3,7 +3,7 @@
 //
 // A Node is all of that for one process. It satisfies the small interfaces that the protocol packages
 // declare: Write, Barrier, View, Changes, Synced, Leader. Each job that needs no whole node has a package of its own
-// below this one.
+// below this one. Features attach to a node as services (package service, services.go).
 //
 // What happens to a write: the node numbers it (commit.Proposer) and carries it to the leader over a link (forward.go,
 // transport.Link), or hands it over at once when it leads itself. The leader puts many of them into one log entry
@@ -16,7 +16,7 @@
 // towards a majority of voters.
 //
 // A leader that stops hands over first (drain.go, transfer.go); for one whose process has ended another voter stands in
-// at once (stand_in.go); for one that only falls silent raft's timeouts have to pass.
+// at once (package election); for one that only falls silent raft's timeouts have to pass.
 //
 // Locks, in the order in which they may be taken: those of Node, transport.LinkSet, transport.Link, commit.Batcher,
 // commit.Notifier, replica.Replica. No lock is held while waiting for the network, the disk or raft.

@@ -8,22 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/lead"
-	"murder/cluster/membership"
 	"murder/cluster/outcome"
 	"murder/fsm"
 )
-
-// Drain takes a node out of service and lets it run: it is no longer ready, the registry says draining,
-// and it does not lead. It goes on to vote and to follow. Refused if the cluster could not do without the
-// node. Undrain or a restart of the node ends it.
-func (n *Node) Drain(ctx context.Context, node string) error {
-	return n.changeMember(ctx, membership.Request{Do: "drain", Node: node})
-}
-
-// Undrain puts a drained node back into service.
-func (n *Node) Undrain(ctx context.Context, node string) error {
-	return n.changeMember(ctx, membership.Request{Do: "undrain", Node: node})
-}
 
 // Drained reports whether this node is out of service: another one leads, and clients are to go.
 func (n *Node) Drained() bool { return n.idle.Load() }

@@ -24,9 +24,7 @@ func (n *Node) keepUp(e *engine) {
 	defer t.Stop()
 	seen := time.Now()
 	for {
-		n.leaderMu.Lock()
-		changed := n.leaderChanged
-		n.leaderMu.Unlock()
+		changed := n.leaderChange()
 		ctx, cancel := context.WithTimeout(n.ctx, 5*time.Second)
 		if _, ok := n.Leader(); ok {
 			seen = time.Now()
@@ -42,7 +40,7 @@ func (n *Node) keepUp(e *engine) {
 		n.followLeader(ctx, e)
 		n.copies.Judge(ctx)
 		n.rememberJudgement(e)
-		n.acks.retain(e.feed.servers())
+		n.acks.Retain(e.feed.servers())
 		cancel()
 		if e.identity.Role != identity.Coordinator && (n.replica.Diverged() || n.origin.lost.Load()) {
 			n.beginAnew(e)
@@ -94,15 +92,11 @@ func (n *Node) followLeader(ctx context.Context, e *engine) {
 	if !n.synced.Load() {
 		return
 	}
-	if e.identity.Role == identity.Coordinator && n.ca.Load() == nil {
-		n.fetchAuthority(ctx, e)
-	}
-	n.renewCertificate(ctx, e)
-	n.rotation.follow(ctx, e)
+	n.pki.Maintain(ctx)
 	n.rememberPeers(e)
 	n.noteEpoch(epochOf(n.State()), n.cfg.NodeID)
 	if n.cfg.GossipListen != "" && n.gossip.Load() == nil {
-		keys, err := n.gossipKeys(ctx)
+		keys, err := n.pki.GossipKeys(ctx)
 		if err == nil {
 			err = n.startGossip(e, keys)
 		}

@@ -63,8 +63,7 @@ var (
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descLeader, descLeading, descTerm, descLast, descCommit, descApplied, descLag, descContact,
 		descMailboxes, descHolds, descHoldAge, descQueue, descMembers, descPeerAge, descPeerLast, descStoreAge, descLogFile, descDisk, descCramped,
-		descSnapSize, descSnapIndex, descSnapReads, descSnapAge, descTrailing, descQueueAge, descVoters, descSpare, descDiverged, descExpiry, descAuthority, descGossip, descVersion, descPossible, descBlocked, descEpoch,
-		descPhase, descLate, descOwed, descOwedAge, descWrites, descDumps, descFollows} {
+		descSnapSize, descSnapIndex, descSnapReads, descSnapAge, descTrailing, descQueueAge, descVoters, descSpare, descDiverged, descExpiry, descAuthority, descGossip, descVersion, descPossible, descBlocked, descEpoch} {
 		ch <- d
 	}
 }
@@ -80,7 +79,8 @@ func (s sample) truth(d *prometheus.Desc, b bool) { s.gauge(d, float64(flag(b)))
 
 func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	n, s := (*Node)(g), sample(ch)
-	n.sampleMap(s)
+	s.replica(n.State())
+	s.gauge(descEpoch, float64(n.port.Epoch.Load()))
 	s.truth(descDiverged, n.replica.Diverged())
 	if g := n.gossip.Load(); g != nil {
 		gone := 0
@@ -100,8 +100,7 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 		s.gauge(descQueue, float64(r.Batcher.Waiting()))
 		s.gauge(descQueueAge, r.Batcher.Oldest(time.Now()).Seconds())
 		s.gauge(descLag, 0)
-		n.samplePeers(s, r.Term)
-		migrator{n}.sample(s)
+		s.peers(r.Term)
 	} else if lag, age, ok := n.lag(); ok {
 		s.gauge(descLag, float64(lag))
 		s.gauge(descContact, age.Seconds())
@@ -111,12 +110,10 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	}
 }
 
-func (n *Node) sampleMap(s sample) {
-	v := n.State()
+func (s sample) replica(v *fsm.View) {
 	s.gauge(descApplied, float64(v.Index()))
 	s.gauge(descMailboxes, float64(v.Len()))
 	s.gauge(descVersion, float64(v.ClusterVersion()))
-	s.gauge(descEpoch, float64(n.port.Epoch.Load()))
 	o := membership.OutlookOf(v)
 	s.gauge(descPossible, float64(o.Possible))
 	for _, id := range o.Blockers() {
@@ -145,18 +142,18 @@ func (n *Node) sampleMap(s sample) {
 	s.gauge(descHoldAge, float64(oldestMove)/1000, "move")
 }
 
-// samplePeers tells of the nodes that are registered: the series of one that left ends.
-func (n *Node) samplePeers(s sample, t *lead.Term) {
-	for rec := range n.State().Nodes {
-		if p, ok := t.Position(rec.ID); ok && rec.ID != n.cfg.NodeID {
+// peers tells of the nodes that are registered: the series of one that left ends.
+func (s sample) peers(t *lead.Term) {
+	for rec := range t.Copy.View().Nodes {
+		if p, ok := t.Position(rec.ID); ok && rec.ID != t.ID {
 			s.gauge(descPeerAge, time.Since(p.At).Seconds(), rec.ID)
 			s.gauge(descPeerLast, float64(p.Last), rec.ID)
 		}
 	}
 }
 
-// sampleVoters tells how far the cluster is from standing still. A voter counts while it gives signs of life.
-func (n *Node) sampleVoters(s sample, t *lead.Term, servers []raft.Server) {
+// voters tells how far the cluster is from standing still. A voter counts while it gives signs of life.
+func (s sample) voters(t *lead.Term, servers []raft.Server, silence time.Duration) {
 	voters, up := 0, 0
 	for _, v := range servers {
 		if v.Suffrage != raft.Voter {
@@ -164,7 +161,7 @@ func (n *Node) sampleVoters(s sample, t *lead.Term, servers []raft.Server) {
 		}
 		voters++
 		p, ok := t.Position(string(v.ID))
-		if string(v.ID) == n.cfg.NodeID || ok && time.Since(p.At) < n.timing.silence {
+		if string(v.ID) == t.ID || ok && time.Since(p.At) < silence {
 			up++
 		}
 	}
@@ -188,7 +185,7 @@ func (n *Node) sampleEngine(s sample, e *engine) {
 	s.gauge(descDisk, float64(n.dir.Space().Free))
 	s.truth(descCramped, n.spaceLow.Load())
 	if r := n.leading.Load(); r != nil {
-		n.sampleVoters(s, r.Term, e.feed.servers())
+		s.voters(r.Term, e.feed.servers(), n.timing.silence)
 	}
 	if e.raftFeed == nil {
 		return

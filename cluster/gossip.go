@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"context"
 	"net"
 
 	"murder/cluster/gossip"
@@ -15,15 +14,15 @@ import (
 const gossipService = "gossip" // in the registry
 
 // registry is what gossip needs to know of the map.
-type registry struct{ *Node }
-
-func (r registry) Gossiping(yield func(node, addr string) bool) {
-	r.State().Nodes(func(rec fsm.Node) bool { return yield(rec.ID, rec.Services[gossipService]) })
+type registry struct {
+	state   func() *fsm.View
+	current func() bool
 }
 
-func (r registry) Current() bool {
-	_, led := r.Leader()
-	return led && r.synced.Load()
+func (r registry) Current() bool { return r.current() }
+
+func (r registry) Gossiping(yield func(node, addr string) bool) {
+	r.state().Nodes(func(rec fsm.Node) bool { return yield(rec.ID, rec.Services[gossipService]) })
 }
 
 // startGossip opens the gossip port if this node has one configured and has got the key: from the leader, or from its own
@@ -40,7 +39,10 @@ func (n *Node) startGossip(e *engine, keys [][]byte) error {
 		Node: n.cfg.NodeID, Cluster: e.identity.ClusterID, Dir: n.cfg.DataDir, Listen: n.cfg.GossipListen, Host: host, Keys: keys,
 		About: gossip.About{Address: n.port.Advertise, Role: string(n.cfg.Role.Member()), MinCluster: minCluster, MaxCluster: maxCluster},
 		Wide:  n.cfg.Timing == "wan", Log: n.log, Tune: n.cfg.hooks.gossip,
-	}, registry{n})
+	}, registry{n.State, func() bool {
+		_, led := n.Leader()
+		return led && n.synced.Load()
+	}})
 	if err != nil {
 		return err
 	}
@@ -59,36 +61,4 @@ func (n *Node) find(node string) string {
 		return addr
 	}
 	return ""
-}
-
-type gossipKeyRequest struct {
-	// Authority is the hash of the one whose key is wanted, empty for the keys in use.
-	Authority string `json:"authority,omitempty"`
-}
-
-type gossipKeyAnswer struct {
-	Key  []byte   `json:"key"`
-	More [][]byte `json:"more,omitempty"` // while it is replaced
-}
-
-// gossipKeys reads the cluster's keys, or gets them from the leader.
-func (n *Node) gossipKeys(ctx context.Context) ([][]byte, error) {
-	keys, err := gossip.ReadKeys(n.cfg.DataDir)
-	if err != nil || len(keys) > 0 {
-		return keys, err
-	}
-	if n.leading.Load() != nil {
-		keys = [][]byte{gossip.NewKey()} // of a cluster that has none yet
-	} else {
-		var a gossipKeyAnswer
-		l, err := n.leaderLink(ctx)
-		if err == nil {
-			err = l.Call(ctx, "gossip-key", gossipKeyRequest{}, &a)
-		}
-		if err != nil {
-			return nil, err
-		}
-		keys = append([][]byte{a.Key}, a.More...)
-	}
-	return keys, gossip.WriteKeys(n.cfg.DataDir, keys...)
 }

@@ -18,6 +18,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/bootstrap"
 	"murder/cluster/identity"
+	"murder/cluster/jointoken"
 	"murder/cluster/membership"
 	"murder/cluster/outcome"
 	"murder/cluster/storage"
@@ -160,7 +161,7 @@ func (n *Node) bootstrap() error {
 // Join makes this node a member of the cluster that made the token, and returns when its copy is
 // complete. It may be repeated until it succeeds.
 func (n *Node) Join(ctx context.Context, tokenLine string) error {
-	t, err := parseToken(tokenLine)
+	t, err := jointoken.Parse(tokenLine)
 	if err != nil {
 		return outcome.Refuse("%v", err)
 	}
@@ -235,7 +236,7 @@ func (n *Node) waitSynced(ctx context.Context) error {
 }
 
 // askToJoin tries the addresses of a token until one gives a definite answer, or most are of another cluster.
-func (n *Node) askToJoin(ctx context.Context, t token, req membership.JoinRequest) (membership.JoinAnswer, error) {
+func (n *Node) askToJoin(ctx context.Context, t jointoken.Token, req membership.JoinRequest) (membership.JoinAnswer, error) {
 	var last error
 	for failures := 0; ; failures++ {
 		strangers := 0
@@ -261,7 +262,7 @@ func (n *Node) askToJoin(ctx context.Context, t token, req membership.JoinReques
 	}
 }
 
-func (n *Node) askOne(ctx context.Context, addr string, t token, req membership.JoinRequest) (answer membership.JoinAnswer, err error) {
+func (n *Node) askOne(ctx context.Context, addr string, t jointoken.Token, req membership.JoinRequest) (answer membership.JoinAnswer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinLimit)
 	defer cancel()
 	conn, err := n.port.DialTLS(ctx, addr, identity.JoinConfig(t.Cluster, t.CAHash, n.now))

@@ -15,6 +15,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/commit"
 	"murder/cluster/identity"
+	"murder/cluster/jointoken"
 	"murder/cluster/lead"
 	"murder/cluster/membership"
 	"murder/cluster/storage"
@@ -43,9 +44,9 @@ func wantRefusal(t *testing.T, what string, err error, words ...string) {
 	}
 }
 
-func changed(t *testing.T, line string, f func(*token)) string {
+func changed(t *testing.T, line string, f func(*jointoken.Token)) string {
 	t.Helper()
-	tok, err := parseToken(line)
+	tok, err := jointoken.Parse(line)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,10 +56,10 @@ func changed(t *testing.T, line string, f func(*token)) string {
 
 // A token is one long line, which terminals and mail programs break.
 func TestBrokenTokenLine(t *testing.T) {
-	want := token{Cluster: "c", Addresses: []string{"192.0.2.1:7401"}, ID: "i", Secret: "s"}
+	want := jointoken.Token{Cluster: "c", Addresses: []string{"192.0.2.1:7401"}, ID: "i", Secret: "s"}
 	line := want.String()
 	for _, text := range []string{line, line + "\r\n", "\uFEFF" + line, line[:30] + "\n  " + line[30:]} {
-		if got, err := parseToken(text); err != nil || got.String() != line {
+		if got, err := jointoken.Parse(text); err != nil || got.String() != line {
 			t.Errorf("%q: %v", text, err)
 		}
 	}
@@ -74,8 +75,8 @@ func TestJoinRefusals(t *testing.T) {
 	f2 := r.open(r.config("f2", identity.Frontend))
 	wantRefusal(t, "half a token", f2.Join(ctx, good[:40]), "copy the whole line")
 	wantRefusal(t, "other role", f2.Join(ctx, r.token(identity.Coordinator)), "create a token for that role")
-	wantRefusal(t, "wrong secret", f2.Join(ctx, changed(t, good, func(k *token) { k.Secret = "x" })), "secret is wrong")
-	wantRefusal(t, "unknown token", f2.Join(ctx, changed(t, good, func(k *token) { k.ID = "x" })), "not known")
+	wantRefusal(t, "wrong secret", f2.Join(ctx, changed(t, good, func(k *jointoken.Token) { k.Secret = "x" })), "secret is wrong")
+	wantRefusal(t, "unknown token", f2.Join(ctx, changed(t, good, func(k *jointoken.Token) { k.ID = "x" })), "not known")
 
 	expired, err := c1.CreateToken(ctx, admin.TokenRequest{Role: "frontend", Lifetime: time.Nanosecond})
 	if err != nil {
@@ -86,7 +87,7 @@ func TestJoinRefusals(t *testing.T) {
 	// Another authority behind the address: the token's hash does not match.
 	short, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	err = f2.Join(short, changed(t, good, func(k *token) { k.CAHash = strings.Repeat("0", 64) }))
+	err = f2.Join(short, changed(t, good, func(k *jointoken.Token) { k.CAHash = strings.Repeat("0", 64) }))
 	if err == nil || !strings.Contains(err.Error(), "create a new token") {
 		t.Errorf("other authority: %v", err)
 	}
@@ -94,7 +95,7 @@ func TestJoinRefusals(t *testing.T) {
 	// A role that the token is not for, claimed by a node that lies.
 	e := c1.engine.Load()
 	req := membership.JoinRequest{Cluster: e.identity.ClusterID, Node: "f9", Role: identity.Coordinator, MinCluster: 1, MaxCluster: 1}
-	tok, _ := parseToken(good)
+	tok, _ := jointoken.Parse(good)
 	req.Token, req.Secret = tok.ID, tok.Secret
 	_, err = c1.leading.Load().TakeIn(ctx, req)
 	wantRefusal(t, "lying about the role", err, "create one for that role")

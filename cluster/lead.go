@@ -9,7 +9,7 @@ import (
 
 	"murder/cluster/lead"
 	"murder/cluster/membership"
-	"murder/cluster/outcome"
+	"murder/cluster/service"
 )
 
 // watchLeadership begins and ends terms. It always drains the library's channel, which holds only
@@ -70,8 +70,13 @@ func (n *Node) leadOnce(ctx context.Context, e *engine) error {
 	if err := m.FinishRecovery(ctx, filepath.Join(n.cfg.DataDir, recoveredFile)); err != nil {
 		return fmt.Errorf("after a lost quorum: %w", err)
 	}
-	if err := (migrator{n}).openGate(t); err != nil {
-		return err
+	for _, s := range n.host.Services() {
+		if s.BeginTerm == nil {
+			continue
+		}
+		if err := s.BeginTerm(t); err != nil {
+			return err
+		}
 	}
 	t.Serve()
 	n.synced.Store(true)
@@ -80,6 +85,11 @@ func (n *Node) leadOnce(ctx context.Context, e *engine) error {
 	n.notifyLeaderChanged()
 	n.log.Info("this node leads", "term", t.Number)
 	t.Go(m.Keep)
+	for _, s := range n.host.Services() {
+		if s.Lead != nil {
+			t.Go(func(ctx context.Context) { s.Lead(ctx, t) })
+		}
+	}
 	select {
 	case err := <-t.Broken():
 		return err
@@ -104,11 +114,18 @@ func (n *Node) membersOf(e *engine, t *lead.Term) *membership.Members {
 	return membership.New(t, membership.Node{
 		Cluster: e.identity.ClusterID, Port: n.port, Propose: n.propose, Pause: n.pause,
 		HandOver: func(ctx context.Context) error { return n.transferTo(ctx, "") },
-		Serve:    n.standDownOrBack, Draining: n.draining.Load, Authority: n.ca.Load,
+		Serve:    n.standDownOrBack, Draining: n.draining.Load, Authority: n.pki.CA,
 		Coordinators: func() []string { return append(n.peerAddresses(e), n.port.Advertise) },
-		Dropped:      n.acks.drop,
+		Dropped:      n.acks.Drop,
 		Clock:        func(ctx context.Context) time.Time { return commonNow(n.Status(ctx), n.now()) },
 	}, n.cfg.rules())
+}
+
+// leaderChange returns a channel that is closed when the leader next changes.
+func (n *Node) leaderChange() <-chan struct{} {
+	n.leaderMu.Lock()
+	defer n.leaderMu.Unlock()
+	return n.leaderChanged
 }
 
 func (n *Node) notifyLeaderChanged() {
@@ -144,4 +161,4 @@ func (n *Node) watchLeader(e *engine) {
 	}
 }
 
-var errNotMember = outcome.Refuse("this node is not a member of a cluster yet: run murderctl cluster init or join")
+var errNotMember = service.ErrNotMember

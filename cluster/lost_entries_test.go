@@ -38,7 +38,7 @@ func TestVoterSetBack(t *testing.T) {
 	n := r.open(r.cfgs[id])
 	write(t, l, activate("user.acknowledged"))
 	r.eventually("it has followed", func() bool {
-		return l.acks.floor(id, 0) >= l.engine.Load().raft.CommitIndex()-1 && n.State().Index() >= l.State().Index()
+		return l.acks.Floor(id, 0) >= l.engine.Load().raft.CommitIndex()-1 && n.State().Index() >= l.State().Index()
 	})
 	if len(exits) > 0 {
 		t.Fatalf("ended: %s", <-exits)
@@ -81,34 +81,8 @@ func TestVoterSetBack(t *testing.T) {
 	// What it answers when it has been taken out binds nobody who joins by its name.
 	term := l.engine.Load().raft.CurrentTerm()
 	late := &raft.AppendEntriesRequest{Term: term, PrevLogEntry: 1, Entries: []*raft.Log{{Index: 99, Term: term}}}
-	l.answered(raft.Server{ID: raft.ServerID(id)}, 0, late, &raft.AppendEntriesResponse{Term: term, LastLog: 98, Success: true})
-	if floor := l.acks.floor(id, term); floor != 0 {
+	l.acks.Answered(raft.Server{ID: raft.ServerID(id)}, 0, late, &raft.AppendEntriesResponse{Term: term, LastLog: 98, Success: true})
+	if floor := l.acks.Floor(id, term); floor != 0 {
 		t.Errorf("a late answer counts: %d", floor)
-	}
-}
-
-func TestAcks(t *testing.T) {
-	t.Parallel()
-	var a acks
-	a.note("c2", 3, 10, 7)
-	for _, tt := range []struct{ term, want uint64 }{{3, 10}, {4, 7}} {
-		if got := a.floor("c2", tt.term); got != tt.want {
-			t.Errorf("term %d: %d, want %d", tt.term, got, tt.want)
-		}
-	}
-	a.note("c2", 4, 8, 8) // the others had cut its log
-	if got := a.floor("c2", 4); got != 8 {
-		t.Errorf("in a new term: %d", got)
-	}
-	a.note("c2", 3, 12, 6) // late
-	if got := a.floor("c2", 4); got != 8 {
-		t.Errorf("after a late answer: %d", got)
-	}
-	if !a.flag("c2", "x") || a.flag("c2", "y") || a.flagged("c2") != "x" {
-		t.Error("it is told once")
-	}
-	a.retain([]raft.Server{{ID: "c3"}})
-	if a.floor("c2", 4) != 0 || a.flagged("c2") != "" {
-		t.Error("who does not vote any more is remembered")
 	}
 }

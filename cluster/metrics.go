@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"errors"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -9,13 +10,14 @@ import (
 	gmprom "github.com/hashicorp/go-metrics/compat/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"murder/cluster/service"
 	"murder/internal/mbox"
 )
 
 // metrics are this package's own. Without a registerer they are kept all the same and shown nowhere.
 type metrics struct {
-	node *Node
-	reg  prometheus.Registerer
+	reg    prometheus.Registerer
+	others []prometheus.Collector // the node's gauges and the metrics of its services
 
 	writes, barriers *prometheus.HistogramVec
 	batchSize        prometheus.Histogram
@@ -36,9 +38,9 @@ type metrics struct {
 
 var latencies = []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10}
 
-func newMetrics(n *Node) *metrics {
+func newMetrics(reg prometheus.Registerer, log *slog.Logger, gauges prometheus.Collector, services []service.Service) *metrics {
 	m := &metrics{
-		node: n, reg: n.cfg.Metrics,
+		reg: reg, others: []prometheus.Collector{gauges},
 		writes: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "murder_write_seconds", Help: "Writes of this node by outcome (ok, unknown, unavailable) and by who led when they began (self, other), until its own copy shows them.", Buckets: latencies,
 		}, []string{"outcome", "leader"}),
@@ -74,20 +76,25 @@ func newMetrics(n *Node) *metrics {
 			Name: "murder_store_seconds", Help: "Calls to the log store by what they do. Each that writes waits for the disk.", Buckets: latencies,
 		}, []string{"call"}),
 	}
+	for _, s := range services {
+		if s.Metrics != nil {
+			m.others = append(m.others, s.Metrics)
+		}
+	}
 	if m.reg != nil {
 		for _, c := range m.collectors() {
 			if err := m.reg.Register(c); err != nil {
-				n.log.Warn("metric not registered", "err", err)
+				log.Warn("metric not registered", "err", err)
 			}
 		}
-		startLibraryMetrics(m.reg, n)
+		startLibraryMetrics(m.reg, log)
 	}
 	return m
 }
 
 func (m *metrics) collectors() []prometheus.Collector {
-	return []prometheus.Collector{m.writes, m.barriers, m.batchSize, m.batchTime, m.told, m.retries, m.unconfirmed, m.leaderChanges, m.leaderless, m.transfers,
-		m.repeats, m.standIns, m.verdicts, m.snapshots, m.restored, m.stores, (*gauges)(m.node)}
+	return append([]prometheus.Collector{m.writes, m.barriers, m.batchSize, m.batchTime, m.told, m.retries, m.unconfirmed, m.leaderChanges, m.leaderless, m.transfers,
+		m.repeats, m.standIns, m.verdicts, m.snapshots, m.restored, m.stores}, m.others...)
 }
 
 func (m *metrics) close() {
@@ -150,10 +157,10 @@ var library struct {
 	sinks libmetrics.FanoutSink
 }
 
-func startLibraryMetrics(reg prometheus.Registerer, n *Node) {
+func startLibraryMetrics(reg prometheus.Registerer, log *slog.Logger) {
 	sink, err := gmprom.NewPrometheusSinkFrom(gmprom.PrometheusOpts{Registerer: reg, Expiration: 10 * time.Minute, Name: "raft"})
 	if err != nil {
-		n.log.Warn("metrics of the raft library not registered", "err", err)
+		log.Warn("metrics of the raft library not registered", "err", err)
 		return
 	}
 	library.Lock()
@@ -162,6 +169,6 @@ func startLibraryMetrics(reg prometheus.Registerer, n *Node) {
 	conf := libmetrics.DefaultConfig("")
 	conf.EnableHostname, conf.EnableRuntimeMetrics, conf.EnableServiceLabel = false, false, false
 	if _, err := libmetrics.NewGlobal(conf, library.sinks); err != nil {
-		n.log.Warn("metrics of the raft library not started", "err", err)
+		log.Warn("metrics of the raft library not started", "err", err)
 	}
 }

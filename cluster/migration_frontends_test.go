@@ -20,7 +20,7 @@ func TestFrontendsBehindTheOldMaster(t *testing.T) {
 	var both atomic.Bool
 	m.configure = func(c *Config) {
 		id := c.NodeID
-		c.Answers = map[string]Answerer{AskFollowers: func(context.Context, json.RawMessage) (any, error) {
+		c.Answers = map[string]Answerer{migration.AskFollowers: func(context.Context, json.RawMessage) (any, error) {
 			switch {
 			case id == "f1":
 				return []netip.Addr{netip.MustParseAddr("::ffff:192.0.2.1")}, nil

@@ -22,7 +22,7 @@ func TestBackendsThatCannotSignOn(t *testing.T) {
 	var mended atomic.Bool
 	m.configure = func(c *Config) {
 		id := c.NodeID
-		c.Answers = map[string]Answerer{AskSignOns: func(context.Context, json.RawMessage) (any, error) {
+		c.Answers = map[string]Answerer{migration.AskSignOns: func(context.Context, json.RawMessage) (any, error) {
 			switch {
 			case id == "c1":
 				return []admin.SignOn{

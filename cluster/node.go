@@ -8,14 +8,21 @@ import (
 	"sync/atomic"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/bootstrap"
 	"murder/cluster/commit"
 	"murder/cluster/compare"
+	"murder/cluster/election"
 	"murder/cluster/gossip"
 	"murder/cluster/identity"
+	"murder/cluster/jointoken"
 	"murder/cluster/membership"
+	"murder/cluster/migration"
 	"murder/cluster/operator"
+	"murder/cluster/pki"
 	"murder/cluster/replica"
+	"murder/cluster/rollback"
+	"murder/cluster/service"
 	"murder/cluster/storage"
 	"murder/cluster/transport"
 	"murder/fsm"
@@ -37,7 +44,9 @@ type Node struct {
 	dir  *storage.DataDir
 	port *transport.Port
 	*operator.Operator
-	*rotation
+	*membership.Client
+	*jointoken.Issuer
+	admin.Rotator
 	replica  *replica.Replica
 	self     transport.Self
 	links    *transport.LinkSet
@@ -46,10 +55,15 @@ type Node struct {
 	notifier *commit.Notifier
 	copies   *compare.Copies
 
+	host      *service.Host
+	pki       *pki.Manager
+	migration *migration.Service
+	election  *election.Watcher
+	acks      *rollback.Detector
+
 	mu      sync.Mutex // becoming a member, and stopping
 	stopped bool
 	engine  atomic.Pointer[engine] // nil until the node is a member
-	ca      atomic.Pointer[identity.Authority]
 	gossip  atomic.Pointer[gossip.Gossip]
 	leading atomic.Pointer[membership.Members] // nil unless this node leads and has begun its work
 
@@ -65,14 +79,10 @@ type Node struct {
 	sought   atomic.Pointer[leaderHint]
 	boot     *bootstrap.Node
 
-	renewAt   moment                        // when this node may ask for a certificate again
-	untimely  atomic.Pointer[untimelyError] // why it takes none
-	impatient moment                        // until when sending entries gives up at once
-	pulse     moment                        // last round of keepPulse
-	unstuck   moment                        // last transfer because of a stuck voter
-	stoodIn   moment                        // when this node last stood in for a leader
-	yield     yielding
-	acks      acks
+	impatient moment // until when sending entries gives up at once
+	pulse     moment // last round of keepPulse
+	unstuck   moment // last transfer because of a stuck voter
+	stoodIn   moment // when this node last stood in for a leader
 	reach     reach
 	pace      pace
 
@@ -139,8 +149,8 @@ func Open(cfg Config) (*Node, error) {
 		n.proposer.Submit = cfg.hooks.submit(n.attempt)
 	}
 	n.Operator = operator.New(cfg.NodeID, n, n.propose, n.now, cfg.Logger)
-	n.rotation = &rotation{node: n}
-	n.metrics = newMetrics(n)
+	n.registerServices()
+	n.metrics = newMetrics(cfg.Metrics, n.log, (*gauges)(n), n.host.Services())
 	n.replica.Persisted = func(dur time.Duration) { n.metrics.snapshots.Observe(dur.Seconds()) }
 	n.replica.Restored = func(dur time.Duration) { n.metrics.restored.Set(dur.Seconds()) }
 	n.notifier = newNotifier(n)
@@ -183,11 +193,9 @@ func (n *Node) start(id *identity.Identity) error {
 		return err
 	}
 	if id.Role == identity.Coordinator {
-		authorities, err := identity.ReadAuthorities(n.cfg.DataDir)
-		if err != nil {
+		if err := n.pki.Load(); err != nil {
 			return err
 		}
-		n.rotation.recall(authorities)
 		if err := n.dir.CheckLogFile(); err != nil {
 			return err
 		}
@@ -232,7 +240,11 @@ func (n *Node) start(id *identity.Identity) error {
 	n.wg.Go(func() { n.watchSpace(e) })
 	if id.Role == identity.Coordinator {
 		n.wg.Go(func() { n.watchLeadership(e) })
-		n.wg.Go(func() { n.watchLeaderLink(e) })
+	}
+	for _, s := range n.host.Services() {
+		if s.Run != nil {
+			n.host.Go(s.Run)
+		}
 	}
 	n.log.Info("member of cluster", "cluster", id.ClusterID, "role", string(id.Role), "address", n.port.Advertise)
 	return nil

@@ -51,10 +51,10 @@ func (t *patientTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddre
 func (t *patientTransport) noted(to raft.Server, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 	send func(raft.ServerID, raft.ServerAddress, *raft.AppendEntriesRequest, *raft.AppendEntriesResponse) error) error {
 	t.node.notifier.Sending(to, req)
-	floor := t.node.acks.floor(string(to.ID), req.Term)
+	floor := t.node.acks.Floor(string(to.ID), req.Term)
 	err := send(to.ID, to.Address, req, resp)
 	if err == nil {
-		t.node.answered(to, floor, req, resp)
+		t.node.acks.Answered(to, floor, req, resp)
 	}
 	t.node.notifier.Sent(to.ID, req, resp.Success, err)
 	return err

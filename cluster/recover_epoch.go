@@ -49,7 +49,7 @@ func (n *Node) noteEpoch(epoch uint64, from string) {
 			applied, _ := n.replica.Applied()
 			n.origin.doubt(e.identity.Role, own, applied)
 		}
-		n.acks.forget() // what was acknowledged may be gone
+		n.acks.Forget() // what was acknowledged may be gone
 		n.log.Warn("the cluster was recovered from a lost quorum", "epoch", epoch, "peer", from)
 		if e := n.engine.Load(); e != nil {
 			n.keepIdentity(e, func(id *identity.Identity) { id.Epoch = epoch })

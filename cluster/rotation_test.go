@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"crypto/x509"
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,7 +14,11 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/gossip"
 	"murder/cluster/identity"
+	"murder/fsm"
 )
+
+// settingKeys holds the step of a rotation, in a format that all releases share.
+const settingKeys = "cluster-keys"
 
 // rotate asks for steps at a node until the keys are at one, "" for the end.
 func (r *rig) rotate(at string, begin bool, until string) admin.Keys {
@@ -120,7 +125,11 @@ func TestRotationWithoutKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	old := r.nodes["c1"].engine.Load().keys.Issuer()
-	err = r.nodes["c1"].rotation.propose(testContext(t), keysStep{}, keysStep{Step: stepTrust, Authority: string(identity.EncodeCertificates(lost.Certificate()))})
+	step, err := json.Marshal(map[string]string{"step": "trust", "authority": string(identity.EncodeCertificates(lost.Certificate()))})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = r.nodes["c1"].propose(testContext(t), fsm.SetSetting{Key: settingKeys, Value: string(step)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +149,7 @@ func TestRotationNeedsEverybody(t *testing.T) {
 	c1 := r.nodes["c1"]
 	nodes := c1.Status(testContext(t)).Nodes
 	nodes[1].Keys, nodes[1].Version = nil, "0.9" // what nodes of the first release say
-	if k := c1.rotation.report(c1.engine.Load(), nodes); len(k.Waits) != 1 || k.Waits[0].Node != "f1" || !strings.Contains(k.Waits[0].Why, "0.9, which cannot replace keys") {
+	if k := c1.pki.Status(nodes); len(k.Waits) != 1 || k.Waits[0].Node != "f1" || !strings.Contains(k.Waits[0].Why, "0.9, which cannot replace keys") {
 		t.Errorf("%+v", k)
 	}
 	r.kill("f1")
@@ -148,7 +157,7 @@ func TestRotationNeedsEverybody(t *testing.T) {
 		_, err := c1.RotateKeys(testContext(t), admin.RotateRequest{Begin: true})
 		return isRefusal(err) && strings.Contains(err.Error(), "f1 does not answer")
 	})
-	if readStep(c1.State()).index != 0 {
+	if c1.State().Setting(settingKeys) != "" {
 		t.Error("something was changed")
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"sync"
 
@@ -145,10 +144,10 @@ func (s *server) answer(ctx context.Context, f transport.Frame) {
 		s.Fail(f.ID, outcome.Refuse("%v", d.Err))
 		return
 	}
-	out, err := s.node.handleCall(ctx, s.peer, method, d.Buf)
 	var data []byte
+	err := s.node.admit(s.peer) // it may have been removed since it connected
 	if err == nil {
-		data, err = json.Marshal(out)
+		data, err = s.node.host.Serve(ctx, s.peer, method, d.Buf)
 	}
 	if err != nil {
 		var f2 *outcome.Failure

@@ -28,9 +28,9 @@ func (n *Node) Status(ctx context.Context) admin.Status {
 	}
 	s = status.Of(ctx, s, status.Source{
 		Own: n.ownStatus, Map: n.State(), Servers: e.feed.servers(), Links: n.links, Rules: n.cfg.rules(),
-		Gossip: n.gossip.Load(), Flagged: n.acks.flagged,
+		Gossip: n.gossip.Load(), Flagged: n.acks.Flagged,
 	})
-	s.Keys = n.rotation.report(e, s.Nodes)
+	s.Keys = n.pki.Status(s.Nodes)
 	return s
 }
 
@@ -57,11 +57,10 @@ func (n *Node) ownStatus() admin.NodeStatus {
 	if text := n.crampedness(); text != "" {
 		s.Findings = append(s.Findings, admin.Finding{Level: admin.LevelProblem, Kind: "disk", Subject: n.cfg.DataDir, Detail: text, Next: "make room on that disk"})
 	}
-	if g := (migrator{n}).gate(); g != nil {
-		s.Findings = append(s.Findings, g.Findings()...)
-	}
-	if late := n.untimely.Load(); late != nil {
-		s.Findings = append(s.Findings, admin.Finding{Level: admin.LevelProblem, Kind: "certificate", Subject: n.cfg.NodeID, Detail: late.text, Next: "set the clock that is wrong: timedatectl"})
+	for _, svc := range n.host.Services() {
+		if svc.Findings != nil {
+			s.Findings = append(s.Findings, svc.Findings()...)
+		}
 	}
 	if r := n.refusal.Load(); r != nil {
 		s.Refused = *r
@@ -78,7 +77,7 @@ func (n *Node) ownStatus() admin.NodeStatus {
 	p := e.feed.place()
 	s.Raft, s.Term, s.LastIndex, s.CommitIndex = p.state, p.term, p.last, p.commit
 	s.Leader, _ = n.Leader()
-	s.CertExpires, s.Keys = e.keys.Certificate().NotAfter, n.rotation.own()
+	s.CertExpires, s.Keys = e.keys.Certificate().NotAfter, n.pki.NodeStatus()
 	if e.raftFeed != nil {
 		_, age, _, _ := e.stores.Hanging(time.Now())
 		s.StoreAgeMS = age.Milliseconds()

@@ -1,13 +1,8 @@
 package cluster
 
 import (
-	"context"
 	"fmt"
 	"time"
-
-	"murder/cluster/admin"
-	"murder/cluster/commit"
-	"murder/cluster/membership"
 )
 
 // VersionError says that this binary must not take part: the cluster speaks another version. The process
@@ -49,18 +44,4 @@ func (c *Config) autoFinalize() (time.Duration, error) {
 		return 0, fmt.Errorf("auto_finalize %q: want a duration such as 24h, now or never", c.AutoFinalize)
 	}
 	return d, nil
-}
-
-// Finalize raises the cluster version to what every registered node can speak. From then on no node can
-// go back to a version of the program that does not know it. Where nothing is to be raised it does
-// nothing; it is refused while a node is in the way.
-func (n *Node) Finalize(ctx context.Context) (admin.FinalizeAnswer, error) {
-	ctx, cancel := commit.WithDeadline(ctx)
-	defer cancel()
-	var answer admin.FinalizeAnswer
-	err := n.callLeader(ctx, "finalize", struct{}{}, &answer, func(m *membership.Members) (err error) {
-		answer, err = m.Finalize(ctx)
-		return err
-	})
-	return answer, err
 }

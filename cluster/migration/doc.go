@@ -4,5 +4,5 @@
 // leader go to it, and only what it tells changes our map. In "lead" the cluster does, and the master hears of every
 // change before the backend has its answer. At no moment do both decide: the setting changes in the log while writes wait.
 //
-// Everything here lives at the leader, for one term. A new leader begins anew from the setting and a dump.
+// Service connects this package to a node. Everything else lives at the leader, for one term. A new leader begins anew from the setting and a dump.
 package migration

@@ -159,7 +159,7 @@ func (g *Gate) author(n mbox.Name, master string) mbox.Session {
 	if by, ours := g.authors[n]; ours {
 		return by
 	}
-	return mbox.Session{Identity: identity, Peer: master}
+	return mbox.Session{Identity: writerIdentity, Peer: master}
 }
 
 // contested reports whether our rules would have refused what the master has taken: another server holds the name, and
@@ -168,8 +168,8 @@ func contested(cur, next mbox.Entry) bool {
 	return cur.State != mbox.Absent && next.State != mbox.Absent && !cur.Transfer && cur.Location.Server() != next.Location.Server()
 }
 
-// identity stands in the history of names that the master of before has changed.
-const identity = "old-master"
+// writerIdentity stands in the history of names that the master of before has changed.
+const writerIdentity = "old-master"
 
 // likeOld are the writes that make our record what the master's is. They belong to no session: nothing is to be undone
 // when one ends.
@@ -218,7 +218,7 @@ func (g *Gate) renewHolds(ctx context.Context) error {
 	for h := range v.Holds {
 		if e, ok := v.Get(h.Name); ok && !h.Transfer {
 			w := mbox.Write{Kind: mbox.Reserve, Name: h.Name, Location: e.Location}
-			w.By = mbox.Session{Identity: identity, Servers: []mbox.Server{e.Location.Server()}}
+			w.By = mbox.Session{Identity: writerIdentity, Servers: []mbox.Server{e.Location.Server()}}
 			writes = append(writes, w)
 		}
 	}
@@ -252,7 +252,7 @@ func (g *Gate) write(ctx context.Context, writes []mbox.Write) (verdicts []mbox.
 			envelopes[i].Command = fsm.MailboxWrite{Write: writes[i], At: at} // repeated by nobody
 		}
 		c := make(chan answer, 1)
-		u := commit.NewUnit(identity, envelopes...)
+		u := commit.NewUnit(writerIdentity, envelopes...)
 		u.Done = func(results []fsm.Result, index uint64, err error) { c <- answer{results, index, err} }
 		if err = g.submit(ctx, u); err != nil {
 			break

@@ -14,6 +14,7 @@ import (
 
 	"murder/cluster"
 	"murder/cluster/admin"
+	"murder/cluster/migration"
 	"murder/internal/backend"
 	"murder/internal/mbox"
 	"murder/lmtp"
@@ -183,9 +184,9 @@ func (d *daemon) answers() map[string]cluster.Answerer {
 			}
 			return err == nil, err
 		},
-		askBackends:          func(context.Context, json.RawMessage) (any, error) { return d.ownBackends(), nil },
-		cluster.AskFollowers: func(context.Context, json.RawMessage) (any, error) { return d.operations.followers(), nil },
-		cluster.AskSignOns:   func(context.Context, json.RawMessage) (any, error) { return d.operations.signOns(), nil },
+		askBackends:            func(context.Context, json.RawMessage) (any, error) { return d.ownBackends(), nil },
+		migration.AskFollowers: func(context.Context, json.RawMessage) (any, error) { return d.operations.followers(), nil },
+		migration.AskSignOns:   func(context.Context, json.RawMessage) (any, error) { return d.operations.signOns(), nil },
 	}
 }
 

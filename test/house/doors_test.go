@@ -5,8 +5,10 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -18,26 +20,32 @@ const maxLines = 600
 // a reason, in the change that needs it: a new operation for operators is one. cluster/admin has none: its types are
 // what operators' tools exchange with a node.
 var doors = map[string]int{
-	"cluster":            48,
+	"cluster":            40,
 	"cluster/bootstrap":  8,
 	"cluster/commit":     39,
 	"cluster/compare":    7,
+	"cluster/election":   4,
 	"cluster/gossip":     14,
 	"cluster/identity":   39,
+	"cluster/jointoken":  8,
 	"cluster/lead":       28,
 	"cluster/logfile":    9,
-	"cluster/membership": 21,
-	"cluster/migration":  17,
+	"cluster/membership": 30,
+	"cluster/migration":  23,
 	"cluster/operator":   10,
 	"cluster/outcome":    9,
+	"cluster/pki":        10,
 	"cluster/replica":    21,
+	"cluster/rollback":   9,
+	"cluster/service":    14,
 	"cluster/status":     3,
 	"cluster/storage":    24,
 	"cluster/transport":  40,
 }
 
-// maxNodeMethods is how many methods cluster.Node may have, exported or not.
-const maxNodeMethods = 121
+// maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is
+// any type of the package that holds a Node, directly or through another wrapper.
+const maxNodeMethods = 110
 
 func TestFilesAreShort(t *testing.T) {
 	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
@@ -57,13 +65,9 @@ func TestFilesAreShort(t *testing.T) {
 
 func TestDoorsAreNarrow(t *testing.T) {
 	found := make(map[string]int)
-	methods := 0
 	for dir, files := range sources(t, "../../cluster") {
 		for _, f := range files {
 			found[dir] += exported(f)
-			if dir == "cluster" {
-				methods += methodsOf(f, "Node")
-			}
 		}
 	}
 	for dir, n := range found {
@@ -71,9 +75,69 @@ func TestDoorsAreNarrow(t *testing.T) {
 			t.Errorf("%s exports %d types, functions and methods, at most %d are allowed: does a caller need them all?", dir, n, limit)
 		}
 	}
-	if methods > maxNodeMethods {
-		t.Errorf("cluster.Node has %d methods, at most %d are allowed: put new ones where their job is done", methods, maxNodeMethods)
+}
+
+func TestNodeIsSmall(t *testing.T) {
+	files := sources(t, "../../cluster")["cluster"]
+	total, byType := 0, make(map[string]int)
+	for typ := range wrappers(files, "Node") {
+		for _, f := range files {
+			byType[typ] += methodsOf(f, typ)
+		}
+		total += byType[typ]
 	}
+	t.Logf("%d methods: %v", total, byType)
+	if total > maxNodeMethods {
+		t.Errorf("cluster.Node and its wrappers have %d methods, at most %d are allowed: write the feature as a service (cluster/service)", total, maxNodeMethods)
+	}
+}
+
+func TestWrappersAreFound(t *testing.T) {
+	f, err := parser.ParseFile(token.NewFileSet(), "", `package p
+		type indirect struct{ list []field }
+		type field struct{ n *Node }
+		type embedded struct{ *Node }
+		type converted Node
+		type unrelated struct{ Node string; rec fsm.Node }`, parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := slices.Sorted(maps.Keys(wrappers([]*ast.File{f}, "Node")))
+	if want := []string{"Node", "converted", "embedded", "field", "indirect"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// wrappers returns a type and all types of its package whose definitions refer to it, directly or not.
+func wrappers(files []*ast.File, typ string) map[string]bool {
+	found := map[string]bool{typ: true}
+	for before := 0; before < len(found); {
+		before = len(found)
+		for _, f := range files {
+			for n := range ast.Preorder(f) {
+				if s, ok := n.(*ast.TypeSpec); ok && refersTo(s.Type, found) {
+					found[s.Name.Name] = true
+				}
+			}
+		}
+	}
+	return found
+}
+
+func refersTo(typ ast.Expr, names map[string]bool) (refers bool) {
+	ast.Inspect(typ, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.Ident:
+			refers = refers || names[n.Name]
+		case *ast.Field: // its names are not types
+			refers = refers || refersTo(n.Type, names)
+			return false
+		case *ast.SelectorExpr: // a type of another package
+			return false
+		}
+		return true
+	})
+	return refers
 }
 
 // sources parses the source files below a directory, by package.

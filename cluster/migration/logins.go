@@ -1,4 +1,4 @@
-package cluster
+package migration
 
 import (
 	"cmp"
@@ -25,10 +25,10 @@ const (
 	placeFresh = time.Minute
 )
 
-// signOns says how backends sign on at this cluster. One goroutine asks at a time.
-type signOns struct {
-	migrator
-	places map[mbox.Server]whereabouts
+// logins says how backends sign on at this cluster. One goroutine asks at a time.
+type logins struct {
+	service *Service
+	places  map[mbox.Server]whereabouts
 }
 
 // whereabouts are the addresses of a backend, as they were at some time.
@@ -38,8 +38,8 @@ type whereabouts struct {
 }
 
 // look returns the backends of which something is known. Nodes that do not answer have nothing to say.
-func (o *signOns) look(ctx context.Context) (known []admin.MigrationBackend) {
-	replies, err := o.node.AskAll(ctx, AskSignOns, nil)
+func (o *logins) look(ctx context.Context) (known []admin.MigrationBackend) {
+	replies, err := o.service.host.AskAll(ctx, AskSignOns, nil)
 	if err != nil {
 		return nil
 	}
@@ -50,8 +50,8 @@ func (o *signOns) look(ctx context.Context) (known []admin.MigrationBackend) {
 			list = append(list, there...)
 		}
 	}
-	backends := slices.AppendSeq(o.knownBackends(), maps.Keys(o.node.cfg.Migration.Hosts))
-	for c := range o.node.State().Servers {
+	backends := slices.AppendSeq(o.service.knownBackends(), maps.Keys(o.service.cfg.Hosts))
+	for c := range o.service.host.State().Servers {
 		backends = append(backends, c.Server)
 	}
 	slices.Sort(backends)
@@ -64,7 +64,7 @@ func (o *signOns) look(ctx context.Context) (known []admin.MigrationBackend) {
 }
 
 // of is what the nodes have seen of one backend.
-func (o *signOns) of(ctx context.Context, s mbox.Server, list []admin.SignOn) admin.MigrationBackend {
+func (o *logins) of(ctx context.Context, s mbox.Server, list []admin.SignOn) admin.MigrationBackend {
 	b := admin.MigrationBackend{Server: string(s)}
 	signed, failed := time.Duration(math.MaxInt64), signOnFresh
 	failures, reason := 0, ""
@@ -85,14 +85,14 @@ func (o *signOns) of(ctx context.Context, s mbox.Server, list []admin.SignOn) ad
 }
 
 // alone reports whether a backend, and nobody else, comes from an address. Who has not signed on does not say who he is.
-func (o *signOns) alone(ctx context.Context, s mbox.Server, seen admin.SignOn) bool {
+func (o *logins) alone(ctx context.Context, s mbox.Server, seen admin.SignOn) bool {
 	if len(seen.Servers) > 0 {
 		return len(seen.Servers) == 1 && seen.Servers[0] == string(s)
 	}
 	p := o.places[s]
 	if time.Since(p.at) > placeFresh {
 		p.at = time.Now()
-		p.addrs, _ = addressesOf(ctx, cmp.Or(o.node.cfg.Migration.Hosts[s], string(s))) // it need not be known here
+		p.addrs, _ = o.service.addressesOf(ctx, cmp.Or(o.service.cfg.Hosts[s], string(s))) // it need not be known here
 		o.places[s] = p
 	}
 	return slices.Contains(p.addrs, seen.Peer.Unmap().WithZone(""))

@@ -1,25 +1,25 @@
-package cluster
+package migration
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"murder/cluster/admin"
+	"murder/cluster/service"
 )
 
 // AskFollowers asks a node's process for the addresses ([]netip.Addr) of those who follow the map there.
 const AskFollowers = "followers"
 
 // frontends says which Cyrus frontends follow any node of this cluster.
-func (m migrator) frontends(ctx context.Context, names []string) []admin.MigrationFrontend {
+func (m *Service) frontends(ctx context.Context, names []string) []admin.MigrationFrontend {
 	var following []netip.Addr
 	var silent []string
-	replies, err := m.node.AskAll(ctx, AskFollowers, nil)
+	replies, err := m.host.AskAll(ctx, AskFollowers, nil)
 	if err != nil {
 		silent = append(silent, err.Error())
 	}
@@ -36,7 +36,7 @@ func (m migrator) frontends(ctx context.Context, names []string) []admin.Migrati
 	list := make([]admin.MigrationFrontend, len(names))
 	for i, name := range names {
 		f := admin.MigrationFrontend{Name: name}
-		addrs, err := addressesOf(ctx, name)
+		addrs, err := m.addressesOf(ctx, name)
 		f.Follows = slices.ContainsFunc(following, func(a netip.Addr) bool { return slices.Contains(addrs, a.Unmap().WithZone("")) })
 		switch {
 		case f.Follows:
@@ -50,13 +50,13 @@ func (m migrator) frontends(ctx context.Context, names []string) []admin.Migrati
 	return list
 }
 
-func addressesOf(ctx context.Context, name string) ([]netip.Addr, error) {
+func (m *Service) addressesOf(ctx context.Context, name string) ([]netip.Addr, error) {
 	if a, err := netip.ParseAddr(name); err == nil {
 		return []netip.Addr{a.Unmap()}, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
 	defer cancel()
-	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
+	addrs, err := m.resolve(ctx, name)
 	for i := range addrs {
 		addrs[i] = addrs[i].Unmap()
 	}

@@ -1,4 +1,4 @@
-package cluster
+package pki
 
 import (
 	"context"
@@ -9,22 +9,22 @@ import (
 
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
-	"murder/cluster/transport"
+	"murder/cluster/service"
 	"murder/fsm"
 )
 
 // fetchAuthority gets the key of the cluster's authority from another coordinator, so that this one
 // can take in nodes when it leads.
-func (n *Node) fetchAuthority(ctx context.Context, e *engine) {
-	ca, err := n.askAuthority(ctx, authorityRequest{}, e.keys.Trusted()...)
+func (m *Manager) fetchAuthority(ctx context.Context, keys *identity.Keys) {
+	ca, err := m.askAuthority(ctx, authorityRequest{}, keys.Trusted()...)
 	if err == nil {
-		err = identity.WriteAuthorities(n.cfg.DataDir, ca)
+		err = identity.WriteAuthorities(m.node.DataDir, ca)
 	}
 	if err != nil {
-		n.log.Debug("fetching the authority's key failed", "err", err)
+		m.host.Log.Debug("fetching the authority's key failed", "err", err)
 		return
 	}
-	n.ca.Store(ca)
+	m.ca.Store(ca)
 }
 
 type authorityRequest struct {
@@ -37,18 +37,15 @@ type authorityAnswer struct {
 }
 
 // askAuthority asks the other coordinators for the key that belongs to one of these certificates.
-func (n *Node) askAuthority(ctx context.Context, req authorityRequest, certs ...*x509.Certificate) (ca *identity.Authority, err error) {
+func (m *Manager) askAuthority(ctx context.Context, req authorityRequest, certs ...*x509.Certificate) (ca *identity.Authority, err error) {
 	err = outcome.NotProposed("there is no other coordinator")
-	for rec := range n.State().Nodes {
-		if rec.Role != fsm.RoleCoordinator || rec.ID == n.cfg.NodeID {
+	for rec := range m.host.State().Nodes {
+		if rec.Role != fsm.RoleCoordinator || rec.ID == m.host.ID {
 			continue
 		}
 		var answer authorityAnswer
-		var l *transport.Link
-		asking, cancel := context.WithTimeout(ctx, askLimit)
-		if l, err = n.links.Get(asking, rec.ID, rec.Address); err == nil {
-			err = l.Call(asking, "authority", req, &answer)
-		}
+		asking, cancel := context.WithTimeout(ctx, service.CallTimeout)
+		err = m.host.Call(asking, rec.ID, rec.Address, "authority", req, &answer)
 		cancel()
 		if err == nil {
 			ca, err = identity.FindAuthority(answer.Key, certs...)
@@ -76,34 +73,34 @@ const (
 )
 
 // renewCertificate replaces the node's certificate when two thirds of its life are over, or if that has not begun.
-func (n *Node) renewCertificate(ctx context.Context, e *engine) {
-	leaf, now := e.keys.Certificate(), n.now()
+func (m *Manager) renewCertificate(ctx context.Context, keys *identity.Keys) {
+	leaf, now := keys.Certificate(), m.host.Now()
 	if !now.Before(leaf.NotBefore) && now.Before(leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore)*2/3)) {
-		n.untimely.Store(nil)
+		m.untimely.Store(nil)
 		return
 	}
-	if time.Now().Before(n.renewAt.get()) {
+	if time.Now().Before(m.renewAt) {
 		return
 	}
-	if err := n.renew(ctx, e, nil); err != nil {
+	if err := m.renew(ctx, keys, nil); err != nil {
 		if errors.As(err, new(*untimelyError)) {
-			n.renewAt.set(time.Now().Add(untimelyPause))
+			m.renewAt = time.Now().Add(untimelyPause)
 		}
-		n.log.Warn("renewing the certificate failed", "err", err, "expires", leaf.NotAfter)
+		m.host.Log.Warn("renewing the certificate failed", "err", err, "expires", leaf.NotAfter)
 		return
 	}
-	n.renewAt.set(time.Now().Add(renewAgain))
-	n.log.Info("certificate renewed", "expires", e.keys.Certificate().NotAfter)
+	m.renewAt = time.Now().Add(renewAgain)
+	m.host.Log.Info("certificate renewed", "expires", keys.Certificate().NotAfter)
 }
 
 // renew asks the other coordinators for a certificate, of a certain authority if that matters, one after the other, and takes the first that is valid now by this
 // node's clock: a coordinator whose clock is wrong, the leader's too, makes some that are not. Nobody makes his own unless he is
 // the only one: what others would think of it he cannot tell.
-func (n *Node) renew(ctx context.Context, e *engine, by *x509.Certificate) (err error) {
+func (m *Manager) renew(ctx context.Context, keys *identity.Keys, by *x509.Certificate) (err error) {
 	defer func() {
-		n.untimely.Store(nil)
+		m.untimely.Store(nil)
 		if late := new(untimelyError); errors.As(err, &late) {
-			n.untimely.Store(late)
+			m.untimely.Store(late)
 		}
 	}()
 	key, keyPEM, err := identity.NewNodeKey()
@@ -114,31 +111,28 @@ func (n *Node) renew(ctx context.Context, e *engine, by *x509.Certificate) (err 
 	if err != nil {
 		return err
 	}
-	alone := e.identity.Role == identity.Coordinator
+	alone := keys.Self.Role == identity.Coordinator
 	err = outcome.NotProposed("no coordinator is known")
-	for rec := range n.State().Nodes {
-		if rec.Role != fsm.RoleCoordinator || rec.ID == n.cfg.NodeID {
+	for rec := range m.host.State().Nodes {
+		if rec.Role != fsm.RoleCoordinator || rec.ID == m.host.ID {
 			continue
 		}
 		alone = false
 		var answer renewAnswer
-		asking, cancel := context.WithTimeout(ctx, askLimit)
-		var l *transport.Link
-		if l, err = n.links.Get(asking, rec.ID, rec.Address); err == nil {
-			err = l.Call(asking, "renew", renewRequest{pub}, &answer)
-		}
+		asking, cancel := context.WithTimeout(ctx, service.CallTimeout)
+		err = m.host.Call(asking, rec.ID, rec.Address, "renew", renewRequest{pub}, &answer)
 		cancel()
 		if err == nil {
-			err = judge(answer.Certificate, rec.ID, by, n.now())
+			err = judge(answer.Certificate, rec.ID, by, m.host.Now())
 		}
 		if err == nil {
-			return e.keys.SetCertificate(identity.JoinPair(answer.Certificate, keyPEM))
+			return keys.SetCertificate(identity.JoinPair(answer.Certificate, keyPEM))
 		}
 	}
 	if alone {
 		var answer renewAnswer
-		if answer, err = n.issueRenewal(e.keys.Self, renewRequest{pub}); err == nil {
-			err = e.keys.SetCertificate(identity.JoinPair(answer.Certificate, keyPEM))
+		if answer, err = m.issueRenewal(ctx, keys.Self, renewRequest{pub}); err == nil {
+			err = keys.SetCertificate(identity.JoinPair(answer.Certificate, keyPEM))
 		}
 	}
 	return err
@@ -166,15 +160,15 @@ type untimelyError struct{ text string }
 
 func (e *untimelyError) Error() string { return e.text }
 
-func (n *Node) issueRenewal(m identity.Member, req renewRequest) (renewAnswer, error) {
-	ca := n.ca.Load()
+func (m *Manager) issueRenewal(_ context.Context, peer identity.Member, req renewRequest) (renewAnswer, error) {
+	ca := m.ca.Load()
 	if ca == nil {
-		return renewAnswer{}, outcome.NotProposed("node %s has not got the authority's key yet", n.cfg.NodeID)
+		return renewAnswer{}, outcome.NotProposed("node %s has not got the authority's key yet", m.host.ID)
 	}
 	pub, err := x509.ParsePKIXPublicKey(req.PublicKey)
 	if err != nil {
 		return renewAnswer{}, outcome.Refuse("public key: %v", err)
 	}
-	cert, err := ca.Issue(pub, m, n.now())
+	cert, err := ca.Issue(pub, peer, m.host.Now())
 	return renewAnswer{cert}, err
 }

@@ -1,6 +1,8 @@
-package cluster
+// Package jointoken creates, lists, revokes and parses the tokens with which nodes join a cluster.
+package jointoken
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -15,6 +17,7 @@ import (
 	"murder/cluster/identity"
 	"murder/cluster/membership"
 	"murder/cluster/outcome"
+	"murder/cluster/service"
 	"murder/fsm"
 )
 
@@ -24,8 +27,8 @@ const (
 	maxTokenLife = 30 * 24 * time.Hour
 )
 
-// token is what a join token carries. The cluster keeps only a hash of the secret.
-type token struct {
+// Token is what a join token carries. The cluster keeps only a hash of the secret.
+type Token struct {
 	Cluster   string        `json:"c"`
 	Addresses []string      `json:"a"`
 	CAHash    string        `json:"h"`
@@ -35,13 +38,14 @@ type token struct {
 }
 
 // String is the token in one line.
-func (t token) String() string {
+func (t Token) String() string {
 	data, _ := json.Marshal(t) // strings only: cannot fail
 	return tokenPrefix + base64.RawURLEncoding.EncodeToString(data)
 }
 
-func parseToken(s string) (token, error) {
-	var t token
+// Parse reads a token, also one that was wrapped over several lines.
+func Parse(s string) (Token, error) {
+	var t Token
 	s = strings.Join(strings.Fields(s), "") // terminals and mail programs break long lines
 	rest, ok := strings.CutPrefix(strings.TrimPrefix(s, "\uFEFF"), tokenPrefix)
 	data, err := base64.RawURLEncoding.DecodeString(rest)
@@ -51,11 +55,24 @@ func parseToken(s string) (token, error) {
 	return t, nil
 }
 
+// Issuer implements murderctl cluster token.
+type Issuer struct {
+	host  *service.Host
+	keys  func() *identity.Keys
+	clock func(context.Context) time.Time
+}
+
+// NewIssuer returns a node's issuer. keys returns nil until the node is a member. clock is the time that most nodes
+// agree on, so that one wrong clock does not change a token's lifetime.
+func NewIssuer(h *service.Host, keys func() *identity.Keys, clock func(context.Context) time.Time) *Issuer {
+	return &Issuer{h, keys, clock}
+}
+
 // CreateToken makes a token with which nodes of one role can join. Only coordinators can.
-func (n *Node) CreateToken(ctx context.Context, req admin.TokenRequest) (admin.TokenAnswer, error) {
-	e := n.engine.Load()
-	if e == nil {
-		return admin.TokenAnswer{}, errNotMember
+func (i *Issuer) CreateToken(ctx context.Context, req admin.TokenRequest) (admin.TokenAnswer, error) {
+	keys := i.keys()
+	if keys == nil {
+		return admin.TokenAnswer{}, service.ErrNotMember
 	}
 	role := identity.Role(req.Role).Member()
 	switch role {
@@ -63,18 +80,17 @@ func (n *Node) CreateToken(ctx context.Context, req admin.TokenRequest) (admin.T
 	default:
 		return admin.TokenAnswer{}, outcome.Refuse("role %q: want coordinator, frontend or agent", req.Role)
 	}
-	setDefault(&req.Lifetime, tokenLife)
-	setDefault(&req.Uses, 1)
+	req.Lifetime, req.Uses = cmp.Or(req.Lifetime, tokenLife), cmp.Or(req.Uses, 1)
 	if req.Lifetime < 0 || req.Lifetime > maxTokenLife || req.Uses < 0 {
 		return admin.TokenAnswer{}, outcome.Refuse("a token lives at most %s and has at least one use", maxTokenLife)
 	}
-	t := token{
-		Cluster: e.identity.ClusterID, CAHash: identity.Fingerprint(e.keys.Issuer()),
+	t := Token{
+		Cluster: keys.Self.Cluster, CAHash: identity.Fingerprint(keys.Issuer()),
 		ID: rand.Text()[:10], Secret: rand.Text(), Role: role,
 	}
-	now := commonNow(n.Status(ctx), n.now())
+	now := i.clock(ctx)
 	expires := now.Add(req.Lifetime)
-	err := n.propose(ctx, fsm.PutToken{Now: now.Unix(), Token: fsm.Token{
+	err := i.host.Propose(ctx, fsm.PutToken{Now: now.Unix(), Token: fsm.Token{
 		ID: t.ID, SecretHash: sha256.Sum256([]byte(t.Secret)), Role: membership.RoleInMap(role),
 		UsesLeft: uint32(req.Uses), ExpiresUnix: expires.Unix(),
 	}})
@@ -82,7 +98,7 @@ func (n *Node) CreateToken(ctx context.Context, req admin.TokenRequest) (admin.T
 		return admin.TokenAnswer{}, fmt.Errorf("creating token: %w", err)
 	}
 	// Only now is this node's copy known to be current: one that has just started would name nobody.
-	n.State().Nodes(func(rec fsm.Node) bool {
+	i.host.State().Nodes(func(rec fsm.Node) bool {
 		if rec.Role == fsm.RoleCoordinator {
 			t.Addresses = append(t.Addresses, rec.Address)
 		}
@@ -95,9 +111,9 @@ func (n *Node) CreateToken(ctx context.Context, req admin.TokenRequest) (admin.T
 }
 
 // Tokens lists the join tokens, without their secrets.
-func (n *Node) Tokens() []admin.TokenInfo {
+func (i *Issuer) Tokens() []admin.TokenInfo {
 	list := []admin.TokenInfo{}
-	n.State().Tokens(func(t fsm.Token) bool {
+	i.host.State().Tokens(func(t fsm.Token) bool {
 		list = append(list, admin.TokenInfo{
 			ID: t.ID, Role: t.Role.String(), UsesLeft: int(t.UsesLeft), UsedBy: t.UsedBy,
 			Expires: time.Unix(t.ExpiresUnix, 0).UTC(),
@@ -108,6 +124,6 @@ func (n *Node) Tokens() []admin.TokenInfo {
 }
 
 // RevokeToken makes a token useless.
-func (n *Node) RevokeToken(ctx context.Context, id string) error {
-	return n.propose(ctx, fsm.RevokeToken{ID: id})
+func (i *Issuer) RevokeToken(ctx context.Context, id string) error {
+	return i.host.Propose(ctx, fsm.RevokeToken{ID: id})
 }

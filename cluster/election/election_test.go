@@ -1,0 +1,32 @@
+package election
+
+import (
+	"testing"
+	"time"
+)
+
+// Of two voters one comes before the other, whoever looks: the one with the longer log that may stand in.
+func TestWhoStandsIn(t *testing.T) {
+	t.Parallel()
+	inOrder := []voterLog{{"c3", 4, 10, false}, {"c1", 4, 9, false}, {"c2", 4, 9, false}, {"c4", 3, 99, false}, {"c5", 5, 100, true}, {"c0", 4, 100, true}}
+	for i, a := range inOrder {
+		for j, b := range inOrder {
+			if a.before(b) != (i < j) {
+				t.Errorf("%+v before %+v: %v", a, b, a.before(b))
+			}
+		}
+	}
+}
+
+// Who has let another stand in does not do so itself, and the other way round.
+func TestYield(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	var a, b yielding
+	if !a.to(now) || a.stand(now) || !a.stand(now.Add(standInStep)) {
+		t.Error("one that has yielded stands in")
+	}
+	if !b.stand(now) || b.to(now) || !b.to(now.Add(standInStep)) {
+		t.Error("one that stands in yields")
+	}
+}

@@ -1,0 +1,170 @@
+package service
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"murder/cluster/identity"
+	"murder/cluster/outcome"
+	"murder/cluster/transport"
+	"murder/internal/mbox"
+)
+
+// CallTimeout is how long a node may take to respond to a call that needs no other node.
+const CallTimeout = time.Second
+
+// Access is the role that a caller's certificate must have.
+type Access int
+
+// The access levels. The zero value is the stricter one.
+const (
+	Coordinators Access = iota
+	AnyMember
+)
+
+// Call is a request that nodes send each other, in JSON. Its name and types are part of the protocol between releases.
+type Call struct {
+	name   string
+	access Access
+	handle func(ctx context.Context, peer identity.Member, body []byte) (any, error)
+}
+
+// None is the request or response of a call that has none.
+type None *struct{}
+
+// Handle declares a call. An error of the handler reaches the caller as a refusal, unless it is an *outcome.Failure.
+func Handle[In, Out any](name string, access Access, handler func(ctx context.Context, peer identity.Member, in In) (Out, error)) Call {
+	return Call{name, access, func(ctx context.Context, peer identity.Member, body []byte) (any, error) {
+		var in In
+		if err := json.Unmarshal(body, &in); err != nil {
+			return nil, outcome.Refuse("request: %v", err)
+		}
+		return handler(ctx, peer, in)
+	}}
+}
+
+// RequireCoordinator refuses any other peer. It is for handlers whose access level depends on the request.
+func RequireCoordinator(peer identity.Member, call string) error {
+	if peer.Role != identity.Coordinator {
+		return outcome.Refuse("node %s is a %s: only coordinators may ask for %s: run the command on a coordinator", peer.Node, peer.Role, call)
+	}
+	return nil
+}
+
+// Serve answers a call of an authenticated member.
+func (h *Host) Serve(ctx context.Context, peer identity.Member, name string, body []byte) (json.RawMessage, error) {
+	if c, ok := h.calls[name]; ok && c.access == Coordinators {
+		if err := RequireCoordinator(peer, name); err != nil {
+			return nil, err
+		}
+	}
+	return h.dispatch(ctx, peer, name, body)
+}
+
+func (h *Host) dispatch(ctx context.Context, peer identity.Member, name string, body []byte) (json.RawMessage, error) {
+	c, ok := h.calls[name]
+	if !ok {
+		return nil, outcome.Refuse("node %s does not know the request %q: it may run an older version", h.ID, name)
+	}
+	out, err := c.handle(ctx, peer, body)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(out)
+}
+
+// Call sends one request to a node, which may be this one: a node may ask itself anything. out may be nil.
+func (h *Host) Call(ctx context.Context, node, address, name string, in, out any) error {
+	if node != h.ID {
+		l, err := h.Links.Get(ctx, node, address)
+		if err != nil {
+			return err
+		}
+		return l.Call(ctx, name, in, out)
+	}
+	body, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+	response, err := h.dispatch(ctx, identity.Member{Node: h.ID, Role: h.Role}, name, body)
+	if err != nil || out == nil {
+		return err
+	}
+	return json.Unmarshal(response, out)
+}
+
+// CallLeader sends a request to the leader, which may be this node, and retries until it gets a definite response or
+// ctx ends. The request must be idempotent. After a success, State normally shows its effect.
+func (h *Host) CallLeader(ctx context.Context, name string, in, out any) error {
+	gaveUp := mbox.ErrUnavailable
+	for failures := 0; ; failures++ {
+		_, err := h.Leading()
+		if err == nil {
+			err = h.Call(ctx, h.ID, "", name, in, out)
+		} else {
+			var l *transport.Link
+			if l, err = h.LeaderLink(ctx); err == nil {
+				err = l.Call(ctx, name, in, out)
+			}
+		}
+		if err == nil {
+			h.catchUp(ctx)
+			return nil
+		}
+		var f *outcome.Failure
+		if !errors.As(err, &f) || f.Class == outcome.ClassRefused {
+			return err
+		}
+		if f.Class == outcome.ClassUnknown {
+			gaveUp = mbox.ErrUnknownOutcome
+		}
+		if h.Pause(ctx, failures) != nil {
+			return fmt.Errorf("%w (%s)", gaveUp, f.Text)
+		}
+	}
+}
+
+// catchUp waits briefly for the local replica. The call has succeeded whether or not the replica follows.
+func (h *Host) catchUp(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_, _ = h.Barrier(ctx)
+}
+
+// Reply is one node's response to AskAll.
+type Reply struct {
+	Node string
+	Body json.RawMessage
+	Err  error // the node was unreachable, or refused
+}
+
+// AskAll sends a request to every member and returns the replies, sorted by node ID. Only a coordinator may query other
+// nodes: any other node gets just its own reply.
+func (h *Host) AskAll(ctx context.Context, name string, in any) ([]Reply, error) {
+	body, err := json.Marshal(in)
+	if err != nil {
+		return nil, err
+	}
+	replies, addrs := []Reply{{Node: h.ID}}, []string{""}
+	if h.Member() && h.Role == identity.Coordinator {
+		replies, addrs = nil, nil
+		for rec := range h.State().Nodes {
+			replies, addrs = append(replies, Reply{Node: rec.ID}), append(addrs, rec.Address)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, 3*CallTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for i := range replies {
+		wg.Go(func() {
+			r := &replies[i]
+			r.Err = h.Call(ctx, r.Node, addrs[i], name, json.RawMessage(body), &r.Body)
+		})
+	}
+	wg.Wait()
+	return replies, nil
+}

@@ -1,0 +1,88 @@
+// Package service lets a feature run inside a node without being part of it. The feature is a package that takes a
+// *Host and registers one Service: its leader task, its calls and its findings. It sees the node only through the Host.
+package service
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"murder/cluster/admin"
+	"murder/cluster/identity"
+	"murder/cluster/lead"
+	"murder/cluster/outcome"
+	"murder/cluster/transport"
+	"murder/fsm"
+)
+
+// Service is what one feature adds to a node. Every field but Name is optional.
+type Service struct {
+	Name string
+	// Calls are the requests that the service answers on the cluster port.
+	Calls []Call
+	// Run runs on every node, from when it is a cluster member until ctx ends at shutdown.
+	Run func(ctx context.Context)
+	// BeginTerm runs on a new leader before it serves any request. An error makes the node step down.
+	BeginTerm func(*lead.Term) error
+	// Lead is the leader task. It starts once the leader has applied all earlier entries, and must return promptly when
+	// ctx ends: the node cannot lead again until it has. A deposed leader's task can overlap with its successor's, and
+	// its proposals are forwarded, so commands must state the index that they expect.
+	Lead func(ctx context.Context, term *lead.Term)
+	// Findings are added to this node's status and shown by murderctl doctor. It must not block.
+	Findings func() []admin.Finding
+	// Metrics is registered for as long as the node is open.
+	Metrics prometheus.Collector
+}
+
+// ErrNotMember is returned by operations that need a cluster before the node has joined one.
+var ErrNotMember = outcome.Refuse("this node is not a member of a cluster yet: run murderctl cluster init or join")
+
+// Host is a node as its services see it.
+type Host struct {
+	ID   string
+	Role identity.Role // Coordinator, Frontend or Agent
+	Log  *slog.Logger
+	Now  func() time.Time // the wall clock
+
+	// State returns the local replica. After Barrier it holds everything that was committed before the call.
+	State   func() *fsm.View
+	Barrier func(context.Context) (uint64, error)
+	// Propose applies a command exactly once and waits until State shows it. A refusal is a *commit.RefusedError.
+	Propose func(context.Context, fsm.Command) error
+	// Status queries every member, which can take a second.
+	Status func(context.Context) admin.Status
+	// Member reports whether the node has joined a cluster.
+	Member func() bool
+	// Leading returns the current term. If this node is not the leader, the error makes CallLeader retry.
+	Leading func() (*lead.Term, error)
+	// Go runs a background task. Shutdown cancels ctx and waits for it.
+	Go func(task func(ctx context.Context))
+	// Pause backs off before a retry, and returns early when the leader changes.
+	Pause func(ctx context.Context, failures int) error
+
+	Links      *transport.LinkSet
+	LeaderLink func(context.Context) (*transport.Link, error)
+
+	services []Service
+	calls    map[string]Call
+}
+
+// Register adds a service. It may only be called while the node is being opened, and panics if a call's name is taken.
+func (h *Host) Register(s Service) {
+	if h.calls == nil {
+		h.calls = make(map[string]Call)
+	}
+	for _, c := range s.Calls {
+		if _, taken := h.calls[c.name]; taken {
+			panic(fmt.Sprintf("service %s: call %q is already registered", s.Name, c.name))
+		}
+		h.calls[c.name] = c
+	}
+	h.services = append(h.services, s)
+}
+
+// Services returns the services in the order of their registration.
+func (h *Host) Services() []Service { return h.services }

@@ -1,0 +1,92 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"murder/cluster/admin"
+	"murder/cluster/election"
+	"murder/cluster/identity"
+	"murder/cluster/jointoken"
+	"murder/cluster/lead"
+	"murder/cluster/membership"
+	"murder/cluster/migration"
+	"murder/cluster/pki"
+	"murder/cluster/rollback"
+	"murder/cluster/service"
+)
+
+// registerServices creates the services that every node has, then those of Config.Register.
+func (n *Node) registerServices() {
+	h := &service.Host{
+		ID: n.cfg.NodeID, Role: n.cfg.Role.Member(), Log: n.log, Now: n.now,
+		State: n.State, Barrier: n.Barrier, Propose: n.propose, Status: n.Status, Pause: n.pause,
+		Links: n.links, LeaderLink: n.leaderLink,
+		Member: func() bool { return n.engine.Load() != nil },
+		Go:     func(task func(context.Context)) { n.wg.Go(func() { task(n.ctx) }) },
+		Leading: func() (*lead.Term, error) {
+			if m := n.leading.Load(); m != nil {
+				return m.Term, nil
+			}
+			return nil, n.notLeading()
+		},
+	}
+	keys := func() *identity.Keys {
+		if e := n.engine.Load(); e != nil {
+			return e.keys
+		}
+		return nil
+	}
+	ownRaft := func() *raft.Raft {
+		if e := n.engine.Load(); e != nil {
+			return e.raft
+		}
+		return nil
+	}
+	n.host = h
+	h.Register(service.Service{Name: "node", Calls: n.calls()})
+	n.Client = membership.NewClient(h.CallLeader)
+	n.Issuer = jointoken.NewIssuer(h, keys, func(ctx context.Context) time.Time { return commonNow(n.Status(ctx), n.now()) })
+	n.acks = rollback.New(h, ownRaft)
+	n.election = election.New(h, election.Node{
+		Raft: ownRaft, Refuses: n.port.Refuses, LeaderChanged: n.leaderChange,
+		Unfit: func() bool {
+			return n.draining.Load() || n.replica.Diverged() || time.Since(n.stoodIn.get()) < standInPause
+		},
+		Leader: func() (id, addr string) { return n.engine.Load().feed.leader() },
+		Stand:  func(leader string) { n.becomeCandidate(n.engine.Load(), leader) },
+	})
+	n.migration = migration.NewService(h, n.cfg.Migration, n.timing.lease, func(ctx context.Context, host string) ([]netip.Addr, error) {
+		return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	})
+	n.pki = pki.New(h, pki.Node{DataDir: n.cfg.DataDir, Keys: keys, Gossips: n.cfg.GossipListen != "", Gossip: n.gossip.Load})
+	n.Rotator = n.pki
+
+	process := service.Service{Name: "process"}
+	for name, answer := range n.cfg.Answers {
+		process.Calls = append(process.Calls, service.Handle(name, service.Coordinators,
+			func(ctx context.Context, _ identity.Member, body json.RawMessage) (any, error) {
+				return answer(ctx, body)
+			}))
+	}
+	h.Register(process)
+	if n.cfg.Register != nil {
+		n.cfg.Register(h)
+	}
+}
+
+// Answerer answers a request of another node to this process, in JSON.
+type Answerer func(ctx context.Context, body json.RawMessage) (any, error)
+
+// AskAll is service.Host.AskAll.
+func (n *Node) AskAll(ctx context.Context, method string, in any) ([]Reply, error) {
+	return n.host.AskAll(ctx, method, in)
+}
+
+// Migrator returns the operations of murderctl migrate.
+func Migrator(n *Node) admin.Migrator { return n.migration }

@@ -1,0 +1,89 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"murder/cluster/admin"
+	"murder/cluster/identity"
+	"murder/cluster/lead"
+	"murder/cluster/service"
+)
+
+// One registration gives a feature a task on every node, a leader task that follows the leader, calls and findings.
+func TestRegisteredService(t *testing.T) {
+	t.Parallel()
+	var running atomic.Int32
+	leading := map[string]*atomic.Bool{"c1": {}, "c2": {}, "c3": {}, "f1": {}}
+	r := newRig(t)
+	r.configure = func(cfg *Config) {
+		cfg.Register = func(h *service.Host) {
+			who := func(_ context.Context, peer identity.Member, greeting string) (string, error) {
+				_, err := h.Leading()
+				return greeting + " " + peer.Node + " from " + h.ID, err
+			}
+			h.Register(service.Service{
+				Name: "test",
+				Calls: []service.Call{
+					service.Handle("open", service.AnyMember, who),
+					service.Handle("closed", service.Coordinators, who),
+					service.Handle("fails", service.AnyMember, func(context.Context, identity.Member, service.None) (service.None, error) {
+						return nil, errors.New("no luck")
+					}),
+				},
+				Run: func(ctx context.Context) {
+					running.Add(1)
+					<-ctx.Done()
+					running.Add(-1)
+				},
+				Lead: func(ctx context.Context, _ *lead.Term) {
+					leading[h.ID].Store(true)
+					<-ctx.Done()
+					leading[h.ID].Store(false)
+				},
+				Findings: func() []admin.Finding {
+					return []admin.Finding{{Level: admin.LevelProblem, Kind: "test", Subject: h.ID}}
+				},
+			})
+		}
+	}
+	r.grow(3, 1)
+	ctx := testContext(t)
+	r.eventually("every node runs its task", func() bool { return running.Load() == 4 })
+	r.eventually("the leader task runs", leading[r.waitLeader().cfg.NodeID].Load)
+
+	leader := r.moveLead().cfg.NodeID
+	r.eventually("only the new leader runs the leader task", func() bool {
+		for id, leads := range leading {
+			if leads.Load() != (id == leader) {
+				return false
+			}
+		}
+		return true
+	})
+	for id, n := range r.nodes {
+		var got string
+		if err := n.host.CallLeader(ctx, "open", "hello", &got); err != nil || got != "hello "+id+" from "+leader {
+			t.Errorf("%s got %q, %v", id, got, err)
+		}
+		err := n.host.CallLeader(ctx, "closed", "hello", nil)
+		if id == "f1" {
+			wantRefusal(t, "a frontend's call", err, "only coordinators may ask for closed")
+		} else if err != nil {
+			t.Errorf("%s: %v", id, err)
+		}
+	}
+	f1 := r.nodes["f1"]
+	wantRefusal(t, "a request of the wrong type", f1.host.CallLeader(ctx, "open", 7, nil), "request:")
+	wantRefusal(t, "a handler's error", f1.host.CallLeader(ctx, "fails", nil, nil), "no luck")
+	if found := r.nodes[leader].Findings(ctx); !slices.ContainsFunc(found, func(f admin.Finding) bool { return f.Kind == "test" && f.Subject == "f1" }) {
+		t.Errorf("the frontend's finding is missing: %+v", found)
+	}
+	r.kill("f1")
+	if n := running.Load(); n != 3 {
+		t.Errorf("%d tasks run after one of four nodes has stopped", n)
+	}
+}
