@@ -5,4 +5,6 @@
 // ends in a literal announcement, the literal's octets follow it on the wire. Whoever reads decides
 // at every announcement whether to take the octets into memory, to stream them, or to refuse.
 // Nothing is read or kept beyond the limits given.
+//
+// Reader, Parser and ParseStatus are for IMAP alone. The relay and the IMAP client share them.
 package imapwire

@@ -2,6 +2,7 @@ package imapwire
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -80,4 +81,36 @@ func TrailingLiteral(line []byte) (lit Literal, ok bool, err error) {
 	}
 	lit.Binary = i > 0 && line[i-1] == '~'
 	return lit, true, nil
+}
+
+// Synchronizing turns the announcement {n+} at the end of a line into {n}.
+func Synchronizing(line []byte) []byte {
+	if text, ok := bytes.CutSuffix(line, []byte("+}")); ok {
+		return append(bytes.Clone(text), '}')
+	}
+	return line
+}
+
+// SplitCommand splits a whole command after each literal announcement, which it makes synchronizing. Every piece but
+// the first must wait for a continuation request. It returns nil if raw holds more than one command.
+func SplitCommand(raw []byte) (pieces [][]byte) {
+	start, line := 0, 0
+	for line <= len(raw) {
+		end := bytes.IndexByte(raw[line:], '\n')
+		if end < 0 {
+			break
+		}
+		end += line
+		text := bytes.TrimSuffix(raw[line:end], []byte("\r"))
+		lit, more, err := TrailingLiteral(text)
+		if !more || err != nil {
+			if end != len(raw)-1 {
+				return nil
+			}
+			break
+		}
+		pieces = append(pieces, append(Synchronizing(raw[start:line+len(text)]), "\r\n"...))
+		start, line = end+1, end+1+int(lit.Size)
+	}
+	return append(pieces, raw[start:])
 }

@@ -1,6 +1,9 @@
 package imapwire
 
-import "strconv"
+import (
+	"strconv"
+	"strings"
+)
 
 // MaxQuoted is the longest value that AppendString writes as a quoted string.
 const MaxQuoted = 512
@@ -44,4 +47,39 @@ func quotable[T ~string | ~[]byte](s T, limit int) bool {
 		}
 	}
 	return true
+}
+
+// Astring formats s for IMAP: as an atom or a quoted string if possible, otherwise as a synchronizing literal.
+func Astring(s string) string {
+	atom := s != "" && len(s) < 512
+	for i := 0; i < len(s) && atom; i++ {
+		atom = IsAstringChar(s[i])
+	}
+	switch {
+	case atom && !strings.EqualFold(s, "NIL"):
+		return s
+	case Quotable(s):
+		return `"` + s + `"`
+	case QuotableEscaped(s):
+		return Quote(s)
+	}
+	return "{" + strconv.Itoa(len(s)) + "}\r\n" + s
+}
+
+// QuotableEscaped reports whether s can be quoted with escapes.
+func QuotableEscaped(s string) bool {
+	for i := 0; i < len(s); i++ {
+		if c := s[i]; c >= 0x80 || c == 0 || c == '\r' || c == '\n' {
+			return false
+		}
+	}
+	return len(s) <= MaxQuoted
+}
+
+// Quote formats s as a quoted string with escapes. s must not contain CR, LF or NUL.
+func Quote(s string) string {
+	if !strings.ContainsAny(s, `"\`) {
+		return `"` + s + `"`
+	}
+	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -53,7 +54,7 @@ func (s *session) effective(e mbox.Entry) mbox.Rights {
 
 // aclTarget reads the arguments of a command about an ACL and finds the mailbox, which must pass a check.
 func (s *session) aclTarget(c *command, n int, check func(mbox.Entry) error) ([]string, mbox.Entry, error) {
-	args, err := c.exactly(n)
+	args, err := c.Args(n)
 	if err != nil {
 		return nil, mbox.Entry{}, err
 	}
@@ -90,7 +91,7 @@ func (s *session) getACL(c *command) error {
 	var b strings.Builder
 	b.WriteString("* ACL " + s.nameString(args[0]))
 	e.ACL.Entries(func(id, rights string) bool {
-		b.WriteString(" " + astring(id) + " " + astring(rights))
+		b.WriteString(" " + imapwire.Astring(id) + " " + imapwire.Astring(rights))
 		return true
 	})
 	if err := s.say(b.String() + "\r\n"); err != nil {
@@ -110,7 +111,7 @@ func (s *session) myRights(c *command) error {
 	if err != nil {
 		return err
 	}
-	if err := s.say("* MYRIGHTS " + s.nameString(args[0]) + " " + astring(s.effective(e).String()) + "\r\n"); err != nil {
+	if err := s.say("* MYRIGHTS " + s.nameString(args[0]) + " " + imapwire.Astring(s.effective(e).String()) + "\r\n"); err != nil {
 		return err
 	}
 	return ok("Completed")
@@ -129,7 +130,7 @@ func (s *session) listRights(c *command) error {
 	} else if e.Name.IsInbox() {
 		always = mbox.Post
 	}
-	line := "* LISTRIGHTS " + s.nameString(args[0]) + " " + astring(args[1]) + " " + astring(always.String())
+	line := "* LISTRIGHTS " + s.nameString(args[0]) + " " + imapwire.Astring(args[1]) + " " + imapwire.Astring(always.String())
 	for _, letter := range (mbox.AllRights &^ always).String() {
 		line += " " + string(letter)
 	}

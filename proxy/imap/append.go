@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -31,7 +32,7 @@ func (s *session) appendMessage(c *command) error {
 	if err != nil {
 		return err
 	}
-	if st, code, _ := condition(x.tagged); st == statusNo && (isMissing(x.tagged) || codeName(code) == "REFERRAL") {
+	if st, code, _ := imapwire.ParseStatus(x.tagged); st == imapwire.No && (isMissing(x.tagged) || imapwire.CodeName(code) == "REFERRAL") {
 		return s.tryCreate(s.whyMissing(e)) // the client still has the message, and knows when to come again
 	}
 	return s.tagged(c, x)
@@ -83,7 +84,7 @@ func (s *session) streamTo(server mbox.Server, c *command, head []byte) (*exchan
 	}
 	b.push()
 	<-x.done
-	st, _, _ := condition(x.tagged)
+	st, _, _ := imapwire.ParseStatus(x.tagged)
 	s.srv.metrics.atBackend(server, st)
 	return x, x.err
 }
@@ -108,7 +109,7 @@ func (s *session) giveUp(c *command, b *conn, x *exchange, because error) error 
 		return err
 	}
 	<-x.done
-	if st, _, _ := condition(x.tagged); x.err == nil && st == statusOK {
+	if st, _, _ := imapwire.ParseStatus(x.tagged); x.err == nil && st == imapwire.OK {
 		s.log().Error("backend has taken an incomplete command", "cmd", c.name, "backend", b.server)
 	}
 	return because
@@ -118,7 +119,7 @@ func (s *session) giveUp(c *command, b *conn, x *exchange, because error) error 
 // and returns it with the command as far as it has been read.
 func (s *session) firstArg(c *command) (arg string, head []byte, err error) {
 	head = append([]byte(nil), c.line...)
-	p := parser{b: head, pos: c.args}
+	p := imapwire.Parser{Data: head, Pos: c.args}
 	// A literal right behind the verb is the argument itself.
 	if c.open && literalIsFirst(head[c.args:]) {
 		if c.lit.Size > mbox.MaxNameLen {
@@ -131,22 +132,22 @@ func (s *session) firstArg(c *command) (arg string, head []byte, err error) {
 			}
 		}
 		head = append(head, "\r\n"...)
-		err := s.in.copyN(c.lit.Size, func(b []byte) error { head = append(head, b...); return nil })
+		err := s.in.CopyN(c.lit.Size, func(b []byte) error { head = append(head, b...); return nil })
 		if err != nil {
 			return "", nil, errors.Join(errClient, err)
 		}
 		if head, err = s.nextLine(head, c); err != nil {
 			return "", nil, err
 		}
-		p.b = head
+		p.Data = head
 	}
-	if arg, err = p.arg(); err != nil {
+	if arg, err = p.Arg(); err != nil {
 		return "", head, err
 	}
 	// A backend may read the client's way of writing it otherwise, and take what follows for another command.
 	//
 	// Cyrus: getxstring takes ~{5+} for an atom.
-	return arg, append(appendName(bytes.Clone(head[:c.args]), arg), head[p.pos:]...), nil
+	return arg, append(appendName(bytes.Clone(head[:c.args]), arg), head[p.Pos:]...), nil
 }
 
 // literalIsFirst reports whether the arguments consist of nothing but a literal announcement.

@@ -6,49 +6,10 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
+	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
-
-// capSet is a set of capabilities in upper case. A nil set is empty.
-type capSet map[string]struct{}
-
-func (c capSet) has(name string) bool { _, ok := c[name]; return ok }
-
-func parseCaps(text string) capSet {
-	set := make(capSet)
-	for _, name := range strings.Fields(text) {
-		set[strings.ToUpper(name)] = struct{}{}
-	}
-	return set
-}
-
-// capTexts remembers sets by their text: each server says the same at each login.
-type capTexts struct {
-	mu   sync.RWMutex
-	sets map[string]capSet
-}
-
-// maxCapTexts bounds them; there are two for each version of a server.
-const maxCapTexts = 100
-
-func (t *capTexts) parse(text string) capSet {
-	t.mu.RLock()
-	set, ok := t.sets[text]
-	t.mu.RUnlock()
-	if ok {
-		return set
-	}
-	set = parseCaps(text)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.sets == nil || len(t.sets) == maxCapTexts {
-		t.sets = make(map[string]capSet)
-	}
-	t.sets[text] = set
-	return set
-}
 
 // own are the capabilities that are ours alone, whatever the backends can do.
 const own = "IMAP4rev1 LITERAL+ ID ENABLE"
@@ -83,15 +44,13 @@ func isShared(name string) bool {
 	return false
 }
 
-// capTable knows what each backend could do when last seen. A backend that is down keeps its row. The zero value can
-// be used for greetings alone.
+// capTable knows what each backend could do when last seen. A backend that is down keeps its row.
 type capTable struct {
 	suppress  []string
 	maxAppend int64 // octets that clients may append, 0 for what the backends allow
-	texts     capTexts
+	cache     imapclient.Cache
 	mu        sync.RWMutex
-	servers   map[mbox.Server]capSet
-	greets    map[mbox.Server]greeting
+	servers   map[mbox.Server]imapclient.Caps
 	offer     offer
 	differ    bool // the backends have different limits for messages
 }
@@ -107,20 +66,14 @@ func (t *capTable) capped(name string) string {
 	return name
 }
 
-// greeting is what a backend offers before login, after TLS if there is any, and when it was heard.
-type greeting struct {
-	capSet
-	at time.Time
-}
-
 func newCapTable(suppress []string, maxAppend int64) *capTable {
-	t := &capTable{suppress: suppress, maxAppend: maxAppend, servers: make(map[mbox.Server]capSet)}
+	t := &capTable{suppress: suppress, maxAppend: maxAppend, servers: make(map[mbox.Server]imapclient.Caps)}
 	t.offer = t.offerOf(nil)
 	return t
 }
 
 // learn notes what a backend offers a user who is logged in.
-func (t *capTable) learn(server mbox.Server, caps capSet) {
+func (t *capTable) learn(server mbox.Server, caps imapclient.Caps) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	known, ok := t.servers[server]
@@ -136,44 +89,17 @@ func (t *capTable) keep(servers []mbox.Server) {
 	defer t.mu.Unlock()
 	known := len(t.servers)
 	gone := func(server mbox.Server) bool { return !slices.Contains(servers, server) }
-	maps.DeleteFunc(t.servers, func(server mbox.Server, _ capSet) bool { return gone(server) })
-	maps.DeleteFunc(t.greets, func(server mbox.Server, _ greeting) bool { return gone(server) })
+	maps.DeleteFunc(t.servers, func(server mbox.Server, _ imapclient.Caps) bool { return gone(server) })
+	t.cache.Keep(servers)
 	if len(t.servers) != known {
 		t.offer = t.offerOf(t.intersect())
 	}
 }
 
-func (t *capTable) of(server mbox.Server) capSet {
+func (t *capTable) of(server mbox.Server) imapclient.Caps {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return t.servers[server]
-}
-
-// greetingFor is how long a sign-on may rely on what an earlier one has heard.
-const greetingFor = 10 * time.Minute
-
-// greeted returns what a backend offers before login, nil if that was not heard lately.
-func (t *capTable) greeted(server mbox.Server) capSet {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	if g := t.greets[server]; time.Since(g.at) < greetingFor {
-		return g.capSet
-	}
-	return nil
-}
-
-// greet notes it; nil makes the next sign-on hear for itself.
-func (t *capTable) greet(server mbox.Server, caps capSet) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if caps == nil {
-		delete(t.greets, server)
-	} else if g, ok := t.greets[server]; !ok || time.Since(g.at) > greetingFor/2 {
-		if t.greets == nil {
-			t.greets = make(map[mbox.Server]greeting)
-		}
-		t.greets[server] = greeting{caps, time.Now()}
-	}
 }
 
 // offered returns what clients are told now.
@@ -184,11 +110,11 @@ func (t *capTable) offered() offer {
 }
 
 // intersect returns what all known backends have in common and clients may know; t.mu is held.
-func (t *capTable) intersect() capSet {
-	var common capSet
-	sizes := make(capSet)
+func (t *capTable) intersect() imapclient.Caps {
+	var common imapclient.Caps
+	sizes := make(imapclient.Caps)
 	for _, caps := range t.servers {
-		next := make(capSet)
+		next := make(imapclient.Caps)
 		for name := range caps {
 			if name = t.capped(name); strings.HasPrefix(name, appendLimit) {
 				sizes[name] = struct{}{}
@@ -200,10 +126,10 @@ func (t *capTable) intersect() capSet {
 			case limit: // the smallest counts
 				if common == nil {
 					next[name] = struct{}{}
-				} else if other, ok := common.limit(key); ok {
+				} else if other, ok := limitIn(common, key); ok {
 					next[key+"="+strconv.FormatInt(min(other, number(value)), 10)] = struct{}{}
 				}
-			case common == nil || common.has(name):
+			case common == nil || common.Has(name):
 				next[name] = struct{}{}
 			}
 		}
@@ -213,8 +139,8 @@ func (t *capTable) intersect() capSet {
 	return common
 }
 
-// limit returns the value of a capability such as APPENDLIMIT=n.
-func (c capSet) limit(key string) (int64, bool) {
+// limitIn returns the value of a capability such as APPENDLIMIT=n.
+func limitIn(c imapclient.Caps, key string) (int64, bool) {
 	for name := range c {
 		if k, v, ok := strings.Cut(name, "="); ok && k == key {
 			return number(v), true
@@ -233,16 +159,16 @@ func number(s string) int64 {
 
 // offer is what clients are told at login.
 type offer struct {
-	capSet        // what all known backends have in common
-	text   string // the whole list
+	imapclient.Caps        // what all known backends have in common
+	text            string // the whole list
 }
 
 // offerOf puts together the list for a client who is logged in.
-func (t *capTable) offerOf(common capSet) offer {
+func (t *capTable) offerOf(common imapclient.Caps) offer {
 	list := append(strings.Fields(own+" "+ownLoggedIn), "COMPRESS=DEFLATE")
 	from := len(list)
 	for _, row := range synthesised {
-		if common.has(row.of) && !common.has(row.name) {
+		if common.Has(row.of) && !common.Has(row.name) {
 			list = append(list, row.name)
 		}
 	}

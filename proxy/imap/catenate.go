@@ -27,32 +27,32 @@ type catenate struct {
 	c    *command
 	dst  *conn
 	x    *exchange
-	open map[mbox.Server]*signOn // where parts come from
-	part bool                    // there has been one already
-	size int64                   // of those that are not URLs at the destination
+	open map[mbox.Server]*backendConn // where parts come from
+	part bool                         // there has been one already
+	size int64                        // of those that are not URLs at the destination
 }
 
 // catenateAt returns where the parts begin, if the first message of an APPEND is to be put together.
 func catenateAt(head []byte, pos int) (int, bool) {
-	p := parser{b: head, pos: pos}
-	if _, err := p.arg(); err != nil {
+	p := imapwire.Parser{Data: head, Pos: pos}
+	if _, err := p.Arg(); err != nil {
 		return 0, false
 	}
-	p.eat(' ')
-	if p.next() == '(' {
-		if _, err := p.list(); err != nil {
+	p.Accept(' ')
+	if p.Peek() == '(' {
+		if _, err := p.List(); err != nil {
 			return 0, false
 		}
-		p.eat(' ')
+		p.Accept(' ')
 	}
-	if p.next() == '"' {
-		if _, err := p.quoted(); err != nil {
+	if p.Peek() == '"' {
+		if _, err := p.Quoted(); err != nil {
 			return 0, false
 		}
-		p.eat(' ')
+		p.Accept(' ')
 	}
 	const word = "CATENATE ("
-	return p.pos + len(word), hasPrefixFold(p.rest(), word)
+	return p.Pos + len(word), imapwire.HasPrefixFold(p.Rest(), word)
 }
 
 // catenateTo streams the command to server; head is what has been read of it, with the parts from at on.
@@ -62,7 +62,7 @@ func (s *session) catenateTo(server mbox.Server, c *command, head []byte, at int
 		return nil, s.refuseLiteral(c, err)
 	}
 	x := &exchange{tag: c.tag, hold: true, more: make(chan struct{}, 1), all: b == s.sel.at}
-	k := &catenate{s: s, c: c, dst: b, x: x, open: make(map[mbox.Server]*signOn)}
+	k := &catenate{s: s, c: c, dst: b, x: x, open: make(map[mbox.Server]*backendConn)}
 	defer func() {
 		for _, so := range k.open {
 			so.close()
@@ -76,7 +76,7 @@ func (s *session) catenateTo(server mbox.Server, c *command, head []byte, at int
 	if err == nil {
 		err = b.out.flush()
 	}
-	if errors.Is(err, errSyntax) || errors.Is(err, errTooBig) || errors.Is(err, errUnclosed) {
+	if errors.Is(err, imapwire.ErrSyntax) || errors.Is(err, errTooBig) || errors.Is(err, errUnclosed) {
 		if err = s.giveUp(c, b, x, err); !errors.Is(err, errClient) {
 			return nil, err
 		}
@@ -95,27 +95,27 @@ func (s *session) catenateTo(server mbox.Server, c *command, head []byte, at int
 
 // parts passes everything from the first part on.
 func (k *catenate) parts(text []byte) error {
-	p := parser{b: bytes.Clone(text)}
+	p := imapwire.Parser{Data: bytes.Clone(text)}
 	for {
-		for p.eat(' ') {
+		for p.Accept(' ') {
 		}
-		if p.eat(')') {
+		if p.Accept(')') {
 			k.dst.out.put([]byte(")"))
-			return k.s.streamOn(k.c, k.dst, k.x, p.rest())
+			return k.s.streamOn(k.c, k.dst, k.x, p.Rest())
 		}
-		word, err := p.astring(false)
-		if err != nil || !p.eat(' ') {
-			return fmt.Errorf("%w: a part of the message is missing", errSyntax)
+		word, err := p.Astring(false)
+		if err != nil || !p.Accept(' ') {
+			return fmt.Errorf("%w: a part of the message is missing", imapwire.ErrSyntax)
 		}
 		if k.part {
 			k.dst.out.put([]byte(" "))
 		}
 		k.part = true
-		literal := k.c.open && literalIsFirst(append([]byte(" "), p.rest()...))
+		literal := k.c.open && literalIsFirst(append([]byte(" "), p.Rest()...))
 		switch strings.ToUpper(word) {
 		case "TEXT":
 			if !literal {
-				return fmt.Errorf("%w: TEXT needs a literal", errSyntax)
+				return fmt.Errorf("%w: TEXT needs a literal", imapwire.ErrSyntax)
 			}
 			if err = k.text(k.c.lit.Size); err == nil {
 				err = k.grant()
@@ -124,21 +124,21 @@ func (k *catenate) parts(text []byte) error {
 				err = k.s.copyLiteral(k.c, k.dst)
 			}
 			if err == nil {
-				p = parser{b: bytes.Clone(k.s.buf)}
+				p = imapwire.Parser{Data: bytes.Clone(k.s.buf)}
 			}
 		case "URL":
 			var link string
 			if literal {
 				link, err = k.literalURL()
-				p = parser{b: bytes.Clone(k.s.buf)}
+				p = imapwire.Parser{Data: bytes.Clone(k.s.buf)}
 			} else {
-				link, err = p.astring(false)
+				link, err = p.Astring(false)
 			}
 			if err == nil {
 				err = k.url(link)
 			}
 		default:
-			err = fmt.Errorf("%w: unknown part of a message", errSyntax)
+			err = fmt.Errorf("%w: unknown part of a message", imapwire.ErrSyntax)
 		}
 		if err != nil {
 			return err
@@ -174,7 +174,7 @@ func (k *catenate) literalURL() (string, error) {
 		return "", err
 	}
 	var link []byte
-	err := k.s.in.copyN(k.c.lit.Size, func(b []byte) error { link = append(link, b...); return nil })
+	err := k.s.in.CopyN(k.c.lit.Size, func(b []byte) error { link = append(link, b...); return nil })
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", errClient, err)
 	}
@@ -185,7 +185,7 @@ func (k *catenate) literalURL() (string, error) {
 // url sends one part given by URL.
 func (k *catenate) url(link string) error {
 	if strings.ContainsAny(link, "\r\n\x00") { // Cyrus writes it into its answer as it is
-		return fmt.Errorf("%w: a line does not end within a URL", errSyntax)
+		return fmt.Errorf("%w: a line does not end within a URL", imapwire.ErrSyntax)
 	}
 	part, ok := parsePart(link)
 	if ok {
@@ -197,7 +197,7 @@ func (k *catenate) url(link string) error {
 		}
 	}
 	if imapwire.Quotable(link) {
-		return k.dst.out.puts("URL " + quote(link))
+		return k.dst.out.puts("URL " + imapwire.Quote(link))
 	}
 	if !k.dst.announce(k.x, fmt.Appendf(nil, "URL {%d}", len(link)), false) {
 		return errAnswered
@@ -216,17 +216,17 @@ func (k *catenate) fetch(server mbox.Server, part urlPart) (sent bool, err error
 		}
 		k.open[server] = so
 	}
-	validity, err := so.examine(part.mailbox)
+	validity, err := so.Examine(part.mailbox)
 	if err != nil || part.validity != "" && validity != part.validity {
 		return false, nil
 	}
-	so.nc.SetDeadline(time.Now().Add(k.s.cfg.Limits.BackendStall))
-	tag, err := so.send("UID FETCH " + part.uid + " BODY.PEEK[" + part.section + "]" + part.partial)
+	so.Net.SetDeadline(time.Now().Add(k.s.cfg.Limits.BackendStall))
+	tag, err := so.Send("UID FETCH " + part.uid + " BODY.PEEK[" + part.section + "]" + part.partial)
 	if err != nil {
 		return false, nil
 	}
 	for {
-		line, err := so.in.appendLine(nil, maxTagged)
+		line, err := so.In.AppendLine(nil, maxTagged)
 		if err != nil {
 			return sent, lostIf(sent, err)
 		}
@@ -249,11 +249,11 @@ func (k *catenate) fetch(server mbox.Server, part urlPart) (sent bool, err error
 			put = func(b []byte) error {
 				k.dst.out.put(b)
 				k.dst.extend()
-				so.nc.SetDeadline(time.Now().Add(k.s.cfg.Limits.BackendStall))
+				so.Net.SetDeadline(time.Now().Add(k.s.cfg.Limits.BackendStall))
 				return nil
 			}
 		}
-		if err := so.in.copyN(lit.Size, put); err != nil {
+		if err := so.In.CopyN(lit.Size, put); err != nil {
 			return sent, lostIf(sent, err)
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"murder/internal/backend"
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -32,9 +34,9 @@ type conn struct {
 	s      *session
 	server mbox.Server
 	nc     *backend.Conn
-	in     *reader
+	in     *imapwire.Reader
 	out    writer // the driver's; or, while he waits for it, that of another pump which feeds it (see transfer)
-	caps   capSet
+	caps   imapclient.Caps
 	// enabled is what the session has enabled here, by the driver.
 	enabled int
 	prefix  string // of our own tags
@@ -47,7 +49,7 @@ type conn struct {
 	// command, until its answer has been looked at.
 	untried bool
 	welcome *exchange
-	login   time.Time // when it was logged in; groups and byUser are as in signOn
+	login   time.Time // when it was logged in; groups and byUser are as in backendConn
 	groups  string
 	byUser  bool
 
@@ -66,7 +68,7 @@ type conn struct {
 	due      time.Time // when it will have been silent for too long; zero: it may be
 	deadline time.Time // of reading, which may be earlier (see quiet)
 	seen     int64     // octets that had come when the pump last waited
-	acked    int64     // octets that need no acknowledgement of their own (see quickAck)
+	acked    int64     // octets that need no acknowledgement of their own (see imapclient.QuickAck)
 	parked   ticket    // of the pump, which is no goroutine meanwhile; 0 if it is not
 	heard    time.Time // when the last answer came
 }
@@ -104,7 +106,7 @@ type exchange struct {
 	tagged   []byte
 	err      error
 	answered bool // some octet of an answer was seen
-	finish   func(status)
+	finish   func(imapwire.Status)
 }
 
 // ended reports whether the fields of the answer are final.
@@ -139,13 +141,13 @@ func (x *exchange) renew() {
 }
 
 // newConn makes a connection of the session's out of one that is signed on.
-func (s *session) newConn(so *signOn) *conn {
-	c := &conn{s: s, server: so.server, nc: so.nc, in: so.in, caps: so.caps, prefix: so.prefix, seq: so.seq,
-		enabled: len(s.enabled), used: time.Now(), login: so.began, groups: so.groups, byUser: so.byUser}
-	c.out = writer{dst: so.nc, conn: so.nc, stall: s.cfg.Limits.BackendStall}
-	c.in.wait, c.in.owner = c.waiting, c
+func (s *session) newConn(so *backendConn) *conn {
+	c := &conn{s: s, server: so.Server, nc: so.Net, in: so.In, caps: so.Caps, prefix: so.TagPrefix, seq: so.TagSeq,
+		enabled: len(s.enabled), used: time.Now(), login: so.Opened, groups: so.groups, byUser: so.byUser}
+	c.out = writer{dst: so.Net, conn: so.Net, stall: s.cfg.Limits.BackendStall}
+	c.in.OnWait, c.in.Owner = c.waiting, c
 	s.noteConns(append(slices.Clone(s.conns), c))
-	s.srv.metrics.conns.WithLabelValues(string(so.server)).Inc()
+	s.srv.metrics.conns.WithLabelValues(string(so.Server)).Inc()
 	return c
 }
 
@@ -192,7 +194,7 @@ func (c *conn) enqueue(x *exchange) error {
 		x.tag = c.prefix + strconv.Itoa(c.seq)
 	}
 	if !c.pumping {
-		c.seen = c.in.total
+		c.seen = c.in.Total
 	}
 	c.acked = c.seen // by the command itself
 	c.queue = append(c.queue, x)
@@ -350,7 +352,7 @@ func (c *conn) write(p []byte) {
 
 // send sends a whole command.
 func (c *conn) send(x *exchange, raw []byte) {
-	pieces := steps(raw)
+	pieces := imapwire.SplitCommand(raw)
 	if pieces == nil {
 		c.hangUp(errMisplaced)
 		return
@@ -423,7 +425,7 @@ func (c *conn) lost(cause error, clean bool) {
 			c.s.writeRaw([]byte(x.tag + " NO [UNAVAILABLE] The server of this mailbox was lost; the outcome is unknown\r\n"))
 		}
 		if x.finish != nil {
-			x.finish(statusNo)
+			x.finish(imapwire.No)
 		}
 		close(x.done)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"murder/internal/backend"
+	"murder/internal/imapclient"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
@@ -24,9 +24,6 @@ var (
 	errAuthz  = no("AUTHORIZATIONFAILED", "The server of this mailbox does not let you in")
 	errMany   = no("LIMIT", "The server of this mailbox allows you no more sessions")
 	errEnable = no("CANNOT", "The server of this mailbox lacks an extension that you have enabled")
-	// errCredentials is an operator's matter; the user only hears that the server is not available.
-	errCredentials = fmt.Errorf("our own identity is refused: %w", backend.ErrDown)
-	errProtocol    = fmt.Errorf("no IMAP server as expected: %w", backend.ErrDown)
 )
 
 // signOnPause is how long a backend that has refused our own identity is left alone, so that a wrong
@@ -55,116 +52,69 @@ func (p *signOnPauses) begin(server mbox.Server) {
 }
 
 // connect opens and authenticates a connection as authz; "" stands for our own identity. The server is told hello.
-func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello string) (*signOn, error) {
+func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello string) (*backendConn, error) {
 	if srv.pause.active(server) {
-		return nil, errCredentials
+		return nil, imapclient.ErrCredentials
 	}
-	so, err := access{srv.cfg.Backends, srv.caps, srv.cfg.Limits.BackendLogin, srv.warm.shed}.signOn(ctx, server, hello, ownLogin{srv.cfg.Backends, authz})
-	outcome := "ok"
+	dialer := imapclient.Dialer{Backends: srv.cfg.Backends, Cache: &srv.caps.cache, Timeout: srv.cfg.Limits.BackendLogin, OnSlow: srv.warm.shed}
+	c, err := dialer.Connect(ctx, server, authz, hello)
+	outcome := "failed"
+	var unreachable *imapclient.DialError
 	switch {
 	case err == nil:
-	case so == nil:
+		outcome = "ok"
+	case errors.As(err, &unreachable):
 		outcome = "unreachable"
-	case errors.Is(err, errCredentials):
+	case errors.Is(err, imapclient.ErrCredentials):
 		outcome = "credentials"
 		srv.pause.begin(server)
 		srv.cfg.Backends.LoginFailed(server, backend.IMAP, err)
-	default:
-		outcome = "failed"
+	case errors.Is(err, imapclient.ErrNotAuthorized):
+		err = fmt.Errorf("signing on to %s: %w", server, errAuthz)
+	case errors.Is(err, imapclient.ErrTooManySessions):
+		err = fmt.Errorf("signing on to %s: %w", server, errMany)
 	}
 	srv.metrics.backends.WithLabelValues(string(server), outcome).Inc()
-	return so, err
-}
-
-// access opens connections that are logged in.
-type access struct {
-	backends interface {
-		Dial(ctx context.Context, server mbox.Server, service backend.Service) (*backend.Conn, error)
-	}
-	caps    *capTable
-	timeout time.Duration     // of the dialogue
-	late    func(mbox.Server) // is called when a server has not greeted within greetsWithin
-}
-
-// signOn logs in on a new connection. If it goes wrong because of what was heard lately, it goes once more in good order.
-// With an error it returns the dialogue as far as it went, nil if nobody was reached.
-func (a access) signOn(ctx context.Context, server mbox.Server, hello string, l login) (*signOn, error) {
-	known := a.caps.greeted(server)
-	so, err := a.attempt(ctx, server, hello, l, known)
-	late := errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
-	if err != nil && known != nil && so != nil && ctx.Err() == nil && !late && !so.final {
-		// It may be another server by now. In good order it says what is wrong.
-		a.caps.greet(server, nil)
-		so, err = a.attempt(ctx, server, hello, l, nil)
-	}
-	return so, err
-}
-
-func (a access) attempt(ctx context.Context, server mbox.Server, hello string, l login, known capSet) (*signOn, error) {
-	late := time.AfterFunc(greetsWithin, func() { a.late(server) })
-	defer late.Stop()
-	nc, err := a.backends.Dial(ctx, server, backend.IMAP)
 	if err != nil {
-		return nil, fmt.Errorf("connecting to %s: %w", server, err)
+		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.timeout)
-	defer cancel()
-	so, unhook := newSignOn(ctx, server, nc, &a.caps.texts)
-	defer unhook()
-	so.hello, so.late = hello, late
-	before, err := so.run(ctx, l, known)
+	return &backendConn{Conn: c}, nil
+}
+
+// backendConn is an authenticated connection that no session relays on.
+type backendConn struct {
+	*imapclient.Conn
+	groups string      // of the user, as the frontend knew them at login (see groupList)
+	byUser bool        // authenticated with the user's own password
+	unhook func() bool // of a connection opened by aside
+}
+
+// enable turns on the extensions that the client has enabled. It fails if the server lacks one.
+func (so *backendConn) enable(names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	untagged, err := so.Run("ENABLE " + strings.Join(names, " "))
 	if err != nil {
-		nc.Close()
-		return so, fmt.Errorf("signing on to %s: %w", server, err)
+		return err
 	}
-	a.caps.greet(server, before)
-	unhook()
-	nc.SetDeadline(time.Time{})
-	return so, nil
-}
-
-// ownLogin is a login by our own identity, to act as authz; "" stands for ourselves.
-type ownLogin struct {
-	backends Backends
-	authz    string
-}
-
-func (l ownLogin) once() bool { return false }
-
-func (l ownLogin) begin(so *signOn) (*exchangeSASL, error) {
-	var offered []string
-	for name := range so.caps {
-		if mech, ok := strings.CutPrefix(name, "AUTH="); ok {
-			offered = append(offered, mech)
+	got := make(imapclient.Caps)
+	for _, line := range untagged {
+		if rest, ok := strings.CutPrefix(strings.ToUpper(line), "* ENABLED"); ok {
+			got = imapclient.ParseCaps(rest)
 		}
 	}
-	mech, client, err := l.backends.SASL(so.server, offered, l.authz, so.nc.Secured())
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errCredentials, err)
-	}
-	return so.beginSASL(mech, client)
+	return enabledAll(names, got)
 }
 
-func (l ownLogin) end(so *signOn, st status, code, text string) error {
-	switch {
-	case st == statusOK:
-		return so.capsFrom(code)
-	case codeName(code) == "UNAVAILABLE":
-		return fmt.Errorf("%w: %s", backend.ErrDown, text)
-	case codeName(code) == "AUTHORIZATIONFAILED", strings.Contains(strings.ToLower(text), "authoriz"):
-		// Cyrus: "authorization failure" without a code is about the user, not about us.
-		return errAuthz
-	case tooMany(text):
-		return errMany
+func enabledAll(names []string, got imapclient.Caps) error {
+	for _, name := range names {
+		// Many commands turn CONDSTORE on by themselves, and then a server need not report it.
+		if !got.Has(name) && name != "CONDSTORE" {
+			return errEnable
+		}
 	}
-	return fmt.Errorf("%w: %.200s", errCredentials, text)
-}
-
-// tooMany recognises a refusal that is about how many sessions a user or a host has, whose identity is right.
-//
-// Cyrus: imapd.c, checklimits, says it without a code.
-func tooMany(text string) bool {
-	return hasPrefixFold([]byte(text), "Too many open connections")
+	return nil
 }
 
 // open gives the session a connection to server: signed on as the user, with everything enabled
@@ -178,7 +128,7 @@ func (s *session) open(server mbox.Server) (*conn, error) {
 }
 
 // signOn opens a connection to server as the user, and says there who the client is.
-func (s *session) signOn(server mbox.Server) (*signOn, error) {
+func (s *session) signOn(server mbox.Server) (*backendConn, error) {
 	hello, err := s.introduction()
 	if err != nil {
 		return nil, err
@@ -187,22 +137,22 @@ func (s *session) signOn(server mbox.Server) (*signOn, error) {
 }
 
 // take makes a connection that is signed on as the user one of the session's.
-func (s *session) take(so *signOn) (*conn, error) {
-	s.srv.caps.learn(so.server, so.caps)
-	so.nc.SetDeadline(time.Now().Add(s.cfg.Limits.BackendLogin))
+func (s *session) take(so *backendConn) (*conn, error) {
+	s.srv.caps.learn(so.Server, so.Caps)
+	so.Net.SetDeadline(time.Now().Add(s.cfg.Limits.BackendLogin))
 	err := so.enable(s.enabled)
 	if err == nil {
 		err = s.checkNamespace(so)
 	}
 	if err != nil {
-		so.nc.Close()
+		so.Net.Close()
 		return nil, err
 	}
-	so.nc.SetDeadline(time.Time{})
+	so.Net.SetDeadline(time.Time{})
 	so.groups = groupList(s.groups)
 	c := s.newConn(so)
-	if so.caps.has("ID") { // which a server may offer after the login only
-		c.hello = so.hello
+	if so.Caps.Has("ID") { // which a server may offer after the login only
+		c.hello = so.Hello
 	}
 	return c, nil
 }
@@ -234,7 +184,7 @@ func (s *session) introduction() (string, error) {
 	var list []string
 	for _, p := range pairs[:min(len(pairs), 30)] { // RFC 2971 section 3.3
 		if imapwire.Quotable(p[0]) && imapwire.Quotable(p[1]) {
-			list = append(list, quote(p[0])+" "+quote(p[1]))
+			list = append(list, imapwire.Quote(p[0])+" "+imapwire.Quote(p[1]))
 		}
 	}
 	return "ID (" + strings.Join(list, " ") + ")", nil
@@ -251,7 +201,7 @@ func (s *session) introduceAgain() {
 	}
 	for _, c := range s.conns {
 		switch {
-		case hello == "" || !c.caps.has("ID"):
+		case hello == "" || !c.caps.Has("ID"):
 		case c == s.sel.at:
 			c.do(&exchange{all: true, stall: s.cfg.Limits.BackendReply}, func(tag string) []byte { return []byte(tag + " " + hello + "\r\n") })
 		default:

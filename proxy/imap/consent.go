@@ -2,7 +2,6 @@ package imap
 
 import (
 	"bytes"
-	"fmt"
 	"strings"
 
 	"murder/internal/imapwire"
@@ -25,41 +24,9 @@ func (c *conn) announce(x *exchange, text []byte, tell bool) bool {
 	x.relayMore = tell
 	c.start() // somebody must hear the consent
 	c.mu.Unlock()
-	_ = c.out.put(append(bytes.Clone(synchronising(text)), "\r\n"...)) // push finds a fault
+	_ = c.out.put(append(bytes.Clone(imapwire.Synchronizing(text)), "\r\n"...)) // push finds a fault
 	c.push()
 	return x.granted()
-}
-
-// synchronising turns the announcement {n+} at the end of a line into {n}.
-func synchronising(line []byte) []byte {
-	if text, ok := bytes.CutSuffix(line, []byte("+}")); ok {
-		return append(bytes.Clone(text), '}')
-	}
-	return line
-}
-
-// steps cuts a whole command behind the announcements of its literals: each piece but the first waits for a consent. There are none
-// if it holds more than one command.
-func steps(raw []byte) (pieces [][]byte) {
-	start, line := 0, 0
-	for line <= len(raw) {
-		end := bytes.IndexByte(raw[line:], '\n')
-		if end < 0 {
-			break
-		}
-		end += line
-		text := bytes.TrimSuffix(raw[line:end], []byte("\r"))
-		lit, more, err := imapwire.TrailingLiteral(text)
-		if !more || err != nil {
-			if end != len(raw)-1 {
-				return nil
-			}
-			break
-		}
-		pieces = append(pieces, append(synchronising(raw[start:line+len(text)]), "\r\n"...))
-		start, line = end+1, end+1+int(lit.Size)
-	}
-	return append(pieces, raw[start:])
 }
 
 // takesLiteral reports whether a literal may stand behind text, which is the next line of a command that is relayed.
@@ -85,29 +52,21 @@ func (c *command) takesLiteral(text []byte) bool {
 //
 // Cyrus: APPEND takes the next commands for the rest of such a date (getdatetime).
 func unclosed(text []byte) bool {
-	p := parser{b: text}
-	for !p.end() {
-		at := p.pos
-		switch p.next() {
+	p := imapwire.Parser{Data: text}
+	for !p.AtEnd() {
+		at := p.Pos
+		switch p.Peek() {
 		case '"':
-			if _, err := p.quoted(); err != nil {
+			if _, err := p.Quoted(); err != nil {
 				return true
 			}
 		case '{':
-			if _, err := p.literal(); err != nil { // it has not come yet
-				p.pos = at + 1
+			if _, err := p.Literal(); err != nil { // it has not come yet
+				p.Pos = at + 1
 			}
 		default:
-			p.pos++
+			p.Pos++
 		}
 	}
 	return false
-}
-
-// bare checks that no literal is left among the arguments.
-func (p *parser) bare() error {
-	if bytes.IndexByte(p.rest(), '\n') >= 0 {
-		return fmt.Errorf("%w: a literal where none may be", errSyntax)
-	}
-	return nil
 }

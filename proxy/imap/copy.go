@@ -5,28 +5,29 @@ import (
 	"fmt"
 	"strings"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
 // copyMessages executes COPY, MOVE and their UID forms. Within one server they are relayed;
 // between two, messages go from one to the other through here (see copyacross.go).
 func (s *session) copyMessages(c *command) error {
-	if !c.eat(' ') {
-		return fmt.Errorf("%w: a set of messages is needed", errSyntax)
+	if !c.Accept(' ') {
+		return fmt.Errorf("%w: a set of messages is needed", imapwire.ErrSyntax)
 	}
-	set, err := c.astring(true)
+	set, err := c.Astring(true)
 	if err != nil {
 		return err
 	}
-	ext, err := c.arg()
+	ext, err := c.Arg()
 	if err != nil {
 		return err
 	}
-	if err := c.finish(); err != nil {
+	if err := c.Finish(); err != nil {
 		return err
 	}
 	if !isSequenceSet(set) {
-		return fmt.Errorf("%w: a set of messages is needed", errSyntax)
+		return fmt.Errorf("%w: a set of messages is needed", imapwire.ErrSyntax)
 	}
 	e, err := s.resolve(ext)
 	if err != nil {

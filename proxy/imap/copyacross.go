@@ -62,7 +62,7 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 	if t.dst, err = s.to(to.Location.Server()); err != nil {
 		return err
 	}
-	if len(t.list) > 1 && !t.dst.caps.has("MULTIAPPEND") {
+	if len(t.list) > 1 && !t.dst.caps.Has("MULTIAPPEND") {
 		return no("CANNOT", "The destination's server cannot take these at once")
 	}
 	uids, err := t.copy()
@@ -103,7 +103,7 @@ func (t *transfer) survey(cmd string) error {
 	if err := t.src.do(x, func(tag string) []byte { return []byte(tag + " " + cmd + "\r\n") }); err != nil {
 		return err
 	}
-	if st, _, _ := condition(x.tagged); st != statusOK {
+	if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
 		return refusalOf(x.tagged)
 	}
 	if tooMany {
@@ -119,8 +119,8 @@ func parseSurvey(line []byte) (m message, ok bool) {
 	if i < 0 {
 		return m, false
 	}
-	p := parser{b: bytes.TrimRight(line[i+len(" FETCH "):], "\r\n")}
-	items, err := p.list()
+	p := imapwire.Parser{Data: bytes.TrimRight(line[i+len(" FETCH "):], "\r\n")}
+	items, err := p.List()
 	if err != nil {
 		return m, false
 	}
@@ -137,7 +137,7 @@ func parseSurvey(line []byte) (m message, ok bool) {
 			flags := slices.DeleteFunc(strings.Fields(strings.Trim(value, "()")), func(f string) bool { return strings.EqualFold(f, `\Recent`) })
 			m.flags = "(" + strings.Join(flags, " ") + ")"
 		case "INTERNALDATE":
-			m.date = quote(value)
+			m.date = imapwire.Quote(value)
 		}
 	}
 	return m, m.uid != 0 && m.flags != "" && m.date != ""
@@ -160,7 +160,7 @@ func (t *transfer) copy() (string, error) {
 	if err == nil {
 		err = t.err
 	}
-	if st, _, _ := condition(fetch.tagged); err == nil && st != statusOK {
+	if st, _, _ := imapwire.ParseStatus(fetch.tagged); err == nil && st != imapwire.OK {
 		err = refusalOf(fetch.tagged)
 	}
 	if err != nil || len(t.copied) == 0 {
@@ -177,9 +177,9 @@ func (t *transfer) copy() (string, error) {
 	if t.x.err != nil {
 		return "", t.x.err // the outcome is unknown
 	}
-	st, code, _ := condition(t.x.tagged)
+	st, code, _ := imapwire.ParseStatus(t.x.tagged)
 	t.s.srv.metrics.atBackend(t.dst.server, st)
-	if st != statusOK {
+	if st != imapwire.OK {
 		return "", refusalOf(t.x.tagged)
 	}
 	if rest, ok := strings.CutPrefix(code, "APPENDUID "); ok {
@@ -206,7 +206,7 @@ func (t *transfer) body(head []byte) (bool, error) {
 	if !bytes.Contains(head, []byte(" FETCH (")) {
 		return false, nil
 	}
-	line, err := t.src.in.appendLine(nil, maxTagged)
+	line, err := t.src.in.AppendLine(nil, maxTagged)
 	if err != nil {
 		return true, err
 	}
@@ -235,22 +235,22 @@ func (t *transfer) body(head []byte) (bool, error) {
 		put = t.dst.out.put
 	}
 	// A destination that is lost is noticed at the end; the source's answer is read in any case.
-	wait := t.src.in.wait
-	t.src.in.wait = func() { t.dst.out.flush(); t.src.anew() }
-	err = t.src.in.copyN(lit.Size, func(p []byte) error {
+	wait := t.src.in.OnWait
+	t.src.in.OnWait = func() { t.dst.out.flush(); t.src.anew() }
+	err = t.src.in.CopyN(lit.Size, func(p []byte) error {
 		put(p)
 		t.src.extend()
 		t.dst.extend() // it cannot answer yet
 		return nil
 	})
-	t.src.in.wait = wait
+	t.src.in.OnWait = wait
 	if err != nil {
 		return true, err
 	}
 	if t.dst.out.err != nil {
 		t.fail(errBackendDown)
 	}
-	return true, t.src.in.copyResponse(func([]byte) error { return nil })
+	return true, t.src.in.CopyResponse(func([]byte) error { return nil })
 }
 
 // wanted finds the message a FETCH line is about.
@@ -263,7 +263,7 @@ func (t *transfer) wanted(line []byte) (message, bool) {
 	if i < 0 {
 		return message{}, false
 	}
-	digits, _ := cutWord(upper[i+4:])
+	digits, _ := imapwire.CutWord(upper[i+4:])
 	n, err := strconv.ParseUint(string(bytes.Trim(digits, "()")), 10, 32)
 	m, ok := t.pending[uint32(n)]
 	return m, err == nil && ok
@@ -301,7 +301,7 @@ func (t *transfer) removeSource() error {
 		if err != nil {
 			return no("UNAVAILABLE", "The messages were copied, but the server of this mailbox was lost before they were removed here")
 		}
-		if st, _, text := condition(x.tagged); st != statusOK {
+		if st, _, text := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
 			undo := &exchange{all: true}
 			t.src.do(undo, func(tag string) []byte {
 				return []byte(tag + " UID STORE " + set + ` -FLAGS.SILENT (\Deleted)` + "\r\n")

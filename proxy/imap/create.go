@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -51,7 +52,7 @@ func (s *session) create(c *command) error {
 			s.rollBack(server, mbox.Entry{}, name)
 			return refusalOf(x.tagged)
 		}
-		if st, _, _ := condition(x.tagged); st == statusNo && s.outgrown(name, server) {
+		if st, _, _ := imapwire.ParseStatus(x.tagged); st == imapwire.No && s.outgrown(name, server) {
 			return errMoving
 		}
 		return s.conclude(c, x)
@@ -79,18 +80,18 @@ func (s *session) vacant(name mbox.Name) error {
 //
 // Cyrus: its frontend takes the word for a partition and, without a parent, dies.
 func (s *session) createParams(c *command) (want mbox.Location, params string, err error) {
-	if c.end() {
+	if c.AtEnd() {
 		return "", "", nil
 	}
-	if !c.eat(' ') {
-		return "", "", fmt.Errorf("%w: unexpected argument", errSyntax)
+	if !c.Accept(' ') {
+		return "", "", fmt.Errorf("%w: unexpected argument", imapwire.ErrSyntax)
 	}
-	if c.next() != '(' {
-		word, err := c.astring(false)
+	if c.Peek() != '(' {
+		word, err := c.Astring(false)
 		if err != nil {
 			return "", "", err
 		}
-		if err := c.finish(); err != nil {
+		if err := c.Finish(); err != nil {
 			return "", "", err
 		}
 		if !s.admin {
@@ -99,7 +100,7 @@ func (s *session) createParams(c *command) (want mbox.Location, params string, e
 		want, err := s.location(word)
 		return want, "", err
 	}
-	items, err := c.list()
+	items, err := c.List()
 	if err != nil {
 		return "", "", err
 	}
@@ -113,17 +114,17 @@ func (s *session) createParams(c *command) (want mbox.Location, params string, e
 			partition = items[i+1]
 		default:
 			if !isTag([]byte(items[i])) {
-				return "", "", fmt.Errorf("%w: %.40q is no parameter", errSyntax, items[i])
+				return "", "", fmt.Errorf("%w: %.40q is no parameter", imapwire.ErrSyntax, items[i])
 			}
 			value := items[i+1]
-			if !c.nested[i+1] {
-				value = astring(value)
+			if !c.Nested[i+1] {
+				value = imapwire.Astring(value)
 			}
 			others = append(others, items[i]+" "+value)
 		}
 	}
 	if len(items)%2 != 0 {
-		return "", "", fmt.Errorf("%w: a parameter lacks its value", errSyntax)
+		return "", "", fmt.Errorf("%w: a parameter lacks its value", imapwire.ErrSyntax)
 	}
 	if (server != "" || partition != "") && !s.admin {
 		return "", "", no("NOPERM", "Only administrators choose a server")

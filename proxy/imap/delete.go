@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -13,7 +14,7 @@ const ghostGrace = 300 * time.Millisecond
 
 // remove executes DELETE at the mailbox's backend, and sees to it that the map follows.
 func (s *session) remove(c *command) error {
-	args, err := c.exactly(1)
+	args, err := c.Args(1)
 	if err != nil {
 		return err
 	}
@@ -36,7 +37,7 @@ func (s *session) remove(c *command) error {
 	if err != nil {
 		return err
 	}
-	if st, _, _ := condition(x.tagged); st == statusOK {
+	if st, _, _ := imapwire.ParseStatus(x.tagged); st == imapwire.OK {
 		s.special.forget()
 		s.mapChanged()
 		if !partly { // else some of them are there

@@ -12,6 +12,7 @@ import (
 
 	"github.com/klauspost/compress/flate"
 
+	"murder/internal/imapclient"
 	"murder/internal/inflate"
 )
 
@@ -21,13 +22,13 @@ var known = []string{"CONDSTORE", "QRESYNC", "UTF8=ACCEPT"}
 // enable executes ENABLE: at every backend that is open now, and at those opened later (see open).
 // The answer is ours, once, whatever they say.
 func (s *session) enable(c *command) error {
-	names := strings.Fields(strings.ToUpper(string(c.rest())))
+	names := strings.Fields(strings.ToUpper(string(c.Rest())))
 	if len(names) == 0 {
 		return bad("ENABLE needs an extension")
 	}
 	var added []string
 	for _, name := range names {
-		if slices.Contains(known, name) && s.promised.has(name) && !slices.Contains(s.enabled, name) && !slices.Contains(added, name) {
+		if slices.Contains(known, name) && s.promised.Has(name) && !slices.Contains(s.enabled, name) && !slices.Contains(added, name) {
 			added = append(added, name)
 		}
 	}
@@ -57,11 +58,11 @@ func (s *session) enableAt(b *conn) error {
 		return nil
 	}
 	names := s.enabled[b.enabled:]
-	got := make(capSet)
+	got := make(imapclient.Caps)
 	x := &exchange{stall: s.cfg.Limits.BackendReply, quiet: b != s.sel.at, all: b == s.sel.at, take: func(line []byte) bool {
 		rest, ok := strings.CutPrefix(strings.ToUpper(string(line)), "* ENABLED")
 		if ok {
-			got = parseCaps(rest)
+			got = imapclient.ParseCaps(rest)
 		}
 		return ok
 	}}
@@ -78,7 +79,7 @@ func (s *session) enableAt(b *conn) error {
 // compress executes COMPRESS DEFLATE (RFC 4978) on the client's side; the backends' sides are not
 // concerned.
 func (s *session) compress(c *command) error {
-	args, err := c.exactly(1)
+	args, err := c.Args(1)
 	if err != nil {
 		return err
 	}
@@ -119,10 +120,10 @@ func (s *session) inflate() {
 		defer far.Close()
 		io.Copy(far, inflate.NewReader(s.conn))
 	})
-	total := s.in.total
-	s.in.release()
+	total := s.in.Total
+	s.in.Release()
 	s.in = s.newReader(near)
-	s.in.total = total
+	s.in.Total = total
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.clear, s.deadline = near, time.Time{}

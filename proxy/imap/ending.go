@@ -125,7 +125,7 @@ func (s *session) close() {
 	} else {
 		s.pumps.Wait()
 	}
-	s.in.release()
+	s.in.Release()
 	s.leave()
 	s.srv.forget(s)
 }

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -72,8 +74,8 @@ func (s *session) searchAt(tag string, server mbox.Server, items []listed, crite
 	}
 	defer so.close()
 	for _, item := range items {
-		validity, err := so.examine(string(item.ext))
-		var refused *refusedError
+		validity, err := so.Examine(string(item.ext))
+		var refused *imapclient.StatusError
 		if errors.As(err, &refused) {
 			not = append(not, item.entry) // gone or forbidden meanwhile: not among the mailboxes to be searched
 			continue
@@ -81,10 +83,10 @@ func (s *session) searchAt(tag string, server mbox.Server, items []listed, crite
 		if err != nil {
 			return not, err
 		}
-		so.nc.SetDeadline(time.Now().Add(s.cfg.Limits.BackendStall))
-		untagged, err := so.ask("UID SEARCH " + string(criteria))
+		so.Net.SetDeadline(time.Now().Add(s.cfg.Limits.BackendStall))
+		untagged, err := so.Run("UID SEARCH " + string(criteria))
 		if errors.As(err, &refused) {
-			return not, &result{refused.status.String(), refused.code, refused.text}
+			return not, &result{refused.Status.String(), refused.Code, refused.Text}
 		}
 		if err != nil {
 			return not, err
@@ -95,7 +97,7 @@ func (s *session) searchAt(tag string, server mbox.Server, items []listed, crite
 			if !strings.HasPrefix(line, "* ESEARCH ") || !ok || strings.TrimSpace(found) == "UID" || strings.TrimSpace(found) == "" {
 				continue
 			}
-			s.writeRaw([]byte("* ESEARCH (TAG " + quote(tag) + " MAILBOX " + s.nameString(string(item.ext)) +
+			s.writeRaw([]byte("* ESEARCH (TAG " + imapwire.Quote(tag) + " MAILBOX " + s.nameString(string(item.ext)) +
 				" UIDVALIDITY " + validity + ")" + found + "\r\n"))
 		}
 	}
@@ -103,14 +105,14 @@ func (s *session) searchAt(tag string, server mbox.Server, items []listed, crite
 }
 
 // aside opens a connection that is signed on as the user and belongs to one command only.
-func (s *session) aside(server mbox.Server) (*signOn, error) {
+func (s *session) aside(server mbox.Server) (*backendConn, error) {
 	so, err := s.signOn(server)
 	if err != nil {
 		return nil, err
 	}
-	so.nc.SetDeadline(time.Now().Add(s.cfg.Limits.BackendReply))
-	if so.hello != "" && so.caps.has("ID") {
-		_, err = so.ask(so.hello)
+	so.Net.SetDeadline(time.Now().Add(s.cfg.Limits.BackendReply))
+	if so.Hello != "" && so.Caps.Has("ID") {
+		_, err = so.Run(so.Hello)
 	}
 	if err == nil {
 		err = so.enable(s.enabled)
@@ -119,35 +121,24 @@ func (s *session) aside(server mbox.Server) (*signOn, error) {
 		err = s.checkNamespace(so)
 	}
 	if err != nil {
-		so.nc.Close()
+		so.Net.Close()
 		return nil, err
 	}
-	so.unhook = context.AfterFunc(s.ctx, func() { so.nc.Close() })
+	so.unhook = context.AfterFunc(s.ctx, func() { so.Net.Close() })
 	return so, nil
 }
 
 // close ends a connection that aside has opened.
-func (so *signOn) close() {
+func (so *backendConn) close() {
 	so.unhook()
-	so.nc.Close()
-}
-
-// examine opens a mailbox read-only and returns its UIDVALIDITY.
-func (so *signOn) examine(ext string) (validity string, err error) {
-	untagged, err := so.ask(string(appendName([]byte("EXAMINE"), ext)))
-	for _, line := range untagged {
-		if _, code, _ := condition([]byte(line)); codeName(code) == "UIDVALIDITY" {
-			validity = strings.TrimPrefix(code[len("UIDVALIDITY"):], " ")
-		}
-	}
-	return validity, err
+	so.Net.Close()
 }
 
 // searchSources reads "[IN (source...)] [RETURN (...)] criteria" and finds the mailboxes meant that the
 // user may read.
 func (s *session) searchSources(c *command) (list []listed, criteria []byte, err error) {
-	if !c.eat(' ') {
-		return nil, nil, fmt.Errorf("%w: criteria are missing", errSyntax)
+	if !c.Accept(' ') {
+		return nil, nil, fmt.Errorf("%w: criteria are missing", imapwire.ErrSyntax)
 	}
 	found := make(map[mbox.Extern]bool)
 	var moving error
@@ -168,25 +159,25 @@ func (s *session) searchSources(c *command) (list []listed, criteria []byte, err
 		return len(list) <= maxSearched
 	}
 	source := []byte("(selected)")
-	if hasPrefixFold(c.rest(), "IN ") {
-		c.pos += len("IN ")
-		start := c.pos
-		if c.next() != '(' {
-			return nil, nil, fmt.Errorf("%w: a list of sources is missing", errSyntax)
+	if imapwire.HasPrefixFold(c.Rest(), "IN ") {
+		c.Pos += len("IN ")
+		start := c.Pos
+		if c.Peek() != '(' {
+			return nil, nil, fmt.Errorf("%w: a list of sources is missing", imapwire.ErrSyntax)
 		}
-		if err := c.skipList(0); err != nil {
+		if err := c.SkipList(0); err != nil {
 			return nil, nil, err
 		}
-		source = c.b[start:c.pos]
-		if !c.eat(' ') {
-			return nil, nil, fmt.Errorf("%w: criteria are missing", errSyntax)
+		source = c.Data[start:c.Pos]
+		if !c.Accept(' ') {
+			return nil, nil, fmt.Errorf("%w: criteria are missing", imapwire.ErrSyntax)
 		}
 	}
 	if err := s.upToDate(); err != nil {
 		return nil, nil, err
 	}
-	p := parser{b: source}
-	words, err := p.list()
+	p := imapwire.Parser{Data: source}
+	words, err := p.List()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -201,15 +192,15 @@ func (s *session) searchSources(c *command) (list []listed, criteria []byte, err
 					names = append(names, words[i])
 					continue
 				}
-				inner := parser{b: []byte(words[i])}
-				more, err := inner.list()
+				inner := imapwire.Parser{Data: []byte(words[i])}
+				more, err := inner.List()
 				if err != nil {
 					return nil, nil, err
 				}
 				names = append(names, more...)
 			}
 			if len(names) == 0 {
-				return nil, nil, fmt.Errorf("%w: a mailbox is missing", errSyntax)
+				return nil, nil, fmt.Errorf("%w: a mailbox is missing", imapwire.ErrSyntax)
 			}
 		}
 		if err := s.searchSource(kind, names, add); err != nil {
@@ -222,8 +213,8 @@ func (s *session) searchSources(c *command) (list []listed, criteria []byte, err
 	if len(list) > maxSearched {
 		return nil, nil, no("LIMIT", "Too many mailboxes in one search")
 	}
-	criteria = c.rest()
-	if !hasPrefixFold(criteria, "RETURN ") {
+	criteria = c.Rest()
+	if !imapwire.HasPrefixFold(criteria, "RETURN ") {
 		criteria = append([]byte("RETURN (ALL) "), criteria...)
 	} else if options, _, _ := bytes.Cut(criteria, []byte(")")); bytes.Contains(bytes.ToUpper(options), []byte("SAVE")) {
 		return nil, nil, bad("SAVE is for one mailbox only")
@@ -272,7 +263,7 @@ func (s *session) searchSource(kind string, names []string, add func(listed) boo
 			}
 		}
 	default:
-		return fmt.Errorf("%w: unknown source of a search", errSyntax)
+		return fmt.Errorf("%w: unknown source of a search", imapwire.ErrSyntax)
 	}
 	return nil
 }

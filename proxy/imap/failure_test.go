@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"murder/internal/imapwire"
 )
 
 // A backend that dies while a message is on its way: what the client still sends of it is thrown away, and
@@ -195,7 +197,7 @@ func TestEndlessLine(t *testing.T) {
 				d.send(c.cmd)
 				if c.cut {
 					got, _ := io.ReadAll(d.r)
-					if len(got) > maxResponseLine+chunk || strings.Contains(string(got), "\n") {
+					if len(got) > imapwire.MaxResponseLine+imapwire.ChunkSize || strings.Contains(string(got), "\n") {
 						t.Errorf("%d octets, at the end %.80q", len(got), got[max(0, len(got)-80):])
 					}
 					return

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"murder/internal/backend"
+	"murder/internal/imapclient"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
@@ -67,7 +68,7 @@ func newPath(t testing.TB, in []byte, slow bool) *path {
 		src = iotest.OneByteReader(src)
 	}
 	p.s = &session{srv: &Server{cfg: *cfg, metrics: nobodysMetrics}, cfg: cfg, ctx: context.Background(),
-		sock: &sinkConn{}, clear: &sinkConn{}, in: newReader(src), view: cfg.Namespace.View("alice", false, false)}
+		sock: &sinkConn{}, clear: &sinkConn{}, in: imapwire.NewReader(src), view: cfg.Namespace.View("alice", false, false)}
 	p.s.out.writer = writer{dst: &p.say, conn: &sinkConn{}, stall: time.Minute}
 	p.b = &conn{s: p.s, server: "b1", nc: nc, pumping: true}
 	p.b.out = writer{dst: &p.out, conn: p.to, stall: time.Minute}
@@ -79,7 +80,7 @@ func newPath(t testing.TB, in []byte, slow bool) *path {
 
 // command reads the first line of a command, as a session does.
 func (p *path) command() *command {
-	line, err := p.s.in.appendLine(nil, p.s.cfg.Limits.Line)
+	line, err := p.s.in.AppendLine(nil, p.s.cfg.Limits.Line)
 	if err != nil {
 		return nil
 	}
@@ -146,7 +147,7 @@ func newCommand(t testing.TB, in []byte, slow bool) (*path, *command) {
 	p := newPath(t, in, slow)
 	c := p.command()
 	if c != nil {
-		t.Cleanup(p.s.in.release)
+		t.Cleanup(p.s.in.Release)
 	}
 	return p, c
 }
@@ -170,8 +171,8 @@ func FuzzStream(f *testing.F) {
 			if !bytes.Equal(got, plainly(want)) {
 				t.Fatalf("in   %q\nwant %q\ngot  %q", in, want, got)
 			}
-			if p.s.in.total-int64(len(p.s.in.buffered())) != int64(used) {
-				t.Fatalf("%q: %d octets taken, the command has %d", in, p.s.in.total, used)
+			if p.s.in.Total-int64(len(p.s.in.Buffered())) != int64(used) {
+				t.Fatalf("%q: %d octets taken, the command has %d", in, p.s.in.Total, used)
 			}
 		case whole:
 			t.Fatalf("%q: %v", in, err)
@@ -203,7 +204,7 @@ func FuzzWhole(f *testing.F) {
 			t.Logf("%q", c.line)
 		}
 		if plus {
-			p.b.caps = parseCaps("LITERAL+")
+			p.b.caps = imapclient.ParseCaps("LITERAL+")
 		}
 		p.b.send(p.x, append(bytes.Clone(c.line), "\r\n"...))
 		if got := p.out.Bytes(); whole && !bytes.Equal(plainly(got), plainly(want)) {
@@ -273,18 +274,18 @@ func FuzzCatenate(f *testing.F) {
 
 // partsOf reads the parts of a message, and what follows them.
 func partsOf(octets []byte) (list []string, behind []byte) {
-	p := parser{b: octets}
+	p := imapwire.Parser{Data: octets}
 	for {
-		for p.eat(' ') {
+		for p.Accept(' ') {
 		}
-		if p.eat(')') || p.end() {
-			return list, p.rest()
+		if p.Accept(')') || p.AtEnd() {
+			return list, p.Rest()
 		}
-		kind, _ := p.astring(false)
-		p.eat(' ')
-		value, err := p.astring(false)
+		kind, _ := p.Astring(false)
+		p.Accept(' ')
+		value, err := p.Astring(false)
 		if err != nil {
-			return append(list, err.Error()), p.rest()
+			return append(list, err.Error()), p.Rest()
 		}
 		list = append(list, strings.ToUpper(kind)+" "+value)
 	}

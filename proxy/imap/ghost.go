@@ -2,11 +2,9 @@ package imap
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"strings"
-	"time"
 
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -68,47 +66,29 @@ func (srv *Server) reconcile(ctx context.Context) {
 
 // lacks reports whether a server denies the mailbox of a record.
 func (srv *Server) lacks(ctx context.Context, e mbox.Entry) (bool, error) {
-	line, err := srv.listed(ctx, e)
-	return err == nil && line == "", err
+	presence, err := srv.presence(ctx, e)
+	return err == nil && presence == cyrusadmin.Absent, err
 }
 
-// listed returns the LIST line that a server has for a record, "" if it has none. It asks under our own
-// identity, which must be an administrator's there, because others do not see everything.
-func (srv *Server) listed(ctx context.Context, e mbox.Entry) (string, error) {
-	so, err := srv.connect(ctx, e.Location.Server(), "", "")
+// presence asks the server of a record whether it has the mailbox.
+func (srv *Server) presence(ctx context.Context, e mbox.Entry) (presence cyrusadmin.Presence, err error) {
+	err = srv.asAdmin(ctx, e.Location.Server(), func(ctx context.Context, admin *cyrusadmin.Client) error {
+		presence, err = admin.Lookup(ctx, e.Name)
+		return err
+	})
+	return presence, err
+}
+
+// asAdmin connects to a server under our own identity and calls run. Once connected, only the timeout interrupts it.
+func (srv *Server) asAdmin(ctx context.Context, server mbox.Server, run func(context.Context, *cyrusadmin.Client) error) error {
+	c, err := srv.connect(ctx, server, "", "")
 	if err != nil {
-		return "", err
+		return err
 	}
-	defer so.nc.Close()
-	so.nc.SetDeadline(time.Now().Add(srv.cfg.Limits.BackendReply))
-	spaces, err := so.ask("NAMESPACE")
-	if err != nil {
-		return "", err
-	}
-	admin := false
-	for _, line := range spaces {
-		// Cyrus: an administrator has no personal namespace.
-		kinds := parseNamespace([]byte(line))
-		admin = admin || len(kinds) == 3 && kinds[0] == ""
-	}
-	if !admin {
-		return "", errors.New("our identity is no administrator there")
-	}
-	name, ok := srv.cfg.Namespace.View("", true, false).External(e.Name)
-	if !ok {
-		return "", fmt.Errorf("no way to ask for %s", e.Name)
-	}
-	found, err := so.ask(`LIST "" ` + astring(string(name)))
-	wild := strings.ContainsAny(string(name), "*%") // then the name finds others besides itself
-	for _, line := range found {
-		if _, other, ok := parseListLine([]byte(line), "LIST"); wild && ok && other != name {
-			continue
-		}
-		if strings.HasPrefix(line, "* LIST ") {
-			return line, err
-		}
-	}
-	return "", err
+	defer c.Net.Close()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), srv.cfg.Limits.BackendReply)
+	defer cancel()
+	return run(ctx, cyrusadmin.New(c.Conn, srv.cfg.Namespace))
 }
 
 // takeOff removes records, each only if it is as it was seen.

@@ -89,7 +89,7 @@ func (s *session) goOnIdling() bool {
 
 // startIdle begins IDLE at the backend of the selected mailbox; nil means that it must be polled.
 func (s *session) startIdle() *exchange {
-	if s.sel.at == nil || !s.sel.at.caps.has("IDLE") {
+	if s.sel.at == nil || !s.sel.at.caps.Has("IDLE") {
 		return nil
 	}
 	x := &exchange{all: true, hold: true, rests: true, more: make(chan struct{}, 1), stall: idleRenew + time.Minute}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -64,19 +65,19 @@ func (s *session) xlist(c *command) error {
 
 // answerSeparator answers a LIST of the empty pattern, which asks for the separator.
 func (s *session) answerSeparator(word string) error {
-	s.writeRaw([]byte("* " + word + ` (\Noselect) ` + quote(string(s.view.Separator())) + ` ""` + "\r\n"))
+	s.writeRaw([]byte("* " + word + ` (\Noselect) ` + imapwire.Quote(string(s.view.Separator())) + ` ""` + "\r\n"))
 	return ok("Completed")
 }
 
 // parseList reads the arguments; nil stands for the question for the separator.
 func (s *session) parseList(c *command) (*listing, error) {
 	l := &listing{word: "LIST"}
-	if !c.eat(' ') {
-		return nil, fmt.Errorf("%w: a reference is missing", errSyntax)
+	if !c.Accept(' ') {
+		return nil, fmt.Errorf("%w: a reference is missing", imapwire.ErrSyntax)
 	}
-	if c.next() == '(' {
+	if c.Peek() == '(' {
 		l.extended = true
-		options, err := c.list()
+		options, err := c.List()
 		if err != nil {
 			return nil, err
 		}
@@ -91,32 +92,32 @@ func (s *session) parseList(c *command) (*listing, error) {
 			case "REMOTE": // there is no other kind
 				s.wantReferrals()
 			default:
-				return nil, fmt.Errorf("%w: unknown selection option", errSyntax)
+				return nil, fmt.Errorf("%w: unknown selection option", imapwire.ErrSyntax)
 			}
 		}
 		if l.recursive && !l.onlySub && !l.onlyUse {
-			return nil, fmt.Errorf("%w: RECURSIVEMATCH needs another option", errSyntax)
+			return nil, fmt.Errorf("%w: RECURSIVEMATCH needs another option", imapwire.ErrSyntax)
 		}
-		if !c.eat(' ') {
-			return nil, fmt.Errorf("%w: a reference is missing", errSyntax)
+		if !c.Accept(' ') {
+			return nil, fmt.Errorf("%w: a reference is missing", imapwire.ErrSyntax)
 		}
 	}
-	ref, err := c.astring(true)
+	ref, err := c.Astring(true)
 	if err != nil {
 		return nil, err
 	}
-	if !c.eat(' ') {
-		return nil, fmt.Errorf("%w: a pattern is missing", errSyntax)
+	if !c.Accept(' ') {
+		return nil, fmt.Errorf("%w: a pattern is missing", imapwire.ErrSyntax)
 	}
 	var patterns []string
-	if c.next() == '(' {
+	if c.Peek() == '(' {
 		l.extended = true
-		if patterns, err = c.list(); err == nil && len(patterns) == 0 {
-			err = fmt.Errorf("%w: a pattern is missing", errSyntax)
+		if patterns, err = c.List(); err == nil && len(patterns) == 0 {
+			err = fmt.Errorf("%w: a pattern is missing", imapwire.ErrSyntax)
 		}
 	} else {
 		var one string
-		one, err = c.astring(true)
+		one, err = c.Astring(true)
 		patterns = []string{one}
 	}
 	if err != nil {
@@ -140,15 +141,15 @@ func (s *session) parseList(c *command) (*listing, error) {
 }
 
 func (l *listing) parseReturn(c *command) error {
-	if !c.eat(' ') {
-		return c.finish()
+	if !c.Accept(' ') {
+		return c.Finish()
 	}
-	word, err := c.astring(false)
-	if err != nil || !strings.EqualFold(word, "RETURN") || !c.eat(' ') {
-		return fmt.Errorf("%w: RETURN expected", errSyntax)
+	word, err := c.Astring(false)
+	if err != nil || !strings.EqualFold(word, "RETURN") || !c.Accept(' ') {
+		return fmt.Errorf("%w: RETURN expected", imapwire.ErrSyntax)
 	}
 	l.extended = true
-	options, err := c.list()
+	options, err := c.List()
 	if err != nil {
 		return err
 	}
@@ -167,17 +168,17 @@ func (l *listing) parseReturn(c *command) error {
 			if strings.EqualFold(options[i], "METADATA") { // RFC 9590
 				which = &l.metadata
 			}
-			if i++; i == len(options) || !c.nested[i] || options[i] == "()" {
-				return fmt.Errorf("%w: STATUS and METADATA need a list", errSyntax)
+			if i++; i == len(options) || !c.Nested[i] || options[i] == "()" {
+				return fmt.Errorf("%w: STATUS and METADATA need a list", imapwire.ErrSyntax)
 			}
 			if *which = options[i]; which == &l.status && strings.Contains(l.status, "\n") {
 				return errMisplaced
 			}
 		default:
-			return fmt.Errorf("%w: unknown return option", errSyntax)
+			return fmt.Errorf("%w: unknown return option", imapwire.ErrSyntax)
 		}
 	}
-	return c.finish()
+	return c.Finish()
 }
 
 // answerList gathers and sends the lines.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -70,7 +71,7 @@ func TestListOfLevels(t *testing.T) {
 					above := path[:i]
 					isMailbox := slices.ContainsFunc(all, func(l string) bool { return name(l) == above })
 					if path[i] == '/' && !isMailbox && level(above) {
-						want[fmt.Sprintf(`* LIST (\Noselect \HasChildren) "/" %s`, astring(above))] = true
+						want[fmt.Sprintf(`* LIST (\Noselect \HasChildren) "/" %s`, imapwire.Astring(above))] = true
 					}
 				}
 			}

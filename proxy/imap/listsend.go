@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -99,7 +101,7 @@ func (o *lister) send() {
 		}
 		o.s.writeRaw(o.line(item))
 		if o.l.rights && item.entry.State == mbox.Active {
-			o.s.writeRaw([]byte("* MYRIGHTS " + o.s.nameString(string(item.ext)) + " " + astring(o.s.effective(item.entry).String()) + "\r\n"))
+			o.s.writeRaw([]byte("* MYRIGHTS " + o.s.nameString(string(item.ext)) + " " + imapwire.Astring(o.s.effective(item.entry).String()) + "\r\n"))
 		}
 		for _, q := range asked[i] {
 			if o.s.answered(q); q.x.err != nil {
@@ -146,7 +148,7 @@ func (o *lister) line(item listed) []byte {
 	if o.l.word == "XLIST" && item.ext == "INBOX" {
 		flag(`\Inbox`)
 	}
-	b = append(append(append(b, ") "...), quote(sep)...), ' ')
+	b = append(append(append(b, ") "...), imapwire.Quote(sep)...), ' ')
 	b = append(b, o.s.nameString(string(item.ext))...)
 	if item.childSub {
 		b = append(b, ` ("CHILDINFO" ("SUBSCRIBED"))`...)
@@ -252,7 +254,7 @@ func (u *specialUse) of(s *session, e mbox.Entry) (map[mbox.Extern]string, error
 	index := s.cfg.Directory.View().Index()
 	flags := make(map[mbox.Extern]string)
 	x := &exchange{stall: s.cfg.Limits.BackendReply, take: func(line []byte) bool {
-		attrs, name, ok := parseListLine(line, "LIST")
+		attrs, name, ok := imapclient.ParseList(line, "LIST")
 		if !ok {
 			return false
 		}
@@ -270,7 +272,7 @@ func (u *specialUse) of(s *session, e mbox.Entry) (map[mbox.Extern]string, error
 	}}
 	err := s.ask(server, true, x, func(tag string) []byte { return []byte(tag + ` LIST (SPECIAL-USE) "" "*"` + "\r\n") })
 	if err == nil {
-		if st, _, _ := condition(x.tagged); st != statusOK {
+		if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
 			err = refusalOf(x.tagged) // nothing is known, which is not that there are none
 		}
 	}
@@ -282,22 +284,4 @@ func (u *specialUse) of(s *session, e mbox.Entry) (map[mbox.Extern]string, error
 	}
 	u.servers[server] = useAt{at: time.Now(), index: index, flags: flags}
 	return flags, nil
-}
-
-// parseListLine reads "* WORD (attributes) separator name".
-func parseListLine(line []byte, word string) (attrs []string, name mbox.Extern, ok bool) {
-	rest, ok := bytes.CutPrefix(line, []byte("* "+word+" "))
-	if !ok {
-		return nil, "", false
-	}
-	p := parser{b: bytes.TrimRight(rest, "\r\n")}
-	attrs, err := p.list()
-	if err != nil || !p.eat(' ') {
-		return nil, "", false
-	}
-	if _, err := p.astring(false); err != nil {
-		return nil, "", false
-	}
-	s, err := p.arg()
-	return attrs, mbox.Extern(s), err == nil
 }

@@ -1,7 +1,6 @@
 package imap
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/base64"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"murder/internal/auth"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -37,15 +37,15 @@ func (s *session) login(c *command) error {
 	if err := s.readWhole(c); err != nil {
 		return err
 	}
-	user, err := c.credential()
+	user, err := c.Credential()
 	if err != nil {
 		return err
 	}
-	password, err := c.credential()
+	password, err := c.Credential()
 	if err != nil {
 		return err
 	}
-	if err := c.finish(); err != nil {
+	if err := c.Finish(); err != nil {
 		return err
 	}
 	ctx, kept := s.verifying()
@@ -57,26 +57,6 @@ func (s *session) login(c *command) error {
 	return s.loggedIn(c, account, kept)
 }
 
-// credential takes a space and a name or password. Scripts do not quote them: an atom ends at a blank, a parenthesis
-// or a quote only.
-//
-// Cyrus: getxstring.
-func (p *parser) credential() (string, error) {
-	start := p.pos + 1
-	if start >= len(p.b) || p.b[p.pos] != ' ' || p.b[start] == '"' || p.b[start] == '{' {
-		return p.arg()
-	}
-	length := bytes.IndexAny(p.b[start:], " \t()\"")
-	if length < 0 {
-		length = len(p.b) - start
-	}
-	if length == 0 {
-		return "", fmt.Errorf("%w: an argument is missing", errSyntax)
-	}
-	p.pos = start + length
-	return string(p.b[start:p.pos]), nil
-}
-
 // authenticate executes AUTHENTICATE (RFC 9051 section 6.2.2, with an initial response).
 func (s *session) authenticate(c *command) error {
 	if c.open {
@@ -85,13 +65,13 @@ func (s *session) authenticate(c *command) error {
 	if err := s.readWhole(c); err != nil {
 		return err
 	}
-	mech, err := c.arg()
+	mech, err := c.Arg()
 	if err != nil {
 		return err
 	}
 	var response []byte
-	if c.eat(' ') {
-		if response, err = decodeSASL(string(c.rest())); err != nil {
+	if c.Accept(' ') {
+		if response, err = decodeSASL(string(c.Rest())); err != nil {
 			return err
 		}
 	}
@@ -112,7 +92,7 @@ func (s *session) authenticate(c *command) error {
 		if err := s.say("+ " + base64.StdEncoding.EncodeToString(challenge) + "\r\n"); err != nil {
 			return err
 		}
-		line, err := s.in.appendLine(nil, auth.MaxEncoded)
+		line, err := s.in.AppendLine(nil, auth.MaxEncoded)
 		if err != nil {
 			_ = x.Stop() // nobody hears the refusal
 			return fmt.Errorf("%w: %w", errClient, err)
@@ -136,7 +116,7 @@ func decodeSASL(text string) ([]byte, error) {
 	}
 	response, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || len(response) > auth.MaxResponse {
-		return nil, fmt.Errorf("%w: base64 expected", errSyntax)
+		return nil, fmt.Errorf("%w: base64 expected", imapwire.ErrSyntax)
 	}
 	if response == nil {
 		response = []byte{}
@@ -166,7 +146,7 @@ func (s *session) loginFailed(c *command, err error) error {
 	case errors.Is(err, auth.ErrUnknownMechanism):
 		r = no("CANNOT", "No such mechanism")
 	case errors.Is(err, auth.ErrMalformed):
-		r = fmt.Errorf("%w: malformed response", errSyntax)
+		r = fmt.Errorf("%w: malformed response", imapwire.ErrSyntax)
 	}
 	s.srv.metrics.logins.WithLabelValues(outcome).Inc()
 	return r
@@ -205,7 +185,7 @@ func (s *session) leave() {
 	if s.user == "" {
 		return
 	}
-	s.record("logout", "dur", (time.Since(s.since) - s.before).Round(time.Millisecond), "in", s.in.total-s.inAt, "out", s.out.total.Load()-s.outAt)
+	s.record("logout", "dur", (time.Since(s.since) - s.before).Round(time.Millisecond), "in", s.in.Total-s.inAt, "out", s.out.total.Load()-s.outAt)
 	if !s.admin {
 		s.srv.users.Release(string(s.user))
 	}
@@ -228,7 +208,7 @@ func (s *session) starttls(c *command) error {
 	if err := s.say(c.tag + " OK Begin TLS negotiation\r\n"); err != nil {
 		return err
 	}
-	s.in.release()
+	s.in.Release()
 	if err := s.startTLS(s.cfg.TLS); err != nil {
 		s.log().Debug("tls handshake failed", "err", err)
 		return errLogout // nothing can be said any more
@@ -244,9 +224,9 @@ func (s *session) startTLS(cfg *tls.Config) error {
 		s.srv.metrics.tlsFailed.Inc()
 		return err
 	}
-	total := s.in.total
+	total := s.in.Total
 	s.in = s.newReader(conn)
-	s.in.total = total
+	s.in.Total = total
 	s.out.Lock()
 	s.out.dst, s.out.conn = conn, conn
 	s.out.Unlock()
@@ -300,7 +280,7 @@ func (s *session) unauthenticate(c *command) error {
 		s.gone(b)
 	}
 	s.leave()
-	s.before, s.inAt, s.outAt = time.Since(s.since), s.in.total, s.out.total.Load()
+	s.before, s.inAt, s.outAt = time.Since(s.since), s.in.Total, s.out.total.Load()
 	s.admin, s.groups, s.view, s.promised = false, nil, mbox.Viewer{}, offer{}
 	s.enabled, s.special, s.unsynced, s.refer.wanted = nil, specialUse{}, false, false
 	s.phase = fresh
@@ -319,19 +299,19 @@ func briefly(params [][2]string) (brief [][2]string) {
 
 // ident executes ID (RFC 2971): we answer for ourselves, and keep the client's words for the backends.
 func (s *session) ident(c *command) error {
-	if !c.eat(' ') {
-		return fmt.Errorf("%w: parameters or NIL expected", errSyntax)
+	if !c.Accept(' ') {
+		return fmt.Errorf("%w: parameters or NIL expected", imapwire.ErrSyntax)
 	}
 	var pairs []string
-	if strings.EqualFold(string(c.rest()), "NIL") {
-		c.pos = len(c.b)
+	if strings.EqualFold(string(c.Rest()), "NIL") {
+		c.Pos = len(c.Data)
 	} else {
 		var err error
-		if pairs, err = c.list(); err != nil {
+		if pairs, err = c.List(); err != nil {
 			return err
 		}
 	}
-	if err := c.finish(); err != nil {
+	if err := c.Finish(); err != nil {
 		return err
 	}
 	// RFC 2971 section 3.3.
@@ -352,7 +332,7 @@ func (s *session) ident(c *command) error {
 	}
 	id := `* ID ("name" "murder"`
 	if s.cfg.Version != "" && s.phase != fresh {
-		id += ` "version" ` + quote(s.cfg.Version)
+		id += ` "version" ` + imapwire.Quote(s.cfg.Version)
 	}
 	if err := s.say(id + ")\r\n"); err != nil {
 		return err

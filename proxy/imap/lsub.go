@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -21,7 +23,7 @@ func (s *session) subscriptions() (subs map[mbox.Extern]bool, err error) {
 func (s *session) subscriptionsAt(server mbox.Server) (map[mbox.Extern]bool, error) {
 	subs := make(map[mbox.Extern]bool)
 	x := &exchange{stall: s.cfg.Limits.BackendReply, take: func(line []byte) bool {
-		_, name, ok := parseListLine(line, "LSUB")
+		_, name, ok := imapclient.ParseList(line, "LSUB")
 		if ok && len(subs) < 100_000 {
 			subs[name] = true
 		}
@@ -30,7 +32,7 @@ func (s *session) subscriptionsAt(server mbox.Server) (map[mbox.Extern]bool, err
 	if err := s.ask(server, true, x, func(tag string) []byte { return []byte(tag + ` LSUB "" "*"` + "\r\n") }); err != nil {
 		return nil, err
 	}
-	if st, _, text := condition(x.tagged); st != statusOK {
+	if st, _, text := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
 		return nil, no("UNAVAILABLE", "Subscriptions cannot be read: "+text)
 	}
 	return subs, nil
@@ -122,21 +124,21 @@ func (s *session) sortListed(list []listed) {
 // lsub executes LSUB and RLSUB (RFC 3501 section 6.3.9). The home backend has the names; whether they
 // are mailboxes still, the map says.
 func (s *session) lsub(c *command) error {
-	if !c.eat(' ') {
-		return fmt.Errorf("%w: a reference is missing", errSyntax)
+	if !c.Accept(' ') {
+		return fmt.Errorf("%w: a reference is missing", imapwire.ErrSyntax)
 	}
-	ref, err := c.astring(true)
+	ref, err := c.Astring(true)
 	if err != nil {
 		return err
 	}
-	if !c.eat(' ') {
-		return fmt.Errorf("%w: a pattern is missing", errSyntax)
+	if !c.Accept(' ') {
+		return fmt.Errorf("%w: a pattern is missing", imapwire.ErrSyntax)
 	}
-	pattern, err := c.astring(true)
+	pattern, err := c.Astring(true)
 	if err != nil {
 		return err
 	}
-	if err := c.finish(); err != nil {
+	if err := c.Finish(); err != nil {
 		return err
 	}
 	if len(ref)+len(pattern) > mbox.MaxNameLen {

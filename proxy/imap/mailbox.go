@@ -3,6 +3,7 @@ package imap
 import (
 	"bytes"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -11,7 +12,7 @@ import (
 func (s *session) atMailbox(c *command) error {
 	ext, err := c.mailbox()
 	if err == nil && c.name == "STATUS" {
-		err = c.bare()
+		err = c.NoLiterals()
 	}
 	if err != nil {
 		return err
@@ -29,7 +30,7 @@ func (s *session) atMailbox(c *command) error {
 // conclude relays the tagged line of a command that may have changed the map: the map must show it
 // before the client hears OK.
 func (s *session) conclude(c *command, x *exchange) error {
-	if st, _, _ := condition(x.tagged); st == statusOK && c.verb.barrier {
+	if st, _, _ := imapwire.ParseStatus(x.tagged); st == imapwire.OK && c.verb.barrier {
 		s.mapChanged()
 	}
 	return s.tagged(c, x)
@@ -51,7 +52,7 @@ func (s *session) atHome(c *command) error {
 // subscribe executes SUBSCRIBE and UNSUBSCRIBE. The home backend keeps the list; it cannot know
 // mailboxes elsewhere, so we check that there is one (and it needs "allowallsubscribe: yes").
 func (s *session) subscribe(c *command) error {
-	args, err := c.exactly(1)
+	args, err := c.Args(1)
 	if err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func (s *session) subscribe(c *command) error {
 	if err != nil {
 		return err
 	}
-	if st, _, _ := condition(x.tagged); st != statusOK && e.Location.Server() != home && c.name == "SUBSCRIBE" {
+	if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK && e.Location.Server() != home && c.name == "SUBSCRIBE" {
 		s.log().Warn("home backend refuses a subscription to a mailbox elsewhere", "backend", home,
 			"mailbox", e.Name, "hint", "set allowallsubscribe: yes there", "answer", string(bytes.TrimSpace(x.tagged)))
 	}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -19,9 +20,9 @@ func (s *session) getMetadata(c *command) error {
 	if err != nil {
 		return err
 	}
-	entries := string(c.rest())
+	entries := string(c.Rest())
 	if !strings.HasPrefix(entries, " ") {
-		return fmt.Errorf("%w: entries are missing", errSyntax)
+		return fmt.Errorf("%w: entries are missing", imapwire.ErrSyntax)
 	}
 	if slices.Contains(mailboxes, "") {
 		if err := s.serverMetadata(entries); err != nil {
@@ -37,7 +38,7 @@ func (s *session) getMetadata(c *command) error {
 		for i, t := range targets[:n] {
 			server := t.entry.Location.Server()
 			if fromMap {
-				s.writeRaw([]byte("* METADATA " + s.nameString(string(t.ext)) + " (" + quote(serverEntry) + " " + quote(string(server)) + ")\r\n"))
+				s.writeRaw([]byte("* METADATA " + s.nameString(string(t.ext)) + " (" + imapwire.Quote(serverEntry) + " " + imapwire.Quote(string(server)) + ")\r\n"))
 			} else if asked[i], err = s.question(t.entry, "GETMETADATA"+options, t.ext, entries[1:], "METADATA"); err != nil && first == nil {
 				first = err
 			}
@@ -49,7 +50,7 @@ func (s *session) getMetadata(c *command) error {
 			}
 			s.answered(q)
 			s.writeRaw(q.lines)
-			st, code, _ := condition(q.x.tagged)
+			st, code, _ := imapwire.ParseStatus(q.x.tagged)
 			if n, ok := strings.CutPrefix(code, "METADATA LONGENTRIES "); ok {
 				long = max(long, number(n)) // the longest of all
 			}
@@ -57,7 +58,7 @@ func (s *session) getMetadata(c *command) error {
 			case first != nil:
 			case q.x.err != nil:
 				first = q.x.err
-			case st != statusOK:
+			case st != imapwire.OK:
 				first = refusalOf(q.x.tagged)
 			}
 		}
@@ -75,23 +76,23 @@ func (s *session) getMetadata(c *command) error {
 // serverMetadata answers for the server itself, which has no entries: each that is asked for is NIL.
 func (s *session) serverMetadata(entries string) error {
 	var names []string
-	for p := (parser{b: []byte(entries)}); !p.end(); {
-		if !p.eat(' ') {
-			return fmt.Errorf("%w: unexpected argument", errSyntax)
+	for p := (imapwire.Parser{Data: []byte(entries)}); !p.AtEnd(); {
+		if !p.Accept(' ') {
+			return fmt.Errorf("%w: unexpected argument", imapwire.ErrSyntax)
 		}
 		var err error
-		if p.next() == '(' { // the last list counts: options may come first
-			names, err = p.list()
+		if p.Peek() == '(' { // the last list counts: options may come first
+			names, err = p.List()
 		} else {
 			names = make([]string, 1)
-			names[0], err = p.astring(true)
+			names[0], err = p.Astring(true)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	if len(names) == 0 {
-		return fmt.Errorf("%w: entries are missing", errSyntax)
+		return fmt.Errorf("%w: entries are missing", imapwire.ErrSyntax)
 	}
 	var values []string
 	for _, name := range names {
@@ -100,10 +101,10 @@ func (s *session) serverMetadata(entries string) error {
 			return bad("An entry must begin with /shared or /private")
 		}
 		if !strings.ContainsAny(name, "*%") {
-			if isQuotable(name) {
-				name = quote(name)
+			if imapwire.QuotableEscaped(name) {
+				name = imapwire.Quote(name)
 			} else {
-				name = astring(name)
+				name = imapwire.Astring(name)
 			}
 			values = append(values, name+" NIL")
 		}
@@ -161,28 +162,28 @@ const maxMetadata = 10_000
 
 // metadataTarget reads the options, as they are, and the mailboxes of GETMETADATA.
 func metadataTarget(c *command) (options string, mailboxes []string, err error) {
-	if !c.eat(' ') {
-		return "", nil, fmt.Errorf("%w: a mailbox is missing", errSyntax)
+	if !c.Accept(' ') {
+		return "", nil, fmt.Errorf("%w: a mailbox is missing", imapwire.ErrSyntax)
 	}
-	if c.next() == '(' {
-		start := c.pos
-		items, err := c.list()
+	if c.Peek() == '(' {
+		start := c.Pos
+		items, err := c.List()
 		if err != nil {
 			return "", nil, err
 		}
 		if len(items) == 0 || !slices.Contains([]string{"MAXSIZE", "DEPTH"}, strings.ToUpper(items[0])) {
 			return "", items, nil
 		}
-		options = " " + string(c.b[start:c.pos])
-		if !c.eat(' ') {
-			return "", nil, fmt.Errorf("%w: a mailbox is missing", errSyntax)
+		options = " " + string(c.Data[start:c.Pos])
+		if !c.Accept(' ') {
+			return "", nil, fmt.Errorf("%w: a mailbox is missing", imapwire.ErrSyntax)
 		}
 	}
-	if c.next() == '(' {
-		mailboxes, err = c.list()
+	if c.Peek() == '(' {
+		mailboxes, err = c.List()
 		return options, mailboxes, err
 	}
-	one, err := c.astring(true)
+	one, err := c.Astring(true)
 	return options, []string{one}, err
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -68,13 +69,13 @@ func (m *metrics) command(c *command, status, code string) {
 		name = "other"
 	}
 	outcome := strings.ToLower(status)
-	if codeName(code) == "UNAVAILABLE" {
+	if imapwire.CodeName(code) == "UNAVAILABLE" {
 		outcome = "unavailable"
 	}
 	m.commands.WithLabelValues(name, outcome).Inc()
 	m.seconds.WithLabelValues(name).Observe(time.Since(c.began).Seconds())
 }
 
-func (m *metrics) atBackend(server mbox.Server, st status) {
+func (m *metrics) atBackend(server mbox.Server, st imapwire.Status) {
 	m.relayed.WithLabelValues(string(server), strings.ToLower(st.String())).Inc()
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"murder/internal/cyrusadmin"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -16,24 +18,24 @@ const maxMove = 10_000
 // xfer executes "XFER pattern server [partition]". The source backends do the work; a frontend has
 // nothing to send.
 func (s *session) xfer(c *command) error {
-	if !c.eat(' ') {
-		return fmt.Errorf("%w: an argument is missing", errSyntax)
+	if !c.Accept(' ') {
+		return fmt.Errorf("%w: an argument is missing", imapwire.ErrSyntax)
 	}
-	pattern, err := c.astring(true)
+	pattern, err := c.Astring(true)
 	if err != nil {
 		return err
 	}
-	server, err := c.arg()
+	server, err := c.Arg()
 	if err != nil {
 		return err
 	}
 	partition := ""
-	if !c.end() {
-		if partition, err = c.arg(); err != nil {
+	if !c.AtEnd() {
+		if partition, err = c.Arg(); err != nil {
 			return err
 		}
 	}
-	if err := c.finish(); err != nil {
+	if err := c.Finish(); err != nil {
 		return err
 	}
 	if !s.srv.knows(mbox.Server(server)) {
@@ -91,7 +93,7 @@ func (s *session) move(c *command, list []mbox.Entry, want mbox.Location) error 
 	failed := make(map[mbox.Name]bool)
 	for _, e := range list {
 		x, err := s.xferOne(e, want)
-		if st, _, text := condition(x.tagged); err != nil || st != statusOK {
+		if st, _, text := imapwire.ParseStatus(x.tagged); err != nil || st != imapwire.OK {
 			failed[e.Name] = true
 			s.log().Warn("mailbox not moved", "mailbox", e.Name, "backend", target, "err", err, "answer", text)
 			if len(list) > 1 {
@@ -169,12 +171,7 @@ func (s *session) xferOne(e mbox.Entry, want mbox.Location) (*exchange, error) {
 		return x, errBadName
 	}
 	err := s.ask(e.Location.Server(), false, x, func(tag string) []byte {
-		raw := appendName([]byte(tag+" XFER"), string(ext))
-		raw = appendName(raw, string(want.Server()))
-		if p := want.Partition(); p != "" {
-			raw = append(append(raw, ' '), p...)
-		}
-		return append(raw, "\r\n"...)
+		return []byte(tag + " " + cyrusadmin.XferCommand(ext, want) + "\r\n")
 	})
 	s.flush()
 	return x, err

@@ -19,6 +19,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/backend"
+	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
 
@@ -217,11 +218,11 @@ func TestCapabilitiesOfAll(t *testing.T) {
 	})
 	d := r.login("A", "alice")
 	d.send("a CAPABILITY")
-	got := parseCaps(strings.TrimPrefix(d.expect("* CAPABILITY ..."), "* CAPABILITY "))
+	got := imapclient.ParseCaps(strings.TrimPrefix(d.expect("* CAPABILITY ..."), "* CAPABILITY "))
 	d.expect("a OK ...")
 	for name, want := range map[string]bool{"QRESYNC": false, "CONDSTORE": false, "SPECIAL-USE": false, "LITERAL+": true, "MOVE": true, "UIDPLUS": true} {
-		if got.has(name) != want {
-			t.Errorf("%s: %v", name, got.has(name))
+		if got.Has(name) != want {
+			t.Errorf("%s: %v", name, got.Has(name))
 		}
 	}
 	d.send("b ENABLE QRESYNC")
@@ -264,7 +265,7 @@ func TestBackendTakenOutOfService(t *testing.T) {
 			b.caps = strings.Replace(b.caps, " QRESYNC", "", 1)
 		}
 	}}, func(t *testing.T, r *rig) {
-		offered := func() bool { time.Sleep(2 * time.Minute); return r.srv.caps.offered().has("QRESYNC") }
+		offered := func() bool { time.Sleep(2 * time.Minute); return r.srv.caps.offered().Has("QRESYNC") }
 		if offered() {
 			t.Error("offered, though one backend lacks it")
 		}

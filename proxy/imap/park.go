@@ -53,9 +53,9 @@ func (s *session) mayPark() bool {
 	return s.srv.lot != nil && s.phase != fresh && !s.deflated && !s.restless
 }
 
-// late is asked when a read has met the deadline. One within a command has met that of the pause before it: then it is
+// Retry is asked when a read has met the deadline. One within a command has met that of the pause before it: then it is
 // to read on, for as long as a client may be silent.
-func (s *session) late() bool {
+func (s *session) Retry() bool {
 	if s.waiting || s.deadline.IsZero() {
 		return false
 	}
@@ -68,7 +68,8 @@ func (s *session) late() bool {
 func (s *session) park() bool {
 	until := s.restUntil
 	s.restUntil = time.Time{}
-	s.buf, s.in.first = nil, nil
+	s.buf = nil
+	s.in.Shrink()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.ending != nil || s.dead || s.severed {
@@ -130,7 +131,7 @@ func (c *conn) quiet(goroutine bool) bool {
 			return true
 		case (len(c.queue) == 0 || idle) && c.rest():
 			c.pumping = false
-			c.in.first = nil
+			c.in.Shrink()
 			return true
 		}
 	}
@@ -155,7 +156,7 @@ func (c *conn) listen() {
 	case c.pumping || c.parked != 0 || c.err != nil:
 	case len(c.queue) > 0:
 		c.start()
-	case c.selected && (c.in.raw == nil || len(c.in.buffered()) > 0 || !c.rest()):
+	case c.selected && (!c.in.Direct() || len(c.in.Buffered()) > 0 || !c.rest()):
 		c.start()
 	}
 }
@@ -196,9 +197,9 @@ func (c *conn) unpark() {
 	}
 }
 
-// late is asked when a read within a response has met the deadline, which may have been meant for the pause
+// Retry is asked when a read within a response has met the deadline, which may have been meant for the pause
 // between two: it reports whether to read on.
-func (c *conn) late() bool {
+func (c *conn) Retry() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.patient()
@@ -217,11 +218,11 @@ func (c *conn) patient() bool {
 
 // pause waits for the next response, and reports whether there is one to read. False ends the pump.
 func (c *conn) pause(goroutine bool) bool {
-	for len(c.in.buffered()) == 0 {
+	for len(c.in.Buffered()) == 0 {
 		if !c.silent() {
 			return false
 		}
-		err := c.in.fillOnce()
+		err := c.in.FillOnce()
 		if err == nil {
 			return true
 		}

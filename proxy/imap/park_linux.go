@@ -5,6 +5,8 @@ import (
 	"os"
 	"sync"
 	"syscall"
+
+	"murder/internal/imapwire"
 )
 
 // epollLot is a lot by epoll: one descriptor and one goroutine for a whole server. The goroutine waits as any
@@ -24,7 +26,7 @@ func newLot(work *sync.WaitGroup) lot {
 }
 
 func (l *epollLot) enter(conn net.Conn, who sleeper) (ticket, error) {
-	raw := rawConn(conn)
+	raw := imapwire.RawConn(conn)
 	if raw == nil {
 		return 0, errNoSocket
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"murder/internal/backend"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -288,7 +289,7 @@ func TestBackendPausesWithinAnAnswer(t *testing.T) {
 }
 
 // longLiteral does not fit into any buffer of ours.
-const longLiteral = 16 * chunk
+const longLiteral = 16 * imapwire.ChunkSize
 
 // A backend that pauses within a long literal is waited for, also when the client gives the next command meanwhile.
 func TestBackendPausesWithinALongLiteral(t *testing.T) {

@@ -6,15 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"slices"
-	"strings"
 	"time"
-
-	"github.com/emersion/go-sasl"
 
 	"murder/internal/auth"
 	"murder/internal/backend"
-	"murder/internal/imapwire"
+	"murder/internal/imapclient"
 	"murder/internal/locate"
 	"murder/internal/mbox"
 )
@@ -34,7 +30,7 @@ type PassThrough struct {
 	Namespace mbox.Namespace
 	Timeout   time.Duration // of the login at the backend; 0 means 10 s
 
-	caps capTable
+	cache imapclient.Cache
 }
 
 // seed spreads users without an INBOX over the backends.
@@ -77,66 +73,20 @@ func (p *PassThrough) login(ctx context.Context, server mbox.Server, user, passw
 	if k != nil && k.err != nil {
 		return false, k.err
 	}
-	l := &userLogin{user: user, password: password, clear: p.Backends.Settings(server).AllowPlaintext, kept: k != nil}
-	so, err := access{p.Backends, &p.caps, cmp.Or(p.Timeout, 10*time.Second), k.late}.signOn(ctx, server, k.introduction(), l)
+	dialer := imapclient.Dialer{Backends: p.Backends, Cache: &p.cache, Timeout: p.Timeout, OnSlow: k.late}
+	login := imapclient.Password{User: user, Password: password, AllowPlaintext: p.Backends.Settings(server).AllowPlaintext, CheckOnly: k == nil}
+	c, err := dialer.ConnectAs(ctx, server, login, k.introduction())
 	switch {
+	case errors.Is(err, imapclient.ErrRejected):
+		return false, nil
 	case err != nil:
 		return false, err
-	case l.ok && k != nil:
-		k.keep(so, user)
-		return true, nil
-	case l.ok:
-		so.leave()
-		return true, nil
+	case k != nil:
+		k.keep(&backendConn{Conn: c}, user)
 	default:
-		p.caps.greet(server, nil) // maybe it takes no such login any more: the next one hears for itself
+		c.Logout()
 	}
-	so.nc.Close()
-	return l.ok, l.err
-}
-
-// userLogin is the login of a user by a password, which may be wrong: that is no error.
-type userLogin struct {
-	user, password string
-	clear          bool // the password may cross the network in clear
-	kept           bool // the connection will be used
-	// The answer: whether it is right, or why that cannot be said.
-	ok  bool
-	err error
-}
-
-func (l *userLogin) once() bool { return true }
-
-func (l *userLogin) begin(so *signOn) (*exchangeSASL, error) {
-	if !so.nc.Secured() && !l.clear {
-		return nil, errors.New("the password would cross the network in clear; set tls, or allow_plaintext, for this backend")
-	}
-	if so.caps.has("AUTH=PLAIN") {
-		return so.beginSASL("PLAIN", sasl.NewPlainClient("", l.user, l.password))
-	}
-	cmd := append(imapwire.AppendString([]byte("LOGIN "), l.user), ' ')
-	tag, err := so.sendLogin(string(imapwire.AppendString(cmd, l.password)))
-	return &exchangeSASL{tag: tag}, err
-}
-
-func (l *userLogin) end(so *signOn, st status, code, text string) error {
-	switch l.ok = st == statusOK; {
-	case l.ok && l.kept:
-		return so.capsFrom(code)
-	case codeName(code) == "UNAVAILABLE", st == statusBad, tooMany(text), unjudged(text):
-		l.err = fmt.Errorf("refused: %.200s", text)
-	}
-	return nil
-}
-
-// unjudged recognises a refusal that says nothing about the password: what checks it there is out of order.
-//
-// Cyrus: imapd.c, cmd_authenticate and cmd_login, say what libsasl calls the fault (sasl_errstring), without a code.
-func unjudged(text string) bool {
-	text = strings.ToLower(text)
-	return slices.ContainsFunc([]string{"generic failure", "authentication server unavailable", "transient failure"}, func(fault string) bool {
-		return strings.Contains(text, fault)
-	})
+	return true, nil
 }
 
 // keeper takes the connection by which a user has been verified, for the session that asked: that the user logs in
@@ -145,7 +95,7 @@ type keeper struct {
 	hello string // to be said on it
 	warm  *warmPool
 	err   error // why there must be none
-	so    *signOn
+	so    *backendConn
 	user  string
 }
 
@@ -171,7 +121,7 @@ func (k *keeper) late(server mbox.Server) {
 	}
 }
 
-func (k *keeper) keep(so *signOn, user string) {
+func (k *keeper) keep(so *backendConn, user string) {
 	k.drop()
 	k.so, k.user = so, user
 }
@@ -179,7 +129,7 @@ func (k *keeper) keep(so *signOn, user string) {
 // drop closes a connection that nobody has taken.
 func (k *keeper) drop() {
 	if k.so != nil {
-		k.so.nc.Close()
+		k.so.Net.Close()
 		k.so = nil
 	}
 }
@@ -202,7 +152,7 @@ func (s *session) adopt(k *keeper) {
 	so.byUser = true
 	c, err := s.take(so)
 	if err != nil {
-		s.log().Debug("connection not kept", "backend", so.server, "err", err)
+		s.log().Debug("connection not kept", "backend", so.Server, "err", err)
 		return
 	}
 	c.asked = true // and so may have ended when it is used

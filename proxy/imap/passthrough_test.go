@@ -1,6 +1,7 @@
 package imap
 
 import (
+	"encoding/base64"
 	"slices"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/backend"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -31,7 +33,7 @@ func TestPassThrough(t *testing.T) {
 					for _, b := range r.stubs {
 						b.change(func(b *stub) { b.greets = greets })
 					}
-					d.send("a LOGIN " + user + " " + quote(password))
+					d.send("a LOGIN " + user + " " + imapwire.Quote(password))
 					d.expect("a " + answer)
 				}
 				login("alice", "secret", "NO [AUTHENTICATIONFAILED] Authentication failed.")
@@ -107,7 +109,7 @@ func TestPassThroughForAnother(t *testing.T) {
 	passThrough(t, auth.Config{Proxies: []string{"bob"}}, func(t *testing.T, r *rig) {
 		d := r.open("A")
 		d.expect("* OK ...")
-		d.send("a AUTHENTICATE PLAIN " + encodeIR([]byte("alice\x00bob\x00secret")))
+		d.send("a AUTHENTICATE PLAIN " + base64.StdEncoding.EncodeToString([]byte("alice\x00bob\x00secret")))
 		d.expect("a OK ...")
 		d.send("b SELECT INBOX")
 		d.until("b")
@@ -293,9 +295,9 @@ func TestPassThroughLeavesNothing(t *testing.T) {
 		d.expect("+ ")
 		d.send("*")
 		d.expect("d BAD ...")
-		d.send("e AUTHENTICATE PLAIN " + encodeIR([]byte("bob\x00alice\x00secret")))
+		d.send("e AUTHENTICATE PLAIN " + base64.StdEncoding.EncodeToString([]byte("bob\x00alice\x00secret")))
 		d.expect("e NO ...") // alice may not
-		d.send("f AUTHENTICATE PLAIN " + encodeIR([]byte("nobody\x00bob\x00secret")))
+		d.send("f AUTHENTICATE PLAIN " + base64.StdEncoding.EncodeToString([]byte("nobody\x00bob\x00secret")))
 		d.expect("f OK ...")
 		open(0)
 		d.send("g UNAUTHENTICATE")

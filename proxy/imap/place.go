@@ -7,12 +7,11 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -191,29 +190,6 @@ func (s space) share() float64 {
 	return s.free / s.total
 }
 
-// spaceEntry is where Cyrus tells the room of all partitions together, as "free;total" in KiB.
-const spaceEntry = "/shared/vendor/cmu/cyrus-imapd/freespace/total"
-
-// look asks a server for its free space.
-func (p *placer) look(so *signOn) {
-	untagged, err := so.ask(`GETMETADATA "" ` + spaceEntry)
-	if err != nil {
-		return
-	}
-	for _, line := range untagged {
-		_, value, ok := strings.Cut(line, spaceEntry)
-		if !ok {
-			continue
-		}
-		free, total, ok := strings.Cut(strings.Trim(value, `" ()`), ";")
-		f, err1 := strconv.ParseFloat(free, 64)
-		t, err2 := strconv.ParseFloat(total, 64)
-		if ok && err1 == nil && err2 == nil {
-			p.learn(so.server, space{f, t})
-		}
-	}
-}
-
 // autocreate gives a user who has no INBOX anywhere one, by our own identity, where the placement
 // policy says, or at home if the user's account names one. That it fails does not keep the user from logging in.
 //
@@ -225,12 +201,11 @@ func (s *session) autocreate(home mbox.Server) {
 	if _, err := s.find(s.view.Inbox()); err != error(errNoMailbox) {
 		return
 	}
-	name, ok := s.cfg.Namespace.View("", true, false).External(s.view.Inbox())
-	if !ok {
+	if _, ok := s.cfg.Namespace.View("", true, false).External(s.view.Inbox()); !ok {
 		return
 	}
 	for _, server := range s.srv.place.atHome(s, home) {
-		asked, err := s.srv.createAt(s.ctx, server, string(name))
+		asked, err := s.srv.createAt(s.ctx, server, s.view.Inbox())
 		if err != nil {
 			s.log().Warn("a new user gets no mailbox there", "mailbox", s.view.Inbox(), "backend", server, "err", err)
 		} else {
@@ -259,13 +234,10 @@ func (p *placer) atHome(s *session, home mbox.Server) []mbox.Server {
 }
 
 // createAt creates a mailbox under our own identity; asked tells whether it came to that.
-func (srv *Server) createAt(ctx context.Context, server mbox.Server, name string) (asked bool, err error) {
-	so, err := srv.connect(ctx, server, "", "")
-	if err != nil {
-		return false, err
-	}
-	defer so.nc.Close()
-	so.nc.SetDeadline(time.Now().Add(srv.cfg.Limits.BackendReply))
-	_, err = so.ask("CREATE " + astring(name))
-	return true, err
+func (srv *Server) createAt(ctx context.Context, server mbox.Server, name mbox.Name) (asked bool, err error) {
+	err = srv.asAdmin(ctx, server, func(ctx context.Context, admin *cyrusadmin.Client) error {
+		asked = true
+		return admin.Create(ctx, name)
+	})
+	return asked, err
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -59,14 +60,16 @@ func (srv *Server) visit(ctx context.Context, server mbox.Server) bool {
 		}
 		return false
 	}
-	defer so.nc.Close()
-	defer context.AfterFunc(ctx, func() { so.nc.Close() })()
-	srv.caps.learn(server, so.caps)
-	so.nc.SetDeadline(time.Now().Add(time.Second))
+	defer so.Net.Close()
+	defer context.AfterFunc(ctx, func() { so.Net.Close() })()
+	srv.caps.learn(server, so.Caps)
+	so.Net.SetDeadline(time.Now().Add(time.Second))
 	if srv.cfg.Placement.space() {
-		srv.place.look(so)
+		if s, err := cyrusadmin.New(so.Conn, srv.cfg.Namespace).FreeSpace(ctx); err == nil {
+			srv.place.learn(server, space{s.Free, s.Total})
+		}
 	}
-	so.ask("LOGOUT")
+	so.Run("LOGOUT")
 	return true
 }
 

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 )
 
 // pump reads answers, as a goroutine, until none is outstanding.
@@ -24,7 +27,7 @@ func (c *conn) pump() {
 // answered and a goroutine can take over what is left.
 func (c *conn) read(last *exchange) {
 	for c.pause(last == nil) {
-		head, err := c.in.head()
+		head, err := c.in.Head()
 		if err != nil {
 			c.lost(err, true)
 			return
@@ -88,7 +91,7 @@ func (c *conn) one(head []byte, x *exchange, selected bool) bool {
 			}
 		}
 	case kindAlert:
-		line, err := c.in.takeResponse(maxTagged)
+		line, err := c.in.ReadResponse(maxTagged)
 		if err != nil {
 			c.lost(err, true)
 		} else if c.s.newAlert(line) {
@@ -100,7 +103,7 @@ func (c *conn) one(head []byte, x *exchange, selected bool) bool {
 	}
 	switch {
 	case x != nil && x.take != nil:
-		line, err := c.in.takeResponse(maxTaken)
+		line, err := c.in.ReadResponse(maxTaken)
 		if err != nil {
 			c.lost(err, true)
 			return false
@@ -129,14 +132,14 @@ func (c *conn) waiting() {
 func (c *conn) anew() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.queue) > 0 && c.in.total != c.acked {
-		quickAck(c.in, c.nc)
-		c.acked = c.in.total
+	if len(c.queue) > 0 && c.in.Total != c.acked {
+		imapclient.QuickAck(c.in, c.nc)
+		c.acked = c.in.Total
 	}
-	if c.seen != c.in.total && len(c.queue) > 0 && time.Since(c.armed) > time.Second {
+	if c.seen != c.in.Total && len(c.queue) > 0 && time.Since(c.armed) > time.Second {
 		c.arm()
 	}
-	c.seen = c.in.total
+	c.seen = c.in.Total
 }
 
 // put takes a piece of a response for the client; relay has the lock.
@@ -163,7 +166,7 @@ func (c *conn) pass() error {
 	c.s.out.Lock()
 	defer c.s.out.Unlock()
 	c.relaying, c.begun = true, false
-	err := c.in.copyResponse(c.put)
+	err := c.in.CopyResponse(c.put)
 	c.relaying = false
 	if err != nil {
 		c.s.out.flush() // the client may have all that came
@@ -176,7 +179,7 @@ func (c *conn) pass() error {
 
 // skip drops one response line.
 func (c *conn) skip() bool {
-	err := c.in.copyResponse(func([]byte) error { return nil })
+	err := c.in.CopyResponse(func([]byte) error { return nil })
 	if err != nil {
 		c.lost(err, true)
 	}
@@ -221,14 +224,14 @@ func (c *conn) taggedLine(head []byte, x *exchange, selected bool) bool {
 		c.lost(fmt.Errorf("unexpected line %.64q", head), true)
 		return false
 	}
-	st, _, _ := condition(head)
-	if x.hold || st == statusNo && selected {
-		line, err := c.in.takeResponse(maxTagged)
+	st, _, _ := imapwire.ParseStatus(head)
+	if x.hold || st == imapwire.No && selected {
+		line, err := c.in.ReadResponse(maxTagged)
 		if err != nil {
 			c.lost(err, true)
 			return false
 		}
-		if st == statusNo && selected && isMissing(line) && !c.believes(false, nil, nil) {
+		if st == imapwire.No && selected && isMissing(line) && !c.believes(false, nil, nil) {
 			return false
 		}
 		if x.tagged = line; !x.hold {
@@ -237,7 +240,7 @@ func (c *conn) taggedLine(head []byte, x *exchange, selected bool) bool {
 		}
 	} else if !c.relay() {
 		return false
-	} else if bytes.IndexByte(c.in.buffered(), '\n') < 0 {
+	} else if bytes.IndexByte(c.in.Buffered(), '\n') < 0 {
 		c.s.flush()
 	}
 	c.mu.Lock()
@@ -249,7 +252,7 @@ func (c *conn) taggedLine(head []byte, x *exchange, selected bool) bool {
 	if len(c.queue) == 0 {
 		c.queue = nil
 	}
-	if x.opens != nil && st == statusOK {
+	if x.opens != nil && st == imapwire.OK {
 		c.selected, c.census.opened = true, *x.opens
 	}
 	c.arm()

@@ -2,12 +2,13 @@ package imap
 
 import (
 	"bytes"
-	"errors"
 	"io"
-	"net"
 	"strings"
 	"testing"
 	"testing/iotest"
+
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 )
 
 // What goes in comes out or the connection ends: whatever the framing, the relay neither loses nor
@@ -26,11 +27,11 @@ func FuzzRelay(f *testing.F) {
 		if slow%2 == 1 {
 			src = iotest.OneByteReader(src)
 		}
-		r := newReader(src)
-		defer r.release()
+		r := imapwire.NewReader(src)
+		defer r.Release()
 		var out []byte
 		for {
-			head, err := r.head()
+			head, err := r.Head()
 			if err != nil {
 				break
 			}
@@ -38,7 +39,7 @@ func FuzzRelay(f *testing.F) {
 			if !bytes.HasPrefix(in[len(out):], head) {
 				t.Fatalf("head %q of %q", head, in[len(out):])
 			}
-			err = r.copyResponse(func(p []byte) error { out = append(out, p...); return nil })
+			err = r.CopyResponse(func(p []byte) error { out = append(out, p...); return nil })
 			if err != nil {
 				break
 			}
@@ -63,9 +64,9 @@ func FuzzCommand(f *testing.F) {
 	cfg := new(Config)
 	lister := &session{cfg: cfg, view: cfg.Namespace.View("alice", false, false)}
 	f.Fuzz(func(t *testing.T, in []byte) {
-		r := newReader(bytes.NewReader(in))
-		defer r.release()
-		line, err := r.appendLine(nil, 1000)
+		r := imapwire.NewReader(bytes.NewReader(in))
+		defer r.Release()
+		line, err := r.AppendLine(nil, 1000)
 		if err != nil {
 			return
 		}
@@ -74,86 +75,29 @@ func FuzzCommand(f *testing.F) {
 			return
 		}
 		for _, read := range []func(){
-			func() { c.exactly(2) }, func() { c.eat(' '); c.list() }, func() { lister.parseList(c) },
-			func() { metadataTarget(c) }, func() { parseSurvey(in) }, func() { parseListLine(in, "LIST") },
+			func() { c.Args(2) }, func() { c.Accept(' '); c.List() }, func() { lister.parseList(c) },
+			func() { metadataTarget(c) }, func() { parseSurvey(in) }, func() { imapclient.ParseList(in, "LIST") },
 		} {
-			c.parser = parser{b: in, pos: min(c.args, len(in))}
+			c.Parser = imapwire.Parser{Data: in, Pos: min(c.args, len(in))}
 			read()
 		}
-		condition(in)
+		imapwire.ParseStatus(in)
 	})
-}
-
-func TestReaderLines(t *testing.T) {
-	for _, one := range []bool{false, true} {
-		var src io.Reader = strings.NewReader("abc\r\nd\n" + strings.Repeat("x", 1000) + "\r\nrest")
-		if one {
-			src = iotest.OneByteReader(src)
-		}
-		r := newReader(src)
-		for _, want := range []string{"abc", "d", strings.Repeat("x", 1000)} {
-			if got, err := r.appendLine(nil, 1000); string(got) != want || err != nil {
-				t.Fatalf("got %.20q %v, want %.20q", got, err, want)
-			}
-		}
-		if got, err := r.appendLine(nil, 1000); string(got) != "rest" || !errors.Is(err, io.ErrUnexpectedEOF) {
-			t.Fatalf("got %q %v", got, err)
-		}
-	}
-}
-
-// A reader that waits holds no buffer; a pooled one comes with the data and goes with them.
-func TestReaderHoldsNothing(t *testing.T) {
-	a, b := socketPair(t)
-	r := newReader(a)
-	for range 3 {
-		go b.Write(bytes.Repeat([]byte("* line\r\n"), 1000))
-		for range 1000 {
-			if line, err := r.appendLine(nil, 100); string(line) != "* line" || err != nil {
-				t.Fatalf("got %q %v", line, err)
-			}
-		}
-		if r.pool != nil || r.buf != nil {
-			t.Fatal("a buffer is held while there is nothing to read")
-		}
-	}
-	if !r.silent() {
-		t.Error("an open connection is not silent")
-	}
-	b.Close()
-	eventually(t, "the end is seen", func() bool { return !r.silent() })
-}
-
-func socketPair(t testing.TB) (a, b net.Conn) {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	if b, err = net.Dial("tcp", ln.Addr().String()); err != nil {
-		t.Fatal(err)
-	}
-	if a, err = ln.Accept(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { a.Close(); b.Close() })
-	return a, b
 }
 
 // One relayed line costs no allocation.
 func TestRelayAllocates(t *testing.T) {
 	line := []byte("* 12 FETCH (FLAGS (\\Seen) UID 17 BODY[TEXT] {5}\r\nhello)\r\n")
 	src := &endless{line: line}
-	r := newReader(src)
+	r := imapwire.NewReader(src)
 	put := func([]byte) error { return nil }
 	n := testing.AllocsPerRun(1000, func() {
-		head, err := r.head()
+		head, err := r.Head()
 		if err != nil {
 			t.Fatal(err)
 		}
 		classify(head)
-		if err := r.copyResponse(put); err != nil {
+		if err := r.CopyResponse(put); err != nil {
 			t.Fatal(err)
 		}
 	})

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"murder/internal/imapwire"
 )
 
 // relay passes a command about messages on to the backend of the selected mailbox, literals and all, and returns
@@ -20,7 +22,7 @@ func (s *session) relay(c *command) error {
 	}
 	b := s.sel.at
 	b.room()
-	x := &exchange{tag: c.tag, all: true, removes: c.removes(), finish: func(st status) {
+	x := &exchange{tag: c.tag, all: true, removes: c.removes(), finish: func(st imapwire.Status) {
 		s.srv.metrics.command(c, st.String(), "")
 		s.srv.metrics.atBackend(b.server, st)
 	}}
@@ -36,7 +38,7 @@ func (s *session) relay(c *command) error {
 // noteCondstore remembers that a command turns CONDSTORE on (RFC 7162 section 3.1), so that a
 // backend opened later is told.
 func (s *session) noteCondstore(line []byte) {
-	if !s.promised.has("CONDSTORE") || slices.Contains(s.enabled, "CONDSTORE") || slices.Contains(s.enabled, "QRESYNC") {
+	if !s.promised.Has("CONDSTORE") || slices.Contains(s.enabled, "CONDSTORE") || slices.Contains(s.enabled, "QRESYNC") {
 		return
 	}
 	upper := bytes.ToUpper(line[:min(len(line), 4096)])
@@ -96,12 +98,12 @@ func (s *session) copyLiteral(c *command, b *conn) error {
 		armed = time.Now()
 		s.allow(s.cfg.Limits.Idle)
 	}
-	s.in.wait = func() { // within the line behind it too
+	s.in.OnWait = func() { // within the line behind it too
 		arm()
 		b.out.flush()
 	}
-	defer func() { s.in.wait = nil }()
-	err := s.in.copyN(c.lit.Size, func(p []byte) error {
+	defer func() { s.in.OnWait = nil }()
+	err := s.in.CopyN(c.lit.Size, func(p []byte) error {
 		// A lost backend is found out at the end, unless that is far away.
 		if b.out.put(p) != nil && left > maxSwallow {
 			return errFlood

@@ -9,20 +9,20 @@ import (
 // rename executes RENAME at the old name's backend, subtree and all. With a location, which only
 // administrators may give, it moves the mailbox instead (see move.go).
 func (s *session) rename(c *command) error {
-	from, err := c.arg()
+	from, err := c.Arg()
 	if err != nil {
 		return err
 	}
-	to, err := c.arg()
+	to, err := c.Arg()
 	if err != nil {
 		return err
 	}
-	if !c.end() {
-		word, err := c.arg()
+	if !c.AtEnd() {
+		word, err := c.Arg()
 		if err != nil {
 			return err
 		}
-		if err := c.finish(); err != nil {
+		if err := c.Finish(); err != nil {
 			return err
 		}
 		return s.renameTo(c, from, to, word)

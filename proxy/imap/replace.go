@@ -1,18 +1,22 @@
 package imap
 
-import "strings"
+import (
+	"strings"
+
+	"murder/internal/imapwire"
+)
 
 // replace executes REPLACE (RFC 8508). The backend does it if it can and has both mailboxes; else the new
 // message is appended first, and the old one removed when the other is safe.
 func (s *session) replace(c *command) error {
-	p := parser{b: c.line, pos: c.args}
-	p.eat(' ')
-	set, err := p.astring(true) // "*" is the last message
+	p := imapwire.Parser{Data: c.line, Pos: c.args}
+	p.Accept(' ')
+	set, err := p.Astring(true) // "*" is the last message
 	if err != nil {
 		return s.refuseLiteral(c, err)
 	}
 	seq := c.args
-	c.args = p.pos
+	c.args = p.Pos
 	ext, head, err := s.firstArg(c)
 	if err != nil {
 		return err
@@ -21,7 +25,7 @@ func (s *session) replace(c *command) error {
 	if err != nil {
 		return s.refuseLiteral(c, s.tryCreate(err))
 	}
-	if to.Location.Server() == s.sel.at.server && s.sel.at.caps.has("REPLACE") {
+	if to.Location.Server() == s.sel.at.server && s.sel.at.caps.Has("REPLACE") {
 		x, err := s.streamTo(s.sel.at.server, c, head)
 		if err != nil {
 			return err
@@ -42,8 +46,8 @@ func (s *session) replace(c *command) error {
 	if err != nil {
 		return err
 	}
-	st, code, _ := condition(x.tagged)
-	if st != statusOK {
+	st, code, _ := imapwire.ParseStatus(x.tagged)
+	if st != imapwire.OK {
 		return s.tagged(c, x)
 	}
 	if code != "" {
@@ -64,7 +68,7 @@ func (s *session) uidOf(fetch string) (uid uint32, err error) {
 	if err := s.sel.at.do(x, func(tag string) []byte { return []byte(tag + " " + fetch + "\r\n") }); err != nil {
 		return 0, err
 	}
-	if st, _, _ := condition(x.tagged); st != statusOK {
+	if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
 		return 0, refusalOf(x.tagged)
 	}
 	if uid == 0 {

@@ -3,6 +3,8 @@ package imap
 import (
 	"bytes"
 	"strings"
+
+	"murder/internal/imapwire"
 )
 
 // kind is what the head of a response line tells.
@@ -27,7 +29,7 @@ func classify(head []byte) kind {
 	if !ok {
 		return kindTagged
 	}
-	word, rest := cutWord(rest)
+	word, rest := imapwire.CutWord(rest)
 	switch strings.ToUpper(string(word)) {
 	case "BYE":
 		return kindBye
@@ -36,7 +38,7 @@ func classify(head []byte) kind {
 	case "FLAGS", "VANISHED":
 		return kindMailbox
 	case "OK", "NO", "BAD":
-		if hasPrefixFold(rest, "[ALERT]") {
+		if imapwire.HasPrefixFold(rest, "[ALERT]") {
 			return kindAlert
 		}
 		return kindOther
@@ -46,76 +48,6 @@ func classify(head []byte) kind {
 		return kindMailbox
 	}
 	return kindOther
-}
-
-// isCondition reports whether a response line is a condition. Its text holds no literal, whatever it ends in: servers quote
-// there what a client has announced (RFC 9051 section 9: resp-text).
-func isCondition(line []byte) bool {
-	word, rest := cutWord(line)
-	if string(word) == "+" {
-		return true
-	}
-	word, _ = cutWord(rest)
-	switch strings.ToUpper(string(word)) {
-	case "OK", "NO", "BAD", "BYE", "PREAUTH":
-		return true
-	}
-	return false
-}
-
-// cutWord splits at the first space or line end.
-func cutWord(b []byte) (word, rest []byte) {
-	i := bytes.IndexAny(b, " \r\n")
-	if i < 0 {
-		return b, nil
-	}
-	if b[i] == ' ' {
-		return b[:i], b[i+1:]
-	}
-	return b[:i], b[i:]
-}
-
-func hasPrefixFold(b []byte, prefix string) bool {
-	return len(b) >= len(prefix) && strings.EqualFold(string(b[:len(prefix)]), prefix)
-}
-
-// status is the condition of a tagged response (RFC 9051 section 7.1).
-type status uint8
-
-const (
-	statusBad status = iota
-	statusNo
-	statusOK
-)
-
-func (st status) String() string { return [...]string{"BAD", "NO", "OK"}[st] }
-
-// condition reads the part of a tagged line behind the tag: its status, its response code without
-// brackets ("" for none), and its text.
-func condition(tagged []byte) (st status, code, text string) {
-	_, rest := cutWord(tagged)
-	word, rest := cutWord(rest)
-	switch strings.ToUpper(string(word)) {
-	case "OK":
-		st = statusOK
-	case "NO":
-		st = statusNo
-	default:
-		st = statusBad
-	}
-	line := strings.TrimRight(string(rest), "\r\n")
-	if strings.HasPrefix(line, "[") {
-		if i := strings.IndexByte(line, ']'); i > 0 {
-			return st, line[1:i], strings.TrimPrefix(line[i+1:], " ")
-		}
-	}
-	return st, "", line
-}
-
-// codeName returns the first word of a response code in upper case.
-func codeName(code string) string {
-	name, _, _ := strings.Cut(code, " ")
-	return strings.ToUpper(name)
 }
 
 // plain are texts of Cyrus's refusals that come without a response code, and the code (RFC 5530) each
@@ -140,20 +72,20 @@ var plain = []struct{ text, code string }{
 
 // refusalOf is a backend's NO or BAD as the end of the client's command.
 func refusalOf(tagged []byte) *result {
-	st, code, text := condition(withCode(tagged))
-	return &result{min(st, statusNo).String(), code, text}
+	st, code, text := imapwire.ParseStatus(withCode(tagged))
+	return &result{min(st, imapwire.No).String(), code, text}
 }
 
 // withCode adds the response code to a backend's NO that has none.
 func withCode(tagged []byte) []byte {
-	st, have, text := condition(tagged)
-	if st != statusNo || have != "" {
+	st, have, text := imapwire.ParseStatus(tagged)
+	if st != imapwire.No || have != "" {
 		return tagged
 	}
 	text = strings.ToLower(text)
 	for _, p := range plain {
 		if strings.Contains(text, p.text) {
-			tag, _ := cutWord(tagged)
+			tag, _ := imapwire.CutWord(tagged)
 			rest := tagged[len(tag)+len(" NO "):]
 			return append(append(bytes.Clone(tag), " NO ["+p.code+"] "...), rest...)
 		}

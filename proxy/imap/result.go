@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"murder/internal/backend"
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -56,8 +58,10 @@ func answer(err error) *result {
 	switch {
 	case errors.As(err, &r):
 		return r
-	case errors.Is(err, errSyntax):
+	case errors.Is(err, imapwire.ErrSyntax):
 		return bad(fmt.Sprintf("%v", err))
+	case errors.Is(err, imapclient.ErrMultipleCommands):
+		return errMisplaced
 	case errors.Is(err, errLost):
 		return errOutcome
 	case errors.Is(err, backend.ErrDown), errors.Is(err, context.DeadlineExceeded):

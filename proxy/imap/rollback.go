@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"murder/internal/cyrusadmin"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -19,8 +21,8 @@ var mupdateFailures = []string{"mupdate", "no connection to server", "no authent
 
 // mupdateFailed reports whether a backend has refused a command because it could not tell the map.
 func mupdateFailed(tagged []byte) bool {
-	st, _, text := condition(tagged)
-	return st == statusNo && slices.ContainsFunc(mupdateFailures, func(part string) bool {
+	st, _, text := imapwire.ParseStatus(tagged)
+	return st == imapwire.No && slices.ContainsFunc(mupdateFailures, func(part string) bool {
 		return strings.Contains(strings.ToLower(text), part)
 	})
 }
@@ -60,8 +62,8 @@ func (s *session) restore(e mbox.Entry) error {
 	if _, there := s.cfg.Directory.View().Get(e.Name); there || e.Name == "" {
 		return nil
 	}
-	line, err := s.srv.listed(s.ctx, e)
-	if err != nil || !isMailbox(line) {
+	presence, err := s.srv.presence(s.ctx, e)
+	if err != nil || presence != cyrusadmin.Present {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.cfg.Limits.Barrier)
@@ -80,17 +82,11 @@ func (s *session) unmake(server mbox.Server, name mbox.Name) error {
 	if !active || e.Location.Server() != server {
 		return nil
 	}
-	line, err := s.srv.listed(s.ctx, e)
-	if err != nil || isMailbox(line) {
+	presence, err := s.srv.presence(s.ctx, e)
+	if err != nil || presence == cyrusadmin.Present {
 		return err
 	}
 	return s.srv.takeOff(s.ctx, []mbox.Write{{Kind: mbox.Remove, Name: name, IfIndex: e.Index, By: s.origin()}})
-}
-
-// isMailbox reports whether a LIST line names a mailbox, and not just a level above others (RFC 9051 section 7.3.1).
-func isMailbox(line string) bool {
-	attributes, _, found := strings.Cut(strings.ToLower(line), ")")
-	return found && !strings.Contains(attributes, `\noselect`) && !strings.Contains(attributes, `\nonexistent`)
 }
 
 // origin is how a record's history names the session.

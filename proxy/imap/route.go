@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"murder/internal/backend"
+	"murder/internal/imapwire"
 	"murder/internal/locate"
 	"murder/internal/mbox"
 )
@@ -231,7 +232,7 @@ func (s *session) usable(c *conn) bool {
 	if !dead && (!c.asked || c.untried) && unused < justOpened {
 		return true
 	}
-	if dead || !pumping && !c.in.silent() {
+	if dead || !pumping && !c.in.Quiet() {
 		return false
 	}
 	if unused < pingAfter {
@@ -313,7 +314,7 @@ func (s *session) ask(server mbox.Server, again bool, x *exchange, format func(t
 		reused := c.asked
 		x.tag, x.all = tag, all || c == s.sel.at
 		err = c.do(x, format)
-		st, _, _ := condition(x.tagged)
+		st, _, _ := imapwire.ParseStatus(x.tagged)
 		s.srv.metrics.atBackend(server, st)
 		welcome := c.welcomed()
 		s.traces = s.traces || !welcome // whatever it has refused, it is not kept again
@@ -342,7 +343,7 @@ func (s *session) tagged(c *command, x *exchange) error {
 	if err := s.say(string(x.tagged)); err != nil {
 		return err
 	}
-	st, code, _ := condition(x.tagged)
+	st, code, _ := imapwire.ParseStatus(x.tagged)
 	s.srv.metrics.command(c, st.String(), code)
 	return nil
 }
@@ -380,10 +381,10 @@ func (s *session) atPlace(ext string, run func(mbox.Entry) (*exchange, error)) (
 		if err != nil {
 			return x, err
 		}
-		st, code, _ := condition(x.tagged)
-		refers := codeName(code) == "REFERRAL"
+		st, code, _ := imapwire.ParseStatus(x.tagged)
+		refers := imapwire.CodeName(code) == "REFERRAL"
 		// Cyrus has many words for a mailbox that has left: "Operation is not supported on mailbox", "Permission denied".
-		if st != statusNo || !refers && !isMissing(x.tagged) && !s.left(e.Name, e.Location.Server()) {
+		if st != imapwire.No || !refers && !isMissing(x.tagged) && !s.left(e.Name, e.Location.Server()) {
 			return x, nil
 		}
 		if moves == maxMoves {
@@ -411,8 +412,8 @@ func (s *session) atPlace(ext string, run func(mbox.Entry) (*exchange, error)) (
 //
 // Cyrus 3.6: "NO Mailbox does not exist", without a code in most commands.
 func isMissing(tagged []byte) bool {
-	_, code, text := condition(tagged)
-	name := codeName(code)
+	_, code, text := imapwire.ParseStatus(tagged)
+	name := imapwire.CodeName(code)
 	return name == "NONEXISTENT" || name == "TRYCREATE" || name == "" && strings.Contains(strings.ToLower(text), "does not exist")
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -24,7 +25,7 @@ type selection struct {
 func (s *session) selectMailbox(c *command) error {
 	ext, err := c.mailbox()
 	if err == nil {
-		err = c.bare()
+		err = c.NoLiterals()
 	}
 	if err != nil {
 		return err
@@ -63,10 +64,10 @@ func (s *session) selectAt(c *command, ext string, e mbox.Entry) (*exchange, err
 	if err != nil {
 		return nil, err
 	}
-	switch st, code, _ := condition(x.tagged); {
-	case st == statusOK:
-		s.opened(selection{at: s.at(server), name: e.Name, ext: ext, fixed: codeName(code) == "READ-ONLY"})
-	case st == statusBad && here && s.at(server) == b:
+	switch st, code, _ := imapwire.ParseStatus(x.tagged); {
+	case st == imapwire.OK:
+		s.opened(selection{at: s.at(server), name: e.Name, ext: ext, fixed: imapwire.CodeName(code) == "READ-ONLY"})
+	case st == imapwire.Bad && here && s.at(server) == b:
 		s.opened(old) // Cyrus: what is not understood closes nothing
 	}
 	return x, nil
@@ -115,11 +116,11 @@ func (s *session) leaveMailbox() {
 	}
 	s.deselect()
 	done := false
-	if b.caps.has("UNSELECT") {
+	if b.caps.Has("UNSELECT") {
 		x := &exchange{all: true, stall: s.cfg.Limits.BackendReply}
 		err := b.do(x, func(tag string) []byte { return []byte(tag + " UNSELECT\r\n") })
-		st, _, _ := condition(x.tagged)
-		done = err == nil && st == statusOK
+		st, _, _ := imapwire.ParseStatus(x.tagged)
+		done = err == nil && st == imapwire.OK
 	}
 	if !done {
 		s.drop(b) // CLOSE would expunge
@@ -141,7 +142,7 @@ func (s *session) unselect(c *command) error {
 		}
 		return err
 	}
-	if st, _, _ := condition(x.tagged); st != statusOK {
+	if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
 		s.opened(old)
 	}
 	return s.tagged(c, x)

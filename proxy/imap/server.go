@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"murder/internal/imapwire"
 	"murder/internal/limit"
 	"murder/internal/listen"
 	"murder/internal/mbox"
@@ -154,9 +155,9 @@ func (s *Server) admit(ss *session) error {
 }
 
 // newReader reads what the client sends.
-func (s *session) newReader(src io.Reader) *reader {
-	r := newReader(src)
-	r.owner = s
+func (s *session) newReader(src io.Reader) *imapwire.Reader {
+	r := imapwire.NewReader(src)
+	r.Owner = s
 	return r
 }
 

@@ -20,6 +20,8 @@ import (
 
 	"github.com/klauspost/compress/flate"
 
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -139,19 +141,19 @@ func TestEnableReplay(t *testing.T) {
 
 func TestCapabilityIntersection(t *testing.T) {
 	table := newCapTable([]string{"XLIST"}, 0)
-	if got := table.offered(); got.capSet != nil || !strings.Contains(got.text, "NAMESPACE") {
+	if got := table.offered(); got.Caps != nil || !strings.Contains(got.text, "NAMESPACE") {
 		t.Errorf("offered before anything is known: %v", got)
 	}
-	table.learn("b1", parseCaps("IMAP4rev1 QRESYNC CONDSTORE MOVE XLIST MUPDATE=x URLAUTH APPENDLIMIT=100 SORT SORT=DISPLAY AUTH=PLAIN UIDONLY"))
-	table.learn("b2", parseCaps("IMAP4rev1 CONDSTORE MOVE XLIST MUPDATE=y URLAUTH APPENDLIMIT=50 SORT UIDONLY"))
+	table.learn("b1", imapclient.ParseCaps("IMAP4rev1 QRESYNC CONDSTORE MOVE XLIST MUPDATE=x URLAUTH APPENDLIMIT=100 SORT SORT=DISPLAY AUTH=PLAIN UIDONLY"))
+	table.learn("b2", imapclient.ParseCaps("IMAP4rev1 CONDSTORE MOVE XLIST MUPDATE=y URLAUTH APPENDLIMIT=50 SORT UIDONLY"))
 	got := table.offered()
 	for _, name := range []string{"CONDSTORE", "MOVE", "SORT", "XLIST"} {
-		if !got.has(name) {
+		if !got.Has(name) {
 			t.Errorf("%s is missing in %v", name, got)
 		}
 	}
 	for _, name := range []string{"QRESYNC", "MUPDATE=X", "URLAUTH", "SORT=DISPLAY", "APPENDLIMIT=100", "APPENDLIMIT=50", "AUTH=PLAIN", "UIDONLY"} {
-		if got.has(name) {
+		if got.Has(name) {
 			t.Errorf("%s is offered", name)
 		}
 	}
@@ -239,7 +241,7 @@ func growth(enough int64) func() int64 {
 func TestManyLargeMessages(t *testing.T) {
 	const clients, size = 100, 4 << 20
 	// Two for each, and some for what the backend in this process needs and the collector has not seen yet.
-	const most = clients * 5 * chunk / 2
+	const most = clients * 5 * imapwire.ChunkSize / 2
 	r := newRig(t)
 	var all []*dialogue
 	for i := range clients {

@@ -42,7 +42,7 @@ type session struct {
 	conn        net.Conn // sock, or TLS over it; by mu
 	clear       net.Conn // takes the read deadline: sock, or where decompressed text comes from; by mu
 	peer, local netip.AddrPort
-	in          *reader
+	in          *imapwire.Reader
 	out         sharedWriter
 	buf         []byte    // of the current line
 	part        int       // octets of buf that belong to a line not complete yet
@@ -199,7 +199,7 @@ func (s *session) step() bool {
 // been silent until then, or when the session is to end, and with errQuiet when the session can be parked
 // meanwhile: it is to be called again then.
 func (s *session) await(until time.Time) ([]byte, error) {
-	if !s.woken && bytes.IndexByte(s.in.buffered(), '\n') < 0 {
+	if !s.woken && bytes.IndexByte(s.in.Buffered(), '\n') < 0 {
 		if s.sel.at != nil {
 			s.sel.at.push()
 		}
@@ -242,7 +242,7 @@ func (s *session) awaitLine(until time.Time) ([]byte, error) {
 	}
 	s.waiting = true
 	s.mu.Unlock()
-	line, err := s.in.finishLine(s.buf[:s.part], 0, s.cfg.Limits.Line)
+	line, err := s.in.FinishLine(s.buf[:s.part], 0, s.cfg.Limits.Line)
 	s.buf, s.part = line, 0
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		s.part = len(line)
@@ -359,7 +359,7 @@ func (s *session) dispatch(c *command) error {
 	case v.admin && !s.admin:
 		return s.refuseLiteral(c, errPermission)
 	case v.bare && len(bytes.TrimRight(c.line[c.args:], " ")) > 0:
-		return s.refuseLiteral(c, fmt.Errorf("%w: %s takes no arguments", errSyntax, v.name))
+		return s.refuseLiteral(c, fmt.Errorf("%w: %s takes no arguments", imapwire.ErrSyntax, v.name))
 	case v.stream || v.route == routeRelay || v.bare:
 	default:
 		if err := s.readWhole(c); err != nil {
@@ -477,7 +477,7 @@ const maxAlerts = 100
 // newAlert reports whether the client has not been shown an alert yet: every connection to a backend
 // may tell the same once more.
 func (s *session) newAlert(line []byte) bool {
-	_, _, text := condition(line)
+	_, _, text := imapwire.ParseStatus(line)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, seen := s.alerts[text]; seen || len(s.alerts) == maxAlerts {
@@ -494,7 +494,7 @@ func (s *session) newAlert(line []byte) bool {
 func (s *session) busy(cmd string, at time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.command, s.began, s.came = cmd, at, s.in.total
+	s.command, s.began, s.came = cmd, at, s.in.Total
 }
 
 // authConn describes the client to package auth.

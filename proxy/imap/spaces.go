@@ -1,11 +1,12 @@
 package imap
 
 import (
-	"bytes"
 	"strings"
 	"sync"
 	"time"
 
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -44,57 +45,27 @@ func (n *namespaces) agree(key spaceKey) {
 // checkNamespace refuses a backend whose NAMESPACE (RFC 2342) differs from what we tell clients: names
 // travel to it as the client wrote them. A server that hides the names of others, or does not say,
 // is believed.
-func (s *session) checkNamespace(so *signOn) error {
-	key := spaceKey{so.server, s.admin}
-	if !so.caps.has("NAMESPACE") || s.srv.spaces.known(key) {
+func (s *session) checkNamespace(so *backendConn) error {
+	key := spaceKey{so.Server, s.admin}
+	if !so.Caps.Has("NAMESPACE") || s.srv.spaces.known(key) {
 		return nil
 	}
-	untagged, err := so.ask("NAMESPACE")
+	untagged, err := so.Run("NAMESPACE")
 	if err != nil {
 		return err
 	}
-	ours := parseNamespace([]byte(s.namespaces()))
+	ours := imapclient.ParseNamespace([]byte(s.namespaces()))
 	for _, line := range untagged {
-		theirs := parseNamespace([]byte(line))
+		theirs := imapclient.ParseNamespace([]byte(line))
 		for i := range min(len(theirs), len(ours)) {
 			if theirs[i] != "" && theirs[i] != ours[i] {
-				s.log().Error("backend and frontend disagree on the namespace", "backend", so.server, "ours", s.namespaces(), "theirs", line)
+				s.log().Error("backend and frontend disagree on the namespace", "backend", so.Server, "ours", s.namespaces(), "theirs", line)
 				return errNamespace
 			}
 		}
 	}
 	s.srv.spaces.agree(key)
 	return nil
-}
-
-// parseNamespace returns the first prefix and separator of each of the three kinds, "" for NIL.
-func parseNamespace(line []byte) []string {
-	rest, ok := bytes.CutPrefix(line, []byte("* NAMESPACE"))
-	if !ok {
-		return nil
-	}
-	p := parser{b: rest}
-	var kinds []string
-	for p.eat(' ') {
-		if p.next() != '(' {
-			if _, err := p.astring(false); err != nil {
-				return nil
-			}
-			kinds = append(kinds, "")
-			continue
-		}
-		spaces, err := p.list()
-		if err != nil || len(spaces) == 0 {
-			return nil
-		}
-		first := parser{b: []byte(spaces[0])}
-		words, err := first.list()
-		if err != nil || len(words) < 2 {
-			return nil
-		}
-		kinds = append(kinds, strings.Join(words[:2], "\x00"))
-	}
-	return kinds
 }
 
 // namespaces returns the NAMESPACE answer for the user.
@@ -104,7 +75,7 @@ func (s *session) namespaces() string {
 		if prefix != "" {
 			prefix += sep
 		}
-		return "((" + quote(prefix) + " " + quote(sep) + "))"
+		return "((" + imapwire.Quote(prefix) + " " + imapwire.Quote(sep) + "))"
 	}
 	personal := "NIL"
 	if prefix, ok := s.view.Personal(); ok {

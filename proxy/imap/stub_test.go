@@ -19,6 +19,8 @@ import (
 	"murder/internal/mbox"
 )
 
+const spaceEntry = "/shared/vendor/cmu/cyrus-imapd/freespace/total"
+
 // stub is a small backend that really speaks IMAP: enough of it for the stories, with faults to
 // order. It registers what it creates in the map, as a Cyrus backend does.
 type stub struct {
@@ -344,7 +346,7 @@ func (c *stubConn) one() bool {
 		c.say("* BAD %v", err)
 		return true
 	}
-	cmd.parser = parser{b: raw, pos: cmd.args}
+	cmd.Parser = imapwire.Parser{Data: raw, Pos: cmd.args}
 	c.b.mu.Lock()
 	c.b.tags = append(c.b.tags, cmd.tag)
 	c.b.seen = append(c.b.seen, c.user+": "+string(raw[len(cmd.tag)+1:]))
@@ -433,9 +435,9 @@ func (c *stubConn) run(cmd *command) bool {
 		c.say("%s OK done", tag)
 		return false
 	case "AUTHENTICATE":
-		cmd.arg()
-		response := cmd.rest()
-		if !cmd.eat(' ') {
+		cmd.Arg()
+		response := cmd.Rest()
+		if !cmd.Accept(' ') {
 			c.say("+ ")
 			response, _ = imapwire.ReadLine(c.r, nil, 1000)
 		}
@@ -457,8 +459,8 @@ func (c *stubConn) run(cmd *command) bool {
 		c.say("%s OK [CAPABILITY %s] you are %s", tag, c.caps, c.user)
 		return true
 	case "LOGIN":
-		user, _ := cmd.arg()
-		password, _ := cmd.arg()
+		user, _ := cmd.Arg()
+		password, _ := cmd.Arg()
 		if !c.own(tag, user, password) {
 			c.say("%s NO Login incorrect", tag)
 		}
@@ -472,8 +474,8 @@ func (c *stubConn) run(cmd *command) bool {
 	case "NAMESPACE":
 		c.say("%s", (&session{view: c.view}).namespaces())
 	case "ENABLE":
-		c.say("* ENABLED%s", cmd.rest())
-		if strings.Contains(string(cmd.rest()), "UTF8=ACCEPT") {
+		c.say("* ENABLED%s", cmd.Rest())
+		if strings.Contains(string(cmd.Rest()), "UTF8=ACCEPT") {
 			c.view = c.b.ns.View(mbox.UserID(c.user), c.user == "cyrus", true)
 		}
 	case "IDLE":
@@ -487,17 +489,17 @@ func (c *stubConn) run(cmd *command) bool {
 		c.b.mu.Lock()
 		free := c.b.free
 		c.b.mu.Unlock()
-		if free != "" && strings.Contains(string(cmd.rest()), spaceEntry) {
+		if free != "" && strings.Contains(string(cmd.Rest()), spaceEntry) {
 			c.say(`* METADATA "" (%s "%s")`, spaceEntry, free)
 			break
 		}
 		c.withBox(cmd, func(ext string, _ mbox.Name, _ *box) {
-			c.say(`* METADATA %s ("/shared/comment" "of %s")`, quote(ext), c.b.name)
+			c.say(`* METADATA %s ("/shared/comment" "of %s")`, imapwire.Quote(ext), c.b.name)
 		})
 		return true
 	case "STATUS":
 		c.withBox(cmd, func(ext string, name mbox.Name, _ *box) {
-			c.say("* STATUS %s (MESSAGES %d)", quote(ext), c.b.count(name))
+			c.say("* STATUS %s (MESSAGES %d)", imapwire.Quote(ext), c.b.count(name))
 		})
 		return true
 	case "APPEND":
@@ -508,7 +510,7 @@ func (c *stubConn) run(cmd *command) bool {
 	case "UID STORE":
 		set := cmd.set()
 		c.each(set, func(m *stubMessage) {
-			if strings.Contains(string(cmd.rest()), "+FLAGS") {
+			if strings.Contains(string(cmd.Rest()), "+FLAGS") {
 				m.flags = append(m.flags, `\Deleted`)
 			}
 		})
@@ -519,26 +521,26 @@ func (c *stubConn) run(cmd *command) bool {
 		c.say(`* ESEARCH (TAG "%s") ALL 1`, tag)
 	case "LSUB":
 		for _, name := range c.b.subs[c.user] {
-			c.say(`* LSUB () "/" %s`, quote(name))
+			c.say(`* LSUB () "/" %s`, imapwire.Quote(name))
 		}
 	case "SUBSCRIBE":
-		name, _ := cmd.arg()
+		name, _ := cmd.Arg()
 		c.b.mu.Lock()
 		c.b.subs[c.user] = append(c.b.subs[c.user], name)
 		c.b.mu.Unlock()
 	case "LIST":
 		if c.user == "" {
-			cmd.arg()
-			ext, _ := cmd.arg()
+			cmd.Arg()
+			ext, _ := cmd.Arg()
 			name, _ := c.view.Internal(mbox.Extern(ext))
 			if c.b.count(name) >= 0 {
-				c.say(`* LIST () "/" %s`, quote(ext))
+				c.say(`* LIST () "/" %s`, imapwire.Quote(ext))
 			}
 			break
 		}
 		c.say(`* LIST (\HasNoChildren \Sent) "/" Sent`)
 	case "CREATE":
-		ext, _ := cmd.arg()
+		ext, _ := cmd.Arg()
 		name, _ := c.view.Internal(mbox.Extern(ext))
 		owner, ok := c.b.ns.Owner(name)
 		if !ok {
@@ -553,15 +555,15 @@ func (c *stubConn) run(cmd *command) bool {
 		})
 		return true
 	case "RENAME":
-		from, _ := cmd.arg()
-		to, _ := cmd.arg()
+		from, _ := cmd.Arg()
+		to, _ := cmd.Arg()
 		a, _ := c.view.Internal(mbox.Extern(from))
 		z, _ := c.view.Internal(mbox.Extern(to))
 		c.b.drop(a)
 		c.b.add(z, mbox.ACL(c.user+"\tlrswipkxtecda\t"))
 	case "XFER":
 		c.withBox(cmd, func(ext string, name mbox.Name, _ *box) {
-			target, _ := cmd.arg()
+			target, _ := cmd.Arg()
 			mbox.Subtree(c.b.dir.View(), name, func(e mbox.Entry) bool {
 				c.b.dir.set(e.Name, mbox.At(mbox.Server(target), "default"), e.ACL)
 				return true
@@ -571,8 +573,8 @@ func (c *stubConn) run(cmd *command) bool {
 		return true
 	case "SETACL":
 		c.withBox(cmd, func(_ string, name mbox.Name, _ *box) {
-			who, _ := cmd.arg()
-			rights, _ := cmd.arg()
+			who, _ := cmd.Arg()
+			rights, _ := cmd.Arg()
 			e, _ := c.b.dir.View().Get(name)
 			c.b.dir.set(name, e.Location, e.ACL+mbox.ACL(who+"\t"+rights+"\t"))
 		})
@@ -608,7 +610,7 @@ func (b *stub) drop(name mbox.Name) {
 }
 
 func (c *stubConn) withBox(cmd *command, do func(string, mbox.Name, *box)) {
-	ext, _ := cmd.arg()
+	ext, _ := cmd.Arg()
 	name, err := c.view.Internal(mbox.Extern(ext))
 	c.b.mu.Lock()
 	bx := c.b.boxes[name]
@@ -626,7 +628,7 @@ func (c *stubConn) open(cmd *command) {
 		c.say("* OK [CLOSED] closed")
 		c.sel = ""
 	}
-	ext, _ := cmd.arg()
+	ext, _ := cmd.Arg()
 	name, _ := c.view.Internal(mbox.Extern(ext))
 	c.b.mu.Lock()
 	bx := c.b.boxes[name]
@@ -663,7 +665,7 @@ func (c *stubConn) idle(tag string) bool {
 }
 
 func (c *stubConn) append(cmd *command) {
-	ext, _ := cmd.arg()
+	ext, _ := cmd.Arg()
 	name, _ := c.view.Internal(mbox.Extern(ext))
 	c.b.mu.Lock()
 	defer c.b.mu.Unlock()
@@ -673,11 +675,11 @@ func (c *stubConn) append(cmd *command) {
 		return
 	}
 	var added []stubMessage
-	if at, ok := catenateAt(cmd.b, cmd.args); ok {
+	if at, ok := catenateAt(cmd.Data, cmd.args); ok {
 		body, bad := "", ""
-		for cmd.pos = at; !cmd.eat(')'); cmd.eat(' ') {
-			kind, _ := cmd.astring(false)
-			value, err := cmd.arg()
+		for cmd.Pos = at; !cmd.Accept(')'); cmd.Accept(' ') {
+			kind, _ := cmd.Astring(false)
+			value, err := cmd.Arg()
 			if err != nil {
 				c.say("%s BAD %v", cmd.tag, err)
 				return
@@ -693,17 +695,17 @@ func (c *stubConn) append(cmd *command) {
 		}
 		added = append(added, stubMessage{body: []byte(body)})
 	}
-	for cmd.eat(' ') {
+	for cmd.Accept(' ') {
 		var m stubMessage
-		if cmd.next() == '(' {
-			m.flags, _ = cmd.list()
-			cmd.eat(' ')
+		if cmd.Peek() == '(' {
+			m.flags, _ = cmd.List()
+			cmd.Accept(' ')
 		}
-		if cmd.next() == '"' {
-			m.date, _ = cmd.quoted()
-			cmd.eat(' ')
+		if cmd.Peek() == '"' {
+			m.date, _ = cmd.Quoted()
+			cmd.Accept(' ')
 		}
-		body, err := cmd.literal()
+		body, err := cmd.Literal()
 		if err != nil {
 			c.say("%s BAD %v", cmd.tag, err)
 			return
@@ -724,8 +726,8 @@ func (c *stubConn) append(cmd *command) {
 
 // set takes a set of messages.
 func (c *command) set() string {
-	c.eat(' ')
-	set, _ := c.astring(true)
+	c.Accept(' ')
+	set, _ := c.Astring(true)
 	return set
 }
 
@@ -758,7 +760,7 @@ func inSet(set string, uid uint32) bool {
 
 func (c *stubConn) fetch(cmd *command) {
 	set := cmd.set()
-	items := strings.ToUpper(string(cmd.rest()))
+	items := strings.ToUpper(string(cmd.Rest()))
 	var out bytes.Buffer
 	c.b.mu.Lock()
 	for i, m := range c.b.boxes[c.sel].list {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -45,7 +46,7 @@ type opened struct {
 // number handles a line that may change the number of messages; done means that it has been read. False as more ends
 // the pump.
 func (c *conn) number(head []byte, x *exchange) (done, more bool) {
-	word, rest := cutWord(head[len("* "):])
+	word, rest := imapwire.CutWord(head[len("* "):])
 	if strings.EqualFold(string(word), "VANISHED") {
 		return true, c.vanished(x)
 	}
@@ -53,7 +54,7 @@ func (c *conn) number(head []byte, x *exchange) (done, more bool) {
 	if err != nil {
 		return false, true
 	}
-	switch word, _ = cutWord(rest); strings.ToUpper(string(word)) {
+	switch word, _ = imapwire.CutWord(rest); strings.ToUpper(string(word)) {
 	case "EXISTS":
 		c.census.messages = n
 	case "EXPUNGE":
@@ -69,17 +70,17 @@ func (c *conn) number(head []byte, x *exchange) (done, more bool) {
 
 // vanished passes on a VANISHED line (RFC 7162 section 3.2.10).
 func (c *conn) vanished(x *exchange) bool {
-	line, err := c.in.takeResponse(maxTaken)
+	line, err := c.in.ReadResponse(maxTaken)
 	if err != nil {
 		c.lost(err, true)
 		return false
 	}
 	_, set, _ := bytes.Cut(bytes.TrimSpace(line[len("* "):]), []byte(" "))
-	if !hasPrefixFold(set, "(EARLIER)") {
+	if !imapwire.HasPrefixFold(set, "(EARLIER)") {
 		c.census.messages -= members(string(set))
 		var next []byte
 		if x != nil && x.removes {
-			if next, err = c.in.head(); err != nil {
+			if next, err = c.in.Head(); err != nil {
 				c.lost(err, true)
 				return false
 			}
@@ -187,9 +188,9 @@ func (c *conn) serves() bool {
 			saw := sight{asked: time.Now()}
 			so, err := s.srv.connect(s.srv.ctx, c.server, user, "")
 			if err == nil {
-				so.nc.SetDeadline(time.Now().Add(s.cfg.Limits.BackendReply))
-				_, err = so.examine(name)
-				so.nc.Close()
+				so.Net.SetDeadline(time.Now().Add(s.cfg.Limits.BackendReply))
+				_, err = so.Examine(name)
+				so.Net.Close()
 			}
 			saw.there = err == nil
 			return saw, nil

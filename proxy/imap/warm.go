@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -24,8 +25,6 @@ const (
 	// the most. Cyrus: groups are read at the login only, and alerts are told at the login or once in a process.
 	warmLives = 15
 	warmMost  = 5 * time.Minute
-	// greetsWithin is how soon a server greets that has room. Cyrus: at maxchild it accepts a connection and lets it wait.
-	greetsWithin = time.Second
 )
 
 // What a command may turn on for the rest of a connection: CONDSTORE and QRESYNC (RFC 7162 section 3.1) by any command
@@ -46,7 +45,7 @@ func leavesTraces(verb string, line []byte) bool {
 	for i, c := range line {
 		switch c | 0x20 {
 		case 'c', 'q', 'm':
-			if slices.ContainsFunc(lastingWords, func(word string) bool { return hasPrefixFold(line[i:], word) }) {
+			if slices.ContainsFunc(lastingWords, func(word string) bool { return imapwire.HasPrefixFold(line[i:], word) }) {
 				return true
 			}
 		}
@@ -75,7 +74,7 @@ type place struct {
 	gone  bool      // nobody will take it
 	timer *time.Timer
 	ready chan struct{} // closed when so is final
-	so    *signOn       // nil: the connection was of no use
+	so    *backendConn  // nil: the connection was of no use
 }
 
 // warmPool is the connections that wait for the next sessions of their users.
@@ -144,7 +143,7 @@ func (w *warmPool) reserve(c claim, login time.Time) *place {
 }
 
 // fill puts the connection into its place; nil says that it is of no use.
-func (w *warmPool) fill(p *place, so *signOn) {
+func (w *warmPool) fill(p *place, so *backendConn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	defer close(p.ready)
@@ -152,7 +151,7 @@ func (w *warmPool) fill(p *place, so *signOn) {
 	case so == nil:
 		w.drop(p, "lost")
 	case p.gone:
-		so.leave()
+		so.Logout()
 	default:
 		if p.so = so; !p.taken {
 			p.timer = time.AfterFunc(time.Until(p.end), func() {
@@ -166,7 +165,7 @@ func (w *warmPool) fill(p *place, so *signOn) {
 
 // take returns a connection for a session with a claim, nil if there is none. What is the user's and does not fit the claim
 // never will, and is closed. A connection that is just being tidied is waited for, which takes tidyWithin at most.
-func (w *warmPool) take(c claim) *signOn {
+func (w *warmPool) take(c claim) *backendConn {
 	w.mu.Lock()
 	var found *place
 	for _, p := range slices.Clone(w.places[c.inbox]) {
@@ -191,8 +190,8 @@ func (w *warmPool) take(c claim) *signOn {
 	}
 	<-found.ready
 	so := found.so
-	if so != nil && !so.in.silent() { // the server has hung up, or is about to
-		so.nc.Close()
+	if so != nil && !so.In.Quiet() { // the server has hung up, or is about to
+		so.Net.Close()
 		so = nil
 	}
 	if so == nil {
@@ -265,7 +264,7 @@ func (w *warmPool) drop(p *place, why string) {
 	w.remove(p)
 	w.metrics.cooled.WithLabelValues(why).Inc()
 	if p.so != nil {
-		p.so.leave()
+		p.so.Logout()
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/internal/backend"
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -100,14 +102,14 @@ func inWarmth(t *testing.T, test func(w *warmth)) {
 	})
 }
 
-func (w *warmth) signOn() *signOn {
+func (w *warmth) signOn() *backendConn {
 	w.t.Helper()
 	nc, err := w.set.Dial(w.t.Context(), "127.0.0.1", backend.IMAP)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	so := &signOn{nc: nc, in: newReader(nc)}
-	if _, err := so.in.appendLine(nil, 100); err != nil {
+	so := &backendConn{Conn: &imapclient.Conn{Net: nc, In: imapwire.NewReader(nc)}}
+	if _, err := so.In.AppendLine(nil, 100); err != nil {
 		w.t.Fatal(err)
 	}
 	return so
@@ -255,7 +257,7 @@ func TestWarmPool(t *testing.T) {
 		},
 		"who comes while it is tidied waits for it": func(w *warmth) {
 			p := w.reserve(anna, time.Now())
-			got := make(chan *signOn)
+			got := make(chan *backendConn)
 			go func() { got <- w.take(anna) }()
 			synctest.Wait()
 			so := w.signOn()
@@ -268,7 +270,7 @@ func TestWarmPool(t *testing.T) {
 		},
 		"who comes while it is tidied in vain": func(w *warmth) {
 			p := w.reserve(anna, time.Now())
-			got := make(chan *signOn)
+			got := make(chan *backendConn)
 			go func() { got <- w.take(anna) }()
 			synctest.Wait()
 			w.fill(p, nil)

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"time"
 
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -35,7 +37,7 @@ func (s *session) bequeath() {
 	switch {
 	case inbox.State != mbox.Active || c == nil || c.byUser || c.broken() != nil:
 		return
-	case s.traces || len(s.enabled) > 0 || !c.caps.has("UNSELECT"): // CLOSE would expunge
+	case s.traces || len(s.enabled) > 0 || !c.caps.Has("UNSELECT"): // CLOSE would expunge
 		s.srv.metrics.cooled.WithLabelValues("state").Inc()
 		return
 	case s.cfg.Backends.Settings(c.server).MaxConns > 0: // it might be the one that a delivery lacks
@@ -56,10 +58,10 @@ func (s *session) tidy(h *heir) {
 		s.deselect()
 		x := &exchange{quiet: true, stall: tidyWithin}
 		err := h.do(x, func(tag string) []byte { return []byte(tag + " UNSELECT\r\n") })
-		st, _, _ := condition(x.tagged)
-		clean = err == nil && st == statusOK
+		st, _, _ := imapwire.ParseStatus(x.tagged)
+		clean = err == nil && st == imapwire.OK
 	}
-	var so *signOn
+	var so *backendConn
 	if late.Stop() && clean {
 		s.pumps.Wait()
 		so = h.detach()
@@ -71,17 +73,17 @@ func (s *session) tidy(h *heir) {
 }
 
 // detach takes the connection away from its session; nil if that cannot be done.
-func (c *conn) detach() *signOn {
+func (c *conn) detach() *backendConn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.over() != nil || len(c.queue) > 0 || c.pumping || c.parked != 0 || len(c.in.buffered()) > 0 {
+	if c.over() != nil || len(c.queue) > 0 || c.pumping || c.parked != 0 || len(c.in.Buffered()) > 0 {
 		return nil
 	}
 	c.err = errors.New("kept for the next session")
-	c.in.wait, c.in.owner = nil, nil
+	c.in.OnWait, c.in.Owner = nil, nil
 	c.nc.SetDeadline(time.Time{})
-	return &signOn{texts: &c.s.srv.caps.texts, server: c.server, nc: c.nc, in: c.in, caps: c.caps, prefix: c.prefix, seq: c.seq,
-		began: c.login, groups: c.groups}
+	kept := &imapclient.Conn{Server: c.server, Net: c.nc, In: c.in, Caps: c.caps, TagPrefix: c.prefix, TagSeq: c.seq, Opened: c.login}
+	return &backendConn{Conn: kept, groups: c.groups}
 }
 
 // inherit gives a session that needs a connection to a server the one that has been kept for its user there, nil if there is
@@ -103,7 +105,7 @@ func (s *session) inherit(server mbox.Server) *conn {
 	if so == nil {
 		return nil
 	}
-	if hello == "" || !so.caps.has("ID") {
+	if hello == "" || !so.Caps.Has("ID") {
 		hello = "NOOP"
 	}
 	c := s.newConn(so)
@@ -130,7 +132,7 @@ func (c *conn) welcomed() bool {
 		return true
 	}
 	c.welcome = nil
-	if st, _, _ := condition(x.tagged); x.err != nil || st != statusOK {
+	if st, _, _ := imapwire.ParseStatus(x.tagged); x.err != nil || st != imapwire.OK {
 		c.s.srv.metrics.cooled.WithLabelValues("lost").Inc()
 		return false
 	}

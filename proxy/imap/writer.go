@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"murder/internal/imapwire"
 )
 
 // writer gathers what is sent to one peer, so that an answer is one packet, and holds no buffer
@@ -16,7 +18,7 @@ type writer struct {
 	after func() error // flushes dst itself (compression), if not nil
 	stall time.Duration
 	armed time.Time // when the deadline was last set
-	pool  *[chunk]byte
+	pool  *[imapwire.ChunkSize]byte
 	n     int
 	sent  bool // something is in dst that after has not flushed
 	err   error
@@ -38,22 +40,22 @@ func (w *writer) put(p []byte) error {
 		return w.err
 	}
 	w.total.Add(int64(len(p)))
-	if w.n == 0 && len(p) >= chunk/4 {
+	if w.n == 0 && len(p) >= imapwire.ChunkSize/4 {
 		w.send(p) // nothing to gather: no need to copy
 		return w.err
 	}
 	if w.pool == nil {
-		w.pool = chunks.Get().(*[chunk]byte)
+		w.pool = imapwire.GetChunk()
 	}
-	if w.n+len(p) > chunk {
+	if w.n+len(p) > imapwire.ChunkSize {
 		// Fill the buffer up first: a short packet ahead of a long one only costs.
 		k := copy(w.pool[w.n:], p)
 		w.n, p = w.n+k, p[k:]
 		w.send(w.pool[:w.n])
 		w.n = 0
-		for len(p) >= chunk {
-			w.send(p[:chunk])
-			p = p[chunk:]
+		for len(p) >= imapwire.ChunkSize {
+			w.send(p[:imapwire.ChunkSize])
+			p = p[imapwire.ChunkSize:]
 		}
 	}
 	w.n += copy(w.pool[w.n:], p)
@@ -73,7 +75,7 @@ func (w *writer) flush() error {
 	}
 	w.sent = false
 	if w.pool != nil {
-		chunks.Put(w.pool)
+		imapwire.PutChunk(w.pool)
 		w.pool = nil
 	}
 	return w.err

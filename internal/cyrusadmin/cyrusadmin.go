@@ -1,0 +1,124 @@
+// Package cyrusadmin runs administrative IMAP commands on a Cyrus backend and returns typed results.
+//
+// Mailboxes are given by their internal names. A refusal by the server is an *imapclient.StatusError.
+package cyrusadmin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
+	"murder/internal/mbox"
+)
+
+// ErrNotAdmin means that the connection's identity is not in the backend's admins.
+var ErrNotAdmin = errors.New("our identity is no administrator there")
+
+// Client runs commands on one connection, one at a time.
+type Client struct {
+	conn *imapclient.Conn
+	ns   mbox.Namespace
+}
+
+// New returns a client for a connection that acts as no other user. The caller closes the connection.
+func New(conn *imapclient.Conn, ns mbox.Namespace) *Client { return &Client{conn: conn, ns: ns} }
+
+// external returns a name as an administrator writes it.
+func (c *Client) external(name mbox.Name) (mbox.Extern, error) {
+	ext, ok := c.ns.View("", true, false).External(name)
+	if !ok {
+		return "", fmt.Errorf("mailbox %s has no name in IMAP", name)
+	}
+	return ext, nil
+}
+
+// CheckAdmin returns ErrNotAdmin unless the connection has administrator rights.
+func (c *Client) CheckAdmin(ctx context.Context) error {
+	untagged, err := c.conn.RunContext(ctx, "NAMESPACE")
+	if err != nil {
+		return err
+	}
+	for _, line := range untagged {
+		// Cyrus: an administrator has no personal namespace.
+		if kinds := imapclient.ParseNamespace([]byte(line)); len(kinds) == 3 && kinds[0] == "" {
+			return nil
+		}
+	}
+	return ErrNotAdmin
+}
+
+// Create creates a mailbox on the default partition.
+func (c *Client) Create(ctx context.Context, name mbox.Name) error {
+	ext, err := c.external(name)
+	if err != nil {
+		return err
+	}
+	_, err = c.conn.RunContext(ctx, "CREATE "+imapwire.Astring(string(ext)))
+	return err
+}
+
+// Presence is what a backend has under a name.
+type Presence uint8
+
+const (
+	Unknown     Presence = iota // returned with an error
+	Absent                      // not listed
+	Placeholder                 // listed only as a level above other mailboxes (RFC 9051 section 7.3.1)
+	Present
+)
+
+// Lookup reports whether the backend has a mailbox. It fails with ErrNotAdmin for other users, who do not see every
+// mailbox.
+func (c *Client) Lookup(ctx context.Context, name mbox.Name) (Presence, error) {
+	if err := c.CheckAdmin(ctx); err != nil {
+		return Unknown, err
+	}
+	ext, err := c.external(name)
+	if err != nil {
+		return Unknown, err
+	}
+	untagged, err := c.conn.RunContext(ctx, `LIST "" `+imapwire.Astring(string(ext)))
+	if err != nil {
+		return Unknown, err
+	}
+	wildcards := strings.ContainsAny(string(ext), "*%") // then the name also matches other mailboxes
+	for _, line := range untagged {
+		if _, other, ok := imapclient.ParseList([]byte(line), "LIST"); !strings.HasPrefix(line, "* LIST ") || wildcards && ok && other != ext {
+			continue
+		}
+		attributes, _, ok := strings.Cut(strings.ToLower(line), ")")
+		if !ok || strings.Contains(attributes, `\noselect`) || strings.Contains(attributes, `\nonexistent`) {
+			return Placeholder, nil
+		}
+		return Present, nil
+	}
+	return Absent, nil
+}
+
+// Space is the disk space of all partitions of a backend, in KiB.
+type Space struct{ Free, Total float64 }
+
+// spaceEntry is the server annotation in which Cyrus reports Space as "free;total".
+const spaceEntry = "/shared/vendor/cmu/cyrus-imapd/freespace/total"
+
+// FreeSpace returns the backend's disk space.
+func (c *Client) FreeSpace(ctx context.Context) (Space, error) {
+	untagged, err := c.conn.RunContext(ctx, `GETMETADATA "" `+spaceEntry)
+	if err != nil {
+		return Space{}, err
+	}
+	for _, line := range untagged {
+		_, value, _ := strings.Cut(line, spaceEntry)
+		free, total, _ := strings.Cut(strings.Trim(value, `" ()`), ";")
+		f, err1 := strconv.ParseFloat(free, 64)
+		t, err2 := strconv.ParseFloat(total, 64)
+		if err1 == nil && err2 == nil {
+			return Space{f, t}, nil
+		}
+	}
+	return Space{}, fmt.Errorf("%s does not report its free space", c.conn.Server)
+}
