@@ -23,6 +23,7 @@ import (
 	listening "murder/internal/listen"
 	"murder/internal/mbox"
 	"murder/internal/obs"
+	"murder/internal/placement"
 	"murder/mupdate"
 	"murder/proxy/imap"
 	"murder/proxy/login"
@@ -209,11 +210,11 @@ func (d *daemon) present() []mbox.Server {
 }
 
 // placement says where new users go.
-func (d *daemon) placement() imap.Placement {
+func (d *daemon) placement() placement.Config {
 	c := &d.cfg.IMAP
-	p := imap.Placement{Policy: imap.Policy(c.Placement), Servers: servers(c.PlaceOn), Weights: map[mbox.Server]int{}, FullAt: c.FullAt}
+	p := placement.Config{Policy: placement.Policy(c.Placement), Servers: servers(c.PlaceOn), Weights: map[mbox.Server]int{}, FullAt: c.FullAt}
 	for _, name := range slices.Sorted(maps.Keys(c.Place)) {
-		rule := imap.Rule{Domain: c.Place[name].Domain, Servers: servers(c.Place[name].On)}
+		rule := placement.Rule{Domain: c.Place[name].Domain, Servers: servers(c.Place[name].On)}
 		if match := c.Place[name].Match; match != "" {
 			rule.Match = regexp.MustCompile(match) // it has been tried when the file was read
 		}

@@ -18,6 +18,7 @@ import (
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/mbox"
+	"murder/internal/placement"
 )
 
 // Directory is the mailbox map as the frontend asks for it. *cluster.Node satisfies it.
@@ -81,7 +82,7 @@ type Config struct {
 	// Proxies are load balancers: connections from there begin with a PROXY header.
 	Proxies   []netip.Prefix
 	Limits    Limits
-	Placement Placement
+	Placement placement.Config
 	// Autocreate gives users without an INBOX one when they log in. Our identity must be an
 	// administrator of the backends.
 	Autocreate bool
@@ -127,9 +128,9 @@ func (c *Config) check() error {
 		c.Suppress[i] = strings.ToUpper(name)
 	}
 	if c.Placement.Policy == "" {
-		c.Placement.Policy = LeastMailboxes
+		c.Placement.Policy = placement.LeastMailboxes
 	}
-	if p := c.Placement.Policy; !slices.Contains(Policies, p) {
+	if p := c.Placement.Policy; !slices.Contains(placement.Policies, p) {
 		return fmt.Errorf("imap: unknown placement policy %q", p)
 	}
 	c.Limits.fill()

@@ -6,6 +6,7 @@ import (
 
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
+	"murder/internal/placement"
 )
 
 // create executes CREATE. The parent's backend gets the mailbox; where there is no parent, the
@@ -201,7 +202,7 @@ func (s *session) placesFor(name mbox.Name, want mbox.Server) ([]mbox.Server, er
 	switch {
 	case len(list) > 0:
 		return list, nil
-	case s.cfg.Placement.Policy == Explicit:
+	case s.cfg.Placement.Policy == placement.Explicit:
 		return nil, no("CANNOT", "Say on which server: CREATE name server")
 	}
 	return nil, s.srv.noPlace()

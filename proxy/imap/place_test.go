@@ -10,33 +10,34 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/mbox"
+	"murder/internal/placement"
 )
 
 func TestPlacement(t *testing.T) {
 	for _, test := range []struct {
-		place Placement
+		place placement.Config
 		want  map[mbox.Server][2]int // how often first of 200: from, to
 	}{
-		{Placement{Policy: LeastMailboxes}, map[mbox.Server][2]int{"b1": {200, 200}}},
-		{Placement{Policy: RoundRobin}, map[mbox.Server][2]int{"b1": {100, 100}}},
-		{Placement{Policy: Random}, map[mbox.Server][2]int{"b1": {50, 150}}},
-		{Placement{Policy: Weighted, Weights: map[mbox.Server]int{"b1": 9}}, map[mbox.Server][2]int{"b1": {150, 199}, "b2": {1, 50}}},
-		{Placement{Policy: Weighted, Weights: map[mbox.Server]int{"b1": 0}}, map[mbox.Server][2]int{"b2": {200, 200}}},
-		{Placement{Policy: FreeSpace}, map[mbox.Server][2]int{"b1": {200, 200}}},
-		{Placement{Policy: FreePercent}, map[mbox.Server][2]int{"b2": {200, 200}}},
-		{Placement{Policy: FreePercentRand}, map[mbox.Server][2]int{"b2": {150, 199}}},
-		{Placement{Policy: FreePercentDelta}, map[mbox.Server][2]int{"b1": {0, 20}, "b2": {180, 200}}},
-		{Placement{Policy: Random, FullAt: 80}, map[mbox.Server][2]int{"b2": {200, 200}}},
-		{Placement{Policy: Random, FullAt: 5}, map[mbox.Server][2]int{"b1": {50, 150}}}, // all are full
-		{Placement{Policy: FreePercent, Rules: []Rule{{Domain: "example.com", Servers: []mbox.Server{"b2"}}, {Match: regexp.MustCompile(`^user\.n`), Servers: []mbox.Server{"b1"}}}},
+		{placement.Config{Policy: placement.LeastMailboxes}, map[mbox.Server][2]int{"b1": {200, 200}}},
+		{placement.Config{Policy: placement.RoundRobin}, map[mbox.Server][2]int{"b1": {100, 100}}},
+		{placement.Config{Policy: placement.Random}, map[mbox.Server][2]int{"b1": {50, 150}}},
+		{placement.Config{Policy: placement.Weighted, Weights: map[mbox.Server]int{"b1": 9}}, map[mbox.Server][2]int{"b1": {150, 199}, "b2": {1, 50}}},
+		{placement.Config{Policy: placement.Weighted, Weights: map[mbox.Server]int{"b1": 0}}, map[mbox.Server][2]int{"b2": {200, 200}}},
+		{placement.Config{Policy: placement.FreeSpace}, map[mbox.Server][2]int{"b1": {200, 200}}},
+		{placement.Config{Policy: placement.FreePercent}, map[mbox.Server][2]int{"b2": {200, 200}}},
+		{placement.Config{Policy: placement.FreePercentRand}, map[mbox.Server][2]int{"b2": {150, 199}}},
+		{placement.Config{Policy: placement.FreePercentDelta}, map[mbox.Server][2]int{"b1": {0, 20}, "b2": {180, 200}}},
+		{placement.Config{Policy: placement.Random, FullAt: 80}, map[mbox.Server][2]int{"b2": {200, 200}}},
+		{placement.Config{Policy: placement.Random, FullAt: 5}, map[mbox.Server][2]int{"b1": {50, 150}}}, // all are full
+		{placement.Config{Policy: placement.FreePercent, Rules: []placement.Rule{{Domain: "example.com", Servers: []mbox.Server{"b2"}}, {Match: regexp.MustCompile(`^user\.n`), Servers: []mbox.Server{"b1"}}}},
 			map[mbox.Server][2]int{"b1": {200, 200}}},
-		{Placement{Policy: Explicit, Rules: []Rule{{Servers: []mbox.Server{"b1"}}}}, map[mbox.Server][2]int{"b1": {200, 200}}},
-		{Placement{Policy: Random, Accept: func(s mbox.Server) bool { return s != "b2" }}, map[mbox.Server][2]int{"b1": {200, 200}}},
-		{Placement{Servers: []mbox.Server{"b2"}}, map[mbox.Server][2]int{"b2": {200, 200}}},
+		{placement.Config{Policy: placement.Explicit, Rules: []placement.Rule{{Servers: []mbox.Server{"b1"}}}}, map[mbox.Server][2]int{"b1": {200, 200}}},
+		{placement.Config{Policy: placement.Random, Accept: func(s mbox.Server) bool { return s != "b2" }}, map[mbox.Server][2]int{"b1": {200, 200}}},
+		{placement.Config{Servers: []mbox.Server{"b2"}}, map[mbox.Server][2]int{"b2": {200, 200}}},
 	} {
 		r := newRig(t, func(c *Config) { c.Placement = test.place })
-		r.srv.place.learn("b1", space{free: 1000, total: 10000})
-		r.srv.place.learn("b2", space{free: 900, total: 1000})
+		r.srv.place.learn("b1", placement.Space{Free: 1000, Total: 10000})
+		r.srv.place.learn("b2", placement.Space{Free: 900, Total: 1000})
 		eventually(t, "the follower knows both", func() bool { return len(r.srv.follow.population()) == 2 })
 		count := map[mbox.Server]int{}
 		for range 200 {
@@ -52,9 +53,9 @@ func TestPlacement(t *testing.T) {
 
 // 44: a backend that drains gets no new users, however they are placed; one that is down neither.
 func TestDrainingGetsNobody(t *testing.T) {
-	for _, policy := range slices.DeleteFunc(slices.Clone(Policies), func(p Policy) bool { return p == Explicit }) {
+	for _, policy := range slices.DeleteFunc(slices.Clone(placement.Policies), func(p placement.Policy) bool { return p == placement.Explicit }) {
 		draining := func(server mbox.Server) bool { return server != "b2" }
-		r := newRig(t, func(c *Config) { c.Placement = Placement{Policy: policy, Accept: draining} })
+		r := newRig(t, func(c *Config) { c.Placement = placement.Config{Policy: policy, Accept: draining} })
 		d := r.login("A", "cyrus")
 		for i := range 20 {
 			d.send(fmt.Sprintf("x CREATE user/n%d", i))
@@ -69,7 +70,7 @@ func TestDrainingGetsNobody(t *testing.T) {
 		d.send("x CREATE user/other")
 		d.expect("x NO [UNAVAILABLE] ...")
 	}
-	r := newRig(t, func(c *Config) { c.Placement = Placement{Policy: RoundRobin} })
+	r := newRig(t, func(c *Config) { c.Placement = placement.Config{Policy: placement.RoundRobin} })
 	r.stubs["b1"].stop()
 	d := r.login("A", "cyrus")
 	for i := range 4 {
@@ -82,7 +83,7 @@ func TestDrainingGetsNobody(t *testing.T) {
 
 // Where only the administrator decides, he is asked to.
 func TestExplicitPlacement(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Placement.Policy = Explicit })
+	r := newRig(t, func(c *Config) { c.Placement.Policy = placement.Explicit })
 	d := r.login("A", "cyrus")
 	d.send("x CREATE user/new")
 	d.expect("x NO [CANNOT] Say on which server...")
@@ -94,11 +95,11 @@ func TestExplicitPlacement(t *testing.T) {
 
 // Free space comes from the backends by itself.
 func TestFreeSpace(t *testing.T) {
-	r := newRig(t, func(c *Config) { c.Placement.Policy = FreeSpace; c.ProbeInterval = 10 * time.Millisecond })
+	r := newRig(t, func(c *Config) { c.Placement.Policy = placement.FreeSpace; c.ProbeInterval = 10 * time.Millisecond })
 	r.stubs["b2"].mu.Lock()
 	r.stubs["b2"].free = "5000;9000"
 	r.stubs["b2"].mu.Unlock()
-	eventually(t, "free space is known", func() bool { return r.srv.place.of("b2") == space{5000, 9000} })
+	eventually(t, "free space is known", func() bool { return r.srv.place.of("b2") == placement.Space{Free: 5000, Total: 9000} })
 }
 
 // A new user gets one INBOX, wherever and however often he logs in, and an administrator none.

@@ -9,6 +9,7 @@ import (
 
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/internal/placement"
 )
 
 // probesAtOnce is how many backends are visited at a time: one that hangs keeps nobody from hearing of the others.
@@ -64,9 +65,9 @@ func (srv *Server) visit(ctx context.Context, server mbox.Server) bool {
 	defer context.AfterFunc(ctx, func() { so.Net.Close() })()
 	srv.caps.learn(server, so.Caps)
 	so.Net.SetDeadline(time.Now().Add(time.Second))
-	if srv.cfg.Placement.space() {
+	if srv.cfg.Placement.NeedsSpace() {
 		if s, err := cyrusadmin.New(so.Conn, srv.cfg.Namespace).FreeSpace(ctx); err == nil {
-			srv.place.learn(server, space{s.Free, s.Total})
+			srv.place.learn(server, placement.Space(s))
 		}
 	}
 	so.Run("LOGOUT")

@@ -10,11 +10,12 @@ import (
 
 	"murder/internal/backend"
 	"murder/internal/mbox"
+	"murder/internal/placement"
 )
 
 // probing is a rig that looks at its backends each minute. The first time b1 hangs at the login, b2 at the logout.
 var probing = rigOptions{config: []func(*Config){func(c *Config) {
-	c.Placement.Policy, c.ProbeInterval = FreeSpace, time.Minute
+	c.Placement.Policy, c.ProbeInterval = placement.FreeSpace, time.Minute
 }}, stubs: func(b *stub) {
 	b.free = "5000;9000"
 	b.fail(map[mbox.Server]string{"b1": "AUTHENTICATE", "b2": "LOGOUT"}[b.name], "hang")
@@ -25,7 +26,7 @@ func TestProbesSideBySide(t *testing.T) {
 	inVirtualTime(t, probing, func(t *testing.T, r *rig) {
 		takes(t, atOnce, atOnce, "to hear of the other", func() {
 			synctest.Wait()
-			if r.srv.caps.of("b2") == nil || r.srv.place.of("b2") != (space{5000, 9000}) {
+			if r.srv.caps.of("b2") == nil || r.srv.place.of("b2") != (placement.Space{Free: 5000, Total: 9000}) {
 				t.Error("one backend waits for another")
 			}
 		})

@@ -38,6 +38,8 @@ var rules = []struct {
 		why: "the IMAP client knows no session and no map, so that a coordinator can use it"},
 	{room: "murder/internal/cyrusadmin", forbid: []string{"murder/", "net", "os"}, allow: []string{"murder/internal/imapclient", "murder/internal/imapwire", "murder/internal/mbox"},
 		why: "administrative calls run on a connection that the caller has opened"},
+	{room: "murder/internal/placement", forbid: []string{"murder/", "github.com/", "net", "os"}, allow: []string{"murder/internal/mbox"},
+		why: "placement ranks the candidates that it is given, for frontends and coordinators alike"},
 	{room: "murder/internal/locate", forbid: []string{"murder/", "github.com/", "net", "os"}, allow: []string{"murder/internal/mbox"},
 		why: "a lookup reads the map; replies and metrics belong to the protocols"},
 	{room: "murder/cluster/outcome", forbid: []string{"murder/", "net", "github.com/"},
