@@ -9,14 +9,34 @@ import (
 	"testing"
 	"time"
 
+	"murder/fsm"
 	"murder/test/kit/harness"
 	"murder/test/kit/ledger"
 )
 
-// What the first release has stored opens whole: coordinators, a frontend, an agent and a backup. On the way its nodes
-// and today's make one cluster, whose copies are equal.
-func TestFromRelease(t *testing.T) {
-	p := programs{older: harness.Released(t), newer: harness.Build(t, newer)}
+// paced starts writers that leave CPU time to the other tests. TestEveryOrder writes at full speed.
+func paced(c *harness.Cluster) *ledger.Ledger {
+	l := ledger.Start(writers, c.Addrs("mupdate"), user, pass)
+	l.Pace(10 * time.Millisecond)
+	return l
+}
+
+// eachRelease runs a test with the programs of each release as the older ones.
+func eachRelease(t *testing.T, test func(*testing.T, harness.Release, programs)) {
+	t.Parallel()
+	for _, r := range harness.Releases {
+		t.Run(r.Commit, func(t *testing.T) {
+			t.Parallel()
+			test(t, r, programs{older: r.Programs(t), newer: harness.Build(t, newer)})
+		})
+	}
+}
+
+// One rolling upgrade under writes takes the coordinators, a frontend and an agent of a release to the newest cluster
+// version. The replicas of the mixed cluster are equal at every step. After finalization the release refuses to start.
+func TestFromRelease(t *testing.T) { eachRelease(t, fromRelease) }
+
+func fromRelease(t *testing.T, r harness.Release, p programs) {
 	c := p.start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
@@ -25,7 +45,7 @@ func TestFromRelease(t *testing.T) {
 	if err := c.Join(ctx, "a1", "agent", host, fmt.Sprintf("[mupdate]\nlisten = [%q]\n", host+":3905")); err != nil {
 		t.Fatal(err)
 	}
-	l := ledger.Start(writers, c.Addrs("mupdate"), user, pass)
+	l := paced(c)
 	defer l.Stop()
 	goOn(t, l, 200)
 
@@ -40,16 +60,30 @@ func TestFromRelease(t *testing.T) {
 		await(t, c, id, newer)
 		goOn(t, l, 40)
 		c.AwaitEqual(t)
+		if s := status(t, c); s.Version != r.ClusterVersion {
+			t.Fatalf("cluster version %d before finalization, want %d", s.Version, r.ClusterVersion)
+		}
+	}
+
+	murderctl(t, p, c, "cluster", "finalize", "--yes")
+	goOn(t, l, 40)
+	if s := status(t, c); s.Version != fsm.MaxVersion {
+		t.Fatalf("cluster version %d after finalization, want %d", s.Version, fsm.MaxVersion)
+	}
+	if r.ClusterVersion < fsm.MaxVersion {
+		c.AwaitEqual(t) // f1 has stored the new cluster version
+		mustNotStart(t, c, p, "f1")
 	}
 	settle(t, c, l)
 }
 
 // All nodes end with the release and start with today's programs. The release's murderctl then says of everything what it
 // said before. So do both of a backup.
-func TestReleasedData(t *testing.T) {
-	p := programs{older: harness.Released(t), newer: harness.Build(t, newer)}
+func TestReleasedData(t *testing.T) { eachRelease(t, releasedData) }
+
+func releasedData(t *testing.T, _ harness.Release, p programs) {
 	c := p.start(t)
-	l := ledger.Start(writers, c.Addrs("mupdate"), user, pass)
+	l := paced(c)
 	goOn(t, l, 300)
 	l.Stop()
 	c.AwaitEqual(t)
@@ -87,10 +121,11 @@ func TestReleasedData(t *testing.T) {
 
 // Until the new cluster version is final, the release opens what today's programs have written: its snapshots, the log
 // behind them, and a backup.
-func TestBackToRelease(t *testing.T) {
-	p := programs{older: harness.Released(t), newer: harness.Build(t, newer)}
+func TestBackToRelease(t *testing.T) { eachRelease(t, backToRelease) }
+
+func backToRelease(t *testing.T, _ harness.Release, p programs) {
 	c := p.start(t)
-	l := ledger.Start(writers, c.Addrs("mupdate"), user, pass)
+	l := paced(c)
 	defer l.Stop()
 	goOn(t, l, 100)
 	changeAll(t, c, p.newer)
@@ -112,14 +147,14 @@ func TestBackToRelease(t *testing.T) {
 	c.AwaitEqual(t)
 }
 
-// The authority of a cluster of the release has ended: its coordinators refuse each other as soon as they are started again.
+// The authority of a cluster of the first release has ended: its coordinators refuse each other as soon as they are started again.
 // With today's programs they find each other, nothing is lost, and the cluster gets a new authority.
 func TestReleaseWhoseAuthorityHasEnded(t *testing.T) {
+	t.Parallel()
 	clock := filepath.Join(t.TempDir(), "skew")
-	t.Setenv("MURDER_SKEW", clock)
-	p := programs{older: harness.Released(t), newer: harness.Build(t, newer, "skew")}
+	p := programs{older: harness.Releases[0].Programs(t), newer: harness.Build(t, newer, "skew"), env: []string{"MURDER_SKEW=" + clock}}
 	c := p.start(t)
-	l := ledger.Start(writers, c.Addrs("mupdate"), user, pass)
+	l := paced(c)
 	goOn(t, l, 100)
 	l.Stop()
 	c.AwaitEqual(t)

@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -38,7 +39,10 @@ const (
 func TestMain(m *testing.M) { harness.Main(m) }
 
 // programs are the directories of both versions.
-type programs struct{ older, newer string }
+type programs struct {
+	older, newer string
+	env          []string // of all nodes
+}
 
 func build(t *testing.T) programs {
 	return programs{older: harness.Build(t, older, "previous"), newer: harness.Build(t, newer)}
@@ -47,7 +51,7 @@ func build(t *testing.T) programs {
 // start starts a cluster of the version before. Snapshots are taken all the time and hardly any log is
 // kept, so that a node that was away gets its copy from a snapshot of whoever leads.
 func (p programs) start(t *testing.T) *harness.Cluster {
-	return harness.Start(t, harness.Options{Bin: p.older, Args: []string{"--demo-backends", "0",
+	return harness.Start(t, harness.Options{Bin: p.older, Env: p.env, Args: []string{"--demo-backends", "0",
 		"--set", "cluster.auto_finalize=never", "--set", "log.level=debug", "--set", "cluster.snapshot_interval=200ms",
 		"--set", "cluster.snapshot_threshold=32", "--set", fmt.Sprint("cluster.trailing_logs=", trailing)}})
 }
@@ -59,13 +63,14 @@ var orders = []string{"c1 f1 c2 c3", "c1 c3 f1 c2", "f1 c2 c1 c3", "c2 c3 c1 f1"
 // from one node of the new version to all, one of them is killed: in turn each, and the leader. A short run
 // goes through every order once, three times up and three times down; a long one both ways.
 func TestEveryOrder(t *testing.T) {
+	t.Parallel()
 	p := build(t)
 	c := p.start(t)
 	l := ledger.Start(writers, c.Addrs("mupdate"), user, pass)
 	defer l.Stop()
 	goOn(t, l, 50)
 	rounds := orders
-	if os.Getenv("MURDER_CHAOS") != "" { // each that went up goes down, and the other way round
+	if harness.IsLong() { // each that went up goes down, and the other way round
 		rounds = append(append(append([]string{}, orders...), orders[1:]...), orders[0])
 	}
 	var crossed [2]int // snapshots that a first node of the new version got from the old ones, and the reverse
@@ -182,6 +187,7 @@ func changeAll(t *testing.T, c *harness.Cluster, version string) {
 // One command upgrades everything. It stops when a node does not come back, and goes on when it is given
 // again. After the end is declared, the version before cannot take part any more.
 func TestCommand(t *testing.T) {
+	t.Parallel()
 	p := build(t)
 	c := p.start(t)
 	l := ledger.Start(writers, c.Addrs("mupdate"), user, pass)
@@ -250,28 +256,34 @@ func TestCommand(t *testing.T) {
 		}
 	}
 	for _, id := range []string{broken, "f1"} {
-		if err := c.Stop(id); err != nil {
-			t.Fatal(err)
-		}
-		c.Use(id, p.older)
-		if err := c.Launch(id); err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
-		code, err := c.Ended(ctx, id)
-		cancel()
-		if err != nil || code != tooOld {
-			t.Errorf("%s with the version before: exit %d, %v", id, code, err)
-		}
-		c.Use(id, p.newer)
-		if err := c.Start(id); err != nil {
-			t.Fatal(err)
-		}
+		mustNotStart(t, c, p, id)
 	}
 	if out := c.Logs(1 << 20); !strings.Contains(out, "install that version or a newer one") {
 		t.Error("nobody says what to do")
 	}
 	settle(t, c, l)
+}
+
+// mustNotStart restarts a node of a finalized cluster with the older programs, which must exit, and then with the newer.
+func mustNotStart(t *testing.T, c *harness.Cluster, p programs, id string) {
+	t.Helper()
+	if err := c.Stop(id); err != nil {
+		t.Fatal(err)
+	}
+	c.Use(id, p.older)
+	if err := c.Launch(id); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	code, err := c.Ended(ctx, id)
+	cancel()
+	if err != nil || code != tooOld {
+		t.Errorf("%s with the version before: exit %d, %v", id, code, err)
+	}
+	c.Use(id, p.newer)
+	if err := c.Start(id); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // operator is who restarts the nodes: --exec leaves a file, and the test does the work.
@@ -402,6 +414,8 @@ func goOn(t *testing.T, l *ledger.Ledger, writes int) {
 	l.GoOn(t, writes, patience)
 }
 
+var ledgerName = regexp.MustCompile(`user\.w\d+\.n\d+`)
+
 // settle ends the writers: nothing that was acknowledged is lost, all copies are equal, and at no time
 // were writes refused.
 func settle(t *testing.T, c *harness.Cluster, l *ledger.Ledger) {
@@ -422,6 +436,10 @@ func settle(t *testing.T, c *harness.Cluster, l *ledger.Ledger) {
 	for _, addr := range c.Addrs("mupdate") {
 		if err := l.Check(t.Context(), addr); err != nil {
 			t.Error(err)
+			if name := ledgerName.FindString(err.Error()); name != "" {
+				out, err := c.Murderctl(t.Context(), "c1", "mailbox", "history", name, "-o", "json")
+				t.Logf("history of %s: %s %v", name, out, err)
+			}
 		}
 	}
 	c.AwaitEqual(t)

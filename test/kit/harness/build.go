@@ -1,102 +1,181 @@
 package harness
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
+
+	"murder/test/kit/parallel"
 )
 
-var build struct {
-	once sync.Once
-	dir  string
-	err  error
+// Releases are the released commits, oldest first. Every later version must open what they stored and keep what they offered.
+var Releases = []Release{{"a6fdcfc", 2}, {"88a2aeb", 3}}
+
+// Release is a released commit and the newest cluster version that it supports.
+type Release struct {
+	Commit         string
+	ClusterVersion uint32
 }
 
-// Main runs a package's tests and removes what the harness has built for them.
-func Main(m *testing.M) { Exit(m.Run()) }
+// Latest returns the newest release.
+func Latest() Release { return Releases[len(Releases)-1] }
+
+// builds has one directory of programs per variant, below bin/ of the checkout. All test packages and later runs share
+// them: go build does not link a program that is up to date.
+var builds struct {
+	sync.Mutex
+	root      string
+	temporary bool             // the checkout is read-only, so root is removed at the end
+	done      map[string]error // by variant
+}
+
+// Main runs a package's tests, two per CPU at a time, and removes the harness's temporary files.
+func Main(m *testing.M) {
+	parallel.PerCPU(2)
+	Exit(m.Run())
+}
 
 // Exit is the end of a TestMain that has more to do than Main.
 func Exit(code int) {
-	if build.dir != "" && os.Getenv("MURDER_BIN") == "" {
-		os.RemoveAll(build.dir)
-	}
-	if release.dir != "" {
-		os.RemoveAll(release.dir)
+	if builds.temporary {
+		os.RemoveAll(builds.root)
 	}
 	os.Exit(code)
 }
 
-// Build builds the programs into a directory of the test, with a version and further build tags.
+// Binaries returns the directory with murderd and murderctl: $MURDER_BIN, or a build of this tree.
+func Binaries() (string, error) {
+	if dir := os.Getenv("MURDER_BIN"); dir != "" {
+		return filepath.Abs(dir)
+	}
+	return buildOnce("current", func(dir string) error { return compile("", dir, "") })
+}
+
+// Build returns the directory with a build of this tree that has the given version and additional build tags.
 func Build(t testing.TB, version string, tags ...string) string {
 	t.Helper()
-	dir := t.TempDir()
-	cmd := exec.Command("go", "build", "-tags", strings.Join(append([]string{"hashicorpmetrics"}, tags...), ","),
-		"-ldflags", "-X main.version="+version, "-o", dir, "murder/cmd/murderd", "murder/cmd/murderctl")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("building version %s: %v\n%s", version, err, out)
+	dir, err := buildOnce(strings.Join(append([]string{version}, tags...), "-"), func(dir string) error {
+		return compile("", dir, version, tags...)
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 	return dir
 }
 
-// released is the commit whose programs count as the first release: what they stored and offered holds for ever.
-const released = "a6fdcfc"
-
-var release struct {
-	once sync.Once
-	dir  string
-	err  error
+// Programs returns the directory with the release's programs, built from the Git history. Tests can move their clocks
+// (cluster/clock_skew.go).
+func (r Release) Programs(t testing.TB) string {
+	t.Helper()
+	top := r.Require(t)
+	dir, err := buildOnce(r.Commit, func(dir string) error {
+		complete := filepath.Join(dir, "complete")
+		if _, err := os.Stat(complete); err == nil {
+			return nil // a commit never changes
+		}
+		tree, err := os.MkdirTemp("", "murder-release")
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(tree)
+		if out, err := exec.Command("sh", "-c", `git -C "$1" archive "$2" | tar -x -C "$3"`, "sh", top, r.Commit, tree).CombinedOutput(); err != nil {
+			return fmt.Errorf("%w\n%s", err, out)
+		}
+		if err := compile(tree, dir, r.Commit, "skew"); err != nil {
+			return err
+		}
+		return os.WriteFile(complete, nil, 0o644)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
 }
 
-// Released returns the directory with the programs of the first release, built from the history of this tree at the first
-// call. Their clocks can be moved (cluster/clock_skew.go).
-func Released(t testing.TB) string {
+// Require skips the test unless the Git history has the release. It returns the root of the checkout.
+func (r Release) Require(t testing.TB) string {
 	t.Helper()
 	top, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err == nil {
-		err = exec.Command("git", "cat-file", "-e", released).Run()
+		err = exec.Command("git", "cat-file", "-e", r.Commit).Run()
 	}
 	if err != nil {
-		t.Skipf("commit %s is not here, for this is no clone, or a shallow one: git fetch --unshallow", released)
+		t.Skipf("commit %s is missing: this is not a Git clone, or a shallow one (git fetch --unshallow)", r.Commit)
 	}
-	release.once.Do(func() {
-		if release.dir, release.err = os.MkdirTemp("", "murder-release"); release.err != nil {
-			return
-		}
-		cmd := exec.Command("sh", "-c", `mkdir "$3/tree" && git -C "$1" archive "$2" | tar -x -C "$3/tree" && cd "$3/tree" &&
-			go build -tags hashicorpmetrics,skew -ldflags "-X main.version=$2" -o "$3" ./cmd/murderd ./cmd/murderctl`,
-			"sh", strings.TrimSpace(string(top)), released, release.dir)
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false -trimpath")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			release.err = fmt.Errorf("building the release: %w\n%s", err, out)
-		}
-	})
-	if release.err != nil {
-		t.Fatal(release.err)
-	}
-	return release.dir
+	return strings.TrimSpace(string(top))
 }
 
-// Binaries returns the directory with murderd and murderctl: $MURDER_BIN, or a fresh build, made at
-// the first call.
-func Binaries() (string, error) {
-	build.once.Do(func() {
-		if build.dir = os.Getenv("MURDER_BIN"); build.dir != "" {
-			build.dir, build.err = filepath.Abs(build.dir)
-			return
+// buildOnce fills the directory of a variant at the first call in this process. Other processes wait meanwhile.
+func buildOnce(variant string, fill func(dir string) error) (string, error) {
+	builds.Lock()
+	defer builds.Unlock()
+	if builds.done == nil {
+		if err := chooseRoot(); err != nil {
+			return "", err
 		}
-		if build.dir, build.err = os.MkdirTemp("", "murder"); build.err != nil {
-			return
+		builds.done = map[string]error{}
+	}
+	dir := filepath.Join(builds.root, variant)
+	err, done := builds.done[variant]
+	if !done {
+		if err = locked(dir, fill); err != nil {
+			err = fmt.Errorf("building the programs (%s): %w", variant, err)
 		}
-		cmd := exec.Command("go", "build", "-o", build.dir, "murder/cmd/murderd", "murder/cmd/murderctl")
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			build.err = fmt.Errorf("building the programs: %w\n%s", err, out)
+		builds.done[variant] = err
+	}
+	return dir, err
+}
+
+func chooseRoot() error {
+	mod, err := exec.Command("go", "env", "GOMOD").Output()
+	if err != nil {
+		return fmt.Errorf("go env GOMOD: %w", err)
+	}
+	// One per user, because some suites run as root.
+	builds.root = filepath.Join(filepath.Dir(strings.TrimSpace(string(mod))), "bin", fmt.Sprint("test-", os.Geteuid()))
+	if os.MkdirAll(builds.root, 0o755) != nil {
+		builds.root, err = os.MkdirTemp("", "murder")
+		builds.temporary = err == nil
+	}
+	return err
+}
+
+func locked(dir string, do func(dir string) error) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	lock, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	for {
+		if err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err == nil {
+			return do(dir)
+		} else if !errors.Is(err, syscall.EINTR) {
+			return fmt.Errorf("locking %s: %w", dir, err)
 		}
-	})
-	return build.dir, build.err
+	}
+}
+
+// compile builds the programs of a source tree ("" for this one). It uses the Makefile's flags: with any others Go would
+// compile all dependencies again.
+func compile(tree, dir, version string, tags ...string) error {
+	ldflags := "-s -w"
+	if version != "" {
+		ldflags += " -X main.version=" + version
+	}
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-tags", strings.Join(append([]string{"hashicorpmetrics"}, tags...), ","),
+		"-ldflags", ldflags, "-o", dir, "murder/cmd/murderd", "murder/cmd/murderctl")
+	cmd.Dir, cmd.Env = tree, append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, out)
+	}
+	return nil
 }

@@ -32,6 +32,7 @@ type Options struct {
 	Frontends    int           // default 1
 	Args         []string      // further flags of `murderd dev`
 	Bin          string        // directory of the programs; default: Binaries
+	Env          []string      // additional environment of all nodes
 }
 
 // Cluster is a running `murderd dev`.
@@ -41,6 +42,7 @@ type Cluster struct {
 	Spawn func(id string, cmd *exec.Cmd) error
 
 	bin     string
+	environ []string
 	bins    map[string]string // of nodes that run another program than bin
 	dev     *process
 	env     map[string]string
@@ -83,7 +85,7 @@ func New(o Options) (_ *Cluster, err error) {
 			return nil, err
 		}
 	}
-	c := &Cluster{bin: bin, bins: map[string]string{}, nodes: map[string]*process{}, release: func() {}}
+	c := &Cluster{bin: bin, environ: o.Env, bins: map[string]string{}, nodes: map[string]*process{}, release: func() {}}
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("%w\n%s", err, c.Logs(30))
@@ -101,16 +103,12 @@ func New(o Options) (_ *Cluster, err error) {
 	}
 	args := []string{"dev", "--dir", c.Dir, "--coordinators", strconv.Itoa(o.Coordinators), "--frontends", strconv.Itoa(o.Frontends)}
 	if o.Net == nil {
-		o.Net, err = loopback.Claim()
-		if err == nil {
-			c.release = func() { o.Net.Release() }
-		} else if !errors.Is(err, loopback.ErrOneAddress) {
+		if o.Net, err = loopback.ClaimOrWait(); err != nil {
 			return nil, err
 		}
+		c.release = func() { o.Net.Release() }
 	}
-	if o.Net != nil {
-		args = append(args, "--net", o.Net.Prefix())
-	}
+	args = append(args, "--net", o.Net.Prefix())
 	if c.dev, err = c.run("dev", append(args, o.Args...)...); err != nil {
 		return nil, err
 	}
@@ -142,6 +140,7 @@ func (c *Cluster) run(name string, args ...string) (*process, error) {
 		bin = b
 	}
 	cmd := exec.Command(filepath.Join(bin, "murderd"), args...)
+	cmd.Env = append(os.Environ(), c.environ...)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = ChildAttr()
 	start := cmd.Start

@@ -2,7 +2,6 @@ package harness
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -23,15 +22,12 @@ func Tour(ctx context.Context) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	args := []string{"dev", "--dir", dir, "--tour", "--once"}
-	net, err := loopback.Claim()
-	if err == nil {
-		defer net.Release()
-		args = append(args, "--net", net.Prefix())
-	} else if !errors.Is(err, loopback.ErrOneAddress) {
+	net, err := loopback.ClaimOrWait()
+	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, filepath.Join(bin, "murderd"), args...)
+	defer net.Release()
+	cmd := exec.CommandContext(ctx, filepath.Join(bin, "murderd"), "dev", "--dir", dir, "--tour", "--once", "--net", net.Prefix())
 	cmd.SysProcAttr = ChildAttr()
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = stopTimeout

@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime"
+	"syscall"
+	"time"
 )
 
 // lockPort is held on host 254 of a net for as long as it is claimed.
@@ -38,6 +40,24 @@ func Claim() (*Net, error) {
 		last = err
 	}
 	return nil, fmt.Errorf("claiming a loopback net: %w", last)
+}
+
+// ClaimOrWait is Claim, but where the system has only 127.0.0.1 it waits until no other test uses that address.
+func ClaimOrWait() (*Net, error) {
+	n, err := Claim()
+	if !errors.Is(err, ErrOneAddress) {
+		return n, err
+	}
+	for {
+		lock, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", lockPort))
+		if err == nil {
+			return &Net{prefix: "127.91.1", lock: lock}, nil // murderd dev finds that it is not routed, and uses 127.0.0.1
+		}
+		if !errors.Is(err, syscall.EADDRINUSE) {
+			return nil, fmt.Errorf("claiming 127.0.0.1: %w", err)
+		}
+		<-time.After(100 * time.Millisecond) // a port does not signal that it is free
+	}
 }
 
 // Prefix is the first three parts of every address, "127.104.7".
