@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -123,6 +124,9 @@ GET /v1/history/{name}
 GET /v1/list
 GET /v1/mailboxes
 GET /v1/mailboxes/{name}
+GET /v1/migration
+GET /v1/migration/differences
+POST /v1/migration/{do}
 POST /v1/mupdate/allow-shrink
 GET /v1/recipients/{addr}
 POST /v1/repair
@@ -130,7 +134,9 @@ GET /v1/reservations
 POST /v1/restore
 GET /v1/sessions
 DELETE /v1/sessions/{id}
-GET /v1/status`, "\n")
+GET /v1/status
+POST /v1/users/forget
+POST /v1/users/test`, "\n")
 
 // routes are the requests that a listener knows: of others it says that there is no such request. A frontend refuses what
 // would change the cluster.
@@ -141,7 +147,7 @@ func routes(t *testing.T, c *harness.Cluster) []string {
 		client := clientOf(listener.network, listener.addr)
 		for _, request := range requests {
 			method, path, _ := strings.Cut(request, " ")
-			resp := ask(t, client, method, path)
+			resp := ask(t, client, method, path, "")
 			known := resp.StatusCode != http.StatusNotFound
 			if !known { // a mailbox may be missing, too
 				said, err := io.ReadAll(resp.Body)
@@ -165,9 +171,9 @@ func clientOf(network, addr string) *http.Client {
 	}}}
 }
 
-func ask(t *testing.T, client *http.Client, method, path string) *http.Response {
+func ask(t *testing.T, client *http.Client, method, path, body string) *http.Response {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), method, "http://murder"+path, http.NoBody)
+	req, err := http.NewRequestWithContext(t.Context(), method, "http://murder"+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,14 +191,24 @@ func answers(t *testing.T, c *harness.Cluster) []string {
 	var lines []string
 	for _, path := range strings.Fields(`/livez /readyz /healthz/cluster /v1/backends /v1/cluster/tokens /v1/conflicts /v1/details/` + settled + ` /v1/details/` + deleted +
 		` /v1/details/` + begun + ` /v1/details/` + moving + ` /v1/digest /v1/findings /v1/history/` + settled + ` /v1/list /v1/mailboxes /v1/mailboxes/` + settled + ` /v1/mailboxes/user.nobody
-		/v1/recipients/u1 /v1/reservations /v1/sessions /v1/status`) {
-		resp := ask(t, client, http.MethodGet, path)
+		/v1/mailboxes/` + moving + ` /v1/migration /v1/recipients/u1 /v1/reservations /v1/sessions /v1/status`) {
+		resp := ask(t, client, http.MethodGet, path, "")
 		defer resp.Body.Close()
 		kind := path
 		for _, name := range []string{settled, deleted, begun, moving, "user.nobody", "u1"} {
 			kind = strings.Replace(kind, "/"+name, "/{name}", 1)
 		}
 		lines = append(lines, decode(t, "answer "+kind, resp.Body)...)
+	}
+	coordinator := clientOf("unix", c.Env("C1_ADMIN"))
+	for path, body := range map[string]string{
+		"/v1/cluster/finalize": "{}",
+		"/v1/cluster/tokens":   `{"role":"frontend"}`,
+		"/v1/repair":           `{"do":"resolve","name":"` + settled + `","holder":"two.example.org"}`, // only the plan
+	} {
+		resp := ask(t, coordinator, http.MethodPost, path, body)
+		lines = append(lines, decode(t, "answer POST "+path, resp.Body)...)
+		resp.Body.Close()
 	}
 	return lines
 }
@@ -201,10 +217,13 @@ func answers(t *testing.T, c *harness.Cluster) []string {
 func outputs(t *testing.T, c *harness.Cluster) []string {
 	t.Helper()
 	var lines []string
-	backup := filepath.Join(t.TempDir(), "map")
+	backup, users := filepath.Join(t.TempDir(), "map"), filepath.Join(t.TempDir(), "users")
+	if err := os.WriteFile(users, []byte("anna:{PLAIN}secret:@admin\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for _, command := range []string{"cluster token create --role frontend", "backend list", "backend status", "cluster health", "cluster status", "cluster token list",
 		"cluster verify", "mailbox conflicts", "mailbox history " + settled, "mailbox list", "mailbox reservations", "mailbox show " + settled,
-		"mailbox show " + deleted, "mailbox show " + begun, "node status", "session list", "doctor", "backup save " + backup, "backup inspect " + backup, "backup verify " + backup, "mailbox resolve " + settled + " --holder two.example.org --yes"} {
+		"mailbox show " + deleted, "mailbox show " + begun, "node status", "session list", "user list -f " + users, "doctor", "backup save " + backup, "backup inspect " + backup, "backup verify " + backup, "mailbox resolve " + settled + " --holder two.example.org --yes"} {
 		node := "f1"
 		if strings.HasPrefix(command, "cluster token create") { // which a frontend may not do
 			node = "c1"
@@ -213,7 +232,7 @@ func outputs(t *testing.T, c *harness.Cluster) []string {
 		if err != nil && len(out) == 0 { // doctor has something to say
 			t.Fatal(err)
 		}
-		kind := regexp.MustCompile(` (user\.|/|--).*`).ReplaceAllString(command, "")
+		kind := regexp.MustCompile(` (user\.|/|-).*`).ReplaceAllString(command, "")
 		lines = append(lines, decode(t, "output "+kind, bytes.NewReader(out))...)
 	}
 	return lines

@@ -24,12 +24,17 @@ func commands(t *testing.T, bin string) []string {
 	for _, program := range []string{"murderctl", "murderd"} {
 		lines = append(lines, command(t, bin, program, nil)...)
 	}
+	for _, hidden := range []string{"config reference", "imap-verbs", "metrics-reference"} {
+		if run(t, bin, "murderd", strings.Fields(hidden)...) != "" {
+			lines = append(lines, "command murderd "+hidden)
+		}
+	}
 	return lines
 }
 
 var (
 	subcommand = regexp.MustCompile(`(?m)^  ([a-z-]+) +\S`)
-	option     = regexp.MustCompile(`(?m)^ +(?:-\w, )?(--[a-z-]+)( \w+)?(?:  .*?(\(default .*\))?)?$`)
+	option     = regexp.MustCompile(`(?m)^ +(?:-\w, )?(--[a-z-]+)( \S+)?(?:  .*?(\(default .*\))?)?$`)
 	optional   = regexp.MustCompile(`\[[^\]]*\]\S*`)
 )
 
@@ -42,6 +47,12 @@ func command(t *testing.T, bin, program string, path []string) []string {
 	_, usage, _ := strings.Cut(help, "Usage:\n")
 	usage, _, _ = strings.Cut(usage, "\n")
 	lines := []string{"command " + strings.Join(strings.Fields(optional.ReplaceAllString(usage, "")), " ")}
+	if _, aliases, ok := strings.Cut(help, "\nAliases:\n"); ok {
+		aliases, _, _ = strings.Cut(aliases, "\n")
+		for _, alias := range strings.Split(aliases, ",")[1:] {
+			lines = append(lines, "alias "+name+alias)
+		}
+	}
 	_, flags, _ := strings.Cut(help, "\nFlags:\n")
 	flags, _, _ = strings.Cut(flags, "\n\n")
 	for _, f := range option.FindAllStringSubmatch(flags, -1) {

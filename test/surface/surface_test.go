@@ -22,6 +22,8 @@ var (
 // versions says which version brought which key of the configuration (murderd config check --for).
 const versions = "../../internal/config/versions.txt"
 
+func TestMain(m *testing.M) { harness.Main(m) }
+
 func TestNothingIsGone(t *testing.T) {
 	bin, err := harness.Binaries()
 	if err != nil {
