@@ -98,7 +98,7 @@ func (b *backendOf) check(what string, get func(string) mbox.Entry) {
 func TestMigrationAtRandom(t *testing.T) {
 	t.Parallel()
 	seeds := []uint64{1, 2}
-	if os.Getenv("MURDER_CHAOS") != "" {
+	if os.Getenv("MURDER_LONG") != "" {
 		seeds = []uint64{uint64(time.Now().UnixNano())}
 	}
 	for _, seed := range seeds {

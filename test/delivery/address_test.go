@@ -12,6 +12,7 @@ import (
 
 // Addresses of a site with domains, "/" between levels, forgiving names and somebody who gets the rest.
 func TestAddresses(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, options{
 		unix: true,
 		conf: map[string][]string{"": {"virtdomains: userid", "defaultdomain: def.test", "lmtp_fuzzy_mailbox_match: yes", "postuser: bb",
@@ -65,6 +66,7 @@ func TestAddresses(t *testing.T) {
 
 // Where "." separates levels a user may have one in his name all the same, and a folder is open to everybody by either of two names.
 func TestAddressesWithDots(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, options{conf: map[string][]string{"": {"postuser: bb"}}, flags: []string{"--set", "lmtp.postuser=bb"}})
 	w.admin(t, w.be1, "CREATE user.john^doe", "CREATE user.john^doe.work", "SETACL user.john^doe.work anyone p", "CREATE tickets", "SETACL tickets anonymous p")
 	frontend := dialMTA(t, "tcp", w.cluster.Addr("f2", "lmtp"))

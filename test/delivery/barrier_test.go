@@ -21,6 +21,7 @@ import (
 // A mailbox is made through one node, and mail for it comes to another at once: it must not bounce.
 // Without a majority nobody new can be known, and that is no reason to bounce either.
 func TestMailForNewMailboxes(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Frontends: 2, Args: []string{"--demo-backends", "0", "--user", "unheard:" + password}})
 	w := writer(t, c, "c1")
 	m := dialMTA(t, "tcp", c.Addr("f2", "lmtp"))

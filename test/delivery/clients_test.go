@@ -47,6 +47,7 @@ else:
 
 // Programs that people fetch their mail with, each in its turn.
 func TestPOP3Clients(t *testing.T) {
+	t.Parallel()
 	cyrus.Require(t, "python3", "curl", "fetchmail", "mpop", "getmail")
 	w := newWorld(t, options{flags: []string{"--user", "erin:" + password}})
 	addr := w.cluster.Addr("f1", "pop3")
@@ -245,6 +246,7 @@ func askPOP3(t *testing.T, p *textproto.Conn, line string) string {
 
 // Programs that people edit their scripts with.
 func TestSieveClients(t *testing.T) {
+	t.Parallel()
 	cyrus.Require(t, "sieveshell", "sieve-connect")
 	w := newWorld(t, options{})
 	host, port := hostPort(t, w.cluster.Addr("f1", "sieve"))

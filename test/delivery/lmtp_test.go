@@ -17,6 +17,7 @@ import (
 
 // What an MTA says to us, and what Cyrus makes of it.
 func TestLMTP(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, options{
 		conf: map[string][]string{
 			"":    {"lmtp_downcase_rcpt: yes", "postuser: bb", "lmtp_over_quota_perm_failure: no"},

@@ -22,6 +22,7 @@ import (
 // not the user's fault, and the operator hears of it. Neither does the second frontend, which takes the first for a
 // backend, go round.
 func TestNoLoop(t *testing.T) {
+	t.Parallel()
 	for name, foreseen := range map[string]bool{"by address": false, "by name": true} {
 		t.Run(name, func(t *testing.T) { noLoop(t, foreseen) })
 	}

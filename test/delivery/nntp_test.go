@@ -110,6 +110,7 @@ func (r *reader) say(text, want string) {
 
 // Newsgroups on two backends with Cyrus's own nntpd, through the frontend.
 func TestNews(t *testing.T) {
+	t.Parallel()
 	cyrus.Require(t, "python3")
 	tester(t, "nntpd")
 	// Cyrus: parse_groups reads on in freed memory, and goes round there for ever if what it finds may be a newsgroup.

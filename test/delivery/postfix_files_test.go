@@ -13,6 +13,7 @@ import (
 
 // Postfix has every parameter that its example files name. It says so only when it is asked.
 func TestPostfixParameters(t *testing.T) {
+	t.Parallel()
 	cyrus.Require(t, "postconf")
 	warnings := func(extra string) string {
 		dir := t.TempDir()

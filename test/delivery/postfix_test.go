@@ -161,6 +161,7 @@ func (p *postfix) awaitEmpty() {
 
 // The programs that bring the mail, with the configurations that deploy shows.
 func TestMTAs(t *testing.T) {
+	t.Parallel()
 	var trusted []string
 	for _, be := range []string{"be1", "be2"} {
 		trusted = append(trusted, "--set", fmt.Sprintf(`f2/backends.servers."%s.rig.test".lmtp=%d`, be, cyrus.TrustedLMTPPort))

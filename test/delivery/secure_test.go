@@ -21,6 +21,7 @@ import (
 // STARTTLS and from the first octet, and the frontends towards real Cyrus, which are taken for its administrator by
 // their certificate alone.
 func TestCertificates(t *testing.T) {
+	t.Parallel()
 	cyrus.Require(t)
 	p := cyrus.Issue(t, "frontend.example.org", "murder", "mta", "alice")
 	var papers []string

@@ -15,6 +15,7 @@ import (
 // ManageSieve word by word, with real timsieved behind: what a client hears when something is not as it should be,
 // and that the session is as good as new afterwards.
 func TestManageSieve(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, options{
 		conf: map[string][]string{"": {"sieve_maxscriptsize: 1024"}},
 		flags: []string{"--user", "frank:" + password, "--user", "erin:" + password, "--set", "f2/sieve.referrals=true",

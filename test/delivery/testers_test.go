@@ -13,6 +13,7 @@ import (
 
 // Cyrus's own test programs log in to every protocol with every mechanism, in clear and with STARTTLS.
 func TestCyrusTesters(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, options{})
 	for _, c := range []struct{ program, protocol, user string }{
 		{"sivtest", "sieve", "alice"}, {"pop3test", "pop3", "alice"}, {"imtest", "imap", "alice"},

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
+	"murder/test/kit/harness"
 )
 
 // 50 to 56: a user moves between servers while in use.
@@ -172,10 +173,10 @@ func sieve(t testing.TB, n *cyrus.Node, user, cmd string) string {
 // writers is how many make changes at a time in TestReadYourWrites.
 const writers = 8
 
-// 37 and 38, $MURDER_LOOPS times, by default 1000: what somebody has been told OK about on one frontend holds at the next command of anybody on the
+// 37 and 38, $MURDER_LOOPS times, by default 200 (1000 in make test-long): what somebody has been told OK about on one frontend holds at the next command of anybody on the
 // other: a mailbox made, renamed, deleted, shared and no longer shared. In the middle the leader dies.
 func TestReadYourWrites(t *testing.T) {
-	n := setting("MURDER_LOOPS", 1000)
+	n := setting("MURDER_LOOPS", harness.Repeat(200, 1000))
 	var rounds, looks, waited atomic.Int64
 	var slowest atomic.Int64
 	var unrest atomic.Bool // nobody leads, or did so a while ago

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
+	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
 )
 
@@ -36,7 +37,7 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, world.Cluster.Logs(15))
 	}
 	world.Close()
-	os.Exit(code)
+	harness.Exit(code)
 }
 
 // client is a session with checks.

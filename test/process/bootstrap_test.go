@@ -120,6 +120,7 @@ func (f *fleet) whole(ctx context.Context, id string, nodes int) (s adminapi.Sta
 // Machines that automation starts, in any order and without a word from anybody, make one cluster, with an
 // agent in it. The same command line starts them again, and one with a new disk is taken in.
 func TestBootstrap(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -157,6 +158,7 @@ func TestBootstrap(t *testing.T) {
 // All coordinators come back at other addresses: new containers, a restored site. They find each other by the agent, which
 // has stayed, and go on as the cluster that they were.
 func TestAllCoordinatorsMove(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

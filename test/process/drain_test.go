@@ -14,6 +14,7 @@ import (
 
 // A frontend that is drained lets its clients go as when it is stopped, and takes them again afterwards.
 func TestDrainedFrontendLetsClientsGo(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Coordinators: 1})
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -15,6 +15,7 @@ import (
 
 // Monitoring and scripts go by these exit codes; they are a promise. docs/exit-codes.md has the whole table.
 func TestExitCodes(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

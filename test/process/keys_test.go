@@ -45,6 +45,7 @@ func replaced(t *testing.T, c *harness.Cluster, before string) string {
 
 // The cluster gets new keys while it is written to: nobody is refused, or left without an answer.
 func TestRotateKeys(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	d := desk{t, c, "c1"}
 	before := authorities(t, c)["c1"]
@@ -69,6 +70,7 @@ func TestRotateKeys(t *testing.T) {
 // At each step a node is killed: the one that alone has the new authority's key, the leader, a frontend. The others go on with
 // the writes, and the rotation ends when the node is back and the command is given again.
 func TestRotateKeysWithLosses(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	before := authorities(t, c)["c1"]
 	l := ledger.Start(writers, c.Addrs("mupdate"), admin, password)

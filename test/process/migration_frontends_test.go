@@ -14,6 +14,7 @@ import (
 
 // A Cyrus frontend counts as led over when it follows any node of ours, and only then.
 func TestFrontendsOfAMigration(t *testing.T) {
+	t.Parallel()
 	old, err := oldmaster.Start()
 	if err != nil {
 		t.Fatal(err)

@@ -97,6 +97,7 @@ func (r *reader) shell(block string) string {
 
 // A site is taken over, given back, and taken over for good, by the commands of the page.
 func TestMigrationPage(t *testing.T) {
+	t.Parallel()
 	old, err := oldmaster.Start()
 	if err != nil {
 		t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 // The status says by which mechanism a backend signs on at any node, and names one that leaves after the greeting.
 func TestSignOnsOfAMigration(t *testing.T) {
+	t.Parallel()
 	old, err := oldmaster.Start()
 	if err != nil {
 		t.Fatal(err)

@@ -46,6 +46,7 @@ func status(m *mupdateline.Conn, verb string, args ...string) string {
 
 // A frontend with read_only answers as a Cyrus slave does; what is written elsewhere it shows as ever.
 func TestReadOnlyFrontend(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Args: []string{"--demo-backends", "0", "--set", "f1/mupdate.read_only=true"}})
 	slave, master := session(t, c.Addr("f1", "mupdate"), admin), session(t, c.Addr("c1", "mupdate"), admin)
 	for _, command := range [][]string{
@@ -70,6 +71,7 @@ func TestReadOnlyFrontend(t *testing.T) {
 // All backends share a login, and which servers they are is known by their addresses: the longest prefix that
 // fits counts.
 func TestIdentitiesByAddress(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Args: []string{"--demo-backends", "0",
 		"--set", `mupdate.peers."127.0.0.0/8".servers=["b1", "b2"]`, "--set", `f1/mupdate.peers."127.0.0.0/9".servers=["b2"]`}})
 	near, far := session(t, c.Addr("c1", "mupdate"), "murder"), session(t, c.Addr("f1", "mupdate"), "murder")
@@ -181,6 +183,7 @@ func (s *secure) scramPlus(t *testing.T, user string, state tls.ConnectionState)
 // Without a password on the wire: SCRAM bound to the channel, and a client certificate. Both are offered in TLS
 // only, the latter only to whom has a certificate.
 func TestSignOnWithoutAPassword(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	for _, who := range []string{"server", "be-1"} {

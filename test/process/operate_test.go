@@ -67,6 +67,7 @@ func (d desk) json(answer any, args ...string) {
 // A day of an operator, with the real tool: what happened to a mailbox, a backup and what it is good for,
 // changes followed from where one left off.
 func TestBackupAndHistory(t *testing.T) {
+	t.Parallel()
 	// What an earlier run left: older than any schedule, and more than are kept.
 	scheduled := t.TempDir()
 	var old []string
@@ -195,6 +196,7 @@ func follow(t *testing.T, d desk, from uint64, want []string) {
 
 // Members by hand, with the real tool: who votes, who belongs, tokens.
 func TestMembersByTool(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Args: []string{"--demo-backends", "0"}})
 	d := desk{t, c, "c1"}
 	leader, err := c.Leader(t.Context())
@@ -295,6 +297,7 @@ func leaderOf(t *testing.T, c *harness.Cluster) string {
 
 // A frontend that cannot keep a message refuses all mail, so it says so before an MTA finds out.
 func TestFolderForMessages(t *testing.T) {
+	t.Parallel()
 	folder := filepath.Join(t.TempDir(), "spool")
 	if err := os.Mkdir(folder, 0o700); err != nil {
 		t.Fatal(err)

@@ -23,6 +23,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // The tour that newcomers are shown keeps every promise that it makes.
 func TestTour(t *testing.T) {
+	t.Parallel()
 	if err := harness.Tour(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -31,6 +32,7 @@ func TestTour(t *testing.T) {
 // Each node in turn is killed and started again while writes go on; none that was acknowledged is
 // lost, and every copy ends the same.
 func TestKillEveryNode(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	l := ledger.Start(writers, c.Addrs("mupdate"), admin, password)
 	defer l.Stop()
@@ -50,6 +52,7 @@ func TestKillEveryNode(t *testing.T) {
 
 // A node whose configuration cannot be used ends and says why, and who waits for it to join hears that at once.
 func TestJoinOfANodeThatEnds(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Coordinators: 1})
 	host, _, err := net.SplitHostPort(c.Addr("f1", "http"))
 	if err != nil {
@@ -63,6 +66,7 @@ func TestJoinOfANodeThatEnds(t *testing.T) {
 
 // All nodes are killed at once, as by a loss of power, and started again.
 func TestKillAllNodes(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	l := ledger.Start(writers, c.Addrs("mupdate"), admin, password)
 	defer l.Stop()
@@ -82,6 +86,7 @@ func TestKillAllNodes(t *testing.T) {
 // The leader stops without ending, as a machine that swaps or a virtual machine that is moved. The
 // others go on; when it wakes it answers nothing from its old copy.
 func TestPausedLeader(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	leader, err := c.Leader(t.Context())
 	if err != nil {

@@ -19,6 +19,7 @@ import (
 // Two of three coordinators are lost for good. The one that is left is made the only voter, the
 // frontend comes back by itself, and a lost one that turns up again with its old data is not let in.
 func TestLostQuorumIsRecovered(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{})
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

@@ -12,6 +12,7 @@ import (
 
 // Every thread of a node may sleep longer than it asks for, those of the runtime first.
 func TestTimersAreRelaxed(t *testing.T) {
+	t.Parallel()
 	c := harness.Start(t, harness.Options{Coordinators: 1})
 	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", c.PID("f1")))
 	if err != nil {
