@@ -9,22 +9,43 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"murder/test/kit/harness"
 )
 
 // patience is the bound of everything that a machine is waited for.
 const patience = 3 * time.Minute
+
+// buildLimit bounds a build of the packages, which may start with an empty build cache.
+const buildLimit = 10 * time.Minute
+
+// currentVersion is the version that the packages of this tree get.
+const currentVersion = "v9.0.0"
+
+// sites counts the sites of this process.
+var sites atomic.Int32
+
+// shared is what is built once for all sites.
+var shared struct {
+	imageOnce sync.Once
+	image     sync.WaitGroup
+	imageErr  error
+
+	packageOnce sync.Once
+	deb         string
+}
 
 // site is a network of machines, from which nothing else can be reached.
 type site struct {
 	t     *testing.T
 	name  string // of the network, and the beginning of the containers' names
 	image string
-
-	made    chan struct{} // closed when there is an image, or trouble
-	trouble error
 }
 
 type machine struct {
@@ -41,15 +62,18 @@ func newSite(t *testing.T) *site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &site{t: t, name: fmt.Sprintf("murder-install-%d", os.Getpid()), image: fmt.Sprintf("murder-machine:%x", sha256.Sum256(recipe))[:28], made: make(chan struct{})}
-	go func() {
-		defer close(s.made)
-		if exec.Command("docker", "image", "inspect", s.image).Run() != nil {
-			if out, err := exec.CommandContext(t.Context(), "./image", s.image).CombinedOutput(); err != nil {
-				s.trouble = fmt.Errorf("%w\n%s", err, out)
+	s := &site{t: t, name: fmt.Sprintf("murder-install-%d-%d", os.Getpid(), sites.Add(1)), image: fmt.Sprintf("murder-machine:%x", sha256.Sum256(recipe))[:28]}
+	shared.imageOnce.Do(func() {
+		shared.image.Go(func() {
+			if exec.Command("docker", "image", "inspect", s.image).Run() != nil {
+				cmd := exec.Command("./image", s.image)
+				cmd.SysProcAttr = harness.ChildAttr()
+				if out, err := cmd.CombinedOutput(); err != nil {
+					shared.imageErr = fmt.Errorf("%w\n%s", err, out)
+				}
 			}
-		}
-	}()
+		})
+	})
 	s.host(patience, "docker", "network", "create", "--internal", s.name)
 	t.Cleanup(func() {
 		if !keep() {
@@ -57,6 +81,32 @@ func newSite(t *testing.T) *site {
 		}
 	})
 	return s
+}
+
+// currentPackage returns the Debian package of this tree, built with the README's command.
+func (s *site) currentPackage() string {
+	s.t.Helper()
+	shared.packageOnce.Do(func() {
+		dist := os.Getenv("MURDER_PACKAGES")
+		if dist == "" {
+			dist = filepath.Join(s.checkout(), "bin", "test-packages")
+			build, _, _ := strings.Cut(newGuide(s.t, "../..").take("../README.md", "Run it"), "\n")
+			s.host(buildLimit, "env", "-C", s.checkout(), "VERSION="+currentVersion, "DIST="+dist, "sh", "-c", build)
+		}
+		shared.deb = one(s.t, dist+"/murder_"+currentVersion[1:]+"_*.deb")
+	})
+	if shared.deb == "" {
+		s.t.Fatal("another test failed to build the package")
+	}
+	return shared.deb
+}
+
+// step logs how long a part of a test takes.
+func (s *site) step(name string, do func()) {
+	s.t.Helper()
+	begin := time.Now()
+	do()
+	s.t.Logf("%5.1f s  %s", time.Since(begin).Seconds(), name)
 }
 
 // keep says that the machines shall stay behind the test, for somebody who wants to look around: MURDER_KEEP=1.
@@ -82,8 +132,8 @@ func (s *site) checkout() string {
 // boot starts a machine by its name below example.org; other names can mean it, too.
 func (s *site) boot(name string, aliases ...string) *machine {
 	s.t.Helper()
-	if <-s.made; s.trouble != nil {
-		s.t.Fatalf("making the image of the machines: %v", s.trouble)
+	if shared.image.Wait(); shared.imageErr != nil {
+		s.t.Fatalf("making the image of the machines: %v", shared.imageErr)
 	}
 	m := &machine{s.t, s.name + "-" + name}
 	// systemd needs its own mounts, and a view of the control groups that it may write to.

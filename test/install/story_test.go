@@ -23,17 +23,11 @@ var token = regexp.MustCompile(`murder-join-\S+`)
 
 // TestSite makes a site as the pages say, and keeps it through what happens to a site: is the mail there?
 func TestSite(t *testing.T) {
+	t.Parallel()
 	s := newSite(t)
-	g := &guide{t: t, pages: map[string]*manual.Page{}}
-	build, install, _ := strings.Cut(g.take("../README.md", "Run it"), "\n")
-	dist := os.Getenv("MURDER_PACKAGES")
-	if dist == "" {
-		dist = t.TempDir()
-		for _, version := range []string{"v9.0.0-rc1", "v9.0.0"} {
-			s.host(10*time.Minute, "env", "-C", s.checkout(), "VERSION="+version, "DIST="+dist, "sh", "-c", build)
-		}
-	}
-	candidate, release := one(t, dist+"/murder_9.0.0~rc1_*.deb"), one(t, dist+"/murder_9.0.0_*.deb")
+	g := newGuide(t, "../..")
+	_, install, _ := strings.Cut(g.take("../README.md", "Run it"), "\n")
+	release := s.currentPackage()
 
 	var c [3]*machine
 	for i := range c {
@@ -46,17 +40,11 @@ func TestSite(t *testing.T) {
 		m.until("", "systemctl is-system-running | grep -E 'running|degraded'")
 	}
 
-	step := func(name string, do func()) {
-		t.Helper()
-		begin := time.Now()
-		do()
-		t.Logf("%5.1f s  %s", time.Since(begin).Seconds(), name)
-	}
-
+	step := s.step
 	step("three coordinators", func() {
 		packages := g.take("install.md", "The programs")
 		for _, m := range nodes {
-			m.copyTo(candidate)
+			m.copyTo(release)
 		}
 		for _, m := range c {
 			m.run(packages)
@@ -130,7 +118,14 @@ func TestSite(t *testing.T) {
 		frontend.until("Still works.", strings.ReplaceAll(read, "INDEX=1", "INDEX=2"), password)
 	})
 
-	step("an upgrade under load", func() { upgrade(g, c[:], backend, frontend, release) })
+	step("a package upgrade restarts nothing", func() {
+		running := frontend.run("pidof murderd")
+		frontend.copyTo(release)
+		frontend.run("dpkg -i " + filepath.Base(release)) // runs the scripts of an upgrade, although the version is the same
+		if now := frontend.run("pidof murderd"); now != running {
+			t.Errorf("the package has restarted murderd: process %s is now %s", running, now)
+		}
+	})
 
 	step("new keys, and what an older version would not know", func() {
 		look, change, _ := strings.Cut(g.take("certificates.md", "New keys for the cluster"), "\n")
@@ -155,7 +150,7 @@ func TestSite(t *testing.T) {
 	step("from a clone of the sources", func() { fromSources(s, g) })
 	g.done("install.md")
 	g.done("backends.md")
-	g.done("upgrade.md")
+	g.done("upgrade.md", "Upgrade", "Upgrade") // TestUpgradeFromRelease runs these
 	g.done("certificates.md")
 }
 
@@ -204,50 +199,21 @@ func fromSources(s *site, g *guide) {
 		murderctl wait --for leader,ready --timeout 1m`)
 }
 
-// upgrade brings all nodes from the candidate to the release while mailboxes are made and mail is sent.
-func upgrade(g *guide, coordinators []*machine, backend, frontend *machine, release string) {
-	t := g.t
-	t.Helper()
-	install, restart := g.take("upgrade.md", "Upgrade"), g.take("upgrade.md", "Upgrade")
-	running := frontend.run("pidof murderd")
-	for _, m := range append(coordinators, frontend) {
-		m.run("rm -rf *.deb dist")
-		m.copyTo(release)
-		m.run(install)
-	}
-	if now := frontend.run("pidof murderd"); now != running {
-		t.Errorf("the package has restarted murderd: process %s is now %s", running, now)
-	}
-	const load = `rm -f stop; nohup bash -c 'for ((i = 1; ! $(ls stop 2>/dev/null | wc -l); i++)); do
-		%s || echo "$i" >>refused; echo "$i" >tried; sleep 0.2; done; touch stopped' >load.log 2>&1 &`
-	backend.run(fmt.Sprintf(load, `curl -sS -u "murder:$(cat /etc/cyrus/murder)" imap://localhost/ -X "CREATE user.jane.n$i"`))
-	frontend.run(fmt.Sprintf(load, `printf "Subject: load $i\n\n" | sendmail jane@example.org`))
-
-	t.Logf("%s", coordinators[0].run(restart))
-
-	for _, m := range []*machine{backend, frontend} {
-		m.run("touch stop")
-		m.until("", "ls stopped")
-		if refused, err := m.try("cat refused load.log", ""); err == nil {
-			t.Errorf("%s: refused during the upgrade:\n%s", m.name, refused)
-		}
-	}
-	sent := strings.TrimSpace(frontend.run("postqueue -f; cat tried"))
-	t.Logf("mailboxes made meanwhile: %smails sent: %s", backend.run("cat tried"), sent)
-	backend.until(sent+"\n", "grep -rhaE '^Subject: load [0-9]+' /var/spool/cyrus/mail | sort -u | wc -l")
-	coordinators[0].until("", "murderctl wait --for leader,ready,voters,version=v9.0.0")
-}
-
 // guide gives out the commands of the pages.
 type guide struct {
 	t     *testing.T
+	tree  string // root of the sources
 	pages map[string]*manual.Page
+}
+
+func newGuide(t *testing.T, tree string) *guide {
+	return &guide{t: t, tree: tree, pages: map[string]*manual.Page{}}
 }
 
 func (g *guide) page(name string) *manual.Page {
 	g.t.Helper()
 	if g.pages[name] == nil {
-		p, err := manual.Read("../../docs/" + name)
+		p, err := manual.Read(filepath.Join(g.tree, "docs", name))
 		if err != nil {
 			g.t.Fatal(err)
 		}
