@@ -1,5 +1,8 @@
-# One habit each; README.md says what they are for. Only Go is needed unless a target says more.
-export GOFLAGS += -tags=hashicorpmetrics
+# `make help` lists the targets. Only Go is needed unless a target says otherwise.
+
+# Programs, tests and tools share these flags, because Go compiles all dependencies again for each variant.
+export GOFLAGS += -trimpath -tags=hashicorpmetrics
+export CGO_ENABLED = 0
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
 LDFLAGS = -s -w -X main.version=$(VERSION)
 PREFIX ?= /usr/local
@@ -11,10 +14,18 @@ COUNT ?= 1
 STRETCH ?= 4s
 PARALLEL ?= 3
 
-# Packages that talk to many goroutines at once and are cheap enough to run with the race detector.
-RACE = ./fsm/... ./mupdate/... ./lmtp/... ./proxy/... ./internal/...
+# `make lint` runs go vet. Go cannot tell when a test of real processes is out of date, so results are never cached.
+TEST = go test -vet=off -count=1
+TEST_CYRUS = $(TEST) -tags 'hashicorpmetrics cyrus'
 
-# What the stories with real Cyrus and real clients need from Debian.
+# Concurrent packages that are cheap enough for the race detector. The others start whole clusters.
+RACE = $(shell go list ./... | grep -vE '^murder/(cluster|cmd|test)(/|$$)')
+CLUSTERS = ./cluster/... ./cmd/... ./test/...
+
+# Packages with tests against real Cyrus. test/install has its own target.
+CYRUS = $(filter-out ./test/install/,$(sort $(dir $(shell grep -rlE --include='*_test.go' '^//go:build .*cyrus' ./test))))
+
+# What the tests with real Cyrus and real clients need from Debian.
 DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bin libsasl2-modules \
 	libsasl2-modules-db swaks curl python3 util-linux isync offlineimap3 neomutt bsdutils \
 	postfix fetchmail mpop getmail6 sieve-connect cyrus-nntpd tin libgnutls-dane0 libidn12 \
@@ -25,13 +36,13 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 EXIM = bin/exim/usr/sbin/exim4
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once test surface test-deps test-cyrus test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check check-rest clean
+.PHONY: help build demo demo-once test test-long surface test-deps test-cyrus test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
-	CGO_ENABLED=0 go build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
+	go build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
 
 help: ## this list
-	@sed -n 's/^\([a-z-]*\):[^#]*## /\1\t/p' Makefile | expand -t 14
+	@sed -n 's/^\([a-z-]*\):[^#]*## /\1\t/p' Makefile | expand -t 16
 
 demo: build ## a cluster on this machine, with a guided tour
 	@d=$$(mktemp -d) && bin/murderd dev --dir "$$d" --tour; s=$$?; rm -rf "$$d"; exit $$s
@@ -39,10 +50,17 @@ demo: build ## a cluster on this machine, with a guided tour
 demo-once: build ## the tour alone: fails unless every step is as promised
 	@d=$$(mktemp -d) && bin/murderd dev --dir "$$d" --tour --once; s=$$?; rm -rf "$$d"; exit $$s
 
-test: ## unit, property, transcript, in-process cluster and real-process tests
-	go test -race $(RACE)
-	go test ./cmd/...
-	go test -p 1 ./cluster/... ./test/... # whole clusters: one package at a time
+test: ## all tests that need only Go; with the race detector if there is a C compiler
+	@if CGO_ENABLED=1 go build -race runtime/race 2>/dev/null; then export CGO_ENABLED=1; race=-race; else \
+		echo "Skipping the race detector: it needs a C compiler and a 64-bit system. All tests still run."; fi; \
+		$(TEST) -p 4 $$race $(RACE)
+	$(TEST) -p 3 $(CLUSTERS)
+
+test-long: ## the long forms of the tests, about an hour; needs root and test-deps
+	MURDER_LONG=1 $(TEST) -p 1 -timeout 30m ./...
+	MURDER_LONG=1 $(TEST_CYRUS) -p 1 -timeout 30m $(CYRUS)
+	$(MAKE) test-migration
+	$(MAKE) test-chaos SOAK=10m
 
 surface: ## add what is new to the list of what every later release keeps; for a release also RELEASE=VERSION
 	go test -count=1 ./test/surface -write $(if $(RELEASE),-release $(RELEASE))
@@ -58,13 +76,13 @@ unpack = @d=$$(mktemp -d) && chmod 755 $$d && (cd $$d && apt-get download -qq $(
 $(EXIM):
 	$(call unpack,exim4-daemon-light,bin/exim)
 
-test-cyrus: build ## the same stories against real Cyrus; needs root, which installs what is missing
+test-cyrus: ## tests against real Cyrus, MTAs, directories and clients; needs root, which installs what is missing
 	@if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null && \
 		! { [ -e $(EXIM) ] && dpkg -s $(DEBIAN) >/dev/null 2>&1; }; then $(MAKE) test-deps; fi
-	go test -count=1 -p 1 -timeout 15m -tags 'hashicorpmetrics cyrus' ./test/cyrus/... ./test/imapcyrus/... \
-		./test/delivery/... ./test/clients/... ./test/signon/ ./test/migration/
+	$(TEST_CYRUS) -timeout 15m ./test/cyrus/ # alone: Cyrus's own frontend fails on an overloaded machine
+	$(TEST_CYRUS) -timeout 15m -p 2 $(filter-out ./test/cyrus/,$(CYRUS))
 
-test-migration: build ## the move from a running Cyrus Murder and back, all stories; RUN=NAME, COUNT=N, PARALLEL=3 at a time, STRETCH=4s of load between two steps; root and test-deps
+test-migration: ## all tests of the migration from Cyrus Murder and back; RUN=NAME, COUNT=N, PARALLEL=3 at a time, STRETCH=4s of load between two steps; needs root and test-deps
 	MURDER_REQUIRE_CYRUS=1 MURDER_MIGRATION=$(STRETCH) go test -count=$(COUNT) -parallel $(PARALLEL) -timeout 0 -v \
 		-tags 'hashicorpmetrics cyrus' -run '$(RUN)' ./test/migration/
 
@@ -75,16 +93,16 @@ $(PROMTOOL):
 	$(call unpack,prometheus,bin/prometheus)
 
 test-image: image ## mail through the container image, with nothing that it could write to but its volume; needs Docker
-	MURDER_IMAGE=murder:$(VERSION) go test -count=1 ./test/image/
+	MURDER_IMAGE=murder:$(VERSION) $(TEST) ./test/image/
 
 test-install: ## installed as the pages say, on machines with systemd, through a power cut and an upgrade; needs root and Docker
-	go test -count=1 -v -timeout 30m -tags 'hashicorpmetrics cyrus' ./test/install/
+	$(TEST_CYRUS) -v -timeout 30m ./test/install/
 
 test-chaos: ## real processes under faults, their histories checked for linearizability: a fixed set; root for networks and full disks; SOAK=60m: one storm for so long
 	@[ "$$(id -u)" = 0 ] || echo "Not root: no network is cut, and no disk is filled."
-	MURDER_CHAOS=1 MURDER_SOAK=$(SOAK) go test -count=1 -v $(if $(SOAK),-timeout 0 -run Storm,-timeout 10m -skip '^TestHistory$$') ./test/chaos/
+	MURDER_CHAOS=1 MURDER_SOAK=$(SOAK) $(TEST) -v $(if $(SOAK),-timeout 0 -run Storm,-timeout 10m -skip '^TestHistory$$') ./test/chaos/
 
-test-noloss: build ## mail under kills of everything, until each message is where it belongs; MESSAGES=N, SEED=N; root and test-deps
+test-noloss: ## mail under kills of everything, until each message is where it belongs; MESSAGES=N, SEED=N; root and test-deps
 	MURDER_REQUIRE_CYRUS=1 MURDER_MESSAGES=$(MESSAGES) MURDER_SEED=$(SEED) go test -count=1 -timeout 0 -v \
 		-tags 'hashicorpmetrics cyrus' -run '^TestNothingIsLost$$' ./test/delivery/
 
@@ -98,10 +116,9 @@ fuzz: ## every fuzz target for FUZZTIME
 	@for p in $$(go list ./...); do for t in $$(go test -list '^Fuzz' $$p | grep '^Fuzz'); do \
 		echo "$$p $$t"; go test -run '^$$' -fuzz "^$$t$$" -fuzztime $(FUZZTIME) $$p || exit 1; done; done
 
-# Built without our flags, so that one build serves all checkouts.
 GOLANGCI = bin/tools/golangci-lint
 $(GOLANGCI): deploy/tools/golangci-lint/go.mod
-	GOFLAGS= go build -C $(<D) -o $(CURDIR)/bin/tools/ tool
+	go build -C $(<D) -o $(CURDIR)/bin/tools/ tool
 
 lint: $(GOLANGCI) ## gofmt, vet of every variant, go.mod tidy; golangci-lint on what is new (.golangci.yml)
 	@bad=$$(gofmt -l .); [ -z "$$bad" ] || { echo "not gofmt'ed: $$bad"; exit 1; }
@@ -139,9 +156,8 @@ image: build ## container image murder:VERSION, and a file in DIST for docker lo
 	"$$tool" build -q -t murder:$(VERSION) -f deploy/Containerfile . && \
 	"$$tool" save murder:$(VERSION) | gzip >$(DIST)/murder_$(VERSION)_image.tar.gz
 
-check: test check-rest ## all that CI runs
-
-check-rest: lint demo-once test-alerts test-cyrus test-chaos ## what CI runs after make test
+check: ## exactly what CI runs; PARTS='lint test' runs only those, `make -k check` continues after a failed part
+	@.ci/run $(if $(findstring k,$(firstword -$(MAKEFLAGS))),-k) $(PARTS)
 
 clean: ## remove what was built
 	rm -rf bin dist docs/generated
