@@ -1,7 +1,8 @@
 // Package servers chooses among the servers of one directory or database: the first that answers, in the
 // order of the configuration. One that fails is left out for a while and then tried by one question, so
 // that an outage costs the users whom it hits first a moment and all others nothing. One slow question is no
-// outage: the server is greeted on a new connection before it is left out.
+// outage: the server is greeted on a new connection before it is left out. When the server in use fails, all others
+// are tried before a login is refused, including those that are left out.
 package servers
 
 import (
@@ -61,6 +62,7 @@ type server struct {
 	down    error // why it is left out; nil if it is not
 	retry   time.Time
 	probing bool // one question finds out whether it is back
+	stale   bool // another server has failed since this one did, so down may be out of date
 	// life ends when the server is found to be down, and with it the waiting of others for it.
 	life context.Context
 	end  context.CancelFunc
@@ -108,13 +110,22 @@ func (l *List) Name(i int) string { return l.servers[i].name }
 // Ask puts a question to the first server that is not left out, and to the next as long as the error wraps
 // ErrDown or ErrSlow. The context of a question ends also when another one finds that its server is down. When no
 // server answers, the error wraps auth.ErrUnavailable. An operator's question (auth.Anew) leaves none out.
+//
+// A second round tries the servers that were left out: all of them if this question has seen a failure itself, and
+// otherwise the stale ones. So during a long outage of all servers, logins are still refused without waiting.
 func (l *List) Ask(ctx context.Context, question func(ctx context.Context, i int) error) error {
 	var last, slow error
-	for i := range l.servers {
-		life, ok := l.admit(i, auth.IsAnew(ctx))
+	tried := make([]bool, len(l.servers))
+	for turn := range 2 * len(l.servers) {
+		i, second := turn%len(l.servers), turn >= len(l.servers)
+		if tried[i] {
+			continue
+		}
+		life, ok := l.admit(i, auth.IsAnew(ctx) || second && (last != nil || slow != nil), second)
 		if !ok {
 			continue
 		}
+		tried[i] = true
 		asked, cancel := context.WithCancel(ctx)
 		release := context.AfterFunc(life, cancel)
 		err := question(asked, i)
@@ -172,17 +183,20 @@ func (l *List) greeted(i int) error {
 	return g.err
 }
 
-// admit tells whether a server may be asked, and for how long.
-func (l *List) admit(i int, anew bool) (context.Context, bool) {
+// admit tells whether a server may be asked, and for how long. A server that is left out may be asked if always is
+// set, or if ifStale is and the server is stale.
+func (l *List) admit(i int, always, ifStale bool) (context.Context, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := &l.servers[i]
 	if s.down != nil {
-		if !anew && (s.probing || l.now().Before(s.retry)) {
+		if forced := always || ifStale && s.stale; !forced && (s.probing || l.now().Before(s.retry)) {
 			return nil, false
 		}
 		s.probing = true
-		s.life, s.end = context.WithCancel(context.Background())
+		if s.life.Err() != nil {
+			s.life, s.end = context.WithCancel(context.Background())
+		}
 	}
 	return s.life, true
 }
@@ -202,12 +216,15 @@ func (l *List) learn(i int, err error) {
 	case errors.Is(err, ErrDown):
 		if s.down == nil {
 			what := "sign-on server does not answer"
-			if i+1 < len(l.servers) {
+			if len(l.servers) > 1 {
 				what += ", the next one is asked"
 			}
 			l.log.Warn(what, "source", l.source, "server", s.name, "err", err)
+			for other := range l.servers {
+				l.servers[other].stale = true
+			}
 		}
-		s.down, s.retry, s.probing = err, l.now().Add(leftOut), false
+		s.down, s.retry, s.probing, s.stale = err, l.now().Add(leftOut), false, false
 		s.end()
 		l.up.WithLabelValues(l.source, s.name).Set(0)
 	case s.probing:
@@ -251,7 +268,7 @@ func (l *List) Retry(ctx context.Context, question func(ctx context.Context, i i
 			continue
 		}
 		all.Go(func() {
-			l.admit(i, true)
+			l.admit(i, true, false)
 			if err := question(ctx, i); err != nil && ctx.Err() != nil {
 				l.giveBack(i)
 			} else {
