@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -199,15 +200,21 @@ func mistake(cert, key []byte, err error) error {
 
 // LoadCAs reads a file of authorities in PEM.
 func LoadCAs(file string) (*x509.CertPool, error) {
-	pem, err := readPEM(file)
+	text, err := readPEM(file)
 	if err != nil {
 		return nil, fmt.Errorf("loading authorities: %w", err)
 	}
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("loading authorities: no certificate in %s", file)
+	if pool.AppendCertsFromPEM(text) {
+		return pool, nil
 	}
-	return pool, nil
+	// AppendCertsFromPEM skips what it cannot parse, and does not say why.
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if _, err := x509.ParseCertificate(block.Bytes); err != nil && block.Type == "CERTIFICATE" {
+			return nil, fmt.Errorf("loading authorities: the certificate in %s is invalid and must be reissued: %w", file, err)
+		}
+	}
+	return nil, fmt.Errorf("loading authorities: no certificate in %s; want PEM, to which \"openssl x509 -inform DER\" converts", file)
 }
 
 // ParseVersion reads "1.2" or "1.3"; "" means 1.2.
