@@ -26,6 +26,11 @@ type checked interface {
 	Check(ctx context.Context) error
 }
 
+// warner is a source that can list the users and groups that it refuses although they exist.
+type warner interface {
+	Warnings(ctx context.Context) []string
+}
+
 // askSources asks each remote source of users once, as a frontend with this configuration would.
 func askSources(ctx context.Context, c *config.Config, w io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
@@ -59,6 +64,13 @@ func askSources(ctx context.Context, c *config.Config, w io.Writer) error {
 		}
 		if _, err := fmt.Fprintf(w, "users.%s: %s\n", name, text); err != nil {
 			return err
+		}
+		if source, ok := d.users.remotes[name].(warner); ok && answers[name] == nil {
+			for _, warning := range source.Warnings(ctx) {
+				if _, err := fmt.Fprintf(w, "users.%s: warning: %s\n", name, warning); err != nil {
+					return err
+				}
+			}
 		}
 	}
 	if len(silent) > 0 {

@@ -13,7 +13,6 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/auth/kerberos"
-	"murder/internal/auth/ldap"
 	"murder/internal/auth/oidc"
 	"murder/internal/auth/sql"
 	"murder/internal/config"
@@ -122,21 +121,6 @@ func (u *users) forget(user string) {
 	for _, m := range u.memories {
 		m.Forget(user)
 	}
-}
-
-func (d *daemon) openLDAP(name string, c config.LDAP) (server, error) {
-	trust, err := trusting(c.CAFile)
-	if err != nil {
-		return nil, err
-	}
-	return ldap.New(ldap.Config{
-		Name: name, URLs: c.URLs, TLS: trust, AllowPlaintext: c.AllowPlaintext,
-		BindDN: c.BindDN, Password: func() (string, error) { return secret(c.PasswordFile, "") },
-		Base: c.Base, Filter: c.Filter, NameAttribute: c.Name, GroupsAttribute: c.Groups,
-		GroupBase: c.GroupBase, GroupFilter: c.GroupFilter, GroupName: c.GroupName, HomeAttribute: c.Home,
-		Connections: cmp.Or(c.Connections, sourceConnections), Timeout: cmp.Or(c.Timeout.Duration, sourceTimeout),
-		Logger: d.log, Metrics: d.reg,
-	})
 }
 
 func (d *daemon) openSQL(name string, c config.SQL) (server, error) {

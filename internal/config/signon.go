@@ -11,25 +11,6 @@ import (
 	"murder/internal/auth/template"
 )
 
-// LDAP is one directory that knows users.
-type LDAP struct {
-	URLs           []string `toml:"urls" doc:"Its servers in the order of preference: ldaps://HOST, ldap://HOST, which must offer STARTTLS, or ldapi:///PATH."`
-	CAFile         string   `toml:"ca_file" doc:"Authorities that signed their certificates, PEM. Default: the system's."`
-	AllowPlaintext bool     `toml:"allow_plaintext" doc:"Let passwords cross the network in clear to ldap:// servers."`
-	BindDN         string   `toml:"bind_dn" doc:"Who searches for users. Empty: anybody may."`
-	PasswordFile   string   `toml:"bind_password_file" doc:"File that holds the password of bind_dn. Read again at each new connection."`
-	Base           string   `toml:"base" doc:"Where users are, with all that is below it."`
-	Filter         string   `toml:"filter" doc:"Finds a user by the name typed, and by the name that he has here. %u is the name, %n the name without domain, %d the domain, %s the protocol (imap, pop3, sieve)."`
-	Name           string   `toml:"name" doc:"Attribute with the name of the user's mailbox. Default: the name typed."`
-	Groups         string   `toml:"groups" doc:"Attribute with the user's groups, by which ACLs may name him (group:NAME); of a DN the first value counts. Example: memberOf."`
-	GroupBase      string   `toml:"group_base" doc:"Where groups are. Default: base."`
-	GroupFilter    string   `toml:"group_filter" doc:"Finds a user's groups, instead of the attribute. As filter, and %D is the user's DN."`
-	GroupName      string   `toml:"group_name" doc:"Attribute with a group's name. Default: cn."`
-	Home           string   `toml:"home" doc:"Attribute with the backend on which a new user's mailbox is made."`
-	Connections    int      `toml:"connections" doc:"Connections to each server. More than 4 help only if it takes long to check a password. Default: 4."`
-	Timeout        Duration `toml:"timeout" doc:"How long one question may take before the next server is asked. Default: 2s."`
-}
-
 // SQL is one database that knows users.
 type SQL struct {
 	URLs           []string `toml:"urls" doc:"Its servers in the order of preference: postgres://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE."`
@@ -211,27 +192,6 @@ func (s SQL) validate(k *checker, key string) {
 		k.add(key+".query", "", "%v", err)
 	}
 	k.connections(key, s.Connections, s.Timeout)
-}
-
-func (l LDAP) validate(k *checker, key string) {
-	k.urls(key+".urls", l.URLs, "ldaps", "ldap", "ldapi")
-	k.readable(key+".ca_file", l.CAFile)
-	k.readable(key+".bind_password_file", l.PasswordFile)
-	if l.BindDN != "" && l.PasswordFile == "" {
-		k.add(key+".bind_password_file", "name a file that holds the password of bind_dn", "is not set")
-	}
-	if l.Base == "" {
-		k.add(key+".base", `write it like "ou=people,dc=example,dc=org"`, "is empty")
-	}
-	k.template(key+".filter", l.Filter, "")
-	if t, err := template.Parse(l.Filter, ""); err == nil && !t.Uses('u') && !t.Uses('n') {
-		k.add(key+".filter", `write it like "(uid=%u)"`, "names no user: it holds neither %%u nor %%n")
-	}
-	k.template(key+".group_filter", l.GroupFilter, "D")
-	if l.Groups != "" && l.GroupFilter != "" {
-		k.add(key+".groups", "remove one", "stands beside group_filter")
-	}
-	k.connections(key, l.Connections, l.Timeout)
 }
 
 // urls checks the servers of a source.

@@ -26,7 +26,7 @@ func TestDomain(t *testing.T) {
 	}
 	ad := authtest.StartActiveDirectory(t, map[string]authtest.Entry{
 		alice: person("alice", "512"), "CN=Bob,CN=Users,DC=ad,DC=example,DC=org": person("bob", "514"), // disabled
-		inner: {"objectclass": {"group"}, "cn": {"inner"}, "member": {alice}}, outer: {"objectclass": {"group"}, "cn": {"outer"}, "member": {inner}},
+		inner: {"objectclass": {"group"}, "samaccountname": {"inner"}, "member": {alice}}, outer: {"objectclass": {"group"}, "samaccountname": {"outer"}, "member": {inner}},
 	})
 	keycloak, entra, kdc := authtest.StartIssuer(t), authtest.StartIssuer(t), authtest.StartKDC(t, "alice")
 	entra.NewMicrosoftKey("x5t")

@@ -2,6 +2,7 @@ package authtest
 
 import (
 	"crypto/tls"
+	"fmt"
 	"maps"
 	"net"
 	"slices"
@@ -19,7 +20,8 @@ import (
 type Entry map[string][]string
 
 // ActiveDirectory answers as Microsoft documents it: nested groups and disabled accounts by matching rules, reasons of
-// refusals as text, references to other servers, no STARTTLS without a certificate. Its service account is
+// refusals as text, tokenGroups, large attributes in ranges, references to other servers, no STARTTLS without a
+// certificate. An entry's objectSid is its DN. Its service account is
 // murder@ad.example.org with the password Secret.
 type ActiveDirectory struct {
 	Papers
@@ -153,7 +155,7 @@ func (ad *ActiveDirectory) serve(conn net.Conn) {
 		case !known:
 			say(searchRequest+2, ldap.LDAPResultOperationsError, "000004DC: LdapErr: DSID-0C090A5C, comment: In order to perform this operation a successful bind must be completed on the connection., data 0, v4563")
 		default:
-			found := ad.search(text(op.Children[0]), op.Children[6])
+			found := ad.search(text(op.Children[0]), op.Children[1].Value == int64(ldap.ScopeBaseObject), op.Children[6])
 			if ad.ignores(found) {
 				continue
 			}
@@ -162,11 +164,12 @@ func (ad *ActiveDirectory) serve(conn net.Conn) {
 				attributes := ber.Encode(ber.ClassUniversal, ber.TypeConstructed, ber.TagSequence, nil, "")
 				for _, wanted := range op.Children[7].Children {
 					values := ber.Encode(ber.ClassUniversal, ber.TypeConstructed, ber.TagSet, nil, "")
-					for _, v := range e[strings.ToLower(text(wanted))] {
+					name, list := e.values(text(wanted))
+					for _, v := range list {
 						values.AppendChild(octets(v))
 					}
 					attribute := ber.Encode(ber.ClassUniversal, ber.TypeConstructed, ber.TagSequence, nil, "")
-					attribute.AppendChild(octets(text(wanted)))
+					attribute.AppendChild(octets(name))
 					attribute.AppendChild(values)
 					attributes.AppendChild(attribute)
 				}
@@ -197,12 +200,46 @@ func (ad *ActiveDirectory) bind(name, password string) string {
 	return ad.reasons[name]
 }
 
-func (ad *ActiveDirectory) search(base string, filter *ber.Packet) map[string]Entry {
+// maxValRange is how many values of one attribute a response holds: MS-ADTS 3.1.1.3.1.3.3.
+const maxValRange = 1500
+
+// values returns the values for a requested attribute, and its description in the response.
+func (e Entry) values(wanted string) (name string, values []string) {
+	name, span, ranged := strings.Cut(wanted, ";range=")
+	values = e[strings.ToLower(name)]
+	first, _ := strconv.Atoi(strings.TrimSuffix(span, "-*"))
+	switch {
+	case len(values)-first > maxValRange:
+		return fmt.Sprintf("%s;range=%d-%d", name, first, first+maxValRange-1), values[first : first+maxValRange]
+	case ranged:
+		return wanted, values[min(first, len(values)):]
+	}
+	return name, values
+}
+
+// tokenGroups returns the security groups of an entry. A group without groupType is one.
+func (ad *ActiveDirectory) tokenGroups(dn string) (sids []string) {
+	sids = []string{"the primary group, which has no entry here"}
+	for group, e := range ad.entries {
+		if !has(e["grouptype"], "2") && ad.reaches(e["member"], "member", dn, len(ad.entries)) {
+			sids = append(sids, group)
+		}
+	}
+	return sids
+}
+
+func (ad *ActiveDirectory) search(base string, onlyBase bool, filter *ber.Packet) map[string]Entry {
 	ad.mu.Lock()
 	defer ad.mu.Unlock()
 	found := map[string]Entry{}
 	for dn, e := range ad.entries {
-		if strings.HasSuffix(strings.ToLower(dn), strings.ToLower(base)) && ad.matches(e, filter) {
+		e = maps.Clone(e)
+		e["objectsid"] = []string{dn}
+		switch {
+		case onlyBase && strings.EqualFold(dn, base):
+			e["tokengroups"] = ad.tokenGroups(dn)
+			found[dn] = e
+		case !onlyBase && strings.HasSuffix(strings.ToLower(dn), strings.ToLower(base)) && ad.matches(e, filter):
 			found[dn] = e
 		}
 	}
@@ -219,6 +256,8 @@ func (ad *ActiveDirectory) matches(e Entry, filter *ber.Packet) bool {
 		return slices.ContainsFunc(filter.Children, holds)
 	case ldap.FilterNot:
 		return !holds(filter.Children[0])
+	case ldap.FilterPresent:
+		return len(e[strings.ToLower(text(filter))]) > 0
 	case ldap.FilterEqualityMatch:
 		return has(e[strings.ToLower(text(filter.Children[0]))], text(filter.Children[1]))
 	case ldap.FilterExtensibleMatch:

@@ -22,7 +22,8 @@ const (
 	root = "cn=root," + Base
 )
 
-// Slapd is OpenLDAP's server with memberOf and password policies.
+// Slapd is OpenLDAP's server with memberOf and password policies. An extensibleObject may have the account state
+// attributes of 389 Directory Server and FreeIPA, which this server does not enforce.
 type Slapd struct {
 	*Process
 	Papers
@@ -68,6 +69,9 @@ include /etc/ldap/schema/misc.schema
 attributetype ( 1.3.6.1.4.1.4203.666.1.900 NAME 'mailService' EQUALITY caseIgnoreMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.15 )
 attributetype ( 1.3.6.1.4.1.4203.666.1.901 NAME 'mailAlternateAddress' EQUALITY caseIgnoreMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.15 )
 objectclass ( 1.3.6.1.4.1.4203.666.3.900 NAME 'mailUser' SUP top AUXILIARY MAY ( mailService $ mailAlternateAddress $ mailHost ) )
+attributetype ( 2.16.840.1.113730.3.1.610 NAME 'nsAccountLock' EQUALITY caseIgnoreMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.15 )
+attributetype ( 2.16.840.1.113719.1.301.4.6.1 NAME 'krbPrincipalExpiration' SYNTAX 1.3.6.1.4.1.1466.115.121.1.24 )
+attributetype ( 2.16.840.1.113719.1.301.4.37.1 NAME 'krbPasswordExpiration' SYNTAX 1.3.6.1.4.1.1466.115.121.1.24 )
 modulepath /usr/lib/ldap
 moduleload back_mdb
 moduleload memberof

@@ -48,10 +48,11 @@ func TestActiveDirectory(t *testing.T) {
 	if _, err := s.Verify(t.Context(), "bob", "bob-pw", imap); !errors.Is(err, auth.ErrUnknownUser) {
 		t.Errorf("a disabled account: %v", err)
 	}
-	for reason, want := range map[string]error{"532": auth.ErrExpired, "773": auth.ErrExpired, "533": auth.ErrRejected, "775": auth.ErrRejected} {
+	for reason, want := range map[string]error{"532": auth.ErrExpired, "773": auth.ErrExpired, "533": auth.ErrRejected, "701": auth.ErrRejected, "775": auth.ErrRejected} {
 		ad.Refuse(alice, reason)
 		_, err := s.Verify(t.Context(), "alice", "alice-pw", imap)
-		if !errors.Is(err, want) || errors.Is(err, auth.ErrExpired) != errors.Is(want, auth.ErrExpired) || reason != "775" && !strings.Contains(err.Error(), "data "+reason) {
+		if !errors.Is(err, want) || errors.Is(err, auth.ErrExpired) != errors.Is(want, auth.ErrExpired) || !strings.Contains(err.Error(), "data "+reason) ||
+			auth.StateOf(err) != map[string]auth.State{"533": auth.Disabled, "701": auth.Expired, "775": auth.Locked}[reason] {
 			t.Errorf("%s: %v", reason, err)
 		}
 		if _, err := s.Verify(t.Context(), "alice", "x", imap); !errors.Is(err, auth.ErrRejected) || errors.Is(err, auth.ErrExpired) {

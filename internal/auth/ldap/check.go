@@ -1,9 +1,11 @@
 package ldap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/go-ldap/ldap/v3"
@@ -18,29 +20,33 @@ const sample = 20
 // Check finds mistakes of the configuration that would let nobody in. It looks at some of the users whom the filter
 // finds.
 func (s *Source) Check(ctx context.Context) error {
-	anybody := template.Values{'u': "*", 'n': "*", 'd': "*", 's': "imap", 'D': "*"}
-	as := func(value string) string { return value }
-	text := s.filter.text.Fill(anybody, as)
-	if err := errors.Join(readable("filter", text), readable("group_filter", s.groupFilter.text.Fill(anybody, as))); err != nil {
+	everybody := s.filter.Fill(anybody("imap"), verbatim)
+	if err := errors.Join(readable("filter", everybody), readable("group_filter", s.groupFilter.Fill(anybody("imap"), verbatim))); err != nil {
 		return err
 	}
-	everybody, err := parseFilter(strings.ReplaceAll(text, "%", "%%"), "")
-	if err != nil {
-		return err
-	}
-	found, server, err := s.search(ctx, s.cfg.Base, &everybody, nil, sample, []string{s.cfg.NameAttribute})
+	r, err := s.search(ctx, s.userQuery(everybody, sample, s.attributes...))
 	if err != nil {
 		s.cfg.Logger.Debug("no sample of users", "source", s.cfg.Name, "err", err) // a directory may list none
 	}
-	if s.cfg.NameAttribute == "" || len(found) == 0 {
+	named := slices.ContainsFunc(r.entries, func(e *ldap.Entry) bool { return e.GetEqualFoldAttributeValue(s.cfg.NameAttribute) != "" })
+	if s.cfg.NameAttribute != "" && len(r.entries) > 0 && !named {
+		return auth.From(r.server, fmt.Errorf("%w: none of %d users has %s, which name says: %s, for one", auth.ErrUnavailable, len(r.entries), s.cfg.NameAttribute, r.entries[0].DN))
+	}
+	// Every login searches for groups, so a wrong group_base refuses everybody.
+	switch {
+	case s.usesTokenGroups() && len(r.entries) > 0:
+		_, _, err = s.groupsBySID(ctx, r.entries[0].DN)
+	case s.searchesGroups():
+		values := template.For("murder-config-check", "imap")
+		values['D'] = s.cfg.Base
+		_, err = s.search(ctx, s.groupQuery(cmp.Or(s.groupFilter.Fill(values, ldap.EscapeFilter), "(objectSid=0)"), noAttributes))
+	default:
 		return nil
 	}
-	for _, entry := range found {
-		if entry.GetEqualFoldAttributeValue(s.cfg.NameAttribute) != "" {
-			return nil
-		}
+	if err != nil {
+		return fmt.Errorf("searching for groups: %w", err)
 	}
-	return auth.From(server, fmt.Errorf("%w: none of %d users has %s, which name says: %s, for one", auth.ErrUnavailable, len(found), s.cfg.NameAttribute, found[0].DN))
+	return nil
 }
 
 // readable reports what is wrong with the syntax of a filter.

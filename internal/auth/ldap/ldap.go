@@ -1,20 +1,19 @@
 // Package ldap finds users in a directory and checks their passwords there.
 //
-// A user is searched by a filter, as a service account or anonymously, and then bound to the entry found
-// with his own password: so the directory's rules about passwords hold, and nobody needs to read hashes.
-// References to other servers are never followed.
+// A login searches for the user's entry, as a service account or anonymously, and then binds to that entry with the
+// user's password. So the directory's password policy applies, and no hash is read. The account's name (name.go),
+// state (state.go) and groups (groups.go) come from the entry, whatever the credential. Referrals are never followed.
 package ldap
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"log/slog"
-	"regexp"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/go-ldap/ldap/v3"
@@ -40,10 +39,17 @@ type Config struct {
 
 	NameAttribute   string // holds the mailbox's owner; "" for the name that was asked about
 	GroupsAttribute string
-	GroupBase       string // instead of the attribute: a search for groups
-	GroupFilter     string // a template, in which %D is the user's DN
+	GroupBase       string // groups elsewhere do not count
+	GroupFilter     string // instead of the attribute: a template, in which %D is the user's DN
 	GroupName       string // the attribute that names a group
 	HomeAttribute   string
+
+	// PrivilegedGroups are the groups that the configuration gives rights to, each a full DN or a name. An account in
+	// one of them has it among its GroupAliases as it is written here.
+	PrivilegedGroups    []string
+	AllowAmbiguousNames bool     // NameAttribute may have several values, and several entries the same one
+	IgnoreState         []string // attributes that block no account
+	PasswordPolicy      string   // DN of OpenLDAP's default policy
 
 	Connections int           // to each server
 	Timeout     time.Duration // of one question
@@ -55,23 +61,33 @@ type Config struct {
 // Source is a directory.
 type Source struct {
 	cfg         Config
-	filter      searchFilter
-	groupFilter searchFilter
+	filter      template.Template
+	groupFilter template.Template
+	groupBase   *ldap.DN
+	privileged  []privileged
+	attributes  []string // to read from a user's entry
 	servers     *servers.List
 	pools       []*pool // one for each server
+
+	root   atomic.Pointer[string] // see namingContext
+	mu     sync.Mutex
+	warned map[string]time.Time // by message
 }
 
 var _ auth.AccountSource = (*Source)(nil)
 
 // New returns the source. It connects to nothing.
 func New(cfg Config) (*Source, error) {
-	s := &Source{cfg: cfg}
+	s := &Source{cfg: cfg, groupBase: parseDN(cfg.GroupBase), privileged: parsePrivileged(cfg.PrivilegedGroups), warned: map[string]time.Time{}}
+	s.attributes = slices.DeleteFunc(append(stateAttributes(), cfg.NameAttribute, cfg.HomeAttribute, cfg.GroupsAttribute), func(a string) bool {
+		return a == "" || strings.EqualFold(a, tokenGroups)
+	})
 	s.servers = servers.New(cfg.Name, cfg.URLs, func(i int) error { return s.pools[i].greet() }, cfg.Logger, cfg.Metrics)
 	var err error
-	if s.filter, err = parseFilter(cfg.Filter, ""); err != nil {
+	if s.filter, err = template.Parse(cfg.Filter, ""); err != nil {
 		return nil, fmt.Errorf("filter: %w", err)
 	}
-	if s.groupFilter, err = parseFilter(cfg.GroupFilter, "D"); err != nil {
+	if s.groupFilter, err = template.Parse(cfg.GroupFilter, "D"); err != nil {
 		return nil, fmt.Errorf("group_filter: %w", err)
 	}
 	for _, text := range cfg.URLs {
@@ -108,14 +124,16 @@ func (s *Source) Verify(ctx context.Context, user, password string, c auth.Conn)
 	if err != nil {
 		return auth.Account{}, auth.From(server, err)
 	}
-	err = s.servers.Ask(ctx, func(ctx context.Context, i int) error {
+	var controls []ldap.Control
+	err = s.servers.Ask(ctx, func(ctx context.Context, i int) (err error) {
 		server = s.servers.Name(i)
-		return s.pools[i].bind(ctx, entry.DN, password)
+		controls, err = s.pools[i].bind(ctx, entry.DN, password)
+		return err
 	})
-	if err != nil {
-		return auth.Account{}, auth.From(server, refusal(entry.DN, err))
+	if err := s.bindRefusal(ctx, entry, controls, err); err != nil {
+		return auth.Account{}, auth.From(server, err)
 	}
-	return s.account(ctx, user, server, entry, c)
+	return s.account(ctx, user, server, entry, c, true)
 }
 
 // Lookup implements auth.AccountSource.
@@ -124,133 +142,55 @@ func (s *Source) Lookup(ctx context.Context, user string, c auth.Conn) (auth.Acc
 	if err != nil {
 		return auth.Account{}, auth.From(server, err)
 	}
-	return s.account(ctx, user, server, entry, c)
+	return s.account(ctx, user, server, entry, c, false)
 }
 
 // find returns the one entry that the filter finds for a user, and the server that was asked.
 func (s *Source) find(ctx context.Context, user string, c auth.Conn) (entry *ldap.Entry, server string, err error) {
-	attributes := slices.DeleteFunc([]string{s.cfg.NameAttribute, s.cfg.GroupsAttribute, s.cfg.HomeAttribute}, func(a string) bool { return a == "" })
-	if len(attributes) == 0 {
-		attributes = []string{"1.1"} // none: RFC 4511 section 4.5.1.8
-	}
 	values := template.For(user, c.Protocol)
-	if c.Shown && (!s.filter.text.Uses('d') || strings.Contains(s.cfg.Filter, "(|")) { // which may ask for the domain in one part only
+	if c.Shown && (!s.filter.Uses('d') || strings.Contains(s.cfg.Filter, "(|")) { // which may ask for the domain in one part only
 		values = values.Whole()
 	}
-	found, server, err := s.search(ctx, s.cfg.Base, &s.filter, values, 2, attributes)
+	r, err := s.search(ctx, s.userQuery(s.filter.Fill(values, ldap.EscapeFilter), 2, s.attributes...))
 	switch {
 	case err != nil:
-		return nil, server, err
-	case len(found) == 0:
-		return nil, server, auth.ErrUnknownUser
-	case len(found) > 1:
-		return nil, server, fmt.Errorf("%w: filter finds %s twice (%s and %s): narrow base or filter", auth.ErrUnavailable, user, found[0].DN, found[1].DN)
+		return nil, r.server, err
+	case len(r.entries) == 0:
+		return nil, r.server, auth.ErrUnknownUser
+	case len(r.entries) > 1:
+		return nil, r.server, fmt.Errorf("%w: filter finds %s twice (%s and %s): narrow base or filter", auth.ErrUnavailable, user, r.entries[0].DN, r.entries[1].DN)
+	case r.truncated: // the server's size limit is 1
+		return nil, r.server, fmt.Errorf("%w: filter finds %s twice (%s and another entry): narrow base or filter", auth.ErrUnavailable, user, r.entries[0].DN)
 	}
-	return found[0], server, nil
+	return r.entries[0], r.server, nil
 }
 
-// search returns at most limit entries below base. More are no error.
-func (s *Source) search(ctx context.Context, base string, f *searchFilter, v template.Values, limit int, attributes []string) (found []*ldap.Entry, server string, err error) {
-	seconds := int(cmp.Or(s.cfg.Timeout.Truncate(time.Second), time.Second) / time.Second)
-	packed, err := f.pack(v)
-	if err != nil {
-		return nil, "", fmt.Errorf("%w: filter %s: %w", auth.ErrUnavailable, f.with(v), err)
-	}
-	request := searchRequest(base, ldap.ScopeWholeSubtree, packed, limit, seconds, attributes...)
-	err = s.servers.Ask(ctx, func(ctx context.Context, i int) (err error) {
-		server = s.servers.Name(i)
-		found, err = s.pools[i].search(ctx, request)
-		if ldap.IsErrorWithCode(err, ldap.LDAPResultSizeLimitExceeded) {
-			err = nil
-		}
-		return err
-	})
-	switch {
-	case ldap.IsErrorWithCode(err, ldap.LDAPResultNoSuchObject):
-		err = fmt.Errorf("%w: there is no %s, or %s may not see it (32): is base right?", auth.ErrUnavailable, base, cmp.Or(s.cfg.BindDN, "an anonymous client"))
-	case err != nil && !errors.Is(err, auth.ErrUnavailable):
-		err = fmt.Errorf("%w: searching %s: %w", auth.ErrUnavailable, f.with(v), err)
-	}
-	return found, server, err
-}
-
-// account reads what an entry says, and asks for groups where they stand elsewhere.
-func (s *Source) account(ctx context.Context, user, server string, entry *ldap.Entry, c auth.Conn) (auth.Account, error) {
-	a := auth.Account{Name: user, Source: s.cfg.Name, Server: server, Entry: entry.DN}
-	if s.cfg.NameAttribute != "" {
-		if a.Name = entry.GetEqualFoldAttributeValue(s.cfg.NameAttribute); a.Name == "" {
-			return auth.Account{}, auth.From(server, fmt.Errorf("%w: %s has no %s, which name in the configuration says", auth.ErrUnavailable, entry.DN, s.cfg.NameAttribute))
-		}
-	}
+// account returns the account of an entry. bound means that the directory has accepted the user's password.
+func (s *Source) account(ctx context.Context, user, server string, entry *ldap.Entry, c auth.Conn, bound bool) (auth.Account, error) {
+	a := auth.Account{Source: s.cfg.Name, Server: server, Entry: entry.DN}
 	if s.cfg.HomeAttribute != "" {
 		a.Home = entry.GetEqualFoldAttributeValue(s.cfg.HomeAttribute)
 	}
-	if s.cfg.GroupFilter == "" {
-		if s.cfg.GroupsAttribute != "" {
-			a.Groups = names(entry.GetEqualFoldAttributeValues(s.cfg.GroupsAttribute))
-		}
-		return a, nil
+	var err error
+	if a.Name, err = s.mailboxName(ctx, entry, user, c.Protocol); err != nil {
+		return auth.Account{}, auth.From(server, err)
 	}
-	values := template.For(a.Name, c.Protocol)
-	values['D'] = entry.DN
-	attribute := cmp.Or(s.cfg.GroupName, "cn")
-	found, server, err := s.search(ctx, cmp.Or(s.cfg.GroupBase, s.cfg.Base), &s.groupFilter, values, 0, []string{attribute})
-	if err != nil {
+	if a.State, a.StateDetail, err = s.state(ctx, entry, bound); err != nil {
+		return auth.Account{}, auth.From(server, fmt.Errorf("password policy of %s: %w", a.Name, err))
+	}
+	// A blocked account must not look like an outage, in which cached credentials still work.
+	if err := s.addGroups(ctx, &a, entry, c.Protocol); err != nil && a.State == auth.Active {
 		return auth.Account{}, auth.From(server, fmt.Errorf("groups of %s: %w", a.Name, err))
-	}
-	for _, group := range found {
-		a.Groups = append(a.Groups, names(group.GetEqualFoldAttributeValues(attribute)[:min(1, len(group.GetEqualFoldAttributeValues(attribute)))])...)
 	}
 	return a, nil
 }
 
-// names returns groups as ACLs call them: of a DN its first value.
-func names(values []string) []string {
-	var list []string
-	for _, v := range values {
-		if dn, err := ldap.ParseDN(v); err == nil && len(dn.RDNs) > 0 && len(dn.RDNs[0].Attributes) > 0 {
-			v = dn.RDNs[0].Attributes[0].Value
-		}
-		if v != "" && !slices.Contains(list, v) {
-			list = append(list, v)
-		}
+// warn logs a message at most once a minute: the cause recurs at every login.
+func (s *Source) warn(message string, args ...any) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.warned[message]) >= time.Minute {
+		s.warned[message] = time.Now()
+		s.cfg.Logger.With("source", s.cfg.Name).Warn(message, args...)
 	}
-	return list
-}
-
-// activeDirectory finds the reason in Active Directory's text: "..., comment: AcceptSecurityContext error,
-// data 532, v4563".
-var activeDirectory = regexp.MustCompile(`\bdata ([0-9a-f]{3,4})\b`)
-
-// reasons are what Active Directory says only to who knows the password.
-var reasons = map[string]string{
-	"530": "not at this time", "531": "not from this machine", "533": "account disabled", "701": "account expired",
-	"532": "password expired", "773": "password must be changed",
-}
-
-// refusal translates what a directory says to a user's bind.
-func refusal(dn string, err error) error {
-	if errors.Is(err, auth.ErrUnavailable) || errors.Is(err, auth.ErrRejected) {
-		return err
-	}
-	var answer *ldap.Error
-	if !errors.As(err, &answer) {
-		return fmt.Errorf("%w: binding as %s: %w", auth.ErrUnavailable, dn, err)
-	}
-	switch answer.ResultCode {
-	case ldap.LDAPResultInvalidCredentials:
-		if found := activeDirectory.FindStringSubmatch(answer.Error()); found != nil && reasons[found[1]] != "" {
-			reason := fmt.Errorf("%s (data %s)", reasons[found[1]], found[1])
-			if found[1] == "532" || found[1] == "773" {
-				return fmt.Errorf("%w: %w", auth.ErrExpired, reason)
-			}
-			return fmt.Errorf("%w: %w", auth.ErrRejected, reason)
-		}
-		return auth.ErrRejected
-	// 389 Directory Server: 53 for an account that is inactive, 19 after too many wrong passwords. An entry without a
-	// password gives 48, one that may not bind 50.
-	case ldap.LDAPResultUnwillingToPerform, ldap.LDAPResultConstraintViolation, ldap.LDAPResultInappropriateAuthentication, ldap.LDAPResultInsufficientAccessRights:
-		return fmt.Errorf("%w: %w", auth.ErrRejected, answer)
-	}
-	return fmt.Errorf("%w: binding as %s: %w", auth.ErrUnavailable, dn, answer)
 }

@@ -15,7 +15,6 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/auth/authtest"
-	"murder/internal/auth/template"
 	"murder/internal/tlsconf"
 )
 
@@ -183,6 +182,8 @@ func TestCheck(t *testing.T) {
 		{"a bracket in a value", func(c *Config) { c.Filter = `(|(uid=%u)(cn=%u \28staff\29))` }, ""},
 		{"a bracket lost", func(c *Config) { c.Filter = "(|(uid=%u(mail=%u))" }, "filter (|(uid=*(mail=*)): it has 3 brackets ( and 2 )"},
 		{"no sign", func(c *Config) { c.GroupFilter = "(memberUid)" }, "group_filter (memberUid): "},
+		{"group_base", func(c *Config) { c.GroupFilter, c.GroupBase = "(member=%D)", "ou=teams,"+authtest.Base }, "there is no ou=teams,dc=example,dc=org, or cn=murder,dc=example,dc=org may not see it (32): is group_base right?"},
+		{"groups", func(c *Config) { c.GroupFilter, c.GroupBase = "(member=%D)", authtest.Groups }, ""},
 		{"name", func(c *Config) { c.NameAttribute = "uidd" }, " users has uidd, which name says: uid="},
 	} {
 		cfg := settings(t, slapd)
@@ -260,20 +261,16 @@ func TestOthersKeepTheirConnection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	old.mu.Lock()
-	old.searches[99] = &answers{} // somebody waits
-	old.mu.Unlock()
-	old.leave()
+	old.update(func() { old.pending++ }) // somebody waits
+	old.retire()
 	if fresh, _, err := s.pools[0].searcher(t.Context()); err != nil || fresh == old {
 		t.Errorf("the connection that was left is used again: %v", err)
 	}
-	alice := searchRequest(authtest.People, ldap.ScopeWholeSubtree, s.filter.root.pack(template.For("alice", "imap")), 0, 0)
-	if found, err := old.search(t.Context(), alice); err != nil || len(found) != 1 {
+	alice := s.userQuery("(uid=alice)", 2).request(time.Second)
+	if found, err := old.search(t.Context(), alice); err != nil || len(found.Entries) != 1 {
 		t.Errorf("who waited: %v", err)
 	}
-	old.mu.Lock()
-	old.forget(99)
-	old.mu.Unlock()
+	old.update(func() { old.pending-- })
 	if _, err := old.search(t.Context(), alice); err == nil {
 		t.Error("a connection that nobody needs stays open")
 	}

@@ -18,65 +18,63 @@ import (
 	"murder/internal/auth/servers"
 )
 
-// idleFor is how long an unused connection is trusted. Active Directory closes them after 15 minutes.
-const idleFor = 5 * time.Minute
+// refusedPause is how long a refused service password is not sent again, unless an operator asks or the file has
+// changed: directories lock accounts after a few wrong passwords.
+const refusedPause = 10 * time.Minute
 
-// pool is the connections to one server: one for searches, which carries many at a time, and the others
-// for binds, one at a time each, because a bind changes whose connection it is.
+// pageSize is below Active Directory's MaxPageSize (1000) and not above slapd's default sizelimit (500).
+const pageSize = 500
+
+// pool is the connections to one server. One is shared by all searches. The others carry one bind or one paged search
+// at a time: a bind changes a connection's identity, and slapd keeps one paging cookie per connection.
 type pool struct {
 	cfg    *Config
 	url    *url.URL
-	finder chan *conn    // holds the connection for searches, or nil; who takes it out may replace it
-	places chan struct{} // one for each connection that binds
+	finder chan *client  // holds the shared connection, or nil; the goroutine that takes it out may replace it
+	places chan struct{} // one for each exclusive connection in use
 
-	// The service's password that was refused last, and when; who holds finder may change them.
-	refused   string
+	mu        sync.Mutex
+	idle      []*client // exclusive connections
+	closed    bool
+	refused   string // the service password that was refused last
 	refusedAt time.Time
-
-	mu     sync.Mutex
-	idle   []*conn // for binds
-	closed bool
 }
-
-// refusedPause is how long a password of the service that was refused is not sent again, unless an operator asks or the
-// file has another: directories lock accounts after some wrong ones.
-const refusedPause = 10 * time.Minute
 
 func newPool(cfg *Config, text string) (*pool, error) {
 	u, err := url.Parse(text)
 	if err != nil {
 		return nil, err
 	}
-	p := &pool{cfg: cfg, url: u, finder: make(chan *conn, 1), places: make(chan struct{}, max(1, cfg.Connections-1))}
+	p := &pool{cfg: cfg, url: u, finder: make(chan *client, 1), places: make(chan struct{}, max(1, cfg.Connections-1))}
 	p.finder <- nil
 	return p, nil
 }
 
 func (p *pool) close() {
 	c := <-p.finder
-	c.end()
+	c.close()
 	p.finder <- nil
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.closed = true
 	for _, c := range p.idle {
-		c.end()
+		c.close()
 	}
 	p.idle = nil
 }
 
-// search asks on the connection of the service, and once more on a new one if that had died unnoticed.
-func (p *pool) search(ctx context.Context, request string) ([]*ldap.Entry, error) {
+// search uses the shared connection, and retries on a new one if that had died unnoticed.
+func (p *pool) search(ctx context.Context, request *ldap.SearchRequest) ([]*ldap.Entry, error) {
 	for {
 		c, fresh, err := p.searcher(ctx)
 		if err != nil {
 			return nil, err
 		}
-		found, err := c.search(ctx, request)
-		if !silent(err) || ctx.Err() != nil {
-			return found, err
+		result, err := c.search(ctx, request)
+		if !unanswered(err) || ctx.Err() != nil {
+			return result.Entries, err
 		}
-		c.leave() // others may still hear their answers
+		c.retire()
 		if errors.Is(err, servers.ErrSlow) {
 			return nil, err
 		}
@@ -86,8 +84,35 @@ func (p *pool) search(ctx context.Context, request string) ([]*ldap.Entry, error
 	}
 }
 
-// searcher returns the connection for searches, which others use as well; fresh tells that it is new.
-func (p *pool) searcher(ctx context.Context) (c *conn, fresh bool, err error) {
+// searchPaged is search with the paged results control (RFC 2696). The time limit applies to each page.
+func (p *pool) searchPaged(ctx context.Context, request *ldap.SearchRequest) (found []*ldap.Entry, err error) {
+	err = p.exclusive(ctx, func(c *client) error {
+		password, err := p.password(ctx)
+		if err == nil {
+			err = p.login(ctx, c, password)
+		}
+		if err != nil {
+			return err
+		}
+		found = nil
+		for cookie := []byte(nil); len(found) < request.SizeLimit; {
+			page := *request
+			page.Controls = []ldap.Control{&ldap.ControlPaging{PagingSize: pageSize, Cookie: cookie}}
+			result, err := c.search(ctx, &page)
+			found = append(found, result.Entries...)
+			next, ok := ldap.FindControl(result.Controls, ldap.ControlTypePaging).(*ldap.ControlPaging)
+			if err != nil || !ok || len(next.Cookie) == 0 {
+				return err
+			}
+			cookie = next.Cookie
+		}
+		return ldap.NewError(ldap.LDAPResultSizeLimitExceeded, ldap.ErrSizeLimitExceeded)
+	})
+	return found, err
+}
+
+// searcher returns the shared connection; fresh reports that it is new.
+func (p *pool) searcher(ctx context.Context) (c *client, fresh bool, err error) {
 	select {
 	case c = <-p.finder:
 	case <-ctx.Done():
@@ -95,56 +120,55 @@ func (p *pool) searcher(ctx context.Context) (c *conn, fresh bool, err error) {
 	}
 	defer func() { p.finder <- c }()
 	if c.usable() {
-		c.used = time.Now()
 		return c, false, nil
 	}
-	if c != nil {
-		c.leave()
+	c.retire()
+	password, err := p.password(ctx)
+	if err != nil {
+		return nil, true, err
 	}
-	var password string
-	if p.cfg.BindDN != "" {
-		password, err = p.cfg.Password()
-		if err == nil && password == p.refused && time.Since(p.refusedAt) < refusedPause && !auth.IsAnew(ctx) {
-			c = nil
-			return nil, true, fmt.Errorf("%w: %w", servers.ErrDown, p.misfit())
+	if c, err = p.dial(ctx, p.cfg.Timeout); err != nil || p.cfg.BindDN == "" {
+		return c, true, err
+	}
+	if err = p.login(ctx, c, password); err != nil {
+		c.close()
+		if !errors.Is(err, servers.ErrDown) {
+			err = fmt.Errorf("%w: %w", servers.ErrDown, broke(err))
 		}
+		return nil, true, err
 	}
-	if err != nil {
-		c = nil
-		return nil, true, fmt.Errorf("%w: %w", servers.ErrDown, err)
-	}
-	c, err = p.dial(ctx, p.cfg.Timeout)
-	if err == nil && p.cfg.BindDN != "" {
-		err = p.login(ctx, c, password)
-	}
-	if err == nil {
-		err = c.listen()
-	}
-	if err != nil {
-		c.end()
-		c = nil
-	}
-	return c, true, err
+	return c, true, nil
 }
 
-// login makes a connection the service's.
-func (p *pool) login(ctx context.Context, c *conn, password string) error {
-	began := time.Now()
-	release := context.AfterFunc(ctx, c.end)
-	err := c.bind(p.cfg.BindDN, password)
-	if !release() {
-		err = cmp.Or(ctx.Err(), err)
+// password returns the service account's password, unless the server has recently refused it.
+func (p *pool) password(ctx context.Context) (string, error) {
+	if p.cfg.BindDN == "" {
+		return "", nil
 	}
-	switch {
-	case err == nil:
-		return nil
-	case silent(err) && time.Since(began) >= p.cfg.Timeout:
-		err = servers.Waited("logging in as "+p.cfg.BindDN, p.cfg.Timeout)
-	case ldap.IsErrorWithCode(err, ldap.LDAPResultInvalidCredentials):
-		p.refused, p.refusedAt = password, began
+	password, err := p.cfg.Password()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err == nil && password == p.refused && time.Since(p.refusedAt) < refusedPause && !auth.IsAnew(ctx) {
 		err = p.misfit()
-	case silent(err):
-		err = broke(err)
+	}
+	if err != nil {
+		return "", fmt.Errorf("%w: %w", servers.ErrDown, err)
+	}
+	return password, nil
+}
+
+// login binds as the service account, or anonymously without one. A refusal wraps servers.ErrDown.
+func (p *pool) login(ctx context.Context, c *client, password string) error {
+	request := &ldap.SimpleBindRequest{Username: p.cfg.BindDN, Password: password, AllowEmptyPassword: p.cfg.BindDN == ""}
+	_, err := c.bind(ctx, "logging in as "+p.cfg.BindDN, request)
+	if err == nil || unanswered(err) {
+		return err
+	}
+	if hasCode(err, ldap.LDAPResultInvalidCredentials) {
+		p.mu.Lock()
+		p.refused, p.refusedAt = password, time.Now()
+		p.mu.Unlock()
+		err = p.misfit()
 	}
 	return fmt.Errorf("%w: %w", servers.ErrDown, err)
 }
@@ -153,24 +177,7 @@ func (p *pool) misfit() error {
 	return fmt.Errorf("%s may not log in (49): is bind_password_file right? Nobody from this source can log in", p.cfg.BindDN)
 }
 
-// silent tells errors that say nothing about the question from answers: the connection broke, nothing came
-// in time, or the server has other worries.
-func silent(err error) bool {
-	var answer *ldap.Error
-	switch {
-	case err == nil:
-		return false
-	case !errors.As(err, &answer):
-		return true
-	}
-	switch answer.ResultCode {
-	case ldap.ErrorNetwork, ldap.ErrorUnexpectedMessage, ldap.ErrorUnexpectedResponse, ldap.LDAPResultBusy, ldap.LDAPResultUnavailable:
-		return true
-	}
-	return false
-}
-
-// broke says of an error of the network what it means. A server that has other worries says so itself.
+// broke explains a network error. A timeout and a server's own refusal need no explanation.
 func broke(err error) error {
 	if answer := (*ldap.Error)(nil); errors.Is(err, servers.ErrSlow) || errors.As(err, &answer) && answer.ResultCode < ldap.ErrorNetwork {
 		return err
@@ -178,8 +185,21 @@ func broke(err error) error {
 	return fmt.Errorf("the connection broke: %w", err)
 }
 
-// bind checks a user's password. An error that a directory gives is an *ldap.Error, or wraps auth.ErrExpired.
-func (p *pool) bind(ctx context.Context, dn, password string) error {
+// bind checks a user's password and returns the response controls. A refusal by the directory is an *ldap.Error.
+func (p *pool) bind(ctx context.Context, dn, password string) (controls []ldap.Control, err error) {
+	if password == "" { // the bind would be anonymous, and succeed: RFC 4513 section 5.1.2
+		return nil, ldap.NewError(ldap.ErrorEmptyPassword, errors.New("the password is empty"))
+	}
+	request := ldap.NewSimpleBindRequest(dn, password, []ldap.Control{ldap.NewControlBeheraPasswordPolicy()})
+	err = p.exclusive(ctx, func(c *client) (err error) {
+		controls, err = c.bind(ctx, "checking a password", request)
+		return err
+	})
+	return controls, err
+}
+
+// exclusive runs f on a connection that nothing else uses, and again on another if that one had died unnoticed.
+func (p *pool) exclusive(ctx context.Context, f func(*client) error) error {
 	select {
 	case p.places <- struct{}{}:
 		defer func() { <-p.places }()
@@ -187,23 +207,17 @@ func (p *pool) bind(ctx context.Context, dn, password string) error {
 		return ctx.Err()
 	}
 	for {
-		c, fresh, err := p.binder(ctx)
+		c, fresh, err := p.take(ctx)
 		if err != nil {
 			return err
 		}
-		began := time.Now()
-		release := context.AfterFunc(ctx, c.end)
-		err = c.bind(dn, password)
-		if !release() {
-			return cmp.Or(ctx.Err(), err)
-		}
-		if !silent(err) {
+		if err = f(c); !unanswered(err) {
 			p.keep(c)
 			return err
 		}
-		c.end()
-		if time.Since(began) >= p.cfg.Timeout {
-			return servers.Waited("checking a password", p.cfg.Timeout)
+		c.close()
+		if ctx.Err() != nil || errors.Is(err, servers.ErrSlow) || errors.Is(err, servers.ErrDown) {
+			return err
 		}
 		if fresh {
 			return fmt.Errorf("%w: %w", servers.ErrDown, broke(err))
@@ -211,8 +225,8 @@ func (p *pool) bind(ctx context.Context, dn, password string) error {
 	}
 }
 
-// binder returns a connection for one bind.
-func (p *pool) binder(ctx context.Context) (c *conn, fresh bool, err error) {
+// take returns an idle connection, or else a new one.
+func (p *pool) take(ctx context.Context) (c *client, fresh bool, err error) {
 	for {
 		p.mu.Lock()
 		if len(p.idle) == 0 {
@@ -226,23 +240,22 @@ func (p *pool) binder(ctx context.Context) (c *conn, fresh bool, err error) {
 		if c.usable() {
 			return c, false, nil
 		}
-		c.end()
+		c.close()
 	}
 }
 
-func (p *pool) keep(c *conn) {
-	c.used = time.Now()
+func (p *pool) keep(c *client) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
-		c.end()
+		c.close()
 		return
 	}
 	p.idle = append(p.idle, c)
 }
 
-// greet tells whether the server answers on a new connection: whatever it says about itself, which RFC 4512 section 5.1
-// lets everybody ask.
+// greet reports whether the server responds on a new connection. Any response to a search for the root DSE will do
+// (RFC 4512 section 5.1).
 func (p *pool) greet() error {
 	limit := p.cfg.Timeout / 2
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
@@ -251,34 +264,29 @@ func (p *pool) greet() error {
 	if err != nil {
 		return err
 	}
-	defer c.end()
-	if err := c.listen(); err != nil {
-		return err
-	}
-	anything := searchRequest("", ldap.ScopeBaseObject, pack(first|ldap.FilterPresent, "objectClass"), 1, 0, "1.1")
-	if _, err = c.search(ctx, anything); silent(err) {
+	defer c.close()
+	if _, err = c.search(ctx, entryQuery("", noAttributes).request(limit)); unanswered(err) {
 		return broke(err)
 	}
 	return nil
 }
 
-// dial connects, and secures the connection unless the operator does without that. No password is sent before.
-func (p *pool) dial(ctx context.Context, limit time.Duration) (*conn, error) {
+// dial connects, with TLS unless the operator allows plain text. No password is sent before the handshake.
+func (p *pool) dial(ctx context.Context, limit time.Duration) (*client, error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	c, err := p.connect(ctx)
+	c, err := p.connect(ctx, limit)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		c.end()
+		c.close()
 		return nil, fmt.Errorf("%w: connecting took more than %v", servers.ErrDown, limit)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", servers.ErrDown, p.explain(err))
 	}
-	c.limit = limit
 	return c, nil
 }
 
-func (p *pool) connect(ctx context.Context) (*conn, error) {
+func (p *pool) connect(ctx context.Context, limit time.Duration) (*client, error) {
 	network, addr, port := "tcp", "", p.url.Port()
 	switch p.url.Scheme {
 	case "ldapi": // ldapi:///run/slapd/ldapi; without a path OpenLDAP's default
@@ -297,19 +305,30 @@ func (p *pool) connect(ctx context.Context) (*conn, error) {
 		settings = &tls.Config{MinVersion: tls.VersionTLS12}
 	}
 	settings.ServerName = p.url.Hostname()
-	c := newConn(socket, p.cfg.Timeout)
-	release := context.AfterFunc(ctx, c.end)
-	switch {
-	case p.url.Scheme == "ldaps":
-		err = c.shake(ctx, settings)
-	case p.url.Scheme == "ldap" && !p.cfg.AllowPlaintext:
-		err = c.secure(ctx, settings)
+	stream := socket
+	if p.url.Scheme == "ldaps" {
+		secured := tls.Client(socket, settings)
+		if err := secured.HandshakeContext(ctx); err != nil {
+			socket.Close()
+			return nil, err
+		}
+		stream = secured
 	}
-	if !release() {
+	c := &client{conn: ldap.NewConn(stream, p.url.Scheme == "ldaps"), socket: socket, limit: limit, used: time.Now()}
+	c.conn.Start()
+	if p.url.Scheme != "ldap" || p.cfg.AllowPlaintext {
+		return c, nil
+	}
+	// The library stops reading at the first message after this request. If that is not the response, only its own
+	// timeout ends the wait.
+	c.conn.SetTimeout(limit)
+	stop := context.AfterFunc(ctx, func() { socket.Close() })
+	if err = c.conn.StartTLS(settings); !stop() {
 		err = cmp.Or(ctx.Err(), err)
 	}
+	c.conn.SetTimeout(0)
 	if err != nil {
-		c.end()
+		c.close()
 		return nil, err
 	}
 	return c, nil
@@ -320,6 +339,9 @@ func (p *pool) explain(err error) error {
 	text, host := err.Error(), p.url.Hostname()
 	var answer *ldap.Error
 	switch {
+	case strings.Contains(text, "failed to parse certificate"), strings.Contains(text, "legacy Common Name"):
+		return fmt.Errorf("%s has an invalid certificate, such as the one that Samba generates: "+
+			"issue one with a positive serial number and the host name as subjectAltName (%w)", host, err)
 	case strings.Contains(text, "unknown authority"):
 		return fmt.Errorf("%s shows a certificate of an unknown authority: set ca_file", host)
 	case strings.Contains(text, "x509: certificate is"), strings.Contains(text, "x509: cannot validate"):

@@ -23,6 +23,7 @@ func TestStrangeAnswers(t *testing.T) {
 		"an entry without attributes":   {bound, "0\x07\x02\x01\x02d\x02\x04\x00" + end},
 		"an attribute without values":   {bound, "0\x0f\x02\x01\x02d\n\x04\x01x0\x050\x03\x04\x01a" + end},
 		"a search that ends in nothing": {bound, "0\x05\x02\x01\x02e\x00"},
+		"a message of 1 GB":             {"0\x84\x40\x00\x00\x00\x02\x01\x01"},
 		"hangs up instead of an entry":  {bound, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
