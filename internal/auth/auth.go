@@ -63,8 +63,12 @@ type Conn struct {
 	TLS       *tls.ConnectionState // nil in clear
 	SessionID string
 
-	// Shown: nobody has typed the name; a token or a ticket has it, and its domain counts.
-	Shown bool
+	// Origin is where the peer says that its user is. Only trusted webmail servers are believed: see Client.
+	Origin netip.AddrPort
+
+	// Shown: nobody has typed the name; a token, a ticket or a certificate has it, and its domain counts.
+	Shown       bool
+	certificate bool // the name is a certificate's
 }
 
 // Private reports whether a password may cross the connection: TLS, or both ends on this host.
@@ -82,8 +86,10 @@ type Account struct {
 
 	StateDetail string // what the source read to find State, for the log: "accountExpires"
 	// GroupAliases are further names of the account's groups, such as full DNs. Lists in the configuration may use
-	// them as group:NAME, in any letter case; ACLs may not.
+	// them as group:NAME; ACLs may not.
 	GroupAliases []string
+	// AllowNets are lists of networks, each like Dovecot's allow_nets. The client must be in every list.
+	AllowNets []string
 
 	Home       string // server on which a new user's mailbox shall be, "" for any
 	Source     string // that knows the account, as the configuration calls it: "file", "ldap.NAME"; "" if none does
@@ -98,6 +104,8 @@ type Account struct {
 
 	Shown    []string // groups that only a token names: the sources will not confirm them
 	Unlisted bool     // no source knows the user, and he may be here all the same
+
+	rank int // of its source in the chain
 }
 
 // Facts returns what the log says of a login beside the user's name.

@@ -49,8 +49,9 @@ var (
 
 func (ch chain) Verify(ctx context.Context, user, password string, c Conn) (Account, error) {
 	var outage error // of a source of app passwords: a refusal is no refusal then
-	for _, source := range ch {
+	for i, source := range ch {
 		a, err := ch.ask(ctx, source, user, password, c)
+		a.rank = i
 		switch {
 		case source.Apps && err == nil:
 			return ch.confirm(ctx, source, a, c)
@@ -68,7 +69,7 @@ func (ch chain) Verify(ctx context.Context, user, password string, c Conn) (Acco
 
 // ask asks one source. Who has no app passwords by the name typed may have some by his own: he has typed his address.
 func (ch chain) ask(ctx context.Context, source Source, user, password string, c Conn) (Account, error) {
-	a, err := source.Verify(ctx, user, password, c)
+	a, err := active(source.Verify(ctx, user, password, c))
 	if errors.Is(err, errNoApps) {
 		if known, _ := ch.Lookup(ctx, user, c); known.Name != "" && known.Name != user {
 			return source.Verify(ctx, known.Name, password, c)
@@ -87,12 +88,13 @@ func (ch chain) confirm(ctx context.Context, source Named, app Account, c Conn) 
 		return source.sign(Account{}, err)
 	}
 	a.Source, a.Label, a.Remembered = source.Name, app.Label, app.Remembered
+	a.AllowNets = slices.Concat(a.AllowNets, app.AllowNets)
 	return a, nil
 }
 
 // sign writes the source's name on its answer.
 func (n Named) sign(a Account, err error) (Account, error) {
-	if err == nil {
+	if a, err = active(a, err); err == nil {
 		a.Source = cmp.Or(a.Source, n.Name)
 		return a, nil
 	}
@@ -107,7 +109,7 @@ func (n Named) sign(a Account, err error) (Account, error) {
 // issuers know others, too.
 func (ch chain) Lookup(ctx context.Context, user string, c Conn) (Account, error) {
 	blind := false
-	for _, source := range ch {
+	for i, source := range ch {
 		known, ok := source.Source.(AccountSource)
 		if source.Apps {
 			continue
@@ -117,10 +119,11 @@ func (ch chain) Lookup(ctx context.Context, user string, c Conn) (Account, error
 			continue
 		}
 		if a, err := known.Lookup(ctx, user, c); !errors.Is(err, ErrUnknownUser) {
+			a.rank = i
 			return source.sign(a, err)
 		}
 	}
-	if blind && !c.Shown {
+	if blind && (!c.Shown || c.certificate) {
 		return Account{Name: user}, nil
 	}
 	return Account{}, ErrUnknownUser

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -160,16 +159,6 @@ type Mechanism struct {
 // proof: it wraps ErrRejected or ErrUnavailable, and a *SourceError names the source in the log.
 type Proven func(authz string, p Proof, err error) error
 
-// Proof is who a token, a ticket or a certificate has shown to be there.
-type Proof struct {
-	Name   string   // for the sources, which decide whether he may log in
-	Others []string // further names of the same person that have been verified, such as addresses
-	Source string   // of the proof, for the log: "oidc.NAME"
-	Groups []string // beside those that the sources know
-	// AcceptUnknown lets in whom no source knows.
-	AcceptUnknown bool
-}
-
 // proven implements Proven.
 func (x *Exchange) proven(authz string, p Proof, err error) error {
 	x.user, x.as = cmp.Or(p.Name, authz), authz
@@ -181,17 +170,10 @@ func (x *Exchange) proven(authz string, p Proof, err error) error {
 	if x.m.blocked(x.conn, p.Name) {
 		return ErrTooManyFailures
 	}
-	conn := x.conn
-	conn.Shown = p.Source != ""
-	account, err := x.m.lookup(x.ctx, p.Name, conn)
-	if errors.Is(err, ErrUnknownUser) && p.AcceptUnknown {
-		account, err = x.m.known(Account{Name: p.Name, Unlisted: true}, p.Name)
-	}
+	account, err := x.m.holder(x.ctx, p, x.conn)
 	if err != nil {
 		return sourceErr(err)
 	}
-	account.Source = cmp.Or(p.Source, account.Source)
-	account.Groups, account.Shown = append(slices.Clip(account.Groups), p.Groups...), p.Groups
 	x.result, err = x.m.authorize(x.ctx, account, authz, x.conn, p.Others...)
 	return sourceErr(err)
 }

@@ -107,5 +107,5 @@ func (a Account) StandsIn(list []string) bool {
 }
 
 func (a Account) inGroup(group string) bool {
-	return slices.Contains(a.Groups, group) || slices.ContainsFunc(a.GroupAliases, func(alias string) bool { return strings.EqualFold(alias, group) })
+	return slices.Contains(a.Groups, group) || slices.Contains(a.GroupAliases, group)
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -56,6 +57,8 @@ type Config struct {
 	AllowPlaintext bool
 	// Admins and Proxies name accounts that get the flag whatever the source says.
 	Admins, Proxies []string
+	// DomainAdmins lets an administrator whose name has a domain act only for users of that domain.
+	DomainAdmins bool
 	// Groups adds the groups of a file to those that the source knows; nil adds none.
 	Groups *GroupFile
 	// Canonical rewrites a name before any source sees it (case folding, default domain), and the name that
@@ -69,7 +72,7 @@ type Config struct {
 	Separator string
 
 	// HasMailbox reports whether a user has a mailbox. An administrator may then act for him while the source that may
-	// know him gives no answer; nil for never.
+	// know him gives no answer; nil for never. See also Proof.AcceptUnknown.
 	HasMailbox func(user string) bool
 
 	// Pause is the time from a login attempt to its refusal; 0 means 3 s, negative none.
@@ -81,6 +84,8 @@ type Config struct {
 	// behind that address do not wait. The same wrong password every now and then counts once: it is a telephone
 	// that nobody has told.
 	Failures *limit.Failures
+	// Webmail are the servers that log in for many users, and are trusted to say where each of them is.
+	Webmail []netip.Prefix
 
 	// Further are mechanisms beside those of this package, by name: tokens and tickets.
 	Further map[string]Mechanism
@@ -207,7 +212,7 @@ func (m *Mechanisms) Password(ctx context.Context, user, password string, c Conn
 	}
 	began := time.Now()
 	account, err := m.verify(ctx, name, password, c)
-	if err == nil && target != "" {
+	if err == nil {
 		var result Result
 		result, err = m.authorize(ctx, account, target, c)
 		account, err = result.Account, sourceErr(err)
@@ -228,7 +233,7 @@ func (m *Mechanisms) master(user string) (target, name string) {
 
 // blocked reports whether a name has failed too often at an address.
 func (m *Mechanisms) blocked(c Conn, user string) bool {
-	return m.cfg.Failures.Blocked(c.Peer.Addr(), m.counted(user))
+	return m.cfg.Failures.Blocked(m.limited(c), m.counted(user))
 }
 
 // counted is the name by which failures are counted.
@@ -246,48 +251,20 @@ func (m *Mechanisms) verify(ctx context.Context, user, password string, c Conn) 
 	}
 	err = m.ask(ctx, user, func(ctx context.Context, name string) error {
 		account, err = m.cfg.Source.Verify(ctx, name, password, c)
-		if errors.Is(err, ErrUnknownUser) {
+		if err == nil {
+			account, err = m.resolve(ctx, account, user, c)
+		} else if errors.Is(err, ErrUnknownUser) {
 			pwhash.Dummy(ctx, password)
 		}
 		return err
 	})
 	switch {
-	case errors.Is(err, ErrRejected) && m.wrong.again(c, m.counted(user), password):
+	case errors.Is(err, ErrRejected) && m.wrong.again(m.Client(c).Addr(), m.counted(user), password):
 		return Account{}, &repeated{err}
 	case err != nil:
 		return Account{}, err
 	}
-	return m.known(account, user)
-}
-
-// known makes the account that a source returned one of ours.
-func (m *Mechanisms) known(a Account, typed string) (Account, error) {
-	name, err := m.canonical(a.Name)
-	if err != nil {
-		return Account{}, &SourceError{Source: a.Source, Server: a.Server, Err: fmt.Errorf("%w: the source calls this user %q, which is no user name", ErrUnavailable, a.Name)}
-	}
-	if a.Name = name; typed != name {
-		a.Typed = typed
-	}
-	if err := a.refusal(); err != nil {
-		return Account{}, err
-	}
-	return m.flagged(a), nil
-}
-
-// lookup finds an account that need not prove anything. A source that cannot look up knows everybody.
-func (m *Mechanisms) lookup(ctx context.Context, user string, c Conn) (account Account, err error) {
-	err = m.ask(ctx, user, func(ctx context.Context, name string) error {
-		account, err = Account{Name: name}, nil
-		if source, ok := m.cfg.Source.(AccountSource); ok {
-			account, err = source.Lookup(ctx, name, c)
-		}
-		return err
-	})
-	if err != nil {
-		return Account{}, err
-	}
-	return m.known(account, user)
+	return account, nil
 }
 
 // ask puts one question about a name to the source, within the limit of time. A panic in the source is a
@@ -329,47 +306,6 @@ func (m *Mechanisms) canonical(user string) (string, error) {
 		return bad(err)
 	}
 	return name, nil
-}
-
-// authorize decides whether an account may act as authz, "" for itself.
-//
-// Cyrus: an identity of proxyservers may become anybody. Here one that is only a proxy cannot become
-// an administrator, so that the password of a web mail program is not the key to everything.
-//
-// Mail programs send the address here although the mailbox is called by the user's id: two names are one person
-// if the source says so. Others are further names of authc that have been proven.
-func (m *Mechanisms) authorize(ctx context.Context, authc Account, authz string, c Conn, others ...string) (Result, error) {
-	self := Result{Authc: authc.Name, Authz: authc.Name, Account: authc}
-	if authz == "" || authz == authc.Typed {
-		return self, nil
-	}
-	name, err := m.canonical(authz)
-	if err != nil {
-		return Result{}, ErrNotAuthorized
-	}
-	for _, known := range append(others, authc.Name, authc.Typed) {
-		if same, err := m.canonical(known); err == nil && same == name {
-			return self, nil
-		}
-	}
-	target, err := m.lookup(ctx, authz, c)
-	switch {
-	case err == nil && target.Source != "" && target.Name == authc.Name:
-		return self, nil
-	case errors.Is(err, ErrUnavailable) && authc.Admin && m.cfg.HasMailbox(name):
-		target = m.flagged(Account{Name: name})
-	case err != nil && !errors.Is(err, ErrUnknownUser) && !(authc.Admin && errors.Is(err, ErrRejected)): // he may look after ended accounts
-		return Result{}, err
-	case !authc.Admin && !authc.Proxy:
-		return Result{}, ErrNotAuthorized
-	case err != nil: // whether a name that the source does not know has a mailbox is for the map to say
-		target = m.flagged(Account{Name: name})
-	}
-	if target.Admin && !authc.Admin {
-		return Result{}, ErrNotAuthorized
-	}
-	target.By, target.ByAdmin = authc.Name, authc.Admin
-	return Result{Authc: authc.Name, Authz: target.Name, Account: target}, nil
 }
 
 // attempt is what the log says of a login beside the connection.
@@ -422,20 +358,23 @@ func reason(err error) string {
 		return ""
 	case errors.Is(err, ErrUnknownUser):
 		return "unknown user"
-	case err.Error() == ErrRejected.Error():
+	case wrongPassword(err):
 		return "wrong password"
 	}
 	return strings.TrimPrefix(err.Error(), ErrRejected.Error()+": ")
 }
 
+// wrongPassword reports whether err is a refusal for which the source has given no other reason.
+func wrongPassword(err error) bool { return err.Error() == ErrRejected.Error() }
+
 // failed counts a refusal, and returns the time from the attempt to its answer. Who tries many names waits
 // longer for each refusal, but a right password never waits.
 func (m *Mechanisms) failed(c Conn, user string, err error) time.Duration {
-	if addr := c.Peer.Addr(); !errors.As(err, new(*repeated)) {
+	if addr := m.limited(c); !errors.As(err, new(*repeated)) {
 		m.cfg.Failures.Add(addr, m.counted(user))
 		m.cfg.Failures.Add(addr, "")
 	}
-	if m.cfg.Failures.Blocked(c.Peer.Addr(), "") {
+	if m.cfg.Failures.Blocked(m.limited(c), "") {
 		return slowed * m.cfg.Pause
 	}
 	return m.cfg.Pause
@@ -445,12 +384,16 @@ func (m *Mechanisms) note(ctx context.Context, level slog.Level, msg string, c C
 	if a.as != "" && a.as != a.user {
 		more = append(more, slog.String("as", a.as[:min(len(a.as), maxUser)]))
 	}
+	client := m.Client(c)
+	if client != c.Peer {
+		more = append(more, slog.String("via", c.Peer.String()))
+	}
 	source := ""
 	if from := (*SourceError)(nil); errors.As(err, &from) {
 		source = from.Source
 	}
 	m.cfg.Logger.LogAttrs(ctx, level, msg, append([]slog.Attr{slog.String("protocol", c.Protocol), slog.String("mech", a.mech),
-		slog.String("user", a.user[:min(len(a.user), maxUser)]), slog.String("source", source), slog.String("peer", c.Peer.String()), slog.String("conn", c.SessionID), slog.Any("err", err)}, more...)...)
+		slog.String("user", a.user[:min(len(a.user), maxUser)]), slog.String("source", source), slog.String("peer", client.String()), slog.String("conn", c.SessionID), slog.Any("err", err)}, more...)...)
 }
 
 func (m *Mechanisms) count(c Conn, mech string, err error) {

@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -24,6 +23,12 @@ const (
 	wrongAtFirst = 2 * time.Minute
 	wrongAtMost  = 30 * time.Minute
 
+	// Any other refusal, such as that of a locked account, says nothing about the password and may end at any time.
+	refusedFor = 3 * time.Second
+
+	// busyWait bounds how long a login waits for a source that keeps answering others.
+	busyWait = 25 * time.Second
+
 	questionTimeout = 5 * time.Second // unless RememberConfig says otherwise
 	questions       = 64              // at a time
 )
@@ -33,8 +38,10 @@ type RememberConfig struct {
 	Name    string        // of the source, for metrics
 	For     time.Duration // a right password is not asked about again; 0 for never: nothing is remembered
 	Outage  time.Duration // the same while the source cannot be reached
-	Timeout time.Duration // of all that one login asks the source; 0 means 5 s
-	Metrics prometheus.Registerer
+	Timeout time.Duration // how long the source may answer nobody; 0 means 5 s
+	// Canonical rewrites the names that the source returns, as in Config; nil leaves them alone.
+	Canonical func(string) (string, error)
+	Metrics   prometheus.Registerer
 }
 
 // Remember stands before a source that is asked over a connection. It bounds the questions, their time and
@@ -43,7 +50,7 @@ type RememberConfig struct {
 func Remember(source Source, cfg RememberConfig) Source {
 	cfg.Timeout = cmp.Or(cfg.Timeout, questionTimeout)
 	r := &memory{
-		Source: source, cfg: cfg, key: randomBytes(32), places: make(chan struct{}, questions), users: make(map[string][]memo),
+		Source: source, cfg: cfg, key: randomBytes(32), places: make(chan struct{}, questions), memos: newMemos(),
 		asked: make(map[asked]*question),
 		took: Register(cfg.Metrics, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "murder_sign_on_seconds", Help: "Time that a source needed to check a password or to find an account.",
@@ -60,16 +67,6 @@ func Remember(source Source, cfg RememberConfig) Source {
 }
 
 type mac [sha256.Size]byte
-
-// A memo is one password of a user, for one protocol.
-type memo struct {
-	mac      mac
-	protocol string
-	at       time.Time     // when the source was asked
-	wrong    time.Duration // how long a wrong password is refused; 0 for a right one
-	account  Account       // of a right one
-	lookup   bool          // no password, but an account that was looked up
-}
 
 // asked is what a question is about.
 type asked struct {
@@ -95,8 +92,9 @@ type memory struct {
 	took    *prometheus.HistogramVec
 	results *prometheus.CounterVec
 
+	memos *memos
+
 	mu    sync.Mutex
-	users map[string][]memo
 	asked map[asked]*question
 }
 
@@ -116,12 +114,14 @@ func (r *accountMemory) Lookup(ctx context.Context, user string, c Conn) (Accoun
 	if c.Shown {
 		key = r.mac(user, "\x00") // nor is this
 	}
-	if err == nil {
-		r.note(user, memo{mac: key, protocol: c.Protocol, at: time.Now(), account: a, lookup: true})
-	} else if known := r.recall(user, c.Protocol, key); known != nil && errors.Is(err, ErrUnavailable) && time.Since(known.at) < r.cfg.Outage {
+	known := r.memos.find(user, c.Protocol, key)
+	switch {
+	case err == nil:
+		r.memos.add(user, memo{mac: key, protocol: c.Protocol, at: time.Now(), owner: r.canonical(a.Name), account: a, lookup: true})
+	case errors.Is(err, ErrRejected):
+		r.revoke(user, c.Protocol, err)
+	case known != nil && time.Since(known.at) < r.cfg.Outage:
 		return r.again(known)
-	} else if errors.Is(err, ErrRejected) {
-		r.forgetOne(user, key) // he must not come back in an outage
 	}
 	return a, err
 }
@@ -129,8 +129,8 @@ func (r *accountMemory) Lookup(ctx context.Context, user string, c Conn) (Accoun
 // again is the answer of a memo.
 func (r *memory) again(known *memo) (Account, error) {
 	r.count("remembered")
-	if known.wrong > 0 {
-		return Account{}, fmt.Errorf("the same password as before: %w", ErrRejected)
+	if known.refusal != nil {
+		return Account{}, known.refusal
 	}
 	known.account.Remembered = true
 	return known.account, nil
@@ -138,36 +138,75 @@ func (r *memory) again(known *memo) (Account, error) {
 
 // Verify implements Source.
 func (r *memory) Verify(ctx context.Context, user, password string, c Conn) (Account, error) {
+	verify := func(ctx context.Context) (Account, error) { return r.Source.Verify(ctx, user, password, c) }
 	if r.cfg.For <= 0 {
-		return r.ask(ctx, func(ctx context.Context) (Account, error) { return r.Source.Verify(ctx, user, password, c) })
+		return r.ask(ctx, verify)
 	}
 	key := r.mac(user, password)
-	known := r.recall(user, c.Protocol, key)
-	if known != nil && time.Since(known.at) < cmp.Or(known.wrong, r.cfg.For) {
+	known := r.memos.find(user, c.Protocol, key)
+	if known != nil && time.Since(known.at) < known.lasts {
 		return r.again(known)
 	}
-	a, err := r.once(ctx, asked{key, c.Protocol}, func(ctx context.Context) (Account, error) { return r.Source.Verify(ctx, user, password, c) })
-	if errors.Is(err, ErrUnavailable) && known != nil && known.wrong == 0 && time.Since(known.at) < r.cfg.Outage {
+	a, err := r.once(ctx, asked{key, c.Protocol}, verify)
+	if errors.Is(err, ErrUnavailable) && known != nil && known.refusal == nil && time.Since(known.at) < r.cfg.Outage {
 		return r.again(known)
 	}
-	r.learn(user, key, c.Protocol, known, &a, err)
+	r.learn(user, memo{mac: key, protocol: c.Protocol, at: time.Now(), account: a}, known, err)
 	return a, err
 }
 
-// learn remembers, or forgets, what a source says to a password.
-func (r *memory) learn(user string, key mac, protocol string, known *memo, a *Account, err error) {
-	switch {
-	case err == nil:
-		r.note(user, memo{mac: key, protocol: protocol, at: time.Now(), account: *a})
-	case errors.Is(err, ErrRejected) && !errors.Is(err, ErrUnknownUser) && !errors.Is(err, ErrExpired):
-		longer := wrongAtFirst
-		if known != nil {
-			longer = min(max(2*known.wrong, wrongAtFirst), wrongAtMost)
-		}
-		r.note(user, memo{mac: key, protocol: protocol, at: time.Now(), wrong: longer})
-	case errors.Is(err, ErrRejected):
-		r.forgetOne(user, key)
+var errSameAsBefore = fmt.Errorf("the same password as before: %w", ErrRejected)
+
+// learn caches what a source says to a password. known is what it said before, if anything.
+func (r *memory) learn(user string, m memo, known *memo, err error) {
+	if err == nil {
+		m.owner, m.lasts = r.canonical(m.account.Name), r.cfg.For
+		r.memos.add(user, m)
+		return
 	}
+	if !errors.Is(err, ErrRejected) {
+		return
+	}
+	r.revoke(user, m.protocol, err)
+	if known != nil {
+		m.owner = known.owner
+		if known.refusal == nil { // it is no longer right by the account's other names either
+			r.memos.drop(user, func(old *memo) bool { return old.isPassword() && old.account.Label == known.account.Label })
+		}
+	}
+	switch {
+	case errors.Is(err, ErrUnknownUser), errors.Is(err, ErrExpired):
+		return
+	case !wrongPassword(err):
+		m.refusal, m.lasts = err, refusedFor
+	case known != nil && wrongAtFirst <= known.lasts && known.refusal != nil:
+		m.refusal, m.lasts = errSameAsBefore, min(2*known.lasts, wrongAtMost)
+	default:
+		m.refusal, m.lasts = errSameAsBefore, wrongAtFirst
+	}
+	r.memos.add(user, m)
+}
+
+// revoke drops what would still admit a user, even in an outage, whom the source now calls inactive or unknown.
+func (r *memory) revoke(user, protocol string, err error) {
+	var inactive *StateError
+	switch {
+	case errors.As(err, &inactive):
+		for _, name := range []string{user, r.canonical(inactive.Name)} {
+			r.memos.drop(name, func(m *memo) bool { return m.refusal == nil })
+		}
+	case errors.Is(err, ErrUnknownUser): // which may hold for one protocol only
+		r.memos.drop(user, func(m *memo) bool { return m.refusal == nil && m.protocol == protocol })
+	}
+}
+
+func (r *memory) canonical(name string) string {
+	if r.cfg.Canonical != nil {
+		if id, err := r.cfg.Canonical(name); err == nil {
+			return id
+		}
+	}
+	return name
 }
 
 func (r *memory) mac(user, password string) (sum mac) {
@@ -177,74 +216,8 @@ func (r *memory) mac(user, password string) (sum mac) {
 	return sum
 }
 
-// recall returns a copy of what is remembered, or nil.
-func (r *memory) recall(user, protocol string, key mac) *memo {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	list := r.users[user]
-	for i := range list {
-		if list[i].protocol == protocol && hmac.Equal(list[i].mac[:], key[:]) {
-			m := list[i]
-			return &m
-		}
-	}
-	return nil
-}
-
-// note remembers a password. With a right one, another with the same label is forgotten: it has been changed.
-func (r *memory) note(user string, m memo) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	list := slices.DeleteFunc(r.users[user], func(old memo) bool {
-		if old.mac == m.mac {
-			return old.protocol == m.protocol
-		}
-		return !m.lookup && !old.lookup && m.wrong == 0 && old.wrong == 0 && old.account.Label == m.account.Label
-	})
-	if len(list) >= rememberForUser {
-		list = slices.Delete(list, 0, 1) // the oldest
-	}
-	if len(r.users) >= rememberUsers && r.users[user] == nil {
-		r.evict()
-	}
-	r.users[user] = append(list, m)
-}
-
-// evict makes room: of some users it forgets the one who was asked about longest ago.
-func (r *memory) evict() {
-	var victim string
-	var oldest time.Time
-	seen := 0
-	for user, list := range r.users {
-		if last := list[len(list)-1].at; oldest.IsZero() || last.Before(oldest) {
-			victim, oldest = user, last
-		}
-		if seen++; seen == 16 {
-			break
-		}
-	}
-	delete(r.users, victim)
-}
-
-func (r *memory) forgetOne(user string, key mac) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if list := slices.DeleteFunc(r.users[user], func(m memo) bool { return m.mac == key }); len(list) > 0 {
-		r.users[user] = list
-	} else {
-		delete(r.users, user)
-	}
-}
-
-// Forget forgets the passwords of a user, of all users if it is "".
-func (r *memory) Forget(user string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if user == "" {
-		clear(r.users)
-	}
-	delete(r.users, user)
-}
+// Forget drops all that is cached about a user, by any of the account's names; about all users if it is "".
+func (r *memory) Forget(user string) { r.memos.forget(user) }
 
 // once puts a question, unless somebody else waits for the answer to the same: mail programs open several
 // connections at once.
@@ -285,12 +258,14 @@ func (r *memory) ask(ctx context.Context, f func(context.Context) (Account, erro
 		return a, err
 	}
 	defer func() { <-r.places }()
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.Timeout)
+	ctx, cancel := r.whileAnswering(ctx)
 	defer cancel()
 	began := time.Now()
-	a, err = f(ctx)
+	a, err = active(f(ctx))
 	if ctx.Err() == nil {
 		r.heard.Store(time.Now().UnixNano())
+	} else if errors.Is(context.Cause(ctx), errNoAnswer) && errors.Is(err, context.Canceled) {
+		err = fmt.Errorf("%w: %w for %v", ErrUnavailable, errNoAnswer, r.cfg.Timeout)
 	}
 	r.took.WithLabelValues(r.cfg.Name).Observe(time.Since(began).Seconds())
 	switch {
@@ -307,6 +282,26 @@ func (r *memory) ask(ctx context.Context, f func(context.Context) (Account, erro
 		}
 	}
 	return a, err
+}
+
+var errNoAnswer = errors.New("the source has answered nobody")
+
+// whileAnswering returns a context that lasts while the source answers anybody, up to busyWait. A source has a queue
+// of its own: saslauthd's workers sleep for seconds after each wrong password.
+func (r *memory) whileAnswering(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, max(busyWait, r.cfg.Timeout))
+	ctx, giveUp := context.WithCancelCause(ctx)
+	go func() {
+		for left := r.cfg.Timeout; left > 0; left = r.cfg.Timeout - time.Since(time.Unix(0, r.heard.Load())) {
+			select {
+			case <-time.After(left):
+			case <-ctx.Done():
+				return
+			}
+		}
+		giveUp(errNoAnswer)
+	}()
+	return ctx, func() { giveUp(nil); cancel() }
 }
 
 // queue waits for a place as long as the source answers anybody.

@@ -4,6 +4,7 @@ import (
 	"crypto/hmac"
 	"crypto/sha256"
 	"fmt"
+	"net/netip"
 	"sync"
 	"time"
 )
@@ -23,9 +24,9 @@ type repeats struct {
 }
 
 // again reports whether a wrong password has come from the same address with the same name before, a while ago.
-func (r *repeats) again(c Conn, user, password string) bool {
+func (r *repeats) again(addr netip.Addr, user, password string) bool {
 	h := hmac.New(sha256.New, r.key)
-	fmt.Fprintf(h, "%s %d %s %s", c.Peer.Addr(), len(user), user, password)
+	fmt.Fprintf(h, "%s %d %s %s", addr, len(user), user, password)
 	sum := mac(h.Sum(nil))
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -80,7 +80,7 @@ func (s *scramServer) keys(mech, user string) (scram.StoredCredentials, error) {
 	if err != nil {
 		return scram.StoredCredentials{}, sourceErr(err)
 	}
-	s.account = s.x.m.flagged(keys.Account)
+	s.account = keys.Account
 	return scram.StoredCredentials{
 		KeyFactors: scram.KeyFactors{Salt: string(keys.Salt), Iters: keys.Iterations},
 		StoredKey:  keys.StoredKey,
@@ -117,7 +117,11 @@ func (s *scramServer) Next(response []byte) (challenge []byte, done bool, err er
 	case !s.conv.Valid():
 		return []byte(answer), false, nil
 	}
-	if s.x.result, err = s.x.m.authorize(s.x.ctx, s.account, s.conv.AuthzID(), s.x.conn); err != nil {
+	account, err := s.x.m.resolve(s.x.ctx, s.account, s.x.user, s.x.conn)
+	if err != nil {
+		return nil, false, sourceErr(err)
+	}
+	if s.x.result, err = s.x.m.authorize(s.x.ctx, account, s.conv.AuthzID(), s.x.conn); err != nil {
 		return nil, false, sourceErr(err)
 	}
 	s.sent = true

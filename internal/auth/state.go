@@ -28,6 +28,7 @@ func (s State) String() string {
 type StateError struct {
 	State  State
 	Detail string // the source's own words, for the log: "data 775"
+	Name   string // of the account, if the source has found it
 }
 
 func (e *StateError) Error() string {
@@ -53,5 +54,13 @@ func (a *Account) refusal() error {
 	if a.State == Active {
 		return nil
 	}
-	return &SourceError{Source: a.Source, Server: a.Server, Err: &StateError{State: a.State, Detail: a.StateDetail}}
+	return &StateError{State: a.State, Detail: a.StateDetail, Name: a.Name}
+}
+
+// active turns a source's answer about an inactive account into a refusal.
+func active(a Account, err error) (Account, error) {
+	if refused := a.refusal(); err == nil && refused != nil {
+		return Account{}, &SourceError{Source: a.Source, Server: a.Server, Err: refused}
+	}
+	return a, err
 }

@@ -78,6 +78,7 @@ func (m *Mechanisms) Try(ctx context.Context, user, password string, c Conn) Tri
 		return t
 	}
 	decided := t.Answers[t.Decides]
+	decided.Account.rank = t.Decides
 	if t.Err = decided.Err; t.Err != nil {
 		return t
 	}
@@ -86,13 +87,24 @@ func (m *Mechanisms) Try(ctx context.Context, user, password string, c Conn) Tri
 			return t
 		}
 	}
-	if t.Account, t.Err = m.known(decided.Account, user); t.Err != nil || t.Account.Name == name {
+	if t.Account, t.Err = m.resolve(ctx, decided.Account, user, c); t.Err != nil || t.Account.Name == name {
 		return t
 	}
 	if known, ok := direct(sources[t.Decides].Source).(AccountSource); ok {
 		_, err := known.Lookup(ctx, t.Account.Name, c)
 		t.Lost = errors.Is(err, ErrUnknownUser)
 	}
+	return t
+}
+
+// TryProof is Try for the user whom a verified token or ticket names.
+func (m *Mechanisms) TryProof(ctx context.Context, p Proof, c Conn) Trial {
+	if err := p.checkName(); err != nil {
+		return Trial{Name: p.Name, Decides: -1, Err: err}
+	}
+	c.Shown = true
+	t := m.Try(ctx, p.Name, "", c)
+	t.Account, t.Err = m.accept(ctx, p, t.Account, t.Err, c)
 	return t
 }
 

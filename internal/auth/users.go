@@ -127,11 +127,17 @@ func doubtful(u User, old bool) string {
 // passwdFields heeds what Dovecot's extra fields forbid, as far as that can be done.
 func passwdFields(u User, extra []string) (_ User, doubt string) {
 	for field := range strings.FieldsSeq(strings.Join(extra, ":")) {
-		switch key, _, _ := strings.Cut(field, "="); key {
-		case "nologin":
-			u.Password = "!"
-		case "allow_nets", "allow_real_nets", "user":
-			doubt = "user " + u.Name + ": " + key + " is not read: this user may log in from everywhere, by this name"
+		switch key, value, _ := strings.Cut(field, "="); key {
+		case "nologin", "fail":
+			u.State, u.StateDetail = Disabled, key
+		case "allow_nets":
+			u.AllowNets = append(u.AllowNets, value)
+			doubt = "user " + u.Name + ": logs in only from " + value + ", as allow_nets says"
+		case "allow_real_nets":
+			u.State, u.StateDetail = Disabled, key+" cannot be checked"
+			doubt = "user " + u.Name + ": cannot log in, as allow_real_nets cannot be checked: write allow_nets"
+		case "user":
+			doubt = "user " + u.Name + ": the field user is ignored: this user logs in by the name at the start of the line"
 		}
 	}
 	return u, doubt
@@ -146,18 +152,9 @@ type Users struct {
 type stored struct {
 	Account
 	pwhash.Hash
+	expires time.Time
 	written string // the name as it stands in the file
 	line    int
-}
-
-// expiring is the password of an account that ends.
-type expiring struct {
-	pwhash.Hash
-	end time.Time
-}
-
-func (e expiring) Matches(ctx context.Context, password string) bool {
-	return e.Hash.Matches(ctx, password) && time.Now().Before(e.end)
 }
 
 // NewUsers returns the list of users.
@@ -196,10 +193,10 @@ func (t *Users) add(u User, line int, canonical func(string) (string, error)) er
 	if err != nil {
 		return fmt.Errorf("user %s: %w", u.Name, err)
 	}
-	if !u.Expires.IsZero() {
-		c = expiring{c, u.Expires}
+	if u.State == Active && pwhash.IsLocked(u.Password) {
+		u.State = Locked
 	}
-	a := stored{u.Account, c, u.Name, line}
+	a := stored{u.Account, c, u.Expires, u.Name, line}
 	if canonical != nil {
 		if a.Name, err = canonical(u.Name); err != nil {
 			return fmt.Errorf("user %s could never log in: %w", u.Name, err)
@@ -223,7 +220,7 @@ func (t *Users) finish() *Users {
 	for _, mech := range []string{ScramSHA256, ScramSHA1} {
 		some, all := false, true
 		for _, a := range t.accounts {
-			if _, none := a.Hash.(pwhash.None); none {
+			if _, none := a.Hash.(pwhash.None); none || a.State != Active {
 				continue
 			}
 			k, ok := a.Hash.(pwhash.Keyed)
@@ -249,24 +246,40 @@ func (t *Users) Verify(ctx context.Context, user, password string, _ Conn) (Acco
 	case !ok:
 		return Account{}, ErrUnknownUser
 	case a.Matches(ctx, password):
-		return a.Account, nil
+		return active(a.now(), nil)
 	case ctx.Err() != nil:
 		return Account{}, fmt.Errorf("hashing: %w", ErrUnavailable)
 	}
-	return Account{}, a.refusal()
+	return Account{}, a.mismatch()
 }
 
-// refusal says why an account's password is refused: whatever it is, if the account is barred.
-func (a stored) refusal() error {
-	switch c := a.Hash.(type) {
-	case pwhash.None:
+// now returns the account in its current state.
+func (a stored) now() Account {
+	if a.State == Active && !a.expires.IsZero() && !time.Now().Before(a.expires) {
+		a.State = Expired
+	}
+	return a.Account
+}
+
+// mismatch says why a password that does not match is refused.
+func (a stored) mismatch() error {
+	if _, err := active(a.now(), nil); err != nil {
+		return err
+	}
+	if _, none := a.Hash.(pwhash.None); none {
 		return fmt.Errorf("%w: the account is locked, or has no password", ErrRejected)
-	case expiring:
-		if !time.Now().Before(c.end) {
-			return fmt.Errorf("%w: the account has ended", ErrRejected)
-		}
 	}
 	return ErrRejected
+}
+
+// Accounts returns all accounts in their current state, by name.
+func (t *Users) Accounts() []Account {
+	list := make([]Account, 0, len(t.accounts))
+	for _, a := range t.accounts {
+		list = append(list, a.now())
+	}
+	slices.SortFunc(list, func(a, b Account) int { return cmp.Compare(a.Name, b.Name) })
+	return list
 }
 
 // Lookup implements AccountSource.
@@ -275,10 +288,7 @@ func (t *Users) Lookup(_ context.Context, user string, _ Conn) (Account, error) 
 	if !ok {
 		return Account{}, ErrUnknownUser
 	}
-	if c, ends := a.Hash.(expiring); ends && !time.Now().Before(c.end) { // who may not log in may not by a token either
-		return Account{}, a.refusal()
-	}
-	return a.Account, nil
+	return active(a.now(), nil)
 }
 
 // KeyMechs implements KeySource.
@@ -292,7 +302,7 @@ func (t *Users) Keys(_ context.Context, user, mech string) (StoredKeys, error) {
 	}
 	source, ok := a.Hash.(pwhash.Keyed)
 	if !ok || !source.Has(mech) {
-		return StoredKeys{}, a.refusal()
+		return StoredKeys{}, a.mismatch()
 	}
-	return StoredKeys{a.Account, source.ScramKeys(mech)}, nil
+	return StoredKeys{a.now(), source.ScramKeys(mech)}, nil
 }

@@ -143,7 +143,7 @@ func TestComplaints(t *testing.T) {
 		{"karla:{PLAIN}x:@root", "users:2: user karla: @root is taken for the name of a group", true},
 		{"karla:{PLAIN}x:g:h", "users:2: user karla: what follows the second colon", true},
 		{"karla:{SHA}EfatjsUqKYSvpNvzwOWP1nc/jP0=:g:h", "users:2: user karla: what follows the third colon is not read", false},
-		{"karla:{PLAIN}x:1000:1000::::allow_nets=192.0.2.0/24", "allow_nets is not read", true},
+		{"karla:{PLAIN}x:1000:1000::::allow_nets=192.0.2.0/24", "logs in only from 192.0.2.0/24", true},
 		{"karla:{PLAIN}x:\xfcbung", "users:2: user karla: what follows", true},
 		{"karla:{SHA}EfatjsUqKYSvpNvzwOWP1nc/jP0=:\xfcbung", "users:2: the line is not in UTF-8", false},
 		{"ka\x00rla:{PLAIN}x", "users:2: the line holds a zero octet", false},

@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 )
 
 // MaxPassword is the longest password in bytes.
@@ -48,6 +50,31 @@ func IsDES(stored string) bool { return desForm.MatchString(stored) }
 func IsReadable(stored string) bool {
 	scheme, _ := cutScheme(stored)
 	return readable(scheme)
+}
+
+// IsLocked reports whether a stored password marks a locked account: "!" or "*" before a hash, as passwd -l writes
+// it, or Solaris's *LK*. A bare "*", "!" or "!!" only means that the account has no password (shadow(5)).
+func IsLocked(stored string) bool {
+	scheme, rest := unpacked(cutScheme(stored))
+	return locked(scheme, rest) && !slices.Contains([]string{"*", "!", "!!", "*NP*"}, rest)
+}
+
+// WithScheme puts a default scheme before a stored password that does not say what it is.
+func WithScheme(scheme, stored string) string {
+	if own, _ := cutScheme(stored); scheme == "" || own != "" {
+		return stored
+	}
+	if _, err := Parse(stored); err == nil {
+		return stored
+	}
+	return "{" + scheme + "}" + stored
+}
+
+// IsScheme reports whether a name is that of a scheme that Parse reads.
+func IsScheme(name string) bool {
+	name, _, _ = strings.Cut(strings.ToUpper(name), ".")
+	return readable(name) || digestForms[name] != nil || strings.HasSuffix(name, "CRYPT") || strings.HasPrefix(name, "ARGON2") ||
+		name == ScramSHA1 || name == ScramSHA256
 }
 
 // Dummy takes as long as checking a password does, so that an unknown user is not refused sooner than a known one.
