@@ -145,8 +145,6 @@ func (p *postgres) greet() error {
 	})
 }
 
-func (p *postgres) asksDomain() bool { return p.query.AsksDomain() }
-
 func (p *postgres) close() { p.db.Close() }
 
 func (p *postgres) ask(ctx context.Context, user template.Values) (answer, error) {
@@ -182,8 +180,9 @@ func (p *postgres) ask(ctx context.Context, user template.Values) (answer, error
 		return a, err
 	}, func(err error) bool {
 		var refusal *pgconn.PgError
-		// Classes of PostgreSQL's errors: 08 connections, 28 who we are, 3D no such database, 53 no room, 57 it ends or begins.
-		return errors.As(err, &refusal) && !strings.Contains("08 28 3D 53 57 ", refusal.Code[:2]+" ")
+		// Classes of PostgreSQL's errors: 08 connections, 28 who we are, 3D no such database, 53 no room, 57 it ends or begins,
+		// 40 a conflict with recovery on a standby, 58 its disk.
+		return errors.As(err, &refusal) && !strings.Contains("08 28 3D 40 53 57 58 ", refusal.Code[:2]+" ")
 	})
 	if answer := (*pgconn.PgError)(nil); errors.As(err, &answer) {
 		err = hint(err, answer.Code[:2] == "28", answer.Code == "53300")
@@ -249,8 +248,6 @@ type mysqlLog struct{ cfg *Config }
 
 func (l mysqlLog) Print(v ...any) { l.cfg.Logger.Debug("database driver", "text", fmt.Sprint(v...)) }
 
-func (m *mariadb) asksDomain() bool { return m.query.AsksDomain() }
-
 func (m *mariadb) close() { m.db.Close() }
 
 func (m *mariadb) ask(ctx context.Context, user template.Values) (answer, error) {
@@ -267,7 +264,8 @@ func (m *mariadb) ask(ctx context.Context, user template.Values) (answer, error)
 		return read(found)
 	}, func(err error) bool {
 		var refusal *mysql.MySQLError
-		return errors.As(err, &refusal) && !away[refusal.Number]
+		// SQLSTATE class 08 is about the connection. Galera answers 1047 (08S01) on a node outside the primary component.
+		return errors.As(err, &refusal) && !away[refusal.Number] && string(refusal.SQLState[:2]) != "08"
 	})
 	if answer := (*mysql.MySQLError)(nil); errors.As(err, &answer) {
 		err = hint(err, answer.Number == 1044 || answer.Number == 1045 || answer.Number == 1698, answer.Number == 1040 || answer.Number == 1203)
@@ -276,8 +274,8 @@ func (m *mariadb) ask(ctx context.Context, user template.Values) (answer, error)
 }
 
 // away are errors of MariaDB that say nothing about the question: too many connections, who we are, no such database,
-// it ends.
-var away = map[uint16]bool{1040: true, 1203: true, 1226: true, 1044: true, 1045: true, 1698: true, 1049: true, 1053: true, 1129: true, 1130: true}
+// it ends, it is not ready, the connection was killed.
+var away = map[uint16]bool{1047: true, 1927: true, 1040: true, 1203: true, 1226: true, 1044: true, 1045: true, 1698: true, 1049: true, 1053: true, 1129: true, 1130: true}
 
 func read(found *sql.Rows) (a answer, err error) {
 	if a.columns, err = found.Columns(); err != nil {

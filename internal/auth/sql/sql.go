@@ -2,12 +2,10 @@
 package sql
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -29,6 +27,7 @@ type Config struct {
 	CAFile         string
 	AllowPlaintext bool
 	Query          string
+	DefaultScheme  string        // of passwords that do not say what they are
 	Connections    int           // to each server
 	Timeout        time.Duration // of one question
 	Logger         *slog.Logger
@@ -38,9 +37,11 @@ type Config struct {
 // Source is a database.
 type Source struct {
 	cfg       Config
+	query     template.Query // for what it asks; each database has it with its own placeholders
 	servers   *servers.List
 	databases []database
-	odd       sync.Once // columns that mean nothing here have been named
+	turns     []chan struct{} // for each database, a place for each of its connections
+	odd       sync.Once       // columns that mean nothing here have been named
 }
 
 var _ auth.AccountSource = (*Source)(nil)
@@ -59,14 +60,17 @@ type database interface {
 	// ask puts the query. An error wraps servers.ErrDown or ErrSlow if it says nothing about the question.
 	ask(ctx context.Context, user template.Values) (answer, error)
 	// greet tells whether the server takes a new connection.
-	asksDomain() bool
 	greet() error
 	close()
 }
 
 // New returns the source. It connects to nothing.
 func New(cfg Config) (*Source, error) {
-	s := &Source{cfg: cfg}
+	query, err := template.ParseQuery(cfg.Query, func(int) string { return "?" })
+	if err != nil {
+		return nil, fmt.Errorf("query: %w", err)
+	}
+	s := &Source{cfg: cfg, query: query}
 	var names []string
 	for _, text := range cfg.URLs {
 		db, name, err := open(&s.cfg, text)
@@ -74,6 +78,7 @@ func New(cfg Config) (*Source, error) {
 			return nil, err
 		}
 		s.databases, names = append(s.databases, db), append(names, name)
+		s.turns = append(s.turns, make(chan struct{}, max(cfg.Connections, 1)))
 	}
 	s.servers = servers.New(cfg.Name, names, func(i int) error { return s.databases[i].greet() }, cfg.Logger, cfg.Metrics)
 	return s, nil
@@ -106,17 +111,21 @@ func (s *Source) Verify(ctx context.Context, user, password string, c auth.Conn)
 	if err != nil {
 		return auth.Account{}, auth.From(server, err)
 	}
-	err = auth.ErrRejected
+	// Unless a row matches: an account that is inactive in all its rows is refused for that.
+	if _, err = s.activeAccount(user, server, found); err == nil {
+		err = auth.ErrRejected
+	}
 	for _, r := range found.rows {
 		if r["password"] == "" {
 			continue
 		}
-		switch wrong := pwhash.Check(ctx, r["password"], password); {
-		case wrong == nil && barred(r):
-			return auth.Account{}, auth.From(server, fmt.Errorf("%w: nologin is set", auth.ErrRejected))
+		switch wrong := pwhash.Check(ctx, pwhash.WithScheme(s.cfg.DefaultScheme, r["password"]), password); {
 		case wrong == nil:
-			return s.account(user, server, r), nil
-		case !errors.Is(wrong, pwhash.ErrMismatch):
+			return s.activeAccount(user, server, answer{found.columns, []row{r}})
+		case errors.Is(wrong, pwhash.ErrMismatch):
+		case s.cfg.DefaultScheme == "" && ctx.Err() == nil && !strings.ContainsAny(r["password"][:1], "{$"):
+			err = fmt.Errorf("password of %s: %w: it names no scheme: set default_scheme", user, auth.ErrUnavailable)
+		default:
 			err = fmt.Errorf("password of %s: %w: %w", user, auth.ErrUnavailable, wrong)
 		}
 	}
@@ -129,14 +138,9 @@ func (s *Source) Lookup(ctx context.Context, user string, c auth.Conn) (auth.Acc
 	if err != nil {
 		return auth.Account{}, auth.From(server, err)
 	}
-	for _, r := range found.rows {
-		if !barred(r) {
-			a := s.account(user, server, r)
-			a.Label = ""
-			return a, nil
-		}
-	}
-	return auth.Account{}, auth.From(server, fmt.Errorf("%w: nologin is set", auth.ErrRejected))
+	a, err := s.activeAccount(user, server, found)
+	a.Label = ""
+	return a, err
 }
 
 // nobody is a user whom no database has.
@@ -165,13 +169,19 @@ func (a answer) complete() error {
 // find returns the rows of one user.
 func (s *Source) find(ctx context.Context, user string, c auth.Conn) (found answer, server string, err error) {
 	values := template.For(user, c.Protocol)
-	if c.Shown && !s.databases[0].asksDomain() {
+	if c.Shown && !s.query.AsksDomain() {
 		values = values.Whole()
 	}
 	err = s.servers.Ask(ctx, func(ctx context.Context, i int) (err error) {
+		server = s.servers.Name(i)
+		select { // the wait for a free connection is not the query's time
+		case s.turns[i] <- struct{}{}:
+			defer func() { <-s.turns[i] }()
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 		ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 		defer cancel()
-		server = s.servers.Name(i)
 		found, err = s.databases[i].ask(ctx, values)
 		return err
 	})
@@ -180,50 +190,20 @@ func (s *Source) find(ctx context.Context, user string, c auth.Conn) (found answ
 		return found, server, err
 	case err != nil:
 		return found, server, fmt.Errorf("%w: query: %w", auth.ErrUnavailable, err)
-	case len(found.rows) == 0:
+	}
+	s.odd.Do(func() {
+		if odd := ignored(found.columns); len(odd) > 0 {
+			s.cfg.Logger.Warn("the query returns columns that mean nothing here", "source", s.cfg.Name, "columns", strings.Join(odd, ","), "known", strings.Join(columns, ","))
+		}
+	})
+	if len(found.rows) == 0 {
 		return found, server, auth.ErrUnknownUser
 	}
-	rows := found.rows
-	s.odd.Do(func() { s.nameOdd(rows[0]) })
-	for _, r := range rows {
-		if a, b := owner(rows[0], user), owner(r, user); a != b {
-			return found, server, fmt.Errorf("%w: query finds %s twice (%s and %s): narrow it", auth.ErrUnavailable, user, a, b)
+	first := s.owner(found.columns, found.rows[0], user)
+	for _, r := range found.rows[1:] {
+		if other := s.owner(found.columns, r, user); other != first {
+			return found, server, fmt.Errorf("%w: query finds %s twice (%s and %s): narrow it", auth.ErrUnavailable, user, first, other)
 		}
 	}
 	return found, server, nil
-}
-
-// owner returns whose mailbox it is. Dovecot: user, or username and domain.
-func owner(r row, typed string) string {
-	if r["username"] != "" && r["domain"] != "" {
-		return cmp.Or(r["user"], r["username"]+"@"+r["domain"])
-	}
-	return cmp.Or(r["user"], r["username"], typed)
-}
-
-// barred reports whether nologin is set. Dovecot: its presence counts; databases write "no" as a value.
-func barred(r row) bool {
-	return !slices.Contains([]string{"", "0", "f", "false", "n", "no"}, strings.ToLower(r["nologin"]))
-}
-
-func (s *Source) account(user, server string, r row) auth.Account {
-	a := auth.Account{Name: owner(r, user), Source: s.cfg.Name, Server: server, Home: r["home"], Label: r["label"]}
-	for group := range strings.SplitSeq(r["groups"], ",") {
-		if group = strings.TrimSpace(group); group != "" {
-			a.Groups = append(a.Groups, group)
-		}
-	}
-	return a
-}
-
-var columns = []string{"user", "username", "domain", "password", "groups", "home", "label", "nologin"}
-
-// nameOdd tells the operator of columns that have a meaning elsewhere, such as Dovecot's allow_nets.
-func (s *Source) nameOdd(r row) {
-	odd := slices.DeleteFunc(slices.Sorted(maps.Keys(r)), func(name string) bool {
-		return slices.Contains(columns, name) || strings.HasPrefix(name, "userdb_")
-	})
-	if len(odd) > 0 {
-		s.cfg.Logger.Warn("the query returns columns that mean nothing here", "source", s.cfg.Name, "columns", strings.Join(odd, ","), "known", strings.Join(columns, ","))
-	}
 }

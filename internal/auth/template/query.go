@@ -85,6 +85,37 @@ func (q Query) AsksDomain() bool {
 	return slices.ContainsFunc(q.parameters, func(t Template) bool { return t.Uses('d') }) && !either.MatchString(q.Text)
 }
 
+// SeesDomain reports whether the domain of a name reaches the database at all.
+func (q Query) SeesDomain() bool {
+	return slices.ContainsFunc(q.parameters, func(t Template) bool { return t.Uses('d') || t.Uses('u') })
+}
+
+var (
+	innermost  = regexp.MustCompile(`'[^']*'|\([^()']*\)`)
+	selectList = regexp.MustCompile(`(?is)^\s*SELECT\s(.*?)\sFROM\s`)
+	columnName = regexp.MustCompile("(\\w+)[\"`]?\\s*$")
+)
+
+// Columns returns the names of the query's columns in lower case, or nil if its text does not show them all.
+func (q Query) Columns() (names []string) {
+	text := q.Text
+	for innermost.MatchString(text) { // commas and FROM within them do not count
+		text = innermost.ReplaceAllString(text, " ? ")
+	}
+	list := selectList.FindStringSubmatch(text)
+	if list == nil {
+		return nil
+	}
+	for column := range strings.SplitSeq(list[1], ",") {
+		name := columnName.FindStringSubmatch(column)
+		if name == nil {
+			return nil
+		}
+		names = append(names, strings.ToLower(name[1]))
+	}
+	return names
+}
+
 // Values returns the parameters for a user.
 func (q Query) Values(v Values) []string {
 	list := make([]string, len(q.parameters))
