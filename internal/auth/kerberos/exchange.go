@@ -93,13 +93,9 @@ func (s *server) answer(token []byte) ([]byte, error) {
 		return nil, refuse("the client does not want to know who we are, so that its login could be played again")
 	}
 	session := s.request.Ticket.DecryptedEncPart.Key
-	kind, err := crypto.GetEtype(session.KeyType)
-	if err != nil {
-		return nil, refuse("%w", err)
-	}
-	if s.key, err = types.GenerateEncryptionKey(kind); err != nil {
-		return nil, err
-	}
+	// Not GenerateEncryptionKey: gokrb5 gives aes256-cts-hmac-sha384-192 24 bytes, and RFC 8009 section 5 wants 32.
+	s.key = types.EncryptionKey{KeyType: session.KeyType, KeyValue: make([]byte, len(session.KeyValue))}
+	rand.Read(s.key.KeyValue)
 	var chance [4]byte
 	rand.Read(chance[:])
 	s.sequence = uint64(binary.BigEndian.Uint32(chance[:]) >> 2) // small enough for every reader of ASN.1

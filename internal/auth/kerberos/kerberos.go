@@ -5,9 +5,11 @@
 package kerberos
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -15,6 +17,8 @@ import (
 	"time"
 
 	"github.com/emersion/go-sasl"
+	"github.com/jcmturner/gokrb5/v8/crypto"
+	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
 	"github.com/jcmturner/gokrb5/v8/keytab"
 	"github.com/jcmturner/gokrb5/v8/messages"
 	"github.com/jcmturner/gokrb5/v8/types"
@@ -35,6 +39,7 @@ type Config struct {
 	Realm         string // of the users
 	Name          string // what the sources call a user, a template; "" is "%n"
 	AcceptUnknown bool
+	Logger        *slog.Logger // nil discards
 }
 
 // Acceptor accepts tickets. It is safe for concurrent use.
@@ -43,17 +48,21 @@ type Acceptor struct {
 	name template.Template
 
 	mu   sync.Mutex
-	keys *keytab.Keytab
-	seen os.FileInfo
+	keys *keytab.Keytab // the last that could be read
+	seen os.FileInfo    // of the file that they came from
+	bad  bool           // a failure to read the file has been logged
 }
 
-// New returns the acceptor. The keytab is read when the first ticket comes, and again when it changes.
+// New returns the acceptor. The keytab is read now, and again when it changes.
 func New(cfg Config) (*Acceptor, error) {
 	if cfg.Name == "" {
 		cfg.Name = "%n"
 	}
 	name, err := template.Parse(cfg.Name, "")
-	return &Acceptor{cfg: cfg, name: name}, err
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	a := &Acceptor{cfg: cfg, name: name}
+	_, _ = a.load() // a failure is logged, and must not keep other logins from working
+	return a, err
 }
 
 // Mechanism returns GSSAPI, for connections on which nobody can listen.
@@ -69,22 +78,68 @@ func (a *Acceptor) Mechanism() auth.Mechanism {
 // services are the names in tickets. Cyrus: imapd, pop3d and timsieved call themselves so.
 var services = map[string]string{"imap": "imap", "pop3": "pop", "sieve": "sieve"}
 
-// load returns the keys of the keytab.
+// load returns the keys of the keytab. While it cannot be read, as during a copy, the last good keys stay in use.
 func (a *Acceptor) load() (*keytab.Keytab, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	info, err := os.Stat(a.cfg.Keytab)
+	if err == nil && a.seen != nil && os.SameFile(info, a.seen) && info.ModTime().Equal(a.seen.ModTime()) && info.Size() == a.seen.Size() {
+		return a.keys, nil
+	}
+	var keys *keytab.Keytab
+	if err == nil {
+		keys, err = ReadKeytab(a.cfg.Keytab)
+	}
+	if err == nil {
+		a.keys, a.seen, a.bad = keys, info, false
+		return keys, nil
+	}
+	if !a.bad {
+		a.bad = true
+		a.cfg.Logger.Error("keytab cannot be read; keeping the last good keys, if any", "file", a.cfg.Keytab, "err", err)
+	}
+	if a.keys == nil {
+		return nil, err
+	}
+	return a.keys, nil
+}
+
+// ReadKeytab reads a keytab. Its errors are safe to log; those of gokrb5's Unmarshal quote the file, keys included.
+func ReadKeytab(path string) (keys *keytab.Keytab, err error) {
+	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	if a.seen != nil && os.SameFile(info, a.seen) && info.ModTime().Equal(a.seen.ModTime()) && info.Size() == a.seen.Size() {
-		return a.keys, nil
+	corrupt := fmt.Errorf("%s is truncated, corrupt or not a keytab: copy it again, and check it with klist -k", path)
+	defer func() {
+		if recover() != nil { // the library trusts the lengths in the file
+			keys, err = nil, corrupt
+		}
+	}()
+	if keys = keytab.New(); keys.Unmarshal(data) != nil || len(keys.Entries) == 0 {
+		return nil, corrupt
 	}
-	keys, err := keytab.Load(a.cfg.Keytab)
-	if err == nil {
-		a.keys, a.seen = keys, info
+	return keys, nil
+}
+
+// unusable names the key types that a KDC may choose and that do not work here. The session key must be AES: gokrb5
+// lacks Camellia, and with RC4 or DES3 clients expect the older token formats of RFC 4757 and RFC 1964.
+var unusable = map[int32]string{
+	etypeID.DES3_CBC_SHA1_KD: "des3-cbc-sha1", etypeID.RC4_HMAC: "arcfour-hmac (RC4)",
+	etypeID.CAMELLIA128_CTS_CMAC: "camellia128-cts-cmac", etypeID.CAMELLIA256_CTS_CMAC: "camellia256-cts-cmac",
+}
+
+// checkKeyTypes explains a failure that is due to the type of the ticket's key or, once that is decrypted, of its
+// session key.
+func checkKeyTypes(t *messages.Ticket) error {
+	const advice = "give the service AES keys at the KDC"
+	if _, err := crypto.GetEtype(t.EncPart.EType); err != nil {
+		return refuse("the ticket is encrypted with %s, which is not supported: %s", cmp.Or(unusable[t.EncPart.EType], fmt.Sprint("key type ", t.EncPart.EType)), advice)
 	}
-	return keys, err
+	if name := unusable[t.DecryptedEncPart.Key.KeyType]; name != "" {
+		return refuse("the session key is %s, which is not supported: %s", name, advice)
+	}
+	return nil
 }
 
 // accept verifies a client's request for a protocol.
@@ -102,6 +157,9 @@ func (a *Acceptor) accept(req *messages.APReq, c auth.Conn) error {
 		return err
 	}
 	ok, err := req.Verify(keys, skew, types.HostAddressFromNetIP(c.Peer.Addr().Unmap().AsSlice()), nil)
+	if err := checkKeyTypes(&req.Ticket); err != nil {
+		return err
+	}
 	if apart := time.Since(req.Authenticator.CTime).Round(time.Second); !req.Authenticator.CTime.IsZero() && apart.Abs() > skew {
 		return refuse("the clocks differ by %v", apart.Abs())
 	}
@@ -142,7 +200,8 @@ func refuse(format string, args ...any) error {
 func (a *Acceptor) proof(req *messages.APReq) auth.Proof {
 	name, realm := req.Authenticator.CName.PrincipalNameString(), req.Ticket.DecryptedEncPart.CRealm
 	values := template.Values{'u': name + "@" + realm, 'n': name, 'd': realm}
-	return auth.Proof{Source: Source, AcceptUnknown: a.cfg.AcceptUnknown, Name: a.name.Fill(values, func(s string) string { return s })}
+	return auth.Proof{Source: Source, Name: a.name.Fill(values, func(s string) string { return s }),
+		AcceptUnknown: a.cfg.AcceptUnknown, UnknownDomains: []string{"*"}} // the realm has been checked
 }
 
 var errToken = errors.New("no Kerberos token where one belongs")
