@@ -32,6 +32,7 @@ type Issuer struct {
 	dwells string         // a path that is slow
 	asked  map[string]int // by path
 	keys   map[string]crypto.Signer
+	extra  []json.RawMessage         // published as they are
 	tokens map[string]map[string]any // that introspection and tokeninfo know
 }
 
@@ -68,6 +69,22 @@ func (i *Issuer) NewMicrosoftKey(id string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.keys[id] = key
+}
+
+// Withdraw stops publishing a key.
+func (i *Issuer) Withdraw(id string) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	delete(i.keys, id)
+}
+
+// Publish puts JSON texts before the issuer's own keys.
+func (i *Issuer) Publish(keys ...string) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	for _, key := range keys {
+		i.extra = append(i.extra, json.RawMessage(key))
+	}
 }
 
 // published is what the issuer says of a key.
@@ -187,16 +204,20 @@ func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "/.well-known/openid-configuration":
 		answer = map[string]string{"issuer": i.URL, "jwks_uri": i.URL + "/keys", "introspection_endpoint": i.URL + "/introspect"}
 	case "/keys":
-		var set jose.JSONWebKeySet
+		set := append([]json.RawMessage{}, i.extra...)
 		for id, key := range i.keys {
 			about, err := published(id, key)
+			var text []byte
+			if err == nil {
+				text, err = about.MarshalJSON()
+			}
 			if err != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 				return
 			}
-			set.Keys = append(set.Keys, about)
+			set = append(set, text)
 		}
-		answer = set
+		answer = map[string][]json.RawMessage{"keys": set}
 	case "/introspect":
 		if id, secret, _ := r.BasicAuth(); id != "murder" || secret != url.QueryEscape(Secret) {
 			http.Error(w, "who are you?", http.StatusUnauthorized)

@@ -43,6 +43,10 @@ type Config struct {
 	GroupsClaim   string
 	AcceptUnknown bool
 
+	UnknownDomains []string
+	AllowAdmins    bool
+	AllowIDTokens  bool
+
 	Logger  *slog.Logger
 	Metrics prometheus.Registerer
 }
@@ -101,12 +105,22 @@ func (s *Issuers) Retry(ctx context.Context) {
 	all.Wait()
 }
 
+// Expire makes the next token of each issuer fetch its keys again, or be checked there again.
+func (s *Issuers) Expire() {
+	for _, i := range s.list {
+		i.keys.expire()
+		i.told.mu.Lock()
+		clear(i.told.known)
+		i.told.mu.Unlock()
+	}
+}
+
 // Ask finds out whether the issuers can be asked: it reads their keys, or where else they are asked.
 func (s *Issuers) Ask(ctx context.Context) map[string]error {
 	answers := map[string]error{}
 	for _, i := range s.list {
 		if i.Check == CheckJWT {
-			_, answers[i.Name] = i.keys.get(ctx, i.web, "")
+			_, answers[i.Name] = i.keys.get(ctx, i.web, "", false)
 		} else {
 			_, answers[i.Name] = i.web.address(ctx)
 		}
@@ -134,6 +148,9 @@ func (s *Issuers) Verify(ctx context.Context, token string) (auth.Proof, error) 
 		err = i.signed(ctx, parsed)
 	} else {
 		c, err = i.ask(ctx, token)
+	}
+	if err == nil {
+		err = i.checkKind(parsed, c)
 	}
 	var p auth.Proof
 	if err == nil {
@@ -180,12 +197,12 @@ func (i *issuer) signed(ctx context.Context, token *jwt.JSONWebToken) error {
 	if len(token.Headers) > 0 {
 		id = token.Headers[0].KeyID
 	}
-	candidates, err := i.keys.get(ctx, i.web, id)
-	if err != nil {
-		return err
-	}
-	for _, key := range candidates {
-		if token.Claims(key.Key) == nil {
+	for _, suspect := range []bool{false, true} { // the issuer may have replaced a key and kept its id
+		candidates, err := i.keys.get(ctx, i.web, id, suspect)
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(candidates, func(key jose.JSONWebKey) bool { return token.Claims(key.Key) == nil }) {
 			return nil
 		}
 	}
@@ -214,7 +231,8 @@ func (i *issuer) prove(c claims) (auth.Proof, error) {
 		return auth.Proof{}, refuse("the token lacks the scope %s", i.Scope)
 	}
 	verified := strings.EqualFold(fmt.Sprint(c["email_verified"]), "true") // Google writes a text
-	p := auth.Proof{Name: c.text(i.NameClaim), Source: i.Name, AcceptUnknown: i.AcceptUnknown, Groups: c.list(i.GroupsClaim)}
+	p := auth.Proof{Name: c.text(i.NameClaim), Source: i.Name, Groups: c.list(i.GroupsClaim),
+		AcceptUnknown: i.AcceptUnknown, UnknownDomains: i.UnknownDomains, Unprivileged: !i.AllowAdmins}
 	switch {
 	case p.Name == "": // never another claim: the user may write some of them himself
 		return auth.Proof{}, refuse("the token has no %s, which name in the configuration says", i.NameClaim)

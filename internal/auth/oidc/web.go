@@ -14,15 +14,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/go-jose/go-jose/v4"
-
 	"murder/internal/auth"
 	"murder/internal/auth/servers"
 )
 
 const (
-	// fetchEvery is the time between two looks at an issuer's keys, as anybody can make up tokens with new key ids.
-	fetchEvery  = 10 * time.Second
 	webTimeout  = 4 * time.Second
 	maxAnswer   = 1 << 20
 	toldFor     = time.Minute
@@ -128,6 +124,13 @@ func Secure(u *url.URL) error {
 	return fmt.Errorf("%s://%s is not secured: want https", u.Scheme, u.Host)
 }
 
+// rediscover makes the next request look up the address again: the issuer may have moved it.
+func (w *web) rediscover() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.url = w.cfg.URL
+}
+
 // address returns where the issuer's keys are, or where it is asked, as it publishes it.
 func (w *web) address(ctx context.Context) (string, error) {
 	w.mu.Lock()
@@ -162,72 +165,6 @@ func (w *web) address(ctx context.Context) (string, error) {
 	defer w.mu.Unlock()
 	w.url = found
 	return found, nil
-}
-
-// keys are an issuer's public keys. They serve for as long as it is down.
-type keys struct {
-	mu      sync.Mutex
-	set     jose.JSONWebKeySet
-	tried   time.Time     // when they were last asked for
-	pending chan struct{} // closed when the answer is there
-	err     error         // of the last try
-}
-
-// get returns the keys with an id, all if it is "". A new id makes us look at the issuer's, once for all who wait.
-func (k *keys) get(ctx context.Context, w *web, id string) ([]jose.JSONWebKey, error) {
-	arrived := time.Now()
-	for {
-		k.mu.Lock()
-		found := k.set.Keys
-		if id != "" {
-			found = k.set.Key(id)
-		}
-		fresh, failed := !k.tried.Before(arrived), k.err
-		switch {
-		case len(found) > 0:
-			k.mu.Unlock()
-			return found, nil
-		case fresh && k.pending == nil && failed == nil:
-			k.mu.Unlock()
-			return nil, refuse("the issuer has no key %q", id)
-		case k.pending == nil && (fresh || time.Since(k.tried) < fetchEvery):
-			k.mu.Unlock()
-			if failed == nil {
-				failed = errors.New("its keys have been looked at just now")
-			}
-			return nil, fmt.Errorf("%w: key %q is not known yet: %w", auth.ErrUnavailable, id, failed)
-		case k.pending == nil:
-			k.tried, k.pending = time.Now(), make(chan struct{})
-			go k.fetch(w, k.pending)
-		}
-		pending := k.pending
-		k.mu.Unlock()
-		select {
-		case <-pending:
-		case <-ctx.Done():
-			return nil, fmt.Errorf("%w: %w", auth.ErrUnavailable, ctx.Err())
-		}
-	}
-}
-
-func (k *keys) fetch(w *web, done chan struct{}) {
-	ctx, cancel := context.WithTimeout(context.Background(), webTimeout)
-	defer cancel()
-	var set jose.JSONWebKeySet
-	status, err := w.get(ctx, func(ctx context.Context, url string) (*http.Request, error) {
-		return http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	}, &set)
-	if err == nil && status != http.StatusOK {
-		err = fmt.Errorf("%s answers %d for its keys", w.cfg.Issuer, status)
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.err = err; err == nil {
-		k.set = set
-		w.cfg.Logger.Info("keys of an issuer read", "source", w.cfg.Name, "keys", len(set.Keys))
-	}
-	k.pending = nil
-	close(done)
 }
 
 // answers are what an issuer has said of tokens, by their SHA-256, for a minute.
