@@ -100,9 +100,11 @@ func examine(file string) (c *config.Config, tolerated config.Problems, err erro
 // fileNotes says what looks wrong in the files of users and groups: each line costs one user, and murderd only
 // writes it into its log.
 func fileNotes(c *config.Config) (notes []error) {
+	var accounts []auth.Account
 	if text, err := textfile.Read(c.Users.File); c.Users.File != "" && err == nil {
 		users, complaints := auth.ReadUsers(text, c.Users.File, canonical(&c.Namespace))
 		notes = append(notes, complaints...)
+		accounts = users.Accounts()
 		if users.Len() == 0 {
 			notes = append(notes, fmt.Errorf("%s: no user of this file can log in; \"murderctl user add\" makes one", c.Users.File))
 		}
@@ -116,7 +118,7 @@ func fileNotes(c *config.Config) (notes []error) {
 			notes = append(notes, fmt.Errorf("%s with %s: murderd will not start: %w", c.TLS.CertFile, c.TLS.KeyFile, err))
 		}
 	}
-	return append(notes, secretNotes(c)...)
+	return slices.Concat(notes, loginNotes(c, accounts), secretNotes(c))
 }
 
 // secretNotes names files without a password, and passwords with a blank at an end: it counts, and is rarely meant.

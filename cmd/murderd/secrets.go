@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"murder/internal/auth"
+	"murder/internal/auth/oidc"
 	"murder/internal/backend"
 	"murder/internal/config"
 	"murder/internal/limit"
@@ -73,6 +74,9 @@ func (d *daemon) openSecrets() error {
 
 func (u *users) reload() error {
 	u.forget("")
+	if issuers, ok := u.remotes["oidc"].(*oidc.Issuers); ok {
+		issuers.Expire()
+	}
 	var errs []error
 	if u.file != nil {
 		errs = append(errs, u.file.Reload())
@@ -105,11 +109,15 @@ func (d *daemon) mechanisms() (*auth.Mechanisms, error) {
 	if err != nil {
 		return nil, err
 	}
+	webmail, err := prefixes(c.Webmail)
+	if err != nil {
+		return nil, err
+	}
 	m := auth.NewMechanisms(auth.Config{
 		Separator: c.Separator, External: auth.CertificateName(c.Certificate...),
 		Source: source, Further: further, Mechs: orNil(upper(c.Mechs)), AllowPlaintext: c.AllowPlaintext,
 		Admins: d.sameNames(c.Admins), Proxies: d.sameNames(c.Proxies), Pause: pause(c.Pause), Failures: d.users.failures,
-		Groups: d.users.groups,
+		Groups: d.users.groups, Webmail: webmail, DomainAdmins: c.AdminScope == "domain" && d.cfg.Namespace.VirtDomains,
 		HasMailbox: func(user string) bool {
 			e, ok := d.node.View().Get(namespace(&d.cfg.Namespace).Inbox(mbox.UserID(user)))
 			return ok && (e.State == mbox.Active || e.Transfer)

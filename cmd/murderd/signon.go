@@ -25,7 +25,7 @@ const (
 	sourceConnections = 4
 	sourceTimeout     = 2 * time.Second
 	sourceRemember    = 5 * time.Minute
-	loginTimeout      = 5 * time.Second // of all questions of one login; more if the operator gives one more
+	loginTimeout      = 5 * time.Second // how long a source may answer nobody; more if the operator gives one question more
 )
 
 // remote is what is asked over connections of its own.
@@ -109,7 +109,8 @@ func (d *daemon) remember(name string, source auth.Source, usual, timeout time.D
 	if c.Remember != "" {
 		usual, _ = time.ParseDuration(c.Remember) // it has been tried when the file was read
 	}
-	s := auth.Remember(source, auth.RememberConfig{Name: name, Timeout: max(loginTimeout, timeout*5/2), For: usual, Outage: c.RememberOutage.Duration, Metrics: d.reg})
+	s := auth.Remember(source, auth.RememberConfig{Name: name, Canonical: canonical(&d.cfg.Namespace),
+		Timeout: max(loginTimeout, timeout*5/2), For: usual, Outage: c.RememberOutage.Duration, Metrics: d.reg})
 	d.users.memories = append(d.users.memories, s.(forgetful))
 	return s
 }
@@ -125,7 +126,7 @@ func (u *users) forget(user string) {
 
 func (d *daemon) openSQL(name string, c config.SQL) (server, error) {
 	return sql.New(sql.Config{
-		Name: name, URLs: c.URLs, CAFile: c.CAFile, AllowPlaintext: c.AllowPlaintext, Query: c.Query,
+		Name: name, URLs: c.URLs, CAFile: c.CAFile, AllowPlaintext: c.AllowPlaintext, Query: c.Query, DefaultScheme: c.DefaultScheme,
 		Password: func() (string, error) {
 			if c.PasswordFile == "" {
 				return "", nil
@@ -143,7 +144,7 @@ func (d *daemon) openFurther() (map[string]auth.Mechanism, error) {
 	if c.Keytab == "" {
 		return further, nil
 	}
-	tickets, err := kerberos.New(kerberos.Config{Keytab: c.Keytab, Realm: c.Realm, Name: c.Name, AcceptUnknown: c.AcceptUnknown})
+	tickets, err := kerberos.New(kerberos.Config{Keytab: c.Keytab, Realm: c.Realm, Name: c.Name, AcceptUnknown: c.AcceptUnknown, Logger: d.log})
 	if err != nil {
 		return nil, fmt.Errorf("users.kerberos: %w", err)
 	}
@@ -163,7 +164,8 @@ func (d *daemon) openIssuers() map[string]auth.Mechanism {
 		list = append(list, oidc.Config{
 			Name: "oidc." + name, Issuer: o.Issuer, Audience: o.Audience, Check: o.Check, URL: o.URL, ClientID: o.ClientID,
 			ClientSecret: func() (string, error) { return secret(o.SecretFile, "") },
-			Scope:        o.Scope, NameClaim: o.Name, GroupsClaim: o.Groups, AcceptUnknown: o.AcceptUnknown, Logger: d.log, Metrics: d.reg,
+			Scope:        o.Scope, NameClaim: o.Name, GroupsClaim: o.Groups, AcceptUnknown: o.AcceptUnknown,
+			UnknownDomains: o.UnknownDomains, AllowAdmins: o.AllowAdmins, AllowIDTokens: o.AllowIDTokens, Logger: d.log, Metrics: d.reg,
 		})
 	}
 	if len(list) == 0 {

@@ -28,18 +28,15 @@ func (d *daemon) TryUser(ctx context.Context, q admin.UserQuestion) (admin.UserT
 	}
 	conn := auth.Conn{Protocol: cmp.Or(q.Protocol, "imap"), Peer: netip.MustParseAddrPort("127.0.0.1:0"), SessionID: "test"}
 	var proven []admin.SourceAnswer
-	var proof auth.Proof
+	var trial auth.Trial
 	if q.Token != "" {
-		answer, p, refused := d.tryToken(ctx, q.Token)
+		answer, proof, refused := d.tryToken(ctx, q.Token)
 		if refused != nil {
 			return *refused, nil
 		}
-		proven, proof, q.User = append(proven, answer), p, p.Name
-		conn.Shown = true
-	}
-	trial := login.Try(ctx, q.User, q.Password, conn)
-	if proof.AcceptUnknown && trial.Decides < 0 && errors.Is(trial.Err, auth.ErrUnknownUser) {
-		trial.Err, trial.Account.Name = nil, trial.Name
+		proven, trial = append(proven, answer), login.TryProof(ctx, proof, conn)
+	} else {
+		trial = login.Try(ctx, q.User, q.Password, conn)
 	}
 	t := admin.UserTrial{Name: trial.Name, Verdict: "yes", Answers: proven}
 	for i, a := range trial.Answers {
@@ -123,6 +120,9 @@ func (d *daemon) describe(t *admin.UserTrial, trial auth.Trial) {
 	t.Mailbox = string(inbox)
 	if e, ok := d.node.View().Get(inbox); ok && e.State == mbox.Active {
 		t.Backend = string(e.Location.Server())
+	}
+	for _, nets := range a.AllowNets {
+		t.Notes = append(t.Notes, "only from "+nets+" (allow_nets)")
 	}
 	if trial.Lost {
 		t.Notes = append(t.Notes, fmt.Sprintf("groups will be lost: the filter does not find %s", a.Name))

@@ -110,10 +110,11 @@ type Users struct {
 	PassThrough    bool     `toml:"passthrough" doc:"Check passwords that the file does not know by logging in at the backend of the user's INBOX; an IMAP session goes on there, without a login of our own. Not with saslauthd, which has the last word as well."`
 	Order          []string `toml:"order" doc:"Sources of passwords as they are asked: file, ldap.NAME, sql.NAME, saslauthd, passthrough. The first that knows a user decides, and one that cannot be reached is not passed over. Empty: in this order, several by name."`
 	AppPasswords   string   `toml:"app_passwords" doc:"File of app passwords, asked before all sources; murderctl user app-password writes it. Read again when it changes."`
-	Remember       string   `toml:"remember" doc:"How long a password that was right is not asked about again; 0 for never. Default: 5m, and 0 for saslauthd and passthrough."`
+	Remember       string   `toml:"remember" doc:"How long a successful password check is cached; 0 for never. Default: 5m, and 0 for saslauthd and passthrough."`
 	RememberOutage Duration `toml:"remember_outage" doc:"The same while its source cannot be reached."`
 	GroupsFile     string   `toml:"groups_file" doc:"Groups beside those of the users file, by which ACLs may name users (group:NAME), in the form of /etc/group. Read again when it changes. Cyrus: auth_mech: unix."`
 	Admins         []string `toml:"admins" doc:"Users who see all mailboxes and may act as anybody; a whole group is group:NAME."`
+	AdminScope     string   `toml:"admin_scope" doc:"For whom an administrator whose name has a virtual domain may log in: all (any user, as in Cyrus) or domain (users of that domain only)."`
 	Proxies        []string `toml:"proxies" doc:"Users, or group:NAME, who may act as anybody but an administrator, such as a web mail program."`
 	Separator      string   `toml:"master_separator" doc:"Lets an administrator or proxy log in for a user as USER*ADMIN, with his own password, if it is \"*\". Empty: not by the name. Dovecot: auth_master_user_separator."`
 	Certificate    []string `toml:"certificate_name" doc:"Where a client certificate names its user: email, upn, uid, cn. The first that is there counts."`
@@ -122,6 +123,7 @@ type Users struct {
 	Pause          Duration `toml:"pause" doc:"Time from a wrong password to its refusal."`
 	Failures       int      `toml:"failures" doc:"Wrong passwords at once for one user from one address before he must wait there, and 16 times as many in one IPv6 /64. Others at that address do not wait."`
 	FailureEvery   Duration `toml:"failure_every" doc:"Time in which one more wrong password is forgiven."`
+	Webmail        []string `toml:"webmail_hosts" doc:"Addresses or networks of trusted webmail servers. The x-originating-ip that they send with IMAP ID counts as the client's address in rate limits and logs; logins without one are not rate limited."`
 
 	LDAP     map[string]LDAP `toml:"ldap" doc:"One directory (OpenLDAP, Active Directory, 389, FreeIPA) that knows users and checks their passwords."`
 	SQL      map[string]SQL  `toml:"sql" doc:"One database (PostgreSQL, MariaDB, MySQL) that knows users and their passwords."`
@@ -364,7 +366,7 @@ func Default(role string) *Config {
 		Backup:    Backup{Every: seconds(3600), Keep: 48},
 		Log:       Log{Level: "info", Format: "text"},
 		TLS:       TLS{MinVersion: "1.2"},
-		Users:     Users{Kerberos: Kerberos{Name: "%n"}, Certificate: []string{"email", "cn"}, RememberOutage: seconds(3600), Pause: seconds(3), Failures: 20, FailureEvery: seconds(30)},
+		Users:     Users{AdminScope: "all", Kerberos: Kerberos{Name: "%n"}, Certificate: []string{"email", "cn"}, RememberOutage: seconds(3600), Pause: seconds(3), Failures: 20, FailureEvery: seconds(30)},
 		Namespace: Namespace{UnixHierarchy: true, Alt: true, UserPrefix: "Other Users", SharedPrefix: "Shared Folders", AltPrefix: "Alt Folders", DeletedPrefix: "DELETED"},
 		Backends:  Backends{Default: Backend{TLS: "starttls", Verify: "ca"}},
 		MUPDATE: MUPDATE{Upstream: "murder", Replay: "suspect", ConflictBrake: 20, MaxConnections: 4096,

@@ -4,10 +4,12 @@ import (
 	"maps"
 	"net"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"murder/internal/auth/pwhash"
 	"murder/internal/auth/template"
 )
 
@@ -17,7 +19,8 @@ type SQL struct {
 	PasswordFile   string   `toml:"password_file" doc:"File that holds our password there. Read again at each new connection."`
 	CAFile         string   `toml:"ca_file" doc:"Authorities that signed the servers' certificates, PEM. Default: the system's."`
 	AllowPlaintext bool     `toml:"allow_plaintext" doc:"Connect without TLS to servers on other machines."`
-	Query          string   `toml:"query" doc:"Dovecot's password_query. '%u' is the name, '%n' the name without domain, '%d' the domain, '%s' the protocol. Columns: password; and if there are user, groups (with commas), home, label, nologin. Several rows are several passwords."`
+	Query          string   `toml:"query" doc:"Dovecot's password_query. '%u' is the name, '%n' the name without domain, '%d' the domain, '%s' the protocol. Columns: password; optionally user (or username and domain), groups (with commas), home, label, nologin, allow_nets. Several rows are several passwords."`
+	DefaultScheme  string   `toml:"default_scheme" doc:"Scheme of stored passwords that name none, such as PLAIN-MD5, CRYPT or PLAIN. Dovecot: default_pass_scheme. Default: such passwords cannot be checked."`
 	AppPasswords   bool     `toml:"app_passwords" doc:"These are further passwords of users whom other sources know: asked first, and only a right one counts."`
 	Connections    int      `toml:"connections" doc:"Connections to each server, which other programs share. Default: 4."`
 	Timeout        Duration `toml:"timeout" doc:"How long one question may take before the next server is asked. Default: 2s."`
@@ -34,7 +37,11 @@ type OIDC struct {
 	Scope         string   `toml:"scope" doc:"Scope that a token must have. Default: any."`
 	Name          string   `toml:"name" doc:"Claim with the user's name. email counts only if the issuer has verified it. Default: preferred_username."`
 	Groups        string   `toml:"groups" doc:"Claim with groups beside those of the other sources. They last as long as the session."`
-	AcceptUnknown bool     `toml:"accept_unknown" doc:"Let in whom neither file nor LDAP nor SQL knows."`
+	AcceptUnknown bool     `toml:"accept_unknown" doc:"Accept users who are in neither the users file nor LDAP nor SQL: those of unknown_domains or, without that key, those who have a mailbox."`
+
+	UnknownDomains []string `toml:"unknown_domains" doc:"Domains whose users accept_unknown admits, with or without a mailbox. \"*\" admits every name of the issuer."`
+	AllowAdmins    bool     `toml:"allow_admins" doc:"Accept tokens for administrators, and for proxies that no directory or database knows. Set it only if users cannot choose the claim in name."`
+	AllowIDTokens  bool     `toml:"allow_id_tokens" doc:"Accept ID tokens as well as access tokens."`
 }
 
 // Kerberos is who holds tickets.
@@ -78,6 +85,9 @@ func (o OIDC) validate(k *checker, key string) {
 		k.add(key+".url", "Google's is https://oauth2.googleapis.com/tokeninfo", "is not set, and issuers do not publish it")
 	}
 	k.readable(key+".client_secret_file", o.SecretFile)
+	if len(o.UnknownDomains) > 0 && !o.AcceptUnknown {
+		k.add(key+".unknown_domains", "set accept_unknown, or remove it", "has no effect without accept_unknown")
+	}
 }
 
 // Sources returns the sources of passwords in the order in which they are asked, each as users.order names it.
@@ -138,6 +148,12 @@ func (u *Users) validateSources(k *checker) {
 			}
 		}
 	}
+	k.oneOf("users.admin_scope", u.AdminScope, "all", "domain")
+	for _, host := range u.Webmail {
+		if _, err := ParsePrefix(host); err != nil {
+			k.add("users.webmail_hosts", `write it like "192.0.2.7" or "192.0.2.0/28"`, "%q is neither an address nor a network", host)
+		}
+	}
 	for _, field := range u.Certificate {
 		k.oneOf("users.certificate_name", field, "email", "upn", "uid", "cn")
 	}
@@ -191,8 +207,14 @@ func (s SQL) validate(k *checker, key string) {
 	if _, err := template.ParseQuery(s.Query, func(int) string { return "?" }); err != nil {
 		k.add(key+".query", "", "%v", err)
 	}
+	if s.DefaultScheme != "" && !pwhash.IsScheme(s.DefaultScheme) {
+		k.add(key+".default_scheme", "write Dovecot's name, such as PLAIN-MD5, CRYPT or PLAIN", "%q is not a known password scheme", s.DefaultScheme)
+	}
 	k.connections(key, s.Connections, s.Timeout)
 }
+
+// userInfo finds a password in a URL that may not parse.
+var userInfo = regexp.MustCompile(`(//[^:/]*):.*@`)
 
 // urls checks the servers of a source.
 func (k *checker) urls(key string, list []string, schemes ...string) {
@@ -202,7 +224,7 @@ func (k *checker) urls(key string, list []string, schemes ...string) {
 	for _, text := range list {
 		u, err := url.Parse(text)
 		if err != nil || !slices.Contains(schemes, u.Scheme) || u.Host == "" && u.Scheme != "ldapi" {
-			k.add(key, "", "%q is no address of a server: want %s://HOST", text, strings.Join(schemes, "://HOST or "))
+			k.add(key, "", "%q is no address of a server: want %s://HOST", userInfo.ReplaceAllString(text, "$1:***@"), strings.Join(schemes, "://HOST or "))
 		}
 	}
 }

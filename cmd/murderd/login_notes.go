@@ -1,0 +1,111 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"murder/internal/auth"
+	"murder/internal/auth/kerberos"
+	"murder/internal/auth/sql"
+	"murder/internal/auth/template"
+	"murder/internal/config"
+)
+
+// loginNotes says, for config check, whom a valid configuration refuses or admits although the operator may not
+// expect it, and which key changes that. accounts are those of the users file.
+func loginNotes(c *config.Config, accounts []auth.Account) (notes []error) {
+	u := &c.Users
+	note := func(key, format string, args ...any) {
+		notes = append(notes, fmt.Errorf("users.%s: %s", key, fmt.Sprintf(format, args...)))
+	}
+	admins, proxies := slices.Clone(u.Admins), slices.Clone(u.Proxies)
+	var inactive, privileged []string // in the users file
+	for _, a := range accounts {
+		switch {
+		case a.State == auth.Locked || a.State == auth.Disabled:
+			inactive = append(inactive, a.Name)
+		case a.Admin || a.StandsIn(u.Admins):
+			admins, privileged = append(admins, a.Name), append(privileged, a.Name)
+		case a.Proxy || a.StandsIn(u.Proxies):
+			proxies, privileged = append(proxies, a.Name), append(privileged, a.Name)
+		}
+	}
+	certificates, remote := c.TLS.ClientCAFile != "", len(u.LDAP)+len(u.SQL) > len(u.AppSources())
+	apps := u.AppPasswords != "" || len(u.AppSources()) > 0
+	if len(inactive) > 0 && (apps || certificates || len(u.OIDC) > 0 || u.Kerberos.Keytab != "" || len(proxies) > 0) {
+		note("file", "locked accounts cannot log in by app password, token, ticket, certificate or proxy either: %s; write * as the password of one that only has no password", some(inactive))
+	}
+	if domainAdmins := slices.DeleteFunc(slices.Clone(admins), func(name string) bool {
+		id, err := canonical(&c.Namespace)(name)
+		return err != nil || !strings.Contains(id, "@")
+	}); len(domainAdmins) > 0 && c.Namespace.VirtDomains && u.AdminScope == "all" {
+		note("admin_scope", `these administrators can log in for users of every domain: %s; set it to "domain" to limit them to their own`, some(domainAdmins))
+	}
+	for _, name := range slices.Sorted(maps.Keys(u.SQL)) {
+		for _, text := range sql.Notes(u.SQL[name].Query) {
+			note("sql."+name+".query", "%s", text)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(u.OIDC)) {
+		o, key := u.OIDC[name], "oidc."+name
+		if !o.AllowAdmins && len(admins)+len(proxies) > 0 {
+			note(key, "tokens are refused for administrators, and for proxies that no directory or database knows (%s): set allow_admins if they need them", some(slices.Concat(admins, proxies)))
+		}
+		if !o.AllowIDTokens && o.Check != "tokeninfo" && o.Scope == "" {
+			note(key, "ID tokens are refused: set allow_id_tokens if a client sends one, or scope to require an access token's scope")
+		}
+		if o.AcceptUnknown && len(o.UnknownDomains) == 0 {
+			note(key, "accept_unknown admits only users who have a mailbox: set unknown_domains to admit new users")
+		}
+		if o.AcceptUnknown && remote {
+			note(key, filteredOut)
+		}
+	}
+	if u.Kerberos.Keytab != "" {
+		if _, err := kerberos.ReadKeytab(u.Kerberos.Keytab); err != nil {
+			note("kerberos.keytab", "nobody can log in by ticket: %v", err)
+		}
+		if u.Kerberos.AcceptUnknown && remote {
+			note("kerberos", filteredOut)
+		}
+	}
+	if certificates && ignoresDomain(u) {
+		note("certificate_name", "a certificate for NAME@DOMAIN does not match the account NAME through %%n: compare the whole name with %%u in the filter or query, or choose uid or cn")
+	}
+	if (apps || certificates) && (u.Saslauthd != "" || u.PassThrough) {
+		note("order", "saslauthd and passthrough cannot tell whether an account is disabled: remove a departing user's app passwords and certificates too")
+	}
+	if len(privileged) > 0 && remote && u.Sources()[0] == "file" {
+		note("file", "these accounts log in by their name in the file only, not by an address that LDAP or SQL maps to it: %s; to change that, put that source first in users.order", some(privileged))
+	}
+	return notes
+}
+
+const filteredOut = "accept_unknown also admits disabled users whom a filter or query leaves out: let it find them, so that their state counts"
+
+// ignoresDomain reports whether a filter or query goes by the local part of a name alone.
+func ignoresDomain(u *config.Users) bool {
+	var texts []string
+	for _, l := range u.LDAP {
+		texts = append(texts, l.Filter)
+	}
+	for _, s := range u.SQL {
+		texts = append(texts, s.Query)
+	}
+	return slices.ContainsFunc(texts, func(text string) bool {
+		t, err := template.Parse(text, "")
+		return err == nil && t.Uses('n') && !t.Uses('u') && !t.Uses('d')
+	})
+}
+
+// some lists the first few of names.
+func some(names []string) string {
+	const most = 10
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	if len(names) > most {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	}
+	return strings.Join(names, ", ")
+}
