@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 )
@@ -181,6 +182,17 @@ func (c *Client) Conflicts(ctx context.Context) (a []Conflict, err error) {
 	return a, c.do(ctx, http.MethodGet, "/v1/conflicts", nil, &a)
 }
 
+// ConflictsBetween lists the conflicts between two servers. An older node reports only those among its first 10,000.
+func (c *Client) ConflictsBetween(ctx context.Context, a, b string) (list []Conflict, err error) {
+	err = lines(ctx, c, "/v1/conflicts?"+url.Values{"between": {a, b}}.Encode(), func(all []Conflict) error { // may exceed maxAnswer
+		list = slices.DeleteFunc(all, func(k Conflict) bool {
+			return (k.Holder != a || k.Claimant != b) && (k.Holder != b || k.Claimant != a)
+		})
+		return nil
+	})
+	return list, err
+}
+
 // Reservations lists the reserved names.
 func (c *Client) Reservations(ctx context.Context) (a []Reservation, err error) {
 	return a, c.do(ctx, http.MethodGet, "/v1/reservations", nil, &a)
@@ -199,11 +211,12 @@ func (c *Client) Backup(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// Restore compares a backup with the map and, with apply, makes the map like it.
-func (c *Client) Restore(ctx context.Context, backup io.Reader, apply bool) (a RestoreReport, err error) {
-	path := "/v1/restore"
+// Restore compares a backup with the map and, with apply, makes the map like it. Names that changed after the log
+// index asOf are left alone, unless it is 0 or the node is older.
+func (c *Client) Restore(ctx context.Context, backup io.Reader, apply bool, asOf uint64) (a RestoreReport, err error) {
+	path := fmt.Sprintf("/v1/restore?as_of=%d", asOf)
 	if apply {
-		path += "?apply=1"
+		path += "&apply=1"
 	}
 	return a, c.do(ctx, http.MethodPost, path, backup, &a)
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -14,6 +15,15 @@ type Keys struct {
 	Step string `json:"step,omitempty"`
 	// Waits are the nodes that have not taken the step or, without one, could not take part.
 	Waits []KeysWait `json:"waits,omitempty"`
+}
+
+// Waiting lists the nodes that are waited for, and why.
+func (k Keys) Waiting() string {
+	var who []string
+	for _, w := range k.Waits {
+		who = append(who, w.Node+" "+w.Why)
+	}
+	return strings.Join(who, "; ")
 }
 
 // KeysWait is why a node is waited for.

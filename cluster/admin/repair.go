@@ -26,6 +26,14 @@ type RepairRequest struct {
 	Apply bool   `json:"apply,omitempty"`
 	Index uint64 `json:"index,omitempty"`
 	By    string `json:"by,omitempty"` // who, for the history
+	// Fingerprint is that of the plan, if it has one. It also covers claims, which do not change the record's index.
+	Fingerprint string `json:"fingerprint,omitempty"`
+}
+
+// Applying returns the request that applies a plan, on condition that it is still current.
+func (r RepairRequest) Applying(p RepairPlan) RepairRequest {
+	r.Apply, r.Index, r.Fingerprint = true, p.Index, p.Fingerprint
+	return r
 }
 
 // RepairPlan is what is, or would be, done to a record.
@@ -37,6 +45,8 @@ type RepairPlan struct {
 	Claims  []Conflict `json:"claims,omitempty"` // that the plan clears
 	Plan    string     `json:"plan"`             // a sentence
 	Applied bool       `json:"applied"`
+	// Fingerprint identifies the plan. Older nodes have none.
+	Fingerprint string `json:"fingerprint,omitempty"`
 }
 
 // Detail is everything that is known about one name: the fields of its record, if there is one, and more.

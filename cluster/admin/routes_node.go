@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
+	"strconv"
 
 	"murder/internal/mbox"
 )
@@ -134,8 +136,18 @@ func (h handler) mapRoutes() []Route {
 			func(_ context.Context, r *http.Request, _ None) ([]Event, error) {
 				return h.node.History(mbox.Name(r.PathValue("name"))), nil
 			}),
-		JSON(Route{Method: "GET", Path: "/v1/conflicts", Access: AccessRead, Summary: "List names that several backends claim, at most 10,000."},
-			func(context.Context, *http.Request, None) ([]Conflict, error) { return h.node.Conflicts(), nil }),
+		JSON(Route{Method: "GET", Path: "/v1/conflicts", Access: AccessRead, Summary: "List names that several backends claim, at most 10,000.",
+			Query: []Param{{"between", "given twice: all conflicts between these two backends, without a limit"}}},
+			func(_ context.Context, r *http.Request, _ None) ([]Conflict, error) {
+				switch pair := r.URL.Query()["between"]; len(pair) {
+				case 0:
+					return h.node.Conflicts(), nil
+				case 2:
+					return h.node.ConflictsBetween(mbox.Server(pair[0]), mbox.Server(pair[1])), nil
+				default:
+					return nil, badQuery("between", pair[0], "exactly two backends")
+				}
+			}),
 		JSON(Route{Method: "GET", Path: "/v1/reservations", Access: AccessRead, Summary: "List reserved names, at most 10,000."},
 			func(context.Context, *http.Request, None) ([]Reservation, error) { return h.node.Reservations(), nil }),
 		JSON(Route{Method: "POST", Path: "/v1/repair", Access: AccessAdmin, Summary: "Plan or apply the repair of one record."},
@@ -148,9 +160,15 @@ func (h handler) mapRoutes() []Route {
 			patient(workEvery, h.backup)),
 		JSON(Route{Method: "POST", Path: "/v1/restore", Access: AccessAdmin, Timeout: restoreLimit, MaxBody: maxBackup,
 			Summary: "Compare a backup with the map, or restore it.",
-			Query:   []Param{{"apply", "write the differences"}}, Request: Body{Format: "a backup file of at most 4 GiB"}},
+			Query:   []Param{{"apply", "write the differences"}, {"as_of", "leave names alone that changed after this log index"}},
+			Request: Body{Format: "a backup file of at most 4 GiB"}},
 			func(ctx context.Context, r *http.Request, _ None) (RestoreReport, error) {
-				return h.node.Restore(ctx, r.Body, r.URL.Query().Has("apply"))
+				text := cmp.Or(r.URL.Query().Get("as_of"), "0")
+				index, err := strconv.ParseUint(text, 10, 64)
+				if err != nil {
+					return RestoreReport{}, badQuery("as_of", text, "a log index")
+				}
+				return h.node.RestoreAsOf(ctx, r.Body, r.URL.Query().Has("apply"), index)
 			}),
 	}
 }

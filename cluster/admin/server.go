@@ -30,12 +30,13 @@ type Node interface {
 	Status(context.Context) Status
 	Digest(context.Context) (DigestReport, error)
 	Backup(context.Context, io.Writer) error
-	Restore(ctx context.Context, backup io.Reader, apply bool) (RestoreReport, error)
+	RestoreAsOf(ctx context.Context, backup io.Reader, apply bool, index uint64) (RestoreReport, error)
 
 	View() mbox.View
 	Barrier(context.Context) (uint64, error)
 	History(name mbox.Name) []Event
 	Conflicts() []Conflict
+	ConflictsBetween(a, b mbox.Server) []Conflict
 	Reservations() []Reservation
 
 	Repairer

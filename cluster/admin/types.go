@@ -88,6 +88,16 @@ type Status struct {
 	Refused string `json:"refused,omitempty"`
 }
 
+// Member finds a node by its ID.
+func (s Status) Member(id string) (NodeStatus, bool) {
+	for _, n := range s.Nodes {
+		if n.ID == id {
+			return n, true
+		}
+	}
+	return NodeStatus{}, false
+}
+
 // NodeStatus is one member.
 type NodeStatus struct {
 	ID       string            `json:"id"`
@@ -233,4 +243,6 @@ type RestoreReport struct {
 	Applied     bool   `json:"applied"`
 	// LeftAlone names the first of what was skipped.
 	LeftAlone []string `json:"left_alone,omitempty"`
+	// Fingerprint is a digest of the names and locations that change.
+	Fingerprint string `json:"fingerprint,omitempty"`
 }

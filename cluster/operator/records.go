@@ -40,6 +40,17 @@ func (o *Operator) Conflicts() []admin.Conflict {
 	return rows
 }
 
+// ConflictsBetween lists all names that one of two servers holds and the other claims.
+func (o *Operator) ConflictsBetween(a, b mbox.Server) []admin.Conflict {
+	rows := []admin.Conflict{}
+	for c := range o.node.State().Conflicts {
+		if c.Holder == a && c.Claimant == b || c.Holder == b && c.Claimant == a {
+			rows = append(rows, conflictOf(c))
+		}
+	}
+	return rows
+}
+
 func conflictOf(c fsm.Conflict) admin.Conflict {
 	return admin.Conflict{
 		Name: string(c.Name), Holder: string(c.Holder), Claimant: string(c.Claimant), Claim: string(c.Claim),

@@ -24,8 +24,8 @@ type repair struct {
 	cur  mbox.Entry // State Absent without a record
 	plan admin.RepairPlan
 
-	write   *mbox.Write  // changes the record
-	resolve *fsm.Resolve // clears a register
+	write   *mbox.Write   // changes the record
+	resolve []fsm.Resolve // clear entries of a register
 }
 
 // Repair plans or makes a change of one record that only a person can decide on. What is made is
@@ -45,10 +45,11 @@ func (o *Operator) Repair(ctx context.Context, req admin.RepairRequest) (admin.R
 	if err := r.decide(); err != nil {
 		return admin.RepairPlan{}, err
 	}
+	r.plan.Fingerprint = RepairChanges(req.Do, r.plan).Digest()
 	if !req.Apply {
 		return r.plan, nil
 	}
-	if req.Index != r.plan.Index {
+	if req.Index != r.plan.Index || req.Fingerprint != "" && req.Fingerprint != r.plan.Fingerprint {
 		return admin.RepairPlan{}, outcome.Refuse("%s has changed since the plan was made: look again", req.Name)
 	}
 	if err := o.carryOut(ctx, r); err != nil {
@@ -57,6 +58,22 @@ func (o *Operator) Repair(ctx context.Context, req admin.RepairRequest) (admin.R
 	r.plan.Applied = true
 	o.log.Warn("record changed by an operator", "mailbox", req.Name, "what", req.Do, "by", req.By, "plan", r.plan.Plan)
 	return r.plan, nil
+}
+
+// RepairChanges describes the plan of a repair in the form that all commands share.
+func RepairChanges(do string, p admin.RepairPlan) admin.Plan {
+	record := admin.Change{Action: do, Name: p.Name, Index: p.Index}
+	if p.Before != nil {
+		record.From = p.Before.Location
+	}
+	if p.After != nil {
+		record.To = p.After.Location
+	}
+	changes := []admin.Change{record}
+	for _, c := range p.Claims {
+		changes = append(changes, admin.Change{Action: "clear-claim", Name: p.Name, From: c.Claim})
+	}
+	return admin.Plan{Subject: p.Name, Summary: p.Plan, Changes: changes}
 }
 
 func (r *repair) decide() error {
@@ -78,7 +95,7 @@ func (r *repair) decide() error {
 	case admin.DoDismiss:
 		for c := range r.view.CutRenames {
 			if c.Name == r.name {
-				r.resolve = &fsm.Resolve{What: fsm.RegisterCutRenames}
+				r.resolve = []fsm.Resolve{{What: fsm.RegisterCutRenames}}
 				r.plan.Index = c.Index
 				r.say("%s stays deleted, and is listed no longer", r.name)
 				return nil
@@ -99,9 +116,8 @@ func (r *repair) decideResolve() error {
 	want := mbox.Server(r.req.Holder)
 	for _, c := range claims {
 		r.plan.Claims = append(r.plan.Claims, conflictOf(c))
-	}
-	if len(claims) > 0 {
-		r.resolve = &fsm.Resolve{What: fsm.RegisterConflicts}
+		// By claimant, so that a claim that arrives after the plan stays registered.
+		r.resolve = append(r.resolve, fsm.Resolve{What: fsm.RegisterConflicts, Claimant: c.Claimant})
 	}
 	switch {
 	case want == "":
@@ -128,7 +144,7 @@ func (r *repair) decideResolve() error {
 		}
 		r.activate(c.Claim, c.ACL)
 		r.resolve = nil // the claims on the old holder's record go with it
-		r.say("%s goes to %s; the copy at %s is wiped by that server at its next ctl_mboxlist -m", r.name, c.Claim, holder)
+		r.say("%s goes to %s; only the map changes, and mail in the copy at %s will be out of reach", r.name, c.Claim, holder)
 		return nil
 	}
 	if !moving {
@@ -158,7 +174,7 @@ func others(claims []fsm.Conflict) string {
 	for i, c := range claims {
 		names[i] = string(c.Claimant)
 	}
-	return fmt.Sprintf("; the claim of %s is cleared, which wipes its copy at its next ctl_mboxlist -m", strings.Join(names, ", "))
+	return fmt.Sprintf("; the claim of %s is cleared; only the map changes, and mail in that copy stays out of reach", strings.Join(names, ", "))
 }
 
 func (r *repair) known(server mbox.Server) bool {
@@ -248,11 +264,13 @@ func (o *Operator) carryOut(ctx context.Context, r *repair) error {
 			return outcome.Refuse("%s was deleted a moment ago: try again in a minute", r.name)
 		}
 	}
-	if r.resolve == nil {
-		return nil
+	for _, c := range r.resolve {
+		c.Name, c.Identity, c.At = r.name, by, o.now().Unix()
+		if err := o.propose(ctx, c); err != nil {
+			return err
+		}
 	}
-	r.resolve.Name, r.resolve.Identity, r.resolve.At = r.name, by, o.now().Unix()
-	return o.propose(ctx, *r.resolve)
+	return nil
 }
 
 // Detail returns all that this node's copy has about a name.

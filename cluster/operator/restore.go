@@ -2,8 +2,12 @@ package operator
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
+	"hash"
 	"io"
+	"slices"
 
 	"murder/cluster/admin"
 	"murder/cluster/commit"
@@ -19,6 +23,12 @@ import (
 // Names that are reserved, or that change meanwhile, are left alone and reported. (Below cluster version 2 the
 // copies cannot tell that a name that is to be brought back has changed.)
 func (o *Operator) Restore(ctx context.Context, backup io.Reader, apply bool) (admin.RestoreReport, error) {
+	return o.RestoreAsOf(ctx, backup, apply, 0)
+}
+
+// RestoreAsOf is Restore for a plan that was made at a log index: names that changed after it are left alone.
+// Index 0 means now.
+func (o *Operator) RestoreAsOf(ctx context.Context, backup io.Reader, apply bool, index uint64) (admin.RestoreReport, error) {
 	var report admin.RestoreReport
 	m, err := fsm.ReadSnapshot(backup)
 	if err != nil {
@@ -31,7 +41,7 @@ func (o *Operator) Restore(ctx context.Context, backup io.Reader, apply bool) (a
 	if have, want := now.Setting(fsm.SettingClusterID), old.Setting(fsm.SettingClusterID); have != want {
 		// The cluster that it is of may be lost, and this the one that takes its place.
 		var would admin.RestoreReport
-		if err := o.restore(ctx, now, old, false, &would); err != nil {
+		if err := o.restore(ctx, now, old, false, 0, &would); err != nil {
 			return report, fmt.Errorf("comparing: %w", err)
 		}
 		if would.Changes+would.Deletes > 0 || anyReserved(now) { // what was reserved in the backup is no mailbox of this one
@@ -39,7 +49,7 @@ func (o *Operator) Restore(ctx context.Context, backup io.Reader, apply bool) (a
 		}
 	}
 	report.BackupIndex, report.Index = old.Index(), now.Index()
-	if err := o.restore(ctx, now, old, apply, &report); err != nil {
+	if err := o.restore(ctx, now, old, apply, index, &report); err != nil {
 		return report, fmt.Errorf("restoring: %w", err)
 	}
 	return report, nil
@@ -54,8 +64,8 @@ func anyReserved(v *fsm.View) (found bool) {
 }
 
 // restore makes a map that was like now like old.
-func (o *Operator) restore(ctx context.Context, now, old *fsm.View, apply bool, report *admin.RestoreReport) error {
-	r := restorer{node: o.node, ctx: ctx, apply: apply, report: report}
+func (o *Operator) restore(ctx context.Context, now, old *fsm.View, apply bool, asOf uint64, report *admin.RestoreReport) error {
+	r := restorer{node: o.node, ctx: ctx, apply: apply, asOf: asOf, report: report, digest: sha256.New()}
 	fsm.Diff(now, old, func(c mbox.Change) bool {
 		r.change(now, c)
 		return r.err == nil
@@ -64,6 +74,7 @@ func (o *Operator) restore(ctx context.Context, now, old *fsm.View, apply bool, 
 	for len(r.ahead) > 0 {
 		r.settle()
 	}
+	report.Fingerprint = hex.EncodeToString(r.digest.Sum(nil))
 	report.Applied = apply && r.err == nil
 	return r.err
 }
@@ -79,6 +90,8 @@ type restorer struct {
 	node   Node
 	ctx    context.Context
 	apply  bool
+	asOf   uint64
+	digest hash.Hash // of the changes
 	report *admin.RestoreReport
 	batch  []mbox.Write
 	ahead  []chan written // oldest first
@@ -95,7 +108,7 @@ func (r *restorer) change(now *fsm.View, c mbox.Change) {
 	have, exists := now.Get(c.Name)
 	w := mbox.Write{Name: c.Name, By: mbox.Session{ID: "restore", Identity: "restore"}}
 	switch {
-	case c.State == mbox.Reserved || have.State == mbox.Reserved:
+	case c.State == mbox.Reserved || have.State == mbox.Reserved || r.changedSincePlan(now, c.Name):
 		r.leave(c.Name) // somebody is at work on it, now or then
 		return
 	case c.State == mbox.Absent:
@@ -112,9 +125,34 @@ func (r *restorer) change(now *fsm.View, c mbox.Change) {
 		w.Kind, w.Location, w.ACL = mbox.Activate, c.Location, c.ACL
 		w.By.Servers, w.By.Flags = []mbox.Server{c.Location.Server()}, mbox.Permissive|mbox.Takeover
 	}
+	fmt.Fprintf(r.digest, "%q %q %q %q\n", c.Name, have.Location, w.Location, w.ACL)
 	if r.batch = append(r.batch, w); len(r.batch) == commit.MaxUnit {
 		r.flush()
 	}
+}
+
+func (r *restorer) changedSincePlan(now *fsm.View, name mbox.Name) bool {
+	if r.asOf == 0 {
+		return false
+	}
+	if e, ok := now.Get(name); ok {
+		return e.Index > r.asOf
+	}
+	t, ok := now.Tombstone(name)
+	return ok && t.Deleted > r.asOf
+}
+
+// RestoreChanges describes the dry run of a restore in the form that all commands share.
+func RestoreChanges(r admin.RestoreReport) admin.Plan {
+	p := admin.Plan{
+		Subject: fmt.Sprintf("backup at index %d", r.BackupIndex), Fingerprint: r.Fingerprint,
+		Changes: []admin.Change{{Action: "add", Count: r.Adds}, {Action: "change", Count: r.Changes}, {Action: "delete", Count: r.Deletes}},
+		Summary: fmt.Sprintf("the map at index %d would become what it was at %d: %d added, %d changed, %d deleted, %d left alone",
+			r.Index, r.BackupIndex, r.Adds, r.Changes, r.Deletes, r.Skipped),
+		AsOf: r.Index,
+	}
+	p.Changes = slices.DeleteFunc(p.Changes, func(c admin.Change) bool { return c.Count == 0 })
+	return p
 }
 
 func (r *restorer) leave(name mbox.Name) {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/operator"
 	"murder/cmd/murderctl/output"
 	"murder/internal/atomicfile"
 )
@@ -79,16 +80,15 @@ func newBackupRestore(c *ctl) *cobra.Command {
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, moved func()) error {
-			report, err := restore(ctx, client, args[0], false, moved)
+			report, err := restore(ctx, client, args[0], false, 0, moved)
 			if err != nil {
 				return err
 			}
-			plan := fmt.Sprintf("the map at index %d would become what it was at %d: %d added, %d changed, %d deleted, %d left alone",
-				report.Index, report.BackupIndex, report.Adds, report.Changes, report.Deletes, report.Skipped)
-			if err := confirm(cmd, *yes, plan); err != nil {
+			plan := operator.RestoreChanges(report)
+			if err := c.confirm(cmd, *yes, &plan, report); err != nil {
 				return err
 			}
-			if report, err = restore(ctx, client, args[0], true, moved); err != nil {
+			if report, err = restore(ctx, client, args[0], true, plan.AsOf, moved); err != nil {
 				return err
 			}
 			t := output.Table{Head: []string{"ADDED", "CHANGED", "DELETED", "LEFT ALONE"}}
@@ -105,11 +105,11 @@ func newBackupRestore(c *ctl) *cobra.Command {
 	return cmd
 }
 
-func restore(ctx context.Context, client *admin.Client, path string, apply bool, moved func()) (admin.RestoreReport, error) {
+func restore(ctx context.Context, client *admin.Client, path string, apply bool, asOf uint64, moved func()) (admin.RestoreReport, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return admin.RestoreReport{}, fmt.Errorf("restoring: %w", err)
 	}
 	defer f.Close()
-	return client.Restore(ctx, movingReader{f, moved}, apply)
+	return client.Restore(ctx, movingReader{f, moved}, apply, asOf)
 }

@@ -96,7 +96,7 @@ func nodeOf(s admin.Status, args []string) (admin.NodeStatus, error) {
 	if len(args) == 1 {
 		id = args[0]
 	}
-	n, ok := findNode(s, id)
+	n, ok := s.Member(id)
 	if !ok {
 		return n, &admin.Error{Message: "no node " + id, Hint: "murderctl cluster status lists them"}
 	}
@@ -108,7 +108,7 @@ func awaitNode(ctx context.Context, client *admin.Client, id string, wanted func
 	for {
 		s, err := client.Status(ctx)
 		if err == nil {
-			n, ok := findNode(s, id)
+			n, ok := s.Member(id)
 			if err = fmt.Errorf("node %s is no member", id); ok {
 				err = wanted(s, n)
 			}
@@ -122,13 +122,4 @@ func awaitNode(ctx context.Context, client *admin.Client, id string, wanted func
 			return fmt.Errorf("waited in vain: %w", err)
 		}
 	}
-}
-
-func findNode(s admin.Status, id string) (admin.NodeStatus, bool) {
-	for _, n := range s.Nodes {
-		if n.ID == id {
-			return n, true
-		}
-	}
-	return admin.NodeStatus{}, false
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"murder/cluster/admin"
+	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
 )
 
@@ -33,8 +33,7 @@ func newFinalize(c *ctl) *cobra.Command {
 			return err
 		}
 		if s.VersionPossible > s.Version {
-			plan := fmt.Sprintf("the cluster version will rise from %d to %d: from then on no node can go back to the version of murderd before", s.Version, s.VersionPossible)
-			if err := sure(cmd, *yes, plan); err != nil {
+			if err := c.sure(cmd, *yes, status.FinalizePlan(s)); err != nil {
 				return err
 			}
 		}
@@ -49,24 +48,36 @@ func newFinalize(c *ctl) *cobra.Command {
 	return cmd
 }
 
-// sure is confirm for a command that did not ask once: on a terminal it asks, and where nobody can answer it warns and
-// goes on, for the scripts of that time.
-func sure(cmd *cobra.Command, yes bool, plan string) error {
-	cmd.PrintErrln(plan)
+// sure is confirm for a command that was released without --yes: on a terminal it asks, and in a script it warns and
+// continues.
+func (c *ctl) sure(cmd *cobra.Command, yes bool, plan admin.Plan) error {
+	cmd.PrintErrln(plan.Summary)
 	in, ok := cmd.InOrStdin().(*os.File)
 	switch {
 	case yes:
-		return nil
 	case !ok || !term.IsTerminal(int(in.Fd())):
 		cmd.PrintErrln("warning: this cannot be undone, and is done without a question because there is no terminal; say --yes in scripts")
 		return nil
+	default:
+		cmd.PrintErr("This cannot be undone. Continue? [y/N] ")
+		answer, _ := bufio.NewReader(in).ReadString('\n') // the end of the input is a no
+		if answer = strings.ToLower(strings.TrimSpace(answer)); answer == "y" || answer == "yes" {
+			return c.stillPlanned(cmd, plan)
+		}
 	}
-	cmd.PrintErr("This cannot be undone. Go on? [y/N] ")
-	answer, _ := bufio.NewReader(in).ReadString('\n') // the end of the input is a no
-	if answer = strings.ToLower(strings.TrimSpace(answer)); answer == "y" || answer == "yes" {
-		return nil
-	}
-	return errors.New("nothing was done")
+	return c.decide(cmd, yes, &plan, nil)
+}
+
+// stillPlanned fails if the version to raise to has changed while the operator was at the prompt.
+func (c *ctl) stillPlanned(cmd *cobra.Command, shown admin.Plan) error {
+	return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
+		s, err := client.Status(ctx)
+		if now := status.FinalizePlan(s); err == nil && now.Digest() != shown.Digest() {
+			cmd.PrintErrln(now.Summary)
+			return errPlanChanged
+		}
+		return err
+	})
 }
 
 func finalizeTable(a admin.FinalizeAnswer) output.Table {

@@ -49,7 +49,9 @@ func TestFinalizeAsks(t *testing.T) {
 			json.NewEncoder(w).Encode(s)
 			return
 		}
-		done.Add(1)
+		if r.URL.Path == "/v1/cluster/finalize" {
+			done.Add(1)
+		}
 		json.NewEncoder(w).Encode(admin.FinalizeAnswer{From: 1, Version: 2})
 	}))
 	t.Cleanup(node.Close)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
 )
 
@@ -35,18 +36,11 @@ func newRotateKeys(c *ctl) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := atCoordinator(s); err != nil {
+		plan, err := status.RotationPlan(s, tokens, time.Now())
+		if err != nil {
 			return err
 		}
-		if s.ClusterID == "" || s.Keys == nil {
-			return errors.New(join(s.Problem, fmt.Sprintf("node %s cannot replace keys", s.Node)))
-		}
-		if s.Keys.Step == "" {
-			if err := mayRotate(*s.Keys); err != nil {
-				return err
-			}
-		}
-		if err := confirm(cmd, *yes, rotationPlan(s, tokens)); err != nil {
+		if err := c.confirm(cmd, *yes, &plan, nil); err != nil {
 			return err
 		}
 		client, err := admin.NewClient(c.addr, nil)
@@ -57,41 +51,6 @@ func newRotateKeys(c *ctl) *cobra.Command {
 		return c.rotate(cmd, client, s.Keys.Step == "")
 	}
 	return cmd
-}
-
-// mayRotate names the nodes that could not take part.
-func mayRotate(k admin.Keys) error {
-	if len(k.Waits) == 0 {
-		return nil
-	}
-	return &admin.Error{Message: "nothing was changed, for every node must take part: " + waitsFor(k),
-		Hint: "start or upgrade them; what is gone for good: murderctl member remove NODE"}
-}
-
-func waitsFor(k admin.Keys) string {
-	var who []string
-	for _, w := range k.Waits {
-		who = append(who, w.Node+" "+w.Why)
-	}
-	return strings.Join(who, "; ")
-}
-
-func rotationPlan(s admin.Status, tokens []admin.TokenInfo) string {
-	if s.Keys.Step != "" {
-		return fmt.Sprintf("the keys of cluster %s are being replaced: this goes on at the step %q", s.ClusterID, s.Keys.Step)
-	}
-	ends := "ends"
-	if s.Keys.Expires.Before(time.Now()) {
-		ends = "ended"
-	}
-	plan := fmt.Sprintf("cluster %s gets a new certificate authority and a new gossip key (the authority of now %s %s); %d nodes take part, and go on working",
-		s.ClusterID, ends, s.Keys.Expires.Local().Format(time.DateOnly), len(s.Nodes))
-	for _, t := range tokens {
-		if t.UsesLeft > 0 && t.Expires.After(time.Now()) {
-			return plan + "\njoin tokens that were created before are worth nothing afterwards"
-		}
-	}
-	return plan
 }
 
 // rotate asks for one step after the other, and gives up when a step has made no progress for --timeout.
@@ -107,6 +66,7 @@ func (c *ctl) rotate(cmd *cobra.Command, client *admin.Client, begin bool) error
 		}
 		if err == nil {
 			begin = false
+			c.planDone(cmd) // from here on, repeating the command resumes the rotation
 			if k.Step == "" {
 				return c.rotated(cmd, k)
 			}
@@ -119,7 +79,7 @@ func (c *ctl) rotate(cmd *cobra.Command, client *admin.Client, begin bool) error
 		}
 		if time.Since(moved) > c.timeout {
 			if err == nil {
-				err = errors.New(waitsFor(k))
+				err = errors.New(k.Waiting())
 			}
 			return &admin.Error{Message: fmt.Sprintf("the step is not done, and the cluster works on with the old keys and the new ones: %v", err),
 				Hint: "start what is down, or take it out with murderctl member remove; then give the command again: it goes on here"}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
 )
 
@@ -34,17 +35,17 @@ func newLeave(c *ctl) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if n.ID != s.Node {
-				if err := atCoordinator(s); err != nil {
-					return err
-				}
-			}
 			id, voters := n.ID, s.Voters
+			plan, expected, err := status.MemberPlan(s, "leave", id)
+			if err != nil {
+				return err
+			}
 			if n.Suffrage == "voter" {
 				voters--
+			} else {
+				expected = nil // a learner may leave whoever votes
 			}
-			plan := fmt.Sprintf("node %s will let its clients go and leave for good; %d voters remain", id, voters)
-			if err := confirm(cmd, *yes, plan); err != nil {
+			if err := c.confirm(cmd, *yes, &plan, leaveAnswer{Node: id, Voters: voters}); err != nil {
 				return err
 			}
 			if err := client.Drain(ctx, id); err != nil {
@@ -52,7 +53,7 @@ func newLeave(c *ctl) *cobra.Command {
 			}
 			err = awaitNode(ctx, client, id, gone(id))
 			if err == nil {
-				if err = client.Remove(ctx, id); err != nil && removed(ctx, client, id) {
+				if err = client.Remove(ctx, id, expected...); err != nil && removed(ctx, client, id) {
 					err = nil
 				}
 			}
@@ -87,7 +88,7 @@ func removed(ctx context.Context, client *admin.Client, id string) bool {
 	defer cancel()
 	for {
 		if s, err := client.Status(ctx); err == nil {
-			if n, member := findNode(s, id); !member || strings.Contains(n.Refused, "removed") {
+			if n, member := s.Member(id); !member || strings.Contains(n.Refused, "removed") {
 				return true
 			}
 		}

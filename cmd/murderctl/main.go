@@ -86,6 +86,8 @@ type ctl struct {
 	addr    string
 	format  string
 	timeout time.Duration
+
+	applying *admin.Plan // confirmed, and possibly still in the node's cache
 }
 
 func newRoot() *cobra.Command {
@@ -119,6 +121,7 @@ func newRoot() *cobra.Command {
 		}
 		return nil
 	}
+	root.PersistentPostRun = func(cmd *cobra.Command, _ []string) { c.planDone(cmd) }
 	root.AddCommand(newCluster(&c), newMember(&c), newNode(&c), newMailbox(&c), newBackup(&c), newUser(&c), newWait(&c),
 		newDoctor(&c), newSession(&c), newBackend(&c), newMUPDATE(&c), newWatch(&c), newCheck(&c), newResync(&c), newMigrate(&c),
 		clidoc.Command(root, "8"))
@@ -182,19 +185,6 @@ func hintFor(err error) string {
 		return "check --addr"
 	}
 	return ""
-}
-
-// confirm shows what is about to happen and goes on only with --yes.
-func confirm(cmd *cobra.Command, yes bool, plan string) error {
-	fmt.Fprintln(cmd.ErrOrStderr(), plan)
-	if yes {
-		return nil
-	}
-	return fmt.Errorf("nothing was done: repeat with --yes to do it")
-}
-
-func yesFlag(cmd *cobra.Command) *bool {
-	return cmd.Flags().Bool("yes", false, "do it, after showing what will happen")
 }
 
 func join(parts ...string) string {

@@ -45,7 +45,7 @@ func newMigrate(c *ctl) *cobra.Command {
 
 // newMigrateStep is a command that changes the phase.
 func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
-	req := admin.MigrationRequest{By: operator()}
+	req := admin.MigrationRequest{By: operatorName()}
 	cmd.Use, cmd.Args = do, cobra.NoArgs
 	f := cmd.Flags()
 	yes := yesFlag(cmd)
@@ -71,7 +71,7 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 				return c.showStep(cmd, a)
 			}
 			arrived()
-			if err := c.mayStep(cmd, a, *yes); err != nil {
+			if err := c.mayStep(cmd, req, a, *yes); err != nil {
 				return err
 			}
 			if err := backupFirst(ctx, cmd, client, *backup, req.OldIsGone, arrived); err != nil {
@@ -91,7 +91,7 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 			begun = false
 			if !a.Applied { // something has come up since the plan
 				a.Plan = nil
-				return c.mayStep(cmd, a, false)
+				return c.mayStep(cmd, req, a, false)
 			}
 			return c.showStep(cmd, a)
 		})
@@ -117,7 +117,7 @@ func planStep(ctx context.Context, client *admin.Client, do string, req admin.Mi
 }
 
 // mayStep shows a plan and what stands against it, and is an error if it is not to be carried out.
-func (c *ctl) mayStep(cmd *cobra.Command, a admin.MigrationAnswer, yes bool) error {
+func (c *ctl) mayStep(cmd *cobra.Command, req admin.MigrationRequest, a admin.MigrationAnswer, yes bool) error {
 	for _, line := range a.Plan {
 		cmd.PrintErrln(line)
 	}
@@ -126,18 +126,20 @@ func (c *ctl) mayStep(cmd *cobra.Command, a admin.MigrationAnswer, yes bool) err
 		stands = stands || o.Level != admin.ObstacleNote
 		cmd.PrintErrln(obstacleLine(o))
 	}
-	if yes && !stands {
-		return nil
-	}
-	if output.Format(c.format) == output.JSONFormat {
-		if err := c.showStep(cmd, a); err != nil {
-			return err
+	plan := admin.Plan{Command: "migrate " + cmd.Name(),
+		Changes: []admin.Change{{Action: cmd.Name(), Name: a.Status.Master, From: a.Status.Phase, Index: a.Index}}}
+	for _, option := range []struct {
+		set  bool
+		flag string
+	}{{req.OldIsGone, "--old-is-gone"}, {req.AcceptOld, "--accept-old"}, {req.AllowShrink, "--allow-shrink"}} {
+		if option.set { // an obstacle suggests these, and following it must not count as a changed plan
+			plan.Subject = strings.TrimSpace(plan.Subject + " " + option.flag)
 		}
 	}
 	if stands {
-		return codedError{errors.New("nothing was done: see what stands against it"), 1}
+		return c.printPlan(cmd, plan, a, codedError{errors.New("nothing was done: see what stands against it"), 1})
 	}
-	return codedError{errors.New("nothing was done: repeat with --yes to do it"), 1}
+	return c.decide(cmd, yes, &plan, a)
 }
 
 // showRefusal gives scripts the leader's refusal of a step in the shape of any other obstacle. It returns err.

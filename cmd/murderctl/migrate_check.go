@@ -46,8 +46,10 @@ func newMigrateCheck(c *ctl) *cobra.Command {
 				return err
 			}
 			if *full {
-				if !*yes {
-					return codedError{fmt.Errorf("the old master's writers wait while it lists %d records, some seconds for each million: repeat with --yes", max(s.Rows, s.OldRows)), 1}
+				if !*yes { // it changes nothing, so there is no plan to compare later
+					plan := admin.Plan{Command: "migrate check",
+						Summary: fmt.Sprintf("the old master's writers wait while it lists %d records, some seconds for each million", max(s.Rows, s.OldRows))}
+					return c.printPlan(cmd, plan, nil, codedError{errors.New(plan.Summary + ": repeat with --yes"), 1})
 				}
 				d, err := client.MigrationDifferences(ctx)
 				if err != nil {

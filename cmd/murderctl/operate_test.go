@@ -13,6 +13,10 @@ import (
 // answers is a node that knows some answers by heart, by method and path.
 func answers(t *testing.T, known map[string]string) string {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/plans" { // like a node of an older release
+			http.NotFound(w, r)
+			return
+		}
 		a, ok := known[r.Method+" "+r.URL.Path]
 		if !ok {
 			t.Errorf("unexpected request %s %s", r.Method, r.URL)
@@ -27,6 +31,7 @@ func TestOperate(t *testing.T) {
 	node := answers(t, map[string]string{
 		"GET /v1/findings": `[{"level":"problem","kind":"conflict","subject":"user.a","detail":"held by b1, claimed 3 times by b2","next":"murderctl mailbox resolve user.a --holder SERVER"},
 			{"level":"notice","kind":"version","detail":"the nodes run different versions"}]`,
+		"GET /v1/status":                `{"nodes":[{"id":"c1","max_cluster":4},{"id":"c2","max_cluster":3}]}`,
 		"GET /v1/sessions":              `{"sessions":[{"node":"f1","id":"ABC","protocol":"imap","user":"u1","peer":"192.0.2.1:5","backends":["b1"]}],"missing":{"f2":"no route"}}`,
 		"DELETE /v1/sessions/ABC":       `{"node":"f1"}`,
 		"GET /v1/backends":              `{"backends":[{"server":"b1","mailboxes":7,"services":[{"node":"f1","server":"b1","service":"imap","state":"down","connections":2,"last_error":"refused"}]}]}`,
@@ -59,12 +64,14 @@ func TestOperate(t *testing.T) {
 		{[]string{"mailbox", "show", "user.a"}, 0, "b2 claims it too, at b2!p (by b2 from 192.0.2.2:1)"},
 		{[]string{"mailbox", "show", "user.a", "-o", "json"}, 0, `{ "name": "user.a",`},
 		{[]string{"mailbox", "resolve", "--against", "b1", "--holder", "b2"}, 1,
-			"1 names that b2 and b1 both claim go to b2 (user.a); b1 wipes what it has of them at its next ctl_mboxlist -m murderctl: nothing was done: repeat with --yes"},
+			"1 names that b2 and b1 both claim go to b2 (user.a); only the map changes, and mail in the copies at b1 will be out of reach warning: --yes will not notice"},
 		{[]string{"mailbox", "resolve", "--against", "b3", "--holder", "b2"}, 1, "b2 and b3 claim no name in common (murderctl mailbox conflicts;"},
 		{[]string{"mailbox", "resolve", "user.a", "--against", "b1", "--holder", "b2"}, 2, "name either a mailbox or, with --against, another server"},
 		{[]string{"mailbox", "resolve", "--holder", "b2"}, 2, "name either a mailbox"},
-		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "user.a goes to b2!p murderctl: nothing was done: repeat with --yes"},
+		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "user.a goes to b2!p warning: --yes will not notice"},
+		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "murderctl: nothing was done: repeat with --yes"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2", "--yes"}, 0, "user.a active b2!p"},
+		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "an older node (c2) DELETES"},
 		{[]string{"mailbox", "release", "user.a", "--yes"}, 0, "user.a active"},
 		{[]string{"mailbox", "restore", "user.a"}, 1, "--yes"},
 		{[]string{"mailbox", "remove", "user.a"}, 1, "--yes"},
@@ -111,10 +118,10 @@ func TestPasswd(t *testing.T) {
 	}
 }
 
-// A decision between two servers leaves a name alone that a third one claims: he would wipe his copy.
+// A decision between two servers leaves a name alone that a third one claims.
 func TestResolveAgainstSparesAThird(t *testing.T) {
 	const claims = `[{"name":"user.a","holder":"b1","claimant":"b2"},{"name":"user.a","holder":"b1","claimant":"b3"}]`
-	node := answers(t, map[string]string{"GET /v1/conflicts": claims, "POST /v1/repair": `{"name":"user.a","index":9,"claims":` + claims + `}`})
+	node := answers(t, map[string]string{"GET /v1/status": `{}`, "GET /v1/conflicts": claims, "POST /v1/repair": `{"name":"user.a","index":9,"claims":` + claims + `}`})
 	code, out, _ := ctlRun(t, "", "--addr", node, "mailbox", "resolve", "--against", "b1", "--holder", "b2", "--yes")
 	if code != 1 || !strings.Contains(out, "b3 claims it too") || !strings.Contains(out, "0 names are at b2") {
 		t.Errorf("exit %d: %s", code, out)

@@ -2,13 +2,12 @@ package main
 
 import (
 	"context"
-	"os"
-	"os/user"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/operator"
 	"murder/cmd/murderctl/output"
 )
 
@@ -50,16 +49,16 @@ func (c *ctl) repairs(cmd *cobra.Command, request func() admin.RepairRequest) (y
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 			req := request()
-			req.Name, req.By = args[0], operator()
+			req.Name, req.By = args[0], operatorName()
 			plan, err := client.Repair(ctx, req)
 			if err != nil {
 				return err
 			}
-			if err := confirm(cmd, *yes, plan.Plan); err != nil {
+			changes := operator.RepairChanges(req.Do, plan)
+			if err := c.confirm(cmd, *yes, &changes, plan); err != nil {
 				return err
 			}
-			req.Apply, req.Index = true, plan.Index
-			if plan, err = client.Repair(ctx, req); err != nil {
+			if plan, err = client.Repair(ctx, req.Applying(plan)); err != nil {
 				return err
 			}
 			var t output.Table
@@ -73,17 +72,6 @@ func (c *ctl) repairs(cmd *cobra.Command, request func() admin.RepairRequest) (y
 		})
 	}
 	return yes
-}
-
-// operator is who is at the keyboard, for the history.
-func operator() string {
-	if name := os.Getenv("SUDO_USER"); name != "" {
-		return name
-	}
-	if u, err := user.Current(); err == nil {
-		return u.Username
-	}
-	return ""
 }
 
 // detailFoot says what else is known about a name, and what can be done about it.

@@ -67,7 +67,12 @@ func newResync(c *ctl) *cobra.Command {
 		if err := c.ask(cmd, func(ctx context.Context, client *admin.Client) error { return pushAllowed(ctx, cmd, client) }); err != nil {
 			return err
 		}
-		if err := confirm(cmd, *yes, fmt.Sprintf("on %d backends (%s), one after the other: %s", len(servers), strings.Join(servers, ", "), *line)); err != nil {
+		plan := admin.Plan{Subject: strings.Join(args, " "),
+			Summary: fmt.Sprintf("on %d backends (%s), one after the other: %s", len(servers), strings.Join(servers, ", "), *line)}
+		for _, s := range servers {
+			plan.Changes = append(plan.Changes, admin.Change{Action: "run", Name: s, To: strings.ReplaceAll(*line, "{server}", s)})
+		}
+		if err := c.confirm(cmd, *yes, &plan, nil); err != nil {
 			return err
 		}
 		t := output.Table{Head: []string{"SERVER", "SECONDS", "RESULT"}}

@@ -185,7 +185,7 @@ func (u *upgrade) restart(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	n, _ := findNode(s, id)
+	n, _ := s.Member(id)
 	if n.Version != u.to {
 		u.say(id, "drain", "")
 		if err := u.drain(ctx, id); err != nil {
@@ -236,7 +236,7 @@ func (u *upgrade) awaitHealthy(ctx context.Context, id string) error {
 	return u.retry(ctx, func() error {
 		s, err := u.status(ctx)
 		if err == nil {
-			n, _ := findNode(s, id)
+			n, _ := s.Member(id)
 			err = healthy(n, u.to)
 		}
 		if err != nil {

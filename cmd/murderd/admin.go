@@ -13,6 +13,7 @@ import (
 
 	"murder/cluster"
 	"murder/cluster/admin"
+	"murder/cluster/plans"
 	"murder/internal/config"
 	listening "murder/internal/listen"
 	"murder/internal/obs"
@@ -26,6 +27,7 @@ func (d *daemon) routes() []admin.Route {
 		admin.NodeRoutes(host{d.node, d}),
 		admin.ProcessRoutes(d),
 		admin.MigrationRoutes(cluster.Migrator(d.node)),
+		plans.Routes(new(plans.Cache)),
 		d.ownRoutes(),
 	)
 }
@@ -44,11 +46,14 @@ func (d *daemon) ownRoutes() []admin.Route {
 	}
 }
 
+// allRoutes is the table without a running node. Its handlers must not be called.
+func allRoutes() []admin.Route { return (&daemon{node: new(cluster.Node)}).routes() }
+
 func newAdminReference() *cobra.Command {
 	return &cobra.Command{
 		Use: "admin-api", Short: "Write docs/admin-api.md", Args: cobra.NoArgs, Hidden: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return admin.WriteReference(cmd.OutOrStdout(), new(daemon).routes())
+			return admin.WriteReference(cmd.OutOrStdout(), allRoutes())
 		},
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 func TestAdminAPIPageIsCurrent(t *testing.T) {
 	var b bytes.Buffer
-	if err := admin.WriteReference(&b, new(daemon).routes()); err != nil {
+	if err := admin.WriteReference(&b, allRoutes()); err != nil {
 		t.Fatal(err)
 	}
 	have, err := os.ReadFile("../../docs/admin-api.md")
@@ -31,7 +31,7 @@ func TestUnauthenticatedRoutes(t *testing.T) {
 		admin.AccessLocal: {"/v1/backends", "/v1/changes", "/v1/details/{name...}", "/v1/digest", "/v1/findings", "/v1/list",
 			"/v1/mailboxes", "/v1/mailboxes/{name...}", "/v1/recipients/{addr}", "/v1/status"},
 	}
-	routes := new(daemon).routes()
+	routes := allRoutes()
 	admin.NewHandler(routes) // panics on an incomplete or duplicate route
 	got := map[admin.Access][]string{}
 	for _, r := range routes {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -34,7 +35,11 @@ func newRecover() *cobra.Command {
 	yes := cmd.Flags().Bool("yes", false, "do it")
 	force := cmd.Flags().Bool("force", false, "do it although another is further: what only that one has is lost")
 	asJSON := cmd.Flags().Bool("json", false, "write what is here for another coordinator; nothing is changed")
+	format := cmd.Flags().StringP("output", "o", "table", "output `format` of the plan: table or json")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if *format != "table" && *format != "json" {
+			return usageError{fmt.Errorf("unknown output format %q: want table or json", *format)}
+		}
 		cfg, err := load(*file)
 		if err != nil {
 			return err
@@ -58,12 +63,18 @@ func newRecover() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		best := tellSurvivors(out, here, others)
+		plan := recovery{Survivor: here, Others: others, Furthest: slices.MaxFunc(append([]cluster.Survivor{here}, others...), byProgress).NodeID}
+		if *format == "json" {
+			stdout := out
+			defer func() { err = errors.Join(err, json.NewEncoder(stdout).Encode(plan)) }()
+			out = cmd.ErrOrStderr()
+		}
+		plan.print(out)
 		switch {
-		case best.NodeID != here.NodeID && !*force:
-			fmt.Fprintf(out, "Nothing was changed. Go on at %s: it has what %s lacks.\n", best.NodeID, here.NodeID)
+		case plan.Furthest != here.NodeID && !*force:
+			fmt.Fprintf(out, "Nothing was changed. Go on at %s: it has what %s lacks.\n", plan.Furthest, here.NodeID)
 			if *yes {
-				return fmt.Errorf("node %s is not the one to go on with: run this on %s, or use --force if that is lost, too", here.NodeID, best.NodeID)
+				return fmt.Errorf("node %s is not the one to go on with: run this on %s, or use --force if that is lost, too", here.NodeID, plan.Furthest)
 			}
 			return nil
 		case !*yes && len(others) == 0:
@@ -76,6 +87,7 @@ func newRecover() *cobra.Command {
 		if _, err = cluster.Recover(c); err != nil {
 			return err
 		}
+		plan.Applied = true
 		fmt.Fprintf(out, "%s votes alone from now on. Next: start murderd, empty %s on the other coordinators, and join them again\n",
 			here.NodeID, cfg.Node.DataDir)
 		return nil
@@ -83,9 +95,27 @@ func newRecover() *cobra.Command {
 	return cmd
 }
 
+// recovery is what recover -o json prints. It has the fields of --json, so other coordinators accept it as a FILE.
+type recovery struct {
+	cluster.Survivor
+	Others   []cluster.Survivor `json:"others"`
+	Furthest string             `json:"furthest"` // the node to recover on; this one if it ties
+	Applied  bool               `json:"applied"`
+}
+
+func byProgress(a, b cluster.Survivor) int {
+	switch {
+	case a.Further(b):
+		return 1
+	case b.Further(a):
+		return -1
+	}
+	return 0
+}
+
 // survivors reads what other coordinators wrote.
 func survivors(files []string, here cluster.Survivor) ([]cluster.Survivor, error) {
-	var list []cluster.Survivor
+	list := []cluster.Survivor{}
 	for _, f := range files {
 		data, err := os.ReadFile(f)
 		var s cluster.Survivor
@@ -107,20 +137,13 @@ func survivors(files []string, here cluster.Survivor) ([]cluster.Survivor, error
 	return list, nil
 }
 
-// tellSurvivors writes a table and returns the one to go on with; this node if others are only as far.
-func tellSurvivors(out io.Writer, here cluster.Survivor, others []cluster.Survivor) cluster.Survivor {
-	best := here
-	for _, s := range others {
-		if s.Further(best) {
-			best = s
-		}
-	}
-	fmt.Fprintf(out, "cluster %s\n", here.ClusterID)
+func (r recovery) print(out io.Writer) {
+	fmt.Fprintf(out, "cluster %s\n", r.ClusterID)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "NODE\tEPOCH\tTERM\tLAST INDEX\tSNAPSHOT AT\t")
-	for _, s := range append([]cluster.Survivor{here}, others...) {
+	for _, s := range append([]cluster.Survivor{r.Survivor}, r.Others...) {
 		mark := ""
-		if s.NodeID == best.NodeID {
+		if s.NodeID == r.Furthest {
 			mark = "the furthest"
 		}
 		if s.Diverged {
@@ -129,5 +152,4 @@ func tellSurvivors(out io.Writer, here cluster.Survivor, others []cluster.Surviv
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%s\n", s.NodeID, s.Epoch, s.Term, s.LastIndex, s.SnapshotIndex, mark)
 	}
 	w.Flush()
-	return best
 }

@@ -57,6 +57,15 @@ func TestLostQuorumIsRecovered(t *testing.T) {
 	if out := murderd(t, "recover", "--config", conf, file); !strings.Contains(out, "Nothing was changed") || !strings.Contains(out, "go on here") {
 		t.Fatal(out)
 	}
+	var plan struct {
+		Furthest string
+		Others   []cluster.Survivor
+		Applied  bool
+	}
+	out, err = exec.Command(binary(t), "recover", "--config", conf, file, "-o", "json").Output()
+	if err != nil || json.Unmarshal(out, &plan) != nil || plan.Furthest != "c1" || len(plan.Others) != 1 || plan.Applied {
+		t.Fatalf("%v: %s", err, out)
+	}
 	if out := murderd(t, "recover", "--config", conf, file, "--yes"); !strings.Contains(out, "c1 votes alone") {
 		t.Fatal(out)
 	}
