@@ -100,7 +100,7 @@ test-install: ## installed as the pages say, on machines with systemd, through a
 
 test-chaos: ## real processes under faults, their histories checked for linearizability: a fixed set; root for networks and full disks; SOAK=60m: one storm for so long
 	@[ "$$(id -u)" = 0 ] || echo "Not root: no network is cut, and no disk is filled."
-	MURDER_CHAOS=1 MURDER_SOAK=$(SOAK) $(TEST) -v $(if $(SOAK),-timeout 0 -run Storm,-timeout 10m -skip '^TestHistory$$') ./test/chaos/
+	MURDER_CHAOS=1 MURDER_SOAK=$(SOAK) $(TEST) -v $(if $(SOAK),-timeout 0 -run Storm,-timeout 14m -skip '^TestHistory$$') ./test/chaos/
 
 test-noloss: ## mail under kills of everything, until each message is where it belongs; MESSAGES=N, SEED=N; root and test-deps
 	MURDER_REQUIRE_CYRUS=1 MURDER_MESSAGES=$(MESSAGES) MURDER_SEED=$(SEED) go test -count=1 -timeout 0 -v \

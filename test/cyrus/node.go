@@ -82,13 +82,8 @@ func (n *Node) configure() error {
 	if err := n.writeConf(); err != nil {
 		return err
 	}
-	o := n.rig.options
-	for _, account := range append([]string{o.Admin, o.Proxy}, o.Users...) {
-		cmd := exec.Command("saslpasswd2", "-p", "-c", "-f", filepath.Join(n.dir, "conf/sasldb2"), "-u", n.Server, account)
-		cmd.Stdin = strings.NewReader(o.Password)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("account %s: %w: %s", account, err, out)
-		}
+	if err := n.writeAccounts(); err != nil {
+		return err
 	}
 	return n.chown()
 }

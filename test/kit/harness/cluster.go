@@ -106,7 +106,7 @@ func New(o Options) (_ *Cluster, err error) {
 		if o.Net, err = loopback.ClaimOrWait(); err != nil {
 			return nil, err
 		}
-		c.release = func() { o.Net.Release() }
+		c.release = func() { _ = o.Net.Release() }
 	}
 	args = append(args, "--net", o.Net.Prefix())
 	if c.dev, err = c.run("dev", append(args, o.Args...)...); err != nil {

@@ -26,7 +26,7 @@ func Tour(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer net.Release()
+	defer func() { _ = net.Release() }()
 	cmd := exec.CommandContext(ctx, filepath.Join(bin, "murderd"), "dev", "--dir", dir, "--tour", "--once", "--net", net.Prefix())
 	cmd.SysProcAttr = ChildAttr()
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
