@@ -20,6 +20,7 @@ import (
 	"murder/cluster/service"
 	"murder/cluster/storage"
 	"murder/cluster/transport"
+	"murder/internal/mbox"
 )
 
 // Config is what Open needs. Only NodeID, DataDir, Role and Listen are required.
@@ -69,6 +70,8 @@ type Config struct {
 	Answers map[string]Answerer
 	// Register adds services to the node (package service). Open calls it once, before the node starts.
 	Register func(*service.Host)
+	// AuthorizedBackends are the backends that this node's MUPDATE identities and peer rules name.
+	AuthorizedBackends []mbox.Server
 	// Migration is how a coordinator reaches the MUPDATE master that the site had before; nil without one.
 	Migration *migration.Config
 

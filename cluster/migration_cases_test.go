@@ -25,7 +25,8 @@ func besideMaster(t *testing.T, learners int, address, password string, backends
 		}
 		old := migrate.New(migrate.Config{Address: address, User: oldmaster.User, Password: password, AllowPlaintext: true})
 		t.Cleanup(old.Close)
-		c.Migration = &migration.Config{Master: address, Old: old, Patience: longEnough, Quiet: time.Nanosecond, Backends: backends}
+		c.Migration = &migration.Config{Master: address, Old: old, Patience: longEnough, Quiet: time.Nanosecond}
+		c.AuthorizedBackends = backends
 	}
 	m.grow(1, learners)
 	return m

@@ -36,7 +36,8 @@ func TestBackendsThatCannotSignOn(t *testing.T) {
 			return nil, nil
 		}}
 		if c.Role.Member() == Coordinator {
-			c.Migration = &migration.Config{Master: "old.example:3905", Old: &oldClient{m.old}, Patience: 1, Quiet: 1, Backends: []mbox.Server{"192.0.2.1", "192.0.2.2", "192.0.2.3"}}
+			c.Migration = &migration.Config{Master: "old.example:3905", Old: &oldClient{m.old}, Patience: 1, Quiet: 1}
+			c.AuthorizedBackends = []mbox.Server{"192.0.2.1", "192.0.2.2", "192.0.2.3"}
 		}
 	}
 	m.grow(1, 1)

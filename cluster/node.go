@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/bootstrap"
 	"murder/cluster/commit"
 	"murder/cluster/compare"
@@ -56,6 +57,7 @@ type Node struct {
 	copies   *compare.Copies
 
 	host      *service.Host
+	backends  *backends.Registry
 	pki       *pki.Manager
 	migration *migration.Service
 	election  *election.Watcher

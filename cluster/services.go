@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/election"
 	"murder/cluster/identity"
 	"murder/cluster/jointoken"
@@ -61,7 +62,8 @@ func (n *Node) registerServices() {
 		Leader: func() (id, addr string) { return n.engine.Load().feed.leader() },
 		Stand:  func(leader string) { n.becomeCandidate(n.engine.Load(), leader) },
 	})
-	n.migration = migration.NewService(h, n.cfg.Migration, n.timing.lease, func(ctx context.Context, host string) ([]netip.Addr, error) {
+	n.backends = backends.New(h, n.cfg.AuthorizedBackends)
+	n.migration = migration.NewService(h, n.backends, n.cfg.Migration, n.timing.lease, func(ctx context.Context, host string) ([]netip.Addr, error) {
 		return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	})
 	n.pki = pki.New(h, pki.Node{DataDir: n.cfg.DataDir, Keys: keys, Gossips: n.cfg.GossipListen != "", Gossip: n.gossip.Load})
@@ -87,6 +89,9 @@ type Answerer func(ctx context.Context, body json.RawMessage) (any, error)
 func (n *Node) AskAll(ctx context.Context, method string, in any) ([]Reply, error) {
 	return n.host.AskAll(ctx, method, in)
 }
+
+// Backends returns the list of backends.
+func (n *Node) Backends() *backends.Registry { return n.backends }
 
 // Migrator returns the operations of murderctl migrate.
 func Migrator(n *Node) admin.Migrator { return n.migration }

@@ -3,7 +3,6 @@ package migration
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"math"
@@ -12,6 +11,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/service"
 	"murder/internal/mbox"
 )
 
@@ -39,23 +40,13 @@ type whereabouts struct {
 
 // look returns the backends of which something is known. Nodes that do not answer have nothing to say.
 func (o *logins) look(ctx context.Context) (known []admin.MigrationBackend) {
-	replies, err := o.service.host.AskAll(ctx, AskSignOns, nil)
+	list, _, err := service.Gather[admin.SignOn](ctx, o.service.host, AskSignOns, nil)
 	if err != nil {
 		return nil
 	}
-	var list []admin.SignOn
-	for _, r := range replies {
-		var there []admin.SignOn
-		if r.Err == nil && json.Unmarshal(r.Body, &there) == nil {
-			list = append(list, there...)
-		}
-	}
-	backends := slices.AppendSeq(o.service.knownBackends(), maps.Keys(o.service.cfg.Hosts))
-	for c := range o.service.host.State().Servers {
-		backends = append(backends, c.Server)
-	}
-	slices.Sort(backends)
-	for _, s := range slices.Compact(backends) {
+	names := slices.AppendSeq(o.service.registry.Names(expected|backends.HoldsMailboxes), maps.Keys(o.service.cfg.Hosts))
+	slices.Sort(names)
+	for _, s := range slices.Compact(names) {
 		if b := o.of(ctx, s, list); b.SignOn != "" || b.SignOnProblem != "" {
 			known = append(known, b)
 		}

@@ -37,9 +37,8 @@ type Receiver = interface {
 
 // Config is what a coordinator knows of the master.
 type Config struct {
-	Master   string // its address, as configured
-	Old      Old
-	Backends []mbox.Server // that the configuration names; may be none
+	Master string // its address, as configured
+	Old    Old
 	// Admits reports whether the configuration lets anybody write for a backend; nil admits all.
 	Admits func(mbox.Server) bool
 	// Hosts are where backends are whose names do not lead there.

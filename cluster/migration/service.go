@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/identity"
 	"murder/cluster/lead"
 	"murder/cluster/outcome"
@@ -21,20 +22,24 @@ const Advertised = "migration"
 
 const callName = "migration"
 
+// expected are the backends that are known to belong to this site, whatever the old master's map says.
+const expected = backends.Authorized | backends.EverLoggedIn
+
 // Resolver looks up the addresses of a host name.
 type Resolver func(ctx context.Context, host string) ([]netip.Addr, error)
 
 // Service runs the Gate on the leader and implements admin.Migrator on every node, by calling the leader.
 type Service struct {
-	host    *service.Host
-	cfg     *Config // nil without an old master
-	lease   time.Duration
-	resolve Resolver
+	host     *service.Host
+	registry *backends.Registry
+	cfg      *Config // nil without an old master
+	lease    time.Duration
+	resolve  Resolver
 }
 
 // NewService registers the migration service. cfg is nil on a node without an old master; lease is Host.Lease.
-func NewService(h *service.Host, cfg *Config, lease time.Duration, resolve Resolver) *Service {
-	m := &Service{h, cfg, lease, resolve}
+func NewService(h *service.Host, registry *backends.Registry, cfg *Config, lease time.Duration, resolve Resolver) *Service {
+	m := &Service{h, registry, cfg, lease, resolve}
 	h.Register(service.Service{
 		Name:      "migration",
 		Calls:     []service.Call{service.Handle(callName, service.AnyMember, m.answer)},
@@ -56,8 +61,9 @@ func (m *Service) openGate(t *lead.Term) error {
 	}
 	g := New(Host{
 		Copy: t.Copy, Log: t.Log, Now: t.Now, Lease: m.lease, Submit: t.Batcher.Submit, Read: t.Reader.Read, Notify: t.Notifier.Now,
-		Without: m.withoutMaster, Backends: m.knownBackends, Frontends: m.frontends,
-		SignOns: (&logins{m, make(map[mbox.Server]whereabouts)}).look,
+		Without: m.withoutMaster, Frontends: m.frontends,
+		Backends: func() []mbox.Server { return m.registry.Names(expected) },
+		SignOns:  (&logins{m, make(map[mbox.Server]whereabouts)}).look,
 	}, *m.cfg)
 	t.Gate = g
 	t.Go(g.Run)
@@ -89,11 +95,6 @@ func (m *Service) withoutMaster() (ids []string) {
 		}
 	}
 	return ids
-}
-
-// knownBackends are those that the configuration names, and those that have signed on.
-func (m *Service) knownBackends() []mbox.Server {
-	return append(m.host.State().Backends(0), m.cfg.Backends...)
 }
 
 // migrationCall is what the leader is asked: to change the phase, to compare the maps, or else for the status.

@@ -168,3 +168,23 @@ func (h *Host) AskAll(ctx context.Context, name string, in any) ([]Reply, error)
 	wg.Wait()
 	return replies, nil
 }
+
+// Gather is AskAll for a call that returns a list. It concatenates the lists, and reports why nodes gave none.
+func Gather[T any](ctx context.Context, h *Host, name string, in any) (all []T, missing map[string]string, err error) {
+	replies, err := h.AskAll(ctx, name, in)
+	if err != nil {
+		return nil, nil, err
+	}
+	missing = make(map[string]string)
+	for _, r := range replies {
+		var some []T
+		if r.Err == nil {
+			r.Err = json.Unmarshal(r.Body, &some)
+		}
+		if r.Err != nil {
+			missing[r.Node] = r.Err.Error()
+		}
+		all = append(all, some...)
+	}
+	return all, missing, nil
+}

@@ -48,16 +48,6 @@ func (d *daemon) migration() (*migration.Config, error) {
 		}
 	}
 	c.Admits = func(s mbox.Server) bool { return mayWriteFor(d.cfg.MUPDATE.Identities, s) }
-	for _, id := range d.cfg.MUPDATE.Identities {
-		for _, s := range id.Servers {
-			c.Backends = append(c.Backends, mbox.Server(s))
-		}
-	}
-	for _, peer := range d.cfg.MUPDATE.Peers {
-		for _, s := range peer.Servers {
-			c.Backends = append(c.Backends, mbox.Server(s))
-		}
-	}
 	return c, nil
 }
 

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,8 +14,6 @@ import (
 	"murder/cluster"
 	"murder/cluster/admin"
 	"murder/cluster/migration"
-	"murder/internal/backend"
-	"murder/internal/mbox"
 	"murder/lmtp"
 	"murder/mupdate"
 	"murder/proxy/imap"
@@ -26,11 +23,10 @@ import (
 // What operators ask the running program for, beside the map: sessions, backends, and what is wrong.
 // The parts appear here as they start.
 type operations struct {
-	mu       sync.Mutex
-	servers  []sessionServer
-	backends *backend.Set    // nil without frontends
-	mupdate  *mupdate.Server // nil if it is not served
-	lmtp     *lmtp.Server    // nil if it is not served
+	mu      sync.Mutex
+	servers []sessionServer
+	mupdate *mupdate.Server // nil if it is not served
+	lmtp    *lmtp.Server    // nil if it is not served
 }
 
 // sessionServer is a protocol whose sessions can be listed and ended.
@@ -43,12 +39,6 @@ func (o *operations) addSessions(s sessionServer) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.servers = append(o.servers, s)
-}
-
-func (o *operations) addBackends(s *backend.Set) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.backends = s
 }
 
 func (o *operations) addMUPDATE(s *mupdate.Server) {
@@ -110,12 +100,6 @@ func (o *operations) clear() {
 	o.servers, o.mupdate, o.lmtp = nil, nil, nil
 }
 
-func (o *operations) backendSet() *backend.Set {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.backends
-}
-
 func (o *operations) sessionServers() []sessionServer {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -155,7 +139,6 @@ func loginSessions(protocol string, s loginServer) sessionServer {
 const (
 	askSessions = "process-sessions"
 	askKick     = "process-kick"
-	askBackends = "process-backends"
 )
 
 type kickRequest struct {
@@ -184,7 +167,6 @@ func (d *daemon) answers() map[string]cluster.Answerer {
 			}
 			return err == nil, err
 		},
-		askBackends:            func(context.Context, json.RawMessage) (any, error) { return d.ownBackends(), nil },
 		migration.AskFollowers: func(context.Context, json.RawMessage) (any, error) { return d.operations.followers(), nil },
 		migration.AskSignOns:   func(context.Context, json.RawMessage) (any, error) { return d.operations.signOns(), nil },
 	}
@@ -215,28 +197,6 @@ func (d *daemon) ownKick(req kickRequest) bool {
 		}
 	}
 	return false
-}
-
-func (d *daemon) ownBackends() []admin.BackendStatus {
-	set := d.operations.backendSet()
-	if set == nil {
-		return nil
-	}
-	var list []admin.BackendStatus
-	for _, s := range set.States() {
-		b := admin.BackendStatus{Node: d.cfg.Node.ID, Server: string(s.Server), Service: s.Service.String(), State: "up",
-			Connections: s.Conns, Failures: s.Failures, LastError: s.LastError, LastAt: s.LastAt}
-		switch {
-		case s.Absent:
-			b.State = "absent"
-		case s.Down():
-			b.State, b.RetryAt = "down", s.RetryAt
-		case s.Shut():
-			b.State, b.LastError, b.LastAt = "refused", s.Refused, s.RefusedAt
-		}
-		list = append(list, b)
-	}
-	return list
 }
 
 // gather asks all nodes and adds up their lists.
@@ -288,39 +248,7 @@ func (d *daemon) Kick(ctx context.Context, id, reason string) (admin.KickAnswer,
 
 // Backends implements admin.Process.
 func (d *daemon) Backends(ctx context.Context) (admin.BackendList, error) {
-	states, missing, only, err := gather[admin.BackendStatus](ctx, d, askBackends, nil)
-	if err != nil {
-		return admin.BackendList{}, err
-	}
-	servers := map[mbox.Server]*admin.Backend{}
-	at := func(name mbox.Server) *admin.Backend {
-		if servers[name] == nil {
-			servers[name] = &admin.Backend{Server: string(name)}
-		}
-		return servers[name]
-	}
-	for c := range d.node.State().Servers {
-		b := at(c.Server)
-		b.Mailboxes, b.Reserved = c.Active, c.Reserved
-	}
-	for _, s := range states {
-		b := at(mbox.Server(s.Server))
-		b.Services = append(b.Services, s)
-	}
-	for _, name := range d.present() {
-		at(name)
-	}
-	if set := d.operations.backendSet(); set != nil {
-		for _, name := range set.Servers() {
-			at(name)
-		}
-	}
-	a := admin.BackendList{Backends: []admin.Backend{}, Missing: missing, Only: only}
-	for _, b := range servers {
-		a.Backends = append(a.Backends, *b)
-	}
-	slices.SortFunc(a.Backends, func(a, b admin.Backend) int { return cmp.Compare(a.Server, b.Server) })
-	return a, nil
+	return d.node.Backends().List(ctx)
 }
 
 // AllowShrink implements admin.Process.
@@ -343,15 +271,6 @@ func (d *daemon) findings() []admin.Finding {
 	var list []admin.Finding
 	problem := func(kind, subject, next, format string, args ...any) {
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: kind, Subject: subject, Next: next, Detail: fmt.Sprintf(format, args...)})
-	}
-	for _, b := range d.ownBackends() {
-		switch b.State {
-		case "down":
-			problem("backend", b.Server, "on it: does Cyrus run (systemctl status cyrus-imapd)? murderctl backend status "+b.Server, "%s cannot be reached: %s", b.Service, b.LastError)
-		case "refused":
-			problem("backend", b.Server, "on it: is our authname in proxyservers (and admins, for LMTP lmtp_admins) of imapd.conf, and the password right?",
-				"%s refuses our identity: %s", b.Service, b.LastError)
-		}
 	}
 	if dir, trouble := d.operations.spool(); trouble != nil {
 		problem("spool", dir, "make it writable for the user of murderd, with space, or name another folder: lmtp.spool_dir",

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"murder/cluster/backends"
 	"murder/internal/auth"
 	"murder/internal/auth/oidc"
 	"murder/internal/backend"
@@ -236,11 +237,11 @@ func servers(names []string) []mbox.Server {
 
 // backendSettings translates how backends are reached; each server takes over from the default what
 // it does not say itself.
-func backendSettings(c *config.Backends) (def backend.Settings, known map[mbox.Server]backend.Settings, err error) {
-	if def, err = oneBackend(&c.Default); err != nil {
-		return def, nil, fmt.Errorf("backends.default: %w", err)
+func backendSettings(c *config.Backends) (s backends.Settings, err error) {
+	if s.Default, err = oneBackend(&c.Default); err != nil {
+		return s, fmt.Errorf("backends.default: %w", err)
 	}
-	known = map[mbox.Server]backend.Settings{}
+	s.Servers = map[mbox.Server]backend.Settings{}
 	for name, b := range c.Servers {
 		whole := c.Default
 		// A port, a host and a name for certificates belong to one server.
@@ -248,11 +249,11 @@ func backendSettings(c *config.Backends) (def backend.Settings, known map[mbox.S
 		inherit(&whole, &b)
 		set, err := oneBackend(&whole)
 		if err != nil {
-			return def, nil, fmt.Errorf("backends.servers.%s: %w", name, err)
+			return s, fmt.Errorf("backends.servers.%s: %w", name, err)
 		}
-		known[mbox.Server(name)] = set
+		s.Servers[mbox.Server(name)] = set
 	}
-	return def, known, nil
+	return s, nil
 }
 
 // inherit overwrites in whole what b says.

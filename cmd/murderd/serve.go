@@ -22,6 +22,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster"
+	"murder/cluster/backends"
 	"murder/internal/backend"
 	"murder/internal/config"
 	"murder/internal/lifecycle"
@@ -198,6 +199,7 @@ func (d *daemon) openNode() error {
 		TrailingLogs:       c.TrailingLogs,
 		Findings:           d.findings,
 		Answers:            d.answers(),
+		AuthorizedBackends: authorizedBackends(&d.cfg.MUPDATE),
 		Migration:          old,
 		Serving:            func() bool { return d.serving.Load() || d.leaving.Load() },
 		Logger:             d.log,
@@ -320,13 +322,7 @@ func (d *daemon) reload() {
 	if d.cert != nil {
 		errs = append(errs, d.cert.Reload())
 	}
-	if set := d.operations.backendSet(); set != nil {
-		def, servers, err := backendSettings(&cfg.Backends)
-		if err == nil {
-			set.Update(def, servers)
-		}
-		errs = append(errs, err)
-	}
+	errs = append(errs, d.node.Backends().Reload(func() (backends.Settings, error) { return backendSettings(&cfg.Backends) }))
 	errs = append(errs, d.node.Tune(cluster.Tuning{SnapshotInterval: cfg.Cluster.SnapshotInterval.Duration,
 		SnapshotThreshold: cfg.Cluster.SnapshotThreshold, TrailingLogs: cfg.Cluster.TrailingLogs}))
 	d.backups.configure(cfg.Backup)

@@ -14,9 +14,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
-	"murder/cluster"
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/config"
@@ -47,14 +45,12 @@ func (d *daemon) openServices() error {
 	if !d.cfg.Serves() {
 		return nil
 	}
-	def, servers, err := backendSettings(&d.cfg.Backends)
+	settings, err := backendSettings(&d.cfg.Backends)
 	if err != nil {
 		return err
 	}
 	if d.backends == nil { // what is known of them outlives a drain
-		d.backends = backend.New(backend.Config{Default: def, Servers: servers, Own: d.own.listens, Logger: d.log, Metrics: d.reg,
-			Present: d.present})
-		d.operations.addBackends(d.backends)
+		d.backends = d.node.Backends().Open(settings, backend.Config{Own: d.own.listens, Logger: d.log, Metrics: d.reg})
 	}
 	mechanisms, err := d.mechanisms()
 	if err != nil {
@@ -99,7 +95,7 @@ func (d *daemon) openMUPDATE() error {
 	}
 	srv := mupdate.New(mupdate.Config{
 		Directory: d.node, Auth: mechanisms, NodeID: d.cfg.Node.ID, ServerName: hostname(c.ServerName), Version: version,
-		Upstream: upstream, Identities: identities, Peers: peers, SignedOn: d.node.SignedOn, AllowProxy: c.AllowProxy, TLS: d.tlsFor(),
+		Upstream: upstream, Identities: identities, Peers: peers, SignedOn: d.node.Backends().RecordLogin, AllowProxy: c.AllowProxy, TLS: d.tlsFor(),
 		ReadOnly: c.ReadOnly, StrictRFC: c.StrictRFC, DenyUnknownDelete: c.DenyUnknownDelete,
 		DenyUnboundDelete: c.DenyUnboundDelete, NoopStrict: c.NoopStrict, CompleteTransfer: c.CompleteTransfer, DefaultDomain: d.cfg.Namespace.DefaultDomain,
 		Replay: map[string]mupdate.ReplayMode{"suspect": mupdate.ReplaySuspect, "all": mupdate.ReplayAll,
@@ -204,9 +200,15 @@ func refers(on bool, only []string) func(net.Addr) bool {
 	}
 }
 
-// present are the backends that have signed on: they count for new users also while they are empty.
-func (d *daemon) present() []mbox.Server {
-	return d.node.State().Backends(time.Now().Add(-cluster.BackendFresh).Unix())
+// authorizedBackends returns the backends that the MUPDATE identities and peer rules name.
+func authorizedBackends(c *config.MUPDATE) (names []mbox.Server) {
+	for _, id := range c.Identities {
+		names = append(names, servers(id.Servers)...)
+	}
+	for _, peer := range c.Peers {
+		names = append(names, servers(peer.Servers)...)
+	}
+	return names
 }
 
 // placement says where new users go.

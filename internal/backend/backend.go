@@ -106,8 +106,9 @@ type Config struct {
 	// Default holds for servers not in Servers. Settings in Servers are complete, not merged.
 	Default Settings
 	Servers map[mbox.Server]Settings
-	// Present returns servers that are there, also if neither Servers nor any mailbox names them; nil for none.
-	Present func() []mbox.Server
+	// Declared and All supply the lists of Set.Servers and Set.All. Without Declared that is the keys of Servers; without
+	// All it is the same as Set.Servers.
+	Declared, All func() []mbox.Server
 	// Own reports whether this very process listens at an address, which then is no backend whatever the
 	// map or the settings say; nil if it listens nowhere.
 	Own func(netip.AddrPort) bool
@@ -147,19 +148,25 @@ func (s *Set) Update(def Settings, servers map[mbox.Server]Settings) {
 	}
 }
 
-// Known reports whether server has settings of its own or is present.
+// Known reports whether server is one of Servers.
 func (s *Set) Known(server mbox.Server) bool { return slices.Contains(s.Servers(), server) }
 
-// Servers returns the servers with settings of their own and those that are present, sorted.
+// Servers returns the backends that are expected to be there even while they hold no mailbox, sorted.
 func (s *Set) Servers() []mbox.Server {
-	s.mu.RLock()
-	list := slices.Collect(maps.Keys(s.cfg.Servers))
-	s.mu.RUnlock()
-	if s.cfg.Present != nil {
-		list = append(list, s.cfg.Present()...)
+	if s.cfg.Declared != nil {
+		return s.cfg.Declared()
 	}
-	slices.Sort(list)
-	return slices.Compact(list)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.Sorted(maps.Keys(s.cfg.Servers))
+}
+
+// All returns Servers and the backends that are known only by their mailboxes, sorted.
+func (s *Set) All() []mbox.Server {
+	if s.cfg.All != nil {
+		return s.cfg.All()
+	}
+	return s.Servers()
 }
 
 // Settings returns what holds for server; the host is filled in.

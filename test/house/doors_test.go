@@ -21,6 +21,7 @@ const maxLines = 600
 // what operators' tools exchange with a node.
 var doors = map[string]int{
 	"cluster":            40,
+	"cluster/backends":   9,
 	"cluster/bootstrap":  8,
 	"cluster/commit":     39,
 	"cluster/compare":    7,
@@ -38,7 +39,7 @@ var doors = map[string]int{
 	"cluster/plans":      5,
 	"cluster/replica":    21,
 	"cluster/rollback":   9,
-	"cluster/service":    14,
+	"cluster/service":    15,
 	"cluster/status":     7,
 	"cluster/storage":    24,
 	"cluster/transport":  40,

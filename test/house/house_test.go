@@ -71,7 +71,7 @@ var rules = []struct {
 		why: "members are decided on without the node"},
 	{room: "murder/cluster/migration", forbid: []string{"murder/", "github.com/", "net", "os"},
 		allow: []string{"murder/cluster/outcome", "murder/cluster/commit", "murder/cluster/replica", "murder/cluster/admin", "murder/fsm", "murder/internal/mbox",
-			"murder/cluster/service", "murder/cluster/lead", "murder/cluster/identity", "net/netip", "github.com/prometheus/client_golang/prometheus"},
+			"murder/cluster/backends", "murder/cluster/service", "murder/cluster/lead", "murder/cluster/identity", "net/netip", "github.com/prometheus/client_golang/prometheus"},
 		why: "a migration is decided beside the map; how the old master is reached it asks by an interface of its own"},
 	{room: "murder/cluster/service", forbid: []string{"murder/"},
 		allow: []string{"murder/cluster/admin", "murder/cluster/identity", "murder/cluster/lead", "murder/cluster/outcome", "murder/cluster/transport", "murder/fsm", "murder/internal/mbox"},

@@ -1,0 +1,79 @@
+package backends
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"murder/cluster/admin"
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/internal/mbox"
+)
+
+const callHealth = "process-backends"
+
+// List returns every backend that is in use or that some frontend has connected to, with each frontend's view of it.
+func (r *Registry) List(ctx context.Context) (admin.BackendList, error) {
+	states, missing, err := service.Gather[admin.BackendStatus](ctx, r.host, callHealth, nil)
+	if err != nil {
+		return admin.BackendList{}, err
+	}
+	list := admin.BackendList{Backends: []admin.Backend{}, Missing: missing}
+	if r.host.Role != identity.Coordinator {
+		list.Only = r.host.ID
+	}
+	names, services := r.Names(InUse), make(map[mbox.Server][]admin.BackendStatus)
+	for _, s := range states {
+		name := mbox.Server(s.Server)
+		names, services[name] = append(names, name), append(services[name], s)
+	}
+	slices.Sort(names)
+	v := r.host.State()
+	for _, name := range slices.Compact(names) {
+		c := v.Server(name)
+		list.Backends = append(list.Backends, admin.Backend{Server: string(name), Mailboxes: c.Active, Reserved: c.Reserved, Services: services[name]})
+	}
+	return list, nil
+}
+
+// health returns the state of each backend service that this frontend has used.
+func (r *Registry) health() []admin.BackendStatus {
+	set := r.openSet()
+	if set == nil {
+		return nil
+	}
+	var list []admin.BackendStatus
+	for _, s := range set.States() {
+		b := admin.BackendStatus{Node: r.host.ID, Server: string(s.Server), Service: s.Service.String(), State: "up",
+			Connections: s.Conns, Failures: s.Failures, LastError: s.LastError, LastAt: s.LastAt}
+		switch {
+		case s.Absent:
+			b.State = "absent"
+		case s.Down():
+			b.State, b.RetryAt = "down", s.RetryAt
+		case s.Shut():
+			b.State, b.LastError, b.LastAt = "refused", s.Refused, s.RefusedAt
+		}
+		list = append(list, b)
+	}
+	return list
+}
+
+func (r *Registry) findings() (list []admin.Finding) {
+	for _, b := range r.health() {
+		f := admin.Finding{Level: admin.LevelProblem, Kind: "backend", Subject: b.Server}
+		switch b.State {
+		case "down":
+			f.Detail = fmt.Sprintf("%s cannot be reached: %s", b.Service, b.LastError)
+			f.Next = "on it: does Cyrus run (systemctl status cyrus-imapd)? murderctl backend status " + b.Server
+		case "refused":
+			f.Detail = fmt.Sprintf("%s refuses our identity: %s", b.Service, b.LastError)
+			f.Next = "on it: is our authname in proxyservers (and admins, for LMTP lmtp_admins) of imapd.conf, and the password right?"
+		default:
+			continue
+		}
+		list = append(list, f)
+	}
+	return list
+}
