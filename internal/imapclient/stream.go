@@ -111,7 +111,7 @@ func (s *stream) run(cmd *Command) error {
 	fmt.Fprint(w, s.tag, " ")
 	for _, p := range cmd.parts {
 		switch {
-		case p.body == nil:
+		case p.body == nil && !p.announce:
 			fmt.Fprint(w, p.text)
 			continue
 		case p.announce && cmd.NonSync:
