@@ -148,9 +148,6 @@ func (s *Set) Update(def Settings, servers map[mbox.Server]Settings) {
 	}
 }
 
-// Known reports whether server is one of Servers.
-func (s *Set) Known(server mbox.Server) bool { return slices.Contains(s.Servers(), server) }
-
 // Servers returns the backends that are expected to be there even while they hold no mailbox, sorted.
 func (s *Set) Servers() []mbox.Server {
 	if s.cfg.Declared != nil {

@@ -94,7 +94,7 @@ func TestSettings(t *testing.T) {
 		{"[2001:db8::1]:99", "2001:db8::1", 99, 24, NoTLS, false},
 	} {
 		set := s.Settings(c.server)
-		if set.Host != c.host || set.port(IMAP) != c.imap || set.port(LMTP) != c.lmtp || set.TLS != c.tls || s.Known(c.server) != c.known {
+		if set.Host != c.host || set.port(IMAP) != c.imap || set.port(LMTP) != c.lmtp || set.TLS != c.tls || slices.Contains(s.Servers(), c.server) != c.known {
 			t.Errorf("%s: %+v", c.server, set)
 		}
 	}
@@ -102,7 +102,7 @@ func TestSettings(t *testing.T) {
 		t.Error(got)
 	}
 	s.Update(Settings{Authname: "new"}, nil)
-	if s.Known("be1") || s.Settings("be1").Authname != "new" {
+	if slices.Contains(s.Servers(), "be1") || s.Settings("be1").Authname != "new" {
 		t.Error("update did not take")
 	}
 }

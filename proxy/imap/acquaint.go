@@ -24,7 +24,7 @@ func (srv *Server) acquaint(ctx context.Context, user mbox.UserID) error {
 	if srv.caps.any() {
 		return nil
 	}
-	list := srv.servers()
+	list := srv.cfg.Backends.All()
 	met := make(chan struct{}, len(list))
 	for _, server := range list {
 		srv.work.Go(func() {

@@ -43,7 +43,7 @@ type Backends interface {
 	SASL(server mbox.Server, offered []string, authz string, secured bool) (string, sasl.Client, error)
 	LoginFailed(server mbox.Server, svc backend.Service, err error)
 	Servers() []mbox.Server
-	Known(server mbox.Server) bool
+	All() []mbox.Server
 	Settings(server mbox.Server) backend.Settings
 }
 

@@ -2,6 +2,7 @@ package imap
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"murder/internal/imapwire"
@@ -166,7 +167,7 @@ func (s *session) location(word string) (mbox.Location, error) {
 }
 
 func (srv *Server) knows(server mbox.Server) bool {
-	return srv.cfg.Backends.Known(server) || srv.follow.population()[server] > 0
+	return slices.Contains(srv.cfg.Backends.All(), server)
 }
 
 // hasPartition reports whether any mailbox lies on a partition of that name.
@@ -210,7 +211,7 @@ func (s *session) placesFor(name mbox.Name, want mbox.Server) ([]mbox.Server, er
 
 // noPlace says why no server can get a new mailbox.
 func (srv *Server) noPlace() error {
-	if len(srv.servers()) == 0 {
+	if len(srv.cfg.Backends.All()) == 0 {
 		return no("UNAVAILABLE", "No server is known yet: none is configured, and none has signed on to MUPDATE")
 	}
 	return no("UNAVAILABLE", "No server accepts new mailboxes now: all that may have them are being drained")

@@ -20,7 +20,7 @@ type placer struct {
 
 // order returns the servers that may get a new mailbox, the best first.
 func (p *placer) order(srv *Server, name mbox.Name) []mbox.Server {
-	candidates := srv.cfg.Placement.Candidates(name, srv.servers())
+	candidates := srv.cfg.Placement.Candidates(name, srv.cfg.Backends.All())
 	count := srv.follow.population()
 	for i, c := range candidates {
 		candidates[i].Mailboxes, candidates[i].Space = count[c.Server], p.of(c.Server)

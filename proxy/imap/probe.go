@@ -2,7 +2,6 @@ package imap
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +21,7 @@ const probeSoon = 5 * time.Second
 // probe keeps the capability table fresh by short visits to every backend under our own identity.
 func (srv *Server) probe(ctx context.Context) {
 	for {
-		list := srv.servers()
+		list := srv.cfg.Backends.All()
 		var answered atomic.Int64
 		srv.caps.keep(list)
 		var visits sync.WaitGroup
@@ -72,15 +71,4 @@ func (srv *Server) visit(ctx context.Context, server mbox.Server) bool {
 	}
 	so.Run("LOGOUT")
 	return true
-}
-
-// servers returns every backend that is configured or holds mailboxes.
-func (srv *Server) servers() []mbox.Server {
-	list := srv.cfg.Backends.Servers()
-	for server := range srv.follow.population() {
-		if !slices.Contains(list, server) {
-			list = append(list, server)
-		}
-	}
-	return list
 }
