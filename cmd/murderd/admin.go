@@ -103,11 +103,7 @@ func (h host) Ready(ctx context.Context, q admin.ReadyQuery) admin.Health {
 		return admin.Health{Checks: []admin.Check{{Name: "listeners", Detail: "starting, stopping, or drained"}}}
 	}
 	health := h.Node.Ready(ctx, q)
-	if dir, trouble := h.daemon.operations.spool(); trouble != nil {
-		health.Add("folder for messages", false, trouble.Error())
-	} else if dir != "" {
-		health.Add("folder for messages", true, dir)
-	}
+	h.daemon.services.checkReady(&health)
 	return health
 }
 

@@ -4,15 +4,15 @@ import (
 	"net"
 	"net/netip"
 
-	"murder/internal/auth"
+	"murder/cluster/admin"
 	"murder/internal/config"
 	"murder/internal/mbox"
 	"murder/lmtp"
 	"murder/lmtp/socketmap"
 )
 
-// openDelivery starts LMTP and the socketmap, which look up recipients alike.
-func (d *daemon) openDelivery(auth *auth.Mechanisms) error {
+// openResolver returns the recipient lookup that LMTP, the socketmap and the admin API share.
+func (d *daemon) openResolver() (*lmtp.Resolver, error) {
 	c := &d.cfg.LMTP
 	resolver, err := lmtp.NewResolver(lmtp.ResolverConfig{
 		Directory: d.node,
@@ -23,14 +23,11 @@ func (d *daemon) openDelivery(auth *auth.Mechanisms) error {
 		Self: d.self(), UnknownUsers: mbox.Server(c.UnknownBackend), Metrics: d.scope,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	recipients := socketmap.Handler(resolver, c.DeferUnknown)
 	d.recipients.Store(&recipients)
-	if err := d.openLMTP(auth, resolver); err != nil {
-		return err
-	}
-	return d.openSocketmap(resolver)
+	return resolver, nil
 }
 
 // self are the servernames that mean this host; none unless they are configured, because a backend may
@@ -42,21 +39,18 @@ func (d *daemon) self() []mbox.Server {
 	return []mbox.Server{mbox.Server(d.cfg.Backends.Self)}
 }
 
-func (d *daemon) openLMTP(auth *auth.Mechanisms, resolver *lmtp.Resolver) error {
+func (d *daemon) openLMTP(f frontend) (*service, error) {
 	c := &d.cfg.LMTP
-	if len(c.Listen)+len(c.ListenTrusted)+len(c.ListenTLS) == 0 {
-		return nil
-	}
 	trusted, err := prefixes(c.TrustedNetworks)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	proxies, err := prefixes(c.Proxies)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	srv, err := lmtp.New(lmtp.Config{
-		Hostname: hostname(c.Hostname), Resolver: resolver, Backends: d.backends, Auth: auth, Admins: d.sameNames(c.Admins),
+		Hostname: hostname(c.Hostname), Resolver: f.resolver, Backends: d.backends, Auth: f.auth, Admins: d.sameNames(c.Admins),
 		TrustedNetworks: trusted, Proxies: proxies, SoftNoAuth: c.SoftNoAuth, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
 		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID,
@@ -68,7 +62,7 @@ func (d *daemon) openLMTP(auth *auth.Mechanisms, resolver *lmtp.Resolver) error 
 		Logger: d.log, Metrics: d.scope,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	d.operations.addLMTP(srv)
 	if dir, trouble := srv.Spool(); trouble != nil {
@@ -77,37 +71,36 @@ func (d *daemon) openLMTP(auth *auth.Mechanisms, resolver *lmtp.Resolver) error 
 	serve := func(opt lmtp.ListenOptions) func(net.Listener) error {
 		return func(ln net.Listener) error { return srv.Serve(ln, opt) }
 	}
-	if err := d.start("lmtp", c.Listen, &c.Socket, serve(lmtp.ListenOptions{}), srv.Shutdown); err != nil {
-		return err
+	listeners := []listener{
+		{"lmtp", c.Listen, &c.Socket, serve(lmtp.ListenOptions{})},
+		{"lmtp for MTAs without a login", c.ListenTrusted, &c.Socket, serve(lmtp.ListenOptions{Trusted: true})},
+		{"lmtp over TLS", c.ListenTLS, nil, serve(lmtp.ListenOptions{TLS: d.tlsFor()})},
 	}
-	if err := d.start("lmtp for MTAs without a login", c.ListenTrusted, &c.Socket, serve(lmtp.ListenOptions{Trusted: true}), nil); err != nil {
-		return err
+	ready := func(health *admin.Health) {
+		if dir, trouble := srv.Spool(); trouble != nil {
+			health.Add("folder for messages", false, trouble.Error())
+		} else if dir != "" {
+			health.Add("folder for messages", true, dir)
+		}
 	}
-	return d.start("lmtp over TLS", c.ListenTLS, nil, serve(lmtp.ListenOptions{TLS: d.tlsFor()}), nil)
+	return &service{listeners: listeners, stop: srv.Shutdown, ready: ready}, nil
 }
 
-func (d *daemon) openSocketmap(resolver *lmtp.Resolver) error {
+func (d *daemon) openSocketmap(f frontend) (*service, error) {
 	c := &d.cfg.Socketmap
-	if len(c.Listen)+len(c.Tables) == 0 {
-		return nil
-	}
 	srv, err := socketmap.New(socketmap.Config{
-		Resolver: resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, DeferUnknown: d.cfg.LMTP.DeferUnknown,
+		Resolver: f.resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, DeferUnknown: d.cfg.LMTP.DeferUnknown,
 		Connections: c.MaxConnections, Logger: d.log, Metrics: d.scope,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := d.start("socketmap", c.Listen, &c.Socket, srv.Serve, srv.Shutdown); err != nil {
-		return err
-	}
+	listeners := []listener{{"socketmap", c.Listen, &c.Socket, srv.Serve}}
 	for name, table := range c.Tables {
 		serve := func(ln net.Listener) error { return srv.ServeTable(ln, name) }
-		if err := d.start("socketmap table "+name, table.Listen, &c.Socket, serve, nil); err != nil {
-			return err
-		}
+		listeners = append(listeners, listener{"socketmap table " + name, table.Listen, &c.Socket, serve})
 	}
-	return nil
+	return &service{listeners: listeners, stop: srv.Shutdown}, nil
 }
 
 func prefixes(list []string) ([]netip.Prefix, error) {

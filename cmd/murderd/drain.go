@@ -18,11 +18,11 @@ func (d *daemon) closeServices() {
 	d.serving.Store(false)
 	defer d.leaving.Store(false)
 	sessions := lifecycle.Stage{Name: "sessions", Limit: d.cfg.Node.DrainTimeout.Duration}
-	for _, s := range d.services {
+	for _, s := range d.services.all() {
 		sessions.Parts = append(sessions.Parts, s.stop)
 	}
 	lifecycle.Stop(context.Background(), d.log, sessions)
-	d.services = nil
+	d.services.clear()
 	d.operations.clear()
 	if d.scope != nil {
 		d.scope.Close()
@@ -53,7 +53,7 @@ func (d *daemon) followDrain(ctx context.Context) {
 			}
 			d.serving.Store(true)
 			d.tellReady("serving")
-			d.log.Info("back in service", "services", d.serviceNames())
+			d.log.Info("back in service", "services", d.services.names())
 		}
 	}
 }

@@ -37,8 +37,12 @@ func metricsReference(w io.Writer) error {
 	c, local := d.cfg, []string{"127.0.0.1:0"}
 	c.Node.ID, c.Node.DataDir, c.Node.DrainTimeout = "n", dir, config.Duration{Duration: time.Second}
 	c.Cluster.Listen, c.Gossip.Listen = local[0], ""
-	c.MUPDATE.Listen, c.IMAP.Listen, c.POP3.Listen, c.Sieve.Listen, c.NNTP.Listen, c.LMTP.Listen, c.Socketmap.Listen = local, local, local, local, local, local, local
-	c.IMAP.ListenTLS, c.POP3.ListenTLS, c.Users.Saslauthd = nil, nil, "/nobody/asks"
+	for _, l := range c.Listeners() {
+		if *l.Addrs = local; l.TLS {
+			*l.Addrs = nil
+		}
+	}
+	c.Users.Saslauthd = "/nobody/asks"
 	c.Users.LDAP = map[string]config.LDAP{"x": {URLs: []string{"ldap://127.0.0.1:1"}, Filter: "(uid=%u)"}}
 	if err := d.openSecrets(); err != nil {
 		return err
@@ -51,7 +55,7 @@ func metricsReference(w io.Writer) error {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		for _, s := range d.services {
+		for _, s := range d.services.all() {
 			s.stop(ctx)
 		}
 	}()

@@ -63,14 +63,13 @@ type daemon struct {
 	node     *cluster.Node
 	admin    []*http.Server
 	backends *backend.Set
-	keepWarm func(time.Duration) // nil without IMAP
 	// recipients answers look-ups of addresses once delivery is open.
 	recipients atomic.Pointer[http.Handler]
 
 	operations operations
 	backups    *backups
 
-	services []service
+	services serviceList
 	scope    *obs.Scope // metrics of the services
 	own      ownAddresses
 	serving  atomic.Bool
@@ -144,7 +143,7 @@ func serve(ctx context.Context, file string) error {
 	defer func() { unfollow(); <-followed }()
 	go d.backups.run(ctx)
 	d.tellReady("serving")
-	log.Info("ready", "services", d.serviceNames())
+	log.Info("ready", "services", d.services.names())
 
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)
@@ -248,14 +247,11 @@ func (d *daemon) advertise(listen, advertise string) string {
 // advertised are the services that other nodes and operators may want to find.
 func (d *daemon) advertised() map[string]string {
 	services := map[string]string{}
-	for name, addrs := range map[string][]string{
-		"mupdate": d.cfg.MUPDATE.Listen, "imap": d.cfg.IMAP.Listen, "imaps": d.cfg.IMAP.ListenTLS,
-		"pop3": d.cfg.POP3.Listen, "sieve": d.cfg.Sieve.Listen, "nntp": d.cfg.NNTP.Listen, "lmtp": d.cfg.LMTP.Listen,
-		"socketmap": d.cfg.Socketmap.Listen, "http": {d.cfg.Admin.Listen},
-	} {
-		for _, a := range addrs {
-			if a != "" && !strings.HasPrefix(a, "/") {
-				services[name] = d.advertise(a, "")
+	api := config.Listener{Addrs: &[]string{d.cfg.Admin.Listen}, Advertise: "http"}
+	for _, l := range append(d.cfg.Listeners(), api) {
+		for _, a := range *l.Addrs {
+			if l.Advertise != "" && a != "" && !strings.HasPrefix(a, "/") {
+				services[l.Advertise] = d.advertise(a, "")
 				break
 			}
 		}
@@ -326,9 +322,7 @@ func (d *daemon) reload() {
 	errs = append(errs, d.node.Tune(cluster.Tuning{SnapshotInterval: cfg.Cluster.SnapshotInterval.Duration,
 		SnapshotThreshold: cfg.Cluster.SnapshotThreshold, TrailingLogs: cfg.Cluster.TrailingLogs}))
 	d.backups.configure(cfg.Backup)
-	if d.keepWarm != nil {
-		d.keepWarm(cfg.IMAP.WarmFor.Duration)
-	}
+	d.services.reload(cfg)
 	if err := errors.Join(errs...); err != nil {
 		d.log.Error("reload was not complete", "err", err)
 		return

@@ -1,26 +1,19 @@
 package main
 
 import (
-	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"maps"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
-	"syscall"
 
 	"murder/internal/auth"
-	"murder/internal/backend"
 	"murder/internal/config"
 	listening "murder/internal/listen"
 	"murder/internal/mbox"
-	"murder/internal/obs"
 	"murder/internal/placement"
 	"murder/mupdate"
 	"murder/proxy/imap"
@@ -30,56 +23,11 @@ import (
 	"murder/proxy/sieve"
 )
 
-// service is one protocol that is being served.
-type service struct {
-	name string
-	stop func(context.Context) error
-}
-
-// openServices starts every protocol that the configuration names an address for.
-func (d *daemon) openServices() error {
-	d.scope = obs.NewScope(d.reg)
-	if err := d.openMUPDATE(); err != nil {
-		return err
-	}
-	if !d.cfg.Serves() {
-		return nil
-	}
-	settings, err := backendSettings(&d.cfg.Backends)
-	if err != nil {
-		return err
-	}
-	if d.backends == nil { // what is known of them outlives a drain
-		d.backends = d.node.Backends().Open(settings, backend.Config{Own: d.own.listens, Logger: d.log, Metrics: d.reg})
-	}
-	mechanisms, err := d.mechanisms()
-	if err != nil {
-		return err
-	}
-	for _, open := range []func(*auth.Mechanisms) error{d.openIMAP, d.openPOP3, d.openSieve, d.openNNTP, d.openDelivery} {
-		if err := open(mechanisms); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (d *daemon) serviceNames() []string {
-	var names []string
-	for _, s := range d.services {
-		names = append(names, s.name)
-	}
-	return names
-}
-
-func (d *daemon) openMUPDATE() error {
+func (d *daemon) openMUPDATE() (*service, error) {
 	c := &d.cfg.MUPDATE
-	if len(c.Listen)+len(c.ListenTLS) == 0 {
-		return nil
-	}
 	mechanisms, err := d.mupdateMechanisms()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	upstream := c.Upstream
 	if d.cfg.Votes() {
@@ -87,11 +35,11 @@ func (d *daemon) openMUPDATE() error {
 	}
 	identities, err := identities(c.Identities)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	peers, err := peerRules(c.Peers)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	srv := mupdate.New(mupdate.Config{
 		Directory: d.node, Auth: mechanisms, NodeID: d.cfg.Node.ID, ServerName: hostname(c.ServerName), Version: version,
@@ -108,7 +56,7 @@ func (d *daemon) openMUPDATE() error {
 	d.operations.addMUPDATE(srv)
 	proxies, err := prefixes(c.Proxies)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	serve := func(ln net.Listener, implicit *tls.Config) error {
 		ln = listening.Proxied(ln, proxies, d.log)
@@ -117,7 +65,7 @@ func (d *daemon) openMUPDATE() error {
 		}
 		return srv.Serve(ln)
 	}
-	return d.startBoth("mupdate", c.Listen, c.ListenTLS, d.tlsFor(), serve, srv.Shutdown)
+	return &service{listeners: d.listeners("mupdate", d.tlsFor(), serve), stop: srv.Shutdown}, nil
 }
 
 func identities(list map[string]config.Identity) (map[string]mupdate.Identity, error) {
@@ -153,18 +101,15 @@ func peerRules(list map[string]config.PeerSettings) ([]mupdate.PeerRule, error) 
 	return rules, nil
 }
 
-func (d *daemon) openIMAP(auth *auth.Mechanisms) error {
+func (d *daemon) openIMAP(f frontend) (*service, error) {
 	c := &d.cfg.IMAP
-	if len(c.Listen)+len(c.ListenTLS) == 0 {
-		return nil
-	}
 	cert := d.tlsFor("imap")
 	proxies, err := prefixes(c.Proxies)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	srv, err := imap.New(imap.Config{
-		Hostname: hostname(c.Hostname), Version: version, Directory: d.node, Backends: d.backends, Auth: auth,
+		Hostname: hostname(c.Hostname), Version: version, Directory: d.node, Backends: d.backends, Auth: f.auth,
 		Namespace: namespace(&d.cfg.Namespace), TLS: cert, Proxies: proxies,
 		Limits: imap.Limits{Connections: c.MaxConnections, PreAuth: c.LoginTimeout.Duration, Idle: c.IdleTimeout.Duration,
 			PerAddress: c.MaxPerAddress, PerUser: c.MaxPerUser, Append: c.MaxMessage},
@@ -174,11 +119,12 @@ func (d *daemon) openIMAP(auth *auth.Mechanisms) error {
 		Logger:    d.log, Metrics: d.scope,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	d.keepWarm = srv.KeepWarm
-	d.operations.addSessions(imapSessions(srv))
-	return d.startBoth("imap", c.Listen, c.ListenTLS, cert, srv.Serve, srv.Shutdown)
+	return &service{
+		listeners: d.listeners("imap", cert, srv.Serve), stop: srv.Shutdown, sessions: imapSessions(srv),
+		reload: func(cfg *config.Config) { srv.KeepWarm(cfg.IMAP.WarmFor.Duration) },
+	}, nil
 }
 
 // refers returns on which listeners clients are sent to the backends: nil for none.
@@ -241,112 +187,49 @@ func (d *daemon) loginConfig(auth *auth.Mechanisms, limits login.Limits, cert *t
 	}, err
 }
 
-func (d *daemon) openPOP3(auth *auth.Mechanisms) error {
+func (d *daemon) openPOP3(f frontend) (*service, error) {
 	c := &d.cfg.POP3
-	if len(c.Listen)+len(c.ListenTLS) == 0 {
-		return nil
-	}
 	cert := d.tlsFor("pop3")
 	limits := login.Limits{Connections: c.MaxConnections, PerAddress: c.MaxPerAddress, PerUser: c.MaxPerUser, Idle: c.IdleTimeout.Duration}
-	base, err := d.loginConfig(auth, limits, cert, c.Proxies)
+	base, err := d.loginConfig(f.auth, limits, cert, c.Proxies)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	srv, err := pop3.New(pop3.Config{Config: base, Subfolders: c.Subfolders})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	d.operations.addSessions(loginSessions("pop3", srv))
-	return d.startBoth("pop3", c.Listen, c.ListenTLS, cert, srv.Serve, srv.Shutdown)
+	return &service{listeners: d.listeners("pop3", cert, srv.Serve), stop: srv.Shutdown, sessions: loginSessions("pop3", srv)}, nil
 }
 
-func (d *daemon) openSieve(auth *auth.Mechanisms) error {
+func (d *daemon) openSieve(f frontend) (*service, error) {
 	c := &d.cfg.Sieve
-	if len(c.Listen) == 0 {
-		return nil
-	}
 	cert := d.tlsFor("managesieve")
 	limits := login.Limits{Connections: c.MaxConnections, PerAddress: c.MaxPerAddress, PerUser: c.MaxPerUser, Idle: c.IdleTimeout.Duration}
-	base, err := d.loginConfig(auth, limits, cert, c.Proxies)
+	base, err := d.loginConfig(f.auth, limits, cert, c.Proxies)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	srv, err := sieve.New(sieve.Config{Config: base, Referrals: refers(c.Referrals, c.ReferralsOn)})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	d.operations.addSessions(loginSessions("sieve", srv))
-	return d.startBoth("sieve", c.Listen, nil, cert, srv.Serve, srv.Shutdown)
+	return &service{listeners: d.listeners("sieve", cert, srv.Serve), stop: srv.Shutdown, sessions: loginSessions("sieve", srv)}, nil
 }
 
-func (d *daemon) openNNTP(auth *auth.Mechanisms) error {
+func (d *daemon) openNNTP(f frontend) (*service, error) {
 	c := &d.cfg.NNTP
-	if len(c.Listen)+len(c.ListenTLS) == 0 {
-		return nil
-	}
 	cert := d.tlsFor("nntp")
 	limits := login.Limits{Connections: c.MaxConnections, PerAddress: c.MaxPerAddress, PerUser: c.MaxPerUser, Idle: c.IdleTimeout.Duration}
-	base, err := d.loginConfig(auth, limits, cert, c.Proxies)
+	base, err := d.loginConfig(f.auth, limits, cert, c.Proxies)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	srv, err := nntp.New(nntp.Config{Config: base, Prefix: c.Prefix})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	d.operations.addSessions(loginSessions("nntp", srv))
-	return d.startBoth("nntp", c.Listen, c.ListenTLS, cert, srv.Serve, srv.Shutdown)
-}
-
-// startBoth serves a protocol in clear (with STARTTLS) and over TLS.
-func (d *daemon) startBoth(name string, clear, secure []string, cert *tls.Config, serve func(net.Listener, *tls.Config) error, stop func(context.Context) error) error {
-	if err := d.start(name, clear, nil, func(ln net.Listener) error { return serve(ln, nil) }, stop); err != nil {
-		return err
-	}
-	return d.start(name+" over TLS", secure, nil, func(ln net.Listener) error { return serve(ln, cert) }, nil)
-}
-
-// start serves a protocol on its addresses. All are bound, or none. sockets is needed if there may be any.
-func (d *daemon) start(name string, addrs []string, sockets *config.Socket, serve func(net.Listener) error, stop func(context.Context) error) error {
-	if stop != nil {
-		d.services = append(d.services, service{name, stop})
-	}
-	var listeners []net.Listener
-	for _, addr := range addrs {
-		if at, err := netip.ParseAddrPort(addr); err == nil {
-			d.own.add(net.TCPAddrFromAddrPort(at)) // before anybody can connect
-		}
-		ln, err := d.listen(addr, sockets)
-		if err != nil {
-			for _, ln := range listeners {
-				ln.Close()
-			}
-			return fmt.Errorf("listening for %s: %w%s", name, err, listenHint(addr, err))
-		}
-		listeners = append(listeners, ln)
-	}
-	for _, ln := range listeners {
-		d.own.add(ln.Addr())
-		go func() {
-			if err := serve(ln); err != nil && !errors.Is(err, net.ErrClosed) {
-				d.fail(fmt.Errorf("serving %s on %s: %w", name, ln.Addr(), err))
-			}
-		}()
-	}
-	return nil
-}
-
-// listenHint says what to do about an address that cannot be had.
-func listenHint(addr string, err error) string {
-	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
-		return "; another program has it: see \"ss -lntp\", or choose another address"
-	case errors.Is(err, syscall.EACCES) && !strings.HasPrefix(addr, "/"):
-		return "; ports below 1024 need CAP_NET_BIND_SERVICE, which the systemd unit grants"
-	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return "; this machine does not have that address"
-	}
-	return ""
+	return &service{listeners: d.listeners("nntp", cert, srv.Serve), stop: srv.Shutdown, sessions: loginSessions("nntp", srv)}, nil
 }
 
 // hostname is a name for greetings: what the operator says, else this host's.

@@ -336,11 +336,6 @@ func (m *MUPDATE) bindsPeers() bool {
 }
 
 func (c *Config) validateFrontends(k *checker) {
-	type listener struct {
-		key   string
-		addrs []string
-		tls   bool
-	}
 	k.prefixes("imap.proxies", c.IMAP.Proxies)
 	k.oneOf("imap.placement", c.IMAP.Placement, "least-mailboxes", "round-robin", "random", "weighted",
 		"explicit",
@@ -365,36 +360,7 @@ func (c *Config) validateFrontends(k *checker) {
 		k.oneOf(key, name, "mailbox", "mailbox-strict", "transport", "transport-proxy", "backend")
 		k.addresses(key+".listen", c.Socketmap.Tables[name].Listen, true)
 	}
-	for _, l := range []listener{
-		{"imap.listen", c.IMAP.Listen, false}, {"imap.listen_tls", c.IMAP.ListenTLS, true},
-		{"pop3.listen", c.POP3.Listen, false}, {"pop3.listen_tls", c.POP3.ListenTLS, true},
-		{"sieve.listen", c.Sieve.Listen, false}, {"lmtp.listen_tls", c.LMTP.ListenTLS, true},
-		{"nntp.listen", c.NNTP.Listen, false}, {"nntp.listen_tls", c.NNTP.ListenTLS, true},
-	} {
-		k.addresses(l.key, l.addrs, false)
-		if c.TLS.CertFile != "" || len(l.addrs) == 0 {
-			continue
-		}
-		reachable := slices.ContainsFunc(l.addrs, func(a string) bool { return !Loopback(a) })
-		switch {
-		case l.tls:
-			k.add(l.key, "set tls.cert_file and tls.key_file, or "+l.key+" = []", "needs a certificate")
-		case reachable && !c.Users.AllowPlaintext:
-			k.add(l.key, "set tls.cert_file and tls.key_file, or "+l.key+" = []", "nobody could log in without a certificate")
-		}
-	}
-	if !c.Serves() {
-		for _, l := range []listener{
-			{key: "imap.listen", addrs: c.IMAP.Listen}, {key: "imap.listen_tls", addrs: c.IMAP.ListenTLS},
-			{key: "pop3.listen", addrs: c.POP3.Listen}, {key: "pop3.listen_tls", addrs: c.POP3.ListenTLS},
-			{key: "sieve.listen", addrs: c.Sieve.Listen}, {key: "nntp.listen", addrs: c.NNTP.Listen}, {key: "nntp.listen_tls", addrs: c.NNTP.ListenTLS},
-			{key: "lmtp.listen", addrs: c.LMTP.Listen}, {key: "lmtp.listen_trusted", addrs: c.LMTP.ListenTrusted}, {key: "lmtp.listen_tls", addrs: c.LMTP.ListenTLS}, {key: "socketmap.listen", addrs: c.Socketmap.Listen},
-		} {
-			if len(l.addrs) > 0 {
-				k.add(l.key, "set node.role to \"frontend\" or \"both\"", "a node of role %s has no mail frontends", c.Node.Role)
-			}
-		}
-	}
+	c.validateFrontendListeners(k)
 }
 
 func (c *Config) validateLMTP(k *checker) {
