@@ -5,16 +5,15 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/backup"
 	"murder/cluster/operator"
 	"murder/cmd/murderctl/output"
-	"murder/internal/atomicfile"
 )
 
 func newBackup(c *ctl) *cobra.Command {
@@ -43,32 +42,8 @@ func newBackupSave(c *ctl) *cobra.Command {
 	return cmd
 }
 
-// savedBackup is what backup save -o json prints.
-type savedBackup struct {
-	File   string `json:"file"`
-	Index  uint64 `json:"index"`
-	Octets int64  `json:"octets"`
-}
-
-// indexMark in the name of a backup stands for its index.
-const indexMark = "{index}"
-
-// saveBackup writes under a name that says that the index is not known yet, if it is to be in the name.
-func saveBackup(ctx context.Context, client *admin.Client, path string, arrived func()) (s savedBackup, err error) {
-	part := strings.ReplaceAll(path, indexMark, "unfinished")
-	s.Octets, err = atomicfile.Edit(part, 0o600, func(w io.Writer) error { return client.Backup(ctx, movingWriter{w, arrived}) })
-	if err != nil {
-		return s, fmt.Errorf("saving a backup: %w", err)
-	}
-	h, err := readHeader(part)
-	if err != nil {
-		return s, err
-	}
-	s.Index, s.File = h.Index, strings.ReplaceAll(path, indexMark, strconv.FormatUint(h.Index, 10))
-	if s.File == part {
-		return s, nil
-	}
-	return s, os.Rename(part, s.File)
+func saveBackup(ctx context.Context, client *admin.Client, path string, arrived func()) (backup.Saved, error) {
+	return backup.Save(path, func(w io.Writer) error { return client.Backup(ctx, movingWriter{w, arrived}) })
 }
 
 func newBackupRestore(c *ctl) *cobra.Command {

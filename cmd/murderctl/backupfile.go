@@ -2,60 +2,30 @@ package main
 
 import (
 	"bufio"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 
 	"github.com/spf13/cobra"
 
-	"murder/cluster/admin"
+	"murder/cluster/backup"
 	"murder/cmd/murderctl/output"
 	"murder/fsm"
-	"murder/internal/mbox"
 )
 
 // What can be done with a backup without a cluster.
-
-// backupInfo is what a backup holds.
-type backupInfo struct {
-	File      string `json:"file"`
-	ClusterID string `json:"cluster_id"`
-	Index     uint64 `json:"index"`
-	Digest    string `json:"digest"`
-	Version   uint32 `json:"cluster_version"`
-	Mailboxes uint64 `json:"mailboxes"`
-	// The rest only a whole reading tells.
-	Whole        bool     `json:"whole"`
-	Reservations int      `json:"reservations,omitempty"`
-	Conflicts    int      `json:"conflicts,omitempty"`
-	Nodes        []string `json:"nodes,omitempty"`
-}
 
 func newBackupInspect(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "inspect FILE", Short: "Say what a backup is of, reading only its beginning", Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			h, err := readHeader(args[0])
+			i, err := backup.Inspect(args[0])
 			if err != nil {
 				return err
 			}
-			i := backupInfo{File: args[0], ClusterID: h.ClusterID, Index: h.Index, Digest: h.Digest.String(), Version: h.ClusterVersion, Mailboxes: h.Mailboxes}
 			return c.show(cmd, i, backupTable(i))
 		},
 	}
-}
-
-func readHeader(path string) (h fsm.SnapshotHeader, err error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return h, err
-	}
-	defer f.Close()
-	if h, err = fsm.ReadSnapshotHeader(f); err != nil {
-		return h, fmt.Errorf("reading %s: %w", path, err)
-	}
-	return h, nil
 }
 
 func newBackupVerify(c *ctl) *cobra.Command {
@@ -63,20 +33,9 @@ func newBackupVerify(c *ctl) *cobra.Command {
 		Use: "verify FILE", Short: "Read a whole backup and check it", Args: cobra.ExactArgs(1),
 		Long: "Checksums, counts and the digest must be right. Exit 1 if the file is damaged.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v, err := readBackup(args[0])
+			i, err := backup.Verify(args[0])
 			if err != nil {
 				return err
-			}
-			i := backupInfo{File: args[0], ClusterID: v.Setting(fsm.SettingClusterID), Index: v.Index(), Digest: v.Digest().String(),
-				Version: v.ClusterVersion(), Mailboxes: uint64(v.Len()), Whole: true}
-			for range v.Holds {
-				i.Reservations++
-			}
-			for range v.Conflicts {
-				i.Conflicts++
-			}
-			for n := range v.Nodes {
-				i.Nodes = append(i.Nodes, n.ID)
 			}
 			t := backupTable(i)
 			t.Row("reservations", i.Reservations)
@@ -88,7 +47,7 @@ func newBackupVerify(c *ctl) *cobra.Command {
 	}
 }
 
-func backupTable(i backupInfo) output.Table {
+func backupTable(i backup.Info) output.Table {
 	t := output.Table{Head: []string{"WHAT", "VALUE"}}
 	t.Row("cluster", i.ClusterID)
 	t.Row("index", i.Index)
@@ -98,19 +57,6 @@ func backupTable(i backupInfo) output.Table {
 	return t
 }
 
-func readBackup(path string) (*fsm.View, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	m, err := fsm.ReadSnapshot(bufio.NewReaderSize(f, 1<<20))
-	if err != nil {
-		return nil, fmt.Errorf("reading %s: %w", path, err)
-	}
-	return m.View(), nil
-}
-
 func newBackupExport() *cobra.Command {
 	var format, to string
 	cmd := &cobra.Command{
@@ -118,11 +64,11 @@ func newBackupExport() *cobra.Command {
 		Long: "ctl_mboxlist is the text of Cyrus's ctl_mboxlist -d, which a Cyrus master before 3.6 reads with -u and a\n" +
 			"later one with -u -L; jsonl is one JSON object a line, as of mailbox list -o json.",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			write, ok := map[string]func(*fsm.View, io.Writer) error{"ctl_mboxlist": exportMboxlist, "jsonl": exportJSON}[format]
+			write, ok := map[string]func(*fsm.View, io.Writer) error{"ctl_mboxlist": backup.ExportMboxlist, "jsonl": backup.ExportJSON}[format]
 			if !ok {
 				return usageError{fmt.Errorf("unknown format %q: want ctl_mboxlist or jsonl", format)}
 			}
-			v, err := readBackup(args[0])
+			v, err := backup.Read(args[0])
 			if err != nil {
 				return err
 			}
@@ -146,32 +92,4 @@ func newBackupExport() *cobra.Command {
 	cmd.Flags().StringVar(&to, "to", "", "`file` to write instead of standard output")
 	cmd.MarkFlagRequired("format")
 	return cmd
-}
-
-// Cyrus: mbtype in the text of ctl_mboxlist, a sum of bits.
-const (
-	mbtypeRemote  = 1
-	mbtypeReserve = 2
-)
-
-// exportMboxlist writes NAME TAB TYPE SP LOCATION SP ACL, as a murder's master has it.
-func exportMboxlist(v *fsm.View, w io.Writer) (err error) {
-	v.Ascend("", func(e mbox.Entry) bool {
-		kind := mbtypeRemote
-		if e.State == mbox.Reserved {
-			kind |= mbtypeReserve
-		}
-		_, err = fmt.Fprintf(w, "%s\t%d %s %s\n", e.Name, kind, e.Location, e.ACL)
-		return err == nil
-	})
-	return err
-}
-
-func exportJSON(v *fsm.View, w io.Writer) (err error) {
-	enc := json.NewEncoder(w)
-	v.Ascend("", func(e mbox.Entry) bool {
-		err = enc.Encode(admin.MailboxOf(e))
-		return err == nil
-	})
-	return err
 }

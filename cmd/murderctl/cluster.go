@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
 )
 
@@ -79,11 +80,8 @@ func newHealth(c *ctl) *cobra.Command {
 				if err := c.show(cmd, h, t); err != nil {
 					return err
 				}
-				switch {
-				case s.VotersUp < s.Quorum || s.Leader == "":
-					return exitCode(2)
-				case !h.OK || s.Problem != "":
-					return exitCode(1)
+				if code := status.Severity(s, h); code != 0 {
+					return exitCode(code)
 				}
 				return nil
 			})

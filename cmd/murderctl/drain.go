@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/status"
 )
 
 // drainWait is the limit of drain --wait: node.drain_timeout is half a minute unless it is set.
@@ -36,7 +37,7 @@ func newDrain(c *ctl) *cobra.Command {
 				return err
 			}
 			if *wait {
-				if err := awaitNode(ctx, client, id, gone(id)); err != nil {
+				if err := awaitNode(ctx, client, id, status.CheckDrained); err != nil {
 					return err
 				}
 			}
@@ -45,21 +46,6 @@ func newDrain(c *ctl) *cobra.Command {
 		})
 	}
 	return cmd
-}
-
-// gone says what is in the way of stopping a node that is drained.
-func gone(id string) func(admin.Status, admin.NodeStatus) error {
-	return func(s admin.Status, n admin.NodeStatus) error {
-		switch {
-		case !n.Draining || n.State != "draining":
-			return fmt.Errorf("node %s is %s", id, n.State)
-		case s.Leader == "" || s.Leader == id:
-			return fmt.Errorf("nobody else leads")
-		case n.Serving:
-			return fmt.Errorf("node %s still has clients that are not done", id)
-		}
-		return nil
-	}
 }
 
 func newUndrain(c *ctl) *cobra.Command {

@@ -51,7 +51,7 @@ func newLeave(c *ctl) *cobra.Command {
 			if err := client.Drain(ctx, id); err != nil {
 				return err
 			}
-			err = awaitNode(ctx, client, id, gone(id))
+			err = awaitNode(ctx, client, id, status.CheckDrained)
 			if err == nil {
 				if err = client.Remove(ctx, id, expected...); err != nil && removed(ctx, client, id) {
 					err = nil

@@ -11,6 +11,24 @@ import (
 	"murder/cluster/admin"
 )
 
+func member(id, suffrage, version string) admin.NodeStatus {
+	return admin.NodeStatus{ID: id, Suffrage: suffrage, Version: version, State: "active", Synced: true}
+}
+
+func cluster(nodes ...admin.NodeStatus) admin.Status {
+	s := admin.Status{Leader: "c1", Nodes: nodes}
+	for _, n := range nodes {
+		if n.Suffrage == "voter" {
+			s.Voters++
+			if n.Error == "" {
+				s.VotersUp++
+			}
+		}
+	}
+	s.Quorum = s.Voters/2 + 1
+	return s
+}
+
 // Whether a node has left is a question of what the cluster says in the end, not of the answer to the removal,
 // which may be lost. One that has not left is told how to go on.
 func TestLeave(t *testing.T) {

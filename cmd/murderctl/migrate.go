@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/cutover"
 	"murder/cmd/murderctl/output"
 )
 
@@ -63,7 +64,7 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		begun := false
 		err := c.stream(cmd, migrateSilence, func(ctx context.Context, client *admin.Client, arrived func()) error {
-			a, err := planStep(ctx, client, do, req)
+			a, err := cutover.PlanStep(ctx, client, do, req)
 			switch {
 			case err != nil:
 				return c.showRefusal(ctx, cmd, client, err)
@@ -103,27 +104,12 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// planStep asks what a change of phase would do. A cluster that lacks a coordinator takes over only from a master that is dead.
-func planStep(ctx context.Context, client *admin.Client, do string, req admin.MigrationRequest) (admin.MigrationAnswer, error) {
-	a, err := client.Migrate(ctx, do, req)
-	if err != nil || a.Applied || do != admin.MigrateTakeover || req.OldIsGone {
-		return a, err
-	}
-	status, err := client.Status(ctx)
-	if o := checkVoters(status); o.Level != levelGood {
-		a.Obstacles = append(a.Obstacles, o)
-	}
-	return a, err
-}
-
 // mayStep shows a plan and what stands against it, and is an error if it is not to be carried out.
 func (c *ctl) mayStep(cmd *cobra.Command, req admin.MigrationRequest, a admin.MigrationAnswer, yes bool) error {
 	for _, line := range a.Plan {
 		cmd.PrintErrln(line)
 	}
-	stands := false
 	for _, o := range a.Obstacles {
-		stands = stands || o.Level != admin.ObstacleNote
 		cmd.PrintErrln(obstacleLine(o))
 	}
 	plan := admin.Plan{Command: "migrate " + cmd.Name(),
@@ -136,7 +122,7 @@ func (c *ctl) mayStep(cmd *cobra.Command, req admin.MigrationRequest, a admin.Mi
 			plan.Subject = strings.TrimSpace(plan.Subject + " " + option.flag)
 		}
 	}
-	if stands {
+	if cutover.Blocked(a.Obstacles) {
 		return c.printPlan(cmd, plan, a, codedError{errors.New("nothing was done: see what stands against it"), 1})
 	}
 	return c.decide(cmd, yes, &plan, a)

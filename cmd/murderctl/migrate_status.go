@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/cutover"
 	"murder/cmd/murderctl/output"
 )
 
@@ -121,17 +122,9 @@ func frontendsLine(list []admin.MigrationFrontend) string {
 func migrationTable(s admin.MigrationStatus, now time.Time) output.Table {
 	t := output.Table{Head: []string{"BACKEND", "THROUGH US", "DIRECT", "REFUSED", "SIGN-ON", "NOTE"}}
 	for _, b := range s.Backends {
-		note, signOn := "", cmp.Or(b.SignOn, "-")
-		switch {
-		case b.SignOnProblem != "":
-			signOn, note = "failed", b.SignOnProblem
-		case len(b.Names) > 0:
-			note = "refused: " + strings.Join(b.Names, ", ")
-		case b.Direct.Count == 0 || now.Sub(b.Direct.Last) >= time.Hour:
-		case b.Through.Last.After(b.Direct.Last):
-			note = "wrote to the old master before it came here, or in a session that is open since then"
-		default:
-			note = "still writes to the old master: its name, its rule, or a session that is open since before"
+		note, signOn := cutover.BackendNote(b, now), cmp.Or(b.SignOn, "-")
+		if b.SignOnProblem != "" {
+			signOn = "failed"
 		}
 		t.Row(b.Server, activity(b.Through, now), activity(b.Direct, now), b.Refused.Count, signOn, note)
 	}

@@ -80,20 +80,6 @@ func gist(e logfile.Entry) string {
 	return strings.Join(words, "; ")
 }
 
-// logReport is what node log verify -o json prints.
-type logReport struct {
-	First    uint64          `json:"first"`
-	Last     uint64          `json:"last"`
-	Snapshot uint64          `json:"snapshot"`
-	Entries  uint64          `json:"entries"`
-	Commands uint64          `json:"commands"`
-	Damaged  uint64          `json:"damaged"`
-	Damage   []logfile.Entry `json:"damage,omitempty"` // the first of them
-}
-
-// maxDamage is how many damaged entries are shown.
-const maxDamage = 20
-
 func newLogVerify(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "verify", Short: "Read the whole log and check it", Args: cobra.NoArgs,
@@ -107,17 +93,7 @@ func newLogVerify(c *ctl) *cobra.Command {
 			return err
 		}
 		defer f.Close()
-		r := logReport{First: f.First, Last: f.Last, Snapshot: f.Snapshot}
-		f.Each(0, func(e logfile.Entry) bool {
-			r.Entries++
-			r.Commands += uint64(len(e.Commands))
-			if e.Damage != "" {
-				if r.Damaged++; r.Damaged <= maxDamage {
-					r.Damage = append(r.Damage, e)
-				}
-			}
-			return true
-		})
+		r := f.Verify()
 		t := output.Table{Head: []string{"WHAT", "VALUE"}, Foot: "the log is whole"}
 		t.Row("first index", r.First)
 		t.Row("last index", r.Last)

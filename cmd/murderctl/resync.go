@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"os/exec"
 	"slices"
 	"strings"
@@ -13,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/cutover"
 	"murder/cmd/murderctl/output"
 )
 
@@ -64,7 +63,13 @@ func newResync(c *ctl) *cobra.Command {
 				return fmt.Errorf("server %q is not fit for a command line", s)
 			}
 		}
-		if err := c.ask(cmd, func(ctx context.Context, client *admin.Client) error { return pushAllowed(ctx, cmd, client) }); err != nil {
+		if err := c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
+			warning, err := cutover.MayPush(ctx, client)
+			if warning != "" {
+				cmd.PrintErrln("warning: " + warning)
+			}
+			return err
+		}); err != nil {
 			return err
 		}
 		plan := admin.Plan{Subject: strings.Join(args, " "),
@@ -101,23 +106,6 @@ func newResync(c *ctl) *cobra.Command {
 		return nil
 	}
 	return cmd
-}
-
-// pushAllowed keeps backends from removing mailboxes that a map lacks because it is behind.
-func pushAllowed(ctx context.Context, cmd *cobra.Command, client *admin.Client) error {
-	s, err := client.Migration(ctx)
-	var answer *admin.Error
-	switch {
-	case errors.As(err, &answer) && answer.Code == http.StatusNotFound: // a node of before
-	case err != nil:
-		cmd.PrintErrln("warning: it is not known whether a Cyrus Murder is being taken over:", err)
-	case s.Phase == admin.PhaseFollow:
-		return &admin.Error{Code: http.StatusConflict, Message: "the old MUPDATE master decides, and this map may be behind it: a backend would remove what is missing here",
-			Hint: "murderctl migrate check --exec shows what each backend would change"}
-	case s.Phase == admin.PhaseLead:
-		cmd.PrintErrln("warning: a Cyrus Murder is being taken over. Backends whose mupdate_server is still the old master push to that: look first with murderctl migrate check --exec")
-	}
-	return nil
 }
 
 func backendNames(ctx context.Context, client *admin.Client) ([]string, error) {

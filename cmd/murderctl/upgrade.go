@@ -15,11 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
 )
-
-// maxUpgradeLag is how far behind a node may be, in entries, and still count as caught up under writes.
-const maxUpgradeLag = 256
 
 // gateLimit is how long the cluster may take to be fit for the next step.
 const gateLimit = 30 * time.Second
@@ -73,9 +71,9 @@ func newUpgrade(c *ctl) *cobra.Command {
 
 // upgradePlan is what --plan -o json prints.
 type upgradePlan struct {
-	To      string `json:"to"`
-	Waves   []wave `json:"waves"`
-	Problem string `json:"problem,omitempty"` // in the way of the first wave
+	To      string        `json:"to"`
+	Waves   []status.Wave `json:"waves"`
+	Problem string        `json:"problem,omitempty"` // in the way of the first wave
 }
 
 func (u *upgrade) show(ctx context.Context) error {
@@ -83,7 +81,7 @@ func (u *upgrade) show(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p := upgradePlan{To: u.to, Waves: plan(s, u.to)}
+	p := upgradePlan{To: u.to, Waves: status.UpgradeOrder(s, u.to)}
 	t := output.Table{Head: []string{"STEP", "KIND", "NODES"}}
 	for i, w := range p.Waves {
 		t.Row(i+1, w.Kind, strings.Join(w.Nodes, " "))
@@ -106,11 +104,11 @@ func (u *upgrade) run(ctx context.Context, finalize bool) error {
 	if err != nil {
 		return err
 	}
-	for _, w := range plan(s, u.to) {
+	for _, w := range status.UpgradeOrder(s, u.to) {
 		u.total += len(w.Nodes)
 	}
 	for {
-		waves := plan(s, u.to) // again each time: who leads may have changed
+		waves := status.UpgradeOrder(s, u.to) // again each time: who leads may have changed
 		if len(waves) == 0 {
 			break
 		}
@@ -148,7 +146,7 @@ func (u *upgrade) next(s admin.Status) string {
 }
 
 // upgrade takes one wave through all steps.
-func (u *upgrade) upgrade(ctx context.Context, w wave) error {
+func (u *upgrade) upgrade(ctx context.Context, w status.Wave) error {
 	look, cancelLook := context.WithTimeout(ctx, gateLimit)
 	defer cancelLook()
 	if err := u.retry(look, func() error { return u.mayGoDown(look, w) }); err != nil {
@@ -166,7 +164,7 @@ func (u *upgrade) upgrade(ctx context.Context, w wave) error {
 }
 
 // mayGoDown is the health gate.
-func (u *upgrade) mayGoDown(ctx context.Context, w wave) error {
+func (u *upgrade) mayGoDown(ctx context.Context, w status.Wave) error {
 	s, err := u.status(ctx)
 	if err != nil {
 		return err
@@ -177,7 +175,7 @@ func (u *upgrade) mayGoDown(ctx context.Context, w wave) error {
 	if err != nil {
 		return err
 	}
-	return gate(s, d, w)
+	return status.MayRestart(s, d, w)
 }
 
 func (u *upgrade) restart(ctx context.Context, id string) error {
@@ -237,7 +235,7 @@ func (u *upgrade) awaitHealthy(ctx context.Context, id string) error {
 		s, err := u.status(ctx)
 		if err == nil {
 			n, _ := s.Member(id)
-			err = healthy(n, u.to)
+			err = status.CheckUpgraded(n, u.to)
 		}
 		if err != nil {
 			since = time.Time{}

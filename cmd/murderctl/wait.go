@@ -11,41 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/status"
 )
-
-// waitConditions are what scripts wait for.
-var waitConditions = map[string]func(admin.Status) bool{
-	"member": func(s admin.Status) bool { return s.ClusterID != "" },
-	"leader": func(s admin.Status) bool { return s.Leader != "" },
-	"ready":  func(s admin.Status) bool { n, ok := self(s); return ok && n.Synced && n.Lag == 0 },
-	"voter":  func(s admin.Status) bool { n, ok := self(s); return ok && s.ClusterID != "" && !n.AwaitsVote },
-	"voters": func(s admin.Status) bool { return s.Voters > 1 && s.VotersUp == s.Voters },
-}
-
-// waitCondition finds a condition by its name; nil if there is none.
-func waitCondition(name string) func(admin.Status) bool {
-	version, ok := strings.CutPrefix(name, "version=")
-	if !ok || version == "" {
-		return waitConditions[name]
-	}
-	return func(s admin.Status) bool {
-		for _, n := range s.Nodes {
-			if n.Version != version {
-				return false
-			}
-		}
-		return len(s.Nodes) > 0
-	}
-}
-
-func self(s admin.Status) (admin.NodeStatus, bool) {
-	for _, n := range s.Nodes {
-		if n.ID == s.Node {
-			return n, true
-		}
-	}
-	return admin.NodeStatus{}, false
-}
 
 const pollInterval = 200 * time.Millisecond
 
@@ -56,7 +23,7 @@ func newWait(c *ctl) *cobra.Command {
 		Example: "  murderctl wait --for leader,ready --timeout 1m",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, name := range conditions {
-				if waitCondition(name) == nil {
+				if status.Condition(name) == nil {
 					return usageError{fmt.Errorf("unknown condition %q: want member, leader, ready, voter, voters or version=VERSION", name)}
 				}
 			}
@@ -75,7 +42,7 @@ func await(ctx context.Context, client *admin.Client, conditions []string) error
 		s, err := client.Status(ctx)
 		var missing []string
 		for _, name := range conditions {
-			if err != nil || !waitCondition(name)(s) {
+			if err != nil || !status.Condition(name)(s) {
 				missing = append(missing, name)
 			}
 		}

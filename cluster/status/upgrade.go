@@ -1,4 +1,4 @@
-package main
+package status
 
 import (
 	"fmt"
@@ -7,16 +7,19 @@ import (
 	"murder/cluster/admin"
 )
 
-// wave is a set of nodes that are restarted at the same time.
-type wave struct {
+// maxUpgradeLag is how far behind a node may be, in entries, and still count as caught up under writes.
+const maxUpgradeLag = 256
+
+// Wave is a set of nodes that are restarted at the same time.
+type Wave struct {
 	Kind  string   `json:"kind"` // learners, voter, leader
 	Nodes []string `json:"nodes"`
 }
 
-// plan is the order of an upgrade: learners in waves of a fifth, then the followers among the voters one
+// UpgradeOrder is the order of an upgrade: learners in waves of a fifth, then the followers among the voters one
 // by one, and the leader last, so that the lead moves once. Nodes that run the version already are left
 // out, but one that is still draining goes first of its kind.
-func plan(s admin.Status, to string) []wave {
+func UpgradeOrder(s admin.Status, to string) []Wave {
 	var learners, voters []admin.NodeStatus
 	for _, n := range s.Nodes {
 		switch {
@@ -40,7 +43,7 @@ func plan(s admin.Status, to string) []wave {
 	slices.SortStableFunc(learners, order)
 	slices.SortStableFunc(voters, order)
 
-	var waves []wave
+	var waves []Wave
 	all := 0
 	for _, n := range s.Nodes {
 		if n.Suffrage != "voter" {
@@ -48,7 +51,7 @@ func plan(s admin.Status, to string) []wave {
 		}
 	}
 	for part := range slices.Chunk(learners, max(1, (all+4)/5)) {
-		w := wave{Kind: "learners"}
+		w := Wave{Kind: "learners"}
 		for _, n := range part {
 			w.Nodes = append(w.Nodes, n.ID)
 		}
@@ -59,7 +62,7 @@ func plan(s admin.Status, to string) []wave {
 		if n.ID == s.Leader {
 			kind = "leader"
 		}
-		waves = append(waves, wave{Kind: kind, Nodes: []string{n.ID}})
+		waves = append(waves, Wave{Kind: kind, Nodes: []string{n.ID}})
 	}
 	return waves
 }
@@ -69,9 +72,9 @@ func upgraded(n admin.NodeStatus, to string) bool {
 	return n.Error == "" && n.Version == to && !n.Draining && n.State == "active"
 }
 
-// gate says why a wave must not go down now, nil if it may: everybody else is there, close behind and
+// MayRestart says why a wave must not go down now, nil if it may: everybody else is there, close behind and
 // alike, and the voters that stay are enough.
-func gate(s admin.Status, d admin.DigestReport, w wave) error {
+func MayRestart(s admin.Status, d admin.DigestReport, w Wave) error {
 	if s.Leader == "" {
 		return fmt.Errorf("no leader is known")
 	}
@@ -104,8 +107,8 @@ func gate(s admin.Status, d admin.DigestReport, w wave) error {
 	return nil
 }
 
-// healthy says why a node that was restarted does not count as upgraded yet.
-func healthy(n admin.NodeStatus, to string) error {
+// CheckUpgraded says why a node that was restarted does not count as upgraded yet.
+func CheckUpgraded(n admin.NodeStatus, to string) error {
 	switch {
 	case n.Error != "":
 		return fmt.Errorf("node %s does not answer: %s", n.ID, n.Error)

@@ -1,4 +1,4 @@
-package main
+package status
 
 import (
 	"fmt"
@@ -46,7 +46,7 @@ func TestUpgradeOrder(t *testing.T) {
 		{"done", cluster(member("c1", "voter", "2"), member("f1", "learner", "2")), ""},
 	} {
 		var steps []string
-		for _, w := range plan(tt.s, "2") {
+		for _, w := range UpgradeOrder(tt.s, "2") {
 			steps = append(steps, strings.Join(w.Nodes, " "))
 		}
 		if got := strings.Join(steps, ", "); got != tt.order {
@@ -59,26 +59,26 @@ func TestUpgradeGate(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		change func(*admin.Status, *admin.DigestReport)
-		wave   wave
+		wave   Wave
 		want   string // "": may go on
 	}{
-		{"well", func(*admin.Status, *admin.DigestReport) {}, wave{"voter", []string{"c2"}}, ""},
-		{"no leader", func(s *admin.Status, _ *admin.DigestReport) { s.Leader = "" }, wave{"voter", []string{"c2"}}, "no leader"},
-		{"somebody is away", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[3].Error = "refused" }, wave{"voter", []string{"c2"}}, "node f1 does not answer"},
-		{"lag", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[2].Lag = 1000 }, wave{"voter", []string{"c2"}}, "1000 entries behind"},
-		{"loading", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[3].Synced = false }, wave{"voter", []string{"c2"}}, "entries behind"},
-		{"another voter is drained", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[2].Draining = true }, wave{"voter", []string{"c2"}}, "c3 is drained"},
-		{"it is drained itself", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[1].Draining = true }, wave{"voter", []string{"c2"}}, ""},
-		{"quorum", func(s *admin.Status, _ *admin.DigestReport) { s.VotersUp = 2 }, wave{"voter", []string{"c2"}}, "2 are needed"},
-		{"quorum does not matter for a learner", func(s *admin.Status, _ *admin.DigestReport) { s.VotersUp = 2 }, wave{"learners", []string{"f1"}}, ""},
-		{"another is to vote", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[2].AwaitsVote = true }, wave{"voter", []string{"c2"}}, "c3 is to become a voter"},
-		{"diverged", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[3].Diverged = true }, wave{"learners", []string{"f1"}}, "differs"},
-		{"digests", func(_ *admin.Status, d *admin.DigestReport) { d.Equal = false }, wave{"voter", []string{"c2"}}, "not equal"},
+		{"well", func(*admin.Status, *admin.DigestReport) {}, Wave{"voter", []string{"c2"}}, ""},
+		{"no leader", func(s *admin.Status, _ *admin.DigestReport) { s.Leader = "" }, Wave{"voter", []string{"c2"}}, "no leader"},
+		{"somebody is away", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[3].Error = "refused" }, Wave{"voter", []string{"c2"}}, "node f1 does not answer"},
+		{"lag", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[2].Lag = 1000 }, Wave{"voter", []string{"c2"}}, "1000 entries behind"},
+		{"loading", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[3].Synced = false }, Wave{"voter", []string{"c2"}}, "entries behind"},
+		{"another voter is drained", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[2].Draining = true }, Wave{"voter", []string{"c2"}}, "c3 is drained"},
+		{"it is drained itself", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[1].Draining = true }, Wave{"voter", []string{"c2"}}, ""},
+		{"quorum", func(s *admin.Status, _ *admin.DigestReport) { s.VotersUp = 2 }, Wave{"voter", []string{"c2"}}, "2 are needed"},
+		{"quorum does not matter for a learner", func(s *admin.Status, _ *admin.DigestReport) { s.VotersUp = 2 }, Wave{"learners", []string{"f1"}}, ""},
+		{"another is to vote", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[2].AwaitsVote = true }, Wave{"voter", []string{"c2"}}, "c3 is to become a voter"},
+		{"diverged", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[3].Diverged = true }, Wave{"learners", []string{"f1"}}, "differs"},
+		{"digests", func(_ *admin.Status, d *admin.DigestReport) { d.Equal = false }, Wave{"voter", []string{"c2"}}, "not equal"},
 	} {
 		s := cluster(member("c1", "voter", "1"), member("c2", "voter", "1"), member("c3", "voter", "1"), member("f1", "learner", "1"))
 		d := admin.DigestReport{Equal: true}
 		tt.change(&s, &d)
-		err := gate(s, d, tt.wave)
+		err := MayRestart(s, d, tt.wave)
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v", tt.name, err)
 		}
@@ -88,18 +88,18 @@ func TestUpgradeGate(t *testing.T) {
 // A restarted coordinator counts only when it votes, if it is to.
 func TestHealthyVoter(t *testing.T) {
 	n := member("c3", "learner", "2")
-	if err := healthy(n, "2"); err != nil {
+	if err := CheckUpgraded(n, "2"); err != nil {
 		t.Error(err)
 	}
 	n.AwaitsVote = true
-	if err := healthy(n, "2"); err == nil || !strings.Contains(err.Error(), "does not vote yet") {
+	if err := CheckUpgraded(n, "2"); err == nil || !strings.Contains(err.Error(), "does not vote yet") {
 		t.Errorf("got %v", err)
 	}
 	s := admin.Status{Node: "c3", ClusterID: "x", Nodes: []admin.NodeStatus{n}}
-	if waitCondition("voter")(s) {
+	if Condition("voter")(s) {
 		t.Error("waited for a vote in vain")
 	}
-	if s.Nodes[0].AwaitsVote = false; !waitCondition("voter")(s) {
+	if s.Nodes[0].AwaitsVote = false; !Condition("voter")(s) {
 		t.Error("c3 is as it shall be")
 	}
 }
