@@ -29,6 +29,13 @@ const (
 	kindSetNodeAttribute
 )
 
+const (
+	kindCreateJob kind = 40 + iota
+	kindAddJobItems
+	kindControlJob
+	kindUpdateJobItem
+)
+
 func (MailboxWrite) kind() kind      { return kindMailboxWrite }
 func (Empty) kind() kind             { return kindEmpty }
 func (NewTerm) kind() kind           { return kindNewTerm }
@@ -70,6 +77,11 @@ var commands = map[kind]commandInfo{
 	kindRevokeToken:       {1, 1, false},
 	kindResolve:           {1, 1, false},
 	kindSetNodeAttribute:  {1, 2, false},
+
+	kindCreateJob:     {1, 4, false},
+	kindAddJobItems:   {1, 4, false},
+	kindControlJob:    {1, 4, false},
+	kindUpdateJobItem: {1, 4, false},
 }
 
 // appendBody writes the fields of a command. Fields are only ever added at the end.
@@ -113,6 +125,14 @@ func appendBody(dst []byte, c Command) []byte {
 		dst = appendInt(dst, c.Now)
 	case RevokeToken:
 		dst = appendString(dst, c.ID)
+	case CreateJob:
+		dst = appendJobSpec(appendUints(dst, c.ID), c.Spec)
+	case AddJobItems:
+		dst = appendAddJobItems(dst, c)
+	case ControlJob:
+		dst = append(appendUints(dst, c.Job, c.From, c.Count), byte(c.Action))
+	case UpdateJobItem:
+		dst = appendUpdateJobItem(dst, c)
 	case Resolve:
 		dst = append(dst, byte(c.What))
 		dst = appendString(dst, c.Name)
@@ -161,6 +181,14 @@ func readBody(k kind, body []byte, near *mbox.Session) (Command, bool) {
 		c = UseToken{ID: r.string(), SecretHash: r.hash32(), Role: Role(r.byte()), NodeID: r.string(), Now: r.int()}
 	case kindRevokeToken:
 		c = RevokeToken{r.string()}
+	case kindCreateJob:
+		c = CreateJob{r.uint32(), readJobSpec(r)}
+	case kindAddJobItems:
+		c = readAddJobItems(r)
+	case kindControlJob:
+		c = readControlJob(r)
+	case kindUpdateJobItem:
+		c = readUpdateJobItem(r)
 	case kindResolve:
 		c = Resolve{What: Register(r.byte()), Name: mbox.Name(r.string()), Claimant: mbox.Server(r.string()),
 			Identity: r.string(), At: r.int()}

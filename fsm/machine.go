@@ -31,6 +31,8 @@ type Machine struct {
 	nodes      table[string, Node]
 	settings   table[string, Setting]
 	tokens     table[string, Token]
+	jobs       table[uint32, Job]
+	jobItems   table[uint64, JobItem]
 	proposers  proposers
 
 	sessionHolds *index // session, name
@@ -40,6 +42,7 @@ type Machine struct {
 	departureAge *index // index, key
 	eventNames   *index // name, number
 	refusals     *index // number
+	jobIndexes   jobIndexes
 
 	// What follows is not replicated.
 	view        *View
@@ -77,6 +80,8 @@ func New() *Machine {
 		nodes:          newTable[string](d, sectionNodes, appendNode),
 		settings:       newTable[string](d, sectionSettings, appendSetting),
 		tokens:         newTable[string](d, sectionTokens, appendToken),
+		jobs:           newTable[uint32](d, sectionJobs, appendJob),
+		jobItems:       newTable[uint64](d, sectionJobItems, appendJobItem),
 		proposers:      newProposers(d),
 		sessionHolds:   newIndex(),
 		deadlines:      newIndex(),
@@ -85,6 +90,7 @@ func New() *Machine {
 		departureAge:   newIndex(),
 		eventNames:     newIndex(),
 		refusals:       newIndex(),
+		jobIndexes:     newJobIndexes(),
 	}
 }
 
@@ -163,6 +169,9 @@ func (m *Machine) View() *View {
 			nodes:      m.nodes.rows.Copy(),
 			settings:   m.settings.rows.Copy(),
 			tokens:     m.tokens.rows.Copy(),
+			jobs:       m.jobs.rows.Copy(),
+			jobItems:   m.jobItems.rows.Copy(),
+			jobIndexes: m.jobIndexes.copy(),
 		}
 	}
 	return m.view
@@ -203,6 +212,14 @@ func (m *Machine) do(c Command) Result {
 		return m.useToken(c)
 	case RevokeToken:
 		return m.revokeToken(c.ID)
+	case CreateJob:
+		return m.createJob(c)
+	case AddJobItems:
+		return m.addJobItems(c)
+	case ControlJob:
+		return m.controlJob(c)
+	case UpdateJobItem:
+		return m.updateJobItem(c)
 	case Resolve:
 		return m.resolve(c)
 	}

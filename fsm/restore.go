@@ -189,6 +189,11 @@ func (l *loader) add(t section, r *reader) bool {
 	case sectionTokens:
 		t := readToken(r)
 		m.tokens.set(t.ID, t)
+	case sectionJobs:
+		j := readJob(r)
+		m.jobs.set(j.ID, j)
+	case sectionJobItems:
+		m.indexJobItem(readJobItem(r))
 	case sectionProposers:
 		inc := readIncarnation(r)
 		if _, twice := m.proposers.rows.Set(inc); twice {

@@ -59,7 +59,9 @@ const (
 	sectionResults
 	sectionTrailer
 	sectionDepartures // before the trailer all the same
-	lastSection       = sectionDepartures
+	sectionJobs
+	sectionJobItems
+	lastSection = sectionJobItems
 )
 
 const sectionOptional = 1
@@ -152,6 +154,8 @@ func (s *Snapshot) writeSections(b *blockWriter) {
 	writeRows(b, sectionNodes, v.nodes, appendNode)
 	writeRows(b, sectionSettings, v.settings, appendSetting)
 	writeRows(b, sectionTokens, v.tokens, appendToken)
+	writeRows(b, sectionJobs, v.jobs, appendJob)
+	writeRows(b, sectionJobItems, v.jobItems, appendJobItem)
 	s.writeProposers(b)
 	rows := b.rows // of the sections before the trailer
 	b.begin(sectionTrailer)

@@ -31,6 +31,9 @@ type View struct {
 	nodes      *btree.Map[string, *Node]
 	settings   *btree.Map[string, *Setting]
 	tokens     *btree.Map[string, *Token]
+	jobs       *btree.Map[uint32, *Job]
+	jobItems   *btree.Map[uint64, *JobItem]
+	jobIndexes jobIndexes
 }
 
 var _ mbox.View = (*View)(nil)
