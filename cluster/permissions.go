@@ -46,7 +46,8 @@ func mayPropose(peer identity.Member, c fsm.Command) error {
 		if peer.Role == identity.Coordinator || strings.HasPrefix(c.Key, fsm.SettingBackend) {
 			return nil
 		}
-	case fsm.Resolve, fsm.PutToken, fsm.RevokeToken, fsm.RemoveNode, fsm.SetNodeAttribute, fsm.SetClusterVersion:
+	case fsm.CreateJob, fsm.AddJobItems, fsm.ControlJob, fsm.UpdateJobItem,
+		fsm.Resolve, fsm.PutToken, fsm.RevokeToken, fsm.RemoveNode, fsm.SetNodeAttribute, fsm.SetClusterVersion:
 		if peer.Role == identity.Coordinator {
 			return nil
 		}

@@ -28,6 +28,10 @@ func (n *Node) registerServices() {
 		ID: n.cfg.NodeID, Role: n.cfg.Role.Member(), Log: n.log, Now: n.now,
 		State: n.State, Barrier: n.Barrier, Propose: n.propose, Status: n.Status, Pause: n.pause,
 		Links: n.links, LeaderLink: n.leaderLink,
+		Changed: func() <-chan struct{} {
+			_, moved := n.replica.Applied()
+			return moved
+		},
 		Member: func() bool { return n.engine.Load() != nil },
 		Go:     func(task func(context.Context)) { n.wg.Go(func() { task(n.ctx) }) },
 		Leading: func() (*lead.Term, error) {

@@ -50,6 +50,8 @@ type Host struct {
 	// State returns the local replica. After Barrier it holds everything that was committed before the call.
 	State   func() *fsm.View
 	Barrier func(context.Context) (uint64, error)
+	// Changed returns a channel that is closed when State next changes.
+	Changed func() <-chan struct{}
 	// Propose applies a command exactly once and waits until State shows it. A refusal is a *commit.RefusedError.
 	Propose func(context.Context, fsm.Command) error
 	// Status queries every member, which can take a second.

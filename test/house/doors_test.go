@@ -30,6 +30,7 @@ var doors = map[string]int{
 	"cluster/election":   4,
 	"cluster/gossip":     14,
 	"cluster/identity":   39,
+	"cluster/jobs":       19,
 	"cluster/jointoken":  8,
 	"cluster/lead":       28,
 	"cluster/logfile":    11,

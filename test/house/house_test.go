@@ -76,6 +76,9 @@ var rules = []struct {
 	{room: "murder/cluster/service", forbid: []string{"murder/"},
 		allow: []string{"murder/cluster/admin", "murder/cluster/identity", "murder/cluster/lead", "murder/cluster/outcome", "murder/cluster/transport", "murder/fsm", "murder/internal/mbox"},
 		why:   "the service API knows no service"},
+	{room: "murder/cluster/jobs", forbid: []string{"murder/", "net", "os"},
+		allow: []string{"murder/cluster/admin", "murder/cluster/commit", "murder/cluster/identity", "murder/cluster/lead", "murder/cluster/outcome", "murder/cluster/service", "murder/fsm"},
+		why:   "the job runner does not know what its jobs do"},
 	{room: "murder", forbid: []string{"github.com/hashicorp/"}, except: []string{"murder/cluster", "murder/fsm", "murder/test"},
 		why: "only cluster, and one thin file of fsm, know hashicorp"},
 }
