@@ -30,6 +30,8 @@ type SessionList struct {
 	Missing  map[string]string `json:"missing,omitempty"` // why a node gave no answer
 	// Only is the node whose sessions these are, if others could not be asked at all.
 	Only string `json:"only,omitempty"`
+	// Truncated are the nodes that listed their limit of 10,000 sessions, and may have more.
+	Truncated []string `json:"truncated,omitempty"`
 }
 
 // KickAnswer names the node that ended the session.
@@ -67,9 +69,6 @@ type BackendList struct {
 
 // Process is what only the running program knows, beside the map.
 type Process interface {
-	Sessions(ctx context.Context, user string) (SessionList, error)
-	// Kick ends a session; an *Error with Code 404 says that there is none.
-	Kick(ctx context.Context, id, reason string) (KickAnswer, error)
 	Backends(context.Context) (BackendList, error)
 	TryUser(context.Context, UserQuestion) (UserTrial, error)
 	// ForgetUser makes the next login of a user ask his source, on this node or on all; "" is all users.
@@ -81,16 +80,6 @@ type Process interface {
 // ProcessRoutes are the routes about the running program.
 func ProcessRoutes(p Process) []Route {
 	return []Route{
-		JSON(Route{Method: "GET", Path: "/v1/sessions", Access: AccessRead, Summary: "List the client sessions of the frontends.",
-			Query: []Param{{"user", "only this user's sessions"}}},
-			func(ctx context.Context, r *http.Request, _ None) (SessionList, error) {
-				return p.Sessions(ctx, r.URL.Query().Get("user"))
-			}),
-		JSON(Route{Method: "DELETE", Path: "/v1/sessions/{id}", Access: AccessAdmin, Summary: "Disconnect a client session.",
-			Query: []Param{{"reason", "text that the client receives"}}},
-			func(ctx context.Context, r *http.Request, _ None) (KickAnswer, error) {
-				return p.Kick(ctx, r.PathValue("id"), r.URL.Query().Get("reason"))
-			}),
 		JSON(Route{Method: "GET", Path: "/v1/backends", Access: AccessLocal, Summary: "List the backends and whether the frontends can reach them."},
 			func(ctx context.Context, _ *http.Request, _ None) (BackendList, error) { return p.Backends(ctx) }),
 		JSON(Route{Method: "POST", Path: "/v1/users/test", Access: AccessAdmin, Summary: "Test a login against every authentication source."},

@@ -34,6 +34,9 @@ func newSessionList(c *ctl) *cobra.Command {
 						s.Command, s.Mailbox, strings.Join(s.Backends, ","))
 				}
 				t.Foot = joinLines(fmt.Sprintf("%d sessions", len(a.Sessions)), partial(a.Only, a.Missing))
+				if len(a.Truncated) > 0 {
+					cmd.PrintErrf("warning: the list is incomplete: a node lists at most 10,000 sessions (%s); narrow it with --user\n", join(a.Truncated...))
+				}
 				return c.show(cmd, a, t)
 			})
 		},

@@ -14,6 +14,7 @@ import (
 	"murder/cluster"
 	"murder/cluster/admin"
 	"murder/cluster/plans"
+	"murder/cluster/sessions"
 	"murder/internal/config"
 	listening "murder/internal/listen"
 	"murder/internal/obs"
@@ -27,6 +28,7 @@ func (d *daemon) routes() []admin.Route {
 		admin.NodeRoutes(host{d.node, d}),
 		admin.ProcessRoutes(d),
 		admin.MigrationRoutes(cluster.Migrator(d.node)),
+		sessions.Routes(&d.sessions),
 		plans.Routes(new(plans.Cache)),
 		d.ownRoutes(),
 	)

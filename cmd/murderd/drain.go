@@ -24,6 +24,7 @@ func (d *daemon) closeServices() {
 	lifecycle.Stop(context.Background(), d.log, sessions)
 	d.services.clear()
 	d.operations.clear()
+	d.sessions.Clear()
 	if d.scope != nil {
 		d.scope.Close()
 	}

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
+	clusterservice "murder/cluster/service"
+	"murder/cluster/sessions"
 	"murder/internal/config"
 )
 
@@ -11,10 +13,11 @@ import (
 func TestSessionsOfUser(t *testing.T) {
 	d := &daemon{cfg: &config.Config{}}
 	d.cfg.Namespace.VirtDomains, d.cfg.Namespace.DefaultDomain = true, "example.net"
-	d.operations.addSessions(sessionServer{list: func() []admin.Session { return []admin.Session{{User: "karla"}} }})
+	d.registerServices(&clusterservice.Host{Member: func() bool { return false }})
+	d.sessions.Add(sessions.Server{List: func() []admin.Session { return []admin.Session{{User: "karla"}} }})
 	for name, want := range map[string]int{"": 1, "karla": 1, "Karla@Example.net": 1, "uwe": 0, "karla@example.org": 0, "kar/la": 0} {
-		if got := d.ownSessions(name); len(got) != want {
-			t.Errorf("%q: %d sessions, want %d", name, len(got), want)
+		if got, err := d.sessions.List(t.Context(), name); err != nil || len(got.Sessions) != want {
+			t.Errorf("%q: %d sessions (%v), want %d", name, len(got.Sessions), err, want)
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"syscall"
 
 	"murder/cluster/admin"
+	"murder/cluster/sessions"
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/config"
@@ -48,7 +49,7 @@ type service struct {
 	stop      func(context.Context) error // on drain and shutdown: closes the listeners and ends the sessions
 
 	// The rest is optional.
-	sessions sessionServer        // for murderctl session list and kick
+	sessions sessions.Server      // for murderctl session list and kick
 	reload   func(*config.Config) // on SIGHUP
 	ready    func(*admin.Health)  // adds readiness checks
 }
@@ -152,8 +153,8 @@ func (d *daemon) start(name string, open func() (*service, error)) error {
 	}
 	s.name = name
 	d.services.add(s) // first, so that it is stopped if an address cannot be bound
-	if s.sessions.list != nil {
-		d.operations.addSessions(s.sessions)
+	if s.sessions.List != nil {
+		d.sessions.Add(s.sessions)
 	}
 	for _, l := range s.listeners {
 		if err := d.bind(l); err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -63,13 +62,13 @@ func newRecover() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		plan := recovery{Survivor: here, Others: others, Furthest: slices.MaxFunc(append([]cluster.Survivor{here}, others...), byProgress).NodeID}
+		plan := cluster.PlanRecovery(here, others)
 		if *format == "json" {
 			stdout := out
 			defer func() { err = errors.Join(err, json.NewEncoder(stdout).Encode(plan)) }()
 			out = cmd.ErrOrStderr()
 		}
-		plan.print(out)
+		printRecovery(out, plan)
 		switch {
 		case plan.Furthest != here.NodeID && !*force:
 			fmt.Fprintf(out, "Nothing was changed. Go on at %s: it has what %s lacks.\n", plan.Furthest, here.NodeID)
@@ -93,24 +92,6 @@ func newRecover() *cobra.Command {
 		return nil
 	}
 	return cmd
-}
-
-// recovery is what recover -o json prints. It has the fields of --json, so other coordinators accept it as a FILE.
-type recovery struct {
-	cluster.Survivor
-	Others   []cluster.Survivor `json:"others"`
-	Furthest string             `json:"furthest"` // the node to recover on; this one if it ties
-	Applied  bool               `json:"applied"`
-}
-
-func byProgress(a, b cluster.Survivor) int {
-	switch {
-	case a.Further(b):
-		return 1
-	case b.Further(a):
-		return -1
-	}
-	return 0
 }
 
 // survivors reads what other coordinators wrote.
@@ -137,7 +118,7 @@ func survivors(files []string, here cluster.Survivor) ([]cluster.Survivor, error
 	return list, nil
 }
 
-func (r recovery) print(out io.Writer) {
+func printRecovery(out io.Writer, r cluster.RecoveryPlan) {
 	fmt.Fprintf(out, "cluster %s\n", r.ClusterID)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "NODE\tEPOCH\tTERM\tLAST INDEX\tSNAPSHOT AT\t")

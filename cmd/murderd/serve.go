@@ -23,6 +23,8 @@ import (
 
 	"murder/cluster"
 	"murder/cluster/backends"
+	"murder/cluster/backup"
+	"murder/cluster/sessions"
 	"murder/internal/backend"
 	"murder/internal/config"
 	"murder/internal/lifecycle"
@@ -67,7 +69,8 @@ type daemon struct {
 	recipients atomic.Pointer[http.Handler]
 
 	operations operations
-	backups    *backups
+	backups    *backup.Scheduler
+	sessions   sessions.Service
 
 	services serviceList
 	scope    *obs.Scope // metrics of the services
@@ -141,7 +144,7 @@ func serve(ctx context.Context, file string) error {
 	followed := make(chan struct{})
 	go func() { d.followDrain(following); close(followed) }()
 	defer func() { unfollow(); <-followed }()
-	go d.backups.run(ctx)
+	go d.backups.Run(ctx)
 	d.tellReady("serving")
 	log.Info("ready", "services", d.services.names())
 
@@ -177,7 +180,7 @@ func (d *daemon) openNode() error {
 	if err != nil {
 		return err
 	}
-	d.backups = newBackups(d.cfg.Backup, func(ctx context.Context, w io.Writer) error { return d.node.Backup(ctx, w) }, d.log, d.reg)
+	d.backups = backup.NewScheduler(d.cfg.Backup, func(ctx context.Context, w io.Writer) error { return d.node.Backup(ctx, w) }, d.log, d.reg)
 	node, err := cluster.Open(cluster.Config{
 		NodeID:             d.cfg.Node.ID,
 		DataDir:            d.cfg.Node.DataDir,
@@ -197,6 +200,7 @@ func (d *daemon) openNode() error {
 		SnapshotThreshold:  c.SnapshotThreshold,
 		TrailingLogs:       c.TrailingLogs,
 		Findings:           d.findings,
+		Register:           d.registerServices,
 		Answers:            d.answers(),
 		AuthorizedBackends: authorizedBackends(&d.cfg.MUPDATE),
 		Migration:          old,
@@ -321,7 +325,7 @@ func (d *daemon) reload() {
 	errs = append(errs, d.node.Backends().Reload(func() (backends.Settings, error) { return backendSettings(&cfg.Backends) }))
 	errs = append(errs, d.node.Tune(cluster.Tuning{SnapshotInterval: cfg.Cluster.SnapshotInterval.Duration,
 		SnapshotThreshold: cfg.Cluster.SnapshotThreshold, TrailingLogs: cfg.Cluster.TrailingLogs}))
-	d.backups.configure(cfg.Backup)
+	d.backups.Configure(cfg.Backup)
 	d.services.reload(cfg)
 	if err := errors.Join(errs...); err != nil {
 		d.log.Error("reload was not complete", "err", err)

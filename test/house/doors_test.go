@@ -20,7 +20,7 @@ const maxLines = 600
 // a reason, in the change that needs it: a new operation for operators is one. cluster/admin has none: its types are
 // what operators' tools exchange with a node.
 var doors = map[string]int{
-	"cluster":            40,
+	"cluster":            42,
 	"cluster/backends":   9,
 	"cluster/backup":     17,
 	"cluster/bootstrap":  8,
@@ -43,6 +43,7 @@ var doors = map[string]int{
 	"cluster/replica":    21,
 	"cluster/rollback":   9,
 	"cluster/service":    15,
+	"cluster/sessions":   8,
 	"cluster/status":     14,
 	"cluster/storage":    24,
 	"cluster/transport":  40,

@@ -1,4 +1,4 @@
-package main
+package backup
 
 import (
 	"context"
@@ -14,7 +14,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"murder/fsm"
 	"murder/internal/atomicfile"
 	"murder/internal/config"
 )
@@ -30,8 +29,8 @@ const (
 	backupLook  = 10 * time.Second
 )
 
-// backups saves copies of the map into a directory from time to time, and removes the oldest.
-type backups struct {
+// Scheduler saves copies of the map into a directory from time to time, and removes the oldest.
+type Scheduler struct {
 	log    *slog.Logger
 	source func(context.Context, io.Writer) error
 	failed prometheus.Counter
@@ -44,10 +43,11 @@ type backups struct {
 	begun time.Time
 }
 
-func newBackups(cfg config.Backup, source func(context.Context, io.Writer) error, log *slog.Logger, reg prometheus.Registerer) *backups {
-	b := &backups{log: log, source: source, begun: time.Now(), failed: prometheus.NewCounter(prometheus.CounterOpts{
+// NewScheduler creates a scheduler that reads backups from source; reg may be nil.
+func NewScheduler(cfg config.Backup, source func(context.Context, io.Writer) error, log *slog.Logger, reg prometheus.Registerer) *Scheduler {
+	b := &Scheduler{log: log, source: source, begun: time.Now(), failed: prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "murder_backup_failures_total", Help: "Scheduled backups that could not be made."})}
-	b.configure(cfg)
+	b.Configure(cfg)
 	age := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "murder_backup_age_seconds", Help: "Age of the newest scheduled backup; -1 without one."}, func() float64 {
 		b.mu.Lock()
@@ -63,8 +63,8 @@ func newBackups(cfg config.Backup, source func(context.Context, io.Writer) error
 	return b
 }
 
-// configure takes over a schedule, also while running.
-func (b *backups) configure(cfg config.Backup) {
+// Configure sets or changes the schedule.
+func (b *Scheduler) Configure(cfg config.Backup) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if cfg.Dir != b.cfg.Dir {
@@ -76,8 +76,8 @@ func (b *backups) configure(cfg config.Backup) {
 	b.cfg = cfg
 }
 
-// run looks from time to time whether a backup is due, until ctx ends.
-func (b *backups) run(ctx context.Context) {
+// Run saves each backup when it is due, until ctx ends.
+func (b *Scheduler) Run(ctx context.Context) {
 	tick := time.NewTicker(backupLook)
 	defer tick.Stop()
 	for {
@@ -96,7 +96,7 @@ func (b *backups) run(ctx context.Context) {
 	}
 }
 
-func (b *backups) save(ctx context.Context, cfg config.Backup, now time.Time) {
+func (b *Scheduler) save(ctx context.Context, cfg config.Backup, now time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, backupLimit)
 	defer cancel()
 	path := filepath.Join(cfg.Dir, backupPrefix+now.UTC().Format(backupStamp)+backupSuffix)
@@ -154,12 +154,7 @@ func ofCluster(files []string, id string) []string {
 
 // clusterOf is the cluster that has made a backup, "" if the file does not tell.
 func clusterOf(path string) string {
-	f, err := os.Open(path)
-	if err != nil {
-		return ""
-	}
-	defer f.Close()
-	h, err := fsm.ReadSnapshotHeader(f)
+	h, err := readHeader(path)
 	if err != nil {
 		return ""
 	}
@@ -168,8 +163,8 @@ func clusterOf(path string) string {
 
 func surplus(files []string, keep int) []string { return files[:max(0, len(files)-keep)] }
 
-// trouble says what an operator should know, "" when all is well.
-func (b *backups) trouble(now time.Time) string {
+// Trouble says what an operator should know, "" when all is well.
+func (b *Scheduler) Trouble(now time.Time) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	since := b.last

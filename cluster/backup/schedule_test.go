@@ -1,4 +1,4 @@
-package main
+package backup
 
 import (
 	"context"
@@ -24,7 +24,7 @@ func TestBackups(t *testing.T) {
 		return fail
 	}
 	cfg := config.Backup{Dir: dir, Every: config.Duration{Duration: time.Hour}, Keep: 2}
-	b := newBackups(cfg, source, slog.New(slog.DiscardHandler), nil)
+	b := NewScheduler(cfg, source, slog.New(slog.DiscardHandler), nil)
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	for i := range 3 {
 		b.save(t.Context(), cfg, now.Add(time.Duration(i)*time.Hour))
@@ -37,25 +37,25 @@ func TestBackups(t *testing.T) {
 		t.Errorf("%q", data)
 	}
 	last := now.Add(2 * time.Hour)
-	if text := b.trouble(last.Add(time.Hour)); text != "" {
+	if text := b.Trouble(last.Add(time.Hour)); text != "" {
 		t.Error(text)
 	}
-	if text := b.trouble(last.Add(3 * time.Hour)); !strings.Contains(text, "3h0m0s old") {
+	if text := b.Trouble(last.Add(3 * time.Hour)); !strings.Contains(text, "3h0m0s old") {
 		t.Error(text)
 	}
 	fail = errors.New("no leader")
 	b.save(t.Context(), cfg, last.Add(time.Hour))
-	if text := b.trouble(last.Add(time.Hour)); !strings.Contains(text, "no leader") {
+	if text := b.Trouble(last.Add(time.Hour)); !strings.Contains(text, "no leader") {
 		t.Error(text)
 	}
 	if left, _ := os.ReadDir(dir); len(left) != 3 {
 		t.Errorf("a part was left: %v", left)
 	}
 	// A new process goes on with the schedule of the one before.
-	if again := newBackups(cfg, source, b.log, nil); !again.last.Equal(last) {
+	if again := NewScheduler(cfg, source, b.log, nil); !again.last.Equal(last) {
 		t.Error(again.last)
 	}
-	if off := newBackups(config.Backup{}, source, b.log, nil); off.trouble(last) != "" {
+	if off := NewScheduler(config.Backup{}, source, b.log, nil); off.Trouble(last) != "" {
 		t.Error("trouble without backups")
 	}
 }
@@ -69,7 +69,7 @@ func TestBackupsOfALostClusterStay(t *testing.T) {
 			t.Fatal(err)
 		}
 		now = now.Add(time.Hour)
-		newBackups(cfg, func(_ context.Context, w io.Writer) error {
+		NewScheduler(cfg, func(_ context.Context, w io.Writer) error {
 			_, err := m.Snapshot().WriteTo(w)
 			return err
 		}, slog.New(slog.DiscardHandler), nil).save(t.Context(), cfg, now)

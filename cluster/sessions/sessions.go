@@ -1,0 +1,151 @@
+// Package sessions lists and disconnects the mail clients of all frontends.
+package sessions
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"sync"
+
+	"murder/cluster/admin"
+	"murder/cluster/identity"
+	"murder/cluster/service"
+)
+
+// maxPerNode bounds one node's list, which must fit into one frame of the cluster port. Older nodes have the same
+// limit and do not report reaching it, so a list of this length counts as truncated.
+const maxPerNode = 10000
+
+// Names of the calls between nodes.
+const (
+	callList = "process-sessions"
+	callKick = "process-kick"
+)
+
+type kickRequest struct {
+	ID     string `json:"id"`
+	Reason string `json:"reason"`
+}
+
+// Server is a protocol server of this node.
+type Server struct {
+	List func() []admin.Session
+	Kick func(id, reason string) (found bool)
+}
+
+// Service holds this node's servers and queries those of the others. Call Register before the node starts.
+type Service struct {
+	host      *service.Host
+	canonical func(user string) string
+
+	mu      sync.Mutex
+	servers []Server
+}
+
+// Register adds the service to a node. canonical converts a user name as typed to the form that sessions have.
+func (s *Service) Register(h *service.Host, canonical func(user string) string) {
+	s.host, s.canonical = h, canonical
+	h.Register(service.Service{Name: "sessions", Calls: []service.Call{
+		service.Handle(callList, service.Coordinators, func(_ context.Context, _ identity.Member, user string) ([]admin.Session, error) {
+			return s.listLocal(user), nil
+		}),
+		service.Handle(callKick, service.Coordinators, func(_ context.Context, _ identity.Member, req kickRequest) (bool, error) {
+			return s.kickLocal(req), nil
+		}),
+	}})
+}
+
+// Add includes a server that has started.
+func (s *Service) Add(server Server) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.servers = append(s.servers, server)
+}
+
+// Clear drops all servers after they have shut down.
+func (s *Service) Clear() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.servers = nil
+}
+
+func (s *Service) local() []Server {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.servers)
+}
+
+func (s *Service) listLocal(user string) (list []admin.Session) {
+	user = s.canonical(user)
+	for _, server := range s.local() {
+		for _, session := range server.List() {
+			if (user == "" || session.User == user) && len(list) < maxPerNode {
+				session.Node = s.host.ID
+				list = append(list, session)
+			}
+		}
+	}
+	return list
+}
+
+func (s *Service) kickLocal(req kickRequest) bool {
+	for _, server := range s.local() {
+		if server.Kick(req.ID, req.Reason) {
+			s.host.Log.Info("session ended by an operator", "conn", req.ID)
+			return true
+		}
+	}
+	return false
+}
+
+// List returns the sessions of one user, or of all if user is empty. Only a coordinator queries other nodes.
+func (s *Service) List(ctx context.Context, user string) (list admin.SessionList, err error) {
+	if list.Sessions, list.Missing, err = service.Gather[admin.Session](ctx, s.host, callList, user); err != nil {
+		return list, err
+	}
+	if s.host.Role != identity.Coordinator {
+		list.Only = s.host.ID
+	}
+	count := make(map[string]int)
+	for _, session := range list.Sessions {
+		if count[session.Node]++; count[session.Node] == maxPerNode {
+			list.Truncated = append(list.Truncated, session.Node)
+		}
+	}
+	return list, nil
+}
+
+// Kick disconnects a session on whichever node has it.
+func (s *Service) Kick(ctx context.Context, id, reason string) (admin.KickAnswer, error) {
+	replies, err := s.host.AskAll(ctx, callKick, kickRequest{id, reason})
+	if err != nil {
+		return admin.KickAnswer{}, err
+	}
+	for _, r := range replies {
+		if string(r.Body) == "true" {
+			return admin.KickAnswer{Node: r.Node}, nil
+		}
+	}
+	e := &admin.Error{Code: http.StatusNotFound, Message: "no session " + id, Hint: "murderctl session list"}
+	if s.host.Role != identity.Coordinator {
+		e.Hint = "this node looks among its own sessions only: ask a coordinator, or the node itself"
+	}
+	return admin.KickAnswer{}, e
+}
+
+// Routes is the service's part of the admin API.
+func Routes(s *Service) []admin.Route {
+	return []admin.Route{
+		admin.JSON(admin.Route{Method: "GET", Path: "/v1/sessions", Access: admin.AccessRead,
+			Summary: "List the client sessions of the frontends, at most 10,000 per node. `truncated` names the nodes at that limit.",
+			Query:   []admin.Param{{Name: "user", Summary: "only this user's sessions"}}},
+			func(ctx context.Context, r *http.Request, _ admin.None) (admin.SessionList, error) {
+				return s.List(ctx, r.URL.Query().Get("user"))
+			}),
+		admin.JSON(admin.Route{Method: "DELETE", Path: "/v1/sessions/{id}", Access: admin.AccessAdmin, Summary: "Disconnect a client session.",
+			Query: []admin.Param{{Name: "reason", Summary: "text that the client receives"}}},
+			func(ctx context.Context, r *http.Request, _ admin.None) (admin.KickAnswer, error) {
+				return s.Kick(ctx, r.PathValue("id"), r.URL.Query().Get("reason"))
+			}),
+	}
+}

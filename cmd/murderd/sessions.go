@@ -1,0 +1,40 @@
+package main
+
+import (
+	"murder/cluster/admin"
+	"murder/cluster/sessions"
+	"murder/proxy/imap"
+	"murder/proxy/login"
+)
+
+// canonicalUser converts a name as an operator types it to the form that sessions have.
+func (d *daemon) canonicalUser(name string) string { return d.sameNames([]string{name})[0] }
+
+func imapSessions(s *imap.Server) sessions.Server {
+	return sessions.Server{Kick: s.Kick, List: func() (list []admin.Session) {
+		for _, i := range s.Sessions() {
+			list = append(list, admin.Session{ID: i.ID, Protocol: "imap", User: i.User, Peer: i.Peer, TLS: i.TLS, Since: i.Since,
+				Active: i.Active, Command: i.Command, Mailbox: i.Mailbox, Backends: i.Backends, In: i.In, Out: i.Out})
+		}
+		return list
+	}}
+}
+
+// loginServer is a protocol on top of package login.
+type loginServer interface {
+	Sessions() []login.Info
+	Kick(id, reason string) bool
+}
+
+func loginSessions(protocol string, s loginServer) sessions.Server {
+	return sessions.Server{Kick: s.Kick, List: func() (list []admin.Session) {
+		for _, i := range s.Sessions() {
+			session := admin.Session{ID: i.ID, Protocol: protocol, User: i.User, Peer: i.Peer, TLS: i.TLS, Since: i.Since, Active: i.Active}
+			if i.Backend != "" {
+				session.Backends = []string{i.Backend}
+			}
+			list = append(list, session)
+		}
+		return list
+	}}
+}
