@@ -71,7 +71,7 @@ func TestAdminClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect(source, cyrusadmin.Present)
-	run(conn, "SETACL "+ext+" cyrus all")
+	run(conn, "SETACL "+ext+" cyrus lrswipkxtecda")
 
 	body := message("large") + strings.Repeat("a line that ends like an announcement {5}\r\n", 120_000)
 	if err := conn.Stream(ctx, imapclient.NewCommand("APPEND "+ext+" ").Literal(int64(len(body)), strings.NewReader(body)), nil); err != nil {
