@@ -58,7 +58,7 @@ func newConfigCheck() *cobra.Command {
 		if text, err := textfile.Read(*file); err == nil && len(bytes.TrimSpace(text)) == 0 {
 			fmt.Fprintln(cmd.ErrOrStderr(), *file+": is empty, so every key has its default")
 		}
-		for _, note := range fileNotes(c) {
+		for _, note := range slices.Concat(fileNotes(c), ldapNotes(c, *ask)) {
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
 		if *other != "" {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"cmp"
+	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -33,4 +35,23 @@ func privilegedGroups(c *config.Config) (groups []string) {
 		}
 	}
 	return groups
+}
+
+// ldapNotes says whom a directory's settings can shut out. Only a query finds the names, so without one (asked) it
+// points to that.
+func ldapNotes(c *config.Config, asked bool) (notes []error) {
+	for _, name := range slices.Sorted(maps.Keys(c.Users.LDAP)) {
+		if !asked {
+			notes = append(notes, fmt.Errorf("users.ldap.%s: add --ask to list who is refused: disabled, expired and locked accounts (ignore_state), "+
+				"users with an ambiguous name (allow_ambiguous_names), and groups outside group_base", name))
+		}
+		l := c.Users.LDAP[name]
+		for _, group := range privilegedGroups(c) {
+			if (l.Groups != "" || l.GroupFilter != "") && !ldap.IsDN(group) {
+				notes = append(notes, fmt.Errorf("users.ldap.%s: group:%s gives no rights if two groups in the directory have that name: "+
+					"write group: and the full DN instead", name, group))
+			}
+		}
+	}
+	return notes
 }

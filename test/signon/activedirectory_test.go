@@ -136,6 +136,7 @@ func TestSambaDomain(t *testing.T) {
 		dc.Set(authtest.Domain, "lockoutDuration", "-1")
 		authtest.Await(t, "the app password to work again", func() bool { return r.login("locked", phonePassword) == "OK" })
 		dc.Set(authtest.Domain, "lockoutThreshold", "0")
+		authtest.Await(t, "the password to work again", func() bool { return r.login("locked", "locked-pw") == "OK" })
 	})
 
 	t.Run("forest", func(t *testing.T) {
@@ -162,6 +163,7 @@ func TestSambaDomain(t *testing.T) {
 
 // With the OpenLDAP example, the entry decides about app passwords, the mailbox and the right to act for others.
 func TestDirectoryEntryDecides(t *testing.T) {
+	t.Parallel()
 	r, slapd := campus(t, `users.admins=["group:CN=MailAdmins, OU=Groups, DC=example, DC=org"]`, `users.proxies=["group:helpdesk"]`,
 		"users.app_passwords="+appPasswords(t, "bob"))
 	member := func(user string) string {
@@ -182,7 +184,7 @@ func TestDirectoryEntryDecides(t *testing.T) {
 	slapd.Set("uid=bob,ou=people", "pwdAccountLockedTime", "000001010000Z")
 	r.wantLogin(t, "bob", phonePassword, "AUTHENTICATIONFAILED")
 	out, err := r.configCheck()
-	for _, want := range []string{"pwdAccountLockedTime): uid=bob,", "outside group_base (widen or remove it to use them): cn=helpdesk,"} {
+	for _, want := range []string{"pwdAccountLockedTime): uid=bob,", "outside group_base (widen or remove it to use them): cn=helpdesk,", "group:helpdesk gives no rights if"} {
 		if err != nil || !strings.Contains(out, want) {
 			t.Errorf("config check: want %q: %v: %s", want, err, out)
 		}
