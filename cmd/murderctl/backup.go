@@ -17,14 +17,14 @@ import (
 )
 
 func newBackup(c *ctl) *cobra.Command {
-	return group("backup", "Keep a copy of the map outside the cluster", newBackupSave(c), newBackupInspect(c), newBackupVerify(c), newBackupExport(), newBackupDiff(c), newBackupRestore(c))
+	return group("backup", "Save, verify and restore backups of the map", newBackupSave(c), newBackupInspect(c), newBackupVerify(c), newBackupExport(), newBackupDiff(c), newBackupRestore(c))
 }
 
 func newBackupSave(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "save FILE", Short: "Write a copy of everything the cluster agrees on", Args: cobra.ExactArgs(1),
-		Long: "The file checks itself when it is read. It holds hashes of join tokens, but no keys. \"{index}\" in FILE\n" +
-			"becomes the index of the log that the copy is of.",
+		Use: "save FILE", Short: "Save a backup of the cluster state", Args: cobra.ExactArgs(1),
+		Long: "The backup has checksums, which are verified whenever it is read. It contains hashes of join tokens,\n" +
+			"but no keys. \"{index}\" in FILE is replaced by the log index of the backup.",
 		Example: "  murderctl backup save /var/backups/murder-{index}.snapshot",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, arrived func()) error {
@@ -48,9 +48,12 @@ func saveBackup(ctx context.Context, client *admin.Client, path string, arrived 
 
 func newBackupRestore(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore FILE", Short: "Make the map like a copy that was saved", Args: cobra.ExactArgs(1),
-		Long: "First it shows what would change; with --yes it changes it. Names that are being created or moved\n" +
-			"at the moment, or that change meanwhile, are left alone. Backends are not asked: where they know better, run ctl_mboxlist -m.",
+		Use: "restore FILE", Short: "Restore the map from a backup", Args: cobra.ExactArgs(1),
+		Long: "Shows what would change, and applies it with --yes. Names that are being created or moved, or that\n" +
+			"change after the plan, are left alone. The backends are not consulted: afterwards, run ctl_mboxlist\n" +
+			"-m on those that have changed since the backup.",
+		Example: "  murderctl backup restore map.snapshot\n" +
+			"  murderctl backup restore map.snapshot --yes",
 	}
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

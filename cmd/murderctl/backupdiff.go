@@ -14,9 +14,10 @@ import (
 func newBackupDiff(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "diff FILE DUMP", Short: "Compare a backup with the map of a Cyrus MUPDATE master", Args: cobra.ExactArgs(2),
-		Long: "DUMP is what \"ctl_mboxlist -d\" writes on the master, of any version of Cyrus; \"-\" is standard input. Exit 1 if they\n" +
-			"differ in more than partitions.",
-		Example: "  ssh mupdate.example.org \"su cyrus -s /bin/sh -c '/usr/lib/cyrus/bin/ctl_mboxlist -d'\" | murderctl backup diff map.snapshot -",
+		Long: "DUMP is the output of \"ctl_mboxlist -d\" on the master, from any Cyrus version; \"-\" is standard\n" +
+			"input. Exits with 1 if the maps differ in more than partitions.",
+		Example: "  murderctl backup diff map.snapshot master.dump\n" +
+			"  ssh mupdate.example.org \"su cyrus -s /bin/sh -c '/usr/lib/cyrus/bin/ctl_mboxlist -d'\" | murderctl backup diff map.snapshot -",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			v, err := backup.Read(args[0])
 			if err != nil {

@@ -17,7 +17,9 @@ import (
 
 func newBackupInspect(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "inspect FILE", Short: "Say what a backup is of, reading only its beginning", Args: cobra.ExactArgs(1),
+		Use: "inspect FILE", Short: "Show the header of a backup", Args: cobra.ExactArgs(1),
+		Long:    "Reads only the start of the file. Use \"backup verify\" to check all of it.",
+		Example: "  murderctl backup inspect map.snapshot",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			i, err := backup.Inspect(args[0])
 			if err != nil {
@@ -30,8 +32,9 @@ func newBackupInspect(c *ctl) *cobra.Command {
 
 func newBackupVerify(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "verify FILE", Short: "Read a whole backup and check it", Args: cobra.ExactArgs(1),
-		Long: "Checksums, counts and the digest must be right. Exit 1 if the file is damaged.",
+		Use: "verify FILE", Short: "Check a backup for corruption", Args: cobra.ExactArgs(1),
+		Long:    "Reads the whole file and verifies its checksums, counts and digest. Exits with 1 if it is corrupt.",
+		Example: "  murderctl backup verify map.snapshot",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			i, err := backup.Verify(args[0])
 			if err != nil {
@@ -60,9 +63,11 @@ func backupTable(i backup.Info) output.Table {
 func newBackupExport() *cobra.Command {
 	var format, to string
 	cmd := &cobra.Command{
-		Use: "export FILE --format FORMAT", Short: "Write the mailboxes of a backup as text", Args: cobra.ExactArgs(1),
-		Long: "ctl_mboxlist is the text of Cyrus's ctl_mboxlist -d, which a Cyrus master before 3.6 reads with -u and a\n" +
-			"later one with -u -L; jsonl is one JSON object a line, as of mailbox list -o json.",
+		Use: "export FILE --format FORMAT", Short: "Export the mailboxes of a backup as text", Args: cobra.ExactArgs(1),
+		Long: "The format ctl_mboxlist is the text format of \"ctl_mboxlist -d\". A Cyrus master loads it with\n" +
+			"\"ctl_mboxlist -u\", or with \"-u -L\" from version 3.6. The format jsonl has one JSON object per line,\n" +
+			"like \"mailbox list -o json\".",
+		Example: "  murderctl backup export map.snapshot --format ctl_mboxlist --to mailboxes.txt",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			write, ok := map[string]func(*fsm.View, io.Writer) error{"ctl_mboxlist": backup.ExportMboxlist, "jsonl": backup.ExportJSON}[format]
 			if !ok {

@@ -10,17 +10,19 @@ import (
 )
 
 func newCheck(c *ctl) *cobra.Command {
-	return group("check", "See what a machine is good for, before it becomes a node", newCheckDisk(c))
+	return group("check", "Check whether a host is suitable for a node", newCheckDisk(c))
 }
 
 func newCheckDisk(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "disk", Short: "Measure how long a disk takes to flush, which every change waits for", Args: cobra.NoArgs,
-		Long: "Writes to a file in the directory as a coordinator's log does, and removes it. A node that runs on the same\n" +
-			"disk gets slower meanwhile, and is a part of what is measured. Exit 1 if the disk is too slow for a coordinator.",
+		Use: "disk", Short: "Measure a disk's fsync latency", Args: cobra.NoArgs,
+		Long: "Every write to the map waits for an fsync on the coordinators. This command writes a temporary file\n" +
+			"in the same way. A node that uses the same disk slows down meanwhile, and affects the result. Exits\n" +
+			"with 1 if the disk is too slow for a coordinator.",
+		Example: "  murderctl check disk --data-dir /var/lib/murder",
 	}
 	dir := dataDirFlag(cmd)
-	count := cmd.Flags().Int("count", 500, "how many `flushes`")
+	count := cmd.Flags().Int("count", 500, "number of `flushes` to measure")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *count < 1 || *count > 100_000 {
 			return usageError{fmt.Errorf("--count %d: want 1 to 100000", *count)}

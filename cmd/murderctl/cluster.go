@@ -15,16 +15,17 @@ import (
 )
 
 func newCluster(c *ctl) *cobra.Command {
-	return group("cluster", "Make a cluster, join it, see how it is",
+	return group("cluster", "Create, join, inspect and upgrade a cluster",
 		newInit(c), newToken(c), newJoin(c), newStatus(c), newHealth(c), newVerify(c), newTransfer(c), newUpgrade(c), newFinalize(c), newRotateKeys(c))
 }
 
 func newInit(c *ctl) *cobra.Command {
 	var req admin.InitRequest
 	cmd := &cobra.Command{
-		Use: "init", Short: "Make a new cluster of this node", Args: cobra.NoArgs,
-		Long: "The node gets a certificate authority of its own and leads from then on.\n" +
-			"Run it once, on one coordinator; the others join.",
+		Use: "init", Short: "Create a new cluster on this node", Args: cobra.NoArgs,
+		Long: "The node generates the cluster CA and becomes the leader. Run this once, on one coordinator. All\n" +
+			"other nodes join.",
+		Example: "  murderctl cluster init",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				a, err := client.Init(ctx, req)
@@ -38,15 +39,17 @@ func newInit(c *ctl) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&req.ClusterID, "id", "", "`name` of the cluster; drawn at random if empty")
+	cmd.Flags().StringVar(&req.ClusterID, "id", "", "`name` of the cluster; random if empty")
 	return cmd
 }
 
 func newJoin(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "join TOKEN", Short: "Make this node a member of the cluster that the token is for", Args: cobra.ExactArgs(1),
-		Long: "The token is one line from \"murderctl cluster token create\" and names the addresses of the cluster.\n" +
-			"A coordinator first follows as a learner and votes once it has kept up for a while.",
+		Use: "join TOKEN", Short: "Join this node to a cluster", Args: cobra.ExactArgs(1),
+		Long: "TOKEN is the line printed by \"murderctl cluster token create\". It contains the addresses of the\n" +
+			"cluster. A coordinator starts as a learner, and becomes a voter once it has kept up with the log for\n" +
+			"a while.",
+		Example: "  murderctl cluster join \"$(cat token.txt)\"",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) error {
 				if err := client.Join(ctx, args[0]); err != nil {
@@ -61,7 +64,10 @@ func newJoin(c *ctl) *cobra.Command {
 
 func newHealth(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "health", Short: "Exit 0 when all is well, 1 when degraded, 2 without a majority or an answer", Args: cobra.NoArgs,
+		Use: "health", Short: "Check the health of the cluster, for monitoring", Args: cobra.NoArgs,
+		Long: "Exits with 0 if the cluster is healthy, 1 if it is degraded, and 2 if it has no quorum or the node\n" +
+			"does not respond.",
+		Example: "  murderctl cluster health",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			err := c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				h, err := client.Health(ctx, "/healthz/cluster")
@@ -103,8 +109,10 @@ func silent(err error) bool {
 
 func newVerify(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "verify", Short: "Compare the copies of all nodes at one index", Args: cobra.NoArgs,
-		Long: "Exit 0 only if every node answered and all copies are equal.",
+		Use: "verify", Short: "Verify that all nodes have the same map", Args: cobra.NoArgs,
+		Long: "Compares the digests of all replicas at one log index. Exits with 0 only if every node responded and\n" +
+			"all digests are equal.",
+		Example: "  murderctl cluster verify",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				d, err := client.Digest(ctx)
@@ -134,8 +142,11 @@ func newVerify(c *ctl) *cobra.Command {
 
 func newTransfer(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "transfer [NODE]", Short: "Let another coordinator lead", Args: cobra.MaximumNArgs(1),
-		Long: "Without NODE the one whose copy is furthest. Writes wait for some milliseconds.",
+		Use: "transfer [NODE]", Short: "Transfer leadership to another coordinator", Args: cobra.MaximumNArgs(1),
+		Long: "Without NODE, the most up-to-date voter becomes the leader. Writes pause for a few milliseconds. Run\n" +
+			"this on a coordinator.",
+		Example: "  murderctl cluster transfer\n" +
+			"  murderctl cluster transfer c2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			to := strings.Join(args, "")
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {

@@ -12,10 +12,12 @@ import (
 
 func newDoctor(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "doctor", Short: "List everything that needs a human, each with the command to go on with", Args: cobra.NoArgs,
-		Long: "Contested names, renames that were cut off, moves that got stuck, creations that nobody confirmed;\n" +
-			"nodes that are away, behind or different; backends that are down or refuse us; certificates, clocks and\n" +
-			"backups. Exit 0 when there is nothing to do, 1 when there is.",
+		Use: "doctor", Short: "List problems, each with the command to run next", Args: cobra.NoArgs,
+		Long: "Checks for mailbox conflicts, interrupted renames, stuck moves and unconfirmed creations; nodes that\n" +
+			"are unreachable, lagging or diverged; backends that are down or reject our credentials; and\n" +
+			"certificates, clocks and backups. Exits with 1 if there is a problem.",
+		Example: "  murderctl doctor\n" +
+			"  murderctl doctor -o json",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				found, err := client.Findings(ctx)

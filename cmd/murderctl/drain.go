@@ -16,14 +16,16 @@ const drainWait = time.Minute
 
 func newDrain(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "drain [NODE]", Short: "Take a node out of service before it is stopped", Args: cobra.MaximumNArgs(1),
-		Long: "The node, by default the one that is asked, says that it is not ready, so that load balancers turn\n" +
-			"away from it, no longer leads, and lets its clients go as when it is stopped: it takes no new ones,\n" +
-			"idle ones are told to connect elsewhere, the others finish what they are doing, for at most\n" +
-			"node.drain_timeout. It goes on to run, to follow and to vote. Refused while the cluster could not do\n" +
-			"without it. \"undrain\" or a restart ends it.",
+		Use: "drain [NODE]", Short: "Take a node out of service before stopping it", Args: cobra.MaximumNArgs(1),
+		Long: "NODE defaults to the connected node. It reports that it is not ready, so load balancers stop using\n" +
+			"it, and it gives up leadership. It accepts no new clients and disconnects idle ones. Busy clients\n" +
+			"get node.drain_timeout to finish.\n\n" +
+			"The node keeps running, replicating and voting. The command is refused if the cluster cannot do\n" +
+			"without the node. \"node undrain\" or a restart puts it back into service.",
+		Example: "  murderctl node drain --wait\n" +
+			"  murderctl node drain f1",
 	}
-	wait := cmd.Flags().Bool("wait", false, "return when the node has no clients any more and another one leads")
+	wait := cmd.Flags().Bool("wait", false, "wait until the node has no clients and is not the leader")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *wait && !cmd.Flags().Changed("timeout") {
 			c.timeout = drainWait
@@ -51,6 +53,8 @@ func newDrain(c *ctl) *cobra.Command {
 func newUndrain(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "undrain [NODE]", Short: "Put a drained node back into service", Args: cobra.MaximumNArgs(1),
+		Long:    "NODE defaults to the connected node.",
+		Example: "  murderctl node undrain f1",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				id, err := nodeArg(ctx, client, args)

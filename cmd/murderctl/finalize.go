@@ -17,10 +17,13 @@ import (
 
 func newFinalize(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "finalize", Short: "End an upgrade: let the cluster use what all nodes know", Args: cobra.NoArgs,
-		Long: "Raises the cluster version to the newest that every registered node can speak, whether it can be\n" +
-			"reached or not. From then on no node can go back to the version of murderd before. The cluster does\n" +
-			"the same by itself after cluster.auto_finalize. On a terminal it asks first; scripts give --yes.",
+		Use: "finalize", Short: "Finish an upgrade by raising the cluster version", Args: cobra.NoArgs,
+		Long: "Raises the cluster version to the highest that every registered node supports, including unreachable\n" +
+			"ones. After that, no node can be downgraded. The cluster also does this automatically after\n" +
+			"cluster.auto_finalize.\n\n" +
+			"On a terminal, the command asks for confirmation. Without a terminal it only warns, so use --yes in\n" +
+			"scripts. Run this on a coordinator.",
+		Example: "  murderctl cluster finalize --yes",
 	}
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

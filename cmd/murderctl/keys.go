@@ -17,11 +17,14 @@ import (
 
 func newRotateKeys(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rotate-keys", Short: "Give the cluster a new certificate authority and a new gossip key", Args: cobra.NoArgs,
-		Long: "Three steps, while everything goes on: all nodes trust the new authority as well (trust); they get\n" +
-			"certificates of it (use); the old one counts no more (drop). Each step waits for every registered node.\n\n" +
-			"Whatever breaks off in between, the cluster works on: give the command again and it goes on where it\n" +
-			"stopped. Run it on a coordinator.",
+		Use: "rotate-keys", Short: "Replace the cluster CA and the gossip key", Args: cobra.NoArgs,
+		Long: "The rotation has three steps and needs no downtime. All nodes trust the new CA (trust), get\n" +
+			"certificates from it (use), and stop trusting the old one (drop). Each step waits for every\n" +
+			"registered node.\n\n" +
+			"If the rotation is interrupted, the cluster keeps working. Repeat the command to resume it. Run this\n" +
+			"on a coordinator.",
+		Example: "  murderctl cluster rotate-keys\n" +
+			"  murderctl cluster rotate-keys --yes",
 	}
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

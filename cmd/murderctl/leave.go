@@ -16,10 +16,12 @@ import (
 
 func newLeave(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "leave [NODE]", Short: "Drain a node and take it out of the cluster for good", Args: cobra.MaximumNArgs(1),
-		Long: "The node, by default the one that is asked, lets its clients go, hands over the lead and is removed. It can\n" +
-			"be stopped then; to bring it back, its data directory must be emptied and the node joined again. Refused\n" +
-			"while the cluster could not do without it.",
+		Use: "leave [NODE]", Short: "Drain a node and remove it from the cluster permanently", Args: cobra.MaximumNArgs(1),
+		Long: "NODE defaults to the connected node. It disconnects its clients, gives up leadership and is removed;\n" +
+			"you can then stop it. To bring it back, empty its data directory and join it again. The command is\n" +
+			"refused if the cluster cannot do without the node.",
+		Example: "  murderctl node leave\n" +
+			"  murderctl node leave f1 --yes",
 	}
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -94,9 +94,16 @@ func newRoot() *cobra.Command {
 	var c ctl
 	root := &cobra.Command{
 		Use:   "murderctl",
-		Short: "Look after a murder cluster",
-		Long: "murderctl asks one node, by default the one on this host. Any node will do: it finds the leader.\n" +
-			"Commands that destroy something show what they are about to do, and do it with --yes.",
+		Short: "Manage a murder cluster",
+		Long: "murderctl connects to one node, by default the one on this host. Any node can report on the cluster\n" +
+			"and the map. Commands that manage members, tokens, keys, the cluster version or conflicts must run\n" +
+			"on a coordinator.\n\n" +
+			"Commands with a --yes flag first show their plan and apply it only with --yes. If the plan has\n" +
+			"changed since it was shown to you, they print the new one and exit with 1. All other commands act\n" +
+			"immediately.",
+		Example: "  murderctl doctor\n" +
+			"  murderctl cluster status\n" +
+			"  murderctl mailbox show user.jane",
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		Version:       version,
@@ -110,11 +117,11 @@ func newRoot() *cobra.Command {
 	if addr == "" {
 		addr = config.DefaultSocket
 	}
-	flags.StringVar(&c.addr, "addr", addr, "admin interface: `path` of a socket, or host:port (environment: MURDER_ADMIN)")
+	flags.StringVar(&c.addr, "addr", addr, "admin API: `path` of a socket, or host:port (environment: MURDER_ADMIN)")
 	flags.StringVar(&c.addr, "admin", addr, "the same as --addr")
 	flags.MarkHidden("admin")
-	flags.StringVarP(&c.format, "output", "o", "table", "`format` of the answer: table, wide, plain or json")
-	flags.DurationVar(&c.timeout, "timeout", 10*time.Second, "give up after this `time`; where much is sent or done, after so long without a sign of life")
+	flags.StringVarP(&c.format, "output", "o", "table", "output `format`: table, wide, plain or json")
+	flags.DurationVar(&c.timeout, "timeout", 10*time.Second, "`time` to wait for the node; long operations time out only after this long without progress")
 	root.PersistentPreRunE = func(*cobra.Command, []string) error {
 		if _, err := output.ParseFormat(c.format); err != nil {
 			return usageError{err}
@@ -128,7 +135,7 @@ func newRoot() *cobra.Command {
 	return root
 }
 
-// group is a command that only holds others.
+// group is a command that only holds others. Its example consists of the first examples of its commands.
 func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short,
@@ -141,6 +148,7 @@ func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(commands...)
+	cmd.Example = clidoc.FirstExamples(commands)
 	return cmd
 }
 

@@ -11,27 +11,30 @@ import (
 )
 
 func newMember(c *ctl) *cobra.Command {
-	return group("member", "Change who belongs to the cluster and who votes",
-		newMemberPromote(c),
-		newMemberVote(c, "demote", "Make a voter a learner", (*admin.Client).Demote),
-		newMemberVote(c, "remove", "Take a node out of the cluster for good", (*admin.Client).Remove),
-		newMemberAddress(c))
+	demote := newMemberVote(c, "demote", "Turn a voter into a learner", (*admin.Client).Demote)
+	demote.Long = "The node keeps replicating, but does not vote until it is promoted manually. Run this on a coordinator."
+	remove := newMemberVote(c, "remove", "Remove a node from the cluster permanently", (*admin.Client).Remove)
+	remove.Long = "To bring the node back, empty its data directory and join it again. For a node that is still running,\n" +
+		"\"node leave\" drains it first. Run this on a coordinator."
+	return group("member", "Change the members and voters of the cluster", newMemberPromote(c), demote, remove, newMemberAddress(c))
 }
 
 func newMemberPromote(c *ctl) *cobra.Command {
 	var force bool
-	cmd := newMemberVote(c, "promote", "Let a coordinator vote", func(client *admin.Client, ctx context.Context, node string, _ ...string) error {
+	cmd := newMemberVote(c, "promote", "Make a coordinator a voter", func(client *admin.Client, ctx context.Context, node string, _ ...string) error {
 		return client.Promote(ctx, node, force)
 	})
-	cmd.Long = "Refused if the number of voters becomes even: four can lose no more of them than three. To go from three to\n" +
-		"five, give the first --force. Coordinators that have kept up are promoted by themselves, in pairs, up to\n" +
-		"cluster.voters; this is for one that was demoted."
-	cmd.Flags().BoolVar(&force, "force", false, "also if the number of voters becomes even")
+	cmd.Long = "Coordinators that keep up are promoted automatically, in pairs, up to cluster.voters. Use this\n" +
+		"command for one that was demoted. It is refused if the number of voters would become even, because\n" +
+		"four voters tolerate no more failures than three. To grow from three to five, use --force for the\n" +
+		"first one. Run this on a coordinator."
+	cmd.Flags().BoolVar(&force, "force", false, "even if the number of voters becomes even")
 	return cmd
 }
 
 func newMemberVote(c *ctl, verb, short string, do func(c *admin.Client, ctx context.Context, node string, voters ...string) error) *cobra.Command {
-	cmd := &cobra.Command{Use: verb + " NODE", Short: short, Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{Use: verb + " NODE", Short: short, Args: cobra.ExactArgs(1),
+		Example: "  murderctl member " + verb + " c3\n  murderctl member " + verb + " c3 --yes"}
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
@@ -63,8 +66,10 @@ type appliedPlan struct {
 
 func newMemberAddress(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "set-address NODE HOST:PORT", Short: "Tell the cluster where a node is", Args: cobra.ExactArgs(2),
-		Long: "A node that starts with another address tells it by itself, as long as a majority is reachable.",
+		Use: "set-address NODE HOST:PORT", Short: "Change the cluster address of a node", Args: cobra.ExactArgs(2),
+		Long: "This is rarely needed: a node that starts with a new address reports it automatically, if it can\n" +
+			"reach a quorum.",
+		Example: "  murderctl member set-address c3 192.0.2.13:7401",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				return client.SetAddress(ctx, args[0], args[1])

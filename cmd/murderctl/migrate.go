@@ -15,32 +15,47 @@ import (
 )
 
 func newMigrate(c *ctl) *cobra.Command {
-	cmd := group("migrate", "Take over a running Cyrus Murder, and go back",
+	cmd := group("migrate", "Migrate from a running Cyrus Murder, with rollback",
 		newMigrateStatus(c), newMigrateCheck(c), newMigrateRedirect(c),
 		newMigrateStep(c, admin.MigrateFollow, &cobra.Command{
-			Short: "Follow the old MUPDATE master, which goes on deciding",
-			Long: "Takes over its map, then every change. What backends send to this cluster is passed on to it, so that they can be\n" +
-				"led over one by one, and back. [migration] must stand in the configuration of every coordinator.",
+			Short: "Replicate from the old MUPDATE master, which stays authoritative",
+			Long: "Imports the old master's map, then every change. Writes that backends send to this cluster are\n" +
+				"forwarded to the old master, so you can switch backends one by one, in either direction. Every\n" +
+				"coordinator needs a [migration] section in its configuration.",
+			Example: "  murderctl migrate follow\n" +
+				"  murderctl migrate follow --yes",
 		}),
 		newMigrateStep(c, admin.MigrateTakeover, &cobra.Command{
-			Short: "Let this cluster decide, and keep the old master current",
-			Long:  "Writes wait for less than a second. The old master hears of every change, so that \"rollback\" works at any time.",
+			Short: "Make this cluster authoritative, and keep the old master up to date",
+			Long: "Writes pause for less than a second. The old master receives every change, so \"migrate rollback\"\n" +
+				"works at any time.",
+			Example: "  murderctl migrate takeover\n" +
+				"  murderctl migrate takeover --yes",
 		}),
 		newMigrateStep(c, admin.MigrateRollback, &cobra.Command{
-			Short: "Let the old master decide again",
-			Long:  "First it is told what it has missed. Backends may stay where they are.",
+			Short: "Make the old master authoritative again",
+			Long:  "The old master first receives the changes that it has missed. The backends need no reconfiguration.",
+			Example: "  murderctl migrate rollback\n" +
+				"  murderctl migrate rollback --yes",
 		}),
 		newMigrateStep(c, admin.MigrateFinalize, &cobra.Command{
-			Short: "End the migration: the old master is not asked any more",
-			Long:  "There is no way back after it.",
+			Short: "Finish the migration and stop updating the old master",
+			Long:  "After this, a rollback is no longer possible.",
+			Example: "  murderctl migrate finalize\n" +
+				"  murderctl migrate finalize --yes",
 		}),
 		newMigrateStep(c, admin.MigrateAbort, &cobra.Command{
-			Short: "Stop following; nothing remains but the copy of the map",
+			Short: "Cancel the migration and stop following the old master",
+			Long:  "Switch all backends back to the old master first. This cluster keeps the map that it has imported.",
+			Example: "  murderctl migrate abort\n" +
+				"  murderctl migrate abort --yes",
 		}),
 	)
-	cmd.Long = "The old MUPDATE master first decides and is followed (follow), then is kept current while this cluster decides\n" +
-		"(takeover), then is not needed any more (finalize). Until then one command goes back. Commands that change something\n" +
-		"show it first, and do it with --yes. Exit 0: good; 1: something stands against it; 2: nobody could be asked."
+	cmd.Long = "A migration has three steps. After \"follow\", this cluster replicates from the old MUPDATE master.\n" +
+		"After \"takeover\", this cluster is authoritative and keeps the old master up to date. After\n" +
+		"\"finalize\", the old master is no longer needed. Until then, one command rolls back.\n\n" +
+		"Commands that change something show a plan, and apply it with --yes. They exit with 0 on success, 1\n" +
+		"if something blocks the step, and 2 if no node responded."
 	return cmd
 }
 
@@ -53,13 +68,13 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 	backup := new(string)
 	switch do {
 	case admin.MigrateFollow:
-		f.BoolVar(&req.AllowShrink, "allow-shrink", false, "take the old master's map over although most of what is here is missing there")
+		f.BoolVar(&req.AllowShrink, "allow-shrink", false, "import the old master's map even if it lacks most of the records here")
 	case admin.MigrateTakeover:
-		f.BoolVar(&req.OldIsGone, "old-is-gone", false, "the old master is dead for good: go on from what it has told last")
-		f.StringVar(backup, "backup", "before-takeover-{index}.snapshot", "`file` for a backup that is made first; \"\" for none")
+		f.BoolVar(&req.OldIsGone, "old-is-gone", false, "the old master is permanently down: continue from the last state received")
+		f.StringVar(backup, "backup", "before-takeover-{index}.snapshot", "`file` for the backup that is saved first; \"\" for none")
 	case admin.MigrateRollback:
-		f.BoolVar(&req.AcceptOld, "accept-old", false, "take the old master's map as it is, after it has worked without this cluster")
-		f.BoolVar(&req.AllowShrink, "allow-shrink", false, "with --accept-old: although most of what is here is missing there")
+		f.BoolVar(&req.AcceptOld, "accept-old", false, "accept the old master's map as it is, after it has run without this cluster")
+		f.BoolVar(&req.AllowShrink, "allow-shrink", false, "with --accept-old: even if it lacks most of the records here")
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		begun := false

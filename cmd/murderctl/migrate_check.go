@@ -17,17 +17,19 @@ import (
 
 func newMigrateCheck(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "check", Short: "See what stands against the next step", Args: cobra.NoArgs,
-		Long: "--exec asks each backend, too: the command gets a small shell script on standard input, which reads a few options of\n" +
-			"imapd.conf and runs \"ctl_mboxlist -mw\", which changes nothing. {server} is replaced. IMAPD_CONF names another file than\n" +
-			"/etc/imapd.conf. --full compares both maps record by record; the old master's writers wait while it lists its own.",
-		Example: "  murderctl migrate check --exec 'ssh root@{server} sh'\n  murderctl migrate check --full --yes",
+		Use: "check", Short: "Check what blocks the next step of the migration", Args: cobra.NoArgs,
+		Long: "--exec also checks each backend. The command receives a small shell script on standard input, which\n" +
+			"reads a few options from imapd.conf and runs the read-only \"ctl_mboxlist -mw\". {server} is replaced\n" +
+			"by the name of the backend. Set IMAPD_CONF if the file is not /etc/imapd.conf.\n\n" +
+			"--full compares both maps record by record. Writes at the old master pause while it lists its map.",
+		Example: "  murderctl migrate check --exec 'ssh root@{server} sh'\n" +
+			"  murderctl migrate check --full --yes",
 	}
 	f := cmd.Flags()
 	line := f.String("exec", "", "`command` that runs a shell on a backend")
 	full := f.Bool("full", false, "compare both maps")
-	yes := f.Bool("yes", false, "with --full: do it, although the old master's writers wait")
-	limit := f.Duration("server-timeout", 10*time.Minute, "give up when a backend takes longer")
+	yes := f.Bool("yes", false, "with --full: accept that writes at the old master pause")
+	limit := f.Duration("server-timeout", 10*time.Minute, "timeout for each backend")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		found := []admin.Obstacle{}
 		var backends []string

@@ -15,9 +15,11 @@ import (
 
 func newMigrateRedirect(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "redirect", Short: "Print the packet rules that lead backends here, and back; run none", Args: cobra.NoArgs,
-		Long: "For sites where mupdate_server is an address, or a name that cannot be changed: new connections to the old master's\n" +
-			"host go to the coordinators, those that are open stay where they are.",
+		Use: "redirect", Short: "Print firewall rules that redirect backends to this cluster", Args: cobra.NoArgs,
+		Long: "Use this if mupdate_server is an IP address, or a name that you cannot change. The rules send new\n" +
+			"connections from the old master's host to the coordinators, and leave open connections alone. The\n" +
+			"command only prints the rules, and how to undo them.",
+		Example: "  murderctl migrate redirect",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.unasked(c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				m, err := client.Migration(ctx)

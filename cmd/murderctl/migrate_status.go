@@ -17,13 +17,15 @@ import (
 
 func newMigrateStatus(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show who decides, how late changes come, and where each backend writes to", Args: cobra.NoArgs,
-		Long: "THROUGH US are a backend's writes that came through this cluster, DIRECT those that it sent to the old master itself,\n" +
-			"REFUSED those that the old master took and this cluster would not have, SIGN-ON how it has signed on here.\n" +
-			"--watch goes on until Ctrl-C.",
+		Use: "status", Short: "Show the migration phase, the replication lag and where each backend writes", Args: cobra.NoArgs,
+		Long: "THROUGH US counts the writes that a backend sent through this cluster, and DIRECT those that it sent\n" +
+			"to the old master. REFUSED counts writes that the old master accepted but this cluster would have\n" +
+			"refused. SIGN-ON is the authentication mechanism that the backend used here.",
+		Example: "  murderctl migrate status\n" +
+			"  murderctl migrate status --watch",
 	}
-	watch := cmd.Flags().Bool("watch", false, "show it again and again")
-	every := cmd.Flags().Duration("every", 2*time.Second, "with --watch: how often")
+	watch := cmd.Flags().Bool("watch", false, "refresh until Ctrl-C")
+	every := cmd.Flags().Duration("every", 2*time.Second, "refresh interval for --watch")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		show := func(ctx context.Context, client *admin.Client) error {
 			s, err := client.Migration(ctx)

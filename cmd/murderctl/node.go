@@ -12,15 +12,17 @@ import (
 )
 
 func newNode(c *ctl) *cobra.Command {
-	return group("node", "Look at one node, take it out of service", newNodeStatus(c), newDrain(c), newUndrain(c), newLeave(c), newNodeLog(c), newFreeBallast())
+	return group("node", "Inspect, drain or remove one node", newNodeStatus(c), newDrain(c), newUndrain(c), newLeave(c), newNodeLog(c), newFreeBallast())
 }
 
 // newFreeBallast works without a node: it is for one that cannot start.
 func newFreeBallast() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "free-ballast", Short: "Make room on a full disk, so that a coordinator can start", Args: cobra.NoArgs,
-		Long: "A coordinator keeps a file in its data directory that holds nothing. Removing it gives room to start,\n" +
-			"and time to make more. It comes back when the node starts with room to spare.",
+		Use: "free-ballast", Short: "Free reserved disk space so that a coordinator can start", Args: cobra.NoArgs,
+		Long: "A coordinator reserves space with a ballast file in its data directory. If the disk is full,\n" +
+			"deleting that file lets the node start and gives you time to free more space. The node recreates the\n" +
+			"file when it starts with enough space.",
+		Example: "  murderctl node free-ballast --data-dir /var/lib/murder",
 	}
 	dir := dataDirFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -39,7 +41,10 @@ func dataDirFlag(cmd *cobra.Command) *string {
 
 func newNodeStatus(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "status [NODE]", Short: "Show everything about a node, by default the one that is asked", Args: cobra.MaximumNArgs(1),
+		Use: "status [NODE]", Short: "Show the details of one node", Args: cobra.MaximumNArgs(1),
+		Long: "NODE defaults to the connected node.",
+		Example: "  murderctl node status\n" +
+			"  murderctl node status c2",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				s, err := client.Status(ctx)

@@ -14,19 +14,19 @@ import (
 
 // What can be done with the log of a coordinator that is stopped.
 func newNodeLog(c *ctl) *cobra.Command {
-	return group("log", "Look into the log of a coordinator that is stopped", newLogShow(c), newLogVerify(c), newLogCompact(c))
+	return group("log", "Inspect and compact the Raft log of a stopped coordinator", newLogShow(c), newLogVerify(c), newLogCompact(c))
 }
 
 func newLogShow(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "show", Short: "Print entries of the log", Args: cobra.NoArgs,
-		Long: "Works on the data directory; murderd must not be running on it. Secrets are left out. With -o json there is\n" +
-			"one object a line.",
+		Use: "show", Short: "Print entries of the Raft log", Args: cobra.NoArgs,
+		Long: "Reads the data directory, so murderd must be stopped. Secrets are omitted. -o json prints one object\n" +
+			"per line.",
 		Example: "  murderctl node log show --from 123456 --limit 20",
 	}
 	dir := dataDirFlag(cmd)
-	from := cmd.Flags().Uint64("from", 0, "begin at this `index`; default: the last entries")
-	limit := cmd.Flags().Int("limit", 100, "at most so many `entries`; 0 for all")
+	from := cmd.Flags().Uint64("from", 0, "start at this `index`; default: the last entries")
+	limit := cmd.Flags().Int("limit", 100, "maximum number of `entries`; 0 for all")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		f, err := logfile.Open(*dir)
 		if err != nil {
@@ -82,9 +82,10 @@ func gist(e logfile.Entry) string {
 
 func newLogVerify(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "verify", Short: "Read the whole log and check it", Args: cobra.NoArgs,
-		Long: "Works on the data directory; murderd must not be running on it. Exit 1 if anything is damaged. murderd does\n" +
-			"the same when it starts.",
+		Use: "verify", Short: "Check the Raft log for corruption", Args: cobra.NoArgs,
+		Long: "Reads the data directory, so murderd must be stopped. Exits with 1 if an entry is corrupt. murderd\n" +
+			"runs the same check when it starts.",
+		Example: "  murderctl node log verify",
 	}
 	dir := dataDirFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -120,10 +121,10 @@ func newLogVerify(c *ctl) *cobra.Command {
 
 func newLogCompact(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "compact", Short: "Give back the room that the log's file does not need any more", Args: cobra.NoArgs,
-		Long: "Works on the data directory; murderd must not be running on it. The file never shrinks by itself. It is\n" +
-			"written anew, so that there must be room for what it holds, and takes the place of the old one when it is\n" +
-			"whole.",
+		Use: "compact", Short: "Shrink the Raft log file", Args: cobra.NoArgs,
+		Long: "The file never shrinks automatically. This command writes a compact copy and then replaces the old\n" +
+			"file, so it needs free disk space for the live entries. murderd must be stopped.",
+		Example: "  murderctl node log compact",
 	}
 	dir := dataDirFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -14,20 +14,24 @@ import (
 func newMailboxRelease(c *ctl) *cobra.Command {
 	req := admin.RepairRequest{Do: admin.DoRelease}
 	cmd := &cobra.Command{
-		Use: "release NAME", Short: "End the reservation of a name", Args: cobra.ExactArgs(1),
-		Long: "A name that was being created becomes free. One that was being moved goes back to the server it\n" +
-			"came from, which needs --force: see mailbox resolve for the other direction.",
+		Use: "release NAME", Short: "Release a reserved mailbox name", Args: cobra.ExactArgs(1),
+		Long: "A name that was being created becomes free. With --force, a mailbox that was being moved returns to\n" +
+			"its source. To complete the move instead, use \"mailbox resolve\".",
+		Example: "  murderctl mailbox release user.jane.Drafts\n" +
+			"  murderctl mailbox release user.jane.Drafts --yes",
 	}
-	cmd.Flags().BoolVar(&req.Force, "force", false, "also when the mailbox is being moved")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "even if the mailbox is being moved")
 	c.repairs(cmd, func() admin.RepairRequest { return req })
 	return cmd
 }
 
 func newMailboxRestore(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore NAME", Short: "Bring back the record of a deleted mailbox", Args: cobra.ExactArgs(1),
-		Long: "Records of the last week are remembered. The mailbox must still be on its server, as after a\n" +
-			"rename that was cut off in the middle.",
+		Use: "restore NAME", Short: "Restore the record of a deleted mailbox", Args: cobra.ExactArgs(1),
+		Long: "Deleted records are kept for a week. The mailbox must still exist on its backend, as it does after\n" +
+			"an interrupted rename.",
+		Example: "  murderctl mailbox restore user.jane.Archive\n" +
+			"  murderctl mailbox restore user.jane.Archive --yes",
 	}
 	c.repairs(cmd, func() admin.RepairRequest { return admin.RepairRequest{Do: admin.DoRestore} })
 	return cmd
@@ -35,9 +39,11 @@ func newMailboxRestore(c *ctl) *cobra.Command {
 
 func newMailboxRemove(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "Take a record out of the map, if it has not changed since it was shown", Args: cobra.ExactArgs(1),
-		Long: "For records whose mailbox is gone. The server is not asked: if it still has the mailbox, its next\n" +
-			"ctl_mboxlist -m brings the record back.",
+		Use: "remove NAME", Short: "Remove a record from the map", Args: cobra.ExactArgs(1),
+		Long: "Use this for a record whose mailbox no longer exists. The backend is not contacted. If it still has\n" +
+			"the mailbox, its next \"ctl_mboxlist -m\" adds the record again.",
+		Example: "  murderctl mailbox remove user.jane.Old\n" +
+			"  murderctl mailbox remove user.jane.Old --yes",
 	}
 	c.repairs(cmd, func() admin.RepairRequest { return admin.RepairRequest{Do: admin.DoRemove} })
 	return cmd

@@ -17,17 +17,20 @@ func newMailboxResolve(c *ctl) *cobra.Command {
 	var deleted bool
 	var against string
 	cmd := &cobra.Command{
-		Use: "resolve {NAME | --against OTHER} --holder SERVER", Short: "Decide who has a mailbox that two servers claim, or that got stuck in a move", Args: cobra.MaximumNArgs(1),
-		Long: "SERVER keeps or gets the record, and the claims of others are cleared. Only the map changes, but\n" +
-			"mail in the other copies is then out of reach, so check first which copy has the mail.\n" +
-			"--against decides for all names that SERVER and OTHER both claim, as when a backend has got another\n" +
-			"servername.\n" +
-			"--deleted says instead that a name in the list of cut renames was meant to be deleted.",
+		Use: "resolve {NAME | --against OTHER} --holder SERVER", Short: "Resolve a conflict between backends, or a stuck move", Args: cobra.MaximumNArgs(1),
+		Long: "SERVER keeps or gets the record, and the claims of other backends are cleared. Only the map changes,\n" +
+			"but mail in the other copies is then out of reach, so check first which copy has the mail.\n\n" +
+			"--against resolves every name that both SERVER and OTHER claim, for example after a backend got a\n" +
+			"new servername. --deleted confirms that a name listed as an interrupted rename was deleted on\n" +
+			"purpose. Run this on a coordinator.",
+		Example: "  murderctl mailbox resolve user.jane --holder be2.example.org\n" +
+			"  murderctl mailbox resolve --against old.example.org --holder new.example.org --yes\n" +
+			"  murderctl mailbox resolve user.jane.Old --deleted --yes",
 	}
-	cmd.Flags().StringVar(&req.Holder, "holder", "", "`server` that shall have it")
-	cmd.Flags().StringVar(&against, "against", "", "every name that this `server` claims too")
-	cmd.Flags().BoolVar(&deleted, "deleted", false, "it was deleted on purpose: list it no longer")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "also where it looks wrong")
+	cmd.Flags().StringVar(&req.Holder, "holder", "", "`server` that gets the mailbox")
+	cmd.Flags().StringVar(&against, "against", "", "resolve every conflict with this `server`")
+	cmd.Flags().BoolVar(&deleted, "deleted", false, "the mailbox was deleted on purpose: stop reporting it")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "even if SERVER holds no mailboxes, or has already dropped its copy")
 	cmd.MarkFlagsOneRequired("holder", "deleted")
 	cmd.MarkFlagsMutuallyExclusive("holder", "deleted")
 	cmd.MarkFlagsMutuallyExclusive("against", "deleted")

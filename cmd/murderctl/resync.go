@@ -30,17 +30,19 @@ const wherever = `ssh {server} "su cyrus -s /bin/sh -c 'PATH=/usr/sbin:/usr/lib/
 
 func newResync(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "resync {--all | SERVER...}", Short: "Let backends tell again what mailboxes they hold",
-		Long: "Runs ctl_mboxlist -m on them, one after the other, with a command of yours: the map is made of what they say.\n" +
-			"A backend that is told that another one holds a mailbox removes its own copy, so that conflicts are to be\n" +
-			"decided first (murderctl doctor). What fails is reported in the end; the others go on.",
+		Use: "resync {--all | SERVER...}", Short: "Make backends report their mailboxes again",
+		Long: "Runs \"ctl_mboxlist -m\" on each backend in turn, which updates the map from that backend's mailbox\n" +
+			"list. If two backends claim a name, both keep their copy and \"murderctl doctor\" reports the\n" +
+			"conflict. A failure on one backend does not stop the others.\n\n" +
+			"Unless you set --exec, the command logs in with ssh and looks for ctl_mboxlist in /usr/sbin,\n" +
+			"/usr/lib/cyrus/bin, /usr/lib/cyrus-imapd, /usr/libexec/cyrus-imapd, /usr/cyrus/bin and /bin.",
 		Example: "  murderctl resync --all\n" +
-			"  murderctl resync be1.example.org --exec 'ssh root@{server} /usr/lib/cyrus/bin/ctl_mboxlist -m' --yes",
+			"  murderctl resync be1.example.org --exec 'ssh cyrus@{server} /usr/lib/cyrus/bin/ctl_mboxlist -m' --yes",
 	}
 	f := cmd.Flags()
-	all := f.Bool("all", false, "every backend that the map or a frontend knows")
-	line := f.String("exec", defaultResync, "`command` for the shell that does it; {server} is replaced")
-	limit := f.Duration("server-timeout", time.Hour, "give up when a backend takes longer")
+	all := f.Bool("all", false, "all backends known to the map or a frontend")
+	line := f.String("exec", defaultResync, "shell `command` to run for each backend; {server} is replaced by its name")
+	limit := f.Duration("server-timeout", time.Hour, "timeout for each backend")
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *all == (len(args) > 0) {

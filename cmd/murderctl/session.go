@@ -14,14 +14,16 @@ import (
 )
 
 func newSession(c *ctl) *cobra.Command {
-	return group("session", "See and end the sessions of mail clients", newSessionList(c), newSessionKick(c))
+	return group("session", "List and disconnect client sessions", newSessionList(c), newSessionKick(c))
 }
 
 func newSessionList(c *ctl) *cobra.Command {
 	var user string
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the clients of all frontends", Args: cobra.NoArgs,
-		Long: "A coordinator asks all nodes; a frontend knows its own clients only.",
+		Use: "list", Short: "List the client sessions of all frontends", Args: cobra.NoArgs,
+		Long: "A coordinator queries all nodes; a frontend lists only its own sessions. Each node lists at most\n" +
+			"10,000, and the command warns if one reaches that limit.",
+		Example: "  murderctl session list --user jane",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				a, err := client.Sessions(ctx, user)
@@ -41,7 +43,7 @@ func newSessionList(c *ctl) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&user, "user", "", "only those of this `user`")
+	cmd.Flags().StringVar(&user, "user", "", "only the sessions of this `user`")
 	return cmd
 }
 
@@ -64,7 +66,9 @@ func joinLines(lines ...string) string {
 func newSessionKick(c *ctl) *cobra.Command {
 	var reason string
 	cmd := &cobra.Command{
-		Use: "kick ID", Short: "End a session; clients usually come back", Args: cobra.ExactArgs(1),
+		Use: "kick ID", Short: "Disconnect a client session", Args: cobra.ExactArgs(1),
+		Long:    "ID is from \"session list\". Most clients reconnect automatically.",
+		Example: "  murderctl session kick 5KQ2M7XA --reason 'password changed'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				a, err := client.Kick(ctx, args[0], reason)
@@ -76,17 +80,18 @@ func newSessionKick(c *ctl) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&reason, "reason", "", "`text` for the client")
+	cmd.Flags().StringVar(&reason, "reason", "", "`text` to send to the client")
 	return cmd
 }
 
 func newBackend(c *ctl) *cobra.Command {
-	return group("backend", "See the servers that hold the mail", newBackendList(c), newBackendStatus(c))
+	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c))
 }
 
 func newBackendList(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the servers of the map: how much they hold, and whether the frontends reach them", Args: cobra.NoArgs,
+		Use: "list", Short: "List the backends with their mailbox counts and reachability", Args: cobra.NoArgs,
+		Example: "  murderctl backend list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				a, err := client.Backends(ctx)
@@ -120,7 +125,9 @@ func newBackendList(c *ctl) *cobra.Command {
 
 func newBackendStatus(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "status [SERVER]", Short: "Show how each frontend reaches the servers, and what went wrong last", Args: cobra.MaximumNArgs(1),
+		Use: "status [SERVER]", Short: "Show each frontend's connections to the backends, and the last errors", Args: cobra.MaximumNArgs(1),
+		Example: "  murderctl backend status\n" +
+			"  murderctl backend status be1.example.org",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				a, err := client.Backends(ctx)
@@ -159,11 +166,12 @@ func newBackendStatus(c *ctl) *cobra.Command {
 }
 
 func newMUPDATE(c *ctl) *cobra.Command {
-	return group("mupdate", "Look after this node's MUPDATE server", &cobra.Command{
-		Use: "allow-shrink", Short: "Let the next dump for Cyrus frontends be much smaller than the one before", Args: cobra.NoArgs,
-		Long: "A dump that has lost more than half of its records is held back, because Cyrus frontends would forget\n" +
-			"them. After a wanted change, such as the removal of a server, say so on each node that Cyrus\n" +
-			"frontends follow.",
+	return group("mupdate", "Manage this node's MUPDATE server", &cobra.Command{
+		Use: "allow-shrink", Short: "Allow the next dump for Cyrus frontends to be much smaller", Args: cobra.NoArgs,
+		Long: "A node withholds a dump that has lost more than half of its records, because Cyrus frontends would\n" +
+			"delete them. If the change was intended, such as the removal of a backend, run this on each node\n" +
+			"that Cyrus frontends connect to.",
+		Example: "  murderctl mupdate allow-shrink",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				if err := client.AllowShrink(ctx); err != nil {

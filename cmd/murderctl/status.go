@@ -18,11 +18,13 @@ import (
 
 func newStatus(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show all nodes: who leads, who lags, who is away", Args: cobra.NoArgs,
-		Long: "-o wide has more columns. --watch goes on until Ctrl-C; with -o json it prints one object a line.",
+		Use: "status", Short: "Show the leader and the state and lag of every node", Args: cobra.NoArgs,
+		Long: "-o wide shows more columns. With --watch, -o json prints one object per line.",
+		Example: "  murderctl cluster status\n" +
+			"  murderctl cluster status -o wide --watch",
 	}
-	watch := cmd.Flags().Bool("watch", false, "show it again and again")
-	every := cmd.Flags().Duration("every", 2*time.Second, "with --watch: how often")
+	watch := cmd.Flags().Bool("watch", false, "refresh until Ctrl-C")
+	every := cmd.Flags().Duration("every", 2*time.Second, "refresh interval for --watch")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		show := func(ctx context.Context, client *admin.Client) error {
 			s, err := client.Status(ctx)

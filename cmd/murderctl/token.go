@@ -12,13 +12,14 @@ import (
 )
 
 func newToken(c *ctl) *cobra.Command {
-	return group("token", "Tokens with which nodes join", newTokenCreate(c), newTokenList(c), newTokenRevoke(c))
+	return group("token", "Manage join tokens", newTokenCreate(c), newTokenList(c), newTokenRevoke(c))
 }
 
 func newTokenCreate(c *ctl) *cobra.Command {
 	var req admin.TokenRequest
 	cmd := &cobra.Command{
-		Use: "create", Short: "Make a join token: one line, a secret", Args: cobra.NoArgs,
+		Use: "create", Short: "Create a join token", Args: cobra.NoArgs,
+		Long:    "The token is one line, and is a secret. Run this on a coordinator.",
 		Example: "  murderctl cluster token create --role frontend --uses 4 --lifetime 24h",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
@@ -35,16 +36,17 @@ func newTokenCreate(c *ctl) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&req.Role, "role", "", "`role` of the node that joins: coordinator, frontend or agent")
-	cmd.Flags().IntVar(&req.Uses, "uses", 1, "how many nodes may use it")
-	cmd.Flags().DurationVar(&req.Lifetime, "lifetime", time.Hour, "how long it is good")
+	cmd.Flags().StringVar(&req.Role, "role", "", "`role` of the joining node: coordinator, frontend or agent")
+	cmd.Flags().IntVar(&req.Uses, "uses", 1, "number of nodes that can join with it")
+	cmd.Flags().DurationVar(&req.Lifetime, "lifetime", time.Hour, "time until the token expires")
 	cmd.MarkFlagRequired("role")
 	return cmd
 }
 
 func newTokenList(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the tokens that are still good", Args: cobra.NoArgs,
+		Use: "list", Short: "List the valid join tokens", Args: cobra.NoArgs,
+		Example: "  murderctl cluster token list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				tokens, err := client.Tokens(ctx)
@@ -63,7 +65,10 @@ func newTokenList(c *ctl) *cobra.Command {
 
 func newTokenRevoke(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke ID", Short: "Make a token useless", Args: cobra.ExactArgs(1),
+		Use: "revoke ID", Short: "Revoke a join token", Args: cobra.ExactArgs(1),
+		Long: "ID is from \"cluster token list\". Nodes that joined with the token stay members. Run this on a\n" +
+			"coordinator.",
+		Example: "  murderctl cluster token revoke 3f9a1c2e",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				if err := client.RevokeToken(ctx, args[0]); err != nil {

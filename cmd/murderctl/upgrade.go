@@ -37,24 +37,25 @@ type upgrade struct {
 func newUpgrade(c *ctl) *cobra.Command {
 	u := &upgrade{ctl: c}
 	cmd := &cobra.Command{
-		Use: "upgrade", Short: "Upgrade all nodes, one after the other, without a pause in service", Args: cobra.NoArgs,
-		Long: "Learners first, a fifth at a time, then the voters one by one, the leader last. Before each step every\n" +
-			"node must answer, have caught up and hold the same copy, and the cluster must be able to do without the\n" +
-			"node. Then the node is drained and restarted with the new program: by --exec, or by you, while this\n" +
-			"command waits. It goes on when the node runs the new version, has caught up and has stayed so.\n\n" +
-			"The first failure stops it. Give the command again and it goes on where it stopped: nodes that run the\n" +
-			"new version already are left out. Until the end is declared (--finalize, murderctl cluster finalize, or\n" +
-			"cluster.auto_finalize) every node can go back.",
+		Use: "upgrade", Short: "Run a rolling upgrade of all nodes", Args: cobra.NoArgs,
+		Long: "Upgrades the learners first, a fifth at a time, then the voters one by one, and the leader last.\n" +
+			"Before each step, every node must respond, be caught up and have the same map, and the cluster must\n" +
+			"keep its quorum without the node. The node is then drained and restarted with the new version,\n" +
+			"either by --exec or by you while the command waits. The upgrade continues once the node has been\n" +
+			"healthy for --stable.\n\n" +
+			"The first failure stops the upgrade. Repeat the command to resume: it skips nodes that already run\n" +
+			"the new version. Nodes can be downgraded until the cluster version is raised (--finalize, \"cluster\n" +
+			"finalize\" or cluster.auto_finalize).",
 		Example: "  murderctl cluster upgrade --plan\n" +
 			"  murderctl cluster upgrade --exec 'ssh {host} \"apt-get install -y murder && systemctl restart murderd\"' --finalize",
 	}
 	f := cmd.Flags()
-	f.StringVar(&u.to, "to", version, "`version` that murderd is to have in the end; default: that of this program")
-	f.StringVar(&u.exec, "exec", "", "`command` for the shell that restarts a node with the new program; {node} and {host} are replaced")
-	f.DurationVar(&u.stable, "stable", 10*time.Second, "how long a restarted node must be well before the next")
-	f.DurationVar(&u.nodeLimit, "node-timeout", 10*time.Minute, "give up when a node takes longer")
-	planOnly := f.Bool("plan", false, "only show the order, and what is in the way of the first step")
-	finalize := f.Bool("finalize", false, "raise the cluster version in the end, after which no node can go back")
+	f.StringVar(&u.to, "to", version, "target `version` of murderd; by default the version of murderctl")
+	f.StringVar(&u.exec, "exec", "", "shell `command` that restarts a node with the new version; {node} and {host} are replaced")
+	f.DurationVar(&u.stable, "stable", 10*time.Second, "how long a restarted node must stay healthy before the next step")
+	f.DurationVar(&u.nodeLimit, "node-timeout", 10*time.Minute, "timeout for each node")
+	planOnly := f.Bool("plan", false, "only show the order, and what blocks the first step")
+	finalize := f.Bool("finalize", false, "raise the cluster version afterwards, which prevents a downgrade")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		u.cmd = cmd
 		if u.client, err = admin.NewClient(c.addr, nil); err != nil {

@@ -19,7 +19,8 @@ const pollInterval = 200 * time.Millisecond
 func newWait(c *ctl) *cobra.Command {
 	var conditions []string
 	cmd := &cobra.Command{
-		Use: "wait", Short: "Wait until a node is as far as a script needs it", Args: cobra.NoArgs,
+		Use: "wait", Short: "Wait until the given conditions are met", Args: cobra.NoArgs,
+		Long:    "Exits with 1 if they are not met within --timeout.",
 		Example: "  murderctl wait --for leader,ready --timeout 1m",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, name := range conditions {
@@ -30,7 +31,7 @@ func newWait(c *ctl) *cobra.Command {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error { return await(ctx, client, conditions) })
 		},
 	}
-	cmd.Flags().StringSliceVar(&conditions, "for", []string{"leader", "ready"}, "`conditions`: member (of a cluster), leader (is known), ready (its copy is complete, and it serves), voter (it votes, if it is to), voters (all answer), version=VERSION (every node runs that program)")
+	cmd.Flags().StringSliceVar(&conditions, "for", []string{"leader", "ready"}, "`conditions`: member (the node has joined), leader (a leader is known), ready (the node is caught up and serving), voter (it votes, if it is due to), voters (all respond), version=VERSION (every node runs it)")
 	return cmd
 }
 

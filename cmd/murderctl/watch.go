@@ -20,9 +20,10 @@ func newWatch(c *ctl) *cobra.Command {
 	var q admin.WatchQuery
 	cmd := &cobra.Command{
 		Use: "watch [PATTERN]", Short: "Print changes of the map as they happen", Args: cobra.MaximumNArgs(1),
-		Long: "PATTERN is as in IMAP LIST. A line \"resync\" says that changes were missed, because --from is too\n" +
-			"long ago or this program too slow: list the mailboxes again. Ends with Ctrl-C.",
-		Example: "  murderctl watch 'user.jane*'\n  murderctl watch -o json --from 123456",
+		Long: "PATTERN is as in IMAP LIST. A \"resync\" line means that changes were missed, because --from is too\n" +
+			"old or the output was read too slowly; list the mailboxes again. Press Ctrl-C to stop.",
+		Example: "  murderctl watch 'user.jane*'\n" +
+			"  murderctl watch -o json --from 123456",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q.Pattern = strings.Join(args, "")
 			enc := json.NewEncoder(cmd.OutOrStdout())
@@ -44,7 +45,7 @@ func newWatch(c *ctl) *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().Uint64Var(&q.From, "from", 0, "changes after this log `index`, as far as they are kept")
+	cmd.Flags().Uint64Var(&q.From, "from", 0, "start after this log `index`, if those changes are still kept")
 	return cmd
 }
 

@@ -11,27 +11,31 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/internal/auth"
+	"murder/internal/clidoc"
 	"murder/internal/config"
 	"murder/internal/textfile"
 	"murder/internal/tlsconf"
 )
 
 func newConfig() *cobra.Command {
-	cmd := &cobra.Command{Use: "config", Short: "Check, show and explain the configuration"}
+	cmd := &cobra.Command{Use: "config", Short: "Check, print and generate the configuration"}
 	cmd.AddCommand(newConfigCheck(), newConfigDump(), newConfigExample(), newConfigImport(), newConfigReference())
+	cmd.Example = clidoc.FirstExamples(cmd.Commands())
 	return cmd
 }
 
 func newConfigCheck() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "check", Short: "Say everything that is wrong with the file", Args: cobra.NoArgs,
-		Long: "Run as root, it judges what can be read and written as the user that murderd runs as: the one whom its\n" +
-			"systemd unit names, or --user.",
+		Use: "check", Short: "Report every error in the configuration file", Args: cobra.NoArgs,
+		Long: "When run as root, it checks file permissions for the user that murderd runs as: the one in its\n" +
+			"systemd unit, or --user.",
+		Example: "  murderd config check\n" +
+			"  murderd config check --config new.toml --ask",
 	}
 	file := configFlag(cmd)
-	ask := cmd.Flags().Bool("ask", false, "also ask each directory, database and issuer that knows users")
-	other := cmd.Flags().String("for", "", "`version` of murderd to which this node may go back: name what it does not know")
-	as := cmd.Flags().String("user", "", "`user` that murderd runs as; default: that of "+unitName)
+	ask := cmd.Flags().Bool("ask", false, "also query each LDAP directory, SQL database and OIDC issuer")
+	other := cmd.Flags().String("for", "", "report the keys that this older `version` does not support, before a downgrade")
+	as := cmd.Flags().String("user", "", "`user` that murderd runs as; by default the one in "+unitName)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		note, err := judgeAs(*as)
 		if err != nil {
@@ -145,9 +149,12 @@ func secretNotes(c *config.Config) (notes []error) {
 }
 
 func newConfigDump() *cobra.Command {
-	cmd := &cobra.Command{Use: "dump", Short: "Write the configuration in effect, without secrets", Args: cobra.NoArgs}
+	cmd := &cobra.Command{
+		Use: "dump", Short: "Print the effective configuration, without secrets", Args: cobra.NoArgs,
+		Example: "  murderd config dump --changed",
+	}
 	file := configFlag(cmd)
-	changed := cmd.Flags().Bool("changed", false, "only what differs from the defaults")
+	changed := cmd.Flags().Bool("changed", false, "only keys that differ from their defaults")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c, err := load(*file)
 		if err != nil {
@@ -159,7 +166,10 @@ func newConfigDump() *cobra.Command {
 }
 
 func newConfigExample() *cobra.Command {
-	cmd := &cobra.Command{Use: "example", Short: "Write a file with every key, its meaning and its default", Args: cobra.NoArgs}
+	cmd := &cobra.Command{
+		Use: "example", Short: "Print a sample configuration with every key and its default", Args: cobra.NoArgs,
+		Example: "  murderd config example --role frontend >murderd.toml",
+	}
 	role := cmd.Flags().String("role", config.Coordinator, "coordinator, frontend, both or agent")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch *role {

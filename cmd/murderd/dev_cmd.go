@@ -15,26 +15,28 @@ const devPassword = "labpass"
 func newDev() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dev --dir DIR",
-		Short: "Run a whole cluster on this machine",
-		Long: "Run coordinators, frontends and small demo backends, each as a process of its own with its\n" +
-			"configuration, data and log below DIR. DIR/env has the addresses, for scripts. Passwords may\n" +
-			"cross the loopback in clear; nothing of this is meant for others to reach.",
+		Short: "Run a demo cluster on this machine",
+		Long: "Runs coordinators, frontends and small demo backends as separate processes, with their\n" +
+			"configuration, data and logs under DIR. DIR/env lists the addresses for scripts. Passwords cross the\n" +
+			"loopback interface in plain text, so use this only for testing.",
+		Example: "  murderd dev --dir /tmp/murder --tour\n" +
+			"  murderd dev --dir /tmp/murder --frontends 2 --backend be1.example.org=127.0.0.1,imap=1143",
 		Args: cobra.NoArgs,
 	}
 	o := dev.Options{Version: version}
 	f := cmd.Flags()
 	f.StringVar(&o.Dir, "dir", "", "directory for configurations, data and logs")
-	f.IntVar(&o.Coordinators, "coordinators", 3, "how many coordinators")
-	f.IntVar(&o.Frontends, "frontends", 1, "how many frontends")
-	f.IntVar(&o.DemoBackends, "demo-backends", 2, "how many embedded backends; 0 with --backend")
+	f.IntVar(&o.Coordinators, "coordinators", 3, "number of coordinators")
+	f.IntVar(&o.Frontends, "frontends", 1, "number of frontends")
+	f.IntVar(&o.DemoBackends, "demo-backends", 2, "number of embedded backends; 0 with --backend")
 	f.StringVar(&o.Net, "net", "127.91.1", "first three `parts` of every address")
-	f.BoolVar(&o.Tour, "tour", false, "play the guided tour, then stay")
-	f.BoolVar(&o.Once, "once", false, "leave after the tour; exit 0 only if every step was as promised")
-	proxy := f.String("proxy", "murder:"+devPassword, "identity towards backends, `NAME:PASSWORD`")
+	f.BoolVar(&o.Tour, "tour", false, "run the guided tour, then keep running")
+	f.BoolVar(&o.Once, "once", false, "exit after the tour, with 0 only if every step succeeded")
+	proxy := f.String("proxy", "murder:"+devPassword, "credentials for the backends, `NAME:PASSWORD`")
 	backends := f.StringArray("backend", nil, "real backend, `NAME=HOST[,imap=PORT][,lmtp=PORT][,pop3=PORT][,sieve=PORT][,nntp=PORT]`; repeatable")
 	admins := f.StringArray("admin", []string{"cyrus:" + devPassword}, "administrator of MUPDATE and IMAP, `NAME:PASSWORD`; repeatable")
 	bound := f.StringArray("mupdate-backend", nil, "MUPDATE identity for some servers, `NAME:PASSWORD=SERVER[,SERVER]`; repeatable")
-	readers := f.StringArray("mupdate-reader", nil, "MUPDATE identity that may only read, `NAME:PASSWORD`; repeatable")
+	readers := f.StringArray("mupdate-reader", nil, "read-only MUPDATE identity, `NAME:PASSWORD`; repeatable")
 	users := f.StringArray("user", devUsers(), "end user, `NAME:PASSWORD`; repeatable")
 	f.StringArrayVar(&o.Set, "set", nil, "configuration key for every node, `KEY=VALUE`, or for one, NODE/KEY=VALUE; repeatable")
 	cmd.MarkFlagDirname("dir")

@@ -59,9 +59,11 @@ type usageError struct{ error }
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "murderd",
-		Short: "Keep the mailbox map of a Cyrus Murder, and serve mail clients from it",
-		Long: "murderd replaces the MUPDATE master and the frontends of a Cyrus Murder.\n" +
-			"\"murderd dev\" shows a whole cluster on this machine; \"murderd --config FILE\" runs one node.",
+		Short: "Replicate the mailbox map of a Cyrus Murder and proxy its mail clients",
+		Long: "murderd replaces the MUPDATE master and the frontends of a Cyrus Murder. \"murderd --config FILE\"\n" +
+			"runs one node. \"murderd dev\" runs a demo cluster on this machine.",
+		Example: "  murderd --config /etc/murder/murderd.toml\n" +
+			"  murderd dev --dir /tmp/murder --tour",
 		Args:          cobra.NoArgs,
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -85,9 +87,10 @@ func newRoot() *cobra.Command {
 
 func newVersion() *cobra.Command {
 	return &cobra.Command{
-		Use:   "version",
-		Short: "Say what this program was built from",
-		Args:  cobra.NoArgs,
+		Use:     "version",
+		Short:   "Print the version",
+		Example: "  murderd version",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "murderd %s (%s, %s, %s/%s)\n",
 				version, obs.Revision(), runtime.Version(), runtime.GOOS, runtime.GOARCH)

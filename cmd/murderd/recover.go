@@ -20,20 +20,21 @@ import (
 func newRecover() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover [FILE...]",
-		Short: "Make this stopped coordinator the only voter, after the majority is lost for good",
-		Long: "First run it with --json on every coordinator that is left, with murderd stopped, and bring what it\n" +
-			"writes together, a FILE each. With these it shows which of them is to go on: the one with the highest\n" +
-			"term, and among those the highest index. There, run it with the files of the others and --yes. What\n" +
-			"it holds that was not yet committed may become so. The others must be emptied and joined anew: with\n" +
-			"their old data they are refused. Frontends come back by themselves.",
-		Example: "  murderd recover --json >c2.json     # on each\n" +
-			"  murderd recover c2.json             # which one?\n" +
+		Short: "Recover from a permanent loss of quorum",
+		Long: "Makes this stopped coordinator the only voter. First stop murderd on every surviving coordinator,\n" +
+			"and run \"recover --json\" on each. Given those files, the command shows which coordinator is the most\n" +
+			"up to date: the one with the highest term, then the highest index. Run it there with the files of\n" +
+			"the others and --yes.\n\n" +
+			"Log entries that were not yet committed may become committed. The other coordinators must be emptied\n" +
+			"and joined again; with their old data they are refused. Frontends reconnect automatically.",
+		Example: "  murderd recover --json >c2.json     # on each coordinator\n" +
+			"  murderd recover c2.json             # shows which one to recover\n" +
 			"  murderd recover c2.json --yes       # on that one",
 	}
 	file := configFlag(cmd)
-	yes := cmd.Flags().Bool("yes", false, "do it")
-	force := cmd.Flags().Bool("force", false, "do it although another is further: what only that one has is lost")
-	asJSON := cmd.Flags().Bool("json", false, "write what is here for another coordinator; nothing is changed")
+	yes := cmd.Flags().Bool("yes", false, "apply the recovery")
+	force := cmd.Flags().Bool("force", false, "recover here even if another coordinator is ahead; its extra writes are lost")
+	asJSON := cmd.Flags().Bool("json", false, "print this node's state as a FILE for the others, and change nothing")
 	format := cmd.Flags().StringP("output", "o", "table", "output `format` of the plan: table or json")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if *format != "table" && *format != "json" {

@@ -33,7 +33,12 @@ import (
 )
 
 func newServe() *cobra.Command {
-	cmd := &cobra.Command{Use: "serve", Short: "Run one node of a cluster", Args: cobra.NoArgs}
+	cmd := &cobra.Command{
+		Use: "serve", Short: "Run one node of a cluster", Args: cobra.NoArgs,
+		Long: "Runs in the foreground. SIGHUP reloads the configuration, and SIGTERM drains the clients and stops\n" +
+			"the node.",
+		Example: "  murderd serve --config /etc/murder/murderd.toml",
+	}
 	file := configFlag(cmd)
 	withParent := cmd.Flags().Bool("with-parent", false, "end when standard input closes")
 	cmd.Flags().MarkHidden("with-parent")
