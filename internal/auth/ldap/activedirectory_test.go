@@ -55,6 +55,10 @@ func TestActiveDirectory(t *testing.T) {
 			auth.StateOf(err) != map[string]auth.State{"533": auth.Disabled, "701": auth.Expired, "775": auth.Locked}[reason] {
 			t.Errorf("%s: %v", reason, err)
 		}
+		_, err = s.Verify(t.Context(), "alice@example.org", "alice-pw", imap)
+		if refused := (*auth.StateError)(nil); errors.As(err, &refused) && refused.Name != "alice" {
+			t.Errorf("%s: the refusal is for %q", reason, refused.Name)
+		}
 		if _, err := s.Verify(t.Context(), "alice", "x", imap); !errors.Is(err, auth.ErrRejected) || errors.Is(err, auth.ErrExpired) {
 			t.Errorf("%s, and a wrong password: %v", reason, err)
 		}

@@ -8,6 +8,7 @@ package ldap
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -131,6 +132,10 @@ func (s *Source) Verify(ctx context.Context, user, password string, c auth.Conn)
 		return err
 	})
 	if err := s.bindRefusal(ctx, entry, controls, err); err != nil {
+		if refused := (*auth.StateError)(nil); errors.As(err, &refused) { // the cache drops the account by this name too
+			name, _ := namingValue(entry, s.cfg.NameAttribute)
+			err = &auth.StateError{Name: name, State: refused.State, Detail: refused.Detail}
+		}
 		return auth.Account{}, auth.From(server, err)
 	}
 	return s.account(ctx, user, server, entry, c, true)
