@@ -183,19 +183,17 @@ func (l *listing) parseReturn(c *command) error {
 
 // answerList gathers and sends the lines.
 func (s *session) answerList(l *listing) error {
-	if err := s.upToDate(); err != nil {
+	out, err := s.newLister(l)
+	if err != nil {
 		return err
 	}
-	var subs map[mbox.Extern]bool
 	if l.subs {
-		var err error
-		if subs, err = s.subscriptions(); err != nil {
+		if out.subs, err = s.subscriptions(); err != nil {
 			return err // an empty or partial list would make clients forget folders
 		}
 	}
-	out := &lister{s: s, l: l, subs: subs}
 	if l.onlySub {
-		for _, item := range s.subscribed(l, subs) {
+		for _, item := range s.subscribed(l, out.subs) {
 			out.add(item)
 		}
 	} else {
@@ -207,6 +205,8 @@ func (s *session) answerList(l *listing) error {
 	switch {
 	case out.err != nil:
 		return fmt.Errorf("%w: %w", errClient, out.err)
+	case out.unproven != nil:
+		return out.unproven
 	case out.down == nil && !out.late:
 		return ok("Completed")
 	case l.onlyUse:

@@ -24,10 +24,12 @@ type lister struct {
 	down map[mbox.Server]bool // could not be asked
 	late bool                 // the move of a mailbox takes long
 	err  error
+	// unproven is why the map could not be confirmed, as long as nothing has been listed.
+	unproven error
 }
 
 func (o *lister) add(item listed) bool {
-	o.wait = append(o.wait, item)
+	o.wait, o.unproven = append(o.wait, item), nil
 	if len(o.wait) == batch {
 		o.send()
 	}

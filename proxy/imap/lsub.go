@@ -146,14 +146,14 @@ func (s *session) lsub(c *command) error {
 	}
 	p := mbox.CompilePattern(ref, pattern, s.view.Separator())
 	l := &listing{word: "LSUB", patterns: []mbox.Pattern{p}, recursive: p.Levels()}
-	if err := s.upToDate(); err != nil {
+	out, err := s.newLister(l)
+	if err != nil {
 		return err
 	}
 	subs, err := s.subscriptions()
 	if err != nil {
 		return err
 	}
-	out := &lister{s: s, l: l}
 	for _, item := range s.subscribed(l, subs) {
 		if !item.sub {
 			// Only something below it is subscribed.
@@ -163,5 +163,8 @@ func (s *session) lsub(c *command) error {
 		out.add(item)
 	}
 	out.send()
+	if out.unproven != nil {
+		return out.unproven
+	}
 	return ok("Completed")
 }
