@@ -157,6 +157,7 @@ func (l *Ledger) write(ctx context.Context, writer int, addrs []string) {
 			c.Close()
 		}
 	}()
+	var deleted mbox.Name // by the last write on this connection
 	for i := 0; ctx.Err() == nil; i++ {
 		name := mbox.Name(fmt.Sprintf("user.w%d.n%d", writer, i))
 		server := mbox.Server(fmt.Sprintf("w%d.ledger.test", writer))
@@ -182,7 +183,14 @@ func (l *Ledger) write(ctx context.Context, writer int, addrs []string) {
 			}
 			sent := time.Now()
 			err := l.send(c, s.kind, name, s.at)
-			if !l.note(name, s.kind, s.at, time.Since(sent), err) {
+			usable := l.note(name, s.kind, s.at, time.Since(sent), err)
+			if err != nil && deleted != "" {
+				l.mayReturn(deleted, mbox.At(server, "two"))
+			}
+			if deleted = ""; s.kind == mbox.Delete && err == nil {
+				deleted = name
+			}
+			if !usable {
 				c.Close()
 				c = nil
 				break
@@ -192,6 +200,14 @@ func (l *Ledger) write(ctx context.Context, writer int, addrs []string) {
 			}
 		}
 	}
+}
+
+// mayReturn allows a deleted name to come back. A DELETE followed by a refused RESERVE is how a failed Cyrus rename looks, so
+// the server restores the name (mbox.Ending). The writer may never read the refusal.
+func (l *Ledger) mayReturn(name mbox.Name, at mbox.Location) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.names[name].open, l.names[name].maybe = true, at
 }
 
 func (l *Ledger) dial(ctx context.Context, addrs []string) *mupdate.Client {
