@@ -3,6 +3,6 @@
 // was promised is lost.
 //
 // One short story is told by every run of the tests, the others only when MURDER_CHAOS is set. Those
-// that cut networks or fill disks need root on Linux: they run in namespaces of their own, which
-// vanish with them.
+// that cut networks, fill disks or cut the power need root on Linux: they run in namespaces of their
+// own, which vanish with them.
 package chaos
