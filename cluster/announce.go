@@ -62,6 +62,11 @@ func (n *Node) announce(ctx context.Context, e *engine) error {
 		have.MinCluster == want.MinCluster && have.MaxCluster == want.MaxCluster && have.BinaryVersion == want.BinaryVersion {
 		return nil
 	}
+	if n.leading.Load() != nil { // server.propose checks the other nodes
+		if err := n.clones.CheckMove(ctx, want.ID, want.Address); err != nil {
+			return err
+		}
+	}
 	// Others change the attributes, or remove the record: what was read may be old by now, and is sent on the
 	// condition that it is not. Refused, it is read again at the next turn.
 	want.Attributes, want.Index = have.Attributes, have.Index

@@ -129,4 +129,5 @@ func (n *Node) keepIdentity(e *engine, change func(*identity.Identity)) {
 	}
 	e.identity.Peers, e.identity.ClusterVersion, e.identity.Epoch = id.Peers, id.ClusterVersion, id.Epoch
 	e.identity.Damaged, e.identity.Diverged, e.identity.DivergedAt = id.Damaged, id.Diverged, id.DivergedAt
+	e.identity.CloneOf = id.CloneOf
 }

@@ -71,6 +71,9 @@ func decodeUnit(payload []byte, peer identity.Member) (*commit.Unit, error) {
 		if err := mayPropose(peer, e.Command); err != nil {
 			return nil, err
 		}
+		if c, ok := e.Command.(fsm.RegisterNode); ok {
+			u.Address = c.Node.Address
+		}
 		c := rest[:len(rest)-len(after)]
 		u.Cmds = append(u.Cmds, c)
 		u.Size += len(c)

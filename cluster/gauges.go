@@ -30,6 +30,8 @@ var (
 	descCommit    = desc("commit_index", "Last committed index that this node knows of.")
 	descApplied   = desc("applied_index", "Index that the copy has reached.")
 	descLag       = desc("lag_entries", "Entries that the leader's copy is ahead of this one, by its last sign of life.")
+	descStalled   = desc("map_stalled_seconds", "How long the map has been behind the leader's without advancing; 0 for the first 10 s, and while no leader is reachable.")
+	descPeerStall = desc("peer_stalled_seconds", "On the leader: how long the map of each running node has been behind without advancing; 0 for the first 10 s.", "peer")
 	descContact   = desc("leader_silence_seconds", "Age of the leader's last sign of life; not set on the leader.")
 	descMailboxes = desc("mailboxes", "Records of the map.")
 	descHolds     = desc("reservations", "Reserved names, by kind (create, move).", "kind")
@@ -61,7 +63,7 @@ var (
 )
 
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descLeader, descLeading, descTerm, descLast, descCommit, descApplied, descLag, descContact,
+	for _, d := range []*prometheus.Desc{descLeader, descLeading, descTerm, descLast, descCommit, descApplied, descLag, descStalled, descPeerStall, descContact,
 		descMailboxes, descHolds, descHoldAge, descQueue, descMembers, descPeerAge, descPeerLast, descStoreAge, descLogFile, descDisk, descCramped,
 		descSnapSize, descSnapIndex, descSnapReads, descSnapAge, descTrailing, descQueueAge, descVoters, descSpare, descDiverged, descExpiry, descAuthority, descGossip, descVersion, descPossible, descBlocked, descEpoch} {
 		ch <- d
@@ -82,6 +84,7 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 	s.replica(n.State())
 	s.gauge(descEpoch, float64(n.port.Epoch.Load()))
 	s.truth(descDiverged, n.replica.Diverged())
+	s.gauge(descStalled, n.stall.Duration(time.Now()).Seconds())
 	if g := n.gossip.Load(); g != nil {
 		gone := 0
 		for rec := range n.State().Nodes {
@@ -148,6 +151,7 @@ func (s sample) peers(t *lead.Term) {
 		if p, ok := t.Position(rec.ID); ok && rec.ID != t.ID {
 			s.gauge(descPeerAge, time.Since(p.At).Seconds(), rec.ID)
 			s.gauge(descPeerLast, float64(p.Last), rec.ID)
+			s.gauge(descPeerStall, p.Stalled().Seconds(), rec.ID)
 		}
 	}
 }

@@ -125,7 +125,7 @@ func (n *Node) become(id *identity.Identity, files membershipFiles, bootstrap bo
 		err = id.Write(dir)
 	}
 	if err == nil {
-		err = n.start(id)
+		err = n.start(id, func() error { return nil }) // the leader has checked that the id is free
 	}
 	return err
 }

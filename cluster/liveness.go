@@ -14,12 +14,15 @@ const (
 
 // keepPulse goes round what every request needs: a lock that nobody gives back any more stops it, and then this
 // process is not alive whatever else still moves. Nothing in it waits for a disk, another node or a long
-// operation.
+// operation, so it is also the place to notice that the map has stalled.
 func (n *Node) keepPulse() {
 	t := time.NewTicker(pulseInterval)
 	defer t.Stop()
 	for {
-		n.replica.Applied()
+		applied, _ := n.replica.Applied()
+		if behind, age, ok := n.lag(); ok && age <= silentAfter {
+			n.stall.Observe(applied, applied+behind, time.Now())
+		}
 		n.proposer.LowWater()
 		n.Leader()
 		n.links.Peek("")

@@ -11,6 +11,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/bootstrap"
+	"murder/cluster/clone"
 	"murder/cluster/commit"
 	"murder/cluster/compare"
 	"murder/cluster/election"
@@ -62,6 +63,7 @@ type Node struct {
 	migration *migration.Service
 	election  *election.Watcher
 	acks      *rollback.Detector
+	clones    *clone.Guard
 
 	mu      sync.Mutex // becoming a member, and stopping
 	stopped bool
@@ -78,6 +80,7 @@ type Node struct {
 	backups  chan struct{}          // slots
 	refusal  atomic.Pointer[string] // why the cluster does not want this node, for its operator
 	origin   provenance
+	stall    replica.Stall
 	sought   atomic.Pointer[leaderHint]
 	boot     *bootstrap.Node
 
@@ -125,6 +128,9 @@ func Open(cfg Config) (*Node, error) {
 		}
 		if id.Damaged != "" {
 			return nil, cfg.dataDir().Damaged("%s", id.Damaged)
+		}
+		if id.CloneOf != "" {
+			return nil, &clone.Error{Node: id.NodeID, DataDir: cfg.DataDir, Original: id.CloneOf}
 		}
 		if v := id.ClusterVersion; v != 0 {
 			if err := cfg.checkVersion(v); err != nil {
@@ -176,7 +182,7 @@ func Open(cfg Config) (*Node, error) {
 		n.wg.Go(func() { n.boot.Run(n.ctx) })
 	}
 	if id != nil {
-		if err := n.start(id); err != nil {
+		if err := n.start(id, func() error { return refuseClone(n, id) }); err != nil {
 			n.Shutdown(context.Background())
 			return nil, err
 		}
@@ -187,8 +193,8 @@ func Open(cfg Config) (*Node, error) {
 // Address is the cluster address that other nodes use.
 func (n *Node) Address() string { return n.port.Advertise }
 
-// start takes up a membership: the identity and keys are in the data directory.
-func (n *Node) start(id *identity.Identity) error {
+// start takes up a membership: the identity and keys are in the data directory. check has the last word before raft starts.
+func (n *Node) start(id *identity.Identity, check func() error) error {
 	self := identity.Member{Cluster: id.ClusterID, Node: id.NodeID, Role: id.Role}
 	k, err := identity.ReadKeys(n.cfg.DataDir, self, n.now)
 	if err != nil {
@@ -214,12 +220,18 @@ func (n *Node) start(id *identity.Identity) error {
 		return known
 	}
 	n.port.Keys.Store(k)
-	f, err := n.openRaft(id.Role)
+	f, err := n.openRaft(id.Role, check)
 	if err != nil {
 		return err
 	}
 	if id.Diverged && n.replica.Recall(id.Judged, id.DivergedAt) {
 		n.log.Error(replica.ErrDiverged.Error(), "hint", replica.DivergedHint)
+	}
+	if heard := n.port.Epoch.Load(); heard > id.Epoch { // from a leader that connected while this node was starting
+		id.Epoch = heard
+		if err := id.Write(n.cfg.DataDir); err != nil {
+			n.log.Warn("saving the epoch failed", "err", err)
+		}
 	}
 	e := &engine{identity: id, keys: k, feed: f, raftFeed: f}
 	index, _ := n.replica.Applied()
@@ -325,8 +337,8 @@ func (n *Node) Leader() (string, bool) {
 // lag is how many entries the leader's copy is ahead of this one, by the leader's last sign of life.
 func (n *Node) lag() (entries uint64, age time.Duration, ok bool) {
 	id, known := n.Leader()
-	if !known {
-		return 0, 0, false
+	if h := n.sought.Load(); !known && h != nil { // this node reaches a leader that does not reach it
+		id = h.node
 	}
 	l := n.links.Peek(id)
 	if l == nil {

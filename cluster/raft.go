@@ -62,10 +62,13 @@ type raftFeed struct {
 }
 
 // openRaft takes up a node's part in raft.
-func (n *Node) openRaft(role identity.Role) (*raftFeed, error) {
+func (n *Node) openRaft(role identity.Role, check func() error) (*raftFeed, error) {
 	st, err := storage.Open(n.dir, role == identity.Coordinator, func() uint64 { index, _ := n.replica.Applied(); return index })
 	if err != nil {
 		return nil, err
+	}
+	if err := check(); err != nil {
+		return nil, errors.Join(err, st.Close())
 	}
 	st.Observe(n.metrics.store)
 	trans := transport.NewRaft(n.port, raft.NetworkTransportConfig{

@@ -35,7 +35,11 @@ func (n *Node) Ready(ctx context.Context, q admin.ReadyQuery) admin.Health {
 	if q.MaxLag == 0 {
 		q.MaxLag = defaultMaxLag
 	}
-	h.Add("copy current", true, n.staleness())
+	if d := n.stall.Duration(time.Now()); d > 0 {
+		h.Add("copy current", false, fmt.Sprintf("the map is behind the leader's and has not advanced for %s", d.Round(time.Second)))
+	} else {
+		h.Add("copy current", true, n.staleness())
+	}
 	if lag, age, ok := n.lag(); ok {
 		h.Add("lag", lag <= q.MaxLag, fmt.Sprintf("%d entries, %s ago", lag, age.Round(time.Millisecond)))
 	}

@@ -118,12 +118,15 @@ func Recover(cfg Config) (Survivor, error) {
 	if addr, err = transport.Advertised(addr, addr); err != nil {
 		return s, err
 	}
+	if err := refuseRecoveryOfClone(cfg, id, addr); err != nil {
+		return s, err
+	}
 	// The epoch comes first, so that no old majority is followed even if it is there already, then the
 	// mark: without it the node would call the lost ones back.
 	id.Epoch++
 	id.RecoveredAt = s.LastIndex
 	id.Diverged, id.DivergedAt = false, 0 // there is no other copy any more that it could differ from,
-	id.Damaged = ""                       // nor one to begin anew with
+	id.Damaged, id.CloneOf = "", ""       // nor one to begin anew with
 	if err := id.Write(cfg.DataDir); err != nil {
 		return s, err
 	}

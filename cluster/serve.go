@@ -68,7 +68,7 @@ func (s *server) heard(b transport.Beat) {
 func (s *server) handle(ctx context.Context, f transport.Frame) {
 	switch f.Kind {
 	case transport.FramePropose:
-		s.propose(f)
+		s.propose(ctx, f)
 	case transport.FrameReadIndex:
 		s.readIndex(f)
 	case transport.FrameConfirm:
@@ -88,7 +88,7 @@ func (s *server) handle(ctx context.Context, f transport.Frame) {
 
 // propose puts what another node forwards into this leader's queue. A node that does not lead says
 // so; it never forwards what was forwarded.
-func (s *server) propose(f transport.Frame) {
+func (s *server) propose(ctx context.Context, f transport.Frame) {
 	r := s.node.leading.Load()
 	if r == nil {
 		s.Fail(f.ID, s.node.notLeading())
@@ -98,19 +98,34 @@ func (s *server) propose(f transport.Frame) {
 	if err == nil {
 		err = s.node.admit(s.peer) // it may have been removed since it connected
 	}
-	if err == nil {
-		u.Done = func(results []fsm.Result, index uint64, err error) {
-			if err != nil {
-				s.Fail(f.ID, err)
-				return
-			}
-			s.Send(transport.FrameResults, f.ID, func(dst []byte) []byte { return appendResults(dst, index, results) })
-		}
-		err = r.Submit(u)
-	}
 	if err != nil {
 		s.Fail(f.ID, err)
+		return
 	}
+	u.Done = func(results []fsm.Result, index uint64, err error) {
+		if err != nil {
+			s.Fail(f.ID, err)
+			return
+		}
+		s.Send(transport.FrameResults, f.ID, func(dst []byte) []byte { return appendResults(dst, index, results) })
+	}
+	submit := func(err error) {
+		if err == nil {
+			err = r.Submit(u)
+		}
+		if err != nil {
+			s.Fail(f.ID, err)
+		}
+	}
+	if u.Address == "" {
+		submit(nil)
+		return
+	}
+	s.calls <- struct{}{} // the check may wait for the old address, and the link must not
+	s.wg.Go(func() {
+		submit(s.node.clones.CheckMove(ctx, s.peer.Node, u.Address))
+		<-s.calls
+	})
 }
 
 func (s *server) readIndex(f transport.Frame) {

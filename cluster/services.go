@@ -58,6 +58,7 @@ func (n *Node) registerServices() {
 	n.Client = membership.NewClient(h.CallLeader)
 	n.Issuer = jointoken.NewIssuer(h, keys, func(ctx context.Context) time.Time { return commonNow(n.Status(ctx), n.now()) })
 	n.acks = rollback.New(h, ownRaft)
+	n.clones = newCloneGuard(n)
 	n.election = election.New(h, election.Node{
 		Raft: ownRaft, Refuses: n.port.Refuses, LeaderChanged: n.leaderChange,
 		Unfit: func() bool {

@@ -48,6 +48,10 @@ func (n *Node) ownStatus() admin.NodeStatus {
 		Synced: n.synced.Load(), Draining: n.draining.Load(), Diverged: n.replica.Diverged(), Disputed: n.replica.Dispute() != nil,
 		Version: n.cfg.BinaryVersion, MinCluster: minCluster, MaxCluster: maxCluster, Clock: n.now(),
 	}
+	s.StalledSeconds = int64(n.stall.Duration(time.Now()).Seconds())
+	if m := n.leading.Load(); m != nil {
+		s.StalledPeers = m.StalledSeconds()
+	}
 	if n.cfg.Serving != nil {
 		s.Serving = n.cfg.Serving()
 	}

@@ -128,6 +128,10 @@ type NodeStatus struct {
 	Version      string `json:"version,omitempty"` // of the program
 	MinCluster   uint32 `json:"min_cluster,omitempty"`
 	MaxCluster   uint32 `json:"max_cluster,omitempty"`
+	// StalledSeconds is how long the map has been behind the leader's without advancing. StalledPeers is what the leader
+	// knows about that for other nodes.
+	StalledSeconds int64            `json:"stalled_seconds,omitempty"`
+	StalledPeers   map[string]int64 `json:"stalled_peers,omitempty"`
 	// Refused is why the cluster does not want the node.
 	Refused     string    `json:"refused,omitempty"`
 	CertExpires time.Time `json:"certificate_expires,omitzero"`

@@ -29,8 +29,10 @@ type Unit struct {
 	Cmds [][]byte // encoded envelopes
 	Size int      // octets of all
 	From string   // another node, which waits for its own copy to follow
-	came time.Time
-	Done func(results []fsm.Result, index uint64, err error)
+	// Address is what that node registers as its own in this unit, if anything.
+	Address string
+	came    time.Time
+	Done    func(results []fsm.Result, index uint64, err error)
 }
 
 func NewUnit(flow string, envelopes ...fsm.Envelope) *Unit {

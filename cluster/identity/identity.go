@@ -26,6 +26,8 @@ type Identity struct {
 	RecoveredAt uint64 `json:"recovered_at,omitempty"`
 	// Damaged is why a coordinator must not start with these files any more.
 	Damaged string `json:"damaged,omitempty"`
+	// CloneOf is where the original was running when this directory was found to be a copy of a coordinator's.
+	CloneOf string `json:"clone_of,omitempty"`
 	// Diverged is that a majority of the voters has another copy than this coordinator (package compare).
 	Diverged bool `json:"diverged,omitempty"`
 	// DivergedAt is how far the copy was then, 0 if that is not known: a copy that begins with a snapshot of
@@ -64,6 +66,15 @@ func (id *Identity) Write(dir string) error {
 		return err
 	}
 	return WriteFile(filepath.Join(dir, identityFile), append(data, '\n'), 0o644)
+}
+
+// MarkClone bars a copy of a coordinator from starting again, and reports whether it did. The copy lacks the votes and entries
+// that the original has promised to keep. A learner promises nothing, so its copy may run once the original has stopped.
+func (id *Identity) MarkClone(original string) bool {
+	if id.Role == Coordinator {
+		id.CloneOf = original
+	}
+	return id.CloneOf != ""
 }
 
 // Judged reports whether a copy that begins with the snapshot of an index is the one that was found wrong.

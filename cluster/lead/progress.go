@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"murder/cluster/replica"
 	"murder/cluster/transport"
 	"murder/fsm"
 )
@@ -16,6 +17,15 @@ type Position struct {
 	caughtUp time.Time
 	// moved is when its log last grew, or had all that the leader's has: an idle cluster's logs do not grow.
 	moved time.Time
+	stall *replica.Stall
+}
+
+// Stalled is how long the node has been alive and behind without advancing, or 0.
+func (p Position) Stalled() time.Duration {
+	if p.stall == nil {
+		return 0
+	}
+	return p.stall.Duration(time.Now())
 }
 
 const closeBehind = 256 // entries
@@ -42,6 +52,10 @@ func (p *Position) hear(b transport.Beat, applied, last uint64, now time.Time) {
 	if p.Last != b.Last || b.Last >= last || p.moved.IsZero() {
 		p.moved = now
 	}
+	if p.stall == nil {
+		p.stall = new(replica.Stall)
+	}
+	p.stall.Observe(b.Applied, applied, now)
 	p.Beat, p.At = b, now
 }
 
@@ -65,6 +79,18 @@ func (t *Term) Position(node string) (Position, bool) {
 	defer t.mu.Unlock()
 	p, ok := t.positions[node]
 	return p, ok
+}
+
+// StalledSeconds returns the members whose maps have stalled, and for how long. The leader also knows of nodes that it cannot
+// connect to, and of those whose release does not detect a stall.
+func (t *Term) StalledSeconds() map[string]int64 {
+	stalled := make(map[string]int64)
+	for rec := range t.Copy.View().Nodes {
+		if p, _ := t.Position(rec.ID); p.Stalled() > 0 {
+			stalled[rec.ID] = int64(p.Stalled().Seconds())
+		}
+	}
+	return stalled
 }
 
 // HeardLately reports whether a node has given a sign of life in the last seconds.

@@ -102,6 +102,10 @@ func (f *finder) cluster(s admin.Status) {
 }
 
 func (f *finder) member(m admin.NodeStatus, s admin.Status) {
+	if m.StalledSeconds > 0 {
+		f.problem("stalled", m.ID, "check that the leader can connect to "+m.Address+"; on it: check the log and the free disk space, then restart murderd",
+			"its map is behind the leader's and has not advanced for %d s", m.StalledSeconds)
+	}
 	if m.Error != "" && m.Refused != "" {
 		f.problem("node", m.ID, "murderctl member remove "+m.ID+", then empty its data directory and join it again", "the cluster does not want it: %s", m.Refused)
 		return

@@ -25,6 +25,12 @@ func Health(s admin.Status, now time.Time) admin.Health {
 		if m.Disputed {
 			h.Add("copy of "+m.ID, false, "differs from the leader's, and it is not known which is right")
 		}
+		switch {
+		case m.StalledSeconds > 0:
+			h.Add("copy of "+m.ID, false, stalled(m))
+		case m.Error != "" && m.Suffrage != voter: // it may just be switched off
+			h.Add("copy of "+m.ID, true, "unknown: the node is unreachable")
+		}
 		for _, f := range m.Findings {
 			if f.Kind == "migration" && f.Level == admin.LevelProblem {
 				h.Add("migration", false, f.Detail)

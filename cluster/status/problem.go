@@ -35,6 +35,9 @@ func problem(s admin.Status) string {
 		if m.Diverged {
 			return fmt.Sprintf("the copy of node %s differs from that of a majority of the voters: %s", m.ID, replica.DivergedHint)
 		}
+		if m.StalledSeconds > 0 {
+			return fmt.Sprintf("node %s: %s: run murderctl doctor", m.ID, stalled(m))
+		}
 		if m.Disputed {
 			return fmt.Sprintf("the copies of node %s and of the leader differ, and no majority of the voters says which is right: start the other voters, then murderctl cluster verify", m.ID)
 		}
@@ -43,6 +46,10 @@ func problem(s admin.Status) string {
 		return fmt.Sprintf("the cluster version stays %d because of nodes that do not answer: %s: upgrade and start them, or take them out with murderctl member remove", s.Version, strings.Join(absent, ", "))
 	}
 	return ""
+}
+
+func stalled(m admin.NodeStatus) string {
+	return fmt.Sprintf("its map is behind the leader's and has not advanced for %d s", m.StalledSeconds)
 }
 
 // blockedByAbsent are the nodes that keep the cluster version down and do not answer. One that answers is

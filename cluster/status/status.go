@@ -57,6 +57,9 @@ func count(s *admin.Status) {
 		if m.Error == "" {
 			m.Lag = furthest - m.AppliedIndex
 		}
+		for _, leader := range s.Nodes {
+			m.StalledSeconds = max(m.StalledSeconds, leader.StalledPeers[m.ID])
+		}
 		if m.Suffrage == voter {
 			s.Voters++
 			if m.Error == "" {

@@ -21,6 +21,8 @@ type hello struct {
 	Epoch uint64 `json:"epoch,omitempty"`
 	// RecoveredAt is the last entry of before that is valid in this epoch, if the server has begun it.
 	RecoveredAt uint64 `json:"recovered_at,omitempty"`
+	// Instance is the server's Port.Instance; older releases send none.
+	Instance string `json:"instance,omitempty"`
 }
 
 // Link is this node's connection to another: requests go out with an id, answers come back in any order.
@@ -30,6 +32,7 @@ type Link struct {
 	wire int // version that is spoken on this link
 
 	Epoch, RecoveredAt uint64 // what the server said of itself
+	Instance           string
 
 	mu      sync.Mutex
 	pending map[uint64]answer
@@ -66,7 +69,7 @@ func openLink(conn *tls.Conn, node string, self Self) (l *Link, epoch uint64, er
 		var h hello
 		if err = json.Unmarshal(f.Payload, &h); err == nil {
 			l.node, l.wire, epoch = h.Node, min(self.Wire, h.Wire), h.Epoch
-			l.Epoch, l.RecoveredAt = h.Epoch, h.RecoveredAt
+			l.Epoch, l.RecoveredAt, l.Instance = h.Epoch, h.RecoveredAt, h.Instance
 			if l.wire < minWire {
 				err = outcome.Unsupported("node %s speaks version %d of the cluster port and this node %d to %d: upgrade it by one release at a time", h.Node, h.Wire, minWire, self.Wire)
 			}
@@ -78,7 +81,9 @@ func openLink(conn *tls.Conn, node string, self Self) (l *Link, epoch uint64, er
 		return nil, epoch, err
 	}
 	l.wg.Go(l.readLoop)
-	l.wg.Go(func() { l.positionLoop(self.Beat) })
+	if self.Beat != nil {
+		l.wg.Go(func() { l.positionLoop(self.Beat) })
+	}
 	return l, epoch, nil
 }
 

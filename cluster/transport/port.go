@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ const (
 type Port struct {
 	Ln        net.Listener
 	Advertise string
+	Instance  string // random: tells this process from a copy of the same node
 	log       *slog.Logger
 	dialer    Dialer // instead of a plain TCP connection; nil for that
 
@@ -70,7 +72,7 @@ func Listen(addr, advertise string, log *slog.Logger, d Dialer) (*Port, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Port{
-		Ln: ln, Advertise: adv, log: log, dialer: d,
+		Ln: ln, Advertise: adv, Instance: rand.Text(), log: log, dialer: d,
 		conns: make(map[*tls.Conn]struct{}), raftConns: make(chan net.Conn), ctx: ctx, cancel: cancel,
 	}, nil
 }
@@ -244,7 +246,11 @@ func (p *Port) dial(ctx context.Context, addr, alpn, node string) (*tls.Conn, er
 	return p.DialTLS(ctx, addr, c)
 }
 
-// dialBoth takes the first of two addresses at which the node that is looked for answers. Either may be old.
+// headStart is how long dialBoth waits for the registered address after the other one has answered.
+const headStart = 500 * time.Millisecond
+
+// dialBoth connects to a node at its registered address or where gossip has heard it. Either may be old. If both answer,
+// the registered one wins: the other may be a copy of the node.
 func (p *Port) dialBoth(ctx context.Context, addr, heard string, c *tls.Config) (*tls.Conn, error) {
 	type result struct {
 		conn *tls.Conn
@@ -257,7 +263,11 @@ func (p *Port) dialBoth(ctx context.Context, addr, heard string, c *tls.Config) 
 		conn, err := p.DialTLS(ctx, heard, c)
 		there <- result{conn, err}
 		if err == nil {
-			cancel()
+			select {
+			case <-time.After(headStart):
+				cancel()
+			case <-ctx.Done():
+			}
 		}
 	}()
 	conn, err := p.DialTLS(ctx, addr, c)

@@ -26,7 +26,7 @@ func (p *Port) Serve(conn *tls.Conn, self Self, heard func(Beat), request func(*
 	s := &Served{newFramed(conn, self.Silence)}
 	defer s.writer.Wait()
 	s.writer.Go(func() {
-		s.beatLoop(self, hello{Node: self.Node, Wire: self.Wire, Epoch: p.Epoch.Load(), RecoveredAt: p.RecoveredAt})
+		s.beatLoop(self, hello{Node: self.Node, Wire: self.Wire, Epoch: p.Epoch.Load(), RecoveredAt: p.RecoveredAt, Instance: p.Instance})
 	})
 	err := s.readLoop(heard, request)
 	s.end(err)

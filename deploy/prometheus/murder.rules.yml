@@ -52,6 +52,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has an old copy of the map"
           runbook: "murderctl node status  # on it"
+      - alert: MurderMapStalled
+        expr: murder_map_stalled_seconds > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "the map of {{ $labels.instance }} is behind the leader's and does not advance"
+          runbook: "murderctl doctor"
+      # The leader's view also covers nodes that are not scraped or that run an older release.
+      - alert: MurderPeerStalled
+        expr: murder_peer_stalled_seconds > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "the leader reports that the map of {{ $labels.peer }} does not advance"
+          runbook: "murderctl doctor"
       - alert: MurderStoreSlow
         expr: murder_store_call_age_seconds > 1
         labels: {severity: page}

@@ -1,0 +1,35 @@
+package transport
+
+import (
+	"context"
+	"crypto/rand"
+
+	"murder/cluster/identity"
+)
+
+// Outbound returns a port that does not listen, for a command that runs on a stopped node and only calls Probe.
+func Outbound(keys *identity.Keys, advertise string, d Dialer) *Port {
+	p := &Port{Advertise: advertise, Instance: rand.Text(), dialer: d}
+	p.Keys.Store(keys)
+	return p
+}
+
+// Probe connects to whichever member answers at an address, calls use with the link and that member's ID, and disconnects.
+// Unlike other links it ignores gossip and does not report this node's position.
+func (p *Port) Probe(ctx context.Context, addr string, use func(l *Link, node string)) error {
+	conn, err := p.dial(ctx, addr, identity.ProtocolRPC, "")
+	if err != nil {
+		return err
+	}
+	defer context.AfterFunc(ctx, func() { _ = conn.NetConn().Close() })()
+	l, _, err := openLink(conn, addr, Self{Wire: WireVersion, Silence: handshakeTimeout})
+	if err != nil {
+		return err
+	}
+	defer l.close()
+	peer, err := p.Keys.Load().Verify(conn.ConnectionState().PeerCertificates)
+	if err == nil {
+		use(l, peer.Node)
+	}
+	return err
+}
