@@ -132,6 +132,17 @@ func (o rigOptions) make(t testing.TB) *rig {
 	if o.net != nil {
 		backends.Dial = o.net.dial
 	}
+	backends.All = func() []mbox.Server { // as the cluster supplies it: configured, or holding a mailbox
+		all := cfg.Backends.Servers()
+		r.dir.View().Ascend("", func(e mbox.Entry) bool {
+			if server := e.Location.Server(); server != "" && !slices.Contains(all, server) {
+				all = append(all, server)
+			}
+			return true
+		})
+		slices.Sort(all)
+		return all
+	}
 	cfg.Backends = backend.New(backends)
 	b1, b2 := r.stubs["b1"], r.stubs["b2"]
 	b1.add("user.alice", "alice\tlrswipkxtecda\t", "one", "two", "three")
