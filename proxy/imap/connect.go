@@ -164,8 +164,8 @@ func (s *session) introduction() (string, error) {
 	}
 	ttl := proxyTTL
 	pairs := [][2]string{
-		{"x-originating-ip", s.peer.Addr().String()},
-		{"x-originating-port", strconv.Itoa(int(s.peer.Port()))},
+		{"x-originating-ip", s.client().Addr().String()},
+		{"x-originating-port", strconv.Itoa(int(s.client().Port()))},
 		{"x-session-id", s.id},
 	}
 	for _, p := range s.id0 {

@@ -284,6 +284,7 @@ func (s *session) unauthenticate(c *command) error {
 	s.admin, s.groups, s.view, s.promised = false, nil, mbox.Viewer{}, offer{}
 	s.enabled, s.special, s.unsynced, s.refer.wanted = nil, specialUse{}, false, false
 	s.phase = fresh
+	s.reported.Store(nil)
 	s.allow(s.cfg.Limits.PreAuth)
 	return okCode("CAPABILITY "+s.capabilities(), "Unauthenticated")
 }
@@ -328,6 +329,7 @@ func (s *session) ident(c *command) error {
 	s.id0 = params
 	if len(params) > 0 {
 		s.log().Info("client identification", "id", briefly(params))
+		s.learnOrigin(params)
 		s.introduceAgain()
 	}
 	id := `* ID ("name" "murder"`

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"murder/internal/auth"
@@ -72,10 +73,11 @@ type session struct {
 	view        mbox.Viewer
 	promised    offer // what the client was told at login
 	enabled     []string
-	id0         [][2]string // the client's own ID parameters
-	conns       []*conn     // at most one for each server; also read by others, by mu, and never changed in place
-	traces      bool        // a command may have left something on them (see leavesTraces)
-	heir        *heir       // nil: none of them outlives the session
+	id0         [][2]string                    // the client's own ID parameters
+	reported    atomic.Pointer[netip.AddrPort] // the user's address, if a trusted webmail server has sent it
+	conns       []*conn                        // at most one for each server; also read by others, by mu, and never changed in place
+	traces      bool                           // a command may have left something on them (see leavesTraces)
+	heir        *heir                          // nil: none of them outlives the session
 	special     specialUse
 	refer       referrals
 	bad         int // wrong commands in a row
@@ -138,16 +140,16 @@ func (s *session) log() *slog.Logger {
 	if user == "" {
 		return s.bare()
 	}
-	return s.cfg.Logger.With("conn", s.id, "peer", s.peer, "user", user)
+	return s.cfg.Logger.With("conn", s.id, "peer", s.client(), "user", user)
 }
 
 // record logs what every session logs: it is log().Info, but for the cost of a logger. It is the driver's.
 func (s *session) record(msg string, args ...any) {
-	s.cfg.Logger.Info(msg, append([]any{"conn", s.id, "peer", s.peer, "user", s.user}, args...)...)
+	s.cfg.Logger.Info(msg, append([]any{"conn", s.id, "peer", s.client(), "user", s.user}, args...)...)
 }
 
 // bare names the connection only.
-func (s *session) bare() *slog.Logger { return s.cfg.Logger.With("conn", s.id, "peer", s.peer) }
+func (s *session) bare() *slog.Logger { return s.cfg.Logger.With("conn", s.id, "peer", s.client()) }
 
 // drive is the driver; begin reports whether there is anything for it to do.
 func (s *session) drive(begin func() bool) {
@@ -500,6 +502,9 @@ func (s *session) busy(cmd string, at time.Time) {
 // authConn describes the client to package auth.
 func (s *session) authConn() auth.Conn {
 	c := auth.Conn{Protocol: "imap", Peer: s.peer, Local: s.local, SessionID: s.id, Shown: s.token}
+	if origin := s.reported.Load(); origin != nil {
+		c.Origin = *origin
+	}
 	if conn, ok := s.conn.(*tls.Conn); ok {
 		state := conn.ConnectionState()
 		c.TLS = &state
