@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -36,10 +37,25 @@ func newUserSet(file *string) *cobra.Command {
 	var form string
 	cmd := &cobra.Command{
 		Use: "set NAME", Aliases: []string{"add"}, Short: "Add a user, or replace everything that is known about one", Args: cobra.ExactArgs(1),
-		Long: "The password is asked for, or is the first line of standard input. Running nodes notice the change.",
-		RunE: func(cmd *cobra.Command, args []string) error {
+		Long: "The password is asked for, or is the first line of standard input. Running nodes notice the change.\n" +
+			"An existing user loses the groups and rights that are not given again; user passwd keeps them.",
+		Example: "  murderctl user add anna --groups staff,board",
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			u.Name = strings.TrimSpace(args[0])
-			return setPassword(cmd, *file, u, form)
+			old, err := findUser(*file, u.Name)
+			if err != nil && !errors.Is(err, os.ErrNotExist) {
+				return err
+			}
+			if u.Password, err = newHash(cmd, u.Name, form); err != nil {
+				return err
+			}
+			if err := auth.SetUser(*file, canonical(*file), u); err != nil {
+				return noFolder(*file, err)
+			}
+			if len(old) > 0 {
+				cmd.PrintErrln(replaced(old, u))
+			}
+			return nil
 		},
 	}
 	f := cmd.Flags()
@@ -58,42 +74,83 @@ func newUserPasswd(file *string) *cobra.Command {
 	var form string
 	cmd := &cobra.Command{
 		Use: "passwd NAME", Short: "Give a user another password; groups and rights stay", Args: cobra.ExactArgs(1),
-		Long: "The password is asked for, or is the first line of standard input. Running nodes notice the change.",
+		Long:    "The password is asked for, or is the first line of standard input. Running nodes notice the change.",
+		Example: "  murderctl user passwd anna",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var u auth.User
-			found := false
-			same := canonical(*file)
-			id, err := same(args[0])
-			if err != nil {
+			if _, err := canonical(*file)(args[0]); err != nil {
 				return usageError{err}
 			}
-			err = eachUser(cmd, *file, func(known auth.User) {
-				if other, err := same(known.Name); err == nil && other == id && !found {
-					u, found = known, true
-				}
-			})
-			switch {
+			switch old, err := findUser(*file, args[0]); {
 			case err != nil:
 				return err
-			case !found:
+			case len(old) == 0:
 				return fmt.Errorf("no user %s in %s: murderctl user add makes one", args[0], *file)
 			}
-			return setPassword(cmd, *file, u, form)
+			hash, err := newHash(cmd, args[0], form)
+			if err != nil {
+				return err
+			}
+			return auth.SetPassword(*file, canonical(*file), args[0], hash)
 		},
 	}
 	formFlag(cmd, &form)
 	return cmd
 }
 
-func setPassword(cmd *cobra.Command, file string, u auth.User, form string) error {
-	password, err := readPassword(cmd, u.Name)
+// findUser returns the lines of the users file that are about one user.
+func findUser(file, name string) (found []auth.User, err error) {
+	text, err := textfile.Read(file)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if u.Password, err = pwhash.New(form, password); err != nil {
-		return usageError{err}
+	same := canonical(file)
+	id, _ := same(name) // an invalid name matches no line
+	for _, line := range textfile.Lines(text) {
+		if u, _, err := auth.ParseUser(line); err == nil {
+			if other, err := same(u.Name); err == nil && other == id {
+				found = append(found, u)
+			}
+		}
 	}
-	return noFolder(file, auth.SetUser(file, canonical(file), u))
+	return found, nil
+}
+
+// replaced says what a user has lost by being added again.
+func replaced(old []auth.User, u auth.User) string {
+	var lost []string
+	drop := func(had bool, what string) {
+		if had && !slices.Contains(lost, what) {
+			lost = append(lost, what)
+		}
+	}
+	for _, o := range old {
+		for _, group := range o.Groups {
+			drop(!slices.Contains(u.Groups, group), "group "+group)
+		}
+		drop(o.Admin && !u.Admin, "@admin")
+		drop(o.Proxy && !u.Proxy, "@proxy")
+		drop(o.State != auth.Active || pwhash.IsLocked(o.Password), "the lock")
+		drop(!o.Expires.IsZero(), "the expiry date")
+		drop(len(o.AllowNets) > 0, "allow_nets")
+	}
+	text := "replaced the existing user " + old[0].Name + ": new password"
+	if len(lost) > 0 {
+		text += "; removed " + strings.Join(lost, ", ") + " (murderctl user passwd changes only the password)"
+	}
+	return text
+}
+
+// newHash reads a password and hashes it.
+func newHash(cmd *cobra.Command, name, form string) (string, error) {
+	password, err := readPassword(cmd, name)
+	if err != nil {
+		return "", err
+	}
+	hash, err := pwhash.New(form, password)
+	if err != nil {
+		return "", usageError{err}
+	}
+	return hash, nil
 }
 
 // noFolder says what helps if a file cannot be made because there is no folder for it.

@@ -74,3 +74,29 @@ func TestAppPasswords(t *testing.T) {
 		t.Errorf("no directory for users: %d %s", code, stderr)
 	}
 }
+
+func TestUserAddSaysWhatItReplaced(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "users")
+	for _, c := range []struct{ args, want string }{
+		{"add anna --admin --groups staff,board", ""},
+		{"add Anna --groups staff", "replaced the existing user anna: new password; removed group board, @admin (murderctl user passwd changes only the password)\n"},
+		{"add anna --groups staff", "replaced the existing user Anna: new password\n"},
+	} {
+		if code, _, stderr := ctlRun(t, "pw\n", append([]string{"user", "--file", file}, strings.Fields(c.args)...)...); code != 0 || stderr != c.want {
+			t.Errorf("%s: exit %d: %q", c.args, code, stderr)
+		}
+	}
+}
+
+func TestUserPasswdKeepsTheRestOfTheLine(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "users")
+	for _, rest := range []string{"", ":staff,@admin", ":19000:0:99999:7::19500:", ":1000:1000::::nologin allow_nets=2001:db8::/32"} {
+		if err := os.WriteFile(file, []byte("anna:{PLAIN}old"+rest+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		code, _, stderr := ctlRun(t, "new\n", "user", "--file", file, "passwd", "ANNA", "--form", "plain")
+		if text, err := os.ReadFile(file); code != 0 || err != nil || string(text) != "anna:{PLAIN}new"+rest+"\n" {
+			t.Errorf("exit %d: %s%q %v", code, stderr, text, err)
+		}
+	}
+}

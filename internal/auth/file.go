@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"murder/internal/atomicfile"
+	"murder/internal/auth/pwhash"
 	"murder/internal/textfile"
 )
 
@@ -102,6 +103,27 @@ func SetUser(path string, canonical func(string) (string, error), u User) error 
 		}
 		lines[at] = line
 		return append(lines[:at+1], slices.DeleteFunc(lines[at+1:], of(u.Name, canonical))...), nil
+	})
+}
+
+// SetPassword replaces a user's stored password in a users file and leaves the rest of the line alone, or returns
+// ErrNoUser.
+func SetPassword(path string, canonical func(string) (string, error), name, stored string) error {
+	if _, err := pwhash.Parse(stored); err != nil || strings.ContainsAny(stored, ":\r\n") {
+		return fmt.Errorf("the password of %s cannot be written into a users file", name)
+	}
+	return editUsers(path, func(lines []string) ([]string, error) {
+		theirs := of(name, canonical)
+		at := slices.IndexFunc(lines, theirs)
+		if at < 0 {
+			return nil, fmt.Errorf("setting the password of %s in %s: %w", name, path, ErrNoUser)
+		}
+		user, rest, _ := strings.Cut(lines[at], ":")
+		lines[at] = user + ":" + stored
+		if _, more, ok := strings.Cut(rest, ":"); ok {
+			lines[at] += ":" + more
+		}
+		return append(lines[:at+1], slices.DeleteFunc(lines[at+1:], theirs)...), nil
 	})
 }
 
