@@ -186,3 +186,27 @@ func TestWebmailHosts(t *testing.T) {
 		t.Error("an origin on loopback counts as a private connection")
 	}
 }
+
+// SCRAM is offered with the users file only. Its states apply there as well.
+func TestScramHeedsState(t *testing.T) {
+	m := mechanisms(t, Config{Source: users(t, "active:{PLAIN}pw:19000:0:99999:7::99999:", "expired:{PLAIN}pw:19000:0:99999:7::1:", "disabled:{PLAIN}pw:1:1::::nologin", "locked:!*")})
+	for _, state := range []State{Active, Disabled, Expired, Locked} {
+		client, err := NewScramClient(ScramSHA256, state.String(), "pw", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		x, err := m.Start(t.Context(), ScramSHA256, local)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, message, err := client.Start()
+		for done := false; err == nil && !done; {
+			if message, done, err = x.Next(message); err == nil && !done {
+				message, err = client.Next(message)
+			}
+		}
+		if StateOf(err) != state || (err == nil) != (state == Active) {
+			t.Errorf("%v: %v", state, err)
+		}
+	}
+}

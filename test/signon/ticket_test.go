@@ -56,3 +56,26 @@ func TestTickets(t *testing.T) {
 		t.Errorf("after the keytab was renewed: %s", out)
 	}
 }
+
+// Every key type of MIT Kerberos either logs in, or is refused with its name in the log.
+func TestTicketKeyTypes(t *testing.T) {
+	t.Parallel()
+	kdc := authtest.StartKDC(t, "u1")
+	s := &site{rig: start(t, "users.kerberos.keytab="+kdc.Keytab, "users.kerberos.realm="+authtest.Realm), kdc: kdc}
+	s.host, _, _ = net.SplitHostPort(s.Addr("f1", "imap"))
+	service := "imap/" + s.host
+	kdc.Service(service)
+	for _, kind := range []string{"aes128-cts-hmac-sha1-96", "aes256-cts-hmac-sha1-96", "aes128-cts-hmac-sha256-128", "aes256-cts-hmac-sha384-192",
+		"arcfour-hmac", "des3-cbc-sha1", "camellia128-cts-cmac", "camellia256-cts-cmac"} {
+		for _, serviceKey := range []string{kind, "aes256-cts-hmac-sha1-96"} {
+			kdc.Admin("ktadd -e " + serviceKey + ":normal -k " + kdc.Keytab + " " + service)
+			kdc.Admin("set_string " + service + " session_enctypes " + kind)
+			kdc.Login("u1")
+			named := func() int { return len(s.log(`msg="login refused"`, kind, "which is not supported")) }
+			before, works := named(), strings.HasPrefix(kind, "aes")
+			if out := s.ticket("imtest", "imap"); strings.Contains(out, "Authenticated.") != works || !works && named() != before+1 {
+				t.Errorf("session key %s, service key %s: %s\n%s", kind, serviceKey, out, s.log("source=kerberos"))
+			}
+		}
+	}
+}

@@ -4,6 +4,7 @@ package signon
 
 import (
 	"strings"
+	"syscall"
 	"testing"
 
 	"murder/internal/auth/authtest"
@@ -52,6 +53,15 @@ func TestTokens(t *testing.T) {
 			t.Errorf("exit %d: %s", code, out)
 		}
 	}
+	admin := issuer.Token("one", issuer.Claims("cyrus", nil))
+	if got := r.sasl("imap", "XOAUTH2", xoauth2("u1", admin), true); got != "refused" || len(r.log("set users.oidc.campus.allow_admins")) != 1 {
+		t.Errorf("the issuer's user cyrus, for u1: %s", got)
+	}
+	issuer.Withdraw("one")
+	if err := r.Signal("f1", syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	authtest.Await(t, "a withdrawn key to be refused after SIGHUP", func() bool { return r.sasl("imap", "XOAUTH2", xoauth2("u1", good), true) == "refused" })
 	if len(r.log(good)) != 0 {
 		t.Error("a token is in the log")
 	}

@@ -30,7 +30,7 @@ func StartKDC(t testing.TB, users ...string) *KDC {
 	k.Keytab = filepath.Join(k.dir, "keytab")
 	port := FreePort(t)
 	for name, text := range map[string]string{
-		"krb5.conf": fmt.Sprintf("[libdefaults]\ndefault_realm = %[1]s\ndns_lookup_kdc = false\ndns_lookup_realm = false\nrdns = false\ndns_canonicalize_hostname = false\nudp_preference_limit = 1\n[realms]\n%[1]s = {\nkdc = 127.0.0.1:%[2]s\n}\n", Realm, port),
+		"krb5.conf": fmt.Sprintf("[libdefaults]\ndefault_realm = %[1]s\ndns_lookup_kdc = false\ndns_lookup_realm = false\nrdns = false\ndns_canonicalize_hostname = false\nudp_preference_limit = 1\nallow_rc4 = true\nallow_des3 = true\n[realms]\n%[1]s = {\nkdc = 127.0.0.1:%[2]s\n}\n", Realm, port),
 		"kdc.conf":  fmt.Sprintf("[realms]\n%[1]s = {\ndatabase_name = %[2]s/principal\nkey_stash_file = %[2]s/stash\nkdc_listen = \"\"\nkdc_tcp_listen = 127.0.0.1:%[3]s\n}\n", Realm, k.dir, port),
 	} {
 		if err := os.WriteFile(filepath.Join(k.dir, name), []byte(text), 0o600); err != nil {
