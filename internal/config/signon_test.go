@@ -10,7 +10,7 @@ import (
 
 // Each example of the documentation is a configuration that can be used, once the files that it names are there.
 func TestSignOnExamples(t *testing.T) {
-	page, err := os.ReadFile("../../docs/sign-on.md")
+	page, err := os.ReadFile("../../docs/authentication.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,7 +54,7 @@ func example(t testing.TB, table string, replace map[string]string) (set []strin
 // exampleOf is example for a table of which the page has several: the first below a heading.
 func exampleOf(t testing.TB, heading, table string, replace map[string]string) (set []string) {
 	t.Helper()
-	file := "../../docs/sign-on.md"
+	file := "../../docs/authentication.md"
 	if strings.HasPrefix(table, "users.ldap.") {
 		file = "../../docs/ldap.md"
 	}
