@@ -155,7 +155,5 @@ func TestCertificates(t *testing.T) {
 		}
 		conn.conn.Close()
 	}
-	if n := len(r.log("msg=login", "mech=EXTERNAL", "user=alice ")); n != 2 {
-		t.Errorf("%d logins of alice", n)
-	}
+	authtest.Await(t, "both logins of alice to be logged", func() bool { return len(r.log("msg=login", "mech=EXTERNAL", "user=alice ")) == 2 })
 }
