@@ -25,10 +25,11 @@ import (
 const defaultUsersFile = "/etc/murder/users"
 
 func newUser(c *ctl) *cobra.Command {
-	cmd := group("user", "Keep the users file of the frontends")
-	file := cmd.PersistentFlags().StringP("file", "f", defaultUsersFile, "users `file`, as users.file in murderd.toml names it")
+	cmd := group("user", "Manage local users and test logins")
+	file := cmd.PersistentFlags().StringP("file", "f", defaultUsersFile, "users `file`, as set by users.file in murderd.toml")
 	cmd.AddCommand(newUserSet(file), newUserPasswd(file), newUserRemove(file), newUserList(c, file),
 		newUserTest(c), newUserForget(c), newUserApp(c))
+	cmd.Example = "  murderctl user add jane --groups staff\n  murderctl user test jane --password"
 	return cmd
 }
 
@@ -36,10 +37,11 @@ func newUserSet(file *string) *cobra.Command {
 	var u auth.User
 	var form string
 	cmd := &cobra.Command{
-		Use: "set NAME", Aliases: []string{"add"}, Short: "Add a user, or replace everything that is known about one", Args: cobra.ExactArgs(1),
-		Long: "The password is asked for, or is the first line of standard input. Running nodes notice the change.\n" +
-			"An existing user loses the groups and rights that are not given again; user passwd keeps them.",
-		Example: "  murderctl user add anna --groups staff,board",
+		Use: "set NAME", Aliases: []string{"add"}, Short: "Add a user, or replace an existing one", Args: cobra.ExactArgs(1),
+		Long: "The password is prompted for, or read from the first line of standard input. Running nodes reload\n" +
+			"the file automatically. An existing user loses any groups and rights that you do not give again;\n" +
+			"\"user passwd\" keeps them.",
+		Example: "  murderctl user add jane --groups staff,board",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			u.Name = strings.TrimSpace(args[0])
 			old, err := findUser(*file, u.Name)
@@ -61,21 +63,22 @@ func newUserSet(file *string) *cobra.Command {
 	f := cmd.Flags()
 	formFlag(cmd, &form)
 	f.StringSliceVar(&u.Groups, "groups", nil, "`groups` that ACLs may name as group:NAME")
-	f.BoolVar(&u.Admin, "admin", false, "sees all mailboxes, may act as anybody")
-	f.BoolVar(&u.Proxy, "proxy", false, "may act as any user who is no administrator")
+	f.BoolVar(&u.Admin, "admin", false, "the user sees all mailboxes and may log in as any user")
+	f.BoolVar(&u.Proxy, "proxy", false, "the user may log in as any user except administrators")
 	return cmd
 }
 
 func formFlag(cmd *cobra.Command, form *string) {
-	cmd.Flags().StringVar(form, "form", pwhash.FormScramSHA256, "`form` of the hash: scram-sha-256 (serves every mechanism), argon2id or bcrypt (PLAIN and LOGIN only)")
+	cmd.Flags().StringVar(form, "form", pwhash.FormScramSHA256, "`form` of the hash: scram-sha-256 (works with every mechanism), argon2id or bcrypt (PLAIN and LOGIN only)")
 }
 
 func newUserPasswd(file *string) *cobra.Command {
 	var form string
 	cmd := &cobra.Command{
-		Use: "passwd NAME", Short: "Give a user another password; groups and rights stay", Args: cobra.ExactArgs(1),
-		Long:    "The password is asked for, or is the first line of standard input. Running nodes notice the change.",
-		Example: "  murderctl user passwd anna",
+		Use: "passwd NAME", Short: "Change a user's password, keeping groups and rights", Args: cobra.ExactArgs(1),
+		Long: "The password is prompted for, or read from the first line of standard input. Running nodes reload\n" +
+			"the file automatically.",
+		Example: "  murderctl user passwd jane",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := canonical(*file)(args[0]); err != nil {
 				return usageError{err}
@@ -217,14 +220,17 @@ func readPassword(cmd *cobra.Command, name string) (string, error) {
 
 func newUserRemove(file *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME", Short: "Remove a user from the file; the mailboxes stay", Args: cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error { return auth.RemoveUser(*file, canonical(*file), args[0]) },
+		Use: "remove NAME", Short: "Remove a user from the users file", Args: cobra.ExactArgs(1),
+		Long:    "This takes effect immediately, without --yes. The user's mailboxes are not deleted.",
+		Example: "  murderctl user remove jane",
+		RunE:    func(_ *cobra.Command, args []string) error { return auth.RemoveUser(*file, canonical(*file), args[0]) },
 	}
 }
 
 func newUserList(c *ctl, file *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the users of the file", Args: cobra.NoArgs,
+		Use: "list", Short: "List the users in the users file", Args: cobra.NoArgs,
+		Example: "  murderctl user list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			type row struct {
 				Name   string   `json:"name"`

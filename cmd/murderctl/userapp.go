@@ -10,21 +10,24 @@ import (
 
 	"murder/cmd/murderctl/output"
 	"murder/internal/auth"
+	"murder/internal/clidoc"
 )
 
 const defaultAppFile = "/etc/murder/app-passwords"
 
 func newUserApp(c *ctl) *cobra.Command {
-	cmd := group("app-password", "Keep passwords for single programs: telephones and others that cannot sign on as the site does")
-	file := cmd.PersistentFlags().StringP("file", "f", defaultAppFile, "`file` of app passwords, as users.app_passwords in murderd.toml names it")
+	cmd := group("app-password", "Manage app passwords, for mail clients that cannot use the site's login method")
+	file := cmd.PersistentFlags().StringP("file", "f", defaultAppFile, "`file` of app passwords, as set by users.app_passwords in murderd.toml")
 	cmd.AddCommand(newUserAppAdd(c, file), newUserAppList(c, file), newUserAppRemove(c, file))
+	cmd.Example = clidoc.FirstExamples(cmd.Commands())
 	return cmd
 }
 
 func newUserAppAdd(c *ctl, file *string) *cobra.Command {
 	var label, protocol string
 	cmd := &cobra.Command{
-		Use: "add NAME", Short: "Make an app password, and show it once", Args: cobra.ExactArgs(1),
+		Use: "add NAME", Short: "Generate an app password and print it once", Args: cobra.ExactArgs(1),
+		Example: "  murderctl user app-password add jane --label phone",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if label == "" {
 				return usageError{errors.New("say what it is for: --label phone")}
@@ -41,7 +44,7 @@ func newUserAppAdd(c *ctl, file *string) *cobra.Command {
 			return c.show(cmd, map[string]string{"password": password}, t)
 		},
 	}
-	cmd.Flags().StringVar(&label, "label", "", "what it is for, as the log names it: `phone`")
+	cmd.Flags().StringVar(&label, "label", "", "name of the device or client, shown in the log, such as `phone`")
 	cmd.Flags().StringVar(&protocol, "protocol", "", "only for this `protocol`: imap, pop3 or sieve")
 	return cmd
 }
@@ -62,7 +65,8 @@ func knownProtocol(name string) error {
 
 func newUserAppList(c *ctl, file *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "list [NAME]", Short: "List the app passwords of a user, or of all", Args: cobra.MaximumNArgs(1),
+		Use: "list [NAME]", Short: "List the app passwords of one user, or of all", Args: cobra.MaximumNArgs(1),
+		Example: "  murderctl user app-password list jane",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			type row struct {
 				Name     string `json:"name"`
@@ -89,7 +93,8 @@ func newUserAppList(c *ctl, file *string) *cobra.Command {
 
 func newUserAppRemove(c *ctl, file *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME LABEL", Short: "Remove an app password: its program cannot log in any more", Args: cobra.ExactArgs(2),
+		Use: "remove NAME LABEL", Short: "Revoke an app password", Args: cobra.ExactArgs(2),
+		Example: "  murderctl user app-password remove jane phone",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := auth.RemoveAppPassword(*file, canonical(*file), args[0], args[1]); err != nil {
 				return err

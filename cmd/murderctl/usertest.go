@@ -24,10 +24,12 @@ func newUserTest(c *ctl) *cobra.Command {
 	var password bool
 	var token string
 	cmd := &cobra.Command{
-		Use: "test NAME", Short: "Say which source knows a user, and what he may do", Args: cobra.ExactArgs(1),
-		Long: "The frontend that is asked puts the question to each source of users anew, whatever it remembers.\n" +
-			"A password goes to the sources as at a login: to none behind the one that decides.\n" +
-			"Exit code: 0 if he may log in, 1 if not, 3 if the source that decides gives no answer.",
+		Use: "test NAME", Short: "Test a login against each authentication source", Args: cobra.ExactArgs(1),
+		Long: "The connected frontend queries each source, bypassing its cache. As in a real login, a password is\n" +
+			"not sent to the sources after the one that decides. Exits with 0 if the user may log in, 1 if not,\n" +
+			"and 3 if the deciding source is unavailable.",
+		Example: "  murderctl user test jane\n" +
+			"  murderctl user test jane --password --protocol pop3",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q.User = args[0]
 			if err := knownProtocol(q.Protocol); err != nil {
@@ -63,8 +65,8 @@ func newUserTest(c *ctl) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&password, "password", false, "ask for the password and check it, too; it may be the first line of standard input")
-	cmd.Flags().StringVar(&token, "token", "", "check the token of an OpenID issuer that stands in this `file`")
+	cmd.Flags().BoolVar(&password, "password", false, "also check the password, prompted for or read from standard input")
+	cmd.Flags().StringVar(&token, "token", "", "check the OIDC token in this `file`")
 	cmd.Flags().StringVar(&q.Protocol, "protocol", "imap", "the `protocol` of the login: imap, pop3 or sieve")
 	return cmd
 }
@@ -122,7 +124,10 @@ func verdict(t admin.UserTrial, password bool) string {
 func newUserForget(c *ctl) *cobra.Command {
 	var allNodes, allUsers bool
 	cmd := &cobra.Command{
-		Use: "forget [NAME]", Short: "Forget the passwords that a frontend remembers of a user: his next login asks the source", Args: cobra.MaximumNArgs(1),
+		Use: "forget [NAME]", Short: "Clear a user's cached logins", Args: cobra.MaximumNArgs(1),
+		Long: "The next login of the user queries the authentication source again.",
+		Example: "  murderctl user forget jane --all-nodes\n" +
+			"  murderctl user forget --all",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if allUsers == (len(args) == 1) {
 				return usageError{errors.New("name a user, or say --all")}
@@ -137,7 +142,7 @@ func newUserForget(c *ctl) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&allUsers, "all", false, "forget all users")
-	cmd.Flags().BoolVar(&allNodes, "all-nodes", false, "on every node, not only on the one that is asked")
+	cmd.Flags().BoolVar(&allUsers, "all", false, "clear the cache for all users")
+	cmd.Flags().BoolVar(&allNodes, "all-nodes", false, "on every node, not only the connected one")
 	return cmd
 }
