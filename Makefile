@@ -36,7 +36,7 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 EXIM = bin/exim/usr/sbin/exim4
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once test test-long surface test-deps test-cyrus test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check clean
+.PHONY: help build demo demo-once test test-long surface test-deps test-cyrus test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	go build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
@@ -81,6 +81,11 @@ test-cyrus: ## tests against real Cyrus, MTAs, directories and clients; needs ro
 		! { [ -e $(EXIM) ] && dpkg -s $(DEBIAN) >/dev/null 2>&1; }; then $(MAKE) test-deps; fi
 	$(TEST_CYRUS) -timeout 15m ./test/cyrus/ # alone: Cyrus's own frontend fails on an overloaded machine
 	$(TEST_CYRUS) -timeout 15m -p 2 $(filter-out ./test/cyrus/,$(CYRUS))
+
+# Samba's LDAP ports are fixed, so the test gets a network namespace with nothing but loopback.
+test-ad: ## the Active Directory examples against a Samba domain controller; needs root, installs Samba and starts no service
+	test/signon/install-samba
+	MURDER_AD=1 $(TEST_CYRUS) -run '^TestSamba' -exec "unshare --net sh -c 'ip link set lo up && exec \"\$$0\" \"\$$@\"'" ./test/signon/
 
 test-migration: ## all tests of the migration from Cyrus Murder and back; RUN=NAME, COUNT=N, PARALLEL=3 at a time, STRETCH=4s of load between two steps; needs root and test-deps
 	MURDER_REQUIRE_CYRUS=1 MURDER_MIGRATION=$(STRETCH) go test -count=$(COUNT) -parallel $(PARALLEL) -timeout 0 -v \

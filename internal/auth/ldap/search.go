@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -126,11 +125,10 @@ func (s *Source) allValues(ctx context.Context, entry *ldap.Entry, attribute str
 	for {
 		part, last := valueRange(entry, attribute)
 		values = append(values, part...)
-		end, err := strconv.Atoi(last)
-		if more := err == nil && len(part) > 0; !more || len(values) >= maxGroups {
-			return values, more, nil
+		if last == "*" || len(part) == 0 || len(values) >= maxGroups {
+			return values, last != "*", nil
 		}
-		r, err := s.search(ctx, entryQuery(entry.DN, fmt.Sprintf("%s;range=%d-*", attribute, end+1)))
+		r, err := s.search(ctx, entryQuery(entry.DN, fmt.Sprintf("%s;range=%d-*", attribute, number(last)+1)))
 		if err != nil || len(r.entries) == 0 {
 			return values, true, err
 		}
