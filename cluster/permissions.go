@@ -28,7 +28,7 @@ func (n *Node) admit(m identity.Member) error {
 // mayPropose keeps learners to what they need: writes of mail, and their own registration.
 func mayPropose(peer identity.Member, c fsm.Command) error {
 	switch c := c.(type) {
-	case fsm.MailboxWrite, fsm.Empty:
+	case fsm.MailboxWrite, fsm.MarkMailbox, fsm.Empty:
 		return nil
 	case fsm.RegisterProposer:
 		if c.NodeID == peer.Node {

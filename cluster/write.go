@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"murder/cluster/commit"
@@ -29,7 +30,12 @@ func (n *Node) Write(ctx context.Context, writes []mbox.Write) ([]mbox.Verdict, 
 		cmds := make([]fsm.Command, k)
 		now := n.now().Unix()
 		for i := range cmds {
-			cmds[i] = fsm.MailboxWrite{Write: writes[i], At: now}
+			cmds[i] = fsm.CommandFor(writes[i], now)
+		}
+		if !n.State().Enabled(cmds[0]) { // an older node would stop at it
+			verdicts = append(verdicts, slices.Repeat([]mbox.Verdict{{Outcome: mbox.Unsupported}}, k)...)
+			writes = writes[k:]
+			continue
 		}
 		results, index, err := n.proposer.Do(ctx, writes[0].By.ID, cmds...)
 		if err != nil {

@@ -27,6 +27,7 @@ const (
 	kindRevokeToken
 	kindResolve
 	kindSetNodeAttribute
+	kindMarkMailbox
 )
 
 const (
@@ -52,6 +53,7 @@ func (UseToken) kind() kind          { return kindUseToken }
 func (RevokeToken) kind() kind       { return kindRevokeToken }
 func (Resolve) kind() kind           { return kindResolve }
 func (SetNodeAttribute) kind() kind  { return kindSetNodeAttribute }
+func (MarkMailbox) kind() kind       { return kindMarkMailbox }
 
 // commandInfo says how a command travels.
 type commandInfo struct {
@@ -82,6 +84,7 @@ var commands = map[kind]commandInfo{
 	kindAddJobItems:   {1, 4, false},
 	kindControlJob:    {1, 4, false},
 	kindUpdateJobItem: {1, 4, false},
+	kindMarkMailbox:   {1, 4, false},
 }
 
 // appendBody writes the fields of a command. Fields are only ever added at the end.
@@ -89,6 +92,8 @@ func appendBody(dst []byte, c Command) []byte {
 	switch c := c.(type) {
 	case MailboxWrite:
 		return appendWrite(dst, c)
+	case MarkMailbox:
+		return appendWrite(dst, MailboxWrite(c))
 	case Empty:
 	case NewTerm:
 		dst = appendUint(dst, c.Term)
@@ -154,7 +159,9 @@ func readBody(k kind, body []byte, near *mbox.Session) (Command, bool) {
 	var c Command
 	switch k {
 	case kindMailboxWrite:
-		c = readWrite(r, near)
+		c = readWrite(r, near, mbox.Reserve, mbox.Remove)
+	case kindMarkMailbox:
+		c = MarkMailbox(readWrite(r, near, mbox.MarkMissing, mbox.MarkPresent))
 	case kindEmpty:
 		c = Empty{}
 	case kindNewTerm:
@@ -215,9 +222,9 @@ func appendWrite(dst []byte, w MailboxWrite) []byte {
 	return appendInt(dst, w.At)
 }
 
-func readWrite(r *reader, near *mbox.Session) MailboxWrite {
+func readWrite(r *reader, near *mbox.Session, first, last mbox.Kind) MailboxWrite {
 	var w MailboxWrite
-	if w.Kind = mbox.Kind(r.byte()); w.Kind < mbox.Reserve || w.Kind > mbox.Remove {
+	if w.Kind = mbox.Kind(r.byte()); w.Kind < first || w.Kind > last {
 		r.fail() // a new kind needs a new version of the command, or copies would differ
 	}
 	w.Name = mbox.Name(r.string())

@@ -3,8 +3,8 @@ package fsm
 import "murder/internal/mbox"
 
 // Which copies of a mailbox are leftovers. A backend whose list has a name that the map puts elsewhere
-// destroys its copy (Cyrus: ctl_mboxlist -m), so it is told where the name is only if its copy is known
-// to be worthless; in every other case two mailboxes may have met under one name.
+// claims it (Cyrus: ctl_mboxlist -m). That is no conflict if its copy is known to be stale; in every
+// other case two mailboxes may have met under one name.
 
 func departureKey(n mbox.Name, s mbox.Server) string { return string(n) + "\x00" + string(s) }
 

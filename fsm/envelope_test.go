@@ -22,6 +22,8 @@ var samples = map[string]Command{
 		Location: "a.example!p1", ACL: "u.v@ex.org\tlrs\t-anyone\tp\t", IfIndex: 77,
 		By: mbox.Session{ID: "c1-9f-3", Identity: "be-a", Peer: "192.0.2.1", Servers: []mbox.Server{"a.example", "a2.example"},
 			Flags: mbox.Sync | mbox.Takeover}}},
+	"mark-mailbox": MarkMailbox{At: 1700000000, Write: mbox.Write{Kind: mbox.MarkMissing, Name: "user.u", IfIndex: 77,
+		By: mbox.Session{ID: "c1-9f-3", Identity: "be-a", Peer: "192.0.2.1"}}},
 	"empty":               Empty{},
 	"new-term":            NewTerm{Term: 7, Leader: "c1"},
 	"tick":                Tick{At: 1700000000},

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"strings"
 
 	"murder/internal/mbox"
@@ -190,12 +191,13 @@ func (m *Machine) cut(l Lease, w MailboxWrite) {
 }
 
 func (m *Machine) inDeletedTree(n mbox.Name) bool {
-	prefix := "DELETED"
-	if s, ok := m.settings.get(SettingDeletedPrefix); ok {
-		prefix = s.Value
-	}
+	s, _ := m.settings.get(SettingDeletedPrefix)
+	return inDeletedTree(n, s.Value)
+}
+
+func inDeletedTree(n mbox.Name, prefix string) bool {
 	_, local := n.Split()
-	return strings.HasPrefix(string(local), prefix+".")
+	return strings.HasPrefix(string(local), cmp.Or(prefix, "DELETED")+".")
 }
 
 // restartLeases gives every session a whole lease: for some time there was nobody to renew it with.

@@ -185,6 +185,8 @@ func (m *Machine) do(c Command) Result {
 	switch c := c.(type) {
 	case MailboxWrite:
 		return Result{Verdict: m.write(c)}
+	case MarkMailbox:
+		return Result{Verdict: m.mark(c)}
 	case Empty:
 	case NewTerm:
 		m.restartLeases()

@@ -88,10 +88,12 @@ func (m *Machine) activate(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 			return mbox.Verdict{Outcome: mbox.Outdated, Holder: t.Location}
 		}
 	case same && cur.State == mbox.Active:
-		if cur.Location == next.Location && cur.ACL == next.ACL {
+		if cur.Location == next.Location && cur.ACL == next.ACL && !cur.Missing {
 			return mbox.Verdict{}
 		}
-		kind = EventUpdated
+		if kind = EventUpdated; cur.Missing {
+			kind = EventFound
+		}
 	case same && moving && w.By.Flags&mbox.Sync != 0:
 		// Cyrus: ctl_mboxlist -m also activates what another process of its server is just moving away. The destination has it
 		// next, and would wipe the only copy if it were refused.
@@ -193,6 +195,8 @@ func (m *Machine) deleteName(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 	owner := cur.Location.Server()
 	kind := EventDeleted
 	switch {
+	case w.IfIndex != 0 && w.IfIndex != seen(cur) && m.clusterVersion >= versionDeleteIf:
+		return mbox.Verdict{Outcome: mbox.Changed, Holder: cur.Location}
 	case cur.State == mbox.Absent:
 		// RFC 3656 section 4.4 wants NO, but a NO makes backends fail in the middle of renames and
 		// at their start.
@@ -264,6 +268,7 @@ func (m *Machine) put(cur, next mbox.Entry) {
 // remove makes a name absent and leaves a tombstone, so that the record can be restored. A name that
 // was only being created does not displace the tombstone of a mailbox.
 func (m *Machine) remove(cur mbox.Entry, w MailboxWrite) {
+	cur.Missing = false // tombstones do not store it
 	m.mail.delete(cur.Name)
 	m.changes = append(m.changes, mbox.Change{Entry: mbox.Entry{Name: cur.Name, Index: m.index}, Old: cur.Location})
 	m.dropHold(cur.Name)

@@ -44,6 +44,7 @@ type shape struct {
 	packed   bool
 	state    mbox.State
 	transfer bool
+	missing  bool
 }
 
 func newMailmap(d *digester) mailmap {
@@ -57,12 +58,12 @@ func newMailmap(d *digester) mailmap {
 
 func (it item) entry() mbox.Entry {
 	return mbox.Entry{Name: it.name, Location: it.location, ACL: unpackACL(it.shape, it.name), State: it.state,
-		Transfer: it.transfer, Index: it.index}
+		Transfer: it.transfer, Missing: it.missing, Index: it.index}
 }
 
 func shapeOf(e mbox.Entry) shape {
 	acl, packed := packACL(e.ACL, e.Name)
-	return shape{location: e.Location, acl: acl, packed: packed, state: e.State, transfer: e.Transfer}
+	return shape{location: e.Location, acl: acl, packed: packed, state: e.State, transfer: e.Transfer, missing: e.Missing}
 }
 
 func (m *mailmap) get(n mbox.Name) (item, bool) { return m.tree.Get(item{name: n}) }
@@ -94,7 +95,7 @@ func (m *mailmap) item(n mbox.Name, index uint64, s shape) item {
 		m.shared[s] = sh
 	}
 	sh.refs++
-	sh.count.add(s.state, 1)
+	sh.count.add(s, 1)
 	it := item{name: n, index: index, shared: sh}
 	toggle(m.digest, sectionMailboxes, appendItem, it)
 	return it
@@ -103,7 +104,7 @@ func (m *mailmap) item(n mbox.Name, index uint64, s shape) item {
 // release is the opposite of item.
 func (m *mailmap) release(it item) {
 	toggle(m.digest, sectionMailboxes, appendItem, it)
-	it.count.add(it.state, -1)
+	it.count.add(it.shape, -1)
 	if it.refs--; it.refs == 0 {
 		delete(m.shared, it.shape)
 	}
@@ -135,8 +136,11 @@ func (m *mailmap) serverCounts() []ServerCount {
 	return list
 }
 
-func (t *tally) add(s mbox.State, by int) {
-	if s == mbox.Active {
+func (t *tally) add(s shape, by int) {
+	if s.missing {
+		t.Missing += by
+	}
+	if s.state == mbox.Active {
 		t.Active += by
 	} else {
 		t.Reserved += by

@@ -98,12 +98,14 @@ const (
 	EventUnconfirmed   // the reply to the last write may not have arrived
 	EventResolved      // an operator cleared a register entry
 	EventRemoved       // conditional removal
+	EventMissing       // the backend lacks the mailbox, and the record was kept
+	EventFound         // a missing mailbox is back
 )
 
 func (k EventKind) String() string {
 	names := [...]string{"", "reserved", "activated", "updated", "moved", "deactivated", "deleted", "expired",
 		"conflict", "takeover", "forced", "phantom", "healed", "cut-rename", "unbound-delete",
-		"source-dropped", "unconfirmed", "resolved", "removed"}
+		"source-dropped", "unconfirmed", "resolved", "removed", "missing", "found"}
 	if int(k) < len(names) {
 		return names[k]
 	}

@@ -141,10 +141,11 @@ func (m *Machine) lastChange(n mbox.Name) (last Event) {
 
 // claim enters a refused claim on cur into the conflict register and the history. What is known to be a
 // leftover makes no conflict, unless its server does more than synchronise: then the copy is in use, and must not be wiped.
+// Or unless the holder lacks the mailbox: then the leftover may be the only copy.
 func (m *Machine) claim(w MailboxWrite, cur mbox.Entry) {
 	claimant := w.Location.Server()
 	inUse := m.clusterVersion >= versionLiveMove && w.By.Flags&mbox.Sync == 0
-	if m.clusterVersion >= versionRefusals && !inUse && m.departed(w.Name, claimant) {
+	if m.clusterVersion >= versionRefusals && !inUse && !cur.Missing && m.departed(w.Name, claimant) {
 		m.event(EventConflict, w, w.Location, cur.Location)
 		return
 	}

@@ -13,6 +13,7 @@ func appendItem(dst []byte, it item) []byte {
 const (
 	shapePacked   = 1 << iota // the ACL has the owner's name replaced
 	shapeTransfer             // reserved by DEACTIVATE
+	shapeMissing              // from cluster version 4 on
 )
 
 func appendShape(dst []byte, s shape) []byte {
@@ -23,6 +24,9 @@ func appendShape(dst []byte, s shape) []byte {
 	if s.transfer {
 		flags |= shapeTransfer
 	}
+	if s.missing {
+		flags |= shapeMissing
+	}
 	dst = append(dst, byte(s.state), flags)
 	dst = appendString(dst, s.location)
 	return appendString(dst, s.acl)
@@ -30,7 +34,7 @@ func appendShape(dst []byte, s shape) []byte {
 
 func readShape(r *reader) shape {
 	state, flags := mbox.State(r.byte()), r.byte()
-	return shape{state: state, packed: flags&shapePacked != 0, transfer: flags&shapeTransfer != 0,
+	return shape{state: state, packed: flags&shapePacked != 0, transfer: flags&shapeTransfer != 0, missing: flags&shapeMissing != 0,
 		location: mbox.Location(r.string()), acl: r.string()}
 }
 

@@ -9,7 +9,8 @@ package fsm
 //	   (LoggedOut, RenameRefused); a refused RESERVE in the history, and no conflict about a known leftover;
 //	   no mailbox for a unified server of what others have deleted
 //	3  SettingMigration: whoever leads asks it who decides; a server that synchronises does not end its own moves
-//	4  the tables whose snapshot sections follow sectionDepartures, and the commands that fill them
+//	4  the tables whose snapshot sections follow sectionDepartures, and the commands that fill them;
+//	   MarkMailbox and missing mailboxes; IfIndex as a condition of a DELETE
 //
 // A binary speaks the newest and those before it that are in use, so that one can be upgraded to the next while both run.
 const MinVersion = 1
@@ -27,4 +28,5 @@ const (
 	versionRefusals    = 2
 	versionOutdated    = 2
 	versionLiveMove    = 3
+	versionDeleteIf    = 4
 )

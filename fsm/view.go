@@ -87,6 +87,7 @@ func (v *View) AscendAt(prefix string, yield func(mbox.Entry) bool) {
 type ServerCount struct {
 	Server           mbox.Server
 	Active, Reserved int
+	Missing          int // of the active ones
 }
 
 // Servers walks the servers that have any records, by name.

@@ -251,11 +251,12 @@ func (p *Proposer) LowWater() uint64 {
 }
 
 // UnitLen is how many of the first writes go into one unit: a run of one session, within the limits.
+// Marks are a command of their own, and share no unit with other writes.
 func UnitLen(writes []mbox.Write) int {
 	size := 0
 	for i := range writes {
 		size += sizeOfWrite(&writes[i])
-		if i > 0 && (i == MaxUnit || size > maxUnitOctets || writes[i].By.ID != writes[0].By.ID) {
+		if i > 0 && (i == MaxUnit || size > maxUnitOctets || writes[i].By.ID != writes[0].By.ID || writes[i].Kind.IsMark() != writes[0].Kind.IsMark()) {
 			return i
 		}
 	}

@@ -157,7 +157,8 @@ func (g *Gate) passOn(u *commit.Unit, writes []mbox.Write) {
 func asks(w mbox.Write) bool { return w.Kind != mbox.EndSession }
 
 func (g *Gate) passOne(ctx context.Context, w mbox.Write) (mbox.Verdict, error) {
-	cur, ok := g.Copy.View().Get(w.Name)
+	v := g.Copy.View()
+	cur, ok := v.Get(w.Name)
 	switch {
 	case !asks(w):
 		return mbox.Verdict{}, nil
@@ -165,8 +166,12 @@ func (g *Gate) passOne(ctx context.Context, w mbox.Write) (mbox.Verdict, error) 
 		return mbox.Verdict{Outcome: mbox.NotExist}, nil
 	case w.Kind == mbox.Remove && cur.Index != w.IfIndex,
 		w.Kind == mbox.Activate && w.IfIndex != 0 && ok != (w.IfIndex != mbox.IfAbsent),
-		w.Kind == mbox.Activate && w.IfIndex != 0 && ok && cur.Index != w.IfIndex:
+		w.IfIndex != 0 && ok && cur.Index != w.IfIndex:
 		return mbox.Verdict{Outcome: mbox.Changed, Holder: cur.Location}, nil
+	case w.Kind == mbox.Activate && ok && w.By.Flags&(mbox.Sync|mbox.Takeover|mbox.Permissive) == mbox.Sync &&
+		cur.Location.Server() != w.Location.Server() && v.Leftover(w.Name, w.Location.Server()):
+		// The master would let a push take the name back for a stale copy.
+		return mbox.Verdict{Outcome: mbox.Conflict, Holder: cur.Location}, nil
 	case w.Kind == mbox.Remove:
 		w.Kind, w.By.Servers = mbox.Delete, []mbox.Server{cur.Location.Server()}
 	case w.Kind == mbox.Delete && ok && foreign(w.By, cur): // the stream will not say who it was

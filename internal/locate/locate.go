@@ -25,6 +25,7 @@ const (
 	NotFound                  // the map has no such mailbox
 	Creating                  // the name is reserved for a new mailbox
 	Moving                    // the mailbox is being transferred to another backend
+	Missing                   // the backend lacks the mailbox; a temporary failure
 )
 
 // Result is what a lookup returns.
@@ -44,6 +45,8 @@ func In(v mbox.View, name mbox.Name) Result {
 	switch {
 	case !ok || e.State == mbox.Absent:
 		return Result{Status: NotFound}
+	case e.Missing:
+		return Result{Status: Missing, Entry: e, Err: ErrMissing}
 	case e.State == mbox.Active:
 		return Result{Status: Found, Entry: e}
 	case e.Transfer:
@@ -51,6 +54,14 @@ func In(v mbox.View, name mbox.Name) Result {
 	}
 	return Result{Status: Creating, Entry: e}
 }
+
+// ErrMissing is the Err of a missing mailbox. It wraps mbox.ErrUnavailable.
+var ErrMissing error = missingError{}
+
+type missingError struct{}
+
+func (missingError) Error() string { return "the mailbox is missing on its backend" }
+func (missingError) Unwrap() error { return mbox.ErrUnavailable }
 
 // Directory is the mailbox map. *cluster.Node satisfies it.
 type Directory interface {

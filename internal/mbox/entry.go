@@ -33,6 +33,9 @@ type Entry struct {
 	State    State
 	// Transfer marks a reservation made by DEACTIVATE: the mailbox exists and is being moved.
 	Transfer bool
+	// Missing marks an active record whose backend lacks the mailbox. Mail for it is deferred until the mailbox is back
+	// or an operator removes the record.
+	Missing bool
 	// Index is the log index of the last change of this record.
 	Index uint64
 }

@@ -15,7 +15,14 @@ const (
 	// Remove is an operator's or a frontend's conditional removal: it deletes Name only while its
 	// record still has the index IfIndex.
 	Remove
+	// MarkMissing and MarkPresent set and clear Entry.Missing, if the record still has the index IfIndex. They need
+	// cluster version 4.
+	MarkMissing
+	MarkPresent
 )
+
+// IsMark reports whether k changes only Entry.Missing.
+func (k Kind) IsMark() bool { return k == MarkMissing || k == MarkPresent }
 
 func (k Kind) String() string {
 	switch k {
@@ -31,6 +38,10 @@ func (k Kind) String() string {
 		return "END-SESSION"
 	case Remove:
 		return "REMOVE"
+	case MarkMissing:
+		return "MARK-MISSING"
+	case MarkPresent:
+		return "MARK-PRESENT"
 	}
 	return "UNKNOWN"
 }
@@ -41,7 +52,7 @@ type Write struct {
 	Name     Name
 	Location Location // Reserve, Activate, Deactivate
 	ACL      ACL      // Activate
-	IfIndex  uint64   // Remove; Activate, if not 0, from cluster version 2 on
+	IfIndex  uint64   // Remove, the marks; if not 0 also Activate (cluster version 2) and Delete (4)
 	By       Session
 }
 
@@ -61,6 +72,9 @@ type Session struct {
 	Servers []Server
 	Flags   SessionFlags
 }
+
+// PushSession begins the Session.ID of the removals and marks that are made at the end of a push (ctl_mboxlist -m).
+const PushSession = "push/"
 
 // SessionFlags modify decisions. The values travel in the log: never renumber them.
 type SessionFlags uint16
@@ -98,10 +112,11 @@ const (
 	Changed              // Remove, Activate with IfIndex: the record is not the one the caller saw
 	NotProcessed         // too old to be remembered: the outcome cannot be told any more
 	Outdated             // another server, named in Verdict.Holder, has deleted what a unified one claims by an old list
+	Unsupported          // the cluster version is too low for this kind of write
 )
 
 func (o Outcome) String() string {
-	names := [...]string{"done", "exists", "not-exist", "not-active", "conflict", "in-transfer", "unbound", "changed", "not-processed", "outdated"}
+	names := [...]string{"done", "exists", "not-exist", "not-active", "conflict", "in-transfer", "unbound", "changed", "not-processed", "outdated", "unsupported"}
 	if int(o) < len(names) {
 		return names[o]
 	}

@@ -68,6 +68,8 @@ func reader(t *testing.T, be1 ...func(*peer)) *peer {
 	m.Set("news.comp.a", "be1", mbox.Active)
 	m.Set("news.comp.b", "be2", mbox.Active)
 	m.Set("news.comp.c", "be1", mbox.Reserved)
+	m.Set("news.comp.missing", "be1", mbox.Active)
+	m.SetMissing("news.comp.missing")
 	scripts := make(chan func(*peer), len(be1))
 	for _, s := range be1 {
 		scripts <- s
@@ -129,6 +131,7 @@ func TestGroups(t *testing.T) {
 	p.Ask("ARTICLE 1", "412 ")
 	p.Ask("GROUP none", "411 ")
 	p.Ask("GROUP comp.c", "403 ")
+	p.Ask("GROUP comp.missing", "403 ")
 	p.Ask("GROUP comp.b", "403 ")
 	p.Ask("GROUP comp.a", "211 ")
 	p.Ask("LISTGROUP", "211 ", ".$")

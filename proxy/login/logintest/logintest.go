@@ -43,6 +43,15 @@ func (m *Map) Set(name mbox.Name, server mbox.Server, state mbox.State) {
 	m.entries[name] = mbox.Entry{Name: name, Location: mbox.At(server, "default"), State: state}
 }
 
+// SetMissing marks a record as one whose backend lacks the mailbox.
+func (m *Map) SetMissing(name mbox.Name) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	e := m.entries[name]
+	e.Missing = true
+	m.entries[name] = e
+}
+
 // SetLater makes a record visible after the next barrier.
 func (m *Map) SetLater(name mbox.Name, server mbox.Server, state mbox.State) {
 	m.mu.Lock()
