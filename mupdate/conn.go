@@ -70,7 +70,7 @@ type conn struct {
 	listed     uint64      // index of the LIST
 	misordered bool        // has been logged
 	conflicts  int
-	withheld   mbox.Name // of the last name that FIND did not show
+	push       *push // nil unless the session behaves like ctl_mboxlist -m
 	brake      conflictBrake
 }
 

@@ -48,6 +48,11 @@ type DeletedView interface {
 	DeletedNames(yield func(mbox.Name) bool) (all bool)
 }
 
+// TombstoneView knows the log index at which a name was deleted, 0 if it was not or too long ago.
+type TombstoneView interface {
+	DeletedAt(mbox.Name) uint64
+}
+
 // LocatedView walks the records whose location begins with prefix, in OrderDB, faster than Ascend.
 type LocatedView interface {
 	AscendAt(prefix string, yield func(mbox.Entry) bool)

@@ -145,6 +145,7 @@ func checkHosts(args []token) string {
 func (c *conn) logout(f *frame, _ []string) error {
 	c.open = ""
 	c.ending.LogOut()
+	c.endPush(true) // before the reply, so that the map is current when ctl_mboxlist exits
 	word := "OK"
 	if c.srv.cfg.StrictRFC {
 		word = "BYE"

@@ -6,7 +6,8 @@
 // differ Cyrus wins, unless Config.StrictRFC is set.
 //
 // The server decides nothing about mailboxes. It parses, authorises, asks its Directory and renders
-// the verdicts; rules about who may hold a name live behind the Directory.
+// the verdicts; rules about who may hold a name live behind the Directory. The exception is a backend's push
+// (ctl_mboxlist -m), whose answers and writes it filters so that no mail is lost: protect.go, push.go.
 //
 // Known gaps: no SASL security layers, hence no DIGEST-MD5 with confidentiality and no GSSAPI. With
 // mupdate_config "replicated" locations carry no server name, which an identity that is bound to

@@ -29,6 +29,7 @@ func (c *conn) undoRename() {
 // use is released early, and what it left half done is recorded. A name in it marks a write whose
 // answer may not have arrived: the backend then undoes on its side what stands here.
 func (c *conn) endSession() {
+	c.endPush(false)
 	if !c.wrote {
 		return
 	}

@@ -60,6 +60,9 @@ func (c *conn) list(f *frame, args []string) error {
 	}
 	view := c.srv.cfg.Directory.View()
 	c.listed = view.Index()
+	if c.syncing != "" && c.push == nil {
+		c.push = newPush()
+	}
 	if err := c.dump(f.tag, inOrder(view, prefix, c.order), all); err != nil {
 		return err
 	}

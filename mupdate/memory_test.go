@@ -1,6 +1,7 @@
 package mupdate
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -15,6 +16,7 @@ type memory struct {
 	mu          sync.Mutex
 	records     map[mbox.Name]mbox.Entry
 	owners      map[mbox.Name]mbox.Server // of deleted names
+	deletedAt   map[mbox.Name]uint64
 	ended       map[string]bool           // sessions
 	began       map[mbox.Name]string      // session that began a transfer
 	contest     map[mbox.Name]bool        // the conflict register
@@ -36,7 +38,7 @@ type memory struct {
 
 func newMemory() *memory {
 	return &memory{
-		records: map[mbox.Name]mbox.Entry{}, owners: map[mbox.Name]mbox.Server{}, ended: map[string]bool{},
+		records: map[mbox.Name]mbox.Entry{}, owners: map[mbox.Name]mbox.Server{}, ended: map[string]bool{}, deletedAt: map[mbox.Name]uint64{},
 		began: map[mbox.Name]string{}, contest: map[mbox.Name]bool{}, left: map[mbox.Name]mbox.Server{}, moved: make(chan struct{}),
 	}
 }
@@ -85,7 +87,7 @@ func (m *memory) put(e mbox.Entry) {
 	old := m.records[e.Name].Location
 	e.Index = m.index
 	if e.State == mbox.Absent {
-		m.owners[e.Name] = old.Server()
+		m.owners[e.Name], m.deletedAt[e.Name] = old.Server(), m.index
 		delete(m.records, e.Name)
 	} else {
 		m.records[e.Name] = e
@@ -115,7 +117,15 @@ func (m *memory) decide(w mbox.Write) mbox.Verdict {
 	samePlace := same && (e.Location.Partition() == w.Location.Partition() || w.Location.Partition() == "" || e.Location.Partition() == "")
 	has := func(f mbox.SessionFlags) bool { return w.By.Flags&f != 0 }
 	next := mbox.Entry{Name: w.Name, Location: w.Location, ACL: w.ACL}
+	if w.IfIndex != 0 && w.IfIndex != cmp.Or(e.Index, mbox.IfAbsent) {
+		return verdict(mbox.Changed)
+	}
 	switch w.Kind {
+	case mbox.Remove:
+		m.put(mbox.Entry{Name: w.Name})
+	case mbox.MarkMissing, mbox.MarkPresent:
+		e.Missing = w.Kind == mbox.MarkMissing
+		m.put(e)
 	case mbox.Reserve:
 		switch {
 		case e.State == mbox.Active && !samePlace, e.State == mbox.Reserved && !same:
@@ -133,7 +143,7 @@ func (m *memory) decide(w mbox.Write) mbox.Verdict {
 		case e.State != mbox.Absent && !same && e.Transfer && has(mbox.Sync) && !has(mbox.CompleteTransfer):
 			return verdict(mbox.InTransfer)
 		case e.State != mbox.Absent && !same && !e.Transfer && !has(mbox.Permissive|mbox.Takeover):
-			m.contest[w.Name] = true
+			m.contest[w.Name] = m.left[w.Name] != w.Location.Server()
 			return verdict(mbox.Conflict)
 		case e.State == mbox.Absent && has(mbox.Sync) && has(mbox.Unified) && m.owners[w.Name] != "" && m.owners[w.Name] != w.Location.Server():
 			return mbox.Verdict{Outcome: mbox.Outdated, Holder: mbox.At(m.owners[w.Name], "p")}
@@ -141,7 +151,7 @@ func (m *memory) decide(w mbox.Write) mbox.Verdict {
 		if next.State = mbox.Active; e.Transfer && !same {
 			m.left[w.Name] = e.Location.Server()
 		}
-		if e.State != mbox.Active || e.Location != next.Location || e.ACL != next.ACL {
+		if e.State != mbox.Active || e.Location != next.Location || e.ACL != next.ACL || e.Missing {
 			m.put(next)
 		}
 	case mbox.Deactivate:
@@ -213,6 +223,7 @@ func (m *memory) View() mbox.View {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v := &memoryView{index: m.index, records: maps.Clone(m.records), contest: maps.Clone(m.contest), left: maps.Clone(m.left), orphans: map[mbox.Name]bool{}, forgetful: m.forgetful}
+	v.deletedAt = maps.Clone(m.deletedAt)
 	for name, session := range m.began {
 		v.orphans[name] = m.ended[session]
 	}
@@ -234,9 +245,11 @@ type memoryView struct {
 	forgetful        bool
 	contest, orphans map[mbox.Name]bool
 	left             map[mbox.Name]mbox.Server
+	deletedAt        map[mbox.Name]uint64
 }
 
 func (v *memoryView) Index() uint64                            { return v.index }
+func (v *memoryView) DeletedAt(n mbox.Name) uint64             { return v.deletedAt[n] }
 func (v *memoryView) Len() int                                 { return len(v.names) }
 func (v *memoryView) InConflict(n mbox.Name) bool              { return v.contest[n] }
 func (v *memoryView) TransferOrphaned(n mbox.Name) bool        { return v.orphans[n] }

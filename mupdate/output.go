@@ -74,8 +74,14 @@ const maxQuoted = 4096
 // row writes a record as MAILBOX, RESERVE or, for an absent name, DELETE (RFC 3656 section 3).
 // Cyrus: RESERVE carries two strings and MAILBOX three, or the client gives up.
 func (o *output) row(tag string, e *mbox.Entry) {
+	state := e.State
+	if e.Missing {
+		// Cyrus: a frontend defers mail for a reserved name, and ctl_mboxlist -m answers one with ACTIVATE if it has the
+		// mailbox. That is the only way to learn that it is back: a dry run (-w) is as silent as a list that matches.
+		state = mbox.Reserved
+	}
 	o.buf = append(o.buf, tag...)
-	switch e.State {
+	switch state {
 	case mbox.Active:
 		o.buf = append(o.buf, " MAILBOX "...)
 	case mbox.Reserved:
@@ -88,7 +94,7 @@ func (o *output) row(tag string, e *mbox.Entry) {
 		o.buf = append(o.buf, ' ')
 		o.buf = imapwire.AppendStringUpTo(o.buf, e.Location, maxQuoted)
 	}
-	if e.State == mbox.Active {
+	if state == mbox.Active {
 		o.buf = append(o.buf, ' ')
 		o.buf = imapwire.AppendStringUpTo(o.buf, e.ACL, maxQuoted)
 	}

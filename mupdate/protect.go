@@ -28,8 +28,8 @@ func (c *conn) protect(view mbox.View, e *mbox.Entry) string {
 		return "" // Cyrus: a unified server asks for the names of all servers, and wipes none
 	}
 	text := c.elsewhere(view, e, sync)
-	if text != "" && sync {
-		c.withheld = e.Name
+	if text != "" && c.push != nil {
+		c.push.names[e.Name] |= withheld
 	}
 	return text
 }
@@ -46,8 +46,8 @@ func (c *conn) own(e *mbox.Entry) string {
 	return string(e.Name) + " is held by " + string(c.syncing) + " itself"
 }
 
-// elsewhere answers a server that asks for a name of another one. Only a copy that is known to be a
-// leftover may be wiped; where two mailboxes have met under one name an operator decides.
+// elsewhere answers a server that asks for a name of another one. A push is never told the holder, unless it is
+// permissive, not even for a known leftover: it wipes last, and by then its copy may be the only one.
 //
 // To a sync session a reserved name is never shown. Until the move is complete the copy of the
 // destination may be the only one, whoever is still connected, and a name that is being created
@@ -69,7 +69,10 @@ func (c *conn) elsewhere(view mbox.View, e *mbox.Entry, sync bool) string {
 	case conflict:
 	case e.State == mbox.Reserved:
 		conflict = sync
-	case known && c.leftover(left, e.Name): // however many there are: whole users move
+	case known && c.leftover(left, e.Name): // no alarm however many there are: whole users move
+		if sync && c.session.Flags&mbox.Permissive == 0 {
+			return conflictText(e.Name, e.Location)
+		}
 	default:
 		conflict = sync && (c.brake.count(c, view, holder) || known && c.session.Flags&mbox.Permissive == 0)
 	}
@@ -85,7 +88,7 @@ func (c *conn) elsewhere(view mbox.View, e *mbox.Entry, sync bool) string {
 
 const conflictsLogged = 20 // of one session; all are in the conflict register
 
-// leftover reports whether the asking server's copy of a name may go.
+// leftover reports whether the asking server's copy of a name is known to be stale.
 func (c *conn) leftover(v LeftoverView, name mbox.Name) bool {
 	if c.syncing != "" {
 		return v.Leftover(name, c.syncing)

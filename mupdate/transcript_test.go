@@ -23,7 +23,7 @@ import (
 // The dialogues of testdata/*.txt, one case or a few a file:
 //
 //	server KEY...         options of the server; without it a voter as configured by default
-//	have STATE NAME [LOCATION [ACL]]   a record, STATE active, reserved or transfer
+//	have STATE NAME [LOCATION [ACL]]   a record, STATE active, missing, reserved or transfer
 //	on CONN [USER]        go on with a connection, opened and logged in as USER when it is new
 //	C: TEXT               send a line; "C- TEXT" sends without the end of line
 //	S: TEXT               the next line is exactly this; "S~ REGEXP" matches a whole line
@@ -323,6 +323,9 @@ func entryOf(s string) (mbox.Entry, error) {
 		fallthrough
 	case "reserved":
 		e.State = mbox.Reserved
+	case "missing":
+		e.Missing = true
+		fallthrough
 	case "active":
 		e.State = mbox.Active
 	default:

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"murder/internal/brake"
 	"murder/internal/mbox"
 )
 
@@ -30,9 +31,10 @@ func (c *conn) write(tag string, kind mbox.Kind, args []string) error {
 	}
 	c.learn(w.Location.Server())
 	w.By = c.session
-	if kind == mbox.Activate && w.Name == c.withheld {
-		// Cyrus: ctl_mboxlist -m without -a sends this although FIND was refused. It is no takeover.
-		w.By.Flags &^= mbox.Takeover
+	if c.push != nil {
+		if queue, err := c.pushWrite(tag, &w); !queue {
+			return err
+		}
 	}
 	c.pending = append(c.pending, w)
 	c.tags = append(c.tags, tag)
@@ -59,6 +61,14 @@ func (c *conn) mayWrite(w *mbox.Write) string {
 		c.log.Warn("write for another server refused", "user", c.session.Identity, "cmd", w.Kind.String(),
 			"mailbox", w.Name, "backend", server)
 		return "not permitted: this identity may not write for " + string(server)
+	}
+	if w.Kind == mbox.Reserve && w.Name.IsInbox() {
+		// The backend may run on the wrong disk, where a new user's mail would be lost when the right one is mounted.
+		view, server := c.srv.cfg.Directory.View(), w.Location.Server()
+		if _, exists := view.Get(w.Name); !exists && brake.Engaged(view, server) {
+			c.log.Warn("new user refused: the backend lacks many of its mailboxes; run murderctl doctor", "mailbox", w.Name, "backend", server)
+			return string(server) + " takes no new users while many of its mailboxes are missing"
+		}
 	}
 	return ""
 }
@@ -96,10 +106,14 @@ func (c *conn) commit() error {
 	c.open = ""
 	for i := range c.pending {
 		w := &c.pending[i]
-		verb := w.Kind.String()
+		verb := verbOf(w.Kind)
 		if unavailable {
 			c.ending.Unheard(w.Kind)
 			c.replyTo(verb, c.tags[i], "NO", noQuorum)
+			continue
+		}
+		if c.ignored(w, verdicts[i]) {
+			c.replyTo(verb, c.tags[i], "OK", "done")
 			continue
 		}
 		word, text := render(w, verdicts[i])

@@ -1,0 +1,157 @@
+package mupdate
+
+import (
+	"maps"
+	"slices"
+
+	"murder/internal/brake"
+	"murder/internal/mbox"
+)
+
+// push is the state of a session that compares a backend's mailbox list with the map.
+//
+// Cyrus: do_pop_mupdate in ctl_mboxlist.c sends LIST, then DELETE for each listed name that it lacks, then FIND and
+// ACTIVATE for what differs, then LOGOUT. It exits at a NO to a DELETE or to the ACTIVATE that clears a moving mark, and
+// in the START section of cyrus.conf that stops the boot. So a write that must not be applied is answered with OK.
+type push struct {
+	names   map[mbox.Name]pushFlags
+	lacking map[mbox.Name]mbox.Entry // its DELETEs, which the brake decides on at the end
+	stale   int                      // writes dropped because the name changed after the LIST
+	left    int                      // leftovers that it claimed
+}
+
+type pushFlags uint8
+
+const (
+	withheld pushFlags = 1 << iota // FIND did not show the holder
+	written                        // the session itself may have changed the record
+)
+
+func newPush() *push {
+	return &push{names: map[mbox.Name]pushFlags{}, lacking: map[mbox.Name]mbox.Entry{}}
+}
+
+// pushWrite filters a write of a push. It either answers the write, or adds a condition and reports that it must be queued.
+func (c *conn) pushWrite(tag string, w *mbox.Write) (queue bool, err error) {
+	p := c.push
+	flags := p.names[w.Name]
+	if flags&withheld != 0 {
+		// Cyrus: ctl_mboxlist -m without -a sends ACTIVATE although FIND was refused. It is no takeover.
+		w.By.Flags &^= mbox.Takeover
+	}
+	if w.Kind != mbox.Delete {
+		delete(p.lacking, w.Name)
+	}
+	// Only other clients reserve, deactivate, or write a name twice.
+	if w.Kind == mbox.Reserve || w.Kind == mbox.Deactivate {
+		p.names[w.Name] |= written
+		return true, nil
+	}
+	if flags&written != 0 {
+		if err := c.commit(); err != nil {
+			return false, err
+		}
+	}
+	view := c.srv.cfg.Directory.View()
+	cur, exists := view.Get(w.Name)
+	switch {
+	case flags&written == 0 && lastChange(view, cur, w.Name) > c.listed:
+		p.stale++
+		return false, c.acknowledge(tag, w.Kind)
+	case w.Kind == mbox.Delete && exists && !cur.Transfer && c.speaksFor(cur.Location.Server()):
+		p.lacking[w.Name] = cur
+		return false, c.acknowledge(tag, w.Kind)
+	case cur.Missing && w.Kind == mbox.Activate && cur.Location == w.Location && cur.ACL == w.ACL:
+		w.Kind = mbox.MarkPresent // during a migration, an ACTIVATE that changes nothing would stop at the old master
+	}
+	if w.IfIndex = cur.Index; !exists {
+		w.IfIndex = mbox.IfAbsent
+	}
+	if exists || w.Kind != mbox.Delete {
+		p.names[w.Name] |= written
+	}
+	return true, nil
+}
+
+// lastChange returns the log index at which a name was last written or deleted, 0 if that is not known.
+func lastChange(view mbox.View, cur mbox.Entry, name mbox.Name) uint64 {
+	if v, ok := view.(TombstoneView); ok && cur.State == mbox.Absent {
+		return v.DeletedAt(name)
+	}
+	return cur.Index
+}
+
+// acknowledge answers OK to a write that is not proposed, after the writes before it.
+func (c *conn) acknowledge(tag string, kind mbox.Kind) error {
+	if err := c.commit(); err != nil {
+		return err
+	}
+	c.replyTo(kind.String(), tag, "OK", "done")
+	return nil
+}
+
+// verbOf returns the command that the client sent for a write.
+func verbOf(kind mbox.Kind) string {
+	if kind == mbox.MarkPresent {
+		kind = mbox.Activate
+	}
+	return kind.String()
+}
+
+// ignored reports whether a refused write of a push is answered with OK: it was stale, or it claimed a leftover.
+func (c *conn) ignored(w *mbox.Write, v mbox.Verdict) bool {
+	switch {
+	case c.push == nil:
+		return false
+	case v.Outcome == mbox.Changed, w.Kind == mbox.MarkPresent && v.Outcome == mbox.NotExist:
+		c.push.stale++
+		return true
+	case w.Kind != mbox.Activate || v.Outcome != mbox.Conflict && v.Outcome != mbox.InTransfer:
+		return false
+	}
+	left, known := c.srv.cfg.Directory.View().(LeftoverView)
+	if !known || !left.Leftover(w.Name, w.Location.Server()) {
+		return false
+	}
+	c.push.left++
+	return true
+}
+
+// endPush hands the DELETEs of a push to the brake. complete says that the push ended with LOGOUT.
+func (c *conn) endPush(complete bool) {
+	p := c.push
+	if p == nil {
+		return
+	}
+	c.push = nil
+	log := c.log.With("user", c.session.Identity)
+	if p.stale > 0 {
+		log.Info("push: writes dropped because the mailboxes changed while it ran", "backend", c.syncing, "writes", p.stale)
+	}
+	if p.left > 0 {
+		log.Info("push: the backend keeps stale copies of mailboxes that are elsewhere now", "backend", c.syncing, "mailboxes", p.left)
+	}
+	by := c.session
+	by.ID = mbox.PushSession + by.ID
+	lacking := map[mbox.Server][]mbox.Entry{}
+	for _, name := range slices.SortedFunc(maps.Keys(p.lacking), mbox.OrderDB.Compare) {
+		e := p.lacking[name]
+		lacking[e.Location.Server()] = append(lacking[e.Location.Server()], e)
+	}
+	for server, entries := range lacking {
+		r, err := brake.Apply(c.srv.ctx, c.srv.cfg.Directory, brake.Report{Server: server, Lacking: entries, Partial: !complete, By: by})
+		switch {
+		case err != nil:
+			log.Warn("push: the records of mailboxes that the backend lacks stay until its next push", "backend", server,
+				"lacking", len(entries), "err", err)
+		case r.Kept > 0:
+			log.Error("a backend lacks mailboxes: their records are kept and their mail is deferred; check its volumes, then run murderctl doctor",
+				"backend", server, "missing", r.Kept, "removed", r.Removed, "first", entries[0].Name)
+		case r.Removed > 0:
+			log.Info("push: records removed", "backend", server, "removed", r.Removed, "first", entries[0].Name)
+		}
+		if r.Unmarked > 0 { // below cluster version 4 no other metric shows it
+			c.srv.metrics.alarms.Inc()
+		}
+	}
+}
