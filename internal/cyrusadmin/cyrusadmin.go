@@ -16,12 +16,13 @@ import (
 )
 
 // ErrNotAdmin means that the connection's identity is not in the backend's admins.
-var ErrNotAdmin = errors.New("our identity is no administrator there")
+var ErrNotAdmin = errors.New("our identity is not an administrator there")
 
 // Client runs commands on one connection, one at a time.
 type Client struct {
-	conn *imapclient.Conn
-	ns   mbox.Namespace
+	conn  *imapclient.Conn
+	ns    mbox.Namespace
+	admin bool // CheckAdmin has succeeded
 }
 
 // New returns a client for a connection that acts as no other user. The caller closes the connection.
@@ -37,18 +38,23 @@ func (c *Client) external(name mbox.Name) (mbox.Extern, error) {
 }
 
 // CheckAdmin returns ErrNotAdmin unless the connection has administrator rights.
+//
+// Cyrus: imapd.c, cmdloop answers SYNCGET with BAD unless the user is an admin. NAMESPACE cannot tell: everybody without an
+// inbox lacks a personal namespace.
 func (c *Client) CheckAdmin(ctx context.Context) error {
-	untagged, err := c.conn.RunContext(ctx, "NAMESPACE")
-	if err != nil {
+	if c.admin {
+		return nil
+	}
+	_, err := c.conn.RunContext(ctx, "SYNCGET MAILBOXES ()")
+	var refused *imapclient.StatusError
+	switch {
+	case err != nil && !errors.As(err, &refused):
 		return err
+	case err != nil && refused.Status != imapwire.No:
+		return ErrNotAdmin
 	}
-	for _, line := range untagged {
-		// Cyrus: an administrator has no personal namespace.
-		if kinds := imapclient.ParseNamespace([]byte(line)); len(kinds) == 3 && kinds[0] == "" {
-			return nil
-		}
-	}
-	return ErrNotAdmin
+	c.admin = true
+	return nil
 }
 
 // Create creates a mailbox on the default partition.
@@ -71,12 +77,20 @@ const (
 	Present
 )
 
-// Lookup reports whether the backend has a mailbox. It fails with ErrNotAdmin for other users, who do not see every
-// mailbox.
+// Lookup reports whether the backend has a mailbox. Only administrators see every mailbox: for other users it fails
+// with ErrNotAdmin unless the mailbox is Present.
 func (c *Client) Lookup(ctx context.Context, name mbox.Name) (Presence, error) {
-	if err := c.CheckAdmin(ctx); err != nil {
+	presence, err := c.list(ctx, name)
+	if err == nil && presence != Present {
+		err = c.CheckAdmin(ctx)
+	}
+	if err != nil {
 		return Unknown, err
 	}
+	return presence, nil
+}
+
+func (c *Client) list(ctx context.Context, name mbox.Name) (Presence, error) {
 	ext, err := c.external(name)
 	if err != nil {
 		return Unknown, err

@@ -14,7 +14,7 @@ func client(t *testing.T, script ...string) *Client {
 	return New(imaptest.Connect(t, script...), mbox.Namespace{Dot: true})
 }
 
-const adminNamespace = "* NAMESPACE NIL ((\"user.\" \".\")) ((\"\" \".\"))\r\nTAG OK done\r\n"
+const syncGet = "TAG SYNCGET MAILBOXES ()\r\n"
 
 func TestLookup(t *testing.T) {
 	for listing, want := range map[string]Presence{
@@ -24,7 +24,11 @@ func TestLookup(t *testing.T) {
 		"* LIST (\\Noselect) \".\" user.al\r\n":    Placeholder,
 		"* LIST (\\NonExistent) \".\" user.al\r\n": Placeholder,
 	} {
-		c := client(t, "TAG NAMESPACE\r\n", adminNamespace, "TAG LIST \"\" user.al\r\n", listing+"TAG OK done\r\n")
+		script := []string{"TAG LIST \"\" user.al\r\n", listing + "TAG OK done\r\n"}
+		if want != Present {
+			script = append(script, syncGet, "TAG OK success\r\n")
+		}
+		c := client(t, script...)
 		if got, err := c.Lookup(t.Context(), "user.al"); got != want || err != nil {
 			t.Errorf("%q: got %v, %v, want %v", listing, got, err, want)
 		}
@@ -33,7 +37,7 @@ func TestLookup(t *testing.T) {
 
 // That an ordinary user does not see a mailbox proves nothing.
 func TestLookupNeedsAdmin(t *testing.T) {
-	c := client(t, "TAG NAMESPACE\r\n", "* NAMESPACE ((\"INBOX.\" \".\")) ((\"user.\" \".\")) ((\"\" \".\"))\r\nTAG OK done\r\n")
+	c := client(t, "TAG LIST \"\" user.al\r\n", "TAG OK done\r\n", syncGet, "TAG BAD Unrecognized command\r\n")
 	if got, err := c.Lookup(t.Context(), "user.al"); got != Unknown || !errors.Is(err, ErrNotAdmin) {
 		t.Errorf("got %v, %v", got, err)
 	}

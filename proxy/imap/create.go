@@ -214,7 +214,7 @@ func (srv *Server) noPlace() error {
 	if len(srv.cfg.Backends.All()) == 0 {
 		return no("UNAVAILABLE", "No server is known yet: none is configured, and none has signed on to MUPDATE")
 	}
-	return no("UNAVAILABLE", "No server accepts new mailboxes now: all that may have them are being drained")
+	return no("UNAVAILABLE", "No server accepts new mailboxes now: all that may have them are being drained or lack mailboxes")
 }
 
 // ancestor returns the nearest mailbox above name. One that is being moved is waited for: what is made meanwhile belongs
@@ -227,7 +227,7 @@ func (s *session) ancestor(name mbox.Name) (above mbox.Entry, found bool, err er
 			return mbox.Entry{}, false, nil
 		}
 		if e, ok := view.Get(parent); ok && listable(e) {
-			if e.State != mbox.Active {
+			if e.State != mbox.Active || e.Missing {
 				e, err = s.find(parent)
 			}
 			return e, err == nil, err

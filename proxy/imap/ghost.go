@@ -2,16 +2,19 @@ package imap
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
+	"murder/internal/brake"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
 // A ghost is a record of a mailbox that its server does not have. Sessions report what they meet
 // (suspect); one goroutine gathers the evidence, asks the server itself under our own identity, and
-// takes the record off the map if nobody has touched it since. The word of a session alone never
-// removes anything.
+// reports what it lacks to package brake, which removes the record or marks it as missing. The word
+// of a session alone changes nothing.
 
 const (
 	// ghostEvidence is how many sessions must have been told that a mailbox is not there.
@@ -19,7 +22,14 @@ const (
 	// ghostQueue and ghostSuspects bound the reports that wait and those that are remembered.
 	ghostQueue    = 64
 	ghostSuspects = 1000
+	// ghostWindow is how long removals count against the brake's limit, since ghosts are met one at a time.
+	ghostWindow = 24 * time.Hour
+	// lookupBatch is how many mailboxes are looked up on one connection.
+	lookupBatch = 500
 )
+
+// ghostSession is how a record's history names this work.
+var ghostSession = mbox.Session{ID: "imap-reconciler", Identity: "reconciler"}
 
 // suspect notes that a backend denies a mailbox which the map, after a barrier, places there. A mailbox
 // that the user may not know of is rightly denied.
@@ -34,13 +44,14 @@ func (s *session) suspect(e mbox.Entry) {
 	}
 }
 
-// reconcile runs until ctx ends.
-func (srv *Server) reconcile(ctx context.Context) {
+// examineGhosts runs until ctx ends.
+func (srv *Server) examineGhosts(ctx context.Context) {
 	type record struct {
 		name  mbox.Name
 		index uint64
 	}
 	seen := make(map[record]int)
+	removed, since := make(map[mbox.Server]int), time.Now()
 	for {
 		select {
 		case e := <-srv.ghosts:
@@ -52,16 +63,68 @@ func (srv *Server) reconcile(ctx context.Context) {
 				continue
 			}
 			delete(seen, r)
-			gone, err := srv.lacks(ctx, e)
-			if gone {
-				err = srv.takeOff(ctx, []mbox.Write{{Kind: mbox.Remove, Name: e.Name, IfIndex: e.Index,
-					By: mbox.Session{ID: "imap-reconciler", Identity: "reconciler"}}})
+			if time.Since(since) > ghostWindow {
+				clear(removed)
+				since = time.Now()
 			}
-			srv.cfg.Logger.Warn("record without a mailbox examined", "mailbox", e.Name, "backend", e.Location.Server(), "gone", gone, "err", err)
+			report := brake.Report{Server: e.Location.Server(), Removed: removed[e.Location.Server()], By: ghostSession}
+			var result brake.Result
+			var err error
+			if report.Lacking, err = srv.lacking(ctx, e); err == nil {
+				result, err = brake.Apply(ctx, srv.cfg.Directory, report)
+			}
+			removed[report.Server] += result.Removed
+			srv.cfg.Logger.Warn("record without a mailbox examined", "mailbox", e.Name, "backend", report.Server,
+				"removed", result.Removed, "missing", result.Kept, "err", err)
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// lacking returns nothing if the backend has the mailbox of e. Otherwise it returns e and, if the backend lacks e's inbox or
+// the top of its shared tree too, what else it lacks of that tree.
+func (srv *Server) lacking(ctx context.Context, e mbox.Entry) (lacking []mbox.Entry, err error) {
+	view, server := srv.cfg.Directory.View(), e.Location.Server() // before the backend is asked
+	err = srv.asAdmin(ctx, server, func(ctx context.Context, admin *cyrusadmin.Client) error {
+		if lacking, err = having(ctx, admin, cyrusadmin.Absent, e); len(lacking) == 0 {
+			return err
+		}
+		root, ok := brake.Root(view, e)
+		if !ok || root.Location.Server() != server {
+			return nil
+		}
+		if gone, err := having(ctx, admin, cyrusadmin.Absent, root); len(gone) == 0 {
+			return err
+		}
+		var tree []mbox.Entry
+		mbox.Subtree(view, root.Name, func(below mbox.Entry) bool {
+			if below.State == mbox.Active && below.Location.Server() == server {
+				tree = append(tree, below)
+			}
+			return len(tree) < lookupBatch
+		})
+		more, err := having(ctx, admin, cyrusadmin.Absent, tree...)
+		lacking = append(lacking, more...)
+		return err
+	})
+	return lacking, err
+}
+
+// having returns the records for which a backend reports the wanted presence, up to the first error.
+func having(ctx context.Context, admin *cyrusadmin.Client, want cyrusadmin.Presence, records ...mbox.Entry) ([]mbox.Entry, error) {
+	var found []mbox.Entry
+	for _, e := range records {
+		presence, err := admin.Lookup(ctx, e.Name)
+		switch {
+		case presence == want:
+			found = append(found, e)
+		case want == cyrusadmin.Present && errors.Is(err, cyrusadmin.ErrNotAdmin): // others may be visible
+		case err != nil:
+			return found, err
+		}
+	}
+	return found, nil
 }
 
 // lacks reports whether a server denies the mailbox of a record.

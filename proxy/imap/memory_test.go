@@ -119,6 +119,10 @@ func (m *memory) Write(ctx context.Context, writes []mbox.Write) ([]mbox.Verdict
 			next.State = mbox.Active
 		case mbox.Deactivate:
 			next.State, next.Transfer = mbox.Reserved, true
+		case mbox.MarkMissing, mbox.MarkPresent:
+			next = e
+			next.Missing = w.Kind == mbox.MarkMissing
+			fallthrough
 		case mbox.Remove:
 			if e.Index != w.IfIndex {
 				outcome = mbox.Changed

@@ -90,6 +90,9 @@ func (s *session) move(c *command, list []mbox.Entry, want mbox.Location) error 
 	if len(list) == 0 {
 		return ok("All of them are there already")
 	}
+	if s.srv.braked(target) {
+		return no("UNAVAILABLE", "That server lacks many of its mailboxes and takes no more; see murderctl doctor")
+	}
 	failed := make(map[mbox.Name]bool)
 	for _, e := range list {
 		x, err := s.xferOne(e, want)

@@ -24,6 +24,7 @@ func (p *placer) order(srv *Server, name mbox.Name) []mbox.Server {
 	count := srv.follow.population()
 	for i, c := range candidates {
 		candidates[i].Mailboxes, candidates[i].Space = count[c.Server], p.of(c.Server)
+		candidates[i].Closed = c.Closed || srv.braked(c.Server)
 	}
 	return srv.cfg.Placement.Order(candidates, p.turn.Add(1))
 }
@@ -77,7 +78,7 @@ func (p *placer) atHome(s *session, home mbox.Server) []mbox.Server {
 	case home == "":
 	case !s.srv.knows(home):
 		s.log().Warn("the account names an unknown backend for the new mailbox; it is placed as others are", "backend", home)
-	case !s.cfg.Placement.Accepts(home):
+	case !s.cfg.Placement.Accepts(home), s.srv.braked(home):
 		s.log().Warn("the account names a backend that takes no new users; the mailbox is placed as others are", "backend", home)
 	default:
 		return []mbox.Server{home}

@@ -8,6 +8,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -70,6 +71,8 @@ func answer(err error) *result {
 		return errBadName
 	case errors.Is(err, mbox.ErrNotMailbox):
 		return errNoMailbox
+	case errors.Is(err, locate.ErrMissing):
+		return no("UNAVAILABLE", "Mailbox is temporarily unavailable on its server")
 	case errors.Is(err, mbox.ErrUnavailable), errors.Is(err, mbox.ErrUnknownOutcome), errors.Is(err, context.Canceled):
 		return errMapUnknown
 	}

@@ -79,7 +79,7 @@ func (s *session) restore(e mbox.Entry) error {
 // unmake removes the record of a name if server lacks the mailbox. A reservation runs out by itself, and lets server try again.
 func (s *session) unmake(server mbox.Server, name mbox.Name) error {
 	e, active := s.active(name)
-	if !active || e.Location.Server() != server {
+	if !active || e.Missing || e.Location.Server() != server { // a missing one is older than the command
 		return nil
 	}
 	presence, err := s.srv.presence(s.ctx, e)

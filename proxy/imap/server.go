@@ -78,7 +78,8 @@ func New(cfg Config) (*Server, error) {
 	}
 	s.ghosts = make(chan mbox.Entry, ghostQueue)
 	s.work.Go(func() { s.follow.run(s.ctx) })
-	s.work.Go(func() { s.reconcile(s.ctx) })
+	s.work.Go(func() { s.examineGhosts(s.ctx) })
+	s.work.Go(func() { s.watchMissing(s.ctx) })
 	if cfg.ProbeInterval > 0 {
 		s.work.Go(func() { s.probe(s.ctx) })
 	}

@@ -470,7 +470,7 @@ func (c *stubConn) run(cmd *command) bool {
 			c.told = n
 			c.say("* %d EXISTS", n)
 		}
-	case "ID", "CHECK":
+	case "ID", "CHECK", "SYNCGET":
 	case "NAMESPACE":
 		c.say("%s", (&session{view: c.view}).namespaces())
 	case "ENABLE":
