@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,6 +35,7 @@ var (
 	descPeerStall = desc("peer_stalled_seconds", "On the leader: how long the map of each running node has been behind without advancing; 0 for the first 10 s.", "peer")
 	descContact   = desc("leader_silence_seconds", "Age of the leader's last sign of life; not set on the leader.")
 	descMailboxes = desc("mailboxes", "Records of the map.")
+	descMissing   = desc("mailboxes_missing", "Mailboxes that the map has on a backend that lacks them; their mail is deferred.", "backend")
 	descHolds     = desc("reservations", "Reserved names, by kind (create, move).", "kind")
 	descHoldAge   = desc("reservation_oldest_seconds", "Age of the oldest reservation in time of leadership, by kind.", "kind")
 	descQueue     = desc("queue_commands", "Commands waiting on the leader.")
@@ -64,7 +66,7 @@ var (
 
 func (g *gauges) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{descLeader, descLeading, descTerm, descLast, descCommit, descApplied, descLag, descStalled, descPeerStall, descContact,
-		descMailboxes, descHolds, descHoldAge, descQueue, descMembers, descPeerAge, descPeerLast, descStoreAge, descLogFile, descDisk, descCramped,
+		descMailboxes, descMissing, descHolds, descHoldAge, descQueue, descMembers, descPeerAge, descPeerLast, descStoreAge, descLogFile, descDisk, descCramped,
 		descSnapSize, descSnapIndex, descSnapReads, descSnapAge, descTrailing, descQueueAge, descVoters, descSpare, descDiverged, descExpiry, descAuthority, descGossip, descVersion, descPossible, descBlocked, descEpoch} {
 		ch <- d
 	}
@@ -116,6 +118,11 @@ func (g *gauges) Collect(ch chan<- prometheus.Metric) {
 func (s sample) replica(v *fsm.View) {
 	s.gauge(descApplied, float64(v.Index()))
 	s.gauge(descMailboxes, float64(v.Len()))
+	for c := range v.Servers {
+		if utf8.ValidString(string(c.Server)) { // anything else is no label value
+			s.gauge(descMissing, float64(c.Missing), string(c.Server))
+		}
+	}
 	s.gauge(descVersion, float64(v.ClusterVersion()))
 	o := membership.OutlookOf(v)
 	s.gauge(descPossible, float64(o.Possible))

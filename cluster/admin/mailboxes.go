@@ -16,6 +16,8 @@ const (
 	// maxScan is how many records one page may look at: a condition that hardly anything meets gives
 	// short pages.
 	maxScan = 500_000
+	// stateMissing selects the active records whose backend lacks the mailbox.
+	stateMissing = "missing"
 )
 
 func (q MailboxQuery) values() url.Values {
@@ -47,9 +49,9 @@ func parseMailboxQuery(v url.Values) (MailboxQuery, error) {
 		q.Limit = n
 	}
 	switch q.State {
-	case "", mbox.Active.String(), mbox.Reserved.String():
+	case "", mbox.Active.String(), mbox.Reserved.String(), stateMissing:
 	default:
-		return q, badQuery("state", q.State, "active or reserved")
+		return q, badQuery("state", q.State, "active, reserved or missing")
 	}
 	return q, nil
 }
@@ -109,7 +111,8 @@ func (q MailboxQuery) matcher() func(mbox.Entry) bool {
 		named = func(e mbox.Entry) bool { return p.Match(mbox.Extern(e.Name)) }
 	}
 	return func(e mbox.Entry) bool {
-		return named(e) && (q.Server == "" || string(e.Location.Server()) == q.Server) && (q.State == "" || e.State.String() == q.State)
+		return named(e) && (q.Server == "" || string(e.Location.Server()) == q.Server) &&
+			(q.State == "" || e.State.String() == q.State || q.State == stateMissing && e.Missing)
 	}
 }
 
@@ -117,7 +120,7 @@ func (q MailboxQuery) matcher() func(mbox.Entry) bool {
 func MailboxOf(e mbox.Entry) Mailbox {
 	return Mailbox{
 		Name: string(e.Name), Server: string(e.Location.Server()), Location: string(e.Location), ACL: string(e.ACL),
-		State: e.State.String(), Transfer: e.Transfer, Index: e.Index,
+		State: e.State.String(), Transfer: e.Transfer, Missing: e.Missing, Index: e.Index,
 	}
 }
 

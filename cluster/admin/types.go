@@ -166,6 +166,7 @@ type Mailbox struct {
 	ACL      string `json:"acl,omitempty"`
 	State    string `json:"state"` // active, reserved
 	Transfer bool   `json:"transfer,omitempty"`
+	Missing  bool   `json:"missing,omitempty"` // active, but its backend lacks it
 	Index    uint64 `json:"index"`
 }
 

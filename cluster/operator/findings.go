@@ -145,11 +145,17 @@ func (f *finder) few(kind, next string, total int) {
 }
 
 func (f *finder) records(v *fsm.View) {
+	f.missing(v)
+	f.losses(v)
 	total := 0
 	for c := range v.Conflicts {
 		if total++; total <= maxFindings {
+			lacks := ""
+			if e, _ := v.Get(c.Name); e.Missing {
+				lacks = ", which lacks it"
+			}
 			f.problem("conflict", string(c.Name), fmt.Sprintf("murderctl mailbox resolve %s --holder SERVER", admin.ShellWord(c.Name)),
-				"held by %s, claimed %d times by %s", c.Holder, c.Count, c.Claimant)
+				"held by %s%s, claimed %d times by %s", c.Holder, lacks, c.Count, c.Claimant)
 		}
 	}
 	f.few("conflict", "murderctl mailbox conflicts", total)

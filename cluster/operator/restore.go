@@ -106,11 +106,13 @@ type written struct {
 
 func (r *restorer) change(now *fsm.View, c mbox.Change) {
 	have, exists := now.Get(c.Name)
-	w := mbox.Write{Name: c.Name, By: mbox.Session{ID: "restore", Identity: "restore"}}
+	w := mbox.Write{Name: c.Name, By: mbox.Session{ID: restoreSession, Identity: "restore"}}
 	switch {
 	case c.State == mbox.Reserved || have.State == mbox.Reserved || r.changedSincePlan(now, c.Name):
 		r.leave(c.Name) // somebody is at work on it, now or then
 		return
+	case exists && c.Location == have.Location && c.ACL == have.ACL:
+		return // only the missing mark differs, and the backup's is out of date
 	case c.State == mbox.Absent:
 		r.report.Deletes++
 		w.Kind, w.IfIndex = mbox.Remove, have.Index

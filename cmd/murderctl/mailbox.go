@@ -35,7 +35,7 @@ func newMailboxList(c *ctl) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&q.Server, "server", "", "only those on this `server`")
-	f.StringVar(&q.State, "state", "", "only `active` or reserved ones")
+	f.StringVar(&q.State, "state", "", "only `active`, reserved or missing ones")
 	f.StringVar(&q.Prefix, "prefix", "", "only names that begin with this `text`")
 	f.BoolVar(&q.Consistent, "consistent", false, "wait for everything committed before")
 	return cmd
@@ -71,6 +71,9 @@ func (c *ctl) list(cmd *cobra.Command, q admin.MailboxQuery) error {
 func mailboxState(m admin.Mailbox) string {
 	if m.Transfer {
 		return "moving"
+	}
+	if m.Missing {
+		return "missing"
 	}
 	return m.State
 }

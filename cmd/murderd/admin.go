@@ -13,6 +13,7 @@ import (
 
 	"murder/cluster"
 	"murder/cluster/admin"
+	"murder/cluster/operator"
 	"murder/cluster/plans"
 	"murder/cluster/sessions"
 	"murder/internal/config"
@@ -28,6 +29,7 @@ func (d *daemon) routes() []admin.Route {
 		admin.NodeRoutes(host{d.node, d}),
 		admin.ProcessRoutes(d),
 		admin.MigrationRoutes(cluster.Migrator(d.node)),
+		operator.ForgetRoutes(d.node.Operator),
 		sessions.Routes(&d.sessions),
 		plans.Routes(new(plans.Cache)),
 		d.ownRoutes(),

@@ -99,8 +99,15 @@ groups:
         expr: increase(murder_mupdate_alarms_total[15m]) > 0
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} withheld answers that would have made a backend wipe mailboxes"
+          summary: "{{ $labels.instance }} blocked a backend or Cyrus frontend from dropping mailboxes"
           runbook: "murderctl doctor  # no ctl_mboxlist -m anywhere until it is clear"
+      - alert: MurderMailboxesMissing
+        expr: max by (backend) (murder_mailboxes_missing) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.backend }} lacks mailboxes that the map has there, and their mail is deferred"
+          runbook: "murderctl doctor  # check the backend's volumes; if the mailboxes are gone: murderctl backend forget"
       - alert: MurderMoveStuck
         expr: murder_reservation_oldest_seconds{kind="move"} > 900
         labels: {severity: ticket}

@@ -117,6 +117,17 @@ tests:
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: '{alertname="MurderMUPDATEAlarm"}', value: 1}]}
+  - name: MurderMailboxesMissing
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_mailboxes_missing{instance="c1", backend="be1"}', values: 0x10 6x9 0x10}
+      - {series: 'murder_mailboxes_missing{instance="f1", backend="be1"}', values: 0x10 6x9 0x10}
+      - {series: 'murder_mailboxes_missing{instance="c1", backend="be2"}', values: 0x30}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: []}
+      - {expr: 'count by (alertname, backend) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: [{labels: '{alertname="MurderMailboxesMissing", backend="be1"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 22m, exp_samples: []}
   - name: MurderMoveStuck
     interval: 1m
     input_series:

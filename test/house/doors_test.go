@@ -37,7 +37,7 @@ var doors = map[string]int{
 	"cluster/logfile":    11,
 	"cluster/membership": 30,
 	"cluster/migration":  23,
-	"cluster/operator":   20,
+	"cluster/operator":   24,
 	"cluster/outcome":    9,
 	"cluster/pki":        10,
 	"cluster/plans":      5,

@@ -57,7 +57,7 @@ var rules = []struct {
 	{room: "murder/cluster/commit", forbid: []string{"murder/", "net", "os"}, allow: []string{"murder/cluster/outcome", "murder/fsm", "murder/internal/mbox"},
 		why: "what brings writes into the log is handed functions"},
 	{room: "murder/cluster/operator", forbid: []string{"murder/", "github.com/", "net", "os"},
-		allow: []string{"murder/cluster/outcome", "murder/cluster/commit", "murder/cluster/replica", "murder/cluster/admin", "murder/fsm", "murder/internal/mbox"},
+		allow: []string{"murder/cluster/outcome", "murder/cluster/commit", "murder/cluster/replica", "murder/cluster/admin", "murder/fsm", "murder/internal/mbox", "murder/internal/brake", "net/netip", "net/http"},
 		why:   "an operator's questions go to the map, whoever leads"},
 	{room: "murder/cluster/lead", forbid: []string{"murder/", "net", "os"},
 		allow: []string{"murder/cluster/outcome", "murder/cluster/transport", "murder/cluster/replica", "murder/cluster/commit", "murder/fsm", "murder/internal/mbox"},

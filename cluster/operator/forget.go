@@ -1,0 +1,141 @@
+package operator
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/outcome"
+	"murder/fsm"
+	"murder/internal/brake"
+	"murder/internal/mbox"
+)
+
+const (
+	forgetPath  = "/v1/forget"
+	forgetLimit = time.Hour
+	// maxForgetNames is how many names a report lists.
+	maxForgetNames = 1000
+)
+
+// ForgetRequest asks to remove the records of a backend's missing mailboxes.
+type ForgetRequest struct {
+	Server string `json:"server"`
+	Name   string `json:"name,omitempty"` // only this mailbox and those below it
+	// Apply needs the Fingerprint of the plan. Without Apply the report only says what would be removed.
+	Apply       bool   `json:"apply,omitempty"`
+	Fingerprint string `json:"fingerprint,omitempty"`
+	By          string `json:"by,omitempty"` // who, for the history
+}
+
+// ForgetReport is what is, or would be, removed.
+type ForgetReport struct {
+	Server    string   `json:"server"`
+	Mailboxes int      `json:"mailboxes"`
+	Inboxes   int      `json:"inboxes"` // among them
+	Names     []string `json:"names"`   // the first 1000
+	// Claimed is how many missing mailboxes are kept because another backend has a copy.
+	Claimed     int    `json:"claimed"`
+	Plan        string `json:"plan"`
+	Fingerprint string `json:"fingerprint"`
+	Applied     bool   `json:"applied"`
+	Removed     int    `json:"removed"` // fewer than Mailboxes if some came back meanwhile
+}
+
+// ForgetRoutes returns the route of Forget.
+func ForgetRoutes(o *Operator) []admin.Route {
+	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: forgetPath, Access: admin.AccessAdmin, Timeout: forgetLimit,
+		Summary: "Plan or apply the removal of the records of a backend's missing mailboxes."},
+		func(ctx context.Context, _ *http.Request, req ForgetRequest) (ForgetReport, error) {
+			req.By = admin.CallerOf(ctx).Operator(req.By)
+			return o.forget(ctx, req)
+		})}
+}
+
+// Forget plans or applies a request on the node that client is connected to.
+func Forget(ctx context.Context, client *admin.Client, req ForgetRequest) (ForgetReport, error) {
+	return admin.Call[ForgetReport](ctx, client, "POST", forgetPath, req)
+}
+
+func (o *Operator) forget(ctx context.Context, req ForgetRequest) (ForgetReport, error) {
+	if _, err := o.node.Barrier(ctx); err != nil {
+		return ForgetReport{}, err
+	}
+	report, records, err := planForget(o.node.State(), req)
+	if err != nil || !req.Apply {
+		return report, err
+	}
+	if req.Fingerprint != report.Fingerprint {
+		return ForgetReport{}, outcome.Refuse("the missing mailboxes of %s have changed since the plan was made: review the new plan", req.Server)
+	}
+	by := mbox.Session{ID: "repair/" + o.id, Identity: strings.TrimSpace(repairIdentity + " " + req.By), Peer: o.id}
+	report.Removed, err = brake.Forget(ctx, directory{o.node}, records, by)
+	o.log.Warn("missing mailboxes forgotten by an operator", "backend", req.Server, "removed", report.Removed, "by", req.By, "err", err)
+	if err != nil {
+		return ForgetReport{}, fmt.Errorf("%d of %d records were removed; repeat the command for the rest: %w", report.Removed, len(records), err)
+	}
+	report.Applied = true
+	return report, nil
+}
+
+func planForget(v *fsm.View, req ForgetRequest) (ForgetReport, []mbox.Entry, error) {
+	report := ForgetReport{Server: req.Server}
+	var records []mbox.Entry
+	digest := sha256.New()
+	for _, e := range brake.Missing(v)[mbox.Server(req.Server)] {
+		switch name := string(e.Name); {
+		case req.Name != "" && name != req.Name && !strings.HasPrefix(name, req.Name+"."):
+		case len(v.Conflict(e.Name)) > 0: // its mail would bounce although a copy exists
+			report.Claimed++
+		default:
+			records = append(records, e)
+			digest.Write(fmt.Appendf(nil, "%q %d\n", name, e.Index))
+			if e.Name.IsInbox() {
+				report.Inboxes++
+			}
+			if len(report.Names) < maxForgetNames {
+				report.Names = append(report.Names, name)
+			}
+		}
+	}
+	const resolve = "murderctl mailbox conflicts lists them, and murderctl mailbox resolve gives them to that backend"
+	switch {
+	case len(records) == 0 && report.Claimed > 0:
+		return report, nil, outcome.Refuse("another backend has a copy of all %d missing mailboxes: %s", report.Claimed, resolve)
+	case len(records) == 0:
+		return report, nil, nothingMissing(v, req)
+	}
+	report.Mailboxes, report.Fingerprint = len(records), hex.EncodeToString(digest.Sum(nil))
+	report.Plan = fmt.Sprintf("%d records of mailboxes that %s lacks are removed, %d of them inboxes (%s). Their mail bounces from then on",
+		len(records), req.Server, report.Inboxes, someNames(namesOf(records)))
+	if report.Claimed > 0 {
+		report.Plan += fmt.Sprintf(". %d more are kept because another backend has a copy: %s", report.Claimed, resolve)
+	}
+	return report, records, nil
+}
+
+func nothingMissing(v *fsm.View, req ForgetRequest) error {
+	err := &admin.Error{Code: http.StatusNotFound, Message: fmt.Sprintf("no mailbox is missing on %s", req.Server),
+		Hint: "a backend reports what it lacks with ctl_mboxlist -m; murderctl mailbox remove removes any single record"}
+	switch records, missing := v.Count(mbox.Server(req.Server)); {
+	case records == 0:
+		err.Message, err.Hint = fmt.Sprintf("the map has no mailbox on %s", req.Server), "murderctl backend list shows the server names"
+	case !v.Enabled(fsm.MarkMailbox{}):
+		err.Message = fmt.Sprintf("cluster version %d does not record missing mailboxes", v.ClusterVersion())
+		err.Hint = "finish the upgrade with murderctl cluster finalize, then let the backend push; or use murderctl mailbox remove"
+	case missing > 0:
+		err.Message = fmt.Sprintf("neither %s nor a mailbox below it is missing on %s", req.Name, req.Server)
+		err.Hint = "names are internal (user.jane, not user/jane): murderctl mailbox list --state missing"
+	}
+	return err
+}
+
+// directory is a Node as package brake needs it.
+type directory struct{ Node }
+
+func (d directory) View() mbox.View { return d.State() }

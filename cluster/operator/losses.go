@@ -1,0 +1,146 @@
+package operator
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/fsm"
+	"murder/internal/brake"
+	"murder/internal/mbox"
+)
+
+// Findings about backends that disagree with the map. Missing mailboxes are a problem. The others are notices: the
+// history cannot tell an accident from an intended change.
+
+const (
+	// lossNotice is how long an event in the history is reported.
+	lossNotice = 24 * time.Hour
+	// restoreSession is the session of the writes of a backup restore.
+	restoreSession = "restore"
+)
+
+// someNames lists the first few of names.
+func someNames(names []mbox.Name) string {
+	const shown = 5
+	var list []string
+	for _, name := range names[:min(len(names), shown)] {
+		list = append(list, string(name))
+	}
+	if len(names) > shown {
+		list = append(list, "...")
+	}
+	return strings.Join(list, ", ")
+}
+
+func namesOf(entries []mbox.Entry) []mbox.Name {
+	names := make([]mbox.Name, len(entries))
+	for i, e := range entries {
+		names[i] = e.Name
+	}
+	return names
+}
+
+func (f *finder) missing(v *fsm.View) {
+	missing := brake.Missing(v)
+	for _, server := range slices.Sorted(maps.Keys(missing)) {
+		records, _ := v.Count(server)
+		effect := "their mail is deferred"
+		if brake.Engaged(v, server) {
+			effect += ", and it gets no new users"
+		}
+		f.problem("missing", string(server),
+			fmt.Sprintf("mount or restore its data, then murderctl resync %s; if the mailboxes are gone: murderctl backend forget %[1]s", admin.ShellWord(server)),
+			"lacks %d of its %d mailboxes (%s): %s", len(missing[server]), records, someNames(namesOf(missing[server])), effect)
+	}
+}
+
+// namesByServer collects each name once for each server.
+type namesByServer map[mbox.Server]map[mbox.Name]bool
+
+func (n namesByServer) add(server mbox.Server, name mbox.Name) {
+	if n[server] == nil {
+		n[server] = map[mbox.Name]bool{}
+	}
+	n[server][name] = true
+}
+
+func (n namesByServer) sorted(yield func(mbox.Server, []mbox.Name) bool) {
+	for _, server := range slices.Sorted(maps.Keys(n)) {
+		if !yield(server, slices.SortedFunc(maps.Keys(n[server]), mbox.OrderDB.Compare)) {
+			return
+		}
+	}
+}
+
+// losses reports what recent changes may have cost.
+func (f *finder) losses(v *fsm.View) {
+	pushed, restored, stale, foreign := namesByServer{}, namesByServer{}, namesByServer{}, namesByServer{}
+	writers := writersOf(v)
+	for e := range eventsOf(v) {
+		if f.now.Sub(time.Unix(e.At, 0)) >= lossNotice {
+			continue
+		}
+		_, exists := v.Get(e.Name)
+		from, claimant := e.Old.Server(), e.Location.Server()
+		switch {
+		case e.Kind == fsm.EventConflict && exists && claimant != from && v.Leftover(e.Name, claimant) && !v.InConflict(e.Name):
+			stale.add(claimant, e.Name)
+		case exists, v.InDeletedTree(e.Name):
+		case e.Kind == fsm.EventRemoved && strings.HasPrefix(e.Session, mbox.PushSession):
+			pushed.add(from, e.Name)
+		case e.Kind == fsm.EventRemoved && e.Session == restoreSession:
+			restored.add(from, e.Name)
+		case isDeletion(e) && e.Name.IsInbox() && len(writers[from]) > 1:
+			foreign.add(from, e.Name)
+		}
+	}
+	resync := func(server mbox.Server) string { return "murderctl resync " + admin.ShellWord(server) }
+	for server, names := range pushed.sorted {
+		f.notice("removed", string(server), "if it still has them: "+resync(server),
+			"a push lacked %d mailboxes, and their records were removed (%s)", len(names), someNames(names))
+	}
+	for server, names := range restored.sorted {
+		f.notice("removed", string(server), resync(server),
+			"a backup restore removed %d of its records (%s): they are hidden and their mail bounces until it pushes", len(names), someNames(names))
+	}
+	for server, names := range foreign.sorted {
+		f.notice("clone", string(server), "if one of them is a clone, stop it, then "+resync(server),
+			"writes to the map from several addresses (%s) and deleted %d inboxes (%s): their mail bounces",
+			strings.Join(slices.Sorted(maps.Keys(writers[server])), ", "), len(names), someNames(names))
+	}
+	for server, names := range stale.sorted {
+		f.notice("leftover", string(server), "check its servername; to free the disk space, see Stale copies in docs/backends.md",
+			"keeps stale copies of %d mailboxes that the map has on other backends (%s)", len(names), someNames(names))
+	}
+}
+
+// isDeletion reports whether a backend has deleted a mailbox. With a shared login its DELETE names no server.
+func isDeletion(e fsm.Event) bool {
+	return e.Kind == fsm.EventDeleted || e.Kind == fsm.EventUnbound && e.Location == ""
+}
+
+// writersOf returns the addresses from which each backend has created or deleted mailboxes, as far as the history goes.
+func writersOf(v *fsm.View) map[mbox.Server]map[string]bool {
+	writers := map[mbox.Server]map[string]bool{}
+	for e := range eventsOf(v) {
+		if e.Kind != fsm.EventReserved && !isDeletion(e) { // only backends do these
+			continue
+		}
+		peer, err := netip.ParseAddrPort(e.Peer)
+		if err != nil || e.Session == "" { // the second: relayed by an old master
+			continue
+		}
+		server := cmp.Or(e.Location, e.Old).Server()
+		if writers[server] == nil {
+			writers[server] = map[string]bool{}
+		}
+		writers[server][peer.Addr().String()] = true
+	}
+	return writers
+}
