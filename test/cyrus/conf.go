@@ -56,7 +56,12 @@ func (n *Node) imapdConf() string {
 		set("allowsubscribes", "yes")
 		set("proxyd_disable_mailbox_referrals", "yes")
 	case backend:
-		set("admins", "%s %s", o.Admin, o.Proxy)
+		if o.LeastRights {
+			set("admins", "%s", o.Admin)
+			set("lmtp_admins", "%s", o.Proxy)
+		} else {
+			set("admins", "%s %s", o.Admin, o.Proxy)
+		}
 		set("proxyservers", "%s", o.Proxy)
 		if o.Unified {
 			set("proxyd_disable_mailbox_referrals", "yes")

@@ -459,5 +459,43 @@ func (m *murder) repair(t testing.TB, args ...string) {
 	}
 }
 
+// discard deletes the stale copies that a backend has of mailboxes that the map has elsewhere, as docs/backends.md says.
+func (m *murder) discard(t testing.TB, n *Node) {
+	t.Helper()
+	admin := signOn(t, n, m.Admin())
+	defer admin.Close()
+	names, err := admin.List("*")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows := m.rows(t, m.nodes[0], "")
+	for _, name := range slices.Backward(names) { // an inbox takes its folders along
+		if row := rows[name]; row.Kind == "MAILBOX" && !strings.HasPrefix(row.Location, n.Server+"!") {
+			ok(t, admin, "LOCALDELETE %q", name)
+		}
+	}
+}
+
+// forget removes the records of a backend's missing mailboxes, and returns their names.
+func (m *murder) forget(t testing.TB, n *Node) []string {
+	t.Helper()
+	list, err := m.cluster.Murderctl(t.Context(), "f1", "mailbox", "list", "--consistent", "--state", "missing", "--server", n.Server, "-o", "plain")
+	if err != nil {
+		t.Fatal(err)
+	}
+	missing := slices.Collect(strings.Lines(string(list)))
+	if len(missing) == 0 {
+		return nil
+	}
+	var report struct {
+		Names   []string
+		Removed int
+	}
+	if err := m.ctl(&report, "backend", "forget", n.Server, "--yes"); err != nil || report.Removed != len(missing) {
+		t.Errorf("murderctl backend forget of %+v: %+v, %v", missing, report, err)
+	}
+	return report.Names
+}
+
 // rigMupdate is the MUPDATE server that backends are told.
 func (m *murder) rigMupdate() string { return m.Node("be1").mupdate() }

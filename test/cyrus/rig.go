@@ -50,6 +50,9 @@ type Options struct {
 	// Unified makes every backend a frontend as well (mupdate_config: unified), with a slave of its own.
 	Unified bool
 
+	// LeastRights keeps Proxy out of the backends' admins: it may only act for users and deliver mail.
+	LeastRights bool
+
 	NoPush bool                // no ctl_mboxlist -m at the start of a backend
 	Conf   map[string][]string // further imapd.conf lines, by node; "" for every node
 

@@ -108,13 +108,16 @@ func TestTwoHoldersOfOneName(t *testing.T) {
 	m.lives(t, "user.u2", be2)
 	holds(t, be2, "u1", 1)
 
-	// The operator decides for the copy with the mail in it. be1 then puts its own away, and says so
-	// in its next push.
+	// The operator decides for the copy with the mail in it. be1 keeps its own until the operator
+	// discards it.
 	m.doctor(t, "user.u1", "conflict")
 	m.repair(t, "resolve", "user.u1", "--holder", be2.Server)
 	m.lives(t, "user.u1", be2)
 	m.push(t, be2)
 	m.push(t, be1)
+	holds(t, be1, "u1", 0)
+	m.lives(t, "user.u1", be2)
+	m.discard(t, be1)
 	m.push(t, be1)
 	if names, err := signOn(t, be1, m.Admin()).List("user.u1"); err != nil || len(names) != 0 {
 		t.Errorf("be1 still has %q (%v)", names, err)

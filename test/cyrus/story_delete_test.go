@@ -30,7 +30,7 @@ func TestDeletedMailboxesExpire(t *testing.T) {
 }
 
 // Deletion at once: the backend tells nobody (TestImmediateDeleteIsNotTold), so the name stays in the
-// map and mail for it waits, until the backend's next push.
+// map and mail for it waits, until the backend's next push or, for an inbox, until the operator forgets it.
 func TestImmediateDeletion(t *testing.T) {
 	t.Parallel()
 	m := newMurder(t, Options{Backends: 1, Conf: map[string][]string{"": {"delete_mode: immediate"}}})
@@ -51,6 +51,10 @@ func TestImmediateDeletion(t *testing.T) {
 	ok(t, u1, "SELECT INBOX")
 	m.push(t, be1)
 	m.gone(t, "user.u1.gone")
+	if m.cluster != nil {
+		m.waits(t, "u2")
+		m.forget(t, be1)
+	}
 	m.gone(t, "user.u2")
 	m.lives(t, "user.u1", be1)
 	if r := m.deliver(t, "u2", "to nobody"); r.Code/100 != 5 {

@@ -85,7 +85,6 @@ func TestMapFromAnOldBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	ok(t, admin1, "XFER user.u1 %s", be2.Server)
-	m.push(t, be1) // puts away what is left there
 	m.push(t, be1)
 	m.arrives(t, "u1", "after the move")
 	holds(t, be2, "u1", 2)
@@ -97,9 +96,11 @@ func TestMapFromAnOldBackup(t *testing.T) {
 	m.push(t, be2)
 	holds(t, be2, "u1", 2)
 	m.doctor(t, "user.u1", "conflict")
-	// Each backend says again what it has and has not, and the map is right.
+	// be1 lacks the inbox, so its mail waits until the operator decides.
 	m.push(t, be1)
 	m.push(t, be2)
+	m.waits(t, "u1")
+	m.repair(t, "resolve", "user.u1", "--holder", be2.Server)
 	m.lives(t, "user.u1", be2)
 	m.arrives(t, "u1", "in the end")
 	holds(t, be2, "u1", 3)

@@ -161,8 +161,11 @@ func (m *moment) at(t *testing.T, op operation, n int) (reached bool) {
 			m.push(t, m.be1)
 			m.push(t, m.be2)
 		}
-		m.push(t, m.be2) // Cyrus: what is wiped is a deleted mailbox, which the next push tells
+		m.discard(t, m.be1)
+		m.discard(t, m.be2)
+		m.push(t, m.be2)
 	}
+	m.forget(t, m.be1) // an inbox whose creation the backend has taken back
 	inStep(t, m.be1)
 	inStep(t, m.be2)
 	m.whole(t, op, n)

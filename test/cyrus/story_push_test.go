@@ -54,9 +54,10 @@ func TestBackendsBringTheirMailboxes(t *testing.T) {
 		t.Errorf("LIST of be2 alone: %q", names)
 	}
 
-	// A phantom in the map, a wrong ACL and a half-made mailbox: the push puts them right.
+	// Phantoms in the map, a wrong ACL and a half-made mailbox: the push puts them right, but leaves an inbox to the operator.
 	for _, c := range [][]string{
 		{"ACTIVATE", "user.phantom", be1.Server + "!default", "u1\tlrs\t"},
+		{"ACTIVATE", "user.u1.phantom", be1.Server + "!default", "u1\tlrs\t"},
 		{"ACTIVATE", "shared", be1.Server + "!default", "anyone\tl\t"},
 		{"RESERVE", "user.half", be1.Server + "!default"},
 	} {
@@ -65,6 +66,11 @@ func TestBackendsBringTheirMailboxes(t *testing.T) {
 		}
 	}
 	m.push(t, be1)
+	if m.cluster != nil {
+		if names := m.forget(t, be1); !slices.Equal(names, []string{"user.phantom"}) {
+			t.Errorf("missing after the push: %q", names)
+		}
+	}
 	if again := m.rows(t, m.nodes[0], ""); !maps.Equal(again, known) {
 		t.Errorf("after the repair: %v\nwant %v", again, known)
 	}

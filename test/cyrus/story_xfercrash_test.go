@@ -58,8 +58,9 @@ func TestXferSourceDiesAfterDeactivate(t *testing.T) {
 	for _, name := range names {
 		m.lives(t, name, be1)
 	}
-	m.push(t, be2) // puts away what it had received: the user lives on be1
-	m.push(t, be2) // and tells of what it has put away
+	m.push(t, be2) // claims nothing of what it had received: the user lives on be1
+	m.discard(t, be2)
+	m.push(t, be2)
 	for _, name := range names {
 		m.lives(t, name, be1)
 	}
@@ -68,7 +69,7 @@ func TestXferSourceDiesAfterDeactivate(t *testing.T) {
 }
 
 // The destination dies in the middle of the move. The source gives the move up by itself; what the
-// destination has received is known to be a part, and goes at its next start.
+// destination has received is known to be a part, and is no obstacle to a second attempt.
 func TestXferDestinationDies(t *testing.T) {
 	t.Parallel()
 	m := newRelayed(t, Options{})
@@ -90,10 +91,6 @@ func TestXferDestinationDies(t *testing.T) {
 	if err := be2.Start(); err != nil {
 		t.Fatal(err)
 	}
-	m.push(t, be2) // tells of what it has put away
-	if list, err := signOn(t, be2, m.Admin()).List("user.u1*"); err != nil || len(list) != 0 {
-		t.Errorf("be2 keeps %q (%v)", list, err)
-	}
 	for _, name := range names {
 		m.lives(t, name, be1)
 	}
@@ -105,7 +102,7 @@ func TestXferDestinationDies(t *testing.T) {
 	}
 	m.push(t, be1)
 	m.push(t, be1)
-	m.push(t, be2) // what it had put away was still the same mailbox to Cyrus, and is gone from there
+	m.push(t, be2)
 	holds(t, be2, "u1", 2)
 }
 
@@ -186,9 +183,9 @@ func (m *murder) finish(t *testing.T, names []string) {
 			m.repair(t, "resolve", name, "--holder", be2.Server, "--force")
 		}
 	}
-	for range 2 {
-		m.push(t, be2)
-		m.push(t, be1)
+	for _, n := range []*Node{be2, be1, be2, be1} {
+		m.push(t, n)
+		m.discard(t, n)
 	}
 	for _, name := range names {
 		m.lives(t, name, holder)

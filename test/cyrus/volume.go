@@ -1,0 +1,65 @@
+package cyrus
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+)
+
+// Volume is a copy of some of a node's data directories.
+type Volume struct {
+	dir   string
+	parts []string
+}
+
+// Directories of a node.
+var (
+	Spool   = []string{"spool", "spool2"}
+	AllData = []string{"conf", "sieve", "spool", "spool2"}
+)
+
+// Snapshot copies directories of a node, as a snapshot of its disk would. The node may run, but must be idle.
+func (n *Node) Snapshot(parts []string) (Volume, error) {
+	dir, err := os.MkdirTemp(n.rig.Dir, "volume")
+	if err != nil {
+		return Volume{}, err
+	}
+	return Volume{dir, parts}, copyParts(n.dir, dir, parts)
+}
+
+// Erase empties directories of a stopped node, as if their volume were not mounted. Its accounts stay.
+func (n *Node) Erase(parts []string) error {
+	if err := n.removeParts(parts); err != nil {
+		return err
+	}
+	return n.configure()
+}
+
+// Mount replaces directories of a stopped node with a snapshot, which may be another node's.
+func (n *Node) Mount(v Volume) error {
+	if err := n.removeParts(v.parts); err != nil {
+		return err
+	}
+	return copyParts(v.dir, n.dir, v.parts)
+}
+
+func (n *Node) removeParts(parts []string) error {
+	for _, part := range parts {
+		if err := os.RemoveAll(filepath.Join(n.dir, part)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func copyParts(from, to string, parts []string) error {
+	args := []string{"-a", "-t", to}
+	for _, part := range parts {
+		args = append(args, filepath.Join(from, part))
+	}
+	if out, err := exec.Command("cp", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("copying %s: %w: %s", from, err, out)
+	}
+	return nil
+}
