@@ -6,15 +6,13 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
-	"murder/internal/auth"
 	"murder/internal/clidoc"
 	"murder/internal/config"
+	"murder/internal/config/advice"
 	"murder/internal/textfile"
-	"murder/internal/tlsconf"
 )
 
 func newConfig() *cobra.Command {
@@ -62,7 +60,7 @@ func newConfigCheck() *cobra.Command {
 		if text, err := textfile.Read(*file); err == nil && len(bytes.TrimSpace(text)) == 0 {
 			fmt.Fprintln(cmd.ErrOrStderr(), *file+": is empty, so every key has its default")
 		}
-		for _, note := range slices.Concat(fileNotes(c), ldapNotes(c, *ask)) {
+		for _, note := range slices.Concat(advice.Notes(c, canonical(&c.Namespace)), ldapNotes(c, *ask)) {
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
 		if *other != "" {
@@ -99,53 +97,6 @@ func examine(file string) (c *config.Config, tolerated config.Problems, err erro
 		err = fmt.Errorf("%w; \"murderd config example\" writes one to begin with", err)
 	}
 	return c, tolerated, err
-}
-
-// fileNotes says what looks wrong in the files of users and groups: each line costs one user, and murderd only
-// writes it into its log.
-func fileNotes(c *config.Config) (notes []error) {
-	var accounts []auth.Account
-	if text, err := textfile.Read(c.Users.File); c.Users.File != "" && err == nil {
-		users, complaints := auth.ReadUsers(text, c.Users.File, canonical(&c.Namespace))
-		notes = append(notes, complaints...)
-		accounts = users.Accounts()
-		if users.Len() == 0 {
-			notes = append(notes, fmt.Errorf("%s: no user of this file can log in; \"murderctl user add\" makes one", c.Users.File))
-		}
-	}
-	if text, err := textfile.Read(c.Users.GroupsFile); c.Users.GroupsFile != "" && err == nil {
-		_, complaints := auth.ReadGroups(text, c.Users.GroupsFile, canonical(&c.Namespace))
-		notes = append(notes, complaints...)
-	}
-	if c.TLS.CertFile != "" {
-		if _, err := tlsconf.LoadPair(c.TLS.CertFile, c.TLS.KeyFile); err != nil {
-			notes = append(notes, fmt.Errorf("%s with %s: murderd will not start: %w", c.TLS.CertFile, c.TLS.KeyFile, err))
-		}
-	}
-	return slices.Concat(notes, loginNotes(c, accounts), secretNotes(c))
-}
-
-// secretNotes names files without a password, and passwords with a blank at an end: it counts, and is rarely meant.
-func secretNotes(c *config.Config) (notes []error) {
-	files := []string{c.Backends.Default.PasswordFile, c.Migration.PasswordFile}
-	for _, b := range c.Backends.Servers {
-		files = append(files, b.PasswordFile)
-	}
-	for _, id := range c.MUPDATE.Identities {
-		files = append(files, id.PasswordFile)
-	}
-	slices.Sort(files)
-	for _, file := range slices.Compact(files) {
-		secret, err := textfile.Secret(file)
-		switch {
-		case file == "" || errors.As(err, new(*fs.PathError)):
-		case err != nil:
-			notes = append(notes, fmt.Errorf("no password: %w", err))
-		case strings.TrimSpace(secret) != secret:
-			notes = append(notes, fmt.Errorf("%s:1: the password begins or ends with a blank, which belongs to it", file))
-		}
-	}
-	return notes
 }
 
 func newConfigDump() *cobra.Command {

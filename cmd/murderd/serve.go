@@ -27,6 +27,7 @@ import (
 	"murder/cluster/sessions"
 	"murder/internal/backend"
 	"murder/internal/config"
+	"murder/internal/config/advice"
 	"murder/internal/lifecycle"
 	"murder/internal/obs"
 	"murder/internal/tlsconf"
@@ -102,7 +103,7 @@ func serve(ctx context.Context, file string) error {
 	for _, problem := range tolerated {
 		log.Warn("a part of the configuration is passed over", "err", problem)
 	}
-	for _, note := range secretNotes(cfg) {
+	for _, note := range advice.SecretNotes(cfg) {
 		log.Warn("a password may not be what was meant", "err", note)
 	}
 	if limit := lifecycle.LimitMemory(); limit > 0 {

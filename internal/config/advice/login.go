@@ -1,4 +1,4 @@
-package main
+package advice
 
 import (
 	"fmt"
@@ -15,7 +15,7 @@ import (
 
 // loginNotes says, for config check, whom a valid configuration refuses or admits although the operator may not
 // expect it, and which key changes that. accounts are those of the users file.
-func loginNotes(c *config.Config, accounts []auth.Account) (notes []error) {
+func loginNotes(c *config.Config, canonical func(string) (string, error), accounts []auth.Account) (notes []error) {
 	u := &c.Users
 	note := func(key, format string, args ...any) {
 		notes = append(notes, fmt.Errorf("users.%s: %s", key, fmt.Sprintf(format, args...)))
@@ -38,7 +38,7 @@ func loginNotes(c *config.Config, accounts []auth.Account) (notes []error) {
 		note("file", "locked accounts cannot log in by app password, token, ticket, certificate or proxy either: %s; write * as the password of one that only has no password", some(inactive))
 	}
 	if domainAdmins := slices.DeleteFunc(slices.Clone(admins), func(name string) bool {
-		id, err := canonical(&c.Namespace)(name)
+		id, err := canonical(name)
 		return err != nil || !strings.Contains(id, "@")
 	}); len(domainAdmins) > 0 && c.Namespace.VirtDomains && u.AdminScope == "all" {
 		note("admin_scope", `these administrators can log in for users of every domain: %s; set it to "domain" to limit them to their own`, some(domainAdmins))
