@@ -18,9 +18,10 @@ PARALLEL ?= 3
 TEST = go test -vet=off -count=1
 TEST_CYRUS = $(TEST) -tags 'hashicorpmetrics cyrus'
 
-# Concurrent packages that are cheap enough for the race detector. The others start whole clusters.
-RACE = $(shell go list ./... | grep -vE '^murder/(cluster|cmd|test)(/|$$)')
-CLUSTERS = ./cluster/... ./cmd/... ./test/...
+# The race detector costs about ten times the CPU time. It skips the packages that start whole clusters, and those tests of
+# fsm that do not have Concurrent in their names.
+RACE = $(shell go list ./... | grep -vE '^murder/(cluster|cmd|fsm|test)(/|$$)')
+NO_RACE = ./cluster/... ./cmd/... ./fsm/... ./test/...
 
 # Packages with tests against real Cyrus. test/install has its own target.
 CYRUS = $(filter-out ./test/install/,$(sort $(dir $(shell grep -rlE --include='*_test.go' '^//go:build .*cyrus' ./test))))
@@ -53,8 +54,8 @@ demo-once: build ## the tour alone: fails unless every step is as promised
 test: ## all tests that need only Go; with the race detector if there is a C compiler
 	@if CGO_ENABLED=1 go build -race runtime/race 2>/dev/null; then export CGO_ENABLED=1; race=-race; else \
 		echo "Skipping the race detector: it needs a C compiler and a 64-bit system. All tests still run."; fi; \
-		$(TEST) -p 4 $$race $(RACE)
-	$(TEST) -p 3 $(CLUSTERS)
+		$(TEST) -p 4 $$race $(RACE) && $(TEST) $$race -run Concurrent ./fsm/
+	$(TEST) -p 3 $(NO_RACE)
 
 test-long: ## the long forms of the tests, about an hour; needs root and test-deps
 	MURDER_LONG=1 $(TEST) -p 1 -timeout 30m ./...
