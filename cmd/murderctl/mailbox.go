@@ -17,7 +17,7 @@ import (
 )
 
 func newMailbox(c *ctl) *cobra.Command {
-	return group("mailbox", "Look at the map and repair it: where is a mailbox, who put it there, who else claims it",
+	return group("mailbox", "Inspect and repair the mailbox map",
 		newMailboxList(c), newMailboxShow(c), newMailboxHistory(c), newMailboxConflicts(c), newMailboxReservations(c),
 		newMailboxResolve(c), newMailboxRelease(c), newMailboxRestore(c), newMailboxRemove(c))
 }
@@ -26,18 +26,19 @@ func newMailboxList(c *ctl) *cobra.Command {
 	var q admin.MailboxQuery
 	cmd := &cobra.Command{
 		Use: "list [PATTERN]", Short: "List mailboxes by their internal names", Args: cobra.MaximumNArgs(1),
-		Long:    "PATTERN is as in IMAP LIST: * is any text, % any text without a dot.",
-		Example: "  murderctl mailbox list 'user.%'\n  murderctl mailbox list --server be1.example.org -o plain | wc -l",
+		Long: "PATTERN is as in IMAP LIST: * matches any text, and % any text without a dot.",
+		Example: "  murderctl mailbox list 'user.%'\n" +
+			"  murderctl mailbox list --server be1.example.org -o plain | wc -l",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q.Pattern = strings.Join(args, "")
 			return c.list(cmd, q)
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&q.Server, "server", "", "only those on this `server`")
+	f.StringVar(&q.Server, "server", "", "only mailboxes on this `server`")
 	f.StringVar(&q.State, "state", "", "only `active`, reserved or missing ones")
 	f.StringVar(&q.Prefix, "prefix", "", "only names that begin with this `text`")
-	f.BoolVar(&q.Consistent, "consistent", false, "wait for everything committed before")
+	f.BoolVar(&q.Consistent, "consistent", false, "include every write committed so far")
 	return cmd
 }
 
@@ -81,7 +82,9 @@ func mailboxState(m admin.Mailbox) string {
 func newMailboxShow(c *ctl) *cobra.Command {
 	var local bool
 	cmd := &cobra.Command{
-		Use: "show NAME", Short: "Show one mailbox", Args: cobra.ExactArgs(1),
+		Use: "show NAME", Short: "Show the location, ACL and conflicts of one mailbox", Args: cobra.ExactArgs(1),
+		Long:    "NAME is the internal name: user.jane, not user/jane.",
+		Example: "  murderctl mailbox show user.jane",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				d, err := client.Detail(ctx, args[0], !local)
@@ -99,13 +102,14 @@ func newMailboxShow(c *ctl) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&local, "local", false, "as the asked node sees it, without waiting for the leader")
+	cmd.Flags().BoolVar(&local, "local", false, "read the node's local map, without contacting the leader")
 	return cmd
 }
 
 func newMailboxHistory(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "history NAME", Short: "Show who changed a mailbox, from where, and when", Args: cobra.ExactArgs(1),
+		Example: "  murderctl mailbox history user.jane",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				events, err := client.History(ctx, args[0])
@@ -127,7 +131,9 @@ func newMailboxHistory(c *ctl) *cobra.Command {
 
 func newMailboxConflicts(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "conflicts", Short: "List names that two servers claim", Args: cobra.NoArgs,
+		Use: "conflicts", Short: "List names that more than one backend claims", Args: cobra.NoArgs,
+		Long:    "Lists at most 10,000. Use \"mailbox resolve\" to choose the backend that keeps a name.",
+		Example: "  murderctl mailbox conflicts",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				found, err := client.Conflicts(ctx)
@@ -149,7 +155,9 @@ func newMailboxConflicts(c *ctl) *cobra.Command {
 
 func newMailboxReservations(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "reservations", Short: "List names that are reserved, the oldest first", Args: cobra.NoArgs,
+		Use: "reservations", Short: "List reserved names, oldest first", Args: cobra.NoArgs,
+		Long:    "A name is reserved while its mailbox is being created or moved. Lists at most 10,000.",
+		Example: "  murderctl mailbox reservations",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				held, err := client.Reservations(ctx)

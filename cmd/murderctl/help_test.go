@@ -1,0 +1,9 @@
+package main
+
+import (
+	"testing"
+
+	"murder/test/kit/helptext"
+)
+
+func TestHelp(t *testing.T) { helptext.Check(t, newRoot) }
