@@ -74,6 +74,8 @@ type daemon struct {
 	// recipients answers look-ups of addresses once delivery is open.
 	recipients atomic.Pointer[http.Handler]
 
+	backendAdmin backendAdmin
+
 	operations operations
 	backups    *backup.Scheduler
 	sessions   sessions.Service
@@ -99,6 +101,7 @@ func serve(ctx context.Context, file string) error {
 		return err
 	}
 	d := &daemon{file: file, cfg: cfg, log: log, level: level, reg: obs.NewRegistry(version), failed: make(chan error, 1)}
+	d.backendAdmin.cfg.Store(cfg)
 	log.Info("starting", "version", version, "node", cfg.Node.ID, "role", cfg.Node.Role)
 	for _, problem := range tolerated {
 		log.Warn("a part of the configuration is passed over", "err", problem)
@@ -332,6 +335,7 @@ func (d *daemon) reload() {
 	errs = append(errs, d.node.Tune(cluster.Tuning{SnapshotInterval: cfg.Cluster.SnapshotInterval.Duration,
 		SnapshotThreshold: cfg.Cluster.SnapshotThreshold, TrailingLogs: cfg.Cluster.TrailingLogs}))
 	d.backups.Configure(cfg.Backup)
+	d.backendAdmin.cfg.Store(cfg)
 	d.services.reload(cfg)
 	if err := errors.Join(errs...); err != nil {
 		d.log.Error("reload was not complete", "err", err)

@@ -39,6 +39,7 @@ type Config struct {
 	Users     Users     `toml:"users" doc:"Who may log in through the frontends, and how passwords are checked."`
 	Namespace Namespace `toml:"namespace" doc:"How names look to clients. It must agree with imapd.conf on the backends."`
 	Backends  Backends  `toml:"backends" doc:"How backends are reached."`
+	Move      Move      `toml:"move" doc:"The administrator that coordinators log in as at the backends. Set it on every coordinator and on no frontend. A change takes effect on SIGHUP."`
 	MUPDATE   MUPDATE   `toml:"mupdate" doc:"The server that Cyrus's mupdate_server points at."`
 	Migration Migration `toml:"migration" doc:"The MUPDATE master of a Cyrus Murder that is being taken over, the same on every coordinator ([how](migration.md))."`
 	IMAP      IMAP      `toml:"imap" doc:"The IMAP frontend."`

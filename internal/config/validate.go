@@ -158,6 +158,7 @@ func (c *Config) validate() Problems {
 	c.validateTLS(k)
 	c.validateUsers(k)
 	c.validateBackends(k)
+	c.validateMove(k)
 	c.validateMUPDATE(k)
 	c.validateMigration(k)
 	c.validateFrontends(k)

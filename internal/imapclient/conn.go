@@ -53,6 +53,8 @@ type Conn struct {
 	In     *imapwire.Reader
 	Caps   Caps
 	Opened time.Time
+	// Greeting is the text of the greeting, without its response code.
+	Greeting string
 	// Hello is the ID command given to the Dialer, if it could not be sent before the login.
 	Hello string
 	// A tag is TagPrefix followed by the next TagSeq.

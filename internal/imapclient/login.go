@@ -97,7 +97,8 @@ func (h *handshake) greet(ctx context.Context, cached Caps) error {
 	}
 	h.In.ReadDirectly(h.Net.Conn) // the circuit breaker has seen the first byte
 	// PREAUTH would mean that we act as a user whom we did not choose.
-	st, code, _ := imapwire.ParseStatus(greeting)
+	st, code, text := imapwire.ParseStatus(greeting)
+	h.Greeting = text
 	if !strings.HasPrefix(string(greeting), "* ") || st != imapwire.OK {
 		return fmt.Errorf("%w: greeting %.80q", ErrProtocol, greeting)
 	}

@@ -279,6 +279,9 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 	for _, b := range p.servers {
 		c.Backends.Servers[b.Name] = config.Backend{Host: b.Host, IMAP: b.IMAP, LMTP: b.LMTP, POP3: b.POP3, Sieve: b.Sieve, NNTP: b.NNTP}
 	}
+	if n.role == config.Coordinator && len(o.Admins) > 0 && len(o.Backends) > 0 { // demo backends have no admin commands
+		c.Move = config.Move{Authname: o.Admins[0].Name, Password: o.Admins[0].Password}
+	}
 	if n.role == config.Frontend {
 		c.TLS.CertFile, c.TLS.KeyFile = p.file("cert.pem"), p.file("key.pem")
 		c.Users.File = p.file("users")

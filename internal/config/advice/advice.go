@@ -40,7 +40,7 @@ func Notes(c *config.Config, canonical func(string) (string, error)) (notes []er
 
 // SecretNotes names files without a password, and passwords with a blank at an end: it counts, and is rarely meant.
 func SecretNotes(c *config.Config) (notes []error) {
-	files := []string{c.Backends.Default.PasswordFile, c.Migration.PasswordFile}
+	files := []string{c.Backends.Default.PasswordFile, c.Migration.PasswordFile, c.Move.PasswordFile}
 	for _, b := range c.Backends.Servers {
 		files = append(files, b.PasswordFile)
 	}
