@@ -61,7 +61,8 @@ func TestStallsWhileParking(t *testing.T) {
 						cfg.Limits.Idle = limit
 					}
 				})
-				began := time.Now()
+				// The frontend starts its timer after the last command was sent, and before its response is read.
+				sent, began := time.Now(), time.Now()
 				d := r.open("A")
 				d.expect("* OK ...")
 				if c.state != "" {
@@ -70,9 +71,11 @@ func TestStallsWhileParking(t *testing.T) {
 						d.expect("t OK ...")
 						d.secure().SetDeadline(time.Time{})
 					}
+					sent = time.Now()
 					d.send("l LOGIN alice pw")
 					d.expect("l OK ...")
 					if c.state != "authenticated" {
+						sent = time.Now()
 						d.send("s SELECT INBOX")
 						d.until("s")
 					}
@@ -90,7 +93,7 @@ func TestStallsWhileParking(t *testing.T) {
 				}
 				d.raw(c.client)
 				got, err := io.ReadAll(d.r)
-				if took := time.Since(began); err != nil || took < limit*9/10 || took > limit+2*time.Second { // the frontend has counted from a moment before
+				if took := time.Since(began); err != nil || time.Since(sent) < limit*9/10 || took > limit+2*time.Second {
 					t.Errorf("over after %v, with %.200q, %v", took, got, err)
 				}
 			})
