@@ -121,7 +121,7 @@ func (m *MariaDB) Restart() {
 // Do runs statements as the server's administrator, in one session.
 func (m *MariaDB) Do(statements ...string) {
 	m.t.Helper()
-	cmd := exec.Command("mariadb", "--no-defaults", "--socket="+m.socket, "--user=root")
+	cmd := exec.Command(Need(m.t, "mariadb-server", "mariadb", "/usr/bin"), "--no-defaults", "--socket="+m.socket, "--user=root")
 	cmd.Stdin = strings.NewReader(strings.Join(statements, ";\n") + ";\n")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		m.t.Fatalf("%s: %v: %s", statements, err, out)
