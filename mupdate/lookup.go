@@ -61,7 +61,7 @@ func (c *conn) list(f *frame, args []string) error {
 	view := c.srv.cfg.Directory.View()
 	c.listed = view.Index()
 	if c.syncing != "" && c.push == nil {
-		c.push = newPush()
+		c.push = newPush(c.wrote)
 	}
 	if err := c.dump(f.tag, inOrder(view, prefix, c.order), all); err != nil {
 		return err

@@ -16,8 +16,10 @@ import (
 type push struct {
 	names   map[mbox.Name]pushFlags
 	lacking map[mbox.Name]mbox.Entry // its DELETEs, which the brake decides on at the end
-	stale   int                      // writes dropped because the name changed after the LIST
-	left    int                      // leftovers that it claimed
+	// script says that the session has done what ctl_mboxlist never does. Its writes are not filtered.
+	script bool
+	stale  int // writes dropped because the name changed after the LIST
+	left   int // leftovers that it claimed
 }
 
 type pushFlags uint8
@@ -27,8 +29,8 @@ const (
 	written                        // the session itself may have changed the record
 )
 
-func newPush() *push {
-	return &push{names: map[mbox.Name]pushFlags{}, lacking: map[mbox.Name]mbox.Entry{}}
+func newPush(script bool) *push {
+	return &push{script: script, names: map[mbox.Name]pushFlags{}, lacking: map[mbox.Name]mbox.Entry{}}
 }
 
 // pushWrite filters a write of a push. It either answers the write, or adds a condition and reports that it must be queued.
@@ -39,15 +41,17 @@ func (c *conn) pushWrite(tag string, w *mbox.Write) (queue bool, err error) {
 		// Cyrus: ctl_mboxlist -m without -a sends ACTIVATE although FIND was refused. It is no takeover.
 		w.By.Flags &^= mbox.Takeover
 	}
-	if w.Kind != mbox.Delete {
-		delete(p.lacking, w.Name)
-	}
-	// Only other clients reserve, deactivate, or write a name twice.
-	if w.Kind == mbox.Reserve || w.Kind == mbox.Deactivate {
-		p.names[w.Name] |= written
+	if p.script {
 		return true, nil
 	}
-	if flags&written != 0 {
+	if w.Kind == mbox.Reserve || w.Kind == mbox.Deactivate {
+		err := c.noPush()
+		return err == nil, err
+	}
+	if w.Kind == mbox.Activate {
+		delete(p.lacking, w.Name)
+	}
+	if flags&written != 0 { // the view must show the earlier write
 		if err := c.commit(); err != nil {
 			return false, err
 		}
@@ -71,6 +75,20 @@ func (c *conn) pushWrite(tag string, w *mbox.Write) (queue bool, err error) {
 		p.names[w.Name] |= written
 	}
 	return true, nil
+}
+
+// noPush stops filtering a session that has turned out to be another client, and applies the DELETEs that were held back.
+func (c *conn) noPush() error {
+	if err := c.commit(); err != nil {
+		return err
+	}
+	held := slices.Collect(maps.Values(c.push.lacking))
+	c.push.script, c.push.lacking = true, nil
+	if _, err := brake.Forget(c.srv.ctx, c.srv.cfg.Directory, held, c.session); err != nil {
+		c.log.Warn("closing because earlier DELETEs could not be applied", "user", c.session.Identity, "err", err)
+		return errNoReply
+	}
+	return nil
 }
 
 // lastChange returns the log index at which a name was last written or deleted, 0 if that is not known.
@@ -101,7 +119,7 @@ func verbOf(kind mbox.Kind) string {
 // ignored reports whether a refused write of a push is answered with OK: it was stale, or it claimed a leftover.
 func (c *conn) ignored(w *mbox.Write, v mbox.Verdict) bool {
 	switch {
-	case c.push == nil:
+	case c.push == nil || c.push.script:
 		return false
 	case v.Outcome == mbox.Changed, w.Kind == mbox.MarkPresent && v.Outcome == mbox.NotExist:
 		c.push.stale++

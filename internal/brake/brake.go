@@ -128,8 +128,8 @@ func Release(ctx context.Context, dir Directory, found []mbox.Entry, by mbox.Ses
 	return outcomes[mbox.Done], err
 }
 
-// Forget removes the records of missing mailboxes on an operator's order, and returns how many it removed. A mailbox
-// that has come back since its record was read is left alone.
+// Forget removes records on an explicit order, without the brake, and returns how many it removed. A record that has
+// changed since it was read, such as a missing mailbox that is back, is left alone.
 func Forget(ctx context.Context, dir Directory, missing []mbox.Entry, by mbox.Session) (int, error) {
 	outcomes, err := write(ctx, dir, mbox.Remove, missing, by)
 	return outcomes[mbox.Done], err

@@ -67,7 +67,8 @@ func TestCreateCutInHalf(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 	}
-	m.push(t, be1) // clears what was confirmed to nobody
+	m.push(t, be1) // reports what was confirmed to nobody: the top of a shared tree, so the operator removes it
+	m.forget(t, be1)
 	if rows := m.rows(t, m.nodes[0], be1.Server+"!"); len(rows) != 6 {
 		t.Errorf("the map has of be1 %v", rows)
 	}
