@@ -46,7 +46,10 @@ func mayPropose(peer identity.Member, c fsm.Command) error {
 		if peer.Role == identity.Coordinator || strings.HasPrefix(c.Key, fsm.SettingBackend) {
 			return nil
 		}
-	case fsm.CreateJob, fsm.AddJobItems, fsm.ControlJob, fsm.UpdateJobItem,
+	case fsm.UseBackendPassword: // any node may serve MUPDATE
+		return nil
+	case fsm.PutBackend, fsm.RemoveBackend, fsm.RenameBackend,
+		fsm.CreateJob, fsm.AddJobItems, fsm.ControlJob, fsm.UpdateJobItem,
 		fsm.Resolve, fsm.PutToken, fsm.RevokeToken, fsm.RemoveNode, fsm.SetNodeAttribute, fsm.SetClusterVersion:
 		if peer.Role == identity.Coordinator {
 			return nil

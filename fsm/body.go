@@ -37,6 +37,18 @@ const (
 	kindUpdateJobItem
 )
 
+const (
+	kindPutBackend kind = 50 + iota
+	kindRemoveBackend
+	kindRenameBackend
+	kindUseBackendPassword
+)
+
+func (PutBackend) kind() kind         { return kindPutBackend }
+func (RemoveBackend) kind() kind      { return kindRemoveBackend }
+func (RenameBackend) kind() kind      { return kindRenameBackend }
+func (UseBackendPassword) kind() kind { return kindUseBackendPassword }
+
 func (MailboxWrite) kind() kind      { return kindMailboxWrite }
 func (Empty) kind() kind             { return kindEmpty }
 func (NewTerm) kind() kind           { return kindNewTerm }
@@ -79,6 +91,11 @@ var commands = map[kind]commandInfo{
 	kindRevokeToken:       {1, 1, false},
 	kindResolve:           {1, 1, false},
 	kindSetNodeAttribute:  {1, 2, false},
+
+	kindPutBackend:         {1, 4, false},
+	kindRemoveBackend:      {1, 4, false},
+	kindRenameBackend:      {1, 4, false},
+	kindUseBackendPassword: {1, 4, false},
 
 	kindCreateJob:     {1, 4, false},
 	kindAddJobItems:   {1, 4, false},
@@ -130,6 +147,14 @@ func appendBody(dst []byte, c Command) []byte {
 		dst = appendInt(dst, c.Now)
 	case RevokeToken:
 		dst = appendString(dst, c.ID)
+	case PutBackend:
+		dst = appendBackend(dst, c.Backend)
+	case RemoveBackend:
+		dst = appendUint(appendString(dst, c.Name), c.IfIndex)
+	case RenameBackend:
+		dst = appendBackend(appendUint(appendString(dst, c.Old), c.OldIndex), c.Backend)
+	case UseBackendPassword:
+		dst = appendInt(appendString(appendString(dst, c.Name), c.Verifier), c.At)
 	case CreateJob:
 		dst = appendJobSpec(appendUints(dst, c.ID), c.Spec)
 	case AddJobItems:
@@ -188,6 +213,14 @@ func readBody(k kind, body []byte, near *mbox.Session) (Command, bool) {
 		c = UseToken{ID: r.string(), SecretHash: r.hash32(), Role: Role(r.byte()), NodeID: r.string(), Now: r.int()}
 	case kindRevokeToken:
 		c = RevokeToken{r.string()}
+	case kindPutBackend:
+		c = PutBackend{readBackend(r)}
+	case kindRemoveBackend:
+		c = RemoveBackend{mbox.Server(r.string()), r.uint()}
+	case kindRenameBackend:
+		c = RenameBackend{mbox.Server(r.string()), r.uint(), readBackend(r)}
+	case kindUseBackendPassword:
+		c = UseBackendPassword{mbox.Server(r.string()), r.string(), r.int()}
 	case kindCreateJob:
 		c = CreateJob{r.uint32(), readJobSpec(r)}
 	case kindAddJobItems:

@@ -3,6 +3,8 @@ package fsm
 import (
 	"fmt"
 
+	"github.com/tidwall/btree"
+
 	"murder/internal/mbox"
 )
 
@@ -33,6 +35,7 @@ type Machine struct {
 	tokens     table[string, Token]
 	jobs       table[uint32, Job]
 	jobItems   table[uint64, JobItem]
+	backends   table[mbox.Server, Backend]
 	proposers  proposers
 
 	sessionHolds *index // session, name
@@ -43,6 +46,7 @@ type Machine struct {
 	eventNames   *index // name, number
 	refusals     *index // number
 	jobIndexes   jobIndexes
+	backendNames btree.Map[string, mbox.Server] // by authname and former name
 
 	// What follows is not replicated.
 	view        *View
@@ -82,6 +86,7 @@ func New() *Machine {
 		tokens:         newTable[string](d, sectionTokens, appendToken),
 		jobs:           newTable[uint32](d, sectionJobs, appendJob),
 		jobItems:       newTable[uint64](d, sectionJobItems, appendJobItem),
+		backends:       newTable[mbox.Server](d, sectionBackends, appendBackend),
 		proposers:      newProposers(d),
 		sessionHolds:   newIndex(),
 		deadlines:      newIndex(),
@@ -172,6 +177,9 @@ func (m *Machine) View() *View {
 			jobs:       m.jobs.rows.Copy(),
 			jobItems:   m.jobItems.rows.Copy(),
 			jobIndexes: m.jobIndexes.copy(),
+
+			backends:     m.backends.rows.Copy(),
+			backendNames: m.backendNames.Copy(),
 		}
 	}
 	return m.view
@@ -184,7 +192,7 @@ func (m *Machine) do(c Command) Result {
 	}
 	switch c := c.(type) {
 	case MailboxWrite:
-		return Result{Verdict: m.write(c)}
+		return Result{Verdict: m.write(m.withCurrentNames(c))}
 	case MarkMailbox:
 		return Result{Verdict: m.mark(c)}
 	case Empty:
@@ -214,6 +222,14 @@ func (m *Machine) do(c Command) Result {
 		return m.useToken(c)
 	case RevokeToken:
 		return m.revokeToken(c.ID)
+	case PutBackend:
+		return m.putBackend(c.Backend)
+	case RemoveBackend:
+		return m.removeBackend(c)
+	case RenameBackend:
+		return m.renameBackend(c)
+	case UseBackendPassword:
+		return m.useBackendPassword(c)
 	case CreateJob:
 		return m.createJob(c)
 	case AddJobItems:

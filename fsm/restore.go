@@ -194,6 +194,8 @@ func (l *loader) add(t section, r *reader) bool {
 		m.jobs.set(j.ID, j)
 	case sectionJobItems:
 		m.indexJobItem(readJobItem(r))
+	case sectionBackends:
+		m.setBackend(readBackend(r))
 	case sectionProposers:
 		inc := readIncarnation(r)
 		if _, twice := m.proposers.rows.Set(inc); twice {

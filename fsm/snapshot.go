@@ -61,7 +61,8 @@ const (
 	sectionDepartures // before the trailer all the same
 	sectionJobs
 	sectionJobItems
-	lastSection = sectionJobItems
+	sectionBackends
+	lastSection = sectionBackends
 )
 
 const sectionOptional = 1
@@ -156,6 +157,7 @@ func (s *Snapshot) writeSections(b *blockWriter) {
 	writeRows(b, sectionTokens, v.tokens, appendToken)
 	writeRows(b, sectionJobs, v.jobs, appendJob)
 	writeRows(b, sectionJobItems, v.jobItems, appendJobItem)
+	writeRows(b, sectionBackends, v.backends, appendBackend)
 	s.writeProposers(b)
 	rows := b.rows // of the sections before the trailer
 	b.begin(sectionTrailer)

@@ -34,6 +34,9 @@ type View struct {
 	jobs       *btree.Map[uint32, *Job]
 	jobItems   *btree.Map[uint64, *JobItem]
 	jobIndexes jobIndexes
+
+	backends     *btree.Map[mbox.Server, *Backend]
+	backendNames *btree.Map[string, mbox.Server]
 }
 
 var _ mbox.View = (*View)(nil)
