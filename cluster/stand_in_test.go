@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"cmp"
 	"net"
+	"slices"
 	"testing"
 	"time"
 
@@ -67,6 +69,7 @@ func (r *rig) followers(leader string) []*Node {
 			ns = append(ns, n)
 		}
 	}
+	slices.SortFunc(ns, func(a, b *Node) int { return cmp.Compare(a.cfg.NodeID, b.cfg.NodeID) }) // the same in every call
 	return ns
 }
 
