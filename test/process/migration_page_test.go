@@ -38,7 +38,7 @@ func newReader(t *testing.T, old *oldmaster.Master) *reader {
 		t.Fatal(err)
 	}
 	r := &reader{t: t, page: page, dir: t.TempDir()}
-	r.paths = strings.NewReplacer("config check", "config check --config "+r.dir+"/murder/murderd.toml", "/etc/murder", r.dir+"/murder", "192.0.2.10", old.Addr())
+	r.paths = strings.NewReplacer("config import", "config import --secrets "+r.dir+"/murder/secrets", "config check", "config check --config "+r.dir+"/murder/murderd.toml", "/etc/murder", r.dir+"/murder", "192.0.2.10", old.Addr())
 	r.env = append(os.Environ(), "PATH="+r.dir+"/bin:"+bin+":"+os.Getenv("PATH"), "SITE="+r.dir)
 	login := "mupdate_authname: " + oldmaster.User + "\nmupdate_password: " + oldmaster.Password + "\nservername: backend1.example.org\n"
 	r.file("mupdate.example.org", "servername: mupdate.example.org\nadmins: cyrus murder\nquotawarn: 90\n")
