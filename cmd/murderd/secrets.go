@@ -272,7 +272,8 @@ func inherit(whole, b *config.Backend) {
 		}
 	}
 	for _, n := range []struct{ to, from *int }{
-		{&whole.IMAP, &b.IMAP}, {&whole.LMTP, &b.LMTP}, {&whole.POP3, &b.POP3}, {&whole.Sieve, &b.Sieve}, {&whole.NNTP, &b.NNTP}, {&whole.MaxConns, &b.MaxConns},
+		{&whole.IMAP, &b.IMAP}, {&whole.LMTP, &b.LMTP}, {&whole.POP3, &b.POP3}, {&whole.Sieve, &b.Sieve}, {&whole.NNTP, &b.NNTP},
+		{&whole.HTTP, &b.HTTP}, {&whole.MaxConns, &b.MaxConns},
 	} {
 		if *n.from != 0 {
 			*n.to = *n.from
@@ -290,7 +291,7 @@ func inherit(whole, b *config.Backend) {
 func oneBackend(b *config.Backend) (set backend.Settings, err error) {
 	set = backend.Settings{
 		Host:  b.Host,
-		Ports: map[backend.Service]int{backend.IMAP: b.IMAP, backend.LMTP: b.LMTP, backend.POP3: b.POP3, backend.Sieve: b.Sieve, backend.NNTP: b.NNTP},
+		Ports: map[backend.Service]int{backend.IMAP: b.IMAP, backend.LMTP: b.LMTP, backend.POP3: b.POP3, backend.Sieve: b.Sieve, backend.NNTP: b.NNTP, backend.HTTP: b.HTTP},
 		TLS:   map[string]backend.TLSPolicy{"starttls": backend.StartTLS, "implicit": backend.Implicit, "none": backend.NoTLS}[b.TLS],
 		Verify: map[string]backend.Verification{"ca": backend.VerifyCA, "name": backend.VerifyName,
 			"pin": backend.VerifyPin, "none": backend.VerifyNone}[b.Verify],

@@ -36,11 +36,12 @@ const (
 	POP3
 	Sieve
 	NNTP
+	HTTP
 	services
 )
 
 func (s Service) String() string {
-	return [...]string{"imap", "lmtp", "pop3", "sieve", "nntp", "?"}[min(s, services)]
+	return [...]string{"imap", "lmtp", "pop3", "sieve", "nntp", "http", "?"}[min(s, services)]
 }
 
 // Errors of Dial and StartTLS. All of them wrap ErrDown: the server cannot be used now, mail for it
@@ -203,9 +204,9 @@ func (s *Set) settings(server mbox.Server) Settings {
 }
 
 var defaultPorts = map[TLSPolicy][services]int{
-	NoTLS:    {143, 2003, 110, 4190, 119},
-	StartTLS: {143, 2003, 110, 4190, 119},
-	Implicit: {993, 2003, 995, 4190, 563},
+	NoTLS:    {143, 2003, 110, 4190, 119, 80},
+	StartTLS: {143, 2003, 110, 4190, 119, 443},
+	Implicit: {993, 2003, 995, 4190, 563, 443},
 }
 
 func (set Settings) port(svc Service) int {
@@ -307,7 +308,7 @@ func (s *Set) State(name mbox.Server) []State {
 		if st := srv.breakers[svc].status(); st.Breaker != "" {
 			st.Server, st.Service = name, svc
 			// Mail must be delivered and read; the others a site may do without.
-			st.Absent = (svc == POP3 || svc == Sieve || svc == NNTP) && st.goodAt.IsZero() && st.LastError != "" && !srv.breakers[IMAP].status().goodAt.IsZero()
+			st.Absent = (svc == POP3 || svc == Sieve || svc == NNTP || svc == HTTP) && st.goodAt.IsZero() && st.LastError != "" && !srv.breakers[IMAP].status().goodAt.IsZero()
 			states = append(states, st)
 		}
 	}

@@ -183,7 +183,7 @@ func (c *Conn) open(ctx context.Context) error {
 		c.srv.address.forget()
 		return fmt.Errorf("%w: %w", ErrUnreachable, errors.Join(errs...))
 	}
-	if c.terms.TLS == Implicit {
+	if c.terms.TLS == Implicit || c.terms.TLS == StartTLS && c.svc == HTTP { // HTTP has no STARTTLS
 		return c.StartTLS(ctx)
 	}
 	return nil

@@ -46,6 +46,7 @@ type Config struct {
 	POP3      POP3      `toml:"pop3" doc:"The POP3 frontend."`
 	Sieve     Sieve     `toml:"sieve" doc:"The ManageSieve frontend."`
 	NNTP      NNTP      `toml:"nntp" doc:"The frontend for newsreaders: newsgroups are shared mailboxes on backends with Cyrus's nntpd. It does nothing without an address to listen on."`
+	HTTP      HTTP      `toml:"http" doc:"The frontend for CalDAV, CardDAV and JMAP ([setup](calendars.md)). It is off until it has an address to listen on."`
 	LMTP      LMTP      `toml:"lmtp" doc:"Delivery from the MTA."`
 	Socketmap Socketmap `toml:"socketmap" doc:"Look-ups by Postfix: is there such a mailbox, and where?"`
 }
@@ -160,6 +161,7 @@ type Backend struct {
 	POP3           int      `toml:"pop3" doc:"POP3 port. Default: 110, or 995 with tls = implicit."`
 	Sieve          int      `toml:"sieve" doc:"ManageSieve port. Default: 4190."`
 	NNTP           int      `toml:"nntp" doc:"NNTP port. Default: 119, or 563 with tls = implicit."`
+	HTTP           int      `toml:"http" doc:"Port of Cyrus's httpd. Default: 80 with tls = none; otherwise 443, with TLS from the first byte (httpd -s)."`
 	Bind           string   `toml:"bind" doc:"Local address to connect from."`
 	TLS            string   `toml:"tls" doc:"starttls, implicit or none. Cyrus 3.8.6, 3.10.2, 3.12.1 and later offer STARTTLS only with allowstarttls: yes in imapd.conf."`
 	Verify         string   `toml:"verify" doc:"Which certificates are accepted: ca, name, pin or none."`
@@ -378,6 +380,7 @@ func Default(role string) *Config {
 		POP3:  POP3{MaxConnections: 10000, IdleTimeout: seconds(2100)},
 		Sieve: Sieve{MaxConnections: 10000, IdleTimeout: seconds(2100)},
 		NNTP:  NNTP{MaxConnections: 10000, IdleTimeout: seconds(600)},
+		HTTP:  HTTP{MaxConnections: 10000, IdleTimeout: seconds(300)},
 		LMTP: LMTP{TrustedNetworks: []string{"127.0.0.0/8", "::1"}, MaxConnections: 500, MaxPerAddress: 50, MaxBackend: 10, MaxRecipients: 1000, MaxSpool: 2 << 30, RcptCheck: "map", Downcase: true,
 			Socket: Socket{Mode: "0660"}, Trace: true, IdleTimeout: seconds(300), DataTimeout: seconds(180), HandlingTimeout: seconds(540),
 			EnvelopeTimeout: seconds(60), OutcomeTimeout: seconds(300)},

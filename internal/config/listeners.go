@@ -33,6 +33,8 @@ func (c *Config) Listeners() []Listener {
 		{Key: "sieve.listen", Addrs: &c.Sieve.Listen, Login: true, Advertise: "sieve"},
 		{Key: "nntp.listen", Addrs: &c.NNTP.Listen, Login: true, Advertise: "nntp"},
 		{Key: "nntp.listen_tls", Addrs: &c.NNTP.ListenTLS, Login: true, TLS: true},
+		{Key: "http.listen", Addrs: &c.HTTP.Listen, Login: true},
+		{Key: "http.listen_tls", Addrs: &c.HTTP.ListenTLS, Login: true, TLS: true},
 		{Key: "lmtp.listen", Addrs: &c.LMTP.Listen, Advertise: "lmtp"},
 		{Key: "lmtp.listen_trusted", Addrs: &c.LMTP.ListenTrusted},
 		{Key: "lmtp.listen_tls", Addrs: &c.LMTP.ListenTLS, Login: true, TLS: true},

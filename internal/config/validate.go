@@ -263,7 +263,7 @@ func (c *Config) validateBackend(k *checker, prefix string, b Backend, whole boo
 	for _, port := range []struct {
 		key string
 		n   int
-	}{{"imap", b.IMAP}, {"lmtp", b.LMTP}, {"pop3", b.POP3}, {"sieve", b.Sieve}, {"nntp", b.NNTP}} {
+	}{{"imap", b.IMAP}, {"lmtp", b.LMTP}, {"pop3", b.POP3}, {"sieve", b.Sieve}, {"nntp", b.NNTP}, {"http", b.HTTP}} {
 		if port.n < 0 || port.n > 65535 {
 			k.add(prefix+"."+port.key, "", "%d is no port: want 1 to 65535", port.n)
 		}
@@ -354,6 +354,7 @@ func (c *Config) validateFrontends(k *checker) {
 	k.prefixes("pop3.proxies", c.POP3.Proxies)
 	k.prefixes("sieve.proxies", c.Sieve.Proxies)
 	k.prefixes("nntp.proxies", c.NNTP.Proxies)
+	k.prefixes("http.proxies", c.HTTP.Proxies)
 	k.addresses("socketmap.listen", c.Socketmap.Listen, true)
 	k.socket("socketmap.socket", &c.Socketmap.Socket)
 	for _, name := range slices.Sorted(maps.Keys(c.Socketmap.Tables)) {
