@@ -148,6 +148,9 @@ func (c *client) quit() {
 	c.conn.Close()
 }
 
+// errIdentity marks a login that failed because of our credentials.
+var errIdentity = errors.New("our identity is refused")
+
 // dial opens a connection and signs on. Sign-on is a dialogue, one command at a time.
 //
 // Cyrus: answers to pipelined commands come in several segments, and the second waits for the
@@ -168,7 +171,11 @@ func dial(ctx context.Context, cfg *Config, server mbox.Server) (*client, error)
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 	conn.SetDeadline(time.Now().Add(cfg.Limits.SignOn))
-	if err := c.signOn(ctx, cfg); err != nil {
+	err = c.signOn(ctx, cfg)
+	if ctx.Err() == nil && !errors.Is(err, errIdentity) {
+		cfg.Backends.LoginEnded(server, backend.LMTP, err)
+	}
+	if err != nil {
 		conn.Close()
 		return nil, err
 	}
@@ -223,6 +230,7 @@ func (c *client) signOn(ctx context.Context, cfg *Config) error {
 			f := unexpected("signing on with "+mech, rep, replyBackendAuth)
 			if rep.code/100 == 5 {
 				cfg.Backends.LoginFailed(c.server, backend.LMTP, f)
+				f.err = fmt.Errorf("%w: %w", errIdentity, f.err)
 			}
 			return f
 		}
@@ -248,7 +256,7 @@ func encodeInitial(response []byte) string {
 // secure changes to TLS, which begins the session anew.
 func (c *client) secure(ctx context.Context, hostname string) error {
 	if !c.startTLS {
-		return &failure{err: errors.New("backend does not offer STARTTLS"), reply: replyBackendTLS}
+		return &failure{err: fmt.Errorf("%w: backend does not offer STARTTLS", backend.ErrTLS), reply: replyBackendTLS}
 	}
 	rep, err := c.ask("STARTTLS")
 	if err != nil {

@@ -33,6 +33,7 @@ type Backends interface {
 	Dial(ctx context.Context, server mbox.Server, svc backend.Service) (*backend.Conn, error)
 	SASL(server mbox.Server, offered []string, authz string, secured bool) (mech string, client sasl.Client, err error)
 	LoginFailed(server mbox.Server, svc backend.Service, err error)
+	LoginEnded(server mbox.Server, svc backend.Service, err error)
 	Broken(server mbox.Server, svc backend.Service) bool
 }
 

@@ -53,6 +53,7 @@ func (c *conn) authenticate(f *frame, _ []string) error {
 	switch {
 	case err == nil:
 		c.srv.signs.good(c, mech)
+		c.srv.logins.record(c, result.Authc, nil)
 		c.reply(f.tag, "OK", "Authenticated")
 		return nil
 	case errors.Is(err, errCancelled):
@@ -64,6 +65,7 @@ func (c *conn) authenticate(f *frame, _ []string) error {
 	c.log.Warn("login refused", "user", result.Authc, "mechanism", mech[:min(len(mech), 32)], "offered", strings.Join(c.mechanisms(), " "),
 		"tls", c.tls != nil, "err", err)
 	c.srv.signs.failed(c, err.Error())
+	c.srv.logins.record(c, result.Authc, err)
 	c.reply(f.tag, "NO", authText(err))
 	if c.failures >= c.srv.cfg.MaxLoginFailures {
 		return bye("too many failed logins")
@@ -139,7 +141,7 @@ func (c *conn) exchange(ctx context.Context, mech string, initial []byte) (auth.
 		}
 	}
 	if err != nil {
-		return auth.Result{}, err
+		return auth.Result{Authc: x.User()}, err // the claimed name, for the report
 	}
 	return x.Result(), nil
 }

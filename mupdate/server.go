@@ -32,6 +32,7 @@ type Server struct {
 	ends    ends
 	guard   shrinkGuard
 	signs   signOns
+	logins  logins
 
 	listeners listen.Listeners
 

@@ -52,12 +52,13 @@ type BackendStatus struct {
 	Node        string    `json:"node"`
 	Server      string    `json:"server"`
 	Service     string    `json:"service"` // imap, lmtp, pop3, sieve
-	State       string    `json:"state"`   // up, down, refused, absent (it does not seem to have this service)
+	State       string    `json:"state"`   // up, down, refused, unusable, misconfigured, absent (it does not seem to have this service)
 	Connections int       `json:"connections"`
 	Failures    int       `json:"failures,omitempty"` // to connect, in a row
 	RetryAt     time.Time `json:"retry_at,omitzero"`
 	LastError   string    `json:"last_error,omitempty"`
 	LastAt      time.Time `json:"last_at,omitzero"` // of LastError
+	Hint        string    `json:"hint,omitempty"`   // what to change, if unusable or misconfigured
 }
 
 // BackendList is every server that the map or a frontend knows.

@@ -54,6 +54,10 @@ func (r *Registry) health() []admin.BackendStatus {
 			b.State, b.RetryAt = "down", s.RetryAt
 		case s.Shut():
 			b.State, b.LastError, b.LastAt = "refused", s.Refused, s.RefusedAt
+		case s.Problem.Reason != "": // the check reports it to doctor
+			b.State, b.LastError, b.LastAt, b.Hint = "misconfigured", s.Problem.Reason, s.Problem.At, s.Problem.Hint
+		case s.Faulty():
+			b.State, b.LastError, b.LastAt, b.Hint = "unusable", s.Fault.Reason, s.Fault.At, s.Fault.Hint
 		}
 		list = append(list, b)
 	}
@@ -69,7 +73,9 @@ func (r *Registry) findings() (list []admin.Finding) {
 			f.Next = "on it: does Cyrus run (systemctl status cyrus-imapd)? murderctl backend status " + b.Server
 		case "refused":
 			f.Detail = fmt.Sprintf("%s refuses our identity: %s", b.Service, b.LastError)
-			f.Next = "on it: is our authname in proxyservers (and admins, for LMTP lmtp_admins) of imapd.conf, and the password right?"
+			f.Next = "check the password, and proxyservers and lmtp_admins in its imapd.conf: murderctl backend check " + b.Server
+		case "unusable":
+			f.Detail, f.Next = fmt.Sprintf("%s responds but cannot be used: %s", b.Service, b.LastError), b.Hint
 		default:
 			continue
 		}

@@ -266,6 +266,8 @@ type State struct {
 	// Refused is why the server did not take our identity, RefusedAt when it last did so.
 	Refused   string
 	RefusedAt time.Time
+	// Fault is why the last login failed otherwise; Problem is what the last check found.
+	Fault, Problem Fault
 	// Absent says that the server does not seem to have this service: it has never answered, and IMAP does.
 	Absent bool
 

@@ -35,6 +35,9 @@ type breaker struct {
 
 	refusal   string // of our identity
 	refusedAt time.Time
+
+	fault, problem Fault
+	faultLogged    time.Time
 }
 
 // admit reports whether a caller may go; probe is true for the one who goes on behalf of all and
@@ -135,7 +138,7 @@ func (b *breaker) status() State {
 		return State{}
 	}
 	st := State{Breaker: "closed", Failures: b.failures, RetryAt: b.retryAt, Conns: b.conns, LastAt: b.lastAt, triedAt: b.triedAt, goodAt: b.goodAt,
-		Refused: b.refusal, RefusedAt: b.refusedAt}
+		Refused: b.refusal, RefusedAt: b.refusedAt, Fault: b.fault, Problem: b.problem}
 	switch {
 	case b.probing:
 		st.Breaker = "half-open"

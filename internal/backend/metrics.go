@@ -49,7 +49,7 @@ func newMetrics(r prometheus.Registerer) metrics {
 type reached struct{ set atomic.Pointer[Set] }
 
 var reachedDesc = prometheus.NewDesc("murder_backend_up",
-	"Whether this node reaches a backend: 0 if the last attempt to connect to one of its services has failed, or it refuses our identity.",
+	"Whether this node reaches a backend: 0 if the last attempt to connect to one of its services has failed, it refuses our identity, or it responds but cannot be used.",
 	[]string{"backend"}, nil)
 
 func (r *reached) Describe(c chan<- *prometheus.Desc) { c <- reachedDesc }
@@ -64,7 +64,7 @@ func (r *reached) Collect(c chan<- prometheus.Metric) {
 		if _, known := up[s.Server]; !known {
 			up[s.Server] = 1
 		}
-		if s.Down() || s.Shut() {
+		if !s.Usable() {
 			up[s.Server] = 0
 		}
 	}

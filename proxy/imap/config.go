@@ -42,6 +42,7 @@ type Backends interface {
 	Dial(ctx context.Context, server mbox.Server, svc backend.Service) (*backend.Conn, error)
 	SASL(server mbox.Server, offered []string, authz string, secured bool) (string, sasl.Client, error)
 	LoginFailed(server mbox.Server, svc backend.Service, err error)
+	LoginEnded(server mbox.Server, svc backend.Service, err error)
 	Servers() []mbox.Server
 	All() []mbox.Server
 	Settings(server mbox.Server) backend.Settings

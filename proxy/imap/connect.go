@@ -63,6 +63,7 @@ func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello
 	switch {
 	case err == nil:
 		outcome = "ok"
+		srv.cfg.Backends.LoginEnded(server, backend.IMAP, nil)
 	case errors.As(err, &unreachable):
 		outcome = "unreachable"
 	case errors.Is(err, imapclient.ErrCredentials):
@@ -73,6 +74,8 @@ func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello
 		err = fmt.Errorf("signing on to %s: %w", server, errAuthz)
 	case errors.Is(err, imapclient.ErrTooManySessions):
 		err = fmt.Errorf("signing on to %s: %w", server, errMany)
+	case !errors.Is(ctx.Err(), context.Canceled):
+		srv.cfg.Backends.LoginEnded(server, backend.IMAP, err)
 	}
 	srv.metrics.backends.WithLabelValues(string(server), outcome).Inc()
 	if err != nil {

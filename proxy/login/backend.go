@@ -196,8 +196,12 @@ func (s *Server) Open(ctx context.Context, server mbox.Server, authz string, sig
 	release := context.AfterFunc(ctx, func() { conn.SetReadDeadline(time.Unix(1, 0)) })
 	err = signOn(ctx, b, authz)
 	release()
-	if errors.Is(err, ErrOurIdentity) {
+	switch {
+	case errors.Is(err, ErrOurIdentity):
 		s.cfg.Backends.LoginFailed(server, s.proto.Service, err)
+	case err == nil && authz != "", // without a user, only the greeting was read
+		errors.Is(err, backend.ErrDown) && !errors.Is(ctx.Err(), context.Canceled):
+		s.cfg.Backends.LoginEnded(server, s.proto.Service, err)
 	}
 	if err != nil {
 		conn.Close()

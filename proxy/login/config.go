@@ -36,6 +36,7 @@ type Backends interface {
 	Dial(ctx context.Context, server mbox.Server, svc backend.Service) (*backend.Conn, error)
 	SASL(server mbox.Server, offered []string, authz string, secured bool) (string, sasl.Client, error)
 	LoginFailed(server mbox.Server, svc backend.Service, err error)
+	LoginEnded(server mbox.Server, svc backend.Service, err error)
 	Settings(server mbox.Server) backend.Settings
 	State(server mbox.Server) []backend.State
 	Servers() []mbox.Server

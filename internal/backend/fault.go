@@ -1,0 +1,74 @@
+package backend
+
+import (
+	"errors"
+	"time"
+
+	"murder/internal/mbox"
+)
+
+// Fault is why a service that accepts connections cannot be used.
+type Fault struct {
+	Reason string // "" if there is none
+	Hint   string // what to change
+	At     time.Time
+}
+
+// hintTLS names the settings on both sides, because the error alone cannot tell which is wrong.
+const hintTLS = "in the backend's imapd.conf set tls_server_cert, tls_server_key and allowstarttls; " +
+	"or change backends.default.tls, verify or ca_file"
+
+// Usable reports whether nothing is known against the service.
+func (s *State) Usable() bool { return !s.Down() && !s.Shut() && !s.Faulty() && s.Problem.Reason == "" }
+
+// Faulty reports whether the last attempt to log in failed recently for a reason other than our credentials.
+func (s *State) Faulty() bool { return s.Fault.Reason != "" && time.Since(s.Fault.At) < refusalFresh }
+
+// Address returns the host and port of a service.
+func (set Settings) Address(svc Service) (host string, port int) { return set.Host, set.port(svc) }
+
+// LoginEnded records how the dialogue from the greeting to the login ended. It is not for refusals of a user, nor for
+// those of our identity (see LoginFailed). A failure does not open the breaker, and is logged once a minute.
+func (s *Set) LoginEnded(name mbox.Server, svc Service, err error) {
+	_, srv := s.use(name)
+	var fault Fault
+	if err != nil {
+		fault = Fault{Reason: err.Error(), Hint: "murderctl backend check " + string(name), At: time.Now()}
+		if errors.Is(err, ErrTLS) {
+			fault.Hint = hintTLS + "; " + fault.Hint
+		}
+	}
+	b := &srv.breakers[svc]
+	b.mu.Lock()
+	b.fault = fault
+	report := err != nil && fault.At.Sub(b.faultLogged) >= alarmEvery
+	if report {
+		b.used, b.faultLogged = true, fault.At
+	}
+	b.mu.Unlock()
+	if report {
+		s.logFault(name, svc, fault)
+	}
+}
+
+// Checked records the result of an end-to-end test of a service. It holds until the next one, whatever logins succeed
+// meanwhile. A zero problem means that the service works, which also clears what earlier logins have recorded.
+func (s *Set) Checked(name mbox.Server, svc Service, problem Fault) {
+	_, srv := s.use(name)
+	b := &srv.breakers[svc]
+	b.mu.Lock()
+	report := problem.Reason != "" && problem.Reason != b.problem.Reason
+	if b.problem = problem; problem.Reason == "" {
+		b.fault, b.refusal = Fault{}, ""
+	} else {
+		b.used = true
+	}
+	b.mu.Unlock()
+	if report {
+		s.logFault(name, svc, problem)
+	}
+}
+
+func (s *Set) logFault(name mbox.Server, svc Service, f Fault) {
+	s.log.Error("backend cannot be used", "backend", string(name), "service", svc.String(), "err", f.Reason, "hint", f.Hint)
+}
