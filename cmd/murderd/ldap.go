@@ -19,7 +19,7 @@ func (d *daemon) openLDAP(name string, c config.LDAP) (server, error) {
 	return ldap.New(ldap.Config{
 		Name: name, URLs: c.URLs, TLS: trust, AllowPlaintext: c.AllowPlaintext,
 		BindDN: c.BindDN, Password: func() (string, error) { return secret(c.PasswordFile, "") },
-		Base: c.Base, Filter: c.Filter, NameAttribute: c.Name, GroupsAttribute: c.Groups,
+		Base: c.Base, Filter: c.Filter, Domains: c.Domains, NameAttribute: c.Name, GroupsAttribute: c.Groups,
 		GroupBase: c.GroupBase, GroupFilter: c.GroupFilter, GroupName: c.GroupName, HomeAttribute: c.Home,
 		PrivilegedGroups: privilegedGroups(d.cfg), AllowAmbiguousNames: c.AmbiguousNames, IgnoreState: c.IgnoreState, PasswordPolicy: c.PasswordPolicy,
 		Connections: cmp.Or(c.Connections, sourceConnections), Timeout: cmp.Or(c.Timeout.Duration, sourceTimeout),

@@ -119,6 +119,7 @@ func (d *daemon) mechanisms() (*auth.Mechanisms, error) {
 		Source: source, Further: further, Mechs: orNil(upper(c.Mechs)), AllowPlaintext: c.AllowPlaintext,
 		Admins: d.sameNames(c.Admins), Proxies: d.sameNames(c.Proxies), Pause: pause(c.Pause), Failures: d.users.failures,
 		Groups: d.users.groups, Webmail: webmail, DomainAdmins: c.AdminScope == "domain" && d.cfg.Namespace.VirtDomains,
+		BackendIdentities: d.sameNames(d.cfg.BackendIdentities()), SharedNames: c.SharedNames,
 		HasMailbox: func(user string) bool {
 			e, ok := d.node.View().Get(namespace(&d.cfg.Namespace).Inbox(mbox.UserID(user)))
 			return ok && (e.State == mbox.Active || e.Transfer)

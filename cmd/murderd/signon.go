@@ -126,7 +126,7 @@ func (u *users) forget(user string) {
 
 func (d *daemon) openSQL(name string, c config.SQL) (server, error) {
 	return sql.New(sql.Config{
-		Name: name, URLs: c.URLs, CAFile: c.CAFile, AllowPlaintext: c.AllowPlaintext, Query: c.Query, DefaultScheme: c.DefaultScheme,
+		Name: name, URLs: c.URLs, CAFile: c.CAFile, AllowPlaintext: c.AllowPlaintext, Query: c.Query, Domains: c.Domains, DefaultScheme: c.DefaultScheme,
 		Password: func() (string, error) {
 			if c.PasswordFile == "" {
 				return "", nil

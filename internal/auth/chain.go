@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Named is a source with the name by which the configuration and the log call it: "file", "ldap.NAME".
@@ -81,6 +82,10 @@ func (ch chain) ask(ctx context.Context, source Source, user, password string, c
 // confirm asks who knows the user of an app password whether he may log in.
 func (ch chain) confirm(ctx context.Context, source Named, app Account, c Conn) (Account, error) {
 	a, err := ch.Lookup(ctx, app.Name, c)
+	if err == nil && domainOf(app.Name) != "" && !strings.EqualFold(a.Name, app.Name) {
+		c.Shown = true // the password is that of one domain's user, and not of a namesake whom %n finds
+		a, err = ch.Lookup(ctx, app.Name, c)
+	}
 	if errors.Is(err, ErrUnknownUser) {
 		err = fmt.Errorf("%w: the app password is right, but no source knows the user, or he may not use %s", ErrRejected, c.Protocol)
 	}

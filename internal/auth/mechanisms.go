@@ -59,6 +59,10 @@ type Config struct {
 	Admins, Proxies []string
 	// DomainAdmins lets an administrator whose name has a domain act only for users of that domain.
 	DomainAdmins bool
+	// BackendIdentities are the names by which the cluster logs in at backends, where they are administrators.
+	BackendIdentities []string
+	// SharedNames says that accounts with the same name in several sources are one person.
+	SharedNames bool
 	// Groups adds the groups of a file to those that the source knows; nil adds none.
 	Groups *GroupFile
 	// Canonical rewrites a name before any source sees it (case folding, default domain), and the name that

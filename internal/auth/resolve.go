@@ -41,7 +41,8 @@ func (m *Mechanisms) resolve(ctx context.Context, a Account, typed string, c Con
 }
 
 // checkAlias is for an account that was found by another name, such as an address. The sources before its own have
-// not been asked about its real name. If one of them has that name, the alias must not get around its state or
+// not been asked about its real name. If one of them has that name, the mailbox is its user's, who may be another
+// person. Even where the operator says that they are the same, the alias must not get around that account's state or
 // obtain its rights.
 func (m *Mechanisms) checkAlias(ctx context.Context, a Account, c Conn) error {
 	sources, _ := m.cfg.Source.(chain)
@@ -53,9 +54,13 @@ func (m *Mechanisms) checkAlias(ctx context.Context, a Account, c Conn) error {
 	if err != nil {
 		return err
 	}
+	namesake := m.counted(first.Name) == a.Name // there, too, the name may be only an address
 	first.Name = a.Name
 	if first = m.flagged(first); first.Admin || first.Proxy {
 		return fmt.Errorf("%w: %s is an administrator or proxy of source %s, and logs in by that name only", ErrRejected, a.Name, first.Source)
+	}
+	if namesake && !m.cfg.SharedNames {
+		return fmt.Errorf("%w: the mailbox %s belongs to a user of source %s: set users.allow_shared_names if that is the same person", ErrRejected, a.Name, first.Source)
 	}
 	return nil
 }
@@ -142,15 +147,28 @@ func (m *Mechanisms) accept(ctx context.Context, p Proof, a Account, err error, 
 
 // authorize decides whether an account may log in on c and act as authz, "" for itself.
 //
+// Cyrus: mysasl_proxy_policy (imap/global.c) leaves a login its administrator's rights if it acts for its own name. So a
+// session in the name of our identity at the backends is for those whom the operator has named. LMTP opens no session.
+func (m *Mechanisms) authorize(ctx context.Context, authc Account, authz string, c Conn, others ...string) (Result, error) {
+	if client := m.Client(c).Addr(); !authc.allowedFrom(client) {
+		return Result{}, &SourceError{Source: authc.Source, Err: fmt.Errorf("%w: %s is not in the account's allow_nets", ErrRejected, client)}
+	}
+	r, err := m.actAs(ctx, authc, authz, c, others)
+	named := authc.Admin || r.Authz == r.Authc && (authc.Proxy || authc.Source == "file")
+	if err == nil && !named && c.Protocol != "lmtp" && slices.Contains(m.cfg.BackendIdentities, r.Authz) {
+		return Result{}, &SourceError{Source: authc.Source, Err: fmt.Errorf("%w: %s is the cluster's identity at the backends, and is not in users.admins", ErrNotAuthorized, r.Authz)}
+	}
+	return r, err
+}
+
+// actAs returns whose session an account gets if it asks for that of authz.
+//
 // Cyrus: an identity of proxyservers may become anybody. Here one that is only a proxy cannot become
 // an administrator, so that the password of a webmail server is not the key to everything.
 //
 // Mail clients send the address here although the mailbox is called by the user's id: two names are one person
 // if the source says so. Others are further names of authc that have been proven.
-func (m *Mechanisms) authorize(ctx context.Context, authc Account, authz string, c Conn, others ...string) (Result, error) {
-	if client := m.Client(c).Addr(); !authc.allowedFrom(client) {
-		return Result{}, &SourceError{Source: authc.Source, Err: fmt.Errorf("%w: %s is not in the account's allow_nets", ErrRejected, client)}
-	}
+func (m *Mechanisms) actAs(ctx context.Context, authc Account, authz string, c Conn, others []string) (Result, error) {
 	self := Result{Authc: authc.Name, Authz: authc.Name, Account: authc}
 	if authz == "" || authz == authc.Typed {
 		return self, nil

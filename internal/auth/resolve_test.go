@@ -64,10 +64,15 @@ func oneStep(t *testing.T, m *Mechanisms, mech, response string, c Conn) (Accoun
 }
 
 func TestAliasCannotBypassAnEarlierSource(t *testing.T) {
-	m := mechanisms(t, Config{Admins: []string{"boss"}, Source: Chain(
+	cfg := Config{Admins: []string{"boss"}, Source: Chain(
 		Named{Name: "file", Source: users(t, "boss:{PLAIN}b", "cyrus:{PLAIN}c:@admin", "web:{PLAIN}w:@proxy", "left:!*", "both:{PLAIN}x")},
 		Named{Name: "ldap.x", Source: people{"boss": {Name: "boss"}, "cyrus": {Name: "Cyrus"}, "web": {Name: "web"}, "left": {Name: "left"}, "both": {Name: "both"}}}),
-		Canonical: lower})
+		Canonical: lower}
+	if a, err := mechanisms(t, cfg).Password(t.Context(), "both@example.org", "pw", local); !errors.Is(err, ErrRejected) || !strings.Contains(err.Error(), "allow_shared_names") {
+		t.Errorf("the namesake of a user in the file: %+v %v", a, err)
+	}
+	cfg.SharedNames = true
+	m := mechanisms(t, cfg)
 	for user, want := range map[string]error{"boss": ErrRejected, "cyrus": ErrRejected, "web": ErrRejected, "left": ErrRejected, "both": nil} {
 		if a, err := m.Password(t.Context(), user+"@example.org", "pw", local); !errors.Is(err, want) {
 			t.Errorf("%s: %+v %v, want %v", user, a, err, want)
@@ -207,6 +212,44 @@ func TestScramHeedsState(t *testing.T) {
 		}
 		if StateOf(err) != state || (err == nil) != (state == Active) {
 			t.Errorf("%v: %v", state, err)
+		}
+	}
+}
+
+// The backends treat a session in the name of the cluster's own identity as an administrator's.
+func TestBackendIdentityIsNoUser(t *testing.T) {
+	source := Chain(Named{Name: "file", Source: users(t, "cyrus:{PLAIN}pw:@admin", "web:{PLAIN}pw:@proxy", "local:{PLAIN}pw")},
+		Named{Name: "ldap.x", Source: people{"murder": {Name: "murder"}, "alice": {Name: "alice"}}})
+	m := mechanisms(t, Config{Source: source, Separator: "*", BackendIdentities: []string{"murder", "local", "unlisted", "web"},
+		Further: bearerOf(Proof{AcceptUnknown: true, UnknownDomains: []string{"*"}})})
+	for login, want := range map[string]error{
+		"murder": ErrNotAuthorized, "murder@example.org": ErrNotAuthorized, "murder*web": ErrNotAuthorized, "unlisted*web": ErrNotAuthorized,
+		"murder*cyrus": nil, "local": nil, "web": nil, "alice*web": nil,
+	} {
+		if _, err := m.Password(t.Context(), login, "pw", local); !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", login, err, want)
+		}
+	}
+	for _, name := range []string{"murder", "local", "unlisted"} {
+		if _, err := oneStep(t, m, XOAuth2, name, local); !errors.Is(err, ErrNotAuthorized) {
+			t.Errorf("token for %s: %v", name, err)
+		}
+	}
+	delivery := local
+	delivery.Protocol = "lmtp"
+	if _, err := m.Password(t.Context(), "murder", "pw", delivery); err != nil {
+		t.Errorf("LMTP: %v", err)
+	}
+}
+
+// The app password of a user who has left must not open the mailbox of a namesake in another domain.
+func TestAppPasswordKeepsItsDomain(t *testing.T) {
+	m := mechanisms(t, Config{Source: Chain(
+		Named{Name: "apps", Apps: true, Source: users(t, "alice@example.org:{PLAIN}app", "alice@other.org:{PLAIN}app")},
+		Named{Name: "ldap.x", Source: people{"alice": {Name: "alice"}, "alice@example.org": {Name: "alice"}}})})
+	for user, want := range map[string]error{"alice@example.org": nil, "alice@other.org": ErrRejected} {
+		if a, err := m.Password(t.Context(), user, "app", local); !errors.Is(err, want) {
+			t.Errorf("%s: %+v %v, want %v", user, a, err, want)
 		}
 	}
 }

@@ -111,6 +111,7 @@ type Users struct {
 	Saslauthd      string   `toml:"saslauthd" doc:"Socket of saslauthd, asked after the file. Example: /run/saslauthd/mux."`
 	PassThrough    bool     `toml:"passthrough" doc:"Check passwords that the file does not know by logging in at the backend of the user's INBOX; an IMAP session goes on there, without a login of our own. Not with saslauthd, which has the last word as well."`
 	Order          []string `toml:"order" doc:"Sources of passwords as they are asked: file, ldap.NAME, sql.NAME, saslauthd, passthrough. The first that knows a user decides, and one that cannot be reached is not passed over. Empty: in this order, several by name."`
+	SharedNames    bool     `toml:"allow_shared_names" doc:"Accounts with the same name in several sources are one person, who may also log in by an address that a later source maps to that name."`
 	AppPasswords   string   `toml:"app_passwords" doc:"File of app passwords, asked before all sources; murderctl user app-password writes it. Read again when it changes."`
 	Remember       string   `toml:"remember" doc:"How long a successful password check is cached; 0 for never. Default: 5m, and 0 for saslauthd and passthrough."`
 	RememberOutage Duration `toml:"remember_outage" doc:"The same while its source cannot be reached."`

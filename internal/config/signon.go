@@ -20,6 +20,7 @@ type SQL struct {
 	CAFile         string   `toml:"ca_file" doc:"Authorities that signed the servers' certificates, PEM. Default: the system's."`
 	AllowPlaintext bool     `toml:"allow_plaintext" doc:"Connect without TLS to servers on other machines."`
 	Query          string   `toml:"query" doc:"Dovecot's password_query. '%u' is the name, '%n' the name without domain, '%d' the domain, '%s' the protocol. Columns: password; optionally user (or username and domain), groups (with commas), home, label, nologin, allow_nets. Several rows are several passwords."`
+	Domains        []string `toml:"domains" doc:"Domains of its users, if query finds them by %n without comparing the domain. No other domain then selects a mailbox or matches in a token, certificate or app password. \"*\" is any."`
 	DefaultScheme  string   `toml:"default_scheme" doc:"Scheme of stored passwords that name none, such as PLAIN-MD5, CRYPT or PLAIN. Dovecot: default_pass_scheme. Default: such passwords cannot be checked."`
 	AppPasswords   bool     `toml:"app_passwords" doc:"These are further passwords of users whom other sources know: asked first, and only a right one counts."`
 	Connections    int      `toml:"connections" doc:"Connections to each server, which other programs share. Default: 4."`

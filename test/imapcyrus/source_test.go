@@ -43,6 +43,8 @@ func TestSources(t *testing.T) {
 			h.do("NO [NONEXISTENT] ...", "SELECT INBOX")
 		})
 	}
+	// The backend would take this session for an administrator's.
+	login(t, world.F1, "murder", Password, "NO [AUTHORIZATIONFAILED] ...")
 	t.Run("pass-through logs in once", func(t *testing.T) {
 		told := func(what string) (n int) {
 			for _, line := range world.Be1.Log() {

@@ -95,7 +95,10 @@ func (s *Source) addGroups(ctx context.Context, a *auth.Account, entry *ldap.Ent
 		if member {
 			a.GroupAliases = append(a.GroupAliases, p.text)
 		} else { // a group that only has the same name must not match it
-			groups = slices.DeleteFunc(groups, func(g group) bool { return strings.EqualFold(g.name, p.text) })
+			groups = slices.DeleteFunc(groups, func(g group) bool {
+				// Not only EqualFold: in lower case, U+0130 becomes a plain i.
+				return strings.EqualFold(g.name, p.text) || slices.Contains(aclNames([]group{g}), p.text)
+			})
 		}
 	}
 	a.Groups = aclNames(groups)

@@ -26,6 +26,7 @@ func TestPrivilegedGroups(t *testing.T) {
 	slapd := authtest.StartSlapd(t, "", authtest.Person("boss"), authtest.Person("reader"), authtest.Person("outsider"), authtest.Person("forger"),
 		"dn: "+lists+"\nobjectClass: organizationalUnit", "dn: ou=roles\nobjectClass: organizationalUnit",
 		groupOf(dn, "boss"), groupOf("cn=mailadmins,"+lists, "reader"),
+		"dn: ou=tr,"+lists+"\nobjectClass: organizationalUnit", groupOf("cn=MA\u0130LADM\u0130NS,ou=tr,"+lists, "forger"),
 		groupOf("cn=Helpdesk,ou=groups", "boss"), groupOf("cn=helpdesk,ou=roles", "outsider"),
 		groupOf(`cn=cn\=mailadmins\,ou\=groups\,dc\=example\,dc\=org,`+lists, "forger"))
 	for mode, edit := range map[string]func(*Config){

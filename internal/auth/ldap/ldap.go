@@ -35,8 +35,9 @@ type Config struct {
 	BindDN   string                 // "" searches anonymously
 	Password func() (string, error) // of BindDN, asked for at each new connection
 
-	Base   string
-	Filter string // a template
+	Base    string
+	Filter  string   // a template
+	Domains []string // of its users, for a Filter that does not compare the domain
 
 	NameAttribute   string // holds the mailbox's owner; "" for the name that was asked about
 	GroupsAttribute string
@@ -152,9 +153,9 @@ func (s *Source) Lookup(ctx context.Context, user string, c auth.Conn) (auth.Acc
 
 // find returns the one entry that the filter finds for a user, and the server that was asked.
 func (s *Source) find(ctx context.Context, user string, c auth.Conn) (entry *ldap.Entry, server string, err error) {
-	values := template.For(user, c.Protocol)
-	if c.Shown && (!s.filter.Uses('d') || strings.Contains(s.cfg.Filter, "(|")) { // which may ask for the domain in one part only
-		values = values.Whole()
+	values, err := s.values(ctx, user, c)
+	if err != nil {
+		return nil, "", err
 	}
 	r, err := s.search(ctx, s.userQuery(s.filter.Fill(values, ldap.EscapeFilter), 2, s.attributes...))
 	switch {
@@ -170,7 +171,27 @@ func (s *Source) find(ctx context.Context, user string, c auth.Conn) (entry *lda
 	return r.entries[0], r.server, nil
 }
 
-// account returns the account of an entry. bound means that the directory has accepted the user's password.
+// values returns what fills the filter for a user. The domain must be compared if it is part of a proven name, or would
+// become part of the mailbox name. Where the filter would find the user in any domain, %n is then the whole name.
+func (s *Source) values(ctx context.Context, user string, c auth.Conn) (template.Values, error) {
+	values := template.For(user, c.Protocol)
+	probe, ok := values.Probe(s.cfg.Domains)
+	if !ok || !s.filter.Uses('n') || !c.Shown && s.cfg.NameAttribute != "" {
+		return values, nil
+	}
+	r, err := s.search(ctx, s.userQuery(s.filter.Fill(template.For(probe, c.Protocol), ldap.EscapeFilter), 1, noAttributes))
+	if err != nil {
+		return nil, err
+	}
+	if len(r.entries) > 0 {
+		s.warn("the filter does not compare a user's domain, so %n is the whole name", "user", user, "hint", "if the domain is this directory's, list it in domains")
+		values = values.Whole()
+	}
+	return values, nil
+}
+
+// account returns the account of an entry. bound means that the directory has accepted the user's password, which
+// proves that a lockout is over.
 func (s *Source) account(ctx context.Context, user, server string, entry *ldap.Entry, c auth.Conn, bound bool) (auth.Account, error) {
 	a := auth.Account{Source: s.cfg.Name, Server: server, Entry: entry.DN}
 	if s.cfg.HomeAttribute != "" {
@@ -180,7 +201,7 @@ func (s *Source) account(ctx context.Context, user, server string, entry *ldap.E
 	if a.Name, err = s.mailboxName(ctx, entry, user, c.Protocol); err != nil {
 		return auth.Account{}, auth.From(server, err)
 	}
-	if a.State, a.StateDetail, err = s.state(ctx, entry, bound); err != nil {
+	if a.State, a.StateDetail, err = s.state(ctx, entry, bound || s.ignores(lockout)); err != nil {
 		return auth.Account{}, auth.From(server, fmt.Errorf("password policy of %s: %w", a.Name, err))
 	}
 	// A blocked account must not look like an outage, in which cached credentials still work.

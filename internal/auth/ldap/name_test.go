@@ -52,3 +52,27 @@ func TestMailboxName(t *testing.T) {
 	wantWarning(t, s, "several values of uid (change name, or set allow_ambiguous_names): cn=x,ou=people,")
 	wantWarning(t, s, "the same uid (change name, or set allow_ambiguous_names): uid=info,ou=a,")
 }
+
+// Without a name attribute the typed domain selects the mailbox, so the filter or the operator must vouch for it.
+func TestTypedDomain(t *testing.T) {
+	t.Parallel()
+	cfg := settings(t, authtest.StartSlapd(t, "", authtest.Person("alice", "description: alice@a.example", "o: a.example")))
+	cfg.NameAttribute = ""
+	for _, c := range []struct{ filter, domains, admitted string }{
+		{"(uid=%n)", "", ""},
+		{"(uid=%n)", "A.example", "a"},
+		{"(uid=%n)", "*", "ab"},
+		{"(|(uid=%n)(description=%u))", "", "a"},
+		{"(&(uid=%n)(description=%u))", "", "a"},
+		{"(&(uid=%n)(|(o=%d)(ou=%d)))", "", "a"},
+	} {
+		cfg.Filter, cfg.Domains = c.filter, strings.Fields(c.domains)
+		s := open(t, cfg)
+		for _, domain := range []string{"a", "b"} {
+			user, want := "alice@"+domain+".example", strings.Contains(c.admitted, domain)
+			if a, err := s.Verify(t.Context(), user, "alice-pw", imap); want && a.Name != user || !want && !errors.Is(err, auth.ErrUnknownUser) {
+				t.Errorf("%+v, %s: %q %v", c, user, a.Name, err)
+			}
+		}
+	}
+}

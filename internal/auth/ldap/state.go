@@ -25,8 +25,7 @@ type stateRule struct {
 }
 
 var stateRules = []stateRule{
-	// Active Directory. MS-ADTS 2.2.16: ADS_UF_ACCOUNT_DISABLE is 0x2 and ADS_UF_LOCKOUT 0x10. The computed attribute
-	// (3.1.1.4.5.17) allows for the lockout duration, which lockoutTime does not.
+	// Active Directory. MS-ADTS 2.2.16: ADS_UF_ACCOUNT_DISABLE is 0x2.
 	{"userAccountControl", auth.Disabled, hasFlag(0x2)},
 	{"msDS-UserAccountDisabled", auth.Disabled, isTrue}, // AD LDS
 	{"accountExpires", auth.Expired, func(v string, now time.Time) bool {
@@ -43,11 +42,11 @@ var stateRules = []stateRule{
 	{"pwdStartTime", auth.Disabled, isFuture},
 	{"pwdEndTime", auth.Expired, hasPassed},
 	{lockedTime, auth.Locked, func(v string, _ time.Time) bool { return strings.HasPrefix(v, "00000101") }},
-	{"msDS-User-Account-Control-Computed", auth.Locked, hasFlag(0x10)},
 }
 
 // Attributes that need more than a stateRule.
 const (
+	computedFlags  = "msDS-User-Account-Control-Computed"
 	lockedTime     = "pwdAccountLockedTime"
 	policySubentry = "pwdPolicySubentry"
 	delayEnd       = "pwdAccountTmpLockoutEnd"
@@ -57,12 +56,16 @@ const (
 	passwordReset  = "pwdReset" // a bind reports it in a response control
 )
 
+// lockout in ignore_state stands for every lock that follows wrong passwords. Anybody can cause one, so a site may
+// want it to block only the password. An administrator's lock, which OpenLDAP keeps in the same attribute, still counts.
+const lockout = "lockout"
+
 // maxPolicies is how many password policies are compared when it is unknown which one applies.
 const maxPolicies = 100
 
 // stateAttributes returns the attributes to read from a user's entry.
 func stateAttributes() []string {
-	list := []string{policySubentry, delayEnd, unlockTime, retryCount, passwordExpiry, passwordReset}
+	list := []string{computedFlags, policySubentry, delayEnd, unlockTime, retryCount, passwordExpiry, passwordReset}
 	for _, rule := range stateRules {
 		list = append(list, rule.attribute)
 	}
@@ -81,17 +84,21 @@ func (s *Source) stateValue(entry *ldap.Entry, attribute string) string {
 	return ""
 }
 
-// state returns the state of an account and the attribute that sets it. bound means that the directory has just
-// accepted the user's password, which proves that a temporary lockout is over.
-func (s *Source) state(ctx context.Context, entry *ldap.Entry, bound bool) (auth.State, string, error) {
+// state returns the state of an account and the attribute that sets it. skipLockout leaves out a lock that follows
+// wrong passwords.
+func (s *Source) state(ctx context.Context, entry *ldap.Entry, skipLockout bool) (auth.State, string, error) {
 	now := time.Now()
 	for _, rule := range stateRules {
 		if value := s.stateValue(entry, rule.attribute); value != "" && rule.applies(value, now) {
 			return rule.state, rule.attribute, nil
 		}
 	}
-	if bound {
+	if skipLockout {
 		return auth.Active, "", nil
+	}
+	// MS-ADTS 3.1.1.4.5.17: ADS_UF_LOCKOUT is 0x10. It allows for the lockout duration, which lockoutTime does not.
+	if hasFlag(0x10)(s.stateValue(entry, computedFlags), now) {
+		return auth.Locked, computedFlags, nil
 	}
 	// 389 Directory Server, check_account_lock: time 0 means until an administrator resets the count.
 	if until := s.stateValue(entry, unlockTime); number(s.stateValue(entry, retryCount)) > 0 && (isFuture(until, now) || strings.HasPrefix(until, "19700101")) {

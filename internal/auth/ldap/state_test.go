@@ -156,3 +156,23 @@ func TestPasswordMustBeChanged(t *testing.T) {
 	}
 	wantWarning(t, s, "password must be changed (unless ignore_state lists pwdReset): uid=reset,")
 }
+
+// A site can keep other credentials working while somebody guesses a password, and still lock accounts itself.
+func TestIgnoredLockout(t *testing.T) {
+	t.Parallel()
+	cfg := settings(t, authtest.StartSlapd(t, "",
+		authtest.Person("guessed", "pwdAccountLockedTime: "+timeIn(-time.Minute)), authtest.Person("barred", "pwdAccountLockedTime: 000001010000Z")))
+	cfg.IgnoreState = []string{"lockout"}
+	s := open(t, cfg)
+	for user, want := range map[string]auth.State{"guessed": auth.Active, "barred": auth.Locked} {
+		if a, err := s.Lookup(t.Context(), user, imap); err != nil || a.State != want {
+			t.Errorf("lookup of %s: %v, want %v: %v", user, a.State, want, err)
+		}
+		if _, err := s.Verify(t.Context(), user, user+"-pw", imap); auth.StateOf(err) != auth.Locked {
+			t.Errorf("password of %s: %v", user, err)
+		}
+	}
+	if got := s.Warnings(t.Context()); len(got) != 1 || strings.Contains(got[0], "guessed") {
+		t.Errorf("warnings: %q", got)
+	}
+}

@@ -29,7 +29,7 @@ func (s *Source) Warnings(ctx context.Context) []string {
 	defer cancel()
 	warnings := s.groupWarnings(ctx)
 	for _, attribute := range s.cfg.IgnoreState {
-		if !slices.ContainsFunc(stateAttributes(), func(a string) bool { return strings.EqualFold(a, attribute) }) {
+		if !slices.ContainsFunc(append(stateAttributes(), lockout), func(a string) bool { return strings.EqualFold(a, attribute) }) {
 			warnings = append(warnings, "ignore_state lists "+attribute+", which is not an account state attribute")
 		}
 	}
@@ -101,7 +101,7 @@ func (s *Source) checkGroupBase(entry *ldap.Entry, found findings) {
 }
 
 func (s *Source) checkState(ctx context.Context, entry *ldap.Entry, found findings) error {
-	state, detail, err := s.state(ctx, entry, false)
+	state, detail, err := s.state(ctx, entry, s.ignores(lockout))
 	attribute, _, _ := strings.Cut(detail, ";")
 	switch {
 	case err != nil:

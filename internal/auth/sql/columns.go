@@ -111,9 +111,6 @@ func notes(q template.Query, names []string) (list []string) {
 			"write username AS user if mailboxes have no domain")
 	case has("domain") && !has("username"):
 		list = append(list, "the column domain replaces the domain that a user types, as in Dovecot: remove it if mailboxes go by the typed name")
-	case !has("user") && !has("username") && !q.SeesDomain():
-		list = append(list, "the query neither checks nor returns a domain, so a user can type any and gets that domain's mailbox of the same name: "+
-			"compare '%u' or '%d', or return the column user")
 	}
 	if has("allow_nets") {
 		list = append(list, "users whose row has allow_nets log in only from those networks: remove the column to lift that")

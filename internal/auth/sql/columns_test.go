@@ -50,7 +50,7 @@ func TestNotes(t *testing.T) {
 		"SELECT concat(a, '@', b) AS \"user\", (SELECT p FROM q) password FROM u WHERE login = '%u'":    "",
 		"SELECT * FROM u WHERE login = '%u'":                                                            "",
 		"select u.username, u.password\nfrom u where username = '%n' and domain = '%d'":                 "write username AS user",
-		"SELECT password FROM u WHERE username = '%n'":                                                  "neither checks nor returns a domain",
+		"SELECT password FROM u WHERE username = '%n'":                                                  "",
 		"SELECT password, nets AS allow_nets FROM u WHERE login = '%u'":                                 "only from those networks",
 		"SELECT password, 'y' AS proxy, `host`, '/var/mail/%d' AS userdb_home FROM u WHERE name = '%u'": "ignored: proxy, host",
 	} {
@@ -119,4 +119,33 @@ func TestMariaDBSite(t *testing.T) {
 		}
 		all.Wait()
 	})
+}
+
+// A domain that the query does not compare selects no mailbox, and does not match in a token.
+func TestTypedDomain(t *testing.T) {
+	t.Parallel()
+	cfg := settings(authtest.StartMariaDB(t, "CREATE TABLE u (username varchar(99), domain varchar(99), password varchar(99))",
+		"INSERT INTO u VALUES ('alice', 'a.example', '{PLAIN}pw')").URL())
+	const a, b = "alice@a.example", "alice@b.example"
+	for _, c := range []struct{ query, domains, own, other string }{
+		{"SELECT password FROM u WHERE username = '%n'", "", "", ""},
+		{"SELECT password FROM u WHERE username = '%n'", "a.example", a, ""},
+		{"SELECT password FROM u WHERE username = '%n'", "*", a, b},
+		{"SELECT username, password FROM u WHERE username = '%n'", "", "alice", "alice"},
+		{"SELECT username, domain, password FROM u WHERE username = '%n'", "", a, a},
+		{"SELECT '%u' AS user, password FROM u WHERE username = '%n'", "", "", ""},
+		{"SELECT username, password, '/var/mail/%d/%n' AS userdb_home FROM u WHERE username = '%n'", "", "", ""},
+		{"SELECT password FROM u WHERE username = '%n' AND (domain = '%d' OR domain IS NULL)", "", a, ""},
+	} {
+		cfg.Query, cfg.Domains = c.query, strings.Fields(c.domains)
+		s := start(t, cfg)
+		for user, want := range map[string]string{a: c.own, b: c.other} {
+			if got, err := s.Verify(t.Context(), user, "pw", imap); got.Name != want || want == "" && !errors.Is(err, auth.ErrUnknownUser) {
+				t.Errorf("%+v, %s: %q %v", c, user, got.Name, err)
+			}
+		}
+		if got, err := s.Lookup(t.Context(), b, auth.Conn{Protocol: "imap", Shown: true}); (err == nil) != (c.domains == "*") {
+			t.Errorf("%+v, token for %s: %q %v", c, b, got.Name, err)
+		}
+	}
 }

@@ -27,6 +27,7 @@ type Config struct {
 	CAFile         string
 	AllowPlaintext bool
 	Query          string
+	Domains        []string      // of its users, for a Query that does not compare the domain
 	DefaultScheme  string        // of passwords that do not say what they are
 	Connections    int           // to each server
 	Timeout        time.Duration // of one question
@@ -42,6 +43,7 @@ type Source struct {
 	databases []database
 	turns     []chan struct{} // for each database, a place for each of its connections
 	odd       sync.Once       // columns that mean nothing here have been named
+	anyDomain sync.Once       // a domain that the query does not compare has been logged
 }
 
 var _ auth.AccountSource = (*Source)(nil)
@@ -166,12 +168,30 @@ func (a answer) complete() error {
 	return nil
 }
 
-// find returns the rows of one user.
-func (s *Source) find(ctx context.Context, user string, c auth.Conn) (found answer, server string, err error) {
-	values := template.For(user, c.Protocol)
-	if c.Shown && !s.query.AsksDomain() {
+// values returns the query's values for a user. The domain must be compared if it is part of a proven name, or would
+// become part of the mailbox name. Where the query would find the user in any domain, %n is then the whole name.
+func (s *Source) values(ctx context.Context, user string, c auth.Conn) (values template.Values, server string, err error) {
+	values = template.For(user, c.Protocol)
+	probe, ok := values.Probe(s.cfg.Domains)
+	if !ok || !s.query.SplitsName() {
+		return values, "", nil
+	}
+	found, server, err := s.ask(ctx, template.For(probe, c.Protocol))
+	admits := func(r row) bool {
+		return c.Shown || strings.HasSuffix(strings.ToLower(s.owner(found.columns, r, probe)), template.NoDomain)
+	}
+	if err == nil && slices.ContainsFunc(found.rows, admits) {
+		s.anyDomain.Do(func() {
+			s.cfg.Logger.Warn("the query does not compare a user's domain, so %n is the whole name", "source", s.cfg.Name, "user", user,
+				"hint", "if the domain is this database's, list it in domains")
+		})
 		values = values.Whole()
 	}
+	return values, server, err
+}
+
+// ask runs the query on the first server that responds.
+func (s *Source) ask(ctx context.Context, values template.Values) (found answer, server string, err error) {
 	err = s.servers.Ask(ctx, func(ctx context.Context, i int) (err error) {
 		server = s.servers.Name(i)
 		select { // the wait for a free connection is not the query's time
@@ -185,11 +205,20 @@ func (s *Source) find(ctx context.Context, user string, c auth.Conn) (found answ
 		found, err = s.databases[i].ask(ctx, values)
 		return err
 	})
-	switch {
-	case errors.Is(err, auth.ErrUnavailable):
+	if err != nil && !errors.Is(err, auth.ErrUnavailable) {
+		err = fmt.Errorf("%w: query: %w", auth.ErrUnavailable, err)
+	}
+	return found, server, err
+}
+
+// find returns the rows of one user.
+func (s *Source) find(ctx context.Context, user string, c auth.Conn) (found answer, server string, err error) {
+	values, server, err := s.values(ctx, user, c)
+	if err == nil {
+		found, server, err = s.ask(ctx, values)
+	}
+	if err != nil {
 		return found, server, err
-	case err != nil:
-		return found, server, fmt.Errorf("%w: query: %w", auth.ErrUnavailable, err)
 	}
 	s.odd.Do(func() {
 		if odd := ignored(found.columns); len(odd) > 0 {

@@ -78,11 +78,9 @@ func ParseQuery(text string, mark func(n int) string) (Query, error) {
 	return q, errors.New("names no user: it holds neither '%u' nor '%n'")
 }
 
-var either = regexp.MustCompile(`(?i)\bOR\b`)
-
-// AsksDomain reports whether a name is never asked for without its domain. An OR may do so in one part only.
-func (q Query) AsksDomain() bool {
-	return slices.ContainsFunc(q.parameters, func(t Template) bool { return t.Uses('d') }) && !either.MatchString(q.Text)
+// SplitsName reports whether the query uses a name without its domain.
+func (q Query) SplitsName() bool {
+	return slices.ContainsFunc(q.parameters, func(t Template) bool { return t.Uses('n') })
 }
 
 // SeesDomain reports whether the domain of a name reaches the database at all.

@@ -26,18 +26,3 @@ func TestParseQuery(t *testing.T) {
 		}
 	}
 }
-
-// A name that a token has brought is shortened only where its domain is asked for as well.
-func TestAsksDomain(t *testing.T) {
-	for text, want := range map[string]bool{
-		`SELECT password FROM t WHERE local = '%n' AND domain = '%d'`:    true,
-		`SELECT password FROM t WHERE login = '%n'`:                      false,
-		`SELECT password FROM t WHERE login = '%n' OR email = '%n@%d'`:   false,
-		"SELECT password FROM t WHERE (login = '%n')or\n(email='%n@%d')": false,
-	} {
-		q, err := ParseQuery(text, func(int) string { return "?" })
-		if err != nil || q.AsksDomain() != want {
-			t.Errorf("%s: %v, %v", text, q.AsksDomain(), err)
-		}
-	}
-}

@@ -4,6 +4,7 @@ package template
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -87,6 +88,17 @@ func (v Values) Whole() Values {
 		v['n'] = v['u']
 	}
 	return v
+}
+
+// NoDomain is a domain that no user has (RFC 2606).
+const NoDomain = "no-such-domain.invalid"
+
+// Probe returns the same name in NoDomain. If a filter or query finds that, it does not compare the domain, which its
+// text cannot show: %d may be in one branch of an OR, or only in a column. ok is false if there is nothing to find
+// out: the name has no domain, or one that the operator has listed ("*" is any).
+func (v Values) Probe(listed []string) (name string, ok bool) {
+	trusted := func(domain string) bool { return domain == "*" || strings.EqualFold(domain, v['d']) }
+	return v['n'] + "@" + NoDomain, v['d'] != "" && !slices.ContainsFunc(listed, trusted)
 }
 
 // Fill writes the text with the values in their places, each as escape writes it.

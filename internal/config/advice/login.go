@@ -3,6 +3,7 @@ package advice
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -71,8 +72,29 @@ func loginNotes(c *config.Config, canonical func(string) (string, error), accoun
 			note("kerberos", filteredOut)
 		}
 	}
-	if certificates && ignoresDomain(u) {
-		note("certificate_name", "a certificate for NAME@DOMAIN does not match the account NAME through %%n: compare the whole name with %%u in the filter or query, or choose uid or cn")
+	for _, name := range slices.Sorted(maps.Keys(u.LDAP)) {
+		if l := u.LDAP[name]; len(l.Domains) == 0 && (l.Name == "" || certificates || apps) && mayIgnoreDomain(l.Filter) {
+			note("ldap."+name+".filter", anyDomain)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(u.SQL)) {
+		if q := u.SQL[name]; len(q.Domains) == 0 && mayIgnoreDomain(selectList.ReplaceAllString(q.Query, "")) {
+			note("sql."+name+".query", anyDomain)
+		}
+	}
+	if u.Saslauthd != "" && c.Namespace.VirtDomains {
+		note("saslauthd", "PAM and shadow ignore the domain unless saslauthd runs with -r: without it, a user can type any domain and gets a namesake's mailbox")
+	}
+	if remote && len(u.Sources()) > 1 && !u.SharedNames {
+		note("order", "a user cannot log in by an address that maps to a name in an earlier source: set allow_shared_names if such accounts are one person")
+	}
+	for _, name := range c.BackendIdentities() {
+		if (remote || len(u.OIDC) > 0 || u.Kerberos.Keytab != "" || u.Saslauthd != "" || u.PassThrough) && !slices.Contains(slices.Concat(admins, proxies), name) {
+			note("admins", "%s is the cluster's identity at the backends, so a user of that name is refused unless it is listed here or in the users file", name)
+		}
+	}
+	if len(u.SQL) > len(u.AppSources()) && (apps || certificates || len(u.OIDC) > 0 || u.Kerberos.Keytab != "" || len(proxies) > 0) {
+		note("sql", "users with ! or * before their password hash are locked for every credential: write * as the password of one who only has no password")
 	}
 	if (apps || certificates) && (u.Saslauthd != "" || u.PassThrough) {
 		note("order", "saslauthd and passthrough cannot tell whether an account is disabled: remove a departing user's app passwords and certificates too")
@@ -85,19 +107,18 @@ func loginNotes(c *config.Config, canonical func(string) (string, error), accoun
 
 const filteredOut = "accept_unknown also admits disabled users whom a filter or query leaves out: let it find them, so that their state counts"
 
-// ignoresDomain reports whether a filter or query goes by the local part of a name alone.
-func ignoresDomain(u *config.Users) bool {
-	var texts []string
-	for _, l := range u.LDAP {
-		texts = append(texts, l.Filter)
-	}
-	for _, s := range u.SQL {
-		texts = append(texts, s.Query)
-	}
-	return slices.ContainsFunc(texts, func(text string) bool {
-		t, err := template.Parse(text, "")
-		return err == nil && t.Uses('n') && !t.Uses('u') && !t.Uses('d')
-	})
+const anyDomain = "%%n may find a user in any domain, so NAME@DOMAIN is refused where the domain would select the mailbox, " +
+	"or is part of a token, certificate or app password: list the users' domains in domains"
+
+var (
+	selectList = regexp.MustCompile(`(?is)^.*?\bFROM\b`)
+	either     = regexp.MustCompile(`(?i)\bOR\b|\(\|`)
+)
+
+// mayIgnoreDomain reports whether a filter, or the condition of a query, may go by the local part of a name alone.
+func mayIgnoreDomain(condition string) bool {
+	t, err := template.Parse(strings.ReplaceAll(condition, "% ", ""), "") // "a % 2" is arithmetic
+	return err == nil && t.Uses('n') && (!t.Uses('d') || either.MatchString(condition))
 }
 
 // some lists the first few of names.
