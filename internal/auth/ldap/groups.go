@@ -70,9 +70,10 @@ func (s *Source) addGroups(ctx context.Context, a *auth.Account, entry *ldap.Ent
 	var err error
 	switch {
 	case s.cfg.GroupFilter != "":
-		values := template.For(a.Name, protocol)
-		values['D'] = entry.DN
-		groups, truncated, err = s.groupsByFilter(ctx, s.groupFilter.Fill(values, ldap.EscapeFilter))
+		var values template.Values
+		if values, err = s.groupValues(ctx, a.Name, entry.DN, protocol); err == nil {
+			groups, truncated, err = s.groupsByFilter(ctx, s.groupFilter.Fill(values, ldap.EscapeFilter))
+		}
 	case s.usesTokenGroups():
 		groups, truncated, err = s.groupsBySID(ctx, entry.DN)
 	case s.cfg.GroupsAttribute != "":
@@ -103,6 +104,26 @@ func (s *Source) addGroups(ctx context.Context, a *auth.Account, entry *ldap.Ent
 	}
 	a.Groups = aclNames(groups)
 	return nil
+}
+
+// groupValues returns what fills group_filter. memberUid holds a uid without a domain (RFC 2307), so boss@b.example
+// must not get the groups of another entry whose uid is boss: %n is then the whole name.
+func (s *Source) groupValues(ctx context.Context, name, dn, protocol string) (template.Values, error) {
+	values := template.For(name, protocol)
+	values['D'] = dn
+	if values['d'] == "" || !s.groupFilter.Uses('n') || s.groupFilter.Uses('d') {
+		return values, nil
+	}
+	r, err := s.search(ctx, s.userQuery("(uid="+ldap.EscapeFilter(values['n'])+")", 2, noAttributes))
+	if err != nil {
+		return nil, err
+	}
+	if r.truncated || slices.ContainsFunc(r.entries, func(e *ldap.Entry) bool { return e.DN != dn }) {
+		s.warn("another entry has this user's name as its uid, so %n in group_filter is the whole name", "user", name,
+			"hint", "use %D or %d in group_filter")
+		return values.Whole(), nil
+	}
+	return values, nil
 }
 
 // aclNames returns the names that ACLs may use. Cyrus's ptloader makes them lower case (ptclient/ldap.c), while

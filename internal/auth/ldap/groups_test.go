@@ -117,3 +117,20 @@ func TestRangedAttribute(t *testing.T) {
 		t.Errorf("%d groups: %v", len(a.Groups), err)
 	}
 }
+
+// A group that lists members by uid does not count for a user who has the same name in another domain.
+func TestGroupsOfNamesake(t *testing.T) {
+	t.Parallel()
+	cfg := settings(t, authtest.StartSlapd(t, "",
+		authtest.Person("boss", "description: chief@a.example"), authtest.Person("guest", "description: boss@b.example"),
+		authtest.Person("clerk", "description: clerk@a.example"),
+		"dn: cn=mailadmins,ou=groups\nobjectClass: posixGroup\ngidNumber: 1\nmemberUid: boss\nmemberUid: clerk"))
+	cfg.Filter, cfg.NameAttribute = "(description=%u)", "description"
+	cfg.GroupsAttribute, cfg.GroupBase, cfg.GroupFilter = "", authtest.Groups, "(memberUid=%n)"
+	s := open(t, cfg)
+	for user, member := range map[string]bool{"clerk@a.example": true, "boss@b.example": false} {
+		if a, err := s.Lookup(t.Context(), user, imap); err != nil || slices.Contains(a.Groups, "mailadmins") != member {
+			t.Errorf("%s: groups %q, %v", user, a.Groups, err)
+		}
+	}
+}
