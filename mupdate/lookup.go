@@ -18,6 +18,7 @@ func (c *conn) find(f *frame, args []string) error {
 	}
 	if err := c.barrier(limit); err != nil {
 		if !learner || c.session.Flags&mbox.Sync != 0 {
+			c.withhold(c.name(args[0]))
 			c.reply(f.tag, "NO", noQuorum)
 			return nil
 		}

@@ -28,8 +28,8 @@ func (c *conn) protect(view mbox.View, e *mbox.Entry) string {
 		return "" // Cyrus: a unified server asks for the names of all servers, and wipes none
 	}
 	text := c.elsewhere(view, e, sync)
-	if text != "" && c.push != nil {
-		c.push.names[e.Name] |= withheld
+	if text != "" {
+		c.withhold(e.Name)
 	}
 	return text
 }

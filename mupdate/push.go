@@ -33,13 +33,20 @@ func newPush(script bool) *push {
 	return &push{script: script, names: map[mbox.Name]pushFlags{}, lacking: map[mbox.Name]mbox.Entry{}}
 }
 
+// withhold notes that a push's FIND was refused, for whatever reason.
+func (c *conn) withhold(name mbox.Name) {
+	if c.push != nil {
+		c.push.names[name] |= withheld
+	}
+}
+
 // pushWrite filters a write of a push. It either answers the write, or adds a condition and reports that it must be queued.
 func (c *conn) pushWrite(tag string, w *mbox.Write) (queue bool, err error) {
 	p := c.push
 	flags := p.names[w.Name]
 	if flags&withheld != 0 {
 		// Cyrus: ctl_mboxlist -m without -a sends ACTIVATE although FIND was refused. It is no takeover.
-		w.By.Flags &^= mbox.Takeover
+		w.By.Flags = w.By.Flags&^mbox.Takeover | mbox.Withheld
 	}
 	if p.script {
 		return true, nil

@@ -168,9 +168,7 @@ func (g *Gate) passOne(ctx context.Context, w mbox.Write) (mbox.Verdict, error) 
 		w.Kind == mbox.Activate && w.IfIndex != 0 && ok != (w.IfIndex != mbox.IfAbsent),
 		w.IfIndex != 0 && ok && cur.Index != w.IfIndex:
 		return mbox.Verdict{Outcome: mbox.Changed, Holder: cur.Location}, nil
-	case w.Kind == mbox.Activate && ok && w.By.Flags&(mbox.Sync|mbox.Takeover|mbox.Permissive) == mbox.Sync &&
-		cur.Location.Server() != w.Location.Server() && v.Leftover(w.Name, w.Location.Server()):
-		// The master would let a push take the name back for a stale copy.
+	case ok && displaces(w, cur, v.Leftover(w.Name, w.Location.Server())):
 		return mbox.Verdict{Outcome: mbox.Conflict, Holder: cur.Location}, nil
 	case w.Kind == mbox.Remove:
 		w.Kind, w.By.Servers = mbox.Delete, []mbox.Server{cur.Location.Server()}
@@ -179,6 +177,20 @@ func (g *Gate) passOne(ctx context.Context, w mbox.Write) (mbox.Verdict, error) 
 	}
 	w.IfIndex = 0
 	return g.old.Pass(ctx, w)
+}
+
+// displaces reports whether a push claims another server's name without meaning to: its copy is a leftover, or its FIND
+// was refused. The old master would give it the name, and then tell the real holder's push to delete the mailbox.
+func displaces(w mbox.Write, cur mbox.Entry, leftover bool) bool {
+	switch flags := w.By.Flags; {
+	case w.Kind != mbox.Activate, cur.Location.Server() == w.Location.Server(),
+		flags&(mbox.Sync|mbox.Takeover|mbox.Permissive) != mbox.Sync:
+		return false
+	case cur.Transfer && flags&mbox.CompleteTransfer != 0:
+		return leftover
+	default:
+		return leftover || flags&mbox.Withheld != 0
+	}
 }
 
 // foreign reports whether our rules would not let a session delete a record.

@@ -96,6 +96,8 @@ const (
 	_ // RenameRefused: rename.go
 	// Unified is a server whose list has the mailboxes of other servers too (Cyrus: mupdate_config: unified).
 	Unified
+	// Withheld marks a write of a push whose FIND for that name was refused. Cyrus then takes the name for free.
+	Withheld
 )
 
 // Outcome is the decision on a Write. The values travel in the dedupe table: never renumber them.
