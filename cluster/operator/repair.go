@@ -9,6 +9,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/commit"
 	"murder/cluster/outcome"
+	"murder/cluster/status"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -79,7 +80,10 @@ func RepairChanges(do string, p admin.RepairPlan) admin.Plan {
 func (r *repair) decide() error {
 	switch r.req.Do {
 	case admin.DoResolve:
-		return r.decideResolve()
+		if err := r.decideResolve(); err != nil {
+			return err
+		}
+		return r.refuseWipe()
 	case admin.DoRelease:
 		return r.decideRelease()
 	case admin.DoRestore:
@@ -156,6 +160,22 @@ func (r *repair) decideResolve() error {
 	r.activate(mbox.Location(want)+"!", hold.ACL)
 	r.say("the move of %s from %s ends at %s, which tells its partition at its next ctl_mboxlist -m", r.name, holder, want)
 	return nil
+}
+
+// refuseWipe refuses a resolve while a node of an older release is a member. The losing copy becomes a leftover, and such
+// a node tells a push to delete those.
+func (r *repair) refuseWipe() error {
+	var old []string
+	for n := range r.view.Nodes {
+		if n.MaxCluster < status.VersionKeepsCopies {
+			old = append(old, n.ID)
+		}
+	}
+	if len(old) == 0 || r.req.Force {
+		return nil
+	}
+	return outcome.Refuse("an older node (%s) would tell the losing backend to delete its copy of %s at its next ctl_mboxlist -m: "+
+		"upgrade all nodes first, or use --force if that copy may be deleted", strings.Join(old, ", "), r.name)
 }
 
 func (r *repair) candidates(claims []fsm.Conflict) string {

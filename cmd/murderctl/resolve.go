@@ -30,7 +30,7 @@ func newMailboxResolve(c *ctl) *cobra.Command {
 	cmd.Flags().StringVar(&req.Holder, "holder", "", "`server` that gets the mailbox")
 	cmd.Flags().StringVar(&against, "against", "", "resolve every conflict with this `server`")
 	cmd.Flags().BoolVar(&deleted, "deleted", false, "the mailbox was deleted on purpose: stop reporting it")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "even if SERVER holds no mailboxes, or has already dropped its copy")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "even if SERVER holds no mailboxes or has dropped its copy, or an older node would have the losing copy deleted")
 	cmd.MarkFlagsOneRequired("holder", "deleted")
 	cmd.MarkFlagsMutuallyExclusive("holder", "deleted")
 	cmd.MarkFlagsMutuallyExclusive("against", "deleted")
