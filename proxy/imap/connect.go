@@ -13,6 +13,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -132,6 +133,11 @@ func (s *session) open(server mbox.Server) (*conn, error) {
 
 // signOn opens a connection to server as the user, and says there who the client is.
 func (s *session) signOn(server mbox.Server) (*backendConn, error) {
+	// Cyrus: with autocreate_quota, a login creates the inbox if there is none (imapd.c, authentication_success). That would
+	// clear the mark, and new mail would be stored on what may be the wrong disk.
+	if inbox := locate.In(s.cfg.Directory.View(), s.view.Inbox()); inbox.Status == locate.Missing && inbox.Server() == server {
+		return nil, inbox.Err
+	}
 	hello, err := s.introduction()
 	if err != nil {
 		return nil, err
