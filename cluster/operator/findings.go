@@ -103,7 +103,7 @@ func (f *finder) cluster(s admin.Status) {
 
 func (f *finder) member(m admin.NodeStatus, s admin.Status) {
 	if m.StalledSeconds > 0 {
-		f.problem("stalled", m.ID, "check that the leader can connect to "+m.Address+"; on it: check the log and the free disk space, then restart murderd",
+		f.problem("stalled", m.ID, "if it is receiving a snapshot, wait. Otherwise check that the leader can connect to "+m.Address+"; on it: check the log and the free disk space, then restart murderd",
 			"its map is behind the leader's and has not advanced for %d s", m.StalledSeconds)
 	}
 	if m.Error != "" && m.Refused != "" {
