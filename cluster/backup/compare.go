@@ -2,15 +2,18 @@ package backup
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"strconv"
 	"strings"
 
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/textfile"
 )
 
 // Comparison lists how a backup ("here") differs from the map of a Cyrus master ("there").
@@ -22,6 +25,8 @@ type Comparison struct {
 	Server    Difference `json:"other_server"`
 	ACL       Difference `json:"other_acl"`
 	Partition Difference `json:"only_partition"` // which Cyrus 3.6 and later lose after RENAME and DELETE
+	// NoServer counts the mailboxes for which the dump names no server, so that only names and ACLs were compared.
+	NoServer int `json:"without_server,omitempty"`
 }
 
 // Difference counts mailboxes and names the first of them.
@@ -49,14 +54,18 @@ func Compare(v *fsm.View, dump io.Reader) (d Comparison, err error) {
 	err = readDump(dump, func(e mbox.Entry) {
 		there[e.Name] = struct{}{}
 		here, ok := v.Get(e.Name)
+		located := e.Location.Server() != ""
+		if !located {
+			d.NoServer++
+		}
 		switch {
 		case !ok:
 			d.OnlyThere.add(e.Name)
-		case here.Location.Server() != e.Location.Server():
+		case located && here.Location.Server() != e.Location.Server():
 			d.Server.add(e.Name)
 		case !maps.Equal(rights(here.ACL), rights(e.ACL)):
 			d.ACL.add(e.Name)
-		case here.Location.Partition() != e.Location.Partition():
+		case located && here.Location.Partition() != e.Location.Partition():
 			d.Partition.add(e.Name)
 		}
 	})
@@ -75,6 +84,14 @@ func rights(acl mbox.ACL) map[string]string { return maps.Collect(acl.Entries) }
 // readDump reads the output of ctl_mboxlist -d: JSON from Cyrus 3.6 on, lines before.
 func readDump(r io.Reader, yield func(mbox.Entry)) error {
 	in := bufio.NewReaderSize(r, 1<<20)
+	// An editor may have added a byte order mark, or saved it as UTF-16. Other dumps are not held in memory.
+	if head, _ := in.Peek(2); len(head) == 2 && (head[0] >= 0xef || head[0] == 0 || head[1] == 0) {
+		text, err := textfile.From(in, "the dump")
+		if err != nil {
+			return err
+		}
+		in = bufio.NewReader(bytes.NewReader(text))
+	}
 	for {
 		first, err := in.Peek(1)
 		switch {
@@ -104,11 +121,14 @@ func readJSONDump(r io.Reader, yield func(mbox.Entry)) error {
 			return err
 		}
 		var row struct {
-			Server, Partition string
-			ACL               map[string]string
+			Server, Partition, MBType string
+			ACL                       map[string]string
 		}
 		if err := dec.Decode(&row); err != nil {
 			return fmt.Errorf("%v: %w", name, err)
+		}
+		if strings.ContainsAny(row.MBType, "di") { // deleted, intermediate. Cyrus: mboxlist_mbtype_to_string
+			continue
 		}
 		var acl strings.Builder
 		for who, what := range row.ACL {
@@ -120,21 +140,32 @@ func readJSONDump(r io.Reader, yield func(mbox.Entry)) error {
 	return err
 }
 
-// readTextDump reads NAME TAB TYPE SP LOCATION SP ACL.
+// typeDeleted marks a deleted name in a text dump: MBTYPE_DELETED before Cyrus 3.6.
+const typeDeleted = 16
+
+// readTextDump reads NAME TAB TYPE SP LOCATION SP ACL. In Cyrus 2.5 LOCATION is the partition alone.
 func readTextDump(r io.Reader, yield func(mbox.Entry)) error {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(nil, 2*mbox.MaxACLLen)
 	for n := 1; lines.Scan(); n++ {
-		name, rest, ok := strings.Cut(lines.Text(), "\t")
-		fields := strings.SplitN(rest, " ", 3)
-		if !ok || len(fields) < 2 {
-			return fmt.Errorf("line %d is none of ctl_mboxlist -d", n)
+		line := strings.TrimRight(lines.Text(), " \t\r") // as an editor may have left it
+		if line == "" {
+			continue
 		}
-		e := mbox.Entry{Name: mbox.Name(name), Location: mbox.Location(fields[1])}
-		if len(fields) == 3 {
-			e.ACL = mbox.ACL(fields[2])
+		name, rest, _ := strings.Cut(line, "\t")
+		word, rest, _ := strings.Cut(rest, " ")
+		location, acl, _ := strings.Cut(rest, " ")
+		kind, err := strconv.ParseUint(word, 10, 32)
+		if err != nil {
+			return fmt.Errorf("line %d is not output of ctl_mboxlist -d: want a name, a tab and a mailbox type", n)
 		}
-		yield(e)
+		if kind&typeDeleted != 0 || location == "(null)" { // an intermediate name has no partition either
+			continue
+		}
+		if !strings.Contains(location, "!") {
+			location = "!" + location
+		}
+		yield(mbox.Entry{Name: mbox.Name(name), Location: mbox.Location(location), ACL: mbox.ACL(acl + "\t")})
 	}
 	return lines.Err()
 }

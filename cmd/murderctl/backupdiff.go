@@ -37,6 +37,9 @@ func newBackupDiff(c *ctl) *cobra.Command {
 				return fmt.Errorf("reading %s: %w", args[1], err)
 			}
 			t := output.Table{Head: []string{"DIFFERENCE", "MAILBOXES", "SUCH AS"}, Foot: fmt.Sprintf("%d mailboxes here, %d there", d.Here, d.There)}
+			if d.NoServer > 0 {
+				t.Foot += fmt.Sprintf("; servers cannot be compared for %d: the dump names none", d.NoServer)
+			}
 			for _, kind := range []struct {
 				what string
 				of   backup.Difference

@@ -44,12 +44,20 @@ func TestBackupDiff(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Close()
-	for _, dump := range []string{dumpJSON, dumpText} {
+	const deleted = "user.gone\t16 (null) \n"
+	edited := "\uFEFF" + strings.NewReplacer("\t\n", "\r\n", " \n", "\r\n").Replace(dumpText+deleted) + "\r\n"
+	utf16 := "\xff\xfe" + strings.Join(strings.Split(dumpText, ""), "\x00") + "\x00"
+	deletedJSON := strings.Replace(dumpJSON, "{", `{"user.gone": {"mbtype": "ed"}, "user.level": {"mbtype": "ei"},`, 1)
+	for _, dump := range []string{dumpJSON, dumpText, dumpText + deleted + "\n", edited, utf16, "\uFEFF" + deletedJSON} {
 		code, stdout, stderr := ctlRun(t, dump, "backup", "diff", file, "-", "-o", "plain")
 		want := "only here\t1\tuser.new\nonly there\t1\tuser.old\nother server\t1\tuser.c\nother ACL\t1\tuser.d x\nonly the partition\t1\tuser.b\n"
 		if code != 1 || stdout != want {
 			t.Errorf("exit %d: %q %s", code, stdout, stderr)
 		}
+	}
+	const old = "user.a\t1 default a\tlrs\tanyone\tl\t\nuser.b\t1 default b\tlrs\nuser.c\t1 default c\tlrs\t\nuser.d x\t1 default d\tlrs\t\nuser.new\t1 default\n"
+	if code, stdout, stderr := ctlRun(t, old, "backup", "diff", file, "-"); code != 0 || !strings.Contains(stdout+stderr, "servers cannot be compared for 5") {
+		t.Errorf("dump without servers: exit %d: %q %s", code, stdout, stderr)
 	}
 	for _, bad := range []string{"", "nonsense\n", dumpJSON[:300]} {
 		if code, _, stderr := ctlRun(t, bad, "backup", "diff", file, "-"); code != 1 || !strings.Contains(stderr, "reading -") {
