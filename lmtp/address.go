@@ -65,11 +65,9 @@ func cutPath(path string) (local, domain string, ok bool) {
 	}
 	local = path[:end]
 	if end < len(path) {
-		if domain = path[end+1:]; domain == "" {
-			return "", "", false
-		}
+		domain = path[end+1:]
 	}
-	if local == "" || local[0] == '@' || !strings.HasPrefix(local, `"`) && strings.ContainsAny(local, " <>()[]\\,;:\"") || !isDomain(domain) {
+	if local == "" || local[0] == '@' || !strings.HasPrefix(local, `"`) && hasUnescapedSpecial(local) || !isDomain(domain) {
 		return "", "", false
 	}
 	for i := range len(path) {
@@ -78,6 +76,31 @@ func cutPath(path string) (local, domain string, ok bool) {
 		}
 	}
 	return local, domain, true
+}
+
+// hasUnescapedSpecial reports whether an unquoted local part has a special character without a backslash before it.
+func hasUnescapedSpecial(local string) bool {
+	for i := 0; i < len(local); i++ {
+		if local[i] == '\\' && i+1 < len(local) {
+			i++
+		} else if strings.IndexByte(` <>()[]\,;:"`, local[i]) >= 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// sender returns the address as a reverse path. Cyrus accepts 8-bit bytes in a quoted local part whatever
+// lmtp_strict_rfc2821 says, so such a local part is quoted.
+func (a Address) sender() string {
+	if a.Path[0] == '"' || !strings.ContainsFunc(a.Path, func(r rune) bool { return r >= 0x80 }) {
+		return a.Path
+	}
+	local, domain := a.Path, ""
+	if a.domain != "" {
+		local, domain = a.Path[:len(a.Path)-len(a.domain)-1], "@"+a.domain
+	}
+	return `"` + local + `"` + domain
 }
 
 // isDomain reports whether a backend takes a domain, or an address in brackets. There may be none.
@@ -174,7 +197,7 @@ func (m Mapping) Target(a Address) (Target, bool) {
 	if strings.EqualFold(local, m.PostUser) {
 		return m.shared(a, domain)
 	}
-	if !validUser(local) {
+	if !validUser(local) || domain == "" && strings.Contains(local, "!") {
 		return Target{}, false
 	}
 	user := mbox.UserID(local)
@@ -183,7 +206,7 @@ func (m Mapping) Target(a Address) (Target, bool) {
 	}
 	t := Target{User: user, Name: m.Namespace.Inbox(user)}
 	t.Folder = t.Name
-	if folder, ok := m.folder(a.detail); ok {
+	if folder, ok := m.folder(a.detail, domain); ok {
 		t.Folder += "." + folder
 	}
 	return t, t.Name.Validate() == nil
@@ -205,7 +228,7 @@ func (m Mapping) domain(a Address) string {
 }
 
 func (m Mapping) shared(a Address, domain string) (Target, bool) {
-	name, ok := m.folder(a.detail)
+	name, ok := m.folder(a.detail, domain)
 	if !a.plus || !ok {
 		return Target{}, false
 	}
@@ -215,19 +238,19 @@ func (m Mapping) shared(a Address, domain string) (Target, bool) {
 	return Target{Name: name, Folder: name, Shared: true}, name.Validate() == nil && !m.Namespace.IsDeleted(name)
 }
 
-// folder translates a detail, which is the name of a folder in UTF-8.
-func (m Mapping) folder(detail string) (mbox.Name, bool) {
+// folder translates a detail, which is the name of a folder in UTF-8. Only a name in a domain can have a "!".
+//
+// Cyrus: mbname_from_recipient skips empty levels.
+func (m Mapping) folder(detail, domain string) (mbox.Name, bool) {
 	name, err := mbox.EncodeUTF7(detail)
-	if detail == "" || err != nil || strings.Contains(name, "!") {
+	if err != nil || domain == "" && strings.Contains(name, "!") {
 		return "", false
 	}
 	if !m.Namespace.Dot {
 		name = strings.NewReplacer(".", "^", "/", ".").Replace(name)
 	}
-	if strings.HasPrefix(name, ".") || strings.HasSuffix(name, ".") || strings.Contains(name, "..") {
-		return "", false
-	}
-	return mbox.Name(name), true
+	name = strings.Join(strings.FieldsFunc(name, func(r rune) bool { return r == '.' }), ".")
+	return mbox.Name(name), name != ""
 }
 
 // detail is the inverse of folder.
@@ -251,7 +274,7 @@ func validUser(local string) bool {
 		return false
 	}
 	for i := range len(local) {
-		if c := local[i]; c <= ' ' || c >= 0x7f || strings.IndexByte(`/!*%"\^`, c) >= 0 {
+		if c := local[i]; c <= ' ' || c >= 0x7f || strings.IndexByte(`/%"\`, c) >= 0 {
 			return false
 		}
 	}

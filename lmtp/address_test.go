@@ -18,6 +18,8 @@ func TestParseAddress(t *testing.T) {
 		{`"a\lice"@x`, "alice@x", "alice", "", "x"},
 		{`"a b"@x`, `"a b"@x`, `"a b"`, "", "x"},
 		{`"a@b"@x`, `"a@b"@x`, `"a@b"`, "", "x"},
+		{"alice@", "alice", "alice", "", ""},
+		{`a\ b@x`, `a\ b@x`, `a\ b`, "", "x"},
 		{"a@b@x", "a@b@x", "a@b", "", "x"},
 		{"alice+Work@x", "alice+Work@x", "alice", "Work", "x"},
 		{"alice+a+b", "alice+a+b", "alice", "a+b", ""},
@@ -29,7 +31,7 @@ func TestParseAddress(t *testing.T) {
 			t.Errorf("%s: got %+v, %v", c.in, a, err)
 		}
 	}
-	for _, in := range []string{"", "@", "@x", "alice@", `"alice`, `"alice"x@y`, "a b", "a<b", "a\x01b", "a\x7f", "@r", "@:@@x", "alice@\u00fc", "a@web_01.example.com", "a@[IPv6:::1]",
+	for _, in := range []string{"", "@", "@x", `a\`, `"alice`, `"alice"x@y`, "a b", "a<b", "a\x01b", "a\x7f", "@r", "@:@@x", "alice@\u00fc", "a@web_01.example.com", "a@[IPv6:::1]",
 		"a@[192.0.2.1", "a,b@x", "a(b)", "a[b]@x"} {
 		if a, err := ParseAddress(in); err == nil {
 			t.Errorf("%q: got %+v, want an error", in, a)
@@ -55,7 +57,7 @@ func TestTarget(t *testing.T) {
 		{"dot in user, dot separates", dot, "alice.x+a.b", "user.alice^x", "user.alice^x.a.b"},
 		{"detail, dot separates", dot, "alice+a.b", "user.alice", "user.alice.a.b"},
 		{"empty detail", unix, "alice+", "user.alice", "user.alice"},
-		{"odd detail", unix, "alice+/x", "user.alice", "user.alice"},
+		{"odd detail", unix, "alice+/x/", "user.alice", "user.alice.x"},
 		{"detail in UTF-8", unix, "alice+B\u00fccher", "user.alice", "user.alice.B&APw-cher"},
 		{"case kept", keep, "Alice", "user.Alice", "user.Alice"},
 		{"quoted is another", unix, `"a b"`, "", ""},
@@ -73,6 +75,9 @@ func TestTarget(t *testing.T) {
 		{"deleted", dot, "bb+DELETED.user.alice", "", ""},
 		{"shared in a domain", virtual, "+news@ex.com", "ex.com!news", "ex.com!news"},
 
+		{"shared, empty level", virtual, "+news/@ex.com", "ex.com!news", "ex.com!news"},
+		{"! in a domain", virtual, "+news!@ex.com", "ex.com!news!", "ex.com!news!"},
+		{"! outside a domain", virtual, "+ex.com!news", "", ""},
 		{"virtual", virtual, "alice@Ex.COM", "ex.com!user.alice", "ex.com!user.alice"},
 		{"virtual, default domain", virtual, "alice@DEF.org", "user.alice", "user.alice"},
 		{"virtual, no domain", virtual, "alice", "user.alice", "user.alice"},

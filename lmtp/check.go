@@ -57,6 +57,8 @@ func (ss *session) ask(rc *recipient) reply {
 	switch {
 	case route.Status == Unknown:
 		return ss.srv.replyFor(route)
+	case route.refusedByGroup(server):
+		return rep.passedOn()
 	case route.Status == Found && route.Server != server:
 		rc.moved, rc.route = true, route
 		if rep = ss.offer(rc); !rep.denies(rc) {

@@ -48,7 +48,7 @@ func pathEnd(s string) int {
 	quoted := false
 	for i := 1; i < len(s); i++ {
 		switch c := s[i]; {
-		case c == '\\' && quoted:
+		case c == '\\':
 			i++
 		case c == '"':
 			quoted = !quoted
@@ -74,12 +74,7 @@ func parseMail(args string) (envelope, reply) {
 		if err != nil {
 			return envelope{}, replySenderPath
 		}
-		e.from = a.Path
-	}
-	for i := range len(e.from) {
-		if e.from[i] >= 0x80 { // needs SMTPUTF8
-			return envelope{}, replySenderPath
-		}
+		e.from = a.sender()
 	}
 	for _, param := range params {
 		name, value, _ := strings.Cut(param, "=")
@@ -144,7 +139,8 @@ func parseSize(s string) (int64, bool) {
 
 // parseMailAuth reads the value of AUTH= (RFC 4954 section 5): xtext or <>.
 func parseMailAuth(s string) (string, bool) {
-	if s == "<>" {
+	// Cyrus: parseautheq also accepts an empty value, and a name in angle brackets.
+	if s = strings.TrimSuffix(strings.TrimPrefix(s, "<"), ">"); s == "" {
 		return "", true
 	}
 	var b strings.Builder

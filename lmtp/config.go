@@ -49,7 +49,7 @@ type Limits struct {
 	Write    time.Duration // a client that does not read [300s]
 	Handling time.Duration // from the final dot to the last reply [540s]; below every MTA's patience of 600 s
 
-	Line        int   // octets of one message line, at most 8000 [8000]
+	Line        int   // bytes of one message line [no limit]
 	Received    int   // Received fields before a message is taken for a loop [100]; negative for no limit
 	SpoolMemory int   // octets of one message kept in memory [128 KiB]
 	Memory      int64 // octets of all messages kept in memory; beyond it messages go to files at once [64 MiB]
@@ -105,7 +105,7 @@ type Config struct {
 	// MaxMessage is the largest message in octets. 0 means no limit of our own. Each recipient is held to
 	// his backend's limit, too.
 	MaxMessage int64
-	// Fold breaks lines that are too long at 998 octets instead of refusing the message.
+	// Fold breaks lines longer than 998 bytes.
 	Fold bool
 	// SyntheticMessageID adds a Message-ID made of the content where there is none, so that backends
 	// recognise a message that an MTA sends again.
@@ -128,8 +128,6 @@ func (c *Config) check() error {
 		return errors.New("lmtp: no resolver")
 	case c.Backends == nil:
 		return errors.New("lmtp: no backends")
-	case c.Limits.Line > hazardLine:
-		return errors.New("lmtp: message lines longer than 8000 octets would be cut by backends")
 	}
 	if c.Hostname == "" {
 		c.Hostname, _ = os.Hostname()
@@ -144,11 +142,6 @@ func (c *Config) check() error {
 	return nil
 }
 
-// hazardLine is the longest line that is safe.
-//
-// Cyrus: lmtpd reads lines in pieces of 8189 octets and takes each piece for a line.
-const hazardLine = 8000
-
 func (l *Limits) fill() {
 	or(&l.Connections, 500)
 	or(&l.PerSource, 50)
@@ -158,7 +151,6 @@ func (l *Limits) fill() {
 	or(&l.Data, 180*time.Second)
 	or(&l.Write, 300*time.Second)
 	or(&l.Handling, 540*time.Second)
-	or(&l.Line, hazardLine)
 	or(&l.Received, 100)
 	or(&l.SpoolMemory, 128<<10)
 	or(&l.Memory, 64<<20)

@@ -211,6 +211,9 @@ func (d *delivery) absent(rc *recipient, server mbox.Server) {
 	case route.Status == Unknown:
 		d.settle(rc, d.srv.replyFor(route))
 		d.tell()
+	case route.refusedByGroup(server):
+		d.settle(rc, d.srv.replyFor(Route{Status: Unknown}))
+		d.tell()
 	case route.Status == Found && route.Server != server && !rc.moved:
 		rc.moved, rc.route = true, route
 		d.deliver(&group{server: route.Server, rcpts: []*recipient{rc}})

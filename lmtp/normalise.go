@@ -7,6 +7,12 @@ import (
 
 const foldAt = 998 // RFC 5322 section 2.1.1
 
+// backendPiece is how much of a line a backend reads at a time. It treats the start of each piece as the start of a line:
+// it removes a dot there, and takes a dot alone for the end of the data.
+//
+// Cyrus: spool_copy_msg, the same in 3.6.1 and 3.12.3.
+const backendPiece = 8189
+
 // normaliser reads DATA from a client and writes the same message as backends may safely get it.
 //
 // From the client only CRLF.CRLF ends the data, and one dot is removed from each line that CRLF ends.
@@ -16,12 +22,13 @@ const foldAt = 998 // RFC 5322 section 2.1.1
 // Cyrus: lmtpd drops lone CR and accepts lone LF before it looks for the final dot, so a message that
 // kept them could end early and go on as commands.
 type normaliser struct {
-	maxLine int
+	maxLine int // 0 for no limit
 	fold    bool
 
 	in   inputState
 	col  int  // octets of the current line written, with a stuffed dot
 	body bool // behind the header
+	dot  bool // the last byte written is a dot
 
 	head    [12]byte // start of the current header line, without a stuffed dot
 	headLen int
@@ -120,14 +127,35 @@ func (n *normaliser) text(dst, run []byte) []byte {
 		n.col = 1
 	}
 	n.size += int64(len(run))
+	n.dot = run[len(run)-1] == '.'
+	// In the body, a dot that starts a piece is stuffed too, so that the backend stores the line unchanged.
+	for n.body && n.col+len(run) > backendPiece {
+		room := (backendPiece - n.col%backendPiece) % backendPiece
+		if room >= len(run) {
+			break
+		}
+		dst = append(dst, run[:room+1]...)
+		n.col += room + 1
+		if run[room] == '.' && n.col > backendPiece {
+			dst = append(dst, '.')
+			n.col++
+		}
+		run = run[room+1:]
+	}
 	n.col += len(run)
-	n.long = n.long || n.col > n.maxLine
+	n.long = n.long || n.maxLine > 0 && n.col > n.maxLine
 	return append(dst, run...)
 }
 
 // endLine appends a line end, and notes what header fields went by.
 func (n *normaliser) endLine(dst []byte) []byte {
 	if !n.body {
+		// Cyrus reads the header byte by byte, but after an invalid byte it continues in pieces from there (parseheader).
+		// A piece can therefore start anywhere in a long header line, which must not end in a dot.
+		if n.dot && n.col > backendPiece {
+			dst = append(dst, ' ')
+			n.size++
+		}
 		switch field := strings.ToLower(string(n.head[:n.headLen])); {
 		case n.col == 0:
 			n.body = true

@@ -3,6 +3,7 @@ package lmtp
 import (
 	"bytes"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -89,7 +90,7 @@ func TestNormalise(t *testing.T) {
 		{"dot CR dot", ".\r.\r\n.\r\n", "..\r\n", ""},
 	} {
 		for _, cut := range []func(int) int{whole, func(int) int { return 1 }} {
-			n := normaliser{maxLine: hazardLine}
+			n := normaliser{}
 			out, rest, ok := normalise([]byte(c.in), &n, cut)
 			if !ok || string(out) != c.want || string(rest) != c.rest {
 				t.Errorf("%s: got %q, rest %q, %v; want %q, rest %q", c.name, out, rest, ok, c.want, c.rest)
@@ -130,7 +131,7 @@ func TestNormaliseNotes(t *testing.T) {
 }
 
 func TestFold(t *testing.T) {
-	n := normaliser{maxLine: hazardLine, fold: true}
+	n := normaliser{fold: true}
 	in := strings.Repeat("x", 8189) + ".\r\nRSET\r\n.\r\n"
 	out, _, _ := normalise([]byte(in), &n, func(int) int { return 500 })
 	if n.long || n.size != int64(len(out)) {
@@ -174,7 +175,7 @@ type failer interface {
 }
 
 func checkNormalised(t failer, input []byte, cut func(int) int) {
-	n := normaliser{maxLine: hazardLine}
+	n := normaliser{}
 	out, rest, ok := normalise(input, &n, cut)
 	want, wantRest, wantOK := reference(input)
 	if ok != wantOK {
@@ -196,7 +197,43 @@ func BenchmarkNormalise(b *testing.B) {
 	b.SetBytes(int64(len(in)))
 	var out []byte
 	for b.Loop() {
-		n := normaliser{maxLine: hazardLine}
+		n := normaliser{}
 		out, _, _ = n.feed(out[:0], in)
+	}
+}
+
+// A backend that reads in pieces stores a long body line unchanged, and finds the end of the data only at its end.
+func TestLongLines(t *testing.T) {
+	for _, fill := range []string{"x", "."} {
+		for _, around := range []int{backendPiece, 2 * backendPiece, 3 * backendPiece} {
+			for length := around - 4; length <= around+2; length++ {
+				for _, cut := range []int{1, 1000, backendPiece, 1 << 20} {
+					line := strings.Repeat(fill, length) + "."
+					want := "\r\n" + line + "\r\nRSET\r\n"
+					var n normaliser
+					out, _, _ := normalise([]byte(strings.ReplaceAll(want, "\n.", "\n..")+".\r\n"), &n, func(int) int { return cut })
+					var stored strings.Builder
+					for sent := range strings.Lines(string(out)) {
+						for piece := range slices.Chunk([]byte(sent), backendPiece) {
+							stored.Write(bytes.TrimPrefix(piece, []byte(".")))
+						}
+					}
+					if sent := append(out, ".\r\n"...); backendEnd(sent) != len(sent) || stored.String() != want || n.size != int64(len(want)) {
+						t.Fatalf("%d of %q, cut at %d: ends at %d of %d, stored %d of %d bytes", length, fill, cut, backendEnd(sent), len(sent), stored.Len(), len(want))
+					}
+				}
+			}
+		}
+	}
+}
+
+// After an invalid byte in the header, a backend's pieces start at that byte.
+func TestLongHeaderLine(t *testing.T) {
+	out, _, _ := normalise([]byte("bad name"+strings.Repeat("x", backendPiece)+".\r\nRSET\r\n.\r\n"), new(normaliser), whole)
+	out = append(out, ".\r\n"...)
+	for from := range 20 {
+		if end := backendEnd(out[from:]); end != len(out)-from {
+			t.Errorf("from byte %d, a backend would stop at %d", from, end)
+		}
 	}
 }

@@ -43,6 +43,8 @@ type Route struct {
 	// Instead means that the mailbox itself is not in the map and something else stands in for it:
 	// the catch-all, a parent found by fuzzy matching, a backend that creates mailboxes.
 	Instead bool
+	// ByGroup means that the right to post depends on the sender's groups, so the backend decides.
+	ByGroup bool
 }
 
 // ResolverConfig says how addresses are looked up.
@@ -98,6 +100,12 @@ func (r *Resolver) Peek(a Address, poster mbox.UserID) (route Route, sure bool) 
 	t, ok := r.cfg.Mapping.Target(a)
 	route = r.look(r.cfg.Directory.View(), a, t, ok, poster)
 	return route, route.sure()
+}
+
+// refusedByGroup reports whether a backend's "unknown" is final: the mailbox is still there, and Cyrus hides it from a
+// sender without rights.
+func (route Route) refusedByGroup(server mbox.Server) bool {
+	return route.Status == Found && route.ByGroup && route.Server == server
 }
 
 // sure reports whether an answer needs no barrier.
@@ -174,8 +182,13 @@ func (r *Resolver) find(v mbox.View, route *Route, a Address, poster mbox.UserID
 	if route.Shared && route.Status == Found {
 		// RFC 4314 section 4: p is the right to post. Who may not even see it learns nothing.
 		// Cyrus: who is not known is "anonymous".
+		if !r.cfg.Mapping.Namespace.KeepCase {
+			poster = mbox.UserID(strings.ToLower(string(poster))) // Cyrus: auth_newstate
+		}
 		rights := found.Entry.ACL.RightsOf(cmp.Or(poster, "anonymous"), nil)
 		switch {
+		case poster != "" && groupsDecide(found.Entry.ACL, rights.Has(mbox.Post)):
+			route.ByGroup = true
 		case rights.Has(mbox.Post):
 		case rights.Has(mbox.Lookup):
 			route.Status = NoPost
@@ -183,6 +196,20 @@ func (r *Resolver) find(v mbox.View, route *Route, a Address, poster mbox.UserID
 			route.Status = Unknown
 		}
 	}
+}
+
+// groupsDecide reports whether membership in a group could reverse whether a user may post.
+func groupsDecide(acl mbox.ACL, mayPost bool) bool {
+	prefix := "group:"
+	if mayPost {
+		prefix = "-group:"
+	}
+	for id, rights := range acl.Entries {
+		if strings.HasPrefix(id, prefix) && mbox.ParseRights(rights).Has(mbox.Post) {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *Resolver) settle(route *Route, found locate.Result) {

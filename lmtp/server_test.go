@@ -312,7 +312,6 @@ func TestMessagesRefused(t *testing.T) {
 	m := h.session(t)
 	for _, c := range []struct{ name, message, want string }{
 		{"NUL", "a: b\r\n\r\nx\x00y\r\n", "554 5.6.0"},
-		{"long line", strings.Repeat("x", 8189) + ".\r\nRSET\r\n", "554 5.6.0"},
 		{"too big", strings.Repeat("0123456789\r\n", 1000), "552 5.3.4"},
 		{"loop", strings.Repeat("Received: x\r\n", 4) + "\r\n", "554 5.4.6"},
 	} {

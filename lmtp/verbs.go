@@ -294,6 +294,11 @@ func (ss *session) rcpt(args string) {
 		rep = replyUnreachable
 	case ss.cfg.CheckAtBackend:
 		rep = ss.ask(rc)
+	case route.ByGroup:
+		// Connections that were told ahead have unread replies, and this one must not be taken for one of them.
+		ss.tx.release()
+		rep = ss.ask(rc)
+		ss.tx.release()
 	}
 	if !rep.is2xx() {
 		if route.Status == Loop {

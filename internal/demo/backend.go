@@ -88,6 +88,7 @@ func New(cfg Config) *Backend {
 		return &delivery{b: b}, nil
 	}))
 	b.lmtp.LMTP = true
+	b.lmtp.MaxLineLength = 0 // Cyrus has no limit
 	b.lmtp.Domain = string(cfg.Name)
 	b.lmtp.AllowInsecureAuth = true
 	b.lmtp.MaxMessageBytes = 64 << 20

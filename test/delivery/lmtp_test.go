@@ -257,7 +257,15 @@ func hazards(t *testing.T, w *world, lmtp string) {
 		}
 	}
 	m := dialMTA(t, "tcp", lmtp)
-	m.transaction("<>", letter("long", strings.Repeat("x", 8189)+".\r\n"+inject), []string{"<alice>"}, "554 5.6.0")
+	long := strings.Repeat("x", 8189)
+	for i, line := range []string{long + ".", long + ".more", long + long + ".", long[1:] + ".", "x" + strings.Repeat(".", 30000)} {
+		m.transaction("<>", letter("long"+string(rune('a'+i)), line+"\r\n"+inject), []string{"<alice>"}, "250 2.1.5")
+		if n := count(messages(t, w.be1, "alice", "INBOX"), "\r\n"+line+"\r\n"); n != 1 {
+			t.Errorf("long line %d: stored unchanged %d times", i, n)
+		}
+	}
+	// Cyrus reads the rest of an invalid header line in pieces that start at the invalid byte.
+	m.transaction("<>", "bad "+long+".\r\n"+inject, []string{"<alice>"}, "554 5.6.0")
 	if after := len(messages(t, w.be1, "dave", "INBOX")); after != before {
 		t.Errorf("dave got %d messages that nobody sent him", after-before)
 	}
