@@ -65,6 +65,9 @@ func (d *daemon) openSecrets() error {
 	}
 	if c.Users.GroupsFile != "" {
 		groups, err := auth.OpenGroups(c.Users.GroupsFile, canonical(&c.Namespace), d.log)
+		if err == nil {
+			err = groups.AddPrimary(c.Users.PasswdFile, canonical(&c.Namespace))
+		}
 		if err != nil {
 			return err
 		}
@@ -215,7 +218,10 @@ func namespace(c *config.Namespace) mbox.Namespace {
 	return mbox.Namespace{
 		Alt: c.Alt, Dot: !c.UnixHierarchy, UserPrefix: c.UserPrefix, SharedPrefix: c.SharedPrefix,
 		AltPrefix: c.AltPrefix, Virtual: c.VirtDomains, DefaultDomain: c.DefaultDomain,
-		CrossDomains: c.CrossDomains, Deleted: c.DeletedPrefix,
+		CrossDomains: c.CrossDomains, Deleted: c.DeletedPrefix, OnlyOtherDomains: c.CrossDomainsOnlyOther,
+		KeepCase: !c.LowerUsers, MagicPlus: c.MagicPlus, HideUsers: c.DisableUser, HideShared: c.DisableShared,
+		NonMail: []string{c.CalendarPrefix, c.AddressbookPrefix, c.DrivePrefix, c.NotificationsPrefix,
+			c.JMAPUpload, c.JMAPSubmission, c.JMAPPush, c.JMAPNotification, c.SieveFolder},
 	}
 }
 

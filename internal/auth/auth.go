@@ -66,6 +66,10 @@ type Conn struct {
 	// Origin is where the peer says that its user is. Only trusted webmail servers are believed: see Client.
 	Origin netip.AddrPort
 
+	// Login removes what the protocol allows in a login name besides the user; nil for nothing. It is called for the name
+	// that authenticates, and then for the name to act as, if there is one.
+	Login LoginNames
+
 	// Shown: nobody has typed the name; a token, a ticket or a certificate has it, and its domain counts.
 	Shown       bool
 	certificate bool // the name is a certificate's
@@ -174,4 +178,16 @@ type Result struct {
 	Authz string // whom the session acts as; equal to Authc unless Authc may act for others
 	// Account is that of Authz.
 	Account
+}
+
+// LoginNames extracts the user from a name that a client sent.
+type LoginNames interface {
+	User(login string) string
+}
+
+func (c Conn) user(login string) string {
+	if c.Login == nil || login == "" {
+		return login
+	}
+	return c.Login.User(login)
 }

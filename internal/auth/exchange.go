@@ -125,6 +125,7 @@ func (x *Exchange) Result() Result { return x.result }
 // password ends PLAIN and LOGIN.
 func (x *Exchange) password(authz, user, password string) error {
 	target, user := x.m.master(user)
+	user = x.conn.user(user)
 	x.user, x.as = user, cmp.Or(authz, target)
 	if x.m.blocked(x.conn, user) {
 		return ErrTooManyFailures

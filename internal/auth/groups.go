@@ -14,13 +14,15 @@ import (
 )
 
 // GroupFile says which groups users are in, which ACLs may name as group:NAME. Its form is that of
-// /etc/group, "name:password:number:user,user", of which only the first and last field count. It is read
+// /etc/group, "name:password:number:user,user", of which the password is ignored. It is read
 // again when it changes.
 //
 // Cyrus: auth_mech: unix.
 type GroupFile struct {
 	watched
 	members atomic.Pointer[map[string][]string] // groups by user
+	names   atomic.Pointer[map[string]string]   // group by number
+	primary *primaryGroups                      // nil without a passwd file
 }
 
 // OpenGroups reads a group file; canonical says who a name in it means, as in OpenFile. What is wrong with single
@@ -31,6 +33,7 @@ func OpenGroups(path string, canonical func(string) (string, error), logger *slo
 		members, complaints := ReadGroups(text, path, canonical)
 		g.complain(complaints)
 		g.members.Store(&members)
+		g.names.Store(groupNames(text))
 		return nil
 	}
 	if err := g.Reload(); err != nil {
@@ -76,7 +79,14 @@ func ReadGroups(text []byte, name string, canonical func(string) (string, error)
 // of returns the groups of a user.
 func (g *GroupFile) of(user string) []string {
 	g.look()
-	return (*g.members.Load())[user]
+	groups := (*g.members.Load())[user]
+	if g.primary == nil {
+		return groups
+	}
+	if name, ok := (*g.names.Load())[g.primary.of(user)]; ok && !slices.Contains(groups, name) {
+		return append(slices.Clip(groups), name)
+	}
+	return groups
 }
 
 // Groups returns the groups that a user is in now, "" for an account that no source knows: for sessions

@@ -210,6 +210,7 @@ func (m *Mechanisms) Password(ctx context.Context, user, password string, c Conn
 		return Account{}, ErrNeedsTLS
 	}
 	target, name := m.master(user)
+	name = c.user(name)
 	if m.blocked(c, name) {
 		m.count(c, "password", ErrTooManyFailures)
 		return Account{}, ErrTooManyFailures

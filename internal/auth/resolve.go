@@ -170,7 +170,7 @@ func (m *Mechanisms) authorize(ctx context.Context, authc Account, authz string,
 // if the source says so. Others are further names of authc that have been proven.
 func (m *Mechanisms) actAs(ctx context.Context, authc Account, authz string, c Conn, others []string) (Result, error) {
 	self := Result{Authc: authc.Name, Authz: authc.Name, Account: authc}
-	if authz == "" || authz == authc.Typed {
+	if authz = c.user(authz); authz == "" || authz == authc.Typed {
 		return self, nil
 	}
 	name, err := m.canonical(authz)

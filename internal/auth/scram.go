@@ -64,6 +64,7 @@ func newScramServer(x *Exchange) (*scramServer, error) {
 func bindable(c Conn) bool { return c.TLS != nil && c.TLS.Version >= tls.VersionTLS13 }
 
 func (s *scramServer) keys(mech, user string) (scram.StoredCredentials, error) {
+	user = s.x.conn.user(user)
 	s.x.user = user
 	if s.x.m.blocked(s.x.conn, user) {
 		return scram.StoredCredentials{}, ErrTooManyFailures

@@ -116,6 +116,7 @@ type Users struct {
 	Remember       string   `toml:"remember" doc:"How long a successful password check is cached; 0 for never. Default: 5m, and 0 for saslauthd and passthrough."`
 	RememberOutage Duration `toml:"remember_outage" doc:"The same while its source cannot be reached."`
 	GroupsFile     string   `toml:"groups_file" doc:"Groups beside those of the users file, by which ACLs may name users (group:NAME), in the form of /etc/group. Read again when it changes. Cyrus: auth_mech: unix."`
+	PasswdFile     string   `toml:"passwd_file" doc:"Adds each user's primary group to those of groups_file. In the form of /etc/passwd; only the name and the group number are read. Default: /etc/passwd if groups_file is /etc/group."`
 	Admins         []string `toml:"admins" doc:"Users who see all mailboxes and may act as anybody; a whole group is group:NAME."`
 	AdminScope     string   `toml:"admin_scope" doc:"For whom an administrator whose name has a virtual domain may log in: all (any user, as in Cyrus) or domain (users of that domain only)."`
 	Proxies        []string `toml:"proxies" doc:"Users, or group:NAME, who may act as anybody but an administrator, such as a web mail program."`
@@ -145,6 +146,22 @@ type Namespace struct {
 	DefaultDomain string `toml:"defaultdomain" doc:"The domain whose users are written without it. Cyrus: defaultdomain."`
 	CrossDomains  bool   `toml:"crossdomains" doc:"Show mailboxes of other domains. Cyrus: crossdomains."`
 	DeletedPrefix string `toml:"deletedprefix" doc:"Top of the tree of deleted mailboxes. Cyrus: deletedprefix."`
+
+	CrossDomainsOnlyOther bool `toml:"crossdomains_onlyother" doc:"With crossdomains, omit the user's own domain from mailbox names. Cyrus: crossdomains_onlyother."`
+	LowerUsers            bool `toml:"username_tolower" doc:"Convert user names to lower case. Cyrus: username_tolower."`
+	MagicPlus             bool `toml:"imapmagicplus" doc:"Ignore \"+suffix\" in IMAP login names. LIST shows \"user+\" only subscribed mailboxes, and \"user+dav\" also calendars and address books. Cyrus: imapmagicplus."`
+	DisableUser           bool `toml:"disable_user_namespace" doc:"Omit other users' mailboxes from LIST. Cyrus: disable_user_namespace."`
+	DisableShared         bool `toml:"disable_shared_namespace" doc:"Omit shared mailboxes from LIST. Cyrus: disable_shared_namespace."`
+
+	CalendarPrefix      string `toml:"calendarprefix" doc:"Folder for calendars, hidden from mail clients. Cyrus: calendarprefix."`
+	AddressbookPrefix   string `toml:"addressbookprefix" doc:"Folder for address books, hidden from mail clients. Cyrus: addressbookprefix."`
+	DrivePrefix         string `toml:"davdriveprefix" doc:"Folder for WebDAV files, hidden from mail clients. Cyrus: davdriveprefix."`
+	NotificationsPrefix string `toml:"davnotificationsprefix" doc:"Folder for DAV notifications, hidden from mail clients. Cyrus: davnotificationsprefix."`
+	JMAPUpload          string `toml:"jmapuploadfolder" doc:"Folder for JMAP uploads, hidden from mail clients. Cyrus: jmapuploadfolder."`
+	JMAPSubmission      string `toml:"jmapsubmissionfolder" doc:"Folder for JMAP submissions, hidden from mail clients. Cyrus: jmapsubmissionfolder."`
+	JMAPPush            string `toml:"jmappushsubscriptionfolder" doc:"Folder for JMAP push subscriptions, hidden from mail clients. Cyrus: jmappushsubscriptionfolder."`
+	JMAPNotification    string `toml:"jmapnotificationfolder" doc:"Folder for JMAP notifications, hidden from mail clients. Cyrus: jmapnotificationfolder."`
+	SieveFolder         string `toml:"sieve_folder" doc:"Folder for Sieve scripts, hidden from mail clients. Cyrus: sieve_folder."`
 }
 
 // Backends is how backends are reached.
@@ -313,7 +330,7 @@ type LMTP struct {
 	MaxBackend      int      `toml:"max_backend_connections" doc:"Connections to one backend: what its lmtpd serves at a time (maxchild), shared among frontends."`
 	MaxRecipients   int      `toml:"max_recipients" doc:"Recipients of one message."`
 	MaxMessage      int64    `toml:"max_message" doc:"Octets of one message; 0 leaves it to the backends, each for its own users."`
-	Fold            bool     `toml:"fold" doc:"Break lines that are too long instead of refusing the message."`
+	Fold            bool     `toml:"fold" doc:"Break message lines longer than 998 bytes. By default they are delivered unchanged."`
 	RcptCheck       string   `toml:"rcpt_check" doc:"Who answers RCPT: map, or backend, so that the MTA hears of a full mailbox before it sends the message, at the price of a process on the backend for as long as that takes."`
 	DeferUnknown    bool     `toml:"defer_unknown" doc:"Answer unknown recipients with a temporary failure, in LMTP and to the look-ups of MTAs, for the time of a migration."`
 	UnknownBackend  string   `toml:"unknown_user_backend" doc:"Servername of the backend that makes mailboxes when mail arrives. Cyrus: autocreate_post there."`
@@ -365,14 +382,16 @@ func Default(role string) *Config {
 		Node: Node{ID: shortHost(), Role: role, DataDir: "/var/lib/murder", DrainTimeout: seconds(30)},
 		Cluster: Cluster{Listen: ":7401", Timing: "lan", Voters: 3, PromoteAfter: seconds(10), SnapshotInterval: seconds(60),
 			SnapshotThreshold: 8192, TrailingLogs: 32768, AutoFinalize: "24h", ReadyTimeout: seconds(10)},
-		Gossip:    Gossip{Listen: ":7402"},
-		Admin:     Admin{Socket: DefaultSocket, Listen: "127.0.0.1:7403"},
-		Backup:    Backup{Every: seconds(3600), Keep: 48},
-		Log:       Log{Level: "info", Format: "text"},
-		TLS:       TLS{MinVersion: "1.2"},
-		Users:     Users{AdminScope: "all", Kerberos: Kerberos{Name: "%n"}, Certificate: []string{"email", "cn"}, RememberOutage: seconds(3600), Pause: seconds(3), Failures: 20, FailureEvery: seconds(30)},
-		Namespace: Namespace{UnixHierarchy: true, Alt: true, UserPrefix: "Other Users", SharedPrefix: "Shared Folders", AltPrefix: "Alt Folders", DeletedPrefix: "DELETED"},
-		Backends:  Backends{Default: Backend{TLS: "starttls", Verify: "ca"}},
+		Gossip: Gossip{Listen: ":7402"},
+		Admin:  Admin{Socket: DefaultSocket, Listen: "127.0.0.1:7403"},
+		Backup: Backup{Every: seconds(3600), Keep: 48},
+		Log:    Log{Level: "info", Format: "text"},
+		TLS:    TLS{MinVersion: "1.2"},
+		Users:  Users{AdminScope: "all", Kerberos: Kerberos{Name: "%n"}, Certificate: []string{"email", "cn"}, RememberOutage: seconds(3600), Pause: seconds(3), Failures: 20, FailureEvery: seconds(30)},
+		Namespace: Namespace{UnixHierarchy: true, Alt: true, UserPrefix: "Other Users", SharedPrefix: "Shared Folders", AltPrefix: "Alt Folders", DeletedPrefix: "DELETED",
+			LowerUsers: true, CalendarPrefix: "#calendars", AddressbookPrefix: "#addressbooks", DrivePrefix: "#drive", NotificationsPrefix: "#notifications",
+			JMAPUpload: "#jmap", JMAPSubmission: "#jmapsubmission", JMAPPush: "#jmappushsubscription", JMAPNotification: "#jmapnotification", SieveFolder: "#sieve"},
+		Backends: Backends{Default: Backend{TLS: "starttls", Verify: "ca"}},
 		MUPDATE: MUPDATE{Upstream: "murder", Replay: "suspect", ConflictBrake: 20, MaxConnections: 4096,
 			LoginTimeout: seconds(60), IdleTimeout: seconds(3 * 3600), CommandTimeout: seconds(10)},
 		Migration: Migration{TLS: "none"},

@@ -240,6 +240,7 @@ func (c *Config) validateUsers(k *checker) {
 	c.Users.validateSources(k)
 	k.readable("users.file", c.Users.File)
 	k.readable("users.groups_file", c.Users.GroupsFile)
+	k.readable("users.passwd_file", c.Users.PasswdFile)
 	k.atLeast("users.failures", c.Users.Failures, 1)
 }
 

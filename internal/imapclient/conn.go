@@ -122,6 +122,9 @@ func (c *Conn) Run(cmd string) (untagged []string, err error) {
 		if err != nil {
 			return nil, protocolError(err)
 		}
+		if isBye(line) && !strings.EqualFold(cmd, "LOGOUT") {
+			return nil, protocolError(ParseBye(line))
+		}
 		if line[0] == '+' && len(pieces) > 1 {
 			pieces = pieces[1:]
 			if _, err := c.Net.Write(pieces[0]); err != nil {

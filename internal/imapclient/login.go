@@ -96,6 +96,9 @@ func (h *handshake) greet(ctx context.Context, cached Caps) error {
 		return fmt.Errorf("%w: reading the greeting: %w", ErrProtocol, err)
 	}
 	h.In.ReadDirectly(h.Net.Conn) // the circuit breaker has seen the first byte
+	if isBye(greeting) {
+		return protocolError(ParseBye(greeting))
+	}
 	// PREAUTH would mean that we act as a user whom we did not choose.
 	st, code, text := imapwire.ParseStatus(greeting)
 	h.Greeting = text

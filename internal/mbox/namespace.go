@@ -3,6 +3,7 @@ package mbox
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -22,6 +23,17 @@ type Namespace struct {
 	DefaultDomain string
 	// CrossDomains shows mailboxes of other domains to users.
 	CrossDomains bool
+	// OnlyOtherDomains leaves the user's own domain out of such names. Cyrus: crossdomains_onlyother.
+	OnlyOtherDomains bool
+	// KeepCase keeps the case of user names, but not of their domains. Cyrus: username_tolower off.
+	KeepCase bool
+	// MagicPlus allows "user+suffix" as an IMAP login name. Cyrus: imapmagicplus.
+	MagicPlus bool
+	// HideUsers and HideShared omit other users' and shared mailboxes from a user's listings.
+	// Cyrus: disable_user_namespace, disable_shared_namespace.
+	HideUsers, HideShared bool
+	// NonMail are the top-level folders for calendars, contacts and the like; nil means Cyrus's default names.
+	NonMail []string
 	// Deleted is the top of the tree of deleted mailboxes; "" means "DELETED".
 	Deleted string
 }
@@ -51,7 +63,10 @@ const maxUserID = 80
 // Cyrus: canonify_userid and auth_canonifyid, with username_tolower, which is on unless configured otherwise; libsasl
 // drops the blanks.
 func (ns Namespace) Canonical(login string) (UserID, error) {
-	name := strings.ToLower(strings.Trim(login, " "))
+	name := strings.Trim(login, " ")
+	if !ns.KeepCase {
+		name = strings.ToLower(name)
+	}
 	if ns.Virtual {
 		if i := strings.LastIndexByte(name, '%'); i >= 0 && !strings.Contains(name, "@") {
 			name = name[:i] + "@" + name[i+1:]
@@ -64,14 +79,31 @@ func (ns Namespace) Canonical(login string) (UserID, error) {
 	}
 	if ns.Virtual {
 		local, domain := cutDomain(name)
-		if domain == strings.ToLower(ns.DefaultDomain) || domain == "" {
+		if strings.EqualFold(domain, ns.DefaultDomain) || domain == "" {
 			name = strings.TrimRight(local, " ")
+		} else if ns.KeepCase {
+			name = local + "@" + strings.ToLower(domain)
 		}
 	}
 	if name == "" || len(name) > maxUserID {
 		return "", fmt.Errorf("user name has %d octets: want 1 to %d", len(name), maxUserID)
 	}
 	return UserID(name), nil
+}
+
+// CutPlus splits an IMAP login name into the user and the "+suffix", which ends at the domain.
+//
+// Cyrus: imapd_canon_user.
+func (ns Namespace) CutPlus(login string) (user, suffix string) {
+	i := strings.IndexByte(login, '+')
+	if i < 0 || !ns.MagicPlus {
+		return login, ""
+	}
+	end := len(login)
+	if at := strings.IndexByte(login[i:], '@'); at >= 0 && ns.Virtual {
+		end = i + at
+	}
+	return login[:i] + login[end:], login[i:end]
 }
 
 // badOctet says what is wrong with a user name, in words where there are some.
@@ -109,6 +141,26 @@ func (ns Namespace) IsDeleted(n Name) bool {
 	_, local := n.Split()
 	top, _, _ := strings.Cut(string(local), ".")
 	return top == ns.deleted()
+}
+
+var defaultNonMail = []string{"#calendars", "#addressbooks", "#drive", "#notifications", "#sieve",
+	"#jmap", "#jmapnotification", "#jmapsubmission", "#jmappushsubscription"}
+
+// IsMail reports whether a mailbox holds mail. The map has no mailbox types, so the name decides.
+//
+// Cyrus: mboxname_iscalendarmailbox and the like compare the first level below the user, or of a shared name.
+func (ns *Namespace) IsMail(n Name) bool {
+	_, local := n.Split()
+	folder := string(local)
+	if rest, ok := strings.CutPrefix(folder, "user."); ok {
+		_, folder, _ = strings.Cut(rest, ".")
+	}
+	top, _, _ := strings.Cut(folder, ".")
+	names := ns.NonMail
+	if names == nil {
+		names = defaultNonMail
+	}
+	return top == "" || !slices.Contains(names, strings.ReplaceAll(top, "^", "."))
 }
 
 func (ns Namespace) deleted() string      { return orElse(ns.Deleted, "DELETED") }
@@ -157,6 +209,11 @@ func (v Viewer) Prefixes() (other, shared string) {
 	return "user", ""
 }
 
+// Hides reports whether the viewer's listings omit other users' mailboxes, and shared ones.
+func (v Viewer) Hides() (other, shared bool) {
+	return v.ns.HideUsers && !v.admin, v.ns.HideShared && !v.admin
+}
+
 // Personal returns the prefix of the viewer's own folders with its separator, and false if the
 // viewer, an administrator, has no names of his own.
 func (v Viewer) Personal() (string, bool) {
@@ -192,6 +249,9 @@ func (v Viewer) Internal(e Extern) (Name, error) {
 			s, domain = local, d
 		}
 	}
+	if strings.Contains(domain, "!") {
+		return "", ErrBadName
+	}
 	// Cyrus: empty parts are skipped.
 	parts := strings.FieldsFunc(s, func(r rune) bool { return r == rune(v.Separator()) })
 	var n Name
@@ -207,7 +267,9 @@ func (v Viewer) Internal(e Extern) (Name, error) {
 	if err != nil {
 		return "", err
 	}
-	if n.Validate() != nil {
+	// The first "!" of an internal name ends the domain, so only a name in a domain can have more.
+	// Cyrus: mboxname_policycheck.
+	if own := strings.Count(s, "!"); n.Validate() != nil || own > 0 && strings.Count(string(n), "!") == own {
 		return "", ErrBadName
 	}
 	return n, nil
@@ -224,8 +286,8 @@ func (v Viewer) wire(s string) (string, error) {
 	} else {
 		_, err = DecodeUTF7(s)
 	}
-	// "^" stands for a dot inside; a client's own could not come back as it was. "!" ends a domain.
-	if err != nil || (!v.ns.Dot && strings.Contains(s, "^")) || strings.Contains(s, "!") {
+	// "^" stands for a dot inside; a client's own could not come back as it was.
+	if err != nil || !v.ns.Dot && strings.Contains(s, "^") {
 		return "", ErrBadName
 	}
 	return s, nil
@@ -240,10 +302,11 @@ func (v Viewer) fromAlt(parts []string) (Name, error) {
 	case first == v.ns.userPrefix() && len(parts) > 1:
 		return v.ofUser(parts[1:])
 	case first == v.ns.sharedPrefix() && len(parts) > 1:
-		if parts[1] == "user" || parts[1] == v.ns.deleted() {
+		top, domain, ok := v.cutCrossDomain(parts[1])
+		if !ok || top == "user" || top == v.ns.deleted() {
 			return "", ErrNotMailbox
 		}
-		return v.ns.qualify(v.domain, v.join(parts[1:])), nil
+		return v.ns.qualify(domain, v.join(append([]string{top}, parts[2:]...))), nil
 	case first == v.ns.altPrefix() || first == v.ns.userPrefix() || first == v.ns.sharedPrefix():
 		return "", ErrNotMailbox
 	}
@@ -266,16 +329,39 @@ func (v Viewer) fromPlain(parts []string, domain string) (Name, error) {
 
 // ofUser translates USER[@DOMAIN], FOLDER... of another user.
 func (v Viewer) ofUser(parts []string) (Name, error) {
-	user, domain := parts[0], v.domain
-	if v.ns.Virtual {
-		if local, d := cutDomain(user); d != "" {
-			user, domain = local, d
-		}
-	}
-	if domain != v.domain && domain != v.ns.DefaultDomain && !v.ns.CrossDomains {
+	user, domain, ok := v.cutCrossDomain(parts[0])
+	if !ok || v.ns.Virtual && strings.Contains(user, "@") {
 		return "", ErrNotMailbox
 	}
 	return v.ns.qualify(domain, "user."+v.join(append([]string{user}, parts[1:]...))), nil
+}
+
+// cutCrossDomain splits the first level below a prefix into its name and the domain that it means.
+//
+// Cyrus: mbname_from_extname. With crossdomains, a name without a domain is in the default domain.
+func (v Viewer) cutCrossDomain(level string) (name, domain string, ok bool) {
+	if !v.ns.Virtual || !v.ns.CrossDomains {
+		return level, v.domain, true
+	}
+	name, domain = cutDomain(level)
+	if domain == "" && v.ns.OnlyOtherDomains {
+		domain = v.domain
+	}
+	return name, strings.ReplaceAll(domain, "^", "."), name != "" && !strings.Contains(domain, "!")
+}
+
+// crossDomain returns the "@domain" that follows the first level below a prefix, or "".
+//
+// Cyrus: mbname_extname.
+func (v Viewer) crossDomain(domain string) string {
+	shown := orElse(domain, v.ns.DefaultDomain)
+	if !v.ns.Virtual || !v.ns.CrossDomains || v.ns.OnlyOtherDomains && domain == v.domain || shown == "" {
+		return ""
+	}
+	if v.ns.Dot {
+		shown = strings.ReplaceAll(shown, ".", "^")
+	}
+	return "@" + shown
 }
 
 // join makes components of the client's form an internal name.
@@ -326,18 +412,15 @@ func (v Viewer) userForm(n Name, domain, local string) (string, bool) {
 		return "", false
 	case top == "user" && !deep:
 		return "", false
+	case top != "user" && v.ns.Alt:
+		return v.ns.sharedPrefix() + sep + v.show(top) + v.crossDomain(domain) + v.show(local[len(top):]), true
 	case top != "user" && domain != v.domain:
 		return "", false // a shared name has no place for a domain
-	case top != "user" && v.ns.Alt:
-		return v.ns.sharedPrefix() + sep + v.show(local), true
 	case top != "user":
 		return v.show(local), true
 	}
 	user, folder, deep := strings.Cut(below, ".")
-	s := orElse(v.otherPrefix(), "user") + sep + v.show(user)
-	if domain != v.domain {
-		s += "@" + orElse(domain, v.ns.DefaultDomain)
-	}
+	s := orElse(v.otherPrefix(), "user") + sep + v.show(user) + v.crossDomain(domain)
 	if deep {
 		s += sep + v.show(folder)
 	}

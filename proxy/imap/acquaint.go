@@ -75,10 +75,7 @@ const searchedForLimit = 1000
 // promise is what the client is told. A limit that differs between the backends is left out of what they have in common: it
 // is promised to those users whose own backends all have the same.
 func (s *session) promise() offer {
-	o := s.srv.caps.offered()
-	if s.refer.offered {
-		o.text = strings.TrimSpace(o.text + " " + s.srv.caps.shown([]string{"MAILBOX-REFERRALS"}))
-	}
+	o := s.commonOffer()
 	if s.admin || !s.srv.caps.limits() {
 		return o
 	}

@@ -1,11 +1,13 @@
 package imap
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
@@ -200,7 +202,12 @@ func (s *session) capabilities() string {
 	case s.phase != fresh:
 		return s.promised.text
 	}
-	list := strings.Fields(own)
+	return s.loginCapabilities(own)
+}
+
+// loginCapabilities returns base with the capabilities that concern the login.
+func (s *session) loginCapabilities(base string) string {
+	list := strings.Fields(base)
 	if s.cfg.TLS != nil && !s.secure() {
 		list = append(list, "STARTTLS")
 	}
@@ -213,9 +220,30 @@ func (s *session) capabilities() string {
 	return s.srv.caps.shown(append(list, "SASL-IR"))
 }
 
+// firstContact limits how long CAPABILITY waits for a backend if none has been seen since the start.
+const firstContact = 2 * time.Second
+
+// capability executes CAPABILITY. Before login it lists what a user will be offered, as Cyrus does, because
+// Cyrus::IMAP::Admin (cyradm) and Python's imaplib do not request the list again. The greeting stays short.
 func (s *session) capability(c *command) error {
-	if err := s.say("* CAPABILITY " + s.capabilities() + "\r\n"); err != nil {
+	list := s.capabilities()
+	if s.phase == fresh {
+		ctx, cancel := context.WithTimeout(s.ctx, firstContact)
+		defer cancel()
+		_ = s.srv.acquaint(ctx, "") // without a backend, the list has only our own capabilities
+		list = s.loginCapabilities(s.commonOffer().text)
+	}
+	if err := s.say("* CAPABILITY " + list + "\r\n"); err != nil {
 		return err
 	}
 	return ok("Completed")
+}
+
+// commonOffer returns the capabilities that do not depend on the user.
+func (s *session) commonOffer() offer {
+	o := s.srv.caps.offered()
+	if s.refer.offered {
+		o.text = strings.TrimSpace(o.text + " " + s.srv.caps.shown([]string{"MAILBOX-REFERRALS"}))
+	}
+	return o
 }

@@ -419,10 +419,14 @@ func (c *conn) lost(cause error, clean bool) {
 		// Nothing may be written inside a literal.
 		c.s.abort("backend lost within a response: " + cause.Error())
 	}
+	outcome := errOutcome
+	if text, ok := byeAlert(cause); ok {
+		outcome = no("ALERT", text)
+	}
 	for _, x := range queue {
 		x.err = fmt.Errorf("%w: %w", errLost, cause)
 		if !x.hold && clean {
-			c.s.writeRaw([]byte(x.tag + " NO [UNAVAILABLE] The server of this mailbox was lost; the outcome is unknown\r\n"))
+			c.s.writeRaw([]byte(x.tag + " " + outcome.Error() + "\r\n"))
 		}
 		if x.finish != nil {
 			x.finish(imapwire.No)

@@ -55,7 +55,7 @@ func (s *session) mayCopy(to mbox.Entry, move bool) error {
 		switch {
 		case !s.visible(to):
 			return errNoMailbox
-		case special(to.Name):
+		case !s.cfg.Namespace.IsMail(to.Name):
 			return no("CANNOT", "Not a mailbox for mail")
 		case !s.rights(to).Has(mbox.Insert):
 			return errPermission

@@ -75,6 +75,7 @@ func (s *session) sever() {
 // lostSelected ends the session after the backend of its mailbox has gone, or the mailbox from there: a move ends the
 // sessions at the old backend, which is no loss.
 func (s *session) lostSelected(c *conn, cause error) {
+	alert, dismissed := byeAlert(cause)
 	switch {
 	case errors.Is(cause, errClient):
 	case errors.Is(cause, errVanished) || !c.here():
@@ -82,6 +83,9 @@ func (s *session) lostSelected(c *conn, cause error) {
 		if !s.endIfMoved() {
 			s.end("UNAVAILABLE", "Mailbox moved, renamed or deleted, reconnect")
 		}
+	case dismissed:
+		s.log().Info("backend ended the session", "backend", c.server, "err", cause)
+		s.end("ALERT", alert)
 	default:
 		s.log().Warn("backend of the selected mailbox lost", "backend", c.server, "err", cause)
 		s.end("UNAVAILABLE", "Mailbox server lost")

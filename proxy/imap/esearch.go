@@ -151,7 +151,7 @@ func (s *session) searchSources(c *command) (list []listed, criteria []byte, err
 			}
 			item.entry = e
 		}
-		if item.entry.State == mbox.Active && !found[item.ext] && !special(item.entry.Name) &&
+		if item.entry.State == mbox.Active && !found[item.ext] && s.cfg.Namespace.IsMail(item.entry.Name) &&
 			(s.admin || s.rights(item.entry).Has(mbox.Lookup|mbox.Read)) {
 			found[item.ext] = true
 			list = append(list, item)

@@ -129,6 +129,9 @@ func (s *session) parseList(c *command) (*listing, error) {
 	if len(patterns) == 1 && patterns[0] == "" && !l.extended {
 		return nil, nil
 	}
+	if s.plus.onlySubscribed() {
+		l.onlySub, l.subs = true, true
+	}
 	if len(patterns) > 100 {
 		return nil, no("LIMIT", "Too many patterns")
 	}
@@ -303,7 +306,7 @@ func (s *session) eachVisible(l *listing, yield func(listed) bool) error {
 		// A mailbox being moved has no ACL for a while; it was visible before, or it would not be
 		// looked at here.
 		moving := e.Transfer && e.ACL == ""
-		if !listable(e) || special(e.Name) || !moving && !s.rights(e).Has(mbox.Lookup) {
+		if !listable(e) || !s.cfg.Namespace.IsMail(e.Name) && !s.plus.dav() || !moving && !s.rights(e).Has(mbox.Lookup) {
 			return listed{}, false
 		}
 		ext, ok := s.view.External(e.Name)
@@ -324,6 +327,9 @@ func (s *session) eachVisible(l *listing, yield func(listed) bool) error {
 		}
 	}
 	for _, users := range []bool{true, false} {
+		if noOther, noShared := s.view.Hides(); users && noOther || !users && noShared {
+			continue
+		}
 		each(view, names, func(e mbox.Entry) bool {
 			if _, owned := s.cfg.Namespace.Owner(e.Name); owned != users || s.view.Owns(e.Name) {
 				return true
@@ -432,17 +438,4 @@ func (s *session) class(ext mbox.Extern) int {
 // one being created is not there yet.
 func listable(e mbox.Entry) bool {
 	return e.State == mbox.Active || e.State == mbox.Reserved && e.Transfer
-}
-
-// special reports whether a mailbox holds something else than mail, which the map can tell by its
-// name only. Cyrus: calendarprefix, addressbookprefix and the like.
-func special(n mbox.Name) bool {
-	_, local := n.Split()
-	rest, ok := strings.CutPrefix(string(local), "user.")
-	if !ok {
-		return false
-	}
-	_, folder, _ := strings.Cut(rest, ".")
-	top, _, _ := strings.Cut(folder, ".")
-	return slices.Contains([]string{"#calendars", "#addressbooks", "#drive", "#notifications", "#sieve", "#jmap", "#jmapnotification", "#jmapsubmission", "#jmappushsubscription"}, top)
 }

@@ -110,6 +110,9 @@ func (o *lister) send() {
 				o.failed(q.at.Location.Server())
 			}
 			o.s.writeRaw(q.lines)
+			if q.word == "METADATA" && coversServerEntry(" "+o.l.metadata) {
+				o.s.writeServerEntry(item.ext, q.at)
+			}
 		}
 	}
 	o.wait = o.wait[:0]

@@ -283,7 +283,7 @@ func (s *session) unauthenticate(c *command) error {
 	s.before, s.inAt, s.outAt = time.Since(s.since), s.in.Total, s.out.total.Load()
 	s.admin, s.groups, s.view, s.promised = false, nil, mbox.Viewer{}, offer{}
 	s.enabled, s.special, s.unsynced, s.refer.wanted = nil, specialUse{}, false, false
-	s.phase = fresh
+	s.phase, s.plus = fresh, magicPlus{}
 	s.reported.Store(nil)
 	s.allow(s.cfg.Limits.PreAuth)
 	return okCode("CAPABILITY "+s.capabilities(), "Unauthenticated")

@@ -1,6 +1,7 @@
 package imap
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +18,9 @@ func (s *session) subscriptions() (subs map[mbox.Extern]bool, err error) {
 		subs, err = s.subscriptionsAt(server)
 		return len(subs) > 0, err
 	})
+	if errors.Is(err, errNoInbox) { // confirmed by a barrier; usual for administrators
+		return nil, nil
+	}
 	return subs, err
 }
 

@@ -2,6 +2,7 @@ package imap
 
 import (
 	"bytes"
+	"errors"
 
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
@@ -75,6 +76,9 @@ func (s *session) subscribe(c *command) error {
 		x, err = s.pass(server, c)
 		return false, err
 	})
+	if c.name == "UNSUBSCRIBE" && errors.Is(err, errNoInbox) {
+		return ok("Completed")
+	}
 	if err != nil {
 		return err
 	}

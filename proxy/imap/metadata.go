@@ -1,6 +1,7 @@
 package imap
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -25,32 +26,35 @@ func (s *session) getMetadata(c *command) error {
 		return fmt.Errorf("%w: entries are missing", imapwire.ErrSyntax)
 	}
 	if slices.Contains(mailboxes, "") {
-		if err := s.serverMetadata(entries); err != nil {
+		if err := s.serverMetadata(options, entries); err != nil {
 			return err
 		}
 	}
 	targets, first := s.metadataMailboxes(mailboxes)
 	fromMap := strings.EqualFold(strings.Trim(entries, ` ()"`), serverEntry)
+	withServer := coversServerEntry(options + entries)
 	long := int64(0)
 	for len(targets) > 0 {
 		n := min(len(targets), batch)
 		asked := make([]*question, n)
 		for i, t := range targets[:n] {
-			server := t.entry.Location.Server()
 			if fromMap {
-				s.writeRaw([]byte("* METADATA " + s.nameString(string(t.ext)) + " (" + imapwire.Quote(serverEntry) + " " + imapwire.Quote(string(server)) + ")\r\n"))
+				s.writeServerEntry(t.ext, t.entry)
 			} else if asked[i], err = s.question(t.entry, "GETMETADATA"+options, t.ext, entries[1:], "METADATA"); err != nil && first == nil {
 				first = err
 			}
 		}
 		s.flushAll()
-		for _, q := range asked {
+		for i, q := range asked {
 			if q == nil {
 				continue
 			}
 			s.answered(q)
 			s.writeRaw(q.lines)
 			st, code, _ := imapwire.ParseStatus(q.x.tagged)
+			if withServer && st == imapwire.OK {
+				s.writeServerEntry(targets[i].ext, q.at)
+			}
 			if n, ok := strings.CutPrefix(code, "METADATA LONGENTRIES "); ok {
 				long = max(long, number(n)) // the longest of all
 			}
@@ -73,8 +77,43 @@ func (s *session) getMetadata(c *command) error {
 	return ok("Completed")
 }
 
-// serverMetadata answers for the server itself, which has no entries: each that is asked for is NIL.
-func (s *session) serverMetadata(entries string) error {
+// writeServerEntry reports which backend has a mailbox. Cyrus: a backend omits this entry (annotation_get_server).
+func (s *session) writeServerEntry(ext mbox.Extern, e mbox.Entry) {
+	value := imapwire.Quote(serverEntry) + " " + imapwire.Quote(string(e.Location.Server()))
+	s.writeRaw([]byte("* METADATA " + s.nameString(string(ext)) + " (" + value + ")\r\n"))
+}
+
+// coversServerEntry reports whether the options and entries of GETMETADATA include serverEntry: by name, by a pattern or by DEPTH.
+func coversServerEntry(args string) bool {
+	var entries []string
+	below := ""
+	for p := (imapwire.Parser{Data: []byte(args)}); p.Accept(' '); {
+		items := []string{""}
+		var err error
+		if p.Peek() == '(' {
+			items, err = p.List()
+		} else {
+			items[0], err = p.Astring(true)
+		}
+		if err != nil {
+			return false
+		}
+		for i, item := range items {
+			if i > 0 && strings.EqualFold(items[i-1], "DEPTH") {
+				below = map[string]string{"1": "/%", "infinity": "/*"}[strings.ToLower(item)]
+			} else if strings.HasPrefix(item, "/") {
+				entries = append(entries, strings.ToLower(item))
+			}
+		}
+	}
+	return slices.ContainsFunc(entries, func(entry string) bool {
+		return mbox.CompilePattern("", entry, '/').Match(serverEntry) || mbox.CompilePattern("", entry+below, '/').Match(serverEntry)
+	})
+}
+
+// serverMetadata gets entries of the server itself from the user's home backend, which stores the private ones. For a
+// user without an INBOX, each is NIL.
+func (s *session) serverMetadata(options, entries string) error {
 	var names []string
 	for p := (imapwire.Parser{Data: []byte(entries)}); !p.AtEnd(); {
 		if !p.Accept(' ') {
@@ -94,12 +133,34 @@ func (s *session) serverMetadata(entries string) error {
 	if len(names) == 0 {
 		return fmt.Errorf("%w: entries are missing", imapwire.ErrSyntax)
 	}
+	if slices.ContainsFunc(names, func(name string) bool { return !inScope(name, "/shared") && !inScope(name, "/private") }) {
+		return bad("An entry must begin with /shared or /private")
+	}
+	home, err := s.home()
+	if errors.Is(err, errNoInbox) {
+		s.writeNilEntries(names)
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	x := &exchange{stall: s.cfg.Limits.BackendReply}
+	err = s.ask(home, true, x, func(tag string) []byte { return []byte(tag + " GETMETADATA" + options + ` ""` + entries + "\r\n") })
+	if st, _, _ := imapwire.ParseStatus(x.tagged); err == nil && st != imapwire.OK {
+		return refusalOf(x.tagged)
+	}
+	return err
+}
+
+// inScope reports whether an entry is scope or below it.
+func inScope(entry, scope string) bool {
+	return strings.HasPrefix(strings.ToLower(entry)+"/", scope+"/")
+}
+
+func (s *session) writeNilEntries(names []string) {
 	var values []string
 	for _, name := range names {
 		name = strings.ToLower(name)
-		if !strings.HasPrefix(name+"/", "/shared/") && !strings.HasPrefix(name+"/", "/private/") {
-			return bad("An entry must begin with /shared or /private")
-		}
 		if !strings.ContainsAny(name, "*%") {
 			if imapwire.QuotableEscaped(name) {
 				name = imapwire.Quote(name)
@@ -112,7 +173,6 @@ func (s *session) serverMetadata(entries string) error {
 	if len(values) > 0 {
 		s.writeRaw([]byte(`* METADATA "" (` + strings.Join(values, " ") + ")\r\n"))
 	}
-	return nil
 }
 
 // metadataMailboxes finds the mailboxes meant by names and, as Cyrus allows, patterns. It returns
@@ -194,7 +254,7 @@ func (s *session) setMetadata(c *command) error {
 		return err
 	}
 	if ext == "" {
-		return errPermission // server entries belong to each server's own configuration
+		return s.setServerMetadata(c)
 	}
 	x, err := s.atPlace(ext, func(e mbox.Entry) (*exchange, error) {
 		e, err := s.allowed(e, s.shown)
@@ -208,4 +268,21 @@ func (s *session) setMetadata(c *command) error {
 	}
 	s.special.forget()
 	return s.tagged(c, x)
+}
+
+// setServerMetadata stores a user's private entries of the server on the home backend. Shared entries are each
+// backend's own settings, and one of them shuts it down, so they are never set from here.
+func (s *session) setServerMetadata(c *command) error {
+	if s.admin && c.Accept(' ') { // the backend refuses them to others
+		items, err := c.List()
+		if err != nil {
+			return err
+		}
+		for i := 0; i < len(items); i += 2 {
+			if inScope(items[i], "/shared") {
+				return no("CANNOT", "Shared server entries belong to each backend: connect to the backend to set them")
+			}
+		}
+	}
+	return s.atHome(c)
 }

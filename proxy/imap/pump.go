@@ -71,8 +71,11 @@ func (c *conn) one(head []byte, x *exchange, selected bool) bool {
 		return c.continuation(x)
 	case kindBye:
 		// What follows is the end of the connection; the client is told our own way.
-		c.skip()
-		c.lost(errors.New("backend said BYE"), true)
+		line, err := c.in.ReadResponse(maxTagged)
+		if err == nil {
+			err = imapclient.ParseBye(line)
+		}
+		c.lost(err, true)
 		return false
 	case kindOwn:
 		relay = false

@@ -36,6 +36,7 @@ func bad(text string) *result       { return &result{"BAD", "", text} }
 // is there gets the same answer as one that is not.
 var (
 	errNoMailbox    = no("NONEXISTENT", "Mailbox does not exist")
+	errNoInbox      = no("NONEXISTENT", "You have no INBOX on any server")
 	errTryCreate    = no("TRYCREATE", "Mailbox does not exist")
 	errPermission   = no("NOPERM", "Permission denied")
 	errTooBig       = no("TOOBIG", "Message too large")
@@ -53,12 +54,25 @@ var (
 	errAlreadyKnown = bad("Already logged in")
 )
 
+// byeAlert returns the text for the user if a backend closed the connection with BYE [ALERT], as after cyr_deny.
+func byeAlert(err error) (text string, ok bool) {
+	var bye *imapclient.ByeError
+	if errors.As(err, &bye) && bye.Alert {
+		return bye.Text, true
+	}
+	return "", false
+}
+
 // answer turns what a command's function returned into a result.
 func answer(err error) *result {
 	var r *result
-	switch {
-	case errors.As(err, &r):
+	if errors.As(err, &r) {
 		return r
+	}
+	if text, ok := byeAlert(err); ok {
+		return no("ALERT", text)
+	}
+	switch {
 	case errors.Is(err, imapwire.ErrSyntax):
 		return bad(fmt.Sprintf("%v", err))
 	case errors.Is(err, imapclient.ErrMultipleCommands):

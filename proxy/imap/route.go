@@ -165,7 +165,7 @@ func (s *session) shown(e mbox.Entry) error {
 func (s *session) home() (mbox.Server, error) {
 	e, err := s.find(s.view.Inbox())
 	if errors.Is(err, errNoMailbox) {
-		return "", no("NONEXISTENT", "You have no INBOX on any server")
+		return "", errNoInbox
 	}
 	return e.Location.Server(), err
 }

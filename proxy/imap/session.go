@@ -79,6 +79,7 @@ type session struct {
 	traces      bool                           // a command may have left something on them (see leavesTraces)
 	heir        *heir                          // nil: none of them outlives the session
 	special     specialUse
+	plus        magicPlus
 	refer       referrals
 	bad         int // wrong commands in a row
 
@@ -502,6 +503,9 @@ func (s *session) busy(cmd string, at time.Time) {
 // authConn describes the client to package auth.
 func (s *session) authConn() auth.Conn {
 	c := auth.Conn{Protocol: "imap", Peer: s.peer, Local: s.local, SessionID: s.id, Shown: s.token}
+	if s.cfg.Namespace.MagicPlus && s.phase == fresh {
+		s.plus.ns, c.Login = &s.cfg.Namespace, &s.plus
+	}
 	if origin := s.reported.Load(); origin != nil {
 		c.Origin = *origin
 	}

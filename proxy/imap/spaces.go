@@ -58,7 +58,7 @@ func (s *session) checkNamespace(so *backendConn) error {
 	for _, line := range untagged {
 		theirs := imapclient.ParseNamespace([]byte(line))
 		for i := range min(len(theirs), len(ours)) {
-			if theirs[i] != "" && theirs[i] != ours[i] {
+			if theirs[i] != "" && ours[i] != "" && theirs[i] != ours[i] {
 				s.log().Error("backend and frontend disagree on the namespace", "backend", so.Server, "ours", s.namespaces(), "theirs", line)
 				return errNamespace
 			}
@@ -82,7 +82,15 @@ func (s *session) namespaces() string {
 		personal = entry(strings.TrimSuffix(prefix, sep))
 	}
 	other, shared := s.view.Prefixes()
-	return "* NAMESPACE " + personal + " " + entry(other) + " " + entry(shared)
+	other, shared = entry(other), entry(shared)
+	noOther, noShared := s.view.Hides()
+	if noOther {
+		other = "NIL"
+	}
+	if noShared {
+		shared = "NIL"
+	}
+	return "* NAMESPACE " + personal + " " + other + " " + shared
 }
 
 func (s *session) namespace(c *command) error {

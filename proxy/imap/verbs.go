@@ -54,7 +54,7 @@ func init() {
 // and MUPDATEPUSH, which are words between servers.
 func table() []verb {
 	return []verb{
-		{name: "CAPABILITY", phases: anyPhase, bare: true, run: (*session).capability, note: "Computed from what all backends have in common; asks nobody."},
+		{name: "CAPABILITY", phases: anyPhase, bare: true, run: (*session).capability, note: "What all backends have in common, also before login."},
 		{name: "NOOP", phases: anyPhase, route: routeRelay, bare: true, run: (*session).noop, note: "Without a selected mailbox, here."},
 		{name: "LOGOUT", phases: anyPhase, bare: true, run: (*session).logout},
 		{name: "ID", phases: anyPhase, run: (*session).ident, note: "Answered for ourselves; backends are told what the client said, and where it comes from."},
@@ -104,7 +104,7 @@ func table() []verb {
 		{name: "GETQUOTAROOT", phases: loggedIn, route: routeMailbox, mailbox: 1, idempotent: true, run: (*session).atMailbox},
 		{name: "GETQUOTA", phases: loggedIn, route: routeMailbox, mailbox: 1, idempotent: true, run: (*session).quota, note: "Refused where mailboxes below the root are on several backends."},
 		{name: "SETQUOTA", phases: loggedIn, route: routeMailbox, mailbox: 1, run: (*session).quota},
-		{name: "SETMETADATA", phases: loggedIn, route: routeMailbox, mailbox: 1, run: (*session).setMetadata, note: "Entries of the server (\"\") are not changed here."},
+		{name: "SETMETADATA", phases: loggedIn, route: routeMailbox, mailbox: 1, run: (*session).setMetadata, note: "Private entries of the server (\"\") are stored on the backend of the user's INBOX. Shared ones, such as motd, must be set on each backend."},
 		{name: "RECONSTRUCT", phases: loggedIn, route: routeMailbox, mailbox: 1, admin: true, run: (*session).atMailbox},
 		{name: "DUMP", phases: loggedIn, route: routeMailbox, mailbox: 1, admin: true, run: (*session).atMailbox},
 
@@ -124,7 +124,7 @@ func table() []verb {
 		{name: "RLSUB", phases: loggedIn, route: routeHome, idempotent: true, run: (*session).remoteSubscribed, note: "As LSUB, by a client that follows referrals."},
 		{name: "SUBSCRIBE", phases: loggedIn, route: routeHome, idempotent: true, run: (*session).subscribe},
 		{name: "UNSUBSCRIBE", phases: loggedIn, route: routeHome, idempotent: true, run: (*session).subscribe},
-		{name: "GETMETADATA", phases: loggedIn, route: routeMany, idempotent: true, run: (*session).getMetadata},
+		{name: "GETMETADATA", phases: loggedIn, route: routeMany, idempotent: true, run: (*session).getMetadata, note: "Entries of the server (\"\") come from the backend of the user's INBOX."},
 		{name: "ESEARCH", phases: loggedIn, route: routeMany, idempotent: true, run: (*session).esearch, note: "Each mailbox is searched on a connection of its own."},
 
 		{name: "GETUSERGROUP", phases: loggedIn, route: routeHome, admin: true, run: (*session).atHome},

@@ -173,6 +173,9 @@ func TestSameAsDirect(t *testing.T) {
 	setup.ok("SUBSCRIBE alike")
 	strip := func(lines []string) (list []string) {
 		for _, l := range lines {
+			if strings.Contains(l, "/cyrus-imapd/server\"") { // only a frontend has this entry
+				continue
+			}
 			if strings.HasPrefix(l, "* BYE") || strings.HasPrefix(l, "* OK [CLOSED]") {
 				l, _, _ = strings.Cut(l, "] ") // in words of our own
 			}

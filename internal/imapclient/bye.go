@@ -1,0 +1,34 @@
+package imapclient
+
+import (
+	"strings"
+
+	"murder/internal/imapwire"
+)
+
+// ByeError is an untagged BYE with which the server closed the connection.
+type ByeError struct {
+	Alert bool   // the text is meant for the user (RFC 9051 section 7.1)
+	Text  string // one line of limited length
+}
+
+func (e *ByeError) Error() string { return "backend said BYE: " + e.Text }
+
+const maxByeText = 1000
+
+// ParseBye reads an untagged BYE.
+func ParseBye(line []byte) *ByeError {
+	_, code, text := imapwire.ParseStatus(line)
+	text = strings.Map(func(r rune) rune {
+		if r < ' ' || r == 0x7f {
+			return ' '
+		}
+		return r
+	}, text[:min(len(text), maxByeText)])
+	if strings.HasSuffix(text, "}") || text == "" { // a client must not take it for a literal
+		text += "."
+	}
+	return &ByeError{Alert: imapwire.CodeName(code) == "ALERT", Text: text}
+}
+
+func isBye(line []byte) bool { return imapwire.HasPrefixFold(line, "* BYE ") }
