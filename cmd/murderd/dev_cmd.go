@@ -33,7 +33,7 @@ func newDev() *cobra.Command {
 	f.BoolVar(&o.Tour, "tour", false, "run the guided tour, then keep running")
 	f.BoolVar(&o.Once, "once", false, "exit after the tour, with 0 only if every step succeeded")
 	proxy := f.String("proxy", "murder:"+devPassword, "credentials for the backends, `NAME:PASSWORD`")
-	backends := f.StringArray("backend", nil, "real backend, `NAME=HOST[,imap=PORT][,lmtp=PORT][,pop3=PORT][,sieve=PORT][,nntp=PORT]`; repeatable")
+	backends := f.StringArray("backend", nil, "real backend, `NAME=HOST[,imap=PORT][,lmtp=PORT][,pop3=PORT][,sieve=PORT][,nntp=PORT]`, also [,http=PORT]; repeatable")
 	admins := f.StringArray("admin", []string{"cyrus:" + devPassword}, "administrator of MUPDATE and IMAP, `NAME:PASSWORD`; repeatable")
 	bound := f.StringArray("mupdate-backend", nil, "MUPDATE identity for some servers, `NAME:PASSWORD=SERVER[,SERVER]`; repeatable")
 	readers := f.StringArray("mupdate-reader", nil, "read-only MUPDATE identity, `NAME:PASSWORD`; repeatable")

@@ -32,6 +32,7 @@ var protocols = []struct {
 	{"pop3", (*daemon).openPOP3},
 	{"sieve", (*daemon).openSieve},
 	{"nntp", (*daemon).openNNTP},
+	{"http", (*daemon).openHTTP},
 	{"lmtp", (*daemon).openLMTP},
 	{"socketmap", (*daemon).openSocketmap},
 }

@@ -101,6 +101,9 @@ func (s *Set) dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, e
 		c.Close()
 		return nil, err
 	}
+	if svc == HTTP { // there is no greeting to wait for
+		c.judge(nil, true)
+	}
 	s.metrics.dials.WithLabelValues(string(name), svc.String(), "ok").Inc()
 	s.metrics.seconds.WithLabelValues(svc.String()).Observe(time.Since(began).Seconds())
 	return c, nil

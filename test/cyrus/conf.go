@@ -72,6 +72,10 @@ func (n *Node) imapdConf() string {
 		set("mupdate_workers_max", "300")
 		set("mupdate_workers_maxspare", "100")
 	}
+	if o.HTTP && n.kind == backend {
+		set("httpmodules", "caldav carddav jmap")
+		set("conversations", "yes") // JMAP needs it
+	}
 	if at := n.mupdate(); at != "" {
 		set("mupdate_server", "%s", at)
 		set("mupdate_config", "%s", map[bool]string{false: "standard", true: "unified"}[o.Unified])
@@ -126,6 +130,10 @@ func (n *Node) cyrusConf() string {
 		service("lmtp", "lmtpd ", LMTPPort, 0)
 		service("lmtptrusted", "lmtpd -a", TrustedLMTPPort, 0)
 		service("sieve", "timsieved ", SievePort, 0)
+	}
+	if n.rig.options.HTTP && n.kind == backend {
+		service("http", "httpd ", HTTPPort, 0)
+		service("https", "httpd -s", HTTPSPort, 0)
 	}
 	fmt.Fprintf(&b, "}\nEVENTS {\n  checkpoint cmd=\"ctl_cyrusdb -C %s -c\" period=60\n}\n", c)
 	return b.String()

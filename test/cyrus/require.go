@@ -55,6 +55,12 @@ func Missing(programs ...string) []string {
 	return missing
 }
 
+// HasHTTP reports whether Cyrus has httpd, which Debian packages as cyrus-caldav.
+func HasHTTP() bool {
+	_, err := os.Stat(filepath.Join(binDir, "httpd"))
+	return err == nil
+}
+
 // Require skips the test where the rig cannot run.
 func Require(t testing.TB, programs ...string) {
 	t.Helper()

@@ -18,6 +18,8 @@ const (
 	IMAPPort        = 143
 	POP3Port        = 110
 	NNTPPort        = 119
+	HTTPPort        = 80
+	HTTPSPort       = 443  // httpd -s; needs a certificate in Conf
 	LMTPPort        = 2003 // asks for a sign-on
 	TrustedLMTPPort = 2004 // lmtpd -a
 	SievePort       = 4190
@@ -52,6 +54,9 @@ type Options struct {
 
 	// LeastRights keeps Proxy out of the backends' admins: it may only act for users and deliver mail.
 	LeastRights bool
+
+	// HTTP starts httpd on the backends, with CalDAV, CardDAV and JMAP.
+	HTTP bool
 
 	NoPush bool                // no ctl_mboxlist -m at the start of a backend
 	Conf   map[string][]string // further imapd.conf lines, by node; "" for every node

@@ -65,14 +65,14 @@ func ParseBound(s string) (Bound, error) {
 
 // Backend is a mail server that runs already, or a demo one.
 type Backend struct {
-	Name, Host                    string
-	IMAP, LMTP, POP3, Sieve, NNTP int
+	Name, Host                          string
+	IMAP, LMTP, POP3, Sieve, NNTP, HTTP int
 }
 
-// ParseBackend reads NAME=HOST[,imap=PORT][,lmtp=PORT][,pop3=PORT][,sieve=PORT][,nntp=PORT].
+// ParseBackend reads NAME=HOST[,imap=PORT][,lmtp=PORT][,pop3=PORT][,sieve=PORT][,nntp=PORT][,http=PORT].
 func ParseBackend(s string) (Backend, error) {
 	bad := func(why string) (Backend, error) {
-		return Backend{}, fmt.Errorf("%q: %s; want NAME=HOST[,imap=PORT][,lmtp=PORT][,pop3=PORT][,sieve=PORT][,nntp=PORT]", s, why)
+		return Backend{}, fmt.Errorf("%q: %s; want NAME=HOST[,imap=PORT][,lmtp=PORT][,pop3=PORT][,sieve=PORT][,nntp=PORT][,http=PORT]", s, why)
 	}
 	name, rest, ok := strings.Cut(s, "=")
 	if !ok || name == "" {
@@ -83,7 +83,7 @@ func ParseBackend(s string) (Backend, error) {
 	if b.Host == "" {
 		return bad("no host")
 	}
-	ports := map[string]*int{"imap": &b.IMAP, "lmtp": &b.LMTP, "pop3": &b.POP3, "sieve": &b.Sieve, "nntp": &b.NNTP}
+	ports := map[string]*int{"imap": &b.IMAP, "lmtp": &b.LMTP, "pop3": &b.POP3, "sieve": &b.Sieve, "nntp": &b.NNTP, "http": &b.HTTP}
 	for _, part := range parts[1:] {
 		service, port, _ := strings.Cut(part, "=")
 		n, err := strconv.Atoi(port)

@@ -23,7 +23,7 @@ import (
 // Ports of every node; clusterPort is for nodes only.
 var ports = map[string]int{
 	"cluster": 7401, "gossip": 7402, "mupdate": 3905, "imap": 1143, "imaps": 1993, "lmtp": 2003, "pop3": 1110, "sieve": 4190,
-	"socketmap": 7404, "http": 7403,
+	"socketmap": 7404, "http": 7403, "dav": 8008,
 }
 
 // Where each kind of node begins among the addresses of the net.
@@ -50,7 +50,7 @@ func (n *node) listens(c *config.Config) {
 	for service, addrs := range map[string][]string{
 		"cluster": {c.Cluster.Listen}, "gossip": {c.Gossip.Listen}, "http": {c.Admin.Listen}, "mupdate": c.MUPDATE.Listen, "imap": c.IMAP.Listen,
 		"imaps": c.IMAP.ListenTLS, "lmtp": c.LMTP.Listen, "pop3": c.POP3.Listen, "sieve": c.Sieve.Listen,
-		"socketmap": c.Socketmap.Listen,
+		"socketmap": c.Socketmap.Listen, "dav": c.HTTP.Listen,
 	} {
 		if len(addrs) > 0 && addrs[0] != "" {
 			n.addr[service] = addrs[0]
@@ -143,7 +143,11 @@ func newPlan(o *Options) (*plan, error) {
 		p.add(fmt.Sprintf("c%d", i+1), config.Coordinator, firstCoordinator+i, "mupdate", "http")
 	}
 	for i := range o.Frontends {
-		p.add(fmt.Sprintf("f%d", i+1), config.Frontend, firstFrontend+i, "mupdate", "http", "imap", "imaps", "lmtp", "pop3", "sieve", "socketmap")
+		services := []string{"mupdate", "http", "imap", "imaps", "lmtp", "pop3", "sieve", "socketmap"}
+		if len(o.Backends) > 0 { // demo backends have no calendars
+			services = append(services, "dav")
+		}
+		p.add(fmt.Sprintf("f%d", i+1), config.Frontend, firstFrontend+i, services...)
 	}
 	p.servers = slices.Clone(o.Backends)
 	for i := range o.DemoBackends {
@@ -277,7 +281,7 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 	c.Backends.Default.Authname, c.Backends.Default.Password = o.Proxy.Name, o.Proxy.Password
 	c.Backends.Servers = map[string]config.Backend{}
 	for _, b := range p.servers {
-		c.Backends.Servers[b.Name] = config.Backend{Host: b.Host, IMAP: b.IMAP, LMTP: b.LMTP, POP3: b.POP3, Sieve: b.Sieve, NNTP: b.NNTP}
+		c.Backends.Servers[b.Name] = config.Backend{Host: b.Host, IMAP: b.IMAP, LMTP: b.LMTP, POP3: b.POP3, Sieve: b.Sieve, NNTP: b.NNTP, HTTP: b.HTTP}
 	}
 	if n.role == config.Coordinator && len(o.Admins) > 0 && len(o.Backends) > 0 { // demo backends have no admin commands
 		c.Move = config.Move{Authname: o.Admins[0].Name, Password: o.Admins[0].Password}
@@ -291,6 +295,9 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 		c.LMTP.Listen = []string{n.addr["lmtp"]}
 		c.Socketmap.Listen = []string{n.addr["socketmap"]}
 		c.Socketmap.ProxyTransport = "lmtp:inet:" + n.addr["lmtp"]
+		if dav, ok := n.addr["dav"]; ok {
+			c.HTTP.Listen = []string{dav}
+		}
 	}
 	return c, o.apply(n.id, c)
 }
