@@ -49,8 +49,8 @@
 //
 // Names travel to the backends as the client wrote them, so all must agree on the namespace; one that
 // does not is refused. In an APPEND of several messages only the first may be put together from parts
-// on other servers. SEARCH over several mailboxes cannot be saved. NOTIFY, URLAUTH, IMAP4rev2, ANNOTATEMORE,
-// OAUTHBEARER and XOAUTH2 are not offered. UTF-8 names are not normalised. UNAUTHENTICATE is
+// on other servers. SEARCH over several mailboxes cannot be saved. NOTIFY, URLAUTH, IMAP4rev2 and
+// ANNOTATEMORE are not offered. UTF-8 names are not normalised. UNAUTHENTICATE is
 // refused while the connection is compressed. A mailbox that moves while it is selected costs the
 // client a reconnection.
 package imap
