@@ -107,7 +107,8 @@ func (s *server) propose(ctx context.Context, f transport.Frame) {
 			s.Fail(f.ID, err)
 			return
 		}
-		s.Send(transport.FrameResults, f.ID, func(dst []byte) []byte { return appendResults(dst, index, results) })
+		// If the link is broken, the sender repeats the request under the same number.
+		_ = s.Send(transport.FrameResults, f.ID, func(dst []byte) []byte { return appendResults(dst, index, results) })
 	}
 	submit := func(err error) {
 		if err == nil {

@@ -220,7 +220,7 @@ func (r *Reader) Quiet() bool {
 	err := r.raw.Control(func(fd uintptr) { // whatever the deadline
 		var b [1]byte
 		_, _, err := syscall.Recvfrom(int(fd), b[:], syscall.MSG_PEEK|syscall.MSG_DONTWAIT)
-		silent = err == syscall.EAGAIN
+		silent = errors.Is(err, syscall.EAGAIN)
 	})
 	return err == nil && silent
 }
@@ -230,7 +230,7 @@ func (a *attempt) readSocket(fd uintptr) bool {
 	r, p := a.r, GetChunk()
 	n, err := socket.ReadNow(fd, p[:])
 	switch {
-	case err == syscall.EAGAIN:
+	case errors.Is(err, syscall.EAGAIN):
 		chunks.Put(p)
 		r.waiting()
 		return false
@@ -297,7 +297,7 @@ func (r *Reader) FinishLine(dst []byte, start, limit int) ([]byte, error) {
 			return dst[:end], nil
 		}
 		if err := r.Fill(); err != nil {
-			if err == io.EOF && len(dst) > start {
+			if errors.Is(err, io.EOF) && len(dst) > start {
 				err = io.ErrUnexpectedEOF
 			}
 			return dst, err
@@ -330,7 +330,7 @@ func (r *Reader) CopyN(n int64, put func([]byte) error) error {
 }
 
 func unexpected(err error) error {
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
 	return err

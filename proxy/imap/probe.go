@@ -69,6 +69,6 @@ func (srv *Server) visit(ctx context.Context, server mbox.Server) bool {
 			srv.place.learn(server, placement.Space(s))
 		}
 	}
-	so.Run("LOGOUT")
+	_, _ = so.Run("LOGOUT") // the login has already shown that the backend works
 	return true
 }
