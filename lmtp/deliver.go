@@ -397,7 +397,7 @@ func (s *Server) fatal(c *client, doing string, rep reply) *failure {
 // denies reports whether a backend says that a recipient is not there although the map says he is.
 func (rep reply) denies(rc *recipient) bool {
 	code := rep.enhanced()
-	return rep.code == 550 && (code == "" || code == "5.1.1") && !rc.route.Instead
+	return rep.code == 550 && (code == "" || code == "5.1.1") && rc.route.State != mbox.Absent
 }
 
 // judge settles a recipient by the backend's word, unless it says that he is not there: the map knows
