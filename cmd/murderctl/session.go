@@ -85,7 +85,7 @@ func newSessionKick(c *ctl) *cobra.Command {
 }
 
 func newBackend(c *ctl) *cobra.Command {
-	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendForget(c))
+	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendForget(c))
 }
 
 func newBackendList(c *ctl) *cobra.Command {

@@ -14,6 +14,7 @@ import (
 	"murder/cluster"
 	"murder/cluster/admin"
 	"murder/cluster/operator"
+	"murder/cluster/checkup"
 	"murder/cluster/plans"
 	"murder/cluster/sessions"
 	"murder/internal/config"
@@ -31,6 +32,7 @@ func (d *daemon) routes() []admin.Route {
 		admin.MigrationRoutes(cluster.Migrator(d.node)),
 		operator.ForgetRoutes(d.node.Operator),
 		sessions.Routes(&d.sessions),
+		checkup.Routes(&d.checkup),
 		plans.Routes(new(plans.Cache)),
 		d.ownRoutes(),
 	)

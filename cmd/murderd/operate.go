@@ -89,6 +89,7 @@ func (o *operations) clear() {
 // registerServices adds the services of this process to its node.
 func (d *daemon) registerServices(h *clusterservice.Host) {
 	d.sessions.Register(h, d.canonicalUser)
+	d.registerBackendServices(h)
 }
 
 // answers are what this process tells a coordinator.

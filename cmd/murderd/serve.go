@@ -24,7 +24,10 @@ import (
 	"murder/cluster"
 	"murder/cluster/backends"
 	"murder/cluster/backup"
+	"murder/cluster/checkup"
+	"murder/cluster/delegate"
 	"murder/cluster/sessions"
+	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/config"
 	"murder/internal/config/advice"
@@ -79,6 +82,10 @@ type daemon struct {
 	operations operations
 	backups    *backup.Scheduler
 	sessions   sessions.Service
+	checkup    checkup.Service
+	delegate   delegate.Service
+	autocreate func(context.Context, auth.Account) // of the running IMAP server
+	opened     atomic.Bool                         // node is set; services may be called earlier
 
 	services serviceList
 	scope    *obs.Scope // metrics of the services
@@ -224,6 +231,7 @@ func (d *daemon) openNode() error {
 		return fmt.Errorf("opening the node: %w", err)
 	}
 	d.node = node
+	d.opened.Store(true)
 	return nil
 }
 

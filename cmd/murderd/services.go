@@ -113,7 +113,7 @@ func (d *daemon) openIMAP(f frontend) (*service, error) {
 		Namespace: namespace(&d.cfg.Namespace), TLS: cert, Proxies: proxies,
 		Limits: imap.Limits{Connections: c.MaxConnections, PreAuth: c.LoginTimeout.Duration, Idle: c.IdleTimeout.Duration,
 			PerAddress: c.MaxPerAddress, PerUser: c.MaxPerUser, Append: c.MaxMessage},
-		Placement: d.placement(), Autocreate: c.Autocreate,
+		Placement: d.placement(), Autocreate: c.Autocreate, Delegate: &d.delegate,
 		Suppress: c.Suppress, HideOrigin: c.HideOrigin, WarmFor: c.WarmFor.Duration, ProbeInterval: c.ProbeInterval.Duration, SpecialUse: c.SpecialUse,
 		Referrals: imap.Referrals{At: refers(c.Referrals, c.ReferralsOn), Status: c.ReferralStatus},
 		Logger:    d.log, Metrics: d.scope,
@@ -121,6 +121,7 @@ func (d *daemon) openIMAP(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.autocreate = srv.Autocreate
 	return &service{
 		listeners: d.listeners("imap", cert, srv.Serve), stop: srv.Shutdown, sessions: imapSessions(srv),
 		reload: func(cfg *config.Config) { srv.KeepWarm(cfg.IMAP.WarmFor.Duration) },
@@ -195,7 +196,19 @@ func (d *daemon) openPOP3(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
-	srv, err := pop3.New(pop3.Config{Config: base, Subfolders: c.Subfolders})
+	cfg := pop3.Config{Config: base, Subfolders: c.Subfolders}
+	if d.cfg.IMAP.Autocreate {
+		if !d.cfg.Listens("imap") { // the IMAP server places new users, so it runs without listeners
+			placer, err := d.openIMAP(f)
+			if err != nil {
+				return nil, err
+			}
+			placer.name = "autocreate"
+			d.services.add(placer)
+		}
+		cfg.Autocreate = d.autocreate
+	}
+	srv, err := pop3.New(cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -266,7 +266,7 @@ type IMAP struct {
 	ProbeInterval  Duration             `toml:"probe_interval" doc:"Time between two looks at each backend's capabilities."`
 	Placement      string               `toml:"placement" doc:"Backend of a new user: least-mailboxes, round-robin, random, weighted, explicit (only where the administrator says), or by the room on the backends freespace-most, freespace-percent-most, freespace-percent-weighted, freespace-percent-weighted-delta. Cyrus: serverlist_select_mode."`
 	FullAt         int                  `toml:"placement_full_at" doc:"Percentage of use from which on a backend gets no new users, unless all have reached it; 0 for never. Cyrus: serverlist_select_soft_usage_limit."`
-	Autocreate     bool                 `toml:"autocreate" doc:"Give users without an INBOX one at their first login. Our identity must be an admin of the backends. Cyrus: autocreate_quota."`
+	Autocreate     bool                 `toml:"autocreate" doc:"Give users without an INBOX one at their first IMAP or POP3 login. The backend's autocreate_* options apply; without them it needs move.authname, or our identity in admins."`
 	PlaceOn        []string             `toml:"place_on" doc:"Servernames that take new users. Empty: all. Cyrus: serverlist."`
 	Place          map[string]PlaceRule `toml:"place" doc:"Where some new users or top-level folders go, instead of place_on. Of several tables that fit, the first by name counts."`
 }

@@ -84,9 +84,10 @@ type Config struct {
 	Proxies   []netip.Prefix
 	Limits    Limits
 	Placement placement.Config
-	// Autocreate gives users without an INBOX one when they log in. Our identity must be an
-	// administrator of the backends.
+	// Autocreate gives users without an INBOX one when they log in.
 	Autocreate bool
+	// Delegate is used on backends where our identity is not an administrator; nil for none.
+	Delegate Delegate
 	// Suppress lists capabilities that are never shown, exact tokens.
 	// Cyrus: suppress_capabilities.
 	Suppress []string

@@ -2,7 +2,6 @@ package imap
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -86,60 +85,31 @@ func (srv *Server) examineGhosts(ctx context.Context) {
 // the top of its shared tree too, what else it lacks of that tree.
 func (srv *Server) lacking(ctx context.Context, e mbox.Entry) (lacking []mbox.Entry, err error) {
 	view, server := srv.cfg.Directory.View(), e.Location.Server() // before the backend is asked
-	err = srv.asAdmin(ctx, server, func(ctx context.Context, admin *cyrusadmin.Client) error {
-		if lacking, err = having(ctx, admin, cyrusadmin.Absent, e); len(lacking) == 0 {
-			return err
-		}
-		root, ok := brake.Root(view, e)
-		if !ok || root.Location.Server() != server {
-			return nil
-		}
-		if gone, err := having(ctx, admin, cyrusadmin.Absent, root); len(gone) == 0 {
-			return err
-		}
-		var tree []mbox.Entry
-		mbox.Subtree(view, root.Name, func(below mbox.Entry) bool {
-			if below.State == mbox.Active && below.Location.Server() == server {
-				tree = append(tree, below)
-			}
-			return len(tree) < lookupBatch
-		})
-		more, err := having(ctx, admin, cyrusadmin.Absent, tree...)
-		lacking = append(lacking, more...)
-		return err
-	})
-	return lacking, err
-}
-
-// having returns the records for which a backend reports the wanted presence, up to the first error.
-func having(ctx context.Context, admin *cyrusadmin.Client, want cyrusadmin.Presence, records ...mbox.Entry) ([]mbox.Entry, error) {
-	var found []mbox.Entry
-	for _, e := range records {
-		presence, err := admin.Lookup(ctx, e.Name)
-		switch {
-		case presence == want:
-			found = append(found, e)
-		case want == cyrusadmin.Present && errors.Is(err, cyrusadmin.ErrNotAdmin): // others may be visible
-		case err != nil:
-			return found, err
-		}
+	if lacking, err = srv.having(ctx, server, cyrusadmin.Absent, e); len(lacking) == 0 {
+		return nil, err
 	}
-	return found, nil
+	root, ok := brake.Root(view, e)
+	if !ok || root.Location.Server() != server {
+		return lacking, nil
+	}
+	if gone, err := srv.having(ctx, server, cyrusadmin.Absent, root); len(gone) == 0 {
+		return lacking, err
+	}
+	var tree []mbox.Entry
+	mbox.Subtree(view, root.Name, func(below mbox.Entry) bool {
+		if below.State == mbox.Active && below.Location.Server() == server {
+			tree = append(tree, below)
+		}
+		return len(tree) < lookupBatch
+	})
+	more, err := srv.having(ctx, server, cyrusadmin.Absent, tree...)
+	return append(lacking, more...), err
 }
 
 // lacks reports whether a server denies the mailbox of a record.
 func (srv *Server) lacks(ctx context.Context, e mbox.Entry) (bool, error) {
 	presence, err := srv.presence(ctx, e)
 	return err == nil && presence == cyrusadmin.Absent, err
-}
-
-// presence asks the server of a record whether it has the mailbox.
-func (srv *Server) presence(ctx context.Context, e mbox.Entry) (presence cyrusadmin.Presence, err error) {
-	err = srv.asAdmin(ctx, e.Location.Server(), func(ctx context.Context, admin *cyrusadmin.Client) error {
-		presence, err = admin.Lookup(ctx, e.Name)
-		return err
-	})
-	return presence, err
 }
 
 // asAdmin connects to a server under our own identity and calls run. Once connected, only the timeout interrupts it.

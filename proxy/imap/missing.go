@@ -57,11 +57,7 @@ func (srv *Server) watchMissing(ctx context.Context) {
 // recheck releases the missing mailboxes that their backend has again. It stops at the first batch without one.
 func (srv *Server) recheck(ctx context.Context, server mbox.Server, missing []mbox.Entry) {
 	for batch := range slices.Chunk(missing, lookupBatch) {
-		var found []mbox.Entry
-		err := srv.asAdmin(ctx, server, func(ctx context.Context, admin *cyrusadmin.Client) (err error) {
-			found, err = having(ctx, admin, cyrusadmin.Present, batch...)
-			return err
-		})
+		found, err := srv.having(ctx, server, cyrusadmin.Present, batch...)
 		if len(found) == 0 {
 			srv.cfg.Logger.Debug("missing mailboxes are not back", "backend", server, "err", err)
 			return

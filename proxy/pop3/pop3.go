@@ -28,6 +28,8 @@ type Config struct {
 	login.Config
 	// Subfolders opens FOLDER instead of INBOX for USER name+FOLDER. Cyrus: popsubfolders.
 	Subfolders bool
+	// Autocreate gives a user without an INBOX one at login; nil for none.
+	Autocreate func(context.Context, auth.Account)
 }
 
 // Server is a POP3 frontend: Serve, Shutdown, Sessions and Kick are login.Server's.
@@ -39,7 +41,9 @@ func New(cfg Config) (*Server, error) {
 		Name:    "pop3",
 		Service: backend.POP3,
 		Full:    "-ERR [IN-USE] Too many connections\r\n",
-		Run:     func(c *login.Session) { (&session{Session: c, subfolders: cfg.Subfolders}).run() },
+		Run: func(c *login.Session) {
+			(&session{Session: c, subfolders: cfg.Subfolders, autocreate: cfg.Autocreate}).run()
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -54,6 +58,7 @@ const maxLine = 8192
 type session struct {
 	*login.Session
 	subfolders bool
+	autocreate func(context.Context, auth.Account)
 	user       string // as given in USER, "" without
 }
 
@@ -192,6 +197,9 @@ func (s *session) enter(account auth.Account, folder string) error {
 			return s.failed(login.ErrNoMailbox)
 		}
 		authz, name = authz+"+"+folder, internal
+	}
+	if s.autocreate != nil {
+		s.autocreate(s.Ctx, account)
 	}
 	var consent string
 	b, err := s.Connect(account, authz, name, func(ctx context.Context, b *login.Backend, authz string) (err error) {

@@ -24,6 +24,8 @@ var doors = map[string]int{
 	"cluster/backends":   9,
 	"cluster/backup":     17,
 	"cluster/bootstrap":  8,
+	"cluster/checkup":    9,
+	"cluster/delegate":   4,
 	"cluster/clone":      8,
 	"cluster/commit":     39,
 	"cluster/compare":    7,

@@ -1,0 +1,145 @@
+// Package delegate lets a frontend work without an administrator's rights on the backends. The leader runs the two
+// commands that need them, as move.authname: it looks up mailboxes, and creates the inbox of a new user.
+//
+// Neither gives a compromised frontend much: it has the list of mailboxes already, and an inbox is created only if the map
+// has none of that name.
+package delegate
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"murder/cluster/identity"
+	"murder/cluster/outcome"
+	"murder/cluster/service"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+const (
+	callLookup = "backend-lookup"
+	callCreate = "backend-create-inbox"
+
+	maxNames = 500 // in one call
+	timeout  = 30 * time.Second
+	// atOnce limits a frontend's outstanding calls, which share the link to the leader with its writes.
+	atOnce = 8
+)
+
+// request names mailboxes on one backend. The namespace is the frontend's, because a coordinator need not have one
+// configured. Names are bytes because JSON would alter invalid UTF-8.
+type request struct {
+	Server    mbox.Server    `json:"server"`
+	Namespace mbox.Namespace `json:"namespace"`
+	Names     [][]byte       `json:"names"`
+}
+
+// Service is both the frontend's client and the coordinator's handlers. Call Register before the node starts.
+type Service struct {
+	host   *service.Host
+	ns     mbox.Namespace
+	dialer func() cyrusadmin.Dialer
+	turns  chan struct{}
+}
+
+// Register adds the service to a node. dialer must refuse backends that only the map names: frontends can write there.
+func (s *Service) Register(h *service.Host, ns mbox.Namespace, dialer func() cyrusadmin.Dialer) {
+	s.host, s.ns, s.dialer, s.turns = h, ns, dialer, make(chan struct{}, atOnce)
+	h.Register(service.Service{Name: "delegate", Calls: []service.Call{
+		service.Handle(callLookup, service.AnyMember, s.lookup),
+		service.Handle(callCreate, service.AnyMember, s.create),
+	}})
+}
+
+// Lookup returns what a backend has under each name.
+func (s *Service) Lookup(ctx context.Context, server mbox.Server, names []mbox.Name) (all []cyrusadmin.Presence, err error) {
+	for batch := range slices.Chunk(names, maxNames) {
+		var found []cyrusadmin.Presence
+		if err := s.call(ctx, callLookup, server, batch, &found); err != nil {
+			return nil, err
+		}
+		if len(found) != len(batch) {
+			return nil, fmt.Errorf("the leader looked up %d of %d mailboxes", len(found), len(batch))
+		}
+		all = append(all, found...)
+	}
+	return all, nil
+}
+
+// CreateInbox creates a user's inbox on a backend.
+func (s *Service) CreateInbox(ctx context.Context, server mbox.Server, inbox mbox.Name) error {
+	return s.call(ctx, callCreate, server, []mbox.Name{inbox}, nil)
+}
+
+func (s *Service) call(ctx context.Context, call string, server mbox.Server, names []mbox.Name, found *[]cyrusadmin.Presence) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	select {
+	case s.turns <- struct{}{}:
+		defer func() { <-s.turns }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	req := request{Server: server, Namespace: s.ns}
+	for _, name := range names {
+		req.Names = append(req.Names, []byte(name))
+	}
+	if found == nil {
+		found = new([]cyrusadmin.Presence)
+	}
+	if err := s.host.CallLeader(ctx, call, req, found); err != nil {
+		return fmt.Errorf("through the leader: %w", err)
+	}
+	return nil
+}
+
+// asAdmin serves a frontend's request on a new connection.
+func (s *Service) asAdmin(ctx context.Context, peer identity.Member, req request, run func(context.Context, *cyrusadmin.Client) error) error {
+	if peer.Role != identity.Frontend && peer.Role != identity.Coordinator {
+		return outcome.Refuse("node %s is a %s and serves no users", peer.Node, peer.Role)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	dialer := s.dialer()
+	dialer.Namespace = req.Namespace
+	c, err := dialer.Dial(ctx, req.Server)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return run(ctx, c)
+}
+
+func (s *Service) lookup(ctx context.Context, peer identity.Member, req request) (found []cyrusadmin.Presence, err error) {
+	if len(req.Names) > maxNames {
+		return nil, outcome.Refuse("%d mailboxes in one lookup; the limit is %d", len(req.Names), maxNames)
+	}
+	err = s.asAdmin(ctx, peer, req, func(ctx context.Context, c *cyrusadmin.Client) error {
+		for _, name := range req.Names {
+			presence, err := c.Lookup(ctx, mbox.Name(name))
+			if err != nil {
+				return err
+			}
+			found = append(found, presence)
+		}
+		return nil
+	})
+	return found, err
+}
+
+func (s *Service) create(ctx context.Context, peer identity.Member, req request) (service.None, error) {
+	if len(req.Names) != 1 || !mbox.Name(req.Names[0]).IsInbox() {
+		return nil, outcome.Refuse("a frontend may only create one inbox")
+	}
+	inbox := mbox.Name(req.Names[0])
+	if _, exists := s.host.State().Get(inbox); exists { // also a missing one, whose mail an empty inbox would hide
+		return nil, outcome.Refuse("%s is already in the map", inbox)
+	}
+	err := s.asAdmin(ctx, peer, req, func(ctx context.Context, c *cyrusadmin.Client) error { return c.Create(ctx, inbox) })
+	if err == nil {
+		s.host.Log.Info("inbox created for a frontend", "mailbox", inbox, "backend", req.Server, "frontend", peer.Node)
+	}
+	return nil, err
+}

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"murder/cluster/admin"
+	"murder/cluster/checkup"
+	"murder/cmd/murderctl/output"
+	"murder/internal/backendcheck"
+)
+
+func newBackendCheck(c *ctl) *cobra.Command {
+	return &cobra.Command{
+		Use: "check [SERVER]", Short: "Test backends end to end, and print the line to change for each problem", Args: cobra.MaximumNArgs(1),
+		Long: "Every frontend logs in to IMAP, LMTP, ManageSieve and POP3 with its own settings. The command also\n" +
+			"checks TLS, servername, the namespace options, allowallsubscribe, allowusermoves and the backend's\n" +
+			"last MUPDATE login, and says what the frontends' password allows there. It runs on any node, and\n" +
+			"uses no real user's account or mailbox. Exits with 1 if there is a problem.",
+		Example: "  murderctl backend check\n" +
+			"  murderctl backend check be1.example.org -o json",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req := checkup.CheckRequest{Server: strings.Join(args, "")}
+			var report checkup.CheckReport
+			err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
+				report, err = admin.Call[checkup.CheckReport](ctx, client, "POST", "/v1/backend-checks", req)
+				return err
+			})
+			if err != nil {
+				return err
+			}
+			return c.showChecks(cmd, report)
+		},
+	}
+}
+
+func (c *ctl) showChecks(cmd *cobra.Command, report checkup.CheckReport) error {
+	t := output.Table{Head: []string{"SERVER", "STATUS", "CHECK", "NODES", "DETAIL", "FIX"}}
+	problems := 0
+	for _, b := range report.Backends {
+		problems += b.Problems
+		for _, r := range b.Results {
+			t.Row(b.Server, string(r.Status), r.Check, strings.Join(r.Nodes, ","), r.Detail, r.Advice())
+		}
+	}
+	if output.Format(c.format).ForPeople() {
+		for _, b := range report.Backends {
+			printChecks(cmd.OutOrStdout(), b)
+		}
+		t = output.Table{Foot: fmt.Sprintf("backends checked: %d, problems: %d", len(report.Backends), problems)}
+		t.Foot = joinLines(t.Foot, partial(report.Only, report.Missing))
+	}
+	if err := c.show(cmd, report, t); err != nil {
+		return err
+	}
+	if problems > 0 {
+		return exitCode(1)
+	}
+	return nil
+}
+
+// printChecks puts each line to change on a line of its own, ready to copy.
+func printChecks(w io.Writer, b checkup.CheckedBackend) {
+	fmt.Fprintln(w, b.Server)
+	for _, r := range b.Results {
+		detail := r.Detail
+		if r.Status == backendcheck.Problem && len(r.Nodes) > 0 {
+			detail += " (seen from " + strings.Join(r.Nodes, ", ") + ")"
+		}
+		fmt.Fprintf(w, "  %-8s %-18s %s\n", r.Status, r.Check, detail)
+		for i, fix := range r.Fixes {
+			where := fix.Where()
+			if i > 0 {
+				where = "or " + where
+			}
+			fmt.Fprintf(w, "           %s:\n", where)
+			for _, line := range fix.Lines {
+				fmt.Fprintf(w, "               %s\n", line)
+			}
+		}
+	}
+	fmt.Fprintln(w)
+}

@@ -1,0 +1,126 @@
+package backendcheck
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strings"
+
+	"murder/internal/backend"
+	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
+)
+
+// Privileges is what the frontends' password allows on a backend, in addition to opening every user's mail.
+type Privileges string
+
+// The levels, from the most powerful.
+const (
+	Admin        Privileges = "admin"          // the identity is in admins
+	ProxyToAdmin Privileges = "proxy-to-admin" // it may act as a user who is
+	ProxyOnly    Privileges = "proxy-only"     // it may act as none of the administrators that were tried
+)
+
+func (t Target) isAdmin(ctx context.Context, authz string) (bool, error) {
+	err := t.connect(ctx, authz, func(ctx context.Context, c *imapclient.Conn) error {
+		return cyrusadmin.New(c, t.Namespace).CheckAdmin(ctx)
+	})
+	if errors.Is(err, cyrusadmin.ErrNotAdmin) || authz != "" && errors.Is(err, imapclient.ErrNotAuthorized) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// Privileges finds out whether the frontends' identity is an administrator, or may act as one of admins. Those must be
+// administrators or existing users: for anyone else the login could trigger the backend's autocreate. The level is
+// empty if the test failed.
+func (t Target) Privileges(ctx context.Context, admins []string) (Privileges, Result) {
+	const check = "privileges"
+	name := t.Settings.Authname
+	is, err := t.isAdmin(ctx, "")
+	if is {
+		return Admin, result(check, Notice, "%s: %q is in admins, so a frontend's password gives an administrator's rights", Admin, name).
+			fix(ImapdConf, "optional; first set up move.authname, as docs/backends.md says", "admins: cyrus mover", "proxyservers: "+name, "lmtp_admins: "+name)
+	}
+	var open, deny []string
+	for _, admin := range admins {
+		if err != nil {
+			break
+		}
+		// Cyrus: global.c, mysasl_proxy_policy, lets a proxy act as any user who is not in the deny database.
+		if is, err = t.isAdmin(ctx, admin); is {
+			open, deny = append(open, admin), append(deny, "cyr_deny "+shellWord(admin))
+		}
+	}
+	switch {
+	case err != nil:
+		return "", result(check, Skipped, "needs a working proxy login")
+	case len(open) > 0:
+		return ProxyToAdmin, result(check, Notice, "%s: %q is not in admins, but may act as %s, which gives the same rights",
+			ProxyToAdmin, name, strings.Join(open, ", ")).
+			fix(Shell, "optional, on the backend; those administrators can then no longer work through frontends", deny...)
+	case len(admins) == 0:
+		return "", result(check, Skipped, "%q is not in admins, and no administrator is known to try", name)
+	}
+	return ProxyOnly, result(check, OK, "%s: %q is not in admins, and gets no administrator's rights as %s", ProxyOnly, name, strings.Join(admins, ", "))
+}
+
+// AdminLogin tests the identity of move.authname.
+func (t Target) AdminLogin(ctx context.Context) Result {
+	const check = "admin-login"
+	name := t.Settings.Authname
+	if a := t.login(ctx, backend.IMAP); a.err != nil {
+		r := t.diagnose(ctx, a, imapFacts{})
+		r.Check, r.Detail = check, "as move.authname: "+r.Detail
+		return r
+	}
+	switch is, err := t.isAdmin(ctx, ""); {
+	case err != nil:
+		return result(check, Problem, "as move.authname: %v", err)
+	case !is:
+		return result(check, Problem, "%q (move.authname) is not an administrator", name).fix(ImapdConf, keepOthers, "admins: "+name)
+	}
+	return result(check, OK, "%q (move.authname) is an administrator", name)
+}
+
+// Moves tests allowusermoves, which needs an administrator and an inbox. It creates an empty one with a random name,
+// without telling the MUPDATE server, and asks for a rename that cannot succeed.
+//
+// Cyrus: mboxlist_renamemailbox checks the option before the new name, and mboxname_policycheck forbids user.anyone.
+func (t Target) Moves(ctx context.Context) Result {
+	const check = "allowusermoves"
+	var renamed error
+	err := t.connect(ctx, "", func(ctx context.Context, c *imapclient.Conn) error {
+		if err := cyrusadmin.New(c, t.Namespace).CheckAdmin(ctx); err != nil {
+			return err
+		}
+		spaces, err := namespaces(ctx, c)
+		if err != nil {
+			return err
+		}
+		users := "user" + spaces.other.separator
+		inbox := users + "murder-check-" + strings.ToLower(rand.Text()[:12])
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout) // what is created must be deleted
+		defer cancel()
+		if _, err := c.RunContext(ctx, "LOCALCREATE "+inbox); err != nil {
+			return fmt.Errorf("creating a test mailbox: %w", err)
+		}
+		_, renamed = c.RunContext(ctx, "RENAME "+inbox+" "+users+probeUser)
+		if _, err := c.RunContext(ctx, "LOCALDELETE "+inbox); err != nil {
+			return fmt.Errorf("the empty test mailbox %s was not deleted: %w", inbox, err)
+		}
+		return nil
+	})
+	switch {
+	case errors.Is(err, cyrusadmin.ErrNotAdmin):
+		return result(check, Skipped, "needs an administrator's login: set move.authname on the coordinators")
+	case err != nil:
+		return result(check, Skipped, "%v", err)
+	case refusedWith(renamed, "not supported"):
+		return result(check, Problem, "users cannot be moved from this backend, or renamed").fix(ImapdConf, "", "allowusermoves: yes")
+	case refusedWith(renamed, "Invalid mailbox name"):
+		return result(check, OK, "users can be moved")
+	}
+	return result(check, Skipped, "unexpected response to RENAME: %v", renamed)
+}

@@ -1,0 +1,106 @@
+package imap
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"murder/internal/auth"
+	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
+	"murder/internal/locate"
+	"murder/internal/mbox"
+)
+
+// autocreate gives the session's user an INBOX if the map has none. A failure does not prevent the login.
+func (s *session) autocreate(home mbox.Server) {
+	if !s.cfg.Autocreate || s.admin {
+		return
+	}
+	if _, err := s.find(s.view.Inbox()); errors.Is(err, errNoMailbox) {
+		s.srv.createInbox(s.ctx, s.log(), s.user, home)
+		s.mapChanged()
+	}
+}
+
+// Autocreate does the same for a user who has logged in by another protocol. Placement lives here, so POP3 calls it.
+func (srv *Server) Autocreate(ctx context.Context, account auth.Account) {
+	user := mbox.UserID(account.Name)
+	if !srv.cfg.Autocreate || account.Admin || account.ByAdmin && account.Source == "" { // the last may be a typing error
+		return
+	}
+	if srv.locateInbox(ctx, user) == locate.NotFound {
+		srv.createInbox(ctx, srv.cfg.Logger.With("user", account.Name), user, mbox.Server(account.Home))
+	}
+}
+
+func (srv *Server) locateInbox(ctx context.Context, user mbox.UserID) locate.Status {
+	locator := locate.Locator{Directory: srv.cfg.Directory, Timeout: srv.cfg.Limits.Barrier}
+	return locator.Find(ctx, srv.cfg.Namespace.Inbox(user)).Status
+}
+
+// createInbox creates a user's INBOX at home, if the account names a usable one, or where the placement policy says.
+func (srv *Server) createInbox(ctx context.Context, log *slog.Logger, user mbox.UserID, home mbox.Server) {
+	inbox := srv.cfg.Namespace.Inbox(user)
+	if _, ok := srv.cfg.Namespace.View("", true, false).External(inbox); !ok {
+		return
+	}
+	for _, server := range srv.placesForInbox(log, inbox, home) {
+		reached, err := srv.createInboxAt(ctx, server, user)
+		if err != nil {
+			log.Warn("a new user gets no mailbox there", "mailbox", inbox, "backend", server, "err", err,
+				"hint", "set autocreate_quota on the backend, or move.authname on the coordinators")
+		} else {
+			log.Info("mailbox of a new user", "mailbox", inbox, "backend", server)
+		}
+		if reached {
+			return // whatever the outcome: there must not be two
+		}
+	}
+}
+
+func (srv *Server) placesForInbox(log *slog.Logger, inbox mbox.Name, home mbox.Server) []mbox.Server {
+	switch {
+	case home == "":
+	case !srv.knows(home):
+		log.Warn("the account names an unknown backend for the new mailbox; it is placed as others are", "backend", home)
+	case !srv.cfg.Placement.Accepts(home) || srv.braked(home):
+		log.Warn("the account names a backend that takes no new users; the mailbox is placed as others are", "backend", home)
+	default:
+		return []mbox.Server{home}
+	}
+	return srv.place.order(srv, inbox)
+}
+
+// createInboxAt first logs in as the user, so that the backend applies its autocreate_* options. Only if that creates
+// nothing does an administrator create a bare INBOX. reached reports whether the backend may have created one.
+//
+// Cyrus: imapd.c, autocreate_inbox, sets the quota and creates the folders only if the INBOX is missing at a login. 3.6 does so
+// after it has written the login's OK, hence the NOOP.
+func (srv *Server) createInboxAt(ctx context.Context, server mbox.Server, user mbox.UserID) (reached bool, err error) {
+	c, err := srv.connect(ctx, server, string(user), "")
+	switch {
+	case errors.Is(err, errAuthz), errors.Is(err, errMany): // the user will be told; the INBOX is needed for delivery
+	case err != nil:
+		return false, err
+	default:
+		wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), srv.cfg.Limits.BackendReply)
+		defer cancel()
+		_, err = c.RunContext(wait, "NOOP")
+		c.Logout()
+		if err != nil && !errors.As(err, new(*imapclient.StatusError)) {
+			return true, err
+		}
+		if status := srv.locateInbox(ctx, user); status == locate.Found || status == locate.Creating {
+			return true, nil
+		}
+	}
+	inbox := srv.cfg.Namespace.Inbox(user)
+	return true, srv.asAdmin(ctx, server, func(ctx context.Context, admin *cyrusadmin.Client) error {
+		err := admin.Create(ctx, inbox)
+		if err != nil && srv.cfg.Delegate != nil && errors.Is(admin.CheckAdmin(ctx), cyrusadmin.ErrNotAdmin) {
+			return srv.cfg.Delegate.CreateInbox(ctx, server, inbox)
+		}
+		return err
+	})
+}
