@@ -63,6 +63,12 @@ func TestSite(t *testing.T) {
 		}
 		backend.run(setUp)
 	})
+	step("the coordinators trust the backend", func() {
+		trust := g.take("install.md", "The backends")
+		for _, m := range c {
+			m.run(trust)
+		}
+	})
 	step("a frontend", func() {
 		join := token.FindString(c[0].run(g.take("install.md", "A frontend")))
 		frontend.run(g.take("install.md", "A frontend"))
@@ -73,6 +79,7 @@ func TestSite(t *testing.T) {
 	})
 	var read string
 	step("the first mail", func() {
+		frontend.until("problems: 0", "murderctl backend check")
 		frontend.run(g.take("install.md", "The first mailbox"), password)
 		frontend.run(g.take("install.md", "Delivery"))
 		frontend.run(g.take("install.md", "Delivery"))
