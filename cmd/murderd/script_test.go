@@ -28,7 +28,7 @@ func TestScripts(t *testing.T) {
 // The files that README shows can be used as they are, once the files they name exist.
 func TestExamples(t *testing.T) {
 	etc := t.TempDir()
-	for _, name := range []string{"secrets/backend1", "secrets/backend2", "secrets/reader", "secrets/murder", "tls/cert.pem", "tls/key.pem", "tls/ca.pem", "tls/backends.pem", "users"} {
+	for _, name := range []string{"secrets/backend1", "secrets/backend2", "secrets/reader", "secrets/murder", "secrets/mover", "tls/cert.pem", "tls/key.pem", "tls/ca.pem", "tls/backends.pem", "users"} {
 		path := filepath.Join(etc, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)
