@@ -13,8 +13,8 @@ import (
 
 	"murder/cluster"
 	"murder/cluster/admin"
-	"murder/cluster/operator"
 	"murder/cluster/checkup"
+	"murder/cluster/operator"
 	"murder/cluster/plans"
 	"murder/cluster/sessions"
 	"murder/internal/config"
