@@ -24,13 +24,16 @@ func TestRunbooks(t *testing.T) {
 	if len(alerts) < 20 || len(runbooks) != len(alerts) {
 		t.Fatalf("%d alerts have %d runbooks", len(alerts), len(runbooks))
 	}
+	if n := strings.Count(rules, "  description: "); n != len(alerts) {
+		t.Errorf("%d alerts have %d descriptions", len(alerts), n)
+	}
 	for i, alert := range alerts {
 		if !strings.Contains(cases, "- name: "+alert[1]+"\n") {
 			t.Errorf("%s has no case in murder.test.yml", alert[1])
 		}
 		line := strings.TrimSpace(runbooks[i][1])
 		shown := regexp.MustCompile(`\{\{.*?\}\}`).ReplaceAllLiteralString(line, "")
-		if !strings.Contains(page, "| "+alert[1]+" |") || !strings.Contains(page, "`"+strings.ReplaceAll(strings.TrimSpace(shown), "|", `\|`)) {
+		if !strings.Contains(page, "## "+alert[1]+"\n") || !strings.Contains(page, "\n    "+strings.TrimSpace(shown)) {
 			t.Errorf("docs/alerts.md lacks %s with %q: make docs", alert[1], shown)
 		}
 		words := strings.Fields(shown)

@@ -1,5 +1,6 @@
-# Alerts: a page is worth waking somebody for, a ticket can wait till morning. A runbook begins with the command to type.
-# The scrape job is called "murder" and has every node: docs/operations.md. promtool tests them with murder.test.yml.
+# Severity "page" needs action now; "ticket" can wait for working hours. runbook is the first command to run, and
+# description says how to continue. "make docs" generates docs/alerts.md from this file.
+# The rules expect a scrape job "murder" with every node: docs/operations.md#monitoring. murder.test.yml tests them.
 groups:
   - name: murder-cluster
     rules:
@@ -8,50 +9,57 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "no node answers Prometheus: nobody may be getting mail"
-          runbook: "murderctl cluster status  # on any node; if the majority is lost: docs/recovery.md"
+          summary: "Prometheus reaches no node, so mail may be down"
+          runbook: "murderctl cluster status"
+          description: "If the command works, check admin.listen and the firewall between Prometheus and the nodes. Otherwise start the nodes. If most coordinators are permanently lost, see docs/recovery.md."
       - alert: MurderNodeDown
         expr: up{job="murder"} == 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
-          runbook: "murderctl cluster health  # then, on that machine: systemctl status murderd"
+          summary: "{{ $labels.instance }} is unreachable"
+          runbook: "murderctl cluster health"
+          description: "On that host, run systemctl status murderd and read the log. systemd does not restart it after exit code 76 or 78; see docs/exit-codes.md. If the host is lost, remove the node with murderctl member remove and join a new one."
       - alert: MurderNodeRestarts
         expr: changes(process_start_time_seconds{job="murder"}[1h]) > 3
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} starts again and again"
-          runbook: "journalctl -u murderd -g 'WARN|ERROR'  # there: it says why it ended"
+          summary: "{{ $labels.instance }} restarted more than three times in an hour"
+          runbook: "journalctl -u murderd -g 'WARN|ERROR'"
+          description: "Run the command on that host. The last lines before each start give the cause. If there are none, check the kernel log for out-of-memory kills."
       - alert: MurderNoLeader
         expr: murder_has_leader == 0
         for: 15s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} knows no leader: no mailbox can be made, moved or shared"
+          summary: "{{ $labels.instance }} has no leader, so mailboxes cannot be created, moved or shared through it"
           runbook: "murderctl cluster status"
+          description: "If only this node reports it, check its connection to port 7401 of the coordinators. If all do, start enough coordinators for a majority. Known mailboxes keep working. If the majority is permanently lost, see docs/recovery.md."
       - alert: MurderNodeSilent
         expr: count(murder_peer_silence_seconds > 10) by (peer) > 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "the leader has not heard of {{ $labels.peer }}; if it votes, one more loss may stop all changes"
+          summary: "the leader cannot reach {{ $labels.peer }}"
           runbook: "murderctl cluster health"
+          description: "Start that node, or check that its port 7401 is reachable. If it is a voter, one more failure may stop all changes. If it will not return, remove it with murderctl member remove."
       - alert: MurderNoSpareVoter
         expr: murder_spare_voters < 1 and murder_voters > 1
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "one more voter lost, and nothing can be changed any more"
+          summary: "one more failed voter will stop all changes"
           runbook: "murderctl cluster health"
+          description: "Restore or replace the missing coordinator. Do not restart any other coordinator until it votes again."
       - alert: MurderLag
         expr: murder_lag_entries > 1000 or murder_leader_silence_seconds > 10
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} has an old copy of the map"
-          runbook: "murderctl node status  # on it"
+          summary: "the map of {{ $labels.instance }} is out of date"
+          runbook: "murderctl node status"
+          description: "Run the command on that node. Check its CPU load, its disk and its connection to the leader. It catches up automatically once the cause is gone."
       - alert: MurderMapStalled
         expr: murder_map_stalled_seconds > 0
         for: 1m
@@ -59,6 +67,7 @@ groups:
         annotations:
           summary: "the map of {{ $labels.instance }} is behind the leader's and does not advance"
           runbook: "murderctl doctor"
+          description: "The node defers mail for new mailboxes. Check that the leader can connect to its cluster port, then its log and free disk space. If it is receiving a large snapshot, wait."
       # The leader's view also covers nodes that are not scraped or that run an older release.
       - alert: MurderPeerStalled
         expr: murder_peer_stalled_seconds > 0
@@ -67,32 +76,37 @@ groups:
         annotations:
           summary: "the leader reports that the map of {{ $labels.peer }} does not advance"
           runbook: "murderctl doctor"
+          description: "Proceed as for MurderMapStalled. This alert also covers nodes that are not scraped or run an older release."
       - alert: MurderStoreSlow
         expr: murder_store_call_age_seconds > 1
         labels: {severity: page}
         annotations:
-          summary: "the disk of {{ $labels.instance }} does not answer; after ten seconds its coordinator stops"
-          runbook: "murderctl check disk  # on it"
+          summary: "the disk of {{ $labels.instance }} does not respond"
+          runbook: "murderctl check disk"
+          description: "The coordinator exits after 10 seconds, so that another can lead. Run the command on that host, and check the kernel log and other I/O load."
       - alert: MurderCopyDiffers
         expr: murder_copy_diverged == 1
         labels: {severity: page}
         annotations:
-          summary: "the copy of {{ $labels.instance }} differs from that of a majority of the voters"
-          runbook: "murderctl cluster status  # says what to do"
+          summary: "the map of {{ $labels.instance }} differs from that of most voters"
+          runbook: "murderctl cluster status"
+          description: "A frontend or agent fetches a new map automatically. For a coordinator, stop it, remove it with murderctl member remove, check its memory and disk, empty its data directory and join it again."
       # Each change counts twice: lost, found. Restarts, as of an upgrade, change the lead too.
       - alert: MurderLeaderChanges
         expr: increase(murder_leader_changes_total[10m]) > 6 unless on () (time() - max(process_start_time_seconds{job="murder"}) < 900)
         labels: {severity: ticket}
         annotations:
-          summary: "the lead changed often in ten minutes, and no node was restarted"
+          summary: "the leader changed often in ten minutes, although no node was restarted"
           runbook: "murderctl cluster status"
+          description: "Check the coordinators for packet loss, CPU overload and slow disks (murderctl check disk). Across sites, set cluster.timing to wan."
       - alert: MurderVersionBlocked
         expr: murder_cluster_version_blocked_by == 1
         for: 1d
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.peer }} keeps the cluster from the new version"
-          runbook: "murderctl cluster upgrade  # or, if the node is gone for good: murderctl member remove"
+          summary: "{{ $labels.peer }} runs an old release and blocks the new cluster version"
+          runbook: "murderctl cluster upgrade"
+          description: "Install the new package on that node and restart it. If it no longer exists, remove it with murderctl member remove."
   - name: murder-map
     rules:
       - alert: MurderMUPDATEAlarm
@@ -100,58 +114,67 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} blocked a backend or Cyrus frontend from dropping mailboxes"
-          runbook: "murderctl doctor  # no ctl_mboxlist -m anywhere until it is clear"
+          runbook: "murderctl doctor"
+          description: "Do not run ctl_mboxlist -m anywhere until you know the cause, which the node's log names. Check for a changed servername or an unmounted volume. If the map really shrank by half, run murderctl mupdate allow-shrink on that node."
       - alert: MurderMailboxesMissing
         expr: max by (backend) (murder_mailboxes_missing) > 0
         for: 2m
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.backend }} lacks mailboxes that the map has there, and their mail is deferred"
-          runbook: "murderctl doctor  # check the backend's volumes; if the mailboxes are gone: murderctl backend forget"
+          runbook: "murderctl doctor"
+          description: "Mount or restore the backend's data before the MTA's queue expires. If the mailboxes are permanently gone, run murderctl backend forget; their mail then bounces. See docs/operations.md#missing-mailboxes."
       - alert: MurderMoveStuck
         expr: murder_reservation_oldest_seconds{kind="move"} > 900
         labels: {severity: ticket}
         annotations:
-          summary: "a mailbox has been on the move for long, and mail for it waits"
+          summary: "a mailbox has been moving for over 15 minutes, and its mail is deferred"
           runbook: "murderctl doctor"
+          description: "A large move can take this long, so check whether it is still running. If not, find the backend that has the mail and run murderctl mailbox resolve NAME --holder SERVER."
       - alert: MurderOldMasterLost
         expr: murder_migration_late_seconds > 15 and on (instance) murder_migration_phase{phase="follow"} == 1
         labels: {severity: page}
         annotations:
-          summary: "the old MUPDATE master decides and does not answer: no mailbox can be made, moved or shared"
-          runbook: "murderctl doctor  # start the old master; if it is dead for good, take over from it"
+          summary: "the old MUPDATE master is authoritative and unreachable, so mailboxes cannot be created, moved or shared"
+          runbook: "murderctl doctor"
+          description: "Start the old master. If it is permanently lost, run murderctl migrate takeover --old-is-gone. See docs/migration.md#failures."
       - alert: MurderOldMasterBehind
         expr: murder_migration_owed_seconds > 5 unless on (instance) murder_migration_frontend_follows
         labels: {severity: page}
         annotations:
-          summary: "Cyrus frontends that still follow the old MUPDATE master refuse mail to new users"
-          runbook: "murderctl doctor  # start the old master, or let the frontends follow this cluster"
+          summary: "the old MUPDATE master is behind, so Cyrus frontends that follow it bounce mail for new users"
+          runbook: "murderctl doctor"
+          description: "Start the old master, or point the Cyrus frontends at this cluster. See docs/migration.md#5-frontends."
       - alert: MurderFrontendBehind
         expr: murder_migration_frontend_follows == 0 and on (instance) (murder_migration_late_seconds > 5 or murder_migration_owed_seconds > 5) and on (instance) murder_migration_phase{phase="lead"} == 1
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.frontend }} follows the old MUPDATE master, which is behind, and refuses mail to new users"
-          runbook: "murderctl doctor  # start the old master, or let the frontend follow this cluster"
+          summary: "{{ $labels.frontend }} follows the old MUPDATE master, which is behind, and bounces mail for new users"
+          runbook: "murderctl doctor"
+          description: "Take that frontend out of service. Start the old master, or point the frontend at this cluster. See docs/migration.md#5-frontends."
       - alert: MurderSnapshotOld
         expr: murder_snapshot_age_seconds > 86400 and delta(murder_applied_index[1d]) > 20000
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} wrote no snapshot for a day although much was changed: its log grows"
-          runbook: "journalctl -u murderd -g snapshot  # on it"
+          summary: "{{ $labels.instance }} has written no snapshot for a day, so its Raft log keeps growing"
+          runbook: "journalctl -u murderd -g snapshot"
+          description: "Run the command on that host. Check its free disk space and cluster.snapshot_threshold."
       - alert: MurderRestoreSlow
         expr: murder_restore_last_seconds > 0.5 * murder_trailing_log_seconds
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} reads a snapshot nearly as slowly as the log leaves it behind, and may never catch up"
-          runbook: "murderctl node status  # raise cluster.trailing_logs on the coordinators"
+          summary: "{{ $labels.instance }} loads snapshots so slowly that it may never catch up"
+          runbook: "murderctl node status"
+          description: "Raise cluster.trailing_logs on the coordinators and reload them. Check the node's CPU, memory and network."
       - alert: MurderBackupOld
         expr: murder_backup_age_seconds > 2 * 86400
         labels: {severity: ticket}
         annotations:
-          summary: "the newest scheduled backup on {{ $labels.instance }} is old"
+          summary: "the newest scheduled backup on {{ $labels.instance }} is more than two days old"
           runbook: "murderctl doctor"
+          description: "Look for 'backup failed' in that node's log. backup.dir must exist, have free space, and be writable in the systemd unit. See docs/recovery.md#backups."
   - name: murder-mail
     rules:
       - alert: MurderBackendDown
@@ -159,48 +182,55 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "a frontend does not reach {{ $labels.backend }}: its users have no mailbox, and their mail waits"
-          runbook: "murderctl backend status {{ $labels.backend }}  # nothing is lost meanwhile"
+          summary: "a frontend cannot use {{ $labels.backend }}, so its mailboxes are unavailable and their mail is deferred"
+          runbook: "murderctl backend status {{ $labels.backend }}"
+          description: "The command shows each frontend's last error. Start Cyrus, or correct the network, certificate or login that it names. Frontends reconnect automatically, and the MTA retries."
       - alert: MurderBackendRefusesUs
         expr: sum by (backend) (increase(murder_backend_login_failures_total[5m])) > 0
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.backend }} refuses the frontends' identity"
-          runbook: "murderctl backend status {{ $labels.backend }}  # the password, and proxyservers in its imapd.conf"
+          summary: "{{ $labels.backend }} rejects the frontends' login"
+          runbook: "murderctl backend status {{ $labels.backend }}"
+          description: "Check that the password for backends.default.authname matches the backend's, and that the name is in proxyservers in its imapd.conf."
       - alert: MurderMailWaits
         expr: sum(increase(murder_lmtp_recipients_total{result="deferred"}[5m])) > 5 and sum(rate(murder_lmtp_recipients_total{result="deferred"}[5m])) > 0.1 * sum(rate(murder_lmtp_recipients_total[5m]))
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "more than a tenth of the mail is told to come again"
-          runbook: "murderctl doctor  # then the replies in the MTA's log"
+          summary: "more than 10 % of incoming mail is deferred"
+          runbook: "murderctl doctor"
+          description: "If the command finds nothing, look up the replies from the MTA's log in docs/troubleshooting.md#mail-is-deferred-or-bounces."
       - alert: MurderNoMail
         expr: sum by (instance) (increase(murder_lmtp_recipients_total{result="deferred"}[5m])) > 3 unless sum by (instance) (increase(murder_lmtp_recipients_total{stage="data",result="ok"}[5m])) > 0
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} delivers nothing of what it is given"
-          runbook: "murderctl doctor  # on it"
+          summary: "{{ $labels.instance }} defers all mail"
+          runbook: "murderctl doctor"
+          description: "Run the command on that frontend. Check its spool directory and its connections to the backends' LMTP port."
       # The first event makes the series, and increase() sees only the second.
       - alert: MurderMailAlert
         expr: sum by (instance, kind) (increase(murder_lmtp_alerts_total[15m])) > 0 or (murder_lmtp_alerts_total > 0 unless murder_lmtp_alerts_total offset 15m)
         labels: {severity: ticket}
         annotations:
-          summary: "delivery on {{ $labels.instance }} met something that is wrong: {{ $labels.kind }}"
-          runbook: "journalctl -u murderd -g 'WARN|ERROR'  # on it: names the mailbox"
+          summary: "delivery on {{ $labels.instance }} found a problem: {{ $labels.kind }}"
+          runbook: "journalctl -u murderd -g 'WARN|ERROR'"
+          description: "The log on that host names the mailbox. For loop, correct the backend's address, which leads to the frontend. For not_at_backend, check the backend's data and run murderctl doctor. For identity, check the frontends' LMTP login on the backend. Report a panic as a bug."
       - alert: MurderLoginsFail
         expr: sum(rate(murder_logins_total{result="unavailable"}[5m])) > 0.1 * sum(rate(murder_logins_total[5m]))
         for: 5m
         labels: {severity: page}
         annotations:
-          summary: "more than a tenth of the logins fail because nobody can judge the password"
-          runbook: "murderctl backend list  # with saslauthd also testsaslauthd -u USER -p PASSWORD"
+          summary: "more than 10 % of logins fail because passwords cannot be checked"
+          runbook: "murderctl backend list"
+          description: "Run murderctl user test NAME --password on a frontend to see which source is unavailable. For saslauthd, also try testsaslauthd. With users.passthrough, check the backends."
       - alert: MurderPanic
         expr: increase(murder_imap_panics_total[1h]) > 0 or increase(murder_pop3_panics_total[1h]) > 0 or increase(murder_sieve_panics_total[1h]) > 0
         labels: {severity: ticket}
         annotations:
-          summary: "a session on {{ $labels.instance }} ended by a fault of this program"
-          runbook: "journalctl -u murderd -g ERROR  # on it: keep it and report it"
+          summary: "a session on {{ $labels.instance }} ended with an internal error"
+          runbook: "journalctl -u murderd -g ERROR"
+          description: "Other sessions are not affected. Save the stack trace from that host's log, and report it as a bug."
   - name: murder-machine
     rules:
       - alert: MurderDiskFills
@@ -208,18 +238,21 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.instance }} has little room left; a coordinator stops when there is none"
-          runbook: "df -h /var/lib/murder  # on it"
+          summary: "{{ $labels.instance }} has less than 2 GB of free disk space"
+          runbook: "df -h /var/lib/murder"
+          description: "Free space on that host, because a coordinator stops when its disk is full. See docs/recovery.md#a-disk-is-full."
       - alert: MurderCertificateEnds
         expr: murder_certificate_expiry_seconds - time() < 14 * 86400
         labels: {severity: ticket}
         annotations:
-          summary: "the certificate of {{ $labels.instance }} towards the other nodes was not renewed"
-          runbook: "murderctl node status  # on it"
+          summary: "the node certificate of {{ $labels.instance }} expires within 14 days"
+          runbook: "murderctl node status"
+          description: "Renewal is automatic, but needs the leader. Run the command on that node, check its clock, and look for 'renewing the certificate failed' in its log."
       - alert: MurderAuthorityEnds
         expr: murder_authority_expiry_seconds - time() < 365 * 86400
         for: 1h
         labels: {severity: ticket}
         annotations:
-          summary: "the cluster's certificate authority ends within a year; {{ $labels.instance }} has a certificate of it"
-          runbook: "murderctl cluster rotate-keys  # on a coordinator"
+          summary: "the cluster CA expires within a year, as reported by {{ $labels.instance }}"
+          runbook: "murderctl cluster rotate-keys"
+          description: "Run the command on a coordinator while all nodes are up, then again with --yes. It causes no downtime. See docs/certificates.md#new-keys-for-the-cluster."
