@@ -48,7 +48,7 @@ func (d *daemon) openSecrets() error {
 			return err
 		}
 		d.cert, err = tlsconf.Load(tlsconf.Config{
-			CertFile: c.TLS.CertFile, KeyFile: c.TLS.KeyFile, ClientCAFile: c.TLS.ClientCAFile,
+			CertFile: c.TLS.CertFile, KeyFile: c.TLS.KeyFile, ClientCAFile: c.TLS.ClientCAFile, RequireClientCert: c.TLS.RequireClientCert,
 			MinVersion: least, Logger: d.log,
 		})
 		if err != nil {

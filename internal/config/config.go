@@ -101,8 +101,10 @@ type Log struct {
 type TLS struct {
 	CertFile     string `toml:"cert_file" doc:"Certificate and what signed it, PEM. Read again when it changes."`
 	KeyFile      string `toml:"key_file" doc:"Its private key, PEM."`
-	ClientCAFile string `toml:"client_ca_file" doc:"Authorities whose client certificates log in by EXTERNAL."`
+	ClientCAFile string `toml:"client_ca_file" doc:"CAs whose client certificates log in by EXTERNAL. If cert_file holds only the server's certificate, its intermediate CAs are taken from here."`
 	MinVersion   string `toml:"min_version" doc:"1.2 or 1.3."`
+
+	RequireClientCert bool `toml:"require_client_cert" doc:"Refuse TLS clients without a certificate from client_ca_file, in every protocol including LMTP and MUPDATE. Connections without TLS are not affected. Cyrus: tls_client_certs: require."`
 }
 
 // Users is authentication on the frontends.

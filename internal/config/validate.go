@@ -227,6 +227,9 @@ func (c *Config) validateTLS(k *checker) {
 	k.readable("tls.cert_file", c.TLS.CertFile)
 	k.readable("tls.key_file", c.TLS.KeyFile)
 	k.readable("tls.client_ca_file", c.TLS.ClientCAFile)
+	if c.TLS.RequireClientCert && c.TLS.ClientCAFile == "" {
+		k.add("tls.client_ca_file", "name the CAs that issue client certificates", "is not set, but tls.require_client_cert is")
+	}
 }
 
 func (c *Config) validateUsers(k *checker) {

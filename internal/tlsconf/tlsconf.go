@@ -24,11 +24,12 @@ const recheck = 10 * time.Second
 // Config names the files.
 type Config struct {
 	CertFile, KeyFile string // PEM; the certificate first, then what signed it
-	// ClientCAFile holds the authorities (PEM) whose client certificates are accepted; a client may
-	// still come without. "" asks for none.
-	ClientCAFile string
-	MinVersion   uint16       // 0 means TLS 1.2
-	Logger       *slog.Logger // nil discards
+	// ClientCAFile holds the CAs (PEM) whose client certificates are accepted; "" asks for none. Intermediate
+	// CAs that CertFile lacks are taken from it too.
+	ClientCAFile      string
+	RequireClientCert bool         // refuse clients without a certificate; needs ClientCAFile
+	MinVersion        uint16       // 0 means TLS 1.2
+	Logger            *slog.Logger // nil discards
 }
 
 // Server is a certificate that follows its files. They are looked at during handshakes, at most
@@ -85,6 +86,9 @@ func (s *Server) read() error {
 	}
 	if s.cfg.ClientCAFile != "" {
 		if l.clients, err = LoadCAs(s.cfg.ClientCAFile); err != nil {
+			return err
+		}
+		if err := completeChain(&l.cert, s.cfg.ClientCAFile); err != nil {
 			return err
 		}
 	}
@@ -151,6 +155,9 @@ func (s *Server) TLS(protocols ...string) *tls.Config {
 			}
 			if l.clients != nil {
 				cfg.ClientCAs, cfg.ClientAuth = l.clients, tls.VerifyClientCertIfGiven
+				if s.cfg.RequireClientCert {
+					cfg.ClientAuth = tls.RequireAndVerifyClientCert
+				}
 			}
 			last.Store(&made{l, cfg})
 			return cfg, nil
