@@ -6,4 +6,4 @@ import (
 	"murder/test/kit/helptext"
 )
 
-func TestHelp(t *testing.T) { helptext.Check(t, newRoot, "murderd config import") }
+func TestHelp(t *testing.T) { helptext.Check(t, newRoot) }

@@ -20,18 +20,22 @@ import (
 
 func newConfigImport() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "import --imapd-conf FILE --cyrus-conf FILE", Short: "Make a configuration of those of a Cyrus frontend or MUPDATE master", Args: cobra.NoArgs,
-		Long: "The configuration goes to standard output, or with --write to a file, which must not exist. Every\n" +
-			"option that cannot be taken over is named on standard error. Passwords go into files of their own,\n" +
-			"which only --write makes. For a master, --backend names the imapd.conf of each backend, which can then sign on as before.",
-		Example: "  murderd config import --imapd-conf master.conf --cyrus-conf master-cyrus.conf --backend be1.conf --backend be2.conf=3.4",
+		Use: "import --imapd-conf FILE --cyrus-conf FILE", Short: "Convert the configuration of a Cyrus frontend, backend or MUPDATE master", Args: cobra.NoArgs,
+		Long: "Prints the configuration, or with --write creates a new file. Passwords go into separate files, which\n" +
+			"only --write creates. Run it on the Cyrus host if you can: ports are looked up in /etc/services.\n\n" +
+			"Standard error lists every option and service flag as translated, irrelevant to the role, or with a\n" +
+			"note on what changes. Read the notes: some describe access rules that are no longer enforced. Where\n" +
+			"services disagree about access and share one key here, the strictest value is used.\n\n" +
+			"For a master, pass each backend's imapd.conf with --backend, so that it can log in as before.",
+		Example: "  murderd config import --imapd-conf /etc/imapd.conf --cyrus-conf /etc/cyrus.conf --write /etc/murder/murderd.toml\n" +
+			"  murderd config import --imapd-conf master.conf --cyrus-conf master-cyrus.conf --backend be1.conf --backend be2.conf=3.4",
 	}
 	f := cmd.Flags()
-	imapd := f.String("imapd-conf", "/etc/imapd.conf", "`file` of options")
-	cyrus := f.String("cyrus-conf", "", "`file` of services; without it the usual ports are taken")
-	to := f.String("write", "", "`file` to write instead of standard output")
-	backends := f.StringArray("backend", nil, "imapd.conf `file` of a backend, with its version of Cyrus behind it if that is known (FILE=3.4); repeatable")
-	secrets := f.String("secrets", "/etc/murder/secrets", "`directory` for passwords")
+	imapd := f.String("imapd-conf", "/etc/imapd.conf", "Cyrus's options `file`")
+	cyrus := f.String("cyrus-conf", "", "Cyrus's services `file`; without it, the usual services and ports are assumed")
+	to := f.String("write", "", "`file` to create instead of printing the configuration")
+	backends := f.StringArray("backend", nil, "a backend's imapd.conf `file`, optionally with its Cyrus version (FILE=3.4); repeatable")
+	secrets := f.String("secrets", "/etc/murder/secrets", "`directory` for password files")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		options, err := cyrusimport.ReadIMAPDConf(*imapd)
 		if err != nil {
@@ -50,17 +54,18 @@ func newConfigImport() *cobra.Command {
 			if services, err = cyrusimport.ReadCyrusConf(file); err != nil {
 				return fmt.Errorf("%s: %w", *cyrus, err)
 			}
-			if len(services) == 0 {
-				fmt.Fprintln(cmd.ErrOrStderr(), *cyrus+": names no service, so the usual ports are taken")
-			}
 		}
-		if len(*backends) > 0 && len(services) == 0 {
-			services = []cyrusimport.Service{{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true}}
+		none := !slices.ContainsFunc(services, func(s cyrusimport.Service) bool { return s.Section == "" })
+		if none && *cyrus != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), *cyrus+": names no service, so the usual ports are assumed")
+		}
+		if none && len(*backends) > 0 {
+			services = append(services, cyrusimport.Service{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true})
 		}
 		in := cyrusimport.Translate(options, services, *secrets)
 		if len(*backends) > 0 {
 			if !in.Config.Votes() {
-				return usageError{fmt.Errorf("%s is of no MUPDATE master but of a %s: --backend goes with a master's", *imapd, in.Config.Node.Role)}
+				return usageError{fmt.Errorf("%s describes no MUPDATE master (its role is %s): use --backend only with a master's file", *imapd, in.Config.Node.Role)}
 			}
 			files, err := readBackends(*backends)
 			if err != nil {
@@ -70,18 +75,18 @@ func newConfigImport() *cobra.Command {
 		}
 		in.Complete()
 		var text bytes.Buffer
-		fmt.Fprintf(&text, "# Made from %s by murderd config import.\n", *imapd)
+		fmt.Fprintf(&text, "# Generated from %s by murderd config import.\n", *imapd)
 		if len(in.Later) > 0 {
 			fmt.Fprintf(&text, "#\n# Once tls.cert_file and tls.key_file name a certificate:\n#   %s\n\n", strings.Join(in.Later, "\n#   "))
 		}
 		if err := in.Config.Dump(&text, true, false); err != nil {
 			return err
 		}
-		for _, note := range in.Notes {
-			fmt.Fprintln(cmd.ErrOrStderr(), note)
+		for _, line := range in.Report() {
+			fmt.Fprintln(cmd.ErrOrStderr(), line)
 		}
 		if *to == "" && len(in.Secrets) > 0 {
-			fmt.Fprintln(cmd.ErrOrStderr(), "passwords are to stand in "+strings.Join(slices.Sorted(maps.Keys(in.Secrets)), ", ")+": --write makes these files")
+			fmt.Fprintln(cmd.ErrOrStderr(), "passwords belong in "+strings.Join(slices.Sorted(maps.Keys(in.Secrets)), ", ")+": --write creates these files")
 		}
 		if *to == "" {
 			_, err := text.WriteTo(cmd.OutOrStdout())
@@ -96,7 +101,7 @@ func readBackends(args []string) (files []cyrusimport.Backend, err error) {
 	for _, arg := range args {
 		file, version, _ := strings.Cut(arg, "=")
 		if version != "" && !cyrusimport.IsVersion(version) {
-			return nil, usageError{fmt.Errorf("--backend %s: %q is no version of Cyrus, such as 3.4", arg, version)}
+			return nil, usageError{fmt.Errorf("--backend %s: %q is no version of Cyrus: write one such as 3.4", arg, version)}
 		}
 		options, err := cyrusimport.ReadIMAPDConf(file)
 		if err != nil {

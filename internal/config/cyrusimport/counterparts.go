@@ -9,62 +9,102 @@ import (
 	"murder/internal/config"
 )
 
-// A counterpart takes over the value of an option of imapd.conf, or says why it cannot.
+// A counterpart stores the value of an option of imapd.conf in its key, or says why it cannot.
 type counterpart func(value string) (why string)
 
-// counterpartsIn returns them for all options that mean something by themselves.
-func counterpartsIn(c *config.Config) map[string]counterpart {
-	ns, be := &c.Namespace, &c.Backends.Default
-	return map[string]counterpart{
-		"altnamespace": truth(&ns.Alt), "unixhierarchysep": truth(&ns.UnixHierarchy), "crossdomains": truth(&ns.CrossDomains),
-		"userprefix": text(&ns.UserPrefix), "sharedprefix": text(&ns.SharedPrefix), "altprefix": text(&ns.AltPrefix),
-		"defaultdomain": text(&ns.DefaultDomain), "deletedprefix": text(&ns.DeletedPrefix),
-
-		"username_tolower": func(v string) string {
-			if on(v) {
-				return ""
-			}
-			return "capitals never count in names of users here"
-		},
-		"admins": list(&c.Users.Admins), "proxyservers": list(&c.Users.Proxies), "allowplaintext": truth(&c.Users.AllowPlaintext),
-		"failedloginpause": span(&c.Users.Pause, "s"),
-		// Cyrus: proc_checklimits counts the sessions of each service by themselves.
-		"maxlogins_per_user": number(&c.IMAP.MaxPerUser, &c.POP3.MaxPerUser, &c.NNTP.MaxPerUser),
-		"maxlogins_per_host": number(&c.IMAP.MaxPerAddress, &c.POP3.MaxPerAddress, &c.NNTP.MaxPerAddress),
-		"maxmessagesize":     size(&c.IMAP.MaxMessage, &c.LMTP.MaxMessage),
-
-		"proxy_authname": text(&be.Authname), "tls_server_ca_file": text(&be.CAFile),
-
-		"servername": text(&c.IMAP.Hostname), "timeout": span(&c.IMAP.IdleTimeout, "m"), "suppress_capabilities": list(&c.IMAP.Suppress),
-		"specialusealways": truth(&c.IMAP.SpecialUse), "serverlist": list(&c.IMAP.PlaceOn), "serverlist_select_mode": text(&c.IMAP.Placement),
-		"serverlist_select_soft_usage_limit": number(&c.IMAP.FullAt),
-		"imap_maxlogins_per_user":            number(&c.IMAP.MaxPerUser), "imap_maxlogins_per_host": number(&c.IMAP.MaxPerAddress),
-		"imap_maxmessagesize": size(&c.IMAP.MaxMessage),
-
-		"poptimeout": span(&c.POP3.IdleTimeout, "m"), "popsubfolders": truth(&c.POP3.Subfolders),
-		"pop3_maxlogins_per_user": number(&c.POP3.MaxPerUser), "pop3_maxlogins_per_host": number(&c.POP3.MaxPerAddress),
-
-		"sieve_allowreferrals": truth(&c.Sieve.Referrals),
-
-		"nntptimeout": span(&c.NNTP.IdleTimeout, "m"), "newsprefix": text(&c.NNTP.Prefix),
-		"nntp_maxlogins_per_user": number(&c.NNTP.MaxPerUser), "nntp_maxlogins_per_host": number(&c.NNTP.MaxPerAddress),
-
-		"lmtp_admins": list(&c.LMTP.Admins), "soft_noauth": truth(&c.LMTP.SoftNoAuth), "lmtp_downcase_rcpt": truth(&c.LMTP.Downcase),
-		"lmtp_fuzzy_mailbox_match": truth(&c.LMTP.Fuzzy), "postuser": text(&c.LMTP.PostUser), "lmtp_catchall_mailbox": text(&c.LMTP.Catchall),
-		"lmtp_maxmessagesize": size(&c.LMTP.MaxMessage),
-	}
+// A rule translates an option that has a meaning of its own.
+type rule struct {
+	option   string
+	protocol string // whose services count; "" for all
+	fallback string // Cyrus's default (lib/imapoptions)
+	merge    merge
+	set      counterpart
 }
 
-// ofOneService reports whether an option overrides, for one service, what another says for all.
-func ofOneService(key string) bool {
-	return strings.Contains(key, "_maxlogins_") || strings.HasSuffix(key, "_maxmessagesize")
+func rules(c *config.Config) []rule {
+	ns, be := &c.Namespace, &c.Backends.Default
+	all := []rule{
+		{"altnamespace", "", "yes", firstSet, truth(&ns.Alt)},
+		{"unixhierarchysep", "", "yes", firstSet, truth(&ns.UnixHierarchy)},
+		{"userprefix", "", ns.UserPrefix, firstSet, text(&ns.UserPrefix)},
+		{"sharedprefix", "", ns.SharedPrefix, firstSet, text(&ns.SharedPrefix)},
+		{"altprefix", "", ns.AltPrefix, firstSet, text(&ns.AltPrefix)},
+		{"deletedprefix", "", ns.DeletedPrefix, firstSet, text(&ns.DeletedPrefix)},
+		{"defaultdomain", "", "", firstSet, text(&ns.DefaultDomain)},
+		{"username_tolower", "", "yes", firstSet, truth(&ns.LowerUsers)},
+		{"crossdomains", "imap", "no", allOn, truth(&ns.CrossDomains)},
+		{"crossdomains_onlyother", "imap", "no", firstSet, truth(&ns.CrossDomainsOnlyOther)},
+		{"imapmagicplus", "imap", "no", firstSet, truth(&ns.MagicPlus)},
+		{"disable_user_namespace", "imap", "no", anyOn, truth(&ns.DisableUser)},
+		{"disable_shared_namespace", "imap", "no", anyOn, truth(&ns.DisableShared)},
+		{"calendarprefix", "", ns.CalendarPrefix, firstSet, text(&ns.CalendarPrefix)},
+		{"addressbookprefix", "", ns.AddressbookPrefix, firstSet, text(&ns.AddressbookPrefix)},
+		{"davdriveprefix", "", ns.DrivePrefix, firstSet, text(&ns.DrivePrefix)},
+		{"davnotificationsprefix", "", ns.NotificationsPrefix, firstSet, text(&ns.NotificationsPrefix)},
+		{"jmapuploadfolder", "", ns.JMAPUpload, firstSet, text(&ns.JMAPUpload)},
+		{"jmapsubmissionfolder", "", ns.JMAPSubmission, firstSet, text(&ns.JMAPSubmission)},
+		{"jmappushsubscriptionfolder", "", ns.JMAPPush, firstSet, text(&ns.JMAPPush)},
+		{"jmapnotificationfolder", "", ns.JMAPNotification, firstSet, text(&ns.JMAPNotification)},
+		{"sieve_folder", "", ns.SieveFolder, firstSet, text(&ns.SieveFolder)},
+
+		{"failedloginpause", "", "3s", longest, span(&c.Users.Pause, "s")},
+		{"proxy_authname", "", "", firstSet, text(&be.Authname)},
+		{"tls_server_ca_file", "", "", firstSet, text(&be.CAFile)},
+
+		{"servername", "imap", "", firstSet, text(&c.IMAP.Hostname)},
+		{"timeout", "imap", "32m", firstSet, span(&c.IMAP.IdleTimeout, "m")},
+		{"maxmessagesize", "imap", "0", lowest, size(&c.IMAP.MaxMessage)},
+		{"suppress_capabilities", "imap", "", union, list(&c.IMAP.Suppress)},
+		{"specialusealways", "imap", "yes", firstSet, truth(&c.IMAP.SpecialUse)},
+		{"serverlist", "imap", "", firstSet, list(&c.IMAP.PlaceOn)},
+		{"serverlist_select_mode", "imap", "", firstSet, text(&c.IMAP.Placement)},
+		{"serverlist_select_soft_usage_limit", "imap", "0", firstSet, number(&c.IMAP.FullAt)},
+
+		{"poptimeout", "pop3", "10m", firstSet, span(&c.POP3.IdleTimeout, "m")},
+		{"popsubfolders", "pop3", "no", allOn, truth(&c.POP3.Subfolders)},
+		{"sieve_allowreferrals", "sieve", "", firstSet, truth(&c.Sieve.Referrals)}, // on in Cyrus, but proxying serves every client
+		{"nntptimeout", "nntp", "3m", firstSet, span(&c.NNTP.IdleTimeout, "m")},
+		{"newsprefix", "nntp", "", firstSet, text(&c.NNTP.Prefix)},
+		{"httptimeout", "http", "5m", firstSet, span(&c.HTTP.IdleTimeout, "m")},
+
+		{"servername", "lmtp", "", firstSet, text(&c.LMTP.Hostname)},
+		{"maxmessagesize", "lmtp", "0", lowest, size(&c.LMTP.MaxMessage)},
+		{"soft_noauth", "lmtp", "yes", anyOn, truth(&c.LMTP.SoftNoAuth)},
+		{"lmtp_downcase_rcpt", "lmtp", "yes", firstSet, truth(&c.LMTP.Downcase)},
+		{"lmtp_fuzzy_mailbox_match", "lmtp", "no", firstSet, truth(&c.LMTP.Fuzzy)},
+		{"postuser", "lmtp", "", firstSet, text(&c.LMTP.PostUser)},
+		{"lmtp_catchall_mailbox", "lmtp", "", firstSet, text(&c.LMTP.Catchall)},
+	}
+	// Cyrus: proc_checklimits counts the sessions of each service separately.
+	for _, p := range []struct {
+		name       string
+		user, host *int
+	}{
+		{"imap", &c.IMAP.MaxPerUser, &c.IMAP.MaxPerAddress}, {"pop3", &c.POP3.MaxPerUser, &c.POP3.MaxPerAddress},
+		{"sieve", &c.Sieve.MaxPerUser, &c.Sieve.MaxPerAddress}, {"nntp", &c.NNTP.MaxPerUser, &c.NNTP.MaxPerAddress},
+		{"http", &c.HTTP.MaxPerUser, &c.HTTP.MaxPerAddress},
+	} {
+		all = append(all, rule{"maxlogins_per_user", p.name, "0", lowest, number(p.user)}, rule{"maxlogins_per_host", p.name, "0", lowest, number(p.host)})
+	}
+	return all
+}
+
+func (t *translation) apply(r rule) {
+	scope := t.of(r.protocol)
+	o := t.pick(scope, r.merge, r.fallback, r.option)
+	if o.Value == "" || o.Key == "" && len(scope) == 0 {
+		return
+	}
+	if why := r.set(o.Value); why != "" {
+		t.report(o, why)
+	}
 }
 
 func truth(to *bool) counterpart {
 	return func(v string) string {
 		b, ok := cyrusSwitch(v)
 		if !ok {
-			return "neither yes nor no"
+			return "ignored: the value is neither yes nor no"
 		}
 		*to = b
 		return ""
@@ -77,28 +117,24 @@ func list(to *[]string) counterpart {
 	return func(v string) string { *to = strings.Fields(v); return "" }
 }
 
-func number(to ...*int) counterpart {
+func number(to *int) counterpart {
 	return func(v string) string {
 		n, err := strconv.Atoi(v)
 		if err != nil {
-			return "not a number"
+			return "ignored: the value is not a number"
 		}
-		for _, to := range to {
-			*to = n
-		}
+		*to = n
 		return ""
 	}
 }
 
-func size(to ...*int64) counterpart {
+func size(to *int64) counterpart {
 	return func(v string) string {
 		n, ok := cyrusSize(v)
 		if !ok {
-			return "no size that is understood"
+			return "ignored: the value is not a size"
 		}
-		for _, to := range to {
-			*to = n
-		}
+		*to = n
 		return ""
 	}
 }
@@ -108,7 +144,7 @@ func span(to *config.Duration, unit string) counterpart {
 	return func(v string) string {
 		d, ok := cyrusSpan(v, unit)
 		if !ok {
-			return "no duration that is understood"
+			return "ignored: the value is not a duration"
 		}
 		*to = config.Duration{d}
 		return ""
@@ -140,11 +176,7 @@ func cyrusSwitch(v string) (value, ok bool) {
 	return false, false
 }
 
-// cyrusOff recognises what nobody will miss.
-func cyrusOff(v string) bool {
-	b, ok := cyrusBool(v)
-	return ok && !b
-}
+func on(value string) bool { b, _ := cyrusSwitch(value); return b }
 
 // cyrusSpan reads numbers with units, which add up; unit is that of a number at the end without one.
 //

@@ -35,14 +35,14 @@ func TestCyrusValues(t *testing.T) {
 func TestOptionsOfOneService(t *testing.T) {
 	const one, all = "lmtp_maxmessagesize: 20M\npop3_maxlogins_per_user: 1\n", "maxmessagesize: 50M\nmaxlogins_per_user: 9\nmaxlogins_per_host: 40\n"
 	for _, text := range []string{one + all, all + one} {
-		in, _ := imported(t, "mupdate_server: m\nimap_admins: root group:postmasters\nimaps_admins: eve\nimap_timeout: 1h\n"+text, "")
+		in, _ := imported(t, "mupdate_server: m\nimap_admins: root group:postmasters\nimaps_admins: eve root group:postmasters\nadmins: root group:postmasters\nimap_timeout: 1h\n"+text, "")
 		c := in.Config
 		if c.LMTP.MaxMessage != 20<<20 || c.IMAP.MaxMessage != 50<<20 || c.POP3.MaxPerUser != 1 || c.IMAP.MaxPerUser != 9 || c.NNTP.MaxPerUser != 9 || c.POP3.MaxPerAddress != 40 {
 			t.Errorf("%d %d, %d %d %d, %d", c.LMTP.MaxMessage, c.IMAP.MaxMessage, c.POP3.MaxPerUser, c.IMAP.MaxPerUser, c.NNTP.MaxPerUser, c.POP3.MaxPerAddress)
 		}
 		notes := strings.Join(in.Notes, "\n")
-		if !slices.Equal(c.Users.Admins, []string{"root", "group:postmasters"}) || c.IMAP.IdleTimeout.Hours() != 1 || !strings.Contains(notes, "imap_admins: holds for all") || !strings.Contains(notes, "imaps_admins: left out") ||
-			!strings.Contains(notes, "imap.warm_for: connections that are kept") {
+		if !slices.Equal(c.Users.Admins, []string{"root", "group:postmasters"}) || c.IMAP.IdleTimeout.Hours() != 1 || !strings.Contains(notes, "imap_timeout: 1h: these services share") || !strings.Contains(notes, "imaps_admins: eve root group:postmasters: these services share") ||
+			!strings.Contains(notes, "imap.warm_for: cached connections") {
 			t.Errorf("%q %s\n%s", c.Users.Admins, c.IMAP.IdleTimeout, notes)
 		}
 	}
@@ -65,12 +65,6 @@ func TestImportedDefaults(t *testing.T) {
 		in, dir := imported(t, "mupdate_server: m\n"+text, "")
 		if strings.Contains(strings.Join(in.Notes, "\n"), "backends.default.verify") != noted || !noted && in.Config.Backends.Default.CAFile != dir+"/ca.pem" {
 			t.Errorf("%q: %q %q", text, in.Notes, in.Config.Backends.Default.CAFile)
-		}
-	}
-	for text, noted := range map[string]bool{"username_tolower: 1\n": false, "username_tolower: no\n": true} {
-		in, _ := imported(t, "mupdate_server: m\n"+text, "")
-		if strings.Contains(strings.Join(in.Notes, "\n"), "username_tolower") != noted {
-			t.Errorf("%q: %q", text, in.Notes)
 		}
 	}
 }

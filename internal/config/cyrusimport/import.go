@@ -1,33 +1,45 @@
 // Package cyrusimport translates the imapd.conf and cyrus.conf of a Cyrus host into our configuration.
+//
+// Every option, service, flag and parameter of the input is translated, listed as irrelevant to the role, or reported
+// with its consequence. Where services disagree about access and one key stands for all, the strictest value is used.
 package cyrusimport
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"maps"
-	"net"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"murder/internal/config"
 	"murder/internal/textfile"
 )
 
-// Imported is the result: a configuration, the secrets that belong into files of their own, and what
-// could not be taken over.
+// Imported is the result: a configuration, its secrets, and a report.
 type Imported struct {
 	Config *config.Config
 	// Secrets are passwords by the path that the configuration names for them.
 	Secrets map[string]string
-	// Notes say, one each, which option was left out and why, or what to check.
+	// Notes say what behaves differently than in Cyrus, and what to do about it.
 	Notes []string
-	// Later are settings for the time when there is a certificate, as "key = value".
+	// Later are settings to apply once there is a certificate, as "key = value".
 	Later []string
+	// Translated are the options that went into Config. Irrelevant are the options and the parts of cyrus.conf that
+	// have no effect in this role.
+	Translated, Irrelevant []string
+}
+
+// Report returns the lines that account for the input: one for all that was translated, one for all that is irrelevant,
+// then the notes.
+func (in *Imported) Report() (lines []string) {
+	if len(in.Translated) > 0 {
+		lines = append(lines, "translated: "+strings.Join(in.Translated, ", "))
+	}
+	if len(in.Irrelevant) > 0 {
+		lines = append(lines, "irrelevant to the role "+in.Config.Node.Role+": "+strings.Join(in.Irrelevant, ", "))
+	}
+	return append(lines, in.Notes...)
 }
 
 // Option is one line of an imapd.conf.
@@ -43,7 +55,7 @@ func ReadIMAPDConf(file string) ([]Option, error) { return readIMAPDConf(file, 0
 
 func readIMAPDConf(file string, depth int) ([]Option, error) {
 	if depth > maxIncludes {
-		return nil, fmt.Errorf("%s: @include goes round in a circle", file)
+		return nil, fmt.Errorf("%s: @include loop", file)
 	}
 	data, err := textfile.Read(file)
 	if err != nil {
@@ -97,287 +109,80 @@ func logicalLines(text string) iter.Seq2[int, string] {
 	}
 }
 
-// Service is one line of the SERVICES section of a cyrus.conf.
-type Service struct {
-	Name, Program, Listen string
-	TLS                   bool   // from the first octet
-	Master                bool   // mupdate -m
-	Kerberos              bool   // pop3d -k
-	Open                  bool   // lmtpd -a: whoever connects may deliver
-	Options               string // -C: an imapd.conf of its own
+type translation struct {
+	in       Imported
+	dir      string
+	options  map[string]Option // by key, including any service prefix
+	services []Service         // IMAP first; assumed ones if there is no cyrus.conf
+	assumed  bool
+	used     map[string]bool // keys that were translated
+	noted    map[string]bool // keys that a note names
 }
 
-// ReadCyrusConf reads the services of a cyrus.conf.
-func ReadCyrusConf(r io.Reader) ([]Service, error) {
-	data, err := textfile.From(r, "cyrus.conf")
-	if err != nil {
-		return nil, err
-	}
-	var services []Service
-	section, n := "", 0
-	for text := range strings.SplitSeq(string(data), "\n") {
-		n++
-		text, _, _ = strings.Cut(text, "#") // Cyrus: within quotes as well
-		switch text = strings.TrimSpace(text); {
-		case text == "":
-		case text[0] == '}':
-			section = ""
-		case section == "":
-			name, rest, ok := strings.Cut(text, "{")
-			if !ok {
-				return nil, fmt.Errorf("line %d: want \"SECTION {\"", n)
-			}
-			if !strings.Contains(rest, "}") {
-				section = strings.TrimSpace(name)
-			}
-		case strings.EqualFold(section, "SERVICES"):
-			s, err := parseService(text)
-			if err != nil {
-				return nil, fmt.Errorf("line %d: %w", n, err)
-			}
-			services = append(services, s)
-		}
-	}
-	if section != "" {
-		return nil, errors.New("section " + section + " has no end")
-	}
-	return services, nil
-}
-
-func parseService(text string) (s Service, err error) {
-	text = strings.ReplaceAll(text, "\t", " ")
-	name, rest, _ := strings.Cut(text, " ")
-	s.Name = name
-	values := map[string]string{}
-	for rest = strings.TrimSpace(rest); rest != ""; rest = strings.TrimSpace(rest) {
-		key, after, ok := strings.Cut(rest, "=")
-		if !ok {
-			return s, fmt.Errorf("want key=value in %q", rest)
-		}
-		value := ""
-		if strings.HasPrefix(after, `"`) {
-			if value, rest, ok = strings.Cut(after[1:], `"`); !ok {
-				return s, fmt.Errorf("quote without an end in %q", rest)
-			}
-		} else {
-			value, rest, _ = strings.Cut(after, " ")
-		}
-		values[strings.TrimSpace(key)] = value
-	}
-	command := strings.Fields(values["cmd"])
-	if len(command) > 1 && filepath.Base(command[0]) == "cyrus" {
-		command = command[1:] // Debian's way to call any of them
-	}
-	if len(command) == 0 {
-		return s, fmt.Errorf("service %s has no cmd", s.Name)
-	}
-	s.Program, s.Listen = filepath.Base(command[0]), values["listen"]
-	flags, file := serviceFlags(command[1:])
-	s.TLS = strings.Contains(flags, "s")
-	s.Kerberos = strings.HasPrefix(s.Program, "pop3") && strings.Contains(flags, "k")
-	s.Open = strings.HasPrefix(s.Program, "lmtp") && strings.Contains(flags, "a")
-	s.Master = s.Program == "mupdate" && strings.Contains(flags, "m")
-	s.Options = file
-	return s, nil
-}
-
-// serviceFlags returns the letters of a command's options, which may stand together as in "-sT 60", and the file of -C.
-//
-// Cyrus: getopt in master/service.c and in the services.
-func serviceFlags(args []string) (flags, file string) {
-	for i := 0; i < len(args); i++ {
-		letters, ok := strings.CutPrefix(args[i], "-")
-		for ok && letters != "" {
-			letter, rest := letters[:1], letters[1:]
-			flags += letter
-			if !strings.Contains("CTUp", letter) {
-				letters = rest
-				continue
-			}
-			if rest == "" && i+1 < len(args) {
-				i++
-				rest = args[i]
-			}
-			if letter == "C" {
-				file = rest
-			}
-			break
-		}
-	}
-	return flags, file
-}
-
-// cyrusPorts are the ports of service names that a host does not know.
-//
-// Cyrus: the manual's installation guide, which has lmtp 2003, smmap 2004 and sieve 4190.
-var cyrusPorts = map[string]int{"imap": 143, "imaps": 993, "pop3": 110, "pop3s": 995, "sieve": 4190, "managesieve": 4190, "lmtp": 2003, "smmap": 2004, "mupdate": 3905,
-	"nntp": 119, "nntps": 563, "kpop": 1109}
-
-// address translates listen= of cyrus.conf: a path, [host:]port or [host:]service name.
-func (s Service) address() (string, error) {
-	if strings.HasPrefix(s.Listen, "/") {
-		return s.Listen, nil
-	}
-	host, name := "", s.Listen
-	if i := strings.LastIndexByte(s.Listen, ':'); i >= 0 {
-		host, name = strings.Trim(s.Listen[:i], "[]"), s.Listen[i+1:]
-	}
-	port, err := net.LookupPort("tcp", name)
-	if known := cyrusPorts[strings.ToLower(name)]; err != nil && known != 0 {
-		port, err = known, nil
-	}
-	if err != nil || port == 0 {
-		return "", fmt.Errorf("service %s: cannot tell the port of listen=%q", s.Name, s.Listen)
-	}
-	if host == "*" || host == "0.0.0.0" || host == "::" {
-		host = "" // all addresses, of both kinds
-	}
-	return net.JoinHostPort(host, strconv.Itoa(port)), nil
-}
-
-// Translate makes a configuration of the options and services of a Cyrus host. secretsDir is where
-// passwords shall be kept.
-func Translate(options []Option, services []Service, secretsDir string) Imported {
-	t := &translation{dir: secretsDir, options: map[string]Option{}}
-	// Of an option that stands more than once, the last counts.
+func newTranslation(options []Option, secretsDir string) *translation {
+	t := &translation{dir: secretsDir, options: map[string]Option{}, used: map[string]bool{}, noted: map[string]bool{}}
 	for _, o := range options {
-		t.options[o.Key] = o
+		t.options[o.Key] = o // of repeated options, the last counts
 	}
 	t.clean()
-	t.in.Config, t.in.Secrets = config.Default(t.role(services)), map[string]string{}
-	t.known = counterpartsIn(t.in.Config)
-	t.general()
-	if t.in.Config.Node.Role == config.Agent {
-		t.agent()
-		return t.in
-	}
-	if t.in.Config.Node.Role == config.Coordinator && slices.ContainsFunc(services, func(s Service) bool { return s.Master }) {
-		t.master(services)
-		return t.in
-	}
-	t.services(services)
-	if _, said := t.options["auth_mech"]; !said && t.in.Config.Node.Role != config.Coordinator { // Cyrus: lib/imapoptions, the default is unix
-		t.option(Option{Key: "auth_mech", Value: "unix"})
-	}
-	for _, o := range slices.SortedFunc(maps.Values(t.options), byPlace) {
-		t.option(o)
-	}
-	t.joined()
-	t.check()
-	return t.in
-}
-
-// byPlace puts what holds for one service behind what holds for all.
-func byPlace(a, b Option) int {
-	switch one, other := ofOneService(a.Key), ofOneService(b.Key); {
-	case one && !other:
-		return 1
-	case other && !one:
-		return -1
-	}
-	return cmp.Or(strings.Compare(a.File, b.File), a.Line-b.Line, strings.Compare(a.Key, b.Key))
-}
-
-// role tells what a host is by its services, and by its options as Cyrus does: what asks a MUPDATE server is a
-// backend if it has proxyservers, else a frontend.
-func (t *translation) role(services []Service) string {
-	_, asks := t.options["mupdate_server"]
-	_, proxied := t.options["proxyservers"]
-	whole := t.options["mupdate_config"].Value
-	serves, master := asks && !proxied && len(services) == 0, false
-	for _, s := range services {
-		switch s.Program {
-		case "proxyd", "imapd", "lmtpproxyd", "lmtpd", "pop3proxyd", "pop3d", "timsieved", "nntpd":
-			serves = true
-		}
-		master = master || s.Master
-	}
-	switch {
-	case asks && proxied && !master && (whole == "" || whole == "standard"):
-		return config.Agent
-	case serves && master:
-		return config.Both
-	case serves:
-		return config.Frontend
-	}
-	return config.Coordinator
-}
-
-// cyrusServices says what becomes of those that are no listener of ours.
-var cyrusServices = map[string]string{
-	"httpd":      "has no counterpart here: clients of calendars and address books need the backends themselves",
-	"notifyd":    "is not needed: the backends notify",
-	"idled":      "is not needed: the backends tell of new mail",
-	"ptloader":   "is not needed: groups come with the accounts, as by ldap",
-	"promstatsd": "is not needed: see /metrics at admin.listen",
-}
-
-type translation struct {
-	in      Imported
-	dir     string
-	options map[string]Option
-	known   map[string]counterpart
+	return t
 }
 
 func (t *translation) note(format string, args ...any) {
-	t.in.Notes = append(t.in.Notes, fmt.Sprintf(format, args...))
+	if note := fmt.Sprintf(format, args...); !slices.Contains(t.in.Notes, note) {
+		t.in.Notes = append(t.in.Notes, note)
+	}
 }
 
-func (t *translation) services(list []Service) {
-	c := t.in.Config
-	if len(list) == 0 {
-		return
+// Translate builds a configuration from the options and the cyrus.conf entries of a Cyrus host. secretsDir is where
+// passwords will be stored.
+func Translate(options []Option, entries []Service, secretsDir string) Imported {
+	t := newTranslation(options, secretsDir)
+	services := slices.DeleteFunc(slices.Clone(entries), func(s Service) bool { return s.Section != "" })
+	role := t.role(services)
+	t.in.Config, t.in.Secrets = config.Default(role), map[string]string{}
+	t.setServices(services)
+	switch {
+	case role == config.Agent:
+		t.agent(entries)
+		t.account(false)
+	case role == config.Coordinator && !t.assumed:
+		t.listeners(entries)
+		t.master()
+		t.account(false)
+	default:
+		t.listeners(entries)
+		t.frontend()
+		t.account(true)
 	}
-	c.MUPDATE.Listen = nil
-	c.IMAP.Listen, c.IMAP.ListenTLS, c.POP3.Listen, c.POP3.ListenTLS = nil, nil, nil, nil
-	c.Sieve.Listen, c.LMTP.Listen, c.Socketmap.Listen = nil, nil, nil
-	for _, s := range list {
-		if s.Options != "" {
-			t.note("cyrus.conf: service %s has options of its own in %s: import that file too, and see what differs", s.Name, s.Options)
-		}
-		var to *[]string
-		switch s.Program {
-		case "proxyd", "imapd":
-			to = &c.IMAP.Listen
-			if s.TLS {
-				to = &c.IMAP.ListenTLS
-			}
-		case "pop3proxyd", "pop3d":
-			to = &c.POP3.Listen
-			if s.TLS {
-				to = &c.POP3.ListenTLS
-			}
-			if s.Kerberos {
-				t.note("cyrus.conf: service %s: its clients log in to POP3 with GSSAPI here, if the sign-on has Kerberos", s.Name)
-			}
-		case "timsieved":
-			to = &c.Sieve.Listen
-		case "nntpd":
-			to = &c.NNTP.Listen
-			if s.TLS {
-				to = &c.NNTP.ListenTLS
-			}
-		case "lmtpproxyd", "lmtpd":
-			to = &c.LMTP.Listen
-			if s.Open && !strings.HasPrefix(s.Listen, "/") {
-				t.note("cyrus.conf: service %s let every MTA deliver without a login (-a): name them in lmtp.trusted_networks", s.Name)
-			}
-		case "smmapd":
-			to = &c.Socketmap.Listen
-		case "mupdate":
-			to = &c.MUPDATE.Listen
-		default:
-			t.note("cyrus.conf: service %s (%s) %s", s.Name, s.Program, cmp.Or(cyrusServices[s.Program], "has no counterpart here"))
-			continue
-		}
-		addr, err := s.address()
-		if err != nil {
-			t.note("cyrus.conf: %v", err)
-			continue
-		}
-		*to = config.AddListener(*to, addr)
+	return t.in
+}
+
+// role goes by the services first: in a standard Murder only a frontend runs a mupdate slave or the proxies by their
+// old names. Otherwise a host that has a MUPDATE server is a backend if it trusts proxies, or stores mail and logs in there.
+func (t *translation) role(services []Service) string {
+	has := func(name string) bool { return t.options[name].Value != "" }
+	var serves, master, frontend bool
+	stores := has("proxyservers")
+	for _, s := range services {
+		serves = serves || s.protocol() != "" && s.protocol() != "mupdate"
+		master = master || s.Master
+		frontend = frontend || strings.HasSuffix(s.Program, "proxyd") || s.Program == "mupdate" && !s.Master
+		stores = stores || has(s.prefix()+"proxyservers")
 	}
-	if len(c.MUPDATE.Listen) == 0 {
-		c.MUPDATE.Listen = []string{":3905"}
+	partitions := slices.ContainsFunc(slices.Collect(maps.Keys(t.options)), func(key string) bool { return strings.HasPrefix(key, "partition-") })
+	stores = stores || partitions && has("mupdate_authname")
+	standard := !has("mupdate_config") || strings.EqualFold(t.options["mupdate_config"].Value, "standard")
+	backend := has("mupdate_server") && stores && standard && !frontend
+	switch {
+	case backend && master:
+		return config.Coordinator
+	case backend:
+		return config.Agent
+	case serves && master:
+		return config.Both
+	case serves, has("mupdate_server") && len(services) == 0:
+		return config.Frontend
 	}
+	return config.Coordinator
 }

@@ -25,7 +25,7 @@ timeout: 45
 failedloginpause: 5s
 maxmessagesize: 64M
 sasl_pwcheck_method: saslauthd
-imapmagicplus: yes
+imapmagicpuls: yes
 @include: more.conf
 `
 
@@ -79,7 +79,7 @@ func TestImportFrontend(t *testing.T) {
 		t.Error(in.Secrets)
 	}
 	notes := strings.Join(in.Notes, "\n")
-	for _, want := range []string{"imapd.conf:16: imapmagicplus: yes: no counterpart", "more.conf:1: proxy_realm", "service http (httpd)", "replace be1 by the whole servername"} {
+	for _, want := range []string{"imapd.conf:16: imapmagicpuls: yes: no counterpart", "more.conf:1: proxy_realm", "service http (httpd)", "replace be1 with the full servername"} {
 		if !strings.Contains(notes, want) {
 			t.Errorf("%s is missing in\n%s", want, notes)
 		}

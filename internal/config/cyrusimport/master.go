@@ -13,35 +13,90 @@ import (
 	"murder/internal/config"
 )
 
-// master makes the configuration of a coordinator of that of a MUPDATE master: it keeps the map and nothing else.
-func (t *translation) master(services []Service) {
-	t.services(services)
+// master configures a coordinator, which keeps the map and nothing else.
+func (t *translation) master() {
 	c := t.in.Config
-	t.certificates()
-	c.Backends = config.Default(config.Coordinator).Backends
-	allowed, _ := t.first("allowplaintext")
-	c.MUPDATE.AllowPlaintext = on(allowed)
-	c.MUPDATE.ServerName, _ = t.first("servername")
-	if n, err := strconv.Atoi(t.options["mupdate_connections_max"].Value); err == nil {
-		c.MUPDATE.MaxConnections = max(c.MUPDATE.MaxConnections, n)
-	}
-	kinds := map[string][]string{}
-	for _, o := range slices.SortedFunc(maps.Values(t.options), byPlace) {
-		switch {
-		case o.Key == "defaultdomain" || o.Key == "deletedprefix":
-			t.option(o)
-		case slices.Contains(cyrusNotNeeded, o.Key), strings.HasPrefix(o.Key, "tls_"), strings.HasPrefix(o.Key, "partition-"),
-			o.Key == "allowplaintext", o.Key == "servername":
-		case o.Key == "admins", strings.HasPrefix(o.Key, "sasl_"):
-			kinds["how clients sign on is in mupdate.identities now"] = append(kinds["how clients sign on is in mupdate.identities now"], o.Key)
-		default:
-			kinds["a coordinator has nothing to do with mail and users"] = append(kinds["a coordinator has nothing to do with mail and users"], o.Key)
+	for _, r := range rules(c) {
+		if r.option == "defaultdomain" || r.option == "deletedprefix" {
+			r.protocol = "mupdate"
+			t.apply(r)
 		}
 	}
-	for _, why := range slices.Sorted(maps.Keys(kinds)) {
-		t.note("left out: %s: %s", strings.Join(kinds[why], ", "), why)
+	t.certificates(t.of("mupdate"))
+	t.mupdate()
+	if len(t.of("")) > 0 {
+		t.note("node.role: coordinator, because this master is also a backend: remove only the mupdate service from Cyrus, and keep the others")
 	}
-	t.note("mupdate.identities: name each backend here, with its password; --backend does it")
+}
+
+// mupdate translates the options of a MUPDATE master.
+func (t *translation) mupdate() {
+	m, scope := &t.in.Config.MUPDATE, t.of("mupdate")
+	m.AllowPlaintext = t.plaintext(scope, "mupdate.allow_plaintext")
+	m.ServerName = t.pick(scope, firstSet, "", "servername").Value
+	if n, err := strconv.Atoi(t.pick(scope, firstSet, "", "mupdate_connections_max").Value); err == nil {
+		m.MaxConnections = max(m.MaxConnections, n)
+	}
+	for _, o := range t.sorted() {
+		service, name := t.split(o.Key)
+		if service != "" && !slices.ContainsFunc(scope, func(s Service) bool { return strings.EqualFold(s.Name, service) }) {
+			continue
+		}
+		switch name {
+		case "admins", "sasl_pwcheck_method", "loginrealms":
+			t.report(o, "does not apply to MUPDATE: only the logins in mupdate.identities are accepted")
+		case "sasl_mech_list":
+			t.report(o, "does not apply to MUPDATE, which offers SCRAM and other mechanisms so that backends can log in; mupdate.mechs restricts them")
+		case "tls_ciphers", "tls_cipher_list", "tls_eccurve":
+			t.report(o, "not supported: "+consequence("tls_ciphers", ""))
+		}
+	}
+	t.note("mupdate.identities: empty, so no backend can log in: list each one with its password, or import again with --backend")
+	t.note("move.authname: not set, so the map is not reconciled with the backends: name an administrator of all backends")
+	t.note("%s", hostRules)
+}
+
+// agent configures the node that runs on a backend. Cyrus keeps running there, with all its options and services.
+func (t *translation) agent(entries []Service) {
+	name, _ := t.first("mupdate_authname", "mupdate_username")
+	id := config.Identity{Role: "backend"}
+	if server, _ := t.first("servername"); server != "" {
+		id.Servers = []string{server}
+	} else {
+		t.note("servername: not set, so this backend's login may write records for any server: put its host name in servers of mupdate.identities")
+	}
+	if password, _ := t.first("mupdate_password"); name != "" && password != "" {
+		id.PasswordFile = t.secret("mupdate", literalPassword(password))
+		t.in.Config.MUPDATE.Identities = map[string]config.Identity{name: id}
+	} else {
+		t.note("mupdate.identities: empty, so Cyrus cannot log in: set mupdate_authname and mupdate_password in imapd.conf, and import again")
+	}
+	t.mupdateLogin(name)
+	for _, s := range entries {
+		t.in.Irrelevant = append(t.in.Irrelevant, s.label())
+	}
+	t.note("node.role: agent, because this host looks like a backend (a frontend has a mupdate slave in the file given by --cyrus-conf). " +
+		"Cyrus keeps running with all its options. In imapd.conf, set mupdate_server: localhost:3905")
+}
+
+// literalPassword keeps a password from being read as a hash.
+func literalPassword(password string) string {
+	if strings.ContainsRune("${", rune(password[0])) {
+		return "{PLAIN}" + password
+	}
+	return password
+}
+
+// mupdateLogin reports what would keep a backend from logging in as name.
+func (t *translation) mupdateLogin(name string) {
+	if authz, o := t.first("mupdate_username"); authz != name && authz != "" {
+		t.report(o, name+" logs in on behalf of "+authz+", which is refused unless you set mupdate.allow_proxy")
+	}
+	for _, o := range t.sorted() {
+		if ForcesMechs(o.Key, t.options["mupdate_server"].Value) && !slices.ContainsFunc(upperFields(o.Value), func(m string) bool { return slices.Contains(config.ClientMechs(), m) || m == "LOGIN" }) {
+			t.report(o, o.Value+" is not offered here, so this backend cannot log in: allow SCRAM-SHA-256 there first")
+		}
+	}
 }
 
 // Backend is the imapd.conf of a backend.
@@ -89,16 +144,21 @@ type backendLogin struct{ server, order string }
 // AddBackends lets backends in as they sign on already, each to write for itself only. Where several share a login they
 // are told apart by their addresses, which lookup finds.
 func (in *Imported) AddBackends(files []Backend, secretsDir string, lookup func(host string) ([]string, error)) {
-	t := &translation{dir: secretsDir}
+	t := newTranslation(nil, secretsDir)
 	t.in.Secrets = in.Secrets
-	logins := map[string]*login{}
+	logins, movers := map[string]*login{}, map[config.Move]bool{}
 	for _, f := range files {
-		t.options = map[string]Option{}
-		for _, o := range f.Options {
-			t.options[o.Key] = o
+		b := newTranslation(f.Options, secretsDir)
+		b.backend(f.Version, logins)
+		movers[b.mover()] = true
+		t.in.Notes = append(t.in.Notes, b.in.Notes...)
+	}
+	for mover := range movers {
+		if len(movers) == 1 && mover.Authname != "" {
+			in.Config.Move = config.Move{Authname: mover.Authname, PasswordFile: t.secret("move", mover.Password)}
+			in.dropNotes("move.authname:")
+			t.note("move.authname: coordinators log in to the backends as the administrator %s, which the backends use to move users; remove it to deny them that", mover.Authname)
 		}
-		t.clean()
-		t.backend(f.Version, logins)
 	}
 	m := &in.Config.MUPDATE
 	if m.Identities == nil {
@@ -114,8 +174,22 @@ func (in *Imported) AddBackends(files []Backend, secretsDir string, lookup func(
 		}
 		m.Identities[name] = id
 	}
-	in.Notes = slices.DeleteFunc(in.Notes, func(note string) bool { return strings.HasPrefix(note, "mupdate.identities:") })
+	in.dropNotes("mupdate.identities:")
 	in.Notes = append(in.Notes, t.in.Notes...)
+}
+
+func (in *Imported) dropNotes(prefix string) {
+	in.Notes = slices.DeleteFunc(in.Notes, func(note string) bool { return strings.HasPrefix(note, prefix) })
+}
+
+// mover returns the administrator as which a backend moves users, if it does.
+func (t *translation) mover() config.Move {
+	name, password := cmp.Or(t.options["proxy_authname"].Value, "proxy"), t.options["proxy_password"].Value
+	admins := t.effective(Service{Name: "imap"}, "admins").Value
+	if !on(t.options["allowusermoves"].Value) || password == "" || !slices.Contains(strings.Fields(admins), name) {
+		return config.Move{}
+	}
+	return config.Move{Authname: name, Password: password}
 }
 
 var fileName = regexp.MustCompile(`[^A-Za-z0-9.@_-]`)
@@ -129,31 +203,22 @@ func (t *translation) backend(version string, logins map[string]*login) {
 		file = cmp.Or(file, o.File)
 	}
 	if server == "" || name == "" || password == "" {
-		t.note("%s: left out: servername, mupdate_authname and mupdate_password must stand there. Cyrus's default for servername is the host name", file)
+		t.note("%s: skipped, so this backend cannot log in: the file must set servername, mupdate_authname and mupdate_password (Cyrus's default servername is the host name)", file)
 		return
 	}
-	if authz, o := t.first("mupdate_username"); authz != name && authz != "" {
-		t.note("%s:%d: mupdate_username: %s signs on for %s, which needs mupdate.allow_proxy", o.File, o.Line, name, authz)
-	}
-	for _, o := range slices.SortedFunc(maps.Values(t.options), byPlace) {
-		if ForcesMechs(o.Key, t.options["mupdate_server"].Value) && !slices.ContainsFunc(upperFields(o.Value), func(m string) bool { return slices.Contains(config.ClientMechs(), m) || m == "LOGIN" }) {
-			t.note("%s:%d: %s: %s is not offered here, and no other is allowed: %s could not sign on. Allow SCRAM-SHA-256 there first", o.File, o.Line, o.Key, o.Value, server)
-		}
-	}
+	t.mupdateLogin(name)
 	sorted, _ := t.first("improved_mboxlist_sort")
 	if version == "" {
-		t.note("%s: the version of Cyrus is not known: if it is older than 3.6, say --backend %s=VERSION", file, file)
+		t.note("%s: assuming Cyrus 3.6 or later; for an older version, use --backend %s=VERSION", file, file)
 	}
-	if strings.ContainsRune("${", rune(password[0])) {
-		password = "{PLAIN}" + password // or it is taken for a hash
-	}
+	password = literalPassword(password)
 	l := logins[name]
 	if l == nil {
 		l = &login{password: password}
 		logins[name] = l
 	}
 	if l.password != password {
-		t.note("%s: left out: %s has another password there than in a file before; an identity has one", file, name)
+		t.note("%s: skipped, so this backend cannot log in: %s has another password there than in an earlier file", file, name)
 		return
 	}
 	l.backends = append(l.backends, backendLogin{server, Order(version, on(sorted))})
@@ -171,7 +236,7 @@ func (t *translation) peers(m *config.MUPDATE, name string, backends []backendLo
 		}
 		addrs, err := lookup(host)
 		if err != nil || len(addrs) == 0 {
-			t.note("mupdate.peers: the address of %s is not known here (%v). Add it, or as %s it may write for every server: %s", b.server, err, name,
+			t.note("mupdate.peers: cannot resolve %s (%v), so as %s it may write records for any server. Add: %s", b.server, err, name,
 				fmt.Sprintf("[mupdate.peers.\"ADDRESS\"] servers = [%q]", b.server))
 			continue
 		}

@@ -35,7 +35,7 @@ func TestMasterImport(t *testing.T) {
 	if err := errors.Join(in.Config.Dump(&got, true, false), want.Dump(&expected, true, false)); err != nil || got.String() != expected.String() {
 		t.Errorf("%v: %s", err, got.String())
 	}
-	if notes := strings.Join(in.Notes, "\n"); len(in.Notes) > 4 || !strings.Contains(notes, "quotawarn, altnamespace") || len(in.Secrets) > 0 {
+	if notes := strings.Join(in.Notes, "\n"); len(in.Notes) > 5 || !strings.Contains(strings.Join(in.Irrelevant, ", "), "quotawarn, altnamespace") || len(in.Secrets) > 0 {
 		t.Errorf("%s %v", notes, in.Secrets)
 	}
 }
@@ -76,7 +76,7 @@ func TestBackendImport(t *testing.T) {
 			t.Errorf("no %q in %s", want, notes)
 		}
 	}
-	if strings.Contains(notes, "sesame") || strings.Contains(notes, "name each backend here") {
+	if strings.Contains(notes, "sesame") || strings.Contains(notes, "mupdate.identities: empty") {
 		t.Error(notes)
 	}
 	usable(t, "backends", in)

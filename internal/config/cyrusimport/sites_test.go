@@ -51,7 +51,7 @@ EVENTS { checkpoint cmd="ctl_cyrusdb -c" period=30
 DAEMON {
   idled         cmd="idled"
 }
-`, "[:3905] [:143] [:993] [:110] [] [:4190] [:119] [:563] [/run/murder/lmtp.sock] []", "no longer /var/imap/socket/lmtp: tell the MTA"},
+`, "[:3905] [:143] [:993] [:110] [] [:4190] [:119] [:563] [/run/murder/lmtp.sock] []", "no longer /var/imap/socket/lmtp: change the path in the MTA"},
 		{"an old site", `START {
 	mboxlist	cmd="/usr/cyrus/bin/ctl_cyrusdb -r"
 }
