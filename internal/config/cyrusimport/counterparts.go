@@ -146,7 +146,7 @@ func span(to *config.Duration, unit string) counterpart {
 		if !ok {
 			return "ignored: the value is not a duration"
 		}
-		*to = config.Duration{d}
+		*to = config.Duration{Duration: d}
 		return ""
 	}
 }
