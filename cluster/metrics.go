@@ -42,38 +42,38 @@ func newMetrics(reg prometheus.Registerer, log *slog.Logger, gauges prometheus.C
 	m := &metrics{
 		reg: reg, others: []prometheus.Collector{gauges},
 		writes: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "murder_write_seconds", Help: "Writes of this node by outcome (ok, unknown, unavailable) and by who led when they began (self, other), until its own copy shows them.", Buckets: latencies,
+			Name: "murder_write_seconds", Help: "Latency of this node's writes until its own map shows them, by outcome (ok, unknown, unavailable) and leader at the start (self, other).", Buckets: latencies,
 		}, []string{"outcome", "leader"}),
 		barriers: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "murder_barrier_seconds", Help: "Linearizable reads of this node.", Buckets: latencies,
+			Name: "murder_barrier_seconds", Help: "Latency of this node's linearizable reads.", Buckets: latencies,
 		}, []string{"outcome"}),
 		batchSize: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "murder_batch_commands", Help: "Commands in one log entry, on the leader.", Buckets: prometheus.ExponentialBuckets(1, 2, 10),
 		}),
 		batchTime: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "murder_batch_seconds", Help: "From forming an entry to its result, on the leader.", Buckets: latencies,
+			Name: "murder_batch_seconds", Help: "On the leader: time from building a log entry to its result.", Buckets: latencies,
 		}),
-		told:          prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_commits_told_total", Help: "Messages that told a node what has been committed, because it waited or no entries followed."}),
-		retries:       prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_write_retries_total", Help: "Writes sent again under the same number."}),
-		unconfirmed:   prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_read_rounds_unconfirmed_total", Help: "Rounds of linearizable reads that no majority confirmed in time; the reads rode the log instead."}),
+		told:          prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_commits_told_total", Help: "Commit notifications sent to a node because it was waiting or no entries followed."}),
+		retries:       prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_write_retries_total", Help: "Writes retried with the same sequence number."}),
+		unconfirmed:   prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_read_rounds_unconfirmed_total", Help: "Rounds of linearizable reads that no majority confirmed in time; the reads went through the log instead."}),
 		leaderChanges: prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_leader_changes_total", Help: "Changes of the leader that this node saw."}),
 		leaderless: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "murder_leaderless_seconds", Help: "Times in which this node knew no leader: elections and hand-overs.", Buckets: latencies,
+			Name: "murder_leaderless_seconds", Help: "Duration of periods without a leader: elections and leadership transfers.", Buckets: latencies,
 		}),
 		transfers: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "murder_transfer_seconds", Help: "Hand-overs of the lead by this node, by outcome (ok, failed), until the other leads.", Buckets: latencies,
+			Name: "murder_transfer_seconds", Help: "Duration of leadership transfers from this node, by outcome (ok, failed).", Buckets: latencies,
 		}, []string{"outcome"}),
-		repeats:  prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_write_repeats_total", Help: "Writes whose answer was lost and came from the memory of the map when they were sent again."}),
-		standIns: prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_stand_ins_total", Help: "Times that this voter stood in for a leader whose process had ended."}),
+		repeats:  prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_write_repeats_total", Help: "Retried writes that had already been applied, and got their cached result."}),
+		standIns: prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_stand_ins_total", Help: "Elections that this voter started because the leader's process had exited."}),
 		verdicts: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "murder_write_verdicts_total", Help: "What the map decided on writes of this node: done, or why they were refused.",
+			Name: "murder_write_verdicts_total", Help: "This node's writes by result: done, or the reason for refusal.",
 		}, []string{"verdict"}),
 		snapshots: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "murder_snapshot_seconds", Help: "Writing a snapshot.", Buckets: prometheus.ExponentialBuckets(.01, 4, 8),
+			Name: "murder_snapshot_seconds", Help: "Time to write a snapshot.", Buckets: prometheus.ExponentialBuckets(.01, 4, 8),
 		}),
-		restored: prometheus.NewGauge(prometheus.GaugeOpts{Name: "murder_restore_last_seconds", Help: "How long reading the last snapshot took that the leader sent; 0 if there was none since the start."}),
+		restored: prometheus.NewGauge(prometheus.GaugeOpts{Name: "murder_restore_last_seconds", Help: "Time taken to load the last snapshot from the leader; 0 if there was none since startup."}),
 		stores: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "murder_store_seconds", Help: "Calls to the log store by what they do. Each that writes waits for the disk.", Buckets: latencies,
+			Name: "murder_store_seconds", Help: "Latency of calls to the log store. Writes include fsync.", Buckets: latencies,
 		}, []string{"call"}),
 	}
 	for _, s := range services {

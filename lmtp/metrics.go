@@ -23,7 +23,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 			Name: "murder_lmtp_sessions", Help: "Connected LMTP clients.",
 		})),
 		refused: register(r, prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "murder_lmtp_refused_total", Help: "LMTP clients turned away because there were too many.",
+			Name: "murder_lmtp_refused_total", Help: "LMTP connections refused because there were too many.",
 		})),
 		recipients: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lmtp_recipients_total",
@@ -40,10 +40,10 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		})),
 		alerts: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lmtp_alerts_total",
-			Help: "Things an operator should look at, by kind (loop, not_at_backend, identity, panic).",
+			Help: "Delivery problems that need an operator, by kind (loop, not_at_backend, identity, panic).",
 		}, []string{"kind"})),
 		spool: register(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "murder_lmtp_spool_bytes", Help: "Octets of messages under way, by place (memory, file).",
+			Name: "murder_lmtp_spool_bytes", Help: "Bytes of messages in transit, by place (memory, file).",
 		}, []string{"place"})),
 	}
 }
@@ -57,7 +57,7 @@ func newBarrierMetrics(r prometheus.Registerer) barrierMetrics {
 	return barrierMetrics{
 		total: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lmtp_barriers_total",
-			Help: "Read barriers made for delivery and for the MTA's look-ups, by result (ok, failed).",
+			Help: "Read barriers for delivery and MTA lookups, by result (ok, failed).",
 		}, []string{"result"})),
 		seconds: register(r, prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "murder_lmtp_barrier_seconds",

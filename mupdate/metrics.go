@@ -25,20 +25,20 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	}
 	m := &metrics{
 		open:         gauge("connections", "Open connections."),
-		streams:      gauge("streams", "Connections that follow by UPDATE."),
-		connections:  vec("connections_total", "Connections by what became of them.", "result"),
-		commands:     vec("commands_total", "Commands answered, by verb and reply.", "verb", "outcome"),
+		streams:      gauge("streams", "Open UPDATE streams."),
+		connections:  vec("connections_total", "Connections by result.", "result"),
+		commands:     vec("commands_total", "Commands by verb and response.", "verb", "outcome"),
 		streamsEnded: vec("streams_ended_total", "UPDATE streams that ended, by reason.", "reason"),
 		barrier: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: ns, Subsystem: sub, Name: "barrier_seconds",
-			Help:    "Time to confirm that the local copy is current.",
+			Help:    "Time to confirm that the local map is current.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2.5, 11),
 		}),
-		degraded:      counter("noop_degraded_total", "NOOPs answered without a confirmed copy."),
-		stale:         counter("stale_answers_total", "Look-ups and dumps answered from an unconfirmed copy."),
+		degraded:      counter("noop_degraded_total", "NOOPs served without confirming that the local map is current."),
+		stale:         counter("stale_answers_total", "Lookups and dumps served without confirming that the local map is current."),
 		rows:          counter("stream_rows_total", "Rows sent to UPDATE streams after their dump."),
-		resyncs:       counter("stream_resyncs_total", "Streams that had fallen behind and got what they missed."),
-		alarms:        counter("alarms_total", "Answers withheld to protect data: mass conflicts and shrunken dumps."),
+		resyncs:       counter("stream_resyncs_total", "UPDATE streams that fell behind and were resynchronized."),
+		alarms:        counter("alarms_total", "Responses withheld to protect data, such as for mass conflicts and shrunken dumps."),
 		loginFailures: counter("login_failures_total", "Refused logins."),
 	}
 	if reg != nil {

@@ -46,7 +46,7 @@ type Scheduler struct {
 // NewScheduler creates a scheduler that reads backups from source; reg may be nil.
 func NewScheduler(cfg config.Backup, source func(context.Context, io.Writer) error, log *slog.Logger, reg prometheus.Registerer) *Scheduler {
 	b := &Scheduler{log: log, source: source, begun: time.Now(), failed: prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "murder_backup_failures_total", Help: "Scheduled backups that could not be made."})}
+		Name: "murder_backup_failures_total", Help: "Scheduled backups that failed."})}
 	b.Configure(cfg)
 	age := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "murder_backup_age_seconds", Help: "Age of the newest scheduled backup; -1 without one."}, func() float64 {

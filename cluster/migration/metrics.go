@@ -10,12 +10,12 @@ import (
 
 var (
 	descPhase   = desc("migration_phase", "On the leader: 1 for the phase of a migration from a Cyrus Murder (follow, lead, final).", "phase")
-	descLate    = desc("migration_late_seconds", "On the leader, while the old master is followed: how old our knowledge of its map is.")
-	descOwed    = desc("migration_owed", "On the leader: names that the old master does not know yet as they are here.")
-	descOwedAge = desc("migration_owed_seconds", "On the leader: for how long the oldest of them has been owed.")
-	descWrites  = desc("migration_writes", "Writes of each backend since this node leads: through this cluster, direct to the old master, refused by our rules or that would be.", "backend", "way")
+	descLate    = desc("migration_late_seconds", "On the leader: replication lag behind the old master.")
+	descOwed    = desc("migration_owed", "On the leader: changed names not yet sent to the old master.")
+	descOwedAge = desc("migration_owed_seconds", "On the leader: age of the oldest change not yet sent to the old master.")
+	descWrites  = desc("migration_writes", "Writes per backend since this node became leader: through this cluster, direct to the old master, or refused (or would be) by this cluster.", "backend", "way")
 	descFollows = desc("migration_frontend_follows", "On the leader, for each Cyrus frontend of migration.frontends: 1 if it follows this cluster, 0 if it does not.", "frontend")
-	descDumps   = desc("migration_reconnects", "Streams from the old master that have broken since this node leads.")
+	descDumps   = desc("migration_reconnects", "Interrupted streams from the old master since this node became leader.")
 )
 
 func desc(name, help string, labels ...string) *prometheus.Desc {

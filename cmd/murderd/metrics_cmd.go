@@ -86,8 +86,8 @@ func writeMetrics(w io.Writer, reg *prometheus.Registry) error {
 	}
 	slices.Sort(rows)
 	_, err := io.WriteString(w, "# Metrics\n\n"+
-		"`/metrics` on `admin.listen`, for Prometheus. Names that end in `_total` only grow. This page is made from what\n"+
-		"a node registers, by `make docs`. The raft library adds its own under `raft_`, Go's runtime under `go_` and\n"+
+		"`/metrics` on `admin.listen`, for Prometheus. Names that end in `_total` are counters. `make docs` generates this page from\n"+
+		"the metrics that a node registers. The Raft library adds its own under `raft_`, Go's runtime under `go_` and\n"+
 		"`process_`.\n\n| Name | Labels | Meaning |\n|---|---|---|\n"+strings.Join(slices.Compact(rows), ""))
 	return err
 }

@@ -57,7 +57,7 @@ func Remember(source Source, cfg RememberConfig) Source {
 			Buckets: []float64{.001, .003, .01, .03, .1, .3, 1, 3, 10},
 		}, []string{"source"})),
 		results: Register(cfg.Metrics, prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "murder_sign_on_total", Help: "Questions to a source, by result (ok, rejected, unknown, unavailable, remembered).",
+			Name: "murder_sign_on_total", Help: "Requests to an authentication source, by result (ok, rejected, unknown, unavailable, remembered).",
 		}, []string{"source", "result"})),
 	}
 	if accounts, ok := source.(AccountSource); ok {

@@ -27,7 +27,7 @@ func newMetrics(r prometheus.Registerer) metrics {
 		}, []string{"backend", "service", "result"})),
 		logins: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_backend_login_failures_total",
-			Help: "Logins with our own identity that a backend refused.",
+			Help: "Logins of this node that a backend refused.",
 		}, both)),
 		conns: register(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "murder_backend_connections",
@@ -35,11 +35,11 @@ func newMetrics(r prometheus.Registerer) metrics {
 		}, both)),
 		waiting: register(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "murder_backend_waiting",
-			Help: "Callers who wait for their turn to connect, because a backend is slow to greet those before them.",
+			Help: "Connection attempts that are queued because the backend is slow to send its greeting.",
 		}, both)),
 		seconds: register(r, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "murder_backend_dial_seconds",
-			Help:    "Time to connect to a backend, with TLS where it comes first.",
+			Help:    "Time to connect to a backend, including implicit TLS.",
 			Buckets: []float64{.0005, .001, .002, .005, .01, .02, .05, .1, .25, .5, 1, 2, 5},
 		}, []string{"service"})),
 	}

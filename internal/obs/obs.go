@@ -46,7 +46,7 @@ func SetLevel(lv *slog.LevelVar, level string) error {
 func NewRegistry(version string) *prometheus.Registry {
 	reg := prometheus.NewRegistry()
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "murder_build_info", Help: "Always 1; the labels say what runs.",
+		Name: "murder_build_info", Help: "Always 1; the labels give the version.",
 		ConstLabels: prometheus.Labels{"version": version, "revision": Revision(), "go": runtime.Version()},
 	})
 	build.Set(1)

@@ -76,7 +76,7 @@ func New(cfg Config) (*Server, error) {
 		cfg: cfg,
 		lookups: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lookups_total",
-			Help: "Questions of MTAs, by protocol (socketmap, tcp_table) and result (ok, notfound, temp, bad).",
+			Help: "Lookups by MTAs, by protocol (socketmap, tcp_table) and result (ok, notfound, temp, bad).",
 		}, []string{"protocol", "result"}),
 	}
 	s.gate.Limit, s.gate.Log = limit.NewConns(2*cfg.Connections, 0), cfg.Logger

@@ -39,7 +39,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
 		commands: counter("commands_total", "Commands by verb and outcome.", "verb", "outcome"),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "murder", Subsystem: "imap", Name: "command_seconds",
-			Help: "Time from reading a command to its tagged answer.", Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9)}, []string{"verb"}),
+			Help: "Latency from reading a command to its tagged response.", Buckets: prometheus.ExponentialBuckets(0.0005, 4, 9)}, []string{"verb"}),
 		logins:   counter("logins_total", "Logins by outcome.", "outcome"),
 		backends: counter("backend_connections_total", "Connections to backends by outcome.", "backend", "outcome"),
 		relayed:  counter("backend_commands_total", "Commands at backends by outcome.", "backend", "outcome"),
@@ -48,12 +48,12 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 			Help: "Open connections to backends."}, []string{"backend"}),
 		refused:   single("refused_total", "Connections refused because there were too many."),
 		tlsFailed: single("tls_failures_total", "Failed TLS handshakes with clients."),
-		panics:    single("panics_total", "Sessions ended by a fault of this program."),
-		barriers:  counter("barriers_total", "Waits for the map by outcome.", "outcome"),
+		panics:    single("panics_total", "Sessions ended by an internal error (panic)."),
+		barriers:  counter("barriers_total", "Read barriers by outcome.", "outcome"),
 		warm: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "murder", Subsystem: "imap", Name: "warm_connections",
-			Help: "Connections to backends that are kept between two sessions of their users (imap.warm_for)."}, []string{"backend"}),
-		reused: counter("warm_reused_total", "Sessions that began with a connection that had been kept.", "backend"),
-		cooled: counter("warm_dropped_total", "Connections of ended sessions that nobody used again, by reason (state, expired, old, full, groups, moved, lost, crowded, off, shutdown).", "reason"),
+			Help: "Backend connections cached between a user's sessions (imap.warm_for)."}, []string{"backend"}),
+		reused: counter("warm_reused_total", "Sessions that reused a cached backend connection.", "backend"),
+		cooled: counter("warm_dropped_total", "Backend connections of ended sessions that were not reused, by reason (state, expired, old, full, groups, moved, lost, crowded, off, shutdown).", "reason"),
 	}
 	if reg != nil {
 		reg.MustRegister(m.commands, m.seconds, m.logins, m.backends, m.relayed, m.sessions, m.conns, m.refused, m.tlsFailed, m.panics, m.barriers,

@@ -129,7 +129,7 @@ func newMetrics(r prometheus.Registerer, protocol string) *metrics {
 		logins:    prometheus.NewCounterVec(prometheus.CounterOpts(opts("logins_total", "Logins by outcome.")), []string{"outcome"}),
 		refused:   counter("refused_total", "Connections refused because there were too many."),
 		tlsFailed: counter("tls_failures_total", "Failed TLS handshakes with clients."),
-		panics:    counter("panics_total", "Sessions ended by a fault of this program."),
+		panics:    counter("panics_total", "Sessions ended by an internal error (panic)."),
 	}
 	if r != nil {
 		r.MustRegister(m.sessions, m.logins, m.refused, m.tlsFailed, m.panics)

@@ -90,7 +90,7 @@ type greeting struct {
 func New(source string, names []string, greet func(i int) error, log *slog.Logger, metrics prometheus.Registerer) *List {
 	l := &List{Hit: "its users cannot log in, nor can those of the sources behind it, unless they are remembered",
 		source: source, log: log, now: time.Now, greet: greet, up: auth.Register(metrics, prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "murder_sign_on_up", Help: "Whether a server that knows users answers (1) or is left out for a while (0), by source and server.",
+			Name: "murder_sign_on_up", Help: "1 if an authentication server responds, 0 while it is skipped after a failure.",
 		}, []string{"source", "server"}))}
 	if greet != nil {
 		l.Patience = "raise timeout"
