@@ -63,9 +63,9 @@ func TestStalledLearnerIsReported(t *testing.T) {
 		}) {
 			t.Errorf("doctor does not report %s", id)
 		}
-		if metric(id, "murder_map_stalled_seconds") == 0 || metric("c1", "murder_peer_stalled_seconds") == 0 {
-			t.Errorf("no metric reports %s", id)
-		}
+		r.eventually("the metrics report "+id, func() bool { // the leader's 10 s may begin later than the node's own
+			return metric(id, "murder_map_stalled_seconds") > 0 && metric("c1", "murder_peer_stalled_seconds") > 0
+		})
 	}
 	if !ready("f3") || unhealthy("f3") || metric("f3", "murder_map_stalled_seconds") != 0 {
 		t.Error("f3 follows and is reported")
