@@ -9,7 +9,6 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/commit"
 	"murder/cluster/outcome"
-	"murder/cluster/status"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -167,7 +166,7 @@ func (r *repair) decideResolve() error {
 func (r *repair) refuseWipe() error {
 	var old []string
 	for n := range r.view.Nodes {
-		if n.MaxCluster < status.VersionKeepsCopies {
+		if n.MaxCluster < admin.VersionKeepsCopies {
 			old = append(old, n.ID)
 		}
 	}

@@ -89,13 +89,10 @@ func RotationPlan(s admin.Status, tokens []admin.TokenInfo, now time.Time) (admi
 	return p, nil
 }
 
-// VersionKeepsCopies is the first cluster version whose programs never tell ctl_mboxlist -m to delete a mailbox.
-const VersionKeepsCopies = 4
-
 // MayWipeCopies lists the nodes whose program makes a backend delete a copy that has lost a conflict.
 func MayWipeCopies(s admin.Status) (nodes []string) {
 	for _, n := range s.Nodes {
-		if n.MaxCluster > 0 && n.MaxCluster < VersionKeepsCopies {
+		if n.MaxCluster > 0 && n.MaxCluster < admin.VersionKeepsCopies {
 			nodes = append(nodes, n.ID)
 		}
 	}
