@@ -57,7 +57,7 @@ func (ss *session) ask(rc *recipient) reply {
 	switch {
 	case route.Status == Unknown:
 		return ss.srv.replyFor(route)
-	case route.refusedByGroup(server):
+	case ss.srv.refusedByGroup(ss.srv.ctx, route, server, ss.tx.poster):
 		return rep.passedOn()
 	case route.Status == Found && route.Server != server:
 		rc.moved, rc.route = true, route

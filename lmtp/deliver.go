@@ -211,7 +211,7 @@ func (d *delivery) absent(rc *recipient, server mbox.Server) {
 	case route.Status == Unknown:
 		d.settle(rc, d.srv.replyFor(route))
 		d.tell()
-	case route.refusedByGroup(server):
+	case d.srv.refusedByGroup(d.ctx, route, server, d.tx.poster):
 		d.settle(rc, d.srv.replyFor(Route{Status: Unknown}))
 		d.tell()
 	case route.Status == Found && route.Server != server && !rc.moved:

@@ -45,6 +45,7 @@ type Route struct {
 	Instead bool
 	// ByGroup means that the right to post depends on the sender's groups, so the backend decides.
 	ByGroup bool
+	acl     mbox.ACL // if ByGroup
 }
 
 // ResolverConfig says how addresses are looked up.
@@ -100,12 +101,6 @@ func (r *Resolver) Peek(a Address, poster mbox.UserID) (route Route, sure bool) 
 	t, ok := r.cfg.Mapping.Target(a)
 	route = r.look(r.cfg.Directory.View(), a, t, ok, poster)
 	return route, route.sure()
-}
-
-// refusedByGroup reports whether a backend's "unknown" is final: the mailbox is still there, and Cyrus hides it from a
-// sender without rights.
-func (route Route) refusedByGroup(server mbox.Server) bool {
-	return route.Status == Found && route.ByGroup && route.Server == server
 }
 
 // sure reports whether an answer needs no barrier.
@@ -188,7 +183,7 @@ func (r *Resolver) find(v mbox.View, route *Route, a Address, poster mbox.UserID
 		rights := found.Entry.ACL.RightsOf(cmp.Or(poster, "anonymous"), nil)
 		switch {
 		case poster != "" && groupsDecide(found.Entry.ACL, rights.Has(mbox.Post)):
-			route.ByGroup = true
+			route.ByGroup, route.acl = true, found.Entry.ACL
 		case rights.Has(mbox.Post):
 		case rights.Has(mbox.Lookup):
 			route.Status = NoPost
