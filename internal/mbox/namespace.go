@@ -230,6 +230,13 @@ func (v Viewer) Personal() (string, bool) {
 // administrators never see.
 func (v Viewer) alt() bool { return v.ns.Alt && !v.admin }
 
+// NoInferiors reports whether n is the viewer's own folder named INBOX in the alternative namespace. Its children
+// appear below the real INBOX.
+func (v Viewer) NoInferiors(n Name) bool {
+	parent, ok := strings.CutSuffix(string(n), ".INBOX")
+	return ok && v.alt() && Name(parent) == v.inbox
+}
+
 // Owns reports whether n is the viewer's INBOX or lies below it.
 func (v Viewer) Owns(n Name) bool {
 	rest, ok := strings.CutPrefix(string(n), string(v.inbox))

@@ -326,12 +326,17 @@ func (s *session) eachVisible(l *listing, yield func(listed) bool) error {
 			return nil
 		}
 	}
+	home, _ := s.view.Inbox().Split()
 	for _, users := range []bool{true, false} {
 		if noOther, noShared := s.view.Hides(); users && noOther || !users && noShared {
 			continue
 		}
 		each(view, names, func(e mbox.Entry) bool {
 			if _, owned := s.cfg.Namespace.Owner(e.Name); owned != users || s.view.Owns(e.Name) {
+				return true
+			}
+			// Cyrus: even with crossdomains, a user in a domain is shown only its shared mailboxes (mboxlist_do_find).
+			if domain, _ := e.Name.Split(); !users && home != "" && domain != home {
 				return true
 			}
 			item, ok := see(e)

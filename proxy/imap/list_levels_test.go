@@ -71,7 +71,7 @@ func TestListOfLevels(t *testing.T) {
 					above := path[:i]
 					isMailbox := slices.ContainsFunc(all, func(l string) bool { return name(l) == above })
 					if path[i] == '/' && !isMailbox && level(above) {
-						want[fmt.Sprintf(`* LIST (\Noselect \HasChildren) "/" %s`, imapwire.Astring(above))] = true
+						want[fmt.Sprintf(`* LIST (\NonExistent \HasChildren) "/" %s`, imapwire.Astring(above))] = true
 					}
 				}
 			}

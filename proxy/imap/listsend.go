@@ -133,15 +133,19 @@ func (o *lister) line(item listed) []byte {
 		b = append(b, f...)
 	}
 	if item.entry.State == mbox.Absent {
-		if o.l.extended && item.sub {
+		if o.l.extended { // RFC 5258 section 3: it implies \Noselect
 			flag(`\NonExistent`)
 		} else {
 			flag(`\Noselect`)
 		}
 	}
+	childless := o.s.view.NoInferiors(item.entry.Name)
+	if childless {
+		flag(`\Noinferiors`) // in an extended LIST it implies \HasNoChildren (RFC 5258 section 3.4)
+	}
 	if item.children {
 		flag(`\HasChildren`)
-	} else if item.entry.State != mbox.Absent {
+	} else if item.entry.State != mbox.Absent && (!childless || !o.l.extended) {
 		flag(`\HasNoChildren`)
 	}
 	if o.l.subs && (item.sub || o.subs[item.ext]) {

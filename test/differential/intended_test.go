@@ -1,0 +1,92 @@
+//go:build cyrus
+
+package differential
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"murder/test/kit/imapline"
+)
+
+// This file has every exception to the comparison. The numbers are those of docs/cyrus-differences.md.
+
+func (st step) verb() string {
+	verb, _, _ := strings.Cut(st.command, " ")
+	return verb
+}
+
+// intendedRefusal reports whether the frontend refused what only a single server can do.
+func intendedRefusal(st step, r imapline.Reply) bool {
+	switch st.verb() {
+	case "RENAME": // 1
+		return strings.Contains(r.Text, "The new place is on another server")
+	case "SUBSCRIBE", "SETMETADATA": // 2, 3
+		return st.user == admin && (strings.Contains(r.Text, "You have no INBOX") || strings.Contains(r.Text, "belong to each backend"))
+	}
+	return false
+}
+
+// hiddenMailbox reports whether Cyrus revealed a mailbox on which the user lacks the right that the command needs (4).
+func hiddenMailbox(st step, ours, single imapline.Reply) bool {
+	if ours.Status != "NO" || single.Status != "OK" || st.user == admin {
+		return false
+	}
+	switch st.verb() {
+	case "GETMETADATA":
+		return !slices.ContainsFunc(single.Lines, func(line string) bool { return strings.HasPrefix(line, "* METADATA") })
+	case "LISTRIGHTS":
+		return true
+	}
+	return false
+}
+
+var (
+	listLine  = regexp.MustCompile(`^(\* (?:LIST|LSUB)) \(([^)]*)\)(.*)$`)
+	noMailbox = regexp.MustCompile(`Noselect|NonExistent`)
+	deletedAt = regexp.MustCompile(`(DELETED.*[./])[0-9A-F]{8}`)
+)
+
+func (st step) subscriptions() bool {
+	return st.verb() == "LSUB" || strings.HasPrefix(st.command, "LIST (SUBSCRIBED)")
+}
+
+// staleSubscriptions returns the names that either side lists among the subscriptions, but not as mailboxes (5).
+func staleSubscriptions(st step, lines []string) map[string]bool {
+	stale := make(map[string]bool)
+	for _, line := range lines {
+		if m := listLine.FindStringSubmatch(line); m != nil && st.subscriptions() && noMailbox.MatchString(m[2]) {
+			stale[strings.ReplaceAll(m[3], `"`, "")] = true
+		}
+	}
+	return stale
+}
+
+// canonical returns the untagged responses without what the protocol leaves open, such as quoting and order, and without
+// the intended differences.
+func (s *site) canonical(st step, r imapline.Reply, stale map[string]bool) []string {
+	acrossDomains := s.virtual && st.user == admin
+	var lines []string
+	for _, line := range r.Lines {
+		// Cyrus reports progress, and complains about the rest of an earlier command that it refused halfway.
+		if strings.HasPrefix(line, "* OK ") || line == "* BAD Invalid tag" {
+			continue
+		}
+		if m := listLine.FindStringSubmatch(line); m != nil {
+			flags := strings.Fields(m[2])
+			if stale[strings.ReplaceAll(m[3], `"`, "")] || acrossDomains && noMailbox.MatchString(m[2]) { // 5, 6
+				continue
+			}
+			flags = slices.DeleteFunc(flags, func(flag string) bool {
+				return st.subscriptions() && flag != `\Subscribed` || acrossDomains && strings.HasSuffix(flag, "Children") // 5, 6
+			})
+			slices.Sort(flags)
+			line = fmt.Sprint(m[1], flags, deletedAt.ReplaceAllString(m[3], "${1}TIME"))
+		}
+		lines = append(lines, strings.ReplaceAll(line, `"`, ""))
+	}
+	slices.Sort(lines)
+	return lines
+}

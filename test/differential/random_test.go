@@ -1,0 +1,80 @@
+//go:build cyrus
+
+package differential
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"murder/test/kit/harness"
+	"murder/test/kit/seed"
+)
+
+var layouts = map[string]layout{
+	"slash-domains":      {unix: true, virtual: true},
+	"dot":                {},
+	"slash-crossdomains": {unix: true, virtual: true, options: map[string]string{"crossdomains": "true"}},
+	"dot-crossdomains":   {virtual: true, options: map[string]string{"crossdomains": "true", "crossdomains_onlyother": "true"}},
+}
+
+// Each layout runs with fixed seeds: one in CI, more in the long form.
+func TestRandomCommands(t *testing.T) {
+	t.Parallel()
+	for name, l := range layouts {
+		for n := range harness.Repeat(1, 4) {
+			t.Run(fmt.Sprintf("%s/%d", name, n+1), func(t *testing.T) {
+				t.Parallel()
+				s, g := newSite(t, l), newGenerator(l, seed.From(uint64(100*n+len(name))))
+				for i := range harness.Repeat(500, 1500) {
+					if g.IntN(12) == 0 {
+						s.compareDelivery(t, i, g)
+					} else if st := g.step(); s.compare(t, i, st) && st.creates != (mailbox{}) {
+						g.known = append(g.known, st.creates)
+					}
+				}
+				for _, m := range g.known { // every message is in the same mailbox
+					name := g.nameFor(admin, m)
+					s.compare(t, -1, step{user: admin, command: fmt.Sprintf("SETACL %q %s +r", name, admin)})
+					s.compare(t, -1, step{user: admin, command: fmt.Sprintf("STATUS %q (MESSAGES)", name)})
+				}
+			})
+		}
+	}
+}
+
+func (s *site) compareDelivery(t *testing.T, i int, g *generator) {
+	from, to := g.envelope()
+	message := fmt.Sprintf("Message-ID: <%d@example.org>\r\n\r\n%s\r\n", i, strings.Repeat("x", pick(g, 10, 8189, 9000)))
+	if ours, single := s.ours.deliver(from, message, to...), s.single.deliver(from, message, to...); !slices.Equal(ours, single) {
+		t.Errorf("step %d: from %s to %q:\n ours   %v\n single %v", i, from, to, ours, single)
+	}
+}
+
+// compare runs a step on both sides, and reports whether it succeeded.
+func (s *site) compare(t *testing.T, i int, st step) bool {
+	ours := s.ours.do(st.user, st.command)
+	if intendedRefusal(st, ours) {
+		return false
+	}
+	single := s.single.do(st.user, st.command)
+	if hiddenMailbox(st, ours, single) {
+		return false
+	}
+	stale := staleSubscriptions(st, slices.Concat(ours.Lines, single.Lines))
+	a, b := s.canonical(st, ours, stale), s.canonical(st, single, stale)
+	if ours.Status == single.Status && slices.Equal(a, b) {
+		return ours.Status == "OK"
+	}
+	t.Errorf("step %d: %s: %s\n ours   %s %s %q\n single %s %s %q", i, st.user, st.command,
+		ours.Status, ours.Text, without(a, b), single.Status, single.Text, without(b, a))
+	if st.changes && (ours.Status == "OK") != (single.Status == "OK") {
+		t.FailNow()
+	}
+	return false
+}
+
+func without(a, b []string) []string {
+	return slices.DeleteFunc(slices.Clone(a), func(line string) bool { return slices.Contains(b, line) })
+}
