@@ -129,9 +129,9 @@ func (s *Server) checkResponse(res *http.Response) error {
 		refused = errIdentity
 	case wantsTLS(res):
 		refused = errWantsTLS
-	case res.StatusCode >= 500: // what a backend responds for a user who is no longer there
+	case res.StatusCode == http.StatusInternalServerError: // what a backend responds for a user who is no longer there
 		if now := s.locator.Confirm(ctx, to.inbox); now.Err != nil {
-			return fmt.Errorf("httpd responds %d, and the map cannot be confirmed: %w", res.StatusCode, now.Err)
+			return fmt.Errorf("httpd responds 500, and the map cannot be confirmed: %w", now.Err)
 		} else if to.outdated(now) {
 			return errMoving
 		}
@@ -143,6 +143,9 @@ func (s *Server) checkResponse(res *http.Response) error {
 	if refused != nil {
 		s.cfg.Backends.LoginFailed(to.server, backend.HTTP, refused)
 		return refused
+	}
+	if res.StatusCode == http.StatusServiceUnavailable && res.Header.Get("Retry-After") == "" { // Cyrus 3.12 in place of that 500
+		res.Header.Set("Retry-After", retryAfter)
 	}
 	// These describe the backend's own port and realm.
 	for _, name := range []string{"Alt-Svc", "Strict-Transport-Security", "Www-Authenticate"} {

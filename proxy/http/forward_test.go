@@ -213,7 +213,7 @@ func TestBackendFailures(t *testing.T) {
 	c := s.dial()
 	for target, status := range map[string]int{
 		"/dav/?status=401": 503, "/dav/?status=426": 503, "/dav/?status=301": 503, "/dav/other?status=301": 301,
-		"/dav/?status=500": 500, "/dav/?status=404": 404, "/dav/?status=404&moved=seen": 503,
+		"/dav/?status=500": 500, "/dav/?status=503": 503, "/dav/?status=404": 404, "/dav/?status=404&moved=seen": 503,
 	} {
 		s.dir.Set("user.alice", "be1", mbox.Active)
 		c.ask(status, "GET "+target, alice).has(t, "WWW-Authenticate")
