@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"murder/cluster/identity"
@@ -130,7 +131,7 @@ func (s *Service) lookup(ctx context.Context, peer identity.Member, req request)
 }
 
 func (s *Service) create(ctx context.Context, peer identity.Member, req request) (service.None, error) {
-	if len(req.Names) != 1 || !mbox.Name(req.Names[0]).IsInbox() {
+	if len(req.Names) != 1 || !isInbox(mbox.Name(req.Names[0])) {
 		return nil, outcome.Refuse("a frontend may only create one inbox")
 	}
 	inbox := mbox.Name(req.Names[0])
@@ -142,4 +143,10 @@ func (s *Service) create(ctx context.Context, peer identity.Member, req request)
 		s.host.Log.Info("inbox created for a frontend", "mailbox", inbox, "backend", req.Server, "frontend", peer.Node)
 	}
 	return nil, err
+}
+
+// isInbox also excludes "/": with unixhierarchysep the backend would take user.jane/x for a folder of jane, and create it
+// with an administrator's rights. Cyrus: mboxname.c, GOODCHARS, allows it in no internal name.
+func isInbox(name mbox.Name) bool {
+	return name.Validate() == nil && name.IsInbox() && !strings.Contains(string(name), "/")
 }
