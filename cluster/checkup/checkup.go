@@ -34,9 +34,10 @@ const (
 type Frontend struct {
 	Backends  *backend.Set
 	Namespace mbox.Namespace
-	Services  []backend.Service // that it serves, IMAP first
-	Admins    []string          // see backendcheck.Target.Privileges
-	Watch     bool              // also test in the background
+	Own       func(netip.AddrPort) bool // see backend.Config
+	Services  []backend.Service         // that it serves, IMAP first
+	Admins    []string                  // see backendcheck.Target.Privileges
+	Watch     bool                      // also test in the background
 }
 
 // Config connects the service to its process. The functions may be called at any time after Register.

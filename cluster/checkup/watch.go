@@ -31,6 +31,8 @@ type watched struct {
 	// asked means that an operator's check has shown the optional problems. Until then they are notices, because the
 	// site may have done without those features for years.
 	asked bool
+	// suspect means that the test found problems which the next one must confirm: the backend may have been stopping.
+	suspect bool
 }
 
 // kept are results of the tests that need an administrator, which do not run in the background.
@@ -84,7 +86,8 @@ func (s *Service) due(f *Frontend) (due []mbox.Server) {
 // run tests a backend, and records the outcome for doctor and for the backend's state.
 func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, asked bool) (backendcheck.Target, backendcheck.Report) {
 	registered, _ := s.host.State().Backend(server)
-	target := backendcheck.Target{Server: server, Settings: f.Backends.Settings(server), Namespace: f.Namespace, FormerNames: registered.FormerNames}
+	target := backendcheck.Target{Server: server, Settings: f.Backends.Settings(server), Namespace: f.Namespace, Own: f.Own,
+		FormerNames: registered.FormerNames}
 	report := target.Run(ctx, f.Services)
 	if ctx.Err() != nil {
 		return target, report
@@ -99,6 +102,10 @@ func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, aske
 			w.problems, failing = append(w.problems, r), failing || !r.Optional || w.asked
 		}
 	}
+	if len(w.problems) > 0 && !asked && !before.suspect && len(before.problems) == 0 {
+		s.watched[server] = watched{services: before.services, at: w.at, interval: retryFirst, suspect: true}
+		return target, report
+	}
 	if failing {
 		w.interval = retryFirst
 		if before.interval <= retryMax {
@@ -112,7 +119,7 @@ func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, aske
 	}
 	for svc, r := range report.Services {
 		w.services = append(w.services, svc)
-		f.Backends.Checked(server, svc, backend.Fault{Reason: r.Detail, Hint: r.Advice(), At: w.at})
+		f.Backends.Checked(server, svc, backend.Fault{Reason: r.Detail, Hint: finding(server, r).Next, At: w.at})
 	}
 	s.watched[server] = w
 	return target, report

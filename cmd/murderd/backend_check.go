@@ -60,7 +60,8 @@ func (d *daemon) checkedFrontend() *checkup.Frontend {
 	if !d.serving.Load() || !d.cfg.Serves() {
 		return nil
 	}
-	f := &checkup.Frontend{Backends: d.backends, Namespace: namespace(&d.cfg.Namespace), Watch: d.cfg.IMAP.ProbeInterval.Duration >= 0}
+	f := &checkup.Frontend{Backends: d.backends, Namespace: namespace(&d.cfg.Namespace), Own: d.own.listens,
+		Watch: d.cfg.IMAP.ProbeInterval.Duration >= 0}
 	for _, svc := range []backend.Service{backend.IMAP, backend.LMTP, backend.Sieve, backend.POP3} {
 		if d.cfg.Listens(svc.String()) {
 			f.Services = append(f.Services, svc)

@@ -105,6 +105,8 @@ type Target struct {
 	Namespace mbox.Namespace
 	// FormerNames are accepted as its servername too, after murderctl backend rename.
 	FormerNames []mbox.Server
+	// Own is backend.Config.Own.
+	Own func(netip.AddrPort) bool
 	// Coordinator means that Settings has the identity of move.authname instead of the frontends'.
 	Coordinator bool
 }
@@ -113,7 +115,7 @@ type Target struct {
 func (t Target) set() *backend.Set {
 	settings := t.Settings
 	settings.MaxConns = 0
-	return backend.New(backend.Config{Servers: map[mbox.Server]backend.Settings{t.Server: settings}})
+	return backend.New(backend.Config{Servers: map[mbox.Server]backend.Settings{t.Server: settings}, Own: t.Own})
 }
 
 // Report is what Run found.

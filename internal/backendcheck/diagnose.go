@@ -62,6 +62,8 @@ func (t Target) unreachable(a *attempt, address string, port int) Result {
 	check := a.service.String()
 	r := result(check, Problem, "%s: %v", address, a.err)
 	switch {
+	case errors.Is(a.err, backend.ErrLoop):
+		return r.fix(MurderdTOML, "the backend's own address and port", t.table(), `host = "ADDRESS"`)
 	case errors.As(a.err, new(*net.DNSError)):
 		return r.fix(MurderdTOML, "or add the name to the DNS", t.table(), `host = "ADDRESS"`)
 	case a.stage == greeting && errors.Is(a.err, os.ErrDeadlineExceeded) && t.Settings.TLS != backend.Implicit:

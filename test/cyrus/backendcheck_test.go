@@ -240,3 +240,22 @@ func TestBackendCheck(t *testing.T) {
 		t.Errorf("the checks have changed the map: %v", rows)
 	}
 }
+
+// Nobody has to run the check: a backend without STARTTLS is named by doctor and in the log, with the lines to change.
+func TestUnusableBackendIsReported(t *testing.T) {
+	t.Parallel()
+	m := newMurder(t, Options{Backends: 1}, "--set", "backends.default.tls=starttls")
+	cluster := m.ours(t)
+	eventually(t, func() error {
+		said := m.backendProblems(t)
+		for _, want := range []string{"STARTTLS is not offered", "backends.default.tls", "tls_server_cert: "} {
+			if !strings.Contains(said+cluster.Logs(100), want) || !strings.Contains(said, "tls_server_cert: ") {
+				return fmt.Errorf("%q is missing; doctor says:\n%s", want, said)
+			}
+		}
+		return nil
+	})
+	if list, err := cluster.Murderctl(t.Context(), "c1", "backend", "list"); err != nil || !strings.Contains(string(list), "imap misconfigured") {
+		t.Errorf("backend list: %v\n%s", err, list)
+	}
+}
