@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -59,6 +60,8 @@ func TestStrangeAnswers(t *testing.T) {
 			})
 			if a, err := s.Verify(t.Context(), "alice", "alice-pw", imap); !errors.Is(err, auth.ErrUnavailable) {
 				t.Errorf("%+v %v", a, err)
+			} else if name == "a message of 1 GB" && !strings.Contains(err.Error(), "greater than maximum") {
+				t.Errorf("the size limit did not refuse the message: %v", err)
 			} else {
 				t.Log(err)
 			}
