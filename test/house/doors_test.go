@@ -50,6 +50,7 @@ var doors = map[string]int{
 	"cluster/status":     14,
 	"cluster/storage":    25,
 	"cluster/transport":  42,
+	"cluster/usercheck":  3,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is
