@@ -85,11 +85,7 @@ func rewrite(r *httputil.ProxyRequest) {
 	to, out := routeOf(r.In.Context()), r.Out
 	client := to.session.client
 
-	path, _, _ := strings.Cut(r.In.RequestURI, "?")
-	if !strings.HasPrefix(path, "/") { // the absolute form
-		path = r.In.URL.EscapedPath()
-	}
-	out.URL = &url.URL{Scheme: "http", Host: to.poolKey(), Opaque: path, Path: r.In.URL.Path, RawQuery: r.In.URL.RawQuery}
+	out.URL = &url.URL{Scheme: "http", Host: to.poolKey(), Opaque: rawPath(r.In), Path: r.In.URL.Path, RawQuery: r.In.URL.RawQuery}
 	if out.Host == "" { // HTTP/1.0
 		out.Host = client.Local.String()
 	}

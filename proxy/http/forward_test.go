@@ -60,7 +60,7 @@ func TestPaths(t *testing.T) {
 	if n := s.requests.Load(); n != 0 {
 		t.Errorf("%d requests reached the backend", n)
 	}
-	for _, target := range []string{"/", "/dav", "/jmap/", "/dav//a..b/%2f%40@{x}.ics", "/dav/c?a=1;b=%zz"} {
+	for _, target := range []string{"/", "/dav", "/jmap/", "/dav//a..b/%2f%40@%7bx%7D.ics", "/dav/c?a=1;b=%2f"} {
 		c.ask(200, "PROPFIND "+target, alice).has(t, "Got-Target", target)
 	}
 	c.ask(200, "GET http://other.example.org/dav/a%2Fb", alice).has(t, "Got-Target", "/dav/a%2Fb")

@@ -86,6 +86,10 @@ func (s *Server) answerLocally(w http.ResponseWriter, r *http.Request) bool {
 		s.respond(w, http.StatusBadRequest, "The Host header is not a host name.")
 	case strings.Contains(path, "\x00"), strings.Contains(path, "..") && slices.Contains(strings.Split(path, "/"), ".."):
 		s.respond(w, http.StatusBadRequest, `The path contains ".." or a null byte.`)
+	case !validTarget(r):
+		s.respond(w, http.StatusBadRequest, "The URL is too long, or has a character that must be percent-encoded.")
+	case !knownMethod(r):
+		s.respond(w, http.StatusNotImplemented, "The method is not supported.")
 	case discovery:
 		w.Header().Set("Location", target)
 		s.respond(w, http.StatusMovedPermanently, "See "+target)

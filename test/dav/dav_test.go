@@ -104,6 +104,12 @@ func (s *site) otherPaths(t *testing.T) {
 	for path, status := range map[string]int{"/dblookup/blocked": 404, "/admin/blocked": 404, "/dav/../blocked": 400, "/dav/%2e%2e/blocked": 400} {
 		c.want(status, "GET", path, "")
 	}
+	// On a used connection, Cyrus takes the body of a request with an unknown method or an invalid URL for a request.
+	const body = "GET /dav/blocked HTTP/1.1\r\nHost: rig.test\r\n\r\n"
+	c.principal()
+	c.want(501, "BREW", "/dav/", body)
+	c.want(501, "POST", "/dav/", body, "X-HTTP-Method-Override: BREW")
+	c.want(400, "PUT", "/dav/?%zz", body)
 	c.want(404, "GET", calendar("u1")+"sentinel.ics", "")
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
