@@ -21,8 +21,11 @@ func (st step) verb() string {
 // intendedRefusal reports whether the frontend refused what only a single server can do.
 func intendedRefusal(st step, r imapline.Reply) bool {
 	switch st.verb() {
-	case "RENAME": // 1
-		return strings.Contains(r.Text, "The new place is on another server")
+	case "CREATE", "RENAME": // 1, 7
+		outsideDomain := st.creates.domain == "" && strings.Contains(st.creates.path, "!")
+		return strings.Contains(r.Text, "The new place is on another server") || outsideDomain && r.Status == "NO"
+	case "SETQUOTA": // 8
+		return strings.HasPrefix(r.Text, "[NONEXISTENT]")
 	case "SUBSCRIBE", "SETMETADATA": // 2, 3
 		return st.user == admin && (strings.Contains(r.Text, "You have no INBOX") || strings.Contains(r.Text, "belong to each backend"))
 	}
@@ -46,6 +49,7 @@ func hiddenMailbox(st step, ours, single imapline.Reply) bool {
 var (
 	listLine  = regexp.MustCompile(`^(\* (?:LIST|LSUB)) \(([^)]*)\)(.*)$`)
 	noMailbox = regexp.MustCompile(`Noselect|NonExistent`)
+	quotaUsed = regexp.MustCompile(`\(STORAGE \d+`)
 	deletedAt = regexp.MustCompile(`(DELETED.*[./])[0-9A-F]{8}`)
 )
 
@@ -68,6 +72,7 @@ func staleSubscriptions(st step, lines []string) map[string]bool {
 // the intended differences.
 func (s *site) canonical(st step, r imapline.Reply, stale map[string]bool) []string {
 	acrossDomains := s.virtual && st.user == admin
+	anyLevels := acrossDomains || !strings.Contains(st.command, `%"`)
 	var lines []string
 	for _, line := range r.Lines {
 		// Cyrus reports progress, and complains about the rest of an earlier command that it refused halfway.
@@ -76,7 +81,7 @@ func (s *site) canonical(st step, r imapline.Reply, stale map[string]bool) []str
 		}
 		if m := listLine.FindStringSubmatch(line); m != nil {
 			flags := strings.Fields(m[2])
-			if stale[strings.ReplaceAll(m[3], `"`, "")] || acrossDomains && noMailbox.MatchString(m[2]) { // 5, 6
+			if stale[strings.ReplaceAll(m[3], `"`, "")] || anyLevels && noMailbox.MatchString(m[2]) { // 5, 6, 9
 				continue
 			}
 			flags = slices.DeleteFunc(flags, func(flag string) bool {
@@ -85,8 +90,9 @@ func (s *site) canonical(st step, r imapline.Reply, stale map[string]bool) []str
 			slices.Sort(flags)
 			line = fmt.Sprint(m[1], flags, deletedAt.ReplaceAllString(m[3], "${1}TIME"))
 		}
+		line = quotaUsed.ReplaceAllString(line, "(STORAGE USED") // 10
 		lines = append(lines, strings.ReplaceAll(line, `"`, ""))
 	}
 	slices.Sort(lines)
-	return lines
+	return slices.Compact(lines) // Cyrus repeats some names
 }
