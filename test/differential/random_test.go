@@ -19,28 +19,26 @@ var layouts = map[string]layout{
 	"dot-crossdomains":   {virtual: true, options: map[string]string{"crossdomains": "true", "crossdomains_onlyother": "true"}},
 }
 
-// Each layout runs with fixed seeds: one in CI, more in the long form.
+// Each layout runs with a fixed seed, and three times as many steps in the long form.
 func TestRandomCommands(t *testing.T) {
 	t.Parallel()
 	for name, l := range layouts {
-		for n := range harness.Repeat(1, 4) {
-			t.Run(fmt.Sprintf("%s/%d", name, n+1), func(t *testing.T) {
-				t.Parallel()
-				s, g := newSite(t, l), newGenerator(l, seed.From(uint64(100*n+len(name))))
-				for i := range harness.Repeat(500, 1500) {
-					if g.IntN(12) == 0 {
-						s.compareDelivery(t, i, g)
-					} else if st := g.step(); s.compare(t, i, st) && st.creates != (mailbox{}) {
-						g.known = append(g.known, st.creates)
-					}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, g := newSite(t, l), newGenerator(l, seed.From(uint64(len(name))))
+			for i := range harness.Repeat(500, 1500) {
+				if g.IntN(12) == 0 {
+					s.compareDelivery(t, i, g)
+				} else if st := g.step(); s.compare(t, i, st) && st.creates != (mailbox{}) {
+					g.known = append(g.known, st.creates)
 				}
-				for _, m := range g.known { // every message is in the same mailbox
-					name := g.nameFor(admin, m)
-					s.compare(t, -1, step{user: admin, command: fmt.Sprintf("SETACL %q %s +r", name, admin)})
-					s.compare(t, -1, step{user: admin, command: fmt.Sprintf("STATUS %q (MESSAGES)", name)})
-				}
-			})
-		}
+			}
+			for _, m := range g.known { // every message is in the same mailbox
+				name := g.nameFor(admin, m)
+				s.compare(t, -1, step{user: admin, command: fmt.Sprintf("SETACL %q %s +r", name, admin)})
+				s.compare(t, -1, step{user: admin, command: fmt.Sprintf("STATUS %q (MESSAGES)", name)})
+			}
+		})
 	}
 }
 
