@@ -82,10 +82,14 @@ func TestBackendSources(t *testing.T) {
 	want("after the reloads", set.Servers(), "empty", "new")
 
 	for id, expected := range map[string]admin.BackendList{
-		"c1": {Missing: map[string]string{}, Backends: []admin.Backend{{Server: "b1", Mailboxes: 1}, {Server: "empty"}}},
+		"c1": {Missing: map[string]string{}, Backends: []admin.Backend{{Server: "b1", Mailboxes: 1}, {Server: "empty"}, {Server: "new"}}},
 		"f1": {Missing: map[string]string{}, Backends: []admin.Backend{{Server: "b1", Mailboxes: 1}, {Server: "empty"}, {Server: "new"}}, Only: "f1"},
 	} {
-		if got, err := r.nodes[id].Backends().List(testContext(t)); err != nil || !reflect.DeepEqual(got, expected) {
+		got, err := r.nodes[id].Backends().List(testContext(t))
+		for i := range got.Backends {
+			got.Backends[i].Settings = nil
+		}
+		if err != nil || !reflect.DeepEqual(got, expected) {
 			t.Errorf("list on %s: %+v, %v", id, got, err)
 		}
 	}

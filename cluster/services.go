@@ -20,6 +20,7 @@ import (
 	"murder/cluster/pki"
 	"murder/cluster/rollback"
 	"murder/cluster/service"
+	"murder/fsm"
 )
 
 // registerServices creates the services that every node has, then those of Config.Register.
@@ -67,7 +68,7 @@ func (n *Node) registerServices() {
 		Leader: func() (id, addr string) { return n.engine.Load().feed.leader() },
 		Stand:  func(leader string) { n.becomeCandidate(n.engine.Load(), leader) },
 	})
-	n.backends = backends.New(h, n.cfg.AuthorizedBackends)
+	n.backends = backends.New(h, n.cfg.AuthorizedBackends, func(v *fsm.View) bool { return migration.PhaseOf(v).Decides() })
 	n.migration = migration.NewService(h, n.backends, n.cfg.Migration, n.timing.lease, func(ctx context.Context, host string) ([]netip.Addr, error) {
 		return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	})

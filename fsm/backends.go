@@ -27,7 +27,7 @@ type Backend struct {
 }
 
 // BackendPorts are the ports of a backend's services.
-type BackendPorts struct{ IMAP, LMTP, POP3, Sieve, NNTP uint32 }
+type BackendPorts struct{ IMAP, LMTP, POP3, Sieve, NNTP, HTTP uint32 }
 
 // BackendLogin is a backend's MUPDATE identity. Verifiers are opaque here, and never contain the password.
 type BackendLogin struct {

@@ -6,7 +6,7 @@ import "murder/internal/mbox"
 
 func appendBackend(dst []byte, b Backend) []byte {
 	dst = appendList(appendString(dst, b.Name), b.FormerNames)
-	dst = appendUints(appendString(dst, b.Host), b.Ports.IMAP, b.Ports.LMTP, b.Ports.POP3, b.Ports.Sieve, b.Ports.NNTP)
+	dst = appendUints(appendString(dst, b.Host), b.Ports.IMAP, b.Ports.LMTP, b.Ports.POP3, b.Ports.Sieve, b.Ports.NNTP, b.Ports.HTTP)
 	dst = appendList(appendString(dst, b.TLS), b.Certificates)
 	dst = appendBool(appendBool(appendUints(dst, b.Weight), b.Drain), b.Pending)
 	l := b.Login
@@ -19,7 +19,7 @@ func appendBackend(dst []byte, b Backend) []byte {
 
 func readBackend(r *reader) Backend {
 	return Backend{Name: mbox.Server(r.string()), FormerNames: readList[mbox.Server](r),
-		Host: r.string(), Ports: BackendPorts{r.uint32(), r.uint32(), r.uint32(), r.uint32(), r.uint32()},
+		Host: r.string(), Ports: BackendPorts{r.uint32(), r.uint32(), r.uint32(), r.uint32(), r.uint32(), r.uint32()},
 		TLS: r.string(), Certificates: readList[string](r), Weight: r.uint32(), Drain: r.bool(), Pending: r.bool(),
 		Login: BackendLogin{Authname: r.string(), Order: r.string(), Verifier: r.string(), OldVerifier: r.string(),
 			Grace: r.int(), FirstUse: r.int(), Used: r.bool()},

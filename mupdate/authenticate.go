@@ -54,6 +54,7 @@ func (c *conn) authenticate(f *frame, _ []string) error {
 	case err == nil:
 		c.srv.signs.good(c, mech)
 		c.srv.logins.record(c, result.Authc, nil)
+		c.srv.cfg.Roles.LoggedIn(ctx, result)
 		c.reply(f.tag, "OK", "Authenticated")
 		return nil
 	case errors.Is(err, errCancelled):
@@ -187,7 +188,7 @@ func (c *conn) login(r auth.Result) error {
 			return errProxy
 		}
 	}
-	id, ok := cfg.Identities[r.Authc]
+	id, ok := cfg.Roles.Identity(r.Authc)
 	switch {
 	case ok:
 	case r.Account.Admin && !proxied:
@@ -198,7 +199,7 @@ func (c *conn) login(r auth.Result) error {
 		return errNoRole
 	}
 	rule := cfg.peerRule(c.peer.Addr())
-	c.loggedIn = true
+	c.loggedIn, c.named = true, ok
 	c.srv.mu.Lock()
 	delete(c.srv.strangers, c)
 	c.srv.mu.Unlock()
@@ -231,7 +232,7 @@ func (c *conn) login(r auth.Result) error {
 }
 
 func (cfg *Config) peerRule(addr netip.Addr) PeerRule {
-	for _, r := range cfg.Peers {
+	for _, r := range cfg.Roles.PeerRules() {
 		if r.Prefix.Contains(addr.WithZone("")) {
 			return r
 		}

@@ -79,6 +79,8 @@ type Config struct {
 	Identities      map[string]Identity
 	DefaultIdentity *Identity
 	Peers           []PeerRule
+	// Roles, if it is set, takes the place of Identities and Peers.
+	Roles Roles
 	// AllowProxy accepts an authorization identity that differs from the authentication identity.
 	// The role is that of the latter in any case.
 	AllowProxy bool
@@ -120,6 +122,9 @@ type Config struct {
 func (cfg *Config) setDefaults() {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	if cfg.Roles == nil {
+		cfg.Roles = fixedRoles{cfg.Identities, cfg.Peers}
 	}
 	text := func(p *string, def string) {
 		if *p == "" {

@@ -44,6 +44,7 @@ type conn struct {
 	deflate  bool
 	greeted  bool
 	loggedIn bool
+	named    bool // its role came from Config.Roles
 	evicted  atomic.Bool
 	follows  atomic.Bool // has a stream
 	failures int
@@ -363,7 +364,7 @@ func (c *conn) learn(server mbox.Server) {
 	}
 }
 
-func (c *conn) speaksFor(server mbox.Server) bool { return slices.Contains(c.session.Servers, server) }
+func (c *conn) speaksFor(server mbox.Server) bool { return c.among(c.session.Servers, server) }
 
 // greet sends the greeting (RFC 3656 section 3.8), in Cyrus's order and quoting.
 func (c *conn) greet() {

@@ -32,7 +32,7 @@ type loginKey struct {
 }
 
 func (l *logins) record(c *conn, name string, err error) {
-	id, known := c.srv.cfg.Identities[name]
+	id, known := c.srv.cfg.Roles.Identity(name)
 	if err == nil {
 		id, known = Identity{Role: c.role, Servers: c.bound}, true
 	}

@@ -49,7 +49,7 @@ func (c *conn) list(f *frame, args []string) error {
 		c.session.Flags |= mbox.Sync
 		if server, _, ok := strings.Cut(prefix, "!"); ok {
 			c.learn(mbox.Server(server))
-			c.syncing = mbox.Server(server)
+			c.syncing = c.current(mbox.Server(server))
 		}
 	}
 	if err := c.barrier(c.srv.cfg.CommandTimeout); err != nil {
@@ -68,8 +68,8 @@ func (c *conn) list(f *frame, args []string) error {
 		return err
 	}
 	c.reply(f.tag, "OK", "list complete")
-	if on := c.srv.cfg.SignedOn; on != nil && c.role == Backend && c.syncing != "" && (len(c.bound) == 0 || slices.Contains(c.bound, c.syncing)) {
-		on(c.syncing)
+	if on := c.srv.cfg.SignedOn; on != nil && c.role == Backend && c.syncing != "" && (len(c.bound) == 0 || c.among(c.bound, c.syncing)) {
+		on(c.current(c.syncing))
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ func (c *conn) protect(view mbox.View, e *mbox.Entry) string {
 	switch {
 	case !sync && len(c.bound) == 0 || len(c.session.Servers) == 0:
 		return ""
-	case c.syncing != "" && holder == c.syncing:
+	case c.syncing != "" && holder == c.current(c.syncing):
 		if c.role == Reader { // somebody who has looked at the server's list
 			return ""
 		}

@@ -135,7 +135,7 @@ func (c *conn) ignored(w *mbox.Write, v mbox.Verdict) bool {
 		return false
 	}
 	left, known := c.srv.cfg.Directory.View().(LeftoverView)
-	if !known || !left.Leftover(w.Name, w.Location.Server()) {
+	if !known || !left.Leftover(w.Name, c.current(w.Location.Server())) {
 		return false
 	}
 	c.push.left++

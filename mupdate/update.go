@@ -63,10 +63,13 @@ func (c *conn) update(f *frame, args []string) error {
 type scope struct {
 	only    []mbox.Server // these servers, if there are any
 	without []mbox.Server // not what is on these
+	// among compares with without, so that a server that is renamed still does not hear of its own mailboxes.
+	among func([]mbox.Server, mbox.Server) bool
 }
 
 // scope is what a follower is to have.
 func (c *conn) scope(args []string) (s scope) {
+	s.among = c.among
 	for _, a := range args {
 		s.only = append(s.only, mbox.Server(a))
 	}
@@ -87,14 +90,18 @@ func (s *scope) whole() bool { return len(s.only)+len(s.without) == 0 }
 
 func (s *scope) dumps(e *mbox.Entry) bool {
 	server := e.Location.Server()
-	return (len(s.only) == 0 || slices.Contains(s.only, server)) && !slices.Contains(s.without, server)
+	return (len(s.only) == 0 || slices.Contains(s.only, server)) && !s.excludes(server)
 }
 
 func (s *scope) wants(ch *mbox.Change) bool {
 	return !s.hides(ch) && (len(s.only) == 0 || slices.Contains(s.only, server(ch)) || slices.Contains(s.only, ch.Old.Server()))
 }
 
-func (s *scope) hides(ch *mbox.Change) bool { return slices.Contains(s.without, server(ch)) }
+func (s *scope) hides(ch *mbox.Change) bool { return s.excludes(server(ch)) }
+
+func (s *scope) excludes(server mbox.Server) bool {
+	return len(s.without) > 0 && s.among(s.without, server)
+}
 
 // server is where a mailbox is after a change, or was before it went.
 func server(ch *mbox.Change) mbox.Server {

@@ -2,7 +2,6 @@ package mupdate
 
 import (
 	"errors"
-	"slices"
 	"strings"
 
 	"murder/internal/brake"
@@ -48,6 +47,9 @@ func (c *conn) mayWrite(w *mbox.Write) string {
 	if c.role == Reader {
 		return "not permitted: this identity may only read"
 	}
+	if c.revoked() {
+		return "not permitted: this identity may no longer write"
+	}
 	if err := w.Name.Validate(); err != nil {
 		return err.Error()
 	}
@@ -57,14 +59,14 @@ func (c *conn) mayWrite(w *mbox.Write) string {
 	if err := w.Location.Validate(); err != nil {
 		return err.Error()
 	}
-	if server := w.Location.Server(); len(c.bound) > 0 && !slices.Contains(c.bound, server) {
+	if server := w.Location.Server(); len(c.bound) > 0 && !c.among(c.bound, server) {
 		c.log.Warn("write for another server refused", "user", c.session.Identity, "cmd", w.Kind.String(),
 			"mailbox", w.Name, "backend", server)
 		return "not permitted: this identity may not write for " + string(server)
 	}
 	if w.Kind == mbox.Reserve && w.Name.IsInbox() {
 		// The backend may run on the wrong disk, where a new user's mail would be lost when the right one is mounted.
-		view, server := c.srv.cfg.Directory.View(), w.Location.Server()
+		view, server := c.srv.cfg.Directory.View(), c.current(w.Location.Server())
 		if _, exists := view.Get(w.Name); !exists && brake.Engaged(view, server) {
 			c.log.Warn("new user refused: the backend lacks many of its mailboxes; run murderctl doctor", "mailbox", w.Name, "backend", server)
 			return string(server) + " takes no new users while many of its mailboxes are missing"

@@ -45,6 +45,11 @@ type Backend struct {
 	Mailboxes int             `json:"mailboxes"`
 	Reserved  int             `json:"reserved"`
 	Services  []BackendStatus `json:"services,omitempty"` // those used by frontends since they started
+
+	Registered  bool             `json:"registered,omitempty"` // it has a record in the registry
+	Pending     string           `json:"pending,omitempty"`    // why a new backend gets no new users yet
+	FormerNames []string         `json:"former_names,omitempty"`
+	Settings    []BackendSetting `json:"settings,omitempty"`
 }
 
 // BackendStatus is one service of a server as one frontend sees it.

@@ -248,6 +248,8 @@ type RestoreReport struct {
 	Applied     bool   `json:"applied"`
 	// LeftAlone names the first of what was skipped.
 	LeftAlone []string `json:"left_alone,omitempty"`
+	// Backends are registered again, with the settings and passwords that they had.
+	Backends []string `json:"backends,omitempty"`
 	// Fingerprint is a digest of the names and locations that change.
 	Fingerprint string `json:"fingerprint,omitempty"`
 }

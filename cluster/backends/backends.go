@@ -1,16 +1,20 @@
 // Package backends is the one source of the list of backends. It merges what this node's configuration says with what
-// the replicated state knows, feeds the frontend's backend.Set from the result, and reports each backend's health.
+// the replicated state knows, feeds the frontend's backend.Set from the result, and reports each backend's health. It
+// also has the rules by which operators change the replicated registry.
 package backends
 
 import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/mbox"
 )
@@ -25,37 +29,45 @@ const (
 	LoggedIn                          // it has logged in to MUPDATE within LoginTTL
 	EverLoggedIn                      // a login is still on record, however old
 	HoldsMailboxes                    // the map has mailboxes or reservations on it
+	Registered                        // it has a record in the registry
+	Admitted                          // it is registered, and no longer pending
 
 	// Declared backends are expected to be there even while they hold no mailbox.
-	Declared = Configured | LoggedIn
+	Declared = Configured | LoggedIn | Admitted
 	// InUse are all backends that a frontend may have to connect to.
 	InUse = Declared | HoldsMailboxes
 )
 
-// Settings say how a frontend connects to backends.
-type Settings struct {
-	Default backend.Settings // for a backend without an entry
-	Servers map[mbox.Server]backend.Settings
-}
-
 // Registry is one node's list of backends. It is safe for concurrent use.
 type Registry struct {
-	host       *service.Host
-	authorized []mbox.Server
+	host      *service.Host
+	migrating func(*fsm.View) bool
+	local     atomic.Pointer[Settings]
 
-	mu    sync.Mutex
-	local Settings
-	set   *backend.Set // nil unless this node is a frontend and has started serving
+	mu          sync.Mutex
+	authorized  []mbox.Server
+	logins      map[string][]mbox.Server // the file's MUPDATE identities; replaced, never changed
+	set         *backend.Set             // nil unless this node is a frontend and has started serving
+	mover       string
+	probeErrors map[mbox.Server]string
 }
 
-// New registers the backends service. authorized is the source Authorized.
-func New(h *service.Host, authorized []mbox.Server) *Registry {
-	r := &Registry{host: h, authorized: authorized}
+// New registers the backends service. authorized is the source Authorized. migrating reports whether an old MUPDATE
+// master still takes part.
+func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bool) *Registry {
+	r := &Registry{host: h, authorized: authorized, migrating: migrating, probeErrors: map[mbox.Server]string{}}
+	r.local.Store(&Settings{})
 	h.Register(service.Service{
 		Name: "backends",
-		Calls: []service.Call{service.Handle(callHealth, service.Coordinators, func(context.Context, identity.Member, service.None) ([]admin.BackendStatus, error) {
-			return r.health(), nil
-		})},
+		Calls: []service.Call{
+			service.Handle(callHealth, service.Coordinators, func(context.Context, identity.Member, service.None) ([]admin.BackendStatus, error) {
+				return r.health(), nil
+			}),
+			service.Handle(callDescribe, service.Coordinators, r.describe),
+			service.Handle(callProbe, service.Coordinators, r.probe),
+			service.Handle(callCertificate, service.Coordinators, r.fetchForCoordinator),
+		},
+		Lead:     r.admitPending,
 		Findings: r.findings,
 	})
 	return r
@@ -66,12 +78,12 @@ func (r *Registry) Names(from Source) []mbox.Server {
 	var names []mbox.Server
 	v := r.host.State()
 	if from&Configured != 0 {
-		r.mu.Lock()
-		names = slices.AppendSeq(names, maps.Keys(r.local.Servers))
-		r.mu.Unlock()
+		names = slices.AppendSeq(names, maps.Keys(r.local.Load().Servers))
 	}
 	if from&Authorized != 0 {
+		r.mu.Lock()
 		names = append(names, r.authorized...)
+		r.mu.Unlock()
 	}
 	if from&LoggedIn != 0 {
 		names = append(names, v.Backends(r.host.Now().Add(-LoginTTL).Unix())...)
@@ -84,6 +96,14 @@ func (r *Registry) Names(from Source) []mbox.Server {
 			names = append(names, c.Server)
 		}
 	}
+	for b := range v.RegisteredBackends {
+		if from&Registered != 0 || from&Admitted != 0 && !b.Pending {
+			names = append(names, b.Name)
+		}
+	}
+	for i, name := range names {
+		names[i] = v.CurrentName(name)
+	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -91,13 +111,14 @@ func (r *Registry) Names(from Source) []mbox.Server {
 // Open creates the frontend's backend.Set. The registry supplies its settings and its lists; cfg supplies the rest.
 // Call it once.
 func (r *Registry) Open(local Settings, cfg backend.Config) *backend.Set {
-	cfg.Default, cfg.Servers = local.Default, local.Servers
+	r.local.Store(&local)
+	cfg.Lookup = r.lookup
 	cfg.Declared = func() []mbox.Server { return r.Names(Declared) }
 	cfg.All = func() []mbox.Server { return r.Names(InUse) }
 	set := backend.New(cfg)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.local, r.set = local, set
+	r.set = set
 	return set
 }
 
@@ -112,11 +133,28 @@ func (r *Registry) Reload(load func() (Settings, error)) error {
 	if err != nil {
 		return err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.local = local
+	r.local.Store(&local)
 	set.Update(local.Default, local.Servers)
 	return nil
+}
+
+// SetLogins replaces what this node's configuration says about MUPDATE: the servers to which each identity is bound, and
+// the source Authorized. mover is its administrator at the backends, "" for none.
+func (r *Registry) SetLogins(logins map[string][]mbox.Server, authorized []mbox.Server, mover string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.logins, r.authorized, r.mover = logins, authorized, mover
+}
+
+func (r *Registry) fileLogins() map[string][]mbox.Server {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.logins
+}
+
+// inFile reports whether this node's configuration has a MUPDATE identity.
+func (r *Registry) inFile(authname string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(r.fileLogins())), func(name string) bool { return strings.EqualFold(name, authname) })
 }
 
 func (r *Registry) openSet() *backend.Set {

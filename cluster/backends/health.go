@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
@@ -15,7 +16,11 @@ const callHealth = "process-backends"
 
 // List returns every backend that is in use or that some frontend has connected to, with each frontend's view of it.
 func (r *Registry) List(ctx context.Context) (admin.BackendList, error) {
+	var described []description
+	var wg sync.WaitGroup
+	wg.Go(func() { described, _, _ = r.describeAll(ctx, "") }) // a node of an older version has no description
 	states, missing, err := service.Gather[admin.BackendStatus](ctx, r.host, callHealth, nil)
+	wg.Wait()
 	if err != nil {
 		return admin.BackendList{}, err
 	}
@@ -23,16 +28,21 @@ func (r *Registry) List(ctx context.Context) (admin.BackendList, error) {
 	if r.host.Role != identity.Coordinator {
 		list.Only = r.host.ID
 	}
-	names, services := r.Names(InUse), make(map[mbox.Server][]admin.BackendStatus)
+	v, names, services := r.host.State(), r.Names(InUse|Registered), make(map[mbox.Server][]admin.BackendStatus)
 	for _, s := range states {
 		name := mbox.Server(s.Server)
 		names, services[name] = append(names, name), append(services[name], s)
 	}
+	views := make(map[mbox.Server][]description)
+	for _, d := range described {
+		names, views[d.Server] = append(names, d.Server), append(views[d.Server], d)
+	}
 	slices.Sort(names)
-	v := r.host.State()
 	for _, name := range slices.Compact(names) {
 		c := v.Server(name)
-		list.Backends = append(list.Backends, admin.Backend{Server: string(name), Mailboxes: c.Active, Reserved: c.Reserved, Services: services[name]})
+		b := admin.Backend{Server: string(name), Mailboxes: c.Active, Reserved: c.Reserved, Services: services[name]}
+		summarize(&b, v, views[name])
+		list.Backends = append(list.Backends, b)
 	}
 	return list, nil
 }
@@ -44,7 +54,11 @@ func (r *Registry) health() []admin.BackendStatus {
 		return nil
 	}
 	var list []admin.BackendStatus
+	known := r.Names(InUse | Registered)
 	for _, s := range set.States() {
+		if _, ok := slices.BinarySearch(known, s.Server); !ok && s.Conns == 0 {
+			continue // removed or renamed
+		}
 		b := admin.BackendStatus{Node: r.host.ID, Server: string(s.Server), Service: s.Service.String(), State: "up",
 			Connections: s.Conns, Failures: s.Failures, LastError: s.LastError, LastAt: s.LastAt}
 		switch {

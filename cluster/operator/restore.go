@@ -17,8 +17,8 @@ import (
 )
 
 // Restore brings the map back to what a backup holds: it compares the two and, with apply, writes the
-// difference like any other change, so that every copy, slave and history sees it. Registry, settings
-// and reservations stay as they are. Without apply it only counts.
+// difference like any other change, so that every copy, slave and history sees it. Nodes, settings
+// and reservations stay as they are; backends that are no longer registered come back. Without apply it only counts.
 //
 // Names that are reserved, or that change meanwhile, are left alone and reported. (Below cluster version 2 the
 // copies cannot tell that a name that is to be brought back has changed.)
@@ -49,6 +49,9 @@ func (o *Operator) RestoreAsOf(ctx context.Context, backup io.Reader, apply bool
 		}
 	}
 	report.BackupIndex, report.Index = old.Index(), now.Index()
+	if report.Backends, err = o.restoreBackends(ctx, now, old, apply); err != nil {
+		return report, err
+	}
 	if err := o.restore(ctx, now, old, apply, index, &report); err != nil {
 		return report, fmt.Errorf("restoring: %w", err)
 	}
@@ -154,6 +157,10 @@ func RestoreChanges(r admin.RestoreReport) admin.Plan {
 		AsOf: r.Index,
 	}
 	p.Changes = slices.DeleteFunc(p.Changes, func(c admin.Change) bool { return c.Count == 0 })
+	for _, name := range r.Backends {
+		p.Changes = append(p.Changes, admin.Change{Action: "register", Name: name})
+		p.Summary += fmt.Sprintf("\nbackend %s would be registered again, with the password that it had", name)
+	}
 	return p
 }
 

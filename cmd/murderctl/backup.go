@@ -23,8 +23,9 @@ func newBackup(c *ctl) *cobra.Command {
 func newBackupSave(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "save FILE", Short: "Save a backup of the cluster state", Args: cobra.ExactArgs(1),
-		Long: "The backup has checksums, which are verified whenever it is read. It contains hashes of join tokens,\n" +
-			"but no keys. \"{index}\" in FILE is replaced by the log index of the backup.",
+		Long: "The backup has checksums, which are verified whenever it is read. It contains hashes of join tokens\n" +
+			"and of the backends' passwords, but no keys. \"{index}\" in FILE is replaced by the log\n" +
+			"index of the backup.",
 		Example: "  murderctl backup save /var/backups/murder-{index}.snapshot",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, arrived func()) error {

@@ -85,13 +85,17 @@ func newSessionKick(c *ctl) *cobra.Command {
 }
 
 func newBackend(c *ctl) *cobra.Command {
-	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendForget(c))
+	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendAdd(c), newBackendSet(c),
+		newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c))
 }
 
 func newBackendList(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the backends with their mailbox counts and reachability", Args: cobra.NoArgs,
-		Example: "  murderctl backend list",
+		Long: "With -o wide, each setting is shown with its source: the backend's own entry in a configuration\n" +
+			"file, the registry, or the default. That is also their order of precedence.",
+		Example: "  murderctl backend list\n" +
+			"  murderctl backend list -o wide",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				a, err := client.Backends(ctx)
@@ -110,12 +114,17 @@ func newBackendList(c *ctl) *cobra.Command {
 					}
 					state := "up"
 					switch {
+					case b.Pending != "":
+						state, t.Foot = "pending", joinLines(t.Foot, pendingNote(b))
 					case len(b.Services) == 0:
 						state = "not used yet"
 					case len(bad) > 0:
 						state = strings.Join(bad, ", ")
 					}
 					t.Row(b.Server, b.Mailboxes, b.Reserved, state, conns)
+				}
+				if output.Format(c.format) == output.WideFormat {
+					addSettingColumns(&t, a.Backends)
 				}
 				return c.show(cmd, a, t)
 			})

@@ -13,6 +13,7 @@ import (
 
 	"murder/cluster"
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/checkup"
 	"murder/cluster/operator"
 	"murder/cluster/plans"
@@ -31,6 +32,7 @@ func (d *daemon) routes() []admin.Route {
 		admin.ProcessRoutes(d),
 		admin.MigrationRoutes(cluster.Migrator(d.node)),
 		operator.ForgetRoutes(d.node.Operator),
+		backends.Routes(d.node.Backends()),
 		sessions.Routes(&d.sessions),
 		checkup.Routes(&d.checkup),
 		plans.Routes(new(plans.Cache)),

@@ -42,12 +42,15 @@ func (d *daemon) addressOf(cfg *config.Config, server mbox.Server) (backend.Sett
 		return b
 	}
 	one := config.Backends{Default: public(cfg.Backends.Default), Servers: map[string]config.Backend{}}
-	if b, ok := cfg.Backends.Servers[string(server)]; ok {
-		one.Servers[string(server)] = public(b)
+	v := d.node.State()
+	for name, b := range cfg.Backends.Servers {
+		if v.CurrentName(mbox.Server(name)) == v.CurrentName(server) {
+			one.Servers[name] = public(b)
+		}
 	}
 	local, err := backendSettings(&one)
 	if err != nil {
 		return backend.Settings{}, err
 	}
-	return backend.New(backend.Config{Default: local.Default, Servers: local.Servers}).Settings(server), nil
+	return local.Resolve(v, server), nil
 }

@@ -129,7 +129,7 @@ func (d *daemon) openServices() error {
 }
 
 func (d *daemon) openFrontend() (f frontend, err error) {
-	settings, err := backendSettings(&d.cfg.Backends)
+	settings, err := d.frontendSettings(&d.cfg.Backends)
 	if err != nil {
 		return f, err
 	}

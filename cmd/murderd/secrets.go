@@ -2,11 +2,9 @@ package main
 
 import (
 	"cmp"
-	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -145,44 +143,6 @@ func (d *daemon) sameNames(names []string) []string {
 	return list
 }
 
-// mupdateMechanisms returns how MUPDATE clients log in: by the identities of the configuration only.
-func (d *daemon) mupdateMechanisms() (*auth.Mechanisms, error) {
-	var list []auth.User
-	folded := make(map[string]string)
-	for _, name := range slices.Sorted(maps.Keys(d.cfg.MUPDATE.Identities)) {
-		folded[strings.ToLower(name)] = name
-		id := d.cfg.MUPDATE.Identities[name]
-		password, err := secret(id.PasswordFile, id.Password)
-		if err != nil {
-			return nil, fmt.Errorf("password of mupdate identity %s: %w", name, err)
-		}
-		if password == "" { // by certificate alone; SCRAM is offered only where every identity has keys
-			password = rand.Text()
-		}
-		if !strings.HasPrefix(password, "$") && !strings.HasPrefix(password, "{") {
-			password = "{PLAIN}" + password
-		}
-		list = append(list, auth.User{Account: auth.Account{Name: name, Admin: id.Role == "admin", Proxy: d.cfg.MUPDATE.AllowProxy}, Password: password})
-	}
-	source, err := auth.NewUsers(list...)
-	if err != nil {
-		return nil, fmt.Errorf("mupdate identities: %w", err)
-	}
-	return auth.NewMechanisms(auth.Config{
-		Source: source, Mechs: orNil(upper(d.cfg.MUPDATE.Mechs)), AllowPlaintext: d.cfg.MUPDATE.AllowPlaintext, Pause: pause(d.cfg.Users.Pause),
-		// Backends, frontends and mail clients may share an address, or a load balancer: a wrong password of one
-		// must not shut out the others.
-		Canonical: func(name string) (string, error) { // Cyrus: names differ neither in case nor in blanks around them
-			name = strings.TrimSpace(name)
-			if _, exact := d.cfg.MUPDATE.Identities[name]; exact {
-				return name, nil
-			}
-			return cmp.Or(folded[strings.ToLower(name)], name), nil
-		},
-		Failures: d.users.failures, Logger: d.log, Metrics: d.reg,
-	}), nil
-}
-
 // pause translates: 0 in the file means none, which the package calls negative.
 func pause(d config.Duration) time.Duration {
 	if d.Duration == 0 {
@@ -248,7 +208,7 @@ func backendSettings(c *config.Backends) (s backends.Settings, err error) {
 	if s.Default, err = oneBackend(&c.Default); err != nil {
 		return s, fmt.Errorf("backends.default: %w", err)
 	}
-	s.Servers = map[mbox.Server]backend.Settings{}
+	s.Servers, s.Own = map[mbox.Server]backend.Settings{}, map[mbox.Server][]string{}
 	for name, b := range c.Servers {
 		whole := c.Default
 		// A port, a host and a name for certificates belong to one server.
@@ -258,7 +218,7 @@ func backendSettings(c *config.Backends) (s backends.Settings, err error) {
 		if err != nil {
 			return s, fmt.Errorf("backends.servers.%s: %w", name, err)
 		}
-		s.Servers[mbox.Server(name)] = set
+		s.Servers[mbox.Server(name)], s.Own[mbox.Server(name)] = set, ownKeys(&b)
 	}
 	return s, nil
 }
@@ -286,6 +246,7 @@ func inherit(whole, b *config.Backend) {
 			*n.to = *n.from
 		}
 	}
+	whole.Weight, whole.Drain = cmp.Or(b.Weight, whole.Weight), whole.Drain || b.Drain
 	if len(b.Pins) > 0 {
 		whole.Pins = b.Pins
 	}
@@ -303,7 +264,7 @@ func oneBackend(b *config.Backend) (set backend.Settings, err error) {
 		Verify: map[string]backend.Verification{"ca": backend.VerifyCA, "name": backend.VerifyName,
 			"pin": backend.VerifyPin, "none": backend.VerifyNone}[b.Verify],
 		TLSName: b.TLSName, Pins: b.Pins, Authname: b.Authname, Mechs: orNil(b.Mechs),
-		AllowPlaintext: b.AllowPlaintext, MaxConns: b.MaxConns, Drain: b.Drain, Public: b.Public,
+		AllowPlaintext: b.AllowPlaintext, MaxConns: b.MaxConns, Drain: b.Drain, Weight: b.Weight, Public: b.Public,
 	}
 	if b.Bind != "" {
 		if set.Bind, err = netip.ParseAddr(b.Bind); err != nil {

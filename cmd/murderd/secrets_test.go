@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"murder/fsm"
 	"murder/internal/auth"
 	"murder/internal/config"
 	"murder/internal/limit"
@@ -38,7 +39,8 @@ func TestNamesOfConfiguration(t *testing.T) {
 		}
 	}
 	d.cfg.MUPDATE.Identities = map[string]config.Identity{"Backend7": {Role: "backend", Password: "x"}}
-	m, err := d.mupdateMechanisms()
+	err = d.identities.load(&d.cfg.MUPDATE)
+	m := d.mupdateMechanisms()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +63,9 @@ func TestMUPDATEProxy(t *testing.T) {
 		d.cfg.MUPDATE.Identities = map[string]config.Identity{
 			"murder": {Role: "backend", Password: "secret"}, "root": {Role: "admin", Password: "other"},
 		}
-		m, err := d.mupdateMechanisms()
+		d.identities.proxy, d.identities.state = c.allow, fsm.New().View
+		err := d.identities.load(&d.cfg.MUPDATE)
+		m := d.mupdateMechanisms()
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -79,6 +79,7 @@ type daemon struct {
 
 	backendAdmin backendAdmin
 
+	identities identities
 	operations operations
 	backups    *backup.Scheduler
 	sessions   sessions.Service
@@ -133,6 +134,10 @@ func serve(ctx context.Context, file string) error {
 		return err
 	}
 	defer d.shutdown()
+	d.identities.state, d.identities.registry, d.identities.proxy = d.node.State, d.node.Backends(), cfg.MUPDATE.AllowProxy
+	if err := d.loadIdentities(cfg); err != nil {
+		return err
+	}
 	if err := cfg.Remember(); err != nil {
 		log.Warn("an older version that comes after this one may refuse the configuration", "err", err)
 	}
@@ -321,7 +326,7 @@ func (d *daemon) tellReady(status string) {
 	lifecycle.Notify("STATUS=" + status)
 }
 
-// reload takes over what may change while running: the level of the log, users, the certificate, how
+// reload takes over what may change while running: the level of the log, users, MUPDATE identities, the certificate, how
 // backends are reached, for how long connections to them are kept, when snapshots are taken, and the schedule of backups.
 func (d *daemon) reload() {
 	lifecycle.Reloading()
@@ -339,7 +344,8 @@ func (d *daemon) reload() {
 	if d.cert != nil {
 		errs = append(errs, d.cert.Reload())
 	}
-	errs = append(errs, d.node.Backends().Reload(func() (backends.Settings, error) { return backendSettings(&cfg.Backends) }))
+	errs = append(errs, d.node.Backends().Reload(func() (backends.Settings, error) { return d.frontendSettings(&cfg.Backends) }))
+	errs = append(errs, d.loadIdentities(cfg))
 	errs = append(errs, d.node.Tune(cluster.Tuning{SnapshotInterval: cfg.Cluster.SnapshotInterval.Duration,
 		SnapshotThreshold: cfg.Cluster.SnapshotThreshold, TrailingLogs: cfg.Cluster.TrailingLogs}))
 	d.backups.Configure(cfg.Backup)
@@ -349,5 +355,5 @@ func (d *daemon) reload() {
 		d.log.Error("reload was not complete", "err", err)
 		return
 	}
-	d.log.Info("reloaded", "hint", "listeners, identities and limits change with a restart only")
+	d.log.Info("reloaded", "hint", "listeners and limits change with a restart only")
 }

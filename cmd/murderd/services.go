@@ -2,7 +2,6 @@ package main
 
 import (
 	"crypto/tls"
-	"fmt"
 	"maps"
 	"net"
 	"os"
@@ -25,25 +24,13 @@ import (
 
 func (d *daemon) openMUPDATE() (*service, error) {
 	c := &d.cfg.MUPDATE
-	mechanisms, err := d.mupdateMechanisms()
-	if err != nil {
-		return nil, err
-	}
 	upstream := c.Upstream
 	if d.cfg.Votes() {
 		upstream = ""
 	}
-	identities, err := identities(c.Identities)
-	if err != nil {
-		return nil, err
-	}
-	peers, err := peerRules(c.Peers)
-	if err != nil {
-		return nil, err
-	}
 	srv := mupdate.New(mupdate.Config{
-		Directory: d.node, Auth: mechanisms, NodeID: d.cfg.Node.ID, ServerName: hostname(c.ServerName), Version: version,
-		Upstream: upstream, Identities: identities, Peers: peers, SignedOn: d.node.Backends().RecordLogin, AllowProxy: c.AllowProxy, TLS: d.tlsFor(),
+		Directory: d.node, Auth: d.mupdateMechanisms(), NodeID: d.cfg.Node.ID, ServerName: hostname(c.ServerName), Version: version,
+		Upstream: upstream, Roles: &d.identities, SignedOn: d.node.Backends().RecordLogin, AllowProxy: c.AllowProxy, TLS: d.tlsFor(),
 		ReadOnly: c.ReadOnly, StrictRFC: c.StrictRFC, DenyUnknownDelete: c.DenyUnknownDelete,
 		DenyUnboundDelete: c.DenyUnboundDelete, NoopStrict: c.NoopStrict, CompleteTransfer: c.CompleteTransfer, DefaultDomain: d.cfg.Namespace.DefaultDomain,
 		Replay: map[string]mupdate.ReplayMode{"suspect": mupdate.ReplaySuspect, "all": mupdate.ReplayAll,
@@ -66,39 +53,6 @@ func (d *daemon) openMUPDATE() (*service, error) {
 		return srv.Serve(ln)
 	}
 	return &service{listeners: d.listeners("mupdate", d.tlsFor(), serve), stop: srv.Shutdown}, nil
-}
-
-func identities(list map[string]config.Identity) (map[string]mupdate.Identity, error) {
-	known := map[string]mupdate.Identity{}
-	for name, id := range list {
-		order, err := mbox.ParseOrder(id.Order)
-		if err != nil {
-			return nil, fmt.Errorf("mupdate identity %s: %w", name, err)
-		}
-		known[name] = mupdate.Identity{
-			Role:    map[string]mupdate.Role{"": mupdate.Reader, "reader": mupdate.Reader, "backend": mupdate.Backend, "admin": mupdate.Admin}[id.Role],
-			Servers: servers(id.Servers), Takeover: id.Takeover, Permissive: id.Permissive, Unified: id.Unified, Order: order,
-		}
-	}
-	return known, nil
-}
-
-// peerRules puts longer prefixes first, because the server takes the first that fits.
-func peerRules(list map[string]config.PeerSettings) ([]mupdate.PeerRule, error) {
-	var rules []mupdate.PeerRule
-	for text, p := range list {
-		prefix, err := config.ParsePrefix(text)
-		if err != nil {
-			return nil, fmt.Errorf("mupdate peer %s: %w", text, err)
-		}
-		order, err := mbox.ParseOrder(p.Order)
-		if err != nil {
-			return nil, fmt.Errorf("mupdate peer %s: %w", text, err)
-		}
-		rules = append(rules, mupdate.PeerRule{Prefix: prefix, Servers: servers(p.Servers), Unified: p.Unified, Order: order})
-	}
-	slices.SortFunc(rules, func(a, b mupdate.PeerRule) int { return b.Prefix.Bits() - a.Prefix.Bits() })
-	return rules, nil
 }
 
 func (d *daemon) openIMAP(f frontend) (*service, error) {
@@ -147,21 +101,10 @@ func refers(on bool, only []string) func(net.Addr) bool {
 	}
 }
 
-// authorizedBackends returns the backends that the MUPDATE identities and peer rules name.
-func authorizedBackends(c *config.MUPDATE) (names []mbox.Server) {
-	for _, id := range c.Identities {
-		names = append(names, servers(id.Servers)...)
-	}
-	for _, peer := range c.Peers {
-		names = append(names, servers(peer.Servers)...)
-	}
-	return names
-}
-
 // placement says where new users go.
 func (d *daemon) placement() placement.Config {
 	c := &d.cfg.IMAP
-	p := placement.Config{Policy: placement.Policy(c.Placement), Servers: servers(c.PlaceOn), Weights: map[mbox.Server]int{}, FullAt: c.FullAt}
+	p := placement.Config{Policy: placement.Policy(c.Placement), Servers: servers(c.PlaceOn), FullAt: c.FullAt}
 	for _, name := range slices.Sorted(maps.Keys(c.Place)) {
 		rule := placement.Rule{Domain: c.Place[name].Domain, Servers: servers(c.Place[name].On)}
 		if match := c.Place[name].Match; match != "" {
@@ -169,11 +112,7 @@ func (d *daemon) placement() placement.Config {
 		}
 		p.Rules = append(p.Rules, rule)
 	}
-	for name, b := range d.cfg.Backends.Servers {
-		if b.Weight != 0 {
-			p.Weights[mbox.Server(name)] = b.Weight
-		}
-	}
+	p.Weight = func(server mbox.Server) int { return d.backends.Settings(server).Weight }
 	p.Accept = func(server mbox.Server) bool { return !d.backends.Settings(server).Drain }
 	return p
 }

@@ -170,6 +170,8 @@ type KeySource interface {
 type StoredKeys struct {
 	Account Account
 	pwhash.Keys
+	// Other are the keys of another valid password, with the same salt and iteration count; nil for none.
+	Other *StoredKeys
 }
 
 // Result is the outcome of a successful exchange.

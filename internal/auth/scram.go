@@ -22,48 +22,70 @@ const plusSuffix = "-PLUS"
 type scramServer struct {
 	x       *Exchange
 	conv    *scram.ServerConversation
-	account Account
-	sent    bool  // the final message
-	refusal error // why no password fits; nil if one does
+	nonce   string
+	first   string     // the client's first message
+	stored  StoredKeys // that conv checks
+	sent    bool       // the final message
+	refusal error      // why no password fits; nil if one does
 }
 
-func newScramServer(x *Exchange) (*scramServer, error) {
-	s := &scramServer{x: x}
+func newScramServer(x *Exchange) (s *scramServer, err error) {
+	s = &scramServer{x: x, nonce: rand.Text()}
+	s.conv, err = s.conversation(s.keys)
+	return s, err
+}
+
+func (s *scramServer) conversation(lookup scram.CredentialLookup) (*scram.ServerConversation, error) {
+	x := s.x
 	base, plus := strings.CutSuffix(x.mech, plusSuffix)
 	generator := scram.SHA256
 	if base == ScramSHA1 {
 		generator = scram.SHA1
 	}
-	server, err := generator.NewServer(func(user string) (scram.StoredCredentials, error) {
-		return s.keys(base, user)
-	})
+	server, err := generator.NewServer(lookup)
 	if err != nil {
 		return nil, err
 	}
-	switch {
-	case plus:
-		binding, err := scram.NewTLSExporterBinding(x.conn.TLS)
-		if err != nil {
-			return nil, err
-		}
-		s.conv = server.NewConversationWithChannelBindingRequired(binding)
-	case x.m.usable(base+plusSuffix, x.conn) == nil:
-		// A client that could bind but did not see the -PLUS variant has been lied to.
-		binding, err := scram.NewTLSExporterBinding(x.conn.TLS)
-		if err != nil {
-			return nil, err
-		}
-		s.conv = server.NewConversationWithChannelBinding(binding)
-	default:
-		s.conv = server.NewConversation()
+	server = server.WithNonceGenerator(func() string { return s.nonce })
+	if !plus && x.m.usable(base+plusSuffix, x.conn) != nil {
+		return server.NewConversation(), nil
 	}
-	return s, nil
+	binding, err := scram.NewTLSExporterBinding(x.conn.TLS)
+	switch {
+	case err != nil:
+		return nil, err
+	case plus:
+		return server.NewConversationWithChannelBindingRequired(binding), nil
+	}
+	// A client that could bind but did not see the -PLUS variant has been lied to.
+	return server.NewConversationWithChannelBinding(binding), nil
 }
+
+// step takes a message of the client. A conversation checks one password, so it is replayed for each further one.
+func (s *scramServer) step(message string) (answer string, err error) {
+	s.first = cmp.Or(s.first, message)
+	answer, err = s.conv.Step(message)
+	for invalidProof(answer) && s.stored.Other != nil {
+		s.stored = *s.stored.Other
+		if s.conv, err = s.conversation(func(string) (scram.StoredCredentials, error) { return s.stored.credentials(), nil }); err != nil {
+			return "", err
+		}
+		if _, err = s.conv.Step(s.first); err != nil {
+			return "", err
+		}
+		answer, err = s.conv.Step(message)
+	}
+	return answer, err
+}
+
+// invalidProof recognizes the response to a wrong password (RFC 5802 section 7).
+func invalidProof(answer string) bool { return strings.HasSuffix(answer, "invalid-proof") }
 
 // bindable reports whether tls-exporter is sound on c (RFC 9266 section 4.2).
 func bindable(c Conn) bool { return c.TLS != nil && c.TLS.Version >= tls.VersionTLS13 }
 
-func (s *scramServer) keys(mech, user string) (scram.StoredCredentials, error) {
+func (s *scramServer) keys(user string) (scram.StoredCredentials, error) {
+	mech := strings.TrimSuffix(s.x.mech, plusSuffix)
 	user = s.x.conn.user(user)
 	s.x.user = user
 	if s.x.m.blocked(s.x.conn, user) {
@@ -81,12 +103,16 @@ func (s *scramServer) keys(mech, user string) (scram.StoredCredentials, error) {
 	if err != nil {
 		return scram.StoredCredentials{}, sourceErr(err)
 	}
-	s.account = keys.Account
+	s.stored = keys
+	return keys.credentials(), nil
+}
+
+func (keys StoredKeys) credentials() scram.StoredCredentials {
 	return scram.StoredCredentials{
 		KeyFactors: scram.KeyFactors{Salt: string(keys.Salt), Iters: keys.Iterations},
 		StoredKey:  keys.StoredKey,
 		ServerKey:  keys.ServerKey,
-	}, nil
+	}
 }
 
 // nobody returns keys that no password fits, with a salt that does not change between attempts.
@@ -107,9 +133,9 @@ func (s *scramServer) Next(response []byte) (challenge []byte, done bool, err er
 		return nil, true, nil
 	}
 	known := s.conv.Username() != "" // past the first message
-	answer, err := s.conv.Step(string(response))
+	answer, err := s.step(string(response))
 	switch {
-	case strings.HasSuffix(answer, "invalid-proof"): // RFC 5802 section 7: the password is wrong
+	case invalidProof(answer):
 		return nil, false, cmp.Or(s.refusal, ErrRejected)
 	case err != nil && known && !ours(err):
 		return nil, false, fmt.Errorf("%w: %w", ErrRejected, err)
@@ -118,7 +144,7 @@ func (s *scramServer) Next(response []byte) (challenge []byte, done bool, err er
 	case !s.conv.Valid():
 		return []byte(answer), false, nil
 	}
-	account, err := s.x.m.resolve(s.x.ctx, s.account, s.x.user, s.x.conn)
+	account, err := s.x.m.resolve(s.x.ctx, s.stored.Account, s.x.user, s.x.conn)
 	if err != nil {
 		return nil, false, sourceErr(err)
 	}

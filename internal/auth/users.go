@@ -304,5 +304,5 @@ func (t *Users) Keys(_ context.Context, user, mech string) (StoredKeys, error) {
 	if !ok || !source.Has(mech) {
 		return StoredKeys{}, a.mismatch()
 	}
-	return StoredKeys{a.now(), source.ScramKeys(mech)}, nil
+	return StoredKeys{Account: a.now(), Keys: source.ScramKeys(mech)}, nil
 }

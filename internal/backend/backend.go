@@ -90,6 +90,9 @@ type Settings struct {
 	TLSName     string                           // expected with VerifyName and sent as SNI; "" means Host
 	Pins        []string                         // SHA-256 of the public key (SPKI) in hexadecimal
 	Certificate func() (*tls.Certificate, error) // client certificate; nil for none
+	// Trusted are certificates in DER, the server's own or its CA's, that are accepted in addition to what Verify accepts.
+	// With VerifyNone only they are accepted.
+	Trusted []string
 
 	Authname string   // our identity there
 	Password string   // its password
@@ -100,6 +103,9 @@ type Settings struct {
 	MaxConns int    // connections at a time over all services, 0 for no limit
 	Drain    bool   // takes no new users
 	Public   string // name that clients may be referred to, "" for none
+	Weight   int    // share of new users
+
+	Revision uint64 // changes whenever the result of Config.Lookup does
 }
 
 // Config describes all servers.
@@ -107,6 +113,8 @@ type Config struct {
 	// Default holds for servers not in Servers. Settings in Servers are complete, not merged.
 	Default Settings
 	Servers map[mbox.Server]Settings
+	// Lookup, if it is set, takes the place of Default and Servers. It is called for each connection.
+	Lookup func(mbox.Server) Settings
 	// Declared and All supply the lists of Set.Servers and Set.All. Without Declared that is the keys of Servers; without
 	// All it is the same as Set.Servers.
 	Declared, All func() []mbox.Server
@@ -175,11 +183,19 @@ func (s *Set) Settings(server mbox.Server) Settings {
 }
 
 func (s *Set) settings(server mbox.Server) Settings {
+	if s.cfg.Lookup != nil {
+		return s.cfg.Lookup(server).For(server)
+	}
 	set, known := s.cfg.Servers[server]
 	if !known {
 		set = s.cfg.Default
 		set.Host = ""
 	}
+	return set.For(server)
+}
+
+// For returns the settings with the address that a server's name implies, unless they have a host.
+func (set Settings) For(server mbox.Server) Settings {
 	if set.Host != "" {
 		return set
 	}
@@ -209,7 +225,8 @@ var defaultPorts = map[TLSPolicy][services]int{
 	Implicit: {993, 2003, 995, 4190, 563, 443},
 }
 
-func (set Settings) port(svc Service) int {
+// Port returns the port of a service.
+func (set Settings) Port(svc Service) int {
 	if n := set.Ports[svc]; n != 0 {
 		return n
 	}
@@ -244,6 +261,12 @@ func (s *Set) use(name mbox.Server) (*terms, *server) {
 			srv.turns[svc] = make(chan struct{}, approach)
 		}
 		s.servers[name] = srv
+	}
+	if srv.current != nil && s.cfg.Lookup != nil && s.cfg.Lookup(name).Revision != srv.current.Revision {
+		srv.current = nil
+		for svc := range srv.breakers {
+			srv.breakers[svc].expire(time.Now()) // the change may have corrected the address
+		}
 	}
 	if srv.current == nil {
 		t := &terms{Settings: s.settings(name)}

@@ -94,7 +94,7 @@ func TestSettings(t *testing.T) {
 		{"[2001:db8::1]:99", "2001:db8::1", 99, 24, NoTLS, false},
 	} {
 		set := s.Settings(c.server)
-		if set.Host != c.host || set.port(IMAP) != c.imap || set.port(LMTP) != c.lmtp || set.TLS != c.tls || slices.Contains(s.Servers(), c.server) != c.known {
+		if set.Host != c.host || set.Port(IMAP) != c.imap || set.Port(LMTP) != c.lmtp || set.TLS != c.tls || slices.Contains(s.Servers(), c.server) != c.known {
 			t.Errorf("%s: %+v", c.server, set)
 		}
 	}

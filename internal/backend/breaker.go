@@ -104,6 +104,15 @@ func (b *breaker) failed(began, now time.Time, probe bool, err error) {
 	b.retryAt = now.Add(time.Duration(float64(b.delay) * (0.8 + 0.4*rand.Float64())))
 }
 
+// expire lets the next caller try an open breaker at once.
+func (b *breaker) expire(now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if now.Before(b.retryAt) {
+		b.retryAt, b.delay = now, 0
+	}
+}
+
 // undecided ends a probe that found out nothing; the next caller may try at once.
 func (b *breaker) undecided() {
 	b.mu.Lock()

@@ -144,7 +144,7 @@ func (c *Conn) open(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
-	port := c.terms.port(c.svc)
+	port := c.terms.Port(c.svc)
 	dialer := net.Dialer{KeepAlive: -1} // see watch
 	if c.terms.Bind.IsValid() {
 		dialer.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(c.terms.Bind, 0))

@@ -16,7 +16,7 @@ type Fault struct {
 
 // hintTLS names the settings on both sides, because the error alone cannot tell which is wrong.
 const hintTLS = "in the backend's imapd.conf set tls_server_cert, tls_server_key and allowstarttls; " +
-	"or change backends.default.tls, verify or ca_file"
+	"trust its certificate with murderctl backend set NAME --fetch-certificate; or change backends.default.tls, verify or ca_file"
 
 // Usable reports whether nothing is known against the service.
 func (s *State) Usable() bool { return !s.Down() && !s.Shut() && !s.Faulty() && s.Problem.Reason == "" }
@@ -25,7 +25,7 @@ func (s *State) Usable() bool { return !s.Down() && !s.Shut() && !s.Faulty() && 
 func (s *State) Faulty() bool { return s.Fault.Reason != "" && time.Since(s.Fault.At) < refusalFresh }
 
 // Address returns the host and port of a service.
-func (set Settings) Address(svc Service) (host string, port int) { return set.Host, set.port(svc) }
+func (set Settings) Address(svc Service) (host string, port int) { return set.Host, set.Port(svc) }
 
 // LoginEnded records how the dialogue from the greeting to the login ended. It is not for refusals of a user, nor for
 // those of our identity (see LoginFailed). A failure does not open the breaker, and is logged once a minute.

@@ -66,34 +66,57 @@ func (set Settings) tlsConfig() (*tls.Config, error) {
 	if set.Certificate != nil {
 		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return set.Certificate() }
 	}
+	if set.Verify == VerifyPin && len(set.Pins) == 0 && len(set.Trusted) == 0 {
+		return nil, errors.New("no pins")
+	}
+	if set.Verify == VerifyName && len(set.Trusted) == 0 {
+		return cfg, nil
+	}
+	trusted := x509.NewCertPool()
+	for _, der := range set.Trusted {
+		cert, err := x509.ParseCertificate([]byte(der))
+		if err != nil {
+			return nil, fmt.Errorf("trusted certificate: %w", err)
+		}
+		trusted.AddCert(cert)
+	}
 	// Whatever replaces the standard check runs in VerifyConnection, which resumed sessions pass too.
-	switch set.Verify {
-	case VerifyName:
-	case VerifyCA:
-		cfg.InsecureSkipVerify = true
-		cfg.VerifyConnection = func(state tls.ConnectionState) error {
-			opts := x509.VerifyOptions{Roots: set.RootCAs, Intermediates: x509.NewCertPool()}
-			for _, cert := range state.PeerCertificates[1:] {
-				opts.Intermediates.AddCert(cert)
-			}
-			_, err := state.PeerCertificates[0].Verify(opts)
-			return err
-		}
-	case VerifyPin:
-		if len(set.Pins) == 0 {
-			return nil, errors.New("no pins")
-		}
-		cfg.InsecureSkipVerify = true
-		cfg.VerifyConnection = func(state tls.ConnectionState) error {
-			if pin := Pin(state.PeerCertificates[0]); !slices.ContainsFunc(set.Pins, func(p string) bool { return strings.EqualFold(p, pin) }) {
-				return fmt.Errorf("the key %s is not pinned", pin)
-			}
-			return nil
-		}
-	case VerifyNone:
-		cfg.InsecureSkipVerify = true
+	cfg.InsecureSkipVerify = true
+	cfg.VerifyConnection = func(state tls.ConnectionState) error {
+		return set.verify(state.PeerCertificates, trusted, cfg.ServerName)
 	}
 	return cfg, nil
+}
+
+// verify checks the certificates that a server has sent. trusted holds Settings.Trusted.
+func (set Settings) verify(chain []*x509.Certificate, trusted *x509.CertPool, name string) error {
+	leaf := chain[0]
+	signedBy := func(roots *x509.CertPool) error {
+		opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+		for _, cert := range chain[1:] {
+			opts.Intermediates.AddCert(cert)
+		}
+		if set.Verify == VerifyName && !slices.Contains(set.Trusted, string(leaf.Raw)) {
+			opts.DNSName = name
+		}
+		_, err := leaf.Verify(opts)
+		return err
+	}
+	if len(set.Trusted) > 0 {
+		if err := signedBy(trusted); err == nil || set.Verify == VerifyNone {
+			return err
+		}
+	}
+	switch set.Verify {
+	case VerifyCA, VerifyName:
+		return signedBy(set.RootCAs)
+	case VerifyPin:
+		if pin := Pin(leaf); !slices.ContainsFunc(set.Pins, func(p string) bool { return strings.EqualFold(p, pin) }) {
+			return fmt.Errorf("the key %s is not pinned", pin)
+		}
+	case VerifyNone:
+	}
+	return nil
 }
 
 // Pin returns what Settings.Pins compares: the SHA-256 of a certificate's public key, in hexadecimal.

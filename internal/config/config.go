@@ -229,14 +229,15 @@ type MUPDATE struct {
 
 // Identity is one MUPDATE login.
 type Identity struct {
-	PasswordFile string   `toml:"password_file" doc:"File that holds the password."`
-	Password     string   `toml:"password" doc:"The password, for trials only (node.development). Without any password the identity logs in by its certificate alone (EXTERNAL, tls.client_ca_file)."`
-	Role         string   `toml:"role" doc:"reader (look-ups and streams), backend (also writes, for its servers), or admin. Default: reader."`
-	Servers      []string `toml:"servers" doc:"Servernames that a backend may write for. Empty: any."`
-	Takeover     bool     `toml:"takeover" doc:"May take over records of other servers (planned failover of a backend)."`
-	Permissive   bool     `toml:"permissive" doc:"Every write wins, as with Cyrus's own master."`
-	Unified      bool     `toml:"unified" doc:"Its servers are backends and frontends at once (Cyrus: mupdate_config: unified), and do not hear of their own mailboxes when they follow the map. By ctl_mboxlist they do not get names that others have deleted within a week. Their names must be in servers, here or for their address."`
-	Order        string   `toml:"order" doc:"Sort order of its mailbox list: dbname (Cyrus 3.6 and later), octet or mboxsort. Default: dbname."`
+	PasswordFile       string   `toml:"password_file" doc:"File that holds the password."`
+	Password           string   `toml:"password" doc:"The password, for trials only (node.development). Without any password the identity logs in by its certificate alone (EXTERNAL, tls.client_ca_file)."`
+	SecondPasswordFile string   `toml:"second_password_file" doc:"File with another password that is also accepted, while the password is being changed."`
+	Role               string   `toml:"role" doc:"reader (look-ups and streams), backend (also writes, for its servers), or admin. Default: reader."`
+	Servers            []string `toml:"servers" doc:"Servernames that a backend may write for. Empty: any."`
+	Takeover           bool     `toml:"takeover" doc:"May take over records of other servers (planned failover of a backend)."`
+	Permissive         bool     `toml:"permissive" doc:"Every write wins, as with Cyrus's own master."`
+	Unified            bool     `toml:"unified" doc:"Its servers are backends and frontends at once (Cyrus: mupdate_config: unified), and do not hear of their own mailboxes when they follow the map. By ctl_mboxlist they do not get names that others have deleted within a week. Their names must be in servers, here or for their address."`
+	Order              string   `toml:"order" doc:"Sort order of its mailbox list: dbname (Cyrus 3.6 and later), octet or mboxsort. Default: dbname."`
 }
 
 // PeerSettings describe clients by address.

@@ -315,6 +315,7 @@ func (c *Config) validateMUPDATE(k *checker) {
 			k.add(prefix+".unified", "set role = \"backend\" and servers, here or in mupdate.peers", "needs to know which servers these are")
 		}
 		k.secret(prefix, id.PasswordFile, id.Password, c.Node.Development)
+		k.readable(prefix+".second_password_file", id.SecondPasswordFile)
 		if id.PasswordFile == "" && id.Password == "" && c.TLS.ClientCAFile == "" {
 			k.add(prefix+".password_file", "name a file that holds the password, or set tls.client_ca_file for certificates", "is not set, so nobody could log in as %s", name)
 		}

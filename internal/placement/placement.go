@@ -53,8 +53,8 @@ type Config struct {
 	Rules []Rule
 	// Servers are the backends to choose from. Empty means all.
 	Servers []mbox.Server
-	// Weights are the shares under Weighted. The default is 1.
-	Weights map[mbox.Server]int
+	// Weight returns a backend's share under Weighted. nil gives each 1.
+	Weight func(mbox.Server) int
 	// FullAt is the disk usage in percent from which a backend is skipped, unless all have reached it. 0 means no limit.
 	// Cyrus: serverlist_select_soft_usage_limit.
 	FullAt int
@@ -103,9 +103,9 @@ func (c *Config) Candidates(name mbox.Name, all []mbox.Server) []Candidate {
 	}
 	var list []Candidate
 	for _, server := range slices.Sorted(slices.Values(servers)) {
-		weight, ok := c.Weights[server]
-		if !ok {
-			weight = 1
+		weight := 1
+		if c.Weight != nil {
+			weight = c.Weight(server)
 		}
 		list = append(list, Candidate{Server: server, Weight: weight, Closed: !c.Accepts(server)})
 	}

@@ -25,7 +25,7 @@ func TestOrder(t *testing.T) {
 		"round robin":                 {Config{Policy: RoundRobin}, 4, "[b c a]"},
 		"free bytes":                  {Config{Policy: FreeSpace}, 0, "[b a c]"},
 		"free share":                  {Config{Policy: FreePercent}, 0, "[c a b]"},
-		"weight 0 comes last":         {Config{Policy: Weighted, Weights: map[mbox.Server]int{"a": 0, "b": 0}}, 0, "[c a b]"},
+		"weight 0 comes last":         {Config{Policy: Weighted, Weight: weights(map[mbox.Server]int{"a": 0, "b": 0})}, 0, "[c a b]"},
 		"a full backend is skipped":   {Config{FullAt: 80}, 0, "[c a]"},
 		"unless all are full":         {Config{FullAt: 10}, 0, "[b c a]"},
 		"full rather than closed":     {Config{FullAt: 80, Accept: func(s mbox.Server) bool { return s == "b" }}, 0, "[b]"},
@@ -42,5 +42,15 @@ func TestOrder(t *testing.T) {
 		if got := fmt.Sprint(c.config.Order(candidates, c.turn)); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
+	}
+}
+
+// weights gives 1 to the backends that it does not list.
+func weights(list map[mbox.Server]int) func(mbox.Server) int {
+	return func(server mbox.Server) int {
+		if weight, ok := list[server]; ok {
+			return weight
+		}
+		return 1
 	}
 }

@@ -21,8 +21,8 @@ func TestPlacement(t *testing.T) {
 		{placement.Config{Policy: placement.LeastMailboxes}, map[mbox.Server][2]int{"b1": {200, 200}}},
 		{placement.Config{Policy: placement.RoundRobin}, map[mbox.Server][2]int{"b1": {100, 100}}},
 		{placement.Config{Policy: placement.Random}, map[mbox.Server][2]int{"b1": {50, 150}}},
-		{placement.Config{Policy: placement.Weighted, Weights: map[mbox.Server]int{"b1": 9}}, map[mbox.Server][2]int{"b1": {150, 199}, "b2": {1, 50}}},
-		{placement.Config{Policy: placement.Weighted, Weights: map[mbox.Server]int{"b1": 0}}, map[mbox.Server][2]int{"b2": {200, 200}}},
+		{placement.Config{Policy: placement.Weighted, Weight: weights(map[mbox.Server]int{"b1": 9})}, map[mbox.Server][2]int{"b1": {150, 199}, "b2": {1, 50}}},
+		{placement.Config{Policy: placement.Weighted, Weight: weights(map[mbox.Server]int{"b1": 0})}, map[mbox.Server][2]int{"b2": {200, 200}}},
 		{placement.Config{Policy: placement.FreeSpace}, map[mbox.Server][2]int{"b1": {200, 200}}},
 		{placement.Config{Policy: placement.FreePercent}, map[mbox.Server][2]int{"b2": {200, 200}}},
 		{placement.Config{Policy: placement.FreePercentRand}, map[mbox.Server][2]int{"b2": {150, 199}}},
@@ -143,5 +143,15 @@ func TestAutocreateForOthers(t *testing.T) {
 		if _, ok := r.dir.View().Get(mbox.Name("user." + user)); ok != want {
 			t.Errorf("%s has an INBOX: %v", user, ok)
 		}
+	}
+}
+
+// weights gives 1 to the backends that it does not list.
+func weights(list map[mbox.Server]int) func(mbox.Server) int {
+	return func(server mbox.Server) int {
+		if weight, ok := list[server]; ok {
+			return weight
+		}
+		return 1
 	}
 }

@@ -76,9 +76,7 @@ func New(form, password string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		b64 := base64.StdEncoding
-		return fmt.Sprintf("{%s}%d,%s,%s,%s", mech, k.Iterations, b64.EncodeToString(k.Salt),
-			b64.EncodeToString(k.StoredKey), b64.EncodeToString(k.ServerKey)), nil
+		return scramKeys{mech, k}.String(), nil
 	case FormPlain:
 		if strings.Contains(password, ":") {
 			return "", errors.New("hashing a password: a readable password cannot hold a colon")

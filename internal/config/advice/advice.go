@@ -45,7 +45,7 @@ func SecretNotes(c *config.Config) (notes []error) {
 		files = append(files, b.PasswordFile)
 	}
 	for _, id := range c.MUPDATE.Identities {
-		files = append(files, id.PasswordFile)
+		files = append(files, id.PasswordFile, id.SecondPasswordFile)
 	}
 	slices.Sort(files)
 	for _, file := range slices.Compact(files) {

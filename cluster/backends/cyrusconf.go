@@ -1,0 +1,108 @@
+package backends
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"murder/cluster/admin"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// writeCyrusConf adds the configuration that makes a Cyrus server the backend that the frontends expect.
+func (r *Registry) writeCyrusConf(out *admin.BackendCredentials, views []description) {
+	v := r.host.State()
+	frontend := description{Settings: describeSettings(&Settings{}, v, mbox.Server(out.Server))}
+	if i := slices.IndexFunc(views, func(d description) bool { return d.Frontend }); i >= 0 {
+		frontend = views[i]
+	} else {
+		out.Notes = append(out.Notes, "No frontend has responded. These lines assume that frontends log in as murder, and omit the namespace options.")
+	}
+	server := v.Setting(settingMUPDATEServer)
+	if server == "" {
+		server = anyMUPDATEServer(v, r.host.ID)
+		out.Notes = append(out.Notes, "mupdate_server names a single coordinator. For failover, change it to a DNS name with the addresses of all "+
+			"coordinators; --mupdate-server stores that name for later backends.")
+	}
+	r.mu.Lock()
+	mover := r.mover
+	r.mu.Unlock()
+	out.ImapdConf, out.CyrusConf = imapdConf(out, server, mover, frontend), cyrusConf(frontend)
+	if frontend.value("tls") != "none" {
+		out.Notes = append(out.Notes, "Unless the frontends trust its CA, run this when Cyrus is up: murderctl backend set "+out.Server+" --fetch-certificate")
+	}
+}
+
+func anyMUPDATEServer(v *fsm.View, preferred string) (address string) {
+	for n := range v.Nodes {
+		if a := n.Services["mupdate"]; a != "" && n.Role == fsm.RoleCoordinator && (address == "" || n.ID == preferred) {
+			address = a
+		}
+	}
+	return cmp.Or(address, "localhost:3905")
+}
+
+func imapdConf(c *admin.BackendCredentials, mupdateServer, mover string, frontend description) string {
+	var b strings.Builder
+	set := func(key, value string) { fmt.Fprintf(&b, "%s: %s\n", key, value) }
+	proxy := cmp.Or(frontend.Authname, "murder")
+	set("servername", c.Server)
+	set("mupdate_server", mupdateServer)
+	set("mupdate_authname", c.Authname)
+	set("mupdate_username", c.Authname)
+	set("mupdate_password", c.Password)
+	mover = cmp.Or(mover, proxy) // without move.authname, only the frontends' identity can move users
+	set("admins", strings.Join(slices.Compact([]string{"cyrus", mover}), " "))
+	set("proxyservers", proxy)
+	set("lmtp_admins", proxy)
+	set("proxy_authname", mover)
+	set("allowallsubscribe", "yes") // users subscribe to mailboxes on other backends
+	set("allowusermoves", "yes")
+	if ns := frontend.Namespace; frontend.Frontend {
+		yesNo := map[bool]string{true: "yes", false: "no"}
+		set("altnamespace", yesNo[ns.Alt])
+		set("unixhierarchysep", yesNo[!ns.Dot])
+		if ns.Virtual {
+			set("virtdomains", "userid")
+		}
+		for _, o := range [][3]string{{"defaultdomain", ns.DefaultDomain, ""}, {"userprefix", ns.UserPrefix, "Other Users"},
+			{"sharedprefix", ns.SharedPrefix, "Shared Folders"}, {"altprefix", ns.AltPrefix, "Alt Folders"}, {"deletedprefix", ns.Deleted, "DELETED"}} {
+			if key, value, cyrusDefault := o[0], o[1], o[2]; value != "" && value != cyrusDefault {
+				set(key, value)
+			}
+		}
+		if ns.CrossDomains {
+			set("crossdomains", "yes")
+		}
+	}
+	if frontend.value("tls") == "none" {
+		set("allowplaintext", "yes")
+		return b.String()
+	}
+	set("allowstarttls", "yes") // off by default from Cyrus 3.8.6, 3.10.2 and 3.12.1 on
+	set("tls_server_cert", "/etc/cyrus/cert.pem")
+	set("tls_server_key", "/etc/cyrus/key.pem")
+	return b.String()
+}
+
+// cyrusConf has the push in EVENTS, where it runs at startup and then after its period, a year. In START it would stop
+// Cyrus when no coordinator is up.
+// Cyrus: masterconf_getsection reads every section of a name, so the lines can be appended to a file.
+func cyrusConf(frontend description) string {
+	implicit := ""
+	if frontend.value("tls") == "implicit" {
+		implicit = " -s"
+	}
+	return fmt.Sprintf(`SERVICES {
+  imap        cmd="imapd%s -U 30" listen="%s" maxchild=1000
+  pop3        cmd="pop3d%[1]s -U 30" listen="%[3]s" maxchild=200
+  sieve       cmd="timsieved" listen="%s" maxchild=100
+  lmtp        cmd="lmtpd" listen="%s" maxchild=20
+}
+EVENTS {
+  murderpush  cmd="ctl_mboxlist -m" period=525600
+}
+`, implicit, frontend.value("imap"), frontend.value("pop3"), frontend.value("sieve"), frontend.value("lmtp"))
+}

@@ -1,0 +1,58 @@
+package backends
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"murder/cluster/admin"
+)
+
+// The paths of Routes. All take POST.
+const (
+	PathAdd         = "/v1/backends"
+	PathSet         = "/v1/backends/set"
+	PathCertificate = "/v1/backends/certificate"
+	PathPassword    = "/v1/backends/password"
+	PathRename      = "/v1/backends/rename"
+	PathRemove      = "/v1/backends/remove"
+)
+
+// Routes returns the admin routes that change the registry.
+func Routes(r *Registry) []admin.Route {
+	post := func(path, summary string) admin.Route {
+		return admin.Route{Method: "POST", Path: path, Access: admin.AccessAdmin, Summary: summary}
+	}
+	rename := post(PathRename, "Plan or apply the change of a backend's servername.")
+	rename.Timeout = 5 * time.Minute
+	return []admin.Route{
+		admin.JSON(post(PathAdd, "Register a backend and generate its MUPDATE password."),
+			func(ctx context.Context, _ *http.Request, req admin.BackendAddition) (admin.BackendCredentials, error) {
+				req.By = admin.CallerOf(ctx).Operator(req.By)
+				return r.add(ctx, req)
+			}),
+		admin.JSON(post(PathSet, "Change a backend's settings in the registry."),
+			func(ctx context.Context, _ *http.Request, req admin.BackendChange) (admin.BackendList, error) {
+				req.By = admin.CallerOf(ctx).Operator(req.By)
+				return r.change(ctx, req)
+			}),
+		admin.JSON(post(PathCertificate, "Fetch the certificate that the backend `server` presents, without trusting it."),
+			func(ctx context.Context, _ *http.Request, req admin.BackendChange) (admin.BackendCertificate, error) {
+				return r.certificate(ctx, req.Server)
+			}),
+		admin.JSON(post(PathPassword, "Generate a new MUPDATE password for a backend."),
+			func(ctx context.Context, _ *http.Request, req admin.BackendRotation) (admin.BackendCredentials, error) {
+				req.By = admin.CallerOf(ctx).Operator(req.By)
+				return r.rotatePassword(ctx, req)
+			}),
+		admin.JSON(rename, func(ctx context.Context, _ *http.Request, req admin.BackendRename) (admin.BackendReport, error) {
+			req.By = admin.CallerOf(ctx).Operator(req.By)
+			return r.rename(ctx, req)
+		}),
+		admin.JSON(post(PathRemove, "Plan or apply the removal of a backend that holds no mailbox."),
+			func(ctx context.Context, _ *http.Request, req admin.BackendRemoval) (admin.BackendReport, error) {
+				req.By = admin.CallerOf(ctx).Operator(req.By)
+				return r.remove(ctx, req)
+			}),
+	}
+}

@@ -1,0 +1,42 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"murder/cluster/outcome"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// restoreBackends registers the backends of a backup that the cluster lacks, and returns their names. A backend that is
+// registered keeps its settings and its password, which may be newer.
+func (o *Operator) restoreBackends(ctx context.Context, now, old *fsm.View, apply bool) (names []string, err error) {
+	inUse := func(name mbox.Server) bool {
+		_, registered := now.Backend(name)
+		return registered || now.CurrentName(name) != name
+	}
+	for b := range old.RegisteredBackends {
+		if _, taken := now.BackendByAuthname(b.Login.Authname); taken || inUse(b.Name) {
+			continue
+		}
+		if !now.Enabled(fsm.PutBackend{}) {
+			return nil, outcome.Refuse("the backup has registered backends, which need cluster version 4: upgrade every node and run murderctl cluster finalize")
+		}
+		b.FormerNames = slices.DeleteFunc(slices.Clone(b.FormerNames), func(name mbox.Server) bool {
+			records, _ := now.Count(name)
+			return records > 0 || inUse(name)
+		})
+		// One without mailboxes may have been retired since, and must pass the frontends' test again.
+		records, _ := old.Count(b.Name)
+		b.Index, b.Pending = 0, b.Pending || records == 0
+		if names = append(names, string(b.Name)); !apply {
+			continue
+		}
+		if err := o.propose(ctx, fsm.PutBackend{Backend: b}); err != nil {
+			return nil, fmt.Errorf("restoring backend %s: %w", b.Name, err)
+		}
+	}
+	return names, nil
+}
