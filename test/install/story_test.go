@@ -21,6 +21,8 @@ const password = "correct horse"
 // token is a join token as murderctl prints it.
 var token = regexp.MustCompile(`murder-join-\S+`)
 
+var fingerprint = regexp.MustCompile(`([0-9A-F]{2}:){31}[0-9A-F]{2}`)
+
 // TestSite makes a site as the pages say, and keeps it through what happens to a site: is the mail there?
 func TestSite(t *testing.T) {
 	t.Parallel()
@@ -56,13 +58,8 @@ func TestSite(t *testing.T) {
 		c[1].run(others)
 		c[2].run(others)
 	})
-	var setUp string // of a backend
-	step("a backend", func() {
-		for _, heading := range []string{"Who it is", "imapd.conf", "cyrus.conf"} {
-			setUp += g.take("backends.md", heading)
-		}
-		backend.run(setUp)
-	})
+	prepare, start := g.take("backends.md", "Who it is"), g.take("backends.md", "cyrus.conf")
+	step("a backend", func() { backend.run(prepare + g.take("backends.md", "imapd.conf") + start) })
 	step("the coordinators trust the backend", func() {
 		trust := g.take("install.md", "The backends")
 		for _, m := range c {
@@ -87,18 +84,23 @@ func TestSite(t *testing.T) {
 		frontend.until("It works.", read, password)
 	})
 	step("one more backend", func() {
-		c[0].run(g.take("backends.md", "One more backend"))
-		restart := g.take("backends.md", "One more backend")
-		for i, m := range c {
-			if i > 0 {
-				m.run("scp -rp coordinator1.example.org:/etc/murder/. /etc/murder/")
+		pids := func() (all string) {
+			for _, m := range nodes {
+				all += m.run("pidof murderd")
 			}
-			m.run(restart)
+			return all
 		}
-		another.run(setUp)
-		frontend.run(g.take("backends.md", "One more backend"))
-		frontend.until("", "curl -sS -u cyrus imap://localhost/ -X 'CREATE user.bert backend2.example.org'", password)
+		before := pids()
+		c[0].run(g.take("backends.md", "One more backend"))
+		seen := fingerprint.FindString(another.run(prepare + g.take("backends.md", "One more backend") + start))
+		c[0].until("unknown authority", "murderctl backend list")
+		c[0].run(strings.ReplaceAll(g.take("backends.md", "One more backend"), "FINGERPRINT", seen))
+		c[0].until("", "! murderctl backend list | grep pending")
+		frontend.run("curl -sS -u cyrus imap://localhost/ -X 'CREATE user.bert'", password) // on the emptier backend
 		c[0].until("backend2.example.org", "murderctl mailbox show user.bert")
+		if after := pids(); after != before {
+			t.Errorf("murderd was restarted: processes %q are now %q", before, after)
+		}
 	})
 	step("a renewed certificate", func() { renew(g, frontend) })
 	step("a user of saslauthd", func() {
