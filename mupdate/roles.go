@@ -40,18 +40,10 @@ func (c *conn) revoked() bool {
 	return !ok || id.Role == Reader
 }
 
-// RenamedView knows the current name of a server that an operator has renamed.
-type RenamedView interface {
-	CurrentName(mbox.Server) mbox.Server
-}
-
 // current returns a server's name in the map. A renamed backend uses its former name until Cyrus is reconfigured, and
 // its identity may still be bound to that name afterwards.
 func (c *conn) current(server mbox.Server) mbox.Server {
-	if v, ok := c.srv.cfg.Directory.View().(RenamedView); ok {
-		return v.CurrentName(server)
-	}
-	return server
+	return mbox.CurrentName(c.srv.cfg.Directory.View(), server)
 }
 
 // among reports whether a list has a server, under any of its names.

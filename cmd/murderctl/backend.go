@@ -29,7 +29,7 @@ func backendFlags(cmd *cobra.Command) func(server string) admin.BackendChange {
 	tls := f.String("tls", "", "`mode` of the frontends' connections: starttls, implicit or none (default: the frontends' setting)")
 	weight := f.Int("weight", 0, "`share` of new users with imap.placement = weighted (default 1)")
 	drain := f.Bool("drain", false, "place no new users there; --drain=false ends that")
-	order := f.String("order", "", "sort `order` of its mailbox list: dbname (Cyrus 3.6 and later; the default), octet or mboxsort")
+	order := f.String("order", "", "sort `order` of its mailbox list, for Cyrus before 3.6: as the key order of mupdate.identities")
 	return func(server string) admin.BackendChange {
 		return admin.BackendChange{Server: server, By: operatorName(), Host: given(cmd, "host", host),
 			IMAP: given(cmd, "imap", imap), LMTP: given(cmd, "lmtp", lmtp), POP3: given(cmd, "pop3", pop3), Sieve: given(cmd, "sieve", sieve),

@@ -190,7 +190,7 @@ func (k *catenate) url(link string) error {
 	part, ok := parsePart(link)
 	if ok {
 		e, err := k.s.resolve(part.mailbox)
-		if err == nil && e.Location.Server() != k.dst.server {
+		if err == nil && !k.s.srv.same(e.Location.Server(), k.dst.server) {
 			if sent, err := k.fetch(e.Location.Server(), part); sent || err != nil {
 				return err
 			}

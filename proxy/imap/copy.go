@@ -33,7 +33,7 @@ func (s *session) copyMessages(c *command) error {
 	if err != nil {
 		return s.tryCreate(err)
 	}
-	if e.Location.Server() != s.sel.at.server {
+	if !s.srv.same(e.Location.Server(), s.sel.at.server) {
 		return s.copyAcross(c, set, ext, e)
 	}
 	x := &exchange{tag: c.tag, all: true, removes: c.removes()}

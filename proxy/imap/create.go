@@ -242,5 +242,5 @@ func (s *session) outgrown(name mbox.Name, server mbox.Server) bool {
 		return false
 	}
 	above, found, err := s.ancestor(name)
-	return err != nil || found && above.Location.Server() != server
+	return err != nil || found && !s.srv.same(above.Location.Server(), server)
 }

@@ -163,7 +163,7 @@ func (t *tables) revoke(name mbox.Name) {
 // notify tells the sessions that have a mailbox selected on a server where it is no more.
 func (f *follower) notify(e mbox.Entry, name mbox.Name) {
 	for s, server := range f.watchers[name] {
-		if e.State == mbox.Active && e.Location.Server() != server {
+		if e.State == mbox.Active && !s.srv.same(e.Location.Server(), server) {
 			s.mailboxMoved()
 		}
 	}

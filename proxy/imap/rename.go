@@ -39,7 +39,7 @@ func (s *session) rename(c *command) error {
 		if err != nil {
 			return nil, err
 		}
-		if found && above.Location.Server() != e.Location.Server() {
+		if found && !s.srv.same(above.Location.Server(), e.Location.Server()) {
 			return nil, no("CANNOT", "The new place is on another server")
 		}
 		before, complaint := s.cfg.Directory.View(), ""

@@ -25,7 +25,7 @@ func (s *session) replace(c *command) error {
 	if err != nil {
 		return s.refuseLiteral(c, s.tryCreate(err))
 	}
-	if to.Location.Server() == s.sel.at.server && s.sel.at.caps.Has("REPLACE") {
+	if s.srv.same(to.Location.Server(), s.sel.at.server) && s.sel.at.caps.Has("REPLACE") {
 		x, err := s.streamTo(s.sel.at.server, c, head)
 		if err != nil {
 			return err

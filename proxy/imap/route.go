@@ -193,7 +193,7 @@ func (s *session) whileHome(run func(mbox.Server) (sure bool, err error)) error 
 func (s *session) left(name mbox.Name, server mbox.Server) bool {
 	err := s.barrierWithin(s.forMap())
 	e, ok := s.cfg.Directory.View().Get(name)
-	return err == nil && (!ok || e.State != mbox.Active || e.Location.Server() != server)
+	return err == nil && (!ok || e.State != mbox.Active || !s.srv.same(e.Location.Server(), server))
 }
 
 const (
@@ -276,13 +276,13 @@ func (s *session) idleConns() bool {
 // isHome reports whether the user's INBOX is on a server.
 func (s *session) isHome(server mbox.Server) bool {
 	inbox, _ := s.cfg.Directory.View().Get(s.view.Inbox())
-	return inbox.Location.Server() == server
+	return s.srv.same(inbox.Location.Server(), server)
 }
 
 // at is the connection to a server, nil if there is none.
 func (s *session) at(server mbox.Server) *conn {
 	for _, c := range s.conns {
-		if c.server == server {
+		if s.srv.same(c.server, server) {
 			return c
 		}
 	}

@@ -157,7 +157,7 @@ func (c *conn) believes(some bool, next []byte, x *exchange) bool {
 func (c *conn) here() bool {
 	name := c.census.entry.Name
 	e, ok := c.s.cfg.Directory.View().Get(name)
-	return ok && e.State == mbox.Active && e.Location.Server() == c.server
+	return ok && e.State == mbox.Active && c.s.srv.same(e.Location.Server(), c.server)
 }
 
 // stays is here after a barrier.
@@ -222,7 +222,7 @@ func (c *conn) deleted() bool {
 		step := c.s.srv.follow.next()
 		view := c.s.cfg.Directory.View()
 		now, exists := view.Get(was.Name)
-		if exists && (now.State != mbox.Active || now.Location.Server() != c.server) {
+		if exists && (now.State != mbox.Active || !c.s.srv.same(now.Location.Server(), c.server)) {
 			return false
 		}
 		found := false
