@@ -32,7 +32,9 @@ func TestBackendRegistry(t *testing.T) {
 	const renamed = "imap2.rig.test"
 	s := newRegistrySite(t)
 	be1, be2 := s.be1, s.be2
+	// With these, be1 stays the fuller backend.
 	s.admin(be1, "CREATE user.u1", "CREATE user.u1.a", "CREATE user.u1.b", "CREATE user.u1.c", "CREATE user.u1.d", "CREATE user.u1.e",
+		"CREATE user.u1.g", "CREATE user.u1.h", "CREATE user.u1.i", "CREATE user.u1.j",
 		"SETACL user.u1 u2 lr")
 	var placed atomic.Int64 // new users on be2
 	s.repeat("u1", s.userWork("u1"))
@@ -81,9 +83,12 @@ func TestBackendRegistry(t *testing.T) {
 
 	s.output("backend", "set", renamed, "--drain")
 	u2.stop()
+	newUsers.rounds(2)
+	// Cyrus deletes in the map first and locally second, so a push in between has put the name back.
+	s.push(t, be2)
+	s.forget(t, be2)
 	s.admin(be2, "XFER user.u2 "+be1.Server)
 	s.repeat("u2 on be1", s.userWork("u2")).rounds(2)
-	newUsers.rounds(2)
 	s.output("backend", "remove", renamed, "--yes")
 	for _, password := range []string{first, s.option("mupdate_password")} {
 		if c, err := mupdateline.Login(s.nodes[0], s.option("mupdate_authname"), password); err == nil {
@@ -93,7 +98,6 @@ func TestBackendRegistry(t *testing.T) {
 	}
 	be2.Kill()
 	newUsers.rounds(3)
-	s.diagnosis()
 	if list := s.output("backend", "list"); strings.Contains(list, renamed) {
 		t.Errorf("a removed backend is listed:\n%s", list)
 	}
@@ -124,7 +128,8 @@ func TestBackendRenameAfterTheFact(t *testing.T) {
 // registrySite has three coordinators, a frontend and be1. The cluster does not know be2, which is not running.
 type registrySite struct {
 	*site
-	papers Papers
+	papers  Papers
+	folders atomic.Int64
 }
 
 func newRegistrySite(t *testing.T) *registrySite {
@@ -282,14 +287,16 @@ func (s *registrySite) userWork(user string) func(int64) error {
 	lasting := s.login(s.t, user)
 	ok(s.t, lasting, "SELECT INBOX")
 	return func(int64) error {
+		x := fmt.Sprint("INBOX.f", s.folders.Add(1))
+		y := x + "-renamed"
 		fresh, err := imapline.Login(s.imap, user, s.Password())
 		if err != nil {
 			return err
 		}
 		defer fresh.Close()
 		return errors.Join(s.send(user),
-			commands(lasting, "NOOP", "CREATE INBOX.x", "COPY 1 INBOX.x", "RENAME INBOX.x INBOX.y", "FETCH 1 FLAGS"),
-			commands(fresh, "STATUS INBOX.y (MESSAGES)", "SETACL INBOX.y u9 lr", "DELETE INBOX.y"))
+			commands(lasting, "NOOP", "CREATE "+x, "COPY 1 "+x, "RENAME "+x+" "+y, "FETCH 1 FLAGS"),
+			commands(fresh, "STATUS "+y+" (MESSAGES)", "SETACL "+y+" u9 lr", "DELETE "+y))
 	}
 }
 
