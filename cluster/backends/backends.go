@@ -43,6 +43,8 @@ type Registry struct {
 	host      *service.Host
 	migrating func(*fsm.View) bool
 	local     atomic.Pointer[Settings]
+	// wasRegistered has the names that this frontend has looked up while they were in the registry.
+	wasRegistered sync.Map
 
 	mu          sync.Mutex
 	authorized  []mbox.Server

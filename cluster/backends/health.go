@@ -56,7 +56,8 @@ func (r *Registry) health() []admin.BackendStatus {
 	var list []admin.BackendStatus
 	known := r.Names(InUse | Registered)
 	for _, s := range set.States() {
-		if _, ok := slices.BinarySearch(known, s.Server); !ok && s.Conns == 0 {
+		_, was := r.wasRegistered.Load(s.Server)
+		if _, is := slices.BinarySearch(known, s.Server); !is && (was || r.host.State().CurrentName(s.Server) != s.Server) {
 			continue // removed or renamed
 		}
 		b := admin.BackendStatus{Node: r.host.ID, Server: string(s.Server), Service: s.Service.String(), State: "up",

@@ -43,7 +43,11 @@ func portOf(p *fsm.BackendPorts, svc backend.Service) *uint32 {
 // lookup returns a backend's effective settings. It reads the replica for each connection, so a frontend never sees a
 // location before it knows how to reach it.
 func (r *Registry) lookup(name mbox.Server) backend.Settings {
-	return r.local.Load().Resolve(r.host.State(), name)
+	set := r.local.Load().Resolve(r.host.State(), name)
+	if set.Revision != 0 {
+		r.wasRegistered.LoadOrStore(name, true)
+	}
+	return set
 }
 
 // Resolve returns a backend's effective settings: those of s, completed by the registry.
