@@ -43,7 +43,8 @@ func mayPropose(peer identity.Member, c fsm.Command) error {
 			return nil
 		}
 	case fsm.SetSetting:
-		if peer.Role == identity.Coordinator || strings.HasPrefix(c.Key, fsm.SettingBackend) {
+		if peer.Role == identity.Coordinator || strings.HasPrefix(c.Key, fsm.SettingBackend) ||
+			c.Key == fsm.SettingIncomplete && c.Value != "" { // a backup may be restored through any node
 			return nil
 		}
 	case fsm.UseBackendPassword: // any node may serve MUPDATE

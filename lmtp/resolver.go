@@ -138,6 +138,9 @@ func (r *Resolver) look(v mbox.View, a Address, t Target, ok bool, poster mbox.U
 	if ok {
 		r.find(v, &route, a, poster)
 	}
+	if ok && route.Status == Unknown && locate.Unconfirmed(v, route.Name) {
+		route.Status = Unsure
+	}
 	if route.Status != Unknown {
 		return route
 	}

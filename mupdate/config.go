@@ -1,6 +1,7 @@
 package mupdate
 
 import (
+	"context"
 	"crypto/tls"
 	"log/slog"
 	"net/netip"
@@ -88,6 +89,9 @@ type Config struct {
 	// SignedOn hears of a backend that has asked for its own records, as it does when it starts; nil if nobody is
 	// interested. It must not wait.
 	SignedOn func(mbox.Server)
+	// Pushed, if set, is called at the end of a push. listed is the index of the map that the push saw, 0 if it was
+	// interrupted. If the backend lacked mailboxes, Pushed may wait, and returns true if others decide on their records.
+	Pushed func(ctx context.Context, server mbox.Server, listed uint64, lacked bool) (decided bool)
 
 	TLS *tls.Config // offers STARTTLS
 

@@ -142,7 +142,20 @@ func (c *conn) ignored(w *mbox.Write, v mbox.Verdict) bool {
 	return true
 }
 
-// endPush hands the DELETEs of a push to the brake. complete says that the push ended with LOGOUT.
+// reportPush calls Config.Pushed, and returns true if a round decides on the push's DELETEs. A round asks the backend that
+// frontends use, while the push may come from a clone.
+func (c *conn) reportPush(p *push, complete bool) bool {
+	if c.srv.cfg.Pushed == nil || p.script || c.role == Reader || len(c.bound) > 0 && !slices.Contains(c.bound, c.syncing) {
+		return false
+	}
+	var listed uint64
+	if complete {
+		listed = c.listed
+	}
+	return c.srv.cfg.Pushed(c.srv.ctx, c.syncing, listed, len(p.lacking) > 0)
+}
+
+// endPush hands the DELETEs of a push to a round or, failing that, to the brake. complete says that the push ended with LOGOUT.
 func (c *conn) endPush(complete bool) {
 	p := c.push
 	if p == nil {
@@ -155,6 +168,9 @@ func (c *conn) endPush(complete bool) {
 	}
 	if p.left > 0 {
 		log.Info("push: the backend keeps stale copies of mailboxes that are elsewhere now", "backend", c.syncing, "mailboxes", p.left)
+	}
+	if c.reportPush(p, complete) {
+		return
 	}
 	by := c.session
 	by.ID = mbox.PushSession + by.ID

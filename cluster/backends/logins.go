@@ -12,7 +12,7 @@ import (
 )
 
 // A backend that holds no mailbox yet is nowhere in the map. That it is there, and can get the first new user, is known
-// because it has signed on: Cyrus runs ctl_mboxlist -m when it starts, and the README lets it do so each day.
+// because it has signed on: Cyrus runs ctl_mboxlist -m when it starts.
 const (
 	// LoginTTL is how long a backend counts as present after it has signed on.
 	LoginTTL      = 30 * 24 * time.Hour

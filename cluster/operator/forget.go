@@ -73,7 +73,7 @@ func (o *Operator) forget(ctx context.Context, req ForgetRequest) (ForgetReport,
 	if req.Fingerprint != report.Fingerprint {
 		return ForgetReport{}, outcome.Refuse("the missing mailboxes of %s have changed since the plan was made: review the new plan", req.Server)
 	}
-	by := mbox.Session{ID: "repair/" + o.id, Identity: strings.TrimSpace(repairIdentity + " " + req.By), Peer: o.id}
+	by := mbox.Session{ID: mbox.RepairSession + o.id, Identity: strings.TrimSpace(repairIdentity + " " + req.By), Peer: o.id}
 	report.Removed, err = brake.Forget(ctx, directory{o.node}, records, by)
 	o.log.Warn("missing mailboxes forgotten by an operator", "backend", req.Server, "removed", report.Removed, "by", req.By, "err", err)
 	if err != nil {

@@ -21,8 +21,6 @@ import (
 const (
 	// lossNotice is how long an event in the history is reported.
 	lossNotice = 24 * time.Hour
-	// restoreSession is the session of the writes of a backup restore.
-	restoreSession = "restore"
 )
 
 // someNames lists the first few of names.
@@ -90,13 +88,15 @@ func (f *finder) losses(v *fsm.View) {
 		from, claimant := e.Old.Server(), e.Location.Server()
 		switch {
 		case e.Kind == fsm.EventConflict && exists && claimant != from && v.Leftover(e.Name, claimant) && !v.InConflict(e.Name):
-			stale.add(claimant, e.Name)
+			if !v.Reconciled() { // otherwise rounds report the copies that are still there
+				stale.add(claimant, e.Name)
+			}
 		case exists, v.InDeletedTree(e.Name):
 		case e.Kind == fsm.EventRemoved && strings.HasPrefix(e.Session, mbox.PushSession):
 			pushed.add(from, e.Name)
-		case e.Kind == fsm.EventRemoved && e.Session == restoreSession:
+		case e.Kind == fsm.EventRemoved && e.Session == mbox.RestoreSession && !v.Reconciled() && !v.Incomplete():
 			restored.add(from, e.Name)
-		case isDeletion(e) && e.Name.IsInbox() && len(writers[from]) > 1:
+		case isDeletion(e) && e.Name.IsInbox() && len(writers[from]) > 1 && !v.Reconciled():
 			foreign.add(from, e.Name)
 		}
 	}
@@ -115,7 +115,8 @@ func (f *finder) losses(v *fsm.View) {
 			strings.Join(slices.Sorted(maps.Keys(writers[server])), ", "), len(names), someNames(names))
 	}
 	for server, names := range stale.sorted {
-		f.notice("leftover", string(server), "check its servername; to free the disk space, see Stale copies in docs/backends.md",
+		f.notice("leftover", string(server),
+			"check its servername; to free the disk space: murderctl mailbox discard "+admin.ShellWord(string(names[0]))+" --at "+admin.ShellWord(string(server)),
 			"keeps stale copies of %d mailboxes that the map has on other backends (%s)", len(names), someNames(names))
 	}
 }

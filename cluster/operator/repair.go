@@ -267,7 +267,7 @@ func (o *Operator) carryOut(ctx context.Context, r *repair) error {
 		by += " " + r.req.By
 	}
 	if r.write != nil {
-		r.write.By = mbox.Session{ID: "repair/" + o.id, Identity: by, Peer: o.id, Flags: mbox.Takeover}
+		r.write.By = mbox.Session{ID: mbox.RepairSession + o.id, Identity: by, Peer: o.id, Flags: mbox.Takeover}
 		if at := r.write.Location; at != "" {
 			r.write.By.Servers = []mbox.Server{at.Server()}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"hash"
 	"io"
@@ -69,6 +70,7 @@ func anyReserved(v *fsm.View) (found bool) {
 // restore makes a map that was like now like old.
 func (o *Operator) restore(ctx context.Context, now, old *fsm.View, apply bool, asOf uint64, report *admin.RestoreReport) error {
 	r := restorer{node: o.node, ctx: ctx, apply: apply, asOf: asOf, report: report, digest: sha256.New()}
+	r.begin = func() error { return o.markIncomplete(ctx, fsm.IncompleteRestoring) }
 	fsm.Diff(now, old, func(c mbox.Change) bool {
 		r.change(now, c)
 		return r.err == nil
@@ -77,9 +79,22 @@ func (o *Operator) restore(ctx context.Context, now, old *fsm.View, apply bool, 
 	for len(r.ahead) > 0 {
 		r.settle()
 	}
+	if r.begin == nil { // also after a failure: some records may have been written
+		r.err = errors.Join(r.err, o.markIncomplete(context.WithoutCancel(ctx), fsm.IncompleteRestored))
+	}
 	report.Fingerprint = hex.EncodeToString(r.digest.Sum(nil))
 	report.Applied = apply && r.err == nil
 	return r.err
+}
+
+// markIncomplete defers mail for unknown users until the backends have been read: they are newer than the backup.
+func (o *Operator) markIncomplete(ctx context.Context, why string) error {
+	if o.node.State().ClusterVersion() < fsm.VersionReconcile {
+		return nil
+	}
+	ctx, cancel := commit.WithDeadline(ctx)
+	defer cancel()
+	return o.propose(ctx, fsm.SetSetting{Key: fsm.SettingIncomplete, Value: why})
 }
 
 const (
@@ -94,7 +109,8 @@ type restorer struct {
 	ctx    context.Context
 	apply  bool
 	asOf   uint64
-	digest hash.Hash // of the changes
+	digest hash.Hash    // of the changes
+	begin  func() error // runs before the first write, and is nil after it
 	report *admin.RestoreReport
 	batch  []mbox.Write
 	ahead  []chan written // oldest first
@@ -109,7 +125,7 @@ type written struct {
 
 func (r *restorer) change(now *fsm.View, c mbox.Change) {
 	have, exists := now.Get(c.Name)
-	w := mbox.Write{Name: c.Name, By: mbox.Session{ID: restoreSession, Identity: "restore"}}
+	w := mbox.Write{Name: c.Name, By: mbox.Session{ID: mbox.RestoreSession, Identity: "restore"}}
 	switch {
 	case c.State == mbox.Reserved || have.State == mbox.Reserved || r.changedSincePlan(now, c.Name):
 		r.leave(c.Name) // somebody is at work on it, now or then
@@ -176,6 +192,11 @@ func (r *restorer) flush() {
 	r.batch = nil
 	if !r.apply || r.err != nil || len(batch) == 0 {
 		return
+	}
+	if r.begin != nil {
+		if r.err, r.begin = r.begin(), nil; r.err != nil {
+			return
+		}
 	}
 	c := make(chan written, 1)
 	go func() {

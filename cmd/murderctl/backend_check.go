@@ -10,6 +10,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/checkup"
+	"murder/cluster/reconcile"
 	"murder/cmd/murderctl/output"
 	"murder/internal/backendcheck"
 )
@@ -20,7 +21,8 @@ func newBackendCheck(c *ctl) *cobra.Command {
 		Long: "Every frontend logs in to IMAP, LMTP, ManageSieve and POP3 with its own settings. The command also\n" +
 			"checks TLS, servername, the namespace options, allowallsubscribe, allowusermoves and the backend's\n" +
 			"last MUPDATE login, and says what the frontends' password allows there. It runs on any node, and\n" +
-			"uses no real user's account or mailbox. Exits with 1 if there is a problem.",
+			"uses no real user's account or mailbox. If the coordinators have move.authname, it then compares\n" +
+			"the map with each backend and repairs the map. Exits with 1 if there is a problem.",
 		Example: "  murderctl backend check\n" +
 			"  murderctl backend check be1.example.org -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -33,9 +35,38 @@ func newBackendCheck(c *ctl) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			for i := range report.Backends {
+				b := &report.Backends[i]
+				result := c.runRound(cmd, b.Server)
+				if b.Results = append(b.Results, result); result.Status == backendcheck.Problem {
+					b.Problems++
+				}
+			}
 			return c.showChecks(cmd, report)
 		},
 	}
+}
+
+// runRound reconciles the map with a backend. If that fails, another check or doctor names the cause.
+func (c *ctl) runRound(cmd *cobra.Command, server string) backendcheck.Result {
+	var r reconcile.Report
+	err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
+		r, err = reconcile.Run(ctx, client, server)
+		return err
+	})
+	if err != nil {
+		r.Error = err.Error()
+	}
+	result := backendcheck.Result{Check: "map", Status: backendcheck.OK, Detail: r.Summary()}
+	switch {
+	case r.Skipped != "":
+		result.Status = backendcheck.Skipped
+	case r.Missing+r.Conflicts+r.Stray.Count+r.Unreadable.Count > 0:
+		result.Status, result.Detail = backendcheck.Problem, result.Detail+"; see murderctl doctor"
+	case r.Error != "" || r.Stale.Count > 0:
+		result.Status = backendcheck.Notice
+	}
+	return result
 }
 
 func (c *ctl) showChecks(cmd *cobra.Command, report checkup.CheckReport) error {

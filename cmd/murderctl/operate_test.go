@@ -41,6 +41,7 @@ func TestOperate(t *testing.T) {
 		"GET /v1/changes":               `{"kind":"alive","index":4}` + "\n" + `{"kind":"change","index":5,"name":"user.a","state":"active","location":"b2!p","old":"b1!p"}`,
 		"GET /v1/details/user.a": `{"name":"user.a","state":"active","location":"b1!p","acl":"a\tlrs\t","index":9,
 			"claims":[{"name":"user.a","claimant":"b2","claim":"b2!p","identity":"b2","peer":"192.0.2.2:1"}]}`,
+		"POST /v1/copies": `[{"name":"user.a","server":"b1","exists":true},{"name":"user.a","server":"b2","error":"no route"}]`,
 		"POST /v1/repair": `{"name":"user.a","index":9,"plan":"user.a goes to b2!p","after":{"name":"user.a","state":"active","location":"b2!p"}}`,
 	})
 	for _, c := range []struct {
@@ -70,6 +71,7 @@ func TestOperate(t *testing.T) {
 		{[]string{"mailbox", "resolve", "user.a", "--against", "b1", "--holder", "b2"}, 2, "name either a mailbox or, with --against, another server"},
 		{[]string{"mailbox", "resolve", "--holder", "b2"}, 2, "name either a mailbox"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "user.a goes to b2!p warning: --yes will not notice"},
+		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "user.a at b1: 0 messages user.a at b2: unknown: no route"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "murderctl: nothing was done: repeat with --yes"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2", "--yes"}, 0, "user.a active b2!p"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "an older node (c2) DELETES"},

@@ -2,13 +2,16 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
 	"murder/cluster/operator"
+	"murder/cluster/reconcile"
 	"murder/cmd/murderctl/output"
+	"murder/internal/mbox"
 )
 
 func newMailboxRelease(c *ctl) *cobra.Command {
@@ -41,7 +44,7 @@ func newMailboxRemove(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove NAME", Short: "Remove a record from the map", Args: cobra.ExactArgs(1),
 		Long: "Use this for a record whose mailbox no longer exists. The backend is not contacted. If it still has\n" +
-			"the mailbox, its next \"ctl_mboxlist -m\" adds the record again.",
+			"the mailbox, the next reconciliation or \"ctl_mboxlist -m\" adds the record again.",
 		Example: "  murderctl mailbox remove user.jane.Old\n" +
 			"  murderctl mailbox remove user.jane.Old --yes",
 	}
@@ -60,8 +63,15 @@ func (c *ctl) repairs(cmd *cobra.Command, request func() admin.RepairRequest) (y
 			if err != nil {
 				return err
 			}
+			details := struct {
+				admin.RepairPlan
+				Copies []reconcile.Copy `json:"copies,omitempty"`
+			}{RepairPlan: plan}
+			if req.Do == admin.DoResolve && !*yes {
+				details.Copies = c.compareCopies(cmd, []string{plan.Name}, contenders(plan))
+			}
 			changes := operator.RepairChanges(req.Do, plan)
-			if err := c.confirm(cmd, *yes, &changes, plan); err != nil {
+			if err := c.confirm(cmd, *yes, &changes, details); err != nil {
 				return err
 			}
 			if plan, err = client.Repair(ctx, req.Applying(plan)); err != nil {
@@ -78,6 +88,24 @@ func (c *ctl) repairs(cmd *cobra.Command, request func() admin.RepairRequest) (y
 		})
 	}
 	return yes
+}
+
+// contenders returns the servers that may have a copy of the mailbox of a plan, the holder first.
+func contenders(plan admin.RepairPlan) (servers []string) {
+	add := func(location string) {
+		if server := string(mbox.Location(location).Server()); !slices.Contains(servers, server) {
+			servers = append(servers, server)
+		}
+	}
+	for _, m := range []*admin.Mailbox{plan.Before, plan.After} {
+		if m != nil {
+			add(m.Location)
+		}
+	}
+	for _, k := range plan.Claims {
+		add(k.Claim)
+	}
+	return servers
 }
 
 // detailFoot says what else is known about a name, and what can be done about it.

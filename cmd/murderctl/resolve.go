@@ -8,6 +8,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/operator"
+	"murder/cluster/reconcile"
 	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
 )
@@ -19,7 +20,8 @@ func newMailboxResolve(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "resolve {NAME | --against OTHER} --holder SERVER", Short: "Resolve a conflict between backends, or a stuck move", Args: cobra.MaximumNArgs(1),
 		Long: "SERVER keeps or gets the record, and the claims of other backends are cleared. Only the map changes,\n" +
-			"but mail in the other copies is then out of reach, so check first which copy has the mail.\n\n" +
+			"but mail in the other copies is then out of reach, so check first which copy has the mail: without\n" +
+			"--yes, the command shows the number of messages and the last arrival in each copy.\n\n" +
 			"--against resolves every name that both SERVER and OTHER claim, for example after a backend got a\n" +
 			"new servername. --deleted confirms that a name listed as an interrupted rename was deleted on\n" +
 			"purpose. Run this on a coordinator.",
@@ -58,7 +60,17 @@ func newMailboxResolve(c *ctl) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := c.confirm(cmd, *yes, &plan, nil); err != nil {
+			var details struct {
+				Copies []reconcile.Copy `json:"copies,omitempty"`
+			}
+			if !*yes {
+				names := make([]string, len(plan.Changes))
+				for i, change := range plan.Changes {
+					names[i] = change.Name
+				}
+				details.Copies = c.compareCopies(cmd, names, []string{req.Holder, against})
+			}
+			if err := c.confirm(cmd, *yes, &plan, details); err != nil {
 				return err
 			}
 			result, err := bulk.Apply(ctx, plan, arrived)

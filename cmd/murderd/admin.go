@@ -17,6 +17,7 @@ import (
 	"murder/cluster/checkup"
 	"murder/cluster/operator"
 	"murder/cluster/plans"
+	"murder/cluster/reconcile"
 	"murder/cluster/sessions"
 	"murder/internal/config"
 	listening "murder/internal/listen"
@@ -35,6 +36,7 @@ func (d *daemon) routes() []admin.Route {
 		backends.Routes(d.node.Backends()),
 		sessions.Routes(&d.sessions),
 		checkup.Routes(&d.checkup),
+		reconcile.Routes(&d.reconciler),
 		plans.Routes(new(plans.Cache)),
 		d.ownRoutes(),
 	)

@@ -90,6 +90,7 @@ func (o *operations) clear() {
 func (d *daemon) registerServices(h *clusterservice.Host) {
 	d.sessions.Register(h, d.canonicalUser)
 	d.registerBackendServices(h)
+	d.reconciler.Register(h)
 }
 
 // answers are what this process tells a coordinator.

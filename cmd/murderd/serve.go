@@ -26,6 +26,7 @@ import (
 	"murder/cluster/backup"
 	"murder/cluster/checkup"
 	"murder/cluster/delegate"
+	"murder/cluster/reconcile"
 	"murder/cluster/sessions"
 	"murder/internal/auth"
 	"murder/internal/backend"
@@ -78,6 +79,7 @@ type daemon struct {
 	recipients atomic.Pointer[http.Handler]
 
 	backendAdmin backendAdmin
+	reconciler   reconcile.Service
 
 	identities identities
 	operations operations
@@ -109,7 +111,6 @@ func serve(ctx context.Context, file string) error {
 		return err
 	}
 	d := &daemon{file: file, cfg: cfg, log: log, level: level, reg: obs.NewRegistry(version), failed: make(chan error, 1)}
-	d.backendAdmin.cfg.Store(cfg)
 	log.Info("starting", "version", version, "node", cfg.Node.ID, "role", cfg.Node.Role)
 	for _, problem := range tolerated {
 		log.Warn("a part of the configuration is passed over", "err", problem)
@@ -192,6 +193,7 @@ func serve(ctx context.Context, file string) error {
 
 // openNode opens the cluster port.
 func (d *daemon) openNode() error {
+	d.backendAdmin.cfg.Store(d.cfg)
 	c := d.cfg.Cluster
 	bootstrap, err := bootstrapOf(&c)
 	if err != nil {
@@ -237,6 +239,7 @@ func (d *daemon) openNode() error {
 	}
 	d.node = node
 	d.opened.Store(true)
+	d.reconciler.Attach(d.reconcilerNode)
 	return nil
 }
 

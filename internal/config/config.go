@@ -40,6 +40,7 @@ type Config struct {
 	Namespace Namespace `toml:"namespace" doc:"How names look to clients. It must agree with imapd.conf on the backends."`
 	Backends  Backends  `toml:"backends" doc:"How backends are reached."`
 	Move      Move      `toml:"move" doc:"The administrator that coordinators log in as at the backends. Set it on every coordinator and on no frontend. A change takes effect on SIGHUP."`
+	Reconcile Reconcile `toml:"reconcile" doc:"How often coordinators [compare the map with the backends](reconciliation.md). It needs move.authname. The leader's setting counts; a change takes effect on SIGHUP."`
 	MUPDATE   MUPDATE   `toml:"mupdate" doc:"The server that Cyrus's mupdate_server points at."`
 	Migration Migration `toml:"migration" doc:"The MUPDATE master of a Cyrus Murder that is being taken over, the same on every coordinator ([how](migration.md))."`
 	IMAP      IMAP      `toml:"imap" doc:"The IMAP frontend."`
@@ -398,6 +399,7 @@ func Default(role string) *Config {
 		MUPDATE: MUPDATE{Upstream: "murder", Replay: "suspect", ConflictBrake: 20, MaxConnections: 4096,
 			LoginTimeout: seconds(60), IdleTimeout: seconds(3 * 3600), CommandTimeout: seconds(10)},
 		Migration: Migration{TLS: "none"},
+		Reconcile: Reconcile{Every: seconds(3600)},
 		IMAP: IMAP{MaxConnections: 20000, LoginTimeout: seconds(60), IdleTimeout: seconds(1800), WarmFor: seconds(20), ProbeInterval: seconds(60),
 			Placement: "least-mailboxes", SpecialUse: true},
 		POP3:  POP3{MaxConnections: 10000, IdleTimeout: seconds(2100)},

@@ -159,6 +159,7 @@ func (c *Config) validate() Problems {
 	c.validateUsers(k)
 	c.validateBackends(k)
 	c.validateMove(k)
+	c.validateReconcile(k)
 	c.validateMUPDATE(k)
 	c.validateMigration(k)
 	c.validateFrontends(k)

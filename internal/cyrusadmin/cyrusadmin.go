@@ -23,6 +23,8 @@ type Client struct {
 	conn  *imapclient.Conn
 	ns    mbox.Namespace
 	admin bool // CheckAdmin has succeeded
+	// authname is our identity, if a Dialer has opened the connection.
+	authname string
 }
 
 // New returns a client for a connection that acts as no other user. The caller closes the connection.

@@ -3,6 +3,8 @@ package cyrusadmin
 import (
 	"context"
 	"errors"
+	"slices"
+	"strings"
 
 	"murder/internal/backend"
 	"murder/internal/imapclient"
@@ -37,6 +39,7 @@ func (d Dialer) Dial(ctx context.Context, server mbox.Server) (*Client, error) {
 		return nil, err
 	}
 	c := New(conn, d.Namespace)
+	c.authname = d.Authname
 	if err := c.CheckAdmin(ctx); err != nil {
 		c.Close()
 		return nil, err
@@ -49,3 +52,14 @@ func (c *Client) Conn() *imapclient.Conn { return c.conn }
 
 // Close logs out.
 func (c *Client) Close() { c.conn.Logout() }
+
+// Servername returns the name in the backend's greeting, "" if it has none.
+//
+// Cyrus: imapd.c, cmdloop, greets with "SERVERNAME [Cyrus IMAP VERSION] server ready", or without both if serverinfo is off.
+func (c *Client) Servername() mbox.Server {
+	words := strings.Fields(c.conn.Greeting)
+	if len(words) < 3 || !slices.Equal(words[len(words)-2:], []string{"server", "ready"}) {
+		return ""
+	}
+	return mbox.Server(words[0])
+}

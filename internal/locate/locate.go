@@ -55,6 +55,14 @@ func In(v mbox.View, name mbox.Name) Result {
 	return Result{Status: Creating, Entry: e}
 }
 
+// Unconfirmed reports whether a name that the map lacks may have a mailbox all the same: the backends have not been read
+// since the map was created or restored, or the inbox was deleted a moment ago. Nothing irreversible may follow from its
+// absence then, such as a bounce or a second inbox.
+func Unconfirmed(v mbox.View, name mbox.Name) bool {
+	u, knows := v.(interface{ Unconfirmed(mbox.Name, int64) bool })
+	return knows && In(v, name).Status == NotFound && u.Unconfirmed(name, time.Now().Unix())
+}
+
 // ErrMissing is the Err of a missing mailbox. It wraps mbox.ErrUnavailable.
 var ErrMissing error = missingError{}
 

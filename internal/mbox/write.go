@@ -76,6 +76,13 @@ type Session struct {
 // PushSession begins the Session.ID of the removals and marks that are made at the end of a push (ctl_mboxlist -m).
 const PushSession = "push/"
 
+// The Session.ID of other writes that no backend has made, or its beginning.
+const (
+	RepairSession    = "repair/"    // an operator's command
+	RestoreSession   = "restore"    // a backup restore
+	ReconcileSession = "reconcile/" // a comparison with the backend
+)
+
 // SessionFlags modify decisions. The values travel in the log: never renumber them.
 type SessionFlags uint16
 

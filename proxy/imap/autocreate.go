@@ -45,6 +45,10 @@ func (srv *Server) createInbox(ctx context.Context, log *slog.Logger, user mbox.
 	if _, ok := srv.cfg.Namespace.View("", true, false).External(inbox); !ok {
 		return
 	}
+	if locate.Unconfirmed(srv.cfg.Directory.View(), inbox) {
+		log.Warn("a new user gets no mailbox yet: a backend that has not been reconciled may have it", "mailbox", inbox, "hint", "murderctl doctor")
+		return
+	}
 	for _, server := range srv.placesForInbox(log, inbox, home) {
 		reached, err := srv.createInboxAt(ctx, server, user)
 		if err != nil {

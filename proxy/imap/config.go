@@ -88,6 +88,8 @@ type Config struct {
 	Autocreate bool
 	// Delegate is used on backends where our identity is not an administrator; nil for none.
 	Delegate Delegate
+	// Suspect, if set, is told of a record whose backend has denied the mailbox. It must not block.
+	Suspect func(mbox.Entry)
 	// Suppress lists capabilities that are never shown, exact tokens.
 	// Cyrus: suppress_capabilities.
 	Suppress []string

@@ -37,6 +37,9 @@ func (s *session) suspect(e mbox.Entry) {
 		return
 	}
 	s.log().Warn("backend lacks a mailbox of the map", "mailbox", e.Name, "backend", e.Location.Server(), "index", e.Index)
+	if s.cfg.Suspect != nil {
+		s.cfg.Suspect(e)
+	}
 	select {
 	case s.srv.ghosts <- e:
 	default: // those that exist are met again

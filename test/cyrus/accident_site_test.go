@@ -16,7 +16,10 @@ import (
 	"murder/test/kit/loopback"
 )
 
-var subjects = regexp.MustCompile(`message \d+`)
+var (
+	subjects    = regexp.MustCompile(`message \d+`)
+	dottedNames = regexp.MustCompile(`\buser\.\S+`)
+)
 
 // newName is the servername that be1 gets in some accidents. The frontend reaches it under both.
 const newName = "be1-new.rig.test"
@@ -31,6 +34,7 @@ type site struct {
 	messages map[string]bool // subjects of all messages that must still exist
 	sent     int
 	bounced  int
+	rounds   bool // the coordinator reconciles the map
 }
 
 // cost is what an accident has done.
@@ -41,7 +45,7 @@ type cost struct {
 	deferred int // users whose mail still waits at the end
 }
 
-func newSite(t *testing.T, o Options, autocreate bool) *site {
+func newSite(t *testing.T, o Options, autocreate, rounds bool) *site {
 	Require(t)
 	net, err := loopback.Claim()
 	if err != nil {
@@ -57,6 +61,9 @@ func newSite(t *testing.T, o Options, autocreate bool) *site {
 	}
 	args = append(args, "--set", fmt.Sprint("imap.autocreate=", autocreate), "--backend",
 		fmt.Sprintf("%s=%s,imap=%d,lmtp=%d,pop3=%d,sieve=%d", newName, net.Host(11), IMAPPort, LMTPPort, POP3Port, SievePort))
+	if args = append(args, withRounds...); !rounds {
+		args = append(args, "--set", `move.authname=""`)
+	}
 	c := harness.Start(t, harness.Options{Net: net, Coordinators: 1, Frontends: 1, Args: args})
 	m := &murder{cluster: c, nodes: []string{c.Addr("c1", "mupdate")}, imap: c.Addr("f1", "imap"), lmtp: c.Addr("f1", "lmtp"),
 		relays: map[string]*dialogue.Relay{}}
@@ -70,7 +77,8 @@ func newSite(t *testing.T, o Options, autocreate bool) *site {
 		m.relays[name], o.MupdateOf[name] = relay, relay.Addr()
 	}
 	m.Rig = Start(t, o)
-	s := &site{murder: m, t: t, be1: m.Node("be1"), be2: m.Node("be2"), messages: map[string]bool{}}
+	s := &site{murder: m, t: t, be1: m.Node("be1"), be2: m.Node("be2"), messages: map[string]bool{}, rounds: rounds}
+	s.awaitComplete(t)
 	for _, user := range []string{"u1", "u2", "u3"} {
 		s.addUser(user, s.be1)
 	}
@@ -91,7 +99,28 @@ func (s *site) admin(n *Node, commands ...string) {
 	c := signOn(s.t, n, s.Admin())
 	defer c.Close()
 	for _, command := range commands {
+		if s.options.Unix {
+			command = dottedNames.ReplaceAllStringFunc(command, func(name string) string { return strings.ReplaceAll(name, ".", "/") })
+		}
 		ok(s.t, c, "%s", command)
+	}
+}
+
+// work is what users call their second folder.
+func (s *site) work() string {
+	if s.options.Unix {
+		return "work"
+	}
+	return "INBOX.work"
+}
+
+// report makes a backend's mailboxes known, as an operator would: by a push, or by a round at a site without pushes.
+func (s *site) report(n *Node) {
+	s.t.Helper()
+	if s.options.NoPush {
+		s.round(s.t, n)
+	} else {
+		s.push(s.t, n)
 	}
 }
 
@@ -105,7 +134,7 @@ func (s *site) addUser(user string, n *Node) {
 	s.admin(n, "CREATE user."+user, "CREATE user."+user+".work")
 	c := signOn(s.t, n, user)
 	defer c.Close()
-	for _, folder := range slices.Repeat([]string{"INBOX", "INBOX.work"}, 3) {
+	for _, folder := range slices.Repeat([]string{"INBOX", s.work()}, 3) {
 		subject := s.subject()
 		s.must(c.Append(folder, "Subject: "+subject+"\r\n\r\nhello\r\n"))
 		s.messages[subject] = true
@@ -171,7 +200,9 @@ func (s *site) clone(v Volume) *Node {
 func (s *site) pushAllTwice() {
 	s.t.Helper()
 	for _, n := range []*Node{s.be1, s.be2, s.be1, s.be2} {
-		s.push(s.t, n)
+		if !s.options.NoPush {
+			s.push(s.t, n)
+		}
 	}
 }
 
@@ -195,7 +226,7 @@ func (s *site) diagnosis(want ...string) {
 		}
 		var got []string
 		for _, f := range all {
-			if slices.Contains([]string{"missing", "removed", "leftover", "clone", "conflict", "transfer"}, f.Kind) && f.Next != "" {
+			if slices.Contains([]string{"missing", "removed", "leftover", "clone", "conflict", "transfer", "incomplete"}, f.Kind) && f.Next != "" {
 				got = append(got, f.Kind+" "+strings.TrimSuffix(f.Subject, ".rig.test"))
 			}
 		}
@@ -213,9 +244,12 @@ func (s *site) stored() (messages map[string]bool, folders map[string][]string) 
 	for _, n := range []*Node{s.be1, s.be2} {
 		for _, user := range s.users {
 			c := signOn(s.t, n, user)
-			names, err := c.List("INBOX*")
+			names, err := c.List(map[bool]string{false: "INBOX*", true: "*"}[s.options.Unix])
 			s.must(err)
 			for _, name := range names {
+				if strings.HasPrefix(name, "Other Users") {
+					continue
+				}
 				if !slices.Contains(folders[user], name) {
 					folders[user] = append(folders[user], name)
 				}

@@ -18,20 +18,23 @@ import (
 
 	"murder/internal/auth"
 	"murder/test/kit/dialogue"
+	"murder/test/kit/harness"
 )
 
 // Ordinary accidents of an operator. None may wipe a message. Everybody is sent a message after each step and at the end.
 //
-// The costs that are not zero need a comparison of the map with the backend that frontends use; doctor names them.
+// With reconciliation none bounces a message or hides a folder, with pushes and without, under both hierarchy separators.
+// CI runs each accident in one of these four settings. Without reconciliation three have a cost, which doctor names.
 func TestAccidents(t *testing.T) {
 	t.Parallel()
-	for _, a := range []struct {
+	for i, a := range []struct {
 		name       string
 		options    Options
 		autocreate bool
 		happen     func(*site)
 		cost       cost
 		doctor     []string // its findings at the end
+		repaired   bool     // reconciliation leaves neither the cost nor the findings
 	}{
 		{name: "user moves back during a push", happen: (*site).moveBackDuringPush},
 		{name: "boot without the volume", autocreate: true, happen: (*site).bootWithoutVolume},
@@ -49,25 +52,25 @@ func TestAccidents(t *testing.T) {
 			s.messages, _ = s.stored() // u5's messages went with the disk
 		}},
 		{name: "both backends set back to before a move", happen: (*site).setBackBeforeMove},
-		{name: "older clone pushes", options: Options{Backends: 3}, cost: cost{hidden: 1}, doctor: []string{"removed be1"}, happen: func(s *site) {
+		{name: "older clone pushes", repaired: true, options: Options{Backends: 3}, cost: cost{hidden: 1}, doctor: []string{"removed be1"}, happen: func(s *site) {
 			old := s.snapshot(s.be1, AllData)
 			s.addUser("u5", s.be1)
 			s.admin(s.be1, "CREATE user.u1.new")
 			s.clone(old)
 			s.mail()
 		}},
-		{name: "user deleted on a clone", options: Options{Backends: 3}, cost: cost{bounced: 1, hidden: 2}, doctor: []string{"clone be1"}, happen: func(s *site) {
+		{name: "user deleted on a clone", repaired: true, options: Options{Backends: 3}, cost: cost{bounced: 1, hidden: 2}, doctor: []string{"clone be1"}, happen: func(s *site) {
 			s.admin(s.clone(s.snapshot(s.be1, AllData)), "SETACL user.u2 cyrus lrswipkxtecda", "DELETE user.u2")
 		}},
-		{name: "map restored to before a move and a new user", cost: cost{bounced: 1, hidden: 2, deferred: 1},
-			doctor: []string{"missing be1", "conflict user.u1", "conflict user.u1.work"}, happen: (*site).restoreOldMap},
+		{name: "map restored to before a move and a new user", repaired: true, cost: cost{hidden: 2, deferred: 1},
+			doctor: []string{"missing be1", "conflict user.u1", "conflict user.u1.work", "incomplete be1-new"}, happen: (*site).restoreOldMap},
 		{name: "new servername", happen: (*site).newServername},
 		{name: "old servername comes back", doctor: []string{"leftover be1"}, happen: func(s *site) {
 			old := s.be1.Server
 			s.newServername()
 			s.reboot(s.be1, func() error { return s.be1.Rename(old) })
 			s.mail()
-			s.push(s.t, s.be1)
+			s.report(s.be1)
 		}},
 		{name: "folder created and renamed during a push", happen: (*site).renameDuringPush},
 		{name: "remove meets another record than was shown", happen: func(s *site) {
@@ -87,13 +90,32 @@ func TestAccidents(t *testing.T) {
 		}},
 		{name: "frontend is no admin and the backend does not know a group", options: Options{LeastRights: true}, happen: (*site).unknownGroup},
 	} {
-		t.Run(a.name, func(t *testing.T) {
-			t.Parallel()
-			s := newSite(t, a.options, a.autocreate)
-			a.happen(s)
-			s.wantCost(a.cost)
-			s.diagnosis(a.doctor...)
-		})
+		for j, setting := range []struct {
+			name                 string
+			rounds, noPush, unix bool
+		}{
+			{"rounds,pushes,dot", true, false, false},
+			{"rounds,pushes,slash", true, false, true},
+			{"rounds,dot", true, true, false},
+			{"rounds,slash", true, true, true},
+			{"pushes,dot", false, false, false},
+		} {
+			t.Run(a.name+"/"+setting.name, func(t *testing.T) {
+				if setting.rounds && j != i%4 {
+					harness.Long(t)
+				}
+				t.Parallel()
+				o, want, doctor := a.options, a.cost, a.doctor
+				o.NoPush, o.Unix = o.NoPush || setting.noPush, setting.unix
+				if setting.rounds && a.repaired {
+					want, doctor = cost{}, nil
+				}
+				s := newSite(t, o, a.autocreate, setting.rounds)
+				a.happen(s)
+				s.wantCost(want)
+				s.diagnosis(doctor...)
+			})
+		}
 	}
 }
 
@@ -155,8 +177,14 @@ func (s *site) bootWithoutVolume() {
 
 func (s *site) bootWithoutVolumeOrPush() {
 	repair := s.unmount(s.be1, AllData)
-	s.selectTwice("u1", "INBOX")
-	s.selectTwice("u2", "INBOX.work")
+	if s.rounds { // the round at its return may be quicker than the users
+		for _, user := range []string{"u1", "u1", "u2", "u2"} {
+			refused(s.t, s.login(s.t, user), "SELECT INBOX")
+		}
+	} else {
+		s.selectTwice("u1", "INBOX")
+		s.selectTwice("u2", s.work())
+	}
 	s.diagnosis("missing be1")
 	s.wantMissing("u1")
 	s.wantMissing("u2")
@@ -183,7 +211,7 @@ func (s *site) restoreOldMap() {
 	s.addUser("u5", s.be1)
 	s.murderctl(true, "backup", "restore", file, "--yes")
 	s.mail()
-	s.diagnosis("removed be1")
+	s.diagnosis(map[bool][]string{false: {"incomplete be1", "incomplete be1-new", "incomplete be2"}}[s.rounds]...)
 	s.pushAllTwice()
 }
 
@@ -191,6 +219,9 @@ func (s *site) newServername() {
 	old := s.be1.Server
 	s.reboot(s.be1, func() error { return s.be1.Rename(newName) })
 	s.mail()
+	if s.options.NoPush {
+		s.report(s.be1)
+	}
 	s.murderctl(true, "mailbox", "resolve", "--against", old, "--holder", newName, "--yes")
 	s.mail()
 }
@@ -218,8 +249,8 @@ func (s *site) unknownGroup() {
 	s.must(s.cluster.Signal("f1", syscall.SIGHUP))
 	s.admin(s.be1, "SETACL user.u1 group:staff lrs")
 	eventually(s.t, func() error {
-		s.selectTwice("u2", "user.u1")
-		if !strings.Contains(s.cluster.Logs(1000), "not an administrator") {
+		s.selectTwice("u2", map[bool]string{false: "user.u1", true: "Other Users/u1"}[s.options.Unix])
+		if !strings.Contains(s.cluster.Logs(1000), map[bool]string{false: "not an administrator", true: "record without a mailbox examined"}[s.rounds]) {
 			return fmt.Errorf("the frontend has not examined user.u1")
 		}
 		return nil
@@ -248,7 +279,7 @@ func (s *site) selectTwice(user, name string) {
 		eventually(s.t, func() error {
 			c := s.login(s.t, user)
 			defer c.Close()
-			if r := refused(s.t, c, "SELECT %s", name); strings.Contains(r.Text, "UNAVAILABLE") {
+			if r := refused(s.t, c, "SELECT %q", name); strings.Contains(r.Text, "UNAVAILABLE") {
 				return fmt.Errorf("the frontend does not reach the backend yet: %s", r.Text)
 			}
 			return nil
@@ -261,7 +292,7 @@ func (s *site) wantMissing(user string) {
 	s.t.Helper()
 	c := s.login(s.t, user)
 	eventually(s.t, func() error {
-		for _, name := range []string{"INBOX", "INBOX.work"} {
+		for _, name := range []string{"INBOX", s.work()} {
 			if r := refused(s.t, c, "SELECT %s", name); !strings.Contains(r.Text, "[UNAVAILABLE]") {
 				return fmt.Errorf("SELECT %s: %s", name, r.Text)
 			}

@@ -43,6 +43,7 @@ var doors = map[string]int{
 	"cluster/outcome":    9,
 	"cluster/pki":        10,
 	"cluster/plans":      5,
+	"cluster/reconcile":  21,
 	"cluster/replica":    28,
 	"cluster/rollback":   9,
 	"cluster/service":    15,

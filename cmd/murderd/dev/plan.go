@@ -285,6 +285,9 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 	}
 	if n.role == config.Coordinator && len(o.Admins) > 0 && len(o.Backends) > 0 { // demo backends have no admin commands
 		c.Move = config.Move{Authname: o.Admins[0].Name, Password: o.Admins[0].Password}
+		if o.DemoBackends > 0 {
+			c.Reconcile.Every = config.Duration{}
+		}
 	}
 	if n.role == config.Frontend {
 		c.TLS.CertFile, c.TLS.KeyFile = p.file("cert.pem"), p.file("key.pem")

@@ -109,6 +109,10 @@ func New(o Options) (_ *Cluster, err error) {
 		c.release = func() { _ = o.Net.Release() }
 	}
 	args = append(args, "--net", o.Net.Prefix())
+	// Automatic rounds log in at backends and undo records that a test plants. A later --set turns them on.
+	if o.Bin == "" && slices.Contains(o.Args, "--backend") { // a release does not know the key
+		args = append(args, "--set", "reconcile.every=0s")
+	}
 	if c.dev, err = c.run("dev", append(args, o.Args...)...); err != nil {
 		return nil, err
 	}
