@@ -8,15 +8,15 @@ import (
 
 // Migration is the MUPDATE master of a Cyrus Murder that is being taken over.
 type Migration struct {
-	Master         string   `toml:"master" doc:"Its own address, host or host:port, and not the name that backends use: that will lead here. Empty: there is none. Not needed any more after murderctl migrate finalize."`
-	Frontends      []string `toml:"frontends" doc:"The Cyrus frontends that follow it, by name or by the address from which they connect. Those that do not follow this cluster yet are named by murderctl migrate status and doctor, and keep murderctl migrate finalize from being carried out."`
-	Authname       string   `toml:"authname" doc:"Our identity there, one of its admins. Cyrus: mupdate_authname."`
+	Master         string   `toml:"master" doc:"The old master's own address, host or host:port. Do not use the name that backends use, which will point to this cluster. Empty: no migration. Remove it after murderctl migrate finalize."`
+	Frontends      []string `toml:"frontends" doc:"The Cyrus frontends, by name or source address. Those that do not follow this cluster yet are reported by murderctl migrate status and doctor, and block murderctl migrate finalize."`
+	Authname       string   `toml:"authname" doc:"Login at the old master, one of its admins. Cyrus: mupdate_authname."`
 	PasswordFile   string   `toml:"password_file" doc:"File that holds its password."`
-	Password       string   `toml:"password" doc:"Its password, for trials only (node.development)."`
-	Mechs          []string `toml:"mechs" doc:"SASL mechanisms in order of preference. Default: SCRAM, and PLAIN where the password does not travel in clear."`
-	AllowPlaintext bool     `toml:"allow_plaintext" doc:"Let the password cross the network in clear."`
-	TLS            string   `toml:"tls" doc:"none, or implicit for a tunnel (stunnel) in front of it. Not STARTTLS, by which a Cyrus master can be brought down."`
-	CAFile         string   `toml:"ca_file" doc:"Authorities that have signed the tunnel's certificate. Default: the system's."`
+	Password       string   `toml:"password" doc:"Its password, for test setups only (node.development)."`
+	Mechs          []string `toml:"mechs" doc:"SASL mechanisms in order of preference. Default: SCRAM, and PLAIN over TLS."`
+	AllowPlaintext bool     `toml:"allow_plaintext" doc:"Allow sending the password without TLS."`
+	TLS            string   `toml:"tls" doc:"none, or implicit for a TLS tunnel (stunnel) in front of the old master. STARTTLS is not supported, because it can crash a Cyrus master."`
+	CAFile         string   `toml:"ca_file" doc:"CA certificates that verify the tunnel. Default: the system's."`
 }
 
 func (c *Config) validateMigration(k *checker) {

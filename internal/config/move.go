@@ -4,7 +4,7 @@ package config
 type Move struct {
 	Authname     string `toml:"authname" doc:"A user in admins in every backend's imapd.conf. Empty: the map is not reconciled with the backends."`
 	PasswordFile string `toml:"password_file" doc:"File that holds its password. Read again for each connection."`
-	Password     string `toml:"password" doc:"Its password, for trials only (node.development)."`
+	Password     string `toml:"password" doc:"Its password, for test setups only (node.development)."`
 }
 
 func (c *Config) validateMove(k *checker) {

@@ -135,12 +135,13 @@ func Example(w io.Writer, role string) error {
 func Reference(w io.Writer) error {
 	// A frontend's defaults have the most listeners.
 	c := withSamples(Default(Frontend))
+	c.Node.Role = Coordinator // the role of a file that names none
 	var b strings.Builder
 	b.WriteString("# Configuration\n\n" +
-		"One TOML file, `/etc/murder/murderd.toml`. Missing keys keep their defaults, unknown keys are errors.\n" +
-		"`murderd config check` reads a file, `murderd config dump --changed` shows what differs from the defaults,\n" +
-		"`murderd config example` writes a commented one. This page is made from the source by `make docs`;\n" +
-		"the listeners are those of a frontend: coordinators and agents have only MUPDATE's.\n")
+		"One TOML file, `/etc/murder/murderd.toml`. Missing keys keep their defaults, and unknown keys are errors.\n" +
+		"`murderd config check` validates a file, `murderd config dump --changed` shows what differs from the defaults, and\n" +
+		"`murderd config example` prints a commented file. `make docs` generates this page from the source.\n" +
+		"The default listeners are a frontend's. Of these, coordinators and agents have only MUPDATE's, an agent on loopback.\n")
 	walk(reflect.ValueOf(*c), reflect.ValueOf(*c), nil, "", func(e entry) {
 		switch {
 		case e.table && len(e.key) == 0:

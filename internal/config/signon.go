@@ -15,29 +15,29 @@ import (
 
 // SQL is one database that knows users.
 type SQL struct {
-	URLs           []string `toml:"urls" doc:"Its servers in the order of preference: postgres://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE."`
-	PasswordFile   string   `toml:"password_file" doc:"File that holds our password there. Read again at each new connection."`
-	CAFile         string   `toml:"ca_file" doc:"Authorities that signed the servers' certificates, PEM. Default: the system's."`
+	URLs           []string `toml:"urls" doc:"Servers in order of preference: postgres://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE."`
+	PasswordFile   string   `toml:"password_file" doc:"File with the database password. Read for each new connection."`
+	CAFile         string   `toml:"ca_file" doc:"CA certificates that verify the servers, PEM. Default: the system's."`
 	AllowPlaintext bool     `toml:"allow_plaintext" doc:"Connect without TLS to servers on other machines."`
 	Query          string   `toml:"query" doc:"Dovecot's password_query. '%u' is the name, '%n' the name without domain, '%d' the domain, '%s' the protocol. Columns: password; optionally user (or username and domain), groups (with commas), home, label, nologin, allow_nets. Several rows are several passwords."`
 	Domains        []string `toml:"domains" doc:"Domains of its users, if query finds them by %n without comparing the domain. No other domain then selects a mailbox or matches in a token, certificate or app password. \"*\" is any."`
 	DefaultScheme  string   `toml:"default_scheme" doc:"Scheme of stored passwords that name none, such as PLAIN-MD5, CRYPT or PLAIN. Dovecot: default_pass_scheme. Default: such passwords cannot be checked."`
-	AppPasswords   bool     `toml:"app_passwords" doc:"These are further passwords of users whom other sources know: asked first, and only a right one counts."`
-	Connections    int      `toml:"connections" doc:"Connections to each server, which other programs share. Default: 4."`
-	Timeout        Duration `toml:"timeout" doc:"How long one question may take before the next server is asked. Default: 2s."`
+	AppPasswords   bool     `toml:"app_passwords" doc:"The query returns app passwords for users of other sources. They are checked first; if none matches, the other sources decide."`
+	Connections    int      `toml:"connections" doc:"Size of the connection pool for each server. Default: 4."`
+	Timeout        Duration `toml:"timeout" doc:"How long one query may take before the next server is tried. Default: 2s."`
 }
 
 // OIDC is one OpenID issuer.
 type OIDC struct {
-	Issuer        string   `toml:"issuer" doc:"Its address, as its tokens name it (iss)."`
-	Audience      []string `toml:"audience" doc:"For whom a token must be made (aud): one of these."`
-	Check         string   `toml:"check" doc:"How tokens are checked: jwt (by their signature), introspection (the issuer is asked, RFC 7662) or tokeninfo (Google). Default: jwt."`
-	URL           string   `toml:"url" doc:"Address of its keys, or where it is asked. Default: as the issuer publishes it."`
-	ClientID      string   `toml:"client_id" doc:"Who we are, for introspection."`
+	Issuer        string   `toml:"issuer" doc:"The issuer's URL, as in the iss claim."`
+	Audience      []string `toml:"audience" doc:"Accepted values of the aud claim."`
+	Check         string   `toml:"check" doc:"How tokens are verified: jwt (by signature), introspection (by a request to the issuer, RFC 7662) or tokeninfo (Google). Default: jwt."`
+	URL           string   `toml:"url" doc:"URL of the issuer's keys, or of its introspection or tokeninfo endpoint. Default: from OIDC discovery."`
+	ClientID      string   `toml:"client_id" doc:"Client ID for introspection."`
 	SecretFile    string   `toml:"client_secret_file" doc:"File that holds the secret of client_id."`
 	Scope         string   `toml:"scope" doc:"Scope that a token must have. Default: any."`
 	Name          string   `toml:"name" doc:"Claim with the user's name. email counts only if the issuer has verified it. Default: preferred_username."`
-	Groups        string   `toml:"groups" doc:"Claim with groups beside those of the other sources. They last as long as the session."`
+	Groups        string   `toml:"groups" doc:"Claim with additional groups. They apply for the whole session."`
 	AcceptUnknown bool     `toml:"accept_unknown" doc:"Accept users who are in neither the users file nor LDAP nor SQL: those of unknown_domains or, without that key, those who have a mailbox."`
 
 	UnknownDomains []string `toml:"unknown_domains" doc:"Domains whose users accept_unknown admits, with or without a mailbox. \"*\" admits every name of the issuer."`
@@ -47,10 +47,10 @@ type OIDC struct {
 
 // Kerberos is who holds tickets.
 type Kerberos struct {
-	Keytab        string `toml:"keytab" doc:"File with the keys of imap/HOST, pop/HOST and sieve/HOST, by the name that clients use; the same on all frontends behind it. Read again when it changes. Empty: no tickets."`
+	Keytab        string `toml:"keytab" doc:"Keytab with imap/HOST, pop/HOST and sieve/HOST for the host name that clients use, the same on all frontends behind that name. Reloaded when it changes. Empty: Kerberos is off."`
 	Realm         string `toml:"realm" doc:"Realm of the users. Others are refused."`
-	Name          string `toml:"name" doc:"What the sources call a principal: %n is its name without realm. Example with virtdomains: %n@example.org."`
-	AcceptUnknown bool   `toml:"accept_unknown" doc:"Let in whom neither file nor LDAP nor SQL knows."`
+	Name          string `toml:"name" doc:"Maps a principal to a user name: %n is the principal without its realm. Example with virtdomains: %n@example.org."`
+	AcceptUnknown bool   `toml:"accept_unknown" doc:"Accept users who are in neither the users file nor LDAP nor SQL."`
 }
 
 func (b Kerberos) validate(k *checker) {
