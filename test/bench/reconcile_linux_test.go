@@ -16,13 +16,13 @@ import (
 )
 
 // How much CPU time does a backend spend on a round that finds no difference, compared with such a push, and does that
-// grow linearly? The sizes are $MURDER_BENCH_RECONCILED (default 100,000) and a tenth of it. The mailboxes are only in the
+// grow linearly? The sizes are $MURDER_BENCH_RECONCILED (default 10,000) and a tenth of it. The mailboxes are only in the
 // backend's list, which is all that either reads.
 func BenchmarkReconcile(b *testing.B) {
 	cyrus.Require(b)
 	size, err := strconv.Atoi(os.Getenv("MURDER_BENCH_RECONCILED"))
 	if err != nil {
-		size = 100_000
+		size = 10_000 // loading 100,000 takes ctl_mboxlist longer than the rig allows a tool
 	}
 	net, err := loopback.Claim()
 	check := func(b *testing.B, err error) {
