@@ -107,7 +107,7 @@ func TestBackendRegistry(t *testing.T) {
 // A backend gets a new servername before the cluster is told, and later its old one again.
 func TestBackendRenameAfterTheFact(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, Options{}, false)
+	s := newSite(t, Options{}, false, false)
 	old := s.be1.Server
 	s.reboot(s.be1, func() error { return s.be1.Rename(newName) })
 	s.mail()
