@@ -16,13 +16,13 @@ import (
 )
 
 // How much CPU time does a backend spend on a round that finds no difference, compared with such a push, and does that
-// grow linearly? The sizes are $MURDER_BENCH_RECONCILED (default 10,000) and a tenth of it. The mailboxes are only in the
+// grow linearly? The sizes are $MURDER_BENCH_RECONCILED (default 100,000) and a tenth of it. The mailboxes are only in the
 // backend's list, which is all that either reads.
 func BenchmarkReconcile(b *testing.B) {
 	cyrus.Require(b)
 	size, err := strconv.Atoi(os.Getenv("MURDER_BENCH_RECONCILED"))
 	if err != nil {
-		size = 10_000 // loading 100,000 takes ctl_mboxlist longer than the rig allows a tool
+		size = 100_000
 	}
 	net, err := loopback.Claim()
 	check := func(b *testing.B, err error) {
@@ -60,9 +60,12 @@ func BenchmarkReconcile(b *testing.B) {
 				name += fmt.Sprint(".folder", n%10)
 			}
 			fmt.Fprintf(&list, "%s\t0 default owner\tlrswipkxtecdan\t>id%d 1 2 3 4 -\n", name, n)
+			if (n+1)%2000 == 0 || n+1 == count { // in batches, each within the rig's time limit for a tool
+				_, err := be.ExecInput(list.String(), "ctl_mboxlist", "-u", "-L")
+				check(b, err)
+				list.Reset()
+			}
 		}
-		_, err := be.ExecInput(list.String(), "ctl_mboxlist", "-u", "-L")
-		check(b, err)
 		push := func() error { _, err := be.Exec("ctl_mboxlist", "-m"); return err }
 		check(b, push())
 		check(b, be.Start())
