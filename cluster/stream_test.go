@@ -23,7 +23,7 @@ func TestStreams(t *testing.T) {
 	if got := strings.Join(names, " "); err != nil || got != "user.b@b2!p user.b.x@b2!p" {
 		t.Errorf("%q %v", got, err)
 	}
-	if err := f.EachMailbox(ctx, admin.MailboxQuery{State: "lost"}, nil); err == nil || !strings.Contains(err.Error(), "active or reserved") {
+	if err := f.EachMailbox(ctx, admin.MailboxQuery{State: "lost"}, nil); err == nil || !strings.Contains(err.Error(), "active, reserved or missing") {
 		t.Error(err)
 	}
 

@@ -13,6 +13,7 @@ import (
 func TestSessionsOfUser(t *testing.T) {
 	d := &daemon{cfg: &config.Config{}}
 	d.cfg.Namespace.VirtDomains, d.cfg.Namespace.DefaultDomain = true, "example.net"
+	d.cfg.Namespace.LowerUsers = true // the default
 	d.registerServices(&clusterservice.Host{Member: func() bool { return false }})
 	d.sessions.Add(sessions.Server{List: func() []admin.Session { return []admin.Session{{User: "karla"}} }})
 	for name, want := range map[string]int{"": 1, "karla": 1, "Karla@Example.net": 1, "uwe": 0, "karla@example.org": 0, "kar/la": 0} {

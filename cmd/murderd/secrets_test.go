@@ -24,6 +24,7 @@ func TestNamesOfConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.cfg.Namespace.VirtDomains, d.cfg.Namespace.DefaultDomain = true, "example.net"
+	d.cfg.Namespace.LowerUsers = true // the default
 	d.cfg.Users.Admins, d.cfg.Users.Proxies = []string{"Postmaster@example.net", "group:Helpdesk"}, []string{"WebMail"}
 	if err := d.openSecrets(); err != nil {
 		t.Fatal(err)

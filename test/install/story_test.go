@@ -143,7 +143,11 @@ func TestSite(t *testing.T) {
 		}
 		c[0].run(change)
 		c[0].run("murderctl wait --for leader,ready,voters --timeout 1m")
-		frontend.run(strings.ReplaceAll(g.take("upgrade.md", "Back to the version before"), "VERSION", "a6fdcfc"))
+		check := strings.ReplaceAll(g.take("upgrade.md", "Back to the version before"), "VERSION", "a6fdcfc")
+		if said, err := frontend.try(check, ""); err == nil || !strings.Contains(said, "users.admin_scope") {
+			t.Errorf("the example's newer key is not named: %v, %s", err, said)
+		}
+		frontend.run("sed -i /^admin_scope/d /etc/murder/murderd.toml; " + check)
 		frontend.until("It works.", read, password)
 	})
 
