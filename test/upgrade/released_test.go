@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -81,6 +82,9 @@ func fromRelease(t *testing.T, r harness.Release, p programs) {
 // said before. So do both of a backup.
 func TestReleasedData(t *testing.T) { eachRelease(t, releasedData) }
 
+// age matches the one field that grows while the nodes restart.
+var age = regexp.MustCompile(`"age_seconds": \d+`)
+
 func releasedData(t *testing.T, _ harness.Release, p programs) {
 	c := p.start(t)
 	l := paced(c)
@@ -94,7 +98,7 @@ func releasedData(t *testing.T, _ harness.Release, p programs) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return string(out)
+		return age.ReplaceAllString(string(out), `"age_seconds": 0`)
 	}
 	said("backup", "save", backup)
 	questions := [][]string{{"mailbox", "list"}, {"mailbox", "reservations"}, {"mailbox", "conflicts"}, {"cluster", "token", "list"}, {"backup", "verify", backup}}
