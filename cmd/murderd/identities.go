@@ -144,8 +144,11 @@ func (ids *identities) Identity(name string) (mupdate.Identity, bool) {
 		return id, true
 	}
 	b, ok := ids.state().BackendByAuthname(name)
+	if !ok {
+		return mupdate.Identity{}, false
+	}
 	order, _ := mbox.ParseOrder(b.Login.Order) // checked when it was stored
-	return mupdate.Identity{Role: mupdate.Backend, Servers: []mbox.Server{b.Name}, Order: order}, ok
+	return mupdate.Identity{Role: mupdate.Backend, Servers: []mbox.Server{b.Name}, Order: order}, true
 }
 
 func (ids *identities) KeyMechs() []string            { return ids.file.Load().mechs }

@@ -47,7 +47,7 @@ func (s *scramServer) conversation(lookup scram.CredentialLookup) (*scram.Server
 		return nil, err
 	}
 	server = server.WithNonceGenerator(func() string { return s.nonce })
-	if !plus && x.m.usable(base+plusSuffix, x.conn) != nil {
+	if offered := x.m.usable(base+plusSuffix, x.conn) == nil; !plus && !offered {
 		return server.NewConversation(), nil
 	}
 	binding, err := scram.NewTLSExporterBinding(x.conn.TLS)
