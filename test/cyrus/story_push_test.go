@@ -5,6 +5,7 @@ package cyrus
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -113,7 +114,8 @@ func TestPushInAnotherOrder(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if log := m.cluster.Logs(1000); !strings.Contains(log, "another order than the LIST") || strings.Contains(log, "backend="+m.Node("be2").Server) {
+	warnings := strings.Join(regexp.MustCompile(`another order than the LIST.*`).FindAllString(m.cluster.Logs(1000), -1), "\n")
+	if !strings.Contains(warnings, "backend="+m.Node("be1").Server) || strings.Contains(warnings, "backend="+m.Node("be2").Server) {
 		t.Error("the log does not say which backend sorts otherwise")
 	}
 }
