@@ -273,19 +273,15 @@ func (s *session) setMetadata(c *command) error {
 // setServerMetadata stores a user's private entries of the server on the home backend. Shared entries are each
 // backend's own settings, and one of them shuts it down, so they are never set from here.
 func (s *session) setServerMetadata(c *command) error {
-	if c.Accept(' ') {
+	if s.admin && c.Accept(' ') { // the backend refuses them to others
 		items, err := c.List()
 		if err != nil {
 			return err
 		}
 		for i := 0; i < len(items); i += 2 {
-			if !inScope(items[i], "/shared") {
-				continue
+			if inScope(items[i], "/shared") {
+				return no("CANNOT", "Shared server entries belong to each backend: connect to the backend to set them")
 			}
-			if !s.admin {
-				return no("NOPERM", "Permission denied")
-			}
-			return no("CANNOT", "Shared server entries belong to each backend: connect to the backend to set them")
 		}
 	}
 	return s.atHome(c)
