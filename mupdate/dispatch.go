@@ -145,7 +145,7 @@ func checkHosts(args []token) string {
 func (c *conn) logout(f *frame, _ []string) error {
 	c.open = ""
 	c.ending.LogOut()
-	c.endPush(true) // before the reply, so that the map is current when ctl_mboxlist exits
+	c.endPush(true) // before the reply, although ctl_mboxlist does not wait for it (mupdate_scarf ends in prot_NONBLOCK)
 	word := "OK"
 	if c.srv.cfg.StrictRFC {
 		word = "BYE"

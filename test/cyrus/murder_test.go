@@ -357,6 +357,7 @@ func (m *murder) push(t testing.TB, n *Node) {
 	if out, err := n.Exec("ctl_mboxlist", "-m"); err != nil {
 		t.Errorf("ctl_mboxlist -m on %s: %v\n%s", n.Name, err, out)
 	}
+	awaitLogouts(t, m.nodes)
 }
 
 // deliver gives the frontend one message for a user and returns its answer. The message has an id:

@@ -3,7 +3,6 @@
 package cyrus
 
 import (
-	"errors"
 	"strings"
 	"testing"
 )
@@ -51,12 +50,6 @@ func TestImmediateDeletion(t *testing.T) {
 	refused(t, u1, "SELECT INBOX.gone")
 	ok(t, u1, "SELECT INBOX")
 	m.push(t, be1)
-	eventually(t, func() error { // a push's deletions are applied when its connection has closed
-		if _, there := m.rows(t, m.nodes[0], "")["user.u1.gone"]; there {
-			return errors.New("user.u1.gone is still in the map")
-		}
-		return nil
-	})
 	m.gone(t, "user.u1.gone")
 	if m.cluster != nil {
 		m.waits(t, "u2")
