@@ -388,10 +388,8 @@ func TestShutdown(t *testing.T) {
 	m, ports := alices(t, scripts("", "alice", func(p *peer) {
 		p.Want("LISTSCRIPTS$")
 		close(busy)
-		p.Want("NOOP$")
-		p.Send("OK\r\nOK\r\n")
-		p.Want("LOGOUT$")
-		p.Send("OK\r\n")
+		p.Want("NOOP$", "LOGOUT$")
+		p.Send("OK\r\nOK\r\nOK\r\n")
 	}))
 	m.Set("user.carol", "be3", mbox.Active)
 	ports["be3"] = logintest.Backend(t, scripts("", "carol", echo))
@@ -408,8 +406,9 @@ func TestShutdown(t *testing.T) {
 	go func() { done <- s.Shutdown(ctx) }()
 	fresh.Want(`BYE (TRYLATER) "server is shutting down"$`, "<EOF>$")
 	idle.Want(`BYE (TRYLATER) "server is shutting down"$`, "<EOF>$")
-	working.Ask("NOOP", "OK", "OK")
-	working.Ask("LOGOUT", "OK", "<EOF>$")
+	// Shutdown may reach this session last, so it stays busy to its end: an idle one would rightly get BYE.
+	working.Send("NOOP\r\nLOGOUT\r\n")
+	working.Want("OK", "OK", "OK", "<EOF>$")
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
