@@ -129,12 +129,14 @@ func TestPasswordPolicy(t *testing.T) {
 	if _, err := s.Verify(t.Context(), "old", "x", imap); !errors.Is(err, auth.ErrRejected) || errors.Is(err, auth.ErrExpired) {
 		t.Errorf("expired, and wrong: %v", err)
 	}
-	for range 5 {
-		s.Verify(t.Context(), "bob", "x", imap)
-	}
-	if _, err := s.Verify(t.Context(), "bob", "bob-pw", imap); !errors.Is(err, auth.ErrRejected) {
-		t.Errorf("locked: %v", err)
-	}
+	// slapd does not always enforce a lock in the instant after it is set, and a successful bind resets the count.
+	authtest.Await(t, "the account to be locked", func() bool {
+		for range 5 {
+			s.Verify(t.Context(), "bob", "x", imap)
+		}
+		_, err := s.Verify(t.Context(), "bob", "bob-pw", imap)
+		return errors.Is(err, auth.ErrRejected)
+	})
 }
 
 // No password goes to a server that is not secured, or not the one that is meant.
