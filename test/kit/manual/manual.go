@@ -14,7 +14,7 @@ type Page struct {
 	blocks   map[string][]string // by heading, in their order
 }
 
-// Read reads the blocks of a page: lines that are indented by four blanks.
+// Read reads the blocks of a page: lines that are indented by four blanks. Fenced blocks show files or output.
 func Read(path string) (*Page, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -28,9 +28,14 @@ func Read(path string) (*Page, error) {
 		}
 		block = ""
 	}
+	fenced := false
 	for line := range strings.Lines(string(text)) {
 		code, indented := strings.CutPrefix(line, "    ")
 		switch {
+		case strings.HasPrefix(line, "```"):
+			end()
+			fenced = !fenced
+		case fenced:
 		case indented:
 			block += code
 		case strings.TrimSpace(line) == "":
