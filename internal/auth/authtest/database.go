@@ -98,7 +98,8 @@ func StartMariaDB(t testing.TB, statements ...string) *MariaDB {
 	m := &MariaDB{t: t, Port: FreePort(t), program: Need(t, "mariadb-server", "mariadbd", "/usr/sbin")}
 	m.dir, m.owner = home(t, "mysql")
 	m.socket = filepath.Join(m.dir, "s")
-	install := exec.Command(Need(t, "mariadb-server", "mariadb-install-db", "/usr/bin"), "--no-defaults", "--datadir="+m.dir+"/data", "--auth-root-authentication-method=normal", "--skip-test-db")
+	// A server that starts deletes the temporary tables in its tmpdir, so each has its own.
+	install := exec.Command(Need(t, "mariadb-server", "mariadb-install-db", "/usr/bin"), "--no-defaults", "--datadir="+m.dir+"/data", "--tmpdir="+m.dir, "--auth-root-authentication-method=normal", "--skip-test-db")
 	install.SysProcAttr = m.owner
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("mariadb-install-db: %v: %s", err, out)
@@ -112,7 +113,7 @@ func StartMariaDB(t testing.TB, statements ...string) *MariaDB {
 // Restart starts the server, again if it has ended.
 func (m *MariaDB) Restart() {
 	m.t.Helper()
-	cmd := exec.Command(m.program, "--no-defaults", "--datadir="+m.dir+"/data", "--socket="+m.socket, "--bind-address=127.0.0.1", "--port="+m.Port,
+	cmd := exec.Command(m.program, "--no-defaults", "--datadir="+m.dir+"/data", "--tmpdir="+m.dir, "--socket="+m.socket, "--bind-address=127.0.0.1", "--port="+m.Port,
 		"--innodb-buffer-pool-size=16M", "--innodb-flush-log-at-trx-commit=2", "--pid-file="+m.dir+"/pid", "--general-log=1", "--general-log-file="+m.dir+"/general")
 	cmd.SysProcAttr = m.owner
 	m.Process = Run(m.t, "unix", m.socket, cmd)
