@@ -53,6 +53,7 @@ func BenchmarkReconcile(b *testing.B) {
 
 	for i, count := range []int{size / 10, size} {
 		be := w.rig.Backends()[i]
+		push := func() error { _, err := be.Exec("ctl_mboxlist", "-m"); return err }
 		var list strings.Builder
 		for n := range count {
 			name := fmt.Sprintf("user.%s-%06d", be.Name, n/10)
@@ -65,9 +66,10 @@ func BenchmarkReconcile(b *testing.B) {
 				check(b, err)
 				list.Reset()
 			}
+			if (n+1)%10_000 == 0 || n+1 == count {
+				check(b, push())
+			}
 		}
-		push := func() error { _, err := be.Exec("ctl_mboxlist", "-m"); return err }
-		check(b, push())
 		check(b, be.Start())
 		b.Run(fmt.Sprintf("mailboxes=%d", count), func(b *testing.B) {
 			var pushes, rounds time.Duration
