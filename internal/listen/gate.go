@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"time"
 
 	"murder/internal/limit"
 )
@@ -14,10 +15,13 @@ import (
 // ErrClosing means that a server is shutting down and takes nobody in any more.
 var ErrClosing = errors.New("shutting down")
 
+// drainInterval is how often Shutdown retries the sessions that were busy.
+const drainInterval = 100 * time.Millisecond
+
 // Session is a client that a Gate has let in. Its methods may be called from any goroutine.
 type Session interface {
 	comparable
-	// Drain asks the session to end as soon as that does no harm.
+	// Drain ends the session if that does no harm now. It is called again until the session has ended.
 	Drain()
 	// Cut ends it now.
 	Cut()
@@ -94,18 +98,24 @@ func (g *Gate[S]) Shutdown(ctx context.Context) error {
 	g.closing = true
 	g.mu.Unlock()
 	g.listeners.Close()
-	for _, s := range g.Inside() {
-		s.Drain()
-	}
 	done := make(chan struct{})
 	go func() {
 		g.work.Wait()
 		close(done)
 	}()
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
+	retry := time.NewTicker(drainInterval)
+	defer retry.Stop()
+	for expired := false; !expired; {
+		for _, s := range g.Inside() {
+			s.Drain()
+		}
+		select {
+		case <-done:
+			return nil
+		case <-retry.C:
+		case <-ctx.Done():
+			expired = true
+		}
 	}
 	for _, s := range g.Inside() {
 		s.Cut()

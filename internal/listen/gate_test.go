@@ -13,15 +13,18 @@ import (
 // guest is a session that notes what it is told.
 type guest struct {
 	conn    net.Conn
-	polite  bool // leaves when asked
+	polite  bool // is busy when first asked, and leaves when asked again
+	asked   bool
 	once    sync.Once
 	left    chan struct{}
 	drained chan struct{}
 }
 
 func (g *guest) Drain() {
-	close(g.drained)
-	if g.polite {
+	if !g.asked {
+		g.asked = true
+		close(g.drained)
+	} else if g.polite {
 		g.Cut()
 	}
 }

@@ -388,8 +388,9 @@ func TestShutdown(t *testing.T) {
 	m, ports := alices(t, scripts("", "alice", func(p *peer) {
 		p.Want("LISTSCRIPTS$")
 		close(busy)
-		p.Want("NOOP$", "LOGOUT$")
-		p.Send("OK\r\nOK\r\nOK\r\n")
+		p.Want("NOOP$")
+		p.Send("OK\r\nOK\r\n")
+		p.Want("<EOF>$")
 	}))
 	m.Set("user.carol", "be3", mbox.Active)
 	ports["be3"] = logintest.Backend(t, scripts("", "carol", echo))
@@ -406,9 +407,9 @@ func TestShutdown(t *testing.T) {
 	go func() { done <- s.Shutdown(ctx) }()
 	fresh.Want(`BYE (TRYLATER) "server is shutting down"$`, "<EOF>$")
 	idle.Want(`BYE (TRYLATER) "server is shutting down"$`, "<EOF>$")
-	// Shutdown may reach this session last, so it stays busy to its end: an idle one would rightly get BYE.
-	working.Send("NOOP\r\nLOGOUT\r\n")
-	working.Want("OK", "OK", "OK", "<EOF>$")
+	// A busy session gets its responses first, and BYE when it has become idle.
+	working.Send("NOOP\r\n")
+	working.Want("OK", "OK", `BYE (TRYLATER) "server is shutting down"$`, "<EOF>$")
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
