@@ -1,0 +1,95 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// UserStatus says whether mail works for one user right now, and if not, why.
+type UserStatus struct {
+	User string    `json:"user"` // canonical
+	Node string    `json:"node"` // that responds
+	At   time.Time `json:"at"`
+	// Summary is one sentence: the first check that fails, with its cause.
+	Summary string `json:"summary"`
+	// Checks has the four checks, in the order of the Check constants.
+	Checks []UserCheck `json:"checks"`
+
+	Inbox   string      `json:"inbox"`             // the name in the map, also if there is no such mailbox
+	Backend string      `json:"backend,omitempty"` // of the inbox
+	Folders []Mailbox   `json:"folders"`           // the inbox first; at most 1,000
+	Count   int         `json:"folder_count"`      // also those that Folders omits
+	Quota   []UserQuota `json:"quota,omitempty"`
+
+	Deliveries []Delivery `json:"deliveries"` // newest first; at most 100, of the last 24 hours
+	Logins     []Login    `json:"logins"`     // likewise
+
+	Frontends []string          `json:"frontends"`         // that ran the checks
+	Missing   map[string]string `json:"missing,omitempty"` // why a frontend did not
+	Only      string            `json:"only,omitempty"`    // as in SessionList
+}
+
+// The names of a user's checks.
+const (
+	CheckLogin   = "login"
+	CheckMail    = "mail"
+	CheckFilters = "filters"
+	CheckFolders = "folders"
+)
+
+// The verdicts of a user's checks.
+const (
+	VerdictYes     = "yes"
+	VerdictNotYet  = "not yet" // a temporary failure: mail waits, and clients retry
+	VerdictNo      = "no"
+	VerdictUnknown = "unknown" // it could not be tested
+)
+
+// UserCheck is the result of one check.
+type UserCheck struct {
+	Name    string `json:"name"`    // login, mail, filters, folders
+	Title   string `json:"title"`   // for people: "Log in"
+	Verdict string `json:"verdict"` // yes, not yet, no, unknown
+	// Cause is empty after a yes. Otherwise: unknown_user, locked, source_down, no_mailbox, missing_mailbox, moving,
+	// backend_down, backend_refuses, over_quota, no_majority, not_served, untested.
+	Cause   string `json:"cause,omitempty"`
+	Reason  string `json:"reason"`            // whole sentences
+	Command string `json:"command,omitempty"` // what to run next
+}
+
+// UserQuota is one resource of the quota root of a user's inbox.
+type UserQuota struct {
+	Root     string `json:"root"`
+	Resource string `json:"resource"` // STORAGE, in KiB, or MESSAGE, or another of Cyrus's
+	Used     int64  `json:"used"`
+	Limit    int64  `json:"limit"`
+}
+
+// Delivery is the result of one message for one recipient. It has neither sender nor subject.
+type Delivery struct {
+	At      time.Time `json:"at"`
+	Node    string    `json:"node"`
+	Result  string    `json:"result"` // delivered, deferred, refused
+	Reply   string    `json:"reply"`  // as the MTA received it
+	Size    int64     `json:"size"`   // in bytes; 0 if the recipient was refused before the message was sent
+	Backend string    `json:"backend,omitempty"`
+	Peer    string    `json:"peer,omitempty"` // the MTA's address; empty on a unix socket
+}
+
+// Login is one attempt to authenticate.
+type Login struct {
+	At        time.Time `json:"at"`
+	Node      string    `json:"node"`
+	Protocol  string    `json:"protocol"`
+	Mechanism string    `json:"mechanism"`
+	Peer      string    `json:"peer,omitempty"`
+	OK        bool      `json:"ok"`
+	Reason    string    `json:"reason,omitempty"` // of a failure
+}
+
+// UserStatus checks one user. name is a login name or a mail address.
+func (c *Client) UserStatus(ctx context.Context, name string) (UserStatus, error) {
+	return Call[UserStatus](ctx, c, http.MethodGet, "/v1/users/status?"+url.Values{"user": {name}}.Encode(), nil)
+}
