@@ -44,7 +44,7 @@ var samples = map[string]Command{
 	"create-job":          CreateJob{17, JobSpec{Kind: "move", Title: "drain be1", By: "op", Params: "{}", Created: 1700000000, Limits: JobLimits{8, 2, 3, 900000, 1000, 20 << 20, 1320, 360}}},
 	"add-job-items":       AddJobItems{17, []ItemSpec{{Name: "user.u", Params: "be2", Resources: []string{"from:be1", "to:be2"}, Size: 4096}, {Name: "user.v"}}},
 	"control-job":         ControlJob{Job: 17, Action: RetryItems, From: 5, Count: 9},
-	"update-job-item":     UpdateJobItem{ID: ItemID{17, 5}, IfVersion: 4, Action: RenewItem, Worker: "c2", After: 10000, Report: ItemReport{"copying", "round 2", 1024, "timeout", true}},
+	"update-job-item":     UpdateJobItem{ID: ItemID{17, 5}, IfVersion: 4, Action: RenewItem, Worker: "c2", After: 10000, Report: ItemReport{"copying", "round 2", 1024, "timeout", true, true}},
 	"set-node-attribute":  SetNodeAttribute{ID: "c1", Key: "no-vote", Value: "1"},
 	"resolve":             Resolve{What: RegisterConflicts, Name: "user.u", Claimant: "b.example", Identity: "op", At: 1700000000},
 }

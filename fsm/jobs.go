@@ -15,7 +15,7 @@ import (
 
 // Limits of the job tables.
 const (
-	MaxJobs        = 1024
+	MaxJobs        = 10_000
 	MaxJobItems    = 200_000 // of all jobs together
 	MaxJobParallel = 256
 	MaxJobText     = 1024 // bytes of any one string
@@ -47,6 +47,10 @@ const (
 	ItemFailed
 	ItemDone
 	ItemAborted
+	// A retained item is done, and has left something behind that a worker cleans up when it is due. A clean-up never
+	// runs at the same time as another item of the same name.
+	ItemRetained
+	ItemCleaning
 	itemStates
 )
 
@@ -87,8 +91,14 @@ type Job struct {
 
 // Len is the number of items.
 func (j Job) Len() uint32 {
-	return j.Pending() + j.Items[ItemFailed] + j.Items[ItemDone] + j.Items[ItemAborted]
+	return j.Pending() + j.Items[ItemFailed] + j.Done() + j.Items[ItemAborted]
 }
+
+// Done is the number of items that have succeeded, whether or not they have been cleaned up.
+func (j Job) Done() uint32 { return j.Items[ItemDone] + j.Retained() }
+
+// Retained is the number of done items whose clean-up has not finished.
+func (j Job) Retained() uint32 { return j.Items[ItemRetained] + j.Items[ItemCleaning] }
 
 // Pending is the number of items that are waiting or running.
 func (j Job) Pending() uint32 { return j.Items[ItemWaiting] + j.Items[ItemRunning] }
@@ -109,6 +119,9 @@ type ItemReport struct {
 	Error    string
 	// Exclusive marks a step that no other running item with a common resource may be in at the same time.
 	Exclusive bool
+	// Pinned marks a step that must be completed. If its worker is lost, that is no failure, and the item is resumed
+	// whatever the job's state and limits.
+	Pinned bool
 }
 
 // ItemID identifies an item. N counts from 0 within the job.
@@ -123,16 +136,39 @@ type JobItem struct {
 	ItemReport
 	State    ItemState
 	Worker   string // the node that has it, or had it last
-	Due      uint64 // running: when the lease expires; waiting: the earliest next attempt, 0 for any time
+	Due      uint64 // with a worker: when the lease expires; otherwise the earliest next attempt, 0 for any time
 	Attempts uint32 // how often it was given to a worker
 	Failures uint32 // since it was added or an operator retried it
 	Version  uint64 // counts changes; the fencing token of UpdateJobItem
 }
 
+// The lanes of jobIndexes.queues, in its order.
+const (
+	laneNone = iota
+	laneWaiting
+	laneRetained
+	lanePinned
+	laneLeased
+)
+
+func (it *JobItem) lane() int {
+	switch {
+	case it.State == ItemRunning || it.State == ItemCleaning:
+		return laneLeased
+	case it.State == ItemRetained:
+		return laneRetained
+	case it.State != ItemWaiting:
+		return laneNone
+	case it.Pinned:
+		return lanePinned
+	}
+	return laneWaiting
+}
+
 // jobIndexes find items by something other than their ID. They point to the rows and are rebuilt from them.
 type jobIndexes struct {
 	names *btree.BTreeG[*JobItem] // open items by name
-	// queues has the waiting and running items. Items with the same resources are adjacent, so the scheduler skips all
+	// queues has the items with work left. Items with the same resources are adjacent, so the scheduler skips all
 	// that wait for a busy resource in one seek.
 	queues *btree.BTreeG[*JobItem]
 }
@@ -148,7 +184,7 @@ func newJobIndexes() jobIndexes {
 }
 
 func compareQueues(a, b *JobItem) int {
-	return cmp.Or(cmp.Compare(a.State, b.State), cmp.Compare(a.ID.Job, b.ID.Job), slices.Compare(a.Resources, b.Resources))
+	return cmp.Or(cmp.Compare(a.lane(), b.lane()), cmp.Compare(a.ID.Job, b.ID.Job), slices.Compare(a.Resources, b.Resources))
 }
 
 func (x jobIndexes) copy() jobIndexes { return jobIndexes{x.names.Copy(), x.queues.Copy()} }
@@ -157,7 +193,7 @@ func (x jobIndexes) add(it *JobItem) {
 	if it.State <= ItemFailed {
 		x.names.Set(it)
 	}
-	if it.State <= ItemRunning {
+	if it.lane() != laneNone {
 		x.queues.Set(it)
 	}
 }
@@ -166,7 +202,7 @@ func (x jobIndexes) remove(it *JobItem) {
 	if it.State <= ItemFailed {
 		x.names.Delete(it)
 	}
-	if it.State <= ItemRunning {
+	if it.lane() != laneNone {
 		x.queues.Delete(it)
 	}
 }
@@ -179,11 +215,28 @@ func (x jobIndexes) running(yield func(*JobItem) bool) {
 	x.queues.Ascend(&JobItem{State: ItemRunning}, yield)
 }
 
-// mayStart reports whether a waiting item may be given to a worker at a time.
+// active walks the running items, the clean-ups and the pinned items that wait for a worker.
+func (x jobIndexes) active(yield func(*JobItem) bool) {
+	x.queues.Ascend(&JobItem{ItemReport: ItemReport{Pinned: true}}, yield)
+}
+
+// mayStart reports whether a waiting or retained item may be given to a worker at a time.
 func (x jobIndexes) mayStart(jobs *btree.Map[uint32, *Job], j Job, it *JobItem, now uint64) bool {
-	switch {
-	case it.Due > now:
+	if it.Due > now {
 		return false
+	}
+	for other := range x.active {
+		if other.Name == it.Name && other.ID != it.ID && (other.lane() == laneLeased || !it.Pinned) {
+			return false
+		}
+	}
+	switch {
+	case it.Pinned:
+		return true
+	case it.State == ItemRetained:
+		if j.State == JobPaused || j.State == JobRemoved {
+			return false
+		}
 	case it.Attempts == 0 && (j.State != JobRunning || j.NextStart > now):
 		return false
 	case j.State != JobRunning && j.State != JobAborted:
@@ -226,21 +279,30 @@ func (v *View) OpenJobItem(name string) (JobItem, bool) {
 	return JobItem{}, false
 }
 
-// RunningJobItems walks the running items of all jobs.
+// RunningJobItems walks the items of all jobs that a worker has, including clean-ups.
 func (v *View) RunningJobItems(yield func(JobItem) bool) {
 	v.jobIndexes.running(func(it *JobItem) bool { return yield(*it) })
 }
 
-// NextJobItem returns the waiting item of a job that should be handled at a time: one that the limits allow to start
-// or, in an aborted job, one that has never started and is to be dropped. Earlier items go first. The cost depends on
-// the number of distinct resource lists, not on the number of items.
+// NextJobItem returns the item of a job that should be handled at a time: one that the limits allow to start or, in an
+// aborted job, one that has never started and is to be dropped. Pinned items go first and clean-ups last; otherwise
+// earlier items go first. The cost depends on the number of distinct resource lists, not on the number of items.
 func (v *View) NextJobItem(j Job, now uint64) (JobItem, bool) {
-	var next *JobItem
-	for pivot := (JobItem{ID: ItemID{Job: j.ID}}); ; {
+	for _, pivot := range []JobItem{{ItemReport: ItemReport{Pinned: true}}, {}, {State: ItemRetained}} {
+		pivot.ID.Job = j.ID
+		if next := v.nextInLane(j, pivot, now); next != nil {
+			return *next, true
+		}
+	}
+	return JobItem{}, false
+}
+
+func (v *View) nextInLane(j Job, pivot JobItem, now uint64) (next *JobItem) {
+	for {
 		var head *JobItem
 		v.jobIndexes.queues.Ascend(&pivot, func(it *JobItem) bool { head = it; return false })
-		if head == nil || head.State != ItemWaiting || head.ID.Job != j.ID {
-			break
+		if head == nil || head.lane() != pivot.lane() || head.ID.Job != j.ID {
+			return next
 		}
 		drop := j.State == JobAborted && head.Attempts == 0
 		if (next == nil || head.ID.N < next.ID.N) && (drop || v.jobIndexes.mayStart(v.jobs, j, head, now)) {
@@ -252,8 +314,4 @@ func (v *View) NextJobItem(j Job, now uint64) (JobItem, bool) {
 			pivot.Due = math.MaxUint64
 		}
 	}
-	if next == nil {
-		return JobItem{}, false
-	}
-	return *next, true
 }

@@ -50,11 +50,12 @@ func readItemSpec(r *reader) ItemSpec {
 }
 
 func appendItemReport(dst []byte, p ItemReport) []byte {
-	return appendBool(appendUint(appendStrings(dst, p.Step, p.Data, p.Error), p.Progress), p.Exclusive)
+	dst = appendUint(appendStrings(dst, p.Step, p.Data, p.Error), p.Progress)
+	return appendBool(appendBool(dst, p.Exclusive), p.Pinned)
 }
 
 func readItemReport(r *reader) ItemReport {
-	return ItemReport{Step: r.string(), Data: r.string(), Error: r.string(), Progress: r.uint(), Exclusive: r.bool()}
+	return ItemReport{Step: r.string(), Data: r.string(), Error: r.string(), Progress: r.uint(), Exclusive: r.bool(), Pinned: r.bool()}
 }
 
 func appendJob(dst []byte, j Job) []byte {
@@ -114,7 +115,7 @@ func appendUpdateJobItem(dst []byte, c UpdateJobItem) []byte {
 func readUpdateJobItem(r *reader) UpdateJobItem {
 	c := UpdateJobItem{ID: ItemID{r.uint32(), r.uint32()}, IfVersion: r.uint(), After: r.uint(),
 		Action: ItemAction(r.byte()), Worker: r.string(), Report: readItemReport(r)}
-	if c.Action < AssignItem || c.Action > AbortItem {
+	if c.Action < AssignItem || c.Action > ReopenItem {
 		r.fail() // as in readControlJob
 	}
 	return c

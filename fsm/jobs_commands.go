@@ -72,7 +72,7 @@ type UpdateJobItem struct {
 // ItemAction is what an UpdateJobItem does. The values travel in the log.
 type ItemAction uint8
 
-// The actions on an item. The first two are the leader's, the others the worker's.
+// The actions on an item. The first two are the leader's, the last is an operator's, and the others are the worker's.
 const (
 	AssignItem   ItemAction = 1 + iota
 	ExpireItem              // the lease is over: a failure, and the next attempt may start at once
@@ -82,6 +82,8 @@ const (
 	FailItem
 	FinishItem
 	AbortItem
+	RetainItem // finishes the item, and schedules its clean-up
+	ReopenItem // replaces the report of a failed or waiting item that is not pinned, and gives it new attempts
 )
 
 // maxJobDelay bounds what is added to the clock, so that no sum overflows: about 35 years.
@@ -95,7 +97,7 @@ func (s JobState) String() string {
 }
 
 func (s ItemState) String() string {
-	if names := [...]string{"waiting", "running", "failed", "done", "aborted"}; int(s) < len(names) {
+	if names := [...]string{"waiting", "running", "failed", "done", "aborted", "retained", "cleaning"}; int(s) < len(names) {
 		return names[s]
 	}
 	return "unknown"
@@ -168,7 +170,7 @@ func (m *Machine) controlJob(c ControlJob) Result {
 		return refuseJob(RefusedUnknown, "job %d", c.Job)
 	case !slices.Contains(t.from, j.State):
 		return refuseJob(RefusedChanged, "job %d is %v", j.ID, j.State)
-	case c.Action == RemoveJob && j.State != JobDraft && j.State != JobRemoved && j.Pending() > 0:
+	case c.Action == RemoveJob && j.State != JobDraft && j.State != JobRemoved && j.Pending()+j.Items[ItemCleaning] > 0:
 		return refuseJob(RefusedChanged, "job %d is not finished", j.ID)
 	}
 	m.touchJob(&j)
@@ -208,14 +210,17 @@ func (m *Machine) controlJob(c ControlJob) Result {
 func (m *Machine) updateJobItem(c UpdateJobItem) Result {
 	it, ok := m.jobItems.get(c.ID.key())
 	j, _ := m.jobs.get(c.ID.Job)
-	from := ItemRunning
-	if c.Action == AssignItem {
-		from = ItemWaiting
+	applies := it.lane() == laneLeased
+	switch c.Action {
+	case AssignItem:
+		applies = it.State == ItemWaiting || it.State == ItemRetained
+	case ReopenItem:
+		applies = (it.State == ItemFailed || it.lane() == laneWaiting) && j.State != JobDraft && j.State != JobRemoved
 	}
 	switch {
 	case !ok:
 		return refuseJob(RefusedUnknown, "item %d of job %d", c.ID.N, c.ID.Job)
-	case it.Version != c.IfVersion || it.State != from || c.Action == ExpireItem && it.Due > m.clock:
+	case it.Version != c.IfVersion || !applies || c.Action == ExpireItem && it.Due > m.clock:
 		return refuseJob(RefusedChanged, "item %d of job %d is %v", c.ID.N, c.ID.Job, it.State)
 	case tooLong(c.Worker, c.Report.Step, c.Report.Data, c.Report.Error):
 		return refuseJob(RefusedFull, "a text of the item is longer than %d bytes", MaxJobText)
@@ -229,6 +234,7 @@ func (m *Machine) updateJobItem(c UpdateJobItem) Result {
 		it.ItemReport = c.Report
 	}
 	it.Due = max(m.clock+min(c.After, maxJobDelay), 1) // 0 is for items that never ran
+	cleanup := it.State >= ItemRetained
 	switch c.Action {
 	case AssignItem:
 		if it.Attempts == 0 {
@@ -243,6 +249,9 @@ func (m *Machine) updateJobItem(c UpdateJobItem) Result {
 			it.Error = "the worker stopped renewing its lease"
 		}
 		it.State = ItemWaiting
+		if c.Action == ExpireItem && it.Pinned {
+			break
+		}
 		if it.Failures++; c.Action == FailItem || it.Failures >= j.Limits.Attempts {
 			it.State = ItemFailed
 		}
@@ -250,12 +259,34 @@ func (m *Machine) updateJobItem(c UpdateJobItem) Result {
 		it.State, it.Progress = ItemDone, it.Size
 	case AbortItem:
 		it.State = ItemAborted
+	case RetainItem:
+		it.State, it.Progress, it.Failures = ItemRetained, it.Size, 0
+	case ReopenItem:
+		if it.State, it.Failures = ItemWaiting, 0; it.Attempts == 0 {
+			it.Due = 0
+		}
+	}
+	if cleanup {
+		it.State, it.Progress = afterCleanup(it.State), it.Size
 	}
 	it.Exclusive = it.Exclusive && it.State == ItemRunning
+	it.Pinned = it.Pinned && it.State <= ItemRunning
 	it.Progress = min(it.Progress, it.Size)
 	m.setJobItem(&j, it)
 	m.jobs.set(j.ID, j)
 	return Result{}
+}
+
+// afterCleanup translates the state that an action leads to for an item that is already done. A clean-up that is
+// given up leaves only its error.
+func afterCleanup(s ItemState) ItemState {
+	switch s {
+	case ItemRunning, ItemCleaning:
+		return ItemCleaning
+	case ItemWaiting, ItemRetained:
+		return ItemRetained
+	}
+	return ItemDone
 }
 
 // excluded reports whether an item shares a resource with one that is in an exclusive step.

@@ -119,10 +119,11 @@ func TestJobsAtRandom(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			r := newJobRig(t)
 			other := restored(t, r.m)
+			pins := seed%2 == 1 // pinned items may exceed the limits
 			for step := range 1000 {
 				r.pass(random.Uint64N(40))
 				before := r.m.View()
-				c := randomJobCommand(random, before, r.clock)
+				c := randomJobCommand(random, before, r.clock, pins)
 				got := r.do(c)
 				again, err := other.Apply(r.index, r.log[len(r.log)-1])
 				if err != nil || again.Results[0] != got || other.Digest() != r.m.Digest() {
@@ -131,12 +132,12 @@ func TestJobsAtRandom(t *testing.T) {
 				if u, ok := c.(UpdateJobItem); ok {
 					old, _ := before.JobItem(u.ID)
 					now, _ := r.m.View().JobItem(u.ID)
-					if applied := got.Refusal == NotRefused; applied != (now.Version != old.Version) || applied && (u.IfVersion != old.Version || old.State > ItemRunning) {
+					if applied := got.Refusal == NotRefused; applied != (now.Version != old.Version) || applied && (u.IfVersion != old.Version || old.State == ItemDone || old.State == ItemAborted) {
 						t.Fatalf("%+v (%v) changed %+v to %+v", u, got.Refusal, old, now)
 					}
 					seen[now.State] = true
 				}
-				checkJobs(t, other.View())
+				checkJobs(t, other.View(), pins)
 				if step%250 == 249 {
 					other = restored(t, r.m)
 				}
@@ -150,7 +151,7 @@ func TestJobsAtRandom(t *testing.T) {
 
 var randomJobLimits = JobLimits{Parallel: 3, PerResource: 2, Attempts: 2, Interval: 20}
 
-func randomJobCommand(random *rand.Rand, v *View, now uint64) Command {
+func randomJobCommand(random *rand.Rand, v *View, now uint64, pins bool) Command {
 	jobs := append([]Job{{}}, slices.Collect(v.Jobs)...)
 	newest := jobs[len(jobs)-1]
 	j := jobs[max(0, len(jobs)-1-random.IntN(3))]
@@ -170,7 +171,7 @@ func randomJobCommand(random *rand.Rand, v *View, now uint64) Command {
 		return ControlJob{j.ID, JobAction(1 + random.IntN(int(RemoveJob))), random.Uint32N(3), random.Uint32N(9)}
 	}
 	it, _ := v.JobItem(ItemID{j.ID, random.Uint32N(j.Len() + 1)})
-	action := ItemAction(1 + random.IntN(int(AbortItem)))
+	action := ItemAction(1 + random.IntN(int(ReopenItem)))
 	if next, ok := v.NextJobItem(j, now); ok && random.IntN(2) == 0 {
 		it, action = next, AssignItem
 	} else if running := slices.Collect(v.RunningJobItems); len(running) > 0 && random.IntN(2) == 0 {
@@ -180,13 +181,14 @@ func randomJobCommand(random *rand.Rand, v *View, now uint64) Command {
 		}
 	}
 	return UpdateJobItem{ID: it.ID, IfVersion: it.Version - uint64(random.IntN(8)/7), Action: action, Worker: "c2", After: random.Uint64N(100),
-		Report: ItemReport{Step: "s", Progress: random.Uint64N(120), Exclusive: random.IntN(2) == 0}}
+		Report: ItemReport{Step: "s", Progress: random.Uint64N(120), Exclusive: random.IntN(2) == 0, Pinned: pins && random.IntN(4) == 0}}
 }
 
 // checkJobs compares the totals, the indexes and the limits with a scan of all items.
-func checkJobs(t *testing.T, v *View) {
+func checkJobs(t *testing.T, v *View, pins bool) {
 	t.Helper()
 	var items, open, running int
+	leased := make(map[string]bool)
 	users, exclusive := make(map[string]uint32), make(map[string]bool)
 	for j := range v.Jobs {
 		var sum Job
@@ -204,13 +206,17 @@ func checkJobs(t *testing.T, v *View) {
 					t.Fatalf("the name of %+v leads to %+v", it, named)
 				}
 			}
-			if it.State == ItemWaiting {
+			if it.State == ItemWaiting || it.State == ItemRetained {
 				startable = startable || j.State == JobAborted && it.Attempts == 0 || v.jobIndexes.mayStart(v.jobs, j, &it, v.Clock())
 			}
-			if it.State == ItemRunning {
+			if it.State == ItemRunning || it.State == ItemCleaning {
+				if leased[it.Name] {
+					t.Fatalf("two workers have %s", it.Name)
+				}
+				leased[it.Name] = true
 				running++
 				for _, r := range it.Resources {
-					if users[r]++; users[r] > randomJobLimits.PerResource || it.Exclusive && exclusive[r] {
+					if users[r]++; !pins && users[r] > randomJobLimits.PerResource || it.Exclusive && exclusive[r] {
 						t.Fatalf("too many items use %s", r)
 					}
 					exclusive[r] = exclusive[r] || it.Exclusive
@@ -225,7 +231,7 @@ func checkJobs(t *testing.T, v *View) {
 			t.Fatalf("job %+v: an item may start: %v; one was found: %v", j, startable, found)
 		}
 	}
-	if items != v.jobItems.Len() || open != v.jobIndexes.names.Len() || running != len(slices.Collect(v.RunningJobItems)) || running > int(randomJobLimits.Parallel) {
+	if items != v.jobItems.Len() || open != v.jobIndexes.names.Len() || running != len(slices.Collect(v.RunningJobItems)) || !pins && running > int(randomJobLimits.Parallel) {
 		t.Fatalf("%d items, %d open, %d running: the indexes or the limit disagree", items, open, running)
 	}
 }

@@ -29,6 +29,8 @@ type Kind struct {
 	Run func(ctx context.Context, t *Task) error
 	// Abort cleans up an item of an aborted job that Run has started but not finished; nil if there is nothing to do.
 	Abort func(ctx context.Context, t *Task) error
+	// Cleanup removes what an item has left behind, some time after Run or Abort has returned Retain.
+	Cleanup func(ctx context.Context, t *Task) error
 	// Inspect is the command that shows a job, without its ID. Findings name it.
 	Inspect string
 }
@@ -66,7 +68,7 @@ const (
 )
 
 // Submit stores a job, starts it and returns its ID. No item runs before all are stored. If the tables are full, the
-// oldest finished jobs without failed items are removed first.
+// oldest finished jobs without failed items and clean-ups are removed first.
 func (r *Runner) Submit(ctx context.Context, spec fsm.JobSpec, items []fsm.ItemSpec) (uint32, error) {
 	if _, ok := r.cfg.Kinds[spec.Kind]; !ok {
 		return 0, r.unknownKind(spec.Kind)
@@ -131,7 +133,7 @@ func (r *Runner) makeSpace(ctx context.Context, jobs []fsm.Job, items int) error
 	fits := func() bool { return stored+items <= fsm.MaxJobItems && rows < fsm.MaxJobs }
 	var old []uint32
 	for _, j := range jobs {
-		if !fits() && (j.State == fsm.JobRemoved || j.State != fsm.JobDraft && j.Pending()+j.Items[fsm.ItemFailed] == 0) {
+		if !fits() && (j.State == fsm.JobRemoved || j.State != fsm.JobDraft && j.Pending()+j.Retained()+j.Items[fsm.ItemFailed] == 0) {
 			old, stored, rows = append(old, j.ID), stored-int(j.Len()), rows-1
 		}
 	}

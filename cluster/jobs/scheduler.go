@@ -38,7 +38,7 @@ func (r *Runner) watch(ctx context.Context, round func()) {
 
 func pending(v *fsm.View) bool {
 	for j := range v.Jobs {
-		if j.Pending() > 0 {
+		if j.Pending()+j.Items[fsm.ItemCleaning] > 0 {
 			return true
 		}
 	}
@@ -82,7 +82,7 @@ func (r *Runner) next(v *fsm.View, clock uint64, now time.Time, worker func(*fsm
 		if action := housekeeping(j, clock, now); action != 0 {
 			return fsm.ControlJob{Job: j.ID, Action: action}
 		}
-		if j.Items[fsm.ItemWaiting] == 0 || j.State != fsm.JobRunning && j.State != fsm.JobAborted {
+		if j.Items[fsm.ItemWaiting]+j.Items[fsm.ItemRetained] == 0 {
 			continue
 		}
 		it, ok := v.NextJobItem(j, clock)
@@ -109,7 +109,7 @@ func housekeeping(j fsm.Job, clock uint64, now time.Time) fsm.JobAction {
 			return fsm.RemoveJob
 		}
 	case j.Pending() == 0:
-		if clock > j.Updated+millis(keepFinished) {
+		if j.Retained() == 0 && clock > j.Updated+millis(keepFinished) {
 			return fsm.RemoveJob
 		}
 	case j.State == fsm.JobRunning && !inWindow(j.Limits, now):

@@ -41,13 +41,17 @@ const exclusiveRetry = 100 * time.Millisecond
 
 // Step durably records the step that the handler is about to take, with data for resuming it. Once it has returned nil,
 // no other worker can have passed this point.
-func (t *Task) Step(step, data string) error { return t.step(step, data, false) }
+func (t *Task) Step(step, data string) error { return t.step(step, data, false, false) }
+
+// PinnedStep is Step for a step that must be completed: another worker resumes it even if the job is paused. It does not
+// end an exclusion.
+func (t *Task) PinnedStep(step, data string) error { return t.step(step, data, false, true) }
 
 // ExclusiveStep is Step, but first waits until no running item with a common resource is in an exclusive step. The next
 // Step ends the exclusion, as does the end of the attempt or of its lease.
 func (t *Task) ExclusiveStep(step, data string) error {
 	for {
-		if err := t.step(step, data, true); !errors.Is(err, errExcluded) {
+		if err := t.step(step, data, true, false); !errors.Is(err, errExcluded) {
 			return err
 		}
 		if err := sleep(t.ctx, exclusiveRetry); err != nil {
@@ -56,11 +60,13 @@ func (t *Task) ExclusiveStep(step, data string) error {
 	}
 }
 
-func (t *Task) step(step, data string, exclusive bool) error {
+func (t *Task) step(step, data string, exclusive, pinned bool) error {
 	if max(len(step), len(data)) > fsm.MaxJobText {
 		return Permanent(fmt.Errorf("a step and its data have at most %d bytes each", fsm.MaxJobText))
 	}
-	return t.update(fsm.RenewItem, t.runner.cfg.Lease, func(p *fsm.ItemReport) { p.Step, p.Data, p.Exclusive = step, data, exclusive })
+	return t.update(fsm.RenewItem, t.runner.cfg.Lease, func(p *fsm.ItemReport) {
+		p.Step, p.Data, p.Exclusive, p.Pinned = step, data, exclusive || pinned && p.Exclusive, pinned
+	})
 }
 
 // SetProgress sets how much of Item.Size is done. It is stored with the next renewal of the lease.
@@ -73,7 +79,7 @@ func (t *Task) Continue() error {
 		return err
 	}
 	j, _ := t.runner.host.State().Job(t.Job.ID)
-	if j.State != fsm.JobRunning && t.Job.State != fsm.JobAborted {
+	if j.State != fsm.JobRunning && t.Job.State != fsm.JobAborted && t.Item.State != fsm.ItemCleaning {
 		return ErrSuspended
 	}
 	return nil

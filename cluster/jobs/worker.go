@@ -27,6 +27,12 @@ func Postpone(delay time.Duration, err error) error {
 	return &outcomeError{err, fsm.PostponeItem, delay}
 }
 
+// Retain is the result of a handler that has finished its item, and wants Kind.Cleanup to run after a delay.
+func Retain(delay time.Duration) error { return &outcomeError{errors.New(""), fsm.RetainItem, delay} }
+
+// ErrAborted is the result of a handler that has undone its item in a job that continues.
+var ErrAborted error = &outcomeError{errors.New(""), fsm.AbortItem, 0}
+
 // work runs the items that are leased to this node, each in one goroutine at a time.
 func (r *Runner) work(ctx context.Context) {
 	var wg sync.WaitGroup
@@ -76,6 +82,8 @@ func (r *Runner) attempt(ctx context.Context, j fsm.Job, it fsm.JobItem) {
 	switch {
 	case !known:
 		err = r.unknownKind(j.Kind)
+	case it.State == fsm.ItemCleaning:
+		err = kind.Cleanup(ctx, t)
 	case j.State != fsm.JobAborted:
 		err = kind.Run(ctx, t)
 	default:
@@ -97,7 +105,7 @@ func (r *Runner) attempt(ctx context.Context, j fsm.Job, it fsm.JobItem) {
 	log := r.host.Log.With("job", j.ID, "item", it.Name)
 	if lost := t.update(action, delay, func(p *fsm.ItemReport) { p.Error = text }); lost != nil {
 		log.Warn("job item lost its lease and will be resumed", "err", lost)
-	} else if err != nil && action != fsm.PostponeItem {
+	} else if action == fsm.RetryItem || action == fsm.FailItem {
 		log.Warn("attempt at a job item failed", "attempt", it.Attempts, "err", err)
 	}
 }
