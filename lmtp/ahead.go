@@ -98,13 +98,14 @@ func (h *hold) giveBack() {
 	}
 	stop := context.AfterFunc(h.pool.ctx, func() { h.c.conn.Close() })
 	defer stop()
+	done := h.c.conn.Watch()
 	_, err := h.c.replies(0, h.unread, h.pool.cfg.Limits.Envelope, func(_ int, rep reply) error {
 		if rep.code == 421 {
 			return io.EOF
 		}
 		return nil
 	})
-	if err != nil {
+	if done() || err != nil {
 		h.pool.drop(h.c)
 	} else {
 		h.pool.put(h.c)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"murder/internal/backend"
 	"murder/internal/mbox"
 )
 
@@ -122,6 +123,12 @@ func (ss *session) rcptAt(h *hold, rc *recipient) (answer reply, f *failure) {
 	last, refused := len(commands)-1, false
 	stop := context.AfterFunc(ss.srv.ctx, func() { h.c.conn.Close() })
 	defer stop()
+	done := h.c.conn.Watch()
+	defer func() {
+		if done() {
+			answer, f = reply{}, asFailure(backend.ErrHung)
+		}
+	}()
 	n, err := h.c.exchange(commands, ss.cfg.Limits.Envelope, func(i int, rep reply) error {
 		doing := "MAIL"
 		switch {

@@ -28,6 +28,18 @@ type client struct {
 	reset  bool // the present one began with RSET
 	born   time.Time
 	expiry *time.Timer // while it is unused
+
+	progress *progress // of its pool
+	taken    time.Time // when it was last handed out
+}
+
+// Read is what in reads from.
+func (c *client) Read(p []byte) (int, error) {
+	n, err := c.conn.Read(p)
+	if n > 0 {
+		c.progress.note()
+	}
+	return n, err
 }
 
 // capabilities are what LHLO has shown.
@@ -155,7 +167,7 @@ var errIdentity = errors.New("our identity is refused")
 //
 // Cyrus: answers to pipelined commands come in several segments, and the second waits for the
 // acknowledgement of the first.
-func dial(ctx context.Context, cfg *Config, server mbox.Server) (*client, error) {
+func dial(ctx context.Context, cfg *Config, server mbox.Server, p *progress) (*client, error) {
 	conn, err := cfg.Backends.Dial(ctx, server, backend.LMTP)
 	if err != nil {
 		f := &failure{err: err, reply: replyUnreachable}
@@ -167,7 +179,8 @@ func dial(ctx context.Context, cfg *Config, server mbox.Server) (*client, error)
 		}
 		return nil, f
 	}
-	c := &client{conn: conn, in: bufio.NewReaderSize(conn, 4096), server: server, born: time.Now()}
+	c := &client{conn: conn, progress: p, server: server, born: time.Now()}
+	c.in = bufio.NewReaderSize(c, 4096)
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
 	conn.SetDeadline(time.Now().Add(cfg.Limits.SignOn))
@@ -271,7 +284,7 @@ func (c *client) secure(ctx context.Context, hostname string) error {
 	if err := c.conn.StartTLS(ctx); err != nil {
 		return &failure{err: err, reply: replyBackendTLS}
 	}
-	c.in.Reset(c.conn)
+	c.in.Reset(c)
 	return c.hello(hostname)
 }
 

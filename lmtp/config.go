@@ -35,6 +35,7 @@ type Backends interface {
 	LoginFailed(server mbox.Server, svc backend.Service, err error)
 	LoginEnded(server mbox.Server, svc backend.Service, err error)
 	Broken(server mbox.Server, svc backend.Service) bool
+	Watch(ctx context.Context, server mbox.Server, svc backend.Service) (context.Context, func())
 }
 
 // Limits bound one session and the server. Zero means the default, given in brackets.
@@ -59,6 +60,9 @@ type Limits struct {
 	BackendConns   int           // connections to one backend [10]
 	BackendWaiters int           // transactions waiting for a connection to one backend [200]
 	BackendWait    time.Duration // their patience [30s]
+	// BackendSilence ends that wait if no connection to the backend has received anything for so long, and for twice as
+	// long as its last transaction took [2.5s]. Waiters occupy connections that the MTA needs for other backends.
+	BackendSilence time.Duration
 	BackendIdle    time.Duration // an unused connection is closed [30s]; must stay below Cyrus's 360 s
 	BackendAge     time.Duration // a connection is not used again [10m]
 	// BackendUses is how many transactions one connection serves [1000]. A new one, with a process, LHLO and AUTH, costs
@@ -159,6 +163,7 @@ func (l *Limits) fill() {
 	or(&l.BackendConns, 10)
 	or(&l.BackendWaiters, 200)
 	or(&l.BackendWait, 30*time.Second)
+	or(&l.BackendSilence, 2500*time.Millisecond)
 	or(&l.BackendIdle, 30*time.Second)
 	or(&l.BackendAge, 10*time.Minute)
 	or(&l.BackendUses, 1000)

@@ -250,11 +250,18 @@ func (t *transfer) run(g *group) *failure {
 	accepted := g.rcpts
 	var data reply
 	var f *failure
+	// Only the envelope is interrupted if the backend hangs: afterwards it may have stored the message.
+	done := t.c.conn.Watch()
 	if g.hold != nil && !g.hold.ahead {
 		data, f = t.data()
 	} else {
 		accepted, data, f = t.envelope(g)
 	}
+	if done() {
+		return asFailure(backend.ErrHung)
+	}
+	_, finished := t.cfg.Backends.Watch(t.ctx, t.c.server, backend.LMTP)
+	defer finished()
 	switch {
 	case f != nil:
 		return f

@@ -216,7 +216,9 @@ func TestBackendFaults(t *testing.T) {
 		t.Run(fault.name, func(t *testing.T) {
 			t.Parallel()
 			reg := prometheus.NewRegistry()
+			var dials dialCounter
 			h, be1, be2 := two(t, func(c *hostConfig) {
+				dials.Backends, c.Backends = c.Backends, &dials
 				c.Metrics = reg
 				c.Limits.Straggle = 100 * time.Millisecond
 				if strings.Contains(fault.name, "silent") || fault.name == "no greeting" { // the others need no clock
@@ -231,7 +233,7 @@ func TestBackendFaults(t *testing.T) {
 			m := h.session(t)
 			got := m.deliver(message, "carol", "alice", "bob")
 			outcome(t, got, fault.want[0], "250 2.1.5 Ok SESSIONID=<be1>", fault.want[1])
-			if total, _ := be2.numbers(); total != fault.conns {
+			if total := int(dials.be2.Load()); total != fault.conns {
 				t.Errorf("be2 got %d connections, want %d", total, fault.conns)
 			}
 			if mails := be2.delivered(); len(mails) != fault.stored {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -53,6 +54,15 @@ func (ps *pools) close() {
 // errBusy means that no connection became free in time.
 var errBusy = errors.New("no connection to the backend became free")
 
+// progress is when a backend last responded or was given new work.
+type progress struct{ at atomic.Int64 }
+
+// started makes the times of progress monotonic.
+var started = time.Now()
+
+func (p *progress) note()              { p.at.Store(int64(time.Since(started))) }
+func (p *progress) age() time.Duration { return time.Since(started) - time.Duration(p.at.Load()) }
+
 // pool is the connections to one backend.
 type pool struct {
 	ctx     context.Context
@@ -61,8 +71,11 @@ type pool struct {
 	seconds prometheus.Observer // from the client's final dot to the last reply
 	loops   prometheus.Counter  // times that it was a frontend
 
+	progress progress
+
 	mu      sync.Mutex
 	closed  bool
+	usual   time.Duration  // how long the last transaction took
 	open    int            // connections, and permissions to open one
 	idle    []*client      // the last used at the end
 	waiters []chan *client // first come, first served; nil is a permission to open one
@@ -71,6 +84,16 @@ type pool struct {
 // get returns a connection that is signed on. With fresh it is a new one. Without wait there must be
 // one, or room for one, at once.
 func (p *pool) get(ctx context.Context, fresh, wait bool) (*client, error) {
+	ctx, done := p.cfg.Backends.Watch(ctx, p.server, backend.LMTP)
+	defer done()
+	c, err := p.take(ctx, fresh, wait)
+	if err != nil && errors.Is(context.Cause(ctx), backend.ErrHung) {
+		err = backend.ErrHung
+	}
+	return c, err
+}
+
+func (p *pool) take(ctx context.Context, fresh, wait bool) (*client, error) {
 	c, err := p.slot(ctx, wait)
 	if err != nil {
 		return nil, err
@@ -79,17 +102,16 @@ func (p *pool) get(ctx context.Context, fresh, wait bool) (*client, error) {
 		c.quit()
 		c = nil
 	}
-	if c != nil {
-		return c, nil
-	}
-	c, err = dial(ctx, p.cfg, p.server)
-	if err != nil {
-		if errors.Is(err, backend.ErrLoop) {
-			p.loops.Inc()
+	if c == nil {
+		if c, err = dial(ctx, p.cfg, p.server, &p.progress); err != nil {
+			if errors.Is(err, backend.ErrLoop) {
+				p.loops.Inc()
+			}
+			p.release()
+			return nil, err
 		}
-		p.release()
-		return nil, err
 	}
+	c.taken = time.Now()
 	return c, nil
 }
 
@@ -104,6 +126,8 @@ func (p *pool) spare() *client {
 	c := p.idle[n-1]
 	p.idle = p.idle[:n-1]
 	c.expiry.Stop()
+	c.taken = time.Now()
+	p.progress.note()
 	return c
 }
 
@@ -118,10 +142,12 @@ func (p *pool) slot(ctx context.Context, wait bool) (*client, error) {
 		c := p.idle[n-1]
 		p.idle = p.idle[:n-1]
 		c.expiry.Stop()
+		p.progress.note()
 		p.mu.Unlock()
 		return c, nil
 	case p.open < p.cfg.Limits.BackendConns:
 		p.open++
+		p.progress.note()
 		p.mu.Unlock()
 		return nil, nil
 	case !wait || len(p.waiters) >= p.cfg.Limits.BackendWaiters:
@@ -132,19 +158,29 @@ func (p *pool) slot(ctx context.Context, wait bool) (*client, error) {
 	p.waiters = append(p.waiters, w)
 	p.mu.Unlock()
 
-	timer := time.NewTimer(p.cfg.Limits.BackendWait)
-	defer timer.Stop()
-	select {
-	case c := <-w:
-		return c, nil
-	case <-timer.C:
-	case <-ctx.Done():
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.Limits.BackendWait)
+	defer cancel()
+	for left := p.patience(); left > 0 && ctx.Err() == nil; left = p.patience() {
+		select {
+		case c := <-w:
+			return c, nil
+		case <-time.After(left):
+		case <-ctx.Done():
+		}
 	}
 	if p.forget(w) {
 		return nil, errBusy
 	}
 	// It came at the last moment.
 	return <-w, nil
+}
+
+// patience is how much longer waiters bear with a silent backend. This covers one that still greets, and so does not
+// count as hung, but finishes no delivery, as when its disk has stalled.
+func (p *pool) patience() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(p.cfg.Limits.BackendSilence, 2*p.usual) - p.progress.age()
 }
 
 // forget takes a waiter out of the line; false means that it has been served.
@@ -165,6 +201,7 @@ func (p *pool) put(c *client) {
 	c.uses++
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.usual = time.Since(c.taken)
 	switch {
 	case p.closed || c.expired(p.cfg):
 		go c.quit()
@@ -201,6 +238,7 @@ func (p *pool) releaseLocked() {
 func (p *pool) serve(c *client) {
 	w := p.waiters[0]
 	p.waiters = p.waiters[1:]
+	p.progress.note()
 	w <- c
 }
 

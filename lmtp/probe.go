@@ -8,7 +8,7 @@ import (
 
 // Probe logs in to a backend and begins a transaction, as a delivery would. It sends no message.
 func (s *Server) Probe(ctx context.Context, server mbox.Server) error {
-	c, err := dial(ctx, &s.cfg, server)
+	c, err := dial(ctx, &s.cfg, server, new(progress))
 	if err != nil {
 		return err
 	}

@@ -240,6 +240,7 @@ type server struct {
 	current  *terms // nil: not looked up yet
 	address  addresses
 	breakers [services]breaker
+	monitors [services]monitor
 	turns    [services]chan struct{} // held by connections that wait for the greeting
 }
 
@@ -259,6 +260,7 @@ func (s *Set) use(name mbox.Server) (*terms, *server) {
 		srv = &server{name: name}
 		for svc := range srv.turns {
 			srv.turns[svc] = make(chan struct{}, approach)
+			srv.monitors[svc] = monitor{set: s, name: name, svc: Service(svc), epoch: time.Now(), waiters: make(map[*waiter]struct{})}
 		}
 		s.servers[name] = srv
 	}
@@ -312,12 +314,12 @@ func (s *State) Down() bool {
 // Shut reports whether the server has lately refused our identity.
 func (s *State) Shut() bool { return s.Refused != "" && time.Since(s.RefusedAt) < refusalFresh }
 
-// Broken reports whether a service of server has failed so lately that it would not even be tried.
+// Broken reports whether a service of server is hung, or has failed so lately that it would not even be tried.
 func (s *Set) Broken(name mbox.Server, svc Service) bool {
 	s.mu.RLock()
 	srv := s.servers[name]
 	s.mu.RUnlock()
-	return srv != nil && srv.breakers[svc].open(time.Now())
+	return srv != nil && (srv.monitors[svc].refuses() || srv.breakers[svc].open(time.Now()))
 }
 
 // State returns the states of the services of server that have been used.
@@ -332,6 +334,9 @@ func (s *Set) State(name mbox.Server) []State {
 	for svc := range services {
 		if st := srv.breakers[svc].status(); st.Breaker != "" {
 			st.Server, st.Service = name, svc
+			if srv.monitors[svc].hung.Load() && st.Breaker == "closed" {
+				st.Breaker, st.LastError, st.LastAt, st.triedAt = "open", "backend is not responding", time.Now(), time.Now()
+			}
 			// Mail must be delivered and read; the others a site may do without.
 			st.Absent = (svc == POP3 || svc == Sieve || svc == NNTP || svc == HTTP) && st.goodAt.IsZero() && st.LastError != "" && !srv.breakers[IMAP].status().goodAt.IsZero()
 			states = append(states, st)

@@ -394,6 +394,7 @@ func TestDarkServerBreaksAtOnce(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}})
+		defer time.Sleep(time.Minute) // the probe for a hang ends
 		for _, c := range []struct {
 			takes time.Duration
 			err   error
@@ -701,6 +702,7 @@ func TestCrowdBeforeADarkServer(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}})
+		defer time.Sleep(time.Minute) // the probe for a hang ends
 		began := time.Now()
 		var tried, spared atomic.Int64
 		var all sync.WaitGroup

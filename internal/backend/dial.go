@@ -48,7 +48,7 @@ var unanswered = keepAlive.Idle + time.Duration(keepAlive.Count)*keepAlive.Inter
 // for at most 2 s, the last one for 4 s, for 5 s in all. A server that failed three times in a row, or once after 2 s,
 // is left alone for 5 s, doubling to 60 s, then tried by one caller at a time; not one that has greeted others
 // meanwhile. At most 32 connections to a service wait for its greeting; more callers wait for their turn, for up to
-// 25 s.
+// 25 s. A service that is hung (see Watch) is not tried.
 //
 // A connection counts as good once the first octet has been read from it, and as failed if reading
 // ends or times out before that, though not within 2 s: set a read deadline for the greeting.
@@ -80,14 +80,16 @@ func (s *Set) dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, e
 		return nil, ErrBusy
 	}
 	b := &srv.breakers[svc]
+	wait := srv.monitors[svc].add(func(error) {}) // the caller's own deadline decides, or its Watch
 	probe, err := srv.admit(ctx, svc, s.metrics.waiting.WithLabelValues(string(name), svc.String()))
 	if err != nil {
+		srv.monitors[svc].remove(wait)
 		srv.conns.Add(-1)
 		return nil, err
 	}
 	b.count(1)
 	began := time.Now()
-	c := &Conn{set: s, terms: terms, srv: srv, svc: svc, probe: probe, began: began}
+	c := &Conn{set: s, terms: terms, srv: srv, svc: svc, probe: probe, began: began, wait: wait}
 	if err := c.open(ctx); err != nil {
 		switch {
 		case errors.Is(err, ErrLoop):
@@ -114,6 +116,9 @@ func (srv *server) admit(ctx context.Context, svc Service, waiting prometheus.Ga
 	b, turns := &srv.breakers[svc], srv.turns[svc]
 	if err := b.refuses(time.Now()); err != nil {
 		return false, err
+	}
+	if srv.monitors[svc].refuses() {
+		return false, ErrHung
 	}
 	select {
 	case turns <- struct{}{}:
@@ -205,6 +210,7 @@ type Conn struct {
 	srv    *server
 	svc    Service
 	began  time.Time
+	wait   *waiter    // for the greeting
 	mu     sync.Mutex // for replacing Conn against Close
 	judged atomic.Bool
 	closed atomic.Bool
@@ -229,9 +235,11 @@ func (c *Conn) judge(err error, decided bool) {
 	if c.judged.Load() || c.judged.Swap(true) {
 		return
 	}
-	b := &c.srv.breakers[c.svc]
+	b, m := &c.srv.breakers[c.svc], &c.srv.monitors[c.svc]
+	m.remove(c.wait)
 	switch {
 	case decided && err == nil:
+		m.greeted(time.Since(c.began))
 		b.ok(time.Now())
 	case decided && !c.hurried(err):
 		b.failed(c.began, time.Now(), c.probe, err)
@@ -252,6 +260,7 @@ func (c *Conn) hurried(err error) bool {
 func (c *Conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 {
+		c.srv.monitors[c.svc].hear()
 		c.judge(nil, true)
 	} else if err != nil && !errors.Is(err, net.ErrClosed) {
 		c.judge(fmt.Errorf("connected, but no greeting: %w", err), true)
@@ -267,6 +276,10 @@ func (c *Conn) Close() error {
 	c.judge(nil, false)
 	c.srv.conns.Add(-1)
 	c.srv.breakers[c.svc].count(-1)
+	return c.disconnect()
+}
+
+func (c *Conn) disconnect() error {
 	c.mu.Lock()
 	conn := c.Conn
 	c.mu.Unlock()

@@ -35,6 +35,19 @@ func (s *Server) newTransport() *http.Transport {
 	return &http.Transport{DialContext: s.dial, DisableCompression: true, MaxIdleConnsPerHost: maxIdle, IdleConnTimeout: idleTimeout}
 }
 
+// watchedTransport refuses requests for a hung backend, which an idle connection would otherwise accept. It interrupts
+// none that has been sent, because the backend may still execute it.
+type watchedTransport struct{ *Server }
+
+func (t watchedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	ctx, done := t.cfg.Backends.Watch(r.Context(), routeOf(r.Context()).server, backend.HTTP)
+	defer done()
+	if err := context.Cause(ctx); err != nil {
+		return nil, err
+	}
+	return t.transport.RoundTrip(r)
+}
+
 // dial connects to the backend of a request. Package backend has already added TLS, so the transport sees plain HTTP/1.1.
 func (s *Server) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	server := routeOf(ctx).server

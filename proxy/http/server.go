@@ -61,7 +61,7 @@ func New(cfg login.Config) (*Server, error) {
 	}
 	s.transport = s.newTransport()
 	s.proxy = &httputil.ReverseProxy{
-		Rewrite: rewrite, Transport: s.transport, ModifyResponse: s.checkResponse, ErrorHandler: s.proxyFailed,
+		Rewrite: rewrite, Transport: watchedTransport{s}, ModifyResponse: s.checkResponse, ErrorHandler: s.proxyFailed,
 		BufferPool: new(buffers), ErrorLog: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelInfo),
 	}
 	s.http = &http.Server{

@@ -144,6 +144,9 @@ func (o rigOptions) make(t testing.TB) *rig {
 		return all
 	}
 	cfg.Backends = backend.New(backends)
+	if o.net != nil {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // virtual time, in which the probes of hung backends end
+	}
 	b1, b2 := r.stubs["b1"], r.stubs["b2"]
 	b1.add("user.alice", "alice\tlrswipkxtecda\t", "one", "two", "three")
 	b1.add("user.alice.Work", "alice\tlrswipkxtecda\t")

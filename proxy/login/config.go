@@ -40,6 +40,7 @@ type Backends interface {
 	Settings(server mbox.Server) backend.Settings
 	State(server mbox.Server) []backend.State
 	Servers() []mbox.Server
+	Watch(ctx context.Context, server mbox.Server, svc backend.Service) (context.Context, func())
 }
 
 // Limits bound one session and the server. Zero means the default, given in brackets.

@@ -69,6 +69,7 @@ func (s *session) ask(server mbox.Server, group, command string) (*link, string,
 
 // askIn asks within a group, "" for any, at the article where the client is.
 func (s *session) askIn(l *link, group, command string) (string, error) {
+	defer l.Watch()() // the session may have groups on other backends
 	var before []string
 	if group != "" && l.group != group {
 		if before = append(before, "GROUP "+group); s.article != "" && group == s.group {
