@@ -23,15 +23,15 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	case n.backups <- struct{}{}:
 		defer func() { <-n.backups }()
 	case <-ctx.Done():
-		return fmt.Errorf("making a backup: waiting for %d others to end: %w", maxBackups, ctx.Err())
+		return fmt.Errorf("creating a backup: waiting for %d others to finish: %w", maxBackups, ctx.Err())
 	}
 	// While an old master decides that is gone, this copy is what there is of its map.
 	if _, err := n.Barrier(ctx); err != nil && migration.PhaseOf(n.State()).Name != admin.PhaseFollow {
-		return fmt.Errorf("making a backup: %w", err)
+		return fmt.Errorf("creating a backup: %w", err)
 	}
 	r, err := e.feed.kept()
 	if err != nil {
-		return fmt.Errorf("making a backup: %w", err)
+		return fmt.Errorf("creating a backup: %w", err)
 	}
 	defer r.Close()
 	if _, err := io.Copy(w, r); err != nil {

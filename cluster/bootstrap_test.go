@@ -170,8 +170,8 @@ func TestBootstrapRefusals(t *testing.T) {
 		change func(*Bootstrap)
 		want   string
 	}{
-		{func(b *Bootstrap) { b.Expect = 2 }, "names 3 coordinators"},
-		{func(b *Bootstrap) { b.Peers = []string{"a:1", "b:1", "c:1"} }, "does not name this coordinator's own address"},
+		{func(b *Bootstrap) { b.Expect = 2 }, "lists 3 coordinators"},
+		{func(b *Bootstrap) { b.Peers = []string{"a:1", "b:1", "c:1"} }, "does not list this coordinator's own address"},
 		{func(b *Bootstrap) { b.Secret = []byte("short") }, "too few"},
 	} {
 		cfg := cfgs["c1"]

@@ -32,7 +32,7 @@ func (n *Node) calls() []service.Call {
 		service.Handle(rollback.Call, service.Coordinators, func(_ context.Context, peer identity.Member, req rollback.Notice) (service.None, error) {
 			e := n.engine.Load()
 			if e == nil {
-				return nil, outcome.NotProposed("node %s is only just starting", n.cfg.NodeID)
+				return nil, outcome.NotProposed("node %s is still starting", n.cfg.NodeID)
 			}
 			return nil, n.lost(e, peer.Node, req)
 		}),

@@ -18,7 +18,7 @@ func newCloneGuard(n *Node) *clone.Guard {
 		Peers:     func() []string { return n.peerAddresses(n.engine.Load()) },
 		Stop: func(original string) {
 			err := &clone.Error{Node: n.cfg.NodeID, DataDir: n.cfg.DataDir, Original: original}
-			n.log.Error("this node stops", "err", err)
+			n.log.Error("stopping this node", "err", err)
 			n.keepIdentity(n.engine.Load(), func(id *identity.Identity) { id.MarkClone(original) })
 			n.cfg.hooks.exit(err.ExitCode(), err.Error())
 		},

@@ -122,7 +122,7 @@ var timings = map[string]timing{
 func (c *Config) complete() error {
 	switch {
 	case !identity.ValidID(c.NodeID):
-		return fmt.Errorf("node id %q: use 1 to 63 letters, digits, dots, hyphens and underscores, a letter or digit first", c.NodeID)
+		return fmt.Errorf("node id %q: use 1 to 63 letters, digits, dots, hyphens and underscores, starting with a letter or digit", c.NodeID)
 	case c.DataDir == "":
 		return errors.New("data directory is not set")
 	case c.Listen == "":

@@ -89,7 +89,7 @@ func TestDamagedFiles(t *testing.T) {
 		damage func([]byte) []byte
 		want   string
 	}{
-		"log cut short":          {db, func(b []byte) []byte { return b[:2*os.Getpagesize()] }, "cut short"},
+		"log cut short":          {db, func(b []byte) []byte { return b[:2*os.Getpagesize()] }, "truncated"},
 		"log empty":              {db, func(b []byte) []byte { return nil }, "is empty"},
 		"log of zeros":           {db, func(b []byte) []byte { return make([]byte, len(b)) }, "no valid header"},
 		"log with a changed bit": {db, func(b []byte) []byte { return flip(b, "user.after") }, "damaged"},
@@ -108,7 +108,7 @@ func TestDamagedFiles(t *testing.T) {
 	if err := os.RemoveAll(filepath.Dir(states[0])); err != nil {
 		t.Fatal(err)
 	}
-	t.Run("snapshot lost", func(t *testing.T) { mustBeDamaged(t, cfg, "no good snapshot") })
+	t.Run("snapshot lost", func(t *testing.T) { mustBeDamaged(t, cfg, "no valid snapshot") })
 	if err := os.Remove(db); err != nil {
 		t.Fatal(err)
 	}

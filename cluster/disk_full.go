@@ -29,19 +29,19 @@ func (n *Node) watchSpace(e *engine) {
 			if low {
 				n.log.Warn("disk is nearly full", "free_mib", s.Free>>20, "size_mib", s.Size>>20)
 			} else {
-				n.log.Info("disk has room again", "free_mib", s.Free>>20)
+				n.log.Info("disk has free space again", "free_mib", s.Free>>20)
 			}
 		}
 		switch {
 		case e.identity.Role != identity.Coordinator:
 		case s.Less(storage.RoomToStop):
-			n.log.Error("disk is full: this coordinator stops", "free_mib", s.Free>>20, "size_mib", s.Size>>20,
-				"hint", "make room, or run murderctl node free-ballast, and start it again")
-			n.cfg.hooks.exit(outcome.ExitStore, fmt.Sprintf("%s free on the disk of %s; this coordinator stops so that no write fails in the middle", s, n.cfg.DataDir))
+			n.log.Error("disk is full; stopping this coordinator", "free_mib", s.Free>>20, "size_mib", s.Size>>20,
+				"hint", "free disk space or run murderctl node free-ballast, then start it again")
+			n.cfg.hooks.exit(outcome.ExitStore, fmt.Sprintf("%s free on the disk of %s; stopping this coordinator to avoid a partial write", s, n.cfg.DataDir))
 			return
 		case s.Less(storage.RoomToYield) && n.leading.Load() != nil && time.Since(yielded) > yieldInterval:
 			yielded = time.Now()
-			n.log.Warn("disk is nearly full: another coordinator shall lead", "free_mib", s.Free>>20)
+			n.log.Warn("disk is nearly full; transferring leadership", "free_mib", s.Free>>20)
 			ctx, cancel := context.WithTimeout(n.ctx, yieldInterval)
 			if err := n.transferTo(ctx, ""); err != nil {
 				n.log.Warn("leadership transfer failed", "err", err)

@@ -18,13 +18,13 @@ func (n *Node) Drained() bool { return n.idle.Load() }
 func (n *Node) standDownOrBack(ctx context.Context, do string) error {
 	free, err := n.takeTurn(ctx)
 	if err != nil {
-		return outcome.NotProposed("node %s is still busy with another change of its service", n.cfg.NodeID)
+		return outcome.NotProposed("node %s is still busy with another drain or undrain", n.cfg.NodeID)
 	}
 	defer free()
 	if do == "drain" {
 		// Who asked is cut off when the leader changes; that must not stop the change half-way.
 		if err := n.standDown(context.WithoutCancel(ctx)); err != nil {
-			return outcome.Refuse("node %s stays in service: %v: see in murderctl cluster status why no other coordinator can lead, and drain it again", n.cfg.NodeID, err)
+			return outcome.Refuse("node %s stays in service: %v: check in murderctl cluster status why no other coordinator can lead, then retry the drain", n.cfg.NodeID, err)
 		}
 		return nil
 	}
@@ -83,7 +83,7 @@ func (n *Node) sayDraining(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	if err := n.propose(ctx, fsm.SetNodeState{ID: n.cfg.NodeID, State: fsm.NodeDraining}); err != nil {
-		n.log.Info("not noted as draining", "err", err)
+		n.log.Info("cannot record that this node is draining", "err", err)
 	}
 }
 
@@ -107,13 +107,13 @@ func (n *Node) handOver(ctx context.Context, e *engine) error {
 			err = n.waitOtherLeader(ctx, n.cfg.NodeID)
 		}
 		if err == nil {
-			n.log.Info("leadership handed over", "dur", time.Since(begun))
+			n.log.Info("leadership transferred", "dur", time.Since(begun))
 			return nil
 		}
 		n.log.Warn("leadership transfer failed", "err", err)
 		// Another transfer may be under way, which is as good.
 		if len(lead.Voters(e.raft)) < 2 || n.pause(ctx, failures) != nil {
-			return fmt.Errorf("nobody else leads: %w", err)
+			return fmt.Errorf("no other coordinator became leader: %w", err)
 		}
 	}
 }

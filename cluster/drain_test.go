@@ -144,7 +144,7 @@ func TestDrainWithoutMajority(t *testing.T) {
 			r.isolate(id)
 		}
 	}
-	if err := <-failed; err == nil || !strings.Contains(err.Error(), "nobody else leads") {
+	if err := <-failed; err == nil || !strings.Contains(err.Error(), "no other coordinator became leader") {
 		t.Errorf("it stood down: %v", err)
 	}
 	if l.Drained() || l.draining.Load() {

@@ -112,7 +112,7 @@ func TestAskAll(t *testing.T) {
 	if got := ask("f1", "echo"); got != `f1 "f17"` {
 		t.Error(got)
 	}
-	if got := ask("c1", "nothing"); !strings.Contains(got, "f1  node f1 does not know the request") {
+	if got := ask("c1", "nothing"); !strings.Contains(got, "f1  node f1 does not support the request") {
 		t.Error(got)
 	}
 }

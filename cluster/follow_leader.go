@@ -74,14 +74,14 @@ func (n *Node) followLeader(ctx context.Context, e *engine) {
 		if b := l.Last.Load(); b != nil && b.Leading && !n.synced.Load() {
 			if own, _ := n.replica.Applied(); own >= b.Applied {
 				n.synced.Store(true)
-				n.log.Info("copy is complete", "index", own)
+				n.log.Info("local map is complete", "index", own)
 			}
 		}
 	}
 	if err := n.announce(ctx, e); err != nil {
 		var refused *commit.RefusedError
 		if errors.As(err, &refused) && refused.Refusal == fsm.RefusedVersion {
-			n.log.Error("this node stops", "err", err)
+			n.log.Error("stopping this node", "err", err)
 			n.cfg.hooks.exit(outcome.ExitVersion, err.Error())
 			return
 		}
@@ -101,7 +101,7 @@ func (n *Node) followLeader(ctx context.Context, e *engine) {
 			err = n.startGossip(e, keys)
 		}
 		if err != nil {
-			n.log.Debug("gossip not started", "err", err)
+			n.log.Debug("cannot start gossip", "err", err)
 		}
 	}
 }
@@ -124,7 +124,7 @@ func (n *Node) keepIdentity(e *engine, change func(*identity.Identity)) {
 	id := *e.identity
 	change(&id)
 	if err := id.Write(n.cfg.DataDir); err != nil {
-		n.log.Warn("remembering what the cluster is failed", "err", err)
+		n.log.Warn("cannot save the cluster's membership", "err", err)
 		return
 	}
 	e.identity.Peers, e.identity.ClusterVersion, e.identity.Epoch = id.Peers, id.ClusterVersion, id.Epoch

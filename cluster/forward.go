@@ -80,7 +80,7 @@ func decodeUnit(payload []byte, peer identity.Member) (*commit.Unit, error) {
 		rest = after
 	}
 	if len(u.Cmds) == 0 || len(u.Cmds) > commit.MaxUnit || u.Size > fsm.MaxEntrySize/2 {
-		return nil, outcome.Refuse("unit of %d commands in %d octets", len(u.Cmds), u.Size)
+		return nil, outcome.Refuse("batch of %d commands in %d bytes", len(u.Cmds), u.Size)
 	}
 	return u, nil
 }
@@ -115,7 +115,7 @@ func (n *Node) attempt(ctx context.Context, u *commit.Unit) ([]fsm.Result, uint6
 	}
 	index, results, err := decodeResults(f.Payload)
 	if err != nil || len(results) != len(u.Cmds) {
-		return nil, 0, outcome.Unknown("answer of the leader: %d results for %d commands, %v", len(results), len(u.Cmds), err)
+		return nil, 0, outcome.Unknown("response from the leader: %d results for %d commands, %v", len(results), len(u.Cmds), err)
 	}
 	return results, index, nil
 }
@@ -129,7 +129,7 @@ func (n *Node) leaderLink(ctx context.Context) (*transport.Link, error) {
 	id, addr := e.feed.leader()
 	switch {
 	case id == n.cfg.NodeID:
-		return nil, outcome.NotProposed("this node is about to lead")
+		return nil, outcome.NotProposed("this node is about to become the leader")
 	case id != "":
 		return n.links.Get(ctx, id, addr)
 	}
@@ -142,9 +142,9 @@ func (n *Node) leaderLink(ctx context.Context) (*transport.Link, error) {
 func (n *Node) notLeading() error {
 	id, ok := n.Leader()
 	if !ok || id == n.cfg.NodeID {
-		return outcome.NotProposed("node %s does not lead and knows no leader", n.cfg.NodeID)
+		return outcome.NotProposed("node %s is not the leader and knows of none", n.cfg.NodeID)
 	}
-	return outcome.NotProposed("node %s does not lead: node %s does", n.cfg.NodeID, id)
+	return outcome.NotProposed("node %s is not the leader: node %s is", n.cfg.NodeID, id)
 }
 
 // pause waits before the next attempt: a little, and no longer once the leader changes. A new leader has

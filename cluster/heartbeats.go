@@ -53,9 +53,9 @@ func (r *reach) heartbeat(log *slog.Logger, node string, err error) {
 	switch dur, news := r.note(node, err == nil, time.Now()); {
 	case !news:
 	case err == nil:
-		log.Info("node answers again", "peer", node, "dur", dur.Round(time.Millisecond))
+		log.Info("node is reachable again", "peer", node, "dur", dur.Round(time.Millisecond))
 	default:
-		log.Warn("node does not answer", "peer", node, "err", err)
+		log.Warn("node is unreachable", "peer", node, "err", err)
 	}
 }
 

@@ -37,7 +37,7 @@ const (
 func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswer, error) {
 	answer := admin.InitAnswer{ClusterID: req.ClusterID}
 	if n.cfg.Role.Member() != identity.Coordinator {
-		return answer, outcome.Refuse("node %s is a %s: a cluster begins with a coordinator", n.cfg.NodeID, n.cfg.Role)
+		return answer, outcome.Refuse("node %s is a %s: create the cluster on a coordinator", n.cfg.NodeID, n.cfg.Role)
 	}
 	if answer.ClusterID == "" {
 		answer.ClusterID = strings.ToLower(rand.Text()[:clusterIDs])
@@ -82,7 +82,7 @@ func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswe
 			return answer, err
 		}
 		if ctx.Err() != nil {
-			return answer, fmt.Errorf("the cluster was made, but does not answer yet: %w", err)
+			return answer, fmt.Errorf("the cluster was created, but does not respond yet: %w", err)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func (n *Node) become(id *identity.Identity, files membershipFiles, bootstrap bo
 		return outcome.Refuse("this node is stopping")
 	}
 	if e := n.engine.Load(); e != nil {
-		return outcome.Refuse("node %s is a member of cluster %s already: to use it elsewhere, remove it there and empty its data directory", n.cfg.NodeID, e.identity.ClusterID)
+		return outcome.Refuse("node %s is already a member of cluster %s: to use it elsewhere, remove it there and empty its data directory", n.cfg.NodeID, e.identity.ClusterID)
 	}
 	dir := n.cfg.DataDir
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -153,7 +153,7 @@ func (n *Node) bootstrap() error {
 		err = cerr
 	}
 	if err != nil {
-		return fmt.Errorf("beginning the log: %w", err)
+		return fmt.Errorf("initializing the Raft log: %w", err)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (n *Node) Join(ctx context.Context, tokenLine string) error {
 		}
 		return n.waitSynced(ctx)
 	case e != nil:
-		return outcome.Refuse("node %s is a member of cluster %s already: to use it elsewhere, remove it there and empty its data directory", n.cfg.NodeID, e.identity.ClusterID)
+		return outcome.Refuse("node %s is already a member of cluster %s: to use it elsewhere, remove it there and empty its data directory", n.cfg.NodeID, e.identity.ClusterID)
 	case t.Role != n.cfg.Role.Member():
 		return outcome.Refuse("the token is for a %s, and node %s is a %s: create a token for that role", t.Role, n.cfg.NodeID, n.cfg.Role)
 	}
@@ -229,7 +229,7 @@ func (n *Node) welcome(ctx context.Context, addrs []string) (refused error) {
 func (n *Node) waitSynced(ctx context.Context) error {
 	for failures := 0; !n.synced.Load(); failures++ {
 		if err := n.pause(ctx, failures); err != nil {
-			return fmt.Errorf("this node has joined, but its copy is not complete yet: %w", err)
+			return fmt.Errorf("this node has joined, but its map is not complete yet: %w", err)
 		}
 	}
 	return nil
@@ -254,10 +254,10 @@ func (n *Node) askToJoin(ctx context.Context, t jointoken.Token, req membership.
 			}
 		}
 		if 2*strangers > len(t.Addresses) {
-			return membership.JoinAnswer{}, outcome.Refuse("joining: %d of the %d coordinators that the token names have another authority: the cluster has got new keys since, or these addresses belong to another one; create a new token", strangers, len(t.Addresses))
+			return membership.JoinAnswer{}, outcome.Refuse("joining: %d of the %d coordinators in the token have another CA: the cluster's keys were rotated, or these addresses belong to another cluster; create a new token", strangers, len(t.Addresses))
 		}
 		if n.pause(ctx, max(failures, 6)) != nil {
-			return membership.JoinAnswer{}, fmt.Errorf("joining: no coordinator of %s took this node in: %w", strings.Join(t.Addresses, ", "), last)
+			return membership.JoinAnswer{}, fmt.Errorf("joining: no coordinator of %s admitted this node: %w", strings.Join(t.Addresses, ", "), last)
 		}
 	}
 }
@@ -279,12 +279,12 @@ func (n *Node) askOne(ctx context.Context, addr string, t jointoken.Token, req m
 	if _, err := conn.Write(transport.AppendFrame(nil, transport.FrameCall, 0, func(dst []byte) []byte {
 		return append(transport.AppendString(dst, "join"), data...)
 	})); err != nil {
-		return answer, fmt.Errorf("asking %s: %w", addr, err)
+		return answer, fmt.Errorf("contacting %s: %w", addr, err)
 	}
 	f, err := transport.ReadFrame(conn)
 	switch {
 	case err != nil:
-		return answer, fmt.Errorf("asking %s: %w", addr, err)
+		return answer, fmt.Errorf("contacting %s: %w", addr, err)
 	case f.Kind == transport.FrameFailed:
 		d := transport.Decoder{Buf: f.Payload}
 		return answer, &outcome.Failure{Class: d.Byte(), Text: string(d.Buf)}

@@ -76,7 +76,7 @@ func TestJoinRefusals(t *testing.T) {
 	wantRefusal(t, "half a token", f2.Join(ctx, good[:40]), "copy the whole line")
 	wantRefusal(t, "other role", f2.Join(ctx, r.token(identity.Coordinator)), "create a token for that role")
 	wantRefusal(t, "wrong secret", f2.Join(ctx, changed(t, good, func(k *jointoken.Token) { k.Secret = "x" })), "secret is wrong")
-	wantRefusal(t, "unknown token", f2.Join(ctx, changed(t, good, func(k *jointoken.Token) { k.ID = "x" })), "not known")
+	wantRefusal(t, "unknown token", f2.Join(ctx, changed(t, good, func(k *jointoken.Token) { k.ID = "x" })), "unknown or was revoked")
 
 	expired, err := c1.CreateToken(ctx, admin.TokenRequest{Role: "frontend", Lifetime: time.Nanosecond})
 	if err != nil {
@@ -125,7 +125,7 @@ func TestJoinRefusals(t *testing.T) {
 	_, err = r.nodes["f1"].CreateToken(ctx, admin.TokenRequest{Role: "frontend"})
 	wantRefusal(t, "token from a frontend", err, "on a coordinator")
 	_, err = f4.Init(ctx, admin.InitRequest{})
-	wantRefusal(t, "cluster of a frontend", err, "begins with a coordinator")
+	wantRefusal(t, "cluster of a frontend", err, "create the cluster on a coordinator")
 }
 
 // openTwin starts a node beside another of the same id.
@@ -350,7 +350,7 @@ func TestTwoOperators(t *testing.T) {
 	if errs[0] == nil {
 		errs[0], errs[1] = errs[1], errs[0]
 	}
-	wantRefusal(t, "the second", errs[0], "somebody else has changed the cluster meanwhile: c1, c2, c3 voted")
+	wantRefusal(t, "the second", errs[0], "the membership has changed in the meantime: the voters were c1, c2, c3 and")
 	if errs[1] != nil {
 		t.Errorf("neither was removed: %v", errs[1])
 	}
@@ -441,7 +441,7 @@ func TestLonelyFrontend(t *testing.T) {
 	}
 	mustHave(t, f1, "user.a")
 	h := f1.Ready(testContext(t), admin.ReadyQuery{})
-	if !h.OK || !slices.ContainsFunc(h.Checks, func(c admin.Check) bool { return strings.Contains(c.Detail, "no leader is known") }) {
+	if !h.OK || !slices.ContainsFunc(h.Checks, func(c admin.Check) bool { return strings.Contains(c.Detail, "no leader for") }) {
 		t.Errorf("ready, and flagged as old? %+v", h)
 	}
 }
@@ -452,7 +452,7 @@ func TestSecondProcess(t *testing.T) {
 	cfg := r.cfgs["c1"]
 	cfg.Listen = "127.0.0.1:0"
 	begun := time.Now()
-	if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "another process uses") {
+	if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "another process is using") {
 		t.Errorf("got %v", err)
 	}
 	if d := time.Since(begun); d > 2*storage.DatabaseOpenLimit {

@@ -44,7 +44,7 @@ func (n *Node) lead(ctx context.Context, e *engine) {
 		if ctx.Err() != nil {
 			return
 		}
-		n.log.Error("leading failed, stepping down", "err", err)
+		n.log.Error("leader tasks failed; stepping down", "err", err)
 		if err := n.transferTo(ctx, ""); err != nil && ctx.Err() == nil {
 			n.log.Warn("stepping down failed", "err", err) // alone, or nobody is ready: try once more
 		}
@@ -83,7 +83,7 @@ func (n *Node) leadOnce(ctx context.Context, e *engine) error {
 	n.leading.Store(m)
 	defer n.leading.Store(nil)
 	n.notifyLeaderChanged()
-	n.log.Info("this node leads", "term", t.Number)
+	n.log.Info("this node is now the leader", "term", t.Number)
 	t.Go(m.Keep)
 	for _, s := range n.host.Services() {
 		if s.Lead != nil {
@@ -94,7 +94,7 @@ func (n *Node) leadOnce(ctx context.Context, e *engine) error {
 	case err := <-t.Broken():
 		return err
 	case <-ctx.Done():
-		n.log.Info("this node no longer leads", "term", t.Number)
+		n.log.Info("this node is no longer the leader", "term", t.Number)
 		return ctx.Err()
 	}
 }

@@ -70,7 +70,7 @@ func TestOnce(t *testing.T) {
 		t.Errorf("after a pause: %q", got)
 	}
 	for range 2 {
-		say(0, slog.LevelInfo, "this node leads")
+		say(0, slog.LevelInfo, "this node is now the leader")
 	}
 	if got := out.lines("leads"); len(got) != 2 {
 		t.Errorf("what is no warning is always news: %q", got)

@@ -56,7 +56,7 @@ func newMetrics(reg prometheus.Registerer, log *slog.Logger, gauges prometheus.C
 		told:          prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_commits_told_total", Help: "Commit notifications sent to a node because it was waiting or no entries followed."}),
 		retries:       prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_write_retries_total", Help: "Writes retried with the same sequence number."}),
 		unconfirmed:   prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_read_rounds_unconfirmed_total", Help: "Rounds of linearizable reads that no majority confirmed in time; the reads went through the log instead."}),
-		leaderChanges: prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_leader_changes_total", Help: "Changes of the leader that this node saw."}),
+		leaderChanges: prometheus.NewCounter(prometheus.CounterOpts{Name: "murder_leader_changes_total", Help: "Leader changes that this node has seen."}),
 		leaderless: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "murder_leaderless_seconds", Help: "Duration of periods without a leader: elections and leadership transfers.", Buckets: latencies,
 		}),
@@ -84,7 +84,7 @@ func newMetrics(reg prometheus.Registerer, log *slog.Logger, gauges prometheus.C
 	if m.reg != nil {
 		for _, c := range m.collectors() {
 			if err := m.reg.Register(c); err != nil {
-				log.Warn("metric not registered", "err", err)
+				log.Warn("cannot register a metric", "err", err)
 			}
 		}
 		startLibraryMetrics(m.reg, log)
@@ -160,7 +160,7 @@ var library struct {
 func startLibraryMetrics(reg prometheus.Registerer, log *slog.Logger) {
 	sink, err := gmprom.NewPrometheusSinkFrom(gmprom.PrometheusOpts{Registerer: reg, Expiration: 10 * time.Minute, Name: "raft"})
 	if err != nil {
-		log.Warn("metrics of the raft library not registered", "err", err)
+		log.Warn("cannot register the Raft library's metrics", "err", err)
 		return
 	}
 	library.Lock()
@@ -169,6 +169,6 @@ func startLibraryMetrics(reg prometheus.Registerer, log *slog.Logger) {
 	conf := libmetrics.DefaultConfig("")
 	conf.EnableHostname, conf.EnableRuntimeMetrics, conf.EnableServiceLabel = false, false, false
 	if _, err := libmetrics.NewGlobal(conf, library.sinks); err != nil {
-		log.Warn("metrics of the raft library not started", "err", err)
+		log.Warn("cannot start the Raft library's metrics", "err", err)
 	}
 }

@@ -164,10 +164,10 @@ func TestFollowRefusesWrongMasters(t *testing.T) {
 		port                 bool // another service's
 		slaveOf              string
 	}{
-		{name: "wrong password", password: "wrong", want: "refuses the sign-on of murder"},
-		{name: "wrong port", port: true, want: "is no MUPDATE server: another port, perhaps?"},
-		{name: "a slave", slaveOf: "mupdate.example.org", want: "is no master but follows mupdate.example.org"},
-		{name: "another murder", want: "this is another murder's master: its mailboxes are at x1, and this cluster's backends are b1"},
+		{name: "wrong password", password: "wrong", want: "refuses the login of murder"},
+		{name: "wrong port", port: true, want: "is not a MUPDATE server: check the port"},
+		{name: "a slave", slaveOf: "mupdate.example.org", want: "is not a master but follows mupdate.example.org"},
+		{name: "another murder", want: "this is the master of another Murder: its mailboxes are on x1, but this cluster's backends are b1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
@@ -232,7 +232,7 @@ func TestOldLosesItsMap(t *testing.T) {
 			if err := old.Restart(); err != nil {
 				t.Fatal(err)
 			}
-			const said = "19 of the 20 records that are here are missing at the old master"
+			const said = "19 of this cluster's 20 records are missing at the old master"
 			m.eventually("the status says why the map waits", func() bool { return strings.Contains(m.status().Problem, said) })
 			c1 := m.nodes["c1"]
 			if _, err := c1.Write(testContext(t), []mbox.Write{at("user.new", "b1!default")}); err == nil || !strings.Contains(err.Error(), said) {
@@ -242,7 +242,7 @@ func TestOldLosesItsMap(t *testing.T) {
 				t.Errorf("%d mailboxes are left of %d", n, names)
 			}
 			old.Set(full[:names-1]...) // backends push theirs
-			m.eventually("the status follows", func() bool { return strings.Contains(m.status().Problem, "1 of the 20 records") })
+			m.eventually("the status follows", func() bool { return strings.Contains(m.status().Problem, "1 of this cluster's 20 records") })
 			old.Empty()
 			old.Set(full[0])
 			m.eventually("the status says so again", func() bool { return strings.Contains(m.status().Problem, said) })
@@ -266,7 +266,7 @@ func TestEmptyMapIsNotAccepted(t *testing.T) {
 	m.change(admin.MigrateTakeover, admin.MigrationRequest{})
 	m.equal()
 	old.Empty()
-	if p, err := m.plan(admin.MigrateRollback, admin.MigrationRequest{AcceptOld: true}); err == nil || !strings.Contains(err.Error(), "1 of the 1 records") {
+	if p, err := m.plan(admin.MigrateRollback, admin.MigrationRequest{AcceptOld: true}); err == nil || !strings.Contains(err.Error(), "1 of this cluster's 1 records") {
 		t.Errorf("an empty map is accepted: %+v, %v", p, err)
 	}
 	m.change(admin.MigrateRollback, admin.MigrationRequest{AcceptOld: true, AllowShrink: true})

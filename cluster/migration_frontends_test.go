@@ -43,7 +43,7 @@ func TestFrontendsBehindTheOldMaster(t *testing.T) {
 	m.old.die()
 	m.eventually("doctor names it", func() bool {
 		return slices.ContainsFunc(m.nodes["c1"].Findings(testContext(t)), func(f admin.Finding) bool {
-			return f.Level == admin.LevelProblem && f.Subject == "192.0.2.2" && strings.Contains(f.Detail, "refuses mail")
+			return f.Level == admin.LevelProblem && f.Subject == "192.0.2.2" && strings.Contains(f.Detail, "bounces mail")
 		})
 	})
 	both.Store(true)

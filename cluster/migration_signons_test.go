@@ -44,7 +44,7 @@ func TestBackendsThatCannotSignOn(t *testing.T) {
 	m.follow()
 	p, err := m.plan(admin.MigrateTakeover, admin.MigrationRequest{})
 	if err != nil || !slices.ContainsFunc(p.Obstacles, func(o admin.Obstacle) bool {
-		return o.Level == admin.ObstacleStop && o.Subject == "192.0.2.2" && strings.Contains(o.Detail, "3 times without success: left after the greeting")
+		return o.Level == admin.ObstacleStop && o.Subject == "192.0.2.2" && strings.Contains(o.Detail, "3 failed attempts: left after the greeting")
 	}) {
 		t.Errorf("%+v, %v", p, err)
 	}

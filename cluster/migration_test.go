@@ -299,7 +299,7 @@ func TestOldHangs(t *testing.T) {
 		t.Errorf("%+v, %v, %v", v, err, ctx.Err())
 	}
 	m.eventually("status and doctor say so", func() bool {
-		return strings.Contains(m.status().Problem, "has not answered for") &&
+		return strings.Contains(m.status().Problem, "has not responded for") &&
 			slices.ContainsFunc(c1.Findings(ctx), func(f admin.Finding) bool { return f.Level == admin.LevelProblem && f.Kind == "migration" })
 	})
 	m.old.recover()

@@ -30,7 +30,7 @@ func TestMigrationOverTheWire(t *testing.T) {
 	wrong := connect("wrong")
 	m.configure = func(c *Config) { c.Migration = wrong }
 	m.grow(1, 0)
-	if _, err := m.plan(admin.MigrateFollow, admin.MigrationRequest{}); err == nil || !strings.Contains(err.Error(), "refuses the sign-on") {
+	if _, err := m.plan(admin.MigrateFollow, admin.MigrationRequest{}); err == nil || !strings.Contains(err.Error(), "refuses the login") {
 		t.Errorf("with a wrong password: %v", err)
 	}
 	cfg := m.cfgs["c1"]

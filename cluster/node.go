@@ -247,7 +247,7 @@ func (n *Node) start(id *identity.Identity, check func() error) error {
 		err = n.startGossip(e, keys)
 	}
 	if err != nil {
-		n.log.Warn("gossip not started", "err", err)
+		n.log.Warn("cannot start gossip", "err", err)
 	}
 	n.wg.Go(func() { n.watchLeader(e) })
 	n.wg.Go(func() { n.keepUp(e) })
@@ -278,13 +278,13 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	e := n.engine.Load()
 	if e != nil {
 		if err := n.StandDown(ctx); err != nil {
-			n.log.Warn("stopping although nobody else leads", "err", err)
+			n.log.Warn("stopping although no other node has become the leader", "err", err)
 		}
 		n.rememberJudgement(e)
 		if e.identity.Role != identity.Coordinator && n.synced.Load() {
 			// So that the next start has something to begin with.
 			if err := e.feed.keep(); err != nil {
-				n.log.Warn("last snapshot failed", "err", err)
+				n.log.Warn("final snapshot failed", "err", err)
 			}
 		}
 	}

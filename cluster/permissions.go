@@ -56,5 +56,5 @@ func mayPropose(peer identity.Member, c fsm.Command) error {
 			return nil
 		}
 	}
-	return outcome.Refuse("node %s is a %s and may not ask for this: run the command on a coordinator", peer.Node, peer.Role)
+	return outcome.Refuse("node %s is a %s and is not permitted to do this: run the command on a coordinator", peer.Node, peer.Role)
 }

@@ -140,7 +140,7 @@ func (n *Node) Tune(t Tuning) error {
 		rc.SnapshotInterval = t.SnapshotInterval
 	}
 	if err := e.raft.ReloadConfig(rc); err != nil {
-		return fmt.Errorf("changing when snapshots are taken: %w", err)
+		return fmt.Errorf("changing the snapshot schedule: %w", err)
 	}
 	return nil
 }

@@ -51,7 +51,7 @@ func (n *Node) Ready(ctx context.Context, q admin.ReadyQuery) admin.Health {
 		awaits := e == nil || membership.AwaitsVote(n.cfg.NodeID, e.feed.servers(), n.State(), n.cfg.Voters, func(rec fsm.Node) bool {
 			return n.port.Answers(ctx, rec.ID, rec.Address)
 		})
-		h.Add("votes", !awaits, "a coordinator becomes a voter when it has kept up for a while")
+		h.Add("votes", !awaits, "a coordinator becomes a voter after it has stayed caught up for cluster.promote_after")
 	}
 	if q.Barrier > 0 {
 		ctx, cancel := context.WithTimeout(ctx, q.Barrier)
@@ -72,10 +72,10 @@ func (n *Node) staleness() string {
 	since := n.leaderSince
 	n.leaderMu.Unlock()
 	if _, known := n.Leader(); !known {
-		return fmt.Sprintf("no leader is known for %s: the copy may be old", time.Since(since).Round(time.Second))
+		return fmt.Sprintf("no leader for %s: the local map may be stale", time.Since(since).Round(time.Second))
 	}
 	if _, age, ok := n.lag(); ok && age > 3*transport.BeatInterval {
-		return fmt.Sprintf("nothing was heard of the leader for %s: the copy may be old", age.Round(time.Second))
+		return fmt.Sprintf("no contact with the leader for %s: the local map may be stale", age.Round(time.Second))
 	}
 	return ""
 }
@@ -85,7 +85,7 @@ func (n *Node) crampedness() string {
 	if !n.spaceLow.Load() {
 		return ""
 	}
-	return fmt.Sprintf("%s free on the disk of %s: make room", n.dir.Space(), n.cfg.DataDir)
+	return fmt.Sprintf("%s free on the disk of %s: free disk space", n.dir.Space(), n.cfg.DataDir)
 }
 
 func detail(err error) string {

@@ -49,7 +49,7 @@ func TestLearnerTellsHowOldItsCopyIs(t *testing.T) {
 	r.eventually("it has caught up", func() bool { entries, _, ok := f.lag(); return ok && entries == 0 && ready(10) })
 
 	r.isolate("f1")
-	r.eventually("it hears nothing", func() bool { return strings.Contains(told(), "the copy may be old") })
+	r.eventually("it hears nothing", func() bool { return strings.Contains(told(), "the local map may be stale") })
 	if !ready(0) {
 		t.Error("a copy that may be old is of no use")
 	}

@@ -69,7 +69,7 @@ type provenance struct {
 type copyBefore struct{ epoch, applied uint64 }
 
 // errUnproven is no refusal: the leader tells soon.
-var errUnproven = errors.New("the cluster was recovered, and this copy may have what it has lost")
+var errUnproven = errors.New("the cluster was recovered, and this replica may have entries that the cluster lost")
 
 // doubt is told of a later epoch, with the one that the copy is of and how far it is.
 func (p *provenance) doubt(role identity.Role, epoch, applied uint64) {
@@ -87,14 +87,14 @@ func (p *provenance) ask(leader *transport.Link, epoch uint64, log *slog.Logger)
 	case before.epoch+1 == leader.Epoch && before.applied <= leader.RecoveredAt:
 		p.before.Store(nil)
 	case !p.lost.Swap(true):
-		log.Error("this copy has entries that the cluster lost when it was recovered, or may have them", "epoch", leader.Epoch,
+		log.Error("this replica may have entries that the cluster lost when it was recovered", "epoch", leader.Epoch,
 			"index", before.applied, "recovered_at", leader.RecoveredAt)
 	}
 }
 
 // leftOut ends a leader that the rest of the cluster has gone on without.
 func (n *Node) leftOut(epoch uint64, by string) {
-	reason := fmt.Sprintf("node %s says that the cluster was recovered without this coordinator (epoch %d, here %d): empty the data directory and join this node again", by, epoch, n.port.Epoch.Load())
-	n.log.Error("this node stops", "err", reason)
+	reason := fmt.Sprintf("node %s reports that the cluster was recovered without this coordinator (epoch %d, here %d): empty the data directory and join this node again", by, epoch, n.port.Epoch.Load())
+	n.log.Error("stopping this node", "err", reason)
 	n.cfg.hooks.exit(outcome.ExitCorrupt, reason)
 }

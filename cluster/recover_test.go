@@ -194,7 +194,7 @@ func TestRestoreIntoNewCluster(t *testing.T) {
 	}
 	mustHave(t, n, "user.berta")
 	write(t, n, activate("user.carla"))
-	if _, err := n.Restore(ctx, bytes.NewReader(backup.Bytes()), false); err == nil || !strings.Contains(err.Error(), "a new and empty cluster takes it") {
+	if _, err := n.Restore(ctx, bytes.NewReader(backup.Bytes()), false); err == nil || !strings.Contains(err.Error(), "restore it into a new, empty cluster") {
 		t.Errorf("the backup of another cluster is taken: %v", err)
 	}
 }

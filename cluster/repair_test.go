@@ -71,15 +71,15 @@ func TestRepair(t *testing.T) {
 		write(t, n, act(name, "b1!p", "s3"), mbox.Write{Kind: mbox.Deactivate, Name: mbox.Name(name), Location: "b1!p", By: by("b1", "s3")})
 	}
 	write(t, n, mbox.Write{Kind: mbox.Reserve, Name: "user.r", Location: "b1!p", By: by("b1", "s3")})
-	do(admin.RepairRequest{Do: admin.DoRelease, Name: "user.r"}, "becomes free", "")
+	do(admin.RepairRequest{Do: admin.DoRelease, Name: "user.r"}, "is released", "")
 	move("user.m1")
 	refused(admin.RepairRequest{Do: admin.DoRelease, Name: "user.m1"}, "--force")
 	do(admin.RepairRequest{Do: admin.DoRelease, Name: "user.m1", Force: true}, "active at b1!p again", "b1!p")
 	move("user.m2")
-	refused(admin.RepairRequest{Do: admin.DoResolve, Name: "user.m2", Holder: "b2x"}, "is the name right")
+	refused(admin.RepairRequest{Do: admin.DoResolve, Name: "user.m2", Holder: "b2x"}, "check the server name")
 	do(admin.RepairRequest{Do: admin.DoResolve, Name: "user.m2", Holder: "b2"}, "ends at b2", "b2!")
 	move("user.m3")
-	do(admin.RepairRequest{Do: admin.DoResolve, Name: "user.m3", Holder: "b1"}, "the move is given up", "b1!p")
+	do(admin.RepairRequest{Do: admin.DoResolve, Name: "user.m3", Holder: "b1"}, "the move is abandoned", "b1!p")
 
 	// A rename that was cut in half.
 	cut := func(name, session string) {
@@ -93,12 +93,12 @@ func TestRepair(t *testing.T) {
 	}
 	do(admin.RepairRequest{Do: admin.DoRestore, Name: "user.c1"}, "is at b1!p again", "b1!p")
 	refused(admin.RepairRequest{Do: admin.DoRestore, Name: "user.c1"}, "exists at")
-	refused(admin.RepairRequest{Do: admin.DoRestore, Name: "user.never"}, "nothing is remembered")
+	refused(admin.RepairRequest{Do: admin.DoRestore, Name: "user.never"}, "no deleted record")
 	cut("user.c2", "s5")
 	do(admin.RepairRequest{Do: admin.DoDismiss, Name: "user.c2"}, "stays deleted", "")
 
 	// A record goes only if it is the one that was shown.
-	do(admin.RepairRequest{Do: admin.DoRemove, Name: "user.m3"}, "taken out", "")
+	do(admin.RepairRequest{Do: admin.DoRemove, Name: "user.m3"}, "is removed from the map", "")
 	plan, err := c.Repair(ctx, admin.RepairRequest{Do: admin.DoRemove, Name: "user.k"})
 	if err != nil {
 		t.Fatal(err)

@@ -149,13 +149,13 @@ func TestRotationNeedsEverybody(t *testing.T) {
 	c1 := r.nodes["c1"]
 	nodes := c1.Status(testContext(t)).Nodes
 	nodes[1].Keys, nodes[1].Version = nil, "0.9" // what nodes of the first release say
-	if k := c1.pki.Status(nodes); len(k.Waits) != 1 || k.Waits[0].Node != "f1" || !strings.Contains(k.Waits[0].Why, "0.9, which cannot replace keys") {
+	if k := c1.pki.Status(nodes); len(k.Waits) != 1 || k.Waits[0].Node != "f1" || !strings.Contains(k.Waits[0].Why, "0.9, which cannot rotate keys") {
 		t.Errorf("%+v", k)
 	}
 	r.kill("f1")
 	r.eventually("f1 is missed", func() bool {
 		_, err := c1.RotateKeys(testContext(t), admin.RotateRequest{Begin: true})
-		return isRefusal(err) && strings.Contains(err.Error(), "f1 does not answer")
+		return isRefusal(err) && strings.Contains(err.Error(), "f1 does not respond")
 	})
 	if c1.State().Setting(settingKeys) != "" {
 		t.Error("something was changed")
@@ -186,7 +186,7 @@ func TestExpiredAuthority(t *testing.T) {
 	if err := r.open(r.config("f2", identity.Frontend)).Join(testContext(t), tok.Token); err != nil {
 		t.Error(err)
 	}
-	if found := r.nodes["c1"].Findings(testContext(t)); !slices.ContainsFunc(found, func(f admin.Finding) bool { return strings.Contains(f.Detail, "authority ended") }) {
+	if found := r.nodes["c1"].Findings(testContext(t)); !slices.ContainsFunc(found, func(f admin.Finding) bool { return strings.Contains(f.Detail, "CA expired") }) {
 		t.Errorf("nobody says so: %+v", found)
 	}
 	if k := r.rotate("c1", true, ""); k.Expires.Before(r.nodes["c1"].now()) {

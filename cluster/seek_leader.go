@@ -34,7 +34,7 @@ func (n *Node) seekLeader(ctx context.Context, e *engine) {
 		all++
 	}
 	if 2*strangers > all { // fewer may be the ones that were left behind
-		n.noteRefusal(outcome.Refuse("%d of %d coordinators have keys of an authority that node %s does not know: the keys of cluster %s were replaced while it was away, or its disk is a copy of before",
+		n.noteRefusal(outcome.Refuse("%d of %d coordinators have certificates from a CA that node %s does not know: the keys of cluster %s were rotated while it was offline, or its disk was restored from an older copy",
 			strangers, all, n.cfg.NodeID, e.identity.ClusterID))
 	}
 }

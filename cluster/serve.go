@@ -81,7 +81,7 @@ func (s *server) handle(ctx context.Context, f transport.Frame) {
 		})
 	default:
 		if f.ID != 0 { // nobody waits for an answer otherwise
-			s.Fail(f.ID, outcome.Unsupported("node %s runs version %s, which does not know requests of kind %d: upgrade it first", s.node.cfg.NodeID, s.node.cfg.BinaryVersion, f.Kind))
+			s.Fail(f.ID, outcome.Unsupported("node %s runs version %s, which does not support requests of kind %d: upgrade it first", s.node.cfg.NodeID, s.node.cfg.BinaryVersion, f.Kind))
 		}
 	}
 }

@@ -71,7 +71,7 @@ func TestRegisteredService(t *testing.T) {
 		}
 		err := n.host.CallLeader(ctx, "closed", "hello", nil)
 		if id == "f1" {
-			wantRefusal(t, "a frontend's call", err, "only coordinators may ask for closed")
+			wantRefusal(t, "a frontend's call", err, "only coordinators may request closed")
 		} else if err != nil {
 			t.Errorf("%s: %v", id, err)
 		}

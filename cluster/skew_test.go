@@ -54,7 +54,7 @@ func TestUnknownFrame(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = l.RoundTrip(ctx, 201, func(dst []byte) []byte { return append(dst, "what is to come"...) })
-	if outcome.ClassOf(err) != outcome.ClassUnsupported || !strings.Contains(err.Error(), "does not know requests of kind 201: upgrade it") {
+	if outcome.ClassOf(err) != outcome.ClassUnsupported || !strings.Contains(err.Error(), "does not support requests of kind 201: upgrade it") {
 		t.Errorf("got %v", err)
 	}
 	if err := l.Call(ctx, "status", struct{}{}, nil); err != nil || !l.Alive() {
@@ -71,7 +71,7 @@ func TestWireTooOld(t *testing.T) {
 	r.open(r.cfgs["f1"])
 	r.nodes["c1"].links.Drop("f1") // the old link may not have been found broken yet
 	_, err := r.nodes["c1"].links.Get(testContext(t), "f1", r.nodes["f1"].Address())
-	if outcome.ClassOf(err) != outcome.ClassUnsupported || !strings.Contains(err.Error(), "upgrade it by one release at a time") {
+	if outcome.ClassOf(err) != outcome.ClassUnsupported || !strings.Contains(err.Error(), "upgrade one release at a time") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -18,12 +18,12 @@ func (n *Node) becomeCandidate(e *engine, leader string) {
 	if !votes || !n.stoodIn.pass(standInPause) {
 		return
 	}
-	n.log.Info("the leader's process has ended, standing in", "leader", leader)
+	n.log.Info("the leader's process has exited; starting an election", "leader", leader)
 	n.metrics.standIns.Inc()
 	id := raft.ServerID(n.cfg.NodeID)
 	req := raft.TimeoutNowRequest{RPCHeader: headerOf(e.trans, n.cfg.NodeID, n.port.Advertise)}
 	// Through the port itself: the advertised address may not be reachable from here.
 	if err := e.trans.TimeoutNow(id, raft.ServerAddress(n.port.Ln.Addr().String()), &req, new(raft.TimeoutNowResponse)); err != nil {
-		n.log.Warn("standing in failed", "err", err)
+		n.log.Warn("cannot start an election", "err", err)
 	}
 }

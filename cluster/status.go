@@ -59,7 +59,7 @@ func (n *Node) ownStatus() admin.NodeStatus {
 		s.Findings = n.cfg.Findings()
 	}
 	if text := n.crampedness(); text != "" {
-		s.Findings = append(s.Findings, admin.Finding{Level: admin.LevelProblem, Kind: "disk", Subject: n.cfg.DataDir, Detail: text, Next: "make room on that disk"})
+		s.Findings = append(s.Findings, admin.Finding{Level: admin.LevelProblem, Kind: "disk", Subject: n.cfg.DataDir, Detail: text, Next: "free space on that disk"})
 	}
 	for _, svc := range n.host.Services() {
 		if svc.Findings != nil {
@@ -76,7 +76,7 @@ func (n *Node) ownStatus() admin.NodeStatus {
 	damaged, _ := e.stores.DamagedSnapshots()
 	for _, path := range damaged {
 		s.Findings = append(s.Findings, admin.Finding{Level: admin.LevelProblem, Kind: "disk", Subject: path,
-			Detail: "this snapshot of the map cannot be read; a new one has been made", Next: "look at that disk; newer snapshots take the place of this one"})
+			Detail: "this snapshot of the map cannot be read; a new one was created", Next: "check that disk; newer snapshots will replace this one"})
 	}
 	p := e.feed.place()
 	s.Raft, s.Term, s.LastIndex, s.CommitIndex = p.state, p.term, p.last, p.commit

@@ -30,7 +30,7 @@ func TestDatabaseCutShort(t *testing.T) {
 	if err := os.Truncate(path, 2*int64(os.Getpagesize())); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "cut short") {
+	if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "truncated") {
 		t.Errorf("got %v", err)
 	}
 	if err := os.WriteFile(path, make([]byte, 1<<16), 0o600); err != nil {

@@ -97,8 +97,8 @@ func (n *Node) checkWrites(e *engine) {
 			return
 		}
 		if n.pause(ctx, failures) != nil {
-			n.log.Error("no write works since a leadership transfer failed: this node stops", "err", err)
-			n.cfg.hooks.exit(outcome.ExitStore, "no write works since a leadership transfer failed")
+			n.log.Error("all writes have failed since a failed leadership transfer; stopping this node", "err", err)
+			n.cfg.hooks.exit(outcome.ExitStore, "all writes have failed since a failed leadership transfer")
 			return
 		}
 	}
@@ -143,9 +143,9 @@ func (n *Node) successor(ctx context.Context, e *engine, to string) (raft.Server
 	}
 	switch {
 	case len(list) > 0:
-		return raft.Server{}, outcome.NotProposed("node %s does not answer", list[0].ID)
+		return raft.Server{}, outcome.NotProposed("node %s does not respond", list[0].ID)
 	case wrong != "":
-		return raft.Server{}, outcome.Refuse("the copy of node %s differs from that of a majority of the voters, so it must not lead", wrong)
+		return raft.Server{}, outcome.Refuse("the replica on node %s differs from that of a majority of the voters, so it must not lead", wrong)
 	case to != "":
 		return raft.Server{}, outcome.Refuse("node %s is not another voter: see murderctl cluster status", to)
 	}

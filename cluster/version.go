@@ -17,7 +17,7 @@ func (e *VersionError) Error() string {
 	if e.Cluster < minCluster {
 		advice = "upgrade the cluster by one version at a time"
 	}
-	return fmt.Sprintf("node %s runs version %s, which speaks cluster versions %d to %d, and the cluster is at %d: %s",
+	return fmt.Sprintf("node %s runs version %s, which supports cluster versions %d to %d, but the cluster is at %d: %s",
 		e.Node, e.Binary, minCluster, maxCluster, e.Cluster, advice)
 }
 

@@ -43,7 +43,7 @@ func (n *Node) Write(ctx context.Context, writes []mbox.Write) ([]mbox.Verdict, 
 				err = fmt.Errorf("%w: %w", mbox.ErrUnavailable, err)
 			}
 			if len(verdicts) > 0 {
-				err = fmt.Errorf("%w: %d of the writes were made", mbox.ErrUnknownOutcome, len(verdicts))
+				err = fmt.Errorf("%w: %d of the writes were committed", mbox.ErrUnknownOutcome, len(verdicts))
 			}
 			n.metrics.write(begun, leads, err)
 			return nil, err
@@ -56,7 +56,7 @@ func (n *Node) Write(ctx context.Context, writes []mbox.Write) ([]mbox.Verdict, 
 	}
 	if err := n.replica.Wait(ctx, last); err != nil {
 		n.metrics.write(begun, leads, err)
-		return nil, fmt.Errorf("%w: it was made, but this node has not caught up with it", mbox.ErrUnknownOutcome)
+		return nil, fmt.Errorf("%w: it was committed, but this node has not applied it yet", mbox.ErrUnknownOutcome)
 	}
 	n.metrics.write(begun, leads, nil)
 	n.metrics.decided(verdicts)

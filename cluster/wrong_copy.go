@@ -51,18 +51,18 @@ func (n *Node) rememberJudgement(e *engine) {
 // beginAnew ends the process of a learner whose copy was found to be wrong, after throwing that copy
 // away: started again, it gets everything from the leader.
 func (n *Node) beginAnew(e *engine) {
-	n.log.Error("copy is wrong: this learner throws it away and stops, to begin anew when it is started again")
+	n.log.Error("replica has diverged; this learner discards it and exits, and fetches the map again at its next start")
 	ended := make(chan error, 1)
 	go func() { ended <- e.feed.stop() }() // it must not write another snapshot of it
 	select {
 	case err := <-ended:
 		if err != nil {
-			n.log.Warn("stopping the feed failed", "err", err)
+			n.log.Warn("cannot stop the change feed", "err", err)
 		}
 	case <-time.After(lead.CallLimit):
 	}
 	if err := n.dir.DropSnapshots(); err != nil {
-		n.log.Error("copy not removed", "err", err)
+		n.log.Error("cannot remove the diverged replica", "err", err)
 	}
-	n.cfg.hooks.exit(outcome.ExitStore, "the copy differed from that of a majority of the voters and was thrown away")
+	n.cfg.hooks.exit(outcome.ExitStore, "the replica differed from that of a majority of the voters and was discarded")
 }

@@ -108,7 +108,7 @@ func (b *blockReader) row() ([]byte, error) {
 	for {
 		if n, head := binary.Uvarint(b.buf); head > 0 {
 			if n > maxRow {
-				return nil, corrupt("snapshot row of %d octets", n)
+				return nil, corrupt("snapshot row of %d bytes", n)
 			}
 			if end := head + int(n); end <= len(b.buf) {
 				row := b.buf[head:end:end]
@@ -141,7 +141,7 @@ func (b *blockReader) block() error {
 		return nil
 	}
 	if n > blockSize {
-		return corrupt("snapshot block of %d octets", n)
+		return corrupt("snapshot block of %d bytes", n)
 	}
 	if err := b.full(head[4:]); err != nil {
 		return err
@@ -163,7 +163,7 @@ func (b *blockReader) block() error {
 func (b *blockReader) full(p []byte) error {
 	_, err := io.ReadFull(b.r, p)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return corrupt("snapshot is cut short")
+		return corrupt("snapshot is truncated")
 	}
 	return err
 }

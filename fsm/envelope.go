@@ -143,7 +143,7 @@ type decoded struct {
 // decodeBatch decodes a whole log entry. Errors lack the index.
 func decodeBatch(b []byte, near *mbox.Session) (clock uint64, envelopes []decoded, err error) {
 	if len(b) > MaxEntrySize {
-		return 0, nil, corrupt("entry has %d octets", len(b))
+		return 0, nil, corrupt("entry has %d bytes", len(b))
 	}
 	r := &reader{b: b}
 	magic, version := r.byte(), r.byte()
@@ -171,7 +171,7 @@ func decodeBatch(b []byte, near *mbox.Session) (clock uint64, envelopes []decode
 		envelopes = append(envelopes, e)
 	}
 	if len(rest) != 0 {
-		return 0, nil, corrupt("%d octets after the last command", len(rest))
+		return 0, nil, corrupt("%d bytes after the last command", len(rest))
 	}
 	return clock, envelopes, nil
 }

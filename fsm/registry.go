@@ -12,7 +12,7 @@ func (m *Machine) registerNode(n Node) Result {
 		return Result{Refusal: RefusedUnknown, Detail: "node without id"}
 	}
 	if n.MaxCluster < m.clusterVersion || n.MinCluster > m.clusterVersion {
-		return Result{Refusal: RefusedVersion, Detail: fmt.Sprintf("node %s speaks cluster versions %d to %d, the cluster %d",
+		return Result{Refusal: RefusedVersion, Detail: fmt.Sprintf("node %s supports cluster versions %d to %d, the cluster is at %d",
 			n.ID, n.MinCluster, n.MaxCluster, m.clusterVersion)}
 	}
 	old, known := m.nodes.get(n.ID)

@@ -131,7 +131,7 @@ func (l *loader) load() error {
 		}
 	}
 	if _, err := l.b.r.ReadByte(); err != io.EOF {
-		return corrupt("snapshot goes on after its end")
+		return corrupt("snapshot has data after its end")
 	}
 	m, h := l.m, l.header
 	m.index, m.clock, m.clusterVersion = h.Index, h.Clock, h.ClusterVersion

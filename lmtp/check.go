@@ -153,7 +153,7 @@ func (ss *session) rcptAt(h *hold, rc *recipient) (answer reply, f *failure) {
 	case f != nil:
 		return reply{}, f
 	case err != nil:
-		f = lost("asking for a recipient", err)
+		f = lost("checking a recipient", err)
 		f.stale = reused && n == 0 && f.retry
 		return reply{}, f
 	case refused:
@@ -177,7 +177,7 @@ func (c *client) inPlace(patience time.Duration) *failure {
 	})
 	switch {
 	case err != nil:
-		return lost("asking once more", err)
+		return lost("checking again", err)
 	case rep.code == 252, rep.code == 500, rep.code == 502:
 		return nil
 	}

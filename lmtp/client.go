@@ -240,7 +240,7 @@ func (c *client) signOn(ctx context.Context, cfg *Config) error {
 		case rep.code == 235:
 			return nil
 		case rep.code != 334:
-			f := unexpected("signing on with "+mech, rep, replyBackendAuth)
+			f := unexpected("authenticating with "+mech, rep, replyBackendAuth)
 			if rep.code/100 == 5 {
 				cfg.Backends.LoginFailed(c.server, backend.LMTP, f)
 				f.err = fmt.Errorf("%w: %w", errIdentity, f.err)
@@ -249,11 +249,11 @@ func (c *client) signOn(ctx context.Context, cfg *Config) error {
 		}
 		challenge, err := base64.StdEncoding.DecodeString(rep.lines[0])
 		if err != nil {
-			return &failure{err: fmt.Errorf("signing on: %w", err), reply: replyBackendAuth}
+			return &failure{err: fmt.Errorf("authenticating: %w", err), reply: replyBackendAuth}
 		}
 		response, err := sasl.Next(challenge)
 		if err != nil {
-			return &failure{err: fmt.Errorf("signing on: %w", err), reply: replyBackendAuth}
+			return &failure{err: fmt.Errorf("authenticating: %w", err), reply: replyBackendAuth}
 		}
 		command = base64.StdEncoding.EncodeToString(response)
 	}

@@ -461,7 +461,7 @@ func (t *transfer) replies(rcpts []*recipient) *failure {
 		heard = append(heard, rep)
 	}
 	if err := t.c.conn.Unasked(t.c.in); err != nil {
-		t.log.Warn("backend has more to say than the outcome", "backend", string(t.c.server), "err", err)
+		t.log.Warn("unexpected data from the backend after its reply", "backend", string(t.c.server), "err", err)
 		t.spent = true
 		t.doubt(heard, judged, err)
 	}

@@ -85,7 +85,7 @@ func (s *Server) serve(conn net.Conn, opt ListenOptions) {
 	defer conn.Close()
 	peer, local, err := listen.Named(conn, s.cfg.Proxies)
 	if err != nil {
-		s.cfg.Logger.Warn("connection without a client", "err", err)
+		s.cfg.Logger.Warn("cannot determine the client's address", "err", err)
 		return
 	}
 	ss := newSession(s, socket.New(conn), peer, local, opt)
@@ -106,7 +106,7 @@ func (s *Server) turnAway(ss *session, opt ListenOptions, err error) {
 	if !errors.Is(err, listen.ErrClosing) {
 		rep = replyFull
 		s.metrics.refused.Inc()
-		ss.log.Warn("client turned away", "err", err)
+		ss.log.Warn("connection refused", "err", err)
 	}
 	if opt.TLS == nil {
 		ss.conn.SetDeadline(time.Now().Add(time.Second))

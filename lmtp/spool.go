@@ -64,7 +64,7 @@ func (st *store) usable() error {
 
 func (st *store) try() error {
 	if free, err := freeSpace(st.dir); err != nil {
-		return fmt.Errorf("looking for space in %s: %w", st.dir, err)
+		return fmt.Errorf("checking free space in %s: %w", st.dir, err)
 	} else if free < st.limits.SpoolFloor {
 		return fmt.Errorf("%d MiB are free in %s, and %d are needed", free>>20, st.dir, st.limits.SpoolFloor>>20)
 	}
@@ -83,7 +83,7 @@ func createHidden(dir string) (*os.File, error) {
 		return nil, fmt.Errorf("creating a spool file: %w", noSpace(err))
 	}
 	if err := os.Remove(file.Name()); err != nil {
-		return nil, errors.Join(fmt.Errorf("hiding a spool file: %w", err), file.Close())
+		return nil, errors.Join(fmt.Errorf("unlinking a spool file: %w", err), file.Close())
 	}
 	return file, nil
 }

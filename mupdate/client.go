@@ -236,7 +236,7 @@ func (c *Client) read(ctx context.Context) (frame, error) {
 	for {
 		f, ok, goAheads, err := c.in.next()
 		if err != nil {
-			return f, fmt.Errorf("malformed answer: %w", err)
+			return f, fmt.Errorf("malformed response: %w", err)
 		}
 		for range goAheads {
 			// RFC 3656 section 2.2: a server should not, but may.
@@ -350,7 +350,7 @@ func completion(f *frame) error {
 	case "NO", "BAD", "BYE":
 		return &ResponseError{status, text}
 	}
-	return fmt.Errorf("unexpected answer %q", f.tag+" "+f.word)
+	return fmt.Errorf("unexpected response %q", f.tag+" "+f.word)
 }
 
 func (c *Client) login(ctx context.Context) error {

@@ -43,7 +43,7 @@ func (c *conn) endSession() {
 	ctx, cancel := context.WithTimeout(c.srv.ctx, c.srv.cfg.CommandTimeout)
 	defer cancel()
 	if _, err := c.srv.cfg.Directory.Write(ctx, writes); err != nil {
-		c.log.Info("end of session is not recorded yet: its reservations last longer", "err", err)
+		c.log.Info("cannot record the end of a session yet: its reservations last longer", "err", err)
 		c.srv.ends.add(c.srv, writes)
 	}
 }
@@ -66,7 +66,7 @@ func (e *ends) add(s *Server, writes []mbox.Write) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.waiting = append(e.waiting, writes...); len(e.waiting) > maxEnds {
-		s.log.Warn("too many ends of sessions wait to be recorded: the oldest are forgotten, reservations last their full lease")
+		s.log.Warn("too many closed sessions are waiting to be recorded: dropping the oldest, whose reservations last their full lease")
 		e.waiting = slices.Clone(e.waiting[len(e.waiting)-maxEnds/2:])
 	}
 	if !e.running {

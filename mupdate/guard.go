@@ -40,7 +40,7 @@ func (g *shrinkGuard) open(file string, log *slog.Logger) {
 		g.kept = g.last
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		log.Warn("it is not known how much the last dump held: the next one may be of any size", "err", err)
+		log.Warn("the size of the last dump is unknown, so the next dump is not checked for shrinking", "err", err)
 	}
 }
 
@@ -84,6 +84,6 @@ func (g *shrinkGuard) save(records int) {
 		return err
 	})
 	if err != nil {
-		g.log.Warn("the size of the map shown to frontends was not kept for the next start", "err", err)
+		g.log.Warn("cannot save the size of the map sent to Cyrus frontends for the next start", "err", err)
 	}
 }

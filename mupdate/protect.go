@@ -40,7 +40,7 @@ func (c *conn) protect(view mbox.View, e *mbox.Entry) string {
 func (c *conn) own(e *mbox.Entry) string {
 	if e.Index <= c.listed && !c.misordered {
 		c.misordered = true
-		c.log.Warn("a backend's list has another order than the LIST it got, so it takes longer to compare: set the order of its identity or address",
+		c.log.Warn("a backend sorts its mailboxes differently from the LIST it received, which slows the comparison: set order for its identity or address",
 			"user", c.session.Identity, "backend", c.syncing, "order", c.order.String(), "mailbox", e.Name)
 	}
 	return string(e.Name) + " is held by " + string(c.syncing) + " itself"
@@ -80,7 +80,7 @@ func (c *conn) elsewhere(view mbox.View, e *mbox.Entry, sync bool) string {
 		return ""
 	}
 	if c.conflicts++; sync && c.conflicts <= conflictsLogged {
-		c.log.Warn("a backend has a mailbox that is held by another: it is told so and wipes nothing; murderctl mailbox resolve decides",
+		c.log.Warn("conflict: a backend has a mailbox that another backend holds; nothing is deleted; run murderctl mailbox resolve",
 			"user", c.session.Identity, "backend", c.syncing, "mailbox", e.Name, "holder", e.Location)
 	}
 	return conflictText(e.Name, e.Location)
@@ -127,7 +127,7 @@ func (b *conflictBrake) count(c *conn, view mbox.View, holder mbox.Server) bool 
 	if b.on && !b.alarmed {
 		b.alarmed = true
 		c.srv.metrics.alarms.Inc()
-		c.log.Error("a backend asks for many names held by a server that has changed nothing since the backend had its first mailbox: was it renamed? answers are withheld",
+		c.log.Error("a backend queries many names of a server that has been inactive since this backend first registered a mailbox; it may have been renamed, so responses are withheld",
 			"user", c.session.Identity, "backend", own, "holder", holder, "names", b.names)
 	}
 	return b.on

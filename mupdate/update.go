@@ -22,19 +22,19 @@ func (c *conn) update(f *frame, args []string) error {
 	srv := c.srv
 	if err := c.barrier(srv.cfg.NoopTimeout); err != nil {
 		if srv.cfg.Upstream == "" {
-			c.log.Warn("dump withheld without a quorum: the follower keeps what it has", "user", c.session.Identity, "err", err)
+			c.log.Warn("dump withheld without a quorum: the follower keeps its current map", "user", c.session.Identity, "err", err)
 			return errNoReply
 		}
 		// A learner's copy was complete once; a stale dump beats a frontend without one.
 		srv.metrics.stale.Inc()
-		c.log.Warn("dump from an unconfirmed copy", "user", c.session.Identity, "err", err)
+		c.log.Warn("sending a dump from a map that may be stale", "user", c.session.Identity, "err", err)
 	}
 	view := srv.cfg.Directory.View()
 	scope := c.scope(args)
 	if len(scope.only) == 0 {
 		if last, ok := srv.guard.check(view); !ok {
 			srv.metrics.alarms.Inc()
-			c.log.Error("dump withheld: it holds less than half of what the last one held; an operator must confirm",
+			c.log.Error("dump withheld: it is less than half the size of the last one; an operator must confirm",
 				"user", c.session.Identity, "records", view.Len(), "before", last)
 			return errNoReply
 		}
@@ -77,10 +77,10 @@ func (c *conn) scope(args []string) (s scope) {
 	case c.unified && len(c.bound) > 0:
 		s.without = c.bound
 	case c.unified:
-		c.log.Warn("a unified server follows, and it is not known which: what it hears of its own mailboxes spoils them; bind its identity or address to its name",
+		c.log.Warn("an unidentified unified server follows the map, and updates about its own mailboxes can corrupt them; bind its identity or address to its server name",
 			"user", c.session.Identity)
 	case len(c.bound) > 0:
-		c.log.Info("a backend follows the map: if it is a unified server, its identity or address must say so",
+		c.log.Info("a backend follows the map: if it is a unified server, mark its identity or address as unified",
 			"user", c.session.Identity, "backend", c.bound[0])
 	}
 	return s

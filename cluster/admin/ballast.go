@@ -17,7 +17,7 @@ func FreeBallast(dataDir string) (octets int64, err error) {
 	path := filepath.Join(dataDir, BallastFile)
 	info, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return 0, &Error{Message: "no ballast in " + dataDir, Hint: "it has been freed before, or this is not the data directory of a coordinator"}
+		return 0, &Error{Message: "no reserve file (ballast) in " + dataDir, Hint: "it was already freed, or this is not a coordinator's data directory"}
 	}
 	if err == nil {
 		err = os.Remove(path)

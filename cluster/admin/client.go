@@ -238,7 +238,7 @@ func (c *Client) do(ctx context.Context, method, path string, in, out any) error
 		return nil
 	}
 	if err := json.NewDecoder(io.LimitReader(resp.Body, maxAnswer)).Decode(out); err != nil {
-		return fmt.Errorf("answer of %s to %s: %w", c.base, path, err)
+		return fmt.Errorf("response of %s to %s: %w", c.base, path, err)
 	}
 	return nil
 }

@@ -28,12 +28,12 @@ func read(r *http.Request, v any) error {
 		err = json.Unmarshal(body, &list)
 	}
 	if err != nil {
-		return &Error{Code: http.StatusBadRequest, Message: "request is not understood: " + err.Error()}
+		return &Error{Code: http.StatusBadRequest, Message: "invalid request: " + err.Error()}
 	}
 	for _, name := range list.Essential {
 		if !knows(v, name) {
-			return &Error{Code: http.StatusBadRequest, Message: fmt.Sprintf("the request needs %q, which this node does not know", name),
-				Hint: "upgrade this node, or ask one that is newer: murderctl cluster status shows the versions"}
+			return &Error{Code: http.StatusBadRequest, Message: fmt.Sprintf("the request needs %q, which this node does not support", name),
+				Hint: "upgrade this node or query a newer one: murderctl cluster status shows the versions"}
 		}
 	}
 	return nil

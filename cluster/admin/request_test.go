@@ -14,9 +14,9 @@ func TestFieldsOfTomorrow(t *testing.T) {
 		`{"to":"c2"}`:                    "",
 		`{"to":"c2","gently":true}`:      "",
 		`{"to":"c2","essential":["to"]}`: "",
-		`{"to":"c2","gently":true,"essential":["gently"]}`: `the request needs "gently", which this node does not know`,
-		`{"to":2}`:  "request is not understood",
-		`{"to":"c2`: "request is not understood",
+		`{"to":"c2","gently":true,"essential":["gently"]}`: `the request needs "gently", which this node does not support`,
+		`{"to":2}`:  "invalid request",
+		`{"to":"c2`: "invalid request",
 	} {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://murder/", strings.NewReader(body))
 		if err != nil {

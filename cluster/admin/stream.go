@@ -98,8 +98,8 @@ func (h handler) mailboxStream(w http.ResponseWriter, r *http.Request) {
 		case h.lists <- struct{}{}:
 			defer func() { <-h.lists }()
 		default:
-			err = &Error{Code: http.StatusServiceUnavailable, Message: fmt.Sprintf("%d lists are being sent already", maxLists),
-				Hint: "try again when one has ended, or ask another node"}
+			err = &Error{Code: http.StatusServiceUnavailable, Message: fmt.Sprintf("%d listings are already in progress", maxLists),
+				Hint: "retry when one has finished, or query another node"}
 		}
 	}
 	if err != nil {
@@ -207,7 +207,7 @@ func lines[T any](ctx context.Context, c *Client, path string, f func(T) error) 
 		case err == io.EOF:
 			return nil
 		case err != nil:
-			return fmt.Errorf("the answer broke off: %w", err)
+			return fmt.Errorf("the response was interrupted: %w", err)
 		}
 		if err := f(v); err != nil {
 			return err

@@ -95,7 +95,7 @@ func TestListsAreBounded(t *testing.T) {
 		<-arrived
 	}
 	w := httptest.NewRecorder()
-	if list(w); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "16 lists are being sent") {
+	if list(w); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "16 listings are already in progress") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 	close(stall)

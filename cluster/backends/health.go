@@ -85,9 +85,9 @@ func (r *Registry) findings() (list []admin.Finding) {
 		switch b.State {
 		case "down":
 			f.Detail = fmt.Sprintf("%s cannot be reached: %s", b.Service, b.LastError)
-			f.Next = "on it: does Cyrus run (systemctl status cyrus-imapd)? murderctl backend status " + b.Server
+			f.Next = "on that host, check that Cyrus is running (systemctl status cyrus-imapd); murderctl backend status " + b.Server
 		case "refused":
-			f.Detail = fmt.Sprintf("%s refuses our identity: %s", b.Service, b.LastError)
+			f.Detail = fmt.Sprintf("%s refuses the frontend's login: %s", b.Service, b.LastError)
 			f.Next = "check the password, and proxyservers and lmtp_admins in its imapd.conf: murderctl backend check " + b.Server
 		case "unusable":
 			f.Detail, f.Next = fmt.Sprintf("%s responds but cannot be used: %s", b.Service, b.LastError), b.Hint

@@ -39,7 +39,7 @@ func (r *Registry) RecordLogin(server mbox.Server) {
 		defer cancel()
 		for _, note := range notes {
 			if err := r.host.Propose(ctx, note); err != nil {
-				r.host.Log.Info("backend not noted as present", "backend", string(server), "err", err)
+				r.host.Log.Info("cannot record the backend's login", "backend", string(server), "err", err)
 				return
 			}
 		}

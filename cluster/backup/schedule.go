@@ -115,7 +115,7 @@ func (b *Scheduler) save(ctx context.Context, cfg config.Backup, now time.Time) 
 	b.log.Info("backup saved", "file", path, "octets", size)
 	for _, old := range surplus(ofCluster(backupFiles(cfg.Dir), clusterOf(path)), cfg.Keep) {
 		if err := os.Remove(old); err != nil {
-			b.log.Warn("old backup not removed", "file", old, "err", err)
+			b.log.Warn("cannot remove an old backup", "file", old, "err", err)
 		}
 	}
 }

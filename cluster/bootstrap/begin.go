@@ -46,11 +46,11 @@ func (c *Config) Check(role identity.Role, own string) error {
 	case c.Expect == 0 && len(c.Peers) == 0:
 		return nil
 	case len(c.Secret) < minSecret:
-		return fmt.Errorf("bootstrap secret: %d octets are too few, want at least %d", len(c.Secret), minSecret)
+		return fmt.Errorf("bootstrap secret: %d bytes are too few, want at least %d", len(c.Secret), minSecret)
 	case c.Expect != len(c.Peers):
-		return fmt.Errorf("bootstrap_expect is %d and bootstrap_peers names %d coordinators: name them all, this one too", c.Expect, len(c.Peers))
+		return fmt.Errorf("bootstrap_expect is %d but bootstrap_peers lists %d coordinators: list all of them, including this one", c.Expect, len(c.Peers))
 	case role.Member() == identity.Coordinator && !slices.Contains(c.Peers, own):
-		return fmt.Errorf("bootstrap_peers (%s) does not name this coordinator's own address %s", strings.Join(c.Peers, ", "), own)
+		return fmt.Errorf("bootstrap_peers (%s) does not list this coordinator's own address %s", strings.Join(c.Peers, ", "), own)
 	}
 	return nil
 }
@@ -124,7 +124,7 @@ func (n *Node) decide(ctx context.Context) (act func(context.Context) error, why
 		n.agreed = time.Now()
 	}
 	if act != nil && time.Since(n.agreed) < hearing {
-		return nil, "all coordinators are here: listening whether somebody knows of a cluster"
+		return nil, "all coordinators are present; checking whether a cluster already exists"
 	}
 	return act, why
 }
@@ -142,17 +142,17 @@ func (n *Node) mayBegin(replies []reply, silent []string) (act func(context.Cont
 		}
 		switch {
 		case r.Member && n.Role.Member() == identity.Coordinator && !slices.Contains(r.Peers, n.Port.Advertise):
-			return nil, fmt.Sprintf("node %s has a cluster, and its bootstrap_peers (%s) do not name this coordinator, %s: name it there and start that node again, or run murderctl cluster token create there and murderctl cluster join here",
+			return nil, fmt.Sprintf("node %s already has a cluster, and its bootstrap_peers (%s) do not list this coordinator, %s: add it there and restart that node, or run murderctl cluster token create there and murderctl cluster join here",
 				r.Node, strings.Join(r.Peers, ", "), n.Port.Advertise)
 		case r.Member && r.Why != "":
-			return nil, fmt.Sprintf("node %s has a cluster, and cannot take this node in: %s", r.Node, r.Why)
+			return nil, fmt.Sprintf("node %s already has a cluster, and cannot admit this node: %s", r.Node, r.Why)
 		case r.Member:
-			return nil, fmt.Sprintf("node %s has a cluster, but no leader to take this node in", r.Node)
+			return nil, fmt.Sprintf("node %s already has a cluster, but no leader to admit this node", r.Node)
 		case !sameSet(r.Peers, n.Peers):
-			return nil, fmt.Sprintf("node %s expects the coordinators %s, this node %s: give both the same bootstrap_peers",
+			return nil, fmt.Sprintf("node %s expects the coordinators %s, but this node expects %s: give both the same bootstrap_peers",
 				r.Node, strings.Join(r.Peers, ", "), strings.Join(n.Peers, ", "))
 		case slices.Contains(ids, r.Node):
-			return nil, fmt.Sprintf("two coordinators have the id %s: give each its own", r.Node)
+			return nil, fmt.Sprintf("two coordinators have the id %s: give each a unique node.id", r.Node)
 		}
 		ids = append(ids, r.Node)
 		first = min(first, r.Node)
@@ -161,11 +161,11 @@ func (n *Node) mayBegin(replies []reply, silent []string) (act func(context.Cont
 	case len(silent) > 0:
 		return nil, "waiting for " + strings.Join(silent, ", ")
 	case n.Role.Member() != identity.Coordinator:
-		return nil, "waiting for the coordinators to make a cluster"
+		return nil, "waiting for the coordinators to create a cluster"
 	case first != n.ID:
-		return nil, fmt.Sprintf("waiting for node %s to make the cluster", first)
+		return nil, fmt.Sprintf("waiting for node %s to create the cluster", first)
 	}
-	return n.Init, "making the cluster"
+	return n.Init, "creating the cluster"
 }
 
 func sameSet(a, b []string) bool {

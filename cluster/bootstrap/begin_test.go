@@ -26,14 +26,14 @@ func TestMayBegin(t *testing.T) {
 		begins  bool
 		why     string
 	}{
-		{"all agree", "c1", []reply{expecting("c2", peers...), expecting("c3", peers...)}, nil, true, "making"},
-		{"in another order", "c1", []reply{expecting("c2", peers[2], peers[0], peers[1]), expecting("c3", peers...)}, nil, true, "making"},
+		{"all agree", "c1", []reply{expecting("c2", peers...), expecting("c3", peers...)}, nil, true, "creating"},
+		{"in another order", "c1", []reply{expecting("c2", peers[2], peers[0], peers[1]), expecting("c3", peers...)}, nil, true, "creating"},
 		{"not the smallest", "c2", []reply{expecting("c1", peers...), expecting("c3", peers...)}, nil, false, "waiting for node c1"},
 		{"one is silent", "c1", []reply{expecting("c2", peers...)}, []string{peers[2]}, false, "waiting for " + peers[2]},
-		{"one is a member", "c1", []reply{expecting("c2", peers...), {Node: "c3", Member: true, Peers: peers}}, nil, false, "node c3 has a cluster, but no leader"},
-		{"a member does not name it", "c1", []reply{{Node: "c3", Member: true, Peers: peers[1:]}}, nil, false, "bootstrap_peers (" + strings.Join(peers[1:], ", ") + ") do not name this coordinator, " + peers[0]},
+		{"one is a member", "c1", []reply{expecting("c2", peers...), {Node: "c3", Member: true, Peers: peers}}, nil, false, "node c3 already has a cluster, but no leader"},
+		{"a member does not name it", "c1", []reply{{Node: "c3", Member: true, Peers: peers[1:]}}, nil, false, "bootstrap_peers (" + strings.Join(peers[1:], ", ") + ") do not list this coordinator, " + peers[0]},
 		{"a frontend need not be named", "f1", []reply{{Node: "c3", Member: true, Peers: peers}}, nil, false, "no leader"},
-		{"a member cannot", "c1", []reply{{Node: "c3", Member: true, Peers: peers, Why: "it was removed"}}, nil, false, "cannot take this node in: it was removed"},
+		{"a member cannot", "c1", []reply{{Node: "c3", Member: true, Peers: peers, Why: "it was removed"}}, nil, false, "cannot admit this node: it was removed"},
 		{"another set", "c1", []reply{expecting("c2", peers[:2]...), expecting("c3", peers...)}, nil, false, "give both the same"},
 		{"one id twice", "c1", []reply{expecting("c1", peers...), expecting("c3", peers...)}, nil, false, "two coordinators have the id c1"},
 		{"a frontend", "f1", []reply{expecting("c1", peers...), expecting("c2", peers...), expecting("c3", peers...)}, nil, false, "waiting for the coordinators"},

@@ -103,7 +103,7 @@ func (n *Node) Serve(ctx context.Context, conn *tls.Conn) {
 	conn.SetDeadline(time.Now().Add(askLimit))
 	var q question
 	if err := n.receive(conn, "question", &q); err != nil {
-		n.Log.Warn("bootstrap question refused", "peer", conn.RemoteAddr().String(), "err", err)
+		n.Log.Warn("bootstrap request refused", "peer", conn.RemoteAddr().String(), "err", err)
 		return
 	}
 	r := reply{Node: n.ID, Peers: n.Peers, Member: n.Member()}
@@ -116,7 +116,7 @@ func (n *Node) Serve(ctx context.Context, conn *tls.Conn) {
 		defer cancel()
 		var err error
 		if r.Token, err = n.Token(asking, q.Role); err != nil {
-			n.Log.Warn("no token for a node that would join", "joining", q.Node, "err", err)
+			n.Log.Warn("cannot create a token for a joining node", "joining", q.Node, "err", err)
 			if outcome.ClassOf(err) == outcome.ClassRefused {
 				r.Why = err.Error()
 			}
@@ -166,7 +166,7 @@ func (n *Node) receive(conn *tls.Conn, what string, v any) error {
 		return err
 	}
 	if !hmac.Equal(proof, want) {
-		return errors.New("it has another bootstrap secret")
+		return errors.New("it has a different bootstrap secret")
 	}
 	return json.NewDecoder(bytes.NewReader(body)).Decode(v)
 }

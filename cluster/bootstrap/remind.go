@@ -17,10 +17,10 @@ func (n *Node) Remind(ctx context.Context, cluster string) {
 
 // hear takes a reminder.
 func (n *Node) hear(q question) {
-	was := fmt.Sprintf("node %s is a member of cluster %s, whose coordinators have no data: mount what is missing and start them again; "+
-		"if it is lost for good, make a new cluster with murderctl cluster init on one of them (docs/recovery.md)", q.Node, q.Cluster)
+	was := fmt.Sprintf("node %s is a member of cluster %s, whose coordinators have no data: mount their volumes and restart them; "+
+		"if the data is permanently lost, create a new cluster with murderctl cluster init on one of them (docs/recovery.md)", q.Node, q.Cluster)
 	if n.reminded.Swap(&was) == nil {
-		n.Log.Error("no cluster is begun by itself", "err", was)
+		n.Log.Error("automatic bootstrap refused: a cluster already exists", "err", was)
 	}
 }
 

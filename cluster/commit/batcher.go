@@ -117,7 +117,7 @@ func (b *Batcher) Run(ctx context.Context) {
 	case <-ctx.Done():
 	case <-b.Dead:
 	}
-	b.stop(outcome.NotProposed("this node no longer leads"))
+	b.stop(outcome.NotProposed("this node is no longer the leader"))
 	b.mu.Lock()
 	under := slices.Clone(b.under)
 	b.mu.Unlock()

@@ -177,7 +177,7 @@ func (d *Reader) Run(ctx context.Context) {
 			d.round(ctx, d.take())
 			d.pass()
 		case <-ctx.Done():
-			err := outcome.NotProposed("this node no longer leads")
+			err := outcome.NotProposed("this node is no longer the leader")
 			d.mu.Lock()
 			d.stopped = err
 			d.mu.Unlock()
@@ -221,7 +221,7 @@ func (d *Reader) round(ctx context.Context, reads []PendingRead) {
 	}
 }
 
-var errUnconfirmed = errors.New("no majority of the voters confirmed this leader in time")
+var errUnconfirmed = errors.New("a majority of the voters did not confirm this leader in time")
 
 // readIndex returns the index that a copy must have reached to show all that was committed before.
 func (d *Reader) readIndex(ctx context.Context) (uint64, error) {

@@ -48,9 +48,9 @@ func (c *Copies) Judge(ctx context.Context) {
 	}
 	switch right, _ := c.Majority(ctx, d.Index); right {
 	case "":
-		c.Log.Error("copy differs from the leader's, and no majority of the voters says which is right", "index", d.Index)
+		c.Log.Error("replica differs from the leader's, and there is no majority to determine which is correct", "index", d.Index)
 	case d.Own.String():
-		c.Log.Error("the leader's copy differs from that of a majority of the voters", "index", d.Index, "leader", d.Leader.String(), "right", right)
+		c.Log.Error("the leader's replica differs from that of a majority of the voters", "index", d.Index, "leader", d.Leader.String(), "right", right)
 		c.Own.Decide(d, false)
 	default:
 		c.Log.Error(replica.ErrDiverged.Error(), "index", d.Index, "own", d.Own.String(), "right", right, "hint", replica.DivergedHint)
@@ -86,7 +86,7 @@ func (c *Copies) Majority(ctx context.Context, index uint64) (right string, spli
 		wg.Go(func() {
 			d, err := c.ask(ctx, string(s.ID), string(s.Address), index)
 			if err != nil {
-				c.Log.Debug("digest not compared", "peer", string(s.ID), "index", index, "err", err)
+				c.Log.Debug("cannot compare digests", "peer", string(s.ID), "index", index, "err", err)
 				return
 			}
 			digests[i] = d

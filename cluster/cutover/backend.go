@@ -30,8 +30,8 @@ const (
 	removes     = "Remove Local Mailbox"
 	deletes     = "Remove from MUPDATE"
 	activates   = "Force Activate"
-	nextRemoved = "find out which copy has the mail, before anybody runs ctl_mboxlist -m"
-	nextPush    = "the map is wrong, which that corrects"
+	nextRemoved = "find out which copy has the mail before you run ctl_mboxlist -m"
+	nextPush    = "the map is wrong; the command will correct it"
 )
 
 // Cyrus: ctl_mboxlist.c, mupdate_list_cb and pop_mupdate_cb.
@@ -68,27 +68,27 @@ func (b BackendCheck) Run(ctx context.Context) ([]admin.Obstacle, error) {
 		return admin.Obstacle{Level: admin.ObstacleStop, Subject: server, Detail: fmt.Sprintf(format, args...), Next: next}
 	}
 	if a.exit == "" { // the script has not come to its end
-		return []admin.Obstacle{stop("try it by hand: "+b.Command, "it cannot be asked: %s", complaint)}, nil
+		return []admin.Obstacle{stop("try it manually: "+b.Command, "cannot be queried: %s", complaint)}, nil
 	}
 	var found []admin.Obstacle
 	for name, value := range a.options {
 		if cyrusimport.ForcesMechs(name, a.options["mupdate_server"]) && !ourMechs.MatchString(value) {
-			found = append(found, stop("allow SCRAM-SHA-256 there before it is led over", "%s: %s allows no sign-on that this cluster offers", name, value))
+			found = append(found, stop("allow SCRAM-SHA-256 there before you switch it to this cluster", "%s: %s allows no SASL mechanism that this cluster offers", name, value))
 		}
 	}
 	if a.exit != "0" {
-		found = append(found, stop("run it by hand there", "ctl_mboxlist -mw ends with %s: %s", a.exit, strings.Join(a.other, "; ")))
+		found = append(found, stop("run it manually there", "ctl_mboxlist -mw failed with %s: %s", a.exit, strings.Join(a.other, "; ")))
 	}
 	if a.order != "" {
 		found = append(found, admin.Obstacle{Level: admin.ObstacleNote, Subject: server, Detail: "Cyrus " + a.version + " sorts differently",
-			Next: "order = \"" + a.order + "\" at its identity or address, below [mupdate]"})
+			Next: "order = \"" + a.order + "\" for its identity or address, under [mupdate]"})
 	}
 	err = b.Node(func(ctx context.Context, client *admin.Client, arrived func()) error {
 		if err := a.forgetPassing(ctx, client, server, began, arrived); err != nil {
 			return err
 		}
 		for _, p := range a.push {
-			o := admin.Obstacle{Level: admin.ObstacleNote, Subject: p[1], Detail: fmt.Sprintf("on %s ctl_mboxlist -m would say %q", server, p[0]), Next: nextPush}
+			o := admin.Obstacle{Level: admin.ObstacleNote, Subject: p[1], Detail: fmt.Sprintf("on %s ctl_mboxlist -m would report %q", server, p[0]), Next: nextPush}
 			if p[0] == removes {
 				holder := "nobody"
 				m, err := client.Mailbox(ctx, p[1], true)
@@ -107,10 +107,10 @@ func (b BackendCheck) Run(ctx context.Context) ([]admin.Obstacle, error) {
 		return nil
 	})
 	if len(found) == 0 {
-		found = append(found, good(server, "the map says of it what it says itself"))
+		found = append(found, good(server, "the map matches its mailbox list"))
 	}
 	if a.unplaced > 0 {
-		found = append(found, good(server, "%d mailboxes have no partition in the map, which does no harm; their rights cannot be compared", a.unplaced))
+		found = append(found, good(server, "%d mailboxes have no partition in the map; this is harmless, but their ACLs cannot be compared", a.unplaced))
 	}
 	return found, err
 }

@@ -38,7 +38,7 @@ func Redirect(ctx context.Context, master string, nodes []admin.NodeStatus) (r R
 	}
 	ips, err := resolve(host)
 	if err != nil || len(ips) == 0 {
-		return r, fmt.Errorf("the old master %s has no IPv4 address, for which the rules are: %w", host, err)
+		return r, fmt.Errorf("the old master %s has no IPv4 address, and the rules need one: %w", host, err)
 	}
 	r.Master, r.Port = ips[0], port
 	for _, n := range nodes {

@@ -41,7 +41,7 @@ func good(subject, format string, args ...any) admin.Obstacle {
 func CheckNextStep(ctx context.Context, client *admin.Client, s admin.MigrationStatus) (found []admin.Obstacle, err error) {
 	next := map[string]string{admin.PhaseNone: admin.MigrateFollow, admin.PhaseFollow: admin.MigrateTakeover, admin.PhaseLead: admin.MigrateFinalize}[s.Phase]
 	if next == "" {
-		return []admin.Obstacle{good("", "the migration is over")}, nil
+		return []admin.Obstacle{good("", "the migration is finished")}, nil
 	}
 	a, err := client.Migrate(ctx, next, admin.MigrationRequest{})
 	if err != nil {
@@ -51,7 +51,7 @@ func CheckNextStep(ctx context.Context, client *admin.Client, s admin.MigrationS
 	if s.Problem != "" && s.Phase == admin.PhaseLead { // which does not stand against the end
 		found = append(found, admin.Obstacle{Level: admin.ObstacleNote, Subject: s.Master, Detail: s.Problem, Next: "murderctl doctor"})
 	} else if s.Stream == admin.StreamFollowing {
-		found = append(found, good(s.Master, "the stream is complete, %.1f s late", s.Late.Seconds()))
+		found = append(found, good(s.Master, "the stream is complete, %.1f s behind", s.Late.Seconds()))
 	}
 	status, err := client.Status(ctx)
 	if err != nil {
@@ -63,9 +63,9 @@ func CheckNextStep(ctx context.Context, client *admin.Client, s admin.MigrationS
 func checkVoters(s admin.Status) admin.Obstacle {
 	switch {
 	case s.VotersUp < s.Voters:
-		return admin.Obstacle{Level: admin.ObstacleWait, Detail: fmt.Sprintf("%d of %d coordinators answer", s.VotersUp, s.Voters), Next: "murderctl cluster status"}
+		return admin.Obstacle{Level: admin.ObstacleWait, Detail: fmt.Sprintf("%d of %d coordinators respond", s.VotersUp, s.Voters), Next: "murderctl cluster status"}
 	case s.Voters < 3:
-		return admin.Obstacle{Level: admin.ObstacleNote, Detail: fmt.Sprintf("%d coordinators vote: none may fail. Three can do without one", s.Voters)}
+		return admin.Obstacle{Level: admin.ObstacleNote, Detail: fmt.Sprintf("%d coordinators vote, so no failure is tolerated; three tolerate one", s.Voters)}
 	}
 	return good("", "%d coordinators vote", s.Voters)
 }
@@ -85,7 +85,7 @@ func CheckDifferences(d admin.MigrationDifferences) []admin.Obstacle {
 	for _, e := range d.Examples {
 		what := fmt.Sprintf("%s here, %s there", place(e.Here), place(e.Old))
 		if e.Here != nil && e.Old != nil && e.Here.State == e.Old.State && e.Here.Server == e.Old.Server {
-			what = "other rights here than there"
+			what = "the ACLs differ"
 		}
 		found = append(found, admin.Obstacle{Level: admin.ObstacleStop, Subject: e.Name, Detail: what, Next: "murderctl mailbox history " + admin.ShellWord(e.Name)})
 	}
@@ -104,7 +104,7 @@ func MayPush(ctx context.Context, client *admin.Client) (warning string, err err
 	case err != nil:
 		warning = "it is not known whether a Cyrus Murder is being taken over: " + err.Error()
 	case s.Phase == admin.PhaseFollow:
-		return "", &admin.Error{Code: http.StatusConflict, Message: "the old MUPDATE master decides, and this map may be behind it: a backend would remove what is missing here",
+		return "", &admin.Error{Code: http.StatusConflict, Message: "the old MUPDATE master is authoritative and this map may lag behind it: a backend would remove mailboxes that are missing here",
 			Hint: "murderctl migrate check --exec shows what each backend would change"}
 	case s.Phase == admin.PhaseLead:
 		warning = "a Cyrus Murder is being taken over. Backends whose mupdate_server is still the old master push to that: look first with murderctl migrate check --exec"
@@ -122,7 +122,7 @@ func BackendNote(b admin.MigrationBackend, now time.Time) string {
 	case b.Direct.Count == 0 || now.Sub(b.Direct.Last) >= time.Hour:
 		return ""
 	case b.Through.Last.After(b.Direct.Last):
-		return "wrote to the old master before it came here, or in a session that is open since then"
+		return "wrote to the old master before it was switched to this cluster, or in a session that has been open since then"
 	}
-	return "still writes to the old master: its name, its rule, or a session that is open since before"
+	return "still writes to the old master: check its mupdate_server, its redirect rule and sessions opened before the switch"
 }

@@ -45,7 +45,7 @@ func ReadKeys(dir string) (keys [][]byte, err error) {
 		keys = append(keys, key)
 	}
 	if len(data) == 0 || len(data)%keyLen != 0 || bytes.Equal(keys[0], make([]byte, keyLen)) {
-		return nil, fmt.Errorf("gossip key in %s is damaged: remove the file and start the node again", path)
+		return nil, fmt.Errorf("gossip key in %s is corrupt: remove the file and restart the node", path)
 	}
 	return keys, nil
 }
@@ -98,6 +98,6 @@ func (g *Gossip) keep(peers map[string]string) {
 		err = identity.WriteFile(filepath.Join(g.cfg.Dir, peersFile), data, 0o600)
 	}
 	if err != nil {
-		g.cfg.Log.Warn("remembering where the members gossip failed", "err", err)
+		g.cfg.Log.Warn("cannot save the members' gossip addresses", "err", err)
 	}
 }

@@ -151,7 +151,7 @@ func ReadAuthorities(dir string) (list []*Authority, err error) {
 	}
 	certs, err := ParseCertificates(data)
 	if err != nil {
-		return nil, fmt.Errorf("certificate of the cluster's authority: %w", err)
+		return nil, fmt.Errorf("cluster CA certificate: %w", err)
 	}
 	for block, rest := pem.Decode(keys); block != nil; block, rest = pem.Decode(rest) {
 		a, err := FindAuthority(pem.EncodeToMemory(block), certs...)
@@ -163,7 +163,7 @@ func ReadAuthorities(dir string) (list []*Authority, err error) {
 		}
 	}
 	if len(list) == 0 {
-		return nil, errors.New("key of the cluster's authority: not a PEM key")
+		return nil, errors.New("cluster CA key: not a PEM key")
 	}
 	return list, nil
 }
@@ -185,14 +185,14 @@ func WriteAuthorities(dir string, list ...*Authority) error {
 func FindAuthority(keyPEM []byte, certs ...*x509.Certificate) (*Authority, error) {
 	key, err := decodeKey(keyPEM)
 	if err != nil {
-		return nil, fmt.Errorf("key of the cluster's authority: %w", err)
+		return nil, fmt.Errorf("cluster CA key: %w", err)
 	}
 	for _, cert := range certs {
 		if key.PublicKey.Equal(cert.PublicKey) {
 			return &Authority{cert, key}, nil
 		}
 	}
-	return nil, errors.New("key of the cluster's authority does not belong to its certificate")
+	return nil, errors.New("the cluster CA key does not match its certificate")
 }
 
 // Fingerprint is the hash by which a join token names the authority.

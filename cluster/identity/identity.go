@@ -55,7 +55,7 @@ func Read(dir string) (*Identity, error) {
 	}
 	var id Identity
 	if err := json.Unmarshal(data, &id); err != nil || id.ClusterID == "" || id.NodeID == "" || id.Role == "" {
-		return nil, fmt.Errorf("identity file %s is damaged: restore it, or empty the data directory and join again", path)
+		return nil, fmt.Errorf("identity file %s is corrupt: restore it, or empty the data directory and join again", path)
 	}
 	return &id, nil
 }

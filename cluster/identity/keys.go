@@ -42,7 +42,7 @@ func ReadKeys(dir string, self Member, now func() time.Time) (*Keys, error) {
 	}
 	trusted, err := ParseCertificates(pems[0])
 	if err != nil {
-		return nil, fmt.Errorf("certificate of the cluster's authority: %w", err)
+		return nil, fmt.Errorf("cluster CA certificate: %w", err)
 	}
 	k := &Keys{Self: self, dir: dir, now: now}
 	k.trusted.Store(&trusted)
@@ -63,7 +63,7 @@ func (k *Keys) Trusted() []*x509.Certificate { return *k.trusted.Load() }
 // Trust lets the certificates of these authorities count from now on, and of no others. That of this node must be among them.
 func (k *Keys) Trust(authorities ...*x509.Certificate) error {
 	if !slices.ContainsFunc(authorities, k.Issuer().Equal) {
-		return errors.New("the certificate of this node is of another authority")
+		return errors.New("this node's certificate was issued by another CA")
 	}
 	if err := WriteFile(filepath.Join(k.dir, CAFile), EncodeCertificates(authorities...), 0o644); err != nil {
 		return err
@@ -113,7 +113,7 @@ func (k *Keys) parse(pair []byte) (*tls.Certificate, error) {
 	case m != k.Self:
 		err = fmt.Errorf("it names %s", m.uri())
 	case ca == nil:
-		err = errors.New("it is of an authority that this node does not trust")
+		err = errors.New("it was issued by a CA that this node does not trust")
 	default:
 		// The authority goes along so that a joining node can compare it with the hash in its token.
 		cert.Certificate = append(cert.Certificate, ca.Raw)
@@ -136,22 +136,22 @@ func NewNodeKey() (*ecdsa.PrivateKey, []byte, error) {
 }
 
 // ErrStranger says that a peer is of another cluster, or that one of the two was away while the cluster got new keys.
-var ErrStranger = errors.New("was not made by an authority that is trusted here")
+var ErrStranger = errors.New("was not issued by a trusted CA")
 
 // Verify says who a peer is, or in a sentence why it is not welcome.
 func (k *Keys) Verify(chain []*x509.Certificate) (Member, error) {
 	if len(chain) == 0 {
-		return Member{}, errors.New("peer showed no certificate")
+		return Member{}, errors.New("peer presented no certificate")
 	}
 	m, err := memberOf(chain[0])
 	if err != nil {
 		return Member{}, err
 	}
 	if m.Cluster != k.Self.Cluster {
-		return m, fmt.Errorf("node %s belongs to cluster %s, node %s to cluster %s: correct the addresses, or empty the data directory of the node that is wrong and join it again", m.Node, m.Cluster, k.Self.Node, k.Self.Cluster)
+		return m, fmt.Errorf("node %s belongs to cluster %s, node %s to cluster %s: correct the addresses, or empty the data directory of the wrong node and join it again", m.Node, m.Cluster, k.Self.Node, k.Self.Cluster)
 	}
 	if k.issuer(chain[0]) == nil {
-		return m, fmt.Errorf("certificate of node %s %w: the keys of cluster %s were replaced while one of the two was away; that one must join again, with an empty data directory", m.Node, ErrStranger, k.Self.Cluster)
+		return m, fmt.Errorf("certificate of node %s %w: the keys of cluster %s were rotated while one of the two was offline; that node must join again with an empty data directory", m.Node, ErrStranger, k.Self.Cluster)
 	}
 	at, first, last := k.now(), chain[0].NotBefore, chain[0].NotAfter
 	if (at.Before(first) || at.After(last)) && (k.Known == nil || !k.Known(m.Node)) {
@@ -192,7 +192,7 @@ func (k *Keys) ClientConfig(alpn, node string) *tls.Config {
 		VerifyConnection: func(s tls.ConnectionState) error {
 			m, err := k.Verify(s.PeerCertificates)
 			if err == nil && node != "" && m.Node != node {
-				err = fmt.Errorf("node %s answered where node %s was expected: correct the advertised address of one of them", m.Node, node)
+				err = fmt.Errorf("node %s responded where node %s was expected: correct the advertised address of one of them", m.Node, node)
 			}
 			return err
 		},
@@ -214,11 +214,11 @@ func JoinConfig(clusterID, caHash string, now func() time.Time) *tls.Config {
 				k.trusted.Store(&[]*x509.Certificate{ca})
 				m, err := k.Verify(s.PeerCertificates)
 				if err == nil && m.Role != Coordinator {
-					err = fmt.Errorf("node %s is a %s: only coordinators take in new nodes", m.Node, m.Role)
+					err = fmt.Errorf("node %s is a %s: only coordinators admit new nodes", m.Node, m.Role)
 				}
 				return err
 			}
-			return fmt.Errorf("certificate of the node that answered %w", ErrStranger)
+			return fmt.Errorf("certificate of the responding node %w", ErrStranger)
 		},
 	}
 }

@@ -82,7 +82,7 @@ func (i *Issuer) CreateToken(ctx context.Context, req admin.TokenRequest) (admin
 	}
 	req.Lifetime, req.Uses = cmp.Or(req.Lifetime, tokenLife), cmp.Or(req.Uses, 1)
 	if req.Lifetime < 0 || req.Lifetime > maxTokenLife || req.Uses < 0 {
-		return admin.TokenAnswer{}, outcome.Refuse("a token lives at most %s and has at least one use", maxTokenLife)
+		return admin.TokenAnswer{}, outcome.Refuse("a token is valid for at most %s and needs at least one use", maxTokenLife)
 	}
 	t := Token{
 		Cluster: keys.Self.Cluster, CAHash: identity.Fingerprint(keys.Issuer()),

@@ -143,7 +143,7 @@ func (t *Term) WatchVoters(ctx context.Context) {
 		if !ok || !p.stuck(first, last, now) {
 			continue
 		}
-		t.Log.Error("voter is alive but gets no entries", "peer", id, "at", p.Last, "last", last, "dur", now.Sub(p.moved))
+		t.Log.Error("voter is alive but receives no log entries", "peer", id, "at", p.Last, "last", last, "dur", now.Sub(p.moved))
 		t.Unstick(ctx)
 		return
 	}

@@ -22,10 +22,10 @@ func (t *Term) endGone(ctx context.Context) {
 	for _, session := range t.goneSessions(v) {
 		w := mbox.Write{Kind: mbox.EndSession, By: mbox.Session{ID: session}}
 		if _, err := t.Do(ctx, fsm.MailboxWrite{Write: w, At: t.Now().Unix()}); err != nil {
-			t.Log.Warn("ending a session of a lost node failed", "session", session, "err", err)
+			t.Log.Warn("cannot close a session of a lost node", "session", session, "err", err)
 			return
 		}
-		t.Log.Info("session of a lost node ended", "session", session)
+		t.Log.Info("closed a session of a lost node", "session", session)
 	}
 }
 

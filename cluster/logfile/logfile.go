@@ -73,7 +73,7 @@ func Open(dataDir string) (_ *File, err error) {
 
 func openError(path string, err error) error {
 	if errors.Is(err, bbolt.ErrTimeout) {
-		return fmt.Errorf("opening the log %s: another process uses it: stop murderd first, or let the other murderctl end", path)
+		return fmt.Errorf("opening the log %s: another process is using it: stop murderd, or wait for the other murderctl to finish", path)
 	}
 	return fmt.Errorf("opening the log %s: %w", path, err)
 }
@@ -92,7 +92,7 @@ func (f *File) Each(from uint64, yield func(Entry) bool) {
 			continue
 		case e.Damage != "":
 		case e.Term < term:
-			e.Damage = fmt.Sprintf("it is of term %d, after one of term %d", e.Term, term)
+			e.Damage = fmt.Sprintf("it has term %d, after an entry of term %d", e.Term, term)
 		default:
 			term = e.Term
 		}
@@ -122,9 +122,9 @@ func (f *File) read(index uint64) Entry {
 	e := Entry{Index: index, Term: l.Term, Kind: kindOf(l.Type), At: l.AppendedAt, Octets: len(l.Data)}
 	switch {
 	case l.Index != index:
-		e.Damage = fmt.Sprintf("says that it is entry %d", l.Index)
+		e.Damage = fmt.Sprintf("claims to be entry %d", l.Index)
 	case l.Term == 0:
-		e.Damage = "is of no term"
+		e.Damage = "has no term"
 	case l.Type == raft.LogCommand:
 		envelopes, err := fsm.ReadEntry(l.Data)
 		if err != nil {
@@ -144,7 +144,7 @@ func (f *File) read(index uint64) Entry {
 func faults(err *error) {
 	debug.SetPanicOnFault(false)
 	if p := recover(); p != nil {
-		*err = fmt.Errorf("the file is damaged: %v", p)
+		*err = fmt.Errorf("the file is corrupt: %v", p)
 	}
 }
 
@@ -214,7 +214,7 @@ func Compact(dataDir string) (s Sizes, err error) {
 	}
 	defer old.Close()
 	if now, err := os.Stat(path); err != nil || !os.SameFile(info, now) {
-		return s, fmt.Errorf("compacting the log: %s was replaced meanwhile, as by another who compacts it: see whether it still needs to be done", path)
+		return s, fmt.Errorf("compacting the log: another process replaced %s, probably by compacting it: check whether compaction is still needed", path)
 	}
 	part := path + ".compact"
 	defer os.Remove(part)

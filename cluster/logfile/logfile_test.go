@@ -58,7 +58,7 @@ func TestEach(t *testing.T) {
 		&raft.Log{Index: 5, Term: 1, Type: raft.LogNoop},
 		command(7, fsm.NewTerm{}),
 	)
-	if _, err := Open(dir); err == nil || !strings.Contains(err.Error(), "stop murderd first") {
+	if _, err := Open(dir); err == nil || !strings.Contains(err.Error(), "stop murderd") {
 		t.Fatalf("opened while another has it: %v", err)
 	}
 	store.Close()
@@ -72,7 +72,7 @@ func TestEach(t *testing.T) {
 	if len(got) != 7 || f.First != 1 || f.Last != 7 {
 		t.Fatalf("%d entries from %d to %d", len(got), f.First, f.Last)
 	}
-	for i, want := range []string{"", "", "", "checksum", "of term 1, after one of term 2", missing, ""} {
+	for i, want := range []string{"", "", "", "checksum", "has term 1, after an entry of term 2", missing, ""} {
 		if e := got[i]; (want == "") != (e.Damage == "") || !strings.Contains(e.Damage, want) {
 			t.Errorf("entry %d: %q, want %q", e.Index, e.Damage, want)
 		}
@@ -140,7 +140,7 @@ func TestCompact(t *testing.T) {
 		entries = append(entries, command(i+1, activate("user.a")))
 	}
 	dir, store := logOf(t, entries...)
-	if _, err := Compact(dir); err == nil || !strings.Contains(err.Error(), "stop murderd first") {
+	if _, err := Compact(dir); err == nil || !strings.Contains(err.Error(), "stop murderd") {
 		t.Errorf("compacted while another has it: %v", err)
 	}
 	if err := store.DeleteRange(1, 2990); err != nil {
@@ -190,7 +190,7 @@ func TestCompactTwice(t *testing.T) {
 		switch err := <-errs; {
 		case err == nil:
 			done++
-		case !strings.Contains(err.Error(), "another process uses it") && !strings.Contains(err.Error(), "was replaced meanwhile"):
+		case !strings.Contains(err.Error(), "another process is using it") && !strings.Contains(err.Error(), "another process replaced"):
 			t.Errorf("told %v", err)
 		}
 	}
@@ -228,7 +228,7 @@ func TestCompactReplaced(t *testing.T) {
 	if err := errors.Join(fresh.Close(), os.Rename(Path(dir)+".new", Path(dir)), held.Close()); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-failed; err == nil || !strings.Contains(err.Error(), "was replaced meanwhile") {
+	if err := <-failed; err == nil || !strings.Contains(err.Error(), "another process replaced") {
 		t.Errorf("compacted: %v", err)
 	}
 }

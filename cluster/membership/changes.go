@@ -49,7 +49,7 @@ func (m *Members) exclusively(ctx context.Context, decide func(context.Context) 
 	select {
 	case m.changing <- struct{}{}:
 	case <-ctx.Done():
-		return outcome.NotProposed("another change of the members takes long: %v", ctx.Err())
+		return outcome.NotProposed("another membership change is still in progress: %v", ctx.Err())
 	}
 	defer func() { <-m.changing }()
 	return decide(ctx)
@@ -74,7 +74,7 @@ func (m *Members) change(ctx context.Context, req Request) error {
 		case rec.Role != fsm.RoleCoordinator || !rec.DurableLog:
 			return outcome.Refuse("node %s is a %s without a log on disk: only coordinators can vote", req.Node, rec.Role)
 		case len(voters)%2 == 1 && !req.Force:
-			return outcome.Refuse("with node %s there would be %d voters, and an even number can lose no more of them than one less: promote two, the first with --force", req.Node, len(voters)+1)
+			return outcome.Refuse("with node %s there would be %d voters, and an even number tolerates no more failures than one fewer: promote two nodes, the first with --force", req.Node, len(voters)+1)
 		case !m.keepsUp(req.Node, 0):
 			return outcome.Refuse("node %s has not caught up: wait until murderctl cluster status shows no lag", req.Node)
 		}
@@ -86,7 +86,7 @@ func (m *Members) change(ctx context.Context, req Request) error {
 		})
 	case "demote", "remove":
 		if leads {
-			return outcome.Refuse("node %s leads: move the leader first with murderctl cluster transfer", req.Node)
+			return outcome.Refuse("node %s is the leader: transfer leadership first with murderctl cluster transfer", req.Node)
 		}
 		if voter {
 			if err := m.expectVoters(req.Voters); err != nil {
@@ -124,7 +124,7 @@ func (m *Members) change(ctx context.Context, req Request) error {
 		m.kickSoon()
 		return nil
 	}
-	return outcome.Refuse("unknown change %q of a member", req.Do)
+	return outcome.Refuse("unknown membership change %q", req.Do)
 }
 
 // expectVoters refuses a request that was based on other voters than the current ones.
@@ -136,7 +136,7 @@ func (m *Members) expectVoters(expected []string) error {
 	slices.Sort(now)
 	expected = slices.Sorted(slices.Values(expected))
 	if len(expected) > 0 && !slices.Equal(now, expected) {
-		return outcome.Refuse("somebody else has changed the cluster meanwhile: %s voted, now %s vote: look at murderctl cluster status, and give the command again if it is still right",
+		return outcome.Refuse("the membership has changed in the meantime: the voters were %s and are now %s: check murderctl cluster status, and repeat the command if it is still needed",
 			strings.Join(expected, ", "), strings.Join(now, ", "))
 	}
 	return nil
@@ -157,7 +157,7 @@ func (m *Members) replaceRecord(ctx context.Context, rec fsm.Node) error {
 	err := m.node.Propose(ctx, fsm.RegisterNode{Node: rec})
 	var refused *commit.RefusedError
 	if errors.As(err, &refused) && refused.Refusal == fsm.RefusedChanged {
-		return outcome.NotProposed("the record of node %s was changed meanwhile", rec.ID)
+		return outcome.NotProposed("the record of node %s has changed in the meantime", rec.ID)
 	}
 	return err
 }
@@ -190,7 +190,7 @@ func (m *Members) remove(ctx context.Context, node string) error {
 		return err
 	}
 	if err := m.forgetServer(ctx, node); err != nil {
-		return fmt.Errorf("node %s is no longer registered, but still counted among the servers: %w", node, err)
+		return fmt.Errorf("node %s is no longer registered, but is still in the Raft configuration: %w", node, err)
 	}
 	return nil
 }
@@ -227,5 +227,5 @@ func (m *Members) drain(ctx context.Context, rec fsm.Node, do string) error {
 	if err == nil || outcome.ClassOf(err) == outcome.ClassRefused {
 		return err
 	}
-	return outcome.NotProposed("node %s could not be asked to %s: %v", rec.ID, do, err)
+	return outcome.NotProposed("cannot ask node %s to %s: %v", rec.ID, do, err)
 }

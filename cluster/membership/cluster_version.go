@@ -62,13 +62,13 @@ func (m *Members) Finalize(ctx context.Context) (admin.FinalizeAnswer, error) {
 	}
 	var who []string
 	for _, rec := range o.behind {
-		text := fmt.Sprintf("%s (version %s, speaks up to %d", rec.ID, rec.BinaryVersion, rec.MaxCluster)
+		text := fmt.Sprintf("%s (version %s, supports up to %d", rec.ID, rec.BinaryVersion, rec.MaxCluster)
 		if !m.HeardLately(rec.ID) {
-			text += ", does not answer"
+			text += ", unreachable"
 		}
 		who = append(who, text+")")
 	}
-	return answer, outcome.Refuse("cluster version %d cannot be raised to %d because of %s: upgrade what is behind, or take it out with murderctl member remove",
+	return answer, outcome.Refuse("cluster version %d cannot be raised to %d because of %s: upgrade those nodes, or remove them with murderctl member remove",
 		o.Version, o.newest, strings.Join(who, ", "))
 }
 
@@ -134,7 +134,7 @@ func (m *Members) finalizeWhenDue(ctx context.Context) error {
 		return nil
 	case m.rules.FinalizeAfter > 0 && (noted.version != o.Possible || noted.clock > clock):
 		now := m.Now()
-		m.Log.Info("all nodes can speak a newer cluster version", "version", o.Possible, "raised", now.Add(m.rules.FinalizeAfter).Format(time.DateTime))
+		m.Log.Info("all nodes support a newer cluster version", "version", o.Possible, "raised", now.Add(m.rules.FinalizeAfter).Format(time.DateTime))
 		return m.node.Propose(ctx, fsm.SetSetting{Key: settingRaisable, Value: fmt.Sprint(o.Possible, " ", clock, " ", now.Unix())})
 	case clock-noted.clock < uint64(m.rules.FinalizeAfter.Milliseconds()):
 		if clock >= v.Clock()+uint64(raisableStep.Milliseconds()) {

@@ -61,7 +61,7 @@ func (m *Members) cleanUp(ctx context.Context) error {
 	})
 	switch {
 	case victim != "":
-		m.Log.Warn("node has been silent for too long and is removed", "peer", victim, "dur", m.Silence(victim).Round(time.Second))
+		m.Log.Warn("removing a node that has been unreachable for too long", "peer", victim, "dur", m.Silence(victim).Round(time.Second))
 		m.kickSoon() // raft's configuration follows the registry
 		return m.node.Propose(ctx, fsm.RemoveNode{ID: victim})
 	case replace:
@@ -76,7 +76,7 @@ func (m *Members) replaceDead(ctx context.Context) error {
 		if s.Suffrage == raft.Voter || !m.ready(string(s.ID)) {
 			continue
 		}
-		m.Log.Warn("node becomes a voter in place of one that is dead", "peer", string(s.ID))
+		m.Log.Warn("promoting a node to replace a dead voter", "peer", string(s.ID))
 		return lead.Await(ctx, m.Raft.AddVoter(s.ID, s.Address, 0, lead.CallLimit))
 	}
 	return nil

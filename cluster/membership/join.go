@@ -47,7 +47,7 @@ type JoinAnswer struct {
 func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, error) {
 	v := m.Copy.View()
 	if req.Cluster != m.node.Cluster {
-		return JoinAnswer{}, outcome.Refuse("the token is of cluster %s, and this is cluster %s: create a token here", req.Cluster, m.node.Cluster)
+		return JoinAnswer{}, outcome.Refuse("the token is for cluster %s, but this is cluster %s: create a token in this cluster", req.Cluster, m.node.Cluster)
 	}
 	hash := sha256.Sum256([]byte(req.Secret))
 	now := m.node.Clock(ctx)
@@ -59,13 +59,13 @@ func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 	pub, err := x509.ParsePKIXPublicKey(req.PublicKey)
 	switch {
 	case ca == nil:
-		return JoinAnswer{}, outcome.NotProposed("leader %s has not got the authority's key yet", m.ID)
+		return JoinAnswer{}, outcome.NotProposed("leader %s does not have the CA key yet", m.ID)
 	case err != nil:
 		return JoinAnswer{}, outcome.Refuse("public key: %v", err)
 	case !identity.ValidID(req.Node):
 		return JoinAnswer{}, outcome.Refuse("node id %q is not valid", req.Node)
 	case req.MaxCluster < v.ClusterVersion() || req.MinCluster > v.ClusterVersion():
-		return JoinAnswer{}, outcome.Refuse("node %s (version %s) speaks cluster versions %d to %d, and the cluster is at %d: install the version that the cluster runs", req.Node, req.Version, req.MinCluster, req.MaxCluster, v.ClusterVersion())
+		return JoinAnswer{}, outcome.Refuse("node %s (version %s) supports cluster versions %d to %d, but the cluster is at %d: install the version that the cluster runs", req.Node, req.Version, req.MinCluster, req.MaxCluster, v.ClusterVersion())
 	}
 	if rec, ok := v.Node(req.Node); ok && m.answers(ctx, rec.ID, rec.Address) {
 		return JoinAnswer{}, outcome.Refuse("node id %s is in use by a live node at %s: choose another id, or stop that node first", req.Node, rec.Address)
@@ -107,7 +107,7 @@ func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 		}
 	}
 	m.kickSoon()
-	m.Log.Info("node taken in", "peer", req.Node, "role", string(req.Role), "address", req.Address)
+	m.Log.Info("node admitted", "peer", req.Node, "role", string(req.Role), "address", req.Address)
 	return answer, nil
 }
 
@@ -121,11 +121,11 @@ func checkToken(v *fsm.View, use fsm.UseToken) error {
 	}
 	switch {
 	case !ok:
-		return outcome.Refuse("the token is not known here, or was revoked: %s", again)
+		return outcome.Refuse("the token is unknown or was revoked: %s", again)
 	case t.SecretHash != use.SecretHash:
 		return outcome.Refuse("the token's secret is wrong: copy the whole line, or %s", again)
 	case t.ExpiresUnix <= use.Now:
-		return outcome.Refuse("the token expired at %s, and the clocks of the cluster say %s: %s",
+		return outcome.Refuse("the token expired at %s, and the cluster's time is %s: %s",
 			time.Unix(t.ExpiresUnix, 0).UTC().Format(time.RFC3339), time.Unix(use.Now, 0).UTC().Format(time.RFC3339), again)
 	case t.Role != use.Role:
 		return outcome.Refuse("the token is for a %s, not for a %s: create one for that role", t.Role, use.Role)

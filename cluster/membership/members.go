@@ -100,7 +100,7 @@ func (m *Members) Round(ctx context.Context) {
 	m.MeetSilent(ctx)
 	if m.node.Draining() && len(lead.Voters(m.Raft)) > 1 {
 		if err := m.node.HandOver(ctx); err != nil && ctx.Err() == nil {
-			m.Log.Warn("leading although draining", "err", err)
+			m.Log.Warn("this node is draining but is still the leader", "err", err)
 		}
 	}
 }

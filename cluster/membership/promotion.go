@@ -30,7 +30,7 @@ func (m *Members) promote(ctx context.Context, servers []raft.Server) error {
 		return nil
 	}
 	s := ready[0]
-	m.Log.Info("node becomes a voter", "peer", string(s.ID), "voters", voters+1)
+	m.Log.Info("promoting a node to voter", "peer", string(s.ID), "voters", voters+1)
 	err := lead.Await(ctx, m.Raft.AddVoter(s.ID, s.Address, 0, lead.CallLimit))
 	m.kickSoon()
 	return err

@@ -27,7 +27,7 @@ func (m *Members) FinishRecovery(ctx context.Context, mark string) error {
 	})
 	for _, id := range lost {
 		if _, err := m.Do(ctx, fsm.RemoveNode{ID: id}); err != nil {
-			return fmt.Errorf("forgetting node %s: %w", id, err)
+			return fmt.Errorf("removing node %s: %w", id, err)
 		}
 	}
 	epoch := m.node.Port.Epoch.Load()
@@ -37,9 +37,9 @@ func (m *Members) FinishRecovery(ctx context.Context, mark string) error {
 	// Whoever has other entries than this node finds out now, not at the next checkpoint.
 	if v := m.Copy.View(); m.Copy.Doubted() == nil {
 		if _, err := m.Do(ctx, fsm.Checkpoint{Index: v.Index(), Digest: v.Digest()}); err != nil {
-			return fmt.Errorf("stating the digest of the map: %w", err)
+			return fmt.Errorf("recording the digest of the map: %w", err)
 		}
 	}
-	m.Log.Warn("recovered from a lost quorum: this node votes alone until others join", "lost", lost, "epoch", epoch)
+	m.Log.Warn("recovered from a lost quorum: this node is the only voter until others join", "lost", lost, "epoch", epoch)
 	return os.Remove(mark)
 }

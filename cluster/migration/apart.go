@@ -14,7 +14,7 @@ import (
 // operator knows, so until he has said whose map counts the master is not corrected.
 const settingApart = fsm.SettingMigration + "-apart"
 
-const nextApart = "murderctl migrate rollback --accept-old takes its map as it is; murderctl migrate takeover gives it this cluster's"
+const nextApart = "murderctl migrate rollback --accept-old keeps the old master's map; murderctl migrate takeover replaces it with this cluster's"
 
 // apart reports whether the old master has worked without this cluster since the phase began.
 func (p Phase) apart(v *fsm.View) bool {
@@ -30,7 +30,7 @@ func (g *Gate) lookApart(ctx context.Context, dumped bool, differ int) (bool, er
 	g.mu.Unlock()
 	apart := phase.apart(g.Copy.View())
 	if dumped && first && differ > 0 && !apart {
-		g.Log.Warn("the old master has changed mailboxes while this cluster had no leader: it keeps them until an operator decides", "mailboxes", differ)
+		g.Log.Warn("the old master changed mailboxes while this cluster had no leader; it keeps those changes until an operator chooses a map", "mailboxes", differ)
 		if err := g.set(ctx, fsm.SetSetting{Key: settingApart, Value: strconv.FormatUint(phase.Index, 10)}); err != nil {
 			return false, err
 		}
@@ -68,7 +68,7 @@ func (g *Gate) giveAgain(lost []mbox.Entry) {
 
 // planReunion lets our map count after the master has worked without us. What differs is found by another dump.
 func (g *Gate) planReunion(p *plan) {
-	p.say("this cluster decides already; the old master has changed %d mailboxes without it, and gets them back as they are here", g.differs())
+	p.say("this cluster is already authoritative; the old master changed %d mailboxes independently, and those changes will be overwritten", g.differs())
 	p.carryOut = func(ctx context.Context) error {
 		if err := g.set(ctx, fsm.SetSetting{Key: settingApart}); err != nil {
 			return err
@@ -88,6 +88,6 @@ func (g *Gate) differs() int {
 // undecided forbids what needs to know whose map counts.
 func (g *Gate) undecided(p *plan) {
 	if p.from.apart(g.Copy.View()) {
-		p.against(admin.ObstacleStop, p.from.Master, nextApart, "the old master has worked without this cluster, and has changed %d mailboxes", g.differs())
+		p.against(admin.ObstacleStop, p.from.Master, nextApart, "the old master ran without this cluster and changed %d mailboxes", g.differs())
 	}
 }

@@ -48,7 +48,7 @@ func (p *plan) stands() bool {
 // Change plans or makes a change of phase. What was done before is no error: a command may be repeated.
 func (g *Gate) Change(ctx context.Context, do string, req admin.MigrationRequest) (admin.MigrationAnswer, error) {
 	if g.old == nil && do != admin.MigrateFinalize && do != admin.MigrateAbort {
-		return admin.MigrationAnswer{}, outcome.Refuse("the leader's configuration has no [migration]: name the old master there, on every coordinator, and restart them")
+		return admin.MigrationAnswer{}, outcome.Refuse("the leader's configuration has no [migration] section: configure the old master on every coordinator and restart them")
 	}
 	select {
 	case <-g.running:
@@ -59,7 +59,7 @@ func (g *Gate) Change(ctx context.Context, do string, req admin.MigrationRequest
 	case g.changing <- struct{}{}:
 		defer func() { <-g.changing }()
 	default:
-		return admin.MigrationAnswer{}, outcome.Refuse("somebody else is changing the phase of the migration: murderctl migrate status")
+		return admin.MigrationAnswer{}, outcome.Refuse("another migration step is in progress: see murderctl migrate status")
 	}
 	p := &plan{from: g.Phase()}
 	p.Index = p.from.Index
@@ -87,20 +87,20 @@ func (g *Gate) Change(ctx context.Context, do string, req admin.MigrationRequest
 		p.Applied = true
 	case !req.Apply || p.stands():
 	case req.Index != p.Index:
-		return admin.MigrationAnswer{}, outcome.Refuse("the phase has changed since the plan was made: look again")
+		return admin.MigrationAnswer{}, outcome.Refuse("the phase has changed since the plan was shown: review the plan again")
 	default:
 		if err := p.carryOut(ctx); err != nil {
 			return admin.MigrationAnswer{}, err
 		}
 		p.Applied = true
-		g.Log.Warn("phase of the migration changed", "from", p.from.Name, "to", p.next.Name, "by", req.By, "held", p.Held)
+		g.Log.Warn("migration phase changed", "from", p.from.Name, "to", p.next.Name, "by", req.By, "held", p.Held)
 	}
 	p.Status = g.Status()
 	return p.MigrationAnswer, nil
 }
 
 // errTooLong says that a phase has not changed because writes would have had to wait for too long.
-var errTooLong = fmt.Errorf("writes would have had to wait for longer than %s, so nothing has changed: try again", holdLimit)
+var errTooLong = fmt.Errorf("writes would have been held for longer than %s, so nothing was changed: try again", holdLimit)
 
 // shift holds writes, does what has to be done meanwhile, and changes the phase. On a busy machine it tries again.
 func (g *Gate) shift(p *plan, before func(context.Context) error) error {
@@ -150,35 +150,35 @@ func (g *Gate) planFollow(ctx context.Context, p *plan, req admin.MigrationReque
 		}
 		switch err := g.lostMap(); {
 		case err == nil:
-			p.say("the old master is followed already")
+			p.say("this cluster already follows the old master")
 		case req.AllowShrink:
-			p.say("the old master's map counts as it is, although %v", err)
+			p.say("the old master's map is accepted as it is, although %v", err)
 			p.carryOut = func(context.Context) error { return g.end(p) }
 		default:
-			return outcome.Refuse("the old master is followed already, but %v: %s", err, nextShrunk)
+			return outcome.Refuse("this cluster already follows the old master, but %v: %s", err, nextShrunk)
 		}
 		return nil
 	case admin.PhaseLead:
-		return outcome.Refuse("this cluster decides: murderctl migrate rollback lets the old master decide again")
+		return outcome.Refuse("this cluster is authoritative: murderctl migrate rollback makes the old master authoritative again")
 	}
 	v := g.Copy.View()
 	if v.ClusterVersion() < MinVersion {
-		return outcome.Refuse("the cluster speaks version %d, and a migration needs %d, so that no node decides by itself: upgrade all nodes, then murderctl cluster finalize", v.ClusterVersion(), MinVersion)
+		return outcome.Refuse("the cluster version is %d, but a migration needs %d: upgrade all nodes, then run murderctl cluster finalize", v.ClusterVersion(), MinVersion)
 	}
 	if without := g.Without(); len(without) > 0 {
-		return outcome.Refuse("%s may come to lead, and would not know the old master: write [migration] into the configuration there, too, and restart", strings.Join(without, ", "))
+		return outcome.Refuse("%s could become the leader but does not know the old master: add [migration] to its configuration and restart it", strings.Join(without, ", "))
 	}
 	asked, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
 	if _, _, err := g.old.Find(asked, "user"); err != nil {
-		return outcome.Refuse("the old master cannot be followed: %v", err)
+		return outcome.Refuse("cannot follow the old master: %v", err)
 	}
 	master, software, mechanism := g.old.About()
 	p.next.Master = master
-	p.say("old master %s (%s), signed on by %s", master, software, mechanism)
-	p.say("its map is taken over, and it goes on deciding; this cluster passes on what backends send to it")
+	p.say("old master %s (%s), authenticated with %s", master, software, mechanism)
+	p.say("its map is imported and it stays authoritative; this cluster forwards backends' writes to it")
 	if n := v.Len(); n > 0 {
-		p.say("the %d records that are here become what they are there", n)
+		p.say("the %d records in this cluster are replaced by the old master's", n)
 	}
 	p.carryOut = func(ctx context.Context) error { return g.follow(ctx, p, req) }
 	return nil
@@ -205,12 +205,12 @@ func (g *Gate) follow(ctx context.Context, p *plan, req admin.MigrationRequest) 
 	select {
 	case err := <-ended:
 		if err != nil {
-			return outcome.Refuse("the old master cannot be followed: %v", err)
+			return outcome.Refuse("cannot follow the old master: %v", err)
 		}
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-g.ctx.Done():
-		return outcome.NotProposed("this node no longer leads")
+		return outcome.NotProposed("this node is no longer the leader")
 	}
 	g.mu.Lock()
 	d := g.dump
@@ -227,7 +227,7 @@ func (g *Gate) follow(ctx context.Context, p *plan, req admin.MigrationRequest) 
 			}
 		}
 		if len(changes) > 0 {
-			return fmt.Errorf("%s was changed here while the dump came", changes[0].Name)
+			return fmt.Errorf("%s was changed in this cluster during the dump", changes[0].Name)
 		}
 		return nil
 	})
@@ -239,7 +239,7 @@ func (g *Gate) follow(ctx context.Context, p *plan, req admin.MigrationRequest) 
 func (g *Gate) plausible(d *dump, allowShrink bool) error {
 	v := g.Copy.View()
 	if err := mostly(d.missing(v), half, v); err != nil && !allowShrink {
-		return outcome.Refuse("%v: is it the right one, and complete? --allow-shrink takes its map as it is", err)
+		return outcome.Refuse("%v: check that it is the right master and that its map is complete; --allow-shrink accepts its map as it is", err)
 	}
 	known := g.Backends()
 	if len(known) == 0 || len(d.servers) == 0 || slices.ContainsFunc(known, func(s mbox.Server) bool { _, ok := d.servers[s]; return ok }) {
@@ -250,7 +250,7 @@ func (g *Gate) plausible(d *dump, allowShrink bool) error {
 		there = append(there, string(s))
 	}
 	slices.Sort(there)
-	return outcome.Refuse("this is another murder's master: its mailboxes are at %s, and this cluster's backends are %s", strings.Join(there[:min(3, len(there))], ", "), known[0])
+	return outcome.Refuse("this is the master of another Murder: its mailboxes are on %s, but this cluster's backends are %s", strings.Join(there[:min(3, len(there))], ", "), known[0])
 }
 
 func (d *dump) missing(v *fsm.View) (n int) {
@@ -271,11 +271,11 @@ func (g *Gate) planTakeover(ctx context.Context, p *plan, req admin.MigrationReq
 			g.planReunion(p)
 			return nil
 		}
-		p.say("this cluster decides already")
+		p.say("this cluster is already authoritative")
 		return nil
 	case admin.PhaseFollow:
 	default:
-		return outcome.Refuse("no master is followed: begin with murderctl migrate follow")
+		return outcome.Refuse("this cluster follows no master: start with murderctl migrate follow")
 	}
 	p.gone = req.OldIsGone
 	against := admin.ObstacleNote // a dead master's backends cannot wait for one of them
@@ -288,26 +288,26 @@ func (g *Gate) planTakeover(ctx context.Context, p *plan, req admin.MigrationReq
 	answers := s.Stream == admin.StreamFollowing && g.settledSoon(ctx) == nil
 	switch {
 	case !p.from.Whole:
-		p.against(admin.ObstacleStop, "", "murderctl migrate status", "the map has never been complete: %s", orElse(s.Problem, "the first dump is being taken over"))
+		p.against(admin.ObstacleStop, "", "murderctl migrate status", "the map has never been complete: %s", orElse(s.Problem, "the first dump is being imported"))
 	case !req.OldIsGone && !answers:
-		p.against(admin.ObstacleStop, p.from.Master, "start it, or murderctl migrate takeover --old-is-gone if it is dead for good",
-			"the old master is not followed: %s", orElse(s.Problem, "it does not answer"))
+		p.against(admin.ObstacleStop, p.from.Master, "start it, or run murderctl migrate takeover --old-is-gone if it is permanently lost",
+			"not following the old master: %s", orElse(s.Problem, "it does not respond"))
 	case req.OldIsGone && answers:
-		p.against(admin.ObstacleStop, p.from.Master, "murderctl migrate takeover", "the old master answers: it is not gone")
+		p.against(admin.ObstacleStop, p.from.Master, "murderctl migrate takeover", "the old master still responds, so it is not gone")
 	}
 	if !req.OldIsGone {
 		g.mu.Lock()
 		watched := time.Since(g.complete)
 		g.mu.Unlock()
 		if answers && watched < g.quiet {
-			p.against(admin.ObstacleWait, "", "repeat the command in some seconds", "the leader follows the old master only since %s: it does not know yet who writes there", watched.Round(time.Second))
+			p.against(admin.ObstacleWait, "", "repeat the command in a few seconds", "the leader has followed the old master for only %s and does not know yet which backends write there", watched.Round(time.Second))
 		}
-		g.directs(p, s, g.quiet, "lead its writes to this cluster: the name of its mupdate_server, or the rule of murderctl migrate redirect")
+		g.directs(p, s, g.quiet, "switch its writes to this cluster: change the DNS name in its mupdate_server, or use the rule from murderctl migrate redirect")
 	}
 	g.strangers(p, s, against)
 	g.shutOut(p, s, against)
-	p.say("this cluster decides from then on; the old master is told of every change")
-	p.say("writes wait for less than a second meanwhile; murderctl migrate rollback goes back at any time")
+	p.say("this cluster becomes authoritative and sends every change to the old master")
+	p.say("writes are held for less than a second; murderctl migrate rollback reverses this at any time")
 	p.carryOut = func(context.Context) error {
 		return g.shift(p, func(ctx context.Context) error {
 			if req.OldIsGone {
@@ -345,16 +345,16 @@ func (g *Gate) planRollback(ctx context.Context, p *plan, req admin.MigrationReq
 	p.next.Name, p.next.Whole = admin.PhaseFollow, !req.AcceptOld
 	switch p.from.Name {
 	case admin.PhaseFollow:
-		p.say("the old master decides already")
+		p.say("the old master is already authoritative")
 		return nil
 	case admin.PhaseLead:
 	default:
-		return outcome.Refuse("there is nothing to go back to: the old master has no say in this phase")
+		return outcome.Refuse("there is nothing to roll back to: the old master is not used in this phase")
 	}
 	asked, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
 	if _, _, err := g.old.Find(asked, "user"); err != nil {
-		p.against(admin.ObstacleStop, p.from.Master, "start the old master, then repeat the command", "the old master does not answer: %v", err)
+		p.against(admin.ObstacleStop, p.from.Master, "start the old master, then repeat the command", "the old master does not respond: %v", err)
 	}
 	if req.AcceptOld {
 		if !req.AllowShrink && !p.stands() {
@@ -362,15 +362,15 @@ func (g *Gate) planRollback(ctx context.Context, p *plan, req admin.MigrationReq
 				return err
 			}
 		}
-		p.say("the old master's map counts as it is: what was changed here and not there is lost")
+		p.say("the old master's map is accepted as it is: changes made only in this cluster are lost")
 		p.carryOut = func(context.Context) error { return g.end(p) }
 		return nil
 	}
 	g.undecided(p)
 	if owed := g.Status().Owed; owed > 0 {
-		p.say("the old master is told first of %d names that it has missed", owed)
+		p.say("the old master first receives %d changes that it has missed", owed)
 	}
-	p.say("the old master decides from then on; backends may stay where they are")
+	p.say("the old master becomes authoritative; backends need no reconfiguration")
 	p.carryOut = func(ctx context.Context) error {
 		g.tellHolds(true) // of most of them while nobody waits
 		defer g.tellHolds(false)
@@ -396,14 +396,14 @@ func (g *Gate) paid(ctx context.Context) error {
 			brought, took = n, time.Now()
 		}
 		if time.Since(took) > payPatience {
-			return outcome.Refuse("%d names are owed to the old master, and it has taken none for %s (%s): nothing has changed", s.Owed, payPatience, orElse(s.Problem, s.Stream))
+			return outcome.Refuse("%d changes are pending for the old master, and it has accepted none for %s (%s): nothing was changed", s.Owed, payPatience, orElse(s.Problem, s.Stream))
 		}
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
-			return outcome.Refuse("%d names are still owed to the old master, whose stream is %s (%s): nothing has changed", s.Owed, s.Stream, s.Problem)
+			return outcome.Refuse("%d changes are still pending for the old master, whose stream is %s (%s): nothing was changed", s.Owed, s.Stream, s.Problem)
 		case <-g.ctx.Done():
-			return outcome.NotProposed("this node no longer leads")
+			return outcome.NotProposed("this node is no longer the leader")
 		}
 	}
 }
@@ -439,30 +439,30 @@ func (g *Gate) planFinalize(ctx context.Context, p *plan) error {
 	p.next.Name = admin.PhaseFinal
 	switch p.from.Name {
 	case admin.PhaseFinal:
-		p.say("the migration is over already")
+		p.say("the migration is already finished")
 		return nil
 	case admin.PhaseLead:
 	default:
-		return outcome.Refuse("this cluster does not decide yet: murderctl migrate takeover")
+		return outcome.Refuse("this cluster is not authoritative yet: run murderctl migrate takeover")
 	}
 	g.lookAtFrontends(ctx)
 	g.lookAtSignOns(ctx)
 	s := g.Status()
 	for _, f := range s.Frontends {
 		if !f.Follows {
-			p.against(admin.ObstacleStop, f.Name, nextFrontend, "%s does not follow this cluster: it would refuse mail to new users%s", f.Name, inBrackets(f.Problem))
+			p.against(admin.ObstacleStop, f.Name, nextFrontend, "%s does not follow this cluster: it would bounce mail for new users%s", f.Name, inBrackets(f.Problem))
 		}
 	}
 	g.strangers(p, s, admin.ObstacleStop)
 	if s.Owed > 0 {
-		p.against(admin.ObstacleNote, "", "", "the old master does not know %d names as they are here", s.Owed)
+		p.against(admin.ObstacleNote, "", "", "the old master is out of date for %d names", s.Owed)
 	}
 	g.undecided(p)
 	g.recall(&s)
-	g.directs(p, s, finalQuiet, "lead its writes to this cluster, and finalize when there has been none for a day: after the end nobody hears them")
-	p.say("the old master is told nothing more, and can be stopped; there is no way back")
+	g.directs(p, s, finalQuiet, "switch its writes to this cluster, and finalize after a day without any: after finalizing, such writes are lost")
+	p.say("the old master receives no more changes and can be stopped; this cannot be undone")
 	if len(s.Frontends) == 0 {
-		p.say("Cyrus frontends that still follow it would refuse mail to new users: they must follow this cluster before")
+		p.say("Cyrus frontends that still follow it would bounce mail for new users: switch them to this cluster first")
 	}
 	p.carryOut = func(context.Context) error { return g.end(p) }
 	return nil
@@ -476,17 +476,17 @@ func (g *Gate) planAbort(p *plan) error {
 		return nil
 	case admin.PhaseFollow:
 	case admin.PhaseFinal:
-		return outcome.Refuse("the migration is over: there is nothing to break off")
+		return outcome.Refuse("the migration is finished: there is nothing to abort")
 	default:
-		return outcome.Refuse("this cluster decides: murderctl migrate rollback comes first")
+		return outcome.Refuse("this cluster is authoritative: run murderctl migrate rollback first")
 	}
 	for _, b := range g.Status().Backends {
 		if ago := time.Since(b.Through.Last); b.Through.Count > 0 && ago < g.quiet {
-			p.against(admin.ObstacleWait, b.Server, "lead its writes back to the old master", "%s wrote through this cluster %s ago", b.Server, ago.Round(time.Second))
+			p.against(admin.ObstacleWait, b.Server, "switch its writes back to the old master", "%s wrote through this cluster %s ago", b.Server, ago.Round(time.Second))
 		}
 	}
-	p.say("the old master is followed no longer; this cluster keeps its copy of the map")
-	p.say("lead every backend back to the old master first: it hears nothing of what still comes here")
+	p.say("this cluster stops following the old master and keeps its copy of the map")
+	p.say("switch every backend back to the old master first: writes sent to this cluster will no longer reach it")
 	p.carryOut = func(context.Context) error { return g.end(p) }
 	return nil
 }

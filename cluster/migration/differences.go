@@ -17,7 +17,7 @@ const (
 func (g *Gate) Differences(ctx context.Context) (admin.MigrationDifferences, error) {
 	var r admin.MigrationDifferences
 	if g.old == nil {
-		return r, outcome.Refuse("the leader's configuration has no [migration]")
+		return r, outcome.Refuse("the leader's configuration has no [migration] section")
 	}
 	v := g.Copy.View()
 	seen := make(map[mbox.Name]struct{}, v.Len())
@@ -35,7 +35,7 @@ func (g *Gate) Differences(ctx context.Context) (admin.MigrationDifferences, err
 		return nil
 	})
 	if err != nil {
-		return r, outcome.Refuse("the old master does not list its map: %v", err)
+		return r, outcome.Refuse("cannot list the old master's map: %v", err)
 	}
 	v.Ascend("", func(e mbox.Entry) bool {
 		if _, there := seen[e.Name]; !there && !quiet(e) {
@@ -62,12 +62,12 @@ func (g *Gate) lookAgain(ctx context.Context, suspects []mbox.Name, r *admin.Mig
 	for i, name := range suspects {
 		e, _, err := g.old.Find(ctx, name)
 		if err != nil {
-			return nil, outcome.Refuse("the old master does not answer for %s: %v", name, err)
+			return nil, outcome.Refuse("the old master does not respond for %s: %v", name, err)
 		}
 		there[i], there[i].Name = e, name
 	}
 	if err := g.settled(ctx); err != nil && g.Phase().Decides() {
-		return nil, outcome.Refuse("the old master's changes do not come: %v", err)
+		return nil, outcome.Refuse("no changes arrive from the old master: %v", err)
 	}
 	v := g.Copy.View()
 	r.Examples = nil

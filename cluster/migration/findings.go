@@ -34,7 +34,7 @@ func (g *Gate) Findings() (list []admin.Finding) {
 	away := !lost.IsZero() && time.Since(lost) > alarmAfter
 	for _, b := range s.Backends {
 		if b.SignOnProblem != "" && g.Phase().Decides() {
-			add(admin.LevelProblem, b.Server, nextSignOn, "it cannot sign on here, so it can make and move no mailbox once it is led to this cluster (%s)", b.SignOnProblem)
+			add(admin.LevelProblem, b.Server, nextSignOn, "it cannot authenticate to this cluster, so it could not create or move mailboxes after the switch (%s)", b.SignOnProblem)
 		}
 	}
 	switch s.Phase {
@@ -43,38 +43,38 @@ func (g *Gate) Findings() (list []admin.Finding) {
 			lost, away = time.Now().Add(-s.Late), true
 		}
 		if err := g.lostMap(); err != nil {
-			add(admin.LevelProblem, s.Master, nextShrunk, "the old master decides, and has lost its map: no mailbox can be made, moved or shared (%v)", err)
+			add(admin.LevelProblem, s.Master, nextShrunk, "the old master is authoritative but has lost its map: mailboxes cannot be created, moved or shared (%v)", err)
 		} else if away {
-			add(admin.LevelProblem, s.Master, "start the old master anew; if it is dead for good: murderctl migrate takeover --old-is-gone",
-				"the old master decides, and is not followed since %s: no mailbox can be made, moved or shared (%s)", time.Since(lost).Round(time.Second), s.Problem)
+			add(admin.LevelProblem, s.Master, "restart the old master; if it is permanently lost: murderctl migrate takeover --old-is-gone",
+				"the old master is authoritative but has not been followed for %s: mailboxes cannot be created, moved or shared (%s)", time.Since(lost).Round(time.Second), s.Problem)
 		}
 		for _, b := range s.Backends {
 			if b.Refused.Count > 0 {
-				add(admin.LevelNotice, b.Server, "murderctl migrate status", "%d of its writes would be refused if this cluster decided, the last of %s", b.Refused.Count, b.Names[len(b.Names)-1])
+				add(admin.LevelNotice, b.Server, "murderctl migrate status", "%d of its writes would be refused if this cluster were authoritative, most recently for %s", b.Refused.Count, b.Names[len(b.Names)-1])
 			}
 		}
 	case admin.PhaseLead:
 		apart := g.Phase().apart(g.Copy.View())
 		if apart {
-			add(admin.LevelProblem, s.Master, nextApart, "the old master has worked without this cluster, and has changed %d mailboxes", g.differs())
+			add(admin.LevelProblem, s.Master, nextApart, "the old master ran without this cluster and changed %d mailboxes", g.differs())
 		}
 		owes := s.Owed > 0 && time.Since(s.OwedSince) > alarmAfter && !apart
 		behind, all := g.behindFrontends()
 		names := strings.Join(behind, ", ")
 		switch {
 		case names != "" && (owes || !lost.IsZero() && time.Since(lost) > frontendsAfter):
-			add(admin.LevelProblem, names, "start the old master, or let the frontends follow this cluster: "+nextFrontend,
-				"still behind the old master, which does not know what is new: refuses mail to new users (%s)", orElse(s.Problem, "it does not answer"))
+			add(admin.LevelProblem, names, "start the old master, or switch the Cyrus frontends to this cluster: "+nextFrontend,
+				"still follows the old master, which is out of date: it bounces mail for new users (%s)", orElse(s.Problem, "it does not respond"))
 		case all && (away || owes):
-			add(admin.LevelNotice, s.Master, "start the old master if you may want to go back to it",
-				"the old master does not know %d names as they are; all frontends follow this cluster (%s)", s.Owed, orElse(s.Problem, "it does not answer"))
+			add(admin.LevelNotice, s.Master, "start the old master if you may need to roll back",
+				"the old master is out of date for %d names; all frontends follow this cluster (%s)", s.Owed, orElse(s.Problem, "it does not respond"))
 		case away || owes:
-			add(admin.LevelProblem, s.Master, "start the old master, or let Cyrus frontends follow this cluster: mupdate_server, then SIGHUP",
-				"the old master does not know %d names as they are: Cyrus frontends that still follow it refuse mail to new users (%s)", s.Owed, orElse(s.Problem, "it does not answer"))
+			add(admin.LevelProblem, s.Master, "start the old master, or switch Cyrus frontends to this cluster: set mupdate_server, then send SIGHUP",
+				"the old master is out of date for %d names: Cyrus frontends that still follow it bounce mail for new users (%s)", s.Owed, orElse(s.Problem, "it does not respond"))
 		}
 		for _, b := range s.Backends {
 			if b.Direct.Count > 0 && time.Since(b.Direct.Last) < directLately {
-				add(admin.LevelNotice, b.Server, "lead its writes to this cluster: murderctl migrate status", "it still writes to the old master itself, the last time %s ago", time.Since(b.Direct.Last).Round(time.Second))
+				add(admin.LevelNotice, b.Server, "switch its writes to this cluster: see murderctl migrate status", "it still writes directly to the old master, most recently %s ago", time.Since(b.Direct.Last).Round(time.Second))
 			}
 		}
 	}

@@ -214,7 +214,7 @@ func (g *Gate) setOpen(writes []mbox.Write, by int) {
 }
 
 // errPhase lets who asks do so again, and then be answered by who decides next.
-var errPhase = outcome.NotProposed("the phase of the migration changes")
+var errPhase = outcome.NotProposed("the migration phase is changing")
 
 // awaitTurn is mayAsk that waits a little for a master that is away, which the stream finds when it is back. Nobody waits for
 // one that hangs, nor while the phase changes.
@@ -263,7 +263,7 @@ func (g *Gate) mayAsk() error {
 		g.probed = time.Now()
 		return nil
 	}
-	return outcome.Refuse("the old master has not answered for %s: start it, or say murderctl migrate takeover --old-is-gone", time.Since(g.silent).Round(time.Second))
+	return outcome.Refuse("the old master has not responded for %s: start it, or run murderctl migrate takeover --old-is-gone", time.Since(g.silent).Round(time.Second))
 }
 
 func (g *Gate) answered(writes []mbox.Write) {
@@ -456,7 +456,7 @@ func (g *Gate) doRound() {
 		received := g.received
 		g.mu.Unlock()
 		if err = g.applied.reach(ctx, received); err != nil {
-			err = outcome.NotProposed("rows of the old master: %v", err)
+			err = outcome.NotProposed("records from the old master: %v", err)
 		}
 	}
 	if err == nil {
@@ -479,7 +479,7 @@ func (g *Gate) behind() error {
 	case g.shrunk != nil:
 		return g.shrunk
 	}
-	text := "the old master is not followed"
+	text := "not following the old master"
 	if g.problem != "" {
 		text += ": " + g.problem
 	}

@@ -43,7 +43,7 @@ func (m *Service) frontends(ctx context.Context, names []string) []admin.Migrati
 		case err != nil:
 			f.Problem = err.Error()
 		case len(silent) > 0:
-			f.Problem = fmt.Sprintf("%s cannot say who follows there", strings.Join(silent, ", "))
+			f.Problem = fmt.Sprintf("cannot list the followers of %s", strings.Join(silent, ", "))
 		}
 		list[i] = f
 	}

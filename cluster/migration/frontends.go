@@ -11,7 +11,7 @@ import (
 const frontendsEvery = time.Second
 
 // nextFrontend is what to do with a Cyrus frontend that still follows the old master.
-const nextFrontend = "its mupdate_server must name a node of this cluster, then SIGHUP to its master"
+const nextFrontend = "set its mupdate_server to a node of this cluster, then send SIGHUP to its master process"
 
 // frontends are the Cyrus frontends of the site. MUPDATE does not tell who they are, so the configuration does.
 type frontends struct {

@@ -97,7 +97,7 @@ func (g *Gate) Run(ctx context.Context) {
 	wg.Go(func() { g.keepFrontends(ctx) })
 	wg.Go(func() { g.keepSignOns(ctx) })
 	<-ctx.Done()
-	g.stop(outcome.NotProposed("this node no longer leads"))
+	g.stop(outcome.NotProposed("this node is no longer the leader"))
 	wg.Wait()
 	g.passing.Wait()
 }
@@ -122,7 +122,7 @@ func (g *Gate) Submit(u *commit.Unit) error {
 	case g.stopped != nil:
 		return g.stopped
 	case len(g.held) >= maxHeld, g.under >= maxHeld:
-		return &outcome.Failure{Class: outcome.ClassBusy, Text: "too many writes wait for a change of phase, or for the old master"}
+		return &outcome.Failure{Class: outcome.ClassBusy, Text: "too many writes are waiting for a phase change or for the old master"}
 	case g.holding:
 		g.held = append(g.held, u)
 		return nil

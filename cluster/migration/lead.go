@@ -51,7 +51,7 @@ type leader struct {
 	over     bool        // the term: nobody tells the master any more
 }
 
-var errOver = outcome.Unknown("this node no longer leads, and the old master may not have heard of the change")
+var errOver = outcome.Unknown("this node is no longer the leader, and the old master may not have received the change")
 
 // debt is a name of which the master may have another record than we.
 type debt struct {
@@ -481,7 +481,7 @@ func (g *Gate) pay(ctx context.Context, l *lane, name mbox.Name) bool {
 	g.mu.Unlock()
 	give()
 	if err != nil && ctx.Err() == nil {
-		g.Log.Debug("old master does not take a name", "mailbox", name, "err", err)
+		g.Log.Debug("the old master refused a record", "mailbox", name, "err", err)
 	}
 	return err == nil
 }

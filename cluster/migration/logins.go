@@ -70,7 +70,7 @@ func (o *logins) of(ctx context.Context, s mbox.Server, list []admin.SignOn) adm
 		}
 	}
 	if failures > 0 && failed < signed {
-		b.SignOnProblem = fmt.Sprintf("%d times without success: %s", failures, reason)
+		b.SignOnProblem = fmt.Sprintf("%d failed attempts: %s", failures, reason)
 	}
 	return b
 }

@@ -36,7 +36,7 @@ func (g *Gate) renewMandate(ctx context.Context) error {
 		}
 	}
 	if err != nil {
-		return outcome.NotProposed("this node may no longer lead: %v", err)
+		return outcome.NotProposed("this node may no longer be the leader: %v", err)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -40,7 +40,7 @@ func (g *Gate) keepRows(ctx context.Context) {
 		g.turn.Unlock()
 		if err != nil && ctx.Err() == nil {
 			// The log takes nothing more: this term is about to end. The next leader begins with a dump.
-			g.Log.Warn("rows of the old master are not in the map", "err", err)
+			g.Log.Warn("cannot import records from the old master", "err", err)
 			g.restartStream()
 		}
 	}
@@ -106,7 +106,7 @@ func (g *Gate) adoptDump(ctx context.Context, phase Phase, d *dump) error {
 		}
 	}
 	g.following()
-	g.Log.Info("the map is that of the old master", "rows", d.size, "changed", changed)
+	g.Log.Info("the map matches the old master's", "rows", d.size, "changed", changed)
 	return nil
 }
 
@@ -315,7 +315,7 @@ func (g *Gate) set(ctx context.Context, c fsm.SetSetting) error {
 		return a.err
 	}
 	if r := a.results[0]; r.Refusal != fsm.NotRefused {
-		return outcome.Refuse("%s has changed meanwhile (%s): look again", c.Key, r.Refusal)
+		return outcome.Refuse("%s has changed in the meantime (%s): check again", c.Key, r.Refusal)
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ func NewService(h *service.Host, registry *backends.Registry, cfg *Config, lease
 func (m *Service) openGate(t *lead.Term) error {
 	if m.cfg == nil {
 		if PhaseOf(m.host.State()).Decides() {
-			return errors.New("a Cyrus Murder is being taken over, and this coordinator's configuration has no [migration]")
+			return errors.New("a migration is in progress, but this coordinator's configuration has no [migration] section")
 		}
 		return nil
 	}
@@ -126,7 +126,7 @@ func (m *Service) answer(ctx context.Context, peer identity.Member, c migrationC
 	case !ok && !c.changes():
 		r.Status = phaseStatus(m.host.State())
 	case !ok:
-		err = outcome.Refuse("the configuration of node %s, which leads, has no [migration]: name the old master there, on every coordinator, and restart them", m.host.ID)
+		err = outcome.Refuse("the configuration of the leader, node %s, has no [migration] section: configure the old master on every coordinator and restart them", m.host.ID)
 	case c.Compare:
 		r.Differences, err = g.Differences(ctx)
 	case c.Do != "":
@@ -188,7 +188,7 @@ func (m *Service) Migration(ctx context.Context) (admin.MigrationStatus, error) 
 	r, err := m.ask(ctx, migrationCall{})
 	if err != nil {
 		r.Status = phaseStatus(m.host.State())
-		r.Status.Problem = "no leader can be asked: " + err.Error()
+		r.Status.Problem = "cannot reach a leader: " + err.Error()
 	}
 	return r.Status, nil
 }

@@ -18,14 +18,14 @@ import (
 // again bit by bit: only when hardly anything is missing it is the map of before.
 const settingShrunk = fsm.SettingMigration + "-shrunk"
 
-const nextShrunk = "restore its mailboxes.db and restart it; or murderctl migrate takeover --old-is-gone lets this cluster decide and gives it this map; or murderctl migrate follow --allow-shrink takes its map as it is"
+const nextShrunk = "restore its mailboxes.db and restart it; or run murderctl migrate takeover --old-is-gone to make this cluster authoritative and send it this map; or run murderctl migrate follow --allow-shrink to accept its map as it is"
 
 // mostly refuses a map that lacks more than a part of our records.
 func mostly(missing, part int, v *fsm.View) error {
 	if part*missing <= v.Len() {
 		return nil
 	}
-	return outcome.Refuse("%d of the %d records that are here are missing at the old master", missing, v.Len())
+	return outcome.Refuse("%d of this cluster's %d records are missing at the old master", missing, v.Len())
 }
 
 const (
@@ -80,10 +80,10 @@ func (g *Gate) compareList(ctx context.Context) error {
 		return nil
 	})
 	if err != nil {
-		return outcome.Refuse("the old master does not list its map: %v", err)
+		return outcome.Refuse("cannot list the old master's map: %v", err)
 	}
 	if err := mostly(missing, half, v); err != nil {
-		return outcome.Refuse("%v: murderctl migrate takeover gives it this cluster's map; --allow-shrink takes its map as it is", err)
+		return outcome.Refuse("%v: murderctl migrate takeover sends it this cluster's map; --allow-shrink accepts its map as it is", err)
 	}
 	return nil
 }

@@ -14,7 +14,7 @@ import (
 const signOnsEvery = 5 * time.Second
 
 // nextSignOn is what to do with a backend that cannot sign on. Cyrus takes none but the mechanism that it is forced to.
-const nextSignOn = "its imapd.conf: force_sasl_client_mech must allow SCRAM-SHA-256, and mupdate_password be right"
+const nextSignOn = "in its imapd.conf, force_sasl_client_mech must allow SCRAM-SHA-256 and mupdate_password must be correct"
 
 // signOns are how backends sign on at this cluster.
 type signOns struct {
@@ -51,7 +51,7 @@ func (g *Gate) lookAtSignOns(ctx context.Context) {
 func (g *Gate) strangers(p *plan, s admin.MigrationStatus, level string) {
 	for _, b := range s.Backends {
 		if b.SignOnProblem != "" {
-			p.against(level, b.Server, nextSignOn, "%s has tried to sign on here, %s", b.Server, b.SignOnProblem)
+			p.against(level, b.Server, nextSignOn, "%s tried to authenticate to this cluster, %s", b.Server, b.SignOnProblem)
 		}
 	}
 }
@@ -61,7 +61,7 @@ func (g *Gate) shutOut(p *plan, s admin.MigrationStatus, level string) {
 	for c := range g.Copy.View().Servers {
 		wrote := slices.ContainsFunc(s.Backends, func(b admin.MigrationBackend) bool { return b.Server == string(c.Server) && b.Through.Count > 0 })
 		if g.admits != nil && !g.admits(c.Server) && !wrote {
-			p.against(level, string(c.Server), "name it in the servers of one of mupdate.identities, on every coordinator, and restart them",
+			p.against(level, string(c.Server), "add it to the servers of one of mupdate.identities on every coordinator, and reload them",
 				"%s has %d mailboxes, and no writerIdentity may write for it here", c.Server, c.Active)
 		}
 	}

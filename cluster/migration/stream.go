@@ -164,7 +164,7 @@ func (g *Gate) streamWanted() bool {
 // streamLost notes why a stream has ended, and returns when to try again.
 func (g *Gate) streamLost(err error, r *receiver) time.Duration {
 	if err == nil {
-		err = errors.New("the master has ended the stream")
+		err = errors.New("the master closed the stream")
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -182,9 +182,9 @@ func (g *Gate) streamLost(err error, r *receiver) time.Duration {
 	}
 	if r.whole || r.dump.size > 0 {
 		g.reconnects++
-		g.Log.Warn("stream from the old master broke", "err", err, "dumped", r.whole)
+		g.Log.Warn("stream from the old master was interrupted", "err", err, "dumped", r.whole)
 	} else if g.problem != before {
-		g.Log.Warn("the old master cannot be followed", "err", err)
+		g.Log.Warn("cannot follow the old master", "err", err)
 	}
 	for len(g.dumps) > 0 && time.Since(g.dumps[0]) > dumpsRemember {
 		g.dumps = g.dumps[1:]
@@ -225,13 +225,13 @@ type receiver struct {
 func (r *receiver) Row(e mbox.Entry, deleted bool) error {
 	g := r.gate
 	if err := e.Name.Validate(); err != nil {
-		g.Log.Warn("row of the old master passed over", "err", err)
+		g.Log.Warn("skipped a record from the old master", "err", err)
 		return nil
 	}
 	if deleted {
 		e = mbox.Entry{Name: e.Name}
 	} else if err := e.Location.Validate(); err != nil {
-		g.Log.Warn("row of the old master passed over", "mailbox", e.Name, "err", err)
+		g.Log.Warn("skipped a record from the old master", "mailbox", e.Name, "err", err)
 		return nil
 	}
 	if !r.whole {

@@ -97,14 +97,14 @@ func (g *Gate) Status() admin.MigrationStatus {
 			s.Late = time.Since(g.late)
 		}
 		if s.Problem == "" && hangs(s) {
-			s.Problem = fmt.Sprintf("the old master has not answered for %s", s.Late.Round(time.Second))
+			s.Problem = fmt.Sprintf("the old master has not responded for %s", s.Late.Round(time.Second))
 		}
 	}
 	if g.phase.Name == admin.PhaseFollow && g.shrunk != nil {
 		s.Problem = fmt.Sprintf("%v: %s", g.shrunk, nextShrunk)
 	}
 	if s.Problem == "" && g.phase.apart(v) {
-		s.Problem = fmt.Sprintf("the old master has worked without this cluster, and has changed %d mailboxes: %s", g.differ, nextApart)
+		s.Problem = fmt.Sprintf("the old master ran without this cluster and changed %d mailboxes: %s", g.differ, nextApart)
 	}
 	for _, d := range g.debts {
 		if d.owed && (s.OwedSince.IsZero() || d.begun.Before(s.OwedSince)) {

@@ -20,7 +20,7 @@ const (
 	certAlarm        = 14 * 24 * time.Hour
 	maxFindings      = 20 // of one kind; the rest is counted
 
-	joinAnew = "on it: stop murderd, empty its data directory, start it and join again"
+	joinAnew = "on that host, stop murderd, empty its data directory, start it and join again"
 )
 
 // Findings lists what needs a human, as this node sees it: in the map, in the cluster, and in what
@@ -57,11 +57,11 @@ func (f *finder) notice(kind, subject, next, format string, args ...any) {
 
 func (f *finder) cluster(s admin.Status) {
 	if s.ClusterID == "" {
-		f.problem("node", s.Node, "murderctl cluster join TOKEN", "belongs to no cluster yet")
+		f.problem("node", s.Node, "murderctl cluster join TOKEN", "has not joined a cluster yet")
 		return
 	}
 	if s.Refused != "" { // what it has to say of the others would mislead
-		f.problem("node", s.Node, joinAnew, "the cluster does not want it: %s", s.Refused)
+		f.problem("node", s.Node, joinAnew, "the cluster refuses it: %s", s.Refused)
 		return
 	}
 	var coming []string
@@ -72,15 +72,15 @@ func (f *finder) cluster(s admin.Status) {
 	}
 	switch {
 	case s.VotersUp < s.Quorum:
-		f.problem("quorum", "", "start the others; if they are lost for good: murderd recover", "%d of %d voters answer and %d are needed: nothing can be changed", s.VotersUp, s.Voters, s.Quorum)
+		f.problem("quorum", "", "start the other coordinators; if they are permanently lost: murderd recover", "%d of %d voters respond and %d are needed: the map cannot be changed", s.VotersUp, s.Voters, s.Quorum)
 	case s.Leader == "":
 		f.problem("quorum", "", "murderctl cluster status", "no leader is known")
 	case len(coming) > 0 && s.VotersUp == s.Voters:
-		f.notice("quorum", "", "murderctl wait --for voters --timeout 1m", "joined and will vote in some seconds: %s; until then the number of voters is %d", strings.Join(coming, ", "), s.Voters)
+		f.notice("quorum", "", "murderctl wait --for voters --timeout 1m", "joined and will vote in a few seconds: %s; until then the number of voters is %d", strings.Join(coming, ", "), s.Voters)
 	case s.Voters == 1:
-		f.problem("quorum", "", "murderctl cluster token create --role coordinator --uses 2", "only one coordinator votes: when it is lost, so is the map")
+		f.problem("quorum", "", "murderctl cluster token create --role coordinator --uses 2", "only one coordinator votes: if it fails, the map is lost")
 	case s.VotersUp == s.Quorum:
-		f.problem("quorum", "", "murderctl cluster status", "%d of %d voters answer: one more loss stops all changes", s.VotersUp, s.Voters)
+		f.problem("quorum", "", "murderctl cluster status", "%d of %d voters respond: one more failure stops all changes", s.VotersUp, s.Voters)
 	}
 	f.keys(s.Keys)
 	f.clocks(s.Nodes)
@@ -107,33 +107,33 @@ func (f *finder) member(m admin.NodeStatus, s admin.Status) {
 			"its map is behind the leader's and has not advanced for %d s", m.StalledSeconds)
 	}
 	if m.Error != "" && m.Refused != "" {
-		f.problem("node", m.ID, "murderctl member remove "+m.ID+", then empty its data directory and join it again", "the cluster does not want it: %s", m.Refused)
+		f.problem("node", m.ID, "murderctl member remove "+m.ID+", then empty its data directory and join it again", "the cluster refuses it: %s", m.Refused)
 		return
 	}
 	if m.Error != "" {
-		f.problem("node", m.ID, "on it: systemctl status murderd; gone for good: murderctl member remove "+m.ID, "does not answer: %s", m.Error)
+		f.problem("node", m.ID, "on that host: systemctl status murderd; if it is permanently lost: murderctl member remove "+m.ID, "does not respond: %s", m.Error)
 		return
 	}
 	switch {
 	case m.Refused != "":
-		f.problem("node", m.ID, joinAnew, "the cluster does not want it: %s", m.Refused)
+		f.problem("node", m.ID, joinAnew, "the cluster refuses it: %s", m.Refused)
 	case m.Diverged:
-		f.problem("node", m.ID, replica.DivergedHint, "its copy differs from that of a majority of the voters")
+		f.problem("node", m.ID, replica.DivergedHint, "its replica differs from that of a majority of the voters")
 	case m.Disputed:
-		f.problem("node", m.ID, "start all voters, then murderctl cluster verify", "its copy differs from the leader's, and it is not known which is right")
+		f.problem("node", m.ID, "start all voters, then murderctl cluster verify", "its replica differs from the leader's, and it is not known which is correct")
 	case !m.Synced:
 		f.problem("node", m.ID, "murderctl node status "+m.ID, "has no complete copy of the map yet")
 	case m.Lag > lagAlarm:
 		f.problem("node", m.ID, "murderctl node status "+m.ID, "is %d entries behind", m.Lag)
 	}
 	if left := m.CertExpires.Sub(f.now); !m.CertExpires.IsZero() && left < certAlarm {
-		f.problem("certificate", m.ID, "murderctl node status "+m.ID, "its certificate towards the other nodes ends in %d days and was not renewed", int(left.Hours()/24))
+		f.problem("certificate", m.ID, "murderctl node status "+m.ID, "its node certificate expires in %d days and was not renewed", int(left.Hours()/24))
 	}
 	if m.MaxCluster != 0 && m.MaxCluster < s.Version {
-		f.problem("version", m.ID, "install a newer murderd there", "speaks cluster version %d, and the cluster is at %d", m.MaxCluster, s.Version)
+		f.problem("version", m.ID, "install a newer murderd there", "supports cluster version %d, but the cluster is at %d", m.MaxCluster, s.Version)
 	}
 	if m.State == "draining" || m.Draining {
-		f.notice("node", m.ID, "murderctl node status "+m.ID, "is draining: it takes no clients")
+		f.notice("node", m.ID, "murderctl node status "+m.ID, "is draining: it accepts no clients")
 	}
 }
 
@@ -164,7 +164,7 @@ func (f *finder) records(v *fsm.View) {
 		if total++; total <= maxFindings {
 			t, _ := v.Tombstone(c.Name)
 			f.problem("cut-rename", string(c.Name), fmt.Sprintf("murderctl mailbox restore %s, or murderctl mailbox resolve %[1]s --deleted", admin.ShellWord(c.Name)),
-				"was deleted at %s by a session that broke off; if it was being renamed, the mailbox is still there", t.Location)
+				"was deleted on %s by a session that was interrupted; if it was being renamed, the mailbox is still there", t.Location)
 		}
 	}
 	f.few("cut-rename", "murderctl mailbox history NAME", total)
@@ -185,9 +185,9 @@ func (f *finder) transfers(v *fsm.View) {
 		}
 		next := fmt.Sprintf("murderctl mailbox resolve %s --holder SERVER", admin.ShellWord(h.Name))
 		if h.SourceDropped {
-			f.problem("transfer", r.Name, next, "%s dropped its copy in the middle of a move: mail for it waits", h.Location.Server())
+			f.problem("transfer", r.Name, next, "%s dropped its copy in the middle of a move: mail for it is deferred", h.Location.Server())
 		} else {
-			f.problem("transfer", r.Name, next, "is being moved from %s since %v: mail for it waits", h.Location.Server(), age)
+			f.problem("transfer", r.Name, next, "has been moving from %s for %v: mail for it is deferred", h.Location.Server(), age)
 		}
 	}
 	f.few("transfer", "murderctl mailbox reservations", total)
@@ -215,8 +215,8 @@ func (f *finder) unconfirmed(v *fsm.View) {
 			break
 		}
 		e := last[name]
-		f.problem("unconfirmed", string(name), fmt.Sprintf("look on %s; if it is not there: murderctl mailbox remove %s", e.Location.Server(), admin.ShellWord(name)),
-			"%s broke off before it heard that the record at %s was made, and may have undone its part", e.Identity, e.Location)
+		f.problem("unconfirmed", string(name), fmt.Sprintf("check on %s; if it is not there: murderctl mailbox remove %s", e.Location.Server(), admin.ShellWord(name)),
+			"%s disconnected before it received confirmation of the record at %s, and may have rolled back its part", e.Identity, e.Location)
 	}
 	f.few("unconfirmed", "murderctl mailbox history NAME", len(names))
 }

@@ -23,14 +23,14 @@ func (f *finder) keys(k *admin.Keys) {
 		for _, w := range k.Waits {
 			who = append(who, fmt.Sprintf("%s (%s)", w.Node, w.Why))
 		}
-		f.problem("certificate", "", rotateKeys, "the cluster's keys are being replaced, and are at the step %q%s", k.Step, waiting(who))
+		f.problem("certificate", "", rotateKeys, "key rotation is in progress, at step %q%s", k.Step, waiting(who))
 		return
 	}
 	switch left := k.Expires.Sub(f.now); {
 	case left < 0:
-		f.problem("certificate", "", rotateKeys, "the cluster's certificate authority ended on %s: nodes of old versions refuse each other", k.Expires.Format(time.DateOnly))
+		f.problem("certificate", "", rotateKeys, "the cluster CA expired on %s: nodes of old versions refuse each other", k.Expires.Format(time.DateOnly))
 	case left < authorityAlarm:
-		f.problem("certificate", "", rotateKeys, "the cluster's certificate authority ends in %d days, on %s", int(left.Hours()/24), k.Expires.Format(time.DateOnly))
+		f.problem("certificate", "", rotateKeys, "the cluster CA expires in %d days, on %s", int(left.Hours()/24), k.Expires.Format(time.DateOnly))
 	}
 }
 
@@ -38,5 +38,5 @@ func waiting(who []string) string {
 	if len(who) == 0 {
 		return ""
 	}
-	return ": it waits for " + strings.Join(who, "; ")
+	return ": waiting for " + strings.Join(who, "; ")
 }

@@ -18,9 +18,9 @@ func TestFindingsOfKeys(t *testing.T) {
 		want string
 	}{
 		{admin.Keys{Expires: now.Add(366 * day)}, ""},
-		{admin.Keys{Expires: now.Add(364*day + time.Hour)}, "ends in 364 days"},
-		{admin.Keys{Expires: now.Add(-day)}, "ended on"},
-		{admin.Keys{Expires: now.Add(3650 * day), Step: "use", Waits: []admin.KeysWait{{Node: "f1", Why: "does not answer: refused"}}}, `step "use": it waits for f1 (does not answer: refused)`},
+		{admin.Keys{Expires: now.Add(364*day + time.Hour)}, "expires in 364 days"},
+		{admin.Keys{Expires: now.Add(-day)}, "expired on"},
+		{admin.Keys{Expires: now.Add(3650 * day), Step: "use", Waits: []admin.KeysWait{{Node: "f1", Why: "does not answer: refused"}}}, `step "use": waiting for f1 (does not answer: refused)`},
 	} {
 		f := finder{now: now}
 		f.keys(&c.keys)

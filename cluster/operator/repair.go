@@ -50,7 +50,7 @@ func (o *Operator) Repair(ctx context.Context, req admin.RepairRequest) (admin.R
 		return r.plan, nil
 	}
 	if req.Index != r.plan.Index || req.Fingerprint != "" && req.Fingerprint != r.plan.Fingerprint {
-		return admin.RepairPlan{}, outcome.Refuse("%s has changed since the plan was made: look again", req.Name)
+		return admin.RepairPlan{}, outcome.Refuse("%s has changed since the plan was shown: review the plan again", req.Name)
 	}
 	if err := o.carryOut(ctx, r); err != nil {
 		return admin.RepairPlan{}, err
@@ -92,7 +92,7 @@ func (r *repair) decide() error {
 			return r.absent()
 		}
 		r.remove()
-		r.say("the record of %s at %s is taken out of the map; mail for it is refused from then on. The mailbox itself, if %s has it, stays there",
+		r.say("the record of %s on %s is removed from the map, so its mail will bounce. If %s has the mailbox itself, that is not deleted",
 			r.name, r.cur.Location, r.cur.Location.Server())
 		return nil
 	case admin.DoDismiss:
@@ -100,11 +100,11 @@ func (r *repair) decide() error {
 			if c.Name == r.name {
 				r.resolve = []fsm.Resolve{{What: fsm.RegisterCutRenames}}
 				r.plan.Index = c.Index
-				r.say("%s stays deleted, and is listed no longer", r.name)
+				r.say("%s stays deleted and is no longer reported", r.name)
 				return nil
 			}
 		}
-		return outcome.Refuse("%s is not in the list of cut renames: see murderctl doctor", r.name)
+		return outcome.Refuse("%s is not in the list of interrupted renames: see murderctl doctor", r.name)
 	}
 	return outcome.Refuse("unknown repair %q", r.req.Do)
 }
@@ -124,17 +124,17 @@ func (r *repair) decideResolve() error {
 	}
 	switch {
 	case want == "":
-		return outcome.Refuse("say who shall have %s: %s", r.name, r.candidates(claims))
+		return outcome.Refuse("specify which server keeps %s: %s", r.name, r.candidates(claims))
 	case len(claims) == 0 && !moving && want == holder:
-		return outcome.Refuse("nobody but %s claims %s: there is nothing to resolve", holder, r.name)
+		return outcome.Refuse("only %s claims %s: there is nothing to resolve", holder, r.name)
 	case len(claims) == 0 && !moving:
-		return outcome.Refuse("%s claims no mailbox %s, which %s holds: let it say so with ctl_mboxlist -m there, or remove the record", want, r.name, holder)
+		return outcome.Refuse("%s does not claim mailbox %s, which %s holds: run ctl_mboxlist -m there, or remove the record", want, r.name, holder)
 	case want == holder && moving:
 		if hold.SourceDropped && !r.req.Force {
-			return outcome.Refuse("%s has dropped its copy of %s while it moved: name the server that it moved to, or use --force", holder, r.name)
+			return outcome.Refuse("%s dropped its copy of %s during a move: specify the server that it moved to, or use --force", holder, r.name)
 		}
 		r.activate(hold.Location, hold.ACL)
-		r.say("%s stays at %s; the move is given up%s", r.name, hold.Location, others(claims))
+		r.say("%s stays at %s; the move is abandoned%s", r.name, hold.Location, others(claims))
 		return nil
 	case want == holder:
 		r.plan.After = r.plan.Before
@@ -154,10 +154,10 @@ func (r *repair) decideResolve() error {
 		return outcome.Refuse("%s does not claim %s: %s", want, r.name, r.candidates(claims))
 	}
 	if !r.known(want) && !r.req.Force {
-		return outcome.Refuse("no mailbox of the map is at %s: is the name right? --force takes it as it is", want)
+		return outcome.Refuse("the map has no mailbox on %s: check the server name, or use --force", want)
 	}
 	r.activate(mbox.Location(want)+"!", hold.ACL)
-	r.say("the move of %s from %s ends at %s, which tells its partition at its next ctl_mboxlist -m", r.name, holder, want)
+	r.say("the move of %s from %s ends at %s, which reports its partition at its next ctl_mboxlist -m", r.name, holder, want)
 	return nil
 }
 
@@ -210,15 +210,15 @@ func (r *repair) decideRelease() error {
 		return outcome.Refuse("%s is not reserved, but active at %s", r.name, r.cur.Location)
 	case !moving:
 		r.remove()
-		r.say("%s, which is being created at %s, becomes free again", r.name, r.cur.Location)
+		r.say("the reservation of %s, which is being created at %s, is released", r.name, r.cur.Location)
 	case !r.req.Force:
-		return outcome.Refuse("%s is being moved from %s: if that has failed, murderctl mailbox resolve says which copy counts, and --force gives it back to %s",
+		return outcome.Refuse("%s is being moved from %s: if the move has failed, choose a copy with murderctl mailbox resolve, or use --force to return it to %s",
 			r.name, hold.Location, hold.Location.Server())
 	case hold.SourceDropped:
-		return outcome.Refuse("%s has dropped its copy of %s: name the server that it moved to with murderctl mailbox resolve --holder", hold.Location.Server(), r.name)
+		return outcome.Refuse("%s has dropped its copy of %s: specify the server that it moved to with murderctl mailbox resolve --holder", hold.Location.Server(), r.name)
 	default:
 		r.activate(hold.Location, hold.ACL)
-		r.say("%s is active at %s again; a move that still goes on there ends in a conflict", r.name, hold.Location)
+		r.say("%s is active at %s again; a move that is still running there will cause a conflict", r.name, hold.Location)
 	}
 	return nil
 }
@@ -229,7 +229,7 @@ func (r *repair) decideRestore() error {
 	case r.cur.State != mbox.Absent:
 		return outcome.Refuse("%s exists at %s: nothing to restore", r.name, r.cur.Location)
 	case !ok:
-		return outcome.Refuse("nothing is remembered of %s: only what was deleted in the last week can be restored; a backend that has it tells by ctl_mboxlist -m", r.name)
+		return outcome.Refuse("there is no deleted record of %s: records can be restored for one week; if a backend has the mailbox, run ctl_mboxlist -m there", r.name)
 	case t.State != mbox.Active:
 		return outcome.Refuse("%s was never active: it had been reserved at %s", r.name, t.Location)
 	}
@@ -242,7 +242,7 @@ func (r *repair) decideRestore() error {
 func (r *repair) absent() error {
 	hint := "list names with murderctl mailbox list"
 	if _, ok := r.view.Tombstone(r.name); ok {
-		hint = "it was deleted: murderctl mailbox restore brings it back"
+		hint = "it was deleted: murderctl mailbox restore restores the record"
 	}
 	return &admin.Error{Code: 404, Message: fmt.Sprintf("no mailbox %q", r.name), Hint: hint}
 }
@@ -276,7 +276,7 @@ func (o *Operator) carryOut(ctx context.Context, r *repair) error {
 		case err != nil:
 			return err
 		case verdicts[0].Outcome != mbox.Done:
-			return outcome.Refuse("%s was left alone: it has changed meanwhile (%s)", r.name, verdicts[0].Outcome)
+			return outcome.Refuse("%s was skipped: it has changed in the meantime (%s)", r.name, verdicts[0].Outcome)
 		}
 		// What looks like an echo of a rename is answered, but not taken.
 		if e, _ := o.node.State().Get(r.name); r.write.Kind == mbox.Activate && e.State != mbox.Active {

@@ -44,8 +44,8 @@ func (b BulkResolve) Plan(ctx context.Context) (admin.Plan, error) {
 		return admin.Plan{}, err
 	}
 	if len(conflicts) == 0 {
-		return admin.Plan{}, &admin.Error{Code: 404, Message: fmt.Sprintf("%s and %s claim no name in common", b.Holder, b.Against),
-			Hint: "murderctl mailbox conflicts; a server claims what it has by ctl_mboxlist -m"}
+		return admin.Plan{}, &admin.Error{Code: 404, Message: fmt.Sprintf("%s and %s have no conflicting names", b.Holder, b.Against),
+			Hint: "murderctl mailbox conflicts; a server claims its mailboxes when it runs ctl_mboxlist -m"}
 	}
 	// The subject has no direction, so that swapping the servers counts as a changed plan.
 	p := admin.Plan{Subject: min(b.Holder, b.Against) + " and " + max(b.Holder, b.Against)}
@@ -98,7 +98,7 @@ func (b BulkResolve) resolve(ctx context.Context, c admin.Change) error {
 	}
 	for _, k := range plan.Claims {
 		if k.Claimant != b.Holder && k.Claimant != b.Against { // the plan did not mention that copy
-			return fmt.Errorf("%s claims it too: murderctl mailbox resolve decides for this name alone", k.Claimant)
+			return fmt.Errorf("%s claims it too: run murderctl mailbox resolve for this name separately", k.Claimant)
 		}
 	}
 	if plan.Before != nil && plan.Before.Server != c.From {

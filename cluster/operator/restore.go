@@ -46,7 +46,7 @@ func (o *Operator) RestoreAsOf(ctx context.Context, backup io.Reader, apply bool
 			return report, fmt.Errorf("comparing: %w", err)
 		}
 		if would.Changes+would.Deletes > 0 || anyReserved(now) { // what was reserved in the backup is no mailbox of this one
-			return report, outcome.Refuse("the backup is of cluster %s, and this is cluster %s, which has mailboxes of its own: a new and empty cluster takes it", want, have)
+			return report, outcome.Refuse("the backup is of cluster %s, but this is cluster %s, which has its own mailboxes: restore it into a new, empty cluster", want, have)
 		}
 	}
 	report.BackupIndex, report.Index = old.Index(), now.Index()
@@ -168,7 +168,7 @@ func RestoreChanges(r admin.RestoreReport) admin.Plan {
 	p := admin.Plan{
 		Subject: fmt.Sprintf("backup at index %d", r.BackupIndex), Fingerprint: r.Fingerprint,
 		Changes: []admin.Change{{Action: "add", Count: r.Adds}, {Action: "change", Count: r.Changes}, {Action: "delete", Count: r.Deletes}},
-		Summary: fmt.Sprintf("the map at index %d would become what it was at %d: %d added, %d changed, %d deleted, %d left alone",
+		Summary: fmt.Sprintf("the map at index %d would be restored to index %d: %d added, %d changed, %d deleted, %d skipped",
 			r.Index, r.BackupIndex, r.Adds, r.Changes, r.Deletes, r.Skipped),
 		AsOf: r.Index,
 	}

@@ -21,7 +21,7 @@ func (m *Manager) fetchAuthority(ctx context.Context, keys *identity.Keys) {
 		err = identity.WriteAuthorities(m.node.DataDir, ca)
 	}
 	if err != nil {
-		m.host.Log.Debug("fetching the authority's key failed", "err", err)
+		m.host.Log.Debug("cannot fetch the CA key", "err", err)
 		return
 	}
 	m.ca.Store(ca)
@@ -147,9 +147,9 @@ func judge(certPEM []byte, from string, by *x509.Certificate, now time.Time) err
 	first, last := certs[0].NotBefore, certs[0].NotAfter
 	switch {
 	case by != nil && certs[0].CheckSignatureFrom(by) != nil:
-		return fmt.Errorf("node %s does not use the new authority yet", from)
+		return fmt.Errorf("node %s does not use the new CA yet", from)
 	case now.Before(first), now.After(last):
-		return &untimelyError{fmt.Sprintf("node %s makes certificates that are valid from %s to %s, and the time here is %s: this node keeps the one that it has",
+		return &untimelyError{fmt.Sprintf("node %s issues certificates that are valid from %s to %s, but the time here is %s: this node keeps its current certificate",
 			from, first.UTC().Format(time.RFC3339), last.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))}
 	}
 	return nil
@@ -163,7 +163,7 @@ func (e *untimelyError) Error() string { return e.text }
 func (m *Manager) issueRenewal(_ context.Context, peer identity.Member, req renewRequest) (renewAnswer, error) {
 	ca := m.ca.Load()
 	if ca == nil {
-		return renewAnswer{}, outcome.NotProposed("node %s has not got the authority's key yet", m.host.ID)
+		return renewAnswer{}, outcome.NotProposed("node %s does not have the CA key yet", m.host.ID)
 	}
 	pub, err := x509.ParsePKIXPublicKey(req.PublicKey)
 	if err != nil {

@@ -84,5 +84,5 @@ func (m *Manager) findings() []admin.Finding {
 	if late == nil {
 		return nil
 	}
-	return []admin.Finding{{Level: admin.LevelProblem, Kind: "certificate", Subject: m.host.ID, Detail: late.text, Next: "set the clock that is wrong: timedatectl"}}
+	return []admin.Finding{{Level: admin.LevelProblem, Kind: "certificate", Subject: m.host.ID, Detail: late.text, Next: "correct the wrong clock: timedatectl"}}
 }

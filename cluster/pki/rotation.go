@@ -55,7 +55,7 @@ func (s keysStep) over() bool { return s.index == 0 || s.Step == stepDone }
 func (s keysStep) certificate() (*x509.Certificate, error) {
 	certs, err := identity.ParseCertificates([]byte(s.Authority))
 	if err != nil {
-		return nil, fmt.Errorf("certificate of the new authority: %w", err)
+		return nil, fmt.Errorf("new CA certificate: %w", err)
 	}
 	return certs[0], nil
 }
@@ -78,15 +78,15 @@ func (m *Manager) Status(nodes []admin.NodeStatus) *admin.Keys {
 		why := ""
 		switch {
 		case node.Error != "":
-			why = "does not answer: " + node.Error
+			why = "does not respond: " + node.Error
 		case node.Keys == nil:
-			why = fmt.Sprintf("runs version %s, which cannot replace keys: upgrade it", node.Version)
+			why = fmt.Sprintf("runs version %s, which cannot rotate keys: upgrade it", node.Version)
 		case node.Keys.Taken == s.index, s.over():
 			continue
 		case node.Keys.Waits != "":
 			why = node.Keys.Waits
 		default:
-			why = "is about to take it"
+			why = "has not completed this step yet"
 		}
 		k.Waits = append(k.Waits, admin.KeysWait{Node: node.ID, Why: why})
 	}
@@ -104,7 +104,7 @@ func (m *Manager) RotateKeys(ctx context.Context, req admin.RotateRequest) (admi
 	case own == nil:
 		return admin.Keys{}, service.ErrNotMember
 	case own.Self.Role != identity.Coordinator:
-		return admin.Keys{}, outcome.Refuse("node %s is a %s and has no authority: give the command on a coordinator", m.host.ID, own.Self.Role)
+		return admin.Keys{}, outcome.Refuse("node %s is a %s and has no CA key: run the command on a coordinator", m.host.ID, own.Self.Role)
 	}
 	ctx, cancel := commit.WithDeadline(ctx)
 	defer cancel()
@@ -122,7 +122,7 @@ func (m *Manager) RotateKeys(ctx context.Context, req admin.RotateRequest) (admi
 	case keys.Step == "":
 		err = m.begin(ctx, own, s)
 	case len(keys.Waits) > 0 && s.Step == stepTrust && m.orphaned(ctx, s):
-		m.host.Log.Warn("nobody has the key of the new authority any more: the rotation begins anew")
+		m.host.Log.Warn("no node has the new CA's key any more; restarting the key rotation")
 		err = m.begin(ctx, own, s)
 	case len(keys.Waits) > 0:
 		return *keys, nil
@@ -146,7 +146,7 @@ func refuseBegin(waits []admin.KeysWait) error {
 	for _, w := range waits {
 		who = append(who, w.Node+" "+w.Why)
 	}
-	return outcome.Refuse("nothing was changed, for every node must take part: %s; start what is down, or take it out with murderctl member remove", strings.Join(who, "; "))
+	return outcome.Refuse("nothing was changed, because every node must take part: %s; start the nodes that are down, or remove them with murderctl member remove", strings.Join(who, "; "))
 }
 
 // begin draws a new authority. Its key is with this node alone until the others have asked for it.
@@ -194,7 +194,7 @@ func (m *Manager) propose(ctx context.Context, old, next keysStep) error {
 		return nil // by another operator, who is as far
 	}
 	if err == nil {
-		m.host.Log.Info("the cluster's keys are replaced", "step", next.Step)
+		m.host.Log.Info("rotating the cluster's keys", "step", next.Step)
 	}
 	return err
 }
@@ -216,7 +216,7 @@ func (m *Manager) held(hash string) (*identity.Authority, error) {
 		return ca != nil && (hash == "" || identity.Fingerprint(ca.Certificate()) == hash)
 	})
 	if at < 0 || hash == "" && at > 0 {
-		return nil, outcome.NotProposed("node %s has not got the authority's key yet", m.host.ID)
+		return nil, outcome.NotProposed("node %s does not have the CA key yet", m.host.ID)
 	}
 	return list[at], nil
 }

@@ -24,13 +24,13 @@ func (m *Manager) follow(ctx context.Context, keys *identity.Keys) {
 	if err != nil {
 		why := err.Error()
 		if old := m.waits.Swap(&why); old == nil || *old != why {
-			m.host.Log.Info("the cluster's keys are replaced, and this node cannot follow yet", "step", s.Step, "err", err)
+			m.host.Log.Info("key rotation: this node cannot complete the step yet", "step", s.Step, "err", err)
 		}
 		return
 	}
 	m.waits.Store(nil)
 	m.taken.Store(s.index)
-	m.host.Log.Info("the cluster's keys are replaced: step taken", "step", s.Step)
+	m.host.Log.Info("key rotation: step completed", "step", s.Step)
 }
 
 func (m *Manager) take(ctx context.Context, keys *identity.Keys, s keysStep) error {
@@ -41,10 +41,10 @@ func (m *Manager) take(ctx context.Context, keys *identity.Keys, s keysStep) err
 	var ca *identity.Authority
 	if keys.Self.Role == identity.Coordinator {
 		if m.ca.Load() == nil {
-			return errors.New("it has not got the key of the authority in use yet")
+			return errors.New("it does not have the current CA's key yet")
 		}
 		if ca, err = m.authority(ctx, next); err != nil {
-			return fmt.Errorf("getting the key of the new authority: %w", err)
+			return fmt.Errorf("fetching the new CA's key: %w", err)
 		}
 	}
 	if err := m.takeGossipKey(ctx, s.Step, next, ca); err != nil {
@@ -77,7 +77,7 @@ func (m *Manager) use(ctx context.Context, keys *identity.Keys, step string, nex
 	}
 	if !keys.Issuer().Equal(next) {
 		if err := m.renew(ctx, keys, next); err != nil {
-			return fmt.Errorf("getting a certificate of the new authority: %w", err)
+			return fmt.Errorf("requesting a certificate from the new CA: %w", err)
 		}
 	}
 	trusted := []*x509.Certificate{next}

@@ -6,9 +6,9 @@ import (
 	"murder/fsm"
 )
 
-var ErrDiverged = errors.New("the copy of this node differs from that of a majority of the voters")
+var ErrDiverged = errors.New("this node's replica differs from that of a majority of the voters")
 
-const DivergedHint = "its memory or disk is not to be trusted: stop murderd, murderctl member remove it on another coordinator, empty its data directory, and join it again"
+const DivergedHint = "its memory or disk may be faulty: stop murderd, run murderctl member remove for it on another coordinator, empty its data directory, and join it again"
 
 // Diverged reports whether the copy was found wrong by a majority of the voters.
 func (r *Replica) Diverged() bool { return r.diverged.Load() }
@@ -22,7 +22,7 @@ func (r *Replica) Doubted() error {
 	case r.diverged.Load():
 		return ErrDiverged
 	case r.disputed.Load() != nil:
-		return errors.New("the copy of this node differs from the leader's, and it is not known which is right")
+		return errors.New("this node's replica differs from the leader's, and it is not known which is correct")
 	}
 	return nil
 }
@@ -40,11 +40,11 @@ func (r *Replica) check(c fsm.Comparison) {
 	case r.diverged.Load():
 	case c.Own == c.Leader:
 		if r.disputed.Swap(nil) != nil {
-			r.log.Warn("copy is like the leader's again", "index", c.Index)
+			r.log.Warn("replica matches the leader's again", "index", c.Index)
 		}
 	default:
 		r.disputed.Store(&c)
-		r.log.Error("copy differs from the leader's, asking the voters", "index", c.Index, "own", c.Own.String(), "leader", c.Leader.String())
+		r.log.Error("replica differs from the leader's; querying the voters", "index", c.Index, "own", c.Own.String(), "leader", c.Leader.String())
 	}
 }
 

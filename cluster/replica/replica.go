@@ -148,7 +148,7 @@ func (r *Replica) stop(index uint64, err error) {
 	if errors.As(err, &unknown) || errors.As(err, &newer) {
 		code, advice = outcome.ExitVersion, "install a newer version of this program"
 	}
-	r.log.Error("entry cannot be applied: this node stops", "index", index, "err", err, "hint", advice)
+	r.log.Error("cannot apply a log entry; stopping this node", "index", index, "err", err, "hint", advice)
 	r.exit(code, fmt.Sprintf("entry %d cannot be applied: %v: %s", index, err, advice))
 }
 
@@ -158,7 +158,7 @@ func (r *Replica) checkVersion(index uint64, m *fsm.Machine) {
 		return
 	}
 	if err := r.Admits(m.ClusterVersion()); err != nil {
-		r.log.Error("this node stops", "index", index, "err", err)
+		r.log.Error("stopping this node", "index", index, "err", err)
 		r.exit(outcome.ExitVersion, err.Error())
 		select {}
 	}

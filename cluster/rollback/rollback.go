@@ -40,7 +40,7 @@ func New(h *service.Host, ownRaft func() *raft.Raft) *Detector {
 // Call is the name of the call that carries a Notice.
 const Call = "lost"
 
-const lostHint = "murderctl member remove it, move its data directory away, and join it again"
+const lostHint = "run murderctl member remove for it, move its data directory away, and join it again"
 
 type ack struct {
 	term, index uint64 // all that was acknowledged in this term
@@ -146,7 +146,7 @@ func (a *Detector) Answered(to raft.Server, floor uint64, req *raft.AppendEntrie
 	}
 	floor = min(floor, a.Floor(id, req.Term)) // it may have been taken out and in since
 	if resp.Term == req.Term && resp.LastLog < floor {
-		what := fmt.Sprintf("it came back with a log that ends at entry %d, and it had acknowledged entry %d", resp.LastLog, floor)
+		what := fmt.Sprintf("it restarted with a log that ends at entry %d, but it had acknowledged entry %d", resp.LastLog, floor)
 		if a.flag(id, what+": "+lostHint) {
 			a.host.Log.Error("voter has lost entries", "peer", id, "err", what, "hint", lostHint)
 			a.host.Go(func(ctx context.Context) { a.tellLost(ctx, to, Notice{resp.LastLog, floor}) })

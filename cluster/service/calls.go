@@ -50,7 +50,7 @@ func Handle[In, Out any](name string, access Access, handler func(ctx context.Co
 // RequireCoordinator refuses any other peer. It is for handlers whose access level depends on the request.
 func RequireCoordinator(peer identity.Member, call string) error {
 	if peer.Role != identity.Coordinator {
-		return outcome.Refuse("node %s is a %s: only coordinators may ask for %s: run the command on a coordinator", peer.Node, peer.Role, call)
+		return outcome.Refuse("node %s is a %s: only coordinators may request %s: run the command on a coordinator", peer.Node, peer.Role, call)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func (h *Host) Serve(ctx context.Context, peer identity.Member, name string, bod
 func (h *Host) dispatch(ctx context.Context, peer identity.Member, name string, body []byte) (json.RawMessage, error) {
 	c, ok := h.calls[name]
 	if !ok {
-		return nil, outcome.Refuse("node %s does not know the request %q: it may run an older version", h.ID, name)
+		return nil, outcome.Refuse("node %s does not support the request %q: it may run an older version", h.ID, name)
 	}
 	out, err := c.handle(ctx, peer, body)
 	if err != nil {

@@ -128,7 +128,7 @@ func (s *Service) Kick(ctx context.Context, id, reason string) (admin.KickAnswer
 	}
 	e := &admin.Error{Code: http.StatusNotFound, Message: "no session " + id, Hint: "murderctl session list"}
 	if s.host.Role != identity.Coordinator {
-		e.Hint = "this node looks among its own sessions only: ask a coordinator, or the node itself"
+		e.Hint = "this node searches only its own sessions: query a coordinator, or the node that has the session"
 	}
 	return admin.KickAnswer{}, e
 }

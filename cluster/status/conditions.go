@@ -41,7 +41,7 @@ func CheckDrained(s admin.Status, n admin.NodeStatus) error {
 	case s.Leader == "" || s.Leader == n.ID:
 		return errors.New("no other node is the leader")
 	case n.Serving:
-		return fmt.Errorf("node %s still has clients that are not done", n.ID)
+		return fmt.Errorf("node %s still has active clients", n.ID)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func Health(s admin.Status, now time.Time) admin.Health {
 			h.Add("copy of "+m.ID, false, "differs from that of a majority of the voters")
 		}
 		if m.Disputed {
-			h.Add("copy of "+m.ID, false, "differs from the leader's, and it is not known which is right")
+			h.Add("copy of "+m.ID, false, "differs from the leader's, and it is not known which is correct")
 		}
 		switch {
 		case m.StalledSeconds > 0:

@@ -26,7 +26,7 @@ func MemberPlan(s admin.Status, action, id string) (p admin.Plan, voters []strin
 	node, _ := s.Member(id)
 	change := admin.Change{Action: action, Name: id, From: node.Suffrage}
 	after := slices.DeleteFunc(slices.Clone(voters), func(v string) bool { return v == id })
-	now := fmt.Sprintf(" (now %d of %d voters answer)", s.VotersUp, s.Voters)
+	now := fmt.Sprintf(" (now %d of %d voters respond)", s.VotersUp, s.Voters)
 	switch action {
 	case "promote":
 		change.To, after = "voter", append(after, id)
@@ -58,7 +58,7 @@ func atCoordinator(s admin.Status) error {
 		return nil
 	}
 	return &admin.Error{Message: fmt.Sprintf("node %s may not change other nodes", s.Node),
-		Hint: "give the command on a coordinator: " + strings.Join(coordinators, ", ")}
+		Hint: "run the command on a coordinator: " + strings.Join(coordinators, ", ")}
 }
 
 // RotationPlan is the plan of starting or resuming a key rotation. A rotation starts only if every node can take part.
@@ -68,12 +68,12 @@ func RotationPlan(s admin.Status, tokens []admin.TokenInfo, now time.Time) (admi
 	}
 	switch {
 	case s.ClusterID == "" || s.Keys == nil:
-		return admin.Plan{}, &admin.Error{Message: strings.TrimPrefix(fmt.Sprintf("%s, node %s cannot replace keys", s.Problem, s.Node), ", ")}
+		return admin.Plan{}, &admin.Error{Message: strings.TrimPrefix(fmt.Sprintf("%s, node %s cannot rotate keys", s.Problem, s.Node), ", ")}
 	case s.Keys.Step != "":
 		return admin.Plan{Changes: []admin.Change{{Action: "resume-rotation", Name: s.ClusterID}},
-			Summary: fmt.Sprintf("the keys of cluster %s are being replaced: this goes on at the step %q", s.ClusterID, s.Keys.Step)}, nil
+			Summary: fmt.Sprintf("key rotation in cluster %s is already in progress: this resumes it at step %q", s.ClusterID, s.Keys.Step)}, nil
 	case len(s.Keys.Waits) > 0:
-		return admin.Plan{}, &admin.Error{Message: "nothing was changed, for every node must take part: " + s.Keys.Waiting(),
+		return admin.Plan{}, &admin.Error{Message: "nothing was changed, because every node must take part: " + s.Keys.Waiting(),
 			Hint: "start or upgrade them; remove a node that is permanently gone with murderctl member remove NODE"}
 	}
 	expires := "expires"

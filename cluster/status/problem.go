@@ -19,7 +19,7 @@ func problem(s admin.Status) string {
 	}
 	switch {
 	case s.Voters > 0 && s.VotersUp < s.Quorum:
-		return fmt.Sprintf("no quorum: %d of %d voters reachable (%s): start them again; if they are lost for good, run \"murderd recover\" on the one with the newest copy", s.VotersUp, s.Voters, strings.Join(silent, ", "))
+		return fmt.Sprintf("no quorum: %d of %d voters reachable (%s): start them again; if they are permanently lost, run \"murderd recover\" on the one with the newest replica", s.VotersUp, s.Voters, strings.Join(silent, ", "))
 	case s.Leader == "":
 		return "no leader is known at the moment"
 	}
@@ -33,17 +33,17 @@ func problem(s admin.Status) string {
 	}
 	for _, m := range s.Nodes {
 		if m.Diverged {
-			return fmt.Sprintf("the copy of node %s differs from that of a majority of the voters: %s", m.ID, replica.DivergedHint)
+			return fmt.Sprintf("the replica on node %s differs from that of a majority of the voters: %s", m.ID, replica.DivergedHint)
 		}
 		if m.StalledSeconds > 0 {
 			return fmt.Sprintf("node %s: %s: run murderctl doctor", m.ID, stalled(m))
 		}
 		if m.Disputed {
-			return fmt.Sprintf("the copies of node %s and of the leader differ, and no majority of the voters says which is right: start the other voters, then murderctl cluster verify", m.ID)
+			return fmt.Sprintf("the replicas on node %s and on the leader differ, and there is no majority to determine which is correct: start the other voters, then run murderctl cluster verify", m.ID)
 		}
 	}
 	if absent := blockedByAbsent(s); len(absent) > 0 {
-		return fmt.Sprintf("the cluster version stays %d because of nodes that do not answer: %s: upgrade and start them, or take them out with murderctl member remove", s.Version, strings.Join(absent, ", "))
+		return fmt.Sprintf("the cluster version stays at %d because of unreachable nodes: %s: upgrade and start them, or remove them with murderctl member remove", s.Version, strings.Join(absent, ", "))
 	}
 	return ""
 }

@@ -82,9 +82,9 @@ func MayRestart(s admin.Status, d admin.DigestReport, w Wave) error {
 		own := slices.Contains(w.Nodes, n.ID)
 		switch {
 		case n.Error != "":
-			return fmt.Errorf("node %s does not answer (%s): start it, or take it out with murderctl member remove", n.ID, n.Error)
+			return fmt.Errorf("node %s does not respond (%s): start it, or remove it with murderctl member remove", n.ID, n.Error)
 		case n.Diverged, n.Disputed:
-			return fmt.Errorf("the copy of node %s differs from others: see murderctl cluster status", n.ID)
+			return fmt.Errorf("the replica on node %s differs from the others: see murderctl cluster status", n.ID)
 		case !n.Synced || n.Lag > maxUpgradeLag:
 			return fmt.Errorf("node %s is %d entries behind", n.ID, n.Lag)
 		case n.Draining && !own && n.Suffrage == "voter":
@@ -94,15 +94,15 @@ func MayRestart(s admin.Status, d admin.DigestReport, w Wave) error {
 		}
 	}
 	if w.Kind != "learners" && s.VotersUp-1 < s.Quorum {
-		return fmt.Errorf("without node %s only %d of %d voters would be there, and %d are needed", w.Nodes[0], s.VotersUp-1, s.Voters, s.Quorum)
+		return fmt.Errorf("without node %s only %d of %d voters would be available, and %d are needed", w.Nodes[0], s.VotersUp-1, s.Voters, s.Quorum)
 	}
 	for _, n := range d.Nodes {
 		if n.Error != "" {
-			return fmt.Errorf("copy of node %s: %s", n.Node, n.Error)
+			return fmt.Errorf("replica on node %s: %s", n.Node, n.Error)
 		}
 	}
 	if !d.Equal {
-		return fmt.Errorf("the copies are not equal at index %d: see murderctl cluster verify", d.Index)
+		return fmt.Errorf("the replicas are not equal at index %d: see murderctl cluster verify", d.Index)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func MayRestart(s admin.Status, d admin.DigestReport, w Wave) error {
 func CheckUpgraded(n admin.NodeStatus, to string) error {
 	switch {
 	case n.Error != "":
-		return fmt.Errorf("node %s does not answer: %s", n.ID, n.Error)
+		return fmt.Errorf("node %s does not respond: %s", n.ID, n.Error)
 	case n.Version != to:
 		return fmt.Errorf("node %s runs version %s, not %s", n.ID, n.Version, to)
 	case n.Refused != "":
@@ -127,5 +127,5 @@ func CheckUpgraded(n admin.NodeStatus, to string) error {
 }
 
 func awaitsVote(n admin.NodeStatus) error {
-	return fmt.Errorf("node %s is to become a voter and does not vote yet: it must keep up for cluster.promote_after, and cluster.voters must be the same on all coordinators", n.ID)
+	return fmt.Errorf("node %s should become a voter but does not vote yet: it must stay caught up for cluster.promote_after, and cluster.voters must be the same on all coordinators", n.ID)
 }

@@ -64,14 +64,14 @@ func TestUpgradeGate(t *testing.T) {
 	}{
 		{"well", func(*admin.Status, *admin.DigestReport) {}, Wave{"voter", []string{"c2"}}, ""},
 		{"no leader", func(s *admin.Status, _ *admin.DigestReport) { s.Leader = "" }, Wave{"voter", []string{"c2"}}, "no leader"},
-		{"somebody is away", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[3].Error = "refused" }, Wave{"voter", []string{"c2"}}, "node f1 does not answer"},
+		{"somebody is away", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[3].Error = "refused" }, Wave{"voter", []string{"c2"}}, "node f1 does not respond"},
 		{"lag", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[2].Lag = 1000 }, Wave{"voter", []string{"c2"}}, "1000 entries behind"},
 		{"loading", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[3].Synced = false }, Wave{"voter", []string{"c2"}}, "entries behind"},
 		{"another voter is drained", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[2].Draining = true }, Wave{"voter", []string{"c2"}}, "c3 is drained"},
 		{"it is drained itself", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[1].Draining = true }, Wave{"voter", []string{"c2"}}, ""},
 		{"quorum", func(s *admin.Status, _ *admin.DigestReport) { s.VotersUp = 2 }, Wave{"voter", []string{"c2"}}, "2 are needed"},
 		{"quorum does not matter for a learner", func(s *admin.Status, _ *admin.DigestReport) { s.VotersUp = 2 }, Wave{"learners", []string{"f1"}}, ""},
-		{"another is to vote", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[2].AwaitsVote = true }, Wave{"voter", []string{"c2"}}, "c3 is to become a voter"},
+		{"another is to vote", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[2].AwaitsVote = true }, Wave{"voter", []string{"c2"}}, "c3 should become a voter"},
 		{"diverged", func(s *admin.Status, _ *admin.DigestReport) { s.Nodes[3].Diverged = true }, Wave{"learners", []string{"f1"}}, "differs"},
 		{"digests", func(_ *admin.Status, d *admin.DigestReport) { d.Equal = false }, Wave{"voter", []string{"c2"}}, "not equal"},
 	} {

@@ -87,7 +87,7 @@ func checkPages(r io.ReaderAt, size int64, buckets ...string) error {
 	}
 	p := &pages{r: r, size: size, page: m.pageSize, high: m.high, seen: make(map[uint64]bool)}
 	if need := int64(m.high) * m.pageSize; size < need {
-		return fmt.Errorf("it was cut short: it has %d octets of at least %d", size, need)
+		return fmt.Errorf("it is truncated: it has %d bytes of at least %d", size, need)
 	}
 	if err := p.walk(m.root, nil, nil, 0); err != nil {
 		return err
@@ -101,7 +101,7 @@ func checkPages(r io.ReaderAt, size int64, buckets ...string) error {
 // walk checks a page and what is below it. All keys must be in [low, high), a nil end is open.
 func (p *pages) walk(id uint64, low, high []byte, depth int) error {
 	if id < 2 || id >= p.high || p.seen[id] || depth > 32 {
-		return fmt.Errorf("page %d cannot be where it is", id)
+		return fmt.Errorf("page %d is out of range", id)
 	}
 	p.seen[id] = true
 	var head [pageHeader]byte
@@ -111,7 +111,7 @@ func (p *pages) walk(id uint64, low, high []byte, depth int) error {
 	o := binary.NativeEndian
 	flags, count, overflow := o.Uint16(head[8:]), int(o.Uint16(head[10:])), uint64(o.Uint32(head[12:]))
 	if o.Uint64(head[:]) != id || overflow > maxOverflow || id+overflow >= p.high {
-		return fmt.Errorf("page %d has a damaged header", id)
+		return fmt.Errorf("page %d has a corrupt header", id)
 	}
 	for i := range overflow {
 		if p.seen[id+1+i] {
@@ -128,7 +128,7 @@ func (p *pages) walk(id uint64, low, high []byte, depth int) error {
 
 func (p *pages) walkBuffer(id uint64, flags uint16, count int, buf, low, high []byte, depth int) error {
 	if flags != branchPage && flags != leafPage || count > (len(buf)-pageHeader)/16 || flags == branchPage && count == 0 {
-		return fmt.Errorf("page %d has a damaged header", id)
+		return fmt.Errorf("page %d has a corrupt header", id)
 	}
 	o := binary.NativeEndian
 	// part cuts a key or value out; positions count from the element.
@@ -158,7 +158,7 @@ func (p *pages) walkBuffer(id uint64, flags uint16, count int, buf, low, high []
 				e.value = part(at, pos+ksize, vsize)
 			}
 			if e.value == nil || e.flags&^uint32(bucketInLeaf) != 0 {
-				return fmt.Errorf("page %d, element %d is damaged", id, i)
+				return fmt.Errorf("page %d, element %d is corrupt", id, i)
 			}
 		}
 		if len(e.key) == 0 || low != nil && i == 0 && string(e.key) < string(low) ||
@@ -189,7 +189,7 @@ func (p *pages) walkBuffer(id uint64, flags uint16, count int, buf, low, high []
 // walkBucket follows a bucket: root page (0 if its only page follows here) and sequence.
 func (p *pages) walkBucket(id uint64, value []byte, depth int) error {
 	if len(value) < 16 {
-		return fmt.Errorf("page %d has a damaged bucket", id)
+		return fmt.Errorf("page %d has a corrupt bucket", id)
 	}
 	o := binary.NativeEndian
 	if root := o.Uint64(value); root != 0 {
@@ -197,7 +197,7 @@ func (p *pages) walkBucket(id uint64, value []byte, depth int) error {
 	}
 	inline := value[16:]
 	if len(inline) < pageHeader {
-		return fmt.Errorf("page %d has a damaged bucket", id)
+		return fmt.Errorf("page %d has a corrupt bucket", id)
 	}
 	return p.walkBuffer(id, o.Uint16(inline[8:]), int(o.Uint16(inline[10:])), inline, nil, nil, depth+1)
 }

@@ -72,7 +72,7 @@ func (d *DataDir) checkDatabase(path string) error {
 		return nil // bbolt makes a new one of it
 	}
 	if err := checkPages(f, info.Size(), "conf", "logs"); err != nil {
-		return d.Damaged("the log %s is damaged: %v.", path, err)
+		return d.Damaged("the log %s is corrupt: %v.", path, err)
 	}
 	return nil
 }
@@ -90,7 +90,7 @@ func (d *DataDir) checkLog(log raft.LogStore, snapshot uint64) error {
 		return err
 	}
 	if last > snapshot && first > snapshot+1 {
-		return d.Damaged("the log in %s begins at entry %d, and there is no good snapshot behind entry %d.", d.Path, first, snapshot)
+		return d.Damaged("the log in %s begins at entry %d, and there is no valid snapshot after entry %d.", d.Path, first, snapshot)
 	}
 	var term uint64
 	for index := max(first, 1); index <= last; index++ {
@@ -102,11 +102,11 @@ func (d *DataDir) checkLog(log raft.LogStore, snapshot uint64) error {
 		case err != nil:
 			return d.Damaged("entry %d of the log in %s cannot be read: %v.", index, d.Path, err)
 		case entry.Index != index || entry.Term < term || entry.Term == 0:
-			return d.Damaged("entry %d of the log in %s says that it is entry %d of term %d, after one of term %d.", index, d.Path, entry.Index, entry.Term, term)
+			return d.Damaged("entry %d of the log in %s claims to be entry %d of term %d, after an entry of term %d.", index, d.Path, entry.Index, entry.Term, term)
 		}
 		term = entry.Term
 		if err := checkEntry(&entry); err != nil {
-			return d.Damaged("entry %d of the log in %s is damaged: %v.", index, d.Path, err)
+			return d.Damaged("entry %d of the log in %s is corrupt: %v.", index, d.Path, err)
 		}
 	}
 	return nil
@@ -122,13 +122,13 @@ func checkEntry(l *raft.Log) error {
 		return nil // what is too new for this binary is told when it is applied
 	case raft.LogNoop, raft.LogBarrier:
 		if len(l.Data) != 0 {
-			return fmt.Errorf("it has %d octets too many", len(l.Data))
+			return fmt.Errorf("it has %d extra bytes", len(l.Data))
 		}
 		return nil
 	case raft.LogConfiguration:
 		return checkConfiguration(l.Data)
 	}
-	return fmt.Errorf("it is of an unknown kind %d", l.Type)
+	return fmt.Errorf("it has an unknown type %d", l.Type)
 }
 
 func checkConfiguration(data []byte) (err error) {

@@ -25,10 +25,10 @@ func TestRecentLog(t *testing.T) {
 	}
 	applied = 900
 	if first, last := add(1001, 1001); first != 900-LearnerTrailing+1 || last != 1001 {
-		t.Errorf("the log goes from %d to %d", first, last)
+		t.Errorf("the log has entries %d to %d", first, last)
 	}
 	applied = 5000 // a snapshot has overtaken the log
 	if first, last := add(1002, 1002); first != 1002-LearnerTrailing+1 || last != 1002 {
-		t.Errorf("the log goes from %d to %d", first, last)
+		t.Errorf("the log has entries %d to %d", first, last)
 	}
 }

@@ -41,7 +41,7 @@ type Stores struct {
 func Open(d *DataDir, durable bool, applied func() uint64) (*Stores, error) {
 	dir := filepath.Join(d.Path, RaftDir)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("making the raft directory: %w", err)
+		return nil, fmt.Errorf("creating the raft directory: %w", err)
 	}
 	files, snapshot, err := openSnapshots(d, dir, durable)
 	if err != nil {
@@ -71,7 +71,7 @@ func Open(d *DataDir, durable bool, applied func() uint64) (*Stores, error) {
 		},
 	})
 	if errors.Is(err, bbolt.ErrTimeout) {
-		return nil, fmt.Errorf("opening the log: another process uses %s: stop it first", path)
+		return nil, fmt.Errorf("opening the log: another process is using %s: stop it first", path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("opening the log %s: %w", path, err)
@@ -79,12 +79,12 @@ func Open(d *DataDir, durable bool, applied func() uint64) (*Stores, error) {
 	if before == nil { // or a power cut takes the new file's name away, and the vote in it
 		if err := errors.Join(syncDirectory(dir), syncDirectory(d.Path)); err != nil {
 			bolt.Close()
-			return nil, fmt.Errorf("making the log last: %w", err)
+			return nil, fmt.Errorf("syncing the log to disk: %w", err)
 		}
 	}
 	if replaced(before, path) {
 		bolt.Close()
-		return nil, fmt.Errorf("opening the log: %s was replaced while this waited for it, as murderctl node log compact does: start again", path)
+		return nil, fmt.Errorf("opening the log: %s was replaced while waiting for its lock, probably by murderctl node log compact: start again", path)
 	}
 	if err := d.checkLog(bolt, snapshot); err != nil {
 		bolt.Close()

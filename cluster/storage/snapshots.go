@@ -19,7 +19,7 @@ const (
 // openSnapshots returns the store of snapshots and the index of the newest good one.
 func openSnapshots(d *DataDir, dir string, durable bool) (*raft.FileSnapshotStore, uint64, error) {
 	if err := dropUnfinished(filepath.Join(dir, "snapshots"), ""); err != nil {
-		return nil, 0, fmt.Errorf("removing snapshots that were never finished: %w", err)
+		return nil, 0, fmt.Errorf("removing incomplete snapshots: %w", err)
 	}
 	for {
 		files, err := raft.NewFileSnapshotStoreWithLogger(dir, retainSnapshots, d.Library)
@@ -31,9 +31,9 @@ func openSnapshots(d *DataDir, dir string, durable bool) (*raft.FileSnapshotStor
 		if durable || !errors.As(err, &damaged) {
 			return files, index, err
 		}
-		d.Log.Warn("all snapshots are damaged: this learner begins anew", "err", damaged.What)
+		d.Log.Warn("all snapshots are corrupt; this learner fetches the map again", "err", damaged.What)
 		if err := d.DropSnapshots(); err != nil {
-			return nil, 0, fmt.Errorf("removing damaged snapshots: %w", err)
+			return nil, 0, fmt.Errorf("removing corrupt snapshots: %w", err)
 		}
 	}
 }
@@ -99,7 +99,7 @@ func (d *DataDir) checkSnapshots(store raft.SnapshotStore) (index uint64, err er
 			return s.Index, nil
 		}
 		bad = err
-		d.Log.Error("snapshot is damaged", "index", s.Index, "err", err, "file", filepath.Join(d.Path, RaftDir, "snapshots", s.ID))
+		d.Log.Error("snapshot is corrupt", "index", s.Index, "err", err, "file", filepath.Join(d.Path, RaftDir, "snapshots", s.ID))
 	}
 	if bad != nil {
 		return 0, d.Damaged("none of the %d snapshots in %s can be read: %v.", len(list), filepath.Join(d.Path, RaftDir, "snapshots"), bad)

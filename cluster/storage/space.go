@@ -56,7 +56,7 @@ type FullError struct {
 }
 
 func (e *FullError) Error() string {
-	return fmt.Sprintf("%s free on the disk of %s, and a coordinator needs %d %% or %d MiB to start: make room; \"murderctl node free-ballast --data-dir %s\" gives back %d MiB that are kept for this",
+	return fmt.Sprintf("%s free on the disk of %s, but a coordinator needs %d %% or %d MiB to start: free disk space; \"murderctl node free-ballast --data-dir %s\" releases a reserve of %d MiB",
 		e.space, e.DataDir, roomToStart.percent, roomToStart.octets>>20, e.DataDir, int64(ballastSize)>>20)
 }
 
@@ -74,7 +74,7 @@ func (d *DataDir) makeRoom() error {
 		return nil
 	}
 	if err := layDown(path, ballastSize); err != nil {
-		d.Log.Warn("no ballast laid down", "err", err)
+		d.Log.Warn("cannot create the disk space reserve (ballast)", "err", err)
 		os.Remove(path)
 	}
 	return nil

@@ -79,11 +79,11 @@ func (g *watchdog) watch() {
 			what, age := g.oldest(now)
 			switch {
 			case age > g.limit:
-				g.fail(what, fmt.Errorf("no answer from the disk for %s", age.Round(time.Second)))
+				g.fail(what, fmt.Errorf("no response from the disk for %s", age.Round(time.Second)))
 				return
 			case age > g.alarm && !g.alarmed:
 				g.alarmed = true
-				g.log.Error("log store hangs", "cmd", what, "dur", age)
+				g.log.Error("log store is not responding", "cmd", what, "dur", age)
 			case age <= g.alarm:
 				g.alarmed = false
 			}
@@ -93,8 +93,8 @@ func (g *watchdog) watch() {
 
 // fail does not wait for anything that might wait for the disk.
 func (g *watchdog) fail(what string, err error) {
-	reason := fmt.Sprintf("log store: %s failed: %v; this coordinator stops so that another can lead", what, err)
-	g.log.Error("log store failed: this coordinator stops so that another can lead", "cmd", what, "err", err)
+	reason := fmt.Sprintf("log store: %s failed: %v; stopping this coordinator so that another can lead", what, err)
+	g.log.Error("log store failed; stopping this coordinator so that another can lead", "cmd", what, "err", err)
 	g.exit(outcome.ExitStore, reason)
 }
 

@@ -30,7 +30,7 @@ type framed struct {
 	writer  sync.WaitGroup
 }
 
-var errOutboxFull = errors.New("peer does not read")
+var errOutboxFull = errors.New("peer is not reading")
 
 func newFramed(conn *tls.Conn, silence time.Duration) *framed {
 	f := &framed{

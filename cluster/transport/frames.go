@@ -88,7 +88,7 @@ func ReadFrame(r io.Reader) (Frame, error) {
 	}
 	n := binary.BigEndian.Uint32(head[:])
 	if n < 2 || n > maxFrame {
-		return Frame{}, fmt.Errorf("frame of %d octets, at most %d are allowed", n, maxFrame)
+		return Frame{}, fmt.Errorf("frame of %d bytes, at most %d are allowed", n, maxFrame)
 	}
 	buf := make([]byte, n)
 	if _, err := io.ReadFull(r, buf); err != nil {

@@ -71,7 +71,7 @@ func openLink(conn *tls.Conn, node string, self Self) (l *Link, epoch uint64, er
 			l.node, l.wire, epoch = h.Node, min(self.Wire, h.Wire), h.Epoch
 			l.Epoch, l.RecoveredAt, l.Instance = h.Epoch, h.RecoveredAt, h.Instance
 			if l.wire < minWire {
-				err = outcome.Unsupported("node %s speaks version %d of the cluster port and this node %d to %d: upgrade it by one release at a time", h.Node, h.Wire, minWire, self.Wire)
+				err = outcome.Unsupported("node %s uses cluster protocol version %d, and this node supports %d to %d: upgrade one release at a time", h.Node, h.Wire, minWire, self.Wire)
 			}
 		}
 	}
@@ -169,7 +169,7 @@ const (
 // that it was not sent, and that nobody will call.
 func (l *Link) Request(kind byte, body func([]byte) []byte, take func(f Frame, ended bool)) (id uint64, err error) {
 	if since := frameSince[kind]; since > l.wire {
-		return 0, outcome.Unsupported("node %s speaks version %d of the cluster port, and this needs %d: upgrade it first", l.node, l.wire, since)
+		return 0, outcome.Unsupported("node %s uses cluster protocol version %d, but this request needs %d: upgrade it first", l.node, l.wire, since)
 	}
 	var payload []byte
 	if body != nil {
@@ -211,7 +211,7 @@ func (l *Link) RoundTrip(ctx context.Context, kind byte, body func([]byte) []byt
 	case f, ok := <-c:
 		switch {
 		case !ok:
-			return Frame{}, outcome.Unknown("link to node %s broke: %v", l.node, l.broken)
+			return Frame{}, outcome.Unknown("link to node %s was lost: %v", l.node, l.broken)
 		case f.Kind == FrameFailed:
 			d := Decoder{Buf: f.Payload}
 			class := d.Byte()
@@ -249,7 +249,7 @@ func (l *Link) Call(ctx context.Context, method string, in, out any) error {
 		return nil
 	}
 	if err := json.Unmarshal(f.Payload, out); err != nil {
-		return fmt.Errorf("answer of node %s to %s: %w", l.node, method, err)
+		return fmt.Errorf("response of node %s to %s: %w", l.node, method, err)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ func TestFrameSince(t *testing.T) {
 	frameSince[250] = WireVersion + 1
 	t.Cleanup(func() { delete(frameSince, 250) })
 	l := &Link{node: "c1", wire: WireVersion}
-	if _, err := l.RoundTrip(t.Context(), 250, nil); outcome.ClassOf(err) != outcome.ClassUnsupported || !strings.Contains(err.Error(), "this needs 2") {
+	if _, err := l.RoundTrip(t.Context(), 250, nil); outcome.ClassOf(err) != outcome.ClassUnsupported || !strings.Contains(err.Error(), "this request needs 2") {
 		t.Errorf("got %v", err)
 	}
 }

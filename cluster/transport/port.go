@@ -163,7 +163,7 @@ func (p *Port) handshake(raw net.Conn) (conn *tls.Conn, m identity.Member, refus
 		return conn, m, nil, nil
 	case isRaft, state.NegotiatedProtocol == identity.ProtocolRPC:
 	default:
-		return nil, m, nil, errors.New("peer speaks no protocol of this port")
+		return nil, m, nil, errors.New("peer uses no protocol that this port serves")
 	}
 	m, refused = k.Verify(state.PeerCertificates)
 	if refused == nil && isRaft && m.Role != identity.Coordinator {

@@ -58,14 +58,14 @@ func (tr *Tester) Try(ctx context.Context, q admin.UserQuestion) admin.UserTrial
 		tr.describe(&t, trial)
 		return t
 	case errors.Is(trial.Err, auth.ErrUnknownUser) && cannotLookUp(trial) && q.Password == "":
-		t.Verdict, t.Reason = "unavailable", "a source can tell only with his password: --password"
+		t.Verdict, t.Reason = "unavailable", "a source can check this user only with the password: use --password"
 	case errors.Is(trial.Err, auth.ErrRejected):
 		t.Verdict, t.Reason = "no", Reason(trial.Err)
 	default:
 		t.Verdict, t.Reason = "unavailable", Reason(trial.Err)
 	}
 	if q.Password != "" && trial.Decides >= 0 && errors.Is(trial.Err, auth.ErrRejected) && tr.Remote(trial.Answers[trial.Decides].Source) {
-		t.Notes = append(t.Notes, "a wrong password counts there: some directories lock an account after a few")
+		t.Notes = append(t.Notes, "a wrong password counts as a failed login there: some directories lock an account after a few")
 	}
 	return t
 }
@@ -148,11 +148,11 @@ func Reason(err error) string {
 	}
 	switch text {
 	case auth.ErrUnknownUser.Error():
-		return "no source knows him"
+		return "no source knows this user"
 	case auth.ErrRejected.Error():
 		return "wrong password"
 	case auth.ErrExpired.Error():
-		return "the password is right, but has expired"
+		return "the password is correct, but has expired"
 	}
 	return text
 }

@@ -73,7 +73,7 @@ func newBackupRestore(c *ctl) *cobra.Command {
 			t := output.Table{Head: []string{"ADDED", "CHANGED", "DELETED", "LEFT ALONE"}}
 			t.Row(report.Adds, report.Changes, report.Deletes, report.Skipped)
 			if n := report.Skipped; n > 0 && len(report.LeftAlone) > 0 {
-				t.Foot = "left alone, because somebody is at work on them: " + strings.Join(report.LeftAlone, ", ")
+				t.Foot = "skipped because they are being created or moved: " + strings.Join(report.LeftAlone, ", ")
 				if n > len(report.LeftAlone) {
 					t.Foot += ", ..."
 				}

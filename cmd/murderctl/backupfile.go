@@ -44,7 +44,7 @@ func newBackupVerify(c *ctl) *cobra.Command {
 			t.Row("reservations", i.Reservations)
 			t.Row("conflicts", i.Conflicts)
 			t.Row("nodes", join(i.Nodes...))
-			t.Foot = "the file is whole"
+			t.Foot = "the file is intact"
 			return c.show(cmd, i, t)
 		},
 	}

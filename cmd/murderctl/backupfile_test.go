@@ -36,7 +36,7 @@ func TestBackupFiles(t *testing.T) {
 		want string
 	}{
 		{[]string{"backup", "inspect", file, "-o", "plain"}, "cluster\thome\nindex\t7\n"},
-		{[]string{"backup", "verify", file}, "the file is whole"},
+		{[]string{"backup", "verify", file}, "the file is intact"},
 		{[]string{"backup", "export", file, "--format", "ctl_mboxlist"},
 			"user.a\t1 b2!q \nuser.b\t1 b1!p b\tlrs\tanyone\tl\t\nuser.c\t3 b1!p \n"},
 		{[]string{"backup", "export", file, "--format", "jsonl"}, `{"name":"user.c","server":"b1","location":"b1!p","state":"reserved","index":7}`},

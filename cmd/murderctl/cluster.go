@@ -55,7 +55,7 @@ func newJoin(c *ctl) *cobra.Command {
 				if err := client.Join(ctx, args[0]); err != nil {
 					return err
 				}
-				c.done(cmd, "joined; murderctl cluster status shows how far its copy is")
+				c.done(cmd, "joined; murderctl cluster status shows its replication progress")
 				return nil
 			})
 		},
@@ -124,9 +124,9 @@ func newVerify(c *ctl) *cobra.Command {
 					t.Row(n.Node, n.Digest, n.Error)
 				}
 				if d.Equal {
-					t.Foot = fmt.Sprintf("all copies are equal at index %d", d.Index)
+					t.Foot = fmt.Sprintf("all replicas are equal at index %d", d.Index)
 				} else {
-					t.Foot = fmt.Sprintf("not all copies could be shown to be equal at index %d: a copy that differs is repaired by emptying the data directory of its node and joining again", d.Index)
+					t.Foot = fmt.Sprintf("cannot confirm that all replicas are equal at index %d: to repair a replica that differs, empty its node's data directory and join again", d.Index)
 				}
 				if err := c.show(cmd, d, t); err != nil {
 					return err
@@ -153,7 +153,7 @@ func newTransfer(c *ctl) *cobra.Command {
 				if err := client.Transfer(ctx, to); err != nil {
 					return err
 				}
-				c.done(cmd, "leadership was handed over")
+				c.done(cmd, "leadership was transferred")
 				return nil
 			})
 		},

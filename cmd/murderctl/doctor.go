@@ -32,9 +32,9 @@ func newDoctor(c *ctl) *cobra.Command {
 						problems++
 					}
 				}
-				t.Foot = "nothing needs you"
+				t.Foot = "no problems found"
 				if problems > 0 {
-					t.Foot = fmt.Sprintf("%d to look at", problems)
+					t.Foot = fmt.Sprintf("%d to check", problems)
 				}
 				if output.Format(c.format).ForPeople() {
 					doctorText(cmd, found)

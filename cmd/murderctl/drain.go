@@ -43,7 +43,7 @@ func newDrain(c *ctl) *cobra.Command {
 					return err
 				}
 			}
-			c.done(cmd, "node %s is drained; it may be stopped now, or put back with murderctl node undrain %s", id, id)
+			c.done(cmd, "node %s is drained; stop it now, or return it to service with murderctl node undrain %s", id, id)
 			return nil
 		})
 	}
@@ -99,7 +99,7 @@ func awaitNode(ctx context.Context, client *admin.Client, id string, wanted func
 		s, err := client.Status(ctx)
 		if err == nil {
 			n, ok := s.Member(id)
-			if err = fmt.Errorf("node %s is no member", id); ok {
+			if err = fmt.Errorf("node %s is not a member", id); ok {
 				err = wanted(s, n)
 			}
 		}
@@ -109,7 +109,7 @@ func awaitNode(ctx context.Context, client *admin.Client, id string, wanted func
 		select {
 		case <-time.After(pollInterval):
 		case <-ctx.Done():
-			return fmt.Errorf("waited in vain: %w", err)
+			return fmt.Errorf("timed out: %w", err)
 		}
 	}
 }

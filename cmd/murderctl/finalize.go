@@ -59,7 +59,7 @@ func (c *ctl) sure(cmd *cobra.Command, yes bool, plan admin.Plan) error {
 	switch {
 	case yes:
 	case !ok || !term.IsTerminal(int(in.Fd())):
-		cmd.PrintErrln("warning: this cannot be undone, and is done without a question because there is no terminal; say --yes in scripts")
+		cmd.PrintErrln("warning: this cannot be undone, and runs without confirmation because there is no terminal; pass --yes in scripts")
 		return nil
 	default:
 		cmd.PrintErr("This cannot be undone. Continue? [y/N] ")
@@ -88,7 +88,7 @@ func finalizeTable(a admin.FinalizeAnswer) output.Table {
 	t.Row(a.From, a.Version)
 	t.Foot = fmt.Sprintf("the cluster version is %d", a.Version)
 	if len(a.BlockedBy) > 0 {
-		t.Foot += "; it could be higher but for " + strings.Join(a.BlockedBy, ", ")
+		t.Foot += "; raising it is blocked by " + strings.Join(a.BlockedBy, ", ")
 	}
 	return t
 }

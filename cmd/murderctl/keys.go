@@ -84,13 +84,13 @@ func (c *ctl) rotate(cmd *cobra.Command, client *admin.Client, begin bool) error
 			if err == nil {
 				err = errors.New(k.Waiting())
 			}
-			return &admin.Error{Message: fmt.Sprintf("the step is not done, and the cluster works on with the old keys and the new ones: %v", err),
-				Hint: "start what is down, or take it out with murderctl member remove; then give the command again: it goes on here"}
+			return &admin.Error{Message: fmt.Sprintf("the step is not complete; the cluster keeps working with both the old and the new keys: %v", err),
+				Hint: "start the nodes that are down, or remove them with murderctl member remove; then repeat the command to resume"}
 		}
 		select {
 		case <-time.After(pollInterval):
 		case <-cmd.Context().Done():
-			return fmt.Errorf("broken off; the cluster works on, and the command goes on when it is given again: %w", cmd.Context().Err())
+			return fmt.Errorf("interrupted; the cluster keeps working, and repeating the command resumes the rotation: %w", cmd.Context().Err())
 		}
 	}
 }
@@ -109,9 +109,9 @@ func (c *ctl) sayKeys(cmd *cobra.Command, k admin.Keys) error {
 	}
 	line := fmt.Sprintf("%s %s", time.Now().Format(time.TimeOnly), k.Step)
 	if len(who) > 0 {
-		line += ": waits for " + strings.Join(who, ", ")
+		line += ": waiting for " + strings.Join(who, ", ")
 	} else {
-		line += ": done by all"
+		line += ": done on all nodes"
 	}
 	_, err := fmt.Fprintln(cmd.OutOrStdout(), line)
 	return err
@@ -121,7 +121,7 @@ func (c *ctl) rotated(cmd *cobra.Command, k admin.Keys) error {
 	if c.format == string(output.JSONFormat) {
 		return json.NewEncoder(cmd.OutOrStdout()).Encode(k)
 	}
-	t := output.Table{Head: []string{"AUTHORITY", "EXPIRES"}, Foot: "the cluster has new keys; the old ones count no more"}
+	t := output.Table{Head: []string{"AUTHORITY", "EXPIRES"}, Foot: "the cluster has new keys; the old ones are no longer valid"}
 	t.Row(k.Authority, k.Expires.Local().Format(time.DateTime))
 	return c.show(cmd, k, t)
 }

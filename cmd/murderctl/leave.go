@@ -60,10 +60,10 @@ func newLeave(c *ctl) *cobra.Command {
 				}
 			}
 			if err != nil {
-				return &admin.Error{Message: fmt.Sprintf("node %s drains but is still a member: %v", id, err),
+				return &admin.Error{Message: fmt.Sprintf("node %s is draining but is still a member: %v", id, err),
 					Hint: "murderctl node leave again, with a longer --timeout, or murderctl node undrain " + id}
 			}
-			t := output.Table{Head: []string{"NODE", "VOTERS LEFT"}, Foot: "stop murderd on it; its data directory is of no more use"}
+			t := output.Table{Head: []string{"NODE", "VOTERS LEFT"}, Foot: "stop murderd on it; its data directory is no longer needed"}
 			t.Row(id, voters)
 			return c.show(cmd, leaveAnswer{Node: id, Voters: voters}, t)
 		})

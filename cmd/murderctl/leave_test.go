@@ -69,7 +69,7 @@ func TestLeave(t *testing.T) {
 			if code != tt.code {
 				t.Fatalf("exit %d: %s%s", code, out, stderr)
 			}
-			if tt.code != 0 && !(strings.Contains(stderr, "drains but is still a member: it is needed") && strings.Contains(stderr, "node undrain f1")) {
+			if tt.code != 0 && !(strings.Contains(stderr, "is draining but is still a member: it is needed") && strings.Contains(stderr, "node undrain f1")) {
 				t.Error(stderr)
 			}
 		})

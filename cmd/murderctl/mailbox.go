@@ -121,7 +121,7 @@ func newMailboxHistory(c *ctl) *cobra.Command {
 					t.Row(e.Index, e.At.Local().Format(time.DateTime), e.Kind, e.Location, e.Old, e.Identity, e.Peer)
 				}
 				if len(events) == 0 {
-					t.Foot = "nothing is remembered of " + args[0]
+					t.Foot = "no history for " + args[0]
 				}
 				return c.show(cmd, events, t)
 			})
@@ -145,7 +145,7 @@ func newMailboxConflicts(c *ctl) *cobra.Command {
 					t.Row(k.Name, k.Holder, k.Claimant, k.Count, k.Last.Local().Format(time.DateTime), k.Identity, k.Peer)
 				}
 				if len(found) == 0 {
-					t.Foot = "no name is claimed twice"
+					t.Foot = "no conflicts"
 				}
 				return c.show(cmd, found, t)
 			})
@@ -178,7 +178,7 @@ func newMailboxReservations(c *ctl) *cobra.Command {
 					t.Row(r.Name, kind, r.Location, time.Duration(r.AgeSeconds)*time.Second, session)
 				}
 				if len(held) == 0 {
-					t.Foot = "no name is reserved"
+					t.Foot = "no reservations"
 				}
 				return c.show(cmd, held, t)
 			})

@@ -188,7 +188,7 @@ func hintFor(err error) string {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		return "is murderd running on this host? \"systemctl status murderd\"; another node: --addr HOST:7403"
 	case errors.Is(err, context.DeadlineExceeded):
-		return "a cluster without a majority cannot answer: \"murderctl cluster status\" shows who is missing; --timeout waits longer"
+		return "a cluster without a majority cannot respond: \"murderctl cluster status\" shows which nodes are missing; --timeout waits longer"
 	case errors.As(err, &op):
 		return "check --addr"
 	}

@@ -72,7 +72,7 @@ func TestStatusTable(t *testing.T) {
 	if got.Rows[1][4] != "unreachable" || got.Rows[2][4] != "DIVERGED" {
 		t.Errorf("states: %q %q", got.Rows[1], got.Rows[2])
 	}
-	for _, want := range []string{"2 of 3 voters answer", "problem: no voter to spare", "c2: connection refused"} {
+	for _, want := range []string{"2 of 3 voters respond", "problem: no voter to spare", "c2: connection refused"} {
 		if !strings.Contains(got.Foot, want) {
 			t.Errorf("%q lacks %q", got.Foot, want)
 		}

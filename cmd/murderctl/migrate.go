@@ -112,7 +112,7 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 			return c.showStep(cmd, a)
 		})
 		if begun && !errors.As(err, new(*admin.Error)) { // Ctrl-C, or the node is gone
-			err = fmt.Errorf("%w; it may be done all the same: murderctl migrate status shows the phase", err)
+			err = fmt.Errorf("%w; the step may have succeeded anyway: murderctl migrate status shows the phase", err)
 		}
 		return c.unasked(err)
 	}
@@ -138,7 +138,7 @@ func (c *ctl) mayStep(cmd *cobra.Command, req admin.MigrationRequest, a admin.Mi
 		}
 	}
 	if cutover.Blocked(a.Obstacles) {
-		return c.printPlan(cmd, plan, a, codedError{errors.New("nothing was done: see what stands against it"), 1})
+		return c.printPlan(cmd, plan, a, codedError{errors.New("nothing was done: fix the problems listed above"), 1})
 	}
 	return c.decide(cmd, yes, &plan, a)
 }
@@ -176,7 +176,7 @@ func backupFirst(ctx context.Context, cmd *cobra.Command, client *admin.Client, 
 	case oldIsGone:
 		cmd.PrintErrln("warning: there is no backup: " + err.Error())
 	default:
-		return codedError{fmt.Errorf("nothing was done: %w; --backup names another file", err), 1}
+		return codedError{fmt.Errorf("nothing was done: %w; use --backup to choose another file", err), 1}
 	}
 	return nil
 }
@@ -222,11 +222,11 @@ func (c *ctl) showStep(cmd *cobra.Command, a admin.MigrationAnswer) error {
 		switch a.Status.Phase {
 		case admin.PhaseFollow:
 			if s := a.Status; cmd.Name() == admin.MigrateFollow && s.Stream == admin.StreamFollowing {
-				t.Foot += fmt.Sprintf("\n%d records are here as they are at %s", s.Rows, s.Master)
+				t.Foot += fmt.Sprintf("\n%d records match those at %s", s.Rows, s.Master)
 			}
-			t.Foot += "\nthe old master decides; murderctl migrate status shows what comes"
+			t.Foot += "\nthe old master is authoritative; murderctl migrate status shows the next step"
 		case admin.PhaseLead:
-			t.Foot += "\nthis cluster decides, and the old master is kept current. To go back: murderctl migrate rollback"
+			t.Foot += "\nthis cluster is authoritative and keeps the old master up to date. To roll back: murderctl migrate rollback"
 		}
 	}
 	return c.show(cmd, a, t)

@@ -58,7 +58,7 @@ func newMigrateCheck(c *ctl) *cobra.Command {
 				backends, err = backendNames(ctx, client)
 			}
 			if len(backends) > 1 && !strings.Contains(*line, "{server}") {
-				return usageError{fmt.Errorf("--exec would ask the same one for all %d backends: write {server} where its name belongs", len(backends))}
+				return usageError{fmt.Errorf("--exec would query the same host for all %d backends: put {server} where the backend's name belongs", len(backends))}
 			}
 			return err
 		})
@@ -92,7 +92,7 @@ func newMigrateCheck(c *ctl) *cobra.Command {
 // checkBackend runs the check of one backend through the operator's command.
 func (c *ctl) checkBackend(cmd *cobra.Command, server, line string, limit time.Duration) ([]admin.Obstacle, error) {
 	if !plainHost.MatchString(server) {
-		return nil, fmt.Errorf("server %q is not fit for a command line", server)
+		return nil, fmt.Errorf("server name %q is not safe to use in a command line", server)
 	}
 	cmd.PrintErrln("asking " + server)
 	check := cutover.BackendCheck{Server: server, Command: line, Timeout: limit,
@@ -115,7 +115,7 @@ func runScript(ctx context.Context, line, script string) (stdout, diagnosis stri
 	shell.WaitDelay = time.Second
 	out, err := shell.Output()
 	if err == nil {
-		err = errors.New("the command has not run the script on its standard input")
+		err = errors.New("the command did not run the script on its standard input")
 	}
 	return string(out), fmt.Sprintf("%v: %s", err, strings.TrimSpace(string(stderr)))
 }

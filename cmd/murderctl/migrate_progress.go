@@ -60,15 +60,15 @@ func (p *progress) line(s admin.MigrationStatus, now time.Time) string {
 	dump := s.Stream == admin.StreamDump
 	switch {
 	case dump && s.Phase == admin.PhaseFollow && s.DumpRows == s.OldRows && s.Rows < s.OldRows:
-		return fmt.Sprintf("%d of %d records are taken over%s", s.Rows, s.OldRows, p.left(s.OldRows-s.Rows, now))
+		return fmt.Sprintf("%d of %d records imported%s", s.Rows, s.OldRows, p.left(s.OldRows-s.Rows, now))
 	case dump: // MUPDATE does not say how many will come
-		return fmt.Sprintf("the old master's map is coming: %d records so far", s.DumpRows)
+		return fmt.Sprintf("receiving the old master's map: %d records so far", s.DumpRows)
 	case s.Owed == 0:
 		return ""
 	case s.Owed == p.first:
-		return fmt.Sprintf("%d names are owed to the old master, and it takes none: %s", s.Owed, s.Problem)
+		return fmt.Sprintf("%d changes are pending for the old master, and it accepts none: %s", s.Owed, s.Problem)
 	}
-	return fmt.Sprintf("%d names are owed to the old master%s", s.Owed, p.left(s.Owed, now))
+	return fmt.Sprintf("%d changes are pending for the old master%s", s.Owed, p.left(s.Owed, now))
 }
 
 // left says how long a rest will take, once it has been seen to shrink.

@@ -27,7 +27,7 @@ func newMigrateRedirect(c *ctl) *cobra.Command {
 					return err
 				}
 				if m.Phase == admin.PhaseNone {
-					return codedError{fmt.Errorf("no old master is followed, so it would not hear what backends tell this cluster: murderctl migrate follow comes first"), 1}
+					return codedError{fmt.Errorf("this cluster follows no old master, so redirected writes would not reach it: run murderctl migrate follow first"), 1}
 				}
 				s, err := client.Status(ctx)
 				if err != nil {

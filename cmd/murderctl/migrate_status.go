@@ -62,14 +62,14 @@ func migrationHead(s admin.MigrationStatus) string {
 	if s.Phase == admin.PhaseNone {
 		switch {
 		case s.Problem != "":
-			return "no migration is known: " + s.Problem
+			return "migration status is unknown: " + s.Problem
 		case s.Configured:
-			return "no migration: murderctl migrate follow begins one"
+			return "no migration: murderctl migrate follow starts one"
 		}
-		return "no migration; docs/migration.md says how to take over a Cyrus Murder"
+		return "no migration; docs/migration.md describes how to migrate from a Cyrus Murder"
 	}
-	who := map[string]string{admin.PhaseFollow: "the old master decides", admin.PhaseLead: "this cluster decides, the old master is kept current",
-		admin.PhaseFinal: "the migration is over"}[s.Phase]
+	who := map[string]string{admin.PhaseFollow: "the old master is authoritative", admin.PhaseLead: "this cluster is authoritative and keeps the old master up to date",
+		admin.PhaseFinal: "the migration is finished"}[s.Phase]
 	head := fmt.Sprintf("phase %s since %s by %s: %s", s.Phase, localTime(s.Since), s.By, who)
 	if s.Phase == admin.PhaseFinal {
 		return head
@@ -79,17 +79,17 @@ func migrationHead(s admin.MigrationStatus) string {
 		return head + "\n" + s.Problem
 	}
 	if s.Software != "" {
-		head += fmt.Sprintf(" (%s), signed on by %s", s.Software, s.Mechanism)
+		head += fmt.Sprintf(" (%s), authenticated with %s", s.Software, s.Mechanism)
 	}
 	stream := s.Stream
 	if s.Stream == admin.StreamFollowing {
-		stream = fmt.Sprintf("%.1f s late", s.Late.Seconds())
+		stream = fmt.Sprintf("%.1f s behind", s.Late.Seconds())
 	}
 	head += fmt.Sprintf("\n%s; %d records here", stream, s.Rows)
 	if s.OldRows > 0 {
-		head += fmt.Sprintf(", %d came in the last dump", s.OldRows)
+		head += fmt.Sprintf(", %d in the last dump", s.OldRows)
 	}
-	head += fmt.Sprintf("; %d owed", s.Owed)
+	head += fmt.Sprintf("; %d pending", s.Owed)
 	if !s.OwedSince.IsZero() {
 		head += " since " + localTime(s.OwedSince)
 	}

@@ -34,7 +34,7 @@ func newMigrating(t *testing.T, phase string) *migrating {
 		Backends: []admin.MigrationBackend{
 			{Server: "be1", Through: admin.Activity{Count: 1402, Last: now.Add(-2 * time.Second)}, SignOn: "SCRAM-SHA-256"},
 			{Server: "be2", Direct: admin.Activity{Count: 311, Last: now.Add(-4 * time.Second)}},
-			{Server: "be3", SignOnProblem: "3 times without success: left after the greeting"},
+			{Server: "be3", SignOnProblem: "3 failed attempts: left after the greeting"},
 		},
 	}}
 	next := map[string]string{"follow": admin.PhaseFollow, "takeover": admin.PhaseLead, "rollback": admin.PhaseFollow, "finalize": admin.PhaseFinal, "abort": admin.PhaseNone}
@@ -130,11 +130,11 @@ func TestMigrateSteps(t *testing.T) {
 			t.Errorf("%s: exit %d: %s%s", do, code, stdout, stderr)
 		}
 	}
-	if code, _, stderr := ctlRun(t, "", "--addr", filepath.Join(t.TempDir(), "none"), "migrate", "takeover"); code != 2 || strings.Contains(stderr, "may be done") {
+	if code, _, stderr := ctlRun(t, "", "--addr", filepath.Join(t.TempDir(), "none"), "migrate", "takeover"); code != 2 || strings.Contains(stderr, "may have succeeded") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 	m.dies = true
-	if code, _, stderr := m.run(t, "rollback", "--yes"); code != 2 || !strings.Contains(stderr, "may be done all the same: murderctl migrate status") {
+	if code, _, stderr := m.run(t, "rollback", "--yes"); code != 2 || !strings.Contains(stderr, "may have succeeded anyway: murderctl migrate status") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 }
@@ -156,7 +156,7 @@ func TestRefusedStepAsJSON(t *testing.T) {
 func TestTakeoverWithoutACoordinator(t *testing.T) {
 	m := newMigrating(t, admin.PhaseFollow)
 	m.down = 1
-	if code, _, stderr := m.run(t, "takeover", "--yes", "--backup", ""); code != 1 || !strings.Contains(stderr, "2 of 3 coordinators answer") {
+	if code, _, stderr := m.run(t, "takeover", "--yes", "--backup", ""); code != 1 || !strings.Contains(stderr, "2 of 3 coordinators respond") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 	if code, _, stderr := m.run(t, "takeover", "--yes", "--backup", "", "--old-is-gone"); code != 0 {
@@ -167,7 +167,7 @@ func TestTakeoverWithoutACoordinator(t *testing.T) {
 func TestMigrateStatus(t *testing.T) {
 	m := newMigrating(t, admin.PhaseFollow)
 	code, stdout, stderr := m.run(t, "status")
-	for _, want := range []string{"phase follow since", "by jane", "Cyrus IMAP 3.6.1", "0.1 s late", "20 came in the last dump", "1402, 2 s ago", "SCRAM-SHA-256", "failed", "left after the greeting", "311, 4 s ago", "still writes to the old master"} {
+	for _, want := range []string{"phase follow since", "by jane", "Cyrus IMAP 3.6.1", "0.1 s behind", "20 in the last dump", "1402, 2 s ago", "SCRAM-SHA-256", "failed", "left after the greeting", "311, 4 s ago", "still writes to the old master"} {
 		if !strings.Contains(stdout, want) {
 			t.Errorf("exit %d, no %q: %s%s", code, want, stdout, stderr)
 		}
@@ -182,7 +182,7 @@ func TestMigrateStatus(t *testing.T) {
 		}
 	}
 	m.status.Backends[1].Through.Last = time.Now()
-	if _, stdout, _ := m.run(t, "status"); strings.Contains(stdout, "still writes") || !strings.Contains(stdout, "before it came here") {
+	if _, stdout, _ := m.run(t, "status"); strings.Contains(stdout, "still writes") || !strings.Contains(stdout, "before it was switched") {
 		t.Errorf("of a backend that has been led over: %s", stdout)
 	}
 	m.status.Problem = "the password is refused"
@@ -227,7 +227,7 @@ func TestMigrateCheck(t *testing.T) {
 	file("su", "#!/bin/sh\nexec sh -c \"$5\"\n")
 	line := fmt.Sprintf("env IMAPD_CONF=%s/imapd.conf PATH=%s:$PATH sh", dir, dir)
 	code, stdout, stderr := m.run(t, "check", "--exec", line)
-	for _, want := range []string{"force_sasl_client_mech: DIGEST-MD5 allows no sign-on", "user.jane (held by be2)", "user.new", "user.left", "1 mailboxes have no partition", `order = "octet"`} {
+	for _, want := range []string{"force_sasl_client_mech: DIGEST-MD5 allows no SASL mechanism", "user.jane (held by be2)", "user.new", "user.left", "1 mailboxes have no partition", `order = "octet"`} {
 		if !strings.Contains(stdout, want) {
 			t.Errorf("no %q", want)
 		}
@@ -267,7 +267,7 @@ func TestProgress(t *testing.T) {
 	for _, step := range []struct {
 		owed int
 		want string
-	}{{1000, "1000 names are owed"}, {1000, "it takes none"}, {500, "about 10s left"}, {0, ""}} {
+	}{{1000, "1000 changes are pending"}, {1000, "it accepts none"}, {500, "about 10s left"}, {0, ""}} {
 		if line := p.line(admin.MigrationStatus{Owed: step.owed}, now); !strings.Contains(line, step.want) || line != "" && step.want == "" {
 			t.Errorf("%q, want %q", line, step.want)
 		}
@@ -279,7 +279,7 @@ func TestProgressOfAMap(t *testing.T) {
 	var p progress
 	now := time.Now()
 	s := admin.MigrationStatus{Phase: admin.PhaseFollow, Stream: admin.StreamDump, DumpRows: 600, OldRows: 600}
-	for _, want := range []string{"100 of 600 records are taken over", "200 of 600 records are taken over, about 8s left"} {
+	for _, want := range []string{"100 of 600 records imported", "200 of 600 records imported, about 8s left"} {
 		s.Rows, now = s.Rows+100, now.Add(2*time.Second)
 		if line := p.line(s, now); line != want {
 			t.Errorf("%q, want %q", line, want)

@@ -28,7 +28,7 @@ func newFreeBallast() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		octets, err := admin.FreeBallast(*dir)
 		if err == nil {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%d MiB are free again on the disk of %s\n", octets>>20, *dir)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "freed %d MiB on the disk of %s\n", octets>>20, *dir)
 		}
 		return err
 	}

@@ -52,7 +52,7 @@ func newLogShow(c *ctl) *cobra.Command {
 		if err != nil || c.format == string(output.JSONFormat) {
 			return err
 		}
-		t.Foot = fmt.Sprintf("the log goes from %d to %d", f.First, f.Last)
+		t.Foot = fmt.Sprintf("the log has entries %d to %d", f.First, f.Last)
 		return c.show(cmd, nil, t)
 	}
 	return cmd
@@ -95,7 +95,7 @@ func newLogVerify(c *ctl) *cobra.Command {
 		}
 		defer f.Close()
 		r := f.Verify()
-		t := output.Table{Head: []string{"WHAT", "VALUE"}, Foot: "the log is whole"}
+		t := output.Table{Head: []string{"WHAT", "VALUE"}, Foot: "the log is intact"}
 		t.Row("first index", r.First)
 		t.Row("last index", r.Last)
 		t.Row("newest snapshot", r.Snapshot)
@@ -106,7 +106,7 @@ func newLogVerify(c *ctl) *cobra.Command {
 			t.Row(fmt.Sprintf("entry %d", e.Index), e.Damage)
 		}
 		if r.Damaged > 0 {
-			t.Foot = "the log is damaged: remove the node with murderctl member remove on another, empty its data directory, and join it again"
+			t.Foot = "the log is corrupt: run murderctl member remove for this node on another coordinator, empty its data directory, and join it again"
 		}
 		if err := c.show(cmd, r, t); err != nil {
 			return err

@@ -29,7 +29,7 @@ func TestNodeLog(t *testing.T) {
 	if _, err := n.Write(t.Context(), []mbox.Write{w}); err != nil {
 		t.Fatal(err)
 	}
-	if code, _, stderr := ctlRun(t, "", "node", "log", "verify", "--data-dir", dir); code != 1 || !strings.Contains(stderr, "stop murderd first") {
+	if code, _, stderr := ctlRun(t, "", "node", "log", "verify", "--data-dir", dir); code != 1 || !strings.Contains(stderr, "stop murderd") {
 		t.Errorf("beside a running node: exit %d, %s", code, stderr)
 	}
 	if err := n.Shutdown(context.Background()); err != nil {
@@ -42,10 +42,10 @@ func TestNodeLog(t *testing.T) {
 	}{
 		{[]string{"show"}, "ACTIVATE user.jane b1!p by cyrus"},
 		{[]string{"show", "-o", "json"}, `"type":"ACTIVATE","name":"user.jane"`},
-		{[]string{"verify"}, "damaged 0 the log is whole"},
+		{[]string{"verify"}, "damaged 0 the log is intact"},
 		{[]string{"verify", "-o", "json"}, `"damaged": 0`},
 		{[]string{"compact", "-o", "json"}, `"before": `},
-		{[]string{"verify"}, "the log is whole"},
+		{[]string{"verify"}, "the log is intact"},
 	} {
 		code, stdout, stderr := ctlRun(t, "", append(append([]string{"node", "log"}, c.args...), "--data-dir", dir)...)
 		if got := strings.Join(strings.Fields(stdout), " "); code != 0 || !strings.Contains(got, c.want) {

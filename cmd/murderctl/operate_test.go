@@ -49,7 +49,7 @@ func TestOperate(t *testing.T) {
 		code int
 		want string // in what is printed, with spaces made one
 	}{
-		{[]string{"doctor"}, 1, "problem conflict user.a: held by b1, claimed 3 times by b2 -> murderctl mailbox resolve user.a --holder SERVER notice version: the nodes run different versions 1 to look at"},
+		{[]string{"doctor"}, 1, "problem conflict user.a: held by b1, claimed 3 times by b2 -> murderctl mailbox resolve user.a --holder SERVER notice version: the nodes run different versions 1 to check"},
 		{[]string{"doctor", "-o", "json"}, 1, `"kind": "conflict"`},
 		{[]string{"session", "list", "--user", "u1"}, 0, "f1 ABC imap u1 192.0.2.1:5 false"},
 		{[]string{"session", "list"}, 0, "without node f2: no route"},
@@ -67,9 +67,9 @@ func TestOperate(t *testing.T) {
 		{[]string{"mailbox", "show", "user.a", "-o", "json"}, 0, `{ "name": "user.a",`},
 		{[]string{"mailbox", "resolve", "--against", "b1", "--holder", "b2"}, 1,
 			"1 names that b2 and b1 both claim go to b2 (user.a); only the map changes, and mail in the copies at b1 will be out of reach warning: --yes will not notice"},
-		{[]string{"mailbox", "resolve", "--against", "b3", "--holder", "b2"}, 1, "b2 and b3 claim no name in common (murderctl mailbox conflicts;"},
-		{[]string{"mailbox", "resolve", "user.a", "--against", "b1", "--holder", "b2"}, 2, "name either a mailbox or, with --against, another server"},
-		{[]string{"mailbox", "resolve", "--holder", "b2"}, 2, "name either a mailbox"},
+		{[]string{"mailbox", "resolve", "--against", "b3", "--holder", "b2"}, 1, "b2 and b3 have no conflicting names (murderctl mailbox conflicts;"},
+		{[]string{"mailbox", "resolve", "user.a", "--against", "b1", "--holder", "b2"}, 2, "specify either a mailbox or, with --against, another server"},
+		{[]string{"mailbox", "resolve", "--holder", "b2"}, 2, "specify either a mailbox"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "user.a goes to b2!p warning: --yes will not notice"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "user.a at b1: 0 messages user.a at b2: unknown: no route"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "murderctl: nothing was done: repeat with --yes"},
@@ -96,7 +96,7 @@ func TestListBrokenOff(t *testing.T) {
 		panic(http.ErrAbortHandler)
 	}))
 	defer node.Close()
-	if code, _, stderr := ctlRun(t, "", "--addr", node.URL, "mailbox", "list"); code != 1 || !strings.Contains(stderr, "broke off") {
+	if code, _, stderr := ctlRun(t, "", "--addr", node.URL, "mailbox", "list"); code != 1 || !strings.Contains(stderr, "was interrupted") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 }

@@ -114,15 +114,15 @@ func detailFoot(name string, d admin.Detail) string {
 	var lines []string
 	for _, k := range d.Claims {
 		lines = append(lines, k.Claimant+" claims it too, at "+k.Claim+" (by "+k.Identity+" from "+k.Peer+
-			"): look which copy has the mail, then murderctl mailbox resolve "+name+" --holder SERVER")
+			"): check which copy has the mail, then run murderctl mailbox resolve "+name+" --holder SERVER")
 	}
 	if h := d.Hold; h != nil && h.Transfer {
 		line := "it is being moved from " + h.Location
 		switch {
 		case h.SourceDropped:
-			line += ", which has dropped its copy: murderctl mailbox resolve " + name + " --holder SERVER says where it went"
+			line += ", which has dropped its copy: murderctl mailbox resolve " + name + " --holder SERVER records where it moved"
 		case h.SessionGone:
-			line += "; the session that began it is over: murderctl mailbox resolve " + name + " --holder SERVER ends it"
+			line += "; the session that started the move has closed: murderctl mailbox resolve " + name + " --holder SERVER completes it"
 		}
 		lines = append(lines, line)
 	}
@@ -131,7 +131,7 @@ func detailFoot(name string, d admin.Detail) string {
 		if d.CutRename {
 			line += ", perhaps in the middle of a rename"
 		}
-		lines = append(lines, line+": murderctl mailbox restore "+name+" brings the record back")
+		lines = append(lines, line+": murderctl mailbox restore "+name+" restores the record")
 	}
 	return strings.Join(lines, "\n")
 }

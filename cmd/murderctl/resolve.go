@@ -46,7 +46,7 @@ func newMailboxResolve(c *ctl) *cobra.Command {
 	one := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if (len(args) == 1) == (against != "") {
-			return usageError{fmt.Errorf("name either a mailbox or, with --against, another server")}
+			return usageError{fmt.Errorf("specify either a mailbox or, with --against, another server")}
 		}
 		if !deleted {
 			c.warnOfOlderNodes(cmd)
@@ -94,7 +94,7 @@ func (c *ctl) warnOfOlderNodes(cmd *cobra.Command) {
 }
 
 func (c *ctl) showBulkResult(cmd *cobra.Command, r operator.BulkResult, holder string) error {
-	t := output.Table{Head: []string{"NAME", "LEFT ALONE BECAUSE"}, Foot: fmt.Sprintf("%d names are at %s now", r.Resolved, holder)}
+	t := output.Table{Head: []string{"NAME", "SKIPPED BECAUSE"}, Foot: fmt.Sprintf("%d names are at %s now", r.Resolved, holder)}
 	for _, f := range r.Failed {
 		t.Row(f.Name, f.Error)
 	}
@@ -102,7 +102,7 @@ func (c *ctl) showBulkResult(cmd *cobra.Command, r operator.BulkResult, holder s
 	case err != nil:
 		return err
 	case len(r.Failed) > 0:
-		return fmt.Errorf("%d names were left alone", len(r.Failed)+r.Remaining)
+		return fmt.Errorf("%d names were skipped", len(r.Failed)+r.Remaining)
 	case r.Remaining > 0:
 		return fmt.Errorf("%d more conflicts were not in the plan and were left alone: repeat the command to see them", r.Remaining)
 	}

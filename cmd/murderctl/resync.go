@@ -46,7 +46,7 @@ func newResync(c *ctl) *cobra.Command {
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *all == (len(args) > 0) {
-			return usageError{fmt.Errorf("name backends or, with --all, take every one")}
+			return usageError{fmt.Errorf("specify backends, or use --all")}
 		}
 		if *line == defaultResync {
 			*line = wherever
@@ -62,7 +62,7 @@ func newResync(c *ctl) *cobra.Command {
 		}
 		for _, s := range servers {
 			if !plainHost.MatchString(s) {
-				return fmt.Errorf("server %q is not fit for a command line", s)
+				return fmt.Errorf("server name %q is not safe to use in a command line", s)
 			}
 		}
 		if err := c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
@@ -120,7 +120,7 @@ func backendNames(ctx context.Context, client *admin.Client) ([]string, error) {
 		names = append(names, b.Server)
 	}
 	if len(names) == 0 {
-		return nil, &admin.Error{Message: "the map knows no backends", Hint: "name them: murderctl resync SERVER..."}
+		return nil, &admin.Error{Message: "the map has no backends", Hint: "specify them: murderctl resync SERVER..."}
 	}
 	slices.Sort(names)
 	return names, nil

@@ -36,7 +36,7 @@ func TestResync(t *testing.T) {
 			t.Errorf("%q: exit %d", args, code)
 		}
 	}
-	if code, _, stderr := ctlRun(t, "", append(base, "b1;reboot", "--yes")...); code != 1 || !strings.Contains(stderr, "not fit for a command line") {
+	if code, _, stderr := ctlRun(t, "", append(base, "b1;reboot", "--yes")...); code != 1 || !strings.Contains(stderr, "not safe to use in a command line") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
 }
@@ -46,7 +46,7 @@ func TestResyncDuringAMigration(t *testing.T) {
 	for phase, want := range map[string]struct {
 		code int
 		says string
-	}{"follow": {1, "may be behind"}, "lead": {0, "warning: a Cyrus Murder"}, "final": {0, "on 1 backends"}} {
+	}{"follow": {1, "may lag behind"}, "lead": {0, "warning: a Cyrus Murder"}, "final": {0, "on 1 backends"}} {
 		node := answers(t, map[string]string{"GET /v1/migration": `{"phase":"` + phase + `"}`})
 		code, _, stderr := ctlRun(t, "", "--addr", node, "resync", "b1", "--exec", "true", "--yes")
 		if code != want.code || !strings.Contains(stderr, want.says) {

@@ -51,7 +51,7 @@ func newSessionList(c *ctl) *cobra.Command {
 func partial(only string, missing map[string]string) string {
 	var lines []string
 	if only != "" {
-		lines = append(lines, "of node "+only+" only: a coordinator knows those of all")
+		lines = append(lines, "of node "+only+" only: query a coordinator for all nodes")
 	}
 	for _, id := range sortedKeys(missing) {
 		lines = append(lines, "without node "+id+": "+missing[id])

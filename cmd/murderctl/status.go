@@ -47,7 +47,7 @@ func newStatus(c *ctl) *cobra.Command {
 // again asks until it is interrupted. A node that does not answer at the moment is what is being watched for.
 func (c *ctl) again(cmd *cobra.Command, every time.Duration, f func(context.Context, *admin.Client) error) error {
 	if every <= 0 {
-		return usageError{fmt.Errorf("--every %v: want more than nothing", every)}
+		return usageError{fmt.Errorf("--every %v: want a positive duration", every)}
 	}
 	tick := time.NewTicker(every)
 	defer tick.Stop()
@@ -118,9 +118,9 @@ func statusTable(s admin.Status, wide bool) output.Table {
 	}
 	var foot []string
 	if s.ClusterID == "" {
-		foot = append(foot, "this node belongs to no cluster yet: murderctl cluster init, or cluster join TOKEN")
+		foot = append(foot, "this node has not joined a cluster yet: run murderctl cluster init or murderctl cluster join TOKEN")
 	} else {
-		foot = append(foot, fmt.Sprintf("cluster %s: %d of %d voters answer, %d are needed", s.ClusterID, s.VotersUp, s.Voters, s.Quorum))
+		foot = append(foot, fmt.Sprintf("cluster %s: %d of %d voters respond, %d are needed", s.ClusterID, s.VotersUp, s.Voters, s.Quorum))
 	}
 	if s.Problem != "" {
 		foot = append(foot, "problem: "+s.Problem)

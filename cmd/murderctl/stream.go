@@ -23,7 +23,7 @@ func (c *ctl) stream(cmd *cobra.Command, silence time.Duration, f func(context.C
 		return usageError{err}
 	}
 	defer client.Close()
-	errSilent := fmt.Errorf("the node said nothing for %v: %w", silence, context.DeadlineExceeded)
+	errSilent := fmt.Errorf("no response from the node for %v: %w", silence, context.DeadlineExceeded)
 	ctx, cancel := context.WithCancelCause(cmd.Context())
 	defer cancel(nil)
 	timer := time.AfterFunc(silence, func() { cancel(errSilent) })
@@ -32,7 +32,7 @@ func (c *ctl) stream(cmd *cobra.Command, silence time.Duration, f func(context.C
 	begun := time.Now()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: func(int, textproto.MIMEHeader) error {
 		arrived()
-		fmt.Fprintf(cmd.ErrOrStderr(), "the node is at work, for %v so far\n", time.Since(begun).Round(time.Second))
+		fmt.Fprintf(cmd.ErrOrStderr(), "still working after %v\n", time.Since(begun).Round(time.Second))
 		return nil
 	}})
 	err = f(ctx, client, arrived)

@@ -57,12 +57,12 @@ func TestLongWork(t *testing.T) {
 				w.WriteHeader(http.StatusProcessing)
 			}
 			io.WriteString(w, "{}")
-		}, 0, "the node is at work"},
+		}, 0, "still working"},
 		{"hanging", []string{"backup", "save", file + ".hung"}, func(w http.ResponseWriter, r *http.Request) {
 			io.WriteString(w, "x")
 			w.(http.Flusher).Flush()
 			<-r.Context().Done()
-		}, 1, "said nothing for 2s"},
+		}, 1, "no response from the node for 2s"},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			t.Parallel()

@@ -74,7 +74,7 @@ func newTokenRevoke(c *ctl) *cobra.Command {
 				if err := client.RevokeToken(ctx, args[0]); err != nil {
 					return err
 				}
-				c.done(cmd, "token %s is revoked; nodes that joined with it stay", args[0])
+				c.done(cmd, "token %s is revoked; nodes that joined with it remain members", args[0])
 				return nil
 			})
 		},

@@ -94,7 +94,7 @@ func (u *upgrade) show(ctx context.Context) error {
 	default:
 		if err := u.mayGoDown(ctx, p.Waves[0]); err != nil {
 			p.Problem = err.Error()
-			t.Foot += "\nin the way of the first step: " + p.Problem
+			t.Foot += "\nthe first step is blocked: " + p.Problem
 		}
 	}
 	return u.ctl.show(u.cmd, p, t)
@@ -114,7 +114,7 @@ func (u *upgrade) run(ctx context.Context, finalize bool) error {
 			break
 		}
 		if err := u.upgrade(ctx, waves[0]); err != nil {
-			return fmt.Errorf("the upgrade stops here, and goes on when the command is given again: %w", err)
+			return fmt.Errorf("the upgrade has stopped; repeat the command to resume it: %w", err)
 		}
 		if s, err = u.status(ctx); err != nil {
 			return err
@@ -216,7 +216,7 @@ var plainHost = regexp.MustCompile(`^[A-Za-z0-9.:_-]+$`)
 func (u *upgrade) start(ctx context.Context, n admin.NodeStatus) error {
 	host, _, err := net.SplitHostPort(n.Address)
 	if err != nil || !plainHost.MatchString(host) || !plainHost.MatchString(n.ID) {
-		return fmt.Errorf("address %q is not fit for a command line", n.Address)
+		return fmt.Errorf("address %q is not safe to use in a command line", n.Address)
 	}
 	if u.exec == "" {
 		u.say(n.ID, "waiting", fmt.Sprintf("restart murderd on %s with version %s now", host, u.to))
@@ -247,7 +247,7 @@ func (u *upgrade) awaitHealthy(ctx context.Context, id string) error {
 			u.say(id, "well", fmt.Sprintf("runs version %s and has caught up; watching it for %s", u.to, u.stable))
 		}
 		if rest := u.stable - time.Since(since); rest > 0 {
-			return fmt.Errorf("node %s has not been well for %s yet", id, u.stable)
+			return fmt.Errorf("node %s has not been healthy for %s yet", id, u.stable)
 		}
 		return nil
 	})

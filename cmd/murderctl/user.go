@@ -87,7 +87,7 @@ func newUserPasswd(file *string) *cobra.Command {
 			case err != nil:
 				return err
 			case len(old) == 0:
-				return fmt.Errorf("no user %s in %s: murderctl user add makes one", args[0], *file)
+				return fmt.Errorf("no user %s in %s: create it with murderctl user add", args[0], *file)
 			}
 			hash, err := newHash(cmd, args[0], form)
 			if err != nil {
@@ -162,7 +162,7 @@ func noFolder(file string, err error) error {
 	if _, missing := os.Stat(dir); !errors.Is(err, os.ErrNotExist) || !errors.Is(missing, os.ErrNotExist) {
 		return err
 	}
-	return fmt.Errorf("%s cannot be made, as there is no directory %s: make it, or name the file of the frontend with --file", file, dir)
+	return fmt.Errorf("cannot create %s because there is no directory %s: create it, or specify the frontend's users file with --file", file, dir)
 }
 
 // canonical says who a name in a file of users or app passwords means. The frontend's configuration knows, if there is one here; else
@@ -209,7 +209,7 @@ func readPassword(cmd *cobra.Command, name string) (string, error) {
 	}
 	text, err := textfile.Decode([]byte(line)) // a file from an editor, say
 	if err != nil || bytes.IndexByte(text, 0) >= 0 {
-		return "", errors.New("the password on standard input is no text in UTF-8")
+		return "", errors.New("the password on standard input is not valid UTF-8")
 	}
 	line, _, _ = strings.Cut(string(text), "\n")
 	if line == "" {

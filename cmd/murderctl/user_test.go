@@ -39,7 +39,7 @@ func TestUserAdd(t *testing.T) {
 	if err := os.WriteFile(file, []byte("karla:{ROT13}trurvz\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, stdout, stderr := ctlRun(t, "", "user", "--file", file, "list", "-o", "plain"); !strings.Contains(stdout, "karla") || !strings.Contains(stderr, "users:1: user karla: unknown form of password") {
+	if _, stdout, stderr := ctlRun(t, "", "user", "--file", file, "list", "-o", "plain"); !strings.Contains(stdout, "karla") || !strings.Contains(stderr, "users:1: user karla: unknown password scheme") {
 		t.Errorf("nobody hears that karla cannot log in: %s%s", stdout, stderr)
 	}
 }
@@ -53,7 +53,7 @@ func TestAppPasswords(t *testing.T) {
 	if code, _, stderr := app("add", "CAROL", "--label", "phone"); code != 0 {
 		t.Fatal(stderr)
 	}
-	if code, _, stderr := app("add", "carol", "--label", "phone"); code == 0 || !strings.Contains(stderr, `has an app password "phone" already`) {
+	if code, _, stderr := app("add", "carol", "--label", "phone"); code == 0 || !strings.Contains(stderr, `already has an app password "phone"`) {
 		t.Errorf("twice: %d %s", code, stderr)
 	}
 	if code, _, stderr := app("add", "car/ol", "--label", "phone"); code == 0 || !strings.Contains(stderr, "could never log in") {
@@ -66,7 +66,7 @@ func TestAppPasswords(t *testing.T) {
 		t.Errorf("not removed: %s", stderr)
 	}
 	dir = filepath.Join(dir, "nowhere")
-	want := "there is no directory " + dir + ": make it, or name the file of the frontend with --file"
+	want := "there is no directory " + dir + ": create it, or specify the frontend's users file with --file"
 	if code, _, stderr := app("add", "carol", "--label", "phone"); code == 0 || !strings.Contains(stderr, want) {
 		t.Errorf("no directory: %d %s", code, stderr)
 	}

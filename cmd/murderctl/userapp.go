@@ -30,7 +30,7 @@ func newUserAppAdd(c *ctl, file *string) *cobra.Command {
 		Example: "  murderctl user app-password add jane --label phone",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if label == "" {
-				return usageError{errors.New("say what it is for: --label phone")}
+				return usageError{errors.New("specify what it is for: --label phone")}
 			}
 			if err := knownProtocol(protocol); err != nil {
 				return err
@@ -39,7 +39,7 @@ func newUserAppAdd(c *ctl, file *string) *cobra.Command {
 			if err := auth.AddAppPassword(*file, canonical(*file), kept); err != nil {
 				return noFolder(*file, err)
 			}
-			t := output.Table{Head: []string{"PASSWORD"}, Foot: "It cannot be shown again. Blanks and capitals do not count."}
+			t := output.Table{Head: []string{"PASSWORD"}, Foot: "It cannot be shown again. Spaces and letter case are ignored."}
 			t.Row(strings.Join([]string{password[:4], password[4:8], password[8:12], password[12:]}, " "))
 			return c.show(cmd, map[string]string{"password": password}, t)
 		},

@@ -77,7 +77,7 @@ func trialTable(t admin.UserTrial, password bool) output.Table {
 	for _, a := range t.Answers {
 		answer := a.Answer
 		if decider != "" {
-			answer += " (not asked at a login: " + decider + " decides)"
+			answer += " (not queried at login: " + decider + " decides)"
 		}
 		if a.Decides {
 			decider = a.Source
@@ -130,7 +130,7 @@ func newUserForget(c *ctl) *cobra.Command {
 			"  murderctl user forget --all",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if allUsers == (len(args) == 1) {
-				return usageError{errors.New("name a user, or say --all")}
+				return usageError{errors.New("specify a user, or use --all")}
 			}
 			name := strings.Join(args, "")
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {

@@ -61,7 +61,7 @@ func await(ctx context.Context, client *admin.Client, conditions []string) error
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			what := fmt.Errorf("waited in vain for %s", strings.Join(missing, ", "))
+			what := fmt.Errorf("timed out waiting for %s", strings.Join(missing, ", "))
 			if why != nil {
 				return errors.Join(what, why)
 			}

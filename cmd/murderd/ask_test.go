@@ -18,7 +18,7 @@ func TestAskSources(t *testing.T) {
 	if err := os.WriteFile(secret, []byte(authtest.Secret), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for name, want := range map[string]string{"uid": "users.ldap.campus: answers\n", "uidd": "users.ldap.campus: none of 1 users has uidd, which name says: uid=alice,"} {
+	for name, want := range map[string]string{"uid": "users.ldap.campus: answers\n", "uidd": "users.ldap.campus: none of 1 users has uidd, the attribute that name refers to: for example uid=alice,"} {
 		var c config.Config
 		c.Users.LDAP = map[string]config.LDAP{"campus": {
 			URLs: []string{slapd.Secure}, CAFile: slapd.CA, BindDN: authtest.Service, PasswordFile: secret,

@@ -52,10 +52,10 @@ func newConfigCheck() *cobra.Command {
 			}
 		}
 		if len(tolerated) > 0 {
-			return fmt.Errorf("murderd starts with this configuration, but passes over what it does not know:\n%w", tolerated)
+			return fmt.Errorf("murderd starts with this configuration, but ignores the keys that it does not know:\n%w", tolerated)
 		}
 		if problems := unwritable(c); len(problems) > 0 {
-			return fmt.Errorf("murderd could not work with this configuration:\n%w", errors.Join(problems...))
+			return fmt.Errorf("murderd cannot run with this configuration:\n%w", errors.Join(problems...))
 		}
 		if text, err := textfile.Read(*file); err == nil && len(bytes.TrimSpace(text)) == 0 {
 			fmt.Fprintln(cmd.ErrOrStderr(), *file+": is empty, so every key has its default")
@@ -69,7 +69,7 @@ func newConfigCheck() *cobra.Command {
 				return err
 			}
 			if len(unknown) > 0 {
-				return fmt.Errorf("before this node goes back to version %s, take these out, and set what did their work before:\n%w", *other, unknown)
+				return fmt.Errorf("before you downgrade this node to version %s, remove these keys and restore the settings that they replaced:\n%w", *other, unknown)
 			}
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: good (node %s, role %s)\n", *file, c.Node.ID, c.Node.Role)
@@ -94,7 +94,7 @@ func examine(file string) (c *config.Config, tolerated config.Problems, err erro
 	case errors.Is(err, fs.ErrPermission):
 		err = fmt.Errorf("%w: %s must be able to read it (chgrp, chmod g+r)", err, whoami())
 	case errors.Is(err, fs.ErrNotExist):
-		err = fmt.Errorf("%w; \"murderd config example\" writes one to begin with", err)
+		err = fmt.Errorf("%w; \"murderd config example\" writes a template", err)
 	}
 	return c, tolerated, err
 }

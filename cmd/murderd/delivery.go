@@ -66,7 +66,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 	}
 	d.operations.addLMTP(srv)
 	if dir, trouble := srv.Spool(); trouble != nil {
-		d.log.Error("no message can be taken, and this node is not ready", "folder", dir, "err", trouble)
+		d.log.Error("cannot accept messages; this node is not ready", "folder", dir, "err", trouble)
 	}
 	serve := func(opt lmtp.ListenOptions) func(net.Listener) error {
 		return func(ln net.Listener) error { return srv.Serve(ln, opt) }

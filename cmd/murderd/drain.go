@@ -43,10 +43,10 @@ func (d *daemon) followDrain(ctx context.Context) {
 		}
 		switch drained := d.node.Drained(); {
 		case drained && d.serving.Load():
-			d.log.Info("drained: sessions end", "limit", d.cfg.Node.DrainTimeout.Duration)
+			d.log.Info("draining: closing sessions", "limit", d.cfg.Node.DrainTimeout.Duration)
 			d.tellReady("drained")
 			d.closeServices()
-			d.log.Info("no clients any more", "hint", "stop the node now, or murderctl node undrain")
+			d.log.Info("all clients have disconnected", "hint", "stop the node now, or murderctl node undrain")
 		case !drained && !d.serving.Load():
 			if err := d.openServices(); err != nil {
 				d.fail(fmt.Errorf("back in service: %w", err))

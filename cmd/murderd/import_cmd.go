@@ -42,7 +42,7 @@ func newConfigImport() *cobra.Command {
 			return err
 		}
 		if len(options) == 0 {
-			fmt.Fprintln(cmd.ErrOrStderr(), *imapd+": holds no option")
+			fmt.Fprintln(cmd.ErrOrStderr(), *imapd+": has no options")
 		}
 		var services []cyrusimport.Service
 		if *cyrus != "" {
@@ -108,7 +108,7 @@ func readBackends(args []string) (files []cyrusimport.Backend, err error) {
 			return nil, err
 		}
 		if len(options) == 0 {
-			return nil, fmt.Errorf("%s: holds no option", file)
+			return nil, fmt.Errorf("%s: has no options", file)
 		}
 		files = append(files, cyrusimport.Backend{Options: options, Version: version})
 	}
@@ -117,11 +117,11 @@ func readBackends(args []string) (files []cyrusimport.Backend, err error) {
 
 func writeImported(to string, text []byte, secrets map[string]string) error {
 	if _, err := os.Stat(to); !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("%s exists already: name another file, or move it away", to)
+		return fmt.Errorf("%s already exists: choose another file, or move it away", to)
 	}
 	for _, path := range slices.Sorted(maps.Keys(secrets)) {
 		if have, err := os.ReadFile(path); err == nil && strings.TrimRight(string(have), "\r\n") != secrets[path] {
-			return fmt.Errorf("%s holds another password, so nothing was written: name another directory with --secrets, or move the file away", path)
+			return fmt.Errorf("%s contains a different password, so nothing was written: choose another directory with --secrets, or move the file away", path)
 		}
 	}
 	put := func(path string, mode os.FileMode, data []byte) error {

@@ -37,7 +37,7 @@ func TestConfigImport(t *testing.T) {
 		t.Errorf("%q %v", data, c.IMAP.Listen)
 	}
 	root.SetArgs(args)
-	if err := root.Execute(); err == nil || !strings.Contains(err.Error(), "exists already") {
+	if err := root.Execute(); err == nil || !strings.Contains(err.Error(), "already exists") {
 		t.Errorf("an existing file was replaced: %v", err)
 	}
 }
@@ -51,7 +51,7 @@ func TestConfigImportOfNothing(t *testing.T) {
 	root.SetOut(io.Discard)
 	root.SetErr(&notes)
 	root.SetArgs([]string{"config", "import", "--imapd-conf", empty, "--cyrus-conf", empty})
-	if err := root.Execute(); err != nil || !strings.Contains(notes.String(), empty+": holds no option") || !strings.Contains(notes.String(), empty+": names no service") {
+	if err := root.Execute(); err != nil || !strings.Contains(notes.String(), empty+": has no options") || !strings.Contains(notes.String(), empty+": names no service") {
 		t.Errorf("%v %s", err, notes.String())
 	}
 }
@@ -101,7 +101,7 @@ func TestImportKeepsPasswords(t *testing.T) {
 	if err := errors.Join(write("first.toml", "sesame"), write("again.toml", "sesame")); err != nil {
 		t.Fatal(err)
 	}
-	if err := write("other.toml", "barley"); err == nil || !strings.Contains(err.Error(), secret+" holds another password") {
+	if err := write("other.toml", "barley"); err == nil || !strings.Contains(err.Error(), secret+" contains a different password") {
 		t.Errorf("with another password: %v", err)
 	}
 	if data, _ := os.ReadFile(secret); string(data) != "sesame\n" {

@@ -123,7 +123,7 @@ func (d *daemon) AllowShrink() error {
 		return &admin.Error{Code: http.StatusConflict, Message: "this node does not serve MUPDATE yet"}
 	}
 	srv.AllowShrink()
-	d.log.Warn("next dump may be smaller: an operator allowed it")
+	d.log.Warn("an operator allowed the next dump to be smaller")
 	return nil
 }
 
@@ -136,22 +136,22 @@ func (d *daemon) findings() []admin.Finding {
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: kind, Subject: subject, Next: next, Detail: fmt.Sprintf(format, args...)})
 	}
 	if dir, trouble := d.operations.spool(); trouble != nil {
-		problem("spool", dir, "make it writable for the user of murderd, with space, or name another folder: lmtp.spool_dir",
-			"no message is taken, each gets a temporary failure: %v", trouble)
+		problem("spool", dir, "make it writable for murderd's user and free space on it, or set lmtp.spool_dir to another directory",
+			"cannot accept messages, so all mail is deferred: %v", trouble)
 	}
 	d.users.retry()
 	for _, name := range slices.Sorted(maps.Keys(d.users.remotes)) {
 		for server, err := range d.users.remotes[name].Down() {
-			problem("sign-on", server, "murderctl user test NAME asks it again", "users.%s: %v", name, err)
+			problem("sign-on", server, "murderctl user test NAME queries it again", "users.%s: %v", name, err)
 		}
 	}
 	if d.cert != nil {
 		if left := time.Until(d.cert.Expires()); left < certificateWarning {
-			problem("certificate", d.cfg.TLS.CertFile, "renew it; it is read again when it changes", "the certificate shown to clients ends in %d days", int(left.Hours()/24))
+			problem("certificate", d.cfg.TLS.CertFile, "renew it; it is reloaded when the file changes", "the TLS certificate for clients expires in %d days", int(left.Hours()/24))
 		}
 	}
 	if text := d.backups.Trouble(time.Now()); text != "" {
-		problem("backup", d.cfg.Backup.Dir, "murderctl backup save FILE, and look at the log", "%s", text)
+		problem("backup", d.cfg.Backup.Dir, "run murderctl backup save FILE, and check the log", "%s", text)
 	}
 	return list
 }

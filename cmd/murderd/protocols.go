@@ -211,7 +211,7 @@ func (d *daemon) bind(l listener) error {
 func listenHint(addr string, err error) string {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return "; another program has it: see \"ss -lntp\", or choose another address"
+		return "; another program is using it: see \"ss -lntp\", or choose another address"
 	case errors.Is(err, syscall.EACCES) && !strings.HasPrefix(addr, "/"):
 		return "; ports below 1024 need CAP_NET_BIND_SERVICE, which the systemd unit grants"
 	case errors.Is(err, syscall.EADDRNOTAVAIL):

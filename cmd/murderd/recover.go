@@ -72,23 +72,23 @@ func newRecover() *cobra.Command {
 		printRecovery(out, plan)
 		switch {
 		case plan.Furthest != here.NodeID && !*force:
-			fmt.Fprintf(out, "Nothing was changed. Go on at %s: it has what %s lacks.\n", plan.Furthest, here.NodeID)
+			fmt.Fprintf(out, "Nothing was changed. Continue on %s: it has entries that %s lacks.\n", plan.Furthest, here.NodeID)
 			if *yes {
-				return fmt.Errorf("node %s is not the one to go on with: run this on %s, or use --force if that is lost, too", here.NodeID, plan.Furthest)
+				return fmt.Errorf("node %s does not have the newest replica: run this on %s, or use --force if that node is lost too", here.NodeID, plan.Furthest)
 			}
 			return nil
 		case !*yes && len(others) == 0:
 			fmt.Fprintln(out, "Nothing was changed. If no other coordinator has a higher term and index: murderd recover --yes")
 			return nil
 		case !*yes:
-			fmt.Fprintf(out, "Nothing was changed. If these are all that are left, go on here: the same with --yes\n")
+			fmt.Fprintf(out, "Nothing was changed. If these are all surviving coordinators, continue here: repeat with --yes\n")
 			return nil
 		}
 		if _, err = cluster.Recover(c); err != nil {
 			return err
 		}
 		plan.Applied = true
-		fmt.Fprintf(out, "%s votes alone from now on. Next: start murderd, empty %s on the other coordinators, and join them again\n",
+		fmt.Fprintf(out, "%s is now the only voter. Next: start murderd, empty %s on the other coordinators, and join them again\n",
 			here.NodeID, cfg.Node.DataDir)
 		return nil
 	}
@@ -108,11 +108,11 @@ func survivors(files []string, here cluster.Survivor) ([]cluster.Survivor, error
 		case err != nil:
 			return nil, fmt.Errorf("reading %s: %w", f, err)
 		case s.NodeID == "":
-			return nil, fmt.Errorf("%s is not what murderd recover --json writes", f)
+			return nil, fmt.Errorf("%s is not output of murderd recover --json", f)
 		case s.ClusterID != here.ClusterID:
-			return nil, fmt.Errorf("%s is of cluster %s, and this node of %s", f, s.ClusterID, here.ClusterID)
+			return nil, fmt.Errorf("%s is from cluster %s, but this node belongs to %s", f, s.ClusterID, here.ClusterID)
 		case s.NodeID == here.NodeID:
-			return nil, fmt.Errorf("%s is of this node itself", f)
+			return nil, fmt.Errorf("%s is from this node itself", f)
 		}
 		list = append(list, s)
 	}
@@ -129,7 +129,7 @@ func printRecovery(out io.Writer, r cluster.RecoveryPlan) {
 			mark = "the furthest"
 		}
 		if s.Diverged {
-			mark = strings.TrimPrefix(mark+", its copy was found wrong", ", ")
+			mark = strings.TrimPrefix(mark+", its replica has diverged", ", ")
 		}
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%s\n", s.NodeID, s.Epoch, s.Term, s.LastIndex, s.SnapshotIndex, mark)
 	}

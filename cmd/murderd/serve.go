@@ -113,10 +113,10 @@ func serve(ctx context.Context, file string) error {
 	d := &daemon{file: file, cfg: cfg, log: log, level: level, reg: obs.NewRegistry(version), failed: make(chan error, 1)}
 	log.Info("starting", "version", version, "node", cfg.Node.ID, "role", cfg.Node.Role)
 	for _, problem := range tolerated {
-		log.Warn("a part of the configuration is passed over", "err", problem)
+		log.Warn("ignoring part of the configuration", "err", problem)
 	}
 	for _, note := range advice.SecretNotes(cfg) {
-		log.Warn("a password may not be what was meant", "err", note)
+		log.Warn("a password file looks wrong", "err", note)
 	}
 	if limit := lifecycle.LimitMemory(); limit > 0 {
 		log.Info("memory is limited by the control group", "limit_mib", limit>>20)
@@ -140,7 +140,7 @@ func serve(ctx context.Context, file string) error {
 		return err
 	}
 	if err := cfg.Remember(); err != nil {
-		log.Warn("an older version that comes after this one may refuse the configuration", "err", err)
+		log.Warn("an older version may refuse this configuration after a downgrade", "err", err)
 	}
 	if err := d.openAdmin(); err != nil {
 		return err
@@ -309,7 +309,7 @@ func (d *daemon) awaitMap(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case limited.Err() != nil:
-			d.log.Warn("serving an old copy of the map: no leader was found in time", "err", err)
+			d.log.Warn("serving a stale map: no leader was found in time", "err", err)
 			return nil
 		}
 		select {
@@ -323,7 +323,7 @@ func (d *daemon) awaitMap(ctx context.Context) error {
 func (d *daemon) tellReady(status string) {
 	d.ready.Do(func() {
 		if err := lifecycle.Notify(lifecycle.Ready); err != nil {
-			d.log.Warn("service manager not told", "err", err)
+			d.log.Warn("cannot notify the service manager", "err", err)
 		}
 	})
 	lifecycle.Notify("STATUS=" + status)
@@ -336,11 +336,11 @@ func (d *daemon) reload() {
 	defer lifecycle.Notify(lifecycle.Ready)
 	cfg, err := config.Load(d.file)
 	if err != nil {
-		d.log.Error("configuration not taken over", "file", d.file, "err", err)
+		d.log.Error("configuration reload failed; keeping the old settings", "file", d.file, "err", err)
 		return
 	}
 	if cfg.Node.Role != d.cfg.Node.Role { // an emptied file, say, whose defaults are those of a coordinator
-		d.log.Error("configuration not taken over: another role needs a restart", "file", d.file, "role", cfg.Node.Role)
+		d.log.Error("configuration reload failed: changing the role needs a restart", "file", d.file, "role", cfg.Node.Role)
 		return
 	}
 	errs := []error{obs.SetLevel(d.level, cfg.Log.Level), d.users.reload()}
@@ -355,7 +355,7 @@ func (d *daemon) reload() {
 	d.backendAdmin.cfg.Store(cfg)
 	d.services.reload(cfg)
 	if err := errors.Join(errs...); err != nil {
-		d.log.Error("reload was not complete", "err", err)
+		d.log.Error("configuration reload was incomplete", "err", err)
 		return
 	}
 	d.log.Info("reloaded", "hint", "listeners and limits change with a restart only")

@@ -123,13 +123,13 @@ func judgeAs(name string) (note string, err error) {
 	case err != nil && asked:
 		return "", err
 	case err != nil:
-		return fmt.Sprintf("checked as the user who runs this: murderd is to run as %s, and %v", r.user, err), nil
+		return fmt.Sprintf("checked as the current user: murderd will run as %s, and %v", r.user, err), nil
 	case uid == os.Geteuid():
 		return "", nil
 	case os.Geteuid() != 0 && asked:
 		return "", fmt.Errorf("only root can check as user %s", r.user)
 	case os.Geteuid() != 0:
-		return fmt.Sprintf("checked as the user who runs this: murderd is to run as %s, and root can check as that one", r.user), nil
+		return fmt.Sprintf("checked as the current user: murderd will run as %s; run the check as root to test that user's permissions", r.user), nil
 	}
 	if err := errors.Join(syscall.Setgroups(gids), syscall.Setgid(gids[0]), syscall.Setuid(uid)); err != nil {
 		return "", fmt.Errorf("becoming user %s: %w", r.user, err)
@@ -142,7 +142,7 @@ func judgeAs(name string) (note string, err error) {
 func unwritable(c *config.Config) (problems []error) {
 	check := func(key, path, purpose string) {
 		if path != "" && errors.Is(unix.Access(path, unix.W_OK), fs.ErrPermission) {
-			problems = append(problems, fmt.Errorf("%s: %s cannot %s %s: give it to that user (chown)", key, whoami(), purpose, path))
+			problems = append(problems, fmt.Errorf("%s: %s cannot %s %s: change its owner to that user (chown)", key, whoami(), purpose, path))
 		}
 	}
 	_ = filepath.WalkDir(c.Node.DataDir, func(path string, _ fs.DirEntry, _ error) error {
@@ -158,7 +158,7 @@ func unwritable(c *config.Config) (problems []error) {
 	for _, key := range slices.Sorted(maps.Keys(sockets)) {
 		for _, addr := range sockets[key] {
 			if strings.HasPrefix(addr, "/") {
-				check(key, filepath.Dir(addr), "make sockets in")
+				check(key, filepath.Dir(addr), "create sockets in")
 			}
 		}
 	}

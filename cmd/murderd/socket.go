@@ -29,7 +29,7 @@ func listenUnix(path string, mode os.FileMode) (net.Listener, error) {
 	}
 	ln, err := net.Listen("unix", path)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%w; the directory %s must exist, systemd makes it by RuntimeDirectory=murder", err, filepath.Dir(path))
+		return nil, fmt.Errorf("%w; the directory %s must exist; systemd creates it with RuntimeDirectory=murder", err, filepath.Dir(path))
 	}
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (d *daemon) listen(addr string, s *config.Socket) (net.Listener, error) {
 	}
 	if err != nil {
 		ln.Close()
-		return nil, fmt.Errorf("giving away a socket: %w", err)
+		return nil, fmt.Errorf("changing the owner of a socket: %w", err)
 	}
 	if len(uids) > 0 {
 		ln = listening.OnlyUsers(ln, uids, d.log)

@@ -16,7 +16,7 @@ import (
 func (d *daemon) TryUser(ctx context.Context, q admin.UserQuestion) (admin.UserTrial, error) {
 	login := d.users.login.Load()
 	if login == nil {
-		return admin.UserTrial{}, &admin.Error{Code: http.StatusConflict, Message: "this node serves no mail clients", Hint: "ask a frontend: --addr SOCKET there"}
+		return admin.UserTrial{}, &admin.Error{Code: http.StatusConflict, Message: "this node serves no mail clients", Hint: "query a frontend: run the command there, or use --addr"}
 	}
 	issuers, _ := d.users.remotes["oidc"].(*oidc.Issuers)
 	tester := usercheck.Tester{
@@ -70,7 +70,7 @@ func (d *daemon) ForgetUser(ctx context.Context, user string, everywhere bool) e
 		}
 	}
 	if len(missing) > 0 {
-		return &admin.Error{Code: http.StatusServiceUnavailable, Message: "not forgotten on " + strings.Join(missing, "; ")}
+		return &admin.Error{Code: http.StatusServiceUnavailable, Message: "cache not cleared on " + strings.Join(missing, "; ")}
 	}
 	return nil
 }

@@ -97,7 +97,7 @@ func AddAppPassword(path string, canonical func(string) (string, error), p AppPa
 	}
 	return editUsers(path, func(lines []string) ([]string, error) {
 		if slices.ContainsFunc(lines, labelled(p.User, p.Label, canonical)) {
-			return nil, fmt.Errorf("%s has an app password %q already: remove it, or choose another label", p.User, p.Label)
+			return nil, fmt.Errorf("%s already has an app password %q: remove it, or choose another label", p.User, p.Label)
 		}
 		return append(lines, p.String()), nil
 	})

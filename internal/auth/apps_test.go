@@ -98,7 +98,7 @@ func TestTryStopsWhereALoginDoes(t *testing.T) {
 	}
 	// What is no user name is told from a wrong password.
 	for _, name := range []string{"", "a\tb", strings.Repeat("a", 600)} {
-		if trial := m.Try(t.Context(), name, "", local); !errors.Is(trial.Err, ErrRejected) || !strings.Contains(trial.Err.Error(), " is no user name: ") {
+		if trial := m.Try(t.Context(), name, "", local); !errors.Is(trial.Err, ErrRejected) || !strings.Contains(trial.Err.Error(), " is not a valid user name: ") {
 			t.Errorf("%.9q: %v", name, trial.Err)
 		}
 	}

@@ -43,7 +43,7 @@ func users(t testing.TB, lines ...string) *Users {
 	t.Helper()
 	u, complaints := ReadUsers([]byte(strings.Join(lines, "\n")), "users", nil)
 	for _, c := range complaints {
-		if !strings.Contains(c.Error(), "taken for groups") && !strings.Contains(c.Error(), "allow_nets") {
+		if !strings.Contains(c.Error(), "read as groups") && !strings.Contains(c.Error(), "allow_nets") {
 			t.Fatal(c)
 		}
 	}

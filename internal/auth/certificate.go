@@ -21,7 +21,7 @@ func CertificateName(fields ...string) func(*tls.ConnectionState) (string, error
 				return name, nil
 			}
 		}
-		return "", fmt.Errorf("client certificate names nobody: it has no %s", strings.Join(fields, ", "))
+		return "", fmt.Errorf("client certificate identifies no user: it has no %s", strings.Join(fields, ", "))
 	}
 }
 

@@ -87,7 +87,7 @@ func (ch chain) confirm(ctx context.Context, source Named, app Account, c Conn) 
 		a, err = ch.Lookup(ctx, app.Name, c)
 	}
 	if errors.Is(err, ErrUnknownUser) {
-		err = fmt.Errorf("%w: the app password is right, but no source knows the user, or he may not use %s", ErrRejected, c.Protocol)
+		err = fmt.Errorf("%w: the app password is correct, but no source knows the user, or the user may not use %s", ErrRejected, c.Protocol)
 	}
 	if err != nil {
 		return source.sign(Account{}, err)

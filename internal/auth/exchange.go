@@ -101,7 +101,7 @@ func (x *Exchange) Stop() error {
 
 func (x *Exchange) step(response []byte) (challenge []byte, done bool, err error) {
 	if len(response) > MaxResponse {
-		return nil, false, fmt.Errorf("%w: %d octets", ErrMalformed, len(response))
+		return nil, false, fmt.Errorf("%w: %d bytes", ErrMalformed, len(response))
 	}
 	defer x.m.guard(&err)
 	challenge, done, err = x.server.Next(response)

@@ -37,12 +37,12 @@ func OpenFile(path string, canonical func(string) (string, error), logger *slog.
 		f.complain(complaints)
 		if users.Len() == 0 {
 			if known := f.users.Load(); known != nil && known.Len() > 0 && len(complaints) > 0 {
-				return fmt.Errorf("%s has no line that is right: its %d users of before go on", path, known.Len())
+				return fmt.Errorf("%s has no valid line: keeping the %d users loaded before", path, known.Len())
 			}
-			f.log.Warn("no user of the users file can log in", "file", path, "hint", "murderctl user add makes one")
+			f.log.Warn("no user in the users file can log in", "file", path, "hint", "create one with murderctl user add")
 		}
 		if mode := info.Mode().Perm(); mode&0o004 != 0 {
-			f.log.Warn("users file can be read by everybody", "file", path, "mode", mode.String())
+			f.log.Warn("users file is world-readable", "file", path, "mode", mode.String())
 		}
 		f.users.Store(users)
 		return nil

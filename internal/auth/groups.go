@@ -48,7 +48,7 @@ func ReadGroups(text []byte, name string, canonical func(string) (string, error)
 	for n, line := range textfile.Lines(text) {
 		line, guessed := textfile.UTF8(line)
 		if guessed {
-			complaints = append(complaints, fmt.Errorf("%s:%d: the line is not in UTF-8 and is taken for Windows-1252 (Latin-1): save the file as UTF-8", name, n))
+			complaints = append(complaints, fmt.Errorf("%s:%d: the line is not UTF-8 and is read as Windows-1252 (Latin-1): save the file as UTF-8", name, n))
 		}
 		fields := strings.Split(line, ":")
 		group := strings.TrimSpace(fields[0])

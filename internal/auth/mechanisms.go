@@ -285,7 +285,7 @@ func (m *Mechanisms) ask(ctx context.Context, user string, question func(ctx con
 	defer m.guard(&err)
 	err = question(ctx, name)
 	if err != nil && ctx.Err() != nil && !errors.Is(err, ErrRejected) {
-		return cmp.Or(outer.Err(), fmt.Errorf("asking the source: %w: %w", ErrUnavailable, err))
+		return cmp.Or(outer.Err(), fmt.Errorf("querying the source: %w: %w", ErrUnavailable, err))
 	}
 	return err
 }
@@ -293,10 +293,10 @@ func (m *Mechanisms) ask(ctx context.Context, user string, question func(ctx con
 // canonical says who a name typed means. Its error wraps ErrRejected, and says what is wrong with the name.
 func (m *Mechanisms) canonical(user string) (string, error) {
 	bad := func(why any) (string, error) {
-		return "", fmt.Errorf("%w: %.40q is no user name: %v", ErrRejected, user, why)
+		return "", fmt.Errorf("%w: %.40q is not a valid user name: %v", ErrRejected, user, why)
 	}
 	if user == "" || len(user) > maxUser {
-		return bad(fmt.Sprintf("it has %d octets", len(user)))
+		return bad(fmt.Sprintf("it has %d bytes", len(user)))
 	}
 	for i := range len(user) {
 		if user[i] < 0x20 || user[i] == 0x7f {
@@ -305,7 +305,7 @@ func (m *Mechanisms) canonical(user string) (string, error) {
 	}
 	name, err := m.cfg.Canonical(user)
 	if err == nil && name == "" {
-		err = errors.New("nothing is left of it")
+		err = errors.New("it is empty after normalization")
 	}
 	if err != nil {
 		return bad(err)

@@ -74,7 +74,7 @@ type asked struct {
 	protocol string
 }
 
-var errBrokeOff = fmt.Errorf("%w: the question broke off", ErrUnavailable)
+var errBrokeOff = fmt.Errorf("%w: the query was interrupted", ErrUnavailable)
 
 // A question is under way; whoever asks the same waits for its answer.
 type question struct {
@@ -314,10 +314,10 @@ func (r *memory) queue(ctx context.Context) error {
 			return nil
 		case <-look.C:
 			if time.Now().UnixNano()-r.heard.Load() > int64(r.cfg.Timeout) {
-				return fmt.Errorf("%w: others wait for an answer already", ErrUnavailable)
+				return fmt.Errorf("%w: too many queries are already waiting", ErrUnavailable)
 			}
 		case <-ctx.Done():
-			return fmt.Errorf("%w: waiting for a place: %w", ErrUnavailable, ctx.Err())
+			return fmt.Errorf("%w: waiting for a free slot: %w", ErrUnavailable, ctx.Err())
 		}
 	}
 }

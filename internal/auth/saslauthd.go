@@ -49,13 +49,13 @@ func (s *Saslauthd) Verify(ctx context.Context, user, password string, c Conn) (
 	answer, err := s.exchange(ctx, path, request)
 	switch {
 	case err != nil:
-		return Account{}, fmt.Errorf("asking saslauthd: %w: %w", ErrUnavailable, err)
+		return Account{}, fmt.Errorf("querying saslauthd: %w: %w", ErrUnavailable, err)
 	case strings.HasPrefix(answer, "OK"):
 		return Account{Name: user}, nil
 	case strings.HasPrefix(answer, "NO"):
 		return Account{}, ErrRejected
 	}
-	return Account{}, fmt.Errorf("asking saslauthd: %w: answer %.20q", ErrUnavailable, answer)
+	return Account{}, fmt.Errorf("querying saslauthd: %w: response %.20q", ErrUnavailable, answer)
 }
 
 func (s *Saslauthd) exchange(ctx context.Context, path string, request []byte) (string, error) {

@@ -128,7 +128,7 @@ func (s *scramServer) Next(response []byte) (challenge []byte, done bool, err er
 		return []byte{}, false, nil
 	case s.sent:
 		if len(response) != 0 {
-			return nil, false, fmt.Errorf("%w: answer to the final message", ErrMalformed)
+			return nil, false, fmt.Errorf("%w: response to the final message", ErrMalformed)
 		}
 		return nil, true, nil
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrCannotLookUp means a source that knows passwords only.
-var ErrCannotLookUp = errors.New("it cannot be asked without a password")
+var ErrCannotLookUp = errors.New("it cannot be queried without a password")
 
 // Answer is what one source says about a user when it is asked by itself.
 type Answer struct {

@@ -56,14 +56,14 @@ func (u User) String() string {
 // says so.
 func ParseUser(line string) (u User, doubt string, err error) {
 	if len(line) > maxUsersLine {
-		return User{}, "", fmt.Errorf("the line has %d octets: at most %d are read", len(line), maxUsersLine)
+		return User{}, "", fmt.Errorf("the line has %d bytes: the limit is %d", len(line), maxUsersLine)
 	}
 	if strings.IndexByte(line, 0) >= 0 {
-		return User{}, "", errors.New("the line holds a zero octet")
+		return User{}, "", errors.New("the line contains a NUL byte")
 	}
 	line, guessed := textfile.UTF8(line)
 	if guessed {
-		doubt = "the line is not in UTF-8 and is taken for Windows-1252 (Latin-1): save the file as UTF-8"
+		doubt = "the line is not UTF-8 and is read as Windows-1252 (Latin-1): save the file as UTF-8"
 	}
 	fields := strings.Split(line, ":")
 	if len(fields) < 2 {
@@ -79,9 +79,9 @@ func ParseUser(line string) (u User, doubt string, err error) {
 	}
 	switch {
 	case u.Name == "" || len(u.Name) > maxUser:
-		return User{}, "", fmt.Errorf("a name has 1 to %d octets", maxUser)
+		return User{}, "", fmt.Errorf("a name must have 1 to %d bytes", maxUser)
 	case u.Name[0] == '{' || u.Name[0] == '$': // which belongs into no log
-		return User{}, "", errors.New("a password stands in the place of the name: want name:password[:groups]")
+		return User{}, "", errors.New("the line starts with a password instead of a name: want name:password[:groups]")
 	case len(fields) == 2:
 		return u, cmp.Or(doubtful(u, old), doubt), nil
 	case len(fields) >= 7 && strings.Trim(fields[2], "0123456789") == "":
@@ -93,7 +93,7 @@ func ParseUser(line string) (u User, doubt string, err error) {
 		u, extra := passwdFields(u, fields[7:])
 		return u, cmp.Or(extra, doubt), nil
 	case strings.Join(fields[3:], "") != "":
-		doubt = "user " + u.Name + ": what follows the third colon is not read"
+		doubt = "user " + u.Name + ": text after the third colon is ignored"
 	}
 	doubt = cmp.Or(doubtful(u, old), doubt)
 	for group := range strings.SplitSeq(fields[2], ",") {
@@ -106,12 +106,12 @@ func ParseUser(line string) (u User, doubt string, err error) {
 		default:
 			u.Groups = append(u.Groups, group)
 			if strings.ContainsAny(group, "@#") {
-				doubt = "user " + u.Name + ": " + group + " is taken for the name of a group: rights are " + adminMark + " and " + proxyMark + ", and a comment is a line of its own"
+				doubt = "user " + u.Name + ": " + group + " is read as a group name: the rights are " + adminMark + " and " + proxyMark + ", and a comment needs its own line"
 			}
 		}
 	}
 	if len(u.Groups) > 0 && pwhash.IsReadable(u.Password) && !strings.Contains(doubt, "rights are") {
-		doubt = "user " + u.Name + ": what follows the second colon is taken for groups; if it belongs to the password, let murderctl user passwd write a hash"
+		doubt = "user " + u.Name + ": text after the second colon is read as groups; if it is part of the password, store a hash with murderctl user passwd"
 	}
 	return u, doubt, nil
 }
@@ -121,7 +121,7 @@ func doubtful(u User, old bool) string {
 	if !old {
 		return ""
 	}
-	return "user " + u.Name + ": the password is taken for a hash of the first crypt(3): write {CRYPT} before it if it is one, {PLAIN} if it is readable"
+	return "user " + u.Name + ": the password is read as a DES crypt(3) hash: prefix it with {CRYPT} if it is one, or with {PLAIN} if it is plaintext"
 }
 
 // passwdFields heeds what Dovecot's extra fields forbid, as far as that can be done.
@@ -206,10 +206,10 @@ func (t *Users) add(u User, line int, canonical func(string) (string, error)) er
 	// to be compared as they were written.
 	if first, dup := t.accounts[a.Name]; dup {
 		if first.written == a.Name || a.written != a.Name {
-			return fmt.Errorf("user %s stands twice: line %d counts, not this one", u.Name, first.line)
+			return fmt.Errorf("user %s is listed twice: using line %d, not this one", u.Name, first.line)
 		}
 		t.accounts[a.Name] = a
-		return fmt.Errorf("user %s stands twice: this line counts, not line %d", u.Name, first.line)
+		return fmt.Errorf("user %s is listed twice: using this line, not line %d", u.Name, first.line)
 	}
 	t.accounts[a.Name] = a
 	return nil

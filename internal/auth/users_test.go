@@ -119,36 +119,36 @@ func TestComplaints(t *testing.T) {
 		in         bool // the user of the line can log in with "x"
 	}{
 		{"karla", "users:2: want name:password", false},
-		{"karla:secret", "users:2: user karla: unknown form of password", false},
-		{"karla:{ROT13}x", "users:2: user karla: unknown form of password", false},
+		{"karla:secret", "users:2: user karla: unknown password scheme", false},
+		{"karla:{ROT13}x", "users:2: user karla: unknown password scheme", false},
 		{"karla:{PLAIN}", "users:2: user karla: empty password", false},
 		{"karla:", "users:2: user karla: has no password", false},
-		{"karla:x:1000:1000::/home/karla:/bin/sh", "stands in the shadow file", false},
-		{":{PLAIN}x", "users:2: a name has", false},
-		{"{PLAIN}x:karla", "users:2: a password stands in the place of the name", false},
+		{"karla:x:1000:1000::/home/karla:/bin/sh", "is in the shadow file", false},
+		{":{PLAIN}x", "users:2: a name must have", false},
+		{"{PLAIN}x:karla", "users:2: the line starts with a password instead of a name", false},
 		{"kar/la:{PLAIN}x", "users:2: user kar/la could never log in", false},
 		{"karla:$argon2id$v=16$m=1,t=1,p=1$AAAA$AAAA", "users:2: user karla: argon2id: unknown version", false},
 		{"karla:$argon2id$v=19$m=9999999,t=1,p=1$AAAAAAAAAAAAAAAA$AAAAAAAAAAAAAAAAAAAAAA", "out of range", false},
 		{"karla:$6$rounds=x$s$k", "users:2: user karla: crypt", false},
 		{"karla:$y$!$s$k", "users:2: user karla: crypt", false},
-		{"karla:$7$", "users:2: user karla: the hash is damaged", false},
+		{"karla:$7$", "users:2: user karla: the hash is corrupt", false},
 		{"karla:$7$Z/..../....nacl$0123456789012345678901234567890123456789012", "users:2: user karla: scrypt: the cost is out of range", false},
 		{"karla:$2b$xx", "users:2: user karla: crypto/bcrypt", false},
-		{"karla:{SSHA}AAAA", "users:2: user karla: the hash is damaged", false},
-		{"karla:{SCRAM-SHA-256}4096,AAAA,AAAA,AAAA", "odd length", false},
+		{"karla:{SSHA}AAAA", "users:2: user karla: the hash is corrupt", false},
+		{"karla:{SCRAM-SHA-256}4096,AAAA,AAAA,AAAA", "invalid length", false},
 		{"karla:{SCRAM-SHA-256}x,AAAA,AAAA,AAAA", "bad number of iterations", false},
 		{"karla:" + strings.Repeat("x", maxUsersLine), "users:2: the line has", false},
-		{"karla:{PLAIN}x:y", "users:2: user karla: what follows the second colon is taken for groups", true},
-		{"karla:{PLAIN}x:@Admin,board # treasurer", "users:2: user karla: board # treasurer is taken for the name of a group", true},
-		{"karla:{PLAIN}x:@root", "users:2: user karla: @root is taken for the name of a group", true},
-		{"karla:{PLAIN}x:g:h", "users:2: user karla: what follows the second colon", true},
-		{"karla:{SHA}EfatjsUqKYSvpNvzwOWP1nc/jP0=:g:h", "users:2: user karla: what follows the third colon is not read", false},
+		{"karla:{PLAIN}x:y", "users:2: user karla: text after the second colon is read as groups", true},
+		{"karla:{PLAIN}x:@Admin,board # treasurer", "users:2: user karla: board # treasurer is read as a group name", true},
+		{"karla:{PLAIN}x:@root", "users:2: user karla: @root is read as a group name", true},
+		{"karla:{PLAIN}x:g:h", "users:2: user karla: text after the second colon", true},
+		{"karla:{SHA}EfatjsUqKYSvpNvzwOWP1nc/jP0=:g:h", "users:2: user karla: text after the third colon is ignored", false},
 		{"karla:{PLAIN}x:1000:1000::::allow_nets=192.0.2.0/24", "logs in only from 192.0.2.0/24", true},
-		{"karla:{PLAIN}x:\xfcbung", "users:2: user karla: what follows", true},
-		{"karla:{SHA}EfatjsUqKYSvpNvzwOWP1nc/jP0=:\xfcbung", "users:2: the line is not in UTF-8", false},
-		{"ka\x00rla:{PLAIN}x", "users:2: the line holds a zero octet", false},
-		{"k\xe4rla:{PLAIN}x", "users:2: the line is not in UTF-8", false},
-		{"Emil:{PLAIN}x", "users:2: user Emil stands twice: line 1 counts", false},
+		{"karla:{PLAIN}x:\xfcbung", "users:2: user karla: text after", true},
+		{"karla:{SHA}EfatjsUqKYSvpNvzwOWP1nc/jP0=:\xfcbung", "users:2: the line is not UTF-8", false},
+		{"ka\x00rla:{PLAIN}x", "users:2: the line contains a NUL byte", false},
+		{"k\xe4rla:{PLAIN}x", "users:2: the line is not UTF-8", false},
+		{"Emil:{PLAIN}x", "users:2: user Emil is listed twice: using line 1", false},
 	} {
 		u, complaints := ReadUsers([]byte("emil:{PLAIN}geheim\n"+c.line+"\nzoe:{PLAIN}geheim:@admin\n"), "users", lower)
 		if len(complaints) != 1 || !strings.Contains(complaints[0].Error(), c.want) {
@@ -198,7 +198,7 @@ func TestExpiry(t *testing.T) {
 // A name in the file means the same user as at a login; of two lines the one that always worked goes on.
 func TestNamesInFile(t *testing.T) {
 	u, complaints := ReadUsers([]byte("Karla.Muster:{PLAIN}1\nUWE@example.net:{PLAIN}2\nZoe:{PLAIN}3\nzoe:{PLAIN}4\n"), "users", lower)
-	if len(complaints) != 1 || !strings.Contains(complaints[0].Error(), "users:4: user zoe stands twice: this line counts, not line 3") {
+	if len(complaints) != 1 || !strings.Contains(complaints[0].Error(), "users:4: user zoe is listed twice: using this line, not line 3") {
 		t.Error(complaints)
 	}
 	for user, password := range map[string]string{"karla.muster": "1", "uwe": "2", "zoe": "4"} {
@@ -225,7 +225,7 @@ func TestFileVariants(t *testing.T) {
 	}
 	write("")
 	f, err := OpenFile(path, nil, slog.New(slog.NewTextHandler(&log, nil)))
-	if err != nil || !strings.Contains(log.String(), "no user of the users file can log in") {
+	if err != nil || !strings.Contains(log.String(), "no user in the users file can log in") {
 		t.Fatalf("an empty file: %v %s", err, log.String())
 	}
 	for name, variant := range map[string]string{
@@ -241,7 +241,7 @@ func TestFileVariants(t *testing.T) {
 			t.Errorf("%s: %+v %v, %+v %v", name, a, err, b, err2)
 		}
 	}
-	for broken, want := range map[string]string{"": "is empty", "\r\n \r\n": "is empty", "karla;eins\n": "has no line that is right", "kar\x00la:{PLAIN}eins\n": "has no line that is right"} {
+	for broken, want := range map[string]string{"": "is empty", "\r\n \r\n": "is empty", "karla;eins\n": "has no valid line", "kar\x00la:{PLAIN}eins\n": "has no valid line"} {
 		write(broken)
 		if err := f.Reload(); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), path) {
 			t.Errorf("%q: %v", broken, err)
@@ -270,7 +270,7 @@ func TestGroupsFile(t *testing.T) {
 	if k, u := g.of("karla"), g.of("uwe"); !reflect.DeepEqual(k, []string{"staff", "chöre"}) || !reflect.DeepEqual(u, []string{"staff"}) {
 		t.Errorf("%q %q", k, u)
 	}
-	for _, want := range []string{path + ":2: want name", path + ":4: the line is not in UTF-8", path + ":4: user x/y could never log in"} {
+	for _, want := range []string{path + ":2: want name", path + ":4: the line is not UTF-8", path + ":4: user x/y could never log in"} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("%s is missing in %s", want, log.String())
 		}

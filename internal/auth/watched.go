@@ -52,7 +52,7 @@ func (w *watched) read() error {
 		text, err = textfile.From(r, w.path)
 	}
 	if empty := len(bytes.TrimSpace(text)) == 0; err == nil && empty && w.known {
-		err = fmt.Errorf("%s is empty: what it held before goes on; write a comment into it if that is meant", w.path)
+		err = fmt.Errorf("%s is empty: keeping its previous contents; if this is intended, write a comment into it", w.path)
 	} else if err == nil {
 		err = w.load(text, info)
 		w.known = w.known || err == nil && !empty
@@ -79,10 +79,10 @@ func (w *watched) look() {
 		return
 	}
 	if err := w.read(); err != nil {
-		w.log.Error(w.what+" file not taken over", "file", w.path, "err", err)
+		w.log.Error(w.what+" file reload failed; keeping the old contents", "file", w.path, "err", err)
 		return
 	}
-	w.log.Info(w.what+" file read again", "file", w.path)
+	w.log.Info(w.what+" file reloaded", "file", w.path)
 }
 
 // mostComplaints bounds what is logged of one file.
@@ -91,9 +91,9 @@ const mostComplaints = 20
 // complain logs what is wrong with single lines.
 func (w *watched) complain(complaints []error) {
 	for _, c := range complaints[:min(len(complaints), mostComplaints)] {
-		w.log.Warn("a line of the "+w.what+" file needs a look", "err", c)
+		w.log.Warn("a line of the "+w.what+" file has a problem", "err", c)
 	}
 	if more := len(complaints) - mostComplaints; more > 0 {
-		w.log.Warn("more lines of the "+w.what+" file need a look", "file", w.path, "number", more)
+		w.log.Warn("more lines of the "+w.what+" file have problems", "file", w.path, "number", more)
 	}
 }

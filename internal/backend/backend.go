@@ -360,7 +360,7 @@ func (s *Set) States() []State {
 // looped notes that a server turned out to be ourselves. It is logged as LoginFailed is.
 func (s *Set) looped(srv *server, svc Service, err error) {
 	if srv.breakers[svc].refused(time.Now(), err) {
-		s.log.Error("the map or the settings lead to this frontend itself", "backend", string(srv.name), "service", svc.String(), "err", err)
+		s.log.Error("the map or the configuration points to this frontend itself", "backend", string(srv.name), "service", svc.String(), "err", err)
 	}
 }
 
@@ -370,6 +370,6 @@ func (s *Set) LoginFailed(name mbox.Server, svc Service, err error) {
 	_, srv := s.use(name)
 	s.metrics.logins.WithLabelValues(string(name), svc.String()).Inc()
 	if srv.breakers[svc].refused(time.Now(), err) {
-		s.log.Error("backend refuses our identity", "backend", string(name), "service", svc.String(), "err", err)
+		s.log.Error("backend refuses the frontend's login", "backend", string(name), "service", svc.String(), "err", err)
 	}
 }

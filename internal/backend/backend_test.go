@@ -272,7 +272,7 @@ func TestOwnAddressIsNoBackend(t *testing.T) {
 	if _, err := s.Dial(t.Context(), "127.0.0.1", POP3); errors.Is(err, ErrLoop) {
 		t.Errorf("another port: %v", err)
 	}
-	if n := strings.Count(log.String(), "lead to this frontend itself"); n != 1 {
+	if n := strings.Count(log.String(), "points to this frontend itself"); n != 1 {
 		t.Errorf("logged %d times: %s", n, log.String())
 	}
 	if st := s.State("127.0.0.1"); st[0].Breaker != "closed" || st[0].Conns != 0 || st[0].Refused == "" {

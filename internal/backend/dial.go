@@ -130,9 +130,9 @@ func (srv *server) admit(ctx context.Context, svc Service, waiting prometheus.Ga
 		select {
 		case turns <- struct{}{}:
 		case <-timeout.C:
-			return false, fmt.Errorf("%w: %d others wait for its greeting", ErrBusy, approach)
+			return false, fmt.Errorf("%w: %d other connections are waiting for its greeting", ErrBusy, approach)
 		case <-ctx.Done():
-			return false, fmt.Errorf("%w: %d others wait for its greeting: %w", ErrBusy, approach, ctx.Err())
+			return false, fmt.Errorf("%w: %d other connections are waiting for its greeting: %w", ErrBusy, approach, ctx.Err())
 		}
 	}
 	if probe, err = b.admit(time.Now()); err != nil {

@@ -39,7 +39,7 @@ func (s *Set) SASL(server mbox.Server, offered []string, authz string, secured b
 		case mech == sasl.External || set.Authname == "" || set.Password == "":
 			continue
 		case mech == sasl.Plain && !secured && !set.AllowPlaintext:
-			withheld = "; PLAIN withheld in clear"
+			withheld = "; PLAIN is not used without TLS"
 		case mech == sasl.Plain:
 			return mech, sasl.NewPlainClient(authz, set.Authname, set.Password), nil
 		case mech == auth.ScramSHA256 || mech == auth.ScramSHA1:

@@ -20,9 +20,9 @@ type UnaskedError struct {
 
 func (e *UnaskedError) Error() string {
 	if e.Err != nil {
-		return "backend hung up: " + e.Err.Error()
+		return "backend closed the connection: " + e.Err.Error()
 	}
-	return fmt.Sprintf("backend spoke unasked: %q", e.Heard)
+	return fmt.Sprintf("unexpected data from the backend: %q", e.Heard)
 }
 
 func (e *UnaskedError) Unwrap() error { return e.Err }

@@ -452,7 +452,7 @@ func seconds(n int) Duration { return Duration{time.Duration(n) * time.Second} }
 func (d *Duration) UnmarshalText(text []byte) error {
 	v, err := time.ParseDuration(string(text))
 	if err != nil {
-		return fmt.Errorf("%q is no duration: write it like \"500ms\", \"10s\" or \"1h30m\"", text)
+		return fmt.Errorf("%q is not a duration: write it like \"500ms\", \"10s\" or \"1h30m\"", text)
 	}
 	if v < 0 {
 		return fmt.Errorf("%q is negative", text)

@@ -23,66 +23,66 @@ func TestMessages(t *testing.T) {
 		{"unknown table", "[clutser]\nvoters = 3\n", `f:1:2: clutser: unknown key; did you mean "cluster"?`},
 		{"unknown key far from all", "[log]\nqqqqqqqqqqqq = 3\n", `f:2:1: log.qqqqqqqqqqqq: unknown key; known here: level, format`},
 		{"syntax", "[cluster\n", `f:1:9: `},
-		{"text for a number", "[cluster]\nvoters = \"3\"\n", `f:2:10: cluster.voters: is written as a value of another kind; want a number`},
+		{"text for a number", "[cluster]\nvoters = \"3\"\n", `f:2:10: cluster.voters: has a value of the wrong type; want a number`},
 		{"text without quotes", "[node]\nid = f1\n", `f:2:6: expected keyword "false"; a text stands in quotes`},
 		{"blank of a web page", "[node]\nid =\u00a0\"c1\"\n", `f:2:5: '\u00a0' (U+00A0) cannot stand here; a text copied`},
-		{"quotes of a document", "[node]\nid = “c1”\n", `f:2:6: '“' (U+201C) cannot stand here`},
-		{"number for a duration", "[users]\npause = 3\n", `"3" is no duration: write it like "500ms"`},
-		{"bad duration", "[users]\npause = \"3 parsecs\"\n", `is no duration: write it like`},
+		{"quotes of a document", "[node]\nid = “c1”\n", `f:2:6: '“' (U+201C) is not allowed here`},
+		{"number for a duration", "[users]\npause = 3\n", `"3" is not a duration: write it like "500ms"`},
+		{"bad duration", "[users]\npause = \"3 parsecs\"\n", `is not a duration: write it like`},
 		{"negative duration", "[users]\npause = \"-3s\"\n", `is negative`},
 		{"text for a list", "[mupdate]\nlisten = \":3905\"\n", `want a list such as ["a", "b"]`},
-		{"role", "[node]\nrole = \"master\"\n", `f:2:1: node.role: "master" is not possible: want coordinator, frontend, both or agent`},
-		{"id", "[node]\nid = \"a b\"\n", `f:2:1: node.id: "a b" is not possible: want 1 to 63 letters`},
+		{"role", "[node]\nrole = \"master\"\n", `f:2:1: node.role: "master" is not valid: want coordinator, frontend, both or agent`},
+		{"id", "[node]\nid = \"a b\"\n", `f:2:1: node.id: "a b" is not valid: want 1 to 63 letters`},
 		{"data_dir", "[node]\ndata_dir = \"\"\n", `f:2:1: node.data_dir: is empty; name a directory`},
-		{"voters", "[cluster]\nvoters = 4\n", `f:2:1: cluster.voters: 4 is not possible: want 1, 3 or 5; an even number`},
-		{"auto_finalize", "[cluster]\nauto_finalize = \"soon\"\n", `f:2:1: cluster.auto_finalize: "soon" is not possible: want a duration such as 24h, now or never`},
-		{"bootstrap of two", "[cluster]\nbootstrap_expect = 2\n", `f:2:1: cluster.bootstrap_expect: 2 is not possible: want 1, 3 or 5`},
-		{"bootstrap without peers", "[cluster]\nbootstrap_expect = 3\nbootstrap_peers = [\"c1:7401\"]\n", `f:3:1: cluster.bootstrap_peers: names 1 coordinators, and cluster.bootstrap_expect is 3; name all`},
+		{"voters", "[cluster]\nvoters = 4\n", `f:2:1: cluster.voters: 4 is not valid: want 1, 3 or 5; an even number`},
+		{"auto_finalize", "[cluster]\nauto_finalize = \"soon\"\n", `f:2:1: cluster.auto_finalize: "soon" is not valid: want a duration such as 24h, now or never`},
+		{"bootstrap of two", "[cluster]\nbootstrap_expect = 2\n", `f:2:1: cluster.bootstrap_expect: 2 is not valid: want 1, 3 or 5`},
+		{"bootstrap without peers", "[cluster]\nbootstrap_expect = 3\nbootstrap_peers = [\"c1:7401\"]\n", `f:3:1: cluster.bootstrap_peers: lists 1 coordinators, but cluster.bootstrap_expect is 3; list all`},
 		{"bootstrap without secret", "[cluster]\nbootstrap_expect = 1\nbootstrap_peers = [\"c1:7401\"]\n", `cluster.bootstrap_secret_file: is not set; "openssl rand`},
-		{"listen", "[cluster]\nlisten = \"host\"\n", `f:2:1: cluster.listen: "host" is no address: want "host:port" or ":port"`},
+		{"listen", "[cluster]\nlisten = \"host\"\n", `f:2:1: cluster.listen: "host" is not an address: want "host:port" or ":port"`},
 		{"advertise", "[cluster]\nadvertise = \"0.0.0.0:7401\"\n", `cannot be dialled by other nodes; name this machine`},
 		{"timing", "[cluster]\ntiming = \"fast\"\n", `want lan, lan-fast or wan`},
-		{"no admin", "[admin]\nsocket = \"\"\nlisten = \"\"\n", `f:2:1: admin.socket: is empty, and admin.listen too; murderctl could not`},
-		{"admin socket", "[admin]\nsocket = \"x\"\n", `"x" is no path of a socket`},
-		{"log", "[log]\nlevel = \"trace\"\nformat = \"xml\"\n", `f:3:1: log.format: "xml" is not possible: want text or json`},
+		{"no admin", "[admin]\nsocket = \"\"\nlisten = \"\"\n", `f:2:1: admin.socket: is empty, and so is admin.listen; murderctl could not`},
+		{"admin socket", "[admin]\nsocket = \"x\"\n", `"x" is not a valid socket path`},
+		{"log", "[log]\nlevel = \"trace\"\nformat = \"xml\"\n", `f:3:1: log.format: "xml" is not valid: want text or json`},
 		{"half a certificate", "[tls]\ncert_file = \"" + secret + "\"\n", `f:2:1: tls.cert_file: needs tls.key_file`},
 		{"no such file", "[tls]\nclient_ca_file = \"/nonexistent/ca\"\n", `cannot read /nonexistent/ca: no such file or directory; create it`},
-		{"no users", "[node]\nrole = \"frontend\"\n", `f: users.file: nobody could log in`},
-		{"tickets that nobody knows", "[node]\nrole = \"frontend\"\n[users]\npassthrough = true\n[users.kerberos]\nkeytab = \"k\"\n", `nobody could log in by ticket`},
-		{"tokens that nobody knows", "[node]\nrole = \"frontend\"\n[users]\npassthrough = true\n[users.oidc.a]\nissuer = \"https://a.test\"\n", `no source knows the users of the tokens`},
-		{"no certificate", "[node]\nrole = \"frontend\"\n", `imap.listen: nobody could log in without a certificate; set tls.cert_file`},
+		{"no users", "[node]\nrole = \"frontend\"\n", `f: users.file: no user could log in`},
+		{"tickets that nobody knows", "[node]\nrole = \"frontend\"\n[users]\npassthrough = true\n[users.kerberos]\nkeytab = \"k\"\n", `no user could log in with a ticket`},
+		{"tokens that nobody knows", "[node]\nrole = \"frontend\"\n[users]\npassthrough = true\n[users.oidc.a]\nissuer = \"https://a.test\"\n", `no source can look up the users of the tokens`},
+		{"no certificate", "[node]\nrole = \"frontend\"\n", `imap.listen: no user could log in without a certificate; set tls.cert_file`},
 		{"no certificate for TLS", "[node]\nrole = \"frontend\"\n", `imap.listen_tls: needs a certificate; set tls.cert_file and tls.key_file, or imap.listen_tls = []`},
 		{"no identity", "[node]\nrole = \"frontend\"\n", `f: backends.default.authname: is not set`},
 		{"frontend key", "[imap]\nlisten = [\":143\"]\n", `f:2:1: imap.listen: a node of role coordinator has no mail frontends; set node.role`},
 		{"failures", "[users]\nfailures = 0\n", `0 is too small: want 1 or more`},
-		{"backend tls", "[backends.servers.\"be1.example.org\"]\ntls = \"yes\"\n", `f:2:1: backends.servers."be1.example.org".tls: "yes" is not possible`},
-		{"backend port", "[backends.default]\nimap = 70000\n", `70000 is no port: want 1 to 65535`},
-		{"backend bind", "[backends.default]\nbind = \"x\"\n", `"x" is no address`},
+		{"backend tls", "[backends.servers.\"be1.example.org\"]\ntls = \"yes\"\n", `f:2:1: backends.servers."be1.example.org".tls: "yes" is not valid`},
+		{"backend port", "[backends.default]\nimap = 70000\n", `70000 is not a port: want 1 to 65535`},
+		{"backend bind", "[backends.default]\nbind = \"x\"\n", `"x" is not an address`},
 		{"pins", "[backends.default]\nverify = \"pin\"\n", `is empty, but verify = "pin" needs one`},
-		{"secret in the file", "[backends.default]\npassword = \"x\"\n", `secrets do not belong into this file; write it into a file`},
-		{"two secrets", "[node]\ndevelopment = true\n[backends.default]\npassword = \"x\"\npassword_file = \"" + secret + "\"\n", `stands beside password_file; remove one`},
-		{"unified without servers", "[mupdate.identities.be1]\nrole = \"backend\"\nunified = true\npassword_file = \"/x\"\n", `f:3:1: mupdate.identities.be1.unified: needs to know which servers these are`},
-		{"mupdate mechanism", "[mupdate]\nmechs = [\"plain\", \"digest-md5\"]\n", `f:2:1: mupdate.mechs: "DIGEST-MD5" is not possible`},
-		{"identity without password", "[mupdate.identities.be1]\nrole = \"backend\"\n", `f:1:2: mupdate.identities.be1.password_file: is not set, so nobody could log in as be1`},
+		{"secret in the file", "[backends.default]\npassword = \"x\"\n", `secrets do not belong in this file; put it in a file`},
+		{"two secrets", "[node]\ndevelopment = true\n[backends.default]\npassword = \"x\"\npassword_file = \"" + secret + "\"\n", `cannot be combined with password_file; remove one`},
+		{"unified without servers", "[mupdate.identities.be1]\nrole = \"backend\"\nunified = true\npassword_file = \"/x\"\n", `f:3:1: mupdate.identities.be1.unified: needs the names of these servers`},
+		{"mupdate mechanism", "[mupdate]\nmechs = [\"plain\", \"digest-md5\"]\n", `f:2:1: mupdate.mechs: "DIGEST-MD5" is not valid`},
+		{"identity without password", "[mupdate.identities.be1]\nrole = \"backend\"\n", `f:1:2: mupdate.identities.be1.password_file: is not set, so be1 could not log in`},
 		{"identity role", "[mupdate.identities.be1]\nrole = \"root\"\n", `want reader, backend or admin`},
 		{"identity order", "[mupdate.identities.be1]\norder = \"x\"\n", `want dbname, octet or mboxsort`},
-		{"reader with servers", "[mupdate.identities.be1]\nservers = [\"be1\"]\n", `binds only backends; set role = "backend"`},
-		{"peer", "[mupdate.peers.here]\norder = \"x\"\n", `f:1:2: mupdate.peers.here: "here" is no address`},
+		{"reader with servers", "[mupdate.identities.be1]\nservers = [\"be1\"]\n", `applies only to backends; set role = "backend"`},
+		{"peer", "[mupdate.peers.here]\norder = \"x\"\n", `f:1:2: mupdate.peers.here: "here" is not an address`},
 		{"mupdate over TLS", "[mupdate]\nlisten_tls = [\":3906\"]\n", `f:2:1: mupdate.listen_tls: needs a certificate`},
 		{"replay", "[mupdate]\nreplay = \"some\"\n", `want suspect, all or off`},
 		{"placement", "[imap]\nplacement = \"best\"\n", `want least-mailboxes, round-robin`},
 		{"lmtp on 25", "[lmtp]\nlisten = [\":25\"]\n", `LMTP must not be served on SMTP's port`},
-		{"trusted networks", "[lmtp]\ntrusted_networks = [\"all\"]\n", `"all" is no address`},
-		{"table", "[socketmap.tables.users]\nlisten = []\n", `f:1:2: socketmap.tables.users: "users" is not possible: want mailbox, mailbox-strict,`},
-		{"gossip", "[gossip]\nlisten = \"x\"\n", `f:2:1: gossip.listen: "x" is no address`},
-		{"lmtp trusted everywhere", "[lmtp]\nlisten_trusted = [\":24\"]\n", `":24" would let everybody deliver`},
-		{"lmtp trusted everywhere by number", "[lmtp]\nlisten_trusted = [\"0.0.0.0:24\"]\n", `would let everybody deliver`},
+		{"trusted networks", "[lmtp]\ntrusted_networks = [\"all\"]\n", `"all" is not an address`},
+		{"table", "[socketmap.tables.users]\nlisten = []\n", `f:1:2: socketmap.tables.users: "users" is not valid: want mailbox, mailbox-strict,`},
+		{"gossip", "[gossip]\nlisten = \"x\"\n", `f:2:1: gossip.listen: "x" is not an address`},
+		{"lmtp trusted everywhere", "[lmtp]\nlisten_trusted = [\":24\"]\n", `":24" would accept mail from anyone`},
+		{"lmtp trusted everywhere by number", "[lmtp]\nlisten_trusted = [\"0.0.0.0:24\"]\n", `would accept mail from anyone`},
 		{"lmtp trusted on 25", "[lmtp]\nlisten_trusted = [\"127.0.0.1:25\"]\n", `LMTP must not be served on SMTP's port`},
-		{"socket mode", "[lmtp.socket]\nmode = \"rw\"\n", `"rw" are no permissions`},
-		{"socket mode too large", "[socketmap.socket]\nmode = \"4755\"\n", `"4755" are no permissions`},
+		{"socket mode", "[lmtp.socket]\nmode = \"rw\"\n", `"rw" is not a file mode`},
+		{"socket mode too large", "[socketmap.socket]\nmode = \"4755\"\n", `"4755" is not a file mode`},
 		{"lmtp timeout", "[lmtp]\nhandling_timeout = \"5ms\"\n", `5ms is too short`},
-		{"referrals to one", "[backends.default]\npublic = \"imap1.example.org\"\n", `f:2:1: backends.default.public: would send clients to one backend for all mailboxes; write each`},
-		{"referrals elsewhere", "[node]\nrole = \"frontend\"\n[imap]\nreferrals_on = [\":144\"]\n", `f:4:1: imap.referrals_on: ":144" is not listened on: want :143 or :993`},
+		{"referrals to one", "[backends.default]\npublic = \"imap1.example.org\"\n", `f:2:1: backends.default.public: would send clients to one backend for all mailboxes; set it for each`},
+		{"referrals elsewhere", "[node]\nrole = \"frontend\"\n[imap]\nreferrals_on = [\":144\"]\n", `f:4:1: imap.referrals_on: ":144" is not a listen address: want :143 or :993`},
 		{"lmtp address", "[lmtp]\nlisten = [\"24\"]\n", `or the path of a unix socket`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -116,7 +116,7 @@ func TestEditors(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := Parse([]byte(strings.ReplaceAll(text, "ö", "\xf6")), "f"); err == nil || err.Error() != "f:2:14: octet 0xf6 is no UTF-8; save the file as UTF-8" {
+	if _, err := Parse([]byte(strings.ReplaceAll(text, "ö", "\xf6")), "f"); err == nil || err.Error() != "f:2:14: byte 0xf6 is not valid UTF-8; save the file as UTF-8" {
 		t.Errorf("Latin-1: %v", err)
 	}
 }
@@ -129,7 +129,7 @@ func TestUnknownMechanisms(t *testing.T) {
 			t.Fatal(err)
 		}
 		c, tolerated, err := Examine(file)
-		if want := file + `:2:1: ` + table + `.mechs: "SCRAM_SHA_1" is not possible: want `; err != nil || c == nil || len(tolerated) != 1 || !strings.HasPrefix(tolerated.Error(), want) {
+		if want := file + `:2:1: ` + table + `.mechs: "SCRAM_SHA_1" is not valid: want `; err != nil || c == nil || len(tolerated) != 1 || !strings.HasPrefix(tolerated.Error(), want) {
 			t.Errorf("%s: %v %v", table, tolerated, err)
 		}
 	}
@@ -251,7 +251,7 @@ func TestSet(t *testing.T) {
 		t.Error(diff)
 	}
 	for key, why := range map[string]string{
-		"cluster.voter": `did you mean "voters"?`, "cluster": "is a table", "=": "is no key",
+		"cluster.voter": `did you mean "voters"?`, "cluster": "is a table", "=": "is not a key",
 	} {
 		if err := c.Set(key, "x"); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%s: %v", key, err)

@@ -30,18 +30,18 @@ func (l LDAP) validate(k *checker, key string) {
 	k.readable(key+".ca_file", l.CAFile)
 	k.readable(key+".bind_password_file", l.PasswordFile)
 	if l.BindDN != "" && l.PasswordFile == "" {
-		k.add(key+".bind_password_file", "name a file that holds the password of bind_dn", "is not set")
+		k.add(key+".bind_password_file", "specify a file that contains the password of bind_dn", "is not set")
 	}
 	if l.Base == "" {
 		k.add(key+".base", `write it like "ou=people,dc=example,dc=org"`, "is empty")
 	}
 	k.template(key+".filter", l.Filter, "")
 	if t, err := template.Parse(l.Filter, ""); err == nil && !t.Uses('u') && !t.Uses('n') {
-		k.add(key+".filter", `write it like "(uid=%u)"`, "names no user: it holds neither %%u nor %%n")
+		k.add(key+".filter", `write it like "(uid=%u)"`, "does not refer to the user: it contains neither %%u nor %%n")
 	}
 	k.template(key+".group_filter", l.GroupFilter, "D")
 	if l.Groups != "" && l.GroupFilter != "" {
-		k.add(key+".groups", "remove one", "stands beside group_filter")
+		k.add(key+".groups", "remove one", "cannot be combined with group_filter")
 	}
 	k.connections(key, l.Connections, l.Timeout)
 }

@@ -63,7 +63,7 @@ func (c *Config) validateFrontendListeners(k *checker) {
 		case l.TLS:
 			k.add(l.Key, "set tls.cert_file and tls.key_file, or "+l.Key+" = []", "needs a certificate")
 		case reachable && !c.Users.AllowPlaintext:
-			k.add(l.Key, "set tls.cert_file and tls.key_file, or "+l.Key+" = []", "nobody could log in without a certificate")
+			k.add(l.Key, "set tls.cert_file and tls.key_file, or "+l.Key+" = []", "no user could log in without a certificate")
 		}
 	}
 	for _, l := range c.Listeners() {
@@ -95,7 +95,7 @@ func (c *Config) validateListeners(k *checker) {
 		for _, addr := range *l.Addrs {
 			i := slices.IndexFunc(taken, func(p place) bool { return addr != "" && (covers(p.addr, addr) || covers(addr, p.addr)) })
 			if i >= 0 {
-				k.add(l.Key, "leave one of them out, or give it another port", "%q and %q of %s are one port", addr, taken[i].addr, taken[i].key)
+				k.add(l.Key, "remove one of them, or give it another port", "%q and %q of %s are the same port", addr, taken[i].addr, taken[i].key)
 				k.problems[len(k.problems)-1].Tolerated = true // the system has the last word
 			}
 			taken = append(taken, place{l.Key, addr})

@@ -14,7 +14,7 @@ func TestListenersThatOverlap(t *testing.T) {
 	} {
 		c := Default(Frontend)
 		c.IMAP.Listen = strings.Fields(addrs)
-		found := slices.ContainsFunc(c.validate(), func(p Problem) bool { return strings.Contains(p.Message, "are one port") && p.Tolerated })
+		found := slices.ContainsFunc(c.validate(), func(p Problem) bool { return strings.Contains(p.Message, "are the same port") && p.Tolerated })
 		if found != want {
 			t.Errorf("%s: found %v", addrs, found)
 		}

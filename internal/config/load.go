@@ -116,7 +116,7 @@ func notUTF8(data []byte) (Problem, bool) {
 		for i := 0; i < len(line); {
 			r, size := utf8.DecodeRune(line[i:])
 			if r == utf8.RuneError && size == 1 {
-				return Problem{Line: n + 1, Column: i + 1, Message: fmt.Sprintf("octet 0x%02x is no UTF-8", line[i]), Hint: "save the file as UTF-8"}, true
+				return Problem{Line: n + 1, Column: i + 1, Message: fmt.Sprintf("byte 0x%02x is not valid UTF-8", line[i]), Hint: "save the file as UTF-8"}, true
 			}
 			i += size
 		}
@@ -149,7 +149,7 @@ func decode(data []byte, name string) (c *Config, newer Problems, err error) {
 			line, column := e.Position()
 			p := Problem{File: name, Line: line, Column: column, Key: keyPath(e.Key()), Message: "unknown key", Hint: suggest(e.Key())}
 			if passedOver(e.Key(), known) {
-				p.Message, p.Hint, p.Tolerated = "passed over: it is of a newer version, which has run here", "", true
+				p.Message, p.Hint, p.Tolerated = "ignored: the key belongs to a newer version that has run on this node", "", true
 				newer = append(newer, p)
 				continue
 			}
@@ -167,12 +167,12 @@ func decode(data []byte, name string) (c *Config, newer Problems, err error) {
 			Message: strings.TrimPrefix(syntax.Error(), "toml: "), Hint: expected(syntax.Key())}
 		switch {
 		case strings.Contains(p.Message, "cannot decode"): // in the words of Go
-			p.Message = "is written as a value of another kind"
+			p.Message = "has a value of the wrong type"
 		case strings.Contains(p.Message, "expected keyword"), strings.Contains(p.Message, "start of value"), strings.Contains(p.Message, "expected newline"):
 			p.Hint = `a text stands in quotes: key = "text"`
 		}
 		if r := runeAt(data, line, column); r > unicode.MaxASCII {
-			p.Message, p.Hint = fmt.Sprintf("%q (%U) cannot stand here", r, r), "a text copied from a web page or a document may hold such blanks and quotes: type them anew"
+			p.Message, p.Hint = fmt.Sprintf("%q (%U) is not allowed here", r, r), "text copied from a web page or a document can contain such spaces and quotes: retype them"
 		}
 		return nil, nil, Problems{p}
 	}
@@ -207,7 +207,7 @@ func describe(t reflect.Type) string {
 	case t.Kind() == reflect.Slice:
 		return `a list such as ["a", "b"]`
 	case t.Kind() == reflect.String:
-		return "a text in quotes"
+		return "a quoted string"
 	case t.Kind() == reflect.Struct, t.Kind() == reflect.Map:
 		return "a table"
 	}

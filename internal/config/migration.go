@@ -29,7 +29,7 @@ func (c *Config) validateMigration(k *checker) {
 	}
 	for _, f := range m.Frontends {
 		if _, err := netip.ParseAddr(f); err != nil && (f == "" || strings.ContainsAny(f, ":/ ")) {
-			k.add("migration.frontends", "", "%q is neither the name of a host nor an address", f)
+			k.add("migration.frontends", "", "%q is neither a host name nor an address", f)
 		}
 	}
 	if m.Master == "" {
@@ -38,15 +38,15 @@ func (c *Config) validateMigration(k *checker) {
 	if _, _, err := net.SplitHostPort(m.Master); err == nil {
 		k.address("migration.master", m.Master, false)
 	} else if strings.ContainsAny(m.Master, "/ ") {
-		k.add("migration.master", "", "%q is no address: want \"host\" or \"host:port\"", m.Master)
+		k.add("migration.master", "", "%q is not an address: want \"host\" or \"host:port\"", m.Master)
 	}
 	if !c.Votes() {
-		k.add("migration.master", "only coordinators ask the old master: remove it here", "a node of role %s has no use for it", c.Node.Role)
+		k.add("migration.master", "only coordinators connect to the old master: remove it here", "a node of role %s does not use it", c.Node.Role)
 	}
 	if m.Authname == "" {
-		k.add("migration.authname", "name one of the admins in the old master's imapd.conf, such as the mupdate_authname of a backend", "is not set")
+		k.add("migration.authname", "specify one of the admins in the old master's imapd.conf, such as a backend's mupdate_authname", "is not set")
 	}
 	if m.PasswordFile == "" && m.Password == "" {
-		k.add("migration.password_file", "name a file that holds the password", "is not set")
+		k.add("migration.password_file", "specify a file that contains the password", "is not set")
 	}
 }

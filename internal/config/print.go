@@ -107,7 +107,7 @@ func (c *Config) Dump(w io.Writer, changedOnly, secrets bool) error {
 func Example(w io.Writer, role string) error {
 	c := withSamples(Default(role))
 	var b strings.Builder
-	b.WriteString("# Configuration of murderd. Every key stands here with its default; remove the \"#\" of what you change.\n")
+	b.WriteString("# Configuration of murderd. Every key is listed with its default; remove the \"#\" from those that you change.\n")
 	walk(reflect.ValueOf(*c), reflect.ValueOf(*c), nil, "", func(e entry) {
 		switch {
 		case e.table && len(e.key) == 0:

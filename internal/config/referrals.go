@@ -13,7 +13,7 @@ var publicName = regexp.MustCompile(`^([A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(:[0-9
 
 func (c *Config) validateReferrals(k *checker) {
 	if c.Backends.Default.Public != "" {
-		k.add("backends.default.public", "write each backend's own at backends.servers.NAME", "would send clients to one backend for all mailboxes")
+		k.add("backends.default.public", "set it for each backend in backends.servers.NAME", "would send clients to one backend for all mailboxes")
 	}
 	from, public := len(k.problems), false
 	for _, name := range slices.Sorted(maps.Keys(c.Backends.Servers)) {
@@ -26,7 +26,7 @@ func (c *Config) validateReferrals(k *checker) {
 		if ip := net.ParseIP(b.Public); ip != nil {
 			hint = "write [" + b.Public + "]"
 		}
-		k.add(keyPath([]string{"backends", "servers", name, "public"}), hint, "%q is no host in a URL", b.Public)
+		k.add(keyPath([]string{"backends", "servers", name, "public"}), hint, "%q is not valid as the host of a URL", b.Public)
 	}
 	listeners := []struct {
 		key      string
@@ -38,7 +38,7 @@ func (c *Config) validateReferrals(k *checker) {
 	}
 	for _, l := range listeners {
 		if l.refers && !public {
-			k.add(l.key, "set backends.servers.NAME.public for those that clients reach", "sends nobody anywhere: no backend has a public name")
+			k.add(l.key, "set backends.servers.NAME.public for those that clients reach", "has no effect: no backend has a public name")
 		}
 	}
 	for i := from; i < len(k.problems); i++ {
@@ -47,7 +47,7 @@ func (c *Config) validateReferrals(k *checker) {
 	for _, l := range listeners {
 		for _, addr := range l.only {
 			if !slices.Contains(l.of, addr) {
-				k.add(l.key+"_on", "", "%q is not listened on: want %s", addr, strings.Join(l.of, " or "))
+				k.add(l.key+"_on", "", "%q is not a listen address: want %s", addr, strings.Join(l.of, " or "))
 			}
 		}
 	}

@@ -21,7 +21,7 @@ func (c *Config) Set(key, value string) error {
 		return Problems{{File: "--set", Key: key, Message: "unknown key", Hint: suggest(parts)}}
 	}
 	if !isValue(t) {
-		return Problems{{File: "--set", Key: key, Message: "is a table", Hint: "name a key in it"}}
+		return Problems{{File: "--set", Key: key, Message: "is a table", Hint: "specify a key in it"}}
 	}
 	candidates := []string{value, quote(value)}
 	if t.Kind() == reflect.Slice && !strings.HasPrefix(value, "[") {
@@ -40,14 +40,14 @@ func (c *Config) Set(key, value string) error {
 			return toml.NewDecoder(bytes.NewReader([]byte(line))).Decode(c)
 		}
 	}
-	return Problems{{File: "--set", Key: key, Message: fmt.Sprintf("%q does not fit", value), Hint: "want " + describe(t)}}
+	return Problems{{File: "--set", Key: key, Message: fmt.Sprintf("%q is not a valid value", value), Hint: "want " + describe(t)}}
 }
 
 // splitKey reads a key as TOML does: backends.servers."be1.example.org".host.
 func splitKey(key string) ([]string, error) {
 	var doc map[string]any
 	if err := toml.Unmarshal([]byte(key+" = 0\n"), &doc); err != nil || len(doc) != 1 {
-		return nil, Problems{{File: "--set", Key: key, Message: "is no key", Hint: "write it like cluster.timing"}}
+		return nil, Problems{{File: "--set", Key: key, Message: "is not a key", Hint: "write it like cluster.timing"}}
 	}
 	var parts []string
 	for doc != nil {

@@ -70,17 +70,17 @@ func (o OIDC) validate(k *checker, key string) {
 		switch {
 		case text == "" && name == "url":
 		case err != nil || u.Host == "" || u.Scheme != "https" && !Loopback(net.JoinHostPort(u.Hostname(), "1")):
-			k.add(key+"."+name, "write it like https://login.example.org", "%q is no secured address", text)
+			k.add(key+"."+name, "write it like https://login.example.org", "%q is not an https address", text)
 		}
 	}
 	if len(o.Audience) == 0 {
-		k.add(key+".audience", "name the client that mail programs use there", "is empty, so a token of any web site would open mailboxes")
+		k.add(key+".audience", "specify the client ID that mail clients use at the issuer", "is empty, so a token issued for any application would open mailboxes")
 	}
 	if o.Check != "" {
 		k.oneOf(key+".check", o.Check, "jwt", "introspection", "tokeninfo")
 	}
 	if o.Check == "introspection" && (o.ClientID == "" || o.SecretFile == "") {
-		k.add(key+".client_id", "set client_id and client_secret_file", "check = \"introspection\" needs to log in there")
+		k.add(key+".client_id", "set client_id and client_secret_file", "check = \"introspection\" needs client credentials")
 	}
 	if o.Check == "tokeninfo" && o.URL == "" {
 		k.add(key+".url", "Google's is https://oauth2.googleapis.com/tokeninfo", "is not set, and issuers do not publish it")
@@ -137,15 +137,15 @@ func (u *Users) validateSources(k *checker) {
 	for i, name := range u.Order {
 		switch {
 		case !slices.Contains(known, name):
-			k.add("users.order", "there are "+strings.Join(known, ", "), "names %q, which is not configured", name)
+			k.add("users.order", "there are "+strings.Join(known, ", "), "lists %q, which is not configured", name)
 		case slices.Contains(u.Order[:i], name):
-			k.add("users.order", "", "names %q twice", name)
+			k.add("users.order", "", "lists %q twice", name)
 		}
 	}
 	if len(u.Order) > 0 {
 		for _, name := range known {
 			if !slices.Contains(u.Order, name) {
-				k.add("users.order", "add it, or remove its configuration", "leaves out %q, which would never be asked", name)
+				k.add("users.order", "add it, or remove its configuration", "omits %q, which would never be queried", name)
 			}
 		}
 	}
@@ -160,7 +160,7 @@ func (u *Users) validateSources(k *checker) {
 	}
 	if u.Remember != "" {
 		if d, err := time.ParseDuration(u.Remember); err != nil || d < 0 {
-			k.add("users.remember", "", "%q is no duration: write it like \"5m\", or 0 for never", u.Remember)
+			k.add("users.remember", "", "%q is not a duration: write it like \"5m\", or 0 for never", u.Remember)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(u.LDAP)) {
@@ -180,17 +180,17 @@ func (u *Users) validateOIDC(k *checker) {
 		o.validate(k, key)
 		if o.Check != "" && o.Check != "jwt" {
 			if asked++; asked == 2 {
-				k.add(key+".check", "a token that is not signed names no issuer", "only one issuer can be asked")
+				k.add(key+".check", "an opaque token does not identify its issuer", "only one issuer can be queried")
 			}
 		}
 		open = open || o.AcceptUnknown
 	}
 	knows := slices.ContainsFunc(u.sources(), func(s string) bool { return s != "saslauthd" && s != "passthrough" })
 	if u.Kerberos.Keytab != "" && !u.Kerberos.AcceptUnknown && !knows && len(u.sources()) > 0 {
-		k.add("users.kerberos", "set accept_unknown", "nobody could log in by ticket: saslauthd and passthrough know users only with their password")
+		k.add("users.kerberos", "set accept_unknown", "no user could log in with a ticket: saslauthd and passthrough cannot look up users without a password")
 	}
 	if len(u.OIDC) > 0 && !open && !knows {
-		k.add("users.oidc", "set accept_unknown, or name a file, directory or database that knows the users", "nobody could log in: no source knows the users of the tokens")
+		k.add("users.oidc", "set accept_unknown, or configure a file, directory or database that lists the users", "no user could log in: no source can look up the users of the tokens")
 	}
 }
 
@@ -199,7 +199,7 @@ func (s SQL) validate(k *checker, key string) {
 	for _, text := range s.URLs {
 		if u, err := url.Parse(text); err == nil && u.User != nil {
 			if _, ok := u.User.Password(); ok {
-				k.add(key+".urls", "write it into a file that only murderd can read and name that in password_file", "holds a password")
+				k.add(key+".urls", "put it in a file that only murderd can read, and set password_file to that file", "contains a password")
 			}
 		}
 	}
@@ -225,7 +225,7 @@ func (k *checker) urls(key string, list []string, schemes ...string) {
 	for _, text := range list {
 		u, err := url.Parse(text)
 		if err != nil || !slices.Contains(schemes, u.Scheme) || u.Host == "" && u.Scheme != "ldapi" {
-			k.add(key, "", "%q is no address of a server: want %s://HOST", userInfo.ReplaceAllString(text, "$1:***@"), strings.Join(schemes, "://HOST or "))
+			k.add(key, "", "%q is not a server address: want %s://HOST", userInfo.ReplaceAllString(text, "$1:***@"), strings.Join(schemes, "://HOST or "))
 		}
 	}
 }
@@ -238,9 +238,9 @@ func (k *checker) template(key, text, more string) {
 
 func (k *checker) connections(key string, n int, timeout Duration) {
 	if n < 0 || n > 1000 {
-		k.add(key+".connections", "", "%d is not possible: want 1 to 1000", n)
+		k.add(key+".connections", "", "%d is out of range: want 1 to 1000", n)
 	}
 	if d := timeout.Duration; d != 0 && (d < 100*time.Millisecond || d > 4*time.Second) {
-		k.add(key+".timeout", "mail programs do not wait for long", "%s is not possible: want 100ms to 4s", timeout)
+		k.add(key+".timeout", "mail clients time out quickly", "%s is out of range: want 100ms to 4s", timeout)
 	}
 }

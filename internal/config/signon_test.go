@@ -53,14 +53,14 @@ func TestSignOnMistakes(t *testing.T) {
 	for text, want := range map[string]string{
 		"[users.ldap.a]\n" + ldap + "filtre = \"(uid=%u)\"":                                               `murderd.toml:6:1: users.ldap.a.filtre: unknown key; did you mean "filter"?`,
 		"[users.ldap.a]\n" + ldap + "filter = \"(uid=%x)\"":                                               "users.ldap.a.filter: %x is unknown",
-		"[users.ldap.a]\n" + ldap + "filter = \"(uid=alice)\"":                                            "names no user: it holds neither %u nor %n",
-		"[users.ldap.a]\nbase = \"dc=x\"\nfilter = \"(uid=%u)\"\nurls = [\"http://x\"]":                   `"http://x" is no address of a server: want ldaps://HOST or ldap://HOST or ldapi://HOST`,
+		"[users.ldap.a]\n" + ldap + "filter = \"(uid=alice)\"":                                            "does not refer to the user: it contains neither %u nor %n",
+		"[users.ldap.a]\nbase = \"dc=x\"\nfilter = \"(uid=%u)\"\nurls = [\"http://x\"]":                   `"http://x" is not a server address: want ldaps://HOST or ldap://HOST or ldapi://HOST`,
 		"[users.ldap.a]\n" + ldap + "filter = \"(uid=%u)\"\nbind_dn = \"cn=m\"":                           "users.ldap.a.bind_password_file: is not set",
-		"[users.sql.a]\nurls = [\"postgres://u:secret@x/y\"]\nquery = \"SELECT password WHERE u = '%u'\"": "users.sql.a.urls: holds a password",
-		"[users.sql.a]\nurls = [\"postgres://u@x/y\"]\nquery = \"SELECT password WHERE u = '%u\"":         "never ends",
-		"[users]\norder = [\"ldap.b\"]\n[users.ldap.a]\n" + ldap + "filter = \"(uid=%u)\"":                `names "ldap.b", which is not configured; there are ldap.a`,
-		"[users]\nremember = \"5\"":              `"5" is no duration`,
-		"[users]\ncertificate_name = [\"name\"]": `"name" is not possible: want email, upn, uid or cn`,
+		"[users.sql.a]\nurls = [\"postgres://u:secret@x/y\"]\nquery = \"SELECT password WHERE u = '%u'\"": "users.sql.a.urls: contains a password",
+		"[users.sql.a]\nurls = [\"postgres://u@x/y\"]\nquery = \"SELECT password WHERE u = '%u\"":         "is not closed",
+		"[users]\norder = [\"ldap.b\"]\n[users.ldap.a]\n" + ldap + "filter = \"(uid=%u)\"":                `lists "ldap.b", which is not configured; there are ldap.a`,
+		"[users]\nremember = \"5\"":              `"5" is not a duration`,
+		"[users]\ncertificate_name = [\"name\"]": `"name" is not valid: want email, upn, uid or cn`,
 	} {
 		_, err := Parse([]byte("[node]\nid = \"f1\"\n"+text), "murderd.toml")
 		if err == nil || !strings.Contains(err.Error(), want) {

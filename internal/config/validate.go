@@ -25,7 +25,7 @@ func (k *checker) add(key, hint, format string, args ...any) {
 func (k *checker) oneOf(key, value string, allowed ...string) {
 	if !slices.Contains(allowed, value) {
 		last := len(allowed) - 1
-		k.add(key, "", "%q is not possible: want %s or %s", value, strings.Join(allowed[:last], ", "), allowed[last])
+		k.add(key, "", "%q is not valid: want %s or %s", value, strings.Join(allowed[:last], ", "), allowed[last])
 	}
 }
 
@@ -63,7 +63,7 @@ func (k *checker) address(key, value string, unix bool) {
 		if unix {
 			want += ` or the path of a unix socket`
 		}
-		k.add(key, "", "%q is no address: want %s", value, want)
+		k.add(key, "", "%q is not an address: want %s", value, want)
 	}
 }
 
@@ -76,7 +76,7 @@ func (k *checker) addresses(key string, values []string, unix bool) {
 func (k *checker) prefixes(key string, values []string) {
 	for _, v := range values {
 		if _, err := ParsePrefix(v); err != nil {
-			k.add(key, "", "%q is no address: want one like 10.0.0.5 or a prefix like 10.0.0.0/24", v)
+			k.add(key, "", "%q is not an address: want one like 10.0.0.5 or a prefix like 10.0.0.0/24", v)
 		}
 	}
 }
@@ -111,7 +111,7 @@ func (k *checker) directory(key, dir string) {
 	case err != nil:
 		k.add(key, missingHint, "cannot use %s: %v", dir, underlying(err))
 	case !info.IsDir():
-		k.add(key, "", "%s is no directory", dir)
+		k.add(key, "", "%s is not a directory", dir)
 	}
 }
 
@@ -126,9 +126,9 @@ func underlying(err error) error {
 func (k *checker) secret(prefix, file, plain string, development bool) {
 	switch {
 	case file != "" && plain != "":
-		k.add(prefix+".password", "remove one", "stands beside password_file")
+		k.add(prefix+".password", "remove one", "cannot be combined with password_file")
 	case plain != "" && !development:
-		k.add(prefix+".password", "write it into a file that only murderd can read and name that in password_file", "secrets do not belong into this file")
+		k.add(prefix+".password", "put it in a file that only murderd can read, and set password_file to that file", "secrets do not belong in this file")
 	}
 	k.readable(prefix+".password_file", file)
 }
@@ -140,10 +140,10 @@ func (c *Config) validate() Problems {
 	k := &checker{}
 	k.oneOf("node.role", c.Node.Role, Coordinator, Frontend, Both, Agent)
 	if !nodeID.MatchString(c.Node.ID) {
-		k.add("node.id", "", "%q is not possible: want 1 to 63 letters, digits, \".\", \"-\" and \"_\", a letter or digit first", c.Node.ID)
+		k.add("node.id", "", "%q is not valid: want 1 to 63 letters, digits, \".\", \"-\" and \"_\", starting with a letter or digit", c.Node.ID)
 	}
 	if c.Node.DataDir == "" {
-		k.add("node.data_dir", "name a directory that belongs to murderd alone, such as /var/lib/murder", "is empty")
+		k.add("node.data_dir", "specify a directory that only murderd uses, such as /var/lib/murder", "is empty")
 	}
 	c.validateCluster(k)
 	if c.Backup.Dir != "" {
@@ -174,7 +174,7 @@ func (c *Config) validateCluster(k *checker) {
 		k.address("cluster.advertise", c.Cluster.Advertise, false)
 		host, _, _ := net.SplitHostPort(c.Cluster.Advertise)
 		if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-			k.add("cluster.advertise", "name this machine as other nodes reach it", "%q cannot be dialled by other nodes", c.Cluster.Advertise)
+			k.add("cluster.advertise", "use the address at which other nodes reach this host", "%q cannot be dialled by other nodes", c.Cluster.Advertise)
 		}
 	}
 	if c.Gossip.Listen != "" {
@@ -182,19 +182,19 @@ func (c *Config) validateCluster(k *checker) {
 	}
 	k.oneOf("cluster.timing", c.Cluster.Timing, "lan", "lan-fast", "wan")
 	if !slices.Contains([]int{1, 3, 5}, c.Cluster.Voters) {
-		k.add("cluster.voters", "an even number tolerates no more failures than the odd one below it", "%d is not possible: want 1, 3 or 5", c.Cluster.Voters)
+		k.add("cluster.voters", "an even number tolerates no more failures than the odd one below it", "%d is not valid: want 1, 3 or 5", c.Cluster.Voters)
 	}
 	c.validateBootstrap(k)
 	if a := c.Cluster.AutoFinalize; a != "now" && a != "never" {
 		if d, err := time.ParseDuration(a); err != nil || d < 0 {
-			k.add("cluster.auto_finalize", "", "%q is not possible: want a duration such as 24h, now or never", a)
+			k.add("cluster.auto_finalize", "", "%q is not valid: want a duration such as 24h, now or never", a)
 		}
 	}
 	if c.Admin.Socket == "" && c.Admin.Listen == "" {
-		k.add("admin.socket", "murderctl could not reach this node", "is empty, and admin.listen too")
+		k.add("admin.socket", "murderctl could not reach this node", "is empty, and so is admin.listen")
 	}
 	if c.Admin.Socket != "" && (!strings.HasPrefix(c.Admin.Socket, "/") || len(c.Admin.Socket) > 100) {
-		k.add("admin.socket", "", "%q is no path of a socket: want an absolute path of at most 100 octets", c.Admin.Socket)
+		k.add("admin.socket", "", "%q is not a valid socket path: want an absolute path of at most 100 bytes", c.Admin.Socket)
 	}
 	if c.Admin.Listen != "" {
 		k.address("admin.listen", c.Admin.Listen, false)
@@ -207,15 +207,15 @@ func (c *Config) validateBootstrap(k *checker) {
 	case n == 0 && len(peers) == 0:
 		return
 	case !slices.Contains([]int{1, 3, 5}, n):
-		k.add("cluster.bootstrap_expect", "an even number tolerates no more failures than the odd one below it", "%d is not possible: want 1, 3 or 5", n)
+		k.add("cluster.bootstrap_expect", "an even number tolerates no more failures than the odd one below it", "%d is not valid: want 1, 3 or 5", n)
 	case n != len(peers):
-		k.add("cluster.bootstrap_peers", "name all coordinators, this one too", "names %d coordinators, and cluster.bootstrap_expect is %d", len(peers), n)
+		k.add("cluster.bootstrap_peers", "list all coordinators, including this one", "lists %d coordinators, but cluster.bootstrap_expect is %d", len(peers), n)
 	}
 	for _, p := range peers {
 		k.address("cluster.bootstrap_peers", p, false)
 	}
 	if c.Cluster.BootstrapSecret == "" {
-		k.add("cluster.bootstrap_secret_file", "\"openssl rand -hex 32\" makes a secret; the same on every node", "is not set")
+		k.add("cluster.bootstrap_secret_file", "generate a secret with \"openssl rand -hex 32\" and use it on every node", "is not set")
 	}
 	k.readable("cluster.bootstrap_secret_file", c.Cluster.BootstrapSecret)
 }
@@ -223,7 +223,7 @@ func (c *Config) validateBootstrap(k *checker) {
 func (c *Config) validateTLS(k *checker) {
 	k.oneOf("tls.min_version", c.TLS.MinVersion, "1.2", "1.3")
 	if (c.TLS.CertFile == "") != (c.TLS.KeyFile == "") {
-		k.add("tls.cert_file", "set both or none", "needs tls.key_file, and the other way round")
+		k.add("tls.cert_file", "set both or neither", "needs tls.key_file, and vice versa")
 	}
 	k.readable("tls.cert_file", c.TLS.CertFile)
 	k.readable("tls.key_file", c.TLS.KeyFile)
@@ -235,10 +235,10 @@ func (c *Config) validateTLS(k *checker) {
 
 func (c *Config) validateUsers(k *checker) {
 	if c.Serves() && len(c.Users.sources()) == 0 && len(c.Users.OIDC) == 0 {
-		k.add("users.file", `"murderctl user add --file F NAME" makes one`, "nobody could log in: neither users.file nor users.ldap nor users.sql nor users.saslauthd nor users.passthrough is set")
+		k.add("users.file", `"murderctl user add --file F NAME" makes one`, "no user could log in: none of users.file, users.ldap, users.sql, users.saslauthd and users.passthrough is set")
 	}
 	if c.Users.Saslauthd != "" && c.Users.PassThrough {
-		k.add("users.passthrough", "unset one of them", "would never be asked: users.saslauthd has the last word")
+		k.add("users.passthrough", "unset one of them", "would never be used: users.saslauthd accepts or rejects every login first")
 	}
 	k.mechs("users.mechs", c.Users.Mechs, serverMechs)
 	c.Users.validateSources(k)
@@ -254,7 +254,7 @@ func (c *Config) validateBackends(k *checker) {
 		c.validateBackend(k, keyPath([]string{"backends", "servers", name}), c.Backends.Servers[name], false)
 	}
 	if c.Serves() && c.Backends.Default.Authname == "" && len(c.Backends.Servers) == 0 {
-		k.add("backends.default.authname", "name an identity that stands in proxyservers in the backends' imapd.conf", "is not set, so no backend would let us in")
+		k.add("backends.default.authname", "specify an identity that is listed in proxyservers in the backends' imapd.conf", "is not set, so the frontend cannot log in to any backend")
 	}
 }
 
@@ -270,13 +270,13 @@ func (c *Config) validateBackend(k *checker, prefix string, b Backend, whole boo
 		n   int
 	}{{"imap", b.IMAP}, {"lmtp", b.LMTP}, {"pop3", b.POP3}, {"sieve", b.Sieve}, {"nntp", b.NNTP}, {"http", b.HTTP}} {
 		if port.n < 0 || port.n > 65535 {
-			k.add(prefix+"."+port.key, "", "%d is no port: want 1 to 65535", port.n)
+			k.add(prefix+"."+port.key, "", "%d is not a port: want 1 to 65535", port.n)
 		}
 	}
 	k.mechs(prefix+".mechs", b.Mechs, clientMechs)
 	if b.Bind != "" {
 		if _, err := netip.ParseAddr(b.Bind); err != nil {
-			k.add(prefix+".bind", "", "%q is no address: want one of this machine", b.Bind)
+			k.add(prefix+".bind", "", "%q is not an address: want an address of this host", b.Bind)
 		}
 	}
 	if b.Verify == "pin" && len(b.Pins) == 0 {
@@ -310,21 +310,21 @@ func (c *Config) validateMUPDATE(k *checker) {
 			k.oneOf(prefix+".order", id.Order, "dbname", "octet", "mboxsort")
 		}
 		if len(id.Servers) > 0 && id.Role != "backend" {
-			k.add(prefix+".servers", "set role = \"backend\"", "binds only backends")
+			k.add(prefix+".servers", "set role = \"backend\"", "applies only to backends")
 		}
 		if id.Unified && (id.Role != "backend" || len(id.Servers) == 0 && !m.bindsPeers()) {
-			k.add(prefix+".unified", "set role = \"backend\" and servers, here or in mupdate.peers", "needs to know which servers these are")
+			k.add(prefix+".unified", "set role = \"backend\" and servers, here or in mupdate.peers", "needs the names of these servers")
 		}
 		k.secret(prefix, id.PasswordFile, id.Password, c.Node.Development)
 		k.readable(prefix+".second_password_file", id.SecondPasswordFile)
 		if id.PasswordFile == "" && id.Password == "" && c.TLS.ClientCAFile == "" {
-			k.add(prefix+".password_file", "name a file that holds the password, or set tls.client_ca_file for certificates", "is not set, so nobody could log in as %s", name)
+			k.add(prefix+".password_file", "specify a file that contains the password, or set tls.client_ca_file for certificates", "is not set, so %s could not log in", name)
 		}
 	}
 	for _, prefix := range slices.Sorted(maps.Keys(m.Peers)) {
 		key := keyPath([]string{"mupdate", "peers", prefix})
 		if _, err := ParsePrefix(prefix); err != nil {
-			k.add(key, "", "%q is no address: want one like 10.0.0.5 or a prefix like 10.0.0.0/24", prefix)
+			k.add(key, "", "%q is not an address: want one like 10.0.0.5 or a prefix like 10.0.0.0/24", prefix)
 		}
 		if o := m.Peers[prefix].Order; o != "" {
 			k.oneOf(key+".order", o, "dbname", "octet", "mboxsort")
@@ -350,7 +350,7 @@ func (c *Config) validateFrontends(k *checker) {
 	for _, name := range slices.Sorted(maps.Keys(c.IMAP.Place)) {
 		rule, key := c.IMAP.Place[name], keyPath([]string{"imap", "place", name})
 		if len(rule.On) == 0 {
-			k.add(key+".on", "name the backends", "is empty")
+			k.add(key+".on", "list the backends", "is empty")
 		}
 		if _, err := regexp.Compile(rule.Match); err != nil {
 			k.add(key+".match", "", "%v", err)
@@ -382,8 +382,8 @@ func (c *Config) validateLMTP(k *checker) {
 	}
 	for _, addr := range l.ListenTrusted {
 		if host, _, err := net.SplitHostPort(addr); err == nil && (host == "" || net.ParseIP(host).IsUnspecified()) {
-			k.add("lmtp.listen_trusted", "name one address, or use lmtp.listen and lmtp.trusted_networks",
-				"%q would let everybody deliver who reaches this machine", addr)
+			k.add("lmtp.listen_trusted", "specify one address, or use lmtp.listen and lmtp.trusted_networks",
+				"%q would accept mail from anyone who can reach this host", addr)
 		}
 	}
 	k.socket("lmtp.socket", &l.Socket)
@@ -409,7 +409,7 @@ func (k *checker) longEnough(key string, d Duration) {
 // socket checks what is said about a unix socket; who its users are is found out when it is made.
 func (k *checker) socket(key string, s *Socket) {
 	if _, err := s.FileMode(); err != nil {
-		k.add(key+".mode", "", "%q are no permissions: want octal digits such as 0660", s.Mode)
+		k.add(key+".mode", "", "%q is not a file mode: want octal digits such as 0660", s.Mode)
 	}
 }
 

@@ -40,7 +40,7 @@ func keysOf(version string) (keys []string, versions []string) {
 func UnknownTo(version, file string) (Problems, error) {
 	keys, versions := keysOf(version)
 	if keys == nil {
-		return nil, fmt.Errorf("the keys of version %q are not known here: want %s (murderd --version says what a program is)", version, strings.Join(versions, ", "))
+		return nil, fmt.Errorf("the keys of version %q are unknown: want %s (murderd --version prints a program's version)", version, strings.Join(versions, ", "))
 	}
 	data, err := os.ReadFile(file)
 	if err == nil {
@@ -63,7 +63,7 @@ func UnknownTo(version, file string) (Problems, error) {
 			}
 		}
 		problems = append(problems, Problem{File: file, Line: at.Line, Column: at.Column, Key: keyPath(path),
-			Message: "version " + version + " does not know this key, and does not start with it"})
+			Message: "version " + version + " does not know this key and will not start with it"})
 	})
 	return problems, nil
 }

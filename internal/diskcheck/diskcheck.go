@@ -87,11 +87,11 @@ func judge(took []time.Duration) Report {
 	switch {
 	case p99 > flushBad:
 		r.OK = false
-		r.Verdict = "too slow for a coordinator: every change waits for this, and a pause of a few seconds ends the process. Use another disk"
+		r.Verdict = "too slow for a coordinator: every change waits for a flush, and a stall of a few seconds stops the process. Use another disk"
 	case p99 > flushGood:
-		r.Verdict = "usable, but changes will be slow when there are many. Is something else busy on this disk?"
+		r.Verdict = "usable, but changes will be slow under load. Check whether something else is using this disk"
 	case p50 < flushFast:
-		r.Verdict = "faster than any disk: what is on it is in memory, or it does not flush. A coordinator must not forget what it has said"
+		r.Verdict = "faster than any real disk: it is in memory or ignores flushes. A coordinator needs durable storage"
 	default:
 		r.Verdict = "good for a coordinator"
 	}

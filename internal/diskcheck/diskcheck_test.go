@@ -12,7 +12,7 @@ func TestJudgeDisk(t *testing.T) {
 		ok             bool
 		want           string
 	}{
-		{5 * time.Microsecond, 5 * time.Microsecond, true, "does not flush"},
+		{5 * time.Microsecond, 5 * time.Microsecond, true, "ignores flushes"},
 		{time.Millisecond, 2 * time.Millisecond, true, "good for a coordinator"},
 		{time.Millisecond, 20 * time.Millisecond, true, "usable"},
 		{time.Millisecond, 60 * time.Millisecond, false, "too slow"},

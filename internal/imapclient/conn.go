@@ -29,7 +29,7 @@ const (
 
 var (
 	// ErrProtocol means that the connection failed or the server broke the protocol. It wraps backend.ErrDown.
-	ErrProtocol = fmt.Errorf("no IMAP server as expected: %w", backend.ErrDown)
+	ErrProtocol = fmt.Errorf("not the expected IMAP server: %w", backend.ErrDown)
 	// ErrMultipleCommands means that a command has a line break outside a literal. Nothing was sent.
 	ErrMultipleCommands = errors.New("line break in a command")
 )
@@ -138,7 +138,7 @@ func (c *Conn) Run(cmd string) (untagged []string, err error) {
 		}
 		return untagged, statusError(line)
 	}
-	return nil, fmt.Errorf("%w: endless answer", ErrProtocol)
+	return nil, fmt.Errorf("%w: response too long", ErrProtocol)
 }
 
 // RunContext is Run that ends with ctx. Any failure other than NO or BAD closes the connection.

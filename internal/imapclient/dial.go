@@ -21,7 +21,7 @@ import (
 var (
 	// ErrCredentials means that the server rejects the identity in its settings. It wraps backend.ErrDown: the operator
 	// must act, and users see only that the backend is unavailable.
-	ErrCredentials = fmt.Errorf("our own identity is refused: %w", backend.ErrDown)
+	ErrCredentials = fmt.Errorf("the backend refuses our login: %w", backend.ErrDown)
 	// ErrNotAuthorized means that our identity may not act as that user.
 	ErrNotAuthorized = errors.New("not authorized to act as this user")
 	// ErrTooManySessions means that the user or this host has reached the server's connection limit.
@@ -122,7 +122,7 @@ func (d Dialer) attempt(ctx context.Context, server mbox.Server, hello string, m
 	offered, err := h.run(ctx, m, cached)
 	if err != nil {
 		nc.Close()
-		return nil, h.final, fmt.Errorf("signing on to %s: %w", server, err)
+		return nil, h.final, fmt.Errorf("logging in to %s: %w", server, err)
 	}
 	d.Cache.store(server, offered)
 	stop()
@@ -177,7 +177,7 @@ func (l *passwordLogin) once() bool { return true }
 
 func (l *passwordLogin) begin(h *handshake) (*exchange, error) {
 	if !h.Net.Secured() && !l.AllowPlaintext {
-		return nil, errors.New("the password would cross the network in clear; set tls, or allow_plaintext, for this backend")
+		return nil, errors.New("the password would be sent unencrypted; set tls or allow_plaintext for this backend")
 	}
 	if h.Caps.Has("AUTH=PLAIN") {
 		return h.beginSASL("PLAIN", sasl.NewPlainClient("", l.User, l.Password.Password))

@@ -70,7 +70,7 @@ func (h *handshake) run(ctx context.Context, m method, cached Caps) (offered Cap
 		h.final = false
 	case err == nil && st != imapwire.OK && h.final && cached != nil && !h.supports(x, st):
 		h.final = false
-		err = fmt.Errorf("%w: it takes no such login any more: %.200s", ErrProtocol, text)
+		err = fmt.Errorf("%w: it no longer accepts this login: %.200s", ErrProtocol, text)
 	}
 	if err != nil {
 		return nil, err

@@ -30,11 +30,11 @@ func Notify(state string) error {
 	}
 	conn, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Name: path, Net: "unixgram"})
 	if err != nil {
-		return fmt.Errorf("telling the service manager %q: %w", state, err)
+		return fmt.Errorf("sending %q to the service manager: %w", state, err)
 	}
 	defer conn.Close()
 	if _, err := conn.Write([]byte(state)); err != nil {
-		return fmt.Errorf("telling the service manager %q: %w", state, err)
+		return fmt.Errorf("sending %q to the service manager: %w", state, err)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func Stop(ctx context.Context, logger *slog.Logger, stages ...Stage) {
 		began := time.Now()
 		err := s.run(ctx)
 		if err != nil {
-			logger.Warn("stopping was cut short", "stage", s.Name, "dur", time.Since(began), "err", err)
+			logger.Warn("shutdown was cut short", "stage", s.Name, "dur", time.Since(began), "err", err)
 			continue
 		}
 		logger.Debug("stopped", "stage", s.Name, "dur", time.Since(began))

@@ -49,7 +49,7 @@ func Named(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort, e
 	}
 	source, destination, ok := header.TCPAddrs()
 	if !ok {
-		return peer, local, fmt.Errorf("reading the PROXY header of %s: it names no TCP client", peer)
+		return peer, local, fmt.Errorf("reading the PROXY header of %s: it has no TCP client address", peer)
 	}
 	return AddrPort(source), AddrPort(destination), nil
 }
@@ -61,7 +61,7 @@ const headerTimeout = 5 * time.Second
 //
 // Amazon's Network Load Balancer sends it with the client's first data by default, and such a client waits for our
 // greeting.
-var errLate = fmt.Errorf("none within %s; a load balancer that sends it only with the client's first data must be told to send it at once "+
+var errLate = fmt.Errorf("none within %s; configure the load balancer to send it immediately, not with the client's first data "+
 	"(Amazon's: target group attribute proxy_protocol_v2.client_to_server.header_placement = on_first_ack)", headerTimeout)
 
 const (

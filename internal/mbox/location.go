@@ -48,13 +48,13 @@ func (l Location) Validate() error {
 	case l == "":
 		return fmt.Errorf("location is empty")
 	case len(l) > MaxLocationLen:
-		return fmt.Errorf("location has %d octets, at most %d are allowed", len(l), MaxLocationLen)
+		return fmt.Errorf("location has %d bytes, at most %d are allowed", len(l), MaxLocationLen)
 	case strings.Count(string(l), "!") > 1:
 		return fmt.Errorf("location %q has more than one \"!\"", l)
 	}
 	for i := 0; i < len(l); i++ {
 		if c := l[i]; c < 0x20 || c == 0x7f {
-			return fmt.Errorf("location holds control octet 0x%02x at %d", c, i)
+			return fmt.Errorf("location contains control byte 0x%02x at %d", c, i)
 		}
 	}
 	return nil

@@ -69,11 +69,11 @@ func (n Name) Validate() error {
 	case n == "":
 		return fmt.Errorf("mailbox name is empty")
 	case len(n) > MaxNameLen:
-		return fmt.Errorf("mailbox name has %d octets, at most %d are allowed", len(n), MaxNameLen)
+		return fmt.Errorf("mailbox name has %d bytes, at most %d are allowed", len(n), MaxNameLen)
 	}
 	for i := 0; i < len(n); i++ {
 		if c := n[i]; c < 0x20 || c == 0x7f {
-			return fmt.Errorf("mailbox name holds control octet 0x%02x at %d", c, i)
+			return fmt.Errorf("mailbox name contains control byte 0x%02x at %d", c, i)
 		}
 	}
 	return nil

@@ -86,7 +86,7 @@ func (ns Namespace) Canonical(login string) (UserID, error) {
 		}
 	}
 	if name == "" || len(name) > maxUserID {
-		return "", fmt.Errorf("user name has %d octets: want 1 to %d", len(name), maxUserID)
+		return "", fmt.Errorf("user name has %d bytes: want 1 to %d", len(name), maxUserID)
 	}
 	return UserID(name), nil
 }
@@ -109,9 +109,9 @@ func (ns Namespace) CutPlus(login string) (user, suffix string) {
 // badOctet says what is wrong with a user name, in words where there are some.
 func badOctet(name string, i int) error {
 	if name[i] >= 0x80 {
-		return errors.New("user names have no letters beyond ASCII")
+		return errors.New("user names must be ASCII")
 	}
-	return fmt.Errorf("user names have no %q", name[i:i+1])
+	return fmt.Errorf("user names cannot contain %q", name[i:i+1])
 }
 
 // Inbox returns the internal name of a user's INBOX.

@@ -37,7 +37,7 @@ func Read(path string) ([]byte, error) {
 func From(r io.Reader, name string) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(r, maxSize+1))
 	if err == nil && len(data) > maxSize {
-		err = errors.New("is too large for a text")
+		err = errors.New("is too large for a text file")
 	}
 	if err == nil {
 		data, err = Decode(data)
@@ -110,7 +110,7 @@ func Secret(path string) (string, error) {
 	case line == "":
 		return "", fmt.Errorf("the first line of %s is empty", path)
 	case strings.IndexByte(line, 0) >= 0:
-		return "", fmt.Errorf("the first line of %s holds a zero octet", path)
+		return "", fmt.Errorf("the first line of %s contains a NUL byte", path)
 	}
 	return line, nil
 }

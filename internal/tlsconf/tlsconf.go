@@ -123,10 +123,10 @@ func (s *Server) refresh() {
 	}
 	s.seen = stamps
 	if err := s.read(); err != nil {
-		s.cfg.Logger.Error("certificate not taken over", "file", s.cfg.CertFile, "err", err)
+		s.cfg.Logger.Error("certificate reload failed; keeping the old one", "file", s.cfg.CertFile, "err", err)
 		return
 	}
-	s.cfg.Logger.Info("certificate read again", "file", s.cfg.CertFile, "expires", s.Expires())
+	s.cfg.Logger.Info("certificate reloaded", "file", s.cfg.CertFile, "expires", s.Expires())
 }
 
 // Expires returns the end of the certificate's validity.
@@ -198,9 +198,9 @@ func mistake(cert, key []byte, err error) error {
 	case bytes.Contains(key, []byte("ENCRYPTED")):
 		return errors.New(`the key asks for a passphrase; "openssl pkey -in KEY -out NEW" writes it without one`)
 	case !bytes.Contains(cert, begin) || !bytes.Contains(key, begin):
-		return fmt.Errorf("%w; want PEM, which begins with %q: openssl makes it of other forms by x509, pkey and pkcs12", err, begin)
+		return fmt.Errorf("%w; want PEM, which begins with %q: convert other formats with openssl x509, pkey or pkcs12", err, begin)
 	case strings.Contains(err.Error(), "not match"):
-		return fmt.Errorf("%w; the server's own certificate must be the first of its file, before those that signed it", err)
+		return fmt.Errorf("%w; the server's own certificate must come first in its file, before the CA certificates", err)
 	}
 	return err
 }
@@ -209,7 +209,7 @@ func mistake(cert, key []byte, err error) error {
 func LoadCAs(file string) (*x509.CertPool, error) {
 	text, err := readPEM(file)
 	if err != nil {
-		return nil, fmt.Errorf("loading authorities: %w", err)
+		return nil, fmt.Errorf("loading CA certificates: %w", err)
 	}
 	pool := x509.NewCertPool()
 	if pool.AppendCertsFromPEM(text) {

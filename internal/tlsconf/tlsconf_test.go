@@ -243,7 +243,7 @@ func TestWrongPair(t *testing.T) {
 	for _, c := range []struct{ cert, key, want string }{
 		{good, file("locked", pem.EncodeToMemory(&pem.Block{Type: "ENCRYPTED PRIVATE KEY", Bytes: []byte("x")})), "asks for a passphrase"},
 		{file("der", block.Bytes), goodKey, "want PEM"},
-		{file("chain", other, cert), goodKey, "must be the first of its file"},
+		{file("chain", other, cert), goodKey, "must come first in its file"},
 		{file("none"), goodKey, "want PEM"},
 	} {
 		if _, err := LoadPair(c.cert, c.key); err == nil || !strings.Contains(err.Error(), c.want) {

@@ -129,12 +129,12 @@ func (s *Server) serve(ln net.Listener, request func(context.Context, *conn) err
 		defer nc.Close()
 		leave, err := s.gate.Enter(listen.AddrPort(nc.RemoteAddr()).Addr(), c)
 		if err != nil {
-			s.cfg.Logger.Warn("look-up connection refused", "peer", nc.RemoteAddr().String(), "err", err)
+			s.cfg.Logger.Warn("lookup connection refused", "peer", nc.RemoteAddr().String(), "err", err)
 			return
 		}
 		defer leave()
 		if !s.makeRoom(c) {
-			s.cfg.Logger.Warn("look-up connection refused", "peer", nc.RemoteAddr().String(), "err", "too many, and all are busy")
+			s.cfg.Logger.Warn("lookup connection refused", "peer", nc.RemoteAddr().String(), "err", "too many connections, and all are busy")
 			return
 		}
 		defer func() {
@@ -144,7 +144,7 @@ func (s *Server) serve(ln net.Listener, request func(context.Context, *conn) err
 		}()
 		err = s.run(c, request)
 		if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) && !errors.Is(err, os.ErrDeadlineExceeded) {
-			s.cfg.Logger.Debug("look-up connection closed", "peer", nc.RemoteAddr().String(), "err", err)
+			s.cfg.Logger.Debug("lookup connection closed", "peer", nc.RemoteAddr().String(), "err", err)
 		}
 	})
 }

@@ -83,8 +83,8 @@ func (j *job) wasSent() bool {
 }
 
 var (
-	errLeft  = errors.New("nobody waits for this any more")
-	errStuck = errors.New("an earlier command is still unanswered")
+	errLeft  = errors.New("the request was cancelled")
+	errStuck = errors.New("an earlier command has not completed")
 )
 
 type step[T any] func(c *mupdate.Client, j *job) (T, error)
@@ -95,12 +95,12 @@ func use[T any](ctx context.Context, m *Master, l *lane, limit time.Duration, pa
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var none T
-	late := fmt.Errorf("the old MUPDATE master %s has not answered for %v", m.address(), limit)
+	late := fmt.Errorf("the old MUPDATE master %s has not responded for %v", m.address(), limit)
 	l.mu.Lock()
 	stuck := l.stuck
 	l.mu.Unlock()
 	if stuck && !patient {
-		return none, unavailable(fmt.Errorf("the old MUPDATE master %s does not answer: %w", m.address(), errStuck))
+		return none, unavailable(fmt.Errorf("the old MUPDATE master %s does not respond: %w", m.address(), errStuck))
 	}
 	select {
 	case <-l.free:

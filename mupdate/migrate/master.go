@@ -141,17 +141,17 @@ func (m *Master) dial(ctx context.Context, timeout time.Duration) (*mupdate.Clie
 	switch {
 	case err == nil:
 	case errors.As(err, &dns) && dns.IsNotFound:
-		return nil, m.refused("migration.master: there is no host %s", dns.Name)
+		return nil, m.refused("migration.master: unknown host %s", dns.Name)
 	case errors.Is(err, mupdate.ErrNotMUPDATE):
-		return nil, m.refused("%s is no MUPDATE server: another port, perhaps? MUPDATE's is %s", at, mupdate.DefaultPort)
+		return nil, m.refused("%s is not a MUPDATE server: check the port; MUPDATE normally uses %s", at, mupdate.DefaultPort)
 	case errors.Is(err, mupdate.ErrNoMechanism):
-		return nil, m.refused("%s offers no way to sign on that migration.mechs and migration.allow_plaintext allow: %w", at, last(err))
+		return nil, m.refused("%s offers no SASL mechanism that migration.mechs and migration.allow_plaintext allow: %w", at, last(err))
 	case errors.As(err, &refusal) && refusal.Status == "NO":
-		return nil, m.refused("%s refuses the sign-on of %s: migration.authname must be one of its admins, with the password in migration.password_file", at, m.cfg.User)
+		return nil, m.refused("%s refuses the login of %s: migration.authname must be one of its admins, with the password in migration.password_file", at, m.cfg.User)
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return nil, m.refused("%s refuses connections: nothing listens there", at)
+		return nil, m.refused("%s refuses connections: nothing is listening there", at)
 	default:
-		return nil, fmt.Errorf("%s does not answer: %w", at, last(err))
+		return nil, fmt.Errorf("%s does not respond: %w", at, last(err))
 	}
 	if err := m.recognise(c); err != nil {
 		c.Close()
@@ -182,11 +182,11 @@ func (m *Master) recognise(c *mupdate.Client) error {
 	defer m.mu.Unlock()
 	switch {
 	case !strings.HasPrefix(g.Implementation, "Cyrus"):
-		return m.refused("%s answers as %q, not as Cyrus: if that is this cluster, the name has been led over already. migration.master must be the address of the old master itself", at, g.Implementation)
+		return m.refused("%s identifies itself as %q, not as Cyrus: if that is this cluster, the DNS name has already been switched. migration.master must be the address of the old master itself", at, g.Implementation)
 	case g.Role != "(master)": // Cyrus: mupdate.c, dobanner
-		return m.refused("%s is no master but follows %s: name that one in migration.master", at, strings.TrimPrefix(g.Role, "mupdate://"))
+		return m.refused("%s is not a master but follows %s: set migration.master to that server", at, strings.TrimPrefix(g.Role, "mupdate://"))
 	case m.name != "" && m.name != g.Server:
-		return m.refused("%s is another murder's master: it calls itself %s, and was %s before", at, g.Server, m.name)
+		return m.refused("%s is the master of another Murder: it identifies itself as %s, but was %s before", at, g.Server, m.name)
 	}
 	m.name, m.software, m.mech = g.Server, strings.TrimSpace(g.Implementation+" "+g.Version), c.Mechanism()
 	return nil
@@ -251,7 +251,7 @@ func (m *Master) guard(c *mupdate.Client) (stop func()) {
 				select {
 				case <-done:
 				case <-time.After(m.limit.silent / 5):
-					m.log.Warn("the old MUPDATE master answers, but not on this connection: it is dropped", "master", m.address())
+					m.log.Warn("the old MUPDATE master responds, but not on this connection; closing the connection", "master", m.address())
 					c.Reset()
 				}
 				return

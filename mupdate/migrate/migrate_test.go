@@ -322,7 +322,7 @@ func TestWrongMasters(t *testing.T) {
 		}
 		said = append(said, want)
 	}
-	expect(ask(connect(t, old, "wrong")), "refuses the sign-on of murder")
+	expect(ask(connect(t, old, "wrong")), "refuses the login of murder")
 	old.FollowAs("mupdate.example.org")
 	expect(ask(connect(t, old, oldmaster.Password)), "follows mupdate.example.org")
 	old.FollowAs("")
@@ -351,12 +351,12 @@ func TestWrongMasters(t *testing.T) {
 		t.Cleanup(m.Close)
 		return m
 	}
-	expect(ask(greets("* OK [CAPABILITY IMAP4rev1] be1 Cyrus IMAP 3.6.1 server ready")), "no MUPDATE server")
+	expect(ask(greets("* OK [CAPABILITY IMAP4rev1] be1 Cyrus IMAP 3.6.1 server ready")), "not a MUPDATE server")
 	expect(ask(greets(`* OK MUPDATE "c1" "murder" "1.0" "(master)"`)), "if that is this cluster")
 	other := greets(`* OK MUPDATE "other.example" "Cyrus IMAP" "3.6.1" "(master)"`)
 	other.name = "mupdate.example.org"
-	expect(ask(other), "another murder's master")
+	expect(ask(other), "master of another Murder")
 	old.Stop()
-	expect(ask(nobody), "nothing listens there")
-	expect(ask(New(Config{Address: "old.invalid"})), "there is no host old.invalid")
+	expect(ask(nobody), "nothing is listening there")
+	expect(ask(New(Config{Address: "old.invalid"})), "unknown host old.invalid")
 }

@@ -63,7 +63,7 @@ func (m *Master) prompt(ctx context.Context, broken context.CancelCauseFunc, c *
 		if errors.Is(err, context.DeadlineExceeded) && m.answers() {
 			limited, cancel = context.WithTimeout(ctx, m.limit.silent/5)
 			if c.CatchUp(limited) != nil {
-				broken(errors.New("it is silent, while the master answers others"))
+				broken(errors.New("it is idle, although the master responds on other connections"))
 			}
 			cancel()
 		}

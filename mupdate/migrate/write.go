@@ -77,7 +77,7 @@ func (m *Master) pass(c *mupdate.Client, j *job, w *mbox.Write) (mbox.Verdict, e
 	case mbox.Delete:
 		err = c.Delete(m.ctx, w.Name)
 	default:
-		return mbox.Verdict{}, fmt.Errorf("MUPDATE knows no %v", w.Kind)
+		return mbox.Verdict{}, fmt.Errorf("MUPDATE has no %v", w.Kind)
 	}
 	var refusal *mupdate.ResponseError
 	switch {
@@ -112,7 +112,7 @@ func (m *Master) Bring(ctx context.Context, name mbox.Name, e mbox.Entry, there 
 	_, err := use(ctx, m, l, l.allow(m.limit.bring), false, func(c *mupdate.Client, j *job) (struct{}, error) {
 		err := m.bring(c, j, e)
 		if errors.As(err, new(*mupdate.ResponseError)) {
-			err = unavailable(fmt.Errorf("the old MUPDATE master %s refuses to be kept current: %w", m.address(), err))
+			err = unavailable(fmt.Errorf("the old MUPDATE master %s refuses updates: %w", m.address(), err))
 		}
 		return struct{}{}, err
 	})

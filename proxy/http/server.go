@@ -94,7 +94,7 @@ func (s *Server) serve(sock net.Conn, implicit *tls.Config) {
 	defer sock.Close()
 	peer, local, err := listen.Named(sock, s.cfg.Proxies)
 	if err != nil {
-		s.cfg.Logger.Warn("connection without a client", "err", err)
+		s.cfg.Logger.Warn("cannot determine the client's address", "err", err)
 		return
 	}
 	c := s.newSession(sock, peer, local, implicit)

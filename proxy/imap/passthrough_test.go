@@ -46,7 +46,7 @@ func TestPassThrough(t *testing.T) {
 				r.stubs["b1"].fail("LOGIN", "TAG NO [UNAVAILABLE] busy")
 				login("alice", `to"p`, "NO [UNAVAILABLE] ...")
 				login("alice", `to"p`, "OK ...")
-				if log := r.log.String(); strings.Contains(log, `to"p`) || strings.Contains(log, "our identity") {
+				if log := r.log.String(); strings.Contains(log, `to"p`) || strings.Contains(log, "the frontend's login") {
 					t.Error(log)
 				}
 				r.stubs["b2"].stop()

@@ -148,7 +148,7 @@ func TestOurIdentityRefused(t *testing.T) {
 		if n := attempts(); n != 1 {
 			t.Errorf("%d attempts", n)
 		}
-		if log := r.log.String(); !strings.Contains(log, "backend refuses our identity") || strings.Contains(log, "secret") {
+		if log := r.log.String(); !strings.Contains(log, "backend refuses the frontend's login") || strings.Contains(log, "secret") {
 			t.Error(log)
 		}
 		if n := counted(metrics, "murder_backend_login_failures_total", "backend=b2", "service=imap"); n != 1 {

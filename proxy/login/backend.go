@@ -21,7 +21,7 @@ var (
 	ErrMoving    = errors.New("mailbox is being created or moved")
 	ErrTooMany   = errors.New("user has too many connections")
 	// ErrOurIdentity means that a backend does not accept us; it wraps backend.ErrDown.
-	ErrOurIdentity = fmt.Errorf("backend refuses our identity: %w", backend.ErrDown)
+	ErrOurIdentity = fmt.Errorf("backend refuses the frontend's login: %w", backend.ErrDown)
 	// ErrProtocol means that a backend does not say what its protocol demands; it wraps backend.ErrDown.
 	ErrProtocol = fmt.Errorf("backend does not speak the protocol: %w", backend.ErrDown)
 )
@@ -101,7 +101,7 @@ func (b *Backend) SignOn(offered []string, authz string, start func(mech string,
 		}
 		challenge, done, err = more(response)
 	}
-	return fmt.Errorf("%w: endless authentication", ErrProtocol)
+	return fmt.Errorf("%w: too many authentication steps", ErrProtocol)
 }
 
 // SignOn is a protocol's dialogue with a backend from the greeting until it has accepted authz. Its
@@ -173,8 +173,8 @@ func (c *Session) find(ctx context.Context, name mbox.Name, fresh bool) (mbox.Se
 	}
 	server := r.Server()
 	if c.cfg.Self != "" && server == c.cfg.Self {
-		c.Log.Error("map names this frontend as a backend", "mailbox", string(name), "backend", string(server))
-		return "", fmt.Errorf("finding %s: the map names ourselves: %w", name, backend.ErrDown)
+		c.Log.Error("the map lists this frontend as a backend", "mailbox", string(name), "backend", string(server))
+		return "", fmt.Errorf("finding %s: the map points to this frontend: %w", name, backend.ErrDown)
 	}
 	return server, nil
 }
@@ -205,7 +205,7 @@ func (s *Server) Open(ctx context.Context, server mbox.Server, authz string, sig
 	}
 	if err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("signing on to %s: %w", server, err)
+		return nil, fmt.Errorf("logging in to %s: %w", server, err)
 	}
 	return b, nil
 }

@@ -63,7 +63,7 @@ func (s *Server) Serve(ln net.Listener, implicit *tls.Config) error {
 func (s *Server) serve(sock net.Conn, at net.Addr, implicit *tls.Config) {
 	peer, local, err := listen.Named(sock, s.cfg.Proxies)
 	if err != nil {
-		s.cfg.Logger.Warn("connection without a client", "protocol", s.proto.Name, "err", err)
+		s.cfg.Logger.Warn("cannot determine the client's address", "protocol", s.proto.Name, "err", err)
 		sock.Close()
 		return
 	}

@@ -22,7 +22,7 @@ import (
 
 // Errors of ReadLine beside those of the connection.
 var (
-	ErrTLSOctets = errors.New("TLS on a port that begins in clear")
+	ErrTLSOctets = errors.New("TLS handshake on a plaintext port")
 	// ErrCancelled is for the ask of Authenticate.
 	ErrCancelled = errors.New("client cancelled authentication")
 )

@@ -67,7 +67,7 @@ func TestTwoHoldersOfOneName(t *testing.T) {
 	}
 	m.lives(t, "user.u1", be1)
 	holds(t, be2, "u1", 1)
-	if log := m.cluster.Logs(1000); !strings.Contains(log, "a backend has a mailbox that is held by another") || !strings.Contains(log, "backend="+be2.Server) {
+	if log := m.cluster.Logs(1000); !strings.Contains(log, "a backend has a mailbox that another backend holds") || !strings.Contains(log, "backend="+be2.Server) {
 		t.Error("no coordinator says that be2 has a mailbox of be1's")
 	}
 

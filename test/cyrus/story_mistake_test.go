@@ -45,7 +45,7 @@ func TestBackendUnderAnotherName(t *testing.T) {
 		holds(t, be1, "u1", 1)
 	}
 	start(wrong)
-	if log := m.cluster.Logs(1000); !strings.Contains(log, "a backend has a mailbox that is held by another") || !strings.Contains(log, "backend="+wrong) {
+	if log := m.cluster.Logs(1000); !strings.Contains(log, "a backend has a mailbox that another backend holds") || !strings.Contains(log, "backend="+wrong) {
 		t.Error("no coordinator says that the backend has another name")
 	}
 	start(right)

@@ -114,7 +114,7 @@ func TestPushInAnotherOrder(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	warnings := strings.Join(regexp.MustCompile(`another order than the LIST.*`).FindAllString(m.cluster.Logs(1000), -1), "\n")
+	warnings := strings.Join(regexp.MustCompile(`differently from the LIST.*`).FindAllString(m.cluster.Logs(1000), -1), "\n")
 	if !strings.Contains(warnings, "backend="+m.Node("be1").Server) || strings.Contains(warnings, "backend="+m.Node("be2").Server) {
 		t.Error("the log does not say which backend sorts otherwise")
 	}

@@ -107,7 +107,7 @@ func noLoop(t *testing.T, foreseen bool) {
 				t.Errorf("no %s", labels)
 			}
 		}
-		if !strings.Contains(c.Logs(400), "this frontend itself") && !strings.Contains(c.Logs(400), "names this frontend") {
+		if !strings.Contains(c.Logs(400), "this frontend itself") && !strings.Contains(c.Logs(400), "lists this frontend") {
 			t.Error("the log says nothing")
 		}
 	})

@@ -141,7 +141,7 @@ func TestForcedMechanism(t *testing.T) {
 	s.await("the sign-ons", func(m admin.MigrationStatus) bool {
 		return how(m, be3).SignOnProblem != "" && how(m, be3).SignOn == "" && how(m, s.Node("be1")).SignOn == "SCRAM-SHA-256" && how(m, s.Node("be2")).SignOn == "SCRAM-SHA-256"
 	})
-	s.refused("has tried to sign on here", "takeover")
+	s.refused("tried to authenticate to this cluster", "takeover")
 	s.judge()
 
 	conf["be3"] = nil

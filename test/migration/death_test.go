@@ -138,7 +138,7 @@ func TestFrontendsOfADeadOld(t *testing.T) {
 	died := time.Now()
 	for warned := false; !warned; {
 		out, _ := s.Cluster.Murderctl(t.Context(), at, "doctor") // which fails where there is a problem
-		warned = strings.Contains(string(out), "refuses mail to new users")
+		warned = strings.Contains(string(out), "bounces mail for new users")
 		for _, n := range s.Frontends() {
 			warned = warned && strings.Contains(string(out), n.Host)
 		}

@@ -72,7 +72,7 @@ func TestRollbackAfterManyChanges(t *testing.T) {
 		}
 		owed = left
 	}
-	if !strings.Contains(said, "names that it has missed") {
+	if !strings.Contains(said, "changes that it has missed") {
 		t.Errorf("the plan does not say how much old has missed: %s", said)
 	}
 	s.judge()

@@ -68,10 +68,10 @@ func TestWrongMasters(t *testing.T) {
 	}
 	old := s.Old.Addr(cyrus.MupdatePort)
 	for _, c := range []struct{ master, password, want string }{
-		{old, "wrong", "refuses the sign-on of " + s.Admin()},
-		{s.Node("be1").Addr(cyrus.IMAPPort), s.Password(), "is no MUPDATE server"},
-		{s.Node("fe1").Addr(cyrus.MupdatePort), s.Password(), "is no master but follows"},
-		{other.Node("mupdate").Addr(cyrus.MupdatePort), s.Password(), "another murder's master"},
+		{old, "wrong", "refuses the login of " + s.Admin()},
+		{s.Node("be1").Addr(cyrus.IMAPPort), s.Password(), "is not a MUPDATE server"},
+		{s.Node("fe1").Addr(cyrus.MupdatePort), s.Password(), "is not a master but follows"},
+		{other.Node("mupdate").Addr(cyrus.MupdatePort), s.Password(), "master of another Murder"},
 	} {
 		configure(c.master, c.password)
 		s.refused(c.want, "follow")

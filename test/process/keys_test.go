@@ -55,7 +55,7 @@ func TestRotateKeys(t *testing.T) {
 	l := ledger.Start(writers, c.Addrs("mupdate"), admin, password)
 	defer l.Stop()
 	goOn(t, l, 20)
-	if out := d.run("cluster", "rotate-keys", "--yes"); !strings.Contains(out, "old ones count no more") {
+	if out := d.run("cluster", "rotate-keys", "--yes"); !strings.Contains(out, "old ones are no longer valid") {
 		t.Error(out)
 	}
 	goOn(t, l, 20)
@@ -98,7 +98,7 @@ func TestRotateKeysWithLosses(t *testing.T) {
 		goOn(t, l, 20)
 		await(t, ctx, "it is said who is missing", func() error {
 			out, err := c.Murderctl(ctx, at, "cluster", "rotate-keys", "--yes", "--timeout", "3s")
-			if said := fmt.Sprint(string(out), err); err == nil || !strings.Contains(said, victim+" does not answer") || !strings.Contains(said, "goes on here") {
+			if said := fmt.Sprint(string(out), err); err == nil || !strings.Contains(said, victim+" does not respond") || !strings.Contains(said, "to resume") {
 				return fmt.Errorf("without %s at %s: %s", victim, step, said)
 			}
 			return nil

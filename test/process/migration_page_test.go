@@ -85,7 +85,7 @@ func (r *reader) shell(block string) string {
 		switch {
 		case err == nil:
 			return string(out)
-		case !strings.Contains(string(out), "repeat the command in some seconds"):
+		case !strings.Contains(string(out), "repeat the command in a few seconds"):
 			r.t.Fatalf("%s%v\n%s", block, err, out)
 		}
 		select {

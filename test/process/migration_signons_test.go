@@ -73,5 +73,5 @@ func TestSignOnsOfAMigration(t *testing.T) {
 		t.Error(err)
 	}
 	nc.Close()
-	await("PLAIN", "1 times without success: left after the greeting")
+	await("PLAIN", "1 failed attempts: left after the greeting")
 }

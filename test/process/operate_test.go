@@ -108,7 +108,7 @@ func TestBackupAndHistory(t *testing.T) {
 	if out := d.run("backup", "inspect", file); !strings.Contains(out, "mailboxes") {
 		t.Error(out)
 	}
-	if out := d.run("backup", "verify", file); !strings.Contains(out, "the file is whole") {
+	if out := d.run("backup", "verify", file); !strings.Contains(out, "the file is intact") {
 		t.Error(out)
 	}
 	if out := d.run("backup", "export", file, "--format", "ctl_mboxlist"); out !=
@@ -135,7 +135,7 @@ func TestBackupAndHistory(t *testing.T) {
 	do("ACTIVATE", "user.moved", "b1!two", "moved\tlrs\t")
 	do("DELETE", "user.gone")
 	do("ACTIVATE", "user.new", "b1!one", "new\tlrs\t")
-	if out := d.fails("backup", "restore", file); !strings.Contains(out, "1 added, 1 changed, 1 deleted, 0 left alone") || !strings.Contains(out, "--yes") {
+	if out := d.fails("backup", "restore", file); !strings.Contains(out, "1 added, 1 changed, 1 deleted, 0 skipped") || !strings.Contains(out, "--yes") {
 		t.Error(out)
 	}
 	d.run("backup", "restore", file, "--yes")
@@ -206,7 +206,7 @@ func TestMembersByTool(t *testing.T) {
 	if leader != "c1" {
 		d.run("cluster", "transfer", "c1")
 	}
-	if out := d.fails("member", "demote", "c3"); !strings.Contains(out, "--yes") || !strings.Contains(out, "3 of 3 voters answer") {
+	if out := d.fails("member", "demote", "c3"); !strings.Contains(out, "--yes") || !strings.Contains(out, "3 of 3 voters respond") {
 		t.Error(out)
 	}
 	d.retry("member", "demote", "c3", "--yes")

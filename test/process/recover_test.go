@@ -50,11 +50,11 @@ func TestLostQuorumIsRecovered(t *testing.T) {
 	}
 	put(1 << 40)
 	out, err := exec.Command(binary(t), "recover", "--config", conf, file, "--yes").CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "Go on at c2") {
+	if err == nil || !strings.Contains(string(out), "Continue on c2") {
 		t.Fatalf("%v: %s", err, out)
 	}
 	put(1)
-	if out := murderd(t, "recover", "--config", conf, file); !strings.Contains(out, "Nothing was changed") || !strings.Contains(out, "go on here") {
+	if out := murderd(t, "recover", "--config", conf, file); !strings.Contains(out, "Nothing was changed") || !strings.Contains(out, "continue here") {
 		t.Fatal(out)
 	}
 	var plan struct {
@@ -66,7 +66,7 @@ func TestLostQuorumIsRecovered(t *testing.T) {
 	if err != nil || json.Unmarshal(out, &plan) != nil || plan.Furthest != "c1" || len(plan.Others) != 1 || plan.Applied {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if out := murderd(t, "recover", "--config", conf, file, "--yes"); !strings.Contains(out, "c1 votes alone") {
+	if out := murderd(t, "recover", "--config", conf, file, "--yes"); !strings.Contains(out, "c1 is now the only voter") {
 		t.Fatal(out)
 	}
 	if err := c.Start("c1"); err != nil {

@@ -39,16 +39,16 @@ func TestMistakes(t *testing.T) {
 		want  []string
 	}{
 		{"", []string{"alice@example.org"}, 0, []string{
-			"is known as alice", "groups will be lost: the filter does not find alice", "not asked at a login: ldap.lost decides",
-			authtest.Service + " may not log in (49): is bind_password_file right? Nobody from this source can log in",
-			"127.0.0.1 shows a certificate of an unknown authority: set ca_file",
+			"is known as alice", "groups will be lost: the filter does not find alice", "not queried at login: ldap.lost decides",
+			authtest.Service + " cannot bind (49): check bind_password_file; no user of this source can log in",
+			"127.0.0.1 presents a certificate from an unknown CA: set ca_file",
 			"filter finds alice@example.org twice (uid=alice," + authtest.People + " and uid=bob," + authtest.People + "): narrow base or filter",
 		}},
-		{"", []string{"slash"}, 3, []string{`the source calls this user "a/b", which is no user name`}},
-		{"", []string{"nobody"}, 3, []string{"cannot log in now: " + authtest.Service + " may not log in (49)", " ms no answer: " + authtest.Service}},
-		{"", []string{"älice"}, 1, []string{`may not log in: "älice" is no user name: user names have no letters beyond ASCII`}},
-		{"", []string{"a*"}, 1, []string{`may not log in: "a*" is no user name: user names have no "*"`}},
-		{"x\n", []string{"alice@example.org", "--password"}, 1, []string{"may not log in: wrong password", "a wrong password counts there"}},
+		{"", []string{"slash"}, 3, []string{`the source returned the name "a/b", which is not a valid user name`}},
+		{"", []string{"nobody"}, 3, []string{"cannot log in now: " + authtest.Service + " cannot bind (49)", " ms no answer: " + authtest.Service}},
+		{"", []string{"älice"}, 1, []string{`may not log in: "älice" is not a valid user name: user names must be ASCII`}},
+		{"", []string{"a*"}, 1, []string{`may not log in: "a*" is not a valid user name: user names cannot contain "*"`}},
+		{"x\n", []string{"alice@example.org", "--password"}, 1, []string{"may not log in: wrong password", "a wrong password counts as a failed login"}},
 		{"alice-pw\n", []string{"alice@example.org", "--password"}, 0, []string{"may log in as alice"}},
 		{"", []string{"alice", "--token", old}, 1, []string{"token of https://sts.windows.net/TENANT-ID/: set requestedAccessTokenVersion to 2"}},
 	} {
@@ -65,7 +65,7 @@ func TestMistakes(t *testing.T) {
 	if out, _ := r.ctl("", "doctor"); strings.Contains(out, "users.ldap.refused") || !strings.Contains(out, "users.ldap.authority") {
 		t.Errorf("doctor has not heard it:\n%s", out)
 	}
-	if out, _ := r.ctl("", "user", "test", "nobody"); strings.Contains(out, "may not log in (49)") {
+	if out, _ := r.ctl("", "user", "test", "nobody"); strings.Contains(out, "cannot bind (49)") {
 		t.Errorf("the password of the service is right now, but:\n%s", out)
 	}
 	if n := len(r.log("alice-pw")); n > 0 {

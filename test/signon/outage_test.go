@@ -56,7 +56,7 @@ func TestOutage(t *testing.T) {
 			t.Errorf("%s, while the directory hangs: %s", user, got)
 		}
 	}
-	if said := r.log("no server of a sign-on source answers", slapd.Secure+": no answer: ", "took more than 2s", "hint="); len(said) != 1 {
+	if said := r.log("no server of an authentication source responds", slapd.Secure+": no answer: ", "took more than 2s", "hint="); len(said) != 1 {
 		t.Errorf("the outage is logged as %q", r.log("sign-on s"))
 	} else {
 		t.Log(said[0])
@@ -151,7 +151,7 @@ func TestFirstDirectoryEnds(t *testing.T) {
 		t.Errorf("%v", answers)
 	}
 	t.Logf("slowest %v", took[len(took)-1])
-	if n := len(r.log("sign-on server does not answer")); n != 1 {
+	if n := len(r.log("authentication server does not respond")); n != 1 {
 		t.Errorf("%d warnings", n)
 	}
 }

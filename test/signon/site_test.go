@@ -294,7 +294,7 @@ print(m.fetch("1", "(BODY[])"))
 	}
 	// curl does not ask who the server is: its login could be recorded and played again.
 	s.run("", "curl", "-s", "-u", "alice@"+authtest.Realm+":", "--login-options", "AUTH=GSSAPI", imap)
-	if n := len(s.log("msg=\"login refused\"", "mech=GSSAPI", "does not want to know who we are")); n != 1 {
+	if n := len(s.log("msg=\"login refused\"", "mech=GSSAPI", "did not request mutual authentication")); n != 1 {
 		t.Errorf("%d refusals of curl's ticket", n)
 	}
 }

@@ -43,12 +43,12 @@ func TestTokens(t *testing.T) {
 		}
 	}
 	authtest.Await(t, "each refusal to be in the log", func() bool {
-		return len(r.log(`msg="login refused"`, "source=oidc.campus", "has expired", "user=u1")) == 2*3*7
+		return len(r.log(`msg="login refused"`, "source=oidc.campus", "token expired", "user=u1")) == 2*3*7
 	})
 	for _, c := range []struct {
 		token, want string
 		code        int
-	}{{good, "yes: the token belongs to u1", 0}, {old, "may not log in: the token has expired", 1}, {stranger, "no source knows him", 1}} {
+	}{{good, "yes: the token belongs to u1", 0}, {old, "may not log in: the token expired", 1}, {stranger, "no source knows this user", 1}} {
 		if out, code := r.ctl("", "user", "test", "u1", "--token", secretFile(t, c.token)); code != c.code || !strings.Contains(out, c.want) {
 			t.Errorf("exit %d: %s", code, out)
 		}

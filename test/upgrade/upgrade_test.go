@@ -212,7 +212,7 @@ func TestCommand(t *testing.T) {
 	// The second node does not come back from the restart.
 	o := newOperator(t, p, c)
 	o.fail = 2
-	if err := o.upgrade(t); err == nil || !strings.Contains(o.last, "stops here") {
+	if err := o.upgrade(t); err == nil || !strings.Contains(o.last, "upgrade has stopped") {
 		t.Fatalf("the failure was not seen: %v, %s", err, o.last)
 	}
 	if len(o.restarted) != 2 {

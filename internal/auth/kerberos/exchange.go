@@ -55,7 +55,7 @@ func (s *server) Next(response []byte) (challenge []byte, done bool, err error) 
 	choice, err := s.unwrap(response)
 	if err != nil || len(choice) < 4 || choice[0] != noLayer {
 		if err == nil {
-			err = fmt.Errorf("the client wants a security layer")
+			err = fmt.Errorf("the client requires a security layer")
 		}
 		return nil, false, s.proven("", auth.Proof{}, &auth.SourceError{Source: Source, Err: refuse("%w", err)})
 	}
@@ -90,7 +90,7 @@ func (s *server) answer(token []byte) ([]byte, error) {
 		return nil, err
 	}
 	if len(s.request.APOptions.Bytes) == 0 || !types.IsFlagSet(&s.request.APOptions, 2) { // mutual-required: RFC 4120 section 5.5.1
-		return nil, refuse("the client does not want to know who we are, so that its login could be played again")
+		return nil, refuse("the client did not request mutual authentication, so its login could be replayed")
 	}
 	session := s.request.Ticket.DecryptedEncPart.Key
 	// Not GenerateEncryptionKey: gokrb5 gives aes256-cts-hmac-sha384-192 24 bytes, and RFC 8009 section 5 wants 32.
@@ -147,7 +147,7 @@ func (s *server) unwrap(b []byte) ([]byte, error) {
 		return nil, err
 	}
 	if token.Flags&acceptorSubkey == 0 {
-		return nil, fmt.Errorf("the client's token is not under the key of this exchange")
+		return nil, fmt.Errorf("the client's token is not protected by the key of this exchange")
 	}
 	ok, err := token.Verify(s.key, keyusage.GSSAPI_INITIATOR_SEAL)
 	if err == nil && !ok {

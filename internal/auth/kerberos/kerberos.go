@@ -169,7 +169,7 @@ func (a *Acceptor) accept(req *messages.APReq, c auth.Conn) error {
 	case !ok:
 		return refuse("the ticket is not valid")
 	case !strings.EqualFold(req.Ticket.DecryptedEncPart.CRealm, a.cfg.Realm):
-		return refuse("%s@%s is of another realm than %s", req.Authenticator.CName.PrincipalNameString(), req.Ticket.DecryptedEncPart.CRealm, a.cfg.Realm)
+		return refuse("%s@%s is not in realm %s", req.Authenticator.CName.PrincipalNameString(), req.Ticket.DecryptedEncPart.CRealm, a.cfg.Realm)
 	}
 	return nil
 }
@@ -204,4 +204,4 @@ func (a *Acceptor) proof(req *messages.APReq) auth.Proof {
 		AcceptUnknown: a.cfg.AcceptUnknown, UnknownDomains: []string{"*"}} // the realm has been checked
 }
 
-var errToken = errors.New("no Kerberos token where one belongs")
+var errToken = errors.New("expected a Kerberos token")

@@ -157,7 +157,7 @@ func TestRefusals(t *testing.T) {
 		want                 string
 	}{
 		{"another service", "HTTP/www", realm, keys, 0, "ticket is for HTTP/www, not for imap/..."},
-		{"another realm", "imap/mail", "OTHER.ORG", keys, 0, "alice@OTHER.ORG is of another realm than EXAMPLE.ORG"},
+		{"another realm", "imap/mail", "OTHER.ORG", keys, 0, "alice@OTHER.ORG is not in realm EXAMPLE.ORG"},
 		{"clocks", "imap/mail", realm, keys, -7 * time.Minute, "the clocks differ by 7m"},
 		{"no key", "imap/other", realm, strange, 0, "no key for imap/other@EXAMPLE.ORG in krb5.keytab"},
 	} {

@@ -64,7 +64,7 @@ func TestActiveDirectory(t *testing.T) {
 		}
 	}
 	cfg.AllowPlaintext = false
-	if _, err := open(t, cfg).Lookup(t.Context(), "alice", imap); !errors.Is(err, auth.ErrUnavailable) || !strings.Contains(err.Error(), "offers no STARTTLS: use ldaps://") {
+	if _, err := open(t, cfg).Lookup(t.Context(), "alice", imap); !errors.Is(err, auth.ErrUnavailable) || !strings.Contains(err.Error(), "does not offer STARTTLS: use ldaps://") {
 		t.Errorf("without a certificate: %v", err)
 	}
 }

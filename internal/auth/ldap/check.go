@@ -30,7 +30,7 @@ func (s *Source) Check(ctx context.Context) error {
 	}
 	named := slices.ContainsFunc(r.entries, func(e *ldap.Entry) bool { return e.GetEqualFoldAttributeValue(s.cfg.NameAttribute) != "" })
 	if s.cfg.NameAttribute != "" && len(r.entries) > 0 && !named {
-		return auth.From(r.server, fmt.Errorf("%w: none of %d users has %s, which name says: %s, for one", auth.ErrUnavailable, len(r.entries), s.cfg.NameAttribute, r.entries[0].DN))
+		return auth.From(r.server, fmt.Errorf("%w: none of %d users has %s, the attribute that name refers to: for example %s", auth.ErrUnavailable, len(r.entries), s.cfg.NameAttribute, r.entries[0].DN))
 	}
 	// Every login searches for groups, so a wrong group_base refuses everybody.
 	switch {

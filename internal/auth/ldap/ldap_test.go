@@ -147,10 +147,10 @@ func TestMistakesAreNamed(t *testing.T) {
 		edit func(*Config)
 		want string
 	}{
-		{"authority", func(c *Config) { c.TLS = &tls.Config{} }, "127.0.0.1 shows a certificate of an unknown authority: set ca_file"},
-		{"authority by STARTTLS", func(c *Config) { c.TLS, c.URLs = &tls.Config{}, []string{slapd.URL} }, "127.0.0.1 shows a certificate of an unknown authority: set ca_file"},
-		{"name", func(c *Config) { c.URLs = []string{slapd.Strange} }, "127.0.0.2 shows a certificate with other names"},
-		{"service password", func(c *Config) { c.Password = func() (string, error) { return "x", nil } }, authtest.Service + " may not log in (49): is bind_password_file right?"},
+		{"authority", func(c *Config) { c.TLS = &tls.Config{} }, "127.0.0.1 presents a certificate from an unknown CA: set ca_file"},
+		{"authority by STARTTLS", func(c *Config) { c.TLS, c.URLs = &tls.Config{}, []string{slapd.URL} }, "127.0.0.1 presents a certificate from an unknown CA: set ca_file"},
+		{"name", func(c *Config) { c.URLs = []string{slapd.Strange} }, "127.0.0.2 presents a certificate for other names"},
+		{"service password", func(c *Config) { c.Password = func() (string, error) { return "x", nil } }, authtest.Service + " cannot bind (49): check bind_password_file"},
 		{"no password file", func(c *Config) {
 			c.Password = func() (string, error) { _, err := os.ReadFile("/nowhere"); return "", err }
 		}, "/nowhere"},
@@ -186,7 +186,7 @@ func TestCheck(t *testing.T) {
 		{"no sign", func(c *Config) { c.GroupFilter = "(memberUid)" }, "group_filter (memberUid): "},
 		{"group_base", func(c *Config) { c.GroupFilter, c.GroupBase = "(member=%D)", "ou=teams,"+authtest.Base }, "there is no ou=teams,dc=example,dc=org, or cn=murder,dc=example,dc=org may not see it (32): is group_base right?"},
 		{"groups", func(c *Config) { c.GroupFilter, c.GroupBase = "(member=%D)", authtest.Groups }, ""},
-		{"name", func(c *Config) { c.NameAttribute = "uidd" }, " users has uidd, which name says: uid="},
+		{"name", func(c *Config) { c.NameAttribute = "uidd" }, " users has uidd, the attribute that name refers to: for example uid="},
 	} {
 		cfg := settings(t, slapd)
 		c.edit(&cfg)

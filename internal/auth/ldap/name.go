@@ -44,7 +44,7 @@ func (s *Source) mailboxName(ctx context.Context, entry *ldap.Entry, user, proto
 	name, certain := namingValue(entry, attribute)
 	switch {
 	case name == "":
-		return "", fmt.Errorf("%w: %s has no %s, which name in the configuration says", auth.ErrUnavailable, entry.DN, attribute)
+		return "", fmt.Errorf("%w: %s has no %s, the attribute that the name setting refers to", auth.ErrUnavailable, entry.DN, attribute)
 	case s.cfg.AllowAmbiguousNames:
 		return name, nil
 	case !certain:

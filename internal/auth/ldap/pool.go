@@ -174,7 +174,7 @@ func (p *pool) login(ctx context.Context, c *client, password string) error {
 }
 
 func (p *pool) misfit() error {
-	return fmt.Errorf("%s may not log in (49): is bind_password_file right? Nobody from this source can log in", p.cfg.BindDN)
+	return fmt.Errorf("%s cannot bind (49): check bind_password_file; no user of this source can log in", p.cfg.BindDN)
 }
 
 // broke explains a network error. A timeout and a server's own refusal need no explanation.
@@ -182,7 +182,7 @@ func broke(err error) error {
 	if answer := (*ldap.Error)(nil); errors.Is(err, servers.ErrSlow) || errors.As(err, &answer) && answer.ResultCode < ldap.ErrorNetwork {
 		return err
 	}
-	return fmt.Errorf("the connection broke: %w", err)
+	return fmt.Errorf("the connection was lost: %w", err)
 }
 
 // bind checks a user's password and returns the response controls. A refusal by the directory is an *ldap.Error.
@@ -343,11 +343,11 @@ func (p *pool) explain(err error) error {
 		return fmt.Errorf("%s has an invalid certificate, such as the one that Samba generates: "+
 			"issue one with a positive serial number and the host name as subjectAltName (%w)", host, err)
 	case strings.Contains(text, "unknown authority"):
-		return fmt.Errorf("%s shows a certificate of an unknown authority: set ca_file", host)
+		return fmt.Errorf("%s presents a certificate from an unknown CA: set ca_file", host)
 	case strings.Contains(text, "x509: certificate is"), strings.Contains(text, "x509: cannot validate"):
-		return fmt.Errorf("%s shows a certificate with other names: write the name that it has into urls (%w)", host, err)
+		return fmt.Errorf("%s presents a certificate for other names: use one of its names in urls (%w)", host, err)
 	case errors.As(err, &answer) && answer.ResultCode < ldap.ErrorNetwork:
-		return fmt.Errorf("%s offers no STARTTLS: use ldaps://, or set allow_plaintext where nobody can listen (%w)", host, err)
+		return fmt.Errorf("%s does not offer STARTTLS: use ldaps://, or set allow_plaintext on a trusted network (%w)", host, err)
 	}
 	return err
 }

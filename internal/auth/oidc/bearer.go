@@ -74,7 +74,7 @@ func readBearer(text string) (message, error) {
 	}
 	user, named := strings.CutPrefix(parts[1], "a=")
 	if parts[1] != "" && !named {
-		return message{}, errors.New("no authorization identity where it belongs")
+		return message{}, errors.New("malformed authorization identity")
 	}
 	user = strings.NewReplacer("=2C", ",", "=3D", "=").Replace(user)
 	_, token, err := fields(rest)

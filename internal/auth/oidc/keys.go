@@ -102,7 +102,7 @@ func (k *keys) fetch(w *web, began time.Time) {
 			k.withdrawn[old.KeyID] = len(set.Key(old.KeyID)) == 0
 		}
 		k.set, k.fetched = set, began
-		w.cfg.Logger.Info("keys of an issuer read", "source", w.cfg.Name, "keys", len(set.Keys))
+		w.cfg.Logger.Info("loaded an issuer's keys", "source", w.cfg.Name, "keys", len(set.Keys))
 	} else {
 		w.rediscover()
 		w.cfg.Logger.Warn("fetching the keys of an issuer failed", "source", w.cfg.Name, "err", err)
@@ -126,7 +126,7 @@ func fetchKeys(w *web) (set jose.JSONWebKeySet, err error) {
 	case err != nil:
 		return set, err
 	case status != http.StatusOK:
-		return set, fmt.Errorf("%s answers %d for its keys", w.cfg.Issuer, status)
+		return set, fmt.Errorf("%s returned status %d for its keys", w.cfg.Issuer, status)
 	case raw.Keys == nil:
 		return set, errors.New("the response is not a key set: check url")
 	}

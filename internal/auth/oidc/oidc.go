@@ -180,11 +180,11 @@ func (s *Issuers) find(token string) (_ *issuer, parsed *jwt.JSONWebToken, c cla
 	}
 	switch {
 	case named == "" && err != nil:
-		return nil, nil, nil, refuse("the token is none that is signed by a key pair: %w", err)
+		return nil, nil, nil, refuse("the token is not signed with a public-key algorithm: %w", err)
 	case strings.HasPrefix(named, "https://sts.windows.net/"):
 		return nil, nil, nil, refuse("token of %s: set requestedAccessTokenVersion to 2 in the application's manifest", named)
 	}
-	return nil, nil, nil, refuse("token of %q, which is no issuer here", named)
+	return nil, nil, nil, refuse("token from %q, which is not a configured issuer", named)
 }
 
 func refuse(format string, args ...any) error {
@@ -220,9 +220,9 @@ func (i *issuer) prove(c claims) (auth.Proof, error) {
 	}
 	switch {
 	case !ok:
-		return auth.Proof{}, refuse("the token has no end")
+		return auth.Proof{}, refuse("the token has no expiry time")
 	case now.After(expires.Add(skew)):
-		return auth.Proof{}, refuse("the token has expired %v ago", now.Sub(expires).Round(time.Second))
+		return auth.Proof{}, refuse("the token expired %v ago", now.Sub(expires).Round(time.Second))
 	case now.Before(begins.Add(-skew)):
 		return auth.Proof{}, refuse("the token is not valid yet")
 	case !slices.ContainsFunc(i.Audience, func(a string) bool { return slices.Contains(audience, a) }):
@@ -235,7 +235,7 @@ func (i *issuer) prove(c claims) (auth.Proof, error) {
 		AcceptUnknown: i.AcceptUnknown, UnknownDomains: i.UnknownDomains, Unprivileged: !i.AllowAdmins}
 	switch {
 	case p.Name == "": // never another claim: the user may write some of them himself
-		return auth.Proof{}, refuse("the token has no %s, which name in the configuration says", i.NameClaim)
+		return auth.Proof{}, refuse("the token has no %s, the claim that the name setting refers to", i.NameClaim)
 	case i.NameClaim == "email" && !verified:
 		return auth.Proof{}, refuse("the address %s is not verified", p.Name)
 	case verified && c.text("email") != "":

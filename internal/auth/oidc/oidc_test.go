@@ -39,15 +39,15 @@ func TestTokens(t *testing.T) {
 	for _, c := range []struct {
 		name, token, want string
 	}{
-		{"expired", i.Token("one", i.Claims("alice", map[string]any{"exp": time.Now().Add(-time.Hour).Unix()})), "has expired 1h0m"},
-		{"no end", i.Token("one", i.Claims("alice", map[string]any{"exp": nil})), "has no end"},
+		{"expired", i.Token("one", i.Claims("alice", map[string]any{"exp": time.Now().Add(-time.Hour).Unix()})), "token expired 1h0m"},
+		{"no end", i.Token("one", i.Claims("alice", map[string]any{"exp": nil})), "has no expiry time"},
 		{"not yet", i.Token("one", i.Claims("alice", map[string]any{"nbf": time.Now().Add(10 * time.Minute).Unix()})), "not valid yet"},
 		{"for others", i.Token("one", i.Claims("alice", map[string]any{"aud": "account"})), "token is for [account], not for [imap]: add an audience mapper"},
 		{"another issuer", i.Token("one", i.Claims("alice", map[string]any{"iss": "https://sts.windows.net/x/"})), "set requestedAccessTokenVersion to 2"},
 		{"no name", i.Token("one", i.Claims("alice", map[string]any{"preferred_username": nil})), "has no preferred_username"},
-		{"no algorithm", unsigned, "none that is signed by a key pair"},
-		{"public key as secret", authtest.Sign(t, jose.SigningKey{Algorithm: jose.HS256, Key: bytes.Repeat([]byte("k"), 32)}, "one", good), "none that is signed by a key pair"},
-		{"nonsense", "x", "none that is signed"},
+		{"no algorithm", unsigned, "not signed with a public-key algorithm"},
+		{"public key as secret", authtest.Sign(t, jose.SigningKey{Algorithm: jose.HS256, Key: bytes.Repeat([]byte("k"), 32)}, "one", good), "not signed with a public-key algorithm"},
+		{"nonsense", "x", "not signed with a public-key"},
 		{"changed", strings.Replace(i.Token("one", good), ".", ".e30", 1), ""},
 	} {
 		if p, err := s.Verify(t.Context(), c.token); !errors.Is(err, auth.ErrRejected) || !strings.Contains(err.Error(), c.want) {
@@ -226,7 +226,7 @@ func TestMechanisms(t *testing.T) {
 			}
 		}
 	}
-	if text := log.String(); !strings.Contains(text, "has expired") || !strings.Contains(text, "source=oidc.campus") || strings.Contains(text, good) {
+	if text := log.String(); !strings.Contains(text, "token expired") || !strings.Contains(text, "source=oidc.campus") || strings.Contains(text, good) {
 		t.Errorf("log: %s", text)
 	}
 }

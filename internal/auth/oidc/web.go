@@ -42,7 +42,7 @@ type web struct {
 func newWeb(cfg Config) *web {
 	w := &web{cfg: cfg, url: cfg.URL, places: make(chan struct{}, maxAsked),
 		client: &http.Client{Timeout: webTimeout, CheckRedirect: func(*http.Request, []*http.Request) error {
-			return errors.New("it sends us elsewhere: correct url")
+			return errors.New("the OIDC issuer returned a redirect: set url to the final address")
 		}}}
 	w.servers = servers.New(cfg.Name, []string{cfg.Issuer}, func(int) error { return w.greet() }, cfg.Logger, cfg.Metrics)
 	w.servers.Hit, w.servers.Patience = "tokens that need it are not accepted", ""
@@ -71,7 +71,7 @@ func (w *web) get(ctx context.Context, request func(ctx context.Context, url str
 	case w.places <- struct{}{}:
 		defer func() { <-w.places }()
 	default:
-		return 0, fmt.Errorf("%w: too many questions to %s at a time", auth.ErrUnavailable, w.cfg.Issuer)
+		return 0, fmt.Errorf("%w: too many concurrent requests to %s", auth.ErrUnavailable, w.cfg.Issuer)
 	}
 	err = w.servers.Ask(ctx, func(ctx context.Context, _ int) error {
 		address, err := w.address(ctx)
@@ -104,7 +104,7 @@ func (w *web) do(req *http.Request, v any) (int, error) {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode >= 500 || resp.StatusCode == http.StatusTooManyRequests {
-		return resp.StatusCode, fmt.Errorf("%w: %s answers %s", servers.ErrDown, req.URL.Host, resp.Status)
+		return resp.StatusCode, fmt.Errorf("%w: %s returned %s", servers.ErrDown, req.URL.Host, resp.Status)
 	}
 	if resp.StatusCode != http.StatusOK {
 		return resp.StatusCode, nil
@@ -121,7 +121,7 @@ func Secure(u *url.URL) error {
 	if u.Scheme == "https" || u.Scheme == "http" && (u.Hostname() == "localhost" || ip != nil && ip.IsLoopback()) {
 		return nil
 	}
-	return fmt.Errorf("%s://%s is not secured: want https", u.Scheme, u.Host)
+	return fmt.Errorf("%s://%s is not secure: want https", u.Scheme, u.Host)
 }
 
 // rediscover makes the next request look up the address again: the issuer may have moved it.
@@ -157,9 +157,9 @@ func (w *web) address(ctx context.Context) (string, error) {
 	case err != nil:
 		return "", err
 	case status != http.StatusOK || found == "":
-		return "", fmt.Errorf("%w: %s does not say where it is asked (%d): set url", servers.ErrDown, req.URL, status)
+		return "", fmt.Errorf("%w: %s does not publish its endpoint (%d): set url", servers.ErrDown, req.URL, status)
 	case about.Issuer != w.cfg.Issuer: // OpenID Connect Discovery section 4.3
-		return "", fmt.Errorf("%w: %s calls itself %q: correct issuer", servers.ErrDown, req.URL, about.Issuer)
+		return "", fmt.Errorf("%w: %s identifies itself as %q: correct the issuer setting", servers.ErrDown, req.URL, about.Issuer)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -207,11 +207,11 @@ func (i *issuer) ask(ctx context.Context, token string) (claims, error) {
 	case err != nil:
 		return nil, err
 	case i.Check == CheckTokeninfo && status == http.StatusBadRequest, c["active"] == false:
-		return nil, refuse("the issuer says that the token is not valid")
+		return nil, refuse("the issuer reports that the token is not valid")
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		return nil, fmt.Errorf("%w: %s refuses us (%d): are client_id and client_secret_file right?", auth.ErrUnavailable, i.Issuer, status)
+		return nil, fmt.Errorf("%w: %s refuses this client (%d): check client_id and client_secret_file", auth.ErrUnavailable, i.Issuer, status)
 	case status != http.StatusOK, i.Check == CheckIntrospection && c["active"] != true:
-		return nil, fmt.Errorf("%w: %s gives no answer about a token (%d)", auth.ErrUnavailable, i.Issuer, status)
+		return nil, fmt.Errorf("%w: %s returned no valid response for a token (%d)", auth.ErrUnavailable, i.Issuer, status)
 	}
 	until := now.Add(toldFor)
 	if expires, ok := c.time("exp"); ok && expires.Before(until) {

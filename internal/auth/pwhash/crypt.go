@@ -82,7 +82,7 @@ func decoded(decode func(string) (algorithm.Digest, error)) func(string) (Hash, 
 	return func(s string) (Hash, error) {
 		digest, err := decode(s)
 		if err != nil {
-			return nil, errors.New("crypt: the hash is damaged")
+			return nil, errors.New("crypt: the hash is corrupt")
 		}
 		return cryptHash{digest}, nil
 	}

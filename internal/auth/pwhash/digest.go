@@ -74,7 +74,7 @@ func unpacked(scheme, rest string) (string, string) {
 	return scheme, string(data)
 }
 
-var errDigest = errors.New("the hash is damaged: it has another length than its kind")
+var errDigest = errors.New("the hash is corrupt: its length does not match its scheme")
 
 // digest is one round of a hash function over the password and a salt.
 type digest struct {
@@ -147,7 +147,7 @@ func parsePBKDF2(newHash func() hash.Hash) func(string) (Hash, error) {
 			h.key, errs[2] = hex.DecodeString(fields[4])
 		}
 		if errors.Join(errs[:]...) != nil || h.iterations < 1 || h.iterations > maxIters*10 || len(h.key) < 16 {
-			return nil, errors.New("PBKDF2: the hash is damaged")
+			return nil, errors.New("PBKDF2: the hash is corrupt")
 		}
 		return h, nil
 	}

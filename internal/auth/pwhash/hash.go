@@ -58,7 +58,7 @@ type Keyed interface {
 // New writes a password in one of the forms, for the second field of a users file.
 func New(form, password string) (string, error) {
 	if password == "" || len(password) > MaxPassword || strings.ContainsAny(password, "\x00\r\n") {
-		return "", fmt.Errorf("hashing a password: it must have 1 to %d octets on one line", MaxPassword)
+		return "", fmt.Errorf("hashing a password: it must have 1 to %d bytes on one line", MaxPassword)
 	}
 	switch form {
 	case FormArgon2id:
@@ -79,11 +79,11 @@ func New(form, password string) (string, error) {
 		return scramKeys{mech, k}.String(), nil
 	case FormPlain:
 		if strings.Contains(password, ":") {
-			return "", errors.New("hashing a password: a readable password cannot hold a colon")
+			return "", errors.New("hashing a password: a plaintext password cannot contain a colon")
 		}
 		return "{PLAIN}" + password, nil
 	}
-	return "", fmt.Errorf("hashing a password: unknown form %q", form)
+	return "", fmt.Errorf("hashing a password: unknown scheme %q", form)
 }
 
 // Parse reads what New writes, and the passwords that sites bring along: those of crypt(3),
@@ -96,7 +96,7 @@ func Parse(s string) (Hash, error) {
 	case rest == "":
 		return nil, errors.New("has no password")
 	case rest == "x" && scheme == "":
-		return nil, errors.New("the password stands in the shadow file, which has the same form")
+		return nil, errors.New("the password is in the shadow file, which has the same format")
 	case locked(scheme, rest):
 		return None{}, nil
 	case scheme == ScramSHA256, scheme == ScramSHA1:
@@ -116,7 +116,7 @@ func Parse(s string) (Hash, error) {
 	if whole, err := base64.StdEncoding.DecodeString(s); err == nil && bytes.HasPrefix(whole, []byte("{")) {
 		return Parse(string(whole)) // as LDIF has it after "userPassword::"
 	}
-	return nil, errors.New("unknown form of password: want a hash of crypt(3) such as $6$ or $2b$, $argon2id$, {SSHA512} or another of LDAP or Dovecot, {SCRAM-SHA-256}, {SCRAM-SHA-1} or {PLAIN}")
+	return nil, errors.New("unknown password scheme: want a crypt(3) hash such as $6$ or $2b$, $argon2id$, an LDAP or Dovecot scheme such as {SSHA512}, {SCRAM-SHA-256}, {SCRAM-SHA-1} or {PLAIN}")
 }
 
 // readable reports whether a scheme stands before a readable password.
@@ -196,7 +196,7 @@ func parseArgon(s string) (Hash, error) {
 		return nil, fmt.Errorf("argon2id: key: %w", err)
 	}
 	if len(h.salt) < 8 || len(h.key) < 16 || len(h.key) > 128 {
-		return nil, errors.New("argon2id: salt or key has an odd length")
+		return nil, errors.New("argon2id: salt or key has an invalid length")
 	}
 	return h, nil
 }
@@ -238,7 +238,7 @@ func parseScram(mech, s string) (Hash, error) {
 		}
 	}
 	if size := scramHash(mech)().Size(); len(k.Salt) == 0 || len(k.StoredKey) != size || len(k.ServerKey) != size {
-		return nil, fmt.Errorf("%s: salt or key has an odd length", mech)
+		return nil, fmt.Errorf("%s: salt or key has an invalid length", mech)
 	}
 	return k, nil
 }

@@ -88,7 +88,7 @@ type greeting struct {
 // New returns the list of a source's servers, which are called as the operator calls them. greet tells whether a server
 // answers on a new connection; it has a limit of its own, and is needed only where errors wrap ErrSlow.
 func New(source string, names []string, greet func(i int) error, log *slog.Logger, metrics prometheus.Registerer) *List {
-	l := &List{Hit: "its users cannot log in, nor can those of the sources behind it, unless they are remembered",
+	l := &List{Hit: "its users, and those of later sources, cannot log in unless their login is cached",
 		source: source, log: log, now: time.Now, greet: greet, up: auth.Register(metrics, prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "murder_sign_on_up", Help: "1 if an authentication server responds, 0 while it is skipped after a failure.",
 		}, []string{"source", "server"}))}
@@ -137,7 +137,7 @@ func (l *List) Ask(ctx context.Context, question func(ctx context.Context, i int
 				l.learn(i, err) // even if the client has gone meanwhile
 			} else {
 				l.learn(i, nil)
-				slow = fmt.Errorf("%s: %w, though the server answers others: find out what makes it slow", l.servers[i].name, err)
+				slow = fmt.Errorf("%s: %w, although the server responds to other queries: find out why it is slow", l.servers[i].name, err)
 				if l.Patience != "" {
 					slow = fmt.Errorf("%w, or %s", slow, l.Patience)
 				}
@@ -215,9 +215,9 @@ func (l *List) learn(i int, err error) {
 	switch {
 	case errors.Is(err, ErrDown):
 		if s.down == nil {
-			what := "sign-on server does not answer"
+			what := "authentication server does not respond"
 			if len(l.servers) > 1 {
-				what += ", the next one is asked"
+				what += ", trying the next one"
 			}
 			l.log.Warn(what, "source", l.source, "server", s.name, "err", err)
 			for other := range l.servers {
@@ -228,7 +228,7 @@ func (l *List) learn(i int, err error) {
 		s.end()
 		l.up.WithLabelValues(l.source, s.name).Set(0)
 	case s.probing:
-		l.log.Info("sign-on server answers again", "source", l.source, "server", s.name)
+		l.log.Info("authentication server responds again", "source", l.source, "server", s.name)
 		s.down, s.probing = nil, false
 		l.up.WithLabelValues(l.source, s.name).Set(1)
 	}
@@ -249,11 +249,11 @@ func (l *List) allDown(last error) error {
 	}
 	if l.now().Sub(l.reminded) >= reminder {
 		l.reminded = l.now()
-		hint := "see that the servers run and that this machine reaches them"
+		hint := "check that the servers are running and reachable from this host"
 		if l.Patience != "" {
 			hint += "; " + l.Patience + " if they are slow"
 		}
-		l.log.Error("no server of a sign-on source answers: "+l.Hit, "source", l.source, "err", strings.Join(all, "; "), "hint", hint)
+		l.log.Error("no server of an authentication source responds: "+l.Hit, "source", l.source, "err", strings.Join(all, "; "), "hint", hint)
 	}
 	return fmt.Errorf("%w: %w", auth.ErrUnavailable, last)
 }

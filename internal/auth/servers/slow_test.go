@@ -56,9 +56,9 @@ func TestOutageIsExplained(t *testing.T) {
 		names     []string
 		want, not string
 	}{
-		{[]string{"db1"}, `msg="sign-on server does not answer" source=sql.mail server=db1 err="no answer: the query took more than 2s`, "next one"},
-		{[]string{"db1", "db2"}, "does not answer, the next one is asked", "context"},
-		{[]string{"db1", "db2"}, `nor can those of the sources behind it`, "LDAP Result"},
+		{[]string{"db1"}, `msg="authentication server does not respond" source=sql.mail server=db1 err="no answer: the query took more than 2s`, "next one"},
+		{[]string{"db1", "db2"}, "does not respond, trying the next one", "context"},
+		{[]string{"db1", "db2"}, `and those of later sources, cannot log in`, "LDAP Result"},
 		{[]string{"db1", "db2"}, `err="db1: no answer: the query took more than 2s, and a new connection failed: connection refused; db2: no answer: `, "in time"},
 	} {
 		var log strings.Builder

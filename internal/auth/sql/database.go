@@ -30,7 +30,7 @@ const idleFor = 5 * time.Minute
 func open(cfg *Config, text string) (db database, name string, err error) {
 	u, err := url.Parse(text)
 	if err != nil {
-		return nil, "", errors.New("a server's address cannot be read") // the error would show a password
+		return nil, "", errors.New("cannot parse a server's address") // the error would show a password
 	}
 	trust := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: u.Hostname()}
 	if cfg.CAFile != "" {
@@ -120,14 +120,14 @@ func openPostgres(cfg *Config, text string, u *url.URL, trust *tls.Config) (data
 		return nil, fmt.Errorf("%s: %w", u.Redacted(), err)
 	}
 	if strings.Contains(u.Host, ",") {
-		return nil, fmt.Errorf("%s names several servers: write each as an address of its own", u.Redacted())
+		return nil, fmt.Errorf("%s lists several servers: write each as a separate address", u.Redacted())
 	}
 	// Without sslmode the library would go on in clear where a server has no TLS.
 	if mode := u.Query().Get("sslmode"); mode == "" || mode == "verify-full" && trust != nil {
 		settings.TLSConfig, settings.Fallbacks = trust, nil
 	}
 	if trust != nil && (settings.TLSConfig == nil || len(settings.Fallbacks) > 0) {
-		return nil, fmt.Errorf("%s would let passwords cross the network in clear: remove sslmode, or set allow_plaintext", u.Redacted())
+		return nil, fmt.Errorf("%s would send passwords unencrypted: remove sslmode, or set allow_plaintext", u.Redacted())
 	}
 	settings.ConnectTimeout = cfg.Timeout
 	server := stdlib.GetConnector(*settings, stdlib.OptionBeforeConnect(func(_ context.Context, c *pgx.ConnConfig) error {
@@ -194,9 +194,9 @@ func (p *postgres) ask(ctx context.Context, user template.Values) (answer, error
 func hint(err error, refused, full bool) error {
 	switch {
 	case refused:
-		return fmt.Errorf("%w: is password_file right? Nobody from this source can log in", err)
+		return fmt.Errorf("%w: check password_file; no user of this source can log in", err)
 	case full:
-		return fmt.Errorf("%w: its connections are used up: lower connections here, or raise the server's limit", err)
+		return fmt.Errorf("%w: it has no free connections: lower the connections setting, or raise the server's limit", err)
 	}
 	return err
 }

@@ -163,7 +163,7 @@ func (s *Source) Check(ctx context.Context) error {
 // complete reports a query that forgets the passwords.
 func (a answer) complete() error {
 	if !slices.Contains(a.columns, "password") {
-		return fmt.Errorf("%w: query returns no column password, but %s: write AS password (or NULL AS password, if nobody shall log in with one)", auth.ErrUnavailable, strings.Join(a.columns, ", "))
+		return fmt.Errorf("%w: query returns no password column, only %s: write AS password (or NULL AS password to disable password logins)", auth.ErrUnavailable, strings.Join(a.columns, ", "))
 	}
 	return nil
 }
@@ -222,7 +222,7 @@ func (s *Source) find(ctx context.Context, user string, c auth.Conn) (found answ
 	}
 	s.odd.Do(func() {
 		if odd := ignored(found.columns); len(odd) > 0 {
-			s.cfg.Logger.Warn("the query returns columns that mean nothing here", "source", s.cfg.Name, "columns", strings.Join(odd, ","), "known", strings.Join(columns, ","))
+			s.cfg.Logger.Warn("the query returns unknown columns", "source", s.cfg.Name, "columns", strings.Join(odd, ","), "known", strings.Join(columns, ","))
 		}
 	})
 	if len(found.rows) == 0 {

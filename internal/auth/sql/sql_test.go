@@ -142,7 +142,7 @@ func TestColumns(t *testing.T) {
 	}{
 		{func(c *Config) { c.Query = "SELECT login AS \"user\", hash AS password FROM pw WHERE 'x' <> '%u'" }, "query finds alice twice (alice and bob)"},
 		{func(c *Config) { c.Query = "SELECT nothing FROM pw WHERE login = '%u'" }, `query: ERROR: column "nothing" does not exist`},
-		{func(c *Config) { c.Password = func() (string, error) { return "x", nil } }, "is password_file right?"},
+		{func(c *Config) { c.Password = func() (string, error) { return "x", nil } }, "check password_file"},
 	} {
 		edited := cfg
 		c.edit(&edited)
@@ -204,7 +204,7 @@ func TestPasswordsForgotten(t *testing.T) {
 		for query, want := range map[string]string{
 			dovecot: "",
 			`SELECT username AS user, NULL AS password FROM mailbox WHERE username = '%u'`: "",
-			`SELECT username AS user, password AS pw FROM mailbox WHERE username = '%u'`:   "query returns no column password, but user, pw: write AS password",
+			`SELECT username AS user, password AS pw FROM mailbox WHERE username = '%u'`:   "query returns no password column, only user, pw: write AS password",
 		} {
 			cfg := settings(url)
 			cfg.Query = query

@@ -42,7 +42,7 @@ func ParseQuery(text string, mark func(n int) string) (Query, error) {
 				}
 			}
 			if end >= len(text) {
-				return q, fmt.Errorf("the quote %c that begins %.20q never ends", c, text[i:])
+				return q, fmt.Errorf("the quote %c at %.20q is not closed", c, text[i:])
 			}
 			literal := text[i : end+1]
 			i = end + 1
@@ -75,7 +75,7 @@ func ParseQuery(text string, mark func(n int) string) (Query, error) {
 			return q, nil
 		}
 	}
-	return q, errors.New("names no user: it holds neither '%u' nor '%n'")
+	return q, errors.New("does not refer to the user: it contains neither '%u' nor '%n'")
 }
 
 // SplitsName reports whether the query uses a name without its domain.

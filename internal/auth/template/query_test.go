@@ -20,7 +20,7 @@ func TestParseQuery(t *testing.T) {
 			t.Errorf("%s: %s %q %v", c.text, q.Text, q.Values(For("al@ex", "imap")), err)
 		}
 	}
-	for text, want := range map[string]string{`SELECT a WHERE b = '%w'`: "%w is unknown", `SELECT a WHERE b = '%u`: "never ends", `SELECT 1`: "names no user"} {
+	for text, want := range map[string]string{`SELECT a WHERE b = '%w'`: "%w is unknown", `SELECT a WHERE b = '%u`: "is not closed", `SELECT 1`: "does not refer to the user"} {
 		if _, err := ParseQuery(text, func(int) string { return "?" }); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)
 		}

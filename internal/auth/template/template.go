@@ -39,7 +39,7 @@ func Parse(text, more string) (Template, error) {
 		if name, rest, ok := strings.Cut(text[i:], "}"); ok && strings.HasPrefix(name, "{") {
 			letter, ok := long[strings.Join(strings.Fields(name[1:]), " ")]
 			if !ok {
-				return t, fmt.Errorf("%%%s} is unknown: there are %%{user}, %%{user | username}, %%{user | domain} and %%{protocol}", name)
+				return t, fmt.Errorf("%%%s} is unknown: use %%{user}, %%{user | username}, %%{user | domain} or %%{protocol}", name)
 			}
 			t.texts, t.letters = append(t.texts, b.String()), append(t.letters, letter)
 			b.Reset()
@@ -56,7 +56,7 @@ func Parse(text, more string) (Template, error) {
 			t.texts, t.letters = append(t.texts, b.String()), append(t.letters, letter)
 			b.Reset()
 		default:
-			return t, fmt.Errorf("%%%c is unknown: there are %%u (name), %%n (without domain), %%d (domain), %%s (protocol)%s and %%%%", letter, others(more))
+			return t, fmt.Errorf("%%%c is unknown: use %%u (name), %%n (without domain), %%d (domain), %%s (protocol)%s or %%%%", letter, others(more))
 		}
 	}
 	t.texts = append(t.texts, b.String())

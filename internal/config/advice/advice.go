@@ -23,7 +23,7 @@ func Notes(c *config.Config, canonical func(string) (string, error)) (notes []er
 		notes = append(notes, complaints...)
 		accounts = users.Accounts()
 		if users.Len() == 0 {
-			notes = append(notes, fmt.Errorf("%s: no user of this file can log in; \"murderctl user add\" makes one", c.Users.File))
+			notes = append(notes, fmt.Errorf("%s: no user in this file can log in; create one with \"murderctl user add\"", c.Users.File))
 		}
 	}
 	if text, err := textfile.Read(c.Users.GroupsFile); c.Users.GroupsFile != "" && err == nil {
@@ -55,7 +55,7 @@ func SecretNotes(c *config.Config) (notes []error) {
 		case err != nil:
 			notes = append(notes, fmt.Errorf("no password: %w", err))
 		case strings.TrimSpace(secret) != secret:
-			notes = append(notes, fmt.Errorf("%s:1: the password begins or ends with a blank, which belongs to it", file))
+			notes = append(notes, fmt.Errorf("%s:1: the password begins or ends with a space, which counts as part of it", file))
 		}
 	}
 	return notes
