@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -54,7 +55,11 @@ func runDemoBackend(ctx context.Context, c *dev.DemoBackend) error {
 	r := &registrar{name: mbox.Server(c.Name), cfg: mupdate.ClientConfig{
 		Addresses: c.MUPDATE, DialTimeout: time.Second, SASL: mupdate.Password(c.Login.Name, c.Login.Password),
 	}}
-	defer r.close()
+	defer func() {
+		if r.mu.TryLock() { // a command in progress ends with the process
+			r.close()
+		}
+	}()
 	// Like ctl_mboxlist -m: what the map says about a server that has just started, with nothing, is
 	// of an earlier run.
 	if err := r.forget(ctx); err != nil {
@@ -62,6 +67,7 @@ func runDemoBackend(ctx context.Context, c *dev.DemoBackend) error {
 	}
 	b := demo.New(demo.Config{
 		Name: r.name, Namespace: mbox.Namespace{Alt: c.Alt, Dot: c.Dot}, Registrar: r, Admins: c.Admins, Users: c.Users, Logger: log,
+		Peers: c.Peers, Proxy: c.Login.Name,
 	})
 	failed := make(chan error, 2)
 	for _, s := range []struct {
@@ -86,11 +92,11 @@ func runDemoBackend(ctx context.Context, c *dev.DemoBackend) error {
 }
 
 // registrar tells the map of mailboxes through MUPDATE. When the server that it talks to is lost it
-// says the same to another: RESERVE and ACTIVATE may be repeated. The backend makes its calls one at
-// a time.
+// says the same to another: RESERVE and ACTIVATE may be repeated.
 type registrar struct {
 	name   mbox.Server
 	cfg    mupdate.ClientConfig
+	mu     sync.Mutex // one command at a time
 	client *mupdate.Client
 }
 
@@ -99,6 +105,8 @@ const retryPause = 50 * time.Millisecond
 
 // do says something until a server has answered it.
 func (r *registrar) do(ctx context.Context, say func(*mupdate.Client) error) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	for {
 		var err error
 		if r.client == nil {
@@ -132,7 +140,17 @@ func (r *registrar) Create(ctx context.Context, name mbox.Name, loc mbox.Locatio
 	if err := r.do(ctx, func(c *mupdate.Client) error { return c.Reserve(ctx, name, loc) }); err != nil {
 		return err
 	}
+	return r.Activate(ctx, name, loc, acl)
+}
+
+// Activate implements demo.Registrar.
+func (r *registrar) Activate(ctx context.Context, name mbox.Name, loc mbox.Location, acl mbox.ACL) error {
 	return r.do(ctx, func(c *mupdate.Client) error { return c.Activate(ctx, name, loc, acl) })
+}
+
+// Deactivate implements demo.Registrar.
+func (r *registrar) Deactivate(ctx context.Context, name mbox.Name, loc mbox.Location) error {
+	return r.do(ctx, func(c *mupdate.Client) error { return c.Deactivate(ctx, name, loc) })
 }
 
 // Delete implements demo.Registrar.

@@ -34,6 +34,20 @@ func (l *ledger) Create(_ context.Context, n mbox.Name, loc mbox.Location, _ mbo
 	return nil
 }
 
+func (l *ledger) Activate(_ context.Context, n mbox.Name, loc mbox.Location, _ mbox.ACL) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.said = append(l.said, "activate "+string(n)+" "+string(loc))
+	return nil
+}
+
+func (l *ledger) Deactivate(_ context.Context, n mbox.Name, loc mbox.Location) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.said = append(l.said, "deactivate "+string(n)+" "+string(loc))
+	return nil
+}
+
 func (l *ledger) Delete(_ context.Context, n mbox.Name) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,25 +1,26 @@
 package demo
 
 import (
+	"io"
 	"slices"
 
 	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-imap/v2/imapserver"
-	"github.com/emersion/go-imap/v2/imapserver/imapmemserver"
 	"github.com/emersion/go-sasl"
 
 	"murder/internal/mbox"
 )
 
 // session is one IMAP session. It translates the client's names to internal ones and keeps users to
-// their own mailboxes; the in-memory server does the rest.
+// their own mailboxes.
 type session struct {
-	*imapmemserver.UserSession // nil before login
-
 	b      *Backend
 	user   mbox.UserID
 	admin  bool
 	viewer mbox.Viewer
+
+	selected *folder // nil if none
+	updates  *imapserver.SessionTracker
 }
 
 var (
@@ -27,12 +28,7 @@ var (
 	_ imapserver.SessionSASL      = (*session)(nil)
 )
 
-func (s *session) Close() error {
-	if s.UserSession == nil {
-		return nil
-	}
-	return s.UserSession.Close()
-}
+func (s *session) Close() error { return s.Unselect() }
 
 func (s *session) AuthenticateMechanisms() []string { return []string{sasl.Plain} }
 
@@ -72,7 +68,6 @@ func (s *session) enter(name string, admin bool) error {
 	}
 	s.user, s.admin = user, admin
 	s.viewer = s.b.cfg.Namespace.View(user, admin, false)
-	s.UserSession = imapmemserver.NewUserSession(s.b.store)
 	return nil
 }
 
@@ -80,20 +75,12 @@ func (s *session) enter(name string, admin bool) error {
 func (s *session) internal(name string) (mbox.Name, error) {
 	n, err := s.viewer.Internal(mbox.Extern(name))
 	if err != nil || !s.mayUse(n) {
-		return "", no(imap.ResponseCodeNonExistent, "Mailbox does not exist")
+		return "", errNoMailbox
 	}
 	return n, nil
 }
 
 func (s *session) mayUse(n mbox.Name) bool { return s.admin || s.viewer.Owns(n) }
-
-func (s *session) Select(name string, o *imap.SelectOptions) (*imap.SelectData, error) {
-	n, err := s.internal(name)
-	if err != nil {
-		return nil, err
-	}
-	return s.UserSession.Select(string(n), o)
-}
 
 func (s *session) Create(name string, _ *imap.CreateOptions) error {
 	n, err := s.internal(name)
@@ -125,28 +112,16 @@ func (s *session) Rename(from, to string, _ *imap.RenameOptions) error {
 
 // Subscribe takes any name: a Murder's backend keeps subscriptions to mailboxes that live elsewhere
 // (Cyrus: allowallsubscribe).
-func (s *session) Subscribe(name string) error {
-	n, err := s.viewer.Internal(mbox.Extern(name))
-	if err != nil {
-		return no(imap.ResponseCodeNonExistent, "Mailbox does not exist")
-	}
-	s.b.mu.Lock()
-	defer s.b.mu.Unlock()
-	if s.b.subscribed[s.user] == nil {
-		s.b.subscribed[s.user] = map[mbox.Name]bool{}
-	}
-	s.b.subscribed[s.user][n] = true
-	return nil
-}
+func (s *session) Subscribe(name string) error { return s.subscribe(name, true) }
 
-func (s *session) Unsubscribe(name string) error {
+func (s *session) Unsubscribe(name string) error { return s.subscribe(name, false) }
+
+func (s *session) subscribe(name string, on bool) error {
 	n, err := s.viewer.Internal(mbox.Extern(name))
 	if err != nil {
-		return no(imap.ResponseCodeNonExistent, "Mailbox does not exist")
+		return errNoMailbox
 	}
-	s.b.mu.Lock()
-	defer s.b.mu.Unlock()
-	delete(s.b.subscribed[s.user], n)
+	s.b.subscribe(s.user, n, on)
 	return nil
 }
 
@@ -185,14 +160,7 @@ func (s *session) listed(subscribed bool) []mbox.Name {
 	if !subscribed {
 		return slices.DeleteFunc(s.b.sorted(), func(n mbox.Name) bool { return !s.mayUse(n) })
 	}
-	s.b.mu.Lock()
-	defer s.b.mu.Unlock()
-	var names []mbox.Name
-	for n := range s.b.subscribed[s.user] {
-		names = append(names, n)
-	}
-	slices.SortFunc(names, mbox.OrderDB.Compare)
-	return names
+	return s.b.subscriptions(s.user)
 }
 
 func (s *session) subscribedTo(n mbox.Name) bool {
@@ -201,41 +169,41 @@ func (s *session) subscribedTo(n mbox.Name) bool {
 	return s.b.subscribed[s.user][n]
 }
 
-func (s *session) Status(name string, o *imap.StatusOptions) (*imap.StatusData, error) {
+func (s *session) Status(name string, _ *imap.StatusOptions) (*imap.StatusData, error) {
 	n, err := s.internal(name)
 	if err != nil {
 		return nil, err
 	}
-	data, err := s.UserSession.Status(string(n), o)
+	var messages, unseen, deleted, recent uint32
+	var size int64
+	data := &imap.StatusData{Mailbox: name, NumMessages: &messages, NumUnseen: &unseen, NumDeleted: &deleted, NumRecent: &recent, Size: &size}
+	err = s.b.with(n, func(f *folder) {
+		data.UIDNext, data.UIDValidity, messages, size = f.lastUID+1, f.validity, uint32(len(f.live)), f.size()
+		for _, m := range f.live {
+			if !m.has(imap.FlagSeen) {
+				unseen++
+			}
+			if m.has(imap.FlagDeleted) {
+				deleted++
+			}
+		}
+	})
+	return data, err
+}
+
+func (s *session) Append(name string, r imap.LiteralReader, o *imap.AppendOptions) (data *imap.AppendData, err error) {
+	n, err := s.destination(name)
 	if err != nil {
 		return nil, err
 	}
-	data.Mailbox = name
-	return data, nil
-}
-
-func (s *session) Append(name string, r imap.LiteralReader, o *imap.AppendOptions) (*imap.AppendData, error) {
-	n, err := s.internal(name)
-	if err != nil || !s.b.has(n) {
-		return nil, no(imap.ResponseCodeTryCreate, "Mailbox does not exist")
-	}
-	return s.UserSession.Append(string(n), r, o)
-}
-
-func (s *session) Copy(set imap.NumSet, dest string) (*imap.CopyData, error) {
-	n, err := s.destination(dest)
+	body, err := io.ReadAll(r)
 	if err != nil {
 		return nil, err
 	}
-	return s.UserSession.Copy(set, string(n))
-}
-
-func (s *session) Move(w *imapserver.MoveWriter, set imap.NumSet, dest string) error {
-	n, err := s.destination(dest)
-	if err != nil {
-		return err
-	}
-	return s.UserSession.Move(w, set, string(n))
+	err = s.b.with(n, func(f *folder) {
+		data = &imap.AppendData{UIDValidity: f.validity, UID: f.append(body, o.Flags, o.Time)}
+	})
+	return data, err
 }
 
 func (s *session) destination(name string) (mbox.Name, error) {

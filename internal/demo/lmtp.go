@@ -1,13 +1,11 @@
 package demo
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"strings"
 	"time"
 
-	"github.com/emersion/go-imap/v2"
 	"github.com/emersion/go-sasl"
 	"github.com/emersion/go-smtp"
 
@@ -89,7 +87,7 @@ func (d *delivery) LMTPData(r io.Reader, status smtp.StatusCollector) error {
 	}
 	msg = append(fmt.Appendf(nil, "Return-Path: <%s>\r\n", d.from), msg...)
 	for _, rc := range d.rcpts {
-		_, err := d.b.store.Append(string(rc.name), literal{bytes.NewReader(msg)}, &imap.AppendOptions{Time: time.Now()})
+		err := d.b.with(rc.name, func(f *folder) { f.append(msg, nil, time.Now()) })
 		if err != nil {
 			err = &smtp.SMTPError{Code: 451, EnhancedCode: smtp.EnhancedCode{4, 3, 0}, Message: err.Error()}
 		}
@@ -105,8 +103,3 @@ func (d *delivery) Data(io.Reader) error {
 
 func (d *delivery) Reset()        { d.from, d.rcpts = "", nil }
 func (d *delivery) Logout() error { return nil }
-
-// literal is a message in memory as the store reads it.
-type literal struct{ *bytes.Reader }
-
-func (l literal) Size() int64 { return l.Reader.Size() }

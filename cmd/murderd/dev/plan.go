@@ -17,6 +17,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/config"
+	"murder/internal/mbox"
 	"murder/internal/tlsconf"
 )
 
@@ -283,11 +284,8 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 	for _, b := range p.servers {
 		c.Backends.Servers[b.Name] = config.Backend{Host: b.Host, IMAP: b.IMAP, LMTP: b.LMTP, POP3: b.POP3, Sieve: b.Sieve, NNTP: b.NNTP, HTTP: b.HTTP}
 	}
-	if n.role == config.Coordinator && len(o.Admins) > 0 && len(o.Backends) > 0 { // demo backends have no admin commands
+	if n.role == config.Coordinator && len(o.Admins) > 0 && len(p.servers) > 0 {
 		c.Move = config.Move{Authname: o.Admins[0].Name, Password: o.Admins[0].Password}
-		if o.DemoBackends > 0 {
-			c.Reconcile.Every = config.Duration{}
-		}
 	}
 	if n.role == config.Frontend {
 		c.TLS.CertFile, c.TLS.KeyFile = p.file("cert.pem"), p.file("key.pem")
@@ -343,11 +341,16 @@ type DemoBackend struct {
 	Alt      bool              `json:"altnamespace"`
 	Dot      bool              `json:"dot"`
 	LogLevel string            `json:"log_level"`
+
+	Peers map[mbox.Server]string `json:"peers"` // IMAP addresses, for XFER
 }
 
 func (p *plan) demoBackend(n *node) DemoBackend {
 	d := DemoBackend{Name: n.id, IMAP: n.addr["imap"], LMTP: n.addr["lmtp"], Login: p.o.Proxy, Dot: true, LogLevel: "info",
-		Admins: map[string]string{p.o.Proxy.Name: p.o.Proxy.Password}, Users: map[string]string{}}
+		Admins: map[string]string{p.o.Proxy.Name: p.o.Proxy.Password}, Users: map[string]string{}, Peers: map[mbox.Server]string{}}
+	for _, b := range p.ofRole("") {
+		d.Peers[mbox.Server(b.id)] = b.addr["imap"]
+	}
 	for _, c := range p.ofRole(config.Coordinator) {
 		d.MUPDATE = append(d.MUPDATE, c.addr["mupdate"])
 	}

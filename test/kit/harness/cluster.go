@@ -33,6 +33,7 @@ type Options struct {
 	Args         []string      // further flags of `murderd dev`
 	Bin          string        // directory of the programs; default: Binaries
 	Env          []string      // additional environment of all nodes
+	Moves        bool          // coordinators get an administrator's login at demo backends, as they do at real ones
 }
 
 // Cluster is a running `murderd dev`.
@@ -110,8 +111,12 @@ func New(o Options) (_ *Cluster, err error) {
 	}
 	args = append(args, "--net", o.Net.Prefix())
 	// Automatic rounds log in at backends and undo records that a test plants. A later --set turns them on.
-	if o.Bin == "" && slices.Contains(o.Args, "--backend") { // a release does not know the key
+	switch {
+	case o.Bin != "": // a release does not know the keys
+	case o.Moves || slices.Contains(o.Args, "--backend"):
 		args = append(args, "--set", "reconcile.every=0s")
+	default:
+		args = append(args, "--set", `move.authname=""`, "--set", `move.password=""`)
 	}
 	if c.dev, err = c.run("dev", append(args, o.Args...)...); err != nil {
 		return nil, err
