@@ -399,6 +399,7 @@ func Default(role string) *Config {
 		MUPDATE: MUPDATE{Upstream: "murder", Replay: "suspect", ConflictBrake: 20, MaxConnections: 4096,
 			LoginTimeout: seconds(60), IdleTimeout: seconds(3 * 3600), CommandTimeout: seconds(10)},
 		Migration: Migration{TLS: "none"},
+		Move:      defaultMove(),
 		Reconcile: Reconcile{Every: seconds(3600)},
 		IMAP: IMAP{MaxConnections: 20000, LoginTimeout: seconds(60), IdleTimeout: seconds(1800), WarmFor: seconds(20), ProbeInterval: seconds(60),
 			Placement: "least-mailboxes", SpecialUse: true},

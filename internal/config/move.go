@@ -1,15 +1,28 @@
 package config
 
-// Move is the identity with which coordinators administer backends.
+// Move is the identity with which coordinators administer backends, and how they move users between them.
 type Move struct {
-	Authname     string `toml:"authname" doc:"A user in admins in every backend's imapd.conf. Empty: the map is not reconciled with the backends."`
+	Authname     string `toml:"authname" doc:"A user in admins in every backend's imapd.conf. Empty: no moves, and the map is not reconciled with the backends."`
 	PasswordFile string `toml:"password_file" doc:"File that holds its password. Read again for each connection."`
 	Password     string `toml:"password" doc:"Its password, for test setups only (node.development)."`
+
+	Settle     Duration `toml:"settle" doc:"Time from the start of a plan to its first move. An MTA that looks up the transport in the socketmap must have delivered what it has queued for the old backend by then, or that mail bounces. Set 0 if all mail arrives through frontends."`
+	Keep       Duration `toml:"keep" doc:"How long the files of a moved user stay on the old backend, if Cyrus leaves them there."`
+	Rate       int64    `toml:"rate" doc:"Default limit for copying, in bytes per second from one backend and to one backend. 0: no limit."`
+	RetryDelay Duration `toml:"retry_delay" doc:"Time before a move is tried again. It doubles after each failure; the third failure ends the move."`
+	Timeout    Duration `toml:"timeout" doc:"How long a move waits for an unreachable backend before it fails."`
+}
+
+func defaultMove() Move {
+	return Move{Settle: seconds(15 * 60), Keep: seconds(24 * 3600), Rate: 20_000_000, RetryDelay: seconds(60), Timeout: seconds(600)}
 }
 
 func (c *Config) validateMove(k *checker) {
 	m := &c.Move
 	k.secret("move", m.PasswordFile, m.Password, c.Node.Development)
+	if m.Rate < 0 {
+		k.add("move.rate", "", "%d is negative", m.Rate)
+	}
 	if m.Authname != "" && m.PasswordFile == "" && m.Password == "" {
 		k.add("move.password_file", "name a file that holds the password of "+m.Authname, "is not set")
 	}

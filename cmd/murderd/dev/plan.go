@@ -285,7 +285,8 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 		c.Backends.Servers[b.Name] = config.Backend{Host: b.Host, IMAP: b.IMAP, LMTP: b.LMTP, POP3: b.POP3, Sieve: b.Sieve, NNTP: b.NNTP, HTTP: b.HTTP}
 	}
 	if n.role == config.Coordinator && len(o.Admins) > 0 && len(p.servers) > 0 {
-		c.Move = config.Move{Authname: o.Admins[0].Name, Password: o.Admins[0].Password}
+		c.Move.Authname, c.Move.Password = o.Admins[0].Name, o.Admins[0].Password
+		c.Move.Settle = config.Duration{}
 	}
 	if n.role == config.Frontend {
 		c.TLS.CertFile, c.TLS.KeyFile = p.file("cert.pem"), p.file("key.pem")

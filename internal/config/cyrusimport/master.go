@@ -155,7 +155,7 @@ func (in *Imported) AddBackends(files []Backend, secretsDir string, lookup func(
 	}
 	for mover := range movers {
 		if len(movers) == 1 && mover.Authname != "" {
-			in.Config.Move = config.Move{Authname: mover.Authname, PasswordFile: t.secret("move", mover.Password)}
+			in.Config.Move.Authname, in.Config.Move.PasswordFile = mover.Authname, t.secret("move", mover.Password)
 			in.dropNotes("move.authname:")
 			t.note("move.authname: coordinators log in to the backends as the administrator %s, which the backends use to move users; remove it to deny them that", mover.Authname)
 		}
