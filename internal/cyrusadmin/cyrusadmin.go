@@ -25,6 +25,8 @@ type Client struct {
 	admin bool // CheckAdmin has succeeded
 	// authname is our identity, if a Dialer has opened the connection.
 	authname string
+	// sieveFolders is set once replication commands treat #sieve as a mailbox.
+	sieveFolders bool
 }
 
 // New returns a client for a connection that acts as no other user. The caller closes the connection.

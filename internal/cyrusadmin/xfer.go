@@ -31,10 +31,11 @@ func (c *Client) Xfer(ctx context.Context, name mbox.Name, to mbox.Location) err
 	if err != nil {
 		return err
 	}
-	for _, b := range []byte(to.Partition()) {
-		if !imapwire.IsAstringChar(b) {
-			return fmt.Errorf("invalid partition name %q", to.Partition())
-		}
+	if strings.ContainsAny(string(ext), "*%") {
+		return fmt.Errorf("cannot move %s: XFER would take the name for a pattern and move other mailboxes too", name)
+	}
+	if err := checkPartition(to.Partition()); err != nil {
+		return err
 	}
 	untagged, err := c.conn.RunContext(ctx, XferCommand(ext, to))
 	var refused *imapclient.StatusError

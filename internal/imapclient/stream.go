@@ -61,11 +61,15 @@ func (c *Command) add(p part) *Command {
 	return c
 }
 
+func (c *Command) hasLineBreak() bool {
+	return slices.ContainsFunc(c.parts, func(p part) bool { return strings.ContainsAny(p.text, "\r\n") })
+}
+
 // Stream runs a command of any size and calls handle, unless it is nil, for each untagged response. What handle does not
 // read is skipped. NO and BAD are a *StatusError. Any other failure, including an error from handle or from a literal's
 // source, closes the connection, so an incomplete command is never completed.
 func (c *Conn) Stream(ctx context.Context, cmd *Command, handle func(*Response) error) error {
-	if slices.ContainsFunc(cmd.parts, func(p part) bool { return strings.ContainsAny(p.text, "\r\n") }) {
+	if cmd.hasLineBreak() {
 		return ErrMultipleCommands
 	}
 	s := &stream{conn: c, tag: c.nextTag(), idle: cmd.IdleTimeout, handle: handle}
@@ -108,6 +112,14 @@ func (s *stream) Write(p []byte) (int, error) {
 
 func (s *stream) run(cmd *Command) error {
 	w := bufio.NewWriterSize(s, imapwire.ChunkSize) // keeps its first error for Flush
+	if err := s.send(w, cmd); err != nil {
+		return err
+	}
+	return s.await(w, false)
+}
+
+// send writes a command to w. Its end may remain in the buffer.
+func (s *stream) send(w *bufio.Writer, cmd *Command) error {
 	fmt.Fprint(w, s.tag, " ")
 	for _, p := range cmd.parts {
 		switch {
@@ -126,8 +138,8 @@ func (s *stream) run(cmd *Command) error {
 			return fmt.Errorf("sending a literal, after %d of %d bytes: %w", n, p.size, err)
 		}
 	}
-	fmt.Fprint(w, "\r\n")
-	return s.await(w, false)
+	_, err := w.WriteString("\r\n")
+	return err
 }
 
 // await flushes w and reads responses up to a continuation request if more is set, otherwise up to the tagged one.

@@ -1,0 +1,214 @@
+package cyrusadmin
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"murder/internal/mbox"
+)
+
+// Folder is the state of a mailbox as replication sees it, without its messages. Cyrus: sync_support.c, sync_prepare_dlists.
+type Folder struct {
+	Name      mbox.Name
+	UniqueID  string // survives renames and moves
+	Type      string // "" or "e" for mail. Cyrus: mboxlist_mbtype_to_string
+	Partition string
+	ACL       mbox.ACL
+	QuotaRoot mbox.Name
+
+	UIDValidity, LastUID uint32
+	ModSeq               uint64
+	// CRC covers the messages and their flags, AnnotationCRC their annotations. 0 means unknown.
+	CRC, AnnotationCRC uint32
+
+	convModSeq uint64
+	// rest holds the other fields, so that those of newer Cyrus versions are passed on too.
+	rest []byte
+}
+
+// EmptyFolder returns a folder without messages for Apply.
+func EmptyFolder(name mbox.Name, uniqueID, partition string, acl mbox.ACL) Folder {
+	return Folder{Name: name, UniqueID: uniqueID, Partition: partition, ACL: acl, UIDValidity: 1, ModSeq: 1,
+		rest: []byte(` RECENTUID 0 RECENTTIME 0 LAST_APPENDDATE 0 POP3_LAST_LOGIN 0 OPTIONS ""`)}
+}
+
+// IsMail reports whether the folder holds mail, as opposed to events, contacts or scripts.
+func (f Folder) IsMail() bool { return f.Type == "" || f.Type[0] == 'e' || f.Type[0] == 'n' }
+
+// exists is false for a level of the hierarchy that is no mailbox, and for the record of a deleted one.
+func (f Folder) exists() bool { return !strings.ContainsAny(f.Type, "id") }
+
+// SameMessages reports whether two copies of a folder have the same messages with the same flags.
+func (f Folder) SameMessages(other Folder) bool {
+	same := func(a, b uint32) bool { return a == b || a == 0 || b == 0 } // Cyrus: mailbox_crceq
+	return f.UIDValidity == other.UIDValidity && f.LastUID == other.LastUID && f.ModSeq == other.ModSeq &&
+		same(f.CRC, other.CRC) && same(f.AnnotationCRC, other.AnnotationCRC)
+}
+
+// Partial returns the state of an unfinished copy: it has the messages up to lastUID and all changes up to modSeq.
+// XFER resends what is newer than either.
+func (f Folder) Partial(lastUID uint32, modSeq uint64) Folder {
+	f.LastUID, f.ModSeq, f.CRC, f.AnnotationCRC, f.convModSeq = lastUID, modSeq, 0, 0, 0
+	return f
+}
+
+func (f *Folder) readField(d *dlist, key string) (err error) {
+	switch key {
+	case "MBOXNAME":
+		return str(d, &f.Name)
+	case "UNIQUEID":
+		return str(d, &f.UniqueID)
+	case "MBOXTYPE":
+		return str(d, &f.Type)
+	case "PARTITION":
+		return str(d, &f.Partition)
+	case "ACL":
+		return str(d, &f.ACL)
+	case "QUOTAROOT":
+		return str(d, &f.QuotaRoot)
+	case "UIDVALIDITY":
+		return number(d, &f.UIDValidity)
+	case "LAST_UID":
+		return number(d, &f.LastUID)
+	case "HIGHESTMODSEQ":
+		return number(d, &f.ModSeq)
+	case "SYNC_CRC":
+		return number(d, &f.CRC)
+	case "SYNC_CRC_ANNOT":
+		return number(d, &f.AnnotationCRC)
+	case "XCONVMODSEQ":
+		return number(d, &f.convModSeq)
+	}
+	f.rest, err = d.copyPair(f.rest, key)
+	return err
+}
+
+// appendTo appends the folder and the records as one key-value list.
+func (f Folder) appendTo(dst []byte, records []Record) []byte {
+	dst = fmt.Appendf(dst, "%%(UNIQUEID %s MBOXNAME %s PARTITION %s ACL %s UIDVALIDITY %d LAST_UID %d HIGHESTMODSEQ %d SYNC_CRC %d SYNC_CRC_ANNOT %d",
+		quote(f.UniqueID), quote(f.Name), quote(f.Partition), quote(f.ACL), f.UIDValidity, f.LastUID, f.ModSeq, f.CRC, f.AnnotationCRC)
+	if f.Type != "" {
+		dst = fmt.Appendf(dst, " MBOXTYPE %s", quote(f.Type))
+	}
+	if f.convModSeq != 0 {
+		dst = fmt.Appendf(dst, " XCONVMODSEQ %d", f.convModSeq)
+	}
+	return append(appendRecords(append(dst, f.rest...), records), ')')
+}
+
+// Record is the state of one message.
+type Record struct {
+	UID    uint32
+	ModSeq uint64
+	GUID   string // the hash of its content
+	Size   uint32
+	Flags  []string
+
+	rest, annotations []byte
+}
+
+const flagExpunged = `\Expunged`
+
+// Expunged reports whether the message is gone for clients. Its file may still exist, for unexpunge.
+func (r Record) Expunged() bool { return slices.Contains(r.Flags, flagExpunged) }
+
+// AsExpunged returns the record of the message after an expunge.
+func (r Record) AsExpunged() Record {
+	r.Flags = append(slices.Clip(r.Flags), flagExpunged)
+	return r
+}
+
+// Memory estimates the bytes that the record occupies.
+func (r Record) Memory() int { return 200 + 40*len(r.Flags) + len(r.rest) + len(r.annotations) }
+
+// maxFlags is above Cyrus's MAX_USER_FLAGS and its system flags.
+const maxFlags = 1024
+
+func (r *Record) readField(d *dlist, key string) (err error) {
+	switch key {
+	case "UID":
+		return number(d, &r.UID)
+	case "MODSEQ":
+		return number(d, &r.ModSeq)
+	case "GUID":
+		return str(d, &r.GUID)
+	case "SIZE":
+		return number(d, &r.Size)
+	case "FLAGS":
+		return d.list(func() error {
+			flag, err := d.copy(nil)
+			if r.Flags = append(r.Flags, string(flag)); len(r.Flags) > maxFlags {
+				return errDlist
+			}
+			return err
+		})
+	case "ANNOTATIONS":
+		r.annotations, err = d.copyPair(nil, key)
+		return err
+	}
+	r.rest, err = d.copyPair(r.rest, key)
+	return err
+}
+
+func appendRecords(dst []byte, records []Record) []byte {
+	dst = append(dst, " RECORD ("...)
+	for i, r := range records {
+		if i > 0 {
+			dst = append(dst, ' ')
+		}
+		dst = fmt.Appendf(dst, "%%(UID %d MODSEQ %d GUID %s SIZE %d FLAGS (%s)%s%s)",
+			r.UID, r.ModSeq, quote(r.GUID), r.Size, strings.Join(r.Flags, " "), r.rest, r.annotations)
+	}
+	return append(dst, ')')
+}
+
+// FolderReader reads what Dump has written, one message at a time.
+type FolderReader struct {
+	Folder Folder
+	d      dlist
+	last   uint32
+	ended  bool
+}
+
+// NewFolderReader reads the folder's state, which precedes its messages.
+func NewFolderReader(r io.Reader) (*FolderReader, error) {
+	fr := &FolderReader{d: dlist{in: bufio.NewReaderSize(r, 32<<10)}}
+	for err := fr.d.expect("* MAILBOX %("); ; {
+		var key string
+		if err == nil {
+			key, err = fr.d.text()
+		}
+		if err != nil {
+			return nil, err
+		}
+		if key == "RECORD" {
+			return fr, fr.d.expect("(")
+		}
+		err = fr.Folder.readField(&fr.d, key)
+	}
+}
+
+// Next returns the next message in the order of UIDs. After the last one, its UID is 0.
+func (fr *FolderReader) Next() (r Record, err error) {
+	if fr.ended {
+		return r, nil
+	}
+	if b, _ := fr.d.next(); b == ')' { // pairs meets the same error
+		fr.ended = true
+		return r, fr.d.expect("))")
+	}
+	if err := fr.d.pairs(func(key string) error { return r.readField(&fr.d, key) }); err != nil {
+		return Record{}, err
+	}
+	if r.UID <= fr.last || len(r.GUID) != guidLength || strings.Trim(r.GUID, "0123456789abcdefABCDEF") != "" {
+		return Record{}, errDlist
+	}
+	fr.last = r.UID
+	return r, nil
+}
+
+// guidLength is that of a SHA-1 hash in hexadecimal.
+const guidLength = 40

@@ -1,0 +1,193 @@
+package cyrusadmin
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"murder/internal/imapclient"
+	"murder/internal/mbox"
+)
+
+// Seen says which messages a user has read in a mailbox of another owner. It is stored with the reader, on the backend
+// of the mailbox.
+type Seen struct {
+	UniqueID                      string
+	UIDs                          string
+	LastRead, LastUID, LastChange uint64
+}
+
+func readSeen(d *dlist) (s Seen, err error) {
+	err = d.pairs(func(key string) error {
+		switch key {
+		case "UNIQUEID":
+			return str(d, &s.UniqueID)
+		case "SEENUIDS":
+			return str(d, &s.UIDs)
+		case "LASTREAD":
+			return number(d, &s.LastRead)
+		case "LASTUID":
+			return number(d, &s.LastUID)
+		case "LASTCHANGE":
+			return number(d, &s.LastChange)
+		}
+		return d.skip()
+	})
+	return s, err
+}
+
+// SeenBy calls each for every seen state that the users have on the backend.
+func (c *Client) SeenBy(ctx context.Context, users []mbox.UserID, each func(mbox.UserID, Seen)) error {
+	// Otherwise Cyrus creates a script database for each user. Cyrus: sync_support.c, user_meta.
+	if err := c.enableSieveFolders(ctx); err != nil {
+		return err
+	}
+	in := bufio.NewReader(nil)
+	batch := imapclient.Batch{Window: 100, IdleTimeout: syncTimeout, Untagged: func(i int, r *imapclient.Response) error {
+		return readSyncResponse(in, r, func(kind string, d *dlist) error {
+			if kind != "SEEN" {
+				return nil
+			}
+			s, err := readSeen(d)
+			if err == nil {
+				each(users[i], s)
+			}
+			return err
+		})
+	}}
+	return c.conn.StreamBatch(ctx, batch, func(send func(*imapclient.Command) error) error {
+		for _, user := range users {
+			if err := send(syncCommand("SYNCGET META %s", quote(user))); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// SetSeen replaces a user's seen state of one mailbox.
+func (c *Client) SetSeen(ctx context.Context, user mbox.UserID, s Seen) error {
+	return c.sync(ctx, syncCommand("SYNCAPPLY SEEN %%(USERID %s UNIQUEID %s LASTREAD %d LASTUID %d LASTCHANGE %d SEENUIDS %s)",
+		quote(user), quote(s.UniqueID), s.LastRead, s.LastUID, s.LastChange, quote(s.UIDs)), nil)
+}
+
+// Meta is what belongs to a user and not to a folder.
+type Meta struct {
+	Subscriptions []mbox.Name
+	Scripts       map[string]string // hashes by name
+	ActiveScript  string
+}
+
+// Meta reads a user's subscriptions and scripts. It needs a connection on which no folder has been read.
+func (c *Client) Meta(ctx context.Context, user mbox.UserID) (Meta, error) {
+	m := Meta{Scripts: map[string]string{}}
+	if c.sieveFolders {
+		return m, errors.New("scripts are not listed on a connection that replicates #sieve")
+	}
+	err := c.sync(ctx, syncCommand("SYNCGET META %s", quote(user)), func(kind string, d *dlist) error {
+		switch kind {
+		case "LSUB":
+			return d.list(func() error {
+				name, err := d.text()
+				m.Subscriptions = append(m.Subscriptions, mbox.Name(name))
+				return err
+			})
+		case "SIEVE":
+			fields := map[string]string{}
+			err := d.pairs(func(key string) (err error) {
+				fields[key], err = d.text()
+				return err
+			})
+			if name, ok := strings.CutSuffix(fields["FILENAME"], ".script"); ok {
+				m.Scripts[name] = fields["GUID"]
+			} else if fields["ISACTIVE"] == "1" {
+				m.ActiveScript = strings.TrimSuffix(fields["FILENAME"], ".bc")
+			}
+			return err
+		}
+		return nil
+	})
+	return m, err
+}
+
+// ActivateScript makes a script the user's active one.
+func (c *Client) ActivateScript(ctx context.Context, user mbox.UserID, name string) error {
+	return c.sync(ctx, syncCommand("SYNCAPPLY ACTIVATE_SIEVE %%(USERID %s FILENAME %s)", quote(user), quote(name+".bc")), nil)
+}
+
+// MigrateScripts makes Cyrus create #sieve, with the scripts that the user had before 3.6, as a ManageSieve login does.
+// The user must have no #sieve yet. Cyrus: sync_support.c, sync_sieve_delete, calls sieve_ensure_folder first.
+func (c *Client) MigrateScripts(ctx context.Context, user mbox.UserID) error {
+	err := c.sync(ctx, syncCommand("SYNCAPPLY UNSIEVE %%(USERID %s FILENAME no/such.script)", quote(user)), nil)
+	if _, refused := errors.AsType[*imapclient.StatusError](err); refused { // no script has a slash in its name
+		return nil
+	}
+	return ignoreMissing(err)
+}
+
+// Quota is the limits of a quota root.
+type Quota struct {
+	Root   mbox.Name
+	Limits string // in the syntax of replication
+}
+
+// QuotaLimits returns the limits of a quota root. Root is empty if there is none.
+func (c *Client) QuotaLimits(ctx context.Context, root mbox.Name) (q Quota, err error) {
+	err = c.sync(ctx, syncCommand("SYNCGET QUOTA %s", quote(root)), func(kind string, d *dlist) error {
+		if kind != "QUOTA" {
+			return nil
+		}
+		return d.pairs(func(key string) error {
+			switch key {
+			case "ROOT":
+				return str(d, &q.Root)
+			case "MODSEQ":
+				return d.skip()
+			}
+			limit, err := d.copyPair(nil, key)
+			q.Limits += string(limit)
+			return err
+		})
+	})
+	return q, err
+}
+
+// SetQuotaLimits creates or changes a quota root.
+func (c *Client) SetQuotaLimits(ctx context.Context, q Quota) error {
+	return c.sync(ctx, syncCommand("SYNCAPPLY QUOTA %%(ROOT %s%s)", quote(q.Root), q.Limits), nil)
+}
+
+// Version is a Cyrus release: major, minor and patch. It is zero if the backend hides it (serverinfo).
+type Version [3]int
+
+func (v Version) String() string { return fmt.Sprintf("%d.%d.%d", v[0], v[1], v[2]) }
+
+// OlderSeries reports whether v belongs to an earlier series than other, such as 3.6 and 3.8. An unknown version does not.
+func (v Version) OlderSeries(other Version) bool {
+	return v != Version{} && (v[0] < other[0] || v[0] == other[0] && v[1] < other[1])
+}
+
+var versionText = regexp.MustCompile(`(?:Cyrus IMAP |"version" ")v?(\d{1,4})\.(\d{1,4})\.(\d{1,4})`)
+
+// Version returns the backend's release. Cyrus: imapd.c, cmd_id, names it after a login even if the greeting does not.
+func (c *Client) Version(ctx context.Context) (v Version, err error) {
+	m := versionText.FindStringSubmatch(c.conn.Greeting)
+	if m == nil {
+		lines, err := c.conn.RunContext(ctx, "ID NIL")
+		if _, refused := errors.AsType[*imapclient.StatusError](err); err != nil && !refused {
+			return v, err
+		}
+		m = versionText.FindStringSubmatch(strings.Join(lines, " "))
+	}
+	for i := 1; i < len(m); i++ {
+		v[i-1], _ = strconv.Atoi(m[i]) // at most four digits
+	}
+	return v, nil
+}
+
+// Namespace returns the naming rules that the client was given.
+func (c *Client) Namespace() mbox.Namespace { return c.ns }

@@ -1,0 +1,150 @@
+// Package cyrussync copies and moves mailboxes between two Cyrus backends, with the replication commands of their IMAP ports.
+//
+// Every operation works on a root: an inbox stands for its user with all folders, any other name for that one shared mailbox.
+// A user is moved by Prepare, Copy until little is left, then Snapshot, Xfer and Finish while clients are kept away. XFER
+// compares checksums under its lock and sends what is missing, so a fault in Copy costs time, never mail. A shared mailbox
+// is moved by Prepare, Copy and MoveShared.
+//
+// Nothing is remembered between calls: each one derives what is left to do from the two backends, so it can be repeated
+// after a crash. Memory grows with the number of a user's folders, but not with the size of a folder or a message.
+// The package knows nothing of the map. Its caller decides who holds a mailbox, in Pair.Guard.
+package cyrussync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
+	"murder/internal/mbox"
+)
+
+var (
+	// ErrNotAtSource means that the source lacks the root: it has moved, is being moved, or was deleted.
+	ErrNotAtSource = errors.New("the source does not have the mailbox")
+	// ErrForeignCopy means that the target has mailboxes of that name that this move has not created.
+	ErrForeignCopy = errors.New("the target has a copy that is not ours")
+	// ErrCopyChanged means that something other than this move has written to the copy.
+	ErrCopyChanged = errors.New("the copy at the target has been written to")
+	// ErrRefused means that the target responds but does not accept the copy.
+	ErrRefused = errors.New("the target refuses the copy")
+	// ErrNotMoved means that XFER reported success and left the user at the source.
+	ErrNotMoved = errors.New("XFER reported success, but nothing has moved")
+)
+
+// Dialer opens administrator connections. cyrusadmin.Dialer is one.
+type Dialer interface {
+	Dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error)
+}
+
+// Pair is a connection to each of two backends. It runs one operation at a time. After an error, open a new one.
+type Pair struct {
+	Source, Target *cyrusadmin.Client
+
+	// Partition is where new folders go at the target. Empty means the one named like the root's at the source, as for XFER.
+	Partition string
+	// Guard is called before a mailbox is deleted or renamed on a backend, and an error prevents that. It must fail if the map
+	// places the name on that backend. Nil allows everything.
+	Guard func(ctx context.Context, name mbox.Name, at mbox.Server) error
+	// Throttle is called before message data is sent, with at most 64 KiB. It may sleep. Nil means no limit.
+	Throttle func(ctx context.Context, bytes int) error
+	// Progress is called with what has been sent since its last call. It may be nil.
+	Progress func(messages int, bytes int64)
+	// TempDir takes the message lists of large folders. Empty means the system's directory.
+	TempDir string
+
+	dialer Dialer
+	staged map[stagedFile]bool
+	sent   Traffic
+}
+
+// Traffic counts message files that were sent.
+type Traffic struct {
+	Messages int
+	Bytes    int64
+}
+
+// Open connects to both backends.
+func Open(ctx context.Context, d Dialer, source, target mbox.Server) (*Pair, error) {
+	from, err := d.Dial(ctx, source)
+	if err != nil {
+		return nil, fmt.Errorf("connecting to %s: %w", source, err)
+	}
+	to, err := d.Dial(ctx, target)
+	if err != nil {
+		from.Close()
+		return nil, fmt.Errorf("connecting to %s: %w", target, err)
+	}
+	return &Pair{Source: from, Target: to, dialer: d, staged: map[stagedFile]bool{}}, nil
+}
+
+// Close logs out at both backends.
+func (p *Pair) Close() {
+	p.Source.Close()
+	p.Target.Close()
+}
+
+func server(c *cyrusadmin.Client) mbox.Server { return c.Conn().Server }
+
+// at names the backend in an error.
+func at(c *cyrusadmin.Client, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", server(c), err)
+}
+
+// written explains the failure of a write at the target. Cyrus logs the cause but does not send it.
+func (p *Pair) written(err error) error {
+	if refusal, ok := errors.AsType[*imapclient.StatusError](err); ok {
+		return fmt.Errorf("%w (%.200q): check that %s has the partition, has disk space and can write there; its log has the cause",
+			ErrRefused, refusal.Text, server(p.Target))
+	}
+	return at(p.Target, err)
+}
+
+func (p *Pair) guard(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
+	if p.Guard == nil {
+		return nil
+	}
+	return p.Guard(ctx, name, server(c))
+}
+
+func (p *Pair) remove(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
+	if err := p.guard(ctx, c, name); err != nil {
+		return err
+	}
+	return at(c, c.LocalRemove(ctx, name))
+}
+
+// sourceFolders returns the root's folders, root first, or ErrNotAtSource.
+func (p *Pair) sourceFolders(ctx context.Context, root mbox.Name) ([]cyrusadmin.Folder, error) {
+	folders, err := p.Source.Folders(ctx, root)
+	if err == nil && (len(folders) == 0 || folders[0].Name != root) {
+		err = fmt.Errorf("%s: %w", root, ErrNotAtSource)
+	}
+	return folders, at(p.Source, err)
+}
+
+// owner returns the user whom a root stands for. It is false for a shared mailbox.
+func owner(root mbox.Name) (mbox.UserID, bool) {
+	user, _ := mbox.Namespace{}.Owner(root)
+	return user, root.IsInbox()
+}
+
+func byUniqueID(folders []cyrusadmin.Folder) map[string]cyrusadmin.Folder {
+	index := make(map[string]cyrusadmin.Folder, len(folders))
+	for _, f := range folders {
+		index[f.UniqueID] = f
+	}
+	return index
+}
+
+func byName(folders []cyrusadmin.Folder) map[mbox.Name]cyrusadmin.Folder {
+	index := make(map[mbox.Name]cyrusadmin.Folder, len(folders))
+	for _, f := range folders {
+		index[f.Name] = f
+	}
+	return index
+}

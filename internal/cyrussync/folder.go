@@ -1,0 +1,206 @@
+package cyrussync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"murder/internal/cyrusadmin"
+)
+
+const (
+	// A batch is what one command applies, and what an interrupted copy loses. 1,024 is also what sync_client uploads at once.
+	batchRecords = 1024
+	batchBytes   = 64 << 20
+	batchMemory  = 4 << 20
+	// maxStaged limits the files that stay staged at the target. A message that is in several folders is sent once and
+	// stored once if it is still among them.
+	maxStaged = 16 << 10
+	// throttleChunk is the most that is sent between two calls of Pair.Throttle.
+	throttleChunk = 64 << 10
+)
+
+var errUnfinished = errors.New("the folder has changed, or the file of a message is missing or corrupt")
+
+// copyFolder makes old, a folder at the target, equal to f. If the target lacks it, old has only a name and a partition.
+func (p *Pair) copyFolder(ctx context.Context, f, old cyrusadmin.Folder) error {
+	var have *cyrusadmin.FolderReader
+	if old.LastUID > 0 { // before the source, which must not be older
+		list, err := p.dump(ctx, p.Target, old.Name)
+		if err != nil {
+			return err
+		}
+		defer list.close()
+		if have, err = cyrusadmin.NewFolderReader(list.reader()); err != nil {
+			return at(p.Target, err)
+		}
+		old = have.Folder
+	}
+	list, err := p.dump(ctx, p.Source, f.Name)
+	if err != nil {
+		return err
+	}
+	defer list.close()
+	want, err := cyrusadmin.NewFolderReader(list.reader())
+	if err != nil {
+		return at(p.Source, err)
+	}
+	if want.Folder.UniqueID != f.UniqueID {
+		return errUnfinished
+	}
+	f = want.Folder
+	if old.LastUID > f.LastUID {
+		return fmt.Errorf("%w: it has UID %d, which the source has not assigned", ErrCopyChanged, old.LastUID)
+	}
+	goal := f
+	goal.Name, goal.Partition = old.Name, old.Partition
+
+	var b batch
+	lastUID := old.LastUID
+	apply := func(state cyrusadmin.Folder) error {
+		records := b.take()
+		added := slices.DeleteFunc(slices.Clone(records), func(r cyrusadmin.Record) bool { return r.UID <= old.LastUID })
+		if err := p.stage(ctx, f, goal.Partition, added); err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(added, func(r cyrusadmin.Record) bool { return !r.Expunged() && !p.isStaged(goal.Partition, r) }); i >= 0 {
+			return fmt.Errorf("UID %d: %w", added[i].UID, errUnfinished)
+		}
+		return p.written(p.Target.Apply(ctx, state, records))
+	}
+	err = merge(want, have, func(source, copied cyrusadmin.Record) error {
+		r, err := change(source, copied, old.LastUID)
+		if r.UID == 0 {
+			return err
+		}
+		if lastUID = max(lastUID, r.UID); !b.add(r, r.UID > old.LastUID) {
+			return nil
+		}
+		return apply(goal.Partial(lastUID, max(old.ModSeq, 1)))
+	})
+	if err != nil {
+		return err
+	}
+	return apply(goal)
+}
+
+// change returns the record that turns the copy of a message into its source, or one with UID 0 if there is nothing to do.
+// lastUID is that of the copied folder.
+func change(source, copied cyrusadmin.Record, lastUID uint32) (none cyrusadmin.Record, err error) {
+	changed := func(how string) error {
+		return fmt.Errorf("%w: UID %d %s", ErrCopyChanged, max(source.UID, copied.UID), how)
+	}
+	switch {
+	case copied.UID == 0 && source.UID > lastUID:
+		return source, nil
+	case copied.UID == 0 || copied.Expunged():
+		if source.UID != 0 && !source.Expunged() {
+			return none, changed("was expunged there")
+		}
+		return none, nil
+	case source.UID == 0: // expunged, and already purged from the source's index
+		return copied.AsExpunged(), nil
+	case source.GUID != copied.GUID:
+		return none, changed("is another message there")
+	case source.ModSeq > copied.ModSeq:
+		return source, nil
+	case source.ModSeq < copied.ModSeq || !slices.Equal(slices.Sorted(slices.Values(source.Flags)), slices.Sorted(slices.Values(copied.Flags))):
+		return none, changed("has other flags there")
+	}
+	return none, nil
+}
+
+// batch collects records for one command.
+type batch struct {
+	records []cyrusadmin.Record
+	bytes   int64
+	memory  int
+}
+
+// add reports whether the batch is full.
+func (b *batch) add(r cyrusadmin.Record, withFile bool) bool {
+	b.records, b.memory = append(b.records, r), b.memory+r.Memory()
+	if withFile {
+		b.bytes += int64(r.Size)
+	}
+	return len(b.records) >= batchRecords || b.bytes >= batchBytes || b.memory >= batchMemory
+}
+
+func (b *batch) take() []cyrusadmin.Record {
+	records := b.records
+	*b = batch{}
+	return records
+}
+
+type stagedFile struct{ partition, guid string }
+
+func (p *Pair) isStaged(partition string, r cyrusadmin.Record) bool {
+	return p.staged[stagedFile{partition, r.GUID}]
+}
+
+// stage streams the files of the records from f, at the source, to a partition of the target. Files that the source
+// cannot read are left out.
+func (p *Pair) stage(ctx context.Context, f cyrusadmin.Folder, partition string, records []cyrusadmin.Record) error {
+	if len(p.staged) >= maxStaged {
+		if err := p.unstage(ctx); err != nil {
+			return err
+		}
+	}
+	missing := slices.DeleteFunc(slices.Clone(records), func(r cyrusadmin.Record) bool { return p.isStaged(partition, r) })
+	if len(missing) == 0 {
+		return nil
+	}
+	err := p.Target.Stage(ctx, partition, p.written, func(put func(cyrusadmin.Record, int64, io.Reader) error) error {
+		return p.Source.Fetch(ctx, f, missing, func(r cyrusadmin.Record, size int64, file io.Reader) error {
+			if p.isStaged(partition, r) {
+				return nil
+			}
+			if err := put(r, size, meter{ctx, p, file}); err != nil {
+				return err
+			}
+			p.staged[stagedFile{partition, r.GUID}] = true
+			p.count(1, 0)
+			return nil
+		})
+	})
+	if err != nil && !errors.Is(err, ErrRefused) {
+		err = fmt.Errorf("sending messages from %s to %s: %w", server(p.Source), server(p.Target), err)
+	}
+	return err
+}
+
+func (p *Pair) unstage(ctx context.Context) error {
+	if len(p.staged) == 0 {
+		return nil
+	}
+	clear(p.staged)
+	return at(p.Target, p.Target.Unstage(ctx))
+}
+
+func (p *Pair) count(messages int, bytes int64) {
+	p.sent.Messages += messages
+	p.sent.Bytes += bytes
+	if p.Progress != nil {
+		p.Progress(messages, bytes)
+	}
+}
+
+// meter throttles and counts what is read from a file.
+type meter struct {
+	ctx  context.Context
+	pair *Pair
+	file io.Reader
+}
+
+func (m meter) Read(b []byte) (int, error) {
+	n, err := m.file.Read(b[:min(len(b), throttleChunk)])
+	if n > 0 && m.pair.Throttle != nil {
+		if err := m.pair.Throttle(m.ctx, n); err != nil {
+			return 0, err
+		}
+	}
+	m.pair.count(0, int64(n))
+	return n, err
+}

@@ -1,0 +1,124 @@
+package cyrussync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+// RemoveCopy deletes the target's copy of the root, if the source has the root. A copy that is not of the source's
+// mailbox is ErrForeignCopy, unless foreign is set.
+func (p *Pair) RemoveCopy(ctx context.Context, root mbox.Name, foreign bool) error {
+	copies, err := p.Target.Folders(ctx, root) // first, as in Copy
+	if err != nil || len(copies) == 0 {
+		return at(p.Target, err)
+	}
+	original, err := p.Source.Folder(ctx, root)
+	if errors.Is(err, cyrusadmin.ErrNoMailbox) {
+		err = fmt.Errorf("%s: %w, so the copy on %s is kept", root, ErrNotAtSource, server(p.Target))
+	}
+	if err != nil {
+		return at(p.Source, err)
+	}
+	if !foreign && copies[0].Name == root && copies[0].UniqueID != original.UniqueID {
+		return fmt.Errorf("%w: %s has another %s", ErrForeignCopy, server(p.Target), root)
+	}
+	for _, f := range copies { // all of them, so that nothing is removed if one is in use
+		if err := p.guard(ctx, p.Target, f.Name); err != nil {
+			return err
+		}
+	}
+	user, isUser := owner(root)
+	for _, f := range slices.Backward(copies) {
+		if !isUser || f.Name != root {
+			if err := p.remove(ctx, p.Target, f.Name); err != nil {
+				return err
+			}
+		}
+	}
+	if !isUser || copies[0].Name != root {
+		return nil
+	}
+	return keepSeen(ctx, p.Target, root, copies, func() error {
+		if err := p.guard(ctx, p.Target, root); err != nil {
+			return err
+		}
+		return at(p.Target, p.Target.LocalRemoveUser(ctx, user))
+	})
+}
+
+// wipeACL marks the empty folders that Wipe creates, so that it recognizes them after a crash.
+const wipeACL mbox.ACL = "murder-wipe\tl\t"
+
+// Wipe deletes the files that XFER has left at the source: all of them before Cyrus 3.6.3 and 3.8.1 (Cyrus issue 4370).
+// The pair's target is the backend that holds the user now. Wipe refuses unless that has the inbox with the summary's unique
+// ID, and the source has no mailbox of the user.
+//
+// No command reaches these files. So each folder is created again, empty and with its old unique ID, and then deleted.
+// The files of a folder that no longer exists at the holder, not even as a deleted one, stay.
+func (p *Pair) Wipe(ctx context.Context, root mbox.Name, moved Summary) error {
+	if !root.IsInbox() {
+		return nil // MoveShared leaves nothing
+	}
+	folders, err := p.Target.Folders(ctx, root)
+	if err != nil {
+		return at(p.Target, err)
+	}
+	if len(folders) == 0 || folders[0].Name != root || folders[0].UniqueID != moved.UniqueID {
+		return fmt.Errorf("%s does not have the %s that was moved, so its old files on %s are kept", server(p.Target), root, server(p.Source))
+	}
+	if err := p.removeEmpty(ctx, root); err != nil {
+		return err
+	}
+	for _, partition := range moved.Partitions {
+		for _, f := range folders {
+			if err := p.guard(ctx, p.Source, f.Name); err != nil {
+				return err
+			}
+			if err := p.Source.Apply(ctx, cyrusadmin.EmptyFolder(f.Name, f.UniqueID, partition, wipeACL), nil); err != nil {
+				return at(p.Source, fmt.Errorf("wiping %s: %w", f.Name, err))
+			}
+		}
+		if err := p.removeEmpty(ctx, root); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeEmpty deletes the folders that Wipe has created. It fails if the source has any other, or one has received mail.
+func (p *Pair) removeEmpty(ctx context.Context, root mbox.Name) error {
+	inUse := func(f cyrusadmin.Folder) error {
+		if f.ACL == wipeACL && f.LastUID == 0 {
+			return nil
+		}
+		return fmt.Errorf("%s has %s, so nothing is wiped there", server(p.Source), f.Name)
+	}
+	folders, err := p.Source.Folders(ctx, root)
+	if err != nil {
+		return at(p.Source, err)
+	}
+	for _, f := range folders {
+		if err := inUse(f); err != nil {
+			return err
+		}
+	}
+	for _, f := range slices.Backward(folders) {
+		if f.Name == root { // again, because an MTA that bypasses the frontends can deliver to it
+			if f, err = p.Source.Folder(ctx, root); err != nil {
+				return at(p.Source, err)
+			}
+			if err := inUse(f); err != nil {
+				return err
+			}
+		}
+		if err := p.remove(ctx, p.Source, f.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}

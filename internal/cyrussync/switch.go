@@ -1,0 +1,220 @@
+package cyrussync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+// Summary is the part of a Snapshot that is small enough to store until the leftovers are wiped.
+type Summary struct {
+	UniqueID     string   `json:"id"` // of the root
+	Folders      int      `json:"folders"`
+	UIDs         uint64   `json:"uids"`       // the sum of the folders' last UIDs
+	Partitions   []string `json:"partitions"` // at the source
+	ActiveScript string   `json:"script,omitempty"`
+}
+
+// Snapshot is the state of a root at the source just before the switch. After a crash, one with only the Summary will do.
+type Snapshot struct {
+	Summary
+	Detail []cyrusadmin.Folder
+	meta   cyrusadmin.Meta
+	quotas []cyrusadmin.Quota
+}
+
+// Snapshot reads the root's state at the source.
+func (p *Pair) Snapshot(ctx context.Context, root mbox.Name) (s Snapshot, err error) {
+	if s.Detail, err = p.sourceFolders(ctx, root); err != nil {
+		return s, err
+	}
+	s.Summary = summarize(s.Detail)
+	for _, f := range s.Detail {
+		if f.QuotaRoot == f.Name {
+			q, err := p.Source.QuotaLimits(ctx, f.Name)
+			if err != nil {
+				return s, at(p.Source, err)
+			}
+			if q.Root != "" {
+				s.quotas = append(s.quotas, q)
+			}
+		}
+	}
+	if user, ok := owner(root); ok {
+		s.meta, err = p.meta(ctx, p.Source, user)
+		s.ActiveScript = s.meta.ActiveScript
+	}
+	return s, err
+}
+
+func summarize(folders []cyrusadmin.Folder) Summary {
+	s := Summary{UniqueID: folders[0].UniqueID, Folders: len(folders)}
+	for _, f := range folders {
+		if s.UIDs += uint64(f.LastUID); !slices.Contains(s.Partitions, f.Partition) {
+			s.Partitions = append(s.Partitions, f.Partition)
+		}
+	}
+	return s
+}
+
+// meta reads a user's subscriptions and scripts on a connection of its own, which Client.Meta needs.
+func (p *Pair) meta(ctx context.Context, backend *cyrusadmin.Client, user mbox.UserID) (cyrusadmin.Meta, error) {
+	c, err := p.dialer.Dial(ctx, server(backend))
+	if err != nil {
+		return cyrusadmin.Meta{}, at(backend, err)
+	}
+	defer c.Close()
+	m, err := c.Meta(ctx, user)
+	return m, at(backend, err)
+}
+
+// AtSource reports whether the source has the root. If an XFER of the user is running, it waits for its end.
+func (p *Pair) AtSource(ctx context.Context, root mbox.Name) (bool, error) {
+	_, err := p.Source.Folder(ctx, root)
+	if errors.Is(err, cyrusadmin.ErrNoMailbox) {
+		return false, nil
+	}
+	return err == nil, at(p.Source, err)
+}
+
+// Xfer makes the source hand a user over to the target, which to names as the map does. It succeeds only if the source
+// no longer has the inbox; the caller still confirms the result in the map. A refusal is an *imapclient.StatusError with
+// Cyrus's reason. After any other error the XFER may be running on: see AtSource.
+func (p *Pair) Xfer(ctx context.Context, root mbox.Name, to mbox.Server) error {
+	if !root.IsInbox() { // Cyrus before 3.6.3 crashes, and a mailbox named like a partition would move the whole partition
+		return fmt.Errorf("%s is no inbox: shared mailboxes are not moved by XFER", root)
+	}
+	if err := p.Source.Xfer(ctx, root, mbox.At(to, p.Partition)); err != nil {
+		return at(p.Source, err)
+	}
+	still, err := p.AtSource(ctx, root)
+	if still {
+		return at(p.Source, ErrNotMoved)
+	}
+	return err
+}
+
+// Finish completes a switch: it carries the seen state of the users in the ACLs and of moreReaders, and the active script.
+// Then it compares the target with the snapshot, and describes what is missing there. Newer changes are no difference.
+func (p *Pair) Finish(ctx context.Context, root mbox.Name, before Snapshot, moreReaders []mbox.UserID) (differences []string, err error) {
+	folders, err := p.Target.Folders(ctx, root)
+	if err != nil {
+		return nil, at(p.Target, err)
+	}
+	if len(folders) == 0 || folders[0].UniqueID != before.UniqueID {
+		return []string{fmt.Sprintf("%s is missing", root)}, nil
+	}
+	readers, _ := Readers(folders)
+	if _, err := p.CarrySeen(ctx, folders, append(readers, moreReaders...)); err != nil {
+		return nil, err
+	}
+	differences = compareFolders(before, folders)
+	for _, want := range before.quotas {
+		got, err := p.Target.QuotaLimits(ctx, want.Root)
+		if err != nil {
+			return nil, at(p.Target, err)
+		}
+		if got != want {
+			differences = append(differences, fmt.Sprintf("the quota of %s differs: it was%s", want.Root, want.Limits))
+		}
+	}
+	if user, ok := owner(root); ok {
+		lost, err := p.finishUser(ctx, user, before, folders)
+		return append(differences, lost...), err
+	}
+	return differences, nil
+}
+
+func (p *Pair) finishUser(ctx context.Context, user mbox.UserID, before Snapshot, folders []cyrusadmin.Folder) (differences []string, err error) {
+	// XFER has taken along what the user has seen in mailboxes that stay at the source. See keepSeen.
+	own := byUniqueID(folders)
+	if _, err := carrySeen(ctx, p.Target, p.Source, []mbox.UserID{user}, func(id string) bool { return own[id].Name == "" }); err != nil {
+		return nil, err
+	}
+	got, err := p.meta(ctx, p.Target, user)
+	if err != nil {
+		return nil, err
+	}
+	if name := before.ActiveScript; name != "" && got.ActiveScript == "" {
+		if _, ok := got.Scripts[name]; !ok {
+			differences = append(differences, fmt.Sprintf("the active script %q is missing", name))
+		} else if err := p.Target.ActivateScript(ctx, user, name); err != nil {
+			return nil, at(p.Target, fmt.Errorf("activating the script %q: %w", name, err))
+		}
+	}
+	for name := range before.meta.Scripts {
+		if _, ok := got.Scripts[name]; !ok && name != before.ActiveScript {
+			differences = append(differences, fmt.Sprintf("the script %q is missing", name))
+		}
+	}
+	slices.Sort(got.Subscriptions)
+	for _, name := range before.meta.Subscriptions {
+		if _, ok := slices.BinarySearch(got.Subscriptions, name); !ok {
+			differences = append(differences, fmt.Sprintf("the subscription to %s is missing", name))
+		}
+	}
+	return differences, nil
+}
+
+// compareFolders allows higher UIDs and mod-sequences than the snapshot has, and nothing lower.
+func compareFolders(before Snapshot, folders []cyrusadmin.Folder) (differences []string) {
+	report := func(format string, args ...any) { differences = append(differences, fmt.Sprintf(format, args...)) }
+	if now := summarize(folders); before.Detail == nil && now.Folders < before.Folders {
+		report("%d of %d folders are missing", before.Folders-now.Folders, before.Folders)
+	} else if before.Detail == nil && now.UIDs < before.UIDs {
+		report("up to %d messages are missing", before.UIDs-now.UIDs)
+	}
+	arrived := byUniqueID(folders)
+	for _, want := range before.Detail {
+		switch got, ok := arrived[want.UniqueID]; {
+		case !ok:
+			report("%s is missing", want.Name)
+		case got.UIDValidity != want.UIDValidity:
+			report("%s has UIDVALIDITY %d instead of %d", want.Name, got.UIDValidity, want.UIDValidity)
+		case got.LastUID < want.LastUID:
+			report("%s lacks the messages with UIDs %d to %d", want.Name, got.LastUID+1, want.LastUID)
+		case got.ModSeq < want.ModSeq:
+			report("%s lacks the changes after mod-sequence %d", want.Name, got.ModSeq)
+		case got.ModSeq > want.ModSeq:
+		case !got.SameMessages(want):
+			report("%s has other messages or flags", want.Name)
+		case got.ACL != want.ACL:
+			report("%s has another ACL", want.Name)
+		}
+	}
+	return differences
+}
+
+// CopyBack copies those of the named folders that the source lacks from the target to the source, and deletes nothing.
+// A source that dies at the end of an XFER has already dropped some folders. Until it has them again, another XFER or Copy
+// would delete them at the target too.
+func (p *Pair) CopyBack(ctx context.Context, root mbox.Name, names []mbox.Name) error {
+	folders, err := p.sourceFolders(ctx, root)
+	if err != nil {
+		return err
+	}
+	copies, err := p.Target.Folders(ctx, root)
+	if err != nil {
+		return at(p.Target, err)
+	}
+	back := &Pair{Source: p.Target, Target: p.Source, TempDir: p.TempDir, staged: map[stagedFile]bool{}}
+	have, copied := byUniqueID(folders), byName(copies)
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		f, ok := copied[name]
+		old, exists := have[f.UniqueID]
+		if !ok || exists && old.ModSeq > 1 { // 1 marks an interrupted copy
+			continue
+		}
+		if !exists {
+			old = cyrusadmin.Folder{Name: name, Partition: folders[0].Partition}
+		}
+		if err := back.copyFolder(ctx, f, old); err != nil {
+			return fmt.Errorf("copying %s back: %w", name, err)
+		}
+	}
+	return back.unstage(ctx)
+}
