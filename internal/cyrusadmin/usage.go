@@ -1,0 +1,86 @@
+package cyrusadmin
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
+	"murder/internal/mbox"
+)
+
+// sizeEntry is the annotation with the bytes of a mailbox's messages. Unlike STATUS, an administrator needs no right in the
+// ACL to read it (Cyrus: annotate.c, _annotate_may_fetch), and it also covers calendars.
+const sizeEntry = "/shared/vendor/cmu/cyrus-imapd/size"
+
+// Usage returns the bytes of mail in each group of mailboxes. A group that starts with an inbox that has a storage quota
+// counts as that quota's usage, which opens no mailbox. A mailbox that the backend cannot open counts as empty.
+func (c *Client) Usage(ctx context.Context, groups [][]mbox.Name) ([]uint64, error) {
+	naming, err := c.Naming(ctx)
+	if err != nil {
+		return nil, err
+	}
+	sizes, known := make([]uint64, len(groups)), make([]bool, len(groups))
+	// query sends a command for the chosen names of each group, and passes on the responses.
+	query := func(verb, rest string, choose func(int) []mbox.Name, handle func(group int, line string)) error {
+		var groupOf []int
+		commands := func(yield func(string) bool) {
+			for i := range groups {
+				for _, name := range choose(i) {
+					groupOf = append(groupOf, i)
+					if !yield(string(imapwire.AppendString([]byte(verb), naming.External(name))) + rest) {
+						return
+					}
+				}
+			}
+		}
+		return c.conn.Pipeline(ctx, commands, idleTimeout, func(i int, untagged []string, _ *imapclient.StatusError) error {
+			for _, line := range untagged {
+				handle(groupOf[i], line)
+			}
+			return nil
+		})
+	}
+	inbox := func(i int) []mbox.Name {
+		if len(groups[i]) == 0 || !groups[i][0].IsInbox() {
+			return nil
+		}
+		return groups[i][:1]
+	}
+	err = query("GETQUOTA ", "", inbox, func(i int, line string) {
+		if kib, ok := numberAfter(line, "* QUOTA", "STORAGE"); ok { // RFC 9208 section 4.2.1
+			sizes[i], known[i] = kib<<10, true
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	unknown := func(i int) []mbox.Name {
+		if known[i] {
+			return nil
+		}
+		return groups[i]
+	}
+	return sizes, query("GETMETADATA ", " "+sizeEntry, unknown, func(i int, line string) {
+		size, _ := numberAfter(line, "* METADATA", sizeEntry)
+		sizes[i] += size
+	})
+}
+
+// numberAfter reads a response of the form `head name (... key number ...)`.
+func numberAfter(line, head, key string) (uint64, bool) {
+	rest, ok := strings.CutPrefix(line, head)
+	p := imapwire.Parser{Data: []byte(rest)}
+	if _, err := p.Arg(); !ok || err != nil || !p.Accept(' ') {
+		return 0, false
+	}
+	words, err := p.List()
+	i := slices.Index(words, key)
+	if err != nil || i < 0 || i+1 == len(words) {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(words[i+1], 10, 64)
+	return n, err == nil
+}
