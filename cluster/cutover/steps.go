@@ -102,12 +102,12 @@ func MayPush(ctx context.Context, client *admin.Client) (warning string, err err
 	switch {
 	case errors.As(err, &refusal) && refusal.Code == http.StatusNotFound: // an older node
 	case err != nil:
-		warning = "it is not known whether a Cyrus Murder is being taken over: " + err.Error()
+		warning = "it is not known whether a migration is in progress: " + err.Error()
 	case s.Phase == admin.PhaseFollow:
 		return "", &admin.Error{Code: http.StatusConflict, Message: "the old MUPDATE master is authoritative and this map may lag behind it: a backend would remove mailboxes that are missing here",
 			Hint: "murderctl migrate check --exec shows what each backend would change"}
 	case s.Phase == admin.PhaseLead:
-		warning = "a Cyrus Murder is being taken over. Backends whose mupdate_server is still the old master push to that: look first with murderctl migrate check --exec"
+		warning = "a Cyrus Murder is being migrated. Backends whose mupdate_server is still the old master push to it: first run murderctl migrate check --exec"
 	}
 	return warning, nil
 }

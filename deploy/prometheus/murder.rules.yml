@@ -255,4 +255,4 @@ groups:
         annotations:
           summary: "the cluster CA expires within a year, as reported by {{ $labels.instance }}"
           runbook: "murderctl cluster rotate-keys"
-          description: "Run the command on a coordinator while all nodes are up, then again with --yes. It causes no downtime. See docs/certificates.md#new-keys-for-the-cluster."
+          description: "Run the command on a coordinator while all nodes are up, then again with --yes. It causes no downtime. See docs/certificates.md#rotate-the-clusters-keys."

@@ -284,7 +284,7 @@ func (r *memory) ask(ctx context.Context, f func(context.Context) (Account, erro
 	return a, err
 }
 
-var errNoAnswer = errors.New("the source has answered nobody")
+var errNoAnswer = errors.New("the source has not responded")
 
 // whileAnswering returns a context that lasts while the source answers anybody, up to busyWait. A source has a queue
 // of its own: saslauthd's workers sleep for seconds after each wrong password.

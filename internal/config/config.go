@@ -262,7 +262,7 @@ type IMAP struct {
 	MaxMessage     int64                `toml:"max_message" doc:"Maximum size of an appended message in bytes; 0 leaves the limit to the backends."`
 	Suppress       []string             `toml:"suppress_capabilities" doc:"Capabilities to hide from clients. Cyrus: suppress_capabilities."`
 	HideOrigin     bool                 `toml:"hide_origin" doc:"Do not send the client's address to backends for their logs. Saves one command per login."`
-	WarmFor        Duration             `toml:"warm_for" doc:"How long a backend connection is cached after logout for the user's next session, which speeds up webmail; \"0s\" disables it. A change takes effect on SIGHUP. [Cost on the backends](backends.md#connections-that-are-kept)."`
+	WarmFor        Duration             `toml:"warm_for" doc:"How long a backend connection is cached after logout for the user's next session, which speeds up webmail; \"0s\" disables it. A change takes effect on SIGHUP. [Cost on the backends](backends.md#cached-connections)."`
 	SpecialUse     bool                 `toml:"specialusealways" doc:"Include special-use flags in every LIST and LSUB response, so that clients find the Sent and Trash folders. Cyrus: specialusealways."`
 	Referrals      bool                 `toml:"referrals" doc:"Refer clients that request it (RFC 2193) to backends that have a public name. Cyrus: proxyd_disable_mailbox_referrals, which is the opposite."`
 	ReferralsOn    []string             `toml:"referrals_on" doc:"Send referrals only on these listen addresses. Empty: on all."`

@@ -108,7 +108,7 @@ func (s *session) pass(l *link, answer string, more bool) error {
 			return err
 		})
 		if err != nil { // the client must not take this for the end
-			s.Log.Warn("an answer was cut short", "backend", string(l.Server()), "err", err)
+			s.Log.Warn("a response was truncated", "backend", string(l.Server()), "err", err)
 			return errLeave
 		}
 		fmt.Fprint(w, ".\r\n")

@@ -114,7 +114,7 @@ func (s *session) target(header string) (target mbox.Server, err error) {
 	case list == "":
 		return "", errArticle("the field Newsgroups is missing")
 	case field(header, "Control") != "":
-		return "", errArticle("control messages are not taken here")
+		return "", errArticle("control messages are not accepted here")
 	case strings.Count(list, ",") >= maxGroups:
 		return "", errArticle("too many newsgroups")
 	}
@@ -128,7 +128,7 @@ func (s *session) target(header string) (target mbox.Server, err error) {
 		case err != nil:
 			return "", fmt.Errorf("finding %s: %w", group, err)
 		case target != "" && server != target:
-			return "", errArticle("these newsgroups are on several servers, post to each by itself")
+			return "", errArticle("these newsgroups are on several servers, post to each separately")
 		default:
 			target = server
 		}

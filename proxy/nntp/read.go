@@ -168,7 +168,7 @@ func (s *session) listGroups(command string) error {
 			})
 		}
 		if err != nil && !s.without(server) {
-			s.Log.Warn("newsgroups left out of a list", "backend", string(server), "err", err)
+			s.Log.Warn("newsgroups omitted from a list", "backend", string(server), "err", err)
 		}
 		if err != nil {
 			s.drop(server)

@@ -59,7 +59,7 @@ func (d *dialogue) down(s *login.Session, b *login.Backend) error {
 			return errClient
 		}
 		if len(rest) > 0 {
-			s.Log.Warn("backend spoke unasked, ending the session", "said", string(rest[:min(len(rest), 80)]))
+			s.Log.Warn("unexpected data from the backend; closing the session", "said", string(rest[:min(len(rest), 80)]))
 			return errUnasked
 		}
 		return nil

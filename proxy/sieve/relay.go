@@ -236,7 +236,7 @@ func (r *relay) line(line []byte) error {
 	defer r.mu.Unlock()
 	status, _, ends := final(string(line))
 	if !r.within && status != "BYE" && !slices.ContainsFunc(r.pending, func(k kind) bool { return k != refused }) {
-		r.s.Log.Warn("backend spoke unasked, ending the session", "said", string(line[:min(len(line), 80)]))
+		r.s.Log.Warn("unexpected data from the backend; closing the session", "said", string(line[:min(len(line), 80)]))
 		return errUnasked // the client would take it for the answer to his next command
 	}
 	dst := r.out

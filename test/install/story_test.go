@@ -44,7 +44,7 @@ func TestSite(t *testing.T) {
 
 	step := s.step
 	step("three coordinators", func() {
-		packages := g.take("install.md", "The programs")
+		packages := g.take("install.md", "Install the packages")
 		for _, m := range nodes {
 			m.copyTo(release)
 		}
@@ -58,7 +58,7 @@ func TestSite(t *testing.T) {
 		c[1].run(others)
 		c[2].run(others)
 	})
-	prepare, start := g.take("backends.md", "Who it is"), g.take("backends.md", "cyrus.conf")
+	prepare, start := g.take("backends.md", "Create the backend's credentials"), g.take("backends.md", "cyrus.conf")
 	step("a backend", func() { backend.run(prepare + g.take("backends.md", "imapd.conf") + start) })
 	step("the coordinators trust the backend", func() {
 		trust := g.take("install.md", "The backends")
@@ -91,10 +91,10 @@ func TestSite(t *testing.T) {
 			return all
 		}
 		before := pids()
-		c[0].run(g.take("backends.md", "One more backend"))
-		seen := fingerprint.FindString(another.run(prepare + g.take("backends.md", "One more backend") + start))
+		c[0].run(g.take("backends.md", "Add a backend"))
+		seen := fingerprint.FindString(another.run(prepare + g.take("backends.md", "Add a backend") + start))
 		c[0].until("unknown authority", "murderctl backend list")
-		c[0].run(strings.ReplaceAll(g.take("backends.md", "One more backend"), "FINGERPRINT", seen))
+		c[0].run(strings.ReplaceAll(g.take("backends.md", "Add a backend"), "FINGERPRINT", seen))
 		c[0].until("", "! murderctl backend list | grep pending")
 		frontend.run("curl -sS -u cyrus imap://localhost/ -X 'CREATE user.bert'", password) // on the emptier backend
 		c[0].until("backend2.example.org", "murderctl mailbox show user.bert")
@@ -137,13 +137,13 @@ func TestSite(t *testing.T) {
 	})
 
 	step("new keys, and what an older version would not know", func() {
-		look, change, _ := strings.Cut(g.take("certificates.md", "New keys for the cluster"), "\n")
+		look, change, _ := strings.Cut(g.take("certificates.md", "Rotate the cluster's keys"), "\n")
 		if plan, err := c[0].try(look, ""); err == nil || !strings.Contains(plan, "a new certificate authority") {
 			t.Errorf("what would happen is not shown, or was done: %v, %s", err, plan)
 		}
 		c[0].run(change)
 		c[0].run("murderctl wait --for leader,ready,voters --timeout 1m")
-		check := strings.ReplaceAll(g.take("upgrade.md", "Back to the version before"), "VERSION", "a6fdcfc")
+		check := strings.ReplaceAll(g.take("upgrade.md", "Downgrade"), "VERSION", "a6fdcfc")
 		if said, err := frontend.try(check, ""); err == nil || !strings.Contains(said, "users.admin_scope") {
 			t.Errorf("the example's newer key is not named: %v, %s", err, said)
 		}
@@ -174,10 +174,10 @@ func renew(g *guide, frontend *machine) {
 		mkdir -p -m 700 $lineage /etc/letsencrypt/renewal-hooks/deploy
 		openssl req -x509 -newkey rsa:2048 -nodes -days 90 -subj /CN=imap.example.org -keyout $lineage/privkey.pem -out $lineage/fullchain.pem
 		chmod 600 $lineage/privkey.pem`)
-	frontend.run(g.take("certificates.md", "Renewed by certbot"))
+	frontend.run(g.take("certificates.md", "Renewal with certbot"))
 	frontend.run(`exec 3<>/dev/tcp/localhost/143
 		head -n 1 <&3
-		` + g.take("certificates.md", "Renewed by certbot") + `
+		` + g.take("certificates.md", "Renewal with certbot") + `
 		for ((i = 0; i < 60; i++)); do
 			! openssl s_client -connect localhost:993 </dev/null 2>/dev/null | grep -q 'subject=CN = imap.example.org' || break
 			sleep 0.5
@@ -191,7 +191,7 @@ func renew(g *guide, frontend *machine) {
 func fromSources(s *site, g *guide) {
 	s.t.Helper()
 	dir := s.t.TempDir()
-	block := strings.ReplaceAll(g.take("install.md", "From the sources"), "ADDRESS", "file://"+s.checkout())
+	block := strings.ReplaceAll(g.take("install.md", "Install from source"), "ADDRESS", "file://"+s.checkout())
 	var here, there strings.Builder
 	for command := range strings.Lines(block) {
 		if strings.HasPrefix(command, "systemd-") || strings.HasPrefix(command, "systemctl ") {

@@ -66,7 +66,7 @@ func loginNotes(c *config.Config, canonical func(string) (string, error), accoun
 	}
 	if u.Kerberos.Keytab != "" {
 		if _, err := kerberos.ReadKeytab(u.Kerberos.Keytab); err != nil {
-			note("kerberos.keytab", "nobody can log in by ticket: %v", err)
+			note("kerberos.keytab", "no user can log in with a ticket: %v", err)
 		}
 		if u.Kerberos.AcceptUnknown && remote {
 			note("kerberos", filteredOut)
