@@ -22,6 +22,11 @@ type Backend struct {
 	// Pending is set until the frontends have been able to use the backend. It gets no new users until then.
 	Pending bool
 
+	ReplicaOf mbox.Server // the backend whose mailboxes it has copies of
+	Fence     Fence
+	FencedAt  int64       // Unix seconds
+	Successor mbox.Server // the replica that took a fenced backend's place
+
 	Login BackendLogin
 	Index uint64 // log index of the last change; set by the machine
 }

@@ -14,7 +14,8 @@ func appendBackend(dst []byte, b Backend) []byte {
 		dst = appendString(dst, s)
 	}
 	dst = appendBool(appendInt(appendInt(dst, l.Grace), l.FirstUse), l.Used)
-	return appendUint(dst, b.Index)
+	dst = appendString(appendUint(dst, b.Index), b.ReplicaOf)
+	return appendString(appendInt(append(dst, byte(b.Fence)), b.FencedAt), b.Successor)
 }
 
 func readBackend(r *reader) Backend {
@@ -23,7 +24,7 @@ func readBackend(r *reader) Backend {
 		TLS: r.string(), Certificates: readList[string](r), Weight: r.uint32(), Drain: r.bool(), Pending: r.bool(),
 		Login: BackendLogin{Authname: r.string(), Order: r.string(), Verifier: r.string(), OldVerifier: r.string(),
 			Grace: r.int(), FirstUse: r.int(), Used: r.bool()},
-		Index: r.uint()}
+		Index: r.uint(), ReplicaOf: mbox.Server(r.string()), Fence: Fence(r.byte()), FencedAt: r.int(), Successor: mbox.Server(r.string())}
 }
 
 func appendList[S ~string](dst []byte, list []S) []byte {

@@ -11,7 +11,8 @@ import (
 
 var sampleBackend = Backend{Name: "b.example", FormerNames: []mbox.Server{"a.example"}, Host: "192.0.2.9",
 	Ports: BackendPorts{1143, 24, 1110, 2000, 1119, 8443}, TLS: "starttls", Certificates: []string{"\x30\x82"}, Weight: 3, Drain: true, Pending: true,
-	Login: BackendLogin{"b", "octet", "new", "old", 3600, 1700000000, true}, Index: 12}
+	Login: BackendLogin{"b", "octet", "new", "old", 3600, 1700000000, true}, Index: 12,
+	ReplicaOf: "c.example", Fence: Returned, FencedAt: 1700000100, Successor: "d.example"}
 
 func newBackendRig(t testing.TB) *rig {
 	r := newRig(t)

@@ -96,6 +96,7 @@ var commands = map[kind]commandInfo{
 	kindRemoveBackend:      {1, 4, false},
 	kindRenameBackend:      {1, 4, false},
 	kindUseBackendPassword: {1, 4, false},
+	kindFailOver:           {1, 4, false},
 
 	kindCreateJob:     {1, 4, false},
 	kindAddJobItems:   {1, 4, false},
@@ -155,6 +156,8 @@ func appendBody(dst []byte, c Command) []byte {
 		dst = appendBackend(appendUint(appendString(dst, c.Old), c.OldIndex), c.Backend)
 	case UseBackendPassword:
 		dst = appendInt(appendString(appendString(dst, c.Name), c.Verifier), c.At)
+	case FailOver:
+		dst = appendList(appendString(appendString(dst, c.From), c.To), c.Names)
 	case CreateJob:
 		dst = appendJobSpec(appendUints(dst, c.ID), c.Spec)
 	case AddJobItems:
@@ -221,6 +224,8 @@ func readBody(k kind, body []byte, near *mbox.Session) (Command, bool) {
 		c = RenameBackend{mbox.Server(r.string()), r.uint(), readBackend(r)}
 	case kindUseBackendPassword:
 		c = UseBackendPassword{mbox.Server(r.string()), r.string(), r.int()}
+	case kindFailOver:
+		c = FailOver{mbox.Server(r.string()), mbox.Server(r.string()), readList[mbox.Name](r)}
 	case kindCreateJob:
 		c = CreateJob{r.uint32(), readJobSpec(r)}
 	case kindAddJobItems:

@@ -41,6 +41,7 @@ var samples = map[string]Command{
 	"remove-backend":      RemoveBackend{"b.example", 12},
 	"rename-backend":      RenameBackend{"a.example", 11, sampleBackend},
 	"use-backend-secret":  UseBackendPassword{"b.example", "new", 1700000000},
+	"fail-over":           FailOver{"a.example", "b.example", []mbox.Name{"user.u", "user.u.Sent"}},
 	"create-job":          CreateJob{17, JobSpec{Kind: "move", Title: "drain be1", By: "op", Params: "{}", Created: 1700000000, Limits: JobLimits{8, 2, 3, 900000, 1000, 20 << 20, 1320, 360}}},
 	"add-job-items":       AddJobItems{17, []ItemSpec{{Name: "user.u", Params: "be2", Resources: []string{"from:be1", "to:be2"}, Size: 4096}, {Name: "user.v"}}},
 	"control-job":         ControlJob{Job: 17, Action: RetryItems, From: 5, Count: 9},

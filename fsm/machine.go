@@ -230,6 +230,8 @@ func (m *Machine) do(c Command) Result {
 		return m.renameBackend(c)
 	case UseBackendPassword:
 		return m.useBackendPassword(c)
+	case FailOver:
+		return m.failOver(c)
 	case CreateJob:
 		return m.createJob(c)
 	case AddJobItems:

@@ -23,7 +23,10 @@ func (m *Machine) write(w MailboxWrite) mbox.Verdict {
 		cur = it.entry()
 		w.Name = cur.Name
 	}
-	var v mbox.Verdict
+	v, decided := m.guardCopies(w, cur)
+	if decided {
+		return v
+	}
 	switch w.Kind {
 	case mbox.Reserve:
 		v = m.reserve(w, cur)

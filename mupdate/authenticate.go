@@ -97,6 +97,8 @@ func authText(err error) string {
 		return "mechanism needs STARTTLS first"
 	case errors.Is(err, auth.ErrMalformed):
 		return "malformed response"
+	case errors.Is(err, errFenced): // the password was right
+		return err.Error()
 	case errors.Is(err, errNoRole), errors.Is(err, errProxy), errors.Is(err, auth.ErrNotAuthorized):
 		return "not authorized"
 	}
@@ -199,6 +201,14 @@ func (c *conn) login(r auth.Result) error {
 		return errNoRole
 	}
 	rule := cfg.peerRule(c.peer.Addr())
+	if id.Role == Backend && len(id.Servers) > 0 {
+		rule.Servers = id.Servers
+	}
+	if id.Role == Backend && len(rule.Servers) == 1 { // an identity that several backends share is refused at its LIST
+		if err := c.checkFence(rule.Servers[0]); err != nil {
+			return err
+		}
+	}
 	c.loggedIn, c.named = true, ok
 	c.srv.mu.Lock()
 	delete(c.srv.strangers, c)
@@ -211,9 +221,7 @@ func (c *conn) login(r auth.Result) error {
 	}
 	c.unified = id.Unified || rule.Unified
 	if c.role == Backend {
-		if c.bound = slices.Clone(id.Servers); len(c.bound) == 0 {
-			c.bound = slices.Clone(rule.Servers)
-		}
+		c.bound = slices.Clone(rule.Servers)
 		c.session.Servers = c.bound
 	}
 	set := func(on bool, flag mbox.SessionFlags) {

@@ -42,6 +42,12 @@ type LeftoverView interface {
 	Leftover(mbox.Name, mbox.Server) bool
 }
 
+// CopyView knows the servers that are meant to have copies, and those that a failover has fenced.
+type CopyView interface {
+	ExpectedCopy(mbox.Name, mbox.Server) bool
+	LockedOut(mbox.Server) bool
+}
+
 // DeletedView walks names that were deleted not long ago, in any order. all tells that none of the
 // last days is missing.
 type DeletedView interface {

@@ -59,6 +59,11 @@ func (c *conn) list(f *frame, args []string) error {
 		c.reply(f.tag, "NO", noQuorum)
 		return nil
 	}
+	if err := c.checkFence(c.syncing); err != nil {
+		c.log.Warn("LIST refused", "user", c.session.Identity, "err", err)
+		c.reply(f.tag, "NO", err.Error())
+		return nil
+	}
 	view := c.srv.cfg.Directory.View()
 	c.listed = view.Index()
 	if c.syncing != "" && c.push == nil {

@@ -24,6 +24,9 @@ func (c *conn) protect(view mbox.View, e *mbox.Entry) string {
 			return ""
 		}
 		return c.own(e)
+	case sync && c.expectedCopy(view, e.Name):
+		c.withhold(e.Name)
+		return conflictText(e.Name, e.Location)
 	case c.syncing == "" && c.speaksFor(holder), c.unified:
 		return "" // Cyrus: a unified server asks for the names of all servers, and wipes none
 	}

@@ -50,6 +50,9 @@ func (c *conn) mayWrite(w *mbox.Write) string {
 	if c.revoked() {
 		return "not permitted: this identity may no longer write"
 	}
+	if err := c.checkFence(w.Location.Server()); err != nil {
+		return err.Error()
+	}
 	if err := w.Name.Validate(); err != nil {
 		return err.Error()
 	}

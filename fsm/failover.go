@@ -1,0 +1,118 @@
+package fsm
+
+import (
+	"slices"
+
+	"murder/internal/mbox"
+)
+
+// Fence says whether a backend has been taken out of service by a failover. The values are stored.
+type Fence uint8
+
+// The fence states. Frontends connect only to an unfenced backend.
+const (
+	Unfenced Fence = iota
+	Fenced         // it may neither log in to MUPDATE nor write
+	Returned       // it may start again, but all that it has are copies
+)
+
+// FailOver points records from a fenced backend to its successor, in one step. They keep their partition and ACL. Names
+// that are no longer on From are skipped, so it may be repeated.
+type FailOver struct {
+	From, To mbox.Server
+	Names    []mbox.Name
+}
+
+const kindFailOver kind = 70
+
+func (FailOver) kind() kind { return kindFailOver }
+
+// failOver adds no history: one line for each mailbox would displace all others.
+func (m *Machine) failOver(c FailOver) Result {
+	if fenceOf(m.backends.rows.Get(c.From)) == Unfenced || fenceOf(m.backends.rows.Get(c.To)) != Unfenced {
+		return Result{Refusal: RefusedChanged, Detail: string(c.From) + " must be fenced, and " + string(c.To) + " must not"}
+	}
+	for _, name := range c.Names {
+		it, ok := m.mail.get(name)
+		if !ok || it.location.Server() != c.From {
+			continue
+		}
+		cur := it.entry()
+		next := mbox.Entry{Name: cur.Name, Location: cur.Location, ACL: cur.ACL, State: mbox.Active}
+		if hold, _ := m.holds.get(name); cur.Transfer {
+			next.Location, next.ACL = hold.Location, hold.ACL
+		} else if cur.State != mbox.Active {
+			continue
+		}
+		next.Location = relocated(next.Location, next.Location.Server(), c.To)
+		m.put(cur, next)
+	}
+	return Result{}
+}
+
+func fenceOf(b *Backend, registered bool) Fence {
+	if !registered {
+		return Unfenced
+	}
+	return b.Fence
+}
+
+// Standby reports whether the backend has only copies of other backends' mailboxes.
+func (b Backend) Standby() bool { return b.ReplicaOf != "" || b.Fence != Unfenced }
+
+// Fenced reports whether frontends must not connect to a backend.
+func (v *View) Fenced(server mbox.Server) bool { return fenceOf(v.backends.Get(server)) != Unfenced }
+
+// LockedOut reports whether a backend must not use MUPDATE.
+func (v *View) LockedOut(server mbox.Server) bool { return fenceOf(v.backends.Get(server)) == Fenced }
+
+// Standby reports whether a backend is a replica or fenced. It gets no mailboxes, and is not compared with the map.
+func (v *View) Standby(server mbox.Server) bool {
+	b, ok := v.backends.Get(server)
+	return ok && b.Standby()
+}
+
+// ExpectedCopy reports whether a server is meant to have a copy of a mailbox that it does not hold.
+func (v *View) ExpectedCopy(n mbox.Name, server mbox.Server) bool {
+	return v.Standby(server) || server != "" && v.MoveTarget(n) == server
+}
+
+// guardCopies decides a write that is about a copy. It reports false for any other write.
+//
+// What a copy's server says is answered with OK and changes nothing. Cyrus: after NO, ctl_mboxlist -m can exit, and
+// replication fails when it changes an ACL (mboxlist.c, mboxlist_sync_setacls).
+func (m *Machine) guardCopies(w MailboxWrite, cur mbox.Entry) (v mbox.Verdict, decided bool) {
+	server, holder := w.Location.Server(), cur.Location.Server()
+	if w.Kind == mbox.Remove || w.By.ID == mbox.RestoreSession {
+		return v, false
+	}
+	if w.Kind == mbox.Delete { // it has no location
+		if server = holder; len(w.By.Servers) > 0 && !slices.Contains(w.By.Servers, holder) {
+			server = w.By.Servers[0]
+		}
+	}
+	push := w.By.Flags&mbox.Sync != 0
+	b, registered := m.backends.rows.Get(server)
+	switch {
+	case registered && b.Standby():
+		// While a failover runs, the replica's users already create and change mailboxes.
+		promoted := b.Fence == Unfenced && fenceOf(m.backends.rows.Get(b.ReplicaOf)) != Unfenced
+		if promoted && (server == holder || cur.State == mbox.Absent && !push) {
+			return v, false
+		}
+		if b.Fence == Fenced || w.Kind == mbox.Deactivate {
+			v = mbox.Verdict{Outcome: mbox.Conflict, Holder: cur.Location}
+		}
+		return v, true
+	case w.Kind != mbox.Activate || server == holder || server == "" || cur.Missing || m.moveTarget(w.Name) != server:
+		return v, false
+	case cur.Transfer: // XFER's own takeover, or the push of a target that has the only copy left
+		hold, _ := m.holds.get(w.Name)
+		return v, push && !hold.SourceDropped
+	case push:
+		return v, true
+	case cur.State == mbox.Absent: // MUPDATEPUSH of a shared mailbox that was renamed at the source
+		return v, false
+	}
+	return mbox.Verdict{Outcome: mbox.Conflict, Holder: cur.Location}, true
+}

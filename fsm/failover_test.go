@@ -1,0 +1,82 @@
+package fsm
+
+import (
+	"testing"
+
+	"murder/internal/mbox"
+)
+
+func (r *rig) wantHolder(when string, n mbox.Name, at mbox.Location) {
+	r.t.Helper()
+	if e := r.get(n); e.Location != at || len(r.m.View().Conflict(n)) > 0 {
+		r.t.Errorf("%s: %s is at %q with conflicts %v, want %q and none", when, n, e.Location, r.m.View().Conflict(n), at)
+	}
+}
+
+func (r *rig) wantOutcome(w mbox.Write, want mbox.Outcome) {
+	r.t.Helper()
+	if got := r.write(w); got != want {
+		r.t.Errorf("%v %s at %q: %v, want %v", w.Kind, w.Name, w.Location, got, want)
+	}
+}
+
+func TestCopyAtTheTargetOfAMove(t *testing.T) {
+	r := newJobRig(t)
+	r.write(activate("user.jane", "be1!p", acl, by("1", "be1")))
+	r.startJob(1, JobLimits{Parallel: 1, Attempts: 2}, "user.jane from:be1 to:be2")
+	r.act(0, AssignItem, ItemReport{}, NotRefused)
+	push := by("2", "be2", mbox.Sync, mbox.Takeover, mbox.Permissive, mbox.CompleteTransfer)
+
+	r.wantOutcome(activate("user.jane", "be2!p", acl, push), mbox.Done)
+	r.wantOutcome(activate("user.jane.deleted", "be2!p", acl, push), mbox.Done)
+	r.wantOutcome(activate("user.jane", "be2!p", acl, by("3", "be2")), mbox.Conflict)
+	r.wantHolder("copying", "user.jane", "be1!p")
+	r.wantHolder("copying", "user.jane.deleted", "")
+
+	r.write(deactivate("user.jane", "be1!p", by("4", "be1")))
+	r.wantOutcome(activate("user.jane", "be2!p", acl, push), mbox.Done)
+	r.wantHolder("in transfer", "user.jane", "be1!p")
+	r.wantOutcome(activate("user.jane", "be2!p", acl, by("5", "be2")), mbox.Done)
+	r.wantHolder("after XFER", "user.jane", "be2!p")
+}
+
+func TestReplicaFenceAndFailOver(t *testing.T) {
+	r := newBackendRig(t)
+	names := []mbox.Name{"user.u", "user.u.moving", "user.elsewhere", "user.absent"}
+	r.write(activate("user.u", "a!p", acl, by("1", "a")))
+	r.write(activate("user.u.moving", "a!q", acl, by("1", "a")))
+	r.write(deactivate("user.u.moving", "a!q", by("1", "a")))
+	r.write(activate("user.elsewhere", "c!p", acl, by("2", "c")))
+	r.refused(PutBackend{Backend{Name: "r", ReplicaOf: "a"}}, NotRefused)
+	claimAll := func(server mbox.Server, flags mbox.SessionFlags, want mbox.Outcome) {
+		t.Helper()
+		before := r.m.View()
+		for _, name := range names {
+			r.wantOutcome(activate(name, mbox.At(server, "p"), acl, by("3", server, flags)), want)
+			r.wantOutcome(remove(name, by("3", server, flags)), want)
+			e, _ := before.Get(name)
+			r.wantHolder("claimed by "+string(server), name, e.Location)
+		}
+	}
+	claimAll("r", mbox.Sync|mbox.Takeover|mbox.Permissive, mbox.Done)
+	claimAll("r", 0, mbox.Done)
+	r.refused(FailOver{"a", "r", names}, RefusedChanged)
+
+	r.refused(PutBackend{Backend{Name: "a", Fence: Fenced}}, NotRefused)
+	claimAll("a", mbox.Permissive, mbox.Conflict)
+	r.refused(FailOver{"a", "r", names}, NotRefused)
+	for i, at := range []mbox.Location{"r!p", "r!q", "c!p", ""} {
+		r.wantHolder("failed over", names[i], at)
+	}
+	if e := r.get("user.u.moving"); e.State != mbox.Active || e.ACL != acl {
+		t.Errorf("a mailbox that was in transfer: %+v", e)
+	}
+	r.write(activate("user.u.new", "r!p", acl, by("4", "r")))
+	r.wantHolder("created before the replica is promoted", "user.u.new", "r!p")
+
+	a := r.backend("a")
+	a.Fence = Returned
+	r.refused(PutBackend{a}, NotRefused)
+	claimAll("a", mbox.Sync|mbox.Takeover|mbox.Permissive, mbox.Done)
+	wantSame(t, r.m, restored(t, r.m))
+}
