@@ -19,7 +19,7 @@ import (
 
 // Restore brings the map back to what a backup holds: it compares the two and, with apply, writes the
 // difference like any other change, so that every copy, slave and history sees it. Nodes, settings
-// and reservations stay as they are; backends that are no longer registered come back. Without apply it only counts.
+// and reservations stay as they are; backends that were lost with their cluster come back. Without apply it only counts.
 //
 // Names that are reserved, or that change meanwhile, are left alone and reported. (Below cluster version 2 the
 // copies cannot tell that a name that is to be brought back has changed.)
@@ -72,7 +72,7 @@ func (o *Operator) restore(ctx context.Context, now, old *fsm.View, apply bool, 
 	r := restorer{node: o.node, ctx: ctx, apply: apply, asOf: asOf, report: report, digest: sha256.New()}
 	r.begin = func() error { return o.markIncomplete(ctx, fsm.IncompleteRestoring) }
 	fsm.Diff(now, old, func(c mbox.Change) bool {
-		r.change(now, c)
+		r.change(now, old, c)
 		return r.err == nil
 	})
 	r.flush()
@@ -123,12 +123,15 @@ type written struct {
 	err      error
 }
 
-func (r *restorer) change(now *fsm.View, c mbox.Change) {
+func (r *restorer) change(now, old *fsm.View, c mbox.Change) {
 	have, exists := now.Get(c.Name)
 	w := mbox.Write{Name: c.Name, By: mbox.Session{ID: mbox.RestoreSession, Identity: "restore"}}
 	switch {
 	case c.State == mbox.Reserved || have.State == mbox.Reserved || r.changedSincePlan(now, c.Name):
 		r.leave(c.Name) // somebody is at work on it, now or then
+		return
+	case c.State == mbox.Active && c.Location != have.Location && outOfService(now, old, c.Location.Server(), exists):
+		r.leave(c.Name)
 		return
 	case exists && c.Location == have.Location && c.ACL == have.ACL:
 		return // only the missing mark differs, and the backup's is out of date

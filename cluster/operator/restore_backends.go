@@ -18,7 +18,7 @@ func (o *Operator) restoreBackends(ctx context.Context, now, old *fsm.View, appl
 		return registered || now.CurrentName(name) != name
 	}
 	for b := range old.RegisteredBackends {
-		if _, taken := now.BackendByAuthname(b.Login.Authname); taken || inUse(b.Name) {
+		if _, taken := now.BackendByAuthname(b.Login.Authname); taken || inUse(b.Name) || removedSince(now, old, b.Name) {
 			continue
 		}
 		if !now.Enabled(fsm.PutBackend{}) {
@@ -39,4 +39,21 @@ func (o *Operator) restoreBackends(ctx context.Context, now, old *fsm.View, appl
 		}
 	}
 	return names, nil
+}
+
+// removedSince reports whether an operator has removed a backend that a backup of the same history has. Registering it again
+// would revive its password.
+func removedSince(now, old *fsm.View, name mbox.Server) bool {
+	_, was := old.Backend(name)
+	if _, is := now.Backend(now.CurrentName(name)); !was || is {
+		return false
+	}
+	same := func(key string) bool { return now.Setting(key) == old.Setting(key) }
+	return same(fsm.SettingClusterID) && same(fsm.SettingEpoch) && old.Index() <= now.Index()
+}
+
+// outOfService reports whether a restore must not put a mailbox on a backend: it has been removed, fenced or made a replica.
+// A mailbox that the backup already has on a fenced backend comes back if the map lacks it, so that its mail is deferred.
+func outOfService(now, old *fsm.View, name mbox.Server, exists bool) bool {
+	return removedSince(now, old, name) || now.Standby(now.CurrentName(name)) && (exists || !old.Fenced(name))
 }

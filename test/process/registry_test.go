@@ -95,9 +95,10 @@ func TestBackendRegistry(t *testing.T) {
 	if _, err := open.Do("RESERVE", "user.a", "be9!default"); err == nil || s.accepts("f1", login, rotated.Password) {
 		t.Error("a removed backend may still write or log in")
 	}
-	if s.ctl("backup", "restore", backup, "--yes"); !s.accepts("c1", login, rotated.Password) {
-		t.Error("the restore has not brought the backend back")
+	if s.ctl("backup", "restore", backup, "--yes"); s.accepts("c1", login, rotated.Password) {
+		t.Error("the restore has revived the password of a removed backend")
 	}
+	s.must(s.MurderctlJSON(t.Context(), "c1", &rotated, "backend", "add", "be9", "--host", "127.0.0.1", "--imap", "1", "--weight", "3"))
 
 	s.reload("f1", "\n[backends.servers.be9]\nweight = 7\ndrain = true\n")
 	s.await("the file takes precedence", func() bool {
