@@ -55,6 +55,7 @@ func (ss *session) ask(rc *recipient) reply {
 	}
 	server := rc.route.Server
 	route := ss.cfg.Resolver.ResolveFresh(ss.srv.ctx, rc.address, mbox.UserID(ss.tx.poster))
+	route = ss.cfg.Resolver.await(ss.srv.ctx, route, rc.address, mbox.UserID(ss.tx.poster))
 	switch {
 	case route.Status == Unknown:
 		return ss.srv.replyFor(route)

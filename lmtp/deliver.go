@@ -101,7 +101,7 @@ func (d *delivery) resolve(rcpts []*recipient, poster mbox.UserID) {
 		rc.route.Status = Unsure
 		wait.Go(func() {
 			defer d.rescue(nil)
-			rc.route = d.cfg.Resolver.Resolve(d.ctx, rc.address, poster)
+			rc.route = d.cfg.Resolver.await(d.ctx, d.cfg.Resolver.Resolve(d.ctx, rc.address, poster), rc.address, poster)
 		})
 	}
 	wait.Wait()
@@ -207,6 +207,7 @@ func (d *delivery) attempt(p *pool, g *group, fresh bool) *failure {
 func (d *delivery) absent(rc *recipient, server mbox.Server) {
 	defer d.rescue([]*recipient{rc})
 	route := d.cfg.Resolver.ResolveFresh(d.ctx, rc.address, mbox.UserID(d.tx.poster))
+	route = d.cfg.Resolver.await(d.ctx, route, rc.address, mbox.UserID(d.tx.poster))
 	switch {
 	case route.Status == Unknown:
 		d.settle(rc, d.srv.replyFor(route))

@@ -45,7 +45,9 @@ type Route struct {
 	Instead bool
 	// ByGroup means that the right to post depends on the sender's groups, so the backend decides.
 	ByGroup bool
-	acl     mbox.ACL // if ByGroup
+	// Held means that the status is Moving because a move is switching the mailbox to its target.
+	Held bool
+	acl  mbox.ACL // if ByGroup
 }
 
 // ResolverConfig says how addresses are looked up.
@@ -108,6 +110,14 @@ func (route Route) sure() bool {
 	return route.Status == Found && !route.Instead || route.Status == Loop
 }
 
+// await returns a recipient's route after the hold on its mailbox has ended, or unchanged if that takes too long.
+func (r *Resolver) await(ctx context.Context, route Route, a Address, poster mbox.UserID) Route {
+	if route.Held && r.locator.AwaitRelease(ctx, route.Name, locate.DeliveryWait) {
+		return r.resolve(ctx, a, poster, route.Fresh)
+	}
+	return route
+}
+
 func (r *Resolver) resolve(ctx context.Context, a Address, poster mbox.UserID, fresh bool) Route {
 	if !r.Synced() {
 		return Route{Status: NotSynced, Path: a.Path}
@@ -124,7 +134,7 @@ func (r *Resolver) resolve(ctx context.Context, a Address, poster mbox.UserID, f
 	err := r.locator.Read(ctx, cmp.Or(t.Name, mbox.Name(a.Path)), func(v mbox.View) bool {
 		route = r.look(v, a, t, ok, poster)
 		route.Fresh, confirmed = confirmed, true // a second call follows the barrier
-		return !fresh && route.sure()
+		return !fresh && route.sure() || route.Held
 	})
 	if err != nil {
 		return Route{Status: Unsure, Target: t, Path: a.Path}
@@ -211,7 +221,7 @@ func groupsDecide(acl mbox.ACL, mayPost bool) bool {
 }
 
 func (r *Resolver) settle(route *Route, found locate.Result) {
-	route.Server, route.State = found.Server(), found.Entry.State
+	route.Server, route.State, route.Held = found.Server(), found.Entry.State, found.Held
 	switch {
 	case found.Status == locate.Creating, found.Status == locate.Moving:
 		route.Status = Moving
@@ -228,3 +238,6 @@ func (r *Resolver) settle(route *Route, found locate.Result) {
 func (r *Resolver) Folder(name mbox.Name) locate.Status {
 	return locate.In(r.cfg.Directory.View(), name).Status
 }
+
+// InMove reports whether a mailbox is in a move that has not ended, from the moment that the move was submitted.
+func (r *Resolver) InMove(name mbox.Name) bool { return locate.InMove(r.cfg.Directory.View(), name) }

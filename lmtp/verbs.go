@@ -285,6 +285,7 @@ func (ss *session) rcpt(args string) {
 			return
 		}
 		route = ss.cfg.Resolver.Resolve(ss.srv.ctx, address, mbox.UserID(ss.tx.poster))
+		route = ss.cfg.Resolver.await(ss.srv.ctx, route, address, mbox.UserID(ss.tx.poster))
 	}
 	rc := &recipient{index: len(ss.tx.rcpts), address: address, route: route, ignoreQuota: ignoreQuota}
 	rep := ss.srv.replyFor(route)

@@ -95,7 +95,8 @@ func merge(local *Settings, v *fsm.View, name mbox.Server, source func(key, from
 	if take("drain", b.Drain) {
 		set.Drain = true
 	}
-	set.Weight, set.Drain, set.Revision = cmp.Or(set.Weight, 1), set.Drain || b.Pending, b.Index
+	set.Weight, set.Drain, set.Revision = cmp.Or(set.Weight, 1), set.Drain || b.Pending || b.Standby(), b.Index
+	set.Fenced = b.Fence != fsm.Unfenced
 	return set
 }
 

@@ -89,7 +89,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 func (d *daemon) openSocketmap(f frontend) (*service, error) {
 	c := &d.cfg.Socketmap
 	srv, err := socketmap.New(socketmap.Config{
-		Resolver: f.resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, DeferUnknown: d.cfg.LMTP.DeferUnknown,
+		Resolver: f.resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, OwnTransport: ownTransport(d.cfg.LMTP.ListenTrusted), DeferUnknown: d.cfg.LMTP.DeferUnknown,
 		Connections: c.MaxConnections, Logger: d.log, Metrics: d.scope,
 	})
 	if err != nil {

@@ -17,5 +17,5 @@ func (d *daemon) openHTTP(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &service{listeners: d.listeners("http", cert, srv.Serve), stop: srv.Shutdown, sessions: loginSessions("http", srv)}, nil
+	return &service{listeners: d.listeners("http", cert, srv.Serve), stop: srv.Shutdown, sessions: loginSessions("http", srv), occupants: srv.Occupants}, nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"murder/cluster"
 	"murder/cluster/admin"
+	"murder/cluster/hold"
 	"murder/cluster/migration"
 	clusterservice "murder/cluster/service"
 	"murder/lmtp"
@@ -90,6 +91,7 @@ func (o *operations) clear() {
 func (d *daemon) registerServices(h *clusterservice.Host) {
 	d.sessions.Register(h, d.canonicalUser)
 	d.registerBackendServices(h)
+	hold.Register(h, d.services.occupants)
 	d.reconciler.Register(h)
 }
 

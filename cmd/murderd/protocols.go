@@ -17,6 +17,7 @@ import (
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/config"
+	"murder/internal/locate"
 	"murder/internal/obs"
 	"murder/lmtp"
 )
@@ -50,9 +51,10 @@ type service struct {
 	stop      func(context.Context) error // on drain and shutdown: closes the listeners and ends the sessions
 
 	// The rest is optional.
-	sessions sessions.Server      // for murderctl session list and kick
-	reload   func(*config.Config) // on SIGHUP
-	ready    func(*admin.Health)  // adds readiness checks
+	sessions  sessions.Server      // for murderctl session list and kick
+	occupants locate.Occupants     // for the hold of a move
+	reload    func(*config.Config) // on SIGHUP
+	ready     func(*admin.Health)  // adds readiness checks
 }
 
 // listener is a list of addresses that are served in the same way.

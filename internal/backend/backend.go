@@ -102,6 +102,7 @@ type Settings struct {
 
 	MaxConns int    // connections at a time over all services, 0 for no limit
 	Drain    bool   // takes no new users
+	Fenced   bool   // must not be connected to
 	Public   string // name that clients may be referred to, "" for none
 	Weight   int    // share of new users
 
@@ -237,6 +238,7 @@ func (set Settings) Port(svc Service) int {
 type server struct {
 	name     mbox.Server
 	conns    atomic.Int64
+	open     openConns
 	current  *terms // nil: not looked up yet
 	address  addresses
 	breakers [services]breaker

@@ -75,6 +75,9 @@ func (s *Set) Dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, e
 
 func (s *Set) dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, error) {
 	terms, srv := s.use(name)
+	if terms.Fenced {
+		return nil, ErrFenced
+	}
 	if n := srv.conns.Add(1); terms.MaxConns > 0 && n > int64(terms.MaxConns) {
 		srv.conns.Add(-1)
 		return nil, ErrBusy
@@ -179,6 +182,7 @@ func (c *Conn) open(ctx context.Context) error {
 		if err == nil {
 			c.raw = socket.New(conn)
 			c.Conn = c.raw
+			c.srv.open.add(c)
 			c.watching = time.AfterFunc(watchAfter, c.watch)
 			c.set.metrics.conns.WithLabelValues(string(c.srv.name), c.svc.String()).Inc()
 			break
@@ -286,6 +290,7 @@ func (c *Conn) disconnect() error {
 	if conn == nil {
 		return nil
 	}
+	c.srv.open.remove(c)
 	c.watching.Stop()
 	c.set.metrics.conns.WithLabelValues(string(c.srv.name), c.svc.String()).Dec()
 	return conn.Close()

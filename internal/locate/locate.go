@@ -26,6 +26,7 @@ const (
 	Creating                  // the name is reserved for a new mailbox
 	Moving                    // the mailbox is being transferred to another backend
 	Missing                   // the backend lacks the mailbox; a temporary failure
+	Fenced                    // a failover has taken the backend out of service; a temporary failure
 )
 
 // Result is what a lookup returns.
@@ -34,6 +35,8 @@ type Result struct {
 	Entry  mbox.Entry // zero if the map has no record or could not be read
 	// Err is set for Unavailable and for any other status that a protocol need not know. It wraps mbox.ErrUnavailable.
 	Err error
+	// Held is set with Moving while a move keeps clients away from the mailbox (see hold.go). The record may be absent.
+	Held bool
 }
 
 // Server returns the backend that the record names, "" if there is no record.
@@ -43,8 +46,12 @@ func (r Result) Server() mbox.Server { return r.Entry.Location.Server() }
 func In(v mbox.View, name mbox.Name) Result {
 	e, ok := v.Get(name)
 	switch {
+	case Held(v, name):
+		return Result{Status: Moving, Entry: e, Held: true}
 	case !ok || e.State == mbox.Absent:
 		return Result{Status: NotFound}
+	case fenced(v, e.Location.Server()):
+		return Result{Status: Fenced, Entry: e, Err: ErrFenced}
 	case e.Missing:
 		return Result{Status: Missing, Entry: e, Err: ErrMissing}
 	case e.State == mbox.Active:
@@ -89,6 +96,9 @@ type Locator struct {
 	// MoveWait for a mailbox that is being moved.
 	Changed  func() <-chan struct{}
 	MoveWait time.Duration
+
+	// GiveUp, if set, ends the wait for a held mailbox early by returning true.
+	GiveUp func() bool
 }
 
 // Find returns an active mailbox from the local map, and otherwise does what Confirm does.
@@ -97,14 +107,23 @@ func (l Locator) Find(ctx context.Context, name mbox.Name) Result { return l.fin
 // Confirm looks a mailbox up after a barrier. Use it when a backend contradicts the local map.
 func (l Locator) Confirm(ctx context.Context, name mbox.Name) Result { return l.find(ctx, name, true) }
 
-func (l Locator) find(ctx context.Context, name mbox.Name, confirm bool) (r Result) {
+func (l Locator) find(ctx context.Context, name mbox.Name, confirm bool) Result {
+	r := l.lookUp(ctx, name, confirm)
+	if r.Held && l.AwaitRelease(ctx, name, SessionWait) {
+		r = l.lookUp(ctx, name, confirm)
+	}
+	return r
+}
+
+func (l Locator) lookUp(ctx context.Context, name mbox.Name, confirm bool) (r Result) {
 	err := l.Read(ctx, name, func(v mbox.View) bool {
 		r = In(v, name)
-		return r.Status == Found && !confirm
+		return r.Status == Found && !confirm || r.Held
 	})
 	switch {
 	case err != nil:
 		return Result{Status: Unavailable, Err: err}
+	case r.Held:
 	case r.Status == Moving && l.Changed != nil:
 		return l.awaitMove(ctx, name)
 	}
@@ -148,7 +167,7 @@ func (l Locator) awaitMove(ctx context.Context, name mbox.Name) Result {
 		changed := l.Changed() // before the lookup, so that no change is missed
 		r := In(l.Directory.View(), name)
 		// A name that is reserved again before it is activated is still on its way.
-		if r.Status != Moving && r.Status != Creating {
+		if r.Held || r.Status != Moving && r.Status != Creating {
 			return r
 		}
 		select {

@@ -1,6 +1,7 @@
 package socketmap
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"strconv"
@@ -56,6 +57,13 @@ func (s *Server) ask(ctx context.Context, table, key string) answer {
 		return absent
 	}
 	route := s.cfg.Resolver.Resolve(ctx, address, "")
+	if table == "transport" && (route.Status == lmtp.Found || route.Status == lmtp.Moving) && s.cfg.Resolver.InMove(route.Name) {
+		// An MTA keeps the answer for queued mail, and after the move the source would reject that with 550.
+		if via := cmp.Or(s.cfg.ProxyTransport, s.cfg.OwnTransport); via != "" {
+			return answer{found, via}
+		}
+		return answer{temporary, "mailbox is being moved, and socketmap.proxy_transport is not set"}
+	}
 	switch route.Status {
 	case lmtp.Found:
 	case lmtp.Unknown:

@@ -73,6 +73,11 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		to.upload = &upload{ReadCloser: r.Body, from: c}
 		r.Body = to.upload
 	}
+	if !s.occupy(r, to) {
+		s.fail(w, r, to, errMoving)
+		return
+	}
+	defer c.request.Store(nil)
 	s.proxy.ServeHTTP(w, r)
 }
 

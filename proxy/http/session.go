@@ -30,7 +30,8 @@ type session struct {
 
 	ctx       context.Context // parent of the requests' contexts
 	cancel    context.CancelFunc
-	busy      atomic.Bool // a request is running
+	busy      atomic.Bool               // a request is running
+	request   atomic.Pointer[forwarded] // nil unless one is at a backend
 	closeOnce sync.Once
 	closed    chan struct{} // net/http is done with the connection
 

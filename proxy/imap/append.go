@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"murder/internal/imapwire"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -44,7 +45,11 @@ func (s *session) whyMissing(e mbox.Entry) error {
 	if err := s.barrier(); err != nil {
 		return err
 	}
-	now, ok := s.cfg.Directory.View().Get(e.Name)
+	view := s.cfg.Directory.View()
+	if locate.Held(view, e.Name) {
+		return errMoving
+	}
+	now, ok := view.Get(e.Name)
 	if !ok || now.State == mbox.Active && !s.visible(now) { // one that is being moved has no ACL
 		return errNoMailbox
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"murder/internal/imapwire"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 	"murder/internal/placement"
 )
@@ -227,7 +228,7 @@ func (s *session) ancestor(name mbox.Name) (above mbox.Entry, found bool, err er
 			return mbox.Entry{}, false, nil
 		}
 		if e, ok := view.Get(parent); ok && listable(e) {
-			if e.State != mbox.Active || e.Missing {
+			if locate.In(view, parent).Status != locate.Found {
 				e, err = s.find(parent)
 			}
 			return e, err == nil, err

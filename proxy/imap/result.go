@@ -79,7 +79,7 @@ func answer(err error) *result {
 		return errMisplaced
 	case errors.Is(err, errLost):
 		return errOutcome
-	case errors.Is(err, backend.ErrDown), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, backend.ErrDown), errors.Is(err, locate.ErrFenced), errors.Is(err, context.DeadlineExceeded):
 		return errBackendDown
 	case errors.Is(err, mbox.ErrBadName):
 		return errBadName

@@ -107,7 +107,7 @@ func located(r locate.Result) (mbox.Entry, error) {
 }
 
 func (s *session) locator() locate.Locator {
-	return locate.Locator{Directory: sessionMap{s}, Changed: s.srv.mapChange, MoveWait: s.cfg.Limits.MoveWait}
+	return locate.Locator{Directory: sessionMap{s}, Changed: s.srv.mapChange, MoveWait: s.cfg.Limits.MoveWait, GiveUp: sessionMap{s}.ending}
 }
 
 // sessionMap routes the barriers of lookups through the session, which limits their time and records their outcome.
@@ -192,8 +192,8 @@ func (s *session) whileHome(run func(mbox.Server) (sure bool, err error)) error 
 // left reports whether a mailbox that was on a server is not, or is on its way to another. Without a quorum none leaves.
 func (s *session) left(name mbox.Name, server mbox.Server) bool {
 	err := s.barrierWithin(s.forMap())
-	e, ok := s.cfg.Directory.View().Get(name)
-	return err == nil && (!ok || e.State != mbox.Active || !s.srv.same(e.Location.Server(), server))
+	r := locate.In(s.cfg.Directory.View(), name)
+	return err == nil && (r.Held || r.Entry.State != mbox.Active || !s.srv.same(r.Server(), server))
 }
 
 const (

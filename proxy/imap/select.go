@@ -78,6 +78,7 @@ func (s *session) opened(sel selection) {
 	s.setSelected(sel)
 	s.srv.follow.watch(s, sel.name, sel.at.server)
 	sel.at.setSelected(true)
+	s.leaveIfHeld(sel.name)
 }
 
 // deselect notes that nothing is selected; what the backend thinks is the caller's business.

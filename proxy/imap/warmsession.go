@@ -6,6 +6,7 @@ import (
 
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -35,7 +36,7 @@ func (s *session) bequeath() {
 	inbox, _ := s.cfg.Directory.View().Get(s.view.Inbox())
 	c := s.at(inbox.Location.Server())
 	switch {
-	case inbox.State != mbox.Active || c == nil || c.byUser || c.broken() != nil:
+	case locate.Held(s.cfg.Directory.View(), inbox.Name), inbox.State != mbox.Active || c == nil || c.byUser || c.broken() != nil:
 		return
 	case s.traces || len(s.enabled) > 0 || !c.caps.Has("UNSELECT"): // CLOSE would expunge
 		s.srv.metrics.cooled.WithLabelValues("state").Inc()

@@ -121,11 +121,15 @@ func (c *Session) Connect(account auth.Account, authz string, name mbox.Name, si
 		b.Close()
 		err = fmt.Errorf("%s: %w", c.reason, mbox.ErrUnavailable)
 	}
+	if err == nil && locate.Held(c.cfg.Directory.View(), name) { // since the lookup, so Occupants has missed it
+		b.Close()
+		err = fmt.Errorf("opening %s: %w", name, ErrMoving)
+	}
 	if err != nil {
 		c.srv.users.Release(account.Name)
 		return nil, err
 	}
-	c.user, c.backend = account.Name, b
+	c.user, c.backend, c.mailbox = account.Name, b, name
 	c.srv.metrics.logins.WithLabelValues("ok").Inc()
 	c.Log = c.Log.With("user", account.Name, "backend", string(b.Server()))
 	c.Log.Info("login", append([]any{"tls", c.tls != nil}, account.Facts()...)...)

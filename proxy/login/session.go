@@ -51,12 +51,14 @@ type Session struct {
 	// Tried is the name in the last attempt to log in, for the log.
 	Tried string
 
-	mu       sync.Mutex
-	user     string
-	secured  bool
-	backend  *Backend
-	farewell func(reason string) bool
-	reason   string // why the session must end
+	mu        sync.Mutex
+	user      string
+	secured   bool
+	backend   *Backend
+	mailbox   mbox.Name // by which backend was found
+	farewell  func(reason string) bool
+	finishing func() bool
+	reason    string // why the session must end
 }
 
 // Config returns the server's configuration.

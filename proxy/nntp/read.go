@@ -83,7 +83,14 @@ func (s *session) read(verb, arg string) error {
 	if s.group == "" {
 		return s.Say("412 No newsgroup selected\r\n")
 	}
-	l, answer, err := s.ask(s.server, s.group, command)
+	_, server, err := s.locate(s.group) // it may have been moved since it was selected
+	if errors.Is(err, login.ErrNoMailbox) {
+		server = s.server // which says what has become of it
+	} else if err != nil {
+		return s.unavailable(err)
+	}
+	s.server = server
+	l, answer, err := s.ask(server, s.group, command)
 	if err != nil {
 		return s.unavailable(err)
 	}

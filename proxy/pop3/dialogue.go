@@ -172,6 +172,13 @@ func (d *dialogue) answered(p []byte) int {
 	return all
 }
 
+// ending reports whether the session is about to end by itself, as after QUIT.
+func (d *dialogue) ending() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.over
+}
+
 // between reports whether a line of our own may follow what the backend has said.
 func (d *dialogue) between() bool {
 	d.mu.Lock()

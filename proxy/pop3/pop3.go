@@ -213,6 +213,7 @@ func (s *session) enter(account auth.Account, folder string) error {
 		return err
 	}
 	var d dialogue
+	s.Finishing(d.ending)
 	s.Pipe(b, func() error { return d.up(s.Session, b) }, func() error { return d.down(s.Session, b) }, nil)
 	return errLeave
 }

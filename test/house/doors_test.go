@@ -34,6 +34,7 @@ var doors = map[string]int{
 	"cluster/drain":      12,
 	"cluster/election":   4,
 	"cluster/gossip":     14,
+	"cluster/hold":       2,
 	"cluster/identity":   40,
 	"cluster/jobs":       23,
 	"cluster/jointoken":  8,

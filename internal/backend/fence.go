@@ -1,0 +1,59 @@
+package backend
+
+import (
+	"fmt"
+	"sync"
+
+	"murder/internal/mbox"
+)
+
+// ErrFenced is Dial's error for a server with Settings.Fenced.
+var ErrFenced = fmt.Errorf("fenced after a failover: %w", ErrDown)
+
+// openConns are the established connections to one server.
+type openConns struct {
+	mu  sync.Mutex
+	all map[*Conn]struct{}
+}
+
+func (o *openConns) add(c *Conn) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.all == nil {
+		o.all = make(map[*Conn]struct{})
+	}
+	o.all[c] = struct{}{}
+}
+
+func (o *openConns) remove(c *Conn) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.all, c)
+}
+
+// Disconnect makes all connections to a server fail as if the server had closed them. A host that has lost power closes
+// none. It shuts the sockets down and does not close them, so that it also wakes a session that waits in a poller.
+func (s *Set) Disconnect(name mbox.Server) {
+	s.mu.RLock()
+	srv := s.servers[name]
+	s.mu.RUnlock()
+	if srv == nil {
+		return
+	}
+	srv.open.mu.Lock()
+	defer srv.open.mu.Unlock()
+	for c := range srv.open.all {
+		if tcp, ok := c.raw.(interface {
+			CloseRead() error
+			CloseWrite() error
+		}); ok {
+			_, _ = tcp.CloseRead(), tcp.CloseWrite() // they fail only if it is closed already
+		} else {
+			c.raw.Close()
+		}
+	}
+	clear(srv.open.all)
+}
+
+// Closed reports whether Close has been called.
+func (c *Conn) Closed() bool { return c.closed.Load() }
