@@ -15,6 +15,7 @@ import (
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/mbox"
+	"murder/internal/recent"
 )
 
 // Directory is the mailbox map as delivery asks for it. *cluster.Node satisfies it.
@@ -122,6 +123,7 @@ type Config struct {
 	SpoolDir string
 
 	Limits  Limits
+	Recent  *recent.Log           // records replies by user; nil for none
 	Logger  *slog.Logger          // nil discards
 	Metrics prometheus.Registerer // nil for none
 }

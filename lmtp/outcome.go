@@ -76,6 +76,7 @@ func (ss *session) account(results []result, msg *message, gone bool, dur time.D
 			if resultOf(res.reply) != class {
 				continue
 			}
+			ss.record(&res.rcpt.route, res.reply, msg.size)
 			if count++; count > logged {
 				continue
 			}

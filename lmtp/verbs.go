@@ -305,6 +305,7 @@ func (ss *session) rcpt(args string) {
 		if route.Status == Loop {
 			ss.srv.alertLoop(ss.log, route)
 		}
+		ss.record(&rc.route, rep, 0)
 		ss.srv.metrics.recipients.WithLabelValues("rcpt", resultOf(rep)).Inc()
 		ss.log.Info("recipient not accepted", "mailbox", string(route.Name), "rcpt", address.Path, "reply", rep.String())
 		ss.say(rep)

@@ -26,7 +26,7 @@ type UserStatus struct {
 	Deliveries []Delivery `json:"deliveries"` // newest first; at most 100, of the last 24 hours
 	Logins     []Login    `json:"logins"`     // likewise
 
-	Frontends []string          `json:"frontends"`         // that ran the checks
+	Frontends []string          `json:"frontends"`         // that reported their records
 	Missing   map[string]string `json:"missing,omitempty"` // why a frontend did not
 	Only      string            `json:"only,omitempty"`    // as in SessionList
 }

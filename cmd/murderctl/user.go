@@ -28,7 +28,7 @@ func newUser(c *ctl) *cobra.Command {
 	cmd := group("user", "Manage local users and test logins")
 	file := cmd.PersistentFlags().StringP("file", "f", defaultUsersFile, "users `file`, as set by users.file in murderd.toml")
 	cmd.AddCommand(newUserSet(file), newUserPasswd(file), newUserRemove(file), newUserList(c, file),
-		newUserTest(c), newUserForget(c), newUserApp(c))
+		newUserStatus(c), newUserTest(c), newUserForget(c), newUserApp(c))
 	cmd.Example = "  murderctl user add jane --groups staff\n  murderctl user test jane --password"
 	return cmd
 }

@@ -19,6 +19,7 @@ import (
 	"murder/cluster/plans"
 	"murder/cluster/reconcile"
 	"murder/cluster/sessions"
+	"murder/cluster/userstatus"
 	"murder/internal/config"
 	listening "murder/internal/listen"
 	"murder/internal/obs"
@@ -35,6 +36,7 @@ func (d *daemon) routes() []admin.Route {
 		operator.ForgetRoutes(d.node.Operator),
 		backends.Routes(d.node.Backends()),
 		sessions.Routes(&d.sessions),
+		userstatus.Routes(&d.userStatus),
 		checkup.Routes(&d.checkup),
 		reconcile.Routes(&d.reconciler),
 		plans.Routes(new(plans.Cache)),

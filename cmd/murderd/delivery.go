@@ -16,11 +16,8 @@ func (d *daemon) openResolver() (*lmtp.Resolver, error) {
 	c := &d.cfg.LMTP
 	resolver, err := lmtp.NewResolver(lmtp.ResolverConfig{
 		Directory: d.node,
-		Mapping: lmtp.Mapping{
-			Namespace: namespace(&d.cfg.Namespace), KeepCase: !c.Downcase, PostUser: c.PostUser, Fuzzy: c.Fuzzy,
-			Catchall: mbox.UserID(c.Catchall),
-		},
-		Self: d.self(), UnknownUsers: mbox.Server(c.UnknownBackend), Metrics: d.scope,
+		Mapping:   d.mapping(),
+		Self:      d.self(), UnknownUsers: mbox.Server(c.UnknownBackend), Metrics: d.scope,
 	})
 	if err != nil {
 		return nil, err
@@ -28,6 +25,14 @@ func (d *daemon) openResolver() (*lmtp.Resolver, error) {
 	recipients := socketmap.Handler(resolver, c.DeferUnknown)
 	d.recipients.Store(&recipients)
 	return resolver, nil
+}
+
+func (d *daemon) mapping() lmtp.Mapping {
+	c := &d.cfg.LMTP
+	return lmtp.Mapping{
+		Namespace: namespace(&d.cfg.Namespace), KeepCase: !c.Downcase, PostUser: c.PostUser, Fuzzy: c.Fuzzy,
+		Catchall: mbox.UserID(c.Catchall),
+	}
 }
 
 // self are the servernames that mean this host; none unless they are configured, because a backend may
@@ -53,7 +58,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 		Hostname: hostname(c.Hostname), Resolver: f.resolver, Backends: d.backends, Auth: f.auth, Admins: d.sameNames(c.Admins),
 		TrustedNetworks: trusted, Proxies: proxies, SoftNoAuth: c.SoftNoAuth, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
-		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID,
+		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID, Recent: &d.userStatus.Recent,
 		Limits: lmtp.Limits{
 			Connections: c.MaxConnections, PerSource: c.MaxPerAddress, BackendConns: c.MaxBackend, Recipients: c.MaxRecipients, Spool: c.MaxSpool,
 			Idle: c.IdleTimeout.Duration, Data: c.DataTimeout.Duration, Handling: c.HandlingTimeout.Duration,

@@ -92,6 +92,7 @@ func (d *daemon) registerServices(h *clusterservice.Host) {
 	d.sessions.Register(h, d.canonicalUser)
 	d.registerBackendServices(h)
 	hold.Register(h, d.services.occupants)
+	d.registerUserStatus(h)
 	d.reconciler.Register(h)
 }
 

@@ -28,6 +28,7 @@ import (
 	"murder/cluster/delegate"
 	"murder/cluster/reconcile"
 	"murder/cluster/sessions"
+	"murder/cluster/userstatus"
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/config"
@@ -85,6 +86,7 @@ type daemon struct {
 	operations operations
 	backups    *backup.Scheduler
 	sessions   sessions.Service
+	userStatus userstatus.Service
 	checkup    checkup.Service
 	delegate   delegate.Service
 	autocreate func(context.Context, auth.Account) // of the running IMAP server

@@ -18,6 +18,7 @@ import (
 
 	"murder/internal/auth/pwhash"
 	"murder/internal/limit"
+	"murder/internal/recent"
 )
 
 // Names of mechanisms.
@@ -94,6 +95,7 @@ type Config struct {
 	// Further are mechanisms beside those of this package, by name: tokens and tickets.
 	Further map[string]Mechanism
 
+	Recent  *recent.Log           // records logins; nil for none
 	Logger  *slog.Logger          // nil discards
 	Metrics prometheus.Registerer // nil for none
 }
@@ -212,6 +214,7 @@ func (m *Mechanisms) Password(ctx context.Context, user, password string, c Conn
 	target, name := m.master(user)
 	name = c.user(name)
 	if m.blocked(c, name) {
+		m.record(c, attempt{"password", name, target}, ErrTooManyFailures)
 		m.count(c, "password", ErrTooManyFailures)
 		return Account{}, ErrTooManyFailures
 	}
@@ -324,6 +327,7 @@ type attempt struct {
 // the books. The pause runs from the beginning of the attempt, so that the time a source took to find
 // out does not show.
 func (m *Mechanisms) settle(ctx context.Context, began time.Time, c Conn, a attempt, err error) error {
+	m.record(c, a, err)
 	why := slog.String("why", reason(err)) // for the operator alone
 	if errors.Is(err, ErrUnknownUser) {
 		err = ErrRejected

@@ -56,6 +56,7 @@ var doors = map[string]int{
 	"cluster/storage":    25,
 	"cluster/transport":  42,
 	"cluster/usercheck":  3,
+	"cluster/userstatus": 6,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is

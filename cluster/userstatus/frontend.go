@@ -1,0 +1,293 @@
+package userstatus
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"murder/cluster/admin"
+	"murder/cluster/outcome"
+	"murder/cluster/usercheck"
+	"murder/internal/auth"
+	"murder/internal/backend"
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
+	"murder/internal/locate"
+	"murder/internal/mbox"
+)
+
+// Frontend is what the checks need of a node that serves mail clients.
+type Frontend struct {
+	Namespace mbox.Namespace
+	Backends  *backend.Set
+	Login     *auth.Mechanisms
+	// Protocol is that of the login check: imap, or else pop3. It is "" if neither is served.
+	Protocol   string
+	Autocreate bool
+	Sieve      bool
+	// Recipient returns the user whom an address names.
+	Recipient func(address string) (mbox.UserID, bool)
+	// ProbeRecipient returns the LMTP reply for a user. It is nil if LMTP is not served.
+	ProbeRecipient func(context.Context, mbox.UserID) (code int, text string, err error)
+}
+
+// who is the user that a name means.
+type who struct {
+	User     mbox.UserID `json:"user"`
+	Inbox    mbox.Name   `json:"inbox"`
+	External string      `json:"external"`          // the inbox as an administrator writes it
+	Invalid  string      `json:"invalid,omitempty"` // why the name means nobody
+}
+
+// identify reads a name as a login name, unless only the address of that name has an inbox.
+func identify(ns mbox.Namespace, recipient func(string) (mbox.UserID, bool), v mbox.View, name string) who {
+	exists := func(user mbox.UserID) bool { return locate.In(v, ns.Inbox(user)).Status != locate.NotFound }
+	user, err := ns.Canonical(name)
+	if recipient != nil && (err != nil || !exists(user)) {
+		if addressed, ok := recipient(name); ok && (exists(addressed) || err != nil && strings.Contains(name, "@")) {
+			user, err = addressed, nil
+		}
+	}
+	if err != nil {
+		return who{Invalid: fmt.Sprintf("%q is not a user name: %v", name, err)}
+	}
+	admins := ns.View("", true, false)
+	external, _ := admins.External(ns.Inbox(user))
+	return who{User: user, Inbox: ns.Inbox(user), External: string(external)}
+}
+
+// report is what one frontend knows without connecting to anything.
+type report struct {
+	Node       string           `json:"node"`
+	Who        who              `json:"who"`
+	Deliveries []admin.Delivery `json:"deliveries"`
+	Logins     []admin.Login    `json:"logins"`
+	// Problems has the checks that the frontend serves, each with its last problem at the user's backend, or "".
+	Problems map[string]string `json:"problems"`
+}
+
+func (s *Service) report(name string) *report {
+	f := s.cfg.Frontend()
+	if f == nil {
+		return nil
+	}
+	v := s.host.State()
+	r := &report{Node: s.host.ID, Who: identify(f.Namespace, f.Recipient, v, name), Problems: make(map[string]string)}
+	server := locate.In(v, r.Who.Inbox).Server()
+	if f.Protocol != "" {
+		r.Problems[admin.CheckLogin] = f.problem(server, backend.IMAP)
+	}
+	if f.ProbeRecipient != nil {
+		r.Problems[admin.CheckMail] = f.problem(server, backend.LMTP)
+	}
+	if f.Sieve {
+		r.Problems[admin.CheckFilters] = f.problem(server, backend.Sieve)
+	}
+	for _, d := range s.Recent.Deliveries(string(r.Who.User)) {
+		r.Deliveries = append(r.Deliveries, admin.Delivery{At: d.At, Node: r.Node, Result: resultOf(d.Code),
+			Reply: replyText(d.Code, d.Text), Size: d.Size, Backend: d.Backend, Peer: peerText(d.Peer)})
+	}
+	for _, l := range s.Recent.Logins(string(r.Who.User)) {
+		r.Logins = append(r.Logins, admin.Login{At: l.At, Node: r.Node, Protocol: l.Protocol, Mechanism: l.Mechanism,
+			Peer: peerText(l.Peer), OK: l.Failure == "", Reason: l.Failure})
+	}
+	return r
+}
+
+const (
+	delivered = "delivered"
+	deferred  = "deferred"
+	refused   = "refused"
+)
+
+func resultOf(code int) string {
+	switch code / 100 {
+	case 2:
+		return delivered
+	case 5:
+		return refused
+	}
+	return deferred
+}
+
+// replyText drops the ID that Cyrus appends to its replies (lmtpengine.c, send_lmtp_error).
+func replyText(code int, text string) string {
+	text, _, _ = strings.Cut(text, " SESSIONID=")
+	return fmt.Sprintf("%d %.200s", code, text)
+}
+
+func peerText(addr netip.Addr) string {
+	if !addr.IsValid() {
+		return ""
+	}
+	return addr.Unmap().String()
+}
+
+// problem returns what is known against a service of a backend.
+func (f *Frontend) problem(server mbox.Server, svc backend.Service) string {
+	if server == "" {
+		return ""
+	}
+	for _, state := range f.Backends.State(server) {
+		if state.Service == svc && !state.Usable() {
+			return cmp.Or(state.Problem.Reason, state.Fault.Reason, state.Refused, state.LastError, "it is unusable")
+		}
+	}
+	return ""
+}
+
+type probeRequest struct {
+	Check   string      `json:"check"`
+	User    mbox.UserID `json:"user"`
+	Backend mbox.Server `json:"backend,omitempty"` // set if the inbox is active
+	Fresh   bool        `json:"fresh,omitempty"`   // a barrier is possible
+}
+
+// probeResult is what one frontend found when it tried a check.
+type probeResult struct {
+	Untested string `json:"untested,omitempty"` // why there is no result
+	Down     string `json:"down,omitempty"`     // why the backend could not be used
+
+	// Of the login check:
+	Account    account           `json:"account,omitempty"`
+	Detail     string            `json:"detail,omitempty"` // about Account
+	Denied     bool              `json:"denied,omitempty"` // by the backend
+	Busy       bool              `json:"busy,omitempty"`   // the backend's connection limit is reached
+	Autocreate bool              `json:"autocreate,omitempty"`
+	Quota      []admin.UserQuota `json:"quota,omitempty"`
+
+	// Of the mail check:
+	Code  int    `json:"code,omitempty"`
+	Reply string `json:"reply,omitempty"`
+}
+
+// account is what the authentication sources say without a password.
+type account string
+
+const (
+	accountActive        account = ""
+	accountUnknown       account = "unknown"
+	accountLocked        account = "locked"
+	accountUnavailable   account = "unavailable"
+	accountNeedsPassword account = "needs-password"
+	accountAlias         account = "alias" // Detail is the account's own name
+)
+
+func (s *Service) probe(ctx context.Context, req probeRequest) (r probeResult, err error) {
+	f := s.cfg.Frontend()
+	if f == nil {
+		return r, outcome.Refuse("%v", errNotServing)
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	defer cancel()
+	switch {
+	case req.Check == admin.CheckLogin:
+		looked := make(chan probeResult, 1)
+		go func() { looked <- f.lookUp(ctx, req.User) }()
+		var quota []admin.UserQuota
+		if req.Backend != "" {
+			quota, err = f.quota(ctx, req.Backend, req.User)
+		}
+		r = <-looked
+		r.Quota, r.Autocreate = quota, f.Autocreate
+		r.Denied, r.Busy = errors.Is(err, imapclient.ErrNotAuthorized), errors.Is(err, imapclient.ErrTooManySessions)
+	case req.Check == admin.CheckMail && f.ProbeRecipient != nil:
+		if req.Fresh {
+			s.majority(ctx) // so that the local map is as new as the caller's
+		}
+		r.Code, r.Reply, err = f.ProbeRecipient(ctx, req.User)
+		r.Reply = replyText(r.Code, r.Reply)
+	case req.Check == admin.CheckFilters && req.Backend != "":
+		err = f.greetSieve(ctx, req.Backend)
+	default:
+		return r, outcome.Refuse("it does not serve the check %q", req.Check)
+	}
+	switch {
+	case err == nil, r.Denied, r.Busy:
+	case ctx.Err() != nil:
+		r.Down = fmt.Sprintf("no response within %v", probeLimit)
+	default:
+		r.Down = err.Error()
+	}
+	return r, nil
+}
+
+// lookUp asks the authentication sources. It sends no password, so it counts towards no lockout.
+func (f *Frontend) lookUp(ctx context.Context, user mbox.UserID) probeResult {
+	trial := f.Login.Try(auth.Anew(ctx), string(user), "", auth.Conn{Protocol: f.Protocol, SessionID: "status", Peer: netip.MustParseAddrPort("127.0.0.1:0")})
+	switch {
+	case trial.Err == nil && trial.Account.Name != string(user):
+		return probeResult{Account: accountAlias, Detail: trial.Account.Name}
+	case trial.Err == nil:
+		return probeResult{}
+	case errors.Is(trial.Err, auth.ErrUnknownUser):
+		for _, a := range trial.Answers {
+			if errors.Is(a.Err, auth.ErrCannotLookUp) && a.Source != "app_passwords" {
+				return probeResult{Account: accountNeedsPassword, Detail: a.Source}
+			}
+		}
+		return probeResult{Account: accountUnknown}
+	case auth.StateOf(trial.Err) != auth.Active:
+		return probeResult{Account: accountLocked, Detail: usercheck.Reason(trial.Err)}
+	case errors.Is(trial.Err, auth.ErrRejected): // for example by allow_nets, which the user's own address may pass
+		return probeResult{Account: accountNeedsPassword, Detail: usercheck.Reason(trial.Err)}
+	}
+	return probeResult{Account: accountUnavailable, Detail: usercheck.Reason(trial.Err)}
+}
+
+// quota logs in to a backend for a user, and returns the quota of the inbox.
+func (f *Frontend) quota(ctx context.Context, server mbox.Server, user mbox.UserID) (quota []admin.UserQuota, err error) {
+	conn, err := imapclient.Dialer{Backends: f.Backends}.Connect(ctx, server, string(user), "")
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Logout()
+	lines, err := conn.RunContext(ctx, "GETQUOTAROOT INBOX")
+	if errors.As(err, new(*imapclient.StatusError)) {
+		return nil, nil // the login works, and quotas are optional
+	}
+	for _, line := range lines {
+		quota = append(quota, parseQuota(line)...)
+	}
+	return quota, err
+}
+
+// parseQuota reads a QUOTA response (RFC 9208 section 4.2.1), and returns nil for any other line.
+func parseQuota(line string) (quota []admin.UserQuota) {
+	rest, ok := strings.CutPrefix(line, "* QUOTA ")
+	p := imapwire.Parser{Data: []byte(rest)}
+	root, err := p.Astring(false)
+	if !ok || err != nil {
+		return nil
+	}
+	for words := strings.Fields(strings.Trim(string(p.Rest()), " ()\r\n")); len(words) >= 3; words = words[3:] {
+		used, errUsed := strconv.ParseInt(words[1], 10, 64)
+		limit, errLimit := strconv.ParseInt(words[2], 10, 64)
+		if errUsed == nil && errLimit == nil {
+			quota = append(quota, admin.UserQuota{Root: root, Resource: strings.ToUpper(words[0]), Used: used, Limit: limit})
+		}
+	}
+	return quota
+}
+
+// greetSieve waits for the greeting of a backend's ManageSieve service. Our login there is tested by package checkup.
+func (f *Frontend) greetSieve(ctx context.Context, server mbox.Server) error {
+	conn, err := f.Backends.Dial(ctx, server, backend.Sieve)
+	if err != nil {
+		return err
+	}
+	defer conn.Leave("LOGOUT\r\n")
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	if _, err := imapwire.ReadLine(bufio.NewReader(conn), nil, 8192); err != nil {
+		return err
+	}
+	if problem := f.problem(server, backend.Sieve); problem != "" {
+		return errors.New(problem)
+	}
+	return nil
+}

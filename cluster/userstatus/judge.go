@@ -1,0 +1,334 @@
+package userstatus
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"murder/cluster/admin"
+	"murder/internal/locate"
+	"murder/internal/mbox"
+)
+
+// facts are what the verdicts are derived from.
+type facts struct {
+	status   *admin.UserStatus
+	external string // see who
+	majority bool
+	inbox    locate.Status
+	// conflict and missing are the first of the user's folders in that state.
+	conflict, missing mbox.Name
+	reports           []report
+	probes            map[string]probeResult
+}
+
+// verdict is the result of a check. Without a cause it is a yes.
+type verdict struct {
+	verdict, cause string
+	why            string // a clause that can follow a colon
+	more           string // further sentences
+	command        string
+}
+
+func yes(why string) verdict { return verdict{verdict: admin.VerdictYes, why: why} }
+
+func notYet(cause, why, command string) verdict {
+	return verdict{verdict: admin.VerdictNotYet, cause: cause, why: why, command: command}
+}
+
+func no(cause, why, command string) verdict {
+	return verdict{verdict: admin.VerdictNo, cause: cause, why: why, command: command}
+}
+
+func unknown(why, command string) verdict {
+	return verdict{verdict: admin.VerdictUnknown, cause: "untested", why: why, command: command}
+}
+
+func (v verdict) and(format string, args ...any) verdict {
+	v.more += " " + fmt.Sprintf(format, args...)
+	return v
+}
+
+const notServed = "not_served"
+
+var noMajority = notYet("no_majority", "the coordinators have no majority", "murderctl cluster status")
+
+// judge fills in the checks and the summary.
+func (f *facts) judge() {
+	s := f.status
+	s.Quota = f.probes[admin.CheckLogin].Quota
+	login := f.login()
+	var can []string
+	var failed, untested string
+	for _, c := range []struct {
+		name, title string
+		verdict
+	}{
+		{admin.CheckLogin, "Log in", f.withLogins(login)},
+		{admin.CheckMail, "Receive mail", f.withDeliveries(f.mail())},
+		{admin.CheckFilters, "Filter mail", f.filters(login)},
+		{admin.CheckFolders, "Change folders", f.folders(login)},
+	} {
+		v, action := c.verdict, strings.ToLower(c.title)
+		s.Checks = append(s.Checks, admin.UserCheck{Name: c.name, Title: c.title, Verdict: v.verdict, Cause: v.cause,
+			Reason: strings.ToUpper(v.why[:1]) + v.why[1:] + "." + v.more, Command: v.command})
+		switch {
+		case v.verdict == admin.VerdictYes:
+			can = append(can, action)
+		case v.cause == notServed:
+		case v.verdict == admin.VerdictUnknown:
+			untested = cmp.Or(untested, fmt.Sprintf("Could not test whether %s can %s: %s.", s.User, action, v.why))
+		case v.verdict == admin.VerdictNotYet:
+			failed = cmp.Or(failed, fmt.Sprintf("%s cannot %s right now: %s.", s.User, action, v.why))
+		default:
+			failed = cmp.Or(failed, fmt.Sprintf("%s cannot %s: %s.", s.User, action, v.why))
+		}
+	}
+	works := "No frontend serves " + s.User + "."
+	if len(can) > 0 {
+		works = s.User + " can " + enumerate(can) + "."
+	}
+	s.Summary = cmp.Or(failed, untested, works)
+}
+
+func enumerate(words []string) string {
+	if len(words) == 1 {
+		return words[0]
+	}
+	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
+}
+
+func (f *facts) userCommand(verb string) string {
+	return "murderctl user " + verb + " " + admin.ShellWord(f.status.User)
+}
+
+// unserved returns the verdict on a check that no frontend has tried.
+func (f *facts) unserved(check, protocol string) (v verdict, ok bool) {
+	switch untested := f.probes[check].Untested; {
+	case untested != "":
+		return unknown(untested, "murderctl cluster status"), true
+	case f.prober(check) != "":
+		return v, false
+	case len(f.status.Missing) > 0:
+		return unknown("no frontend that serves "+protocol+" responds", "murderctl cluster status"), true
+	}
+	return verdict{verdict: admin.VerdictUnknown, cause: notServed, why: "no murder frontend serves " + protocol}, true
+}
+
+// blocked returns the verdict for an inbox that the map has, but that cannot be used.
+func (f *facts) blocked() (v verdict, ok bool) {
+	show := "murderctl mailbox show " + admin.ShellWord(f.status.Inbox)
+	switch f.inbox {
+	case locate.Found, locate.NotFound:
+		return v, false
+	case locate.Missing:
+		return notYet("missing_mailbox", "the inbox is missing on "+f.status.Backend, "murderctl doctor"), true
+	case locate.Fenced:
+		return notYet("backend_down", "a failover has taken backend "+f.status.Backend+" out of service", "murderctl doctor"), true
+	case locate.Creating:
+		return notYet("moving", "the inbox is being created on "+f.status.Backend, show), true
+	}
+	return notYet("moving", "the mailbox is being moved from "+f.status.Backend, show), true
+}
+
+func (f *facts) backendDown(protocol, detail string) verdict {
+	return notYet("backend_down", "backend "+f.status.Backend+" is unavailable", "murderctl backend check "+admin.ShellWord(f.status.Backend)).
+		and("%s: %s.", protocol, detail)
+}
+
+// withPeers adds the frontends whose last attempt at the backend failed, after the test has passed on another.
+func (f *facts) withPeers(check string, v verdict) verdict {
+	var failing []string
+	serving, prober := 0, f.prober(check)
+	for _, r := range f.reports {
+		if problem, serves := r.Problems[check]; serves {
+			if serving++; problem != "" && r.Node != prober {
+				failing = append(failing, r.Node)
+			}
+		}
+	}
+	if len(failing) == 0 {
+		return v
+	}
+	v.command = "murderctl backend check " + admin.ShellWord(f.status.Backend)
+	return v.and("The last connection to it failed from %d of %d frontends: %s.", len(failing), serving, enumerate(failing))
+}
+
+func (f *facts) login() verdict {
+	p := f.probes[admin.CheckLogin]
+	switch p.Account {
+	case accountUnknown:
+		return no("unknown_user", "no authentication source knows this user", f.userCommand("test"))
+	case accountLocked:
+		return no("locked", "the account is disabled, expired or locked", f.userCommand("test")).and("The source reports: %s.", p.Detail)
+	case accountUnavailable:
+		return notYet("source_down", "the authentication source is unavailable", f.userCommand("test")).
+			and("Cached logins may still work. The error: %s.", p.Detail)
+	case accountAlias:
+		return unknown("this is a login name of "+p.Detail, "murderctl user status "+admin.ShellWord(p.Detail))
+	}
+	if v, ok := f.blocked(); ok {
+		return v
+	}
+	if v, ok := f.unserved(admin.CheckLogin, "IMAP or POP3"); ok {
+		return v
+	}
+	succeeded := len(f.status.Logins) > 0 && f.status.Logins[0].OK
+	switch {
+	case f.inbox == locate.NotFound && !f.majority:
+		return noMajority
+	case f.inbox == locate.NotFound && !p.Autocreate:
+		return f.noInbox()
+	case p.Down != "":
+		return f.backendDown("IMAP", p.Down)
+	case p.Denied:
+		return f.denied()
+	case p.Busy:
+		return notYet("backend_refuses", "the connection limit of backend "+f.status.Backend+" is reached",
+			"murderctl session list --user "+admin.ShellWord(f.status.User))
+	case p.Account == accountNeedsPassword && !succeeded:
+		return unknown("the account cannot be checked without its password", f.userCommand("test")+" --password").and("Source: %s.", p.Detail)
+	case f.inbox == locate.NotFound:
+		return yes("the first login creates the inbox")
+	}
+	return f.withPeers(admin.CheckLogin, yes("the account is active, and "+f.status.Backend+" accepts the login"))
+}
+
+func (f *facts) denied() verdict {
+	return no("locked", "backend "+f.status.Backend+" denies this user", "cyrus cyr_deny -l").and("Run the command on the backend.")
+}
+
+func (f *facts) noInbox() verdict {
+	return no("no_mailbox", "the user has no inbox", "cyradm> createmailbox "+admin.ShellWord(f.external))
+}
+
+func (f *facts) withLogins(v verdict) verdict {
+	logins := f.status.Logins
+	failures := slices.IndexFunc(logins, func(l admin.Login) bool { return l.OK })
+	if failures < 0 {
+		failures = len(logins)
+	}
+	switch failures {
+	case 0:
+		return v
+	case 1:
+		return v.and("The last login failed: %s.", logins[0].Reason)
+	}
+	return v.and("The last %d logins failed, the latest with: %s.", failures, logins[0].Reason)
+}
+
+func (f *facts) mail() verdict {
+	if v, ok := f.blocked(); ok {
+		return v
+	}
+	if v, ok := f.unserved(admin.CheckMail, "LMTP"); ok {
+		return v
+	}
+	p := f.probes[admin.CheckMail]
+	result := resultOf(p.Code)
+	var v verdict
+	switch {
+	case p.Down != "":
+		return f.backendDown("LMTP", p.Down)
+	case f.inbox == locate.NotFound && !f.majority:
+		return noMajority
+	case f.inbox == locate.NotFound && result == delivered:
+		return yes("the user has no inbox, so lmtp.catchall or lmtp.unknown_user_backend applies")
+	case f.inbox == locate.NotFound:
+		v = f.noInbox()
+		if f.probes[admin.CheckLogin].Account == accountUnknown {
+			v.command = "" // probably a typing error
+		}
+	case result == delivered:
+		return f.withPeers(admin.CheckMail, yes("backend "+f.status.Backend+" accepts the recipient"))
+	case strings.Contains(p.Reply, " 4.2.2 "), strings.Contains(p.Reply, " 5.2.2 "): // RFC 3463 section 3.3
+		v = f.overQuota()
+	case strings.Contains(p.Reply, " 4.2.1 ") && strings.Contains(p.Reply, "disabled"): // Cyrus: lmtpd.c, verify_user
+		v = f.denied()
+	default:
+		v = no("backend_refuses", "mail for the inbox on "+f.status.Backend+" is not accepted", "murderctl doctor")
+	}
+	if result == deferred {
+		v.verdict = admin.VerdictNotYet
+	}
+	return v.and("The reply is %q.", p.Reply)
+}
+
+// overQuota suggests limits a fifth above the usage. SETQUOTA removes the limits that it does not name (RFC 9208 section 4.1.3).
+func (f *facts) overQuota() verdict {
+	v := no("over_quota", "the mailbox is over quota", "")
+	var limits string
+	for _, q := range f.status.Quota {
+		limit := q.Limit
+		if q.Used >= q.Limit {
+			limit = q.Used + q.Used/5 + 1
+			unit := map[string]string{"STORAGE": "KiB", "MESSAGE": "messages"}[q.Resource]
+			v = v.and("%d of %d %s are used.", q.Used, q.Limit, cmp.Or(unit, q.Resource))
+		}
+		limits += fmt.Sprintf(" %s %d", q.Resource, limit)
+	}
+	if limits != "" && strings.EqualFold(f.status.Quota[0].Root, "INBOX") {
+		v.command = "cyradm> setquota " + admin.ShellWord(f.external) + limits
+	}
+	return v
+}
+
+func (f *facts) withDeliveries(v verdict) verdict {
+	if v.verdict == admin.VerdictNotYet {
+		return v.and("Mail waits in the MTA's queue and is retried.")
+	}
+	if list := f.status.Deliveries; v.verdict == admin.VerdictYes && len(list) > 0 && list[0].Result != delivered {
+		return v.and("The last message was %s with %q.", list[0].Result, list[0].Reply)
+	}
+	return v
+}
+
+// needsInbox returns the verdict on something that needs a login and a usable inbox, if either is lacking.
+func (f *facts) needsInbox(login verdict) (v verdict, ok bool) {
+	if login.verdict == admin.VerdictNo || login.verdict == admin.VerdictNotYet {
+		login.more, login.command = "", ""
+		return login, true
+	}
+	if f.inbox == locate.NotFound {
+		return notYet("no_mailbox", "the user has no inbox yet", ""), true
+	}
+	return f.blocked()
+}
+
+func (f *facts) filters(login verdict) verdict {
+	if v, ok := f.needsInbox(login); ok {
+		return v
+	}
+	if v, ok := f.unserved(admin.CheckFilters, "ManageSieve"); ok {
+		return v
+	}
+	if down := f.probes[admin.CheckFilters].Down; down != "" {
+		v := f.backendDown("ManageSieve", down).and("Existing filters still run.")
+		v.why = "the ManageSieve service of " + f.status.Backend + " is unavailable"
+		return v
+	}
+	return f.withPeers(admin.CheckFilters, yes("the ManageSieve service of "+f.status.Backend+" responds"))
+}
+
+func (f *facts) folders(login verdict) verdict {
+	if v, ok := f.needsInbox(login); ok {
+		return v
+	}
+	if !f.majority {
+		return noMajority
+	}
+	if v, ok := f.unserved(admin.CheckLogin, "IMAP"); ok {
+		return v
+	}
+	v := yes("the map accepts changes")
+	if f.conflict != "" {
+		v.command = "murderctl doctor"
+		v = v.and("Another backend also claims %q.", f.conflict)
+	}
+	if f.missing != "" {
+		v.command = "murderctl doctor"
+		v = v.and("%q is missing on its backend.", f.missing)
+	}
+	return v
+}

@@ -1,0 +1,84 @@
+package userstatus
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"murder/cluster/admin"
+	"murder/internal/locate"
+)
+
+// healthy is a user for whom everything works.
+func healthy() *facts {
+	serves := func() map[string]string { return map[string]string{"login": "", "mail": "", "filters": ""} }
+	return &facts{
+		status:   &admin.UserStatus{User: "jane", Inbox: "user.jane", Backend: "be1"},
+		external: "user/jane", majority: true, inbox: locate.Found,
+		reports: []report{{Node: "f1", Problems: serves()}, {Node: "f2", Problems: serves()}},
+		probes:  map[string]probeResult{"mail": {Code: 250}},
+	}
+}
+
+// test/cyrus has the cases that a real backend can show.
+func TestVerdicts(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*facts)
+		want   string // the verdicts
+		text   string // in the summary, a reason or a command
+	}{
+		{"healthy", func(*facts) {}, "yes,yes,yes,yes", "jane can log in, receive mail, filter mail and change folders."},
+		{"one frontend is cut off", func(f *facts) { f.reports[0].Problems["mail"] = "timeout" }, "yes,yes,yes,yes", "1 of 2 frontends: f1"},
+		{"source down", func(f *facts) { f.probes["login"] = probeResult{Account: accountUnavailable} },
+			"not yet,yes,not yet,not yet", "jane cannot log in right now: the authentication source is unavailable."},
+		{"saslauthd", func(f *facts) { f.probes["login"] = probeResult{Account: accountNeedsPassword} }, "unknown,yes,yes,yes", "user test jane --password"},
+		{"saslauthd after a login", func(f *facts) {
+			f.probes["login"], f.status.Logins = probeResult{Account: accountNeedsPassword}, []admin.Login{{OK: true}}
+		}, "yes,yes,yes,yes", ""},
+		{"wrong passwords", func(f *facts) {
+			f.status.Logins = []admin.Login{{Reason: "wrong password"}, {Reason: "wrong password"}, {OK: true}, {}}
+		}, "yes,yes,yes,yes", "The last 2 logins failed"},
+		{"autocreate", func(f *facts) {
+			f.inbox, f.probes = locate.NotFound, map[string]probeResult{"login": {Autocreate: true}, "mail": {Code: 550}}
+		}, "yes,no,not yet,not yet", "first login creates"},
+		{"absent without a majority", func(f *facts) {
+			f.inbox, f.majority, f.probes["mail"] = locate.NotFound, false, probeResult{Code: 550}
+		}, "not yet,not yet,not yet,not yet", "no majority"},
+		{"being created", func(f *facts) { f.inbox = locate.Creating }, "not yet,not yet,not yet,not yet", "being created"},
+		{"quota bounces", func(f *facts) {
+			f.probes["mail"] = probeResult{Code: 552, Reply: "552 5.2.2 Over quota"}
+			f.probes["login"] = probeResult{Quota: append(parseQuota("* QUOTA INBOX (STORAGE 100 100 MESSAGE 3 50)"), parseQuota("* QUOTAROOT INBOX INBOX")...)}
+		}, "yes,no,yes,yes", "setquota user/jane STORAGE 121 MESSAGE 50"},
+		{"no ManageSieve", func(f *facts) { f.reports = f.reports[:1]; delete(f.reports[0].Problems, "filters") },
+			"yes,yes,unknown,yes", "jane can log in, receive mail and change folders."},
+		{"no frontend responds", func(f *facts) { f.reports, f.status.Missing = nil, map[string]string{"f1": "refused"} },
+			"unknown,unknown,unknown,unknown", "Could not test whether jane can log in"},
+	} {
+		f := healthy()
+		c.change(f)
+		f.judge()
+		var verdicts []string
+		text := f.status.Summary
+		for _, check := range f.status.Checks {
+			verdicts, text = append(verdicts, check.Verdict), text+"\n"+check.Reason+"\n"+check.Command
+		}
+		if got := strings.Join(verdicts, ","); got != c.want || !strings.Contains(text, c.text) {
+			t.Errorf("%s: got %s, want %s and %q in\n%s", c.name, got, c.want, c.text, text)
+		}
+	}
+}
+
+func TestParseQuota(t *testing.T) {
+	for line, want := range map[string][]admin.UserQuota{
+		`* QUOTA "a (b)" (storage 1 2)`: {{Root: "a (b)", Resource: "STORAGE", Used: 1, Limit: 2}},
+		`* QUOTA INBOX ()`:              nil,
+		`* QUOTA INBOX (STORAGE x 2)`:   nil,
+		`* QUOTA "open`:                 nil,
+		``:                              nil,
+	} {
+		if got := parseQuota(line); !reflect.DeepEqual(got, want) {
+			t.Errorf("%q: got %v", line, got)
+		}
+	}
+}

@@ -1,0 +1,265 @@
+// Package userstatus finds out whether one user can log in, receive mail, edit filters and change folders right now.
+//
+// Every frontend reports its records of the user and what it knows about the user's backend. Each check is then tried by
+// one frontend, so that thirty of them do not exhaust the user's connections at the backend.
+package userstatus
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+
+	"murder/cluster/admin"
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/locate"
+	"murder/internal/mbox"
+	"murder/internal/recent"
+)
+
+// Names of the calls between nodes.
+const (
+	callStatus = "user-status"
+	callReport = "user-status-report"
+	callProbe  = "user-status-probe"
+)
+
+const (
+	askLimit   = 2 * time.Second // for a barrier, a report or a lookup
+	probeLimit = 4 * time.Second
+	maxFolders = 1000
+	maxName    = 512
+)
+
+// Config connects the service to its process.
+type Config struct {
+	// Frontend returns nil unless this node is serving mail clients.
+	Frontend func() *Frontend
+	// Namespace is used if no frontend responds.
+	Namespace mbox.Namespace
+	// Lookup asks a backend for mailboxes as its administrator.
+	Lookup func(context.Context, mbox.Server, []mbox.Name) ([]cyrusadmin.Presence, error)
+}
+
+// Service checks users. Call Register before the node starts.
+type Service struct {
+	// Recent is where this node's protocols record deliveries and logins.
+	Recent recent.Log
+
+	host *service.Host
+	cfg  Config
+}
+
+// Register adds the service to a node.
+func (s *Service) Register(h *service.Host, cfg Config) {
+	s.host, s.cfg = h, cfg
+	h.Register(service.Service{Name: "user status", Calls: []service.Call{
+		service.Handle(callStatus, service.AnyMember, func(ctx context.Context, _ identity.Member, name string) (admin.UserStatus, error) {
+			if err := checkName(name); err != nil {
+				return admin.UserStatus{}, err
+			}
+			return s.gather(ctx, name, func() bool { return s.majority(ctx) })
+		}),
+		service.Handle(callReport, service.Coordinators, func(_ context.Context, _ identity.Member, name string) (*report, error) {
+			return s.report(name), nil
+		}),
+		service.Handle(callProbe, service.Coordinators, func(ctx context.Context, _ identity.Member, req probeRequest) (probeResult, error) {
+			return s.probe(ctx, req)
+		}),
+	}})
+}
+
+// Routes is the service's part of the admin API.
+func Routes(s *Service) []admin.Route {
+	return []admin.Route{
+		admin.JSON(admin.Route{Method: "GET", Path: "/v1/users/status", Access: admin.AccessRead,
+			Summary: "Check whether a user can log in, receive mail, edit filters and change folders, and list recent deliveries and logins.",
+			Query:   []admin.Param{{Name: "user", Summary: "a login name or a mail address"}}},
+			func(ctx context.Context, r *http.Request, _ admin.None) (admin.UserStatus, error) {
+				return s.Status(ctx, r.URL.Query().Get("user"))
+			}),
+	}
+}
+
+// Status checks the user with a login name or a mail address. Without a leader, a frontend reports only its own view.
+func (s *Service) Status(ctx context.Context, name string) (status admin.UserStatus, err error) {
+	name = strings.TrimSpace(name)
+	if err := checkName(name); err != nil {
+		return status, err
+	}
+	if !s.host.Member() {
+		return status, service.ErrNotMember
+	}
+	if s.host.Role == identity.Coordinator {
+		return s.gather(ctx, name, func() bool { return s.majority(ctx) })
+	}
+	majority := s.majority(ctx)
+	if majority {
+		ctx, cancel := context.WithTimeout(ctx, 2*askLimit+probeLimit+time.Second)
+		defer cancel()
+		if s.host.CallLeader(ctx, callStatus, name, &status) == nil {
+			return status, nil
+		}
+	}
+	status, err = s.gather(ctx, name, func() bool { return majority })
+	status.Only = s.host.ID
+	return status, err
+}
+
+func checkName(name string) error {
+	if name == "" || len(name) > maxName || strings.ContainsFunc(name, unicode.IsControl) {
+		return &admin.Error{Code: http.StatusBadRequest, Message: "a user name needs 1 to 512 bytes and no control characters",
+			Hint: "give a login name or a mail address"}
+	}
+	return nil
+}
+
+func (s *Service) majority(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	_, err := s.host.Barrier(ctx)
+	return err == nil
+}
+
+func (s *Service) gather(ctx context.Context, name string, majority func() bool) (admin.UserStatus, error) {
+	status := admin.UserStatus{Node: s.host.ID, At: s.host.Now(),
+		Folders: []admin.Mailbox{}, Deliveries: []admin.Delivery{}, Logins: []admin.Login{}, Frontends: []string{}}
+	f := facts{status: &status}
+	var barrier sync.WaitGroup
+	barrier.Go(func() { f.majority = majority() })
+	f.reports, status.Missing = s.reports(ctx, name)
+	barrier.Wait()
+
+	who := identify(s.cfg.Namespace, nil, s.host.State(), name)
+	if len(f.reports) > 0 {
+		who = f.reports[0].Who // a coordinator need not be configured with the frontends' namespace
+	}
+	if who.Invalid != "" {
+		return status, &admin.Error{Code: http.StatusBadRequest, Message: who.Invalid, Hint: "give a login name or a mail address"}
+	}
+	status.User, status.Inbox, f.external = string(who.User), string(who.Inbox), who.External
+	for _, r := range f.reports {
+		status.Frontends = append(status.Frontends, r.Node)
+		status.Deliveries, status.Logins = append(status.Deliveries, r.Deliveries...), append(status.Logins, r.Logins...)
+	}
+	status.Deliveries = recent.Newest(status.Deliveries, func(d admin.Delivery) time.Time { return d.At })
+	status.Logins = recent.Newest(status.Logins, func(l admin.Login) time.Time { return l.At })
+	f.readMap(s.host.State(), who.Inbox)
+	if f.inbox == locate.Found && f.majority && s.absent(ctx, mbox.Server(status.Backend), who.Inbox) {
+		f.inbox = locate.Missing
+	}
+	f.probes = s.probes(ctx, &f)
+	f.judge()
+	return status, nil
+}
+
+// absent reports whether a backend is known to lack an inbox. Cyrus: with autocreate, a probe would create an empty one.
+func (s *Service) absent(ctx context.Context, server mbox.Server, inbox mbox.Name) bool {
+	ctx, cancel := context.WithTimeout(ctx, askLimit/2)
+	defer cancel()
+	found, err := s.cfg.Lookup(ctx, server, []mbox.Name{inbox})
+	if err != nil || len(found) != 1 || found[0] != cyrusadmin.Absent && found[0] != cyrusadmin.Placeholder {
+		return false
+	}
+	now := locate.In(s.host.State(), inbox) // a move may have ended meanwhile
+	return now.Status != locate.Moving && now.Server() == server
+}
+
+// reports returns those of the frontends that are serving, sorted by node, and why other frontends gave none.
+func (s *Service) reports(ctx context.Context, name string) (reports []report, missing map[string]string) {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	replies, err := s.host.AskAll(ctx, callReport, name)
+	if err != nil {
+		return nil, map[string]string{s.host.ID: err.Error()}
+	}
+	missing = make(map[string]string)
+	for _, reply := range replies {
+		var r *report
+		if reply.Err == nil {
+			reply.Err = json.Unmarshal(reply.Body, &r)
+		}
+		if r != nil && reply.Err == nil {
+			reports = append(reports, *r)
+		} else if node, _ := s.host.State().Node(reply.Node); identity.Role(node.Role) == identity.Frontend {
+			missing[reply.Node] = cmp.Or(reply.Err, errNotServing).Error()
+		}
+	}
+	return reports, missing
+}
+
+var errNotServing = errors.New("it is starting, stopping or drained")
+
+// probes has each check tried by one frontend.
+func (s *Service) probes(ctx context.Context, f *facts) map[string]probeResult {
+	ctx, cancel := context.WithTimeout(ctx, probeLimit+time.Second)
+	defer cancel()
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	results := make(map[string]probeResult)
+	for _, check := range []string{admin.CheckLogin, admin.CheckMail, admin.CheckFilters} {
+		id := f.prober(check)
+		if id == "" {
+			continue
+		}
+		req := probeRequest{Check: check, User: mbox.UserID(f.status.User), Fresh: f.majority}
+		if f.inbox == locate.Found {
+			req.Backend = mbox.Server(f.status.Backend)
+		} else if check == admin.CheckFilters || check == admin.CheckMail && f.inbox != locate.NotFound {
+			continue
+		}
+		all.Go(func() {
+			var result probeResult
+			node, _ := s.host.State().Node(id)
+			if err := s.host.Call(ctx, id, node.Address, callProbe, req, &result); err != nil {
+				result = probeResult{Untested: id + " did not run the test: " + err.Error()}
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			results[check] = result
+		})
+	}
+	all.Wait()
+	return results
+}
+
+// prober returns a frontend that serves a check, if possible one that knows of no problem with the backend.
+func (f *facts) prober(check string) (node string) {
+	for _, r := range slices.Backward(f.reports) {
+		if problem, serves := r.Problems[check]; serves && (node == "" || problem == "") {
+			node = r.Node
+		}
+	}
+	return node
+}
+
+// readMap notes what the map has of a user.
+func (f *facts) readMap(v *fsm.View, inbox mbox.Name) {
+	found := locate.In(v, inbox)
+	f.inbox, f.status.Backend = found.Status, string(found.Server())
+	add := func(e mbox.Entry) bool {
+		if f.status.Count++; f.status.Count <= maxFolders {
+			f.status.Folders = append(f.status.Folders, admin.MailboxOf(e))
+		}
+		if f.conflict == "" && v.InConflict(e.Name) {
+			f.conflict = e.Name
+		}
+		if f.missing == "" && e.Missing {
+			f.missing = e.Name
+		}
+		return true
+	}
+	if e, ok := v.Get(inbox); ok {
+		add(e)
+	}
+	mbox.Walk{Prefix: inbox + ".", Depth: -1}.Over(v, add)
+}

@@ -1,0 +1,30 @@
+package main
+
+import (
+	clusterservice "murder/cluster/service"
+	"murder/cluster/userstatus"
+)
+
+func (d *daemon) registerUserStatus(h *clusterservice.Host) {
+	d.userStatus.Register(h, userstatus.Config{Frontend: d.probedFrontend, Namespace: namespace(&d.cfg.Namespace), Lookup: d.delegate.Lookup})
+}
+
+// probedFrontend returns what a user's checks need of a frontend, or nil unless this node is serving as one.
+func (d *daemon) probedFrontend() *userstatus.Frontend {
+	if !d.serving.Load() || !d.cfg.Serves() {
+		return nil
+	}
+	f := &userstatus.Frontend{Namespace: namespace(&d.cfg.Namespace), Backends: d.backends, Login: d.users.login.Load(),
+		Autocreate: d.cfg.IMAP.Autocreate, Sieve: d.cfg.Listens("sieve"), Recipient: d.mapping().Recipient}
+	for _, protocol := range []string{"pop3", "imap"} {
+		if d.cfg.Listens(protocol) {
+			f.Protocol = protocol
+		}
+	}
+	d.operations.mu.Lock()
+	defer d.operations.mu.Unlock()
+	if srv := d.operations.lmtp; srv != nil {
+		f.ProbeRecipient = srv.ProbeRecipient
+	}
+	return f
+}

@@ -1,0 +1,31 @@
+package auth
+
+import (
+	"errors"
+	"time"
+
+	"murder/internal/recent"
+)
+
+// record keeps the result of a login for murderctl user status. Only a refusal keeps its own text: other errors can
+// quote what the client sent.
+func (m *Mechanisms) record(c Conn, a attempt, err error) {
+	if m.cfg.Recent == nil || a.user == "" {
+		return
+	}
+	login := recent.Login{At: time.Now(), Protocol: c.Protocol, Mechanism: a.mech, Peer: m.Client(c).Addr()}
+	switch {
+	case err == nil:
+	case errors.Is(err, ErrRejected), errors.Is(err, ErrNotAuthorized):
+		login.Failure = reason(err)
+	case errors.Is(err, ErrTooManyFailures):
+		login.Failure = "rate limited after too many failures"
+	case errors.Is(err, ErrMalformed):
+		login.Failure = "malformed response"
+	case errors.Is(err, ErrUnavailable):
+		login.Failure = "authentication source unavailable"
+	default:
+		login.Failure = "interrupted"
+	}
+	m.cfg.Recent.AddLogin(m.counted(a.user), login)
+}
