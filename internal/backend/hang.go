@@ -47,6 +47,9 @@ func (c *Conn) Watch() (done func() (hung bool)) {
 	return func() bool { return m.remove(w) }
 }
 
+// Heard records that bytes have arrived. It is for callers that read from the socket without Conn.Read.
+func (c *Conn) Heard() { c.srv.monitors[c.svc].hear() }
+
 // Hung reports whether a service is known to be hung. Dial then fails at once with ErrHung. The first byte from the
 // service ends that state.
 func (s *Set) Hung(name mbox.Server, svc Service) bool { return s.monitor(name, svc).refuses() }

@@ -15,8 +15,9 @@ import (
 const (
 	// ChunkSize is the size of the pooled buffers. A connection holds one per direction while data flows.
 	ChunkSize = 64 << 10
-	// MaxResponseLine limits a response line, not counting its literals.
-	MaxResponseLine = 1 << 20
+	// MaxResponseLine limits a response line, not counting its literals. The result of SEARCH is one line, with up to
+	// 8 bytes for each message of a large mailbox.
+	MaxResponseLine = 32 << 20
 
 	// small is the buffer in which a Reader without direct access to its socket waits.
 	small = 256

@@ -1,9 +1,6 @@
 package mbox
 
-import (
-	"iter"
-	"strings"
-)
+import "strings"
 
 // Walk is a way through a copy that leaves out what cannot count, so that its cost follows what is looked for.
 type Walk struct {
@@ -29,39 +26,6 @@ func (w Walk) Over(v View, yield func(Entry) bool) {
 	w.part(v, w.Prefix, func(n Name) bool { return !inDomain(n) }, func(e Entry) bool { on = yield(e); return on })
 	if on {
 		w.part(v, w.Prefix+"!", inDomain, yield)
-	}
-}
-
-// Together yields what any of several walks does, once and in OrderDB.
-func Together(v View, walks []Walk, yield func(Entry) bool) {
-	type way struct {
-		next func() (Entry, bool)
-		at   Entry
-		on   bool
-	}
-	ways := make([]way, len(walks))
-	for i, w := range walks {
-		next, stop := iter.Pull(func(yield func(Entry) bool) { w.Over(v, yield) })
-		defer stop()
-		ways[i].next = next
-		ways[i].at, ways[i].on = next()
-	}
-	for {
-		first := -1
-		for i := range ways {
-			if ways[i].on && (first < 0 || OrderDB.Compare(ways[i].at.Name, ways[first].at.Name) < 0) {
-				first = i
-			}
-		}
-		if first < 0 || !yield(ways[first].at) {
-			return
-		}
-		name := ways[first].at.Name
-		for i := range ways {
-			if ways[i].on && ways[i].at.Name == name {
-				ways[i].at, ways[i].on = ways[i].next()
-			}
-		}
 	}
 }
 

@@ -76,33 +76,6 @@ func TestWalk(t *testing.T) {
 	}
 }
 
-// Several walks together yield what any of them does, in order.
-func TestTogether(t *testing.T) {
-	v := &sorted{names: []Name{"a", "a.b", "a.b.c", "b", "b.a", "x!a", "x!a.b", "user.a", "user.a.x", "user.b", "user.b.x.y"}}
-	slices.SortFunc(v.names, OrderDB.Compare)
-	ways := []Walk{{Depth: 0}, {Depth: -1, Prefix: "user.a"}, {Depth: 1, Prefix: "b"}, {Depth: 0, Prefix: "nosuch"}, {Depth: -1, Prefix: "user."}}
-	for set := range 1 << len(ways) {
-		var some []Walk
-		seen := make(map[Name]bool)
-		for i, w := range ways {
-			if set&(1<<i) != 0 {
-				some = append(some, w)
-				w.Over(v, func(e Entry) bool { seen[e.Name] = true; return true })
-			}
-		}
-		var got, want []Name
-		for _, n := range v.names {
-			if seen[n] {
-				want = append(want, n)
-			}
-		}
-		Together(v, some, func(e Entry) bool { got = append(got, e.Name); return true })
-		if !slices.Equal(got, want) {
-			t.Errorf("%+v: %q, want %q", some, got, want)
-		}
-	}
-}
-
 // What is looked at follows what is yielded.
 func TestWalkLeavesOut(t *testing.T) {
 	v := &sorted{}

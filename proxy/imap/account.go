@@ -55,13 +55,13 @@ func (s *session) become(m membership) error {
 	case m.err == nil:
 		s.groups = append(slices.Clip(m.groups), s.tokenGroups...)
 	case errors.Is(m.err, auth.ErrRejected) && s.known: // or it has ended
-		s.log().Info("session ended: the account is gone")
-		s.sayBye("", "This account may not be used any more")
+		s.log().Info("session closed: the account no longer exists or is disabled")
+		s.sayBye("", "This account is no longer available")
 		return errLogout
 	case errors.Is(m.err, auth.ErrUnknownUser):
 		s.groups = s.tokenGroups
 	default:
-		s.log().Warn("groups not confirmed", "err", m.err)
+		s.log().Warn("group lookup failed; keeping the previous groups", "err", m.err)
 	}
 	return nil
 }

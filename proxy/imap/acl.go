@@ -1,7 +1,6 @@
 package imap
 
 import (
-	"slices"
 	"strings"
 
 	"murder/internal/imapwire"
@@ -23,8 +22,7 @@ func (s *session) shows(e mbox.Entry) bool {
 	if !e.Transfer || e.ACL != "" || s.visible(e) {
 		return s.visible(e)
 	}
-	_, before := slices.BinarySearchFunc(s.srv.follow.others(s.user, s.groups), e.Name, mbox.OrderDB.Compare)
-	return before
+	return s.srv.follow.others(s.user, s.groups).has(e.Name)
 }
 
 // hidden reports whether the user has no right to a mailbox but to send mail to it. Where a group has some,

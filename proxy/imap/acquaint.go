@@ -92,16 +92,13 @@ func (s *session) promise() offer {
 		}
 		return now != "" && now == limit
 	}
-	others := s.srv.follow.others(s.user, s.groups)
-	if len(others) > searchedForLimit {
-		return o
-	}
-	agree := true
+	agree, searched := true, 0
 	mbox.Subtree(view, s.view.Inbox(), func(e mbox.Entry) bool { agree = same(e); return agree })
-	for i := 0; agree && i < len(others); i++ {
-		e, _ := view.Get(others[i])
-		agree = same(e)
-	}
+	grantedView{view, s.srv.follow.others(s.user, s.groups)}.Ascend("", func(e mbox.Entry) bool {
+		searched++
+		agree = agree && searched <= searchedForLimit && same(e)
+		return agree
+	})
 	if agree && limit != "" {
 		o.text = strings.TrimSpace(o.text + " " + s.srv.caps.shown([]string{limit}))
 	}

@@ -11,7 +11,7 @@ import (
 // After the start of a whole site the first client hears what the backends can do, and nobody hears anything before.
 func TestFirstCapabilities(t *testing.T) {
 	r := rigOptions{config: []func(*Config){func(c *Config) { c.ProbeInterval = time.Hour }}, stubs: func(b *stub) { b.hello = "BYE" }}.make(t)
-	eventually(t, "the first look has come too early", func() bool { return strings.Count(r.log.String(), "backend not probed") == 2 })
+	eventually(t, "the first look has come too early", func() bool { return strings.Count(r.log.String(), "backend probe failed") == 2 })
 	d := r.open("A")
 	d.expect("* OK ...")
 	d.send("a LOGIN alice pw")

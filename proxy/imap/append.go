@@ -115,7 +115,7 @@ func (s *session) giveUp(c *command, b *conn, x *exchange, because error) error 
 	}
 	<-x.done
 	if st, _, _ := imapwire.ParseStatus(x.tagged); x.err == nil && st == imapwire.OK {
-		s.log().Error("backend has taken an incomplete command", "cmd", c.name, "backend", b.server)
+		s.log().Error("backend accepted an incomplete command", "cmd", c.name, "backend", b.server)
 	}
 	return because
 }

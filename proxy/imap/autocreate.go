@@ -46,16 +46,16 @@ func (srv *Server) createInbox(ctx context.Context, log *slog.Logger, user mbox.
 		return
 	}
 	if locate.Unconfirmed(srv.cfg.Directory.View(), inbox) {
-		log.Warn("a new user gets no mailbox yet: a backend that has not been reconciled may have it", "mailbox", inbox, "hint", "murderctl doctor")
+		log.Warn("INBOX not created yet: a backend that has not been reconciled may have it", "mailbox", inbox, "hint", "murderctl doctor")
 		return
 	}
 	for _, server := range srv.placesForInbox(log, inbox, home) {
 		reached, err := srv.createInboxAt(ctx, server, user)
 		if err != nil {
-			log.Warn("a new user gets no mailbox there", "mailbox", inbox, "backend", server, "err", err,
+			log.Warn("creating a new user's INBOX failed", "mailbox", inbox, "backend", server, "err", err,
 				"hint", "set autocreate_quota on the backend, or move.authname on the coordinators")
 		} else {
-			log.Info("mailbox of a new user", "mailbox", inbox, "backend", server)
+			log.Info("created a new user's INBOX", "mailbox", inbox, "backend", server)
 		}
 		if reached {
 			return // whatever the outcome: there must not be two
@@ -67,9 +67,9 @@ func (srv *Server) placesForInbox(log *slog.Logger, inbox mbox.Name, home mbox.S
 	switch {
 	case home == "":
 	case !srv.knows(home):
-		log.Warn("the account names an unknown backend for the new mailbox; it is placed as others are", "backend", home)
+		log.Warn("the account names an unknown backend; using the placement policy", "backend", home)
 	case !srv.cfg.Placement.Accepts(home) || srv.braked(home):
-		log.Warn("the account names a backend that takes no new users; the mailbox is placed as others are", "backend", home)
+		log.Warn("the account names a backend that accepts no new users; using the placement policy", "backend", home)
 	default:
 		return []mbox.Server{home}
 	}

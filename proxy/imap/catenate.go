@@ -185,7 +185,7 @@ func (k *catenate) literalURL() (string, error) {
 // url sends one part given by URL.
 func (k *catenate) url(link string) error {
 	if strings.ContainsAny(link, "\r\n\x00") { // Cyrus writes it into its answer as it is
-		return fmt.Errorf("%w: a line does not end within a URL", imapwire.ErrSyntax)
+		return fmt.Errorf("%w: line break in a URL", imapwire.ErrSyntax)
 	}
 	part, ok := parsePart(link)
 	if ok {
@@ -211,7 +211,7 @@ func (k *catenate) fetch(server mbox.Server, part urlPart) (sent bool, err error
 	so := k.open[server]
 	if so == nil {
 		if so, err = k.s.aside(server); err != nil {
-			k.s.log().Warn("part of a message cannot be fetched", "backend", server, "err", err)
+			k.s.log().Warn("fetching a CATENATE part failed", "backend", server, "err", err)
 			return false, nil
 		}
 		k.open[server] = so

@@ -33,7 +33,7 @@ var (
 	// errClient means that nothing more can be said to this client.
 	errClient = errors.New("client connection lost")
 	// errFlood is one of them: the client is sending more than we read to no purpose.
-	errFlood = fmt.Errorf("%w: too much to skip", errClient)
+	errFlood = fmt.Errorf("%w: too much data after a refused command", errClient)
 )
 
 // parseCommand reads tag and verb of a line. The command is usable for an answer even with an error, and knows of its
@@ -91,6 +91,16 @@ func isTag(b []byte) bool {
 	return true
 }
 
+// maxFreshLine limits the lines of a client that has not logged in.
+const maxFreshLine = 64 << 10
+
+func (s *session) lineLimit() int {
+	if s.phase == fresh {
+		return min(s.cfg.Limits.Line, maxFreshLine)
+	}
+	return s.cfg.Limits.Line
+}
+
 // readWhole reads the rest of the command into memory, grants its literals and readies the parser.
 // A command that is too long costs the client the command when its rest can be skipped.
 func (s *session) readWhole(c *command) error {
@@ -114,7 +124,7 @@ func (s *session) readWhole(c *command) error {
 		if raw, err = s.nextLine(raw, c); err != nil {
 			return err
 		}
-		if len(raw) > limit+s.cfg.Limits.Line {
+		if len(raw) > limit+s.lineLimit() {
 			return fmt.Errorf("%w: arguments too long", errClient)
 		}
 	}
@@ -126,11 +136,11 @@ func (s *session) readWhole(c *command) error {
 // nextLine appends the line after a literal and notes whether it announces another.
 func (s *session) nextLine(dst []byte, c *command) ([]byte, error) {
 	start := len(dst)
-	dst, err := s.in.AppendLine(dst, s.cfg.Limits.Line)
+	dst, err := s.in.AppendLine(dst, s.lineLimit())
 	if err != nil {
 		return dst, fmt.Errorf("%w: %w", errClient, err)
 	}
-	s.traces = s.traces || leavesTraces("", dst[start:])
+	s.modseq = s.modseq || mentionsModseq(dst[start:])
 	c.lit, c.open, err = imapwire.TrailingLiteral(dst[start:])
 	if err != nil {
 		return dst, fmt.Errorf("%w: %w", errClient, err)

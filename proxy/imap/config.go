@@ -43,6 +43,8 @@ type Backends interface {
 	SASL(server mbox.Server, offered []string, authz string, secured bool) (string, sasl.Client, error)
 	LoginFailed(server mbox.Server, svc backend.Service, err error)
 	LoginEnded(server mbox.Server, svc backend.Service, err error)
+	Watch(ctx context.Context, server mbox.Server, svc backend.Service) (context.Context, func())
+	Hung(server mbox.Server, svc backend.Service) bool
 	Servers() []mbox.Server
 	All() []mbox.Server
 	Settings(server mbox.Server) backend.Settings
@@ -56,7 +58,7 @@ type Limits struct {
 	PreAuth     time.Duration // from connect to login [60s]
 	Idle        time.Duration // without a command [30m]
 	Write       time.Duration // a client that does not read [10m]
-	Line        int           // octets of a command without its literals [64 KiB]
+	Line        int           // octets of a command without its literals; before login at most maxFreshLine [1 MiB]
 	Arguments   int           // octets of a command that is read whole, with literals [256 KiB]
 	Append      int64         // octets of one message [unlimited by us: the backends decide]
 
@@ -146,7 +148,7 @@ func (l *Limits) fill() {
 	or(&l.PreAuth, time.Minute)
 	or(&l.Idle, 30*time.Minute)
 	or(&l.Write, 10*time.Minute)
-	or(&l.Line, 64<<10)
+	or(&l.Line, 1<<20) // Cyrus: each word may have 128 KiB (maxword), and a command may have several sets of UIDs
 	or(&l.Arguments, 256<<10)
 	or(&l.BackendLogin, 10*time.Second)
 	or(&l.BackendReply, 30*time.Second)

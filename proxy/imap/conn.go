@@ -19,7 +19,7 @@ import (
 // errLost means that a backend connection ended before the answer was complete.
 var errLost = errors.New("connection to the backend lost")
 
-// maxTaken bounds one response line that is read into memory, and maxTagged a tagged one.
+// maxTaken bounds one response line that is read into memory, and maxTagged one that lists no messages.
 const (
 	maxTaken  = 4 << 20
 	maxTagged = 64 << 10
@@ -37,12 +37,12 @@ type conn struct {
 	in     *imapwire.Reader
 	out    writer // the driver's; or, while he waits for it, that of another pump which feeds it (see transfer)
 	caps   imapclient.Caps
-	// enabled is what the session has enabled here, by the driver.
-	enabled int
-	prefix  string // of our own tags
-	seq     int
-	used    time.Time // last command, by the driver
-	asked   bool      // there has been a command
+	// enabled is what ENABLE has turned on here. shows adds what other commands may have turned on. Both are the driver's.
+	enabled, shows extensions
+	prefix         string // of our own tags
+	seq            int
+	used           time.Time // last command, by the driver
+	asked          bool      // there has been a command
 	// hello is a command that goes ahead of the next one: what the client has said of itself since the login.
 	hello string
 	// untried: the connection has been kept, and nobody has heard from it since; hello is to find out. Then welcome is that
@@ -52,6 +52,8 @@ type conn struct {
 	login   time.Time // when it was logged in; groups and byUser are as in backendConn
 	groups  string
 	byUser  bool
+	// essential: the session waits for this backend even if it is hung (see hang.go).
+	essential bool
 
 	// Of the pump.
 	relaying bool // within pass, with the lock on the client's writer
@@ -71,6 +73,7 @@ type conn struct {
 	acked    int64     // octets that need no acknowledgement of their own (see imapclient.QuickAck)
 	parked   ticket    // of the pump, which is no goroutine meanwhile; 0 if it is not
 	heard    time.Time // when the last answer came
+	watched  func()    // ends the watch for a hang; nil if there is none
 }
 
 // exchange is one command sent to a backend and its answer.
@@ -91,6 +94,8 @@ type exchange struct {
 	stream func(head []byte) (bool, error)
 	// stall is how long the backend may be silent.
 	stall time.Duration
+	// brief is set if a working backend starts to respond at once, although stall is long.
+	brief bool
 	// rests is set for IDLE, during which the pump may be parked: its end is the driver's to watch.
 	rests bool
 	// opens is the mailbox that the command's OK selects, nil for none.
@@ -143,7 +148,7 @@ func (x *exchange) renew() {
 // newConn makes a connection of the session's out of one that is signed on.
 func (s *session) newConn(so *backendConn) *conn {
 	c := &conn{s: s, server: so.Server, nc: so.Net, in: so.In, caps: so.Caps, prefix: so.TagPrefix, seq: so.TagSeq,
-		enabled: len(s.enabled), used: time.Now(), login: so.Opened, groups: so.groups, byUser: so.byUser}
+		enabled: so.enabled, shows: so.shows, essential: s.dependsOn(so.Server), used: time.Now(), login: so.Opened, groups: so.groups, byUser: so.byUser}
 	c.out = writer{dst: so.Net, conn: so.Net, stall: s.cfg.Limits.BackendStall}
 	c.in.OnWait, c.in.Owner = c.waiting, c
 	s.noteConns(append(slices.Clone(s.conns), c))
@@ -200,6 +205,9 @@ func (c *conn) enqueue(x *exchange) error {
 	c.queue = append(c.queue, x)
 	if len(c.queue) == 1 {
 		c.arm()
+	}
+	if !x.rests {
+		c.watch()
 	}
 	return nil
 }
@@ -410,14 +418,15 @@ func (c *conn) lost(cause error, clean bool) {
 	c.err = cause
 	queue, selected := c.queue, c.selected
 	c.queue, c.selected, c.pumping = nil, false, false
+	c.unwatch()
 	c.unpark()
 	c.mu.Unlock()
 	if errors.Is(cause, errClient) && !errors.Is(cause, errFlood) { // who sends too much is told so
-		c.s.log().Debug("client gone before its answer", "err", cause)
+		c.s.log().Debug("client disconnected before the response", "err", cause)
 		c.s.kill()
 	} else if !clean {
 		// Nothing may be written inside a literal.
-		c.s.abort("backend lost within a response: " + cause.Error())
+		c.s.abort("backend connection lost during a response: " + cause.Error())
 	}
 	outcome := errOutcome
 	if text, ok := byeAlert(cause); ok {
@@ -448,6 +457,7 @@ func (c *conn) close() {
 	if c.err == nil {
 		c.err = errors.New("closed") // before the server says BYE, which is no loss then
 	}
+	c.unwatch()
 	c.unpark()
 	c.mu.Unlock()
 	if unused {

@@ -21,9 +21,9 @@ import (
 const proxyTTL = 5
 
 var (
-	errLoop   = no("CANNOT", "Too many proxies one after the other")
-	errAuthz  = no("AUTHORIZATIONFAILED", "The server of this mailbox does not let you in")
-	errMany   = no("LIMIT", "The server of this mailbox allows you no more sessions")
+	errLoop   = no("CANNOT", "Too many proxy hops")
+	errAuthz  = no("AUTHORIZATIONFAILED", "The server of this mailbox denied access")
+	errMany   = no("LIMIT", "Too many sessions on the server of this mailbox")
 	errEnable = no("CANNOT", "The server of this mailbox lacks an extension that you have enabled")
 )
 
@@ -61,6 +61,7 @@ func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello
 	c, err := dialer.Connect(ctx, server, authz, hello)
 	outcome := "failed"
 	var unreachable *imapclient.DialError
+	restarting := srv.restarts.explains(server, err)
 	switch {
 	case err == nil:
 		outcome = "ok"
@@ -72,10 +73,10 @@ func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello
 		srv.pause.begin(server)
 		srv.cfg.Backends.LoginFailed(server, backend.IMAP, err)
 	case errors.Is(err, imapclient.ErrNotAuthorized):
-		err = fmt.Errorf("signing on to %s: %w", server, errAuthz)
+		err = fmt.Errorf("logging in to %s: %w", server, errAuthz)
 	case errors.Is(err, imapclient.ErrTooManySessions):
-		err = fmt.Errorf("signing on to %s: %w", server, errMany)
-	case !errors.Is(ctx.Err(), context.Canceled):
+		err = fmt.Errorf("logging in to %s: %w", server, errMany)
+	case !restarting && !errors.Is(ctx.Err(), context.Canceled):
 		srv.cfg.Backends.LoginEnded(server, backend.IMAP, err)
 	}
 	srv.metrics.backends.WithLabelValues(string(server), outcome).Inc()
@@ -91,13 +92,17 @@ type backendConn struct {
 	groups string      // of the user, as the frontend knew them at login (see groupList)
 	byUser bool        // authenticated with the user's own password
 	unhook func() bool // of a connection opened by aside
+
+	enabled, shows extensions // as in conn
 }
 
 // enable turns on the extensions that the client has enabled. It fails if the server lacks one.
-func (so *backendConn) enable(names []string) error {
-	if len(names) == 0 {
+func (so *backendConn) enable(set extensions) error {
+	if set == 0 {
 		return nil
 	}
+	so.enabled, so.shows = set, set
+	names := set.names()
 	untagged, err := so.Run("ENABLE " + strings.Join(names, " "))
 	if err != nil {
 		return err
@@ -142,7 +147,7 @@ func (s *session) signOn(server mbox.Server) (*backendConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.srv.connect(s.ctx, server, string(s.user), hello)
+	return s.connectWatched(server, hello)
 }
 
 // take makes a connection that is signed on as the user one of the session's.

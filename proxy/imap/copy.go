@@ -56,7 +56,7 @@ func (s *session) mayCopy(to mbox.Entry, move bool) error {
 		case !s.visible(to):
 			return errNoMailbox
 		case !s.cfg.Namespace.IsMail(to.Name):
-			return no("CANNOT", "Not a mailbox for mail")
+			return no("CANNOT", "This mailbox cannot hold mail")
 		case !s.rights(to).Has(mbox.Insert):
 			return errPermission
 		}

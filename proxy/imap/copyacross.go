@@ -63,7 +63,7 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 		return err
 	}
 	if len(t.list) > 1 && !t.dst.caps.Has("MULTIAPPEND") {
-		return no("CANNOT", "The destination's server cannot take these at once")
+		return no("CANNOT", "The destination server does not support MULTIAPPEND; copy one message at a time")
 	}
 	uids, err := t.copy()
 	if err != nil {
@@ -107,7 +107,7 @@ func (t *transfer) survey(cmd string) error {
 		return refusalOf(x.tagged)
 	}
 	if tooMany {
-		return no("LIMIT", fmt.Sprintf("At most %d messages at a time go to another server", maxCopy))
+		return no("LIMIT", fmt.Sprintf("At most %d messages can be copied to another server at a time", maxCopy))
 	}
 	return nil
 }
@@ -224,7 +224,7 @@ func (t *transfer) body(head []byte) (bool, error) {
 		return true, nil
 	}
 	if !wanted {
-		t.fail(errors.New("a message came that was not asked for, or without its UID"))
+		t.fail(errors.New("the backend sent an unrequested message, or one without a UID"))
 	}
 	put := func([]byte) error { return nil }
 	if t.err == nil {

@@ -98,7 +98,7 @@ func (s *session) createParams(c *command) (want mbox.Location, params string, e
 			return "", "", err
 		}
 		if !s.admin {
-			return "", "", no("NOPERM", "Only administrators choose a server")
+			return "", "", no("NOPERM", "Only administrators can choose a server")
 		}
 		want, err := s.location(word)
 		return want, "", err
@@ -117,7 +117,7 @@ func (s *session) createParams(c *command) (want mbox.Location, params string, e
 			partition = items[i+1]
 		default:
 			if !isTag([]byte(items[i])) {
-				return "", "", fmt.Errorf("%w: %.40q is no parameter", imapwire.ErrSyntax, items[i])
+				return "", "", fmt.Errorf("%w: %.40q is not a known parameter", imapwire.ErrSyntax, items[i])
 			}
 			value := items[i+1]
 			if !c.Nested[i+1] {
@@ -130,7 +130,7 @@ func (s *session) createParams(c *command) (want mbox.Location, params string, e
 		return "", "", fmt.Errorf("%w: a parameter lacks its value", imapwire.ErrSyntax)
 	}
 	if (server != "" || partition != "") && !s.admin {
-		return "", "", no("NOPERM", "Only administrators choose a server")
+		return "", "", no("NOPERM", "Only administrators can choose a server")
 	}
 	if server != "" && !s.srv.knows(mbox.Server(server)) {
 		return "", "", no("NONEXISTENT", "No such server")
@@ -205,7 +205,7 @@ func (s *session) placesFor(name mbox.Name, want mbox.Server) ([]mbox.Server, er
 	case len(list) > 0:
 		return list, nil
 	case s.cfg.Placement.Policy == placement.Explicit:
-		return nil, no("CANNOT", "Say on which server: CREATE name server")
+		return nil, no("CANNOT", "Specify the server: CREATE name server")
 	}
 	return nil, s.srv.noPlace()
 }
@@ -213,9 +213,9 @@ func (s *session) placesFor(name mbox.Name, want mbox.Server) ([]mbox.Server, er
 // noPlace says why no server can get a new mailbox.
 func (srv *Server) noPlace() error {
 	if len(srv.cfg.Backends.All()) == 0 {
-		return no("UNAVAILABLE", "No server is known yet: none is configured, and none has signed on to MUPDATE")
+		return no("UNAVAILABLE", "No server is known yet: none is configured, and none has authenticated to MUPDATE")
 	}
-	return no("UNAVAILABLE", "No server accepts new mailboxes now: all that may have them are being drained or lack mailboxes")
+	return no("UNAVAILABLE", "No server accepts new mailboxes now: all eligible ones are being drained or have missing mailboxes")
 }
 
 // ancestor returns the nearest mailbox above name. One that is being moved is waited for: what is made meanwhile belongs

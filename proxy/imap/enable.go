@@ -16,33 +16,32 @@ import (
 	"murder/internal/inflate"
 )
 
-// known are the extensions that ENABLE can turn on. Others are ignored (RFC 5161 section 3.1).
-var known = []string{"CONDSTORE", "QRESYNC", "UTF8=ACCEPT"}
-
-// enable executes ENABLE: at every backend that is open now, and at those opened later (see open).
-// The answer is ours, once, whatever they say.
+// enable executes ENABLE: at every backend that is open now, and at those opened later (see open). A connection is left as it
+// is if a warm one with these extensions can replace it (see toFor and catchUp). The answer is ours, once, whatever they say.
 func (s *session) enable(c *command) error {
 	names := strings.Fields(strings.ToUpper(string(c.Rest())))
 	if len(names) == 0 {
 		return bad("ENABLE needs an extension")
 	}
+	before := s.enabled
 	var added []string
 	for _, name := range names {
-		if slices.Contains(known, name) && s.promised.Has(name) && !slices.Contains(s.enabled, name) && !slices.Contains(added, name) {
-			added = append(added, name)
+		if e := extensionNamed(name); e&^before != 0 && s.promised.Has(name) && !slices.Contains(added, name) {
+			added, s.enabled = append(added, name), s.enabled|e
 		}
 	}
 	if len(added) > 0 {
-		s.enabled = append(s.enabled, added...)
 		for _, b := range s.conns {
-			if err := s.enableAt(b); err != nil {
+			if s.replaceable(b) {
+				s.deferred = s.deferred || b == s.sel.at
+			} else if err := s.enableAt(b); err != nil {
 				if b == s.sel.at {
 					return err
 				}
 				s.drop(b)
 			}
 		}
-		if slices.Contains(added, "UTF8=ACCEPT") {
+		if s.utf8() {
 			s.view = s.cfg.Namespace.View(s.user, s.admin, true)
 		}
 	}
@@ -52,12 +51,26 @@ func (s *session) enable(c *command) error {
 	return ok("Completed")
 }
 
-// enableAt brings a connection up to date with what the session has enabled.
-func (s *session) enableAt(b *conn) error {
-	if b.enabled == len(s.enabled) {
+// catchUp sends a deferred ENABLE to the backend of the selected mailbox, unless c leaves that mailbox. SOGo enables QRESYNC
+// with a mailbox selected and then selects it again, so its first connection stays fit for sessions without QRESYNC.
+func (s *session) catchUp(c *command) error {
+	if !s.deferred || c.name == "UNSELECT" || c.name == "LOGOUT" {
 		return nil
 	}
-	names := s.enabled[b.enabled:]
+	if s.deferred = false; s.sel.at == nil {
+		return nil
+	}
+	return s.enableAt(s.sel.at)
+}
+
+// enableAt brings a connection up to date with what the session has enabled.
+func (s *session) enableAt(b *conn) error {
+	missing := s.enabled &^ b.enabled
+	if missing == 0 {
+		return nil
+	}
+	b.shows |= missing
+	names := missing.names()
 	got := make(imapclient.Caps)
 	x := &exchange{stall: s.cfg.Limits.BackendReply, quiet: b != s.sel.at, all: b == s.sel.at, take: func(line []byte) bool {
 		rest, ok := strings.CutPrefix(strings.ToUpper(string(line)), "* ENABLED")
@@ -71,7 +84,7 @@ func (s *session) enableAt(b *conn) error {
 		err = enabledAll(names, got)
 	}
 	if err == nil {
-		b.enabled = len(s.enabled)
+		b.enabled |= missing
 	}
 	return err
 }

@@ -36,7 +36,7 @@ func (s *session) wish() *farewell {
 
 // abort cuts the client off: its stream stands where no text may follow.
 func (s *session) abort(why string) {
-	s.log().Warn("session cut", "why", why)
+	s.log().Warn("session aborted", "why", why)
 	s.kill()
 }
 
@@ -50,7 +50,7 @@ func (s *session) kill() {
 
 // breakOff ends a session from outside, whatever it waits for. Any goroutine may call it.
 func (s *session) breakOff(why string) {
-	s.bare().Warn("session cut", "why", why)
+	s.bare().Warn("session aborted", "why", why)
 	s.kill()
 	s.sever()
 }
@@ -79,15 +79,15 @@ func (s *session) lostSelected(c *conn, cause error) {
 	switch {
 	case errors.Is(cause, errClient):
 	case errors.Is(cause, errVanished) || !c.here():
-		s.log().Info("selected mailbox gone from its backend", "backend", c.server)
+		s.log().Info("selected mailbox was moved, renamed or deleted", "backend", c.server)
 		if !s.endIfMoved() {
 			s.end("UNAVAILABLE", "Mailbox moved, renamed or deleted, reconnect")
 		}
 	case dismissed:
-		s.log().Info("backend ended the session", "backend", c.server, "err", cause)
+		s.log().Info("backend closed the session", "backend", c.server, "err", cause)
 		s.end("ALERT", alert)
 	default:
-		s.log().Warn("backend of the selected mailbox lost", "backend", c.server, "err", cause)
+		s.log().Warn("lost the connection to the selected mailbox's backend", "backend", c.server, "err", cause)
 		s.end("UNAVAILABLE", "Mailbox server lost")
 	}
 }

@@ -244,9 +244,10 @@ func (s *session) searchSource(kind string, names []string, add func(listed) boo
 	case "inboxes":
 		add(s.lookAt("INBOX"))
 	case "personal":
+		all.onlyOwn = true
 		return s.walk(all, func(item listed) bool { return !s.view.Owns(item.entry.Name) || add(item) })
 	case "subscribed":
-		subs, err := s.subscriptions()
+		subs, err := s.subscriptions(all)
 		if err != nil {
 			return err
 		}

@@ -191,8 +191,10 @@ func TestEndlessLine(t *testing.T) {
 				d.send("s SELECT INBOX")
 				d.until("s")
 				verb, begin, _ := strings.Cut(c.fault, " ")
+				size := map[bool]int{false: maxTaken, true: imapwire.MaxResponseLine}[c.cut] + 1<<20
+				endless := begin + strings.Repeat("y", size) + "THEN-HANG"
 				for _, b := range r.stubs {
-					b.fail(verb, begin+strings.Repeat("y", 5<<20)+"THEN-HANG")
+					b.fail(verb, endless)
 				}
 				d.send(c.cmd)
 				if c.cut {

@@ -3,9 +3,6 @@ package imap
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -30,14 +27,8 @@ type follower struct {
 type tables struct {
 	ns      mbox.Namespace
 	counts  map[mbox.Location]int
-	grants  map[string]*grant      // by identifier
+	grants  map[grantee]*grant
 	granted map[mbox.Name][]string // the reverse, to take grants back
-}
-
-// grant is the mailboxes of others with "l" for one identifier.
-type grant struct {
-	names  map[mbox.Name]struct{}
-	sorted []mbox.Name // the same in the order of the map, never changed in place; nil if it is not known
 }
 
 func newFollower(dir Directory, ns mbox.Namespace, warm *warmPool) *follower {
@@ -49,7 +40,7 @@ func newTables(ns mbox.Namespace) *tables {
 	return &tables{
 		ns:      ns,
 		counts:  make(map[mbox.Location]int),
-		grants:  make(map[string]*grant),
+		grants:  make(map[grantee]*grant),
 		granted: make(map[mbox.Name][]string),
 	}
 }
@@ -123,23 +114,6 @@ func (f *follower) step(index uint64) {
 	f.moved = make(chan struct{})
 }
 
-func (t *tables) grant(e mbox.Entry) {
-	owner, owned := t.ns.Owner(e.Name)
-	e.ACL.Entries(func(id, rights string) bool {
-		if strings.HasPrefix(id, "-") || owned && id == string(owner) || !strings.Contains(rights, "l") {
-			return true
-		}
-		g := t.grants[id]
-		if g == nil {
-			g = &grant{names: make(map[mbox.Name]struct{})}
-			t.grants[id] = g
-		}
-		g.names[e.Name], g.sorted = struct{}{}, nil
-		t.granted[e.Name] = append(t.granted[e.Name], id)
-		return true
-	})
-}
-
 func (t *tables) count(l mbox.Location, by int) {
 	if l == "" {
 		return
@@ -147,17 +121,6 @@ func (t *tables) count(l mbox.Location, by int) {
 	if t.counts[l] += by; t.counts[l] <= 0 {
 		delete(t.counts, l)
 	}
-}
-
-func (t *tables) revoke(name mbox.Name) {
-	for _, id := range t.granted[name] {
-		g := t.grants[id]
-		delete(g.names, name)
-		if g.sorted = nil; len(g.names) == 0 {
-			delete(t.grants, id)
-		}
-	}
-	delete(t.granted, name)
 }
 
 // notify tells the sessions that have a mailbox selected on a server where it is no more.
@@ -215,60 +178,6 @@ func (f *follower) next() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.moved
-}
-
-// others returns the mailboxes, not of the user's own tree, that some entry of their ACL lets the
-// user look up, in the order of the map. A negative entry may still deny it.
-func (f *follower) others(user mbox.UserID, groups []string) []mbox.Name {
-	list := merge(f.grantedTo("anyone"), f.grantedTo(string(user)))
-	for _, g := range groups {
-		list = merge(list, f.grantedTo("group:"+g))
-	}
-	return list
-}
-
-// grantedTo returns those of one identifier. They are sorted at most once for each change, and without the lock.
-func (f *follower) grantedTo(id string) []mbox.Name {
-	f.mu.Lock()
-	g, at := f.grants[id], f.index
-	if g == nil || g.sorted != nil {
-		defer f.mu.Unlock()
-		if g == nil {
-			return nil
-		}
-		return g.sorted
-	}
-	list := slices.AppendSeq(make([]mbox.Name, 0, len(g.names)), maps.Keys(g.names))
-	f.mu.Unlock()
-	slices.SortFunc(list, mbox.OrderDB.Compare)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.index == at {
-		g.sorted = list
-	}
-	return list
-}
-
-// merge returns what is in one of two sorted lists; it changes neither.
-func merge(a, b []mbox.Name) []mbox.Name {
-	if len(a) == 0 {
-		return b
-	}
-	if len(b) == 0 {
-		return a
-	}
-	list := make([]mbox.Name, 0, len(a)+len(b))
-	for len(a) > 0 && len(b) > 0 {
-		switch c := mbox.OrderDB.Compare(a[0], b[0]); {
-		case c < 0:
-			list, a = append(list, a[0]), a[1:]
-		case c > 0:
-			list, b = append(list, b[0]), b[1:]
-		default:
-			list, a, b = append(list, a[0]), a[1:], b[1:]
-		}
-	}
-	return append(append(list, a...), b...)
 }
 
 // population returns the servers in the map with the number of their mailboxes.

@@ -42,7 +42,7 @@ func TestWalkOfTheMapStopsNobody(t *testing.T) {
 	<-m.walking
 	m.onward <- struct{}{}
 	<-m.walking // the second, in which it stops
-	if f.population()["b1"] != 1 || len(f.others("alice", nil)) != 1 || !f.holds("b1!default") {
+	if f.population()["b1"] != 1 || !f.others("alice", nil).has("user.bob") || !f.holds("b1!default") {
 		t.Error("what was known before has been forgotten")
 	}
 	cancel()

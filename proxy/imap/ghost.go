@@ -36,7 +36,7 @@ func (s *session) suspect(e mbox.Entry) {
 	if !s.visible(e) {
 		return
 	}
-	s.log().Warn("backend lacks a mailbox of the map", "mailbox", e.Name, "backend", e.Location.Server(), "index", e.Index)
+	s.log().Warn("mailbox is in the map but missing on its backend", "mailbox", e.Name, "backend", e.Location.Server(), "index", e.Index)
 	if s.cfg.Suspect != nil {
 		s.cfg.Suspect(e)
 	}
@@ -76,7 +76,7 @@ func (srv *Server) examineGhosts(ctx context.Context) {
 				result, err = brake.Apply(ctx, srv.cfg.Directory, report)
 			}
 			removed[report.Server] += result.Removed
-			srv.cfg.Logger.Warn("record without a mailbox examined", "mailbox", e.Name, "backend", report.Server,
+			srv.cfg.Logger.Warn("checked the record of a missing mailbox", "mailbox", e.Name, "backend", report.Server,
 				"removed", result.Removed, "missing", result.Kept, "err", err)
 		case <-ctx.Done():
 			return
@@ -138,7 +138,7 @@ func (srv *Server) takeOff(ctx context.Context, writes []mbox.Write) error {
 			return fmt.Errorf("removing %s and %d others: %w", writes[0].Name, len(writes)-1, err)
 		}
 		for i, v := range verdicts {
-			srv.cfg.Logger.Info("record taken off the map", "mailbox", writes[i].Name, "outcome", v.Outcome.String(), "user", writes[i].By.Identity)
+			srv.cfg.Logger.Info("record removed from the map", "mailbox", writes[i].Name, "outcome", v.Outcome.String(), "user", writes[i].By.Identity)
 		}
 		writes = writes[n:]
 	}

@@ -84,6 +84,6 @@ func TestBrakedBackendGetsNoUsers(t *testing.T) {
 		}
 		d := r.login("C", "cyrus")
 		d.send("x XFER user/alice b2")
-		d.expect("x NO [UNAVAILABLE] That server lacks ...")
+		d.expect("x NO [UNAVAILABLE] That server has many missing ...")
 	})
 }

@@ -105,6 +105,12 @@ func (s *session) stopIdle(x *exchange) error {
 	if x == nil {
 		return nil
 	}
+	b := s.sel.at
+	b.mu.Lock()
+	if x.brief = true; len(b.queue) > 0 {
+		b.watch()
+	}
+	b.mu.Unlock()
 	timeout := time.NewTimer(s.cfg.Limits.BackendReply)
 	defer timeout.Stop()
 	select {

@@ -19,6 +19,7 @@ type listing struct {
 	onlySub   bool // select SUBSCRIBED
 	recursive bool // select RECURSIVEMATCH
 	onlyUse   bool // select SPECIAL-USE
+	onlyOwn   bool // no mailbox of others can be selected
 	children  bool
 	subs      bool
 	use       bool
@@ -88,7 +89,7 @@ func (s *session) parseList(c *command) (*listing, error) {
 			case "RECURSIVEMATCH":
 				l.recursive = true
 			case "SPECIAL-USE":
-				l.onlyUse, l.use = true, true
+				l.onlyUse, l.use, l.onlyOwn = true, true, true
 			case "REMOTE": // there is no other kind
 				s.wantReferrals()
 			default:
@@ -190,8 +191,9 @@ func (s *session) answerList(l *listing) error {
 	if err != nil {
 		return err
 	}
+	s.noteCondstore("STATUS", []byte(l.status))
 	if l.subs {
-		if out.subs, err = s.subscriptions(); err != nil {
+		if out.subs, err = s.subscriptions(l); err != nil {
 			return err // an empty or partial list would make clients forget folders
 		}
 	}
@@ -213,9 +215,9 @@ func (s *session) answerList(l *listing) error {
 	case out.down == nil && !out.late:
 		return ok("Completed")
 	case l.onlyUse:
-		return no("UNAVAILABLE", "Some servers are not available: there may be more") // lest a client make a second Sent
+		return no("UNAVAILABLE", "Some servers are not available, so the list may be incomplete") // lest a client make a second Sent
 	}
-	s.writeRaw([]byte("* NO [UNAVAILABLE] Some servers are not available, their part of the answer is missing\r\n"))
+	s.writeRaw([]byte("* NO [UNAVAILABLE] Some servers are not available, so their part of the response is missing\r\n"))
 	return ok("Completed")
 }
 
@@ -291,127 +293,59 @@ func (s *session) cut(ext mbox.Extern) (path, domain mbox.Extern) {
 	return ext, ""
 }
 
-// eachVisible yields what the user may see, parents before and next to their children.
+// eachVisible yields what the listing needs of the mailboxes that the user may see, parents before and next to their children.
 func (s *session) eachVisible(l *listing, yield func(listed) bool) error {
 	view := s.cfg.Directory.View()
-	if s.admin {
-		s.walkAll(l, view, yield)
-		return nil
-	}
-	names, err := s.letIn(l, view)
-	if err != nil {
-		return err
-	}
-	see := func(e mbox.Entry) (listed, bool) {
+	var ext mbox.Extern // of the record that see has accepted last
+	see := func(e mbox.Entry) (ok bool) {
 		// A mailbox being moved has no ACL for a while; it was visible before, or it would not be
 		// looked at here.
 		moving := e.Transfer && e.ACL == ""
-		if !listable(e) || !s.cfg.Namespace.IsMail(e.Name) && !s.plus.dav() || !moving && !s.rights(e).Has(mbox.Lookup) {
-			return listed{}, false
+		if !listable(e) || !s.admin && (!s.cfg.Namespace.IsMail(e.Name) && !s.plus.dav() || !moving && !s.rights(e).Has(mbox.Lookup)) {
+			return false
 		}
-		ext, ok := s.view.External(e.Name)
-		return listed{ext: ext, entry: e}, ok
+		ext, ok = s.view.External(e.Name)
+		return ok
+	}
+	on := true
+	emit := func(e mbox.Entry) bool { on = yield(listed{ext: ext, entry: e}); return on }
+	personal := s.view.Scan(mbox.Personal, l.patterns)
+	if s.admin {
+		personal.Over(view, see, emit)
+		return nil
+	}
+	var users, shared mbox.Scan
+	if !l.onlyOwn {
+		users, shared = s.view.Scan(mbox.OtherUsers, l.patterns), s.view.Scan(mbox.Shared, l.patterns)
+	}
+	granted := grantedView{View: view}
+	if !users.Empty() || !shared.Empty() {
+		var err error
+		if granted.grants, err = s.letIn(view); err != nil {
+			return err
+		}
 	}
 	// In the order of class.
 	var own []listed
-	mbox.Subtree(view, s.view.Inbox(), func(e mbox.Entry) bool {
-		if item, ok := see(e); ok {
-			own = append(own, item)
-		}
-		return true
-	})
+	personal.Over(view, see, func(e mbox.Entry) bool { own = append(own, listed{ext: ext, entry: e}); return true })
 	slices.SortStableFunc(own, func(a, b listed) int { return s.class(a.ext) - s.class(b.ext) })
 	for _, item := range own {
 		if !yield(item) {
 			return nil
 		}
 	}
-	home, _ := s.view.Inbox().Split()
-	for _, users := range []bool{true, false} {
-		if noOther, noShared := s.view.Hides(); users && noOther || !users && noShared {
-			continue
-		}
-		each(view, names, func(e mbox.Entry) bool {
-			if _, owned := s.cfg.Namespace.Owner(e.Name); owned != users || s.view.Owns(e.Name) {
-				return true
-			}
-			// Cyrus: even with crossdomains, a user in a domain is shown only its shared mailboxes (mboxlist_do_find).
-			if domain, _ := e.Name.Split(); !users && home != "" && domain != home {
-				return true
-			}
-			item, ok := see(e)
-			return !ok || yield(item)
-		})
+	if users.Over(granted, see, emit); on {
+		shared.Over(granted, see, emit)
 	}
 	return nil
-}
-
-// maxWalks is for how many patterns a map is walked once for each. With more it is walked once for all of them.
-const maxWalks = 8
-
-// walkAll yields what an administrator sees, which is all there is.
-func (s *session) walkAll(l *listing, view mbox.View, yield func(listed) bool) {
-	var ext mbox.Extern // of the record that has been looked at last
-	want := func(e mbox.Entry) (ok bool) {
-		ext, ok = s.view.External(e.Name)
-		return ok && listable(e)
-	}
-	var walks []mbox.Walk
-	if len(l.patterns) > maxWalks {
-		walks = []mbox.Walk{{Depth: -1, Want: want}}
-	} else {
-		for _, p := range l.patterns {
-			walks = append(walks, mbox.Walk{Depth: p.Depth(), Prefix: s.view.ScanFrom(p), Want: want})
-		}
-	}
-	if len(walks) == 1 {
-		walks[0].Over(view, func(e mbox.Entry) bool { return yield(listed{ext: ext, entry: e}) })
-		return
-	}
-	mbox.Together(view, walks, func(e mbox.Entry) bool {
-		name, _ := s.view.External(e.Name)
-		return yield(listed{ext: name, entry: e})
-	})
-}
-
-// each yields those of names, which are sorted, that are in the map. Often many are next to one another there.
-func each(view mbox.View, names []mbox.Name, yield func(mbox.Entry) bool) {
-	for on := true; on && len(names) > 0; {
-		gone := true
-		view.Ascend(names[0], func(e mbox.Entry) bool {
-			if e.Name != names[0] {
-				return false
-			}
-			names, gone = names[1:], false
-			on = yield(e)
-			return on && len(names) > 0
-		})
-		if gone {
-			names = names[1:]
-		}
-	}
-}
-
-// personal reports whether no pattern can match beyond the user's own mailboxes.
-func (l *listing) personal(s *session) bool {
-	for _, p := range l.patterns {
-		prefix := p.Prefix()
-		if len(prefix) < 6 || !strings.EqualFold(prefix[:5], "INBOX") || prefix[5] != s.view.Separator() {
-			return false
-		}
-	}
-	return true
 }
 
 // grantsLimit is how long LIST waits for the tables of who is let in where. They are behind the map for a moment
 // after a change, and for seconds after the start of a frontend whose map is large.
 const grantsLimit = 20 * time.Second
 
-// letIn returns the mailboxes of others that may be visible to the user, in the order of the map.
-func (s *session) letIn(l *listing, view mbox.View) ([]mbox.Name, error) {
-	if l.personal(s) {
-		return nil, nil
-	}
+// letIn returns the mailboxes of others that may be visible to the user.
+func (s *session) letIn(view mbox.View) (grants, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, grantsLimit)
 	defer cancel()
 	if !s.srv.follow.reach(ctx, view.Index()) {

@@ -71,9 +71,9 @@ func (o *lister) send() {
 		if item.entry.State != mbox.Active || o.down[server] {
 			continue
 		}
-		// Without being asked, only the user's own ones are looked up: nobody has flags elsewhere. A backend that is down
-		// keeps nobody from his list.
-		if o.l.use || o.s.cfg.SpecialUse && o.s.view.Owns(item.entry.Name) {
+		// Cyrus: only the user's own folders have special-use flags (specialuse_flags in imapd.c). Unless the client asked
+		// for them, a backend that is down does not affect the listing.
+		if (o.l.use || o.s.cfg.SpecialUse) && o.s.view.Owns(item.entry.Name) {
 			use, err := o.s.special.of(o.s, item.entry)
 			if err != nil && o.l.use {
 				o.failed(server)

@@ -60,7 +60,7 @@ func (s *session) login(c *command) error {
 // authenticate executes AUTHENTICATE (RFC 9051 section 6.2.2, with an initial response).
 func (s *session) authenticate(c *command) error {
 	if c.open {
-		return bad("No literals here")
+		return bad("Literals are not allowed here")
 	}
 	if err := s.readWhole(c); err != nil {
 		return err
@@ -272,7 +272,7 @@ func (s *session) logout(c *command) error {
 func (s *session) unauthenticate(c *command) error {
 	if s.deflated {
 		// The compression layer would have to end here, which needs the client's agreement on where.
-		return no("CANNOT", "Not with compression")
+		return no("CANNOT", "Not available while compression is active")
 	}
 	s.leaveMailbox()
 	for _, b := range s.conns {
@@ -282,7 +282,7 @@ func (s *session) unauthenticate(c *command) error {
 	s.leave()
 	s.before, s.inAt, s.outAt = time.Since(s.since), s.in.Total, s.out.total.Load()
 	s.admin, s.groups, s.view, s.promised = false, nil, mbox.Viewer{}, offer{}
-	s.enabled, s.special, s.unsynced, s.refer.wanted = nil, specialUse{}, false, false
+	s.enabled, s.special, s.unsynced, s.refer.wanted = 0, specialUse{}, false, false
 	s.phase, s.plus = fresh, magicPlus{}
 	s.reported.Store(nil)
 	s.allow(s.cfg.Limits.PreAuth)

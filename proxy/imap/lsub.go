@@ -11,11 +11,11 @@ import (
 	"murder/internal/mbox"
 )
 
-// subscriptions asks the home backend what the user is subscribed to. A failure is a failure: an
+// subscriptions asks the home backend for the subscriptions that a listing may need. A failure is a failure: an
 // empty list would make clients drop their folders.
-func (s *session) subscriptions() (subs map[mbox.Extern]bool, err error) {
+func (s *session) subscriptions(l *listing) (subs map[mbox.Extern]bool, err error) {
 	err = s.whileHome(func(server mbox.Server) (sure bool, err error) {
-		subs, err = s.subscriptionsAt(server)
+		subs, err = s.subscriptionsAt(server, l.prefix())
 		return len(subs) > 0, err
 	})
 	if errors.Is(err, errNoInbox) { // confirmed by a barrier; usual for administrators
@@ -24,7 +24,23 @@ func (s *session) subscriptions() (subs map[mbox.Extern]bool, err error) {
 	return subs, err
 }
 
-func (s *session) subscriptionsAt(server mbox.Server) (map[mbox.Extern]bool, error) {
+// prefix returns a plain ASCII text that all matches begin with.
+func (l *listing) prefix() string {
+	if len(l.patterns) != 1 {
+		return ""
+	}
+	prefix := l.patterns[0].Prefix()
+	if !strings.HasPrefix(prefix, "INBOX") && imapwire.HasPrefixFold([]byte(prefix), "INBOX") {
+		return ""
+	}
+	// Cyrus: glob_init does not escape "{" and "|", and mboxlist_do_find does not translate domains in a prefix.
+	if end := strings.IndexFunc(prefix, func(r rune) bool { return r < ' ' || r > 'z' || strings.ContainsRune("&@^", r) }); end >= 0 {
+		return prefix[:end]
+	}
+	return prefix
+}
+
+func (s *session) subscriptionsAt(server mbox.Server, prefix string) (map[mbox.Extern]bool, error) {
 	subs := make(map[mbox.Extern]bool)
 	x := &exchange{stall: s.cfg.Limits.BackendReply, take: func(line []byte) bool {
 		_, name, ok := imapclient.ParseList(line, "LSUB")
@@ -33,7 +49,7 @@ func (s *session) subscriptionsAt(server mbox.Server) (map[mbox.Extern]bool, err
 		}
 		return ok
 	}}
-	if err := s.ask(server, true, x, func(tag string) []byte { return []byte(tag + ` LSUB "" "*"` + "\r\n") }); err != nil {
+	if err := s.ask(server, true, x, func(tag string) []byte { return []byte(tag + ` LSUB "" ` + imapwire.Quote(prefix+"*") + "\r\n") }); err != nil {
 		return nil, err
 	}
 	if st, _, text := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
@@ -105,6 +121,9 @@ func (s *session) lookAt(ext mbox.Extern) listed {
 	if e, ok := view.Get(name); ok && listable(e) && s.shows(e) {
 		item.entry = e
 	}
+	if name == s.view.Inbox() && s.cfg.Namespace.Alt && !s.admin {
+		name += ".INBOX" // the user's other folders appear next to INBOX
+	}
 	mbox.Subtree(view, name, func(e mbox.Entry) bool {
 		// What lies below in the map need not lie below in the client's eyes: INBOX.
 		child, ok := s.view.External(e.Name)
@@ -154,7 +173,7 @@ func (s *session) lsub(c *command) error {
 	if err != nil {
 		return err
 	}
-	subs, err := s.subscriptions()
+	subs, err := s.subscriptions(l)
 	if err != nil {
 		return err
 	}

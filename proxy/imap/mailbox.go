@@ -18,7 +18,7 @@ func (s *session) atMailbox(c *command) error {
 	if err != nil {
 		return err
 	}
-	s.noteCondstore(c.line)
+	s.noteCondstore(c.name, c.Rest())
 	x, err := s.atPlace(ext, func(e mbox.Entry) (*exchange, error) {
 		return s.pass(e.Location.Server(), c)
 	})
@@ -83,8 +83,8 @@ func (s *session) subscribe(c *command) error {
 		return err
 	}
 	if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK && e.Location.Server() != home && c.name == "SUBSCRIBE" {
-		s.log().Warn("home backend refuses a subscription to a mailbox elsewhere", "backend", home,
-			"mailbox", e.Name, "hint", "set allowallsubscribe: yes there", "answer", string(bytes.TrimSpace(x.tagged)))
+		s.log().Warn("home backend refused a subscription to a mailbox on another backend", "backend", home,
+			"mailbox", e.Name, "hint", "set allowallsubscribe: yes in its imapd.conf", "answer", string(bytes.TrimSpace(x.tagged)))
 	}
 	return s.tagged(c, x)
 }

@@ -59,7 +59,7 @@ func (srv *Server) recheck(ctx context.Context, server mbox.Server, missing []mb
 	for batch := range slices.Chunk(missing, lookupBatch) {
 		found, err := srv.having(ctx, server, cyrusadmin.Present, batch...)
 		if len(found) == 0 {
-			srv.cfg.Logger.Debug("missing mailboxes are not back", "backend", server, "err", err)
+			srv.cfg.Logger.Debug("missing mailboxes have not returned", "backend", server, "err", err)
 			return
 		}
 		released, err := brake.Release(ctx, srv.cfg.Directory, found, ghostSession)

@@ -63,11 +63,11 @@ func (s *session) matching(pattern string) ([]mbox.Entry, error) {
 	}
 	p := mbox.CompilePattern("", pattern, s.view.Separator())
 	var list []mbox.Entry
-	s.cfg.Directory.View().Ascend("", func(e mbox.Entry) bool {
+	movable := func(e mbox.Entry) bool {
 		_, owned := e.Name.User()
-		if e.State != mbox.Active || owned && !e.Name.IsInbox() || s.cfg.Namespace.IsDeleted(e.Name) {
-			return true
-		}
+		return e.State == mbox.Active && (!owned || e.Name.IsInbox()) && !s.cfg.Namespace.IsDeleted(e.Name)
+	}
+	s.view.Scan(mbox.Personal, []mbox.Pattern{p}).Over(s.cfg.Directory.View(), movable, func(e mbox.Entry) bool {
 		if ext, ok := s.view.External(e.Name); ok && p.Match(ext) {
 			list = append(list, e)
 		}
@@ -88,17 +88,17 @@ func (s *session) move(c *command, list []mbox.Entry, want mbox.Location) error 
 	target := want.Server()
 	list = slices.DeleteFunc(list, func(e mbox.Entry) bool { return e.Location.Server() == target })
 	if len(list) == 0 {
-		return ok("All of them are there already")
+		return ok("All mailboxes are already on that server")
 	}
 	if s.srv.braked(target) {
-		return no("UNAVAILABLE", "That server lacks many of its mailboxes and takes no more; see murderctl doctor")
+		return no("UNAVAILABLE", "That server has many missing mailboxes and accepts no new ones; see murderctl doctor")
 	}
 	failed := make(map[mbox.Name]bool)
 	for _, e := range list {
 		x, err := s.xferOne(e, want)
 		if st, _, text := imapwire.ParseStatus(x.tagged); err != nil || st != imapwire.OK {
 			failed[e.Name] = true
-			s.log().Warn("mailbox not moved", "mailbox", e.Name, "backend", target, "err", err, "answer", text)
+			s.log().Warn("moving a mailbox failed", "mailbox", e.Name, "backend", target, "err", err, "answer", text)
 			if len(list) > 1 {
 				continue
 			}
@@ -191,7 +191,7 @@ func (s *session) leftBehind(e mbox.Entry, target mbox.Server) (left []mbox.Entr
 		}
 		if child.State == mbox.Active && child.Location.Server() != target {
 			left = append(left, child)
-			s.log().Warn("mailbox still elsewhere after a move", "mailbox", child.Name, "backend", child.Location.Server())
+			s.log().Warn("mailbox is still on another backend after a move", "mailbox", child.Name, "backend", child.Location.Server())
 		}
 		return true
 	})

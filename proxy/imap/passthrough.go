@@ -46,7 +46,7 @@ func (p *PassThrough) Verify(ctx context.Context, user, password string, _ auth.
 	defer cancel()
 	switch ok, err := p.login(ctx, server, user, password); {
 	case err != nil:
-		return auth.Account{}, fmt.Errorf("asking %s about %s: %w: %w", server, user, auth.ErrUnavailable, err)
+		return auth.Account{}, fmt.Errorf("checking the password at %s for %s: %w: %w", server, user, auth.ErrUnavailable, err)
 	case !ok:
 		return auth.Account{}, auth.ErrRejected
 	}
@@ -61,7 +61,7 @@ func (p *PassThrough) server(ctx context.Context, user string) (mbox.Server, err
 	}
 	servers := p.Backends.Servers()
 	if len(servers) == 0 {
-		return "", errors.New("no backend is configured by its name")
+		return "", errors.New("no backend is configured by name")
 	}
 	return servers[maphash.String(seed, user)%uint64(len(servers))], nil
 }
@@ -152,7 +152,7 @@ func (s *session) adopt(k *keeper) {
 	so.byUser = true
 	c, err := s.take(so)
 	if err != nil {
-		s.log().Debug("connection not kept", "backend", so.Server, "err", err)
+		s.log().Debug("cannot reuse the connection that checked the password", "backend", so.Server, "err", err)
 		return
 	}
 	c.asked = true // and so may have ended when it is used

@@ -86,7 +86,7 @@ func TestExplicitPlacement(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Placement.Policy = placement.Explicit })
 	d := r.login("A", "cyrus")
 	d.send("x CREATE user/new")
-	d.expect("x NO [CANNOT] Say on which server...")
+	d.expect("x NO [CANNOT] Specify the server...")
 	d.send("x CREATE user/new b2")
 	d.expect("x OK ...")
 	d.send("x CREATE user/new/folder")

@@ -2,11 +2,17 @@ package imap
 
 import (
 	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
 	"sync"
-	"sync/atomic"
+	"syscall"
 	"time"
 
+	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
 	"murder/internal/mbox"
 	"murder/internal/placement"
 )
@@ -14,38 +20,69 @@ import (
 // probesAtOnce is how many backends are visited at a time: one that hangs keeps nobody from hearing of the others.
 const probesAtOnce = 8
 
-// probeSoon is when backends are looked at again if one did not answer, or none is known yet: what operators see of
-// them shall be true soon after they come back.
+// probeSoon is when a backend that did not respond is visited again, so that operators see its recovery soon.
 const probeSoon = 5 * time.Second
 
 // probe keeps the capability table fresh by short visits to every backend under our own identity.
 func (srv *Server) probe(ctx context.Context) {
+	var mu sync.Mutex
+	responded := make(map[mbox.Server]time.Time)
 	for {
 		list := srv.cfg.Backends.All()
-		var answered atomic.Int64
 		srv.caps.keep(list)
+		maps.DeleteFunc(responded, func(server mbox.Server, at time.Time) bool {
+			return time.Since(at) >= srv.cfg.ProbeInterval || srv.cfg.Backends.Hung(server, backend.IMAP)
+		})
+		due := slices.DeleteFunc(slices.Clone(list), func(server mbox.Server) bool { return !responded[server].IsZero() })
 		var visits sync.WaitGroup
 		turns := make(chan struct{}, probesAtOnce)
-		for _, server := range list {
+		for _, server := range due {
 			turns <- struct{}{}
 			visits.Go(func() {
 				if srv.visit(ctx, server) {
-					answered.Add(1)
+					mu.Lock()
+					responded[server] = time.Now()
+					mu.Unlock()
 				}
 				<-turns
 			})
 		}
 		visits.Wait()
-		pause := srv.cfg.ProbeInterval
-		if len(list) == 0 || int(answered.Load()) < len(list) {
-			pause = min(pause, probeSoon)
-		}
 		select {
-		case <-time.After(pause):
+		case <-time.After(min(srv.cfg.ProbeInterval, probeSoon)):
 		case <-ctx.Done():
 			return
 		}
 	}
+}
+
+// restartWithin is how long a backend may drop connections during the login before that is reported as a fault.
+const restartWithin = 3 * time.Second
+
+// restarts records since when each backend has been dropping connections during the login.
+type restarts struct {
+	mu    sync.Mutex
+	since map[mbox.Server]time.Time
+}
+
+// explains takes the outcome of a login, and reports whether it is a failure that a restart of the backend would cause.
+func (r *restarts) explains(server mbox.Server, err error) bool {
+	var bye *imapclient.ByeError
+	dropped := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) ||
+		errors.Is(err, syscall.EPIPE) || errors.As(err, &bye)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !dropped || errors.Is(err, backend.ErrTLS) {
+		delete(r.since, server)
+		return false
+	}
+	if r.since == nil {
+		r.since = make(map[mbox.Server]time.Time)
+	}
+	if _, ok := r.since[server]; !ok {
+		r.since[server] = time.Now()
+	}
+	return time.Since(r.since[server]) < restartWithin
 }
 
 // visit looks at one backend, and reports whether it answers.
@@ -56,7 +93,7 @@ func (srv *Server) visit(ctx context.Context, server mbox.Server) bool {
 	so, err := srv.connect(ctx, server, "", "")
 	if err != nil {
 		if ctx.Err() == nil {
-			srv.cfg.Logger.Debug("backend not probed", "backend", server, "err", err)
+			srv.cfg.Logger.Debug("backend probe failed", "backend", server, "err", err)
 		}
 		return false
 	}

@@ -39,7 +39,7 @@ func TestProbesSideBySide(t *testing.T) {
 			r.net.dark[host+":143"] = true
 		}
 		set.Update(backend.Settings{}, servers)
-		given := func() int { return strings.Count(r.log.String(), "backend not probed") }
+		given := func() int { return strings.Count(r.log.String(), "backend probe failed") }
 		time.Sleep(r.srv.cfg.Limits.BackendLogin + probeSoon) // the next round begins
 		before := given()
 		time.Sleep(5 * time.Second) // so long a connection is tried, and not twice as long
@@ -57,4 +57,39 @@ func TestProbesAtShutdown(t *testing.T) {
 		defer cancel()
 		takes(t, atOnce, atOnce, "the end", func() { r.srv.Shutdown(ctx) })
 	})
+}
+
+// Only the backend that is down is visited sooner.
+func TestProbeRepeatsOnlyWhatFailed(t *testing.T) {
+	inVirtualTime(t, rigOptions{config: probing.config}, func(t *testing.T, r *rig) {
+		synctest.Wait()
+		b1, b2 := r.stubs["b1"], r.stubs["b2"]
+		b2.stop()
+		b1.forget()
+		b2.forget()
+		time.Sleep(3*time.Minute + time.Second)
+		if n := b1.logins(); n != 3 {
+			t.Errorf("%d visits to the working backend in three minutes", n)
+		}
+		if n := strings.Count(r.log.String(), "backend probe failed"); n < 20 {
+			t.Errorf("%d visits to the backend that is down", n)
+		}
+	})
+}
+
+// A backend that drops one login is restarting. One that keeps dropping them is faulty.
+func TestProbeOfRestartingBackend(t *testing.T) {
+	for drops, want := range map[int]bool{1: false, 10: true} {
+		o := rigOptions{config: probing.config, stubs: func(b *stub) {
+			for range drops {
+				b.fail("AUTHENTICATE", "close")
+			}
+		}}
+		inVirtualTime(t, o, func(t *testing.T, r *rig) {
+			time.Sleep(3 * probeSoon)
+			if got := strings.Contains(r.log.String(), "level=ERROR"); got != want {
+				t.Errorf("after %d dropped logins:\n%s", drops, r.log)
+			}
+		})
+	}
 }

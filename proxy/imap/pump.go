@@ -135,6 +135,9 @@ func (c *conn) waiting() {
 func (c *conn) anew() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.seen != c.in.Total {
+		c.nc.Heard()
+	}
 	if len(c.queue) > 0 && c.in.Total != c.acked {
 		imapclient.QuickAck(c.in, c.nc)
 		c.acked = c.in.Total
@@ -200,7 +203,7 @@ func (c *conn) extend() {
 
 func (c *conn) continuation(x *exchange) bool {
 	if x == nil {
-		c.lost(errors.New("continuation request that nobody asked for"), true)
+		c.lost(errors.New("unexpected continuation request"), true)
 		return false
 	}
 	c.mu.Lock()
@@ -229,7 +232,7 @@ func (c *conn) taggedLine(head []byte, x *exchange, selected bool) bool {
 	}
 	st, _, _ := imapwire.ParseStatus(head)
 	if x.hold || st == imapwire.No && selected {
-		line, err := c.in.ReadResponse(maxTagged)
+		line, err := c.in.ReadResponse(maxTaken) // COPYUID and MODIFIED list UIDs
 		if err != nil {
 			c.lost(err, true)
 			return false
@@ -254,12 +257,14 @@ func (c *conn) taggedLine(head []byte, x *exchange, selected bool) bool {
 	c.queue = c.queue[1:]
 	if len(c.queue) == 0 {
 		c.queue = nil
+		c.unwatch()
 	}
 	if x.opens != nil && st == imapwire.OK {
 		c.selected, c.census.opened = true, *x.opens
 	}
 	c.arm()
 	c.heard = c.armed
+	c.nc.Heard()
 	if x.finish != nil {
 		x.finish(st)
 	}

@@ -1,9 +1,7 @@
 package imap
 
 import (
-	"bytes"
 	"errors"
-	"slices"
 	"time"
 
 	"murder/internal/imapwire"
@@ -13,7 +11,7 @@ import (
 // before the answer, which the pump relays. Commands that the client has sent in one piece go on in one piece: the last
 // of them is sent when the driver waits (see push).
 func (s *session) relay(c *command) error {
-	s.noteCondstore(c.line)
+	s.noteCondstore(c.name, c.line[c.args:])
 	if s.tooBig(c) {
 		return s.refuseLiteral(c, errTooBig)
 	}
@@ -22,7 +20,7 @@ func (s *session) relay(c *command) error {
 	}
 	b := s.sel.at
 	b.room()
-	x := &exchange{tag: c.tag, all: true, removes: c.removes(), finish: func(st imapwire.Status) {
+	x := &exchange{tag: c.tag, all: true, brief: c.brief(), removes: c.removes(), finish: func(st imapwire.Status) {
 		s.srv.metrics.command(c, st.String(), "")
 		s.srv.metrics.atBackend(b.server, st)
 	}}
@@ -33,21 +31,6 @@ func (s *session) relay(c *command) error {
 		return s.refuseLiteral(c, errBackendDown)
 	}
 	return s.stream(c, b, x, c.line)
-}
-
-// noteCondstore remembers that a command turns CONDSTORE on (RFC 7162 section 3.1), so that a
-// backend opened later is told.
-func (s *session) noteCondstore(line []byte) {
-	if !s.promised.Has("CONDSTORE") || slices.Contains(s.enabled, "CONDSTORE") || slices.Contains(s.enabled, "QRESYNC") {
-		return
-	}
-	upper := bytes.ToUpper(line[:min(len(line), 4096)])
-	for _, word := range []string{"CONDSTORE", "MODSEQ", "CHANGEDSINCE", "UNCHANGEDSINCE"} {
-		if bytes.Contains(upper, []byte(word)) {
-			s.enabled = append(s.enabled, "CONDSTORE")
-			return
-		}
-	}
 }
 
 // stream queues a command whose first line is head for b while it arrives from the client. A

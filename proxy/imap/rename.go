@@ -70,10 +70,10 @@ func (s *session) rename(c *command) error {
 // renameTo executes "RENAME name name location": between partitions of a server, or to another.
 func (s *session) renameTo(c *command, from, to, word string) error {
 	if !s.admin {
-		return no("NOPERM", "Only administrators move mailboxes")
+		return no("NOPERM", "Only administrators can move mailboxes")
 	}
 	if from != to {
-		return no("CANNOT", "Rename and move one after the other")
+		return no("CANNOT", "Rename and move in separate commands")
 	}
 	want, err := s.location(word)
 	if err != nil {
@@ -87,7 +87,7 @@ func (s *session) renameTo(c *command, from, to, word string) error {
 		return s.move(c, []mbox.Entry{e}, want)
 	}
 	if want.Partition() == "" {
-		return ok("Mailbox is there already")
+		return ok("Mailbox is already on that server")
 	}
 	x := &exchange{tag: c.tag}
 	err = s.ask(e.Location.Server(), false, x, func(tag string) []byte {

@@ -33,7 +33,7 @@ func (s *session) replace(c *command) error {
 		return s.tagged(c, x)
 	}
 	if strings.Trim(set, "0123456789*") != "" {
-		return s.refuseLiteral(c, bad("One message is replaced at a time"))
+		return s.refuseLiteral(c, bad("REPLACE takes one message"))
 	}
 	if err := s.mayCopy(to, true); err != nil {
 		return s.refuseLiteral(c, err)
@@ -51,7 +51,7 @@ func (s *session) replace(c *command) error {
 		return s.tagged(c, x)
 	}
 	if code != "" {
-		s.writeRaw([]byte("* OK [" + code + "] Replacement is there\r\n"))
+		s.writeRaw([]byte("* OK [" + code + "] Replacement stored\r\n"))
 	}
 	return (&transfer{s: s, src: s.sel.at, copied: []uint32{uid}}).removeSource()
 }

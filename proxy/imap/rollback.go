@@ -35,7 +35,7 @@ func (s *session) rollBack(server mbox.Server, old mbox.Entry, made mbox.Name) {
 		err = errors.Join(s.restore(old), s.unmake(server, made))
 	}
 	if err != nil {
-		s.log().Warn("a change that broke off may have stayed on the map", "backend", server, "mailbox", old.Name, "new", made,
+		s.log().Warn("an interrupted change may remain in the map", "backend", server, "mailbox", old.Name, "new", made,
 			"err", err, "hint", "murderctl doctor")
 	}
 }
@@ -71,7 +71,7 @@ func (s *session) restore(e mbox.Entry) error {
 	verdicts, err := s.cfg.Directory.Write(ctx, []mbox.Write{
 		{Kind: mbox.Activate, Name: e.Name, Location: e.Location, ACL: e.ACL, IfIndex: mbox.IfAbsent, By: s.origin()}})
 	if err == nil {
-		s.log().Info("record put back on the map", "mailbox", e.Name, "outcome", verdicts[0].Outcome.String())
+		s.log().Info("record restored in the map", "mailbox", e.Name, "outcome", verdicts[0].Outcome.String())
 	}
 	return err
 }

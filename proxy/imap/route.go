@@ -40,7 +40,7 @@ func (s *session) mapChanged() {
 		// It has been done: saying otherwise would be wrong. The session's next look-up waits instead,
 		// so that it can never read its own past.
 		s.unsynced = true
-		s.log().Warn("map not confirmed after a change", "err", err)
+		s.log().Warn("read barrier failed after a change", "err", err)
 	}
 }
 
@@ -212,9 +212,11 @@ func (s *session) toFor(server mbox.Server, again bool) (*conn, error) {
 	c := s.at(server)
 	if c == nil {
 		c = s.inherit(server)
+	} else if c != s.sel.at && s.replaceable(c) {
+		c = s.swap(c)
 	}
 	if c != nil {
-		trust := again && c.enabled == len(s.enabled)
+		trust := again && s.enabled&^c.enabled == 0
 		if c == s.sel.at || (trust || c.proven()) && s.usable(c) && s.enableAt(c) == nil {
 			return c, nil
 		}
@@ -239,6 +241,9 @@ func (s *session) usable(c *conn) bool {
 		return true
 	}
 	x := &exchange{quiet: true, stall: 2 * time.Second}
+	if !c.essential {
+		x.stall = 3 * time.Second // long enough to find the server hung, so that a new connection does not wait again
+	}
 	err := c.do(x, func(tag string) []byte { return []byte(tag + " NOOP\r\n") })
 	return err == nil
 }

@@ -30,7 +30,7 @@ func (s *session) selectMailbox(c *command) error {
 	if err != nil {
 		return err
 	}
-	s.noteCondstore(c.line)
+	s.noteCondstore(c.name, c.Rest())
 	x, err := s.atPlace(ext, func(e mbox.Entry) (*exchange, error) { return s.selectAt(c, ext, e) })
 	if err != nil {
 		s.leaveMailbox()
@@ -134,7 +134,7 @@ func (s *session) unselect(c *command) error {
 	old := s.selection()
 	b := old.at
 	s.deselect() // from here the loss of this backend is no longer the end
-	x := &exchange{tag: c.tag, all: true}
+	x := &exchange{tag: c.tag, all: true, brief: c.brief()}
 	err := b.do(x, func(string) []byte { return append(bytes.Clone(c.line), "\r\n"...) })
 	if err != nil {
 		s.drop(b)

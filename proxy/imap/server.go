@@ -26,14 +26,15 @@ import (
 
 // Server is an IMAP frontend. Its methods may be called from any goroutine.
 type Server struct {
-	cfg     Config
-	caps    *capTable
-	follow  *follower
-	metrics *metrics
-	place   placer
-	pause   signOnPauses
-	spaces  namespaces
-	warm    *warmPool
+	cfg      Config
+	caps     *capTable
+	follow   *follower
+	metrics  *metrics
+	place    placer
+	pause    signOnPauses
+	restarts restarts
+	spaces   namespaces
+	warm     *warmPool
 	// mapChange is follow.next, bound once so that lookups do not allocate.
 	mapChange func() <-chan struct{}
 	// meetings are the visits to backends that logins wait for.
@@ -109,7 +110,7 @@ func (s *Server) Serve(ln net.Listener, implicit *tls.Config) error {
 func (s *Server) serve(conn net.Conn, implicit *tls.Config, refer referrals) {
 	peer, local, err := listen.Named(conn, s.cfg.Proxies)
 	if err != nil {
-		s.cfg.Logger.Warn("connection without a client", "err", err)
+		s.cfg.Logger.Warn("cannot determine the client's address", "err", err)
 		conn.Close()
 		return
 	}
@@ -120,7 +121,7 @@ func (s *Server) serve(conn net.Conn, implicit *tls.Config, refer referrals) {
 		ss.log().Info("connection refused", "err", err)
 		s.metrics.refused.Inc()
 		if implicit == nil {
-			ss.sayBye("UNAVAILABLE", "No room: "+err.Error()+"; try again later")
+			ss.sayBye("UNAVAILABLE", "Server is busy: "+err.Error()+"; try again later")
 		}
 		ss.rest()
 		conn.Close()
@@ -243,7 +244,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	select { // those cut off just now need a moment
 	case <-ended:
 	case <-time.After(byeStall):
-		s.cfg.Logger.Warn("sessions have not ended", "sessions", s.count())
+		s.cfg.Logger.Warn("sessions are still open after the shutdown timeout", "sessions", s.count())
 	}
 	return ctx.Err()
 }
@@ -316,7 +317,7 @@ func (s *Server) Kick(id, reason string) bool {
 		still := s.sessions[id] == ss
 		s.mu.Unlock()
 		if still {
-			ss.breakOff("kicked, and busy with something else")
+			ss.breakOff("disconnected by an administrator during a command")
 		}
 	})
 	return true

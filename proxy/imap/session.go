@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,11 +73,14 @@ type session struct {
 	member      chan membership // an answer under way, nil if none is
 	view        mbox.Viewer
 	promised    offer // what the client was told at login
-	enabled     []string
+	enabled     extensions
 	id0         [][2]string                    // the client's own ID parameters
 	reported    atomic.Pointer[netip.AddrPort] // the user's address, if a trusted webmail server has sent it
 	conns       []*conn                        // at most one for each server; also read by others, by mu, and never changed in place
-	traces      bool                           // a command may have left something on them (see leavesTraces)
+	traces      bool                           // a command has left something on them that prevents reuse (see lastingVerbs)
+	modseq      bool                           // the current command may turn CONDSTORE on (see mentionsModseq)
+	deferred    bool                           // the selected mailbox's connection has not been sent the last ENABLE
+	inherited   bool                           // it has been counted as a session that reused a connection
 	heir        *heir                          // nil: none of them outlives the session
 	special     specialUse
 	plus        magicPlus
@@ -245,7 +249,7 @@ func (s *session) awaitLine(until time.Time) ([]byte, error) {
 	}
 	s.waiting = true
 	s.mu.Unlock()
-	line, err := s.in.FinishLine(s.buf[:s.part], 0, s.cfg.Limits.Line)
+	line, err := s.in.FinishLine(s.buf[:s.part], 0, s.lineLimit())
 	s.buf, s.part = line, 0
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		s.part = len(line)
@@ -332,7 +336,8 @@ func (s *session) execute(line []byte) bool {
 	}
 	s.first = false
 	s.busy(c.name, c.began)
-	s.traces = s.traces || leavesTraces(c.name, line)
+	s.traces = s.traces || slices.Contains(lastingVerbs, c.name)
+	s.modseq = c.name != "ENABLE" && mentionsModseq(line)
 	if s.sel.at != nil && (c.verb == nil || c.verb.route != routeRelay || c.verb.bare && c.open) { // the last has a literal to be skipped
 		s.sel.at.drain() // answers come in the order of the commands
 	}
@@ -346,6 +351,11 @@ func (s *session) execute(line []byte) bool {
 		err = s.refuseLiteral(c, bad("Unknown command"))
 	default:
 		err = s.dispatch(c)
+	}
+	if s.modseq {
+		for _, b := range s.conns {
+			b.shows |= condstore
+		}
 	}
 	if s.idling == nil {
 		s.busy("", c.began)
@@ -371,6 +381,9 @@ func (s *session) dispatch(c *command) error {
 	}
 	if err := s.refreshAccount(); err != nil {
 		return err
+	}
+	if err := s.catchUp(c); err != nil {
+		return s.refuseLiteral(c, err)
 	}
 	return v.run(s, c)
 }
@@ -407,7 +420,7 @@ func (s *session) finish(c *command, err error) bool {
 	if r.code == "SERVERBUG" {
 		s.log().Error("command failed", "cmd", c.name, "err", err)
 	} else if r.code == "UNAVAILABLE" {
-		s.log().Warn("command refused for now", "cmd", c.name, "err", err)
+		s.log().Warn("command failed temporarily", "cmd", c.name, "err", err)
 	}
 	s.reply(c, r)
 	if r.status != "BAD" {

@@ -11,7 +11,7 @@ import (
 )
 
 // errNamespace is an operator's matter: names would reach the wrong mailboxes.
-var errNamespace = no("SERVERBUG", "The server of this mailbox names mailboxes in another way; tell the administrator")
+var errNamespace = no("SERVERBUG", "The server of this mailbox uses different namespace settings; contact the administrator")
 
 // namespaces remembers which backends agree with us about names.
 type namespaces struct {

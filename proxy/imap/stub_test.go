@@ -47,8 +47,10 @@ type stub struct {
 	gushed  int
 	free    string // of its partitions, "free;total"
 	greets  string // capabilities of the greeting
-	terse   bool   // they are told only to those who ask
-	hello   string // its first word: OK
+	// frozen, unless nil, stops all connections as SIGSTOP does, until it is closed.
+	frozen chan struct{}
+	terse  bool   // they are told only to those who ask
+	hello  string // its first word: OK
 	// passwords are those of users, who may log in without us.
 	passwords map[string]string
 	wg        sync.WaitGroup
@@ -243,7 +245,26 @@ func (c *stubConn) say(format string, args ...any) {
 	}
 }
 
+// freeze stops the stub until thaw is called.
+func (b *stub) freeze() (thaw func()) {
+	frozen := make(chan struct{})
+	b.change(func(b *stub) { b.frozen = frozen })
+	thaw = sync.OnceFunc(func() { close(frozen) })
+	b.t.Cleanup(thaw)
+	return thaw
+}
+
+func (b *stub) awaitThaw() {
+	b.mu.Lock()
+	frozen := b.frozen
+	b.mu.Unlock()
+	if frozen != nil {
+		<-frozen
+	}
+}
+
 func (b *stub) serve(conn net.Conn) {
+	b.awaitThaw()
 	b.mu.Lock()
 	c := &stubConn{b: b, conn: conn, r: bufio.NewReader(conn), caps: b.caps}
 	c.before = b.greets
@@ -347,6 +368,7 @@ func (c *stubConn) one() bool {
 		return true
 	}
 	cmd.Parser = imapwire.Parser{Data: raw, Pos: cmd.args}
+	c.b.awaitThaw()
 	c.b.mu.Lock()
 	c.b.tags = append(c.b.tags, cmd.tag)
 	c.b.seen = append(c.b.seen, c.user+": "+string(raw[len(cmd.tag)+1:]))
@@ -657,7 +679,7 @@ func (c *stubConn) idle(tag string) bool {
 			c.say("* BYE idle for too long")
 			return false
 		}
-		if strings.EqualFold(string(line), "DONE") {
+		if c.b.awaitThaw(); strings.EqualFold(string(line), "DONE") {
 			c.say("%s OK idled", tag)
 			return true
 		}

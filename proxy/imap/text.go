@@ -14,14 +14,7 @@ func (s *session) nameString(name string) string {
 	return imapwire.Astring(name)
 }
 
-func (s *session) utf8() bool {
-	for _, name := range s.enabled {
-		if name == "UTF8=ACCEPT" {
-			return true
-		}
-	}
-	return false
-}
+func (s *session) utf8() bool { return s.enabled&utf8Accept != 0 }
 
 // appendName writes a mailbox name for a backend, after a space.
 func appendName(dst []byte, name string) []byte {

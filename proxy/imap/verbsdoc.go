@@ -11,22 +11,21 @@ func WriteVerbs(w io.Writer) error {
 	var b strings.Builder
 	b.WriteString(`# IMAP commands
 
-What the IMAP frontend does with each command. This page is made from the table that the program works by;
-"make docs" writes it.
+This page shows how a frontend handles each IMAP command. "make docs" generates it from the frontend's command table.
 
-- **When**: *always*, *before login*, *logged in*, or *selected*, that is with a mailbox open.
-- **Where**: *here* (from the map and what the session knows), *selected mailbox* (at its backend; *relayed* commands
-  pass through as they come, and others may follow before the answer), *mailbox* (at the backend of the mailbox that the
-  command names), *home* (at the backend of the user's INBOX), *several* (at as many backends as it takes), or *refused*.
-- **Again**: whether the command is sent a second time if a connection that had been unused for a while ends without any
-  answer. Others are answered NO [UNAVAILABLE] then, because their outcome is unknown.
-- **Map**: whether the map must show the change before the client is told OK, so that every frontend knows it.
-- **Refers**: who is sent to the backend instead, with imap.referrals and a public name: clients that have asked for
-  it by RLIST, RLSUB or LIST with REMOTE.
+- **State**: when the command is allowed: *always*, *before login*, *logged in*, or with a mailbox *selected*.
+- **Runs on**: the *frontend* itself, the backend of the *selected mailbox*, the backend of the *named mailbox*, the *home
+  backend* (which holds the user's INBOX), or *several backends*. *Relayed* commands are streamed and can be pipelined.
+  *Refused* commands get NO [CANNOT].
+- **Retried**: the command is sent once more if an idle backend connection closes without responding. Other commands
+  get NO [UNAVAILABLE] in that case, because their outcome is unknown.
+- **Waits for map**: the client gets OK only after the change is in the map, so it is visible at every frontend.
+- **Referral**: who is referred to the backend, if imap.referrals is set and the backend has a public name. Only clients that
+  have sent RLIST, RLSUB or LIST (REMOTE) get referrals.
 
-Anything else is answered BAD. A backend that cannot be reached costs its own mailboxes only: NO [UNAVAILABLE].
+Any other command gets BAD. If a backend is unreachable, only commands for its mailboxes fail, with NO [UNAVAILABLE].
 
-| Command | When | Where | Again | Map | Refers | Remarks |
+| Command | State | Runs on | Retried | Waits for map | Referral | Notes |
 |---|---|---|---|---|---|---|
 `)
 	for _, v := range table() {
@@ -60,5 +59,5 @@ func (p phase) String() string {
 }
 
 func (r route) String() string {
-	return [...]string{"here", "selected mailbox, relayed", "selected mailbox", "mailbox", "home", "several", "refused"}[r]
+	return [...]string{"frontend", "selected mailbox, relayed", "selected mailbox", "named mailbox", "home backend", "several backends", "refused"}[r]
 }

@@ -7,18 +7,17 @@ import (
 	"sync"
 	"time"
 
-	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
 // Web mail opens a session for each click. The connection to the user's home backend outlives a session that has
 // ended in good order for some seconds, and his next session begins with it. This file has the rules: which connection
-// may be kept (leavesTraces, and what warmPool.reserve refuses), and who gets it (warmPool.take). How sessions keep to
+// may be kept (lastingVerbs, and what warmPool.reserve refuses), and who gets it (warmPool.take). How sessions keep to
 // them is in warmsession.go.
 
 const (
-	// warmForUser and warmForServer are how many connections are kept. Who comes when there are enough is closed: to
-	// make room for him would, where many come, let nobody find his own.
+	// warmForUser and warmForServer are how many connections are kept; the first counts those with the same extensions. A
+	// surplus connection is closed: under load, evicting older ones would let nobody find theirs.
 	warmForUser   = 2
 	warmForServer = 100
 	// warmLives is how old a connection may become, in times of Config.WarmFor: 5 min with the default, and warmMost at
@@ -27,37 +26,19 @@ const (
 	warmMost  = 5 * time.Minute
 )
 
-// What a command may turn on for the rest of a connection: CONDSTORE and QRESYNC (RFC 7162 section 3.1) by any command
-// that mentions them or their data, the others by their names. Nothing turns it off again.
+// lastingVerbs change a connection in a way that no later session may inherit.
 //
-// Cyrus: UNAUTHENTICATE would, but is for administrators.
-var (
-	lastingVerbs = []string{"ENABLE", "COMPRESS", "NOTIFY", "RLIST", "RLSUB"}
-	lastingWords = []string{"CONDSTORE", "QRESYNC", "MODSEQ", "CHANGEDSINCE"}
-)
-
-// leavesTraces reports whether a later user of the connection might notice that a command was given on it: the verb, and
-// any line of it. That a word means something else there costs a connection, and no more.
-func leavesTraces(verb string, line []byte) bool {
-	if slices.Contains(lastingVerbs, verb) {
-		return true
-	}
-	for i, c := range line {
-		switch c | 0x20 {
-		case 'c', 'q', 'm':
-			if slices.ContainsFunc(lastingWords, func(word string) bool { return imapwire.HasPrefixFold(line[i:], word) }) {
-				return true
-			}
-		}
-	}
-	return false
-}
+// Cyrus: nothing undoes them, or an extension. UNAUTHENTICATE would, but is for administrators.
+var lastingVerbs = []string{"COMPRESS", "NOTIFY", "RLIST", "RLSUB"}
 
 // claim is what a connection and a session must have in common.
 type claim struct {
 	inbox  mbox.Name // whose: each user has one
 	server mbox.Server
 	groups string // of the user, as the frontend knew them when the connection was logged in
+	// shows is the extensions that the connection may have on, or that the session has enabled. The former must be a subset
+	// of the latter.
+	shows extensions
 }
 
 // groupList makes a claim's groups.
@@ -123,7 +104,7 @@ func (w *warmPool) reserve(c claim, login time.Time) *place {
 		return nil
 	case !now.Before(end):
 		why = "old"
-	case len(w.places[c.inbox]) >= warmForUser, w.count[c.server] >= warmForServer:
+	case w.alike(c) >= warmForUser, w.count[c.server] >= warmForServer:
 		why = "full"
 	case now.Before(w.crowded[c.server]):
 		why = "crowded"
@@ -163,8 +144,16 @@ func (w *warmPool) fill(p *place, so *backendConn) {
 	}
 }
 
-// take returns a connection for a session with a claim, nil if there is none. What is the user's and does not fit the claim
-// never will, and is closed. A connection that is just being tidied is waited for, which takes tidyWithin at most.
+// has reports whether a connection with exactly the extensions of a claim is kept.
+func (w *warmPool) has(c claim) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.alike(c) > 0
+}
+
+// take returns a connection for a session with a claim, nil if there is none. It prefers one with all the session's extensions.
+// A connection of the user with another server or other groups will never fit, and is closed.
+// A connection that is just being tidied is waited for, which takes tidyWithin at most.
 func (w *warmPool) take(c claim) *backendConn {
 	w.mu.Lock()
 	var found *place
@@ -176,7 +165,8 @@ func (w *warmPool) take(c claim) *backendConn {
 			w.drop(p, "groups")
 		case !time.Now().Before(p.end):
 			w.drop(p, "expired")
-		case found == nil || p.so != nil:
+		case p.shows&^c.shows != 0:
+		case found == nil || p.shows > found.shows || p.shows == found.shows && p.so != nil:
 			found = p
 		}
 	}
@@ -210,7 +200,7 @@ func (w *warmPool) shed(server mbox.Server) {
 	w.crowded[server] = time.Now().Add(w.keep)
 	n := w.dropAll("crowded", func(p *place) bool { return p.server == server })
 	if n > 0 {
-		w.log.Warn("backend is slow to greet: connections that were kept for users who come back are closed; if it is at its maxchild, raise that or lower imap.warm_for",
+		w.log.Warn("backend is slow to greet: closing its cached connections; if it has reached maxchild, raise that or lower imap.warm_for",
 			"backend", server, "closed", n)
 	}
 }
@@ -242,6 +232,15 @@ func (w *warmPool) close() {
 }
 
 // The following need w.mu.
+
+func (w *warmPool) alike(c claim) (n int) {
+	for _, p := range w.places[c.inbox] {
+		if p.claim == c {
+			n++
+		}
+	}
+	return n
+}
 
 func (w *warmPool) dropAll(why string, which func(*place) bool) (n int) {
 	for _, list := range w.places {

@@ -20,39 +20,6 @@ import (
 	"murder/internal/mbox"
 )
 
-func TestLeavesTraces(t *testing.T) {
-	for line, want := range map[string]bool{
-		"a NOOP":                                    false,
-		"a SELECT INBOX":                            false,
-		"a SELECT INBOX (CONDSTORE)":                true,
-		"a select INBOX (condstore)":                true,
-		"a SELECT INBOX (QRESYNC (1 2))":            true,
-		"a FETCH 1:* (FLAGS)":                       false,
-		"a FETCH 1:* (FLAGS ModSeq)":                true,
-		"a UID FETCH 1:* FLAGS (CHANGEDSINCE 7)":    true,
-		`a STORE 1 (UNCHANGEDSINCE 7) +FLAGS (\X)`:  true,
-		"a STATUS INBOX (HIGHESTMODSEQ)":            true,
-		"a SEARCH MODSEQ 3":                         true,
-		`a LIST "" "*" RETURN (STATUS (MESSAGES))`:  false,
-		"a ENABLE UTF8=ACCEPT":                      true,
-		"a COMPRESS DEFLATE":                        true,
-		"a NOTIFY NONE":                             true,
-		`a RLIST "" "*"`:                            true,
-		`a RLSUB "" "*"`:                            true,
-		`a LIST "" "enable"`:                        false,
-		"a UID SORT (ARRIVAL) UTF-8 ALL MODSEQ 100": true,
-		"a FETCH 1 (FLAGS MODSE":                    false,
-	} {
-		c, err := parseCommand([]byte(line))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := leavesTraces(c.name, []byte(line)); got != want {
-			t.Errorf("%s: %v", line, got)
-		}
-	}
-}
-
 // gathered returns the metrics of a family whose name ends in name, each by the value of its last label.
 func gathered(t testing.TB, reg *prometheus.Registry, name string) map[string]int {
 	t.Helper()
@@ -139,18 +106,18 @@ func (w *warmth) left(kept, dropped map[string]int) {
 type counts = map[string]int
 
 func TestWarmPool(t *testing.T) {
-	anna := claim{"user.anna", "b1", groupList([]string{"staff", "all"})}
+	anna := claim{"user.anna", "b1", groupList([]string{"staff", "all"}), 0}
 	entry := func(server mbox.Server) mbox.Entry {
 		return mbox.Entry{Name: anna.inbox, State: mbox.Active, Location: mbox.At(server, "default")}
 	}
 	for name, test := range map[string]func(w *warmth){
 		"who fits gets it, once": func(w *warmth) {
 			w.put(anna, 0)
-			if w.take(claim{"user.berta", "b1", anna.groups}) != nil {
+			if w.take(claim{"user.berta", "b1", anna.groups, 0}) != nil {
 				w.t.Error("another user has got it")
 			}
 			w.left(counts{"b1": 1}, counts{})
-			if w.take(claim{"user.anna", "b1", groupList([]string{"all", "staff"})}) == nil {
+			if w.take(claim{"user.anna", "b1", groupList([]string{"all", "staff"}), 0}) == nil {
 				w.t.Error("the user has not got it")
 			}
 			if w.take(anna) != nil {
@@ -161,14 +128,14 @@ func TestWarmPool(t *testing.T) {
 		},
 		"with other groups it is closed": func(w *warmth) {
 			w.put(anna, 0)
-			if w.take(claim{"user.anna", "b1", "all"}) != nil {
+			if w.take(claim{"user.anna", "b1", "all", 0}) != nil {
 				w.t.Error("got by who is in another group")
 			}
 			w.left(counts{}, counts{"groups": 1})
 		},
 		"on another server it is closed": func(w *warmth) {
 			w.put(anna, 0)
-			if w.take(claim{"user.anna", "b2", anna.groups}) != nil {
+			if w.take(claim{"user.anna", "b2", anna.groups, 0}) != nil {
 				w.t.Error("got for another server")
 			}
 			w.left(counts{}, counts{"moved": 1})
@@ -214,20 +181,33 @@ func TestWarmPool(t *testing.T) {
 			}
 			w.left(counts{"b1": 2}, counts{"full": 1})
 		},
+		"never for a session with fewer extensions": func(w *warmth) {
+			with := func(e extensions) claim { c := anna; c.shows = e; return c }
+			for _, e := range []extensions{0, 0, condstore, condstore | qresync, utf8Accept} {
+				w.put(with(e), 0)
+			}
+			w.take(with(condstore)) // the exact one
+			w.take(with(condstore))
+			w.take(anna)
+			if w.take(anna) != nil || w.take(with(condstore)) != nil || !w.has(with(condstore|qresync)) {
+				w.t.Error("a session got an extension that it had not enabled")
+			}
+			w.left(counts{"b1": 2}, counts{})
+		},
 		"a hundred for a server": func(w *warmth) {
 			for i := range 101 {
-				if w.put(claim{mbox.Name(fmt.Sprint("user.", i)), "b1", ""}, 0) != (i < 100) {
+				if w.put(claim{mbox.Name(fmt.Sprint("user.", i)), "b1", "", 0}, 0) != (i < 100) {
 					w.t.Errorf("number %d", i+1)
 				}
 			}
-			if !w.put(claim{"user.berta", "b2", ""}, 0) {
+			if !w.put(claim{"user.berta", "b2", "", 0}, 0) {
 				w.t.Error("none for another server")
 			}
 			w.left(counts{"b1": 100, "b2": 1}, counts{"full": 1})
 		},
 		"a server that is late with its greeting": func(w *warmth) {
 			w.put(anna, 0)
-			w.put(claim{"user.berta", "b2", ""}, 0)
+			w.put(claim{"user.berta", "b2", "", 0}, 0)
 			w.shed("b1")
 			w.left(counts{"b2": 1}, counts{"crowded": 1})
 			if w.put(anna, 0) {

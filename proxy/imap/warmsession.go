@@ -34,20 +34,54 @@ func (s *session) bequeath() {
 		return
 	}
 	inbox, _ := s.cfg.Directory.View().Get(s.view.Inbox())
-	c := s.at(inbox.Location.Server())
+	if c := s.at(inbox.Location.Server()); c != nil && inbox.State == mbox.Active {
+		if p := s.reserve(c); p != nil {
+			s.heir = &heir{c, p}
+		}
+	}
+}
+
+// reserve returns a place for a connection to the user's home backend, nil if it cannot be kept.
+func (s *session) reserve(c *conn) *place {
 	switch {
-	case locate.Held(s.cfg.Directory.View(), inbox.Name), inbox.State != mbox.Active || c == nil || c.byUser || c.broken() != nil:
-		return
-	case s.traces || len(s.enabled) > 0 || !c.caps.Has("UNSELECT"): // CLOSE would expunge
+	case c.byUser || c.broken() != nil || locate.Held(s.cfg.Directory.View(), s.view.Inbox()):
+		return nil
+	case s.traces || !c.caps.Has("UNSELECT"): // CLOSE would expunge
 		s.srv.metrics.cooled.WithLabelValues("state").Inc()
-		return
+		return nil
 	case s.cfg.Backends.Settings(c.server).MaxConns > 0: // it might be the one that a delivery lacks
 		s.srv.metrics.cooled.WithLabelValues("full").Inc()
-		return
+		return nil
 	}
-	if p := s.srv.warm.reserve(claim{inbox.Name, c.server, c.groups}, c.login); p != nil {
-		s.heir = &heir{c, p}
+	return s.srv.warm.reserve(claim{s.view.Inbox(), c.server, c.groups, c.shows}, c.login)
+}
+
+// claim returns what the session needs of a warm connection to a server.
+func (s *session) claim(server mbox.Server) claim {
+	return claim{s.view.Inbox(), server, groupList(s.groups), s.enabled}
+}
+
+// replaceable reports whether the session has enabled more than c has, and a warm connection has exactly that. Extensions
+// cannot be turned off, so upgrading c would cost the user's next plain session a login.
+func (s *session) replaceable(c *conn) bool {
+	return s.enabled&^c.shows != 0 && !s.admin && s.srv.warm.has(s.claim(c.server))
+}
+
+// swap exchanges an unused connection for a warm one. It returns c if there is none.
+func (s *session) swap(c *conn) *conn {
+	other := s.inherit(c.server)
+	if other == nil {
+		return c
 	}
+	if p := s.reserve(c); p != nil {
+		so := c.detach()
+		if s.srv.warm.fill(p, so); so != nil {
+			s.gone(c)
+			return other
+		}
+	}
+	s.drop(c)
+	return other
 }
 
 // tidy makes an heir like a new connection, and puts it into its place. The client has gone, and the session is over but for
@@ -84,7 +118,7 @@ func (c *conn) detach() *backendConn {
 	c.in.OnWait, c.in.Owner = nil, nil
 	c.nc.SetDeadline(time.Time{})
 	kept := &imapclient.Conn{Server: c.server, Net: c.nc, In: c.in, Caps: c.caps, TagPrefix: c.prefix, TagSeq: c.seq, Opened: c.login}
-	return &backendConn{Conn: kept, groups: c.groups}
+	return &backendConn{Conn: kept, groups: c.groups, enabled: c.enabled, shows: c.shows}
 }
 
 // inherit gives a session that needs a connection to a server the one that has been kept for its user there, nil if there is
@@ -102,7 +136,7 @@ func (s *session) inherit(server mbox.Server) *conn {
 	if err != nil {
 		return nil // which the new connection will tell
 	}
-	so := s.srv.warm.take(claim{inbox.Name, server, groupList(s.groups)})
+	so := s.srv.warm.take(s.claim(server))
 	if so == nil {
 		return nil
 	}
@@ -110,7 +144,7 @@ func (s *session) inherit(server mbox.Server) *conn {
 		hello = "NOOP"
 	}
 	c := s.newConn(so)
-	c.hello, c.untried, c.asked, c.enabled = hello, true, true, 0
+	c.hello, c.untried, c.asked = hello, true, true
 	return c
 }
 
@@ -137,6 +171,9 @@ func (c *conn) welcomed() bool {
 		c.s.srv.metrics.cooled.WithLabelValues("lost").Inc()
 		return false
 	}
-	c.s.srv.metrics.reused.WithLabelValues(string(c.server)).Inc()
+	if !c.s.inherited {
+		c.s.inherited = true
+		c.s.srv.metrics.reused.WithLabelValues(string(c.server)).Inc()
+	}
 	return true
 }

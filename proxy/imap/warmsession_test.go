@@ -96,19 +96,10 @@ func TestWarmSessions(t *testing.T) {
 // What a session may leave behind costs its connection.
 func TestOnlyCleanConnectionsAreKept(t *testing.T) {
 	for what, visit := range map[string]func(r *rig, d *dialogue){
-		"ENABLE":                     nil,
-		"FETCH 1 (MODSEQ)":           nil,
-		"SELECT INBOX (CONDSTORE)":   nil,
-		"COMPRESS NOTHING":           nil,
-		`RLIST "" "*"`:               nil,
-		`STORE 1 (UNCHANGEDSINCE 9)`: nil,
-		"a word in a line behind a literal": func(_ *rig, d *dialogue) {
-			d.raw("a SEARCH SUBJECT {3+}\r\nabc MODSEQ 3\r\n")
-			d.until("a")
-			d.send("x LOGOUT")
-		},
-		"no LOGOUT": func(_ *rig, d *dialogue) { d.send("a NOOP"); d.until("a") },
-		"IDLE":      func(_ *rig, d *dialogue) { d.send("a IDLE"); d.expect("+ ...") },
+		"COMPRESS NOTHING": nil,
+		`RLIST "" "*"`:     nil,
+		"no LOGOUT":        func(_ *rig, d *dialogue) { d.send("a NOOP"); d.until("a") },
+		"IDLE":             func(_ *rig, d *dialogue) { d.send("a IDLE"); d.expect("+ ...") },
 		"a literal that does not end": func(_ *rig, d *dialogue) {
 			d.send("a APPEND INBOX {100}")
 			d.expect("+ ...")

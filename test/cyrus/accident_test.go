@@ -250,7 +250,7 @@ func (s *site) unknownGroup() {
 	s.admin(s.be1, "SETACL user.u1 group:staff lrs")
 	eventually(s.t, func() error {
 		s.selectTwice("u2", map[bool]string{false: "user.u1", true: "Other Users/u1"}[s.options.Unix])
-		if !strings.Contains(s.cluster.Logs(1000), map[bool]string{false: "not an administrator", true: "record without a mailbox examined"}[s.rounds]) {
+		if !strings.Contains(s.cluster.Logs(1000), map[bool]string{false: "not an administrator", true: "checked the record of a missing mailbox"}[s.rounds]) {
 			return fmt.Errorf("the frontend has not examined user.u1")
 		}
 		return nil

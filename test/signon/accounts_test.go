@@ -153,7 +153,7 @@ func TestVirtualDomains(t *testing.T) {
 				}
 			}
 			for _, domain := range []string{"a.example", "b.example"} {
-				if len(r.log("mailbox of a new user", "user=u1@"+domain, "mailbox="+domain+"!user.u1 ")) != 1 {
+				if len(r.log("created a new user's INBOX", "user=u1@"+domain, "mailbox="+domain+"!user.u1 ")) != 1 {
 					t.Errorf("no mailbox of its own for u1@%s", domain)
 				}
 			}
