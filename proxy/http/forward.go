@@ -45,7 +45,7 @@ func (t watchedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
-	return t.transport.RoundTrip(r)
+	return roundTripLoggedIn(t.transport, r)
 }
 
 // dial connects to the backend of a request. Package backend has already added TLS, so the transport sees plain HTTP/1.1.
@@ -70,6 +70,7 @@ func (s *Server) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 type backendConn struct {
 	net.Conn
 	stall time.Duration
+	login backendLogin
 }
 
 func (c *backendConn) Read(p []byte) (int, error) {
@@ -103,8 +104,8 @@ func rewrite(r *httputil.ProxyRequest) {
 		out.Host = client.Local.String()
 	}
 
-	// Cyrus (auth_check_hdrs in imap/httpd.c): without Authorization a request runs as the connection's previous user,
-	// and without Authorize-As as the proxy identity. Of several such headers the first counts.
+	// Cyrus (auth_check_hdrs in imap/httpd.c): without Authorize-As a request runs as the proxy identity or as the
+	// connection's previous user. Of several such headers the first counts.
 	out.SetBasicAuth(to.settings.Authname, to.settings.Password)
 	out.Header.Set("Authorize-As", to.user)
 

@@ -21,7 +21,6 @@ func TestUsersShareAConnectionButNotAnIdentity(t *testing.T) {
 	c := s.dial()
 	for _, u := range []struct{ header, name string }{{alice, "alice"}, {carol, "carol"}, {alice, "alice"}} {
 		got := c.ask(200, "PROPFIND /dav/", u.header)
-		got.has(t, "Got-Authorization", basic("murder", "labpass"))
 		got.has(t, "Got-Authorize-As", u.name)
 		c.ask(401, "PROPFIND /dav/")
 		c.ask(401, "PROPFIND /dav/", "Authorization: "+basic(u.name, "wrong"))
@@ -33,7 +32,10 @@ func TestUsersShareAConnectionButNotAnIdentity(t *testing.T) {
 
 // Without Authorize-As a request would run as the proxy identity.
 func TestClientCannotChooseItsIdentity(t *testing.T) {
-	c := newSite(t, echo).dial()
+	c := newSite(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Connection", "close") // so that each request needs the password
+		echo(w, r)
+	}).dial()
 	for _, header := range []string{"Authorize-As: carol", "authorize-as:", "Connection: Authorize-As, Authorization, Forwarded", carol} {
 		got := c.ask(200, "GET /dav/", alice, header)
 		got.has(t, "Got-Authorize-As", "alice")

@@ -84,7 +84,11 @@ func (n *Node) imapdConf() string {
 		set("mupdate_retry_delay", "2")
 	}
 	if n.kind != master {
-		set("proxy_authname", "%s", o.Proxy)
+		proxy := o.Proxy
+		if o.LeastRights && n.kind == backend {
+			proxy = o.Admin // XFER needs an administrator at the target
+		}
+		set("proxy_authname", "%s", proxy)
 		set("proxy_password", "%s", o.Password)
 	}
 	for _, line := range append(o.Conf[""], o.Conf[n.Name]...) {

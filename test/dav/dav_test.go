@@ -23,6 +23,7 @@ func TestDAV(t *testing.T) {
 	t.Run("vdirsyncer", func(t *testing.T) { s.vdirsyncer(t, s.url, "sync1", "sync2") })
 	t.Run("conditional requests", s.conditionalRequests)
 	t.Run("users on one connection", s.usersOnOneConnection)
+	t.Run("denied user between others", s.deniedUser)
 	t.Run("users in parallel", s.usersInParallel)
 	t.Run("client headers", s.clientHeaders)
 	t.Run("other paths", s.otherPaths)
@@ -66,6 +67,21 @@ func (s *site) usersOnOneConnection(t *testing.T) {
 		got = append(got, user.principal())
 	}
 	if want := "u1 401 401 u3 403"; strings.Join(got, " ") != want {
+		t.Errorf("got %v, want %s", got, want)
+	}
+}
+
+// A refused user resets the login of the backend connection that the next user gets.
+func (s *site) deniedUser(t *testing.T) {
+	if out, err := s.be1.Exec("cyr_deny", "denied"); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	c := connect(t, s.url, "")
+	var got []string
+	for _, user := range []string{"u1", "u2", "denied", "u2", "u1"} {
+		got = append(got, c.as(user, password).principal())
+	}
+	if want := "u1 u2 503 u2 u1"; strings.Join(got, " ") != want {
 		t.Errorf("got %v, want %s", got, want)
 	}
 }

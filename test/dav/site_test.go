@@ -28,7 +28,7 @@ const (
 
 // homes lists the users of each backend. The user nobox has a password and no INBOX.
 var homes = map[string][]string{
-	"be1": {"u1", "u2", "new1", "new3", "new5", "sync1", "tls1", "mover", "writer"},
+	"be1": {"u1", "u2", "new1", "new3", "new5", "sync1", "tls1", "mover", "writer", "denied"},
 	"be2": {"u3", "u4", "u5", "new2", "new4", "sync2", "tls2"},
 }
 
@@ -53,7 +53,7 @@ func newSite(t *testing.T) *site {
 	}
 	t.Cleanup(func() { n.Release() })
 	certs := cyrus.Issue(t, "backend.rig.test", "unused")
-	o := cyrus.Options{Net: n, HTTP: true, Users: append(append([]string{"nobox"}, homes["be1"]...), homes["be2"]...), Conf: map[string][]string{"": {
+	o := cyrus.Options{Net: n, HTTP: true, LeastRights: true, Users: append(append([]string{"nobox"}, homes["be1"]...), homes["be2"]...), Conf: map[string][]string{"": {
 		"tls_server_cert: " + certs.File("server.pem"), "tls_server_key: " + certs.File("server.key"), "calendar_user_address_set: rig.test",
 	}}}
 	args, err := cyrus.ClusterArgs(o)
