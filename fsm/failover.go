@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 
 	"murder/internal/mbox"
 )
@@ -92,6 +93,7 @@ func (m *Machine) guardCopies(w MailboxWrite, cur mbox.Entry) (v mbox.Verdict, d
 		}
 	}
 	push := w.By.Flags&mbox.Sync != 0
+	deliberate := strings.HasPrefix(w.By.ID, mbox.RepairSession) // by an operator, or by the move itself
 	b, registered := m.backends.rows.Get(server)
 	switch {
 	case registered && b.Standby():
@@ -100,19 +102,15 @@ func (m *Machine) guardCopies(w MailboxWrite, cur mbox.Entry) (v mbox.Verdict, d
 		if promoted && (server == holder || cur.State == mbox.Absent && !push) {
 			return v, false
 		}
-		if b.Fence == Fenced || w.Kind == mbox.Deactivate {
+		if b.Fence == Fenced || deliberate || w.Kind == mbox.Deactivate {
 			v = mbox.Verdict{Outcome: mbox.Conflict, Holder: cur.Location}
 		}
 		return v, true
-	case w.Kind != mbox.Activate || server == holder || server == "" || cur.Missing || m.moveTarget(w.Name) != server:
+	case w.Kind != mbox.Activate || deliberate || server == holder || server == "" || cur.Missing || m.moveTarget(w.Name) != server:
 		return v, false
 	case cur.Transfer: // XFER's own takeover, or the push of a target that has the only copy left
 		hold, _ := m.holds.get(w.Name)
 		return v, push && !hold.SourceDropped
-	case push:
-		return v, true
-	case cur.State == mbox.Absent: // MUPDATEPUSH of a shared mailbox that was renamed at the source
-		return v, false
 	}
-	return mbox.Verdict{Outcome: mbox.Conflict, Holder: cur.Location}, true
+	return v, true
 }

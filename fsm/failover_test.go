@@ -29,7 +29,10 @@ func TestCopyAtTheTargetOfAMove(t *testing.T) {
 
 	r.wantOutcome(activate("user.jane", "be2!p", acl, push), mbox.Done)
 	r.wantOutcome(activate("user.jane.deleted", "be2!p", acl, push), mbox.Done)
-	r.wantOutcome(activate("user.jane", "be2!p", acl, by("3", "be2")), mbox.Conflict)
+	r.wantOutcome(activate("user.jane", "be2!p", acl, by("3", "be2")), mbox.Done)
+	r.wantOutcome(activate("user.jane.deleted", "be2!p", acl, by("3", "be2")), mbox.Done)
+	r.wantOutcome(activate("user.jane.new", "be2!p", acl, by(mbox.RepairSession+"move", "be2")), mbox.Done)
+	r.wantHolder("written by the move", "user.jane.new", "be2!p")
 	r.wantHolder("copying", "user.jane", "be1!p")
 	r.wantHolder("copying", "user.jane.deleted", "")
 
