@@ -30,8 +30,19 @@ func Postpone(delay time.Duration, err error) error {
 // Retain is the result of a handler that has finished its item, and wants Kind.Cleanup to run after a delay.
 func Retain(delay time.Duration) error { return &outcomeError{errors.New(""), fsm.RetainItem, delay} }
 
-// ErrAborted is the result of a handler that has undone its item in a job that continues.
-var ErrAborted error = &outcomeError{errors.New(""), fsm.AbortItem, 0}
+// Aborted is the result of a handler that has undone its item, or found it obsolete, in a job that continues.
+func Aborted(reason string) error { return &outcomeError{errors.New(reason), fsm.AbortItem, 0} }
+
+// Backoff marks an error that counts as a failure, with the handler's own delay instead of Config.Backoff.
+func Backoff(delay time.Duration, err error) error { return &outcomeError{err, fsm.RetryItem, delay} }
+
+// Action returns what a handler's result does to its item; decided is false for an unmarked error.
+func Action(err error) (action fsm.ItemAction, decided bool) {
+	if marked, ok := errors.AsType[*outcomeError](err); ok {
+		return marked.action, true
+	}
+	return fsm.RetryItem, false
+}
 
 // work runs the items that are leased to this node, each in one goroutine at a time.
 func (r *Runner) work(ctx context.Context) {

@@ -3,26 +3,30 @@ package move
 import (
 	"time"
 
-	"murder/fsm"
 	"murder/internal/mbox"
 )
 
 // Request is one move of a plan.
 type Request struct {
-	Name      mbox.Name // a user's inbox, or one shared mailbox
-	From, To  mbox.Server
-	Partition string // at the target; empty for its default
-	Size      uint64 // estimated bytes, for the progress
+	Name      mbox.Name   `json:"mailbox"` // a user's inbox, or one shared mailbox
+	From      mbox.Server `json:"from"`
+	To        mbox.Server `json:"to"`
+	Partition string      `json:"partition,omitempty"` // at the target; empty for the same name as at the source
+	Size      uint64      `json:"bytes"`               // an estimate, for the progress
 }
 
 // Options apply to all moves of a plan.
 type Options struct {
-	Title string `json:"-"` // such as "drain be1"
+	Title string `json:"title,omitempty"` // such as "drain be1"
 	By    string `json:"by,omitempty"`
 	// Plain omits the copy before the transfer, so the user is locked out while the mail is copied.
 	Plain bool `json:"plain,omitempty"`
 	// DiscardCopy deletes a copy at the target that no move has made.
 	DiscardCopy bool `json:"discard_copy,omitempty"`
+	// Now starts the first move without waiting for move.settle.
+	Now bool `json:"now,omitempty"`
+	// ByDay copies large folders at any time, instead of in the window or at night.
+	ByDay bool `json:"by_day,omitempty"`
 	Limits
 }
 
@@ -46,14 +50,13 @@ const (
 	PlanDone     = "done"
 )
 
-// The values of Status.Step, in addition to those of a running move: copying, holding, switching and checking.
+// The values of Status.Step, in addition to those of a running move: copying, holding, switching, checking and finishing.
 const (
-	StepWaiting  = "waiting"
-	StepAborting = "aborting"
-	StepDone     = "done"
-	StepFailed   = "failed"
-	StepSuspect  = "suspect" // moved, but the target differs from what the source had
-	StepAborted  = "aborted"
+	StepWaiting = "waiting"
+	StepDone    = "done"
+	StepFailed  = "failed"
+	StepSuspect = "suspect" // moved, but the target differs from what the source had
+	StepAborted = "aborted"
 )
 
 // PlanStatus is the progress of a plan.
@@ -85,7 +88,7 @@ type PlanStatus struct {
 	// The remaining fields are set only if a single plan is requested.
 	HoldMedianSeconds  float64 `json:"hold_median_seconds,omitempty"` // how long users were without access
 	HoldLongestSeconds float64 `json:"hold_longest_seconds,omitempty"`
-	Retries            int     `json:"retries,omitempty"`
+	Retries            int     `json:"retries,omitempty"` // failed attempts of the open moves
 	// Moves lists failed moves first, then running ones, then the others. Omitted counts those beyond the limit.
 	Moves   []Status `json:"moves,omitempty"`
 	Omitted int      `json:"omitted,omitempty"`
@@ -114,6 +117,4 @@ type Status struct {
 	LeftoversUntil time.Time `json:"leftovers_until,omitzero"`
 	Error          string    `json:"error,omitempty"`
 	Next           string    `json:"next,omitempty"` // the command to run, if the move needs an operator
-
-	item fsm.ItemID
 }

@@ -117,6 +117,9 @@ func (d *discarding) plan(ctx context.Context, root mbox.Name) (report DiscardRe
 	for _, name := range names {
 		e, exists := d.view.Get(name)
 		switch {
+		case d.view.MoveTarget(name) != "":
+			m, _ := d.view.MoveOf(name)
+			return report, outcome.Refuse("%s is in a move of plan %d, which removes its own copy: see murderctl move status %[2]d", name, m.ID.Job)
 		case d.inMove(name):
 			return report, outcome.Refuse("%s is being created or moved: wait, or see murderctl mailbox show %s", name, admin.ShellWord(string(name)))
 		case exists && e.Location.Server() == d.server:

@@ -11,6 +11,7 @@ import (
 	"murder/fsm"
 	"murder/internal/brake"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
 
@@ -144,13 +145,21 @@ func lastChange(v *fsm.View, name mbox.Name) uint64 {
 	return max(e.Index, v.DeletedAt(name))
 }
 
-// inMove reports whether a mailbox, or its user, is being created or moved.
+// inMove reports whether a mailbox, or its user, is being created or moved. A move counts from its first attempt, and
+// again while its leftovers are removed, because that creates the folders at the source for a moment.
 func (s *Service) inMove(name mbox.Name) bool {
 	v := s.host.State()
+	if v.MoveTarget(name) != "" || cyrussync.IsFrozenName(name) {
+		return true
+	}
+	for it := range v.RunningJobItems {
+		if it.Name == string(fsm.MoveRoot(name)) {
+			return true
+		}
+	}
 	return slices.ContainsFunc([]mbox.Name{name, inboxOf(name)}, func(n mbox.Name) bool {
 		e, _ := v.Get(n)
-		_, job := v.OpenJobItem(string(n))
-		return e.State == mbox.Reserved || job
+		return e.State == mbox.Reserved
 	})
 }
 

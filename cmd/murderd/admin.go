@@ -15,6 +15,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/checkup"
+	"murder/cluster/move"
 	"murder/cluster/operator"
 	"murder/cluster/plans"
 	"murder/cluster/reconcile"
@@ -39,6 +40,7 @@ func (d *daemon) routes() []admin.Route {
 		userstatus.Routes(&d.userStatus),
 		checkup.Routes(&d.checkup),
 		reconcile.Routes(&d.reconciler),
+		move.Routes(&d.mover),
 		plans.Routes(new(plans.Cache)),
 		d.ownRoutes(),
 	)

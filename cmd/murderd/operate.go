@@ -94,6 +94,7 @@ func (d *daemon) registerServices(h *clusterservice.Host) {
 	hold.Register(h, d.services.occupants)
 	d.registerUserStatus(h)
 	d.reconciler.Register(h)
+	d.mover.Register(h, nil)
 }
 
 // answers are what this process tells a coordinator.

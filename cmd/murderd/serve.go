@@ -26,6 +26,7 @@ import (
 	"murder/cluster/backup"
 	"murder/cluster/checkup"
 	"murder/cluster/delegate"
+	"murder/cluster/move"
 	"murder/cluster/reconcile"
 	"murder/cluster/sessions"
 	"murder/cluster/userstatus"
@@ -81,6 +82,7 @@ type daemon struct {
 
 	backendAdmin backendAdmin
 	reconciler   reconcile.Service
+	mover        move.Service
 
 	identities identities
 	operations operations
@@ -242,6 +244,7 @@ func (d *daemon) openNode() error {
 	d.node = node
 	d.opened.Store(true)
 	d.reconciler.Attach(d.reconcilerNode)
+	d.mover.Attach(d.moverNode)
 	return nil
 }
 

@@ -36,7 +36,7 @@ var doors = map[string]int{
 	"cluster/gossip":     14,
 	"cluster/hold":       2,
 	"cluster/identity":   40,
-	"cluster/jobs":       23,
+	"cluster/jobs":       24,
 	"cluster/jointoken":  8,
 	"cluster/lead":       30,
 	"cluster/logfile":    11,
