@@ -2,10 +2,14 @@ package cyrusadmin
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"mime"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -78,17 +82,19 @@ func (c *Client) SetSeen(ctx context.Context, user mbox.UserID, s Seen) error {
 // Meta is what belongs to a user and not to a folder.
 type Meta struct {
 	Subscriptions []mbox.Name
-	Scripts       map[string]string // hashes by name
+	Scripts       []string
 	ActiveScript  string
 }
 
-// Meta reads a user's subscriptions and scripts. It needs a connection on which no folder has been read.
-func (c *Client) Meta(ctx context.Context, user mbox.UserID) (Meta, error) {
-	m := Meta{Scripts: map[string]string{}}
-	if c.sieveFolders {
-		return m, errors.New("scripts are not listed on a connection that replicates #sieve")
+// Meta reads the subscriptions and the names of the scripts of an inbox's owner.
+func (c *Client) Meta(ctx context.Context, inbox mbox.Name) (m Meta, err error) {
+	// Cyrus omits the scripts from META once any earlier session of the process has enabled this (imapd.c,
+	// sync_sieve_mailbox_enabled), so they are always read from #sieve.
+	if err := c.enableSieveFolders(ctx); err != nil {
+		return m, err
 	}
-	err := c.sync(ctx, syncCommand("SYNCGET META %s", quote(user)), func(kind string, d *dlist) error {
+	user, _ := c.ns.Owner(inbox)
+	err = c.sync(ctx, syncCommand("SYNCGET META %s", quote(user)), func(kind string, d *dlist) error {
 		switch kind {
 		case "LSUB":
 			return d.list(func() error {
@@ -103,7 +109,7 @@ func (c *Client) Meta(ctx context.Context, user mbox.UserID) (Meta, error) {
 				return err
 			})
 			if name, ok := strings.CutSuffix(fields["FILENAME"], ".script"); ok {
-				m.Scripts[name] = fields["GUID"]
+				m.Scripts = append(m.Scripts, name)
 			} else if fields["ISACTIVE"] == "1" {
 				m.ActiveScript = strings.TrimSuffix(fields["FILENAME"], ".bc")
 			}
@@ -111,7 +117,50 @@ func (c *Client) Meta(ctx context.Context, user mbox.UserID) (Meta, error) {
 		}
 		return nil
 	})
+	if err == nil && c.sieveFolders {
+		err = ignoreMissing(c.readScripts(ctx, inbox+".#sieve", &m))
+	}
 	return m, err
+}
+
+// readScripts lists a #sieve mailbox. Cyrus: sieve_db.c, store_script, puts the name in the subject and flags the active one.
+func (c *Client) readScripts(ctx context.Context, name mbox.Name, m *Meta) error {
+	var list bytes.Buffer // sieve_maxscripts keeps it short
+	if err := c.Dump(ctx, name, &list); err != nil {
+		return err
+	}
+	folder, err := NewFolderReader(&list)
+	var scripts []Record
+	for err == nil {
+		var r Record
+		if r, err = folder.Next(); r.UID == 0 {
+			break
+		} else if !r.Expunged() {
+			scripts = append(scripts, r)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return c.Fetch(ctx, folder.Folder, scripts, func(r Record, _ int64, file io.Reader) error {
+		subject := ""
+		for lines := bufio.NewScanner(file); lines.Scan() && lines.Text() != ""; {
+			if rest, ok := strings.CutPrefix(lines.Text(), "Subject: "); ok {
+				subject = rest
+			} else if subject != "" && strings.TrimLeft(lines.Text(), " \t") != lines.Text() {
+				subject += lines.Text()
+			} else if subject != "" {
+				break
+			}
+		}
+		if decoded, err := new(mime.WordDecoder).DecodeHeader(subject); err == nil {
+			subject = decoded
+		}
+		if m.Scripts = append(m.Scripts, subject); slices.Contains(r.Flags, `\Flagged`) {
+			m.ActiveScript = subject
+		}
+		return nil
+	})
 }
 
 // ActivateScript makes a script the user's active one.

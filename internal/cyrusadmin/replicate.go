@@ -276,11 +276,19 @@ func (c *Client) Apply(ctx context.Context, f Folder, records []Record) error {
 	if err := c.enableSieveFolders(ctx); err != nil {
 		return err
 	}
-	err := c.sync(ctx, rawCommand(f.appendTo([]byte("SYNCAPPLY LOCAL_MAILBOX "), records)), nil)
-	if refusal, ok := errors.AsType[*imapclient.StatusError](err); ok && strings.Contains(refusal.Text, "IMAP_SYNC_CHECKSUM") {
-		return ErrChecksum
+	text := f.appendTo([]byte("SYNCAPPLY LOCAL_MAILBOX "), records)
+	for attempt := 1; ; attempt++ {
+		err := c.sync(ctx, rawCommand(text), nil)
+		refusal, refused := errors.AsType[*imapclient.StatusError](err)
+		if refused && strings.Contains(refusal.Text, "IMAP_SYNC_CHECKSUM") {
+			return ErrChecksum
+		}
+		// Cyrus: mboxlist.c, mboxlist_sync_setacls, stores a changed ACL or folder mod-sequence, reports it to the map in spite
+		// of LOCAL_, and stops if the map refuses. The second attempt has nothing to report.
+		if !refused || attempt == 2 {
+			return err
+		}
 	}
-	return err
 }
 
 // Restore appends staged messages with their flags and dates, under new UIDs. It creates the mailbox, also in the map, if

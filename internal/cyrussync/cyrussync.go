@@ -54,7 +54,6 @@ type Pair struct {
 	// TempDir takes the message lists of large folders. Empty means the system's directory.
 	TempDir string
 
-	dialer Dialer
 	staged map[stagedFile]bool
 	sent   Traffic
 }
@@ -76,7 +75,7 @@ func Open(ctx context.Context, d Dialer, source, target mbox.Server) (*Pair, err
 		from.Close()
 		return nil, fmt.Errorf("connecting to %s: %w", target, err)
 	}
-	return &Pair{Source: from, Target: to, dialer: d, staged: map[stagedFile]bool{}}, nil
+	return &Pair{Source: from, Target: to, staged: map[stagedFile]bool{}}, nil
 }
 
 // Close logs out at both backends.

@@ -44,11 +44,11 @@ func (p *Pair) Snapshot(ctx context.Context, root mbox.Name) (s Snapshot, err er
 			}
 		}
 	}
-	if user, ok := owner(root); ok {
-		s.meta, err = p.meta(ctx, p.Source, user)
+	if root.IsInbox() {
+		s.meta, err = p.Source.Meta(ctx, root)
 		s.ActiveScript = s.meta.ActiveScript
 	}
-	return s, err
+	return s, at(p.Source, err)
 }
 
 func summarize(folders []cyrusadmin.Folder) Summary {
@@ -59,17 +59,6 @@ func summarize(folders []cyrusadmin.Folder) Summary {
 		}
 	}
 	return s
-}
-
-// meta reads a user's subscriptions and scripts on a connection of its own, which Client.Meta needs.
-func (p *Pair) meta(ctx context.Context, backend *cyrusadmin.Client, user mbox.UserID) (cyrusadmin.Meta, error) {
-	c, err := p.dialer.Dial(ctx, server(backend))
-	if err != nil {
-		return cyrusadmin.Meta{}, at(backend, err)
-	}
-	defer c.Close()
-	m, err := c.Meta(ctx, user)
-	return m, at(backend, err)
 }
 
 // AtSource reports whether the source has the root. If an XFER of the user is running, it waits for its end.
@@ -135,19 +124,19 @@ func (p *Pair) finishUser(ctx context.Context, user mbox.UserID, before Snapshot
 	if _, err := carrySeen(ctx, p.Target, p.Source, []mbox.UserID{user}, func(id string) bool { return own[id].Name == "" }); err != nil {
 		return nil, err
 	}
-	got, err := p.meta(ctx, p.Target, user)
+	got, err := p.Target.Meta(ctx, folders[0].Name)
 	if err != nil {
-		return nil, err
+		return nil, at(p.Target, err)
 	}
 	if name := before.ActiveScript; name != "" && got.ActiveScript == "" {
-		if _, ok := got.Scripts[name]; !ok {
+		if !slices.Contains(got.Scripts, name) {
 			differences = append(differences, fmt.Sprintf("the active script %q is missing", name))
 		} else if err := p.Target.ActivateScript(ctx, user, name); err != nil {
 			return nil, at(p.Target, fmt.Errorf("activating the script %q: %w", name, err))
 		}
 	}
-	for name := range before.meta.Scripts {
-		if _, ok := got.Scripts[name]; !ok && name != before.ActiveScript {
+	for _, name := range before.meta.Scripts {
+		if !slices.Contains(got.Scripts, name) && name != before.ActiveScript {
 			differences = append(differences, fmt.Sprintf("the script %q is missing", name))
 		}
 	}
