@@ -97,21 +97,26 @@ func (n *Node) imapdConf() string {
 	return b.String()
 }
 
-// cyrusConf writes a node's cyrus.conf. The program paths stay bare: master looks in its own place.
+// program returns the path of one of the node's programs.
+func (n *Node) program(name string) string {
+	return filepath.Join(cmp.Or(n.rig.options.Programs[n.Name], binDir), name)
+}
+
+// cyrusConf writes a node's cyrus.conf.
 func (n *Node) cyrusConf() string {
 	var b strings.Builder
 	c := n.dir + "/imapd.conf"
-	fmt.Fprintf(&b, "START {\n  recover cmd=\"ctl_cyrusdb -C %s -r\"\n", c)
+	fmt.Fprintf(&b, "START {\n  recover cmd=\"%s -C %s -r\"\n", n.program("ctl_cyrusdb"), c)
 	if n.kind == backend && n.mupdate() != "" && !n.rig.options.NoPush {
-		fmt.Fprintf(&b, "  push cmd=\"ctl_mboxlist -C %s -m\"\n", c)
+		fmt.Fprintf(&b, "  push cmd=\"%s -C %s -m\"\n", n.program("ctl_mboxlist"), c)
 	}
 	b.WriteString("}\nSERVICES {\n")
 	service := func(name, program string, port, prefork int) {
-		if _, err := os.Stat(filepath.Join(binDir, strings.Fields(program)[0])); err != nil {
+		if _, err := os.Stat(n.program(strings.Fields(program)[0])); err != nil {
 			return // Cyrus has been built without it
 		}
 		fmt.Fprintf(&b, "  %s cmd=\"%s\" listen=\"%s:%d\" prefork=%d maxchild=400\n",
-			name, strings.Replace(program, " ", " -C "+c+" ", 1), n.Host, port, prefork)
+			name, n.program(strings.Replace(program, " ", " -C "+c+" ", 1)), n.Host, port, prefork)
 	}
 	switch n.kind {
 	case master:
@@ -139,6 +144,6 @@ func (n *Node) cyrusConf() string {
 		service("http", "httpd ", HTTPPort, 0)
 		service("https", "httpd -s", HTTPSPort, 0)
 	}
-	fmt.Fprintf(&b, "}\nEVENTS {\n  checkpoint cmd=\"ctl_cyrusdb -C %s -c\" period=60\n}\n", c)
+	fmt.Fprintf(&b, "}\nEVENTS {\n  checkpoint cmd=\"%s -C %s -c\" period=60\n}\n", n.program("ctl_cyrusdb"), c)
 	return b.String()
 }

@@ -129,7 +129,7 @@ func (n *Node) launch() error {
 		return fmt.Errorf("%s runs already", n.Name)
 	}
 	n.out = new(bytes.Buffer)
-	n.cmd = n.rig.view.supervise(filepath.Join(binDir, "master"), "-C", n.dir+"/imapd.conf", "-M", n.dir+"/cyrus.conf",
+	n.cmd = n.rig.view.supervise(n.program("master"), "-C", n.dir+"/imapd.conf", "-M", n.dir+"/cyrus.conf",
 		"-p", n.dir+"/run/master.pid")
 	n.cmd.Stdout, n.cmd.Stderr = n.out, n.out
 	n.cmd.WaitDelay = time.Second
@@ -296,7 +296,7 @@ func (n *Node) Exec(tool string, args ...string) (string, error) {
 
 // ExecInput is Exec with input.
 func (n *Node) ExecInput(input, tool string, args ...string) (string, error) {
-	path := filepath.Join(binDir, tool)
+	path := n.program(tool)
 	if _, err := os.Stat(path); err == nil && !strings.HasSuffix(tool, "test") { // mupdatetest and its like read no imapd.conf
 		args = append([]string{"-C", n.dir + "/imapd.conf"}, args...)
 	} else if err != nil {

@@ -61,6 +61,9 @@ type Options struct {
 	NoPush bool                // no ctl_mboxlist -m at the start of a backend
 	Conf   map[string][]string // further imapd.conf lines, by node; "" for every node
 
+	// Programs is another release of Cyrus for single nodes: the directory of its programs, by node.
+	Programs map[string]string
+
 	// Domain ends the names of nodes, be1.<Domain>; default "rig.test".
 	Domain string
 	// Hosts are further names for the nodes' view, with their addresses. Turn changes them.
