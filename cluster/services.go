@@ -20,6 +20,7 @@ import (
 	"murder/cluster/pki"
 	"murder/cluster/rollback"
 	"murder/cluster/service"
+	"murder/cluster/timeline"
 	"murder/fsm"
 )
 
@@ -34,7 +35,11 @@ func (n *Node) registerServices() {
 			return moved
 		},
 		Member: func() bool { return n.engine.Load() != nil },
-		Go:     func(task func(context.Context)) { n.wg.Go(func() { task(n.ctx) }) },
+		Gone: func(node string) bool {
+			g := n.gossip.Load()
+			return g != nil && g.State(node) == "gone"
+		},
+		Go: func(task func(context.Context)) { n.wg.Go(func() { task(n.ctx) }) },
 		Leading: func() (*lead.Term, error) {
 			if m := n.leading.Load(); m != nil {
 				return m.Term, nil
@@ -55,7 +60,8 @@ func (n *Node) registerServices() {
 		return nil
 	}
 	n.host = h
-	h.Register(service.Service{Name: "node", Calls: n.calls()})
+	h.Register(service.Service{Name: "node", Calls: append(n.calls(), service.Relay(h))})
+	timeline.Register(h)
 	n.Client = membership.NewClient(h.CallLeader)
 	n.Issuer = jointoken.NewIssuer(h, keys, func(ctx context.Context) time.Time { return commonNow(n.Status(ctx), n.now()) })
 	n.acks = rollback.New(h, ownRaft)

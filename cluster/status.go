@@ -46,7 +46,7 @@ func (n *Node) ownStatus() admin.NodeStatus {
 		ID: n.cfg.NodeID, Role: string(n.cfg.Role.Member()), Address: n.port.Advertise, Services: n.cfg.Services,
 		AppliedIndex: v.Index(), Digest: v.Digest().String(), Mailboxes: v.Len(),
 		Synced: n.synced.Load(), Draining: n.draining.Load(), Diverged: n.replica.Diverged(), Disputed: n.replica.Dispute() != nil,
-		Version: n.cfg.BinaryVersion, MinCluster: minCluster, MaxCluster: maxCluster, Clock: n.now(),
+		Version: n.cfg.BinaryVersion, MinCluster: minCluster, MaxCluster: maxCluster, Clock: n.now(), DiskFree: n.dir.Space().Free,
 	}
 	s.StalledSeconds = int64(n.stall.Duration(time.Now()).Seconds())
 	if m := n.leading.Load(); m != nil {
@@ -64,6 +64,9 @@ func (n *Node) ownStatus() admin.NodeStatus {
 	for _, svc := range n.host.Services() {
 		if svc.Findings != nil {
 			s.Findings = append(s.Findings, svc.Findings()...)
+		}
+		if svc.Describe != nil {
+			svc.Describe(&s)
 		}
 	}
 	if r := n.refusal.Load(); r != nil {

@@ -202,6 +202,11 @@ func (v *View) Events(from uint64, yield func(Event) bool) {
 	v.events.Ascend(from, func(_ uint64, e *Event) bool { return yield(*e) })
 }
 
+// LatestEvents walks the history of all mailboxes, newest first.
+func (v *View) LatestEvents(yield func(Event) bool) {
+	v.events.Reverse(func(_ uint64, e *Event) bool { return yield(*e) })
+}
+
 // Node returns a registered node.
 // Its maps are the view's: whoever changes them makes this copy differ from all others.
 func (v *View) Node(id string) (Node, bool) { return getRow(v.nodes, id) }

@@ -3,12 +3,20 @@ package admin
 import (
 	"context"
 	"net/http"
+	"time"
 )
 
 // Levels of a Finding.
 const (
 	LevelProblem = "problem" // somebody should act
 	LevelNotice  = "notice"  // good to know
+)
+
+// Urgencies of a Finding.
+const (
+	UrgencyNow   = "now"   // users notice it
+	UrgencyToday = "today" // it can wait until working hours
+	UrgencyNote  = "note"
 )
 
 // Finding is something that needs a human, with the command to go on with.
@@ -18,6 +26,10 @@ type Finding struct {
 	Subject string `json:"subject,omitempty"` // the mailbox, node or server
 	Detail  string `json:"detail"`
 	Next    string `json:"next,omitempty"` // a command
+
+	Urgency   string    `json:"urgency,omitempty"`   // now, today, note
+	Since     time.Time `json:"since,omitzero"`      // if known
+	Mailboxes int       `json:"mailboxes,omitempty"` // that are affected, if known
 }
 
 // Finder is what the handler needs of a node to find what needs a human.

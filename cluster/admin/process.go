@@ -56,8 +56,9 @@ type Backend struct {
 type BackendStatus struct {
 	Node        string    `json:"node"`
 	Server      string    `json:"server"`
-	Service     string    `json:"service"` // imap, lmtp, pop3, sieve
-	State       string    `json:"state"`   // up, down, refused, unusable, misconfigured, absent (it does not seem to have this service)
+	Service     string    `json:"service"`        // imap, lmtp, pop3, sieve
+	State       string    `json:"state"`          // up, down, refused, unusable, misconfigured, absent (it does not seem to have this service)
+	Since       time.Time `json:"since,omitzero"` // when the frontend first saw this state
 	Connections int       `json:"connections"`
 	Failures    int       `json:"failures,omitempty"` // to connect, in a row
 	RetryAt     time.Time `json:"retry_at,omitzero"`
@@ -75,7 +76,8 @@ type BackendList struct {
 
 // Process is what only the running program knows, beside the map.
 type Process interface {
-	Backends(context.Context) (BackendList, error)
+	// Backends lists the backends. With ping the frontends first connect to them.
+	Backends(ctx context.Context, ping bool) (BackendList, error)
 	TryUser(context.Context, UserQuestion) (UserTrial, error)
 	// ForgetUser makes the next login of a user ask his source, on this node or on all; "" is all users.
 	ForgetUser(ctx context.Context, user string, everywhere bool) error
@@ -86,8 +88,11 @@ type Process interface {
 // ProcessRoutes are the routes about the running program.
 func ProcessRoutes(p Process) []Route {
 	return []Route{
-		JSON(Route{Method: "GET", Path: "/v1/backends", Access: AccessLocal, Summary: "List the backends and whether the frontends can reach them."},
-			func(ctx context.Context, _ *http.Request, _ None) (BackendList, error) { return p.Backends(ctx) }),
+		JSON(Route{Method: "GET", Path: "/v1/backends", Access: AccessLocal, Summary: "List the backends and whether the frontends can reach them.",
+			Query: []Param{{"ping", "the frontends first connect to each backend, at most once in 5 seconds"}}},
+			func(ctx context.Context, r *http.Request, _ None) (BackendList, error) {
+				return p.Backends(ctx, r.URL.Query().Has("ping"))
+			}),
 		JSON(Route{Method: "POST", Path: "/v1/users/test", Access: AccessAdmin, Summary: "Test a login against every authentication source."},
 			func(ctx context.Context, _ *http.Request, q UserQuestion) (UserTrial, error) {
 				return p.TryUser(ctx, q)
@@ -107,14 +112,19 @@ func (c *Client) Sessions(ctx context.Context, user string) (a SessionList, err 
 	return a, c.do(ctx, http.MethodGet, "/v1/sessions?"+url.Values{"user": {user}}.Encode(), nil, &a)
 }
 
-// Kick ends a session.
-func (c *Client) Kick(ctx context.Context, id, reason string) (a KickAnswer, err error) {
-	return a, c.do(ctx, http.MethodDelete, "/v1/sessions/"+url.PathEscape(id)+"?"+url.Values{"reason": {reason}}.Encode(), nil, &a)
+// Kick ends a session. by is the operator, for the log and the events.
+func (c *Client) Kick(ctx context.Context, id, reason, by string) (a KickAnswer, err error) {
+	return a, c.do(ctx, http.MethodDelete, "/v1/sessions/"+url.PathEscape(id)+"?"+url.Values{"reason": {reason}, "by": {by}}.Encode(), nil, &a)
 }
 
 // Backends lists the servers of the map and how the frontends reach them.
 func (c *Client) Backends(ctx context.Context) (a BackendList, err error) {
 	return a, c.do(ctx, http.MethodGet, "/v1/backends", nil, &a)
+}
+
+// PingBackends is Backends after the frontends have connected to each backend.
+func (c *Client) PingBackends(ctx context.Context) (BackendList, error) {
+	return Call[BackendList](ctx, c, http.MethodGet, "/v1/backends?ping", nil)
 }
 
 // AllowShrink tells the node's MUPDATE server that a much smaller map is no accident.

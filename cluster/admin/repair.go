@@ -56,6 +56,9 @@ type Detail struct {
 	Hold      *Reservation `json:"reservation,omitempty"`
 	Tombstone *Tombstone   `json:"tombstone,omitempty"`
 	CutRename bool         `json:"cut_rename,omitempty"`
+	// The record last changed between these times, which are normally an hour apart. Either may be unknown.
+	ChangedAfter  time.Time `json:"changed_after,omitzero"`
+	ChangedBefore time.Time `json:"changed_before,omitzero"`
 }
 
 // Tombstone is what is remembered of a deleted record.

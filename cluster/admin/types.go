@@ -140,6 +140,12 @@ type NodeStatus struct {
 	// Clock is what the node's wall clock said, ClockAheadMS how far it was ahead of the clock in the middle of all.
 	Clock        time.Time `json:"clock,omitzero"`
 	ClockAheadMS int64     `json:"clock_ahead_ms"`
+	// LeaderSince is set by the leader only, Backup by a node that has a scheduled backup.
+	LeaderSince       time.Time `json:"leader_since,omitzero"`
+	Backup            time.Time `json:"last_backup,omitzero"`
+	Clients           int       `json:"clients,omitempty"`                   // sessions of mail clients
+	DiskFree          uint64    `json:"disk_free,omitempty"`                 // bytes, in the data directory
+	ClientCertExpires time.Time `json:"client_certificate_expires,omitzero"` // of the certificate shown to clients
 	// Findings are what the process itself has to say to an operator.
 	Findings []Finding `json:"findings,omitempty"`
 }

@@ -46,6 +46,8 @@ type Registry struct {
 	// wasRegistered has the names that this frontend has looked up while they were in the registry.
 	wasRegistered sync.Map
 
+	watcher watcher
+
 	mu          sync.Mutex
 	authorized  []mbox.Server
 	logins      map[string][]mbox.Server // the file's MUPDATE identities; replaced, never changed
@@ -62,13 +64,17 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 	h.Register(service.Service{
 		Name: "backends",
 		Calls: []service.Call{
-			service.Handle(callHealth, service.Coordinators, func(context.Context, identity.Member, service.None) ([]admin.BackendStatus, error) {
+			service.Handle(callHealth, service.Relayed, func(ctx context.Context, _ identity.Member, q healthQuery) ([]admin.BackendStatus, error) {
+				if q.Ping {
+					r.ping(ctx)
+				}
 				return r.health(), nil
 			}),
-			service.Handle(callDescribe, service.Coordinators, r.describe),
+			service.Handle(callDescribe, service.Relayed, r.describe),
 			service.Handle(callProbe, service.Coordinators, r.probe),
 			service.Handle(callCertificate, service.Coordinators, r.fetchForCoordinator),
 		},
+		Run:      r.watch,
 		Lead:     r.admitPending,
 		Findings: r.findings,
 	})

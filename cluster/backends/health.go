@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
 	"murder/cluster/service"
 	"murder/internal/mbox"
 )
@@ -16,20 +15,26 @@ const callHealth = "process-backends"
 
 // List returns every backend that is in use or that some frontend has connected to, with each frontend's view of it.
 func (r *Registry) List(ctx context.Context) (admin.BackendList, error) {
+	return r.list(ctx, healthQuery{})
+}
+
+// Ping is List after the frontends have connected to each backend.
+func (r *Registry) Ping(ctx context.Context) (admin.BackendList, error) {
+	return r.list(ctx, healthQuery{Ping: true})
+}
+
+func (r *Registry) list(ctx context.Context, q healthQuery) (admin.BackendList, error) {
 	var described []description
 	var wg sync.WaitGroup
 	wg.Go(func() { described, _, _ = r.describeAll(ctx, "") }) // a node of an older version has no description
-	states, missing, err := service.Gather[admin.BackendStatus](ctx, r.host, callHealth, nil)
+	states, err := service.Survey[admin.BackendStatus](ctx, r.host, callHealth, q)
 	wg.Wait()
 	if err != nil {
 		return admin.BackendList{}, err
 	}
-	list := admin.BackendList{Backends: []admin.Backend{}, Missing: missing}
-	if r.host.Role != identity.Coordinator {
-		list.Only = r.host.ID
-	}
+	list := admin.BackendList{Backends: []admin.Backend{}, Missing: states.Missing, Only: states.Only}
 	v, names, services := r.host.State(), r.Names(InUse|Registered), make(map[mbox.Server][]admin.BackendStatus)
-	for _, s := range states {
+	for _, s := range states.Items {
 		name := mbox.Server(s.Server)
 		names, services[name] = append(names, name), append(services[name], s)
 	}
@@ -53,6 +58,8 @@ func (r *Registry) health() []admin.BackendStatus {
 	if set == nil {
 		return nil
 	}
+	r.watcher.mu.Lock() // so that observations are recorded in the order in which they were made
+	defer r.watcher.mu.Unlock()
 	var list []admin.BackendStatus
 	known := r.Names(InUse | Registered)
 	for _, s := range set.States() {
@@ -76,12 +83,14 @@ func (r *Registry) health() []admin.BackendStatus {
 		}
 		list = append(list, b)
 	}
+	r.observe(list)
 	return list
 }
 
 func (r *Registry) findings() (list []admin.Finding) {
 	for _, b := range r.health() {
-		f := admin.Finding{Level: admin.LevelProblem, Kind: "backend", Subject: b.Server}
+		f := admin.Finding{Level: admin.LevelProblem, Kind: "backend", Subject: b.Server, Since: b.Since,
+			Mailboxes: r.host.State().Server(mbox.Server(b.Server)).Active}
 		switch b.State {
 		case "down":
 			f.Detail = fmt.Sprintf("%s cannot be reached: %s", b.Service, b.LastError)

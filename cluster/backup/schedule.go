@@ -163,6 +163,13 @@ func clusterOf(path string) string {
 
 func surplus(files []string, keep int) []string { return files[:max(0, len(files)-keep)] }
 
+// Last returns the time of the newest scheduled backup, or zero.
+func (b *Scheduler) Last() time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.last
+}
+
 // Trouble says what an operator should know, "" when all is well.
 func (b *Scheduler) Trouble(now time.Time) string {
 	b.mu.Lock()

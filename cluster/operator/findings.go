@@ -38,7 +38,7 @@ func (o *Operator) Findings(ctx context.Context) []admin.Finding {
 			f.list = append(f.list, own)
 		}
 	}
-	slices.SortStableFunc(f.list, func(a, b admin.Finding) int { return strings.Compare(b.Level, a.Level) })
+	rank(f.list)
 	return f.list
 }
 
@@ -58,10 +58,12 @@ func (f *finder) notice(kind, subject, next, format string, args ...any) {
 func (f *finder) cluster(s admin.Status) {
 	if s.ClusterID == "" {
 		f.problem("node", s.Node, "murderctl cluster join TOKEN", "has not joined a cluster yet")
+		f.urgent()
 		return
 	}
 	if s.Refused != "" { // what it has to say of the others would mislead
 		f.problem("node", s.Node, joinAnew, "the cluster refuses it: %s", s.Refused)
+		f.urgent()
 		return
 	}
 	var coming []string
@@ -73,8 +75,10 @@ func (f *finder) cluster(s admin.Status) {
 	switch {
 	case s.VotersUp < s.Quorum:
 		f.problem("quorum", "", "start the other coordinators; if they are permanently lost: murderd recover", "%d of %d voters respond and %d are needed: the map cannot be changed", s.VotersUp, s.Voters, s.Quorum)
+		f.urgent()
 	case s.Leader == "":
 		f.problem("quorum", "", "murderctl cluster status", "no leader is known")
+		f.urgent()
 	case len(coming) > 0 && s.VotersUp == s.Voters:
 		f.notice("quorum", "", "murderctl wait --for voters --timeout 1m", "joined and will vote in a few seconds: %s; until then the number of voters is %d", strings.Join(coming, ", "), s.Voters)
 	case s.Voters == 1:
@@ -141,6 +145,7 @@ func (f *finder) member(m admin.NodeStatus, s admin.Status) {
 func (f *finder) few(kind, next string, total int) {
 	if more := total - maxFindings; more > 0 {
 		f.problem(kind, "", next, "and %d more", more)
+		f.list[len(f.list)-1].Mailboxes = more
 	}
 }
 
@@ -196,16 +201,18 @@ func (f *finder) transfers(v *fsm.View) {
 // unconfirmed finds records whose last change may have been made in vain: the backend did not hear of
 // its success, and then undoes what it did.
 func (f *finder) unconfirmed(v *fsm.View) {
-	last := map[mbox.Name]fsm.Event{}
+	last := map[mbox.Name]fsm.Event{} // of the names whose last event is this one
 	for e := range eventsOf(v) {
-		if e.Kind != fsm.EventConflict { // what others wanted changes nothing
+		if e.Kind == fsm.EventUnconfirmed {
 			last[e.Name] = e
+		} else if e.Kind != fsm.EventConflict { // what others wanted changes nothing
+			delete(last, e.Name)
 		}
 	}
 	var names []mbox.Name
 	for name, e := range last {
 		have, ok := v.Get(name)
-		if e.Kind == fsm.EventUnconfirmed && ok && have.State == mbox.Active && f.now.Sub(time.Unix(e.At, 0)) < unconfirmedAlarm {
+		if ok && have.State == mbox.Active && f.now.Sub(time.Unix(e.At, 0)) < unconfirmedAlarm {
 			names = append(names, name)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"murder/cluster/admin"
@@ -55,6 +56,7 @@ func (f *finder) missing(v *fsm.View) {
 		f.problem("missing", string(server),
 			fmt.Sprintf("mount or restore its data, then murderctl resync %s; if the mailboxes are gone: murderctl backend forget %[1]s", admin.ShellWord(server)),
 			"lacks %d of its %d mailboxes (%s): %s", len(missing[server]), records, someNames(namesOf(missing[server])), effect)
+		f.list[len(f.list)-1].Mailboxes = len(missing[server])
 	}
 }
 
@@ -79,9 +81,10 @@ func (n namesByServer) sorted(yield func(mbox.Server, []mbox.Name) bool) {
 // losses reports what recent changes may have cost.
 func (f *finder) losses(v *fsm.View) {
 	pushed, restored, stale, foreign := namesByServer{}, namesByServer{}, namesByServer{}, namesByServer{}
-	writers := writersOf(v)
+	writers := sync.OnceValue(func() map[mbox.Server]map[string]bool { return writersOf(v) })
 	for e := range eventsOf(v) {
-		if f.now.Sub(time.Unix(e.At, 0)) >= lossNotice {
+		loss := e.Kind == fsm.EventConflict || e.Kind == fsm.EventRemoved || isDeletion(e) && e.Name.IsInbox()
+		if !loss || f.now.Sub(time.Unix(e.At, 0)) >= lossNotice {
 			continue
 		}
 		_, exists := v.Get(e.Name)
@@ -96,7 +99,7 @@ func (f *finder) losses(v *fsm.View) {
 			pushed.add(from, e.Name)
 		case e.Kind == fsm.EventRemoved && e.Session == mbox.RestoreSession && !v.Reconciled() && !v.Incomplete():
 			restored.add(from, e.Name)
-		case isDeletion(e) && e.Name.IsInbox() && len(writers[from]) > 1 && !v.Reconciled():
+		case isDeletion(e) && e.Name.IsInbox() && !v.Reconciled() && len(writers()[from]) > 1:
 			foreign.add(from, e.Name)
 		}
 	}
@@ -112,7 +115,7 @@ func (f *finder) losses(v *fsm.View) {
 	for server, names := range foreign.sorted {
 		f.notice("clone", string(server), "if one of them is a clone, stop it, then "+resync(server),
 			"writes to the map from several addresses (%s) and deleted %d inboxes (%s): their mail bounces",
-			strings.Join(slices.Sorted(maps.Keys(writers[server])), ", "), len(names), someNames(names))
+			strings.Join(slices.Sorted(maps.Keys(writers()[server])), ", "), len(names), someNames(names))
 	}
 	for server, names := range stale.sorted {
 		f.notice("leftover", string(server),

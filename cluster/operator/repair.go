@@ -9,6 +9,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/commit"
 	"murder/cluster/outcome"
+	"murder/cluster/timeline"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -298,6 +299,7 @@ func (o *Operator) Detail(name string) admin.Detail {
 	var d admin.Detail
 	if e, ok := v.Get(mbox.Name(name)); ok {
 		d.Mailbox = mailboxOf(e)
+		d.ChangedAfter, d.ChangedBefore = timeline.Between(v, e.Index)
 	}
 	for _, c := range v.Conflict(mbox.Name(name)) {
 		d.Claims = append(d.Claims, conflictOf(c))

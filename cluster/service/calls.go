@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +26,8 @@ type Access int
 const (
 	Coordinators Access = iota
 	AnyMember
+	// Relayed is Coordinators, but the leader also sends the call on behalf of a frontend: see AskAll.
+	Relayed
 )
 
 // Call is a request that nodes send each other, in JSON. Its name and types are part of the protocol between releases.
@@ -57,7 +61,7 @@ func RequireCoordinator(peer identity.Member, call string) error {
 
 // Serve answers a call of an authenticated member.
 func (h *Host) Serve(ctx context.Context, peer identity.Member, name string, body []byte) (json.RawMessage, error) {
-	if c, ok := h.calls[name]; ok && c.access == Coordinators {
+	if c, ok := h.calls[name]; ok && c.access != AnyMember {
 		if err := RequireCoordinator(peer, name); err != nil {
 			return nil, err
 		}
@@ -143,7 +147,7 @@ type Reply struct {
 }
 
 // AskAll sends a request to every member and returns the replies, sorted by node ID. Only a coordinator may query other
-// nodes: any other node gets just its own reply.
+// nodes. A frontend sends a Relayed call through the leader; otherwise a node gets just its own reply.
 func (h *Host) AskAll(ctx context.Context, name string, in any) ([]Reply, error) {
 	body, err := json.Marshal(in)
 	if err != nil {
@@ -165,26 +169,15 @@ func (h *Host) AskAll(ctx context.Context, name string, in any) ([]Reply, error)
 			r.Err = h.Call(ctx, r.Node, addrs[i], name, json.RawMessage(body), &r.Body)
 		})
 	}
+	relayed := h.relay(ctx, name, body)
 	wg.Wait()
+	replies = append(replies, relayed...)
+	slices.SortFunc(replies, func(a, b Reply) int { return strings.Compare(a.Node, b.Node) })
 	return replies, nil
 }
 
-// Gather is AskAll for a call that returns a list. It concatenates the lists, and reports why nodes gave none.
+// Gather is Survey for callers that need only the items, and why nodes gave none.
 func Gather[T any](ctx context.Context, h *Host, name string, in any) (all []T, missing map[string]string, err error) {
-	replies, err := h.AskAll(ctx, name, in)
-	if err != nil {
-		return nil, nil, err
-	}
-	missing = make(map[string]string)
-	for _, r := range replies {
-		var some []T
-		if r.Err == nil {
-			r.Err = json.Unmarshal(r.Body, &some)
-		}
-		if r.Err != nil {
-			missing[r.Node] = r.Err.Error()
-		}
-		all = append(all, some...)
-	}
-	return all, missing, nil
+	s, err := Survey[T](ctx, h, name, in)
+	return s.Items, s.Missing, err
 }

@@ -33,6 +33,8 @@ type Service struct {
 	Lead func(ctx context.Context, term *lead.Term)
 	// Findings are added to this node's status and shown by murderctl doctor. It must not block.
 	Findings func() []admin.Finding
+	// Describe adds to this node's status. It must not block.
+	Describe func(*admin.NodeStatus)
 	// Metrics is registered for as long as the node is open.
 	Metrics prometheus.Collector
 }
@@ -58,6 +60,8 @@ type Host struct {
 	Status func(context.Context) admin.Status
 	// Member reports whether the node has joined a cluster.
 	Member func() bool
+	// Gone reports whether gossip has lost contact with a node. It is only a hint.
+	Gone func(node string) bool
 	// Leading returns the current term. If this node is not the leader, the error makes CallLeader retry.
 	Leading func() (*lead.Term, error)
 	// Go runs a background task. Shutdown cancels ctx and waits for it.
@@ -70,6 +74,7 @@ type Host struct {
 
 	services []Service
 	calls    map[string]Call
+	events   eventLog
 }
 
 // Register adds a service. It may only be called while the node is being opened, and panics if a call's name is taken.

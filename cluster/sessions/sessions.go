@@ -2,6 +2,7 @@
 package sessions
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -25,12 +26,14 @@ const (
 type kickRequest struct {
 	ID     string `json:"id"`
 	Reason string `json:"reason"`
+	By     string `json:"by,omitempty"`
 }
 
 // Server is a protocol server of this node.
 type Server struct {
-	List func() []admin.Session
-	Kick func(id, reason string) (found bool)
+	List  func() []admin.Session
+	Kick  func(id, reason string) (found bool)
+	Count func() int // the length of List, at less cost
 }
 
 // Service holds this node's servers and queries those of the others. Call Register before the node starts.
@@ -45,11 +48,11 @@ type Service struct {
 // Register adds the service to a node. canonical converts a user name as typed to the form that sessions have.
 func (s *Service) Register(h *service.Host, canonical func(user string) string) {
 	s.host, s.canonical = h, canonical
-	h.Register(service.Service{Name: "sessions", Calls: []service.Call{
-		service.Handle(callList, service.Coordinators, func(_ context.Context, _ identity.Member, user string) ([]admin.Session, error) {
+	h.Register(service.Service{Name: "sessions", Describe: s.describe, Calls: []service.Call{
+		service.Handle(callList, service.Relayed, func(_ context.Context, _ identity.Member, user string) ([]admin.Session, error) {
 			return s.listLocal(user), nil
 		}),
-		service.Handle(callKick, service.Coordinators, func(_ context.Context, _ identity.Member, req kickRequest) (bool, error) {
+		service.Handle(callKick, service.Relayed, func(_ context.Context, _ identity.Member, req kickRequest) (bool, error) {
 			return s.kickLocal(req), nil
 		}),
 	}})
@@ -75,6 +78,14 @@ func (s *Service) local() []Server {
 	return slices.Clone(s.servers)
 }
 
+func (s *Service) describe(n *admin.NodeStatus) {
+	for _, server := range s.local() {
+		if server.Count != nil {
+			n.Clients += server.Count()
+		}
+	}
+}
+
 func (s *Service) listLocal(user string) (list []admin.Session) {
 	user = s.canonical(user)
 	for _, server := range s.local() {
@@ -90,22 +101,26 @@ func (s *Service) listLocal(user string) (list []admin.Session) {
 
 func (s *Service) kickLocal(req kickRequest) bool {
 	for _, server := range s.local() {
-		if server.Kick(req.ID, req.Reason) {
-			s.host.Log.Info("session ended by an operator", "conn", req.ID)
+		sessions := server.List()
+		i := slices.IndexFunc(sessions, func(session admin.Session) bool { return session.ID == req.ID })
+		if i >= 0 && server.Kick(req.ID, req.Reason) {
+			ended := sessions[i]
+			s.host.Record(admin.SiteEvent{Kind: admin.EventAdmin, Subject: cmp.Or(ended.User, ended.Peer), By: req.By,
+				Text: "was disconnected (" + ended.Protocol + " session " + ended.ID + ")"})
+			s.host.Log.Info("session ended by an operator", "conn", req.ID, "user", ended.User, "by", req.By)
 			return true
 		}
 	}
 	return false
 }
 
-// List returns the sessions of one user, or of all if user is empty. Only a coordinator queries other nodes.
+// List returns the sessions of one user, or of all if user is empty.
 func (s *Service) List(ctx context.Context, user string) (list admin.SessionList, err error) {
-	if list.Sessions, list.Missing, err = service.Gather[admin.Session](ctx, s.host, callList, user); err != nil {
+	all, err := service.Survey[admin.Session](ctx, s.host, callList, user)
+	if err != nil {
 		return list, err
 	}
-	if s.host.Role != identity.Coordinator {
-		list.Only = s.host.ID
-	}
+	list.Sessions, list.Missing, list.Only = all.Items, all.Missing, all.Only
 	count := make(map[string]int)
 	for _, session := range list.Sessions {
 		if count[session.Node]++; count[session.Node] == maxPerNode {
@@ -116,8 +131,8 @@ func (s *Service) List(ctx context.Context, user string) (list admin.SessionList
 }
 
 // Kick disconnects a session on whichever node has it.
-func (s *Service) Kick(ctx context.Context, id, reason string) (admin.KickAnswer, error) {
-	replies, err := s.host.AskAll(ctx, callKick, kickRequest{id, reason})
+func (s *Service) Kick(ctx context.Context, id, reason, by string) (admin.KickAnswer, error) {
+	replies, err := s.host.AskAll(ctx, callKick, kickRequest{id, reason, by})
 	if err != nil {
 		return admin.KickAnswer{}, err
 	}
@@ -127,7 +142,7 @@ func (s *Service) Kick(ctx context.Context, id, reason string) (admin.KickAnswer
 		}
 	}
 	e := &admin.Error{Code: http.StatusNotFound, Message: "no session " + id, Hint: "murderctl session list"}
-	if s.host.Role != identity.Coordinator {
+	if s.host.Role != identity.Coordinator && len(replies) == 1 {
 		e.Hint = "this node searches only its own sessions: query a coordinator, or the node that has the session"
 	}
 	return admin.KickAnswer{}, e
@@ -143,9 +158,9 @@ func Routes(s *Service) []admin.Route {
 				return s.List(ctx, r.URL.Query().Get("user"))
 			}),
 		admin.JSON(admin.Route{Method: "DELETE", Path: "/v1/sessions/{id}", Access: admin.AccessAdmin, Summary: "Disconnect a client session.",
-			Query: []admin.Param{{Name: "reason", Summary: "text that the client receives"}}},
+			Query: []admin.Param{{Name: "reason", Summary: "text that the client receives"}, {Name: "by", Summary: "the operator, for the log and the events"}}},
 			func(ctx context.Context, r *http.Request, _ admin.None) (admin.KickAnswer, error) {
-				return s.Kick(ctx, r.PathValue("id"), r.URL.Query().Get("reason"))
+				return s.Kick(ctx, r.PathValue("id"), r.URL.Query().Get("reason"), admin.CallerOf(ctx).Operator(r.URL.Query().Get("by")))
 			}),
 	}
 }

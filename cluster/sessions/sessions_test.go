@@ -36,13 +36,18 @@ func TestListReportsTruncation(t *testing.T) {
 
 func TestKickTriesEveryServer(t *testing.T) {
 	t.Parallel()
-	with := func(own string) Server { return Server{Kick: func(id, _ string) bool { return id == own }} }
+	with := func(own string) Server {
+		return Server{Kick: func(id, _ string) bool { return id == own }, List: func() []admin.Session { return []admin.Session{{ID: own, User: "u1"}} }}
+	}
 	s := frontend(with("A"), with("B"))
-	if got, err := s.Kick(t.Context(), "B", ""); err != nil || got.Node != "f1" {
+	if got, err := s.Kick(t.Context(), "B", "", "jane"); err != nil || got.Node != "f1" {
 		t.Errorf("%+v, %v", got, err)
 	}
+	if e := s.host.Recorded(); len(e) != 1 || e[0].Subject != "u1" || e[0].By != "jane" {
+		t.Errorf("events: %+v", e)
+	}
 	s.Clear()
-	if _, err := s.Kick(t.Context(), "B", ""); err == nil || !strings.Contains(err.Error(), "no session B") {
+	if _, err := s.Kick(t.Context(), "B", "", ""); err == nil || !strings.Contains(err.Error(), "no session B") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -61,6 +61,9 @@ func doctorText(cmd *cobra.Command, found []admin.Finding) {
 			head += " " + f.Subject
 		}
 		fmt.Fprintf(w, "%s: %s\n", head, f.Detail)
+		if f.Urgency == admin.UrgencyNow && !f.Since.IsZero() {
+			fmt.Fprintf(w, "    since %s; %d mailboxes are affected\n", localTime(f.Since), f.Mailboxes)
+		}
 		if f.Next != "" {
 			fmt.Fprintf(w, "    -> %s\n", f.Next)
 		}

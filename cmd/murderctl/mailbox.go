@@ -18,7 +18,7 @@ import (
 
 func newMailbox(c *ctl) *cobra.Command {
 	return group("mailbox", "Inspect and repair the mailbox map",
-		newMailboxList(c), newMailboxShow(c), newMailboxHistory(c), newMailboxConflicts(c), newMailboxReservations(c),
+		newMailboxList(c), newMailboxSearch(c), newMailboxShow(c), newMailboxHistory(c), newMailboxConflicts(c), newMailboxReservations(c),
 		newMailboxResolve(c), newMailboxDiscard(c), newMailboxRelease(c), newMailboxRestore(c), newMailboxRemove(c))
 }
 

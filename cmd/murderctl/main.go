@@ -132,6 +132,7 @@ func newRoot() *cobra.Command {
 	root.AddCommand(newCluster(&c), newMember(&c), newNode(&c), newMailbox(&c), newBackup(&c), newUser(&c), newWait(&c),
 		newDoctor(&c), newSession(&c), newBackend(&c), newMUPDATE(&c), newWatch(&c), newCheck(&c), newResync(&c), newMigrate(&c),
 		newMove(&c),
+		newConsole(&c), newEvents(&c),
 		clidoc.Command(root, "8"))
 	return root
 }

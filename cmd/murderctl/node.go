@@ -89,6 +89,18 @@ func nodeTable(n admin.NodeStatus) output.Table {
 	if !n.CertExpires.IsZero() {
 		t.Row("certificate expires", n.CertExpires.Local().Format(time.DateTime))
 	}
+	t.Row("clients", n.Clients)
+	if n.DiskFree > 0 {
+		t.Row("disk free", fmt.Sprintf("%d MiB", n.DiskFree>>20))
+	}
+	for _, row := range []struct {
+		name string
+		at   time.Time
+	}{{"leader since", n.LeaderSince}, {"last backup", n.Backup}, {"certificate for clients expires", n.ClientCertExpires}} {
+		if !row.at.IsZero() {
+			t.Row(row.name, row.at.Local().Format(time.DateTime))
+		}
+	}
 	t.Foot = n.Refused
 	return t
 }

@@ -112,6 +112,9 @@ func contenders(plan admin.RepairPlan) (servers []string) {
 func detailFoot(name string, d admin.Detail) string {
 	name = admin.ShellWord(name)
 	var lines []string
+	if !d.ChangedAfter.IsZero() && !d.ChangedBefore.IsZero() {
+		lines = append(lines, "last changed between "+localTime(d.ChangedAfter)+" and "+localTime(d.ChangedBefore))
+	}
 	for _, k := range d.Claims {
 		lines = append(lines, k.Claimant+" claims it too, at "+k.Claim+" (by "+k.Identity+" from "+k.Peer+
 			"): check which copy has the mail, then run murderctl mailbox resolve "+name+" --holder SERVER")

@@ -21,7 +21,7 @@ func newSessionList(c *ctl) *cobra.Command {
 	var user string
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the client sessions of all frontends", Args: cobra.NoArgs,
-		Long: "A coordinator queries all nodes; a frontend lists only its own sessions. Each node lists at most\n" +
+		Long: "Without a leader, a frontend lists only its own sessions. Each node lists at most\n" +
 			"10,000, and the command warns if one reaches that limit.",
 		Example: "  murderctl session list --user jane",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -71,7 +71,7 @@ func newSessionKick(c *ctl) *cobra.Command {
 		Example: "  murderctl session kick 5KQ2M7XA --reason 'password changed'",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				a, err := client.Kick(ctx, args[0], reason)
+				a, err := client.Kick(ctx, args[0], reason, operatorName())
 				if err != nil {
 					return err
 				}

@@ -38,6 +38,7 @@ func (d *daemon) routes() []admin.Route {
 		backends.Routes(d.node.Backends()),
 		sessions.Routes(&d.sessions),
 		userstatus.Routes(&d.userStatus),
+		d.consoleRoutes(),
 		checkup.Routes(&d.checkup),
 		reconcile.Routes(&d.reconciler),
 		move.Routes(&d.mover),
@@ -74,7 +75,10 @@ func newAdminReference() *cobra.Command {
 
 // openAdmin serves the admin API on its socket, and the unauthenticated part of it on a TCP port.
 func (d *daemon) openAdmin() error {
-	api := admin.NewHandler(d.routes())
+	api := d.events.Audit(admin.NewHandler(d.routes()))
+	if err := d.openConsole(api); err != nil {
+		return err
+	}
 	if path := d.cfg.Admin.Socket; path != "" {
 		ln, err := listenUnix(path, 0o660)
 		if err != nil {
@@ -87,11 +91,11 @@ func (d *daemon) openAdmin() error {
 		if err != nil {
 			return fmt.Errorf("listening for health checks and metrics: %w", err)
 		}
-		anonymous := admin.Caller{Access: admin.AccessPublic}
+		anonymous, handler := admin.Caller{Access: admin.AccessPublic}, api
 		if config.Loopback(addr) {
-			anonymous.Access = admin.AccessLocal
+			anonymous.Access, handler = admin.AccessLocal, admin.RequireOwnHost("/v1/", d.cfg.Console.Hostnames, api)
 		}
-		d.serveHTTP(ln, api, func(net.Conn) admin.Caller { return anonymous })
+		d.serveHTTP(ln, handler, func(net.Conn) admin.Caller { return anonymous })
 	}
 	return nil
 }

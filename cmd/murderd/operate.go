@@ -90,6 +90,7 @@ func (o *operations) clear() {
 // registerServices adds the services of this process to its node.
 func (d *daemon) registerServices(h *clusterservice.Host) {
 	d.sessions.Register(h, d.canonicalUser)
+	d.registerConsole(h)
 	d.registerBackendServices(h)
 	hold.Register(h, d.services.occupants)
 	d.registerUserStatus(h)
@@ -114,7 +115,10 @@ func (d *daemon) answers() map[string]cluster.Answerer {
 }
 
 // Backends implements admin.Process.
-func (d *daemon) Backends(ctx context.Context) (admin.BackendList, error) {
+func (d *daemon) Backends(ctx context.Context, ping bool) (admin.BackendList, error) {
+	if ping {
+		return d.node.Backends().Ping(ctx)
+	}
 	return d.node.Backends().List(ctx)
 }
 

@@ -26,6 +26,7 @@ import (
 	"murder/cluster/backup"
 	"murder/cluster/checkup"
 	"murder/cluster/delegate"
+	"murder/cluster/events"
 	"murder/cluster/move"
 	"murder/cluster/reconcile"
 	"murder/cluster/sessions"
@@ -89,6 +90,8 @@ type daemon struct {
 	backups    *backup.Scheduler
 	sessions   sessions.Service
 	userStatus userstatus.Service
+	console    webConsole
+	events     events.Service
 	checkup    checkup.Service
 	delegate   delegate.Service
 	autocreate func(context.Context, auth.Account) // of the running IMAP server
@@ -130,6 +133,9 @@ func serve(ctx context.Context, file string) error {
 
 	// What may be wrong on this machine is found before anything is joined or bound.
 	if err := d.openSecrets(); err != nil {
+		return err
+	}
+	if err := d.openConsoleLogins(); err != nil {
 		return err
 	}
 

@@ -11,7 +11,7 @@ import (
 func (d *daemon) canonicalUser(name string) string { return d.sameNames([]string{name})[0] }
 
 func imapSessions(s *imap.Server) sessions.Server {
-	return sessions.Server{Kick: s.Kick, List: func() (list []admin.Session) {
+	return sessions.Server{Kick: s.Kick, Count: s.SessionCount, List: func() (list []admin.Session) {
 		for _, i := range s.Sessions() {
 			list = append(list, admin.Session{ID: i.ID, Protocol: "imap", User: i.User, Peer: i.Peer, TLS: i.TLS, Since: i.Since,
 				Active: i.Active, Command: i.Command, Mailbox: i.Mailbox, Backends: i.Backends, In: i.In, Out: i.Out})
@@ -23,11 +23,12 @@ func imapSessions(s *imap.Server) sessions.Server {
 // loginServer is a protocol on top of package login.
 type loginServer interface {
 	Sessions() []login.Info
+	SessionCount() int
 	Kick(id, reason string) bool
 }
 
 func loginSessions(protocol string, s loginServer) sessions.Server {
-	return sessions.Server{Kick: s.Kick, List: func() (list []admin.Session) {
+	return sessions.Server{Kick: s.Kick, Count: s.SessionCount, List: func() (list []admin.Session) {
 		for _, i := range s.Sessions() {
 			session := admin.Session{ID: i.ID, Protocol: protocol, User: i.User, Peer: i.Peer, TLS: i.TLS, Since: i.Since, Active: i.Active}
 			if i.Backend != "" {

@@ -69,6 +69,8 @@ type Conn struct {
 	// Login removes what the protocol allows in a login name besides the user; nil for nothing. It is called for the name
 	// that authenticates, and then for the name to act as, if there is one.
 	Login LoginNames
+	// Gate refuses accounts that may not use the protocol; nil admits all.
+	Gate Gate
 
 	// Shown: nobody has typed the name; a token, a ticket or a certificate has it, and its domain counts.
 	Shown       bool

@@ -154,6 +154,11 @@ func (m *Mechanisms) authorize(ctx context.Context, authc Account, authz string,
 		return Result{}, &SourceError{Source: authc.Source, Err: fmt.Errorf("%w: %s is not in the account's allow_nets", ErrRejected, client)}
 	}
 	r, err := m.actAs(ctx, authc, authz, c, others)
+	if err == nil && c.Gate != nil {
+		if err := c.Gate.Admit(r.Account); err != nil {
+			return Result{}, &SourceError{Source: authc.Source, Err: err}
+		}
+	}
 	named := authc.Admin || r.Authz == r.Authc && (authc.Proxy || authc.Source == "file")
 	if err == nil && !named && c.Protocol != "lmtp" && slices.Contains(m.cfg.BackendIdentities, r.Authz) {
 		return Result{}, &SourceError{Source: authc.Source, Err: fmt.Errorf("%w: %s is the cluster's identity at the backends, and is not in users.admins", ErrNotAuthorized, r.Authz)}

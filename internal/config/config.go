@@ -33,6 +33,7 @@ type Config struct {
 	Cluster   Cluster   `toml:"cluster" doc:"The cluster port and Raft replication."`
 	Gossip    Gossip    `toml:"gossip" doc:"Failure detection and address discovery. Membership never depends on it."`
 	Admin     Admin     `toml:"admin" doc:"Where murderctl, health checks and metrics reach this node."`
+	Console   Console   `toml:"console" doc:"The [web console](console.md)."`
 	Backup    Backup    `toml:"backup" doc:"Scheduled backups of the map. Enable them on one or two coordinators."`
 	Log       Log       `toml:"log" doc:"Logging to standard error."`
 	TLS       TLS       `toml:"tls" doc:"The TLS certificate for clients. Connections between nodes use the cluster's own certificates."`
@@ -386,12 +387,13 @@ func Default(role string) *Config {
 		Node: Node{ID: shortHost(), Role: role, DataDir: "/var/lib/murder", DrainTimeout: seconds(30)},
 		Cluster: Cluster{Listen: ":7401", Timing: "lan", Voters: 3, PromoteAfter: seconds(10), SnapshotInterval: seconds(60),
 			SnapshotThreshold: 8192, TrailingLogs: 32768, AutoFinalize: "24h", ReadyTimeout: seconds(10)},
-		Gossip: Gossip{Listen: ":7402"},
-		Admin:  Admin{Socket: DefaultSocket, Listen: "127.0.0.1:7403"},
-		Backup: Backup{Every: seconds(3600), Keep: 48},
-		Log:    Log{Level: "info", Format: "text"},
-		TLS:    TLS{MinVersion: "1.2"},
-		Users:  Users{AdminScope: "all", Kerberos: Kerberos{Name: "%n"}, Certificate: []string{"email", "cn"}, RememberOutage: seconds(3600), Pause: seconds(3), Failures: 20, FailureEvery: seconds(30)},
+		Gossip:  Gossip{Listen: ":7402"},
+		Admin:   Admin{Socket: DefaultSocket, Listen: "127.0.0.1:7403"},
+		Console: Console{Listen: []string{defaultConsole}},
+		Backup:  Backup{Every: seconds(3600), Keep: 48},
+		Log:     Log{Level: "info", Format: "text"},
+		TLS:     TLS{MinVersion: "1.2"},
+		Users:   Users{AdminScope: "all", Kerberos: Kerberos{Name: "%n"}, Certificate: []string{"email", "cn"}, RememberOutage: seconds(3600), Pause: seconds(3), Failures: 20, FailureEvery: seconds(30)},
 		Namespace: Namespace{UnixHierarchy: true, Alt: true, UserPrefix: "Other Users", SharedPrefix: "Shared Folders", AltPrefix: "Alt Folders", DeletedPrefix: "DELETED",
 			LowerUsers: true, CalendarPrefix: "#calendars", AddressbookPrefix: "#addressbooks", DrivePrefix: "#drive", NotificationsPrefix: "#notifications",
 			JMAPUpload: "#jmap", JMAPSubmission: "#jmapsubmission", JMAPPush: "#jmappushsubscription", JMAPNotification: "#jmapnotification", SieveFolder: "#sieve"},

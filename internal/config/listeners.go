@@ -91,6 +91,9 @@ func (c *Config) validateListeners(k *checker) {
 	type place struct{ key, addr string }
 	var taken []place
 	own := []Listener{{Key: "cluster.listen", Addrs: &[]string{c.Cluster.Listen}}, {Key: "admin.listen", Addrs: &[]string{c.Admin.Listen}}}
+	if !c.Console.Optional() {
+		own = append(own, Listener{Key: "console.listen", Addrs: &c.Console.Listen})
+	}
 	for _, l := range append(own, c.Listeners()...) {
 		for _, addr := range *l.Addrs {
 			i := slices.IndexFunc(taken, func(p place) bool { return addr != "" && (covers(p.addr, addr) || covers(addr, p.addr)) })

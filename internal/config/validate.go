@@ -156,6 +156,7 @@ func (c *Config) validate() Problems {
 	k.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
 	k.oneOf("log.format", c.Log.Format, "text", "json")
 	c.validateTLS(k)
+	c.validateConsole(k)
 	c.validateUsers(k)
 	c.validateBackends(k)
 	c.validateMove(k)

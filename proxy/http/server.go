@@ -154,6 +154,9 @@ func (s *Server) Sessions() []login.Info {
 	return infos
 }
 
+// SessionCount returns the number of client connections.
+func (s *Server) SessionCount() int { return len(s.gate.Inside()) }
+
 // Kick closes a connection; false means that there is none with this id. HTTP cannot tell the client the reason.
 func (s *Server) Kick(id, _ string) bool {
 	for _, c := range s.gate.Inside() {

@@ -284,6 +284,13 @@ func (s *Server) Sessions() []SessionInfo {
 	return list
 }
 
+// SessionCount returns the number of sessions.
+func (s *Server) SessionCount() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.sessions)
+}
+
 func (s *session) info() SessionInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -137,6 +137,9 @@ func (s *Server) Sessions() []Info {
 	return infos
 }
 
+// SessionCount returns the number of sessions.
+func (s *Server) SessionCount() int { return len(s.gate.Inside()) }
+
 // Kick ends a session; false means there is no such session.
 func (s *Server) Kick(id, reason string) bool {
 	for _, c := range s.gate.Inside() {

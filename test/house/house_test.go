@@ -59,7 +59,7 @@ var rules = []struct {
 	{room: "murder/cluster/commit", forbid: []string{"murder/", "net", "os"}, allow: []string{"murder/cluster/outcome", "murder/fsm", "murder/internal/mbox"},
 		why: "what brings writes into the log is handed functions"},
 	{room: "murder/cluster/operator", forbid: []string{"murder/", "github.com/", "net", "os"},
-		allow: []string{"murder/cluster/outcome", "murder/cluster/commit", "murder/cluster/replica", "murder/cluster/admin", "murder/fsm", "murder/internal/mbox", "murder/internal/brake", "net/netip", "net/http"},
+		allow: []string{"murder/cluster/outcome", "murder/cluster/commit", "murder/cluster/replica", "murder/cluster/admin", "murder/fsm", "murder/internal/mbox", "murder/internal/brake", "murder/cluster/timeline", "net/netip", "net/http"},
 		why:   "an operator's questions go to the map, whoever leads"},
 	{room: "murder/cluster/lead", forbid: []string{"murder/", "net", "os"},
 		allow: []string{"murder/cluster/outcome", "murder/cluster/transport", "murder/cluster/replica", "murder/cluster/commit", "murder/fsm", "murder/internal/mbox"},
@@ -81,6 +81,8 @@ var rules = []struct {
 	{room: "murder/cluster/jobs", forbid: []string{"murder/", "net", "os"},
 		allow: []string{"murder/cluster/admin", "murder/cluster/commit", "murder/cluster/identity", "murder/cluster/lead", "murder/cluster/outcome", "murder/cluster/service", "murder/fsm"},
 		why:   "the job runner does not know what its jobs do"},
+	{room: "murder/cluster/console", forbid: []string{"murder/"}, allow: []string{"murder/cluster/admin", "murder/cluster/move", "murder/internal/auth", "murder/internal/mbox"},
+		why: "the console shows only what the admin API returns"},
 	{room: "murder", forbid: []string{"github.com/hashicorp/"}, except: []string{"murder/cluster", "murder/fsm", "murder/test"},
 		why: "only cluster, and one thin file of fsm, know hashicorp"},
 }

@@ -71,6 +71,7 @@ func Run(ctx context.Context, o Options) (err error) {
 			r.print("%v", err)
 		}
 	}
+	r.printConsoleLink(ctx)
 	r.print("Ctrl-C stops everything.")
 	<-ctx.Done()
 	return nil

@@ -24,7 +24,7 @@ import (
 // Ports of every node; clusterPort is for nodes only.
 var ports = map[string]int{
 	"cluster": 7401, "gossip": 7402, "mupdate": 3905, "imap": 1143, "imaps": 1993, "lmtp": 2003, "pop3": 1110, "sieve": 4190,
-	"socketmap": 7404, "http": 7403, "dav": 8008,
+	"socketmap": 7404, "http": 7403, "console": 7405, "dav": 8008,
 }
 
 // Where each kind of node begins among the addresses of the net.
@@ -51,7 +51,7 @@ func (n *node) listens(c *config.Config) {
 	for service, addrs := range map[string][]string{
 		"cluster": {c.Cluster.Listen}, "gossip": {c.Gossip.Listen}, "http": {c.Admin.Listen}, "mupdate": c.MUPDATE.Listen, "imap": c.IMAP.Listen,
 		"imaps": c.IMAP.ListenTLS, "lmtp": c.LMTP.Listen, "pop3": c.POP3.Listen, "sieve": c.Sieve.Listen,
-		"socketmap": c.Socketmap.Listen, "dav": c.HTTP.Listen,
+		"socketmap": c.Socketmap.Listen, "dav": c.HTTP.Listen, "console": c.Console.Listen,
 	} {
 		if len(addrs) > 0 && addrs[0] != "" {
 			n.addr[service] = addrs[0]
@@ -105,7 +105,7 @@ func newAddresses(prefix string) (*addresses, error) {
 
 // next returns where the services of one more node listen. last is the address's last part.
 func (a *addresses) next(last int, services []string) map[string]string {
-	const stride = 4 // the smallest that keeps the ports of all nodes apart
+	const stride = 6 // the smallest that keeps the ports of all nodes apart
 	host, shift := a.prefix+"."+strconv.Itoa(last), 0
 	if a.single {
 		host, shift = "127.0.0.1", stride*a.count
@@ -141,10 +141,10 @@ func newPlan(o *Options) (*plan, error) {
 		p.remove = true
 	}
 	for i := range o.Coordinators {
-		p.add(fmt.Sprintf("c%d", i+1), config.Coordinator, firstCoordinator+i, "mupdate", "http")
+		p.add(fmt.Sprintf("c%d", i+1), config.Coordinator, firstCoordinator+i, "mupdate", "http", "console")
 	}
 	for i := range o.Frontends {
-		services := []string{"mupdate", "http", "imap", "imaps", "lmtp", "pop3", "sieve", "socketmap"}
+		services := []string{"mupdate", "http", "console", "imap", "imaps", "lmtp", "pop3", "sieve", "socketmap"}
 		if len(o.Backends) > 0 { // demo backends have no calendars
 			services = append(services, "dav")
 		}
@@ -273,6 +273,7 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 	c.Cluster.Listen, c.Cluster.Voters, c.Cluster.PromoteAfter = n.addr["cluster"], voters(o.Coordinators), second(1)
 	c.Gossip.Listen = n.addr["gossip"]
 	c.Admin = config.Admin{Socket: n.socket, Listen: n.addr["http"]}
+	c.Console.Listen = []string{n.addr["console"]}
 	c.Users.Pause = config.Duration{}
 	// What the laboratory's Cyrus servers are set to, and Debian's.
 	c.Namespace.Alt, c.Namespace.UnixHierarchy = false, false
@@ -301,7 +302,9 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 			c.HTTP.Listen = []string{dav}
 		}
 	}
-	return c, o.apply(n.id, c)
+	err := o.apply(n.id, c)
+	avoidTables(c)
+	return c, err
 }
 
 // voters is the largest target that so many coordinators reach.

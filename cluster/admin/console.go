@@ -1,0 +1,25 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// ConsoleLinkRequest asks for a login link to a node's web console.
+type ConsoleLinkRequest struct {
+	By string `json:"by,omitempty"` // who, for the log and the events
+}
+
+// ConsoleLink logs in one browser, once. It is a secret.
+type ConsoleLink struct {
+	URL     string    `json:"url"`
+	Expires time.Time `json:"expires"`
+	// Tunnel is the command that makes a console on loopback reachable from another host.
+	Tunnel string `json:"tunnel,omitempty"`
+}
+
+// ConsoleLink creates a login link to the node's web console.
+func (c *Client) ConsoleLink(ctx context.Context, by string) (ConsoleLink, error) {
+	return Call[ConsoleLink](ctx, c, http.MethodPost, "/v1/console/links", ConsoleLinkRequest{by})
+}

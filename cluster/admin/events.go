@@ -1,0 +1,84 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"murder/internal/mbox"
+)
+
+// Kinds of a SiteEvent.
+const (
+	EventMailbox = "mailbox"
+	EventNode    = "node"
+	EventBackend = "backend"
+	EventAdmin   = "admin" // an administrator's action
+)
+
+// SiteEvent is something that happened to a mailbox, a node or a backend, or that an administrator did.
+type SiteEvent struct {
+	At      time.Time `json:"at"`
+	Kind    string    `json:"kind"`              // mailbox, node, backend, admin
+	Subject string    `json:"subject,omitempty"` // the mailbox, node, backend or user
+	Text    string    `json:"text"`              // continues the subject: "became the leader"
+	Bad     bool      `json:"bad,omitempty"`     // a failure
+	By      string    `json:"by,omitempty"`
+	Nodes   []string  `json:"nodes,omitempty"` // that reported it
+}
+
+// EventQuery selects events. All conditions must hold.
+type EventQuery struct {
+	Kind    string `json:"kind,omitempty"`
+	Subject string `json:"subject,omitempty"` // a part of it, in any case
+	Limit   int    `json:"limit,omitempty"`
+}
+
+// EventList is the latest events, newest first.
+type EventList struct {
+	Events  []SiteEvent       `json:"events"`
+	Missing map[string]string `json:"missing,omitempty"` // as in SessionList
+	Only    string            `json:"only,omitempty"`
+}
+
+// Events lists the latest events of all nodes.
+func (c *Client) Events(ctx context.Context, q EventQuery) (EventList, error) {
+	v := url.Values{"kind": {q.Kind}, "subject": {q.Subject}, "limit": {strconv.Itoa(q.Limit)}}
+	return Call[EventList](ctx, c, http.MethodGet, "/v1/events?"+v.Encode(), nil)
+}
+
+// Text says what happened to the mailbox, as a sentence without its subject.
+func (e Event) Text() string {
+	at, from := string(mbox.Location(e.Location).Server()), string(mbox.Location(e.Old).Server())
+	switch e.Kind {
+	case "reserved":
+		return "was reserved by " + at
+	case "activated":
+		return "became active on " + at
+	case "updated":
+		return "got a new ACL or partition"
+	case "deactivated":
+		return "began to move from " + at
+	case "moved":
+		return "moved from " + from + " to " + at
+	case "deleted", "unbound-delete":
+		return "was deleted"
+	case "removed":
+		return "was removed from the map"
+	case "expired":
+		return "was released: its reservation expired"
+	case "conflict":
+		return "was claimed by " + at + ", which was refused"
+	case "resolved":
+		return "had its conflict resolved"
+	case "unconfirmed":
+		return "was changed, but the backend did not receive the confirmation"
+	case "missing":
+		return "went missing on " + at
+	case "found":
+		return "was found again on " + at
+	}
+	return "changed (" + e.Kind + ")"
+}

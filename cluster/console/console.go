@@ -1,0 +1,110 @@
+// Package console is the web console that every node serves.
+//
+// It is a client of the admin API and has no data of its own. Pages are rendered on the server and contain no script,
+// so a name that a user has chosen can never become one.
+package console
+
+import (
+	"context"
+	"embed"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/internal/auth"
+	"murder/internal/mbox"
+)
+
+//go:embed static templates
+var files embed.FS
+
+const (
+	policy  = "default-src 'none'; style-src 'self'; img-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'"
+	maxForm = 16 << 10
+	// queryTimeout keeps pages quick while nodes are unreachable. The pages name those nodes.
+	queryTimeout = 2 * time.Second
+)
+
+// Config is what a console needs of its node.
+type Config struct {
+	API           *admin.Client // in this process: it must honour the admin.Caller of each context
+	Node, Version string
+	Namespace     mbox.Namespace
+	Hostnames     []string
+	Actions       bool
+
+	// Login returns the mechanisms by which users authenticate, or nil if the node has none, or none yet.
+	Login func() *auth.Mechanisms
+	// Readers are the canonical users and groups that may view the console without being administrators.
+	Readers []string
+	// AppSources are the sources of app passwords. Those are for mail clients, and do not open the console.
+	AppSources []string
+
+	Log *slog.Logger
+	Now func() time.Time
+}
+
+// Console is an http.Handler for all pages.
+type Console struct {
+	http.Handler
+	cfg    Config
+	logins logins
+	pages  pages
+
+	status   shared[admin.Status]
+	findings shared[[]admin.Finding]
+	backends shared[admin.BackendList]
+	recent   shared[admin.EventList]
+	sessions shared[admin.SessionList]
+	plans    shared[[]plan]
+}
+
+// New returns a console.
+func New(cfg Config) *Console {
+	c := &Console{cfg: cfg}
+	c.status.fetch, c.findings.fetch, c.backends.fetch, c.plans.fetch = cfg.API.Status, cfg.API.Findings, cfg.API.PingBackends, c.fetchPlans
+	c.recent.fetch = func(ctx context.Context) (admin.EventList, error) {
+		return cfg.API.Events(ctx, admin.EventQuery{Limit: 6})
+	}
+	c.sessions.fetch = func(ctx context.Context) (admin.SessionList, error) { return cfg.API.Sessions(ctx, "") }
+
+	private := http.NewServeMux()
+	private.HandleFunc("GET /{$}", c.overview)
+	private.HandleFunc("GET /mailboxes", c.search)
+	private.HandleFunc("GET /mailbox", c.mailbox)
+	private.HandleFunc("GET /user", c.user)
+	private.HandleFunc("GET /backends", c.backendList)
+	private.HandleFunc("GET /sessions", c.sessionList)
+	private.HandleFunc("GET /jobs", c.jobs)
+	private.HandleFunc("GET /events", c.events)
+	private.HandleFunc("GET /node", c.acting(c.nodePlan))
+	private.HandleFunc("POST /node", c.acting(c.nodeAction))
+	private.HandleFunc("POST /sessions/end", c.acting(c.endSession))
+	private.HandleFunc("POST /logout", c.logout)
+	private.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		c.message(w, r, http.StatusNotFound, "There is no such page.", "")
+	})
+
+	mux := http.NewServeMux()
+	for _, name := range []string{"style.css", "icon.svg"} {
+		mux.HandleFunc("GET /"+name, func(w http.ResponseWriter, r *http.Request) { http.ServeFileFS(w, r, files, "static/"+name) })
+	}
+	mux.HandleFunc("GET /login", func(w http.ResponseWriter, r *http.Request) { c.loginPage(w, r, http.StatusOK, "") })
+	mux.HandleFunc("POST /login", c.login)
+	mux.Handle("/", c.authenticated(private))
+	c.Handler = harden(admin.RequireOwnHost("", cfg.Hostnames, http.NewCrossOriginProtection().Handler(mux)))
+	return c
+}
+
+func harden(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Content-Security-Policy", policy)
+		h.Set("Referrer-Policy", "no-referrer")
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Cache-Control", "no-store")
+		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+		next.ServeHTTP(w, r)
+	})
+}

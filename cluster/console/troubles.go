@@ -1,0 +1,152 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"murder/cluster/admin"
+)
+
+// joinAbove is how many findings of one kind get a line each. More become one line, so that they hide nothing else.
+const joinAbove = 3
+
+// A trouble is one line of the list of things to do.
+type trouble struct {
+	Urgency, Kind, Subject string
+	Title                  string // what is wrong
+	Impact                 string // who is affected
+	Detail, Advice         string
+	Command                string
+	Since                  time.Time
+	Mailboxes              int
+	Count                  int // of the findings that it stands for
+	Joined                 bool
+}
+
+// kinds words the findings: one subject (%s), several (%s is their number), and what it means for users.
+var kinds = map[string]struct{ one, many, impact string }{
+	"backend":     {"%s has a problem", "%s backends have problems", ""},
+	"certificate": {"A certificate needs attention (%s)", "%s certificates need attention", ""},
+	"backup":      {"Scheduled backups to %s are failing", "Backups are failing on %s nodes", ""},
+	"conflict":    {"%s is claimed by two backends", "%s mailboxes are claimed by two backends", "Both copies are kept until you decide."},
+	"cut-rename":  {"%s may be lost in an interrupted rename", "%s renames may have been interrupted", ""},
+	"disk":        {"A disk needs attention (%s)", "%s disks need attention", ""},
+	"missing":     {"%s lacks some of its mailboxes", "%s backends lack mailboxes", "Mail for those mailboxes is deferred."},
+	"node":        {"Node %s needs attention", "%s nodes need attention", ""},
+	"sign-on":     {"The authentication server %s is unreachable", "%s connections to authentication servers fail", ""},
+	"spool":       {"A frontend cannot write to its spool %s", "%s frontends cannot write to their spools", "It defers all mail."},
+	"stalled":     {"Node %s has stopped replicating", "%s nodes have stopped replicating", "New and moved mailboxes are unknown there."},
+	"transfer":    {"The move of %s is stuck", "%s moves are stuck", "Mail for it is deferred."},
+	"unconfirmed": {"%s may not exist on its backend", "%s changes were not confirmed to their backends", ""},
+	"version":     {"Node %s runs an incompatible version", "%s nodes run an incompatible version", ""},
+}
+
+var (
+	// A finding's next step is either a command or a sentence that may mention several, some of them destructive.
+	// Only the former is offered for copying.
+	oneCommand = regexp.MustCompile(`^(murderctl|murderd|systemctl|journalctl)( ([^ ,;:()']|'[^']*'|\\')+)*$`)
+	prose      = regexp.MustCompile(` (and|or|then|if|it|the|to) `)
+	quoted     = regexp.MustCompile(`'[^']*'`)
+)
+
+func isCommand(next string) bool {
+	return oneCommand.MatchString(next) && !prose.MatchString(quoted.ReplaceAllString(next, "_")+" ")
+}
+
+func findingTrouble(f admin.Finding, s admin.Status) trouble {
+	t := trouble{Urgency: f.Urgency, Kind: f.Kind, Subject: f.Subject, Detail: sentence(f.Detail), Since: f.Since, Mailboxes: f.Mailboxes, Count: 1}
+	kind, known := kinds[f.Kind]
+	node, _ := s.Member(f.Subject)
+	switch {
+	case s.ClusterID == "" && f.Kind == "node":
+		t.Title, t.Impact, t.Detail = s.Node+" is not a member of a cluster yet", "It serves no clients until it joins or creates one.", sentence(s.Problem)
+	case f.Kind == "quorum" && f.Urgency == admin.UrgencyNow:
+		t.Title, t.Impact = "The cluster has no leader", "No mailbox can be created, renamed or shared; existing users can still read and receive mail."
+		if s.VotersUp < s.Quorum {
+			t.Title = "The cluster has lost its quorum"
+		}
+	case f.Kind == "quorum":
+		t.Title = "The cluster cannot lose a coordinator"
+	case f.Kind == "node" && node.Error != "":
+		t.Title = "Node " + f.Subject + " is unreachable"
+	case f.Kind == "node" && f.Urgency == admin.UrgencyNote:
+		t.Title = "Node " + f.Subject + " is out of service"
+	case f.Kind == "version" && f.Subject == "":
+		t.Title = "The nodes run different versions"
+	case known && f.Subject != "":
+		t.Title, t.Impact = fmt.Sprintf(kind.one, f.Subject), kind.impact
+	case f.Subject == "" && f.Mailboxes > 0: // stands for those that the admin API does not list
+		t.Title, t.Count = "Further findings: "+f.Kind, f.Mailboxes
+	default:
+		t.Title = strings.TrimSuffix("Check "+f.Kind+": "+f.Subject, ": ")
+	}
+	switch {
+	case isCommand(f.Next):
+		t.Command = f.Next
+	case f.Kind == "node" || f.Kind == "quorum":
+		t.Advice, t.Command = f.Next, "murderctl cluster status"
+	case f.Subject != "" && (f.Kind == "unconfirmed" || f.Kind == "cut-rename"):
+		t.Advice, t.Command = f.Next, "murderctl mailbox history "+admin.ShellWord(f.Subject)
+	default:
+		t.Advice, t.Command = f.Next, "murderctl doctor"
+	}
+	return t
+}
+
+// troubles lists what needs an operator, the most urgent first. The frontends' findings about a failing backend become
+// one line.
+func (c *Console) troubles(findings []admin.Finding, backends []backendView, s admin.Status) (list []trouble) {
+	failing := make(map[string]bool)
+	for _, b := range backends {
+		if len(b.Worst.Failing) > 0 {
+			list, failing[b.Server] = append(list, c.backendTrouble(b)), true
+		}
+	}
+	for _, f := range findings {
+		if f.Kind != "backend" || !failing[f.Subject] {
+			list = append(list, findingTrouble(f, s))
+		}
+	}
+	order := []string{admin.UrgencyNow, admin.UrgencyToday, admin.UrgencyNote}
+	slices.SortStableFunc(list, func(a, b trouble) int {
+		return cmp.Compare(slices.Index(order, a.Urgency), slices.Index(order, b.Urgency))
+	})
+	return list
+}
+
+// join replaces many troubles of one kind and urgency by one.
+func join(list []trouble) (joined []trouble) {
+	groups := make(map[[2]string][]trouble)
+	for _, t := range list {
+		groups[[2]string{t.Kind, t.Urgency}] = append(groups[[2]string{t.Kind, t.Urgency}], t)
+	}
+	for _, t := range list {
+		key := [2]string{t.Kind, t.Urgency}
+		switch group := groups[key]; {
+		case len(group) > joinAbove:
+			joined = append(joined, joinGroup(group))
+			delete(groups, key)
+		case len(group) > 0:
+			joined = append(joined, t)
+		}
+	}
+	return joined
+}
+
+func joinGroup(group []trouble) trouble {
+	first := group[0]
+	all := trouble{Urgency: first.Urgency, Kind: first.Kind, Joined: true, Command: "murderctl doctor", Detail: "The first: " + first.Title + ". " + first.Detail}
+	for _, t := range group {
+		all.Count += t.Count
+		all.Mailboxes += t.Mailboxes
+	}
+	all.Title = fmt.Sprintf(cmp.Or(kinds[all.Kind].many, "%s findings of one kind"), num(all.Count))
+	if all.Kind == "backend" && all.Mailboxes > 0 {
+		all.Impact = "This affects the users of " + count(all.Mailboxes, "mailbox", "mailboxes") + "."
+	}
+	return all
+}

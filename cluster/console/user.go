@@ -1,0 +1,87 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"murder/cluster/admin"
+)
+
+// userTimeout is longer than queryTimeout because the frontends also query the authentication source and the backend.
+const userTimeout = 2 * queryTimeout
+
+type userPage struct {
+	frame
+	Status   admin.UserStatus
+	Record   record
+	Sessions sessionTable
+	Folders  []folder
+	Quota    []string
+	Failures int // of the logins
+	Command  string
+}
+
+type folder struct {
+	admin.Mailbox
+	Label string
+}
+
+func (c *Console) user(w http.ResponseWriter, r *http.Request) {
+	c.showUser(w, r, r.URL.Query().Get("name"))
+}
+
+func (c *Console) showUser(w http.ResponseWriter, r *http.Request, name string) {
+	var (
+		p                userPage
+		sessions         admin.SessionList
+		err, sessionsErr error
+	)
+	together(
+		func() {
+			ctx, cancel := context.WithTimeout(r.Context(), userTimeout)
+			defer cancel()
+			p.Status, err = c.cfg.API.UserStatus(ctx, name)
+		},
+		func() { sessions, sessionsErr = c.sessionsOf(r.Context(), name) },
+	)
+	if err != nil {
+		c.refused(w, r, "“"+name+"” could not be checked.", err)
+		return
+	}
+	s := p.Status
+	if s.User != name { // an address, or another spelling
+		sessions, sessionsErr = c.sessionsOf(r.Context(), s.User)
+	}
+	p.frame = c.frame(w, r, "Mailboxes")
+	p.Title, p.Query, p.Headline, p.Command = s.User, s.User, s.Summary, "murderctl user status "+admin.ShellWord(s.User)
+	p.partial(s.Only, s.Missing)
+	p.failed("The sessions", sessionsErr)
+	p.Sessions = tableOf(p.frame, sessions.Sessions)
+	p.Record, err = c.record(r.Context(), s.Inbox)
+	p.failed("The history", err)
+	if s.Backend != "" {
+		p.Detail = fmt.Sprintf("%s on %s.", count(s.Count, "folder", "folders"), s.Backend)
+	}
+	for _, m := range s.Folders {
+		label := "INBOX"
+		if m.Name != s.Inbox {
+			label = c.folderName(strings.TrimPrefix(m.Name, s.Inbox+"."))
+		}
+		p.Folders = append(p.Folders, folder{m, label})
+	}
+	for _, q := range s.Quota {
+		text := fmt.Sprintf("%s: %s of %s", strings.ToLower(q.Resource), num(int(q.Used)), num(int(q.Limit)))
+		if q.Resource == "STORAGE" {
+			text = size(uint64(q.Used)<<10) + " of " + size(uint64(q.Limit)<<10)
+		}
+		p.Quota = append(p.Quota, text)
+	}
+	for _, l := range s.Logins {
+		if !l.OK {
+			p.Failures++
+		}
+	}
+	c.render(w, http.StatusOK, "user", p)
+}

@@ -1,0 +1,35 @@
+package service
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"murder/cluster/admin"
+)
+
+// maxEvents is how many events a node keeps. They are in memory only; the log has the full record.
+const maxEvents = 1000
+
+type eventLog struct {
+	mu   sync.Mutex
+	list []admin.SiteEvent
+}
+
+// Record adds an event for murderctl events and the console. It fills in the node, and the time if that is zero.
+func (h *Host) Record(e admin.SiteEvent) {
+	if e.At.IsZero() {
+		e.At = time.Now()
+	}
+	e.Nodes = []string{h.ID}
+	h.events.mu.Lock()
+	defer h.events.mu.Unlock()
+	h.events.list = append(h.events.list[max(0, len(h.events.list)-maxEvents+1):], e)
+}
+
+// Recorded returns this node's latest events, oldest first.
+func (h *Host) Recorded() []admin.SiteEvent {
+	h.events.mu.Lock()
+	defer h.events.mu.Unlock()
+	return slices.Clone(h.events.list)
+}
