@@ -171,5 +171,8 @@ func (r *registrar) forget(ctx context.Context) error {
 	for _, name := range names {
 		err = errors.Join(err, r.Delete(ctx, name))
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.close() // the session counts as a push now, and a push may not complete a transfer
 	return err
 }

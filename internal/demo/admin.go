@@ -160,9 +160,12 @@ func reason(err error) string {
 
 func (c *adminConn) respond(keyword string, v value) { fmt.Fprintf(&c.out, "* %s %s\r\n", keyword, v) }
 
+// wire translates names as they are sent, in modified UTF-7.
+func (c *adminConn) wire() mbox.Viewer { return c.b.cfg.Namespace.View(c.user, true, false) }
+
 // locked calls run with the internal name of an existing mailbox, under its owner's lock.
 func (c *adminConn) locked(name value, run func(mbox.Name) error) error {
-	n, err := c.internal(name.text)
+	n, err := c.wire().Internal(mbox.Extern(name.text))
 	if err != nil {
 		return err
 	}
@@ -186,7 +189,7 @@ func (c *adminConn) localDelete(args []value) error {
 }
 
 func (c *adminConn) getACL(args []value) error {
-	n, err := c.internal(args[0].text)
+	n, err := c.wire().Internal(mbox.Extern(args[0].text))
 	if err != nil {
 		return err
 	}
@@ -241,7 +244,7 @@ func (c *adminConn) getMetadata(args []value) error {
 		}
 		respond(fmt.Sprintf("%d;%d", max(free, 0)>>10, capacity>>10))
 	case vendorEntries + "size":
-		n, err := c.internal(args[0].text)
+		n, err := c.wire().Internal(mbox.Extern(args[0].text))
 		if err != nil {
 			return err
 		}

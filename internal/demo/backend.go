@@ -3,7 +3,7 @@
 // get XFER and the replication commands that a move needs.
 //
 // It keeps everything in memory. A user may do anything below their own INBOX, and an administrator anything anywhere:
-// ACLs are stored and published, but not enforced. There are no quotas, annotations, Sieve scripts or TLS.
+// an ACL can only hide a folder from its owner. There are no quotas, annotations, Sieve scripts or TLS.
 package demo
 
 import (

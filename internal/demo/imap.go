@@ -67,7 +67,7 @@ func (s *session) enter(name string, admin bool) error {
 		return imapserver.ErrAuthFailed
 	}
 	s.user, s.admin = user, admin
-	s.viewer = s.b.cfg.Namespace.View(user, admin, false)
+	s.viewer = s.b.cfg.Namespace.View(user, admin, true) // go-imap decodes modified UTF-7
 	return nil
 }
 
@@ -80,7 +80,14 @@ func (s *session) internal(name string) (mbox.Name, error) {
 	return n, nil
 }
 
-func (s *session) mayUse(n mbox.Name) bool { return s.admin || s.viewer.Owns(n) }
+func (s *session) mayUse(n mbox.Name) bool {
+	if s.admin || !s.viewer.Owns(n) {
+		return s.admin
+	}
+	may := true
+	_ = s.b.peek(n, func(f *folder) { may = f.acl.RightsOf(s.user, nil).Has(mbox.Lookup) }) // one that is absent may be created
+	return may
+}
 
 func (s *session) Create(name string, _ *imap.CreateOptions) error {
 	n, err := s.internal(name)

@@ -73,7 +73,7 @@ func (c *adminConn) transfer(root mbox.Name, owner mbox.UserID, to mbox.Server) 
 		return err
 	}
 	for _, n := range slices.Backward(names) { // the inbox last
-		name, _ := c.viewer.External(n)
+		name, _ := c.wire().External(n)
 		if _, err := p.run("MUPDATEPUSH", str(name)); err != nil {
 			return err
 		}
