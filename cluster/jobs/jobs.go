@@ -40,6 +40,8 @@ type Config struct {
 	Kinds   map[string]Kind
 	Lease   time.Duration // default 10 s
 	Backoff time.Duration // before the first retry, doubled for each further one; default 1 min
+	// Pace, if set, returns the share of its job's rate that a running item may use now. At 0, Task.Throttle waits.
+	Pace func(fsm.JobItem) float64
 }
 
 // Runner is one node's part in running jobs. Only coordinators can change jobs.

@@ -86,11 +86,12 @@ func (t *Task) Continue() error {
 }
 
 // Throttle accounts for bytes transferred, waits as long as the job's rate requires, and then calls Continue. The
-// running items that use a resource share the rate equally, across all workers.
+// running items that use a resource share the rate equally, across all workers. Config.Pace can reduce it.
 func (t *Task) Throttle(bytes int) error {
-	rate := t.Job.Limits.Rate
-	if rate == 0 {
-		return t.Continue()
+	pace, err := t.awaitPace()
+	rate := float64(t.Job.Limits.Rate) * pace
+	if err != nil || rate == 0 {
+		return err
 	}
 	v, sharers := t.runner.host.State(), 1
 	for _, resource := range t.Item.Resources {
@@ -109,13 +110,30 @@ func (t *Task) Throttle(bytes int) error {
 	} else if oldest := now.Add(-time.Second); t.paced.Before(oldest) {
 		t.paced = oldest // the time of the transfer itself counts, but idle time earns a burst of one second at most
 	}
-	t.paced = t.paced.Add(time.Duration(float64(bytes) * float64(sharers) / float64(rate) * float64(time.Second)))
+	t.paced = t.paced.Add(time.Duration(float64(bytes) * float64(sharers) / rate * float64(time.Second)))
 	wait := t.paced.Sub(now)
 	t.paceMu.Unlock()
 	if err := sleep(t.ctx, wait); err != nil {
 		return err
 	}
 	return t.Continue()
+}
+
+// awaitPace returns the item's pace once that is above 0, or the error of Continue.
+func (t *Task) awaitPace() (float64, error) {
+	for {
+		pace := 1.0
+		if t.runner.cfg.Pace != nil {
+			it, _ := t.runner.host.State().JobItem(t.Item.ID)
+			pace = t.runner.cfg.Pace(it)
+		}
+		if err := t.Continue(); err != nil || pace > 0 {
+			return pace, err
+		}
+		if err := sleep(t.ctx, idleInterval); err != nil {
+			return 0, err
+		}
+	}
 }
 
 func (t *Task) renew() error {

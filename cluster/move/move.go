@@ -65,7 +65,7 @@ func (s *Service) Register(h *service.Host, other map[string]jobs.Kind) *jobs.Ru
 		jobKind: {Run: s.handle((*worker).run), Abort: s.handle((*worker).abort), Cleanup: s.handle((*worker).cleanup), Inspect: "murderctl move status"},
 	}
 	maps.Copy(kinds, other)
-	s.runner = jobs.New(h, jobs.Config{Kinds: kinds})
+	s.runner = jobs.New(h, jobs.Config{Kinds: kinds, Pace: newPacer(h, s.dial, s.attached).factor})
 	h.Register(service.Service{Name: "move", Findings: s.findings, Metrics: s.metrics})
 	return s.runner
 }
