@@ -118,7 +118,7 @@ func (r *runner) join(ctx context.Context) error {
 	}
 	if !member {
 		if _, err := client.Init(ctx, admin.InitRequest{}); err != nil {
-			return fmt.Errorf("making a cluster on %s: %w", first.id, err)
+			return fmt.Errorf("creating a cluster on %s: %w", first.id, err)
 		}
 	}
 	tokens := map[string]string{}
@@ -134,7 +134,7 @@ func (r *runner) join(ctx context.Context) error {
 		if tokens[n.role] == "" {
 			t, err := client.CreateToken(ctx, admin.TokenRequest{Role: n.role, Uses: len(r.plan.ofRole(n.role))})
 			if err != nil {
-				return fmt.Errorf("making a token for a %s: %w", n.role, err)
+				return fmt.Errorf("creating a join token for a %s: %w", n.role, err)
 			}
 			tokens[n.role] = t.Token
 		}
@@ -198,7 +198,7 @@ func (r *runner) awaitVoters(ctx context.Context) error {
 	return r.poll(ctx, first, func() error {
 		s, err := client.Status(ctx)
 		if err == nil && (s.Leader == "" || s.VotersUp < want) {
-			err = fmt.Errorf("%d of %d coordinators vote", s.VotersUp, want)
+			err = fmt.Errorf("%d of %d coordinators are voters", s.VotersUp, want)
 		}
 		return err
 	})
@@ -216,7 +216,7 @@ func (r *runner) poll(ctx context.Context, n *node, ask func() error) error {
 		r.mu.Unlock()
 		switch {
 		case !runs:
-			return fmt.Errorf("%s has ended; see %s", n.id, n.log)
+			return fmt.Errorf("%s has exited; see %s", n.id, n.log)
 		case ctx.Err() != nil:
 			return fmt.Errorf("waiting for %s: %w", n.id, err)
 		}
@@ -264,7 +264,7 @@ func (r *runner) commandLine(n *node) string {
 
 // describe says where to connect.
 func (r *runner) describe(took time.Duration) {
-	r.print("A murder of %d coordinators, %d frontends and %d backends, ready in %s.\n",
+	r.print("The cluster is ready after %[4]s. Coordinators: %[1]d, frontends: %[2]d, backends: %[3]d.\n",
 		r.o.Coordinators, r.o.Frontends, len(r.plan.servers), took.Round(100*time.Millisecond))
 	for _, n := range r.plan.nodes {
 		kind := n.role
@@ -291,9 +291,9 @@ func (r *runner) describe(took time.Duration) {
 	first := r.plan.nodes[0]
 	ctl := filepath.Join(filepath.Dir(r.o.Program), "murderctl")
 	r.print("  addresses for scripts: . %s", r.plan.env())
-	r.print("  look inside:           %s --addr %s cluster status", ctl, first.socket)
+	r.print("  cluster status:        %s --addr %s cluster status", ctl, first.socket)
 	r.print("  kill a node:           kill -9 $%s_PID", strings.ToUpper(first.id))
-	r.print("  start it again:        %s\n", r.commandLine(first))
+	r.print("  restart it:            %s\n", r.commandLine(first))
 }
 
 // logs is the end of every node's log, for a start that failed.

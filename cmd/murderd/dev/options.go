@@ -118,11 +118,11 @@ func (o *Options) check() error {
 	}
 	switch {
 	case o.Coordinators < 3:
-		return errors.New("--tour kills a coordinator: it needs three of them")
+		return errors.New("--tour kills a coordinator: it needs three coordinators")
 	case o.Frontends < 1:
 		return errors.New("--tour reads mail through a frontend: it needs one")
 	case o.DemoBackends+len(o.Backends) < 2:
-		return errors.New("--tour makes mailboxes on two backends: it needs two")
+		return errors.New("--tour creates mailboxes on two backends: it needs two")
 	case len(o.Users) < 3:
 		return errors.New("--tour needs three users")
 	}

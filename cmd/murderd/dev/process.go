@@ -56,7 +56,7 @@ func (r *runner) watch(p *process) {
 		delete(r.running, p.node.id)
 	}
 	if !r.stopping && !r.expected[p.node.id] {
-		r.print("%s has ended (%s). Start it again: %s", p.node.id, p.cmd.ProcessState, r.commandLine(p.node))
+		r.print("%s has exited (%s). To restart it: %s", p.node.id, p.cmd.ProcessState, r.commandLine(p.node))
 	}
 }
 
@@ -67,7 +67,7 @@ func (r *runner) kill(id string) error {
 	r.expected[id] = true
 	r.mu.Unlock()
 	if p == nil {
-		return fmt.Errorf("%s does not run", id)
+		return fmt.Errorf("%s is not running", id)
 	}
 	if err := p.cmd.Process.Kill(); err != nil {
 		return fmt.Errorf("killing %s: %w", id, err)

@@ -1,7 +1,6 @@
 package dev
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -20,7 +19,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// step is one thing that the tour shows. say is the promise; do keeps it and tells what came out.
+// step is one thing that the tour shows: say announces it, and do performs it and describes the result.
 type step struct {
 	say string
 	do  func(context.Context) (string, error)
@@ -28,39 +27,41 @@ type step struct {
 
 const stepLimit = 60 * time.Second
 
-// tour plays the guided tour. It fails with the first promise that was not kept.
+// tour plays the guided tour. It stops at the first step that fails.
 func (r *runner) tour(ctx context.Context) error {
 	t := &guide{runner: r, subject: "A message for two backends, " + time.Now().Format(time.RFC3339Nano)}
 	users := r.o.Users
 	b1, b2 := r.plan.servers[0], r.plan.servers[1]
 	steps := []step{
 		{fmt.Sprintf("Create a mailbox for %s on %s and one for %s on %s", users[0].Name, b1.Name, users[1].Name, b2.Name), t.create},
-		{"Every coordinator and frontend knows where they are", t.known},
+		{"Look them up on every coordinator and frontend", t.known},
 		{"Deliver to both with one LMTP transaction at the frontend", t.deliver},
-		{"Read both messages by IMAP at the frontend", t.read},
-		{"Kill the leading coordinator (SIGKILL)", t.killLeader},
-		{"Read on while nobody leads", t.read},
+		{"Read both messages over IMAP at the frontend", t.read},
+		{fmt.Sprintf("Move %s from %s to %s while mail arrives", users[0].Name, b1.Name, b2.Name), t.moveUnderLoad(b2)},
+		{fmt.Sprintf("Move %s back to %s, also while mail arrives", users[0].Name, b1.Name), t.moveUnderLoad(b1)},
+		{"Kill the leader (SIGKILL)", t.killLeader},
+		{"Read mail during the leader election", t.read},
 		{fmt.Sprintf("Create a mailbox for %s during the failover", users[2].Name), t.createDuringFailover},
-		{"Start the killed coordinator again", t.restart},
-		{"All copies of the map are equal", t.equal},
+		{"Restart the killed coordinator", t.restart},
+		{"Compare all replicas of the map", t.equal},
 	}
 	r.print("The tour:\n")
 	for i, s := range steps {
 		r.print("%d. %s", i+1, s.say)
 		limited, cancel := context.WithTimeout(ctx, stepLimit)
-		came, err := s.do(limited)
+		result, err := s.do(limited)
 		cancel()
 		if err != nil {
 			r.print("   FAILED: %v\n", err)
-			return fmt.Errorf("the tour broke a promise: %s: %w", s.say, err)
+			return fmt.Errorf("step %d of the tour failed: %s: %w", i+1, s.say, err)
 		}
-		r.print("   %s\n", came)
+		r.print("   %s\n", result)
 	}
-	r.print("Every promise was kept.")
+	r.print("All steps succeeded.")
 	return nil
 }
 
-// guide is what the tour remembers from step to step.
+// guide is the state of the tour.
 type guide struct {
 	*runner
 	subject string
@@ -86,7 +87,7 @@ func (g *guide) create(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	return "created by the administrator on each backend, which told the map before it said OK", nil
+	return "each backend registered its mailbox in the map before it responded OK", nil
 }
 
 // createOn makes a user's INBOX on a backend, as its administrator would.
@@ -125,7 +126,7 @@ func (g *guide) known(ctx context.Context) (string, error) {
 			}
 		}
 	}
-	return fmt.Sprintf("%d nodes asked: %s is at %s, %s is at %s", asked, g.inbox(g.o.Users[0]), g.plan.servers[0].Name,
+	return fmt.Sprintf("%d nodes agree: %s is on %s, %s is on %s", asked, g.inbox(g.o.Users[0]), g.plan.servers[0].Name,
 		g.inbox(g.o.Users[1]), g.plan.servers[1].Name), nil
 }
 
@@ -137,83 +138,95 @@ func (g *guide) recordAt(ctx context.Context, n *node, name mbox.Name, server st
 	defer client.Close()
 	m, err := client.Mailbox(ctx, string(name), true)
 	if err != nil {
-		return fmt.Errorf("asking %s for %s: %w", n.id, name, err)
+		return fmt.Errorf("querying %s for %s: %w", n.id, name, err)
 	}
 	if m.Server != server || m.State != mbox.Active.String() {
-		return fmt.Errorf("%s says that %s is %s at %q, not active at %q", n.id, name, m.State, m.Server, server)
+		return fmt.Errorf("%s reports %s as %s on %q instead of active on %q", n.id, name, m.State, m.Server, server)
 	}
 	return nil
 }
 
-// deliver sends one message to two users in one transaction; each must be accepted.
 func (g *guide) deliver(ctx context.Context) (string, error) {
-	addr := g.plan.frontend().addr["lmtp"]
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	return "one message, two recipients on two backends, and a 250 for each", g.send(ctx, g.subject, g.o.Users[:2]...)
+}
+
+// send delivers one message in one LMTP transaction at the frontend. Every recipient must be accepted.
+func (g *guide) send(ctx context.Context, subject string, to ...Account) error {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", g.plan.frontend().addr["lmtp"])
 	if err != nil {
-		return "", err
+		return err
 	}
 	c := smtp.NewClientLMTP(conn)
 	defer c.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	if err := c.Hello("tour.example.org"); err != nil {
-		return "", err
+		return err
 	}
 	if err := c.Mail("tour@example.org", nil); err != nil {
-		return "", fmt.Errorf("MAIL FROM: %w", err)
+		return fmt.Errorf("MAIL FROM: %w", err)
 	}
-	for i := range 2 {
-		if err := c.Rcpt(g.o.Users[i].Name, nil); err != nil {
-			return "", fmt.Errorf("RCPT TO %s: %w", g.o.Users[i].Name, err)
+	var names []string
+	for _, user := range to {
+		if err := c.Rcpt(user.Name, nil); err != nil {
+			return fmt.Errorf("RCPT TO %s: %w", user.Name, err)
 		}
+		names = append(names, user.Name)
 	}
 	w, err := c.Data()
 	if err != nil {
-		return "", fmt.Errorf("DATA: %w", err)
+		return fmt.Errorf("DATA: %w", err)
 	}
-	fmt.Fprintf(w, "From: tour@example.org\r\nTo: %s, %s\r\nSubject: %s\r\nDate: %s\r\nMessage-ID: <%d@tour.example.org>\r\n\r\nHello from the tour.\r\n",
-		g.o.Users[0].Name, g.o.Users[1].Name, g.subject, time.Now().Format(time.RFC1123Z), time.Now().UnixNano())
+	fmt.Fprintf(w, "From: tour@example.org\r\nTo: %s\r\nSubject: %s\r\nDate: %s\r\nMessage-ID: <%d@tour.example.org>\r\n\r\nHello from the tour.\r\n",
+		strings.Join(names, ", "), subject, time.Now().Format(time.RFC1123Z), time.Now().UnixNano())
 	accepted, err := w.CloseWithLMTPResponse()
 	if err != nil {
-		return "", fmt.Errorf("sending the message: %w", err)
+		return fmt.Errorf("sending the message: %w", err)
 	}
-	if len(accepted) != 2 {
-		return "", fmt.Errorf("%d of 2 recipients were accepted", len(accepted))
+	if len(accepted) != len(to) {
+		return fmt.Errorf("%d of %d recipients were accepted", len(accepted), len(to))
 	}
-	return "one message, two recipients, two answers 250 from two backends", nil
+	return nil
 }
 
 // read finds the message of the tour in the INBOX of both users.
 func (g *guide) read(ctx context.Context) (string, error) {
-	addr := g.plan.frontend().addr["imap"]
 	for i := range 2 {
-		if err := g.find(ctx, addr, g.o.Users[i]); err != nil {
+		found, err := g.subjects(ctx, g.o.Users[i])
+		if err == nil && found[g.subject] != 1 {
+			err = fmt.Errorf("INBOX has the tour's message %d times", found[g.subject])
+		}
+		if err != nil {
 			return "", fmt.Errorf("reading as %s: %w", g.o.Users[i].Name, err)
 		}
 	}
 	return fmt.Sprintf("%s and %s each find %q", g.o.Users[0].Name, g.o.Users[1].Name, "A message for two backends"), nil
 }
 
-func (g *guide) find(ctx context.Context, addr string, user Account) error {
-	c, err := g.login(ctx, addr, user)
+// subjects counts the messages of a user's INBOX by subject, through the frontend.
+func (g *guide) subjects(ctx context.Context, user Account) (map[string]int, error) {
+	c, err := g.login(ctx, g.plan.frontend().addr["imap"], user)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer c.Close()
 	sel, err := c.Select("INBOX", nil).Wait()
 	if err != nil {
-		return fmt.Errorf("SELECT: %w", err)
+		return nil, fmt.Errorf("SELECT: %w", err)
 	}
 	if sel.NumMessages == 0 {
-		return errors.New("INBOX is empty")
+		return nil, errors.New("INBOX is empty")
 	}
-	section := &imap.FetchItemBodySection{Specifier: imap.PartSpecifierHeader, Peek: true}
-	messages, err := c.Fetch(imap.SeqSetNum(sel.NumMessages), &imap.FetchOptions{BodySection: []*imap.FetchItemBodySection{section}}).Collect()
+	messages, err := c.Fetch(imap.SeqSet{{Start: 1}}, &imap.FetchOptions{Envelope: true}).Collect()
 	if err != nil {
-		return fmt.Errorf("FETCH: %w", err)
+		return nil, fmt.Errorf("FETCH: %w", err)
 	}
-	if len(messages) != 1 || !bytes.Contains(messages[0].FindBodySection(section), []byte("Subject: "+g.subject)) {
-		return errors.New("the newest message is not that of the tour")
+	count := map[string]int{}
+	for _, m := range messages {
+		if m.Envelope != nil {
+			count[m.Envelope.Subject]++
+		}
 	}
-	return c.Logout().Wait()
+	return count, c.Logout().Wait()
 }
 
 func (g *guide) login(ctx context.Context, addr string, a Account) (*imapclient.Client, error) {
@@ -232,7 +245,7 @@ func (g *guide) login(ctx context.Context, addr string, a Account) (*imapclient.
 	return c, nil
 }
 
-// killLeader ends the leader without a word of warning.
+// killLeader kills the leader without warning.
 func (g *guide) killLeader(ctx context.Context) (string, error) {
 	leader, err := g.leader(ctx, "")
 	if err != nil {
@@ -242,7 +255,7 @@ func (g *guide) killLeader(ctx context.Context) (string, error) {
 	if err := g.kill(leader.id); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%s is gone", leader.id), nil
+	return fmt.Sprintf("%s was killed", leader.id), nil
 }
 
 // leader waits until a coordinator that runs names a leader other than not.
@@ -261,7 +274,7 @@ func (g *guide) leader(ctx context.Context, not string) (*node, error) {
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("no coordinator leads: %w", ctx.Err())
+			return nil, fmt.Errorf("there is no leader: %w", ctx.Err())
 		case <-time.After(pollPause):
 		}
 	}
@@ -291,7 +304,7 @@ func (g *guide) createDuringFailover(ctx context.Context) (string, error) {
 	if err := g.recordAt(ctx, g.plan.frontend(), g.inbox(g.o.Users[2]), g.plan.servers[0].Name); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("asked %s after the kill, done %s after it; now %s leads", milli(asked), milli(gap), next.id), nil
+	return fmt.Sprintf("requested %s after the kill and completed %s after it; the new leader is %s", milli(asked), milli(gap), next.id), nil
 }
 
 func (g *guide) restart(ctx context.Context) (string, error) {
@@ -305,7 +318,7 @@ func (g *guide) restart(ctx context.Context) (string, error) {
 	if err := g.writeEnv(); err != nil { // its process is another one
 		return "", err
 	}
-	return fmt.Sprintf("%s is ready again after %s, with what happened meanwhile", g.victim.id, milli(time.Since(began))), g.recordAt(ctx, g.victim, g.inbox(g.o.Users[2]), g.plan.servers[0].Name)
+	return fmt.Sprintf("%s is ready after %s, and has the new mailbox", g.victim.id, milli(time.Since(began))), g.recordAt(ctx, g.victim, g.inbox(g.o.Users[2]), g.plan.servers[0].Name)
 }
 
 // equal compares the digests of all copies at one index.
@@ -319,10 +332,10 @@ func (g *guide) equal(ctx context.Context) (string, error) {
 	for {
 		report, err := client.Digest(ctx)
 		if err == nil && report.Equal && len(report.Nodes) == want {
-			return fmt.Sprintf("%d copies, each with digest %s at index %d", want, report.Nodes[0].Digest, report.Index), nil
+			return fmt.Sprintf("%d replicas, each with digest %s at index %d", want, report.Nodes[0].Digest, report.Index), nil
 		}
 		if err == nil {
-			err = fmt.Errorf("they differ or do not answer: %+v", report.Nodes)
+			err = fmt.Errorf("the replicas differ, or a node does not respond: %+v", report.Nodes)
 		}
 		select {
 		case <-ctx.Done():
