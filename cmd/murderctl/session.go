@@ -86,7 +86,8 @@ func newSessionKick(c *ctl) *cobra.Command {
 
 func newBackend(c *ctl) *cobra.Command {
 	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendAdd(c), newBackendSet(c),
-		newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c))
+		newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c),
+		newBackendDrain(c), newBackendRebalance(c), newBackendFill(c))
 }
 
 func newBackendList(c *ctl) *cobra.Command {

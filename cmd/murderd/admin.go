@@ -15,6 +15,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/checkup"
+	"murder/cluster/drain"
 	"murder/cluster/move"
 	"murder/cluster/operator"
 	"murder/cluster/plans"
@@ -42,6 +43,7 @@ func (d *daemon) routes() []admin.Route {
 		checkup.Routes(&d.checkup),
 		reconcile.Routes(&d.reconciler),
 		move.Routes(&d.mover),
+		drain.Routes(&d.planner),
 		plans.Routes(new(plans.Cache)),
 		d.ownRoutes(),
 	)

@@ -96,6 +96,7 @@ func (d *daemon) registerServices(h *clusterservice.Host) {
 	d.registerUserStatus(h)
 	d.reconciler.Register(h)
 	d.mover.Register(h, nil)
+	d.planner.Register(h, d.drainConfig())
 }
 
 // answers are what this process tells a coordinator.

@@ -26,6 +26,7 @@ import (
 	"murder/cluster/backup"
 	"murder/cluster/checkup"
 	"murder/cluster/delegate"
+	"murder/cluster/drain"
 	"murder/cluster/events"
 	"murder/cluster/move"
 	"murder/cluster/reconcile"
@@ -84,6 +85,7 @@ type daemon struct {
 	backendAdmin backendAdmin
 	reconciler   reconcile.Service
 	mover        move.Service
+	planner      drain.Service
 
 	identities identities
 	operations operations
