@@ -3,12 +3,9 @@
 package moves
 
 import (
-	"cmp"
 	"context"
-	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -55,10 +52,7 @@ func startCyrusDrainSite(t *testing.T, logins []string) *drainSite {
 // user of the source notices. Ten minutes need 24 GB of disk. The short form is in testLimits.
 func TestDefaultRate(t *testing.T) {
 	harness.Long(t)
-	seconds, err := strconv.Atoi(cmp.Or(os.Getenv("MURDER_RATE_SECONDS"), "600"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	seconds := sizeFromEnv(t, "MURDER_RATE_SECONDS", 600)
 	const rate, users, messageSize = 20_000_000, 4, 1_000_000
 	s := startCyrusDrainSite(t, drainUsers(users+1))
 	source, args := s.servers[0], []string{"move", "user", "--to", string(s.servers[1])}

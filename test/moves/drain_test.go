@@ -1,10 +1,13 @@
 package moves
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
+	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -131,9 +134,18 @@ func testBalance(t *testing.T, start drainSiteFunc) {
 	}
 }
 
+// sizeFromEnv returns the size of a long form, which a variable can change.
+func sizeFromEnv(t *testing.T, name string, full int) int {
+	n, err := strconv.Atoi(cmp.Or(os.Getenv(name), strconv.Itoa(full)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
 // A backend is emptied. A plan that no longer fits the map or the flags is not applied.
 func testDrain(t *testing.T, start drainSiteFunc) {
-	families, members := harness.Repeat(2, 50), harness.Repeat(2, 20)
+	families, members := harness.Repeat(2, 50), harness.Repeat(2, sizeFromEnv(t, "MURDER_FAMILY_SIZE", 20))
 	s := start(t, drainUsers(families*members+3))
 	source := s.servers[0]
 	for i := range families {
