@@ -84,7 +84,7 @@ func (g *guide) move(ctx context.Context, user Account, to Backend) (status move
 		if status, err = client.Show(ctx, strconv.Itoa(int(status.ID)), 1); err != nil {
 			break
 		}
-		if m := status.Moves[0]; m.Step == move.StepDone {
+		if m := status.Moves[0]; status.Done == 1 {
 			return status, nil
 		} else if m.Error != "" || status.Finished() {
 			return status, fmt.Errorf("the move is %s: %s", m.Step, m.Error)
