@@ -21,7 +21,7 @@ const maxLines = 600
 // what operators' tools exchange with a node.
 var doors = map[string]int{
 	"cluster":            42,
-	"cluster/backends":   16,
+	"cluster/backends":   18,
 	"cluster/backup":     17,
 	"cluster/balance":    10,
 	"cluster/bootstrap":  8,
