@@ -26,7 +26,7 @@
 // keeps its goroutines, as does one that is not logged in, or has sent half a line.
 //
 // The connection to the user's home backend outlives a session that ends in good order for some seconds, and serves
-// his next one (see warm.go).
+// the next one that has enabled the same extensions (see warm.go).
 //
 // # What is promised
 //
@@ -35,7 +35,7 @@
 //     wait for a barrier; without a quorum they are NO [UNAVAILABLE]. What is on the map is served without a quorum.
 //   - A backend that cannot be reached costs its own mailboxes only: NO [UNAVAILABLE], and the session
 //     goes on. A lost backend of the selected mailbox ends the session with BYE, or without a word
-//     if it was lost inside a literal.
+//     if it was lost inside a literal. A hung backend counts as lost unless it holds the user's INBOX (see hang.go).
 //   - A command is sent again at most once: if a connection that had been lying about ended before
 //     any answer, and if the command may be executed twice.
 //   - An incomplete command of the client is never completed towards a backend. Internal closing is

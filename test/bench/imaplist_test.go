@@ -62,13 +62,18 @@ func settled(addr string) error {
 // look up, and others.
 func listServer(b *testing.B, size int) string {
 	b.Helper()
-	m := largeMap(b, size)
-	users, err := auth.NewUsers(auth.User{Account: auth.Account{Name: "few"}, Password: "{PLAIN}" + password},
+	return serveList(b, mbox.Namespace{Alt: true}, largeMap(b, size))
+}
+
+func serveList(b *testing.B, ns mbox.Namespace, m stillMap) string {
+	b.Helper()
+	users, err := auth.NewUsers(auth.User{Account: auth.Account{Name: "cyrus", Admin: true}, Password: "{PLAIN}" + password},
+		auth.User{Account: auth.Account{Name: "few"}, Password: "{PLAIN}" + password},
 		auth.User{Account: auth.Account{Name: "many"}, Password: "{PLAIN}" + password})
 	if err != nil {
 		b.Fatal(err)
 	}
-	srv, err := imap.New(imap.Config{Directory: m, Namespace: mbox.Namespace{Alt: true}, ProbeInterval: -1, Backends: backend.New(backend.Config{}),
+	srv, err := imap.New(imap.Config{Directory: m, Namespace: ns, ProbeInterval: -1, Backends: backend.New(backend.Config{}),
 		Auth: auth.NewMechanisms(auth.Config{Source: users})})
 	if err != nil {
 		b.Fatal(err)
@@ -86,8 +91,8 @@ func listServer(b *testing.B, size int) string {
 	return ln.Addr().String()
 }
 
-// largeMap makes the map.
-func largeMap(b *testing.B, size int) stillMap {
+// buildMap returns a map of the mailboxes that fill adds.
+func buildMap(b *testing.B, fill func(add func(name, acl string))) stillMap {
 	b.Helper()
 	m := fsm.New()
 	var batch []fsm.Envelope
@@ -99,32 +104,41 @@ func largeMap(b *testing.B, size int) stillMap {
 		}
 		batch = batch[:0]
 	}
-	left := size
-	add := func(name string, acl string) {
-		at := mbox.At(mbox.Server(fmt.Sprintf("be%d.test", left%8)), "default")
-		batch = append(batch, fsm.Envelope{Command: fsm.MailboxWrite{At: 1700000000, Write: mbox.Write{Kind: mbox.Activate, Name: mbox.Name(name),
-			Location: at, ACL: mbox.ACL(acl), By: mbox.Session{ID: "s", Identity: "backend", Servers: []mbox.Server{at.Server()}}}}})
-		if left--; len(batch) == 256 || left == 0 {
+	fill(func(name, acl string) {
+		if len(batch) == 256 {
 			send()
 		}
-	}
-	folders := []string{"", ".Sent", ".Drafts", ".Trash", ".Junk"}
-	for _, user := range []string{"few", "many"} {
-		for _, f := range folders {
-			add("user."+user+f, user+"\tlrswipkxtecda\t")
+		at := mbox.At(mbox.Server(fmt.Sprintf("be%d.test", len(batch)%8)), "default")
+		batch = append(batch, fsm.Envelope{Command: fsm.MailboxWrite{At: 1700000000, Write: mbox.Write{Kind: mbox.Activate, Name: mbox.Name(name),
+			Location: at, ACL: mbox.ACL(acl), By: mbox.Session{ID: "s", Identity: "backend", Servers: []mbox.Server{at.Server()}}}}})
+	})
+	send()
+	return stillMap{m.View()}
+}
+
+// largeMap makes the map.
+func largeMap(b *testing.B, size int) stillMap {
+	b.Helper()
+	m := buildMap(b, func(add func(name, acl string)) {
+		folders := []string{"", ".Sent", ".Drafts", ".Trash", ".Junk"}
+		for _, user := range []string{"few", "many"} {
+			for _, f := range folders {
+				add("user."+user+f, user+"\tlrswipkxtecda\t")
+			}
 		}
-	}
-	for i := range 10_000 {
-		add(fmt.Sprintf("team.folder%05d", i), "many\tlr\tboss\tlrswipkxtecda\t")
-	}
-	for i := 0; left > 0; i++ {
-		user := fmt.Sprintf("u%07d", i/len(folders))
-		add("user."+user+folders[i%len(folders)], user+"\tlrswipkxtecda\tanyone\tp\t")
-	}
-	if n := m.View().Len(); n != size {
+		const shared = 10_000
+		for i := range shared {
+			add(fmt.Sprintf("team.folder%05d", i), "many\tlr\tboss\tlrswipkxtecda\t")
+		}
+		for i := range size - shared - 2*len(folders) {
+			user := fmt.Sprintf("u%07d", i/len(folders))
+			add("user."+user+folders[i%len(folders)], user+"\tlrswipkxtecda\tanyone\tp\t")
+		}
+	})
+	if n := m.view.Len(); n != size {
 		b.Fatalf("the map holds %d", n)
 	}
-	return stillMap{m.View()}
+	return m
 }
 
 // stillMap is a map that does not change.

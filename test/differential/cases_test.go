@@ -44,6 +44,22 @@ func TestCases(t *testing.T) {
 		s.ours.ok(hugo, "UNSELECT")
 	})
 
+	t.Run("patterns", func(t *testing.T) {
+		both(t, hugo, "CREATE INBOX/sub", "SUBSCRIBE INBOX", "SUBSCRIBE INBOX/sub", "CREATE a.b/c", "SUBSCRIBE a.b/c", "SETACL a.b/c anyone lr")
+		both(t, "ida@example.net", `SUBSCRIBE "Other Users/hugo/a.b/c"`, `LSUB "" "Other Users/hugo/a.b/*"`, `LIST "" "Other Users/hugo/a.b/c"`,
+			`UNSUBSCRIBE "Other Users/hugo/a.b/c"`)
+		for _, pattern := range []string{"inbox", "inbox*", "inbox/%", "a.b/c", "a.b/%"} {
+			both(t, hugo, `LIST "" "`+pattern+`"`, `LSUB "" "`+pattern+`"`)
+		}
+		both(t, admin, `LIST "" "user/hugo@example.net"`, `LIST "" "user/hugo/*"`, `LIST "" "*@example.net"`)
+	})
+
+	t.Run("long line", func(t *testing.T) {
+		for _, command := range []string{"SELECT INBOX", "UID STORE " + strings.Repeat("100001,", 15_000) + `1 +FLAGS.SILENT (\Seen)`, "UNSELECT"} {
+			s.ours.ok(hugo, command)
+		}
+	})
+
 	t.Run("groups", func(t *testing.T) {
 		both(t, admin, "DELETEACL board anyone", "SETACL board group:news lrsp")
 		both(t, "news", `MYRIGHTS "Shared Folders/board"`, `SUBSCRIBE "Shared Folders/board"`, `LSUB "" *`)

@@ -18,6 +18,14 @@ func (st step) verb() string {
 	return verb
 }
 
+// forCyrus returns the command for which Cyrus must give our result: it matches INBOX in a pattern only in upper case (11).
+func (st step) forCyrus() string {
+	if st.verb() != "LIST" && st.verb() != "LSUB" {
+		return st.command
+	}
+	return strings.Replace(st.command, `"" "inbox`, `"" "INBOX`, 1)
+}
+
 // intendedRefusal reports whether the frontend refused what only a single server can do.
 func intendedRefusal(st step, r imapline.Reply) bool {
 	switch st.verb() {

@@ -56,7 +56,7 @@ func (s *site) compare(t *testing.T, i int, st step) bool {
 	if intendedRefusal(st, ours) {
 		return false
 	}
-	single := s.single.do(st.user, st.command)
+	single := s.single.do(st.user, st.forCyrus())
 	if hiddenMailbox(st, ours, single) {
 		return false
 	}
