@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"murder/internal/backend"
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
@@ -60,20 +62,21 @@ type conn struct {
 	begun    bool // pass has passed something on
 	census   census
 
-	mu       sync.Mutex
-	queue    []*exchange
-	pumping  bool
-	selected bool
-	err      error     // why the connection is of no use any more
-	fault    error     // why the driver has hung up, which the pump is to find out
-	armed    time.Time // when the backend was last allowed time
-	due      time.Time // when it will have been silent for too long; zero: it may be
-	deadline time.Time // of reading, which may be earlier (see quiet)
-	seen     int64     // octets that had come when the pump last waited
-	acked    int64     // octets that need no acknowledgement of their own (see imapclient.QuickAck)
-	parked   ticket    // of the pump, which is no goroutine meanwhile; 0 if it is not
-	heard    time.Time // when the last answer came
-	watched  func()    // ends the watch for a hang; nil if there is none
+	mu        sync.Mutex
+	queue     []*exchange
+	pumping   bool
+	selected  bool
+	err       error              // why the connection is of no use any more
+	fault     error              // why the driver has hung up, which the pump is to find out
+	armed     time.Time          // when the backend was last allowed time
+	due       time.Time          // when it will have been silent for too long; zero: it may be
+	deadline  time.Time          // of reading, which may be earlier (see quiet)
+	seen      int64              // octets that had come when the pump last waited
+	acked     int64              // octets that need no acknowledgement of their own (see imapclient.QuickAck)
+	parked    ticket             // of the pump, which is no goroutine meanwhile; 0 if it is not
+	heard     time.Time          // when the last answer came
+	succeeded prometheus.Counter // of relayed commands; nil before the first
+	watched   func()             // ends the watch for a hang; nil if there is none
 }
 
 // exchange is one command sent to a backend and its answer.

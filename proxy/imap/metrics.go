@@ -2,6 +2,7 @@ package imap
 
 import (
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -27,6 +28,14 @@ type metrics struct {
 	warm      *prometheus.GaugeVec   // backend
 	reused    *prometheus.CounterVec // backend
 	cooled    *prometheus.CounterVec // reason
+
+	// succeeded has each verb's series for OK, because looking up labels is a large part of the cost of a relayed command.
+	succeeded map[*verb]func() verbSeries
+}
+
+type verbSeries struct {
+	count   prometheus.Counter
+	seconds prometheus.Observer
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -55,6 +64,10 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		reused: counter("warm_reused_total", "Sessions that reused a cached backend connection.", "backend"),
 		cooled: counter("warm_dropped_total", "Backend connections of ended sessions that were not reused, by reason (state, expired, old, full, groups, moved, lost, crowded, off, shutdown).", "reason"),
 	}
+	m.succeeded = make(map[*verb]func() verbSeries)
+	for name, v := range verbs {
+		m.succeeded[v] = sync.OnceValue(func() verbSeries { return m.series(name, "ok") })
+	}
 	if reg != nil {
 		reg.MustRegister(m.commands, m.seconds, m.logins, m.backends, m.relayed, m.sessions, m.conns, m.refused, m.tlsFailed, m.panics, m.barriers,
 			m.warm, m.reused, m.cooled)
@@ -68,12 +81,33 @@ func (m *metrics) command(c *command, status, code string) {
 	if c.verb == nil {
 		name = "other"
 	}
-	outcome := strings.ToLower(status)
-	if imapwire.CodeName(code) == "UNAVAILABLE" {
-		outcome = "unavailable"
+	var series verbSeries
+	switch {
+	case code != "" && imapwire.CodeName(code) == "UNAVAILABLE":
+		series = m.series(name, "unavailable")
+	case status == "OK" && c.verb != nil:
+		series = m.succeeded[c.verb]()
+	default:
+		series = m.series(name, strings.ToLower(status))
 	}
-	m.commands.WithLabelValues(name, outcome).Inc()
-	m.seconds.WithLabelValues(name).Observe(time.Since(c.began).Seconds())
+	series.count.Inc()
+	series.seconds.Observe(time.Since(c.began).Seconds())
+}
+
+func (m *metrics) series(verb, outcome string) verbSeries {
+	return verbSeries{m.commands.WithLabelValues(verb, outcome), m.seconds.WithLabelValues(verb)}
+}
+
+// count is metrics.atBackend for a relayed command; c.mu is held if it succeeded.
+func (c *conn) count(st imapwire.Status) {
+	if st != imapwire.OK {
+		c.s.srv.metrics.atBackend(c.server, st)
+		return
+	}
+	if c.succeeded == nil {
+		c.succeeded = c.s.srv.metrics.relayed.WithLabelValues(string(c.server), "ok")
+	}
+	c.succeeded.Inc()
 }
 
 func (m *metrics) atBackend(server mbox.Server, st imapwire.Status) {

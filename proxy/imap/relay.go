@@ -22,7 +22,7 @@ func (s *session) relay(c *command) error {
 	b.room()
 	x := &exchange{tag: c.tag, all: true, brief: c.brief(), removes: c.removes(), finish: func(st imapwire.Status) {
 		s.srv.metrics.command(c, st.String(), "")
-		s.srv.metrics.atBackend(b.server, st)
+		b.count(st)
 	}}
 	if c.open {
 		x.more = make(chan struct{}, 1)
