@@ -124,6 +124,15 @@ groups:
           summary: "{{ $labels.backend }} lacks mailboxes that the map has there, and their mail is deferred"
           runbook: "murderctl doctor"
           description: "Mount or restore the backend's data before the MTA's queue expires. If the mailboxes are permanently gone, run murderctl backend forget; their mail then bounces. See docs/operations.md#missing-mailboxes."
+      # A failed round is retried after at most an hour. Only the leader counts, and the leader can change.
+      - alert: MurderReconcileFails
+        expr: sum by (backend) (increase(murder_reconcile_rounds_total{result="failed"}[2h])) > 0 unless on (backend) time() - max by (backend) (max_over_time(murder_reconcile_last_success_timestamp_seconds[2h])) < 7200
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "the map could not be compared with {{ $labels.backend }} for over an hour, so differences are not repaired"
+          runbook: "murderctl backend check {{ $labels.backend }}"
+          description: "The command runs a round and shows its error. Check that the coordinators reach the backend's IMAP port and trust its certificate, and that move.authname is in its admins with the right password. See docs/reconciliation.md."
       - alert: MurderMoveStuck
         expr: murder_reservation_oldest_seconds{kind="move"} > 900
         labels: {severity: ticket}

@@ -128,6 +128,19 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: []}
       - {expr: 'count by (alertname, backend) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: [{labels: '{alertname="MurderMailboxesMissing", backend="be1"}', value: 1}]}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 22m, exp_samples: []}
+  - name: MurderReconcileFails # be1 fails from the first hour on; be2 fails once and recovers; be3 is compared once a day
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_reconcile_rounds_total{instance="c1", backend="be1", result="failed"}', values: _x60 5+1x5 11x59 12x59 13x59 14x59}
+      - {series: 'murder_reconcile_last_success_timestamp_seconds{instance="c1", backend="be1"}', values: 0x300}
+      - {series: 'murder_reconcile_rounds_total{instance="c1", backend="be2", result="failed"}', values: 1x59 2x240}
+      - {series: 'murder_reconcile_last_success_timestamp_seconds{instance="c1", backend="be2"}', values: 0x60 3660x240}
+      - {series: 'murder_reconcile_last_success_timestamp_seconds{instance="c1", backend="be3"}', values: 0x300}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 175m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 185m, exp_samples: [{labels: '{alertname="MurderReconcileFails"}', value: 1}]}
+      - {expr: 'count by (backend) (ALERTS{alertstate="firing"})', eval_time: 290m, exp_samples: [{labels: '{backend="be1"}', value: 1}]}
   - name: MurderMoveStuck
     interval: 1m
     input_series:
