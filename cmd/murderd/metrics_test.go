@@ -21,9 +21,13 @@ func TestMetricsPageIsCurrent(t *testing.T) {
 	}
 }
 
-// An alert on a metric that does not exist never fires.
+// An alert on a metric that does not exist never fires, and a panel stays empty.
 func TestAlertsAreOnMetrics(t *testing.T) {
 	rules, err := os.ReadFile("../../deploy/prometheus/murder.rules.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dashboard, err := os.ReadFile("../../deploy/grafana/murder.json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +35,7 @@ func TestAlertsAreOnMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	names := regexp.MustCompile(`murder_[a-z0-9_]+`).FindAll(rules, -1)
+	names := regexp.MustCompile(`murder_[a-z0-9_]+`).FindAll(append(rules, bytes.ReplaceAll(dashboard, []byte("_bucket"), nil)...), -1)
 	if len(names) < 10 {
 		t.Errorf("only %d metrics are watched", len(names))
 	}
