@@ -13,6 +13,7 @@ MESSAGES ?= 100000
 COUNT ?= 1
 STRETCH ?= 4s
 PARALLEL ?= 3
+CONTAINER_TOOL ?= podman
 
 # `make lint` runs go vet. Go cannot tell when a test of real processes is out of date, so results are never cached.
 TEST = go test -vet=off -count=1
@@ -37,7 +38,7 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 EXIM = bin/exim/usr/sbin/exim4
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once test test-long surface test-deps test-cyrus test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-long surface test-deps test-cyrus test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	go build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
@@ -51,6 +52,21 @@ demo: build ## a cluster on this machine, with a guided tour
 demo-once: build ## the tour alone: fails unless every step is as promised
 	@d=$$(mktemp -d) && bin/murderd dev --dir "$$d" --tour --once; s=$$?; rm -rf "$$d"; exit $$s
 
+site: site-images ## a whole mail site in containers: real Cyrus, Postfix, the console; needs Docker Compose
+	@docker tag murder:$(VERSION) murder:site
+	@deploy/compose/site up
+
+# On Debian it also puts the dashboard's queries to a real Prometheus.
+site-check: site-images $(if $(shell command -v apt-get),$(PROMTOOL)) ## start a separate site, send mail, move a user, kill the leader, and remove it; needs Docker Compose
+	MURDER_SITE=murder:$(VERSION) $(TEST) -v -timeout $(if $(MURDER_LONG),45m,10m) ./test/site/
+
+site-images:
+	@docker info >/dev/null || { echo "The site needs Docker, and permission to use it."; exit 1; }
+	@$(MAKE) -s -j 2 image mail-image CONTAINER_TOOL=docker
+
+mail-image:
+	@deploy/compose/mail-image
+
 test: ## all tests that need only Go; with the race detector if there is a C compiler
 	@if CGO_ENABLED=1 go build -race runtime/race 2>/dev/null; then export CGO_ENABLED=1; race=-race; else \
 		echo "Skipping the race detector: it needs a C compiler and a 64-bit system. All tests still run."; fi; \
@@ -60,6 +76,7 @@ test: ## all tests that need only Go; with the race detector if there is a C com
 test-long: ## the long forms of the tests, about an hour; needs root and test-deps
 	MURDER_LONG=1 $(TEST) -p 1 -timeout 30m ./...
 	MURDER_LONG=1 $(TEST_CYRUS) -p 1 -timeout 30m $(CYRUS)
+	MURDER_LONG=1 $(MAKE) site-check
 	$(MAKE) test-migration
 	$(MAKE) test-chaos SOAK=10m
 
@@ -158,7 +175,7 @@ package: man ## .deb, .rpm and .tar.gz in DIST (dist)
 
 image: build ## container image murder:VERSION, and a file in DIST for docker load; needs podman or docker
 	@mkdir -p $(DIST) bin/image/var/lib/murder bin/image/run/murder bin/image/tmp && chmod 1777 bin/image/run/murder bin/image/tmp
-	@tool=$$(command -v podman || command -v docker) || { echo "make image needs podman or docker"; exit 1; }; \
+	@tool=$$(command -v $(CONTAINER_TOOL) || command -v docker) || { echo "make image needs podman or docker"; exit 1; }; \
 	"$$tool" build -q -t murder:$(VERSION) -f deploy/Containerfile . && \
 	"$$tool" save murder:$(VERSION) | gzip >$(DIST)/murder_$(VERSION)_image.tar.gz
 

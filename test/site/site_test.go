@@ -1,0 +1,119 @@
+package site
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"murder/cluster/admin"
+	"murder/test/kit/imapline"
+	"murder/test/kit/manual"
+)
+
+func TestSite(t *testing.T) {
+	s := newSite(t)
+	watched := s.addPrometheus()
+	var printed string
+	s.step("start", func() { printed = s.up() })
+	if !strings.Contains(printed, "password "+s.passwords["jane"]) {
+		t.Errorf("no account in:\n%s", printed)
+	}
+	s.step("open the console", func() { s.openConsole(printed) })
+	s.step("start again, which changes nothing", func() {
+		state := func() string {
+			ids := strings.Fields(s.docker("ps", "-q", "-f", "label=com.docker.compose.project="+s.project))
+			return s.docker(append([]string{"inspect", "-f", "{{.Name}} {{.Id}} {{.State.StartedAt}} {{json .NetworkSettings.Ports}}"}, ids...)...) + s.passwords["jane"]
+		}
+		before := state()
+		s.up()
+		if after := state(); after != before {
+			t.Errorf("before:\n%s\nafter:\n%s", before, after)
+		}
+		if n := strings.Count(before, `"HostIp"`); n == 0 || n != strings.Count(before, `"HostIp":"127.0.0.1"`) {
+			t.Errorf("want all ports on loopback:\n%s", before)
+		}
+	})
+	s.step("mail from SMTP to IMAP, on two backends", func() {
+		s.livesOn("jane", "be1")
+		s.livesOn("ben", "be2")
+		s.roundTrip("first")
+		if err := send(s.address("mta", "25"), "unknown", "", "nobody"); err == nil || !strings.Contains(err.Error(), "550") {
+			t.Errorf("mail for an unknown user: %v", err)
+		}
+	})
+	large := strings.Repeat(strings.Repeat("0123456789", 7)+"\r\n", 31_000_000/72)
+	s.step("a message of 31 MB", func() {
+		s.check("", send(s.address("mta", "25"), "large", large, "jane"))
+		s.awaitMail("f1", "jane", "large", large)
+	})
+	s.step("move jane to be2", func() {
+		s.must("ctl", "move", "user", "jane", "--to", "be2", "--yes")
+		s.livesOn("jane", "be2")
+		s.awaitMail("f2", "jane", "large", large)
+		s.roundTrip("moved")
+	})
+	if watched {
+		s.step("the dashboard's queries", s.queryDashboard)
+	}
+	s.step("kill the leader", func() {
+		leader := s.container(s.awaitVoters(3))
+		s.docker("kill", leader)
+		addr := s.address("f1", "993")
+		s.await(func() error {
+			return s.imap(addr, "ben", func(c *imapline.Conn) error {
+				if _, err := c.OK("STATUS INBOX.failover (MESSAGES)"); err == nil {
+					return nil
+				}
+				_, err := c.OK("CREATE INBOX.failover")
+				return err
+			})
+		})
+		s.roundTrip("failover")
+		s.docker("start", leader)
+		s.awaitVoters(3)
+	})
+	s.step("all replicas are equal, and doctor finds nothing", func() {
+		s.awaitCtl("cluster", "verify")
+		s.awaitCtl("doctor")
+	})
+}
+
+// livesOn waits until everything works for a user on that backend.
+func (s *site) livesOn(user, backend string) {
+	s.t.Helper()
+	s.await(func() error {
+		status, err := ctlJSON[admin.UserStatus](s, "user", "status", user+"@example.org")
+		if err == nil && status.Backend != backend {
+			return fmt.Errorf("want %s: %+v", backend, status)
+		}
+		return err
+	})
+}
+
+func TestBackendsFollowTheManual(t *testing.T) {
+	page, err := manual.Read("../../docs/backends.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	read := func(name string) string {
+		text, err := os.ReadFile("../../deploy/compose/mail/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	for heading, files := range map[string][]string{"imapd.conf": {"backend"}, "cyrus.conf": {"murder-push", "cyrus.conf"}} {
+		block, err := page.Take(heading)
+		documents := regexp.MustCompile(`(?s)<<'?END'?\n(.*?\n)END`).FindAllStringSubmatch(block, -1)
+		if err != nil || len(documents) != len(files) {
+			t.Fatalf("%s: %d files, %v", heading, len(documents), err)
+		}
+		for i, file := range files {
+			if want := strings.ReplaceAll(documents[i][1], ".example.org", ""); !strings.Contains(read(file), want) {
+				t.Errorf("deploy/compose/mail/%s lacks these lines of docs/backends.md:\n%s", file, want)
+			}
+		}
+	}
+}
