@@ -31,14 +31,14 @@ type trouble struct {
 var kinds = map[string]struct{ one, many, impact string }{
 	"backend":     {"%s has a problem", "%s backends have problems", ""},
 	"certificate": {"A certificate needs attention (%s)", "%s certificates need attention", ""},
-	"backup":      {"Scheduled backups to %s are failing", "Backups are failing on %s nodes", ""},
+	"backup":      {"Scheduled backups to %s are failing", "Scheduled backups to %s directories are failing", ""},
 	"conflict":    {"%s is claimed by two backends", "%s mailboxes are claimed by two backends", "Both copies are kept until you decide."},
 	"cut-rename":  {"%s may be lost in an interrupted rename", "%s renames may have been interrupted", ""},
 	"disk":        {"A disk needs attention (%s)", "%s disks need attention", ""},
 	"missing":     {"%s lacks some of its mailboxes", "%s backends lack mailboxes", "Mail for those mailboxes is deferred."},
 	"node":        {"Node %s needs attention", "%s nodes need attention", ""},
-	"sign-on":     {"The authentication server %s is unreachable", "%s connections to authentication servers fail", ""},
-	"spool":       {"A frontend cannot write to its spool %s", "%s frontends cannot write to their spools", "It defers all mail."},
+	"sign-on":     {"The authentication server %s is unreachable", "%s authentication servers are unreachable", ""},
+	"spool":       {"A frontend cannot write to its spool %s", "%s spool directories are not writable", "It defers all mail."},
 	"stalled":     {"Node %s has stopped replicating", "%s nodes have stopped replicating", "New and moved mailboxes are unknown there."},
 	"transfer":    {"The move of %s is stuck", "%s moves are stuck", "Mail for it is deferred."},
 	"unconfirmed": {"%s may not exist on its backend", "%s changes were not confirmed to their backends", ""},
@@ -139,12 +139,16 @@ func join(list []trouble) (joined []trouble) {
 
 func joinGroup(group []trouble) trouble {
 	first := group[0]
-	all := trouble{Urgency: first.Urgency, Kind: first.Kind, Joined: true, Command: "murderctl doctor", Detail: "The first: " + first.Title + ". " + first.Detail}
+	all := trouble{Urgency: first.Urgency, Kind: first.Kind, Joined: true, Command: "murderctl doctor", Detail: "For example " + cmp.Or(first.Subject, first.Kind) + ", " + first.Detail}
+	seen := make(map[string]bool) // several nodes may report the same subject
 	for _, t := range group {
-		all.Count += t.Count
-		all.Mailboxes += t.Mailboxes
+		if t.Subject == "" || !seen[t.Subject] {
+			all.Count, all.Mailboxes, seen[t.Subject] = all.Count+t.Count, all.Mailboxes+t.Mailboxes, true
+		}
 	}
-	all.Title = fmt.Sprintf(cmp.Or(kinds[all.Kind].many, "%s findings of one kind"), num(all.Count))
+	if all.Title = first.Title; all.Count > 1 {
+		all.Title = fmt.Sprintf(cmp.Or(kinds[all.Kind].many, "%s findings of one kind"), num(all.Count))
+	}
 	if all.Kind == "backend" && all.Mailboxes > 0 {
 		all.Impact = "This affects the users of " + count(all.Mailboxes, "mailbox", "mailboxes") + "."
 	}

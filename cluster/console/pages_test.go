@@ -1,0 +1,141 @@
+package console
+
+import (
+	"fmt"
+	"html"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+
+	"murder/cluster/admin"
+	"murder/cluster/move"
+	"murder/internal/mbox"
+)
+
+func backend(name string, mailboxes int, services ...string) admin.Backend {
+	b := admin.Backend{Server: name, Mailboxes: mailboxes}
+	for _, s := range services {
+		f := strings.Fields(s)
+		b.Services = append(b.Services, admin.BackendStatus{Node: f[0], Service: f[1], State: f[2], LastError: "no route to host"})
+	}
+	return b
+}
+
+func TestHeadline(t *testing.T) {
+	t.Parallel()
+	for want, b := range map[string]admin.Backend{
+		"No problems found.": backend("b1", 74902, "f1 imap up", "f1 sieve absent"),
+		"b1 is down. Mail for 74,902 mailboxes is deferred, and their users cannot log in.":  backend("b1", 74902, "f1 imap down", "f2 imap down"),
+		"b1 is down. The users of 2 mailboxes cannot log in.":                                backend("b1", 2, "f1 imap down", "f1 lmtp up"),
+		"LMTP on b1 is down. Mail for 1 mailbox is deferred.":                                backend("b1", 1, "f1 imap up", "f1 lmtp down"),
+		"IMAP on b1 fails from f2. This affects the users of 9 mailboxes who connect there.": backend("b1", 9, "f1 imap up", "f2 imap refused"),
+	} {
+		s := newSite(t, false)
+		s.backends = []admin.Backend{backend("b0", 5, "f1 imap up"), b}
+		wantAll(t, s.page("/"), "<h1>"+want+"</h1>")
+	}
+}
+
+func TestManyFindingsHideNoOutage(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	for i := range 20 {
+		s.findings = append(s.findings, admin.Finding{Urgency: admin.UrgencyToday, Kind: "unconfirmed", Subject: fmt.Sprint("user.u", i)})
+	}
+	s.findings = append(s.findings, admin.Finding{Urgency: admin.UrgencyToday, Kind: "unconfirmed", Mailboxes: 4980},
+		admin.Finding{Urgency: admin.UrgencyNow, Kind: "backend", Subject: "b1"})
+	s.backends = []admin.Backend{backend("b1", 3, "f1 imap down")}
+	page := s.page("/")
+	lines := regexp.MustCompile(`<b>(.*?)</b>`).FindAllString(page, -1)
+	if len(lines) != 2 || lines[0] != "<b>b1 is down</b>" || !strings.HasPrefix(lines[1], "<b>5,000 changes") {
+		t.Errorf("got %q", lines)
+	}
+	wantAll(t, page, "<title>(2) mail.example.org</title>")
+	wantAll(t, s.text("/?all"), "user.u19")
+}
+
+func TestJoinedFindingsCountEachSubjectOnce(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	for _, subject := range []string{"b1", "b2", "b1", "b2"} {
+		s.findings = append(s.findings, admin.Finding{Urgency: admin.UrgencyNote, Kind: "backend", Subject: subject})
+	}
+	wantAll(t, s.text("/"), "2 backends have problems")
+}
+
+func TestOnlyWholeCommandsAreOfferedForCopying(t *testing.T) {
+	t.Parallel()
+	for next, want := range map[string]bool{
+		"murderctl mailbox resolve " + admin.ShellWord("user.o'neil and, co") + " --holder SERVER": true,
+		"murderctl member remove c2, then empty its data directory":                                false,
+		"murderctl user test NAME queries it again":                                                false,
+		"on it: systemctl status murderd":                                                          false,
+	} {
+		if isCommand(next) != want {
+			t.Errorf("%q: got %v", next, !want)
+		}
+	}
+}
+
+func TestNamesStayText(t *testing.T) {
+	t.Parallel()
+	for name, shown := range map[string]string{
+		"<script>alert(1)<script>": "<script>alert(1)<script>", `" onclick=x`: `" onclick=x`, "a\u202eb": `a\u202eb`, "a&IC4-b": `a\u202eb`,
+		"a\x01b": `a\u0001b`, "a&-b#c?d=%2F+e": "a&b#c?d=%2F+e", "B&APw-ro": "Büro", strings.Repeat("x", 490): strings.Repeat("x", 490),
+	} {
+		s := newSite(t, true)
+		s.mailboxes = []admin.Mailbox{{Name: name, ACL: name + "\tlr\t"}, {Name: "other"}}
+		s.findings = []admin.Finding{{Urgency: admin.UrgencyNow, Kind: "transfer", Subject: name, Detail: name, Next: "murderctl x " + admin.ShellWord(name)}}
+		s.sessions = []admin.Session{{ID: name, User: name, Mailbox: name, Command: name}}
+		s.events = []admin.SiteEvent{{Kind: admin.EventMailbox, Subject: name, By: name}}
+		s.plan = move.PlanStatus{Title: name, Running: 1, Moves: []move.Status{{Mailbox: mbox.Name(name), Error: name}}}
+		s.user = admin.UserStatus{User: "jane", Inbox: "user.jane", Summary: name, Folders: s.mailboxes}
+		for _, path := range []string{"/", "/mailboxes?q=" + url.QueryEscape(name), "/user?name=jane", "/sessions", "/jobs", "/events"} {
+			page := s.page(path)
+			if strings.Contains(page, "<script") || strings.Contains(page, `" onclick`) || strings.ContainsAny(page, "\u202e\x01") {
+				t.Errorf("%q is not text on %s:\n%s", name, path, page)
+			}
+			wantAll(t, s.text(path), shown)
+			if path == "/sessions" {
+				continue
+			}
+			link := regexp.MustCompile(`href="(/mailbox\?[^"]*)"`).FindStringSubmatch(page)
+			if link == nil {
+				t.Fatalf("no link on %s", path)
+			}
+			if u, err := url.Parse(html.UnescapeString(link[1])); err != nil || u.Query().Get("name") != name {
+				t.Errorf("the link to %q on %s is %s", name, path, link[1])
+			}
+		}
+		if mbox.Name(name).Validate() == nil {
+			wantAll(t, s.text("/mailbox?name="+url.QueryEscape(name)), shown+" is on b1.")
+		}
+	}
+}
+
+func TestUserPage(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	s.user = admin.UserStatus{User: "jane", Inbox: "user.jane", Backend: "b1", Count: 2, Summary: "jane gets no mail: the mailbox is full.",
+		Checks:     []admin.UserCheck{{Title: "Receive mail", Verdict: admin.VerdictNotYet, Reason: "Over quota.", Command: "cyradm> setquota x"}},
+		Folders:    []admin.Mailbox{{Name: "user.jane", State: "active", Server: "b1"}, {Name: "user.jane.a^b.c", State: "active", Server: "b1", ACL: "jane\tlrs\tben\tlr\t"}},
+		Quota:      []admin.UserQuota{{Resource: "STORAGE", Used: 1000, Limit: 2000}},
+		Deliveries: []admin.Delivery{{Result: "deferred", Reply: "452 4.2.2 Over quota", Size: 41000}},
+		Logins:     []admin.Login{{OK: true}, {Reason: "wrong password"}},
+	}
+	wantAll(t, s.text("/mailbox?name=user.jane"), s.user.Summary, "not yet", "cyradm> setquota x", "a.b/c", "ben lr", "1.0 MB of 2.0 MB",
+		"452 4.2.2 Over quota", "41 kB", "1 of the last 2 failed", "became active on b1")
+}
+
+func TestJobsPage(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	s.status.Nodes[1].Version = "1"
+	s.migration = admin.MigrationStatus{Phase: admin.PhaseFollow, Master: "old.example.org", Rows: 412380}
+	s.plan = move.PlanStatus{ID: 17, Title: "drain b1", State: move.PlanRunning, Total: 4, Done: 1, Failed: 1, Running: 2, SecondsLeft: new(600.0),
+		Moves: []move.Status{{Mailbox: "user.lea", Step: move.StepFailed, Error: "b2 is down", Next: "murderctl move retry 17.1"}, {Step: "copying", Bytes: 2000}}}
+	wantAll(t, s.text("/jobs"), "1 move has failed. 2 moves are running or waiting. An upgrade is not finished. A migration is in progress.",
+		"1 of 4 moved, about 10 minutes left", "murderctl move retry 17.1", "0 bytes of 2.0 kB", "1 on 1 of 2 nodes", "412,380 records")
+	wantAll(t, s.text("/"), "drain b1", "the nodes run 2 versions")
+}
