@@ -15,7 +15,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"murder/cluster/admin"
 	"murder/test/kit/harness"
 	"murder/test/kit/mupdateline"
 )
@@ -40,7 +39,7 @@ func BenchmarkConsole(b *testing.B) {
 	check(b, register(c.Addr("c1", "mupdate"), size, user))
 	c.AwaitEqual(b)
 
-	var link admin.ConsoleLink
+	var link struct{ URL string }
 	check(b, c.MurderctlJSON(b.Context(), "c1", &link, "console"))
 	base, token, _ := strings.Cut(link.URL, "/login?token=")
 	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}

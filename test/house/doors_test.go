@@ -22,7 +22,7 @@ const maxLines = 600
 var doors = map[string]int{
 	"cluster":            42,
 	"cluster/backends":   18,
-	"cluster/backup":     17,
+	"cluster/backup":     18,
 	"cluster/balance":    10,
 	"cluster/bootstrap":  8,
 	"cluster/checkup":    9,
@@ -54,7 +54,7 @@ var doors = map[string]int{
 	"cluster/reconcile":  21,
 	"cluster/replica":    28,
 	"cluster/rollback":   9,
-	"cluster/service":    15,
+	"cluster/service":    20,
 	"cluster/sessions":   8,
 	"cluster/status":     14,
 	"cluster/storage":    25,
