@@ -41,10 +41,11 @@ func (s *Server) ProbeRecipient(ctx context.Context, user mbox.UserID) (code int
 	return rep.code, rep.lines[len(rep.lines)-1], nil
 }
 
-func (s *Server) probeRecipient(ctx context.Context, user mbox.UserID) (reply, error) {
-	address, malformed := ParseAddress(string(user))
-	if malformed != nil {
-		return replyRecipientPath, nil //nolint:nilerr // it is what an MTA would receive
+// ownReply returns the reply for a user if it does not depend on a backend, and otherwise the recipient to offer there.
+func (s *Server) ownReply(user mbox.UserID) (reply, *recipient) {
+	address, err := ParseAddress(string(user))
+	if err != nil {
+		return replyRecipientPath, nil
 	}
 	route, _ := s.cfg.Resolver.Peek(address, "")
 	switch {
@@ -53,17 +54,24 @@ func (s *Server) probeRecipient(ctx context.Context, user mbox.UserID) (reply, e
 	case s.store.room() != nil:
 		return replySpoolFull, nil
 	}
-	c, err := dial(ctx, &s.cfg, route.Server, new(progress))
+	return reply{}, &recipient{address: address, route: route}
+}
+
+func (s *Server) probeRecipient(ctx context.Context, user mbox.UserID) (reply, error) {
+	rep, rc := s.ownReply(user)
+	if rc == nil {
+		return rep, nil
+	}
+	c, err := dial(ctx, &s.cfg, rc.route.Server, new(progress))
 	if err != nil {
 		return reply{}, err
 	}
 	defer c.quit()
 	defer context.AfterFunc(ctx, func() { c.conn.Close() })()
-	rep, err := c.ask(c.mail(&envelope{}, 0))
+	rep, err = c.ask(c.mail(&envelope{}, 0))
 	if err != nil || !rep.is2xx() {
 		return rep, err
 	}
-	rc := &recipient{address: address, route: route}
 	if rep, err = c.ask(c.rcpt(rc)); err == nil && rep.denies(rc) {
 		return replyNotAtBackend, nil
 	}
