@@ -24,7 +24,7 @@ type outage struct{ error }
 func (e outage) Unwrap() error { return e.error }
 
 func isOutage(err error) bool {
-	if errors.Is(err, errMisconfigured) || errors.Is(err, imapclient.ErrCredentials) {
+	if errors.Is(err, errMisconfigured) || errors.Is(err, imapclient.ErrCredentials) || refusalText(err) != "" {
 		return false
 	}
 	for _, cause := range []error{backend.ErrDown, io.EOF, io.ErrUnexpectedEOF, context.DeadlineExceeded, mbox.ErrUnavailable, mbox.ErrUnknownOutcome} {
@@ -57,7 +57,7 @@ func (w *worker) explain(ctx context.Context, err error) error {
 		return jobs.Permanent(fmt.Errorf("%s does not allow moves (%s): set allowusermoves: yes in its imapd.conf", w.From, text))
 	case strings.Contains(text, "unavailable"):
 		return fmt.Errorf("%s cannot connect to %s or log in there (%s): check its proxy_authname and proxy_password, and the network", w.From, w.To, text)
-	case strings.Contains(text, "Bad protocol"):
+	case strings.Contains(text, "Bad protocol"), strings.Contains(text, "denied the operation"):
 		return fmt.Errorf("%s refuses the transfer (%s): check that it has the partition and disk space, and that its admins include the proxy_authname of %s", w.To, text, w.From)
 	}
 	return fmt.Errorf("XFER failed: %w", err)
@@ -99,7 +99,16 @@ func (w *worker) classify(ctx context.Context, err error, switched bool) error {
 	if _, decided := jobs.Action(err); decided {
 		return err
 	}
+	giveUp := func(err error) error {
+		// An abort must be able to free the name even if a backend is gone for good.
+		if (w.Abort || w.task.Job.State == fsm.JobAborted) && (!switched || errors.Is(err, backend.ErrFenced)) {
+			return jobs.Aborted(fmt.Sprintf("a copy may remain on %s or %s: %v", w.From, w.To, err))
+		}
+		return jobs.Permanent(err)
+	}
 	switch {
+	case errors.Is(err, backend.ErrFenced):
+		return giveUp(err)
 	case switched || isOutage(err):
 		now := w.host.Now()
 		if downSince == 0 {
@@ -107,12 +116,12 @@ func (w *worker) classify(ctx context.Context, err error, switched bool) error {
 		}
 		down := now.Sub(time.UnixMilli(downSince))
 		if down >= w.settings.Timeout {
-			return jobs.Permanent(fmt.Errorf("gave up after %v: %w", w.settings.Timeout, err))
+			return giveUp(fmt.Errorf("gave up after %v: %w", w.settings.Timeout, err))
 		}
 		w.DownSince = downSince
 		return jobs.Postpone(min(max(down/8, time.Second), 15*time.Second), err)
 	case errors.Is(err, errMisconfigured), errors.Is(err, imapclient.ErrCredentials):
-		return jobs.Permanent(err)
+		return giveUp(err)
 	case errors.Is(err, cyrussync.ErrForeignCopy), errors.Is(err, cyrussync.ErrCopyChanged):
 		w.OurCopy, w.Written = false, w.OurCopy || w.Written // it may hold mail that exists nowhere else
 		return jobs.Permanent(fmt.Errorf("%w; save what you need of it, then run %s --discard-copy", err, retry))

@@ -25,6 +25,7 @@ import (
 
 	"murder/cluster/jobs"
 	"murder/cluster/service"
+	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
@@ -91,6 +92,9 @@ func (s *Service) dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Cli
 	// Any frontend can put a host name into the map, and must not get the administrator's password that way.
 	if !slices.Contains(n.Named(), server) {
 		return nil, configError{fmt.Errorf("%s is neither registered nor in the configuration of %s: see murderctl backend add", server, s.host.ID)}
+	}
+	if s.host.State().Fenced(server) {
+		return nil, configError{backend.ErrFenced}
 	}
 	c, err := n.Dialer().Dial(ctx, server)
 	switch {

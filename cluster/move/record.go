@@ -44,8 +44,11 @@ type progress struct {
 }
 
 func encode[T params | progress | Options](v T) string {
-	data, _ := json.Marshal(v) // strings and numbers only
-	return string(data)
+	var b strings.Builder
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false) // "&" is common in mailbox names
+	_ = e.Encode(v)        // strings and numbers only
+	return strings.TrimSpace(b.String())
 }
 
 func decode[T params | progress | Options](text string) (v T) {

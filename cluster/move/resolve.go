@@ -153,6 +153,7 @@ func (w *worker) rollBack(ctx context.Context, v *fsm.View, entries []mbox.Entry
 	// The target has the only copy of what the source has dropped, and another XFER would delete it there too.
 	// Cyrus: sync_support.c, do_folders, deletes the replica's folders for which the master has a tombstone.
 	if w.Restoring {
+		w.host.Log.Warn("a source has lost folders in an interrupted transfer; copying them back", "move", formatID(w.ID), "mailbox", w.Name)
 		if err := w.enter(fsm.MoveSwitching); err != nil {
 			return err
 		}
@@ -213,7 +214,7 @@ func (w *worker) resolveShared(ctx context.Context) (moved bool, err error) {
 		return false, err
 	}
 	e, _ := v.Get(w.Name)
-	if activeAt(e, w.To) {
+	if e.Location.Server() != w.From {
 		return true, nil
 	}
 	source, err := w.dial(ctx, w.From)

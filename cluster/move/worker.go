@@ -22,6 +22,8 @@ const (
 	// Copying ends with a round that is shorter than quickRound, or with the last one.
 	quickRound = 2 * time.Second
 	maxRounds  = 5
+	// maxScriptName is the longest name of an active script that is stored for the next worker.
+	maxScriptName = 100
 	// Without a window, large folders are copied between these hours.
 	nightStart, nightEnd = 1, 5
 )
@@ -332,6 +334,9 @@ func (w *worker) transfer(ctx context.Context) (err error) {
 		return err
 	}
 	w.Source, w.Unanswered = w.snapshot.Summary, w.host.Now().UnixMilli()
+	if len(w.Source.ActiveScript) > maxScriptName {
+		w.Source.ActiveScript = ""
+	}
 	if err := w.enter(fsm.MoveSwitching); err != nil {
 		return err
 	}
@@ -346,6 +351,9 @@ func (w *worker) transfer(ctx context.Context) (err error) {
 
 // check compares the target with what the source had, and ends in the step done or suspect.
 func (w *worker) check(ctx context.Context) error {
+	if root, _ := w.host.State().Get(w.Name); root.Location.Server() != w.To { // a failover, or an operator
+		return jobs.Aborted(fmt.Sprintf("the map no longer has it on %s; copies on %s and %[1]s are kept", w.To, w.From))
+	}
 	if err := w.connect(ctx); err != nil {
 		return err
 	}
