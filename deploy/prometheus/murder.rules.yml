@@ -140,6 +140,14 @@ groups:
           summary: "a mailbox has been moving for over 15 minutes, and its mail is deferred"
           runbook: "murderctl doctor"
           description: "A large move can take this long, so check whether it is still running. If not, find the backend that has the mail and run murderctl mailbox resolve NAME --holder SERVER."
+      - alert: MurderMoveFailed
+        expr: max(murder_moves{step="failed"}) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "a move of a user or shared mailbox has failed or is suspect"
+          runbook: "murderctl doctor"
+          description: "murderctl move show names the cause. Fix it and run murderctl move retry, or cancel the move with murderctl move abort."
       - alert: MurderOldMasterLost
         expr: murder_migration_late_seconds > 15 and on (instance) murder_migration_phase{phase="follow"} == 1
         labels: {severity: page}
