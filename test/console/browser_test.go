@@ -141,7 +141,7 @@ func TestInChromium(t *testing.T) {
 			Entry   struct{ Source, Text string }
 		}
 		check(t, json.Unmarshal(e.Params, &p))
-		if e.Method == "Network.requestWillBeSent" {
+		if e.Method == "Network.requestWillBeSent" && !strings.HasPrefix(p.Request.URL, "data:") { // icons of Chromium's own controls
 			if requests++; !strings.HasPrefix(p.Request.URL, base+"/") && !strings.HasPrefix(p.Request.URL, "http://"+c.Addr("f1", "console")+"/") {
 				t.Errorf("a request went to %s", p.Request.URL)
 			}

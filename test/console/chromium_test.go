@@ -62,6 +62,9 @@ func startBrowser(t *testing.T) *browser {
 	b := &browser{t: t, to: to, from: from, reader: bufio.NewReader(from)}
 	target := call[struct{ TargetID string }](b, "Target.createTarget", params{"url": "about:blank"})
 	b.session = call[struct{ SessionID string }](b, "Target.attachToTarget", params{"targetId": target.TargetID, "flatten": true}).SessionID
+	for eval[string](b, "document.readyState") != "complete" { // or its load event would pass for that of the first page
+		time.Sleep(10 * time.Millisecond)
+	}
 	for _, domain := range []string{"Page", "Network", "Log"} {
 		b.do(domain+".enable", params{})
 	}
