@@ -95,6 +95,7 @@ type hooks struct {
 
 	spaceInterval time.Duration
 	noBallast     bool
+	pacedAs       int // pace as if there were so many learners
 
 	deadCoordinator, deadLearner time.Duration
 	first                        uint32 // cluster version of a new cluster
@@ -207,7 +208,7 @@ func (c *Config) raftConfig() *raft.Config {
 	rc.BatchApplyCh = true
 	// Requests do not overlap: a node behind a round trip of 200 ms gets a thousand entries a second, more than are made. A
 	// learner keeps what may be sent twice: storage.LearnerTrailing.
-	rc.MaxAppendEntries = 200
+	rc.MaxAppendEntries = maxAppendEntries
 	rc.SnapshotInterval = c.SnapshotInterval
 	rc.SnapshotThreshold = c.SnapshotThreshold
 	rc.TrailingLogs = c.TrailingLogs

@@ -41,6 +41,7 @@ func (n *Node) keepUp(e *engine) {
 		n.copies.Judge(ctx)
 		n.rememberJudgement(e)
 		n.acks.Retain(e.feed.servers())
+		n.adjustPacing(e)
 		cancel()
 		if e.identity.Role != identity.Coordinator && (n.replica.Diverged() || n.origin.lost.Load()) {
 			n.beginAnew(e)

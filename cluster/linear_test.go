@@ -233,7 +233,11 @@ func (c *crowd) others(id string) []string {
 func TestLinearizable(t *testing.T) {
 	t.Parallel()
 	rnd := seed.Rand(t)
-	r := startRig(t, 3, 2)
+	r := newRig(t)
+	pacedAs := rnd.IntN(2) * maxPaced
+	t.Logf("paced as %d learners", pacedAs)
+	r.configure = func(c *Config) { c.hooks.pacedAs = pacedAs }
+	r.grow(3, 2)
 	c := newCrowd(r, rnd)
 	c.begin()
 	const pause = 700 * time.Millisecond // longer than an election takes: a fault lasts so long, whatever comes of it

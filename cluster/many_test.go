@@ -13,9 +13,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
@@ -173,27 +176,51 @@ func TestManyLearners(t *testing.T) {
 	r.equalDigests()
 }
 
-// What does it cost the leader, in percent of a core, that learners follow it: while nothing happens, at 200
-// lone writes a second, and at 20 entries a second of 100 writes? The line of no learners is what the writes
-// cost by themselves. Decides how many may be fed by raft.
+// What do learners cost the leader, in percent of a core and in AppendEntries requests a second: while nothing happens,
+// at 50 and 200 single writes a second, and at 20 entries a second of 100 writes? The line of no learners is what the
+// writes cost by themselves. An iteration is one second. Decides how many frontends a site can have.
 func BenchmarkLearners(b *testing.B) {
-	for _, learners := range []int{0, 10, 50, 100} {
-		for _, load := range feedLoads {
-			b.Run(fmt.Sprintf("learners=%d/%s", learners, load.name), func(b *testing.B) {
-				r := newRig(b)
-				r.configure = func(c *Config) { c.Timing = "lan" }
-				r.grow(1, 0)
-				l := r.nodes["c1"]
-				if learners > 0 {
-					startCrew(b, l, learners).follow(b, l)
-				}
-				b.ResetTimer()
-				percent := load.cost(b, l, time.Duration(b.N)*time.Second)
-				b.ReportMetric(percent, "%core")
-				b.ReportMetric(0, "ns/op")
-			})
-		}
+	for _, site := range []struct {
+		name              string
+		learners, pacedAs int
+	}{{"0", 0, 0}, {"10", 10, 0}, {"50-unpaced", 50, 1}, {"50", 50, 0}, {"200", 200, 0}} {
+		b.Run("learners="+site.name, func(b *testing.B) {
+			var requests atomic.Int64
+			r := newRig(b)
+			r.configure = func(c *Config) {
+				c.Timing, c.hooks.pacedAs = "lan", site.pacedAs
+				c.hooks.transport = func(t raftTransport) raftTransport { return countedTransport{t, &requests} }
+			}
+			r.grow(1, 0)
+			l := r.nodes["c1"]
+			var learners *crew
+			if site.learners > 0 {
+				learners = startCrew(b, l, site.learners)
+			}
+			for _, load := range feedLoads {
+				b.Run(load.name, func(b *testing.B) {
+					if learners != nil {
+						learners.follow(b, l)
+					}
+					requests.Store(0)
+					b.ResetTimer()
+					b.ReportMetric(load.cost(b, l, time.Duration(b.N)*time.Second), "%core")
+					b.ReportMetric(float64(requests.Load())/b.Elapsed().Seconds(), "requests/s")
+					b.ReportMetric(0, "ns/op")
+				})
+			}
+		})
 	}
+}
+
+type countedTransport struct {
+	raftTransport
+	requests *atomic.Int64
+}
+
+func (t countedTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	t.requests.Add(1)
+	return t.raftTransport.AppendEntries(id, addr, req, resp)
 }
 
 // feedLoad is so many entries a second of so many writes each.
@@ -202,7 +229,7 @@ type feedLoad struct {
 	entries, size int
 }
 
-var feedLoads = []feedLoad{{"idle", 0, 0}, {"writes=200x1", 200, 1}, {"writes=20x100", 20, 100}}
+var feedLoads = []feedLoad{{"idle", 0, 0}, {"writes=50x1", 50, 1}, {"writes=200x1", 200, 1}, {"writes=20x100", 20, 100}}
 
 // cost puts the load on a leader for a while and returns the percentage of a core that this process uses.
 func (f feedLoad) cost(t testing.TB, l *Node, d time.Duration) float64 {

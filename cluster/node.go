@@ -89,6 +89,7 @@ type Node struct {
 	unstuck   moment // last transfer because of a stuck voter
 	stoodIn   moment // when this node last stood in for a leader
 	reach     reach
+	pacer     pacer
 	pace      pace
 
 	leaderMu      sync.Mutex

@@ -20,8 +20,8 @@ import (
 // feed brings what is committed to this node's copy, and knows where it comes from. What every member does
 // needs no more than this; only what a voter does besides (lead.go, package election) knows raft itself.
 //
-// There is one feed, raft's own: the leader sends to a learner as to a voter. That is the simplest, and
-// BenchmarkLearners says up to how many learners a leader can afford it. For more, a stream from any
+// There is one feed, raft's own: the leader sends to a learner as to a voter. Many learners are paced
+// (pacing.go), and BenchmarkLearners shows what they cost. For more, a stream from any
 // coordinator, or from another learner, would be a second.
 type feed interface {
 	// leader is who leads as far as this feed knows; both are empty while it knows nobody.

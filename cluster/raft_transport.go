@@ -30,21 +30,33 @@ type raftTransport interface {
 	raft.WithClose
 }
 
-const patience = 100 * time.Millisecond
+const (
+	patience         = 100 * time.Millisecond
+	maxAppendEntries = 200 // in one request
+)
 
 func (t *patientTransport) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if isHeartbeat(req) {
 		err := t.raftTransport.AppendEntries(id, addr, req, resp)
 		t.node.reach.heartbeat(t.node.log, string(id), err)
+		t.node.pacer.afterHeartbeat(t.node.ctx.Done(), id, err == nil && resp.Success)
 		return err
 	}
+	if t.node.pacer.redundant(id, req) {
+		*resp = raft.AppendEntriesResponse{Term: req.Term, LastLog: req.PrevLogEntry, Success: true}
+		return nil
+	}
+	offered := len(req.Entries)
 	req.Entries = atOnce(req.Entries)
-	return t.ahead.Through(id, req, resp, func() error {
+	err := t.ahead.Through(id, req, resp, func() error {
 		if err := t.node.ctx.Err(); err != nil { // it has waited for the answer ahead, and the node for it
 			return err
 		}
 		return t.noted(raft.Server{ID: id, Address: addr}, req, resp, t.appendEntries)
 	})
+	full := offered == maxAppendEntries || len(req.Entries) < offered
+	t.node.pacer.afterEntries(t.node.ctx.Done(), id, req, err == nil && resp.Success, full)
+	return err
 }
 
 // noted sends entries, and keeps what is known of the node that they go to.
@@ -146,7 +158,7 @@ func newNotifier(n *Node) *commit.Notifier {
 			err := n.engine.Load().stores.Log.GetLog(index, &l)
 			return l.Term, err
 		},
-		Send: n.sendCommit, Spawn: n.wg.Go, Count: n.metrics.told.Inc,
+		Send: n.sendCommit, Spawn: n.wg.Go, Count: n.metrics.told.Inc, Waits: n.pacer.hurry,
 	}
 }
 

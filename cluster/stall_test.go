@@ -21,6 +21,7 @@ func TestStalledLearnerIsReported(t *testing.T) {
 	r.configure = func(c *Config) {
 		registries[c.NodeID] = prometheus.NewRegistry()
 		c.Metrics = registries[c.NodeID]
+		c.hooks.pacedAs = maxPaced // pacing must neither hide a stall nor look like one
 		if c.NodeID == "f1" {
 			c.hooks.alter = func(entry []byte) []byte {
 				stuck.RLock()

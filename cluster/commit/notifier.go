@@ -30,7 +30,8 @@ type Notifier struct {
 	TermOf func(index uint64) (uint64, error) // of an entry of this node's log
 	Send   func(to raft.Server, term, index, indexTerm uint64) (accepted bool, err error)
 	Spawn  func(func())
-	Count  func() // counts
+	Count  func()                          // counts
+	Waits  func(node string, index uint64) // called by Now; may be nil
 
 	mu    sync.Mutex
 	leads uint64 // term of this node's reign, 0 without one
@@ -128,6 +129,9 @@ func LastOf(req *raft.AppendEntriesRequest) uint64 {
 
 // Now tells one node of an index that is committed: it waits for that.
 func (t *Notifier) Now(node string, index uint64) {
+	if t.Waits != nil {
+		t.Waits(node, index)
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if h := t.peers[raft.ServerID(node)]; h != nil {
