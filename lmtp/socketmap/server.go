@@ -168,6 +168,9 @@ func (s *Server) makeRoom(newcomer *conn) bool {
 	if longest == nil {
 		return false
 	}
+	if !longest.silent.CompareAndSwap(since, 0) { // it has become busy, or another newcomer has taken its place
+		return s.makeRoom(newcomer)
+	}
 	longest.Close()
 	return true
 }

@@ -231,6 +231,8 @@ func (s *session) sasl(arg string) error {
 		}
 		line, err := s.ReadLine(auth.MaxEncoded)
 		switch {
+		case errors.Is(err, imapwire.ErrLineTooLong):
+			return nil, errors.Join(errLeave, s.leave("501 Line too long"))
 		case err != nil:
 			return nil, fmt.Errorf("%w: %w", errLeave, err)
 		case line == "*":

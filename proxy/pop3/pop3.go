@@ -75,13 +75,13 @@ func (s *session) run() {
 		switch {
 		case err == nil:
 			continue
+		case errors.Is(err, imapwire.ErrLineTooLong):
+			s.Say("-ERR Line too long\r\n")
 		case errors.Is(err, errLeave):
 		case s.Ending() != "":
 			s.Say("-ERR [SYS/TEMP] " + s.Ending() + "\r\n")
 		case errors.Is(err, login.ErrTLSOctets):
 			s.Say("-ERR TLS begins with STLS here\r\n")
-		case errors.Is(err, imapwire.ErrLineTooLong):
-			s.Say("-ERR Line too long\r\n")
 		}
 		return
 	}

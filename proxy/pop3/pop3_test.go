@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/mbox"
 	"murder/proxy/login"
@@ -517,6 +518,10 @@ func TestNonsense(t *testing.T) {
 	p = dial()
 	p.Want("+OK")
 	p.Ask(strings.Repeat("x", maxLine+1), "-ERR Line too long$", "<EOF>$")
+	p = dial()
+	p.Want("+OK")
+	p.Ask("AUTH PLAIN", "+ ")
+	p.Ask(strings.Repeat("x", auth.MaxEncoded+1), "-ERR Line too long$", "<EOF>$")
 	p = dial()
 	p.Want("+OK")
 	p.Send("FOO\r\nBAR\r\nGET / HTTP/1.1\r\n")

@@ -85,13 +85,13 @@ func (s *session) run() {
 			if s.no("", err.Error()) == nil {
 				continue
 			}
+		case errors.Is(err, imapwire.ErrLineTooLong), errors.Is(err, imapwire.ErrBadLiteral):
+			s.Say("BYE \"Too long\"\r\n")
 		case errors.Is(err, errLeave):
 		case s.Ending() != "":
 			s.Say("BYE (TRYLATER) " + quote(s.Ending()) + "\r\n")
 		case errors.Is(err, login.ErrTLSOctets):
 			s.Say("BYE \"TLS begins with STARTTLS here\"\r\n")
-		case errors.Is(err, imapwire.ErrLineTooLong), errors.Is(err, imapwire.ErrBadLiteral):
-			s.Say("BYE \"Too long\"\r\n")
 		}
 		return
 	}
