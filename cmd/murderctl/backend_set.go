@@ -4,7 +4,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -104,7 +103,7 @@ func (c *ctl) confirmCertificate(cmd *cobra.Command, server, file string, expect
 
 // readCertificate reads DER, or the first certificate of a PEM file. A private key in the file stays on this host.
 func readCertificate(file string) (admin.BackendCertificate, error) {
-	der, err := os.ReadFile(file)
+	der, err := textfile.ReadRaw(file)
 	if err != nil {
 		return admin.BackendCertificate{}, err
 	}

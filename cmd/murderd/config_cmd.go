@@ -57,10 +57,13 @@ func newConfigCheck() *cobra.Command {
 		if problems := unwritable(c); len(problems) > 0 {
 			return fmt.Errorf("murderd cannot run with this configuration:\n%w", errors.Join(problems...))
 		}
-		if text, err := textfile.Read(*file); err == nil && len(bytes.TrimSpace(text)) == 0 {
+		if text, err := textfile.ReadSmall(*file); err == nil && len(bytes.TrimSpace(text)) == 0 {
 			fmt.Fprintln(cmd.ErrOrStderr(), *file+": is empty, so every key has its default")
 		}
 		for _, note := range slices.Concat(advice.Notes(c, canonical(&c.Namespace)), ldapNotes(c, *ask)) {
+			if errors.Is(note, textfile.ErrTooLarge) {
+				return note
+			}
 			fmt.Fprintln(cmd.ErrOrStderr(), note)
 		}
 		if *other != "" {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"murder/internal/config"
+	"murder/internal/textfile"
 )
 
 // unitDirs are where systemd looks for units; the first has the last word (systemd.unit(5)).
@@ -47,7 +48,7 @@ func readUnit(dirs []string) (r runsAs) {
 		files = append(files, dropIns[name])
 	}
 	for _, file := range files {
-		text, err := os.ReadFile(file)
+		text, err := textfile.ReadRaw(file)
 		if err != nil {
 			continue // there is none, or systemd could not read it either
 		}

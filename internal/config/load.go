@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"reflect"
 	"slices"
 	"strconv"
@@ -64,7 +63,7 @@ func Load(file string) (*Config, error) {
 
 // Examine does what Load does, and also returns what is wrong without keeping murderd from starting.
 func Examine(file string) (c *Config, tolerated Problems, err error) {
-	data, err := os.ReadFile(file)
+	data, err := textfile.ReadRaw(file)
 	if err != nil {
 		return nil, nil, fmt.Errorf("reading the configuration: %w", err)
 	}

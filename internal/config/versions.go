@@ -42,7 +42,7 @@ func UnknownTo(version, file string) (Problems, error) {
 	if keys == nil {
 		return nil, fmt.Errorf("the keys of version %q are unknown: want %s (murderd --version prints a program's version)", version, strings.Join(versions, ", "))
 	}
-	data, err := os.ReadFile(file)
+	data, err := textfile.ReadRaw(file)
 	if err == nil {
 		data, err = textfile.Decode(data)
 	}

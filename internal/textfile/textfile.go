@@ -23,6 +23,54 @@ const mark = "\uFEFF"
 // maxSize bounds what is taken for a text; a million users are a tenth of it.
 const maxSize = 1 << 30
 
+// maxSmall limits a file that is no list of users: a configuration, a secret, certificates or keys.
+const maxSmall = 16 << 20
+
+// ErrTooLarge means that a file exceeds the limit for its kind.
+var ErrTooLarge = errors.New("file is too large")
+
+// readAll reads at most limit bytes. A file that is known to be larger is refused unread.
+func readAll(r io.Reader, limit int64) ([]byte, error) {
+	tooLarge := fmt.Errorf("%w: the limit is %d MiB; check that this is the right file", ErrTooLarge, limit>>20)
+	var buf bytes.Buffer
+	if f, ok := r.(*os.File); ok {
+		if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
+			if info.Size() > limit {
+				return nil, tooLarge
+			}
+			buf.Grow(int(info.Size()) + bytes.MinRead)
+		}
+	}
+	n, err := buf.ReadFrom(io.LimitReader(r, limit+1))
+	if n > limit {
+		return nil, tooLarge
+	}
+	return buf.Bytes(), err
+}
+
+// ReadRaw is os.ReadFile for a configuration, a secret, certificates or keys.
+func ReadRaw(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := readAll(f, maxSmall)
+	if errors.Is(err, ErrTooLarge) {
+		err = fmt.Errorf("%s: %w", path, err)
+	}
+	return data, err
+}
+
+// ReadSmall is Read with the limit of ReadRaw.
+func ReadSmall(path string) ([]byte, error) {
+	data, err := ReadRaw(path)
+	if err != nil {
+		return nil, err
+	}
+	return From(bytes.NewReader(data), path)
+}
+
 // Read reads a file and decodes it.
 func Read(path string) ([]byte, error) {
 	f, err := os.Open(path)
@@ -35,10 +83,7 @@ func Read(path string) ([]byte, error) {
 
 // From reads and decodes all of r; name stands in errors.
 func From(r io.Reader, name string) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(r, maxSize+1))
-	if err == nil && len(data) > maxSize {
-		err = errors.New("is too large for a text file")
-	}
+	data, err := readAll(r, maxSize)
 	if err == nil {
 		data, err = Decode(data)
 	}
@@ -101,7 +146,7 @@ func UTF8(s string) (text string, guessed bool) {
 
 // Secret returns the first line of a file, which is a secret. Blanks around it belong to it.
 func Secret(path string) (string, error) {
-	data, err := Read(path)
+	data, err := ReadSmall(path)
 	if err != nil {
 		return "", err
 	}

@@ -167,7 +167,7 @@ func (s *Server) TLS(protocols ...string) *tls.Config {
 
 // readPEM reads a file without the blanks around its lines, which a copy from a document brings along.
 func readPEM(file string) ([]byte, error) {
-	text, err := textfile.Read(file)
+	text, err := textfile.ReadSmall(file)
 	lines := bytes.Split(text, []byte("\n"))
 	for i, line := range lines {
 		lines[i] = bytes.TrimSpace(line)

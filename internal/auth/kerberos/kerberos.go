@@ -25,6 +25,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/auth/template"
+	"murder/internal/textfile"
 )
 
 // Source is the name of tickets in the log.
@@ -106,7 +107,7 @@ func (a *Acceptor) load() (*keytab.Keytab, error) {
 
 // ReadKeytab reads a keytab. Its errors are safe to log; those of gokrb5's Unmarshal quote the file, keys included.
 func ReadKeytab(path string) (keys *keytab.Keytab, err error) {
-	data, err := os.ReadFile(path)
+	data, err := textfile.ReadRaw(path)
 	if err != nil {
 		return nil, err
 	}

@@ -25,10 +25,14 @@ func Notes(c *config.Config, canonical func(string) (string, error)) (notes []er
 		if users.Len() == 0 {
 			notes = append(notes, fmt.Errorf("%s: no user in this file can log in; create one with \"murderctl user add\"", c.Users.File))
 		}
+	} else if errors.Is(err, textfile.ErrTooLarge) {
+		notes = append(notes, fmt.Errorf("murderd will not start: %w", err))
 	}
 	if text, err := textfile.Read(c.Users.GroupsFile); c.Users.GroupsFile != "" && err == nil {
 		_, complaints := auth.ReadGroups(text, c.Users.GroupsFile, canonical)
 		notes = append(notes, complaints...)
+	} else if errors.Is(err, textfile.ErrTooLarge) {
+		notes = append(notes, fmt.Errorf("murderd will not start: %w", err))
 	}
 	if c.TLS.CertFile != "" {
 		if _, err := tlsconf.LoadPair(c.TLS.CertFile, c.TLS.KeyFile); err != nil {

@@ -57,7 +57,7 @@ func readIMAPDConf(file string, depth int) ([]Option, error) {
 	if depth > maxIncludes {
 		return nil, fmt.Errorf("%s: @include loop", file)
 	}
-	data, err := textfile.Read(file)
+	data, err := textfile.ReadSmall(file)
 	if err != nil {
 		return nil, err
 	}
