@@ -122,6 +122,9 @@ func (s *Server) trusts(conn net.Conn, peer netip.AddrPort, opt ListenOptions) b
 	return listen.Trusts(s.cfg.TrustedNetworks, peer.Addr())
 }
 
+// Dismiss ends the present sessions, each once it is idle, and continues to accept new ones.
+func (s *Server) Dismiss(ctx context.Context) error { return s.gate.Dismiss(ctx) }
+
 // Shutdown stops accepting, sends idle clients away, lets transactions finish until ctx ends, and
 // then closes what is left.
 func (s *Server) Shutdown(ctx context.Context) error {

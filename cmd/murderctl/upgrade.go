@@ -40,7 +40,7 @@ func newUpgrade(c *ctl) *cobra.Command {
 		Use: "upgrade", Short: "Run a rolling upgrade of all nodes", Args: cobra.NoArgs,
 		Long: "Upgrades the learners first, a fifth at a time, then the voters one by one, and the leader last.\n" +
 			"Before each step, every node must respond, be caught up and have the same map, and the cluster must\n" +
-			"keep its quorum without the node. The node is then drained and restarted with the new version,\n" +
+			"keep its quorum without the node. The node is then restarted with the new version,\n" +
 			"either by --exec or by you while the command waits. The upgrade continues once the node has been\n" +
 			"healthy for --stable.\n\n" +
 			"The first failure stops the upgrade. Repeat the command to resume: it skips nodes that already run\n" +
@@ -186,8 +186,7 @@ func (u *upgrade) restart(ctx context.Context, id string) error {
 	}
 	n, _ := s.Member(id)
 	if n.Version != u.to {
-		u.say(id, "drain", "")
-		if err := u.drain(ctx, id); err != nil {
+		if err := u.drain(ctx, n); err != nil {
 			return fmt.Errorf("draining node %s: %w", id, err)
 		}
 		if err := u.start(ctx, n); err != nil {
@@ -204,10 +203,19 @@ func (u *upgrade) restart(ctx context.Context, id string) error {
 	return nil
 }
 
-func (u *upgrade) drain(ctx context.Context, id string) error {
+// drain takes a coordinator out of service. Other nodes keep their ports open until they restart, and drain themselves then.
+func (u *upgrade) drain(ctx context.Context, n admin.NodeStatus) error {
+	onlyCoordinates := n.Role == "coordinator"
+	for service := range n.Services {
+		onlyCoordinates = onlyCoordinates && (service == "mupdate" || service == "http")
+	}
+	if !onlyCoordinates {
+		return nil
+	}
+	u.say(n.ID, "drain", "")
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	return u.retry(ctx, func() error { return u.client.Drain(ctx, id) }) // nobody may lead at the moment
+	return u.retry(ctx, func() error { return u.client.Drain(ctx, n.ID) }) // nobody may lead at the moment
 }
 
 var plainHost = regexp.MustCompile(`^[A-Za-z0-9.:_-]+$`)

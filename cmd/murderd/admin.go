@@ -136,9 +136,13 @@ func (d *daemon) recipient(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, "this node delivers no mail", http.StatusNotFound)
 }
 
+// maxAdminConns limits the connections to each listener of the admin API.
+const maxAdminConns = 512
+
 func (d *daemon) serveHTTP(ln net.Listener, h http.Handler, identify func(net.Conn) admin.Caller) {
 	srv := &http.Server{
 		Handler: h, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
+		ConnState:   listening.LimitHTTP(maxAdminConns),
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context { return admin.WithCaller(ctx, identify(conn)) },
 	}
 	d.admin = append(d.admin, srv)

@@ -6,18 +6,20 @@ import (
 	"time"
 
 	"murder/internal/lifecycle"
+	listening "murder/internal/listen"
 )
 
 // drainInterval is how often the daemon looks whether its node is draining.
 const drainInterval = 100 * time.Millisecond
 
-// closeServices stops listening, tells idle clients to go, and lets the others finish: what SIGTERM and
+// closeServices stops listening, tells idle clients to go, and lets the others finish within limit: what SIGTERM and
 // "murderctl node drain" have in common.
-func (d *daemon) closeServices() {
-	d.leaving.Store(true)
-	d.serving.Store(false)
+func (d *daemon) closeServices(limit time.Duration) {
 	defer d.leaving.Store(false)
-	sessions := lifecycle.Stage{Name: "sessions", Limit: d.cfg.Node.DrainTimeout.Duration}
+	if last := d.ports.Close(); d.cfg.Serves() {
+		time.Sleep(listening.Grace - time.Since(last))
+	}
+	sessions := lifecycle.Stage{Name: "sessions", Limit: limit}
 	for _, s := range d.services.all() {
 		sessions.Parts = append(sessions.Parts, s.stop)
 	}
@@ -45,7 +47,8 @@ func (d *daemon) followDrain(ctx context.Context) {
 		case drained && d.serving.Load():
 			d.log.Info("draining: closing sessions", "limit", d.cfg.Node.DrainTimeout.Duration)
 			d.tellReady("drained")
-			d.closeServices()
+			time.Sleep(time.Until(d.warnBalancers()))
+			d.closeServices(d.cfg.Node.DrainTimeout.Duration)
 			d.log.Info("all clients have disconnected", "hint", "stop the node now, or murderctl node undrain")
 		case !drained && !d.serving.Load():
 			if err := d.openServices(); err != nil {

@@ -17,5 +17,8 @@ func (d *daemon) openHTTP(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &service{listeners: d.listeners("http", cert, srv.Serve), stop: srv.Shutdown, sessions: loginSessions("http", srv), occupants: srv.Occupants}, nil
+	return &service{
+		listeners: d.listeners("http", cert, srv.Serve), stop: srv.Shutdown, dismiss: srv.Dismiss,
+		sessions: loginSessions("http", srv), occupants: srv.Occupants,
+	}, nil
 }

@@ -51,10 +51,11 @@ type service struct {
 	stop      func(context.Context) error // on drain and shutdown: closes the listeners and ends the sessions
 
 	// The rest is optional.
-	sessions  sessions.Server      // for murderctl session list and kick
-	occupants locate.Occupants     // for the hold of a move
-	reload    func(*config.Config) // on SIGHUP
-	ready     func(*admin.Health)  // adds readiness checks
+	dismiss   func(context.Context) error // on shutdown, before stop: ends the present sessions and continues to accept
+	sessions  sessions.Server             // for murderctl session list and kick
+	occupants locate.Occupants            // for the hold of a move
+	reload    func(*config.Config)        // on SIGHUP
+	ready     func(*admin.Health)         // adds readiness checks
 }
 
 // listener is a list of addresses that are served in the same way.

@@ -37,7 +37,9 @@ import (
 	"murder/internal/config"
 	"murder/internal/config/advice"
 	"murder/internal/lifecycle"
+	listening "murder/internal/listen"
 	"murder/internal/obs"
+	"murder/internal/textfile"
 	"murder/internal/tlsconf"
 )
 
@@ -102,6 +104,7 @@ type daemon struct {
 	services serviceList
 	scope    *obs.Scope // metrics of the services
 	own      ownAddresses
+	ports    listening.Ports
 	serving  atomic.Bool
 	leaving  atomic.Bool // the last clients finish what they are doing
 	failed   chan error  // a listener that broke
@@ -111,6 +114,7 @@ type daemon struct {
 
 // serve is the life of a node, in the order in which its parts start.
 func serve(ctx context.Context, file string) error {
+	inherited, inheritErr := lifecycle.Inherited() // first: if the start fails, nothing may stay in systemd's store
 	cfg, tolerated, err := examine(file)
 	if err != nil {
 		return err
@@ -121,6 +125,11 @@ func serve(ctx context.Context, file string) error {
 	}
 	d := &daemon{file: file, cfg: cfg, log: log, level: level, reg: obs.NewRegistry(version), failed: make(chan error, 1)}
 	log.Info("starting", "version", version, "node", cfg.Node.ID, "role", cfg.Node.Role)
+	if inheritErr != nil {
+		log.Warn("taking the listening sockets back from systemd failed", "err", inheritErr)
+	}
+	releasePorts := d.inheritPorts(inherited)
+	defer releasePorts()
 	for _, problem := range tolerated {
 		log.Warn("ignoring part of the configuration", "err", problem)
 	}
@@ -173,6 +182,7 @@ func serve(ctx context.Context, file string) error {
 	if err := d.openServices(); err != nil {
 		return err
 	}
+	releasePorts()
 	d.serving.Store(true)
 	following, unfollow := context.WithCancel(ctx)
 	followed := make(chan struct{})
@@ -261,7 +271,7 @@ func bootstrapOf(c *config.Cluster) (cluster.Bootstrap, error) {
 	if c.BootstrapExpect == 0 {
 		return cluster.Bootstrap{}, nil
 	}
-	secret, err := os.ReadFile(c.BootstrapSecret) // any octets will do: many sites draw them from /dev/urandom
+	secret, err := textfile.ReadRaw(c.BootstrapSecret) // any octets will do: many sites draw them from /dev/urandom
 	if err != nil {
 		return cluster.Bootstrap{}, fmt.Errorf("reading the bootstrap secret: %w", err)
 	}

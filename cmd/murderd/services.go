@@ -79,7 +79,7 @@ func (d *daemon) openIMAP(f frontend) (*service, error) {
 	}
 	d.autocreate = srv.Autocreate
 	return &service{
-		listeners: d.listeners("imap", cert, srv.Serve), stop: srv.Shutdown, sessions: imapSessions(srv), occupants: srv.Occupants,
+		listeners: d.listeners("imap", cert, srv.Serve), stop: srv.Shutdown, dismiss: srv.Dismiss, sessions: imapSessions(srv), occupants: srv.Occupants,
 		reload: func(cfg *config.Config) { srv.KeepWarm(cfg.IMAP.WarmFor.Duration) },
 	}, nil
 }
@@ -153,7 +153,10 @@ func (d *daemon) openPOP3(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &service{listeners: d.listeners("pop3", cert, srv.Serve), stop: srv.Shutdown, sessions: loginSessions("pop3", srv), occupants: srv.Occupants}, nil
+	return &service{
+		listeners: d.listeners("pop3", cert, srv.Serve), stop: srv.Shutdown, dismiss: srv.Dismiss,
+		sessions: loginSessions("pop3", srv), occupants: srv.Occupants,
+	}, nil
 }
 
 func (d *daemon) openSieve(f frontend) (*service, error) {
@@ -168,7 +171,10 @@ func (d *daemon) openSieve(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &service{listeners: d.listeners("sieve", cert, srv.Serve), stop: srv.Shutdown, sessions: loginSessions("sieve", srv), occupants: srv.Occupants}, nil
+	return &service{
+		listeners: d.listeners("sieve", cert, srv.Serve), stop: srv.Shutdown, dismiss: srv.Dismiss,
+		sessions: loginSessions("sieve", srv), occupants: srv.Occupants,
+	}, nil
 }
 
 func (d *daemon) openNNTP(f frontend) (*service, error) {
@@ -183,7 +189,10 @@ func (d *daemon) openNNTP(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &service{listeners: d.listeners("nntp", cert, srv.Serve), stop: srv.Shutdown, sessions: loginSessions("nntp", srv)}, nil
+	return &service{
+		listeners: d.listeners("nntp", cert, srv.Serve), stop: srv.Shutdown, dismiss: srv.Dismiss,
+		sessions: loginSessions("nntp", srv),
+	}, nil
 }
 
 // hostname is a name for greetings: what the operator says, else this host's.

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"murder/internal/config"
 	"murder/internal/lifecycle"
 )
 
@@ -18,12 +19,16 @@ const (
 //
 //  1. the service manager and load balancers hear of it (readiness is gone);
 //  2. the node hands over the lead, as when it is drained;
-//  3. listeners close, sessions finish what they are doing, as when it is drained;
-//  4. the node closes its log;
-//  5. the admin API ends, so that an operator can watch until here.
+//  3. the present sessions finish what they are doing, while new clients are still served;
+//  4. the node stops accepting, and the newer sessions get a moment; under systemd the sockets stay open;
+//  5. the node closes its log;
+//  6. the admin API ends, so that an operator can watch until here.
 func (d *daemon) shutdown() {
 	lifecycle.Notify(lifecycle.Stopping)
-	d.serving.Store(false)
+	if d.serving.Load() {
+		d.bequeathPorts()
+	}
+	noticed := d.warnBalancers()
 	lead := lifecycle.Stage{Name: "lead", Limit: leadStop, Parts: []func(context.Context) error{d.node.StandDown}}
 	node := lifecycle.Stage{Name: "node", Limit: nodeStop, Parts: []func(context.Context) error{d.node.Shutdown}}
 	api := lifecycle.Stage{Name: "admin", Limit: adminStop}
@@ -31,7 +36,13 @@ func (d *daemon) shutdown() {
 		api.Parts = append(api.Parts, stopHTTP(srv))
 	}
 	lifecycle.Stop(context.Background(), d.log, lead)
-	d.closeServices()
+	time.Sleep(time.Until(noticed))
+	d.dismissSessions()
+	if d.cfg.Node.Role == config.Coordinator { // no client waits for its ports
+		d.closeServices(d.cfg.Node.DrainTimeout.Duration)
+	} else {
+		d.closeServices(lastSessions)
+	}
 	lifecycle.Stop(context.Background(), d.log, node, api)
 	d.log.Info("stopped")
 }

@@ -44,7 +44,7 @@ func listenUnix(path string, mode os.FileMode) (net.Listener, error) {
 // listen listens on an address, or on the path of a socket as its settings say.
 func (d *daemon) listen(addr string, s *config.Socket) (net.Listener, error) {
 	if !strings.HasPrefix(addr, "/") {
-		return listening.TCP(addr)
+		return d.ports.Listen(addr, func() (net.Listener, error) { return listening.TCP(addr) })
 	}
 	uids, err := lookUpAll(s.Users)
 	if err != nil {
@@ -58,7 +58,7 @@ func (d *daemon) listen(addr string, s *config.Socket) (net.Listener, error) {
 	if err != nil {
 		return nil, err
 	}
-	ln, err := listenUnix(addr, 0o600)
+	ln, err := d.ports.Listen(addr, func() (net.Listener, error) { return listenUnix(addr, 0o600) })
 	if err != nil {
 		return nil, err
 	}

@@ -5,9 +5,9 @@ package lifecycle
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"strconv"
+	"syscall"
 	"time"
 )
 
@@ -20,20 +20,21 @@ const (
 )
 
 // Notify tells the service manager a state. Without one, which $NOTIFY_SOCKET tells, it does nothing.
-func Notify(state string) error {
+func Notify(state string) error { return notify(state, nil) }
+
+// notify sends a state with ancillary data.
+func notify(state string, rights []byte) error {
 	path := os.Getenv("NOTIFY_SOCKET")
 	if path == "" {
 		return nil
 	}
-	if path[0] == '@' { // an abstract name
-		path = "\x00" + path[1:]
-	}
-	conn, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Name: path, Net: "unixgram"})
+	// Package net sends no ancillary data on a connected datagram socket.
+	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_DGRAM, 0)
 	if err != nil {
 		return fmt.Errorf("sending %q to the service manager: %w", state, err)
 	}
-	defer conn.Close()
-	if _, err := conn.Write([]byte(state)); err != nil {
+	defer syscall.Close(fd)
+	if err := syscall.Sendmsg(fd, []byte(state), rights, &syscall.SockaddrUnix{Name: path}, 0); err != nil { // "@" begins an abstract name
 		return fmt.Errorf("sending %q to the service manager: %w", state, err)
 	}
 	return nil

@@ -136,6 +136,9 @@ func (l *oneConn) Accept() (net.Conn, error) {
 func (l *oneConn) Close() error   { return nil }
 func (l *oneConn) Addr() net.Addr { return l.addr }
 
+// Dismiss ends the present sessions, each once it is idle, and continues to accept new ones.
+func (s *Server) Dismiss(ctx context.Context) error { return s.gate.Dismiss(ctx) }
+
 // Shutdown stops accepting, closes idle connections and waits for running requests. When ctx ends first it interrupts
 // them and returns ctx's error.
 func (s *Server) Shutdown(ctx context.Context) error {

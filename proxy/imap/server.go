@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -193,38 +194,37 @@ func (s *Server) slack() time.Duration {
 	return min(s.hot, time.Second)
 }
 
-// Shutdown stops accepting, tells idle sessions to leave, spread over half the time that ctx allows
-// (a second without a deadline), lets busy ones finish their command, and cuts the rest when ctx ends. It returns soon after that, even
-// if one of them does not come to an end.
+// Dismiss ends the present sessions, each once it is idle, and continues to accept new ones.
+func (s *Server) Dismiss(ctx context.Context) error { return s.dismissAll(ctx, listen.Grace) }
+
+func (s *Server) dismissAll(ctx context.Context, grace time.Duration) error {
+	s.mu.Lock()
+	list := slices.Collect(maps.Values(s.sessions))
+	s.mu.Unlock()
+	present := func(ss *session) bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.sessions[ss.id] != nil
+	}
+	return listen.Dismiss(ctx, grace, list, present, (*session).dismiss)
+}
+
+// dismiss asks the session to leave after its command.
+func (s *session) dismiss() {
+	if s.wish() == nil {
+		s.endAs(farewell{code: "UNAVAILABLE", text: "Server is shutting down, reconnect", patient: true})
+	}
+}
+
+// Shutdown stops accepting, tells idle sessions to leave, lets busy ones finish their command, and cuts the rest when
+// ctx ends. It returns soon after that, even if one of them does not come to an end.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true
 	s.listeners.Close()
-	list := make([]*session, 0, len(s.sessions))
-	for _, ss := range s.sessions {
-		list = append(list, ss)
-	}
 	s.mu.Unlock()
 	s.warm.close()
-	window := time.Second
-	if deadline, ok := ctx.Deadline(); ok {
-		window = time.Until(deadline) / 2
-	}
-	for i, ss := range list {
-		ss.endAs(farewell{code: "UNAVAILABLE", text: "Server is shutting down, reconnect", patient: true})
-		if i%64 == 63 {
-			select {
-			case <-time.After(window * 64 / time.Duration(len(list))):
-			case <-ctx.Done():
-			}
-		}
-	}
-	for s.count() > 0 && ctx.Err() == nil {
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
-		}
-	}
+	_ = s.dismissAll(ctx, 0) // what is left is cut below
 	s.stop()
 	s.mu.Lock()
 	for _, ss := range s.sessions {

@@ -354,7 +354,7 @@ func TestClientDoesNotRead(t *testing.T) {
 }
 
 // 120: when the frontend is told to stop, those who are busy finish; the others are told to go, spread
-// over half the time there is, so that they do not all come back at once.
+// at one per millisecond, so that they do not all come back at once.
 func TestDrainSpreads(t *testing.T) {
 	const idle, busy, window = 1000, 10, 30 * time.Second
 	inVirtualTime(t, rigOptions{}, func(t *testing.T, r *rig) {
@@ -392,16 +392,16 @@ func TestDrainSpreads(t *testing.T) {
 		var first, second int
 		for range idle {
 			switch at := <-gone; {
-			case at <= window/4:
+			case at <= idle*time.Millisecond/2:
 				first++
-			case at <= window/2+time.Second:
+			case at <= idle*time.Millisecond+time.Second:
 				second++
 			default:
 				t.Fatalf("told to go after %v", at)
 			}
 		}
 		if first < idle/3 || second < idle/3 {
-			t.Errorf("%d were told in the first quarter, %d in the second", first, second)
+			t.Errorf("%d were told in the first half, %d in the second", first, second)
 		}
 		if _, err := r.net.dial(context.Background(), r.addr); err == nil {
 			t.Error("still listening")

@@ -103,6 +103,9 @@ func (s *Server) newSession(sock net.Conn, peer, local netip.AddrPort) *Session 
 	return c
 }
 
+// Dismiss ends the present sessions, each once it is idle, and continues to accept new ones.
+func (s *Server) Dismiss(ctx context.Context) error { return s.gate.Dismiss(ctx) }
+
 // Shutdown stops accepting, ends the sessions that can be ended without harm (those not logged in,
 // and where the protocol has a word for it the idle ones), waits for the others, and cuts those that
 // are left when ctx ends. It returns ctx's error if there were any.

@@ -127,14 +127,7 @@ func TestSite(t *testing.T) {
 		frontend.until("Still works.", strings.ReplaceAll(read, "INDEX=1", "INDEX=2"), password)
 	})
 
-	step("a package upgrade restarts nothing", func() {
-		running := frontend.run("pidof murderd")
-		frontend.copyTo(release)
-		frontend.run("dpkg -i " + filepath.Base(release)) // runs the scripts of an upgrade, although the version is the same
-		if now := frontend.run("pidof murderd"); now != running {
-			t.Errorf("the package has restarted murderd: process %s is now %s", running, now)
-		}
-	})
+	step("an upgrade refuses no connection", func() { upgradeUnderLoad(t, c[0], frontend, release) })
 
 	step("new keys, and what an older version would not know", func() {
 		look, change, _ := strings.Cut(g.take("certificates.md", "Rotate the cluster's keys"), "\n")
