@@ -29,6 +29,7 @@ type Backend struct {
 	Capacity float64 // its share of the load, in one unit for all; positive
 	Free     float64 // bytes
 	Target   bool    // it may receive users
+	Drained  bool    // it is no target, and Rebalance ignores it unless it is fuller than the others
 	Release  int     // ordered like Cyrus's versions; 0 if unknown. Nobody is moved to an older release.
 }
 

@@ -203,6 +203,18 @@ func TestDrainJoinsRelatives(t *testing.T) {
 	}
 }
 
+// A backend that was closed because it is full is relieved. One that has been emptied does not lower the mean.
+func TestRebalanceWithDrainedBackends(t *testing.T) {
+	site := Site{Backends: []Backend{{Server: "full", Capacity: 1, Drained: true}, {Server: "empty", Capacity: 1, Drained: true},
+		{Server: "open", Capacity: 1, Free: 100, Target: true}}}
+	for i, server := range []mbox.Server{"full", "full", "full", "open"} {
+		site.Items = append(site.Items, Item{Name: mbox.Name(fmt.Sprint("user.u", i)), Server: server, Size: 10, Family: i})
+	}
+	if plan := Rebalance(site); len(plan.Moves) != 1 || plan.Moves[0].To != "open" || !plan.Balanced {
+		t.Errorf("plan: %+v", plan)
+	}
+}
+
 func TestRebalanceProperties(t *testing.T) {
 	rng := seed.Rand(t)
 	for i := range 200 {

@@ -10,11 +10,10 @@ import (
 // more than that takes. With a single target it fills that backend.
 func Rebalance(site Site) Plan {
 	p := newPlanner(site)
-	var load, capacity float64
-	for _, s := range p.servers {
-		load, capacity = load+s.load, capacity+s.Capacity
-	}
-	mean := load / capacity
+	open := meanUse(slices.DeleteFunc(slices.Clone(p.servers), func(s *server) bool { return s.Drained }))
+	site.Backends = slices.DeleteFunc(slices.Clone(site.Backends), func(b Backend) bool { return b.Drained && p.byName[b.Server].use() <= open })
+	p = newPlanner(site)
+	mean := meanUse(p.servers)
 	balanced := func() bool {
 		return !slices.ContainsFunc(p.servers, func(s *server) bool { return band{mean, Tolerance}.distance(s, s.load) > 0 })
 	}
@@ -25,6 +24,14 @@ func Rebalance(site Site) Plan {
 	}
 	p.Balanced = balanced()
 	return p.Plan
+}
+
+func meanUse(servers []*server) float64 {
+	var load, capacity float64
+	for _, s := range servers {
+		load, capacity = load+s.load, capacity+s.Capacity
+	}
+	return load / capacity
 }
 
 // band is a range of use around the mean.

@@ -90,7 +90,7 @@ func (s *site) whyStray(name mbox.Name) string {
 func (s *site) canApply(p Preview) bool {
 	listed := map[mbox.Name]bool{}
 	for _, m := range p.Moves {
-		if listed[m.Name] = true; s.Check(m) != nil || !slices.Contains(s.servers, m.To) {
+		if listed[m.Name] = true; s.Check(m) != nil || s.closed(m.To) != "" {
 			return false
 		}
 	}

@@ -102,6 +102,8 @@ func (s *Service) newSite(ctx context.Context, q Query) (*site, error) {
 			st.servers = append(st.servers, server)
 		case slices.Contains(st.targets, server):
 			return nil, outcome.Refuse("%s cannot receive users: %s", server, why)
+		case q.Goal != Drain && why == whyDrained:
+			st.servers = append(st.servers, server)
 		default:
 			st.note("%s is left out: %s", server, why)
 		}
@@ -150,7 +152,9 @@ func (s *site) readNames() error {
 	return nil
 }
 
-// closed says why a backend takes no part in a plan, or "".
+const whyDrained = "it is drained; murderctl backend set NAME --drain=false ends that"
+
+// closed says why a backend cannot receive users, or "".
 func (s *site) closed(server mbox.Server) string {
 	switch b, _ := s.View.Backend(server); {
 	case !slices.Contains(s.Backends, server):
@@ -159,10 +163,10 @@ func (s *site) closed(server mbox.Server) string {
 		return "it is a replica, or fenced"
 	case b.Pending:
 		return "it has not passed its first check; see murderctl backend status " + string(server)
-	case b.Drain || slices.Contains(s.policy.Drained, server):
-		return "it is drained; murderctl backend set " + string(server) + " --drain=false ends that"
 	case brake.Engaged(s.View, server):
 		return "it lacks many of its mailboxes; see murderctl doctor"
+	case b.Drain || slices.Contains(s.policy.Drained, server):
+		return whyDrained
 	}
 	return ""
 }
@@ -191,8 +195,8 @@ func (s *site) survey(ctx context.Context) error {
 			s.note("%s is left out: %v", server, errs[i])
 		}
 	}
-	if len(s.input.Backends) < 2 {
-		return outcome.Refuse("%s", strings.Join(append([]string{"a plan needs at least two open backends"}, s.notes...), "; "))
+	if len(s.input.Backends) < 2 || !slices.ContainsFunc(s.input.Backends, func(b balance.Backend) bool { return b.Target }) {
+		return outcome.Refuse("%s", strings.Join(append([]string{"a plan needs two backends, of which one can receive users"}, s.notes...), "; "))
 	}
 	for i := range s.input.Backends {
 		if b := &s.input.Backends[i]; !byDisk {
@@ -206,7 +210,8 @@ func (s *site) survey(ctx context.Context) error {
 
 // measure sets the sizes of a backend's items. The result's Capacity is the size of its disks, or 0.
 func (s *site) measure(ctx context.Context, server mbox.Server) (balance.Backend, error) {
-	b := balance.Backend{Server: server, Free: math.Inf(1), Target: s.targets == nil || slices.Contains(s.targets, server)}
+	b := balance.Backend{Server: server, Free: math.Inf(1), Drained: s.closed(server) != ""}
+	b.Target = !b.Drained && (s.targets == nil || slices.Contains(s.targets, server))
 	c, err := s.Dial(ctx, server)
 	if err != nil {
 		return b, err
