@@ -48,6 +48,8 @@ type Backend struct {
 
 	Registered  bool             `json:"registered,omitempty"` // it has a record in the registry
 	Pending     string           `json:"pending,omitempty"`    // why a new backend gets no new users yet
+	ReplicaOf   string           `json:"replica_of,omitempty"`
+	Fenced      bool             `json:"fenced,omitempty"` // by a failover
 	FormerNames []string         `json:"former_names,omitempty"`
 	Settings    []BackendSetting `json:"settings,omitempty"`
 }

@@ -78,6 +78,7 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 		Lead:     r.admitPending,
 		Findings: r.findings,
 	})
+	h.Register(service.Service{Name: "fence", Run: r.disconnectFenced})
 	return r
 }
 
@@ -121,8 +122,8 @@ func (r *Registry) Names(from Source) []mbox.Server {
 func (r *Registry) Open(local Settings, cfg backend.Config) *backend.Set {
 	r.local.Store(&local)
 	cfg.Lookup = r.lookup
-	cfg.Declared = func() []mbox.Server { return r.Names(Declared) }
-	cfg.All = func() []mbox.Server { return r.Names(InUse) }
+	cfg.Declared = func() []mbox.Server { return r.unfenced(Declared) }
+	cfg.All = func() []mbox.Server { return r.unfenced(InUse) }
 	set := backend.New(cfg)
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -155,7 +155,7 @@ func summarize(out *admin.Backend, v *fsm.View, views []description) {
 			}
 		}
 	}
-	out.Registered = registered
+	out.Registered, out.ReplicaOf, out.Fenced = registered, string(b.ReplicaOf), b.Fence != fsm.Unfenced
 	for _, name := range b.FormerNames {
 		out.FormerNames = append(out.FormerNames, string(name))
 	}

@@ -70,6 +70,8 @@ func (r *Registry) health() []admin.BackendStatus {
 		b := admin.BackendStatus{Node: r.host.ID, Server: string(s.Server), Service: s.Service.String(), State: "up",
 			Connections: s.Conns, Failures: s.Failures, LastError: s.LastError, LastAt: s.LastAt}
 		switch {
+		case r.host.State().Fenced(s.Server):
+			b.State = "fenced"
 		case s.Absent:
 			b.State = "absent"
 		case s.Down():

@@ -308,6 +308,9 @@ func (r *Registry) remove(ctx context.Context, req admin.BackendRemoval) (report
 		if b.Login.Authname != "" {
 			report.Plan += ", and its MUPDATE password stops working"
 		}
+		if b.Standby() {
+			report.Plan += ". It is no longer fenced or known as a replica, so never start it with its old data"
+		}
 		if nodes := r.filesNaming(ctx, b.Name); len(nodes) > 0 {
 			report.Notes = []string{fmt.Sprintf("It can still get new users, because the configuration files of %s name it: remove those entries and reload murderd.",
 				strings.Join(nodes, ", "))}

@@ -24,6 +24,9 @@ func (r *Registry) rename(ctx context.Context, req admin.BackendRename) (report 
 		if r.migrating(v) {
 			return outcome.Refuse("the old MUPDATE master would keep the old locations: finish the migration before renaming a backend")
 		}
+		if err := checkUnpaired(v, old.Name, mbox.Server(strings.TrimSpace(req.New))); err != nil {
+			return err
+		}
 		b, err := renamed(v, old, req)
 		if err != nil {
 			return err

@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
+	"syscall"
 	"time"
 
 	"murder/cluster/identity"
@@ -20,6 +22,7 @@ const (
 	callConfirm = "hold-confirm"
 	// confirmLimit bounds the time for which an unresponsive frontend keeps a user waiting.
 	confirmLimit = 2 * time.Second
+	refusalLimit = 100 * time.Millisecond
 )
 
 // Register adds the service that confirms holds. occupants lists this node's sessions.
@@ -41,7 +44,7 @@ func Register(h *service.Host, occupants locate.Occupants) {
 }
 
 // Confirm returns nil when every frontend knows of the hold on root and has ended its sessions there. The hold must be in
-// this coordinator's state. A drained frontend is asked too, but need not respond.
+// this coordinator's state. A frontend that is drained or has exited need not respond.
 func Confirm(ctx context.Context, h *service.Host, root mbox.Name, source mbox.Server) error {
 	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
 	defer cancel()
@@ -58,15 +61,25 @@ func Confirm(ctx context.Context, h *service.Host, root mbox.Name, source mbox.S
 		}
 		wg.Go(func() {
 			err := h.Call(ctx, node.ID, node.Address, callConfirm, v.Index(), nil)
-			if err != nil && node.State != fsm.NodeDraining {
+			if err != nil && node.State != fsm.NodeDraining && !exited(node) {
 				mu.Lock()
 				defer mu.Unlock()
-				failures = append(failures, fmt.Errorf("%s did not confirm the hold (%w); if it is down, run murderctl node drain %[1]s", node.ID, err))
+				failures = append(failures, fmt.Errorf("%s did not confirm the hold (%w); repair or stop it, or run murderctl member remove %[1]s", node.ID, err))
 			}
 		})
 	}
 	wg.Wait()
 	return errors.Join(failures...)
+}
+
+// exited reports whether a node's host refuses connections to it. Its sessions have then ended with its process, and it
+// serves no client before it has fetched the current map again.
+func exited(n fsm.Node) bool {
+	conn, err := net.DialTimeout("tcp", n.Address, refusalLimit)
+	if err == nil {
+		conn.Close()
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
 // servesClients includes a coordinator that is also a frontend.

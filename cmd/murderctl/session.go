@@ -87,7 +87,8 @@ func newSessionKick(c *ctl) *cobra.Command {
 func newBackend(c *ctl) *cobra.Command {
 	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendAdd(c), newBackendSet(c),
 		newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c),
-		newBackendDrain(c), newBackendRebalance(c), newBackendFill(c))
+		newBackendDrain(c), newBackendRebalance(c), newBackendFill(c),
+		newBackendReplica(c), newBackendFailOver(c), newBackendReturn(c))
 }
 
 func newBackendList(c *ctl) *cobra.Command {
@@ -115,6 +116,10 @@ func newBackendList(c *ctl) *cobra.Command {
 					}
 					state := "up"
 					switch {
+					case b.Fenced:
+						state = "fenced"
+					case b.ReplicaOf != "" && len(bad) == 0:
+						state = "replica of " + b.ReplicaOf
 					case b.Pending != "":
 						state, t.Foot = "pending", joinLines(t.Foot, pendingNote(b))
 					case len(b.Services) == 0:

@@ -16,6 +16,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/checkup"
 	"murder/cluster/drain"
+	"murder/cluster/failover"
 	"murder/cluster/move"
 	"murder/cluster/operator"
 	"murder/cluster/plans"
@@ -44,6 +45,7 @@ func (d *daemon) routes() []admin.Route {
 		reconcile.Routes(&d.reconciler),
 		move.Routes(&d.mover),
 		drain.Routes(&d.planner),
+		failover.Routes(&d.failover),
 		plans.Routes(new(plans.Cache)),
 		d.ownRoutes(),
 	)

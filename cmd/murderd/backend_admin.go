@@ -27,6 +27,7 @@ func (d *daemon) adminDialer() cyrusadmin.Dialer {
 		}
 		// A client certificate stands for the frontends' identity.
 		settings.Authname, settings.Certificate, settings.Mechs = cfg.Move.Authname, nil, nil
+		settings.Fenced = d.node.State().LockedOut(server) // the copies on one that has returned may be discarded
 		if settings.Password, err = secret(cfg.Move.PasswordFile, cfg.Move.Password); err != nil {
 			return settings, fmt.Errorf("move.password_file: %w", err)
 		}

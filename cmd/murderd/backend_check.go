@@ -24,7 +24,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host) {
 			if !d.opened.Load() {
 				return nil
 			}
-			return slices.Concat(d.node.Backends().Names(backends.InUse), d.namedBackends(h))
+			return slices.DeleteFunc(slices.Concat(d.node.Backends().Names(backends.InUse), d.namedBackends(h)), h.State().Fenced)
 		}})
 }
 

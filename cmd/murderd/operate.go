@@ -95,7 +95,7 @@ func (d *daemon) registerServices(h *clusterservice.Host) {
 	hold.Register(h, d.services.occupants)
 	d.registerUserStatus(h)
 	d.reconciler.Register(h)
-	d.mover.Register(h, nil)
+	d.jobs = d.mover.Register(h, d.failover.Register(h))
 	d.planner.Register(h, d.drainConfig())
 }
 

@@ -24,7 +24,7 @@ func (d *daemon) reconcilerNode(h *clusterservice.Host) reconcile.Node {
 		Every: func() time.Duration { return d.backendAdmin.cfg.Load().Reconcile.Every.Duration },
 		Named: func() []mbox.Server { return current(d.namedBackends(h)) },
 		Known: func() []mbox.Server {
-			return current(append(d.namedBackends(h), d.node.Backends().Names(backends.InUse)...))
+			return slices.DeleteFunc(current(append(d.namedBackends(h), d.node.Backends().Names(backends.InUse)...)), h.State().Standby)
 		},
 	}
 }

@@ -28,6 +28,8 @@ import (
 	"murder/cluster/delegate"
 	"murder/cluster/drain"
 	"murder/cluster/events"
+	"murder/cluster/failover"
+	"murder/cluster/jobs"
 	"murder/cluster/move"
 	"murder/cluster/reconcile"
 	"murder/cluster/sessions"
@@ -88,6 +90,8 @@ type daemon struct {
 	reconciler   reconcile.Service
 	mover        move.Service
 	planner      drain.Service
+	failover     failover.Service
+	jobs         *jobs.Runner
 
 	identities identities
 	operations operations
@@ -263,6 +267,7 @@ func (d *daemon) openNode() error {
 	d.opened.Store(true)
 	d.reconciler.Attach(d.reconcilerNode)
 	d.mover.Attach(d.moverNode)
+	d.failover.Attach(d.failoverNode)
 	return nil
 }
 

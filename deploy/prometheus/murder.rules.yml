@@ -133,6 +133,29 @@ groups:
           summary: "the map could not be compared with {{ $labels.backend }} for over an hour, so differences are not repaired"
           runbook: "murderctl backend check {{ $labels.backend }}"
           description: "The command runs a round and shows its error. Check that the coordinators reach the backend's IMAP port and trust its certificate, and that move.authname is in its admins with the right password. See docs/reconciliation.md."
+      - alert: MurderReplicaBehind
+        expr: max by (backend) (murder_backend_replica_lag_seconds) > 300
+        labels: {severity: ticket}
+        annotations:
+          summary: "the replica of {{ $labels.backend }} is more than 5 minutes behind, so a failover would lack that mail"
+          runbook: "murderctl backend replica list"
+          description: "Check that sync_client runs on the backend, and read its log. Run sync_client -L -u USER for users whom it has skipped. See docs/moving.md#set-up-a-replica."
+      - alert: MurderReplicaDown
+        expr: max by (backend) (murder_backend_replica_up) == 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the replica of {{ $labels.backend }} cannot be read, so that backend cannot fail over"
+          runbook: "murderctl backend replica list"
+          description: "The command shows the error. Start Cyrus on the replica, and check that move.authname is in its admins."
+      - alert: MurderBackendFenced
+        expr: max by (backend) (murder_backend_fenced) == 1
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.backend }} is fenced, and may have mail that was never replicated"
+          runbook: "murderctl doctor"
+          description: "Repair the server and run murderctl backend return. If its disks are lost, remove it. Then give its successor a replica. See docs/moving.md#when-the-server-is-back."
       - alert: MurderMoveStuck
         expr: murder_reservation_oldest_seconds{kind="move"} > 900
         labels: {severity: ticket}
@@ -201,7 +224,7 @@ groups:
         annotations:
           summary: "a frontend cannot use {{ $labels.backend }}, so its mailboxes are unavailable and their mail is deferred"
           runbook: "murderctl backend status {{ $labels.backend }}"
-          description: "The command shows each frontend's last error. Start Cyrus, or correct the network, certificate or login that it names. Frontends reconnect automatically, and the MTA retries."
+          description: "The command shows each frontend's last error. Start Cyrus, or correct the network, certificate or login that it names. Frontends reconnect automatically, and the MTA retries. If the server is lost and has a replica, see docs/moving.md#fail-over."
       - alert: MurderBackendRefusesUs
         expr: sum by (backend) (increase(murder_backend_login_failures_total[5m])) > 0
         labels: {severity: page}

@@ -141,6 +141,30 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 175m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 185m, exp_samples: [{labels: '{alertname="MurderReconcileFails"}', value: 1}]}
       - {expr: 'count by (backend) (ALERTS{alertstate="firing"})', eval_time: 290m, exp_samples: [{labels: '{backend="be1"}', value: 1}]}
+  - name: MurderReplicaBehind
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_replica_lag_seconds{instance="c1", backend="be1"}', values: 0+60x20}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 5m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 7m, exp_samples: [{labels: '{alertname="MurderReplicaBehind"}', value: 1}]}
+  - name: MurderReplicaDown
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_replica_up{instance="c1", backend="be1"}', values: 1x10 0x20}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 18m, exp_samples: [{labels: '{alertname="MurderReplicaDown"}', value: 1}]}
+  - name: MurderBackendFenced
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_fenced{instance="c1", backend="be1"}', values: 0x10 1x100}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 60m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 75m, exp_samples: [{labels: '{alertname="MurderBackendFenced"}', value: 1}]}
   - name: MurderMoveStuck
     interval: 1m
     input_series:

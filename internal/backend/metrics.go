@@ -69,6 +69,9 @@ func (r *reached) Collect(c chan<- prometheus.Metric) {
 		}
 	}
 	for server, value := range up {
+		if set.Settings(server).Fenced { // it has an alert of its own
+			continue
+		}
 		c <- prometheus.MustNewConstMetric(reachedDesc, prometheus.GaugeValue, value, string(server))
 	}
 }

@@ -41,6 +41,7 @@ type Config struct {
 	Namespace Namespace `toml:"namespace" doc:"How mailbox names appear to clients. It must match imapd.conf on the backends."`
 	Backends  Backends  `toml:"backends" doc:"How backends are reached."`
 	Move      Move      `toml:"move" doc:"The administrator that coordinators log in as at the backends. Set it on every coordinator and on no frontend. A change takes effect on SIGHUP."`
+	Failover  Failover  `toml:"failover" doc:"How coordinators make sure that a dead backend is off. Set it on every coordinator. A change takes effect on SIGHUP."`
 	Reconcile Reconcile `toml:"reconcile" doc:"How often coordinators [compare the map with the backends](reconciliation.md). It needs move.authname. The leader's setting counts; a change takes effect on SIGHUP."`
 	MUPDATE   MUPDATE   `toml:"mupdate" doc:"The MUPDATE server, which Cyrus's mupdate_server points at."`
 	Migration Migration `toml:"migration" doc:"The old MUPDATE master during a [migration](migration.md). The same on every coordinator."`

@@ -161,6 +161,7 @@ func (c *Config) validate() Problems {
 	c.validateBackends(k)
 	c.validateMove(k)
 	c.validateReconcile(k)
+	c.validateFailover(k)
 	c.validateMUPDATE(k)
 	c.validateMigration(k)
 	c.validateFrontends(k)

@@ -44,12 +44,16 @@ type Log struct {
 	deliveries ring[Delivery]
 	// A client that polls must not push out the failures.
 	successes, failures ring[Login]
+	active              active
 }
 
 // AddDelivery records a delivery to a user.
 func (l *Log) AddDelivery(user string, d Delivery) {
 	if l != nil {
 		l.deliveries.add(user, d, keptDeliveries)
+		if d.Code/100 == 2 {
+			l.active.add(user, d.At)
+		}
 	}
 }
 
@@ -59,6 +63,7 @@ func (l *Log) AddLogin(user string, login Login) {
 	case l == nil:
 	case login.Failure == "":
 		l.successes.add(user, login, keptLogins)
+		l.active.add(user, login.At)
 	default:
 		l.failures.add(user, login, keptLogins)
 	}

@@ -37,6 +37,7 @@ var doors = map[string]int{
 	"cluster/events":     4,
 	"cluster/search":     4,
 	"cluster/timeline":   2,
+	"cluster/failover":   16,
 	"cluster/gossip":     14,
 	"cluster/hold":       2,
 	"cluster/identity":   40,

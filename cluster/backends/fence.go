@@ -1,0 +1,44 @@
+package backends
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"murder/cluster/outcome"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// disconnectFenced ends this frontend's connections to fenced backends. New ones are refused by their settings.
+func (r *Registry) disconnectFenced(ctx context.Context) {
+	for tick := time.Tick(time.Second); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		if set := r.openSet(); set != nil {
+			for b := range r.host.State().RegisteredBackends {
+				if b.Fence != fsm.Unfenced {
+					set.Disconnect(b.Name)
+				}
+			}
+		}
+	}
+}
+
+// unfenced is Names without the backends that frontends must not connect to.
+func (r *Registry) unfenced(from Source) []mbox.Server {
+	return slices.DeleteFunc(r.Names(from), r.host.State().Fenced)
+}
+
+// checkUnpaired refuses to rename a backend that a replica or a fence refers to.
+func checkUnpaired(v *fsm.View, names ...mbox.Server) error {
+	for b := range v.RegisteredBackends {
+		if b.Standby() && slices.ContainsFunc(names, func(s mbox.Server) bool { return s != "" && (s == b.Name || s == b.ReplicaOf || s == b.Successor) }) {
+			return outcome.Refuse("%s is a replica or is fenced, and depends on the present names: see murderctl backend replica list, and end that first", b.Name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,240 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"murder/cluster/admin"
+	"murder/cluster/failover"
+	"murder/cmd/murderctl/output"
+)
+
+func newBackendReplica(c *ctl) *cobra.Command {
+	return group("replica", "Manage the replicas that backends can fail over to", newReplicaList(c), newReplicaSet(c), newReplicaRemove(c))
+}
+
+func (c *ctl) replicas(cmd *cobra.Command) (list []failover.Status, err error) {
+	err = c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
+		list, err = admin.Call[[]failover.Status](ctx, client, "GET", failover.PathReplicas, nil)
+		return err
+	})
+	return list, err
+}
+
+func newReplicaList(c *ctl) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "Show each replica's lag, and the backends that have failed over", Args: cobra.NoArgs,
+		Long: "The leader compares the mailboxes of users who have just logged in or received mail every few\n" +
+			"seconds, and all mailboxes once a day.",
+		Example: "  murderctl backend replica list",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			list, err := c.replicas(cmd)
+			if err != nil {
+				return err
+			}
+			t := output.Table{Head: []string{"BACKEND", "STATE", "REPLICA", "LAG", "LAST JOB"}}
+			for _, s := range list {
+				t.Row(s.Backend, s.State, s.Replica, describeLag(s), describeJob(s.Job))
+			}
+			if len(list) == 0 {
+				t.Foot = "no backend has a replica: see murderctl backend replica set"
+			}
+			return c.show(cmd, list, t)
+		},
+	}
+}
+
+func describeLag(s failover.Status) string {
+	switch lag := s.Lag; {
+	case s.State != failover.StateActive || s.Replica == "":
+		return ""
+	case lag == nil:
+		return "not measured yet"
+	case lag.ReplicaError != "":
+		return "unknown: " + lag.ReplicaError
+	case lag.Measured.IsZero():
+		return "unknown: " + lag.BackendError
+	case lag.BackendError != "":
+		return fmt.Sprintf("%s; the backend has not responded for %v", lag, time.Since(lag.Measured).Round(time.Second))
+	}
+	return s.Lag.String()
+}
+
+func describeJob(j *failover.Job) string {
+	if j == nil {
+		return ""
+	}
+	text := j.Kind + " " + j.State
+	if !j.Finished {
+		text = j.Kind + ": " + cmp.Or(j.Step, "starting")
+	}
+	if r := j.Recovery; r != nil && r.Users > 0 {
+		return text + fmt.Sprintf(", %d of %d users checked, %d messages and %d mailboxes recovered", r.Checked, r.Users, r.Messages, r.Mailboxes) + jobTrouble(j)
+	}
+	return text + jobTrouble(j)
+}
+
+func jobTrouble(j *failover.Job) string {
+	if j.Error == "" || j.State == "running" && j.Recovery != nil && j.Recovery.Users > 0 { // that of an earlier attempt
+		return ""
+	}
+	return " (" + j.Error + ")"
+}
+
+func newReplicaSet(c *ctl) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "set BACKEND --on REPLICA", Short: "Declare the server that a backend replicates to", Args: cobra.ExactArgs(1),
+		Long: "REPLICA is a registered backend without mailboxes. From now on it gets no users, and its mailboxes\n" +
+			"count as copies. Declare it before you start the replication, which Cyrus's sync_client does.",
+		Example: "  murderctl backend replica set be1.example.org --on be1r.example.org",
+	}
+	on := cmd.Flags().String("on", "", "servername of the `replica`")
+	cmd.MarkFlagsOneRequired("on")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		report, err := postBackend[failover.Report](c, cmd, failover.PathReplicas, failover.Request{Backend: args[0], Replica: *on, By: operatorName()})
+		if err != nil {
+			return err
+		}
+		return c.show(cmd, report, output.Table{Foot: report.Plan})
+	}
+	return cmd
+}
+
+func newReplicaRemove(c *ctl) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "remove BACKEND", Short: "Stop treating a server as a backend's replica", Args: cobra.ExactArgs(1),
+		Long:    "The replica becomes an ordinary, drained backend. Nothing is deleted there.",
+		Example: "  murderctl backend replica remove be1.example.org --yes",
+	}
+	yes := yesFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		report, err := c.applyFailover(cmd, *yes, failover.PathRemoveReplica, failover.Request{Backend: args[0]})
+		if err != nil {
+			return err
+		}
+		return c.show(cmd, report, output.Table{Foot: report.Backend + " has no replica now"})
+	}
+	return cmd
+}
+
+func newBackendFailOver(c *ctl) *cobra.Command {
+	var req failover.Request
+	cmd := &cobra.Command{
+		Use: "fail-over BACKEND", Aliases: []string{"failover"}, Short: "Switch a dead backend's users to its replica", Args: cobra.ExactArgs(1),
+		Long: "Fences the backend, runs failover.fence_exec to power it off, and points the map to the replica.\n" +
+			"Mailboxes that the replica lacks stay unavailable, and their mail is deferred. The work continues\n" +
+			"if this command or a coordinator is lost. Run it on a coordinator.",
+		Example: "  murderctl backend fail-over be1.example.org\n" +
+			"  murderctl backend fail-over be1.example.org --is-off --yes",
+	}
+	cmd.Flags().BoolVar(&req.IsOff, "is-off", false, "you have made sure that the backend is powered off; failover.fence_exec does not run")
+	c.runFailoverJob(cmd, failover.PathFailOver, &req)
+	return cmd
+}
+
+func newBackendReturn(c *ctl) *cobra.Command {
+	var req failover.Request
+	cmd := &cobra.Command{
+		Use: "return BACKEND", Short: "Recover the mail that a fenced backend never replicated", Args: cobra.ExactArgs(1),
+		Long: "Lets the backend start without serving users, and waits for it. Each message that only it has is\n" +
+			"appended where the user is now. Repeating the command appends nothing twice. If no mailbox has\n" +
+			"switched to the replica, it lifts the fence instead. Run it on a coordinator.",
+		Example: "  murderctl backend return be1.example.org --yes\n" +
+			"  murderctl backend return be1.example.org --discard --yes",
+	}
+	cmd.Flags().BoolVar(&req.Discard, "discard", false, "then delete the recovered users there, so that it can be used again")
+	c.runFailoverJob(cmd, failover.PathReturn, &req)
+	return cmd
+}
+
+// applyFailover shows the plan of a request, and applies it if that is confirmed.
+func (c *ctl) applyFailover(cmd *cobra.Command, yes bool, path string, req failover.Request) (failover.Report, error) {
+	req.By = operatorName()
+	report, err := postBackend[failover.Report](c, cmd, path, req)
+	if err != nil {
+		return report, err
+	}
+	plan := admin.Plan{Subject: report.Backend, Summary: report.Plan, Fingerprint: strings.Join(report.MissingNames, "\n"),
+		Changes: []admin.Change{{Action: cmd.Name(), From: report.Backend, To: report.Replica, Count: report.Missing}}}
+	if req.Discard {
+		plan.Subject, plan.Changes = plan.Subject+" --discard", append(plan.Changes, admin.Change{Action: "discard", From: report.Backend})
+	}
+	if report.Blocked != "" {
+		if err := c.confirm(cmd, false, &plan, report); !errors.Is(err, errNotConfirmed) {
+			return report, err
+		}
+		return report, codedError{errors.New("nothing was done: " + report.Blocked), 1}
+	}
+	if err := c.confirm(cmd, yes, &plan, report); err != nil {
+		return report, err
+	}
+	req.Apply = true
+	return postBackend[failover.Report](c, cmd, path, req)
+}
+
+// runFailoverJob makes cmd plan a request, start its job and follow it.
+func (c *ctl) runFailoverJob(cmd *cobra.Command, path string, req *failover.Request) {
+	yes := yesFlag(cmd)
+	detach := cmd.Flags().Bool("detach", false, "exit once the work has started; murderctl backend replica list shows its progress")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		req.Backend = args[0]
+		report, err := c.applyFailover(cmd, *yes, path, *req)
+		if err != nil {
+			return err
+		}
+		if !*detach {
+			if report.Status, err = c.followJob(cmd, report.Status); err != nil {
+				return fmt.Errorf("the work continues, see murderctl backend replica list: %w", err)
+			}
+		}
+		if err := c.show(cmd, report, output.Table{Foot: report.Backend + ": " + describeJob(report.Job)}); err != nil || *detach {
+			return err
+		}
+		switch job := report.Job; {
+		case job.State != "done":
+			return codedError{fmt.Errorf("the %s has not completed: %s", job.Kind, cmp.Or(job.Error, job.State)), 1}
+		case job.Recovery != nil && job.Recovery.Left > 0:
+			return codedError{fmt.Errorf("%d users have data only on %s, such as %s; the log of %s names all",
+				job.Recovery.Left, report.Backend, job.Recovery.FirstLeft, job.Worker), 1}
+		case report.Missing > 0:
+			return codedError{fmt.Errorf("%d mailboxes stay unavailable, and their mail is deferred: %s", report.Missing, strings.Join(report.MissingNames, ", ")), 1}
+		}
+		return nil
+	}
+}
+
+// followJob reports the progress of a backend's job until it has finished.
+func (c *ctl) followJob(cmd *cobra.Command, s failover.Status) (failover.Status, error) {
+	var shown string
+	var shownAt time.Time
+	for id, step := s.Job.ID, ""; !s.Job.Finished; {
+		if text := describeJob(s.Job); text != shown && (s.Job.Step != step || time.Since(shownAt) > 2*time.Second) {
+			cmd.PrintErrln(text)
+			shown, shownAt, step = text, time.Now(), s.Job.Step
+		}
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-cmd.Context().Done():
+			return s, cmd.Context().Err()
+		}
+		list, err := c.replicas(cmd)
+		if err != nil {
+			return s, err
+		}
+		switch i := slices.IndexFunc(list, func(o failover.Status) bool { return o.Backend == s.Backend }); {
+		case i < 0 || list[i].Job == nil || list[i].Job.ID < id: // not applied there yet
+		case list[i].Job.ID > id:
+			return s, errors.New("another command has replaced this one")
+		default:
+			s = list[i]
+		}
+	}
+	return s, nil
+}
