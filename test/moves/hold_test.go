@@ -29,7 +29,7 @@ import (
 func TestHold(t *testing.T) {
 	t.Parallel()
 	s := startPairSite(t, harness.Options{Coordinators: 1, Frontends: 2, Args: []string{"--set", "move.settle=2s", "--set", "move.retry_delay=1s"}},
-		cyrus.Options{Users: []string{"u1", "u2", "u3", "u4", "u5", "u6"}})
+		cyrus.Options{Users: []string{"u1", "u2", "u3", "u4", "u5", "u6"}, Conf: map[string][]string{"": {"sieve_maxscripts: 10000"}}})
 	t.Run("IMAP clients and an MTA", s.testClients)
 	t.Run("fifty deliveries a second", s.testDeliveries)
 	t.Run("POP3 and ManageSieve", s.testPOP3AndSieve)
@@ -324,6 +324,9 @@ func (s *pairSite) testPOP3AndSieve(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c, c.run(t, commands...)
 	}
+	// With Cyrus 3.6.1, the plan of a move hangs for as long as the session that has created #sieve stays open.
+	first, _ := open("sieve", append(sieveLogin[:2:2], "LOGOUT"))
+	first.Close()
 	idlePOP, n := open("pop3", append(popLogin[:3:3], fmt.Sprint("DELE ", 2*pairs+1)))
 	idleSieve, m := open("sieve", sieveLogin)
 	noError(t, pairCheck(n == 4 && m == 2, "the idle sessions were refused"))
