@@ -14,6 +14,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
 
@@ -141,6 +142,8 @@ func checkRequest(v *fsm.View, ns mbox.Namespace, r Request) error {
 		return errors.New("is a deleted mailbox, which Cyrus cannot move")
 	case strings.ContainsAny(string(r.Name), "*%"): // Cyrus: imapd.c, cmd_xfer takes a pattern
 		return errors.New("contains a wildcard, so Cyrus would move other mailboxes too: rename it first")
+	case cyrussync.Movable(r.Name) != nil:
+		return fmt.Errorf("has an unsuitable name: %w", cyrussync.Movable(r.Name))
 	case len(encode(params{Name: string(r.Name)})) > maxNameLen:
 		return errors.New("has too long a name: rename it first")
 	case v.Standby(r.From):

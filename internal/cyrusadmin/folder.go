@@ -2,6 +2,7 @@ package cyrusadmin
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"slices"
@@ -24,7 +25,8 @@ type Folder struct {
 	// CRC covers the messages and their flags, AnnotationCRC their annotations. 0 means unknown.
 	CRC, AnnotationCRC uint32
 
-	convModSeq uint64
+	convModSeq  uint64
+	annotations []byte
 	// rest holds the other fields, so that those of newer Cyrus versions are passed on too.
 	rest []byte
 }
@@ -81,6 +83,9 @@ func (f *Folder) readField(d *dlist, key string) (err error) {
 		return number(d, &f.AnnotationCRC)
 	case "XCONVMODSEQ":
 		return number(d, &f.convModSeq)
+	case "ANNOTATIONS":
+		f.annotations, err = d.copyPair(nil, key)
+		return err
 	}
 	f.rest, err = d.copyPair(f.rest, key)
 	return err
@@ -96,7 +101,29 @@ func (f Folder) appendTo(dst []byte, records []Record) []byte {
 	if f.convModSeq != 0 {
 		dst = fmt.Appendf(dst, " XCONVMODSEQ %d", f.convModSeq)
 	}
-	return append(appendRecords(append(dst, f.rest...), records), ')')
+	dst = append(append(dst, f.annotations...), f.rest...)
+	return append(appendRecords(dst, records), ')')
+}
+
+// Annotation is an annotation of a folder, such as its special use. UserID is empty for a shared one.
+type Annotation struct{ Entry, UserID, Value string }
+
+// Annotations returns the folder's annotations.
+func (f Folder) Annotations() (list []Annotation) {
+	d := &dlist{in: bufio.NewReader(bytes.NewReader(bytes.TrimPrefix(f.annotations, []byte(" ANNOTATIONS"))))}
+	_ = d.list(func() error { // fails at once if there are none
+		var a Annotation
+		fields := map[string]*string{"ENTRY": &a.Entry, "USERID": &a.UserID, "VALUE": &a.Value}
+		err := d.pairs(func(key string) error {
+			if field := fields[key]; field != nil {
+				return str(d, field)
+			}
+			return d.skip()
+		})
+		list = append(list, a)
+		return err
+	})
+	return list
 }
 
 // Record is the state of one message.

@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -176,6 +177,12 @@ func (c *Client) MigrateScripts(ctx context.Context, user mbox.UserID) error {
 		return nil
 	}
 	return ignoreMissing(err)
+}
+
+// Annotate sets an annotation of a user's folder, on behalf of any user.
+func (c *Client) Annotate(ctx context.Context, name mbox.Name, a Annotation) error {
+	return c.sync(ctx, syncCommand("SYNCAPPLY ANNOTATION %%(MBOXNAME %s ENTRY %s USERID %s VALUE %s)",
+		quote(name), quote(a.Entry), quote(a.UserID), imapwire.AppendLiteral(nil, a.Value)), nil)
 }
 
 // Quota is the limits of a quota root.

@@ -33,6 +33,9 @@ type Round struct {
 // Prepare is called once, before a move first writes to the target. It fails with ErrForeignCopy if the target has any
 // mailbox of the root.
 func (p *Pair) Prepare(ctx context.Context, root mbox.Name) error {
+	if err := Movable(root); err != nil {
+		return err
+	}
 	copies, err := p.Target.Folders(ctx, root)
 	if err != nil {
 		return at(p.Target, err)

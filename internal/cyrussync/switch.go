@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
 
@@ -14,8 +16,9 @@ import (
 type Summary struct {
 	UniqueID     string   `json:"id"` // of the root
 	Folders      int      `json:"folders"`
-	UIDs         uint64   `json:"uids"`       // the sum of the folders' last UIDs
-	Partitions   []string `json:"partitions"` // at the source
+	UIDs         uint64   `json:"uids"`             // the sum of the folders' last UIDs
+	Annotations  int      `json:"annots,omitempty"` // of the folders
+	Partitions   []string `json:"partitions"`       // at the source
 	ActiveScript string   `json:"script,omitempty"`
 }
 
@@ -54,6 +57,7 @@ func (p *Pair) Snapshot(ctx context.Context, root mbox.Name) (s Snapshot, err er
 func summarize(folders []cyrusadmin.Folder) Summary {
 	s := Summary{UniqueID: folders[0].UniqueID, Folders: len(folders)}
 	for _, f := range folders {
+		s.Annotations += len(f.Annotations())
 		if s.UIDs += uint64(f.LastUID); !slices.Contains(s.Partitions, f.Partition) {
 			s.Partitions = append(s.Partitions, f.Partition)
 		}
@@ -70,12 +74,27 @@ func (p *Pair) AtSource(ctx context.Context, root mbox.Name) (bool, error) {
 	return err == nil, at(p.Source, err)
 }
 
+// Movable returns an error for a user whom XFER cannot move.
+func Movable(root mbox.Name) error {
+	switch _, local := root.Split(); {
+	case !root.IsInbox():
+	case strings.Contains(string(local), "@"): // Cyrus: imapd.c, cmd_xfer, looks for another user, and 3.6.1 then crashes
+		return fmt.Errorf("XFER cannot move %s, because it takes the @ for the start of a virtual domain: rename the user first", root)
+	case strings.ContainsAny(string(root), "*%"):
+		return fmt.Errorf("XFER cannot move %s, because it takes the name for a pattern: rename the user first", root)
+	}
+	return nil
+}
+
 // Xfer makes the source hand a user over to the target, which to names as the map does. It succeeds only if the source
 // no longer has the inbox; the caller still confirms the result in the map. A refusal is an *imapclient.StatusError with
 // Cyrus's reason. After any other error the XFER may be running on: see AtSource.
 func (p *Pair) Xfer(ctx context.Context, root mbox.Name, to mbox.Server) error {
 	if !root.IsInbox() { // Cyrus before 3.6.3 crashes, and a mailbox named like a partition would move the whole partition
 		return fmt.Errorf("%s is no inbox: shared mailboxes are not moved by XFER", root)
+	}
+	if err := Movable(root); err != nil {
+		return err
 	}
 	if err := p.Source.Xfer(ctx, root, mbox.At(to, p.Partition)); err != nil {
 		return at(p.Source, err)
@@ -87,8 +106,9 @@ func (p *Pair) Xfer(ctx context.Context, root mbox.Name, to mbox.Server) error {
 	return err
 }
 
-// Finish completes a switch: it carries the seen state of the users in the ACLs and of moreReaders, and the active script.
-// Then it compares the target with the snapshot, and describes what is missing there. Newer changes are no difference.
+// Finish completes a switch: it carries the seen state of the users in the ACLs and of moreReaders, and restores the active
+// script and folder annotations. Then it compares the target with the snapshot, and describes what is missing there.
+// Newer changes are no difference.
 func (p *Pair) Finish(ctx context.Context, root mbox.Name, before Snapshot, moreReaders []mbox.UserID) (differences []string, err error) {
 	folders, err := p.Target.Folders(ctx, root)
 	if err != nil {
@@ -124,6 +144,13 @@ func (p *Pair) finishUser(ctx context.Context, user mbox.UserID, before Snapshot
 	if _, err := carrySeen(ctx, p.Target, p.Source, []mbox.UserID{user}, func(id string) bool { return own[id].Name == "" }); err != nil {
 		return nil, err
 	}
+	for _, f := range before.Detail {
+		lost, err := p.restoreAnnotations(ctx, f, own[f.UniqueID])
+		if err != nil {
+			return nil, err
+		}
+		differences = append(differences, lost...)
+	}
 	got, err := p.Target.Meta(ctx, folders[0].Name)
 	if err != nil {
 		return nil, at(p.Target, err)
@@ -149,6 +176,24 @@ func (p *Pair) finishUser(ctx context.Context, user mbox.UserID, before Snapshot
 	return differences, nil
 }
 
+// restoreAnnotations sets the annotations that a folder had before and lacks now. An XFER from Cyrus 3.6.1 to 3.12 deletes
+// all of them, and with them the special uses.
+func (p *Pair) restoreAnnotations(ctx context.Context, before, now cyrusadmin.Folder) (differences []string, err error) {
+	have := now.Annotations()
+	for _, a := range before.Annotations() {
+		if now.Name == "" || slices.ContainsFunc(have, func(b cyrusadmin.Annotation) bool { return a.Entry == b.Entry && a.UserID == b.UserID }) {
+			continue
+		}
+		err := p.Target.Annotate(ctx, now.Name, a)
+		if _, refused := errors.AsType[*imapclient.StatusError](err); refused {
+			differences = append(differences, fmt.Sprintf("%s lacks the annotation %s", now.Name, a.Entry))
+		} else if err != nil {
+			return nil, at(p.Target, err)
+		}
+	}
+	return differences, nil
+}
+
 // compareFolders allows higher UIDs and mod-sequences than the snapshot has, and nothing lower.
 func compareFolders(before Snapshot, folders []cyrusadmin.Folder) (differences []string) {
 	report := func(format string, args ...any) { differences = append(differences, fmt.Sprintf(format, args...)) }
@@ -156,6 +201,8 @@ func compareFolders(before Snapshot, folders []cyrusadmin.Folder) (differences [
 		report("%d of %d folders are missing", before.Folders-now.Folders, before.Folders)
 	} else if before.Detail == nil && now.UIDs < before.UIDs {
 		report("up to %d messages are missing", before.UIDs-now.UIDs)
+	} else if before.Detail == nil && now.Annotations < before.Annotations {
+		report("%d folder annotations, such as special uses, are missing", before.Annotations-now.Annotations)
 	}
 	arrived := byUniqueID(folders)
 	for _, want := range before.Detail {
