@@ -106,6 +106,10 @@ func (m *Machine) guardCopies(w MailboxWrite, cur mbox.Entry) (v mbox.Verdict, d
 			v = mbox.Verdict{Outcome: mbox.Conflict, Holder: cur.Location}
 		}
 		return v, true
+	case w.Kind == mbox.Activate && cur.Transfer && !deliberate && server == holder && m.beingMoved(w) && m.moveTarget(w.Name) != "":
+		// Cyrus 3.12 activates each annotated folder during its XFER, on another session (mboxlist_update_foldermodseq). That must
+		// not end the transfer before the target takes over. If it was a rollback after a reconnect, the move repeats it.
+		return v, true
 	case w.Kind != mbox.Activate || deliberate || server == holder || server == "" || cur.Missing || m.moveTarget(w.Name) != server:
 		return v, false
 	case cur.Transfer: // XFER's own takeover, or the push of a target that has the only copy left
