@@ -98,9 +98,22 @@ func (s *copySite) testRoundTrip(t *testing.T) {
 	if files := len(s.files(t, s.be1, "Subject: ann.")); round.Messages < files {
 		t.Errorf("sent %d of %d files", round.Messages, files)
 	}
+	snapshot, err := p.Snapshot(ctx, root)
+	noError(t, err)
 	summary, err := switchUser(ctx, p, root)
 	noError(t, err)
 	s.wantPicture(t, u, s.be2, before)
+	// Lost annotations are restored from a snapshot, and reported by a worker that has only its summary.
+	s.run(t, s.be2, "ann", "SETMETADATA INBOX.Sent (/private/specialuse NIL)")
+	for _, from := range []cyrussync.Snapshot{{Summary: summary}, snapshot} {
+		if differences, err := p.Finish(ctx, root, from, nil); (len(differences) == 0) != (from.Detail != nil) || err != nil {
+			t.Errorf("Finish without an annotation: %q, %v", differences, err)
+		}
+	}
+	if uses := s.run(t, s.be2, "ann", "GETMETADATA INBOX.Sent /private/specialuse"); !strings.Contains(uses, `\Sent`) {
+		t.Errorf("the special use was not restored: %s", uses)
+	}
+	before = s.picture(t, u, s.be2)
 	wantSeen("after the move")
 	if _, err := p.Copy(ctx, root, nil); !errors.Is(err, cyrussync.ErrNotAtSource) {
 		t.Errorf("a late round: %v", err)

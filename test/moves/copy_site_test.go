@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
@@ -31,7 +32,7 @@ type copySite struct {
 }
 
 // startCopySite starts a site with Cyrus's old naming, or with unixhierarchysep, altnamespace, virtual domains and
-// conversations. logins are the users who connect to the frontend. MURDER_CYRUS_TARGET is another release for be2.
+// conversations. logins are the users who connect to the frontend. MURDER_CYRUS_TARGET is a newer release for be2.
 func startCopySite(t *testing.T, modern bool, logins ...string) *copySite {
 	cyrus.Require(t)
 	net, err := loopback.Claim()
@@ -45,7 +46,7 @@ func startCopySite(t *testing.T, modern bool, logins ...string) *copySite {
 		args = append(args, "--set", "namespace.virtdomains=true", "--set", "namespace.defaultdomain=rig.test")
 	}
 	s := &copySite{ns: mbox.Namespace{Dot: !modern, Alt: modern, Virtual: modern}}
-	s.cluster = harness.Start(t, harness.Options{Net: net, Coordinators: 1, Frontends: 1, Args: args})
+	s.cluster = harness.Start(t, harness.Options{Net: net, Coordinators: 1, Frontends: 1, Args: args, Env: []string{"TZ=" + zoneAtNoon()}})
 	o.Mupdate, o.Users = s.cluster.Addr("c1", "mupdate"), []string{} // the backends see only the administrator and the proxy
 	rig := cyrus.Start(t, o)
 	s.be1, s.be2, s.dir = rig.Node("be1"), rig.Node("be2"), rig.Dir
@@ -55,6 +56,9 @@ func startCopySite(t *testing.T, modern bool, logins ...string) *copySite {
 	}}
 	return s
 }
+
+// zoneAtNoon returns a time zone in which it is not night, when large folders would be copied.
+func zoneAtNoon() string { return fmt.Sprintf("Etc/GMT%+d", time.Now().UTC().Hour()-12) }
 
 func noError(t testing.TB, err error) {
 	t.Helper()
@@ -158,11 +162,11 @@ func switchUser(ctx context.Context, p *cyrussync.Pair, root mbox.Name) (cyrussy
 	return before.Summary, err
 }
 
-// wantNoCrash fails if a process of Cyrus has died by a signal or an assertion.
+// wantNoCrash fails if a process of Cyrus has died by a signal or an assertion. SIGTERM is how XFER ends sessions.
 func (s *copySite) wantNoCrash(t *testing.T) {
 	t.Helper()
 	for _, line := range slices.Concat(s.be1.Log(), s.be2.Log()) {
-		if strings.Contains(line, "signaled to death") || strings.Contains(line, "assertion failed") {
+		if strings.Contains(line, "signaled to death") && !strings.Contains(line, "signal 15") || strings.Contains(line, "assertion failed") {
 			t.Error(line)
 		}
 	}

@@ -165,7 +165,7 @@ func Fill(c *imapline.Conn, mailbox, prefix string, count, size int) error {
 	flags := []string{``, `\Seen`, `\Seen \Answered`, `\Flagged $Label1`, `work`}
 	perCommand := 1
 	if caps, err := c.OK("CAPABILITY"); err == nil && strings.Contains(strings.Join(caps.Lines, " "), "MULTIAPPEND") {
-		perCommand = 500
+		perCommand = min(500, 1+(2<<20)/size)
 	}
 	for i := 0; i < count; {
 		var messages strings.Builder
