@@ -58,14 +58,19 @@ func newSite(t *testing.T) *site {
 	if out, err := exec.Command("docker", "info", "--format", "{{.ServerVersion}}").CombinedOutput(); err != nil || os.Geteuid() != 0 {
 		t.Skipf("machines with systemd need root and Docker: %s", out)
 	}
-	recipe, err := os.ReadFile("image")
-	if err != nil {
-		t.Fatal(err)
+	var recipe []byte
+	for _, script := range []string{"image", "../../deploy/debian-image"} {
+		text, err := os.ReadFile(script)
+		if err != nil {
+			t.Fatal(err)
+		}
+		recipe = append(recipe, text...)
 	}
 	s := &site{t: t, name: fmt.Sprintf("murder-install-%d-%d", os.Getpid(), sites.Add(1)), image: fmt.Sprintf("murder-machine:%x", sha256.Sum256(recipe))[:28]}
 	shared.imageOnce.Do(func() {
 		shared.image.Go(func() {
-			if exec.Command("docker", "image", "inspect", s.image).Run() != nil {
+			// An interrupted import can leave a partial image, so look for a file from the end of the archive.
+			if exec.Command("docker", "run", "--rm", "--pull=never", "--network=none", s.image, "test", "-d", "/var/spool/postfix").Run() != nil {
 				cmd := exec.Command("./image", s.image)
 				cmd.SysProcAttr = harness.ChildAttr()
 				if out, err := cmd.CombinedOutput(); err != nil {
