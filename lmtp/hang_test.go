@@ -3,6 +3,7 @@ package lmtp
 import (
 	"context"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -122,4 +123,30 @@ func TestSlowBackendKeepsItsQueue(t *testing.T) {
 			t.Errorf("message %d, after %d were stored: %s", i, stored.Load(), got)
 		}
 	}
+}
+
+// A backend at its maxchild greets no further connection. Mail continues over the one that it has.
+func TestFullBackendIsNotHung(t *testing.T) {
+	t.Parallel()
+	h, be1, _ := two(t, patient)
+	outcome(t, h.session(t).deliver(testMessage, "alice"), "250")
+	dialed := make(chan struct{})
+	noteDial := sync.OnceFunc(func() { close(dialed) })
+	be1.on(func(_ *stubSession, verb, _ string) (string, bool) {
+		switch verb {
+		case "":
+			noteDial()
+			<-t.Context().Done()
+		case ".":
+			select {
+			case <-dialed:
+			case <-t.Context().Done():
+			}
+		}
+		return "", false
+	})
+	for _, m := range submit(t, h, 2) {
+		m.expect("250")
+	}
+	outcome(t, h.session(t).deliver(testMessage, "alice"), "250")
 }

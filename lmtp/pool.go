@@ -103,7 +103,7 @@ func (p *pool) take(ctx context.Context, fresh, wait bool) (*client, error) {
 		c = nil
 	}
 	if c == nil {
-		if c, err = dial(ctx, p.cfg, p.server, &p.progress); err != nil {
+		if c, err = p.connect(ctx, fresh); err != nil {
 			if errors.Is(err, backend.ErrLoop) {
 				p.loops.Inc()
 			}
@@ -113,6 +113,42 @@ func (p *pool) take(ctx context.Context, fresh, wait bool) (*client, error) {
 	}
 	c.taken = time.Now()
 	return c, nil
+}
+
+// spareAfter is how often a caller who waits for a new connection looks for one that has become idle.
+const spareAfter = 500 * time.Millisecond
+
+// connect opens a connection. Unless it must be fresh, one that becomes idle meanwhile takes its place: a backend at its
+// maxchild greets nobody, and would look hung although that connection works.
+func (p *pool) connect(ctx context.Context, fresh bool) (*client, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	spare := make(chan *client, 1)
+	go func() {
+		defer close(spare)
+		for !fresh {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(spareAfter):
+			}
+			if c := p.spare(); c != nil {
+				spare <- c
+				cancel()
+				return
+			}
+		}
+	}()
+	c, err := dial(ctx, p.cfg, p.server, &p.progress)
+	cancel()
+	idle := <-spare
+	if idle == nil {
+		return c, err
+	}
+	if err == nil {
+		c.quit()
+	}
+	p.release()
+	return idle, nil
 }
 
 // spare returns an unused connection if nobody waits for one, or nil.

@@ -20,8 +20,12 @@ const (
 	quietAfter = time.Second
 	// probeWait is how long the probe's greeting may take. A server that is known to greet slowly gets twice its usual time.
 	probeWait = 1500 * time.Millisecond
-	// probeLife is when a probe gives up its connection and opens a new one.
-	probeLife = 10 * time.Second
+	// probeLife is when a probe gives up its connection and opens a new one. It is as long as LMTP waits for a greeting:
+	// a server that needs longer than the probe, say for a reverse DNS lookup, would never get mail.
+	probeLife = 30 * time.Second
+	// LastChance is how long a connection to a hung service may still take to respond. A server at its maxchild greets
+	// nobody, and so looks hung until one of its existing connections says something.
+	LastChance = 250 * time.Millisecond
 )
 
 // ErrHung means that a service has stopped responding. It wraps ErrBreakerOpen.
@@ -40,11 +44,18 @@ func (s *Set) Watch(ctx context.Context, name mbox.Server, svc Service) (watched
 	}
 }
 
-// Watch is Set.Watch for one connection: it closes the connection once the service is hung. done reports whether it did.
+// Watch is Set.Watch for one connection: it closes the connection once the service is hung, or after LastChance if that is
+// already known. done reports whether it did.
 func (c *Conn) Watch() (done func() (hung bool)) {
 	m := &c.srv.monitors[c.svc]
-	w := m.add(func(error) { c.raw.Close() })
-	return func() bool { return m.remove(w) }
+	watch := func() *waiter { return m.add(func(error) { c.raw.Close() }) }
+	if !m.refuses() {
+		w := watch()
+		return func() bool { return m.remove(w) }
+	}
+	started := make(chan *waiter, 1)
+	later := time.AfterFunc(LastChance, func() { started <- watch() })
+	return func() bool { return !later.Stop() && m.remove(<-started) }
 }
 
 // Heard records that bytes have arrived. It is for callers that read from the socket without Conn.Read.

@@ -110,9 +110,32 @@ func TestProgressIsNoHang(t *testing.T) {
 	})
 }
 
+// A connection that still works ends the verdict, and is not closed because of it.
+func TestOpenConnectionGetsLastChance(t *testing.T) {
+	withPausable(t, func(t *testing.T, p *pausable) {
+		conn, err := p.Dial(t.Context(), sick, NNTP)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if _, err := conn.Read(make([]byte, 1)); err != nil {
+			t.Fatal(err)
+		}
+		p.stopped.Store(true)
+		if p.interrupted(t, NNTP, time.Minute) == 0 {
+			t.Fatal("not found hung")
+		}
+		done := conn.Watch()
+		time.Sleep(LastChance / 2)
+		if _, err := conn.Read(make([]byte, 1)); err != nil || done() || p.Hung(sick, NNTP) {
+			t.Errorf("read: %v, hung: %v", err, p.Hung(sick, NNTP))
+		}
+	})
+}
+
 func TestSlowGreetingIsLearned(t *testing.T) {
 	withPausable(t, func(t *testing.T, p *pausable) {
-		p.delay.Store(int64(5 * time.Second))
+		p.delay.Store(int64(20 * time.Second))
 		conn, err := p.Dial(t.Context(), sick, POP3)
 		if err != nil {
 			t.Fatal(err)

@@ -15,10 +15,6 @@ import (
 // the backend: NO [UNAVAILABLE], and BYE if the selected mailbox was there. A session waits for its home backend as long as
 // the limits allow: it has nothing else to do, and a short pause must not disconnect all of that backend's users.
 
-// lastChance is how long a connection to a hung server may still take to respond. A server at its maxchild greets nobody,
-// and so looks hung until one of its existing connections says something.
-const lastChance = 250 * time.Millisecond
-
 // dependsOn reports whether the session waits for a server even if it is hung.
 func (s *session) dependsOn(server mbox.Server) bool { return s.admin || s.isHome(server) }
 
@@ -62,7 +58,7 @@ func (c *conn) abandon(waiting context.Context) {
 		select {
 		case <-waiting.Done():
 			return
-		case <-time.After(lastChance):
+		case <-time.After(backend.LastChance):
 		}
 		hung := c.s.cfg.Backends.Hung(c.server, backend.IMAP)
 		c.mu.Lock()
