@@ -88,7 +88,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 			health.Add("folder for messages", true, dir)
 		}
 	}
-	return &service{listeners: listeners, stop: srv.Shutdown, dismiss: srv.Dismiss, ready: ready}, nil
+	return &service{listeners: listeners, stop: srv.Shutdown, dismiss: srv.Dismiss, commits: true, ready: ready}, nil
 }
 
 func (d *daemon) openSocketmap(f frontend) (*service, error) {

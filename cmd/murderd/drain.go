@@ -12,16 +12,23 @@ import (
 // drainInterval is how often the daemon looks whether its node is draining.
 const drainInterval = 100 * time.Millisecond
 
-// closeServices stops listening, tells idle clients to go, and lets the others finish within limit: what SIGTERM and
-// "murderctl node drain" have in common.
-func (d *daemon) closeServices(limit time.Duration) {
+// closeServices stops listening, tells idle clients to go, and lets the others finish: what SIGTERM and
+// "murderctl node drain" have in common. With hurry, new clients are waiting for the next process.
+func (d *daemon) closeServices(hurry bool) {
 	defer d.leaving.Store(false)
 	if last := d.ports.Close(); d.cfg.Serves() {
 		time.Sleep(listening.Grace - time.Since(last))
 	}
-	sessions := lifecycle.Stage{Name: "sessions", Limit: limit}
+	sessions := lifecycle.Stage{Name: "sessions", Limit: d.cfg.Node.DrainTimeout.Duration}
 	for _, s := range d.services.all() {
-		sessions.Parts = append(sessions.Parts, s.stop)
+		sessions.Parts = append(sessions.Parts, func(ctx context.Context) error {
+			if !hurry {
+				return s.stop(ctx)
+			}
+			ctx, cancel := context.WithTimeout(ctx, d.lastLimit(s))
+			defer cancel()
+			return s.stop(ctx)
+		})
 	}
 	lifecycle.Stop(context.Background(), d.log, sessions)
 	d.services.clear()
@@ -48,7 +55,7 @@ func (d *daemon) followDrain(ctx context.Context) {
 			d.log.Info("draining: closing sessions", "limit", d.cfg.Node.DrainTimeout.Duration)
 			d.tellReady("drained")
 			time.Sleep(time.Until(d.warnBalancers()))
-			d.closeServices(d.cfg.Node.DrainTimeout.Duration)
+			d.closeServices(false)
 			d.log.Info("all clients have disconnected", "hint", "stop the node now, or murderctl node undrain")
 		case !drained && !d.serving.Load():
 			if err := d.openServices(); err != nil {

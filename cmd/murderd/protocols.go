@@ -51,6 +51,7 @@ type service struct {
 	stop      func(context.Context) error // on drain and shutdown: closes the listeners and ends the sessions
 
 	// The rest is optional.
+	commits   bool                        // an interrupted client cannot tell whether its message or change was stored
 	dismiss   func(context.Context) error // on shutdown, before stop: ends the present sessions and continues to accept
 	sessions  sessions.Server             // for murderctl session list and kick
 	occupants locate.Occupants            // for the hold of a move

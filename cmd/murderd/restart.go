@@ -15,6 +15,15 @@ import (
 // listen.Grace and the next start it must stay under 3 s.
 const lastSessions = time.Second
 
+// lastLimit is how long a service may take for its last sessions. An interrupted delivery would be repeated, and an
+// interrupted mailbox change left half done, so those get longer although new clients wait.
+func (d *daemon) lastLimit(s *service) time.Duration {
+	if s.commits {
+		return max(lastSessions, d.cfg.Node.DrainTimeout.Duration/3)
+	}
+	return lastSessions
+}
+
 // inheritPorts takes over the listening sockets of the previous process. The returned function closes those that are
 // not in use. So does a start that takes too long, because a refused client can try another node.
 func (d *daemon) inheritPorts(sockets map[string]*os.File) (release func()) {

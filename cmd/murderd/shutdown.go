@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"time"
 
-	"murder/internal/config"
 	"murder/internal/lifecycle"
 )
 
@@ -38,11 +37,7 @@ func (d *daemon) shutdown() {
 	lifecycle.Stop(context.Background(), d.log, lead)
 	time.Sleep(time.Until(noticed))
 	d.dismissSessions()
-	if d.cfg.Node.Role == config.Coordinator { // no client waits for its ports
-		d.closeServices(d.cfg.Node.DrainTimeout.Duration)
-	} else {
-		d.closeServices(lastSessions)
-	}
+	d.closeServices(d.cfg.Serves())
 	lifecycle.Stop(context.Background(), d.log, node, api)
 	d.log.Info("stopped")
 }

@@ -36,14 +36,15 @@ func TestStoppingFrontendKeepsServing(t *testing.T) {
 		return text
 	}
 	slow, idle := greeted("lmtp"), greeted("imap")
-	say := func(command string) {
+	say := func(mta *textproto.Conn, commands ...string) {
 		t.Helper()
-		must(slow.PrintfLine("%s", command))
-		_, _, err := slow.ReadResponse(250)
-		must(err)
+		for _, command := range commands {
+			must(mta.PrintfLine("%s", command))
+			_, _, err := mta.ReadResponse(250)
+			must(err)
+		}
 	}
-	say("LHLO mta.example.org")
-	say("MAIL FROM:<s@example.org>")
+	say(slow, "LHLO mta.example.org", "MAIL FROM:<s@example.org>")
 
 	stopped := make(chan error, 1)
 	go func() { stopped <- c.Stop("f1") }()
@@ -60,9 +61,21 @@ func TestStoppingFrontendKeepsServing(t *testing.T) {
 	if line, err := idle.ReadLine(); line != "* BYE [UNAVAILABLE] Server is shutting down, reconnect" {
 		t.Fatalf("an idle client was told %q, %v", line, err)
 	}
-	for _, service := range []string{"imap", "lmtp", "pop3", "sieve"} {
+	for _, service := range []string{"pop3", "sieve"} {
 		greeted(service)
 	}
-	say("RSET")
+
+	// Of the sessions that began during the shutdown, a delivery outlasts the others.
+	late, stuck := greeted("lmtp"), greeted("imap")
+	say(late, "LHLO mta.example.org", "MAIL FROM:<s@example.org>")
+	must(stuck.PrintfLine("a LOGIN {5}"))
+	_, err := stuck.ReadLine()
+	must(err)
+	say(slow, "RSET")
+	for err == nil {
+		_, err = stuck.ReadLine()
+	}
+	time.Sleep(200 * time.Millisecond) // so that a delivery with the same limit would be gone
+	say(late, "RSET")
 	must(<-stopped)
 }
