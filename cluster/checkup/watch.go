@@ -31,8 +31,16 @@ type watched struct {
 	// asked means that an operator's check has shown the optional problems. Until then they are notices, because the
 	// site may have done without those features for years.
 	asked bool
-	// suspect means that the test found problems which the next one must confirm: the backend may have been stopping.
-	suspect bool
+	// suspects are new problems that the next test must confirm: the backend may have been restarting.
+	suspects []backendcheck.Result
+}
+
+// unconfirmed returns the problems that no earlier test has found.
+func (w watched) unconfirmed(problems []backendcheck.Result) []backendcheck.Result {
+	known := slices.Concat(w.problems, w.suspects)
+	return slices.DeleteFunc(slices.Clone(problems), func(r backendcheck.Result) bool {
+		return slices.ContainsFunc(known, func(k backendcheck.Result) bool { return k.Check == r.Check && k.Optional == r.Optional })
+	})
 }
 
 // kept are results of the tests that need an administrator, which do not run in the background.
@@ -102,8 +110,9 @@ func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, aske
 			w.problems, failing = append(w.problems, r), failing || !r.Optional || w.asked
 		}
 	}
-	if len(w.problems) > 0 && !asked && !before.suspect && len(before.problems) == 0 {
-		s.watched[server] = watched{services: before.services, at: w.at, interval: retryFirst, suspect: true}
+	if fresh := before.unconfirmed(w.problems); len(fresh) > 0 && !asked {
+		before.at, before.interval, before.suspects = w.at, retryFirst, append(before.suspects, fresh...)
+		s.watched[server] = before
 		return target, report
 	}
 	if failing {
