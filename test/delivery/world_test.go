@@ -127,6 +127,9 @@ func newWorld(t *testing.T, o options) *world {
 	}
 	create(w.be1, "user.alice", "user.alice.Work", "user.dave")
 	create(w.be2, "user.bob", "user.carol")
+	if err := w.cluster.AwaitBackends(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	return w
 }
 

@@ -117,6 +117,9 @@ func newSite(t *testing.T, l layout) *site {
 	murder := cyrus.Start(t, cyrus.Options{Net: n, Unix: l.unix, Users: []string{}, Mupdate: cluster.Addr("c1", "mupdate"),
 		Conf: map[string][]string{"": slices.Concat(conf, []string{"allowallsubscribe: yes"})}})
 	single := cyrus.Start(t, cyrus.Options{Backends: 1, Unix: l.unix, Users: []string{}, Conf: map[string][]string{"": conf}}).Node("be1")
+	if err := cluster.AwaitBackends(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	s := &site{layout: l, backends: murder.Backends(), reference: single,
 		ours:   &side{t: t, imap: cluster.Addr("f1", "imap"), lmtp: trusted, sessions: map[string]*imapline.Conn{}},
 		single: &side{t: t, imap: single.Addr(cyrus.IMAPPort), lmtp: single.Addr(cyrus.TrustedLMTPPort), sessions: map[string]*imapline.Conn{}},

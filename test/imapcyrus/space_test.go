@@ -39,6 +39,9 @@ func space(t *testing.T, unix bool, conf []string, users []string, flags ...stri
 	host, port, _ := net.SplitHostPort(c.Addr("c1", "mupdate"))
 	rig := cyrus.Start(t, cyrus.Options{Net: n, Unix: unix, Users: users, Hosts: map[string][]string{"mupdate.rig.test": {host}},
 		Mupdate: "mupdate.rig.test:" + port, Conf: map[string][]string{"": append([]string{"allowallsubscribe: yes"}, conf...)}})
+	if err := c.AwaitBackends(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	return c.Addr("f1", "imap"), rig.Node("be1"), rig.Node("be2")
 }
 

@@ -78,28 +78,10 @@ func newWarmWorld(t *testing.T) *warmWorld {
 		admin.ok("CREATE user/%s", u)
 	}
 	one.ok("CREATE club")
-	// The frontends started first. If the backends took long, their circuit breakers are open for up to a minute.
-	for _, addr := range []string{w.f1, w.f2} {
-		for end := time.Now().Add(2 * time.Minute); !reaches(addr, "user/anna", "user/jutta"); time.Sleep(100 * time.Millisecond) {
-			if time.Now().After(end) {
-				t.Fatalf("%s does not reach the backends", addr)
-			}
-		}
+	if err := w.c.AwaitBackends(t.Context()); err != nil {
+		t.Fatal(err)
 	}
 	return w
-}
-
-// reaches reports whether a frontend reaches the backends of some mailboxes. An administrator leaves no warm connection.
-func reaches(addr string, mailboxes ...string) bool {
-	c, err := imapline.Login(addr, "cyrus", Password)
-	if err != nil {
-		return false
-	}
-	defer c.Close()
-	return !slices.ContainsFunc(mailboxes, func(name string) bool {
-		r, err := c.Do("GETQUOTAROOT %s", name)
-		return err != nil || strings.Contains(r.Text, "UNAVAILABLE")
-	})
 }
 
 // visit is a whole session, with some commands in between, and returns what they were told.

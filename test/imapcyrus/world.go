@@ -1,6 +1,7 @@
 package imapcyrus
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"os"
@@ -137,6 +138,9 @@ func New() (_ *World, err error) {
 			}
 		}
 		c.Close()
+	}
+	if err := w.Cluster.AwaitBackends(context.Background()); err != nil {
+		return nil, err
 	}
 	return w, nil
 }

@@ -59,6 +59,9 @@ func startSite(t testing.TB) *site {
 	_, port, _ := net.SplitHostPort(s.Addr("c1", "mupdate"))
 	host, _, _ := net.SplitHostPort(s.Addr("c1", "mupdate"))
 	rig := cyrus.Start(t, cyrus.Options{Net: n, Backends: 1, Hosts: map[string][]string{"mupdate.rig.test": {host}}, Mupdate: "mupdate.rig.test:" + port})
+	if err := s.AwaitBackends(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	admin, err := rig.Node("be1").IMAP("cyrus")
 	if err != nil {
 		t.Fatal(err)

@@ -19,8 +19,9 @@ func (c *Cluster) Join(ctx context.Context, id, role, host, config string) error
 		return err
 	}
 	file, socket, http := filepath.Join(dir, "murderd.toml"), filepath.Join(c.Dir, id+".sock"), host+":7403"
-	text := fmt.Sprintf("[node]\nid = %q\nrole = %q\ndata_dir = %q\ndevelopment = true\n[cluster]\nlisten = %q\n[gossip]\nlisten = %q\n"+
-		"[admin]\nsocket = %q\nlisten = %q\n%s", id, role, filepath.Join(dir, "data"), host+":7401", host+":7402", socket, http, config)
+	text := fmt.Sprintf("[node]\nid = %q\nrole = %q\ndata_dir = %q\ndevelopment = true\ndrain_timeout = \"5s\"\n"+
+		"[cluster]\nlisten = %q\n[gossip]\nlisten = %q\n[admin]\nsocket = %q\nlisten = %q\n%s",
+		id, role, filepath.Join(dir, "data"), host+":7401", host+":7402", socket, http, config)
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return err
 	}

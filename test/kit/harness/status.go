@@ -230,7 +230,7 @@ func (c *Cluster) AwaitWhole(ctx context.Context) error {
 // closeBehind is how many entries a node that follows may lack while writes go on.
 const closeBehind = 256
 
-// Metrics reads the metrics of a node that have no labels.
+// Metrics reads the metrics of a node, by name and labels as they are exposed.
 func (c *Cluster) Metrics(ctx context.Context, id string) (map[string]float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.Addr(id, "http")+"/metrics", nil)
 	if err != nil {
