@@ -10,7 +10,12 @@ $| = 1;
 $SIG{PIPE} = 'IGNORE';
 
 sub imap { IO::Socket::INET->new('127.0.0.1:143') }
-sub lmtp { IO::Socket::UNIX->new('/run/murder-mta/lmtp.sock') }
+
+# The socket admits only Postfix's user.
+sub lmtp {
+	local $> = scalar getpwnam 'postfix';
+	IO::Socket::UNIX->new('/run/murder-mta/lmtp.sock');
+}
 
 # Sends a command, and reports whether the reply that matches $last also matches $good.
 sub exchange {
