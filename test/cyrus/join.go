@@ -30,7 +30,9 @@ const hostsRoom = 4096
 func (r *Rig) hosts() string {
 	var b strings.Builder
 	for _, n := range r.nodes {
-		fmt.Fprintf(&b, "%s %s %s\n", n.Host, n.Server, n.Name)
+		if r.options.Hosts[n.Server] == nil { // else a relay stands in for it
+			fmt.Fprintf(&b, "%s %s %s\n", n.Host, n.Server, n.Name)
+		}
 	}
 	for name, addrs := range r.options.Hosts {
 		for _, a := range addrs {

@@ -48,6 +48,7 @@ type Relay struct {
 	mu     sync.Mutex
 	target string
 	fate   func(Line) Fate
+	edit   func(string) string
 	lines  []Line
 	kept   int
 	conns  map[net.Conn]bool
@@ -85,6 +86,30 @@ func (r *Relay) Decide(fate func(Line) Fate) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.fate = fate
+}
+
+// Rewrite passes what has arrived in one piece, in either direction, through edit; nil ends that. A short line is one piece.
+// Decide and Take see the original.
+func (r *Relay) Rewrite(edit func(string) string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.edit = edit
+}
+
+type rewriter struct {
+	relay *Relay
+	dst   io.Writer
+}
+
+func (w rewriter) Write(p []byte) (int, error) {
+	w.relay.mu.Lock()
+	edit := w.relay.edit
+	w.relay.mu.Unlock()
+	if edit == nil {
+		return w.dst.Write(p)
+	}
+	_, err := io.WriteString(w.dst, edit(string(p)))
+	return len(p), err
 }
 
 // Take returns what has been said since the last Take, in the order of its arrival.
@@ -142,7 +167,7 @@ func (r *Relay) accept() {
 
 func (r *Relay) pump(conn int, fromClient bool, dst, src net.Conn) {
 	defer r.wg.Done()
-	io.Copy(dst, io.TeeReader(src, &splitter{relay: r, conn: conn, client: fromClient}))
+	io.Copy(rewriter{r, dst}, io.TeeReader(src, &splitter{relay: r, conn: conn, client: fromClient}))
 	dst.Close()
 	src.Close()
 	r.mu.Lock()

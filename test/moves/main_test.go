@@ -1,0 +1,9 @@
+package moves
+
+import (
+	"testing"
+
+	"murder/test/kit/harness"
+)
+
+func TestMain(m *testing.M) { harness.Main(m) }
