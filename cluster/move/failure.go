@@ -1,6 +1,7 @@
 package move
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,7 +39,7 @@ func isOutage(err error) bool {
 // refusalText returns the reason that a backend has given, or "" for any other error.
 func refusalText(err error) string {
 	if refusal, ok := errors.AsType[*imapclient.StatusError](err); ok {
-		return refusal.Text
+		return cmp.Or(refusal.Text, "no reason given")
 	}
 	return ""
 }
