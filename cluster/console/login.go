@@ -108,7 +108,8 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 			c.loginPage(w, r, http.StatusUnauthorized, "The credentials are wrong, or this account may not use the console.")
 			return
 		}
-		g, method = grant{caller: admin.Caller{Name: account.Name, Access: gate{&c.cfg}.access(account)}, account: true}, account.Mech
+		g.caller = admin.Caller{Name: account.Name, Access: gate{&c.cfg}.access(account)}
+		g.account, g.passwordID, method = true, account.PasswordID, account.Mech
 	}
 	c.logins.take(secretOf(r), c.cfg.Now())
 	setCookie(w, c.logins.add(g, c.cfg.Now()), 0)
@@ -172,12 +173,17 @@ func (c *Console) authenticated(next http.Handler) http.Handler {
 	})
 }
 
-// recheck ends the session of an account that has been removed, locked or demoted. While its source is unreachable the
-// session can only view: an outage is when the console is needed.
+var errPasswordChanged = fmt.Errorf("%w: the password has changed", auth.ErrRejected)
+
+// recheck ends the session of an account that has been removed, locked, demoted or given a new password. While its
+// source is unreachable the session can only view: an outage is when the console is needed.
 func (c *Console) recheck(r *http.Request, g grant) (grant, bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), queryTimeout)
 	defer cancel()
 	account, err := c.cfg.Login().Recheck(ctx, g.caller.Name, c.conn(r))
+	if err == nil && g.passwordID != 0 && account.PasswordID != g.passwordID {
+		err = errPasswordChanged
+	}
 	access, now := admin.AccessRead, c.cfg.Now()
 	switch {
 	case err == nil:

@@ -200,6 +200,23 @@ func TestSessionFollowsAccount(t *testing.T) {
 	}
 }
 
+func TestNewPasswordEndsSession(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, true)
+	s.users.Store("root", auth.Account{Name: "root", Admin: true, PasswordID: 1})
+	viewing, acting := sessionOf(s.byPassword("root", "secret")), sessionOf(s.byPassword("root", "secret"))
+	if code := s.do(acting, "/node", actionForms["/node"]).Code; code != http.StatusSeeOther {
+		t.Errorf("with the same password: status %d", code)
+	}
+	s.users.Store("root", auth.Account{Name: "root", Admin: true, PasswordID: 2})
+	if code := s.do(acting, "/node", actionForms["/node"]).Code; code != http.StatusUnauthorized {
+		t.Errorf("an action after the change: status %d", code)
+	}
+	if s.now = s.now.Add(recheckEvery + time.Second); s.do(viewing, "/", nil).Code != http.StatusUnauthorized {
+		t.Error("the session has outlasted the password")
+	}
+}
+
 func TestActionReturnsToOwnPagesOnly(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, true)

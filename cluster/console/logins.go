@@ -20,12 +20,13 @@ const (
 
 // A grant is a session, or a link that can be exchanged for one.
 type grant struct {
-	caller  admin.Caller
-	link    bool
-	account bool // the name is a user's, and not that of someone who could open the admin socket
-	created time.Time
-	used    time.Time
-	checked time.Time // when the account was last found to be allowed
+	caller     admin.Caller
+	link       bool
+	account    bool   // the name is a user's, and not that of someone who could open the admin socket
+	passwordID uint64 // the account's at the login
+	created    time.Time
+	used       time.Time
+	checked    time.Time // when the account was last found to be allowed
 }
 
 func (g grant) expired(now time.Time) bool {

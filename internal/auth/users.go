@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"slices"
 	"strconv"
 	"strings"
@@ -188,6 +189,9 @@ func ReadUsers(text []byte, name string, canonical func(string) (string, error))
 	return t.finish(), complaints
 }
 
+// passwordSeed keeps a PasswordID from revealing anything about a plaintext password.
+var passwordSeed = maphash.MakeSeed()
+
 func (t *Users) add(u User, line int, canonical func(string) (string, error)) error {
 	c, err := pwhash.ParseFor(u.Name, u.Password)
 	if err != nil {
@@ -196,6 +200,7 @@ func (t *Users) add(u User, line int, canonical func(string) (string, error)) er
 	if u.State == Active && pwhash.IsLocked(u.Password) {
 		u.State = Locked
 	}
+	u.PasswordID = maphash.String(passwordSeed, u.Password)
 	a := stored{u.Account, c, u.Expires, u.Name, line}
 	if canonical != nil {
 		if a.Name, err = canonical(u.Name); err != nil {
