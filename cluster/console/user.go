@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"murder/cluster/admin"
 )
 
-// userTimeout is longer than queryTimeout because the frontends also query the authentication source and the backend.
-const userTimeout = 2 * queryTimeout
+// userTimeout exceeds the sum of the limits in package userstatus. If it expired first, the page could not say that the
+// user's backend or authentication source hangs.
+const userTimeout = 20 * time.Second
 
 type userPage struct {
 	frame

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -164,6 +165,9 @@ type probeResult struct {
 	// Of the mail check:
 	Code  int    `json:"code,omitempty"`
 	Reply string `json:"reply,omitempty"`
+
+	// Of the filters check:
+	Absent bool `json:"absent,omitempty"` // see backend.State
 }
 
 // account is what the authentication sources say without a password.
@@ -204,6 +208,7 @@ func (s *Service) probe(ctx context.Context, req probeRequest) (r probeResult, e
 		r.Reply = replyText(r.Code, r.Reply)
 	case req.Check == admin.CheckFilters && req.Backend != "":
 		err = f.greetSieve(ctx, req.Backend)
+		r.Absent = slices.ContainsFunc(f.Backends.State(req.Backend), func(s backend.State) bool { return s.Service == backend.Sieve && s.Absent })
 	default:
 		return r, outcome.Refuse("it does not serve the check %q", req.Check)
 	}

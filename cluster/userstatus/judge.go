@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
+	"murder/fsm"
 	"murder/internal/locate"
 	"murder/internal/mbox"
 )
@@ -17,6 +18,9 @@ type facts struct {
 	external string // see who
 	majority bool
 	inbox    locate.Status
+	// unconfirmed is set if the map lacks the inbox, but a backend may have it.
+	unconfirmed bool
+	move        *fsm.Move // the user's open move
 	// conflict and missing are the first of the user's folders in that state.
 	conflict, missing mbox.Name
 	reports           []report
@@ -65,7 +69,7 @@ func (f *facts) judge() {
 		name, title string
 		verdict
 	}{
-		{admin.CheckLogin, "Log in", f.withLogins(login)},
+		{admin.CheckLogin, "Log in", f.withLogins(f.withMove(login))},
 		{admin.CheckMail, "Receive mail", f.withDeliveries(f.mail())},
 		{admin.CheckFilters, "Filter mail", f.filters(login)},
 		{admin.CheckFolders, "Change folders", f.folders(login)},
@@ -129,7 +133,21 @@ func (f *facts) blocked() (v verdict, ok bool) {
 	case locate.Creating:
 		return notYet("moving", "the inbox is being created on "+f.status.Backend, show), true
 	}
+	if m := f.move; m != nil {
+		return notYet("moving", fmt.Sprintf("the mailbox is being moved from %s to %s", m.From, m.To), f.moveCommand()), true
+	}
 	return notYet("moving", "the mailbox is being moved from "+f.status.Backend, show), true
+}
+
+func (f *facts) moveCommand() string { return fmt.Sprintf("murderctl move status %d", f.move.ID.Job) }
+
+// withMove mentions a move that does not keep the user out at present.
+func (f *facts) withMove(v verdict) verdict {
+	if f.move == nil || v.verdict != admin.VerdictYes {
+		return v
+	}
+	v.command = cmp.Or(v.command, f.moveCommand())
+	return v.and("A move from %s to %s is not finished; it disconnects the user briefly.", f.move.From, f.move.To)
 }
 
 func (f *facts) backendDown(protocol, detail string) verdict {
@@ -178,7 +196,7 @@ func (f *facts) login() verdict {
 	switch {
 	case f.inbox == locate.NotFound && !f.majority:
 		return noMajority
-	case f.inbox == locate.NotFound && !p.Autocreate:
+	case f.inbox == locate.NotFound && (f.unconfirmed || !p.Autocreate):
 		return f.noInbox()
 	case p.Down != "":
 		return f.backendDown("IMAP", p.Down)
@@ -199,7 +217,11 @@ func (f *facts) denied() verdict {
 	return no("locked", "backend "+f.status.Backend+" denies this user", "cyrus cyr_deny -l").and("Run the command on the backend.")
 }
 
+// noInbox does not suggest creating an inbox that a backend may have already: it would hide the user's mail.
 func (f *facts) noInbox() verdict {
+	if f.unconfirmed {
+		return notYet("no_mailbox", "the map has no inbox for this user, and the backends have not confirmed that yet", "murderctl doctor")
+	}
 	return no("no_mailbox", "the user has no inbox", "cyradm> createmailbox "+admin.ShellWord(f.external))
 }
 
@@ -303,9 +325,12 @@ func (f *facts) filters(login verdict) verdict {
 	if v, ok := f.unserved(admin.CheckFilters, "ManageSieve"); ok {
 		return v
 	}
-	if down := f.probes[admin.CheckFilters].Down; down != "" {
-		v := f.backendDown("ManageSieve", down).and("Existing filters still run.")
+	if p := f.probes[admin.CheckFilters]; p.Down != "" {
+		v := f.backendDown("ManageSieve", p.Down).and("Existing filters still run.")
 		v.why = "the ManageSieve service of " + f.status.Backend + " is unavailable"
+		if p.Absent { // a site may do without it, and then this is no outage
+			v.verdict, v.cause, v.why = admin.VerdictUnknown, notServed, "backend "+f.status.Backend+" does not seem to run ManageSieve"
+		}
 		return v
 	}
 	return f.withPeers(admin.CheckFilters, yes("the ManageSieve service of "+f.status.Backend+" responds"))

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
+	"murder/fsm"
 	"murder/internal/locate"
 )
 
@@ -22,6 +23,7 @@ func healthy() *facts {
 
 // test/cyrus has the cases that a real backend can show.
 func TestVerdicts(t *testing.T) {
+	move := &fsm.Move{ID: fsm.ItemID{Job: 7}, From: "be1", To: "be2"}
 	for _, c := range []struct {
 		name   string
 		change func(*facts)
@@ -45,12 +47,21 @@ func TestVerdicts(t *testing.T) {
 		{"absent without a majority", func(f *facts) {
 			f.inbox, f.majority, f.probes["mail"] = locate.NotFound, false, probeResult{Code: 550}
 		}, "not yet,not yet,not yet,not yet", "no majority"},
+		{"absent from an incomplete map", func(f *facts) {
+			f.inbox, f.unconfirmed, f.probes = locate.NotFound, true, map[string]probeResult{"login": {Autocreate: true}, "mail": {Code: 451}}
+		}, "not yet,not yet,not yet,not yet", "have not confirmed that yet.\nmurderctl doctor"},
+		{"being copied", func(f *facts) { f.move = move }, "yes,yes,yes,yes", "A move from be1 to be2 is not finished"},
+		{"held by a move", func(f *facts) { f.inbox, f.move, f.status.Backend = locate.Moving, move, "" },
+			"not yet,not yet,not yet,not yet", "being moved from be1 to be2.\nmurderctl move status 7"},
 		{"being created", func(f *facts) { f.inbox = locate.Creating }, "not yet,not yet,not yet,not yet", "being created"},
 		{"quota bounces", func(f *facts) {
 			f.probes["mail"] = probeResult{Code: 552, Reply: "552 5.2.2 Over quota"}
 			f.probes["login"] = probeResult{Quota: append(parseQuota("* QUOTA INBOX (STORAGE 100 100 MESSAGE 3 50)"), parseQuota("* QUOTAROOT INBOX INBOX")...)}
 		}, "yes,no,yes,yes", "setquota user/jane STORAGE 121 MESSAGE 50"},
 		{"no ManageSieve", func(f *facts) { f.reports = f.reports[:1]; delete(f.reports[0].Problems, "filters") },
+			"yes,yes,unknown,yes", "jane can log in, receive mail and change folders."},
+		{"ManageSieve is down", func(f *facts) { f.probes["filters"] = probeResult{Down: "refused"} }, "yes,yes,not yet,yes", "jane cannot filter mail right now"},
+		{"the backend has no ManageSieve", func(f *facts) { f.probes["filters"] = probeResult{Down: "refused", Absent: true} },
 			"yes,yes,unknown,yes", "jane can log in, receive mail and change folders."},
 		{"no frontend responds", func(f *facts) { f.reports, f.status.Missing = nil, map[string]string{"f1": "refused"} },
 			"unknown,unknown,unknown,unknown", "Could not test whether jane can log in"},

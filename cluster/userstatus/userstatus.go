@@ -246,6 +246,10 @@ func (f *facts) prober(check string) (node string) {
 func (f *facts) readMap(v *fsm.View, inbox mbox.Name) {
 	found := locate.In(v, inbox)
 	f.inbox, f.status.Backend = found.Status, string(found.Server())
+	f.unconfirmed = locate.Unconfirmed(v, inbox)
+	if m, open := v.MoveOf(inbox); open {
+		f.move = &m
+	}
 	add := func(e mbox.Entry) bool {
 		if f.status.Count++; f.status.Count <= maxFolders {
 			f.status.Folders = append(f.status.Folders, admin.MailboxOf(e))
