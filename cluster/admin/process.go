@@ -67,6 +67,32 @@ type BackendStatus struct {
 	LastError   string    `json:"last_error,omitempty"`
 	LastAt      time.Time `json:"last_at,omitzero"` // of LastError
 	Hint        string    `json:"hint,omitempty"`   // what to change, if unusable or misconfigured
+	Disk        Disk      `json:"disk,omitzero"`    // with imap, once a ping has read it
+}
+
+// Disk is the space on all partitions of a backend.
+type Disk struct {
+	FreeBytes  uint64    `json:"free_bytes"`
+	TotalBytes uint64    `json:"total_bytes"`
+	At         time.Time `json:"at"`
+}
+
+// UsedPercent is 0 if the space is unknown.
+func (d Disk) UsedPercent() int {
+	if d.FreeBytes >= d.TotalBytes {
+		return 0
+	}
+	return int(100 * float64(d.TotalBytes-d.FreeBytes) / float64(d.TotalBytes))
+}
+
+// Disk returns the latest reading of any frontend, or the zero value.
+func (b Backend) Disk() (latest Disk) {
+	for _, s := range b.Services {
+		if s.Disk.At.After(latest.At) {
+			latest = s.Disk
+		}
+	}
+	return latest
 }
 
 // BackendList is every server that the map or a frontend knows.

@@ -7,6 +7,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/internal/backend"
+	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
 
@@ -17,6 +19,7 @@ const (
 	pingEvery   = 5 * time.Second
 	pingWait    = 300 * time.Millisecond
 	pingTimeout = 5 * time.Second
+	diskEvery   = time.Minute // reading the disk space takes a login
 )
 
 // healthQuery is the request of callHealth. Older nodes ignore its fields.
@@ -29,6 +32,12 @@ type watcher struct {
 	mu     sync.Mutex
 	states map[[2]string]admin.BackendStatus // by server and service
 	pinged map[mbox.Server]time.Time         // zero while a ping runs
+	disks  map[mbox.Server]diskReading
+}
+
+type diskReading struct {
+	admin.Disk
+	tried time.Time
 }
 
 // watch observes the backends while nobody queries their health, so that no outage is absent from the events.
@@ -55,6 +64,9 @@ func (r *Registry) observe(list []admin.BackendStatus) {
 		key := [2]string{s.Server, s.Service}
 		was := r.watcher.states[key]
 		s.Since = was.Since
+		if s.Service == backend.IMAP.String() {
+			s.Disk = r.watcher.disks[mbox.Server(s.Server)].Disk
+		}
 		if s.State != was.State {
 			s.Since = time.Now()
 			e := admin.SiteEvent{Kind: admin.EventBackend, Subject: s.Server}
@@ -80,22 +92,24 @@ func (r *Registry) ping(ctx context.Context) {
 		return
 	}
 	var due []mbox.Server
-	pinged := make(map[mbox.Server]time.Time)
+	pinged, disks := make(map[mbox.Server]time.Time), make(map[mbox.Server]diskReading)
 	r.watcher.mu.Lock()
 	for _, name := range r.Names(InUse) {
 		at, known := r.watcher.pinged[name]
 		if !known || !at.IsZero() && time.Since(at) >= pingEvery {
 			due, at = append(due, name), time.Time{}
 		}
-		pinged[name] = at
+		pinged[name], disks[name] = at, r.watcher.disks[name]
 	}
-	r.watcher.pinged = pinged
+	r.watcher.pinged, r.watcher.disks = pinged, disks
 	r.watcher.mu.Unlock()
 
 	done := make(chan struct{}, len(due))
 	for _, name := range due {
 		r.host.Go(func(ctx context.Context) {
-			pingServer(ctx, set, name)
+			if pingServer(ctx, set, name) {
+				r.readDisk(ctx, set, name)
+			}
 			r.watcher.mu.Lock()
 			r.watcher.pinged[name] = time.Now()
 			r.watcher.mu.Unlock()
@@ -113,14 +127,37 @@ func (r *Registry) ping(ctx context.Context) {
 	}
 }
 
+// readDisk updates a backend's disk space if that is due. After a failure the previous reading stays, with its time.
+func (r *Registry) readDisk(ctx context.Context, set *backend.Set, name mbox.Server) {
+	r.watcher.mu.Lock()
+	reading := r.watcher.disks[name]
+	r.watcher.mu.Unlock()
+	if time.Since(reading.tried) < diskEvery {
+		return
+	}
+	reading.tried = time.Now()
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+	defer cancel()
+	if conn, err := (imapclient.Dialer{Backends: set}).Connect(ctx, name, "", ""); err == nil {
+		defer conn.Logout()
+		if kib, err := cyrusadmin.New(conn, mbox.Namespace{}).FreeSpace(ctx); err == nil && kib.Total > 0 {
+			reading.Disk = admin.Disk{FreeBytes: uint64(max(kib.Free, 0) * 1024), TotalBytes: uint64(kib.Total * 1024), At: time.Now()}
+		}
+	}
+	r.watcher.mu.Lock()
+	defer r.watcher.mu.Unlock()
+	r.watcher.disks[name] = reading
+}
+
 // pingServer tries IMAP and the services that are down. If IMAP fails, it also finds out whether mail is affected.
-func pingServer(ctx context.Context, set *backend.Set, name mbox.Server) {
-	up := greets(ctx, set, name, backend.IMAP)
+func pingServer(ctx context.Context, set *backend.Set, name mbox.Server) (up bool) {
+	up = greets(ctx, set, name, backend.IMAP)
 	for _, s := range set.State(name) {
 		if s.Service != backend.IMAP && s.Service != backend.HTTP && (s.Down() || !up && s.Service == backend.LMTP) { // HTTP has no greeting
 			greets(ctx, set, name, s.Service)
 		}
 	}
+	return up
 }
 
 // greets waits for the greeting of a service. The Set records the result.

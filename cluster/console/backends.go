@@ -55,6 +55,9 @@ func (b backendView) State() string {
 // Out reports whether logins or mail fail at every frontend.
 func (b backendView) Out() bool { return b.IMAP.Out() || b.LMTP.Out() }
 
+// NearlyFull reports whether a tenth or less of its disk space is left.
+func (b backendView) NearlyFull() bool { return b.Disk().UsedPercent() >= 90 }
+
 // Class is the style of its row.
 func (b backendView) Class() string {
 	switch {

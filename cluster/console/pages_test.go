@@ -37,6 +37,16 @@ func TestHeadline(t *testing.T) {
 	}
 }
 
+func TestLatestDiskSpaceIsShown(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	b := backend("b1", 5, "f1 imap up", "f2 imap up", "f3 imap up")
+	b.Services[0].Disk = admin.Disk{FreeBytes: 5e11, TotalBytes: 1e12, At: s.now.AddDate(0, 0, -1)}
+	b.Services[1].Disk = admin.Disk{FreeBytes: 8e10, TotalBytes: 1e12, At: s.now}
+	s.backends = []admin.Backend{b, backend("b2", 5, "f1 imap up")}
+	wantAll(t, s.text("/backends"), "92 %, nearly full", "80 GB free", "unknown")
+}
+
 func TestManyFindingsHideNoOutage(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, false)

@@ -139,13 +139,18 @@ func newBackendList(c *ctl) *cobra.Command {
 }
 
 func newBackendStatus(c *ctl) *cobra.Command {
-	return &cobra.Command{
+	var ping bool
+	cmd := &cobra.Command{
 		Use: "status [SERVER]", Short: "Show each frontend's connections to the backends, and the last errors", Args: cobra.MaximumNArgs(1),
 		Example: "  murderctl backend status\n" +
-			"  murderctl backend status be1.example.org",
+			"  murderctl backend status be1.example.org --ping",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				a, err := client.Backends(ctx)
+				list := client.Backends
+				if ping {
+					list = client.PingBackends
+				}
+				a, err := list(ctx)
 				if err != nil {
 					return err
 				}
@@ -156,6 +161,9 @@ func newBackendStatus(c *ctl) *cobra.Command {
 						continue
 					}
 					known = true
+					if d := b.Disk(); d.TotalBytes > 0 {
+						t.Foot = joinLines(t.Foot, fmt.Sprintf("%s: disk %d %% used, %s free at %s", b.Server, d.UsedPercent(), byteSize(d.FreeBytes), localTime(d.At)))
+					}
 					for _, s := range b.Services {
 						states = append(states, s)
 						next, last := "", s.LastError
@@ -178,6 +186,8 @@ func newBackendStatus(c *ctl) *cobra.Command {
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&ping, "ping", false, "have the frontends connect to each backend first, and read its disk space")
+	return cmd
 }
 
 func newMUPDATE(c *ctl) *cobra.Command {
