@@ -1,6 +1,7 @@
 package console
 
 import (
+	"crypto/tls"
 	"html"
 	"io"
 	"net"
@@ -41,6 +42,7 @@ func link(t *testing.T, c *harness.Cluster, node string) string {
 type visitor struct {
 	t            *testing.T
 	base, cookie string
+	tls          *tls.Config
 }
 
 func logIn(t *testing.T, c *harness.Cluster, node string, form url.Values) *visitor {
@@ -67,7 +69,7 @@ func (v *visitor) do(path string, form url.Values, host string) (int, string) {
 		r.Host = host
 	}
 	r.Close = true
-	resp, err := http.DefaultTransport.RoundTrip(r)
+	resp, err := (&http.Transport{TLSClientConfig: v.tls}).RoundTrip(r)
 	check(v.t, err)
 	defer resp.Body.Close()
 	if cookie, _, ok := strings.Cut(resp.Header.Get("Set-Cookie"), ";"); ok {
