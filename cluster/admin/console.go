@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -22,4 +23,12 @@ type ConsoleLink struct {
 // ConsoleLink creates a login link to the node's web console.
 func (c *Client) ConsoleLink(ctx context.Context, by string) (ConsoleLink, error) {
 	return Call[ConsoleLink](ctx, c, http.MethodPost, "/v1/console/links", ConsoleLinkRequest{by})
+}
+
+// BriefError reduces a connection error to the address and the system's own words. Other errors stay as they are.
+func BriefError(err string) string {
+	if _, cause, ok := strings.Cut(err, "dial tcp "); ok {
+		return strings.TrimSuffix(strings.Replace(cause, "connect: ", "", 1), ")")
+	}
+	return err
 }

@@ -149,16 +149,8 @@ func (c *Console) backendTrouble(b backendView) trouble {
 	if !b.Since.IsZero() {
 		t.Detail += " since " + c.when(b.Since)
 	}
-	t.Detail += ": " + sentence(brief(worst.Failure.LastError))
+	t.Detail += ": " + sentence(admin.BriefError(worst.Failure.LastError))
 	return t
-}
-
-// brief drops what precedes the system's own words in a connection error.
-func brief(err string) string {
-	if _, cause, ok := strings.Cut(err, "dial tcp "); ok {
-		return strings.Replace(cause, "connect: ", "", 1)
-	}
-	return err
 }
 
 type backendsPage struct {

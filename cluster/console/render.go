@@ -144,7 +144,7 @@ func visible(page []byte) []byte {
 func (c *Console) funcs() template.FuncMap {
 	return template.FuncMap{
 		"num": num, "size": size, "few": few, "when": c.when, "display": c.display, "acl": c.sharing, "replica": replica, "state": stateOf,
-		"brief": brief, "halves": func(text string) []string { return strings.SplitN(text, ": ", 2) },
+		"brief": admin.BriefError, "halves": func(text string) []string { return strings.SplitN(text, ": ", 2) },
 		"words":   func(command string) []string { return strings.Split(command, " ") },
 		"day":     func(t time.Time) string { return t.Local().Format("2 Jan 2006") },
 		"clock":   func(t time.Time) string { return t.Local().Format(time.TimeOnly) },

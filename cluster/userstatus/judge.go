@@ -152,7 +152,7 @@ func (f *facts) withMove(v verdict) verdict {
 
 func (f *facts) backendDown(protocol, detail string) verdict {
 	return notYet("backend_down", "backend "+f.status.Backend+" is unavailable", "murderctl backend check "+admin.ShellWord(f.status.Backend)).
-		and("%s: %s.", protocol, detail)
+		and("%s: %s.", protocol, admin.BriefError(detail))
 }
 
 // withPeers adds the frontends whose last attempt at the backend failed, after the test has passed on another.

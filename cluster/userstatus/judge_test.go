@@ -60,6 +60,9 @@ func TestVerdicts(t *testing.T) {
 		}, "yes,no,yes,yes", "setquota user/jane STORAGE 121 MESSAGE 50"},
 		{"no ManageSieve", func(f *facts) { f.reports = f.reports[:1]; delete(f.reports[0].Problems, "filters") },
 			"yes,yes,unknown,yes", "jane can log in, receive mail and change folders."},
+		{"backend down", func(f *facts) {
+			f.probes["mail"] = probeResult{Down: "failed recently, not tried (cannot connect: dial tcp 192.0.2.1:24: connect: connection refused)"}
+		}, "yes,not yet,yes,yes", "LMTP: 192.0.2.1:24: connection refused. Mail waits"},
 		{"ManageSieve is down", func(f *facts) { f.probes["filters"] = probeResult{Down: "refused"} }, "yes,yes,not yet,yes", "jane cannot filter mail right now"},
 		{"the backend has no ManageSieve", func(f *facts) { f.probes["filters"] = probeResult{Down: "refused", Absent: true} },
 			"yes,yes,unknown,yes", "jane can log in, receive mail and change folders."},
