@@ -128,7 +128,8 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: []}
       - {expr: 'count by (alertname, backend) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: [{labels: '{alertname="MurderMailboxesMissing", backend="be1"}', value: 1}]}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 22m, exp_samples: []}
-  - name: MurderReconcileFails # be1 fails from the first hour on; be2 fails once and recovers; be3 is compared once a day
+  # be1 fails from the first hour on; be2 fails once and recovers; be3 is compared once a day.
+  - name: MurderReconcileFails
     interval: 1m
     input_series:
       - {series: 'up{job="murder", instance="c1"}', values: 1x400}
