@@ -314,11 +314,11 @@ func wantText(t *testing.T, got, want string) {
 	}
 }
 
-// sample returns all cases in a long run, otherwise a few at random.
+// sample returns all cases in a long run, otherwise a few that MURDER_SEED chooses.
 func sample[T any](t *testing.T, count int, cases []T) []T {
 	if harness.IsLong() {
 		return cases
 	}
-	seed.Rand(t).Shuffle(len(cases), func(i, j int) { cases[i], cases[j] = cases[j], cases[i] })
+	seed.From(seed.Or(t, 1)).Shuffle(len(cases), func(i, j int) { cases[i], cases[j] = cases[j], cases[i] })
 	return cases[:count]
 }

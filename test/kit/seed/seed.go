@@ -21,7 +21,12 @@ func From(s uint64) *rand.Rand { return rand.New(rand.NewPCG(s, 0)) }
 // Take returns a seed and tells how to repeat it.
 func Take(t testing.TB) uint64 {
 	t.Helper()
-	s := rand.Uint64()
+	return Or(t, rand.Uint64())
+}
+
+// Or returns the seed in MURDER_SEED, or else s, and tells how to repeat it.
+func Or(t testing.TB, s uint64) uint64 {
+	t.Helper()
 	if text := os.Getenv("MURDER_SEED"); text != "" {
 		var err error
 		if s, err = strconv.ParseUint(text, 10, 64); err != nil {
