@@ -229,6 +229,9 @@ func (w *worker) prepare(ctx context.Context) error {
 	if err := w.probe(ctx); err != nil {
 		return err
 	}
+	if err := w.unlockScripts(ctx); err != nil {
+		return err
+	}
 	if w.Discard || w.options.DiscardCopy && !w.OurCopy && !w.Written {
 		w.host.Log.Warn("discarding any copy at the target of a move", "move", formatID(w.ID), "mailbox", w.Name, "backend", w.To)
 		if err := w.removeCopy(ctx, true); err != nil {

@@ -2,6 +2,7 @@ package cyrusadmin
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -61,12 +62,30 @@ func (c *Client) Usage(ctx context.Context, groups [][]mbox.Name) ([]uint64, err
 		if known[i] {
 			return nil
 		}
-		return groups[i]
+		return slices.DeleteFunc(slices.Clone(groups[i]), isSieveFolder) // see AwaitScripts
 	}
 	return sizes, query("GETMETADATA ", " "+sizeEntry, unknown, func(i int, line string) {
 		size, _ := numberAfter(line, "* METADATA", sizeEntry)
 		sizes[i] += size
 	})
+}
+
+const sieveFolder = ".#sieve"
+
+func isSieveFolder(name mbox.Name) bool { return strings.HasSuffix(string(name), sieveFolder) }
+
+// AwaitScripts returns when the mailbox with a user's Sieve scripts can be opened, or does not exist.
+//
+// Cyrus: sieve_db.c, sieve_ensure_folder. The ManageSieve session that creates it keeps its exclusive lock until it logs out.
+func (c *Client) AwaitScripts(ctx context.Context, inbox mbox.Name) error {
+	if !c.HasSieveFolders() {
+		return nil
+	}
+	err := c.sync(ctx, syncCommand("GETMETADATA %s %s", quote(Naming{c.ns}.External(inbox+sieveFolder)), sizeEntry), nil)
+	if errors.Is(err, ErrNoMailbox) || errors.As(err, new(*imapclient.StatusError)) {
+		return nil
+	}
+	return err
 }
 
 // numberAfter reads a response of the form `head name (... key number ...)`.

@@ -29,10 +29,11 @@ import (
 func TestHold(t *testing.T) {
 	t.Parallel()
 	s := startPairSite(t, harness.Options{Coordinators: 1, Frontends: 2, Args: []string{"--set", "move.settle=2s", "--set", "move.retry_delay=1s"}},
-		cyrus.Options{Users: []string{"u1", "u2", "u3", "u4", "u5", "u6"}, Conf: map[string][]string{"": {"sieve_maxscripts: 10000"}}})
+		cyrus.Options{Users: []string{"u1", "u2", "u3", "u4", "u5", "u6", "u7"}, Conf: map[string][]string{"": {"sieve_maxscripts: 10000"}}})
 	t.Run("IMAP clients and an MTA", s.testClients)
 	t.Run("fifty deliveries a second", s.testDeliveries)
 	t.Run("POP3 and ManageSieve", s.testPOP3AndSieve)
+	t.Run("a user's first ManageSieve session", s.testFirstSieveSession)
 	t.Run("pushes in every step", s.testPushes)
 	t.Run("a frontend hangs and dies", s.testLostFrontend)
 }
@@ -324,7 +325,7 @@ func (s *pairSite) testPOP3AndSieve(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c, c.run(t, commands...)
 	}
-	// With Cyrus 3.6.1, the plan of a move hangs for as long as the session that has created #sieve stays open.
+	// See testFirstSieveSession.
 	first, _ := open("sieve", append(sieveLogin[:2:2], "LOGOUT"))
 	first.Close()
 	idlePOP, n := open("pop3", append(popLogin[:3:3], fmt.Sprint("DELE ", 2*pairs+1)))
@@ -377,6 +378,21 @@ func (s *pairSite) testPOP3AndSieve(t *testing.T) {
 		}
 	}
 	t.Logf("%d POP3 sessions deleted two messages, %d got no response to QUIT; %d scripts, %d refused temporarily", quits, unanswered, scripts, refused)
+}
+
+// The session that creates #sieve keeps it locked, which must block neither the plan nor the move.
+func (s *pairSite) testFirstSieveSession(t *testing.T) {
+	const user = "u7"
+	s.as(t, s.be1, "cyrus", "CREATE user."+user)
+	c, err := dialLines(s.Addr("f1", "sieve"))
+	noError(t, err)
+	defer c.Close()
+	login := `AUTHENTICATE "PLAIN" "` + base64.StdEncoding.EncodeToString([]byte("\x00"+user+"\x00labpass")) + `"`
+	noError(t, pairCheck(c.run(t, "", login, "LISTSCRIPTS") == 3, "the session was refused"))
+	s.finishMove(t, s.startMove(t, user, "--now"))
+	if status, _ := c.ask(""); !strings.HasPrefix(status, "BYE (TRYLATER)") {
+		t.Errorf("the session got %q", status)
+	}
 }
 
 func (s *pairSite) testPushes(t *testing.T) {
