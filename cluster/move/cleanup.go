@@ -34,7 +34,7 @@ func (w *worker) drop(ctx context.Context, reason string) error {
 		err = w.removeCopy(ctx, false)
 	}
 	// Without the original the copy may be the only one.
-	if w.Written || errors.Is(err, cyrussync.ErrNotAtSource) || errors.Is(err, cyrussync.ErrForeignCopy) {
+	if w.Written || errors.Is(err, cyrussync.ErrNotAtSource) || errors.Is(err, cyrussync.ErrForeignCopy) || errors.Is(err, cyrussync.ErrCopyChanged) {
 		if reason != "" {
 			reason += "; "
 		}

@@ -51,7 +51,7 @@ type Pair struct {
 	Throttle func(ctx context.Context, bytes int) error
 	// Progress is called with what has been sent since its last call. It may be nil.
 	Progress func(messages int, bytes int64)
-	// TempDir takes the message lists of large folders. Empty means the system's directory.
+	// TempDir takes large messages, and the message lists of large folders. Empty means the system's directory.
 	TempDir string
 
 	staged map[stagedFile]bool

@@ -152,10 +152,37 @@ func (p *Pair) stage(ctx context.Context, f cyrusadmin.Folder, partition string,
 	if len(missing) == 0 {
 		return nil
 	}
-	err := p.Target.Stage(ctx, partition, p.written, func(put func(cyrusadmin.Record, int64, io.Reader) error) error {
-		return p.Source.Fetch(ctx, f, missing, func(r cyrusadmin.Record, size int64, file io.Reader) error {
+	suspicious, err := p.upload(ctx, f, partition, missing, true)
+	if err == nil && len(suspicious) > 0 {
+		if err = p.proveSpace(ctx, partition, suspicious); err == nil {
+			_, err = p.upload(ctx, f, partition, suspicious, false)
+		}
+	}
+	if err != nil && !errors.Is(err, ErrRefused) {
+		err = fmt.Errorf("sending messages from %s to %s: %w", server(p.Source), server(p.Target), err)
+	}
+	return err
+}
+
+// upload sends the files. With screen, it returns those that could be read as commands instead of sending them.
+func (p *Pair) upload(ctx context.Context, f cyrusadmin.Folder, partition string, records []cyrusadmin.Record, screen bool) (suspicious []cyrusadmin.Record, err error) {
+	buffer, tail := make([]byte, throttleChunk), []byte(nil)
+	err = p.Target.Stage(ctx, partition, p.written, func(put putFile) error {
+		return p.Source.Fetch(ctx, f, records, func(r cyrusadmin.Record, size int64, file io.Reader) error {
 			if p.isStaged(partition, r) {
 				return nil
+			}
+			if screen {
+				var finder commandFinder
+				text := &spool{dir: p.TempDir, tail: tail[:0]}
+				defer text.close()
+				if _, err := io.CopyBuffer(io.MultiWriter(text, &finder), file, buffer); err != nil {
+					return err
+				}
+				if tail, file = text.tail, text.reader(); finder.suspicious() {
+					suspicious = append(suspicious, r)
+					return nil
+				}
 			}
 			if err := put(r, size, meter{ctx, p, file}); err != nil {
 				return err
@@ -165,10 +192,7 @@ func (p *Pair) stage(ctx context.Context, f cyrusadmin.Folder, partition string,
 			return nil
 		})
 	})
-	if err != nil && !errors.Is(err, ErrRefused) {
-		err = fmt.Errorf("sending messages from %s to %s: %w", server(p.Source), server(p.Target), err)
-	}
-	return err
+	return suspicious, err
 }
 
 func (p *Pair) unstage(ctx context.Context) error {

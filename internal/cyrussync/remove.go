@@ -11,7 +11,7 @@ import (
 )
 
 // RemoveCopy deletes the target's copy of the root, if the source has the root. A copy that is not of the source's
-// mailbox is ErrForeignCopy, unless foreign is set.
+// mailbox is ErrForeignCopy, and one with a message that the source never had is ErrCopyChanged, unless foreign is set.
 func (p *Pair) RemoveCopy(ctx context.Context, root mbox.Name, foreign bool) error {
 	copies, err := p.Target.Folders(ctx, root) // first, as in Copy
 	if err != nil || len(copies) == 0 {
@@ -32,6 +32,11 @@ func (p *Pair) RemoveCopy(ctx context.Context, root mbox.Name, foreign bool) err
 			return err
 		}
 	}
+	if !foreign {
+		if err := p.checkOnlyCopies(ctx, root, copies); err != nil {
+			return err
+		}
+	}
 	user, isUser := owner(root)
 	for _, f := range slices.Backward(copies) {
 		if !isUser || f.Name != root {
@@ -48,6 +53,44 @@ func (p *Pair) RemoveCopy(ctx context.Context, root mbox.Name, foreign bool) err
 			return err
 		}
 		return at(p.Target, p.Target.LocalRemoveUser(ctx, user))
+	})
+}
+
+// checkOnlyCopies fails with ErrCopyChanged if a message has been added to a copy. An MTA that bypasses the frontends can do
+// that, above all when a user moves back.
+func (p *Pair) checkOnlyCopies(ctx context.Context, root mbox.Name, copies []cyrusadmin.Folder) error {
+	folders, err := p.sourceFolders(ctx, root)
+	if err != nil {
+		return err
+	}
+	originals := byUniqueID(folders)
+	for _, f := range copies {
+		if original, ok := originals[f.UniqueID]; ok && f.LastUID > 0 && !original.SameMessages(f) {
+			if err := p.checkOnlyCopy(ctx, original.Name, f.Name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (p *Pair) checkOnlyCopy(ctx context.Context, original, copied mbox.Name) error {
+	var lists [2]*cyrusadmin.FolderReader
+	for i, c := range []*cyrusadmin.Client{p.Target, p.Source} { // the source must not be older
+		list, err := p.dump(ctx, c, []mbox.Name{copied, original}[i])
+		if err != nil {
+			return err
+		}
+		defer list.close()
+		if lists[i], err = cyrusadmin.NewFolderReader(list.reader()); err != nil {
+			return at(c, err)
+		}
+	}
+	return merge(lists[0], lists[1], func(r, source cyrusadmin.Record) error {
+		if r.UID != 0 && !r.Expunged() && (r.UID > lists[1].Folder.LastUID || source.UID != 0 && source.GUID != r.GUID) {
+			return fmt.Errorf("%w: only %s has the message with UID %d in %s", ErrCopyChanged, server(p.Target), r.UID, copied)
+		}
+		return nil
 	})
 }
 

@@ -26,7 +26,7 @@ type spool struct {
 func (s *spool) Write(p []byte) (int, error) {
 	if len(s.tail)+len(p) > spoolMemory {
 		if err := s.flush(); err != nil {
-			return 0, fmt.Errorf("writing a message list to a temporary file: %w", err)
+			return 0, fmt.Errorf("writing a temporary file: %w", err)
 		}
 	}
 	s.tail = append(s.tail, p...)

@@ -23,11 +23,14 @@ import (
 // TestCopier drives internal/cyrussync without a plan, to reach states that a running move only passes through.
 func TestCopier(t *testing.T) {
 	t.Parallel()
+	small := smallDisk(t)
 	s := startCopySite(t, false)
 	t.Run("there, wiped and back", s.testRoundTrip)
 	t.Run("changes between rounds", s.testChanges)
 	t.Run("interrupted", s.testInterrupted)
 	t.Run("foreign writes", s.testForeignWrites)
+	t.Run("mail delivered to the copy", s.testMailInCopy)
+	t.Run("commands in a message", func(t *testing.T) { s.testCommandsInMessage(t, small) })
 	t.Run("shared mailbox", s.testSharedCrashes)
 	t.Run("rescue", s.testRescue)
 	t.Run("scripts from before 3.6", s.testOldScripts)
@@ -265,7 +268,7 @@ func (s *copySite) testForeignWrites(t *testing.T) {
 		if _, err := p.Copy(ctx, root, nil); !errors.Is(err, cyrussync.ErrCopyChanged) {
 			t.Errorf("%s: %v", name, err)
 		}
-		noError(t, p.RemoveCopy(ctx, root, false))
+		noError(t, p.RemoveCopy(ctx, root, true))
 	}
 	noError(t, p.Target.Apply(ctx, cyrusadmin.EmptyFolder(root, "another-dan", "default", "dan\tlrs\t"), nil))
 	_, err := p.Copy(ctx, root, nil)

@@ -1,0 +1,74 @@
+//go:build cyrus
+
+package moves
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"murder/internal/cyrussync"
+	"murder/test/cyrus"
+)
+
+// An abort must not remove a message that only the copy has, even if the source has used its UID too.
+func (s *copySite) testMailInCopy(t *testing.T) {
+	root := s.small(t, "ida")
+	p := s.open(t, s.be1, s.be2)
+	copyAll(t, p, root)
+	s.fill(t, s.be2, "ida", "INBOX", "ida.stray", 1)
+	for range 2 {
+		if err := p.RemoveCopy(t.Context(), root, false); !errors.Is(err, cyrussync.ErrCopyChanged) {
+			t.Fatalf("removing a copy with new mail: %v", err)
+		}
+		s.fill(t, s.be1, "ida", "INBOX", "ida.new", 2)
+	}
+	noError(t, p.RemoveCopy(t.Context(), root, true))
+
+	copyAll(t, p, root)
+	s.fill(t, s.be1, "ida", "INBOX", "ida.newer", 1)
+	s.run(t, s.be1, "ida", "SELECT INBOX", `STORE 1 +FLAGS (\Deleted)`, "EXPUNGE")
+	noError(t, p.RemoveCopy(t.Context(), root, false)) // it is only outdated
+}
+
+// smallDisk mounts 64 KiB. Only backends that start later see the mount.
+func smallDisk(t *testing.T) string {
+	cyrus.Require(t)
+	dir, err := os.MkdirTemp("", "murder-full-") // Cyrus cannot enter the parent of t.TempDir
+	noError(t, err)
+	t.Cleanup(func() { os.Remove(dir) })
+	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=64k,mode=1777", "tmpfs", dir).CombinedOutput(); err != nil {
+		t.Fatalf("mounting a small disk: %v: %s", err, out)
+	}
+	t.Cleanup(func() { exec.Command("umount", "-l", dir).Run() })
+	return dir
+}
+
+// A target whose disk fills during an upload must not run the rest of the message.
+func (s *copySite) testCommandsInMessage(t *testing.T, small string) {
+	root := s.small(t, "joe")
+	p := s.open(t, s.be1, s.be2)
+	copyAll(t, p, root)
+	text := "Subject: joe.commands\r\n\r\n" + strings.Repeat(strings.Repeat("x", 98)+"\r\n", 2000) + "x LOCALCREATE from-a-message\r\n"
+	s.run(t, s.be1, "joe", "APPEND INBOX {"+strconv.Itoa(len(text))+"+}\r\n"+text)
+
+	staging := filepath.Join(s.dir, s.be2.Name, "spool", "sync.")
+	noError(t, os.Rename(staging, staging+"old"))
+	noError(t, os.Symlink(small, staging))
+	_, err := s.open(t, s.be1, s.be2).Copy(t.Context(), root, nil)
+	noError(t, os.Remove(staging))
+	noError(t, os.Rename(staging+"old", staging))
+	if !errors.Is(err, cyrussync.ErrRefused) {
+		t.Errorf("copying to a full disk: %v", err)
+	}
+	if round := copyAll(t, p, root); round.Messages != 1 {
+		t.Errorf("sent %d messages, want 1", round.Messages)
+	}
+	if list := s.run(t, s.be2, "cyrus", `LIST "" from-a-message`); strings.Contains(list, "from-a-message") {
+		t.Errorf("the target ran a line of the message: %s", list)
+	}
+}
