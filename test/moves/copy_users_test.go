@@ -24,7 +24,7 @@ import (
 // TestUnusualUsers moves what is odd, large or busy with murderctl, and counts what was lost or changed.
 func TestUnusualUsers(t *testing.T) {
 	t.Parallel()
-	names := []string{"two words", "r&-d", "o'neil", "a+b"}[:harness.Repeat(1, 4)]
+	names := []string{"two words", "o'neil", "a+b"}[:harness.Repeat(1, 3)] // Cyrus: auth_unix.c forbids &
 	s := startCopySite(t, false, append([]string{"deep", "big", "poster", "busy"}, names...)...)
 	for _, name := range names {
 		t.Run("named "+name, func(t *testing.T) { s.testName(t, name) })
