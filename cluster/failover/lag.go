@@ -21,8 +21,8 @@ const (
 	// restFactor times its duration passes after a round, which bounds the load on both servers.
 	restFactor = 5
 	sweepEvery = 24 * time.Hour
-	// activeWindow is for how long a user counts as active. A write follows the login that announces it.
-	activeWindow = 3 * roundEvery
+	// activeWindow is for how long a user stays active after a round has taken them. A write follows the login that announces it.
+	activeWindow = 2 * roundEvery
 	// perRound is how many mailboxes a round takes from each of: active users, those known to be behind, and the sweep.
 	perRound  = 1000
 	maxQueued = 10_000
@@ -43,9 +43,9 @@ type Lag struct {
 }
 
 func (l Lag) String() string {
-	text := "up to date"
+	text := "not known to be behind"
 	if l.Users > 0 {
-		text = fmt.Sprintf("behind by %d messages of %d users and %v", l.Messages, l.Users, time.Duration(l.Seconds)*time.Second)
+		text = fmt.Sprintf("behind by at least %d messages of %d users and %v", l.Messages, l.Users, time.Duration(l.Seconds)*time.Second)
 	}
 	if !l.Complete {
 		text += " (not all mailboxes compared yet)"
@@ -129,7 +129,7 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 	defer s.monitor.Store(nil)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for sleep(ctx, roundEvery) {
+	for gathered := time.Now(); sleep(ctx, roundEvery); {
 		v := s.host.State()
 		m.mu.Lock()
 		for backend, w := range m.watchers {
@@ -149,14 +149,16 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 		}
 		watchers := maps.Clone(m.watchers)
 		m.mu.Unlock()
-		if len(watchers) > 0 {
-			s.queueActive(ctx, watchers)
+		began := time.Now()
+		if len(watchers) > 0 { // the window grows with a delay of this loop, so that no user falls between two
+			s.queueActive(ctx, watchers, began.Sub(gathered)+activeWindow)
 		}
+		gathered = began
 	}
 }
 
-func (s *Service) queueActive(ctx context.Context, watchers map[mbox.Server]*watcher) {
-	users, _, _ := service.Gather[mbox.UserID](ctx, s.host, callActive, activeWindow) // the sweep finds what is missed
+func (s *Service) queueActive(ctx context.Context, watchers map[mbox.Server]*watcher, window time.Duration) {
+	users, _, _ := service.Gather[mbox.UserID](ctx, s.host, callActive, window) // the sweep finds what is missed
 	v, ns := s.host.State(), s.node.Load().Dialer().Namespace
 	for _, user := range users {
 		inbox, _ := v.Get(ns.Inbox(user))
@@ -212,7 +214,8 @@ func (w *watcher) run(ctx context.Context) {
 func (w *watcher) round(ctx context.Context) {
 	v := w.host.State()
 	swept, next := w.sweep(v)
-	names := slices.Concat(w.takeActive(v), swept)
+	active := w.takeActive(v)
+	names := slices.Concat(active, swept)
 	for name := range w.gaps {
 		if names = append(names, name); len(names) >= 3*perRound {
 			break
@@ -249,6 +252,11 @@ func (w *watcher) round(ctx context.Context) {
 	defer w.mu.Unlock()
 	if lag.Complete, lag.Measured = !w.swept.IsZero(), now; backendErr != nil {
 		lag.Measured, lag.BackendError = w.lag.Measured, backendErr.Error()
+		for _, name := range active { // they have not been compared
+			if name.IsInbox() && len(w.active) < maxQueued {
+				w.active[name] = true
+			}
+		}
 	}
 	if replicaErr != nil {
 		lag.Measured, lag.ReplicaError = w.lag.Measured, replicaErr.Error()

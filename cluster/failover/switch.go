@@ -131,9 +131,10 @@ func describeFailover(v *fsm.View, r Report, alive, isOff bool, fenceExec []stri
 	}
 	line("%d users with %d mailboxes switch to %s.", r.Users, r.Mailboxes, r.Replica)
 	if r.Lag == nil || r.Lag.Measured.IsZero() {
-		line("The replica's lag is unknown: the current leader has not been able to measure it.")
+		line("The replica's lag is unknown: it is not kept when the leader changes, and the current leader has not been able to measure it.")
 	} else {
 		line("The replica was %s at %s.", r.Lag, r.Lag.Measured.Format(time.DateTime+" MST"))
+		line("More can be missing: that omits later mail, and up to a day of changes to shared mailboxes, in long sessions, or by an MTA that bypasses the frontends.")
 	}
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
 	if r.Missing > 0 {

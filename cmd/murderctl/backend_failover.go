@@ -32,7 +32,7 @@ func newReplicaList(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "Show each replica's lag, and the backends that have failed over", Args: cobra.NoArgs,
 		Long: "The leader compares the mailboxes of users who have just logged in or received mail every few\n" +
-			"seconds, and all mailboxes once a day.",
+			"seconds, and all mailboxes once a day. The lag is therefore a lower bound.",
 		Example: "  murderctl backend replica list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list, err := c.replicas(cmd)

@@ -185,6 +185,7 @@ func (s *replicaSite) wantFailedOver(t *testing.T) {
 
 func (s *replicaSite) checkFailover(t *testing.T) {
 	s.AwaitEqual(t)
+	began := time.Now()
 	s.inParallel(func(users []string) {
 		for _, user := range users {
 			if r, err := s.selectInbox(user); err != nil || r.Status != "OK" {
@@ -193,6 +194,7 @@ func (s *replicaSite) checkFailover(t *testing.T) {
 			}
 		}
 	})
+	t.Logf("%d users opened their inboxes in %v, four at a time", len(s.others), time.Since(began).Round(time.Millisecond))
 	s.load.Check(t, s.picture, addresses(s.be2))
 	s.wantFailedOver(t)
 	s.wantFinding(t, "notices, user.kim.new, user.lee")
@@ -249,7 +251,7 @@ func (s *replicaSite) checkReturn(t *testing.T) {
 
 func TestFailoverOfADeadBackend(t *testing.T) {
 	t.Parallel()
-	s := startReplicaSite(t, 1, harness.Repeat(8, 10_000), true)
+	s := startReplicaSite(t, 1, harness.Repeat(8, sizeFromEnv(t, "MURDER_FAILOVER_USERS", 10_000)), true)
 	s.replicateAndFallBehind(t)
 	s.refused(t, "still responds", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	session, err := imapline.Login(s.Addr("f1", "imap"), "jane", "labpass")
@@ -264,7 +266,7 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	s.awaitStatus(t, "nothing is fenced", func(st failover.Status) bool { return st.State == failover.StateActive && st.Job == nil })
 	began := time.Now()
 	_, err = s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
-	for _, text := range []string{"behind by 5 messages of 3 users", "3 mailboxes stay unavailable", "notices, user.kim.new, user.lee"} {
+	for _, text := range []string{"behind by at least 5 messages of 3 users", "More can be missing", "3 mailboxes stay unavailable", "notices, user.kim.new, user.lee"} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Fatalf("want %q in: %v", text, err)
 		}
