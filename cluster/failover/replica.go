@@ -38,7 +38,7 @@ func (s *Service) setReplica(ctx context.Context, req Request) (Report, error) {
 	}
 	s.host.Log.Info("replica declared", "backend", primary.Name, "replica", replica.Name, "by", req.By)
 	return Report{Applied: true, Status: statusOf(s.host.State(), primary.Name, nil),
-		Plan: fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies. Run sync_client -r -L on %[2]s.", replica.Name, primary.Name)}, nil
+		Plan: fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies. Run sync_client -R -L on %[2]s.", replica.Name, primary.Name)}, nil
 }
 
 func (s *Service) removeReplica(ctx context.Context, req Request) (Report, error) {

@@ -70,7 +70,7 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 	case recordOf(v, b.Successor).ReplicaOf == b.Name:
 		return r, outcome.Refuse("the failover of %s is unfinished: see murderctl backend replica list", b.Name)
 	default:
-		r.Plan = fmt.Sprintf("First remove sync_client from cyrus.conf on %s: it would overwrite changes on %s.\n"+
+		r.Plan = fmt.Sprintf("First remove sync_client from cyrus.conf on %s, and set sync_log: no there: replication would overwrite or delete mail on %s.\n"+
 			"%[1]s may then start, but serves no user. Each message that only it has is appended where the user is now.", b.Name, b.Successor)
 		if r.Missing > 0 {
 			r.Plan += fmt.Sprintf("\nThe %d mailboxes that the replica lacked are copied: %s", r.Missing, ellipsis(r.MissingNames, r.Missing))
@@ -95,7 +95,14 @@ type recovery struct {
 	task    *jobs.Task
 	missing map[mbox.Name][]mbox.Entry // the records that are still on the old backend, by user
 	pairs   map[mbox.Server]*cyrussync.Pair
+	naming  cyrusadmin.Naming
+	listed  map[mbox.Name][]mbox.Extern // the old backend's mailboxes, by user
+	probe   mbox.Name                   // see checkNotReplicating
+	probes  []mbox.Name                 // all that the old backend has
 }
+
+// errUnfinished is for a failover that began to switch between the plan of a return and its start.
+var errUnfinished = errors.New("the failover is unfinished")
 
 // recover is the job.
 func (s *Service) recover(ctx context.Context, t *jobs.Task, p params) error {
@@ -106,7 +113,12 @@ func (s *Service) recover(ctx context.Context, t *jobs.Task, p params) error {
 			return jobs.Permanent(err)
 		}
 	}
-	if err := r.run(ctx); err != nil {
+	switch err := r.run(ctx); {
+	case errors.Is(err, errReplicating):
+		return jobs.Permanent(errors.Join(fmt.Errorf("%w: stop sync_client on %s, set sync_log: no, and repeat the command", errReplicating, p.Backend), r.removeProbes(ctx)))
+	case errors.Is(err, errUnfinished):
+		return jobs.Permanent(fmt.Errorf("%w: repeat murderctl backend fail-over %s", err, p.Backend))
+	case err != nil:
 		return jobs.Postpone(retryDelay, err)
 	}
 	return nil
@@ -129,6 +141,8 @@ func (r *recovery) run(ctx context.Context) error {
 		return nil
 	case neverSwitched(v, b):
 		return r.update(ctx, r.Backend, unfence)
+	case recordOf(v, b.Successor).ReplicaOf == b.Name:
+		return errUnfinished
 	case b.Fence == fsm.Fenced:
 		if err := r.update(ctx, r.Backend, func(b *fsm.Backend) { b.Fence = fsm.Returned }); err != nil {
 			return err
@@ -144,7 +158,9 @@ func (r *recovery) run(ctx context.Context) error {
 	var saved time.Time
 	for _, key := range todo {
 		before := r.Recovery
-		if err := r.user(ctx, roots[key]); isRefusal(err) {
+		if err := r.user(ctx, roots[key]); errors.Is(err, errReplicating) {
+			return err
+		} else if isRefusal(err) {
 			r.disconnect()
 			r.host.Log.Warn("data stays on the returned backend", "backend", r.Backend, "mailbox", roots[key], "err", err)
 			r.Left, r.FirstLeft = r.Left+1, cmp.Or(r.FirstLeft, strings.ToValidUTF8(fmt.Sprintf("%.40s: %.90s", roots[key], err), ""))
@@ -159,7 +175,7 @@ func (r *recovery) run(ctx context.Context) error {
 			saved = time.Now()
 		}
 	}
-	if err := r.save(stepRecovering); err != nil {
+	if err := cmp.Or(r.removeProbes(ctx), r.save(stepRecovering)); err != nil {
 		return err
 	}
 	r.host.Log.Info("returned backend checked", "backend", r.Backend, "messages", r.Messages, "mailboxes", r.Mailboxes, "left", r.Left)
@@ -172,15 +188,20 @@ func (r *recovery) run(ctx context.Context) error {
 // roots returns the users and shared mailboxes of the old backend by their sortKey.
 func (r *recovery) roots(listed listing) map[string]mbox.Name {
 	v, roots := r.host.State(), map[string]mbox.Name{}
+	r.naming, r.listed = listed.Naming, map[mbox.Name][]mbox.Extern{}
 	for ext, presence := range listed.names {
 		if presence != cyrusadmin.Present {
+			continue
+		}
+		if strings.HasPrefix(string(ext), probePrefix) {
+			r.probes = append(r.probes, mbox.Name(ext))
 			continue
 		}
 		// With "@" in it, the name is in a virtual domain, unless the map knows only the other reading.
 		names := listed.Internal(ext)
 		known := slices.IndexFunc(names, func(name mbox.Name) bool { _, ok := v.Get(fsm.MoveRoot(name)); return ok })
 		root := fsm.MoveRoot(names[max(known, 0)])
-		roots[sortKey(root)] = root
+		r.listed[root], roots[sortKey(root)] = append(r.listed[root], ext), root
 	}
 	for _, e := range recordsAt(v, r.Backend) {
 		root := fsm.MoveRoot(e.Name)
@@ -234,10 +255,15 @@ func (r *recovery) user(ctx context.Context, root mbox.Name) error {
 	if err != nil {
 		return err
 	}
+	folders, err := p.Source.Folders(ctx, root)
+	if err != nil {
+		return err
+	}
 	incomplete := r.copyMissing(ctx, p, root, home)
 	if _, partly := errors.AsType[refusal](incomplete); incomplete != nil && !partly {
 		return incomplete
 	}
+	incomplete = cmp.Or(r.checkReadable(root, folders), incomplete)
 	rescued, err := p.Rescue(ctx, root, false)
 	if r.Messages += rescued.Messages; err != nil || incomplete != nil {
 		return cmp.Or(err, incomplete)
@@ -248,15 +274,7 @@ func (r *recovery) user(ctx context.Context, root mbox.Name) error {
 	if !r.Discard {
 		return nil
 	}
-	if _, err := r.host.Barrier(ctx); err != nil {
-		return err
-	}
-	if now, err := r.home(root); err != nil || now != home {
-		return cmp.Or[error](err, refusal("it was moved meanwhile; repeat the command"))
-	}
-	back := *p
-	back.Source, back.Target = p.Target, p.Source
-	return back.RemoveCopy(ctx, root, false)
+	return r.discard(ctx, p, root, home, folders)
 }
 
 // unmapped handles a root that the map lacks. If it was deleted before the failover, it needs no recovery.
@@ -273,7 +291,11 @@ func (r *recovery) unmapped(ctx context.Context, root mbox.Name) error {
 	if slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return !c.Namespace().IsDeleted(f.Name) }) {
 		return errUnmapped
 	}
-	for i := 0; r.Discard && i < len(folders) && err == nil; i++ {
+	if err := r.checkReadable(root, folders); err != nil || !r.Discard || len(folders) == 0 {
+		return err
+	}
+	err = r.checkNotReplicating(ctx, folders[0].Partition)
+	for i := 0; i < len(folders) && err == nil; i++ {
 		err = c.LocalRemove(ctx, folders[i].Name)
 	}
 	return err

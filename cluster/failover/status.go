@@ -152,6 +152,8 @@ func (s *Service) findings() (list []admin.Finding) {
 		case st.State == StateFenced:
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+"; if its disks are lost: murderctl backend remove "+word,
 				"it has failed over to %s, and may have mail that was never replicated", st.Replica)
+		case st.State == StateReturned && job != nil && job.State != "done":
+			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "its return has not completed, so it may have mail that exists nowhere else: %s", cmp.Or(job.Error, job.State))
 		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Left > 0:
 			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "%d users have data only there, such as %s", job.Recovery.Left, job.Recovery.FirstLeft)
 		case st.State == StateReturned:
@@ -162,7 +164,7 @@ func (s *Service) findings() (list []admin.Finding) {
 		case st.Lag.BackendError != "":
 			add(admin.LevelNotice, "replica", "if it cannot be repaired: murderctl backend fail-over "+word, "it does not respond; its replica %s was %s", st.Replica, st.Lag)
 		case time.Duration(st.Lag.Seconds)*time.Second >= tolerableLag:
-			add(admin.LevelProblem, "replica", "check that sync_client -r -L runs there, and read its log", "its replica %s is %s", st.Replica, st.Lag)
+			add(admin.LevelProblem, "replica", "check that sync_client -R -L runs there, and read its log", "its replica %s is %s", st.Replica, st.Lag)
 		}
 	}
 	return list
