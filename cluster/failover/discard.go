@@ -60,9 +60,15 @@ func (r *recovery) discard(ctx context.Context, p *cyrussync.Pair, root mbox.Nam
 	if !slices.EqualFunc(folders, compared, func(a, b cyrusadmin.Folder) bool { return a.UniqueID == b.UniqueID && a.LastUID == b.LastUID }) {
 		return refusal("it still receives mail there; stop the MTA that delivers it, and repeat the command")
 	}
+	if current, err := p.Target.Folder(ctx, root); err != nil {
+		return err
+	} else if folders[0].Name == root && folders[0].UniqueID != current.UniqueID {
+		return fmt.Errorf("%w: %s has another %s", cyrussync.ErrForeignCopy, r.Backend, root)
+	}
 	back := *p
 	back.Source, back.Target = p.Target, p.Source
-	return back.RemoveCopy(ctx, root, false)
+	// Recovered messages have new UIDs, so RemoveCopy's comparison by UID would refuse. Rescue has compared them by content.
+	return back.RemoveCopy(ctx, root, true)
 }
 
 // checkNotReplicating must precede every deletion on the old backend. Cyrus logs those for replication even if they are
