@@ -298,9 +298,9 @@ func (s cyrusMoveSite) testNetworkCut(t *testing.T) {
 	for _, step := range moveSteps {
 		moments = append(moments, moment{step: step})
 	}
-	u := s.newUser(t, mailuser.Small)
 	for _, m := range sample(t, 1, moments) {
 		t.Run(m.String(), func(t *testing.T) {
+			u := s.newUser(t, mailuser.Small)
 			to := s.other(t, u)
 			s.loaded(t, func([]*mailuser.Load) {
 				var cut atomic.Bool

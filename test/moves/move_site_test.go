@@ -133,7 +133,9 @@ func (s *moveSite) at(t *testing.T, u mailuser.User, m moment, action func()) *t
 		switch {
 		case tr.fired.Load(), strings.Contains(l.Text, "murder-probe"):
 		case m.step != "":
-			if kind == fromCluster && l.Client && (isXfer || strings.Contains(l.Text, " SYNC")) && s.status(u.Name).Step == m.step {
+			// A status query for each message would make the copy slower than the load's deliveries.
+			perMessage := strings.Contains(l.Text, " SYNCGET FETCH") || strings.Contains(l.Text, " SYNCAPPLY MESSAGE")
+			if kind == fromCluster && l.Client && (isXfer || strings.Contains(l.Text, " SYNC") && !perMessage) && s.status(u.Name).Step == m.step {
 				tr.fire()
 			}
 		case kind == m.link && (!m.late || tr.xfers.Load() > 0) && strings.Contains(l.Text, m.text) && int(matches.Add(1)) == max(m.nth, 1):

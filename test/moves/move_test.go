@@ -35,9 +35,9 @@ func testCoordinatorDies(t *testing.T, s *moveSite) {
 			cases = append(cases, death{victim, moment{link: toMUPDATE, text: "DEACTIVATE", nth: 3, late: true}})
 		}
 	}
-	u := s.newUser(t, mailuser.Small)
 	for _, c := range sample(t, 1, cases) {
 		t.Run(fmt.Sprint(c.victim, " at ", c.when), func(t *testing.T) {
+			u := s.newUser(t, mailuser.Small)
 			to, victim := s.other(t, u), ""
 			s.loaded(t, func([]*mailuser.Load) {
 				submitted := make(chan struct{})
@@ -182,9 +182,9 @@ func testControl(t *testing.T, s *moveSite) {
 	for _, step := range append([]string{move.StepWaiting}, moveSteps...) {
 		cases = append(cases, control{move.Pause, step}, control{move.Abort, step})
 	}
-	u := s.newUser(t, mailuser.Small)
 	for _, c := range sample(t, 3, cases) {
 		t.Run(c.action+" at "+c.step, func(t *testing.T) {
+			u := s.newUser(t, mailuser.Small)
 			from := s.holder(t, u)
 			to, switched := 1-from, c.step == fsm.MoveSwitching || c.step == fsm.MoveChecking
 			s.loaded(t, func(loads []*mailuser.Load) {
