@@ -53,7 +53,7 @@ func (s *copySite) testCommandsInMessage(t *testing.T, small string) {
 	root := s.small(t, "joe")
 	p := s.open(t, s.be1, s.be2)
 	copyAll(t, p, root)
-	text := "Subject: joe.commands\r\n\r\n" + strings.Repeat(strings.Repeat("x", 98)+"\r\n", 2000) + "x LOCALCREATE from-a-message\r\n"
+	text := "Subject: joe.commands\r\n\r\n" + strings.Repeat("x LOCALCREATE from-a-message\r\n", 7000)
 	s.run(t, s.be1, "joe", "APPEND INBOX {"+strconv.Itoa(len(text))+"+}\r\n"+text)
 
 	staging := filepath.Join(s.dir, s.be2.Name, "spool", "sync.")
