@@ -239,7 +239,7 @@ func (s *Set) knock(ctx context.Context, name mbox.Server, svc Service) error {
 	if c.raw == nil {
 		return err
 	}
-	defer c.disconnect()
+	defer func() { _ = c.disconnect() }() // the greeting has decided the result
 	if err != nil {
 		return err
 	}

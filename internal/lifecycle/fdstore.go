@@ -31,9 +31,9 @@ func Store(name string, socket syscall.Conn) error {
 // Inherited returns the sockets that the previous process has stored, by name. It takes them out of the store, so that a
 // drained or crashed node refuses clients instead of queueing them.
 func Inherited() (map[string]*os.File, error) {
-	count, err := strconv.Atoi(os.Getenv("LISTEN_FDS"))
 	names := strings.Split(os.Getenv("LISTEN_FDNAMES"), ":")
-	if err != nil || os.Getenv("LISTEN_PID") != strconv.Itoa(os.Getpid()) || len(names) != count {
+	count := len(names)
+	if os.Getenv("LISTEN_PID") != strconv.Itoa(os.Getpid()) || os.Getenv("LISTEN_FDS") != strconv.Itoa(count) {
 		return nil, nil
 	}
 	sockets := make(map[string]*os.File, count)

@@ -76,7 +76,7 @@ func (s *session) run() {
 		case err == nil:
 			continue
 		case errors.Is(err, imapwire.ErrLineTooLong):
-			s.Say("-ERR Line too long\r\n")
+			_ = s.Say("-ERR Line too long\r\n")
 		case errors.Is(err, errLeave):
 		case s.Ending() != "":
 			s.Say("-ERR [SYS/TEMP] " + s.Ending() + "\r\n")

@@ -86,7 +86,7 @@ func (s *session) run() {
 				continue
 			}
 		case errors.Is(err, imapwire.ErrLineTooLong), errors.Is(err, imapwire.ErrBadLiteral):
-			s.Say("BYE \"Too long\"\r\n")
+			_ = s.Say("BYE \"Too long\"\r\n")
 		case errors.Is(err, errLeave):
 		case s.Ending() != "":
 			s.Say("BYE (TRYLATER) " + quote(s.Ending()) + "\r\n")

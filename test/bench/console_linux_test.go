@@ -46,11 +46,12 @@ func BenchmarkConsole(b *testing.B) {
 	defer client.CloseIdleConnections()
 	login, err := client.PostForm(base+"/login", url.Values{"token": {token}})
 	check(b, err)
+	cookie := login.Cookies()[0]
 	login.Body.Close()
 	get := func(b *testing.B, path string) (page string, took time.Duration) {
 		r, err := http.NewRequest(http.MethodGet, base+path, nil)
 		check(b, err)
-		r.AddCookie(login.Cookies()[0])
+		r.AddCookie(cookie)
 		began := time.Now()
 		resp, err := client.Do(r)
 		check(b, err)

@@ -113,7 +113,7 @@ func syncOnce(addr string, u mailuser.User) (state string, err error) {
 	for _, command := range []string{`LIST "" *`, "SELECT " + u.Folder(mailuser.SharedFolder), "UID SEARCH ALL"} {
 		r, lost := c.Do("%s", command)
 		if lost != nil || strings.Contains(r.Text, "[UNAVAILABLE]") {
-			return "", nil //nolint:nilerr // the client tries again
+			return "", nil // the client tries again
 		}
 		if r.Status != "OK" {
 			return "", fmt.Errorf("%s: %s", command, r.Text)

@@ -167,7 +167,7 @@ func (r *Relay) accept() {
 
 func (r *Relay) pump(conn int, fromClient bool, dst, src net.Conn) {
 	defer r.wg.Done()
-	io.Copy(rewriter{r, dst}, io.TeeReader(src, &splitter{relay: r, conn: conn, client: fromClient}))
+	_, _ = io.Copy(rewriter{r, dst}, io.TeeReader(src, &splitter{relay: r, conn: conn, client: fromClient}))
 	dst.Close()
 	src.Close()
 	r.mu.Lock()
