@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -354,11 +355,12 @@ func TestShutdownLetsChangesEnd(t *testing.T) {
 
 // A panic ends the session in which it happens.
 func TestPanicStaysInItsSession(t *testing.T) {
-	dir := newMemory()
-	cfg := testConfig(t, &bomb{memory: dir})
+	dir := &bomb{memory: newMemory()}
+	cfg := testConfig(t, dir)
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	s := startServer(t, cfg)
 	other, c := dialClient(t, s, "be-b"), dialClient(t, s, "be-a")
+	dir.armed.Store(true) // a backend's login reads the map too
 	if _, _, err := c.Find(t.Context(), "n"); err == nil {
 		t.Fatal("an answer")
 	}
@@ -367,9 +369,17 @@ func TestPanicStaysInItsSession(t *testing.T) {
 	}
 }
 
-type bomb struct{ *memory }
+type bomb struct {
+	*memory
+	armed atomic.Bool
+}
 
-func (b *bomb) View() mbox.View { panic("boom") }
+func (b *bomb) View() mbox.View {
+	if b.armed.Load() {
+		panic("boom")
+	}
+	return b.memory.View()
+}
 
 func TestMetrics(t *testing.T) {
 	cfg := testConfig(t, newMemory())
