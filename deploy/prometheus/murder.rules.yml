@@ -155,14 +155,14 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} is fenced, and may have mail that was never replicated"
           runbook: "murderctl doctor"
-          description: "Repair the server and run murderctl backend return. If its disks are lost, remove it. Then give its successor a replica. See docs/moving.md#when-the-server-is-back."
+          description: "Disable replication on the server before Cyrus starts there, or it overwrites newer mail. Then run murderctl backend return. If its disks are lost, remove it. Then give its successor a replica. See docs/moving.md#when-the-server-is-back."
       - alert: MurderMoveStuck
         expr: murder_reservation_oldest_seconds{kind="move"} > 900
         labels: {severity: ticket}
         annotations:
           summary: "a mailbox has been moving for over 15 minutes, and its mail is deferred"
           runbook: "murderctl doctor"
-          description: "A large move can take this long, so check whether it is still running. If not, find the backend that has the mail and run murderctl mailbox resolve NAME --holder SERVER."
+          description: "If murderctl move status lists the move, follow its error. A large XFER can take this long, so check whether it is still running. If not, find the backend that has the mail and run murderctl mailbox resolve NAME --holder SERVER."
       - alert: MurderMoveFailed
         expr: max(murder_moves{step="failed"}) > 0
         for: 5m
@@ -170,7 +170,7 @@ groups:
         annotations:
           summary: "a move of a user or shared mailbox has failed or is suspect"
           runbook: "murderctl doctor"
-          description: "murderctl move show names the cause. Fix it and run murderctl move retry, or cancel the move with murderctl move abort."
+          description: "murderctl move show names the cause. If the move has failed, fix that and run murderctl move retry. If it is suspect, the user is already on the target: restore what is missing before you run murderctl move abort. See docs/moving.md#if-a-move-fails."
       - alert: MurderOldMasterLost
         expr: murder_migration_late_seconds > 15 and on (instance) murder_migration_phase{phase="follow"} == 1
         labels: {severity: page}
