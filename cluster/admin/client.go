@@ -34,8 +34,9 @@ func (e *Error) Error() string {
 
 // Client talks to one node. It may be used from any goroutine.
 type Client struct {
-	base string
-	http *http.Client
+	base     string
+	http     *http.Client
+	allNodes bool
 }
 
 // NewClient makes a client for an address: the path of a unix socket ("/run/murder/admin.sock" or

@@ -117,9 +117,9 @@ type Process interface {
 func ProcessRoutes(p Process) []Route {
 	return []Route{
 		JSON(Route{Method: "GET", Path: "/v1/backends", Access: AccessLocal, Summary: "List the backends and whether the frontends can reach them.",
-			Query: []Param{{"ping", "the frontends first connect to each backend, at most once in 5 seconds"}}},
+			Query: []Param{{"ping", "the frontends first connect to each backend, at most once in 5 seconds"}, AllParam}},
 			func(ctx context.Context, r *http.Request, _ None) (BackendList, error) {
-				return p.Backends(ctx, r.URL.Query().Has("ping"))
+				return p.Backends(Scoped(ctx, r), r.URL.Query().Has("ping"))
 			}),
 		JSON(Route{Method: "POST", Path: "/v1/users/test", Access: AccessAdmin, Summary: "Test a login against every authentication source."},
 			func(ctx context.Context, _ *http.Request, q UserQuestion) (UserTrial, error) {
@@ -137,7 +137,7 @@ func ProcessRoutes(p Process) []Route {
 
 // Sessions lists the clients of the mail frontends, of one user if it is not empty.
 func (c *Client) Sessions(ctx context.Context, user string) (a SessionList, err error) {
-	return a, c.do(ctx, http.MethodGet, "/v1/sessions?"+url.Values{"user": {user}}.Encode(), nil, &a)
+	return a, c.do(ctx, http.MethodGet, c.scoped("/v1/sessions", url.Values{"user": {user}}), nil, &a)
 }
 
 // Kick ends a session. by is the operator, for the log and the events.
@@ -147,12 +147,12 @@ func (c *Client) Kick(ctx context.Context, id, reason, by string) (a KickAnswer,
 
 // Backends lists the servers of the map and how the frontends reach them.
 func (c *Client) Backends(ctx context.Context) (a BackendList, err error) {
-	return a, c.do(ctx, http.MethodGet, "/v1/backends", nil, &a)
+	return a, c.do(ctx, http.MethodGet, c.scoped("/v1/backends", url.Values{}), nil, &a)
 }
 
 // PingBackends is Backends after the frontends have connected to each backend.
 func (c *Client) PingBackends(ctx context.Context) (BackendList, error) {
-	return Call[BackendList](ctx, c, http.MethodGet, "/v1/backends?ping", nil)
+	return Call[BackendList](ctx, c, http.MethodGet, c.scoped("/v1/backends", url.Values{"ping": {""}}), nil)
 }
 
 // AllowShrink tells the node's MUPDATE server that a much smaller map is no accident.

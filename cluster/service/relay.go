@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
 )
@@ -39,7 +40,7 @@ func Relay(h *Host) Call {
 // relay sends a frontend's request to all other nodes through the leader. It returns nil if none responds: there is no
 // leader, or it runs an older version.
 func (h *Host) relay(ctx context.Context, name string, body []byte) []Reply {
-	if h.Role != identity.Frontend || h.calls[name].access != Relayed || h.LeaderLink == nil {
+	if h.Role != identity.Frontend || h.calls[name].access != Relayed || h.LeaderLink == nil || admin.OwnOnly(ctx) {
 		return nil
 	}
 	leader, err := h.LeaderLink(ctx)

@@ -153,9 +153,9 @@ func Routes(s *Service) []admin.Route {
 	return []admin.Route{
 		admin.JSON(admin.Route{Method: "GET", Path: "/v1/sessions", Access: admin.AccessRead,
 			Summary: "List the client sessions of the frontends, at most 10,000 per node. `truncated` names the nodes at that limit.",
-			Query:   []admin.Param{{Name: "user", Summary: "only this user's sessions"}}},
+			Query:   []admin.Param{{Name: "user", Summary: "only this user's sessions"}, admin.AllParam}},
 			func(ctx context.Context, r *http.Request, _ admin.None) (admin.SessionList, error) {
-				return s.List(ctx, r.URL.Query().Get("user"))
+				return s.List(admin.Scoped(ctx, r), r.URL.Query().Get("user"))
 			}),
 		admin.JSON(admin.Route{Method: "DELETE", Path: "/v1/sessions/{id}", Access: admin.AccessAdmin, Summary: "Disconnect a client session.",
 			Query: []admin.Param{{Name: "reason", Summary: "text that the client receives"}, {Name: "by", Summary: "the operator, for the log and the events"}}},

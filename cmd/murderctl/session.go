@@ -19,14 +19,15 @@ func newSession(c *ctl) *cobra.Command {
 
 func newSessionList(c *ctl) *cobra.Command {
 	var user string
+	var scope nodeScope
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the client sessions of all frontends", Args: cobra.NoArgs,
-		Long: "Without a leader, a frontend lists only its own sessions. Each node lists at most\n" +
-			"10,000, and the command warns if one reaches that limit.",
+		Long: "A coordinator queries all nodes; a frontend lists only its own sessions, unless you add --all-nodes.\n" +
+			"Each node lists at most 10,000, and the command warns if one reaches that limit.",
 		Example: "  murderctl session list --user jane",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				a, err := client.Sessions(ctx, user)
+				a, err := scope.of(client).Sessions(ctx, user)
 				if err != nil {
 					return err
 				}
@@ -44,7 +45,22 @@ func newSessionList(c *ctl) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&user, "user", "", "only the sessions of this `user`")
+	return scope.addTo(cmd)
+}
+
+// nodeScope is the flag --all-nodes of the lists that a frontend limits to itself by default.
+type nodeScope struct{ all bool }
+
+func (s *nodeScope) addTo(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().BoolVar(&s.all, "all-nodes", false, "on a frontend, include the other nodes")
 	return cmd
+}
+
+func (s *nodeScope) of(client *admin.Client) *admin.Client {
+	if s.all {
+		return client.AllNodes()
+	}
+	return client
 }
 
 // partial says what an answer lacks.
@@ -92,7 +108,8 @@ func newBackend(c *ctl) *cobra.Command {
 }
 
 func newBackendList(c *ctl) *cobra.Command {
-	return &cobra.Command{
+	var scope nodeScope
+	return scope.addTo(&cobra.Command{
 		Use: "list", Short: "List the backends with their mailbox counts and reachability", Args: cobra.NoArgs,
 		Long: "With -o wide, each setting is shown with its source: the backend's own entry in a configuration\n" +
 			"file, the registry, or the default. That is also their order of precedence.",
@@ -100,7 +117,7 @@ func newBackendList(c *ctl) *cobra.Command {
 			"  murderctl backend list -o wide",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				a, err := client.Backends(ctx)
+				a, err := scope.of(client).Backends(ctx)
 				if err != nil {
 					return err
 				}
@@ -135,17 +152,19 @@ func newBackendList(c *ctl) *cobra.Command {
 				return c.show(cmd, a, t)
 			})
 		},
-	}
+	})
 }
 
 func newBackendStatus(c *ctl) *cobra.Command {
 	var ping bool
+	var scope nodeScope
 	cmd := &cobra.Command{
 		Use: "status [SERVER]", Short: "Show each frontend's connections to the backends, and the last errors", Args: cobra.MaximumNArgs(1),
 		Example: "  murderctl backend status\n" +
 			"  murderctl backend status be1.example.org --ping",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
+				client = scope.of(client)
 				list := client.Backends
 				if ping {
 					list = client.PingBackends
@@ -187,7 +206,7 @@ func newBackendStatus(c *ctl) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&ping, "ping", false, "have the frontends connect to each backend first, and read its disk space")
-	return cmd
+	return scope.addTo(cmd)
 }
 
 func newMUPDATE(c *ctl) *cobra.Command {

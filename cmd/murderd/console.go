@@ -82,7 +82,7 @@ func (d *daemon) openConsoleLogins() error {
 func (d *daemon) openConsole(api http.Handler) error {
 	c := &d.cfg.Console
 	d.console.Console = console.New(console.Config{
-		API: admin.NewLocalClient(api), Node: d.cfg.Node.ID, Version: version, Namespace: namespace(&d.cfg.Namespace),
+		API: admin.NewLocalClient(api).AllNodes(), Node: d.cfg.Node.ID, Version: version, Namespace: namespace(&d.cfg.Namespace),
 		Hostnames: c.Hostnames, Actions: c.Actions, Login: d.users.login.Load, Readers: d.sameNames(c.Readers),
 		AppSources: append(d.cfg.Users.AppSources(), "app_passwords"), Log: d.log, Now: time.Now,
 	})
