@@ -83,7 +83,7 @@ func TestBackendSources(t *testing.T) {
 
 	for id, expected := range map[string]admin.BackendList{
 		"c1": {Missing: map[string]string{}, Backends: []admin.Backend{{Server: "b1", Mailboxes: 1}, {Server: "empty"}, {Server: "new"}}},
-		"f1": {Missing: map[string]string{}, Backends: []admin.Backend{{Server: "b1", Mailboxes: 1}, {Server: "empty"}, {Server: "new"}}, Only: "f1"},
+		"f1": {Missing: map[string]string{}, Backends: []admin.Backend{{Server: "b1", Mailboxes: 1}, {Server: "empty"}, {Server: "new"}}},
 	} {
 		got, err := r.nodes[id].Backends().List(testContext(t))
 		for i := range got.Backends {

@@ -115,7 +115,7 @@ func TestBootstrapWaitsForAll(t *testing.T) {
 	c1 := r.open(r.cfgs["c1"])
 	c2 := r.open(r.cfgs["c2"]) // a member, but there is no majority that could take anybody in
 	r.eventually("it says why it waits", func() bool {
-		return strings.Contains(c1.Status(testContext(t)).Problem, "node c2 has a cluster, but no leader")
+		return strings.Contains(c1.Status(testContext(t)).Problem, "node c2 already has a cluster, but no leader")
 	})
 	if c1.engine.Load() != nil {
 		t.Fatal("it began anew")

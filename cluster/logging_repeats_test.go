@@ -72,7 +72,7 @@ func TestOnce(t *testing.T) {
 	for range 2 {
 		say(0, slog.LevelInfo, "this node is now the leader")
 	}
-	if got := out.lines("leads"); len(got) != 2 {
+	if got := out.lines("leader"); len(got) != 2 {
 		t.Errorf("what is no warning is always news: %q", got)
 	}
 }

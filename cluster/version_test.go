@@ -176,7 +176,7 @@ func TestAutoFinalize(t *testing.T) {
 		if err := r.waitLeader().propose(ctx, speaker("lost", 1)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := r.nodes["c2"].Finalize(ctx); !isRefusal(err) || !strings.Contains(err.Error(), "lost (version , speaks up to 1, does not answer)") {
+		if _, err := r.nodes["c2"].Finalize(ctx); !isRefusal(err) || !strings.Contains(err.Error(), "lost (version , supports up to 1, unreachable)") {
 			t.Errorf("finalized: %v", err)
 		}
 		r.eventually("the status names it", func() bool {

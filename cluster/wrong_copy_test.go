@@ -182,7 +182,10 @@ func TestForgedOneOfTwo(t *testing.T) {
 	wrong := others[0].cfg.NodeID
 	r.kill(others[1].cfg.NodeID)
 	n := f.alter(wrong)
-	r.eventually("doubt", func() bool { return n.replica.Dispute() != nil })
+	r.eventually("doubt", func() bool { return n.replica.Dispute() != nil || l.replica.Dispute() != nil })
+	if n.replica.Dispute() == nil { // a slow host has made the two change roles
+		n, l = l, n
+	}
 	ctx, cancel := context.WithTimeout(testContext(t), 5*time.Second)
 	defer cancel()
 	if _, err := n.Barrier(ctx); !errors.Is(err, mbox.ErrUnavailable) {

@@ -281,7 +281,7 @@ func TestMembersByTool(t *testing.T) {
 	d.json(&token, "cluster", "token", "create", "--role", "frontend")
 	at := desk{t, c, "f1"}
 	at.retry("cluster", "join", token.Token)
-	if out := bytes.ToUpper([]byte(d.run("cluster", "verify"))); !bytes.Contains(out, []byte("ALL COPIES ARE EQUAL")) {
+	if out := bytes.ToUpper([]byte(d.run("cluster", "verify"))); !bytes.Contains(out, []byte("ALL REPLICAS ARE EQUAL")) {
 		t.Errorf("%s", out)
 	}
 }

@@ -47,7 +47,7 @@ func TestYesAppliesOnlyWhatWasShown(t *testing.T) {
 	t.Parallel()
 	s := startPlanSite(t, "")
 	s.activate("user.a", "b1!one", false)
-	s.expect("mailbox remove user.a", 1, "at b1!one")
+	s.expect("mailbox remove user.a", 1, "on b1!one")
 	s.activate("user.a", "b1!two", false)
 	s.expect("mailbox remove user.a --yes", 1, "the plan has changed")
 	s.expect("mailbox show user.a", 0, "b1!two")

@@ -59,7 +59,7 @@ func TestJoinOfANodeThatEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = c.Join(t.Context(), "f9", "frontend", host, "")
-	if err == nil || !strings.Contains(err.Error(), "has exited") || !strings.Contains(err.Error(), "users.file") {
+	if err == nil || !strings.Contains(err.Error(), "has ended") || !strings.Contains(err.Error(), "users.file") {
 		t.Errorf("joined: %v", err)
 	}
 }
