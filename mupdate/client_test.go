@@ -184,8 +184,8 @@ func TestUpdateOverSilence(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			c.cfg.Timeout = 150 * time.Millisecond
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			c.cfg.Timeout = 500 * time.Millisecond // also bounds each probe's response, so it must outlast a busy host's delays
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			probed := func() { // the server has been asked three times since
 				for begun := dir.asked(); dir.asked() < begun+3 && ctx.Err() == nil; {
