@@ -101,7 +101,7 @@ func (w *worker) classify(ctx context.Context, err error, switched bool) error {
 		return err
 	}
 	giveUp := func(err error) error {
-		// An abort must be able to free the name even if a backend is gone for good.
+		// An abort must be able to free the name even if a backend is permanently lost.
 		if (w.Abort || w.task.Job.State == fsm.JobAborted) && (!switched || errors.Is(err, backend.ErrFenced)) {
 			return jobs.Aborted(fmt.Sprintf("a copy may remain on %s or %s: %v", w.From, w.To, err))
 		}

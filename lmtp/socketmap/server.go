@@ -40,7 +40,7 @@ type Config struct {
 	// ProxyTransport is the value of the map transport-proxy, such as lmtp:unix:/run/murder/lmtp.sock;
 	// "" leaves that map out.
 	ProxyTransport string
-	// OwnTransport stands in for an empty ProxyTransport where the transport map must name a frontend.
+	// OwnTransport replaces an empty ProxyTransport where the transport map must name a frontend.
 	OwnTransport string
 	// DeferUnknown answers temporarily for recipients that are not there, for the time of a migration, as
 	// lmtp.Config has it: an MTA that asks here first would bounce what LMTP defers.

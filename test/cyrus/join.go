@@ -30,7 +30,7 @@ const hostsRoom = 4096
 func (r *Rig) hosts() string {
 	var b strings.Builder
 	for _, n := range r.nodes {
-		if r.options.Hosts[n.Server] == nil { // else a relay stands in for it
+		if r.options.Hosts[n.Server] == nil { // else a relay has its address
 			fmt.Fprintf(&b, "%s %s %s\n", n.Host, n.Server, n.Name)
 		}
 	}
