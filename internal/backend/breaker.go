@@ -3,8 +3,10 @@ package backend
 import (
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -93,7 +95,8 @@ func (b *breaker) failed(began, now time.Time, probe bool, err error) {
 		return // a probe too: who was greeted has closed the breaker
 	}
 	b.failures++
-	if now.Sub(began) >= dialEach {
+	// A server that shuts down resets the connections that have waited in its queue, and may be back in a moment.
+	if now.Sub(began) >= dialEach && !Dropped(err) {
 		b.failures = max(b.failures, breakAfter)
 	}
 	if !probe && (b.failures < breakAfter || !b.retryAt.IsZero()) {
@@ -102,6 +105,11 @@ func (b *breaker) failed(began, now time.Time, probe bool, err error) {
 	b.probing = false
 	b.delay = min(max(2*b.delay, breakFirst), breakMost)
 	b.retryAt = now.Add(time.Duration(float64(b.delay) * (0.8 + 0.4*rand.Float64())))
+}
+
+// Dropped reports whether an error means that the server closed the connection, as it does when it restarts.
+func Dropped(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // expire lets the next caller try an open breaker at once.

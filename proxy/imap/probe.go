@@ -3,11 +3,9 @@ package imap
 import (
 	"context"
 	"errors"
-	"io"
 	"maps"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"murder/internal/backend"
@@ -67,9 +65,7 @@ type restarts struct {
 
 // explains takes the outcome of a login, and reports whether it is a failure that a restart of the backend would cause.
 func (r *restarts) explains(server mbox.Server, err error) bool {
-	var bye *imapclient.ByeError
-	dropped := errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) ||
-		errors.Is(err, syscall.EPIPE) || errors.As(err, &bye)
+	dropped := backend.Dropped(err) || errors.As(err, new(*imapclient.ByeError))
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !dropped || errors.Is(err, backend.ErrTLS) {
