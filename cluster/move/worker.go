@@ -292,6 +292,9 @@ func (w *worker) copy(ctx context.Context) error {
 		}
 	}
 	w.pair.Throttle = nil // what is copied from here on keeps the user waiting
+	if err := w.pair.CheckSpace(ctx, w.Name); err != nil {
+		return err
+	}
 	var err error
 	w.readers, err = w.carryEveryonesSeen(ctx, w.pair.Source)
 	return err

@@ -19,6 +19,19 @@ const sizeEntry = "/shared/vendor/cmu/cyrus-imapd/size"
 // Usage returns the bytes of mail in each group of mailboxes. A group that starts with an inbox that has a storage quota
 // counts as that quota's usage, which opens no mailbox. A mailbox that the backend cannot open counts as empty.
 func (c *Client) Usage(ctx context.Context, groups [][]mbox.Name) ([]uint64, error) {
+	return c.usage(ctx, groups, true)
+}
+
+// Size returns the bytes of mail in exactly these mailboxes.
+func (c *Client) Size(ctx context.Context, names []mbox.Name) (uint64, error) {
+	sizes, err := c.usage(ctx, [][]mbox.Name{names}, false)
+	if err != nil {
+		return 0, err
+	}
+	return sizes[0], nil
+}
+
+func (c *Client) usage(ctx context.Context, groups [][]mbox.Name, byQuota bool) ([]uint64, error) {
 	naming, err := c.Naming(ctx)
 	if err != nil {
 		return nil, err
@@ -45,7 +58,7 @@ func (c *Client) Usage(ctx context.Context, groups [][]mbox.Name) ([]uint64, err
 		})
 	}
 	inbox := func(i int) []mbox.Name {
-		if len(groups[i]) == 0 || !groups[i][0].IsInbox() {
+		if !byQuota || len(groups[i]) == 0 || !groups[i][0].IsInbox() {
 			return nil
 		}
 		return groups[i][:1]

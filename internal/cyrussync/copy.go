@@ -48,15 +48,13 @@ func (p *Pair) Prepare(ctx context.Context, root mbox.Name) error {
 		return fmt.Errorf("%w: %s has %s", ErrForeignCopy, server(p.Target), copies[0].Name)
 	}
 	// Scripts from before Cyrus 3.6 are invisible to Snapshot, and XFER can lose which is active (Cyrus issue 5547).
-	if user, ok := owner(root); ok && p.Source.HasSieveFolders() && !hasScripts(folders) {
+	if user, ok := owner(root); ok && p.Source.HasSieveFolders() && !slices.ContainsFunc(folders, isScripts) {
 		return at(p.Source, p.Source.MigrateScripts(ctx, user))
 	}
 	return nil
 }
 
-func hasScripts(folders []cyrusadmin.Folder) bool {
-	return slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return f.Type == "f" }) // MBTYPE_SIEVE
-}
+func isScripts(f cyrusadmin.Folder) bool { return f.Type == "f" } // MBTYPE_SIEVE
 
 // Copy brings the target's copy of the root up to date, without telling the map and while the source stays in use.
 // Before it lists a folder with more than LargeFolder messages it asks allowLarge, unless that is nil.
@@ -64,30 +62,23 @@ func hasScripts(folders []cyrusadmin.Folder) bool {
 func (p *Pair) Copy(ctx context.Context, root mbox.Name, allowLarge func() bool) (round Round, err error) {
 	p.sent = Traffic{}
 	defer func() { round.Traffic = p.sent }()
-	// The target is read first. So the source's state is never the older one, and the target's is not that of a user who has
-	// already arrived.
-	found, err := p.Target.Folders(ctx, root)
-	if err != nil {
-		return round, at(p.Target, err)
-	}
-	folders, err := p.sourceFolders(ctx, root)
+	folders, found, err := p.readBoth(ctx, root)
 	if err != nil {
 		return round, err
 	}
-	if len(found) > 0 && found[0].Name == root && found[0].UniqueID != folders[0].UniqueID {
-		return round, fmt.Errorf("%w: %s has another %s", ErrForeignCopy, server(p.Target), root)
+	if err := p.checkOnlyCopiedFolders(folders, found); err != nil {
+		return round, err
 	}
 	copies, err := p.alignNames(ctx, folders, found)
 	if err != nil {
 		return round, err
 	}
-	partition := cmp.Or(p.Partition, folders[0].Partition)
-	if _, ok := copies[folders[0].UniqueID]; !ok {
-		if copies[folders[0].UniqueID], err = p.createRoot(ctx, folders[0], partition); err != nil {
-			return round, err
-		}
-	} else {
-		partition = copies[folders[0].UniqueID].Partition // known to exist
+	partition, err := p.ensureRoot(ctx, folders[0], copies)
+	if err != nil {
+		return round, err
+	}
+	if err := p.proveSpace(ctx, partition, folderMetadata); err != nil {
+		return round, err
 	}
 	round.Folders = len(folders)
 	for _, f := range folders {
@@ -102,11 +93,32 @@ func (p *Pair) Copy(ctx context.Context, root mbox.Name, allowLarge func() bool)
 	return round, p.unstage(ctx)
 }
 
-// createRoot creates the root without messages. That also proves that the partition exists.
-func (p *Pair) createRoot(ctx context.Context, f cyrusadmin.Folder, partition string) (cyrusadmin.Folder, error) {
+// readBoth returns the root's folders and their copies. It fails if the target has another root of that name.
+func (p *Pair) readBoth(ctx context.Context, root mbox.Name) (folders, found []cyrusadmin.Folder, err error) {
+	// The target is read first. So the source's state is never the older one, and the target's is not that of a user who has
+	// already arrived.
+	if found, err = p.Target.Folders(ctx, root); err != nil {
+		return nil, nil, at(p.Target, err)
+	}
+	if folders, err = p.sourceFolders(ctx, root); err != nil {
+		return nil, nil, err
+	}
+	if len(found) > 0 && found[0].Name == root && found[0].UniqueID != folders[0].UniqueID {
+		return nil, nil, fmt.Errorf("%w: %s has another %s", ErrForeignCopy, server(p.Target), root)
+	}
+	return folders, found, nil
+}
+
+// ensureRoot adds the root without messages to the copies if they lack it, and returns its partition. That partition is then
+// known to exist.
+func (p *Pair) ensureRoot(ctx context.Context, f cyrusadmin.Folder, copies map[string]cyrusadmin.Folder) (partition string, err error) {
+	if copied, ok := copies[f.UniqueID]; ok {
+		return copied.Partition, nil
+	}
 	f = f.Partial(0, 1)
-	f.Partition = partition
-	return f, keepSeen(ctx, p.Target, f.Name, nil, func() error { return p.written(p.Target.Apply(ctx, f, nil)) })
+	f.Partition = cmp.Or(p.Partition, f.Partition)
+	copies[f.UniqueID] = f
+	return f.Partition, keepSeen(ctx, p.Target, f.Name, nil, func() error { return p.written(p.Target.Apply(ctx, f, nil)) })
 }
 
 // update copies one folder if that is necessary and allowed.

@@ -1,12 +1,12 @@
 // Package cyrussync copies and moves mailboxes between two Cyrus backends, with the replication commands of their IMAP ports.
 //
 // Every operation works on a root: an inbox stands for its user with all folders, any other name for that one shared mailbox.
-// A user is moved by Prepare, Copy until little is left, then Snapshot, Xfer and Finish while clients are kept away. XFER
-// compares checksums under its lock and sends what is missing, so a fault in Copy costs time, never mail. A shared mailbox
-// is moved by Prepare, Copy and MoveShared.
+// A user is moved by Prepare, Copy until little is left, CheckSpace, then Snapshot, Xfer and Finish while clients are kept
+// away. XFER compares checksums under its lock and sends what is missing, so a fault in Copy costs time, never mail. A shared
+// mailbox is moved by Prepare, Copy and MoveShared.
 //
-// Nothing is remembered between calls: each one derives what is left to do from the two backends, so it can be repeated
-// after a crash. Memory grows with the number of a user's folders, but not with the size of a folder or a message.
+// Each call derives what is left to do from the two backends, so it can be repeated after a crash.
+// Memory grows with the number of a user's folders, but not with the size of a folder or a message.
 // The package knows nothing of the map. Its caller decides who holds a mailbox, in Pair.Guard.
 package cyrussync
 
@@ -54,8 +54,9 @@ type Pair struct {
 	// TempDir takes large messages, and the message lists of large folders. Empty means the system's directory.
 	TempDir string
 
-	staged map[stagedFile]bool
-	sent   Traffic
+	staged    map[stagedFile]bool
+	sourceHad map[string]bool // the unique IDs of the folders that it has listed
+	sent      Traffic
 }
 
 // Traffic counts message files that were sent.
@@ -75,7 +76,7 @@ func Open(ctx context.Context, d Dialer, source, target mbox.Server) (*Pair, err
 		from.Close()
 		return nil, fmt.Errorf("connecting to %s: %w", target, err)
 	}
-	return &Pair{Source: from, Target: to, staged: map[stagedFile]bool{}}, nil
+	return &Pair{Source: from, Target: to, staged: map[stagedFile]bool{}, sourceHad: map[string]bool{}}, nil
 }
 
 // Close logs out at both backends.

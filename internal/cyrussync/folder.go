@@ -68,6 +68,11 @@ func (p *Pair) copyFolder(ctx context.Context, f, old cyrusadmin.Folder) error {
 		if i := slices.IndexFunc(added, func(r cyrusadmin.Record) bool { return !r.Expunged() && !p.isStaged(goal.Partition, r) }); i >= 0 {
 			return fmt.Errorf("UID %d: %w", added[i].UID, errUnfinished)
 		}
+		if len(added) > 0 {
+			if err := p.proveSpace(ctx, goal.Partition, folderMetadata+int64(len(added))*recordMetadata); err != nil {
+				return err
+			}
+		}
 		return p.written(p.Target.Apply(ctx, state, records))
 	}
 	err = merge(want, have, func(source, copied cyrusadmin.Record) error {
@@ -154,7 +159,7 @@ func (p *Pair) stage(ctx context.Context, f cyrusadmin.Folder, partition string,
 	}
 	suspicious, err := p.upload(ctx, f, partition, missing, true)
 	if err == nil && len(suspicious) > 0 {
-		if err = p.proveSpace(ctx, partition, suspicious); err == nil {
+		if err = p.proveSpace(ctx, partition, spaceMargin+spaceFor(suspicious)); err == nil {
 			_, err = p.upload(ctx, f, partition, suspicious, false)
 		}
 	}

@@ -2,25 +2,14 @@ package cyrussync
 
 import (
 	"bytes"
-	"context"
-	"io"
 	"strings"
-
-	"murder/internal/cyrusadmin"
 )
 
 // If a write fails in the middle of an upload, Cyrus reads the remaining lines of the message as commands of our
 // administrator session (dlist.c, reservefile, up to 3.12 at least). The protocol has no other way to send a file. So a
 // message with a line that would be such a command is sent only after the partition has accepted harmless data of that size.
 
-const (
-	// spaceMargin is for what others write to the partition between the test and the upload.
-	spaceMargin = 4 << 20
-	// fileOverhead allows for rounding a file up to whole blocks.
-	fileOverhead = 8 << 10
-	fillerGUID   = "ffffffffffffffffffffffffffffffffffffffff"
-	maxVerb      = 20
-)
+const maxVerb = 20
 
 // writingVerbs are the commands of imapd.c that change something, or select a mailbox for those that do.
 var writingVerbs = func() map[string]bool {
@@ -68,30 +57,3 @@ func (f *commandFinder) Write(p []byte) (int, error) {
 
 // suspicious reports whether the text has such a line. The last one need not be complete.
 func (f *commandFinder) suspicious() bool { return f.found || writingVerbs[string(f.verb)] }
-
-// proveSpace fails with ErrRefused unless the target's partition has space for the records' files.
-func (p *Pair) proveSpace(ctx context.Context, partition string, records []cyrusadmin.Record) error {
-	size := int64(spaceMargin)
-	for _, r := range records {
-		size += int64(r.Size) + fileOverhead
-	}
-	return p.Target.Stage(ctx, partition, p.written, func(put putFile) error {
-		r := cyrusadmin.Record{GUID: fillerGUID}
-		if err := put(r, size, filler{}); err != nil {
-			return err
-		}
-		return put(r, 1, filler{}) // replaces the file, and so frees the space
-	})
-}
-
-// filler is an endless line.
-type filler struct{}
-
-func (filler) Read(b []byte) (int, error) {
-	for i := range b {
-		b[i] = 'x'
-	}
-	return len(b), nil
-}
-
-type putFile = func(r cyrusadmin.Record, size int64, file io.Reader) error

@@ -23,13 +23,14 @@ import (
 // TestCopier drives internal/cyrussync without a plan, to reach states that a running move only passes through.
 func TestCopier(t *testing.T) {
 	t.Parallel()
-	small := smallDisk(t)
+	small := smallDisk(t, "512k")
 	s := startCopySite(t, false)
 	t.Run("there, wiped and back", s.testRoundTrip)
 	t.Run("changes between rounds", s.testChanges)
 	t.Run("interrupted", s.testInterrupted)
 	t.Run("foreign writes", s.testForeignWrites)
 	t.Run("mail delivered to the copy", s.testMailInCopy)
+	t.Run("folder created in the copy", s.testFolderInCopy)
 	t.Run("commands in a message", func(t *testing.T) { s.testCommandsInMessage(t, small) })
 	t.Run("shared mailbox", s.testSharedCrashes)
 	t.Run("rescue", s.testRescue)

@@ -35,13 +35,39 @@ func (s *copySite) testMailInCopy(t *testing.T) {
 	noError(t, p.RemoveCopy(t.Context(), root, false)) // it is only outdated
 }
 
-// smallDisk mounts 64 KiB. Only backends that start later see the mount.
-func smallDisk(t *testing.T) string {
+// Neither a round nor an abort removes a folder that was created in the copy.
+func (s *copySite) testFolderInCopy(t *testing.T) {
+	root := s.small(t, "kim")
+	p := s.open(t, s.be1, s.be2)
+	copyAll(t, p, root)
+	s.run(t, s.be2, "cyrus", "LOCALCREATE user.kim.stray")
+	s.fill(t, s.be2, "kim", "INBOX.stray", "kim.stray", 1)
+	_, err := p.Copy(t.Context(), root, nil)
+	for _, err := range []error{err, p.RemoveCopy(t.Context(), root, false)} {
+		if !errors.Is(err, cyrussync.ErrCopyChanged) || len(s.files(t, s.be2, "Subject: kim.stray")) != 1 {
+			t.Fatalf("with a folder that only the copy has: %v", err)
+		}
+	}
+	noError(t, p.RemoveCopy(t.Context(), root, true))
+
+	// One that the source has deleted at once is removed from the copy.
+	s.run(t, s.be1, "kim", "CREATE INBOX.old")
+	s.fill(t, s.be1, "kim", "INBOX.old", "kim.old", 1)
+	copyAll(t, p, root)
+	s.run(t, s.be1, "cyrus", "SYNCAPPLY LOCAL_UNMAILBOX user.kim.old")
+	copyAll(t, p, root)
+	if left := s.files(t, s.be2, "Subject: kim.old"); len(left) > 0 {
+		t.Errorf("the copy keeps %q", left)
+	}
+}
+
+// smallDisk mounts a file system of that size. Only backends that start later see the mount.
+func smallDisk(t *testing.T, size string) string {
 	cyrus.Require(t)
 	dir, err := os.MkdirTemp("", "murder-full-") // Cyrus cannot enter the parent of t.TempDir
 	noError(t, err)
 	t.Cleanup(func() { os.Remove(dir) })
-	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=64k,mode=1777", "tmpfs", dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "mode=1777,size="+size, "tmpfs", dir).CombinedOutput(); err != nil {
 		t.Fatalf("mounting a small disk: %v: %s", err, out)
 	}
 	t.Cleanup(func() { exec.Command("umount", "-l", dir).Run() })
@@ -53,7 +79,7 @@ func (s *copySite) testCommandsInMessage(t *testing.T, small string) {
 	root := s.small(t, "joe")
 	p := s.open(t, s.be1, s.be2)
 	copyAll(t, p, root)
-	text := "Subject: joe.commands\r\n\r\n" + strings.Repeat("x LOCALCREATE from-a-message\r\n", 7000)
+	text := "Subject: joe.commands\r\n\r\n" + strings.Repeat("x LOCALCREATE from-a-message\r\n", 30000)
 	s.run(t, s.be1, "joe", "APPEND INBOX {"+strconv.Itoa(len(text))+"+}\r\n"+text)
 
 	staging := filepath.Join(s.dir, s.be2.Name, "spool", "sync.")

@@ -5,6 +5,7 @@ package moves
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -16,6 +17,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -61,13 +63,7 @@ func startCyrusMoveSite(t *testing.T, coordinators int, conf []string, settings 
 
 func TestMove(t *testing.T) {
 	t.Parallel()
-	cyrus.Require(t)
-	small := must[string](t)(os.MkdirTemp("", "murder-full-"))
-	t.Cleanup(func() { os.Remove(small) })
-	if out, err := exec.Command("mount", "-t", "tmpfs", "-o", "size=192k,mode=1777", "tmpfs", small).CombinedOutput(); err != nil {
-		t.Fatalf("mounting a small partition: %v: %s", err, out)
-	}
-	t.Cleanup(func() { exec.Command("umount", "-l", small).Run() })
+	small := smallDisk(t, "16m")
 	s := startCyrusMoveSite(t, 1, []string{"partition-small: " + small}, "move.keep=0s")
 	t.Run("one user", s.testOneUser)
 	t.Run("shared mailbox", s.testSharedMailbox)
@@ -192,15 +188,36 @@ func (s cyrusMoveSite) testSharedMailbox(t *testing.T) {
 
 func (s cyrusMoveSite) testTargetFull(t *testing.T, partition string) {
 	u := s.newUser(t, mailuser.Small)
-	for step, flags := range map[string][]string{fsm.MoveCopying: nil, fsm.MoveSwitching: {"--plain"}} {
-		t.Run(step, func(t *testing.T) {
+	for _, c := range []struct {
+		name  string
+		flags []string
+		when  moment
+		free  int64
+	}{
+		{"copying", nil, moment{text: "SYNCGET FULLMAILBOX"}, 256 << 10},
+		{"before XFER", []string{"--plain"}, moment{text: "SYNCAPPLY MESSAGE"}, 1 << 20},
+		{"switching", []string{"--plain"}, moment{text: " XFER "}, 128 << 10},
+	} {
+		t.Run(c.name, func(t *testing.T) {
 			s.loaded(t, func([]*mailuser.Load) {
-				plan := s.begin(t, 1, append(flags, u.Name, "--partition", "small")...)
+				ballast := filepath.Join(partition, "ballast")
+				defer os.Remove(ballast)
+				tr := s.at(t, u, c.when, func() {
+					var disk syscall.Statfs_t
+					err := syscall.Statfs(partition, &disk)
+					if err := cmp.Or(err, os.WriteFile(ballast, make([]byte, int64(disk.Bavail)*int64(disk.Bsize)-c.free), 0o600)); err != nil {
+						t.Error(err)
+					}
+				})
+				plan := s.begin(t, 1, append(c.flags, u.Name, "--partition", "small")...)
 				wantText(t, s.await(t, plan, move.PlanFailed).Moves[0].Error, "disk space")
 				s.wantAt(t, u, 0)
-				if step == fsm.MoveCopying { // at once
+				if switched := c.name == "switching"; switched != (tr.xfers.Load() > 0) {
+					t.Errorf("XFER was sent %d times", tr.xfers.Load())
+				} else if !switched { // at once
 					s.wantNothingAt(t, 1, u.Name)
 				}
+				noError(t, os.Remove(ballast)) // Cyrus may be unable to read what XFER has written to a full disk
 				s.ctl(t, "abort", plan)
 				s.await(t, plan, move.PlanAborted)
 			}, u)
