@@ -66,15 +66,16 @@ type conn struct {
 	queue     []*exchange
 	pumping   bool
 	selected  bool
-	err       error              // why the connection is of no use any more
-	fault     error              // why the driver has hung up, which the pump is to find out
-	armed     time.Time          // when the backend was last allowed time
-	due       time.Time          // when it will have been silent for too long; zero: it may be
-	deadline  time.Time          // of reading, which may be earlier (see quiet)
-	seen      int64              // octets that had come when the pump last waited
-	acked     int64              // octets that need no acknowledgement of their own (see imapclient.QuickAck)
-	parked    ticket             // of the pump, which is no goroutine meanwhile; 0 if it is not
-	heard     time.Time          // when the last answer came
+	err       error     // why the connection is of no use any more
+	fault     error     // why the driver has hung up, which the pump is to find out
+	armed     time.Time // when the backend was last allowed time
+	due       time.Time // when it will have been silent for too long; zero: it may be
+	deadline  time.Time // of reading, which may be earlier (see quiet)
+	seen      int64     // octets that had come when the pump last waited
+	acked     int64     // octets that need no acknowledgement of their own (see imapclient.QuickAck)
+	parked    ticket    // of the pump, which is no goroutine meanwhile; 0 if it is not
+	heard     time.Time // when the last answer came
+	pipeline  pipeline
 	succeeded prometheus.Counter // of relayed commands; nil before the first
 	watched   func()             // ends the watch for a hang; nil if there is none
 }
@@ -208,6 +209,7 @@ func (c *conn) enqueue(x *exchange) error {
 	c.queue = append(c.queue, x)
 	if len(c.queue) == 1 {
 		c.arm()
+		c.pipeline = pipeline{began: c.armed, bytesAt: c.seen}
 	}
 	if !x.rests {
 		c.watch()

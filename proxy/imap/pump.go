@@ -127,6 +127,7 @@ func (c *conn) waiting() {
 		c.s.out.flush()
 	} else {
 		c.s.flush()
+		c.pace()
 	}
 	c.anew()
 }
@@ -264,6 +265,7 @@ func (c *conn) taggedLine(head []byte, x *exchange, selected bool) bool {
 	}
 	c.arm()
 	c.heard = c.armed
+	c.pipeline.answered++
 	c.nc.Heard()
 	if x.finish != nil {
 		x.finish(st)
