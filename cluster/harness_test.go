@@ -109,7 +109,9 @@ func (r *rig) open(cfg Config) *Node {
 		cfg.hooks.wrap = func(s storage.LogAndStable) storage.LogAndStable { return &diskStore{s, r.disk(id)} }
 	}
 	cfg.hooks.dial = func(ctx context.Context, addr string) (net.Conn, error) { return r.net.dial(ctx, id, addr) }
-	cfg.hooks.transport = func(t raftTransport) raftTransport { return &courier{t, r.net, id} }
+	if cfg.hooks.transport == nil {
+		cfg.hooks.transport = func(t raftTransport) raftTransport { return &courier{t, r.net, id} }
+	}
 	cfg.hooks.submit = func(next commit.Submitter) commit.Submitter { return r.net.proposals(id, next) }
 	if cfg.hooks.exit == nil {
 		cfg.hooks.exit = func(code int, reason string) { r.ended(id, code, reason) }
