@@ -3,10 +3,8 @@ package backend
 import (
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -40,6 +38,7 @@ type breaker struct {
 
 	fault, problem Fault
 	faultLogged    time.Time
+	droppingSince  time.Time // the first of the logins in a row that the server has dropped
 }
 
 // admit reports whether a caller may go; probe is true for the one who goes on behalf of all and
@@ -96,7 +95,7 @@ func (b *breaker) failed(began, now time.Time, probe bool, err error) {
 	}
 	b.failures++
 	// A server that shuts down resets the connections that have waited in its queue, and may be back in a moment.
-	if now.Sub(began) >= dialEach && !Dropped(err) {
+	if now.Sub(began) >= dialEach && !dropped(err) {
 		b.failures = max(b.failures, breakAfter)
 	}
 	if !probe && (b.failures < breakAfter || !b.retryAt.IsZero()) {
@@ -105,11 +104,6 @@ func (b *breaker) failed(began, now time.Time, probe bool, err error) {
 	b.probing = false
 	b.delay = min(max(2*b.delay, breakFirst), breakMost)
 	b.retryAt = now.Add(time.Duration(float64(b.delay) * (0.8 + 0.4*rand.Float64())))
-}
-
-// Dropped reports whether an error means that the server closed the connection, as it does when it restarts.
-func Dropped(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
 // expire lets the next caller try an open breaker at once.

@@ -2,6 +2,8 @@ package backend
 
 import (
 	"errors"
+	"io"
+	"syscall"
 	"time"
 
 	"murder/internal/mbox"
@@ -27,10 +29,44 @@ func (s *State) Faulty() bool { return s.Fault.Reason != "" && time.Since(s.Faul
 // Address returns the host and port of a service.
 func (set Settings) Address(svc Service) (host string, port int) { return set.Host, set.Port(svc) }
 
+// restartWithin is how long a backend may drop connections during the login before that is a fault.
+const restartWithin = 3 * time.Second
+
+// ErrGoodbye matches the errors for a protocol's last words, such as IMAP's BYE.
+var ErrGoodbye = errors.New("the backend has ended the session")
+
+// dropped reports whether an error means that the server closed the connection, as it does when it restarts.
+func dropped(err error) bool {
+	for _, cause := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE, ErrGoodbye} {
+		if errors.Is(err, cause) {
+			return true
+		}
+	}
+	return false
+}
+
+// restarting takes the outcome of a login, and reports whether it is a failure that a restart would cause.
+func (b *breaker) restarting(now time.Time, err error) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !dropped(err) || errors.Is(err, ErrTLS) {
+		b.droppingSince = time.Time{}
+		return false
+	}
+	if b.droppingSince.IsZero() {
+		b.droppingSince = now
+	}
+	return now.Sub(b.droppingSince) < restartWithin
+}
+
 // LoginEnded records how the dialogue from the greeting to the login ended. It is not for refusals of a user, nor for
 // those of our identity (see LoginFailed). A failure does not open the breaker, and is logged once a minute.
 func (s *Set) LoginEnded(name mbox.Server, svc Service, err error) {
 	_, srv := s.use(name)
+	b := &srv.breakers[svc]
+	if b.restarting(time.Now(), err) {
+		return
+	}
 	var fault Fault
 	if err != nil {
 		fault = Fault{Reason: err.Error(), Hint: "murderctl backend check " + string(name), At: time.Now()}
@@ -38,7 +74,6 @@ func (s *Set) LoginEnded(name mbox.Server, svc Service, err error) {
 			fault.Hint = hintTLS + "; " + fault.Hint
 		}
 	}
-	b := &srv.breakers[svc]
 	b.mu.Lock()
 	b.fault = fault
 	report := err != nil && fault.At.Sub(b.faultLogged) >= alarmEvery

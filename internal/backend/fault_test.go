@@ -3,8 +3,10 @@ package backend
 import (
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -33,4 +35,22 @@ func TestFaults(t *testing.T) {
 	s.LoginFailed("be1", IMAP, errors.New("wrong password"))
 	s.Checked("be1", IMAP, Fault{})
 	usable(true, "a passed check")
+}
+
+func TestRestartIsNoFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		s := New(Config{Logger: textLogger(&log)})
+		for _, err := range []error{io.EOF, nil, ErrGoodbye} {
+			s.LoginEnded("be1", LMTP, err)
+			time.Sleep(restartWithin)
+		}
+		if log.Len() > 0 {
+			t.Errorf("two restarts were logged: %s", &log)
+		}
+		s.LoginEnded("be1", LMTP, io.EOF)
+		if st := s.State("be1"); len(st) != 1 || !st[0].Faulty() {
+			t.Errorf("a backend that keeps dropping logins: %+v", st)
+		}
+	})
 }

@@ -3,6 +3,7 @@ package imapclient
 import (
 	"strings"
 
+	"murder/internal/backend"
 	"murder/internal/imapwire"
 )
 
@@ -13,6 +14,9 @@ type ByeError struct {
 }
 
 func (e *ByeError) Error() string { return "backend said BYE: " + e.Text }
+
+// Is makes the error match backend.ErrGoodbye.
+func (e *ByeError) Is(target error) bool { return target == backend.ErrGoodbye }
 
 const maxByeText = 1000
 

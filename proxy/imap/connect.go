@@ -61,7 +61,6 @@ func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello
 	c, err := dialer.Connect(ctx, server, authz, hello)
 	outcome := "failed"
 	var unreachable *imapclient.DialError
-	restarting := srv.restarts.explains(server, err)
 	switch {
 	case err == nil:
 		outcome = "ok"
@@ -76,7 +75,7 @@ func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello
 		err = fmt.Errorf("logging in to %s: %w", server, errAuthz)
 	case errors.Is(err, imapclient.ErrTooManySessions):
 		err = fmt.Errorf("logging in to %s: %w", server, errMany)
-	case !restarting && !errors.Is(ctx.Err(), context.Canceled):
+	case !errors.Is(ctx.Err(), context.Canceled):
 		srv.cfg.Backends.LoginEnded(server, backend.IMAP, err)
 	}
 	srv.metrics.backends.WithLabelValues(string(server), outcome).Inc()

@@ -2,7 +2,6 @@ package imap
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -10,7 +9,6 @@ import (
 
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
-	"murder/internal/imapclient"
 	"murder/internal/mbox"
 	"murder/internal/placement"
 )
@@ -52,33 +50,6 @@ func (srv *Server) probe(ctx context.Context) {
 			return
 		}
 	}
-}
-
-// restartWithin is how long a backend may drop connections during the login before that is reported as a fault.
-const restartWithin = 3 * time.Second
-
-// restarts records since when each backend has been dropping connections during the login.
-type restarts struct {
-	mu    sync.Mutex
-	since map[mbox.Server]time.Time
-}
-
-// explains takes the outcome of a login, and reports whether it is a failure that a restart of the backend would cause.
-func (r *restarts) explains(server mbox.Server, err error) bool {
-	dropped := backend.Dropped(err) || errors.As(err, new(*imapclient.ByeError))
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !dropped || errors.Is(err, backend.ErrTLS) {
-		delete(r.since, server)
-		return false
-	}
-	if r.since == nil {
-		r.since = make(map[mbox.Server]time.Time)
-	}
-	if _, ok := r.since[server]; !ok {
-		r.since[server] = time.Now()
-	}
-	return time.Since(r.since[server]) < restartWithin
 }
 
 // visit looks at one backend, and reports whether it answers.

@@ -27,15 +27,14 @@ import (
 
 // Server is an IMAP frontend. Its methods may be called from any goroutine.
 type Server struct {
-	cfg      Config
-	caps     *capTable
-	follow   *follower
-	metrics  *metrics
-	place    placer
-	pause    signOnPauses
-	restarts restarts
-	spaces   namespaces
-	warm     *warmPool
+	cfg     Config
+	caps    *capTable
+	follow  *follower
+	metrics *metrics
+	place   placer
+	pause   signOnPauses
+	spaces  namespaces
+	warm    *warmPool
 	// mapChange is follow.next, bound once so that lookups do not allocate.
 	mapChange func() <-chan struct{}
 	// meetings are the visits to backends that logins wait for.
