@@ -54,6 +54,8 @@ type discarding struct {
 	view    *fsm.View
 	holders map[mbox.Server]*cyrusadmin.Client // nil for one that cannot be asked
 	doubts  []string                           // why --force is needed
+	// folders are the copies on a replica or a failed-over backend, and nil on any other.
+	folders map[mbox.Name]cyrusadmin.Folder
 }
 
 func (s *Service) discard(ctx context.Context, req DiscardRequest) (report DiscardReport, err error) {
@@ -81,6 +83,9 @@ func (s *Service) discard(ctx context.Context, req DiscardRequest) (report Disca
 	if report, err = d.plan(ctx, mbox.Name(req.Name)); err != nil {
 		return report, err
 	}
+	if err := d.planStandby(ctx, report.Copies); err != nil {
+		return report, err
+	}
 	switch doubts := strings.Join(d.doubts[:min(len(d.doubts), maxExamples)], "; "); {
 	case doubts != "" && !req.Force:
 		return report, outcome.Refuse("mail could be lost: %s. Copy it first, or use --force to delete it anyway", doubts)
@@ -95,13 +100,21 @@ func (s *Service) discard(ctx context.Context, req DiscardRequest) (report Disca
 	if req.Fingerprint != report.Fingerprint {
 		return report, outcome.Refuse("the copy at %s has changed since the plan was made: review the new plan", d.server)
 	}
+	order := slices.Clone(report.Copies)
+	if d.folders == nil { // on a standby, the inbox must be the first
+		slices.Reverse(order) // folders before their parents
+	} else if err := d.checkNotReplicating(ctx, d.folders[mbox.Name(order[0].Name)].Partition); err != nil {
+		return report, err
+	}
 	s.host.Log.Warn("an operator discards a copy", "mailbox", req.Name, "backend", d.server, "by", req.By, "plan", report.Plan)
-	for i, c := range slices.Backward(report.Copies) { // folders before their parents
+	for i, c := range order {
 		if err := d.delete(ctx, mbox.Name(c.Name), req.By); err != nil {
-			return report, fmt.Errorf("deleting %s, after %d of %d mailboxes: %w", c.Name, len(report.Copies)-1-i, len(report.Copies), err)
+			return report, fmt.Errorf("deleting %s, after %d of %d mailboxes: %w", c.Name, i, len(order), err)
 		}
 	}
-	report.Applied = true
+	if report.Applied = true; d.folders != nil { // a standby is not compared with the map
+		return report, nil
+	}
 	if _, err := s.Round(ctx, d.server); err != nil { // so that doctor is current
 		s.host.Log.Info("no round after a discard", "backend", d.server, "err", err)
 	}
@@ -233,11 +246,18 @@ func (d *discarding) delete(ctx context.Context, name mbox.Name, by string) erro
 		return outcome.Refuse("its record has changed: review the new plan")
 	}
 	ext := d.naming.External(name)
-	// With virtual domains, Cyrus would take a folder "a@b" for the mailbox "a" of the domain b.
-	if other := d.naming.Internal(ext)[0]; other != name && lastChange(now, other) > 0 {
-		return outcome.Refuse("IMAP cannot tell it from %s", other)
+	switch other := d.naming.Internal(ext)[0]; {
+	case d.folders != nil:
+		err = d.client.RemoveUnreplicated(ctx, d.folders[name])
+	case now.Standby(d.server):
+		err = outcome.Refuse("%s has become a replica, or has been fenced: review the new plan", d.server)
+	case other != name && lastChange(now, other) > 0:
+		// With virtual domains, Cyrus would take a folder "a@b" for the mailbox "a" of the domain b.
+		err = outcome.Refuse("IMAP cannot tell it from %s", other)
+	default:
+		err = d.client.LocalDelete(ctx, ext)
 	}
-	if err := d.client.LocalDelete(ctx, ext); err != nil {
+	if err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(now.Conflict(name), func(c fsm.Conflict) bool { return c.Claimant == d.server }) {

@@ -24,6 +24,9 @@ type Rescued struct {
 	Bytes    int64
 	// Skipped are events, contacts and scripts, which cannot be merged, and messages whose file is missing or corrupt.
 	Skipped int
+	// Foreign are messages that may belong to an earlier owner of the name. ForeignFolder has some of them.
+	Foreign       int
+	ForeignFolder mbox.Name
 }
 
 // Rescue finds the messages of the root that only the source has, also in its deleted folders, and appends each once at the
@@ -31,31 +34,25 @@ type Rescued struct {
 //
 // Messages are compared by content across all folders of the root, so one that the user has moved or deleted at the target
 // does not come back. A message goes to the same folder, even if that was renamed, or else to one with its folder's name,
-// which is created if necessary.
+// which is created if necessary. Nothing is appended from a folder that may be an earlier owner's.
 func (p *Pair) Rescue(ctx context.Context, root mbox.Name, dryRun bool) (Rescued, error) {
 	folders, err := p.Source.Folders(ctx, root)
 	if err != nil || len(folders) == 0 {
 		return Rescued{}, at(p.Source, err)
 	}
-	homes, err := p.Target.Folders(ctx, undeleted(p.Source.Namespace(), root))
-	if err == nil && len(homes) == 0 {
+	ns := p.Source.Namespace()
+	homes, err := p.Target.Folders(ctx, undeleted(ns, root))
+	if err == nil && (len(homes) == 0 || homes[0].Name != undeleted(ns, root)) {
 		err = fmt.Errorf("%s: %w", root, cyrusadmin.ErrNoMailbox)
 	}
 	if err != nil {
 		return Rescued{}, at(p.Target, err)
 	}
-	r := &rescue{Pair: p, dryRun: dryRun, known: &spool{dir: p.TempDir},
+	r := &rescue{Pair: p, dryRun: dryRun, known: &spool{dir: p.TempDir}, unread: homes,
 		homeByID: byUniqueID(homes), homeByName: byName(homes), partition: homes[0].Partition}
 	defer r.known.close()
+	r.identify(folders, homes[0])
 	folders = slices.DeleteFunc(folders, func(f cyrusadmin.Folder) bool { return f.LastUID == 0 || f.SameMessages(r.homeByID[f.UniqueID]) })
-	if len(folders) == 0 {
-		return Rescued{}, nil
-	}
-	for _, home := range homes {
-		if err := r.learn(ctx, home); err != nil {
-			return Rescued{}, err
-		}
-	}
 	for _, f := range folders {
 		if err := r.folder(ctx, f); err != nil {
 			return r.result, fmt.Errorf("recovering messages of %s: %w", f.Name, err)
@@ -69,9 +66,35 @@ type rescue struct {
 	dryRun     bool
 	homeByID   map[string]cyrusadmin.Folder
 	homeByName map[mbox.Name]cyrusadmin.Folder
-	partition  string // for new folders
-	known      *spool // the GUIDs at the target, one per line
-	result     Rescued
+	partition  string              // for new folders
+	known      *spool              // the GUIDs at the target, one per line
+	unread     []cyrusadmin.Folder // the target's folders that are not in known yet
+	// Whether the source's folders, and its deleted ones, are those of the root's owner at the target.
+	sameOwner, onlyOwner bool
+	result               Rescued
+}
+
+// identify compares the roots by their unique IDs. A name can be given to another person after a deletion or a rename, and
+// Cyrus keeps the deleted folders of all its owners side by side.
+func (r *rescue) identify(folders []cyrusadmin.Folder, home cyrusadmin.Folder) {
+	r.sameOwner = folders[0].Name == home.Name && folders[0].UniqueID == home.UniqueID
+	for _, f := range folders {
+		if undeleted(r.Source.Namespace(), f.Name) != home.Name {
+			continue
+		}
+		if r.onlyOwner = f.UniqueID == home.UniqueID; !r.onlyOwner {
+			return
+		}
+	}
+}
+
+// isOwn reports whether a folder of the source is known to belong to the root's owner at the target.
+func (r *rescue) isOwn(f cyrusadmin.Folder) bool {
+	ns := r.Source.Namespace()
+	if home, ok := r.homeByID[f.UniqueID]; ok && !ns.IsDeleted(home.Name) {
+		return true
+	}
+	return r.onlyOwner || r.sameOwner && !ns.IsDeleted(f.Name)
 }
 
 func (r *rescue) learn(ctx context.Context, home cyrusadmin.Folder) error {
@@ -150,6 +173,11 @@ func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candida
 	if len(candidates) == 0 {
 		return nil
 	}
+	for ; len(r.unread) > 0; r.unread = r.unread[1:] { // only now, because most users have no candidates
+		if err := r.learn(ctx, r.unread[0]); err != nil {
+			return err
+		}
+	}
 	unknown := make(map[string]bool, len(candidates))
 	for _, record := range candidates {
 		unknown[record.GUID] = true
@@ -166,7 +194,9 @@ func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candida
 		if !unknown[record.GUID] {
 			continue
 		}
-		if delete(unknown, record.GUID); !f.IsMail() {
+		if delete(unknown, record.GUID); !r.isOwn(f) {
+			r.result.Foreign, r.result.ForeignFolder = r.result.Foreign+1, f.Name
+		} else if !f.IsMail() {
 			r.result.Skipped++
 		} else if b.add(record, true) {
 			if err := r.restore(ctx, f, b.take()); err != nil {

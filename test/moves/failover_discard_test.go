@@ -9,54 +9,168 @@ import (
 	"strings"
 	"testing"
 
+	"murder/internal/cyrussync"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"
 )
 
+// returnSite has be2 as the replica of be1, which keeps its sync log throughout.
+type returnSite struct{ *pairSite }
+
+func startReturnSite(t *testing.T, users ...string) returnSite {
+	s := startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: users, NoPush: true,
+		Conf: map[string][]string{"": append([]string{"conversations: yes"}, replicateToBe2[2:]...), "be1": replicateToBe2[:2]}})
+	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	return returnSite{s}
+}
+
+func (s returnSite) put(t *testing.T, n *cyrus.Node, user, mailbox, id string) {
+	t.Helper()
+	text := mailuser.Message(id, 500)
+	s.as(t, n, user, fmt.Sprintf("APPEND %s {%d+}\r\n%s", mailbox, len(text), text))
+}
+
+func (s returnSite) exec(t *testing.T, n *cyrus.Node, tool string, args ...string) string {
+	t.Helper()
+	out, err := n.Exec(tool, args...)
+	noError(t, err)
+	return strings.TrimSpace(out)
+}
+
+// replay runs be1's sync_client until it has worked off its log.
+func (s returnSite) replay(t *testing.T) {
+	t.Helper()
+	s.exec(t, s.be1, "sync_client", "-L", "-r", "-1")
+}
+
+func (s returnSite) failOver(t *testing.T) {
+	t.Helper()
+	s.be1.Kill()
+	if _, err := s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--yes"); err != nil && !strings.Contains(err.Error(), "mailboxes stay unavailable") {
+		t.Fatal(err)
+	}
+	noError(t, s.be1.Start())
+}
+
 func TestDiscardKeepsTheOnlyCopy(t *testing.T) {
 	t.Parallel()
-	s := startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim", "lee"}, NoPush: true,
-		Conf: map[string][]string{"be1": {"sync_log: yes", "sync_host: be2.rig.test", "sync_authname: cyrus", "sync_password: labpass", "force_sasl_client_mech: PLAIN"}}})
-	put := func(user, mailbox, id string) {
-		text := mailuser.Message(id, 500)
-		s.as(t, s.be1, user, fmt.Sprintf("APPEND %s {%d+}\r\n%s", mailbox, len(text), text))
+	s := startReturnSite(t, "kim", "lee", "max")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.lee", "CREATE user.lee.work", "CREATE user.max", "CREATE user.max.work",
+		"CREATE notices", "SETACL notices anyone lrswip", "SETQUOTA user.kim (STORAGE 9000)")
+	inUse := []struct{ user, mailbox string }{{"kim", "INBOX"}, {"lee", "INBOX.work"}, {"max", "INBOX"}, {"max", "INBOX.work"}, {"kim", "notices"}}
+	for _, m := range inUse {
+		s.put(t, s.be1, m.user, m.mailbox, "early."+m.mailbox)
 	}
-	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
-	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.lee", "CREATE user.lee.work")
-	put("kim", "INBOX", "early")
-	_, err := s.be1.Exec("sync_client", "-L", "-A")
-	noError(t, err)
-	s.be1.Kill()
-	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
-	noError(t, s.be1.Start())
+	s.as(t, s.be1, "lee", "SUBSCRIBE INBOX.work")
+	s.replay(t)
+	s.failOver(t)
+	discardAll := []string{"backend", "return", s.be1.Server, "--discard", "--yes"}
+	discardMax := []string{"mailbox", "discard", "user.max", "--at", s.be1.Server, "--yes"}
+	s.ctl(t, "backend", "return", s.be1.Server, "--yes")
 
-	// The operator has forgotten sync_client, which would delete the users from be2 as well.
-	stopFeed, err := s.be1.Background("sync_client", "-R", "-L")
-	noError(t, err)
-	t.Cleanup(stopFeed)
-	put("kim", "INBOX", "replicated")
-	pairAwait(t, "sync_client runs", func() error {
-		status := s.as(t, s.be2, "kim", "STATUS INBOX (MESSAGES)")
-		return pairCheck(strings.Contains(status, "MESSAGES 2"), status)
-	})
-	s.refused(t, "still replicates", "backend", "return", s.be1.Server, "--discard", "--yes")
-	stopFeed()
-	for _, n := range []*cyrus.Node{s.be1, s.be2} {
-		s.wantCopies(t, n, "kim", "INBOX", 1, "early")
+	// The operator has forgotten sync_client. The short form does not rely on its speed: the probe has arrived already.
+	for _, command := range [][]string{discardAll, discardMax} {
+		stopFeed := func() {}
+		if harness.IsLong() {
+			var err error
+			stopFeed, err = s.be1.Background("sync_client", "-R", "-L")
+			noError(t, err)
+			t.Cleanup(stopFeed)
+		} else {
+			s.as(t, s.be1, "cyrus", "LOCALCREATE "+string(cyrussync.ProbeName))
+			s.replay(t)
+		}
+		s.refused(t, "still replicates", command...)
+		stopFeed()
 	}
+	s.wantCopies(t, s.be1, "kim", "INBOX", 1, "early.INBOX")
+	s.wantCopies(t, s.be1, "max", "INBOX", 1, "early.INBOX")
+
+	for _, m := range inUse {
+		s.put(t, s.be2, m.user, m.mailbox, "after."+m.mailbox)
+	}
+	s.put(t, s.be1, "kim", "INBOX", "late") // the log has a change that conflicts with be2's
+	s.refused(t, "discard the whole user, user.max", "mailbox", "discard", "user.max.work", "--at", s.be1.Server, "--force", "--yes")
+	s.ctl(t, discardMax...)
 
 	// The crash has cost a folder with unreplicated mail its index.
-	put("lee", "INBOX.work", "late")
-	out, err := s.be1.Exec("mbpath", "user.lee.work")
-	noError(t, err)
-	index := filepath.Join(strings.TrimSpace(out), "cyrus.index")
+	s.put(t, s.be1, "lee", "INBOX.work", "late")
+	spool := s.exec(t, s.be1, "mbpath", "user.lee.work")
+	index := filepath.Join(spool, "cyrus.index")
 	noError(t, os.Rename(index, index+".lost"))
-	s.refused(t, "cannot open user.lee.work", "backend", "return", s.be1.Server, "--discard", "--yes")
+	s.refused(t, "cannot open user.lee.work", discardAll...)
 	noError(t, os.Rename(index+".lost", index))
-	s.ctl(t, "backend", "return", s.be1.Server, "--discard", "--yes")
-	s.wantCopies(t, s.be2, "lee", "INBOX.work", 1, "late")
+	s.ctl(t, discardAll...)
 	if left := s.as(t, s.be1, "cyrus", `LIST "" *`); left != "" {
 		t.Errorf("after the discard be1 has:\n%s", left)
+	}
+	if files, _ := os.ReadDir(spool); len(files) > 0 {
+		t.Errorf("after the discard be1 has the files %v", files)
+	}
+
+	// sync_client starts only now, and replays all that the discards have logged.
+	state := func() string {
+		return s.as(t, s.be2, "cyrus", `LIST "" *`, "GETQUOTA user.kim") + s.as(t, s.be2, "lee", `LSUB "" *`)
+	}
+	before := state()
+	s.replay(t)
+	if after := state(); after != before {
+		t.Fatalf("the replay has changed be2 from\n%s\nto\n%s", before, after)
+	}
+	for _, m := range inUse {
+		s.wantCopies(t, s.be2, m.user, m.mailbox, 1, "early."+m.mailbox, "after."+m.mailbox)
+	}
+	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "late")
+	s.wantCopies(t, s.be2, "lee", "INBOX.work", 1, "late")
+
+	// The emptied server takes the same mailboxes again, as the new replica.
+	s.ctl(t, "backend", "replica", "set", s.be2.Server, "--on", s.be1.Server)
+	s.exec(t, s.be2, "sync_client", "-L", "-S", s.be1.Server, "-A")
+	s.wantCopies(t, s.be1, "lee", "INBOX.work", 1, "early.INBOX.work", "after.INBOX.work", "late")
+}
+
+// Mail stays on the old server if the name of its mailbox has been given to someone else.
+func TestReturnKeepsMailOfEarlierOwners(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "kim", "lee", "max", "ned", "oli")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.lee", "CREATE user.max", "CREATE user.ned", "CREATE user.oli", "CREATE user.oli.work",
+		"CREATE notices", "SETACL notices anyone lrswipx", "CREATE minutes", "SETACL minutes anyone lrswipx")
+	s.replay(t)
+	// These names get their second owner before the failover, and be2 does not get the first owner's last mail.
+	s.put(t, s.be1, "oli", "INBOX", "private.1")
+	s.put(t, s.be1, "oli", "INBOX.work", "private.2")
+	s.put(t, s.be1, "oli", "minutes", "private.3")
+	s.as(t, s.be1, "cyrus", "SETACL user.oli cyrus x", "DELETE user.oli", "CREATE user.oli", "DELETE minutes", "CREATE minutes", "SETACL minutes anyone lrswip")
+	s.replay(t)
+	s.exec(t, s.be2, "cyr_expire", "-D", "0s")
+	s.as(t, s.be1, "kim", "CREATE INBOX.new")
+	s.put(t, s.be1, "kim", "INBOX.new", "private.4")
+	s.put(t, s.be1, "kim", "notices", "private.5")
+	for _, user := range []string{"kim", "lee", "max"} {
+		s.put(t, s.be1, user, "INBOX", "private."+user)
+	}
+	s.put(t, s.be1, "ned", "INBOX", "late")
+	s.put(t, s.be1, "oli", "INBOX", "late")
+	s.failOver(t)
+	s.as(t, s.be2, "cyrus", "SETACL user.kim cyrus x", "DELETE user.kim", "CREATE user.kim", "RENAME user.lee user.lena", "RENAME user.max user.lee",
+		"DELETE notices", "CREATE notices", "SETACL notices anyone lrswip")
+
+	s.refused(t, "users have data only on", "backend", "return", s.be1.Server, "--discard", "--yes")
+	for _, m := range []struct{ user, mailbox, id string }{{"kim", "INBOX", "private.kim"}, {"kim", "INBOX.new", "private.4"},
+		{"kim", "notices", "private.5"}, {"lee", "INBOX", "private.lee"}, {"max", "INBOX", "private.max"}} {
+		s.wantCopies(t, s.be1, m.user, m.mailbox, 1, m.id)
+	}
+	s.wantCopies(t, s.be2, "ned", "INBOX", 1, "late")
+	s.wantCopies(t, s.be2, "oli", "INBOX", 1, "late")
+	status := s.as(t, s.be2, "cyrus", `LIST "" (user.* notices minutes) RETURN (STATUS (MESSAGES))`)
+	if strings.Count(status, "(MESSAGES 1)") != 2 || strings.Count(status, "(MESSAGES 0)") != 5 || strings.Count(status, "* LIST") != 7 {
+		t.Errorf("only ned and oli should have one message each:\n%s", status)
+	}
+	log := s.Logs(1000)
+	for _, name := range []string{"user.kim", "user.lee", "user.max", "user.oli", "notices"} {
+		if !strings.Contains(log, "mailbox="+name+" err=") {
+			t.Errorf("the log does not name %s:\n%s", name, log)
+		}
 	}
 }

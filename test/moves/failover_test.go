@@ -33,6 +33,8 @@ type replicaSite struct {
 	push     bool // the backends run ctl_mboxlist -m when they start
 }
 
+var replicateToBe2 = []string{"sync_log: yes", "sync_host: be2.rig.test", "sync_authname: cyrus", "sync_password: labpass", "force_sasl_client_mech: PLAIN"}
+
 // lateMail is what be1 gets after its replication has stopped. The replica lacks the last three mailboxes.
 var lateMail = []struct{ user, mailbox, id string }{
 	{"jane", "INBOX", "late.1"}, {"jane", "INBOX", "late.2"}, {"kim", "INBOX", "late.3"},
@@ -42,7 +44,7 @@ var lateMail = []struct{ user, mailbox, id string }{
 func startReplicaSite(t *testing.T, coordinators, users int, push bool) *replicaSite {
 	s := &replicaSite{push: push, backup: filepath.Join(t.TempDir(), "backup")}
 	s.pairSite = startPairSite(t, harness.Options{Coordinators: coordinators, Frontends: 1}, cyrus.Options{Users: []string{"jane", "kim", "lee"}, NoPush: !push,
-		Conf: map[string][]string{"be1": {"sync_log: yes", "sync_host: be2.rig.test", "sync_authname: cyrus", "sync_password: labpass", "force_sasl_client_mech: PLAIN"}}})
+		Conf: map[string][]string{"be1": replicateToBe2}})
 	s.refused(t, "has no replica", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", strings.ToUpper(s.be2.Server))
 	s.jane, s.picture = s.create(t, "jane")
