@@ -33,7 +33,7 @@ const (
 	kindReturn   = "return"
 
 	callStatus = "failover-status" // any node to the leader
-	callActive = "failover-active" // the leader to frontends
+	callActive = "failover-active" // the leader to all nodes
 
 	dialLimit = 10 * time.Second
 	// retryDelay is the time between two attempts of a job that waits for a backend.
@@ -60,6 +60,7 @@ type Service struct {
 	node     atomic.Pointer[Node]
 	attached chan struct{}
 	monitor  atomic.Pointer[monitor] // nil unless this node leads
+	lastPoll atomic.Pointer[poll]
 }
 
 // Register adds the service to a node that is being opened. It returns the job kinds that the node's runner must have.
@@ -69,11 +70,8 @@ func (s *Service) Register(h *service.Host) map[string]jobs.Kind {
 		service.Handle(callStatus, service.AnyMember, func(context.Context, identity.Member, service.None) ([]Status, error) {
 			return s.statuses(), nil
 		}),
-		service.Handle(callActive, service.Coordinators, func(_ context.Context, _ identity.Member, window time.Duration) ([]mbox.UserID, error) {
-			if n := s.node.Load(); n != nil {
-				return n.Active(time.Now().Add(-window)), nil
-			}
-			return nil, nil
+		service.Handle(callActive, service.Coordinators, func(_ context.Context, _ identity.Member, p poll) ([]mbox.UserID, error) {
+			return s.polled(p), nil
 		}),
 	}})
 	const inspect = "murderctl backend replica list # job"

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -28,6 +29,8 @@ const (
 	maxQueued = 10_000
 	// maxBehind bounds the memory for a replica that has fallen behind everywhere.
 	maxBehind = 100_000
+	// handoverAge is how old the previous leader's last poll may be for a new leader to use its lags.
+	handoverAge = time.Minute
 )
 
 // Lag is how far a replica is behind, in the mailboxes that have been compared.
@@ -42,7 +45,13 @@ type Lag struct {
 	ReplicaError string `json:"replica_error,omitempty"`
 }
 
+// known is false if the figures say nothing: zero counts only once every mailbox has been compared.
+func (l Lag) known() bool { return !l.Measured.IsZero() && (l.Complete || l.Users > 0) }
+
 func (l Lag) String() string {
+	if !l.known() {
+		return "behind by an unknown amount (not all mailboxes compared yet)"
+	}
 	text := "not known to be behind"
 	if l.Users > 0 {
 		text = fmt.Sprintf("behind by at least %d messages of %d users and %v", l.Messages, l.Users, time.Duration(l.Seconds)*time.Second)
@@ -97,6 +106,33 @@ func (g gaps) sum(now time.Time) (l Lag) {
 	return l
 }
 
+// orEarlier returns l, with the previous leader's figures if they are worse and the backend can no longer be compared.
+func (l Lag) orEarlier(earlier Lag) Lag {
+	if l.Complete || l.BackendError == "" || earlier.Users == 0 || l.known() && l.Messages >= earlier.Messages {
+		return l
+	}
+	earlier.Complete, earlier.BackendError, earlier.ReplicaError = false, l.BackendError, l.ReplicaError
+	return earlier
+}
+
+// poll is the leader's request for the active users. It carries the lags, so that they outlast the leader.
+type poll struct {
+	Window time.Duration `json:"window"`
+	// Missed extends the window of nodes that have not responded to the last polls.
+	Missed   map[string]time.Duration `json:"missed,omitempty"`
+	Lags     map[mbox.Server]Lag      `json:"lags,omitempty"` // by replica
+	received time.Time
+}
+
+func (s *Service) polled(p poll) []mbox.UserID {
+	p.received = time.Now()
+	s.lastPoll.Store(&p)
+	if n := s.node.Load(); n != nil {
+		return n.Active(time.Now().Add(-p.Window - p.Missed[s.host.ID]))
+	}
+	return nil
+}
+
 // monitor is the leader's measurement of all replicas in one term.
 type monitor struct {
 	mu       sync.Mutex
@@ -115,9 +151,10 @@ type watcher struct {
 	cursor  mbox.Name // of the sweep
 	swept   time.Time
 
-	mu     sync.Mutex
-	active map[mbox.Name]bool // inboxes
-	lag    Lag
+	mu      sync.Mutex
+	active  map[mbox.Name]bool // inboxes
+	lag     Lag
+	earlier Lag // the previous leader's, until this one has compared everything
 }
 
 func (s *Service) lead(ctx context.Context, _ *lead.Term) {
@@ -129,7 +166,12 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 	defer s.monitor.Store(nil)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for gathered := time.Now(); sleep(ctx, roundEvery); {
+	var earlier map[mbox.Server]Lag
+	if p := s.lastPoll.Load(); p != nil && time.Since(p.received) < handoverAge {
+		earlier = p.Lags
+	}
+	var missed map[string]time.Duration
+	for gathered := time.Now(); sleep(ctx, roundEvery); earlier = nil {
 		v := s.host.State()
 		m.mu.Lock()
 		for backend, w := range m.watchers {
@@ -141,7 +183,7 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 		for b := range v.RegisteredBackends {
 			if b.ReplicaOf != "" && m.watchers[b.ReplicaOf] == nil {
 				ctx, stop := context.WithCancel(ctx)
-				w := &watcher{Service: s, backend: b.ReplicaOf, replica: b.Name, stop: stop,
+				w := &watcher{Service: s, backend: b.ReplicaOf, replica: b.Name, stop: stop, earlier: earlier[b.Name],
 					clients: map[mbox.Server]*cyrusadmin.Client{}, gaps: gaps{}, active: map[mbox.Name]bool{}}
 				m.watchers[b.ReplicaOf] = w
 				wg.Go(func() { w.run(ctx) })
@@ -151,14 +193,28 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 		m.mu.Unlock()
 		began := time.Now()
 		if len(watchers) > 0 { // the window grows with a delay of this loop, so that no user falls between two
-			s.queueActive(ctx, watchers, began.Sub(gathered)+activeWindow)
+			missed = s.queueActive(ctx, watchers, began.Sub(gathered), missed)
 		}
 		gathered = began
 	}
 }
 
-func (s *Service) queueActive(ctx context.Context, watchers map[mbox.Server]*watcher, window time.Duration) {
-	users, _, _ := service.Gather[mbox.UserID](ctx, s.host, callActive, window) // the sweep finds what is missed
+// queueActive polls the nodes, and returns for how long each has not responded.
+func (s *Service) queueActive(ctx context.Context, watchers map[mbox.Server]*watcher, elapsed time.Duration, missed map[string]time.Duration) map[string]time.Duration {
+	p := poll{Window: elapsed + activeWindow, Missed: missed, Lags: map[mbox.Server]Lag{}}
+	for _, w := range watchers {
+		w.mu.Lock()
+		lag := cmp.Or(w.lag.orEarlier(w.earlier), w.earlier) // the latter during its first round
+		w.mu.Unlock()
+		if lag.BackendError, lag.ReplicaError = "", ""; lag.Users > 0 {
+			p.Lags[w.replica] = lag
+		}
+	}
+	users, failed, _ := service.Gather[mbox.UserID](ctx, s.host, callActive, p) // the sweep finds what is missed
+	missed = map[string]time.Duration{}
+	for node := range failed {
+		missed[node] = p.Missed[node] + elapsed
+	}
 	v, ns := s.host.State(), s.node.Load().Dialer().Namespace
 	for _, user := range users {
 		inbox, _ := v.Get(ns.Inbox(user))
@@ -170,6 +226,7 @@ func (s *Service) queueActive(ctx context.Context, watchers map[mbox.Server]*wat
 			w.mu.Unlock()
 		}
 	}
+	return missed
 }
 
 // lagOf returns the last measurement of a backend's replica, nil if there is none.
@@ -185,7 +242,7 @@ func (m *monitor) lagOf(backend mbox.Server) *Lag {
 	if w.lag == (Lag{}) {
 		return nil
 	}
-	return new(w.lag)
+	return new(w.lag.orEarlier(w.earlier))
 }
 
 func sleep(ctx context.Context, d time.Duration) bool {
@@ -260,9 +317,11 @@ func (w *watcher) round(ctx context.Context) {
 	}
 	if replicaErr != nil {
 		lag.Measured, lag.ReplicaError = w.lag.Measured, replicaErr.Error()
-		w.swept = time.Time{} // changes have gone unobserved
+		w.swept, w.cursor, lag.Complete = time.Time{}, "", false // changes have gone unobserved
 	}
-	w.lag = lag
+	if w.lag = lag; lag.Complete {
+		w.earlier = Lag{}
+	}
 }
 
 func (w *watcher) sweeping() bool { return time.Since(w.swept) > sweepEvery }

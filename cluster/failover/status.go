@@ -199,9 +199,11 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), st.Backend)
 		}
 		if set(descFenced, one[st.State == StateFenced]); st.Lag != nil {
+			set(descUp, one[st.Lag.ReplicaError == ""])
+		}
+		if st.Lag != nil && st.Lag.known() {
 			set(descSeconds, st.Lag.Seconds)
 			set(descMessages, st.Lag.Messages)
-			set(descUp, one[st.Lag.ReplicaError == ""])
 		}
 	}
 }

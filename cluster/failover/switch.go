@@ -130,8 +130,8 @@ func describeFailover(v *fsm.View, r Report, alive, isOff bool, fenceExec []stri
 		line("Then this command must succeed: %s %s", strings.Join(fenceExec, " "), r.Backend)
 	}
 	line("%d users with %d mailboxes switch to %s.", r.Users, r.Mailboxes, r.Replica)
-	if r.Lag == nil || r.Lag.Measured.IsZero() {
-		line("The replica's lag is unknown: it is not kept when the leader changes, and the current leader has not been able to measure it.")
+	if r.Lag == nil || !r.Lag.known() {
+		line("The replica's lag is unknown: the current leader has not been able to compare all mailboxes. Any amount of mail can be missing.")
 	} else {
 		line("The replica was %s at %s.", r.Lag, r.Lag.Measured.Format(time.DateTime+" MST"))
 		line("More can be missing: that omits later mail, and up to a day of changes to shared mailboxes, in long sessions, or by an MTA that bypasses the frontends.")

@@ -38,10 +38,13 @@ func (s returnSite) exec(t *testing.T, n *cyrus.Node, tool string, args ...strin
 	return strings.TrimSpace(out)
 }
 
-// replay runs be1's sync_client until it has worked off its log.
-func (s returnSite) replay(t *testing.T) {
+// replay runs be1's sync_client until it has worked off its log. The first run may only finish that of a killed sync_client.
+func (s *pairSite) replay(t *testing.T) {
 	t.Helper()
-	s.exec(t, s.be1, "sync_client", "-L", "-r", "-1")
+	for range 2 {
+		_, err := s.be1.Exec("sync_client", "-L", "-r", "-1")
+		noError(t, err)
+	}
 }
 
 func (s returnSite) failOver(t *testing.T) {

@@ -5,6 +5,7 @@ package moves
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,7 @@ type replicaSite struct {
 	picture  mailuser.Picture // of jane, before the load
 	load     *mailuser.Load
 	others   []string // users with only an inbox
+	behind   []string // every hundredth of them, who gets late mail too
 	stopFeed func()
 	backup   string
 	push     bool // the backends run ctl_mboxlist -m when they start
@@ -52,7 +54,9 @@ func startReplicaSite(t *testing.T, coordinators, users int, push bool) *replica
 	_, err := s.be1.Exec("sync_client", "-L", "-A")
 	noError(t, err)
 	for n := range users {
-		s.others = append(s.others, fmt.Sprintf("u%05d", n))
+		if s.others = append(s.others, fmt.Sprintf("u%05d", n)); n%100 == 0 {
+			s.behind = append(s.behind, s.others[n])
+		}
 	}
 	s.inParallel(func(users []string) {
 		c, err := s.be1.IMAP("cyrus")
@@ -143,6 +147,7 @@ func (s *replicaSite) replicateAndFallBehind(t *testing.T) {
 	}
 
 	s.stopFeed()
+	s.replay(t)
 	s.as(t, s.be1, "cyrus", "CREATE user.kim.new", "CREATE user.lee", "CREATE notices", "SETACL notices anyone lrswip")
 	for _, m := range lateMail {
 		if m.mailbox == "INBOX" {
@@ -156,11 +161,31 @@ func (s *replicaSite) replicateAndFallBehind(t *testing.T) {
 			s.deliver(t, m.user, m.id, 250)
 		}
 	}
+	for _, user := range s.behind {
+		s.deliver(t, user, "late", 250)
+	}
 	stopped := time.Now()
-	// The shared mailbox was written behind the frontends' back, so only the daily comparison would see it.
-	s.awaitStatus(t, "the lag is shown", func(st failover.Status) bool { return st.Lag.Users >= 3 && st.Lag.Messages >= 5 })
+	s.awaitStatus(t, "the lag is shown", func(st failover.Status) bool {
+		if time.Since(stopped) > 10*time.Second { // on a busy host, a delivery can end after its user has been compared
+			for _, user := range append([]string{"jane", "kim", "lee"}, s.behind...) {
+				_, err := s.selectInbox(user)
+				noError(t, err)
+			}
+		}
+		return s.showsLateMail(st.Lag)
+	})
 	t.Logf("the lag was right %v after the last delivery", time.Since(stopped).Round(time.Millisecond))
 	s.ctl(t, "backup", "save", s.backup)
+}
+
+// showsLateMail reports whether the lag is exactly the late mail. The shared mailbox was written behind the frontends' back,
+// so it counts only if all mailboxes have been compared again, as by a new leader.
+func (s *replicaSite) showsLateMail(lag *failover.Lag) bool {
+	if lag == nil {
+		return false
+	}
+	users, messages := lag.Users-len(s.behind), lag.Messages-len(s.behind)
+	return users == 3 && messages == len(lateMail)-1 || users == 4 && messages == len(lateMail)
 }
 
 func (s *replicaSite) selectInbox(user string) (imapline.Reply, error) {
@@ -206,6 +231,12 @@ func (s *replicaSite) checkFailover(t *testing.T) {
 	s.deliver(t, "jane", "after.1", 250)
 	s.as(t, s.be2, "kim", "SELECT INBOX", `STORE 1 +FLAGS \Deleted`, "EXPUNGE")
 	s.deliver(t, "kim", "after.2", 250)
+	for n := 0; n < len(s.others); n += 10 {
+		s.deliver(t, s.others[n], "after", 250)
+	}
+	for _, user := range s.behind {
+		s.wantCopies(t, s.be2, user, "INBOX", 0, "late")
+	}
 
 	if err := s.be1.Start(); s.push == (err == nil) {
 		t.Fatalf("starting the fenced backend, with a push: %v: %v", s.push, err)
@@ -218,22 +249,48 @@ func (s *replicaSite) checkFailover(t *testing.T) {
 	s.wantFailedOver(t)
 }
 
+func (s *replicaSite) awaitReturn(t *testing.T) failover.Status {
+	t.Helper()
+	began, counts := time.Now(), map[int]bool{}
+	status := s.awaitStatus(t, "the return is done", func(st failover.Status) bool {
+		if r := st.Job.Recovery; r != nil {
+			counts[r.Checked] = true
+		}
+		return st.Job.Kind == "return" && st.Job.Finished
+	})
+	t.Logf("the return took %v, and showed %d different counts of checked users", time.Since(began).Round(time.Millisecond), len(counts))
+	return status
+}
+
 func (s *replicaSite) checkReturn(t *testing.T) {
 	s.ctl(t, "backend", "return", s.be1.Server, "--yes", "--detach")
 	if !s.be1.Running() {
 		s.awaitStatus(t, "be1 may start", func(st failover.Status) bool { return st.State == failover.StateReturned })
 		noError(t, s.be1.Start())
 	}
-	first := s.awaitStatus(t, "the return is done", func(st failover.Status) bool { return st.Job.Kind == "return" && st.Job.Finished }).Job.Recovery
-	if first == nil || first.Messages != 3 || first.Mailboxes != 3 || first.Left != 0 {
+	first := s.awaitReturn(t).Job.Recovery
+	if first == nil || first.Messages != 3+len(s.behind) || first.Mailboxes != 3 || first.Left != 0 {
 		t.Errorf("the first return: %+v", first)
 	}
 	_, err := s.be1.Exec("ctl_mboxlist", "-m", "-a")
 	noError(t, err)
 	s.ctl(t, "backend", "return", s.be1.Server, "--discard", "--yes", "--detach")
-	status := s.awaitStatus(t, "the second return is done", func(st failover.Status) bool { return st.Job.Finished })
+	status := s.awaitReturn(t)
 	if r := status.Job.Recovery; r == nil || r.Messages+r.Mailboxes+r.Left != 0 || status.State != failover.StateActive {
 		t.Errorf("the second return: %+v, %+v", status, r)
+	}
+	// A sync_client that starts on be1 now changes nothing.
+	before, err := s.jane.Picture(addresses(s.be2))
+	noError(t, err)
+	s.replay(t)
+	after, err := s.jane.Picture(addresses(s.be2))
+	noError(t, err)
+	if !maps.Equal(before, after) {
+		maps.DeleteFunc(before, func(fact, value string) bool { return after[fact] == value })
+		t.Errorf("the replay of be1's log has changed jane; these facts are gone: %v", before)
+	}
+	for _, user := range s.behind {
+		s.wantCopies(t, s.be2, user, "INBOX", 1, "late", "after")
 	}
 	for _, m := range lateMail {
 		s.wantCopies(t, s.be2, m.user, m.mailbox, 1, m.id)
@@ -255,7 +312,10 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	t.Parallel()
 	s := startReplicaSite(t, 1, harness.Repeat(8, sizeFromEnv(t, "MURDER_FAILOVER_USERS", 10_000)), true)
 	s.replicateAndFallBehind(t)
-	s.refused(t, "still responds", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	pairAwait(t, "--is-off is refused", func() error { // without --yes, because a busy server can look dead
+		_, err := s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off")
+		return pairCheck(err != nil && strings.Contains(err.Error(), "nothing was done: "+s.be1.Server+" still responds"), err)
+	})
 	session, err := imapline.Login(s.Addr("f1", "imap"), "jane", "labpass")
 	noError(t, err)
 	defer session.Close()
@@ -265,10 +325,14 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	// To the coordinators, a stopped server looks like one that has lost power or is cut off. It closes no connection.
 	noError(t, s.be1.Pause())
 	s.refused(t, "--is-off", "backend", "failover", s.be1.Server, "--yes")
-	s.awaitStatus(t, "nothing is fenced", func(st failover.Status) bool { return st.State == failover.StateActive && st.Job == nil })
+	lag := s.awaitStatus(t, "nothing is fenced", func(st failover.Status) bool { return st.State == failover.StateActive && st.Job == nil }).Lag
+	if !s.showsLateMail(lag) {
+		t.Fatalf("the lag is %+v", lag)
+	}
+	shown := fmt.Sprintf("behind by at least %d messages of %d users", lag.Messages, lag.Users)
 	began := time.Now()
 	_, err = s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
-	for _, text := range []string{"behind by at least 5 messages of 3 users", "More can be missing", "3 mailboxes stay unavailable", "notices, user.kim.new, user.lee"} {
+	for _, text := range []string{shown, "More can be missing", "3 mailboxes stay unavailable", "notices, user.kim.new, user.lee"} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Fatalf("want %q in: %v", text, err)
 		}
@@ -325,6 +389,11 @@ func TestFailoverSurvivesCrashes(t *testing.T) {
 	}
 	s.awaitStatus(t, "the job waits", func(st failover.Status) bool { return strings.Contains(st.Job.Error, "waiting for the replica") })
 	s.deliver(t, "kim", "deferred", 451)
+	pairAwait(t, "the leader changes", func() error {
+		_, err := s.Murderctl(t.Context(), s.at, "cluster", "transfer")
+		return err
+	})
+	s.awaitStatus(t, "the new leader has the lag", func(st failover.Status) bool { return s.showsLateMail(st.Lag) })
 	noError(t, s.Start(worker))
 	noError(t, s.be2.Start())
 	s.awaitStatus(t, "the failover is done", func(st failover.Status) bool { return st.Job.State == "done" })
