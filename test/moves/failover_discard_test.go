@@ -42,7 +42,7 @@ func (s returnSite) exec(t *testing.T, n *cyrus.Node, tool string, args ...strin
 func (s *pairSite) replay(t *testing.T) {
 	t.Helper()
 	for range 2 {
-		_, err := s.be1.Exec("sync_client", "-L", "-r", "-1")
+		_, err := s.be1.Exec("sync_client", "-L", "-R", "-1")
 		noError(t, err)
 	}
 }
