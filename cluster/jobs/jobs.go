@@ -231,7 +231,11 @@ func (r *Runner) RetryItem(ctx context.Context, id fsm.ItemID) error {
 	return r.host.Propose(ctx, fsm.ControlJob{Job: id.Job, Action: fsm.RetryItems, From: id.N, Count: 1})
 }
 
-// TimeLeft estimates how much more running time a job needs, from its progress so far. Pauses are not counted.
+// itemBytes is the fixed cost of an item, in bytes: a move takes about a second apart from copying, at 20 MB/s.
+const itemBytes = 20_000_000
+
+// TimeLeft estimates how much more time a job needs, from its progress so far. Pauses are not counted. Each item counts
+// with a fixed cost in addition to its size, because a plan can end with thousands of nearly empty ones.
 func TimeLeft(j fsm.Job) (left time.Duration, known bool) {
 	switch {
 	case j.Pending() == 0:
@@ -239,7 +243,11 @@ func TimeLeft(j fsm.Job) (left time.Duration, known bool) {
 	case j.Progress == 0 || j.State == fsm.JobAborted:
 		return 0, false
 	}
-	ms := float64(j.Busy) * float64(j.Size-j.Progress) / float64(j.Progress)
+	perItem := float64(min(cmp.Or(j.Limits.Rate, itemBytes), itemBytes)) // a second's worth at a lower rate
+	waiting, halfOfRunning := float64(j.Items[fsm.ItemWaiting]), float64(j.Items[fsm.ItemRunning])/2
+	done := float64(j.Progress) + perItem*(float64(j.Done())+halfOfRunning)
+	rest := float64(j.Size-j.Progress) + perItem*(waiting+halfOfRunning)
+	ms := max(float64(j.Busy)*rest/done, waiting*float64(j.Limits.Interval))
 	if ms > float64(millis(100*365*24*time.Hour)) {
 		return 0, false
 	}
