@@ -227,15 +227,18 @@ func (s *pairSite) testClients(t *testing.T) {
 }
 
 func (s *pairSite) testDeliveries(t *testing.T) {
-	u, _ := s.create(t, "u2")
+	const interval = time.Second / 50
+	u, before := s.create(t, "u2")
+	load := u.Start(t, s.traffic())
 	var mu sync.Mutex
 	var accepted, deferred []string
 	var longest time.Duration
 	var reason string
 	var sending sync.WaitGroup
-	inFlight, n, began := make(chan struct{}, 150), 0, time.Now()
-	stop := pairLoop(t, 20*time.Millisecond, func() {
+	inFlight, n, began := make(chan struct{}, harness.Repeat(150, 1500)), 0, time.Now()
+	stop := pairLoop(t, 0, func() {
 		n++
+		time.Sleep(time.Until(began.Add(time.Duration(n) * interval))) // a late message does not delay the next
 		id, addr := fmt.Sprint("fast.", n), s.Addr(fmt.Sprint("f", 1+n%2), "lmtp")
 		inFlight <- struct{}{}
 		sending.Go(func() {
@@ -254,14 +257,26 @@ func (s *pairSite) testDeliveries(t *testing.T) {
 			}
 		})
 	})
-	s.finishMove(t, s.startMove(t, u.Name, "--now"))
+	awaitMore := func() {
+		count := func() int { mu.Lock(); defer mu.Unlock(); return len(accepted) }
+		want := count() + harness.Repeat(1, 500)
+		pairAwait(t, "mail is accepted", func() error { return pairCheck(count() >= want, count()) })
+		load.Await(t)
+	}
+	awaitMore()
+	done := s.finishMove(t, s.startMove(t, u.Name, "--now"))
+	awaitMore()
 	stop()
 	rate := float64(n) / time.Since(began).Seconds()
 	sending.Wait()
+	load.Check(t, before, addresses(s.be2))
 	s.wantCopies(t, s.be2, u.Name, "INBOX", 1, accepted...)
 	s.wantCopies(t, s.be2, u.Name, "INBOX", 0, deferred...)
-	noError(t, pairCheck(len(accepted) > 0, "no message was accepted"))
-	t.Logf("%.0f messages a second: %d accepted, %d deferred %q, the slowest reply after %v", rate, len(accepted), len(deferred), reason, longest)
+	t.Logf("%.1f messages a second: %d accepted, %d deferred %q, the slowest reply after %v; held for %.2f s",
+		rate, len(accepted), len(deferred), reason, longest, done.HoldSeconds)
+	if harness.IsLong() && (rate < 49 || longest > 30*time.Second) {
+		t.Error("want 50 messages a second, each with a reply within 30 s")
+	}
 }
 
 // lineSession is a POP3 or ManageSieve client.
