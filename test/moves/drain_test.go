@@ -88,7 +88,7 @@ func (s *drainSite) wantEven(what string, loads map[mbox.Server]float64) {
 // An empty backend is filled. Then one backend gets many new users, and all are rebalanced.
 func testBalance(t *testing.T, start drainSiteFunc) {
 	scale := harness.Repeat(1, 20)
-	s := start(t, drainUsers(9*scale))
+	s := start(t, drainUsers(9*scale+3))
 	for i := range scale {
 		for _, at := range s.servers[:2] {
 			s.addFamily(at, 2, 5+i%4)
@@ -132,6 +132,24 @@ func testBalance(t *testing.T, start drainSiteFunc) {
 	if err := s.ctl(&p, rebalance...); err != nil || len(p.Moves) > 0 || !p.Balanced {
 		t.Errorf("the second plan: %+v, %v", p, err)
 	}
+	s.moveFamily()
+}
+
+// moveFamily moves a user together with one who shares folders with them, and one who does so only with that second user.
+func (s *drainSite) moveFamily() {
+	s.addFamily(s.servers[0], 3, 1)
+	family := s.families[len(s.families)-1]
+	args := []string{"move", "user", s.users[family[0]].Name, "--to", string(s.servers[1])}
+	note := s.users[family[1]].Name + ", " + s.users[family[2]].Name + ", who will not be on"
+	if p := s.preview(args...); len(p.Moves) != 1 || !strings.Contains(strings.Join(p.Notes, "\n"), note) {
+		s.t.Errorf("without --family: %+v", p)
+	}
+	args = append(args, "--family")
+	p := s.preview(args...)
+	if !slices.EqualFunc(p.Moves, family, func(m move.Request, inbox mbox.Name) bool { return m.Name == inbox && m.To == s.servers[1] }) {
+		s.t.Fatalf("with --family: %+v", p)
+	}
+	s.carryOut(p, family[2], args...)
 }
 
 // sizeFromEnv returns the size of a long form, which a variable can change.
