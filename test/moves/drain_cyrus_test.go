@@ -3,7 +3,6 @@
 package moves
 
 import (
-	"context"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -49,68 +48,61 @@ func startCyrusDrainSite(t *testing.T, logins []string) *drainSite {
 }
 
 // TestDefaultRate copies at the default rate for ten minutes, or for MURDER_RATE_SECONDS, and reports the rate and what another
-// user of the source notices. Ten minutes need 24 GB of disk. The short form is in testLimits.
+// user of the source notices. Ten minutes need 13 GB of disk. The short form is in testLimits.
 func TestDefaultRate(t *testing.T) {
 	harness.Long(t)
 	seconds := sizeFromEnv(t, "MURDER_RATE_SECONDS", 600)
-	const rate, users, messageSize = 20_000_000, 4, 1_000_000
-	s := startCyrusDrainSite(t, drainUsers(users+1))
-	source, args := s.servers[0], []string{"move", "user", "--to", string(s.servers[1])}
+	const rate, messages, messageSize = 20_000_000, 300, 1_000_000
+	users, length := seconds*rate/(messages*messageSize)+2, time.Duration(seconds)*time.Second
+	s := startCyrusDrainSite(t, drainUsers(users+2))
+	source, args := s.servers[0], []string{"move", "user", "--by-day", "--to", string(s.servers[1])}
+	s.as("cyrus", source, "CREATE template", "SETACL template anyone lrswi")
+	s.fill("u0000", source, "template", messages, messageSize)
 	for range users {
 		u := s.addUser(source, 1)
-		s.fill(u.Name, source, "INBOX", seconds*rate/users/messageSize, messageSize)
+		s.as(u.Name, source, "EXAMINE template", "COPY 1:* INBOX") // hard links at the source, but each is sent
 		args = append(args, u.Name)
 	}
-	bystander := s.addUser(source, 1)
-	_, check := s.busy("user.u0000")
-	p95 := func(times []time.Duration) time.Duration {
-		return slices.Sorted(slices.Values(times))[len(times)*95/100]
-	}
-	stop := s.probe(bystander, source)
-	time.Sleep(time.Duration(seconds) * time.Second / 4) // the length of a measurement
-	before := p95(stop())
+	// The user under load moves last, so the source has that load in both measurements.
+	last, bystander := s.addUser(source, 1), s.addUser(source, 1)
+	_, check := s.busy(mbox.Name(last.Root()))
+	commands := []string{"EXAMINE " + imapline.Quote(bystander.Folder(mailuser.SharedFolder)), "FETCH 1 BODY.PEEK[]"}
+	before := s.probe(bystander, source, commands, min(length/2, time.Minute))
 
-	stop = s.probe(bystander, source)
-	began := time.Now()
-	id := s.start(args...).ID
-	s.await(id, func(p move.PlanStatus) bool { return p.Done == p.Total })
-	reached, during := s.metric(copiedBytes)/time.Since(began).Seconds(), p95(stop())
-	check()
-	t.Logf("%.1f MB/s for %v; another user's p95 is %v, and was %v: %.2f times", reached/1e6, time.Since(began).Round(time.Second), during, before, float64(during)/float64(before))
+	id, began := s.start(append(args, last.Name)...).ID, time.Now()
+	during := s.probe(bystander, source, commands, length)
+	reached := s.metric(copiedBytes) / time.Since(began).Seconds()
+	t.Logf("%.1f MB/s for %v", reached/1e6, length)
+	for i, command := range commands {
+		for _, percent := range []int{50, 95} {
+			was, is := before[i][len(before[i])*percent/100], during[i][len(during[i])*percent/100]
+			t.Logf("another user's %s: p%d is %v, and was %v: %.2f times", command, percent, is, was, float64(is)/float64(was))
+		}
+	}
 	if reached > 1.1*rate {
 		t.Error("the rate was exceeded")
 	}
+	s.await(id, func(p move.PlanStatus) bool { return p.Done == p.Total })
+	check()
 }
 
-// probe repeats a command of a user at a backend until stop is called, which returns the time of each.
-func (s *drainSite) probe(u mailuser.User, at mbox.Server) (stop func() []time.Duration) {
+// probe repeats a user's commands at a backend for a while, and returns the sorted times of each command.
+func (s *drainSite) probe(u mailuser.User, at mbox.Server, commands []string, length time.Duration) [][]time.Duration {
 	s.t.Helper()
 	c, err := u.Login(s.backends[at].IMAP)
 	s.must(err)
-	ctx, cancel := context.WithCancel(s.t.Context())
-	result := make(chan []time.Duration, 1)
-	go func() {
-		defer c.Close()
-		var times []time.Duration
-		for ; ctx.Err() == nil || len(times) == 0; time.Sleep(20 * time.Millisecond) {
+	defer c.Close()
+	times := make([][]time.Duration, len(commands))
+	for end := time.Now().Add(length); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		for i, command := range commands {
 			began := time.Now()
-			_, err := c.OK("EXAMINE %s", imapline.Quote(u.Folder(mailuser.SharedFolder)))
-			if err == nil {
-				_, err = c.OK("FETCH 1 BODY.PEEK[]")
-			}
-			if times = append(times, time.Since(began)); err != nil {
-				times = nil
-				break
-			}
+			_, err := c.OK("%s", command)
+			s.must(err)
+			times[i] = append(times[i], time.Since(began))
 		}
-		result <- times
-	}()
-	return func() []time.Duration {
-		cancel()
-		times := <-result
-		if times == nil {
-			s.t.Fatalf("%s could not read mail", u.Name)
-		}
-		return times
 	}
+	for _, list := range times {
+		slices.Sort(list)
+	}
+	return times
 }
