@@ -288,6 +288,7 @@ func (s cyrusMoveSite) testThereAndBack(t *testing.T) {
 		target := func(i int) int { return (i + 1 + leg%2) % 3 }
 		s.loaded(t, func([]*mailuser.Load) {
 			var plans []string
+			began := time.Now()
 			for to := range 3 {
 				var names []string
 				for i, u := range users {
@@ -299,12 +300,19 @@ func (s cyrusMoveSite) testThereAndBack(t *testing.T) {
 					plans = append(plans, s.begin(t, to, names...))
 				}
 			}
+			var size uint64
 			for _, plan := range plans {
-				s.await(t, plan, move.PlanDone)
+				size += s.await(t, plan, move.PlanDone).Bytes
 			}
+			t.Logf("leg %d: %.1f MB in %v", leg, float64(size)/1e6, time.Since(began).Round(time.Second/10))
 		}, users...)
+		// The load adds mail for as long as a leg takes, so the legs would grow exponentially if the users kept it.
+		for _, n := range s.rig.Backends() {
+			must[string](t)(n.Exec("cyr_expire", "-X", "0"))
+		}
 		for i, u := range users {
 			s.wantAt(t, u, target(i))
+			noError(t, u.ExpungeLoad(s.backends[target(i)]))
 		}
 	}
 }

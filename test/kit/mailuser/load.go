@@ -247,6 +247,23 @@ func (l *Load) Count(backendIMAP string) (Counts, error) {
 	return counts, err
 }
 
+// ExpungeLoad expunges what loads have added. It also leaves a newly expunged message in SharedFolder, where a Picture counts
+// them.
+func (u User) ExpungeLoad(at Backend) error {
+	return u.session(at.IMAP, u.Name, func(s *session) {
+		m := Message(rand.Text(), 1000)
+		s.do("APPEND %s {%d+}\r\n%s", imapline.Quote(u.Folder(SharedFolder)), len(m), m)
+		for _, folder := range []string{"INBOX", LoadFolder, SharedFolder} {
+			s.do("SELECT %s", imapline.Quote(u.Folder(folder)))
+			// The dates of the messages that a user is created with are older.
+			if _, set, ok := strings.Cut(join(s.do("SEARCH RETURN (ALL) SINCE 1-Feb-2025")), " ALL "); ok {
+				s.do(`STORE %s +FLAGS.SILENT (\Deleted)`, set)
+			}
+			s.do("CLOSE")
+		}
+	})
+}
+
 // Check stops the load and fails the test if mail was lost, duplicated or bounced, a client was told that something is gone,
 // or the user at the backend differs from the earlier picture. It logs the four counts.
 func (l *Load) Check(t testing.TB, before Picture, now Backend) Counts {

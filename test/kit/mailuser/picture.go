@@ -93,7 +93,6 @@ var (
 	quotaUsage = regexp.MustCompile(`([A-Z]) \d+`)
 	fetchUID   = regexp.MustCompile(`UID (\d+)`)
 	fetchFlags = regexp.MustCompile(`FLAGS \(([^)]*)\)`)
-	fetchBody  = regexp.MustCompile(`(?s)BODY\[\] .*`)
 )
 
 func join(lines []string) string {
@@ -123,8 +122,9 @@ func (u User) readFolder(s *session, p Picture, name string, grows bool) {
 	}
 	for _, line := range s.do("UID FETCH 1:* (%s BODY.PEEK[])", items) {
 		_, line, _ = strings.Cut(line, " FETCH ")
+		line, body, _ := strings.Cut(line, "BODY[] ")
 		if uid := fetchUID.FindStringSubmatch(line); uid != nil {
-			line = fetchBody.ReplaceAllStringFunc(line, func(body string) string { return fmt.Sprintf("%.8x", sha256.Sum256([]byte(body))) })
+			line += fmt.Sprintf("%.8x", sha256.Sum256([]byte(body)))
 			p[key+" UID "+uid[1]] = fetchFlags.ReplaceAllStringFunc(line, func(flags string) string {
 				// The order of keywords depends on the server, and \Recent on the session.
 				return join(slices.DeleteFunc(strings.Fields(flags[len("FLAGS ("):len(flags)-1]), func(f string) bool { return f == `\Recent` }))
