@@ -334,7 +334,8 @@ func (w *worker) user(ctx context.Context, root mbox.Name) error {
 		return incomplete
 	}
 	incomplete = cmp.Or(w.checkReadable(root, folders), incomplete)
-	if !slices.EqualFunc(folders, copies, func(a, b cyrusadmin.Folder) bool { return a.UniqueID == b.UniqueID && a.SameMessages(b) }) {
+	replicated, err := p.Replicated(ctx, folders, copies)
+	if err == nil && !replicated {
 		err = w.rescue(ctx, p, root)
 	}
 	if err := cmp.Or(err, incomplete); err != nil || !w.Discard {

@@ -61,6 +61,27 @@ func (p *Pair) Rescue(ctx context.Context, root mbox.Name, dryRun bool) (Rescued
 	return r.result, p.unstage(ctx)
 }
 
+// Replicated reports whether each message of the source's folders has reached the target's folder with the same unique ID.
+// Rescue then has nothing to do. Unlike Rescue it sends no LIST: for an administrator, Cyrus scans all mailboxes whatever the
+// pattern (mboxlist.c, mboxlist_do_find).
+func (p *Pair) Replicated(ctx context.Context, folders, copies []cyrusadmin.Folder) (bool, error) {
+	homes := byUniqueID(copies)
+	for _, f := range folders {
+		home, ok := homes[f.UniqueID]
+		if !ok {
+			return false, nil
+		}
+		if f.LastUID == 0 || f.SameMessages(home) {
+			continue
+		}
+		late := false
+		if err := p.eachLate(ctx, f, home, func(cyrusadmin.Record) error { late = true; return nil }); err != nil || late {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
 type rescue struct {
 	*Pair
 	dryRun     bool
@@ -111,22 +132,29 @@ func (r *rescue) remember(record cyrusadmin.Record) error {
 	return err
 }
 
-func (r *rescue) folder(ctx context.Context, f cyrusadmin.Folder) error {
-	list, err := r.dump(ctx, r.Source, f.Name)
+// eachLate calls each for the messages of f that replication has not brought to home.
+func (p *Pair) eachLate(ctx context.Context, f, home cyrusadmin.Folder, each func(cyrusadmin.Record) error) error {
+	list, err := p.dump(ctx, p.Source, f.Name)
 	if err != nil {
 		return err
 	}
 	defer list.close()
-	replicated, err := r.replicatedUpTo(ctx, list, r.homeByID[f.UniqueID])
+	replicated, err := p.replicatedUpTo(ctx, list, home)
 	if err != nil {
 		return err
 	}
-	var candidates []cyrusadmin.Record
-	memory := 0
-	err = eachRecord(list, func(record cyrusadmin.Record) error {
+	return eachRecord(list, func(record cyrusadmin.Record) error {
 		if record.UID <= replicated || record.Expunged() {
 			return nil
 		}
+		return each(record)
+	})
+}
+
+func (r *rescue) folder(ctx context.Context, f cyrusadmin.Folder) error {
+	var candidates []cyrusadmin.Record
+	memory := 0
+	err := r.eachLate(ctx, f, r.homeByID[f.UniqueID], func(record cyrusadmin.Record) error {
 		if candidates, memory = append(candidates, record), memory+record.Memory(); len(candidates) < rescueBatch && memory < batchMemory {
 			return nil
 		}
@@ -142,11 +170,11 @@ func (r *rescue) folder(ctx context.Context, f cyrusadmin.Folder) error {
 
 // replicatedUpTo returns the highest UID that is the same message in both copies of a folder. Replication keeps the order, so
 // an earlier message that the target lacks was deleted and purged there.
-func (r *rescue) replicatedUpTo(ctx context.Context, list *spool, home cyrusadmin.Folder) (uid uint32, err error) {
+func (p *Pair) replicatedUpTo(ctx context.Context, list *spool, home cyrusadmin.Folder) (uid uint32, err error) {
 	if home.Name == "" {
 		return 0, nil
 	}
-	other, err := r.dump(ctx, r.Target, home.Name)
+	other, err := p.dump(ctx, p.Target, home.Name)
 	if err != nil {
 		return 0, err
 	}
