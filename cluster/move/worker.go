@@ -333,7 +333,7 @@ func (w *worker) hold(ctx context.Context) error {
 
 // transfer tries to hand the name over. Once the step is switching, only resolve knows what has come of it.
 func (w *worker) transfer(ctx context.Context) (err error) {
-	if w.snapshot, err = w.pair.Snapshot(ctx, w.Name); err != nil {
+	if w.snapshot, err = w.pair.Snapshot(ctx, w.Name, namesOf(records(w.host.State(), w.ns, w.Name))); err != nil {
 		return err
 	}
 	if err := cmp.Or(w.checkRecords(w.host.State()), w.task.Continue()); err != nil {

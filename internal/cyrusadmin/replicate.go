@@ -103,8 +103,14 @@ func (c *Client) Folders(ctx context.Context, root mbox.Name) ([]Folder, error) 
 			names = append(names, below...)
 		}
 	}
-	slices.Sort(names)
-	folders, err := c.folders(ctx, append(slices.Compact(names), root))
+	return c.FoldersAmong(ctx, root, names)
+}
+
+// FoldersAmong is Folders for the root and the named folders only. Its cost does not depend on the size of the backend, where
+// each LIST of an administrator reads all mailboxes (Cyrus: mboxlist.c, mboxlist_do_find).
+func (c *Client) FoldersAmong(ctx context.Context, root mbox.Name, names []mbox.Name) ([]Folder, error) {
+	names = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(names))), func(n mbox.Name) bool { return n == root })
+	folders, err := c.folders(ctx, append(names, root))
 	if last := len(folders) - 1; last > 0 && folders[last].Name == root {
 		folders = slices.Insert(folders[:last], 0, folders[last])
 	}

@@ -66,7 +66,7 @@ func (p *Pair) Copy(ctx context.Context, root mbox.Name, allowLarge func() bool)
 	if err != nil {
 		return round, err
 	}
-	if err := p.checkOnlyCopiedFolders(folders, found); err != nil {
+	if err := p.checkOnlyCopiedFolders(found); err != nil {
 		return round, err
 	}
 	copies, err := p.alignNames(ctx, folders, found)

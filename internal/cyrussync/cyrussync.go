@@ -11,6 +11,7 @@
 package cyrussync
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,7 +56,8 @@ type Pair struct {
 	TempDir string
 
 	staged    map[stagedFile]bool
-	sourceHad map[string]bool // the unique IDs of the folders that it has listed
+	root      mbox.Name
+	sourceHad map[string]mbox.Name // the root's folders that the source has ever listed, by unique ID
 	sent      Traffic
 }
 
@@ -76,7 +78,7 @@ func Open(ctx context.Context, d Dialer, source, target mbox.Server) (*Pair, err
 		from.Close()
 		return nil, fmt.Errorf("connecting to %s: %w", target, err)
 	}
-	return &Pair{Source: from, Target: to, staged: map[stagedFile]bool{}, sourceHad: map[string]bool{}}, nil
+	return &Pair{Source: from, Target: to, staged: map[stagedFile]bool{}}, nil
 }
 
 // Close logs out at both backends.
@@ -121,10 +123,21 @@ func (p *Pair) remove(ctx context.Context, c *cyrusadmin.Client, name mbox.Name)
 // sourceFolders returns the root's folders, root first, or ErrNotAtSource.
 func (p *Pair) sourceFolders(ctx context.Context, root mbox.Name) ([]cyrusadmin.Folder, error) {
 	folders, err := p.Source.Folders(ctx, root)
-	if err == nil && (len(folders) == 0 || folders[0].Name != root) {
-		err = fmt.Errorf("%s: %w", root, ErrNotAtSource)
+	return folders, at(p.Source, cmp.Or(err, p.record(root, folders)))
+}
+
+// record notes the folders that the source has. It fails with ErrNotAtSource unless the root is among them.
+func (p *Pair) record(root mbox.Name, folders []cyrusadmin.Folder) error {
+	if len(folders) == 0 || folders[0].Name != root {
+		return fmt.Errorf("%s: %w", root, ErrNotAtSource)
 	}
-	return folders, at(p.Source, err)
+	if p.root != root {
+		p.root, p.sourceHad = root, map[string]mbox.Name{}
+	}
+	for _, f := range folders {
+		p.sourceHad[f.UniqueID] = f.Name
+	}
+	return nil
 }
 
 // owner returns the user whom a root stands for. It is false for a shared mailbox.

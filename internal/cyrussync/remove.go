@@ -63,7 +63,7 @@ func (p *Pair) checkOnlyCopies(ctx context.Context, root mbox.Name, copies []cyr
 	if err != nil {
 		return err
 	}
-	if err := p.checkOnlyCopiedFolders(folders, copies); err != nil {
+	if err := p.checkOnlyCopiedFolders(copies); err != nil {
 		return err
 	}
 	originals := byUniqueID(folders)
@@ -79,13 +79,10 @@ func (p *Pair) checkOnlyCopies(ctx context.Context, root mbox.Name, copies []cyr
 
 // checkOnlyCopiedFolders fails with ErrCopyChanged if the target has a folder with mail that the source is not known to have had.
 // With delete_mode: immediate, that can also be one that the user deleted before this Pair was opened: nothing tells them apart.
-func (p *Pair) checkOnlyCopiedFolders(folders, copies []cyrusadmin.Folder) error {
-	for _, f := range folders {
-		p.sourceHad[f.UniqueID] = true
-	}
+func (p *Pair) checkOnlyCopiedFolders(copies []cyrusadmin.Folder) error {
 	for _, f := range copies {
 		// XFER from a release that stores scripts as files creates their folder at the target.
-		if f.LastUID > 0 && !p.sourceHad[f.UniqueID] && !isScripts(f) && !p.Target.Namespace().IsDeleted(f.Name) {
+		if f.LastUID > 0 && p.sourceHad[f.UniqueID] == "" && !isScripts(f) && !p.Target.Namespace().IsDeleted(f.Name) {
 			return fmt.Errorf("%w: only %s has %s", ErrCopyChanged, server(p.Target), f.Name)
 		}
 	}

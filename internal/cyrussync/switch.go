@@ -1,9 +1,11 @@
 package cyrussync
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -30,10 +32,17 @@ type Snapshot struct {
 	quotas []cyrusadmin.Quota
 }
 
-// Snapshot reads the root's state at the source.
-func (p *Pair) Snapshot(ctx context.Context, root mbox.Name) (s Snapshot, err error) {
-	if s.Detail, err = p.sourceFolders(ctx, root); err != nil {
-		return s, err
+// Snapshot reads the root's state at the source. The user is waiting, and a listing takes seconds on a large backend. So
+// it reads the folders that the Pair has seen, and those that the caller names from the map. XFER moves all of them anyway.
+func (p *Pair) Snapshot(ctx context.Context, root mbox.Name, names []mbox.Name) (s Snapshot, err error) {
+	if p.root != root {
+		if _, err := p.sourceFolders(ctx, root); err != nil {
+			return s, err
+		}
+	}
+	s.Detail, err = p.Source.FoldersAmong(ctx, root, append(slices.Collect(maps.Values(p.sourceHad)), names...))
+	if err := cmp.Or(err, p.record(root, s.Detail)); err != nil {
+		return s, at(p.Source, err)
 	}
 	s.Summary = summarize(s.Detail)
 	for _, f := range s.Detail {
@@ -110,7 +119,10 @@ func (p *Pair) Xfer(ctx context.Context, root mbox.Name, to mbox.Server) error {
 // script and folder annotations. Then it compares the target with the snapshot, and describes what is missing there.
 // Newer changes are no difference.
 func (p *Pair) Finish(ctx context.Context, root mbox.Name, before Snapshot, moreReaders []mbox.UserID) (differences []string, err error) {
-	folders, err := p.Target.Folders(ctx, root)
+	folders, err := p.Target.FoldersAmong(ctx, root, slices.Collect(maps.Keys(byName(before.Detail))))
+	if err == nil && (before.Detail == nil || len(folders) == 0 || len(compareFolders(before, folders)) > 0) { // one may have been renamed
+		folders, err = p.Target.Folders(ctx, root)
+	}
 	if err != nil {
 		return nil, at(p.Target, err)
 	}

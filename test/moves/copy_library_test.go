@@ -102,7 +102,7 @@ func (s *copySite) testRoundTrip(t *testing.T) {
 	if files := len(s.files(t, s.be1, "Subject: ann.")); round.Messages < files {
 		t.Errorf("sent %d of %d files", round.Messages, files)
 	}
-	snapshot, err := p.Snapshot(ctx, root)
+	snapshot, err := p.Snapshot(ctx, root, nil)
 	noError(t, err)
 	summary, err := switchUser(ctx, p, root)
 	noError(t, err)

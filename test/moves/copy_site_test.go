@@ -148,7 +148,7 @@ func copyAll(t *testing.T, p *cyrussync.Pair, root mbox.Name) cyrussync.Round {
 
 // switchUser does what a move does while it holds the user.
 func switchUser(ctx context.Context, p *cyrussync.Pair, root mbox.Name) (cyrussync.Summary, error) {
-	before, err := p.Snapshot(ctx, root)
+	before, err := p.Snapshot(ctx, root, nil)
 	if err != nil {
 		return before.Summary, err
 	}

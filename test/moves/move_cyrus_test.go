@@ -129,6 +129,11 @@ func (s cyrusMoveSite) testOneUser(t *testing.T) {
 	s.loaded(t, func([]*mailuser.Load) {
 		var lookups atomic.Int32
 		s.listen(t, func(kind link, l dialogue.Line) dialogue.Fate {
+			if kind == fromCluster && strings.Contains(l.Text, ` LIST "" "`+u.Root()+".*") {
+				if step := s.status(u.Name).Step; step == fsm.MoveHolding || step == fsm.MoveChecking {
+					t.Errorf("in the step %s the user waits for a LIST, which reads all mailboxes of the backend", step)
+				}
+			}
 			if l.Client && (strings.Contains(l.Text, " SYNCGET FULLMAILBOX") || strings.Contains(l.Text, "ACTIVATE ")) && strings.Contains(l.Text, u.Name) {
 				lookups.Add(1)
 				if response := s.transport(u); strings.Contains(response, "["+source+"]") {
