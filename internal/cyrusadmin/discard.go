@@ -20,7 +20,7 @@ const neverExpires = "7FFFFFFF"
 // command shows or clears that log. But the replay of a deletion needs a tombstone (sync_support.c, do_unmailbox), and a
 // name in the deleted hierarchy leaves none (mboxlist.c, mboxlist_deletemailbox). So the folder is renamed to such a name
 // first. The replay of that does nothing once both names are gone (find_reserve_all). The tombstone of the first name counts
-// only when the whole user is replicated, which needs the inbox (sync_do_user).
+// only when the whole user is replicated, which needs the inbox (sync_do_user), or in 3.12 if the unique ID leads to it.
 //
 // Both commands are sent at once, so a coordinator cannot fail between them. A replay that falls between them renames the
 // replica's folder, and deletes nothing.
@@ -34,17 +34,28 @@ func (c *Client) RemoveUnreplicated(ctx context.Context, f Folder) error {
 	}
 	err := c.applyAll(ctx, append(commands, fmt.Sprintf("SYNCAPPLY LOCAL_UNMAILBOX %s", quote(hidden)))...)
 	if err == nil {
-		// Cyrus 3.6.1 keeps the unique ID of a removed deleted mailbox in use, and so would refuse to become the folder's replica
-		// (mboxlist.c, mboxlist_update_entry). A tombstone frees the ID. Neither command is logged.
-		tombstone := quote(c.deletedName(mbox.Name(f.UniqueID)))
-		err = c.applyAll(ctx,
-			fmt.Sprintf("SYNCAPPLY LOCAL_MAILBOX %%(UNIQUEID %s MBOXNAME %s MBOXTYPE d HIGHESTMODSEQ 1)", quote(f.UniqueID), tombstone),
-			fmt.Sprintf("SYNCAPPLY LOCAL_UNMAILBOX %s", tombstone))
+		err = c.releaseID(ctx, f.UniqueID)
 	}
 	if err != nil {
 		return fmt.Errorf("deleting %s: %w", f.Name, err)
 	}
 	return nil
+}
+
+// releaseID lets the backend become a replica of a folder that it has removed. Cyrus 3.6.1 keeps the unique ID in use
+// (mboxlist.c, mboxlist_update_entry), and a tombstone frees it. Neither command is logged.
+//
+// 3.12 frees the ID itself. There a crash between the two commands would make any replay delete the replica's folder
+// (sync_support.c, do_folders), so a release that may be as new is left alone.
+func (c *Client) releaseID(ctx context.Context, id string) error {
+	v, err := c.Version(ctx)
+	if err != nil || !v.OlderSeries(Version{3, 12}) || v.OlderSeries(Version{3, 6}) {
+		return err
+	}
+	tombstone := quote(c.deletedName(mbox.Name(id)))
+	return c.applyAll(ctx,
+		fmt.Sprintf("SYNCAPPLY LOCAL_MAILBOX %%(UNIQUEID %s MBOXNAME %s MBOXTYPE d HIGHESTMODSEQ 1)", quote(id), tombstone),
+		fmt.Sprintf("SYNCAPPLY LOCAL_UNMAILBOX %s", tombstone))
 }
 
 // deletedName is like Cyrus's mboxname_todeleted.
