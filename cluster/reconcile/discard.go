@@ -97,14 +97,17 @@ func (s *Service) discard(ctx context.Context, req DiscardRequest) (report Disca
 	if !req.Apply {
 		return report, nil
 	}
+	changed := outcome.Refuse("the copy at %s has changed since the plan was made: review the new plan", d.server)
 	if req.Fingerprint != report.Fingerprint {
-		return report, outcome.Refuse("the copy at %s has changed since the plan was made: review the new plan", d.server)
+		return report, changed
 	}
 	order := slices.Clone(report.Copies)
 	if d.folders == nil { // on a standby, the inbox must be the first
 		slices.Reverse(order) // folders before their parents
 	} else if err := d.checkNotReplicating(ctx, d.folders[mbox.Name(order[0].Name)].Partition); err != nil {
 		return report, err
+	} else if now, err := d.plan(ctx, mbox.Name(req.Name)); err != nil || now.Fingerprint != report.Fingerprint { // that took seconds
+		return report, cmp.Or(err, changed)
 	}
 	s.host.Log.Warn("an operator discards a copy", "mailbox", req.Name, "backend", d.server, "by", req.By, "plan", report.Plan)
 	for i, c := range order {
