@@ -73,9 +73,9 @@ test: ## all tests that need only Go; with the race detector if there is a C com
 		$(TEST) -p 4 $$race $(RACE) && $(TEST) $$race -run Concurrent ./fsm/
 	$(TEST) -p 3 $(NO_RACE)
 
-test-long: ## the long forms of the tests, about an hour; needs root and test-deps
+test-long: ## the long forms of the tests, several hours; needs root and test-deps
 	MURDER_LONG=1 $(TEST) -p 1 -timeout 30m ./...
-	MURDER_LONG=1 $(TEST_CYRUS) -p 1 -timeout 30m $(CYRUS)
+	MURDER_LONG=1 $(TEST_CYRUS) -p 1 -timeout 3h $(CYRUS)
 	MURDER_LONG=1 $(MAKE) site-check
 	$(MAKE) test-migration
 	$(MAKE) test-chaos SOAK=10m
