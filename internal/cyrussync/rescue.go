@@ -51,7 +51,7 @@ func (p *Pair) Rescue(ctx context.Context, root mbox.Name, dryRun bool) (Rescued
 	r := &rescue{Pair: p, dryRun: dryRun, known: &spool{dir: p.TempDir}, unread: homes,
 		homeByID: byUniqueID(homes), homeByName: byName(homes), partition: homes[0].Partition}
 	defer r.known.close()
-	r.identify(folders, homes[0])
+	r.sameOwner = folders[0].Name == homes[0].Name && folders[0].UniqueID == homes[0].UniqueID
 	folders = slices.DeleteFunc(folders, func(f cyrusadmin.Folder) bool { return f.LastUID == 0 || f.SameMessages(r.homeByID[f.UniqueID]) })
 	for _, f := range folders {
 		if err := r.folder(ctx, f); err != nil {
@@ -90,32 +90,18 @@ type rescue struct {
 	partition  string              // for new folders
 	known      *spool              // the GUIDs at the target, one per line
 	unread     []cyrusadmin.Folder // the target's folders that are not in known yet
-	// Whether the source's folders, and its deleted ones, are those of the root's owner at the target.
-	sameOwner, onlyOwner bool
-	result               Rescued
+	sameOwner  bool                // the root is the same mailbox at the target, by its unique ID
+	result     Rescued
 }
 
-// identify compares the roots by their unique IDs. A name can be given to another person after a deletion or a rename, and
-// Cyrus keeps the deleted folders of all its owners side by side.
-func (r *rescue) identify(folders []cyrusadmin.Folder, home cyrusadmin.Folder) {
-	r.sameOwner = folders[0].Name == home.Name && folders[0].UniqueID == home.UniqueID
-	for _, f := range folders {
-		if undeleted(r.Source.Namespace(), f.Name) != home.Name {
-			continue
-		}
-		if r.onlyOwner = f.UniqueID == home.UniqueID; !r.onlyOwner {
-			return
-		}
-	}
-}
-
-// isOwn reports whether a folder of the source is known to belong to the root's owner at the target.
+// isOwn reports whether a folder of the source is known to belong to the root's owner at the target. A name can be given to
+// another person after a deletion or a rename, and Cyrus keeps the deleted folders of all its owners side by side.
 func (r *rescue) isOwn(f cyrusadmin.Folder) bool {
 	ns := r.Source.Namespace()
 	if home, ok := r.homeByID[f.UniqueID]; ok && !ns.IsDeleted(home.Name) {
 		return true
 	}
-	return r.onlyOwner || r.sameOwner && !ns.IsDeleted(f.Name)
+	return r.sameOwner && !ns.IsDeleted(f.Name)
 }
 
 func (r *rescue) learn(ctx context.Context, home cyrusadmin.Folder) error {

@@ -339,18 +339,19 @@ func (s *copySite) testRescue(t *testing.T) {
 	ctx, root := t.Context(), s.small(t, "fay", "a", "b")
 	p := s.open(t, s.be1, s.be2)
 	copyAll(t, p, root)
-	s.run(t, s.be1, "fay", "CREATE INBOX.new")
-	for _, folder := range []string{"INBOX", "INBOX.a", "INBOX.b", "INBOX.new"} {
+	s.run(t, s.be1, "cyrus", "LOCALCREATE user.fay.new") // the map does not place it on be1
+	s.run(t, s.be1, "fay", "CREATE INBOX.gone")
+	for _, folder := range []string{"INBOX", "INBOX.a", "INBOX.b", "INBOX.new", "INBOX.gone"} {
 		s.fill(t, s.be1, "fay", folder, "late."+folder, 2)
 	}
-	s.run(t, s.be1, "fay", "DELETE INBOX.b", "DELETE INBOX.new")
+	s.run(t, s.be1, "fay", "DELETE INBOX.b", "DELETE INBOX.gone") // nothing shows that the second is not a renamed user's
 	s.fill(t, s.be2, "fay", "INBOX", "after", 1)
 	s.run(t, s.be2, "fay", "SELECT INBOX", `STORE 1 +FLAGS (\Deleted)`, "CLOSE")
 	_, err := s.be2.Exec("cyr_expire", "-X", "0s", "-u", "fay")
 	noError(t, err)
 	s.run(t, s.be2, "cyrus", "SYNCAPPLY LOCAL_RENAME %(OLDMBOXNAME user.fay.a NEWMBOXNAME user.fay.z PARTITION default)")
 	for i, want := range []int{8, 8, 0} {
-		if got, err := p.Rescue(ctx, root, i == 0); got.Messages != want || got.Skipped != 0 || err != nil {
+		if got, err := p.Rescue(ctx, root, i == 0); got.Messages != want || got.Skipped != 0 || got.Foreign != 2 || err != nil {
 			t.Fatalf("run %d: %+v, %v; want %d messages", i, got, err, want)
 		}
 	}
