@@ -64,6 +64,20 @@ func (w *worker) explain(ctx context.Context, err error) error {
 	return fmt.Errorf("XFER failed: %w", err)
 }
 
+// targetFull returns the target's refusal if its disk is full. Cyrus then drops connections, which looks like an outage.
+func (w *worker) targetFull(ctx context.Context) error {
+	w.disconnect()
+	defer w.disconnect()
+	err := w.connect(ctx)
+	if err == nil {
+		err = w.pair.CheckNotFull(ctx, cmp.Or(w.pair.Partition, w.params.FromPartition))
+	}
+	if errors.Is(err, cyrussync.ErrRefused) {
+		return err
+	}
+	return nil
+}
+
 // conclude decides what the end of an attempt means for the move, and stores the progress.
 func (w *worker) conclude(ctx context.Context, err error) error {
 	if ctx.Err() != nil { // the lease is lost
@@ -99,6 +113,9 @@ func (w *worker) classify(ctx context.Context, err error, switched bool) error {
 	retry := "murderctl move retry " + formatID(w.ID)
 	if _, decided := jobs.Action(err); decided {
 		return err
+	}
+	if !switched && w.OurCopy && isOutage(err) {
+		err = cmp.Or(w.targetFull(ctx), err)
 	}
 	giveUp := func(err error) error {
 		// An abort must be able to free the name even if a backend is permanently lost.

@@ -40,6 +40,7 @@ type worker struct {
 	ns       mbox.Namespace
 
 	pair     *cyrussync.Pair // nil until connect, and after an error
+	closed   *cyrussync.Pair // the one before
 	snapshot cyrussync.Snapshot
 	readers  []mbox.UserID // with a seen state, of those whom "anyone" or a group stands for
 	copied   uint64
@@ -183,6 +184,7 @@ func (w *worker) open(ctx context.Context, target mbox.Server) (*cyrussync.Pair,
 	if err != nil {
 		return nil, err
 	}
+	p.Continue(w.closed)
 	p.Partition, p.Guard, p.TempDir = cmp.Or(w.Partition, w.params.Partition), w.guard, w.node.Load().TempDir
 	return p, nil
 }
@@ -190,7 +192,7 @@ func (w *worker) open(ctx context.Context, target mbox.Server) (*cyrussync.Pair,
 func (w *worker) disconnect() {
 	if w.pair != nil {
 		w.pair.Close()
-		w.pair = nil
+		w.pair, w.closed = nil, w.pair
 	}
 }
 

@@ -77,7 +77,7 @@ func (p *Pair) Copy(ctx context.Context, root mbox.Name, allowLarge func() bool)
 	if err != nil {
 		return round, err
 	}
-	if err := p.proveSpace(ctx, partition, folderMetadata); err != nil {
+	if err := p.CheckNotFull(ctx, partition); err != nil {
 		return round, err
 	}
 	round.Folders = len(folders)

@@ -81,6 +81,13 @@ func Open(ctx context.Context, d Dialer, source, target mbox.Server) (*Pair, err
 	return &Pair{Source: from, Target: to, staged: map[stagedFile]bool{}}, nil
 }
 
+// Continue makes the Pair know the folders that an earlier one has seen at the same source. That one may be nil.
+func (p *Pair) Continue(earlier *Pair) {
+	if earlier != nil {
+		p.root, p.sourceHad = earlier.root, earlier.sourceHad
+	}
+}
+
 // Close logs out at both backends.
 func (p *Pair) Close() {
 	p.Source.Close()

@@ -78,7 +78,7 @@ func (p *Pair) checkOnlyCopies(ctx context.Context, root mbox.Name, copies []cyr
 }
 
 // checkOnlyCopiedFolders fails with ErrCopyChanged if the target has a folder with mail that the source is not known to have had.
-// With delete_mode: immediate, that can also be one that the user deleted before this Pair was opened: nothing tells them apart.
+// That can also be one that the source deleted and purged before this Pair was opened: nothing tells them apart.
 func (p *Pair) checkOnlyCopiedFolders(copies []cyrusadmin.Folder) error {
 	for _, f := range copies {
 		// XFER from a release that stores scripts as files creates their folder at the target.

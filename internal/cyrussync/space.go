@@ -64,6 +64,11 @@ func (p *Pair) CheckSpace(ctx context.Context, root mbox.Name) error {
 	return p.unstage(ctx)
 }
 
+// CheckNotFull fails with ErrRefused if a partition of the target is too full for Cyrus to read a copy there.
+func (p *Pair) CheckNotFull(ctx context.Context, partition string) error {
+	return p.proveSpace(ctx, partition, folderMetadata)
+}
+
 // spaceFor returns what the files of records may need.
 func spaceFor(records []cyrusadmin.Record) (size int64) {
 	for _, r := range records {

@@ -200,6 +200,7 @@ func (s cyrusMoveSite) testTargetFull(t *testing.T, partition string) {
 		free  int64
 	}{
 		{"copying", nil, moment{text: "SYNCGET FULLMAILBOX"}, 256 << 10},
+		{"by others", nil, moment{text: "SYNCAPPLY LOCAL_MAILBOX", nth: 3}, 8 << 10}, // imapd exits when it reads the new folder
 		{"before XFER", []string{"--plain"}, moment{text: "SYNCAPPLY MESSAGE"}, 1 << 20},
 		{"switching", []string{"--plain"}, moment{text: " XFER "}, 128 << 10},
 	} {
@@ -219,10 +220,10 @@ func (s cyrusMoveSite) testTargetFull(t *testing.T, partition string) {
 				s.wantAt(t, u, 0)
 				if switched := c.name == "switching"; switched != (tr.xfers.Load() > 0) {
 					t.Errorf("XFER was sent %d times", tr.xfers.Load())
-				} else if !switched { // at once
+				} else if !switched && c.name != "by others" { // at once
 					s.wantNothingAt(t, 1, u.Name)
 				}
-				noError(t, os.Remove(ballast)) // Cyrus may be unable to read what XFER has written to a full disk
+				noError(t, os.Remove(ballast)) // Cyrus may be unable to read a copy on a full disk
 				s.ctl(t, "abort", plan)
 				s.await(t, plan, move.PlanAborted)
 			}, u)
