@@ -264,7 +264,7 @@ func (s *pairSite) testDeliveries(t *testing.T) {
 		load.Await(t)
 	}
 	awaitMore()
-	done := s.finishMove(t, s.startMove(t, u.Name, "--now"))
+	done := s.finishMove(t, s.startMove(t, u.Name, "--now", "--by-day")) // on a slow host the inbox has grown large
 	awaitMore()
 	stop()
 	rate := float64(n) / time.Since(began).Seconds()
