@@ -64,6 +64,9 @@ func (u User) Picture(at Backend) (Picture, error) {
 		local, domain := u.split()
 		var deleted []string
 		deleted, s.err = s.conn.List(u.path("DELETED/user/") + local + u.path("/*") + domain)
+		if domain == "" { // the pattern also matches users of the same name in other domains
+			deleted = slices.DeleteFunc(deleted, inDomain.MatchString)
+		}
 		p["deleted folders"] = join(deleted)
 		records := join(s.do("SYNCGET FULLMAILBOX %s", imapline.Quote(u.Root()+"."+SharedFolder)))
 		p["expunged messages"] = strconv.Itoa(strings.Count(records, `\Expunged`))
@@ -162,3 +165,6 @@ func (u User) sieve(addr string, commands ...string) (string, error) {
 	}
 	return join(data), nil
 }
+
+// inDomain matches a deleted folder of a virtual domain: the time of its deletion, and the domain.
+var inDomain = regexp.MustCompile(`[0-9A-F]{8}@[^@]+$`)
