@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"murder/internal/mbox"
@@ -57,6 +58,9 @@ type PutBackend struct{ Backend Backend }
 
 // RemoveBackend deletes a backend's record, if it has one, and the note of its last login. IfIndex is as in PutBackend.
 // It is refused while the map has a mailbox or a reservation there (RefusedChanged).
+//
+// From Version5 on, a backend that has failed over stays fenced, and PutBackend brings it back fenced. Its disks may still have
+// the mailboxes of users who have been deleted since, and its push would give them to the next owners of their names.
 type RemoveBackend struct {
 	Name    mbox.Server
 	IfIndex uint64
@@ -80,14 +84,22 @@ type UseBackendPassword struct {
 
 const (
 	maxBackends    = 1024
+	maxRemoved     = 128      // of these, the fences of removed backends; the oldest is dropped
 	maxBackendSize = 64 << 10 // of an encoded record
 )
 
 // Backend returns the record of a registered backend.
-func (v *View) Backend(name mbox.Server) (Backend, bool) { return getRow(v.backends, name) }
+func (v *View) Backend(name mbox.Server) (Backend, bool) {
+	if b, ok := getRow(v.backends, name); b.Fence != fencedAndRemoved {
+		return b, ok
+	}
+	return Backend{}, false
+}
 
 // RegisteredBackends walks the backend registry by name.
-func (v *View) RegisteredBackends(yield func(Backend) bool) { eachRow(v.backends, yield) }
+func (v *View) RegisteredBackends(yield func(Backend) bool) {
+	eachRow(v.backends, func(b Backend) bool { return b.Fence == fencedAndRemoved || yield(b) })
+}
 
 // BackendByAuthname returns the backend that has a MUPDATE identity.
 func (v *View) BackendByAuthname(authname string) (Backend, bool) {
@@ -170,6 +182,9 @@ func (m *Machine) checkBackend(b Backend, old mbox.Server) Result {
 func (m *Machine) putBackend(b Backend) Result {
 	r := m.checkBackend(b, b.Name)
 	if r.Refusal == NotRefused {
+		if old, _ := m.backends.get(b.Name); old.Fence == fencedAndRemoved {
+			b.Fence, b.FencedAt, b.Successor, b.ReplicaOf = Fenced, old.FencedAt, m.currentName(old.Successor), ""
+		}
 		b.Index = m.index
 		m.setBackend(b)
 	}
@@ -177,15 +192,29 @@ func (m *Machine) putBackend(b Backend) Result {
 }
 
 func (m *Machine) removeBackend(c RemoveBackend) Result {
-	if b, _ := m.backends.get(c.Name); b.Index != c.IfIndex {
+	b, _ := m.backends.get(c.Name)
+	if b.Index != c.IfIndex {
 		return Result{Refusal: RefusedChanged, Detail: string(c.Name)}
 	}
 	if _, holds := m.mail.find(c.Name); holds {
 		return Result{Refusal: RefusedChanged, Detail: string(c.Name) + " holds mailboxes"}
 	}
+	failedOver := serving(c.Name, m.backends.rows.Get) != c.Name
 	m.dropBackend(c.Name)
 	m.settings.delete(SettingBackend + string(c.Name))
+	if failedOver && m.clusterVersion >= Version5 {
+		m.keepFence(b)
+	}
 	return Result{}
+}
+
+// keepFence stores the fence of a removed backend. The row has Index 0, like the record of a backend that is not registered.
+func (m *Machine) keepFence(b Backend) {
+	kept := rowsWhere(&m.backends.rows, func(b *Backend) bool { return b.Fence == fencedAndRemoved })
+	if len(kept) >= maxRemoved {
+		m.dropBackend(slices.MinFunc(kept, func(a, b Backend) int { return cmp.Compare(a.FencedAt, b.FencedAt) }).Name)
+	}
+	m.setBackend(Backend{Name: b.Name, Fence: fencedAndRemoved, FencedAt: b.FencedAt, Successor: b.Successor})
 }
 
 func (m *Machine) useBackendPassword(c UseBackendPassword) Result {

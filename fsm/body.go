@@ -97,12 +97,17 @@ var commands = map[kind]commandInfo{
 	kindRenameBackend:      {1, 4, false},
 	kindUseBackendPassword: {1, 4, false},
 	kindFailOver:           {1, 4, false},
+	kindSwitchOver:         {1, Version5, false},
 
 	kindCreateJob:     {1, 4, false},
 	kindAddJobItems:   {1, 4, false},
 	kindControlJob:    {1, 4, false},
 	kindUpdateJobItem: {1, 4, false},
 	kindMarkMailbox:   {1, 4, false},
+
+	kindRecordAudit: {1, Version5, false},
+	kindLockUser:    {1, Version5, false},
+	kindUnlockUser:  {1, Version5, false},
 }
 
 // appendBody writes the fields of a command. Fields are only ever added at the end.
@@ -158,6 +163,14 @@ func appendBody(dst []byte, c Command) []byte {
 		dst = appendInt(appendString(appendString(dst, c.Name), c.Verifier), c.At)
 	case FailOver:
 		dst = appendList(appendString(appendString(dst, c.From), c.To), c.Names)
+	case SwitchOver:
+		dst = appendSwitchOver(dst, c)
+	case RecordAudit:
+		dst = appendAudit(dst, c.Record)
+	case LockUser:
+		dst = appendUserLock(dst, c.Lock)
+	case UnlockUser:
+		dst = appendString(dst, c.User)
 	case CreateJob:
 		dst = appendJobSpec(appendUints(dst, c.ID), c.Spec)
 	case AddJobItems:
@@ -226,6 +239,14 @@ func readBody(k kind, body []byte, near *mbox.Session) (Command, bool) {
 		c = UseBackendPassword{mbox.Server(r.string()), r.string(), r.int()}
 	case kindFailOver:
 		c = FailOver{mbox.Server(r.string()), mbox.Server(r.string()), readList[mbox.Name](r)}
+	case kindSwitchOver:
+		c = readSwitchOver(r)
+	case kindRecordAudit:
+		c = RecordAudit{readAudit(r)}
+	case kindLockUser:
+		c = LockUser{readUserLock(r)}
+	case kindUnlockUser:
+		c = UnlockUser{r.string()}
 	case kindCreateJob:
 		c = CreateJob{r.uint32(), readJobSpec(r)}
 	case kindAddJobItems:

@@ -61,6 +61,31 @@ func TestLeftovers(t *testing.T) {
 	}
 }
 
+func TestDeletedElsewhere(t *testing.T) {
+	const inbox, folder = mbox.Name("user.u"), mbox.Name("user.u.old")
+	for session, want := range map[string]bool{"4": true, mbox.RepairSession + "c1": false, mbox.PushSession + "4": false, mbox.FrontendSession: false} {
+		r := rigAtVersion5(t)
+		check := func(when string, want bool) {
+			t.Helper()
+			v := r.m.View()
+			if v.DeletedElsewhere(inbox, srvA) != want || v.DeletedElsewhere(folder, srvA) != want || v.DeletedElsewhere(inbox, srvB) {
+				t.Errorf("session %s, %s: want %v, and only for the old server", session, when, want)
+			}
+		}
+		r.write(activate(inbox, "a.example!p", acl, by("1", srvA)))
+		r.write(deactivate(inbox, "a.example!p", by("2", srvA)))
+		r.write(activate(inbox, "b.example!p", acl, by("3", srvB)))
+		check("moved", false)
+		r.write(remove(inbox, by(session, srvB)))
+		check("removed", want)
+		r.pass(2 * tombstoneTime)
+		r.do(Tick{})
+		check("without the tombstone", want)
+		r.write(activate(inbox, "a.example!p", acl, by("5", srvA)))
+		check("created there again", false)
+	}
+}
+
 // Departures are forgotten after some months of leadership, and before they are too many.
 func TestDeparturesAge(t *testing.T) {
 	r := newRig(t)
@@ -83,5 +108,39 @@ func TestDeparturesAge(t *testing.T) {
 	}
 	if r.m.View().Leftover("two", srvA) {
 		t.Error("the oldest is still there")
+	}
+}
+
+func TestDeleteThatMayBeAReplicas(t *testing.T) {
+	r := rigAtVersion5(t)
+	r.refused(PutBackend{Backend{Name: "r", ReplicaOf: "a"}}, NotRefused)
+	moveAndDelete := func(inbox mbox.Name, from mbox.Server, deleter mbox.Session) (kept int) {
+		names := []mbox.Name{inbox + ".work", inbox}
+		for _, name := range names {
+			r.write(activate(name, mbox.At(from, "p"), acl, by("1", from)))
+			r.write(deactivate(name, mbox.At(from, "p"), by("1", from)))
+			r.write(activate(name, "b!p", acl, by("2", "b")))
+		}
+		for _, name := range names {
+			r.wantOutcome(remove(name, deleter), mbox.Done)
+		}
+		for _, name := range names {
+			if e := r.get(name); e.Missing && e.Location == "b!p" && e.ACL == acl {
+				kept++
+			}
+		}
+		return kept
+	}
+	shared := mbox.Session{ID: "3"}
+	if moveAndDelete("user.u", "a", shared) != 2 || moveAndDelete("user.v", "a", mbox.Session{ID: "3", Servers: []mbox.Server{"b", "r"}}) != 2 {
+		t.Error("a deletion that may be the replica's must keep the user as missing")
+	}
+	if moveAndDelete("user.w", "a", by("3", "b"))+moveAndDelete("user.x", "c", shared) != 0 {
+		t.Error("a deletion that cannot be the replica's must remove the user")
+	}
+	wantSame(t, r.m, restored(t, r.m))
+	r.refused(SetSetting{Key: SettingChecked, Value: "1"}, NotRefused)
+	if moveAndDelete("user.y", "a", shared) != 0 {
+		t.Error("reconciliation checks a deletion, so it must remove the user")
 	}
 }

@@ -120,6 +120,12 @@ func CheckEntry(entry []byte) error {
 	return err
 }
 
+// CheckApplied is CheckEntry for an entry that has been applied before. It verifies only the checksums, which is much faster.
+func CheckApplied(entry []byte) error {
+	_, _, err := decodeBatch(entry, nil)
+	return err
+}
+
 // ReadEntry decodes a log entry. An envelope whose Command is nil holds one that this binary does not know and may
 // skip. Errors are those of CheckEntry.
 func ReadEntry(entry []byte) ([]Envelope, error) {
@@ -140,7 +146,7 @@ type decoded struct {
 	unknownType, unknownVersion uint64
 }
 
-// decodeBatch decodes a whole log entry. Errors lack the index.
+// decodeBatch decodes a whole log entry, or without near only its envelopes. Errors lack the index.
 func decodeBatch(b []byte, near *mbox.Session) (clock uint64, envelopes []decoded, err error) {
 	if len(b) > MaxEntrySize {
 		return 0, nil, corrupt("entry has %d bytes", len(b))
@@ -190,6 +196,9 @@ func decodeEnvelope(b []byte, near *mbox.Session) (e decoded, rest []byte, err e
 	body := r.take(r.uint())
 	if !checkCRC(b, r) {
 		return e, nil, corrupt("envelope checksum")
+	}
+	if near == nil {
+		return e, r.b, nil
 	}
 	info, known := commands[k]
 	switch {

@@ -15,10 +15,15 @@ const (
 	Unfenced Fence = iota
 	Fenced         // it may neither log in to MUPDATE nor write
 	Returned       // it may start again, but all that it has are copies
+	// fencedAndRemoved marks what RemoveBackend keeps of a backend that has failed over. No View returns it.
+	fencedAndRemoved
 )
 
 // FailOver points records from a fenced backend to its successor, in one step. They keep their partition and ACL. Names
 // that are no longer on From are skipped, so it may be repeated.
+//
+// From cluster version 5 on, To may instead be a backend that has returned. It gets only missing records, which stay missing: they
+// are then as if its replica had never had them.
 type FailOver struct {
 	From, To mbox.Server
 	Names    []mbox.Name
@@ -30,16 +35,17 @@ func (FailOver) kind() kind { return kindFailOver }
 
 // failOver adds no history: one line for each mailbox would displace all others.
 func (m *Machine) failOver(c FailOver) Result {
-	if fenceOf(m.backends.rows.Get(c.From)) == Unfenced || fenceOf(m.backends.rows.Get(c.To)) != Unfenced {
+	back := m.clusterVersion >= Version5 && fenceOf(m.backends.rows.Get(c.To)) == Returned
+	if !back && (fenceOf(m.backends.rows.Get(c.From)) == Unfenced || fenceOf(m.backends.rows.Get(c.To)) != Unfenced) {
 		return Result{Refusal: RefusedChanged, Detail: string(c.From) + " must be fenced, and " + string(c.To) + " must not"}
 	}
 	for _, name := range c.Names {
 		it, ok := m.mail.get(name)
-		if !ok || it.location.Server() != c.From {
+		if !ok || it.location.Server() != c.From || back && !it.missing {
 			continue
 		}
 		cur := it.entry()
-		next := mbox.Entry{Name: cur.Name, Location: cur.Location, ACL: cur.ACL, State: mbox.Active}
+		next := mbox.Entry{Name: cur.Name, Location: cur.Location, ACL: cur.ACL, State: mbox.Active, Missing: back}
 		if hold, _ := m.holds.get(name); cur.Transfer {
 			next.Location, next.ACL = hold.Location, hold.ACL
 		} else if cur.State != mbox.Active {
@@ -54,6 +60,9 @@ func (m *Machine) failOver(c FailOver) Result {
 func fenceOf(b *Backend, registered bool) Fence {
 	if !registered {
 		return Unfenced
+	}
+	if b.Fence == fencedAndRemoved {
+		return Fenced
 	}
 	return b.Fence
 }
@@ -102,13 +111,22 @@ func (m *Machine) guardCopies(w MailboxWrite, cur mbox.Entry) (v mbox.Verdict, d
 		if promoted && (server == holder || cur.State == mbox.Absent && !push) {
 			return v, false
 		}
-		if b.Fence == Fenced || deliberate || w.Kind == mbox.Deactivate {
+		if fenceOf(b, true) == Fenced || deliberate || w.Kind == mbox.Deactivate {
 			v = mbox.Verdict{Outcome: mbox.Conflict, Holder: cur.Location}
 		}
 		return v, true
 	case w.Kind == mbox.Activate && cur.Transfer && !deliberate && server == holder && m.beingMoved(w) && m.moveTarget(w.Name) != "":
-		// Cyrus 3.12 activates each annotated folder during its XFER, on another session (mboxlist_update_foldermodseq). That must
-		// not end the transfer before the target takes over. If it was a rollback after a reconnect, the move repeats it.
+		// Cyrus from 3.6.3 and 3.8.1 on activates each annotated folder during its XFER, on another session
+		// (mboxlist_update_foldermodseq). That must not end the transfer before the target takes over. If it was a rollback after a
+		// reconnect, the move repeats it.
+		return v, true
+	case w.Kind == mbox.Activate && cur.Transfer && !deliberate && !push && server == holder && m.beingMoved(w) && m.clusterVersion >= Version5:
+		// The same during an XFER by hand, where nobody repeats a rollback: see undoTransfer.
+		hold, _ := m.holds.get(w.Name)
+		hold.Reactivated = true
+		m.setHold(hold)
+		return v, true
+	case m.extendsCopy(w, cur):
 		return v, true
 	case w.Kind != mbox.Activate || deliberate || server == holder || server == "" || cur.Missing || m.moveTarget(w.Name) != server:
 		return v, false
@@ -117,4 +135,16 @@ func (m *Machine) guardCopies(w MailboxWrite, cur mbox.Entry) (v mbox.Verdict, d
 		return v, push && !hold.SourceDropped
 	}
 	return v, true
+}
+
+// undoTransfer applies the ACTIVATE that guardCopies has put off, once the transfer's session has ended without a claim of
+// the target: it was a rollback.
+func (m *Machine) undoTransfer(h Hold, w MailboxWrite) {
+	it, ok := m.mail.get(h.Name)
+	if !ok || !h.Reactivated || h.SourceDropped {
+		return
+	}
+	m.put(it.entry(), mbox.Entry{Name: h.Name, Location: h.Location, ACL: h.ACL, State: mbox.Active})
+	w.Name = h.Name
+	m.event(EventActivated, w, h.Location, it.location)
 }

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
 	"murder/internal/mbox"
@@ -81,5 +83,57 @@ func TestReplicaFenceAndFailOver(t *testing.T) {
 	a.Fence = Returned
 	r.refused(PutBackend{a}, NotRefused)
 	claimAll("a", mbox.Sync|mbox.Takeover|mbox.Permissive, mbox.Done)
+	wantSame(t, r.m, restored(t, r.m))
+}
+
+func TestFenceOutlastsRemoval(t *testing.T) {
+	r := newBackendRig(t)
+	failOverAndRemove := func(name mbox.Server, at int64) {
+		r.refused(PutBackend{Backend{Name: name, Fence: Returned, FencedAt: at, Successor: "r"}}, NotRefused)
+		r.refused(RemoveBackend{name, r.backend(name).Index}, NotRefused)
+	}
+	if failOverAndRemove("a", 1); r.m.View().Standby("a") {
+		t.Error("cluster version 4 keeps the fence")
+	}
+	r = rigAtVersion5(t)
+	failOverAndRemove("a", 1)
+	r.refused(RemoveBackend{Name: "a"}, NotRefused)
+	if _, registered := r.m.View().Backend("a"); registered || len(slices.Collect(r.m.View().RegisteredBackends)) > 0 || !r.m.View().LockedOut("a") {
+		t.Error("the backend must be unregistered and locked out")
+	}
+	r.wantOutcome(activate("user.u.old", "a!p", acl, by("1", "a", mbox.Sync)), mbox.Conflict)
+	wantSame(t, r.m, restored(t, r.m))
+
+	r.refused(PutBackend{Backend{Name: "a"}}, NotRefused)
+	if b := r.backend("a"); b.Fence != Fenced || b.FencedAt != 1 || b.Successor != "r" {
+		t.Errorf("added again: %+v", b)
+	}
+	for i := range maxRemoved + 1 {
+		failOverAndRemove(mbox.Server(fmt.Sprint("b", i)), int64(i))
+	}
+	if v := r.m.View(); v.Fenced("b0") || !v.Fenced("b1") || !v.Fenced("a") {
+		t.Error("only the oldest fence of a removed backend must be dropped")
+	}
+}
+
+func TestReturnedBackendGetsOnlyMissingRecordsBack(t *testing.T) {
+	back := FailOver{"r", "a", []mbox.Name{"user.lost", "user.present"}}
+	prepare := func(r *rig, fence Fence) *rig {
+		for _, name := range back.Names {
+			r.write(activate(name, "r!p", acl, by("1", "r")))
+		}
+		r.mark(mbox.MarkMissing, "user.lost")
+		r.refused(PutBackend{Backend{Name: "a", Fence: fence}}, NotRefused)
+		return r
+	}
+	prepare(newBackendRig(t), Returned).refused(back, RefusedChanged) // cluster version 4
+	prepare(rigAtVersion5(t), Fenced).refused(back, RefusedChanged)
+	r := prepare(rigAtVersion5(t), Returned)
+	r.refused(back, NotRefused)
+	r.wantHolder("given back", "user.lost", "a!p")
+	r.wantHolder("given back", "user.present", "r!p")
+	if _, missing := r.m.View().Count("a"); missing != 1 {
+		t.Errorf("%d records are missing on the returned backend, want 1", missing)
+	}
 	wantSame(t, r.m, restored(t, r.m))
 }

@@ -152,6 +152,9 @@ func (m *Machine) addJobItems(c AddJobItems) Result {
 		if names[s.Name] {
 			return refuseJob(RefusedDuplicate, "%q is listed twice", s.Name)
 		}
+		if r := m.excludeSwitchover(s); r.Refusal != NotRefused {
+			return r
+		}
 		names[s.Name] = true
 	}
 	m.touchJob(&j)

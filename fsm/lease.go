@@ -147,6 +147,7 @@ func (m *Machine) endSession(w MailboxWrite) {
 		h, _ := m.holds.get(n)
 		h.SessionGone = true
 		m.setHold(h)
+		m.undoTransfer(h, w)
 	}
 	l, known := m.leases.get(session)
 	if !known {

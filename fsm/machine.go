@@ -36,15 +36,20 @@ type Machine struct {
 	jobs       table[uint32, Job]
 	jobItems   table[uint64, JobItem]
 	backends   table[mbox.Server, Backend]
+	audit      table[string, AuditRecord]
+	locks      table[string, UserLock]
 	proposers  proposers
 
-	sessionHolds *index // session, name
-	deadlines    *index // deadline, session
-	tombAge      *index // index, name
-	cutAge       *index // index, name
-	departureAge *index // index, key
-	eventNames   *index // name, number
-	refusals     *index // number
+	sessionHolds *index                 // session, name
+	deadlines    *index                 // deadline, session
+	tombAge      *index                 // index, name
+	cutAge       *index                 // index, name
+	departureAge *index                 // index, key
+	eventNames   *index                 // name, number
+	refusals     *index                 // number
+	marks        *index                 // number
+	auditWriters *index                 // writer, key
+	auditCounts  btree.Map[string, int] // by writer
 	jobIndexes   jobIndexes
 	backendNames btree.Map[string, mbox.Server] // by authname and former name
 
@@ -87,6 +92,9 @@ func New() *Machine {
 		jobs:           newTable[uint32](d, sectionJobs, appendJob),
 		jobItems:       newTable[uint64](d, sectionJobItems, appendJobItem),
 		backends:       newTable[mbox.Server](d, sectionBackends, appendBackend),
+		audit:          newTable[string](d, sectionAudit, appendAudit),
+		locks:          newTable[string](d, sectionLocks, appendUserLock),
+		auditWriters:   newIndex(),
 		proposers:      newProposers(d),
 		sessionHolds:   newIndex(),
 		deadlines:      newIndex(),
@@ -95,6 +103,7 @@ func New() *Machine {
 		departureAge:   newIndex(),
 		eventNames:     newIndex(),
 		refusals:       newIndex(),
+		marks:          newIndex(),
 		jobIndexes:     newJobIndexes(),
 	}
 }
@@ -180,6 +189,8 @@ func (m *Machine) View() *View {
 
 			backends:     m.backends.rows.Copy(),
 			backendNames: m.backendNames.Copy(),
+			audit:        m.audit.rows.Copy(),
+			locks:        m.locks.rows.Copy(),
 		}
 	}
 	return m.view
@@ -232,6 +243,14 @@ func (m *Machine) do(c Command) Result {
 		return m.useBackendPassword(c)
 	case FailOver:
 		return m.failOver(c)
+	case SwitchOver:
+		return m.switchOver(c)
+	case RecordAudit:
+		return m.recordAudit(c.Record)
+	case LockUser:
+		return m.lockUser(c.Lock)
+	case UnlockUser:
+		return m.unlockUser(c.User)
 	case CreateJob:
 		return m.createJob(c)
 	case AddJobItems:

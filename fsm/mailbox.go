@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 
 	"murder/internal/mbox"
 )
@@ -61,6 +62,10 @@ func (m *Machine) reserve(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 		if !cur.Location.Fits(w.Location) {
 			return mbox.Verdict{Outcome: mbox.Exists, Holder: cur.Location}
 		}
+		// The name gets another mailbox, which a failover must know. Cyrus 3.6 does not report a deletion with delete_mode: immediate.
+		if m.clusterVersion >= Version5 {
+			m.event(EventReserved, w, w.Location, cur.Location)
+		}
 	case !cur.Transfer:
 		if cur.Location != next.Location {
 			m.put(cur, next)
@@ -86,7 +91,11 @@ func (m *Machine) activate(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 			m.event(EventPhantom, w, w.Location, "")
 			return mbox.Verdict{}
 		}
-		if t, ok := m.outdated(w); ok {
+		t, stale := m.outdated(w)
+		if !stale {
+			t, stale = m.staleFolder(w)
+		}
+		if stale {
 			m.event(EventConflict, w, w.Location, t.Location)
 			return mbox.Verdict{Outcome: mbox.Outdated, Holder: t.Location}
 		}
@@ -96,6 +105,10 @@ func (m *Machine) activate(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 		}
 		if kind = EventUpdated; cur.Missing {
 			kind = EventFound
+		}
+		// A failover must know that nobody was seen to make this change: the backend may have been restored from a backup.
+		if m.clusterVersion >= Version5 && cur.ACL != next.ACL && w.By.Flags&mbox.Sync != 0 && !strings.HasPrefix(w.By.ID, mbox.ReconcileSession) {
+			w.By.ID = mbox.PushSession + w.By.ID
 		}
 	case same && moving && w.By.Flags&mbox.Sync != 0:
 		// Cyrus: ctl_mboxlist -m also activates what another process of its server is just moving away. The destination has it
@@ -167,6 +180,19 @@ func (m *Machine) outdated(w MailboxWrite) (Tombstone, bool) {
 	return t, ok && t.Location.Server() != w.Location.Server() && (t.State == mbox.Active || t.Transfer)
 }
 
+// staleFolder recognizes a push of a folder that was deleted on another backend, while its inbox is on another backend too. A
+// former replica has such copies, and the inbox may have a new owner.
+func (m *Machine) staleFolder(w MailboxWrite) (Tombstone, bool) {
+	if m.clusterVersion < Version5 || w.By.Flags&(mbox.Sync|mbox.Permissive) != mbox.Sync {
+		return Tombstone{}, false
+	}
+	server, root := w.Location.Server(), MoveRoot(w.Name)
+	t, deleted := m.tombstones.get(w.Name)
+	inbox, exists := m.mail.get(root)
+	return t, deleted && t.Location.Server() != server && t.ByBackend() && !strings.HasPrefix(t.Session, mbox.PushSession) &&
+		exists && root.IsInbox() && inbox.location.Server() != server
+}
+
 func (m *Machine) deactivate(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 	same := cur.Location.Server() == w.Location.Server()
 	kind := EventDeactivated
@@ -179,7 +205,7 @@ func (m *Machine) deactivate(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 		}
 		// Cyrus: a backend repeats a DEACTIVATE that failed once, on a new session.
 		hold, _ := m.holds.get(w.Name)
-		hold.Session, hold.SessionGone = w.By.ID, false
+		hold.Session, hold.SessionGone, hold.Reactivated = w.By.ID, false, false
 		m.setHold(hold)
 		return mbox.Verdict{}
 	case !same && w.By.Flags&mbox.Permissive == 0:
@@ -227,6 +253,10 @@ func (m *Machine) deleteName(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 		hold.SourceDropped = true
 		m.setHold(hold)
 		m.event(EventSourceDropped, w, cur.Location, cur.Location)
+		return mbox.Verdict{}
+	}
+	if m.mayBeReplicasDelete(w, cur) {
+		m.keepUser(w, cur)
 		return mbox.Verdict{}
 	}
 	m.remove(cur, w)
@@ -277,7 +307,11 @@ func (m *Machine) remove(cur mbox.Entry, w MailboxWrite) {
 	m.dropHold(cur.Name)
 	m.dropDeparture(cur.Name, "")
 	m.settle(cur.Name, "")
+	t := Tombstone{Entry: cur, Deleted: m.index, Clock: m.clock, At: w.At, Session: w.By.ID}
+	if m.clusterVersion >= Version5 && cur.State == mbox.Active && !t.witnessed() { // a leftover may now be the last copy
+		m.dropDepartures(cur.Name)
+	}
 	if _, ok := m.tombstones.get(cur.Name); !ok || cur.State == mbox.Active || cur.Transfer {
-		m.bury(Tombstone{Entry: cur, Deleted: m.index, Clock: m.clock, At: w.At, Session: w.By.ID})
+		m.bury(t)
 	}
 }

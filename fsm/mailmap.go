@@ -75,13 +75,6 @@ func (m *mailmap) set(e mbox.Entry) {
 	}
 }
 
-// load is set for a name that comes after all others.
-func (m *mailmap) load(n mbox.Name, index uint64, s shape) item {
-	it := m.item(n, index, s)
-	m.tree.Load(it)
-	return it
-}
-
 func (m *mailmap) delete(n mbox.Name) {
 	if old, ok := m.tree.Delete(item{name: n}); ok {
 		m.release(old)
@@ -89,16 +82,26 @@ func (m *mailmap) delete(n mbox.Name) {
 }
 
 func (m *mailmap) item(n mbox.Name, index uint64, s shape) item {
+	it := item{name: n, index: index, shared: m.share(s)}
+	it.use()
+	toggle(m.digest, sectionMailboxes, appendItem, it)
+	return it
+}
+
+// share returns the one copy of a shape. The caller must use it.
+func (m *mailmap) share(s shape) *shared {
 	sh := m.shared[s]
 	if sh == nil {
 		sh = &shared{shape: s, count: m.count(s.location.Server())}
 		m.shared[s] = sh
 	}
+	return sh
+}
+
+// use counts one more mailbox with this shape.
+func (sh *shared) use() {
 	sh.refs++
-	sh.count.add(s, 1)
-	it := item{name: n, index: index, shared: sh}
-	toggle(m.digest, sectionMailboxes, appendItem, it)
-	return it
+	sh.count.add(sh.shape, 1)
 }
 
 // release is the opposite of item.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"fmt"
 	"testing"
 
 	"murder/internal/mbox"
@@ -75,5 +76,31 @@ func TestLeftoverOfMissingMailboxIsAConflict(t *testing.T) {
 		if got := r.m.View().InConflict("user.u"); got != missing {
 			t.Errorf("missing %t: conflict %t", missing, got)
 		}
+	}
+}
+
+func TestLostDiskDoesNotDisplaceTheHistory(t *testing.T) {
+	r := rigAtVersion5(t)
+	const names = maxEvents/2 + 100
+	for i := range names {
+		r.write(activate(mbox.Name(fmt.Sprint("n", i)), "a.example!p", acl, by("1", srvA)))
+	}
+	for i := range names {
+		r.mark(mbox.MarkMissing, mbox.Name(fmt.Sprint("n", i)))
+	}
+	r.wantHistory("n0", EventActivated)
+	r.wantHistory(mbox.Name(fmt.Sprint("n", names-1)), EventActivated, EventMissing)
+	r.wantMissing(names)
+}
+
+func TestMarksHaveAShareOfANamesHistory(t *testing.T) {
+	r := rigAtVersion5(t)
+	r.write(activate("user.u", "a.example!p", acl, by("1", srvA)))
+	for range 2 * maxMarksPerName {
+		r.mark(mbox.MarkMissing, "user.u")
+		r.mark(mbox.MarkPresent, "user.u")
+	}
+	if got := r.history("user.u"); len(got) != 1+3*maxMarksPerName || got[0] != EventActivated {
+		t.Errorf("history: %v", got)
 	}
 }

@@ -14,13 +14,19 @@ import (
 
 // model is the map as one would first write it down: plain maps, no history, nothing derived.
 type model struct {
-	version  uint32
-	clock    uint64
-	records  map[mbox.Name]mbox.Entry // without Index
-	owner    map[mbox.Name]string     // session of a name that is being created
-	mover    map[mbox.Name]string     // session that is moving a name away, "" when it has ended
-	buried   map[mbox.Name]grave
-	sessions map[string]*modelSession
+	version   uint32
+	clock     uint64
+	records   map[mbox.Name]mbox.Entry // without Index
+	owner     map[mbox.Name]string     // session of a name that is being created
+	mover     map[mbox.Name]string     // session that is moving a name away, "" when it has ended
+	transfers map[mbox.Name]*transfer  // the latest of each name
+	buried    map[mbox.Name]grave
+	sessions  map[string]*modelSession
+}
+
+type transfer struct {
+	before               mbox.Entry
+	reactivated, dropped bool // by the source, on another session
 }
 
 type grave struct {
@@ -38,7 +44,7 @@ type modelSession struct {
 
 func newModel() *model {
 	return &model{records: map[mbox.Name]mbox.Entry{}, owner: map[mbox.Name]string{}, mover: map[mbox.Name]string{}, buried: map[mbox.Name]grave{},
-		sessions: map[string]*modelSession{}}
+		sessions: map[string]*modelSession{}, transfers: map[mbox.Name]*transfer{}}
 }
 
 func (m *model) erase(n mbox.Name, session string) {
@@ -92,6 +98,7 @@ func (m *model) decide(w mbox.Write) (out mbox.Outcome) {
 		case len(w.By.Servers) > 0 && !slices.Contains(w.By.Servers, e.Location.Server()) && !has(mbox.Permissive):
 			return mbox.Conflict
 		case e.Transfer && has(mbox.Sync):
+			m.transfers[w.Name].dropped = true
 			return mbox.Done
 		}
 		m.erase(w.Name, w.By.ID)
@@ -124,6 +131,9 @@ func (m *model) decide(w mbox.Write) (out mbox.Outcome) {
 			return mbox.Outdated
 		case m.version > 2 && mine && e.Transfer && has(mbox.Sync) && m.mover[w.Name] != "" && m.mover[w.Name] != w.By.ID:
 			return mbox.Done
+		case m.version >= Version5 && e.State == mbox.Absent && buried && g.State == mbox.Active && g.Location.Server() != w.Location.Server() &&
+			has(mbox.Sync) && !has(mbox.Permissive) && m.inboxIsElsewhere(w):
+			return mbox.Outdated
 		case e.State == mbox.Absent || mine || has(mbox.Takeover|mbox.Permissive):
 		case e.Transfer && has(mbox.Sync) && !has(mbox.CompleteTransfer):
 			return mbox.InTransfer
@@ -138,7 +148,7 @@ func (m *model) decide(w mbox.Write) (out mbox.Outcome) {
 		case e.State == mbox.Absent:
 			return mbox.NotExist
 		case e.State == mbox.Reserved && e.Transfer && mine:
-			m.mover[w.Name] = w.By.ID
+			m.mover[w.Name], m.transfers[w.Name].reactivated = w.By.ID, false
 			return mbox.Done
 		case e.State == mbox.Reserved:
 			return mbox.NotActive
@@ -146,9 +156,14 @@ func (m *model) decide(w mbox.Write) (out mbox.Outcome) {
 			return mbox.Conflict
 		}
 		m.records[w.Name] = mbox.Entry{Name: w.Name, Location: w.Location, State: mbox.Reserved, Transfer: true}
-		m.mover[w.Name] = w.By.ID
+		m.mover[w.Name], m.transfers[w.Name] = w.By.ID, &transfer{before: e}
 		return mbox.Done
 	}
+}
+
+func (m *model) inboxIsElsewhere(w mbox.Write) bool {
+	inbox, exists := m.records[MoveRoot(w.Name)]
+	return exists && inbox.Location.Server() != w.Location.Server()
 }
 
 func (m *model) write(w mbox.Write) mbox.Outcome {
@@ -163,6 +178,9 @@ func (m *model) write(w mbox.Write) mbox.Outcome {
 			for n, id := range m.mover {
 				if id == w.By.ID {
 					m.mover[n] = ""
+					if t := m.transfers[n]; m.records[n].Transfer && t.reactivated && !t.dropped {
+						m.activate(t.before)
+					}
 				}
 			}
 			if s != nil {
@@ -171,6 +189,11 @@ func (m *model) write(w mbox.Write) mbox.Outcome {
 			}
 		}
 		m.forgetIdle()
+		return mbox.Done
+	}
+	if e := m.records[w.Name]; m.version >= Version5 && w.Kind == mbox.Activate && w.By.Flags&mbox.Sync == 0 && e.Transfer &&
+		e.Location.Server() == w.Location.Server() && m.mover[w.Name] != "" && m.mover[w.Name] != w.By.ID {
+		m.transfers[w.Name].reactivated = true // and nothing else changes, not even the session
 		return mbox.Done
 	}
 	was := m.records[w.Name].State

@@ -6,7 +6,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// A move is a job item that takes a user, or one shared mailbox, to another backend. Package cluster/move runs it. This
+// A move is a job item that takes a user, or one shared mailbox, to another backend. Package cluster/backends/move runs it. This
 // file has what every node must know about it: which names it covers, and whether access to them is held.
 
 // The steps of a move, as stored in ItemReport.Step. A move that has not started has none.
@@ -87,14 +87,18 @@ func (x jobIndexes) move(n mbox.Name, current func(mbox.Server) mbox.Server) (Mo
 // MoveOf returns the waiting, running or failed move that covers a mailbox name, whether or not the mailbox exists.
 func (v *View) MoveOf(n mbox.Name) (Move, bool) { return v.jobIndexes.move(n, v.CurrentName) }
 
-// MoveState reports whether an open move covers a name, and whether it holds it.
+// MoveState reports whether an open move or switchover covers a name, and whether it holds it.
 func (v *View) MoveState(n mbox.Name) (open, held bool) {
-	m, open := v.MoveOf(n)
-	return open, open && m.Held
+	if m, open := v.MoveOf(n); open {
+		return true, m.Held
+	}
+	return v.switchoverState(n)
 }
 
 // MoveTarget returns the backend that may have an open move's copy of a mailbox, or "".
-func (v *View) MoveTarget(n mbox.Name) mbox.Server { return copyAt(v.MoveOf(n)) }
+func (v *View) MoveTarget(n mbox.Name) mbox.Server {
+	return copyHolder(copyAt(v.MoveOf(n)), v.clusterVersion, v.backends.Get)
+}
 
 // HeldMoves walks the moves that hold their names.
 func (v *View) HeldMoves(yield func(Move) bool) {
@@ -106,12 +110,14 @@ func (v *View) HeldMoves(yield func(Move) bool) {
 }
 
 func (m *Machine) moveTarget(n mbox.Name) mbox.Server {
-	return copyAt(m.jobIndexes.move(n, func(server mbox.Server) mbox.Server {
-		if name, ok := m.backendNames.Get(backendKey(keyFormerName, server)); ok {
-			return name
-		}
-		return server
-	}))
+	return copyHolder(copyAt(m.jobIndexes.move(n, m.currentName)), m.clusterVersion, m.backends.rows.Get)
+}
+
+func (m *Machine) currentName(server mbox.Server) mbox.Server {
+	if name, ok := m.backendNames.Get(backendKey(keyFormerName, server)); ok {
+		return name
+	}
+	return server
 }
 
 func copyAt(m Move, open bool) mbox.Server {

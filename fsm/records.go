@@ -19,6 +19,8 @@ type Hold struct {
 	// SourceDropped: the source has asked to delete the name while it synchronised, so its copy is
 	// gone, and the destination's is probably the only one.
 	SourceDropped bool
+	// Reactivated: the source has activated the name on another session. That takes effect if Session ends first.
+	Reactivated bool
 }
 
 // Lease is a session that the machine has to remember: it holds names that are being created, or
@@ -135,6 +137,8 @@ const (
 	// The conflict register counts them, and has the last of each name.
 	maxRefused        = 1 << 12
 	maxRefusedPerName = 8
+	maxMarks          = 1 << 12 // likewise for a backend that has lost everything
+	maxMarksPerName   = 4
 	maxTombstones     = 100_000
 	maxCutRenames     = 1024
 	maxConflicts      = 250_000 // further ones are refused as usual but not registered
@@ -162,6 +166,7 @@ const (
 	leaseAfterEnd    = 30 * second
 	leaseGranularity = second // a lease is not renewed for less
 	phantomTime      = 60 * second
+	userDeletionTime = 300 * second // from a user's first folder to the inbox
 	tombstoneTime    = 7 * 24 * 3600 * second
 	moveTime         = 2 * 3600 * second // few mailboxes take longer to be moved
 	departureTime    = 90 * 24 * 3600 * second

@@ -1,6 +1,10 @@
 package fsm
 
-import "murder/internal/mbox"
+import (
+	"slices"
+
+	"murder/internal/mbox"
+)
 
 // What is remembered about names beyond their records: history, tombstones, cut renames, conflicts.
 // Departures have a file of their own.
@@ -16,10 +20,15 @@ func (m *Machine) event(kind EventKind, w MailboxWrite, location, old mbox.Locat
 			m.dropEvent(refused[0])
 			lines, _ = m.linesOf(w.Name)
 		}
-		for m.refusals.Len() >= maxRefused {
-			oldest, _ := m.refusals.Min()
-			m.dropEvent(oldest.n)
+		m.makeRoom(m.refusals, maxRefused)
+	}
+	if kind == EventMissing && m.clusterVersion >= Version5 { // a failover needs the rest of the history most after a lost disk
+		marks := slices.DeleteFunc(lines, func(n uint64) bool { e, _ := m.events.get(n); return e.Kind != EventMissing })
+		for _, n := range marks[:max(0, len(marks)+1-maxMarksPerName)] {
+			m.dropEvent(n)
 		}
+		m.makeRoom(m.marks, maxMarks)
+		lines, _ = m.linesOf(w.Name)
 	}
 	if len(lines) >= maxEventsPerName {
 		m.dropEvent(lines[0])
@@ -29,6 +38,14 @@ func (m *Machine) event(kind EventKind, w MailboxWrite, location, old mbox.Locat
 		m.dropEvent(first)
 	}
 	m.indexEvent(e)
+}
+
+// makeRoom drops the oldest lines of one kind, so that one more fits into its share of the history.
+func (m *Machine) makeRoom(lines *index, share int) {
+	for lines.Len() >= share {
+		oldest, _ := lines.Min()
+		m.dropEvent(oldest.n)
+	}
 }
 
 // linesOf are the numbers of a name's lines, and those of refused claims among them, oldest first.
@@ -51,6 +68,8 @@ func (m *Machine) indexEvent(e Event) {
 	m.eventNames.Set(indexKey{s: string(e.Name), n: e.N})
 	if e.Kind == EventConflict {
 		m.refusals.Set(indexKey{n: e.N})
+	} else if e.Kind == EventMissing {
+		m.marks.Set(indexKey{n: e.N})
 	}
 }
 
@@ -58,6 +77,7 @@ func (m *Machine) dropEvent(n uint64) {
 	if e, ok := m.events.delete(n); ok {
 		m.eventNames.Delete(indexKey{s: string(e.Name), n: n})
 		m.refusals.Delete(indexKey{n: n})
+		m.marks.Delete(indexKey{n: n})
 	}
 }
 

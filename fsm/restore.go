@@ -5,8 +5,6 @@ import (
 	"io"
 
 	"github.com/klauspost/compress/zstd"
-
-	"murder/internal/mbox"
 )
 
 // ReadSnapshot builds a new machine from what Snapshot.WriteTo wrote, and verifies counts and
@@ -108,10 +106,8 @@ type loader struct {
 	b      *blockReader
 	header SnapshotHeader
 
-	before item // the mailbox before, of which the next takes its prefix
-	shapes []shape
-	event  Event
-	row    int
+	mail  *mailboxLoader
+	event Event
 }
 
 func (l *loader) load() error {
@@ -119,16 +115,10 @@ func (l *loader) load() error {
 	if l.header, err = readFirst(l.b); err != nil {
 		return err
 	}
-	for {
-		if err := l.rows(); err != nil {
-			return err
-		}
-		if l.b.open == sectionTrailer {
-			break
-		}
-		if err := l.b.next(); err != nil {
-			return err
-		}
+	l.mail = newMailboxLoader(&l.m.mail)
+	err = l.sections()
+	if l.mail.finish(); err != nil {
+		return err
 	}
 	if _, err := l.b.r.ReadByte(); err != io.EOF {
 		return corrupt("snapshot has data after its end")
@@ -141,19 +131,29 @@ func (l *loader) load() error {
 		return corrupt("snapshot has digest %v instead of %v", digest, h.Digest)
 	}
 	m.checkpoints[m.index%checkpointsToKeep] = checkpoint{m.index, digest}
-	m.mail.compact()
 	return nil
+}
+
+// sections reads all rows, up to the trailer's.
+func (l *loader) sections() error {
+	for {
+		if err := l.rows(); err != nil || l.b.open == sectionTrailer {
+			return err
+		}
+		if err := l.b.next(); err != nil {
+			return err
+		}
+	}
 }
 
 // rows reads what is left of the open section.
 func (l *loader) rows() error {
-	for {
+	for r := new(reader); ; {
 		row, err := l.b.row()
 		if row == nil || err != nil {
 			return err
 		}
-		r := &reader{b: row}
-		if !l.add(l.b.open, r) || r.failed {
+		if *r = (reader{b: row}); !l.add(l.b.open, r) || r.failed {
 			return corrupt("row in snapshot section %d", l.b.open)
 		}
 	}
@@ -164,7 +164,7 @@ func (l *loader) add(t section, r *reader) bool {
 	m := l.m
 	switch t {
 	case sectionMailboxes:
-		return l.mailbox(r)
+		return l.mail.add(r)
 	case sectionHolds:
 		m.setHold(readHold(r))
 	case sectionLeases:
@@ -196,6 +196,11 @@ func (l *loader) add(t section, r *reader) bool {
 		m.indexJobItem(readJobItem(r))
 	case sectionBackends:
 		m.setBackend(readBackend(r))
+	case sectionAudit:
+		m.indexAudit(readAudit(r))
+	case sectionLocks:
+		l := readUserLock(r)
+		m.locks.set(l.User, l)
 	case sectionProposers:
 		inc := readIncarnation(r)
 		if _, twice := m.proposers.rows.Set(inc); twice {
@@ -218,27 +223,6 @@ func (l *loader) add(t section, r *reader) bool {
 	default:
 		return false
 	}
-	return true
-}
-
-func (l *loader) mailbox(r *reader) bool {
-	common := r.uint()
-	if common > uint64(len(l.before.name)) {
-		return false
-	}
-	name := l.before.name[:common] + mbox.Name(r.take(r.uint()))
-	index := l.before.index + uint64(r.int())
-	id := r.uint()
-	if id == uint64(len(l.shapes)) {
-		l.shapes = append(l.shapes, readShape(r))
-	}
-	if r.failed || id >= uint64(len(l.shapes)) {
-		return false
-	}
-	if l.m.mail.tree.Len() > 0 && mbox.OrderDB.Compare(l.before.name, name) >= 0 {
-		return false
-	}
-	l.before = l.m.mail.load(name, index, l.shapes[id])
 	return true
 }
 

@@ -59,12 +59,17 @@ func appendHold(dst []byte, h Hold) []byte {
 	dst = appendString(dst, h.Location)
 	dst = appendString(dst, h.ACL)
 	dst = appendBool(dst, h.SessionGone)
-	return appendBool(dst, h.SourceDropped)
+	dst = appendBool(dst, h.SourceDropped)
+	if h.Reactivated { // only from Version5 on, so other rows and their digests stay as they were
+		dst = appendBool(dst, true)
+	}
+	return dst
 }
 
 func readHold(r *reader) Hold {
 	return Hold{Name: mbox.Name(r.string()), Transfer: r.bool(), Session: r.string(), Since: r.uint(),
-		Location: mbox.Location(r.string()), ACL: mbox.ACL(r.string()), SessionGone: r.bool(), SourceDropped: r.bool()}
+		Location: mbox.Location(r.string()), ACL: mbox.ACL(r.string()), SessionGone: r.bool(), SourceDropped: r.bool(),
+		Reactivated: len(r.b) > 0 && r.bool()}
 }
 
 func appendLease(dst []byte, l Lease) []byte {

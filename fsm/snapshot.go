@@ -62,7 +62,9 @@ const (
 	sectionJobs
 	sectionJobItems
 	sectionBackends
-	lastSection = sectionBackends
+	sectionAudit // from Version5 on
+	sectionLocks
+	lastSection = sectionLocks
 )
 
 const sectionOptional = 1
@@ -158,12 +160,14 @@ func (s *Snapshot) writeSections(b *blockWriter) {
 	writeRows(b, sectionJobs, v.jobs, appendJob)
 	writeRows(b, sectionJobItems, v.jobItems, appendJobItem)
 	writeRows(b, sectionBackends, v.backends, appendBackend)
+	writeRows(b, sectionAudit, v.audit, appendAudit)
+	writeRows(b, sectionLocks, v.locks, appendUserLock)
 	s.writeProposers(b)
 	rows := b.rows // of the sections before the trailer
 	b.begin(sectionTrailer)
 	buf := append(b.rowBuf(), v.digest[:]...)
 	for t := sectionHeader; t <= lastSection; t++ {
-		if t != sectionTrailer {
+		if t != sectionTrailer && (t < sectionAudit || v.clusterVersion >= Version5) {
 			buf = appendUint(buf, rows[t])
 		}
 	}

@@ -11,12 +11,16 @@ package fsm
 //	3  SettingMigration: whoever leads asks it who decides; a server that synchronises does not end its own moves
 //	4  the tables whose snapshot sections follow sectionDepartures, and the commands that fill them;
 //	   MarkMailbox and missing mailboxes; IfIndex as a condition of a DELETE
+//	5  the rules and commands that name Version5 as their gate
 //
 // A binary speaks the newest and those before it that are in use, so that one can be upgraded to the next while both run.
 const MinVersion = 1
 
 // VersionMigration is when every node knows SettingMigration. The machine itself stores it like any other.
 const VersionMigration = 3
+
+// Version5 is the gate of everything that release 0.4.0 adds to the replicated state and its rules.
+const Version5 = 5
 
 // What is no command of its own has its gate here.
 const (

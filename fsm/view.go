@@ -37,6 +37,8 @@ type View struct {
 
 	backends     *btree.Map[mbox.Server, *Backend]
 	backendNames *btree.Map[string, mbox.Server]
+	audit        *btree.Map[string, *AuditRecord]
+	locks        *btree.Map[string, *UserLock]
 }
 
 var _ mbox.View = (*View)(nil)

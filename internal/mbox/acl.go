@@ -10,6 +10,10 @@ const MaxACLLen = 128 << 10
 // meaning of the letters.
 type ACL string
 
+// WipeACL marks the empty folders through which the cleanup after a move deletes the old files. A crash can leave them. They
+// must not enter the map, because new mail would overwrite those files.
+const WipeACL ACL = "murder-wipe\tl\t"
+
 // Rights is a set of RFC 4314 rights and Cyrus's user-defined digits.
 type Rights uint32
 
@@ -97,6 +101,57 @@ func (a ACL) Entries(yield func(identifier, rights string) bool) {
 		}
 		rest = next
 	}
+}
+
+// Beyond returns the identifiers to which a grants a right that b does not, or denies less.
+func (a ACL) Beyond(b ACL) (ids []string) {
+	for id, rights := range a.Entries {
+		if !strings.HasPrefix(id, "-") && ParseRights(rights)&^b.entry(id) != 0 {
+			ids = append(ids, id)
+		}
+	}
+	for id, rights := range b.Entries {
+		if name, negative := strings.CutPrefix(id, "-"); negative && ParseRights(rights)&^a.entry(id) != 0 {
+			ids = append(ids, name)
+		}
+	}
+	return ids
+}
+
+// Common returns an ACL that gives nobody a right that a or b withholds: the rights that both grant to an identifier, and the
+// negative entries of either.
+func (a ACL) Common(b ACL) ACL {
+	if a == b {
+		return a
+	}
+	var text strings.Builder
+	add := func(id string, rights Rights) {
+		if rights != 0 {
+			text.WriteString(id + "\t" + rights.String() + "\t")
+		}
+	}
+	for id, rights := range a.Entries {
+		if strings.HasPrefix(id, "-") {
+			add(id, ParseRights(rights)|b.entry(id))
+		} else {
+			add(id, ParseRights(rights)&b.entry(id))
+		}
+	}
+	for id, rights := range b.Entries {
+		if strings.HasPrefix(id, "-") && a.entry(id) == 0 {
+			add(id, ParseRights(rights))
+		}
+	}
+	return ACL(text.String())
+}
+
+func (a ACL) entry(identifier string) (r Rights) {
+	for id, rights := range a.Entries {
+		if id == identifier {
+			r |= ParseRights(rights)
+		}
+	}
+	return r
 }
 
 // RightsOf returns the effective rights of a user who is a member of groups: the union of the

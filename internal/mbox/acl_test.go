@@ -28,3 +28,15 @@ func TestRightsOf(t *testing.T) {
 		}
 	}
 }
+
+func TestCommon(t *testing.T) {
+	for _, c := range [][3]ACL{
+		{"alice\tlrs\tbob\tlr\t", "alice\tlrw\tcarol\tlr\t", "alice\tlr\t"},
+		{"anyone\tlr\t-bob\tr\t", "anyone\tlr\t-bob\tl\t-carol\tr\t", "anyone\tlr\t-bob\tlr\t-carol\tr\t"},
+		{"alice\tlr\t", "bob\tlr\t", ""},
+	} {
+		if got := c[0].Common(c[1]); got != c[2] {
+			t.Errorf("%q and %q: got %q, want %q", c[0], c[1], got, c[2])
+		}
+	}
+}

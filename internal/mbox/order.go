@@ -72,12 +72,10 @@ func compareDB(a, b string) int {
 		return 0
 	}
 	// Whether an octet lies in the domain depends on a "!" that may come later.
-	ka, kb := dbOctet(a, i), dbOctet(b, i)
-	if ka == kb {
-		// The common prefix may be a domain in one name and not in the other.
-		return compareDBSlow(a, b)
-	}
-	if strings.IndexByte(a, '!') != strings.IndexByte(b, '!') {
+	bang := strings.IndexByte(a, '!')
+	ka, kb := dbOctetIn(a, i, bang), dbOctetIn(b, i, bang)
+	// The common prefix may be a domain in one name and not in the other.
+	if ka == kb || bang != strings.IndexByte(b, '!') {
 		return compareDBSlow(a, b)
 	}
 	return cmp.Compare(ka, kb)
@@ -93,8 +91,6 @@ func compareDBSlow(a, b string) int {
 	}
 	return strings.Compare(a, b)
 }
-
-func dbOctet(s string, i int) int { return dbOctetIn(s, i, strings.IndexByte(s, '!')) }
 
 // dbOctetIn gives the sort value of octet i, with the domain's end known; -1 past the end.
 func dbOctetIn(s string, i, bang int) int {

@@ -1,6 +1,10 @@
 package mbox
 
-import "errors"
+import (
+	"errors"
+	"slices"
+	"strings"
+)
 
 // Kind says what a Write asks for. The values travel in the log: never renumber them.
 type Kind uint8
@@ -74,14 +78,23 @@ type Session struct {
 }
 
 // PushSession begins the Session.ID of the removals and marks that are made at the end of a push (ctl_mboxlist -m).
+// The history also has it for the ACLs that a push has changed.
 const PushSession = "push/"
 
 // The Session.ID of other writes that no backend has made, or its beginning.
 const (
-	RepairSession    = "repair/"    // an operator's command
-	RestoreSession   = "restore"    // a backup restore
-	ReconcileSession = "reconcile/" // a comparison with the backend
+	RepairSession    = "repair/"         // an operator's command
+	RestoreSession   = "restore"         // a backup restore
+	ReconcileSession = "reconcile/"      // a comparison with the backend
+	FrontendSession  = "imap-reconciler" // an IMAP frontend's report
 )
+
+// Unwitnessed reports whether a session removes records without having seen a deletion. The backend or the map may have been
+// restored from a backup, and another server then has the only copy.
+func Unwitnessed(session string) bool {
+	return slices.ContainsFunc([]string{PushSession, ReconcileSession, RestoreSession, FrontendSession},
+		func(prefix string) bool { return strings.HasPrefix(session, prefix) })
+}
 
 // SessionFlags modify decisions. The values travel in the log: never renumber them.
 type SessionFlags uint16
