@@ -10,7 +10,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net"
@@ -48,12 +47,12 @@ func (s Service) String() string {
 // waits.
 var (
 	ErrDown        = errors.New("backend is not available")
-	ErrBreakerOpen = fmt.Errorf("failed recently, not tried: %w", ErrDown)
-	ErrUnreachable = fmt.Errorf("cannot connect: %w", ErrDown)
-	ErrTLS         = fmt.Errorf("cannot secure the connection: %w", ErrDown)
-	ErrBusy        = fmt.Errorf("too many connections: %w", ErrDown)
+	ErrBreakerOpen = kindOf(ErrDown, "failed recently, not tried")
+	ErrUnreachable = kindOf(ErrDown, "cannot connect")
+	ErrTLS         = kindOf(ErrDown, "cannot secure the connection")
+	ErrBusy        = kindOf(ErrDown, "too many connections")
 	// ErrLoop is told to the operator by Dial itself.
-	ErrLoop = fmt.Errorf("that is this frontend itself: %w", ErrDown)
+	ErrLoop = kindOf(ErrDown, "that is this frontend itself")
 )
 
 // ErrNoMechanism means that the server offers no mechanism we may use there.
@@ -262,7 +261,8 @@ func (s *Set) use(name mbox.Server) (*terms, *server) {
 		srv = &server{name: name}
 		for svc := range srv.turns {
 			srv.turns[svc] = make(chan struct{}, approach)
-			srv.monitors[svc] = monitor{set: s, name: name, svc: Service(svc), epoch: time.Now(), waiters: make(map[*waiter]struct{})}
+			srv.monitors[svc] = monitor{set: s, name: name, svc: Service(svc), breaker: &srv.breakers[svc], epoch: time.Now(),
+				waiters: make(map[*waiter]struct{})}
 		}
 		s.servers[name] = srv
 	}
@@ -297,6 +297,10 @@ type State struct {
 	Fault, Problem Fault
 	// Absent says that the server does not seem to have this service: it has never answered, and IMAP does.
 	Absent bool
+	// DownSince is when the current outage began, zero if there is none. Only a successful dialogue ends it.
+	DownSince time.Time
+	// HeardAt is when the last byte arrived on any connection, zero if none has.
+	HeardAt time.Time
 
 	triedAt, goodAt time.Time
 }
@@ -308,9 +312,9 @@ const refusalFresh = 10 * time.Minute
 // tried each minute or so; one that nobody tries has left the map.
 const failureFresh = time.Hour
 
-// Down reports whether the last attempt to connect has failed. The breaker, which spares callers the wait, takes more.
+// Down reports whether the service has an outage. One failure begins it; the breaker takes more to open.
 func (s *State) Down() bool {
-	return !s.Absent && (s.Failures > 0 || s.Breaker != "closed") && time.Since(s.triedAt) < failureFresh
+	return !s.Absent && !s.DownSince.IsZero() && time.Since(s.triedAt) < failureFresh
 }
 
 // Shut reports whether the server has lately refused our identity.
@@ -336,8 +340,12 @@ func (s *Set) State(name mbox.Server) []State {
 	for svc := range services {
 		if st := srv.breakers[svc].status(); st.Breaker != "" {
 			st.Server, st.Service = name, svc
-			if srv.monitors[svc].hung.Load() && st.Breaker == "closed" {
-				st.Breaker, st.LastError, st.LastAt, st.triedAt = "open", "backend is not responding", time.Now(), time.Now()
+			m := &srv.monitors[svc]
+			if m.hung.Load() && st.Breaker == "closed" {
+				st.Breaker = "open"
+			}
+			if heard := m.heard.Load(); heard > 0 {
+				st.HeardAt = m.epoch.Add(time.Duration(heard))
 			}
 			// Mail must be delivered and read; the others a site may do without.
 			st.Absent = (svc == POP3 || svc == Sieve || svc == NNTP || svc == HTTP) && st.goodAt.IsZero() && st.LastError != "" && !srv.breakers[IMAP].status().goodAt.IsZero()
@@ -349,14 +357,35 @@ func (s *Set) State(name mbox.Server) []State {
 
 // States returns the states of all services of all servers that have been used, by name.
 func (s *Set) States() []State {
-	s.mu.RLock()
-	names := slices.Sorted(maps.Keys(s.servers))
-	s.mu.RUnlock()
 	var states []State
-	for _, name := range names {
+	for _, name := range s.Used() {
 		states = append(states, s.State(name)...)
 	}
 	return states
+}
+
+// Used returns the servers that have a state, sorted.
+func (s *Set) Used() []mbox.Server {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return slices.Sorted(maps.Keys(s.servers))
+}
+
+// Usable reports whether nothing is known against a service of a server.
+func (s *Set) Usable(name mbox.Server, svc Service) bool {
+	return !slices.ContainsFunc(s.State(name), func(st State) bool { return st.Service == svc && !st.Usable() })
+}
+
+// Forget drops the state and the metrics of a server, unless it has connections or was tried within idle.
+func (s *Set) Forget(name mbox.Server, idle time.Duration) (forgotten bool) {
+	if slices.ContainsFunc(s.State(name), func(st State) bool { return st.Conns > 0 || time.Since(st.triedAt) < idle }) {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.servers, name)
+	s.metrics.forget(name)
+	return true
 }
 
 // looped notes that a server turned out to be ourselves. It is logged as LoginFailed is.

@@ -340,11 +340,11 @@ func TestBreaker(t *testing.T) {
 			b.failed(time.Now(), time.Now(), false, fail)
 		}
 		b.failed(time.Now(), time.Now(), false, fail) // somebody who had left before
-		for _, delay := range []time.Duration{5, 10, 20, 40, 60, 60} {
+		for range 100 {                               // however long the outage lasts
 			admitted(false, false)
-			time.Sleep(delay * time.Second * 79 / 100)
+			time.Sleep(790 * time.Millisecond)
 			admitted(false, false)
-			time.Sleep(delay * time.Second * 42 / 100)
+			time.Sleep(420 * time.Millisecond)
 			admitted(true, true)
 			admitted(false, false)
 			b.failed(time.Now(), time.Now(), true, fail)
@@ -360,7 +360,7 @@ func TestBreaker(t *testing.T) {
 		for range breakAfter {
 			b.failed(time.Now(), time.Now(), false, fail)
 		}
-		time.Sleep(breakFirst * 2)
+		time.Sleep(breakFast * 2)
 		admitted(true, true)
 		began := time.Now()
 		time.Sleep(time.Second)

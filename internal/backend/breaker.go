@@ -1,8 +1,6 @@
 package backend
 
 import (
-	"errors"
-	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -10,10 +8,12 @@ import (
 
 const (
 	// breakAfter is how many failures in a row it takes. One could be a server that restarts; each more is another
-	// caller who waits for nothing, and one too few costs breakFirst at most.
+	// caller who waits for nothing, and one too few costs breakSlow at most.
 	breakAfter = 3
-	breakFirst = 5 * time.Second
-	breakMost  = 60 * time.Second
+	// The breaker stays open for breakFast after a failure that cost the caller no time, such as a refused connection, so
+	// that a server that has restarted is used again at once. A successful Probe cuts breakSlow short.
+	breakFast  = time.Second
+	breakSlow  = 5 * time.Second
 	alarmEvery = time.Minute
 )
 
@@ -25,13 +25,15 @@ type breaker struct {
 	triedAt  time.Time // when somebody last wanted to connect
 	goodAt   time.Time // when somebody last heard from it on a new connection
 	failures int       // in a row
-	delay    time.Duration
 	retryAt  time.Time // zero while closed
 	probing  bool
 	conns    int
-	lastErr  error
+	lastErr  string
 	lastAt   time.Time
 	alarmed  time.Time
+
+	downSince time.Time // see State.DownSince
+	workedAt  time.Time // when a dialogue last succeeded
 
 	refusal   string // of our identity
 	refusedAt time.Time
@@ -63,7 +65,7 @@ func (b *breaker) refuses(now time.Time) error {
 
 func (b *breaker) refusesLocked(now time.Time) error {
 	if b.probing || now.Before(b.retryAt) {
-		return fmt.Errorf("%w (%w)", ErrBreakerOpen, b.lastErr)
+		return &recentError{b.lastErr}
 	}
 	return nil
 }
@@ -80,7 +82,34 @@ func (b *breaker) ok(now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.goodAt = now
-	b.failures, b.delay, b.retryAt, b.probing = 0, 0, time.Time{}, false
+	b.failures, b.retryAt, b.probing = 0, time.Time{}, false
+}
+
+// worked ends an outage after a successful dialogue. The first byte is not enough: it may begin a BYE.
+func (b *breaker) worked(now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.downSince.IsZero() {
+		b.fault, b.droppingSince = Fault{}, time.Time{} // the outage has caused those failures
+	}
+	b.workedAt, b.downSince = now, time.Time{}
+}
+
+// down begins or continues an outage, unless a dialogue has succeeded since the failed attempt began. Callers are still
+// admitted.
+func (b *breaker) down(began, now time.Time, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.workedAt.After(began) {
+		b.downLocked(now, err)
+	}
+}
+
+func (b *breaker) downLocked(now time.Time, err error) {
+	b.used, b.triedAt, b.lastErr, b.lastAt = true, now, Cause(err), now
+	if b.downSince.IsZero() {
+		b.downSince = now
+	}
 }
 
 // failed counts the failure of somebody who began at a time. One for which he had to wait opens the breaker at once:
@@ -89,21 +118,22 @@ func (b *breaker) ok(now time.Time) {
 func (b *breaker) failed(began, now time.Time, probe bool, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.lastErr, b.lastAt = withoutSentinel(err), now
 	if b.goodAt.After(began) {
+		b.lastErr, b.lastAt = Cause(err), now
 		return // a probe too: who was greeted has closed the breaker
 	}
+	b.downLocked(now, err)
 	b.failures++
+	delay := breakFast
 	// A server that shuts down resets the connections that have waited in its queue, and may be back in a moment.
 	if now.Sub(began) >= dialEach && !dropped(err) {
-		b.failures = max(b.failures, breakAfter)
+		b.failures, delay = max(b.failures, breakAfter), breakSlow
 	}
 	if !probe && (b.failures < breakAfter || !b.retryAt.IsZero()) {
 		return
 	}
 	b.probing = false
-	b.delay = min(max(2*b.delay, breakFirst), breakMost)
-	b.retryAt = now.Add(time.Duration(float64(b.delay) * (0.8 + 0.4*rand.Float64())))
+	b.retryAt = now.Add(time.Duration(float64(delay) * (0.8 + 0.4*rand.Float64())))
 }
 
 // expire lets the next caller try an open breaker at once.
@@ -111,7 +141,7 @@ func (b *breaker) expire(now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if now.Before(b.retryAt) {
-		b.retryAt, b.delay = now, 0
+		b.retryAt = now
 	}
 }
 
@@ -148,20 +178,13 @@ func (b *breaker) status() State {
 	if !b.used {
 		return State{}
 	}
-	st := State{Breaker: "closed", Failures: b.failures, RetryAt: b.retryAt, Conns: b.conns, LastAt: b.lastAt, triedAt: b.triedAt, goodAt: b.goodAt,
-		Refused: b.refusal, RefusedAt: b.refusedAt, Fault: b.fault, Problem: b.problem}
+	st := State{Breaker: "closed", Failures: b.failures, RetryAt: b.retryAt, Conns: b.conns, LastError: b.lastErr, LastAt: b.lastAt, triedAt: b.triedAt, goodAt: b.goodAt,
+		Refused: b.refusal, RefusedAt: b.refusedAt, Fault: b.fault, Problem: b.problem, DownSince: b.downSince}
 	switch {
 	case b.probing:
 		st.Breaker = "half-open"
 	case !b.retryAt.IsZero():
 		st.Breaker = "open"
 	}
-	if b.lastErr != nil {
-		st.LastError = b.lastErr.Error()
-	}
 	return st
 }
-
-// withoutSentinel keeps the text of the last failure but not its identity: what was a TLS failure
-// then is an open breaker now.
-func withoutSentinel(err error) error { return errors.New(err.Error()) }

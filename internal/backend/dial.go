@@ -46,7 +46,7 @@ var unanswered = keepAlive.Idle + time.Duration(keepAlive.Count)*keepAlive.Inter
 
 // Dial connects to a service of a server, over TLS if the policy is Implicit. It tries every address
 // for at most 2 s, the last one for 4 s, for 5 s in all. A server that failed three times in a row, or once after 2 s,
-// is left alone for 5 s, doubling to 60 s, then tried by one caller at a time; not one that has greeted others
+// is left alone for 1 s (5 s in the second case), then tried by one caller at a time; not one that has greeted others
 // meanwhile. At most 32 connections to a service wait for its greeting; more callers wait for their turn, for up to
 // 25 s. A service that is hung (see Watch) is not tried.
 //
@@ -70,7 +70,7 @@ func (s *Set) Dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, e
 		result = "unreachable"
 	}
 	s.metrics.dials.WithLabelValues(string(name), svc.String(), result).Inc()
-	return nil, fmt.Errorf("dialling %s of %s: %w", svc, name, err)
+	return nil, fmt.Errorf("%s on %s: %w", svc, name, err)
 }
 
 func (s *Set) dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, error) {
@@ -266,6 +266,9 @@ func (c *Conn) Read(p []byte) (int, error) {
 	if n > 0 {
 		c.srv.monitors[c.svc].hear()
 		c.judge(nil, true)
+		if c.svc == HTTP { // it has no login, so a response is the dialogue
+			c.srv.breakers[HTTP].worked(time.Now())
+		}
 	} else if err != nil && !errors.Is(err, net.ErrClosed) {
 		c.judge(fmt.Errorf("connected, but no greeting: %w", err), true)
 	}

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"syscall"
@@ -64,14 +65,17 @@ func (b *breaker) restarting(now time.Time, err error) bool {
 func (s *Set) LoginEnded(name mbox.Server, svc Service, err error) {
 	_, srv := s.use(name)
 	b := &srv.breakers[svc]
+	if err == nil {
+		b.worked(time.Now())
+	}
 	if b.restarting(time.Now(), err) {
 		return
 	}
 	var fault Fault
 	if err != nil {
-		fault = Fault{Reason: err.Error(), Hint: "murderctl backend check " + string(name), At: time.Now()}
+		fault = Fault{Reason: err.Error(), At: time.Now()}
 		if errors.Is(err, ErrTLS) {
-			fault.Hint = hintTLS + "; " + fault.Hint
+			fault.Hint = hintTLS
 		}
 	}
 	b.mu.Lock()
@@ -105,5 +109,6 @@ func (s *Set) Checked(name mbox.Server, svc Service, problem Fault) {
 }
 
 func (s *Set) logFault(name mbox.Server, svc Service, f Fault) {
-	s.log.Error("backend cannot be used", "backend", string(name), "service", svc.String(), "err", f.Reason, "hint", f.Hint)
+	s.log.Error("backend cannot be used", "backend", string(name), "service", svc.String(), "err", f.Reason, "hint",
+		cmp.Or(f.Hint, "run murderctl backend check"))
 }

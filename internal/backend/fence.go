@@ -1,14 +1,13 @@
 package backend
 
 import (
-	"fmt"
 	"sync"
 
 	"murder/internal/mbox"
 )
 
 // ErrFenced is Dial's error for a server with Settings.Fenced.
-var ErrFenced = fmt.Errorf("fenced after a failover: %w", ErrDown)
+var ErrFenced = kindOf(ErrDown, "fenced after a failover")
 
 // openConns are the established connections to one server.
 type openConns struct {

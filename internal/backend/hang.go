@@ -3,8 +3,6 @@ package backend
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -29,7 +27,7 @@ const (
 )
 
 // ErrHung means that a service has stopped responding. It wraps ErrBreakerOpen.
-var ErrHung = fmt.Errorf("backend is not responding: %w", ErrBreakerOpen)
+var ErrHung = kindOf(ErrBreakerOpen, "backend is not responding")
 
 // Watch declares that the caller waits for a response from a service, until it calls done. The returned context is
 // canceled with the cause ErrHung once the service is hung: after 2.5 s, or at once if that is already known. A service
@@ -81,6 +79,8 @@ type monitor struct {
 	name  mbox.Server
 	svc   Service
 	epoch time.Time // the durations below count from here
+
+	breaker *breaker
 
 	heard atomic.Int64 // when the last byte arrived
 	hung  atomic.Bool
@@ -180,7 +180,7 @@ func (m *monitor) check() {
 			m.probe = &hangProbe{began: now, cancel: cancel}
 			go m.runProbe(ctx, m.probe)
 		}
-		due = max(due, m.probe.began) + max(probeWait, 2*m.greeting)
+		due = max(due, m.probe.began) + m.patienceLocked()
 	}
 	if now < due {
 		time.AfterFunc(min(due-now, quietAfter), m.check)
@@ -189,6 +189,7 @@ func (m *monitor) check() {
 	m.checking, m.probe.overdue = false, true
 	m.asked.Store(true)
 	m.hung.Store(true)
+	m.breaker.down(time.Now(), time.Now(), ErrHung)
 	m.set.log.Warn("backend is not responding; requests for it fail until it does", "backend", string(m.name), "service", m.svc.String())
 	for w := range m.waiters {
 		w.interrupted = true
@@ -212,11 +213,13 @@ func (m *monitor) runProbe(ctx context.Context, p *hangProbe) {
 		m.mu.Lock()
 		switch {
 		case m.probe != p:
-		case !silent:
-			if m.probe = nil; err == nil {
-				m.greeting = took
-			}
+		case err == nil:
+			m.probe, m.greeting = nil, took
 			m.hear()
+		case !silent: // from hung to unreachable, which is no recovery
+			m.probe = nil
+			m.breaker.down(m.epoch.Add(began), time.Now(), err)
+			m.hung.Store(false)
 		case m.asked.Swap(false) || len(m.waiters) > 0:
 			m.mu.Unlock()
 			continue
@@ -229,26 +232,12 @@ func (m *monitor) runProbe(ctx context.Context, p *hangProbe) {
 	}
 }
 
-// knock waits for the first byte on a new connection. It bypasses the breaker and the connection limits.
+// knock waits for the first byte on a new connection.
 func (s *Set) knock(ctx context.Context, name mbox.Server, svc Service) error {
 	ctx, cancel := context.WithTimeout(ctx, probeLife)
 	defer cancel()
-	terms, srv := s.use(name)
-	c := &Conn{set: s, terms: terms, srv: srv, svc: svc}
-	err := c.open(ctx)
-	if c.raw == nil {
+	return s.aside(ctx, name, svc, func(conn net.Conn) error {
+		_, err := conn.Read(make([]byte, 4096)) // all of it: closing with unread data would reset the connection
 		return err
-	}
-	defer func() { _ = c.disconnect() }() // the greeting has decided the result
-	if err != nil {
-		return err
-	}
-	defer context.AfterFunc(ctx, func() { _ = c.raw.SetDeadline(time.Unix(1, 0)) })() // fails only if it is closed
-	if svc == HTTP {
-		if _, err := io.WriteString(c.Conn, "OPTIONS * HTTP/1.1\r\nHost: "+terms.Host+"\r\nConnection: close\r\n\r\n"); err != nil {
-			return err
-		}
-	}
-	_, err = c.Conn.Read(make([]byte, 4096)) // all of it: closing with unread data would reset the connection
-	return err
+	})
 }

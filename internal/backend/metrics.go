@@ -45,11 +45,17 @@ func newMetrics(r prometheus.Registerer) metrics {
 	}
 }
 
+func (m metrics) forget(name mbox.Server) {
+	for _, vec := range []*prometheus.MetricVec{m.dials.MetricVec, m.logins.MetricVec, m.conns.MetricVec, m.waiting.MetricVec} {
+		vec.DeletePartialMatch(prometheus.Labels{"backend": string(name)})
+	}
+}
+
 // reached is a gauge that asks a Set when it is read.
 type reached struct{ set atomic.Pointer[Set] }
 
 var reachedDesc = prometheus.NewDesc("murder_backend_up",
-	"Whether this node reaches a backend: 0 if the last attempt to connect to one of its services has failed, it refuses our identity, or it responds but cannot be used.",
+	"Whether this node reaches a backend: 0 if one of its services is down, it refuses the node's login, or it responds but cannot be used.",
 	[]string{"backend"}, nil)
 
 func (r *reached) Describe(c chan<- *prometheus.Desc) { c <- reachedDesc }
