@@ -139,6 +139,10 @@ func (d *delivery) deliver(g *group) {
 			break
 		}
 		g.rcpts = slices.DeleteFunc(slices.Clone(g.rcpts), func(rc *recipient) bool { return rc.settled })
+		if (f.retry || f.stale) && d.cfg.Resolver.offLimits(g.server) {
+			d.late(g.rcpts, mbox.UserID(d.tx.poster))
+			return
+		}
 		d.log.Warn("backend failed", "backend", string(g.server), "err", f.err, "left", len(g.rcpts))
 		switch {
 		case d.ctx.Err() != nil:
@@ -175,6 +179,8 @@ func (d *delivery) settleAll(rcpts []*recipient, rep reply) {
 	}
 }
 
+var errSwitching = errors.New("the backend is being switched over")
+
 // attempt delivers over one connection. It returns nil if all recipients are settled, or will be.
 func (d *delivery) attempt(p *pool, g *group, fresh bool) *failure {
 	var c *client
@@ -194,6 +200,9 @@ func (d *delivery) attempt(p *pool, g *group, fresh bool) *failure {
 			p.drop(c)
 		}
 	}()
+	if d.cfg.Resolver.offLimits(g.server) { // checked now: a switchover that begins later drains this connection
+		return &failure{err: errSwitching, reply: d.srv.replyFor(Route{Status: Moving}), retry: true}
+	}
 	stop := context.AfterFunc(d.ctx, func() { c.conn.Close() })
 	defer stop()
 	t := &transfer{delivery: d, c: c}

@@ -163,7 +163,10 @@ func (r *Resolver) look(v mbox.View, a Address, t Target, ok bool, poster mbox.U
 		}
 	}
 	if ok && !t.Shared && r.cfg.UnknownUsers != "" {
-		route.Status, route.Server, route.Instead = Found, r.cfg.UnknownUsers, true
+		route.Status, route.Server, route.Instead = Found, locate.Active(v, r.cfg.UnknownUsers), true
+		if locate.OffLimits(v, route.Server) {
+			route.Status = Unsure
+		}
 	}
 	return route
 }
@@ -241,3 +244,8 @@ func (r *Resolver) Folder(name mbox.Name) locate.Status {
 
 // InMove reports whether a mailbox is in a move that has not ended, from the moment that the move was submitted.
 func (r *Resolver) InMove(name mbox.Name) bool { return locate.InMove(r.cfg.Directory.View(), name) }
+
+// offLimits reports whether a switchover has overtaken the route to a server.
+func (r *Resolver) offLimits(server mbox.Server) bool {
+	return locate.OffLimits(r.cfg.Directory.View(), server)
+}

@@ -42,6 +42,11 @@ type LeftoverView interface {
 	Leftover(mbox.Name, mbox.Server) bool
 }
 
+// DeletionView knows whether a server's copy of a name that the map lacks has been deleted on the backend to which it had moved.
+type DeletionView interface {
+	DeletedElsewhere(mbox.Name, mbox.Server) bool
+}
+
 // CopyView knows the servers that are meant to have copies, and those that a failover has fenced.
 type CopyView interface {
 	ExpectedCopy(mbox.Name, mbox.Server) bool

@@ -65,9 +65,13 @@ func (c *conn) pushWrite(tag string, w *mbox.Write) (queue bool, err error) {
 	}
 	view := c.srv.cfg.Directory.View()
 	cur, exists := view.Get(w.Name)
+	deletions, known := view.(DeletionView)
 	switch {
 	case flags&written == 0 && lastChange(view, cur, w.Name) > c.listed:
 		p.stale++
+		return false, c.acknowledge(tag, w.Kind)
+	case w.Kind == mbox.Activate && (w.ACL == mbox.WipeACL || known && deletions.DeletedElsewhere(w.Name, c.current(w.Location.Server()))):
+		p.left++
 		return false, c.acknowledge(tag, w.Kind)
 	case w.Kind == mbox.Delete && exists && !cur.Transfer && c.speaksFor(cur.Location.Server()):
 		p.lacking[w.Name] = cur

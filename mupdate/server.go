@@ -171,12 +171,12 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 	}
-	s.cancel()
 	s.mu.Lock()
 	for c := range s.conns {
 		c.base.Close()
 	}
 	s.mu.Unlock()
+	s.cancel() // last, or a canceled write could be refused with "no quorum"
 	<-done
 	return ctx.Err()
 }

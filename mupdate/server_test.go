@@ -353,6 +353,35 @@ func TestShutdownLetsChangesEnd(t *testing.T) {
 	}
 }
 
+// A write that a shutdown cancels gets no response: "no quorum" would be untrue.
+func TestShutdownRefusesNoWrite(t *testing.T) {
+	dir := &canceled{newMemory(), make(chan struct{}, 1)}
+	s := startServer(t, testConfig(t, dir))
+	d := loggedIn(t, s, "any")
+	d.send("A1 RESERVE \"user.jane\" \"be1!default\"\r\n")
+	<-dir.began
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := s.Shutdown(ctx); !errors.Is(err, context.Canceled) {
+		t.Errorf("shutdown: %v", err)
+	}
+	if got, err := d.line(); err == nil {
+		t.Errorf("got %q", got)
+	}
+}
+
+// canceled is a directory whose writes wait until they are canceled.
+type canceled struct {
+	*memory
+	began chan struct{}
+}
+
+func (c *canceled) Write(ctx context.Context, _ []mbox.Write) ([]mbox.Verdict, error) {
+	c.began <- struct{}{}
+	<-ctx.Done()
+	return nil, mbox.ErrUnavailable
+}
+
 // A panic ends the session in which it happens.
 func TestPanicStaysInItsSession(t *testing.T) {
 	dir := &bomb{memory: newMemory()}

@@ -14,6 +14,9 @@ import (
 //
 // A delivery or a single command that is under way needs no eviction. Cyrus either completes it before the transfer or
 // refuses it, and a protocol looks the mailbox up again before it believes a refusal.
+//
+// A switchover holds all mailboxes of a backend in the same way. The old server keeps its copies and refuses nothing, so the
+// frontend also drains its connections there, and a protocol checks OffLimits before it uses a new one.
 
 // How long a lookup waits for a hold to end.
 const (
@@ -24,8 +27,9 @@ const (
 const (
 	// holdPoll is the interval at which waiters read the local map. Holds are too rare and short to subscribe to changes.
 	holdPoll = 10 * time.Millisecond
-	// evictGrace is how long a session may take to finish its command.
-	evictGrace = time.Second
+	// evictGrace is how long a session may take to finish its command and leave. An idle session needs a few round trips, which
+	// can wait for the backend's disk.
+	evictGrace = 3 * time.Second
 )
 
 // moveView is a map that knows the open moves. *fsm.View is one.
@@ -33,7 +37,7 @@ type moveView interface {
 	MoveState(mbox.Name) (open, held bool)
 }
 
-// Held reports whether a move keeps clients away from a mailbox.
+// Held reports whether a move or a switchover keeps clients away from a mailbox.
 func Held(v mbox.View, name mbox.Name) (held bool) {
 	if m, ok := v.(moveView); ok {
 		_, held = m.MoveState(name)
@@ -47,6 +51,20 @@ func InMove(v mbox.View, name mbox.Name) (open bool) {
 		open, _ = m.MoveState(name)
 	}
 	return open
+}
+
+// OffLimits reports whether a server must get no work for users now, because a switchover has begun since the lookup.
+func OffLimits(v mbox.View, server mbox.Server) bool {
+	s, ok := v.(interface{ OffLimits(mbox.Server) bool })
+	return ok && s.OffLimits(server)
+}
+
+// Active returns the server that does the work of one that the configuration names: after a switchover, its former replica.
+func Active(v mbox.View, server mbox.Server) mbox.Server {
+	if p, ok := v.(interface{ Active(mbox.Server) mbox.Server }); ok {
+		return p.Active(server)
+	}
+	return server
 }
 
 // ErrFenced is the Err of a mailbox on a fenced backend. It wraps mbox.ErrUnavailable.
@@ -92,7 +110,7 @@ type Occupant struct {
 // after it has become visible to this function.
 type Occupants func(held func(mbox.Name) bool) []Occupant
 
-// Evict ends sessions and waits until they are gone. Those that are still busy after a second are disconnected.
+// Evict ends sessions and waits until they are gone. Those that are still busy after evictGrace are disconnected.
 func Evict(ctx context.Context, list []Occupant) error {
 	for began, cut := time.Now(), false; ; {
 		if list = slices.DeleteFunc(list, func(o Occupant) bool { return o.Gone() }); len(list) == 0 {
