@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -76,7 +77,8 @@ func (c *adminConn) Write(p []byte) (int, error) {
 	if bytes.HasPrefix(p, []byte("+ ")) {
 		c.invited.Store(true)
 	}
-	return c.Conn.Write(p)
+	_, err := c.Conn.Write(c.amend(p))
+	return len(p), err
 }
 
 func (c *adminConn) Read(p []byte) (int, error) {
@@ -98,6 +100,9 @@ func (c *adminConn) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+// Cyrus takes a partition or a unique ID after the name, and go-imap does not. There is one partition, and any ID will do.
+var createParameter = regexp.MustCompile(`^(\S+ (?i:CREATE) .+) (?:` + partition + `|\(MAILBOXID \w+\))\r\n$`)
+
 // nextLine executes an administrative command, or puts a line of another command into c.rest.
 func (c *adminConn) nextLine() error {
 	if c.admin && !c.inCommand {
@@ -108,6 +113,14 @@ func (c *adminConn) nextLine() error {
 	line, err := c.in.ReadSlice('\n')
 	if len(line) == 0 {
 		return err
+	}
+	if !c.inCommand {
+		if done, err := c.identify(line); done {
+			return err
+		}
+		if create := createParameter.FindSubmatch(line); create != nil && c.admin {
+			line = append(bytes.Clone(create[1]), "\r\n"...)
+		}
 	}
 	c.invited.Store(false)
 	c.rest = line

@@ -21,6 +21,7 @@ type session struct {
 
 	selected *folder // nil if none
 	updates  *imapserver.SessionTracker
+	modseq   uint64 // of the folder that has just been selected, until the client is told (see amend)
 }
 
 var (

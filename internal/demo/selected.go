@@ -23,7 +23,7 @@ func (s *session) Select(name string, _ *imap.SelectOptions) (data *imap.SelectD
 		return nil, err
 	}
 	err = s.b.with(n, func(f *folder) {
-		s.selected, s.updates = f, f.tracker.NewSession()
+		s.selected, s.updates, s.modseq = f, f.tracker.NewSession(), f.modseq
 		data = &imap.SelectData{Flags: systemFlags, PermanentFlags: union(systemFlags, []imap.Flag{imap.FlagWildcard}),
 			NumMessages: uint32(len(f.live)), UIDNext: f.lastUID + 1, UIDValidity: f.validity}
 	})
