@@ -29,29 +29,30 @@ const (
 
 // Config is the whole file.
 type Config struct {
-	Node      Node      `toml:"node" doc:"The node's identity and role. Never reuse an id for another host."`
-	Cluster   Cluster   `toml:"cluster" doc:"The cluster port and Raft replication."`
-	Gossip    Gossip    `toml:"gossip" doc:"Failure detection and address discovery. Membership never depends on it."`
-	Admin     Admin     `toml:"admin" doc:"Where murderctl, health checks and metrics reach this node."`
-	Console   Console   `toml:"console" doc:"The [web console](console.md)."`
-	Backup    Backup    `toml:"backup" doc:"Scheduled backups of the map. Enable them on one or two coordinators."`
-	Log       Log       `toml:"log" doc:"Logging to standard error."`
-	TLS       TLS       `toml:"tls" doc:"The TLS certificate for clients. Connections between nodes use the cluster's own certificates."`
-	Users     Users     `toml:"users" doc:"User authentication at frontends ([guide](authentication.md))."`
-	Namespace Namespace `toml:"namespace" doc:"How mailbox names appear to clients. It must match imapd.conf on the backends."`
-	Backends  Backends  `toml:"backends" doc:"How backends are reached."`
-	Move      Move      `toml:"move" doc:"The administrator that coordinators log in as at the backends. Set it on every coordinator and on no frontend. A change takes effect on SIGHUP."`
-	Failover  Failover  `toml:"failover" doc:"How coordinators make sure that a dead backend is off. Set it on every coordinator. A change takes effect on SIGHUP."`
-	Reconcile Reconcile `toml:"reconcile" doc:"How often coordinators [compare the map with the backends](reconciliation.md). It needs move.authname. The leader's setting counts; a change takes effect on SIGHUP."`
-	MUPDATE   MUPDATE   `toml:"mupdate" doc:"The MUPDATE server, which Cyrus's mupdate_server points at."`
-	Migration Migration `toml:"migration" doc:"The old MUPDATE master during a [migration](migration.md). The same on every coordinator."`
-	IMAP      IMAP      `toml:"imap" doc:"The IMAP frontend."`
-	POP3      POP3      `toml:"pop3" doc:"The POP3 frontend."`
-	Sieve     Sieve     `toml:"sieve" doc:"The ManageSieve frontend."`
-	NNTP      NNTP      `toml:"nntp" doc:"The NNTP frontend. Newsgroups are shared mailboxes on backends that run Cyrus's nntpd. It is off until it has an address to listen on."`
-	HTTP      HTTP      `toml:"http" doc:"The frontend for CalDAV, CardDAV and JMAP ([setup](calendars.md)). It is off until it has an address to listen on."`
-	LMTP      LMTP      `toml:"lmtp" doc:"Delivery from the MTA."`
-	Socketmap Socketmap `toml:"socketmap" doc:"Recipient and transport lookups for Postfix and Exim."`
+	Node        Node        `toml:"node" doc:"The node's identity and role. Never reuse an id for another host."`
+	Cluster     Cluster     `toml:"cluster" doc:"The cluster port and Raft replication."`
+	Gossip      Gossip      `toml:"gossip" doc:"Failure detection and address discovery. Membership never depends on it."`
+	Admin       Admin       `toml:"admin" doc:"Where murderctl, health checks and metrics reach this node."`
+	Console     Console     `toml:"console" doc:"The [web console](console.md)."`
+	Backup      Backup      `toml:"backup" doc:"Scheduled backups of the map. Enable them on one or two coordinators."`
+	Log         Log         `toml:"log" doc:"Logging to standard error."`
+	TLS         TLS         `toml:"tls" doc:"The TLS certificate for clients. Connections between nodes use the cluster's own certificates."`
+	Users       Users       `toml:"users" doc:"User authentication at frontends ([guide](authentication.md))."`
+	Namespace   Namespace   `toml:"namespace" doc:"How mailbox names appear to clients. It must match imapd.conf on the backends."`
+	Backends    Backends    `toml:"backends" doc:"How backends are reached."`
+	Move        Move        `toml:"move" doc:"The administrator that coordinators log in as at the backends. Set it on every coordinator and on no frontend. A change takes effect on SIGHUP."`
+	Failover    Failover    `toml:"failover" doc:"How coordinators make sure that a dead backend is off. Set it on every coordinator. A change takes effect on SIGHUP."`
+	Replication Replication `toml:"replication" doc:"The relay on coordinators through which backends [replicate](replicas.md). It is off until it has an address to listen on."`
+	Reconcile   Reconcile   `toml:"reconcile" doc:"How often coordinators [compare the map with the backends](reconciliation.md). It needs move.authname. The leader's setting counts; a change takes effect on SIGHUP."`
+	MUPDATE     MUPDATE     `toml:"mupdate" doc:"The MUPDATE server, which Cyrus's mupdate_server points at."`
+	Migration   Migration   `toml:"migration" doc:"The old MUPDATE master during a [migration](migration.md). The same on every coordinator."`
+	IMAP        IMAP        `toml:"imap" doc:"The IMAP frontend."`
+	POP3        POP3        `toml:"pop3" doc:"The POP3 frontend."`
+	Sieve       Sieve       `toml:"sieve" doc:"The ManageSieve frontend."`
+	NNTP        NNTP        `toml:"nntp" doc:"The NNTP frontend. Newsgroups are shared mailboxes on backends that run Cyrus's nntpd. It is off until it has an address to listen on."`
+	HTTP        HTTP        `toml:"http" doc:"The frontend for CalDAV, CardDAV and JMAP ([setup](calendars.md)). It is off until it has an address to listen on."`
+	LMTP        LMTP        `toml:"lmtp" doc:"Delivery from the MTA."`
+	Socketmap   Socketmap   `toml:"socketmap" doc:"Recipient and transport lookups for Postfix and Exim."`
 }
 
 // Node is the identity of this process.
@@ -71,7 +72,7 @@ type Cluster struct {
 	Voters            int      `toml:"voters" doc:"Number of voting coordinators: 1, 3 or 5."`
 	PromoteAfter      Duration `toml:"promote_after" doc:"How long a new coordinator must keep up before it votes."`
 	SnapshotInterval  Duration `toml:"snapshot_interval" doc:"How often to check whether a snapshot of the map is due. On frontends and agents one is due whenever the map has changed."`
-	SnapshotThreshold uint64   `toml:"snapshot_threshold" doc:"A snapshot is due after this many log entries."`
+	SnapshotThreshold uint64   `toml:"snapshot_threshold" doc:"A snapshot is due after this many log entries, or 4 MiB of them."`
 	TrailingLogs      uint64   `toml:"trailing_logs" doc:"Log entries kept for nodes that were offline. A node that is further behind gets a snapshot."`
 	AutoFinalize      string   `toml:"auto_finalize" doc:"Delay between upgrading the last node and raising the cluster version: a duration, now or never (murderctl cluster finalize). Until then nodes can be downgraded."`
 	CleanupDead       bool     `toml:"cleanup_dead_servers" doc:"Remove unreachable nodes automatically: a coordinator after a day, if enough other voters are alive, and other nodes after an hour. The leader's setting applies."`
@@ -107,6 +108,7 @@ type TLS struct {
 	ClientCAFile string `toml:"client_ca_file" doc:"CAs whose client certificates log in by EXTERNAL. If cert_file holds only the server's certificate, its intermediate CAs are taken from here."`
 	MinVersion   string `toml:"min_version" doc:"1.2 or 1.3."`
 
+	TrustProxies      bool `toml:"trust_proxies" doc:"Treat a connection from a [load balancer](operations.md#load-balancers) as encrypted if its PROXY v2 header says that the client used TLS. For IMAP, POP3, ManageSieve, NNTP and HTTP."`
 	RequireClientCert bool `toml:"require_client_cert" doc:"Refuse TLS clients without a certificate from client_ca_file, in every protocol including LMTP and MUPDATE. Connections without TLS are not affected. Cyrus: tls_client_certs: require."`
 }
 
@@ -185,6 +187,7 @@ type Backend struct {
 	Sieve          int      `toml:"sieve" doc:"ManageSieve port. Default: 4190."`
 	NNTP           int      `toml:"nntp" doc:"NNTP port. Default: 119, or 563 with tls = implicit."`
 	HTTP           int      `toml:"http" doc:"Port of Cyrus's httpd. Default: 80 with tls = none; otherwise 443, with TLS from the first byte (httpd -s)."`
+	CSync          int      `toml:"csync" doc:"Port of Cyrus's sync_server, which coordinators connect to on a replica. Default: 2005."`
 	Bind           string   `toml:"bind" doc:"Local address to connect from."`
 	TLS            string   `toml:"tls" doc:"starttls, implicit or none. Cyrus 3.8.6, 3.10.2, 3.12.1 and later offer STARTTLS only with allowstarttls: yes in imapd.conf."`
 	Verify         string   `toml:"verify" doc:"How the backend's certificate is verified: ca, name, pin or none."`
@@ -265,6 +268,7 @@ type IMAP struct {
 	Suppress       []string             `toml:"suppress_capabilities" doc:"Capabilities to hide from clients. Cyrus: suppress_capabilities."`
 	HideOrigin     bool                 `toml:"hide_origin" doc:"Do not send the client's address to backends for their logs. Saves one command per login."`
 	WarmFor        Duration             `toml:"warm_for" doc:"How long a backend connection is cached after logout for the user's next session, which speeds up webmail; \"0s\" disables it. A change takes effect on SIGHUP. [Cost on the backends](backends.md#cached-connections)."`
+	ResumeFor      Duration             `toml:"resume_for" doc:"How long a session tries to resume after it has lost the backend of its selected mailbox; \"0s\" closes it at once, also when the user is moved. [What clients see](failure-modes.md#open-imap-sessions)."`
 	SpecialUse     bool                 `toml:"specialusealways" doc:"Include special-use flags in every LIST and LSUB response, so that clients find the Sent and Trash folders. Cyrus: specialusealways."`
 	Referrals      bool                 `toml:"referrals" doc:"Refer clients that request it (RFC 2193) to backends that have a public name. Cyrus: proxyd_disable_mailbox_referrals, which is the opposite."`
 	ReferralsOn    []string             `toml:"referrals_on" doc:"Send referrals only on these listen addresses. Empty: on all."`
@@ -272,7 +276,7 @@ type IMAP struct {
 	ProbeInterval  Duration             `toml:"probe_interval" doc:"Interval between checks of each backend's capabilities."`
 	Placement      string               `toml:"placement" doc:"How a new user's backend is chosen: least-mailboxes, round-robin, random, weighted, explicit (the administrator names it), or by free disk space: freespace-most, freespace-percent-most, freespace-percent-weighted, freespace-percent-weighted-delta. Cyrus: serverlist_select_mode."`
 	FullAt         int                  `toml:"placement_full_at" doc:"Disk usage in percent at which a backend gets no new users, unless all have reached it; 0 for no limit. Cyrus: serverlist_select_soft_usage_limit."`
-	Autocreate     bool                 `toml:"autocreate" doc:"Give users without an INBOX one at their first IMAP or POP3 login. The backend's autocreate_* options apply; without them it needs move.authname, or our identity in admins."`
+	Autocreate     bool                 `toml:"autocreate" doc:"Give users without an INBOX one at their first IMAP or POP3 login. The backend's autocreate_* options apply; without them it needs move.authname, or the frontends' identity in admins."`
 	PlaceOn        []string             `toml:"place_on" doc:"Servernames that take new users. Empty: all. Cyrus: serverlist."`
 	Place          map[string]PlaceRule `toml:"place" doc:"A placement rule that overrides place_on for some new users or top-level folders. If several match, the first by name applies."`
 }
@@ -401,10 +405,11 @@ func Default(role string) *Config {
 		Backends: Backends{Default: Backend{TLS: "starttls", Verify: "ca"}},
 		MUPDATE: MUPDATE{Upstream: "murder", Replay: "suspect", ConflictBrake: 20, MaxConnections: 4096,
 			LoginTimeout: seconds(60), IdleTimeout: seconds(3 * 3600), CommandTimeout: seconds(10)},
-		Migration: Migration{TLS: "none"},
-		Move:      defaultMove(),
-		Reconcile: Reconcile{Every: seconds(3600)},
-		IMAP: IMAP{MaxConnections: 20000, LoginTimeout: seconds(60), IdleTimeout: seconds(1800), WarmFor: seconds(20), ProbeInterval: seconds(60),
+		Migration:   Migration{TLS: "none"},
+		Move:        defaultMove(),
+		Replication: defaultReplication(),
+		Reconcile:   Reconcile{Every: seconds(3600)},
+		IMAP: IMAP{MaxConnections: 20000, LoginTimeout: seconds(60), IdleTimeout: seconds(1800), WarmFor: seconds(20), ResumeFor: seconds(300), ProbeInterval: seconds(60),
 			Placement: "least-mailboxes", SpecialUse: true},
 		POP3:  POP3{MaxConnections: 10000, IdleTimeout: seconds(2100)},
 		Sieve: Sieve{MaxConnections: 10000, IdleTimeout: seconds(2100)},
@@ -456,7 +461,7 @@ func seconds(n int) Duration { return Duration{time.Duration(n) * time.Second} }
 func (d *Duration) UnmarshalText(text []byte) error {
 	v, err := time.ParseDuration(string(text))
 	if err != nil {
-		return fmt.Errorf("%q is not a duration: write it like \"500ms\", \"10s\" or \"1h30m\"", text)
+		return &valueError{string(text), fmt.Sprintf("%q is not a duration: write it like \"500ms\", \"10s\" or \"1h30m\"", text)}
 	}
 	if v < 0 {
 		return fmt.Errorf("%q is negative", text)

@@ -26,6 +26,7 @@ func (c *Config) Listeners() []Listener {
 	return []Listener{
 		{Key: "mupdate.listen", Addrs: &c.MUPDATE.Listen, Advertise: "mupdate"},
 		{Key: "mupdate.listen_tls", Addrs: &c.MUPDATE.ListenTLS, TLS: true},
+		{Key: "replication.listen", Addrs: &c.Replication.Listen, Advertise: "csync"},
 		{Key: "imap.listen", Addrs: &c.IMAP.Listen, Login: true, Advertise: "imap"},
 		{Key: "imap.listen_tls", Addrs: &c.IMAP.ListenTLS, Login: true, TLS: true, Advertise: "imaps"},
 		{Key: "pop3.listen", Addrs: &c.POP3.Listen, Login: true, Advertise: "pop3"},
@@ -67,7 +68,7 @@ func (c *Config) validateFrontendListeners(k *checker) {
 		}
 	}
 	for _, l := range c.Listeners() {
-		if !c.Serves() && l.Protocol() != "mupdate" && len(*l.Addrs) > 0 {
+		if !c.Serves() && l.Protocol() != "mupdate" && l.Protocol() != "replication" && len(*l.Addrs) > 0 {
 			k.add(l.Key, "set node.role to \"frontend\" or \"both\"", "a node of role %s has no mail frontends", c.Node.Role)
 		}
 	}

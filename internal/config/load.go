@@ -175,6 +175,9 @@ func decode(data []byte, name string) (c *Config, newer Problems, err error) {
 		}
 		return nil, nil, Problems{p}
 	}
+	if value, ok := errors.AsType[*valueError](err); ok {
+		return nil, nil, Problems{value.locate(data, name)}
+	}
 	return nil, nil, fmt.Errorf("%s: %w", name, err)
 }
 
@@ -201,6 +204,8 @@ func describe(t reflect.Type) string {
 	switch {
 	case t == reflect.TypeFor[Duration]():
 		return `a duration such as "10s"`
+	case t == reflect.TypeFor[Rate]():
+		return `a rate such as "40MB/s"`
 	case t.Kind() == reflect.Bool:
 		return "true or false"
 	case t.Kind() == reflect.Slice:

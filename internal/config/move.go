@@ -8,7 +8,7 @@ type Move struct {
 
 	Settle     Duration `toml:"settle" doc:"Time from the start of a plan to its first move. An MTA that looks up the transport in the socketmap must have delivered what it has queued for the old backend by then, or that mail bounces. Set 0 if all mail arrives through frontends."`
 	Keep       Duration `toml:"keep" doc:"How long the files of a moved user stay on the old backend, if Cyrus leaves them there."`
-	Rate       int64    `toml:"rate" doc:"Default limit for copying, in bytes per second from one backend and to one backend. 0: no limit."`
+	Rate       Rate     `toml:"rate" doc:"Default limit for copying from one backend and to one backend: bytes per second, or a quoted rate such as 40MB/s. 0: no limit."`
 	RetryDelay Duration `toml:"retry_delay" doc:"Time before a move is tried again. It doubles after each failure; the third failure ends the move."`
 	Timeout    Duration `toml:"timeout" doc:"How long a move waits for an unreachable backend before it fails."`
 }
@@ -20,8 +20,8 @@ func defaultMove() Move {
 func (c *Config) validateMove(k *checker) {
 	m := &c.Move
 	k.secret("move", m.PasswordFile, m.Password, c.Node.Development)
-	if m.Rate < 0 {
-		k.add("move.rate", "", "%d is negative", m.Rate)
+	if m.Rate != 0 && m.Rate < MinRate {
+		k.add("move.rate", `write it like "40MB/s", or 0 for no limit`, "%d bytes per second is less than 1kB/s", m.Rate)
 	}
 	if m.Authname != "" && m.PasswordFile == "" && m.Password == "" {
 		k.add("move.password_file", "name a file that holds the password of "+m.Authname, "is not set")

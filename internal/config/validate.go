@@ -162,6 +162,7 @@ func (c *Config) validate() Problems {
 	c.validateMove(k)
 	c.validateReconcile(k)
 	c.validateFailover(k)
+	c.validateReplication(k)
 	c.validateMUPDATE(k)
 	c.validateMigration(k)
 	c.validateFrontends(k)
@@ -230,6 +231,9 @@ func (c *Config) validateTLS(k *checker) {
 	k.readable("tls.cert_file", c.TLS.CertFile)
 	k.readable("tls.key_file", c.TLS.KeyFile)
 	k.readable("tls.client_ca_file", c.TLS.ClientCAFile)
+	if c.TLS.TrustProxies && c.TLS.RequireClientCert {
+		k.add("tls.trust_proxies", "let the load balancer pass TLS through", "would admit clients without the certificate that tls.require_client_cert demands")
+	}
 	if c.TLS.RequireClientCert && c.TLS.ClientCAFile == "" {
 		k.add("tls.client_ca_file", "name the CAs that issue client certificates", "is not set, but tls.require_client_cert is")
 	}
@@ -270,7 +274,7 @@ func (c *Config) validateBackend(k *checker, prefix string, b Backend, whole boo
 	for _, port := range []struct {
 		key string
 		n   int
-	}{{"imap", b.IMAP}, {"lmtp", b.LMTP}, {"pop3", b.POP3}, {"sieve", b.Sieve}, {"nntp", b.NNTP}, {"http", b.HTTP}} {
+	}{{"imap", b.IMAP}, {"lmtp", b.LMTP}, {"pop3", b.POP3}, {"sieve", b.Sieve}, {"nntp", b.NNTP}, {"http", b.HTTP}, {"csync", b.CSync}} {
 		if port.n < 0 || port.n > 65535 {
 			k.add(prefix+"."+port.key, "", "%d is not a port: want 1 to 65535", port.n)
 		}

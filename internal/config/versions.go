@@ -17,7 +17,8 @@ import (
 	"murder/internal/textfile"
 )
 
-// released has the keys that each released version knows: its name, then the keys that it brought, then a blank line.
+// released has the keys that each released version knows: a line with its number and any other names, then the keys
+// that it brought, then a blank line.
 // `make surface RELEASE=NAME` adds a version.
 //
 //go:embed versions.txt
@@ -28,8 +29,9 @@ func keysOf(version string) (keys []string, versions []string) {
 	version = strings.NewReplacer("-dirty", "", "+dirty", "").Replace(version)
 	for part := range strings.SplitSeq(strings.TrimSpace(released), "\n\n") {
 		lines := strings.Split(part, "\n")
-		keys, versions = append(keys, lines[1:]...), append(versions, lines[0])
-		if version == lines[0] || strings.HasSuffix(version, "."+lines[0]) {
+		names := strings.Fields(lines[0])
+		keys, versions = append(keys, lines[1:]...), append(versions, names[0])
+		if slices.Contains(names, strings.TrimPrefix(version, "v")) || slices.Contains(names, version[strings.LastIndexByte(version, '.')+1:]) {
 			return keys, versions
 		}
 	}

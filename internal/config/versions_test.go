@@ -29,7 +29,7 @@ listen = [":119"]
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, version := range []string{"a6fdcfc", "a6fdcfc-dirty", "0~20261130115049.a6fdcfc"} {
+	for _, version := range []string{"0.1.0", "v0.1.0", "a6fdcfc", "a6fdcfc-dirty", "0~20261130115049.a6fdcfc"} {
 		found, err := UnknownTo(version, file)
 		if err != nil {
 			t.Fatal(err)
@@ -45,7 +45,7 @@ listen = [":119"]
 			t.Errorf("%s: %s, want %s", version, got, want)
 		}
 	}
-	if _, err := UnknownTo("v9", file); err == nil || !strings.Contains(err.Error(), "want a6fdcfc") {
+	if _, err := UnknownTo("v9", file); err == nil || !strings.Contains(err.Error(), "want 0.1.0, 0.2.0, 0.3.0") {
 		t.Errorf("unknown version: %v", err)
 	}
 }

@@ -39,7 +39,7 @@ func Notes(c *config.Config, canonical func(string) (string, error)) (notes []er
 			notes = append(notes, fmt.Errorf("%s with %s: murderd will not start: %w", c.TLS.CertFile, c.TLS.KeyFile, err))
 		}
 	}
-	return slices.Concat(notes, loginNotes(c, canonical, accounts), SecretNotes(c))
+	return slices.Concat(notes, loginNotes(c, canonical, accounts), SecretNotes(c), fenceNotes(c))
 }
 
 // SecretNotes names files without a password, and passwords with a blank at an end: it counts, and is rarely meant.

@@ -1,0 +1,25 @@
+package config
+
+// Replication is the relay through which backends replicate to their replicas.
+type Replication struct {
+	Listen         []string `toml:"listen" doc:"Addresses for the backends' sync_client, usually [\":2005\"]. It offers STARTTLS with the certificate of the tls section."`
+	AllowPlaintext bool     `toml:"allow_plaintext" doc:"Let backends replicate without TLS. They then never use it."`
+	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent connections. With sync_rightnow_channel, each Cyrus process that has changed a mailbox within 30 seconds has one."`
+	Timeout        Duration `toml:"timeout" doc:"How long a replica that still accepts logins may take for one command. One that accepts none is disconnected after 7 seconds. A change takes effect on SIGHUP."`
+}
+
+func defaultReplication() Replication { return Replication{MaxConnections: 4096, Timeout: seconds(60)} }
+
+func (c *Config) validateReplication(k *checker) {
+	r := &c.Replication
+	k.addresses("replication.listen", r.Listen, false)
+	k.atLeast("replication.max_connections", r.MaxConnections, 1)
+	k.longEnough("replication.timeout", r.Timeout)
+	switch {
+	case len(r.Listen) == 0:
+	case !c.Votes():
+		k.add("replication.listen", "remove it", "only coordinators relay replication")
+	case c.TLS.CertFile == "" && !r.AllowPlaintext:
+		k.add("replication.listen", "set tls.cert_file and tls.key_file, or replication.allow_plaintext", "needs a certificate")
+	}
+}
