@@ -154,6 +154,7 @@ func TestMetrics(t *testing.T) {
 	r := newRig(t)
 	reg := prometheus.NewRegistry()
 	r.configure = func(cfg *Config) {
+		stableLeader(cfg) // some metrics exist only on the leader
 		cfg.TrailingLogs = 1
 		if cfg.NodeID == "c1" {
 			cfg.Metrics = reg

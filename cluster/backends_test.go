@@ -81,10 +81,9 @@ func TestBackendSources(t *testing.T) {
 	}
 	want("after the reloads", set.Servers(), "empty", "new")
 
-	for id, expected := range map[string]admin.BackendList{
-		"c1": {Missing: map[string]string{}, Backends: []admin.Backend{{Server: "b1", Mailboxes: 1}, {Server: "empty"}, {Server: "new"}}},
-		"f1": {Missing: map[string]string{}, Backends: []admin.Backend{{Server: "b1", Mailboxes: 1}, {Server: "empty"}, {Server: "new"}}},
-	} {
+	expected := admin.BackendList{Missing: map[string]string{}, Backends: []admin.Backend{
+		{Server: "b1", State: "unknown", Users: 1, Mailboxes: 1}, {Server: "empty", State: "unknown"}, {Server: "new", State: "unknown"}}}
+	for _, id := range []string{"c1", "f1"} {
 		got, err := r.nodes[id].Backends().List(testContext(t))
 		for i := range got.Backends {
 			got.Backends[i].Settings = nil

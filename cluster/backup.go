@@ -25,8 +25,12 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 	case <-ctx.Done():
 		return fmt.Errorf("creating a backup: waiting for %d others to finish: %w", maxBackups, ctx.Err())
 	}
+	_, err := n.Barrier(ctx)
+	if err == nil { // a node that has just started can pass the barrier before it notices that its map is complete
+		err = n.waitSynced(ctx)
+	}
 	// While an old master decides that is gone, this copy is what there is of its map.
-	if _, err := n.Barrier(ctx); err != nil && migration.PhaseOf(n.State()).Name != admin.PhaseFollow {
+	if err != nil && migration.PhaseOf(n.State()).Name != admin.PhaseFollow {
 		return fmt.Errorf("creating a backup: %w", err)
 	}
 	r, err := e.feed.kept()

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"math/rand/v2"
+	"strconv"
 	"testing"
 	"time"
 
@@ -40,7 +41,9 @@ func TestBrokenBuildsAreFoundOut(t *testing.T) {
 			t.Parallel()
 			rnd := seed.Rand(t)
 			r := newRig(t)
-			r.configure = func(cfg *Config) { cfg.Timing, cfg.hooks.alter, cfg.hooks.outOfTurn = "wan", c.alter, c.outOfTurn }
+			r.configure = func(cfg *Config) {
+				cfg.Timing, cfg.hooks.alter, cfg.hooks.outOfTurn = stableTiming, c.alter, c.outOfTurn
+			}
 			r.grow(3, 2)
 			k := newCrowd(r, rnd)
 			k.read = c.read
@@ -116,13 +119,17 @@ func lateNews(c *crowd) {
 		c.rest.Lock() // a leader that waits for other entries proposes none
 		old, next := c.twoLeaders()
 		raftOf := func(n *Node) *raft.Raft { return n.engine.Load().raft }
-		if raftOf(old).State() == raft.Leader {
-			times++
-		}
+		inTime := raftOf(old).State() == raft.Leader
 		c.net.beatsOnly.Store(true)
 		c.net.reopen(next.cfg.NodeID, old.cfg.NodeID)
 		c.eventually("the old leader hears of the new one", func() bool { return raftOf(old).CurrentTerm() >= raftOf(next).CurrentTerm() })
 		c.write(client, old.cfg.NodeID, history.Set, name, 100*time.Millisecond)
+		if old.cfg.hooks.outOfTurn { // its main loop may have woken up first, and then has written nothing
+			inTime = raftOf(old).Stats()["last_log_term"] == strconv.FormatUint(raftOf(next).CurrentTerm(), 10)
+		}
+		if inTime {
+			times++
+		}
 		c.net.beatsOnly.Store(false)
 		c.heal()
 		c.waitVoters(3)

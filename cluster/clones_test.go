@@ -64,7 +64,9 @@ func (r *rig) wantInPlace(id, copyAddress string) {
 
 func TestCloneIsRefused(t *testing.T) {
 	t.Parallel()
-	r := startRig(t, 3, 1)
+	r := newRig(t)
+	r.configure = stableLeader // only a leader refuses the copy of a learner
+	r.grow(3, 1)
 	if err := r.open(r.config("a1", identity.Agent)).Join(testContext(t), r.token(identity.Agent)); err != nil {
 		t.Fatal(err)
 	}
@@ -146,7 +148,9 @@ func TestLeaderRefusesAddressOfClone(t *testing.T) {
 // A node that advertises a new name while its old address still leads to it is not its own clone.
 func TestNewNameForTheSameNode(t *testing.T) {
 	t.Parallel()
-	r := startRig(t, 1, 1)
+	r := newRig(t)
+	r.listen = "127.0.0.1:0" // the only address with a name
+	r.grow(1, 1)
 	for _, id := range []string{"f1", "c1"} {
 		r.kill(id)
 		cfg := r.cfgs[id]

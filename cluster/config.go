@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/commit"
 	"murder/cluster/identity"
 	"murder/cluster/membership"
@@ -69,7 +70,7 @@ type Config struct {
 	// Answers are requests of coordinators to this process that Node.AskAll sends.
 	Answers map[string]Answerer
 	// Register adds services to the node (package service). Open calls it once, before the node starts.
-	Register func(*service.Host)
+	Register func(*service.Host, *backends.Registry)
 	// AuthorizedBackends are the backends that this node's MUPDATE identities and peer rules name.
 	AuthorizedBackends []mbox.Server
 	// Migration is how a coordinator reaches the MUPDATE master that the site had before; nil without one.

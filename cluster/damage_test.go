@@ -53,7 +53,7 @@ func mustBeDamaged(t *testing.T, cfg Config, want string) {
 		t.Errorf("want damage (%s), got: %v", want, err)
 		return
 	}
-	for _, command := range []string{"murderctl member remove c1 --yes", "mv " + cfg.DataDir, "murderctl cluster join TOKEN"} {
+	for _, command := range []string{"murderctl node remove c1 --yes", "mv " + cfg.DataDir, "murderctl cluster join TOKEN"} {
 		if !strings.Contains(err.Error(), command) {
 			t.Errorf("the advice lacks %q: %v", command, err)
 		}
@@ -179,7 +179,7 @@ func TestChangedBits(t *testing.T) {
 		harmless++
 		for index, data := range want {
 			// What reads as a newer version stops the node when it is applied.
-			if !bytes.Equal(got[index], data) && fsm.CheckEntry(got[index]) == nil {
+			if !bytes.Equal(got[index], data) && (fsm.CheckEntry(got[index]) == nil || fsm.CheckApplied(got[index]) == nil) {
 				t.Errorf("change %d: entry %d is not what was written, and nobody noticed: %x, was %x", i, index, got[index], data)
 			}
 		}

@@ -21,6 +21,7 @@ type disk struct {
 	err   error         // of each write
 	hangs chan struct{} // until it is closed, no call comes back
 	hung  int           // calls that have waited for that
+	reads bool          // succeed while it hangs
 	crash *crash
 }
 
@@ -40,7 +41,14 @@ func (d *disk) fail(err error) {
 func (d *disk) hang() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.hangs = make(chan struct{})
+	d.hangs, d.reads = make(chan struct{}), false
+}
+
+// hangWrites is hang for writes only. Raft's main loop alone writes, so it is the caller that blocks.
+func (d *disk) hangWrites() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.hangs, d.reads = make(chan struct{}), true
 }
 
 func (d *disk) release() {
@@ -59,9 +67,12 @@ func (d *disk) heal() {
 }
 
 // touch is what every call goes through.
-func (d *disk) touch() {
+func (d *disk) touch(read bool) {
 	d.mu.Lock()
 	hangs := d.hangs
+	if read && d.reads {
+		hangs = nil
+	}
 	if hangs != nil {
 		d.hung++
 	}
@@ -78,7 +89,7 @@ type diskStore struct {
 }
 
 func (s *diskStore) StoreLogs(l []*raft.Log) error {
-	s.touch()
+	s.touch(false)
 	s.mu.Lock()
 	slow, err, crash := s.slow, s.err, s.crash
 	s.crash = nil
@@ -94,7 +105,7 @@ func (s *diskStore) StoreLogs(l []*raft.Log) error {
 }
 
 func (s *diskStore) GetLog(index uint64, l *raft.Log) error {
-	s.touch()
+	s.touch(true)
 	return s.LogAndStable.GetLog(index, l)
 }
 
@@ -146,10 +157,13 @@ func (c *crash) torn(rnd *rand.Rand) []byte {
 
 // crashing lets a node's machine stop in the middle of its next write of the log, and returns what is on its disk
 // then. Nobody hears of the node until it is opened again.
-func (r *rig) crashing(id string) *crash {
+func (r *rig) crashing(id string, armed ...func()) *crash {
 	r.t.Helper()
 	cfg := r.cfgs[id]
 	c := r.disk(id).crashNext(cfg.dataDir().LogFile())
+	for _, start := range armed {
+		go start()
+	}
 	select {
 	case <-c.happened:
 	case <-time.After(20 * time.Second):
@@ -178,12 +192,11 @@ func TestCrashInTheMiddleOfAWrite(t *testing.T) {
 			n = r.followers(l.cfg.NodeID)[0]
 		}
 		id, last := n.cfg.NodeID, n.engine.Load().raft.LastIndex
-		over := make(chan struct{})
-		go func() {
+		over, via := make(chan struct{}), r.followers(id)[0]
+		c := r.crashing(id, func() {
 			defer close(over)
-			write(t, r.followers(id)[0], activate("user.after-"+kind))
-		}()
-		c := r.crashing(id)
+			write(t, via, activate("user.after-"+kind))
+		})
 		r.kill(id)
 		least := last()
 		<-over

@@ -24,7 +24,7 @@ func (n *Node) standDownOrBack(ctx context.Context, do string) error {
 	if do == "drain" {
 		// Who asked is cut off when the leader changes; that must not stop the change half-way.
 		if err := n.standDown(context.WithoutCancel(ctx)); err != nil {
-			return outcome.Refuse("node %s stays in service: %v: check in murderctl cluster status why no other coordinator can lead, then retry the drain", n.cfg.NodeID, err)
+			return outcome.Refuse("node %s stays in service: %v: check in murderctl node list why no other coordinator can lead, then retry the drain", n.cfg.NodeID, err)
 		}
 		return nil
 	}
@@ -55,6 +55,9 @@ func (n *Node) takeTurn(ctx context.Context) (free func(), err error) {
 		return nil, ctx.Err()
 	}
 }
+
+// drained reports whether this node is draining, and standDown no longer runs. Of two concurrent handovers, one would fail.
+func (n *Node) drained() bool { return n.draining.Load() && len(n.standing) == 0 }
 
 func (n *Node) standDown(ctx context.Context) error {
 	before := n.draining.Swap(true)

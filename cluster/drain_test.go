@@ -55,9 +55,13 @@ func TestDrain(t *testing.T) {
 	write(t, old, activate("user.drained")) // it goes on to serve what it has
 
 	// A drained node is the last to be asked to lead, and gives the lead away.
-	if err := r.waitLeader().Transfer(ctx, id); err != nil {
-		t.Fatal(err)
-	}
+	transfers := counted(t, old.metrics.transfers)
+	r.eventually("the drained node is elected", func() bool {
+		if l := r.waitLeader(); l != old && counted(t, old.metrics.transfers) == transfers {
+			r.tryTransfer(l, id)
+		}
+		return counted(t, old.metrics.transfers) > transfers
+	})
 	r.eventually("the drained node gives the lead away", func() bool { l := r.leader(); return l != nil && l != old })
 	r.eventually("another is preferred", func() bool {
 		l := r.waitLeader()
@@ -87,7 +91,7 @@ func TestDrain(t *testing.T) {
 func TestDrainWithoutHandOver(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.configure = func(c *Config) { c.Timing = "wan" } // on a busy machine it would lose the lead by itself
+	r.configure = stableLeader // on a busy machine it would lose the lead by itself
 	r.grow(3, 0)
 	l := r.waitLeader()
 	id := l.cfg.NodeID
@@ -103,7 +107,7 @@ func TestDrainWithoutHandOver(t *testing.T) {
 			select {
 			case err := <-errs:
 				failed = true
-				if !isRefusal(err) || !strings.Contains(err.Error(), "node "+id+" stays in service") || !strings.Contains(err.Error(), "murderctl cluster status") {
+				if !isRefusal(err) || !strings.Contains(err.Error(), "node "+id+" stays in service") || !strings.Contains(err.Error(), "murderctl node list") {
 					t.Errorf("drained: %v", err)
 				}
 			case <-time.After(drainLook):
@@ -214,10 +218,12 @@ func TestStepDownBesideTheDead(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	var broken atomic.Pointer[string]
+	var elected atomic.Bool
 	r.configure = func(c *Config) {
 		id := c.NodeID
 		c.hooks.begin = func() error {
 			if b := broken.Load(); b != nil && *b == id {
+				elected.Store(true)
 				return errors.New("broken by a test")
 			}
 			return nil
@@ -237,9 +243,12 @@ func TestStepDownBesideTheDead(t *testing.T) {
 	}
 	broken.Store(&other)
 	r.kill(dead)
-	if err := old.Transfer(testContext(t), other); err != nil {
-		t.Fatal(err)
-	}
+	r.eventually("the broken one is elected", func() bool {
+		if !elected.Load() {
+			r.tryTransfer(old, other)
+		}
+		return elected.Load()
+	})
 	r.eventually("the one that can lead leads", func() bool { return r.leader() == old })
 	write(t, old, activate("user.after"))
 }

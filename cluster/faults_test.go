@@ -181,7 +181,7 @@ func TestReadsWriteNothing(t *testing.T) {
 func TestLearnersConfirmNothing(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.configure = func(c *Config) { c.Timing = "wan" } // a lease that does not run out before the question
+	r.configure = stableLeader // a lease that does not run out before the question
 	r.grow(3, 2)
 	l := r.waitLeader()
 	for _, id := range []string{"c1", "c2", "c3"} {
@@ -203,13 +203,17 @@ func TestLearnersConfirmNothing(t *testing.T) {
 // A configuration change is an entry that changes no copy; reads after it must not wait for one that does.
 func TestReadAfterConfigurationChange(t *testing.T) {
 	t.Parallel()
-	r := startRig(t, 3, 1)
+	r := newRig(t)
+	r.configure = func(c *Config) {
+		stableLeader(c)
+		c.hooks.tick, c.hooks.checkpoint = time.Hour, time.Hour // no later entry ends the wait
+	}
+	r.grow(3, 1)
 	l := r.waitLeader()
-	if err := l.engine.Load().raft.AddNonvoter("ghost", "127.0.0.1:1", 0, time.Second).Error(); err != nil {
+	if err := l.engine.Load().raft.AddNonvoter("ghost", "127.0.0.1:1", 0, 0).Error(); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-	defer cancel()
+	ctx := testContext(t)
 	for id, n := range r.nodes {
 		if _, err := n.Barrier(ctx); err != nil {
 			t.Errorf("%s: %v", id, err)

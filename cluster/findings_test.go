@@ -15,6 +15,7 @@ func TestFindings(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.configure = func(cfg *Config) {
+		stableLeader(cfg)
 		cfg.Findings = func() []admin.Finding {
 			return []admin.Finding{{Level: admin.LevelNotice, Kind: "test", Detail: "hello from " + cfg.NodeID}}
 		}

@@ -18,7 +18,7 @@ import (
 func TestGossip(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.configure = func(cfg *Config) { cfg.GossipListen = "127.0.0.1:0" }
+	r.configure = func(cfg *Config) { cfg.GossipListen = r.listen }
 	r.grow(1, 2)
 	all := func(want string) func() bool {
 		return func() bool {
@@ -61,8 +61,8 @@ func TestGossipCut(t *testing.T) {
 	r := newRig(t)
 	var tuned sync.Map // by node
 	r.configure = func(cfg *Config) {
-		cfg.GossipListen, cfg.Timing = "127.0.0.1:0", "wan" // the leader stays, also on a busy machine
-		cfg.hooks.gossip = func(c *memberlist.Config) {     // by default it takes half a minute to believe in a death
+		cfg.GossipListen, cfg.Timing = r.listen, stableTiming // the leader stays, also on a busy machine
+		cfg.hooks.gossip = func(c *memberlist.Config) {       // by default it takes half a minute to believe in a death
 			c.ProbeInterval, c.ProbeTimeout, c.SuspicionMult = 300*time.Millisecond, 100*time.Millisecond, 2
 			tuned.Store(c.Name, c)
 		}
@@ -121,7 +121,7 @@ func TestGossipCut(t *testing.T) {
 func TestEverybodyMoved(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.configure = func(cfg *Config) { cfg.GossipListen = "127.0.0.1:0" }
+	r.configure = func(cfg *Config) { cfg.GossipListen = r.listen }
 	r.grow(3, 1)
 	coordinators := []string{"c1", "c2", "c3"}
 	r.eventually("everybody remembers the frontend", func() bool {
@@ -143,7 +143,7 @@ func TestEverybodyMoved(t *testing.T) {
 	wg.Wait()
 	for _, id := range coordinators {
 		cfg := r.cfgs[id]
-		cfg.Listen = "127.0.0.1:0"
+		cfg.Listen = r.listen
 		r.open(cfg)
 	}
 	l := r.waitLeader()

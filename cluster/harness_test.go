@@ -21,6 +21,7 @@ import (
 	"murder/cluster/outcome"
 	"murder/cluster/storage"
 	"murder/internal/mbox"
+	"murder/test/kit/loopback"
 )
 
 // rig is a cluster in this process: real TLS on loopback, real files, ports chosen by the system.
@@ -29,6 +30,8 @@ type rig struct {
 	nodes map[string]*Node
 	cfgs  map[string]Config
 	net   *network
+	// listen is any port at an address that no other test uses, so that the port of a stopped node stays free.
+	listen string
 
 	mu    sync.Mutex
 	disks map[string]*disk
@@ -48,6 +51,15 @@ func testLogger(t testing.TB) *slog.Logger {
 func newRig(t testing.TB) *rig {
 	r := &rig{t: t, nodes: make(map[string]*Node), cfgs: make(map[string]Config), net: newNetwork(),
 		disks: make(map[string]*disk), ahead: make(map[string]time.Duration), ends: make(map[string]chan int)}
+	switch at, err := loopback.Claim(); {
+	case errors.Is(err, loopback.ErrOneAddress):
+		r.listen = "127.0.0.1:0"
+	case err != nil:
+		t.Fatal(err)
+	default:
+		r.listen = at.Host(1) + ":0"
+		t.Cleanup(func() { _ = at.Release() })
+	}
 	t.Cleanup(r.net.echoes.Wait)
 	return r
 }
@@ -84,9 +96,13 @@ func (r *rig) ended(id string, code int, reason string) {
 }
 
 func (r *rig) config(id string, role identity.Role) Config {
+	timing := testTiming
+	if _, ok := r.t.(*testing.B); ok {
+		timing = "lan-fast"
+	}
 	return Config{
-		NodeID: id, DataDir: r.t.TempDir(), Role: role, Listen: "127.0.0.1:0",
-		Timing: "lan-fast", PromoteAfter: time.Millisecond, Logger: testLogger(r.t), BinaryVersion: "test",
+		NodeID: id, DataDir: r.t.TempDir(), Role: role, Listen: r.listen,
+		Timing: timing, PromoteAfter: time.Millisecond, Logger: testLogger(r.t), BinaryVersion: "test",
 	}
 }
 
@@ -307,12 +323,25 @@ func (r *rig) leader() *Node {
 func (r *rig) moveLead() *Node {
 	r.t.Helper()
 	old := r.waitLeader()
-	if err := old.Transfer(testContext(r.t), ""); err != nil {
-		r.t.Fatal(err)
-	}
-	r.eventually("another leader", func() bool { l := r.leader(); return l != nil && l != old })
-	return r.leader()
+	var l *Node
+	r.eventually("another leader", func() bool {
+		if l = r.leader(); l == old {
+			r.tryTransfer(old, "")
+		}
+		return l != nil && l != old
+	})
+	return l
 }
+
+// tryTransfer makes one attempt, which times out if the target is not scheduled for an election timeout.
+func (r *rig) tryTransfer(via *Node, to string) {
+	if err := via.Transfer(testContext(r.t), to); err != nil {
+		r.t.Logf("transfer: %v", err)
+	}
+}
+
+// stableLeader is a rig.configure for tests in which a stall on a busy machine must not change the leader.
+func stableLeader(c *Config) { c.Timing = stableTiming }
 
 func (r *rig) waitLeader() *Node {
 	r.t.Helper()

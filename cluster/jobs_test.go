@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/backends"
 	"murder/cluster/jobs"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -52,8 +53,9 @@ func TestJobSurvivesLeaderLoss(t *testing.T) {
 	runners := map[string]*jobs.Runner{}
 	r := newRig(t)
 	r.configure = func(c *Config) {
-		c.Register = func(h *service.Host) {
-			runners[h.ID] = jobs.New(h, jobs.Config{Kinds: map[string]jobs.Kind{"test": {Run: run}}, Lease: 3 * time.Second})
+		c.Register = func(h *service.Host, _ *backends.Registry) {
+			runners[h.ID] = jobs.New(h, jobs.Config{Lease: 3 * time.Second})
+			runners[h.ID].Handle("test", jobs.Kind{Run: run})
 		}
 	}
 	r.grow(3, 1)

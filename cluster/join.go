@@ -37,7 +37,7 @@ const (
 func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswer, error) {
 	answer := admin.InitAnswer{ClusterID: req.ClusterID}
 	if n.cfg.Role.Member() != identity.Coordinator {
-		return answer, outcome.Refuse("node %s is a %s: create the cluster on a coordinator", n.cfg.NodeID, n.cfg.Role)
+		return answer, outcome.Refuse("node %s has the role %s: create the cluster on a coordinator", n.cfg.NodeID, n.cfg.Role)
 	}
 	if answer.ClusterID == "" {
 		answer.ClusterID = strings.ToLower(rand.Text()[:clusterIDs])
@@ -175,7 +175,7 @@ func (n *Node) Join(ctx context.Context, tokenLine string) error {
 	case e != nil:
 		return outcome.Refuse("node %s is already a member of cluster %s: to use it elsewhere, remove it there and empty its data directory", n.cfg.NodeID, e.identity.ClusterID)
 	case t.Role != n.cfg.Role.Member():
-		return outcome.Refuse("the token is for a %s, and node %s is a %s: create a token for that role", t.Role, n.cfg.NodeID, n.cfg.Role)
+		return outcome.Refuse("the token is for the role %s, and node %s has the role %s: create a token for that role", t.Role, n.cfg.NodeID, n.cfg.Role)
 	}
 	key, keyPEM, err := identity.NewNodeKey()
 	if err != nil {

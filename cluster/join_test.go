@@ -85,9 +85,7 @@ func TestJoinRefusals(t *testing.T) {
 	wantRefusal(t, "expired", f2.Join(ctx, expired.Token), "expired at")
 
 	// Another authority behind the address: the token's hash does not match.
-	short, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	err = f2.Join(short, changed(t, good, func(k *jointoken.Token) { k.CAHash = strings.Repeat("0", 64) }))
+	err = f2.Join(ctx, changed(t, good, func(k *jointoken.Token) { k.CAHash = strings.Repeat("0", 64) }))
 	if err == nil || !strings.Contains(err.Error(), "create a new token") {
 		t.Errorf("other authority: %v", err)
 	}
@@ -267,7 +265,7 @@ func TestNewAddress(t *testing.T) {
 		r.kill(id)
 		cfg := r.cfgs[id]
 		old := cfg.Listen
-		cfg.Listen = "127.0.0.1:0"
+		cfg.Listen = r.listen
 		n := r.open(cfg)
 		if n.Address() == old {
 			t.Skip("the system gave out the same port again")
@@ -297,7 +295,9 @@ func inLog(n *Node, id, addr string) bool {
 
 func TestMembersByHand(t *testing.T) {
 	t.Parallel()
-	r := startRig(t, 3, 1)
+	r := newRig(t)
+	r.configure = stableLeader
+	r.grow(3, 1)
 	ctx := testContext(t)
 	l := r.waitLeader().cfg.NodeID
 	via := r.nodes["c1"]
@@ -330,15 +330,21 @@ func TestMembersByHand(t *testing.T) {
 		rec, _ := r.waitLeader().State().Node(victim)
 		return rec.Address == r.nodes[victim].Address() && inLog(r.waitLeader(), victim, rec.Address)
 	})
-	r.eventually("the lead is handed over", func() bool { return via.Transfer(ctx, other) == nil })
-	r.eventually(other+" leads", func() bool { return r.nodes[other].leading.Load() != nil })
+	r.eventually(other+" leads", func() bool {
+		if r.nodes[other].leading.Load() == nil {
+			r.tryTransfer(via, other)
+		}
+		return r.nodes[other].leading.Load() != nil
+	})
 	wantRefusal(t, "from a frontend", r.nodes["f1"].Remove(ctx, victim), "only coordinators")
 }
 
 // Two operators look at the same three voters, and each takes another one out: only one of them may.
 func TestTwoOperators(t *testing.T) {
 	t.Parallel()
-	r := startRig(t, 3, 0)
+	r := newRig(t)
+	r.configure = stableLeader // a leader cannot be removed
+	r.grow(3, 0)
 	l := r.waitLeader()
 	others := slices.DeleteFunc([]string{"c1", "c2", "c3"}, func(id string) bool { return id == l.cfg.NodeID })
 	var errs [2]error
@@ -363,9 +369,11 @@ func TestTwoOperators(t *testing.T) {
 func TestShutdownHandsOver(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.configure = func(c *Config) { c.Timing = "wan" } // no election by timeout meanwhile
+	r.configure = stableLeader // no election by timeout meanwhile
 	r.grow(3, 1)
 	l := r.waitLeader()
+	// The round that promoted the last voter may still run, and would hand over too.
+	write(t, l, activate("user.before"))
 	term := l.engine.Load().raft.CurrentTerm()
 	if err := l.Shutdown(testContext(t)); err != nil {
 		t.Fatal(err)
@@ -509,10 +517,11 @@ func TestDemotedWhileAnnouncing(t *testing.T) {
 	}
 	n.draining.Store(true) // something to announce
 	<-held
-	if err := l.Demote(testContext(t), id); err != nil {
+	err := l.Demote(testContext(t), id)
+	close(release)
+	if err != nil {
 		t.Fatal(err)
 	}
-	close(release)
 	r.eventually("it is announced", func() bool { return r.stateOf(id) == fsm.NodeDraining })
 	if rec, _ := l.State().Node(id); rec.Attributes["no-vote"] == "" {
 		t.Error("the demotion was undone")

@@ -114,7 +114,7 @@ func (n *Node) membersOf(e *engine, t *lead.Term) *membership.Members {
 	return membership.New(t, membership.Node{
 		Cluster: e.identity.ClusterID, Port: n.port, Propose: n.propose, Pause: n.pause,
 		HandOver: func(ctx context.Context) error { return n.transferTo(ctx, "") },
-		Serve:    n.standDownOrBack, Draining: n.draining.Load, Authority: n.pki.CA,
+		Serve:    n.standDownOrBack, Draining: n.drained, Authority: n.pki.CA,
 		Coordinators: func() []string { return append(n.peerAddresses(e), n.port.Advertise) },
 		Dropped:      n.acks.Drop,
 		Clock:        func(ctx context.Context) time.Time { return commonNow(n.Status(ctx), n.now()) },

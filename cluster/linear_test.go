@@ -236,7 +236,7 @@ func TestLinearizable(t *testing.T) {
 	r := newRig(t)
 	pacedAs := rnd.IntN(2) * maxPaced
 	t.Logf("paced as %d learners", pacedAs)
-	r.configure = func(c *Config) { c.hooks.pacedAs = pacedAs }
+	r.configure = func(c *Config) { c.Timing, c.hooks.pacedAs = "lan-fast", pacedAs }
 	r.grow(3, 2)
 	c := newCrowd(r, rnd)
 	c.begin()

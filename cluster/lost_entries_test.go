@@ -20,6 +20,7 @@ func TestVoterSetBack(t *testing.T) {
 	r := newRig(t)
 	exits := make(chan string, 8)
 	r.configure = func(c *Config) {
+		stableLeader(c) // only the leader remembers what was acknowledged
 		id := c.NodeID
 		c.hooks.exit = func(code int, reason string) { exits <- fmt.Sprint(id, " ", code, " ", reason) }
 	}
@@ -54,7 +55,7 @@ func TestVoterSetBack(t *testing.T) {
 	r.open(r.cfgs[id])
 	select {
 	case e := <-exits:
-		for _, want := range []string{id + " 76 ", "it had acknowledged entry", "murderctl member remove " + id + " --yes", "murderctl cluster join TOKEN"} {
+		for _, want := range []string{id + " 76 ", "it had acknowledged entry", "murderctl node remove " + id + " --yes", "murderctl cluster join TOKEN"} {
 			if !strings.Contains(e, want) {
 				t.Errorf("%q is not in: %s", want, e)
 			}

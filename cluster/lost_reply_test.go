@@ -183,7 +183,7 @@ func TestDemotionDuringAddressChange(t *testing.T) {
 	defer resume()
 	log := pausingLog{"node has a new address", sync.OnceFunc(func() { close(held); <-release })}
 	r := newRig(t)
-	r.configure = func(c *Config) { c.Timing, c.Logger = "wan", log.logger() }
+	r.configure = func(c *Config) { c.Timing, c.Logger = stableTiming, log.logger() }
 	r.grow(3, 0)
 	leader := r.waitLeader()
 	id := r.followers(leader.cfg.NodeID)[0].cfg.NodeID

@@ -365,12 +365,7 @@ func TestDirectWriterBeforeTheEnd(t *testing.T) {
 	m.old.write(at("user.b", "b2!default"))
 	m.equal()
 	former := m.waitLeader()
-	for id, n := range m.nodes {
-		if id != former.cfg.NodeID {
-			handOver(t, former, n)
-			break
-		}
-	}
+	m.moveLead()
 	m.eventually("the next leader names the backend", func() bool {
 		p, err := m.plan(admin.MigrateFinalize, admin.MigrationRequest{})
 		return err == nil && p.Status.Leader != former.cfg.NodeID && slices.ContainsFunc(p.Obstacles, func(o admin.Obstacle) bool {

@@ -21,9 +21,8 @@ import (
 
 // network is what lies between the nodes of a rig, and what is wrong with it.
 type network struct {
-	noHandOver atomic.Bool  // nobody hears that it shall lead
-	beatsOnly  atomic.Bool  // leaders are heard, and send no entries
-	filled     atomic.Int64 // requests of more than one entry
+	noHandOver atomic.Bool // nobody hears that it shall lead
+	beatsOnly  atomic.Bool // leaders are heard, and send no entries
 
 	mu   sync.Mutex
 	addr map[string]string  // address to node
@@ -33,6 +32,8 @@ type network struct {
 	mood mood               // of all links but these
 	odd  map[[2]string]mood
 	rnd  *rand.Rand
+
+	filled map[string]int // requests of more than one entry, by receiver
 
 	echoes sync.WaitGroup
 }
@@ -58,7 +59,7 @@ type fate struct {
 
 func newNetwork() *network {
 	return &network{addr: make(map[string]string), cut: make(map[string]bool), way: make(map[[2]string]bool),
-		no: make(map[[2]string]bool), odd: make(map[[2]string]mood), rnd: rand.New(rand.NewPCG(1, 2))}
+		no: make(map[[2]string]bool), odd: make(map[[2]string]mood), rnd: rand.New(rand.NewPCG(1, 2)), filled: make(map[string]int)}
 }
 
 func (w *network) reseed(seed uint64) {
@@ -121,6 +122,12 @@ func (w *network) alone(node string) bool {
 	return w.cut[node]
 }
 
+func (w *network) filledTo(node string) int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.filled[node]
+}
+
 func (w *network) nodeAt(addr string) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -163,9 +170,11 @@ type wire struct {
 // SyscallConn lets the transport see what the system has still to send.
 func (w *wire) SyscallConn() (syscall.RawConn, error) { return w.Conn.(syscall.Conn).SyscallConn() }
 
+func (w *wire) cutOff() bool { return w.net.closed(w.from, w.to) || w.net.refused(w.from, w.to) }
+
 func (w *wire) Read(p []byte) (int, error) {
 	n, err := w.Conn.Read(p)
-	if w.net.closed(w.from, w.to) {
+	if w.cutOff() {
 		w.Close()
 		return 0, net.ErrClosed
 	}
@@ -174,7 +183,7 @@ func (w *wire) Read(p []byte) (int, error) {
 
 func (w *wire) Write(p []byte) (int, error) {
 	time.Sleep(w.net.lateness())
-	if w.net.closed(w.from, w.to) {
+	if w.cutOff() {
 		w.Close()
 		return 0, net.ErrClosed
 	}
@@ -224,7 +233,9 @@ func (c *courier) AppendEntries(id raft.ServerID, addr raft.ServerAddress, req *
 		return errNoAnswer
 	}
 	if len(req.Entries) > 1 {
-		c.net.filled.Add(1)
+		c.net.mu.Lock()
+		c.net.filled[string(id)]++
+		c.net.mu.Unlock()
 	}
 	return carry(c, id, addr, req, resp, c.raftTransport.AppendEntries)
 }

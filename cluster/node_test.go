@@ -2,10 +2,12 @@ package cluster
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
 
+	"murder/cluster/commit"
 	"murder/fsm"
 )
 
@@ -25,9 +27,10 @@ func TestWriteFromEveryNode(t *testing.T) {
 	}
 	r.equalDigests()
 	for _, n := range r.nodes {
-		if s := n.Status(testContext(t)); s.Problem != "" || len(s.Nodes) != 4 || s.Voters != 3 || s.Leader == "" {
-			t.Errorf("status of %s: %+v", n.cfg.NodeID, s)
-		}
+		r.eventually("a healthy status at "+n.cfg.NodeID, func() bool {
+			s := n.Status(testContext(t))
+			return s.Problem == "" && len(s.Nodes) == 4 && s.Voters == 3 && s.Leader != ""
+		})
 	}
 }
 
@@ -103,7 +106,9 @@ func TestRecordOfTheLeader(t *testing.T) {
 		if err := l.propose(testContext(t), fsm.RegisterNode{Node: rec}); err != nil {
 			t.Fatal(err)
 		}
-		if err := f1.announce(testContext(t), f1.engine.Load()); err != nil {
+		// The node's own periodic announcement can come first.
+		err := f1.announce(testContext(t), f1.engine.Load())
+		if refused, ok := errors.AsType[*commit.RefusedError](err); err != nil && (!ok || refused.Refusal != fsm.RefusedChanged) {
 			t.Fatal(err)
 		}
 		if rec, _ := old.Node("f1"); len(rec.Services) > 1 {

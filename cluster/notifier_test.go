@@ -37,7 +37,9 @@ func TestCommitsCostNoEntries(t *testing.T) {
 // Nodes that nobody knows to wait are told of commits, and do not have to wait for the library's commit timeout.
 func TestFollowersHearSoon(t *testing.T) {
 	t.Parallel()
-	r := startRig(t, 3, 1)
+	r := newRig(t)
+	r.configure = stableLeader // the messages of one leader are counted
+	r.grow(3, 1)
 	l := r.waitLeader()
 	const writes = 30
 	before := counted(t, l.metrics.told)
@@ -68,6 +70,7 @@ func TestFormerLeaderTellsNothing(t *testing.T) {
 		if n == old {
 			continue
 		}
+		r.eventually(n.cfg.NodeID+" is in a later term", func() bool { return n.engine.Load().raft.CurrentTerm() > term })
 		to := raft.Server{ID: raft.ServerID(n.cfg.NodeID), Address: raft.ServerAddress(n.Address())}
 		last := n.engine.Load().raft.LastIndex()
 		accepted, err := old.sendCommit(to, term, last, term)

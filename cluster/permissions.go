@@ -47,14 +47,22 @@ func mayPropose(peer identity.Member, c fsm.Command) error {
 			c.Key == fsm.SettingIncomplete && c.Value != "" { // a backup may be restored through any node
 			return nil
 		}
+	case fsm.RecordAudit: // a coordinator also restores the log of a lost cluster
+		if c.Record.Node == peer.Node || peer.Role == identity.Coordinator {
+			return nil
+		}
+	case fsm.LockUser, fsm.UnlockUser:
+		if peer.Role != identity.Agent {
+			return nil
+		}
 	case fsm.UseBackendPassword: // any node may serve MUPDATE
 		return nil
-	case fsm.PutBackend, fsm.RemoveBackend, fsm.RenameBackend, fsm.FailOver,
+	case fsm.PutBackend, fsm.RemoveBackend, fsm.RenameBackend, fsm.FailOver, fsm.SwitchOver,
 		fsm.CreateJob, fsm.AddJobItems, fsm.ControlJob, fsm.UpdateJobItem,
 		fsm.Resolve, fsm.PutToken, fsm.RevokeToken, fsm.RemoveNode, fsm.SetNodeAttribute, fsm.SetClusterVersion:
 		if peer.Role == identity.Coordinator {
 			return nil
 		}
 	}
-	return outcome.Refuse("node %s is a %s and is not permitted to do this: run the command on a coordinator", peer.Node, peer.Role)
+	return outcome.Refuse("node %s has the role %s and is not permitted to do this: run the command on a coordinator", peer.Node, peer.Role)
 }

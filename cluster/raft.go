@@ -61,6 +61,10 @@ type raftFeed struct {
 	ending   sync.Once
 }
 
+// maxReplay is how many bytes of entries a coordinator leaves to be applied again after a crash, about half a second's work.
+// raft counts entries, and one entry can have a thousand writes.
+const maxReplay = 4 << 20
+
 // openRaft takes up a node's part in raft.
 func (n *Node) openRaft(role identity.Role, check func() error) (*raftFeed, error) {
 	st, err := storage.Open(n.dir, role == identity.Coordinator, func() uint64 { index, _ := n.replica.Applied(); return index })
@@ -105,14 +109,16 @@ func (n *Node) openRaft(role identity.Role, check func() error) (*raftFeed, erro
 	})
 	r.RegisterObserver(f.observer)
 	n.wg.Go(f.observe)
-	if n.cfg.Role != identity.Coordinator { // role "both" too: without a leader it cannot apply its log
-		saver := replica.Saver{
-			Replica: n.replica, Saved: st.SnapshotIndex, Save: f.keep,
-			Interval: func() time.Duration { return r.ReloadableConfig().SnapshotInterval },
-			Allowed:  func() bool { return n.synced.Load() && !n.spaceLow.Load() && n.confirmCopy() == nil },
-		}
-		n.wg.Go(func() { saver.Run(n.ctx) })
+	saver := replica.Saver{
+		Replica: n.replica, Saved: st.SnapshotIndex, Save: f.keep,
+		Interval: func() time.Duration { return r.ReloadableConfig().SnapshotInterval },
+		Allowed: func() bool {
+			// Other roles save every change, "both" too: without a leader it cannot apply its log.
+			due := n.cfg.Role != identity.Coordinator || n.replica.Logged() > maxReplay
+			return due && n.synced.Load() && !n.spaceLow.Load() && n.confirmCopy() == nil
+		},
 	}
+	n.wg.Go(func() { saver.Run(n.ctx) })
 	return f, nil
 }
 
@@ -176,11 +182,19 @@ func (f *raftFeed) place() place {
 
 func (f *raftFeed) servers() []raft.Server { return lead.Servers(f.raft) }
 
+// snapshotWait bounds the wait for a committed membership change to be applied.
+const snapshotWait = 10 * time.Second
+
 func (f *raftFeed) keep() error {
-	if err := f.raft.Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
-		return err
+	for deadline := time.Now().Add(snapshotWait); ; time.Sleep(20 * time.Millisecond) {
+		switch err := f.raft.Snapshot().Error(); {
+		case err == nil, errors.Is(err, raft.ErrNothingNewToSnapshot):
+			return nil
+		// The library has no error value for this (snapshot.go, takeSnapshot).
+		case !strings.HasPrefix(err.Error(), "cannot take snapshot now"), time.Now().After(deadline):
+			return err
+		}
 	}
-	return nil
 }
 
 func (f *raftFeed) kept() (io.ReadCloser, error) {

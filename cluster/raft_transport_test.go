@@ -17,10 +17,9 @@ func TestNotDecidedBeforeTheLeaderHasWritten(t *testing.T) {
 	t.Parallel()
 	r := startRig(t, 3, 0)
 	l := r.waitLeader()
-	id := l.cfg.NodeID
+	id, term := l.cfg.NodeID, l.engine.Load().raft.CurrentTerm()
 	f := r.followers(id)[0]
 	write(t, f, activate("user.a"))
-	term := l.engine.Load().raft.CurrentTerm()
 	leads := func() bool { return f.engine.Load().raft.CurrentTerm() == term }
 	r.mayEnd(id) // if this takes very long
 	d := r.disk(id)

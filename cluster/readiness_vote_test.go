@@ -54,7 +54,13 @@ func TestReadyVoter(t *testing.T) {
 	r.eventually("others know", func() bool { return len(awaits()) == 0 })
 
 	// One that an operator has demoted is as it shall be, and so is a frontend.
-	r.eventually("demoted", func() bool { return r.waitLeader().cfg.NodeID != "c3" && r.waitLeader().Demote(ctx, "c3") == nil })
+	r.eventually("demoted", func() bool {
+		l := r.waitLeader()
+		if l == c3 { // a leader cannot be demoted
+			l = r.moveLead()
+		}
+		return l.Demote(ctx, "c3") == nil
+	})
 	r.eventually("c3 need not vote", func() bool { return ready(admin.ReadyQuery{Voter: true}) })
 	if h := r.nodes["f1"].Ready(ctx, admin.ReadyQuery{Voter: true}); !h.OK {
 		t.Errorf("a frontend: %+v", h)

@@ -44,11 +44,11 @@ func TestLearnerForgetsItsLog(t *testing.T) {
 		ws = append(ws[:0], activate(fmt.Sprint("user.v", i)))
 		write(t, l, ws...)
 	}
-	before := r.net.filled.Load()
+	before := r.net.filledTo("f1")
 	r.heal()
 	r.eventually("the learner has caught up", func() bool { return f.View().Len() == entries+10+2*storage.LearnerTrailing })
 	// One request after the other: where each takes long, few have to be enough.
-	if n := r.net.filled.Load() - before; n > 6 {
+	if n := r.net.filledTo("f1") - before; n > 6 {
 		t.Errorf("%d requests for %d entries", n, 2*storage.LearnerTrailing)
 	}
 	if list, err := f.engine.Load().stores.Snapshots.List(); err != nil || len(list) > 1 {

@@ -14,6 +14,18 @@ import (
 	"murder/internal/mbox"
 )
 
+// loseCoordinators kills all three and returns the leader, which has everything. It goes last: otherwise the other two
+// could elect one of them, and send the frontend entries that it lacks.
+func (r *rig) loseCoordinators() string {
+	r.t.Helper()
+	l := r.waitLeader().cfg.NodeID
+	for _, n := range r.followers(l) {
+		r.kill(n.cfg.NodeID)
+	}
+	r.kill(l)
+	return l
+}
+
 // Two of three coordinators are lost for good.
 func TestRecover(t *testing.T) {
 	t.Parallel()
@@ -22,10 +34,7 @@ func TestRecover(t *testing.T) {
 	for i := range 10 {
 		write(t, r.nodes["f1"], activate(fmt.Sprint("user.u", i)))
 	}
-	l := r.waitLeader().cfg.NodeID // it has everything
-	for _, id := range []string{"c1", "c2", "c3"} {
-		r.kill(id)
-	}
+	l := r.loseCoordinators()
 	cfg := r.cfgs[l]
 	s, err := Inspect(cfg)
 	if err != nil || s.NodeID != l || s.LastIndex == 0 || s.Term == 0 {
@@ -76,12 +85,9 @@ func TestRecoveredFollowsNoOldMajority(t *testing.T) {
 	}
 	r.grow(3, 1)
 	write(t, r.nodes["f1"], activate("user.before"))
-	l := r.waitLeader().cfg.NodeID
 	r.equalDigests()
+	l := r.loseCoordinators()
 	all := []string{"c1", "c2", "c3"}
-	for _, id := range all {
-		r.kill(id)
-	}
 	if _, err := Recover(r.cfgs[l]); err != nil {
 		t.Fatal(err)
 	}

@@ -42,7 +42,7 @@ func (r *rig) rotate(at string, begin bool, until string) admin.Keys {
 func TestRotateKeys(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
-	r.configure = func(cfg *Config) { cfg.GossipListen = "127.0.0.1:0" }
+	r.configure = func(cfg *Config) { cfg.GossipListen = r.listen }
 	r.grow(3, 1)
 	r.eventually("gossip has a key everywhere", func() bool {
 		for _, n := range r.nodes {

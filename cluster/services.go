@@ -29,7 +29,7 @@ func (n *Node) registerServices() {
 	h := &service.Host{
 		ID: n.cfg.NodeID, Role: n.cfg.Role.Member(), Log: n.log, Now: n.now,
 		State: n.State, Barrier: n.Barrier, Propose: n.propose, Status: n.Status, Pause: n.pause,
-		Links: n.links, LeaderLink: n.leaderLink,
+		Write: n.Write, Changes: n.Changes, Links: n.links, LeaderLink: n.leaderLink,
 		Changed: func() <-chan struct{} {
 			_, moved := n.replica.Applied()
 			return moved
@@ -38,6 +38,12 @@ func (n *Node) registerServices() {
 		Gone: func(node string) bool {
 			g := n.gossip.Load()
 			return g != nil && g.State(node) == "gone"
+		},
+		Leader: func() (id string) {
+			if e := n.engine.Load(); e != nil {
+				id, _ = e.feed.leader()
+			}
+			return id
 		},
 		Go: func(task func(context.Context)) { n.wg.Go(func() { task(n.ctx) }) },
 		Leading: func() (*lead.Term, error) {
@@ -75,6 +81,7 @@ func (n *Node) registerServices() {
 		Stand:  func(leader string) { n.becomeCandidate(n.engine.Load(), leader) },
 	})
 	n.backends = backends.New(h, n.cfg.AuthorizedBackends, func(v *fsm.View) bool { return migration.PhaseOf(v).Decides() })
+	n.Operator.Outages = n.backends.Outages
 	n.migration = migration.NewService(h, n.backends, n.cfg.Migration, n.timing.lease, func(ctx context.Context, host string) ([]netip.Addr, error) {
 		return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	})
@@ -90,7 +97,7 @@ func (n *Node) registerServices() {
 	}
 	h.Register(process)
 	if n.cfg.Register != nil {
-		n.cfg.Register(h)
+		n.cfg.Register(h, n.backends)
 	}
 }
 

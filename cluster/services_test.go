@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/identity"
 	"murder/cluster/lead"
 	"murder/cluster/service"
@@ -20,7 +21,8 @@ func TestRegisteredService(t *testing.T) {
 	leading := map[string]*atomic.Bool{"c1": {}, "c2": {}, "c3": {}, "f1": {}}
 	r := newRig(t)
 	r.configure = func(cfg *Config) {
-		cfg.Register = func(h *service.Host) {
+		stableLeader(cfg)
+		cfg.Register = func(h *service.Host, _ *backends.Registry) {
 			who := func(_ context.Context, peer identity.Member, greeting string) (string, error) {
 				_, err := h.Leading()
 				return greeting + " " + peer.Node + " from " + h.ID, err
@@ -71,7 +73,7 @@ func TestRegisteredService(t *testing.T) {
 		}
 		err := n.host.CallLeader(ctx, "closed", "hello", nil)
 		if id == "f1" {
-			wantRefusal(t, "a frontend's call", err, "only coordinators may request closed")
+			wantRefusal(t, "a frontend's call", err, `only coordinators may do this (request "closed")`)
 		} else if err != nil {
 			t.Errorf("%s: %v", id, err)
 		}

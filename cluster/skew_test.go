@@ -34,9 +34,7 @@ func TestWireSkew(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if err := r.waitLeader().Transfer(ctx, ""); err != nil {
-		t.Error(err)
-	}
+	r.moveLead()
 	r.equalDigests()
 }
 

@@ -24,6 +24,7 @@ func TestDiskFillsUp(t *testing.T) {
 	var left atomic.Uint64          // percent
 	exits := make(chan int, 1)
 	r.configure = func(cfg *Config) {
+		stableLeader(cfg) // there is one transfer a minute, and it must finish within an election timeout
 		cfg.hooks.spaceInterval = 10 * time.Millisecond
 		cfg.hooks.space = func(dir string) storage.Space {
 			if d := full.Load(); d != nil && *d == dir {

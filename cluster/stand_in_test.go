@@ -10,13 +10,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/identity"
+	"murder/fsm"
 )
 
 // waning is a cluster of three voters and a learner in which raft alone would need several seconds to
 // replace a leader.
 func waning(t *testing.T) *rig {
 	r := newRig(t)
-	r.configure = func(c *Config) { c.Timing = "wan" }
+	r.configure = stableLeader
 	r.grow(3, 1)
 	r.linkUp()
 	return r
@@ -164,6 +165,12 @@ func TestStandInNotWhileDraining(t *testing.T) {
 		first = "c2"
 	}
 	r.nodes[first].draining.Store(true)
+	r.eventually("both followers have the announcement", func() bool { // with a shorter log the other could not win
+		return !slices.ContainsFunc(r.followers(id), func(n *Node) bool {
+			rec, _ := n.State().Node(first)
+			return rec.State != fsm.NodeDraining
+		})
+	})
 	r.kill(id)
 	if l := r.waitLeader().cfg.NodeID; l == first {
 		t.Errorf("%s leads although it drains", l)

@@ -41,6 +41,16 @@ func TestDatabaseCutShort(t *testing.T) {
 	}
 }
 
+// A restarted node can pass a barrier before it has noticed that its map is complete.
+func TestBackupJustAfterStart(t *testing.T) {
+	t.Parallel()
+	n := startRig(t, 1, 1).nodes["f1"]
+	n.synced.Store(false)
+	if err := n.Backup(testContext(t), io.Discard); err != nil {
+		t.Error(err)
+	}
+}
+
 // Backups that nobody reads keep no snapshot from being sent.
 func TestStalledBackups(t *testing.T) {
 	t.Parallel()

@@ -147,7 +147,7 @@ func (n *Node) successor(ctx context.Context, e *engine, to string) (raft.Server
 	case wrong != "":
 		return raft.Server{}, outcome.Refuse("the replica on node %s differs from that of a majority of the voters, so it must not lead", wrong)
 	case to != "":
-		return raft.Server{}, outcome.Refuse("node %s is not another voter: see murderctl cluster status", to)
+		return raft.Server{}, outcome.Refuse("node %s is not another voter: see murderctl node list", to)
 	}
 	return raft.Server{}, outcome.Refuse("there is no other voter to lead")
 }

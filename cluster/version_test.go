@@ -128,7 +128,7 @@ func TestAutoFinalize(t *testing.T) {
 	start := func(t *testing.T, when string, led *atomic.Int64) *rig {
 		r := newRig(t)
 		r.configure = func(c *Config) {
-			c.AutoFinalize, c.hooks.first, c.Timing = when, 1, "wan"
+			c.AutoFinalize, c.hooks.first, c.Timing = when, 1, stableTiming
 			c.hooks.led = func() time.Duration { return time.Duration(led.Load()) }
 		}
 		r.grow(3, 1)

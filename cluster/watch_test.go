@@ -146,8 +146,12 @@ func TestLeaderDiskHangs(t *testing.T) {
 	if code := <-ended; code != outcome.ExitStore {
 		t.Fatalf("exit %d", code)
 	}
-	r.isolate(l.cfg.NodeID) // as the end of its process would
-	write(t, r.waitLeader(), activate("user.b"))
+	others := r.followers(l.cfg.NodeID)
+	for _, n := range others { // as after the end of its process: it sends nothing, and its port refuses connections
+		r.separate(l.cfg.NodeID, true, n.cfg.NodeID)
+		r.forbid(n.cfg.NodeID, l.cfg.NodeID)
+	}
+	write(t, others[0], activate("user.b"))
 	if d := time.Since(begun); d > 15*time.Second {
 		t.Errorf("no write for %s", d)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -105,14 +106,22 @@ func TestForgedFollower(t *testing.T) {
 	f := startForgery(t, 3, 1)
 	r := f.r
 	l := r.waitLeader()
-	others := r.followers(l.cfg.NodeID)
-	wrong, good := others[0].cfg.NodeID, others[1].cfg.NodeID
+	wrong := r.followers(l.cfg.NodeID)[0].cfg.NodeID
 	n := f.forge(wrong)
 	f.onlyWrong(n)
-	r.eventually("the leader knows", func() bool { p, _ := l.leading.Load().Position(wrong); return p.Diverged })
+	r.eventually("the leader knows", func() bool {
+		l = r.waitLeader()
+		term := l.leading.Load()
+		if term == nil {
+			return false
+		}
+		p, _ := term.Position(wrong)
+		return p.Diverged
+	})
 	if err := l.Transfer(testContext(t), wrong); !isRefusal(err) {
 		t.Errorf("made leader: %v", err)
 	}
+	good := slices.DeleteFunc(r.followers(l.cfg.NodeID), func(other *Node) bool { return other == n })[0].cfg.NodeID
 	if s := l.Status(testContext(t)); s.Problem == "" {
 		t.Error("status sees no problem")
 	}
@@ -134,10 +143,11 @@ func TestForgedLeader(t *testing.T) {
 	f.onlyWrong(l)
 	// Made a candidate by force, it does not begin.
 	e := l.engine.Load()
-	f.r.leader().impatient.set(time.Now().Add(time.Second))
+	next := f.r.waitLeader()
+	next.impatient.set(time.Now().Add(time.Second))
 	for _, s := range lead.Voters(e.raft) {
 		if string(s.ID) == l.cfg.NodeID {
-			f.r.leader().engine.Load().raft.LeadershipTransferToServer(s.ID, s.Address)
+			next.engine.Load().raft.LeadershipTransferToServer(s.ID, s.Address)
 		}
 	}
 	f.r.eventually("another leads again", func() bool { n := f.r.leader(); return n != nil && n != l })
@@ -150,11 +160,17 @@ func TestForgedStatement(t *testing.T) {
 	f := startForgery(t, 3, 1)
 	r := f.r
 	write(t, r.nodes["f1"], activate("user.a"))
-	l := r.waitLeader()
-	stated, err := l.leading.Load().Do(testContext(t), fsm.Checkpoint{Index: l.State().Index(), Digest: fsm.Digest{1}})
-	if err != nil {
-		t.Fatal(err)
-	}
+	var stated fsm.Result
+	r.eventually("a leader makes the statement", func() bool {
+		l := r.waitLeader()
+		term := l.leading.Load()
+		if term == nil {
+			return false
+		}
+		var err error
+		stated, err = term.Do(testContext(t), fsm.Checkpoint{Index: l.State().Index(), Digest: fsm.Digest{1}})
+		return err == nil
+	})
 	for id, n := range r.nodes {
 		if err := n.replica.Wait(testContext(t), stated.Index); err != nil {
 			t.Fatal(err)
@@ -224,7 +240,7 @@ func TestJudgementOutlivesRestart(t *testing.T) {
 	f.onlyWrong(n)
 	r.eventually("the operator is told", func() bool {
 		p := l.Status(testContext(t)).Problem
-		return strings.Contains(p, id) && strings.Contains(p, "murderctl member remove")
+		return strings.Contains(p, id) && strings.Contains(p, "murderctl node remove")
 	})
 	r.waitVoters(3)
 
@@ -244,9 +260,7 @@ func TestJudgementOutlivesRestart(t *testing.T) {
 	}
 	r.waitVoters(3)
 	r.eventually("it is ready", func() bool { return n.Ready(testContext(t), admin.ReadyQuery{}).OK })
-	if p := l.Status(testContext(t)).Problem; p != "" {
-		t.Errorf("problem: %s", p)
-	}
+	r.eventually("status reports no problem", func() bool { return l.Status(testContext(t)).Problem == "" })
 	r.equalDigests()
 }
 

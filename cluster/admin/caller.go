@@ -6,6 +6,7 @@ import "context"
 type Caller struct {
 	Name   string // empty if unauthenticated
 	Access Access
+	From   string // how the caller reached the node, for the audit log
 	// Delegate lets the caller name the operator in a request. It is set on the admin socket, where the peer is
 	// usually root and only murderctl knows who ran sudo.
 	Delegate bool

@@ -37,6 +37,7 @@ type Client struct {
 	base     string
 	http     *http.Client
 	allNodes bool
+	operator string
 }
 
 // NewClient makes a client for an address: the path of a unix socket ("/run/murder/admin.sock" or
@@ -257,6 +258,9 @@ func (c *Client) send(ctx context.Context, method, path string, in any) (*http.R
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, body)
 	if err != nil {
 		return nil, err
+	}
+	if c.operator != "" {
+		req.Header.Set(operatorHeader, url.QueryEscape(c.operator))
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {

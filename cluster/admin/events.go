@@ -18,6 +18,13 @@ const (
 	EventAdmin   = "admin" // an administrator's action
 )
 
+// Results of an action in the audit log.
+const (
+	ResultOK         = "ok"
+	ResultFailed     = "failed"
+	ResultUnfinished = "unfinished" // still running, or its node stopped or left the cluster
+)
+
 // SiteEvent is something that happened to a mailbox, a node or a backend, or that an administrator did.
 type SiteEvent struct {
 	At      time.Time `json:"at"`
@@ -27,13 +34,19 @@ type SiteEvent struct {
 	Bad     bool      `json:"bad,omitempty"`     // a failure
 	By      string    `json:"by,omitempty"`
 	Nodes   []string  `json:"nodes,omitempty"` // that reported it
+	// The audit log also has how the request reached the node, and how the action ended.
+	From   string `json:"from,omitempty"`
+	Result string `json:"result,omitempty"`
+	Error  string `json:"error,omitempty"`
 }
 
 // EventQuery selects events. All conditions must hold.
 type EventQuery struct {
-	Kind    string `json:"kind,omitempty"`
-	Subject string `json:"subject,omitempty"` // a part of it, in any case
-	Limit   int    `json:"limit,omitempty"`
+	Kind    string    `json:"kind,omitempty"`
+	Subject string    `json:"subject,omitempty"` // a part of it, in any case
+	Limit   int       `json:"limit,omitempty"`
+	By      string    `json:"by,omitempty"` // the administrator, in any case
+	Before  time.Time `json:"before,omitzero"`
 }
 
 // EventList is the latest events, newest first.
@@ -45,7 +58,10 @@ type EventList struct {
 
 // Events lists the latest events of all nodes.
 func (c *Client) Events(ctx context.Context, q EventQuery) (EventList, error) {
-	v := url.Values{"kind": {q.Kind}, "subject": {q.Subject}, "limit": {strconv.Itoa(q.Limit)}}
+	v := url.Values{"kind": {q.Kind}, "subject": {q.Subject}, "limit": {strconv.Itoa(q.Limit)}, "by": {q.By}}
+	if !q.Before.IsZero() {
+		v.Set("before", q.Before.Format(time.RFC3339Nano))
+	}
 	return Call[EventList](ctx, c, http.MethodGet, "/v1/events?"+v.Encode(), nil)
 }
 

@@ -30,6 +30,8 @@ type Finding struct {
 	Urgency   string    `json:"urgency,omitempty"`   // now, today, note
 	Since     time.Time `json:"since,omitzero"`      // if known
 	Mailboxes int       `json:"mailboxes,omitempty"` // that are affected, if known
+	Users     int       `json:"users,omitempty"`     // likewise
+	Impact    string    `json:"impact,omitempty"`    // what it means for users, in a sentence
 }
 
 // Finder is what the handler needs of a node to find what needs a human.

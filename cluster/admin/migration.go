@@ -171,7 +171,8 @@ const migrateLimit = time.Hour
 // MigrationRoutes are the routes of a migration from a Cyrus Murder.
 func MigrationRoutes(m Migrator) []Route {
 	step := func(do, summary string) Route {
-		return JSON(Route{Method: "POST", Path: "/v1/migration/" + do, Access: AccessAdmin, Timeout: migrateLimit, Summary: summary},
+		return JSON(Route{Method: "POST", Path: "/v1/migration/" + do, Access: AccessAdmin, Timeout: migrateLimit, Summary: summary,
+			Subject: "migration step " + do, Event: "applied"},
 			func(ctx context.Context, _ *http.Request, req MigrationRequest) (MigrationAnswer, error) {
 				req.By = CallerOf(ctx).Operator(req.By)
 				return m.Migrate(ctx, do, req)

@@ -13,12 +13,14 @@ type Session struct {
 	ID       string    `json:"id"`
 	Protocol string    `json:"protocol"`       // imap, pop3, sieve
 	User     string    `json:"user,omitempty"` // empty before login
+	By       string    `json:"by,omitempty"`   // who logged in, if they act for User
 	Peer     string    `json:"peer"`
 	TLS      bool      `json:"tls"`
 	Since    time.Time `json:"since"`
 	Active   time.Time `json:"active"`             // last command, or last octet
 	Command  string    `json:"command,omitempty"`  // under way
 	Mailbox  string    `json:"mailbox,omitempty"`  // selected
+	Detached bool      `json:"detached,omitempty"` // from the backend of that mailbox, until it resumes
 	Backends []string  `json:"backends,omitempty"` // connected to
 	In       int64     `json:"in,omitempty"`       // octets from the client
 	Out      int64     `json:"out,omitempty"`
@@ -42,6 +44,8 @@ type KickAnswer struct {
 // Backend is a server of the map, and how it is reached.
 type Backend struct {
 	Server    string          `json:"server"`
+	State     string          `json:"state,omitempty"` // up, degraded, down, refused, unusable, misconfigured, fenced, unknown
+	Users     int             `json:"users"`           // whose inbox is there
 	Mailboxes int             `json:"mailboxes"`
 	Reserved  int             `json:"reserved"`
 	Services  []BackendStatus `json:"services,omitempty"` // those used by frontends since they started
@@ -117,19 +121,19 @@ type Process interface {
 func ProcessRoutes(p Process) []Route {
 	return []Route{
 		JSON(Route{Method: "GET", Path: "/v1/backends", Access: AccessLocal, Summary: "List the backends and whether the frontends can reach them.",
-			Query: []Param{{"ping", "the frontends first connect to each backend, at most once in 5 seconds"}, AllParam}},
+			Query: []Param{{"ping", "the frontends first probe each backend, and one of them reads its disk space"}, AllParam}},
 			func(ctx context.Context, r *http.Request, _ None) (BackendList, error) {
 				return p.Backends(Scoped(ctx, r), r.URL.Query().Has("ping"))
 			}),
-		JSON(Route{Method: "POST", Path: "/v1/users/test", Access: AccessAdmin, Summary: "Test a login against every authentication source."},
+		JSON(Route{Method: "POST", Path: "/v1/users/test", ReadOnly: true, Access: AccessAdmin, Summary: "Test a login against every authentication source."},
 			func(ctx context.Context, _ *http.Request, q UserQuestion) (UserTrial, error) {
 				return p.TryUser(ctx, q)
 			}),
-		JSON(Route{Method: "POST", Path: "/v1/users/forget", Access: AccessAdmin, Summary: "Clear the authentication cache for one user, or for all."},
+		JSON(Route{Method: "POST", Path: "/v1/users/forget", Subject: "the authentication cache", Event: "cleared", Access: AccessAdmin, Summary: "Clear the authentication cache for one user, or for all."},
 			func(ctx context.Context, _ *http.Request, f ForgetRequest) (None, error) {
 				return None{}, p.ForgetUser(ctx, f.User, f.AllNodes)
 			}),
-		JSON(Route{Method: "POST", Path: "/v1/mupdate/allow-shrink", Access: AccessAdmin,
+		JSON(Route{Method: "POST", Path: "/v1/mupdate/allow-shrink", Subject: "the next MUPDATE dump", Event: "allowed to shrink", Access: AccessAdmin,
 			Summary: "Allow this node's next MUPDATE dump to be much smaller than the previous one."},
 			func(context.Context, *http.Request, None) (None, error) { return None{}, p.AllowShrink() }),
 	}

@@ -43,7 +43,8 @@ On ~admin.listen~, a route above the caller's level responds with 404.
   the request instead.
 - A query parameter that takes no value, such as ~consistent~, is on whenever it is present.
 - Mailbox names are internal names (~user.jane~), percent-encoded in paths.
-- The history records the operator in a request's ~by~ field, or else the user who opened the socket.
+- Requests to routes marked "Audited" go into the [audit log](operations.md#audit-log), unless they ask only for a plan.
+  The operator is the one in the request's ~by~ field or its ~Murder-Operator~ header, or else the user who opened the socket.
 
 ## Routes
 
@@ -59,7 +60,13 @@ func WriteReference(w io.Writer, routes []Route) error {
 	for _, r := range slices.SortedStableFunc(slices.Values(routes), func(a, b Route) int { return cmp.Compare(a.Path, b.Path) }) {
 		summary := r.Summary
 		if r.Timeout > 0 && r.Timeout != requestLimit {
-			summary += fmt.Sprintf(" Timeout: %g minutes.", r.Timeout.Minutes())
+			summary += fmt.Sprintf(" Timeout: %g min.", r.Timeout.Minutes())
+		}
+		if r.MaxBody > 0 {
+			summary += fmt.Sprintf(" Request limit: %d MiB.", r.MaxBody>>20)
+		}
+		if r.audited() {
+			summary += " Audited."
 		}
 		var request []string
 		if body := types.body(r.Request); body != "" {

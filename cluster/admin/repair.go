@@ -56,9 +56,19 @@ type Detail struct {
 	Hold      *Reservation `json:"reservation,omitempty"`
 	Tombstone *Tombstone   `json:"tombstone,omitempty"`
 	CutRename bool         `json:"cut_rename,omitempty"`
+	// Deleted are the latest copies that Cyrus has kept of the mailbox and of those below it, newest first.
+	Deleted []DeletedCopy `json:"deleted_copies,omitempty"`
 	// The record last changed between these times, which are normally an hour apart. Either may be unknown.
 	ChangedAfter  time.Time `json:"changed_after,omitzero"`
 	ChangedBefore time.Time `json:"changed_before,omitzero"`
+}
+
+// DeletedCopy is a mailbox that Cyrus's delayed deletion has kept.
+type DeletedCopy struct {
+	Name     string    `json:"name"`
+	Original string    `json:"original"`
+	Server   string    `json:"server"`
+	At       time.Time `json:"at"`
 }
 
 // Tombstone is what is remembered of a deleted record.

@@ -33,7 +33,7 @@ func read(r *http.Request, v any) error {
 	for _, name := range list.Essential {
 		if !knows(v, name) {
 			return &Error{Code: http.StatusBadRequest, Message: fmt.Sprintf("the request needs %q, which this node does not support", name),
-				Hint: "upgrade this node or query a newer one: murderctl cluster status shows the versions"}
+				Hint: "upgrade this node or query a newer one: murderctl node list shows the versions"}
 		}
 	}
 	return nil

@@ -41,7 +41,15 @@ type Route struct {
 	// Request and Response describe the bodies. JSON fills in those that are left empty.
 	Request, Response Body
 
+	// Every request that is not a GET goes into the audit log, unless it asks only for a plan or the route is ReadOnly.
+	ReadOnly bool
+	// Event words the audit record, and continues "SUBJECT was": "drained". It also makes a GET route audited.
+	Event string
+	// Subject is put before the name that the request gives, if it gives one: "join token".
+	Subject string
+
 	serve http.HandlerFunc
+	json  bool
 }
 
 // Param is a query parameter.
@@ -69,7 +77,7 @@ func JSON[In, Out any](route Route, f func(ctx context.Context, r *http.Request,
 	if reflect.TypeFor[Out]() != none {
 		route.Response.Type = reflect.TypeFor[Out]()
 	}
-	route.Timeout = cmp.Or(route.Timeout, requestLimit)
+	route.Timeout, route.json = cmp.Or(route.Timeout, requestLimit), true
 	route.serve = func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), route.Timeout)
 		defer cancel()
@@ -81,7 +89,9 @@ func JSON[In, Out any](route Route, f func(ctx context.Context, r *http.Request,
 				return
 			}
 		}
+		trailOf(ctx).begin(ctx, reflect.ValueOf(in))
 		out, err := f(ctx, r, in)
+		trailOf(ctx).finish(reflect.ValueOf(out), err)
 		if err != nil {
 			writeError(w, err)
 			return
@@ -102,7 +112,10 @@ func Raw(route Route, h http.HandlerFunc) Route {
 
 // NewHandler serves a table of routes to the Caller in each request's context; without one it serves nothing.
 // Like http.ServeMux it panics on an invalid table.
-func NewHandler(routes []Route) http.Handler {
+func NewHandler(routes []Route) http.Handler { return NewAuditedHandler(routes, nil) }
+
+// NewAuditedHandler is NewHandler with an audit log.
+func NewAuditedHandler(routes []Route, auditor Auditor) http.Handler {
 	mux := http.NewServeMux()
 	for _, route := range routes {
 		pattern := route.Method + " " + route.Path
@@ -112,6 +125,10 @@ func NewHandler(routes []Route) http.Handler {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			if CallerOf(r.Context()).Access < route.Access {
 				refuse(w, r, &Error{Code: http.StatusForbidden, Message: fmt.Sprintf("%s needs %s access", pattern, route.Access)})
+				return
+			}
+			if r = withOperator(r); auditor != nil && route.audited() {
+				serveAudited(auditor, route, w, r)
 				return
 			}
 			route.serve(w, r)

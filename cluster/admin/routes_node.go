@@ -47,31 +47,31 @@ func (h handler) clusterRoutes() []Route {
 			func(ctx context.Context, _ *http.Request, _ None) ([]Finding, error) {
 				return h.node.Findings(ctx), nil
 			}),
-		JSON(Route{Method: "POST", Path: "/v1/cluster/init", Access: AccessAdmin, Summary: "Create a new cluster with this node as its only member."},
+		JSON(Route{Method: "POST", Path: "/v1/cluster/init", Subject: "the cluster", Event: "created", Access: AccessAdmin, Summary: "Create a new cluster with this node as its only member."},
 			func(ctx context.Context, _ *http.Request, req InitRequest) (InitAnswer, error) {
 				return h.node.Init(ctx, req)
 			}),
-		JSON(Route{Method: "POST", Path: "/v1/cluster/join", Access: AccessAdmin, Timeout: joinLimit, Summary: "Join this node to a cluster."},
+		JSON(Route{Method: "POST", Path: "/v1/cluster/join", Subject: "this node", Event: "joined to the cluster", Access: AccessAdmin, Timeout: joinLimit, Summary: "Join this node to a cluster."},
 			func(ctx context.Context, _ *http.Request, req JoinRequest) (None, error) {
 				return None{}, h.node.Join(ctx, req.Token)
 			}),
-		JSON(Route{Method: "POST", Path: "/v1/cluster/tokens", Access: AccessAdmin, Summary: "Create a join token."},
+		JSON(Route{Method: "POST", Path: "/v1/cluster/tokens", Subject: "a join token", Event: "created", Access: AccessAdmin, Summary: "Create a join token."},
 			func(ctx context.Context, _ *http.Request, req TokenRequest) (TokenAnswer, error) {
 				return h.node.CreateToken(ctx, req)
 			}),
 		JSON(Route{Method: "GET", Path: "/v1/cluster/tokens", Access: AccessRead, Summary: "List the join tokens, without their secrets."},
 			func(context.Context, *http.Request, None) ([]TokenInfo, error) { return h.node.Tokens(), nil }),
-		JSON(Route{Method: "DELETE", Path: "/v1/cluster/tokens/{id}", Access: AccessAdmin, Summary: "Revoke a join token."},
+		JSON(Route{Method: "DELETE", Path: "/v1/cluster/tokens/{id}", Subject: "join token", Event: "revoked", Access: AccessAdmin, Summary: "Revoke a join token."},
 			byID(func(ctx context.Context, id string, _ *http.Request) error { return h.node.RevokeToken(ctx, id) })),
-		JSON(Route{Method: "POST", Path: "/v1/cluster/transfer", Access: AccessAdmin, Summary: "Transfer leadership to another voter."},
+		JSON(Route{Method: "POST", Path: "/v1/cluster/transfer", Subject: "leadership", Event: "transferred", Access: AccessAdmin, Summary: "Transfer leadership to another voter."},
 			func(ctx context.Context, _ *http.Request, req TransferRequest) (None, error) {
 				return None{}, h.node.Transfer(ctx, req.To)
 			}),
-		JSON(Route{Method: "POST", Path: "/v1/cluster/finalize", Access: AccessAdmin, Summary: "Raise the cluster version to the highest that all nodes support."},
+		JSON(Route{Method: "POST", Path: "/v1/cluster/finalize", Subject: "the cluster version", Event: "finalized", Access: AccessAdmin, Summary: "Raise the cluster version to the highest that all nodes support."},
 			func(ctx context.Context, _ *http.Request, _ None) (FinalizeAnswer, error) {
 				return h.node.Finalize(ctx)
 			}),
-		JSON(Route{Method: "POST", Path: "/v1/cluster/rotate-keys", Access: AccessAdmin, Summary: "Start the next step of rotating the cluster CA and the gossip key."},
+		JSON(Route{Method: "POST", Path: "/v1/cluster/rotate-keys", Subject: "the key rotation", Event: "advanced", Access: AccessAdmin, Summary: "Start the next step of rotating the cluster CA and the gossip key."},
 			func(ctx context.Context, _ *http.Request, req RotateRequest) (Keys, error) {
 				return h.node.RotateKeys(ctx, req)
 			}),
@@ -81,26 +81,26 @@ func (h handler) clusterRoutes() []Route {
 func (h handler) memberRoutes() []Route {
 	voters := []Param{{"voter", "once for each expected voter; the request is refused if the voters are different"}}
 	return []Route{
-		JSON(Route{Method: "POST", Path: "/v1/cluster/members/{id}/promote", Access: AccessAdmin, Summary: "Make a coordinator a voter.",
+		JSON(Route{Method: "POST", Path: "/v1/cluster/members/{id}/promote", Event: "promoted to voter", Access: AccessAdmin, Summary: "Make a coordinator a voter.",
 			Query: []Param{{"force", "even if the number of voters becomes even"}}},
 			byID(func(ctx context.Context, id string, r *http.Request) error {
 				return h.node.Promote(ctx, id, r.URL.Query().Has("force"))
 			})),
-		JSON(Route{Method: "POST", Path: "/v1/cluster/members/{id}/demote", Access: AccessAdmin, Summary: "Make a voter a learner.", Query: voters},
+		JSON(Route{Method: "POST", Path: "/v1/cluster/members/{id}/demote", Event: "demoted to learner", Access: AccessAdmin, Summary: "Make a voter a learner.", Query: voters},
 			byID(func(ctx context.Context, id string, r *http.Request) error {
 				return h.node.Demote(ctx, id, r.URL.Query()["voter"]...)
 			})),
-		JSON(Route{Method: "DELETE", Path: "/v1/cluster/members/{id}", Access: AccessAdmin, Summary: "Remove a node permanently.", Query: voters},
+		JSON(Route{Method: "DELETE", Path: "/v1/cluster/members/{id}", Event: "removed from the cluster", Access: AccessAdmin, Summary: "Remove a node permanently.", Query: voters},
 			byID(func(ctx context.Context, id string, r *http.Request) error {
 				return h.node.Remove(ctx, id, r.URL.Query()["voter"]...)
 			})),
-		JSON(Route{Method: "PUT", Path: "/v1/cluster/members/{id}/address", Access: AccessAdmin, Summary: "Change the cluster address of a node."},
+		JSON(Route{Method: "PUT", Path: "/v1/cluster/members/{id}/address", Event: "given a new cluster address", Access: AccessAdmin, Summary: "Change the cluster address of a node."},
 			func(ctx context.Context, r *http.Request, req AddressRequest) (None, error) {
 				return None{}, h.node.SetAddress(ctx, r.PathValue("id"), req.Address)
 			}),
-		JSON(Route{Method: "POST", Path: "/v1/cluster/members/{id}/drain", Access: AccessAdmin, Summary: "Take a node out of service without stopping it."},
+		JSON(Route{Method: "POST", Path: "/v1/cluster/members/{id}/drain", Event: "drained", Access: AccessAdmin, Summary: "Take a node out of service without stopping it."},
 			byID(func(ctx context.Context, id string, _ *http.Request) error { return h.node.Drain(ctx, id) })),
-		JSON(Route{Method: "POST", Path: "/v1/cluster/members/{id}/undrain", Access: AccessAdmin, Summary: "Put a drained node back into service."},
+		JSON(Route{Method: "POST", Path: "/v1/cluster/members/{id}/undrain", Event: "undrained", Access: AccessAdmin, Summary: "Put a drained node back into service."},
 			byID(func(ctx context.Context, id string, _ *http.Request) error { return h.node.Undrain(ctx, id) })),
 	}
 }
@@ -150,15 +150,15 @@ func (h handler) mapRoutes() []Route {
 			}),
 		JSON(Route{Method: "GET", Path: "/v1/reservations", Access: AccessRead, Summary: "List reserved names, at most 10,000."},
 			func(context.Context, *http.Request, None) ([]Reservation, error) { return h.node.Reservations(), nil }),
-		JSON(Route{Method: "POST", Path: "/v1/repair", Access: AccessAdmin, Summary: "Plan or apply the repair of one record."},
+		JSON(Route{Method: "POST", Path: "/v1/repair", Event: "repaired in the map", Access: AccessAdmin, Summary: "Plan or apply the repair of one record."},
 			func(ctx context.Context, _ *http.Request, req RepairRequest) (RepairPlan, error) {
 				req.By = CallerOf(ctx).Operator(req.By)
 				return h.node.Repair(ctx, req)
 			}),
-		Raw(Route{Method: "GET", Path: "/v1/backup", Access: AccessAdmin, Summary: "Download a backup of the cluster state.",
+		Raw(Route{Method: "GET", Path: "/v1/backup", Subject: "a backup", Event: "downloaded", Access: AccessAdmin, Summary: "Download a backup of the cluster state.",
 			Response: Body{Format: "a backup file"}},
 			patient(workEvery, h.backup)),
-		JSON(Route{Method: "POST", Path: "/v1/restore", Access: AccessAdmin, Timeout: restoreLimit, MaxBody: maxBackup,
+		JSON(Route{Method: "POST", Path: "/v1/restore", Subject: "the map", Event: "restored from a backup", Access: AccessAdmin, Timeout: restoreLimit, MaxBody: maxBackup,
 			Summary: "Compare a backup with the map, or restore it.",
 			Query:   []Param{{"apply", "write the differences"}, {"as_of", "leave names alone that changed after this log index"}},
 			Request: Body{Format: "a backup file of at most 4 GiB"}},

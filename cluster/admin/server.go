@@ -125,10 +125,10 @@ func writeError(w http.ResponseWriter, err error) {
 		e.Code = http.StatusConflict
 	case errors.Is(err, mbox.ErrUnknownOutcome):
 		e.Code = http.StatusGatewayTimeout
-		e.Hint = "check murderctl cluster status before you retry"
+		e.Hint = "check murderctl node list before you retry"
 	case errors.Is(err, mbox.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
 		e.Code = http.StatusServiceUnavailable
-		e.Hint = "a majority of the coordinators must be running: see murderctl cluster status"
+		e.Hint = "a majority of the coordinators must be running: see murderctl node list"
 	}
 	writeJSON(w, e.Code, e)
 }

@@ -98,6 +98,16 @@ func (s Status) Member(id string) (NodeStatus, bool) {
 	return NodeStatus{}, false
 }
 
+// Unbacked reports whether it is certain that no node has scheduled backups. Only a coordinator that does not respond leaves doubt.
+func (s Status) Unbacked() bool {
+	for _, n := range s.Nodes {
+		if !n.NoBackup && (n.Error == "" || n.Role == "coordinator") {
+			return false
+		}
+	}
+	return len(s.Nodes) > 0
+}
+
 // NodeStatus is one member.
 type NodeStatus struct {
 	ID       string            `json:"id"`
@@ -143,6 +153,7 @@ type NodeStatus struct {
 	// LeaderSince is set by the leader only, Backup by a node that has a scheduled backup.
 	LeaderSince       time.Time `json:"leader_since,omitzero"`
 	Backup            time.Time `json:"last_backup,omitzero"`
+	NoBackup          bool      `json:"no_backup,omitempty"`                 // backup.dir is not set
 	Clients           int       `json:"clients,omitempty"`                   // sessions of mail clients
 	DiskFree          uint64    `json:"disk_free,omitempty"`                 // bytes, in the data directory
 	ClientCertExpires time.Time `json:"client_certificate_expires,omitzero"` // of the certificate shown to clients
@@ -256,6 +267,8 @@ type RestoreReport struct {
 	LeftAlone []string `json:"left_alone,omitempty"`
 	// Backends are registered again, with the settings and passwords that they had.
 	Backends []string `json:"backends,omitempty"`
+	// Locks are the users who are locked again, as in a lost cluster.
+	Locks []string `json:"locks,omitempty"`
 	// Fingerprint is a digest of the names and locations that change.
 	Fingerprint string `json:"fingerprint,omitempty"`
 }

@@ -19,7 +19,7 @@ type UserStatus struct {
 
 	Inbox   string      `json:"inbox"`             // the name in the map, also if there is no such mailbox
 	Backend string      `json:"backend,omitempty"` // of the inbox
-	Folders []Mailbox   `json:"folders"`           // the inbox first; at most 1,000
+	Folders []Mailbox   `json:"folders"`           // mail folders, the inbox first; at most 1,000
 	Count   int         `json:"folder_count"`      // also those that Folders omits
 	Quota   []UserQuota `json:"quota,omitempty"`
 
@@ -50,7 +50,7 @@ const (
 // UserCheck is the result of one check.
 type UserCheck struct {
 	Name    string `json:"name"`    // login, mail, filters, folders
-	Title   string `json:"title"`   // for people: "Log in"
+	Title   string `json:"title"`   // for people: "Log in", or "Read mail" if only the backend fails
 	Verdict string `json:"verdict"` // yes, not yet, no, unknown
 	// Cause is empty after a yes. Otherwise: unknown_user, locked, source_down, no_mailbox, missing_mailbox, moving,
 	// backend_down, backend_refuses, over_quota, no_majority, not_served, untested.
@@ -87,6 +87,7 @@ type Login struct {
 	Peer      string    `json:"peer,omitempty"`
 	OK        bool      `json:"ok"`
 	Reason    string    `json:"reason,omitempty"` // of a failure
+	Name      string    `json:"name,omitempty"`   // that the client gave, if it is not the user's
 }
 
 // UserStatus checks one user. name is a login name or a mail address.

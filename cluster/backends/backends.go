@@ -4,15 +4,12 @@
 package backends
 
 import (
-	"context"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 
-	"murder/cluster/admin"
-	"murder/cluster/identity"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
@@ -43,10 +40,10 @@ type Registry struct {
 	host      *service.Host
 	migrating func(*fsm.View) bool
 	local     atomic.Pointer[Settings]
-	// wasRegistered has the names that this frontend has looked up while they were in the registry.
-	wasRegistered sync.Map
+	admin     atomic.Pointer[AdminSettings]
 
 	watcher watcher
+	census  census
 
 	mu          sync.Mutex
 	authorized  []mbox.Server
@@ -61,15 +58,15 @@ type Registry struct {
 func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bool) *Registry {
 	r := &Registry{host: h, authorized: authorized, migrating: migrating, probeErrors: map[mbox.Server]string{}}
 	r.local.Store(&Settings{})
+	r.watcher.roster.Store(newRoster(h.ID, nil))
+	r.watcher.backends, r.watcher.own = make(map[mbox.Server]*watched), backend.New(backend.Config{})
+	r.admin.Store(&AdminSettings{})
 	h.Register(service.Service{
 		Name: "backends",
 		Calls: []service.Call{
-			service.Handle(callHealth, service.Relayed, func(ctx context.Context, _ identity.Member, q healthQuery) ([]admin.BackendStatus, error) {
-				if q.Ping {
-					r.ping(ctx)
-				}
-				return r.health(), nil
-			}),
+			service.Handle(callHealth, service.Relayed, r.answerHealth),
+			service.Handle(callRecheck, service.Relayed, r.recheck),
+			service.Handle(callContact, service.Coordinators, r.ownContact),
 			service.Handle(callDescribe, service.Relayed, r.describe),
 			service.Handle(callProbe, service.Coordinators, r.probe),
 			service.Handle(callCertificate, service.Coordinators, r.fetchForCoordinator),
@@ -78,7 +75,7 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 		Lead:     r.admitPending,
 		Findings: r.findings,
 	})
-	h.Register(service.Service{Name: "fence", Run: r.disconnectFenced})
+	h.Register(service.Service{Name: "fence", Run: r.disconnectFenced, Lead: r.recordPairs})
 	return r
 }
 

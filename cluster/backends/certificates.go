@@ -121,7 +121,7 @@ func (r *Registry) fetchForCoordinator(ctx context.Context, _ identity.Member, q
 func (r *Registry) fetch(ctx context.Context, name mbox.Server) presented {
 	p, set := presented{Node: r.host.ID}, r.lookup(name)
 	if set.TLS == backend.NoTLS {
-		p.Error = "it connects without TLS; change that with murderctl backend set " + string(name) + " --tls starttls"
+		p.Error = "it connects without TLS; change that with murderctl backend set " + admin.ShellWord(name) + " --tls starttls"
 		return p
 	}
 	anonymous := backend.Settings{Host: set.Host, Ports: set.Ports, Bind: set.Bind, TLS: set.TLS, TLSName: set.TLSName,

@@ -3,6 +3,7 @@ package backends
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -33,6 +34,15 @@ func (r *Registry) writeCyrusConf(out *admin.BackendCredentials, views []descrip
 	if frontend.value("tls") != "none" {
 		out.Notes = append(out.Notes, "Unless the frontends trust its CA, run this when Cyrus is up: murderctl backend set "+out.Server+" --fetch-certificate")
 	}
+}
+
+// MUPDATEHost returns the host name that an operator has given to all coordinators, or "". An agent's loopback address is none.
+func (r *Registry) MUPDATEHost() string {
+	host, _, _ := net.SplitHostPort(strings.TrimSuffix(r.host.State().Setting(settingMUPDATEServer), "/tls"))
+	if host == "localhost" || net.ParseIP(host).IsLoopback() {
+		return ""
+	}
+	return host
 }
 
 func anyMUPDATEServer(v *fsm.View, preferred string) (address string) {
@@ -89,7 +99,7 @@ func imapdConf(c *admin.BackendCredentials, mupdateServer, mover string, fronten
 
 // cyrusConf has the push in EVENTS, where it runs at startup and then after its period, a year. In START it would stop
 // Cyrus when no coordinator is up.
-// Cyrus: masterconf_getsection reads every section of a name, so the lines can be appended to a file.
+// Cyrus: masterconf_getsection reads only the first section of each name.
 func cyrusConf(frontend description) string {
 	implicit := ""
 	if frontend.value("tls") == "implicit" {

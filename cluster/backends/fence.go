@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -35,10 +36,20 @@ func (r *Registry) unfenced(from Source) []mbox.Server {
 
 // checkUnpaired refuses to rename a backend that a replica or a fence refers to.
 func checkUnpaired(v *fsm.View, names ...mbox.Server) error {
+	for _, name := range names {
+		if _, registered := v.Backend(name); !registered && v.Fenced(name) {
+			return outcome.Refuse("%s was removed after a failover, and is still fenced: add it, then %s", name, liftFence(name))
+		}
+	}
 	for b := range v.RegisteredBackends {
 		if b.Standby() && slices.ContainsFunc(names, func(s mbox.Server) bool { return s != "" && (s == b.Name || s == b.ReplicaOf || s == b.Successor) }) {
 			return outcome.Refuse("%s is a replica or is fenced, and depends on the present names: see murderctl backend replica list, and end that first", b.Name)
 		}
 	}
 	return nil
+}
+
+// liftFence is the advice for a server that is used again after a failover, with its old data or with empty disks.
+func liftFence(name mbox.Server) string {
+	return "run murderctl backend return " + admin.ShellWord(name) + " --discard, and start Cyrus while that waits"
 }

@@ -15,6 +15,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/commit"
 	"murder/cluster/identity"
+	"murder/cluster/names"
 	"murder/cluster/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -45,7 +46,7 @@ func (r *Registry) current(ctx context.Context) (*fsm.View, error) {
 		return nil, service.ErrNotMember
 	}
 	if r.host.Role != identity.Coordinator {
-		return nil, outcome.Refuse("node %s is a %s and cannot change backends: run the command on a coordinator", r.host.ID, r.host.Role)
+		return nil, outcome.Refuse("node %s has the role %s and cannot change backends: run the command on a coordinator", r.host.ID, r.host.Role)
 	}
 	if _, err := r.host.Barrier(ctx); err != nil {
 		return nil, err
@@ -62,15 +63,10 @@ func (r *Registry) current(ctx context.Context) (*fsm.View, error) {
 
 // spelling returns a typed servername as the cluster has it: locations are case-sensitive, host names are not.
 func (r *Registry) spelling(typed string) (name mbox.Server, known bool) {
-	typed = strings.TrimSpace(typed)
-	names := r.Names(InUse | Registered | Authorized | EverLoggedIn)
-	if slices.Contains(names, mbox.Server(typed)) {
-		return mbox.Server(typed), true
+	if name, known = names.Same(r.Names(InUse|Registered|Authorized|EverLoggedIn), typed); !known {
+		name = mbox.Server(strings.TrimSpace(typed))
 	}
-	if i := slices.IndexFunc(names, func(s mbox.Server) bool { return strings.EqualFold(string(s), typed) }); i >= 0 {
-		return names[i], true
-	}
-	return mbox.Server(typed), false
+	return name, known
 }
 
 func checkName(name mbox.Server) error {
@@ -196,6 +192,10 @@ func (r *Registry) add(ctx context.Context, req admin.BackendAddition) (out admi
 	views, missing, _ := r.describeAll(ctx, b.Name) // the password must be returned either way
 	out.Missing = missing
 	r.writeCyrusConf(&out, views)
+	if r.host.State().Fenced(b.Name) {
+		out.Notes = append(out.Notes, fmt.Sprintf("%s has failed over and is still fenced, because it may have old data. Even if its disks are empty, %s.",
+			b.Name, liftFence(b.Name)))
+	}
 	return out, nil
 }
 
@@ -301,22 +301,32 @@ func (r *Registry) remove(ctx context.Context, req admin.BackendRemoval) (report
 			return err
 		}
 		if n := records(v, b.Name); n > 0 {
-			return &admin.Error{Code: http.StatusConflict, Message: fmt.Sprintf("%s still holds %d mailboxes", b.Name, n),
-				Hint: fmt.Sprintf("stop new users with murderctl backend set %s --drain, then move or delete what murderctl mailbox list --server %[1]s shows", b.Name)}
+			return &admin.Error{Code: http.StatusConflict, Message: fmt.Sprintf("%s still holds %s", b.Name, admin.Count(n, "mailbox")),
+				Hint: fmt.Sprintf("stop new users with murderctl backend cordon %s, then move or delete what murderctl mailbox list --server %[1]s shows", admin.ShellWord(b.Name))}
 		}
-		report = admin.BackendReport{Server: string(b.Name), Plan: fmt.Sprintf("%s is removed from the registry", b.Name)}
+		if err := CheckNoMoves(v, b.Name); err != nil {
+			return err
+		}
+		report = admin.BackendReport{Server: string(b.Name), Plan: fmt.Sprintf("%s would be removed from the registry", b.Name)}
 		if b.Login.Authname != "" {
-			report.Plan += ", and its MUPDATE password stops working"
+			report.Plan += ", and its MUPDATE password would stop working"
 		}
-		if b.Standby() {
-			report.Plan += ". It is no longer fenced or known as a replica, so never start it with its old data"
+		staysFenced := v.ClusterVersion() >= fsm.Version5 && v.Serving(b.Name) != b.Name
+		switch {
+		case staysFenced:
+			report.Plan += ". It stays fenced, also if it is added again, until murderctl backend return has checked its data"
+		case b.Standby():
+			report.Plan += ". It would no longer be fenced or known as a replica, so never start it with its old data"
 		}
-		if nodes := r.filesNaming(ctx, b.Name); len(nodes) > 0 {
+		if nodes := r.filesNaming(ctx, b.Name); len(nodes) > 0 && !staysFenced {
 			report.Notes = []string{fmt.Sprintf("It can still get new users, because the configuration files of %s name it: remove those entries and reload murderd.",
 				strings.Join(nodes, ", "))}
 		}
 		if !req.Apply {
 			return nil
+		}
+		if err := r.updatePairs(ctx, nil); err != nil { // it may be added again with its sync log
+			return err
 		}
 		return r.host.Propose(ctx, fsm.RemoveBackend{Name: b.Name, IfIndex: b.Index})
 	})

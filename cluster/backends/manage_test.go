@@ -64,7 +64,7 @@ func TestRefusals(t *testing.T) {
 		{add(r, admin.BackendChange{Server: "be3", Trust: [][]byte{{1}}}), "cannot be read"},
 		{errorOf(r.change(ctx, admin.BackendChange{Server: "typo", Drain: new(true)})), "no backend"},
 		{errorOf(r.rotatePassword(ctx, admin.BackendRotation{Server: "be1"})), "second_password_file"},
-		{errorOf(r.remove(ctx, admin.BackendRemoval{Server: "be1", Apply: true})), "holds 1 mailboxes"},
+		{errorOf(r.remove(ctx, admin.BackendRemoval{Server: "be1", Apply: true})), "holds 1 mailbox ("},
 		{rename("be2", "be1"), "--merge"},
 		{rename("be1", "be2"), "--merge"},
 		{rename("be1", "was2"), "renamed to be2"},

@@ -69,6 +69,7 @@ func (r *Registry) rotatePassword(ctx context.Context, req admin.BackendRotation
 	if grace := time.Duration(req.GraceSeconds) * time.Second; grace > 0 {
 		out.Notes = []string{fmt.Sprintf("Replace this line in imapd.conf and reload Cyrus. The old password works until %v after the first login with the new one.", grace)}
 	}
+	out.Notes = append(out.Notes, "If the server replicates through the coordinators, change sync_password too.")
 	out.Missing = r.awaitNodes(ctx, b.Name)
 	return out, nil
 }

@@ -27,13 +27,16 @@ func (r *Registry) rename(ctx context.Context, req admin.BackendRename) (report 
 		if err := checkUnpaired(v, old.Name, mbox.Server(strings.TrimSpace(req.New))); err != nil {
 			return err
 		}
+		if err := checkNoActiveMoves(v, old.Name); err != nil {
+			return err
+		}
 		b, err := renamed(v, old, req)
 		if err != nil {
 			return err
 		}
 		report = admin.BackendReport{Server: string(b.Name), Mailboxes: records(v, old.Name)}
-		report.Plan = fmt.Sprintf("%d mailboxes change their location from %s to %s. No mail is moved or deleted. Frontends connect to %s, "+
-			"unless their files name another host", report.Mailboxes, old.Name, b.Name, backend.Settings{Host: b.Host}.For(b.Name).Host)
+		report.Plan = fmt.Sprintf("The location of %s would change from %s to %s. No mail is moved or deleted. Frontends connect to %s, "+
+			"unless their files name another host", admin.Count(report.Mailboxes, "mailbox"), old.Name, b.Name, backend.Settings{Host: b.Host}.For(b.Name).Host)
 		if req.Merge {
 			report.Plan += fmt.Sprintf(". The %d mailboxes on %s count as being on the same server", records(v, b.Name), b.Name)
 		}
@@ -66,7 +69,7 @@ func renamed(v *fsm.View, old fsm.Backend, req admin.BackendRename) (b fsm.Backe
 	}
 	existing, registered := v.Backend(name)
 	if n := records(v, name); (registered || n > 0) && !req.Merge {
-		return b, &admin.Error{Code: http.StatusConflict, Message: fmt.Sprintf("%s is a backend already, with %d mailboxes", name, n),
+		return b, &admin.Error{Code: http.StatusConflict, Message: fmt.Sprintf("%s is a backend already, with %s", name, admin.Count(n, "mailbox")),
 			Hint: fmt.Sprintf("add --merge only if it is the same server as %s; otherwise mail for one of them becomes unreachable", old.Name)}
 	}
 	if b = old; registered {

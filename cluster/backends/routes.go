@@ -20,27 +20,27 @@ const (
 
 // Routes returns the admin routes that change the registry.
 func Routes(r *Registry) []admin.Route {
-	post := func(path, summary string) admin.Route {
-		return admin.Route{Method: "POST", Path: path, Access: admin.AccessAdmin, Summary: summary}
+	post := func(path, event, summary string) admin.Route {
+		return admin.Route{Method: "POST", Path: path, Access: admin.AccessAdmin, Summary: summary, Event: event, ReadOnly: event == ""}
 	}
-	rename := post(PathRename, "Plan or apply the change of a backend's servername.")
+	rename := post(PathRename, "renamed", "Plan or apply the change of a backend's servername.")
 	rename.Timeout = 5 * time.Minute
 	return []admin.Route{
-		admin.JSON(post(PathAdd, "Register a backend and generate its MUPDATE password."),
+		admin.JSON(post(PathAdd, "registered", "Register a backend and generate its MUPDATE password."),
 			func(ctx context.Context, _ *http.Request, req admin.BackendAddition) (admin.BackendCredentials, error) {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return r.add(ctx, req)
 			}),
-		admin.JSON(post(PathSet, "Change a backend's settings in the registry."),
+		admin.JSON(post(PathSet, "changed", "Change a backend's settings in the registry."),
 			func(ctx context.Context, _ *http.Request, req admin.BackendChange) (admin.BackendList, error) {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return r.change(ctx, req)
 			}),
-		admin.JSON(post(PathCertificate, "Fetch the certificate that the backend `server` presents, without trusting it."),
+		admin.JSON(post(PathCertificate, "", "Fetch the certificate that the backend `server` presents, without trusting it."),
 			func(ctx context.Context, _ *http.Request, req admin.BackendChange) (admin.BackendCertificate, error) {
 				return r.certificate(ctx, req.Server)
 			}),
-		admin.JSON(post(PathPassword, "Generate a new MUPDATE password for a backend."),
+		admin.JSON(post(PathPassword, "given a new MUPDATE password", "Generate a new MUPDATE password for a backend."),
 			func(ctx context.Context, _ *http.Request, req admin.BackendRotation) (admin.BackendCredentials, error) {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return r.rotatePassword(ctx, req)
@@ -49,7 +49,7 @@ func Routes(r *Registry) []admin.Route {
 			req.By = admin.CallerOf(ctx).Operator(req.By)
 			return r.rename(ctx, req)
 		}),
-		admin.JSON(post(PathRemove, "Plan or apply the removal of a backend that holds no mailbox."),
+		admin.JSON(post(PathRemove, "removed", "Plan or apply the removal of a backend that holds no mailbox."),
 			func(ctx context.Context, _ *http.Request, req admin.BackendRemoval) (admin.BackendReport, error) {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return r.remove(ctx, req)

@@ -20,6 +20,9 @@ type Settings struct {
 	Own map[mbox.Server][]string
 
 	Namespace mbox.Namespace
+	// Services are those that the frontend serves, and therefore probes. With NoProbes it probes only those that have failed.
+	Services []backend.Service
+	NoProbes bool
 	// ProbeLMTP tests delivery to a backend without sending mail. It may be nil.
 	ProbeLMTP func(context.Context, mbox.Server) error
 }
@@ -43,11 +46,7 @@ func portOf(p *fsm.BackendPorts, svc backend.Service) *uint32 {
 // lookup returns a backend's effective settings. It reads the replica for each connection, so a frontend never sees a
 // location before it knows how to reach it.
 func (r *Registry) lookup(name mbox.Server) backend.Settings {
-	set := r.local.Load().Resolve(r.host.State(), name)
-	if set.Revision != 0 {
-		r.wasRegistered.LoadOrStore(name, true)
-	}
-	return set
+	return r.local.Load().Resolve(r.host.State(), name)
 }
 
 // Resolve returns a backend's effective settings: those of s, completed by the registry.
@@ -95,8 +94,8 @@ func merge(local *Settings, v *fsm.View, name mbox.Server, source func(key, from
 	if take("drain", b.Drain) {
 		set.Drain = true
 	}
-	set.Weight, set.Drain, set.Revision = cmp.Or(set.Weight, 1), set.Drain || b.Pending || b.Standby(), b.Index
-	set.Fenced = b.Fence != fsm.Unfenced
+	set.Weight, set.Drain, set.Revision = cmp.Or(set.Weight, 1), set.Drain || b.Pending || v.Standby(name), b.Index
+	set.Fenced = v.Fenced(name)
 	return set
 }
 

@@ -1,174 +1,199 @@
 package backends
 
 import (
+	"cmp"
 	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"murder/cluster/admin"
 	"murder/internal/backend"
-	"murder/internal/cyrusadmin"
-	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
 
 const (
-	watchEvery = 2 * time.Second
-	// An operator who is looking gets a state that is at most pingEvery old. The request waits pingWait for the result;
-	// a backend that takes longer shows in a later one.
-	pingEvery   = 5 * time.Second
-	pingWait    = 300 * time.Millisecond
-	pingTimeout = 5 * time.Second
-	diskEvery   = time.Minute // reading the disk space takes a login
+	watchEvery = 500 * time.Millisecond
+	// pingWait is how long an operator's query waits for its probes. A backend that takes longer shows in a later one.
+	pingWait = 300 * time.Millisecond
+	// A query repeats no probe that is younger than pingStep for each frontend, within these bounds.
+	pingStep, pingMin, pingMax = 250 * time.Millisecond, time.Second, 30 * time.Second
+	// unlistedIdle is how long the state of a server that is in no list outlives the last attempt to connect.
+	unlistedIdle = 3 * time.Second
 )
 
-// healthQuery is the request of callHealth. Older nodes ignore its fields.
-type healthQuery struct {
-	Ping bool `json:"ping,omitempty"`
-}
-
-// watcher knows since when each service of each backend has been in its state.
+// watcher probes the backends, and remembers what it has seen.
 type watcher struct {
-	mu     sync.Mutex
-	states map[[2]string]admin.BackendStatus // by server and service
-	pinged map[mbox.Server]time.Time         // zero while a ping runs
-	disks  map[mbox.Server]diskReading
+	roster atomic.Pointer[roster]
+
+	mu       sync.Mutex
+	backends map[mbox.Server]*watched
+	own      *backend.Set  // of a coordinator that is no frontend
+	paired   []mbox.Server // that own probes
+	changed  []mbox.Server // to announce
 }
 
-type diskReading struct {
-	admin.Disk
-	tried time.Time
+// watched is one backend.
+type watched struct {
+	probes map[backend.Service]*probing
+	states map[string]admin.BackendStatus // by service
+	disk   diskReading
+	// recorded is the outage of the latest event, "" for none. seen is the latest one observed, first at seenAt.
+	recorded, seen string
+	seenAt         time.Time
+	reachedSince   time.Time // zero while it is not reached
 }
 
-// watch observes the backends while nobody queries their health, so that no outage is absent from the events.
+// probing is the schedule of one service.
+type probing struct {
+	last    time.Time
+	running chan struct{} // closed when the probe ends; nil if none runs
+	pace    float64       // shortens long intervals, so that frontends drift apart
+}
+
+func (w *watcher) of(server mbox.Server) *watched {
+	if w.backends[server] == nil {
+		w.backends[server] = &watched{probes: make(map[backend.Service]*probing)}
+	}
+	return w.backends[server]
+}
+
+// watch probes the backends without waiting for traffic, and records the changes.
 func (r *Registry) watch(ctx context.Context) {
-	tick := time.NewTicker(watchEvery)
-	defer tick.Stop()
-	for {
+	for n, tick := 0, time.Tick(watchEvery); ; n++ {
+		if n%int(probeEvery/watchEvery) == 0 {
+			r.watcher.roster.Store(r.currentRoster())
+			r.watchPairs()
+		}
+		roster, routine := r.watcher.roster.Load(), !r.local.Load().NoProbes
+		r.startProbes(false, func(server mbox.Server, state backend.State, age time.Duration) bool {
+			every := roster.interval(server, state)
+			if every > probeEvery {
+				every = time.Duration(float64(every) * r.watcher.backends[server].probes[state.Service].pace)
+			}
+			return (routine || state.Down()) && age >= every-watchEvery/2
+		})
+		r.forgetUnlisted()
+		r.health()
+		r.watcher.mu.Lock()
+		changed := r.watcher.changed
+		r.watcher.changed = nil
+		r.watcher.mu.Unlock()
+		r.announce(changed)
 		select {
-		case <-tick.C:
-			r.health()
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-func working(state string) bool { return state == "" || state == "up" || state == "absent" }
-
-// observe fills in Since, and records the changes since the previous call. The caller holds r.watcher.mu.
-func (r *Registry) observe(list []admin.BackendStatus) {
-	states := make(map[[2]string]admin.BackendStatus, len(list))
-	for i := range list {
-		s := &list[i]
-		key := [2]string{s.Server, s.Service}
-		was := r.watcher.states[key]
-		s.Since = was.Since
-		if s.Service == backend.IMAP.String() {
-			s.Disk = r.watcher.disks[mbox.Server(s.Server)].Disk
-		}
-		if s.State != was.State {
-			s.Since = time.Now()
-			e := admin.SiteEvent{Kind: admin.EventBackend, Subject: s.Server}
-			switch {
-			case !working(s.State):
-				e.Text, e.Bad = "failed ("+s.Service+" "+s.State+"): "+s.LastError, true
-				r.host.Record(e)
-			case !working(was.State) && s.State == "up":
-				e.Text = "works again (" + s.Service + ")"
-				r.host.Record(e)
-			}
-		}
-		states[key] = *s
+// targets returns what this node probes.
+func (r *Registry) targets() (set *backend.Set, servers []mbox.Server, served []backend.Service) {
+	if set := r.openSet(); set != nil {
+		return set, r.unfenced(InUse), r.local.Load().Services
 	}
-	r.watcher.states = states
+	r.watcher.mu.Lock()
+	defer r.watcher.mu.Unlock()
+	return r.watcher.own, r.watcher.paired, []backend.Service{backend.IMAP}
 }
 
-// ping connects to the backends that it has not tried lately. An idle frontend would otherwise notice an outage only
-// at its next capability probe, up to a minute later.
-func (r *Registry) ping(ctx context.Context) {
+// startProbes probes the services that are due, and returns a channel for each of them that is closed when its probe has
+// ended. due runs with r.watcher.mu held. together means that all frontends do this now.
+func (r *Registry) startProbes(together bool, due func(server mbox.Server, state backend.State, age time.Duration) bool) (running []chan struct{}) {
+	set, servers, served := r.targets()
+	r.watcher.mu.Lock()
+	defer r.watcher.mu.Unlock()
+	for _, server := range servers {
+		w, known := r.watcher.of(server), set.State(server)
+		for _, state := range withServices(known, served) {
+			p := w.probes[state.Service]
+			if p == nil {
+				// Whether a backend runs another service can be told only once IMAP or LMTP has a result.
+				if len(known) == 0 && !essential(state.Service) && slices.ContainsFunc(served, essential) {
+					continue
+				}
+				p = &probing{pace: 1 - rand.Float64()/4}
+				w.probes[state.Service] = p
+			}
+			if !due(server, state, time.Since(p.last)) {
+				continue
+			}
+			if p.running == nil {
+				var delay time.Duration
+				if together {
+					delay = r.watcher.roster.Load().spread()
+				}
+				p.last, p.running = time.Now(), make(chan struct{})
+				r.host.Go(func(ctx context.Context) { r.runProbe(ctx, set, server, state.Service, p, delay) })
+			}
+			running = append(running, p.running)
+		}
+	}
+	return running
+}
+
+// withServices adds an empty state for each of the services that has none.
+func withServices(states []backend.State, served []backend.Service) []backend.State {
+	for _, svc := range served {
+		if !slices.ContainsFunc(states, func(s backend.State) bool { return s.Service == svc }) {
+			states = append(slices.Clip(states), backend.State{Service: svc})
+		}
+	}
+	return states
+}
+
+func (r *Registry) runProbe(ctx context.Context, set *backend.Set, server mbox.Server, svc backend.Service, p *probing, delay time.Duration) {
+	select {
+	case <-time.After(delay):
+		set.Probe(ctx, server, svc)
+	case <-ctx.Done():
+	}
+	frontend := r.openSet() == set
+	r.watcher.mu.Lock()
+	defer r.watcher.mu.Unlock()
+	close(p.running)
+	p.running = nil
+	if w := r.watcher.backends[server]; w != nil {
+		w.contact(set.State(server))
+		if frontend {
+			r.observe(set, server)
+		}
+	}
+}
+
+// ping probes the services that have not been probed lately, of one backend or of all, and waits briefly for the results.
+func (r *Registry) ping(ctx context.Context, only mbox.Server) {
+	fresh := min(max(time.Duration(r.watcher.roster.Load().frontends)*pingStep, pingMin), pingMax)
+	running := r.startProbes(true, func(server mbox.Server, state backend.State, age time.Duration) bool {
+		return server == cmp.Or(only, server) && age >= fresh && (!state.Absent || age >= pingMax)
+	})
+	ctx, cancel := context.WithTimeout(ctx, pingWait)
+	defer cancel()
+	for _, done := range running {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// forgetUnlisted drops what is known about servers that have no record, no registration and no configuration, so that
+// they leave the metrics.
+func (r *Registry) forgetUnlisted() {
 	set := r.openSet()
 	if set == nil {
 		return
 	}
-	var due []mbox.Server
-	pinged, disks := make(map[mbox.Server]time.Time), make(map[mbox.Server]diskReading)
-	r.watcher.mu.Lock()
-	for _, name := range r.Names(InUse) {
-		at, known := r.watcher.pinged[name]
-		if !known || !at.IsZero() && time.Since(at) >= pingEvery {
-			due, at = append(due, name), time.Time{}
-		}
-		pinged[name], disks[name] = at, r.watcher.disks[name]
-	}
-	r.watcher.pinged, r.watcher.disks = pinged, disks
-	r.watcher.mu.Unlock()
-
-	done := make(chan struct{}, len(due))
-	for _, name := range due {
-		r.host.Go(func(ctx context.Context) {
-			if pingServer(ctx, set, name) {
-				r.readDisk(ctx, set, name)
-			}
-			r.watcher.mu.Lock()
-			r.watcher.pinged[name] = time.Now()
-			r.watcher.mu.Unlock()
-			done <- struct{}{}
-		})
-	}
-	ctx, cancel := context.WithTimeout(ctx, pingWait)
-	defer cancel()
-	for range due {
-		select {
-		case <-done:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// readDisk updates a backend's disk space if that is due. After a failure the previous reading stays, with its time.
-func (r *Registry) readDisk(ctx context.Context, set *backend.Set, name mbox.Server) {
-	r.watcher.mu.Lock()
-	reading := r.watcher.disks[name]
-	r.watcher.mu.Unlock()
-	if time.Since(reading.tried) < diskEvery {
-		return
-	}
-	reading.tried = time.Now()
-	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
-	defer cancel()
-	if conn, err := (imapclient.Dialer{Backends: set}).Connect(ctx, name, "", ""); err == nil {
-		defer conn.Logout()
-		if kib, err := cyrusadmin.New(conn, mbox.Namespace{}).FreeSpace(ctx); err == nil && kib.Total > 0 {
-			reading.Disk = admin.Disk{FreeBytes: uint64(max(kib.Free, 0) * 1024), TotalBytes: uint64(kib.Total * 1024), At: time.Now()}
-		}
-	}
+	listed := r.Names(InUse | Registered)
 	r.watcher.mu.Lock()
 	defer r.watcher.mu.Unlock()
-	r.watcher.disks[name] = reading
-}
-
-// pingServer tries IMAP and the services that are down. If IMAP fails, it also finds out whether mail is affected.
-func pingServer(ctx context.Context, set *backend.Set, name mbox.Server) (up bool) {
-	up = greets(ctx, set, name, backend.IMAP)
-	for _, s := range set.State(name) {
-		if s.Service != backend.IMAP && s.Service != backend.HTTP && (s.Down() || !up && s.Service == backend.LMTP) { // HTTP has no greeting
-			greets(ctx, set, name, s.Service)
+	for _, server := range slices.AppendSeq(set.Used(), maps.Keys(r.watcher.backends)) {
+		if _, is := slices.BinarySearch(listed, server); !is && set.Forget(server, unlistedIdle) {
+			delete(r.watcher.backends, server)
 		}
 	}
-	return up
-}
-
-// greets waits for the greeting of a service. The Set records the result.
-func greets(ctx context.Context, set *backend.Set, name mbox.Server, svc backend.Service) bool {
-	conn, err := set.Dial(ctx, name, svc)
-	if err != nil {
-		return false
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	conn.SetDeadline(time.Now().Add(pingTimeout))
-	_, err = conn.Read(make([]byte, 1024))
-	return err == nil
 }

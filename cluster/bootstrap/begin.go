@@ -69,10 +69,11 @@ type Node struct {
 	// Token lets a node with this role join.
 	Token func(context.Context, identity.Role) (string, error)
 
-	waiting   atomic.Pointer[string]
-	reminded  atomic.Pointer[string] // of which cluster, and by whom
-	reminding atomic.Bool
-	agreed    time.Time // since when this node might begin
+	waiting    atomic.Pointer[string]
+	reminded   atomic.Pointer[string] // of which cluster, and by whom
+	reminding  atomic.Bool
+	agreed     time.Time // since when this node might begin
+	lostRounds int       // see confirmLoss
 }
 
 // Waiting says what a node that bootstraps waits for, "" if it does not.
@@ -131,15 +132,12 @@ func (n *Node) decide(ctx context.Context) (act func(context.Context) error, why
 
 // mayBegin decides whether this node begins the cluster.
 func (n *Node) mayBegin(replies []reply, silent []string) (act func(context.Context) error, why string) {
-	if was := n.was(); was != "" {
-		return nil, was
+	if n.confirmLoss(replies, silent) {
+		return nil, n.lost(replies)
 	}
 	first := n.ID
 	ids := []string{first}
 	for _, r := range replies {
-		if !r.Member && r.Was != "" {
-			return nil, r.Was
-		}
 		switch {
 		case r.Member && n.Role.Member() == identity.Coordinator && !slices.Contains(r.Peers, n.Port.Advertise):
 			return nil, fmt.Sprintf("node %s already has a cluster, and its bootstrap_peers (%s) do not list this coordinator, %s: add it there and restart that node, or run murderctl cluster token create there and murderctl cluster join here",
@@ -160,6 +158,8 @@ func (n *Node) mayBegin(replies []reply, silent []string) (act func(context.Cont
 	switch {
 	case len(silent) > 0:
 		return nil, "waiting for " + strings.Join(silent, ", ")
+	case n.lost(replies) != "":
+		return nil, "another node is a member of a cluster; checking whether a coordinator has its data"
 	case n.Role.Member() != identity.Coordinator:
 		return nil, "waiting for the coordinators to create a cluster"
 	case first != n.ID:

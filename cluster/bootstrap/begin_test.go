@@ -92,3 +92,37 @@ func TestTokens(t *testing.T) {
 		t.Errorf("got %+v, %v", r, err)
 	}
 }
+
+// A frontend that joins before the last coordinator reminds it of the cluster. That is no loss of data.
+func TestReminderIsAnErrorOnlyWithoutAnyMember(t *testing.T) {
+	empty := func(id string) reply { return reply{Node: id, Peers: peers} }
+	member := reply{Node: "c2", Member: true, Peers: peers}
+	type round struct {
+		replies []reply
+		silent  []string
+	}
+	none, formed, partial := round{replies: []reply{empty("c2"), empty("c3")}}, round{replies: []reply{member, empty("c3")}}, round{[]reply{empty("c3")}, peers[1:2]}
+	for name, c := range map[string]struct {
+		rounds []round
+		errors int
+	}{
+		"the cluster is forming":             {[]round{formed, formed, formed}, 0},
+		"a reply is older than the cluster":  {[]round{none, formed}, 0},
+		"the one with data does not respond": {[]round{partial, partial, partial}, 0},
+		"all have lost their data":           {[]round{none, none, none}, 1},
+	} {
+		var log strings.Builder
+		n := &Node{Config: Config{Expect: 3, Peers: peers}, ID: "c1", Role: identity.Coordinator, Port: &transport.Port{Advertise: peers[0]},
+			Log: slog.New(slog.NewTextHandler(&log, nil)), Init: func(context.Context) error { return nil }}
+		n.hear(question{Node: "f1", Cluster: "abc"})
+		for i, r := range c.rounds {
+			act, why := n.mayBegin(r.replies, r.silent)
+			if act != nil || strings.Contains(why, "mount their volumes") != (c.errors > 0 && i > 0) {
+				t.Errorf("%s, round %d: begins %v: %s", name, i, act != nil, why)
+			}
+		}
+		if got := strings.Count(log.String(), "level=ERROR"); got != c.errors {
+			t.Errorf("%s: %d errors, want %d:\n%s", name, got, c.errors, &log)
+		}
+	}
+}

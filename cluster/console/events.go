@@ -42,7 +42,7 @@ func (c *Console) events(w http.ResponseWriter, r *http.Request) {
 			failures++
 		}
 	}
-	p.Headline, p.Detail = "No event was found.", "Newest first. Events of nodes, backends and administrators are lost when their node restarts."
+	p.Headline, p.Detail = "No event was found.", "Newest first. The kind “admin” is the audit log: what administrators and the cluster have done."
 	if n := len(list.Events); n > 0 {
 		p.Headline = count(n, "event", "events") + " since " + c.when(list.Events[n-1].At) + ", with " + count(failures, "failure", "failures") + "."
 	}

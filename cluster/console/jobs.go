@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 )
 
 const (

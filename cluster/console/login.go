@@ -20,6 +20,8 @@ const (
 	cookieName = "__Host-murder"
 	// recheckEvery is how long a session can outlast its account's right to view. Actions always check.
 	recheckEvery = time.Minute
+
+	badLink = "This link has expired, has been used, or belongs to another node."
 )
 
 // Link returns the path of a link that logs in one browser as an administrator. by is the name for the log.
@@ -76,8 +78,12 @@ type loginPage struct {
 // loginPage does not use up a link: mail and chat programs fetch links to show previews.
 func (c *Console) loginPage(w http.ResponseWriter, r *http.Request, code int, problem string) {
 	p := loginPage{Site: c.site(), Problem: problem}
-	if code == http.StatusOK {
-		p.Token = r.URL.Query().Get("token")
+	switch token := r.URL.Query().Get("token"); {
+	case code != http.StatusOK || token == "":
+	case c.logins.validLink(token, c.cfg.Now()):
+		p.Token = token
+	default:
+		code, p.Problem = http.StatusUnauthorized, badLink
 	}
 	if m := c.cfg.Login(); m != nil {
 		p.Password, p.Certificate = true, slices.Contains(m.Names(c.conn(r)), auth.External)
@@ -91,7 +97,7 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 	if token := r.PostFormValue("token"); token != "" {
 		link, ok := c.logins.take(token, c.cfg.Now())
 		if !ok || !link.link {
-			c.loginPage(w, r, http.StatusUnauthorized, "This link has expired, has been used, or belongs to another node.")
+			c.loginPage(w, r, http.StatusUnauthorized, badLink)
 			return
 		}
 		g.caller = link.caller
@@ -169,6 +175,7 @@ func (c *Console) authenticated(next http.Handler) http.Handler {
 		if !c.cfg.Actions {
 			g.caller.Access = admin.AccessRead
 		}
+		g.caller.From = "console from " + r.RemoteAddr
 		next.ServeHTTP(w, r.WithContext(admin.WithCaller(r.Context(), g.caller)))
 	})
 }

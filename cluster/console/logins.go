@@ -85,6 +85,14 @@ func (l *logins) update(secret string, now time.Time, change func(*grant)) (gran
 	return g, true
 }
 
+// validLink reports whether a link would work now, without using it up.
+func (l *logins) validLink(secret string, now time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	g := l.grants[sha256.Sum256([]byte(secret))]
+	return g.link && !g.expired(now)
+}
+
 // take removes a grant, and returns it if it was still valid.
 func (l *logins) take(secret string, now time.Time) (grant, bool) {
 	key := sha256.Sum256([]byte(secret))

@@ -50,7 +50,7 @@ func (c *Console) search(w http.ResponseWriter, r *http.Request) {
 	p.failed("The backends", err)
 	out := make(map[string]bool)
 	for _, b := range viewBackends(backends) {
-		p.Servers, out[b.Server] = append(p.Servers, b.Server), b.Out()
+		p.Servers, out[b.Server] = append(p.Servers, b.Server), b.Verdict.Out()
 	}
 	slices.Sort(p.Servers)
 	for _, found := range found.Hits {
@@ -112,12 +112,16 @@ type record struct {
 	Partition string
 	Changed   string        // when it last changed
 	History   []admin.Event // newest first
+	Undelete  string        // the command, if Cyrus has kept copies
 }
 
 func (c *Console) record(ctx context.Context, name string) (rec record, err error) {
 	rec.Name = name
 	if rec.Detail, err = c.cfg.API.Detail(ctx, name, false); err != nil {
 		return rec, err
+	}
+	if len(rec.Deleted) > 0 {
+		rec.Undelete = admin.Suggest("mailbox undelete", name)
 	}
 	rec.History, err = c.cfg.API.History(ctx, name)
 	if slices.Reverse(rec.History); err != nil || rec.Mailbox == nil {
@@ -152,7 +156,7 @@ func (c *Console) mailbox(w http.ResponseWriter, r *http.Request) {
 		c.message(w, r, http.StatusBadRequest, "“"+string(name)+"” is not a mailbox name.", err.Error())
 		return
 	}
-	p := mailboxPage{frame: c.frame(w, r, "Mailboxes"), Command: "murderctl mailbox show " + admin.ShellWord(name)}
+	p := mailboxPage{frame: c.frame(w, r, "Mailboxes"), Command: admin.Suggest("mailbox show", name)}
 	if owner, ok := ns.Owner(name); ok {
 		if canonical, err := ns.Canonical(string(owner)); err == nil && canonical == owner {
 			p.Owner = string(owner)
@@ -169,6 +173,8 @@ func (c *Console) mailbox(w http.ResponseWriter, r *http.Request) {
 	}
 	code, rec := http.StatusOK, p.Record
 	switch p.Title = c.display(string(name)); {
+	case rec.Mailbox == nil && len(rec.Deleted) > 0:
+		p.Headline, p.Detail = p.Title+" was deleted.", rec.Deleted[0].Server+" still has its mail."
 	case rec.Mailbox == nil && rec.Tombstone != nil:
 		p.Headline, p.Detail = p.Title+" was deleted.", "Deleted "+c.when(rec.Tombstone.Deleted)+" on "+rec.Tombstone.Server+"."
 	case rec.Mailbox == nil:

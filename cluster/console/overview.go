@@ -2,7 +2,9 @@ package console
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
+	"strings"
 	"time"
 
 	"murder/cluster/admin"
@@ -22,7 +24,7 @@ type overviewPage struct {
 	Manage bool
 }
 
-// share divides a bar of 1000 units among the mailboxes that are unreachable, partly reachable, and reachable.
+// share divides a bar of 1000 units among the users whose backend is unreachable, partly reachable, and reachable.
 type share struct {
 	Out, Part, RestAt, Rest int
 	Label                   string
@@ -64,7 +66,9 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) {
 	p.failed("The events", eventsErr)
 	p.failed("The moves", err)
 	if p.Status.ClusterID != "" {
-		p.partial(backends.Only, backends.Missing)
+		missing := maps.Clone(backends.Missing) // a node that is down has a line of its own
+		maps.DeleteFunc(missing, func(id, _ string) bool { n, _ := p.Status.Member(id); return n.Error != "" })
+		p.partial(backends.Only, missing)
 	}
 
 	p.Backends, p.Events, p.Cluster, p.Upgrade = viewBackends(backends), recent.Events, factsOf(p.Status), upgradeOf(p.Status)
@@ -99,12 +103,12 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) {
 
 // announce puts the worst trouble at the top of the page.
 func (c *Console) announce(p *overviewPage, worst trouble) {
-	if p.Headline = worst.Title + "."; worst.Urgency != admin.UrgencyNow {
-		p.Detail = "Nothing found is known to affect users now."
+	p.Headline = strings.TrimSpace(worst.Title + ". " + worst.Impact)
+	if worst.Urgency != admin.UrgencyNow {
+		if worst.Impact == "" {
+			p.Detail = "No user is known to be affected."
+		}
 		return
-	}
-	if worst.Impact != "" {
-		p.Headline += " " + worst.Impact
 	}
 	if !worst.Since.IsZero() {
 		p.Detail = fmt.Sprintf("First seen %s ago. ", duration(p.Now.Sub(worst.Since)))
@@ -117,11 +121,11 @@ func (c *Console) announce(p *overviewPage, worst trouble) {
 func shareOf(backends []backendView) *share {
 	var out, part, total int
 	for _, b := range backends {
-		switch total += b.Mailboxes; b.Class() {
+		switch total += b.Users; b.Class() {
 		case "hit":
-			out += b.Mailboxes
+			out += b.Users
 		case "look":
-			part += b.Mailboxes
+			part += b.Users
 		}
 	}
 	if out+part == 0 {
@@ -129,7 +133,7 @@ func shareOf(backends []backendView) *share {
 	}
 	s := &share{Out: out * 1000 / total, Part: part * 1000 / total}
 	s.RestAt, s.Rest = s.Out+s.Part, 1000-s.Out-s.Part
-	s.Label = fmt.Sprintf("%d %% of all mailboxes are affected", max(1, ((out+part)*100+total/2)/total))
+	s.Label = fmt.Sprintf("%d %% of all users are affected", max(1, ((out+part)*100+total/2)/total))
 	return s
 }
 

@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/internal/mbox"
 )
 
-func backend(name string, mailboxes int, services ...string) admin.Backend {
-	b := admin.Backend{Server: name, Mailboxes: mailboxes}
+func backend(name string, users int, services ...string) admin.Backend {
+	b := admin.Backend{Server: name, Users: users, Mailboxes: 10 * users}
 	for _, s := range services {
 		f := strings.Fields(s)
 		b.Services = append(b.Services, admin.BackendStatus{Node: f[0], Service: f[1], State: f[2], LastError: "no route to host"})
@@ -26,14 +26,53 @@ func TestHeadline(t *testing.T) {
 	t.Parallel()
 	for want, b := range map[string]admin.Backend{
 		"No problems found.": backend("b1", 74902, "f1 imap up", "f1 sieve absent"),
-		"b1 is down. Mail for 74,902 mailboxes is deferred, and their users cannot log in.":  backend("b1", 74902, "f1 imap down", "f2 imap down"),
-		"b1 is down. The users of 2 mailboxes cannot log in.":                                backend("b1", 2, "f1 imap down", "f1 lmtp up"),
-		"LMTP on b1 is down. Mail for 1 mailbox is deferred.":                                backend("b1", 1, "f1 imap up", "f1 lmtp down"),
-		"IMAP on b1 fails from f2. This affects the users of 9 mailboxes who connect there.": backend("b1", 9, "f1 imap up", "f2 imap refused"),
+		"b1 is down. 74,902 users cannot read mail, and their new mail is deferred.": backend("b1", 74902, "f1 imap down", "f2 imap down", "f2 lmtp down"),
+		"b1 is down for IMAP. 2 users cannot read mail.":                             backend("b1", 2, "f1 imap down", "f1 lmtp up"),
+		"b1 is down for LMTP. New mail for 1 user is deferred.":                      backend("b1", 1, "f1 imap up", "f1 lmtp down"),
+		"b1 fails for IMAP from f2. 9 users cannot read mail through f2.":            backend("b1", 9, "f1 imap up", "f2 imap refused"),
 	} {
 		s := newSite(t, false)
 		s.backends = []admin.Backend{backend("b0", 5, "f1 imap up"), b}
 		wantAll(t, s.page("/"), "<h1>"+want+"</h1>")
+	}
+}
+
+func TestDeadCoordinatorIsTheHeadline(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	s.status.VotersUp = 2
+	s.status.Nodes = append(s.status.Nodes, admin.NodeStatus{ID: "c2", Role: "coordinator", Suffrage: "voter", Error: "connection refused"})
+	s.findings = []admin.Finding{{Urgency: admin.UrgencyToday, Kind: "quorum"},
+		{Urgency: admin.UrgencyToday, Kind: "node", Subject: "c2", Impact: "Mail is not affected. One more failure stops folder changes."}}
+	wantAll(t, s.page("/"), "<h1>Coordinator c2 is down. Mail is not affected. One more failure stops folder changes.</h1>", "<title>(1) ")
+}
+
+func TestPagesPointToUndelete(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	s.user = admin.UserStatus{User: "jane", Inbox: "user.jane"}
+	s.deleted = []admin.DeletedCopy{{Name: "DELETED.user.jane.Old mail.6B2F4AF2", Original: "user.jane.Old mail", Server: "b1"}}
+	wantAll(t, s.text("/mailbox?name=user.jane.Old+mail"), "was deleted.", "b1 still has its mail.", "murderctl mailbox undelete 'user.jane.Old mail'")
+	wantAll(t, s.text("/user?name=jane"), "Deleted, but kept", "murderctl mailbox undelete user.jane")
+}
+
+func TestBackupsThatAreNotScheduled(t *testing.T) {
+	t.Parallel()
+	for unset, want := range map[bool]string{true: "none is scheduled", false: "no scheduled backup yet"} {
+		s := newSite(t, false)
+		s.status.Nodes[0].NoBackup, s.status.Nodes[1].NoBackup = unset, true
+		wantAll(t, s.text("/"), want)
+	}
+}
+
+func TestExpiredLinkHasNoButton(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	path := "/login?token=" + s.token()
+	wantAll(t, s.do("", path, nil).Body.String(), "This link works once")
+	s.now = s.now.Add(linkLifetime + 1)
+	if page := s.do("", path, nil).Body.String(); strings.Contains(page, `name="token"`) || !strings.Contains(page, "This link has expired") {
+		t.Errorf("got %s", page)
 	}
 }
 
@@ -77,10 +116,10 @@ func TestJoinedFindingsCountEachSubjectOnce(t *testing.T) {
 func TestOnlyWholeCommandsAreOfferedForCopying(t *testing.T) {
 	t.Parallel()
 	for next, want := range map[string]bool{
-		"murderctl mailbox resolve " + admin.ShellWord("user.o'neil and, co") + " --holder SERVER": true,
-		"murderctl member remove c2, then empty its data directory":                                false,
-		"murderctl user test NAME queries it again":                                                false,
-		"on it: systemctl status murderd":                                                          false,
+		"murderctl mailbox resolve " + admin.ShellWord("user.o'neil and, co") + " --holder BACKEND": true,
+		"murderctl node remove c2, then empty its data directory":                                   false,
+		"murderctl user test NAME queries it again":                                                 false,
+		"on it: systemctl status murderd":                                                           false,
 	} {
 		if isCommand(next) != want {
 			t.Errorf("%q: got %v", next, !want)
@@ -134,7 +173,7 @@ func TestUserPage(t *testing.T) {
 		Deliveries: []admin.Delivery{{Result: "deferred", Reply: "452 4.2.2 Over quota", Size: 41000}},
 		Logins:     []admin.Login{{OK: true}, {Reason: "wrong password"}},
 	}
-	wantAll(t, s.text("/mailbox?name=user.jane"), s.user.Summary, "not yet", "cyradm> setquota x", "a.b/c", "ben lr", "1.0 MB of 2.0 MB",
+	wantAll(t, s.text("/mailbox?name=user.jane"), s.user.Summary, "not yet", "cyradm> setquota x", "a.b/c", "ben lr", "1,000 of 2,000 KiB",
 		"452 4.2.2 Over quota", "41 kB", "1 of the last 2 failed", "became active on b1")
 }
 

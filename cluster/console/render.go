@@ -79,7 +79,7 @@ func (f *frame) partial(only string, missing map[string]string) {
 		f.Notes = append(f.Notes, "This shows "+only+" only: it cannot query the other nodes through a leader.")
 	}
 	if len(missing) > 0 {
-		f.Notes = append(f.Notes, "No response from "+few(slices.Sorted(maps.Keys(missing)))+", whose data is absent here.")
+		f.Notes = append(f.Notes, few(slices.Sorted(maps.Keys(missing)))+" did not respond, so this page may be incomplete.")
 	}
 }
 
@@ -178,13 +178,7 @@ func (c *Console) when(t time.Time) string {
 	return t.Format(time.TimeOnly)
 }
 
-// num writes 74902 as 74,902.
-func num(n int) string {
-	if n < 1000 {
-		return strconv.Itoa(n)
-	}
-	return fmt.Sprintf("%s,%03d", num(n/1000), n%1000)
-}
+var num, few = admin.Number, admin.Few
 
 // count writes a number with its noun.
 func count(n int, one, many string) string {
@@ -217,14 +211,6 @@ func duration(d time.Duration) string {
 		}
 	}
 	return count(int(max(d, 0).Seconds()), "second", "seconds")
-}
-
-// few lists the first names, and counts the rest.
-func few(names []string) string {
-	if len(names) > 4 {
-		return fmt.Sprintf("%s and %s more", strings.Join(names[:3], ", "), num(len(names)-3))
-	}
-	return strings.Join(names, ", ")
 }
 
 // sentence ends a text with a full stop. It does not capitalize: many texts begin with a name.

@@ -13,6 +13,8 @@ import (
 	"murder/cluster/admin"
 )
 
+var serviceNames = map[string]string{"imap": "IMAP", "pop3": "POP3", "sieve": "ManageSieve", "nntp": "NNTP", "http": "HTTP"}
+
 const (
 	maxSessions = 100
 	topUsers    = 5

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/internal/auth"
 	"murder/internal/limit"
 	"murder/internal/mbox"
@@ -35,6 +35,7 @@ type site struct {
 	mailboxes []admin.Mailbox
 	sessions  []admin.Session
 	events    []admin.SiteEvent
+	deleted   []admin.DeletedCopy
 	plan      move.PlanStatus
 	migration admin.MigrationStatus
 	user      admin.UserStatus
@@ -93,7 +94,10 @@ func newSite(t *testing.T, actions bool) *site {
 			return []admin.Event{{Kind: "activated", Location: "b1!p", Index: 7}}
 		}),
 		get("/v1/details/{name...}", func(r *http.Request) admin.Detail {
-			return admin.Detail{Mailbox: &admin.Mailbox{Name: r.PathValue("name"), Server: "b1", State: "active"}}
+			if len(s.deleted) > 0 && s.deleted[0].Original == r.PathValue("name") {
+				return admin.Detail{Deleted: s.deleted}
+			}
+			return admin.Detail{Mailbox: &admin.Mailbox{Name: r.PathValue("name"), Server: "b1", State: "active"}, Deleted: s.deleted}
 		}),
 		get("/v1/search", func(*http.Request) (found admin.SearchResult) {
 			for _, m := range s.mailboxes {

@@ -22,7 +22,7 @@ type trouble struct {
 	Detail, Advice         string
 	Command                string
 	Since                  time.Time
-	Mailboxes              int
+	Users                  int
 	Count                  int // of the findings that it stands for
 	Joined                 bool
 }
@@ -58,7 +58,7 @@ func isCommand(next string) bool {
 }
 
 func findingTrouble(f admin.Finding, s admin.Status) trouble {
-	t := trouble{Urgency: f.Urgency, Kind: f.Kind, Subject: f.Subject, Detail: sentence(f.Detail), Since: f.Since, Mailboxes: f.Mailboxes, Count: 1}
+	t := trouble{Urgency: f.Urgency, Kind: f.Kind, Subject: f.Subject, Detail: sentence(f.Detail), Since: f.Since, Users: f.Users, Impact: f.Impact, Count: 1}
 	kind, known := kinds[f.Kind]
 	node, _ := s.Member(f.Subject)
 	switch {
@@ -69,16 +69,22 @@ func findingTrouble(f admin.Finding, s admin.Status) trouble {
 		if s.VotersUp < s.Quorum {
 			t.Title = "The cluster has lost its quorum"
 		}
+	case f.Kind == "quorum" && s.Voters == 1:
+		t.Title = "The cluster has only one voting coordinator"
 	case f.Kind == "quorum":
-		t.Title = "The cluster cannot lose a coordinator"
+		t.Title = "Folder changes stop if a coordinator fails"
+	case f.Kind == "node" && node.Error != "" && node.Role != "":
+		t.Title = strings.ToUpper(node.Role[:1]) + node.Role[1:] + " " + f.Subject + " is down"
 	case f.Kind == "node" && node.Error != "":
-		t.Title = "Node " + f.Subject + " is unreachable"
+		t.Title = "Node " + f.Subject + " is down"
 	case f.Kind == "node" && f.Urgency == admin.UrgencyNote:
 		t.Title = "Node " + f.Subject + " is out of service"
+	case f.Kind == "backup" && f.Subject == "":
+		t.Title = "No backups are scheduled"
 	case f.Kind == "version" && f.Subject == "":
 		t.Title = "The nodes run different versions"
 	case known && f.Subject != "":
-		t.Title, t.Impact = fmt.Sprintf(kind.one, f.Subject), kind.impact
+		t.Title, t.Impact = fmt.Sprintf(kind.one, f.Subject), cmp.Or(f.Impact, kind.impact)
 	case f.Subject == "" && f.Mailboxes > 0: // stands for those that the admin API does not list
 		t.Title, t.Count = "Further findings: "+f.Kind, f.Mailboxes
 	default:
@@ -88,26 +94,29 @@ func findingTrouble(f admin.Finding, s admin.Status) trouble {
 	case isCommand(f.Next):
 		t.Command = f.Next
 	case f.Kind == "node" || f.Kind == "quorum":
-		t.Advice, t.Command = f.Next, "murderctl cluster status"
+		t.Advice, t.Command = f.Next, "murderctl node list"
 	case f.Subject != "" && (f.Kind == "unconfirmed" || f.Kind == "cut-rename"):
-		t.Advice, t.Command = f.Next, "murderctl mailbox history "+admin.ShellWord(f.Subject)
+		t.Advice, t.Command = f.Next, admin.Suggest("mailbox history", f.Subject)
 	default:
 		t.Advice, t.Command = f.Next, "murderctl doctor"
 	}
 	return t
 }
 
-// troubles lists what needs an operator, the most urgent first. The frontends' findings about a failing backend become
-// one line.
+// troubles lists what needs an operator, the most urgent first. The line about a failing backend comes from the list of
+// backends, so that it agrees with the table below it.
 func (c *Console) troubles(findings []admin.Finding, backends []backendView, s admin.Status) (list []trouble) {
 	failing := make(map[string]bool)
 	for _, b := range backends {
-		if len(b.Worst.Failing) > 0 {
+		if b.Verdict.Failing() {
 			list, failing[b.Server] = append(list, c.backendTrouble(b)), true
 		}
 	}
 	for _, f := range findings {
-		if f.Kind != "backend" || !failing[f.Subject] {
+		switch {
+		case f.Kind == "backend" && failing[f.Subject]:
+		case f.Kind == "quorum" && f.Urgency == admin.UrgencyToday && s.VotersUp < s.Voters: // the line about the voter says so
+		default:
 			list = append(list, findingTrouble(f, s))
 		}
 	}
@@ -143,14 +152,14 @@ func joinGroup(group []trouble) trouble {
 	seen := make(map[string]bool) // several nodes may report the same subject
 	for _, t := range group {
 		if t.Subject == "" || !seen[t.Subject] {
-			all.Count, all.Mailboxes, seen[t.Subject] = all.Count+t.Count, all.Mailboxes+t.Mailboxes, true
+			all.Count, all.Users, seen[t.Subject] = all.Count+t.Count, all.Users+t.Users, true
 		}
 	}
 	if all.Title = first.Title; all.Count > 1 {
 		all.Title = fmt.Sprintf(cmp.Or(kinds[all.Kind].many, "%s findings of one kind"), num(all.Count))
 	}
-	if all.Kind == "backend" && all.Mailboxes > 0 {
-		all.Impact = "This affects the users of " + count(all.Mailboxes, "mailbox", "mailboxes") + "."
+	if all.Kind == "backend" && all.Users > 0 {
+		all.Impact = "This affects " + count(all.Users, "user", "users") + "."
 	}
 	return all
 }

@@ -57,7 +57,7 @@ func (c *Console) showUser(w http.ResponseWriter, r *http.Request, name string) 
 		sessions, sessionsErr = c.sessionsOf(r.Context(), s.User)
 	}
 	p.frame = c.frame(w, r, "Mailboxes")
-	p.Title, p.Query, p.Headline, p.Command = s.User, s.User, s.Summary, "murderctl user status "+admin.ShellWord(s.User)
+	p.Title, p.Query, p.Headline, p.Command = s.User, s.User, s.Summary, admin.Suggest("user status", s.User)
 	p.partial(s.Only, s.Missing)
 	p.failed("The sessions", sessionsErr)
 	p.Sessions = tableOf(p.frame, sessions.Sessions)
@@ -76,7 +76,7 @@ func (c *Console) showUser(w http.ResponseWriter, r *http.Request, name string) 
 	for _, q := range s.Quota {
 		text := fmt.Sprintf("%s: %s of %s", strings.ToLower(q.Resource), num(int(q.Used)), num(int(q.Limit)))
 		if q.Resource == "STORAGE" {
-			text = size(uint64(q.Used)<<10) + " of " + size(uint64(q.Limit)<<10)
+			text = fmt.Sprintf("%s of %s KiB", num(int(q.Used)), num(int(q.Limit))) // the unit of setquota
 		}
 		p.Quota = append(p.Quota, text)
 	}

@@ -63,7 +63,7 @@ func CheckNextStep(ctx context.Context, client *admin.Client, s admin.MigrationS
 func checkVoters(s admin.Status) admin.Obstacle {
 	switch {
 	case s.VotersUp < s.Voters:
-		return admin.Obstacle{Level: admin.ObstacleWait, Detail: fmt.Sprintf("%d of %d coordinators respond", s.VotersUp, s.Voters), Next: "murderctl cluster status"}
+		return admin.Obstacle{Level: admin.ObstacleWait, Detail: fmt.Sprintf("%d of %d coordinators respond", s.VotersUp, s.Voters), Next: "murderctl node list"}
 	case s.Voters < 3:
 		return admin.Obstacle{Level: admin.ObstacleNote, Detail: fmt.Sprintf("%d coordinators vote, so no failure is tolerated; three tolerate one", s.Voters)}
 	}
@@ -87,7 +87,7 @@ func CheckDifferences(d admin.MigrationDifferences) []admin.Obstacle {
 		if e.Here != nil && e.Old != nil && e.Here.State == e.Old.State && e.Here.Server == e.Old.Server {
 			what = "the ACLs differ"
 		}
-		found = append(found, admin.Obstacle{Level: admin.ObstacleStop, Subject: e.Name, Detail: what, Next: "murderctl mailbox history " + admin.ShellWord(e.Name)})
+		found = append(found, admin.Obstacle{Level: admin.ObstacleStop, Subject: e.Name, Detail: what, Next: admin.Suggest("mailbox history", e.Name)})
 	}
 	if rest := d.Differ - len(d.Examples); rest > 0 {
 		found = append(found, admin.Obstacle{Level: admin.ObstacleStop, Detail: fmt.Sprintf("%d more records differ", rest)})

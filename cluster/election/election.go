@@ -118,7 +118,7 @@ func (w *Watcher) StandIn(ctx context.Context, leader string) {
 		if !gone || own.Unfit || w.node.Raft().State() != raft.Follower {
 			return
 		}
-		if w.node.Raft().CurrentTerm() == term && w.othersYield(ctx, goneRequest{leader, term, own}) && w.yield.stand(time.Now()) {
+		if w.node.Raft().CurrentTerm() == term && w.othersYield(ctx, goneRequest{leader, term, own}) && w.yield.stand(time.Now(), term) {
 			w.node.Stand(leader)
 			return
 		}
@@ -162,13 +162,14 @@ func (l voterLog) before(o voterLog) bool {
 type yielding struct {
 	mu                sync.Mutex
 	yielded, standing time.Time
+	term              uint64 // in which it last stood in
 }
 
-// to lets another stand in, unless this node does so itself.
-func (y *yielding) to(now time.Time) bool {
+// to lets another stand in, unless this node does so itself. On a slow disk, leaving the term can take longer than standInStep.
+func (y *yielding) to(now time.Time, term uint64) bool {
 	y.mu.Lock()
 	defer y.mu.Unlock()
-	if now.Sub(y.standing) < standInStep {
+	if now.Sub(y.standing) < standInStep || term == y.term {
 		return false
 	}
 	y.yielded = now
@@ -176,13 +177,13 @@ func (y *yielding) to(now time.Time) bool {
 }
 
 // stand lets this node stand in, unless it has just let another.
-func (y *yielding) stand(now time.Time) bool {
+func (y *yielding) stand(now time.Time, term uint64) bool {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	if now.Sub(y.yielded) < standInStep {
 		return false
 	}
-	y.standing = now
+	y.standing, y.term = now, term
 	return true
 }
 
@@ -232,7 +233,7 @@ func (w *Watcher) mayStandIn(ctx context.Context, _ identity.Member, req goneReq
 		return goneAnswer{}, nil
 	}
 	own, gone := w.leaderGone(ctx, req.Leader)
-	return goneAnswer{gone && w.node.Raft().CurrentTerm() == req.Term && req.Log.before(own) && w.yield.to(time.Now())}, nil
+	return goneAnswer{gone && w.node.Raft().CurrentTerm() == req.Term && req.Log.before(own) && w.yield.to(time.Now(), req.Term)}, nil
 }
 
 // othersYield reports whether a majority of the voters, this node among them, lets it stand in.

@@ -23,10 +23,13 @@ func TestYield(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	var a, b yielding
-	if !a.to(now) || a.stand(now) || !a.stand(now.Add(standInStep)) {
+	if !a.to(now, 2) || a.stand(now, 2) || !a.stand(now.Add(standInStep), 2) {
 		t.Error("one that has yielded stands in")
 	}
-	if !b.stand(now) || b.to(now) || !b.to(now.Add(standInStep)) {
+	if !b.stand(now, 2) || b.to(now, 3) || !b.to(now.Add(standInStep), 3) {
 		t.Error("one that stands in yields")
+	}
+	if b.to(now.Add(time.Second), 2) {
+		t.Error("one that has stood in yields before it has stored its new term")
 	}
 }

@@ -2,56 +2,244 @@ package events
 
 import (
 	"cmp"
-	"net/http"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"sync"
+	"time"
 
 	"murder/cluster/admin"
+	"murder/fsm"
+	"murder/internal/atomicfile"
 )
 
-// actions are the routes that change the cluster as soon as they succeed, with the text of their event. The subject
-// is the {id} in the path. Changes of mailboxes are in the history, and a disconnected session is recorded by its node.
-var actions = map[string]string{
-	"POST /v1/cluster/members/{id}/drain":   "was drained",
-	"POST /v1/cluster/members/{id}/undrain": "was undrained",
-	"POST /v1/cluster/members/{id}/promote": "was promoted to voter",
-	"POST /v1/cluster/members/{id}/demote":  "was demoted to learner",
-	"PUT /v1/cluster/members/{id}/address":  "got a new cluster address",
-	"DELETE /v1/cluster/members/{id}":       "was removed from the cluster",
-	"DELETE /v1/cluster/tokens/{id}":        "was revoked as a join token",
-	"POST /v1/cluster/tokens":               "A join token was created",
-	"POST /v1/cluster/transfer":             "Leadership was transferred",
-	"POST /v1/cluster/finalize":             "The cluster version was finalized",
-	"POST /v1/cluster/rotate-keys":          "A key rotation was advanced",
-	"POST /v1/backends":                     "A backend was registered",
-	"POST /v1/backends/set":                 "A backend's settings were changed",
-	"POST /v1/backends/password":            "A backend's MUPDATE password was rotated",
+const (
+	// maxPending bounds the records that wait for a quorum, or for cluster version 5. The oldest are dropped.
+	maxPending = 1000
+	// commitWait is how long a request waits for its record. An action is never refused for lack of one: it may be
+	// the repair that brings the quorum back.
+	commitWait    = time.Second
+	commitTimeout = 10 * time.Second
+	retryEvery    = time.Second
+	repeatTime    = 10 * time.Second
+	// byCluster is the actor of a record without an administrator.
+	byCluster = "cluster"
+)
+
+var resultNames = map[fsm.AuditResult]string{fsm.AuditStarted: admin.ResultUnfinished, fsm.AuditDone: admin.ResultOK, fsm.AuditFailed: admin.ResultFailed}
+
+// outbox holds this node's records until the cluster has committed them.
+type outbox struct {
+	file string        // keeps them over a restart
+	wake chan struct{} // a record was added
+
+	mu      sync.Mutex
+	records []fsm.AuditRecord
+	lastAt  int64
+
+	saveMu sync.Mutex
+	saved  []fsm.AuditRecord
 }
 
-// Audit records who has changed the cluster through api, which must be the result of admin.NewHandler.
-func (s *Service) Audit(api http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet {
-			api.ServeHTTP(w, r)
+// nextAt returns a time that no other record of this node has.
+func (o *outbox) nextAt(t time.Time) int64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.lastAt = max(o.lastAt+1, t.UnixNano())
+	return o.lastAt
+}
+
+func (o *outbox) put(r fsm.AuditRecord) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.records = slices.DeleteFunc(o.records, func(old fsm.AuditRecord) bool { return old.At == r.At })
+	o.records = append(o.records[max(0, len(o.records)-maxPending+1):], r)
+	select {
+	case o.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (o *outbox) drop(r fsm.AuditRecord) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.records = slices.DeleteFunc(o.records, func(old fsm.AuditRecord) bool { return old == r })
+}
+
+func (o *outbox) pending() []fsm.AuditRecord {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Clone(o.records)
+}
+
+func (o *outbox) load() error {
+	data, err := os.ReadFile(o.file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err == nil {
+		err = json.Unmarshal(data, &o.records)
+	}
+	o.saved = slices.Clone(o.records)
+	return err
+}
+
+// save makes the file agree with the pending records. There is no file while there are none.
+func (o *outbox) save() error {
+	o.saveMu.Lock()
+	defer o.saveMu.Unlock()
+	records := o.pending()
+	if slices.Equal(records, o.saved) {
+		return nil
+	}
+	if o.saved = records; len(records) == 0 {
+		if err := os.Remove(o.file); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		return nil
+	}
+	_, err := atomicfile.Write(o.file, 0o600, func(w io.Writer) error { return json.NewEncoder(w).Encode(records) })
+	return err
+}
+
+// request is how this node's latest audited request began and ended.
+type request struct {
+	begin, end admin.SiteEvent
+	recorded   time.Time
+}
+
+// sameAction ignores when the events happened.
+func sameAction(a, b admin.SiteEvent) bool {
+	return a.By == b.By && a.From == b.From && a.Subject == b.Subject && a.Text == b.Text && a.Error == b.Error
+}
+
+// Begin implements admin.Auditor. A request that repeats the one before it with the same result is recorded once in
+// repeatTime: a key rotation polls its route until each step is complete.
+func (s *Service) Begin(begin admin.SiteEvent) (end func(admin.SiteEvent)) {
+	at, last := s.outbox.nextAt(s.host.Now()), s.latest.Load()
+	repeats := last != nil && sameAction(last.begin, begin) && time.Since(last.recorded) < repeatTime
+	committed := !repeats && s.await(s.enqueue(at, begin))
+	return func(e admin.SiteEvent) {
+		if repeats && sameAction(last.end, e) {
 			return
 		}
-		status := &statusWriter{ResponseWriter: w}
-		api.ServeHTTP(status, r) // which sets r.Pattern
-		if text, ok := actions[r.Pattern]; ok && status.code == http.StatusOK {
-			by, id := cmp.Or(admin.CallerOf(r.Context()).Name, "unknown"), r.PathValue("id")
-			s.host.Log.Info("administrative action", "request", r.Method+" "+r.URL.Path, "by", by)
-			s.host.Record(admin.SiteEvent{Kind: admin.EventAdmin, Subject: id, Text: text, By: by})
+		s.latest.Store(&request{begin, e, time.Now()})
+		// Without a quorum, the request does not wait a second time.
+		if r := s.enqueue(at, e); committed || e.Result == admin.ResultOK {
+			s.await(r)
+		} else {
+			s.save()
 		}
-	})
+	}
 }
 
-type statusWriter struct {
-	http.ResponseWriter
-	code int
+// audit implements service.Host.Audit.
+func (s *Service) audit(e admin.SiteEvent) {
+	if e.Result = admin.ResultOK; e.Error != "" || e.Bad {
+		e.Result = admin.ResultFailed
+	}
+	s.enqueue(s.outbox.nextAt(cmp.Or(e.At, s.host.Now())), e)
 }
 
-func (w *statusWriter) WriteHeader(code int) {
-	w.code = code
-	w.ResponseWriter.WriteHeader(code)
+func (s *Service) enqueue(at int64, e admin.SiteEvent) fsm.AuditRecord {
+	r := fsm.AuditRecord{At: at, Node: s.host.ID, By: e.By, From: e.From, Kind: cmp.Or(e.Kind, admin.EventAdmin),
+		Subject: e.Subject, Text: e.Text, Error: e.Error}.Clipped()
+	for result, name := range resultNames {
+		if name == e.Result {
+			r.Result = result
+		}
+	}
+	if r.Result != fsm.AuditStarted {
+		s.host.Log.Info("audit", "subject", r.Subject, "event", r.Text, "by", cmp.Or(r.By, byCluster), "from", r.From, "result", e.Result, "error", r.Error)
+	}
+	s.outbox.put(r)
+	return r
 }
 
-// Unwrap is for http.ResponseController.
-func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (s *Service) enabled() bool { return s.host.Member() && s.host.State().Enabled(fsm.RecordAudit{}) }
+
+// await waits briefly until a record is committed, and otherwise keeps it on disk.
+func (s *Service) await(r fsm.AuditRecord) bool {
+	timeout := time.After(commitWait)
+	for waiting := s.enabled(); waiting; {
+		changed := s.host.Changed()
+		if s.host.State().Audited(r) {
+			return true
+		}
+		select {
+		case <-changed:
+		case <-timeout:
+			waiting = false
+		}
+	}
+	s.save()
+	return false
+}
+
+func (s *Service) save() {
+	if !s.host.Member() { // the data directory of a node that has yet to join stays empty
+		return
+	}
+	if err := s.outbox.save(); err != nil {
+		s.host.Log.Warn("audit records that are not committed yet will be lost if this node restarts", "err", err)
+	}
+}
+
+// commitPending sends the outbox to the cluster until ctx ends.
+func (s *Service) commitPending(ctx context.Context) {
+	defer s.save()
+	for {
+		for _, r := range s.outbox.pending() {
+			if !s.enabled() || s.host.Leader() == "" || s.commit(ctx, r) != nil {
+				break
+			}
+			s.outbox.drop(r)
+		}
+		var retry <-chan time.Time
+		left := s.outbox.pending()
+		if len(left) > 0 {
+			retry = time.After(retryEvery)
+		}
+		if len(left) == 0 || !s.enabled() || s.host.Now().UnixNano()-left[0].At > int64(commitWait) {
+			s.save()
+		}
+		select {
+		case <-s.outbox.wake:
+		case <-retry:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *Service) commit(ctx context.Context, r fsm.AuditRecord) error {
+	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
+	defer cancel()
+	r.Node = s.host.ID // the file may be from before the node got another ID
+	return s.host.Propose(ctx, fsm.RecordAudit{Record: r})
+}
+
+func eventOf(r fsm.AuditRecord) admin.SiteEvent {
+	e := admin.SiteEvent{At: time.Unix(0, r.At).UTC(), Kind: r.Kind, Subject: r.Subject, Text: r.Text, By: r.By, From: r.From,
+		Bad: r.Result == fsm.AuditFailed, Error: r.Error, Nodes: []string{r.Node}}
+	if r.Kind != admin.EventNode { // those are observations
+		e.By, e.Result = cmp.Or(r.By, byCluster), resultNames[r.Result]
+	}
+	return e
+}
+
+// auditLog returns the latest matching records of the replicated log.
+func auditLog(v *fsm.View, q admin.EventQuery) (list []admin.SiteEvent) {
+	for r := range v.AuditLog {
+		if e := eventOf(r); matches(e, q) {
+			if list = append(list, e); len(list) >= q.Limit {
+				break
+			}
+		}
+	}
+	return list
+}

@@ -5,11 +5,16 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/identity"
 	"murder/cluster/lead"
 	"murder/fsm"
 )
 
-const watchEvery = 2 * time.Second
+const (
+	watchEvery = 2 * time.Second
+	// quorumGrace is longer than an election takes.
+	quorumGrace = 5 * time.Second
+)
 
 type member struct{ draining, gone bool }
 
@@ -19,11 +24,39 @@ func (s *Service) describe(n *admin.NodeStatus) {
 	}
 }
 
+// watchQuorum records the times that a coordinator has spent without a leader.
+func (s *Service) watchQuorum(ctx context.Context) {
+	h := s.host
+	if h.Role != identity.Coordinator {
+		return
+	}
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	var seen time.Time // when there last was a leader
+	for lost := false; ; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		switch {
+		case h.Leader() != "":
+			if lost {
+				h.Audit(admin.SiteEvent{Kind: admin.EventNode, Subject: h.ID, Text: "is in contact with a quorum again"})
+			}
+			seen, lost = time.Now(), false
+		case !lost && !seen.IsZero() && time.Since(seen) > quorumGrace:
+			lost = true
+			h.Audit(admin.SiteEvent{Kind: admin.EventNode, Subject: h.ID, Text: "lost contact with a quorum of coordinators", Bad: true})
+		}
+	}
+}
+
 // watchNodes is the leader task. It records what the registry and gossip say about the members, and sends no request.
 func (s *Service) watchNodes(ctx context.Context, _ *lead.Term) {
 	h := s.host
 	record := func(node, text string, bad bool) {
-		h.Record(admin.SiteEvent{Kind: admin.EventNode, Subject: node, Text: text, Bad: bad})
+		h.Audit(admin.SiteEvent{Kind: admin.EventNode, Subject: node, Text: text, Bad: bad})
 	}
 	s.leaderSince.Store(new(time.Now()))
 	defer s.leaderSince.Store(nil)

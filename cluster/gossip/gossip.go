@@ -10,7 +10,9 @@ import (
 	"log"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -68,6 +70,7 @@ type Gossip struct {
 
 	mu      sync.Mutex
 	alive   map[string]string // cluster addresses of those that are heard
+	joins   map[string]string // of those, except this node: the argument of Memberlist.Join
 	gone    map[string]bool   // who was heard once
 	keeping map[string]string // gossip addresses, as they are kept for the next start
 }
@@ -78,7 +81,8 @@ func Open(cfg Config, registry Registry) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip address: %w", err)
 	}
-	g := &Gossip{cfg: cfg, registry: registry, alive: make(map[string]string), gone: make(map[string]bool), keeping: readPeers(cfg.Dir)}
+	g := &Gossip{cfg: cfg, registry: registry, alive: make(map[string]string), joins: make(map[string]string),
+		gone: make(map[string]bool), keeping: readPeers(cfg.Dir)}
 	c := memberlist.DefaultLANConfig()
 	if cfg.Wide {
 		c = memberlist.DefaultWANConfig()
@@ -165,6 +169,20 @@ func (g *Gossip) call(current bool) {
 		}
 		calls.Wait()
 	}
+	if !current {
+		g.exchange()
+	}
+}
+
+// exchange swaps the whole state with one member that is heard. That is how a member that has moved learns that others still
+// have its old address, and the library would wait 30 s for each exchange (memberlist: Config.PushPullInterval).
+func (g *Gossip) exchange() {
+	g.mu.Lock()
+	others := slices.Collect(maps.Values(g.joins))
+	g.mu.Unlock()
+	if len(others) > 0 {
+		_, _ = g.list.Join([]string{others[rand.N(len(others))]}) // the next round tries another
+	}
 }
 
 // Close ends it. A node that stops for long says so.
@@ -208,6 +226,9 @@ func (g *Gossip) hear(m *memberlist.Node) {
 	defer g.mu.Unlock()
 	g.alive[m.Name] = about.Address // a node of an earlier release does not tell it
 	delete(g.gone, m.Name)
+	if m.Name != g.cfg.Node {
+		g.joins[m.Name] = m.Name + "/" + m.Address()
+	}
 }
 
 // hearing is what the library calls.
@@ -224,6 +245,7 @@ func (g hearing) NotifyLeave(m *memberlist.Node) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.alive, m.Name)
+	delete(g.joins, m.Name)
 	g.gone[m.Name] = true
 }
 

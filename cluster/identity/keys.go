@@ -214,7 +214,7 @@ func JoinConfig(clusterID, caHash string, now func() time.Time) *tls.Config {
 				k.trusted.Store(&[]*x509.Certificate{ca})
 				m, err := k.Verify(s.PeerCertificates)
 				if err == nil && m.Role != Coordinator {
-					err = fmt.Errorf("node %s is a %s: only coordinators admit new nodes", m.Node, m.Role)
+					err = fmt.Errorf("node %s has the role %s: only coordinators admit new nodes", m.Node, m.Role)
 				}
 				return err
 			}

@@ -33,27 +33,27 @@ type Kind struct {
 	Cleanup func(ctx context.Context, t *Task) error
 	// Inspect is the command that shows a job, without its ID. Findings name it.
 	Inspect string
-}
-
-// Config configures a Runner. All coordinators need the same kinds.
-type Config struct {
-	Kinds   map[string]Kind
-	Lease   time.Duration // default 10 s
-	Backoff time.Duration // before the first retry, doubled for each further one; default 1 min
 	// Pace, if set, returns the share of its job's rate that a running item may use now. At 0, Task.Throttle waits.
 	Pace func(fsm.JobItem) float64
 }
 
+// Config configures a Runner.
+type Config struct {
+	Lease   time.Duration // default 10 s
+	Backoff time.Duration // before the first retry, doubled for each further one; default 1 min
+}
+
 // Runner is one node's part in running jobs. Only coordinators can change jobs.
 type Runner struct {
-	host *service.Host
-	cfg  Config
+	host  *service.Host
+	cfg   Config
+	kinds map[string]Kind
 }
 
 // New registers the jobs service.
 func New(h *service.Host, cfg Config) *Runner {
 	cfg.Lease, cfg.Backoff = cmp.Or(cfg.Lease, 10*time.Second), cmp.Or(cfg.Backoff, time.Minute)
-	r := &Runner{h, cfg}
+	r := &Runner{h, cfg, map[string]Kind{}}
 	s := service.Service{Name: "jobs", Lead: r.schedule, Findings: r.findings}
 	if h.Role == identity.Coordinator {
 		s.Run = r.work
@@ -61,6 +61,9 @@ func New(h *service.Host, cfg Config) *Runner {
 	h.Register(s)
 	return r
 }
+
+// Handle adds a kind of job. It may only be called while the node is being opened. All coordinators need the same kinds.
+func (r *Runner) Handle(name string, kind Kind) { r.kinds[name] = kind }
 
 const (
 	defaultParallel = 8
@@ -72,7 +75,7 @@ const (
 // Submit stores a job, starts it and returns its ID. No item runs before all are stored. If the tables are full, the
 // oldest finished jobs without failed items and clean-ups are removed first.
 func (r *Runner) Submit(ctx context.Context, spec fsm.JobSpec, items []fsm.ItemSpec) (uint32, error) {
-	if _, ok := r.cfg.Kinds[spec.Kind]; !ok {
+	if _, ok := r.kinds[spec.Kind]; !ok {
 		return 0, r.unknownKind(spec.Kind)
 	}
 	spec.Created = r.host.Now().Unix()
@@ -267,7 +270,7 @@ func (r *Runner) findings() (list []admin.Finding) {
 	for j := range r.host.State().Jobs {
 		problem := func(format string, args ...any) {
 			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "job", Subject: fmt.Sprint(j.ID),
-				Detail: j.Title + ": " + fmt.Sprintf(format, args...), Next: fmt.Sprint(r.cfg.Kinds[j.Kind].Inspect, " ", j.ID)})
+				Detail: j.Title + ": " + fmt.Sprintf(format, args...), Next: fmt.Sprint(r.kinds[j.Kind].Inspect, " ", j.ID)})
 		}
 		if failed := j.Items[fsm.ItemFailed]; failed > 0 && j.State != fsm.JobRemoved {
 			problem("%d of %d items have failed", failed, j.Len())

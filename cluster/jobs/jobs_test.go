@@ -65,7 +65,8 @@ func withCluster(t *testing.T, kind Kind, test func(*testing.T, *soloCluster)) {
 				return commit.Refused(applied.Results[0])
 			},
 		}
-		c.Runner = New(h, Config{Kinds: map[string]Kind{"test": kind}})
+		c.Runner = New(h, Config{})
+		c.Handle("test", kind)
 		if _, err := c.Submit(t.Context(), fsm.JobSpec{Kind: "test"}, nil); err == nil || !strings.Contains(err.Error(), "cluster version 4") {
 			t.Fatalf("before the upgrade: %v", err)
 		}

@@ -9,9 +9,9 @@ import (
 )
 
 func TestPace(t *testing.T) {
-	withCluster(t, Kind{Run: transfer}, func(t *testing.T, c *soloCluster) {
-		var percent atomic.Int32
-		c.cfg.Pace = func(fsm.JobItem) float64 { return float64(percent.Load()) / 100 }
+	var percent atomic.Int32
+	pace := func(fsm.JobItem) float64 { return float64(percent.Load()) / 100 }
+	withCluster(t, Kind{Run: transfer, Pace: pace}, func(t *testing.T, c *soloCluster) {
 		id := c.submit(fsm.JobLimits{Rate: 10}, "a") // 100 s at the full rate
 		c.after(time.Hour, id, "running/1")
 		c.must(c.Pause(t.Context(), id)) // a waiting item can still be stopped

@@ -86,7 +86,7 @@ func (t *Task) Continue() error {
 }
 
 // Throttle accounts for bytes transferred, waits as long as the job's rate requires, and then calls Continue. The
-// running items that use a resource share the rate equally, across all workers. Config.Pace can reduce it.
+// running items that use a resource share the rate equally, across all workers. Kind.Pace can reduce it.
 func (t *Task) Throttle(bytes int) error {
 	pace, err := t.awaitPace()
 	rate := float64(t.Job.Limits.Rate) * pace
@@ -123,9 +123,9 @@ func (t *Task) Throttle(bytes int) error {
 func (t *Task) awaitPace() (float64, error) {
 	for {
 		pace := 1.0
-		if t.runner.cfg.Pace != nil {
+		if share := t.runner.kinds[t.Job.Kind].Pace; share != nil {
 			it, _ := t.runner.host.State().JobItem(t.Item.ID)
-			pace = t.runner.cfg.Pace(it)
+			pace = share(it)
 		}
 		if err := t.Continue(); err != nil || pace > 0 {
 			return pace, err

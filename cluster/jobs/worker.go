@@ -87,7 +87,7 @@ func (r *Runner) attempt(ctx context.Context, j fsm.Job, it fsm.JobItem) {
 		}
 	})
 
-	kind, known := r.cfg.Kinds[j.Kind]
+	kind, known := r.kinds[j.Kind]
 	action := fsm.FinishItem
 	var err error
 	switch {

@@ -58,7 +58,7 @@ func (m *Members) exclusively(ctx context.Context, decide func(context.Context) 
 func (m *Members) change(ctx context.Context, req Request) error {
 	rec, ok := m.Copy.View().Node(req.Node)
 	if !ok {
-		return outcome.Refuse("node %s is not a member: see murderctl cluster status", req.Node)
+		return outcome.Refuse("node %s is not a member: see murderctl node list", req.Node)
 	}
 	var voter bool
 	voters := lead.Voters(m.Raft)
@@ -72,11 +72,11 @@ func (m *Members) change(ctx context.Context, req Request) error {
 		case voter:
 			return nil
 		case rec.Role != fsm.RoleCoordinator || !rec.DurableLog:
-			return outcome.Refuse("node %s is a %s without a log on disk: only coordinators can vote", req.Node, rec.Role)
+			return outcome.Refuse("node %s has the role %s and no log on disk: only coordinators can vote", req.Node, rec.Role)
 		case len(voters)%2 == 1 && !req.Force:
 			return outcome.Refuse("with node %s there would be %d voters, and an even number tolerates no more failures than one fewer: promote two nodes, the first with --force", req.Node, len(voters)+1)
 		case !m.keepsUp(req.Node, 0):
-			return outcome.Refuse("node %s has not caught up: wait until murderctl cluster status shows no lag", req.Node)
+			return outcome.Refuse("node %s has not caught up: wait until murderctl node list shows no lag", req.Node)
 		}
 		if err := m.setAttribute(ctx, rec, attrNoVote, ""); err != nil {
 			return err
@@ -136,7 +136,7 @@ func (m *Members) expectVoters(expected []string) error {
 	slices.Sort(now)
 	expected = slices.Sorted(slices.Values(expected))
 	if len(expected) > 0 && !slices.Equal(now, expected) {
-		return outcome.Refuse("the membership has changed in the meantime: the voters were %s and are now %s: check murderctl cluster status, and repeat the command if it is still needed",
+		return outcome.Refuse("the membership has changed in the meantime: the voters were %s and are now %s: check murderctl node list, and repeat the command if it is still needed",
 			strings.Join(expected, ", "), strings.Join(now, ", "))
 	}
 	return nil

@@ -68,7 +68,7 @@ func (m *Members) Finalize(ctx context.Context) (admin.FinalizeAnswer, error) {
 		}
 		who = append(who, text+")")
 	}
-	return answer, outcome.Refuse("cluster version %d cannot be raised to %d because of %s: upgrade those nodes, or remove them with murderctl member remove",
+	return answer, outcome.Refuse("cluster version %d cannot be raised to %d because of %s: upgrade those nodes, or remove them with murderctl node remove",
 		o.Version, o.newest, strings.Join(who, ", "))
 }
 

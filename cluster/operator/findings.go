@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"murder/cluster/admin"
@@ -26,20 +27,47 @@ const (
 // Findings lists what needs a human, as this node sees it: in the map, in the cluster, and in what
 // the other nodes say of themselves.
 func (o *Operator) Findings(ctx context.Context) []admin.Finding {
-	f := finder{list: []admin.Finding{}, now: o.now()}
+	f := finder{now: o.now()}
+	var outages []admin.Finding
+	var survey sync.WaitGroup
+	survey.Go(func() { outages = o.Outages(ctx) })
 	s := o.node.Status(ctx)
+	survey.Wait()
 	f.cluster(s)
 	if s.ClusterID != "" {
 		f.records(o.node.State())
 	}
-	for _, m := range s.Nodes {
-		for _, own := range m.Findings {
-			own.Detail = "on " + m.ID + ": " + own.Detail
-			f.list = append(f.list, own)
-		}
+	f.list = slices.Concat(f.list, outages, ofNodes(s.Nodes, outages))
+	if f.list == nil {
+		f.list = []admin.Finding{}
 	}
 	rank(f.list)
 	return f.list
+}
+
+// ofNodes returns the nodes' own findings. What several report is listed once, and an outage not again.
+func ofNodes(nodes []admin.NodeStatus, outages []admin.Finding) (list []admin.Finding) {
+	var reporters [][]string
+	seen := make(map[[5]string]int)
+	for _, m := range nodes {
+		for _, own := range m.Findings {
+			// Of the findings about backends, only outages have a beginning.
+			if own.Kind == "backend" && !own.Since.IsZero() && slices.ContainsFunc(outages, func(f admin.Finding) bool { return f.Subject == own.Subject }) {
+				continue
+			}
+			key := [5]string{own.Level, own.Kind, own.Subject, own.Detail, own.Next}
+			at, ok := seen[key]
+			if !ok {
+				at, seen[key] = len(list), len(list)
+				list, reporters = append(list, own), append(reporters, nil)
+			}
+			reporters[at] = append(reporters[at], m.ID)
+		}
+	}
+	for i := range list {
+		list[i].Detail = "on " + admin.Few(reporters[i]) + ": " + list[i].Detail
+	}
+	return list
 }
 
 type finder struct {
@@ -77,14 +105,17 @@ func (f *finder) cluster(s admin.Status) {
 		f.problem("quorum", "", "start the other coordinators; if they are permanently lost: murderd recover", "%d of %d voters respond and %d are needed: the map cannot be changed", s.VotersUp, s.Voters, s.Quorum)
 		f.urgent()
 	case s.Leader == "":
-		f.problem("quorum", "", "murderctl cluster status", "no leader is known")
+		f.problem("quorum", "", "murderctl node list", "no leader is known")
 		f.urgent()
 	case len(coming) > 0 && s.VotersUp == s.Voters:
 		f.notice("quorum", "", "murderctl wait --for voters --timeout 1m", "joined and will vote in a few seconds: %s; until then the number of voters is %d", strings.Join(coming, ", "), s.Voters)
 	case s.Voters == 1:
 		f.problem("quorum", "", "murderctl cluster token create --role coordinator --uses 2", "only one coordinator votes: if it fails, the map is lost")
 	case s.VotersUp == s.Quorum:
-		f.problem("quorum", "", "murderctl cluster status", "%d of %d voters respond: one more failure stops all changes", s.VotersUp, s.Voters)
+		f.problem("quorum", "", "murderctl node list", "%d of %d voters respond: one more failure stops folder changes", s.VotersUp, s.Voters)
+	}
+	if s.Unbacked() {
+		f.notice("backup", "", "set backup.dir on a coordinator, unless you run murderctl backup save regularly", "no node has scheduled backups of the map")
 	}
 	f.keys(s.Keys)
 	f.clocks(s.Nodes)
@@ -101,7 +132,7 @@ func (f *finder) cluster(s admin.Status) {
 			parts = append(parts, v+" on "+strings.Join(ids, ", "))
 		}
 		slices.Sort(parts)
-		f.notice("version", "", "murderctl cluster status", "the nodes run different versions: %s", strings.Join(parts, "; "))
+		f.notice("version", "", "murderctl node list", "the nodes run different versions: %s", strings.Join(parts, "; "))
 	}
 }
 
@@ -111,11 +142,12 @@ func (f *finder) member(m admin.NodeStatus, s admin.Status) {
 			"its map is behind the leader's and has not advanced for %d s", m.StalledSeconds)
 	}
 	if m.Error != "" && m.Refused != "" {
-		f.problem("node", m.ID, "murderctl member remove "+m.ID+", then empty its data directory and join it again", "the cluster refuses it: %s", m.Refused)
+		f.problem("node", m.ID, "murderctl node remove "+m.ID+", then empty its data directory and join it again", "the cluster refuses it: %s", m.Refused)
 		return
 	}
 	if m.Error != "" {
-		f.problem("node", m.ID, "on that host: systemctl status murderd; if it is permanently lost: murderctl member remove "+m.ID, "does not respond: %s", m.Error)
+		f.problem("node", m.ID, "on that host: systemctl status murderd; if it is permanently lost: murderctl node remove "+m.ID, "does not respond: %s", admin.BriefError(m.Error))
+		f.list[len(f.list)-1].Impact = impactOfLoss(m, s)
 		return
 	}
 	switch {
@@ -141,6 +173,23 @@ func (f *finder) member(m admin.NodeStatus, s admin.Status) {
 	}
 }
 
+// impactOfLoss says what it means for users that a node is down.
+func impactOfLoss(m admin.NodeStatus, s admin.Status) string {
+	impact := "Mail is not affected."
+	switch {
+	case m.Role == "agent":
+		return "Folders on its backend cannot be changed."
+	case m.Role == "frontend" || m.Services["imap"] != "" || m.Services["lmtp"] != "":
+		impact = "Its clients and mail must use another frontend."
+	case s.VotersUp < s.Quorum:
+		return ""
+	}
+	if m.Suffrage == "voter" && s.VotersUp == s.Quorum {
+		impact += " One more failure stops folder changes."
+	}
+	return impact
+}
+
 // few reports the first rows of a kind, and how many there are of the others.
 func (f *finder) few(kind, next string, total int) {
 	if more := total - maxFindings; more > 0 {
@@ -159,8 +208,8 @@ func (f *finder) records(v *fsm.View) {
 			if e, _ := v.Get(c.Name); e.Missing {
 				lacks = ", which lacks it"
 			}
-			f.problem("conflict", string(c.Name), fmt.Sprintf("murderctl mailbox resolve %s --holder SERVER", admin.ShellWord(c.Name)),
-				"held by %s%s, claimed %d times by %s", c.Holder, lacks, c.Count, c.Claimant)
+			f.problem("conflict", string(c.Name), admin.Suggest("mailbox resolve", c.Name, "--holder BACKEND"),
+				"held by %s%s, claimed %s by %s", c.Holder, lacks, admin.Count(c.Count, "time"), c.Claimant)
 		}
 	}
 	f.few("conflict", "murderctl mailbox conflicts", total)
@@ -168,7 +217,7 @@ func (f *finder) records(v *fsm.View) {
 	for c := range v.CutRenames {
 		if total++; total <= maxFindings {
 			t, _ := v.Tombstone(c.Name)
-			f.problem("cut-rename", string(c.Name), fmt.Sprintf("murderctl mailbox restore %s, or murderctl mailbox resolve %[1]s --deleted", admin.ShellWord(c.Name)),
+			f.problem("cut-rename", string(c.Name), admin.Suggest("mailbox restore-record", c.Name)+", or "+admin.Suggest("mailbox resolve", c.Name, "--deleted"),
 				"was deleted on %s by a session that was interrupted; if it was being renamed, the mailbox is still there", t.Location)
 		}
 	}
@@ -188,7 +237,7 @@ func (f *finder) transfers(v *fsm.View) {
 		if total++; total > maxFindings {
 			continue
 		}
-		next := fmt.Sprintf("murderctl mailbox resolve %s --holder SERVER", admin.ShellWord(h.Name))
+		next := admin.Suggest("mailbox resolve", h.Name, "--holder BACKEND")
 		if h.SourceDropped {
 			f.problem("transfer", r.Name, next, "%s dropped its copy in the middle of a move: mail for it is deferred", h.Location.Server())
 		} else {
@@ -222,7 +271,7 @@ func (f *finder) unconfirmed(v *fsm.View) {
 			break
 		}
 		e := last[name]
-		f.problem("unconfirmed", string(name), fmt.Sprintf("check on %s; if it is not there: murderctl mailbox remove %s", e.Location.Server(), admin.ShellWord(name)),
+		f.problem("unconfirmed", string(name), fmt.Sprintf("check on %s; if it is not there: %s", e.Location.Server(), admin.Suggest("mailbox remove-record", name)),
 			"%s disconnected before it received confirmation of the record at %s, and may have rolled back its part", e.Identity, e.Location)
 	}
 	f.few("unconfirmed", "murderctl mailbox history NAME", len(names))

@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,13 +49,19 @@ type ForgetReport struct {
 	Removed     int    `json:"removed"` // fewer than Mailboxes if some came back meanwhile
 }
 
+// standbyFinder knows the copies on replicas and fenced backends.
+type standbyFinder interface {
+	// StandbyCopies returns which of a backend's mailboxes each has, and those that cannot be asked.
+	StandbyCopies(context.Context, mbox.Server, []mbox.Name) (has map[mbox.Server][]mbox.Name, unknown []mbox.Server)
+}
+
 // ForgetRoutes returns the route of Forget.
-func ForgetRoutes(o *Operator) []admin.Route {
-	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: forgetPath, Access: admin.AccessAdmin, Timeout: forgetLimit,
+func ForgetRoutes(o *Operator, standbys standbyFinder) []admin.Route {
+	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: forgetPath, Event: "cleared of its missing mailboxes", Access: admin.AccessAdmin, Timeout: forgetLimit,
 		Summary: "Plan or apply the removal of the records of a backend's missing mailboxes."},
 		func(ctx context.Context, _ *http.Request, req ForgetRequest) (ForgetReport, error) {
 			req.By = admin.CallerOf(ctx).Operator(req.By)
-			return o.forget(ctx, req)
+			return o.forget(ctx, standbys, req)
 		})}
 }
 
@@ -62,11 +70,11 @@ func Forget(ctx context.Context, client *admin.Client, req ForgetRequest) (Forge
 	return admin.Call[ForgetReport](ctx, client, "POST", forgetPath, req)
 }
 
-func (o *Operator) forget(ctx context.Context, req ForgetRequest) (ForgetReport, error) {
+func (o *Operator) forget(ctx context.Context, standbys standbyFinder, req ForgetRequest) (ForgetReport, error) {
 	if _, err := o.node.Barrier(ctx); err != nil {
 		return ForgetReport{}, err
 	}
-	report, records, err := planForget(o.node.State(), req)
+	report, records, err := planForget(ctx, o.node.State(), standbys, req)
 	if err != nil || !req.Apply {
 		return report, err
 	}
@@ -83,51 +91,77 @@ func (o *Operator) forget(ctx context.Context, req ForgetRequest) (ForgetReport,
 	return report, nil
 }
 
-func planForget(v *fsm.View, req ForgetRequest) (ForgetReport, []mbox.Entry, error) {
-	report := ForgetReport{Server: req.Server}
-	var records []mbox.Entry
-	digest := sha256.New()
-	for _, e := range brake.Missing(v)[mbox.Server(req.Server)] {
-		switch name := string(e.Name); {
-		case req.Name != "" && name != req.Name && !strings.HasPrefix(name, req.Name+"."):
-		case len(v.Conflict(e.Name)) > 0: // its mail would bounce although a copy exists
-			report.Claimed++
-		default:
-			records = append(records, e)
-			digest.Write(fmt.Appendf(nil, "%q %d\n", name, e.Index))
-			if e.Name.IsInbox() {
-				report.Inboxes++
-			}
-			if len(report.Names) < maxForgetNames {
-				report.Names = append(report.Names, name)
-			}
+func planForget(ctx context.Context, v *fsm.View, standbys standbyFinder, req ForgetRequest) (ForgetReport, []mbox.Entry, error) {
+	report, server := ForgetReport{Server: req.Server}, mbox.Server(req.Server)
+	missing := slices.DeleteFunc(brake.Missing(v)[server], func(e mbox.Entry) bool {
+		return req.Name != "" && string(e.Name) != req.Name && !strings.HasPrefix(string(e.Name), req.Name+".")
+	})
+	if len(missing) == 0 {
+		return report, nil, nothingMissing(v, req)
+	}
+	// Their mail would bounce although a copy exists.
+	records := slices.DeleteFunc(slices.Clone(missing), func(e mbox.Entry) bool { return len(v.Conflict(e.Name)) > 0 })
+	var remedies []string
+	if len(records) < len(missing) {
+		remedies = append(remedies, "murderctl mailbox conflicts lists them, and murderctl mailbox resolve gives them to that backend")
+	}
+	copies, unknown := standbys.StandbyCopies(ctx, server, namesOf(records))
+	copied := map[mbox.Name]bool{}
+	for _, holder := range slices.Sorted(maps.Keys(copies)) {
+		remedies = append(remedies, fmt.Sprintf("%s has %s; %s", holder, someNames(copies[holder]), useStandby(v, server, holder)))
+		for _, name := range copies[holder] {
+			copied[name] = true
 		}
 	}
-	const resolve = "murderctl mailbox conflicts lists them, and murderctl mailbox resolve gives them to that backend"
-	switch {
-	case len(records) == 0 && report.Claimed > 0:
-		return report, nil, outcome.Refuse("another backend has a copy of all %d missing mailboxes: %s", report.Claimed, resolve)
-	case len(records) == 0:
-		return report, nil, nothingMissing(v, req)
+	records = slices.DeleteFunc(records, func(e mbox.Entry) bool { return copied[e.Name] })
+	if report.Claimed = len(missing) - len(records); len(records) == 0 {
+		return report, nil, outcome.Refuse("another backend has a copy of all %d missing mailboxes: %s", report.Claimed, strings.Join(remedies, "; "))
+	}
+	digest := sha256.New()
+	for _, e := range records {
+		digest.Write(fmt.Appendf(nil, "%q %d\n", e.Name, e.Index))
+		if e.Name.IsInbox() {
+			report.Inboxes++
+		}
+		if len(report.Names) < maxForgetNames {
+			report.Names = append(report.Names, string(e.Name))
+		}
 	}
 	report.Mailboxes, report.Fingerprint = len(records), hex.EncodeToString(digest.Sum(nil))
 	report.Plan = fmt.Sprintf("%d records of mailboxes that %s lacks are removed, %d of them inboxes (%s). Their mail bounces from then on",
 		len(records), req.Server, report.Inboxes, someNames(namesOf(records)))
 	if report.Claimed > 0 {
-		report.Plan += fmt.Sprintf(". %d more are kept because another backend has a copy: %s", report.Claimed, resolve)
+		report.Plan += fmt.Sprintf(". %d more are kept because another backend has a copy: %s", report.Claimed, strings.Join(remedies, "; "))
+	}
+	if v.Fenced(server) {
+		report.Plan += ". Copies that the failover has set aside are kept: afterwards, check whose they are, and restore them with murderctl mailbox undelete"
+	}
+	for _, holder := range unknown {
+		report.Plan += fmt.Sprintf(". This node cannot ask %s, which may have them: unless its disks are lost, start it and repeat this on a coordinator", holder)
 	}
 	return report, records, nil
 }
 
+// useStandby says how the copies on a replica or a fenced backend replace what server lacks.
+func useStandby(v *fsm.View, server, holder mbox.Server) string {
+	switch {
+	case holder == server:
+		return "murderctl backend return " + admin.ShellWord(holder) + " copies them"
+	case v.Fenced(holder):
+		return "murderctl backend return " + admin.ShellWord(holder) + " --restore-missing copies those whose owner it can confirm"
+	}
+	return fmt.Sprintf("if %s cannot be restored, stop it and run murderctl backend fail-over %s", server, admin.ShellWord(server))
+}
+
 func nothingMissing(v *fsm.View, req ForgetRequest) error {
 	err := &admin.Error{Code: http.StatusNotFound, Message: fmt.Sprintf("no mailbox is missing on %s", req.Server),
-		Hint: "a backend reports what it lacks with ctl_mboxlist -m; murderctl mailbox remove removes any single record"}
+		Hint: "a backend reports what it lacks with ctl_mboxlist -m; murderctl mailbox remove-record removes any single record"}
 	switch records, missing := v.Count(mbox.Server(req.Server)); {
 	case records == 0:
 		err.Message, err.Hint = fmt.Sprintf("the map has no mailbox on %s", req.Server), "murderctl backend list shows the server names"
 	case !v.Enabled(fsm.MarkMailbox{}):
 		err.Message = fmt.Sprintf("cluster version %d does not record missing mailboxes", v.ClusterVersion())
-		err.Hint = "finish the upgrade with murderctl cluster finalize, then let the backend push; or use murderctl mailbox remove"
+		err.Hint = "finish the upgrade with murderctl cluster finalize, then let the backend push; or use murderctl mailbox remove-record"
 	case missing > 0:
 		err.Message = fmt.Sprintf("neither %s nor a mailbox below it is missing on %s", req.Name, req.Server)
 		err.Hint = "names are internal (user.jane, not user/jane): murderctl mailbox list --state missing"

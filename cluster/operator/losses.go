@@ -2,7 +2,6 @@ package operator
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
@@ -53,9 +52,15 @@ func (f *finder) missing(v *fsm.View) {
 		if brake.Engaged(v, server) {
 			effect += ", and it gets no new users"
 		}
-		f.problem("missing", string(server),
-			fmt.Sprintf("mount or restore its data, then murderctl resync %s; if the mailboxes are gone: murderctl backend forget %[1]s", admin.ShellWord(server)),
-			"lacks %d of its %d mailboxes (%s): %s", len(missing[server]), records, someNames(namesOf(missing[server])), effect)
+		word, names := admin.ShellWord(server), someNames(namesOf(missing[server]))
+		if v.Fenced(server) {
+			f.problem("missing", string(server), "murderctl backend return "+word+"; if its disks are lost: murderctl backend forget "+word,
+				"has failed over, and its replica lacked %s (%s): their mail is deferred", admin.Count(len(missing[server]), "mailbox"), names)
+		} else {
+			f.problem("missing", string(server),
+				"mount or restore its data, then murderctl backend resync "+word+"; if the mailboxes are gone: murderctl backend forget "+word,
+				"lacks %d of its %s (%s): %s", len(missing[server]), admin.Count(records, "mailbox"), names, effect)
+		}
 		f.list[len(f.list)-1].Mailboxes = len(missing[server])
 	}
 }
@@ -82,7 +87,12 @@ func (n namesByServer) sorted(yield func(mbox.Server, []mbox.Name) bool) {
 func (f *finder) losses(v *fsm.View) {
 	pushed, restored, stale, foreign := namesByServer{}, namesByServer{}, namesByServer{}, namesByServer{}
 	writers := sync.OnceValue(func() map[mbox.Server]map[string]bool { return writersOf(v) })
+	rights := namesByServer{}
 	for e := range eventsOf(v) {
+		if e.Kind == fsm.EventUpdated && f.now.Sub(time.Unix(e.At, 0)) < lossNotice &&
+			(strings.HasPrefix(e.Session, mbox.PushSession) || strings.HasPrefix(e.Session, mbox.ReconcileSession)) {
+			rights.add(e.Location.Server(), e.Name)
+		}
 		loss := e.Kind == fsm.EventConflict || e.Kind == fsm.EventRemoved || isDeletion(e) && e.Name.IsInbox()
 		if !loss || f.now.Sub(time.Unix(e.At, 0)) >= lossNotice {
 			continue
@@ -103,10 +113,10 @@ func (f *finder) losses(v *fsm.View) {
 			foreign.add(from, e.Name)
 		}
 	}
-	resync := func(server mbox.Server) string { return "murderctl resync " + admin.ShellWord(server) }
+	resync := func(server mbox.Server) string { return "murderctl backend resync " + admin.ShellWord(server) }
 	for server, names := range pushed.sorted {
 		f.notice("removed", string(server), "if it still has them: "+resync(server),
-			"a push lacked %d mailboxes, and their records were removed (%s)", len(names), someNames(names))
+			"a push lacked %s, now removed from the map (%s)", admin.Count(len(names), "mailbox"), someNames(names))
 	}
 	for server, names := range restored.sorted {
 		f.notice("removed", string(server), resync(server),
@@ -117,10 +127,14 @@ func (f *finder) losses(v *fsm.View) {
 			"writes to the map from several addresses (%s) and deleted %d inboxes (%s): their mail bounces",
 			strings.Join(slices.Sorted(maps.Keys(writers()[server])), ", "), len(names), someNames(names))
 	}
+	for server, names := range rights.sorted {
+		f.notice("acl", string(server), "if it was restored from a backup, revoked rights are back: check them with listacl in cyradm",
+			"had other ACLs than the map for %s (%s), and the map has taken them", admin.Count(len(names), "mailbox"), someNames(names))
+	}
 	for server, names := range stale.sorted {
 		f.notice("leftover", string(server),
-			"check its servername; to free the disk space: murderctl mailbox discard "+admin.ShellWord(string(names[0]))+" --at "+admin.ShellWord(string(server)),
-			"keeps stale copies of %d mailboxes that the map has on other backends (%s)", len(names), someNames(names))
+			"check its servername; to free the disk space: "+admin.Suggest("mailbox delete-copy", names[0], "--at", admin.ShellWord(server)),
+			"keeps stale copies of %s that the map has on other backends (%s)", admin.Count(len(names), "mailbox"), someNames(names))
 	}
 }
 

@@ -12,6 +12,9 @@ import (
 
 // Operator answers what an operator asks of the map, and repairs it on his word.
 type Operator struct {
+	// Outages returns one finding for each backend that fails.
+	Outages func(context.Context) []admin.Finding
+
 	id      string // of the node
 	node    Node
 	propose func(context.Context, fsm.Command) error
@@ -29,5 +32,6 @@ type Node interface {
 
 // New makes an operator of the node with an id; propose makes one command happen once, or says why not.
 func New(id string, n Node, propose func(context.Context, fsm.Command) error, now func() time.Time, log *slog.Logger) *Operator {
-	return &Operator{id: id, node: n, propose: propose, now: now, log: log}
+	return &Operator{id: id, node: n, propose: propose, now: now, log: log,
+		Outages: func(context.Context) []admin.Finding { return nil }}
 }

@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -146,6 +147,13 @@ func (r *repair) decideResolve() error {
 		if c.Claimant != want {
 			continue
 		}
+		if root := fsm.MoveRoot(r.name); !r.req.Force && recreatedElsewhere(r.view, root, want) {
+			return outcome.Refuse("%s was deleted and created again, so the copy at %s may be an earlier owner's: "+
+				"add --force only after checking that the mail there is the present owner's", root, want)
+		}
+		if err := r.refuseRevokedRights(want); err != nil {
+			return err
+		}
 		r.activate(c.Claim, c.ACL)
 		r.resolve = nil // the claims on the old holder's record go with it
 		r.say("%s goes to %s; only the map changes, and mail in the copy at %s will be out of reach", r.name, c.Claim, holder)
@@ -160,6 +168,27 @@ func (r *repair) decideResolve() error {
 	r.activate(mbox.Location(want)+"!", hold.ACL)
 	r.say("the move of %s from %s ends at %s, which reports its partition at its next ctl_mboxlist -m", r.name, holder, want)
 	return nil
+}
+
+// recreatedElsewhere reports whether the history shows that a name was given to a new mailbox, which a server has not held since.
+func recreatedElsewhere(v *fsm.View, name mbox.Name, server mbox.Server) (recreated bool) {
+	deleted := false
+	v.History(name, func(e fsm.Event) bool {
+		switch {
+		case isDeletion(e):
+			deleted = true
+		case e.Location == "" && (e.Kind == fsm.EventRemoved || e.Kind == fsm.EventForced):
+			// A comparison or a restore removes a record that its owner may still need. A frontend or an operator sees a deletion.
+			deleted = deleted || !slices.ContainsFunc([]string{mbox.PushSession, mbox.ReconcileSession, mbox.RestoreSession},
+				func(prefix string) bool { return strings.HasPrefix(e.Session, prefix) })
+		case e.Kind != fsm.EventConflict && v.CurrentName(e.Location.Server()) == server:
+			recreated = false
+		case e.Kind == fsm.EventReserved: // with Old, Cyrus has not reported the deletion
+			recreated = recreated || deleted || e.Old != ""
+		}
+		return true
+	})
+	return recreated
 }
 
 // refuseWipe refuses a resolve while a node of an older release is a member. The losing copy becomes a leftover, and such
@@ -230,7 +259,7 @@ func (r *repair) decideRestore() error {
 	case r.cur.State != mbox.Absent:
 		return outcome.Refuse("%s exists at %s: nothing to restore", r.name, r.cur.Location)
 	case !ok:
-		return outcome.Refuse("there is no deleted record of %s: records can be restored for one week; if a backend has the mailbox, run ctl_mboxlist -m there", r.name)
+		return outcome.Refuse("there is no deleted record of %s: records can be restored for one week; if a backend has the mailbox, run ctl_mboxlist -m there, or change its ACL there if it is a stale copy", r.name)
 	case t.State != mbox.Active:
 		return outcome.Refuse("%s was never active: it had been reserved at %s", r.name, t.Location)
 	}
@@ -243,7 +272,7 @@ func (r *repair) decideRestore() error {
 func (r *repair) absent() error {
 	hint := "list names with murderctl mailbox list"
 	if _, ok := r.view.Tombstone(r.name); ok {
-		hint = "it was deleted: murderctl mailbox restore restores the record"
+		hint = "it was deleted: murderctl mailbox show says whether it can be brought back"
 	}
 	return &admin.Error{Code: 404, Message: fmt.Sprintf("no mailbox %q", r.name), Hint: hint}
 }

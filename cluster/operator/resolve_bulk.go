@@ -61,8 +61,8 @@ func (b BulkResolve) Plan(ctx context.Context) (admin.Plan, error) {
 	if len(conflicts) > examples {
 		list += " ..."
 	}
-	p.Summary = fmt.Sprintf("%d names that %s and %s both claim go to %s (%s); only the map changes, and mail in the copies at %s will be out of reach",
-		len(conflicts), b.Holder, b.Against, b.Holder, list, b.Against)
+	p.Summary = fmt.Sprintf("%[2]s and %[3]s both claim %[1]s, which %[4]s would get (%[5]s); only the map changes, and mail in the copies at %[6]s will be out of reach",
+		admin.Count(len(conflicts), "name"), b.Holder, b.Against, b.Holder, list, b.Against)
 	return p, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"hash"
 	"io"
 	"slices"
+	"strings"
 
 	"murder/cluster/admin"
 	"murder/cluster/commit"
@@ -53,8 +54,14 @@ func (o *Operator) RestoreAsOf(ctx context.Context, backup io.Reader, apply bool
 	if report.Backends, err = o.restoreBackends(ctx, now, old, apply); err != nil {
 		return report, err
 	}
+	if report.Locks, err = o.restoreLocks(ctx, now, old, apply); err != nil {
+		return report, err
+	}
 	if err := o.restore(ctx, now, old, apply, index, &report); err != nil {
 		return report, fmt.Errorf("restoring: %w", err)
+	}
+	if apply {
+		o.restoreAudit(ctx, now, old)
 	}
 	return report, nil
 }
@@ -70,6 +77,7 @@ func anyReserved(v *fsm.View) (found bool) {
 // restore makes a map that was like now like old.
 func (o *Operator) restore(ctx context.Context, now, old *fsm.View, apply bool, asOf uint64, report *admin.RestoreReport) error {
 	r := restorer{node: o.node, ctx: ctx, apply: apply, asOf: asOf, report: report, digest: sha256.New()}
+	r.by = strings.TrimPrefix(admin.CallerOf(ctx).Name+" on "+o.id, " on ")
 	r.begin = func() error { return o.markIncomplete(ctx, fsm.IncompleteRestoring) }
 	fsm.Diff(now, old, func(c mbox.Change) bool {
 		r.change(now, old, c)
@@ -109,6 +117,7 @@ type restorer struct {
 	ctx    context.Context
 	apply  bool
 	asOf   uint64
+	by     string       // the operator and the node, for the history
 	digest hash.Hash    // of the changes
 	begin  func() error // runs before the first write, and is nil after it
 	report *admin.RestoreReport
@@ -125,7 +134,7 @@ type written struct {
 
 func (r *restorer) change(now, old *fsm.View, c mbox.Change) {
 	have, exists := now.Get(c.Name)
-	w := mbox.Write{Name: c.Name, By: mbox.Session{ID: mbox.RestoreSession, Identity: "restore"}}
+	w := mbox.Write{Name: c.Name, By: mbox.Session{ID: mbox.RestoreSession, Identity: "restore", Peer: r.by}}
 	switch {
 	case c.State == mbox.Reserved || have.State == mbox.Reserved || r.changedSincePlan(now, c.Name):
 		r.leave(c.Name) // somebody is at work on it, now or then
@@ -179,6 +188,10 @@ func RestoreChanges(r admin.RestoreReport) admin.Plan {
 	for _, name := range r.Backends {
 		p.Changes = append(p.Changes, admin.Change{Action: "register", Name: name})
 		p.Summary += fmt.Sprintf("\nbackend %s would be registered again, with the password that it had", name)
+	}
+	if n := len(r.Locks); n > 0 {
+		p.Changes = append(p.Changes, admin.Change{Action: "lock", Count: n})
+		p.Summary += "\n" + admin.Count(n, "user") + " would be locked again"
 	}
 	return p
 }

@@ -48,8 +48,7 @@ func removedSince(now, old *fsm.View, name mbox.Server) bool {
 	if _, is := now.Backend(now.CurrentName(name)); !was || is {
 		return false
 	}
-	same := func(key string) bool { return now.Setting(key) == old.Setting(key) }
-	return same(fsm.SettingClusterID) && same(fsm.SettingEpoch) && old.Index() <= now.Index()
+	return sameHistory(now, old)
 }
 
 // outOfService reports whether a restore must not put a mailbox on a backend: it has been removed, fenced or made a replica.

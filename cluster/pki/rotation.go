@@ -104,7 +104,7 @@ func (m *Manager) RotateKeys(ctx context.Context, req admin.RotateRequest) (admi
 	case own == nil:
 		return admin.Keys{}, service.ErrNotMember
 	case own.Self.Role != identity.Coordinator:
-		return admin.Keys{}, outcome.Refuse("node %s is a %s and has no CA key: run the command on a coordinator", m.host.ID, own.Self.Role)
+		return admin.Keys{}, outcome.Refuse("node %s has the role %s and has no CA key: run the command on a coordinator", m.host.ID, own.Self.Role)
 	}
 	ctx, cancel := commit.WithDeadline(ctx)
 	defer cancel()
@@ -146,7 +146,7 @@ func refuseBegin(waits []admin.KeysWait) error {
 	for _, w := range waits {
 		who = append(who, w.Node+" "+w.Why)
 	}
-	return outcome.Refuse("nothing was changed, because every node must take part: %s; start the nodes that are down, or remove them with murderctl member remove", strings.Join(who, "; "))
+	return outcome.Refuse("nothing was changed, because every node must take part: %s; start the nodes that are down, or remove them with murderctl node remove", strings.Join(who, "; "))
 }
 
 // begin draws a new authority. Its key is with this node alone until the others have asked for it.

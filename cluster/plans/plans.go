@@ -65,7 +65,7 @@ type entry struct {
 
 // Routes is the cache's part of the admin API.
 func Routes(c *Cache) []admin.Route {
-	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessAdmin,
+	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: path, ReadOnly: true, Access: admin.AccessAdmin,
 		Summary: "Cache the digest of a plan for an hour (step `show`), compare it before applying (`check`), or drop it (`done`)."},
 		func(ctx context.Context, _ *http.Request, req PlanRequest) (PlanVerdict, error) {
 			req.By = admin.CallerOf(ctx).Operator(req.By)

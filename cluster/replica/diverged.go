@@ -8,7 +8,7 @@ import (
 
 var ErrDiverged = errors.New("this node's replica differs from that of a majority of the voters")
 
-const DivergedHint = "its memory or disk may be faulty: stop murderd, run murderctl member remove for it on another coordinator, empty its data directory, and join it again"
+const DivergedHint = "its memory or disk may be faulty: stop murderd, run murderctl node remove for it on another coordinator, empty its data directory, and join it again"
 
 // Diverged reports whether the copy was found wrong by a majority of the voters.
 func (r *Replica) Diverged() bool { return r.diverged.Load() }

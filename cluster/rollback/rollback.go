@@ -40,7 +40,7 @@ func New(h *service.Host, ownRaft func() *raft.Raft) *Detector {
 // Call is the name of the call that carries a Notice.
 const Call = "lost"
 
-const lostHint = "run murderctl member remove for it, move its data directory away, and join it again"
+const lostHint = "run murderctl node remove for it, move its data directory away, and join it again"
 
 type ack struct {
 	term, index uint64 // all that was acknowledged in this term

@@ -54,7 +54,7 @@ func Handle[In, Out any](name string, access Access, handler func(ctx context.Co
 // RequireCoordinator refuses any other peer. It is for handlers whose access level depends on the request.
 func RequireCoordinator(peer identity.Member, call string) error {
 	if peer.Role != identity.Coordinator {
-		return outcome.Refuse("node %s is a %s: only coordinators may request %s: run the command on a coordinator", peer.Node, peer.Role, call)
+		return outcome.Refuse("node %s has the role %s, and only coordinators may do this (request %q): run the command on a coordinator", peer.Node, peer.Role, call)
 	}
 	return nil
 }

@@ -27,6 +27,16 @@ func (h *Host) Record(e admin.SiteEvent) {
 	h.events.list = append(h.events.list[max(0, len(h.events.list)-maxEvents+1):], e)
 }
 
+// Audit adds something that the cluster has done to the replicated audit log, and to this node's log. It does not block.
+// By is empty unless an administrator started the work. Bad or Error marks a failure.
+func (h *Host) Audit(e admin.SiteEvent) {
+	if h.Auditor == nil {
+		h.Record(e)
+		return
+	}
+	h.Auditor(e)
+}
+
 // Recorded returns this node's latest events, oldest first.
 func (h *Host) Recorded() []admin.SiteEvent {
 	h.events.mu.Lock()

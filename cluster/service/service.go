@@ -16,6 +16,7 @@ import (
 	"murder/cluster/outcome"
 	"murder/cluster/transport"
 	"murder/fsm"
+	"murder/internal/mbox"
 )
 
 // Service is what one feature adds to a node. Every field but Name is optional.
@@ -56,18 +57,27 @@ type Host struct {
 	Changed func() <-chan struct{}
 	// Propose applies a command exactly once and waits until State shows it. A refusal is a *commit.RefusedError.
 	Propose func(context.Context, fsm.Command) error
+	// Write changes the map, and returns a verdict for each write.
+	Write func(context.Context, []mbox.Write) ([]mbox.Verdict, error)
+	// Changes waits for the changes of the map after an index, and returns the index to continue from.
+	Changes func(ctx context.Context, after uint64) ([]mbox.Change, uint64, error)
 	// Status queries every member, which can take a second.
 	Status func(context.Context) admin.Status
 	// Member reports whether the node has joined a cluster.
 	Member func() bool
 	// Gone reports whether gossip has lost contact with a node. It is only a hint.
 	Gone func(node string) bool
+	// Leader returns the ID of the leader that this node is in contact with, or "".
+	Leader func() string
 	// Leading returns the current term. If this node is not the leader, the error makes CallLeader retry.
 	Leading func() (*lead.Term, error)
 	// Go runs a background task. Shutdown cancels ctx and waits for it.
 	Go func(task func(ctx context.Context))
 	// Pause backs off before a retry, and returns early when the leader changes.
 	Pause func(ctx context.Context, failures int) error
+
+	// Auditor is set by the service that keeps the audit log. Services call Audit.
+	Auditor func(admin.SiteEvent)
 
 	Links      *transport.LinkSet
 	LeaderLink func(context.Context) (*transport.Link, error)

@@ -21,6 +21,7 @@ const maxPerNode = 10000
 const (
 	callList = "process-sessions"
 	callKick = "process-kick"
+	callFind = "process-session"
 )
 
 type kickRequest struct {
@@ -51,6 +52,12 @@ func (s *Service) Register(h *service.Host, canonical func(user string) string) 
 	h.Register(service.Service{Name: "sessions", Describe: s.describe, Calls: []service.Call{
 		service.Handle(callList, service.Relayed, func(_ context.Context, _ identity.Member, user string) ([]admin.Session, error) {
 			return s.listLocal(user), nil
+		}),
+		service.Handle(callFind, service.Relayed, func(_ context.Context, _ identity.Member, id string) (found []admin.Session, _ error) {
+			for _, server := range s.local() {
+				found = append(found, slices.DeleteFunc(server.List(), func(session admin.Session) bool { return session.ID != id })...)
+			}
+			return found, nil
 		}),
 		service.Handle(callKick, service.Relayed, func(_ context.Context, _ identity.Member, req kickRequest) (bool, error) {
 			return s.kickLocal(req), nil
@@ -105,13 +112,24 @@ func (s *Service) kickLocal(req kickRequest) bool {
 		i := slices.IndexFunc(sessions, func(session admin.Session) bool { return session.ID == req.ID })
 		if i >= 0 && server.Kick(req.ID, req.Reason) {
 			ended := sessions[i]
-			s.host.Record(admin.SiteEvent{Kind: admin.EventAdmin, Subject: cmp.Or(ended.User, ended.Peer), By: req.By,
-				Text: "was disconnected (" + ended.Protocol + " session " + ended.ID + ")"})
 			s.host.Log.Info("session ended by an operator", "conn", req.ID, "user", ended.User, "by", req.By)
 			return true
 		}
 	}
 	return false
+}
+
+// Disconnect closes this node's sessions that the given users have, or have opened for others, and returns their number.
+func (s *Service) Disconnect(users func(name string) bool, reason string) (closed int) {
+	for _, server := range s.local() {
+		for _, session := range server.List() {
+			if (users(session.User) || users(session.By)) && server.Kick(session.ID, reason) {
+				s.host.Log.Info("session closed", "conn", session.ID, "user", session.User, "reason", reason)
+				closed++
+			}
+		}
+	}
+	return closed
 }
 
 // List returns the sessions of one user, or of all if user is empty.
@@ -132,6 +150,10 @@ func (s *Service) List(ctx context.Context, user string) (list admin.SessionList
 
 // Kick disconnects a session on whichever node has it.
 func (s *Service) Kick(ctx context.Context, id, reason, by string) (admin.KickAnswer, error) {
+	if found, err := service.Survey[admin.Session](ctx, s.host, callFind, id); err == nil && len(found.Items) > 0 {
+		session := found.Items[0]
+		admin.Describe(ctx, cmp.Or(session.User, session.Peer), session.Protocol+" session "+id)
+	}
 	replies, err := s.host.AskAll(ctx, callKick, kickRequest{id, reason, by})
 	if err != nil {
 		return admin.KickAnswer{}, err
@@ -157,7 +179,7 @@ func Routes(s *Service) []admin.Route {
 			func(ctx context.Context, r *http.Request, _ admin.None) (admin.SessionList, error) {
 				return s.List(admin.Scoped(ctx, r), r.URL.Query().Get("user"))
 			}),
-		admin.JSON(admin.Route{Method: "DELETE", Path: "/v1/sessions/{id}", Access: admin.AccessAdmin, Summary: "Disconnect a client session.",
+		admin.JSON(admin.Route{Method: "DELETE", Path: "/v1/sessions/{id}", Event: "disconnected", Access: admin.AccessAdmin, Summary: "Disconnect a client session.",
 			Query: []admin.Param{{Name: "reason", Summary: "text that the client receives"}, {Name: "by", Summary: "the operator, for the log and the events"}}},
 			func(ctx context.Context, r *http.Request, _ admin.None) (admin.KickAnswer, error) {
 				return s.Kick(ctx, r.PathValue("id"), r.URL.Query().Get("reason"), admin.CallerOf(ctx).Operator(r.URL.Query().Get("by")))

@@ -34,17 +34,27 @@ func TestListReportsTruncation(t *testing.T) {
 	}
 }
 
+// results is an audit log that keeps how each request has ended.
+type results []admin.SiteEvent
+
+func (r *results) Begin(admin.SiteEvent) func(admin.SiteEvent) {
+	return func(e admin.SiteEvent) { *r = append(*r, e) }
+}
+
 func TestKickTriesEveryServer(t *testing.T) {
 	t.Parallel()
 	with := func(own string) Server {
 		return Server{Kick: func(id, _ string) bool { return id == own }, List: func() []admin.Session { return []admin.Session{{ID: own, User: "u1"}} }}
 	}
 	s := frontend(with("A"), with("B"))
-	if got, err := s.Kick(t.Context(), "B", "", "jane"); err != nil || got.Node != "f1" {
+	var audit results
+	client := admin.NewLocalClient(admin.NewAuditedHandler(Routes(s), &audit))
+	ctx := admin.WithCaller(t.Context(), admin.Caller{Name: "root", Access: admin.AccessAdmin, Delegate: true})
+	if got, err := admin.Call[admin.KickAnswer](ctx, client, "DELETE", "/v1/sessions/B?by=jane", nil); err != nil || got.Node != "f1" {
 		t.Errorf("%+v, %v", got, err)
 	}
-	if e := s.host.Recorded(); len(e) != 1 || e[0].Subject != "u1" || e[0].By != "jane" {
-		t.Errorf("events: %+v", e)
+	if len(audit) != 1 || audit[0].Subject != "u1" || audit[0].By != "jane" {
+		t.Errorf("audit log: %+v", audit)
 	}
 	s.Clear()
 	if _, err := s.Kick(t.Context(), "B", "", ""); err == nil || !strings.Contains(err.Error(), "no session B") {

@@ -74,7 +74,7 @@ func RotationPlan(s admin.Status, tokens []admin.TokenInfo, now time.Time) (admi
 			Summary: fmt.Sprintf("key rotation in cluster %s is already in progress: this resumes it at step %q", s.ClusterID, s.Keys.Step)}, nil
 	case len(s.Keys.Waits) > 0:
 		return admin.Plan{}, &admin.Error{Message: "nothing was changed, because every node must take part: " + s.Keys.Waiting(),
-			Hint: "start or upgrade them; remove a node that is permanently gone with murderctl member remove NODE"}
+			Hint: "start or upgrade them; remove a node that is permanently gone with murderctl node remove NODE"}
 	}
 	expires := "expires"
 	if s.Keys.Expires.Before(now) {

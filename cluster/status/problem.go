@@ -43,7 +43,7 @@ func problem(s admin.Status) string {
 		}
 	}
 	if absent := blockedByAbsent(s); len(absent) > 0 {
-		return fmt.Sprintf("the cluster version stays at %d because of unreachable nodes: %s: upgrade and start them, or remove them with murderctl member remove", s.Version, strings.Join(absent, ", "))
+		return fmt.Sprintf("the cluster version stays at %d because of unreachable nodes: %s: upgrade and start them, or remove them with murderctl node remove", s.Version, strings.Join(absent, ", "))
 	}
 	return ""
 }

@@ -82,9 +82,9 @@ func MayRestart(s admin.Status, d admin.DigestReport, w Wave) error {
 		own := slices.Contains(w.Nodes, n.ID)
 		switch {
 		case n.Error != "":
-			return fmt.Errorf("node %s does not respond (%s): start it, or remove it with murderctl member remove", n.ID, n.Error)
+			return fmt.Errorf("node %s does not respond (%s): start it, or remove it with murderctl node remove", n.ID, n.Error)
 		case n.Diverged, n.Disputed:
-			return fmt.Errorf("the replica on node %s differs from the others: see murderctl cluster status", n.ID)
+			return fmt.Errorf("the replica on node %s differs from the others: see murderctl node list", n.ID)
 		case !n.Synced || n.Lag > maxUpgradeLag:
 			return fmt.Errorf("node %s is %d entries behind", n.ID, n.Lag)
 		case n.Draining && !own && n.Suffrage == "voter":

@@ -24,7 +24,7 @@ type DamagedError struct {
 func (d *DamagedError) Error() string {
 	return fmt.Sprintf(`%s
 The other coordinators have all that this one had. To bring it back:
-  on another coordinator:  murderctl member remove %s --yes
+  on another coordinator:  murderctl node remove %s --yes
   here, with murderd stopped:  mv %s %s.damaged
   on another coordinator:  murderctl cluster token create --role coordinator
   here, with murderd started:  murderctl cluster join TOKEN
@@ -105,18 +105,22 @@ func (d *DataDir) checkLog(log raft.LogStore, snapshot uint64) error {
 			return d.Damaged("entry %d of the log in %s claims to be entry %d of term %d, after an entry of term %d.", index, d.Path, entry.Index, entry.Term, term)
 		}
 		term = entry.Term
-		if err := checkEntry(&entry); err != nil {
+		if err := checkEntry(&entry, index <= snapshot); err != nil {
 			return d.Damaged("entry %d of the log in %s is corrupt: %v.", index, d.Path, err)
 		}
 	}
 	return nil
 }
 
-func checkEntry(l *raft.Log) error {
+func checkEntry(l *raft.Log, applied bool) error {
 	switch l.Type {
 	case raft.LogCommand:
+		check := fsm.CheckEntry
+		if applied {
+			check = fsm.CheckApplied
+		}
 		var corrupt *fsm.CorruptError
-		if err := fsm.CheckEntry(l.Data); errors.As(err, &corrupt) {
+		if err := check(l.Data); errors.As(err, &corrupt) {
 			return err
 		}
 		return nil // what is too new for this binary is told when it is applied

@@ -168,7 +168,7 @@ func (p *Port) handshake(raw net.Conn) (conn *tls.Conn, m identity.Member, refus
 	m, refused = k.Verify(state.PeerCertificates)
 	if refused == nil && isRaft && m.Role != identity.Coordinator {
 		// Only leaders open raft connections, and only coordinators lead.
-		refused = fmt.Errorf("node %s is a %s and may not take part in elections", m.Node, m.Role)
+		refused = fmt.Errorf("node %s has the role %s and may not take part in elections", m.Node, m.Role)
 	}
 	if refused == nil && p.Admit != nil && !isRaft {
 		refused = p.Admit(m)

@@ -1,7 +1,6 @@
 package userstatus
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -13,13 +12,14 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/outcome"
-	"murder/cluster/usercheck"
 	"murder/internal/auth"
 	"murder/internal/backend"
+	"murder/internal/cyrusadmin"
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
 	"murder/internal/locate"
 	"murder/internal/mbox"
+	"murder/internal/recent"
 )
 
 // Frontend is what the checks need of a node that serves mail clients.
@@ -35,6 +35,8 @@ type Frontend struct {
 	Recipient func(address string) (mbox.UserID, bool)
 	// ProbeRecipient returns the LMTP reply for a user. It is nil if LMTP is not served.
 	ProbeRecipient func(context.Context, mbox.UserID) (code int, text string, err error)
+	// ProbeLMTP tests a backend without a recipient. It is set with ProbeRecipient.
+	ProbeLMTP func(context.Context, mbox.Server) error
 }
 
 // who is the user that a name means.
@@ -42,6 +44,7 @@ type who struct {
 	User     mbox.UserID `json:"user"`
 	Inbox    mbox.Name   `json:"inbox"`
 	External string      `json:"external"`          // the inbox as an administrator writes it
+	Address  string      `json:"address,omitempty"` // the name that was given, if it led to the user only as a mail address
 	Invalid  string      `json:"invalid,omitempty"` // why the name means nobody
 }
 
@@ -49,9 +52,10 @@ type who struct {
 func identify(ns mbox.Namespace, recipient func(string) (mbox.UserID, bool), v mbox.View, name string) who {
 	exists := func(user mbox.UserID) bool { return locate.In(v, ns.Inbox(user)).Status != locate.NotFound }
 	user, err := ns.Canonical(name)
+	address := ""
 	if recipient != nil && (err != nil || !exists(user)) {
 		if addressed, ok := recipient(name); ok && (exists(addressed) || err != nil && strings.Contains(name, "@")) {
-			user, err = addressed, nil
+			address, user, err = cmp.Or(string(user), name), addressed, nil
 		}
 	}
 	if err != nil {
@@ -59,7 +63,7 @@ func identify(ns mbox.Namespace, recipient func(string) (mbox.UserID, bool), v m
 	}
 	admins := ns.View("", true, false)
 	external, _ := admins.External(ns.Inbox(user))
-	return who{User: user, Inbox: ns.Inbox(user), External: string(external)}
+	return who{User: user, Inbox: ns.Inbox(user), External: string(external), Address: address}
 }
 
 // report is what one frontend knows without connecting to anything.
@@ -93,11 +97,25 @@ func (s *Service) report(name string) *report {
 		r.Deliveries = append(r.Deliveries, admin.Delivery{At: d.At, Node: r.Node, Result: resultOf(d.Code),
 			Reply: replyText(d.Code, d.Text), Size: d.Size, Backend: d.Backend, Peer: peerText(d.Peer)})
 	}
-	for _, l := range s.Recent.Logins(string(r.Who.User)) {
+	for _, l := range loginsOf(&s.Recent, r.Who) {
 		r.Logins = append(r.Logins, admin.Login{At: l.At, Node: r.Node, Protocol: l.Protocol, Mechanism: l.Mechanism,
-			Peer: peerText(l.Peer), OK: l.Failure == "", Reason: l.Failure})
+			Peer: peerText(l.Peer), OK: l.Failure == "", Reason: l.Failure, Name: l.Name})
 	}
 	return r
+}
+
+// loginsOf returns a user's logins, and the failures under the address that was given.
+func loginsOf(log *recent.Log, w who) []recent.Login {
+	logins := log.Logins(string(w.User))
+	if w.Address == "" {
+		return logins
+	}
+	for _, l := range log.Logins(w.Address) {
+		if l.Name = w.Address; l.Failure != "" && !slices.Contains(logins, l) {
+			logins = append(logins, l)
+		}
+	}
+	return logins
 }
 
 const (
@@ -135,6 +153,9 @@ func (f *Frontend) problem(server mbox.Server, svc backend.Service) string {
 		return ""
 	}
 	for _, state := range f.Backends.State(server) {
+		if state.Service == svc && state.Down() {
+			return state.LastError
+		}
 		if state.Service == svc && !state.Usable() {
 			return cmp.Or(state.Problem.Reason, state.Fault.Reason, state.Refused, state.LastError, "it is unusable")
 		}
@@ -145,8 +166,11 @@ func (f *Frontend) problem(server mbox.Server, svc backend.Service) string {
 type probeRequest struct {
 	Check   string      `json:"check"`
 	User    mbox.UserID `json:"user"`
+	Address string      `json:"address,omitempty"` // see who
 	Backend mbox.Server `json:"backend,omitempty"` // set if the inbox is active
 	Fresh   bool        `json:"fresh,omitempty"`   // a barrier is possible
+	// Unconfirmed means that the backend may lack the inbox, so it must not be sent the user's name.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
 // probeResult is what one frontend found when it tried a check.
@@ -156,9 +180,10 @@ type probeResult struct {
 
 	// Of the login check:
 	Account    account           `json:"account,omitempty"`
-	Detail     string            `json:"detail,omitempty"` // about Account
-	Denied     bool              `json:"denied,omitempty"` // by the backend
-	Busy       bool              `json:"busy,omitempty"`   // the backend's connection limit is reached
+	Detail     string            `json:"detail,omitempty"`   // about Account
+	NoLogin    bool              `json:"no_login,omitempty"` // the address is not a login name of the user
+	Denied     bool              `json:"denied,omitempty"`   // by the backend
+	Busy       bool              `json:"busy,omitempty"`     // the backend's connection limit is reached
 	Autocreate bool              `json:"autocreate,omitempty"`
 	Quota      []admin.UserQuota `json:"quota,omitempty"`
 
@@ -189,17 +214,35 @@ func (s *Service) probe(ctx context.Context, req probeRequest) (r probeResult, e
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeLimit)
 	defer cancel()
+	if req.Unconfirmed && req.Check != admin.CheckFilters {
+		req.Unconfirmed = !f.seesInbox(ctx, req.Backend, req.User)
+	}
 	switch {
 	case req.Check == admin.CheckLogin:
 		looked := make(chan probeResult, 1)
-		go func() { looked <- f.lookUp(ctx, req.User) }()
+		go func() {
+			r := f.lookUp(ctx, req.User)
+			if req.Address != "" {
+				other := f.lookUp(ctx, mbox.UserID(req.Address))
+				// An account of its own has an inbox of its own.
+				r.NoLogin = other.Account == accountUnknown || other.Account == accountActive
+			}
+			looked <- r
+		}()
 		var quota []admin.UserQuota
-		if req.Backend != "" {
+		if req.Unconfirmed {
+			err = f.connect(ctx, req.Backend)
+		} else if req.Backend != "" {
 			quota, err = f.quota(ctx, req.Backend, req.User)
+		}
+		if problem := f.problem(req.Backend, backend.IMAP); err == nil && problem != "" { // a login does not show a wrong namespace
+			err = errors.New(problem)
 		}
 		r = <-looked
 		r.Quota, r.Autocreate = quota, f.Autocreate
 		r.Denied, r.Busy = errors.Is(err, imapclient.ErrNotAuthorized), errors.Is(err, imapclient.ErrTooManySessions)
+	case req.Check == admin.CheckMail && f.ProbeRecipient != nil && req.Unconfirmed:
+		err = f.ProbeLMTP(ctx, req.Backend)
 	case req.Check == admin.CheckMail && f.ProbeRecipient != nil:
 		if req.Fresh {
 			s.majority(ctx) // so that the local map is as new as the caller's
@@ -213,11 +256,13 @@ func (s *Service) probe(ctx context.Context, req probeRequest) (r probeResult, e
 		return r, outcome.Refuse("it does not serve the check %q", req.Check)
 	}
 	switch {
+	case err == nil && req.Unconfirmed && req.Check != admin.CheckFilters:
+		r.Untested = "backend " + string(req.Backend) + " has not confirmed to an administrator (move.authname) that it has the inbox, and a test could create an empty one"
 	case err == nil, r.Denied, r.Busy:
 	case ctx.Err() != nil:
 		r.Down = fmt.Sprintf("no response within %v", probeLimit)
 	default:
-		r.Down = err.Error()
+		r.Down = backend.Cause(err)
 	}
 	return r, nil
 }
@@ -238,11 +283,33 @@ func (f *Frontend) lookUp(ctx context.Context, user mbox.UserID) probeResult {
 		}
 		return probeResult{Account: accountUnknown}
 	case auth.StateOf(trial.Err) != auth.Active:
-		return probeResult{Account: accountLocked, Detail: usercheck.Reason(trial.Err)}
+		return probeResult{Account: accountLocked, Detail: Reason(trial.Err)}
 	case errors.Is(trial.Err, auth.ErrRejected): // for example by allow_nets, which the user's own address may pass
-		return probeResult{Account: accountNeedsPassword, Detail: usercheck.Reason(trial.Err)}
+		return probeResult{Account: accountNeedsPassword, Detail: Reason(trial.Err)}
 	}
-	return probeResult{Account: accountUnavailable, Detail: usercheck.Reason(trial.Err)}
+	return probeResult{Account: accountUnavailable, Detail: Reason(trial.Err)}
+}
+
+// seesInbox reports whether the frontend's own identity finds a user's inbox on a backend, as it does if it is an administrator.
+func (f *Frontend) seesInbox(ctx context.Context, server mbox.Server, user mbox.UserID) bool {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	defer cancel()
+	conn, err := imapclient.Dialer{Backends: f.Backends}.Connect(ctx, server, "", "")
+	if err != nil {
+		return false
+	}
+	defer conn.Logout()
+	presence, _ := cyrusadmin.New(conn, f.Namespace).Lookup(ctx, f.Namespace.Inbox(user))
+	return presence == cyrusadmin.Present
+}
+
+// connect logs in to a backend as the frontend itself. Cyrus creates no inbox for its proxyservers (autocreate.c, autocreate_user).
+func (f *Frontend) connect(ctx context.Context, server mbox.Server) error {
+	conn, err := imapclient.Dialer{Backends: f.Backends}.Connect(ctx, server, "", "")
+	if err == nil {
+		conn.Logout()
+	}
+	return err
 }
 
 // quota logs in to a backend for a user, and returns the quota of the inbox.
@@ -252,6 +319,7 @@ func (f *Frontend) quota(ctx context.Context, server mbox.Server, user mbox.User
 		return nil, err
 	}
 	defer conn.Logout()
+	f.Backends.LoginEnded(server, backend.IMAP, nil)
 	lines, err := conn.RunContext(ctx, "GETQUOTAROOT INBOX")
 	if errors.As(err, new(*imapclient.StatusError)) {
 		return nil, nil // the login works, and quotas are optional
@@ -280,16 +348,13 @@ func parseQuota(line string) (quota []admin.UserQuota) {
 	return quota
 }
 
-// greetSieve waits for the greeting of a backend's ManageSieve service. Our login there is tested by package checkup.
+// greetSieve probes a backend's ManageSieve service. Our login there is tested by package checkup.
 func (f *Frontend) greetSieve(ctx context.Context, server mbox.Server) error {
-	conn, err := f.Backends.Dial(ctx, server, backend.Sieve)
-	if err != nil {
-		return err
-	}
-	defer conn.Leave("LOGOUT\r\n")
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if _, err := imapwire.ReadLine(bufio.NewReader(conn), nil, 8192); err != nil {
-		return err
+	f.Backends.Probe(ctx, server, backend.Sieve)
+	for _, state := range f.Backends.State(server) {
+		if state.Service == backend.Sieve && state.Absent {
+			return errors.New(state.LastError)
+		}
 	}
 	if problem := f.problem(server, backend.Sieve); problem != "" {
 		return errors.New(problem)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/fsm"
@@ -16,11 +17,14 @@ import (
 type facts struct {
 	status   *admin.UserStatus
 	external string // see who
+	address  string // likewise
 	majority bool
 	inbox    locate.Status
 	// unconfirmed is set if the map lacks the inbox, but a backend may have it.
 	unconfirmed bool
+	present     bool      // the backend has confirmed that it has the inbox
 	move        *fsm.Move // the user's open move
+	lock        *fsm.UserLock
 	// conflict and missing are the first of the user's folders in that state.
 	conflict, missing mbox.Name
 	reports           []report
@@ -54,9 +58,12 @@ func (v verdict) and(format string, args ...any) verdict {
 	return v
 }
 
-const notServed = "not_served"
+const (
+	notServed = "not_served"
+	notALogin = "unknown_user"
+)
 
-var noMajority = notYet("no_majority", "the coordinators have no majority", "murderctl cluster status")
+var noMajority = notYet("no_majority", "the coordinators have no majority", "murderctl node list")
 
 // judge fills in the checks and the summary.
 func (f *facts) judge() {
@@ -69,7 +76,7 @@ func (f *facts) judge() {
 		name, title string
 		verdict
 	}{
-		{admin.CheckLogin, "Log in", f.withLogins(f.withMove(login))},
+		{admin.CheckLogin, loginTitle(login), f.withAddress(f.withLogins(f.withMove(login)))},
 		{admin.CheckMail, "Receive mail", f.withDeliveries(f.mail())},
 		{admin.CheckFilters, "Filter mail", f.filters(login)},
 		{admin.CheckFolders, "Change folders", f.folders(login)},
@@ -94,6 +101,36 @@ func (f *facts) judge() {
 		works = s.User + " can " + enumerate(can) + "."
 	}
 	s.Summary = cmp.Or(failed, untested, works)
+	switch {
+	case s.Checks[0].Cause == notALogin && login.verdict == admin.VerdictYes:
+		s.Summary = f.useName(f.address) + "."
+	case f.probes[admin.CheckLogin].NoLogin && f.probes[admin.CheckLogin].Account != accountUnknown:
+		s.Summary = f.useName(f.address) + ". " + s.Summary
+	}
+}
+
+// loginTitle names what fails. A frontend accepts an IMAP login without the backend.
+func loginTitle(v verdict) string {
+	if slices.Contains([]string{"backend_down", "backend_refuses", "missing_mailbox", "moving"}, v.cause) {
+		return "Read mail"
+	}
+	return "Log in"
+}
+
+func (f *facts) useName(address string) string {
+	return address + " is not a login name; use " + f.status.User
+}
+
+// withAddress fails the login check if the client is being refused under the address that the operator has given.
+func (f *facts) withAddress(v verdict) verdict {
+	logins := f.status.Logins
+	switch {
+	case len(logins) == 0 || logins[0].OK || logins[0].Name == "":
+		return v
+	case v.verdict == admin.VerdictYes && logins[0].Name == f.address && f.probes[admin.CheckLogin].NoLogin:
+		return no(notALogin, "the mail client sends the address as the login name", "").and("%s.", f.useName(f.address))
+	}
+	return v.and("It was tried as %s; the login name is %s.", logins[0].Name, f.status.User)
 }
 
 func enumerate(words []string) string {
@@ -111,11 +148,11 @@ func (f *facts) userCommand(verb string) string {
 func (f *facts) unserved(check, protocol string) (v verdict, ok bool) {
 	switch untested := f.probes[check].Untested; {
 	case untested != "":
-		return unknown(untested, "murderctl cluster status"), true
+		return unknown(untested, "murderctl node list"), true
 	case f.prober(check) != "":
 		return v, false
 	case len(f.status.Missing) > 0:
-		return unknown("no frontend that serves "+protocol+" responds", "murderctl cluster status"), true
+		return unknown("no frontend that serves "+protocol+" responds", "murderctl node list"), true
 	}
 	return verdict{verdict: admin.VerdictUnknown, cause: notServed, why: "no murder frontend serves " + protocol}, true
 }
@@ -174,6 +211,10 @@ func (f *facts) withPeers(check string, v verdict) verdict {
 }
 
 func (f *facts) login() verdict {
+	if l := f.lock; l != nil {
+		return no("locked", "an administrator has locked the user", admin.Suggest("user unlock", l.User)).
+			and("Locked by %s on %s: %s.", l.By, time.Unix(l.At, 0).UTC().Format("2006-01-02 15:04 MST"), l.Reason)
+	}
 	p := f.probes[admin.CheckLogin]
 	switch p.Account {
 	case accountUnknown:

@@ -1,4 +1,5 @@
 // Package userstatus finds out whether one user can log in, receive mail, edit filters and change folders right now.
+// It also tests a login against each authentication source.
 //
 // Every frontend reports its records of the user and what it knows about the user's backend. Each check is then tried by
 // one frontend, so that thirty of them do not exhaust the user's connections at the backend.
@@ -31,6 +32,7 @@ const (
 	callStatus = "user-status"
 	callReport = "user-status-report"
 	callProbe  = "user-status-probe"
+	callTrial  = "user-test"
 )
 
 const (
@@ -44,10 +46,12 @@ const (
 type Config struct {
 	// Frontend returns nil unless this node is serving mail clients.
 	Frontend func() *Frontend
+	// Tester returns nil unless this node has authentication sources.
+	Tester func() *Tester
 	// Namespace is used if no frontend responds.
 	Namespace mbox.Namespace
-	// Lookup asks a backend for mailboxes as its administrator.
-	Lookup func(context.Context, mbox.Server, []mbox.Name) ([]cyrusadmin.Presence, error)
+	// Lookup asks a backend for mailboxes as its administrator. LookupLeaderless does so without a majority.
+	Lookup, LookupLeaderless func(context.Context, mbox.Server, []mbox.Name) ([]cyrusadmin.Presence, error)
 }
 
 // Service checks users. Call Register before the node starts.
@@ -72,6 +76,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 		service.Handle(callReport, service.Coordinators, func(_ context.Context, _ identity.Member, name string) (*report, error) {
 			return s.report(name), nil
 		}),
+		service.Handle(callTrial, service.Coordinators, s.tryForCoordinator),
 		service.Handle(callProbe, service.Coordinators, func(ctx context.Context, _ identity.Member, req probeRequest) (probeResult, error) {
 			return s.probe(ctx, req)
 		}),
@@ -146,32 +151,46 @@ func (s *Service) gather(ctx context.Context, name string, majority func() bool)
 	if who.Invalid != "" {
 		return status, &admin.Error{Code: http.StatusBadRequest, Message: who.Invalid, Hint: "give a login name or a mail address"}
 	}
-	status.User, status.Inbox, f.external = string(who.User), string(who.Inbox), who.External
+	status.User, status.Inbox, f.external, f.address = string(who.User), string(who.Inbox), who.External, who.Address
 	for _, r := range f.reports {
 		status.Frontends = append(status.Frontends, r.Node)
 		status.Deliveries, status.Logins = append(status.Deliveries, r.Deliveries...), append(status.Logins, r.Logins...)
 	}
 	status.Deliveries = recent.Newest(status.Deliveries, func(d admin.Delivery) time.Time { return d.At })
 	status.Logins = recent.Newest(status.Logins, func(l admin.Login) time.Time { return l.At })
-	f.readMap(s.host.State(), who.Inbox)
-	if f.inbox == locate.Found && f.majority && s.absent(ctx, mbox.Server(status.Backend), who.Inbox) {
-		f.inbox = locate.Missing
+	f.readMap(s.host.State(), &s.cfg.Namespace, who.Inbox)
+	if lock, locked := s.host.State().UserLock(status.User); locked {
+		f.lock = &lock
+	}
+	if f.inbox == locate.Found {
+		var absent bool
+		if f.present, absent = s.presence(ctx, mbox.Server(status.Backend), who.Inbox, f.majority); absent {
+			f.inbox = locate.Missing
+		}
 	}
 	f.probes = s.probes(ctx, &f)
 	f.judge()
 	return status, nil
 }
 
-// absent reports whether a backend is known to lack an inbox. Cyrus: with autocreate, a probe would create an empty one.
-func (s *Service) absent(ctx context.Context, server mbox.Server, inbox mbox.Name) bool {
-	ctx, cancel := context.WithTimeout(ctx, askLimit/2)
+// presence reports whether a backend is known to have an inbox, or to lack it. Cyrus: with autocreate, a login or a RCPT
+// would create an empty one (imapd.c, autocreate_inbox; lmtpd.c, verify_user).
+func (s *Service) presence(ctx context.Context, server mbox.Server, inbox mbox.Name, majority bool) (present, absent bool) {
+	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
-	found, err := s.cfg.Lookup(ctx, server, []mbox.Name{inbox})
-	if err != nil || len(found) != 1 || found[0] != cyrusadmin.Absent && found[0] != cyrusadmin.Placeholder {
-		return false
+	lookup := s.cfg.Lookup
+	if !majority {
+		lookup = s.cfg.LookupLeaderless
+	}
+	found, err := lookup(ctx, server, []mbox.Name{inbox})
+	if err != nil || len(found) != 1 {
+		return false, false
+	}
+	if !majority || found[0] != cyrusadmin.Absent && found[0] != cyrusadmin.Placeholder { // without a majority the map may be stale
+		return found[0] == cyrusadmin.Present, false
 	}
 	now := locate.In(s.host.State(), inbox) // a move may have ended meanwhile
-	return now.Status != locate.Moving && now.Server() == server
+	return false, now.Status != locate.Moving && now.Server() == server
 }
 
 // reports returns those of the frontends that are serving, sorted by node, and why other frontends gave none.
@@ -190,7 +209,7 @@ func (s *Service) reports(ctx context.Context, name string) (reports []report, m
 		}
 		if r != nil && reply.Err == nil {
 			reports = append(reports, *r)
-		} else if node, _ := s.host.State().Node(reply.Node); identity.Role(node.Role) == identity.Frontend {
+		} else if node, _ := s.host.State().Node(reply.Node); node.Role == fsm.RoleFrontend {
 			missing[reply.Node] = cmp.Or(reply.Err, errNotServing).Error()
 		}
 	}
@@ -211,9 +230,9 @@ func (s *Service) probes(ctx context.Context, f *facts) map[string]probeResult {
 		if id == "" {
 			continue
 		}
-		req := probeRequest{Check: check, User: mbox.UserID(f.status.User), Fresh: f.majority}
+		req := probeRequest{Check: check, User: mbox.UserID(f.status.User), Address: f.address, Fresh: f.majority}
 		if f.inbox == locate.Found {
-			req.Backend = mbox.Server(f.status.Backend)
+			req.Backend, req.Unconfirmed = mbox.Server(f.status.Backend), !f.present
 		} else if check == admin.CheckFilters || check == admin.CheckMail && f.inbox != locate.NotFound {
 			continue
 		}
@@ -243,7 +262,7 @@ func (f *facts) prober(check string) (node string) {
 }
 
 // readMap notes what the map has of a user.
-func (f *facts) readMap(v *fsm.View, inbox mbox.Name) {
+func (f *facts) readMap(v *fsm.View, ns *mbox.Namespace, inbox mbox.Name) {
 	found := locate.In(v, inbox)
 	f.inbox, f.status.Backend = found.Status, string(found.Server())
 	f.unconfirmed = locate.Unconfirmed(v, inbox)
@@ -251,8 +270,10 @@ func (f *facts) readMap(v *fsm.View, inbox mbox.Name) {
 		f.move = &m
 	}
 	add := func(e mbox.Entry) bool {
-		if f.status.Count++; f.status.Count <= maxFolders {
-			f.status.Folders = append(f.status.Folders, admin.MailboxOf(e))
+		if ns.IsMail(e.Name) { // the user sees no #sieve or #calendars
+			if f.status.Count++; f.status.Count <= maxFolders {
+				f.status.Folders = append(f.status.Folders, admin.MailboxOf(e))
+			}
 		}
 		if f.conflict == "" && v.InConflict(e.Name) {
 			f.conflict = e.Name

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -61,7 +62,7 @@ func postBackend[Out, In any](c *ctl, cmd *cobra.Command, path string, in In) (o
 // printNotes writes to standard error, so that standard output can be redirected into a file.
 func printNotes(cmd *cobra.Command, notes []string, missing map[string]string) {
 	for _, note := range notes {
-		cmd.PrintErrln(note)
+		cmd.PrintErrln(output.Text(note))
 	}
 	for _, id := range sortedKeys(missing) {
 		cmd.PrintErrf("warning: node %s gets the change when it catches up: %s\n", id, missing[id])
@@ -115,7 +116,7 @@ func (c *ctl) showCredentials(cmd *cobra.Command, out admin.BackendCredentials, 
 
 func newBackendRotatePassword(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rotate-password NAME", Short: "Generate a new MUPDATE password for a backend", Args: cobra.ExactArgs(1),
+		Use: "rotate-password BACKEND", Short: "Generate a new MUPDATE password for a backend", Args: cobra.ExactArgs(1),
 		Long: "The new password is shown only once. Both passwords work until the backend has used the new one.\n" +
 			"Running Cyrus processes keep the old one, so either restart Cyrus, or reload it and give a --grace\n" +
 			"that outlasts its open sessions. Repeating the command replaces a new password that was never used.",
@@ -135,7 +136,7 @@ func newBackendRotatePassword(c *ctl) *cobra.Command {
 
 func newBackendRename(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "rename OLD NEW", Short: "Change a backend's servername in the map", Args: cobra.ExactArgs(2),
+		Use: "rename BACKEND NEW", Short: "Change a backend's servername in the map", Args: cobra.ExactArgs(2),
 		Long: "Changes the location of all its mailboxes in one step; other changes of the map wait meanwhile. No\n" +
 			"copy is marked as stale. The backend keeps its address and password, and may use either name\n" +
 			"afterwards, so run this before you change servername in its imapd.conf.",
@@ -144,7 +145,7 @@ func newBackendRename(c *ctl) *cobra.Command {
 	}
 	yes := yesFlag(cmd)
 	host := cmd.Flags().String("host", "", "`name` or IP address that frontends connect to (default: unchanged)")
-	merge := cmd.Flags().Bool("merge", false, "NEW is in use already, and is the same server as OLD")
+	merge := cmd.Flags().Bool("merge", false, "NEW is in use already, and is the same server as BACKEND")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		change := admin.Change{Action: "rename", From: args[0], To: args[1]}
 		return c.planBackend(cmd, *yes, change, "renamed", func(apply bool) (admin.BackendReport, error) {
@@ -157,7 +158,7 @@ func newBackendRename(c *ctl) *cobra.Command {
 
 func newBackendRemove(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "Remove a backend that holds no mailbox", Args: cobra.ExactArgs(1),
+		Use: "remove BACKEND", Short: "Remove a backend that holds no mailbox", Args: cobra.ExactArgs(1),
 		Long: "Removes its settings and its MUPDATE identity from the registry. The command is refused while the\n" +
 			"map has a mailbox there. Drain it first, so that no new user is placed there meanwhile.",
 		Example: "  murderctl backend remove be1.example.org --yes",
@@ -177,13 +178,15 @@ func (c *ctl) planBackend(cmd *cobra.Command, yes bool, change admin.Change, don
 	if err != nil {
 		return err
 	}
-	if err := c.confirm(cmd, yes, &admin.Plan{Subject: change.From, Summary: report.Plan, Changes: []admin.Change{change}}, report); err != nil {
+	warned := report.Notes
+	summary := joinLines(append([]string{report.Plan}, warned...)...)
+	if err := c.confirm(cmd, yes, &admin.Plan{Subject: change.From, Summary: summary, Changes: []admin.Change{change}}, report); err != nil {
 		return err
 	}
 	if report, err = request(true); err != nil {
 		return err
 	}
 	err = c.show(cmd, report, output.Table{Foot: change.From + " was " + done})
-	printNotes(cmd, report.Notes, report.Missing)
+	printNotes(cmd, slices.DeleteFunc(report.Notes, func(note string) bool { return slices.Contains(warned, note) }), report.Missing)
 	return err
 }

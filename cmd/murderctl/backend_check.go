@@ -9,15 +9,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/checkup"
-	"murder/cluster/reconcile"
+	"murder/cluster/backends/checkup"
+	"murder/cluster/backends/reconcile"
 	"murder/cmd/murderctl/output"
 	"murder/internal/backendcheck"
 )
 
 func newBackendCheck(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "check [SERVER]", Short: "Test backends end to end, and print the line to change for each problem", Args: cobra.MaximumNArgs(1),
+		Use: "check [BACKEND]", Short: "Test backends end to end, and print the line to change for each problem", Args: cobra.MaximumNArgs(1),
 		Long: "Every frontend logs in to IMAP, LMTP, ManageSieve and POP3 with its own settings. The command also\n" +
 			"checks TLS, servername, the namespace options, allowallsubscribe, allowusermoves and the backend's\n" +
 			"last MUPDATE login, and says what the frontends' password allows there. It runs on any node, and\n" +
@@ -80,7 +80,7 @@ func (c *ctl) showChecks(cmd *cobra.Command, report checkup.CheckReport) error {
 	}
 	if output.Format(c.format).ForPeople() {
 		for _, b := range report.Backends {
-			printChecks(cmd.OutOrStdout(), b)
+			printChecks(output.Escaped(cmd.OutOrStdout()), b)
 		}
 		t = output.Table{Foot: fmt.Sprintf("backends checked: %d, problems: %d", len(report.Backends), problems)}
 		t.Foot = joinLines(t.Foot, partial(report.Only, report.Missing))

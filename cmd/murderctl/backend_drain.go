@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/drain"
-	"murder/cluster/move"
+	"murder/cluster/backends/drain"
+	"murder/cluster/backends/move"
 	"murder/cmd/murderctl/output"
 )
 
@@ -20,13 +21,13 @@ const familyHelp = "Users who share folders or calendars stay together, and the 
 func newBackendDrain(c *ctl) *cobra.Command {
 	q := drain.Query{Goal: drain.Drain}
 	cmd := &cobra.Command{
-		Use: "drain SERVER", Short: "Move all users and shared mailboxes off a backend", Args: cobra.ExactArgs(1),
-		Long: "Spreads them over the least used backends, and places no new users on SERVER from then on.\n" + familyHelp +
+		Use: "drain BACKEND", Short: "Move all users and shared mailboxes off a backend", Args: cobra.ExactArgs(1),
+		Long: "Spreads them over the least used backends, and places no new users on BACKEND from then on.\n" + familyHelp +
 			"What cannot be moved is listed, and the exit code is then 1.\n\n" + moveHelp,
 		Example: "  murderctl backend drain be1.example.org --window 22:00-06:00 --rate 40MB/s\n" +
 			"  murderctl backend drain be1.example.org --to be4.example.org --yes",
 	}
-	cmd.Flags().StringSliceVar(&q.To, "to", nil, "move only to these `servers`")
+	cmd.Flags().StringSliceVar(&q.To, "to", nil, "move only to these `backends`")
 	return c.balanceCommand(cmd, &q)
 }
 
@@ -42,8 +43,8 @@ func newBackendRebalance(c *ctl) *cobra.Command {
 
 func newBackendFill(c *ctl) *cobra.Command {
 	return c.balanceCommand(&cobra.Command{
-		Use: "fill SERVER", Short: "Move users to a new backend until it has its share", Args: cobra.ExactArgs(1),
-		Long:    "Like murderctl backend rebalance, but SERVER is the only target.\n" + familyHelp + "\n" + moveHelp,
+		Use: "fill BACKEND", Short: "Move users to a new backend until it has its share", Args: cobra.ExactArgs(1),
+		Long:    "Like murderctl backend rebalance, but BACKEND is the only target.\n" + familyHelp + "\n" + moveHelp,
 		Example: "  murderctl backend fill be4.example.org --window 22:00-06:00",
 	}, &drain.Query{Goal: drain.Fill})
 }
@@ -71,7 +72,11 @@ func (c *ctl) balanceCommand(cmd *cobra.Command, q *drain.Query) *cobra.Command 
 		if err := c.printBalance(cmd, p, q); err != nil {
 			return err
 		}
-		if len(p.Moves) > 0 || q.Goal == drain.Drain {
+		drained := q.Goal == drain.Drain && len(p.Moves) == 0 && c.isDrained(cmd, q.Server)
+		if len(p.Moves) > 0 || q.Goal == drain.Drain && !drained {
+			if q.Goal == drain.Drain && !q.Shown {
+				cmd.PrintErrf("%s would get no new users.\n", q.Server)
+			}
 			if err := c.startBalance(cmd, p, q, flags); err != nil {
 				return err
 			}
@@ -79,6 +84,8 @@ func (c *ctl) balanceCommand(cmd *cobra.Command, q *drain.Query) *cobra.Command 
 		switch {
 		case len(p.Moves) == 0 && output.Format(c.format) == output.JSONFormat:
 			err = c.show(cmd, p, output.Table{})
+		case drained:
+			c.done(cmd, "%s is drained already, and gets no new users", q.Server)
 		case len(p.Moves) == 0 && q.Goal == drain.Drain:
 			c.done(cmd, "%s gets no new users from now on", q.Server)
 		}
@@ -88,6 +95,18 @@ func (c *ctl) balanceCommand(cmd *cobra.Command, q *drain.Query) *cobra.Command 
 		return err
 	}
 	return cmd
+}
+
+// isDrained reports whether the registry already keeps new users off a backend. In doubt it does not.
+func (c *ctl) isDrained(cmd *cobra.Command, server string) bool {
+	var b admin.Backend
+	err := c.ask(cmd, func(ctx context.Context, client *admin.Client) (err error) {
+		b, err = findBackend(ctx, client, server)
+		return err
+	})
+	return err == nil && slices.ContainsFunc(b.Settings, func(s admin.BackendSetting) bool {
+		return s.Key == "drain" && s.Value == "yes" && s.Source == "registry"
+	})
 }
 
 func (c *ctl) startBalance(cmd *cobra.Command, p drain.Preview, q *drain.Query, flags *planFlags) error {
@@ -109,7 +128,7 @@ func (c *ctl) startBalance(cmd *cobra.Command, p drain.Preview, q *drain.Query, 
 
 // printBalance shows a plan on standard error, like all plans. With -o wide it lists every move.
 func (c *ctl) printBalance(cmd *cobra.Command, p drain.Preview, q *drain.Query) error {
-	out, wide := cmd.ErrOrStderr(), output.Format(c.format) == output.WideFormat
+	out, wide := output.Escaped(cmd.ErrOrStderr()), output.Format(c.format) == output.WideFormat
 	if wide {
 		moves := output.Table{Head: []string{"MAILBOX", "FROM", "TO", "SIZE"}}
 		for _, m := range p.Moves {
@@ -119,7 +138,7 @@ func (c *ctl) printBalance(cmd *cobra.Command, p drain.Preview, q *drain.Query) 
 			return err
 		}
 	}
-	t := output.Table{Head: []string{"BACKEND", "USERS", "SHARED", "MAIL", "DISK USE"}, Foot: summarizeBalance(p, q)}
+	t := output.Table{Head: []string{"BACKEND", "USERS", "SHARED", "MAIL", "MAIL/DISK"}, Foot: summarizeBalance(p, q)}
 	for _, b := range p.Backends {
 		use := ""
 		if b.Disk > 0 {

@@ -12,12 +12,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/failover"
+	"murder/cluster/backends/failover"
 	"murder/cmd/murderctl/output"
 )
 
 func newBackendReplica(c *ctl) *cobra.Command {
-	return group("replica", "Manage the replicas that backends can fail over to", newReplicaList(c), newReplicaSet(c), newReplicaRemove(c))
+	return group("replica", "Manage the replicas that backends can fail over to", newReplicaList(c), newReplicaSet(c), newReplicaRemove(c), newReplicaAuto(c))
 }
 
 func (c *ctl) replicas(cmd *cobra.Command) (list []failover.Status, err error) {
@@ -31,17 +31,17 @@ func (c *ctl) replicas(cmd *cobra.Command) (list []failover.Status, err error) {
 func newReplicaList(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "Show each replica's lag, and the backends that have failed over", Args: cobra.NoArgs,
-		Long: "The leader compares the mailboxes of users who have just logged in or received mail every few\n" +
-			"seconds, and all mailboxes once a day. The lag is therefore a lower bound.",
+		Long: "The lag is an upper bound: the leader sends a marker through the replication every two seconds.\n" +
+			"It also compares all mailboxes once a day, after an outage, and while the markers are late.",
 		Example: "  murderctl backend replica list",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			list, err := c.replicas(cmd)
 			if err != nil {
 				return err
 			}
-			t := output.Table{Head: []string{"BACKEND", "STATE", "REPLICA", "LAG", "LAST JOB"}}
+			t := output.Table{Head: []string{"BACKEND", "STATE", "REPLICA", "LAG", "LAST JOB", "AUTOMATIC"}}
 			for _, s := range list {
-				t.Row(s.Backend, s.State, s.Replica, describeLag(s), describeJob(s.Job))
+				t.Row(s.Backend, s.State, s.Replica, describeLag(s), describeJob(s.Job), describeAuto(s))
 			}
 			if len(list) == 0 {
 				t.Foot = "no backend has a replica: see murderctl backend replica set"
@@ -65,6 +65,13 @@ func describeLag(s failover.Status) string {
 		return fmt.Sprintf("%s; the backend has not responded for %v", lag, time.Since(lag.Measured).Round(time.Second))
 	}
 	return s.Lag.String()
+}
+
+func describeAuto(s failover.Status) string {
+	if s.AutoSeconds == 0 {
+		return ""
+	}
+	return fmt.Sprint("after ", time.Duration(s.AutoSeconds)*time.Second)
 }
 
 func describeJob(j *failover.Job) string {
@@ -147,9 +154,13 @@ func newBackendReturn(c *ctl) *cobra.Command {
 			"appended where the user is now. Repeating the command appends nothing twice. If no mailbox has\n" +
 			"switched to the replica, it lifts the fence instead. Run it on a coordinator.",
 		Example: "  murderctl backend return be1.example.org --yes\n" +
+			"  murderctl backend return be1.example.org --rejoin --yes\n" +
 			"  murderctl backend return be1.example.org --discard --yes",
 	}
 	cmd.Flags().BoolVar(&req.Discard, "discard", false, "then delete the recovered users there, so that it can be used again")
+	cmd.Flags().BoolVar(&req.Rejoin, "rejoin", false, "then make it the replica of its successor, copying only what differs")
+	cmd.Flags().BoolVar(&req.RestoreMissing, "restore-missing", false, "also copy the mailboxes that other backends have lost since the failover")
+	cmd.MarkFlagsMutuallyExclusive("discard", "rejoin")
 	c.runFailoverJob(cmd, failover.PathReturn, &req)
 	return cmd
 }
@@ -165,6 +176,12 @@ func (c *ctl) applyFailover(cmd *cobra.Command, yes bool, path string, req failo
 		Changes: []admin.Change{{Action: cmd.Name(), From: report.Backend, To: report.Replica, Count: report.Missing}}}
 	if req.Discard {
 		plan.Subject, plan.Changes = plan.Subject+" --discard", append(plan.Changes, admin.Change{Action: "discard", From: report.Backend})
+	}
+	if req.Rejoin {
+		plan.Subject, plan.Changes = plan.Subject+" --rejoin", append(plan.Changes, admin.Change{Action: "rejoin", From: report.Backend})
+	}
+	if req.RestoreMissing {
+		plan.Subject, plan.Changes = plan.Subject+" --restore-missing", append(plan.Changes, admin.Change{Action: "restore", From: report.Backend})
 	}
 	if report.Blocked != "" {
 		if err := c.confirm(cmd, false, &plan, report); !errors.Is(err, errNotConfirmed) {
@@ -228,10 +245,12 @@ func (c *ctl) followJob(cmd *cobra.Command, s failover.Status) (failover.Status,
 		if err != nil {
 			return s, err
 		}
-		switch i := slices.IndexFunc(list, func(o failover.Status) bool { return o.Backend == s.Backend }); {
+		switch i := slices.IndexFunc(list, func(o failover.Status) bool { return o.Backend == s.Backend || o.Job != nil && o.Job.ID == id }); {
 		case i < 0 || list[i].Job == nil || list[i].Job.ID < id: // not applied there yet
 		case list[i].Job.ID > id:
 			return s, errors.New("another command has replaced this one")
+		case list[i].Backend != s.Backend: // it has become that backend's replica
+			s = failover.Status{Backend: s.Backend, State: list[i].State, Job: list[i].Job}
 		default:
 			s = list[i]
 		}

@@ -19,16 +19,16 @@ import (
 
 func newBackendSet(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "set NAME", Short: "Change a backend's address, weight, drain flag or trusted certificates", Args: cobra.ExactArgs(1),
+		Use: "set BACKEND", Short: "Change a backend's address, weight or trusted certificates", Args: cobra.ExactArgs(1),
 		Long: "The change reaches all nodes at once. An empty value or 0 restores the default. A key in the\n" +
 			"backend's own entry in a configuration file takes precedence.\n\n" +
 			"A certificate is shown first, and trusted only with --yes or a matching --fingerprint. Compare it\n" +
 			"with \"openssl x509 -noout -fingerprint -sha256 -in FILE\" on the backend.",
-		Example: "  murderctl backend set be1.example.org --drain\n" +
-			"  murderctl backend set be2.example.org --host 192.0.2.12 --weight 3\n" +
+		Example: "  murderctl backend set be2.example.org --host 192.0.2.12 --weight 3\n" +
 			"  murderctl backend set be2.example.org --fetch-certificate",
 	}
 	change, yes, f := backendFlags(cmd), yesFlag(cmd), cmd.Flags()
+	f.Lookup("drain").Hidden = true // an older name of cordon and uncordon
 	fetch := f.Bool("fetch-certificate", false, "trust the certificate that the backend presents")
 	file := f.String("certificate", "", "trust the first certificate in this `file`: the backend's own, or its CA's")
 	expected := f.String("fingerprint", "", "trust the certificate without --yes if it has this `SHA-256` fingerprint")

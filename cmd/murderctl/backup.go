@@ -34,7 +34,7 @@ func newBackupSave(c *ctl) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				t := output.Table{Head: []string{"FILE", "INDEX", "OCTETS"}, Foot: fmt.Sprintf("saved in %v", time.Since(begun).Round(time.Millisecond))}
+				t := output.Table{Head: []string{"FILE", "INDEX", "BYTES"}, Foot: fmt.Sprintf("saved in %v", time.Since(begun).Round(time.Millisecond))}
 				t.Row(s.File, s.Index, s.Octets)
 				return c.show(cmd, s, t)
 			})
@@ -51,8 +51,9 @@ func newBackupRestore(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore FILE", Short: "Restore the map from a backup", Args: cobra.ExactArgs(1),
 		Long: "Shows what would change, and applies it with --yes. Names that are being created or moved, or that\n" +
-			"change after the plan, are left alone. The backends are not consulted: afterwards, run ctl_mboxlist\n" +
-			"-m on those that have changed since the backup.",
+			"change after the plan, are left alone. With move.authname, the cluster then compares the map with\n" +
+			"the backends at once; otherwise follow docs/recovery.md. The audit log and the locks of users are\n" +
+			"kept. A new cluster gets those of the backup.",
 		Example: "  murderctl backup restore map.snapshot\n" +
 			"  murderctl backup restore map.snapshot --yes",
 	}
@@ -73,7 +74,7 @@ func newBackupRestore(c *ctl) *cobra.Command {
 			t := output.Table{Head: []string{"ADDED", "CHANGED", "DELETED", "LEFT ALONE"}}
 			t.Row(report.Adds, report.Changes, report.Deletes, report.Skipped)
 			if n := report.Skipped; n > 0 && len(report.LeftAlone) > 0 {
-				t.Foot = "skipped because they are being created or moved: " + strings.Join(report.LeftAlone, ", ")
+				t.Foot = "skipped because they are being changed, or the backup has them on a backend that is fenced, removed or a replica: " + strings.Join(report.LeftAlone, ", ")
 				if n > len(report.LeftAlone) {
 					t.Foot += ", ..."
 				}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"murder/cluster/admin"
 	"murder/cluster/backup"
 	"murder/cmd/murderctl/output"
 )
@@ -36,7 +37,7 @@ func newBackupDiff(c *ctl) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("reading %s: %w", args[1], err)
 			}
-			t := output.Table{Head: []string{"DIFFERENCE", "MAILBOXES", "SUCH AS"}, Foot: fmt.Sprintf("%d mailboxes here, %d there", d.Here, d.There)}
+			t := output.Table{Head: []string{"DIFFERENCE", "MAILBOXES", "SUCH AS"}, Foot: fmt.Sprintf("%s here, %d there", admin.Count(d.Here, "mailbox"), d.There)}
 			if d.NoServer > 0 {
 				t.Foot += fmt.Sprintf("; servers cannot be compared for %d: the dump names none", d.NoServer)
 			}

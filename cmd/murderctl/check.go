@@ -19,7 +19,7 @@ func newCheckDisk(c *ctl) *cobra.Command {
 		Long: "Every write to the map waits for an fsync on the coordinators. This command writes a temporary file\n" +
 			"in the same way. A node that uses the same disk slows down meanwhile, and affects the result. Exits\n" +
 			"with 1 if the disk is too slow for a coordinator.",
-		Example: "  murderctl check disk --data-dir /var/lib/murder",
+		Example: "  murderctl node check-disk --data-dir /var/lib/murder",
 	}
 	dir := dataDirFlag(cmd)
 	count := cmd.Flags().Int("count", 500, "number of `flushes` to measure")

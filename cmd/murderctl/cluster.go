@@ -55,7 +55,7 @@ func newJoin(c *ctl) *cobra.Command {
 				if err := client.Join(ctx, args[0]); err != nil {
 					return err
 				}
-				c.done(cmd, "joined; murderctl cluster status shows its replication progress")
+				c.done(cmd, "joined; murderctl node list shows its replication progress")
 				return nil
 			})
 		},

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -33,7 +34,10 @@ func yesFlag(cmd *cobra.Command) *bool {
 // Otherwise -o json prints the plan, together with the fields of details (a struct, or nil). confirm sets p.Command,
 // and lowers p.AsOf if an earlier plan is the one to apply.
 func (c *ctl) confirm(cmd *cobra.Command, yes bool, p *admin.Plan, details any) error {
-	cmd.PrintErrln(p.Summary)
+	if !yes {
+		cmd.PrintErrln("With --yes:") // summaries are in the present tense, and could be taken for results
+	}
+	cmd.PrintErrln(output.Text(p.Summary))
 	return c.decide(cmd, yes, p, details)
 }
 
@@ -109,9 +113,9 @@ func (c *ctl) printPlan(cmd *cobra.Command, p admin.Plan, details any, reason er
 	return errors.Join(reason, c.show(cmd, fields, output.Table{}))
 }
 
-// operatorName is who is at the keyboard, for the history.
+// operatorName is who is at the keyboard, for the audit log. In a container only MURDER_OPERATOR can tell.
 func operatorName() string {
-	if name := os.Getenv("SUDO_USER"); name != "" {
+	if name := cmp.Or(os.Getenv("MURDER_OPERATOR"), os.Getenv("SUDO_USER")); name != "" {
 		return name
 	}
 	if u, err := user.Current(); err == nil {

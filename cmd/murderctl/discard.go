@@ -8,22 +8,23 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/reconcile"
+	"murder/cluster/backends/reconcile"
 	"murder/cmd/murderctl/output"
 )
 
 func newMailboxDiscard(c *ctl) *cobra.Command {
 	var req reconcile.DiscardRequest
 	cmd := &cobra.Command{
-		Use: "discard NAME --at SERVER", Short: "Delete a copy of a mailbox that the map does not use", Args: cobra.ExactArgs(1),
-		Long: "Permanently deletes NAME and all mailboxes below it on SERVER, for example after a conflict or an\n" +
-			"interrupted move. It first checks that the map names another machine, and that this machine has every\n" +
-			"message of the copy now. Run this on a coordinator that has move.authname.",
-		Example: "  murderctl mailbox discard user.jane --at be1.example.org\n" +
-			"  murderctl mailbox discard user.jane --at be1.example.org --yes",
+		Use: "discard MAILBOX --at BACKEND", Short: "Delete a copy of a mailbox that the map does not use", Args: cobra.ExactArgs(1),
+		Long: "Permanently deletes MAILBOX and all mailboxes below it on BACKEND, for example after a conflict or an\n" +
+			"interrupted move. It first checks that the map names another machine, that this machine and its\n" +
+			"replica have every message of the copy now, and that SERVER does not replicate to it.\n" +
+			"Run this on a coordinator that has move.authname.",
+		Example: "  murderctl mailbox delete-copy user.jane --at be1.example.org\n" +
+			"  murderctl mailbox delete-copy user.jane --at be1.example.org --yes",
 	}
-	cmd.Flags().StringVar(&req.Server, "at", "", "`server` that has the copy")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "even if the copy has messages that were not found at the holder")
+	cmd.Flags().StringVar(&req.Server, "at", "", "`backend` that has the copy")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "even if the copy has messages that were not found at the holder or its replica")
 	cmd.MarkFlagsOneRequired("at")
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -3,6 +3,9 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,6 +27,9 @@ func newDoctor(c *ctl) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if output.Format(c.format).ForPeople() {
+					found = withoutRepeats(found)
+				}
 				t := output.Table{Head: []string{"LEVEL", "KIND", "SUBJECT", "DETAIL", "NEXT"}}
 				problems := 0
 				for _, f := range found {
@@ -37,7 +43,7 @@ func newDoctor(c *ctl) *cobra.Command {
 					t.Foot = fmt.Sprintf("%d to check", problems)
 				}
 				if output.Format(c.format).ForPeople() {
-					doctorText(cmd, found)
+					printFindings(cmd.OutOrStdout(), found)
 					t = output.Table{Foot: t.Foot}
 				}
 				if err := c.show(cmd, found, t); err != nil {
@@ -52,17 +58,29 @@ func newDoctor(c *ctl) *cobra.Command {
 	}
 }
 
-// doctorText is for people: sentences are too long for columns.
-func doctorText(cmd *cobra.Command, found []admin.Finding) {
-	w := cmd.OutOrStdout()
+// withoutRepeats drops the warning that the quorum has no voter to spare if the finding about a dead voter says so.
+// Scripts get both, because they may select findings by kind.
+func withoutRepeats(found []admin.Finding) []admin.Finding {
+	said := slices.ContainsFunc(found, func(f admin.Finding) bool { return f.Kind == "node" && strings.Contains(f.Impact, "One more failure") })
+	return slices.DeleteFunc(slices.Clone(found), func(f admin.Finding) bool {
+		return said && f.Kind == "quorum" && f.Urgency == admin.UrgencyToday
+	})
+}
+
+// printFindings is for people: sentences are too long for columns.
+func printFindings(w io.Writer, found []admin.Finding) {
+	w = output.Escaped(w)
 	for _, f := range found {
-		head := f.Level + " " + f.Kind
-		if f.Subject != "" {
-			head += " " + f.Subject
+		fmt.Fprintf(w, "%s: %s\n", strings.TrimSpace(f.Level+" "+f.Kind+" "+f.Subject), f.Detail)
+		impact := f.Impact
+		if impact == "" && f.Urgency == admin.UrgencyNow && f.Mailboxes > 0 {
+			impact = "This affects " + admin.Count(f.Mailboxes, "mailbox") + "."
 		}
-		fmt.Fprintf(w, "%s: %s\n", head, f.Detail)
 		if f.Urgency == admin.UrgencyNow && !f.Since.IsZero() {
-			fmt.Fprintf(w, "    since %s; %d mailboxes are affected\n", localTime(f.Since), f.Mailboxes)
+			impact = strings.TrimSpace("Since " + localTime(f.Since) + ". " + impact)
+		}
+		if impact != "" {
+			fmt.Fprintf(w, "    %s\n", impact)
 		}
 		if f.Next != "" {
 			fmt.Fprintf(w, "    -> %s\n", f.Next)

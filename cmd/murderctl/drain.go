@@ -88,7 +88,7 @@ func nodeOf(s admin.Status, args []string) (admin.NodeStatus, error) {
 	}
 	n, ok := s.Member(id)
 	if !ok {
-		return n, &admin.Error{Message: "no node " + id, Hint: "murderctl cluster status lists them"}
+		return n, &admin.Error{Message: "no node " + id, Hint: "murderctl node list lists them"}
 	}
 	return n, nil
 }

@@ -13,10 +13,11 @@ import (
 
 func newBackendForget(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "forget SERVER [NAME]", Short: "Remove the records of mailboxes that a backend has lost", Args: cobra.RangeArgs(1, 2),
+		Use: "forget BACKEND [MAILBOX]", Short: "Remove the records of mailboxes that a backend has lost", Args: cobra.RangeArgs(1, 2),
 		Long: "The record of a missing mailbox is kept, and its mail is deferred, until the backend has it again. Use this\n" +
-			"command when the mailboxes will not come back: their mail bounces from then on. With NAME, only that mailbox\n" +
-			"and those below it are removed. Mailboxes that another backend claims are kept. The backend is not changed.",
+			"command when the mailboxes will not come back: their mail bounces from then on. With MAILBOX, only that mailbox\n" +
+			"and those below it are removed. Mailboxes that another backend, a replica or a fenced backend has are kept.\n" +
+			"No backend is changed.",
 		Example: "  murderctl backend forget be1.example.org\n" +
 			"  murderctl backend forget be1.example.org user.jane --yes",
 	}
@@ -25,7 +26,7 @@ func newBackendForget(c *ctl) *cobra.Command {
 		req := operator.ForgetRequest{Server: args[0], By: operatorName()}
 		if len(args) > 1 {
 			if req.Name = args[1]; req.Name == "" { // an unset shell variable must not mean every mailbox
-				return usageError{fmt.Errorf("NAME is empty")}
+				return usageError{fmt.Errorf("MAILBOX is empty")}
 			}
 		}
 		return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) error {

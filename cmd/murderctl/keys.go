@@ -46,7 +46,7 @@ func newRotateKeys(c *ctl) *cobra.Command {
 		if err := c.confirm(cmd, *yes, &plan, nil); err != nil {
 			return err
 		}
-		client, err := admin.NewClient(c.addr, nil)
+		client, err := c.client()
 		if err != nil {
 			return usageError{err}
 		}
@@ -85,7 +85,7 @@ func (c *ctl) rotate(cmd *cobra.Command, client *admin.Client, begin bool) error
 				err = errors.New(k.Waiting())
 			}
 			return &admin.Error{Message: fmt.Sprintf("the step is not complete; the cluster keeps working with both the old and the new keys: %v", err),
-				Hint: "start the nodes that are down, or remove them with murderctl member remove; then repeat the command to resume"}
+				Hint: "start the nodes that are down, or remove them with murderctl node remove; then repeat the command to resume"}
 		}
 		select {
 		case <-time.After(pollInterval):

@@ -4,7 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,9 +20,9 @@ import (
 )
 
 func newMailbox(c *ctl) *cobra.Command {
-	return group("mailbox", "Inspect and repair the mailbox map",
+	return group("mailbox", "Find and undelete mailboxes, and repair the map",
 		newMailboxList(c), newMailboxSearch(c), newMailboxShow(c), newMailboxHistory(c), newMailboxConflicts(c), newMailboxReservations(c),
-		newMailboxResolve(c), newMailboxDiscard(c), newMailboxRelease(c), newMailboxRestore(c), newMailboxRemove(c))
+		newMailboxUndelete(c), newMailboxResolve(c), newMailboxDiscard(c), newMailboxRelease(c), newMailboxRestore(c), newMailboxRemove(c))
 }
 
 func newMailboxList(c *ctl) *cobra.Command {
@@ -30,12 +33,12 @@ func newMailboxList(c *ctl) *cobra.Command {
 		Example: "  murderctl mailbox list 'user.%'\n" +
 			"  murderctl mailbox list --server be1.example.org -o plain | wc -l",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q.Pattern = strings.Join(args, "")
+			q.Pattern, q.Prefix = internalPattern(strings.Join(args, "")), internalPattern(q.Prefix)
 			return c.list(cmd, q)
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&q.Server, "server", "", "only mailboxes on this `server`")
+	f.StringVar(&q.Server, "server", "", "only mailboxes on this `backend`")
 	f.StringVar(&q.State, "state", "", "only `active`, reserved or missing ones")
 	f.StringVar(&q.Prefix, "prefix", "", "only names that begin with this `text`")
 	f.BoolVar(&q.Consistent, "consistent", false, "include every write committed so far")
@@ -48,9 +51,11 @@ func (c *ctl) list(cmd *cobra.Command, q admin.MailboxQuery) error {
 	const screen = 1000
 	enc := json.NewEncoder(cmd.OutOrStdout())
 	t := output.Table{Head: []string{"NAME", "STATE", "SERVER", "LOCATION"}}
+	found := false
 	err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, arrived func()) error {
 		return client.EachMailbox(ctx, q, func(m admin.Mailbox) error {
 			arrived()
+			found = true
 			if c.format == string(output.JSONFormat) {
 				return enc.Encode(m)
 			}
@@ -63,6 +68,9 @@ func (c *ctl) list(cmd *cobra.Command, q admin.MailboxQuery) error {
 			return err
 		})
 	})
+	if err == nil && !found {
+		cmd.PrintErrln(c.nothingFound(cmd, "mailboxes")) // scripts count the lines of standard output
+	}
 	if err != nil || c.format == string(output.JSONFormat) {
 		return err
 	}
@@ -82,12 +90,13 @@ func mailboxState(m admin.Mailbox) string {
 func newMailboxShow(c *ctl) *cobra.Command {
 	var local bool
 	cmd := &cobra.Command{
-		Use: "show NAME", Short: "Show the location, ACL and conflicts of one mailbox", Args: cobra.ExactArgs(1),
-		Long:    "NAME is the internal name: user.jane, not user/jane.",
+		Use: "show MAILBOX", Short: "Show the location, ACL and conflicts of one mailbox", Args: cobra.ExactArgs(1),
+		Long: "MAILBOX is a name as the map has it (user.jane.Entw&APw-rfe), as cyradm shows it (user/jane/Entwürfe),\n" +
+			"or a user's name.",
 		Example: "  murderctl mailbox show user.jane",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				d, err := client.Detail(ctx, args[0], !local)
+				d, err := c.detail(ctx, cmd, client, args[0], local)
 				if err != nil {
 					return err
 				}
@@ -95,8 +104,12 @@ func newMailboxShow(c *ctl) *cobra.Command {
 				if m := d.Mailbox; m != nil {
 					t.Row(m.Name, mailboxState(*m), m.Location, strings.ReplaceAll(strings.TrimSuffix(m.ACL, "\t"), "\t", " "), m.Index)
 				} else if d.Tombstone == nil {
-					return &admin.Error{Code: 404, Message: "no mailbox " + strconv.Quote(args[0]),
-						Hint: "names are internal: user.jane, not user/jane; list them with a prefix"}
+					hint := "murderctl mailbox search finds names by a part of them"
+					if len(d.Deleted) > 0 {
+						cmd.PrintErrln(output.Text(t.Foot))
+						hint = ""
+					}
+					return &admin.Error{Code: 404, Message: "no mailbox " + strconv.Quote(args[0]), Hint: hint}
 				}
 				return c.show(cmd, d, t)
 			})
@@ -106,9 +119,35 @@ func newMailboxShow(c *ctl) *cobra.Command {
 	return cmd
 }
 
+// detail falls back to the local map if the cluster does not confirm it in time: an outage is when it is needed.
+func (c *ctl) detail(ctx context.Context, cmd *cobra.Command, client *admin.Client, name string, local bool) (admin.Detail, error) {
+	if local {
+		return client.Detail(ctx, name, false)
+	}
+	forPeople, wait := output.Format(c.format).ForPeople(), c.timeout
+	if forPeople {
+		wait = c.timeout * 3 / 10
+	}
+	consistent, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	d, err := client.Detail(consistent, name, true)
+	var refusal *admin.Error
+	if err == nil || consistent.Err() == nil && (!errors.As(err, &refusal) || refusal.Code != http.StatusServiceUnavailable) {
+		return d, err
+	}
+	if !forPeople { // a script would take the local record for current
+		return d, fmt.Errorf("no leader has confirmed the record, and --local shows this node's, which may be out of date: %w", err)
+	}
+	if d, err = client.Detail(ctx, name, false); err != nil {
+		return d, err
+	}
+	cmd.PrintErrln("warning: no leader has confirmed this, so it may be out of date: see murderctl doctor")
+	return d, nil
+}
+
 func newMailboxHistory(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "history NAME", Short: "Show who changed a mailbox, from where, and when", Args: cobra.ExactArgs(1),
+		Use: "history MAILBOX", Short: "Show who changed a mailbox, from where, and when", Args: cobra.ExactArgs(1),
 		Example: "  murderctl mailbox history user.jane",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {

@@ -22,10 +22,11 @@ import (
 	"murder/cmd/murderctl/output"
 	"murder/internal/clidoc"
 	"murder/internal/config"
+	"murder/internal/release"
 )
 
-// version is set by the linker.
-var version = "devel"
+// version can be overridden by the linker.
+var version = release.Version
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
@@ -51,7 +52,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	case errors.As(err, &code):
 		return int(code)
 	}
-	fmt.Fprintln(stderr, "murderctl: "+err.Error())
+	fmt.Fprintln(stderr, "murderctl: "+output.Text(err.Error()))
 	if hint := hintFor(err); hint != "" {
 		fmt.Fprintln(stderr, "hint: "+hint)
 	}
@@ -87,7 +88,8 @@ type ctl struct {
 	format  string
 	timeout time.Duration
 
-	applying *admin.Plan // confirmed, and possibly still in the node's cache
+	applying        *admin.Plan // confirmed, and possibly still in the node's cache
+	unknownBackends []string    // of those on the command line
 }
 
 func newRoot() *cobra.Command {
@@ -99,10 +101,11 @@ func newRoot() *cobra.Command {
 			"and the map. Commands that manage members, tokens, keys, the cluster version or conflicts must run\n" +
 			"on a coordinator.\n\n" +
 			"Commands with a --yes flag first show their plan and apply it only with --yes. If the plan has\n" +
-			"changed since it was shown to you, they print the new one and exit with 1. All other commands act\n" +
-			"immediately.",
+			"changed since it was shown to you, they print the new one and exit with 1. One exception: without a\n" +
+			"terminal, \"cluster finalize\" acts even without --yes; its --plan only shows the plan. All other\n" +
+			"commands act immediately.",
 		Example: "  murderctl doctor\n" +
-			"  murderctl cluster status\n" +
+			"  murderctl user status jane\n" +
 			"  murderctl mailbox show user.jane",
 		SilenceErrors: true,
 		SilenceUsage:  true,
@@ -122,19 +125,29 @@ func newRoot() *cobra.Command {
 	flags.MarkHidden("admin")
 	flags.StringVarP(&c.format, "output", "o", "table", "output `format`: table, wide, plain or json")
 	flags.DurationVar(&c.timeout, "timeout", 10*time.Second, "`time` to wait for the node; long operations time out only after this long without progress")
-	root.PersistentPreRunE = func(*cobra.Command, []string) error {
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := output.ParseFormat(c.format); err != nil {
 			return usageError{err}
 		}
+		c.resolveNames(cmd, args)
 		return nil
 	}
 	root.PersistentPostRun = func(cmd *cobra.Command, _ []string) { c.planDone(cmd) }
-	root.AddCommand(newCluster(&c), newMember(&c), newNode(&c), newMailbox(&c), newBackup(&c), newUser(&c), newWait(&c),
-		newDoctor(&c), newSession(&c), newBackend(&c), newMUPDATE(&c), newWatch(&c), newCheck(&c), newResync(&c), newMigrate(&c),
-		newMove(&c),
-		newConsole(&c), newEvents(&c),
-		clidoc.Command(root, "8"))
+	spare := new(cobra.Command)
+	root.AddCommand(commands(&c)...)
+	spare.AddCommand(commands(&c)...)
+	respell(root, spare)
+	groupByTask(root)
+	explainArguments(root)
+	root.AddCommand(newVersion(), clidoc.Command(root, "8"))
 	return root
+}
+
+func commands(c *ctl) []*cobra.Command {
+	return []*cobra.Command{newCluster(c), newMember(c), newNode(c), newMailbox(c), newBackup(c), newUser(c), newWait(c),
+		newOverview(c), newDoctor(c), newSession(c), newBackend(c), newMUPDATE(c), newWatch(c), newCheck(c), newResync(c), newMigrate(c),
+		newMove(c),
+		newConsole(c), newEvents(c)}
 }
 
 // group is a command that only holds others. Its example consists of the first examples of its commands.
@@ -154,9 +167,18 @@ func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
+// client connects to the node in the operator's name.
+func (c *ctl) client() (*admin.Client, error) {
+	client, err := admin.NewClient(c.addr, nil)
+	if err != nil {
+		return nil, err
+	}
+	return client.As(operatorName()), nil
+}
+
 // ask runs f with a client and a deadline.
 func (c *ctl) ask(cmd *cobra.Command, f func(context.Context, *admin.Client) error) error {
-	client, err := admin.NewClient(c.addr, nil)
+	client, err := c.client()
 	if err != nil {
 		return usageError{err}
 	}
@@ -174,7 +196,7 @@ func (c *ctl) show(cmd *cobra.Command, value any, t output.Table) error {
 // done says that something has been done, for people.
 func (c *ctl) done(cmd *cobra.Command, format string, args ...any) {
 	if output.Format(c.format).ForPeople() {
-		fmt.Fprintf(cmd.OutOrStdout(), format+"\n", args...)
+		fmt.Fprintln(cmd.OutOrStdout(), output.Text(fmt.Sprintf(format, args...)))
 	}
 }
 
@@ -190,7 +212,7 @@ func hintFor(err error) string {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		return "is murderd running on this host? \"systemctl status murderd\"; another node: --addr HOST:7403"
 	case errors.Is(err, context.DeadlineExceeded):
-		return "a cluster without a majority cannot respond: \"murderctl cluster status\" shows which nodes are missing; --timeout waits longer"
+		return "a cluster without a majority cannot respond: \"murderctl node list\" shows which nodes are missing; --timeout waits longer"
 	case errors.As(err, &op):
 		return "check --addr"
 	}

@@ -34,7 +34,7 @@ func newMemberPromote(c *ctl) *cobra.Command {
 
 func newMemberVote(c *ctl, verb, short string, do func(c *admin.Client, ctx context.Context, node string, voters ...string) error) *cobra.Command {
 	cmd := &cobra.Command{Use: verb + " NODE", Short: short, Args: cobra.ExactArgs(1),
-		Example: "  murderctl member " + verb + " c3\n  murderctl member " + verb + " c3 --yes"}
+		Example: "  murderctl node " + verb + " c3\n  murderctl node " + verb + " c3 --yes"}
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
@@ -69,7 +69,7 @@ func newMemberAddress(c *ctl) *cobra.Command {
 		Use: "set-address NODE HOST:PORT", Short: "Change the cluster address of a node", Args: cobra.ExactArgs(2),
 		Long: "This is rarely needed: a node that starts with a new address reports it automatically, if it can\n" +
 			"reach a quorum.",
-		Example: "  murderctl member set-address c3 192.0.2.13:7401",
+		Example: "  murderctl node set-address c3 192.0.2.13:7401",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				return client.SetAddress(ctx, args[0], args[1])

@@ -18,9 +18,9 @@ import (
 func newMigrateStatus(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show the migration phase, the replication lag and where each backend writes", Args: cobra.NoArgs,
-		Long: "THROUGH US counts the writes that a backend sent through this cluster, and DIRECT those that it sent\n" +
+		Long: "VIA CLUSTER counts the writes that a backend sent through this cluster, and DIRECT those that it sent\n" +
 			"to the old master. REFUSED counts writes that the old master accepted but this cluster would have\n" +
-			"refused. SIGN-ON is the authentication mechanism that the backend used here.",
+			"refused. MECHANISM is the authentication mechanism that the backend used here.",
 		Example: "  murderctl migrate status\n" +
 			"  murderctl migrate status --watch",
 	}
@@ -122,7 +122,7 @@ func frontendsLine(list []admin.MigrationFrontend) string {
 }
 
 func migrationTable(s admin.MigrationStatus, now time.Time) output.Table {
-	t := output.Table{Head: []string{"BACKEND", "THROUGH US", "DIRECT", "REFUSED", "SIGN-ON", "NOTE"}}
+	t := output.Table{Head: []string{"BACKEND", "VIA CLUSTER", "DIRECT", "REFUSED", "MECHANISM", "NOTE"}}
 	for _, b := range s.Backends {
 		note, signOn := cutover.BackendNote(b, now), cmp.Or(b.SignOn, "-")
 		if b.SignOnProblem != "" {

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/cmd/murderctl/output"
 )
 
@@ -35,7 +35,7 @@ const moveHelp = "The plan is stored in the cluster and continues if this comman
 func newMoveUser(c *ctl) *cobra.Command {
 	var q move.Query
 	cmd := &cobra.Command{
-		Use: "user USER... --to SERVER", Short: "Move users to another backend", Args: cobra.MinimumNArgs(1),
+		Use: "user USER... --to BACKEND", Short: "Move users to another backend", Args: cobra.MinimumNArgs(1),
 		Long: "Copies the user's mail while they keep working, and then switches backends. During the switch,\n" +
 			"usually about a second, their sessions are closed, and logins and deliveries wait.\n\n" + moveHelp,
 		Example: "  murderctl move user jane --to be4.example.org\n" +
@@ -48,7 +48,7 @@ func newMoveUser(c *ctl) *cobra.Command {
 func newMoveMailbox(c *ctl) *cobra.Command {
 	var q move.Query
 	cmd := &cobra.Command{
-		Use: "mailbox NAME... --to SERVER", Short: "Move shared mailboxes to another backend", Args: cobra.MinimumNArgs(1),
+		Use: "mailbox MAILBOX... --to BACKEND", Short: "Move shared mailboxes to another backend", Args: cobra.MinimumNArgs(1),
 		Long:    "Moves each shared mailbox and those below it. Write NAME as murderctl mailbox list shows it.\n\n" + moveHelp,
 		Example: "  murderctl move mailbox projects.apollo --to be4.example.org --yes",
 	}
@@ -81,7 +81,7 @@ func newMoveUndo(c *ctl) *cobra.Command {
 // moveCommand completes a command that shows the moves of a query, and starts them with --yes.
 func (c *ctl) moveCommand(cmd *cobra.Command, q *move.Query, readArgs func([]string) error) *cobra.Command {
 	if cmd.Name() != "undo" {
-		cmd.Flags().StringVar(&q.To, "to", "", "target `server`")
+		cmd.Flags().StringVar(&q.To, "to", "", "target `backend`")
 		cmd.Flags().StringVar(&q.Partition, "partition", "", "`name` of the partition at the target (default: the same as at the source)")
 		cmd.MarkFlagsOneRequired("to")
 	}
@@ -150,6 +150,8 @@ type planFlags struct {
 
 const byDayHelp = "copy folders with over 5,000 messages at any time, not only in the window or from 01:00 to 05:00"
 
+const syncLogHelp = "confirm that no backend has replication settings or a sync log for its former replica"
+
 func moveFlags(cmd *cobra.Command) *planFlags {
 	p, f := new(planFlags), cmd.Flags()
 	f.StringVar(&p.Window, "window", "", "move only between these `times`, such as 22:00-06:00, in the leader's time zone")
@@ -160,7 +162,8 @@ func moveFlags(cmd *cobra.Command) *planFlags {
 	f.BoolVar(&p.Now, "now", false, "do not wait for move.settle; safe if all mail arrives through frontends")
 	f.BoolVar(&p.ByDay, "by-day", false, byDayHelp)
 	f.BoolVar(&p.Plain, "plain", false, "do not copy first: users have no access while their mail is copied")
-	f.BoolVar(&p.DiscardCopy, "discard-copy", false, "permanently delete a copy that the target already has")
+	f.BoolVar(&p.DiscardCopy, "discard-copy", false, "permanently delete a copy that the target already has, if the source has all its mail")
+	f.BoolVar(&p.SyncLogCleared, "sync-log-cleared", false, syncLogHelp)
 	f.BoolVar(&p.detach, "detach", false, "return once the plan has started")
 	return p
 }
@@ -180,7 +183,9 @@ func newMoveControl(c *ctl, action, arg, short, long string) *cobra.Command {
 	cmd := &cobra.Command{Use: action + " " + arg, Short: short, Long: long, Args: cobra.ExactArgs(1), Example: "  murderctl move " + action + " 17"}
 	if action == move.Retry {
 		cmd.Flags().StringVar(&req.Partition, "partition", "", "use the partition with this `name` at the target")
-		cmd.Flags().BoolVar(&req.DiscardCopy, "discard-copy", false, "permanently delete a copy at the target that the move has not made")
+		cmd.Flags().BoolVar(&req.DiscardCopy, "discard-copy", false, "permanently delete a copy at the target that the move has not made, if the source has all its mail")
+		cmd.Flags().BoolVar(&req.Force, "force", false, "with --discard-copy, for one move: even if the copy has mail that exists nowhere else")
+		cmd.Flags().BoolVar(&req.SyncLogCleared, "sync-log-cleared", false, syncLogHelp)
 		cmd.Flags().BoolVar(&req.ByDay, "by-day", false, byDayHelp)
 		cmd.Example += "\n  murderctl move retry 17.3 --partition ssd"
 	}

@@ -7,7 +7,6 @@ import (
 	"math"
 	"net/http"
 	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -16,15 +15,16 @@ import (
 	"golang.org/x/term"
 
 	"murder/cluster/admin"
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/cmd/murderctl/output"
+	"murder/internal/config"
 )
 
 const defaultMovesListed = 20
 
 func newMoveStatus(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status [PLAN]", Short: "List the plans, or show the progress of one", Args: cobra.MaximumNArgs(1),
+		Use: "status [PLAN]", Aliases: []string{"list"}, Short: "List the plans, or show the progress of one", Args: cobra.MaximumNArgs(1),
 		Long: "For a plan, failed and running moves are listed first. Exit code 0: no move has failed; 1: a move\n" +
 			"needs attention; 2: the node could not be queried.",
 		Example: "  murderctl move status\n" +
@@ -107,6 +107,11 @@ func (c *ctl) showPlan(cmd *cobra.Command, p move.PlanStatus) error {
 	if len(p.Moves) > 0 || !output.Format(c.format).ForPeople() {
 		if err := c.show(cmd, p, t); err != nil {
 			return err
+		}
+	}
+	for _, m := range p.Moves {
+		for _, note := range m.Notes {
+			c.done(cmd, "note: %s %s", m.Name, note)
 		}
 	}
 	if p.Omitted > 0 && len(p.Moves) > 0 {
@@ -237,6 +242,9 @@ func newMoveShow(c *ctl) *cobra.Command {
 			row("copied", byteSize(m.BytesDone)+" of "+byteSize(m.Bytes), true)
 			row("without access", span(m.HoldSeconds), m.HoldSeconds > 0)
 			row("old files until", m.LeftoversUntil.Local().Format(time.DateTime), !m.LeftoversUntil.IsZero())
+			for _, note := range m.Notes {
+				row("note", m.Name+" "+note, true)
+			}
 			row("error", m.Error, m.Error != "")
 			row("next", m.Next, m.Next != "")
 			if err := c.show(cmd, m, t); err != nil || m.Next == "" {
@@ -280,8 +288,6 @@ func byteSize(n uint64) string {
 // byteRate is a flag in bytes per second.
 type byteRate uint64
 
-var ratePattern = regexp.MustCompile(`^(\d+(?:\.\d+)?) ?(?:([kKMG])(i)?)?B?(?:/s)?$`)
-
 func (r *byteRate) Type() string { return "rate" }
 
 func (r *byteRate) String() string {
@@ -292,14 +298,10 @@ func (r *byteRate) String() string {
 }
 
 func (r *byteRate) Set(text string) error {
-	if parts := ratePattern.FindStringSubmatch(text); parts != nil {
-		value, _ := strconv.ParseFloat(parts[1], 64)
-		base := map[string]float64{"": 1000, "i": 1024}[parts[3]]
-		value *= math.Pow(base, map[string]float64{"K": 1, "M": 2, "G": 3}[strings.ToUpper(parts[2])])
-		if value >= 1000 && value < 1e15 {
-			*r = byteRate(value)
-			return nil
-		}
+	var rate config.Rate
+	if rate.UnmarshalText([]byte(text)) != nil || rate < config.MinRate {
+		return errors.New("want at least 1kB/s, written like 40MB/s")
 	}
-	return errors.New("want at least 1kB/s, written like 40MB/s")
+	*r = byteRate(rate)
+	return nil
 }

@@ -38,7 +38,7 @@ func newLogShow(c *ctl) *cobra.Command {
 			start = f.Last - uint64(*limit) + 1
 		}
 		enc := json.NewEncoder(cmd.OutOrStdout())
-		t := output.Table{Head: []string{"INDEX", "TERM", "KIND", "AT", "OCTETS", "WHAT"}}
+		t := output.Table{Head: []string{"INDEX", "TERM", "KIND", "AT", "BYTES", "WHAT"}}
 		shown := 0
 		f.Each(start, func(e logfile.Entry) bool {
 			if c.format == string(output.JSONFormat) {
@@ -106,7 +106,7 @@ func newLogVerify(c *ctl) *cobra.Command {
 			t.Row(fmt.Sprintf("entry %d", e.Index), e.Damage)
 		}
 		if r.Damaged > 0 {
-			t.Foot = "the log is corrupt: run murderctl member remove for this node on another coordinator, empty its data directory, and join it again"
+			t.Foot = "the log is corrupt: run murderctl node remove for this node on another coordinator, empty its data directory, and join it again"
 		}
 		if err := c.show(cmd, r, t); err != nil {
 			return err
@@ -132,7 +132,7 @@ func newLogCompact(c *ctl) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t := output.Table{Head: []string{"OCTETS BEFORE", "AFTER"}}
+		t := output.Table{Head: []string{"BYTES BEFORE", "AFTER"}}
 		t.Row(s.Before, s.After)
 		return c.show(cmd, s, t)
 	}

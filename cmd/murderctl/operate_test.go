@@ -13,7 +13,7 @@ import (
 // answers is a node that knows some answers by heart, by method and path.
 func answers(t *testing.T, known map[string]string) string {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/v1/plans" { // like a node of an older release
+		if r.URL.Path == "/v1/plans" || r.URL.Path == "/v1/names" { // like a node of an older release
 			http.NotFound(w, r)
 			return
 		}
@@ -66,7 +66,7 @@ func TestOperate(t *testing.T) {
 		{[]string{"mailbox", "show", "user.a"}, 0, "b2 claims it too, at b2!p (by b2 from 192.0.2.2:1)"},
 		{[]string{"mailbox", "show", "user.a", "-o", "json"}, 0, `{ "name": "user.a",`},
 		{[]string{"mailbox", "resolve", "--against", "b1", "--holder", "b2"}, 1,
-			"1 names that b2 and b1 both claim go to b2 (user.a); only the map changes, and mail in the copies at b1 will be out of reach warning: --yes will not notice"},
+			"b2 and b1 both claim 1 name, which b2 would get (user.a); only the map changes, and mail in the copies at b1 will be out of reach warning: --yes will not notice"},
 		{[]string{"mailbox", "resolve", "--against", "b3", "--holder", "b2"}, 1, "b2 and b3 have no conflicting names (murderctl mailbox conflicts;"},
 		{[]string{"mailbox", "resolve", "user.a", "--against", "b1", "--holder", "b2"}, 2, "specify either a mailbox or, with --against, another server"},
 		{[]string{"mailbox", "resolve", "--holder", "b2"}, 2, "specify either a mailbox"},
@@ -126,7 +126,7 @@ func TestResolveAgainstSparesAThird(t *testing.T) {
 	const claims = `[{"name":"user.a","holder":"b1","claimant":"b2"},{"name":"user.a","holder":"b1","claimant":"b3"}]`
 	node := answers(t, map[string]string{"GET /v1/status": `{}`, "GET /v1/conflicts": claims, "POST /v1/repair": `{"name":"user.a","index":9,"claims":` + claims + `}`})
 	code, out, _ := ctlRun(t, "", "--addr", node, "mailbox", "resolve", "--against", "b1", "--holder", "b2", "--yes")
-	if code != 1 || !strings.Contains(out, "b3 claims it too") || !strings.Contains(out, "0 names are at b2") {
+	if code != 1 || !strings.Contains(out, "b3 claims it too") || !strings.Contains(out, "0 names given to b2") {
 		t.Errorf("exit %d: %s", code, out)
 	}
 }

@@ -59,7 +59,7 @@ func TestPageOnYes(t *testing.T) {
 	asking := 0
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
-		if cmd.Flags().Lookup("yes") != nil {
+		if cmd.Flags().Lookup("yes") != nil && !cmd.Hidden {
 			asking++
 			if name := strings.TrimPrefix(cmd.CommandPath(), "murderctl "); !strings.Contains(string(page), "`"+name+"`") {
 				t.Errorf("docs/operations.md does not say that %q needs --yes", name)

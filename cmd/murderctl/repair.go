@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/reconcile"
 	"murder/cluster/operator"
-	"murder/cluster/reconcile"
 	"murder/cmd/murderctl/output"
 	"murder/internal/mbox"
 )
@@ -17,7 +17,7 @@ import (
 func newMailboxRelease(c *ctl) *cobra.Command {
 	req := admin.RepairRequest{Do: admin.DoRelease}
 	cmd := &cobra.Command{
-		Use: "release NAME", Short: "Release a reserved mailbox name", Args: cobra.ExactArgs(1),
+		Use: "release MAILBOX", Short: "Release a reserved mailbox name", Args: cobra.ExactArgs(1),
 		Long: "A name that was being created becomes free. With --force, a mailbox that was being moved returns to\n" +
 			"its source. To complete the move instead, use \"mailbox resolve\".",
 		Example: "  murderctl mailbox release user.jane.Drafts\n" +
@@ -30,11 +30,11 @@ func newMailboxRelease(c *ctl) *cobra.Command {
 
 func newMailboxRestore(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore NAME", Short: "Restore the record of a deleted mailbox", Args: cobra.ExactArgs(1),
-		Long: "Deleted records are kept for a week. The mailbox must still exist on its backend, as it does after\n" +
-			"an interrupted rename.",
-		Example: "  murderctl mailbox restore user.jane.Archive\n" +
-			"  murderctl mailbox restore user.jane.Archive --yes",
+		Use: "restore MAILBOX", Short: "Restore a record whose mailbox still exists on its backend", Args: cobra.ExactArgs(1),
+		Long: "Use this after an interrupted rename; deleted records are kept for a week. The command is refused if\n" +
+			"the backend lacks the mailbox. To bring back a folder that was deleted, use \"mailbox undelete\".",
+		Example: "  murderctl mailbox restore-record user.jane.Archive\n" +
+			"  murderctl mailbox restore-record user.jane.Archive --yes",
 	}
 	c.repairs(cmd, func() admin.RepairRequest { return admin.RepairRequest{Do: admin.DoRestore} })
 	return cmd
@@ -42,11 +42,11 @@ func newMailboxRestore(c *ctl) *cobra.Command {
 
 func newMailboxRemove(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove NAME", Short: "Remove a record from the map", Args: cobra.ExactArgs(1),
+		Use: "remove MAILBOX", Short: "Remove a record from the map", Args: cobra.ExactArgs(1),
 		Long: "Use this for a record whose mailbox no longer exists. The backend is not contacted. If it still has\n" +
 			"the mailbox, the next reconciliation or \"ctl_mboxlist -m\" adds the record again.",
-		Example: "  murderctl mailbox remove user.jane.Old\n" +
-			"  murderctl mailbox remove user.jane.Old --yes",
+		Example: "  murderctl mailbox remove-record user.jane.Old\n" +
+			"  murderctl mailbox remove-record user.jane.Old --yes",
 	}
 	c.repairs(cmd, func() admin.RepairRequest { return admin.RepairRequest{Do: admin.DoRemove} })
 	return cmd
@@ -110,31 +110,39 @@ func contenders(plan admin.RepairPlan) (servers []string) {
 
 // detailFoot says what else is known about a name, and what can be done about it.
 func detailFoot(name string, d admin.Detail) string {
-	name = admin.ShellWord(name)
+	resolve := admin.Suggest("mailbox resolve", name, "--holder BACKEND")
 	var lines []string
 	if !d.ChangedAfter.IsZero() && !d.ChangedBefore.IsZero() {
 		lines = append(lines, "last changed between "+localTime(d.ChangedAfter)+" and "+localTime(d.ChangedBefore))
 	}
 	for _, k := range d.Claims {
 		lines = append(lines, k.Claimant+" claims it too, at "+k.Claim+" (by "+k.Identity+" from "+k.Peer+
-			"): check which copy has the mail, then run murderctl mailbox resolve "+name+" --holder SERVER")
+			"): check which copy has the mail, then run "+resolve)
 	}
 	if h := d.Hold; h != nil && h.Transfer {
 		line := "it is being moved from " + h.Location
 		switch {
 		case h.SourceDropped:
-			line += ", which has dropped its copy: murderctl mailbox resolve " + name + " --holder SERVER records where it moved"
+			line += ", which has dropped its copy: " + resolve + " records where it moved"
 		case h.SessionGone:
-			line += "; the session that started the move has closed: murderctl mailbox resolve " + name + " --holder SERVER completes it"
+			line += "; the session that started the move has closed: " + resolve + " completes it"
 		}
 		lines = append(lines, line)
 	}
 	if t := d.Tombstone; t != nil && d.Mailbox == nil {
 		line := "it was deleted on " + localTime(t.Deleted) + " at " + t.Location
 		if d.CutRename {
-			line += ", perhaps in the middle of a rename"
+			line += ", perhaps in the middle of a rename: if the backend still has it, run " + admin.Suggest("mailbox restore-record", name)
+		} else if len(d.Deleted) == 0 {
+			line += ", and the map has no copy that Cyrus has kept: it was renamed, or its mail is only in the backend's backups"
 		}
-		lines = append(lines, line+": murderctl mailbox restore "+name+" restores the record")
+		lines = append(lines, line)
+	}
+	for _, kept := range d.Deleted {
+		lines = append(lines, kept.Original+" was deleted on "+localTime(kept.At)+"; "+kept.Server+" keeps it as "+kept.Name)
+	}
+	if len(d.Deleted) > 0 {
+		lines = append(lines, "to bring deleted mail back: "+admin.Suggest("mailbox undelete", name))
 	}
 	return strings.Join(lines, "\n")
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/reconcile"
 	"murder/cluster/operator"
-	"murder/cluster/reconcile"
 	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
 )
@@ -18,21 +18,21 @@ func newMailboxResolve(c *ctl) *cobra.Command {
 	var deleted bool
 	var against string
 	cmd := &cobra.Command{
-		Use: "resolve {NAME | --against OTHER} --holder SERVER", Short: "Resolve a conflict between backends, or a stuck move", Args: cobra.MaximumNArgs(1),
-		Long: "SERVER keeps or gets the record, and the claims of other backends are cleared. Only the map changes,\n" +
+		Use: "resolve {MAILBOX | --against OTHER} --holder BACKEND", Short: "Resolve a conflict between backends, or a stuck move", Args: cobra.MaximumNArgs(1),
+		Long: "BACKEND keeps or gets the record, and the claims of other backends are cleared. Only the map changes,\n" +
 			"but mail in the other copies is then out of reach, so check first which copy has the mail: without\n" +
 			"--yes, the command shows the number of messages and the last arrival in each copy.\n\n" +
-			"--against resolves every name that both SERVER and OTHER claim, for example after a backend got a\n" +
+			"--against resolves every name that both BACKEND and OTHER claim, for example after a backend got a\n" +
 			"new servername. --deleted confirms that a name listed as an interrupted rename was deleted on\n" +
 			"purpose. Run this on a coordinator.",
 		Example: "  murderctl mailbox resolve user.jane --holder be2.example.org\n" +
 			"  murderctl mailbox resolve --against old.example.org --holder new.example.org --yes\n" +
 			"  murderctl mailbox resolve user.jane.Old --deleted --yes",
 	}
-	cmd.Flags().StringVar(&req.Holder, "holder", "", "`server` that gets the mailbox")
-	cmd.Flags().StringVar(&against, "against", "", "resolve every conflict with this `server`")
+	cmd.Flags().StringVar(&req.Holder, "holder", "", "`backend` that gets the mailbox")
+	cmd.Flags().StringVar(&against, "against", "", "resolve every conflict with this `backend`")
 	cmd.Flags().BoolVar(&deleted, "deleted", false, "the mailbox was deleted on purpose: stop reporting it")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "even if SERVER holds no mailboxes or has dropped its copy, or an older node would have the losing copy deleted")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "even if BACKEND holds no mailboxes or has dropped its copy, its copy may be an earlier owner's, or an older node would have the losing copy deleted")
 	cmd.MarkFlagsOneRequired("holder", "deleted")
 	cmd.MarkFlagsMutuallyExclusive("holder", "deleted")
 	cmd.MarkFlagsMutuallyExclusive("against", "deleted")
@@ -94,7 +94,7 @@ func (c *ctl) warnOfOlderNodes(cmd *cobra.Command) {
 }
 
 func (c *ctl) showBulkResult(cmd *cobra.Command, r operator.BulkResult, holder string) error {
-	t := output.Table{Head: []string{"NAME", "SKIPPED BECAUSE"}, Foot: fmt.Sprintf("%d names are at %s now", r.Resolved, holder)}
+	t := output.Table{Head: []string{"NAME", "SKIPPED BECAUSE"}, Foot: admin.Count(r.Resolved, "name") + " given to " + holder}
 	for _, f := range r.Failed {
 		t.Row(f.Name, f.Error)
 	}

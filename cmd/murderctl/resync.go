@@ -30,14 +30,14 @@ const wherever = `ssh {server} "su cyrus -s /bin/sh -c 'PATH=/usr/sbin:/usr/lib/
 
 func newResync(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "resync {--all | SERVER...}", Short: "Make backends report their mailboxes again",
+		Use: "resync {--all | BACKEND...}", Short: "Make backends report their mailboxes again",
 		Long: "Runs \"ctl_mboxlist -m\" on each backend in turn, which updates the map from that backend's mailbox\n" +
 			"list. If two backends claim a name, both keep their copy and \"murderctl doctor\" reports the\n" +
 			"conflict. A failure on one backend does not stop the others.\n\n" +
 			"Unless you set --exec, the command logs in with ssh and looks for ctl_mboxlist in /usr/sbin,\n" +
 			"/usr/lib/cyrus/bin, /usr/lib/cyrus-imapd, /usr/libexec/cyrus-imapd, /usr/cyrus/bin and /bin.",
-		Example: "  murderctl resync --all\n" +
-			"  murderctl resync be1.example.org --exec 'ssh cyrus@{server} /usr/lib/cyrus/bin/ctl_mboxlist -m' --yes",
+		Example: "  murderctl backend resync --all\n" +
+			"  murderctl backend resync be1.example.org --exec 'ssh cyrus@{server} /usr/lib/cyrus/bin/ctl_mboxlist -m' --yes",
 	}
 	f := cmd.Flags()
 	all := f.Bool("all", false, "all backends known to the map or a frontend")
@@ -75,7 +75,7 @@ func newResync(c *ctl) *cobra.Command {
 			return err
 		}
 		plan := admin.Plan{Subject: strings.Join(args, " "),
-			Summary: fmt.Sprintf("on %d backends (%s), one after the other: %s", len(servers), strings.Join(servers, ", "), *line)}
+			Summary: fmt.Sprintf("on %s (%s), one after the other: %s", admin.Count(len(servers), "backend"), strings.Join(servers, ", "), *line)}
 		for _, s := range servers {
 			plan.Changes = append(plan.Changes, admin.Change{Action: "run", Name: s, To: strings.ReplaceAll(*line, "{server}", s)})
 		}
@@ -120,7 +120,7 @@ func backendNames(ctx context.Context, client *admin.Client) ([]string, error) {
 		names = append(names, b.Server)
 	}
 	if len(names) == 0 {
-		return nil, &admin.Error{Message: "the map has no backends", Hint: "specify them: murderctl resync SERVER..."}
+		return nil, &admin.Error{Message: "the map has no backends", Hint: "specify them: murderctl backend resync BACKEND..."}
 	}
 	slices.Sort(names)
 	return names, nil

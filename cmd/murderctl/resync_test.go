@@ -46,7 +46,7 @@ func TestResyncDuringAMigration(t *testing.T) {
 	for phase, want := range map[string]struct {
 		code int
 		says string
-	}{"follow": {1, "may lag behind"}, "lead": {0, "warning: a Cyrus Murder"}, "final": {0, "on 1 backends"}} {
+	}{"follow": {1, "may lag behind"}, "lead": {0, "warning: a Cyrus Murder"}, "final": {0, "on 1 backend ("}} {
 		node := answers(t, map[string]string{"GET /v1/migration": `{"phase":"` + phase + `"}`})
 		code, _, stderr := ctlRun(t, "", "--addr", node, "resync", "b1", "--exec", "true", "--yes")
 		if code != want.code || !strings.Contains(stderr, want.says) {

@@ -29,6 +29,9 @@ func newMailboxSearch(c *ctl) *cobra.Command {
 				for _, hit := range found.Hits {
 					t.Row(hit.Mailbox.Name, hit.User, mailboxState(hit.Mailbox), hit.Mailbox.Server, hit.Folders)
 				}
+				if len(found.Hits) == 0 {
+					t.Foot = c.nothingFound(cmd, "users or shared folders")
+				}
 				if found.More {
 					t.Foot = fmt.Sprintf("there are more: --offset %d", q.Offset+len(found.Hits))
 				}

@@ -33,10 +33,13 @@ func newSessionList(c *ctl) *cobra.Command {
 				}
 				t := output.Table{Head: []string{"NODE", "ID", "PROTOCOL", "USER", "PEER", "TLS", "SINCE", "IDLE", "COMMAND", "MAILBOX", "BACKENDS"}}
 				for _, s := range a.Sessions {
+					if s.Detached {
+						s.Mailbox += " (detached)"
+					}
 					t.Row(s.Node, s.ID, s.Protocol, s.User, s.Peer, s.TLS, localTime(s.Since), time.Since(s.Active).Round(time.Second),
 						s.Command, s.Mailbox, strings.Join(s.Backends, ","))
 				}
-				t.Foot = joinLines(fmt.Sprintf("%d sessions", len(a.Sessions)), partial(a.Only, a.Missing))
+				t.Foot = joinLines(admin.Count(len(a.Sessions), "session"), partial(a.Only, a.Missing))
 				if len(a.Truncated) > 0 {
 					cmd.PrintErrf("warning: the list is incomplete: a node lists at most 10,000 sessions (%s); narrow it with --user\n", join(a.Truncated...))
 				}
@@ -102,9 +105,9 @@ func newSessionKick(c *ctl) *cobra.Command {
 
 func newBackend(c *ctl) *cobra.Command {
 	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendAdd(c), newBackendSet(c),
-		newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c),
+		newBackendReconcile(c), newBackendCordon(c), newBackendUncordon(c), newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c),
 		newBackendDrain(c), newBackendRebalance(c), newBackendFill(c),
-		newBackendReplica(c), newBackendFailOver(c), newBackendReturn(c))
+		newBackendReplica(c), newBackendSwitchOver(c), newBackendFailOver(c), newBackendReturn(c), newBackendTestFence(c))
 }
 
 func newBackendList(c *ctl) *cobra.Command {
@@ -124,27 +127,11 @@ func newBackendList(c *ctl) *cobra.Command {
 				t := output.Table{Head: []string{"SERVER", "MAILBOXES", "RESERVED", "STATE", "CONNECTIONS"}, Foot: partial(a.Only, a.Missing)}
 				for _, b := range a.Backends {
 					conns := 0
-					var bad []string
 					for _, s := range b.Services {
 						conns += s.Connections
-						if s.State != "up" && s.State != "absent" {
-							bad = append(bad, s.Service+" "+s.State+" on "+s.Node)
-						}
 					}
-					state := "up"
-					switch {
-					case b.Fenced:
-						state = "fenced"
-					case b.ReplicaOf != "" && len(bad) == 0:
-						state = "replica of " + b.ReplicaOf
-					case b.Pending != "":
-						state, t.Foot = "pending", joinLines(t.Foot, pendingNote(b))
-					case len(b.Services) == 0:
-						state = "not used yet"
-					case len(bad) > 0:
-						state = strings.Join(bad, ", ")
-					}
-					t.Row(b.Server, b.Mailboxes, b.Reserved, state, conns)
+					t.Foot = joinLines(t.Foot, backendNote(b))
+					t.Row(b.Server, b.Mailboxes, b.Reserved, backendState(b), conns)
 				}
 				if output.Format(c.format) == output.WideFormat {
 					addSettingColumns(&t, a.Backends)
@@ -159,7 +146,7 @@ func newBackendStatus(c *ctl) *cobra.Command {
 	var ping bool
 	var scope nodeScope
 	cmd := &cobra.Command{
-		Use: "status [SERVER]", Short: "Show each frontend's connections to the backends, and the last errors", Args: cobra.MaximumNArgs(1),
+		Use: "status [BACKEND]", Short: "Show each frontend's connections to the backends, and the last errors", Args: cobra.MaximumNArgs(1),
 		Example: "  murderctl backend status\n" +
 			"  murderctl backend status be1.example.org --ping",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -205,7 +192,7 @@ func newBackendStatus(c *ctl) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&ping, "ping", false, "have the frontends connect to each backend first, and read its disk space")
+	cmd.Flags().BoolVar(&ping, "ping", false, "have the frontends probe each backend first, and read its disk space")
 	return scope.addTo(cmd)
 }
 
@@ -215,7 +202,7 @@ func newMUPDATE(c *ctl) *cobra.Command {
 		Long: "A node withholds a dump that has lost more than half of its records, because Cyrus frontends would\n" +
 			"delete them. If the change was intended, such as the removal of a backend, run this on each node\n" +
 			"that Cyrus frontends connect to.",
-		Example: "  murderctl mupdate allow-shrink",
+		Example: "  murderctl node allow-shrink",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				if err := client.AllowShrink(ctx); err != nil {

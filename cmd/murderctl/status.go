@@ -20,8 +20,8 @@ func newStatus(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show the leader and the state and lag of every node", Args: cobra.NoArgs,
 		Long: "-o wide shows more columns. With --watch, -o json prints one object per line.",
-		Example: "  murderctl cluster status\n" +
-			"  murderctl cluster status -o wide --watch",
+		Example: "  murderctl node list\n" +
+			"  murderctl node list -o wide --watch",
 	}
 	watch := cmd.Flags().Bool("watch", false, "refresh until Ctrl-C")
 	every := cmd.Flags().Duration("every", 2*time.Second, "refresh interval for --watch")

@@ -18,7 +18,7 @@ import (
 // a long answer may take as long as it likes while it comes. f calls the function given for each part; that the
 // node is at work on the answer counts as well.
 func (c *ctl) stream(cmd *cobra.Command, silence time.Duration, f func(context.Context, *admin.Client, func()) error) error {
-	client, err := admin.NewClient(c.addr, nil)
+	client, err := c.client()
 	if err != nil {
 		return usageError{err}
 	}

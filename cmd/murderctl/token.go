@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/jointoken"
 	"murder/cmd/murderctl/output"
 )
 
@@ -63,18 +64,29 @@ func newTokenList(c *ctl) *cobra.Command {
 	}
 }
 
+// maxTokenID is longer than any ID, and shorter than any token.
+const maxTokenID = 64
+
 func newTokenRevoke(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke ID", Short: "Revoke a join token", Args: cobra.ExactArgs(1),
-		Long: "ID is from \"cluster token list\". Nodes that joined with the token stay members. Run this on a\n" +
-			"coordinator.",
+		Long: "ID is from \"cluster token list\", or is the whole token. Nodes that joined with the token stay\n" +
+			"members. Run this on a coordinator.",
 		Example: "  murderctl cluster token revoke 3f9a1c2e",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				if err := client.RevokeToken(ctx, args[0]); err != nil {
+			id := args[0]
+			if len(id) > maxTokenID { // the token itself, whose secret must not reach the audit log
+				token, err := jointoken.Parse(id)
+				if err != nil {
 					return err
 				}
-				c.done(cmd, "token %s is revoked; nodes that joined with it remain members", args[0])
+				id = token.ID
+			}
+			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
+				if err := client.RevokeToken(ctx, id); err != nil {
+					return err
+				}
+				c.done(cmd, "token %s is revoked; nodes that joined with it remain members", id)
 				return nil
 			})
 		},

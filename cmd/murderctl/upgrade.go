@@ -58,7 +58,7 @@ func newUpgrade(c *ctl) *cobra.Command {
 	finalize := f.Bool("finalize", false, "raise the cluster version afterwards, which prevents a downgrade")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		u.cmd = cmd
-		if u.client, err = admin.NewClient(c.addr, nil); err != nil {
+		if u.client, err = c.client(); err != nil {
 			return usageError{err}
 		}
 		defer u.client.Close()

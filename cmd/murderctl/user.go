@@ -25,11 +25,11 @@ import (
 const defaultUsersFile = "/etc/murder/users"
 
 func newUser(c *ctl) *cobra.Command {
-	cmd := group("user", "Manage local users and test logins")
+	cmd := group("user", "Check, lock and unlock users, and edit the users file")
 	file := cmd.PersistentFlags().StringP("file", "f", defaultUsersFile, "users `file`, as set by users.file in murderd.toml")
 	cmd.AddCommand(newUserSet(file), newUserPasswd(file), newUserRemove(file), newUserList(c, file),
-		newUserStatus(c), newUserTest(c), newUserForget(c), newUserApp(c))
-	cmd.Example = "  murderctl user add jane --groups staff\n  murderctl user test jane --password"
+		newUserStatus(c), newUserLock(c), newUserUnlock(c), newUserLocks(c), newUserTest(c), newUserForget(c), newUserApp(c))
+	cmd.Example = "  murderctl user status jane\n  murderctl user lock jane --reason phished\n  murderctl user add jane --groups staff"
 	return cmd
 }
 
@@ -40,13 +40,16 @@ func newUserSet(file *string) *cobra.Command {
 		Use: "set NAME", Aliases: []string{"add"}, Short: "Add a user, or replace an existing one", Args: cobra.ExactArgs(1),
 		Long: "The password is prompted for, or read from the first line of standard input. Running nodes reload\n" +
 			"the file automatically. An existing user loses any groups and rights that you do not give again;\n" +
-			"\"user passwd\" keeps them.",
+			"\"user passwd\" keeps them. On a terminal, the command asks before it replaces a user.",
 		Example: "  murderctl user add jane --groups staff,board",
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			u.Name = strings.TrimSpace(args[0])
 			old, err := findUser(*file, u.Name)
 			if err != nil && !errors.Is(err, os.ErrNotExist) {
 				return err
+			}
+			if len(old) > 0 && onTerminal(cmd) && !agrees(cmd, "User "+u.Name+" exists. Replace their password, groups and rights?") {
+				return errors.New("nothing was done: murderctl user passwd changes only the password")
 			}
 			if u.Password, err = newHash(cmd, u.Name, form); err != nil {
 				return err
@@ -228,10 +231,16 @@ func newUserRemove(file *string) *cobra.Command {
 }
 
 func newUserList(c *ctl, file *string) *cobra.Command {
-	return &cobra.Command{
-		Use: "list", Short: "List the users in the users file", Args: cobra.NoArgs,
-		Example: "  murderctl user list",
+	var server string
+	cmd := &cobra.Command{
+		Use: "list", Short: "List the users in the users file, or those of a backend", Args: cobra.NoArgs,
+		Long: "With --server it lists the users whose inbox is on that backend, whom its outage affects.",
+		Example: "  murderctl user list\n" +
+			"  murderctl user list --server be1.example.org -o plain",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if cmd.Flags().Changed("server") {
+				return c.listBackendUsers(cmd, server)
+			}
 			type row struct {
 				Name   string   `json:"name"`
 				Groups []string `json:"groups,omitempty"`
@@ -250,4 +259,6 @@ func newUserList(c *ctl, file *string) *cobra.Command {
 			return c.show(cmd, rows, t)
 		},
 	}
+	cmd.Flags().StringVar(&server, "server", "", "list the users of this `backend` from the map instead")
+	return cmd
 }

@@ -33,7 +33,7 @@ func newUserStatus(c *ctl) *cobra.Command {
 					return err
 				}
 				if format := output.Format(c.format); format.ForPeople() {
-					err = printUserStatus(cmd.OutOrStdout(), s, format == output.WideFormat)
+					err = printUserStatus(output.Escaped(cmd.OutOrStdout()), s, format == output.WideFormat)
 				} else {
 					var t output.Table
 					for _, check := range s.Checks {
@@ -81,6 +81,9 @@ func printUserStatus(w io.Writer, s admin.UserStatus, wide bool) error {
 		result := "ok"
 		if !l.OK {
 			result = "failed: " + l.Reason
+		}
+		if l.Name != "" {
+			result += ", as " + l.Name
 		}
 		logins.Row(l.At.Local().Format(time.DateTime), l.Protocol, l.Node, l.Peer, result)
 	}

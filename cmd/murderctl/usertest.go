@@ -25,9 +25,9 @@ func newUserTest(c *ctl) *cobra.Command {
 	var token string
 	cmd := &cobra.Command{
 		Use: "test NAME", Short: "Test a login against each authentication source", Args: cobra.ExactArgs(1),
-		Long: "The connected frontend queries each source, bypassing its cache. As in a real login, a password is\n" +
-			"not sent to the sources after the one that decides. Exits with 0 if the user may log in, 1 if not,\n" +
-			"and 3 if the deciding source is unavailable.",
+		Long: "A frontend queries each source, bypassing its cache; a coordinator chooses one. As in a real login, a\n" +
+			"password is not sent to the sources after the one that decides. Exits with 0 if the user may log in,\n" +
+			"1 if not, and 3 if the deciding source is unavailable.",
 		Example: "  murderctl user test jane\n" +
 			"  murderctl user test jane --password --protocol pop3",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -126,8 +126,8 @@ func newUserForget(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "forget [NAME]", Short: "Clear a user's cached logins", Args: cobra.MaximumNArgs(1),
 		Long: "The next login of the user queries the authentication source again.",
-		Example: "  murderctl user forget jane --all-nodes\n" +
-			"  murderctl user forget --all",
+		Example: "  murderctl user flush-cache jane --all-nodes\n" +
+			"  murderctl user flush-cache --all",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if allUsers == (len(args) == 1) {
 				return usageError{errors.New("specify a user, or use --all")}

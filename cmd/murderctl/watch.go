@@ -25,7 +25,7 @@ func newWatch(c *ctl) *cobra.Command {
 		Example: "  murderctl watch 'user.jane*'\n" +
 			"  murderctl watch -o json --from 123456",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q.Pattern = strings.Join(args, "")
+			q.Pattern = internalPattern(strings.Join(args, ""))
 			enc := json.NewEncoder(cmd.OutOrStdout())
 			err := c.stream(cmd, silenceLimit, func(ctx context.Context, client *admin.Client, arrived func()) error {
 				return client.Watch(ctx, q, func(change admin.MailboxChange) error {
@@ -56,7 +56,7 @@ func (c *ctl) watchLine(cmd *cobra.Command, change admin.MailboxChange) error {
 	}
 	line := []string{fmt.Sprint(change.Index), what, change.Name, change.Location, change.Old}
 	if c.format == string(output.PlainFormat) {
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), strings.Join(line, "\t"))
+		_, err := fmt.Fprintln(output.Escaped(cmd.OutOrStdout()), strings.Join(line, "\t"))
 		return err
 	}
 	text := fmt.Sprintf("%-10d %-9s %s", change.Index, what, change.Name)
@@ -69,6 +69,6 @@ func (c *ctl) watchLine(cmd *cobra.Command, change admin.MailboxChange) error {
 	default:
 		text += "  " + change.Old + " -> " + change.Location
 	}
-	_, err := fmt.Fprintln(cmd.OutOrStdout(), text)
+	_, err := fmt.Fprintln(output.Escaped(cmd.OutOrStdout()), text)
 	return err
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,13 +15,14 @@ import (
 	"murder/cluster"
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/checkup"
-	"murder/cluster/drain"
-	"murder/cluster/failover"
-	"murder/cluster/move"
+	"murder/cluster/backends/checkup"
+	"murder/cluster/backends/drain"
+	"murder/cluster/backends/failover"
+	"murder/cluster/backends/move"
+	"murder/cluster/backends/reconcile"
+	"murder/cluster/backends/switchover"
 	"murder/cluster/operator"
 	"murder/cluster/plans"
-	"murder/cluster/reconcile"
 	"murder/cluster/sessions"
 	"murder/cluster/userstatus"
 	"murder/internal/config"
@@ -36,16 +38,18 @@ func (d *daemon) routes() []admin.Route {
 		admin.NodeRoutes(host{d.node, d}),
 		admin.ProcessRoutes(d),
 		admin.MigrationRoutes(cluster.Migrator(d.node)),
-		operator.ForgetRoutes(d.node.Operator),
+		operator.ForgetRoutes(d.node.Operator, &d.failover),
 		backends.Routes(d.node.Backends()),
 		sessions.Routes(&d.sessions),
 		userstatus.Routes(&d.userStatus),
 		d.consoleRoutes(),
+		d.helpDeskRoutes(),
 		checkup.Routes(&d.checkup),
 		reconcile.Routes(&d.reconciler),
 		move.Routes(&d.mover),
 		drain.Routes(&d.planner),
 		failover.Routes(&d.failover),
+		switchover.Routes(&d.switchover),
 		plans.Routes(new(plans.Cache)),
 		d.ownRoutes(),
 	)
@@ -79,7 +83,7 @@ func newAdminReference() *cobra.Command {
 
 // openAdmin serves the admin API on its socket, and the unauthenticated part of it on a TCP port.
 func (d *daemon) openAdmin() error {
-	api := d.events.Audit(admin.NewHandler(d.routes()))
+	api := admin.NewAuditedHandler(d.routes(), &d.events)
 	if err := d.openConsole(api); err != nil {
 		return err
 	}
@@ -106,7 +110,11 @@ func (d *daemon) openAdmin() error {
 
 // socketCaller identifies a client of the admin socket, whose file mode has already authorized it.
 func socketCaller(conn net.Conn) admin.Caller {
-	return admin.Caller{Name: listening.PeerUser(conn), Access: admin.AccessAdmin, Delegate: true}
+	name := listening.PeerUser(conn)
+	if _, err := strconv.Atoi(name); err == nil { // no account has this ID, as is usual in a container
+		name = "uid " + name
+	}
+	return admin.Caller{Name: name, From: "admin socket as " + name, Access: admin.AccessAdmin, Delegate: true}
 }
 
 // host is a node in its process, which can serve only with what it has on this machine.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"murder/cluster/usercheck"
+	"murder/cluster/userstatus"
 	"murder/internal/auth"
 	"murder/internal/auth/oidc"
 	"murder/internal/config"
@@ -61,7 +61,7 @@ func askSources(ctx context.Context, c *config.Config, w io.Writer) error {
 	for _, name := range slices.Sorted(maps.Keys(answers)) {
 		text := "answers"
 		if err := answers[name]; err != nil {
-			silent, text = append(silent, name), usercheck.Reason(err)
+			silent, text = append(silent, name), userstatus.Reason(err)
 		}
 		if _, err := fmt.Fprintf(w, "users.%s: %s\n", name, text); err != nil {
 			return err

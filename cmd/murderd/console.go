@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"path/filepath"
 	"time"
 	_ "time/tzdata" // the console shows local times, also in a container without zone files
 
@@ -37,9 +38,9 @@ type webConsole struct {
 
 // registerConsole adds the services whose data only the console and murderctl show.
 func (d *daemon) registerConsole(h *clusterservice.Host) {
-	d.events.Register(h, version)
+	d.events.Register(h, version, filepath.Join(d.cfg.Node.DataDir, "audit-pending.json"))
 	h.Register(clusterservice.Service{Name: "console", Describe: func(n *admin.NodeStatus) {
-		n.Backup = d.backups.Last()
+		n.Backup, n.NoBackup = d.backups.Last(), d.reloaded.Load().Backup.Dir == ""
 		if d.cert != nil {
 			n.ClientCertExpires = d.cert.Expires()
 		}
@@ -50,21 +51,24 @@ func (d *daemon) consoleRoutes() []admin.Route {
 	routes := search.Routes(search.Config{
 		State:     func() *fsm.View { return d.node.State() },
 		Namespace: func() mbox.Namespace { return namespace(&d.cfg.Namespace) },
-		Recipient: func(text string) (mbox.Name, bool) {
-			address, err := lmtp.ParseAddress(text)
-			if err != nil {
-				return "", false
-			}
-			target, ok := lmtp.Mapping{Namespace: namespace(&d.cfg.Namespace), KeepCase: !d.cfg.LMTP.Downcase, PostUser: d.cfg.LMTP.PostUser}.Target(address)
-			return target.Name, ok
-		},
+		Recipient: d.recipientOf,
 	})
 	routes = append(routes, events.Routes(&d.events)...)
-	return append(routes, admin.JSON(admin.Route{Method: "POST", Path: "/v1/console/links", Access: admin.AccessAdmin,
+	return append(routes, admin.JSON(admin.Route{Method: "POST", Path: "/v1/console/links", Subject: "a console link", Event: "created", Access: admin.AccessAdmin,
 		Summary: "Create a link that logs in one browser to this node's [console](console.md), within 60 seconds."},
 		func(ctx context.Context, _ *http.Request, req admin.ConsoleLinkRequest) (admin.ConsoleLink, error) {
 			return d.consoleLink(cmp.Or(admin.CallerOf(ctx).Operator(req.By), "operator"))
 		}))
+}
+
+// recipientOf returns the mailbox that receives the mail for an address.
+func (d *daemon) recipientOf(text string) (mbox.Name, bool) {
+	address, err := lmtp.ParseAddress(text)
+	if err != nil {
+		return "", false
+	}
+	target, ok := lmtp.Mapping{Namespace: namespace(&d.cfg.Namespace), KeepCase: !d.cfg.LMTP.Downcase, PostUser: d.cfg.LMTP.PostUser}.Target(address)
+	return target.Name, ok
 }
 
 // openConsoleLogins lets administrators log in by password on a node without mail frontends, if its console has been

@@ -17,6 +17,9 @@ func (d *daemon) openHTTP(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.Anonymous {
+		srv.AllowAnonymous()
+	}
 	return &service{
 		listeners: d.listeners("http", cert, srv.Serve), stop: srv.Shutdown, dismiss: srv.Dismiss,
 		sessions: loginSessions("http", srv), occupants: srv.Occupants,

@@ -39,7 +39,7 @@ type fileIdentities struct {
 // loadIdentities reads the identities at startup and on a reload. After an error the previous ones stay.
 func (d *daemon) loadIdentities(cfg *config.Config) error {
 	c := &cfg.MUPDATE
-	if d.cfg.Listens("mupdate") { // other nodes need not be able to read the passwords
+	if d.cfg.Listens("mupdate") || d.cfg.Listens("replication") { // other nodes need not be able to read the passwords
 		if err := d.identities.load(c); err != nil {
 			return err
 		}

@@ -21,10 +21,11 @@ import (
 	"murder/internal/clidoc"
 	"murder/internal/config"
 	"murder/internal/obs"
+	"murder/internal/release"
 )
 
-// version is set by the linker.
-var version = "devel"
+// version can be overridden by the linker.
+var version = release.Version
 
 func main() { os.Exit(run(os.Args[1:])) }
 
@@ -80,7 +81,7 @@ func newRoot() *cobra.Command {
 		}
 		return serve.RunE(cmd, args)
 	}
-	root.AddCommand(serve, newConfig(), newRecover(), newDev(), newDemoBackend(), newVersion(), newMetricsReference(), newVerbsReference(),
+	root.AddCommand(serve, newConfig(), newRecover(), newFenceHelper(), newDev(), newDemoBackend(), newVersion(), newMetricsReference(), newVerbsReference(),
 		newAdminReference(), clidoc.Command(root, "8"))
 	return root
 }

@@ -13,7 +13,7 @@ import (
 
 	"murder/cluster"
 	"murder/cluster/admin"
-	"murder/cluster/hold"
+	"murder/cluster/backends"
 	"murder/cluster/migration"
 	clusterservice "murder/cluster/service"
 	"murder/lmtp"
@@ -88,15 +88,12 @@ func (o *operations) clear() {
 }
 
 // registerServices adds the services of this process to its node.
-func (d *daemon) registerServices(h *clusterservice.Host) {
+func (d *daemon) registerServices(h *clusterservice.Host, registry *backends.Registry) {
 	d.sessions.Register(h, d.canonicalUser)
 	d.registerConsole(h)
-	d.registerBackendServices(h)
-	hold.Register(h, d.services.occupants)
+	d.registerLocks(h)
 	d.registerUserStatus(h)
-	d.reconciler.Register(h)
-	d.jobs = d.mover.Register(h, d.failover.Register(h))
-	d.planner.Register(h, d.drainConfig())
+	d.registerBackendServices(h, registry)
 }
 
 // answers are what this process tells a coordinator.

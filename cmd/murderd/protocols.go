@@ -114,10 +114,13 @@ func (l *serviceList) checkReady(health *admin.Health) {
 	}
 }
 
-// openServices starts MUPDATE, which every role can serve, and on a frontend the registered protocols.
+// openServices starts MUPDATE, which every role can serve, the replication relay, and on a frontend the registered protocols.
 func (d *daemon) openServices() error {
 	d.scope = obs.NewScope(d.reg)
-	if err := d.start("mupdate", d.openMUPDATE); err != nil || !d.cfg.Serves() {
+	if err := d.start("mupdate", d.openMUPDATE); err != nil {
+		return err
+	}
+	if err := d.start("replication", d.openReplication); err != nil || !d.cfg.Serves() {
 		return err
 	}
 	f, err := d.openFrontend()

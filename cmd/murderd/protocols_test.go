@@ -13,7 +13,7 @@ func TestEveryListenerHasAProtocol(t *testing.T) {
 	for _, l := range new(config.Config).Listeners() {
 		configured = append(configured, l.Protocol())
 	}
-	registered := []string{"mupdate"}
+	registered := []string{"mupdate", "replication"} // openServices starts these two itself
 	for _, p := range protocols {
 		registered = append(registered, p.name)
 	}

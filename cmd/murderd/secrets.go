@@ -125,7 +125,7 @@ func (d *daemon) mechanisms() (*auth.Mechanisms, error) {
 			e, ok := d.node.View().Get(namespace(&d.cfg.Namespace).Inbox(mbox.UserID(user)))
 			return ok && (e.State == mbox.Active || e.Transfer)
 		},
-		Canonical: canonical(&d.cfg.Namespace), Recent: &d.userStatus.Recent,
+		Locked: d.userLocked, Canonical: canonical(&d.cfg.Namespace), Recent: &d.userStatus.Recent,
 		Logger: d.log, Metrics: d.reg,
 	})
 	d.users.login.Store(m)

@@ -23,16 +23,19 @@ import (
 
 	"murder/cluster"
 	"murder/cluster/backends"
+	"murder/cluster/backends/checkup"
+	"murder/cluster/backends/delegate"
+	"murder/cluster/backends/drain"
+	"murder/cluster/backends/failover"
+	"murder/cluster/backends/move"
+	"murder/cluster/backends/reconcile"
+	"murder/cluster/backends/relay"
+	"murder/cluster/backends/switchover"
+	"murder/cluster/backends/undelete"
 	"murder/cluster/backup"
-	"murder/cluster/checkup"
-	"murder/cluster/delegate"
-	"murder/cluster/drain"
 	"murder/cluster/events"
-	"murder/cluster/failover"
-	"murder/cluster/jobs"
-	"murder/cluster/move"
-	"murder/cluster/reconcile"
 	"murder/cluster/sessions"
+	"murder/cluster/userlock"
 	"murder/cluster/userstatus"
 	"murder/internal/auth"
 	"murder/internal/backend"
@@ -86,24 +89,27 @@ type daemon struct {
 	// recipients answers look-ups of addresses once delivery is open.
 	recipients atomic.Pointer[http.Handler]
 
-	backendAdmin backendAdmin
-	reconciler   reconcile.Service
-	mover        move.Service
-	planner      drain.Service
-	failover     failover.Service
-	jobs         *jobs.Runner
+	reloaded atomic.Pointer[config.Config] // the latest configuration; cfg is the one from the start
+
+	reconciler reconcile.Service
+	mover      move.Service
+	planner    drain.Service
+	failover   failover.Service
+	switchover switchover.Service
+	relay      relay.Service
 
 	identities identities
 	operations operations
 	backups    *backup.Scheduler
 	sessions   sessions.Service
+	undeleter  undelete.Service
+	locks      userlock.Service
 	userStatus userstatus.Service
 	console    webConsole
 	events     events.Service
 	checkup    checkup.Service
 	delegate   delegate.Service
 	autocreate func(context.Context, auth.Account) // of the running IMAP server
-	opened     atomic.Bool                         // node is set; services may be called earlier
 
 	services serviceList
 	scope    *obs.Scope // metrics of the services
@@ -219,7 +225,7 @@ func serve(ctx context.Context, file string) error {
 
 // openNode opens the cluster port.
 func (d *daemon) openNode() error {
-	d.backendAdmin.cfg.Store(d.cfg)
+	d.reloaded.Store(d.cfg)
 	c := d.cfg.Cluster
 	bootstrap, err := bootstrapOf(&c)
 	if err != nil {
@@ -264,10 +270,6 @@ func (d *daemon) openNode() error {
 		return fmt.Errorf("opening the node: %w", err)
 	}
 	d.node = node
-	d.opened.Store(true)
-	d.reconciler.Attach(d.reconcilerNode)
-	d.mover.Attach(d.moverNode)
-	d.failover.Attach(d.failoverNode)
 	return nil
 }
 
@@ -304,6 +306,9 @@ func (d *daemon) advertise(listen, advertise string) string {
 // advertised are the services that other nodes and operators may want to find.
 func (d *daemon) advertised() map[string]string {
 	services := map[string]string{}
+	if d.cfg.Node.Role == config.Both { // its listeners may all be sockets or TLS ports, which are not advertised
+		services[backends.FrontendService] = "yes"
+	}
 	api := config.Listener{Addrs: &[]string{d.cfg.Admin.Listen}, Advertise: "http"}
 	for _, l := range append(d.cfg.Listeners(), api) {
 		for _, a := range *l.Addrs {
@@ -380,7 +385,8 @@ func (d *daemon) reload() {
 	errs = append(errs, d.node.Tune(cluster.Tuning{SnapshotInterval: cfg.Cluster.SnapshotInterval.Duration,
 		SnapshotThreshold: cfg.Cluster.SnapshotThreshold, TrailingLogs: cfg.Cluster.TrailingLogs}))
 	d.backups.Configure(cfg.Backup)
-	d.backendAdmin.cfg.Store(cfg)
+	d.reloaded.Store(cfg)
+	d.node.Backends().SetAdmin(adminSettings(cfg))
 	d.services.reload(cfg)
 	if err := errors.Join(errs...); err != nil {
 		d.log.Error("configuration reload was incomplete", "err", err)

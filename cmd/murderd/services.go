@@ -65,12 +65,13 @@ func (d *daemon) openIMAP(f frontend) (*service, error) {
 	}
 	srv, err := imap.New(imap.Config{
 		Hostname: hostname(c.Hostname), Version: version, Directory: d.node, Backends: d.backends, Auth: f.auth,
-		Namespace: namespace(&d.cfg.Namespace), TLS: cert, Proxies: proxies,
+		Namespace: namespace(&d.cfg.Namespace), TLS: cert, Proxies: proxies, ProxiesEndTLS: d.cfg.TLS.TrustProxies,
 		Limits: imap.Limits{Connections: c.MaxConnections, PreAuth: c.LoginTimeout.Duration, Idle: c.IdleTimeout.Duration,
 			PerAddress: c.MaxPerAddress, PerUser: c.MaxPerUser, Append: c.MaxMessage},
 		Placement: d.placement(), Autocreate: c.Autocreate, Delegate: &d.delegate,
 		Suspect:  d.reconciler.Suspect,
 		Suppress: c.Suppress, HideOrigin: c.HideOrigin, WarmFor: c.WarmFor.Duration, ProbeInterval: c.ProbeInterval.Duration, SpecialUse: c.SpecialUse,
+		ResumeFor: c.ResumeFor.Duration, LastFence: d.lastFence,
 		Referrals: imap.Referrals{At: refers(c.Referrals, c.ReferralsOn), Status: c.ReferralStatus},
 		Logger:    d.log, Metrics: d.scope,
 	})
@@ -125,7 +126,7 @@ func (d *daemon) loginConfig(auth *auth.Mechanisms, limits login.Limits, cert *t
 	return login.Config{
 		Hostname: hostname(""), Version: version, Directory: d.node, Backends: d.backends, Auth: auth,
 		Namespace: namespace(&d.cfg.Namespace), Self: mbox.Server(d.cfg.Backends.Self), TLS: cert, Proxies: trusted, Limits: limits,
-		Logger: d.log, Metrics: d.scope,
+		ProxiesEndTLS: d.cfg.TLS.TrustProxies, Logger: d.log, Metrics: d.scope,
 	}, err
 }
 

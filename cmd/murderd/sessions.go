@@ -3,6 +3,7 @@ package main
 import (
 	"murder/cluster/admin"
 	"murder/cluster/sessions"
+	"murder/internal/mbox"
 	"murder/proxy/imap"
 	"murder/proxy/login"
 )
@@ -13,11 +14,18 @@ func (d *daemon) canonicalUser(name string) string { return d.sameNames([]string
 func imapSessions(s *imap.Server) sessions.Server {
 	return sessions.Server{Kick: s.Kick, Count: s.SessionCount, List: func() (list []admin.Session) {
 		for _, i := range s.Sessions() {
-			list = append(list, admin.Session{ID: i.ID, Protocol: "imap", User: i.User, Peer: i.Peer, TLS: i.TLS, Since: i.Since,
-				Active: i.Active, Command: i.Command, Mailbox: i.Mailbox, Backends: i.Backends, In: i.In, Out: i.Out})
+			list = append(list, admin.Session{ID: i.ID, Protocol: "imap", User: i.User, By: i.By, Peer: i.Peer, TLS: i.TLS, Since: i.Since,
+				Active: i.Active, Command: i.Command, Mailbox: i.Mailbox, Detached: i.Detached, Backends: i.Backends, In: i.In, Out: i.Out})
 		}
 		return list
 	}}
+}
+
+// lastFence implements imap.Config.LastFence.
+func (d *daemon) lastFence(server mbox.Server) (int64, bool) {
+	v := d.node.State()
+	b, _ := v.Backend(v.CurrentName(server))
+	return b.FencedAt, v.Fenced(b.Name)
 }
 
 // loginServer is a protocol on top of package login.
@@ -30,7 +38,7 @@ type loginServer interface {
 func loginSessions(protocol string, s loginServer) sessions.Server {
 	return sessions.Server{Kick: s.Kick, Count: s.SessionCount, List: func() (list []admin.Session) {
 		for _, i := range s.Sessions() {
-			session := admin.Session{ID: i.ID, Protocol: protocol, User: i.User, Peer: i.Peer, TLS: i.TLS, Since: i.Since, Active: i.Active}
+			session := admin.Session{ID: i.ID, Protocol: protocol, User: i.User, By: i.By, Peer: i.Peer, TLS: i.TLS, Since: i.Since, Active: i.Active}
 			if i.Backend != "" {
 				session.Backends = []string{i.Backend}
 			}

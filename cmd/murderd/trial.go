@@ -8,22 +8,25 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/usercheck"
+	"murder/cluster/userstatus"
 	"murder/internal/auth/oidc"
 )
 
 // TryUser implements admin.Process.
 func (d *daemon) TryUser(ctx context.Context, q admin.UserQuestion) (admin.UserTrial, error) {
+	return d.userStatus.Try(ctx, q)
+}
+
+func (d *daemon) loginTester() *userstatus.Tester {
 	login := d.users.login.Load()
 	if login == nil {
-		return admin.UserTrial{}, &admin.Error{Code: http.StatusConflict, Message: "this node serves no mail clients", Hint: "query a frontend: run the command there, or use --addr"}
+		return nil
 	}
 	issuers, _ := d.users.remotes["oidc"].(*oidc.Issuers)
-	tester := usercheck.Tester{
+	return &userstatus.Tester{
 		Login: login, Issuers: issuers, Namespace: namespace(&d.cfg.Namespace), View: d.node.View(), Place: d.place,
 		Remote: func(source string) bool { return d.users.remotes[source] != nil },
 	}
-	return tester.Try(ctx, q), nil
 }
 
 // place is where a source is, if it has not said who has answered: of servers those that do not.

@@ -6,7 +6,8 @@ import (
 )
 
 func (d *daemon) registerUserStatus(h *clusterservice.Host) {
-	d.userStatus.Register(h, userstatus.Config{Frontend: d.probedFrontend, Namespace: namespace(&d.cfg.Namespace), Lookup: d.delegate.Lookup})
+	d.userStatus.Register(h, userstatus.Config{Frontend: d.probedFrontend, Tester: d.loginTester,
+		Namespace: namespace(&d.cfg.Namespace), Lookup: d.delegate.Lookup, LookupLeaderless: d.delegate.LookupLeaderless})
 }
 
 // probedFrontend returns what a user's checks need of a frontend, or nil unless this node is serving as one.
@@ -24,7 +25,7 @@ func (d *daemon) probedFrontend() *userstatus.Frontend {
 	d.operations.mu.Lock()
 	defer d.operations.mu.Unlock()
 	if srv := d.operations.lmtp; srv != nil {
-		f.ProbeRecipient = srv.ProbeRecipient
+		f.ProbeRecipient, f.ProbeLMTP = srv.ProbeRecipient, srv.Probe
 	}
 	return f
 }

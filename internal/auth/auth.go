@@ -57,10 +57,12 @@ const (
 
 // Conn is what is known about a client before it logs in.
 type Conn struct {
-	Protocol  string // imap, pop3, sieve, lmtp, mupdate: for logs, metrics and saslauthd's service
-	Peer      netip.AddrPort
-	Local     netip.AddrPort
-	TLS       *tls.ConnectionState // nil in clear
+	Protocol string // imap, pop3, sieve, lmtp, mupdate: for logs, metrics and saslauthd's service
+	Peer     netip.AddrPort
+	Local    netip.AddrPort
+	TLS      *tls.ConnectionState // nil in clear
+	// ProxyTLS means that the client's TLS has ended at a trusted load balancer.
+	ProxyTLS  bool
 	SessionID string
 
 	// Origin is where the peer says that its user is. Only trusted webmail servers are believed: see Client.
@@ -79,7 +81,7 @@ type Conn struct {
 
 // Private reports whether a password may cross the connection: TLS, or both ends on this host.
 func (c Conn) Private() bool {
-	return c.TLS != nil || c.Peer.Addr().Unmap().IsLoopback()
+	return c.TLS != nil || c.ProxyTLS || c.Peer.Addr().Unmap().IsLoopback()
 }
 
 // Account is a user as a source knows it.

@@ -80,6 +80,9 @@ type Config struct {
 	// know him gives no answer; nil for never. See also Proof.AcceptUnknown.
 	HasMailbox func(user string) bool
 
+	// Locked reports whether an administrator has locked a user, by canonical name; nil for never. See CheckLock.
+	Locked func(user string) bool
+
 	// Pause is the time from a login attempt to its refusal; 0 means 3 s, negative none.
 	Pause time.Duration
 	// Timeout bounds the time until the source has answered, in whose queue there may be many; 0 means 30 s.

@@ -2,10 +2,14 @@ package auth
 
 import (
 	"errors"
+	"regexp"
 	"time"
 
 	"murder/internal/recent"
 )
+
+// mailAddress is strict about the domain, so that a password such as jane@2024 is not kept when it is typed as the name.
+var mailAddress = regexp.MustCompile(`^([^@]+)@([a-z0-9-]+\.)+[a-z]{2,}$`)
 
 // record keeps the result of a login for murderctl user status. Only a refusal keeps its own text: other errors can
 // quote what the client sent.
@@ -27,5 +31,10 @@ func (m *Mechanisms) record(c Conn, a attempt, err error) {
 	default:
 		login.Failure = "interrupted"
 	}
-	m.cfg.Recent.AddLogin(m.counted(a.user), login)
+	name := m.counted(a.user)
+	m.cfg.Recent.AddLogin(name, login)
+	if parts := mailAddress.FindStringSubmatch(name); parts != nil && errors.Is(err, ErrUnknownUser) {
+		login.Name = name
+		m.cfg.Recent.AddLogin(parts[1], login)
+	}
 }

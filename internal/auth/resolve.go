@@ -154,6 +154,11 @@ func (m *Mechanisms) authorize(ctx context.Context, authc Account, authz string,
 		return Result{}, &SourceError{Source: authc.Source, Err: fmt.Errorf("%w: %s is not in the account's allow_nets", ErrRejected, client)}
 	}
 	r, err := m.actAs(ctx, authc, authz, c, others)
+	if err == nil && c.Protocol != "lmtp" { // a lock does not stop delivery
+		if err := m.CheckLock(r.Account); err != nil {
+			return Result{}, &SourceError{Source: authc.Source, Err: err}
+		}
+	}
 	if err == nil && c.Gate != nil {
 		if err := c.Gate.Admit(r.Account); err != nil {
 			return Result{}, &SourceError{Source: authc.Source, Err: err}

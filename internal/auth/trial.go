@@ -87,7 +87,10 @@ func (m *Mechanisms) Try(ctx context.Context, user, password string, c Conn) Tri
 			return t
 		}
 	}
-	if t.Account, t.Err = m.resolve(ctx, decided.Account, user, c); t.Err != nil || t.Account.Name == name {
+	if t.Account, t.Err = m.resolve(ctx, decided.Account, user, c); t.Err == nil {
+		t.Err = m.CheckLock(t.Account)
+	}
+	if t.Err != nil || t.Account.Name == name {
 		return t
 	}
 	if known, ok := direct(sources[t.Decides].Source).(AccountSource); ok {

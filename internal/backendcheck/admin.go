@@ -9,7 +9,9 @@ import (
 
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
 	"murder/internal/imapclient"
+	"murder/internal/mbox"
 )
 
 // Privileges is what the frontends' password allows on a backend, in addition to opening every user's mail.
@@ -63,7 +65,8 @@ func (t Target) Privileges(ctx context.Context, admins []string) (Privileges, Re
 	case len(admins) == 0:
 		return "", result(check, Skipped, "%q is not in admins, and no administrator is known to try", name)
 	}
-	return ProxyOnly, result(check, OK, "%s: %q is not in admins, and gets no administrator's rights as %s", ProxyOnly, name, strings.Join(admins, ", "))
+	return ProxyOnly, result(check, OK, "%s: %q is not in admins, and gets no administrator's rights as %s; "+
+		"other administrators are tried only if they are in users.admins", ProxyOnly, name, strings.Join(admins, ", "))
 }
 
 // AdminLogin tests the identity of move.authname.
@@ -84,32 +87,40 @@ func (t Target) AdminLogin(ctx context.Context) Result {
 	return result(check, OK, "%q (move.authname) is an administrator", name)
 }
 
-// Moves tests allowusermoves, which needs an administrator and an inbox. It creates an empty one with a random name,
-// without telling the MUPDATE server, and asks for a rename that cannot succeed.
+// Moves tests allowusermoves, which needs an administrator. It creates two empty inboxes with random names, without telling the
+// MUPDATE server, and asks to rename one to the other.
 //
-// Cyrus: mboxlist_renamemailbox checks the option before the new name, and mboxname_policycheck forbids user.anyone.
+// Cyrus checks the option first, and then refuses an existing name before it writes anything (imapd.c, cmd_rename). A rename
+// that fails later makes 3.12 drop the record of the inbox's unique ID, and abort when the inbox is deleted.
 func (t Target) Moves(ctx context.Context) Result {
 	const check = "allowusermoves"
 	var renamed error
-	err := t.connect(ctx, "", func(ctx context.Context, c *imapclient.Conn) error {
-		if err := cyrusadmin.New(c, t.Namespace).CheckAdmin(ctx); err != nil {
+	err := t.connect(ctx, "", func(ctx context.Context, c *imapclient.Conn) (err error) {
+		admin := cyrusadmin.New(c, t.Namespace)
+		if err := admin.CheckAdmin(ctx); err != nil {
 			return err
 		}
 		spaces, err := namespaces(ctx, c)
 		if err != nil {
 			return err
 		}
-		users := "user" + spaces.other.separator
-		inbox := users + "murder-check-" + strings.ToLower(rand.Text()[:12])
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout) // what is created must be deleted
 		defer cancel()
-		if _, err := c.RunContext(ctx, "LOCALCREATE "+inbox); err != nil {
-			return fmt.Errorf("creating a test mailbox: %w", err)
+		defer admin.EndProcess() // it may have chosen a partition
+		var inboxes [2]string
+		for i := range inboxes {
+			user := "murder-check-" + strings.ToLower(rand.Text()[:12])
+			inboxes[i] = "user" + spaces.other.separator + user
+			if _, err := c.RunContext(ctx, "LOCALCREATE "+inboxes[i]+admin.WithNewID()); err != nil {
+				return fmt.Errorf("creating a test mailbox: %w", err)
+			}
+			defer func() {
+				if failed := cyrussync.DeleteProbe(ctx, admin, mbox.Name("user."+user)); failed != nil {
+					err = fmt.Errorf("the empty test mailbox %s was not deleted: %w", inboxes[i], failed)
+				}
+			}()
 		}
-		_, renamed = c.RunContext(ctx, "RENAME "+inbox+" "+users+probeUser)
-		if _, err := c.RunContext(ctx, "LOCALDELETE "+inbox); err != nil {
-			return fmt.Errorf("the empty test mailbox %s was not deleted: %w", inbox, err)
-		}
+		_, renamed = c.RunContext(ctx, "RENAME "+inboxes[0]+" "+inboxes[1])
 		return nil
 	})
 	switch {
@@ -119,7 +130,7 @@ func (t Target) Moves(ctx context.Context) Result {
 		return result(check, Skipped, "%v", err)
 	case refusedWith(renamed, "not supported"):
 		return result(check, Problem, "users cannot be moved from this backend, or renamed").fix(ImapdConf, "", "allowusermoves: yes")
-	case refusedWith(renamed, "Invalid mailbox name"):
+	case refusedWith(renamed, "already exists"):
 		return result(check, OK, "users can be moved")
 	}
 	return result(check, Skipped, "unexpected response to RENAME: %v", renamed)

@@ -2,7 +2,7 @@
 // each problem.
 //
 // No test logs in as a real user or touches a real mailbox. The only writes are a subscription of the pseudo-user
-// "anyone" and, in Target.Moves, an empty mailbox that the backend does not announce; both are removed at once.
+// "anyone" and, in Target.Moves, two empty mailboxes that the backend does not announce; all are removed at once.
 package backendcheck
 
 import (

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"murder/internal/imapclient"
@@ -20,11 +19,15 @@ var ErrNotAdmin = errors.New("our identity is not an administrator there")
 
 // Client runs commands on one connection, one at a time.
 type Client struct {
+	// SeenSkipped is where callers note the users for whom SetSeen has returned ErrTooLong.
+	SeenSkipped []mbox.UserID
+
 	conn  *imapclient.Conn
 	ns    mbox.Namespace
 	admin bool // CheckAdmin has succeeded
 	// authname is our identity, if a Dialer has opened the connection.
 	authname string
+	backends imapclient.Backends // for further connections, likewise
 	// sieveFolders is set once replication commands treat #sieve as a mailbox.
 	sieveFolders bool
 }
@@ -43,31 +46,44 @@ func (c *Client) external(name mbox.Name) (mbox.Extern, error) {
 
 // CheckAdmin returns ErrNotAdmin unless the connection has administrator rights.
 //
-// Cyrus: imapd.c, cmdloop answers SYNCGET with BAD unless the user is an admin. NAMESPACE cannot tell: everybody without an
-// inbox lacks a personal namespace.
+// Cyrus: imapd.c, cmdloop answers SYNCGET with BAD, or from 3.12 on with NO, unless the user is an admin. NAMESPACE cannot
+// tell: everybody without an inbox lacks a personal namespace.
 func (c *Client) CheckAdmin(ctx context.Context) error {
 	if c.admin {
 		return nil
 	}
 	_, err := c.conn.RunContext(ctx, "SYNCGET MAILBOXES ()")
-	var refused *imapclient.StatusError
-	switch {
-	case err != nil && !errors.As(err, &refused):
-		return err
-	case err != nil && refused.Status != imapwire.No:
+	if errors.As(err, new(*imapclient.StatusError)) {
 		return ErrNotAdmin
 	}
-	c.admin = true
-	return nil
+	c.admin = err == nil
+	return err
 }
 
-// Create creates a mailbox on the default partition.
+// Create creates a mailbox on the partition that the backend chooses. That choice can make the process repeat unique IDs
+// (see uniqueid.go), so after a success the connection is closed.
 func (c *Client) Create(ctx context.Context, name mbox.Name) error {
+	err := c.create(ctx, name, c.WithNewID())
+	if err == nil && c.HasIDs() {
+		c.EndProcess()
+	}
+	return err
+}
+
+// CreateOn creates a mailbox on a partition.
+func (c *Client) CreateOn(ctx context.Context, name mbox.Name, partition string) error {
+	if err := checkPartition(partition); err != nil {
+		return err
+	}
+	return c.create(ctx, name, strings.TrimSuffix(" "+partition, " "))
+}
+
+func (c *Client) create(ctx context.Context, name mbox.Name, parameters string) error {
 	ext, err := c.external(name)
 	if err != nil {
 		return err
 	}
-	_, err = c.conn.RunContext(ctx, "CREATE "+imapwire.Astring(string(ext)))
+	_, err = c.conn.RunContext(ctx, "CREATE "+imapwire.Astring(string(ext))+parameters)
 	return err
 }
 
@@ -115,28 +131,4 @@ func (c *Client) list(ctx context.Context, name mbox.Name) (Presence, error) {
 		return Present, nil
 	}
 	return Absent, nil
-}
-
-// Space is the disk space of all partitions of a backend, in KiB.
-type Space struct{ Free, Total float64 }
-
-// spaceEntry is the server annotation in which Cyrus reports Space as "free;total".
-const spaceEntry = "/shared/vendor/cmu/cyrus-imapd/freespace/total"
-
-// FreeSpace returns the backend's disk space.
-func (c *Client) FreeSpace(ctx context.Context) (Space, error) {
-	untagged, err := c.conn.RunContext(ctx, `GETMETADATA "" `+spaceEntry)
-	if err != nil {
-		return Space{}, err
-	}
-	for _, line := range untagged {
-		_, value, _ := strings.Cut(line, spaceEntry)
-		free, total, _ := strings.Cut(strings.Trim(value, `" ()`), ";")
-		f, err1 := strconv.ParseFloat(free, 64)
-		t, err2 := strconv.ParseFloat(total, 64)
-		if err1 == nil && err2 == nil {
-			return Space{f, t}, nil
-		}
-	}
-	return Space{}, fmt.Errorf("%s does not report its free space", c.conn.Server)
 }

@@ -37,9 +37,11 @@ func TestLookup(t *testing.T) {
 
 // That an ordinary user does not see a mailbox proves nothing.
 func TestLookupNeedsAdmin(t *testing.T) {
-	c := client(t, "TAG LIST \"\" user.al\r\n", "TAG OK done\r\n", syncGet, "TAG BAD Unrecognized command\r\n")
-	if got, err := c.Lookup(t.Context(), "user.al"); got != Unknown || !errors.Is(err, ErrNotAdmin) {
-		t.Errorf("got %v, %v", got, err)
+	for _, refusal := range []string{"BAD Unrecognized command", "NO only administrators may use Syncget command"} {
+		c := client(t, "TAG LIST \"\" user.al\r\n", "TAG OK done\r\n", syncGet, "TAG "+refusal+"\r\n")
+		if got, err := c.Lookup(t.Context(), "user.al"); got != Unknown || !errors.Is(err, ErrNotAdmin) {
+			t.Errorf("%s: got %v, %v", refusal, got, err)
+		}
 	}
 }
 
@@ -52,11 +54,13 @@ func TestCreate(t *testing.T) {
 
 func TestFreeSpace(t *testing.T) {
 	request := `TAG GETMETADATA "" ` + spaceEntry + "\r\n"
-	c := client(t, request, `* METADATA "" (`+spaceEntry+" \"5000;9000\")\r\nTAG OK done\r\n", request, `* METADATA "" (`+spaceEntry+" NIL)\r\nTAG OK done\r\n")
-	if got, err := c.FreeSpace(t.Context()); got != (Space{5000, 9000}) || err != nil {
+	responding := func(value string) *Client {
+		return client(t, request, `* METADATA "" (`+spaceEntry+" "+value+")\r\nTAG OK done\r\n", "TAG "+endProcess+"\r\n", "TAG BAD too large\r\n")
+	}
+	if got, err := responding(`"5000;9000"`).FreeSpace(t.Context()); got != (Space{5000, 9000}) || err != nil {
 		t.Errorf("got %v, %v", got, err)
 	}
-	if got, err := c.FreeSpace(t.Context()); err == nil {
+	if got, err := responding("NIL").FreeSpace(t.Context()); err == nil {
 		t.Errorf("got %v for NIL", got)
 	}
 }

@@ -39,7 +39,7 @@ func (d Dialer) Dial(ctx context.Context, server mbox.Server) (*Client, error) {
 		return nil, err
 	}
 	c := New(conn, d.Namespace)
-	c.authname = d.Authname
+	c.authname, c.backends = d.Authname, set
 	if err := c.CheckAdmin(ctx); err != nil {
 		c.Close()
 		return nil, err

@@ -3,12 +3,15 @@ package cyrusadmin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
+
+// Only cyrussync.Delete may call the methods of this file that delete: it has the safety rules.
 
 // neverExpires is the time in a deleted mailbox's name that keeps cyr_expire away from it for longest.
 const neverExpires = "7FFFFFFF"
@@ -28,9 +31,17 @@ func (c *Client) RemoveUnreplicated(ctx context.Context, f Folder) error {
 	var commands []string
 	hidden := f.Name
 	if !c.ns.IsDeleted(f.Name) {
-		hidden = c.deletedName(f.Name)
+		hidden = c.HiddenName(f.Name)
 		commands = append(commands,
 			fmt.Sprintf("SYNCAPPLY LOCAL_RENAME %%(OLDMBOXNAME %s NEWMBOXNAME %s PARTITION %s)", quote(f.Name), quote(hidden), quote(f.Partition)))
+	} else if !c.HasSieveFolders() {
+		// Cyrus 3.2 replays a deletion without a tombstone too (sync_client.c, do_unmailbox). See ReplaysPurge.
+		other := c.HiddenName(f.Name)
+		if err := c.LocalRename(ctx, f, other); err == nil {
+			hidden = other
+		} else if !c.HasConversations() && !errors.Is(err, ErrNoMailbox) {
+			return fmt.Errorf("renaming %s, so that no replica repeats its deletion: %w", f.Name, err)
+		}
 	}
 	err := c.applyAll(ctx, append(commands, fmt.Sprintf("SYNCAPPLY LOCAL_UNMAILBOX %s", quote(hidden)))...)
 	if err == nil {
@@ -40,6 +51,16 @@ func (c *Client) RemoveUnreplicated(ctx context.Context, f Folder) error {
 		return fmt.Errorf("deleting %s: %w", f.Name, err)
 	}
 	return nil
+}
+
+// ReplaysPurge reports whether a sync_client would repeat RemoveUnreplicated of a deleted folder. Before 3.4 only a rename
+// prevents that, and with conversations Cyrus renames no deleted folder (mailbox.c, mailbox_rename_copy).
+func (c *Client) ReplaysPurge(ctx context.Context) (bool, error) {
+	if c.HasSieveFolders() || !c.HasConversations() {
+		return false, nil
+	}
+	v, err := c.Version(ctx)
+	return slices.Compare(v[:], []int{3, 4}) < 0, err
 }
 
 // releaseID lets the backend become a replica of a folder that it has removed. Cyrus 3.6.1 keeps the unique ID in use
@@ -52,14 +73,14 @@ func (c *Client) releaseID(ctx context.Context, id string) error {
 	if err != nil || !v.OlderSeries(Version{3, 12}) || v.OlderSeries(Version{3, 6}) {
 		return err
 	}
-	tombstone := quote(c.deletedName(mbox.Name(id)))
+	tombstone := quote(c.HiddenName(mbox.Name(id)))
 	return c.applyAll(ctx,
 		fmt.Sprintf("SYNCAPPLY LOCAL_MAILBOX %%(UNIQUEID %s MBOXNAME %s MBOXTYPE d HIGHESTMODSEQ 1)", quote(id), tombstone),
 		fmt.Sprintf("SYNCAPPLY LOCAL_UNMAILBOX %s", tombstone))
 }
 
-// deletedName is like Cyrus's mboxname_todeleted.
-func (c *Client) deletedName(name mbox.Name) mbox.Name {
+// HiddenName is the name that RemoveUnreplicated gives a folder. It is like that of Cyrus's mboxname_todeleted.
+func (c *Client) HiddenName(name mbox.Name) mbox.Name {
 	_, local := name.Split()
 	return name[:len(name)-len(local)] + mbox.Name(cmp.Or(c.ns.Deleted, "DELETED")) + "." + local + "." + neverExpires
 }
@@ -72,4 +93,15 @@ func (c *Client) applyAll(ctx context.Context, commands ...string) error {
 		}
 		return nil
 	})
+}
+
+// LocalRemove deletes a mailbox at once, without telling the map. Replication repeats that. One that does not exist is no error.
+func (c *Client) LocalRemove(ctx context.Context, name mbox.Name) error {
+	return ignoreMissing(c.sync(ctx, syncCommand("SYNCAPPLY LOCAL_UNMAILBOX %s", quote(name)), nil))
+}
+
+// LocalRemoveUser deletes a user's folders, except deleted ones, and their subscriptions, seen state, quota and scripts,
+// without telling the map. It ends the user's sessions on the backend.
+func (c *Client) LocalRemoveUser(ctx context.Context, user mbox.UserID) error {
+	return c.sync(ctx, syncCommand("SYNCAPPLY LOCAL_UNUSER %s", quote(user)), nil)
 }

@@ -37,7 +37,7 @@ func (d *dlist) copy(dst []byte) ([]byte, error) {
 	isString := first == '"' || first == '{' || first == '~' && d.peekIs("~{")
 	text, err := d.text()
 	if isString {
-		return imapwire.AppendString(dst, text), err
+		return append(dst, quote(text)...), err
 	}
 	return append(dst, text...), err // quoting would turn NIL into text
 }
@@ -67,5 +67,9 @@ func str[T ~string](d *dlist, s *T) error {
 	return err
 }
 
-// quote formats a string for a replication command.
-func quote[T ~string](s T) []byte { return imapwire.AppendString(nil, s) }
+// maxQuoted is Cyrus's default for maxquoted and maxliteral (lib/imapoptions). imapd exits on a longer string.
+const maxQuoted = 128 << 10
+
+// quote formats a string for a replication command. It avoids literals where it can: with literalminus, imapd exits on one
+// of more than 4096 bytes (Cyrus: imapparse.c, getxstring).
+func quote[T ~string](s T) []byte { return imapwire.AppendStringUpTo(nil, s, maxQuoted-1) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"murder/internal/mbox"
@@ -26,6 +27,7 @@ type Folder struct {
 	CRC, AnnotationCRC uint32
 
 	convModSeq  uint64
+	lastAppend  uint64
 	annotations []byte
 	// rest holds the other fields, so that those of newer Cyrus versions are passed on too.
 	rest []byte
@@ -36,6 +38,16 @@ func EmptyFolder(name mbox.Name, uniqueID, partition string, acl mbox.ACL) Folde
 	return Folder{Name: name, UniqueID: uniqueID, Partition: partition, ACL: acl, UIDValidity: 1, ModSeq: 1,
 		rest: []byte(` RECENTUID 0 RECENTTIME 0 LAST_APPENDDATE 0 POP3_LAST_LOGIN 0 OPTIONS ""`)}
 }
+
+// Identity is equal for the copies of one mailbox, and for no other. The unique ID alone is not: Cyrus 3.2 deletes a mailbox
+// that has children, also an inbox, and gives its ID to the next mailbox of that name (mboxlist.c, mboxlist_deletemailbox and
+// mboxlist_createmailbox_opts). A rename keeps the UIDVALIDITY (mboxlist_renamemailbox).
+func (f Folder) Identity() string {
+	return f.UniqueID + "/" + strconv.FormatUint(uint64(f.UIDValidity), 10)
+}
+
+// LastAppend is when the last message arrived, in Unix seconds. Replication keeps it (sync_support.c, sync_apply_mailbox).
+func (f Folder) LastAppend() uint64 { return f.lastAppend }
 
 // IsMail reports whether the folder holds mail, as opposed to events, contacts or scripts.
 func (f Folder) IsMail() bool { return f.Type == "" || f.Type[0] == 'e' || f.Type[0] == 'n' }
@@ -86,6 +98,10 @@ func (f *Folder) readField(d *dlist, key string) (err error) {
 	case "ANNOTATIONS":
 		f.annotations, err = d.copyPair(nil, key)
 		return err
+	case "LAST_APPENDDATE":
+		err = number(d, &f.lastAppend)
+		f.rest = fmt.Appendf(f.rest, " %s %d", key, f.lastAppend)
+		return err
 	}
 	f.rest, err = d.copyPair(f.rest, key)
 	return err
@@ -108,9 +124,15 @@ func (f Folder) appendTo(dst []byte, records []Record) []byte {
 // Annotation is an annotation of a folder, such as its special use. UserID is empty for a shared one.
 type Annotation struct{ Entry, UserID, Value string }
 
-// Annotations returns the folder's annotations.
-func (f Folder) Annotations() (list []Annotation) {
-	d := &dlist{in: bufio.NewReader(bytes.NewReader(bytes.TrimPrefix(f.annotations, []byte(" ANNOTATIONS"))))}
+// Annotations returns the folder's annotations, without the cluster's own notes.
+func (f Folder) Annotations() []Annotation {
+	return slices.DeleteFunc(f.allAnnotations(), func(a Annotation) bool { return a.UserID == noteUser })
+}
+
+func (f Folder) allAnnotations() []Annotation { return parseAnnotations(f.annotations) }
+
+func parseAnnotations(pair []byte) (list []Annotation) {
+	d := &dlist{in: bufio.NewReaderSize(bytes.NewReader(bytes.TrimPrefix(pair, []byte(" ANNOTATIONS"))), len(pair))}
 	_ = d.list(func() error { // fails at once if there are none
 		var a Annotation
 		fields := map[string]*string{"ENTRY": &a.Entry, "USERID": &a.UserID, "VALUE": &a.Value}
@@ -141,6 +163,16 @@ const flagExpunged = `\Expunged`
 
 // Expunged reports whether the message is gone for clients. Its file may still exist, for unexpunge.
 func (r Record) Expunged() bool { return slices.Contains(r.Flags, flagExpunged) }
+
+// Saved is when the message arrived in its folder, in Unix seconds, or 0 if that is unknown. Cyrus: sync_support.c, encode_annotations.
+func (r Record) Saved() (seconds uint64) {
+	for _, a := range parseAnnotations(r.annotations) {
+		if a.Entry == "/vendor/cmu/cyrus-imapd/savedate" {
+			seconds, _ = strconv.ParseUint(a.Value, 10, 64) // Cyrus writes a number
+		}
+	}
+	return seconds
+}
 
 // AsExpunged returns the record of the message after an expunge.
 func (r Record) AsExpunged() Record {

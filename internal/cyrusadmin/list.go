@@ -2,7 +2,6 @@ package cyrusadmin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -71,9 +70,10 @@ func (n Naming) Internal(ext mbox.Extern) []mbox.Name {
 
 // List returns every name on the backend, as Present or Placeholder. An incomplete response is an error.
 //
-// Cyrus: an administrator's "*" includes deleted mailboxes, calendars, address books, #sieve and all virtual domains.
+// Cyrus: an administrator's "*" includes deleted mailboxes, calendars, address books, #sieve and all virtual domains. With
+// foolstupidclients, exactly that pattern stands for "INBOX*" (imapd.c, list_data), so the equivalent "**" is sent.
 func (c *Client) List(ctx context.Context, n Naming) (map[mbox.Extern]Presence, error) {
-	cmd := imapclient.NewCommand(`LIST "" *`)
+	cmd := imapclient.NewCommand(`LIST "" **`)
 	cmd.IdleTimeout = idleTimeout
 	listed := map[mbox.Extern]Presence{}
 	err := c.conn.Stream(ctx, cmd, func(r *imapclient.Response) error {
@@ -189,13 +189,4 @@ func parseACL(untagged []string) (mbox.ACL, error) {
 		return mbox.ACL(acl.String()), nil
 	}
 	return "", fmt.Errorf("%w: GETACL succeeded without an ACL", imapclient.ErrProtocol)
-}
-
-// LocalDelete deletes a mailbox at once, without telling the map. One that does not exist is no error.
-func (c *Client) LocalDelete(ctx context.Context, name mbox.Extern) error {
-	_, err := c.conn.RunContext(ctx, "LOCALDELETE "+imapwire.Astring(string(name)))
-	if refusal, ok := errors.AsType[*imapclient.StatusError](err); ok && isNonexistent(refusal) {
-		return nil
-	}
-	return err
 }

@@ -74,8 +74,14 @@ func (c *Client) SeenBy(ctx context.Context, users []mbox.UserID, each func(mbox
 	})
 }
 
+// ErrTooLong means that a seen state has more ranges than a command can hold.
+var ErrTooLong = errors.New("the seen state is too long for Cyrus's replication")
+
 // SetSeen replaces a user's seen state of one mailbox.
 func (c *Client) SetSeen(ctx context.Context, user mbox.UserID, s Seen) error {
+	if len(s.UIDs) >= maxQuoted {
+		return ErrTooLong
+	}
 	return c.sync(ctx, syncCommand("SYNCAPPLY SEEN %%(USERID %s UNIQUEID %s LASTREAD %d LASTUID %d LASTCHANGE %d SEENUIDS %s)",
 		quote(user), quote(s.UniqueID), s.LastRead, s.LastUID, s.LastChange, quote(s.UIDs)), nil)
 }
@@ -85,6 +91,8 @@ type Meta struct {
 	Subscriptions []mbox.Name
 	Scripts       []string
 	ActiveScript  string
+
+	texts map[string]string // of the scripts in #sieve
 }
 
 // Meta reads the subscriptions and the names of the scripts of an inbox's owner.
@@ -143,9 +151,14 @@ func (c *Client) readScripts(ctx context.Context, name mbox.Name, m *Meta) error
 	if err != nil {
 		return err
 	}
+	m.texts = map[string]string{}
 	return c.Fetch(ctx, folder.Folder, scripts, func(r Record, _ int64, file io.Reader) error {
+		message, err := io.ReadAll(io.LimitReader(file, maxScript))
+		if err != nil {
+			return err
+		}
 		subject := ""
-		for lines := bufio.NewScanner(file); lines.Scan() && lines.Text() != ""; {
+		for lines := bufio.NewScanner(bytes.NewReader(message)); lines.Scan() && lines.Text() != ""; {
 			if rest, ok := strings.CutPrefix(lines.Text(), "Subject: "); ok {
 				subject = rest
 			} else if subject != "" && strings.TrimLeft(lines.Text(), " \t") != lines.Text() {
@@ -157,11 +170,35 @@ func (c *Client) readScripts(ctx context.Context, name mbox.Name, m *Meta) error
 		if decoded, err := new(mime.WordDecoder).DecodeHeader(subject); err == nil {
 			subject = decoded
 		}
+		_, m.texts[subject], _ = strings.Cut(string(message), "\r\n\r\n")
 		if m.Scripts = append(m.Scripts, subject); slices.Contains(r.Flags, `\Flagged`) {
 			m.ActiveScript = subject
 		}
 		return nil
 	})
+}
+
+// maxScript is how much of a script is read. Cyrus's default for sieve_maxscriptsize is 32 KiB.
+const maxScript = 1 << 20
+
+// ScriptText returns one of the scripts that Meta has listed.
+func (c *Client) ScriptText(ctx context.Context, inbox mbox.Name, m Meta, name string) (text string, err error) {
+	if c.sieveFolders {
+		return m.texts[name], nil
+	}
+	user, _ := c.ns.Owner(inbox)
+	err = c.sync(ctx, syncCommand("SYNCGET FETCH_SIEVE %%(USERID %s FILENAME %s)", quote(user), quote(name+".script")), func(_ string, d *dlist) error {
+		return d.pairs(func(key string) error {
+			if key == "CONTENT" {
+				return str(d, &text)
+			}
+			return d.skip()
+		})
+	})
+	if isRefusal(err) {
+		return "", nil
+	}
+	return text, ignoreMissing(err)
 }
 
 // ActivateScript makes a script the user's active one.

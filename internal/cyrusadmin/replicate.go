@@ -150,31 +150,47 @@ func (c *Client) Folder(ctx context.Context, name mbox.Name) (Folder, error) {
 	return folders[0], nil
 }
 
-func (c *Client) folders(ctx context.Context, names []mbox.Name) (folders []Folder, err error) {
-	if err := c.enableSieveFolders(ctx); err != nil {
-		return nil, err
-	}
-	for batch := range slices.Chunk(names, syncBatch) {
+func (c *Client) folders(ctx context.Context, names []mbox.Name) ([]Folder, error) {
+	return getFolders(ctx, c, "MAILBOXES", names)
+}
+
+// FoldersAsXfer returns a user's folders as an XFER to this backend reads them, without a listing. Call it only just before that
+// XFER, which has the same side effect: see Folders.
+func (c *Client) FoldersAsXfer(ctx context.Context, user mbox.UserID) ([]Folder, error) {
+	return c.readFolders(ctx, syncCommand("SYNCGET USER %s", quote(user)))
+}
+
+func getFolders[K ~string](ctx context.Context, c *Client, by string, keys []K) (folders []Folder, err error) {
+	for batch := range slices.Chunk(keys, syncBatch) {
 		quoted := make([][]byte, len(batch))
 		for i, name := range batch {
 			quoted[i] = quote(name)
 		}
-		err := c.sync(ctx, syncCommand("SYNCGET MAILBOXES (%s)", bytes.Join(quoted, []byte(" "))), func(kind string, d *dlist) error {
-			if kind != "MAILBOX" {
-				return nil
-			}
-			var f Folder
-			err := d.pairs(func(key string) error { return f.readField(d, key) })
-			if f.exists() {
-				folders = append(folders, f)
-			}
-			return err
-		})
+		found, err := c.readFolders(ctx, syncCommand("SYNCGET %s (%s)", by, bytes.Join(quoted, []byte(" "))))
 		if err != nil {
 			return nil, err
 		}
+		folders = append(folders, found...)
 	}
 	return folders, nil
+}
+
+func (c *Client) readFolders(ctx context.Context, cmd *imapclient.Command) (folders []Folder, err error) {
+	if err := c.enableSieveFolders(ctx); err != nil {
+		return nil, err
+	}
+	err = c.sync(ctx, cmd, func(kind string, d *dlist) error {
+		if kind != "MAILBOX" {
+			return nil
+		}
+		var f Folder
+		err := d.pairs(func(key string) error { return f.readField(d, key) })
+		if f.exists() {
+			folders = append(folders, f)
+		}
+		return err
+	})
+	return folders, err
 }
 
 // MessageCount returns how many messages a mailbox has, or ErrNoMailbox. Unlike STATUS, LIST needs no right in the ACL.
@@ -289,6 +305,9 @@ func (c *Client) Apply(ctx context.Context, f Folder, records []Record) error {
 		if refused && strings.Contains(refusal.Text, "IMAP_SYNC_CHECKSUM") {
 			return ErrChecksum
 		}
+		if refused && strings.Contains(refusal.Text, "IMAP_MAILBOX_MOVED") {
+			return c.explainMoved(ctx, f, err)
+		}
 		// Cyrus: mboxlist.c, mboxlist_sync_setacls, stores a changed ACL or folder mod-sequence, reports it to the map in spite
 		// of LOCAL_, and stops if the map refuses. The second attempt has nothing to report.
 		if !refused || attempt == 2 {
@@ -312,15 +331,4 @@ func (c *Client) Restore(ctx context.Context, name mbox.Name, partition string, 
 func (c *Client) LocalRename(ctx context.Context, f Folder, to mbox.Name) error {
 	return c.sync(ctx, syncCommand("SYNCAPPLY LOCAL_RENAME %%(OLDMBOXNAME %s NEWMBOXNAME %s PARTITION %s UIDVALIDITY %d)",
 		quote(f.Name), quote(to), quote(f.Partition), f.UIDValidity), nil)
-}
-
-// LocalRemove is LocalDelete for an internal name. It also removes a mailbox that has others below it.
-func (c *Client) LocalRemove(ctx context.Context, name mbox.Name) error {
-	return ignoreMissing(c.sync(ctx, syncCommand("SYNCAPPLY LOCAL_UNMAILBOX %s", quote(name)), nil))
-}
-
-// LocalRemoveUser deletes a user's folders, except deleted ones, and their subscriptions, seen state, quota and scripts,
-// without telling the map. It ends the user's sessions on the backend.
-func (c *Client) LocalRemoveUser(ctx context.Context, user mbox.UserID) error {
-	return c.sync(ctx, syncCommand("SYNCAPPLY LOCAL_UNUSER %s", quote(user)), nil)
 }

@@ -17,7 +17,8 @@ import (
 const sizeEntry = "/shared/vendor/cmu/cyrus-imapd/size"
 
 // Usage returns the bytes of mail in each group of mailboxes. A group that starts with an inbox that has a storage quota
-// counts as that quota's usage, which opens no mailbox. A mailbox that the backend cannot open counts as empty.
+// counts as that quota's usage, which opens no mailbox, plus its deleted folders.
+// A mailbox that the backend cannot open counts as empty.
 func (c *Client) Usage(ctx context.Context, groups [][]mbox.Name) ([]uint64, error) {
 	return c.usage(ctx, groups, true)
 }
@@ -72,10 +73,9 @@ func (c *Client) usage(ctx context.Context, groups [][]mbox.Name, byQuota bool) 
 		return nil, err
 	}
 	unknown := func(i int) []mbox.Name {
-		if known[i] {
-			return nil
-		}
-		return slices.DeleteFunc(slices.Clone(groups[i]), isSieveFolder) // see AwaitScripts
+		return slices.DeleteFunc(slices.Clone(groups[i]), func(name mbox.Name) bool {
+			return known[i] && !c.ns.IsDeleted(name) || isSieveFolder(name) // see AwaitScripts
+		})
 	}
 	return sizes, query("GETMETADATA ", " "+sizeEntry, unknown, func(i int, line string) {
 		size, _ := numberAfter(line, "* METADATA", sizeEntry)

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"murder/internal/cyrusadmin"
 	"murder/internal/imapclient"
@@ -28,15 +30,37 @@ type Round struct {
 	Postponed []mbox.Name
 	// Unfinished are folders that changed while they were read, or have a message whose file is missing or corrupt.
 	Unfinished []mbox.Name
+	// Unreadable has the first such message of each folder.
+	Unreadable []Unreadable
+	// Read are the folders that the source could open.
+	Read map[mbox.Name]bool
 }
 
+// Unreadable is a message whose file the source did not send.
+type Unreadable struct {
+	Folder mbox.Name
+	UID    uint32
+}
+
+func (u Unreadable) Error() string { return fmt.Sprintf("UID %d: %v", u.UID, errUnfinished) }
+func (u Unreadable) Unwrap() error { return errUnfinished }
+
+// FolderError is the failure of a Copy at one folder.
+type FolderError struct {
+	Folder mbox.Name
+	Err    error
+}
+
+func (e *FolderError) Error() string { return fmt.Sprintf("copying %s: %v", e.Folder, e.Err) }
+func (e *FolderError) Unwrap() error { return e.Err }
+
 // Prepare is called once, before a move first writes to the target. It fails with ErrForeignCopy if the target has any
-// mailbox of the root.
+// mailbox of the root, and with ErrSharedFiles.
 func (p *Pair) Prepare(ctx context.Context, root mbox.Name) error {
 	if err := Movable(root); err != nil {
 		return err
 	}
-	copies, err := p.Target.Folders(ctx, root)
+	copies, err := p.folders(ctx, p.Target, root)
 	if err != nil {
 		return at(p.Target, err)
 	}
@@ -47,6 +71,17 @@ func (p *Pair) Prepare(ctx context.Context, root mbox.Name) error {
 	if len(copies) > 0 {
 		return fmt.Errorf("%w: %s has %s", ErrForeignCopy, server(p.Target), copies[0].Name)
 	}
+	if err := p.checkReplicaNamesake(ctx, folders[0]); err != nil {
+		return err
+	}
+	if err := p.checkUnshared(ctx, p.Index, folders); err != nil {
+		return err
+	}
+	if root.IsInbox() {
+		if err := p.addQuotasAbove(ctx, root, folders); err != nil {
+			return err
+		}
+	}
 	// Scripts from before Cyrus 3.6 are invisible to Snapshot, and XFER can lose which is active (Cyrus issue 5547).
 	if user, ok := owner(root); ok && p.Source.HasSieveFolders() && !slices.ContainsFunc(folders, isScripts) {
 		return at(p.Source, p.Source.MigrateScripts(ctx, user))
@@ -54,14 +89,44 @@ func (p *Pair) Prepare(ctx context.Context, root mbox.Name) error {
 	return nil
 }
 
+// CheckUnshared fails with ErrSharedFiles if a folder that the Pair has read shares its directory with another mailbox, which
+// the switch would delete. It is called just before the switch, because Prepare can be days earlier.
+func (p *Pair) CheckUnshared(ctx context.Context) error {
+	deletes, err := p.xferDeletesFiles(ctx)
+	if err != nil {
+		return err
+	}
+	index := p.Index
+	if deletes { // a write to the original hides a duplicate that is newer than the listing
+		index = nil
+	}
+	folders := make([]cyrusadmin.Folder, 0, len(p.sourceHad))
+	for id, name := range p.sourceHad {
+		folders = append(folders, cyrusadmin.Folder{Name: name, UniqueID: id})
+	}
+	return p.checkUnshared(ctx, index, folders)
+}
+
+// checkUnshared asks the source itself, because the cluster knows of duplicates only at version 5, and only after a search.
+func (p *Pair) checkUnshared(ctx context.Context, index *Index, folders []cyrusadmin.Folder) error {
+	other, folder, err := index.sharing(ctx, p.Source, folders, true, time.Time{})
+	if err == nil && other != "" {
+		return fmt.Errorf("%s and %s on %s %w", other, folder, server(p.Source), ErrSharedFiles)
+	}
+	return at(p.Source, err)
+}
+
 func isScripts(f cyrusadmin.Folder) bool { return f.Type == "f" } // MBTYPE_SIEVE
+
+// hasAlarms is true for calendars and JMAP submissions. Cyrus: mboxlist.c, mboxlist_mbtype_to_string.
+func hasAlarms(f cyrusadmin.Folder) bool { return strings.ContainsAny(f.Type, "cs") }
 
 // Copy brings the target's copy of the root up to date, without telling the map and while the source stays in use.
 // Before it lists a folder with more than LargeFolder messages it asks allowLarge, unless that is nil.
 // It fails with ErrCopyChanged if it finds that something else has written to the copy.
 func (p *Pair) Copy(ctx context.Context, root mbox.Name, allowLarge func() bool) (round Round, err error) {
 	p.sent = Traffic{}
-	defer func() { round.Traffic = p.sent }()
+	defer func() { round.Traffic, p.previous = p.sent, nil }()
 	folders, found, err := p.readBoth(ctx, root)
 	if err != nil {
 		return round, err
@@ -80,24 +145,28 @@ func (p *Pair) Copy(ctx context.Context, root mbox.Name, allowLarge func() bool)
 	if err := p.CheckNotFull(ctx, partition); err != nil {
 		return round, err
 	}
-	round.Folders = len(folders)
-	for _, f := range folders {
+	round.Folders, round.Read = len(folders), map[mbox.Name]bool{}
+	// Mail comes first: calalarmd also acts on the copies of calendars and of scheduled mail (Cyrus: caldav_alarm.c).
+	mail := slices.DeleteFunc(slices.Clone(folders), hasAlarms)
+	for _, f := range append(mail, slices.DeleteFunc(folders, func(f cyrusadmin.Folder) bool { return !hasAlarms(f) })...) {
+		round.Read[f.Name] = true
 		old, exists := copies[f.UniqueID]
 		if !exists {
 			old = cyrusadmin.Folder{Name: f.Name, Partition: partition}
 		}
 		if err := p.update(ctx, f, old, allowLarge, &round); err != nil {
-			return round, fmt.Errorf("copying %s: %w", f.Name, err)
+			return round, err
 		}
 	}
-	return round, p.unstage(ctx)
+	err = p.unstage(ctx) // it can still add to round
+	return round, err
 }
 
 // readBoth returns the root's folders and their copies. It fails if the target has another root of that name.
 func (p *Pair) readBoth(ctx context.Context, root mbox.Name) (folders, found []cyrusadmin.Folder, err error) {
 	// The target is read first. So the source's state is never the older one, and the target's is not that of a user who has
 	// already arrived.
-	if found, err = p.Target.Folders(ctx, root); err != nil {
+	if found, err = p.folders(ctx, p.Target, root); err != nil {
 		return nil, nil, at(p.Target, err)
 	}
 	if folders, err = p.sourceFolders(ctx, root); err != nil {
@@ -121,34 +190,46 @@ func (p *Pair) ensureRoot(ctx context.Context, f cyrusadmin.Folder, copies map[s
 	return f.Partition, keepSeen(ctx, p.Target, f.Name, nil, func() error { return p.written(p.Target.Apply(ctx, f, nil)) })
 }
 
-// update copies one folder if that is necessary and allowed.
+// update copies one folder if that is necessary and allowed. It leaves the last command to finishPrevious.
 func (p *Pair) update(ctx context.Context, f, old cyrusadmin.Folder, allowLarge func() bool, round *Round) error {
 	if f.SameMessages(old) && f.ACL == old.ACL {
 		round.Equal++
 		return nil
 	}
-	var count uint32
-	var err error
 	if f.LastUID > LargeFolder {
-		count, err = p.Source.MessageCount(ctx, f.Name)
+		switch count, err := p.Source.MessageCount(ctx, f.Name); {
+		case err != nil:
+			return round.failed(f.Name, at(p.Source, err))
+		case count <= LargeFolder:
+		case old.ModSeq > 1 && old.ModSeq < f.ModSeq && old.LastUID <= f.LastUID && f.LastUID-old.LastUID <= smallBacklog:
+			return nil
+		case allowLarge != nil && !allowLarge():
+			round.Postponed = append(round.Postponed, f.Name)
+			return nil
+		}
+	}
+	finish, err := p.sendFolder(ctx, f, old)
+	if err == nil {
+		p.previous = func() error { return round.failed(f.Name, finish()) }
+	}
+	return round.failed(f.Name, err)
+}
+
+// failed records a folder that the next round may complete, and returns any other error with the folder's name.
+func (r *Round) failed(folder mbox.Name, err error) error {
+	if previous, ok := errors.AsType[*FolderError](err); ok {
+		return previous
+	}
+	if message, ok := errors.AsType[Unreadable](err); ok {
+		r.Unreadable = append(r.Unreadable, message)
 	}
 	switch {
+	case errors.Is(err, errUnfinished), errors.Is(err, cyrusadmin.ErrNoMailbox), errors.Is(err, cyrusadmin.ErrChecksum):
+		r.Unfinished = append(r.Unfinished, folder)
 	case err != nil:
-		err = at(p.Source, err)
-	case count <= LargeFolder:
-		err = p.copyFolder(ctx, f, old)
-	case old.ModSeq > 1 && old.ModSeq < f.ModSeq && old.LastUID <= f.LastUID && f.LastUID-old.LastUID <= smallBacklog:
-		return nil
-	case allowLarge == nil || allowLarge():
-		err = p.copyFolder(ctx, f, old)
-	default:
-		round.Postponed = append(round.Postponed, f.Name)
+		return &FolderError{folder, err}
 	}
-	if errors.Is(err, errUnfinished) || errors.Is(err, cyrusadmin.ErrNoMailbox) || errors.Is(err, cyrusadmin.ErrChecksum) {
-		round.Unfinished = append(round.Unfinished, f.Name)
-		return nil
-	}
-	return err
+	return nil
 }
 
 // alignNames removes and renames copies as the user has done at the source. It returns the remaining ones by unique ID.
@@ -157,7 +238,7 @@ func (p *Pair) alignNames(ctx context.Context, folders, found []cyrusadmin.Folde
 	drop := func(f cyrusadmin.Folder) error {
 		delete(copies, f.UniqueID)
 		delete(taken, f.Name)
-		return p.remove(ctx, p.Target, f.Name)
+		return Delete(ctx, p.ownCopy(folders[0].Name, []cyrusadmin.Folder{f}))
 	}
 	var misnamed []cyrusadmin.Folder
 	for _, f := range slices.Backward(found) {

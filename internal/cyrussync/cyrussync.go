@@ -3,11 +3,13 @@
 // Every operation works on a root: an inbox stands for its user with all folders, any other name for that one shared mailbox.
 // A user is moved by Prepare, Copy until little is left, CheckSpace, then Snapshot, Xfer and Finish while clients are kept
 // away. XFER compares checksums under its lock and sends what is missing, so a fault in Copy costs time, never mail. A shared
-// mailbox is moved by Prepare, Copy and MoveShared.
+// mailbox is moved by Prepare, Copy, MoveShared and RemoveOriginal.
 //
 // Each call derives what is left to do from the two backends, so it can be repeated after a crash.
 // Memory grows with the number of a user's folders, but not with the size of a folder or a message.
-// The package knows nothing of the map. Its caller decides who holds a mailbox, in Pair.Guard.
+// The package knows nothing of the map. Its caller decides who holds a mailbox, in Site.Guard.
+//
+// Every deletion of mail on a backend passes through Delete.
 package cyrussync
 
 import (
@@ -15,6 +17,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"time"
 
 	"murder/internal/cyrusadmin"
 	"murder/internal/imapclient"
@@ -30,6 +35,8 @@ var (
 	ErrCopyChanged = errors.New("the copy at the target has been written to")
 	// ErrRefused means that the target responds but does not accept the copy.
 	ErrRefused = errors.New("the target refuses the copy")
+	// ErrSharedFiles means that a folder has the unique ID of another mailbox at the source, which the move would destroy.
+	ErrSharedFiles = errors.New("have the same unique ID; see docs/recovery.md#duplicate-unique-ids")
 	// ErrNotMoved means that XFER reported success and left the user at the source.
 	ErrNotMoved = errors.New("XFER reported success, but nothing has moved")
 )
@@ -42,12 +49,10 @@ type Dialer interface {
 // Pair is a connection to each of two backends. It runs one operation at a time. After an error, open a new one.
 type Pair struct {
 	Source, Target *cyrusadmin.Client
+	Site
 
 	// Partition is where new folders go at the target. Empty means the one named like the root's at the source, as for XFER.
 	Partition string
-	// Guard is called before a mailbox is deleted or renamed on a backend, and an error prevents that. It must fail if the map
-	// places the name on that backend. Nil allows everything.
-	Guard func(ctx context.Context, name mbox.Name, at mbox.Server) error
 	// Throttle is called before message data is sent, with at most 64 KiB. It may sleep. Nil means no limit.
 	Throttle func(ctx context.Context, bytes int) error
 	// Progress is called with what has been sent since its last call. It may be nil.
@@ -56,8 +61,10 @@ type Pair struct {
 	TempDir string
 
 	staged    map[stagedFile]bool
+	previous  func() error // see finishPrevious
 	root      mbox.Name
 	sourceHad map[string]mbox.Name // the root's folders that the source has ever listed, by unique ID
+	named     map[mbox.Name]bool   // all names that they have had, and so all that were written at the target
 	sent      Traffic
 }
 
@@ -67,7 +74,7 @@ type Traffic struct {
 	Bytes    int64
 }
 
-// Open connects to both backends.
+// Open connects to both backends. It fails with ErrSameServer if they have one address.
 func Open(ctx context.Context, d Dialer, source, target mbox.Server) (*Pair, error) {
 	from, err := d.Dial(ctx, source)
 	if err != nil {
@@ -78,13 +85,18 @@ func Open(ctx context.Context, d Dialer, source, target mbox.Server) (*Pair, err
 		from.Close()
 		return nil, fmt.Errorf("connecting to %s: %w", target, err)
 	}
-	return &Pair{Source: from, Target: to, staged: map[stagedFile]bool{}}, nil
+	p := &Pair{Source: from, Target: to, Site: Site{Dialer: d, Probe: new(Probe)}, staged: map[stagedFile]bool{}}
+	if address(from) == address(to) {
+		p.Close()
+		return nil, sameServer(from, to)
+	}
+	return p, nil
 }
 
 // Continue makes the Pair know the folders that an earlier one has seen at the same source. That one may be nil.
 func (p *Pair) Continue(earlier *Pair) {
 	if earlier != nil {
-		p.root, p.sourceHad = earlier.root, earlier.sourceHad
+		p.root, p.sourceHad, p.named = earlier.root, earlier.sourceHad, earlier.named
 	}
 }
 
@@ -106,6 +118,9 @@ func at(c *cyrusadmin.Client, err error) error {
 
 // written explains the failure of a write at the target. Cyrus logs the cause but does not send it.
 func (p *Pair) written(err error) error {
+	if duplicate, ok := errors.AsType[*cyrusadmin.DuplicateIDError](err); ok {
+		return fmt.Errorf("%w: %s", ErrRefused, duplicate.Error())
+	}
 	if refusal, ok := errors.AsType[*imapclient.StatusError](err); ok {
 		return fmt.Errorf("%w (%.200q): check that %s has the partition, has disk space and can write there; its log has the cause",
 			ErrRefused, refusal.Text, server(p.Target))
@@ -113,23 +128,18 @@ func (p *Pair) written(err error) error {
 	return at(p.Target, err)
 }
 
-func (p *Pair) guard(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
-	if p.Guard == nil {
-		return nil
+// folders returns the root's folders at the source or the target.
+func (p *Pair) folders(ctx context.Context, c *cyrusadmin.Client, root mbox.Name) ([]cyrusadmin.Folder, error) {
+	var known []mbox.Name
+	if p.root == root {
+		known = slices.Collect(maps.Keys(p.named))
 	}
-	return p.Guard(ctx, name, server(c))
-}
-
-func (p *Pair) remove(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
-	if err := p.guard(ctx, c, name); err != nil {
-		return err
-	}
-	return at(c, c.LocalRemove(ctx, name))
+	return p.Index.folders(ctx, c, root, time.Time{}, known)
 }
 
 // sourceFolders returns the root's folders, root first, or ErrNotAtSource.
 func (p *Pair) sourceFolders(ctx context.Context, root mbox.Name) ([]cyrusadmin.Folder, error) {
-	folders, err := p.Source.Folders(ctx, root)
+	folders, err := p.folders(ctx, p.Source, root)
 	return folders, at(p.Source, cmp.Or(err, p.record(root, folders)))
 }
 
@@ -139,10 +149,10 @@ func (p *Pair) record(root mbox.Name, folders []cyrusadmin.Folder) error {
 		return fmt.Errorf("%s: %w", root, ErrNotAtSource)
 	}
 	if p.root != root {
-		p.root, p.sourceHad = root, map[string]mbox.Name{}
+		p.root, p.sourceHad, p.named = root, map[string]mbox.Name{}, map[mbox.Name]bool{}
 	}
 	for _, f := range folders {
-		p.sourceHad[f.UniqueID] = f.Name
+		p.sourceHad[f.UniqueID], p.named[f.Name] = f.Name, true
 	}
 	return nil
 }

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 
 	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
 )
 
 const (
@@ -26,54 +28,55 @@ var errUnfinished = errors.New("the folder has changed, or the file of a message
 
 // copyFolder makes old, a folder at the target, equal to f. If the target lacks it, old has only a name and a partition.
 func (p *Pair) copyFolder(ctx context.Context, f, old cyrusadmin.Folder) error {
+	finish, err := p.sendFolder(ctx, f, old)
+	if err != nil {
+		return err
+	}
+	return finish()
+}
+
+// sendFolder is copyFolder up to its last command, which finish sends.
+func (p *Pair) sendFolder(ctx context.Context, f, old cyrusadmin.Folder) (finish func() error, err error) {
 	var have *cyrusadmin.FolderReader
 	if old.LastUID > 0 { // before the source, which must not be older
 		list, err := p.dump(ctx, p.Target, old.Name)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		defer list.close()
 		if have, err = cyrusadmin.NewFolderReader(list.reader()); err != nil {
-			return at(p.Target, err)
+			return nil, at(p.Target, err)
 		}
 		old = have.Folder
 	}
-	list, err := p.dump(ctx, p.Source, f.Name)
+	list, err := p.dumpSource(ctx, f.Name)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer list.close()
 	want, err := cyrusadmin.NewFolderReader(list.reader())
 	if err != nil {
-		return at(p.Source, err)
+		return nil, at(p.Source, err)
 	}
 	if want.Folder.UniqueID != f.UniqueID {
-		return errUnfinished
+		return nil, errUnfinished
 	}
 	f = want.Folder
 	if old.LastUID > f.LastUID {
-		return fmt.Errorf("%w: it has UID %d, which the source has not assigned", ErrCopyChanged, old.LastUID)
+		return nil, fmt.Errorf("%w: it has UID %d, which the source has not assigned", ErrCopyChanged, old.LastUID)
 	}
 	goal := f
 	goal.Name, goal.Partition = old.Name, old.Partition
 
 	var b batch
 	lastUID := old.LastUID
-	apply := func(state cyrusadmin.Folder) error {
+	send := func(state cyrusadmin.Folder) (apply func() error, err error) {
 		records := b.take()
 		added := slices.DeleteFunc(slices.Clone(records), func(r cyrusadmin.Record) bool { return r.UID <= old.LastUID })
-		if err := p.stage(ctx, f, goal.Partition, added); err != nil {
-			return err
+		if err := p.stageAll(ctx, f, goal.Partition, added); err != nil {
+			return nil, err
 		}
-		if i := slices.IndexFunc(added, func(r cyrusadmin.Record) bool { return !r.Expunged() && !p.isStaged(goal.Partition, r) }); i >= 0 {
-			return fmt.Errorf("UID %d: %w", added[i].UID, errUnfinished)
-		}
-		if len(added) > 0 {
-			if err := p.proveSpace(ctx, goal.Partition, folderMetadata+int64(len(added))*recordMetadata); err != nil {
-				return err
-			}
-		}
-		return p.written(p.Target.Apply(ctx, state, records))
+		return func() error { return p.written(p.Target.Apply(ctx, state, records)) }, nil
 	}
 	err = merge(want, have, func(source, copied cyrusadmin.Record) error {
 		r, err := change(source, copied, old.LastUID)
@@ -83,12 +86,50 @@ func (p *Pair) copyFolder(ctx context.Context, f, old cyrusadmin.Folder) error {
 		if lastUID = max(lastUID, r.UID); !b.add(r, r.UID > old.LastUID) {
 			return nil
 		}
-		return apply(goal.Partial(lastUID, max(old.ModSeq, 1)))
+		apply, err := send(goal.Partial(lastUID, max(old.ModSeq, 1)))
+		if err != nil {
+			return err
+		}
+		return apply()
 	})
 	if err != nil {
+		return nil, err
+	}
+	return send(goal)
+}
+
+// stageAll leaves the target ready to add the records to a folder, or fails.
+func (p *Pair) stageAll(ctx context.Context, f cyrusadmin.Folder, partition string, added []cyrusadmin.Record) error {
+	if err := p.stage(ctx, f, partition, added); err != nil || len(added) == 0 {
 		return err
 	}
-	return apply(goal)
+	if i := slices.IndexFunc(added, func(r cyrusadmin.Record) bool { return !r.Expunged() && !p.isStaged(partition, r) }); i >= 0 {
+		return Unreadable{f.Name, added[i].UID}
+	}
+	return p.proveSpace(ctx, partition, folderMetadata+int64(len(added))*recordMetadata)
+}
+
+// dumpSource lists a folder at the source while the target indexes the previous one.
+func (p *Pair) dumpSource(ctx context.Context, name mbox.Name) (list *spool, err error) {
+	var listing sync.WaitGroup
+	listing.Go(func() { list, err = p.dump(ctx, p.Source, name) })
+	previous := p.finishPrevious()
+	if listing.Wait(); previous == nil {
+		return list, err
+	}
+	if err == nil {
+		list.close()
+	}
+	return nil, previous
+}
+
+// finishPrevious sends the last command of the previous folder, if Copy has delayed it.
+func (p *Pair) finishPrevious() error {
+	finish := p.previous
+	if p.previous = nil; finish == nil {
+		return nil
+	}
+	return finish()
 }
 
 // change returns the record that turns the copy of a message into its source, or one with UID 0 if there is nothing to do.
@@ -201,8 +242,8 @@ func (p *Pair) upload(ctx context.Context, f cyrusadmin.Folder, partition string
 }
 
 func (p *Pair) unstage(ctx context.Context) error {
-	if len(p.staged) == 0 {
-		return nil
+	if err := p.finishPrevious(); err != nil || len(p.staged) == 0 {
+		return err
 	}
 	clear(p.staged)
 	return at(p.Target, p.Target.Unstage(ctx))

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -29,53 +31,148 @@ type Rescued struct {
 	ForeignFolder mbox.Name
 }
 
-// Rescue finds the messages of the root that only the source has, also in its deleted folders, and appends each once at the
-// target, with its flags and date. With dryRun it only counts. It changes nothing at the source and can be repeated.
+// Rescue finds the messages of the root that have never reached the target, and appends each once, with its flags and date.
+// With dryRun it only counts. It changes nothing at the source and can be repeated.
 //
-// Messages are compared by content across all folders of the root, so one that the user has moved or deleted at the target
-// does not come back. A message goes to the same folder, even if that was renamed, or else to one with its folder's name,
-// which is created if necessary. Nothing is appended from a folder that may be an earlier owner's.
-func (p *Pair) Rescue(ctx context.Context, root mbox.Name, dryRun bool) (Rescued, error) {
+// It considers the messages after the UIDs that the failover or an earlier Rescue has noted, and compares them by content across
+// all folders of the root. So one that the user has moved or deleted on either server does not come back. A message goes to the
+// same folder, even if that was renamed, or else to one with its folder's name, which is created if necessary. Nothing is
+// appended from a folder that may be an earlier owner's. With a zero Failover nothing is noted.
+func (p *Pair) Rescue(ctx context.Context, fo Failover, root mbox.Name, dryRun bool) (Rescued, error) {
+	return p.rescueInto(ctx, fo, root, undeleted(p.Source.Namespace(), root), dryRun)
+}
+
+// Renamed returns the name that the target has given to a user's inbox since the failover, or "".
+func (p *Pair) Renamed(ctx context.Context, fo Failover, inbox cyrusadmin.Folder) (mbox.Name, error) {
+	found, err := p.Target.FoldersByID(ctx, []string{inbox.UniqueID})
+	if IsRefusal(err) {
+		return "", nil
+	}
+	now := byUniqueID(found)[inbox.UniqueID]
+	if _, takenOver := fo.received(now)[inbox.UniqueID]; !takenOver || !inbox.Name.IsInbox() || !now.Name.IsInbox() || now.Name == inbox.Name {
+		return "", at(p.Target, err)
+	}
+	return now.Name, nil
+}
+
+// RescueRenamed is Rescue for a user whose inbox has the name that Renamed has returned.
+func (p *Pair) RescueRenamed(ctx context.Context, fo Failover, root, renamed mbox.Name) (Rescued, error) {
+	return p.rescueInto(ctx, fo, root, renamed, false)
+}
+
+func (p *Pair) rescueInto(ctx context.Context, fo Failover, root, into mbox.Name, dryRun bool) (Rescued, error) {
 	folders, err := p.Source.Folders(ctx, root)
 	if err != nil || len(folders) == 0 {
 		return Rescued{}, at(p.Source, err)
 	}
 	ns := p.Source.Namespace()
-	homes, err := p.Target.Folders(ctx, undeleted(ns, root))
-	if err == nil && (len(homes) == 0 || homes[0].Name != undeleted(ns, root)) {
+	homes, err := p.Target.Folders(ctx, into)
+	if err == nil && (len(homes) == 0 || homes[0].Name != into) {
 		err = fmt.Errorf("%s: %w", root, cyrusadmin.ErrNoMailbox)
 	}
 	if err != nil {
 		return Rescued{}, at(p.Target, err)
 	}
 	r := &rescue{Pair: p, dryRun: dryRun, known: &spool{dir: p.TempDir}, unread: homes,
-		homeByID: byUniqueID(homes), homeByName: byName(homes), partition: homes[0].Partition}
+		homeByID: byUniqueID(homes), homeByName: byName(homes), root: homes[0], rootHere: undeleted(ns, root),
+		had: fo.received(homes[0]), unreadHere: slices.Clone(folders)}
 	defer r.known.close()
-	r.sameOwner = folders[0].Name == homes[0].Name && folders[0].UniqueID == homes[0].UniqueID
-	folders = slices.DeleteFunc(folders, func(f cyrusadmin.Folder) bool { return f.LastUID == 0 || f.SameMessages(r.homeByID[f.UniqueID]) })
+	r.sameOwner = folders[0].Name == r.rootHere && folders[0].Identity() == homes[0].Identity()
+	if err := p.lowerToCommon(ctx, r.had, folders, r.homeByID); err != nil {
+		return Rescued{}, err
+	}
+	done := received{}
 	for _, f := range folders {
+		home, isThere := r.homeByID[f.UniqueID]
+		if _, noted := r.had[f.UniqueID]; r.had.covers(f) || f.SameMessages(home) || ns.IsDeleted(f.Name) && (isThere || noted) {
+			continue
+		}
+		left := r.result.Skipped + r.result.Foreign
 		if err := r.folder(ctx, f); err != nil {
 			return r.result, fmt.Errorf("recovering messages of %s: %w", f.Name, err)
+		}
+		if r.result.Skipped+r.result.Foreign == left {
+			done[f.UniqueID] = markOf(f)
+		}
+	}
+	if len(done) > 0 && !dryRun && r.sameOwner && fo != (Failover{}) {
+		if _, err := fo.advance(ctx, p.Target, homes[0].Name, func(had received) { maps.Copy(had, done) }); err != nil {
+			return r.result, at(p.Target, err)
 		}
 	}
 	return r.result, p.unstage(ctx)
 }
 
+// covers reports whether the target has had every message of a folder at the source.
+func (r received) covers(f cyrusadmin.Folder) bool { return f.LastUID <= r[f.UniqueID].uid }
+
+// lowerToCommon corrects had for a source that was restored from a backup. That has given new messages the UIDs of others that
+// the target has had, so the noted UID says nothing about them.
+func (p *Pair) lowerToCommon(ctx context.Context, had received, folders []cyrusadmin.Folder, homes map[string]cyrusadmin.Folder) error {
+	var rescued uint64
+	if len(folders) > 0 {
+		rescued = notedAt(folders[0])
+	}
+	for _, f := range folders {
+		home, isThere := homes[f.UniqueID]
+		m := had[f.UniqueID]
+		// A replica has no time while it receives a folder in batches (sync_support.c, sync_prepare_dlists).
+		since := max(m.at, rescued)
+		newer := m.at > 0 && f.LastAppend() > since
+		if !isThere && !newer || min(m.uid, f.LastUID) == 0 || !f.IsMail() || f.CRC != 0 && f.CRC == home.CRC || p.Source.Namespace().IsDeleted(f.Name) {
+			continue
+		}
+		list, err := p.dump(ctx, p.Source, f.Name)
+		if err != nil {
+			return err
+		}
+		common, diverged, err := p.replicatedUpTo(ctx, list, home)
+		if diverged {
+			m.uid = min(m.uid, common)
+		}
+		// If the user has purged the target's message, only the time shows the difference.
+		if err == nil && newer {
+			err = eachRecord(list, func(r cyrusadmin.Record) error {
+				if saved := r.Saved(); r.UID <= m.uid && saved > since && saved <= f.LastAppend() { // a snoozed message has a later one
+					m.uid = r.UID - 1
+				}
+				return nil
+			})
+		}
+		if list.close(); err != nil {
+			return err
+		}
+		had[f.UniqueID] = m
+	}
+	return nil
+}
+
 // Replicated reports whether each message of the source's folders has reached the target's folder with the same unique ID.
 // Rescue then has nothing to do. Unlike Rescue it sends no LIST: for an administrator, Cyrus scans all mailboxes whatever the
 // pattern (mboxlist.c, mboxlist_do_find).
-func (p *Pair) Replicated(ctx context.Context, folders, copies []cyrusadmin.Folder) (bool, error) {
-	homes := byUniqueID(copies)
+func (p *Pair) Replicated(ctx context.Context, fo Failover, folders, copies []cyrusadmin.Folder) (bool, error) {
+	homes, had := byUniqueID(copies), received{}
+	if len(copies) > 0 {
+		had = fo.received(copies[0])
+	}
+	if err := p.lowerToCommon(ctx, had, folders, homes); err != nil {
+		return false, err
+	}
 	for _, f := range folders {
+		if _, noted := had[f.UniqueID]; noted && had.covers(f) {
+			continue
+		} else if noted {
+			return false, nil
+		}
 		home, ok := homes[f.UniqueID]
 		if !ok {
 			return false, nil
 		}
-		if f.LastUID == 0 || f.SameMessages(home) {
+		if f.LastUID == 0 || f.SameMessages(home) || p.Source.Namespace().IsDeleted(f.Name) {
 			continue
 		}
 		late := false
-		if err := p.eachLate(ctx, f, home, func(cyrusadmin.Record) error { late = true; return nil }); err != nil || late {
+		if err := p.eachLate(ctx, f, home, had, func(cyrusadmin.Record) error { late = true; return nil }); err != nil || late {
 			return false, err
 		}
 	}
@@ -87,7 +184,10 @@ type rescue struct {
 	dryRun     bool
 	homeByID   map[string]cyrusadmin.Folder
 	homeByName map[mbox.Name]cyrusadmin.Folder
-	partition  string              // for new folders
+	root       cyrusadmin.Folder // at the target
+	rootHere   mbox.Name         // its name at the source, as it was before any deletion
+	had        received
+	unreadHere []cyrusadmin.Folder // the source's folders whose earlier messages are not in known yet
 	known      *spool              // the GUIDs at the target, one per line
 	unread     []cyrusadmin.Folder // the target's folders that are not in known yet
 	sameOwner  bool                // the root is the same mailbox at the target, by its unique ID
@@ -98,19 +198,28 @@ type rescue struct {
 // another person after a deletion or a rename, and Cyrus keeps the deleted folders of all its owners side by side.
 func (r *rescue) isOwn(f cyrusadmin.Folder) bool {
 	ns := r.Source.Namespace()
-	if home, ok := r.homeByID[f.UniqueID]; ok && !ns.IsDeleted(home.Name) {
+	if home, ok := r.homeByID[f.UniqueID]; ok && home.Identity() == f.Identity() && !ns.IsDeleted(home.Name) {
 		return true
 	}
 	return r.sameOwner && !ns.IsDeleted(f.Name)
 }
 
-func (r *rescue) learn(ctx context.Context, home cyrusadmin.Folder) error {
-	list, err := r.dump(ctx, r.Target, home.Name)
+// learn remembers a folder's messages up to a UID.
+func (r *rescue) learn(ctx context.Context, c *cyrusadmin.Client, name mbox.Name, upTo uint32) error {
+	if upTo == 0 {
+		return nil
+	}
+	list, err := r.dump(ctx, c, name)
 	if err != nil {
 		return err
 	}
 	defer list.close()
-	return eachRecord(list, r.remember)
+	return eachRecord(list, func(record cyrusadmin.Record) error {
+		if record.UID > upTo {
+			return nil
+		}
+		return r.remember(record)
+	})
 }
 
 func (r *rescue) remember(record cyrusadmin.Record) error {
@@ -119,18 +228,20 @@ func (r *rescue) remember(record cyrusadmin.Record) error {
 }
 
 // eachLate calls each for the messages of f that replication has not brought to home.
-func (p *Pair) eachLate(ctx context.Context, f, home cyrusadmin.Folder, each func(cyrusadmin.Record) error) error {
+func (p *Pair) eachLate(ctx context.Context, f, home cyrusadmin.Folder, had received, each func(cyrusadmin.Record) error) error {
 	list, err := p.dump(ctx, p.Source, f.Name)
 	if err != nil {
 		return err
 	}
 	defer list.close()
-	replicated, err := p.replicatedUpTo(ctx, list, home)
-	if err != nil {
-		return err
+	replicated, noted := had[f.UniqueID]
+	if !noted { // an earlier release has done the failover
+		if replicated.uid, _, err = p.replicatedUpTo(ctx, list, home); err != nil {
+			return err
+		}
 	}
 	return eachRecord(list, func(record cyrusadmin.Record) error {
-		if record.UID <= replicated || record.Expunged() {
+		if record.UID <= replicated.uid || record.Expunged() {
 			return nil
 		}
 		return each(record)
@@ -140,7 +251,7 @@ func (p *Pair) eachLate(ctx context.Context, f, home cyrusadmin.Folder, each fun
 func (r *rescue) folder(ctx context.Context, f cyrusadmin.Folder) error {
 	var candidates []cyrusadmin.Record
 	memory := 0
-	err := r.eachLate(ctx, f, r.homeByID[f.UniqueID], func(record cyrusadmin.Record) error {
+	err := r.eachLate(ctx, f, r.homeByID[f.UniqueID], r.had, func(record cyrusadmin.Record) error {
 		if candidates, memory = append(candidates, record), memory+record.Memory(); len(candidates) < rescueBatch && memory < batchMemory {
 			return nil
 		}
@@ -155,22 +266,21 @@ func (r *rescue) folder(ctx context.Context, f cyrusadmin.Folder) error {
 }
 
 // replicatedUpTo returns the highest UID that is the same message in both copies of a folder. Replication keeps the order, so
-// an earlier message that the target lacks was deleted and purged there.
-func (p *Pair) replicatedUpTo(ctx context.Context, list *spool, home cyrusadmin.Folder) (uid uint32, err error) {
+// an earlier message that the target lacks was deleted and purged there. diverged means that a later UID is two different messages.
+func (p *Pair) replicatedUpTo(ctx context.Context, list *spool, home cyrusadmin.Folder) (uid uint32, diverged bool, err error) {
 	if home.Name == "" {
-		return 0, nil
+		return 0, false, nil
 	}
 	other, err := p.dump(ctx, p.Target, home.Name)
 	if err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	defer other.close()
 	a, errA := cyrusadmin.NewFolderReader(list.reader())
 	b, errB := cyrusadmin.NewFolderReader(other.reader())
 	if err := errors.Join(errA, errB); err != nil {
-		return 0, err
+		return 0, false, err
 	}
-	diverged := false
 	err = merge(a, b, func(x, y cyrusadmin.Record) error {
 		if x.UID == y.UID {
 			// A later match is chance: a message that an MTA delivered to both, or one that was rescued before.
@@ -180,7 +290,7 @@ func (p *Pair) replicatedUpTo(ctx context.Context, list *spool, home cyrusadmin.
 		}
 		return nil
 	})
-	return uid, err
+	return uid, diverged, err
 }
 
 func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candidates []cyrusadmin.Record) error {
@@ -188,7 +298,12 @@ func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candida
 		return nil
 	}
 	for ; len(r.unread) > 0; r.unread = r.unread[1:] { // only now, because most users have no candidates
-		if err := r.learn(ctx, r.unread[0]); err != nil {
+		if err := r.learn(ctx, r.Target, r.unread[0].Name, math.MaxUint32); err != nil {
+			return err
+		}
+	}
+	for ; len(r.unreadHere) > 0; r.unreadHere = r.unreadHere[1:] { // the target may have purged them since
+		if err := r.learn(ctx, r.Source, r.unreadHere[0].Name, r.had[r.unreadHere[0].UniqueID].uid); err != nil {
 			return err
 		}
 	}
@@ -226,16 +341,20 @@ func (r *rescue) restore(ctx context.Context, f cyrusadmin.Folder, records []cyr
 		ns := r.Source.Namespace()
 		home := r.homeByID[f.UniqueID]
 		if home.Name == "" || ns.IsDeleted(home.Name) {
-			home = r.homeByName[undeleted(ns, f.Name)]
-			home.Name = undeleted(ns, f.Name)
+			name := undeleted(ns, f.Name)
+			if below, ok := strings.CutPrefix(string(name), string(r.rootHere)); ok {
+				name = r.root.Name + mbox.Name(below)
+			}
+			home = r.homeByName[name]
+			home.Name = name
 		}
-		partition, wanted := cmp.Or(home.Partition, r.partition), len(records)
+		partition, wanted := cmp.Or(home.Partition, r.root.Partition), len(records)
 		if err := r.stage(ctx, f, partition, records); err != nil {
 			return err
 		}
 		records = slices.DeleteFunc(records, func(record cyrusadmin.Record) bool { return !r.isStaged(partition, record) })
 		r.result.Skipped += wanted - len(records)
-		if err := r.Target.Restore(ctx, home.Name, partition, f.ACL, records); err != nil {
+		if err := r.Target.Restore(ctx, home.Name, partition, ownersRights(r.root), records); err != nil {
 			return r.written(err)
 		}
 	}
@@ -247,6 +366,17 @@ func (r *rescue) restore(ctx context.Context, f cyrusadmin.Folder, records []cyr
 		}
 	}
 	return nil
+}
+
+// ownersRights is the ACL of a folder that Rescue creates. Others may have lost their rights since the source had it.
+func ownersRights(root cyrusadmin.Folder) (acl mbox.ACL) {
+	user, _ := owner(root.Name)
+	for identifier, rights := range root.ACL.Entries {
+		if identifier == string(user) {
+			acl += mbox.ACL(identifier + "\t" + rights + "\t")
+		}
+	}
+	return acl
 }
 
 // undeleted returns the name that a deleted mailbox had, and any other name unchanged. Cyrus: mboxname_todeleted puts a

@@ -2,6 +2,7 @@ package cyrussync
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -59,6 +60,9 @@ func storeSeen(ctx context.Context, c *cyrusadmin.Client, users []mbox.UserID, s
 	for key, s := range states {
 		if err == nil {
 			err = c.SetSeen(ctx, key.user, s)
+		}
+		if errors.Is(err, cyrusadmin.ErrTooLong) {
+			c.SeenSkipped, err = append(c.SeenSkipped, key.user), nil
 		}
 	}
 	return at(c, err)

@@ -20,10 +20,11 @@ func FrozenName(name mbox.Name) mbox.Name {
 	return name[:len(name)-len(local)] + mbox.Name(fmt.Sprintf("%s%x", frozenPrefix, hash[:10]))
 }
 
-// IsFrozenName reports whether FrozenName returns such names. They do not belong in the map.
-func IsFrozenName(name mbox.Name) bool {
+// IsTemporary reports whether a name is one that FrozenName returns, or that of a probe outside the users. They do not belong
+// in the map.
+func IsTemporary(name mbox.Name) bool {
 	_, local := name.Split()
-	return strings.HasPrefix(string(local), frozenPrefix)
+	return strings.HasPrefix(string(local), frozenPrefix) || IsProbe(name) && !name.IsInbox()
 }
 
 // Switch is the caller's part of MoveShared.
@@ -37,39 +38,55 @@ type Switch struct {
 }
 
 // MoveShared moves one shared mailbox without XFER: it renames it to FrozenName at the source, copies the rest, verifies the
-// checksums, commits, and deletes the frozen mailbox. Clients must be kept away, because the source denies the mailbox from
-// the first step on. After an error or a crash, call it again, or call Thaw if the map still names the source.
+// checksums, and commits. Clients must be kept away, because the source denies the mailbox from the first step on. After an
+// error or a crash, call it again, or call Thaw if the map still names the source.
 func (p *Pair) MoveShared(ctx context.Context, name mbox.Name, sw Switch) error {
-	done, err := sw.Done(ctx)
+	if done, err := sw.Done(ctx); err != nil || done {
+		return err
+	}
+	copied, err := p.finalCopy(ctx, name, sw.MoreReaders)
 	if err != nil {
 		return err
 	}
-	if !done {
-		copied, err := p.finalCopy(ctx, name, sw.MoreReaders)
-		if err != nil {
-			return err
-		}
-		if err := sw.Commit(ctx, copied); err != nil {
-			return err
-		}
-	}
-	frozen, err := p.Source.Folder(ctx, FrozenName(name))
-	if errors.Is(err, cyrusadmin.ErrNoMailbox) {
+	return sw.Commit(ctx, copied)
+}
+
+// RemoveOriginal deletes what MoveShared has left at the source and its replica. It fails like Delete.
+func (p *Pair) RemoveOriginal(ctx context.Context, name mbox.Name) error {
+	return p.removeOriginal(ctx, p.Source, name, FrozenName(name))
+}
+
+// RemoveReplicated deletes a moved shared mailbox from the source's replica, in case RemoveOriginal could not. Replication never
+// does: it ignores a mailbox that is renamed and deleted before it looks (Cyrus: sync_support.c, find_reserve_all).
+func (p *Pair) RemoveReplicated(ctx context.Context, name mbox.Name) error {
+	replica := p.peers(server(p.Source)).Replica
+	if replica == "" {
 		return nil
-	} else if err != nil {
-		return at(p.Source, err)
 	}
-	arrived, err := p.Target.Folders(ctx, name)
+	c, err := p.Dialer.Dial(ctx, replica)
 	if err != nil {
-		return at(p.Target, err)
+		return fmt.Errorf("connecting to %s: %w", replica, err)
 	}
-	if len(arrived) == 0 || len(compareFolders(Snapshot{Detail: []cyrusadmin.Folder{frozen}}, arrived)) > 0 {
-		return fmt.Errorf("%s does not have all of %s; the original is kept as %s on %s", server(p.Target), name, frozen.Name, server(p.Source))
+	defer c.Close()
+	return p.removeOriginal(ctx, c, name, name, FrozenName(name), c.HiddenName(FrozenName(name)))
+}
+
+func (p *Pair) removeOriginal(ctx context.Context, c *cyrusadmin.Client, name mbox.Name, candidates ...mbox.Name) error {
+	folders, err := c.States(ctx, candidates)
+	if err != nil || len(folders) == 0 {
+		return at(c, err)
 	}
 	if err := p.guard(ctx, p.Source, name); err != nil {
 		return err
 	}
-	return at(p.Source, p.Source.LocalRemove(ctx, frozen.Name))
+	failedOver := !p.peers(server(p.Target)).FailedOver.IsZero() // its UIDs may have a gap
+	return Delete(ctx, Deletion{Site: p.Site, Copy: c, InUse: p.Target, Root: name, Folders: folders, TempDir: p.TempDir,
+		Had: func(_, arrived cyrusadmin.Folder) uint32 {
+			if failedOver && c == p.Source {
+				return 0
+			}
+			return arrived.LastUID
+		}})
 }
 
 // finalCopy freezes the mailbox and returns its copy, which is then complete.

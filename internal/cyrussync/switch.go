@@ -22,6 +22,8 @@ type Summary struct {
 	Annotations  int      `json:"annots,omitempty"` // of the folders
 	Partitions   []string `json:"partitions"`       // at the source
 	ActiveScript string   `json:"script,omitempty"`
+	// TargetQuotas are the target's own quota roots above the user. See RestoreQuotas.
+	TargetQuotas []cyrusadmin.Quota `json:"quotas,omitempty"`
 }
 
 // Snapshot is the state of a root at the source just before the switch. After a crash, one with only the Summary will do.
@@ -44,6 +46,9 @@ func (p *Pair) Snapshot(ctx context.Context, root mbox.Name, names []mbox.Name) 
 	if err := cmp.Or(err, p.record(root, s.Detail)); err != nil {
 		return s, at(p.Source, err)
 	}
+	if err := p.checkUnlisted(ctx, root); err != nil {
+		return s, err
+	}
 	s.Summary = summarize(s.Detail)
 	for _, f := range s.Detail {
 		if f.QuotaRoot == f.Name {
@@ -57,10 +62,33 @@ func (p *Pair) Snapshot(ctx context.Context, root mbox.Name, names []mbox.Name) 
 		}
 	}
 	if root.IsInbox() {
+		if s.TargetQuotas, err = quotasAbove(ctx, p.Target, root, s.Detail); err != nil {
+			return s, err
+		}
 		s.meta, err = p.Source.Meta(ctx, root)
 		s.ActiveScript = s.meta.ActiveScript
 	}
 	return s, at(p.Source, err)
+}
+
+// checkUnlisted fails with ErrCopyChanged if the target has mail in a folder that the Index has missed. XFER would delete it,
+// because the source lacks it (Cyrus: imapd.c, xfer_finalsync).
+func (p *Pair) checkUnlisted(ctx context.Context, root mbox.Name) error {
+	user, ok := owner(root)
+	if !ok || p.Index == nil || !p.Index.used(server(p.Target)) {
+		return nil
+	}
+	copies, err := p.Target.FoldersAsXfer(ctx, user)
+	if err != nil {
+		return at(p.Target, err)
+	}
+	for _, f := range copies {
+		if f.LastUID > 0 && p.sourceHad[f.UniqueID] == "" {
+			p.Index = nil
+			return fmt.Errorf("%w: only %s has %s", ErrCopyChanged, server(p.Target), f.Name)
+		}
+	}
+	return nil
 }
 
 func summarize(folders []cyrusadmin.Folder) Summary {
@@ -134,6 +162,9 @@ func (p *Pair) Finish(ctx context.Context, root mbox.Name, before Snapshot, more
 		return nil, err
 	}
 	differences = compareFolders(before, folders)
+	for _, reader := range slices.Compact(slices.Sorted(slices.Values(p.Target.SeenSkipped))) {
+		differences = append(differences, fmt.Sprintf("what %s has read there is missing: %v", reader, cyrusadmin.ErrTooLong))
+	}
 	for _, want := range before.quotas {
 		got, err := p.Target.QuotaLimits(ctx, want.Root)
 		if err != nil {

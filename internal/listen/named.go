@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+	"github.com/pires/go-proxyproto/tlvparse"
 )
 
 // Trusts reports whether a connection comes from one of the trusted addresses.
@@ -31,9 +32,16 @@ func Trusts(trusted []netip.Prefix, from netip.Addr) bool {
 // the PROXY protocol that must then come first. It reads that header and no octet more, so conn is good
 // for everything that a socket is good for.
 func Named(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort, err error) {
+	peer, local, _, err = NamedTLS(conn, trusted)
+	return peer, local, err
+}
+
+// NamedTLS is Named, and also reports whether the header says that the client reached the proxy with TLS (HAProxy:
+// proxy-protocol.txt, section 2.2.6, PP2_CLIENT_SSL).
+func NamedTLS(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort, tls bool, err error) {
 	peer, local = AddrPort(conn.RemoteAddr()), AddrPort(conn.LocalAddr())
 	if !Trusts(trusted, peer.Addr()) {
-		return peer, local, nil
+		return peer, local, false, nil
 	}
 	conn.SetReadDeadline(time.Now().Add(headerTimeout))
 	defer conn.SetReadDeadline(time.Time{})
@@ -42,16 +50,18 @@ func Named(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort, e
 		err = fmt.Errorf("%w: %w", errLate, err)
 	}
 	if err != nil {
-		return peer, local, fmt.Errorf("reading the PROXY header of %s: %w", peer, err)
+		return peer, local, false, fmt.Errorf("reading the PROXY header of %s: %w", peer, err)
 	}
 	if header.Command.IsLocal() { // the proxy speaks for itself: a health check
-		return peer, local, nil
+		return peer, local, false, nil
 	}
 	source, destination, ok := header.TCPAddrs()
 	if !ok {
-		return peer, local, fmt.Errorf("reading the PROXY header of %s: it has no TCP client address", peer)
+		return peer, local, false, fmt.Errorf("reading the PROXY header of %s: it has no TCP client address", peer)
 	}
-	return AddrPort(source), AddrPort(destination), nil
+	extensions, _ := header.TLVs() // malformed ones prove no TLS
+	ssl, _ := tlvparse.FindSSL(extensions)
+	return AddrPort(source), AddrPort(destination), ssl.ClientSSL(), nil
 }
 
 // headerTimeout is how long a proxy may take to name its client.

@@ -60,8 +60,14 @@ func MetricsHandler(reg *prometheus.Registry) http.Handler {
 	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: 4})
 }
 
+// commit is set by the Makefile, which also knows it in a source archive.
+var commit string
+
 // Revision returns the commit that the binary was built from, "unknown" without one.
 func Revision() string {
+	if commit != "" {
+		return commit
+	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return "unknown"

@@ -37,6 +37,7 @@ type Login struct {
 	Protocol, Mechanism string
 	Peer                netip.Addr
 	Failure             string // "" after a success
+	Name                string // the address that the client gave instead of the user's name, if that is why it failed
 }
 
 // Log is safe for concurrent use. The zero value is ready, and a nil *Log records nothing.
@@ -44,16 +45,12 @@ type Log struct {
 	deliveries ring[Delivery]
 	// A client that polls must not push out the failures.
 	successes, failures ring[Login]
-	active              active
 }
 
 // AddDelivery records a delivery to a user.
 func (l *Log) AddDelivery(user string, d Delivery) {
 	if l != nil {
 		l.deliveries.add(user, d, keptDeliveries)
-		if d.Code/100 == 2 {
-			l.active.add(user, d.At)
-		}
 	}
 }
 
@@ -63,7 +60,6 @@ func (l *Log) AddLogin(user string, login Login) {
 	case l == nil:
 	case login.Failure == "":
 		l.successes.add(user, login, keptLogins)
-		l.active.add(user, login.At)
 	default:
 		l.failures.add(user, login, keptLogins)
 	}

@@ -21,8 +21,9 @@ const realm = `realm="mail"`
 
 // credentials are the last ones that were accepted on a connection.
 type credentials struct {
-	digest  [sha256.Size]byte // of the Authorization header
+	digest  [sha256.Size]byte // of the Authorization and Authorize-As headers
 	user    string
+	by      string
 	expires time.Time
 }
 
@@ -33,13 +34,14 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request, c *session
 		s.challenge(w, c)
 		return "", false
 	}
-	digest := sha256.Sum256([]byte(header))
-	if digest == c.verified.digest && time.Now().Before(c.verified.expires) {
+	digest := sha256.Sum256([]byte(header + "\n" + r.Header.Get("Authorize-As")))
+	if digest == c.verified.digest && time.Now().Before(c.verified.expires) &&
+		s.cfg.Auth.CheckLock(auth.Account{Name: c.verified.user, By: c.verified.by}) == nil {
 		return c.verified.user, true
 	}
 	account, err := s.verify(r, c)
 	if err == nil {
-		c.verified = credentials{digest: digest, user: account.Name, expires: time.Now().Add(verifiedFor)}
+		c.verified = credentials{digest: digest, user: account.Name, by: account.By, expires: time.Now().Add(verifiedFor)}
 		s.metrics.logins.WithLabelValues("ok").Inc()
 		c.log.Info("login", append([]any{"user", account.Name, "tls", c.secure}, account.Facts()...)...)
 		return account.Name, true
@@ -74,7 +76,13 @@ func (s *Server) challenge(w http.ResponseWriter, c *session) {
 // verify checks Basic (RFC 7617) or Bearer (RFC 6750) credentials.
 func (s *Server) verify(r *http.Request, c *session) (auth.Account, error) {
 	if user, password, ok := r.BasicAuth(); ok {
-		return s.cfg.Auth.Password(r.Context(), toUTF8(user), toUTF8(password), c.client)
+		user, password = toUTF8(user), toUTF8(password)
+		account, err := s.cfg.Auth.Password(r.Context(), user, password, c.client)
+		// As in Cyrus, an administrator or a proxy may act as a user. The header means nothing for others.
+		if as := r.Header.Get("Authorize-As"); err == nil && as != "" && (account.Admin || account.Proxy) {
+			return s.exchange(r.Context(), auth.Plain, toUTF8(as)+"\x00"+user+"\x00"+password, c)
+		}
+		return account, err
 	}
 	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
 		return s.verifyToken(r.Context(), token, c)
@@ -100,6 +108,11 @@ func (s *Server) verifyToken(ctx context.Context, token string, c *session) (aut
 	if mech == auth.OAuthBearer {
 		message = "n,,\x01" + message // RFC 7628 section 3.1
 	}
+	return s.exchange(ctx, mech, message, c)
+}
+
+// exchange runs a SASL mechanism that needs a single message.
+func (s *Server) exchange(ctx context.Context, mech, message string, c *session) (auth.Account, error) {
 	x, err := s.cfg.Auth.Start(ctx, mech, c.client)
 	if err != nil {
 		return auth.Account{}, err

@@ -45,6 +45,9 @@ func (t watchedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
+	if routeOf(r.Context()).anonymous {
+		return t.anonymousTransport.RoundTrip(r)
+	}
 	return roundTripLoggedIn(t.transport, r)
 }
 
@@ -54,6 +57,11 @@ func (s *Server) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	conn, err := s.cfg.Backends.Dial(ctx, server, backend.HTTP)
 	if err != nil {
 		return nil, err
+	}
+	// A switchover that began during the dial has not drained this connection.
+	if locate.OffLimits(s.cfg.Directory.View(), server) {
+		conn.Close()
+		return nil, errMoving
 	}
 	// Basic reveals the password as PLAIN does, so the same settings decide.
 	if _, _, err := s.cfg.Backends.SASL(server, []string{auth.Plain}, "", conn.Secured()); err != nil {
@@ -106,8 +114,13 @@ func rewrite(r *httputil.ProxyRequest) {
 
 	// Cyrus (auth_check_hdrs in imap/httpd.c): without Authorize-As a request runs as the proxy identity or as the
 	// connection's previous user. Of several such headers the first counts.
-	out.SetBasicAuth(to.settings.Authname, to.settings.Password)
-	out.Header.Set("Authorize-As", to.user)
+	if to.anonymous {
+		out.Header.Del("Authorization")
+		out.Header.Del("Authorize-As")
+	} else {
+		out.SetBasicAuth(to.settings.Authname, to.settings.Password)
+		out.Header.Set("Authorize-As", to.user)
+	}
 
 	// Cyrus stores URLs made from this in events, and would keep the quotes of RFC 7239 (http_proto_host in imap/http_proxy.c).
 	proto := "http"
@@ -135,6 +148,8 @@ func (s *Server) checkResponse(res *http.Response) error {
 	to := routeOf(ctx)
 	var refused error
 	switch {
+	case to.anonymous && res.StatusCode/100 == 4:
+		return errNotPublished
 	case res.StatusCode == http.StatusUnauthorized:
 		refused = errIdentity
 	case wantsTLS(res):

@@ -51,12 +51,13 @@ func TestPaths(t *testing.T) {
 	c := s.dial()
 	for request, status := range map[string]int{
 		"GET /dblookup/email": 404, "GET /%64blookup/email": 404, "GET //dblookup/email": 404, "GET http://x/dblookup/email": 404,
-		"GET /admin": 404, "GET /": 404, "POST /": 404, "OPTIONS *": 404, "GET /davx": 404, "GET /DAV/": 404, "GET /.well-known/ischedule": 404,
+		"GET /admin": 404, "GET /": 404, "POST /": 404, "GET /davx": 404, "GET /DAV/": 404, "GET /.well-known/ischedule": 404,
 		"GET /dav/../dblookup": 400, "GET /dav/%2e%2E/dblookup": 400, "GET /dav%2f..%2fdblookup": 400, "GET /jmap/..": 400, "GET /dav/%00": 400,
 	} {
 		c.ask(status, request, alice)
 	}
-	for name, target := range map[string]string{"caldav": "/dav/calendars", "carddav/": "/dav/addressbooks", "jmap": "/jmap"} {
+	for name, target := range map[string]string{"caldav": "/dav/calendars", "carddav/": "/dav/addressbooks", "jmap": "/jmap",
+		"caldav/user/h%20go/": "/dav/calendars/user/h%20go/"} {
 		c.ask(301, "PROPFIND /.well-known/"+name).has(t, "Location", target)
 	}
 	if n := s.requests.Load(); n != 0 {

@@ -17,7 +17,7 @@ type forwarded struct {
 func (s *Server) occupy(r *http.Request, to *route) bool {
 	push := below(r.URL.Path, "/jmap/eventsource") || below(r.URL.Path, "/jmap") && r.Header.Get("Upgrade") != ""
 	to.session.request.Store(&forwarded{to.inbox, push})
-	if locate.Held(s.cfg.Directory.View(), to.inbox) {
+	if v := s.cfg.Directory.View(); locate.Held(v, to.inbox) || locate.OffLimits(v, to.server) {
 		to.session.request.Store(nil)
 		return false
 	}

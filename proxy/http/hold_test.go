@@ -1,11 +1,13 @@
 package http
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"sync/atomic"
 	"testing"
 
+	"murder/internal/backend"
 	"murder/internal/locate"
 	"murder/internal/mbox"
 	"murder/proxy/login"
@@ -74,4 +76,33 @@ func TestHold(t *testing.T) {
 	}
 	h.on.Store(false)
 	idle.want(200)
+}
+
+// switching is a site whose switchover begins while a connection to the backend is being opened.
+type switching struct {
+	login.Directory
+	login.Backends
+	begun atomic.Bool
+}
+
+type switchingView struct {
+	mbox.View
+	s *switching
+}
+
+func (s *switching) View() mbox.View { return switchingView{s.Directory.View(), s} }
+
+func (v switchingView) OffLimits(mbox.Server) bool { return v.s.begun.Load() }
+
+func (s *switching) Dial(ctx context.Context, server mbox.Server, svc backend.Service) (*backend.Conn, error) {
+	s.begun.Store(true)
+	return s.Backends.Dial(ctx, server, svc)
+}
+
+func TestSwitchoverDuringDial(t *testing.T) {
+	s := newSite(t, func(http.ResponseWriter, *http.Request) { t.Error("the request has reached the old server") }, func(cfg *login.Config) {
+		sw := &switching{Directory: cfg.Directory, Backends: cfg.Backends}
+		cfg.Directory, cfg.Backends = sw, sw
+	})
+	s.dial().ask(503, "GET /dav/", alice)
 }

@@ -29,13 +29,14 @@ var errForbidden = errors.New("not served")
 
 // route says where a request goes, and as whom.
 type route struct {
-	session  *session
-	user     string
-	inbox    mbox.Name
-	entry    mbox.Entry // of the inbox, when the request was routed
-	server   mbox.Server
-	settings backend.Settings
-	upload   *upload // nil without a body
+	session   *session
+	user      string // the owner, for an anonymous request
+	anonymous bool
+	inbox     mbox.Name
+	entry     mbox.Entry // of the inbox, when the request was routed
+	server    mbox.Server
+	settings  backend.Settings
+	upload    *upload // nil without a body
 }
 
 type routeKey struct{}
@@ -50,20 +51,24 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	if s.answerLocally(w, r) {
 		return
 	}
-	user, ok := s.authenticate(w, r, c)
-	if !ok {
-		return
+	user, anonymous := s.publisher(r)
+	client := anonymousKey
+	if !anonymous {
+		var ok bool
+		if user, ok = s.authenticate(w, r, c); !ok {
+			return
+		}
+		client = user
 	}
-	if !s.requests.Acquire(user) {
-		c.log.Info("request refused: the user has reached http.max_per_user", "user", user)
+	if !s.requests.Acquire(client) {
+		c.log.Info("request refused: the user has reached http.max_per_user", "user", client)
 		s.respond(w, http.StatusServiceUnavailable, "Too many concurrent requests.")
 		return
 	}
-	defer s.requests.Release(user)
-
-	to := &route{session: c, user: user}
+	defer s.requests.Release(client)
+	to := &route{session: c, user: user, anonymous: anonymous}
 	err := s.locate(r.Context(), to)
-	c.record(user, to.server)
+	c.record(client, to.server)
 	if err != nil {
 		s.fail(w, r, to, err)
 		return
@@ -85,7 +90,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 // serves more than it is configured to: /dblookup/ reads any address book without a password (Cyrus: imap/http_dblookup.c).
 func (s *Server) answerLocally(w http.ResponseWriter, r *http.Request) bool {
 	path := r.URL.Path // decoded, as the backend will see it
-	target, discovery := wellKnown[strings.TrimSuffix(path, "/")]
+	target, discovery := discover(r)
 	switch {
 	case strings.ContainsAny(r.Host, `;,"`): // it goes into Forwarded unquoted
 		s.respond(w, http.StatusBadRequest, "The Host header is not a host name.")
@@ -98,12 +103,38 @@ func (s *Server) answerLocally(w http.ResponseWriter, r *http.Request) bool {
 	case discovery:
 		w.Header().Set("Location", target)
 		s.respond(w, http.StatusMovedPermanently, "See "+target)
+	case r.Method == http.MethodOptions && (r.RequestURI == "*" || path == "/" && r.Header.Get("Authorization") == ""):
+		s.options(w)
 	case below(path, "/dav"), below(path, "/jmap"), path == "/" && (r.Method == "PROPFIND" || r.Method == http.MethodOptions):
 		return false
 	default:
 		s.respond(w, http.StatusNotFound, "Only /dav and /jmap are served here.")
 	}
 	return true
+}
+
+// discover returns where a well-known path leads. The rest of the path is kept, as by Cyrus.
+func discover(r *http.Request) (target string, ok bool) {
+	for name, target := range wellKnown {
+		if path := rawPath(r); below(path, name) {
+			if rest := path[len(name):]; rest != "/" {
+				target += rest
+			}
+			return target, true
+		}
+	}
+	return "", false
+}
+
+// options responds to a question about the server as a whole, which is also HAProxy's default health check.
+func (s *Server) options(w http.ResponseWriter) {
+	if !s.cfg.Directory.Synced() {
+		s.respond(w, http.StatusServiceUnavailable, "The server is starting.")
+		return
+	}
+	w.Header().Set("Allow", strings.Join(methods, ", "))
+	w.Header().Set("DAV", "1, 2, 3, access-control, extended-mkcol") // what every DAV module of Cyrus has
+	s.respond(w, http.StatusOK, "")
 }
 
 // below reports whether path is dir or inside it.
@@ -146,6 +177,8 @@ func (s *Server) locate(ctx context.Context, to *route) error {
 func (s *Server) fail(w http.ResponseWriter, r *http.Request, to *route, err error) {
 	log := to.session.log.With("user", to.user, "backend", string(to.server), "method", r.Method, "err", err)
 	switch {
+	case to.anonymous && (errors.Is(err, errForbidden) || errors.Is(err, errNotPublished)):
+		s.challenge(w, to.session)
 	case errors.Is(err, errForbidden):
 		log.Info("request refused")
 		s.respond(w, http.StatusForbidden, "This account has no mailbox here.")

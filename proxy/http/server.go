@@ -41,6 +41,9 @@ type Server struct {
 	http      *http.Server
 	proxy     *httputil.ReverseProxy
 	transport *http.Transport
+
+	// nil without AllowAnonymous
+	anonymousTransport *http.Transport
 }
 
 // New returns a server that listens on nothing yet. Of cfg.Limits it uses Connections, PerAddress, Barrier, Idle
@@ -92,13 +95,16 @@ const tooManyConnections = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: " +
 // serve admits one connection, hands it to net/http, and returns when that has closed it.
 func (s *Server) serve(sock net.Conn, implicit *tls.Config) {
 	defer sock.Close()
-	peer, local, err := listen.Named(sock, s.cfg.Proxies)
+	peer, local, proxyTLS, err := listen.NamedTLS(sock, s.cfg.Proxies)
 	if err != nil {
 		s.cfg.Logger.Warn("cannot determine the client's address", "err", err)
 		return
 	}
 	c := s.newSession(sock, peer, local, implicit)
 	defer c.cancel()
+	if proxyTLS && s.cfg.ProxiesEndTLS {
+		c.secure, c.client.ProxyTLS = true, true
+	}
 	leave, err := s.gate.Enter(peer.Addr(), c)
 	if err != nil {
 		s.metrics.refused.Inc()
@@ -144,6 +150,9 @@ func (s *Server) Dismiss(ctx context.Context) error { return s.gate.Dismiss(ctx)
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.http.SetKeepAlivesEnabled(false)
 	defer s.transport.CloseIdleConnections()
+	if s.anonymousTransport != nil {
+		defer s.anonymousTransport.CloseIdleConnections()
+	}
 	return s.gate.Shutdown(ctx)
 }
 

@@ -16,6 +16,8 @@ const (
 	groupsWait = 40 * time.Millisecond
 )
 
+const accountGone = "This account is no longer available"
+
 // membership is what a source says of a user while he is logged in.
 type membership struct {
 	groups []string
@@ -56,7 +58,7 @@ func (s *session) become(m membership) error {
 		s.groups = append(slices.Clip(m.groups), s.tokenGroups...)
 	case errors.Is(m.err, auth.ErrRejected) && s.known: // or it has ended
 		s.log().Info("session closed: the account no longer exists or is disabled")
-		s.sayBye("", "This account is no longer available")
+		s.sayBye("", accountGone)
 		return errLogout
 	case errors.Is(m.err, auth.ErrUnknownUser):
 		s.groups = s.tokenGroups

@@ -53,7 +53,7 @@ func (srv *Server) meet(ctx context.Context, server mbox.Server) {
 		return
 	}
 	visit := srv.meetings.DoChan(string(server), func() (any, error) {
-		srv.visit(srv.ctx, server)
+		srv.visit(srv.ctx, server, false)
 		return nil, nil
 	})
 	select {

@@ -17,7 +17,14 @@ func (s *session) appendMessage(c *command) error {
 	if err != nil {
 		return err
 	}
-	e, err := s.look(ext)
+	name := s.normalized(ext)
+	e, err := s.look(name)
+	if s.noticeLoss(); err == nil && s.sel.detached && e.Name == s.sel.name { // the client expects EXISTS
+		if err := s.needMailbox(c); err != nil {
+			return err
+		}
+		e, err = s.look(name) // it may have moved while the session waited
+	}
 	if err != nil {
 		return s.refuseLiteral(c, s.tryCreate(err))
 	}

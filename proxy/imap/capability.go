@@ -26,9 +26,9 @@ const ownLoggedIn = "NAMESPACE CHILDREN UNSELECT IDLE LIST-EXTENDED LIST-STATUS 
 // Never passed on are, by not being here: what belongs to one server's own connections and neighbours
 // (MUPDATE=, X-REPLICATION, STARTTLS, AUTH=), what would give a backend's address away (URLAUTH,
 // referrals, XAPPLEPUSHSERVICE, JMAPACCESS), and what this frontend would have to take part in and
-// does not (NOTIFY, IMAP4rev2, and UIDONLY, whose answers copies between servers do not read).
+// does not (NOTIFY, and UIDONLY, whose answers copies between servers do not read).
 var shared = strings.Fields(`
-	UIDPLUS MOVE REPLACE MULTIAPPEND BINARY CATENATE SPECIAL-USE CREATE-SPECIAL-USE XLIST
+	IMAP4REV2 UIDPLUS MOVE REPLACE MULTIAPPEND BINARY CATENATE URL-PARTIAL SPECIAL-USE CREATE-SPECIAL-USE XLIST
 	CONDSTORE QRESYNC UIDBATCHES PARTIAL PREVIEW PREVIEW=* SAVEDATE OBJECTID STATUS=SIZE SAVELIMIT=
 	ESEARCH SEARCHRES SORT SORT=* ESORT THREAD=* WITHIN SEARCH=* CONTEXT=*
 	METADATA QUOTA QUOTASET QUOTA=* X-QUOTA=* UTF8=ACCEPT INPROGRESS ANNOTATE-EXPERIMENT-1
@@ -165,9 +165,17 @@ type offer struct {
 	text            string // the whole list
 }
 
+// ownWith is own, with IMAP4rev2 if all backends have it. Clients look for that in the greeting.
+func ownWith(common imapclient.Caps) string {
+	if common.Has("IMAP4REV2") {
+		return strings.Replace(own, "IMAP4rev1", "IMAP4rev1 IMAP4rev2", 1)
+	}
+	return own
+}
+
 // offerOf puts together the list for a client who is logged in.
 func (t *capTable) offerOf(common imapclient.Caps) offer {
-	list := append(strings.Fields(own+" "+ownLoggedIn), "COMPRESS=DEFLATE")
+	list := append(strings.Fields(ownWith(common)+" "+ownLoggedIn), "COMPRESS=DEFLATE")
 	from := len(list)
 	for _, row := range synthesised {
 		if common.Has(row.of) && !common.Has(row.name) {
@@ -175,7 +183,9 @@ func (t *capTable) offerOf(common imapclient.Caps) offer {
 		}
 	}
 	for name := range common {
-		list = append(list, name)
+		if name != "IMAP4REV2" {
+			list = append(list, name)
+		}
 	}
 	slices.Sort(list[from:])
 	return offer{common, t.shown(list)}
@@ -202,7 +212,7 @@ func (s *session) capabilities() string {
 	case s.phase != fresh:
 		return s.promised.text
 	}
-	return s.loginCapabilities(own)
+	return s.loginCapabilities(ownWith(s.srv.caps.offered().Caps))
 }
 
 // loginCapabilities returns base with the capabilities that concern the login.

@@ -83,9 +83,11 @@ type Config struct {
 	Namespace mbox.Namespace
 	TLS       *tls.Config // nil: neither STARTTLS nor TLS listeners
 	// Proxies are load balancers: connections from there begin with a PROXY header.
-	Proxies   []netip.Prefix
-	Limits    Limits
-	Placement placement.Config
+	Proxies []netip.Prefix
+	// ProxiesEndTLS believes a proxy whose header says that the client has used TLS.
+	ProxiesEndTLS bool
+	Limits        Limits
+	Placement     placement.Config
 	// Autocreate gives users without an INBOX one when they log in.
 	Autocreate bool
 	// Delegate is used on backends where our identity is not an administrator; nil for none.
@@ -99,6 +101,10 @@ type Config struct {
 	HideOrigin bool
 	// WarmFor is how long the connection to a user's home backend is kept for his next session; 0: it is not.
 	WarmFor time.Duration
+	// ResumeFor is how long a session that has lost its backend tries to resume; 0: it is closed at once.
+	ResumeFor time.Duration
+	// LastFence, if set, returns a value that changes with each failover of a backend, and whether that is fenced now.
+	LastFence func(mbox.Server) (last int64, fenced bool)
 	// ProbeInterval is the time between two looks at the capabilities of each backend; 0 means
 	// 60 s, negative never.
 	ProbeInterval time.Duration

@@ -66,6 +66,8 @@ type conn struct {
 	queue     []*exchange
 	pumping   bool
 	selected  bool
+	resumable bool      // it has ended, and its session can do without it
+	snap      snapshot  // of the selected mailbox
 	err       error     // why the connection is of no use any more
 	fault     error     // why the driver has hung up, which the pump is to find out
 	armed     time.Time // when the backend was last allowed time
@@ -103,7 +105,11 @@ type exchange struct {
 	// rests is set for IDLE, during which the pump may be parked: its end is the driver's to watch.
 	rests bool
 	// opens is the mailbox that the command's OK selects, nil for none.
-	opens *opened
+	opens *mbox.Entry
+	// state is what the response to such a command reports of it.
+	state mailboxState
+	// denormal is set if the backend may respond with LIST, to report a name's normal form.
+	denormal bool
 	// removes is set for a command that removes messages, or mailboxes.
 	removes bool
 
@@ -189,7 +195,7 @@ func (c *conn) enqueue(x *exchange) error {
 		c.out.puts(first.tag + " " + hello + "\r\n")
 	}
 	c.used, c.asked = time.Now(), true
-	x.done = make(chan struct{})
+	x.done, x.denormal = make(chan struct{}), c.s.denormal
 	if x.stall == 0 {
 		x.stall = c.s.cfg.Limits.BackendStall
 	}
@@ -281,9 +287,20 @@ func (c *conn) setSelected(selected bool) {
 	defer c.mu.Unlock()
 	if c.selected = selected; selected {
 		c.listen()
-	} else if len(c.queue) == 0 {
+		c.scheduleSnapshot(snapshotAfter)
+		return
+	}
+	c.snap.stopTimer()
+	if len(c.queue) == 0 {
 		c.unpark() // an unused connection is looked at when it is used again
 	}
+}
+
+// busy reports whether a command is outstanding.
+func (c *conn) busy() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.queue) > 0
 }
 
 // drain waits until every command sent has been answered.
@@ -408,8 +425,7 @@ func (c *conn) hangUp(cause error) {
 }
 
 // lost ends the connection. It is the pump's. clean means that the client's stream stands at the start of a line. If
-// the session's mailbox was selected here, the session ends too (the client must not go on with
-// sequence numbers that nobody keeps).
+// the session's mailbox was selected here, the session detaches or ends.
 func (c *conn) lost(cause error, clean bool) {
 	c.nc.Close()
 	c.mu.Lock()
@@ -421,7 +437,9 @@ func (c *conn) lost(cause error, clean bool) {
 		cause = c.fault
 	}
 	c.err = cause
-	queue, selected := c.queue, c.selected
+	queue, selected, reason := c.queue, c.selected, c.whyClose(cause, clean)
+	c.resumable = selected && reason == reasonNone
+	c.snap.stopTimer()
 	c.queue, c.selected, c.pumping = nil, false, false
 	c.unwatch()
 	c.unpark()
@@ -448,7 +466,7 @@ func (c *conn) lost(cause error, clean bool) {
 		close(x.done)
 	}
 	if selected {
-		c.s.lostSelected(c, cause)
+		c.s.lostSelected(c, cause, reason)
 	}
 }
 
@@ -459,6 +477,7 @@ func (c *conn) close() {
 	c.mu.Lock()
 	unused := c.err == nil && len(c.queue) == 0
 	c.selected = false
+	c.snap.stopTimer()
 	if c.err == nil {
 		c.err = errors.New("closed") // before the server says BYE, which is no loss then
 	}

@@ -52,6 +52,9 @@ func (p *signOnPauses) begin(server mbox.Server) {
 	p.until[server] = time.Now().Add(signOnPause)
 }
 
+// errSwitching means that a switchover has overtaken the lookup. Nothing has been sent, so the command may start again.
+var errSwitching = fmt.Errorf("%w", errMoving)
+
 // connect opens and authenticates a connection as authz; "" stands for our own identity. The server is told hello.
 func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello string) (*backendConn, error) {
 	if srv.pause.active(server) {
@@ -59,6 +62,12 @@ func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello
 	}
 	dialer := imapclient.Dialer{Backends: srv.cfg.Backends, Cache: &srv.caps.cache, Timeout: srv.cfg.Limits.BackendLogin, OnSlow: srv.warm.shed}
 	c, err := dialer.Connect(ctx, server, authz, hello)
+	if authz != "" && locate.OffLimits(srv.cfg.Directory.View(), server) {
+		if err == nil {
+			c.Logout()
+		}
+		return nil, errSwitching
+	}
 	outcome := "failed"
 	var unreachable *imapclient.DialError
 	switch {

@@ -33,6 +33,9 @@ func (s *session) copyMessages(c *command) error {
 	if err != nil {
 		return s.tryCreate(err)
 	}
+	if err := s.needMailbox(c); err != nil { // it may have detached while it waited for a hold
+		return err
+	}
 	if !s.srv.same(e.Location.Server(), s.sel.at.server) {
 		return s.copyAcross(c, set, ext, e)
 	}

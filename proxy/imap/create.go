@@ -22,7 +22,7 @@ func (s *session) create(c *command) error {
 	if err != nil {
 		return err
 	}
-	name, err := s.view.Internal(mbox.Extern(ext))
+	name, err := s.view.Internal(mbox.Extern(s.normalized(ext)))
 	if err != nil {
 		return errBadName
 	}

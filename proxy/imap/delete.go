@@ -20,7 +20,7 @@ func (s *session) remove(c *command) error {
 	}
 	var gone []mbox.Entry
 	partly := false
-	x, err := s.atPlace(args[0], func(e mbox.Entry) (*exchange, error) {
+	x, err := s.atPlace(s.normalized(args[0]), func(e mbox.Entry) (*exchange, error) {
 		gone = s.deletedWith(e)
 		// Cyrus says nothing until everything is gone, but for what could not be deleted.
 		x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendStall, removes: c.removes(), take: func(line []byte) bool {
@@ -70,8 +70,8 @@ func (s *session) removeGhosts(gone []mbox.Entry) {
 	ghosts := func() (writes []mbox.Write) {
 		view := s.cfg.Directory.View()
 		for _, e := range gone {
-			if now, ok := view.Get(e.Name); ok && now.State == mbox.Active && now.Index == e.Index {
-				writes = append(writes, mbox.Write{Kind: mbox.Remove, Name: e.Name, IfIndex: e.Index, By: s.origin()})
+			if now, ok := view.Get(e.Name); ok && now.State == mbox.Active && (now.Index == e.Index || isTombstone(now, e)) {
+				writes = append(writes, mbox.Write{Kind: mbox.Remove, Name: e.Name, IfIndex: now.Index, By: s.origin()})
 			}
 		}
 		return writes
@@ -95,4 +95,13 @@ func (s *session) removeGhosts(gone []mbox.Entry) {
 	if err := s.srv.takeOff(ctx, ghosts()); err != nil {
 		s.log().Warn("removing deleted mailboxes from the map failed", "err", err)
 	}
+}
+
+// isTombstone reports whether now is the record that a backend has sent for the mailbox was while deleting it.
+//
+// Cyrus 3.6: removing a mailbox's annotations activates its deleted entry, which has neither partition nor ACL
+// (mailbox.c, mailbox_annot_changed; mboxlist.c, mboxlist_update_foldermodseq).
+func isTombstone(now, was mbox.Entry) bool {
+	server, partition := now.Location.Split()
+	return server == was.Location.Server() && partition == "" && now.ACL == ""
 }

@@ -1,7 +1,7 @@
 // Package imap is the IMAP frontend: it speaks to mail clients as one server and sends each command to
 // the backend that holds the mailbox, as a Cyrus frontend does.
 //
-// The protocol is IMAP4rev1 (RFC 3501; grammar as in RFC 9051) with ACL (4314), APPEND of several
+// The protocol is IMAP4rev1 (RFC 3501), or IMAP4rev2 (RFC 9051) if all backends have it, with ACL (4314), APPEND of several
 // messages (3502), AUTHENTICATE with initial response (4959), CATENATE (4469), COMPRESS (4978), ENABLE
 // (5161), ID (2971), IDLE (2177), LIST-EXTENDED (5258), LIST-METADATA (9590), LIST-MYRIGHTS (8440),
 // LIST-STATUS (5819), LITERAL+ (7888), METADATA (5464), MULTISEARCH (7377), NAMESPACE (2342), QUOTA
@@ -34,8 +34,9 @@
 //     one barrier: look-ups that miss, refusals by rights, and all answers of the kind "there is none",
 //     wait for a barrier; without a quorum they are NO [UNAVAILABLE]. What is on the map is served without a quorum.
 //   - A backend that cannot be reached costs its own mailboxes only: NO [UNAVAILABLE], and the session
-//     goes on. A lost backend of the selected mailbox ends the session with BYE, or without a word
-//     if it was lost inside a literal. A hung backend counts as lost unless it holds the user's INBOX (see hang.go).
+//     goes on. A hung backend counts as lost unless it holds the user's INBOX (see hang.go).
+//   - A session survives a move of its selected mailbox and a restart of its backend, and is told what changed meanwhile
+//     (see detach.go). If its view might be wrong it ends with BYE, or without a word inside a literal.
 //   - A command is sent again at most once: if a connection that had been lying about ended before
 //     any answer, and if the command may be executed twice.
 //   - An incomplete command of the client is never completed towards a backend. Internal closing is
@@ -49,8 +50,7 @@
 //
 // Names travel to the backends as the client wrote them, so all must agree on the namespace; one that
 // does not is refused. In an APPEND of several messages only the first may be put together from parts
-// on other servers. SEARCH over several mailboxes cannot be saved. NOTIFY, URLAUTH, IMAP4rev2 and
-// ANNOTATEMORE are not offered. UTF-8 names are not normalised. UNAUTHENTICATE is
-// refused while the connection is compressed. A mailbox that moves while it is selected costs the
-// client a reconnection.
+// on other servers. SEARCH over several mailboxes cannot be saved. NOTIFY, URLAUTH and
+// ANNOTATEMORE are not offered. UNAUTHENTICATE is
+// refused while the connection is compressed.
 package imap

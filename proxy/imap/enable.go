@@ -43,9 +43,10 @@ func (s *session) enable(c *command) error {
 		}
 		if s.utf8() {
 			s.view = s.cfg.Namespace.View(s.user, s.admin, true)
+			s.special.forget() // it is keyed by name
 		}
 	}
-	if err := s.say(strings.TrimRight("* ENABLED "+strings.Join(added, " "), " ") + "\r\n"); err != nil {
+	if err := s.say(strings.TrimRight("* ENABLED "+strings.Replace(strings.Join(added, " "), "IMAP4REV2", "IMAP4rev2", 1), " ") + "\r\n"); err != nil {
 		return err
 	}
 	return ok("Completed")

@@ -22,8 +22,15 @@ func (s *session) endAs(f farewell) {
 	if s.ending == nil {
 		s.ending = &f
 	}
+	s.interrupt()
+}
+
+var longAgo = time.Unix(1, 0)
+
+// interrupt ends the driver's wait for the client; s.mu is held.
+func (s *session) interrupt() {
 	if s.waiting {
-		s.clear.SetReadDeadline(time.Unix(1, 0))
+		s.clear.SetReadDeadline(longAgo)
 	}
 	s.unpark()
 }
@@ -72,22 +79,29 @@ func (s *session) sever() {
 	}
 }
 
-// lostSelected ends the session after the backend of its mailbox has gone, or the mailbox from there: a move ends the
-// sessions at the old backend, which is no loss.
-func (s *session) lostSelected(c *conn, cause error) {
+// lostSelected is called when the backend of the session's mailbox has gone, or the mailbox from there. It ends the
+// session if there is a reason not to resume.
+func (s *session) lostSelected(c *conn, cause error, reason closeReason) {
+	if reason == reasonNone {
+		s.nudge()
+		return
+	}
+	if errors.Is(cause, errClient) {
+		return
+	}
+	s.srv.metrics.resumes.WithLabelValues("closed", reason.String()).Inc()
 	alert, dismissed := byeAlert(cause)
 	switch {
-	case errors.Is(cause, errClient):
+	case errors.Is(cause, errLeft): // see leaveBackend
+		s.log().Info("session closed instead of resumed", "backend", c.server, "reason", reason.String())
 	case errors.Is(cause, errVanished) || !c.here():
 		s.log().Info("selected mailbox was moved, renamed or deleted", "backend", c.server)
-		if !s.endIfMoved() {
-			s.end("UNAVAILABLE", "Mailbox moved, renamed or deleted, reconnect")
-		}
+		s.end(mailboxGone.code, mailboxGone.text)
 	case dismissed:
 		s.log().Info("backend closed the session", "backend", c.server, "err", cause)
 		s.end("ALERT", alert)
 	default:
-		s.log().Warn("lost the connection to the selected mailbox's backend", "backend", c.server, "err", cause)
+		s.log().Warn("lost the connection to the selected mailbox's backend", "backend", c.server, "err", cause, "reason", reason.String())
 		s.end("UNAVAILABLE", "Mailbox server lost")
 	}
 }

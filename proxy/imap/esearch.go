@@ -106,6 +106,11 @@ func (s *session) searchAt(tag string, server mbox.Server, items []listed, crite
 
 // aside opens a connection that is signed on as the user and belongs to one command only.
 func (s *session) aside(server mbox.Server) (*backendConn, error) {
+	return s.asideWith(server, s.enabled)
+}
+
+// asideWith is aside with other extensions than the session's.
+func (s *session) asideWith(server mbox.Server, enabled extensions) (*backendConn, error) {
 	so, err := s.signOn(server)
 	if err != nil {
 		return nil, err
@@ -115,7 +120,7 @@ func (s *session) aside(server mbox.Server) (*backendConn, error) {
 		_, err = so.Run(so.Hello)
 	}
 	if err == nil {
-		err = so.enable(s.enabled)
+		err = so.enable(enabled)
 	}
 	if err == nil {
 		err = s.checkNamespace(so)

@@ -14,6 +14,7 @@ const (
 	condstore extensions = 1 << iota
 	qresync
 	utf8Accept
+	imap4rev2
 )
 
 // enableable lists what ENABLE can turn on. Other names are ignored (RFC 5161 section 3.1).
@@ -24,6 +25,7 @@ var enableable = [...]struct {
 	{"CONDSTORE", condstore, 0},
 	{"QRESYNC", qresync, condstore}, // RFC 7162 section 3.2.3
 	{"UTF8=ACCEPT", utf8Accept, 0},
+	{"IMAP4REV2", imap4rev2, 0},
 }
 
 // extensionNamed returns what ENABLE turns on for a name in upper case.

@@ -67,15 +67,26 @@ func (f *follower) run(ctx context.Context) {
 	}
 }
 
+// surveyor is a View that can skip the mailboxes which only their owners can use. LIST waits for rebuild after a start.
+type surveyor interface {
+	Survey(visit func(mbox.Entry)) map[mbox.Location]int
+}
+
 // rebuild takes everything from a fresh copy of the map. Until it is complete, the old tables serve.
 func (f *follower) rebuild() uint64 {
 	view := f.dir.View()
 	t := newTables(f.ns)
-	view.Ascend("", func(e mbox.Entry) bool {
-		t.count(e.Location, 1)
-		t.grant(e)
-		return true
-	})
+	if s, ok := view.(surveyor); ok {
+		for location, records := range s.Survey(t.grant) {
+			t.count(location, records)
+		}
+	} else {
+		view.Ascend("", func(e mbox.Entry) bool {
+			t.count(e.Location, 1)
+			t.grant(e)
+			return true
+		})
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.tables = t
@@ -127,7 +138,7 @@ func (t *tables) count(l mbox.Location, by int) {
 func (f *follower) notify(e mbox.Entry, name mbox.Name) {
 	for s, server := range f.watchers[name] {
 		if e.State == mbox.Active && !s.srv.same(e.Location.Server(), server) {
-			s.mailboxMoved()
+			s.nudge()
 		}
 	}
 }

@@ -28,7 +28,7 @@ const (
 )
 
 // ghostSession is how a record's history names this work.
-var ghostSession = mbox.Session{ID: "imap-reconciler", Identity: "reconciler"}
+var ghostSession = mbox.Session{ID: mbox.FrontendSession, Identity: "reconciler"}
 
 // suspect notes that a backend denies a mailbox which the map, after a barrier, places there. A mailbox
 // that the user may not know of is rightly denied.

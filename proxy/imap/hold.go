@@ -5,11 +5,9 @@ import (
 	"murder/internal/mbox"
 )
 
-// heldFarewell comes before the transfer, at which the backend would report every message as expunged.
-var heldFarewell = farewell{code: "UNAVAILABLE", text: "Mailbox is being moved, reconnect", patient: true}
-
-// Occupants implements locate.Occupants, and closes the warm connections of held users. A session that has nothing
-// selected stays: its next command waits for the hold to end, and then goes to the new backend.
+// Occupants implements locate.Occupants, and closes the warm connections of held users. A session must have left its backend
+// before the transfer, at which the backend would report every message as expunged. One that has nothing selected stays: its
+// next command waits for the hold to end, and then goes to the new backend.
 func (s *Server) Occupants(held func(mbox.Name) bool) (list []locate.Occupant) {
 	s.warm.mu.Lock()
 	s.warm.dropAll("moved", func(p *place) bool { return held(p.inbox) })
@@ -23,21 +21,29 @@ func (s *Server) Occupants(held func(mbox.Name) bool) (list []locate.Occupant) {
 		}
 		for ss := range watchers {
 			list = append(list, locate.Occupant{
-				Leave: func() { ss.endAs(heldFarewell) },
+				Leave: ss.nudge,
 				Cut:   func() { ss.breakOff("its mailbox is being moved, and its command takes too long") },
-				Gone:  func() bool { return !ss.alive() },
+				Gone:  func() bool { return !ss.occupies(held) },
 			})
 		}
 	}
 	return list
 }
 
-// leaveIfHeld ends a session whose mailbox became held while it was being selected.
-func (s *session) leaveIfHeld(name mbox.Name) {
-	if locate.Held(s.cfg.Directory.View(), name) {
-		s.endAs(heldFarewell)
-	}
+// occupies reports whether the session has a held mailbox open at its backend. Any goroutine may call it.
+func (s *session) occupies(held func(mbox.Name) bool) bool {
+	sel := s.selection()
+	return sel.at != nil && !sel.detached && held(sel.name) && s.alive()
 }
 
-// ending reports whether the session has been asked to end. It must not wait for a hold then: the hold may wait for it.
-func (m sessionMap) ending() bool { return m.s.wish() != nil }
+// whileHeld is called repeatedly while a command waits for a hold, and reports whether to give up. The hold may be waiting
+// for this session, so the session detaches as soon as its backend owes it nothing.
+func (m sessionMap) whileHeld() bool {
+	s := m.s
+	if s.noticeLoss(); s.sel.at != nil && !s.sel.detached && s.mustLeave() {
+		if s.sel.at.push(); !s.sel.at.busy() {
+			s.leaveBackend()
+		}
+	}
+	return s.wish() != nil
+}

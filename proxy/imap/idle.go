@@ -33,18 +33,21 @@ func (s *session) idle(c *command) error {
 		return err
 	}
 	s.idling = &idling{tag: c.tag, start: now, limit: now.Add(s.cfg.Limits.Idle)}
-	if !s.endIfMoved() {
-		s.renewIdle()
-	}
+	s.renewIdle()
 	return nil
 }
 
 // renewIdle has the backend tell its news, until it must be asked again.
 func (s *session) renewIdle() {
 	i := s.idling
+	if s.noticeLoss(); s.sel.detached {
+		_ = s.tryResume(&command{name: "IDLE"}) // the next attempt follows, unless the session ends
+	}
 	i.x = s.startIdle()
 	patience := idleRenew - rand.N(time.Minute)
-	if i.x == nil && s.sel.at != nil {
+	if s.sel.detached {
+		patience = jitter(idleResumePause)
+	} else if i.x == nil && s.sel.at != nil {
 		patience = idlePoll
 	}
 	if i.until = time.Now().Add(patience); i.until.After(i.limit) {
@@ -59,7 +62,7 @@ func (s *session) goOnIdling() bool {
 	if err == errQuiet {
 		return true
 	}
-	if stopErr := s.stopIdle(i.x); stopErr != nil && err == nil {
+	if stopErr := s.stopIdle(i.x); stopErr != nil && err == nil && !s.sel.at.survivable() {
 		err = os.ErrDeadlineExceeded // the session has been asked to end
 	}
 	c := &command{tag: i.tag, name: "IDLE", verb: verbs["IDLE"], began: i.start}
@@ -73,6 +76,10 @@ func (s *session) goOnIdling() bool {
 		} else {
 			err = s.refuseLiteral(c, bad("DONE expected"))
 		}
+	case errors.Is(err, errNudged):
+		s.attend()
+		s.renewIdle()
+		return true
 	case !errors.Is(err, os.ErrDeadlineExceeded) || s.wish() != nil || !time.Now().Before(i.limit):
 		err = errors.Join(errClient, err)
 	default:

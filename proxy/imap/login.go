@@ -164,6 +164,9 @@ func (s *session) loggedIn(c *command, account auth.Account, kept *keeper) error
 		return errTooMany
 	}
 	s.setUser(mbox.UserID(account.Name))
+	s.mu.Lock()
+	s.by = account.By
+	s.mu.Unlock()
 	s.admin, s.groups, s.groupsAt = account.Admin, account.Groups, time.Now()
 	s.known, s.member = account.Source != "" && !account.Unlisted, nil
 	s.token, s.tokenGroups = account.Unlisted, account.Shown

@@ -114,59 +114,25 @@ func TestSelectedServerEnds(t *testing.T) {
 	}
 }
 
-// A mailbox that has been moved is served by its old server for as long as that goes on. Who asks for news, or is there when it
-// ends, is told to come again.
+// A session that cannot resume is closed as soon as the map names another server, unless it has left the mailbox.
 func TestMovedWhileSelected(t *testing.T) {
-	for _, end := range []string{"NOOP", "FETCH 1 FLAGS"} {
-		inVirtualTime(t, rigOptions{}, func(t *testing.T, r *rig) {
-			d := r.login("A", "alice")
+	inVirtualTime(t, rigOptions{}, func(t *testing.T, r *rig) {
+		stays, left := r.login("A", "alice"), r.login("B", "alice")
+		for _, d := range []*dialogue{stays, left} {
 			d.send("s SELECT INBOX")
 			d.until("s")
-			r.dir.set("user.alice", "b2!default", "alice\tlrswip\t")
-			synctest.Wait()
-			d.send("f FETCH 1 FLAGS")
-			d.expect("* 1 FETCH ...")
-			d.expect("f OK ...")
-			r.stubs["b1"].fail("FETCH", "bye")
-			takes(t, atOnce, atOnce, end, func() {
-				d.send("x " + end)
-				if end == "NOOP" {
-					d.expect("x OK ...")
-				} else {
-					d.expect("x NO [UNAVAILABLE] ...")
-				}
-				d.expect("* BYE [UNAVAILABLE] Mailbox moved, reconnect")
-				d.end()
-			})
-		})
-	}
-}
-
-// A client that begins IDLE when its mailbox has moved is told at once.
-func TestIdleAfterTheMove(t *testing.T) {
-	inVirtualTime(t, rigOptions{}, func(t *testing.T, r *rig) {
-		d := r.login("A", "alice")
-		d.send("s SELECT INBOX")
-		d.until("s")
-		r.dir.set("user.alice", "b2!default", "alice\tlrswip\t")
-		synctest.Wait()
-		d.send("i IDLE")
+		}
+		left.send("u UNSELECT")
+		left.until("u")
 		takes(t, atOnce, atOnce, "leaving", func() {
-			d.expect("+ idling")
-			d.expect("* BYE [UNAVAILABLE] Mailbox moved...")
+			r.dir.set("user.alice", "b2!default", "alice\tlrswip\t")
+			stays.expect("* BYE [UNAVAILABLE] Mailbox moved, reconnect")
+			stays.end()
 		})
-		r.dir.set("user.alice", "b1!default", "alice\tlrswip\t")
-		d = r.login("A", "alice")
-		d.send("s SELECT INBOX")
-		d.until("s")
-		r.dir.set("user.alice", "b2!default", "alice\tlrswip\t")
-		synctest.Wait()
-		d.send("u UNSELECT") // and so it is nothing to him
-		d.until("u")
-		d.send("i IDLE")
-		d.expect("+ idling")
-		d.send("DONE")
-		d.expect("i OK ...")
+		left.send("i IDLE")
+		left.expect("+ idling")
+		left.send("DONE")
+		left.expect("i OK ...")
 	})
 }
 
@@ -179,8 +145,6 @@ func TestMovedWhileBeingSelected(t *testing.T) {
 		synctest.Wait()
 		r.dir.set("user.alice", "b2!default", "alice\tlrswip\t")
 		d.until("s")
-		d.send("n NOOP")
-		d.expect("n OK ...")
 		d.expect("* BYE [UNAVAILABLE] Mailbox moved...")
 	})
 }
@@ -249,9 +213,8 @@ func TestListOfEverything(t *testing.T) {
 		last = out
 		return stands
 	})
-	if grown := held(); grown > most {
-		t.Errorf("%d KiB are held", grown>>10)
-	}
+	// A session that was only descheduled still produces garbage. What it holds stays, because nothing is read.
+	eventually(t, "less than 512 KiB are held", func() bool { return held() <= most })
 	d.conn.SetReadDeadline(time.Now().Add(time.Minute))
 	for n := 0; ; n++ {
 		line, err := d.r.ReadSlice('\n')

@@ -3,6 +3,7 @@ package imap
 import (
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -10,6 +11,8 @@ import (
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
+
+const maxSubscriptions = 100_000
 
 // subscriptions asks the home backend for the subscriptions that a listing may need. A failure is a failure: an
 // empty list would make clients drop their folders.
@@ -41,10 +44,13 @@ func (l *listing) prefix() string {
 }
 
 func (s *session) subscriptionsAt(server mbox.Server, prefix string) (map[mbox.Extern]bool, error) {
+	if s.enabled&imap4rev2 != 0 {
+		return s.subscriptionsAside(server, prefix)
+	}
 	subs := make(map[mbox.Extern]bool)
 	x := &exchange{stall: s.cfg.Limits.BackendReply, take: func(line []byte) bool {
 		_, name, ok := imapclient.ParseList(line, "LSUB")
-		if ok && len(subs) < 100_000 {
+		if ok && len(subs) < maxSubscriptions {
 			subs[name] = true
 		}
 		return ok
@@ -54,6 +60,32 @@ func (s *session) subscriptionsAt(server mbox.Server, prefix string) (map[mbox.E
 	}
 	if st, _, text := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
 		return nil, no("UNAVAILABLE", "Subscriptions cannot be read: "+text)
+	}
+	return subs, nil
+}
+
+// subscriptionsAside is subscriptionsAt on a connection without IMAP4rev2.
+//
+// Cyrus 3.10.2 and 3.12.3 crash when they list a name that is not one of their mailboxes, such as a subscription to another
+// backend, with IMAP4rev2 enabled (imapd.c: list_response reads mbentry->uniqueid).
+func (s *session) subscriptionsAside(server mbox.Server, prefix string) (map[mbox.Extern]bool, error) {
+	so, err := s.asideWith(server, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer so.close()
+	subs := make(map[mbox.Extern]bool)
+	err = so.Stream(s.ctx, imapclient.NewCommand(`LSUB "" `+imapwire.Quote(prefix+"*")), func(r *imapclient.Response) error {
+		line, err := io.ReadAll(io.LimitReader(r, maxTagged))
+		if _, name, ok := imapclient.ParseList(line, "LSUB"); ok && len(subs) < maxSubscriptions {
+			if decoded, err := mbox.DecodeUTF7(string(name)); err == nil { // else it cannot be named in UTF-8
+				subs[mbox.Extern(decoded)] = true
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", no("UNAVAILABLE", "Subscriptions cannot be read"), err)
 	}
 	return subs, nil
 }

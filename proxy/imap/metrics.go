@@ -28,6 +28,7 @@ type metrics struct {
 	warm      *prometheus.GaugeVec   // backend
 	reused    *prometheus.CounterVec // backend
 	cooled    *prometheus.CounterVec // reason
+	resumes   *prometheus.CounterVec // outcome, reason
 
 	// succeeded has each verb's series for OK, because looking up labels is a large part of the cost of a relayed command.
 	succeeded map[*verb]func() verbSeries
@@ -61,8 +62,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		barriers:  counter("barriers_total", "Read barriers by outcome.", "outcome"),
 		warm: prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: "murder", Subsystem: "imap", Name: "warm_connections",
 			Help: "Backend connections cached between a user's sessions (imap.warm_for)."}, []string{"backend"}),
-		reused: counter("warm_reused_total", "Sessions that reused a cached backend connection.", "backend"),
-		cooled: counter("warm_dropped_total", "Backend connections of ended sessions that were not reused, by reason (state, expired, old, full, groups, moved, lost, crowded, off, shutdown).", "reason"),
+		reused:  counter("warm_reused_total", "Sessions that reused a cached backend connection.", "backend"),
+		cooled:  counter("warm_dropped_total", "Backend connections of ended sessions that were not reused, by reason (state, expired, old, full, groups, moved, lost, crowded, off, shutdown).", "reason"),
+		resumes: counter("resumes_total", "Sessions that left or lost the backend of their selected mailbox, by outcome (resumed, closed) and reason.", "outcome", "reason"),
 	}
 	m.succeeded = make(map[*verb]func() verbSeries)
 	for name, v := range verbs {
@@ -70,7 +72,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	}
 	if reg != nil {
 		reg.MustRegister(m.commands, m.seconds, m.logins, m.backends, m.relayed, m.sessions, m.conns, m.refused, m.tlsFailed, m.panics, m.barriers,
-			m.warm, m.reused, m.cooled)
+			m.warm, m.reused, m.cooled, m.resumes)
 	}
 	return m
 }

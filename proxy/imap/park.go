@@ -72,7 +72,7 @@ func (s *session) park() bool {
 	s.in.Shrink()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.ending != nil || s.dead || s.severed {
+	if s.ending != nil || s.nudged || s.dead || s.severed {
 		return false
 	}
 	t, err := s.srv.lot.enter(s.sock, s)

@@ -19,10 +19,13 @@ const probesAtOnce = 8
 // probeSoon is when a backend that did not respond is visited again, so that operators see its recovery soon.
 const probeSoon = 5 * time.Second
 
+// probesPerSpace makes the query for free space rare: each one ends a process of Cyrus, which logs an error.
+const probesPerSpace = 10
+
 // probe keeps the capability table fresh by short visits to every backend under our own identity.
 func (srv *Server) probe(ctx context.Context) {
 	var mu sync.Mutex
-	responded := make(map[mbox.Server]time.Time)
+	responded, visited := make(map[mbox.Server]time.Time), make(map[mbox.Server]int)
 	for {
 		list := srv.cfg.Backends.All()
 		srv.caps.keep(list)
@@ -35,9 +38,13 @@ func (srv *Server) probe(ctx context.Context) {
 		for _, server := range due {
 			turns <- struct{}{}
 			visits.Go(func() {
-				if srv.visit(ctx, server) {
+				mu.Lock()
+				readSpace := visited[server]%probesPerSpace == 0
+				mu.Unlock()
+				if srv.visit(ctx, server, readSpace) {
 					mu.Lock()
 					responded[server] = time.Now()
+					visited[server]++
 					mu.Unlock()
 				}
 				<-turns
@@ -53,7 +60,7 @@ func (srv *Server) probe(ctx context.Context) {
 }
 
 // visit looks at one backend, and reports whether it answers.
-func (srv *Server) visit(ctx context.Context, server mbox.Server) bool {
+func (srv *Server) visit(ctx context.Context, server mbox.Server, readSpace bool) bool {
 	if ctx.Err() != nil {
 		return false
 	}
@@ -68,10 +75,11 @@ func (srv *Server) visit(ctx context.Context, server mbox.Server) bool {
 	defer context.AfterFunc(ctx, func() { so.Net.Close() })()
 	srv.caps.learn(server, so.Caps)
 	so.Net.SetDeadline(time.Now().Add(time.Second))
-	if srv.cfg.Placement.NeedsSpace() {
+	if srv.cfg.Placement.NeedsSpace() && readSpace {
 		if s, err := cyrusadmin.New(so.Conn, srv.cfg.Namespace).FreeSpace(ctx); err == nil {
 			srv.place.learn(server, placement.Space(s))
 		}
+		return true
 	}
 	_, _ = so.Run("LOGOUT") // the login has already shown that the backend works
 	return true

@@ -79,6 +79,10 @@ func (c *conn) one(head []byte, x *exchange, selected bool) bool {
 		return false
 	case kindOwn:
 		relay = false
+	case kindList:
+		// With IMAP4rev2 and idled, Cyrus reports changes of its own mailboxes unasked (imapd.c, push_updates). A mailbox that
+		// moves away would look deleted, so only responses to the client's command pass: SELECT's follows UIDVALIDITY.
+		relay = x != nil && (x.denormal || x.state.validity != 0)
 	case kindMailbox:
 		if relay {
 			if done, more := c.number(head, x); done || !more {
@@ -103,6 +107,9 @@ func (c *conn) one(head []byte, x *exchange, selected bool) bool {
 		return err == nil
 	default:
 		relay = x != nil && !x.quiet || selected
+		if x != nil && x.opens != nil {
+			x.state.note(head)
+		}
 	}
 	switch {
 	case x != nil && x.take != nil:
@@ -261,7 +268,8 @@ func (c *conn) taggedLine(head []byte, x *exchange, selected bool) bool {
 		c.unwatch()
 	}
 	if x.opens != nil && st == imapwire.OK {
-		c.selected, c.census.opened = true, *x.opens
+		c.selected, c.census.entry = true, *x.opens
+		c.startSnapshot(x.state)
 	}
 	c.arm()
 	c.heard = c.armed

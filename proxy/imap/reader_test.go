@@ -132,7 +132,7 @@ func TestClassify(t *testing.T) {
 		"* bye x\r\n":       kindBye,
 		"* OK [ALERT] x":    kindAlert,
 		"* OK [CLOSED]\r\n": kindOther,
-		"* LIST () x":       kindOther,
+		"* LIST () x":       kindList,
 		"+ go\r\n":          kindContinue,
 		"+\r\n":             kindContinue,
 		"a1 OK":             kindTagged,

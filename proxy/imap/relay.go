@@ -19,6 +19,9 @@ func (s *session) relay(c *command) error {
 		return s.refuseLiteral(c, errMisplaced)
 	}
 	b := s.sel.at
+	if c.savesResult() {
+		b.forbidResume(reasonSavedSearch)
+	}
 	b.room()
 	x := &exchange{tag: c.tag, all: true, brief: c.brief(), removes: c.removes(), finish: func(st imapwire.Status) {
 		s.srv.metrics.command(c, st.String(), "")

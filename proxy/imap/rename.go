@@ -27,14 +27,14 @@ func (s *session) rename(c *command) error {
 		}
 		return s.renameTo(c, from, to, word)
 	}
-	name, err := s.view.Internal(mbox.Extern(to))
+	name, err := s.view.Internal(mbox.Extern(s.normalized(to)))
 	if err != nil {
 		return errBadName
 	}
 	if err := s.vacant(name); err != nil {
 		return err
 	}
-	x, err := s.atPlace(from, func(e mbox.Entry) (*exchange, error) {
+	x, err := s.atPlace(s.normalized(from), func(e mbox.Entry) (*exchange, error) {
 		above, found, err := s.ancestor(name)
 		if err != nil {
 			return nil, err

@@ -21,9 +21,12 @@ func (s *session) replace(c *command) error {
 	if err != nil {
 		return err
 	}
-	to, err := s.look(ext)
+	to, err := s.look(s.normalized(ext))
 	if err != nil {
 		return s.refuseLiteral(c, s.tryCreate(err))
+	}
+	if err := s.needMailbox(c); err != nil { // it may have detached while it waited for a hold
+		return err
 	}
 	if s.srv.same(to.Location.Server(), s.sel.at.server) && s.sel.at.caps.Has("REPLACE") {
 		x, err := s.streamTo(s.sel.at.server, c, head)

@@ -13,6 +13,7 @@ type kind uint8
 const (
 	kindOther    kind = iota // untagged, passed on
 	kindMailbox              // untagged, about the selected mailbox of that connection
+	kindList                 // untagged LIST
 	kindOwn                  // untagged, about the connection itself: never passed on
 	kindAlert                // untagged OK, NO or BAD with [ALERT]
 	kindBye                  // untagged BYE
@@ -35,6 +36,8 @@ func classify(head []byte) kind {
 		return kindBye
 	case "CAPABILITY", "ENABLED", "ID":
 		return kindOwn
+	case "LIST":
+		return kindList
 	case "FLAGS", "VANISHED":
 		return kindMailbox
 	case "OK", "NO", "BAD":

@@ -107,7 +107,7 @@ func located(r locate.Result) (mbox.Entry, error) {
 }
 
 func (s *session) locator() locate.Locator {
-	return locate.Locator{Directory: sessionMap{s}, Changed: s.srv.mapChange, MoveWait: s.cfg.Limits.MoveWait, GiveUp: sessionMap{s}.ending}
+	return locate.Locator{Directory: sessionMap{s}, Changed: s.srv.mapChange, MoveWait: s.cfg.Limits.MoveWait, GiveUp: sessionMap{s}.whileHeld}
 }
 
 // sessionMap routes the barriers of lookups through the session, which limits their time and records their outcome.
@@ -234,10 +234,11 @@ func (s *session) usable(c *conn) bool {
 	if !dead && (!c.asked || c.untried) && unused < justOpened {
 		return true
 	}
-	if dead || !pumping && !c.in.Quiet() {
+	quiet := dead || pumping || c.in.Quiet()
+	if dead || !quiet && c.enabled&imap4rev2 == 0 { // with IMAP4rev2 it may only have sent LIST
 		return false
 	}
-	if unused < pingAfter {
+	if quiet && unused < pingAfter {
 		return true
 	}
 	x := &exchange{quiet: true, stall: 2 * time.Second}
@@ -383,6 +384,11 @@ func (s *session) atPlace(ext string, run func(mbox.Entry) (*exchange, error)) (
 	}
 	for moves := 0; ; moves++ {
 		x, err := run(e)
+		if errors.Is(err, errSwitching) && moves < maxMoves && s.left(e.Name, e.Location.Server()) {
+			if e, err = s.find(e.Name); err == nil {
+				continue
+			}
+		}
 		if err != nil {
 			return x, err
 		}

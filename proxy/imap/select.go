@@ -5,17 +5,20 @@ import (
 	"errors"
 
 	"murder/internal/imapwire"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
-// selection is the mailbox that a session has selected. The driver writes it with the session's lock; moved is the
-// follower's.
+// selection is the mailbox that a session has selected. The driver writes it with the session's lock.
 type selection struct {
-	at    *conn     // the connection to its backend; nil: nothing is selected
-	name  mbox.Name // in the map
-	ext   string    // as the client named it
-	moved bool      // the map says that it is elsewhere now
-	fixed bool      // it is read only: EXAMINE, or too few rights
+	at       *conn     // the connection to its backend; nil: nothing is selected
+	name     mbox.Name // in the map
+	ext      string    // as the client named it
+	fence    int64     // Config.LastFence of that backend when the mailbox was selected
+	fixed    bool      // it is read only: EXAMINE, or too few rights
+	examined bool
+	detached bool // at is closed, and the session can resume (see detach.go)
+	untold   bool // it has resumed for CLOSE, and the client does not know what has changed
 }
 
 // selectMailbox executes SELECT and EXAMINE (RFC 9051 section 6.3.2). The client sees what the
@@ -31,6 +34,7 @@ func (s *session) selectMailbox(c *command) error {
 		return err
 	}
 	s.noteCondstore(c.name, c.Rest())
+	ext = s.normalized(ext)
 	x, err := s.atPlace(ext, func(e mbox.Entry) (*exchange, error) { return s.selectAt(c, ext, e) })
 	if err != nil {
 		s.leaveMailbox()
@@ -50,14 +54,14 @@ func (s *session) selectAt(c *command, ext string, e mbox.Entry) (*exchange, err
 	if err != nil {
 		return nil, err
 	}
-	here, old := s.sel.at == b, s.selection()
+	here, old, fence := s.sel.at == b, s.selection(), s.srv.station(server).fence
 	if here {
 		// The backend closes the old mailbox by itself, and says so.
 		s.deselect()
 	} else {
 		s.leaveMailbox()
 	}
-	x := &exchange{tag: c.tag, all: true, opens: &opened{e, ext}, stall: s.cfg.Limits.BackendReply}
+	x := &exchange{tag: c.tag, all: true, opens: &e, stall: s.cfg.Limits.BackendReply}
 	err = s.ask(server, c.verb.idempotent, x, func(string) []byte {
 		return append(bytes.Clone(c.line), "\r\n"...)
 	})
@@ -66,7 +70,11 @@ func (s *session) selectAt(c *command, ext string, e mbox.Entry) (*exchange, err
 	}
 	switch st, code, _ := imapwire.ParseStatus(x.tagged); {
 	case st == imapwire.OK:
-		s.opened(selection{at: s.at(server), name: e.Name, ext: ext, fixed: imapwire.CodeName(code) == "READ-ONLY"})
+		s.opened(selection{at: s.at(server), name: e.Name, ext: ext, fence: fence, examined: c.name == "EXAMINE",
+			fixed: imapwire.CodeName(code) == "READ-ONLY"})
+		if bytes.Contains(bytes.ToUpper(c.Rest()), []byte("VENDOR.")) { // Cyrus: VENDOR.CMU-INCLUDE-EXPUNGED shows other messages
+			s.sel.at.forbidResume(reasonUnsupported)
+		}
 	case st == imapwire.Bad && here && s.at(server) == b:
 		s.opened(old) // Cyrus: what is not understood closes nothing
 	}
@@ -78,7 +86,9 @@ func (s *session) opened(sel selection) {
 	s.setSelected(sel)
 	s.srv.follow.watch(s, sel.name, sel.at.server)
 	sel.at.setSelected(true)
-	s.leaveIfHeld(sel.name)
+	if locate.Held(s.cfg.Directory.View(), sel.name) { // since the lookup, so Occupants has missed it
+		s.nudge()
+	}
 }
 
 // deselect notes that nothing is selected; what the backend thinks is the caller's business.
@@ -144,42 +154,17 @@ func (s *session) unselect(c *command) error {
 		return err
 	}
 	if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
-		s.opened(old)
+		if s.opened(old); old.untold {
+			s.cannotResume(mailboxGone)
+		}
 	}
 	return s.tagged(c, x)
 }
 
 // noop executes NOOP: the backend of the selected mailbox tells its news.
 func (s *session) noop(c *command) error {
-	if s.sel.at == nil {
-		return ok("Completed")
-	}
-	if s.endIfMoved() {
-		s.sel.at.drain()
+	if s.sel.at == nil || s.sel.detached {
 		return ok("Completed")
 	}
 	return s.relay(c)
-}
-
-// mailboxMoved is called by the follower: the selected mailbox is on another server now. The old
-// server goes on serving it until it stops by itself; a client in IDLE is told at once.
-func (s *session) mailboxMoved() {
-	s.mu.Lock()
-	s.sel.moved = true
-	idle := s.command == "IDLE"
-	s.mu.Unlock()
-	if idle {
-		s.endIfMoved()
-	}
-}
-
-// endIfMoved asks the session to end if its selected mailbox is on another server now, and reports whether it is.
-func (s *session) endIfMoved() bool {
-	s.mu.Lock()
-	moved := s.sel.moved && s.sel.at != nil
-	s.mu.Unlock()
-	if moved {
-		s.end("UNAVAILABLE", "Mailbox moved, reconnect")
-	}
-	return moved
 }

@@ -27,14 +27,15 @@ import (
 
 // Server is an IMAP frontend. Its methods may be called from any goroutine.
 type Server struct {
-	cfg     Config
-	caps    *capTable
-	follow  *follower
-	metrics *metrics
-	place   placer
-	pause   signOnPauses
-	spaces  namespaces
-	warm    *warmPool
+	cfg      Config
+	caps     *capTable
+	follow   *follower
+	metrics  *metrics
+	place    placer
+	pause    signOnPauses
+	spaces   namespaces
+	warm     *warmPool
+	resuming resumeSlots
 	// mapChange is follow.next, bound once so that lookups do not allocate.
 	mapChange func() <-chan struct{}
 	// meetings are the visits to backends that logins wait for.
@@ -108,7 +109,7 @@ func (s *Server) Serve(ln net.Listener, implicit *tls.Config) error {
 
 // serve is the life of one connection.
 func (s *Server) serve(conn net.Conn, implicit *tls.Config, refer referrals) {
-	peer, local, err := listen.Named(conn, s.cfg.Proxies)
+	peer, local, proxyTLS, err := listen.NamedTLS(conn, s.cfg.Proxies)
 	if err != nil {
 		s.cfg.Logger.Warn("cannot determine the client's address", "err", err)
 		conn.Close()
@@ -116,7 +117,7 @@ func (s *Server) serve(conn net.Conn, implicit *tls.Config, refer referrals) {
 	}
 	conn = socket.New(conn)
 	ss := s.newSession(conn, peer, local)
-	ss.refer = refer
+	ss.refer, ss.proxyTLS = refer, proxyTLS && s.cfg.ProxiesEndTLS
 	if err := s.admit(ss); err != nil {
 		ss.log().Info("connection refused", "err", err)
 		s.metrics.refused.Inc()
@@ -258,6 +259,7 @@ func (s *Server) count() int {
 type SessionInfo struct {
 	ID       string
 	User     string // "" before login
+	By       string // who logged in, if they act for User
 	Peer     string
 	TLS      bool
 	Since    time.Time
@@ -265,6 +267,7 @@ type SessionInfo struct {
 	Command  string    // verb being executed, "" when idle
 	Mailbox  string    // selected, as the client named it
 	Backend  string    // of the selected mailbox
+	Detached bool      // from that backend, and waiting to resume
 	Backends []string  // all open connections
 	In, Out  int64     // octets from the client, up to the last command, and to it
 }
@@ -293,10 +296,10 @@ func (s *Server) SessionCount() int {
 func (s *session) info() SessionInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := SessionInfo{ID: s.id, User: string(s.user), Peer: s.peer.String(), TLS: s.secure(), Since: s.since, Active: s.began,
+	i := SessionInfo{ID: s.id, User: string(s.user), By: s.by, Peer: s.peer.String(), TLS: s.secure(), Since: s.since, Active: s.began,
 		Command: s.command, Mailbox: s.sel.ext, In: s.came, Out: s.out.total.Load()}
 	if s.sel.at != nil {
-		i.Backend = string(s.sel.at.server)
+		i.Backend, i.Detached = string(s.sel.at.server), s.sel.detached
 	}
 	for _, c := range s.conns {
 		i.Backends = append(i.Backends, string(c.server))

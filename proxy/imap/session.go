@@ -44,6 +44,7 @@ type session struct {
 	conn        net.Conn // sock, or TLS over it; by mu
 	clear       net.Conn // takes the read deadline: sock, or where decompressed text comes from; by mu
 	peer, local netip.AddrPort
+	proxyTLS    bool // see auth.Conn
 	in          *imapwire.Reader
 	out         sharedWriter
 	buf         []byte    // of the current line
@@ -79,9 +80,11 @@ type session struct {
 	conns       []*conn                        // at most one for each server; also read by others, by mu, and never changed in place
 	traces      bool                           // a command has left something on them that prevents reuse (see lastingVerbs)
 	modseq      bool                           // the current command may turn CONDSTORE on (see mentionsModseq)
+	denormal    bool                           // the current command has a mailbox name that is not in normal form
 	deferred    bool                           // the selected mailbox's connection has not been sent the last ENABLE
 	inherited   bool                           // it has been counted as a session that reused a connection
 	heir        *heir                          // nil: none of them outlives the session
+	gap         *gap                           // nil until the session has detached
 	special     specialUse
 	plus        magicPlus
 	refer       referrals
@@ -93,6 +96,7 @@ type session struct {
 
 	// What operators see. The driver writes it with the lock, and reads it without.
 	user    mbox.UserID // "" before login
+	by      string      // who logged in, if they act for user
 	sel     selection
 	command string    // verb being executed, "" when idle
 	began   time.Time // when the last command began
@@ -103,6 +107,7 @@ type session struct {
 	parked  ticket      // while the driver is no goroutine; else 0
 	alarm   *time.Timer // rouses it
 	waiting bool        // the driver waits for the client, between two lines
+	nudged  bool        // the driver is to call attend
 	dead    bool
 	severed bool
 	alerts  map[string]struct{} // texts of alerts the client has seen
@@ -191,6 +196,10 @@ func (s *session) step() bool {
 	if err == errQuiet {
 		return true
 	}
+	if errors.Is(err, errNudged) {
+		s.attend()
+		return true
+	}
 	s.idleFrom = time.Time{}
 	if err != nil {
 		return s.readFailed(err)
@@ -204,7 +213,7 @@ func (s *session) step() bool {
 
 // await reads the next line of the client. It fails with os.ErrDeadlineExceeded when the client has
 // been silent until then, or when the session is to end, and with errQuiet when the session can be parked
-// meanwhile: it is to be called again then.
+// meanwhile, or errNudged: it is to be called again then.
 func (s *session) await(until time.Time) ([]byte, error) {
 	if !s.woken && bytes.IndexByte(s.in.Buffered(), '\n') < 0 {
 		if s.sel.at != nil {
@@ -240,6 +249,10 @@ func (s *session) awaitLine(until time.Time) ([]byte, error) {
 		s.mu.Unlock()
 		return nil, os.ErrDeadlineExceeded
 	}
+	if s.nudged {
+		s.mu.Unlock()
+		return nil, errNudged
+	}
 	if s.phase != fresh { // before login one deadline holds for everything
 		// Up to a second late, so that not every command has to set it.
 		if slack := s.srv.slack(); until.After(s.deadline) || s.deadline.Sub(until) > slack {
@@ -256,6 +269,12 @@ func (s *session) awaitLine(until time.Time) ([]byte, error) {
 	}
 	s.mu.Lock()
 	s.waiting = false
+	if s.nudged && s.ending == nil {
+		s.deadline = longAgo // see interrupt
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			err = errNudged
+		}
+	}
 	s.mu.Unlock()
 	return line, err
 }
@@ -337,6 +356,7 @@ func (s *session) execute(line []byte) bool {
 	s.first = false
 	s.busy(c.name, c.began)
 	s.traces = s.traces || slices.Contains(lastingVerbs, c.name)
+	s.denormal = false
 	s.modseq = c.name != "ENABLE" && mentionsModseq(line)
 	if s.sel.at != nil && (c.verb == nil || c.verb.route != routeRelay || c.verb.bare && c.open) { // the last has a literal to be skipped
 		s.sel.at.drain() // answers come in the order of the commands
@@ -381,6 +401,11 @@ func (s *session) dispatch(c *command) error {
 	}
 	if err := s.refreshAccount(); err != nil {
 		return err
+	}
+	if s.noticeLoss(); v.needsMailbox() {
+		if err := s.needMailbox(c); err != nil {
+			return err
+		}
 	}
 	if err := s.catchUp(c); err != nil {
 		return s.refuseLiteral(c, err)
@@ -515,7 +540,7 @@ func (s *session) busy(cmd string, at time.Time) {
 
 // authConn describes the client to package auth.
 func (s *session) authConn() auth.Conn {
-	c := auth.Conn{Protocol: "imap", Peer: s.peer, Local: s.local, SessionID: s.id, Shown: s.token}
+	c := auth.Conn{Protocol: "imap", Peer: s.peer, Local: s.local, ProxyTLS: s.proxyTLS, SessionID: s.id, Shown: s.token}
 	if s.cfg.Namespace.MagicPlus && s.phase == fresh {
 		s.plus.ns, c.Login = &s.cfg.Namespace, &s.plus
 	}
@@ -532,5 +557,5 @@ func (s *session) authConn() auth.Conn {
 // secure reports whether the client's connection is encrypted.
 func (s *session) secure() bool {
 	_, ok := s.conn.(*tls.Conn)
-	return ok
+	return ok || s.proxyTLS
 }

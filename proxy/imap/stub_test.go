@@ -319,6 +319,9 @@ func (c *stubConn) read(refuse func(line []byte, lit imapwire.Literal) bool) ([]
 				return nil, false
 			}
 		}
+		if lit.Size >= 1<<31 { // Cyrus exits
+			return nil, false
+		}
 		data := make([]byte, lit.Size)
 		if _, err := io.ReadFull(c.r, data); err != nil {
 			return raw, false

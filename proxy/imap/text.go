@@ -3,6 +3,8 @@ package imap
 import (
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	"murder/internal/imapwire"
 )
 
@@ -14,7 +16,19 @@ func (s *session) nameString(name string) string {
 	return imapwire.Astring(name)
 }
 
-func (s *session) utf8() bool { return s.enabled&utf8Accept != 0 }
+func (s *session) utf8() bool { return s.enabled&(utf8Accept|imap4rev2) != 0 }
+
+// normalized returns the name of the mailbox that a backend will use for ext. The backend is still sent ext, so that it
+// reports the difference with OLDNAME (RFC 9051 section 6.3.9.7).
+//
+// Cyrus: normalize_mboxname converts to NFC in SELECT, EXAMINE, APPEND, REPLACE, CREATE, DELETE and RENAME, and nowhere else.
+func (s *session) normalized(ext string) string {
+	if !s.utf8() || norm.NFC.IsNormalString(ext) {
+		return ext
+	}
+	s.denormal = true
+	return norm.NFC.String(ext)
+}
 
 // appendName writes a mailbox name for a backend, after a space.
 func appendName(dst []byte, name string) []byte {

@@ -16,7 +16,7 @@ import (
 // A mailbox that leaves a server, or gets another name, looks there as if somebody had removed all its messages, and a
 // client with a copy of them removes those, too. So such words are passed on only when the map, asked anew, still has the
 // mailbox there, and the server, too: it tells the map of a move before it gives the mailbox up, but of another name only
-// afterwards. Otherwise the session ends, and the client finds its messages when it comes back. Of a mailbox that has been
+// afterwards. Otherwise the connection is given up, and the session detaches or ends. Of a mailbox that has been
 // deleted, the words are true.
 //
 // Cyrus: index_check writes "* 1 EXPUNGE" for each message, or "* VANISHED 1:" and the last UID, whoever asks and
@@ -31,16 +31,10 @@ const firstGone = "* 1 EXPUNGE\r\n"
 
 // census is what a pump knows of the mailbox that is open on its connection.
 type census struct {
-	opened
+	entry    mbox.Entry // in the map; without a name once the client knows that it is gone
 	messages int
 	// held is how many times firstGone has come in a row and has not been passed on.
 	held int
-}
-
-// opened is the mailbox that a command opens.
-type opened struct {
-	entry mbox.Entry // in the map; without a name once the client knows that it is gone
-	ext   string     // as the client names it
 }
 
 // number handles a line that may change the number of messages; done means that it has been read. False as more ends
@@ -56,14 +50,20 @@ func (c *conn) number(head []byte, x *exchange) (done, more bool) {
 	}
 	switch word, _ = imapwire.CutWord(rest); strings.ToUpper(string(word)) {
 	case "EXISTS":
-		c.census.messages = n
+		if n != c.census.messages {
+			c.census.messages = n
+			c.viewChanged(false)
+		}
 	case "EXPUNGE":
+		if n > c.census.messages {
+			c.forbidResume(reasonUnsupported) // the client and the backend count differently
+		}
 		c.census.messages--
 		if n == 1 {
 			c.census.held++
 			return true, c.skip()
 		}
-		return false, c.believes(true, nil, x)
+		return false, c.confirmExpunge(true, nil, x)
 	}
 	return false, true
 }
@@ -85,7 +85,7 @@ func (c *conn) vanished(x *exchange) bool {
 				return false
 			}
 		}
-		if !c.believes(c.census.messages > 0, next, x) {
+		if !c.confirmExpunge(c.census.messages > 0, next, x) {
 			return false
 		}
 	}
@@ -117,7 +117,7 @@ func (c *conn) release(next []byte, x *exchange) bool {
 	}
 	c.census.held = 0
 	// Messages that are left prove that the mailbox is, once it is known that no more of these lines follow.
-	if !c.believes(next != nil && c.census.messages > 0, next, x) {
+	if !c.confirmExpunge(next != nil && c.census.messages > 0, next, x) {
 		return false
 	}
 	c.s.writeRaw(bytes.Repeat([]byte(firstGone), n))
@@ -133,6 +133,15 @@ func (c *conn) silent() bool {
 	busy := len(c.queue) > 0 && !c.queue[0].rests
 	c.mu.Unlock()
 	return busy || c.release(nil, nil)
+}
+
+// confirmExpunge is believes for an expunge, which the caller relays after true.
+func (c *conn) confirmExpunge(some bool, next []byte, x *exchange) bool {
+	if !c.believes(some, next, x) {
+		return false
+	}
+	c.viewChanged(true)
+	return true
 }
 
 // believes decides whether messages have been removed, as the backend says, or the mailbox has left that server. Then the
@@ -179,17 +188,18 @@ type sight struct {
 // that at the same time, of which one asks for all who came before.
 func (c *conn) serves() bool {
 	defer c.extend() // the backend was not silent meanwhile
-	s, name := c.s, c.census.ext
+	s := c.s
 	s.mu.Lock()
-	user := string(s.user)
+	user := s.user
 	s.mu.Unlock()
+	name, _ := s.cfg.Namespace.View(user, s.admin, false).External(c.census.entry.Name) // UTF-8 is not enabled there
 	for since := time.Now(); ; {
 		found := <-s.srv.sights.DoChan(string(c.server+" "+mbox.Server(c.census.entry.Name)), func() (any, error) {
 			saw := sight{asked: time.Now()}
-			so, err := s.srv.connect(s.srv.ctx, c.server, user, "")
+			so, err := s.srv.connect(s.srv.ctx, c.server, string(user), "")
 			if err == nil {
 				so.Net.SetDeadline(time.Now().Add(s.cfg.Limits.BackendReply))
-				_, err = so.Examine(name)
+				_, err = so.Examine(string(name))
 				so.Net.Close()
 			}
 			saw.there = err == nil

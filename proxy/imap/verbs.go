@@ -39,6 +39,11 @@ type verb struct {
 	note   string // for the documentation
 }
 
+// needsMailbox reports whether a detached session must resume before the command.
+func (v *verb) needsMailbox() bool {
+	return v.phases == selected && v.name != "UNSELECT" || v.name == "NOOP"
+}
+
 // verbs is the command table by name. A name that is missing is unknown: BAD.
 var verbs = make(map[string]*verb)
 

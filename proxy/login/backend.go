@@ -129,10 +129,10 @@ func (c *Session) Connect(account auth.Account, authz string, name mbox.Name, si
 		c.srv.users.Release(account.Name)
 		return nil, err
 	}
-	c.user, c.backend, c.mailbox = account.Name, b, name
+	c.user, c.by, c.backend, c.mailbox = account.Name, account.By, b, name
 	c.srv.metrics.logins.WithLabelValues("ok").Inc()
 	c.Log = c.Log.With("user", account.Name, "backend", string(b.Server()))
-	c.Log.Info("login", append([]any{"tls", c.tls != nil}, account.Facts()...)...)
+	c.Log.Info("login", append([]any{"tls", c.TLS()}, account.Facts()...)...)
 	return b, nil
 }
 
@@ -201,6 +201,8 @@ func (s *Server) Open(ctx context.Context, server mbox.Server, authz string, sig
 	err = signOn(ctx, b, authz)
 	release()
 	switch {
+	case authz != "" && locate.OffLimits(s.cfg.Directory.View(), server):
+		err = ErrMoving
 	case errors.Is(err, ErrOurIdentity):
 		s.cfg.Backends.LoginFailed(server, s.proto.Service, err)
 	case err == nil && authz != "", // without a user, only the greeting was read

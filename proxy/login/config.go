@@ -70,7 +70,9 @@ type Config struct {
 	TLS       *tls.Config // nil: neither STARTTLS nor TLS listeners
 	// Proxies are load balancers whose connections begin with a header of the PROXY protocol.
 	Proxies []netip.Prefix
-	Limits  Limits
+	// ProxiesEndTLS believes a proxy whose header says that the client has used TLS.
+	ProxiesEndTLS bool
+	Limits        Limits
 
 	Logger  *slog.Logger          // nil discards
 	Metrics prometheus.Registerer // nil for none

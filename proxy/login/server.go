@@ -61,14 +61,14 @@ func (s *Server) Serve(ln net.Listener, implicit *tls.Config) error {
 
 // serve is the life of one connection.
 func (s *Server) serve(sock net.Conn, at net.Addr, implicit *tls.Config) {
-	peer, local, err := listen.Named(sock, s.cfg.Proxies)
+	peer, local, proxyTLS, err := listen.NamedTLS(sock, s.cfg.Proxies)
 	if err != nil {
 		s.cfg.Logger.Warn("cannot determine the client's address", "protocol", s.proto.Name, "err", err)
 		sock.Close()
 		return
 	}
 	c := s.newSession(sock, peer, local)
-	c.Listener = at
+	c.Listener, c.proxyTLS = at, proxyTLS && s.cfg.ProxiesEndTLS
 	defer c.close()
 	leave, err := s.gate.Enter(peer.Addr(), c)
 	if err != nil {
@@ -123,6 +123,7 @@ func (s *Server) Go(f func(context.Context)) { s.own.Go(func() { f(s.ctx) }) }
 type Info struct {
 	ID      string
 	User    string // "" before login
+	By      string // who logged in, if they act for User
 	Peer    string
 	TLS     bool
 	Since   time.Time

@@ -36,16 +36,17 @@ type Session struct {
 	// Listener is where the client came in; behind a load balancer the address that he knows is another.
 	Listener net.Addr
 
-	srv    *Server
-	cfg    *Config
-	sock   net.Conn // below TLS
-	client leg
-	tls    *tls.ConnectionState
-	peer   netip.AddrPort
-	local  netip.AddrPort
-	since  time.Time
-	last   atomic.Int64 // unix nanoseconds of the last octet relayed
-	cancel context.CancelFunc
+	srv      *Server
+	cfg      *Config
+	sock     net.Conn // below TLS
+	client   leg
+	tls      *tls.ConnectionState
+	proxyTLS bool // see auth.Conn
+	peer     netip.AddrPort
+	local    netip.AddrPort
+	since    time.Time
+	last     atomic.Int64 // unix nanoseconds of the last octet relayed
+	cancel   context.CancelFunc
 
 	failures, bad int
 	// Tried is the name in the last attempt to log in, for the log.
@@ -53,6 +54,7 @@ type Session struct {
 
 	mu        sync.Mutex
 	user      string
+	by        string // who logged in, if they act for user
 	secured   bool
 	backend   *Backend
 	mailbox   mbox.Name // by which backend was found
@@ -65,11 +67,11 @@ type Session struct {
 func (c *Session) Config() *Config { return c.cfg }
 
 // TLS reports whether the connection is secured.
-func (c *Session) TLS() bool { return c.tls != nil }
+func (c *Session) TLS() bool { return c.tls != nil || c.proxyTLS }
 
 // Conn describes the client for auth.
 func (c *Session) Conn() auth.Conn {
-	return auth.Conn{Protocol: c.srv.proto.Name, Peer: c.peer, Local: c.local, TLS: c.tls, SessionID: c.ID}
+	return auth.Conn{Protocol: c.srv.proto.Name, Peer: c.peer, Local: c.local, TLS: c.tls, ProxyTLS: c.proxyTLS, SessionID: c.ID}
 }
 
 // ReadLine reads a line of at most limit octets without its end. A client that begins with a TLS
@@ -143,10 +145,10 @@ func (c *Session) Enter(account auth.Account) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.user = account.Name
+	c.user, c.by = account.Name, account.By
 	c.srv.metrics.logins.WithLabelValues("ok").Inc()
 	c.Log = c.Log.With("user", account.Name)
-	c.Log.Info("login", "tls", c.tls != nil)
+	c.Log.Info("login", "tls", c.TLS())
 	return nil
 }
 
@@ -232,7 +234,7 @@ func (c *Session) close() {
 func (c *Session) info() Info {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	info := Info{ID: c.ID, User: c.user, Peer: c.peer.String(), TLS: c.secured, Since: c.since, Active: c.since}
+	info := Info{ID: c.ID, User: c.user, By: c.by, Peer: c.peer.String(), TLS: c.secured || c.proxyTLS, Since: c.since, Active: c.since}
 	if last := c.last.Load(); last != 0 {
 		info.Active = time.Unix(0, last)
 	}

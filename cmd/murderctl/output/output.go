@@ -8,6 +8,8 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+
+	"murder/cluster/admin"
 )
 
 // Format is how to print.
@@ -49,14 +51,44 @@ func (t *Table) Row(values ...any) {
 	t.Rows = append(t.Rows, row)
 }
 
-// Print writes value as JSON, or its table.
+// Text is admin.Printable for several lines.
+func Text(text string) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		lines[i] = admin.Printable(line)
+	}
+	return strings.Join(lines, "\n")
+}
+
+// Escaped returns a writer that applies Text, but keeps tabs. A character must not be split between two writes.
+func Escaped(w io.Writer) io.Writer { return escaper{w} }
+
+type escaper struct{ w io.Writer }
+
+func (e escaper) Write(p []byte) (int, error) {
+	cells := strings.Split(string(p), "\t")
+	for i, cell := range cells {
+		cells[i] = Text(cell)
+	}
+	if _, err := io.WriteString(e.w, strings.Join(cells, "\t")); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// Print writes value as JSON, or its table. Users choose the names in a table, so it is escaped.
 func Print(w io.Writer, f Format, value any, t Table) error {
-	switch f {
-	case JSONFormat:
+	if f == JSONFormat {
 		enc := json.NewEncoder(w)
 		enc.SetIndent("", "  ")
 		return enc.Encode(value)
-	case PlainFormat:
+	}
+	for _, row := range t.Rows {
+		for i, cell := range row {
+			row[i] = admin.Printable(cell)
+		}
+	}
+	if f == PlainFormat {
 		for _, row := range t.Rows {
 			if _, err := fmt.Fprintln(w, strings.Join(row, "\t")); err != nil {
 				return err
@@ -82,7 +114,7 @@ func Print(w io.Writer, f Format, value any, t Table) error {
 		}
 	}
 	if t.Foot != "" {
-		_, err := fmt.Fprintln(w, t.Foot)
+		_, err := fmt.Fprintln(w, Text(t.Foot))
 		return err
 	}
 	return nil

@@ -291,7 +291,7 @@ func (r *runner) describe(took time.Duration) {
 	first := r.plan.nodes[0]
 	ctl := filepath.Join(filepath.Dir(r.o.Program), "murderctl")
 	r.print("  addresses for scripts: . %s", r.plan.env())
-	r.print("  cluster status:        %s --addr %s cluster status", ctl, first.socket)
+	r.print("  cluster status:        %s --addr %s node list", ctl, first.socket)
 	r.print("  kill a node:           kill -9 $%s_PID", strings.ToUpper(first.id))
 	r.print("  restart it:            %s\n", r.commandLine(first))
 }

@@ -17,6 +17,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/config"
+	"murder/internal/demo"
 	"murder/internal/mbox"
 	"murder/internal/tlsconf"
 )
@@ -24,7 +25,7 @@ import (
 // Ports of every node; clusterPort is for nodes only.
 var ports = map[string]int{
 	"cluster": 7401, "gossip": 7402, "mupdate": 3905, "imap": 1143, "imaps": 1993, "lmtp": 2003, "pop3": 1110, "sieve": 4190,
-	"socketmap": 7404, "http": 7403, "console": 7405, "dav": 8008,
+	"socketmap": 7404, "http": 7403, "console": 7405, "dav": 8008, "csync": 2505,
 }
 
 // Where each kind of node begins among the addresses of the net.
@@ -51,7 +52,7 @@ func (n *node) listens(c *config.Config) {
 	for service, addrs := range map[string][]string{
 		"cluster": {c.Cluster.Listen}, "gossip": {c.Gossip.Listen}, "http": {c.Admin.Listen}, "mupdate": c.MUPDATE.Listen, "imap": c.IMAP.Listen,
 		"imaps": c.IMAP.ListenTLS, "lmtp": c.LMTP.Listen, "pop3": c.POP3.Listen, "sieve": c.Sieve.Listen,
-		"socketmap": c.Socketmap.Listen, "dav": c.HTTP.Listen, "console": c.Console.Listen,
+		"socketmap": c.Socketmap.Listen, "dav": c.HTTP.Listen, "console": c.Console.Listen, "csync": c.Replication.Listen,
 	} {
 		if len(addrs) > 0 && addrs[0] != "" {
 			n.addr[service] = addrs[0]
@@ -141,7 +142,11 @@ func newPlan(o *Options) (*plan, error) {
 		p.remove = true
 	}
 	for i := range o.Coordinators {
-		p.add(fmt.Sprintf("c%d", i+1), config.Coordinator, firstCoordinator+i, "mupdate", "http", "console")
+		services := []string{"mupdate", "http", "console"}
+		if len(o.Backends) > 0 { // demo backends do not replicate
+			services = append(services, "csync")
+		}
+		p.add(fmt.Sprintf("c%d", i+1), config.Coordinator, firstCoordinator+i, services...)
 	}
 	for i := range o.Frontends {
 		services := []string{"mupdate", "http", "console", "imap", "imaps", "lmtp", "pop3", "sieve", "socketmap"}
@@ -289,10 +294,16 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 		c.Move.Authname, c.Move.Password = o.Admins[0].Name, o.Admins[0].Password
 		c.Move.Settle = config.Duration{}
 	}
+	if csync, ok := n.addr["csync"]; ok {
+		c.Replication.Listen, c.Replication.AllowPlaintext = []string{csync}, true
+	}
 	if n.role == config.Frontend {
 		c.TLS.CertFile, c.TLS.KeyFile = p.file("cert.pem"), p.file("key.pem")
 		c.Users.File = p.file("users")
 		c.IMAP.Listen, c.IMAP.ListenTLS = []string{n.addr["imap"]}, []string{n.addr["imaps"]}
+		if o.DemoBackends > 0 {
+			c.IMAP.Suppress = demo.Partial
+		}
 		c.POP3.Listen, c.POP3.ListenTLS = []string{n.addr["pop3"]}, nil
 		c.Sieve.Listen = []string{n.addr["sieve"]}
 		c.LMTP.Listen = []string{n.addr["lmtp"]}

@@ -38,7 +38,7 @@ func (r *runner) tour(ctx context.Context) error {
 		{"Deliver to both with one LMTP transaction at the frontend", t.deliver},
 		{"Read both messages over IMAP at the frontend", t.read},
 		{fmt.Sprintf("Move %s from %s to %s while mail arrives", users[0].Name, b1.Name, b2.Name), t.moveUnderLoad(b2)},
-		{fmt.Sprintf("Move %s back to %s, also while mail arrives", users[0].Name, b1.Name), t.moveUnderLoad(b1)},
+		{fmt.Sprintf("Move %s back to %s, with an IMAP session in IDLE", users[0].Name, b1.Name), t.idleAcrossMove(t.moveUnderLoad(b1))},
 		{"Kill the leader (SIGKILL)", t.killLeader},
 		{"Read mail during the leader election", t.read},
 		{fmt.Sprintf("Create a mailbox for %s during the failover", users[2].Name), t.createDuringFailover},
@@ -230,6 +230,10 @@ func (g *guide) subjects(ctx context.Context, user Account) (map[string]int, err
 }
 
 func (g *guide) login(ctx context.Context, addr string, a Account) (*imapclient.Client, error) {
+	return g.loginWith(ctx, addr, a, nil)
+}
+
+func (g *guide) loginWith(ctx context.Context, addr string, a Account, options *imapclient.Options) (*imapclient.Client, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
@@ -237,7 +241,7 @@ func (g *guide) login(ctx context.Context, addr string, a Account) (*imapclient.
 	if deadline, ok := ctx.Deadline(); ok {
 		conn.SetDeadline(deadline)
 	}
-	c := imapclient.New(conn, nil)
+	c := imapclient.New(conn, options)
 	if err := c.Login(a.Name, a.Password).Wait(); err != nil {
 		c.Close()
 		return nil, fmt.Errorf("logging in at %s as %s: %w", addr, a.Name, err)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/emersion/go-smtp"
 
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 )
 
 // moveUnderLoad returns a step that moves the first user while one message after another is delivered to them, and then
@@ -64,7 +64,7 @@ func (g *guide) deliverUntil(ctx context.Context, done <-chan struct{}, to Accou
 	return sent, deferred, nil
 }
 
-// move does what murderctl move user USER --to SERVER --now --yes does.
+// move does what murderctl move user USER --to BACKEND --now --yes does.
 func (g *guide) move(ctx context.Context, user Account, to Backend) (status move.PlanStatus, err error) {
 	conn, err := g.client(g.plan.nodes[0])
 	if err != nil {

@@ -1,0 +1,215 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The states of a BackendStatus and of a BackendHealth.
+const (
+	BackendUp            = "up"
+	BackendDown          = "down"
+	BackendRefused       = "refused"       // it refuses the frontends' login
+	BackendUnusable      = "unusable"      // it responds, but logins fail otherwise
+	BackendMisconfigured = "misconfigured" // a check has found a setting that makes it unusable
+	BackendFenced        = "fenced"
+	BackendAbsent        = "absent"   // of a service only: the backend does not seem to run it
+	BackendDegraded      = "degraded" // of a backend only: some frontends fail, or a service other than IMAP and LMTP
+	BackendUnknown       = "unknown"  // of a backend only: no frontend has tried it
+)
+
+// backendServices are in the order in which users miss them. loss completes "2 users ...".
+var backendServices = []struct{ key, name, loss string }{
+	{"imap", "IMAP", "cannot read mail"},
+	{"lmtp", "LMTP", "cannot receive mail"},
+	{"pop3", "POP3", "cannot read mail with POP3"},
+	{"sieve", "ManageSieve", "cannot edit filters"},
+	{"http", "HTTP", "cannot use calendars, contacts or JMAP"},
+	{"nntp", "NNTP", "cannot read news"},
+}
+
+// ServiceHealth joins what the frontends know about one service of a backend.
+type ServiceHealth struct {
+	Service, Name string        // "sieve", "ManageSieve"
+	Reached       int           // by this many frontends
+	Failing       []string      // the other frontends that have tried
+	Failure       BackendStatus // the oldest
+	loss          string
+}
+
+// Out reports whether no frontend can use the service.
+func (s ServiceHealth) Out() bool { return s.Reached == 0 && len(s.Failing) > 0 }
+
+// Tried is the number of frontends that have used the service, or tried to.
+func (s ServiceHealth) Tried() int { return s.Reached + len(s.Failing) }
+
+// BackendHealth is the verdict on a backend. Every command, page and event takes it from Backend.Health.
+type BackendHealth struct {
+	State    string
+	Since    time.Time
+	Services []ServiceHealth // IMAP and LMTP first
+	// Worst is the failing service that users miss most, or IMAP if all work.
+	Worst ServiceHealth
+
+	// The rest is empty unless Failing.
+	What    string // continues the backend's name: "is down"
+	Cause   string
+	Impact  string // one sentence
+	Advice  string
+	Command string
+	Urgency string
+}
+
+// Failing reports whether some frontend cannot use some service.
+func (h BackendHealth) Failing() bool { return len(h.Worst.Failing) > 0 }
+
+// Out reports whether reading or delivering mail fails at every frontend.
+func (h BackendHealth) Out() bool { return h.Services[0].Out() || h.Services[1].Out() }
+
+// Service returns one of Services.
+func (h BackendHealth) Service(name string) ServiceHealth {
+	return h.Services[slices.IndexFunc(h.Services, func(s ServiceHealth) bool { return s.Service == name })]
+}
+
+// Health derives the verdict from what the frontends report.
+func (b Backend) Health() BackendHealth {
+	var h BackendHealth
+	tried := 0
+	for _, kind := range backendServices {
+		s := b.serviceHealth(kind.key)
+		s.Name, s.loss, tried = kind.name, kind.loss, tried+s.Tried()
+		h.Services = append(h.Services, s)
+	}
+	worst := slices.IndexFunc(h.Services[:2], ServiceHealth.Out)
+	if worst < 0 {
+		worst = max(0, slices.IndexFunc(h.Services, func(s ServiceHealth) bool { return len(s.Failing) > 0 }))
+	}
+	h.Worst = h.Services[worst]
+	switch {
+	case b.Fenced:
+		h.State = BackendFenced
+	case h.Failing():
+		b.explain(&h)
+	case tried == 0:
+		h.State = BackendUnknown
+	default:
+		h.State = BackendUp
+		for _, s := range b.Services {
+			if s.Service == "imap" && (h.Since.IsZero() || s.Since.Before(h.Since)) {
+				h.Since = s.Since
+			}
+		}
+	}
+	return h
+}
+
+func (b Backend) serviceHealth(service string) ServiceHealth {
+	h := ServiceHealth{Service: service}
+	for _, s := range b.Services {
+		switch {
+		case b.Fenced || s.Service != service || s.State == BackendAbsent || s.State == BackendFenced:
+		case s.State == BackendUp:
+			h.Reached++
+		default:
+			if h.Failing = append(h.Failing, s.Node); len(h.Failing) == 1 || s.Since.Before(h.Failure.Since) {
+				h.Failure = s
+			}
+		}
+	}
+	return h
+}
+
+// explain words an outage.
+func (b Backend) explain(h *BackendHealth) {
+	worst, failure, imap, lmtp := h.Worst, h.Worst.Failure, h.Services[0], h.Services[1]
+	h.State, h.Since, h.Cause, h.Urgency = BackendDegraded, failure.Since, BriefError(failure.LastError), UrgencyNow
+	if h.Out() {
+		h.State = failure.State
+	}
+	switch {
+	case !worst.Out():
+		h.What = fmt.Sprintf("fails for %s from %s", worst.Name, Few(worst.Failing))
+	case failure.State == BackendRefused:
+		h.What = "refuses the frontends' login for " + worst.Name
+	case failure.State != BackendDown:
+		h.What = "is " + failure.State
+	case imap.Out() && lmtp.Reached == 0:
+		h.What = "is down"
+	default:
+		h.What = "is down for " + worst.Name
+	}
+
+	users := Number(b.Users) + " users"
+	if b.Users == 1 {
+		users = "1 user"
+	}
+	switch {
+	case b.Mailboxes == 0:
+		h.Urgency, h.Impact = UrgencyToday, "It has no mailboxes, so no user is affected."
+	case b.Users == 0:
+		h.Impact = "It has no inboxes, but " + Count(b.Mailboxes, "other mailbox") + "."
+	case !worst.Out():
+		h.Impact = fmt.Sprintf("%s %s through %s.", users, worst.loss, Few(worst.Failing))
+	case imap.Out() && lmtp.Out():
+		h.Impact = users + " cannot read mail, and their new mail is deferred."
+	case lmtp.Out():
+		h.Impact = "New mail for " + users + " is deferred."
+	default:
+		h.Impact = users + " " + worst.loss + "."
+	}
+
+	var hints []string
+	for _, s := range h.Services {
+		if hint := s.Failure.Hint; hint != "" && !slices.Contains(hints, hint) {
+			hints = append(hints, hint)
+		}
+	}
+	h.Command = "murderctl backend check " + ShellWord(b.Server)
+	usual := ""
+	switch failure.State {
+	case BackendDown:
+		h.Command = "murderctl backend status " + ShellWord(b.Server)
+		if usual = "on that host, check that Cyrus is running (systemctl status cyrus-imapd)"; !worst.Out() {
+			usual = "check the network between the backend and those frontends"
+		}
+	case BackendRefused:
+		usual = "check the password, and proxyservers and lmtp_admins in its imapd.conf"
+	}
+	h.Advice = cmp.Or(strings.Join(hints, "; also "), usual)
+}
+
+// Finding returns the one finding about a backend's outage, if it has one.
+func (b Backend) Finding() (f Finding, ok bool) {
+	h := b.Health()
+	if !h.Failing() {
+		return f, false
+	}
+	return Finding{Level: LevelProblem, Kind: "backend", Subject: b.Server, Urgency: h.Urgency, Since: h.Since,
+		Detail: h.What + ": " + h.Cause, Impact: h.Impact, Users: b.Users, Mailboxes: b.Mailboxes,
+		Next: strings.TrimPrefix(h.Advice+"; then "+h.Command, "; then ")}, true
+}
+
+// Drained reports whether an operator has stopped the placement of new users on the backend.
+func (b Backend) Drained() bool {
+	return slices.ContainsFunc(b.Settings, func(s BackendSetting) bool { return s.Key == "drain" && s.Value == "yes" })
+}
+
+// Number writes 74902 as 74,902.
+func Number(n int) string {
+	if n < 1000 {
+		return strconv.Itoa(n)
+	}
+	return fmt.Sprintf("%s,%03d", Number(n/1000), n%1000)
+}
+
+// Few lists the first names, and counts the rest.
+func Few(names []string) string {
+	if len(names) > 4 {
+		return fmt.Sprintf("%s and %s more", strings.Join(names[:3], ", "), Number(len(names)-3))
+	}
+	return strings.Join(names, ", ")
+}

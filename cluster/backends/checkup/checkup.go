@@ -1,0 +1,303 @@
+// Package checkup runs the tests of package backendcheck on the nodes that have the credentials for them: on request for
+// murderctl backend check, and in the background for murderctl doctor.
+package checkup
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/internal/backend"
+	"murder/internal/backendcheck"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+const (
+	callCheck     = "backend-check"
+	callInventory = "backend-check-inventory"
+	callTest      = "backend-check-test"
+
+	atOnce      = 8 // backends
+	testTimeout = 90 * time.Second
+	leaderWait  = 2 * time.Second
+)
+
+// Frontend is what a node that serves clients tests with.
+type Frontend struct {
+	Backends  *backend.Set
+	Namespace mbox.Namespace
+	Own       func(netip.AddrPort) bool // see backend.Config
+	Services  []backend.Service         // that it serves, IMAP first
+	Admins    []string                  // see backendcheck.Target.Privileges
+	Watch     bool                      // also test in the background
+}
+
+// Config connects the service to its process. The functions may be called at any time after Register.
+type Config struct {
+	Backends *backends.Registry
+	Frontend func() *Frontend // nil unless the node is serving clients
+	Logins   func() []Login   // at this node's MUPDATE server
+	// Replication tests the replication from or to a backend.
+	Replication func(context.Context, mbox.Server) []backendcheck.Result
+}
+
+// Service is one node's part. Call Register before the node starts.
+type Service struct {
+	host  *service.Host
+	cfg   Config
+	admin backends.Admin
+
+	mu        sync.Mutex
+	watched   map[mbox.Server]watched
+	kept      map[mbox.Server]kept
+	schedules map[mbox.Server]*schedule
+}
+
+// Register adds the service to a node.
+func (s *Service) Register(h *service.Host, cfg Config) {
+	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachReturned)
+	s.watched, s.kept, s.schedules = make(map[mbox.Server]watched), make(map[mbox.Server]kept), make(map[mbox.Server]*schedule)
+	h.Register(service.Service{Name: "checkup", Run: s.watch, Findings: s.findings, Calls: []service.Call{
+		service.Handle(callCheck, service.AnyMember, func(ctx context.Context, _ identity.Member, req CheckRequest) (CheckReport, error) {
+			return s.coordinate(ctx, req)
+		}),
+		service.Handle(callInventory, service.Coordinators, func(_ context.Context, _ identity.Member, req CheckRequest) (inventory, error) {
+			s.forget(mbox.Server(req.Server))
+			f := s.cfg.Frontend()
+			return inventory{Names: s.names(), Frontend: f != nil && len(f.Services) > 0, Logins: s.cfg.Logins()}, nil
+		}),
+		service.Handle(callTest, service.Coordinators, s.test),
+		service.Handle(callAgain, service.Relayed, s.again),
+	}})
+}
+
+// names returns every unfenced backend that this node knows of.
+func (s *Service) names() []mbox.Server {
+	return slices.DeleteFunc(append(s.cfg.Backends.Names(backends.InUse), s.admin.Named()...), s.host.State().Fenced)
+}
+
+// CheckRequest selects the backends to test.
+type CheckRequest struct {
+	Server string `json:"server,omitempty"` // "" for all
+}
+
+// CheckReport has the results for each backend.
+type CheckReport struct {
+	Backends []CheckedBackend  `json:"backends"`
+	Only     string            `json:"only,omitempty"`    // the node that ran the tests alone, because it reaches no leader
+	Missing  map[string]string `json:"missing,omitempty"` // nodes that ran no tests, and why
+}
+
+// CheckedBackend has the results of all nodes for one backend. Equal results are merged.
+type CheckedBackend struct {
+	Server     string                  `json:"server"`
+	Problems   int                     `json:"problems"`
+	Privileges backendcheck.Privileges `json:"privileges,omitempty"` // of the frontends' identity
+	Results    []backendcheck.Result   `json:"results"`
+}
+
+func (b *CheckedBackend) add(node string, results ...backendcheck.Result) {
+	for _, r := range results {
+		i := slices.IndexFunc(b.Results, func(other backendcheck.Result) bool {
+			return other.Check == r.Check && other.Status == r.Status && other.Detail == r.Detail
+		})
+		if i < 0 {
+			i, b.Results = len(b.Results), append(b.Results, r)
+			if r.Status == backendcheck.Problem {
+				b.Problems++
+			}
+		}
+		if node != "" && !slices.Contains(b.Results[i].Nodes, node) {
+			b.Results[i].Nodes = append(b.Results[i].Nodes, node)
+		}
+	}
+}
+
+// Routes is the service's part of the admin API.
+func Routes(s *Service) []admin.Route {
+	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: "/v1/backend-checks", ReadOnly: true, Access: admin.AccessAdmin, Timeout: time.Hour,
+		Summary: "Test one backend, or all, from every frontend, and return the lines to change for each problem."},
+		func(ctx context.Context, _ *http.Request, req CheckRequest) (CheckReport, error) {
+			report, err := s.check(ctx, req)
+			if err == nil && req.Server != "" && len(report.Backends) == 0 {
+				err = &admin.Error{Code: http.StatusNotFound, Message: "no backend " + req.Server, Hint: "murderctl backend list"}
+			}
+			return report, err
+		})}
+}
+
+// check hands the request to the leader unless this is a coordinator, because only those may call other nodes. If that
+// fails, the node tests what it can alone.
+func (s *Service) check(ctx context.Context, req CheckRequest) (report CheckReport, err error) {
+	if !s.host.Member() {
+		return report, service.ErrNotMember
+	}
+	if s.host.Role == identity.Coordinator {
+		return s.coordinate(ctx, req)
+	}
+	wait, cancel := context.WithTimeout(ctx, leaderWait)
+	defer cancel()
+	if leader, err := s.host.LeaderLink(wait); err == nil && leader.Call(ctx, callCheck, req, &report) == nil {
+		return report, nil
+	}
+	report, err = s.coordinate(ctx, req)
+	report.Only = s.host.ID
+	return report, err
+}
+
+// inventory is what a node knows before the tests.
+type inventory struct {
+	Names    []mbox.Server `json:"names"`
+	Frontend bool          `json:"frontend"`
+	Logins   []Login       `json:"logins"`
+}
+
+func (s *Service) coordinate(ctx context.Context, req CheckRequest) (CheckReport, error) {
+	report := CheckReport{Backends: []CheckedBackend{}, Missing: make(map[string]string)}
+	replies, err := s.host.AskAll(ctx, callInventory, req)
+	if err != nil {
+		return report, err
+	}
+	var names []mbox.Server
+	var frontends []string
+	var logins []Login
+	for _, r := range replies {
+		var inv inventory
+		if r.Err == nil {
+			r.Err = json.Unmarshal(r.Body, &inv)
+		}
+		if r.Err != nil {
+			report.Missing[r.Node] = r.Err.Error()
+		} else if inv.Frontend {
+			frontends = append(frontends, r.Node)
+		}
+		names, logins = append(names, inv.Names...), append(logins, inv.Logins...)
+	}
+	slices.Sort(names)
+	names = slices.DeleteFunc(slices.Compact(names), func(name mbox.Server) bool { return req.Server != "" && string(name) != req.Server })
+	report.Backends = append(report.Backends, make([]CheckedBackend, len(names))...)
+	inParallel(len(names), func(i int) { report.Backends[i] = s.checkOne(ctx, names[i], frontends, logins) })
+	return report, ctx.Err()
+}
+
+func inParallel(n int, run func(i int)) {
+	var wg sync.WaitGroup
+	turns := make(chan struct{}, atOnce)
+	for i := range n {
+		turns <- struct{}{}
+		wg.Go(func() {
+			run(i)
+			<-turns
+		})
+	}
+	wg.Wait()
+}
+
+// testRequest asks a frontend to test one backend.
+type testRequest struct {
+	Server mbox.Server `json:"server"`
+	Admin  string      `json:"admin,omitempty"` // move.authname, if the backend has confirmed it
+	Moves  bool        `json:"moves,omitempty"` // also test allowusermoves
+}
+
+type testReply struct {
+	Results    []backendcheck.Result   `json:"results"`
+	Moves      []backendcheck.Result   `json:"moves,omitempty"`
+	Privileges backendcheck.Privileges `json:"privileges,omitempty"`
+	Address    netip.Addr              `json:"address,omitzero"`
+	Down       bool                    `json:"down,omitempty"`
+}
+
+// checkOne tests a backend as the coordinators' administrator, and from every frontend.
+func (s *Service) checkOne(ctx context.Context, server mbox.Server, frontends []string, logins []Login) CheckedBackend {
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
+	defer cancel()
+	asAdmin, confirmed := s.testAsAdmin(ctx, server)
+	replies, errs := make([]testReply, len(frontends)), make([]error, len(frontends))
+	inParallel(len(frontends), func(i int) {
+		node, _ := s.host.State().Node(frontends[i])
+		req := testRequest{Server: server, Admin: confirmed, Moves: confirmed == "" && i == 0}
+		errs[i] = s.host.Call(ctx, frontends[i], node.Address, callTest, req, &replies[i])
+	})
+
+	b := CheckedBackend{Server: string(server)}
+	if len(frontends) == 0 {
+		b.add("", backendcheck.Result{Check: "frontends", Status: backendcheck.Problem, Detail: "no frontend is serving, so their logins were not tested"})
+	}
+	var addresses []netip.Addr
+	var moves []backendcheck.Result
+	down := len(frontends) > 0
+	for i, reply := range replies {
+		if errs[i] != nil {
+			b.add(frontends[i], backendcheck.Result{Check: "frontends", Status: backendcheck.Problem, Detail: "the tests did not finish: " + errs[i].Error()})
+		}
+		b.add(frontends[i], reply.Results...)
+		b.add(frontends[i], reply.Moves...)
+		addresses, moves, down = append(addresses, reply.Address), append(moves, reply.Moves...), down && reply.Down
+		if reply.Privileges != "" && (b.Privileges == "" || b.Privileges == backendcheck.ProxyOnly || reply.Privileges == backendcheck.Admin) {
+			b.Privileges = reply.Privileges
+		}
+	}
+	if !down { // otherwise the coordinator has only found the same
+		b.add(s.host.ID, asAdmin...)
+		b.add(s.host.ID, s.cfg.Replication(ctx, server)...)
+		s.keep(server, slices.Concat(asAdmin, moves))
+	}
+	b.add("", judgeLogins(server, addresses, logins))
+	return b
+}
+
+// testAsAdmin runs the tests that need move.authname. confirmed is that name if the backend accepts it as an administrator.
+func (s *Service) testAsAdmin(ctx context.Context, server mbox.Server) (results []backendcheck.Result, confirmed string) {
+	untested := func(err error) []backendcheck.Result {
+		return []backendcheck.Result{{Check: "admin-login", Status: backendcheck.Skipped, Detail: err.Error()}}
+	}
+	if s.admin.Authname() == "" {
+		return untested(cyrusadmin.ErrNoIdentity), ""
+	}
+	settings, err := s.admin.Settings(server)
+	if err != nil {
+		return untested(err), ""
+	}
+	target := backendcheck.Target{Server: server, Settings: settings, Namespace: s.admin.Namespace(), Coordinator: true}
+	login := target.AdminLogin(ctx)
+	if login.Status != backendcheck.OK {
+		return []backendcheck.Result{login}, ""
+	}
+	return []backendcheck.Result{login, target.Moves(ctx)}, s.admin.Authname()
+}
+
+// test runs a frontend's tests of one backend.
+func (s *Service) test(ctx context.Context, _ identity.Member, req testRequest) (testReply, error) {
+	f := s.cfg.Frontend()
+	if f == nil {
+		return testReply{}, &admin.Error{Message: "the node has stopped serving"}
+	}
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
+	defer cancel()
+	target, report := s.run(ctx, f, req.Server, true)
+	reply := testReply{Results: report.Results, Address: report.Address, Down: report.Down}
+	if !slices.ContainsFunc(report.Results, func(r backendcheck.Result) bool { return r.Check == "proxy-login" && r.Status == backendcheck.OK }) {
+		return reply, nil
+	}
+	admins := slices.Clone(f.Admins)
+	if req.Admin != "" && !slices.Contains(admins, req.Admin) {
+		admins = append(admins, req.Admin)
+	}
+	var privileges backendcheck.Result
+	reply.Privileges, privileges = target.Privileges(ctx, admins)
+	reply.Results = append(reply.Results, privileges)
+	if req.Moves {
+		reply.Moves = []backendcheck.Result{target.Moves(ctx)}
+	}
+	return reply, nil
+}

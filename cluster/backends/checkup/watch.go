@@ -1,0 +1,277 @@
+package checkup
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/internal/backend"
+	"murder/internal/backendcheck"
+	"murder/internal/mbox"
+)
+
+const (
+	callAgain = "backend-check-again"
+
+	tickEvery = 250 * time.Millisecond
+	// A backend that works is tested again after watchEvery. One that does not is retried at intervals that double
+	// from retryFirst to retryMax.
+	watchEvery = 5 * time.Minute
+	retryFirst = time.Second
+	retryMax   = 30 * time.Second
+	// glanceEvery is how often a backend's lookout logs in, or repeats the whole test while that fails. It notifies the
+	// other frontends of a change.
+	glanceEvery = 3 * time.Second
+	// keepFor is how long doctor repeats what only an operator's check can find.
+	keepFor = 24 * time.Hour
+)
+
+// watched is a frontend's last test of a backend.
+type watched struct {
+	problems []backendcheck.Result
+	verdicts map[backend.Service]backendcheck.Result // those that the backend.Set has been given
+	at       time.Time
+	interval time.Duration
+	down     bool // the latest attempt got no greeting; the rest is of the test before
+	glance   bool // it is Cyrus, and this frontend serves IMAP
+	// asked means that an operator's check has shown the optional problems. Until then they are notices, because the
+	// site may have done without those features for years.
+	asked bool
+	// suspects are new problems that the next test must confirm: the backend may have been restarting.
+	suspects []backendcheck.Result
+}
+
+// schedule is what the background task knows about a backend between two tests.
+type schedule struct {
+	running bool
+	began   time.Time // the latest test or glance
+	again   time.Time // when to test out of turn, zero for never
+	outage  bool      // of some service, at the latest tick
+}
+
+// unconfirmed returns the problems that no earlier test has found.
+func (w watched) unconfirmed(problems []backendcheck.Result) []backendcheck.Result {
+	known := slices.Concat(w.problems, w.suspects)
+	return slices.DeleteFunc(slices.Clone(problems), func(r backendcheck.Result) bool {
+		return slices.ContainsFunc(known, func(k backendcheck.Result) bool { return k.Check == r.Check && k.Optional == r.Optional })
+	})
+}
+
+// kept are results of the tests that need an administrator, which do not run in the background.
+type kept struct {
+	results []backendcheck.Result
+	at      time.Time
+}
+
+func (s *Service) watch(ctx context.Context) {
+	for tick := time.Tick(tickEvery); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+		if f := s.cfg.Frontend(); f != nil && f.Watch && len(f.Services) > 0 {
+			s.startDue(f)
+		}
+	}
+}
+
+// startDue starts the tests that are due, so that a backend that hangs delays no other, and drops the results of
+// backends that are no longer known.
+func (s *Service) startDue(f *Frontend) {
+	inUse, known := f.Backends.All(), s.names()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.watched, func(server mbox.Server, _ watched) bool { return !slices.Contains(known, server) })
+	maps.DeleteFunc(s.schedules, func(server mbox.Server, _ *schedule) bool { return !slices.Contains(inUse, server) })
+	for _, server := range inUse {
+		if s.schedules[server] == nil {
+			s.schedules[server] = new(schedule)
+		}
+		plan := s.schedules[server]
+		lookout, spread := s.cfg.Backends.Lookout(server)
+		whole, glance := plan.due(s.watched[server], f.Backends.State(server), lookout, spread)
+		if plan.running || !whole && !glance {
+			continue
+		}
+		if plan.running, plan.began = true, time.Now(); whole {
+			plan.again = time.Time{}
+		}
+		s.host.Go(func(ctx context.Context) {
+			if whole || !s.target(f, server).Glance(ctx) {
+				s.run(ctx, f, server, false)
+			}
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			plan.running = false
+		})
+	}
+}
+
+// due decides between the whole test, a glance, and neither.
+func (p *schedule) due(w watched, states []backend.State, lookout bool, spread time.Duration) (whole, glance bool) {
+	outage := slices.ContainsFunc(states, func(st backend.State) bool { return st.Down() })
+	reached := slices.ContainsFunc(states, func(st backend.State) bool { return st.DownSince.IsZero() })
+	// Real traffic has met a failure, or a test has: find its cause, or that it is over.
+	failing := slices.ContainsFunc(states, func(st backend.State) bool { return st.Shut() || st.Faulty() || st.Problem.Reason != "" })
+	switch ended := p.outage && !outage; { // a restart may have changed the configuration
+	case ended && lookout:
+		p.again = time.Now()
+	case ended && failing:
+		p.again = time.Now().Add(spread)
+	}
+	p.outage = outage
+	if failing {
+		w.interval = min(w.interval, retryMax)
+	}
+	lookoutDue := lookout && reached && time.Since(p.began) >= glanceEvery-tickEvery/2
+	whole = time.Since(w.at) >= w.interval || !p.again.IsZero() && !p.again.After(time.Now()) || lookoutDue && (failing || outage)
+	return whole, lookoutDue && w.glance
+}
+
+// again has a backend tested soon, because its lookout has found a change.
+func (s *Service) again(_ context.Context, _ identity.Member, server mbox.Server) (service.None, error) {
+	lookout, spread := s.cfg.Backends.Lookout(server)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if plan := s.schedules[server]; plan != nil && !lookout && plan.again.IsZero() {
+		plan.again = time.Now().Add(spread)
+	}
+	return nil, nil
+}
+
+func (s *Service) target(f *Frontend, server mbox.Server) backendcheck.Target {
+	registered, _ := s.host.State().Backend(server)
+	return backendcheck.Target{Server: server, Settings: f.Backends.Settings(server), Namespace: f.Namespace, Own: f.Own,
+		FormerNames: registered.FormerNames}
+}
+
+// run tests a backend, and records the outcome for doctor and for the backend's state.
+func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, asked bool) (backendcheck.Target, backendcheck.Report) {
+	target := s.target(f, server)
+	report := target.Run(ctx, f.Services)
+	states := f.Backends.State(server)
+	// The test has its own connections. Where it disagrees with the backend's state, a probe brings that up to date.
+	inParallel(len(f.Services), func(i int) {
+		svc := f.Services[i]
+		at := slices.IndexFunc(report.Results, func(r backendcheck.Result) bool { return r.Check == svc.String() })
+		failed := at >= 0 && report.Results[at].Status == backendcheck.Problem
+		if !report.Down && failed != slices.ContainsFunc(states, func(st backend.State) bool { return st.Service == svc && !st.DownSince.IsZero() }) {
+			f.Backends.Probe(ctx, server, svc)
+		}
+	})
+	if ctx.Err() != nil {
+		return target, report
+	}
+	if lookout, _ := s.cfg.Backends.Lookout(server); s.record(f, server, report, asked) && lookout {
+		s.host.Go(func(ctx context.Context) { _, _ = s.host.AskAll(ctx, callAgain, server) }) // who misses it tests later
+	}
+	return target, report
+}
+
+// record stores the outcome of a test, and reports whether its problems differ from those of the test before.
+func (s *Service) record(f *Frontend, server mbox.Server, report backendcheck.Report, asked bool) (changed bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before, tested := s.watched[server]
+	retry := retryFirst
+	if before.interval <= retryMax {
+		retry = min(max(2*before.interval, retryFirst), retryMax)
+	}
+	if report.Down { // the probes report that
+		before.at, before.interval, before.down = time.Now(), retry, true
+		s.watched[server] = before
+		return false
+	}
+	w := watched{at: time.Now(), interval: watchEvery, asked: asked || before.asked && len(before.problems) > 0,
+		verdicts: maps.Clone(report.Services), glance: f.Services[0] == backend.IMAP}
+	for _, r := range report.Results {
+		if r.Check == "proxy-login" && r.Status == backendcheck.Skipped {
+			w.glance = false
+		}
+		if r.Status != backendcheck.Problem {
+			continue
+		}
+		if w.problems = append(w.problems, r); !r.Optional || w.asked {
+			w.interval = retry
+		}
+		for _, st := range f.Backends.State(server) {
+			if st.Down() && st.Service.String() == r.Check { // an optional service that used to work
+				w.verdicts[st.Service] = r
+			}
+		}
+	}
+	if fresh := before.unconfirmed(w.problems); len(fresh) > 0 && !asked && !slices.ContainsFunc(w.problems, mismatch) {
+		before.at, before.interval, before.suspects = w.at, retryFirst, append(before.suspects, fresh...)
+		s.watched[server] = before
+		return false
+	}
+	for svc := range before.verdicts {
+		if _, tested := w.verdicts[svc]; !tested {
+			f.Backends.Checked(server, svc, backend.Fault{})
+		}
+	}
+	for svc, r := range w.verdicts {
+		f.Backends.Checked(server, svc, backend.Fault{Reason: r.Detail, Hint: r.Advice(), At: w.at})
+	}
+	s.watched[server] = w
+	return tested && !slices.EqualFunc(before.problems, w.problems, func(a, b backendcheck.Result) bool { return a.Check == b.Check })
+}
+
+// mismatch is the one problem that needs no confirmation, because a restart cannot cause it.
+func mismatch(r backendcheck.Result) bool { return r.Check == "namespace" }
+
+func (s *Service) keep(server mbox.Server, results []backendcheck.Result) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.kept[server] = kept{results, time.Now()}
+}
+
+// forget drops the kept results of a backend that is about to be checked again, perhaps by another node; "" means all.
+func (s *Service) forget(server mbox.Server) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.kept, func(name mbox.Server, _ kept) bool { return server == "" || name == server })
+}
+
+func (s *Service) findings() []admin.Finding {
+	list, known := loginFindings(s.cfg.Logins()), s.names()
+	// The logins of a fenced backend are refused on purpose.
+	list = slices.DeleteFunc(list, func(f admin.Finding) bool { return s.host.State().Fenced(mbox.Server(f.Subject)) })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, server := range slices.Sorted(maps.Keys(s.watched)) {
+		w := s.watched[server]
+		for _, r := range w.problems {
+			// The verdicts are part of the finding about the outage.
+			if w.down || slices.ContainsFunc(slices.Collect(maps.Values(w.verdicts)), func(v backendcheck.Result) bool { return v.Detail == r.Detail }) {
+				continue
+			}
+			f := finding(server, r)
+			if r.Optional && !w.asked {
+				f.Level = admin.LevelNotice
+			}
+			list = append(list, f)
+		}
+	}
+	for _, server := range known {
+		for _, r := range s.kept[server].results {
+			if r.Status == backendcheck.Problem && time.Since(s.kept[server].at) < keepFor {
+				list = append(list, finding(server, r))
+			}
+		}
+	}
+	return list
+}
+
+func finding(server mbox.Server, r backendcheck.Result) admin.Finding {
+	next := "murderctl backend check " + admin.ShellWord(server)
+	if advice := r.Advice(); advice != "" {
+		next = advice + "; then " + next
+	}
+	return admin.Finding{Level: admin.LevelProblem, Kind: "backend", Subject: string(server), Detail: r.Check + ": " + r.Detail, Next: next}
+}

@@ -1,0 +1,103 @@
+package backends
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/internal/backend"
+	"murder/internal/mbox"
+)
+
+const callContact = "backend-contact"
+
+// Contact says whether one node reaches a backend. A backend that refuses the login or is misconfigured is reached.
+type Contact struct {
+	Node    string        `json:"node"`
+	Role    identity.Role `json:"role"`
+	Reached bool          `json:"reached"`
+	// For is how long that has been so, by the node's monotonic clock. If the backend is not reached, all of its services
+	// have failed for this long, and no byte has arrived from it on any connection.
+	For   time.Duration `json:"for"`
+	Cause string        `json:"cause,omitempty"`
+}
+
+// Contacts returns, on a coordinator, the contact of every node that has tried a backend, and why other nodes did not
+// respond. Frontends probe all backends that are not fenced. Coordinators with move.authname probe replicas and their
+// backends.
+func (r *Registry) Contacts(ctx context.Context, server mbox.Server) (contacts []Contact, missing map[string]string, err error) {
+	return service.Gather[Contact](ctx, r.host, callContact, server)
+}
+
+func (r *Registry) ownContact(ctx context.Context, _ identity.Member, server mbox.Server) ([]Contact, error) {
+	r.ping(ctx, server)
+	set, servers, _ := r.targets()
+	if !slices.Contains(servers, server) {
+		return nil, nil
+	}
+	r.watcher.mu.Lock()
+	defer r.watcher.mu.Unlock()
+	c, tried := r.watcher.of(server).contact(set.State(server))
+	if !tried {
+		return nil, nil
+	}
+	c.Node, c.Role = r.host.ID, r.host.Role
+	return []Contact{c}, nil
+}
+
+// contact derives the contact from the states of a backend's services.
+func (w *watched) contact(states []backend.State) (c Contact, tried bool) {
+	var silentSince time.Time
+	for _, s := range states {
+		switch {
+		case s.Absent, !s.Down() && s.HeardAt.IsZero(): // its first attempt has no result yet
+			continue
+		case !s.Down():
+			c.Reached = true
+		case c.Cause == "":
+			c.Cause = s.LastError
+		}
+		silentSince, tried = slices.MaxFunc([]time.Time{silentSince, s.DownSince, s.HeardAt}, time.Time.Compare), true
+	}
+	if !c.Reached {
+		w.reachedSince, c.For = time.Time{}, time.Since(silentSince)
+		return c, tried
+	}
+	if w.reachedSince.IsZero() {
+		w.reachedSince = time.Now()
+	}
+	return Contact{Reached: true, For: time.Since(w.reachedSince)}, true
+}
+
+// watchPairs has a coordinator that is no frontend probe the backends that can fail over, and their replicas.
+func (r *Registry) watchPairs() {
+	admin := r.Admin(ReachInService)
+	if r.openSet() != nil || admin.Authname() == "" {
+		return
+	}
+	var paired []mbox.Server
+	settings := make(map[mbox.Server]backend.Settings)
+	for b := range r.host.State().RegisteredBackends {
+		if b.ReplicaOf == "" {
+			continue
+		}
+		for _, server := range []mbox.Server{b.Name, b.ReplicaOf} {
+			if s, err := admin.Settings(server); err == nil && !s.Fenced && !slices.Contains(paired, server) {
+				s.Password = "" // a probe does not log in
+				paired, settings[server] = append(paired, server), s
+			}
+		}
+	}
+	r.watcher.mu.Lock()
+	defer r.watcher.mu.Unlock()
+	r.watcher.own.Update(backend.Settings{Fenced: true}, settings)
+	for _, server := range r.watcher.paired {
+		if !slices.Contains(paired, server) {
+			r.watcher.own.Forget(server, 0)
+			delete(r.watcher.backends, server)
+		}
+	}
+	r.watcher.paired = paired
+}

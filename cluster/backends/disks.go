@@ -1,0 +1,74 @@
+package backends
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/internal/backend"
+	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
+	"murder/internal/mbox"
+)
+
+const (
+	diskEvery   = 15 * time.Minute // each reading makes Cyrus log an error: see cyrusadmin.Client.FreeSpace
+	diskTimeout = 5 * time.Second
+)
+
+type diskReading struct {
+	admin.Disk
+	tried time.Time
+}
+
+// readDisks updates the disk space of the backends whose lookout this frontend is, or of all if it is the only one queried.
+// It waits briefly. After a failure the previous reading stays, with its time.
+func (r *Registry) readDisks(ctx context.Context, alone bool) {
+	set := r.openSet()
+	if set == nil {
+		return
+	}
+	var readings sync.WaitGroup
+	for _, server := range r.unfenced(InUse) {
+		if lookout, _ := r.Lookout(server); !lookout && !alone || !set.Usable(server, backend.IMAP) {
+			continue
+		}
+		r.watcher.mu.Lock()
+		if w := r.watcher.of(server); time.Since(w.disk.tried) >= diskEvery {
+			w.disk.tried = time.Now()
+			readings.Add(1)
+			r.host.Go(func(ctx context.Context) {
+				defer readings.Done()
+				if disk, ok := readDisk(ctx, set, server); ok {
+					r.watcher.mu.Lock()
+					defer r.watcher.mu.Unlock()
+					w.disk.Disk = disk
+				}
+			})
+		}
+		r.watcher.mu.Unlock()
+	}
+	ctx, cancel := context.WithTimeout(ctx, pingWait)
+	defer cancel()
+	go func() {
+		readings.Wait()
+		cancel()
+	}()
+	<-ctx.Done()
+}
+
+func readDisk(ctx context.Context, set *backend.Set, server mbox.Server) (admin.Disk, bool) {
+	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
+	defer cancel()
+	conn, err := imapclient.Dialer{Backends: set}.Connect(ctx, server, "", "")
+	if err != nil {
+		return admin.Disk{}, false
+	}
+	defer conn.Net.Close()
+	kib, err := cyrusadmin.New(conn, mbox.Namespace{}).FreeSpace(ctx)
+	if err != nil || kib.Total <= 0 {
+		return admin.Disk{}, false
+	}
+	return admin.Disk{FreeBytes: uint64(max(kib.Free, 0) * 1024), TotalBytes: uint64(kib.Total * 1024), At: time.Now()}, true
+}

@@ -1,0 +1,231 @@
+package failover
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends/marker"
+	"murder/cluster/lead"
+	"murder/cluster/outcome"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+const (
+	// settingAuto and a servername hold an autoSetting.
+	settingAuto = "auto-failover/"
+	byAuto      = "automatic failover"
+	autoEvery   = 250 * time.Millisecond
+	minAutoWait = time.Second
+	maxAutoWait = 24 * time.Hour
+)
+
+// autoSetting enables automatic failover for a backend and one replica, whichever of the two is in service.
+type autoSetting struct {
+	With    mbox.Server `json:"with"`
+	Seconds int         `json:"seconds"`
+}
+
+// autoWait returns for how long a backend must be dead before it fails over automatically, or 0.
+func autoWait(v *fsm.View, backend, replica mbox.Server) time.Duration {
+	for _, pair := range [][2]mbox.Server{{backend, replica}, {replica, backend}} {
+		var set autoSetting
+		if json.Unmarshal([]byte(v.Setting(settingAuto+string(pair[0]))), &set) == nil && set.With == pair[1] {
+			return time.Duration(set.Seconds) * time.Second
+		}
+	}
+	return 0
+}
+
+// setAuto enables automatic failover, or disables it if the request has no wait.
+func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
+	v, b, err := s.find(ctx, req.Backend)
+	if err != nil {
+		return Report{}, err
+	}
+	replica, wait := replicaOf(v, b.Name), time.Duration(req.AutoSeconds)*time.Second
+	switch {
+	case v.ClusterVersion() < fsm.Version5:
+		return Report{}, outcome.Refuse("automatic failover needs cluster version 5: upgrade all nodes, then run murderctl cluster finalize")
+	case replica == "":
+		return Report{}, outcome.Refuse("%s has no replica: see murderctl backend replica list", b.Name)
+	case req.AutoSeconds == 0:
+	case req.AutoSeconds < int(minAutoWait.Seconds()) || req.AutoSeconds > int(maxAutoWait.Seconds()):
+		return Report{}, outcome.Refuse("the wait must be between %v and %v", minAutoWait, maxAutoWait)
+	case len(s.cfg.FenceExec()) == 0:
+		return Report{}, outcome.Refuse("automatic failover needs failover.fence_exec on every coordinator, and %s has none", s.host.ID)
+	case !s.isRelayed(ctx, v, b.Name, replica):
+		return Report{}, outcome.Refuse("%s is not known to replicate through the cluster: see murderctl backend check %[1]s", b.Name)
+	}
+	r, value := Report{Applied: true, Plan: fmt.Sprintf("%s fails over only on your command.", b.Name)}, []byte(nil)
+	if wait > 0 {
+		r.Plan = fmt.Sprintf("If %s is dead for %v, it is powered off and fails over to %s.", b.Name, wait, replica)
+		if value, err = json.Marshal(autoSetting{replica, req.AutoSeconds}); err != nil {
+			return Report{}, err
+		}
+	}
+	err = errors.Join(s.host.Propose(ctx, fsm.SetSetting{Key: settingAuto + string(b.Name), Value: string(value)}),
+		s.host.Propose(ctx, fsm.SetSetting{Key: settingAuto + string(replica)}))
+	if it, open := v.OpenJobItem(itemName(b.Name)); err == nil && open && it.State == fsm.ItemFailed && b.Fence == fsm.Unfenced {
+		err = s.cfg.Jobs.Abort(ctx, it.ID.Job) // the operator has dealt with it
+	}
+	s.host.Log.Warn("automatic failover set", "backend", b.Name, "wait", wait, "by", req.By)
+	r.Status = statusOf(s.host.State(), b.Name, nil)
+	return r, err
+}
+
+func (s *Service) isRelayed(ctx context.Context, v *fsm.View, backend, replica mbox.Server) bool {
+	lag := s.lagOf(ctx, backend)
+	return marker.Last(v, backend, replica).Relayed || lag != nil && lag.Route == marker.RouteRelay
+}
+
+// autopilot is the leader's task that starts automatic failovers, and the returns that follow them.
+type autopilot struct {
+	*Service
+	mu      sync.Mutex
+	blocked map[mbox.Server]string // why a backend that seems dead has not failed over
+}
+
+func (s *Service) registerAuto() {
+	a := &autopilot{Service: s}
+	s.host.Register(service.Service{Name: "automatic-failover", Lead: a.run, Findings: a.explain})
+}
+
+func (a *autopilot) run(ctx context.Context, _ *lead.Term) {
+	defer a.setBlocked(nil)
+	for pause := autoEvery; sleep(ctx, pause); {
+		v, blocked := a.host.State(), map[mbox.Server]string{}
+		for b := range v.RegisteredBackends {
+			var err error
+			subject := b.Name
+			if b.Fence == fsm.Fenced {
+				err = a.startReturn(ctx, v, b.Name)
+			} else if b.ReplicaOf != "" {
+				subject, err = b.ReplicaOf, a.consider(ctx, b.ReplicaOf, b.Name)
+			}
+			if err != nil {
+				blocked[subject] = err.Error()
+			}
+		}
+		// Each refusal has cost a query of all nodes.
+		pause = autoEvery * time.Duration(1+len(blocked))
+		a.setBlocked(blocked)
+	}
+}
+
+func (a *autopilot) setBlocked(blocked map[mbox.Server]string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.blocked = blocked
+}
+
+func (a *autopilot) explain() (list []admin.Finding) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for backend, why := range a.blocked {
+		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replica", Subject: string(backend),
+			Detail: "it does not respond to the leader, and does not fail over automatically: " + why,
+			Next:   "repair it, or see the plan of murderctl backend fail-over " + admin.ShellWord(string(backend))})
+	}
+	return list
+}
+
+// consider starts a backend's failover if that is due, or returns what prevents it.
+func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) error {
+	v, m := a.host.State(), a.monitor.Load()
+	o := outage{now: a.host.Now(), wait: autoWait(v, backend, replica), point: marker.Last(v, backend, replica)}
+	it, open := v.OpenJobItem(itemName(backend))
+	if _, switching := v.SwitchoverOf(backend); o.wait == 0 || m == nil || switching || v.Fenced(backend) || open && it.State != fsm.ItemFailed {
+		return nil
+	}
+	if lag := m.lagOf(backend); lag == nil || o.now.Sub(lag.Measured) < o.wait {
+		return nil
+	}
+	var err error
+	if o.contacts, _, err = a.cfg.Backends.Contacts(ctx, backend); err != nil {
+		return err
+	}
+	for _, c := range o.contacts {
+		if c.Node == a.host.ID && c.Reached { // it is only slow
+			return nil
+		}
+	}
+	for n := range v.Nodes {
+		switch n.Role {
+		case fsm.RoleCoordinator:
+			o.coordinators++
+		case fsm.RoleFrontend:
+			o.frontends++
+		}
+	}
+	o.lastFailover = lastFailover(v)
+	if err := o.obstacle(); err != nil {
+		return err
+	}
+	if err := a.checkOthers(ctx, v, backend); err != nil {
+		return err
+	}
+	_, err = a.planFailover(ctx, Request{Backend: string(backend), Apply: true, By: byAuto, automatic: true})
+	return err
+}
+
+// lastFailover includes attempts, so that a fence program that fails is not run again and again.
+func lastFailover(v *fsm.View) time.Time {
+	var last int64
+	for b := range v.RegisteredBackends {
+		last = max(last, b.FencedAt)
+	}
+	for j := range v.Jobs {
+		if j.Kind == kindFailover {
+			last = max(last, j.Created)
+		}
+	}
+	return time.Unix(last, 0)
+}
+
+// checkOthers fails if another backend with mailboxes is down. That is more likely the network or the power than two servers.
+func (a *autopilot) checkOthers(ctx context.Context, v *fsm.View, backend mbox.Server) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(16)
+	for _, other := range a.admin.Named() {
+		if records, _ := v.Count(other); other == backend || records == 0 || v.Standby(other) {
+			continue
+		}
+		group.Go(func() error {
+			contacts, silent, err := a.cfg.Backends.Contacts(ctx, other)
+			if err == nil && isDown(contacts) {
+				err = fmt.Errorf("%s is down too", other)
+			} else if err == nil && len(contacts) == 0 && len(silent) > 0 {
+				err = fmt.Errorf("no node that responds knows whether %s is up", other)
+			}
+			return err
+		})
+	}
+	return group.Wait()
+}
+
+// startReturn follows an automatic failover at once, because a fenced Cyrus with ctl_mboxlist -m in START cannot start. The job
+// waits for the server.
+func (a *autopilot) startReturn(ctx context.Context, v *fsm.View, backend mbox.Server) error {
+	var last fsm.Job
+	var lastParams params
+	for j := range v.Jobs {
+		var p params
+		if (j.Kind == kindFailover || j.Kind == kindReturn) && json.Unmarshal([]byte(j.Params), &p) == nil && p.Backend == backend {
+			last, lastParams = j, p
+		}
+	}
+	if last.Kind != kindFailover || !lastParams.Automatic || last.Done() == 0 {
+		return nil
+	}
+	_, err := a.submit(ctx, kindReturn, params{Backend: backend, Rejoin: true, Automatic: true}, byAuto)
+	return err
+}

@@ -1,0 +1,78 @@
+package failover
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"murder/cluster/backends"
+	"murder/cluster/backends/marker"
+	"murder/cluster/identity"
+)
+
+const (
+	// maxAutoLag is how far the replica may have been behind when its backend last responded.
+	maxAutoLag = 15 * time.Second
+	// maxUnobserved is how long before the outage that response may have been. The leader stores it every ten seconds.
+	maxUnobserved = 30 * time.Second
+	// quietPeriod follows each failover, of any backend. A series of them points to a common cause, which replicas do not cure.
+	quietPeriod = time.Hour
+)
+
+// outage is what the leader knows about a backend that does not respond to it.
+type outage struct {
+	now                     time.Time
+	wait                    time.Duration
+	coordinators, frontends int // in the cluster
+	contacts                []backends.Contact
+	point                   marker.Point
+	lastFailover            time.Time
+}
+
+// confirmed returns for how long the backend has been dead, or why it may be alive. A node that reaches it outweighs all others.
+func (o outage) confirmed() (time.Duration, error) {
+	votes, longest := map[identity.Role]int{}, time.Duration(0)
+	for _, c := range o.contacts {
+		if c.Reached {
+			return 0, fmt.Errorf("%s still reaches it", c.Node)
+		}
+		if c.For >= o.wait {
+			votes[c.Role]++
+			longest = max(longest, c.For)
+		}
+	}
+	if 2*votes[identity.Coordinator] <= o.coordinators || 2*votes[identity.Frontend] < o.frontends {
+		return 0, fmt.Errorf("only %d of %d coordinators and %d of %d frontends have been without it for %v",
+			votes[identity.Coordinator], o.coordinators, votes[identity.Frontend], o.frontends, o.wait)
+	}
+	return longest, nil
+}
+
+// obstacle returns why the backend must not fail over without an operator, or nil.
+func (o outage) obstacle() error {
+	dead, err := o.confirmed()
+	switch p := o.point; {
+	case err != nil:
+		return err
+	case p.Time.IsZero() || o.now.Sub(p.Seen) > dead+maxUnobserved:
+		return errors.New("it is not known how far its replica was behind")
+	case !p.Relayed:
+		return errors.New("it does not replicate through the cluster, so it could overwrite its replica when it starts")
+	case p.Seen.Sub(p.Time) > maxAutoLag:
+		return fmt.Errorf("its replica was up to %v behind", p.Seen.Sub(p.Time).Round(time.Second))
+	case o.now.Sub(o.lastFailover) < quietPeriod:
+		return fmt.Errorf("there was a failover less than an hour ago, at %s", o.lastFailover.Format(time.DateTime+" MST"))
+	}
+	return nil
+}
+
+// isDown reports whether most of the nodes that have tried a backend do not reach it.
+func isDown(contacts []backends.Contact) bool {
+	down := 0
+	for _, c := range contacts {
+		if !c.Reached {
+			down++
+		}
+	}
+	return 2*down > len(contacts)
+}

@@ -1,0 +1,38 @@
+package failover
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"murder/cluster/backends"
+	"murder/cluster/backends/marker"
+	"murder/cluster/identity"
+)
+
+func TestWhenFailoverIsAutomatic(t *testing.T) {
+	for want, change := range map[string]func(*outage){
+		"":                    func(o *outage) { o.contacts = o.contacts[1:4] }, // a coordinator and a frontend have died with it
+		"c1 still reaches it": func(o *outage) { o.contacts[0].Reached = true },
+		"f2 still reaches it": func(o *outage) { o.contacts[4].Reached = true },
+		"only 1 of 3 coord":   func(o *outage) { o.contacts[0].For, o.contacts[1].For = time.Minute, time.Minute },
+		"0 of 2 frontends":    func(o *outage) { o.contacts = o.contacts[:3] }, // they may be cut off together with it
+		"not known how far":   func(o *outage) { o.point.Seen = o.point.Seen.Add(-time.Minute) },
+		"not known":           func(o *outage) { o.point = marker.Point{} },
+		"through the cluster": func(o *outage) { o.point.Relayed = false },
+		"up to 1m2s behind":   func(o *outage) { o.point.Time = o.point.Time.Add(-time.Minute) },
+		"an hour ago":         func(o *outage) { o.lastFailover = o.now.Add(-59 * time.Minute) },
+	} {
+		now := time.Unix(1e9, 0)
+		died := now.Add(-5 * time.Minute)
+		o := outage{now: now, wait: 5 * time.Minute, coordinators: 3, frontends: 2, point: marker.Point{Time: died.Add(-2 * time.Second), Seen: died, Relayed: true}}
+		for _, node := range []string{"c1", "c2", "c3", "f1", "f2"} {
+			role := map[byte]identity.Role{'c': identity.Coordinator, 'f': identity.Frontend}[node[0]]
+			o.contacts = append(o.contacts, backends.Contact{Node: node, Role: role, For: 5 * time.Minute})
+		}
+		change(&o)
+		if err := o.obstacle(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

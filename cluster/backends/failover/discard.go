@@ -1,0 +1,76 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+// checkReadable refuses a user with a folder that is listed but not among folders. Cyrus silently omits a folder that it
+// cannot open (sync_support.c, sync_mailbox_byentry), so its mail has not been compared.
+func (r *recovery) checkReadable(root mbox.Name, folders []cyrusadmin.Folder) error {
+	read := make(map[mbox.Name]bool, len(folders))
+	for _, f := range folders {
+		read[f.Name] = true
+	}
+	for _, name := range r.listed[root] {
+		if !read[name] {
+			return refusal(fmt.Sprintf("run reconstruct there: Cyrus cannot open %s", name))
+		}
+	}
+	return nil
+}
+
+// discard deletes a user from the old backend. Compared are its folders there, as they were before the recovery.
+func (w *worker) discard(ctx context.Context, p *cyrussync.Pair, root mbox.Name, home mbox.Server, compared []cyrusadmin.Folder) error {
+	if len(compared) == 0 {
+		return nil
+	}
+	if _, err := w.host.Barrier(ctx); err != nil {
+		return err
+	}
+	if now, err := w.home(root); err != nil {
+		return err
+	} else if now != home {
+		return refusal("it was moved meanwhile; repeat the command")
+	}
+	if current, err := p.Target.Folder(ctx, root); err != nil {
+		return err
+	} else if compared[0].Name == root && compared[0].Identity() != current.Identity() {
+		return errReused
+	}
+	return w.remove(ctx, p.Source, p.Target, root, compared)
+}
+
+// remove deletes folders from the old backend that the recovery has dealt with. home is nil for a user who was deleted.
+func (r *recovery) remove(ctx context.Context, old, home *cyrusadmin.Client, root mbox.Name, recovered []cyrusadmin.Folder) error {
+	return asRefusal(cyrussync.Delete(ctx, cyrussync.Deletion{Site: r.site, Copy: old, InUse: home, Root: root, Folders: recovered,
+		Had: func(f, _ cyrusadmin.Folder) uint32 { return f.LastUID }}))
+}
+
+// asRefusal converts the reasons for which a copy is kept.
+func asRefusal(err error) error {
+	switch {
+	case errors.Is(err, cyrussync.ErrCopyChanged):
+		return errReceiving
+	case errors.Is(err, cyrussync.ErrKept) && isRefusal(err):
+		return refusal(err.Error())
+	}
+	return err
+}
+
+// checkEmpty counts the users whose folders were created on the old backend during the discard.
+func (r *recovery) checkEmpty(ctx context.Context) error {
+	listed, err := r.list(ctx, r.Backend)
+	if err != nil {
+		return err
+	}
+	for _, root := range r.roots(listed) {
+		r.leave(root, errReceiving)
+	}
+	return nil
+}

@@ -1,0 +1,342 @@
+package failover
+
+import (
+	"context"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+const (
+	roundLimit = 30 * time.Second
+	// restFactor times its duration passes after a round, which bounds the load on both servers.
+	restFactor = 5
+	// A sweep compares all mailboxes: once a day, after either server has been away, and while markers do not arrive.
+	sweepEvery = 24 * time.Hour
+	// perRound is how many mailboxes a round takes from the sweep, and from those that are known to differ.
+	perRound = 1000
+	// maxDifferences bounds the memory for a replica that differs everywhere.
+	maxDifferences = 100_000
+)
+
+// position is how far a copy of a mailbox has come. It is zero if there is no copy.
+type position struct {
+	identity string
+	lastUID  uint32
+	modSeq   uint64
+	validity uint32
+}
+
+// reached is false for another mailbox of the same name.
+func (p position) reached(other position) bool {
+	return p.identity == other.identity && p.lastUID >= other.lastUID && p.modSeq >= other.modSeq
+}
+
+// exceeds reports whether p has mail that other lacks, also as a later mailbox of the same name.
+func (p position) exceeds(other position) bool {
+	return p.identity != "" && (other.identity == "" || p.identity == other.identity && p.lastUID > other.lastUID) ||
+		p.lastUID > 0 && other.precedes(p)
+}
+
+// precedes reports whether p is an earlier mailbox of the same name, with mail. If it was deleted and created again while
+// replication was stopped, Cyrus 3.6 can fail on it for ever (sync_support.c, do_folders, finds no tombstone).
+func (p position) precedes(other position) bool {
+	return p.lastUID > 0 && other.identity != "" && p.identity != other.identity && p.validity < other.validity
+}
+
+// difference is a mailbox whose two copies differ. That is normal until markers that were written after since have arrived.
+type difference struct {
+	since           time.Time
+	first           position // the backend's at since
+	latest, replica position
+	ahead, lasting  bool
+}
+
+type differences map[mbox.Name]difference
+
+// observe records the positions of one mailbox. The backend's was read first, and both after the markers of marked had arrived.
+func (d differences) observe(name mbox.Name, backend, replica position, now, marked time.Time) {
+	old, known := d[name]
+	next := difference{since: now, first: backend, latest: backend, replica: replica, ahead: replica.exceeds(backend)}
+	switch {
+	case !next.ahead && replica.reached(backend):
+		delete(d, name)
+		return
+	case !known && len(d) >= maxDifferences:
+		return
+	// Under steady writes the copies always differ, but by ever newer changes.
+	case known && old.ahead && next.ahead && !backend.reached(old.replica),
+		known && !old.ahead && !next.ahead && old.first.identity == backend.identity && !replica.reached(old.first):
+		next.since, next.first, next.lasting = old.since, old.first, marked.After(old.since)
+		// No change that is still under way explains more mail in the same mailbox.
+		next.lasting = next.lasting || next.ahead && backend.identity != ""
+	}
+	d[name] = next
+}
+
+// comparison is the summary of the differences.
+type comparison struct {
+	users, messages        int
+	oldest                 time.Time // of the differences in which the replica is behind
+	diverged, ahead, stale Names
+	reused                 Names // see differences.reused
+	complete               bool  // a sweep has ended since the replica was last away
+	verified               bool  // and the replica has since caught up with all that it found
+}
+
+func (d differences) sum(elsewhere func(mbox.Name) bool) (c comparison) {
+	users := map[mbox.Name]bool{}
+	var diverged, ahead, stale []string
+	for name, diff := range d {
+		switch {
+		case diff.lasting && !diff.ahead:
+			diverged = append(diverged, string(name))
+		case diff.lasting && elsewhere(name):
+			stale = append(stale, string(name))
+		case diff.lasting:
+			ahead = append(ahead, string(name))
+		}
+		if diff.ahead {
+			continue
+		}
+		if diff.replica.identity != diff.latest.identity {
+			diff.replica = position{}
+		}
+		users[fsm.MoveRoot(name)] = true
+		c.messages += max(int(diff.latest.lastUID)-int(diff.replica.lastUID), 0)
+		if c.oldest.IsZero() || diff.since.Before(c.oldest) {
+			c.oldest = diff.since
+		}
+	}
+	c.users, c.diverged, c.ahead, c.stale = len(users), namesOf(diverged), namesOf(ahead), namesOf(stale)
+	return c
+}
+
+// lacking returns some mailboxes that the replica has not had under their names since before a time.
+func (d differences) lacking(before time.Time) (names []mbox.Name) {
+	for name, diff := range d {
+		if len(names) < perRound && diff.since.Before(before) && diff.latest.identity != "" && diff.replica.identity != diff.latest.identity {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// reused returns the users and shared mailboxes in which the replica has had an earlier namesake of a mailbox since before a time,
+// together with the names in list.
+func (d differences) reused(before time.Time, list ...string) Names {
+	for name, diff := range d {
+		if diff.since.Before(before) && diff.replica.precedes(diff.latest) {
+			list = append(list, string(fsm.MoveRoot(name)))
+		}
+	}
+	slices.Sort(list)
+	return namesOf(slices.Compact(list))
+}
+
+func namesOf(list []string) Names {
+	slices.Sort(list)
+	return Names{len(list), ellipsis(list[:min(len(list), maxNamed)], len(list))}
+}
+
+// comparer is the state of a watcher's comparison.
+type comparer struct {
+	*watcher
+	clients map[mbox.Server]*cyrusadmin.Client
+	diffs   differences
+	queue   []mbox.Name // names that only the replica lists, still to be compared
+	cursor  mbox.Name   // of the sweep
+	due     time.Time   // of the next sweep
+	swept   time.Time   // when the first sweep since the replica was last away ended
+}
+
+func newComparer(w *watcher) *comparer {
+	return &comparer{watcher: w, clients: map[mbox.Server]*cyrusadmin.Client{}, diffs: differences{}}
+}
+
+func (c *comparer) close() {
+	for _, client := range c.clients {
+		client.Close()
+	}
+}
+
+func (w *watcher) compare(ctx context.Context) {
+	c := newComparer(w)
+	defer c.close()
+	for pause := time.Duration(0); sleep(ctx, pause); {
+		began := time.Now()
+		if !w.paused() {
+			c.round(ctx)
+		}
+		pause = min(max(roundEvery, restFactor*time.Since(began)), roundLimit)
+	}
+}
+
+// round compares some mailboxes. Without the backend it still notices when the replica catches up.
+func (c *comparer) round(ctx context.Context) {
+	v, sweeping := c.host.State(), c.cursor != "" || c.stalled() || c.host.Now().After(c.due)
+	var names []mbox.Name
+	var next mbox.Name
+	if sweeping {
+		names, next = c.sweep(v)
+	}
+	queued := min(len(c.queue), perRound)
+	names = slices.Concat(names, c.queue[:queued], take(maps.Keys(c.diffs), perRound))
+	slices.Sort(names)
+	names = slices.Compact(names)
+	c.mu.Lock()
+	marked := c.marked
+	c.mu.Unlock()
+
+	atBackend, backendErr := c.positions(ctx, c.backend, names)
+	now := c.host.Now()
+	atReplica, replicaErr := c.positions(ctx, c.replica, names)
+	if replicaErr != nil { // it may come back with other disks
+		c.cursor, c.due, c.swept = "", time.Time{}, time.Time{}
+	} else if backendErr != nil {
+		c.cursor, c.due = "", time.Time{}
+	}
+	v = c.host.State()
+	for _, name := range names {
+		old, known := c.diffs[name]
+		switch e, mapped := v.Get(name); {
+		case replicaErr != nil:
+		case mapped && e.State != mbox.Active: // Cyrus omits a mailbox that is being moved
+			delete(c.diffs, name)
+		case backendErr == nil:
+			c.diffs.observe(name, atBackend[name], atReplica[name], now, marked)
+		case known && !old.ahead && atReplica[name].reached(old.latest):
+			delete(c.diffs, name)
+		}
+	}
+	if backendErr == nil && replicaErr == nil {
+		c.queue = c.queue[queued:]
+		if c.cursor = next; sweeping && next == "" && c.queueUnmapped(ctx) == nil {
+			if c.due = now.Add(sweepEvery); c.swept.IsZero() {
+				c.swept = now
+			}
+		}
+	}
+	var deleted []string
+	before := c.host.Now().Add(-2 * stalledAfter)
+	if backendErr == nil && replicaErr == nil && c.stalled() {
+		deleted = c.deletedCopies(ctx, v, c.diffs.lacking(before))
+	}
+	c.publish(v, c.diffs.reused(before, deleted...))
+}
+
+// deletedCopies returns the DELETED names under which the replica has some of the backend's mailboxes. A backend that is restored
+// to before a deletion causes that, and the replica can then refuse them for ever (Cyrus 3.6: sync_support.c, sync_apply_mailbox,
+// "uniqueid already in use"). After an error it returns none, and the next round reports the server.
+func (c *comparer) deletedCopies(ctx context.Context, v *fsm.View, names []mbox.Name) (deleted []string) {
+	if len(names) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, roundLimit)
+	defer cancel()
+	folders, err := c.clients[c.backend].States(ctx, names)
+	if err != nil || len(folders) == 0 {
+		return nil
+	}
+	var ids []string
+	for _, f := range folders {
+		ids = append(ids, f.UniqueID)
+	}
+	copies, err := c.clients[c.replica].FoldersByID(ctx, ids)
+	if err != nil {
+		return nil
+	}
+	for _, f := range copies {
+		if v.InDeletedTree(f.Name) {
+			deleted = append(deleted, string(f.Name))
+		}
+	}
+	return deleted
+}
+
+func (c *comparer) publish(v *fsm.View, reused Names) {
+	found := c.diffs.sum(func(name mbox.Name) bool {
+		e, mapped := v.Get(fsm.MoveRoot(name))
+		return mapped && e.Location.Server() != c.backend
+	})
+	found.reused = reused
+	found.complete = !c.swept.IsZero()
+	found.verified = found.complete && found.diverged.Count == 0 && (found.oldest.IsZero() || found.oldest.After(c.swept))
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// The previous leader's figures stay until this one knows better.
+	if c.found = found; found.complete || found.messages > c.point.Messages {
+		c.point.Users, c.point.Messages = found.users, found.messages
+	}
+}
+
+func take(names iter.Seq[mbox.Name], most int) (list []mbox.Name) {
+	for name := range names {
+		if list = append(list, name); len(list) == most {
+			break
+		}
+	}
+	return list
+}
+
+// sweep returns the next mailboxes of the backend, and where the sweep continues: "" at the end.
+func (c *comparer) sweep(v *fsm.View) (names []mbox.Name, next mbox.Name) {
+	v.Ascend(c.cursor, func(e mbox.Entry) bool {
+		if len(names) == perRound {
+			next = e.Name
+		} else if e.State == mbox.Active && e.Location.Server() == c.backend && !v.InDeletedTree(e.Name) {
+			names = append(names, e.Name)
+		}
+		return next == ""
+	})
+	return names, next
+}
+
+// queueUnmapped finds the mailboxes on the replica that the map does not have on the backend.
+func (c *comparer) queueUnmapped(ctx context.Context) error {
+	listed, err := c.list(ctx, c.replica)
+	if err != nil {
+		return err
+	}
+	v := c.host.State()
+	expected := func(name mbox.Name) bool {
+		e, _ := v.Get(name)
+		return e.Location.Server() == c.backend || v.InDeletedTree(name) || c.admin.Namespace().IsDeleted(name)
+	}
+	c.queue = nil
+	for ext, presence := range listed.names {
+		if names := listed.Internal(ext); presence == cyrusadmin.Present && len(c.queue) < maxDifferences && !slices.ContainsFunc(names, expected) {
+			c.queue = append(c.queue, names...)
+		}
+	}
+	return nil
+}
+
+func (c *comparer) positions(ctx context.Context, server mbox.Server, names []mbox.Name) (map[mbox.Name]position, error) {
+	ctx, cancel := context.WithTimeout(ctx, roundLimit)
+	defer cancel()
+	client := c.clients[server]
+	if client == nil {
+		var err error
+		if client, err = c.admin.Dial(ctx, server); err != nil {
+			return nil, err
+		}
+		c.clients[server] = client
+	}
+	folders, err := client.States(ctx, names)
+	if err != nil {
+		client.Close()
+		delete(c.clients, server)
+		return nil, err
+	}
+	found := make(map[mbox.Name]position, len(folders))
+	for _, f := range folders {
+		found[f.Name] = position{f.Identity(), f.LastUID, f.ModSeq, f.UIDValidity}
+	}
+	return found, nil
+}

@@ -1,0 +1,96 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+
+	"murder/cluster/admin"
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+// A return with Rejoin makes the old backend its successor's replica. Once a user's late mail is recovered, the copy there is
+// brought to the successor's state. The successor's sync log has what changes meanwhile.
+
+// rejoinObstacle returns why a returned backend cannot become its successor's replica, or nil.
+func rejoinObstacle(v *fsm.View, b fsm.Backend) error {
+	switch other := replicaOf(v, b.Successor); {
+	case v.Standby(b.Successor):
+		return fmt.Errorf("%w: %s is out of service", errNoRejoin, b.Successor)
+	case other != "":
+		return fmt.Errorf("%w: %s has the replica %s", errNoRejoin, b.Successor, other)
+	}
+	return nil
+}
+
+// prepareRejoin returns the users of both servers by their sortKey.
+func (r *recovery) prepareRejoin(ctx context.Context) (map[string]mbox.Name, error) {
+	if err := r.dropDeparted(ctx); err != nil {
+		return nil, err
+	}
+	listed, err := r.list(ctx, r.Backend)
+	if err != nil {
+		return nil, err
+	}
+	v, roots := r.host.State(), r.roots(listed)
+	r.served = map[mbox.Name][]mbox.Name{}
+	for _, e := range recordsAt(v, recordOf(v, r.Backend).Successor) {
+		root := fsm.MoveRoot(e.Name)
+		r.served[root], roots[sortKey(root)] = append(r.served[root], e.Name), root
+	}
+	return roots, nil
+}
+
+// dropDeparted deletes the old backend's users who were renamed or deleted after the failover. It precedes all copying, because
+// Cyrus refuses a unique ID that it has under another name. What stays is reported when its turn comes.
+func (r *recovery) dropDeparted(ctx context.Context) error {
+	w := &worker{recovery: r, pairs: map[mbox.Server]*cyrussync.Pair{}}
+	defer w.disconnect()
+	for root := range r.listed {
+		if _, err := w.dropFormerName(ctx, root); err != nil && !isRefusal(err) {
+			return err
+		}
+		if _, mapped := r.host.State().Get(root); mapped || r.lost[root] != nil {
+			continue
+		}
+		if err := w.unmapped(ctx, root); err != nil && !isRefusal(err) {
+			return err
+		}
+	}
+	return nil
+}
+
+// superseded reports whether the successor has had all mail of folders, whose root it now has under another name.
+func (w *worker) superseded(ctx context.Context, folders []cyrusadmin.Folder) (bool, error) {
+	v := w.host.State()
+	successor := recordOf(v, w.Backend).Successor
+	if v.Standby(successor) {
+		return false, nil
+	}
+	p, err := w.pair(ctx, successor)
+	if err != nil {
+		return false, err
+	}
+	return p.Superseded(ctx, w.failover, folders)
+}
+
+// mirror makes the old backend's copy of a user equal to the successor's. recovered are its folders as they were before the recovery.
+func (w *worker) mirror(ctx context.Context, p *cyrussync.Pair, root mbox.Name, recovered []cyrusadmin.Folder) error {
+	sent, err := p.Mirror(ctx, w.failover, root, recovered, w.served[root])
+	w.copied.Add(int64(sent.Messages))
+	return err
+}
+
+func (r *recovery) finishRejoin(ctx context.Context) error {
+	b := recordOf(r.host.State(), r.Backend)
+	if err := rejoinObstacle(r.host.State(), b); err != nil {
+		return err
+	}
+	if err := r.update(ctx, r.Backend, func(old *fsm.Backend) { r.unfence(old); old.ReplicaOf = b.Successor }); err != nil {
+		return err
+	}
+	r.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(r.Backend), Text: "made the replica of " + string(b.Successor), By: r.task.Job.By})
+	return nil
+}

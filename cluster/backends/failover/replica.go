@@ -1,0 +1,81 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+
+	"murder/cluster/backends"
+	"murder/cluster/outcome"
+	"murder/fsm"
+	"murder/internal/cyrussync"
+)
+
+func (s *Service) setReplica(ctx context.Context, req Request) (Report, error) {
+	_, primary, err := s.find(ctx, req.Backend)
+	if err != nil {
+		return Report{}, err
+	}
+	v, replica, err := s.find(ctx, req.Replica)
+	if err != nil {
+		return Report{}, err
+	}
+	records, _ := v.Count(replica.Name)
+	switch other := replicaOf(v, primary.Name); {
+	case primary.Name == replica.Name:
+		return Report{}, outcome.Refuse("a backend cannot be its own replica")
+	case primary.Standby():
+		return Report{}, outcome.Refuse("%s is itself a replica, or is fenced: see murderctl backend replica list", primary.Name)
+	case other != "" && other != replica.Name:
+		return Report{}, outcome.Refuse("%s already has the replica %s: first run murderctl backend replica remove %[1]s", primary.Name, other)
+	case replica.Fence != fsm.Unfenced:
+		return Report{}, outcome.Refuse("%s is fenced and may have mail that exists nowhere else: first run murderctl backend return %[1]s --discard", replica.Name)
+	case replica.ReplicaOf != "" && replica.ReplicaOf != primary.Name:
+		return Report{}, outcome.Refuse("%s is already the replica of %s: use one Cyrus instance for each replica", replica.Name, replica.ReplicaOf)
+	case records > 0 || replicaOf(v, replica.Name) != "":
+		return Report{}, outcome.Refuse("%s is a backend in its own right, with %d mailboxes: use a separate Cyrus instance as the replica", replica.Name, records)
+	}
+	if err := backends.CheckNoMoves(v, replica.Name); err != nil {
+		return Report{}, err
+	}
+	if err := s.admin.RememberReplication(ctx, primary.Name, replica.Name); err != nil {
+		return Report{}, err
+	}
+	replica.ReplicaOf = primary.Name
+	if err := s.host.Propose(ctx, fsm.PutBackend{Backend: replica}); err != nil {
+		return Report{}, err
+	}
+	s.host.Log.Info("replica declared", "backend", primary.Name, "replica", replica.Name, "by", req.By)
+	lines := s.cfg.Relay.Lines(primary.Name, replica.Name)
+	return Report{Applied: true, Status: statusOf(s.host.State(), primary.Name, nil), Lines: &lines,
+		Plan: fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies.\n"+
+			"Add these lines on both servers, restart Cyrus, and run murderctl backend check %[2]s.\n\n%s", replica.Name, primary.Name, lines)}, nil
+}
+
+func (s *Service) removeReplica(ctx context.Context, req Request) (Report, error) {
+	v, primary, err := s.find(ctx, req.Backend)
+	if err != nil {
+		return Report{}, err
+	}
+	if primary.ReplicaOf != "" { // named by the replica, whose backend may have been removed
+		primary = recordOf(v, primary.ReplicaOf)
+	}
+	replica := replicaOf(v, primary.Name)
+	switch {
+	case replica == "":
+		return Report{}, outcome.Refuse("%s has no replica: see murderctl backend replica list", primary.Name)
+	case primary.Fence != fsm.Unfenced:
+		return Report{}, outcome.Refuse("the failover of %s is unfinished: repeat murderctl backend fail-over %[1]s, or undo it with murderctl backend return %[1]s", primary.Name)
+	}
+	r := Report{Status: statusOf(v, primary.Name, nil), Applied: req.Apply, Plan: fmt.Sprintf("%s becomes a drained backend, and %s can no longer fail over. "+
+		"Each copy that %[1]s still has becomes a conflict.\nIf %[2]s replicates directly to it, end that first: %[3]s. "+
+		"A sync log that is replayed later can delete users on %[1]s.", replica, primary.Name, cyrussync.StopReplication)}
+	if lag := s.lagOf(ctx, primary.Name); lag != nil && lag.Ahead.Count > 0 {
+		r.Plan += fmt.Sprintf("\nWARNING: %s has mail that %s lacks, in %s. If %[2]s was restored from a backup, fail over instead.",
+			replica, primary.Name, lag.Ahead.First)
+	}
+	if !req.Apply {
+		return r, nil
+	}
+	s.host.Log.Warn("replica removed", "backend", primary.Name, "replica", replica, "by", req.By)
+	return r, s.update(ctx, replica, func(b *fsm.Backend) { b.ReplicaOf, b.Drain = "", true })
+}

@@ -1,0 +1,179 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+// sampleSize is how many names are asked for to verify an empty listing.
+const sampleSize = 500
+
+// survey precedes the recovery of users. It makes sure that the old backend's listing can be trusted and that the backend does not
+// replicate, and finds what the failover has set aside.
+func (r *recovery) survey(ctx context.Context) error {
+	v := r.host.State()
+	successor := lastSuccessor(v, r.Backend)
+	r.failover, r.setAside = failoverOf(v, r.Backend), map[string]cyrusadmin.Folder{}
+	r.absent = func(mbox.Name, mbox.Server) bool { return false }
+	if v.Fenced(successor) || !slices.Contains(r.admin.Named(), successor) { // it serves no user any more
+		return nil
+	}
+	w := &worker{recovery: r, pairs: map[mbox.Server]*cyrussync.Pair{}}
+	defer w.disconnect()
+	p, err := w.pair(ctx, successor)
+	if err != nil {
+		return err
+	}
+	var sample []mbox.Name
+	for _, names := range r.listed {
+		if sample = append(sample, names[0]); len(sample) == sampleSize {
+			break
+		}
+	}
+	if len(r.listed) == 0 {
+		for _, e := range append(recordsAt(v, r.Backend), recordsAt(v, successor)...) {
+			if sample = append(sample, e.Name); len(sample) == sampleSize {
+				break
+			}
+		}
+	}
+	switch folders, err := p.Source.States(ctx, sample); {
+	case err != nil:
+		return err
+	case len(folders) > 0 && len(r.listed) == 0:
+		return fmt.Errorf("%s lists no mailboxes, but has %s: check its imapd.conf with murderctl backend check", r.Backend, folders[0].Name)
+	case len(folders) > 0:
+		if err := p.CheckOneWay(ctx, folders[0].Partition); err != nil {
+			return err
+		}
+	}
+	for _, name := range r.probes {
+		if err := cyrussync.DeleteProbe(ctx, p.Source, name); err != nil {
+			return err
+		}
+	}
+	if len(r.missing) == 0 {
+		return nil
+	}
+	listed, err := r.list(ctx, successor)
+	if err != nil {
+		return err
+	}
+	names := listed.internalNames(v)
+	_, roots := nameSets(names)
+	r.absent = func(root mbox.Name, at mbox.Server) bool { return at == successor && !roots[root] }
+	names = slices.DeleteFunc(names, func(name mbox.Name) bool { return !cyrussync.IsSetAside(r.admin.Namespace(), name) })
+	folders, err := p.Target.States(ctx, names)
+	for _, f := range folders {
+		r.setAside[f.UniqueID] = f
+	}
+	return err
+}
+
+// dropFormerName removes the records of a user whom the successor serves under a later name. A backend that was restored from a
+// backup brings the former name back, and its replica then seems to lack that user.
+func (w *worker) dropFormerName(ctx context.Context, root mbox.Name) (dropped bool, err error) {
+	_, lost := w.lost[root]
+	if inbox, _ := w.host.State().Get(root); inbox.Location.Server() != w.Backend || lost {
+		return false, nil
+	}
+	home, err := w.home(root)
+	if err != nil {
+		return false, err
+	}
+	p, err := w.pair(ctx, home)
+	if err != nil || !p.Target.HasSieveFolders() { // before Cyrus 3.6, each user would take a listing
+		return false, err
+	}
+	inbox, err := p.Source.States(ctx, []mbox.Name{root})
+	if err != nil || len(inbox) == 0 {
+		return false, err
+	}
+	renamed, err := p.Renamed(ctx, w.failover, inbox[0])
+	if err != nil || renamed == "" {
+		return false, err
+	}
+	if now, _ := w.host.State().Get(renamed); now.Missing || now.Location.Server() != home {
+		return false, nil
+	}
+	return true, w.write(ctx, mbox.Remove, w.missing[root])
+}
+
+// copyMissing copies the user's mailboxes that the replica lacked, and points their records to home. originals and copies are
+// what the two have under the old backend's names.
+func (r *recovery) copyMissing(ctx context.Context, p *cyrussync.Pair, root mbox.Name, home mbox.Server, originals, copies []cyrusadmin.Folder) error {
+	records := r.missing[root]
+	lacksAutomatic := slices.ContainsFunc(originals, func(original cyrusadmin.Folder) bool {
+		_, automatic := cyrussync.IsAutomatic(original.Name)
+		return automatic && !slices.ContainsFunc(copies, func(f cyrusadmin.Folder) bool { return f.UniqueID == original.UniqueID })
+	})
+	if len(records) == 0 && !lacksAutomatic {
+		return nil
+	}
+	missing := cyrussync.Missing{SetAside: r.setAside, ACLs: map[mbox.Name]mbox.ACL{}, Gap: r.uidGap()}
+	missing.InUse = func(name mbox.Name) bool {
+		e, _ := r.host.State().Get(name)
+		return e.Location.Server() == home
+	}
+	if r.absent(root, home) {
+		missing.OnlyAtSource = r.listed[root]
+	}
+	for _, e := range records {
+		missing.ACLs[e.Name] = e.ACL
+	}
+	folders, otherwiseNamed, err := p.CopyMissing(ctx, r.failover, root, missing)
+	if err != nil {
+		return err
+	}
+	var copied, renamed []mbox.Entry
+	for _, e := range records {
+		if slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return f.Name == e.Name }) {
+			copied = append(copied, e)
+		} else if slices.Contains(otherwiseNamed, e.Name) { // the user has it under its earlier name
+			renamed = append(renamed, e)
+		}
+	}
+	if err := errors.Join(r.repoint(ctx, r.Backend, home, copied), r.write(ctx, mbox.Remove, renamed), r.addRecords(ctx, p, folders)); err != nil {
+		return err
+	}
+	r.mailboxes.Add(int64(len(copied)))
+	if left := len(records) - len(copied) - len(renamed); left > 0 {
+		return refusal(fmt.Sprintf("%d of its mailboxes are on neither backend; see murderctl backend forget", left))
+	}
+	return nil
+}
+
+// uidGap lets a copied mailbox skip the UIDs that it may have used before it was lost: those after each failover since the old
+// backend's, and after an earlier copy. For that, it grows by one each second.
+func (r *recovery) uidGap() uint32 {
+	return uint32(len(successors(r.host.State(), r.Backend)))*cyrussync.UIDGap + uint32(max(0, r.host.Now().Unix()-r.failover.At))
+}
+
+// addRecords puts the copied folders into the map whose records the failover has dropped.
+func (r *recovery) addRecords(ctx context.Context, p *cyrussync.Pair, copied []cyrusadmin.Folder) error {
+	var names []mbox.Name
+	for _, f := range copied {
+		if _, mapped := r.host.State().Get(f.Name); !mapped {
+			names = append(names, f.Name)
+		}
+	}
+	folders, err := p.Target.States(ctx, names)
+	if err != nil {
+		return err
+	}
+	home := p.Target.Conn().Server
+	by := mbox.Session{ID: mbox.RepairSession + r.host.ID, Identity: "failover", Peer: r.host.ID, Servers: []mbox.Server{home}}
+	for _, f := range folders {
+		add := mbox.Write{Kind: mbox.Activate, Name: f.Name, Location: mbox.At(home, f.Partition), ACL: f.ACL, IfIndex: mbox.IfAbsent, By: by}
+		if _, err := r.host.Write(ctx, []mbox.Write{add}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

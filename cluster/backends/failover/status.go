@@ -1,0 +1,259 @@
+package failover
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends/marker"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// The values of Status.State.
+const (
+	StateActive   = "active"
+	StateFenced   = "fenced"
+	StateReturned = "returned"
+)
+
+// Status describes a backend that has a replica, or has failed over.
+type Status struct {
+	Backend  string    `json:"backend"`
+	Replica  string    `json:"replica,omitempty"` // after a failover, the backend that took its place
+	State    string    `json:"state"`
+	FencedAt time.Time `json:"fenced_at,omitzero"`
+	Lag      *Lag      `json:"lag,omitempty"`
+	// Missing counts the mailboxes that are still on a fenced backend; MissingNames are the first 20.
+	Missing      int      `json:"missing"`
+	MissingNames []string `json:"missing_names,omitempty"`
+	// AutoSeconds is for how long the backend must be dead to fail over automatically; 0 if it never does.
+	AutoSeconds int  `json:"auto_seconds,omitempty"`
+	Job         *Job `json:"job,omitempty"` // its latest failover or return
+}
+
+// Job is the progress of a failover or a return.
+type Job struct {
+	ID       uint32    `json:"id"`
+	Kind     string    `json:"kind"`
+	Step     string    `json:"step,omitempty"`
+	State    string    `json:"state"` // waiting, running, failed, done or aborted
+	Finished bool      `json:"finished"`
+	Worker   string    `json:"worker,omitempty"`
+	Error    string    `json:"error,omitempty"` // why it has failed, or what it waits for
+	Recovery *Recovery `json:"recovery,omitempty"`
+}
+
+func latestJobs(v *fsm.View) map[mbox.Server]*Job {
+	latest := map[mbox.Server]*Job{}
+	for j := range v.Jobs {
+		var p params
+		if j.Kind != kindFailover && j.Kind != kindReturn || json.Unmarshal([]byte(j.Params), &p) != nil {
+			continue
+		}
+		it, ok := v.JobItem(fsm.ItemID{Job: j.ID})
+		if !ok {
+			continue
+		}
+		job := &Job{ID: j.ID, Kind: j.Kind, Step: it.Step, State: it.State.String(), Finished: j.Pending() == 0, Worker: it.Worker, Error: it.Error}
+		if c := new(checkpoint); j.Kind == kindReturn && json.Unmarshal([]byte(it.Data), c) == nil {
+			job.Recovery = &c.Recovery
+		}
+		latest[p.Backend] = job
+	}
+	return latest
+}
+
+func statusOf(v *fsm.View, name mbox.Server, jobs map[mbox.Server]*Job) Status {
+	b := recordOf(v, name)
+	s := Status{Backend: string(name), Replica: string(cmp.Or(b.Successor, replicaOf(v, name))), State: StateActive, Job: jobs[name]}
+	if b.Fence == fsm.Unfenced {
+		// A return can end by making its backend a replica, which has no status of its own.
+		if j := jobs[mbox.Server(s.Replica)]; j != nil && j.Kind == kindReturn && (!j.Finished || j.State == "done") && (s.Job == nil || j.ID > s.Job.ID) {
+			s.Job = j
+		}
+		s.AutoSeconds = int(autoWait(v, name, mbox.Server(s.Replica)).Seconds())
+		return s
+	}
+	if s.State, s.FencedAt = StateFenced, time.Unix(b.FencedAt, 0); b.Fence == fsm.Returned {
+		s.State = StateReturned
+	}
+	if s.Missing, _ = v.Count(name); s.Missing > 0 {
+		v.AscendAt(string(name), func(e mbox.Entry) bool {
+			if e.Location.Server() == name {
+				s.MissingNames = append(s.MissingNames, string(e.Name))
+			}
+			return len(s.MissingNames) < min(s.Missing, maxNamed)
+		})
+	}
+	return s
+}
+
+// statuses has the lag only on the leader.
+func (s *Service) statuses() []Status {
+	v := s.host.State()
+	jobs := latestJobs(v)
+	var names []mbox.Server
+	for b := range v.RegisteredBackends {
+		if b.ReplicaOf != "" {
+			names = append(names, b.ReplicaOf)
+		} else if b.Fence != fsm.Unfenced || jobs[b.Name] != nil {
+			names = append(names, b.Name)
+		}
+	}
+	slices.Sort(names)
+	list := []Status{}
+	for _, name := range slices.Compact(names) {
+		status := statusOf(v, name, jobs)
+		if m := s.monitor.Load(); m != nil {
+			status.Lag = m.lagOf(name)
+		}
+		list = append(list, status)
+	}
+	return list
+}
+
+// fromLeader returns the leader's statuses or, if there is no leader, this node's.
+func (s *Service) fromLeader(ctx context.Context) (list []Status) {
+	ctx, cancel := context.WithTimeout(ctx, 3*service.CallTimeout)
+	defer cancel()
+	if s.host.CallLeader(ctx, callStatus, nil, &list) != nil {
+		return s.statuses()
+	}
+	return list
+}
+
+func (s *Service) lagOf(ctx context.Context, backend mbox.Server) *Lag {
+	for _, status := range s.fromLeader(ctx) {
+		if status.Backend == string(backend) {
+			return status.Lag
+		}
+	}
+	return nil
+}
+
+const tolerableLag = 5 * time.Minute
+
+// findings are the leader's, so that each appears once.
+func (s *Service) findings() (list []admin.Finding) {
+	if s.monitor.Load() == nil {
+		return nil
+	}
+	for _, st := range s.statuses() {
+		word := admin.ShellWord(st.Backend)
+		add := func(level, kind, next, format string, args ...any) {
+			list = append(list, admin.Finding{Level: level, Kind: kind, Subject: st.Backend, Detail: fmt.Sprintf(format, args...), Next: next})
+		}
+		switch job := st.Job; {
+		case job != nil && !job.Finished:
+			add(admin.LevelProblem, "fence", "murderctl backend replica list", "its %s is unfinished: %s", job.Kind, cmp.Or(job.Error, job.Step, job.State))
+		case st.Missing > 0:
+			var why string
+			if job != nil && job.Recovery != nil && job.Recovery.Left > 0 {
+				why = "; the last return has left " + job.Recovery.FirstLeft
+			}
+			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "it is fenced, and %d mailboxes that are still there are unavailable: %s%s",
+				st.Missing, ellipsis(st.MissingNames, st.Missing), why)
+		case st.State == StateFenced:
+			add(admin.LevelNotice, "fence", "murderctl backend return "+word+"; if its disks are lost: murderctl backend remove "+word,
+				"it has failed over to %s, and may have mail that was never replicated", st.Replica)
+		case st.State == StateReturned && job != nil && job.State != "done":
+			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "its return has not completed, so it may have mail that exists nowhere else: %s", cmp.Or(job.Error, job.State))
+		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Lost > 0:
+			add(admin.LevelProblem, "fence", "mount or restore their backend's data, and repeat the return; if that is impossible: murderctl backend return "+word+" --restore-missing",
+				"it has older copies of %s that another backend has lost", admin.Count(job.Recovery.Lost, "user"))
+		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Left > 0:
+			add(admin.LevelProblem, "fence", "see docs/replicas.md for what stays; then murderctl backend return "+word,
+				"%d users have data only there, such as %s", job.Recovery.Left, job.Recovery.FirstLeft)
+		case st.State == StateReturned:
+			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --discard", "it has returned, and has only stale copies")
+		case st.Lag != nil:
+			list = append(list, replicaFindings(st)...)
+		}
+	}
+	return list
+}
+
+func replicaFindings(st Status) (list []admin.Finding) {
+	add := func(level, next, detail string) {
+		list = append(list, admin.Finding{Level: level, Kind: "replica", Subject: st.Backend, Detail: detail, Next: next})
+	}
+	lag, backend, replica := st.Lag, admin.ShellWord(st.Backend), admin.ShellWord(st.Replica)
+	switch {
+	case lag.ReplicaError != "":
+		add(admin.LevelProblem, "murderctl backend check "+replica, fmt.Sprintf("its replica %s cannot be read: %s", st.Replica, lag.ReplicaError))
+	case lag.BackendError != "":
+		add(admin.LevelNotice, "if it cannot be repaired: murderctl backend fail-over "+backend, fmt.Sprintf("it does not respond; its replica %s was %s", st.Replica, lag))
+	case lag.RelayError != "":
+		add(admin.LevelProblem, "murderctl backend check "+backend, "it does not replicate: "+lag.RelayError)
+	case lag.Diverged.Count > 0:
+		add(admin.LevelProblem, "copy them there with sync_client -L -A, and sync_client -L -m NAME for shared mailboxes",
+			fmt.Sprintf("its replica %s is behind in %s, although the sync log has been processed: %s", st.Replica, admin.Count(lag.Diverged.Count, "mailbox"), lag.Diverged.First))
+	case time.Duration(lag.Seconds)*time.Second >= tolerableLag:
+		add(admin.LevelProblem, "check that sync_client -R -L runs there, and read its log", fmt.Sprintf("its replica %s is %s", st.Replica, lag))
+	}
+	if lag.Ahead.Count > 0 {
+		add(admin.LevelProblem, "if it was restored from a backup, stop it and run murderctl backend fail-over "+backend+
+			"; if they were deleted or renamed on purpose: murderctl mailbox delete-copy NAME --at "+replica,
+			fmt.Sprintf("its replica %s is ahead, with mail in %s that the backend lacks: %s", st.Replica, admin.Count(lag.Ahead.Count, "mailbox"), lag.Ahead.First))
+	}
+	if lag.Stale.Count > 0 {
+		add(admin.LevelProblem, "murderctl mailbox delete-copy NAME --at "+replica,
+			fmt.Sprintf("its replica %s still has %d mailboxes that are on other backends now: %s", st.Replica, lag.Stale.Count, lag.Stale.First))
+	}
+	if lag.Reused.Count > 0 && lag.BackendError == "" && lag.ReplicaError == "" { // otherwise it may be out of date
+		add(admin.LevelProblem, `if sync_client logs "Mailbox exists with another name or uniqueid", follow "Watch the lag" in docs/replicas.md`,
+			fmt.Sprintf("its replica %s still has the earlier mailbox of a reused name or unique ID, which can stop all replication, in %s", st.Replica, lag.Reused.First))
+	}
+	if lag.Route == marker.RouteDirect {
+		add(admin.LevelNotice, "change sync_host, sync_port, sync_try_imap, sync_authname and sync_password to the lines that this prints: "+
+			"murderctl backend replica set "+backend+" --on "+replica,
+			fmt.Sprintf("its replication is not fenced: it writes directly to %s, and would overwrite mail there if it ran after a failover", st.Replica))
+	}
+	return list
+}
+
+func gauge(name, help string) *prometheus.Desc {
+	return prometheus.NewDesc(name, help+" On the leader.", []string{"backend"}, nil)
+}
+
+var (
+	descSeconds  = gauge("murder_backend_replica_lag_seconds", "Upper bound of the time by which a backend's replica is behind, measured with markers.")
+	descMessages = gauge("murder_backend_replica_lag_messages", "Messages that a backend's replica is known to lack.")
+	descUp       = gauge("murder_backend_replica_up", "1 if a backend's replica could be read in the last comparison, else 0.")
+	descFenced   = gauge("murder_backend_fenced", "1 from a backend's failover until a return has reached it, else 0.")
+)
+
+type collector struct{ *Service }
+
+func (collector) Describe(ch chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{descSeconds, descMessages, descUp, descFenced} {
+		ch <- d
+	}
+}
+
+func (c collector) Collect(ch chan<- prometheus.Metric) {
+	if c.monitor.Load() == nil {
+		return
+	}
+	one := map[bool]int{true: 1}
+	for _, st := range c.statuses() {
+		set := func(d *prometheus.Desc, value int) {
+			ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, float64(value), st.Backend)
+		}
+		if set(descFenced, one[st.State == StateFenced || st.Job != nil && st.Job.Step == stepWaiting && !st.Job.Finished]); st.Lag != nil {
+			set(descUp, one[st.Lag.ReplicaError == ""])
+		}
+		if st.Lag != nil && !st.Lag.Measured.IsZero() {
+			set(descSeconds, st.Lag.Seconds)
+			set(descMessages, st.Lag.Messages)
+		}
+	}
+}

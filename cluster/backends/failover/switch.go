@@ -1,0 +1,235 @@
+package failover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends/relay"
+	"murder/cluster/jobs"
+	"murder/cluster/outcome"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// The steps of a failover.
+const (
+	stepFencing   = "fencing"
+	stepPreparing = "preparing"
+	stepSwitching = "switching"
+)
+
+// aliveLimit is how long a plan waits for the backend that is believed to be dead.
+const aliveLimit = 2 * time.Second
+
+func firstNames(records []mbox.Entry) (names []string) {
+	for _, e := range records[:min(len(records), maxNamed)] {
+		names = append(names, string(e.Name))
+	}
+	return names
+}
+
+func (s *Service) planFailover(ctx context.Context, req Request) (Report, error) {
+	v, b, err := s.find(ctx, req.Backend)
+	if err != nil {
+		return Report{}, err
+	}
+	replica := cmp.Or(b.Successor, replicaOf(v, b.Name))
+	switch {
+	case replica == "":
+		return Report{}, outcome.Refuse("%s has no replica: if a server has its copies, declare it with murderctl backend replica set %[1]s --on REPLICA", b.Name)
+	case v.Fenced(replica):
+		return Report{}, outcome.Refuse("%s has already failed over to %s, which is fenced too", b.Name, replica)
+	case b.Fence == fsm.Returned:
+		return Report{}, outcome.Refuse("%s has failed over to %s and has returned: see murderctl backend return %[1]s", b.Name, replica)
+	}
+	aligned, err := s.compare(ctx, b.Name, replica)
+	readOnly := false
+	if err == nil {
+		readOnly, err = s.isReadOnly(ctx, replica)
+	}
+	if err != nil {
+		return Report{}, outcome.Refuse("nothing was done: the replica %s cannot be read: %v", replica, err)
+	}
+	records := sortRecords(v, b.Name, aligned.has)
+	r := Report{Status: statusOf(v, b.Name, nil), Mailboxes: len(records.present)}
+	r.Replica, r.Lag = string(replica), s.lagOf(ctx, b.Name)
+	r.Missing, r.MissingNames = len(records.lacking), firstNames(records.lacking)
+	for _, e := range records.present {
+		if e.Name.IsInbox() {
+			r.Users++
+		}
+	}
+	// Repeating a completed failover picks up mailboxes that have been restored on the replica.
+	isOff := req.IsOff || b.Fence == fsm.Fenced && !v.Standby(replica)
+	alive, fenceExec := s.responds(ctx, b.Name), s.cfg.FenceExec()
+	// If the backend has lost everything, only a failover clears the replica's doubtful copies, which block backend forget.
+	onlyWay := len(aligned.doubted()) > 0 && !slices.ContainsFunc(records.lacking, func(e mbox.Entry) bool { return !e.Missing })
+	switch {
+	case v.Standby(replica) && len(records.present) == 0 && len(records.lacking) > 0 && !onlyWay:
+		r.Blocked = fmt.Sprintf("the replica %s has none of the %d mailboxes, so a failover would help no user. Repair %s, or restore the mailboxes on the replica",
+			replica, len(records.lacking), b.Name)
+	case alive && req.automatic:
+		r.Blocked = "it responds again"
+	case readOnly:
+		r.Blocked = fmt.Sprintf("users could change nothing on %s: %s", replica, readOnlyAdvice)
+	case alive && req.IsOff:
+		r.Blocked = fmt.Sprintf("%s still responds, so it is not off. Stop it first: it would keep accepting mail that users never see", b.Name)
+	case !isOff && len(fenceExec) == 0:
+		r.Blocked = fmt.Sprintf("failover.fence_exec is not set, and %s may only be cut off from the coordinators. "+
+			"Power it off, then run: murderctl backend fail-over %[1]s --is-off --yes", b.Name)
+	}
+	if r.Plan = describeFailover(v, r, aligned, alive, isOff, fenceExec); !req.Apply {
+		return r, nil
+	}
+	if r.Blocked != "" {
+		return r, outcome.Refuse("%s", r.Blocked)
+	}
+	r.Status, err = s.submit(ctx, kindFailover, params{Backend: b.Name, Replica: replica, IsOff: isOff, Automatic: req.automatic}, req.By)
+	r.Applied = err == nil
+	return r, err
+}
+
+func (s *Service) responds(ctx context.Context, server mbox.Server) bool {
+	ctx, cancel := context.WithTimeout(ctx, aliveLimit)
+	defer cancel()
+	c, err := dialer{s}.Dial(ctx, server)
+	if err == nil {
+		c.Close()
+	}
+	return err == nil
+}
+
+func (s *Service) isReadOnly(ctx context.Context, server mbox.Server) (bool, error) {
+	c, err := dialer{s}.Dial(ctx, server)
+	if err != nil {
+		return false, err
+	}
+	defer c.Close()
+	return c.ReadOnly(ctx)
+}
+
+func describeFailover(v *fsm.View, r Report, aligned alignment, alive, isOff bool, fenceExec []string) string {
+	var b strings.Builder
+	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
+	if alive {
+		line("%s still responds to this coordinator.", r.Backend)
+	} else {
+		line("%s does not respond.", r.Backend)
+	}
+	line("It is fenced: frontends stop using it, and MUPDATE refuses it.")
+	if !isOff && len(fenceExec) > 0 {
+		line("Then this command must succeed: %s %s", strings.Join(fenceExec, " "), r.Backend)
+	}
+	line("%d users with %d mailboxes switch to %s.", r.Users, r.Mailboxes, r.Replica)
+	if r.Lag != nil && !r.Lag.Measured.IsZero() {
+		line("The replica was %s when %s last responded, at %s.", r.Lag, r.Backend, r.Lag.Measured.Format(time.DateTime+" MST"))
+	}
+	if r.Lag == nil || !r.Lag.known() {
+		line("The replica's lag is unknown. Any amount of mail can be missing.")
+	}
+	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
+	doubted := aligned.doubted()
+	if n := len(aligned.renames) + len(aligned.aside) - len(doubted); n > 0 {
+		line("The replica has missed the renaming or deletion of %s, which is repeated there.", admin.Count(n, "mailbox"))
+	}
+	if n := len(doubted); n > 0 {
+		line("%d of its mailboxes may be earlier ones of the same name. They are set aside, where no user reaches them: %s", n, ellipsis(doubted[:min(n, maxNamed)], n))
+	}
+	if r.Missing > 0 {
+		line("The replica lacks %d mailboxes, which stay unavailable; mail for them is deferred: %s", r.Missing, ellipsis(r.MissingNames, r.Missing))
+	}
+	for m := range v.HeldMoves {
+		if string(m.From) == r.Backend || string(m.To) == r.Backend {
+			line("%s is in the middle of a move: check it with murderctl move status.", m.Name)
+		}
+	}
+	return strings.TrimSpace(b.String())
+}
+
+func ellipsis(names []string, total int) string {
+	if total > len(names) {
+		return strings.Join(names, ", ") + ", ..."
+	}
+	return strings.Join(names, ", ")
+}
+
+// failOver is the job. Every step can be repeated.
+func (s *Service) failOver(ctx context.Context, t *jobs.Task, p params) error {
+	if t.Item.Step != stepPreparing && t.Item.Step != stepSwitching {
+		if err := s.fence(ctx, t, p); err != nil {
+			return err
+		}
+	}
+	if t.Item.Step != stepSwitching {
+		if err := cmp.Or(t.Continue(), t.Step(stepPreparing, "")); err != nil {
+			return err
+		}
+		if err := s.prepare(ctx, p); err != nil {
+			return jobs.Postpone(retryDelay, err)
+		}
+		if err := cmp.Or(t.Continue(), t.Step(stepSwitching, "")); err != nil {
+			return err
+		}
+	}
+	switched, missing, err := s.switchRecords(ctx, t, p)
+	if err != nil {
+		return jobs.Postpone(retryDelay, err)
+	}
+	s.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(p.Backend), Text: "failed over to " + string(p.Replica), By: t.Job.By})
+	s.host.Log.Warn("backend failed over", "backend", p.Backend, "replica", p.Replica, "mailboxes", switched, "missing", missing)
+	return nil
+}
+
+// fence returns nil once nothing on the backend can reach users or the replica.
+func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
+	if !s.host.State().Fenced(p.Backend) {
+		if err := s.checkWritable(ctx, p.Replica); err != nil {
+			return jobs.Permanent(err)
+		}
+	}
+	if err := t.Step(stepFencing, ""); err != nil {
+		return err
+	}
+	err := s.update(ctx, p.Backend, func(b *fsm.Backend) {
+		if b.Fence == fsm.Unfenced { // the time also identifies the failover
+			b.FencedAt = max(s.host.Now().Unix(), b.FencedAt+1)
+		}
+		b.Fence, b.Successor = fsm.Fenced, p.Replica
+	})
+	if err != nil {
+		return jobs.Postpone(retryDelay, err)
+	}
+	if !p.IsOff {
+		if err := s.powerOff(ctx, p.Backend); err != nil && p.Automatic {
+			return s.giveUp(ctx, p, err)
+		} else if err != nil {
+			return jobs.Permanent(fmt.Errorf("%w; power %s off and run murderctl backend fail-over %[2]s --is-off --yes, "+
+				"or lift the fence with murderctl backend return %[2]s", err, p.Backend))
+		}
+	}
+	if err := relay.AwaitStopped(ctx, s.host, p.Backend); err != nil {
+		return jobs.Postpone(retryDelay, err)
+	}
+	return nil
+}
+
+// giveUp ends an automatic failover whose fence program has failed. No operator is there to lift the fence if the backend recovers.
+func (s *Service) giveUp(ctx context.Context, p params, why error) error {
+	if err := cmp.Or(ctx.Err(), s.update(ctx, p.Backend, s.unfence)); err != nil {
+		return jobs.Postpone(retryDelay, err)
+	}
+	s.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(p.Backend), Text: "failed over to " + string(p.Replica), By: byAuto, Error: why.Error()})
+	return jobs.Permanent(fmt.Errorf("%w; the fence is lifted. Fail over by hand, or correct the program and repeat murderctl backend replica auto", why))
+}
+
+// unfence keeps FencedAt from cluster version 5 on. It then says when the backend last failed over.
+func (s *Service) unfence(b *fsm.Backend) {
+	if b.Fence, b.Successor = fsm.Unfenced, ""; s.host.State().ClusterVersion() < fsm.Version5 {
+		b.FencedAt = 0
+	}
+}

@@ -1,0 +1,270 @@
+package failover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"murder/cluster/backends/marker"
+	"murder/cluster/jobs"
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+const (
+	// takeoverWorkers is how many users are prepared at a time. Each folder is a synchronous write on the replica.
+	takeoverWorkers = 8
+	// A log entry is closed at the next user after switchBytes of names, and within a user after four times that.
+	switchBytes = 32 << 10
+	// switchFolders is after how many prepared folders their users are switched.
+	switchFolders = 100
+
+	writeProbe mbox.Name = cyrussync.ProbePrefix + "write"
+)
+
+// sorted are a backend's records by what its replica has.
+type sorted struct {
+	present, lacking []mbox.Entry
+	// dropped are records that would only do harm: those of probes, and of lacking mailboxes that are deleted or created on first use.
+	dropped []mbox.Entry
+}
+
+func sortRecords(v *fsm.View, server mbox.Server, has map[mbox.Name]bool) (s sorted) {
+	for _, e := range recordsAt(v, server) {
+		top, automatic := cyrussync.IsAutomatic(e.Name)
+		switch {
+		case cyrussync.IsProbe(e.Name):
+			s.dropped = append(s.dropped, e)
+		case has[e.Name]:
+			s.present = append(s.present, e)
+		// While the map has a user's #sieve elsewhere, the replica cannot create one, and refuses the ManageSieve login.
+		case v.InDeletedTree(e.Name), automatic && !has[top] && has[fsm.MoveRoot(e.Name)]:
+			s.dropped = append(s.dropped, e)
+		default:
+			s.lacking = append(s.lacking, e)
+		}
+	}
+	return s
+}
+
+func failoverOf(v *fsm.View, backend mbox.Server) cyrussync.Failover {
+	return cyrussync.Failover{Backend: backend, At: recordOf(v, backend).FencedAt}
+}
+
+const readOnlyAdvice = "remove readonly and replicaonly from its imapd.conf, restart Cyrus there, and repeat the command"
+
+// checkWritable tries an ordinary write on a replica. Nothing else shows replicaonly (Cyrus 3.12: mboxlist.c,
+// mboxlist_createmailbox, fails an assertion). A replica that does not respond passes: the job waits for it later.
+func (s *Service) checkWritable(ctx context.Context, replica mbox.Server) error {
+	c, err := dialer{s}.Dial(ctx, replica)
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+	defer c.EndProcess() // it chooses a partition, which reseeds its unique IDs
+	if err = cyrussync.DeleteProbe(ctx, c, writeProbe); err == nil {
+		err = c.LocalCreate(ctx, writeProbe)
+	}
+	if err != nil {
+		return fmt.Errorf("the replica %s accepts no changes (%w): %s", replica, err, readOnlyAdvice)
+	}
+	return cyrussync.DeleteProbe(ctx, c, writeProbe)
+}
+
+// compare lists the replica and compares it with the map.
+func (s *Service) compare(ctx context.Context, backend, replica mbox.Server) (alignment, error) {
+	listed, err := s.list(ctx, replica)
+	if err != nil {
+		return alignment{}, err
+	}
+	return s.planAlignment(ctx, s.host.State(), backend, replica, listed)
+}
+
+// prepare brings the replica's names up to date. No user may be there yet.
+func (s *Service) prepare(ctx context.Context, p params) error {
+	a, err := s.compare(ctx, p.Backend, p.Replica)
+	if err != nil {
+		return fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+	}
+	if len(a.aside)+len(a.renames) == 0 {
+		return nil
+	}
+	c, err := dialer{s}.Dial(ctx, p.Replica)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return s.align(ctx, c, a)
+}
+
+// switchRecords gives the replica the mailboxes that it has, and returns how many it has got and how many it lacks.
+func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params) (switched, missing int, err error) {
+	listed, err := s.list(ctx, p.Replica)
+	if err != nil {
+		return 0, 0, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+	}
+	if err := t.Continue(); err != nil {
+		return 0, 0, err
+	}
+	v, has := s.host.State(), map[mbox.Name]bool{}
+	for _, name := range listed.internalNames(v) {
+		has[name] = true
+	}
+	records := sortRecords(v, p.Backend, has)
+	if err := s.write(ctx, mbox.Remove, records.dropped); err != nil {
+		return 0, 0, err
+	}
+	unusable, err := s.takeOver(ctx, v, p, records.present)
+	if err != nil {
+		return 0, 0, err
+	}
+	// The mark raises the alert for missing mailboxes, and lets murderctl backend forget remove them.
+	if err := s.write(ctx, mbox.MarkMissing, append(records.lacking, unusable...)); err != nil {
+		return 0, 0, err
+	}
+	if err := s.update(ctx, p.Replica, func(b *fsm.Backend) { b.ReplicaOf, b.Pending = "", false }); err != nil {
+		return 0, 0, err
+	}
+	return len(records.present) - len(unusable), len(records.lacking) + len(unusable), s.inheritLeftovers(ctx, p.Backend, p.Replica, has)
+}
+
+// takeOver prepares each user's folders on the replica, and then points their records there. It returns those that Cyrus refuses.
+func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records []mbox.Entry) (unusable []mbox.Entry, err error) {
+	users := byRoot(records)
+	queue := make(chan []mbox.Entry, len(users))
+	for _, user := range users {
+		queue <- user
+	}
+	close(queue)
+	var mu sync.Mutex
+	group, ctx := errgroup.WithContext(ctx)
+	for range min(takeoverWorkers, len(users)) {
+		group.Go(func() error {
+			c, err := dialer{s}.Dial(ctx, p.Replica)
+			if err != nil {
+				return fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+			}
+			defer c.Close()
+			var ready []mbox.Entry
+			for user := range queue {
+				good, bad, err := s.takeOverUser(ctx, v, c, p.Backend, user)
+				if err != nil {
+					return fmt.Errorf("preparing %s on %s: %w", user[0].Name, p.Replica, err)
+				}
+				mu.Lock()
+				unusable = append(unusable, bad...)
+				mu.Unlock()
+				if ready = append(ready, good...); len(ready) >= switchFolders {
+					if err := s.repoint(ctx, p.Backend, p.Replica, ready); err != nil {
+						return err
+					}
+					ready = nil
+				}
+			}
+			return s.repoint(ctx, p.Backend, p.Replica, ready)
+		})
+	}
+	err = group.Wait()
+	return unusable, err
+}
+
+func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, c *cyrusadmin.Client, backend mbox.Server, records []mbox.Entry) (good, bad []mbox.Entry, err error) {
+	acls := make(map[mbox.Name]mbox.ACL, len(records))
+	for _, e := range records {
+		if acls[e.Name] = e.ACL; e.Transfer {
+			hold, _ := v.Hold(e.Name)
+			acls[e.Name] = hold.ACL
+		}
+	}
+	root := fsm.MoveRoot(records[0].Name)
+	var failed map[mbox.Name]error
+	if err = limitACLs(ctx, v, c, marker.Last(v, backend, c.Conn().Server).Index, acls); err == nil {
+		failed, err = failoverOf(v, backend).TakeOver(ctx, c, root, acls)
+	}
+	if cyrussync.IsRefusal(err) {
+		s.host.Log.Warn("a user cannot switch to the replica", "replica", c.Conn().Server, "mailbox", root, "err", err)
+		return nil, records, nil
+	} else if err != nil {
+		return nil, nil, err
+	}
+	for _, e := range records {
+		if why := failed[e.Name]; why != nil {
+			s.host.Log.Warn("a mailbox cannot switch to the replica", "replica", c.Conn().Server, "mailbox", e.Name, "err", why)
+			bad = append(bad, e)
+		} else {
+			good = append(good, e)
+		}
+	}
+	return good, bad, nil
+}
+
+// limitACLs reduces some ACLs to what the replica grants too: those that may come from a backup, so that no revoked right returns,
+// and those of names that were reused before the log index reached. If that change was lost with the sync log, the replica still
+// has the earlier mailbox.
+func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, reached uint64, acls map[mbox.Name]mbox.ACL) error {
+	var doubtful []mbox.Name
+	for name := range acls {
+		var doubt, deleted, reused bool
+		v.History(name, func(e fsm.Event) bool {
+			switch e.Kind {
+			case fsm.EventUpdated, fsm.EventActivated:
+				doubt = mbox.Unwitnessed(e.Session)
+			case fsm.EventFound: // which need not have changed the ACL
+				doubt = doubt || mbox.Unwitnessed(e.Session)
+			case fsm.EventDeleted, fsm.EventUnbound, fsm.EventForced, fsm.EventRemoved:
+				deleted = deleted || e.Location == ""
+			case fsm.EventReserved: // with Old, Cyrus has not reported the deletion
+				reused = (deleted || e.Old != "") && e.Index <= reached
+			}
+			return true
+		})
+		if doubt || reused {
+			doubtful = append(doubtful, name)
+		}
+	}
+	if len(doubtful) == 0 {
+		return nil
+	}
+	folders, err := replica.States(ctx, doubtful)
+	for _, f := range folders {
+		acls[f.Name] = cmp.Or(acls[f.Name].Common(f.ACL), cyrussync.NoRights)
+	}
+	return err
+}
+
+// byRoot groups records by user or shared mailbox.
+func byRoot(records []mbox.Entry) (groups [][]mbox.Entry) {
+	index := map[mbox.Name]int{}
+	for _, e := range records {
+		i, ok := index[fsm.MoveRoot(e.Name)]
+		if !ok {
+			i, groups = len(groups), append(groups, nil)
+			index[fsm.MoveRoot(e.Name)] = i
+		}
+		groups[i] = append(groups[i], e)
+	}
+	return groups
+}
+
+// repoint changes the location of records, which are grouped by user. A user's folders change together.
+func (s *Service) repoint(ctx context.Context, from, to mbox.Server, records []mbox.Entry) error {
+	for len(records) > 0 {
+		c, size := fsm.FailOver{From: from, To: to}, 0
+		for i, e := range records {
+			if size > 4*switchBytes || size > switchBytes && fsm.MoveRoot(e.Name) != fsm.MoveRoot(records[i-1].Name) {
+				break
+			}
+			c.Names, size = append(c.Names, e.Name), size+len(e.Name)
+		}
+		if err := s.host.Propose(ctx, c); err != nil {
+			return err
+		}
+		records = records[len(c.Names):]
+	}
+	return nil
+}

@@ -1,0 +1,51 @@
+package backends
+
+import (
+	"context"
+	"errors"
+	"net"
+	"syscall"
+	"time"
+
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// FrontendService is what a coordinator advertises if it is also a frontend.
+const FrontendService = "frontend"
+
+// ServesClients reports whether a node is a frontend. It can only guess for a coordinator of an earlier release.
+func ServesClients(n fsm.Node) bool {
+	for _, protocol := range [...]string{FrontendService, "imap", "pop3", "sieve", "nntp", "lmtp"} {
+		if n.Services[protocol] != "" {
+			return true
+		}
+	}
+	return n.Role == fsm.RoleFrontend
+}
+
+// Exited reports whether a node's host refuses connections to it. Its sessions have then ended with its process, and it
+// serves no client before it has fetched the current map again.
+func Exited(n fsm.Node) bool {
+	conn, err := net.DialTimeout("tcp", n.Address, 100*time.Millisecond)
+	if err == nil {
+		conn.Close()
+	}
+	return errors.Is(err, syscall.ECONNREFUSED)
+}
+
+// TryBackend logs in to a backend over IMAP and LMTP, as this node would for a user. It returns nil unless the node is a frontend.
+func (r *Registry) TryBackend(ctx context.Context, name mbox.Server) error {
+	if set := r.openSet(); set != nil {
+		return r.tryBackend(ctx, set, name)
+	}
+	return nil
+}
+
+// DrainConnections is backend.Set.Drain for this node's connections to a backend, if it is a frontend.
+func (r *Registry) DrainConnections(ctx context.Context, name mbox.Server) error {
+	if set := r.openSet(); set != nil {
+		return set.Drain(ctx, name)
+	}
+	return nil
+}

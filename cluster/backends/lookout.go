@@ -1,0 +1,139 @@
+package backends
+
+import (
+	"context"
+	"hash/fnv"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/backend"
+	"murder/internal/mbox"
+)
+
+// Each service of each backend has one frontend as its lookout, which probes it every probeEvery and notifies the others
+// of a change. Those probe less often the more they are, so a backend's load does not grow with their number. No node
+// has to agree on who the lookout is: two cost a few probes, and none delays the news.
+
+const (
+	callRecheck = "backend-recheck"
+	probeEvery  = 2 * time.Second
+	// crowdStep is what each frontend adds to the interval of those that are not the lookout.
+	crowdStep = 500 * time.Millisecond
+	// extraEvery is their least interval for services other than IMAP and LMTP.
+	extraEvery = time.Minute
+	// absentEvery is for services that a backend does not seem to run.
+	absentEvery = 5 * time.Minute
+	// A service that is down is probed twice as often, and at least every retryMax.
+	retryMax = 5 * time.Second
+	// Probes that all frontends start together are spread out, because Cyrus's listen queue has only 32 places.
+	spreadStep = 15 * time.Millisecond
+	spreadMax  = 3 * time.Second
+)
+
+// roster has the frontends that can be lookouts. It does not change.
+type roster struct {
+	self      string
+	frontends int
+	byService map[backend.Service][]string
+}
+
+func newRoster(self string, nodes []fsm.Node) *roster {
+	r := &roster{self: self, byService: make(map[backend.Service][]string)}
+	var plain []string
+	for _, n := range nodes {
+		serves := n.Role == fsm.RoleFrontend
+		if serves {
+			plain = append(plain, n.ID)
+		}
+		for _, svc := range services {
+			if svc != backend.HTTP && n.Services[svc.String()] != "" { // "http" is the admin API's address
+				r.byService[svc], serves = append(r.byService[svc], n.ID), true
+			}
+		}
+		if serves {
+			r.frontends++
+		}
+	}
+	for _, svc := range services {
+		if len(r.byService[svc]) == 0 { // unix sockets and TLS ports are not advertised
+			r.byService[svc] = plain
+		}
+	}
+	return r
+}
+
+// currentRoster leaves out the nodes that are drained or gone, and those of releases that have no lookouts.
+func (r *Registry) currentRoster() *roster {
+	var nodes []fsm.Node
+	for n := range r.host.State().Nodes {
+		if n.MaxCluster >= fsm.Version5 && n.State != fsm.NodeDraining && !r.host.Gone(n.ID) {
+			nodes = append(nodes, n)
+		}
+	}
+	return newRoster(r.host.ID, nodes)
+}
+
+func (r *roster) lookout(server mbox.Server, svc backend.Service) bool {
+	candidates := r.byService[svc]
+	if len(candidates) == 0 {
+		return true
+	}
+	h := fnv.New32a()
+	h.Write([]byte(server))
+	return candidates[h.Sum32()%uint32(len(candidates))] == r.self
+}
+
+// interval is the time between this node's probes of a service.
+func (r *roster) interval(server mbox.Server, state backend.State) time.Duration {
+	every := probeEvery
+	if !r.lookout(server, state.Service) {
+		every = max(every, time.Duration(r.frontends)*crowdStep)
+	}
+	switch {
+	case state.Absent:
+		return absentEvery
+	case state.Down():
+		return min(every/2, retryMax)
+	case !essential(state.Service) && !r.lookout(server, state.Service):
+		return max(every, extraEvery)
+	}
+	return every
+}
+
+func essential(svc backend.Service) bool { return svc == backend.IMAP || svc == backend.LMTP }
+
+// spread is how long this node delays a probe that all frontends start together.
+func (r *roster) spread() time.Duration {
+	return rand.N(1 + min(time.Duration(r.frontends)*spreadStep, spreadMax))
+}
+
+// Lookout reports whether this frontend is the one that watches a backend's IMAP service for all. Otherwise it should
+// delay by spread what all frontends do together.
+func (r *Registry) Lookout(server mbox.Server) (is bool, spread time.Duration) {
+	roster := r.watcher.roster.Load()
+	return roster.lookout(server, backend.IMAP), roster.spread()
+}
+
+// announce has all nodes probe backends whose state has changed. Those that miss it find out at their own pace.
+func (r *Registry) announce(changed []mbox.Server) {
+	if len(changed) == 0 || r.watcher.roster.Load().frontends < 2 {
+		return
+	}
+	r.host.Go(func(ctx context.Context) {
+		ctx, cancel := context.WithTimeout(ctx, 3*service.CallTimeout)
+		defer cancel()
+		_, _ = r.host.AskAll(ctx, callRecheck, changed) // it fails only if the request cannot be encoded
+	})
+}
+
+// recheck probes the backends of an announcement. A name that this node does not use is ignored.
+func (r *Registry) recheck(_ context.Context, _ identity.Member, changed []mbox.Server) (service.None, error) {
+	r.startProbes(true, func(server mbox.Server, _ backend.State, age time.Duration) bool {
+		return age >= watchEvery && slices.Contains(changed, server)
+	})
+	return nil, nil
+}

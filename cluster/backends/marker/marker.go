@@ -1,0 +1,258 @@
+// Package marker finds out how far a replica has come, by sending markers through Cyrus's replication.
+//
+// A marker is a subscription of a user who does not exist. It is no mailbox, so it is in no listing and not in the map. Cyrus logs
+// and replicates each subscription on its own, so callers do not disturb each other.
+//
+// sync_client finishes one log file before it takes the next (sync_client.c, do_daemon_work). When a second marker has arrived
+// that was written after the first had arrived, everything before the first has therefore been processed.
+package marker
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"murder/cluster/backends"
+	"murder/cluster/backends/relay"
+	"murder/cluster/service"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+const (
+	commandLimit = 10 * time.Second
+	// The replica is polled at a tenth of the time waited so far, within these bounds.
+	minPoll, maxPoll = 10 * time.Millisecond, time.Second
+	// rewriteAfter doubles with each marker of one wait. It is above the 100 ms for which an idle sync_client sleeps.
+	rewriteAfter = 250 * time.Millisecond
+	maxRewrite   = time.Hour
+	// directAfter is how many markers in a row must arrive at once and past the relays to show direct, synchronous replication.
+	directAfter = 3
+	// abandonedAfter is when the marker of a coordinator that has crashed is removed.
+	abandonedAfter = 24 * time.Hour
+	cleanupLimit   = time.Second
+)
+
+// ErrBehind means that a marker had not arrived when the caller's context ended.
+var ErrBehind = errors.New("the replica is behind")
+
+// ServerError is a failure of the backend or of the replica.
+type ServerError struct {
+	Server mbox.Server
+	Err    error
+}
+
+func (e *ServerError) Error() string { return fmt.Sprintf("%s: %v", e.Server, e.Err) }
+func (e *ServerError) Unwrap() error { return e.Err }
+
+// The ways by which replication reaches a replica.
+const (
+	RouteRelay  = "relay"
+	RouteDirect = "direct"
+)
+
+// Sync returns when the replica has received all that the backend had logged for replication before the call. It runs on any
+// coordinator. Cyrus requeues a mailbox that is locked, and does not log what was there before replication was set up, so
+// callers also compare the mailboxes that they depend on.
+func Sync(ctx context.Context, h *service.Host, a *backends.Admin, backend, replica mbox.Server) (Point, error) {
+	p := Pair{Host: h, Admin: *a, Backend: backend, Replica: replica}
+	defer p.Close()
+	return p.Sync(ctx)
+}
+
+// Pair keeps its connections from one Sync to the next. It is used by one goroutine.
+type Pair struct {
+	Host             *service.Host
+	Admin            backends.Admin
+	Backend, Replica mbox.Server
+	// Waiting, if set, is called whenever both servers have responded while a marker is on its way.
+	Waiting func()
+
+	clients map[mbox.Server]*cyrusadmin.Client
+	written []string // markers that are still on the backend
+	arrived string   // the last marker that did
+}
+
+// Sync is like the function Sync. Its error is a *ServerError, or wraps ErrBehind.
+func (p *Pair) Sync(ctx context.Context) (Point, error) {
+	// The backend is read first, so that it counts as seen whatever the replica does, and no marker is written for an absent replica.
+	err := p.sweep(ctx)
+	if err == nil {
+		_, err = p.markers(ctx, p.Replica)
+	}
+	point := Point{Index: p.Host.State().Index(), Time: p.Host.Now()}
+	for i := 0; i < 2 && err == nil; i++ {
+		err = p.send(ctx)
+	}
+	if err != nil && ctx.Err() != nil {
+		return Point{}, fmt.Errorf("%w: %s has not received the latest changes of %s; check that sync_client runs there", ErrBehind, p.Replica, p.Backend)
+	} else if err != nil {
+		return Point{}, err
+	}
+	point.Seen = p.Host.Now()
+	return point, p.removeWritten(ctx)
+}
+
+// Route returns the way by which the markers of the last Sync came, or "" if that cannot be told.
+func (p *Pair) Route(ctx context.Context) string {
+	passed := func(o relay.Observation) bool { return o.Passed[p.arrived] > 0 }
+	switch o := relay.Observe(ctx, p.Host, p.Backend, passed, p.arrived); {
+	case passed(o):
+		return RouteRelay
+	case o.Partial || p.arrived == "":
+		return ""
+	}
+	return RouteDirect
+}
+
+// Close removes the markers that are under way, and logs out.
+func (p *Pair) Close() {
+	if p.clients[p.Backend] != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), cleanupLimit)
+		defer cancel()
+		_ = p.removeWritten(ctx) // otherwise a later sweep does it
+	}
+	for _, c := range p.clients {
+		c.Close()
+	}
+	clear(p.clients)
+}
+
+// send returns when sync_client has replicated a marker that this call has written.
+//
+// With sync_rightnow_channel, imapd also replicates the marker itself, before it responds and whatever is waiting in the log
+// (imapd.c, cmd_syncapply). So a marker counts if it arrives only after that response, or passes the relays twice. One that is
+// there at once may also be the work of a fast sync_client, so more are written.
+func (p *Pair) send(ctx context.Context) error {
+	var awaited, early []string
+	twice := func(o relay.Observation) bool {
+		return slices.ContainsFunc(early, func(m string) bool { return o.Passed[m] > 1 })
+	}
+	for began, due := time.Now(), time.Duration(0); ; {
+		fresh := ""
+		if time.Since(began) >= due {
+			if due = time.Since(began) + min(max(due, rewriteAfter), maxRewrite); len(awaited) == 0 || due > time.Minute {
+				fresh = newMarker(p.Host.Now()) // after a minute also in case that the log has been deleted
+			}
+		}
+		if err := p.write(ctx, fresh); err != nil {
+			return err
+		}
+		there, err := p.markers(ctx, p.Replica)
+		if err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(awaited, func(m string) bool { return slices.Contains(there, m) }); i >= 0 {
+			p.arrived = awaited[i]
+			return nil
+		}
+		if slices.Contains(there, fresh) {
+			early = append(early, fresh)
+		} else if fresh != "" {
+			awaited = append(awaited, fresh)
+		}
+		if len(early) > 0 {
+			o := relay.Observe(ctx, p.Host, p.Backend, twice, early...)
+			// Direct synchronous replication hides its log from us. Only the comparison of mailboxes covers that.
+			direct := len(early) >= directAfter && !o.Partial && !slices.ContainsFunc(early, func(m string) bool { return o.Passed[m] > 0 })
+			if twice(o) || direct {
+				p.arrived = early[len(early)-1]
+				return nil
+			}
+		}
+		if p.Waiting != nil {
+			p.Waiting()
+		}
+		select {
+		case <-time.After(min(max(time.Since(began)/10, minPoll), maxPoll)):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func newMarker(now time.Time) string {
+	return fmt.Sprintf("m%d-%s", now.Unix(), strings.ToLower(rand.Text()[:12]))
+}
+
+// write adds a marker on the backend. Without one it only checks that the backend responds.
+func (p *Pair) write(ctx context.Context, marker string) error {
+	return p.at(ctx, p.Backend, func(ctx context.Context, c *cyrusadmin.Client) error {
+		if marker == "" {
+			_, err := c.States(ctx, nil)
+			return err
+		}
+		p.written = append(p.written, marker)
+		return c.Subscribe(ctx, relay.MarkerUser, mbox.Name(marker), true)
+	})
+}
+
+func (p *Pair) markers(ctx context.Context, server mbox.Server) (list []string, err error) {
+	err = p.at(ctx, server, func(ctx context.Context, c *cyrusadmin.Client) error {
+		names, err := c.Subscriptions(ctx, relay.MarkerUser)
+		for _, name := range names {
+			list = append(list, string(name))
+		}
+		return err
+	})
+	return list, err
+}
+
+// removeWritten removes markers from the backend. Replication removes them from the replica.
+func (p *Pair) removeWritten(ctx context.Context) error {
+	for ; len(p.written) > 0; p.written = p.written[1:] {
+		err := p.at(ctx, p.Backend, func(ctx context.Context, c *cyrusadmin.Client) error {
+			return c.Subscribe(ctx, relay.MarkerUser, mbox.Name(p.written[0]), false)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sweep removes the markers of a Sync that has failed, and abandoned ones.
+func (p *Pair) sweep(ctx context.Context) error {
+	there, err := p.markers(ctx, p.Backend)
+	if err != nil {
+		return err
+	}
+	for _, marker := range there {
+		stamp, _, _ := strings.Cut(strings.TrimPrefix(marker, "m"), "-")
+		if at, err := strconv.ParseInt(stamp, 10, 64); err == nil && p.Host.Now().Sub(time.Unix(at, 0)) > abandonedAfter {
+			p.written = append(p.written, marker)
+		}
+	}
+	return p.removeWritten(ctx)
+}
+
+// at runs a command on a server. The command does not end with ctx at once, so that the connection stays usable for Close.
+func (p *Pair) at(ctx context.Context, server mbox.Server, do func(context.Context, *cyrusadmin.Client) error) (err error) {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandLimit)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(cleanupLimit/4, cancel) })()
+	c := p.clients[server]
+	if c == nil {
+		if c, err = p.Admin.Dial(limited, server); err != nil {
+			return &ServerError{server, err}
+		}
+		if p.clients == nil {
+			p.clients = map[mbox.Server]*cyrusadmin.Client{}
+		}
+		p.clients[server] = c
+	}
+	if err := do(limited, c); err != nil {
+		c.Close()
+		delete(p.clients, server)
+		return &ServerError{server, err}
+	}
+	return nil
+}

@@ -1,0 +1,103 @@
+package marker
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// settingPoints holds the points of all replicas, so that one write stores them all.
+const settingPoints = "replica-points"
+
+// Point is how far a replica is known to have come.
+type Point struct {
+	// The replica has all that the backend had at Time, and its changes to the map up to Index.
+	Index uint64
+	Time  time.Time
+	// Seen is when the backend last responded. If it has died since, Seen minus Time is at least its replica's lag then.
+	Seen time.Time
+	// Users and Messages are what the replica was known to lack at Seen.
+	Users, Messages int
+	// Relayed is true if the last markers came through the relay. Otherwise a fence does not stop the replication.
+	Relayed bool
+}
+
+// stored is a Point in few bytes: a setting must hold those of 512 pairs. Times are Unix milliseconds, 0 for none.
+type stored [6]int64
+
+func key(backend, replica mbox.Server) string {
+	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(backend+" "+replica)))
+}
+
+func load(v *fsm.View) (points map[string]stored) {
+	if json.Unmarshal([]byte(v.Setting(settingPoints)), &points) != nil {
+		return nil
+	}
+	return points
+}
+
+// Last returns what is stored about a pair. Time is zero if no point is known.
+func Last(v *fsm.View, backend, replica mbox.Server) (p Point) {
+	s := load(v)[key(backend, replica)]
+	if s[1] != 0 && uint64(s[0]) <= v.Index() { // a later index is from before a restore
+		p.Index, p.Time = uint64(s[0]), time.UnixMilli(s[1])
+	}
+	if s[2] != 0 {
+		p.Seen = time.UnixMilli(s[2])
+	}
+	p.Users, p.Messages, p.Relayed = int(s[3]), int(s[4]), s[5] != 0
+	return p
+}
+
+// Reached returns the last stored point of a backend's replica. The leader stores it every ten seconds, and at once when either
+// server stops responding. It outlasts a failover.
+func Reached(v *fsm.View, backend, replica mbox.Server) (Point, bool) {
+	p := Last(v, backend, replica)
+	return p, !p.Time.IsZero()
+}
+
+// Store updates the points that latest returns, and drops those of pairs that have ended. It writes only if something has changed,
+// and not before cluster version 5.
+func Store(ctx context.Context, h *service.Host, latest func(backend, replica mbox.Server) (Point, bool)) error {
+	v := h.State()
+	if v.ClusterVersion() < fsm.Version5 {
+		return nil
+	}
+	millis := func(t time.Time) int64 { return max(t.UnixMilli(), 0) }
+	old, points := load(v), map[string]stored{}
+	for b := range v.RegisteredBackends {
+		backend, replica := b.ReplicaOf, b.Name
+		if b.Fence != fsm.Unfenced {
+			backend, replica = b.Name, b.Successor
+		}
+		k := key(backend, replica)
+		if p, ok := latest(backend, replica); ok {
+			points[k] = stored{int64(p.Index), millis(p.Time), millis(p.Seen), int64(p.Users), int64(p.Messages), map[bool]int64{true: 1}[p.Relayed]}
+		} else if s, ok := old[k]; ok {
+			points[k] = s
+		}
+	}
+	set := fsm.SetSetting{Key: settingPoints, IfIndex: fsm.IfAbsent}
+	if len(points) > 0 {
+		data, err := json.Marshal(points)
+		if err != nil {
+			return err
+		}
+		set.Value = string(data)
+	}
+	if set.Value == v.Setting(settingPoints) {
+		return nil
+	}
+	for s := range v.Settings {
+		if s.Key == settingPoints {
+			set.IfIndex = s.Index // a deposed leader must not overwrite its successor's
+		}
+	}
+	return h.Propose(ctx, set)
+}

@@ -1,0 +1,24 @@
+package marker
+
+import (
+	"context"
+	"time"
+
+	"murder/cluster/backends"
+	"murder/cluster/service"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+const flushLimit = 3 * time.Second
+
+// Site is backends.Admin.Site for a feature that deletes on backends with a replica.
+func Site(h *service.Host, a backends.Admin) cyrussync.Site {
+	site := a.Site()
+	site.Flush = func(ctx context.Context, backend mbox.Server) {
+		ctx, cancel := context.WithTimeout(ctx, flushLimit)
+		defer cancel()
+		_, _ = Sync(ctx, h, &a, backend, site.Peers(backend).Replica) // it fails if nothing replicates, and then nothing is in flight
+	}
+	return site
+}

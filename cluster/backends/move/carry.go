@@ -1,0 +1,292 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"murder/cluster/backends/marker"
+	"murder/cluster/jobs"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+// What belongs to a user but is outside their folders. XFER ignores it, so a move carries it or reports it.
+
+// caveats is a set of things that work differently after a move. The values are stored.
+type caveats uint16
+
+const (
+	caveatGlobalScript caveats = 1 << iota
+	caveatForeignFolder
+	caveatGainsConversations
+	caveatLosesConversations
+	caveatAnnotations
+	caveatQuotaUsage
+	caveatDenied
+	caveatReplicaSeen
+	caveatSeenTooLong
+)
+
+// caveatTexts follow the user's name, in the order of the constants.
+var caveatTexts = []string{
+	"has a Sieve script that includes a global script: unless TARGET has that one too, no rule runs",
+	"has a Sieve script that files mail outside their own folders: unless that folder is on TARGET too, the mail goes to their inbox",
+	"needs a conversations database on TARGET, or JMAP shows empty folders: after the move, run ctl_conversationsdb -b for the user there",
+	"loses JMAP, because TARGET has conversations: no",
+	"has private server annotations that TARGET did not get: compare annotation_definitions on both backends",
+	"is below a quota root that only TARGET has, and XFER has reset its usage: run quota -f there",
+	"is denied on SOURCE, and is moved only if TARGET denies them too: run cyr_deny there (private server annotations then stay behind), or use murderctl user lock instead",
+	"has read mail in shared folders on SOURCE, whose replica is behind: after a failover of SOURCE, that mail may be unread again",
+	"has a reader whose seen state is too long for Cyrus's replication: some mail is unread again",
+}
+
+func (c caveats) describe(from, to mbox.Server) (texts []string) {
+	names := strings.NewReplacer("SOURCE", string(from), "TARGET", string(to))
+	for i, text := range caveatTexts {
+		if c&(1<<i) != 0 {
+			texts = append(texts, names.Replace(text))
+		}
+	}
+	return texts
+}
+
+// routeCaveats are those of every user who moves between two backends.
+func routeCaveats(source, target *cyrusadmin.Client) caveats {
+	switch has := source.HasConversations(); {
+	case has == target.HasConversations():
+		return 0
+	case has:
+		return caveatLosesConversations
+	}
+	return caveatGainsConversations
+}
+
+// scriptCaveats reads the user's active script, and those that it includes.
+func scriptCaveats(ctx context.Context, source *cyrusadmin.Client, session *cyrusadmin.UserSession, inbox mbox.Name) (c caveats, err error) {
+	meta, err := source.Meta(ctx, inbox)
+	if err != nil || meta.ActiveScript == "" {
+		return 0, err
+	}
+	for queue, i := []string{meta.ActiveScript}, 0; i < len(queue); i++ {
+		text, err := source.ScriptText(ctx, inbox, meta, queue[i])
+		if err != nil {
+			return 0, err
+		}
+		needs := needsOf(text)
+		if needs.global {
+			c |= caveatGlobalScript
+		}
+		if slices.ContainsFunc(needs.folders, func(folder string) bool { return !session.Owns(folder) && !strings.Contains(folder, "${") }) {
+			c |= caveatForeignFolder // Cyrus: lmtp_sieve.c, sieve_fileinto, delivers only to local mailboxes
+		}
+		for _, name := range needs.includes {
+			if slices.Contains(meta.Scripts, name) && !slices.Contains(queue, name) {
+				queue = append(queue, name)
+			}
+		}
+	}
+	return c, nil
+}
+
+// maxInspected is for how many users a plan looks for caveats, which takes a login each. Every move reports its own.
+const maxInspected = 200
+
+// inspect returns a note for each caveat that some of the moves will have.
+func (s *Service) inspect(ctx context.Context, moves []Request) (notes []string, err error) {
+	clients := map[mbox.Server]*cyrusadmin.Client{}
+	defer func() {
+		for _, c := range clients {
+			c.Close()
+		}
+	}()
+	affected, users := map[string][]string{}, 0
+	for _, r := range moves {
+		if !r.Name.IsInbox() {
+			continue
+		}
+		for _, server := range []mbox.Server{r.From, r.To} {
+			if clients[server] == nil {
+				c, err := s.dial(ctx, server)
+				if err != nil {
+					return nil, fmt.Errorf("connecting to %s: %w", server, err)
+				}
+				clients[server] = c
+			}
+		}
+		found := routeCaveats(clients[r.From], clients[r.To])
+		if users++; users <= maxInspected {
+			own, err := s.inspectUser(ctx, clients[r.From], r.Name)
+			if err != nil { // its move will report that
+				clients[r.From].Close()
+				delete(clients, r.From)
+			}
+			found |= own
+		}
+		for _, text := range found.describe(r.From, r.To) {
+			affected[text] = append(affected[text], displayName(s.namespace(), r.Name))
+		}
+	}
+	for _, text := range slices.Sorted(maps.Keys(affected)) {
+		who := affected[text][0]
+		if names := affected[text]; len(names) > 1 {
+			who = fmt.Sprintf("each of %d users (%s)", len(names), shorten(strings.Join(names[:min(len(names), 20)], ", "), 100))
+		}
+		notes = append(notes, who+" "+text)
+	}
+	if users > maxInspected {
+		notes = append(notes, fmt.Sprintf("the scripts and denials of %d of %d users were checked; murderctl move status reports the others", maxInspected, users))
+	}
+	return notes, ctx.Err()
+}
+
+func (s *Service) inspectUser(ctx context.Context, source *cyrusadmin.Client, inbox mbox.Name) (caveats, error) {
+	ctx, cancel := context.WithTimeout(ctx, inspectPatience)
+	defer cancel()
+	if _, err := source.Folder(ctx, inbox); err != nil { // or the login could create an inbox
+		return 0, err
+	}
+	user, _ := s.namespace().Owner(inbox)
+	session, err := source.AsUser(ctx, user)
+	if errors.Is(err, cyrusadmin.ErrDenied) {
+		return caveatDenied, nil
+	} else if err != nil {
+		return 0, err
+	}
+	defer session.Close()
+	return scriptCaveats(ctx, source, session, inbox)
+}
+
+// carryUserState runs during the hold, when the target has the inbox's copy and the user can change nothing.
+func (w *worker) carryUserState(ctx context.Context) error {
+	if !w.Name.IsInbox() {
+		return nil
+	}
+	w.Caveats = w.Caveats&caveatQuotaUsage | routeCaveats(w.pair.Source, w.pair.Target)
+	user, _ := w.ns.Owner(w.Name)
+	source, sourceErr := w.pair.Source.AsUser(ctx, user)
+	if sourceErr == nil {
+		defer source.Close()
+	} else if !errors.Is(sourceErr, cyrusadmin.ErrDenied) {
+		return fmt.Errorf("%s: %w", w.From, sourceErr)
+	}
+	target, err := w.pair.Target.AsUser(ctx, user)
+	if err == nil {
+		defer target.Close()
+	} else if !errors.Is(err, cyrusadmin.ErrDenied) {
+		return fmt.Errorf("%s: %w", w.To, err)
+	}
+	switch retry := "murderctl move retry " + formatID(w.ID); {
+	case sourceErr != nil && err != nil: // neither shows the user's annotations
+		w.Caveats |= caveatDenied
+		return nil
+	case sourceErr != nil:
+		return jobs.Permanent(fmt.Errorf("%s stays on %s: %w there, and a move would lift that; run cyr_deny on %s too, then %s", user, w.From, sourceErr, w.To, retry))
+	case err != nil:
+		return jobs.Permanent(fmt.Errorf("%s stays on %s: %w on %s; run cyr_deny -a there, then %s", user, w.From, err, w.To, retry))
+	}
+	found, err := scriptCaveats(ctx, w.pair.Source, source, w.Name)
+	if err != nil {
+		return fmt.Errorf("%s: %w", w.From, err)
+	}
+	w.Caveats |= found
+	return w.carryAnnotations(ctx, user, source, target)
+}
+
+// carryAnnotations makes the user's private server annotations at the target equal to those at the source.
+func (w *worker) carryAnnotations(ctx context.Context, user mbox.UserID, source, target *cyrusadmin.UserSession) error {
+	want, err := source.ServerAnnotations(ctx)
+	if err != nil {
+		return fmt.Errorf("%s: %w", w.From, err)
+	}
+	have, err := target.ServerAnnotations(ctx)
+	if err != nil {
+		return fmt.Errorf("%s: %w", w.To, err)
+	}
+	if maps.Equal(want, have) {
+		return nil
+	}
+	if target, err = w.pair.Target.AsUser(ctx, user); err != nil { // reading has closed the session
+		return fmt.Errorf("%s: %w", w.To, err)
+	}
+	defer target.Close()
+	entries := maps.Clone(have) // left from an earlier stay
+	maps.Copy(entries, want)
+	for entry := range entries {
+		if want[entry] == have[entry] {
+			continue
+		}
+		if stored, err := target.SetServerAnnotation(ctx, entry, want[entry]); err != nil {
+			return fmt.Errorf("%s: %w", w.To, err)
+		} else if !stored {
+			w.Caveats |= caveatAnnotations
+		}
+	}
+	return nil
+}
+
+// restoreQuotas gives the target's other users their limits back after an XFER, whatever has become of it.
+func (w *worker) restoreQuotas(ctx context.Context) error {
+	if len(w.Source.TargetQuotas) == 0 {
+		return nil
+	}
+	if err := w.connect(ctx); err != nil {
+		return err
+	}
+	recreated, err := w.pair.RestoreQuotas(ctx, w.Source)
+	if recreated {
+		w.Caveats |= caveatQuotaUsage
+	}
+	if err == nil {
+		w.Source.TargetQuotas = nil // an administrator may change them from now on
+	}
+	return err
+}
+
+// replicaPatience is how long a finished move waits for the source's replica.
+const replicaPatience = 10 * time.Second
+
+// replicateSeen gives the source's replica back what the user has read in other people's folders there. The replica drops that
+// with the user, and sync_client drops seen states that are in the same batch (Cyrus: sync_support.c, sync_apply_unuser and
+// sync_do_reader). So they are written again afterwards. before is called ahead of any wait.
+func (w *worker) replicateSeen(ctx context.Context, before func() error) error {
+	var replica mbox.Server
+	for b := range w.host.State().RegisteredBackends {
+		if b.ReplicaOf == w.From {
+			replica = b.Name
+		}
+	}
+	if replica == "" || !w.Name.IsInbox() {
+		return nil
+	}
+	user, _ := w.ns.Owner(w.Name)
+	read := func() (states []cyrusadmin.Seen, err error) {
+		err = w.pair.Source.SeenBy(ctx, []mbox.UserID{user}, func(_ mbox.UserID, s cyrusadmin.Seen) { states = append(states, s) })
+		return states, err
+	}
+	if states, err := read(); err != nil || len(states) == 0 {
+		return err
+	}
+	if err := before(); err != nil {
+		return err
+	}
+	limited, cancel := context.WithTimeout(ctx, replicaPatience)
+	defer cancel()
+	if _, err := marker.Sync(limited, w.host, &w.admin, w.From, replica); err != nil {
+		w.Caveats |= caveatReplicaSeen
+	}
+	states, err := read()
+	for _, s := range states {
+		if err == nil || errors.Is(err, cyrusadmin.ErrTooLong) {
+			err = w.pair.Source.SetSeen(ctx, user, s)
+		}
+	}
+	if errors.Is(err, cyrusadmin.ErrTooLong) {
+		w.Caveats, err = w.Caveats|caveatReplicaSeen, nil
+	}
+	return err
+}

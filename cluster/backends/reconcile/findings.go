@@ -1,0 +1,89 @@
+package reconcile
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/identity"
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+// grace is how long failing rounds and an incomplete map are only a notice.
+const grace = 15 * time.Minute
+
+func (s *Service) findings() []admin.Finding {
+	l := s.leader.Load()
+	var list []admin.Finding
+	// The leader speaks for the cluster; other coordinators only if they differ from it.
+	if errors.Is(s.unable(), cyrusadmin.ErrNoIdentity) && s.host.Role == identity.Coordinator &&
+		(l != nil && len(s.known()) > 0 || s.host.State().Reconciled()) {
+		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "reconcile",
+			Detail: "move.authname is not set, so this coordinator does not reconcile the map with the backends",
+			Next:   "set move.authname and move.password_file on every coordinator, then systemctl reload murderd"})
+	}
+	if l != nil {
+		list = append(list, l.findings()...)
+	}
+	return list
+}
+
+func (l *leader) findings() (list []admin.Finding) {
+	add := func(problem bool, kind, subject, next, format string, args ...any) {
+		f := admin.Finding{Level: admin.LevelNotice, Kind: kind, Subject: subject, Next: next, Detail: fmt.Sprintf(format, args...)}
+		if problem {
+			f.Level = admin.LevelProblem
+		}
+		list = append(list, f)
+	}
+	v, now := l.host.State(), l.host.Now()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, server := range slices.Sorted(maps.Keys(l.backends)) {
+		b, name, word := l.backends[server], string(server), admin.ShellWord(string(server))
+		r, check := &b.last, "murderctl backend check "+word
+		if slices.Contains(l.pending, server) {
+			next := check
+			if !l.automatic {
+				next = "run ctl_mboxlist -m on every backend, twice: murderctl backend resync --all"
+			}
+			add(now.Sub(l.since) > grace, "incomplete", name, next,
+				"has not been compared with the new or restored map yet: until then, mail for all unknown users is deferred")
+		}
+		records, _ := v.Count(server)
+		switch {
+		case r.Servername != "":
+			add(records > 0, "servername", name, "correct its address or servername; if it was renamed: murderctl backend rename "+word+" "+admin.ShellWord(string(r.Servername)),
+				"is not reconciled: %s", r.Error)
+		case r.Error == backends.ErrNotNamed.Error():
+			add(false, "reconcile", name, "murderctl backend add "+word, "is not reconciled: %s", r.Error)
+		case r.Error != "" && l.automatic:
+			add(records > 0 && (r.Permanent || now.Sub(b.failing) > grace), "reconcile", name, check, "is not reconciled: %s", r.Error)
+		}
+		if r.Unreadable.Count > 0 {
+			add(true, "reconcile", name, "on it: check that the spool is mounted, run reconstruct, then "+check,
+				"lists %d mailboxes that it cannot open, and the map lacks them (%s)", r.Unreadable.Count, r.Unreadable.examples())
+		}
+		if r.Stray.Count > 0 {
+			add(true, "conflict", string(r.Stray.First[0]),
+				"murderctl mailbox resolve the inbox if it is contested; else "+admin.Suggest("mailbox delete-copy", r.Stray.First[0], "--at", word),
+				"%s has %d folders of users whose inbox is on another backend; they are not in the map (%s)", name, r.Stray.Count, r.Stray.examples())
+		}
+		if r.Stale.Count > 0 && slices.ContainsFunc(r.Stale.First, func(n mbox.Name) bool { return !heldBy(v, n, server) }) {
+			add(false, "leftover", name, "check its servername; to free the disk space: "+admin.Suggest("mailbox delete-copy", r.Stale.First[0], "--at", word),
+				"keeps stale copies of %s that the map does not place there (%s)", admin.Count(r.Stale.Count, "mailbox"), r.Stale.examples())
+		}
+	}
+	return append(list, duplicateFindings(v, l.duplicates)...)
+}
+
+func heldBy(v *fsm.View, name mbox.Name, server mbox.Server) bool {
+	e, ok := v.Get(name)
+	return ok && e.Location.Server() == server
+}

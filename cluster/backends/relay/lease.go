@@ -1,0 +1,144 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/internal/mbox"
+)
+
+const (
+	callStop = "replication-stop"
+
+	// leaseTime outlasts an election, so that a change of leader closes no connection.
+	leaseTime  = 3 * time.Second
+	renewEvery = 500 * time.Millisecond
+	// renewLimit also bounds the wait of a synchronously replicated delivery while there is no leader.
+	renewLimit = time.Second
+	// leaseMargin covers clocks that run at different rates, and a last write that began within the lease.
+	leaseMargin = 250 * time.Millisecond
+)
+
+var (
+	errNoLease   = errors.New("this coordinator has no contact with the leader")
+	errForbidden = errors.New("the backend has been fenced, or its replica has changed")
+)
+
+// lease is the time until which this node may relay. It begins before a read barrier, so a node that has missed a fence stops
+// within leaseTime of that fence.
+type lease struct{ until atomic.Pointer[time.Time] }
+
+// valid also consults the wall clock: the monotonic one stands still while a virtual machine is suspended.
+func (l *lease) valid() bool {
+	until, now := l.until.Load(), time.Now()
+	return until != nil && now.Before(*until) && now.Round(0).Before(until.Round(0))
+}
+
+func (s *Service) renew(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, renewLimit)
+	defer cancel()
+	until := time.Now().Add(leaseTime)
+	if _, err := s.host.Barrier(ctx); err != nil {
+		return err
+	}
+	s.cutForbidden() // first, so that the new lease covers none of them
+	s.lease.until.Store(&until)
+	return nil
+}
+
+// run renews the lease while there are sessions, and watches them.
+func (s *Service) run(ctx context.Context) {
+	for tick := time.Tick(renewEvery); ; {
+		select {
+		case <-tick:
+		case <-ctx.Done():
+			return
+		}
+		open := s.open()
+		if len(open) == 0 {
+			continue
+		}
+		expired := s.renew(ctx) != nil && !s.lease.valid()
+		for _, c := range open {
+			if expired {
+				c.cut(errNoLease)
+			}
+			s.checkSilence(c)
+		}
+	}
+}
+
+func (s *Service) open() (list []*session) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.sessions {
+		list = append(list, c)
+	}
+	return list
+}
+
+// cutForbidden closes the sessions that the local map no longer allows, and returns them.
+func (s *Service) cutForbidden() (list []*session) {
+	open, v := s.open(), s.host.State()
+	targets := map[mbox.Server]mbox.Server{}
+	for _, c := range open {
+		if _, known := targets[c.backend]; !known {
+			targets[c.backend], _ = Target(v, c.backend)
+		}
+		if targets[c.backend] != c.replica {
+			c.cut(errForbidden)
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+type stopRequest struct {
+	Backend mbox.Server `json:"backend"`
+	Index   uint64      `json:"index"` // of a map in which it may not replicate
+}
+
+func (s *Service) confirmStop(ctx context.Context, _ identity.Member, req stopRequest) (service.None, error) {
+	ctx, cancel := context.WithTimeout(ctx, leaseTime)
+	defer cancel()
+	for changed := s.host.Changed(); s.host.State().Index() < req.Index; changed = s.host.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, errors.New("its map is behind")
+		}
+	}
+	for _, c := range s.cutForbidden() {
+		if c.backend == req.Backend {
+			<-c.done // within finishLimit
+		}
+	}
+	return nil, nil
+}
+
+// AwaitStopped returns when no coordinator relays for a backend any more. Call it on a coordinator, after committing the change
+// that forbids it. A coordinator that does not respond delays it by a little over three seconds.
+func AwaitStopped(ctx context.Context, h *service.Host, backend mbox.Server) error {
+	v := h.State()
+	if replica, ok := Target(v, backend); ok {
+		return fmt.Errorf("%s may still replicate to %s", backend, replica)
+	}
+	leases, cancel := context.WithTimeout(ctx, leaseTime+leaseMargin)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, node := range relays(v) {
+		wg.Go(func() {
+			if h.Call(leases, node.ID, node.Address, callStop, stopRequest{backend, v.Index()}, nil) != nil {
+				<-leases.Done() // even a refused connection proves nothing: a firewall can reject it
+			}
+		})
+	}
+	wg.Wait()
+	return ctx.Err()
+}

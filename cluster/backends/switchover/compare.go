@@ -1,0 +1,215 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+const (
+	// batch is how many mailboxes are read from both servers at a time.
+	batch = 500
+	// maxSuspects bounds the second look at differences. A replica with more is not nearly current.
+	maxSuspects = 20_000
+	maxNamed    = 3
+)
+
+// pair has an administrator's connection to a backend and one to its replica.
+type pair struct{ backend, replica *cyrusadmin.Client }
+
+func (s *Service) dial(ctx context.Context, backend, replica mbox.Server) (p pair, err error) {
+	if p.backend, err = s.admin.Dial(ctx, backend); err != nil {
+		return p, fmt.Errorf("%s: %w", backend, err)
+	}
+	if p.replica, err = s.admin.Dial(ctx, replica); err != nil {
+		p.backend.Close()
+		return p, fmt.Errorf("%s: %w", replica, err)
+	}
+	return p, nil
+}
+
+func (p pair) close() {
+	p.backend.Close()
+	p.replica.Close()
+}
+
+// state is what is compared of a mailbox. It is zero if the server lacks it.
+type state struct {
+	id                   string
+	acl                  mbox.ACL
+	uidValidity, lastUID uint32
+	modSeq               uint64
+	crc, annotationCRC   uint32
+}
+
+func (a state) equal(b state) bool {
+	if a.crc == 0 || b.crc == 0 { // unknown. Cyrus: mailbox.c, mailbox_crceq
+		a.crc = b.crc
+	}
+	if a.annotationCRC == 0 || b.annotationCRC == 0 {
+		a.annotationCRC = b.annotationCRC
+	}
+	return a == b
+}
+
+// ahead reports whether a copy has changes that another copy of the same mailbox lacks.
+func (a state) ahead(b state) bool {
+	return a.id == b.id && (a.lastUID > b.lastUID || a.modSeq > b.modSeq)
+}
+
+func read(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) (map[mbox.Name]state, error) {
+	states := make(map[mbox.Name]state, len(names))
+	for names := range slices.Chunk(names, batch) {
+		folders, err := c.States(ctx, names)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", c.Conn().Server, err)
+		}
+		for _, f := range folders {
+			states[f.Name] = state{f.UniqueID, f.ACL, f.UIDValidity, f.LastUID, f.ModSeq, f.CRC, f.AnnotationCRC}
+		}
+	}
+	return states, nil
+}
+
+// differing returns the mailboxes that are not equal. It reads both servers at once.
+func (p pair) differing(ctx context.Context, names []mbox.Name) ([]mbox.Name, error) {
+	var copies map[mbox.Name]state
+	var replicaErr error
+	var wg sync.WaitGroup
+	wg.Go(func() { copies, replicaErr = read(ctx, p.replica, names) })
+	originals, err := read(ctx, p.backend, names)
+	wg.Wait()
+	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return originals[n].equal(copies[n]) }), cmp.Or(err, replicaErr)
+}
+
+// aheadOnReplica returns the mailboxes with changes that only the replica has. The backend is read later, so what it has
+// replicated does not count.
+func (p pair) aheadOnReplica(ctx context.Context, names []mbox.Name) ([]mbox.Name, error) {
+	copies, err := read(ctx, p.replica, names)
+	if err != nil {
+		return nil, err
+	}
+	originals, err := read(ctx, p.backend, names)
+	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return !copies[n].ahead(originals[n]) }), err
+}
+
+// onlyOnReplica returns the mailboxes that the replica lists and the map does not have. It would bring them back.
+func (p pair) onlyOnReplica(ctx context.Context, v *fsm.View) (names []mbox.Name, err error) {
+	naming, err := p.replica.Naming(ctx)
+	if err != nil {
+		return nil, err
+	}
+	listed, err := p.replica.List(ctx, naming)
+	for ext, presence := range listed {
+		candidates := naming.Internal(ext)
+		known := slices.ContainsFunc(candidates, func(n mbox.Name) bool {
+			_, ok := v.Get(n)
+			return ok || v.InDeletedTree(n)
+		})
+		if presence == cyrusadmin.Present && !known {
+			names = append(names, candidates...)
+		}
+	}
+	return names, err
+}
+
+// mailboxesAt leaves deleted mailboxes out: each server purges them on its own schedule.
+func mailboxesAt(v *fsm.View, server mbox.Server) (names []mbox.Name) {
+	v.AscendAt(string(server), func(e mbox.Entry) bool {
+		if e.Location.Server() == server && e.State == mbox.Active && !v.InDeletedTree(e.Name) {
+			names = append(names, e.Name)
+		}
+		return true
+	})
+	return names
+}
+
+// scan applies find to all mailboxes of a server, with progress, until it has found too many.
+func (w *worker) scan(ctx context.Context, server mbox.Server, find func(context.Context, []mbox.Name) ([]mbox.Name, error)) (found []mbox.Name, err error) {
+	done := 0
+	for names := range slices.Chunk(mailboxesAt(w.host.State(), server), batch) {
+		w.task.SetProgress(uint64(done))
+		more, err := find(ctx, names)
+		if err = cmp.Or(err, w.task.Continue()); err != nil {
+			return nil, err
+		}
+		if found, done = append(found, more...), done+len(names); len(found) > maxSuspects {
+			break
+		}
+	}
+	return found, nil
+}
+
+// differenceError names mailboxes that replication has not made equal.
+type differenceError struct {
+	names    []mbox.Name
+	from, to mbox.Server
+}
+
+func (e *differenceError) Error() string {
+	return fmt.Sprintf("%d mailboxes differ between %s and %s (%s). On %[2]s, run sync_client -L -u USER or sync_client -L -m MAILBOX for them. "+
+		"If only %[3]s has one, see murderctl mailbox delete-copy", len(e.names), e.from, e.to, examples(e.names))
+}
+
+func examples(names []mbox.Name) string {
+	var list []string
+	for _, name := range names[:min(len(names), maxNamed)] {
+		list = append(list, fmt.Sprintf("%.80s", name))
+	}
+	if len(names) > maxNamed {
+		list = append(list, "...")
+	}
+	return strings.Join(list, ", ")
+}
+
+// compareAll checks, while users work, that replication has left nothing out. It returns the mailboxes that change too often
+// to tell.
+func (w *worker) compareAll(ctx context.Context, p pair) (busy []mbox.Name, err error) {
+	suspects, err := w.scan(ctx, w.From, p.differing)
+	if err != nil {
+		return nil, err
+	}
+	if len(suspects) > maxSuspects {
+		return nil, &differenceError{suspects, w.From, w.To}
+	}
+	extra, err := p.onlyOnReplica(ctx, w.host.State())
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", w.To, err)
+	}
+	suspects = append(suspects, extra...)
+
+	// A mailbox that stays the same while a marker passes must be equal on the replica.
+	before, err := read(ctx, p.backend, suspects)
+	if err == nil {
+		err = w.sync(ctx, syncLimit)
+	}
+	if err == nil {
+		suspects, err = p.differing(ctx, suspects)
+	}
+	if err != nil {
+		return nil, err
+	}
+	after, err := read(ctx, p.backend, suspects)
+	if err != nil {
+		return nil, err
+	}
+	var different []mbox.Name
+	for _, name := range suspects {
+		if before[name] == after[name] {
+			different = append(different, name)
+		} else {
+			busy = append(busy, name)
+		}
+	}
+	if len(different) > 0 {
+		return nil, &differenceError{different, w.From, w.To}
+	}
+	return busy, nil
+}

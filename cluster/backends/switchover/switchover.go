@@ -1,0 +1,265 @@
+// Package switchover swaps a running backend with its replica, for maintenance.
+//
+// A job compares the two servers while users work (compare.go). It then holds the users at every frontend (hold.go), waits
+// until the replica has the last changes, and commits one fsm.SwitchOver (job.go). Until that commit, any failure only
+// releases the users. The old server keeps its mail and becomes the replica, so the same command swaps back.
+package switchover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/backends/marker"
+	"murder/cluster/backends/relay"
+	"murder/cluster/identity"
+	"murder/cluster/jobs"
+	"murder/cluster/outcome"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/locate"
+	"murder/internal/mbox"
+)
+
+// Path takes GET for the latest switchovers, and POST for a Request.
+const Path = "/v1/backends/switch-over"
+
+const (
+	kind = "switch-over"
+	// readyLimit is for the logins with which a plan tests both servers.
+	readyLimit = 8 * time.Second
+	// writeProbe exists on the replica for a moment.
+	writeProbe mbox.Name = cyrussync.ProbePrefix + "switch"
+)
+
+// Config connects the service to its node.
+type Config struct {
+	Backends  *backends.Registry
+	Jobs      *jobs.Runner
+	Occupants locate.Occupants
+	Socketmap bool                 // this node may tell an MTA where to deliver
+	Settle    func() time.Duration // move.settle
+}
+
+// Service is one node's part in switchovers.
+type Service struct {
+	host  *service.Host
+	cfg   Config
+	admin backends.Admin
+}
+
+// Register adds the service to a node that is being opened.
+func (s *Service) Register(h *service.Host, cfg Config) {
+	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachInService)
+	h.Register(service.Service{Name: "switchover", Calls: []service.Call{
+		service.Handle(callReady, service.Coordinators, s.ready),
+		service.Handle(callHold, service.Coordinators, s.confirmHold),
+	}})
+	cfg.Jobs.Handle(kind, jobs.Kind{Run: s.run, Abort: s.abort, Inspect: "murderctl backend replica list # job"})
+}
+
+// Request asks for the plan of a switchover, starts it, or cancels it.
+type Request struct {
+	Backend string `json:"backend"`
+	Now     bool   `json:"now,omitempty"`    // do not wait for move.settle
+	Apply   bool   `json:"apply,omitempty"`  // otherwise only the plan is returned
+	Cancel  bool   `json:"cancel,omitempty"` // stop the backend's switchover, unless it has switched already
+	By      string `json:"by,omitempty"`
+}
+
+// Report is the plan of a switchover. Once it is started, Status.Job is not 0.
+type Report struct {
+	Status
+	Plan    string `json:"plan"`
+	Applied bool   `json:"applied"`
+}
+
+// Routes returns the service's part of the admin API.
+func Routes(s *Service) []admin.Route {
+	return []admin.Route{
+		admin.JSON(admin.Route{Method: "GET", Path: Path, Access: admin.AccessRead, Summary: "List the latest switchover of each backend."},
+			func(context.Context, *http.Request, admin.None) ([]Status, error) {
+				if !s.host.Member() {
+					return nil, service.ErrNotMember
+				}
+				return latest(s.host.State()), nil
+			}),
+		admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, Timeout: time.Minute, Event: "asked to switch over",
+			Summary: "Plan, start or cancel the swap of a backend with its replica. On a coordinator."},
+			func(ctx context.Context, _ *http.Request, req Request) (Report, error) {
+				req.By = admin.CallerOf(ctx).Operator(req.By)
+				return s.serve(ctx, req)
+			}),
+	}
+}
+
+func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
+	v, from, err := s.find(ctx, req.Backend)
+	if err != nil {
+		return Report{}, err
+	}
+	if open, ok := v.SwitchoverOf(from); ok {
+		return s.serveOpen(ctx, v, open, from, req)
+	} else if req.Cancel {
+		return Report{}, outcome.Refuse("%s is not being switched over", from)
+	}
+	to, err := replicaFor(v, from)
+	if err != nil {
+		return Report{}, err
+	}
+	settle, err := s.checkReady(ctx, from, to)
+	if err != nil {
+		return Report{}, outcome.Refuse("nothing was done: %v", err)
+	}
+	if req.Now {
+		settle = 0
+	}
+	r := Report{Status: Status{Backend: string(from), Replica: string(to), Mailboxes: v.Server(from).Active}}
+	if r.Plan = describe(r.Status, settle); !req.Apply {
+		return r, nil
+	}
+	item := fsm.SwitchoverItem(from, to)
+	item.Size = uint64(r.Mailboxes)
+	spec := fsm.JobSpec{Kind: kind, Title: "backend switch-over " + string(from), By: req.By,
+		Limits: fsm.JobLimits{Attempts: maxWorkers, Delay: uint64(settle.Milliseconds())}}
+	id, err := s.cfg.Jobs.Submit(ctx, spec, []fsm.ItemSpec{item})
+	if err != nil {
+		return Report{}, err
+	}
+	r.Status, r.Applied = statusOf(s.host.State(), id), true
+	return r, nil
+}
+
+// serveOpen responds for a server that is in a switchover already. Repeating the command follows that one.
+func (s *Service) serveOpen(ctx context.Context, v *fsm.View, open fsm.Switchover, named mbox.Server, req Request) (Report, error) {
+	r := Report{Status: statusOf(v, open.ID.Job), Plan: fmt.Sprintf("%s is already being switched over to %s.", open.From, open.To)}
+	switch {
+	case named != open.From:
+		return r, outcome.Refuse("the switchover from %s has not finished: follow it with murderctl backend switch-over %[1]s --yes", open.From)
+	case !req.Cancel:
+		return r, nil
+	case switched(v, open):
+		return r, outcome.Refuse("the users are already on %s: to go back, run murderctl backend switch-over %[1]s", open.To)
+	}
+	r.Applied = true
+	return r, s.cfg.Jobs.Abort(ctx, open.ID.Job)
+}
+
+// find returns the latest state, and the backend that an operator means.
+func (s *Service) find(ctx context.Context, typed string) (*fsm.View, mbox.Server, error) {
+	switch {
+	case !s.host.Member():
+		return nil, "", service.ErrNotMember
+	case s.host.Role != identity.Coordinator:
+		return nil, "", outcome.Refuse("node %s is not a coordinator: run the command on one", s.host.ID)
+	}
+	if _, err := s.host.Barrier(ctx); err != nil {
+		return nil, "", err
+	}
+	v, named := s.host.State(), s.admin.Named()
+	i := slices.Index(named, mbox.Server(typed))
+	if i < 0 { // host names are not case-sensitive
+		i = slices.IndexFunc(named, func(name mbox.Server) bool { return strings.EqualFold(string(name), strings.TrimSpace(typed)) })
+	}
+	switch {
+	case !v.Enabled(fsm.SwitchOver{}):
+		return nil, "", outcome.Refuse("a switchover needs cluster version %d: upgrade all nodes, then run murderctl cluster finalize", fsm.Version5)
+	case i < 0:
+		return nil, "", outcome.Refuse("%.80q is not a registered backend: see murderctl backend list", typed)
+	}
+	return v, named[i], nil
+}
+
+// replicaFor returns the server that a backend can be switched over to, or why the state forbids it.
+func replicaFor(v *fsm.View, from mbox.Server) (mbox.Server, error) {
+	to, ok := relay.Target(v, from)
+	switch active := v.Active(from); {
+	case v.Fenced(from):
+		return "", outcome.Refuse("%s has failed over: see murderctl backend return", from)
+	case active != from:
+		return "", outcome.Refuse("%s is a replica: to make it the active server, run murderctl backend switch-over %s", from, active)
+	case !ok:
+		return "", outcome.Refuse("%s has no replica: see docs/replicas.md#set-up-a-replica", from)
+	}
+	if p, known := marker.Reached(v, from, to); known && !p.Relayed {
+		return "", outcome.Refuse("%v", errDirect(from))
+	}
+	for j := range v.Jobs {
+		if j.Pending()+j.Items[fsm.ItemFailed] == 0 {
+			continue
+		}
+		var open bool
+		v.JobItems(fsm.ItemID{Job: j.ID}, func(it fsm.JobItem) bool {
+			m, isMove := it.Move()
+			open = isMove && it.State <= fsm.ItemFailed && (v.CurrentName(m.From) == from || v.CurrentName(m.To) == from)
+			return !open
+		})
+		if open {
+			return "", outcome.Refuse("plan %d moves users from or to %s: let it finish, or run murderctl move abort %[1]d", j.ID, from)
+		}
+	}
+	return to, nil
+}
+
+// errDirect refuses a pair whose old server would go on writing to the new one.
+func errDirect(from mbox.Server) error {
+	return fmt.Errorf("%s replicates directly, so the cluster cannot reverse its replication: see docs/replicas.md#set-up-a-replica", from)
+}
+
+// checkReady tests that the replica can serve users. It returns how long an MTA may still deliver directly to the backend.
+func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (settle time.Duration, err error) {
+	ctx, cancel := context.WithTimeout(ctx, readyLimit)
+	defer cancel()
+	p, err := s.dial(ctx, from, to)
+	if err != nil {
+		return 0, err
+	}
+	defer p.close()
+	if err := checkWritable(ctx, p.replica); err != nil {
+		return 0, fmt.Errorf("%s: %w", to, err)
+	}
+	socketmaps, err := askFrontends[bool](ctx, s.host, callReady, call{Server: to})
+	if slices.Contains(socketmaps, true) {
+		settle = s.cfg.Settle()
+	}
+	return settle, err
+}
+
+// checkWritable tests that users could change their mailboxes on a replica. It may close the connection.
+func checkWritable(ctx context.Context, c *cyrusadmin.Client) error {
+	if readOnly, err := c.ReadOnly(ctx); err != nil {
+		return err
+	} else if readOnly {
+		return errors.New("it accepts no changes from users: remove readonly from its imapd.conf")
+	}
+	// Only a write shows replicaonly: it fails an assertion. Cyrus 3.12: mboxname.c, mboxname_assert_canadd.
+	if v, err := c.Version(ctx); err != nil || v.OlderSeries(cyrusadmin.Version{3, 12}) {
+		return err
+	}
+	defer c.EndProcess() // it chooses a partition, which reseeds its unique IDs
+	if err := cyrussync.DeleteProbe(ctx, c, writeProbe); err != nil {
+		return err
+	}
+	if err := c.LocalCreate(ctx, writeProbe); err != nil {
+		return fmt.Errorf("it accepts no changes from users (%w): remove replicaonly from its imapd.conf", err)
+	}
+	return cyrussync.DeleteProbe(ctx, c, writeProbe)
+}
+
+func describe(s Status, settle time.Duration) string {
+	plan := fmt.Sprintf("%d mailboxes switch from %s to %s, after both servers have been compared.\n"+
+		"Logins and deliveries wait for a few seconds. %[2]s then becomes the replica.\n", s.Mailboxes, s.Backend, s.Replica)
+	if settle > 0 {
+		plan += fmt.Sprintf("It starts after %v (move.settle), when no MTA has mail queued for %s. If all mail arrives through frontends, use --now.\n",
+			settle, s.Backend)
+	}
+	return plan + fmt.Sprintf("First redirect any MTA or Cyrus frontend that connects to %s by itself: the cluster cannot make those wait.", s.Backend)
+}

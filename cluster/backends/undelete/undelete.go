@@ -1,0 +1,123 @@
+// Package undelete brings back mailboxes that Cyrus's delayed deletion has kept. It renames them on their backend, which
+// then updates the map as for any other rename. Nothing is overwritten or deleted.
+package undelete
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/identity"
+	"murder/cluster/outcome"
+	"murder/cluster/service"
+	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
+	"murder/internal/mbox"
+)
+
+// Path is the route's path. It takes POST.
+const Path = "/v1/undelete"
+
+// Request names a deleted folder or user.
+type Request struct {
+	Name string `json:"name"`          // as typed: a mailbox, a user, or one kept copy
+	To   string `json:"to,omitempty"`  // another name to bring it back under
+	All  bool   `json:"all,omitempty"` // also the folders below it that were deleted at other times
+	// Apply carries out the plan with this Fingerprint. Otherwise only the plan is returned.
+	Apply       bool   `json:"apply,omitempty"`
+	Fingerprint string `json:"fingerprint,omitempty"`
+}
+
+// Report is the plan, or what came of it.
+type Report struct {
+	Name        string   `json:"name"`
+	Folders     []Folder `json:"folders"`
+	Notes       []string `json:"notes,omitempty"`
+	Fingerprint string   `json:"fingerprint"`
+	Applied     bool     `json:"applied"`
+}
+
+// Folder is one mailbox that comes back.
+type Folder struct {
+	Name    mbox.Name   `json:"name"`
+	Copy    mbox.Name   `json:"copy"`
+	Server  mbox.Server `json:"server"`
+	Deleted time.Time   `json:"deleted"`
+}
+
+// Service undeletes mailboxes. Call Register before the node starts.
+type Service struct {
+	host  *service.Host
+	admin backends.Admin
+}
+
+// Register gives the service its node.
+func (s *Service) Register(h *service.Host, registry *backends.Registry) {
+	s.host, s.admin = h, registry.Admin(backends.ReachInService)
+}
+
+func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
+	switch {
+	case !s.host.Member():
+		return Report{}, service.ErrNotMember
+	case s.host.Role != identity.Coordinator:
+		return Report{}, outcome.Refuse("node %s is not a coordinator: run the command on one", s.host.ID)
+	case s.admin.Authname() == "":
+		return Report{}, outcome.Refuse("%v", cyrusadmin.ErrNoIdentity)
+	}
+	if _, err := s.host.Barrier(ctx); err != nil {
+		return Report{}, err
+	}
+	report, err := plan(s.host.State(), s.admin.Namespace(), req)
+	if err != nil || !req.Apply {
+		return report, err
+	}
+	admin.Describe(ctx, report.Name, admin.Count(len(report.Folders), "folder")+" as "+string(report.Folders[0].Name))
+	if req.Fingerprint != report.Fingerprint {
+		return Report{}, outcome.Refuse("the deleted copies of %s have changed since the plan was made: review the new plan", report.Name)
+	}
+	if err := s.rename(ctx, report.Folders); err != nil {
+		return Report{}, err
+	}
+	report.Applied = true
+	_, _ = s.host.Barrier(ctx) // so that the next command sees the new names; they are committed either way
+	return report, nil
+}
+
+// rename continues after a folder that Cyrus refuses, so that one odd folder does not keep back a user's mail.
+func (s *Service) rename(ctx context.Context, folders []Folder) error {
+	clients := make(map[mbox.Server]*cyrusadmin.Client)
+	var refused []error
+	for i, f := range folders {
+		c := clients[f.Server]
+		if c == nil {
+			var err error
+			if c, err = s.admin.Dial(ctx, f.Server); err != nil {
+				return fmt.Errorf("logging in to %s: %w", f.Server, err)
+			}
+			defer c.Close()
+			clients[f.Server] = c
+		}
+		switch err := c.Rename(ctx, f.Copy, f.Name); {
+		case errors.As(err, new(*imapclient.StatusError)) && !f.Name.IsInbox():
+			refused = append(refused, fmt.Errorf("%s: %w", f.Name, err))
+		case err != nil:
+			return fmt.Errorf("renaming %s on %s, after %d of %d folders: %w; repeat the command to continue", f.Copy, f.Server, i, len(folders), err)
+		}
+	}
+	if len(refused) > 0 {
+		return outcome.Refuse("Cyrus refused %d of %d folders, whose copies are still kept; its log says why. The first: %v", len(refused), len(folders), refused[0])
+	}
+	return nil
+}
+
+// Routes is the service's part of the admin API.
+func Routes(s *Service) []admin.Route {
+	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, Timeout: time.Hour, Event: "undeleted",
+		Summary: "Plan or apply the return of a deleted folder or user that Cyrus has kept. On a coordinator."},
+		func(ctx context.Context, _ *http.Request, req Request) (Report, error) { return s.undelete(ctx, req) })}
+}

@@ -1,0 +1,60 @@
+package operator
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+
+	"murder/cluster/outcome"
+	"murder/fsm"
+)
+
+// auditAtOnce is how many records are proposed at a time, so that they share log entries.
+const auditAtOnce = 64
+
+// restoreLocks locks the users whom a backup of a lost cluster has locked, and returns their names. In the cluster that
+// the backup is of, the locks stay as they are: they are newer.
+func (o *Operator) restoreLocks(ctx context.Context, now, old *fsm.View, apply bool) (users []string, err error) {
+	if sameHistory(now, old) {
+		return nil, nil
+	}
+	for lock := range old.UserLocks {
+		if _, locked := now.UserLock(lock.User); locked {
+			continue
+		}
+		if !now.Enabled(fsm.LockUser{}) {
+			return nil, outcome.Refuse("the backup has locked users, which need cluster version 5: upgrade every node and run murderctl cluster finalize")
+		}
+		if users = append(users, lock.User); !apply {
+			continue
+		}
+		if err := o.propose(ctx, fsm.LockUser{Lock: lock}); err != nil {
+			return nil, fmt.Errorf("restoring the lock of %s: %w", lock.User, err)
+		}
+	}
+	return users, nil
+}
+
+// restoreAudit adds the audit records of a lost cluster. It removes none. The map matters more, so a failure is only logged.
+func (o *Operator) restoreAudit(ctx context.Context, now, old *fsm.View) {
+	if sameHistory(now, old) || !now.Enabled(fsm.RecordAudit{}) {
+		return
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(auditAtOnce)
+	for r := range old.AuditLog {
+		if !now.Audited(r) && ctx.Err() == nil {
+			group.Go(func() error { return o.propose(ctx, fsm.RecordAudit{Record: r}) })
+		}
+	}
+	if err := group.Wait(); err != nil {
+		o.log.Warn("the backup's audit log was not restored; repeat the restore on a coordinator", "err", err)
+	}
+}
+
+// sameHistory reports whether a backup is an earlier state of this cluster.
+func sameHistory(now, old *fsm.View) bool {
+	same := func(key string) bool { return now.Setting(key) == old.Setting(key) }
+	return same(fsm.SettingClusterID) && same(fsm.SettingEpoch) && old.Index() <= now.Index()
+}

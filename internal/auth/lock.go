@@ -1,0 +1,34 @@
+package auth
+
+import (
+	"context"
+	"errors"
+)
+
+// CheckLock returns an error that wraps ErrRejected if an administrator has locked the account, or the one that acts
+// for it. Every login checks this. A session that resumes without a new login must do so itself.
+func (m *Mechanisms) CheckLock(a Account) error {
+	for _, user := range []string{a.Name, a.By} {
+		if user != "" && m.cfg.Locked != nil && m.cfg.Locked(user) {
+			return &StateError{State: Locked, Detail: "by murderctl user lock", Name: user}
+		}
+	}
+	return nil
+}
+
+// AccountName returns the canonical name of the account that a login name leads to, whatever the account's state.
+// known is false if no source has such an account, or can say so without a password.
+func (m *Mechanisms) AccountName(ctx context.Context, typed string, c Conn) (name string, known bool, err error) {
+	if name, err = m.canonical(typed); err != nil {
+		return "", false, err
+	}
+	account, err := m.lookup(ctx, typed, c)
+	var inactive *StateError
+	switch {
+	case err == nil:
+		return account.Name, account.Source != "", nil
+	case errors.As(err, &inactive) && inactive.Name != "":
+		return m.counted(inactive.Name), true, nil
+	}
+	return name, false, nil // also if the source is down: a user with a mailbox can be locked during an outage
+}

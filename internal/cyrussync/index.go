@@ -1,0 +1,210 @@
+package cyrussync
+
+import (
+	"cmp"
+	"context"
+	"hash/maphash"
+	"slices"
+	"sync"
+	"time"
+
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+const (
+	// A listing is reused for listingReuse times as long as it took, so listing takes a fixed share of a drain's time.
+	listingReuse, maxListingAge = 100, 15 * time.Minute
+	// maxUnmapped bounds a listing's memory. A backend with more such mailboxes is listed for each user.
+	maxUnmapped = 100_000
+)
+
+// Map is what an Index needs of the mailbox map.
+type Map interface {
+	// Large reports whether a backend has so many mailboxes that listing it for each user is slow.
+	Large(mbox.Server) bool
+	// Names returns the names that move under a root.
+	Names(root mbox.Name) []mbox.Name
+	// Place returns the root under which a name moves, and the backend that has it, if any.
+	Place(mbox.Name) (root mbox.Name, at mbox.Server)
+}
+
+// Index finds a user's folders on a large backend without listing it each time. An administrator's LIST reads all mailboxes
+// whatever its pattern (Cyrus: mboxlist.c, mboxlist_do_find), so a drain would cost the square of the backend's size.
+//
+// It combines the map with a recent listing, which has what the map lacks. That gives only names: their states are always read
+// from the backend. It misses a folder that has been created without a record, or has lost its record, since the listing. So it
+// alone must never allow a deletion. It is safe for concurrent use.
+type Index struct {
+	Map Map
+
+	mu       sync.Mutex
+	backends map[mbox.Server]*indexed
+}
+
+type indexed struct {
+	mu     sync.Mutex // held while listing, so that workers share the result
+	latest *listing
+}
+
+// listing is what a backend had at one time. It does not change.
+type listing struct {
+	taken    time.Time
+	address  string
+	unmapped map[mbox.Name][]mbox.Name // by root; nil if there are too many
+	seed     maphash.Seed
+	ids      []hashedID // sorted
+}
+
+type hashedID struct{ id, name uint64 }
+
+func compareID(h hashedID, id uint64) int { return cmp.Compare(h.id, id) }
+
+// recent returns a listing that began after since, or nil if the backend should be listed for each user. x may be nil.
+func (x *Index) recent(ctx context.Context, c *cyrusadmin.Client, since time.Time) (*listing, error) {
+	if x == nil || !c.HasIDs() || !x.Map.Large(server(c)) {
+		return nil, nil
+	}
+	b := x.backend(server(c))
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.latest == nil || b.latest.taken.Before(since) || b.latest.address != address(c) {
+		l, err := x.list(ctx, c)
+		if err != nil {
+			return nil, err
+		}
+		b.latest = l
+		time.AfterFunc(min(listingReuse*time.Since(l.taken), maxListingAge), func() {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			if b.latest == l {
+				b.latest = nil
+			}
+		})
+	}
+	if b.latest.unmapped == nil {
+		return nil, nil
+	}
+	return b.latest, nil
+}
+
+// used reports whether a listing of the backend has ever been shared.
+func (x *Index) used(name mbox.Server) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.backends[name] != nil
+}
+
+func (x *Index) backend(name mbox.Server) *indexed {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.backends == nil {
+		x.backends = map[mbox.Server]*indexed{}
+	}
+	if x.backends[name] == nil {
+		x.backends[name] = new(indexed)
+	}
+	return x.backends[name]
+}
+
+func (x *Index) list(ctx context.Context, c *cyrusadmin.Client) (*listing, error) {
+	naming, err := c.Naming(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l := &listing{taken: time.Now(), address: address(c), unmapped: map[mbox.Name][]mbox.Name{}, seed: maphash.MakeSeed()}
+	unmapped := 0
+	err = c.IDs(ctx, func(ext mbox.Extern, id string) {
+		l.ids = append(l.ids, hashedID{maphash.String(l.seed, id), maphash.String(l.seed, string(ext))})
+		names := naming.Internal(ext)
+		if slices.ContainsFunc(names, func(n mbox.Name) bool { _, at := x.Map.Place(n); return at == server(c) }) {
+			return
+		}
+		if unmapped++; unmapped > maxUnmapped {
+			l.unmapped = nil
+			return
+		}
+		for _, name := range names {
+			root, _ := x.Map.Place(name)
+			l.unmapped[root] = append(l.unmapped[root], name)
+		}
+	})
+	slices.SortFunc(l.ids, func(a, b hashedID) int { return compareID(a, b.id) })
+	return l, err
+}
+
+// folders is Client.Folders. known has the names that the caller may have created since a listing.
+func (x *Index) folders(ctx context.Context, c *cyrusadmin.Client, root mbox.Name, since time.Time, known []mbox.Name) ([]cyrusadmin.Folder, error) {
+	if !root.IsInbox() {
+		return c.Folders(ctx, root)
+	}
+	l, err := x.recent(ctx, c, since)
+	if err != nil {
+		return nil, err
+	} else if l == nil {
+		return c.Folders(ctx, root)
+	}
+	return c.FoldersAmong(ctx, root, slices.Concat(x.Map.Names(root), l.unmapped[root], known))
+}
+
+// sharing returns the name of another mailbox that has the unique ID of one of the folders, and that folder. From Cyrus 3.6 on,
+// such mailboxes have one directory. exist says whether the backend has the folders themselves.
+func (x *Index) sharing(ctx context.Context, c *cyrusadmin.Client, folders []cyrusadmin.Folder, exist bool, since time.Time) (other mbox.Extern, with mbox.Name, err error) {
+	if !c.HasSieveFolders() || !c.HasIDs() {
+		return "", "", nil
+	}
+	naming, err := c.Naming(ctx)
+	if err != nil {
+		return "", "", err
+	}
+	l, err := x.recent(ctx, c, since)
+	if err != nil {
+		return "", "", err
+	}
+	if l != nil && !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return !l.alone(f.UniqueID, naming.External(f.Name), exist) }) {
+		if same, err := stillOwnIDs(ctx, c, folders, exist); same || err != nil {
+			return "", "", err
+		}
+	}
+	byID, listed := byUniqueID(folders), map[string]mbox.Extern{}
+	err = c.IDs(ctx, func(name mbox.Extern, id string) {
+		f, ok := byID[id]
+		if !ok {
+			return
+		}
+		own := naming.External(f.Name)
+		// A folder that exists may just have been renamed, so only a second name counts.
+		if first, twice := listed[id]; twice && name == own {
+			other, with = first, f.Name
+		} else if twice || !exist && name != own {
+			other, with = name, f.Name
+		}
+		listed[id] = name
+	})
+	return other, with, err
+}
+
+// alone reports whether no other name had the ID. If the mailbox exists, it must have been listed too.
+func (l *listing) alone(id string, name mbox.Extern, exists bool) bool {
+	own := hashedID{maphash.String(l.seed, id), maphash.String(l.seed, string(name))}
+	i, found := slices.BinarySearchFunc(l.ids, own.id, compareID)
+	if !found {
+		return !exists
+	}
+	return l.ids[i] == own && (i+1 == len(l.ids) || l.ids[i+1].id != own.id)
+}
+
+// stillOwnIDs reports whether no mailbox has taken one of the folders' IDs since a listing. Cyrus keeps one record for each ID,
+// which names the mailbox that was written last (mboxlist.c, mboxlist_update_entry).
+func stillOwnIDs(ctx context.Context, c *cyrusadmin.Client, folders []cyrusadmin.Folder, exist bool) (bool, error) {
+	ids := make([]string, len(folders))
+	for i, f := range folders {
+		ids[i] = f.UniqueID
+	}
+	owners, err := c.FoldersByID(ctx, ids)
+	now := byUniqueID(owners)
+	return err == nil && !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool {
+		owner, ok := now[f.UniqueID]
+		return owner.Name != f.Name && (ok || exist)
+	}), err
+}

@@ -1,0 +1,221 @@
+package cyrussync
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+// IsAutomatic reports whether a name is, or is below, one of the folders that Cyrus creates for a user on first use: #sieve,
+// #calendars, #addressbooks and the like. It also returns that folder.
+func IsAutomatic(name mbox.Name) (top mbox.Name, ok bool) {
+	for parent, more := name.Parent(); more; parent, more = name.Parent() {
+		if parent.IsInbox() {
+			return name, strings.HasPrefix(string(name[len(parent):]), ".#")
+		}
+		name = parent
+	}
+	return "", false
+}
+
+// Missing is the part of a root that a failover has left on the old server.
+type Missing struct {
+	// ACLs has the folders that the map still has there.
+	ACLs map[mbox.Name]mbox.ACL
+	// InUse reports whether the map has a folder on the target.
+	InUse func(mbox.Name) bool
+	// SetAside are the target's mailboxes for which IsSetAside holds, by unique ID.
+	SetAside map[string]cyrusadmin.Folder
+	// Gap replaces UIDGap if it is larger.
+	Gap uint32
+	// OnlyAtSource may name all folders of a root of which the target has none. That saves the listings, each of which reads all
+	// mailboxes of a backend.
+	OnlyAtSource []mbox.Name
+}
+
+// CopyMissing gives the target the missing folders of a root, with their quotas, subscriptions and seen state, and prepares
+// them as TakeOver does. It adds the automatic folders that the target has never had. It deletes nothing and can be repeated.
+//
+// It returns the folders that the target now has under the source's name, and the missing ones that it has under another.
+func (p *Pair) CopyMissing(ctx context.Context, fo Failover, root mbox.Name, m Missing) (copied []cyrusadmin.Folder, renamed []mbox.Name, err error) {
+	_, whole := m.ACLs[root]
+	var folders, found []cyrusadmin.Folder
+	if m.OnlyAtSource == nil {
+		folders, err = p.sourceFolders(ctx, root)
+	} else {
+		folders, err = p.sourceFoldersAmong(ctx, root, m.OnlyAtSource)
+	}
+	// Scripts from before Cyrus 3.6 are in no folder yet.
+	if user, ok := owner(root); err == nil && ok && whole && m.SetAside[folders[0].UniqueID].Name == "" &&
+		p.Source.HasSieveFolders() && !slices.ContainsFunc(folders, isScripts) {
+		if err = at(p.Source, p.Source.MigrateScripts(ctx, user)); err == nil {
+			folders, err = p.sourceFoldersAmong(ctx, root, append(names(folders), root+".#sieve"))
+		}
+		if err == nil && !slices.ContainsFunc(folders, isScripts) { // sieve_folder has another value
+			folders, err = p.sourceFolders(ctx, root)
+		}
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if m.OnlyAtSource == nil {
+		found, err = p.Target.Folders(ctx, root)
+	} else {
+		found, err = p.Target.FoldersAmong(ctx, root, names(folders))
+	}
+	if err != nil {
+		return nil, nil, at(p.Target, err)
+	}
+	have, taken := byUniqueID(found), byName(found)
+	had, acls := fo.received(taken[root]), map[mbox.Name]mbox.ACL{}
+	ns := p.Source.Namespace()
+	reused := slices.ContainsFunc(folders[1:], func(f cyrusadmin.Folder) bool { return undeleted(ns, f.Name) == root })
+	for _, f := range folders {
+		_, automatic := IsAutomatic(f.Name)
+		_, hadIt := had[f.UniqueID]
+		acl, missing := m.ACLs[f.Name]
+		if !whole && !missing && (!automatic || hadIt) {
+			continue
+		}
+		old, exists := have[f.UniqueID]
+		if !exists {
+			old, exists = m.SetAside[f.UniqueID]
+		}
+		// A backend that was restored from a backup has brought back what its replica had deleted.
+		hidden := IsSetAside(p.Target.Namespace(), old.Name) || missing && !hadIt && ns.IsDeleted(old.Name) && !ns.IsDeleted(f.Name)
+		switch other, inUse := taken[f.Name]; {
+		// Cyrus replaces a folder that has never had a message (sync_support.c, sync_apply_mailbox).
+		case inUse && other.UniqueID != f.UniqueID && (!automatic || other.LastUID > 0):
+			continue
+		case hidden && old.Identity() != f.Identity():
+			return nil, nil, fmt.Errorf("first delete %s on %s with cyradm: it was deleted before the failover, and %s has its unique ID, so %w",
+				old.Name, server(p.Target), f.Name, ErrRefused)
+		case hidden && old.Name != f.Name:
+			// Cyrus: mailbox.c, mailbox_rename_copy, refuses this with conversations in the old directory layout.
+			if err = p.Target.LocalRename(ctx, old, f.Name); IsRefusal(err) {
+				return nil, nil, fmt.Errorf("its copy cannot be renamed back; see docs/replicas.md: %w", at(p.Target, err))
+			}
+			err = at(p.Target, err)
+		case exists && old.Name != f.Name:
+			if missing {
+				renamed = append(renamed, f.Name)
+			}
+			continue
+		case exists && old.ModSeq > 1: // 1 marks an interrupted copy
+			if !missing && (!whole || m.InUse(f.Name)) {
+				continue
+			}
+		case reused && ns.IsDeleted(f.Name): // it may be the earlier owner's, which Rescue reports
+			continue
+		default:
+			err = p.copyWhole(ctx, f, have, root, folders[0].UniqueID)
+		}
+		if err != nil {
+			return nil, nil, fmt.Errorf("copying %s: %w", f.Name, err)
+		}
+		// The source's ACL may be older than the map's. A folder that the map lacks may have been renamed or deleted since.
+		if copied, acls[f.Name] = append(copied, f), f.ACL; missing {
+			acls[f.Name] = commonACL(f, acl)
+		} else if whole && !ns.IsDeleted(f.Name) {
+			acls[f.Name] = cmp.Or(ownersRights(f), NoRights)
+		}
+	}
+	if len(copied) == 0 {
+		return nil, renamed, nil
+	}
+	if err := errors.Join(p.unstage(ctx), p.copyMeta(ctx, root, copied)); err != nil {
+		return nil, nil, err
+	}
+	failed, err := fo.takeOver(ctx, p.Target, root, acls, max(m.Gap, UIDGap))
+	if err == nil && len(failed) > 0 {
+		name := slices.Min(slices.Collect(maps.Keys(failed)))
+		err = fmt.Errorf("%w: %s: %w", ErrRefused, name, failed[name])
+	}
+	return copied, renamed, at(p.Target, err)
+}
+
+func (p *Pair) sourceFoldersAmong(ctx context.Context, root mbox.Name, among []mbox.Name) ([]cyrusadmin.Folder, error) {
+	folders, err := p.Source.FoldersAmong(ctx, root, among)
+	return folders, at(p.Source, cmp.Or(err, p.record(root, folders)))
+}
+
+// commonACL returns the rights that both a folder and the map grant. A renamed user has rights only in the map.
+func commonACL(f cyrusadmin.Folder, mapped mbox.ACL) mbox.ACL {
+	if ownersRights(f) == "" {
+		f.ACL += ownersRights(cyrusadmin.Folder{Name: f.Name, ACL: mapped})
+	}
+	return cmp.Or(f.ACL.Common(mapped), NoRights)
+}
+
+// copyWhole copies a folder that the target lacks, or continues that. have are the target's folders by unique ID.
+func (p *Pair) copyWhole(ctx context.Context, f cyrusadmin.Folder, have map[string]cyrusadmin.Folder, root mbox.Name, rootID string) error {
+	if f.Name == root {
+		if _, err := p.ensureRoot(ctx, f, have); err != nil {
+			return err
+		}
+	}
+	old, exists := have[f.UniqueID]
+	if !exists {
+		old = cyrusadmin.Folder{Name: f.Name, Partition: f.Partition}
+		if home, ok := have[rootID]; ok {
+			old.Partition = home.Partition
+		}
+	}
+	if err := p.copyFolder(ctx, f, old); !errors.Is(err, errUnfinished) {
+		return err
+	}
+	return fmt.Errorf("%w: run reconstruct on %s", errors.Join(ErrRefused, errUnfinished), server(p.Source))
+}
+
+// copyMeta copies what replication sends apart from folders: their quotas, their readers' seen state and their owner's
+// subscriptions. If the inbox is among them, all the user's subscriptions and the active script are copied.
+func (p *Pair) copyMeta(ctx context.Context, root mbox.Name, folders []cyrusadmin.Folder) error {
+	for _, f := range folders {
+		if f.QuotaRoot == f.Name || f.Name == root {
+			if err := p.copyQuota(ctx, f); err != nil {
+				return err
+			}
+		}
+	}
+	readers, _ := Readers(folders)
+	if _, err := p.CarrySeen(ctx, folders, readers); err != nil {
+		return err
+	}
+	user, isUser := owner(root)
+	if !isUser {
+		return nil
+	}
+	want, err := p.Source.Meta(ctx, root)
+	if err != nil {
+		return at(p.Source, err)
+	}
+	names := byName(folders)
+	_, whole := names[root]
+	for _, name := range want.Subscriptions {
+		if _, ok := names[name]; ok || whole {
+			if err := p.Target.Subscribe(ctx, user, name, true); err != nil {
+				return at(p.Target, err)
+			}
+		}
+	}
+	if whole {
+		if _, err := carrySeen(ctx, p.Source, p.Target, []mbox.UserID{user}, func(string) bool { return true }); err != nil {
+			return err
+		}
+	}
+	if want.ActiveScript == "" || !whole && !slices.ContainsFunc(folders, isScripts) {
+		return nil
+	}
+	got, err := p.Target.Meta(ctx, root)
+	if err == nil && got.ActiveScript == "" && slices.Contains(got.Scripts, want.ActiveScript) {
+		err = p.Target.ActivateScript(ctx, user, want.ActiveScript)
+	}
+	return at(p.Target, err)
+}
