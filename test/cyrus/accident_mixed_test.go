@@ -10,7 +10,8 @@ import (
 	"murder/test/kit/loopback"
 )
 
-// The guards that need no new state work as soon as the backends' node is upgraded. The frontend still runs the release.
+// The guards that need no new state work as soon as the backends' node is upgraded. The frontend still runs the last
+// release before cluster version 4.
 func TestAccidentsDuringAnUpgrade(t *testing.T) {
 	t.Parallel()
 	Require(t)
@@ -25,7 +26,7 @@ func TestAccidentsDuringAnUpgrade(t *testing.T) {
 	s.must(err)
 	today, err := harness.Binaries()
 	s.must(err)
-	c := harness.Start(t, harness.Options{Bin: harness.Latest().Programs(t), Net: net, Coordinators: 1, Frontends: 1, Args: args})
+	c := harness.Start(t, harness.Options{Bin: harness.Releases[1].Programs(t), Net: net, Coordinators: 1, Frontends: 1, Args: args})
 	s.must(c.Stop("c1"))
 	c.Use("c1", today)
 	s.must(c.Start("c1"))

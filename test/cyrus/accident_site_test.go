@@ -79,6 +79,7 @@ func newSite(t *testing.T, o Options, autocreate, rounds bool) *site {
 	m.Rig = Start(t, o)
 	s := &site{murder: m, t: t, be1: m.Node("be1"), be2: m.Node("be2"), messages: map[string]bool{}, rounds: rounds}
 	s.awaitComplete(t)
+	s.awaitBackends(t)
 	for _, user := range []string{"u1", "u2", "u3"} {
 		s.addUser(user, s.be1)
 	}

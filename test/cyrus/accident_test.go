@@ -193,6 +193,9 @@ func (s *site) bootWithoutVolumeOrPush() {
 }
 
 func (s *site) setBackBeforeMove() {
+	if s.options.Unix && !AtLeast(s.t, 3, 4) {
+		s.t.Skip("with unixhierarchysep, XFER of Cyrus 3.2 moves nothing")
+	}
 	old1, old2 := s.snapshot(s.be1, AllData), s.snapshot(s.be2, AllData)
 	s.admin(s.be1, "XFER user.u1 "+s.be2.Server)
 	s.reboot(s.be1, func() error { return s.be1.Mount(old1) })

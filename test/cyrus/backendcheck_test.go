@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/checkup"
+	"murder/cluster/backends/checkup"
 	"murder/internal/backendcheck"
 	"murder/test/kit/manual"
 )
@@ -50,6 +50,7 @@ func newDocumented(t *testing.T, backends int, flags ...string) *murder {
 		runTool(t, n, "cyr_deny", "mover")
 		restartBackend(t, n)
 	}
+	m.awaitBackends(t)
 	return m
 }
 

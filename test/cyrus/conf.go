@@ -3,8 +3,8 @@ package cyrus
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -91,15 +91,15 @@ func (n *Node) imapdConf() string {
 		set("proxy_authname", "%s", proxy)
 		set("proxy_password", "%s", o.Password)
 	}
-	for _, line := range append(o.Conf[""], o.Conf[n.Name]...) {
+	for _, line := range slices.Concat(o.Conf[""], o.Conf[n.Name], n.conf) {
 		b.WriteString(line + "\n")
 	}
-	return b.String()
+	return b.String() + n.moreImapd
 }
 
 // program returns the path of one of the node's programs.
 func (n *Node) program(name string) string {
-	return filepath.Join(cmp.Or(n.rig.options.Programs[n.Name], binDir), name)
+	return filepath.Join(n.cyrus.programs, name)
 }
 
 // cyrusConf writes a node's cyrus.conf.
@@ -112,7 +112,7 @@ func (n *Node) cyrusConf() string {
 	}
 	b.WriteString("}\nSERVICES {\n")
 	service := func(name, program string, port, prefork int) {
-		if _, err := os.Stat(n.program(strings.Fields(program)[0])); err != nil {
+		if !n.cyrus.has(strings.Fields(program)[0]) {
 			return // Cyrus has been built without it
 		}
 		fmt.Fprintf(&b, "  %s cmd=\"%s\" listen=\"%s:%d\" prefork=%d maxchild=400\n",
@@ -128,6 +128,9 @@ func (n *Node) cyrusConf() string {
 	case frontend:
 		service("mupdate", "mupdate ", MupdatePort, 1)
 	case backend:
+		if !strings.Contains(n.moreCyrus, "sync_server") {
+			service("csync", "sync_server ", SyncPort, 0)
+		}
 		if o := n.rig.options; o.Unified {
 			service("mupdate", "mupdate ", MupdatePort, 1)
 		}
@@ -145,5 +148,5 @@ func (n *Node) cyrusConf() string {
 		service("https", "httpd -s", HTTPSPort, 0)
 	}
 	fmt.Fprintf(&b, "}\nEVENTS {\n  checkpoint cmd=\"%s -C %s -c\" period=60\n}\n", n.program("ctl_cyrusdb"), c)
-	return b.String()
+	return mergeSections(b.String(), n.moreCyrus)
 }

@@ -1,5 +1,5 @@
-// Package cyrus starts real Cyrus IMAP servers (Debian's packages of 3.6, or those that MURDER_CYRUS
-// names) for tests: backends, frontends and, for comparison, Cyrus's own MUPDATE master, all on
+// Package cyrus starts real Cyrus IMAP servers (Debian's packages; each node can have its own
+// Release) for tests: backends, frontends and, for comparison, Cyrus's own MUPDATE master, all on
 // loopback addresses of one machine, and tells the stories of a Murder whose MUPDATE server is ours.
 //
 // Nothing outside the rig's own temporary directory is changed. Every server runs in a mount

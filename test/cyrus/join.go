@@ -19,7 +19,7 @@ func ClusterArgs(o Options) ([]string, error) {
 	for _, u := range o.Users {
 		args = append(args, "--user", u+":"+o.Password)
 	}
-	sorted, err := OrderArgs(o.Proxy)
+	sorted, err := o.Releases[""].OrderArgs(o.Proxy)
 	return append(args, sorted...), err
 }
 

@@ -74,6 +74,9 @@ func tell(t *testing.T, m *murder, o Options, flags []string) *murder {
 	} else {
 		m.startCluster(t, &o, flags)
 		m.Rig = Start(t, o)
+		if !slices.Contains(flags, "backends.default.tls=starttls") { // the backends have no certificate yet
+			m.awaitBackends(t)
+		}
 	}
 	t.Cleanup(func() {
 		if !m.down && !t.Failed() {
@@ -81,6 +84,14 @@ func tell(t *testing.T, m *murder, o Options, flags []string) *murder {
 		}
 	})
 	return m
+}
+
+// awaitBackends waits until the frontends use the backends, which start after them.
+func (m *murder) awaitBackends(t *testing.T) {
+	t.Helper()
+	if err := m.cluster.AwaitBackends(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 }
 
 func (m *murder) startCluster(t *testing.T, o *Options, flags []string) {
@@ -330,13 +341,18 @@ const patience = 20 * time.Second
 // eventually tries until it succeeds, for what a server announces to nobody.
 func eventually(t testing.TB, try func() error) {
 	t.Helper()
-	for end := time.Now().Add(patience); ; time.Sleep(20 * time.Millisecond) {
+	eventuallyWithin(t, patience, try)
+}
+
+func eventuallyWithin(t testing.TB, limit time.Duration, try func() error) {
+	t.Helper()
+	for end := time.Now().Add(limit); ; time.Sleep(20 * time.Millisecond) {
 		err := try()
 		if err == nil {
 			return
 		}
 		if time.Now().After(end) {
-			t.Fatalf("still, after %s: %v", patience, err)
+			t.Fatalf("still, after %s: %v", limit, err)
 		}
 	}
 }
@@ -356,6 +372,9 @@ func (m *murder) push(t testing.TB, n *Node) {
 	t.Helper()
 	if out, err := n.Exec("ctl_mboxlist", "-m"); err != nil {
 		t.Errorf("ctl_mboxlist -m on %s: %v\n%s", n.Name, err, out)
+	}
+	if relay := m.relays[n.Name]; relay != nil { // first, because it may still hold the LOGOUT
+		awaitLogouts(t, []string{relay.Addr()})
 	}
 	awaitLogouts(t, m.nodes)
 }
@@ -460,7 +479,7 @@ func (m *murder) repair(t testing.TB, args ...string) {
 	}
 }
 
-// discard deletes the stale copies that a backend has of mailboxes that the map has elsewhere, as docs/backends.md says.
+// discard deletes the stale copies that a backend has of mailboxes that the map has elsewhere, as docs/reconciliation.md says.
 func (m *murder) discard(t testing.TB, n *Node) {
 	t.Helper()
 	admin := signOn(t, n, m.Admin())

@@ -32,12 +32,16 @@ type Node struct {
 	Server string // the servername, as it stands in locations
 	Host   string // its address
 
-	kind kind
-	rig  *Rig
-	dir  string
-	cmd  *exec.Cmd
-	out  *bytes.Buffer
-	done chan struct{} // closed when cmd has ended
+	kind  kind
+	cyrus installation
+	rig   *Rig
+	conf  []string // from Configure
+	dir   string
+	cmd   *exec.Cmd
+	out   *bytes.Buffer
+	done  chan struct{} // closed when cmd has ended
+
+	moreImapd, moreCyrus string // see Extend
 }
 
 // mupdate is the MUPDATE server that this node is told; empty for a master.
@@ -65,6 +69,15 @@ func (n *Node) SetMupdate(addr string) error {
 	return n.writeConf()
 }
 
+// Configure sets further lines of imapd.conf, in place of those of an earlier call. They apply to processes that start later.
+func (n *Node) Configure(lines ...string) error {
+	n.conf = lines
+	return n.writeConf()
+}
+
+// Dir is the node's directory. It has empty directories "archive" and "meta" for partitions of those kinds.
+func (n *Node) Dir() string { return n.dir }
+
 // Rename gives a node another servername, which it writes into locations from its next start on.
 func (n *Node) Rename(server string) error {
 	n.Server = server
@@ -74,7 +87,7 @@ func (n *Node) Rename(server string) error {
 // configure makes the directories, configuration and accounts.
 func (n *Node) configure() error {
 	for _, d := range []string{"conf/db", "conf/socket", "conf/proc", "conf/log", "conf/msg", "conf/quota",
-		"conf/user", "conf/sieve", "conf/ptclient", "spool", "spool2", "sieve", "run/proc", "run/lock"} {
+		"conf/user", "conf/sieve", "conf/ptclient", "spool", "spool2", "archive", "meta", "sieve", "run/proc", "run/lock"} {
 		if err := os.MkdirAll(filepath.Join(n.dir, d), 0o755); err != nil {
 			return err
 		}
@@ -129,7 +142,7 @@ func (n *Node) launch() error {
 		return fmt.Errorf("%s runs already", n.Name)
 	}
 	n.out = new(bytes.Buffer)
-	n.cmd = n.rig.view.supervise(n.program("master"), "-C", n.dir+"/imapd.conf", "-M", n.dir+"/cyrus.conf",
+	n.cmd = n.rig.view.supervise(n.cyrus.root, n.program("master"), "-C", n.dir+"/imapd.conf", "-M", n.dir+"/cyrus.conf",
 		"-p", n.dir+"/run/master.pid")
 	n.cmd.Stdout, n.cmd.Stderr = n.out, n.out
 	n.cmd.WaitDelay = time.Second
@@ -165,6 +178,12 @@ func (n *Node) await() error {
 			ports = []int{MupdatePort, IMAPPort}
 		}
 	}
+	return n.AwaitPorts(ports...)
+}
+
+// AwaitPorts returns when the node greets on each of the ports. Cyrus accepts connections in order, so it has then
+// greeted the frontends' first probes too, and no longer counts as hung if it was slow to start.
+func (n *Node) AwaitPorts(ports ...int) error {
 	limit := time.NewTimer(startTimeout)
 	defer limit.Stop()
 	for {
@@ -296,20 +315,31 @@ func (n *Node) Exec(tool string, args ...string) (string, error) {
 
 // ExecInput is Exec with input.
 func (n *Node) ExecInput(input, tool string, args ...string) (string, error) {
-	path := n.program(tool)
-	if _, err := os.Stat(path); err == nil && !strings.HasSuffix(tool, "test") { // mupdatetest and its like read no imapd.conf
-		args = append([]string{"-C", n.dir + "/imapd.conf"}, args...)
-	} else if err != nil {
+	return n.exec(toolTimeout, input, tool, args)
+}
+
+// ExecWithin is Exec with a time limit, after which the tool is killed.
+func (n *Node) ExecWithin(limit time.Duration, tool string, args ...string) (string, error) {
+	return n.exec(limit, "", tool, args)
+}
+
+func (n *Node) exec(limit time.Duration, input, tool string, args []string) (string, error) {
+	path, root := n.program(tool), n.cyrus.root
+	if !n.cyrus.has(tool) { // a program of the host
+		var err error
 		if path, err = exec.LookPath(tool); err != nil {
 			return "", err
 		}
+		root = ""
+	} else if !strings.HasSuffix(tool, "test") { // mupdatetest and its like read no imapd.conf
+		args = append([]string{"-C", n.dir + "/imapd.conf"}, args...)
 	}
-	cmd := n.rig.view.tool(append([]string{path}, args...)...)
+	cmd := n.rig.view.tool(root, append([]string{path}, args...)...)
 	cmd.Stdin = strings.NewReader(input)
 	cmd.WaitDelay = time.Second
 	var out bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &out
-	ctx, cancel := context.WithTimeout(context.Background(), toolTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	n.place(cmd)
 	if err := cmd.Start(); err != nil {
@@ -349,6 +379,7 @@ func (n *Node) WaitLog(ctx context.Context, text string) (string, error) {
 
 // Log returns what this node has logged.
 func (n *Node) Log() []string {
+	n.rig.log.flush()
 	lines, _ := n.rig.log.of(n.Name)
 	return lines
 }

@@ -21,8 +21,10 @@ var telling = []string{
 // ListOrder is the order in which the Cyrus that is installed keeps its mailbox list, and so wants LIST and
 // UPDATE; conf are further lines of its imapd.conf. It is found by experiment: a Cyrus that is older or newer
 // than all that are known must not be taken for one of them.
-func ListOrder(conf ...string) (mbox.Order, error) {
-	names, err := listed(telling, conf...)
+func ListOrder(conf ...string) (mbox.Order, error) { return Release("").listOrder(conf...) }
+
+func (r Release) listOrder(conf ...string) (mbox.Order, error) {
+	names, err := listed(r, telling, conf...)
 	if err != nil {
 		return 0, err
 	}
@@ -34,13 +36,17 @@ func ListOrder(conf ...string) (mbox.Order, error) {
 	return 0, fmt.Errorf("this Cyrus sorts as nobody else does: %q", names)
 }
 
-// order is ListOrder of an imapd.conf without more.
-var order = sync.OnceValues(func() (mbox.Order, error) { return ListOrder() })
+// orders caches the order of each release with an imapd.conf without more.
+var orders sync.Map // Release to func() (mbox.Order, error)
 
 // OrderArgs are the arguments that tell the servers of harness.Options the order of the installed Cyrus, for
 // the identity that its nodes sign on with.
-func OrderArgs(identity string) ([]string, error) {
-	o, err := order()
+func OrderArgs(identity string) ([]string, error) { return Release("").OrderArgs(identity) }
+
+// OrderArgs is the function of that name for one release.
+func (r Release) OrderArgs(identity string) ([]string, error) {
+	order, _ := orders.LoadOrStore(r, sync.OnceValues(func() (mbox.Order, error) { return r.listOrder() }))
+	o, err := order.(func() (mbox.Order, error))()
 	if err != nil || o == mbox.OrderDB {
 		return nil, err
 	}
@@ -48,8 +54,8 @@ func OrderArgs(identity string) ([]string, error) {
 }
 
 // listed puts names into the mailbox list of a node that never runs, and returns them as ctl_mboxlist finds them.
-func listed(names []string, conf ...string) ([]string, error) {
-	r, err := New(Options{Backends: 1, Users: []string{}, Conf: map[string][]string{"": conf}})
+func listed(release Release, names []string, conf ...string) ([]string, error) {
+	r, err := New(Options{Backends: 1, Users: []string{}, Releases: map[string]Release{"": release}, Conf: map[string][]string{"": conf}})
 	if err != nil {
 		return nil, err
 	}

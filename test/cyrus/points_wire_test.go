@@ -30,7 +30,7 @@ func taught(t *testing.T, o Options) (*Rig, *scribe) {
 // sorted is the order of this Cyrus.
 func sorted(t *testing.T) mbox.Order {
 	t.Helper()
-	o, err := order()
+	o, err := ListOrder()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,16 +5,20 @@ package cyrus
 import (
 	"bufio"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"murder/cluster/reconcile"
+	"murder/cluster/backends/reconcile"
+	"murder/internal/mbox"
+	"murder/mupdate"
 	"murder/test/kit/harness"
 )
 
@@ -230,8 +234,9 @@ func TestRoundRepairs(t *testing.T) {
 	s := newSite(t, Options{NoPush: true}, false, true)
 	acl := s.lives(t, "user.u2", s.be1).ACL
 	s.mupdate("ACTIVATE", "user.u2", s.be1.Server+"!default", "anyone\tlrs\t")
-	s.mupdate("ACTIVATE", "user.u1.ghost", s.be1.Server+"!default", "u1\tlrs\t")
 	s.murderctl(true, "mailbox", "remove", "user.u3.work", "--yes")
+	// This comes last: a round that is under way and removes it must also see the others, because no further one follows.
+	s.mupdate("ACTIVATE", "user.u1.ghost", s.be1.Server+"!default", "u1\tlrs\t")
 	u1 := s.login(t, "u1")
 	eventually(t, func() error { // at the first denial the frontend only reports it, and a round follows the look
 		if r := refused(t, u1, "SELECT INBOX.ghost"); strings.Contains(r.Text, "UNAVAILABLE") {
@@ -254,6 +259,34 @@ func TestRoundRepairs(t *testing.T) {
 	s.admin(s.be2, "SETACL user.u4 cyrus lrswipkxtecda", "DELETE user.u4")
 	s.bounces(t, "u4")
 	inStep(t, s.be1)
+}
+
+// More differences than a round holds in memory are repaired in parts, with the result that one part would have.
+func TestRoundRepairsInParts(t *testing.T) {
+	t.Parallel()
+	const lost = 10_005 // the last part alone would be within the brake's limit
+	m := newMurder(t, Options{})
+	be1 := m.Node("be1")
+	ok(t, signOn(t, be1, m.Admin()), "CREATE user.u1")
+	c, err := mupdate.Dial(t.Context(), mupdate.ClientConfig{Addresses: m.nodes[:1], SASL: mupdate.Password(m.Admin(), m.Password())})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	writes := make([]mbox.Write, lost)
+	for i := range writes {
+		writes[i] = mbox.Write{Kind: mbox.Activate, Name: mbox.Name(fmt.Sprint("user.gone.folder", i)), Location: mbox.At(mbox.Server(be1.Server), "default"), ACL: "gone\tlr\t"}
+	}
+	for batch := range slices.Chunk(writes, 1000) {
+		errs, err := c.Batch(t.Context(), batch)
+		if err := errors.Join(append(errs, err)...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if r := m.round(t, be1); r.Missing != lost || r.Removed != 0 || r.Mailboxes != 1 {
+		t.Errorf("want %d missing and none removed: %s", lost, r.Summary())
+	}
+	m.forget(t, be1)
 }
 
 // resolve shows both copies, and discard deletes one only if no message is lost.

@@ -10,11 +10,9 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -128,8 +126,9 @@ func TestBackendRenameAfterTheFact(t *testing.T) {
 // registrySite has three coordinators, a frontend and be1. The cluster does not know be2, which is not running.
 type registrySite struct {
 	*site
-	papers  Papers
-	folders atomic.Int64
+	papers    Papers
+	folders   atomic.Int64
+	reloading sync.RWMutex
 }
 
 func newRegistrySite(t *testing.T) *registrySite {
@@ -210,14 +209,18 @@ func (s *registrySite) option(key string) string {
 }
 
 // reconfigure replaces a line of be2's imapd.conf and reloads Cyrus. Open sessions keep the old configuration.
+//
+// The workloads wait meanwhile. Cyrus's master passes SIGHUP on to every process (master.c, reread_conf), and one that is
+// waiting for any MUPDATE server then fails its command (prot.c, prot_fill).
 func (s *registrySite) reconfigure(line string) {
 	key, _, _ := strings.Cut(line, ":")
 	s.writeConf("imapd.conf", strings.Replace(s.imapdConf(), key+": "+s.option(key)+"\n", line, 1))
-	out, err := exec.Command("ps", "-o", "pid=,comm=", "-s", strconv.Itoa(s.be2.PID())).Output()
-	s.must(err)
-	pid, err := strconv.Atoi(string(regexp.MustCompile(`(\d+) master`).FindSubmatch(out)[1]))
-	s.must(err)
-	s.must(syscall.Kill(pid, syscall.SIGHUP))
+	s.reloading.Lock()
+	defer s.reloading.Unlock()
+	const done = "Services reconfigured"
+	before := s.be2.logged(done)
+	s.must(s.be2.Reload())
+	eventually(s.t, func() error { return unless(s.be2.logged(done) > before, "Cyrus has not reloaded") })
 }
 
 func unless(condition bool, problem string) error {
@@ -240,7 +243,10 @@ func (s *registrySite) repeat(name string, work func(round int64) error) *worklo
 	w := &workload{t: s.t, stop: sync.OnceFunc(func() { stopped.Store(true); wg.Wait() })}
 	wg.Go(func() {
 		for ; !stopped.Load(); w.done.Add(1) {
-			if err := work(w.done.Load()); err != nil {
+			s.reloading.RLock()
+			err := work(w.done.Load())
+			s.reloading.RUnlock()
+			if err != nil {
 				s.t.Errorf("%s, round %d: %v", name, w.done.Load(), err)
 				return
 			}

@@ -1,7 +1,6 @@
 package cyrus
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -13,10 +12,6 @@ import (
 	"strings"
 	"testing"
 )
-
-// binDir is where Cyrus's programs are: Debian's, or those of another release that MURDER_CYRUS names. One
-// builds them with all of --bindir, --sbindir and --libexecdir at that directory, and --enable-murder.
-var binDir = cmp.Or(os.Getenv("MURDER_CYRUS"), "/usr/lib/cyrus/bin")
 
 // installLine is what brings the programs that the stories use.
 const installLine = "apt-get install --no-install-recommends cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin " +
@@ -31,9 +26,13 @@ func Missing(programs ...string) []string {
 	if os.Geteuid() != 0 {
 		missing = append(missing, "root (ports below 1024, private namespaces, the user cyrus)")
 	}
-	for _, p := range []string{"master", "imapd", "lmtpd", "pop3d", "mupdate", "ctl_mboxlist", "ctl_cyrusdb"} {
-		if _, err := os.Stat(filepath.Join(binDir, p)); err != nil {
-			absent = append(absent, filepath.Join(binDir, p))
+	if in, err := Release("").installation(); err != nil {
+		absent = append(absent, fmt.Sprintf("Cyrus (%v)", err))
+	} else {
+		for _, p := range []string{"imapd", "lmtpd", "pop3d", "mupdate", "ctl_mboxlist", "ctl_cyrusdb"} {
+			if !in.has(p) {
+				absent = append(absent, filepath.Join(in.root, in.programs, p))
+			}
 		}
 	}
 	for _, p := range append([]string{"sh", "mount", "setpriv", "saslpasswd2"}, programs...) {
@@ -57,8 +56,8 @@ func Missing(programs ...string) []string {
 
 // HasHTTP reports whether Cyrus has httpd, which Debian packages as cyrus-caldav.
 func HasHTTP() bool {
-	_, err := os.Stat(filepath.Join(binDir, "httpd"))
-	return err == nil
+	in, err := Release("").installation()
+	return err == nil && in.has("httpd")
 }
 
 // Require skips the test where the rig cannot run.

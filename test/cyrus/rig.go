@@ -1,6 +1,7 @@
 package cyrus
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"murder/test/kit/loopback"
+	"murder/test/kit/parallel"
 )
 
 // Ports of every node, on its own address.
@@ -22,6 +24,7 @@ const (
 	HTTPSPort       = 443  // httpd -s; needs a certificate in Conf
 	LMTPPort        = 2003 // asks for a sign-on
 	TrustedLMTPPort = 2004 // lmtpd -a
+	SyncPort        = 2005 // sync_server, on backends
 	SievePort       = 4190
 	MupdatePort     = 3905
 )
@@ -61,8 +64,8 @@ type Options struct {
 	NoPush bool                // no ctl_mboxlist -m at the start of a backend
 	Conf   map[string][]string // further imapd.conf lines, by node; "" for every node
 
-	// Programs is another release of Cyrus for single nodes: the directory of its programs, by node.
-	Programs map[string]string
+	// Releases are the Cyrus releases of nodes, by their names; "" for every other node.
+	Releases map[string]Release
 
 	// Domain ends the names of nodes, be1.<Domain>; default "rig.test".
 	Domain string
@@ -87,6 +90,9 @@ type Rig struct {
 func Start(t testing.TB, o Options) *Rig {
 	t.Helper()
 	Require(t)
+	for _, release := range o.Releases {
+		release.Require(t)
+	}
 	r, err := New(o)
 	if err != nil {
 		t.Fatal(err)
@@ -156,6 +162,9 @@ func New(o Options) (_ *Rig, err error) {
 		return nil, err
 	}
 	for _, n := range r.nodes {
+		if n.cyrus, err = cmp.Or(o.Releases[n.Name], o.Releases[""]).installation(); err != nil {
+			return nil, err
+		}
 		if err = n.configure(); err != nil {
 			return nil, fmt.Errorf("configuring %s: %w", n.Name, err)
 		}
@@ -185,6 +194,7 @@ func defaults(o *Options) {
 
 // StartAll starts the master, then the backends, then the frontends, and returns when all answer.
 func (r *Rig) StartAll() error {
+	parallel.Stagger()
 	for _, k := range []kind{master, backend, frontend} {
 		var started []*Node
 		for _, n := range r.nodes {

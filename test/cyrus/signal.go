@@ -41,8 +41,13 @@ func (n *Node) signal(sig syscall.Signal, program string) error {
 	return err
 }
 
-// Pause stops all processes of a node without ending them; Resume lets them go on.
-func (n *Node) Pause() error  { return n.signal(syscall.SIGSTOP, "") }
+// Pause stops all processes of a node without ending them. The second pass stops those that the master has started
+// since the first one listed them, such as for a frontend's probe.
+func (n *Node) Pause() error {
+	return errors.Join(n.signal(syscall.SIGSTOP, ""), n.signal(syscall.SIGSTOP, ""))
+}
+
+// Resume continues the processes of a paused node.
 func (n *Node) Resume() error { return n.signal(syscall.SIGCONT, "") }
 
 // Reload has a node's later processes read its configuration anew. Cyrus: those that serve a session end after it.

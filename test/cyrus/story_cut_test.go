@@ -117,6 +117,7 @@ func TestChangesCutInHalf(t *testing.T) {
 			t.Fatalf("the backend has %q (%v)", names, err)
 		}
 		m.gone(t, "user.u1.kept")
+		m.history(t, "user.u1.kept", "cut-rename")
 		m.doctor(t, "user.u1.kept", "cut-rename")
 		m.repair(t, "restore", "user.u1.kept")
 		m.lives(t, "user.u1.kept", be1)

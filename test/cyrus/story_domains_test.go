@@ -34,6 +34,9 @@ func TestVirtualDomains(t *testing.T) {
 	m.remove(t, admin, "user.u1.sub@zeta.test")
 	m.gone(t, "zeta.test!user.u1.sub")
 	m.lives(t, "user.u1", be1) // the same user of another domain
+	if !AtLeast(t, 3, 4) {
+		return // XFER moves nothing in a virtual domain
+	}
 	ok(t, admin, "XFER user.u1@alpha.test %s", be2.Server)
 	for _, name := range []string{"alpha.test!user.u1", "alpha.test!user.u1.c", "alpha.test!user.u1.c.b", "alpha.test!user.u1.a-b"} {
 		m.lives(t, name, be2)

@@ -13,6 +13,9 @@ import (
 // keptLines bounds the memory of a collector; the file keeps all.
 const keptLines = 20000
 
+// marker is the datagram of flush. No log line looks like it.
+const marker = "\x00flush"
+
 // collector is the syslog of a rig: Cyrus speaks to syslog alone. Lines begin "node/program[pid]".
 type collector struct {
 	conn  *net.UnixConn
@@ -20,6 +23,10 @@ type collector struct {
 	mu    sync.Mutex
 	lines []string
 	added chan struct{} // closed and replaced at every line
+
+	flushing sync.Mutex
+	self     net.Conn      // sends markers
+	flushed  chan struct{} // has a value for each marker that was read; closed at the end
 }
 
 func newCollector(socket, file string) (*collector, error) {
@@ -32,12 +39,18 @@ func newCollector(socket, file string) (*collector, error) {
 		conn.Close()
 		return nil, err
 	}
-	f, err := os.Create(file)
+	self, err := net.Dial("unixgram", socket)
 	if err != nil {
 		conn.Close()
 		return nil, err
 	}
-	c := &collector{conn: conn, file: f, added: make(chan struct{})}
+	f, err := os.Create(file)
+	if err != nil {
+		conn.Close()
+		self.Close()
+		return nil, err
+	}
+	c := &collector{conn: conn, file: f, added: make(chan struct{}), self: self, flushed: make(chan struct{}, 1)}
 	go c.run()
 	return c, nil
 }
@@ -46,11 +59,16 @@ func newCollector(socket, file string) (*collector, error) {
 var header = regexp.MustCompile(`^<(\d+)>(?:\w{3} [ \d]\d \d\d:\d\d:\d\d )?`)
 
 func (c *collector) run() {
+	defer close(c.flushed)
 	buf := make([]byte, 64<<10)
 	for {
 		n, _, err := c.conn.ReadFromUnix(buf)
 		if err != nil {
 			return
+		}
+		if string(buf[:n]) == marker {
+			c.flushed <- struct{}{}
+			continue
 		}
 		line := strings.TrimRight(string(buf[:n]), "\n\x00")
 		line = header.ReplaceAllString(line, "")
@@ -63,6 +81,15 @@ func (c *collector) run() {
 		c.added = make(chan struct{})
 		c.mu.Unlock()
 		fmt.Fprintf(c.file, "%s %s\n", time.Now().UTC().Format("15:04:05.000"), line)
+	}
+}
+
+// flush waits until all lines that were logged before the call have been read. The socket keeps datagrams in order.
+func (c *collector) flush() {
+	c.flushing.Lock()
+	defer c.flushing.Unlock()
+	if _, err := c.self.Write([]byte(marker)); err == nil { // it fails once the collector is closed
+		<-c.flushed
 	}
 }
 
@@ -80,5 +107,6 @@ func (c *collector) of(node string) (lines []string, added <-chan struct{}) {
 
 func (c *collector) close() {
 	c.conn.Close()
+	c.self.Close()
 	c.file.Close()
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/test/kit/imapline"
@@ -130,5 +131,31 @@ func TestUserStatus(t *testing.T) {
 	}
 	if s := m.userStatus(t, "f1", "u1", "yes", "yes", "yes", "not yet/no_majority"); s.Only != "f1" {
 		t.Errorf("without a leader a frontend knows only its own records: %+v", s)
+	}
+}
+
+// With autocreate, Cyrus creates an inbox for any name that a login or a RCPT mentions.
+func TestChecksCreateNoInbox(t *testing.T) {
+	t.Parallel()
+	m := newDocumented(t, 1, "--set", "reconcile.every=0s", "--set", "f1/users.admins=[]")
+	m.down = true // the map and the backend differ at the end
+	be1 := m.Node("be1")
+	setOptions(t, be1, "admins: mover", "autocreate_quota: 0", "autocreate_post: yes")
+	restartBackend(t, be1)
+	m.checkBackend(t, "f1")
+	runTool(t, be1, "cyr_deny", "-a", "mover")
+	root := signOn(t, be1, "mover")
+	ok(t, root, "CREATE user.u1")
+	ok(t, root, "LOCALDELETE user.u1")
+
+	// The backend responds too late for the lookup of the inbox, but in time for the tests that follow.
+	if err := be1.Pause(); err != nil {
+		t.Fatal(err)
+	}
+	time.AfterFunc(3*time.Second, func() { _ = be1.Resume() })               // a failure shows below
+	out, _ := m.cluster.Murderctl(t.Context(), "c1", "user", "status", "u1") // it exits with 1
+	t.Logf("%s", out)
+	if names, err := root.List("user.*"); err != nil || len(names) > 0 {
+		t.Errorf("the backend has %q (%v), want no inbox", names, err)
 	}
 }

@@ -3,32 +3,36 @@
 package cyrus
 
 import (
-	"fmt"
-	"os/exec"
-	"path/filepath"
-	"sync"
+	"strings"
 	"testing"
 )
 
-// version is that of the installed Cyrus, as its master says it: "cyrus-imapd 3.6.1-Debian-3.6.1-4".
-var version = sync.OnceValues(func() (v [2]int, err error) {
-	out, err := exec.Command(filepath.Join(binDir, "master"), "-V").Output()
-	if err != nil {
-		return v, fmt.Errorf("asking Cyrus for its version: %w", err)
-	}
-	if _, err = fmt.Sscanf(string(out), "cyrus-imapd %d.%d", &v[0], &v[1]); err != nil {
-		return v, fmt.Errorf("reading Cyrus's version %q: %w", out, err)
-	}
-	return v, nil
-})
-
-// atLeast reports whether the installed Cyrus is of this release, as 3, 10, or of a later one. It is for what is
-// known to differ between them, and only for that.
 func atLeast(t testing.TB, major, minor int) bool {
 	t.Helper()
-	v, err := version()
-	if err != nil {
-		t.Fatal(err)
+	return AtLeast(t, major, minor)
+}
+
+// A node runs the release that it is given, beside a node with the default release.
+func TestReleasePerNode(t *testing.T) {
+	t.Parallel()
+	for _, release := range Releases {
+		t.Run(string(release), func(t *testing.T) {
+			t.Parallel()
+			r := Start(t, Options{Releases: map[string]Release{"be2": release}})
+			if got := r.Node("be2").Release(); got != release {
+				t.Fatalf("be2 has release %s", got)
+			}
+			for _, n := range r.Backends() {
+				c := signOn(t, n, r.Admin())
+				ok(t, c, "CREATE user.u1")
+				reply, err := c.OK("ID NIL")
+				if id := strings.Join(reply.Lines, "\n"); err != nil || !strings.Contains(id, `"version" "`+string(n.Release())+".") {
+					t.Errorf("%s should run %s: %s, %v", n.Name, n.Release(), id, err)
+				}
+				if names, err := n.names(); err != nil || len(names) != 1 {
+					t.Errorf("ctl_mboxlist on %s lists %q: %v", n.Name, names, err)
+				}
+			}
+		})
 	}
-	return v[0] > major || v[0] == major && v[1] >= minor
 }

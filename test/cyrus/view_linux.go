@@ -9,9 +9,10 @@ import (
 )
 
 // viewScript changes what a Cyrus process sees of the system, within its own mount namespace: a
-// /dev that holds the usual devices and the rig's log socket, and the rig's services and hosts.
+// /dev that holds the usual devices and the rig's log socket, the rig's services and hosts, and the
+// /usr of the node's Cyrus release.
 const viewScript = `
-view=$1; shift
+view=$1 root=$2; shift 2
 set -e
 mount --make-rprivate /
 mount -t tmpfs -o mode=755 view "$view/dev"
@@ -25,6 +26,7 @@ ln -s "$view/log" "$view/dev/log"
 mount --rbind "$view/dev" /dev
 mount --bind "$view/services" /etc/services
 mount --bind "$view/hosts" /etc/hosts
+[ -z "$root" ] || mount --bind -o ro "$root/usr" /usr
 set +e
 `
 
@@ -66,8 +68,8 @@ func newView(dir string, services, hosts string) (view, error) {
 func (v view) logSocket() string { return filepath.Join(string(v), "log") }
 
 // supervise returns a command that runs a server under the view; it dies with this process.
-func (v view) supervise(args ...string) *exec.Cmd {
-	cmd := exec.Command("/bin/sh", append([]string{"-c", superviseScript, "node", string(v)}, args...)...)
+func (v view) supervise(root string, args ...string) *exec.Cmd {
+	cmd := exec.Command("/bin/sh", append([]string{"-c", superviseScript, "node", string(v), root}, args...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Setsid:     true,
 		Cloneflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWPID,
@@ -77,8 +79,8 @@ func (v view) supervise(args ...string) *exec.Cmd {
 }
 
 // tool returns a command that runs one of Cyrus's tools under the view.
-func (v view) tool(args ...string) *exec.Cmd {
-	cmd := exec.Command("/bin/sh", append([]string{"-c", runScript, "tool", string(v)}, args...)...)
+func (v view) tool(root string, args ...string) *exec.Cmd {
+	cmd := exec.Command("/bin/sh", append([]string{"-c", runScript, "tool", string(v), root}, args...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Setsid:     true,
 		Cloneflags: syscall.CLONE_NEWNS,

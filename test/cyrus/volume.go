@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 )
 
 // Volume is a copy of some of a node's data directories.
@@ -16,7 +17,7 @@ type Volume struct {
 // Directories of a node.
 var (
 	Spool   = []string{"spool", "spool2"}
-	AllData = []string{"conf", "sieve", "spool", "spool2"}
+	AllData = []string{"conf", "sieve", "spool", "spool2", "archive", "meta"}
 )
 
 // Snapshot copies directories of a node, as a snapshot of its disk would. The node may run, but must be idle.
@@ -53,12 +54,15 @@ func (n *Node) removeParts(parts []string) error {
 	return nil
 }
 
+// The cluster's probes start and end Cyrus processes during a copy, and their files come and go.
+var onlyVanished = regexp.MustCompile(`^(cp: .*/conf/(socket|proc|lock)/.*: No such file or directory\n)+$`)
+
 func copyParts(from, to string, parts []string) error {
 	args := []string{"-a", "-t", to}
 	for _, part := range parts {
 		args = append(args, filepath.Join(from, part))
 	}
-	if out, err := exec.Command("cp", args...).CombinedOutput(); err != nil {
+	if out, err := exec.Command("cp", args...).CombinedOutput(); err != nil && !onlyVanished.Match(out) {
 		return fmt.Errorf("copying %s: %w: %s", from, err, out)
 	}
 	return nil

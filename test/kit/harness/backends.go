@@ -7,7 +7,7 @@ import (
 )
 
 // AwaitBackends waits until the frontends use backends that were started after them. A frontend that has failed to reach
-// one three times does not try again for up to a minute. It returns at once if the backends came up before that.
+// one three times does not try again at once. It returns at once if the backends came up before that.
 func (c *Cluster) AwaitBackends(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

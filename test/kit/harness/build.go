@@ -15,7 +15,7 @@ import (
 )
 
 // Releases are the released commits, oldest first. Every later version must open what they stored and keep what they offered.
-var Releases = []Release{{"a6fdcfc", 2}, {"88a2aeb", 3}}
+var Releases = []Release{{"a6fdcfc", 2}, {"88a2aeb", 3}, {"3d11829", 4}}
 
 // Release is a released commit and the newest cluster version that it supports.
 type Release struct {
@@ -31,8 +31,9 @@ func Latest() Release { return Releases[len(Releases)-1] }
 var builds struct {
 	sync.Mutex
 	root      string
-	temporary bool             // the checkout is read-only, so root is removed at the end
-	done      map[string]error // by variant
+	temporary bool                    // the checkout is read-only, so root is removed at the end
+	done      map[string]func() error // by variant
+	running   sync.Mutex              // held during a build
 }
 
 // Main runs a package's tests, two per CPU at a time, and removes the harness's temporary files.
@@ -111,25 +112,31 @@ func (r Release) Require(t testing.TB) string {
 	return strings.TrimSpace(string(top))
 }
 
-// buildOnce fills the directory of a variant at the first call in this process. Other processes wait meanwhile.
+// buildOnce fills the directory of a variant at the first call in this process. Other processes wait meanwhile. Builds run one
+// at a time, but a call for a finished one never waits: its test may be halfway through, with a deadline.
 func buildOnce(variant string, fill func(dir string) error) (string, error) {
 	builds.Lock()
-	defer builds.Unlock()
 	if builds.done == nil {
 		if err := chooseRoot(); err != nil {
+			builds.Unlock()
 			return "", err
 		}
-		builds.done = map[string]error{}
+		builds.done = map[string]func() error{}
 	}
-	dir := filepath.Join(builds.root, variant)
-	err, done := builds.done[variant]
-	if !done {
-		if err = locked(dir, fill); err != nil {
-			err = fmt.Errorf("building the programs (%s): %w", variant, err)
-		}
-		builds.done[variant] = err
+	dir, build := filepath.Join(builds.root, variant), builds.done[variant]
+	if build == nil {
+		build = sync.OnceValue(func() error {
+			builds.running.Lock()
+			defer builds.running.Unlock()
+			return locked(dir, fill)
+		})
+		builds.done[variant] = build
 	}
-	return dir, err
+	builds.Unlock()
+	if err := build(); err != nil {
+		return dir, fmt.Errorf("building the programs (%s): %w", variant, err)
+	}
+	return dir, nil
 }
 
 func chooseRoot() error {
@@ -165,13 +172,13 @@ func locked(dir string, do func(dir string) error) error {
 }
 
 // compile builds the programs of a source tree ("" for this one). It uses the Makefile's flags: with any others Go would
-// compile all dependencies again.
+// compile all dependencies again. Its priority is low, so that the servers of other tests do not miss their timeouts.
 func compile(tree, dir, version string, tags ...string) error {
 	ldflags := "-s -w"
 	if version != "" {
 		ldflags += " -X main.version=" + version
 	}
-	cmd := exec.Command("go", "build", "-buildvcs=false", "-trimpath", "-tags", strings.Join(append([]string{"hashicorpmetrics"}, tags...), ","),
+	cmd := exec.Command("nice", "go", "build", "-buildvcs=false", "-trimpath", "-tags", strings.Join(append([]string{"hashicorpmetrics"}, tags...), ","),
 		"-ldflags", ldflags, "-o", dir, "murder/cmd/murderd", "murder/cmd/murderctl")
 	cmd.Dir, cmd.Env = tree, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"murder/test/kit/loopback"
+	"murder/test/kit/parallel"
 )
 
 const (
@@ -110,6 +112,9 @@ func New(o Options) (_ *Cluster, err error) {
 		c.release = func() { _ = o.Net.Release() }
 	}
 	args = append(args, "--net", o.Net.Prefix())
+	if !slices.Contains(o.Args, "--backend") { // nodes probe the servers that a test invents, and would look them up in the DNS
+		args = append(args, "--set", "backends.default.host="+o.Net.Host(253))
+	}
 	// Automatic rounds log in at backends and undo records that a test plants. A later --set turns them on.
 	switch {
 	case o.Bin != "": // a release does not know the keys
@@ -118,6 +123,7 @@ func New(o Options) (_ *Cluster, err error) {
 	default:
 		args = append(args, "--set", `move.authname=""`, "--set", `move.password=""`)
 	}
+	parallel.Stagger()
 	if c.dev, err = c.run("dev", append(args, o.Args...)...); err != nil {
 		return nil, err
 	}
@@ -152,6 +158,11 @@ func (c *Cluster) run(name string, args ...string) (*process, error) {
 	cmd.Env = append(os.Environ(), c.environ...)
 	cmd.Stdout, cmd.Stderr = out, out
 	cmd.SysProcAttr = ChildAttr()
+	// Linux can share the CPUs among sessions (sched(7), autogroup), and each Cyrus has its own. In the test's session, all
+	// clusters together would get the share of one backend. A benchmark's nodes stay there, like the peers they are compared with.
+	if bench := flag.Lookup("test.bench"); bench != nil && bench.Value.String() == "" {
+		cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Setsid = false, true
+	}
 	start := cmd.Start
 	if spawn := c.Spawn; spawn != nil {
 		start = func() error { return spawn(name, cmd) }

@@ -1,5 +1,5 @@
-// Package parallel raises the default of go test's -parallel flag, which is one test per CPU, for packages whose tests
-// mostly wait.
+// Package parallel decides how many tests run at a time. It raises the default of go test's -parallel flag, which is one test
+// per CPU, for packages whose tests mostly wait, and keeps their servers from starting all at once.
 package parallel
 
 import (
