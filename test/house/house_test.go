@@ -81,7 +81,7 @@ var rules = []struct {
 	{room: "murder/cluster/jobs", forbid: []string{"murder/", "net", "os"},
 		allow: []string{"murder/cluster/admin", "murder/cluster/commit", "murder/cluster/identity", "murder/cluster/lead", "murder/cluster/outcome", "murder/cluster/service", "murder/fsm"},
 		why:   "the job runner does not know what its jobs do"},
-	{room: "murder/cluster/console", forbid: []string{"murder/"}, allow: []string{"murder/cluster/admin", "murder/cluster/move", "murder/internal/auth", "murder/internal/mbox"},
+	{room: "murder/cluster/console", forbid: []string{"murder/"}, allow: []string{"murder/cluster/admin", "murder/cluster/backends/move", "murder/internal/auth", "murder/internal/mbox"},
 		why: "the console shows only what the admin API returns"},
 	{room: "murder", forbid: []string{"github.com/hashicorp/"}, except: []string{"murder/cluster", "murder/fsm", "murder/test"},
 		why: "only cluster, and one thin file of fsm, know hashicorp"},
@@ -127,6 +127,21 @@ func TestProxiesAreApart(t *testing.T) {
 			other, _, _ = strings.Cut(other, "/")
 			if ok && other != own && other != "login" {
 				t.Errorf("%s imports %s: proxies share only proxy/login", p.ImportPath, imp)
+			}
+		}
+	}
+}
+
+// The features that work on backends build on the node; apart from the console, nothing in the node builds on them.
+func TestBackendFeaturesAreLeaves(t *testing.T) {
+	const features = "murder/cluster/backends/"
+	for _, p := range list(t) {
+		if !under(p.ImportPath, "murder/cluster") || under(p.ImportPath, features) || p.ImportPath == "murder/cluster/console" {
+			continue
+		}
+		for _, imp := range p.Imports {
+			if under(imp, features) {
+				t.Errorf("%s imports %s: only cmd/murderd adds a feature to a node", p.ImportPath, imp)
 			}
 		}
 	}

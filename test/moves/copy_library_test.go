@@ -35,7 +35,31 @@ func TestCopier(t *testing.T) {
 	t.Run("shared mailbox", s.testSharedCrashes)
 	t.Run("rescue", s.testRescue)
 	t.Run("scripts from before 3.6", s.testOldScripts)
+	t.Run("duplicate unique ID", s.testDuplicateID)
+	t.Run("with an index", s.testIndexedMove)
+	t.Run("refusals with an index", s.testIndexedRefusals)
+	t.Run("newer than the index", s.testNewerThanIndex)
 	s.wantNoCrash(t)
+}
+
+func (s *copySite) testDuplicateID(t *testing.T) {
+	roots := []mbox.Name{s.small(t, "dup1"), s.small(t, "dup2")}
+	for _, root := range roots {
+		s.run(t, s.be1, "cyrus", fmt.Sprintf("CREATE %s.twin (MAILBOXID %s)", root, strings.Repeat("d", 24)))
+	}
+	for _, root := range roots {
+		if err := s.open(t, s.be1, s.be2).Prepare(t.Context(), root); !errors.Is(err, duplicateIDError(t)) {
+			t.Errorf("Prepare of %s: %v", root, err)
+		}
+	}
+}
+
+// duplicateIDError is what Prepare returns for a duplicate unique ID. Before Cyrus 3.6, the name decides where the files are.
+func duplicateIDError(t *testing.T) error {
+	if !cyrus.AtLeast(t, 3, 6) {
+		return nil
+	}
+	return cyrussync.ErrSharedFiles
 }
 
 // files returns the message files on a backend that contain text.
@@ -91,7 +115,7 @@ func (s *copySite) testRoundTrip(t *testing.T) {
 	noError(t, p.Prepare(ctx, root))
 	copyAll(t, p, root)
 	wantSeen("after the copy")
-	noError(t, p.RemoveCopy(ctx, root, false))
+	noError(t, p.RemoveCopy(ctx, root, cyrussync.Ours))
 	if left := s.files(t, s.be2, "Subject: ann."); len(left) > 0 {
 		t.Errorf("the removed copy has left %q", left)
 	}
@@ -122,7 +146,7 @@ func (s *copySite) testRoundTrip(t *testing.T) {
 	if _, err := p.Copy(ctx, root, nil); !errors.Is(err, cyrussync.ErrNotAtSource) {
 		t.Errorf("a late round: %v", err)
 	}
-	if err := p.RemoveCopy(ctx, root, true); !errors.Is(err, cyrussync.ErrNotAtSource) {
+	if err := p.RemoveCopy(ctx, root, cyrussync.Forced); !errors.Is(err, cyrussync.ErrNotAtSource) {
 		t.Errorf("a late abort: %v", err)
 	}
 	// A worker that has only the summary notices a loss too, and restores the active script.
@@ -136,8 +160,12 @@ func (s *copySite) testRoundTrip(t *testing.T) {
 
 	s.run(t, s.be2, "ann", "RENAME INBOX.f0 INBOX.renamed", "DELETE INBOX.f1")
 	before = s.picture(t, u, s.be2)
-	if err := p.Wipe(ctx, root, cyrussync.Summary{UniqueID: "another", Partitions: summary.Partitions}); err == nil {
+	if err := p.Wipe(ctx, root, cyrussync.Leftovers{Summary: cyrussync.Summary{UniqueID: "another", Partitions: summary.Partitions}}); err == nil {
 		t.Error("wiped although the holder has another inbox")
+	}
+	setBack := cyrussync.Leftovers{Summary: summary, Noted: true} // the holder lacks the note
+	if err := p.Wipe(ctx, root, setBack); !errors.Is(err, cyrussync.ErrUnmatched) {
+		t.Errorf("wiping although the holder was set back: %v", err)
 	}
 	t.Logf("XFER has left %d files", len(s.files(t, s.be1, "Subject: ann.")))
 	guarded := 0
@@ -147,10 +175,10 @@ func (s *copySite) testRoundTrip(t *testing.T) {
 		}
 		return nil
 	}
-	if err := p.Wipe(ctx, root, summary); !errors.Is(err, context.Canceled) {
+	if err := p.Wipe(ctx, root, cyrussync.Leftovers{Summary: summary}); !errors.Is(err, context.Canceled) {
 		t.Fatalf("interrupted wipe: %v", err)
 	}
-	noError(t, p.Wipe(ctx, root, summary))
+	noError(t, p.Wipe(ctx, root, cyrussync.Leftovers{Summary: summary}))
 	if left := slices.Concat(s.files(t, s.be1, "Subject: ann."), s.files(t, s.be1, "in use")); len(left) > 0 {
 		t.Errorf("the wipe has left %q", left)
 	}
@@ -159,7 +187,7 @@ func (s *copySite) testRoundTrip(t *testing.T) {
 	back := s.open(t, s.be2, s.be1)
 	noError(t, back.Prepare(ctx, root))
 	copyAll(t, back, root)
-	if err := p.Wipe(ctx, root, summary); err == nil {
+	if err := p.Wipe(ctx, root, cyrussync.Leftovers{Summary: summary}); err == nil {
 		t.Error("wiped the copy of a move back")
 	}
 	_, err = switchUser(ctx, back, root)
@@ -269,14 +297,14 @@ func (s *copySite) testForeignWrites(t *testing.T) {
 		if _, err := p.Copy(ctx, root, nil); !errors.Is(err, cyrussync.ErrCopyChanged) {
 			t.Errorf("%s: %v", name, err)
 		}
-		noError(t, p.RemoveCopy(ctx, root, true))
+		noError(t, p.RemoveCopy(ctx, root, cyrussync.Forced))
 	}
 	noError(t, p.Target.Apply(ctx, cyrusadmin.EmptyFolder(root, "another-dan", "default", "dan\tlrs\t"), nil))
 	_, err := p.Copy(ctx, root, nil)
-	if !errors.Is(err, cyrussync.ErrForeignCopy) || !errors.Is(p.RemoveCopy(ctx, root, false), cyrussync.ErrForeignCopy) {
+	if !errors.Is(err, cyrussync.ErrForeignCopy) || !errors.Is(p.RemoveCopy(ctx, root, cyrussync.Ours), cyrussync.ErrForeignCopy) {
 		t.Errorf("another user of the same name: %v", err)
 	}
-	noError(t, p.RemoveCopy(ctx, root, true))
+	noError(t, p.RemoveCopy(ctx, root, cyrussync.Forced))
 	noError(t, p.Prepare(ctx, root))
 }
 
@@ -325,8 +353,10 @@ func (s *copySite) testSharedCrashes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	noError(t, move(true))
-	noError(t, move(true))
+	for range 2 {
+		noError(t, move(true))
+		noError(t, p.RemoveOriginal(ctx, name))
+	}
 	wantWhole(s.be2)
 	if left := s.files(t, s.be1, "Subject: shared."); len(left) > 0 {
 		t.Errorf("the source keeps %q", left)
@@ -350,16 +380,19 @@ func (s *copySite) testRescue(t *testing.T) {
 	_, err := s.be2.Exec("cyr_expire", "-X", "0s", "-u", "fay")
 	noError(t, err)
 	s.run(t, s.be2, "cyrus", "SYNCAPPLY LOCAL_RENAME %(OLDMBOXNAME user.fay.a NEWMBOXNAME user.fay.z PARTITION default)")
-	for i, want := range []int{8, 8, 0} {
-		if got, err := p.Rescue(ctx, root, i == 0); got.Messages != want || got.Skipped != 0 || got.Foreign != 2 || err != nil {
+	for i, want := range []int{6, 6, 0} {
+		if got, err := p.Rescue(ctx, cyrussync.Failover{}, root, i == 0); got.Messages != want || got.Skipped != 0 || got.Foreign != 2 || err != nil {
 			t.Fatalf("run %d: %+v, %v; want %d messages", i, got, err, want)
 		}
 	}
-	for folder, want := range map[string]int{"INBOX": 7, "INBOX.z": 7, "INBOX.b": 7, "INBOX.new": 2} {
+	for folder, want := range map[string]int{"INBOX": 7, "INBOX.z": 7, "INBOX.new": 2} {
 		got := s.run(t, s.be2, "fay", "EXAMINE "+folder, "FETCH * (FLAGS INTERNALDATE)")
 		if !strings.Contains(got, fmt.Sprintf("* %d EXISTS", want)) || !strings.Contains(got, `\Seen) INTERNALDATE " 2-Jan-2025`) {
 			t.Errorf("%s should have %d messages, the last with its flag and date:\n%s", folder, want, got)
 		}
+	}
+	if got := s.run(t, s.be2, "fay", "EXAMINE INBOX.b"); !strings.Contains(got, "* 5 EXISTS") {
+		t.Errorf("messages have come back from the folder that the user has deleted:\n%s", got)
 	}
 }
 

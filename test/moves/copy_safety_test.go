@@ -22,17 +22,17 @@ func (s *copySite) testMailInCopy(t *testing.T) {
 	copyAll(t, p, root)
 	s.fill(t, s.be2, "ida", "INBOX", "ida.stray", 1)
 	for range 2 {
-		if err := p.RemoveCopy(t.Context(), root, false); !errors.Is(err, cyrussync.ErrCopyChanged) {
+		if err := p.RemoveCopy(t.Context(), root, cyrussync.Ours); !errors.Is(err, cyrussync.ErrUnmatched) {
 			t.Fatalf("removing a copy with new mail: %v", err)
 		}
 		s.fill(t, s.be1, "ida", "INBOX", "ida.new", 2)
 	}
-	noError(t, p.RemoveCopy(t.Context(), root, true))
+	noError(t, p.RemoveCopy(t.Context(), root, cyrussync.Forced))
 
 	copyAll(t, p, root)
 	s.fill(t, s.be1, "ida", "INBOX", "ida.newer", 1)
 	s.run(t, s.be1, "ida", "SELECT INBOX", `STORE 1 +FLAGS (\Deleted)`, "EXPUNGE")
-	noError(t, p.RemoveCopy(t.Context(), root, false)) // it is only outdated
+	noError(t, p.RemoveCopy(t.Context(), root, cyrussync.Ours)) // it is only outdated
 }
 
 // Neither a round nor an abort removes a folder that was created in the copy.
@@ -43,12 +43,12 @@ func (s *copySite) testFolderInCopy(t *testing.T) {
 	s.run(t, s.be2, "cyrus", "LOCALCREATE user.kim.stray")
 	s.fill(t, s.be2, "kim", "INBOX.stray", "kim.stray", 1)
 	_, err := p.Copy(t.Context(), root, nil)
-	for _, err := range []error{err, p.RemoveCopy(t.Context(), root, false)} {
-		if !errors.Is(err, cyrussync.ErrCopyChanged) || len(s.files(t, s.be2, "Subject: kim.stray")) != 1 {
+	for want, err := range map[error]error{cyrussync.ErrCopyChanged: err, cyrussync.ErrUnmatched: p.RemoveCopy(t.Context(), root, cyrussync.Ours)} {
+		if !errors.Is(err, want) || len(s.files(t, s.be2, "Subject: kim.stray")) != 1 {
 			t.Fatalf("with a folder that only the copy has: %v", err)
 		}
 	}
-	noError(t, p.RemoveCopy(t.Context(), root, true))
+	noError(t, p.RemoveCopy(t.Context(), root, cyrussync.Forced))
 
 	// One that the source has deleted at once is removed from the copy.
 	s.run(t, s.be1, "kim", "CREATE INBOX.old")

@@ -29,6 +29,7 @@ type copySite struct {
 	dialer   cyrusadmin.Dialer
 	ns       mbox.Namespace
 	dir      string
+	probe    cyrussync.Probe // shared, because each new one waits
 }
 
 // startCopySite starts a site with Cyrus's old naming, or with unixhierarchysep, altnamespace, virtual domains and
@@ -38,7 +39,7 @@ func startCopySite(t *testing.T, modern bool, logins ...string) *copySite {
 	net, err := loopback.Claim()
 	noError(t, err)
 	t.Cleanup(func() { net.Release() })
-	o := cyrus.Options{Net: net, Unix: modern, Users: logins, Programs: map[string]string{"be2": os.Getenv("MURDER_CYRUS_TARGET")}}
+	o := cyrus.Options{Net: net, Unix: modern, Users: logins, Releases: map[string]cyrus.Release{"be2": cyrus.Release(os.Getenv("MURDER_CYRUS_TARGET"))}}
 	args, err := cyrus.ClusterArgs(o)
 	noError(t, err)
 	if modern {
@@ -131,6 +132,7 @@ func (s *copySite) open(t *testing.T, from, to *cyrus.Node) *cyrussync.Pair {
 	p, err := cyrussync.Open(t.Context(), s.dialer, mbox.Server(from.Server), mbox.Server(to.Server))
 	noError(t, err)
 	t.Cleanup(p.Close)
+	p.Probe = &s.probe
 	return p
 }
 

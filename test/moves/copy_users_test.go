@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/internal/mbox"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
@@ -40,6 +40,9 @@ func TestUnusualUsers(t *testing.T) {
 
 func TestVirtualDomainUsers(t *testing.T) {
 	t.Parallel()
+	if cyrus.Require(t); !cyrus.AtLeast(t, 3, 4) {
+		t.Skip("XFER of Cyrus 3.2 moves nothing in a virtual domain")
+	}
 	names := []string{"jane.doe@x.test", "q@x.test", "jane.doe"}[:harness.Repeat(1, 3)]
 	s := startCopySite(t, true, names...)
 	for _, name := range names {
@@ -66,8 +69,8 @@ func (s *copySite) startMove(t *testing.T, args ...string) (plan move.PlanStatus
 	return plan, err
 }
 
-// awaitMove returns the plan's first move once the plan has finished, or the move has an error.
-func (s *copySite) awaitMove(t *testing.T, id uint32, stopAtError bool) move.Status {
+// awaitMove returns the plan's first move once the plan has finished, or the move has an error other than the expected ones.
+func (s *copySite) awaitMove(t *testing.T, id uint32, stopAtError bool, expected ...string) move.Status {
 	t.Helper()
 	for deadline := time.Now().Add(time.Duration(harness.Repeat(3, 30)) * time.Minute); ; time.Sleep(250 * time.Millisecond) {
 		out, err := s.cluster.Murderctl(t.Context(), "c1", "move", "status", fmt.Sprint(id), "-o", "json") // exit status 1 if it has failed
@@ -75,8 +78,10 @@ func (s *copySite) awaitMove(t *testing.T, id uint32, stopAtError bool) move.Sta
 		if json.Unmarshal(out, &plan) != nil || len(plan.Moves) == 0 || time.Now().After(deadline) {
 			t.Fatalf("move status: %s, %v", out, err)
 		}
-		if plan.Finished() || stopAtError && plan.Moves[0].Error != "" {
-			return plan.Moves[0]
+		m := plan.Moves[0]
+		isExpected := slices.ContainsFunc(expected, func(text string) bool { return strings.Contains(m.Error, text) })
+		if plan.Finished() || stopAtError && m.Error != "" && !isExpected {
+			return m
 		}
 	}
 }
@@ -299,7 +304,13 @@ func (s *copySite) testChurn(t *testing.T) {
 	result := make(chan map[string]int, 1)
 	go func() { result <- churn(ctx, s.cluster.Addr("f1", "imap"), u.Name) }()
 	load.Await(t)
-	m := s.move(t, "user", u.Name, "--rate", fmt.Sprint(harness.Repeat(50, 2000), "kB/s"))
+	plan, err := s.startMove(t, "user", u.Name, "--rate", fmt.Sprint(harness.Repeat(50, 2000), "kB/s"))
+	noError(t, err)
+	// Cyrus reserves each new name before it activates it. A move that finds such a record waits.
+	m := s.awaitMove(t, plan.ID, true, "that is being created or moved")
+	if m.Step != move.StepDone {
+		t.Fatalf("%+v", m)
+	}
 	load.Await(t)
 	stop()
 	want, c := <-result, s.login(t, s.be2, u.Name)

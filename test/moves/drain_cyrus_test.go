@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/internal/mbox"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/drain"
-	"murder/cluster/move"
+	"murder/cluster/backends/drain"
+	"murder/cluster/backends/move"
 	"murder/internal/mbox"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"

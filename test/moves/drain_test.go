@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/drain"
-	"murder/cluster/move"
+	"murder/cluster/backends/drain"
+	"murder/cluster/backends/move"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/test/kit/harness"
@@ -217,7 +217,7 @@ const copiedBytes = "murder_move_copied_bytes_total"
 
 // The time window closes in the middle of a copy, which keeps to its rate.
 func testLimits(t *testing.T, start drainSiteFunc) {
-	const folders, folderSize, rate = 12, 100_000, 250_000
+	const folders, folderSize, rate = 24, 100_000, 250_000
 	s := start(t, drainUsers(1))
 	source, u := s.servers[0], s.addUser(s.servers[0], 1)
 	for i := range folders {

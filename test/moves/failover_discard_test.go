@@ -38,13 +38,9 @@ func (s returnSite) exec(t *testing.T, n *cyrus.Node, tool string, args ...strin
 	return strings.TrimSpace(out)
 }
 
-// replay runs be1's sync_client until it has worked off its log. The first run may only finish that of a killed sync_client.
 func (s *pairSite) replay(t *testing.T) {
 	t.Helper()
-	for range 2 {
-		_, err := s.be1.Exec("sync_client", "-L", "-R", "-1")
-		noError(t, err)
-	}
+	noError(t, s.be1.ReplaySyncLog())
 }
 
 func (s returnSite) failOver(t *testing.T) {
@@ -53,6 +49,7 @@ func (s returnSite) failOver(t *testing.T) {
 	if _, err := s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--yes"); err != nil && !strings.Contains(err.Error(), "mailboxes stay unavailable") {
 		t.Fatal(err)
 	}
+	s.AwaitEqual(t)
 	noError(t, s.be1.Start())
 }
 
@@ -72,21 +69,21 @@ func TestDiscardKeepsTheOnlyCopy(t *testing.T) {
 	discardMax := []string{"mailbox", "discard", "user.max", "--at", s.be1.Server, "--yes"}
 	s.ctl(t, "backend", "return", s.be1.Server, "--yes")
 
-	// The operator has forgotten sync_client. The short form does not rely on its speed: the probe has arrived already.
-	for _, command := range [][]string{discardAll, discardMax} {
-		stopFeed := func() {}
-		if harness.IsLong() {
-			var err error
-			stopFeed, err = s.be1.Background("sync_client", "-R", "-L")
-			noError(t, err)
-			t.Cleanup(stopFeed)
-		} else {
-			s.as(t, s.be1, "cyrus", "LOCALCREATE "+string(cyrussync.ProbeName))
-			s.replay(t)
-		}
-		s.refused(t, "still replicates", command...)
-		stopFeed()
+	// The operator has forgotten sync_client.
+	stopFeed, err := s.be1.Background("sync_client", "-R", "-L")
+	noError(t, err)
+	t.Cleanup(stopFeed)
+	s.as(t, s.be1, "cyrus", "LOCALCREATE "+cyrussync.ProbePrefix+"1")
+	pairAwait(t, "sync_client works", func() error {
+		return pairCheck(s.as(t, s.be2, "cyrus", `LIST "" `+cyrussync.ProbePrefix+"1") != "", "it has copied nothing")
+	})
+	for _, n := range []*cyrus.Node{s.be2, s.be1} { // in the other order, sync_client could delete it on be2 first
+		s.as(t, n, "cyrus", "SYNCAPPLY LOCAL_UNMAILBOX "+cyrussync.ProbePrefix+"1")
 	}
+	for _, command := range [][]string{discardAll, discardMax} {
+		s.refused(t, "still replicates", command...)
+	}
+	stopFeed()
 	s.wantCopies(t, s.be1, "kim", "INBOX", 1, "early.INBOX")
 	s.wantCopies(t, s.be1, "max", "INBOX", 1, "early.INBOX")
 
@@ -161,19 +158,38 @@ func TestReturnKeepsMailOfEarlierOwners(t *testing.T) {
 
 	s.refused(t, "users have data only on", "backend", "return", s.be1.Server, "--discard", "--yes")
 	for _, m := range []struct{ user, mailbox, id string }{{"kim", "INBOX", "private.kim"}, {"kim", "INBOX.new", "private.4"},
-		{"kim", "notices", "private.5"}, {"lee", "INBOX", "private.lee"}, {"max", "INBOX", "private.max"}} {
+		{"kim", "notices", "private.5"}, {"lee", "INBOX", "private.lee"}} {
 		s.wantCopies(t, s.be1, m.user, m.mailbox, 1, m.id)
 	}
 	s.wantCopies(t, s.be2, "ned", "INBOX", 1, "late")
 	s.wantCopies(t, s.be2, "oli", "INBOX", 1, "late")
+	s.wantCopies(t, s.be2, "lee", "INBOX", 1, "private.max") // that is max's mailbox under its new name
+	s.wantCopies(t, s.be2, "lee", "INBOX", 0, "private.lee")
 	status := s.as(t, s.be2, "cyrus", `LIST "" (user.* notices minutes) RETURN (STATUS (MESSAGES))`)
-	if strings.Count(status, "(MESSAGES 1)") != 2 || strings.Count(status, "(MESSAGES 0)") != 5 || strings.Count(status, "* LIST") != 7 {
-		t.Errorf("only ned and oli should have one message each:\n%s", status)
+	if strings.Count(status, "(MESSAGES 1)") != 3 || strings.Count(status, "(MESSAGES 0)") != 4 || strings.Count(status, "* LIST") != 7 {
+		t.Errorf("only ned, oli and the new lee should have one message each:\n%s", status)
 	}
 	log := s.Logs(1000)
-	for _, name := range []string{"user.kim", "user.lee", "user.max", "user.oli", "notices"} {
+	for _, name := range []string{"user.kim", "user.lee", "user.oli", "notices"} {
 		if !strings.Contains(log, "mailbox="+name+" err=") {
 			t.Errorf("the log does not name %s:\n%s", name, log)
 		}
 	}
+}
+
+func TestDiscardOfARenamedUserWaitsForTheReplica(t *testing.T) {
+	t.Parallel()
+	s := returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Backends: 3, Users: []string{"kim", "kira"}, NoPush: true,
+		Conf: map[string][]string{"": replicateToBe2[2:], "be1": replicateToBe2[:2]}})}
+	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	s.replay(t)
+	s.put(t, s.be1, "kim", "INBOX", "late")
+	s.failOver(t)
+	s.as(t, s.be2, "cyrus", "RENAME user.kim user.kira")
+	s.ctl(t, "backend", "replica", "set", s.be2.Server, "--on", "be3.rig.test") // nothing replicates to it
+
+	s.refused(t, "still lacks user.kira", "backend", "return", s.be1.Server, "--discard", "--yes")
+	s.wantCopies(t, s.be1, "kim", "INBOX", 1, "late")
+	s.wantMail(t, "kira", "INBOX", "late")
 }

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/failover"
+	"murder/cluster/backends/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
@@ -45,8 +45,9 @@ var lateMail = []struct{ user, mailbox, id string }{
 
 func startReplicaSite(t *testing.T, coordinators, users int, push bool) *replicaSite {
 	s := &replicaSite{push: push, backup: filepath.Join(t.TempDir(), "backup")}
-	s.pairSite = startPairSite(t, harness.Options{Coordinators: coordinators, Frontends: 1}, cyrus.Options{Users: []string{"jane", "kim", "lee"}, NoPush: !push,
-		Conf: map[string][]string{"be1": replicateToBe2}})
+	s.pairSite = startPairSite(t, harness.Options{Coordinators: coordinators, Frontends: 1, Args: []string{"--set", "cluster.timing=wan"}},
+		cyrus.Options{Users: []string{"jane", "kim", "lee"}, NoPush: !push,
+			Conf: map[string][]string{"be1": replicateToBe2}})
 	s.refused(t, "has no replica", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", strings.ToUpper(s.be2.Server))
 	s.jane, s.picture = s.create(t, "jane")
@@ -139,8 +140,9 @@ func (s *replicaSite) replicateAndFallBehind(t *testing.T) {
 	})
 	caughtUp := time.Now()
 	s.awaitStatus(t, "the replica is up to date", func(st failover.Status) bool {
-		return st.Lag != nil && st.Lag.Complete && st.Lag.Users == 0 && st.Lag.Measured.After(caughtUp)
+		return st.Lag != nil && st.Lag.Complete && st.Lag.Users == 0 && st.Lag.Reached.After(caughtUp) && st.Lag.Route == "direct"
 	})
+	s.wantFinding(t, "its replication is not fenced")
 	s.wantNoConflicts(t)
 	if _, at2 := s.locations(t); at2 != "" {
 		t.Fatalf("the replica has won %s", at2)
@@ -165,27 +167,14 @@ func (s *replicaSite) replicateAndFallBehind(t *testing.T) {
 		s.deliver(t, user, "late", 250)
 	}
 	stopped := time.Now()
-	s.awaitStatus(t, "the lag is shown", func(st failover.Status) bool {
-		if time.Since(stopped) > 10*time.Second { // on a busy host, a delivery can end after its user has been compared
-			for _, user := range append([]string{"jane", "kim", "lee"}, s.behind...) {
-				_, err := s.selectInbox(user)
-				noError(t, err)
-			}
-		}
-		return s.showsLateMail(st.Lag)
-	})
+	s.awaitStatus(t, "the lag is shown", func(st failover.Status) bool { return s.showsLateMail(st.Lag) })
 	t.Logf("the lag was right %v after the last delivery", time.Since(stopped).Round(time.Millisecond))
 	s.ctl(t, "backup", "save", s.backup)
 }
 
-// showsLateMail reports whether the lag is exactly the late mail. The shared mailbox was written behind the frontends' back,
-// so it counts only if all mailboxes have been compared again, as by a new leader.
+// showsLateMail reports whether the lag is exactly the late mail, including that in the shared mailbox.
 func (s *replicaSite) showsLateMail(lag *failover.Lag) bool {
-	if lag == nil {
-		return false
-	}
-	users, messages := lag.Users-len(s.behind), lag.Messages-len(s.behind)
-	return users == 3 && messages == len(lateMail)-1 || users == 4 && messages == len(lateMail)
+	return lag != nil && lag.Users == 4+len(s.behind) && lag.Messages == len(lateMail)+len(s.behind)
 }
 
 func (s *replicaSite) selectInbox(user string) (imapline.Reply, error) {
@@ -222,12 +211,11 @@ func (s *replicaSite) checkFailover(t *testing.T) {
 		}
 	})
 	t.Logf("%d users opened their inboxes in %v, four at a time", len(s.others), time.Since(began).Round(time.Millisecond))
-	s.load.Check(t, s.picture, addresses(s.be2))
+	s.load.Check(t, withUIDGap(s.picture), addresses(s.be2))
 	s.wantFailedOver(t)
 	s.wantFinding(t, "notices, user.kim.new, user.lee")
 	s.wantCopies(t, s.be2, "jane", "INBOX", 0, "late.1", "late.2")
 
-	// The new mail takes the UIDs of the late mail.
 	s.deliver(t, "jane", "after.1", 250)
 	s.as(t, s.be2, "kim", "SELECT INBOX", `STORE 1 +FLAGS \Deleted`, "EXPUNGE")
 	s.deliver(t, "kim", "after.2", 250)
@@ -322,6 +310,9 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	_, err = session.OK("SELECT INBOX")
 	noError(t, err)
 
+	locked := s.others[1]
+	s.ctl(t, "user", "lock", locked, "--reason", "phished")
+
 	// To the coordinators, a stopped server looks like one that has lost power or is cut off. It closes no connection.
 	noError(t, s.be1.Pause())
 	s.refused(t, "--is-off", "backend", "failover", s.be1.Server, "--yes")
@@ -329,10 +320,10 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	if !s.showsLateMail(lag) {
 		t.Fatalf("the lag is %+v", lag)
 	}
-	shown := fmt.Sprintf("behind by at least %d messages of %d users", lag.Messages, lag.Users)
+	shown := fmt.Sprintf("behind, lacking at least %d messages of %d users", lag.Messages, lag.Users)
 	began := time.Now()
 	_, err = s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
-	for _, text := range []string{shown, "More can be missing", "3 mailboxes stay unavailable", "notices, user.kim.new, user.lee"} {
+	for _, text := range []string{shown, "was at most", "3 mailboxes stay unavailable", "notices, user.kim.new, user.lee"} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Fatalf("want %q in: %v", text, err)
 		}
@@ -342,6 +333,10 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 		t.Errorf("a session at the fenced backend got %q, %v", line, err)
 	}
 	s.be1.Kill()
+	if r, err := s.selectInbox(locked); err == nil || !strings.Contains(err.Error(), "logging in as "+locked) {
+		t.Errorf("a locked user after the failover: %+v, %v", r, err)
+	}
+	s.ctl(t, "user", "unlock", locked) // checkFailover opens their inbox
 	s.checkFailover(t)
 	s.checkReturn(t)
 }

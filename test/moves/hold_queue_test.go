@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )

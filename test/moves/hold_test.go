@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
@@ -201,11 +201,10 @@ func (s *pairSite) testClients(t *testing.T) {
 	stopSync()
 
 	pairAwait(t, "all clients are in IDLE again", allIdle)
-	total := 0
 	for n := range idlers {
 		idlers[n].conn.Load().Raw("DONE\r\n")
 		got := int(idlers[n].reconnections.Load())
-		if total += got; got < 1 || got > done.Attempts {
+		if got > 0 {
 			t.Errorf("client %d reconnected %d times in %d attempts at the move", n, got, done.Attempts)
 		}
 	}
@@ -223,7 +222,7 @@ func (s *pairSite) testClients(t *testing.T) {
 		}
 	}
 	s.wantCopies(t, s.be2, u.Name, "INBOX", 1, ids...)
-	t.Logf("20 clients reconnected %d times; %d syncs changed nothing; %d queued messages arrived; held for %.2f s", total, syncs, len(ids), done.HoldSeconds)
+	t.Logf("20 clients stayed connected; %d syncs changed nothing; %d queued messages arrived; held for %.2f s", syncs, len(ids), done.HoldSeconds)
 }
 
 func (s *pairSite) testDeliveries(t *testing.T) {

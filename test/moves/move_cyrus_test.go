@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/fsm"
 	"murder/test/cyrus"
 	"murder/test/kit/dialogue"
@@ -134,7 +134,8 @@ func (s cyrusMoveSite) testOneUser(t *testing.T) {
 					t.Errorf("in the step %s the user waits for a LIST, which reads all mailboxes of the backend", step)
 				}
 			}
-			if l.Client && (strings.Contains(l.Text, " SYNCGET FULLMAILBOX") || strings.Contains(l.Text, "ACTIVATE ")) && strings.Contains(l.Text, u.Name) {
+			if l.Client && (strings.Contains(l.Text, " SYNCGET FULLMAILBOX") || strings.Contains(l.Text, "ACTIVATE ")) && strings.Contains(l.Text, u.Name) &&
+				s.plan(u.Name).ID != 0 { // the preview reads the scripts
 				lookups.Add(1)
 				if response := s.transport(u); strings.Contains(response, "["+source+"]") {
 					t.Errorf("during the move, the transport is %s", response)
@@ -240,6 +241,7 @@ func (s cyrusMoveSite) testTargetFull(t *testing.T, partition string) {
 		s.ctl(t, "retry", u.Name, "--partition", "second")
 		s.await(t, plan, move.PlanDone)
 	}, u)
+	s.awaitCleanup(t, u.Name) // or its commands could fire the trigger of the next test
 	out, _ := s.cluster.Murderctl(t.Context(), "c1", "mailbox", "show", u.Root())
 	wantText(t, string(out), s.servers[1]+"!second")
 }
@@ -267,7 +269,10 @@ func (s cyrusMoveSite) testCopyWritten(t *testing.T) {
 		if wantText(t, m.Error, u.Root()+".f0"); tr.xfers.Load() > 0 || len(s.names(t, 1, u.Name)) == 0 {
 			t.Errorf("the user was switched, or the copy removed: %+v", m)
 		}
+		wantNoDestructiveAdvice(t, m.Error)
 		s.ctl(t, "retry", m.ID, "--discard-copy")
+		wantText(t, s.await(t, plan, move.PlanFailed).Moves[0].Error, "found only at "+s.servers[1])
+		s.ctl(t, "retry", m.ID, "--discard-copy", "--force")
 		s.await(t, plan, move.PlanDone)
 	}, u)
 }

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/test/kit/dialogue"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
@@ -131,7 +131,7 @@ func (s *moveSite) at(t *testing.T, u mailuser.User, m moment, action func()) *t
 			tr.xfers.Add(1)
 		}
 		switch {
-		case tr.fired.Load(), strings.Contains(l.Text, "murder-probe"):
+		case tr.fired.Load(), strings.Contains(l.Text, "murder-probe"), strings.Contains(l.Text, "murder-marker"):
 		case m.step != "":
 			// A status query for each message would make the copy slower than the load's deliveries.
 			perMessage := strings.Contains(l.Text, " SYNCGET FETCH") || strings.Contains(l.Text, " SYNCAPPLY MESSAGE")
@@ -182,6 +182,11 @@ func (s *moveSite) status(name string) move.Status {
 		return p.Moves[0]
 	}
 	return move.Status{}
+}
+
+func (s *moveSite) awaitCleanup(t *testing.T, name string) {
+	t.Helper()
+	until(t, "the cleanup", func() bool { p := s.plan(name); return p.ID != 0 && p.Leftovers == 0 })
 }
 
 func planID(p move.PlanStatus) string { return fmt.Sprint(p.ID) }

@@ -1,0 +1,252 @@
+//go:build cyrus
+
+package moves
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"murder/cluster/backends/move"
+	"murder/internal/mbox"
+	"murder/test/cyrus"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+	"murder/test/kit/mailuser"
+)
+
+// carrySite has virtual domains, and a target whose options differ from the source's.
+type carrySite struct{ *copySite }
+
+func startCarrySite(t *testing.T) carrySite {
+	cyrus.Require(t)
+	o := cyrus.Options{Net: claimNet(t), Unix: true, Users: []string{}}
+	args := must[[]string](t)(cyrus.ClusterArgs(o))
+	args = append(args, "--set", "namespace.virtdomains=true", "--set", "namespace.defaultdomain=rig.test", "--set", "move.retry_delay=100ms")
+	s := &copySite{ns: mbox.Namespace{Alt: true, Virtual: true}}
+	s.cluster = harness.Start(t, harness.Options{Net: o.Net, Coordinators: 1, Frontends: 1, Args: args})
+	o.Mupdate, o.Conf = s.cluster.Addr("c1", "mupdate"), map[string][]string{
+		"":    {"virtdomains: userid", "defaultdomain: rig.test"},
+		"be1": {"sieve_extensions: fileinto include regex"},
+		"be2": {"sieve_extensions: fileinto include", "conversations: yes", "literalminus: yes"},
+	}
+	rig := cyrus.Start(t, o)
+	s.be1, s.be2, s.dir = rig.Node("be1"), rig.Node("be2"), rig.Dir
+	return carrySite{s}
+}
+
+// add creates a user on be1 with one message.
+func (s carrySite) add(t *testing.T, name string) string {
+	s.run(t, s.be1, "cyrus", "CREATE "+s.user(name).Inbox())
+	s.fill(t, s.be1, name, "INBOX", "mail-of-"+name, 1)
+	return name
+}
+
+// plan returns what murderctl shows before a move.
+func (s carrySite) plan(t *testing.T, user string) string {
+	out, err := s.cluster.Murderctl(t.Context(), "c1", "move", "user", user, "--to", s.be2.Server) // exits with 1 without --yes
+	return fmt.Sprint(string(out), err)
+}
+
+// finish runs a murderctl move command, and returns the user's move when it has ended in a step.
+func (s carrySite) finish(t *testing.T, user, step string, args ...string) (m move.Status) {
+	t.Helper()
+	_, err := s.cluster.Murderctl(t.Context(), "c1", append([]string{"move", "--timeout", "50s"}, args...)...)
+	noError(t, err)
+	until(t, "the end of the move", func() bool {
+		out, _ := s.cluster.Murderctl(t.Context(), "c1", "move", "show", user, "-o", "json") // exits with 1 for a failed move
+		m = move.Status{}
+		return json.Unmarshal(out, &m) == nil && (m.Step == move.StepDone || m.Next != "")
+	})
+	if m.Step != step {
+		t.Fatalf("the move is %s, want %s: %+v", m.Step, step, m)
+	}
+	return m
+}
+
+func (s carrySite) move(t *testing.T, user, step string) move.Status {
+	t.Helper()
+	return s.finish(t, user, step, "user", user, "--to", s.be2.Server, "--now", "--yes", "--detach")
+}
+
+func (s carrySite) activate(t *testing.T, user, script string) {
+	conn := must[net.Conn](t)(net.Dial("tcp", s.be1.Addr(cyrus.SievePort)))
+	defer conn.Close()
+	in, login := bufio.NewReader(conn), base64.StdEncoding.EncodeToString([]byte(user+"\x00cyrus\x00labpass"))
+	for _, command := range []string{"", `AUTHENTICATE "PLAIN" "` + login + `"`,
+		fmt.Sprintf("PUTSCRIPT \"rules\" {%d+}\r\n%s", len(script), script), `SETACTIVE "rules"`, "LOGOUT"} {
+		if command != "" {
+			fmt.Fprintf(conn, "%s\r\n", command)
+		}
+		for line := ""; !strings.HasPrefix(line, "OK"); {
+			if line = must[string](t)(in.ReadString('\n')); strings.HasPrefix(line, "NO") {
+				t.Fatalf("%.12s: %s", command, line)
+			}
+		}
+	}
+}
+
+// messageFile returns the file of a user's first message on be1.
+func (s carrySite) messageFile(t *testing.T, user string) (found string) {
+	noError(t, filepath.WalkDir(filepath.Join(s.dir, "be1", "spool"), func(path string, _ fs.DirEntry, _ error) error {
+		if data, _ := os.ReadFile(path); filepath.Base(path) == "1." && bytes.Contains(data, []byte("mail-of-"+user)) {
+			found = path
+		}
+		return nil
+	}))
+	return found
+}
+
+// userFiles is every file that Cyrus keeps for a user outside their folders, by suffix, and what a move does about it.
+// Cyrus: user.c, user_file_suffixes and wipe_user_file_suffixes. user_deletedata also names the scripts, quota roots, search
+// index and alarms; annotations.db and user_deny.db have rows for users. TestMoveCarries has a case for each of those but the
+// search index, which squatter builds again, and the alarms, which test/dav follows with the calendars.
+var userFiles = map[string]string{
+	"sub":           "carried by XFER, and compared",
+	"seen":          "carried by XFER; the state of other users by the move",
+	"counters":      "built again from the folders",
+	"conversations": "built again from the folders; the plan notes a backend without it",
+	"dav":           "built again from the calendars and address books",
+	"xapianactive":  "part of the search index",
+	"mboxkey":       "keys of URLAUTH, which frontends do not offer",
+}
+
+func TestMoveCarries(t *testing.T) {
+	t.Parallel()
+	s := startCarrySite(t)
+	notes := func(m move.Status) string { return strings.Join(m.Notes, "\n") }
+
+	t.Run("everything of a user", func(t *testing.T) {
+		u, _ := s.create(t, "hugo", mailuser.Size{})
+		s.run(t, s.be1, "hugo", `SETMETADATA "" (/private/comment "mine")`)
+		before := s.picture(t, u, s.be1)
+		noError(t, filepath.WalkDir(filepath.Join(s.dir, "be1", "conf", "user"), func(path string, d fs.DirEntry, err error) error {
+			if err != nil || d.IsDir() {
+				return err
+			}
+			if first, last, _ := strings.Cut(d.Name(), "."); userFiles[first] == "" && userFiles[strings.Split(last, ".")[0]] == "" {
+				t.Errorf("what does a move do about %s?", path)
+			}
+			return nil
+		}))
+		wantText(t, s.plan(t, "hugo"), "ctl_conversationsdb -b")
+		wantText(t, notes(s.move(t, "hugo", move.StepDone)), "ctl_conversationsdb -b")
+		s.wantPicture(t, u, s.be2, before)
+		wantText(t, s.run(t, s.be2, "hugo", `GETMETADATA "" /private/comment`), `"mine"`)
+	})
+
+	t.Run("domain quotas", func(t *testing.T) {
+		s.run(t, s.be1, "cyrus", "SETQUOTA @both.example (STORAGE 100)", "SETQUOTA @source.example (STORAGE 5000)")
+		s.run(t, s.be2, "cyrus", "SETQUOTA @both.example (STORAGE 500000)", "SETQUOTA @target.example (STORAGE 7000)")
+		for domain, limit := range map[string]string{"both.example": " 500000)", "source.example": " 5000)", "target.example": " 7000)"} {
+			user := s.add(t, "ann@"+domain)
+			m := s.move(t, user, move.StepDone)
+			wantText(t, s.run(t, s.be2, user, "GETQUOTAROOT INBOX"), limit)
+			if reset := strings.Contains(notes(m), "quota -f"); reset != (domain == "target.example") {
+				t.Errorf("%s: %s", user, notes(m))
+			}
+		}
+	})
+
+	t.Run("cyr_deny", func(t *testing.T) {
+		user := s.add(t, "barred")
+		must[string](t)(s.be1.Exec("cyr_deny", "-m", "Suspended", user))
+		wantText(t, s.plan(t, user), "is denied on "+s.be1.Server)
+		wantText(t, s.move(t, user, move.StepFailed).Error, "run cyr_deny on "+s.be2.Server)
+		must[string](t)(s.be2.Exec("cyr_deny", "-m", "Suspended", user))
+		s.finish(t, user, move.StepDone, "retry", user)
+	})
+
+	t.Run("scripts that depend on the source", func(t *testing.T) {
+		for user, c := range map[string][2]string{
+			"global": {`require "include"; include :global "spam";`, "includes a global script"},
+			"team":   {`require "fileinto"; fileinto "Shared Folders/team";`, "outside their own folders"},
+			"own":    {`require "fileinto"; fileinto "Lists/team";`, ""},
+		} {
+			s.activate(t, s.add(t, user), c[0])
+			for _, text := range []string{s.plan(t, user), notes(s.move(t, user, move.StepDone))} {
+				if wantText(t, text, c[1]); c[1] == "" && strings.Contains(text, "Sieve") {
+					t.Errorf("%s needs no note: %s", user, text)
+				}
+			}
+		}
+	})
+
+	t.Run("scattered seen state", func(t *testing.T) {
+		owner := s.add(t, "owner")
+		s.fill(t, s.be1, owner, "INBOX", "many", 2047)
+		s.run(t, s.be1, owner, "SETACL INBOX picky lrs")
+		var even []string
+		for uid := 2; uid <= 2048; uid += 2 {
+			even = append(even, fmt.Sprint(uid))
+		}
+		s.run(t, s.be1, "picky", `SELECT "Other Users/owner"`, "STORE "+strings.Join(even, ",")+` +FLAGS.SILENT (\Seen)`, "UNSELECT")
+		s.move(t, owner, move.StepDone)
+		wantText(t, s.run(t, s.be2, "picky", `STATUS "Other Users/owner" (UNSEEN)`), "UNSEEN 1024")
+	})
+
+	t.Run("size of deleted folders", func(t *testing.T) {
+		user := s.add(t, "tidy")
+		s.run(t, s.be1, "cyrus", "SETQUOTA user/tidy (STORAGE 100000)")
+		s.run(t, s.be1, user, "CREATE old")
+		s.fill(t, s.be1, user, "old", "old", 100)
+		s.run(t, s.be1, user, "DELETE old")
+		if m := s.move(t, user, move.StepDone); m.Bytes < 100*200 {
+			t.Errorf("planned as %d bytes", m.Bytes)
+		}
+	})
+
+	t.Run("damage at the source", func(t *testing.T) {
+		for user, damage := range map[string]func(file string) error{
+			"nofile":  os.Remove,
+			"corrupt": func(file string) error { return os.WriteFile(file, []byte("Subject: other\r\n\r\n"), 0o600) },
+			"noindex": func(file string) error { return os.Remove(filepath.Join(filepath.Dir(file), "cyrus.index")) },
+		} {
+			s.run(t, s.be1, "cyrus", "CREATE user/"+user, "CREATE user/"+user+"/work")
+			s.fill(t, s.be1, user, "work", "mail-of-"+user, 1)
+			noError(t, damage(s.messageFile(t, user)))
+			m := s.move(t, user, move.StepFailed)
+			for _, want := range []string{s.be1.Server + " cannot read", "user." + user + ".work", "reconstruct"} {
+				wantText(t, m.Error, want)
+			}
+			if m.HoldSeconds > 0 {
+				t.Errorf("%s was locked out", user)
+			}
+		}
+	})
+
+	t.Run("content that the target cannot store", func(t *testing.T) {
+		user := s.add(t, "regex")
+		s.activate(t, user, `require "regex"; if header :regex "subject" "a+" { stop; }`)
+		m := s.move(t, user, move.StepFailed)
+		wantText(t, m.Error, "user.regex.#sieve")
+		if wantText(t, m.Error, "log"); m.Attempts > 3 {
+			t.Errorf("%d attempts", m.Attempts)
+		}
+	})
+}
+
+// What a moved user has read in a shared mailbox of the source also stays on the source's replica.
+func TestMoveKeepsSeenOnReplica(t *testing.T) {
+	t.Parallel()
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"u1"}, Backends: 3})
+	s.as(t, s.be1, "cyrus", "CREATE user.u1", "CREATE news", "SETACL news u1 lrsi")
+	c := must[*imapline.Conn](t)(mailuser.User{Name: "u1"}.Login(s.be1.Addr(cyrus.IMAPPort)))
+	noError(t, mailuser.Fill(c, "news", "news", 6, 300))
+	c.Close()
+	s.as(t, s.be1, "u1", "SELECT news", `STORE 1:3 +FLAGS.SILENT (\Seen)`, "UNSELECT")
+	s.awaitReplicated(t)
+	s.ctl(t, "move", "user", "u1", "--to", s.rig.Node("be3").Server, "--now", "--yes")
+	s.awaitReplicated(t)
+	for _, n := range []*cyrus.Node{s.be1, s.be2} {
+		wantText(t, s.as(t, n, "u1", "STATUS news (UNSEEN)"), "UNSEEN 3")
+	}
+}

@@ -1,0 +1,233 @@
+//go:build cyrus
+
+package moves
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"murder/cluster/backends/failover"
+	"murder/test/cyrus"
+	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+)
+
+// autoSite has automatic failover for be1. Its fence program only notes the name, and fails while the file "broken" exists.
+type autoSite struct {
+	*relaySite
+	dir string
+}
+
+func startAutoSite(t *testing.T, h harness.Options, o cyrus.Options) autoSite {
+	dir := t.TempDir()
+	program := filepath.Join(dir, "fence")
+	noError(t, os.WriteFile(program, fmt.Appendf(nil, "#!/bin/sh\ncd %s; test ! -e broken || { echo no power switch; exit 3; }; echo \"$1\" >>fenced\n", dir), 0o700))
+	h.Args = append(h.Args, "--set", fmt.Sprintf("failover.fence_exec=[%q]", program))
+	return autoSite{startRelaySite(t, h, o), dir}
+}
+
+func (s autoSite) status(t *testing.T, backend *cyrus.Node, what string, wanted func(failover.Status) bool) (found failover.Status) {
+	t.Helper()
+	pairAwait(t, what, func() error {
+		list, err := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)
+		for _, found = range list {
+			if found.Backend == backend.Server {
+				return pairCheck(wanted(found), fmt.Sprintf("%+v, job %+v", found, found.Job))
+			}
+		}
+		return fmt.Errorf("%+v: %w", list, err)
+	})
+	return found
+}
+
+func (s autoSite) wantUntouched(t *testing.T) {
+	t.Helper()
+	st := s.status(t, s.be1, "be1 is listed", func(failover.Status) bool { return true })
+	if fenced, _ := os.ReadFile(filepath.Join(s.dir, "fenced")); st.State != failover.StateActive || st.Job != nil || len(fenced) > 0 {
+		t.Fatalf("a failover has begun: %+v, %+v, fenced %q", st, st.Job, fenced)
+	}
+}
+
+func (s autoSite) awaitDoctor(t *testing.T, text string) {
+	t.Helper()
+	pairAwait(t, "doctor says "+text, func() error {
+		out, _ := s.Murderctl(t.Context(), s.at, "doctor") // it exits with 1 if it finds a problem
+		return pairCheck(strings.Contains(string(out), text), string(out))
+	})
+}
+
+func (s autoSite) awaitDelivery(t *testing.T, user, id string) {
+	t.Helper()
+	pairAwait(t, "mail for "+user+" arrives", func() error {
+		reply, err := pairDeliver(s.Addr("f1", "lmtp"), user, id)
+		if err == nil && reply.Code >= 500 {
+			t.Fatalf("mail bounces: %v", reply)
+		}
+		return pairCheck(err == nil && reply.Code == 250, fmt.Sprint(reply, err))
+	})
+}
+
+// detachReplication runs be1's sync_client apart from Cyrus, so that stop ends it at once. A restart for that could take longer
+// than the lag that an automatic failover accepts. At its next start, Cyrus runs sync_client again.
+func (s autoSite) detachReplication(t *testing.T) (stop func()) {
+	t.Helper()
+	noError(t, s.be1.Extend(s.imapdConf, ""))
+	s.be1.Kill()
+	noError(t, s.be1.Start())
+	noError(t, s.be1.Extend(s.imapdConf, s.cyrusConf))
+	stop = s.be1.Daemon("sync_client", "-R", "-L")
+	t.Cleanup(stop)
+	return stop
+}
+
+// idle opens a session that changes nothing, and returns when it is in IDLE. In an empty folder it could resume at once.
+func (s autoSite) idle(t *testing.T) *imapline.Conn {
+	t.Helper()
+	c, err := imapline.Login(s.Addr("f1", "imap"), "kim", "labpass")
+	noError(t, err)
+	t.Cleanup(func() { _ = c.Close() })
+	pairAwait(t, "the folder opens", func() error { // the backend has restarted
+		_, err := c.OK("EXAMINE INBOX.empty")
+		return err
+	})
+	_, err = c.Send("IDLE")
+	noError(t, err)
+	for line := ""; !strings.HasPrefix(line, "+"); {
+		line, err = c.Line(pairPatience)
+		noError(t, err)
+	}
+	return c
+}
+
+// A backend dies with late changes. Nobody intervenes until it is the replica, and the next failover shows that it has everything.
+func TestAutomaticFailoverAndRejoin(t *testing.T) {
+	t.Parallel()
+	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1},
+		cyrus.Options{Users: []string{"kim", "lee", "max", "ned", "oli", "pam"}, Conf: map[string][]string{"": {"conversations: yes"}}})
+	site, stopReplication := returnSite{s.pairSite}, s.detachReplication(t)
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.archive", "CREATE user.kim.old", "CREATE user.kim.junk", "CREATE user.kim.empty",
+		"CREATE user.lee", "CREATE user.max", "CREATE user.oli")
+	for _, m := range [][2]string{{"kim", "INBOX"}, {"kim", "INBOX.archive"}, {"kim", "INBOX.old"}, {"kim", "INBOX.junk"}, {"lee", "INBOX"}, {"max", "INBOX"}, {"oli", "INBOX"}} {
+		site.put(t, s.be1, m[0], m[1], "early."+m[0]+"."+m[1])
+	}
+	s.refused(t, "serves users", "backend", "test-fence", s.be1.Server, "--yes")
+	pairAwait(t, "the test of the fence fails", func() error { // a busy server can look dead
+		_, err := s.Murderctl(t.Context(), s.at, "backend", "test-fence", s.be2.Server, "--yes")
+		return pairCheck(err != nil && strings.Contains(err.Error(), "still responds"), err)
+	})
+	noError(t, os.Remove(filepath.Join(s.dir, "fenced")))
+	s.awaitReplicated(t)
+
+	stopReplication()
+	site.put(t, s.be1, "kim", "INBOX", "late")
+	s.as(t, s.be1, "lee", "SELECT INBOX", `STORE 1 +FLAGS \Deleted`, "EXPUNGE")
+	idle := s.idle(t)
+	s.be1.Kill()
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
+	s.awaitDelivery(t, "kim", "after")
+	// The replica has all of that folder, but no session can know that.
+	if line, err := idle.Line(pairPatience); !strings.HasPrefix(line, "* BYE [UNAVAILABLE] Mailbox server failed") {
+		t.Errorf("IDLE after the failover: %q, %v", line, err)
+	}
+	s.status(t, s.be1, "the return waits", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	if fenced, err := os.ReadFile(filepath.Join(s.dir, "fenced")); string(fenced) != s.be1.Server+"\n" {
+		t.Errorf("the fence program got %q, %v", fenced, err)
+	}
+	s.as(t, s.be2, "kim", "RENAME INBOX.old INBOX.new", "DELETE INBOX.junk")
+	s.as(t, s.be2, "cyrus", "CREATE user.ned", "SETACL user.max cyrus x", "DELETE user.max", "RENAME user.oli user.pam")
+	site.put(t, s.be2, "ned", "INBOX", "first")
+
+	noError(t, s.be1.Start())
+	st := s.status(t, s.be2, "the return is done", func(st failover.Status) bool { return st.Job != nil && st.Job.Finished })
+	// Copied are kim's two new messages, the inbox of lee with its late expunge, and those of ned and pam.
+	if r := st.Job.Recovery; r == nil || r.Messages != 1 || r.Left != 0 || r.Copied != 5 {
+		t.Fatalf("the return: %+v, %+v", st.Job, r)
+	}
+	s.status(t, s.be2, "be1 is the replica", func(st failover.Status) bool { return st.Replica == s.be1.Server && st.AutoSeconds == 2 })
+	s.deliver(t, "lee", "rejoined", 250)
+	s.awaitReplicated(t)
+	if lag := s.awaitLag(t, "all is compared", func(l failover.Lag) bool { return l.Complete }); lag.Diverged.Count+lag.Ahead.Count > 0 {
+		t.Errorf("the replica differs: %+v", lag)
+	}
+	wantAll := func() {
+		t.Helper()
+		s.wantMail(t, "kim", "INBOX", "early.kim.INBOX", "after", "late")
+		s.wantMail(t, "kim", "INBOX.archive", "early.kim.INBOX.archive")
+		s.wantMail(t, "kim", "INBOX.new", "early.kim.INBOX.old")
+		s.wantMail(t, "lee", "INBOX", "early.lee.INBOX", "rejoined")
+		s.wantMail(t, "ned", "INBOX", "first")
+		s.wantMail(t, "pam", "INBOX", "early.oli.INBOX")
+		s.wantNoAccess(t, "kim", "INBOX.junk")
+		s.wantNoAccess(t, "max", "INBOX")
+		s.wantNoConflicts(t)
+	}
+	wantAll()
+
+	s.be2.Kill()
+	s.awaitDoctor(t, "less than an hour ago")
+	s.ctl(t, "backend", "fail-over", s.be2.Server, "--yes")
+	s.AwaitEqual(t)
+	wantAll()
+}
+
+func TestAutomaticFailoverHoldsBack(t *testing.T) {
+	t.Parallel()
+	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim", "lee"}, Backends: 3})
+	be3 := s.rig.Node("be3")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	s.as(t, be3, "cyrus", "CREATE user.lee")
+	s.awaitReplicated(t)
+
+	// A slow backend: it stalls again and again, in all for longer than the wait.
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "6s")
+	for n := range 3 {
+		noError(t, s.be1.Pause())
+		<-time.After(3 * time.Second)
+		noError(t, s.be1.Resume())
+		s.awaitDelivery(t, "kim", fmt.Sprint("slow.", n))
+	}
+	s.wantUntouched(t)
+	s.awaitReplicated(t)
+
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "3s")
+	be3.Kill()
+	s.be1.Kill()
+	s.awaitDoctor(t, be3.Server+" is down too")
+	s.wantUntouched(t)
+
+	// Once it is the only one, the fence program decides.
+	noError(t, os.WriteFile(filepath.Join(s.dir, "broken"), nil, 0o600))
+	noError(t, be3.Start())
+	st := s.status(t, s.be1, "the failover fails", func(st failover.Status) bool { return st.Job != nil && st.Job.State == "failed" })
+	if st.State != failover.StateActive || !strings.Contains(st.Job.Error, "no power switch") {
+		t.Fatalf("after the fence program has failed: %+v, %+v", st, st.Job)
+	}
+	s.AwaitEqual(t)
+	noError(t, s.be1.Start())
+	s.awaitDelivery(t, "kim", "back")
+	s.wantCopies(t, s.be1, "kim", "INBOX", 1, "back")
+}
+
+// The only coordinator, and so the leader, has no route to the backend. The frontend has one.
+func TestAutomaticFailoverIgnoresTheLeadersPartition(t *testing.T) {
+	t.Parallel()
+	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim"}})
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	s.awaitReplicated(t)
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
+	file := s.Env("C1_CONFIG")
+	conf, err := os.ReadFile(file)
+	noError(t, err)
+	unused := s.be1.Host[:strings.LastIndex(s.be1.Host, ".")] + ".99" // in the test's own network
+	noError(t, os.WriteFile(file, regexp.MustCompile(regexp.QuoteMeta(s.be1.Host)+`\b`).ReplaceAll(conf, []byte(unused)), 0o600))
+	noError(t, s.Kill("c1"))
+	noError(t, s.Start("c1"))
+	s.awaitDoctor(t, "f1 still reaches it")
+	s.deliver(t, "kim", "served", 250)
+	s.wantUntouched(t)
+}

@@ -1,0 +1,134 @@
+//go:build cyrus
+
+package moves
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"murder/test/cyrus"
+)
+
+// A backend is restored from a backup, and takes mail before the operator fails over to its newer replica.
+func TestFailoverOfARestoredBackend(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "kim", "lee")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.old")
+	s.as(t, s.be1, "kim", "SETACL INBOX.old lee lr")
+	s.put(t, s.be1, "kim", "INBOX", "early")
+	s.replay(t)
+	noError(t, s.be1.Stop())
+	backup := must[cyrus.Volume](t)(s.be1.Snapshot(cyrus.AllData))
+	noError(t, s.be1.Start())
+	s.as(t, s.be1, "kim", "CREATE INBOX.today", "DELETEACL INBOX.old lee")
+	s.put(t, s.be1, "kim", "INBOX.today", "filed")
+	s.put(t, s.be1, "kim", "INBOX", "today")
+	s.replay(t)
+
+	noError(t, s.be1.Stop())
+	noError(t, s.be1.Mount(backup))
+	noError(t, s.be1.Start())
+	s.put(t, s.be1, "kim", "INBOX", "restored") // with the UID of "today"
+	awaitRecord := func(want bool) {
+		t.Helper()
+		pairAwait(t, "the map follows the server in use", func() error {
+			list := s.ctl(t, "mailbox", "list", "--consistent", "-o", "plain")
+			return pairCheck(strings.Contains(list, "user.kim.today") == want, list)
+		})
+	}
+	s.reconcile(t, s.be1)
+	awaitRecord(false)
+	out, _ := s.Murderctl(t.Context(), s.at, "doctor") // it exits with 1 if it finds a problem
+	wantText(t, string(out), "revoked rights are back")
+
+	s.failOver(t)
+	s.wantNoAccess(t, "lee", "user.kim.old")
+	s.wantMail(t, "kim", "INBOX.old")
+	s.reconcile(t, s.be2)
+	awaitRecord(true)
+	s.ctl(t, "backend", "return", s.be1.Server, "--yes")
+	s.wantMail(t, "kim", "INBOX", "early", "today", "restored")
+	s.ctl(t, "backend", "return", s.be1.Server, "--rejoin", "--yes")
+	s.AwaitEqual(t)
+	s.wantMail(t, "kim", "INBOX", "early", "today", "restored")
+	s.wantMail(t, "kim", "INBOX.today", "filed")
+	s.wantCopies(t, s.be1, "kim", "INBOX", 1, "early", "today", "restored")
+	s.wantCopies(t, s.be1, "kim", "INBOX.today", 1, "filed")
+}
+
+// The backup has the user's former name, which the backend then puts into the map again.
+func TestReturnOfABackendRestoredToBeforeARename(t *testing.T) {
+	t.Parallel()
+	if !cyrus.AtLeast(t, 3, 6) {
+		t.Skip("this Cyrus has no index of unique IDs")
+	}
+	s := startReturnSite(t, "kim", "kira")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.work")
+	s.put(t, s.be1, "kim", "INBOX.work", "early")
+	s.replay(t)
+	noError(t, s.be1.Stop())
+	backup := must[cyrus.Volume](t)(s.be1.Snapshot(cyrus.AllData))
+	noError(t, s.be1.Start())
+	s.as(t, s.be1, "cyrus", "RENAME user.kim user.kira")
+	s.put(t, s.be1, "kira", "INBOX.work", "today")
+	s.replay(t)
+
+	noError(t, s.be1.Stop())
+	noError(t, s.be1.Mount(backup))
+	noError(t, s.be1.Start())
+	s.exec(t, s.be1, "ctl_mboxlist", "-m")
+	s.put(t, s.be1, "kim", "INBOX.work", "restored")
+	s.reconcile(t, s.be1)
+	s.failOver(t)
+	wantIn(t, s.ctl(t, "mailbox", "list", "--consistent", "-o", "plain", "--server", s.be1.Server), "user.kim.work")
+
+	s.ctl(t, "backend", "return", s.be1.Server, "--rejoin", "--yes")
+	s.reconcile(t, s.be2)
+	s.wantCopies(t, s.be1, "kira", "INBOX.work", 1, "early", "today", "restored")
+	s.wantMail(t, "kira", "INBOX.work", "early", "today", "restored")
+	if list := s.ctl(t, "mailbox", "list", "--consistent", "-o", "plain"); strings.Contains(list, "user.kim") {
+		t.Errorf("the former name stays: %s", list)
+	}
+}
+
+// The restored backend has reused UIDs, and the user then purges the messages that had them on the successor.
+func TestReturnOfARestoredBackendAfterAPurge(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "kim")
+	folders := []string{"INBOX", "INBOX.renamed", "INBOX.deleted"}
+	putAll := func(tag string) {
+		for i, folder := range folders {
+			s.put(t, s.be1, "kim", folder, fmt.Sprint(tag, i))
+		}
+	}
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.renamed", "CREATE user.kim.deleted")
+	putAll("early")
+	s.replay(t)
+	noError(t, s.be1.Stop())
+	backup := must[cyrus.Volume](t)(s.be1.Snapshot(cyrus.AllData))
+	noError(t, s.be1.Start())
+	putAll("today")
+	replicated := time.Now().Unix()
+	s.replay(t)
+
+	noError(t, s.be1.Stop())
+	noError(t, s.be1.Mount(backup))
+	noError(t, s.be1.Start())
+	until(t, "Cyrus's clock shows a later time", func() bool { return time.Now().Add(-time.Second).Unix() > replicated })
+	putAll("restored")
+	s.failOver(t)
+	for _, folder := range folders {
+		s.as(t, s.be2, "kim", "SELECT "+folder, `STORE 1:* +FLAGS \Deleted`, "EXPUNGE")
+	}
+	s.as(t, s.be2, "kim", "RENAME INBOX.renamed INBOX.new", "DELETE INBOX.deleted")
+	s.exec(t, s.be2, "cyr_expire", "-X", "0s", "-D", "0s")
+
+	s.ctl(t, "backend", "return", s.be1.Server, "--rejoin", "--yes")
+	s.reconcile(t, s.be2)
+	s.wantMail(t, "kim", "INBOX", "restored0")
+	s.wantMail(t, "kim", "INBOX.new", "restored1")
+	s.wantMail(t, "kim", "INBOX.deleted", "restored2")
+	s.wantCopies(t, s.be1, "kim", "INBOX", 1, "restored0")
+}
