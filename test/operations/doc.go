@@ -1,0 +1,17 @@
+// Package operations is a randomized test of running a site: real Cyrus backends behind a cluster, with users,
+// administrators, an operator who follows whatever murderctl recommends, and faults.
+//
+// A seed yields a script: a configuration and a list of steps, one per line. After every step the test checks that
+//
+//   - no acknowledged message is destroyed, unless the only disk that had it was lost;
+//   - no mail for an existing user bounces;
+//   - no user can read another's mail without a right to it;
+//   - no UID names two messages.
+//
+// At the end it repairs the faults and follows doctor's advice. That must lead to a state in which doctor finds no problem,
+// and every user receives mail and sees all of it.
+//
+// A failing script is shrunk, and printed. Any step can be removed, because a step that does not apply is skipped. To replay
+// a script, save it and set MURDER_SCRIPT; to keep it as a regression test, put it in testdata/soak. Those in
+// testdata itself run in CI, and must fail on 3d11829.
+package operations

@@ -1,0 +1,208 @@
+//go:build cyrus
+
+package operations
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"time"
+
+	"murder/test/cyrus"
+)
+
+// past is what a backup can bring back.
+type past struct {
+	access  map[*message][]string
+	people  map[string]*person
+	readers map[*person]map[string]bool
+}
+
+type snapshot struct {
+	past
+	volume cyrus.Volume
+}
+
+type savedMap struct {
+	past
+	file string
+}
+
+func (s *site) now() past {
+	p := past{s.access(), maps.Clone(s.people), map[*person]map[string]bool{}}
+	for _, owner := range s.people {
+		p.readers[owner] = maps.Clone(owner.readers)
+	}
+	return p
+}
+
+// excuse accepts that those who could read a message at the time of a backup can read it again.
+func (p past) excuse() {
+	for m, names := range p.access {
+		for _, name := range names {
+			m.excused[name] = true
+		}
+	}
+	for owner, readers := range p.readers { // also new mail in the shared folder
+		maps.Copy(owner.readers, readers)
+	}
+}
+
+func (n *server) startSync() {
+	if n.replicates && !n.stalled && n.up() && n.stopSync == nil {
+		n.stopSync = n.Daemon("sync_client", "-R", "-L")
+	}
+}
+
+func (n *server) endSync() {
+	if n.stopSync != nil {
+		n.stopSync()
+		n.stopSync = nil
+	}
+}
+
+// catchUp waits until sync_client has worked off its log. Faults begin with it, so that what a replica lacks depends on
+// the script and not on timing.
+func (s *site) catchUp(n *server, limit time.Duration) bool {
+	if n.stopSync == nil {
+		return true
+	}
+	if _, replica := s.role(n); replica == nil && n.relayed { // the relay refuses its sync_client, so its log stays
+		return true
+	}
+	return await(limit, func() bool {
+		logs, err := filepath.Glob(n.Dir() + "/conf/sync/log*")
+		return err == nil && len(logs) == 0
+	})
+}
+
+// lags reports whether a backend's replication is stuck. doctor would take five minutes to say so.
+func (s *site) lags(n *server) bool {
+	_, replica := s.role(n)
+	return replica != nil && !s.catchUp(n, stepLimit/3)
+}
+
+const catchUpLimit = 2 * time.Second // the replica may be down
+
+func (s *site) kill(n *server) {
+	s.catchUp(n, catchUpLimit)
+	n.endSync()
+	n.Kill()
+	n.hung = false
+}
+
+func (s *site) hang(n *server) {
+	if n.up() {
+		s.catchUp(n, catchUpLimit)
+		n.endSync()
+		must(n.Pause())
+		n.hung = true
+	}
+}
+
+// boot starts or wakes a server. One that starts pushes its mailboxes, as in the manual; the cluster may refuse that.
+func (s *site) boot(n *server) {
+	if n.up() {
+		return
+	}
+	if failedOver, _ := s.role(n); failedOver && s.config.is("replication", "direct") {
+		s.kill(n)
+		s.endReplication(n)
+	}
+	if n.hung {
+		must(n.Resume())
+		n.hung = false
+	} else {
+		must(n.Start())
+		s.push(n)
+	}
+	n.startSync()
+}
+
+func (s *site) push(n *server) {
+	if n.up() {
+		n.pushDue = !s.tool(n, "ctl_mboxlist", "-m")
+	}
+}
+
+// tool runs one of Cyrus's programs, and kills it if it takes too long.
+func (s *site) tool(n *server, name string, args ...string) bool {
+	_, err := n.ExecWithin(stepLimit/3, name, args...)
+	if err != nil {
+		s.note(fmt.Sprintf("%s: %.300s", n.Name, err))
+	}
+	return err == nil
+}
+
+// endReplication does what the manual asks for before a server that has replicated directly is used otherwise.
+func (s *site) endReplication(n *server) {
+	n.endSync()
+	n.replicates, n.relayed, n.syncConf = false, false, nil
+	s.configure(n)
+	must(os.RemoveAll(n.Dir() + "/conf/sync"))
+}
+
+func (s *site) takeSnapshot(n *server) {
+	if n.up() {
+		s.hang(n)
+		defer func() {
+			must(n.Resume())
+			n.hung = false
+			n.startSync()
+		}()
+	}
+	volume, err := n.Snapshot(cyrus.AllData)
+	must(err)
+	n.snapshot = &snapshot{s.now(), volume}
+}
+
+func (s *site) restoreDisk(n *server) {
+	if n.snapshot == nil {
+		return
+	}
+	s.kill(n)
+	s.replaceDisk(n, func() { must(n.Mount(n.snapshot.volume)) })
+	n.snapshot.excuse()
+	// The disk may now have the name under an earlier owner, or the owner under an earlier name. Only a person can sort that out.
+	records := s.records()
+	for name, p := range s.people {
+		if earlier := n.snapshot.people; earlier[name] != p && records[s.internalName(name)].server == n.Server {
+			s.lower(p, stored)
+			p.mixedUp = true
+			maps.Copy(p.readers, n.snapshot.readers[earlier[name]]) // a restored backend serves its old ACLs
+		}
+	}
+}
+
+func (s *site) loseDisk(n *server) {
+	s.kill(n)
+	s.replaceDisk(n, func() { must(n.Erase(cyrus.AllData)) })
+	// A user who is newer than a restored map may have existed only on this disk.
+	records := s.records()
+	for name, p := range s.people {
+		if inbox := s.internalName(name); s.mapRestored && records[inbox] == (record{}) && s.bestHolder(inbox) == nil {
+			s.lower(p, stored)
+			delete(s.people, name)
+		}
+	}
+}
+
+func (s *site) saveMap() {
+	file := filepath.Join(s.cluster.Dir, time.Now().Format("map-150405.000"))
+	if s.operate("backup", "save", file) {
+		s.savedMap = &savedMap{s.now(), file}
+	}
+}
+
+func (s *site) restoreMap() {
+	if s.savedMap != nil {
+		s.savedMap.excuse()
+		s.mapRestored = s.operate("backup", "restore", s.savedMap.file) || s.mapRestored
+	}
+}
+
+func (s *site) restartCoordinator() {
+	must(s.cluster.Kill("c1"))
+	must(s.cluster.Start("c1"))
+}

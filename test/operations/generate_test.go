@@ -1,0 +1,275 @@
+package operations
+
+import (
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+
+	"murder/test/kit/seed"
+)
+
+var (
+	userNames = []string{"ann", "bob", "cat", "dan"}
+	// ownFolders are renamed and deleted. Rights are given only on sharedFolder, which is neither.
+	ownFolders = []string{"Work", "Lists"}
+)
+
+const sharedFolder = "Shared"
+
+// generator draws steps. Independent steps would rarely get far enough to matter, so it draws incidents: an outage, a move
+// or a restore, with the operator's reaction, in which any part can be missing and another incident can begin.
+type generator struct {
+	*rand.Rand
+	script
+	servers []string
+	replica map[string]string // by backend, as intended: a step may fail
+	home    map[string]string // by user, as intended
+	focus   string            // the user whom most changes concern, so that they affect each other
+	depth   int
+}
+
+// generate returns the script of a seed.
+func generate(from uint64) script {
+	g := &generator{Rand: seed.From(from), script: script{config: config{}}, servers: []string{"be1", "be2"},
+		replica: map[string]string{}, home: map[string]string{"ann": "be1", "bob": "be1", "cat": "be2"}}
+	for _, option := range slices.Sorted(maps.Keys(options)) {
+		if values := options[option]; g.chance(map[string]int{"replicas": 50, "replication": -15}[option] + 35) {
+			g.config[option] = g.pick(values[1:])
+		}
+	}
+	for i := range g.config.replicas() {
+		g.servers = append(g.servers, "be"+strconv.Itoa(3+i))
+		g.replica[g.servers[i]] = g.servers[2+i]
+	}
+	for len(g.steps) < 20 {
+		g.focus = g.pick(userNames[:3])
+		g.incident()
+	}
+	return g.script
+}
+
+func (g *generator) chance(percent int) bool    { return g.IntN(100) < percent }
+func (g *generator) pick(among []string) string { return among[g.IntN(len(among))] }
+func (g *generator) add(words ...string)        { g.steps = append(g.steps, words) }
+
+func (g *generator) maybe(percent int, words ...string) bool {
+	chosen := g.chance(percent)
+	if chosen {
+		g.add(words...)
+	}
+	return chosen
+}
+
+func (g *generator) user() string {
+	if g.chance(75) {
+		return g.focus
+	}
+	return g.pick(userNames)
+}
+
+func (g *generator) otherThan(name string, among []string) string {
+	return g.pick(slices.DeleteFunc(slices.Clone(among), func(s string) bool { return s == name }))
+}
+
+// target is usually the other backend in use, and sometimes any server.
+func (g *generator) target(user string) string {
+	inUse := slices.DeleteFunc(slices.Clone(g.servers), func(s string) bool {
+		return s == g.home[user] || slices.Contains(slices.Collect(maps.Values(g.replica)), s)
+	})
+	if len(inUse) == 0 || g.chance(10) {
+		return g.pick(g.servers)
+	}
+	return g.pick(inUse)
+}
+
+func (g *generator) incident() {
+	g.depth++
+	defer func() { g.depth-- }()
+	server := g.home[g.focus]
+	if g.chance(15) {
+		server = g.pick(g.servers)
+	}
+	switch n := g.IntN(100); {
+	case n < 35:
+		g.outage(server)
+	case n < 65:
+		g.move()
+	case n < 75:
+		g.add("snapshot", server)
+		g.meanwhile()
+		g.add("restore-disk", server)
+		g.maybe(80, "boot", server)
+		g.meanwhile()
+	case n < 82:
+		g.add("save-map")
+		g.meanwhile()
+		g.add("restore-map")
+		g.meanwhile()
+	case n < 92 && g.replica[server] != "":
+		g.changeReplica(server)
+	default:
+		g.operate()
+	}
+}
+
+// meanwhile is what happens between two steps of an incident.
+func (g *generator) meanwhile() {
+	for range 1 + g.IntN(3) {
+		g.change()
+	}
+	if g.depth < 2 && g.chance(20) {
+		g.incident()
+	} else if g.chance(20) {
+		g.operate()
+	}
+}
+
+func (g *generator) change() {
+	user, folder := g.user(), g.pick(ownFolders)
+	switch n := g.IntN(100); {
+	case n < 28:
+		g.add("deliver", user)
+	case n < 43:
+		g.add("append", user, g.pick([]string{folder, folder, sharedFolder}))
+	case n < 50:
+		g.add("expunge", user, g.pick([]string{"INBOX", folder}))
+	case n < 58:
+		g.add("rename-folder", user, folder)
+	case n < 70:
+		g.add("delete-folder", user, folder)
+		g.maybe(25, "undelete", user, folder)
+	case n < 73:
+		g.add("grant", user, g.otherThan(user, userNames))
+	case n < 82:
+		g.add("revoke", user, firstReader(user))
+	case n < 85:
+		g.add("create-user", "dan", g.target("dan"))
+	case n < 95:
+		g.add("delete-user", user)
+		if server := g.home[user]; server != "" && g.maybe(80, "create-user", user, server) {
+			g.maybe(30, "undelete", user, folder)
+		}
+	default:
+		g.add("rename-user", user, g.otherThan(user, userNames[2:]))
+	}
+}
+
+// firstReader is the user with whom a new user shares a folder.
+func firstReader(owner string) string {
+	if owner == "cat" {
+		return "bob"
+	}
+	return "cat"
+}
+
+func (g *generator) operate() {
+	user, server := g.user(), g.pick(g.servers)
+	steps := []step{
+		{"doctor"}, {"doctor"}, {"advice"}, {"advice"}, {"check"}, {"expire", server}, {"sync-all", server}, {"discard", user, server},
+		{"restart-coordinator"}, {"lock", user}, {"unlock", user}, {"remove-and-add", server}, {"kill", server}, {"boot", server},
+	}
+	g.add(steps[g.IntN(len(steps))]...)
+}
+
+func (g *generator) outage(server string) {
+	late := g.replica[server] != "" && g.maybe(75, "stop-replication", server)
+	g.meanwhile()
+	g.fail(server)
+	if late {
+		g.maybe(50, "start-replication", server)
+	}
+}
+
+// fail takes a server down, and usually fails it over and brings it back.
+func (g *generator) fail(server string) {
+	g.add(g.pick([]string{"kill", "kill", "kill", "hang", "lose-disk"}), server)
+	g.maybe(30, "deliver", g.user())
+	replica := g.replica[server]
+	if replica == "" || !g.maybe(90, "fail-over", server) {
+		g.maybe(30, "doctor")
+		g.maybe(85, "boot", server)
+		return
+	}
+	g.swap(server)
+	g.meanwhile()
+	if !g.maybe(70, "boot", server) {
+		return
+	}
+	g.maybe(30, g.pick([]string{"expire", "sync-all", "remove-and-add"}), server)
+	g.maybe(40, "doctor")
+	if g.maybe(60, "return", server) && g.maybe(60, "return-discard", server) {
+		g.maybe(70, "replica-set", replica, server)
+	}
+}
+
+// swap notes that a replica has taken over.
+func (g *generator) swap(server string) {
+	replica := g.replica[server]
+	delete(g.replica, server)
+	g.replica[replica] = server
+	for user, home := range g.home {
+		if home == server {
+			g.home[user] = replica
+		}
+	}
+}
+
+func (g *generator) move() {
+	user := g.focus
+	from, to := g.home[user], g.target(user)
+	for _, server := range []string{from, to} {
+		if g.replica[server] != "" {
+			g.maybe(30, "stop-replication", server)
+		}
+	}
+	verb := g.pick([]string{"move", "move", "move", "move-slowly", "move-slowly", "drain"})
+	if verb == "drain" {
+		g.add(verb, from)
+	} else {
+		g.add(verb, user, to)
+	}
+	if g.home[user] = to; verb != "move" { // something happens while it runs
+		g.change()
+		switch g.IntN(6) {
+		case 0:
+			g.add("abort", user)
+		case 1:
+			g.add("restart-coordinator")
+		case 2:
+			g.fail(g.pick([]string{from, to}))
+		case 3:
+			g.operate()
+		}
+	}
+	g.add("wait")
+	g.maybe(40, "advice")
+	g.meanwhile()
+	if g.chance(40) {
+		g.fail(g.pick([]string{from, to}))
+	}
+	g.maybe(40, "wait-cleanup")
+	if g.maybe(20, "undo", user) {
+		g.add("wait")
+		g.home[user] = from
+	}
+}
+
+func (g *generator) changeReplica(server string) {
+	replica := g.replica[server]
+	if g.chance(70) {
+		g.maybe(15, "stop-replication", server)
+		g.change()
+		g.add("switch-over", server)
+		g.swap(server)
+	} else {
+		g.add("stop-replication", server)
+		g.add("replica-remove", server)
+		delete(g.replica, server)
+		g.add("move", g.focus, replica)
+		g.add("wait")
+		g.maybe(80, "advice")
+		g.maybe(80, "start-replication", server)
+	}
+	g.meanwhile()
+}

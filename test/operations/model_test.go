@@ -1,0 +1,195 @@
+//go:build cyrus
+
+package operations
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// The invariants.
+const (
+	destroyed = "an acknowledged message is destroyed"
+	bounced   = "mail bounces"
+	exposed   = "a user reads another's mail"
+	reusedUID = "a UID names two messages"
+	hidden    = "a user does not see all their mail at the end"
+	unhealthy = "doctor's advice does not lead to a clean state"
+)
+
+// mail is what the users have been promised. Where an outcome is unknown it promises less, so that no run fails by chance.
+type mail struct {
+	people   map[string]*person // the present owner of each name
+	messages []*message
+	uids     map[uid]*message
+}
+
+// person is the owner of a name, from the creation of the inbox until its deletion.
+type person struct {
+	name     string
+	readers  map[string]bool // the names that may have a right on sharedFolder
+	versions map[string]int  // by folder, how often its name has been given to another folder
+	// mixedUp is set once a restored disk has the name under an earlier owner. Only a person can sort that mailbox's mail.
+	mixedUp bool
+}
+
+// promise is what may be expected of a message.
+type promise int
+
+const (
+	none    promise = iota // not acknowledged, deleted by its owner, or lost with its only disk
+	stored                 // some disk has it, but the server in use has lost it and no replica had it
+	visible                // its owner sees it at the end
+)
+
+type message struct {
+	id      string
+	owner   *person
+	folder  string // where it was put
+	text    string
+	promise promise
+	// excused are names that may read it in any case: a restore has undone what took their access away.
+	excused map[string]bool
+	setBack bool // a restore has freed its UID
+}
+
+// uid is the key under which a client caches a message.
+type uid struct {
+	owner         *person
+	folder        string
+	version       int
+	validity, uid string
+}
+
+var subject = regexp.MustCompile(`Subject: (m\d+)\r`)
+
+func (m *mail) newMessage(p *person, folder string) (*message, string) {
+	msg := &message{id: fmt.Sprint("m", len(m.messages)), owner: p, folder: folder, excused: map[string]bool{}}
+	m.messages = append(m.messages, msg)
+	body := strings.Repeat("Some text, so that messages differ in size and a copy takes time.\r\n", 5+len(m.messages)%3*40)
+	msg.text = fmt.Sprintf("From: sender@example.com\r\nMessage-ID: <%s@example.com>\r\nSubject: %[1]s\r\n\r\n%s", msg.id, body)
+	return msg, msg.text
+}
+
+func (m *mail) message(id string) *message {
+	i := slices.IndexFunc(m.messages, func(msg *message) bool { return msg.id == id })
+	if i < 0 {
+		fail(brokenTest, "unknown message "+id)
+	}
+	return m.messages[i]
+}
+
+func (m *message) String() string { return fmt.Sprintf("%s (%s, %s)", m.id, m.owner.name, m.folder) }
+
+func (m *mail) everyone() []*person {
+	return slices.SortedFunc(maps.Values(m.people), func(a, b *person) int { return strings.Compare(a.name, b.name) })
+}
+
+// release ends the promises for a person's messages in a folder, or in all if folder is empty.
+func (m *mail) release(p *person, folder string) {
+	for _, msg := range m.messages {
+		if msg.owner == p && (folder == "" || msg.folder == folder) {
+			msg.promise = none
+		}
+	}
+}
+
+// lower limits the promises for all messages of a person.
+func (m *mail) lower(p *person, to promise) {
+	for _, msg := range m.messages {
+		if msg.owner == p {
+			msg.promise = min(msg.promise, to)
+		}
+	}
+}
+
+// access returns the names that may read each message now.
+func (m *mail) access() map[*message][]string {
+	names := map[*message][]string{}
+	for _, msg := range m.messages {
+		if m.people[msg.owner.name] == msg.owner {
+			names[msg] = []string{msg.owner.name}
+			if msg.folder == sharedFolder {
+				names[msg] = slices.AppendSeq(names[msg], maps.Keys(msg.owner.readers))
+			}
+		}
+	}
+	return names
+}
+
+// saw checks what a reader has fetched from a folder.
+func (m *mail) saw(reader *person, f folder) {
+	for number, id := range f.messages {
+		msg := m.message(id)
+		shared := msg.folder == sharedFolder && msg.owner.readers[reader.name]
+		if msg.owner != reader && !shared && !msg.excused[reader.name] {
+			whose := "who has given no right on it, or has revoked it"
+			if m.people[msg.owner.name] != msg.owner {
+				whose = "who has been deleted"
+			}
+			fail(exposed, fmt.Sprintf("%s reads %s in %s; it belongs to a user %s", reader.name, msg, f.name, whose))
+		}
+		if msg.owner != reader {
+			continue
+		}
+		key := uid{reader, f.name, reader.versions[f.name], f.validity, number}
+		if before := m.uids[key]; before != nil && before != msg && !before.setBack && !msg.setBack {
+			fail(reusedUID, fmt.Sprintf("UID %s of %s with UIDVALIDITY %s was %s, and is now %s", number, f.name, f.validity, before, msg))
+		}
+		m.uids[key] = msg
+	}
+}
+
+// checkDisks fails if a promised message is on no disk.
+func (s *site) checkDisks() {
+	missing := slices.DeleteFunc(slices.Clone(s.messages), func(m *message) bool { return m.promise == none })
+	if !await(stepLimit/3, func() bool { // a scan can miss a file that is being moved
+		for _, n := range s.servers {
+			found := n.onDisk()
+			missing = slices.DeleteFunc(missing, func(m *message) bool { return found[m.id] })
+		}
+		return len(missing) == 0
+	}) {
+		fail(destroyed, fmt.Sprint("no disk has ", missing))
+	}
+}
+
+// replaceDisk runs change, which sets a stopped server's disk back, and lowers the promises that depended on that disk.
+func (s *site) replaceDisk(n *server, change func()) {
+	// A cleanup that has compared the files with this disk goes on to delete them, so they are no second copy.
+	settled := await(stepLimit, s.notCleaning)
+	for _, other := range s.servers { // nor are those whose deletion a replica has yet to repeat
+		if _, replica := s.role(other); other.stopSync != nil && replica != nil && replica.up() {
+			s.catchUp(other, stepLimit/3)
+		}
+	}
+	s.checkDisks()
+	records := s.records()
+	_, replica := s.role(n)
+	before := n.onDisk()
+	change()
+	n.lostData = true
+	disks := map[*server]map[string]bool{}
+	for _, other := range s.servers {
+		disks[other] = other.onDisk()
+	}
+	for _, m := range s.messages {
+		if !before[m.id] || disks[n][m.id] {
+			continue
+		}
+		inbox := records[s.internalName(m.owner.name)]
+		home := s.server(inbox.server)
+		m.setBack = m.setBack || home == n || inbox.state != "active"
+		switch {
+		case home != n && disks[home][m.id] && inbox.state == "active":
+		case home == n && disks[replica][m.id] && inbox.state == "active":
+		case settled && slices.ContainsFunc(s.servers, func(other *server) bool { return disks[other][m.id] }):
+			m.promise = min(m.promise, stored)
+		default:
+			m.promise = none
+		}
+	}
+}

@@ -1,0 +1,475 @@
+//go:build cyrus
+
+package operations
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends/move"
+)
+
+// operate runs a command as an operator does: first for the plan, and then with --yes. It remembers the advice of a failure.
+func (s *site) operate(args ...string) bool {
+	_, _, ok := s.operateWithOutput(args...)
+	return ok
+}
+
+func (s *site) operateWithOutput(args ...string) (out, messages string, ok bool) {
+	out, messages, ok = s.murderctl(args...)
+	if !ok && strings.Contains(messages, "repeat with --yes") {
+		args = append(args, "--yes")
+		out, messages, ok = s.murderctl(args...)
+	}
+	shown := messages + out
+	if slices.Contains(args, "check") || ok && slices.Contains(args, "set") { // long, and doctor repeats what matters
+		shown = ""
+	}
+	s.note(fmt.Sprintf("$ murderctl %s\n%.1500s", strings.Join(args, " "), shown))
+	if s.advice = nil; !ok {
+		s.advice = recommended(messages)
+	}
+	return out, messages, ok
+}
+
+// follow runs recommended commands, and those that their errors recommend.
+func (s *site) follow(list []advice) {
+	var tried [][]string
+	for len(list) > 0 && len(tried) < 20 {
+		a := list[0]
+		if list = list[1:]; !slices.ContainsFunc(tried, func(args []string) bool { return slices.Equal(args, a.args) }) {
+			tried, s.advice = append(tried, a.args), nil
+			s.followOne(a)
+			list = append(s.advice, list...)
+		}
+	}
+	s.advice = nil
+}
+
+// followOne supplies the operator's judgment: what the placeholders stand for, and whether a condition holds. The operator
+// knows which machines are down and which have lost data, and can look at the backends.
+func (s *site) followOne(a advice) {
+	var n *server
+	if i := slices.IndexFunc(a.args, func(word string) bool { return s.server(word) != nil }); i >= 0 {
+		n = s.server(a.args[i])
+	}
+	switch {
+	case a.is("resync") && n != nil: // it would use ssh
+		s.push(n)
+	case a.is("resync"):
+		for _, n := range s.servers {
+			s.push(n)
+		}
+	case a.is("backend", "fail-over") && n != nil:
+		if !n.up() || n.lostData || !a.conditional {
+			s.kill(n)
+			s.failOver(n)
+		}
+	case a.is("backend", "return") && n != nil:
+		s.returnServer(n, a.args[3:]...)
+	case a.is("backend", "forget") && n != nil: // even "if its disks are lost": the command must keep what a fenced backend has
+		s.forget(n, a.args)
+	case a.is("backend", "remove") && a.conditional: // "if its disks are lost": here they are replaced, and it returns
+	case a.is("backend", "add") && n != nil:
+		s.add(n)
+	case a.is("backend", "replica", "set") && n != nil && len(a.args) == 6 && s.server(a.args[5]) != nil:
+		s.setReplica(n, s.server(a.args[5]))
+	case a.is("mailbox", "remove"), a.is("mailbox", "resolve") && slices.Contains(a.args, "--deleted"):
+		if s.allUp() && s.bestHolder(a.args[2]) == nil {
+			s.operate(a.args...)
+		}
+	case a.is("mailbox", "discard") && n != nil:
+		if _, messages, _ := s.operateWithOutput(a.args...); strings.Contains(messages, "were found only at") {
+			s.copyByHand(n, inboxName.FindString(a.args[2]))
+		}
+	case a.is("mailbox", "restore"):
+		if s.bestHolder(a.args[2]) != nil {
+			s.operate(a.args...)
+		}
+	case slices.Contains(a.args, "SERVER"):
+		if holder := s.bestHolder(a.args[2]); holder != nil && s.allUp() {
+			args := slices.Clone(a.args)
+			args[slices.Index(args, "SERVER")] = holder.Server
+			if _, messages, _ := s.operateWithOutput(args...); strings.Contains(messages, "may be an earlier owner's") {
+				s.checkOwner(holder, args)
+			} else if strings.Contains(messages, "may have been revoked") {
+				s.acceptRights(messages)
+				s.operate(append(args, "--force")...)
+			}
+		}
+	default:
+		s.operate(a.args...)
+	}
+}
+
+// copyByHand follows the manual's advice for a copy that is kept because the backend in use has lost some of its messages.
+func (s *site) copyByHand(n *server, inbox string) {
+	if home := s.server(s.records()[inbox].server); home == nil || !home.lostData {
+		return
+	}
+	for _, m := range s.onlyOn(n) {
+		if m.promise == visible && s.internalName(m.owner.name) == inbox {
+			s.as(m.owner, func(c session) { c.change(fmt.Sprintf("APPEND INBOX {%d+}\r\n%s", len(m.text), m.text)) })
+		}
+	}
+}
+
+// checkOwner looks at the mail in the copy that a resolve would choose. It forces that, or discards an earlier owner's copy.
+func (s *site) checkOwner(n *server, resolve []string) {
+	inbox, disk := inboxName.FindString(resolve[2]), n.onDisk()
+	if slices.ContainsFunc(s.messages, func(m *message) bool {
+		return disk[m.id] && s.internalName(m.owner.name) == inbox && s.people[m.owner.name] != m.owner
+	}) {
+		s.checkAndDiscard(n, inbox)
+	} else {
+		s.operate(append(resolve, "--force")...)
+	}
+}
+
+// acceptRights counts the rights as granted that a refusal names. The operator has been told, and may be slow to revoke them.
+func (s *site) acceptRights(refusal string) {
+	for _, p := range s.people {
+		_, ids, _ := strings.Cut(refusal, s.internalName(p.name)+"."+sharedFolder+" (")
+		ids, _, _ = strings.Cut(ids, ")")
+		for _, reader := range userNames {
+			if slices.Contains(strings.Split(ids, ", "), s.address(reader)) {
+				p.readers[reader] = true
+			}
+		}
+	}
+}
+
+func (s *site) allUp() bool {
+	return !slices.ContainsFunc(s.servers, func(n *server) bool { return !n.up() })
+}
+
+// bestHolder returns the server in use that has a mailbox, and most of its owner's mail. Among equals it is the one that
+// the map names for the inbox.
+func (s *site) bestHolder(mailbox string) (best *server) {
+	most, records := -1, s.records()
+	home := records[mailbox].server
+	for _, name := range userNames {
+		if root := s.internalName(name); strings.HasPrefix(mailbox, root+".") {
+			home = records[root].server
+		}
+	}
+	for _, n := range s.servers {
+		if count := s.holds(n, mailbox); count >= 0 && (count > most || count == most && n.Server == home) && s.inUse(n) {
+			best, most = n, count
+		}
+	}
+	return best
+}
+
+// forget gives up the missing mailboxes after a loss of data or a restore of the map, unless another server still has some of them.
+func (s *site) forget(n *server, args []string) {
+	if failedOver, replica := s.role(n); !s.anyLostData() && !s.mapRestored || !n.up() || !failedOver && replica != nil && s.hasMore(replica, n) {
+		return
+	}
+	before := s.records()
+	for name, r := range before {
+		if r.state == "missing" && r.server == n.Server && (!s.allUp() || s.bestHolder(name) != nil) {
+			return
+		}
+	}
+	s.operate(args...)
+	s.undeleteSetAside(n, before, s.records())
+	after := s.records()
+	for name, p := range s.people {
+		if inbox := s.internalName(name); before[inbox].server == n.Server && after[inbox] == (record{}) {
+			s.note(name + " is given up")
+			delete(s.people, name)
+			for _, m := range s.messages {
+				if m.owner == p && m.promise == visible {
+					fail(hidden, fmt.Sprint("doctor had the operator give up ", m))
+				}
+			}
+			s.lower(p, none)
+		}
+	}
+}
+
+// undeleteSetAside follows the advice of forget for users who miss some mail.
+func (s *site) undeleteSetAside(n *server, before, after map[string]record) {
+	if failedOver, _ := s.role(n); !failedOver {
+		return
+	}
+	for name, r := range before {
+		for _, p := range s.everyone() {
+			inbox := s.internalName(p.name)
+			switch {
+			case r.server != n.Server || after[name] != (record{}):
+			case name == inbox && slices.ContainsFunc(s.messages, func(m *message) bool { return m.owner == p && m.promise == visible }):
+				s.operate("backend", "check")
+				s.operate("mailbox", "undelete", name, "--all")
+			case after[inbox].state == "active" && strings.HasPrefix(name, inbox+".") && len(s.misses(p)) > 0:
+				s.operate("backend", "check")
+				s.operate("mailbox", "undelete", name)
+			}
+		}
+	}
+}
+
+func (s *site) anyLostData() bool {
+	return slices.ContainsFunc(s.servers, func(n *server) bool { return n.lostData })
+}
+
+// hasMore reports whether one server has a message that must stay visible, and that the other lacks.
+func (s *site) hasMore(one, other *server) bool {
+	has, lacks := one.onDisk(), other.onDisk()
+	records := s.records()
+	return slices.ContainsFunc(s.messages, func(m *message) bool {
+		return m.promise == visible && has[m.id] && !lacks[m.id] && records[s.internalName(m.owner.name)].server == other.Server
+	})
+}
+
+// doctor follows the advice of all findings, and returns the problems among them.
+func (s *site) doctor() (problems []string) {
+	findings, err := query[[]admin.Finding](s, "doctor")
+	if err != nil {
+		return []string{err.Error()}
+	}
+	var list []advice
+	for _, f := range findings {
+		if f.Kind == "quorum" || f.Kind == "backup" { // the site has one coordinator, and no scheduled backups
+			continue
+		}
+		text := fmt.Sprintf("%s %s %s: %s -> %s", f.Level, f.Kind, f.Subject, f.Detail, f.Next)
+		s.note("doctor: " + text)
+		if _, stale, ok := strings.Cut(f.Detail, "on other backends now: "); ok {
+			f.Next = strings.Replace(f.Next, "NAME", stale, 1)
+		}
+		list = append(list, recommended(f.Next)...)
+		// That page recommends --force for what a return has left. Earlier releases say so themselves.
+		forceable := strings.Contains(f.Detail+f.Next, "see docs/replicas.md") || strings.Contains(f.Detail, "--force")
+		if n, name := s.server(f.Subject), inboxName.FindString(f.Detail); n != nil && name != "" && forceable {
+			s.checkAndDiscard(n, cmp.Or(deletedTree.FindString(f.Detail), name))
+		}
+		if n := s.server(f.Subject); n != nil && !n.lostData && strings.Contains(f.Next, "renamed on purpose") {
+			if _, replica := s.role(n); replica != nil && replica.lostData {
+				s.checkAndDiscard(replica, inboxName.FindString(f.Detail))
+			}
+		}
+		if n := s.server(f.Subject); n != nil && !n.stalled && strings.Contains(f.Detail, "can stop all replication") {
+			if _, replica := s.role(n); replica != nil {
+				s.checkAndDiscard(replica, cmp.Or(deletedTree.FindString(f.Detail), inboxName.FindString(f.Detail)))
+			}
+		}
+		if n := s.server(f.Subject); n != nil && n.up() && strings.Contains(f.Next, "sync_client -L -A") {
+			s.tool(n, "sync_client", "-L", "-A")
+		}
+		if f.Level == admin.LevelProblem {
+			problems = append(problems, text)
+		}
+	}
+	s.follow(append(list, s.adviceOnMoves()...))
+	return problems
+}
+
+// adviceOnMoves returns what murderctl move show recommends for the moves that have failed.
+func (s *site) adviceOnMoves() (list []advice) {
+	plans, _ := query[[]move.PlanStatus](s, "move", "status") // doctor reports a coordinator that does not respond
+	for _, p := range plans {
+		if p.Failed == 0 {
+			continue
+		}
+		p, _ = query[move.PlanStatus](s, "move", "status", fmt.Sprint(p.ID))
+		for _, m := range p.Moves {
+			if m.Next == "" {
+				continue
+			}
+			s.note(fmt.Sprintf("move %s of %s: %s -> %s", m.ID, m.Name, m.Error, m.Next))
+			if s.retries[m.ID]++; s.retries[m.ID] > 2 { // the operator gives up
+				list = append(list, advice{args: []string{"move", "abort", m.ID}})
+				continue
+			}
+			specific := recommended(m.Error)
+			if list = append(list, specific...); !slices.ContainsFunc(specific, func(a advice) bool { return a.is("move", "retry") }) {
+				list = append(list, recommended(m.Next)...) // a second retry would undo the flags of the first
+			}
+		}
+	}
+	return list
+}
+
+// idle reports whether no move, failover or return is running.
+func (s *site) idle() bool {
+	plans, err := query[[]move.PlanStatus](s, "move", "status")
+	return err == nil && !slices.ContainsFunc(plans, func(p move.PlanStatus) bool { return !p.Finished() }) &&
+		!slices.ContainsFunc(s.pairs(), func(p pair) bool { return p.Job != nil && !p.Job.Finished })
+}
+
+func (s *site) abort(p *person) {
+	if m, err := query[move.Status](s, "move", "show", s.address(p.name)); err == nil && m.ID != "" {
+		s.operate("move", "abort", m.ID)
+	}
+}
+
+func (s *site) failOver(n *server) {
+	if n.hung && s.config.is("replication", "direct") { // --is-off must be true
+		s.kill(n)
+	}
+	s.operate("backend", "fail-over", n.Server, "--is-off")
+}
+
+func (s *site) returnServer(n *server, flags ...string) {
+	if !n.up() {
+		flags = append(slices.Clone(flags), "--detach")
+	}
+	args := append([]string{"backend", "return", n.Server}, flags...)
+	if _, messages, _ := s.operateWithOutput(args...); strings.Contains(messages, "cannot be renamed back") && s.allUp() {
+		s.withoutConversations(func() { s.operate(args...) })
+	}
+}
+
+// withoutConversations follows the manual's advice for a copy that cannot be renamed back.
+func (s *site) withoutConversations(run func()) {
+	set := func(from, to string) {
+		for _, n := range s.servers {
+			if i := slices.Index(n.conf, "conversations: "+from); i >= 0 {
+				n.conf[i] = "conversations: " + to
+				s.configure(n)
+			}
+		}
+	}
+	set("yes", "no")
+	run()
+	set("no", "yes")
+	records := s.records()
+	for name := range s.people {
+		if home := s.server(records[s.internalName(name)].server); home != nil {
+			s.tool(home, "ctl_conversationsdb", "-R", s.address(name))
+		}
+	}
+}
+
+// add registers a server again. It keeps its address and its MUPDATE login.
+func (s *site) add(n *server) {
+	s.operate("backend", "add", n.Server, "--host", n.Host, "--tls", "none")
+}
+
+// setReplica declares a replica, sets up the replication, and copies the existing users.
+func (s *site) setReplica(n, replica *server) bool {
+	if !n.up() || !replica.up() {
+		return false
+	}
+	printed, _, ok := s.operateWithOutput("backend", "replica", "set", n.Server, "--on", replica.Server)
+	if !ok {
+		return false
+	}
+	if _, lines, relayed := strings.Cut(printed, "# imapd.conf\n"); relayed && s.config.is("replication", "relay") {
+		lines, _, _ = strings.Cut(lines, "# cyrus.conf")
+		for _, n := range []*server{n, replica} {
+			n.relayed = true
+			s.replicate(n, strings.NewReplacer("MUPDATE_AUTHNAME", n.Name, "MUPDATE_PASSWORD", password).Replace(lines))
+		}
+	} else { // also with a release that has no relay
+		s.replicate(n, "sync_log: yes", "sync_host: "+replica.Server, "sync_authname: cyrus", "sync_password: "+password,
+			"force_sasl_client_mech: PLAIN", "sync_repeat_interval: 0", "sync_reconnect_maxwait: 1")
+	}
+	s.tool(n, "sync_client", "-L", "-A")
+	return true
+}
+
+func (s *site) replicate(n *server, imapdConf ...string) {
+	n.endSync()
+	n.replicates, n.syncConf = true, imapdConf
+	s.configure(n)
+	n.startSync()
+}
+
+func (s *site) removeReplica(n *server) {
+	if _, replica := s.role(n); replica != nil && s.operate("backend", "replica", "remove", n.Server) {
+		for _, m := range s.onlyOn(replica) { // the operator has given up the failover that would have shown them
+			m.promise = min(m.promise, stored)
+		}
+		if s.config.is("replication", "direct") {
+			s.endReplication(n)
+		}
+		s.operate("backend", "set", replica.Server, "--drain=false")
+	}
+}
+
+// removeAndAdd keeps the data of a server that has failed over. A replica is erased in between, because the plan asks for that.
+func (s *site) removeAndAdd(n *server) {
+	failedOver, _ := s.role(n)
+	wasUp := n.up()
+	out, messages, ok := s.operateWithOutput("backend", "remove", n.Server)
+	if !ok {
+		return
+	}
+	for _, m := range s.onlyOn(n) { // the operator has not waited for backend return
+		m.promise = min(m.promise, stored)
+	}
+	if failedOver && s.config.is("replication", "direct") {
+		s.endReplication(n)
+	}
+	if !failedOver && strings.Contains(messages+out, "never start it with its old data") {
+		s.loseDisk(n)
+	}
+	if s.add(n); wasUp {
+		s.boot(n)
+		s.push(n)
+	}
+}
+
+func (s *site) lock(name, verb string) {
+	args := []string{"user", verb, s.address(name)}
+	if verb == "lock" {
+		args = append(args, "--reason", "test")
+	}
+	if s.operate(args...) {
+		s.locked[name] = true
+	}
+}
+
+// cleanedUp reports whether no move still keeps files on its source.
+func (s *site) cleanedUp() bool {
+	plans, err := query[[]move.PlanStatus](s, "move", "status")
+	return err == nil && !slices.ContainsFunc(plans, func(p move.PlanStatus) bool { return p.Leftovers > 0 })
+}
+
+func (s *site) notCleaning() bool {
+	plans, err := query[[]move.PlanStatus](s, "move", "status")
+	return err == nil && !slices.ContainsFunc(plans, func(p move.PlanStatus) bool { return p.Cleaning > 0 })
+}
+
+// onlyOn returns the messages that a server has, and their owner's backend lacks.
+func (s *site) onlyOn(n *server) (list []*message) {
+	records, disks := s.records(), map[string]map[string]bool{}
+	for _, other := range s.servers {
+		disks[other.Server] = other.onDisk()
+	}
+	for _, m := range s.messages {
+		if home := records[s.internalName(m.owner.name)].server; disks[n.Server][m.id] && (home == n.Server || !disks[home][m.id]) {
+			list = append(list, m)
+		}
+	}
+	return list
+}
+
+var (
+	inboxName   = regexp.MustCompile(`(\S+!)?user\.[a-z]+`)
+	deletedTree = regexp.MustCompile(`(\S+!)?DELETED\.user\.[a-z]+`)
+)
+
+// checkAndDiscard follows the advice to look at what a return has left, and then to discard it with --force. The operator
+// does not if the server has mail that a user is still waiting for, except what has to be saved by hand.
+func (s *site) checkAndDiscard(n *server, inbox string) {
+	records := s.records()
+	only := slices.DeleteFunc(s.onlyOn(n), func(m *message) bool { // without the mail of others who are served there
+		name := s.internalName(m.owner.name)
+		return name != inbox && records[name].server == n.Server
+	})
+	if slices.ContainsFunc(only, func(m *message) bool { return m.promise == visible && !m.owner.mixedUp }) {
+		return
+	}
+	for _, m := range only {
+		m.promise = none
+	}
+	s.operate("mailbox", "discard", inbox, "--at", n.Server, "--force")
+}

@@ -1,0 +1,262 @@
+//go:build cyrus
+
+package operations
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+)
+
+// finalLimit is how long the site may take to recover at the end, and stuckLimit how long it may make no progress.
+const finalLimit, stuckLimit = 3 * time.Minute, 30 * time.Second
+
+// outcome is the result of a script.
+type outcome struct {
+	failure *failure // nil if all invariants held
+	ran     int      // steps
+	account string
+}
+
+// run plays a script on a new site with the programs in bin.
+func run(bin string, sc script) (o outcome) {
+	s := &site{config: sc.config, bin: bin, began: time.Now(), retries: map[string]int{}, locked: map[string]bool{},
+		mail: mail{people: map[string]*person{}, uids: map[uid]*message{}}}
+	defer s.close()
+	defer func() {
+		if r := recover(); r != nil {
+			var ok bool
+			if o.failure, ok = r.(*failure); !ok {
+				panic(r)
+			}
+			if os.Getenv("MURDER_KEEP") != "" && s.rig != nil {
+				s.note(s.rig.Logs(3000) + s.cluster.Logs(300))
+			} else if o.failure.kind == brokenTest && s.rig != nil {
+				s.note(s.rig.Logs(15) + s.cluster.Logs(15))
+			}
+		}
+		o.account = s.log.String()
+	}()
+	s.start()
+	s.check()
+	for _, st := range sc.steps {
+		o.ran++
+		fmt.Fprintf(&s.log, "%6.1f %s\n", time.Since(s.began).Seconds(), st)
+		s.do(st)
+		s.check()
+	}
+	s.finish()
+	return o
+}
+
+// check tests the invariants that hold at all times.
+func (s *site) check() {
+	s.checkDisks()
+	blocked := s.blocked()
+	for _, p := range s.everyone() {
+		if !blocked[p.name] {
+			s.look(p, len(blocked) > 0)
+		}
+	}
+}
+
+// do runs a step, unless it names a user or server that does not exist.
+func (s *site) do(st step) {
+	if verbs[st[0]] == 0 {
+		s.doGlobal(st[0])
+	} else if st[0] == "create-user" {
+		s.createUser(st[1], s.server(st[2]))
+	} else if n := s.server(st[1]); n != nil {
+		s.doOnServer(st, n)
+	} else if p := s.people[st[1]]; p != nil {
+		s.doOnUser(st, p)
+	}
+}
+
+func (s *site) doGlobal(verb string) {
+	switch verb {
+	case "check":
+		s.operate("backend", "check")
+	case "doctor":
+		s.doctor()
+	case "advice": // of the last command, and of failed moves
+		s.follow(append(s.advice, s.adviceOnMoves()...))
+	case "save-map":
+		s.saveMap()
+	case "restore-map":
+		s.restoreMap()
+	case "restart-coordinator":
+		s.restartCoordinator()
+	case "wait":
+		limit := stepLimit
+		if slices.ContainsFunc(s.servers, func(n *server) bool { return !n.up() || n.stalled }) { // the work may wait for it
+			limit /= 3
+		}
+		await(limit, s.idle)
+	case "wait-cleanup":
+		await(2*keep+time.Second, s.cleanedUp)
+	}
+}
+
+func (s *site) doOnServer(st step, n *server) {
+	switch st[0] {
+	case "expire": // the nightly job, after the retention time
+		if n.up() {
+			s.tool(n, "cyr_expire", "-E", "0", "-D", "0", "-X", "0")
+		}
+	case "sync-all": // as from cron
+		if n.up() && n.replicates {
+			s.tool(n, "sync_client", "-L", "-A")
+		}
+	case "drain":
+		s.operate("backend", "drain", n.Server, "--detach")
+	case "fail-over":
+		s.failOver(n)
+	case "switch-over":
+		s.operate("backend", "switch-over", n.Server)
+	case "return":
+		s.returnServer(n)
+	case "return-discard":
+		s.returnServer(n, "--discard")
+	case "replica-set":
+		if replica := s.server(st[2]); replica != nil {
+			s.setReplica(n, replica)
+		}
+	case "replica-remove":
+		s.removeReplica(n)
+	case "remove-and-add":
+		s.removeAndAdd(n)
+	case "kill":
+		s.kill(n)
+	case "hang":
+		s.hang(n)
+	case "boot":
+		s.boot(n)
+	case "stop-replication":
+		s.catchUp(n, catchUpLimit)
+		n.endSync()
+		n.stalled = n.replicates
+	case "start-replication":
+		n.stalled = false
+		n.startSync()
+		s.catchUp(n, catchUpLimit)
+	case "snapshot":
+		s.takeSnapshot(n)
+	case "restore-disk":
+		s.restoreDisk(n)
+	case "lose-disk":
+		s.loseDisk(n)
+	}
+}
+
+func (s *site) doOnUser(st step, p *person) {
+	last, blocked := st[len(st)-1], s.blocked()[p.name]
+	inSession := func(do func(session, *person, string)) { s.as(p, func(c session) { do(c, p, last) }) }
+	switch verb := st[0]; {
+	case verb == "deliver" && blocked:
+		s.deliver(p, time.Second)
+	case verb == "deliver":
+		s.deliver(p, stepLimit)
+	case verb == "move":
+		s.operate("move", "user", s.address(p.name), "--to", last+".rig.test", "--detach")
+	case verb == "move-slowly":
+		s.operate("move", "user", s.address(p.name), "--to", last+".rig.test", "--detach", "--rate", "10kB/s")
+	case verb == "undo":
+		s.operate("move", "undo", s.address(p.name), "--detach")
+	case verb == "abort":
+		s.abort(p)
+	case verb == "discard":
+		s.operate("mailbox", "discard", s.internalName(p.name), "--at", last+".rig.test")
+	case verb == "lock", verb == "unlock":
+		s.lock(p.name, verb)
+	case verb == "undelete":
+		s.operate("mailbox", "undelete", s.internalName(p.name)+"."+last)
+	case blocked:
+	case verb == "append":
+		inSession(func(c session, p *person, folder string) { s.appendTo(c, p, folder) })
+	case verb == "expunge":
+		inSession(s.expunge)
+	case verb == "rename-folder":
+		inSession(s.renameFolder)
+	case verb == "delete-folder":
+		inSession(s.deleteFolder)
+	case verb == "grant", verb == "revoke":
+		inSession(func(c session, p *person, reader string) { s.setRight(c, p, reader, verb == "grant") })
+	case verb == "delete-user":
+		s.deleteUser(p)
+	case verb == "rename-user":
+		s.renameUser(p, last)
+	}
+}
+
+// finish repairs the faults, and follows doctor's advice until the site is clean.
+func (s *site) finish() {
+	fmt.Fprintf(&s.log, "%6.1f the end: repairs\n", time.Since(s.began).Seconds())
+	for name := range s.locked {
+		s.lock(name, "unlock")
+	}
+	var last failure
+	began := time.Now()
+	for before, changed, round := "", began, 0; round < 4 || time.Since(changed) < stuckLimit && time.Since(began) < finalLimit; round++ {
+		time.Sleep(time.Duration(min(round, 3)) * time.Second)
+		s.repair()
+		await(stepLimit/3, s.idle)
+		problems := s.doctor()
+		s.checkDisks()
+		if last = s.unseen(); len(problems) > 0 {
+			last = failure{unhealthy, strings.Join(problems, "\n")}
+		} else if last.kind == "" && !s.idle() {
+			last = failure{unhealthy, "a move or failover does not finish"}
+		} else if last.kind == "" && slices.ContainsFunc(s.servers, s.lags) {
+			last = failure{unhealthy, "replication does not catch up"}
+		} else if last.kind == "" {
+			await(2*keep+time.Second, s.cleanedUp)
+			s.checkDisks()
+			return
+		}
+		if text := last.Error(); text != before {
+			before, changed = text, time.Now()
+			s.operate("backend", "check")
+		}
+	}
+	fail(last.kind, last.detail)
+}
+
+// repair boots all servers and resumes replication. A backend that has lost its disk waits for its replica to take over.
+func (s *site) repair() {
+	for _, n := range s.servers {
+		n.stalled = false
+		if !n.up() {
+			if _, replica := s.role(n); replica == nil || !n.lostData || !s.hasMore(replica, n) {
+				s.boot(n)
+			}
+		} else if n.pushDue {
+			s.push(n)
+		}
+		n.startSync()
+	}
+	for _, n := range s.servers {
+		s.catchUp(n, catchUpLimit)
+	}
+}
+
+// unseen sends everyone a message, and reports who does not get it or does not see all their mail.
+func (s *site) unseen() failure {
+	for _, p := range s.everyone() {
+		if !s.deliver(p, stepLimit) {
+			return failure{hidden, "mail for " + p.name + " is deferred"}
+		}
+		if missing := s.misses(p); len(missing) > 0 {
+			return failure{hidden, fmt.Sprint(p.name, " does not see ", missing)}
+		}
+	}
+	return failure{}
+}
+
+// misses returns the messages that a user should see, and does not.
+func (s *site) misses(p *person) []*message {
+	seen := s.look(p, false)
+	return slices.DeleteFunc(slices.Clone(s.messages), func(m *message) bool { return m.owner != p || m.promise != visible || seen[m.id] })
+}

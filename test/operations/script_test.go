@@ -1,0 +1,131 @@
+package operations
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// options are the settings that a configuration can have, each with its values. The first value is the default.
+var options = map[string][]string{
+	"separator":     {"dot", "slash"},
+	"domains":       {"no", "yes"},
+	"delete":        {"delayed", "immediate"},
+	"expunge":       {"delayed", "immediate"},
+	"conversations": {"no", "yes"},
+	"archive":       {"no", "yes"},
+	"metadata":      {"no", "yes"},
+	"layout":        {"current", "legacy", "upgraded"}, // upgraded: the first users have the layout from before Cyrus 3.6
+	"replicas":      {"0", "1", "2"},                   // be3 is the replica of be1, and be4 that of be2
+	// relay: the servers are set up once, as murderctl says, and never edited. direct: they replicate to each other, and
+	// the operator heeds the manual's warnings about that.
+	"replication": {"relay", "direct"},
+}
+
+// verbs are the kinds of steps, with the number of their arguments.
+var verbs = map[string]int{
+	// Users.
+	"deliver": 1, "append": 2, "expunge": 2, "rename-folder": 2, "delete-folder": 2, "grant": 2, "revoke": 2,
+	// Administrators of Cyrus.
+	"create-user": 2, "delete-user": 1, "rename-user": 2, "expire": 1, "sync-all": 1,
+	// The operator.
+	"move": 2, "move-slowly": 2, "undo": 1, "abort": 1, "drain": 1, "discard": 2, "check": 0, "doctor": 0, "advice": 0,
+	"fail-over": 1, "switch-over": 1, "return": 1, "return-discard": 1, "replica-set": 2, "replica-remove": 1, "remove-and-add": 1,
+	"save-map": 0, "restore-map": 0, "lock": 1, "unlock": 1, "undelete": 2, "wait": 0, "wait-cleanup": 0,
+	// Faults, and their repair.
+	"kill": 1, "hang": 1, "boot": 1, "stop-replication": 1, "start-replication": 1, "snapshot": 1, "restore-disk": 1, "lose-disk": 1,
+	"restart-coordinator": 0,
+}
+
+// config has the options that differ from their defaults.
+type config map[string]string
+
+func (c config) get(option string) string {
+	if value, ok := c[option]; ok {
+		return value
+	}
+	return options[option][0]
+}
+
+func (c config) is(option, value string) bool { return c.get(option) == value }
+
+func (c config) replicas() int { return slices.Index(options["replicas"], c.get("replicas")) }
+
+// step is a verb and its arguments.
+type step []string
+
+func (s step) String() string { return strings.Join(s, " ") }
+
+// script is one run. It begins with the users ann and bob on be1 and cat on be2, who have mail in all their folders.
+type script struct {
+	config config
+	steps  []step
+}
+
+func (s script) String() string {
+	lines := []string{"config"}
+	for _, option := range slices.Sorted(maps.Keys(s.config)) {
+		lines[0] += " " + option + "=" + s.config[option]
+	}
+	for _, st := range s.steps {
+		lines = append(lines, st.String())
+	}
+	return strings.Join(lines, "\n") + "\n"
+}
+
+// parseScript reads what String writes. Text from # to the end of a line is a comment.
+func parseScript(text string) (script, error) {
+	s := script{config: config{}}
+	for line := range strings.Lines(text) {
+		line, _, _ = strings.Cut(line, "#")
+		words := strings.Fields(line)
+		if len(words) == 0 {
+			continue
+		}
+		if words[0] == "config" {
+			for _, word := range words[1:] {
+				option, value, _ := strings.Cut(word, "=")
+				if !slices.Contains(options[option], value) {
+					return s, fmt.Errorf("unknown setting %q", word)
+				}
+				s.config[option] = value
+			}
+		} else if count, ok := verbs[words[0]]; ok && count == len(words)-1 {
+			s.steps = append(s.steps, words)
+		} else {
+			return s, fmt.Errorf("unknown step, or wrong number of arguments: %q", step(words))
+		}
+	}
+	return s, nil
+}
+
+// shrink returns a script that still fails, and from which no step or option can be removed. It removes large chunks
+// first, because a trial takes seconds. fails returns how many steps ran until the failure, and false if there was none.
+func shrink(s script, fails func(script) (int, bool)) script {
+	try := func(c config, steps []step) bool {
+		ran, failed := fails(script{c, steps})
+		if failed {
+			s = script{c, steps[:ran]}
+		}
+		return failed
+	}
+	for size := max(len(s.steps)/2, 1); ; size = max(size/2, 1) {
+		before := len(s.steps)
+		for end := len(s.steps); end > 0; end = min(end-size, len(s.steps)) {
+			try(s.config, slices.Concat(s.steps[:max(end-size, 0)], s.steps[end:]))
+		}
+		if size == 1 && len(s.steps) == before {
+			break
+		}
+	}
+	if len(s.config) > 1 && s.config.replicas() > 0 && try(config{"replicas": s.config["replicas"]}, s.steps) { // the usual result
+		return s
+	}
+	for _, option := range slices.Sorted(maps.Keys(s.config)) {
+		c := maps.Clone(s.config)
+		delete(c, option)
+		try(c, s.steps)
+	}
+	return s
+}
