@@ -49,6 +49,10 @@ func domainOf(user string) string {
 func pick[T any](g *generator, list ...T) T { return list[g.IntN(len(list))] }
 
 func (g *generator) child(m mailbox) mailbox {
+	if g.rev2 && g.IntN(3) == 0 {
+		m.path += "/" + pick(g, "Räder", "Ra\u0308der", "日本")
+		return m
+	}
 	m.path += "/" + pick(g, levels...)
 	return m
 }
@@ -154,7 +158,7 @@ func (g *generator) envelope() (from string, recipients []string) {
 	for range 1 + g.IntN(3) {
 		m := pick(g, g.known...)
 		detail := strings.TrimPrefix(m.path, "/")
-		if strings.ContainsAny(detail, " ()[]&") { // not in an address
+		if strings.ContainsAny(detail, " ()[]&ä\u0308日") { // not in an address
 			detail = "none"
 		}
 		to := strings.TrimSuffix(m.owner, m.domain)

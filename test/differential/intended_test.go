@@ -8,10 +8,11 @@ import (
 	"slices"
 	"strings"
 
+	"murder/internal/mbox"
 	"murder/test/kit/imapline"
 )
 
-// This file has every exception to the comparison. The numbers are those of docs/cyrus-differences.md.
+// This file has every exception to the comparison. The numbers are those of docs/limitations.md.
 
 func (st step) verb() string {
 	verb, _, _ := strings.Cut(st.command, " ")
@@ -24,6 +25,23 @@ func (st step) forCyrus() string {
 		return st.command
 	}
 	return strings.Replace(st.command, `"" "inbox`, `"" "INBOX`, 1)
+}
+
+// askCyrus runs a step at the single server. Its listings come from a session without IMAP4rev2, with which Cyrus crashes at
+// a name that is not a mailbox (12).
+func (s *site) askCyrus(st step) imapline.Reply {
+	if !s.rev2 || st.verb() != "LIST" && st.verb() != "LSUB" {
+		return s.single.do(st.user, st.forCyrus())
+	}
+	command, err := mbox.EncodeUTF7(st.forCyrus())
+	r := s.lister.do(st.user, command)
+	for i := 0; i < len(r.Lines) && err == nil; i++ {
+		r.Lines[i], err = mbox.DecodeUTF7(r.Lines[i])
+	}
+	if err != nil {
+		s.single.t.Fatal(err)
+	}
+	return r
 }
 
 // intendedRefusal reports whether the frontend refused what only a single server can do.
@@ -57,6 +75,7 @@ func hiddenMailbox(st step, ours, single imapline.Reply) bool {
 var (
 	listLine  = regexp.MustCompile(`^(\* (?:LIST|LSUB)) \(([^)]*)\)(.*)$`)
 	noMailbox = regexp.MustCompile(`Noselect|NonExistent`)
+	literal   = regexp.MustCompile(`\{\d+\}\r\n`)
 	quotaUsed = regexp.MustCompile(`\(STORAGE \d+`)
 	deletedAt = regexp.MustCompile(`(DELETED.*[./])[0-9A-F]{8}`)
 )
@@ -87,6 +106,7 @@ func (s *site) canonical(st step, r imapline.Reply, stale map[string]bool) []str
 		if strings.HasPrefix(line, "* OK ") || line == "* BAD Invalid tag" {
 			continue
 		}
+		line = literal.ReplaceAllString(line, "") // Cyrus sends UTF-8 names so
 		if m := listLine.FindStringSubmatch(line); m != nil {
 			flags := strings.Fields(m[2])
 			if stale[strings.ReplaceAll(m[3], `"`, "")] || anyLevels && noMailbox.MatchString(m[2]) { // 5, 6, 9

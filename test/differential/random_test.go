@@ -14,6 +14,7 @@ import (
 
 var layouts = map[string]layout{
 	"slash-domains":      {unix: true, virtual: true},
+	"IMAP4rev2":          {unix: true, rev2: true},
 	"dot":                {},
 	"slash-crossdomains": {unix: true, virtual: true, options: map[string]string{"crossdomains": "true"}},
 	"dot-crossdomains":   {virtual: true, options: map[string]string{"crossdomains": "true", "crossdomains_onlyother": "true"}},
@@ -56,7 +57,7 @@ func (s *site) compare(t *testing.T, i int, st step) bool {
 	if intendedRefusal(st, ours) {
 		return false
 	}
-	single := s.single.do(st.user, st.forCyrus())
+	single := s.askCyrus(st)
 	if hiddenMailbox(st, ours, single) {
 		return false
 	}

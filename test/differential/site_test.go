@@ -29,6 +29,7 @@ const (
 type layout struct {
 	unix    bool              // unixhierarchysep and altnamespace
 	virtual bool              // virtdomains
+	rev2    bool              // Cyrus 3.10, and sessions enable IMAP4rev2
 	options map[string]string // further options of imapd.conf, which have the same names in our [namespace]
 }
 
@@ -65,6 +66,7 @@ func (l layout) adminName(user, folder string) string {
 type side struct {
 	t          *testing.T
 	imap, lmtp string
+	rev2       bool
 	sessions   map[string]*imapline.Conn
 	mta        *textproto.Conn
 	mtaConn    net.Conn
@@ -74,6 +76,7 @@ type side struct {
 type site struct {
 	layout
 	ours, single *side
+	lister       *side // the single server without IMAP4rev2
 	backends     []*cyrus.Node
 	reference    *cyrus.Node
 }
@@ -113,16 +116,21 @@ func newSite(t *testing.T, l layout) *site {
 	for _, user := range l.users() {
 		args = append(args, "--user", user+":"+password)
 	}
+	releases := map[string]cyrus.Release{}
+	if l.rev2 {
+		releases[""] = cyrus.Release310
+	}
 	cluster := harness.Start(t, harness.Options{Net: n, Coordinators: 1, Args: args})
-	murder := cyrus.Start(t, cyrus.Options{Net: n, Unix: l.unix, Users: []string{}, Mupdate: cluster.Addr("c1", "mupdate"),
+	murder := cyrus.Start(t, cyrus.Options{Net: n, Releases: releases, Unix: l.unix, Users: []string{}, Mupdate: cluster.Addr("c1", "mupdate"),
 		Conf: map[string][]string{"": slices.Concat(conf, []string{"allowallsubscribe: yes"})}})
-	single := cyrus.Start(t, cyrus.Options{Backends: 1, Unix: l.unix, Users: []string{}, Conf: map[string][]string{"": conf}}).Node("be1")
+	single := cyrus.Start(t, cyrus.Options{Backends: 1, Releases: releases, Unix: l.unix, Users: []string{}, Conf: map[string][]string{"": conf}}).Node("be1")
 	if err := cluster.AwaitBackends(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	s := &site{layout: l, backends: murder.Backends(), reference: single,
-		ours:   &side{t: t, imap: cluster.Addr("f1", "imap"), lmtp: trusted, sessions: map[string]*imapline.Conn{}},
-		single: &side{t: t, imap: single.Addr(cyrus.IMAPPort), lmtp: single.Addr(cyrus.TrustedLMTPPort), sessions: map[string]*imapline.Conn{}},
+		ours:   &side{t: t, rev2: l.rev2, imap: cluster.Addr("f1", "imap"), lmtp: trusted, sessions: map[string]*imapline.Conn{}},
+		single: &side{t: t, rev2: l.rev2, imap: single.Addr(cyrus.IMAPPort), lmtp: single.Addr(cyrus.TrustedLMTPPort), sessions: map[string]*imapline.Conn{}},
+		lister: &side{t: t, imap: single.Addr(cyrus.IMAPPort), sessions: map[string]*imapline.Conn{}},
 	}
 	for i, user := range l.users() {
 		s.create(l.adminName(user, ""), i)
@@ -156,6 +164,9 @@ func (s *side) session(user string) *imapline.Conn {
 		s.t.Fatalf("%s at %s: %v", user, s.imap, err)
 	}
 	s.sessions[user] = c
+	if s.rev2 && !strings.Contains(s.ok(user, "ENABLE IMAP4rev2"), "IMAP4rev2") {
+		s.t.Fatalf("%s has not enabled IMAP4rev2", s.imap)
+	}
 	return c
 }
 

@@ -97,10 +97,12 @@ func TestKilledWhileMoving(t *testing.T) {
 		if copied != 0 && copied != messages {
 			t.Errorf("%s killed, the client was told %q: %d of %d were copied", who, answer, copied, messages)
 		}
-		eventually(t, "both backends are used again", func() bool {
-			r, err := at(t, "erin").Conn.Do(`LIST "" "*" RETURN (STATUS (MESSAGES))`)
-			return err == nil && !strings.Contains(strings.Join(r.Lines, " "), "UNAVAILABLE")
-		})
+		for _, addr := range []string{world.F1, world.F2} {
+			eventually(t, "both backends are used again", func() bool {
+				r, err := dial(t, addr, "erin").Conn.Do(`LIST "" "*" RETURN (STATUS (MESSAGES))`)
+				return err == nil && !strings.Contains(strings.Join(r.Lines, " "), "UNAVAILABLE")
+			})
+		}
 	}
 	t.Logf("%v", told)
 }

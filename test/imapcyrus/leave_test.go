@@ -4,6 +4,7 @@ package imapcyrus
 
 import (
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -45,11 +46,11 @@ func TestMoveRemovesNothing(t *testing.T) {
 				if _, err := c.Send("IDLE"); err != nil {
 					t.Fatal(err)
 				}
-				all.Go(func() { waitForEnd(t, c) })
+				all.Go(func() { waitForEnd(t, c, true) })
 				continue
 			}
 			all.Go(func() {
-				askUntilEnd(t, c, []string{"NOOP", "UID FETCH 1:* FLAGS", "UID SEARCH ALL", "STATUS kept (MESSAGES)"}[n%4])
+				askUntilEnd(t, c, stop, []string{"NOOP", "UID FETCH 1:* FLAGS", "UID SEARCH ALL", "STATUS kept (MESSAGES)"}[n%4])
 			})
 		}
 		for _, cmd := range []string{`LSUB "" kept`, `LIST (SUBSCRIBED) "" kept`, "STATUS INBOX (UIDVALIDITY)", "GETMETADATA kept /shared/comment"} {
@@ -103,25 +104,37 @@ func TestMoveRemovesNothing(t *testing.T) {
 	}
 }
 
-// waitForEnd hears what a client in IDLE is told.
-func waitForEnd(t *testing.T, c *client) {
-	for {
+// waitForEnd hears what a client in IDLE is told, until its session ends or has resumed.
+func waitForEnd(t *testing.T, c *client, mayResume bool) {
+	defer c.Close()
+	for resumed := false; !resumed; {
 		line, err := c.Line(time.Minute)
 		if err != nil {
 			return
 		}
+		resumed = mayResume && strings.HasSuffix(line, " RECENT")
 		if strings.Contains(line, "EXPUNGE") || strings.Contains(line, "VANISHED") {
 			t.Errorf("in IDLE: %q", line)
 		}
 	}
 }
 
-// askUntilEnd gives a command until the session ends. The first answer is right.
-func askUntilEnd(t *testing.T, c *client, cmd string) {
+// askUntilEnd gives a command until the session ends, or once more after stop. The first answer is right.
+func askUntilEnd(t *testing.T, c *client, stop <-chan struct{}, cmd string) {
+	defer c.Close()
 	var want string
-	for n := 0; ; n++ {
+	for n, last := 0, false; !last; n++ {
+		select {
+		case <-stop:
+			last = true
+		default:
+		}
 		r, err := c.Conn.Do("%s", cmd)
-		got := strings.Join(r.Lines, "\n")
+		// A session that resumes is told these again, and loses \Recent.
+		r.Lines = slices.DeleteFunc(r.Lines, func(line string) bool {
+			return like("* FLAGS ...", line) || like("* OK [PERMANENTFLAGS...", line) || like("* ... RECENT", line)
+		})
+		got := strings.ReplaceAll(strings.Join(r.Lines, "\n"), `\Recent `, "")
 		if n == 0 {
 			want = got
 		}
@@ -167,10 +180,10 @@ func TestRenameRemovesNothing(t *testing.T) {
 					if _, err := c.Send("IDLE"); err != nil {
 						t.Fatal(err)
 					}
-					all.Go(func() { waitForEnd(t, c) })
+					all.Go(func() { waitForEnd(t, c, false) })
 					continue
 				}
-				all.Go(func() { askUntilEnd(t, c, []string{"NOOP", "UID FETCH 1:* FLAGS", "UID SEARCH ALL"}[n%3]) })
+				all.Go(func() { askUntilEnd(t, c, nil, []string{"NOOP", "UID FETCH 1:* FLAGS", "UID SEARCH ALL"}[n%3]) })
 			}
 		}
 		admin.ok("RENAME %s %s", was, is)

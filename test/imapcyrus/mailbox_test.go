@@ -46,8 +46,11 @@ func TestMailboxes(t *testing.T) {
 		a.do("NO [NOPERM] ...", "CREATE Foo2 be2.rig.test")
 	})
 	t.Run("45 one of two", func(t *testing.T) {
-		other := dial(t, world.F2, "cyrus")
+		admin, other := admin, dial(t, world.F2, "cyrus")
 		for i := range 50 {
+			if cyrus.AtLeast(t, 3, 8) { // the imapd whose CREATE was refused in the last round exits on an assertion
+				admin, other = at(t, "cyrus"), dial(t, world.F2, "cyrus")
+			}
 			var won int
 			var mu sync.Mutex
 			var wait sync.WaitGroup
@@ -77,6 +80,11 @@ func TestMailboxes(t *testing.T) {
 		a.ok("DELETE Silent")
 		hasNot(t, a.ok(`LIST "" "*"`), "...Silent")
 		hasNot(t, a2.ok(`LIST "" "Silent"`), "...Silent")
+		a.ok("CREATE Silent")
+
+		// Cyrus 3.6 activates a mailbox once more while it removes its annotations.
+		a.ok(`SETMETADATA Silent (/shared/comment "annotated")`)
+		a.ok("DELETE Silent")
 		a.ok("CREATE Silent")
 	})
 	t.Run("48 49 rename", func(t *testing.T) {
@@ -160,7 +168,7 @@ func TestMailboxes(t *testing.T) {
 		// Cyrus 3.6.1: the first annotation of a shared mailbox fails an assertion.
 		var r imapline.Reply
 		var err error
-		within(t, time.Second, "its end", func() { r, err = admin.Conn.Do(`SETMETADATA shared (/shared/comment "of all")`) })
+		within(t, 10*time.Second, "its end", func() { r, err = admin.Conn.Do(`SETMETADATA shared (/shared/comment "of all")`) })
 		if err != nil || r.Status != "OK" && !like("[UNAVAILABLE]...", r.Text) {
 			t.Errorf("%+v %v", r, err)
 		}

@@ -11,9 +11,11 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"murder/test/cyrus"
 	"murder/test/kit/imapline"
 )
 
@@ -121,7 +123,11 @@ func TestMessages(t *testing.T) {
 		e.ok("SELECT To")
 		has(t, e.ok("UID REPLACE 1 To {%d+}\r\n%s", len(m), m), "* 1 EXPUNGE")
 		has(t, e.ok("UID SEARCH SUBJECT replacement"), "* SEARCH 3")
-		e.ok("REPLACE * To {%d+}\r\n%s", len(m), m)
+		last := "*"
+		if cyrus.AtLeast(t, 3, 10) { // it has its own REPLACE, which takes only a number (imapd.c, cmdloop)
+			last = "2"
+		}
+		e.ok("REPLACE %s To {%d+}\r\n%s", last, len(m), m)
 		has(t, e.ok("UID SEARCH SUBJECT replacement"), "* SEARCH 4")
 	})
 	t.Run("89 CATENATE", func(t *testing.T) {
@@ -138,12 +144,10 @@ func TestMessages(t *testing.T) {
 	t.Run("101 102 103 searches", func(t *testing.T) {
 		e.ok("SELECT Parts")
 		has(t, e.ok("SEARCH RETURN (ALL) TEXT {4+}\r\nbody"), `* ESEARCH (TAG "t...") ALL 1:2`)
-		e.do("BAD...", "SEARCH BADKEY {70000}")
-		began := time.Now()
-		e.ok("NOOP")
-		if time.Since(began) > time.Second {
-			t.Error("slow after a refused literal")
-		}
+		quickOnce(t, time.Second, "NOOP after a refused literal", func() {
+			e.do("BAD...", "SEARCH BADKEY {70000}")
+			e.ok("NOOP")
+		})
 		lines := e.ok(`ESEARCH IN (mailboxes ("Parts" %s)) RETURN (ALL COUNT) TEXT "body"`, pool)
 		has(t, lines, `* ESEARCH (TAG "t..." MAILBOX Parts UIDVALIDITY ...) UID ...ALL 1:2...`)
 		has(t, lines, `* ESEARCH (TAG "t..." MAILBOX "Shared Folders/pool" UIDVALIDITY ...) UID ...ALL 1:...`)
@@ -155,12 +159,12 @@ func TestMessages(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if line, err := e.Line(2 * time.Second); err != nil || !strings.HasPrefix(line, "+ ") {
+		if line, err := e.Line(imapline.Timeout); err != nil || !strings.HasPrefix(line, "+ ") {
 			t.Fatal(line, err)
 		}
 		other.append("Parts", message("news"))
 		for line := ""; line != "* 3 EXISTS"; { // before DONE, which would bring it in any case
-			if line, err = e.Line(2 * time.Second); err != nil {
+			if line, err = e.Line(imapline.Timeout); err != nil {
 				t.Fatal("no news during IDLE: ", err)
 			}
 		}
@@ -187,13 +191,21 @@ func TestMessages(t *testing.T) {
 	t.Run("a mailbox is deleted while it is selected", func(t *testing.T) {
 		// Cyrus: with delete_mode immediate the sessions of that mailbox end, without a word. A command would race with that.
 		reader := bereft(at(t, "erin"), direct(t, world.Be1, "erin"), "Doomed")
+		eventually(t, "the frontend has lost the connection", func() bool {
+			out, err := world.Cluster.Murderctl(t.Context(), "f1", "session", "list", "--user", "erin")
+			return err == nil && strings.Count(string(out), "Doomed") == strings.Count(string(out), "Doomed (detached)")
+		})
+		_, _ = reader.Send("NOOP") // the session may have been closed already
 		if line, err := reader.Line(imapline.Timeout); !strings.HasPrefix(line, "* BYE [UNAVAILABLE] ") {
 			t.Errorf("the session ends with %q, %v", line, err)
 		}
-		if line, err := reader.Line(imapline.Timeout); !errors.Is(err, io.EOF) {
+		if line, err := reader.Line(imapline.Timeout); !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("after BYE comes %q, %v", line, err)
 		}
 
+		if !cyrus.AtLeast(t, 3, 6) { // a delayed deletion ends them too (mailbox.c, mailbox_rename_cleanup)
+			return
+		}
 		// Else they go on, and hear through the frontend what the server says.
 		var told [2][]string
 		for i, reader := range []*client{at(t, "carol"), direct(t, world.Be2, "carol")} {

@@ -54,6 +54,11 @@ func TestSessionsOfOperators(t *testing.T) {
 		t.Errorf("then %q", line)
 	}
 	stays.ok("NOOP")
+	eventually(t, "the session has ended", func() bool { // its connection is closed first
+		var now admin.SessionList
+		murderctl(t, "c1", &now, "session", "list", "--user", "frank")
+		return !slices.ContainsFunc(now.Sessions, func(o admin.Session) bool { return o.ID == s.ID })
+	})
 	if _, err := world.Cluster.Murderctl(t.Context(), "c1", "session", "kick", s.ID); err == nil {
 		t.Error("kicked twice")
 	}

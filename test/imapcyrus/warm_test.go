@@ -112,15 +112,15 @@ var (
 // somebody else's connection is an error.
 func (w *warmWorld) seen(t *testing.T, n *cyrus.Node, user string) (logins, sessions int) {
 	t.Helper()
-	owner := map[string]string{}
-	for _, line := range n.Log() {
+	owner, log := map[string]string{}, n.Log()
+	for _, line := range log {
 		if m := loginLine.FindStringSubmatch(line); m != nil {
 			if owner[m[2]] = m[1]; m[1] == user {
 				logins++
 			}
 		}
 	}
-	for _, line := range n.Log() {
+	for _, line := range log {
 		if m := identLine.FindStringSubmatch(line); m != nil {
 			if owner[m[1]] != m[2] {
 				t.Errorf("a session of %s on a connection of %q: %s", m[2], owner[m[1]], line)
