@@ -44,7 +44,7 @@ func migrate(b *testing.B, w *migration.World, do string) {
 }
 
 // How long does a CREATE at a backend take while the map moves: with Cyrus's master alone, while it decides and we pass
-// writes on to it, while we decide and keep it current?
+// writes on to it, while we decide and keep it current, and with the cluster alone?
 func BenchmarkMigrationCreate(b *testing.B) {
 	w := moving(b, migration.Options{Backends: 1, Frontends: -1})
 	create := func(phase string) {
@@ -64,6 +64,8 @@ func BenchmarkMigrationCreate(b *testing.B) {
 	create("follow")
 	migrate(b, w, operator.MigrateTakeover)
 	create("lead")
+	migrate(b, w, operator.MigrateFinalize)
+	create("finalized")
 }
 
 // What does it cost Cyrus's master that we follow it: time of a change, and of its processor for each? Beside it nobody

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -8,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/move"
+	"murder/cluster/backends/move"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -54,12 +55,16 @@ func startMoveSite(b *testing.B) *moveSite {
 		b.Cleanup(n.Kill)
 	}
 	s.check(w.rig.StartAll())
-	s.dialer = cyrusadmin.Dialer{Authname: "cyrus", Namespace: mbox.Namespace{Dot: true}, Settings: func(server mbox.Server) (backend.Settings, error) {
-		name, _, _ := strings.Cut(string(server), ".")
-		return backend.Settings{Host: w.rig.Node(name).Host, TLS: backend.NoTLS, Authname: "cyrus", Password: w.rig.Password()}, nil
-	}}
+	s.dialer = adminDialer(w.rig)
 	s.move(s.newUser(mailuser.Size{})) // the first move of a route also moves a probe user
 	return s
+}
+
+func adminDialer(rig *cyrus.Rig) cyrusadmin.Dialer {
+	return cyrusadmin.Dialer{Authname: "cyrus", Namespace: mbox.Namespace{Dot: true}, Settings: func(server mbox.Server) (backend.Settings, error) {
+		name, _, _ := strings.Cut(string(server), ".")
+		return backend.Settings{Host: rig.Node(name).Host, TLS: backend.NoTLS, Authname: "cyrus", Password: rig.Password()}, nil
+	}}
 }
 
 func (s *moveSite) check(err error) {
@@ -76,14 +81,20 @@ func (s *moveSite) newUser(size mailuser.Size) mailuser.User {
 	return u
 }
 
-// move returns the seconds from the plan to the end of its move, and those for which the user was locked out.
-func (s *moveSite) move(u mailuser.User) (total, held float64) {
-	var plan move.PlanStatus
-	s.check(s.cluster.MurderctlJSON(s.Context(), "c1", &plan, "move", "user", u.Name, "--to", s.to.Server, "--rate", "100GB/s", "--by-day", "--yes", "--detach"))
+// run moves users one after the other, and returns the finished plan.
+func (s *moveSite) run(users ...string) (plan move.PlanStatus) {
+	s.check(s.cluster.MurderctlJSON(s.Context(), "c1", &plan, slices.Concat([]string{"move", "user"}, users,
+		[]string{"--to", s.to.Server, "--rate", "100GB/s", "--parallel", "1", "--by-day", "--yes", "--detach"})...))
 	for plan.State != move.PlanDone { // murderctl's own wait would meet the harness's time limit
 		time.Sleep(time.Second)
 		s.check(s.cluster.MurderctlJSON(s.Context(), "c1", &plan, "move", "status", fmt.Sprint(plan.ID)))
 	}
+	return plan
+}
+
+// move returns the seconds from the plan to the end of its move, and those for which the user was locked out.
+func (s *moveSite) move(u mailuser.User) (total, held float64) {
+	plan := s.run(u.Name)
 	return plan.Moves[0].Since.Sub(plan.Created).Seconds(), plan.Moves[0].HoldSeconds
 }
 
@@ -132,6 +143,38 @@ func BenchmarkMove(b *testing.B) {
 	for _, ratio := range [][2]string{{"lockout", "xfer"}, {"empty-xfer", "xfer"}, {"move", "xfer"}, {"copy", "sync_client"}} {
 		b.ReportMetric(median(ratio[0])/median(ratio[1]), ratio[0]+"/"+ratio[1])
 	}
+}
+
+// How does the time per move of a drain grow with the backend? Both backends have 10,000 and then 100,000 other mailboxes, and 20
+// small users move. XFER lists both backends for each folder (Cyrus: sync_support.c, sync_do_annotation), so the lock-out is
+// compared with a bare XFER of a user who has been copied, and the ratio of the sizes is that of the remaining time.
+func BenchmarkMoveGrowth(b *testing.B) {
+	const users = 20 // as many as the status of a plan lists
+	s := startMoveSite(b)
+	var own [2]float64
+	for i, size := range [][2]int{{0, 10_000}, {10_000, 100_000}} {
+		s.check(errors.Join(addListed(s.from, size[0], size[1]), addListed(s.to, size[0], size[1])))
+		names := make([]string, users)
+		for n := range names {
+			names[n] = s.newUser(mailuser.Small).Name
+		}
+		plan := s.run(names...)
+		last := slices.MaxFunc(plan.Moves, func(a, b move.Status) int { return a.Since.Compare(b.Since) })
+		each := last.Since.Sub(plan.Created).Seconds() / users
+		var held float64
+		for _, m := range plan.Moves {
+			held += m.HoldSeconds / users
+		}
+		root := mbox.Name(s.newUser(mailuser.Small).Root())
+		s.timed(func(p *cyrussync.Pair) error { _, err := p.Copy(b.Context(), root, nil); return err })
+		xfer := s.timed(func(p *cyrussync.Pair) error { return p.Xfer(b.Context(), root, mbox.Server(s.to.Server)) })
+		own[i] = each - held
+		b.ReportMetric(own[i], fmt.Sprint("rest-s-", size[1]))
+		b.ReportMetric(held, fmt.Sprint("lockout-s-", size[1]))
+		b.ReportMetric(xfer, fmt.Sprint("xfer-s-", size[1]))
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(own[1]/own[0], "large/small")
 }
 
 // Does a worker's memory grow with the size of a message or a folder? The figure is the coordinator's peak resident memory

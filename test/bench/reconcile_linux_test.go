@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/reconcile"
+	"murder/cluster/backends/reconcile"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/loopback"
@@ -54,22 +54,7 @@ func BenchmarkReconcile(b *testing.B) {
 	for i, count := range []int{size / 10, size} {
 		be := w.rig.Backends()[i]
 		push := func() error { _, err := be.Exec("ctl_mboxlist", "-m"); return err }
-		var list strings.Builder
-		for n := range count {
-			name := fmt.Sprintf("user.%s-%06d", be.Name, n/10)
-			if n%10 > 0 {
-				name += fmt.Sprint(".folder", n%10)
-			}
-			fmt.Fprintf(&list, "%s\t0 default owner\tlrswipkxtecdan\t>id%d 1 2 3 4 -\n", name, n)
-			if (n+1)%2000 == 0 || n+1 == count { // in batches, each within the rig's time limit for a tool
-				_, err := be.ExecInput(list.String(), "ctl_mboxlist", "-u", "-L")
-				check(b, err)
-				list.Reset()
-			}
-			if (n+1)%10_000 == 0 || n+1 == count {
-				check(b, push())
-			}
-		}
+		check(b, addListed(be, 0, count))
 		check(b, be.Start())
 		b.Run(fmt.Sprintf("mailboxes=%d", count), func(b *testing.B) {
 			var pushes, rounds time.Duration
@@ -98,6 +83,30 @@ func BenchmarkReconcile(b *testing.B) {
 			b.ReportMetric(float64(rounds.Microseconds())/float64(b.N*count), "round-cpu-µs/mailbox")
 		})
 	}
+}
+
+// addListed adds the mailboxes with the numbers from to to-1 to a backend's list, without files, and pushes them to the map.
+func addListed(be *cyrus.Node, from, to int) error {
+	var list strings.Builder
+	for n := from; n < to; n++ {
+		name := fmt.Sprintf("user.%s-%06d", be.Name, n/10)
+		if n%10 > 0 {
+			name += fmt.Sprint(".folder", n%10)
+		}
+		fmt.Fprintf(&list, "%s\t0 default owner\tlrswipkxtecdan\t>%s-id%d 1 2 3 4 -\n", name, be.Name, n)
+		if (n+1)%2000 == 0 || n+1 == to { // in batches, each within the rig's time limit for a tool
+			if _, err := be.ExecInput(list.String(), "ctl_mboxlist", "-u", "-L"); err != nil {
+				return err
+			}
+			list.Reset()
+		}
+		if (n+1)%10_000 == 0 || n+1 == to {
+			if _, err := be.Exec("ctl_mboxlist", "-m"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // cpuOfChildren is the CPU time of this process's children that have ended.

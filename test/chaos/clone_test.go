@@ -60,7 +60,13 @@ func cloned(who func(*storm) (string, error), host string, leads bool) func(*sto
 			err = s.goOn(30)
 		}
 		if err == nil && leads {
-			err = s.retry(func() error { return s.ctl("cluster", "transfer", id) })
+			err = s.retry(func() error {
+				// A transfer can time out and still succeed. Another one to the leader itself is refused.
+				if l, err := s.leader(); err != nil || l == id {
+					return err
+				}
+				return s.ctl("cluster", "transfer", id)
+			})
 		}
 		if err != nil {
 			return err

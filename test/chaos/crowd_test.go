@@ -134,11 +134,17 @@ func (k *crowd) under(fault, id string, d time.Duration) {
 	k.during(fault+" ("+id+")", d)
 }
 
-// end stops the crowd and judges what it saw.
+// end stops the crowd once it has done enough, and judges what it saw.
 func (k *crowd) end() {
 	k.t.Helper()
+	const leastReads, leastWrites = 100, 50
+	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+		if reads, writes, _ := k.hist.Count(); reads >= leastReads && writes >= leastWrites {
+			break
+		}
+	}
 	k.check(k.judge())
-	if k.reads < 100 || k.writes < 50 {
+	if k.reads < leastReads || k.writes < leastWrites {
 		k.t.Error("that is too little to prove anything")
 	}
 }

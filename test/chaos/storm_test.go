@@ -206,7 +206,14 @@ func (s *storm) finish() {
 	s.l.Stop()
 	s.promised(s.l)
 	for _, id := range s.c.Nodes() {
-		if err := s.l.Check(s.ctx, s.c.Addr(id, "mupdate")); err != nil {
+		// A node that was drained last still closes its ports, and reopens them after the undrain has returned.
+		ctx, cancel := context.WithTimeout(s.ctx, patience)
+		err := s.c.AwaitReady(ctx, id)
+		cancel()
+		if err == nil {
+			err = s.l.Check(s.ctx, s.c.Addr(id, "mupdate"))
+		}
+		if err != nil {
 			s.violation("%s: %v", id, err)
 		}
 	}

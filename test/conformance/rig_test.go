@@ -27,6 +27,7 @@ var (
 	_ mupdate.ConflictView = (*fsm.View)(nil)
 	_ mupdate.TransferView = (*fsm.View)(nil)
 	_ mupdate.LeftoverView = (*fsm.View)(nil)
+	_ mupdate.DeletionView = (*fsm.View)(nil)
 	_ mupdate.DeletedView  = (*fsm.View)(nil)
 	_ mupdate.LocatedView  = (*fsm.View)(nil)
 )

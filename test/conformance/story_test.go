@@ -211,10 +211,14 @@ func TestLeaderKilledUnderPipelines(t *testing.T) {
 func TestWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 3)
-	soon := func(cfg *mupdate.Config) { cfg.CommandTimeout, cfg.NoopTimeout = 2*time.Second, time.Second }
+	soon := func(cfg *mupdate.Config) { cfg.CommandTimeout, cfg.NoopTimeout = 2*time.Second, 500*time.Millisecond }
 	voter, learner := s.serve(t, "c1", soon), s.serve(t, "f1", soon)
 	w, r := dial(t, voter, "be-a"), dial(t, learner, "ro")
-	if err := w.Activate(t.Context(), "n", "a.example!p", ""); err != nil {
+	// What must succeed does not depend on the short timeouts.
+	if err := dial(t, s.serve(t, "c1"), "be-a").Activate(t.Context(), "n", "a.example!p", ""); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.nodes["f1"].Barrier(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	stream := connect(t, learner)
@@ -224,7 +228,13 @@ func TestWithoutQuorum(t *testing.T) {
 	stream.SetDeadline(time.Now().Add(patience))
 	stream.send("U01 UPDATE\r\nN1 NOOP\r\n")
 	for _, want := range []string{`U01 MAILBOX "n" "a.example!p" ""`, `U01 OK "streaming starts"`, `N1 OK "Noop done"`} {
-		if got, err := stream.line(); err != nil || got != want {
+		got, err := stream.line()
+		for err == nil && got == `N1 OK "Noop done (degraded)"` { // an election outlasts NoopTimeout
+			if err = stream.send("N1 NOOP\r\n"); err == nil {
+				got, err = stream.line()
+			}
+		}
+		if err != nil || got != want {
 			t.Fatalf("got %q, %v", got, err)
 		}
 	}
@@ -238,16 +248,17 @@ func TestWithoutQuorum(t *testing.T) {
 		}
 		return err
 	}
+	// Half the default timeout shows that the configured one applies, and leaves time for a stall.
 	var refused *mupdate.ResponseError
-	if err := within("ACTIVATE", 2*time.Second, func() error { return w.Activate(t.Context(), "m", "a.example!p", "") }); err == nil {
+	if err := within("ACTIVATE", 5*time.Second, func() error { return w.Activate(t.Context(), "m", "a.example!p", "") }); err == nil {
 		t.Error("ACTIVATE was acknowledged")
 	}
-	if err := within("LIST", 2*time.Second, func() error {
+	if err := within("LIST", 5*time.Second, func() error {
 		return dial(t, voter, "ro").List(t.Context(), "a.example!", func(mbox.Entry) error { return nil })
 	}); !errors.As(err, &refused) {
 		t.Errorf("LIST on the voter: %v", err)
 	}
-	if err := within("UPDATE", 2*time.Second, func() error {
+	if err := within("UPDATE", 5*time.Second, func() error {
 		return dial(t, voter, "ro").Update(t.Context(), nil, mupdate.Events{})
 	}); !errors.Is(err, io.EOF) { // a slave would take a refusal for the end of the dump
 		t.Errorf("UPDATE on the voter: %v", err)
@@ -278,7 +289,8 @@ func TestSlowStream(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, 1)
 	reg := prometheus.NewRegistry()
-	addr := s.serve(t, "c1", func(cfg *mupdate.Config) { cfg.WriteTimeout, cfg.Metrics = 200*time.Millisecond, reg })
+	// The timeout also applies to the stream that is read, so it must outlast a stall of that reader.
+	addr := s.serve(t, "c1", func(cfg *mupdate.Config) { cfg.WriteTimeout, cfg.Metrics = 2*time.Second, reg })
 	slow := connect(t, addr)
 	slow.Conn.(*net.TCPConn).SetReadBuffer(4 << 10)
 	if err := slow.login("ro"); err != nil {

@@ -108,7 +108,7 @@ func TestInChromium(t *testing.T) {
 
 	down := rig.Backends()[1]
 	check(t, down.Stop())
-	headline("/", down.Server+" is down. Mail for 3 mailboxes is deferred")
+	headline("/", down.Server+" is down. 1 user cannot read mail, and their new mail is deferred.")
 	b.show(390, "light")
 	if cause := eval[string](b, `document.querySelector(".todo li").innerText`); lacks(cause, "IMAP fails from", "murderctl backend status "+down.Server) != "" {
 		t.Errorf("the first line is %q", cause)

@@ -134,6 +134,7 @@ func TestConsoleOfRunningNodes(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Coordinators: 1, Frontends: 2, Args: []string{"--set", "console.actions=true"}})
 	createUsers(t, c, "u1", "u2")
+	check(t, c.AwaitBackends(t.Context())) // f2 too
 	client, err := imapline.Login(c.Addr("f2", "imap"), "u1", password)
 	check(t, err)
 	defer client.Close()
@@ -161,7 +162,7 @@ func TestConsoleOfRunningNodes(t *testing.T) {
 		t.Fatalf("status %d: %s", code, page)
 	}
 	f1.await("/sessions?user=u1", "0 sessions")
-	c1.await("/events?kind=admin", "u1 was disconnected (imap session "+id+")cyrus")
+	c1.await("/events?kind=admin", "u1 was disconnected (imap session "+id+")cyrusconsole from 127.")
 	log, err := os.ReadFile(filepath.Join(c.Dir, "f2.log"))
 	if check(t, err); !regexp.MustCompile(`conn=` + id + ` user=u1 by=cyrus`).Match(log) {
 		t.Errorf("the log does not say who disconnected the session:\n%s", log)

@@ -2,6 +2,7 @@ package console
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -26,10 +27,7 @@ func TestPasswordLoginAtCoordinatorOverHTTPS(t *testing.T) {
 	cert, key, users := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem"), filepath.Join(dir, "users")
 	check(t, tlsconf.WriteSelfSigned(cert, key, "mail.example.org"))
 	check(t, os.WriteFile(users, []byte("root:{PLAIN}old:@admin\ndesk:{PLAIN}old:helpdesk\njane:{PLAIN}old\n"), 0o600))
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	_, port, _ := net.SplitHostPort(free.Addr().String())
-	free.Close()
+	port := reservePort(t)
 	// Of all host names only "localhost" gets plain HTTP. This spelling gets HTTPS, and keeps the test on loopback.
 	check(t, c.Join(t.Context(), "c2", "coordinator", n.Host(2), fmt.Sprintf(`[mupdate]
 listen = []
@@ -75,4 +73,21 @@ actions = true
 		t.Error(complaint)
 	}
 	desk.await("/", "c1", "c2")
+}
+
+// reservePort returns a port of 127.0.0.1 that a node can listen on. An open connection keeps the system from assigning
+// it to another process.
+func reservePort(t *testing.T) string {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	client, err := net.Dial("tcp", ln.Addr().String())
+	check(t, err)
+	server, err := ln.Accept()
+	check(t, err)
+	t.Cleanup(func() { check(t, errors.Join(client.Close(), server.Close())) })
+	check(t, ln.Close())
+	_, port, err := net.SplitHostPort(ln.Addr().String())
+	check(t, err)
+	return port
 }

@@ -26,6 +26,8 @@ func TestDAV(t *testing.T) {
 	t.Run("denied user between others", s.deniedUser)
 	t.Run("users in parallel", s.usersInParallel)
 	t.Run("client headers", s.clientHeaders)
+	t.Run("administrator acts as a user", s.authorizeAs)
+	t.Run("published calendar", s.publishedCalendar)
 	t.Run("other paths", s.otherPaths)
 	t.Run("attachment", s.attachment)
 	t.Run("share and invite", s.shareAndInvite)
@@ -113,6 +115,33 @@ func (s *site) clientHeaders(t *testing.T) {
 			t.Errorf("with %q u1 is served as %s", headers, got)
 		}
 	}
+}
+
+func (s *site) authorizeAs(t *testing.T) {
+	c := connect(t, s.url, "cyrus")
+	for _, user := range []string{"u1", "u3"} {
+		if got := c.principal("Authorize-As: " + user); got != user {
+			t.Errorf("asked for %s, served as %s", user, got)
+		}
+	}
+}
+
+func (s *site) publishedCalendar(t *testing.T) {
+	const public = "/dav/calendars/user/u1/public/"
+	owner := connect(t, s.url, "u1")
+	owner.want(201, "MKCALENDAR", public, "")
+	owner.want(201, "PUT", public+"party.ics", event("party"), calendarType)
+	secret := owner.put("secret")
+	s.admin(t, s.be1, "SETACL user.u1.#calendars.public anyone lr")
+	connect(t, s.url, "").want(401, "GET", public, "") // off by default
+	open := "http://" + s.cluster.Env("F2_DAV")
+	connect(t, open, "u1").want(200, "GET", secret, "") // leaves a backend connection logged in
+	anonymous := connect(t, open, "")
+	if got := anonymous.want(200, "GET", public, "").body; !strings.Contains(got, "party") {
+		t.Errorf("the published calendar is %q", got)
+	}
+	anonymous.want(401, "GET", secret, "")
+	anonymous.want(401, "DELETE", public+"party.ics", "")
 }
 
 func (s *site) otherPaths(t *testing.T) {

@@ -61,7 +61,8 @@ func newSite(t *testing.T) *site {
 		t.Fatal(err)
 	}
 	secure := n.Host(22) + ":8443"
-	args = append(args, "--set", fmt.Sprintf("f2/http.listen_tls=[%q]", secure), "--set", "f3/backends.default.password=wrong")
+	args = append(args, "--set", fmt.Sprintf("f2/http.listen_tls=[%q]", secure), "--set", "f3/backends.default.password=wrong",
+		"--set", "f2/http.anonymous=true")
 	for _, f := range []string{"f2", "f3"} {
 		for _, key := range []string{"tls=starttls", "verify=ca", "ca_file=" + certs.File("ca.pem")} {
 			args = append(args, "--set", f+"/backends.default."+key)

@@ -59,7 +59,7 @@ func exim(t *testing.T, w *world) {
 	}
 	configure := func(more string) {
 		t.Helper()
-		example := strings.NewReplacer("* 127.0.0.1", "* "+host, "port = 24\n", "port = "+port+"\n"+more, "inet:127.0.0.1:7405", "inet:"+tcpHost+":"+tcpPort).Replace(string(text))
+		example := strings.NewReplacer("* 127.0.0.1", "* "+host, "port = 24\n", "port = "+port+"\n"+more, "inet:127.0.0.1:7406", "inet:"+tcpHost+":"+tcpPort).Replace(string(text))
 		w.write(t, "exim/exim.conf", fmt.Sprintf("exim_path = %[3]s\nspool_directory = %[1]s/spool\nlog_file_path = %[1]s/%%slog\nprimary_hostname = mta.example.net\nkeep_environment =\nrfc1413_hosts =\nhost_lookup =\n%[2]s\nbegin retry\n* * F,1h,1m\n", dir, example, program), 0o644)
 	}
 	run := func(input string, args ...string) (string, error) {

@@ -250,17 +250,18 @@ func postfixStory(t *testing.T, w *world) {
 			t.Helper()
 			p.send(letter(id, "x\r\n"), "alice@example.org", "dave@example.org")
 			p.awaitEmpty()
-			log, err := os.ReadFile(p.dir + "/log")
-			if err != nil {
-				t.Fatal(err)
-			}
 			for user, n := range places {
 				if n := count(messages(t, n, w.rig.Admin(), "user."+user), "Subject: "+id+"\r\n"); n != 1 {
 					t.Errorf("%s: %s has %d", id, user, n)
 				}
-				if relay := fmt.Sprintf("to=<%s@example.org>, relay=%s[%s]:%d", user, n.Host, n.Host, cyrus.TrustedLMTPPort); !strings.Contains(string(log), relay) {
-					t.Errorf("%s: Postfix has not logged %q", id, relay)
-				}
+				relay := fmt.Sprintf("to=<%s@example.org>, relay=%s[%s]:%d", user, n.Host, n.Host, cyrus.TrustedLMTPPort)
+				eventually(t, func() error { // postlogd writes it
+					log, err := os.ReadFile(p.dir + "/log")
+					if err == nil && !strings.Contains(string(log), relay) {
+						err = fmt.Errorf("%s: Postfix has not logged %q", id, relay)
+					}
+					return err
+				})
 			}
 		}
 		for _, user := range []string{"alice", "dave"} {
@@ -268,6 +269,9 @@ func postfixStory(t *testing.T, w *world) {
 		}
 		to("direct", map[string]*cyrus.Node{"alice": w.be1, "dave": w.be1})
 		w.admin(t, w.be1, "XFER user.dave "+w.be2.Server)
+		if err := writer(t, w.cluster, "f2").Noop(t.Context()); err != nil { // f2 responds from its local map
+			t.Fatal(err)
+		}
 		to("direct-moved", map[string]*cyrus.Node{"alice": w.be1, "dave": w.be2})
 		must(t, "postconf", "-c", p.dir, "-e", "transport_maps=")
 		must(t, "postfix", "-c", p.dir, "reload")

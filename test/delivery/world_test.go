@@ -127,6 +127,11 @@ func newWorld(t *testing.T, o options) *world {
 	}
 	create(w.be1, "user.alice", "user.alice.Work", "user.dave")
 	create(w.be2, "user.bob", "user.carol")
+	for _, n := range w.rig.Backends() {
+		if err := n.AwaitPorts(cyrus.LMTPPort, cyrus.POP3Port, cyrus.SievePort); err != nil {
+			t.Fatal(err)
+		}
+	}
 	if err := w.cluster.AwaitBackends(t.Context()); err != nil {
 		t.Fatal(err)
 	}

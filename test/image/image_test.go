@@ -156,8 +156,14 @@ const murderctl = "/usr/bin/murderctl"
 // found makes the cluster of one node, once the node answers.
 func (s *site) found(name string) {
 	s.t.Helper()
-	s.await("", name, "exec", murderctl, "cluster", "init")
+	s.initCluster(name)
 	s.healthy(name)
+}
+
+// initCluster repeats "cluster init" until it succeeds: the admin socket appears some time after the container starts.
+func (s *site) initCluster(name string) {
+	s.t.Helper()
+	s.await("next: murderctl cluster token create", name, "exec", murderctl, "cluster", "init")
 }
 
 func (s *site) healthy(name string) {
@@ -229,7 +235,7 @@ func TestImageTakesMail(t *testing.T) {
 func TestImageWithoutFolder(t *testing.T) {
 	s := newSite(t)
 	s.runNode("n1", "--read-only", "--tmpfs", "/run/murder")
-	s.await("", "n1", "exec", murderctl, "cluster", "init")
+	s.initCluster("n1")
 	s.await("read-only file system", "n1", "exec", murderctl, "doctor")
 	if out, err := s.try("exec", s.name+"-n1", murderctl, "wait", "--for", "ready", "--timeout", "1s"); err == nil || !strings.Contains(out, "folder for messages") {
 		t.Errorf("ready: %v %s", err, out)
@@ -245,7 +251,7 @@ func TestImageOpensVolumeOfRoot(t *testing.T) {
 		s.image = before
 	}
 	s.runNode("before", "--user", "0:0", "--tmpfs", "/tmp")
-	s.await("", "before", "exec", murderctl, "cluster", "init")
+	s.initCluster("before")
 	s.await("", "before", "exec", murderctl, "wait")
 	cluster := s.docker("exec", s.name+"-before", murderctl, "cluster", "status", "-o", "json")
 	s.docker("stop", s.name+"-before")

@@ -4,12 +4,14 @@ package install
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -58,7 +60,8 @@ func newSite(t *testing.T) *site {
 	if out, err := exec.Command("docker", "info", "--format", "{{.ServerVersion}}").CombinedOutput(); err != nil || os.Geteuid() != 0 {
 		t.Skipf("machines with systemd need root and Docker: %s", out)
 	}
-	var recipe []byte
+	suite := cmp.Or(os.Getenv("MURDER_DEBIAN"), "trixie")
+	recipe := []byte(suite)
 	for _, script := range []string{"image", "../../deploy/debian-image"} {
 		text, err := os.ReadFile(script)
 		if err != nil {
@@ -71,7 +74,7 @@ func newSite(t *testing.T) *site {
 		shared.image.Go(func() {
 			// An interrupted import can leave a partial image, so look for a file from the end of the archive.
 			if exec.Command("docker", "run", "--rm", "--pull=never", "--network=none", s.image, "test", "-d", "/var/spool/postfix").Run() != nil {
-				cmd := exec.Command("./image", s.image)
+				cmd := exec.Command("./image", s.image, suite)
 				cmd.SysProcAttr = harness.ChildAttr()
 				if out, err := cmd.CombinedOutput(); err != nil {
 					shared.imageErr = fmt.Errorf("%w\n%s", err, out)
@@ -96,7 +99,7 @@ func (s *site) currentPackage() string {
 		if dist == "" {
 			dist = filepath.Join(s.checkout(), "bin", "test-packages")
 			build, _, _ := strings.Cut(newGuide(s.t, "../..").take("../README.md", "Run it"), "\n")
-			s.host(buildLimit, "env", "-C", s.checkout(), "VERSION="+currentVersion, "DIST="+dist, "sh", "-c", build)
+			s.host(buildLimit, "env", "-C", s.checkout(), "VERSION="+currentVersion, "DIST="+dist, "ARCHES="+runtime.GOARCH, "ARCHES="+runtime.GOARCH, "sh", "-c", build)
 		}
 		shared.deb = one(s.t, dist+"/murder_"+currentVersion[1:]+"_*.deb")
 	})

@@ -144,6 +144,8 @@ func TestSite(t *testing.T) {
 		frontend.until("It works.", read, password)
 	})
 
+	step("the fence program", func() { fenceOutsideSandbox(t, c[0]) })
+
 	step("removed, purged, installed again", func() {
 		said := frontend.run(g.take("upgrade.md", "Remove"))
 		if !strings.Contains(said, "/var/lib/murder") || !strings.Contains(said, "/etc/murder") {
@@ -172,7 +174,7 @@ func renew(g *guide, frontend *machine) {
 		head -n 1 <&3
 		` + g.take("certificates.md", "Renewal with certbot") + `
 		for ((i = 0; i < 60; i++)); do
-			! openssl s_client -connect localhost:993 </dev/null 2>/dev/null | grep -q 'subject=CN = imap.example.org' || break
+			! openssl s_client -connect localhost:993 </dev/null 2>/dev/null | grep -q 'subject=CN *= *imap.example.org' || break
 			sleep 0.5
 		done
 		[ $i -lt 60 ]
@@ -184,7 +186,7 @@ func renew(g *guide, frontend *machine) {
 func fromSources(s *site, g *guide) {
 	s.t.Helper()
 	dir := s.t.TempDir()
-	block := strings.ReplaceAll(g.take("install.md", "Install from source"), "ADDRESS", "file://"+s.checkout())
+	block := "git clone file://" + s.checkout() + " murder\n" + g.take("install.md", "Install from source")
 	var here, there strings.Builder
 	for command := range strings.Lines(block) {
 		if strings.HasPrefix(command, "systemd-") || strings.HasPrefix(command, "systemctl ") {

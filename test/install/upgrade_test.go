@@ -45,7 +45,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 	var read string
 	s.step("installation of "+from.Commit, func() {
 		take := func(heading string) string { return manual.take("install.md", heading) }
-		packages := take("The programs")
+		packages := take("Install the packages")
 		for _, m := range append([]*machine{frontend}, c...) {
 			m.copyTo(released)
 			m.run(packages)
@@ -55,16 +55,21 @@ func TestUpgradeFromRelease(t *testing.T) {
 		c[1].run(others)
 		c[2].run(others)
 		var setUp string
-		for _, heading := range []string{"Who it is", "imapd.conf", "cyrus.conf"} {
+		for _, heading := range []string{"Create the backend's credentials", "imapd.conf", "cyrus.conf"} {
 			setUp += manual.take("backends.md", heading)
 		}
 		backend.run(setUp)
+		trust := take("The backends")
+		for _, m := range c {
+			m.run(trust)
+		}
 		join = token.FindString(c[0].run(take("A frontend")))
 		frontend.run(take("A frontend"))
 		for command := range strings.Lines(take("A frontend")) {
 			frontend.run(command, password)
 		}
 		frontend.run(strings.ReplaceAll(take("A frontend"), "TOKEN", join))
+		frontend.until("problems: 0", "murderctl backend check")
 		frontend.run(take("The first mailbox"), password)
 		frontend.run(take("Delivery"))
 		frontend.run(take("Delivery"))
@@ -107,7 +112,7 @@ func upgrade(g *guide, coordinators []*machine, backend, frontend *machine, rele
 	}
 	const load = `rm -f stop; nohup bash -c 'for ((i = 1; ! $(ls stop 2>/dev/null | wc -l); i++)); do
 		%s || echo "$i" >>refused; echo "$i" >tried; sleep 0.2; done; touch stopped' >load.log 2>&1 &`
-	backend.run(fmt.Sprintf(load, `curl -sS -u "murder:$(cat /etc/cyrus/murder)" imap://localhost/ -X "CREATE user.jane.n$i"`))
+	backend.run(fmt.Sprintf(load, `curl -sS -u "mover:$(cat /etc/cyrus/mover)" imap://localhost/ -X "CREATE user.jane.n$i"`))
 	frontend.run(fmt.Sprintf(load, `printf "Subject: load $i\n\n" | sendmail jane@example.org`))
 
 	t.Logf("%s", coordinators[0].run(restart))

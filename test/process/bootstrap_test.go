@@ -35,6 +35,9 @@ func newFleet(t *testing.T) *fleet {
 	t.Cleanup(func() {
 		for id := range f.run {
 			f.stop(id, syscall.SIGKILL)
+			if log, err := os.ReadFile(filepath.Join(f.dir, id+".log")); err == nil && t.Failed() {
+				t.Logf("log of %s:\n%s", id, log)
+			}
 		}
 		at.Release()
 	})

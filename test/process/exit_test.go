@@ -43,23 +43,24 @@ func TestExitCodes(t *testing.T) {
 		}
 		return cmd.ProcessState.ExitCode(), string(out)
 	}
-	becomes := func(was, want int, command ...string) {
+	// During an election, which can begin at any time, health exits with 2 whatever the state before and after it.
+	becomes := func(want int, command ...string) {
 		t.Helper()
-		code, out := was, ""
-		for code == was && ctx.Err() == nil {
+		code, out := -1, ""
+		for code != want && ctx.Err() == nil {
 			code, out = exit("murderctl", command...)
 		}
 		if code != want {
 			t.Errorf("%q: exit %d, want %d: %.300s", command, code, want, out)
 		}
 	}
-	becomes(1, 0, "doctor") // once the frontend has reached every backend
+	becomes(0, "doctor") // once the frontend has reached every backend
+	becomes(0, "cluster", "health")
 	for _, run := range []struct {
 		code    int
 		program string
 		args    []string
 	}{
-		{0, "murderctl", []string{"cluster", "health"}},
 		{0, "murderctl", []string{"cluster", "verify"}},
 		{0, "murderd", []string{"config", "check", "--config", good}},
 		{0, "murderctl", []string{"backup", "save", whole}},
@@ -88,14 +89,14 @@ func TestExitCodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, noun := range []string{"health", "verify"} {
-		becomes(0, 1, "cluster", noun)
+		becomes(1, "cluster", noun)
 	}
-	becomes(0, 1, "doctor")
+	becomes(1, "doctor")
 	if code, out := exit("murderctl", "node", "log", "verify", "--data-dir", filepath.Join(c.Dir, "c3", "data")); code != 0 {
 		t.Errorf("a whole log: exit %d: %s", code, out)
 	}
 	if err := c.Kill("c2"); err != nil {
 		t.Fatal(err)
 	}
-	becomes(1, 2, "cluster", "health") // no majority
+	becomes(2, "cluster", "health") // no majority
 }

@@ -106,7 +106,7 @@ func TestMigrationPage(t *testing.T) {
 	old.Set(mbox.Entry{Name: "user.old", Location: "backend1.example.org!default", State: mbox.Active, ACL: "old\tlrs\t"})
 	r := newReader(t, old)
 
-	const first = "1. Make the cluster"
+	const first = "1. Create the cluster"
 	r.types(first)
 	r.types(first)
 	conf, err := config.Load(filepath.Join(r.dir, "murder/murderd.toml"))
@@ -124,7 +124,7 @@ func TestMigrationPage(t *testing.T) {
 
 	r.types("2. Follow")
 	r.types("2. Follow")
-	if said := r.types("3. Lead the backends over"); !strings.Contains(said, "redirect to :3906") {
+	if said := r.types("3. Point the backends at the cluster"); !strings.Contains(said, "redirect to :3906") {
 		t.Error(said)
 	}
 	backend := &oldmaster.Backend{Server: "backend1.example.org", Master: func() string { return c.Addr("c1", "mupdate") }}
@@ -145,7 +145,7 @@ func TestMigrationPage(t *testing.T) {
 	}
 	r.shell(again)
 	create("user.lead")
-	r.types("Back")
+	r.types("Roll back")
 	create("user.back")
 	r.shell(again)
 
@@ -157,10 +157,11 @@ func TestMigrationPage(t *testing.T) {
 	if said := r.types("Compare two maps"); !strings.Contains(said, "4 mailboxes here, 4 there") {
 		t.Error(said)
 	}
-	r.types("6. The end")
+	r.types("6. Finalize")
 	if err := backend.Create("user.final", ""); err != nil || old.Get("user.final").State != mbox.Absent {
 		t.Errorf("%v, the old master has %+v", err, old.Get("user.final"))
 	}
+	r.types("Return to Cyrus's master") // test/cyrus loads the result into a real master
 	for _, block := range r.page.Left() {
 		t.Errorf("nobody has typed this: %s", block)
 	}

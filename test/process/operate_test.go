@@ -96,6 +96,7 @@ func TestBackupAndHistory(t *testing.T) {
 	do("ACTIVATE", "user.moved", "b1!one", "moved\tlrs\t")
 	do("ACTIVATE", "user.gone", "b1!one", "gone\tlrs\t")
 
+	d.run("mailbox", "list", "--consistent") // the history is read from f1's own replica
 	var events []adminapi.Event
 	d.json(&events, "mailbox", "history", "user.kept")
 	if len(events) != 2 || events[1].Kind != "activated" || events[1].Identity != admin || events[1].Location != "b1!one" ||
@@ -199,30 +200,35 @@ func TestMembersByTool(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Args: []string{"--demo-backends", "0"}})
 	d := desk{t, c, "c1"}
-	leader, err := c.Leader(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if leader != "c1" {
-		d.run("cluster", "transfer", "c1")
+	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	defer cancel()
+	await(t, ctx, "c1 leads", func() error {
+		if leaderOf(t, c) == "c1" {
+			return nil
+		}
+		_, err := c.Murderctl(ctx, "c1", "cluster", "transfer", "c1")
+		return err
+	})
+	demote := func(id string) {
+		t.Helper()
+		await(t, ctx, "demoting "+id, func() error {
+			_, err := c.Murderctl(ctx, "c1", "member", "demote", id, "--yes")
+			if err != nil { // it may have come to lead
+				_, transferErr := c.Murderctl(ctx, "c1", "cluster", "transfer", "c1")
+				err = errors.Join(err, transferErr)
+			}
+			return err
+		})
 	}
 	if out := d.fails("member", "demote", "c3"); !strings.Contains(out, "--yes") || !strings.Contains(out, "3 of 3 voters respond") {
 		t.Error(out)
 	}
-	d.retry("member", "demote", "c3", "--yes")
+	demote("c3")
 	var s adminapi.Status
 	if d.json(&s, "cluster", "status"); s.Voters != 2 {
 		t.Errorf("%d voters", s.Voters)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	await(t, ctx, "one voter", func() error {
-		_, err := c.Murderctl(ctx, "c1", "member", "demote", "c2", "--yes")
-		if err != nil { // it may have come to lead
-			c.Murderctl(ctx, "c1", "cluster", "transfer", "c1")
-		}
-		return err
-	})
+	demote("c2")
 	if out := d.fails("member", "promote", "c3", "--yes"); !strings.Contains(out, "even number") {
 		t.Error(out)
 	}
@@ -281,6 +287,7 @@ func TestMembersByTool(t *testing.T) {
 	d.json(&token, "cluster", "token", "create", "--role", "frontend")
 	at := desk{t, c, "f1"}
 	at.retry("cluster", "join", token.Token)
+	c.AwaitEqual(t) // verify gives f1 only three seconds to catch up
 	if out := bytes.ToUpper([]byte(d.run("cluster", "verify"))); !bytes.Contains(out, []byte("ALL REPLICAS ARE EQUAL")) {
 		t.Errorf("%s", out)
 	}

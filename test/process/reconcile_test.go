@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/reconcile"
+	"murder/cluster/backends/reconcile"
 	"murder/test/kit/harness"
 )
 

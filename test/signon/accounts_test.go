@@ -93,7 +93,7 @@ file-locked:!$1$nacl$p.e25RaIowrxIqxpDH8SI/`)
 	s.host, _, _ = net.SplitHostPort(s.Addr("f1", "imap"))
 	kdc.Service("imap/" + s.host)
 
-	for credential, admits := range map[string]func(name string) bool{
+	credentials := map[string]func(name string) bool{
 		"password":     func(name string) bool { return s.login(name, name+"-pw") == "OK" },
 		"app password": func(name string) bool { return s.login(name, appPassword[name]) == "OK" },
 		"proxy":        func(name string) bool { return s.plain(name, "web", "web-pw") == "OK" },
@@ -113,7 +113,8 @@ file-locked:!$1$nacl$p.e25RaIowrxIqxpDH8SI/`)
 			c.start("EXTERNAL", "=")
 			return c.outcome() == "OK"
 		},
-	} {
+	}
+	for credential, admits := range credentials {
 		for _, name := range names {
 			active := strings.HasSuffix(name, "-active")
 			words := []string{`msg="login refused"`, "=" + name, `why=`, "account "}
@@ -125,6 +126,18 @@ file-locked:!$1$nacl$p.e25RaIowrxIqxpDH8SI/`)
 				t.Fatalf("%s of %s: admitted is %v: %s", credential, name, got, s.log(name))
 			}
 			authtest.Await(t, fmt.Sprintf("%s of %s to be logged with %q", credential, name, words), func() bool { return len(s.log(words...)) == before+1 })
+		}
+	}
+
+	// A lock in the cluster refuses them all, although the sources admit the user and their answers are cached.
+	for _, name := range []string{"ldap-active", "postgres-active"} {
+		if out, code := s.ctl("", "user", "lock", strings.ToUpper(name), "--reason", "test"); code != 0 {
+			t.Fatal(out)
+		}
+		for credential, admits := range credentials {
+			if admits(name) {
+				t.Errorf("%s admits %s, who is locked", credential, name)
+			}
 		}
 	}
 }
@@ -189,6 +202,7 @@ func TestWebmail(t *testing.T) {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}
+	authtest.Await(t, "the login to be logged", func() bool { return len(r.log("msg=login ", "peer=198.51.100.2:0")) > 0 })
 	if len(r.log(`msg="login refused"`, "peer=198.51.100.1:0 conn=", "via=192.0.2.7:")) != 3 || len(r.log("msg=login ", "peer=198.51.100.2:0")) != 1 || len(r.log("peer=198.51.100.4")) != 0 {
 		t.Errorf("log: %s", r.log("peer="))
 	}

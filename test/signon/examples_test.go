@@ -100,9 +100,7 @@ func TestProvider(t *testing.T) {
 	try("alice@example.org", "phone-pw", "OK")
 	try("alice@example.org", "x", "AUTHENTICATIONFAILED")
 	try("bob@example.org", "phone-pw", "AUTHENTICATIONFAILED")
-	if len(r.log("msg=login", "source=sql.apps", "label=phone")) != 1 {
-		t.Errorf("log: %s", r.log("msg=login"))
-	}
+	authtest.Await(t, "the login by app password to be logged", func() bool { return len(r.log("msg=login", "source=sql.apps", "label=phone")) == 1 })
 	// Google's tokeninfo writes all as texts.
 	about := map[string]any{"azp": "x", "aud": "CLIENT-ID.apps.googleusercontent.com", "sub": "1", "scope": "https://mail.google.com/", "exp": fmt.Sprint(time.Now().Add(time.Hour).Unix()),
 		"expires_in": "3599", "email": "dora@example.org", "email_verified": "true", "access_type": "online"}

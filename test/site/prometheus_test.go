@@ -35,7 +35,7 @@ scrape_configs:
 `)
 	s.override(fmt.Sprintf(`
   prometheus:
-    image: murder-mail:1
+    image: murder-mail:2
     command: /prometheus --config.file=/prometheus.yml --storage.tsdb.path=/tmp/data
     dns: 127.0.0.1
     dns_search: .

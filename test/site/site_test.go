@@ -39,8 +39,16 @@ func TestSite(t *testing.T) {
 		s.livesOn("jane", "be1")
 		s.livesOn("ben", "be2")
 		s.roundTrip("first")
+		s.passwords["jane@example.org"] = s.passwords["jane"]
+		s.awaitMail("f1", "jane@example.org", "first", "Hello.\r\n")
 		if err := send(s.address("mta", "25"), "unknown", "", "nobody"); err == nil || !strings.Contains(err.Error(), "550") {
 			t.Errorf("mail for an unknown user: %v", err)
+		}
+	})
+	s.underLoad("switch be1 over to its replica, and back", false, func() {
+		for _, swap := range [][2]string{{"be1", "be1r"}, {"be1r", "be1"}} {
+			t.Log(s.must("ctl", "backend", "switch-over", swap[0], "--yes"))
+			s.livesOn("jane", swap[1])
 		}
 	})
 	large := strings.Repeat(strings.Repeat("0123456789", 7)+"\r\n", 31_000_000/72)

@@ -13,10 +13,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/internal/mbox"
 	"murder/mupdate"
 	"murder/test/kit/harness"
@@ -35,6 +37,9 @@ func fill(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+	if err := c.AwaitBackends(ctx); err != nil {
+		t.Fatal(err)
+	}
 	backend := func(name string) *mupdate.Client {
 		m, err := mupdate.Dial(ctx, mupdate.ClientConfig{Addresses: c.Addrs("mupdate")[:1], SASL: mupdate.Password("cyrus", "labpass")})
 		if err != nil {
@@ -65,6 +70,16 @@ func fill(t *testing.T, c *harness.Cluster) {
 	fmt.Fprint(conn, "a LOGIN cyrus labpass\r\nb CREATE user.u1\r\nc SELECT user.u1\r\n")
 	if said := read(t, lines, func(line string) bool { return strings.HasPrefix(line, "c ") }); !strings.HasPrefix(said[len(said)-1], "c OK") {
 		t.Fatalf("no mailbox to work in: %q", said)
+	}
+	// Some fields appear only for an outage.
+	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+		var list admin.BackendList
+		err := c.MurderctlJSON(t.Context(), "f1", &list, "backend", "list")
+		if slices.ContainsFunc(list.Backends, func(b admin.Backend) bool { return b.Server == "one.example.org" && b.State == admin.BackendDown }) {
+			return
+		} else if time.Now().After(deadline) {
+			t.Fatalf("one.example.org is not down: %+v, %v", list, err)
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -17,12 +18,35 @@ func run(t *testing.T, bin, program string, args ...string) string {
 	return string(out)
 }
 
-// commands are those of both programs, with the arguments that each needs, and their flags.
-func commands(t *testing.T, bin string) []string {
+// commands are those of both programs, with the arguments that each needs, and their flags. What was promised but is no
+// longer in the help is asked for by name.
+func commands(t *testing.T, bin string, promised []string) []string {
 	t.Helper()
 	var lines []string
 	for _, program := range []string{"murderctl", "murderd"} {
 		lines = append(lines, command(t, bin, program, nil)...)
+	}
+	for _, line := range promised {
+		words := strings.Fields(line)
+		if len(words) < 3 || words[1] != "murderctl" || slices.Contains(lines, line) {
+			continue
+		}
+		path := words[2:]
+		if end := slices.IndexFunc(path, func(word string) bool { return word[0] < 'a' || word[0] > 'z' }); end >= 0 {
+			path = path[:end]
+		}
+		switch words[0] {
+		case "command":
+			lines = append(lines, command(t, bin, "murderctl", path)...)
+		case "alias": // it may have become the name
+			if slices.Contains(lines, "command murderctl "+strings.Join(slices.Delete(slices.Clone(path), len(path)-2, len(path)-1), " ")+" ARG") {
+				lines = append(lines, line)
+			}
+		case "flag": // only one without a value: an unknown flag fails even with --help
+			if len(words) == len(path)+3 && run(t, bin, "murderctl", append(words[2:], "--help")...) != "" {
+				lines = append(lines, line)
+			}
+		}
 	}
 	for _, hidden := range []string{"config reference", "imap-verbs", "metrics-reference"} {
 		if run(t, bin, "murderd", strings.Fields(hidden)...) != "" {
@@ -32,10 +56,23 @@ func commands(t *testing.T, bin string) []string {
 	return lines
 }
 
+// withoutPlaceholders drops what a line of a command or a flag calls its arguments. Only their number is promised.
+func withoutPlaceholders(line string) string {
+	if strings.HasPrefix(line, "command murderctl") {
+		return placeholder.ReplaceAllString(line, "ARG")
+	}
+	if strings.HasPrefix(line, "flag murderctl") {
+		return strings.NewReplacer(" servers", " backends", " server", " backend").Replace(line)
+	}
+	return line
+}
+
 var (
-	subcommand = regexp.MustCompile(`(?m)^  ([a-z-]+) +\S`)
-	option     = regexp.MustCompile(`(?m)^ +(?:-\w, )?(--[a-z-]+)( \S+)?(?:  .*?(\(default .*\))?)?$`)
-	optional   = regexp.MustCompile(`\[[^\]]*\]\S*`)
+	placeholder = regexp.MustCompile(`[A-Z]+`)
+	listed      = regexp.MustCompile(`(?s)\n(?:Available Commands|Additional Commands|Daily use|Backends|Cluster|Repair and scripts):\n(.*?)\n(?:\n|$)`)
+	subcommand  = regexp.MustCompile(`(?m)^  ([a-z-]+) +\S`)
+	option      = regexp.MustCompile(`(?m)^ +(?:-\w, )?(--[a-z-]+)( \S+)?(?:  .*?(\(default .*\))?)?$`)
+	optional    = regexp.MustCompile(`\[[^\]]*\]\S*`)
 )
 
 // command reads the help of a command and of those below it, as cobra writes it.
@@ -58,8 +95,13 @@ func command(t *testing.T, bin, program string, path []string) []string {
 	for _, f := range option.FindAllStringSubmatch(flags, -1) {
 		lines = append(lines, strings.Join(strings.Fields("flag "+name+" "+f[1]+f[2]+" "+f[3]), " "))
 	}
-	_, below, _ := strings.Cut(help, "\nAvailable Commands:\n")
-	below, _, _ = strings.Cut(below, "\n\n")
+	for i, line := range lines {
+		lines[i] = withoutPlaceholders(line)
+	}
+	below := ""
+	for _, group := range listed.FindAllStringSubmatch(strings.ReplaceAll(help, "\n\n", "\n\n\n"), -1) {
+		below += group[1] + "\n"
+	}
 	for _, c := range subcommand.FindAllStringSubmatch(below, -1) {
 		lines = append(lines, command(t, bin, program, append(path[:len(path):len(path)], c[1]))...)
 	}

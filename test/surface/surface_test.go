@@ -35,7 +35,11 @@ func TestNothingIsGone(t *testing.T) {
 	}
 	promised := strings.FieldsFunc(string(data), func(r rune) bool { return r == '\n' })
 
-	offered := append(commands(t, bin), references(t, bin)...)
+	for i, line := range promised {
+		promised[i] = withoutPlaceholders(line)
+	}
+
+	offered := append(commands(t, bin, promised), references(t, bin)...)
 	c := harness.Start(t, harness.Options{Bin: bin})
 	fill(t, c)
 	offered = append(offered, answers(t, c)...)

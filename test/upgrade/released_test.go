@@ -1,11 +1,14 @@
 package upgrade
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -50,10 +53,15 @@ func fromRelease(t *testing.T, r harness.Release, p programs) {
 	defer l.Stop()
 	goOn(t, l, 200)
 
+	// Up to 0.3.0, a node can refuse the write that it cancels when it stops.
+	atStops := 0
 	for _, id := range []string{"c1", "f1", "c2", "a1", "c3"} {
+		before, _, _ := l.Refused()
 		if err := c.Stop(id); err != nil {
 			t.Fatal(err)
 		}
+		after, _, _ := l.Refused()
+		atStops += after - before
 		c.Use(id, p.newer)
 		if err := c.Start(id); err != nil {
 			t.Fatal(err)
@@ -75,7 +83,7 @@ func fromRelease(t *testing.T, r harness.Release, p programs) {
 		c.AwaitEqual(t) // f1 has stored the new cluster version
 		mustNotStart(t, c, p, "f1")
 	}
-	settle(t, c, l)
+	settle(t, c, l, atStops)
 }
 
 // All nodes end with the release and start with today's programs. The release's murderctl then says of everything what it
@@ -84,6 +92,17 @@ func TestReleasedData(t *testing.T) { eachRelease(t, releasedData) }
 
 // age matches the one field that grows while the nodes restart.
 var age = regexp.MustCompile(`"age_seconds": \d+`)
+
+// sortRows orders a JSON array by the text of its rows, which begin with their names.
+func sortRows(t *testing.T, array []byte) []byte {
+	t.Helper()
+	var rows []json.RawMessage
+	if err := json.Unmarshal(array, &rows); err != nil {
+		t.Fatal(err)
+	}
+	slices.SortFunc(rows, func(a, b json.RawMessage) int { return bytes.Compare(a, b) })
+	return fmt.Appendf(nil, "%s", rows)
+}
 
 func releasedData(t *testing.T, _ harness.Release, p programs) {
 	c := p.start(t)
@@ -97,6 +116,9 @@ func releasedData(t *testing.T, _ harness.Release, p programs) {
 		out, err := c.Murderctl(t.Context(), "c1", append(args, "-o", "json")...)
 		if err != nil {
 			t.Fatal(err)
+		}
+		if slices.Contains(args, "reservations") { // they are sorted by whole seconds of age, which can tie and then differ again
+			out = sortRows(t, out)
 		}
 		return age.ReplaceAllString(string(out), `"age_seconds": 0`)
 	}

@@ -15,6 +15,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -117,7 +118,7 @@ func TestEveryOrder(t *testing.T) {
 	if s := status(t, c); s.Version != fsm.MaxVersion-1 {
 		t.Errorf("cluster version %d although nobody has raised it", s.Version)
 	}
-	settle(t, c, l)
+	settle(t, c, l, 0)
 	t.Logf("%d snapshots went from the old version to the new, %d from the new to the old", crossed[0], crossed[1])
 	if crossed[0] == 0 || crossed[1] == 0 {
 		t.Error("in one direction no snapshot was tried")
@@ -157,6 +158,15 @@ func leaderOf(t *testing.T, c *harness.Cluster) string {
 		t.Fatal(err)
 	}
 	return id
+}
+
+// termOf is the highest Raft term of any node.
+func termOf(t *testing.T, c *harness.Cluster) (term uint64) {
+	t.Helper()
+	for _, n := range status(t, c).Nodes {
+		term = max(term, n.Term)
+	}
+	return term
 }
 
 // whole waits until every node follows closely again: the next loss must not be one too many.
@@ -201,9 +211,16 @@ func TestCommand(t *testing.T) {
 			Nodes []string
 		}
 	}
-	leader := leaderOf(t, c)
-	if err := json.Unmarshal(murderctl(t, p, c, "cluster", "upgrade", "--plan", "-o", "json"), &shown); err != nil {
-		t.Fatal(err)
+	var leader string
+	var term uint64
+	for end := time.Now().Add(patience); time.Now().Before(end); {
+		term, leader = termOf(t, c), leaderOf(t, c)
+		if err := json.Unmarshal(murderctl(t, p, c, "cluster", "upgrade", "--plan", "-o", "json"), &shown); err != nil {
+			t.Fatal(err)
+		}
+		if leaderOf(t, c) == leader && termOf(t, c) == term { // no election came in between
+			break
+		}
 	}
 	if w := shown.Waves; shown.To != newer || len(w) != 4 || w[0].Kind != "learners" || w[0].Nodes[0] != "f1" || w[3].Kind != "leader" || w[3].Nodes[0] != leader {
 		t.Errorf("plan: %+v", shown)
@@ -227,7 +244,8 @@ func TestCommand(t *testing.T) {
 	if err := o.upgrade(t, "--finalize"); err != nil {
 		t.Fatalf("%v: %s", err, o.last)
 	}
-	if len(o.restarted) != 5 || o.restarted[2] != broken {
+	// It is the next one, unless an election has changed the order of the voters.
+	if len(o.restarted) != 5 || !slices.Contains(o.restarted[2:], broken) || o.terms[2] == term && o.restarted[2] != broken {
 		t.Errorf("restarted %v", o.restarted)
 	}
 	if s := status(t, c); s.Version != fsm.MaxVersion || s.VersionPossible != fsm.MaxVersion {
@@ -261,7 +279,7 @@ func TestCommand(t *testing.T) {
 	if out := c.Logs(1 << 20); !strings.Contains(out, "install that version or a newer one") {
 		t.Error("nobody says what to do")
 	}
-	settle(t, c, l)
+	settle(t, c, l, 0)
 }
 
 // mustNotStart restarts a node of a finalized cluster with the older programs, which must exit, and then with the newer.
@@ -293,7 +311,8 @@ type operator struct {
 	dir       string
 	fail      int // this restart of a run does not succeed
 	restarted []string
-	last      string // what the command said last
+	terms     []uint64 // at each of those restarts
+	last      string   // what the command said last
 }
 
 func newOperator(t *testing.T, p programs, c *harness.Cluster) *operator {
@@ -336,7 +355,7 @@ func (o *operator) upgrade(t *testing.T, args ...string) error {
 			return err
 		}
 		code := "0"
-		o.restarted = append(o.restarted, e.Node)
+		o.restarted, o.terms = append(o.restarted, e.Node), append(o.terms, termOf(t, o.c))
 		if err := o.c.Stop(e.Node); err != nil {
 			return err
 		}
@@ -418,7 +437,7 @@ var ledgerName = regexp.MustCompile(`user\.w\d+\.n\d+`)
 
 // settle ends the writers: nothing that was acknowledged is lost, all copies are equal, and at no time
 // were writes refused.
-func settle(t *testing.T, c *harness.Cluster, l *ledger.Ledger) {
+func settle(t *testing.T, c *harness.Cluster, l *ledger.Ledger, knownRefusals int) {
 	t.Helper()
 	l.Stop()
 	acked, unknown, gap := l.Summary()
@@ -427,7 +446,7 @@ func settle(t *testing.T, c *harness.Cluster, l *ledger.Ledger) {
 		t.Errorf("no write for %s", gap)
 	}
 	refused, first, slowest := l.Refused()
-	if refused > 0 {
+	if refused > knownRefusals {
 		t.Errorf("%d writes were refused, the first: %s", refused, first)
 	}
 	if slowest > retryBudget {
