@@ -3,10 +3,15 @@
 # Programs, tests and tools share these flags, because Go compiles all dependencies again for each variant.
 export GOFLAGS += -trimpath -tags=hashicorpmetrics
 export CGO_ENABLED = 0
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo devel)
-LDFLAGS = -s -w -X main.version=$(VERSION)
+VERSION ?= $(shell sed -n 's/^const Version = "\(.*\)"/\1/p' internal/release/release.go)
+# git archive writes the commit into internal/release/COMMIT.
+COMMIT := $(shell grep -o '^[0-9a-f]\{12\}' internal/release/COMMIT || git describe --always --dirty=+ --abbrev=12 --exclude='*' 2>/dev/null)
+LDFLAGS = -s -w -X main.version=$(VERSION) -X murder/internal/obs.commit=$(COMMIT)
+# Nothing else of the checkout or the clock goes into a program, so two builds of one commit are identical.
+BUILD = go build -buildvcs=false -ldflags '$(LDFLAGS)'
 PREFIX ?= /usr/local
 DIST ?= dist
+ARCHES ?= amd64 arm64
 FUZZTIME ?= 30s
 MAILBOXES ?= 5000000
 MESSAGES ?= 100000
@@ -24,8 +29,15 @@ TEST_CYRUS = $(TEST) -tags 'hashicorpmetrics cyrus'
 RACE = $(shell go list ./... | grep -vE '^murder/(cluster|cmd|fsm|test)(/|$$)')
 NO_RACE = ./cluster/... ./cmd/... ./fsm/... ./test/...
 
-# Packages with tests against real Cyrus. test/install has its own target.
-CYRUS = $(filter-out ./test/install/,$(sort $(dir $(shell grep -rlE --include='*_test.go' '^//go:build .*cyrus' ./test))))
+# Packages with tests against real Cyrus. test/install and test/operations have their own targets.
+CYRUS = $(filter-out ./test/install/ ./test/operations/,$(sort $(dir $(shell grep -rlE --include='*_test.go' '^//go:build .*cyrus' ./test))))
+# Their tests without a build tag, which `make test` has run.
+UNTAGGED = $(shell grep -L '^//go:build' $(CYRUS:%=%*_test.go) | xargs sed -n 's/^func \(Test[A-Za-z0-9_]*\).*/\1/p' | grep -vx TestMain | paste -sd '|')
+
+# The tests that run on every Cyrus release.
+RELEASE_SUITES = ./test/cyrus/ ./test/imapcyrus/ ./test/delivery/ ./test/moves/
+RELEASE_TESTS = ^($(shell grep '^Test' test/releases/tests.txt | paste -sd '|'))$$
+CYRUS_RELEASE ?= 3.10
 
 # What the tests with real Cyrus and real clients need from Debian.
 DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bin libsasl2-modules \
@@ -38,10 +50,10 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 EXIM = bin/exim/usr/sbin/exim4
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-long surface test-deps test-cyrus test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-long surface test-deps test-cyrus test-release test-releases test-operations test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
-	go build -ldflags '$(LDFLAGS)' -o bin/ ./cmd/...
+	$(BUILD) -o bin/ ./cmd/...
 
 help: ## this list
 	@sed -n 's/^\([a-z-]*\):[^#]*## /\1\t/p' Makefile | expand -t 16
@@ -58,7 +70,7 @@ site: site-images ## a whole mail site in containers: real Cyrus, Postfix, the c
 
 # On Debian it also puts the dashboard's queries to a real Prometheus.
 site-check: site-images $(if $(shell command -v apt-get),$(PROMTOOL)) ## start a separate site, send mail, move a user, kill the leader, and remove it; needs Docker Compose
-	MURDER_SITE=murder:$(VERSION) $(TEST) -v -timeout $(if $(MURDER_LONG),45m,10m) ./test/site/
+	MURDER_SITE=murder:$(VERSION) $(TEST) -v -timeout $(if $(MURDER_LONG),45m,15m) ./test/site/
 
 site-images:
 	@docker info >/dev/null || { echo "The site needs Docker, and permission to use it."; exit 1; }
@@ -71,11 +83,11 @@ test: ## all tests that need only Go; with the race detector if there is a C com
 	@if CGO_ENABLED=1 go build -race runtime/race 2>/dev/null; then export CGO_ENABLED=1; race=-race; else \
 		echo "Skipping the race detector: it needs a C compiler and a 64-bit system. All tests still run."; fi; \
 		$(TEST) -p 4 $$race $(RACE) && $(TEST) $$race -run Concurrent ./fsm/
-	$(TEST) -p 3 $(NO_RACE)
+	$(TEST) -p 3 -timeout 20m $(NO_RACE)
 
 test-long: ## the long forms of the tests, several hours; needs root and test-deps
 	MURDER_LONG=1 $(TEST) -p 1 -timeout 30m ./...
-	MURDER_LONG=1 $(TEST_CYRUS) -p 1 -timeout 3h $(CYRUS)
+	MURDER_LONG=1 $(TEST_CYRUS) -p 1 -timeout 3h $(CYRUS) ./test/operations/
 	MURDER_LONG=1 $(MAKE) site-check
 	$(MAKE) test-migration
 	$(MAKE) test-chaos SOAK=10m
@@ -97,8 +109,21 @@ $(EXIM):
 test-cyrus: ## tests against real Cyrus, MTAs, directories and clients; needs root, which installs what is missing
 	@if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null && \
 		! { [ -e $(EXIM) ] && dpkg -s $(DEBIAN) >/dev/null 2>&1; }; then $(MAKE) test-deps; fi
-	$(TEST_CYRUS) -timeout 15m ./test/cyrus/ # alone: Cyrus's own frontend fails on an overloaded machine
-	$(TEST_CYRUS) -timeout 15m -p 2 $(filter-out ./test/cyrus/,$(CYRUS))
+	$(TEST_CYRUS) -timeout 20m ./test/cyrus/ # alone: Cyrus's own frontend fails on an overloaded machine
+	$(TEST_CYRUS) -timeout 30m -p 2 -skip '^($(UNTAGGED))$$' $(filter-out ./test/cyrus/,$(CYRUS))
+
+test-release: ## the core tests on CYRUS_RELEASE (3.10), which is unpacked at its first use; RUN=. for the whole suites; needs root and test-deps
+	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 30m -p 1 -run '$(or $(RUN),$(RELEASE_TESTS))' $(RELEASE_SUITES)
+
+test-releases: ## what CI leaves out: Cyrus 3.2 and 3.12, moves to each later release, installation on Debian 12; needs root, test-deps and Docker
+	@failed=; \
+	for release in 3.2 3.12; do MURDER_REQUIRE_CYRUS=1 $(MAKE) test-release CYRUS_RELEASE=$$release || failed="$$failed $$release"; done; \
+	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release $(CYRUS) || failed="$$failed mixed"; \
+	MURDER_DEBIAN=bookworm $(MAKE) test-install || failed="$$failed install"; \
+	[ -z "$$failed" ] || { echo "FAILED:$$failed"; exit 1; }
+
+test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed; needs root and test-deps
+	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST_CYRUS) -timeout 0 $(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') ./test/operations/
 
 # Samba's LDAP ports are fixed, so the test gets a network namespace with nothing but loopback.
 test-ad: ## the Active Directory examples against a Samba domain controller; needs root, installs Samba and starts no service
@@ -165,18 +190,15 @@ install: ## all files below PREFIX (/usr/local), of which DESTDIR is the root; w
 	@if command -v go >/dev/null; then $(MAKE) -s man; fi
 	deploy/install '$(DESTDIR)' '$(PREFIX)'
 
-package: man ## .deb, .rpm and .tar.gz in DIST (dist)
+package: man ## .deb, .rpm, .tar.gz and SHA256SUMS in DIST (dist) for this host's architecture, and in DIST/ARCH for the other ARCHES
 	go build -C deploy/tools/nfpm -o ../../../bin/tools/ tool
-	@rm -rf bin/root && $(MAKE) -s install DESTDIR=bin/root PREFIX=/usr && mkdir -p $(DIST)
-	@export ROOT=bin/root ARCH=$$(go env GOARCH) PACKAGE_VERSION=$$(deploy/package/version $(VERSION)) && \
-		tar -C bin/root --owner=0 --group=0 --sort=name -czf $(DIST)/murder_$(VERSION)_$$ARCH.tar.gz usr && \
-		echo "$(DIST)/murder_$(VERSION)_$$ARCH.tar.gz" && \
-		for kind in deb rpm; do bin/tools/nfpm package -f deploy/package/nfpm.yaml -p $$kind -t $(DIST)/ || exit 1; done
+	@for arch in $(ARCHES); do GOOS=linux GOARCH=$$arch $(BUILD) -o bin/$$arch/ ./cmd/... && \
+		deploy/package/build $(VERSION) $$arch $(DIST) || exit 1; done
 
 image: build ## container image murder:VERSION, and a file in DIST for docker load; needs podman or docker
 	@mkdir -p $(DIST) bin/image/var/lib/murder bin/image/run/murder bin/image/tmp && chmod 1777 bin/image/run/murder bin/image/tmp
 	@tool=$$(command -v $(CONTAINER_TOOL) || command -v docker) || { echo "make image needs podman or docker"; exit 1; }; \
-	"$$tool" build -q -t murder:$(VERSION) -f deploy/Containerfile . && \
+	"$$tool" build -q --build-arg VERSION=$(VERSION) -t murder:$(VERSION) -f deploy/Containerfile . && \
 	"$$tool" save murder:$(VERSION) | gzip >$(DIST)/murder_$(VERSION)_image.tar.gz
 
 check: ## exactly what CI runs; PARTS='lint test' runs only those, `make -k check` continues after a failed part

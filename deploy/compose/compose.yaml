@@ -30,7 +30,7 @@ x-frontend: &frontend
 
 x-backend: &backend
   <<: *common
-  image: murder-mail:1
+  image: murder-mail:2
   command: /site/backend
   healthcheck:
     test: [CMD, bash, -c, "read -t 5 </dev/tcp/127.0.0.1/143"]
@@ -65,7 +65,13 @@ services:
   be1:
     <<: *backend
     hostname: be1
+    environment: [REPLICATES=yes]
     volumes: ["be1-db:/var/lib/cyrus", "be1-mail:/var/spool/cyrus", "be1-sieve:/var/spool/sieve", "etc-be1:/etc/cyrus:ro", "./mail:/site:ro"]
+  be1r: # be1's replica
+    <<: *backend
+    hostname: be1r
+    environment: [REPLICATES=yes]
+    volumes: ["be1r-db:/var/lib/cyrus", "be1r-mail:/var/spool/cyrus", "be1r-sieve:/var/spool/sieve", "etc-be1r:/etc/cyrus:ro", "./mail:/site:ro"]
   be2:
     <<: *backend
     hostname: be2
@@ -73,7 +79,7 @@ services:
 
   mta:
     <<: *common
-    image: murder-mail:1
+    image: murder-mail:2
     hostname: mta
     init: true
     command: /site/mta
@@ -85,7 +91,7 @@ services:
 
   # Generates the passwords and certificates at the first start. Each role's volume gets only what that role needs.
   secrets:
-    image: murder-mail:1
+    image: murder-mail:2
     command: /site/secrets
     network_mode: none
     volumes:
@@ -94,6 +100,7 @@ services:
       - etc-coordinator:/out/coordinator
       - etc-frontend:/out/frontend
       - etc-be1:/out/be1
+      - etc-be1r:/out/be1r
       - etc-be2:/out/be2
       - etc-mta:/out/mta
 
@@ -107,6 +114,9 @@ volumes:
   be1-db:
   be1-mail:
   be1-sieve:
+  be1r-db:
+  be1r-mail:
+  be1r-sieve:
   be2-db:
   be2-mail:
   be2-sieve:
@@ -114,5 +124,6 @@ volumes:
   etc-coordinator:
   etc-frontend:
   etc-be1:
+  etc-be1r:
   etc-be2:
   etc-mta:

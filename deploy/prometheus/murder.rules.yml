@@ -10,7 +10,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "Prometheus reaches no node, so mail may be down"
-          runbook: "murderctl cluster status"
+          runbook: "murderctl node list"
           description: "If the command works, check admin.listen and the firewall between Prometheus and the nodes. Otherwise start the nodes. If most coordinators are permanently lost, see docs/recovery.md."
       - alert: MurderNodeDown
         expr: up{job="murder"} == 0
@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is unreachable"
           runbook: "murderctl cluster health"
-          description: "On that host, run systemctl status murderd and read the log. systemd does not restart it after exit code 76 or 78; see docs/exit-codes.md. If the host is lost, remove the node with murderctl member remove and join a new one."
+          description: "On that host, run systemctl status murderd and read the log. systemd does not restart it after exit code 76 or 78; see docs/exit-codes.md. If the host is lost, remove the node with murderctl node remove and join a new one."
       - alert: MurderNodeRestarts
         expr: changes(process_start_time_seconds{job="murder"}[1h]) > 3
         for: 5m
@@ -34,7 +34,7 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} has no leader, so mailboxes cannot be created, moved or shared through it"
-          runbook: "murderctl cluster status"
+          runbook: "murderctl node list"
           description: "If only this node reports it, check its connection to port 7401 of the coordinators. If all do, start enough coordinators for a majority. Known mailboxes keep working. If the majority is permanently lost, see docs/recovery.md."
       - alert: MurderNodeSilent
         expr: count(murder_peer_silence_seconds > 10) by (peer) > 0
@@ -43,7 +43,7 @@ groups:
         annotations:
           summary: "the leader cannot reach {{ $labels.peer }}"
           runbook: "murderctl cluster health"
-          description: "Start that node, or check that its port 7401 is reachable. If it is a voter, one more failure may stop all changes. If it will not return, remove it with murderctl member remove."
+          description: "Start that node, or check that its port 7401 is reachable. If it is a voter, one more failure may stop all changes. If it will not return, remove it with murderctl node remove."
       - alert: MurderNoSpareVoter
         expr: murder_spare_voters < 1 and murder_voters > 1
         for: 1m
@@ -82,23 +82,23 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "the disk of {{ $labels.instance }} does not respond"
-          runbook: "murderctl check disk"
+          runbook: "murderctl node check-disk"
           description: "The coordinator exits after 10 seconds, so that another can lead. Run the command on that host, and check the kernel log and other I/O load."
       - alert: MurderCopyDiffers
         expr: murder_copy_diverged == 1
         labels: {severity: page}
         annotations:
           summary: "the map of {{ $labels.instance }} differs from that of most voters"
-          runbook: "murderctl cluster status"
-          description: "A frontend or agent fetches a new map automatically. For a coordinator, stop it, remove it with murderctl member remove, check its memory and disk, empty its data directory and join it again."
+          runbook: "murderctl node list"
+          description: "A frontend or agent fetches a new map automatically. For a coordinator, stop it, remove it with murderctl node remove, check its memory and disk, empty its data directory and join it again."
       # Each change counts twice: lost, found. Restarts, as of an upgrade, change the lead too.
       - alert: MurderLeaderChanges
         expr: increase(murder_leader_changes_total[10m]) > 6 unless on () (time() - max(process_start_time_seconds{job="murder"}) < 900)
         labels: {severity: ticket}
         annotations:
           summary: "the leader changed often in ten minutes, although no node was restarted"
-          runbook: "murderctl cluster status"
-          description: "Check the coordinators for packet loss, CPU overload and slow disks (murderctl check disk). Across sites, set cluster.timing to wan."
+          runbook: "murderctl node list"
+          description: "Check the coordinators for packet loss, CPU overload and slow disks (murderctl node check-disk). Across sites, set cluster.timing to wan."
       - alert: MurderVersionBlocked
         expr: murder_cluster_version_blocked_by == 1
         for: 1d
@@ -106,7 +106,7 @@ groups:
         annotations:
           summary: "{{ $labels.peer }} runs an old release and blocks the new cluster version"
           runbook: "murderctl cluster upgrade"
-          description: "Install the new package on that node and restart it. If it no longer exists, remove it with murderctl member remove."
+          description: "Install the new package on that node and restart it. If it no longer exists, remove it with murderctl node remove."
   - name: murder-map
     rules:
       - alert: MurderMUPDATEAlarm
@@ -115,7 +115,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} blocked a backend or Cyrus frontend from dropping mailboxes"
           runbook: "murderctl doctor"
-          description: "Do not run ctl_mboxlist -m anywhere until you know the cause, which the node's log names. Check for a changed servername or an unmounted volume. If the map really shrank by half, run murderctl mupdate allow-shrink on that node."
+          description: "Do not run ctl_mboxlist -m anywhere until you know the cause, which the node's log names. Check for a changed servername or an unmounted volume. If the map really shrank by half, run murderctl node allow-shrink on that node."
       - alert: MurderMailboxesMissing
         expr: max by (backend) (murder_mailboxes_missing) > 0
         for: 2m
@@ -123,7 +123,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} lacks mailboxes that the map has there, and their mail is deferred"
           runbook: "murderctl doctor"
-          description: "Mount or restore the backend's data before the MTA's queue expires. If the mailboxes are permanently gone, run murderctl backend forget; their mail then bounces. See docs/operations.md#missing-mailboxes."
+          description: "Mount or restore the backend's data before the MTA's queue expires. If the mailboxes are permanently gone, run murderctl backend forget; their mail then bounces. See docs/reconciliation.md#missing-mailboxes."
       # A failed round is retried after at most an hour. Only the leader counts, and the leader can change.
       - alert: MurderReconcileFails
         expr: sum by (backend) (increase(murder_reconcile_rounds_total{result="failed"}[2h])) > 0 unless on (backend) time() - max by (backend) (max_over_time(murder_reconcile_last_success_timestamp_seconds[2h])) < 7200
@@ -139,7 +139,7 @@ groups:
         annotations:
           summary: "the replica of {{ $labels.backend }} is more than 5 minutes behind, so a failover would lack that mail"
           runbook: "murderctl backend replica list"
-          description: "Check that sync_client runs on the backend, and read its log. Run sync_client -L -u USER for users whom it has skipped. See docs/moving.md#set-up-a-replica."
+          description: "Check that sync_client runs on the backend, and read its log. Run sync_client -L -u USER for users whom it has skipped. See docs/replicas.md#set-up-a-replica."
       - alert: MurderReplicaDown
         expr: max by (backend) (murder_backend_replica_up) == 0
         for: 5m
@@ -155,14 +155,14 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} is fenced, and may have mail that was never replicated"
           runbook: "murderctl doctor"
-          description: "Disable replication on the server before Cyrus starts there, or it overwrites newer mail. Then run murderctl backend return. If its disks are lost, remove it. Then give its successor a replica. See docs/moving.md#when-the-server-is-back."
+          description: "If the server replicates directly, disable that before Cyrus starts there, or it overwrites newer mail. Then run murderctl backend return with --rejoin. If its disks are lost, forget and remove it, and give its successor a new replica. See docs/replicas.md#when-the-server-is-back."
       - alert: MurderMoveStuck
         expr: murder_reservation_oldest_seconds{kind="move"} > 900
         labels: {severity: ticket}
         annotations:
           summary: "a mailbox has been moving for over 15 minutes, and its mail is deferred"
           runbook: "murderctl doctor"
-          description: "If murderctl move status lists the move, follow its error. A large XFER can take this long, so check whether it is still running. If not, find the backend that has the mail and run murderctl mailbox resolve NAME --holder SERVER."
+          description: "If murderctl move status lists the move, follow its error. A large XFER can take this long, so check whether it is still running. If not, find the backend that has the mail and run murderctl mailbox resolve NAME --holder BACKEND."
       - alert: MurderMoveFailed
         expr: max(murder_moves{step="failed"}) > 0
         for: 5m
@@ -222,11 +222,11 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "a frontend cannot use {{ $labels.backend }}, so its mailboxes are unavailable and their mail is deferred"
-          runbook: "murderctl backend status {{ $labels.backend }}"
-          description: "The command shows each frontend's last error. Start Cyrus, or correct the network, certificate or login that it names. Frontends reconnect automatically, and the MTA retries. If the server is lost and has a replica, see docs/moving.md#fail-over."
+          summary: "a frontend cannot use a service of {{ $labels.backend }}"
+          runbook: "murderctl status"
+          description: "The command shows the cause and how many users are affected; murderctl user list --server NAME lists them. Start Cyrus, or correct the network, certificate or login that it names. Frontends reconnect automatically, and the MTA retries. If the server is lost and has a replica, see docs/replicas.md#fail-over."
       - alert: MurderBackendRefusesUs
-        expr: sum by (backend) (increase(murder_backend_login_failures_total[5m])) > 0
+        expr: sum by (backend) (increase(murder_backend_login_failures_total[5m])) > 0 unless min by (backend) (murder_backend_up) == 1
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.backend }} rejects the frontends' login"

@@ -257,6 +257,14 @@ tests:
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: '{alertname="MurderBackendRefusesUs"}', value: 1}]}
+  - name: MurderBackendRefusesUs ends with the outage
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_login_failures_total{instance="f1", backend="be1", service="imap"}', values: 3x10 9x10}
+      - {series: 'murder_backend_up{instance="f1", backend="be1"}', values: 1x20}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: []}
   - name: MurderMailWaits
     interval: 1m
     input_series:
