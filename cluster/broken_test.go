@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/test/kit/history"
+	"murder/test/kit/safety"
 	"murder/test/kit/seed"
 )
 
@@ -55,7 +57,7 @@ func TestBrokenBuildsAreFoundOut(t *testing.T) {
 			case err == nil && !c.sound:
 				t.Error("it was not found out")
 			case err != nil:
-				t.Logf("found out, as it should be: %.200s", err)
+				t.Logf("found out, as it should be: %.200s", strings.TrimPrefix(err.Error(), safety.Violation))
 			}
 		})
 	}

@@ -17,6 +17,7 @@ import (
 	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // A leader that is cut off stops to answer, the others go on, and it catches up when it is back.
@@ -31,10 +32,10 @@ func TestPartition(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 300*time.Millisecond)
 	defer cancel()
 	if _, err := old.Barrier(ctx); !errors.Is(err, mbox.ErrUnavailable) {
-		t.Errorf("barrier of the cut-off leader: %v", err)
+		t.Errorf("%sbarrier of the cut-off leader: %v", safety.If(err == nil), err)
 	}
 	if _, ok := old.View().Get("user.during"); ok {
-		t.Error("the cut-off leader knows what it cannot know")
+		t.Error(safety.Violation + "the cut-off leader knows what it cannot know")
 	}
 	r.heal()
 	if _, err := old.Barrier(testContext(t)); err != nil {
@@ -196,7 +197,7 @@ func TestLearnersConfirmNothing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	if _, err := l.Barrier(ctx); !errors.Is(err, mbox.ErrUnavailable) {
-		t.Errorf("a leader without voters answered a linearizable read: %v", err)
+		t.Errorf("%sa leader without voters answered a linearizable read: %v", safety.If(err == nil), err)
 	}
 }
 

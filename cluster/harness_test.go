@@ -22,6 +22,7 @@ import (
 	"murder/cluster/storage"
 	"murder/internal/mbox"
 	"murder/test/kit/loopback"
+	"murder/test/kit/safety"
 )
 
 // rig is a cluster in this process: real TLS on loopback, real files, ports chosen by the system.
@@ -367,7 +368,7 @@ func write(t testing.TB, n *Node, ws ...mbox.Write) []mbox.Verdict {
 func mustHave(t testing.TB, n *Node, name string) {
 	t.Helper()
 	if _, ok := n.View().Get(mbox.Name(name)); !ok {
-		t.Fatalf("node %s does not have %s at index %d", n.cfg.NodeID, name, n.View().Index())
+		t.Fatalf(safety.Violation+"node %s does not have %s at index %d", n.cfg.NodeID, name, n.View().Index())
 	}
 }
 
@@ -386,7 +387,7 @@ func (r *rig) equalDigests() {
 		return err == nil && !slices.ContainsFunc(report.Nodes, func(d admin.NodeDigest) bool { return d.Error != "" })
 	})
 	if !report.Equal {
-		r.t.Fatalf("copies differ: %+v", report)
+		r.t.Fatalf(safety.Violation+"copies differ: %+v", report)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"murder/cluster/identity"
 	"murder/cluster/lead"
+	"murder/test/kit/safety"
 )
 
 // replyDropper delivers a leader's requests, and drops the reply to the first entries that a node accepts.
@@ -94,7 +95,7 @@ func TestLostReplyAfterSnapshot(t *testing.T) {
 			r.eventually("it catches up", func() bool {
 				now := n.View().Len()
 				if now < seen {
-					t.Fatalf("the map went back from %d to %d mailboxes", seen, now)
+					t.Fatalf(safety.Violation+"the map went back from %d to %d mailboxes", seen, now)
 				}
 				seen = now
 				return now == total

@@ -13,6 +13,7 @@ import (
 	"murder/internal/mbox"
 	"murder/mupdate/migrate"
 	"murder/test/kit/oldmaster"
+	"murder/test/kit/safety"
 )
 
 // besideMaster is a cluster beside a master that is asked over the wire.
@@ -83,7 +84,7 @@ func TestSameNamesAtBothMasters(t *testing.T) {
 			won[0]++
 		}
 		if e := old.Get(mbox.Name(name)); ours == theirs || e.State != mbox.Active || e.Location.Server() != holder {
-			t.Errorf("%s: made through this cluster: %t, directly: %t, and the old master has %+v", name, ours, theirs, e)
+			t.Errorf("%s%s: made through this cluster: %t, directly: %t, and the old master has %+v", safety.If(ours && theirs), name, ours, theirs, e)
 		}
 	}
 	t.Logf("%d were made through this cluster, %d directly", won[0], won[1])
@@ -239,7 +240,7 @@ func TestOldLosesItsMap(t *testing.T) {
 				t.Errorf("a write is answered with %v", err)
 			}
 			if n := c1.View().Len(); n != names {
-				t.Errorf("%d mailboxes are left of %d", n, names)
+				t.Errorf(safety.Violation+"%d mailboxes are left of %d", n, names)
 			}
 			old.Set(full[:names-1]...) // backends push theirs
 			m.eventually("the status follows", func() bool { return strings.Contains(m.status().Problem, "1 of this cluster's 20 records") })

@@ -12,6 +12,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // backendOf is a backend that changes mailboxes of its own, through the cluster or at the old master itself, and remembers
@@ -88,7 +89,7 @@ func (b *backendOf) check(what string, get func(string) mbox.Entry) {
 	for name, m := range b.names {
 		e := get(name)
 		if !m.unsure && (e.State == mbox.Active) != (m.acl != "") || !m.unsure && e.ACL != m.acl {
-			b.t.Errorf("%s has %+v, and %s was told that it is %q", what, e, b.server, m.acl)
+			b.t.Errorf(safety.Violation+"%s has %+v, and %s was told that it is %q", what, e, b.server, m.acl)
 		}
 	}
 }

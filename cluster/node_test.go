@@ -9,6 +9,7 @@ import (
 
 	"murder/cluster/commit"
 	"murder/fsm"
+	"murder/test/kit/safety"
 )
 
 func TestWriteFromEveryNode(t *testing.T) {
@@ -69,7 +70,7 @@ func TestRestartOfAll(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n.View().Len() != 20 {
-			t.Errorf("node %s has %d mailboxes", n.cfg.NodeID, n.View().Len())
+			t.Errorf(safety.Violation+"node %s has %d mailboxes", n.cfg.NodeID, n.View().Len())
 		}
 	}
 	write(t, r.nodes["f1"], activate("user.after"))

@@ -7,6 +7,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 func TestRepairRefusesAClaimThatWasNotInThePlan(t *testing.T) {
@@ -60,6 +61,6 @@ func TestRestoreLeavesChangesAfterItsPlanAlone(t *testing.T) {
 		t.Errorf("%+v, %v", done, err)
 	}
 	if _, ok := n.View().Get("user.later"); !ok || n.View().Len() != 1 {
-		t.Errorf("want only user.later, got %d records", n.View().Len())
+		t.Errorf("%swant only user.later, got %d records", safety.If(!ok), n.View().Len())
 	}
 }

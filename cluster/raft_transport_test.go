@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/commit"
+	"murder/test/kit/safety"
 )
 
 // What is sent to the other voters before the leader has written it is not decided before that, either.
@@ -30,7 +31,7 @@ func TestNotDecidedBeforeTheLeaderHasWritten(t *testing.T) {
 		defer close(written)
 		write(t, f, activate("user.b"))
 		if !whole.Load() && leads() {
-			t.Error("it was acknowledged while the leader's disk hung")
+			t.Error(safety.Violation + "it was acknowledged while the leader's disk hung")
 		}
 	}()
 	r.eventually("the disk hangs", func() bool {
@@ -44,7 +45,7 @@ func TestNotDecidedBeforeTheLeaderHasWritten(t *testing.T) {
 		f.Barrier(ctx)
 		cancel()
 		if _, there := f.View().Get("user.b"); there && leads() {
-			t.Error("it is in a copy while the leader's disk hangs")
+			t.Error(safety.Violation + "it is in a copy while the leader's disk hangs")
 			break
 		}
 	}

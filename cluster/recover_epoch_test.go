@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/cluster/outcome"
+	"murder/test/kit/safety"
 )
 
 // The coordinator that is recovered had heard less than the frontend. What only the frontend has is lost, so its copy must
@@ -43,7 +44,7 @@ func TestLearnerAheadOfRecovery(t *testing.T) {
 	defer cancel()
 	if _, err := f.Barrier(ctx); err == nil {
 		if _, known := f.View().Get("user.after"); !known {
-			t.Error("a copy of before the recovery is called current")
+			t.Error(safety.Violation + "a copy of before the recovery is called current")
 		}
 	}
 	select {
@@ -60,6 +61,6 @@ func TestLearnerAheadOfRecovery(t *testing.T) {
 	r.equalDigests()
 	mustHave(t, r.nodes["f1"], "user.after")
 	if _, known := r.nodes["f1"].View().Get("user.lost1"); known {
-		t.Error("what was lost came back")
+		t.Error(safety.Violation + "what was lost came back")
 	}
 }

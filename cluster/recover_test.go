@@ -12,6 +12,7 @@ import (
 	"murder/cluster/operator"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // loseCoordinators kills all three and returns the leader, which has everything. It goes last: otherwise the other two
@@ -54,7 +55,7 @@ func TestRecover(t *testing.T) {
 	n := r.open(cfg)
 	write(t, n, activate("user.after"))
 	if n.View().Len() != 11 {
-		t.Errorf("%d mailboxes", n.View().Len())
+		t.Errorf(safety.Violation+"%d mailboxes", n.View().Len())
 	}
 	r.eventually("the lost ones are forgotten", func() bool {
 		st := n.Status(ctx)
@@ -172,7 +173,7 @@ func TestRestoreBackup(t *testing.T) {
 		t.Errorf("not restored: %+v %v", again, err)
 	}
 	if e, _ := n.View().Get("user.moved"); e.Location != "b1!default" {
-		t.Errorf("location %s", e.Location)
+		t.Errorf(safety.Violation+"location %s", e.Location)
 	}
 	if _, err := n.Restore(ctx, strings.NewReader("nonsense"), false); err == nil {
 		t.Error("nonsense restored")
@@ -244,7 +245,7 @@ func TestRestoreLeavesChangesAlone(t *testing.T) {
 	for name, want := range map[mbox.Name]mbox.Location{"user.back": "b1!new", "user.back2": "b1!default", "user.moved": "b1!new",
 		"user.moved2": "b1!default", "user.new": "b1!new", "user.new2": ""} {
 		if e, _ := n.View().Get(name); e.Location != want {
-			t.Errorf("%s is at %q, want %q", name, e.Location, want)
+			t.Errorf(safety.Violation+"%s is at %q, want %q", name, e.Location, want)
 		}
 	}
 	if report.Adds != 1 || report.Changes != 1 || report.Deletes != 1 || report.Skipped != 3 ||

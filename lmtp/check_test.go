@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // askingBackends is the usual fixture with backends that are asked at RCPT.
@@ -41,10 +42,10 @@ func TestBackendAnswersRcpt(t *testing.T) {
 	m.send(testMessage + ".\r\n")
 	m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>", "250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>")
 	if mails := be1.delivered(); len(mails) != 1 || !slices.Equal(mails[0].rcpts, []string{"TO:<alice>", "TO:<u1>"}) {
-		t.Errorf("be1 got %+v", mails)
+		t.Errorf(safety.Violation+"be1 got %+v", mails)
 	}
 	if mails := be2.delivered(); len(mails) != 1 || !slices.Equal(mails[0].rcpts, []string{"TO:<carol>", "TO:<carol+x>"}) {
-		t.Errorf("be2 got %+v", mails)
+		t.Errorf(safety.Violation+"be2 got %+v", mails)
 	}
 	// Nobody at all, then the same connections again.
 	m.say("MAIL FROM:<>", "250")
@@ -138,7 +139,7 @@ func TestHeldConnectionDies(t *testing.T) {
 			m := h.session(t)
 			outcome(t, m.deliver(testMessage, "carol", "bob"), "250 2.1.5 Ok SESSIONID=<be2>", "250 2.1.5 Ok SESSIONID=<be2>")
 			if mails := be2.delivered(); len(mails) != 1 || len(mails[0].rcpts) != 2 {
-				t.Errorf("be2 got %+v", mails)
+				t.Errorf(safety.Violation+"be2 got %+v", mails)
 			}
 		})
 	}
@@ -157,7 +158,7 @@ func TestMovedWhileHeld(t *testing.T) {
 	m.send(testMessage + ".\r\n")
 	m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250", "451 4.2.1", "550 5.1.1")
 	if mails := be1.delivered(); len(mails) != 1 || !slices.Equal(mails[0].rcpts, []string{"TO:<carol>", "TO:<alice>"}) || len(be2.delivered()) != 0 {
-		t.Errorf("be1 got %+v, be2 got %d", mails, len(be2.delivered()))
+		t.Errorf(safety.Violation+"be1 got %+v, be2 got %d", mails, len(be2.delivered()))
 	}
 	// The map is behind: the backend that knows better sends us to look again.
 	be1.on(func(_ *stubSession, v, line string) (string, bool) {
@@ -191,14 +192,14 @@ func TestHoldersDoNotWaitForEachOther(t *testing.T) {
 			m.send("DATA\r\n" + testMessage + ".\r\n")
 			for _, want := range []string{"354", "250", "250"} {
 				if got := m.reply(); !strings.HasPrefix(got, want) {
-					t.Errorf("got %q, want %s", got, want)
+					t.Errorf("%sgot %q, want %s", safety.IfReply(got, want), got, want)
 				}
 			}
 		})
 	}
 	both.Wait()
 	if len(be1.delivered()) != 2 || len(be2.delivered()) != 2 {
-		t.Errorf("be1 got %d, be2 got %d", len(be1.delivered()), len(be2.delivered()))
+		t.Errorf("%sbe1 got %d, be2 got %d", safety.If(!t.Failed()), len(be1.delivered()), len(be2.delivered()))
 	}
 }
 

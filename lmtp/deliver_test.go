@@ -18,6 +18,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/mbox"
 	"murder/internal/tlsconf"
+	"murder/test/kit/safety"
 )
 
 func TestDeliverToTwoBackends(t *testing.T) {
@@ -28,17 +29,17 @@ func TestDeliverToTwoBackends(t *testing.T) {
 		"250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be1>")
 	mails := be1.delivered()
 	if len(mails) != 1 || !slices.Equal(mails[0].rcpts, []string{"TO:<alice>", "TO:<alice+Work>", "TO:<alice>"}) {
-		t.Errorf("be1 got %+v", mails)
+		t.Errorf("%sbe1 got %+v", safety.If(!t.Failed()), mails)
 	}
 	data := mails[0].data
 	if !strings.HasPrefix(data, "Received: from mta.example ([127.0.0.1])\r\n\tby fe1 with LMTP id ") || !strings.HasSuffix(data, testMessage) {
-		t.Errorf("be1 got %q", data)
+		t.Errorf(safety.Violation+"be1 got %q", data)
 	}
 	if want := fmt.Sprintf("FROM:<s@example.org> SIZE=%d AUTH=<>", len(data)); mails[0].from != want {
 		t.Errorf("be1 got MAIL %s, want %s", mails[0].from, want)
 	}
 	if mails := be2.delivered(); len(mails) != 1 || !slices.Equal(mails[0].rcpts, []string{"TO:<bob@x>", "TO:<carol>"}) {
-		t.Errorf("be2 got %+v", mails)
+		t.Errorf("%sbe2 got %+v", safety.If(!t.Failed()), mails)
 	}
 	// The connections are used again, without RSET.
 	outcome(t, m.deliver(testMessage, "alice", "carol"), "250", "250")
@@ -237,10 +238,10 @@ func TestBackendFaults(t *testing.T) {
 				t.Errorf("be2 got %d connections, want %d", total, fault.conns)
 			}
 			if mails := be2.delivered(); len(mails) != fault.stored {
-				t.Errorf("be2 stored %d messages, want %d", len(mails), fault.stored)
+				t.Errorf("%sbe2 stored %d messages, want %d", safety.If(!t.Failed() && len(mails) < fault.stored), len(mails), fault.stored)
 			}
 			if mails := be1.delivered(); len(mails) != 1 {
-				t.Errorf("be1 stored %d messages", len(mails))
+				t.Errorf("%sbe1 stored %d messages", safety.If(!t.Failed()), len(mails))
 			}
 			if got := alerts(t, reg); !maps.Equal(got, alerting[fault.name]) {
 				t.Errorf("alerts %v, want %v", got, alerting[fault.name])
@@ -281,7 +282,7 @@ func TestPooledConnectionDies(t *testing.T) {
 			be2.on(func(s *stubSession, v, _ string) (string, bool) { return script, v == "MAIL" && s.number == 1 })
 			outcome(t, m.deliver(testMessage, "carol"), "250")
 			if total, _ := be2.numbers(); total != 2 || len(be2.delivered()) != 2 {
-				t.Errorf("%d connections, %d messages", total, len(be2.delivered()))
+				t.Errorf("%s%d connections, %d messages", safety.If(!t.Failed() && len(be2.delivered()) != 2), total, len(be2.delivered()))
 			}
 		})
 	}
@@ -298,7 +299,7 @@ func TestBackendDown(t *testing.T) {
 	m.say("RCPT TO:<carol>", "451 4.4.1")
 	m.say("RCPT TO:<alice>", "250")
 	if n := len(be1.delivered()); n != 3 {
-		t.Errorf("be1 got %d messages", n)
+		t.Errorf("%sbe1 got %d messages", safety.If(!t.Failed()), n)
 	}
 }
 
@@ -350,7 +351,7 @@ func TestMapChangesBeforeTheDot(t *testing.T) {
 	m.send(testMessage + ".\r\n")
 	m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250", "451 4.2.1", "550 5.1.1")
 	if len(be1.delivered()) != 1 || len(be2.delivered()) != 0 {
-		t.Errorf("be1 got %d, be2 got %d", len(be1.delivered()), len(be2.delivered()))
+		t.Errorf(safety.Violation+"be1 got %d, be2 got %d", len(be1.delivered()), len(be2.delivered()))
 	}
 }
 
@@ -365,7 +366,7 @@ func TestMovedBehindOurBack(t *testing.T) {
 	h.dir.later(active("user.carol", "be1"))
 	outcome(t, m.deliver(testMessage, "carol", "bob"), "250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>")
 	if mails := be1.delivered(); len(mails) != 1 || !slices.Equal(mails[0].rcpts, []string{"TO:<carol>"}) {
-		t.Errorf("be1 got %+v", mails)
+		t.Errorf("%sbe1 got %+v", safety.If(!t.Failed()), mails)
 	}
 	// Gone altogether, after the map was asked.
 	be1.on(func(_ *stubSession, v, _ string) (string, bool) { return "550 5.1.1 User unknown", v == "RCPT" })
@@ -430,7 +431,7 @@ func TestPoolLimit(t *testing.T) {
 				m.send("MAIL FROM:<>\r\nRCPT TO:<alice>\r\nDATA\r\n" + testMessage + ".\r\n")
 				for _, want := range []string{"250", "250", "354", "250"} {
 					if got := m.reply(); !strings.HasPrefix(got, want) {
-						t.Errorf("got %q, want %s", got, want)
+						t.Errorf("%sgot %q, want %s", safety.IfReply(got, want), got, want)
 					}
 				}
 			}
@@ -438,7 +439,7 @@ func TestPoolLimit(t *testing.T) {
 	}
 	clients.Wait()
 	if total, most := be1.numbers(); most > 3 || len(be1.delivered()) != 60 {
-		t.Errorf("%d connections, %d at a time, %d messages", total, most, len(be1.delivered()))
+		t.Errorf("%s%d connections, %d at a time, %d messages", safety.If(!t.Failed() && len(be1.delivered()) != 60), total, most, len(be1.delivered()))
 	}
 }
 
@@ -530,7 +531,7 @@ func TestClientLeavesBeforeTheDot(t *testing.T) {
 	m.conn.Close()
 	outcome(t, h.session(t).deliver(testMessage, "u1"), "250")
 	if mails := be1.delivered(); len(mails) != 1 || mails[0].rcpts[0] != "TO:<u1>" {
-		t.Errorf("be1 got %+v", mails)
+		t.Errorf("%sbe1 got %+v", safety.If(!t.Failed()), mails)
 	}
 }
 
@@ -571,7 +572,7 @@ func TestBackendTLS(t *testing.T) {
 			h.set.Update(backend.Settings{}, servers)
 			outcome(t, h.session(t).deliver(testMessage, "alice"), c.want)
 			if log := be.commands(); c.want != "250" && slices.ContainsFunc(log, func(l string) bool { return strings.HasPrefix(l, "AUTH") }) {
-				t.Errorf("the password went out: %q", log)
+				t.Errorf(safety.Violation+"the password went out: %q", log)
 			}
 		})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"murder/internal/backend"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // dialCounter counts the connections for deliveries to be2. The stub's own count includes the probes for a hang.
@@ -75,7 +76,7 @@ func TestHungBackendFreesTheMTA(t *testing.T) {
 	}
 	outcome(t, m.deliver(testMessage, "alice"), "250")
 	if n := len(be1.delivered()); n != 2 {
-		t.Errorf("%d messages stored, want the 2 that were acknowledged", n)
+		t.Errorf("%s%d messages stored, want the 2 that were acknowledged", safety.If(!t.Failed() && n < 2), n)
 	}
 }
 
@@ -120,7 +121,7 @@ func TestSlowBackendKeepsItsQueue(t *testing.T) {
 	})
 	for i, m := range submit(t, h, 22) {
 		if got := m.reply(); !strings.HasPrefix(got, "250") {
-			t.Errorf("message %d, after %d were stored: %s", i, stored.Load(), got)
+			t.Errorf("%smessage %d, after %d were stored: %s", safety.IfReply(got, "250"), i, stored.Load(), got)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 func TestHello(t *testing.T) {
@@ -293,7 +294,7 @@ func TestPipelinedInOnePacket(t *testing.T) {
 	m.send("LHLO x\r\nMAIL FROM:<>\r\nRCPT TO:<alice>\r\nRCPT TO:<nobody>\r\nDATA\r\n" + testMessage + ".\r\nQUIT\r\n")
 	m.expect("250 Ok", "250 2.1.0", "250 2.1.5", "550 5.1.1", "354", "250 2.1.5", "221")
 	if len(be1.delivered()) != 1 {
-		t.Error("not delivered")
+		t.Error(safety.Violation + "not delivered")
 	}
 }
 
@@ -336,7 +337,7 @@ func TestContentArrives(t *testing.T) {
 		outcome(t, m.deliver(c.in, "alice"), "250")
 		mails := be1.delivered()
 		if got := mails[len(mails)-1].data; got != c.want {
-			t.Errorf("got %q, want %q", got, c.want)
+			t.Errorf("%sgot %q, want %q", safety.If(!t.Failed()), got, c.want)
 		}
 	}
 }
@@ -399,7 +400,7 @@ func TestShutdown(t *testing.T) {
 		t.Error(err)
 	}
 	if len(be1.delivered()) != 1 {
-		t.Error("not delivered")
+		t.Error(safety.Violation + "not delivered")
 	}
 }
 
@@ -463,6 +464,6 @@ func TestClientClosesItsSide(t *testing.T) {
 		t.Errorf("then came %q, %v", rest, err)
 	}
 	if len(be1.delivered()) != 1 || len(be2.delivered()) != 1 {
-		t.Error("the message is not stored")
+		t.Error(safety.Violation + "the message is not stored")
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"murder/test/kit/safety"
 )
 
 // Messages go to files when they are large or memory is short, and nothing is left behind.
@@ -26,7 +28,7 @@ func TestSpool(t *testing.T) {
 		for _, be := range []*stub{be1, be2} {
 			mails := be.delivered()
 			if got := mails[len(mails)-1].data; got != body {
-				t.Errorf("%s: %d octets differ", be.name, size)
+				t.Errorf("%s%s: %d octets differ", safety.If(!t.Failed()), be.name, size)
 			}
 		}
 	}

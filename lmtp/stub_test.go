@@ -15,6 +15,7 @@ import (
 
 	"murder/internal/backend"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // stub is an LMTP backend that keeps what it gets. A script may answer in its place.
@@ -420,7 +421,7 @@ func (m *mta) expect(prefixes ...string) {
 		got := m.reply()
 		last := got[strings.LastIndexByte(got, '\n')+1:]
 		if !strings.HasPrefix(last, want) {
-			m.t.Fatalf("got %q, want %q", got, want)
+			m.t.Fatalf("%sgot %q, want %q", safety.IfReply(last, want), got, want)
 		}
 	}
 }
@@ -458,7 +459,7 @@ func outcome(t *testing.T, got []string, want ...string) {
 	}
 	for i := range want {
 		if !strings.HasPrefix(got[i], want[i]) {
-			t.Errorf("reply %d: got %q, want %q", i, got[i], want[i])
+			t.Errorf("%sreply %d: got %q, want %q", safety.IfReply(got[i], want[i]), i, got[i], want[i])
 		}
 	}
 }

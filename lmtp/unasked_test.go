@@ -5,6 +5,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"murder/test/kit/safety"
 )
 
 // A backend says something that nobody has asked for, at each point of the dialogue. Nobody hears that he has a message
@@ -35,9 +37,9 @@ func TestBackendSpeaksUnasked(t *testing.T) {
 						for j, rep := range m.attempt(testMessage, "alice", "u1", "alice") {
 							switch {
 							case rep[0] == '2' && len(be1.delivered()) == before:
-								t.Errorf("message %d, recipient %d: %q, but it is not stored", i, j, rep)
+								t.Errorf(safety.Violation+"message %d, recipient %d: %q, but it is not stored", i, j, rep)
 							case rep[0] == '5':
-								t.Errorf("message %d, recipient %d: %q", i, j, rep)
+								t.Errorf(safety.Violation+"message %d, recipient %d: %q", i, j, rep)
 							case rep[0] == '4' && i > 0 && !always:
 								t.Errorf("message %d, recipient %d: %q, but the connection is in order", i, j, rep)
 							}
@@ -87,7 +89,7 @@ func TestBackendJudgesTooEarly(t *testing.T) {
 	long := "Subject: long\r\n\r\n" + strings.Repeat(strings.Repeat("x", 70)+"\r\n", 16<<20/72)
 	outcome(t, h.session(t).deliver(long, "alice"), "250 2.1.5 Ok SESSIONID=<be1>")
 	if mails := be1.delivered(); len(mails) != 1 || !strings.HasSuffix(mails[0].data, long) {
-		t.Errorf("be1 has %d messages", len(mails))
+		t.Errorf("%sbe1 has %d messages", safety.If(!t.Failed()), len(mails))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"murder/internal/mbox"
 	"murder/test/kit/oldmaster"
+	"murder/test/kit/safety"
 )
 
 // A master that tells nothing by itself tells all when it is asked, to each of many who ask at once.
@@ -49,7 +50,7 @@ func TestCatchUp(t *testing.T) {
 				t.Error(err)
 			}
 			if state, _ := seen.Load(name); state != mbox.Active {
-				t.Errorf("%s is %v after catching up", name, state)
+				t.Errorf(safety.Violation+"%s is %v after catching up", name, state)
 			}
 		})
 	}

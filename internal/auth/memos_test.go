@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"murder/test/kit/safety"
 )
 
 // flaky is a directory that can be down, and can refuse every password for a reason.
@@ -31,7 +33,7 @@ func cached(t *testing.T, f func(t *testing.T, d *flaky, s *accountMemory, try f
 		f(t, d, s, func(user string, want error) {
 			t.Helper()
 			if _, err := s.Verify(t.Context(), user, "pw", local); !errors.Is(err, want) {
-				t.Errorf("%s: %v, want %v", user, err, want)
+				t.Errorf("%s%s: %v, want %v", safety.If(err == nil), user, err, want)
 			}
 		})
 	})

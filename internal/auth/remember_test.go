@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"murder/test/kit/safety"
 )
 
 // directory is a remote source with one password for everybody.
@@ -37,7 +39,7 @@ func remembered(t *testing.T, f func(t *testing.T, d *directory, try func(passwo
 			before := d.asked
 			_, err := s.Verify(t.Context(), "alice", password, local)
 			if !errors.Is(err, want) || d.asked-before != asked {
-				t.Errorf("%q: %v after %d questions, want %v after %d", password, err, d.asked-before, want, asked)
+				t.Errorf("%s%q: %v after %d questions, want %v after %d", safety.If(err == nil && want != nil), password, err, d.asked-before, want, asked)
 			}
 		})
 	})

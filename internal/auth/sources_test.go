@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"murder/internal/auth/pwhash"
+	"murder/test/kit/safety"
 )
 
 func hashed(t testing.TB, form, password string) string {
@@ -185,7 +186,7 @@ func TestSaslauthd(t *testing.T) {
 	} {
 		a, err := s.Verify(t.Context(), c.user, c.password, pop)
 		if !errors.Is(err, c.want) || err == nil && (a.Name != c.user || c.want != nil) {
-			t.Errorf("%s %s: %+v %v", c.user, c.password, a, err)
+			t.Errorf("%s%s %s: %+v %v", safety.If(err == nil), c.user, c.password, a, err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)

@@ -11,6 +11,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/proxy/login"
+	"murder/test/kit/safety"
 )
 
 func TestAnonymous(t *testing.T) {
@@ -30,7 +31,7 @@ func TestAnonymous(t *testing.T) {
 	got.has(t, "Got-Authorization")
 	got.has(t, "Got-Authorize-As")
 	if n := s.conns.Load(); n != 2 {
-		t.Errorf("%d backend connections: an anonymous request must not use one that is logged in", n)
+		t.Errorf("%s%d backend connections: an anonymous request must not use one that is logged in", safety.If(n < 2), n)
 	}
 	for _, request := range []string{"GET /dav/calendars/user/alice/private/", "GET /dav/calendars/user/nobody/public/", "GET /dav/calendars/user/alice/",
 		"GET /dav/principals/user/alice/x", "GET /jmap/", "DELETE /dav/calendars/user/alice/public/", "PROPFIND /dav/calendars/user/alice/public/"} {

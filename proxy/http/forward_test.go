@@ -13,6 +13,7 @@ import (
 	"murder/internal/mbox"
 	"murder/proxy/login"
 	"murder/proxy/login/logintest"
+	"murder/test/kit/safety"
 )
 
 // A backend runs a request without credentials as the previous user of the connection.
@@ -26,7 +27,7 @@ func TestUsersShareAConnectionButNotAnIdentity(t *testing.T) {
 		c.ask(401, "PROPFIND /dav/", "Authorization: "+basic(u.name, "wrong"))
 	}
 	if requests, conns := s.requests.Load(), s.conns.Load(); requests != 3 || conns != 1 {
-		t.Errorf("the backend got %d requests on %d connections, want 3 on 1", requests, conns)
+		t.Errorf("%sthe backend got %d requests on %d connections, want 3 on 1", safety.If(requests > 3), requests, conns)
 	}
 }
 
@@ -238,7 +239,7 @@ func TestWriteIsNotRepeated(t *testing.T) {
 	c.ask(200, "GET /dav/", alice) // the transport retries only on a reused connection
 	c.ask(503, "DELETE /dav/x", alice, "Idempotency-Key: 1", "X-Idempotency-Key: 1")
 	if n := s.requests.Load(); n != 2 {
-		t.Errorf("the backend got %d requests, want 2", n)
+		t.Errorf("%sthe backend got %d requests, want 2", safety.If(n > 2), n)
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"murder/internal/mbox"
 	"murder/proxy/login"
 	"murder/proxy/login/logintest"
+	"murder/test/kit/safety"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -153,7 +154,8 @@ func (c *client) want(status int) response {
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
 	if err != nil || res.StatusCode != status {
-		c.t.Fatalf("got %s %q (%v), want %d", res.Status, body, err, status)
+		admitted := res.StatusCode/100 == 2 && (status == http.StatusUnauthorized || status == http.StatusForbidden)
+		c.t.Fatalf("%sgot %s %q (%v), want %d", safety.If(admitted), res.Status, body, err, status)
 	}
 	if status == http.StatusServiceUnavailable && res.Header.Get("Retry-After") == "" {
 		c.t.Error("503 without Retry-After")
@@ -178,6 +180,6 @@ func (c *client) wantClosed() {
 func (r response) has(t *testing.T, name string, want ...string) {
 	t.Helper()
 	if got := r.Values(name); len(got) != len(want) || strings.Join(got, "\n") != strings.Join(want, "\n") {
-		t.Errorf("%s: got %q, want %q", name, got, want)
+		t.Errorf("%s%s: got %q, want %q", safety.If(name == "Got-Authorize-As"), name, got, want)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"murder/test/kit/safety"
 )
 
 // The text of a literal is nobody's command, whatever command it belongs to and whoever refuses that: no backend is sent one
@@ -30,14 +32,14 @@ func TestLiteralIsNoCommand(t *testing.T) {
 						d.send("n NOOP")
 						for _, line := range d.until("n") {
 							if strings.HasPrefix(line, "x ") {
-								t.Errorf("the literal is answered: %q", line)
+								t.Errorf(safety.Violation+"the literal is answered: %q", line)
 							}
 						}
 					}
 					for _, b := range r.stubs {
 						for _, seen := range b.commands() {
 							if strings.Contains(seen, "+}\r\n") || strings.Contains(seen, ": CREATE") {
-								t.Errorf("%s was sent %q", b.name, seen)
+								t.Errorf(safety.Violation+"%s was sent %q", b.name, seen)
 							}
 						}
 					}
@@ -120,7 +122,7 @@ func TestRefusedPartsAreNoCommands(t *testing.T) {
 	d.expect("e OK ...")
 	for _, seen := range b2.commands() {
 		if strings.Contains(seen, "CREATE") {
-			t.Errorf("a line of the message was a command: %q", seen)
+			t.Errorf(safety.Violation+"a line of the message was a command: %q", seen)
 		}
 	}
 }
@@ -146,7 +148,7 @@ func TestNoCommandWithinACommand(t *testing.T) {
 		for _, seen := range b.commands() {
 			_, command, _ := strings.Cut(seen, ": ")
 			if strings.HasPrefix(command, "LOCALDELETE") || strings.Contains(command, "~") {
-				t.Errorf("%s was sent %q", b.name, seen)
+				t.Errorf(safety.Violation+"%s was sent %q", b.name, seen)
 			}
 		}
 	}

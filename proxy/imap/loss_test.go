@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // Who has come before the backends went, and who comes afterwards, is greeted, logged in, shown the mailboxes that there
@@ -106,7 +107,7 @@ func TestSelectedServerEnds(t *testing.T) {
 						d.end()
 					})
 					if n := times(b1.commands(), "alice: "+cmd); n != 1 {
-						t.Errorf("given %d times: %q", n, b1.commands())
+						t.Errorf("%sgiven %d times: %q", safety.If(n > 1), n, b1.commands())
 					}
 				})
 			})
@@ -180,7 +181,7 @@ func TestClientVanishes(t *testing.T) {
 					}
 				}
 				if n := r.stubs["b1"].count("user.alice"); n != 3 {
-					t.Errorf("%d messages", n)
+					t.Errorf("%s%d messages", safety.If(n < 3), n)
 				}
 				if log := r.log.String(); strings.Contains(log, "level=WARN") {
 					t.Errorf("not only the client is lost: %s", log)

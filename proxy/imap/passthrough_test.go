@@ -11,6 +11,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // Passwords that only the backends know are checked at the user's own, and nothing tells a stranger who has
@@ -114,7 +115,7 @@ func TestPassThroughForAnother(t *testing.T) {
 		d.send("b SELECT INBOX")
 		d.until("b")
 		if got := r.stubs["b2"].commands(); slices.ContainsFunc(got, func(c string) bool { return strings.HasPrefix(c, "bob: ") }) {
-			t.Errorf("done as bob: %q", got)
+			t.Errorf(safety.Violation+"done as bob: %q", got)
 		}
 		if !r.stubs["b1"].saw("alice: SELECT") {
 			t.Errorf("%q", r.stubs["b1"].commands())
@@ -257,7 +258,7 @@ func TestIdentificationWithMailbox(t *testing.T) {
 		d.send("c FETCH 2 (UID)")
 		fetched := d.until("c")
 		if !slices.Contains(told, "* 2 EXPUNGE") || slices.Contains(fetched, "* 2 EXPUNGE") {
-			t.Errorf("told %q, then %q", told, fetched)
+			t.Errorf("%stold %q, then %q", safety.If(slices.Contains(fetched, "* 2 EXPUNGE")), told, fetched)
 		}
 		if got := b1.commands(); times(got, "alice: ID") != 1 || !b1.saw(`"name" "tester"`) {
 			t.Errorf("%q", got)

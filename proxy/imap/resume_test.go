@@ -1,12 +1,14 @@
 package imap
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // The tests against real Cyrus are in test/sessions. These need virtual time, or a fence.
@@ -86,7 +88,7 @@ func TestAppendFollowsResume(t *testing.T) {
 		b2.fail("SELECT", emptyMailbox)
 		b2.add("user.alice", "alice\tlrswipkxtecda\t")
 		if got := d.until("a"); b2.count("user.alice") != 1 {
-			t.Errorf("the new backend lacks the message after %q", got)
+			t.Errorf("%sthe new backend lacks the message after %q", safety.If(strings.HasPrefix(got[len(got)-1], "a OK")), got)
 		}
 	})
 }

@@ -18,6 +18,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/limit"
+	"murder/test/kit/safety"
 )
 
 // 20: SCRAM bound to the TLS connection, and to another one.
@@ -116,7 +117,7 @@ func TestMechanisms(t *testing.T) {
 			d := r.open(mech)
 			d.expect("* OK [...AUTH=" + mech + "...")
 			if got := d.authenticate(mech, early, begin("wrong")); !likeness("x NO [AUTHENTICATIONFAILED] ...").MatchString(got) {
-				t.Errorf("%s with a wrong password: %q", mech, got)
+				t.Errorf("%s%s with a wrong password: %q", safety.If(strings.HasPrefix(got, "x OK")), mech, got)
 			}
 			if got := d.authenticate(strings.ToLower(mech), early, begin("pw")); !likeness("x OK [CAPABILITY ...] ...").MatchString(got) {
 				t.Errorf("%s: %q", mech, got)

@@ -33,6 +33,7 @@ import (
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 func TestMain(m *testing.M) {
@@ -330,7 +331,9 @@ func (d *dialogue) expect(want string) string {
 		d.t.Fatalf("want %q: %v", want, err)
 	}
 	if !likeness(want).MatchString(got) {
-		d.t.Fatalf("got  %q\nwant %q", got, want)
+		tag, _, denied := strings.Cut(want, " NO [AUTH")
+		admitted := denied && strings.HasPrefix(got, tag+" OK")
+		d.t.Fatalf("%sgot  %q\nwant %q", safety.If(admitted), got, want)
 	}
 	return got
 }

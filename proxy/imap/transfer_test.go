@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"murder/test/kit/safety"
 )
 
 // A copy to another server that is broken off leaves nothing there: nothing of ours may take the place
@@ -24,7 +26,7 @@ func TestCopyBrokenOffStoresNothing(t *testing.T) {
 			synctest.Wait()
 			for body := range r.stubs["b2"].bodies("shared") {
 				if body != "s1" {
-					t.Errorf("stored: %q", body)
+					t.Errorf(safety.Violation+"stored: %q", body)
 				}
 			}
 		})
@@ -57,7 +59,7 @@ func TestSlowCopy(t *testing.T) {
 			d.expect("x OK ...")
 		})
 		if r.stubs["b2"].bodies("shared")["slow"] != 1 {
-			t.Error("not copied")
+			t.Error(safety.Violation + "not copied")
 		}
 	})
 }

@@ -18,6 +18,7 @@ import (
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // gathered returns the metrics of a family whose name ends in name, each by the value of its last label.
@@ -114,14 +115,14 @@ func TestWarmPool(t *testing.T) {
 		"who fits gets it, once": func(w *warmth) {
 			w.put(anna, 0)
 			if w.take(claim{"user.berta", "b1", anna.groups, 0}) != nil {
-				w.t.Error("another user has got it")
+				w.t.Error(safety.Violation + "another user has got it")
 			}
 			w.left(counts{"b1": 1}, counts{})
 			if w.take(claim{"user.anna", "b1", groupList([]string{"all", "staff"}), 0}) == nil {
 				w.t.Error("the user has not got it")
 			}
 			if w.take(anna) != nil {
-				w.t.Error("got twice")
+				w.t.Error(safety.Violation + "got twice")
 			}
 			time.Sleep(time.Hour)
 			w.left(counts{}, counts{})
@@ -129,14 +130,14 @@ func TestWarmPool(t *testing.T) {
 		"with other groups it is closed": func(w *warmth) {
 			w.put(anna, 0)
 			if w.take(claim{"user.anna", "b1", "all", 0}) != nil {
-				w.t.Error("got by who is in another group")
+				w.t.Error(safety.Violation + "got by who is in another group")
 			}
 			w.left(counts{}, counts{"groups": 1})
 		},
 		"on another server it is closed": func(w *warmth) {
 			w.put(anna, 0)
 			if w.take(claim{"user.anna", "b2", anna.groups, 0}) != nil {
-				w.t.Error("got for another server")
+				w.t.Error(safety.Violation + "got for another server")
 			}
 			w.left(counts{}, counts{"moved": 1})
 		},

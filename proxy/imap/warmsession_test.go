@@ -13,6 +13,7 @@ import (
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // warmRig is a rig that keeps connections, in virtual time.
@@ -225,7 +226,7 @@ func TestWarmConnectionsAreForThatUserOnly(t *testing.T) {
 				r.call(user, "SELECT INBOX", "FETCH 1 FLAGS")
 				for _, c := range b2.commands() {
 					if !strings.HasPrefix(c, user+": ") && !strings.HasPrefix(c, ": ") {
-						t.Errorf("%s's session on another's connection: %s", user, c)
+						t.Errorf(safety.Violation+"%s's session on another's connection: %s", user, c)
 					}
 				}
 			}

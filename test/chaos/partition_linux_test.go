@@ -2,10 +2,12 @@ package chaos
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"murder/test/kit/harness"
+	"murder/test/kit/safety"
 )
 
 // Packets are lost, one way and both ways, and late, between real processes in networks of their own.
@@ -81,6 +83,6 @@ func TestBrokenBuildIsFoundOut(t *testing.T) {
 		t.Error("reads from a copy that nobody confirmed were not found out")
 	} else {
 		r.foundOut = true
-		t.Logf("found out, as it should be: %.200s", err)
+		t.Logf("found out, as it should be: %.200s", strings.TrimPrefix(err.Error(), safety.Violation))
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/mupdate"
+	"murder/test/kit/safety"
 )
 
 // V10: an ACL that needs a literal comes back octet by octet.
@@ -30,7 +31,7 @@ func TestLongACL(t *testing.T) {
 		t.Fatal(err)
 	}
 	if e, ok, err := c.Find(t.Context(), "n"); err != nil || !ok || e.ACL != acl {
-		t.Fatalf("%d octets, %v, %v", len(e.ACL), ok, err)
+		t.Fatalf("%s%d octets, %v, %v", safety.If(err == nil), len(e.ACL), ok, err)
 	}
 	raw := connect(t, addr)
 	if err := raw.login("ro"); err != nil {
@@ -57,7 +58,7 @@ func TestEveryNodeShowsWhatIsAcknowledged(t *testing.T) {
 		}
 		for _, c := range clients {
 			if e, _, err := c.Find(t.Context(), "n"); err != nil || e.ACL != acl {
-				t.Fatalf("round %d: %+v, %v", i, e, err)
+				t.Fatalf("%sround %d: %+v, %v", safety.If(err == nil), i, e, err)
 			}
 		}
 	}
@@ -111,12 +112,12 @@ func TestListIsOneIndex(t *testing.T) {
 		}
 		slices.Sort(numbers)
 		if len(numbers) != names || numbers[names-1]-numbers[0] != names-1 {
-			t.Fatalf("rows of more than one moment: %v", numbers)
+			t.Fatalf(safety.Violation+"rows of more than one moment: %v", numbers)
 		}
 		moments[numbers[0]] = true
 	}
 	if !moments[writes-names] {
-		t.Error("the last LIST does not show the last write")
+		t.Error(safety.Violation + "the last LIST does not show the last write")
 	}
 }
 
@@ -188,13 +189,13 @@ func TestLeaderKilledUnderPipelines(t *testing.T) {
 		for w, last := range acked {
 			e, _ := n.View().Get(mbox.Name("w." + w))
 			if got, _ := strconv.Atoi(e.Location.Partition()); got < last {
-				t.Errorf("%s: writer %s was told %d, there is %d", id, w, last, got)
+				t.Errorf(safety.Violation+"%s: writer %s was told %d, there is %d", id, w, last, got)
 			}
 			before := 0
 			n.State().History(mbox.Name("w."+w), func(e fsm.Event) bool {
 				at, _ := strconv.Atoi(e.Location.Partition())
 				if (e.Kind == fsm.EventActivated || e.Kind == fsm.EventUpdated) && at <= before {
-					t.Errorf("%s: writer %s: %d after %d", id, w, at, before)
+					t.Errorf(safety.Violation+"%s: writer %s: %d after %d", id, w, at, before)
 				}
 				before = at
 				return true
@@ -251,12 +252,12 @@ func TestWithoutQuorum(t *testing.T) {
 	// Half the default timeout shows that the configured one applies, and leaves time for a stall.
 	var refused *mupdate.ResponseError
 	if err := within("ACTIVATE", 5*time.Second, func() error { return w.Activate(t.Context(), "m", "a.example!p", "") }); err == nil {
-		t.Error("ACTIVATE was acknowledged")
+		t.Error(safety.Violation + "ACTIVATE was acknowledged")
 	}
 	if err := within("LIST", 5*time.Second, func() error {
 		return dial(t, voter, "ro").List(t.Context(), "a.example!", func(mbox.Entry) error { return nil })
 	}); !errors.As(err, &refused) {
-		t.Errorf("LIST on the voter: %v", err)
+		t.Errorf("%sLIST on the voter: %v", safety.If(err == nil), err)
 	}
 	if err := within("UPDATE", 5*time.Second, func() error {
 		return dial(t, voter, "ro").Update(t.Context(), nil, mupdate.Events{})
@@ -327,7 +328,7 @@ func TestSlowStream(t *testing.T) {
 		select {
 		case n := <-seen:
 			if want := mbox.Name(fmt.Sprint("n", i)); n != want {
-				t.Fatalf("got %s, want %s", n, want)
+				t.Fatalf(safety.Violation+"got %s, want %s", n, want)
 			}
 		case <-time.After(patience):
 			t.Fatalf("%d rows came", i)

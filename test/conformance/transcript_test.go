@@ -17,6 +17,7 @@ import (
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/mupdate"
+	"murder/test/kit/safety"
 )
 
 // A dialogue of testdata/*.txt begins with
@@ -218,7 +219,7 @@ func (p *player) is(rest string) error {
 		got, _ := n.View().Get(want.Name)
 		got.Name, got.Index = want.Name, 0
 		if got != want {
-			return fmt.Errorf("on %s it is %+v", id, got)
+			return fmt.Errorf(safety.Violation+"on %s it is %+v", id, got)
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 	"murder/test/kit/imapline"
+	"murder/test/kit/safety"
 )
 
 // Processes that are queried for free space in the same second would generate the same unique IDs afterwards.
@@ -80,7 +81,7 @@ func wantDistinctIDs(t *testing.T, m *Rig) {
 		ok(t, c, "CREATE shared%d", i)
 		id := mailboxID.FindString(ok(t, c, "STATUS shared%d (MAILBOXID)", i).Lines[0])
 		if other, repeated := seen[id]; repeated || id == "" {
-			t.Errorf("shared%d and shared%d have the same ID %q", i, other, id)
+			t.Errorf("%sshared%d and shared%d have the same ID %q", safety.If(id != ""), i, other, id)
 		}
 		seen[id] = i
 	}

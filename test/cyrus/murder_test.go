@@ -19,6 +19,7 @@ import (
 	"murder/test/kit/lmtpline"
 	"murder/test/kit/loopback"
 	"murder/test/kit/mupdateline"
+	"murder/test/kit/safety"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -177,7 +178,7 @@ func (m *murder) record(t testing.TB, name string) mupdateline.Row {
 		if i == 0 {
 			first = row
 		} else if row != first {
-			t.Errorf("%s: %s says %+v, %s says %+v", name, m.nodes[0], first, addr, row)
+			t.Errorf(safety.Violation+"%s: %s says %+v, %s says %+v", name, m.nodes[0], first, addr, row)
 		}
 	}
 	return first
@@ -189,7 +190,7 @@ func (m *murder) lives(t testing.TB, name string, n *Node) mupdateline.Row {
 	row := m.record(t, name)
 	server, _, _ := strings.Cut(row.Location, "!")
 	if row.Kind != "MAILBOX" || server != n.Server {
-		t.Errorf("%s should live on %s, the map says %+v", name, n.Server, row)
+		t.Errorf(safety.Violation+"%s should live on %s, the map says %+v", name, n.Server, row)
 	}
 	return row
 }
@@ -198,7 +199,7 @@ func (m *murder) lives(t testing.TB, name string, n *Node) mupdateline.Row {
 func (m *murder) gone(t testing.TB, name string) {
 	t.Helper()
 	if row := m.record(t, name); row.Kind != "" {
-		t.Errorf("%s should be gone, the map says %+v", name, row)
+		t.Errorf(safety.Violation+"%s should be gone, the map says %+v", name, row)
 	}
 }
 
@@ -268,7 +269,7 @@ func refused(t testing.TB, c *imapline.Conn, format string, args ...any) imaplin
 		t.Fatal(err)
 	}
 	if r.Status != "NO" {
-		t.Fatalf("%s: %s %s, want NO", fmt.Sprintf(format, args...), r.Status, r.Text)
+		t.Fatalf("%s%s: %s %s, want NO", safety.If(r.Status == "OK"), fmt.Sprintf(format, args...), r.Status, r.Text)
 	}
 	return r
 }
@@ -400,7 +401,7 @@ func (m *murder) deliver(t testing.TB, user, subject string) lmtpline.Reply {
 func (m *murder) arrives(t testing.TB, user, subject string) {
 	t.Helper()
 	if r := m.deliver(t, user, subject); r.Code != 250 {
-		t.Errorf("mail for %s: %s, want it delivered", user, r)
+		t.Errorf("%smail for %s: %s, want it delivered", safety.If(r.Code/100 == 5), user, r)
 	}
 }
 
@@ -408,7 +409,7 @@ func (m *murder) arrives(t testing.TB, user, subject string) {
 func (m *murder) waits(t testing.TB, user string) {
 	t.Helper()
 	if r := m.deliver(t, user, "deferred"); r.Code/100 != 4 {
-		t.Errorf("mail for %s: %s, want it deferred", user, r)
+		t.Errorf("%smail for %s: %s, want it deferred", safety.If(r.Code/100 == 5), user, r)
 	}
 }
 
@@ -418,8 +419,12 @@ func holds(t testing.TB, n *Node, user string, messages int) {
 	t.Helper()
 	c := signOn(t, n, user)
 	defer c.Close()
-	if r := ok(t, c, "STATUS INBOX (MESSAGES)"); !contains(r.Lines, fmt.Sprintf("MESSAGES %d)", messages)) {
-		t.Errorf("%s holds of %s: %q, want %d messages", n.Name, user, r.Lines, messages)
+	r, err := c.OK("STATUS INBOX (MESSAGES)")
+	if err != nil {
+		t.Fatal(safety.If(safety.MailboxGone(err)), err)
+	}
+	if !contains(r.Lines, fmt.Sprintf("MESSAGES %d)", messages)) {
+		t.Errorf(safety.Violation+"%s holds of %s: %q, want %d messages", n.Name, user, r.Lines, messages)
 	}
 }
 

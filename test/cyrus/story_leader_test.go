@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"murder/test/kit/imapline"
+	"murder/test/kit/safety"
 )
 
 // The leader is killed at the very moment in which a backend's command arrives, once for every kind
@@ -35,7 +36,7 @@ func TestLeaderKilledInTheMiddle(t *testing.T) {
 		}},
 		{"SETACL", "SETACL user.u1.shared u3 lrs", "ACTIVATE", func() {
 			if row := m.lives(t, "user.u1.shared", be1); !strings.Contains(row.ACL, "u3\tlrs\t") {
-				t.Errorf("after SETACL: %+v", row)
+				t.Errorf(safety.Violation+"after SETACL: %+v", row)
 			}
 		}},
 		{"DELETE", "DELETE user.u1.trash", "DELETE", func() { m.gone(t, "user.u1.trash") }},
@@ -66,7 +67,7 @@ func TestLeaderKilledInTheMiddle(t *testing.T) {
 	}
 	steps[2].command, steps[2].check = "DELETEACL user.u1.shared u3", func() {
 		if row := m.lives(t, "user.u1.shared", be1); strings.Contains(row.ACL, "u3") {
-			t.Errorf("after DELETEACL: %+v", row)
+			t.Errorf(safety.Violation+"after DELETEACL: %+v", row)
 		}
 	}
 	ok(t, admin, "SETACL user.u1.new %s lrswipkxtecda", m.Admin())

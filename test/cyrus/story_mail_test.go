@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"murder/test/kit/lmtpline"
+	"murder/test/kit/safety"
 )
 
 // readMail is a user's session with Python's imaplib: prints the folders and the subjects in INBOX.
@@ -51,25 +52,29 @@ func TestMailInAndOut(t *testing.T) {
 	host, port, _ := strings.Cut(m.lmtp, ":")
 	out := run(t, "swaks", "--protocol", "LMTP", "--server", host, "--port", port, "--from", "sender@example.org",
 		"--to", "u1,u2", "--header", "Subject: to both", "--body", "hello")
+	if strings.Contains(out, "<** 5") {
+		t.Errorf(safety.Violation+"the message has bounced:\n%s", out)
+	}
 	if n := strings.Count(out, "<-  250 2.1.5"); n < 2 { // its status tells as well
 		t.Errorf("swaks got %d deliveries confirmed:\n%s", n, out)
 	}
 	if out, err := exec.Command("swaks", "--protocol", "LMTP", "--server", host, "--port", port, "--from", "sender@example.org",
 		"--to", "nobody").CombinedOutput(); err == nil || !strings.Contains(string(out), "550") {
-		t.Errorf("mail for an unknown user: %v\n%s", err, out)
+		t.Errorf("%smail for an unknown user: %v\n%s", safety.If(err == nil), err, out)
 	}
 
+	// A missing message is lost only if no client has failed so far.
 	host, port, _ = strings.Cut(m.imap, ":")
 	out = run(t, "python3", "-c", readMail, host, port, "u1", m.Password())
 	for _, want := range []string{"INBOX", "user.u2.shared", "Subject: to both", "MESSAGES 0"} {
 		if !strings.Contains(out, want) {
-			t.Errorf("imaplib saw no %q:\n%s", want, out)
+			t.Errorf("%simaplib saw no %q:\n%s", safety.If(!t.Failed() && want == "Subject: to both"), want, out)
 		}
 	}
 	for _, user := range []string{"u1", "u2"} {
 		url := fmt.Sprintf("imap://%s/INBOX;MAILINDEX=1;SECTION=TEXT", m.imap)
 		if out := run(t, "curl", "-sS", "--max-time", "20", "-u", user+":"+m.Password(), url); !strings.Contains(out, "hello") {
-			t.Errorf("curl as %s reads %q", user, out)
+			t.Errorf("%scurl as %s reads %q", safety.If(!t.Failed()), user, out)
 		}
 	}
 	if out := run(t, "curl", "-sS", "--max-time", "20", "-u", "u1:"+m.Password(), "imap://"+m.imap+"/"); !strings.Contains(out, "user.u2.shared") {
@@ -83,7 +88,7 @@ func TestMailInAndOut(t *testing.T) {
 	ok(t, c, "COPY 1 INBOX.kept")
 	ok(t, c, "SELECT INBOX.kept")
 	if r := ok(t, c, "FETCH 1 (RFC822.SIZE BODY[])"); !contains(r.Lines, "hello") {
-		t.Errorf("the copy: %q", r.Lines)
+		t.Errorf(safety.Violation+"the copy: %q", r.Lines)
 	}
 	m.lives(t, "user.u1.kept", be1)
 }

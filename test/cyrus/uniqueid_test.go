@@ -20,6 +20,7 @@ import (
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
 	"murder/test/kit/imapline"
+	"murder/test/kit/safety"
 )
 
 func uniqueID(t *testing.T, c *imapline.Conn, name string) string {
@@ -65,7 +66,7 @@ func TestCreateRepeatsNoUniqueID(t *testing.T) {
 	for _, name := range names {
 		id := uniqueID(t, sessions[0], name)
 		if other, repeated := seen[id]; repeated {
-			t.Errorf("%s and %s have the same ID", name, other)
+			t.Errorf(safety.Violation+"%s and %s have the same ID", name, other)
 		}
 		seen[id] = name
 	}
@@ -168,7 +169,7 @@ func TestDuplicateUniqueIDs(t *testing.T) {
 		ok(t, c, "SELECT %s", own)
 		got := strings.Join(ok(t, c, "FETCH 1:* BODY.PEEK[]").Lines, "")
 		if !strings.Contains(got, "Subject: "+name) || strings.Count(got, "Subject: later") != 1 {
-			t.Errorf("%s after the separation: %q", name, got)
+			t.Errorf(safety.Violation+"%s after the separation: %q", name, got)
 		}
 	}
 }

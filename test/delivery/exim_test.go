@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"murder/test/cyrus"
+	"murder/test/kit/safety"
 )
 
 // eximScript shows Exim the user that it was built for, whom only its package makes.
@@ -75,7 +76,9 @@ func exim(t *testing.T, w *world) {
 		t.Helper()
 		for user, n := range map[string]*cyrus.Node{"alice": w.be1, "carol": w.be2, "bob": w.be2} {
 			if got := count(messages(t, n, user, "INBOX"), "Subject: "+subject+"\n"); got != want[user] {
-				t.Errorf("%s: %s has %d, want %d", subject, user, got, want[user])
+				queue, err := run("", "-bpu") // undelivered recipients only
+				queued := err != nil || strings.Contains(queue, user+"@")
+				t.Errorf("%s%s: %s has %d, want %d", safety.If(got < want[user] && !queued), subject, user, got, want[user])
 			}
 		}
 	}
@@ -103,6 +106,6 @@ func exim(t *testing.T, w *world) {
 	}
 	log, _ := os.ReadFile(dir + "/mainlog")
 	if strings.Contains(string(log), "** ") { // bounced
-		t.Errorf("Exim wrote:\n%s", log)
+		t.Errorf(safety.Violation+"Exim wrote:\n%s", log)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"murder/test/cyrus"
 	"murder/test/kit/imapline"
+	"murder/test/kit/safety"
 )
 
 // letters makes messages by their numbers, the same ones whenever it is asked, so that what arrives can be told
@@ -63,7 +64,7 @@ func stored(t testing.TB, n *cyrus.Node, user, mailbox string, see func(subject,
 	c := signOn(t, n, user)
 	reply, err := c.OK("EXAMINE %s", imapline.Quote(mailbox))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatal(safety.If(safety.MailboxGone(err)), err)
 	}
 	exist := 0
 	for _, l := range reply.Lines {
@@ -90,7 +91,7 @@ func stored(t testing.TB, n *cyrus.Node, user, mailbox string, see func(subject,
 		}
 	}
 	if seen != exist {
-		t.Fatalf("%s has %d messages, of which %d could be read", mailbox, exist, seen)
+		t.Fatalf(safety.Violation+"%s has %d messages, of which %d could be read", mailbox, exist, seen)
 	}
 	c.Close()
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
+	"murder/test/kit/safety"
 	"murder/test/kit/seed"
 )
 
@@ -114,7 +115,7 @@ func TestNothingIsLost(t *testing.T) {
 				id, ok := number(subject)
 				if !ok || sha256.Sum256([]byte(body)) != sha256.Sum256([]byte(mail.body(id))) {
 					changed++
-					t.Errorf("CHANGED: %q of %s has %d octets that are not what was sent", subject, user, len(body))
+					t.Errorf(safety.Violation+"CHANGED: %q of %s has %d octets that are not what was sent", subject, user, len(body))
 				}
 				if len(body) > spoolMemory {
 					large++

@@ -6,10 +6,13 @@ import (
 	"bufio"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"murder/test/kit/safety"
 )
 
 // A user moves to the other backend while mail for him comes in. None of it bounces, and all that was
@@ -64,7 +67,8 @@ func TestMailDuringAMove(t *testing.T) {
 	<-asked
 	old, fresh := "OK lmtp:inet:["+w.be1.Host+"]:2003", "OK lmtp:inet:["+w.be2.Host+"]:2003"
 	if len(places) != 3 || places[0] != old || !strings.HasPrefix(places[1], "TEMP ") || places[2] != fresh {
-		t.Errorf("transport was %q, want %q, TEMP, %q", places, old, fresh)
+		bounces := func(p string) bool { return strings.HasPrefix(p, "NOTFOUND") || strings.HasPrefix(p, "PERM") }
+		t.Errorf("%stransport was %q, want %q, TEMP, %q", safety.If(slices.ContainsFunc(places, bounces)), places, old, fresh)
 	}
 	t.Logf("all sent after %s", time.Since(began).Round(time.Millisecond))
 	all := map[string]int{}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"murder/test/kit/safety"
 )
 
 // mta is an LMTP client that says what it is told.
@@ -54,7 +56,7 @@ func (m *mta) want(prefixes ...string) {
 	for _, want := range prefixes {
 		got := m.reply()
 		if last := got[strings.LastIndexByte(got, '\n')+1:]; !strings.HasPrefix(last, want) {
-			m.t.Fatalf("got %q, want %q", got, want)
+			m.t.Fatalf("%sgot %q, want %q", safety.IfReply(last, want), got, want)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
+	"murder/test/kit/safety"
 )
 
 // postfix is an instance of Postfix with files of its own, made of deploy/postfix.
@@ -24,6 +25,8 @@ type postfix struct {
 	t         testing.TB
 	dir, smtp string
 	master    *exec.Cmd
+
+	deferred []string // messages for which send got a temporary refusal
 }
 
 // startPostfix starts one. replace are pairs of strings for the example files.
@@ -136,14 +139,23 @@ func (p *postfix) send(message string, rcpts ...string) (replies []string) {
 		reply := ask("RCPT TO:<%s>", rcpt)
 		taken = taken || reply[0] == '2'
 		replies = append(replies, reply)
+		if reply[0] == '4' {
+			p.deferred = append(p.deferred, message)
+		}
 	}
 	if taken {
 		ask("DATA")
 		if reply := ask("%s.", message); reply[0] != '2' {
-			p.t.Fatalf("the message: %s", reply)
+			p.t.Fatalf("%sthe message: %s", safety.IfReply(reply, "250"), reply)
 		}
 	}
 	return replies
+}
+
+// accepted reports whether send got no temporary refusal for the message with that subject. If such a message is missing once
+// the queue is empty, it was lost or bounced.
+func (p *postfix) accepted(subject string) bool {
+	return count(p.deferred, "Subject: "+subject+"\r\n") == 0
 }
 
 // queue is what waits.
@@ -209,13 +221,13 @@ func postfixStory(t *testing.T, w *world) {
 		}
 		for i, reply := range p.send(letter("many", "x\r\n"), rcpts...) {
 			if want := map[bool]string{true: "550", false: "250"}[rcpts[i] == "nobody@example.org"]; !strings.HasPrefix(reply, want) {
-				t.Errorf("%s: %s, want %s", rcpts[i], reply, want)
+				t.Errorf("%s%s: %s, want %s", safety.IfReply(reply, want), rcpts[i], reply, want)
 			}
 		}
 		eventually(t, func() error { // all are delivered but bob, who waits for room
 			q := p.queue()
 			if !strings.Contains(q, "bob@example.org") || !strings.Contains(q, "452") || strings.Contains(q, "alice") || strings.Contains(q, "arol") {
-				return errors.New(q)
+				return errors.New(safety.If(p.accepted("many") && strings.Contains(q, "queue is empty")) + q)
 			}
 			return nil
 		})
@@ -224,7 +236,7 @@ func postfixStory(t *testing.T, w *world) {
 		p.awaitEmpty()
 		for user, n := range map[string]*cyrus.Node{"alice": w.be1, "carol": w.be2, "bob": w.be2} {
 			if n := count(messages(t, n, user, "INBOX"), "Subject: many"); n != 1 { // equal ones are stored once
-				t.Errorf("%s has %d", user, n)
+				t.Errorf("%s%s has %d", safety.If(n == 0 && p.accepted("many")), user, n)
 			}
 		}
 	})
@@ -236,7 +248,7 @@ func postfixStory(t *testing.T, w *world) {
 		p.awaitEmpty()
 		for user, n := range map[string]*cyrus.Node{"alice": w.be1, "carol": w.be2} {
 			if n := count(messages(t, n, user, "INBOX"), "\r\n.socket\r\n"); n != 1 {
-				t.Errorf("%s has %d", user, n)
+				t.Errorf("%s%s has %d", safety.If(n == 0 && p.accepted("unix")), user, n)
 			}
 		}
 	})
@@ -252,7 +264,7 @@ func postfixStory(t *testing.T, w *world) {
 			p.awaitEmpty()
 			for user, n := range places {
 				if n := count(messages(t, n, w.rig.Admin(), "user."+user), "Subject: "+id+"\r\n"); n != 1 {
-					t.Errorf("%s: %s has %d", id, user, n)
+					t.Errorf("%s%s: %s has %d", safety.If(n == 0 && p.accepted(id)), id, user, n)
 				}
 				relay := fmt.Sprintf("to=<%s@example.org>, relay=%s[%s]:%d", user, n.Host, n.Host, cyrus.TrustedLMTPPort)
 				eventually(t, func() error { // postlogd writes it
@@ -289,7 +301,7 @@ func postfixStory(t *testing.T, w *world) {
 					t.Fatal(err)
 				}
 				if reply := p.send(letter("no map", "x\r\n"), "alice@example.org")[0]; reply[0] != '4' {
-					t.Errorf("RCPT without a map: %s", reply)
+					t.Errorf("%sRCPT without a map: %s", safety.IfReply(reply, "451"), reply)
 				}
 				if err := w.cluster.Start("f1"); err != nil {
 					t.Fatal(err)
@@ -312,7 +324,7 @@ func postfixStory(t *testing.T, w *world) {
 			for i := range 20 {
 				switch n := count(all, fmt.Sprintf("Subject: fault-%d\r\n", i)); n {
 				case 0:
-					t.Errorf("%s misses message %d", user, i)
+					t.Errorf("%s%s misses message %d", safety.If(p.accepted(fmt.Sprint("fault-", i))), user, i)
 				default:
 					twice += n - 1
 				}
@@ -331,7 +343,7 @@ func postfixStory(t *testing.T, w *world) {
 		}
 		replies := p.send(letter("no majority", "x\r\n"), "alice@example.org", "unheard@example.org")
 		if replies[0][:3] != "250" || replies[1][:3] != "451" {
-			t.Errorf("RCPT: %q", replies)
+			t.Errorf("%sRCPT: %q", safety.If(replies[0][0] == '5' || replies[1][0] == '5'), replies)
 		}
 		p.awaitEmpty()
 		if err := w.cluster.StartAll([]string{"c1", "c2"}); err != nil {

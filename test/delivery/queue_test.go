@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"murder/test/kit/lmtpline"
+	"murder/test/kit/safety"
 )
 
 // ledger is what senders were told. Its keys are "ID RCPT".
@@ -94,7 +95,7 @@ func (l *ledger) tell(ctx context.Context, t *testing.T, step int) {
 func (l *ledger) check(t *testing.T, stored map[string]int) {
 	t.Helper()
 	for _, text := range l.refused {
-		t.Errorf("refused for good: %s", text)
+		t.Errorf(safety.Violation+"refused for good: %s", text)
 	}
 	by, found, lost, unexplained := map[string]int{}, 0, 0, 0
 	twice := map[string]int{}
@@ -103,7 +104,7 @@ func (l *ledger) check(t *testing.T, stored map[string]int) {
 		n := stored[key]
 		if n == 0 {
 			lost++
-			t.Errorf("LOST: %s, acknowledged by %s", key, sender)
+			t.Errorf(safety.Violation+"LOST: %s, acknowledged by %s", key, sender)
 			continue
 		}
 		found++
@@ -113,7 +114,7 @@ func (l *ledger) check(t *testing.T, stored map[string]int) {
 				continue
 			}
 			unexplained++
-			t.Errorf("stored %d times after %d open outcomes: %s", n, len(l.doubts[key]), key)
+			t.Errorf(safety.Violation+"stored %d times after %d open outcomes: %s", n, len(l.doubts[key]), key)
 			break
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
 	"murder/test/kit/loopback"
+	"murder/test/kit/safety"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -189,7 +190,7 @@ func fetch(t testing.TB, n *cyrus.Node, user, mailbox, item string) []string {
 	defer c.Close()
 	reply, err := c.OK("EXAMINE %s", imapline.Quote(mailbox))
 	if err != nil {
-		t.Fatal(err)
+		t.Fatal(safety.If(safety.MailboxGone(err)), err)
 	}
 	for _, l := range reply.Lines {
 		if l == "* 0 EXISTS" {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"murder/test/kit/imapline"
+	"murder/test/kit/safety"
 )
 
 func contains(t *testing.T, text string, wanted ...string) {
@@ -68,7 +69,7 @@ func TestCases(t *testing.T) {
 				for _, side := range []*side{s.ours, s.single} {
 					got := side.deliver(`<"jörg"@example.com> AUTH=`+poster, "Subject: x\r\n\r\nx\r\n", "news", "+board/", "anna.b")
 					if !slices.Equal(got, []int{250, want, 250}) {
-						t.Errorf("AUTH=%s at %s: %v, want %d for the shared mailbox", poster, side.lmtp, got, want)
+						t.Errorf("%sAUTH=%s at %s: %v, want %d for the shared mailbox", safety.If(!deferred(got)), poster, side.lmtp, got, want)
 					}
 				}
 			}
@@ -105,7 +106,7 @@ func TestCases(t *testing.T) {
 				t.Fatal(err)
 			}
 			if names, err := c.List("*"); err != nil || !slices.Equal(names, []string{"read"}) {
-				t.Errorf("%s: LIST has %q, %v", login, names, err)
+				t.Errorf("%s%s: LIST has %q, %v", safety.If(err == nil && len(without(names, []string{"read"})) > 0), login, names, err)
 			}
 		}
 	})
@@ -118,7 +119,7 @@ func TestCases(t *testing.T) {
 		}
 		delete(s.ours.sessions, "anna.b")
 		if r := s.ours.do("anna.b", "SELECT INBOX"); r.Status != "NO" || r.Text != "[ALERT] "+reason {
-			t.Errorf("SELECT: %+v", r)
+			t.Errorf("%sSELECT: %+v", safety.If(r.Status == "OK"), r)
 		}
 	})
 }

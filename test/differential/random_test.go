@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"murder/test/kit/harness"
+	"murder/test/kit/safety"
 	"murder/test/kit/seed"
 )
 
@@ -47,8 +48,12 @@ func (s *site) compareDelivery(t *testing.T, i int, g *generator) {
 	from, to := g.envelope()
 	message := fmt.Sprintf("Message-ID: <%d@example.org>\r\n\r\n%s\r\n", i, strings.Repeat("x", pick(g, 10, 8189, 9000)))
 	if ours, single := s.ours.deliver(from, message, to...), s.single.deliver(from, message, to...); !slices.Equal(ours, single) {
-		t.Errorf("step %d: from %s to %q:\n ours   %v\n single %v", i, from, to, ours, single)
+		t.Errorf("%sstep %d: from %s to %q:\n ours   %v\n single %v", safety.If(!t.Failed() && !deferred(ours) && !deferred(single)), i, from, to, ours, single)
 	}
+}
+
+func deferred(codes []int) bool {
+	return slices.ContainsFunc(codes, func(code int) bool { return code/100 == 4 })
 }
 
 // compare runs a step on both sides, and reports whether it succeeded.
@@ -66,7 +71,9 @@ func (s *site) compare(t *testing.T, i int, st step) bool {
 	if ours.Status == single.Status && slices.Equal(a, b) {
 		return ours.Status == "OK"
 	}
-	t.Errorf("step %d: %s: %s\n ours   %s %s %q\n single %s %s %q", i, st.user, st.command,
+	// After an earlier failure, which may be a temporary refusal, the two sides no longer have the same contents.
+	exposed := ours.Status == "OK" && (single.Status != "OK" || len(without(a, b)) > 0)
+	t.Errorf("%sstep %d: %s: %s\n ours   %s %s %q\n single %s %s %q", safety.If(exposed && !t.Failed()), i, st.user, st.command,
 		ours.Status, ours.Text, without(a, b), single.Status, single.Text, without(b, a))
 	if st.changes && (ours.Status == "OK") != (single.Status == "OK") {
 		t.FailNow()

@@ -20,6 +20,7 @@ import (
 	"murder/test/kit/imapline"
 	"murder/test/kit/loopback"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // copySite is one coordinator and one frontend before two Cyrus backends. Its users begin on be1.
@@ -94,7 +95,7 @@ func (s *copySite) picture(t *testing.T, u mailuser.User, n *cyrus.Node) mailuse
 func (s *copySite) wantPicture(t *testing.T, u mailuser.User, n *cyrus.Node, want mailuser.Picture) {
 	t.Helper()
 	if list := mailuser.Differences(want, s.picture(t, u, n), false); len(list) > 0 {
-		t.Errorf("%s has %d differences on %s:\n%s", u.Name, len(list), n.Name, strings.Join(list[:min(len(list), 10)], "\n"))
+		t.Errorf(safety.Violation+"%s has %d differences on %s:\n%s", u.Name, len(list), n.Name, strings.Join(list[:min(len(list), 10)], "\n"))
 	}
 }
 

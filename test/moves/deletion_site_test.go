@@ -12,6 +12,7 @@ import (
 	"murder/test/cyrus"
 	"murder/test/kit/imapline"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // deletionSite has three backends that can replicate directly to each other. Old files are removed as soon as a move is done.
@@ -93,14 +94,14 @@ func (s deletionSite) has(t *testing.T, n *cyrus.Node, mailbox string, messages 
 func (s deletionSite) wantMessages(t *testing.T, n *cyrus.Node, mailbox string, messages int) {
 	t.Helper()
 	if !s.has(t, n, mailbox, messages) {
-		t.Errorf("%s should have %d messages in %s: %q", n.Name, messages, mailbox, s.admin(t, n, `LIST "" `+mailbox+" RETURN (STATUS (MESSAGES))"))
+		t.Errorf(safety.Violation+"%s should have %d messages in %s: %q", n.Name, messages, mailbox, s.admin(t, n, `LIST "" `+mailbox+" RETURN (STATUS (MESSAGES))"))
 	}
 }
 
 func (s deletionSite) wantFiles(t *testing.T, n *cyrus.Node, u mailuser.User, want int) {
 	t.Helper()
 	if got := s.messageFiles(t, n.Name, u); got != want {
-		t.Errorf("%s has %d message files of %s, want %d: %+v", n.Name, got, u.Name, want, s.status(u.Name))
+		t.Errorf("%s%s has %d message files of %s, want %d: %+v", safety.If(got < want), n.Name, got, u.Name, want, s.status(u.Name))
 	}
 }
 
@@ -115,7 +116,7 @@ func (s deletionSite) refused(t *testing.T, text string, args ...string) {
 	out, err := s.cluster.Murderctl(t.Context(), "c1", append(args, "--timeout", "2m")...)
 	said := strings.Replace(fmt.Sprint(string(out), err), strings.Join(args, " "), "", 1)
 	if err == nil || !strings.Contains(said, text) {
-		t.Fatalf("murderctl %q: %s; want a refusal with %q", args, said, text)
+		t.Fatalf("%smurderctl %q: %s; want a refusal with %q", safety.If(err == nil && deletesMail(args)), args, said, text)
 	}
 	wantNoDestructiveAdvice(t, said)
 }

@@ -23,6 +23,7 @@ import (
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // be3 is the replica of be2, to which users move from be1.
@@ -64,7 +65,7 @@ func TestMoveToAReplicatedBackend(t *testing.T) {
 	s.wantAt(t, caught, 2)
 	s.wantMessages(t, s.be3, caught.Root()+".work", 3)
 	if reply, err := pairDeliver(s.cluster.Addr("f1", "lmtp"), caught.Name, "after"); err != nil || reply.Code != 250 {
-		t.Errorf("mail after the failover: %v, %v", reply, err)
+		t.Errorf("%smail after the failover: %v, %v", safety.If(reply.Code/100 == 5), reply, err)
 	}
 
 	wantText(t, cleanUp(), "has failed over since the move")
@@ -332,7 +333,7 @@ func (s deletionSite) testCleanupInterrupted(t *testing.T) {
 	wantText(t, cleanUp(), "leave any empty folders")
 	s.pushAndReconcile(t, s.be1)
 	if records := s.run(t, "mailbox", "list", "--consistent", "-o", "plain", "--server", s.be1.Server, u.Root()+"*"); records != "" {
-		t.Errorf("the empty folders have entered the map: %s", records)
+		t.Errorf(safety.Violation+"the empty folders have entered the map: %s", records)
 	}
 	s.refused(t, "interrupted cleanup", "mailbox", "delete-copy", u.Root(), "--at", s.be1.Server, "--yes")
 	s.wantFiles(t, s.be1, u, 6)
@@ -353,7 +354,7 @@ func (s deletionSite) testStaleCopyOfDeletedUser(t *testing.T) {
 	records := func() string { return s.run(t, "mailbox", "list", "--consistent", "-o", "plain", u.Root()) }
 	s.pushAndReconcile(t, s.be1)
 	if got := records(); got != "" {
-		t.Errorf("the deleted user is back: %s", got)
+		t.Errorf(safety.Violation+"the deleted user is back: %s", got)
 	}
 	s.admin(t, s.be1, "SETACL "+u.Root()+" cyrus lrx") // the manual's way to get it back
 	wantText(t, records(), s.be1.Server)

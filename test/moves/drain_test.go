@@ -18,6 +18,7 @@ import (
 	"murder/internal/mbox"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // testPlans runs the tests that real and demo backends share, each on a site of its own.
@@ -46,7 +47,7 @@ func (s *drainSite) carryOut(p drain.Preview, loaded mbox.Name, args ...string) 
 	now := s.locations()
 	for name, was := range want {
 		if to, moved := targets[fsm.MoveRoot(name)]; moved && now[name] != to || !moved && now[name] != was {
-			s.t.Errorf("%s was on %s and is on %q; the plan says %q", name, was, now[name], to)
+			s.t.Errorf("%s%s was on %s and is on %q; the plan says %q", safety.If(now[name] == ""), name, was, now[name], to)
 		}
 	}
 	for name, at := range now {
@@ -66,7 +67,7 @@ func (s *drainSite) carryOut(p drain.Preview, loaded mbox.Name, args ...string) 
 	after := s.files()
 	for inbox := range s.users {
 		if had := files[inbox][want[inbox]]; had == 0 || !maps.Equal(after[inbox], map[mbox.Server]int{now[inbox]: had}) {
-			s.t.Errorf("%s is on %s; its files were %v and are %v", inbox, now[inbox], files[inbox], after[inbox])
+			s.t.Errorf("%s%s is on %s; its files were %v and are %v", safety.If(after[inbox][now[inbox]] < had), inbox, now[inbox], files[inbox], after[inbox])
 		}
 	}
 }

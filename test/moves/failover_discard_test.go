@@ -13,6 +13,7 @@ import (
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // returnSite has be2 as the replica of be1, which keeps its sync log throughout.
@@ -116,7 +117,7 @@ func TestDiscardKeepsTheOnlyCopy(t *testing.T) {
 	before := state()
 	s.replay(t)
 	if after := state(); after != before {
-		t.Fatalf("the replay has changed be2 from\n%s\nto\n%s", before, after)
+		t.Fatalf(safety.Violation+"the replay has changed be2 from\n%s\nto\n%s", before, after)
 	}
 	for _, m := range inUse {
 		s.wantCopies(t, s.be2, m.user, m.mailbox, 1, "early."+m.mailbox, "after."+m.mailbox)
@@ -167,7 +168,7 @@ func TestReturnKeepsMailOfEarlierOwners(t *testing.T) {
 	s.wantCopies(t, s.be2, "lee", "INBOX", 0, "private.lee")
 	status := s.as(t, s.be2, "cyrus", `LIST "" (user.* notices minutes) RETURN (STATUS (MESSAGES))`)
 	if strings.Count(status, "(MESSAGES 1)") != 3 || strings.Count(status, "(MESSAGES 0)") != 4 || strings.Count(status, "* LIST") != 7 {
-		t.Errorf("only ned, oli and the new lee should have one message each:\n%s", status)
+		t.Errorf(safety.Violation+"only ned, oli and the new lee should have one message each:\n%s", status)
 	}
 	log := s.Logs(1000)
 	for _, name := range []string{"user.kim", "user.lee", "user.oli", "notices"} {

@@ -14,6 +14,7 @@ import (
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // viaFrontend runs commands as a user at the frontend. It returns all untagged responses, and the first refusal.
@@ -43,14 +44,14 @@ func (s *pairSite) wantMail(t *testing.T, user, mailbox string, ids ...string) {
 		got = append(got, m[1])
 	}
 	if err != nil || strings.Join(got, " ") != strings.Join(ids, " ") {
-		t.Errorf("%s of %s has %q, %v; want %q", mailbox, user, got, err, ids)
+		t.Errorf("%s%s of %s has %q, %v; want %q", safety.If(err == nil || safety.MailboxGone(err)), mailbox, user, got, err, ids)
 	}
 }
 
 func (s *pairSite) wantNoAccess(t *testing.T, user, mailbox string) {
 	t.Helper()
 	if out, err := s.viaFrontend(t, user, "EXAMINE "+mailbox); err == nil {
-		t.Errorf("%s can open %s:\n%s", user, mailbox, out)
+		t.Errorf(safety.Violation+"%s can open %s:\n%s", user, mailbox, out)
 	}
 }
 
@@ -146,7 +147,7 @@ func testLateChanges(t *testing.T, mode string) {
 		s.wantMail(t, "twice", "INBOX", "second")
 	}
 	if uid, modSeq := s.statusItem(t, s.be2, "pat", "INBOX", "UIDNEXT"), s.statusItem(t, s.be2, "pat", "INBOX", "HIGHESTMODSEQ"); uid < lateUID || modSeq < lateModSeq {
-		t.Errorf("the replica continues with UID %d and mod-sequence %d, but the backend had reached %d and %d", uid, modSeq, lateUID, lateModSeq)
+		t.Errorf(safety.Violation+"the replica continues with UID %d and mod-sequence %d, but the backend had reached %d and %d", uid, modSeq, lateUID, lateModSeq)
 	}
 	if uid := s.statusItem(t, s.be2, "pat", "notices", "UIDNEXT"); uid != 2+cyrussync.UIDGap {
 		t.Errorf("the shared mailbox continues with UID %d", uid)

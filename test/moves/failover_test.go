@@ -20,6 +20,7 @@ import (
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // replicaSite has be1 replicate to be2 with Cyrus's sync_client.
@@ -195,7 +196,7 @@ func (s *replicaSite) wantFailedOver(t *testing.T) {
 	s.wantNoConflicts(t)
 	s.deliver(t, "lee", "deferred", 451)
 	if r, err := s.selectInbox("lee"); err != nil || !strings.Contains(r.Text, "[UNAVAILABLE]") {
-		t.Errorf("a user whom the replica lacks: %+v, %v", r, err)
+		t.Errorf("%sa user whom the replica lacks: %+v, %v", safety.If(r.Status == "OK"), r, err)
 	}
 }
 
@@ -230,7 +231,7 @@ func (s *replicaSite) checkFailover(t *testing.T) {
 		t.Fatalf("starting the fenced backend, with a push: %v: %v", s.push, err)
 	}
 	if _, err := s.be1.Exec("ctl_mboxlist", "-m", "-a"); err == nil {
-		t.Error("the fenced backend's push was accepted")
+		t.Error(safety.Violation + "the fenced backend's push was accepted")
 	}
 	s.wantFailedOver(t)
 	s.ctl(t, "backup", "restore", s.backup, "--yes")
@@ -275,7 +276,7 @@ func (s *replicaSite) checkReturn(t *testing.T) {
 	noError(t, err)
 	if !maps.Equal(before, after) {
 		maps.DeleteFunc(before, func(fact, value string) bool { return after[fact] == value })
-		t.Errorf("the replay of be1's log has changed jane; these facts are gone: %v", before)
+		t.Errorf(safety.Violation+"the replay of be1's log has changed jane; these facts are gone: %v", before)
 	}
 	for _, user := range s.behind {
 		s.wantCopies(t, s.be2, user, "INBOX", 1, "late", "after")
@@ -287,7 +288,7 @@ func (s *replicaSite) checkReturn(t *testing.T) {
 	s.wantCopies(t, s.be2, "kim", "INBOX", 0, "early")
 	s.deliver(t, "lee", "after.3", 250)
 	if counts, err := s.load.Count(s.be2.Addr(cyrus.IMAPPort)); err != nil || len(counts.Lost) > 0 {
-		t.Errorf("after the return: %v, %v", counts.Lost, err)
+		t.Errorf("%safter the return: %v, %v", safety.If(err == nil || safety.MailboxGone(err)), counts.Lost, err)
 	}
 	s.wantNoConflicts(t)
 	if left := s.as(t, s.be1, "cyrus", `LIST "" *`); left != "" {
@@ -334,7 +335,7 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	}
 	s.be1.Kill()
 	if r, err := s.selectInbox(locked); err == nil || !strings.Contains(err.Error(), "logging in as "+locked) {
-		t.Errorf("a locked user after the failover: %+v, %v", r, err)
+		t.Errorf("%sa locked user after the failover: %+v, %v", safety.If(err == nil), r, err)
 	}
 	s.ctl(t, "user", "unlock", locked) // checkFailover opens their inbox
 	s.checkFailover(t)

@@ -5,6 +5,7 @@ package moves
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"murder/test/kit/lmtpline"
 	"murder/test/kit/loopback"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // pairSite is a cluster before two Cyrus backends. Its users begin on be1.
@@ -54,8 +56,13 @@ func (s *pairSite) ctl(t *testing.T, args ...string) string {
 func (s *pairSite) refused(t *testing.T, text string, args ...string) {
 	t.Helper()
 	if _, err := s.Murderctl(t.Context(), s.at, args...); err == nil || !strings.Contains(err.Error(), text) {
-		t.Fatalf("murderctl %s: %v, want a refusal with %q", strings.Join(args, " "), err, text)
+		t.Fatalf("%smurderctl %s: %v, want a refusal with %q", safety.If(err == nil && deletesMail(args)), strings.Join(args, " "), err, text)
 	}
+}
+
+// deletesMail reports whether these murderctl arguments delete a copy of a mailbox.
+func deletesMail(args []string) bool {
+	return slices.ContainsFunc(args, func(arg string) bool { return arg == "discard" || arg == "--discard" || arg == "delete-copy" })
 }
 
 func pairGet[T any](t *testing.T, s *pairSite, path string) (T, error) {
@@ -119,6 +126,9 @@ func (s *pairSite) as(t *testing.T, n *cyrus.Node, user string, commands ...stri
 	var lines []string
 	for _, command := range commands {
 		r, err := c.OK("%s", command)
+		if strings.HasPrefix(command, "EXAMINE ") && safety.MailboxGone(err) {
+			t.Fatal(safety.Violation, err)
+		}
 		noError(t, err)
 		lines = append(lines, r.Lines...)
 	}
@@ -131,7 +141,7 @@ func (s *pairSite) wantCopies(t *testing.T, n *cyrus.Node, user, mailbox string,
 	subjects := s.as(t, n, user, "EXAMINE "+mailbox, "UID FETCH 1:* BODY.PEEK[HEADER.FIELDS (SUBJECT)]")
 	for _, id := range ids {
 		if got := strings.Count(subjects, "Subject: "+id+"\r"); got != copies {
-			t.Errorf("%s of %s on %s has %s %d times, want %d", mailbox, user, n.Name, id, got, copies)
+			t.Errorf(safety.Violation+"%s of %s on %s has %s %d times, want %d", mailbox, user, n.Name, id, got, copies)
 		}
 	}
 }
@@ -152,7 +162,7 @@ func pairDeliver(addr, user, id string) (lmtpline.Reply, error) {
 func (s *pairSite) deliver(t *testing.T, user, id string, want int) {
 	t.Helper()
 	if reply, err := pairDeliver(s.Addr("f1", "lmtp"), user, id); err != nil || reply.Code != want {
-		t.Fatalf("delivering %s to %s: %v, %v, want %d", id, user, reply, err, want)
+		t.Fatalf("%sdelivering %s to %s: %v, %v, want %d", safety.If(err == nil && reply.Code/100 != 4), id, user, reply, err, want)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"murder/test/kit/imapline"
 	"murder/test/kit/loopback"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 	"murder/test/kit/seed"
 )
 
@@ -265,7 +266,7 @@ func (s *moveSite) holder(t *testing.T, u mailuser.User) int {
 		server = fields[2]
 	}
 	if server == "" {
-		t.Fatalf("the map has nothing of %s", u.Name)
+		t.Fatalf(safety.Violation+"the map has nothing of %s", u.Name)
 	}
 	return slices.Index(s.servers, server)
 }

@@ -14,6 +14,7 @@ import (
 	"murder/test/kit/imapline"
 	"murder/test/kit/lmtpline"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // The tests in this file run on demo backends and on Cyrus.
@@ -143,7 +144,7 @@ func testUndo(t *testing.T, s *moveSite) {
 		defer c.Close()
 		for _, name := range others {
 			if r, err := c.Deliver(mailuser.Message(id+name, 500), name); err != nil || r[0].Code != 250 {
-				t.Fatalf("mail for %s: %v, %v", name, r, err)
+				t.Fatalf("%smail for %s: %v, %v", safety.If(err == nil && r[0].Code/100 == 5), name, r, err)
 			}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // manageSieve runs commands as a user at a backend, and returns the responses to them.
@@ -106,7 +107,7 @@ func TestFailedOverServerCannotReachItsSuccessor(t *testing.T) {
 		t.Helper()
 		awaitRefusals(t, a)
 		if after := state(); after != before {
-			t.Fatalf("after %s the successor has changed from\n%s\nto\n%s", accident, before, after)
+			t.Fatalf(safety.Violation+"after %s the successor has changed from\n%s\nto\n%s", accident, before, after)
 		}
 	}
 
@@ -119,7 +120,7 @@ func TestFailedOverServerCannotReachItsSuccessor(t *testing.T) {
 	noError(t, err)
 	harmless("cyr_expire")
 	if out, err := a.ExecWithin(2*time.Second, "sync_client", "-L", "-A"); err == nil {
-		t.Fatalf("sync_client -A has succeeded: %s", out)
+		t.Fatalf(safety.Violation+"sync_client -A has succeeded: %s", out)
 	}
 	harmless("sync_client -A")
 	s.ctl(t, "backend", "remove", a.Server, "--yes")

@@ -13,6 +13,7 @@ import (
 	"murder/cluster/backends/move"
 	"murder/test/kit/imapline"
 	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
 // Two names lead to one server whose greeting has no name. Its mailbox must not be deleted as a copy of itself.
@@ -47,7 +48,7 @@ func TestMoveWithinOneServer(t *testing.T) {
 		out, err := s.cluster.Murderctl(t.Context(), "c1", "mailbox", "discard", "news", "--at", target, "--force", "--yes")
 		wantText(t, fmt.Sprint(string(out), err), "are the same server")
 		if left := s.names(t, 0, "news"); len(left) != 1 {
-			t.Fatalf("the server has %q", left)
+			t.Fatalf("%sthe server has %q", safety.If(len(left) == 0), left)
 		}
 		s.wantNothingAt(t, 0, "murder-probe")
 	}

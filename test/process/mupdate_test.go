@@ -19,6 +19,7 @@ import (
 	"murder/internal/tlsconf"
 	"murder/test/kit/harness"
 	"murder/test/kit/mupdateline"
+	"murder/test/kit/safety"
 )
 
 func session(t *testing.T, addr, user string) *mupdateline.Conn {
@@ -53,14 +54,14 @@ func TestReadOnlyFrontend(t *testing.T) {
 		{"RESERVE", "user.u", "b1!p"}, {"ACTIVATE", "user.u", "b1!p", "u\tl\t"}, {"DEACTIVATE", "user.u", "b1!p"}, {"DELETE", "user.u"},
 	} {
 		if got := status(slave, command[0], command[1:]...); got != "BAD read-only session" {
-			t.Errorf("%q is answered %q", command, got)
+			t.Errorf("%s%q is answered %q", safety.If(got == "OK"), command, got)
 		}
 	}
 	if got := status(master, "ACTIVATE", "user.u", "b1!p", "u\tl\t"); got != "OK" {
 		t.Fatal(got)
 	}
 	if row, err := slave.Find("user.u"); err != nil || row.Location != "b1!p" {
-		t.Errorf("FIND: %+v %v", row, err)
+		t.Errorf("%sFIND: %+v %v", safety.If(err == nil), row, err)
 	}
 	follower := session(t, c.Addr("f1", "mupdate"), admin)
 	if rows, err := follower.Do("UPDATE"); err != nil || len(rows) != 1 {
@@ -89,7 +90,7 @@ func TestIdentitiesByAddress(t *testing.T) {
 		{near, []string{"DELETE", "user.u"}, "OK"},
 	} {
 		if got := status(x.at, x.words[0], x.words[1:]...); got != x.want {
-			t.Errorf("%q is answered %q, want %q", x.words, got, x.want)
+			t.Errorf("%s%q is answered %q, want %q", safety.If(got == "OK"), x.words, got, x.want)
 		}
 	}
 }
@@ -227,7 +228,7 @@ func TestSignOnWithoutAPassword(t *testing.T) {
 	// Somebody in between has another channel with each of the two.
 	bent := startTLS(t, addr, &tls.Config{InsecureSkipVerify: true})
 	if got := bent.scramPlus(t, "be-1", plain.ConnectionState()); !strings.HasPrefix(got, "A01 NO") {
-		t.Errorf("SCRAM-SHA-256-PLUS over another channel: %q", got)
+		t.Errorf("%sSCRAM-SHA-256-PLUS over another channel: %q", safety.If(strings.HasPrefix(got, "A01 OK")), got)
 	}
 
 	carrier := startTLS(t, addr, &tls.Config{InsecureSkipVerify: true, Certificates: certificate("be-1")})

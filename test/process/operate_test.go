@@ -17,6 +17,7 @@ import (
 	adminapi "murder/cluster/admin"
 	"murder/test/kit/harness"
 	"murder/test/kit/mupdateline"
+	"murder/test/kit/safety"
 )
 
 // desk is an operator at one node.
@@ -114,7 +115,7 @@ func TestBackupAndHistory(t *testing.T) {
 	}
 	if out := d.run("backup", "export", file, "--format", "ctl_mboxlist"); out !=
 		"user.gone\t1 b1!one gone\tlrs\t\nuser.kept\t1 b1!one kept\tlrs\t\nuser.moved\t1 b1!one moved\tlrs\t\n" {
-		t.Errorf("%q", out)
+		t.Errorf(safety.Violation+"%q", out)
 	}
 	if out := d.run("backup", "export", file, "--format", "jsonl"); strings.Count(out, "\n") != 3 || !strings.Contains(out, `"name":"user.gone"`) {
 		t.Error(out)
@@ -129,7 +130,7 @@ func TestBackupAndHistory(t *testing.T) {
 		fmt.Fprintf(&listed, "%s\t1 %s %s\n", box.Name, box.Location, box.ACL)
 	}
 	if out := d.run("backup", "export", file, "--format", "ctl_mboxlist"); out != listed.String() {
-		t.Errorf("exported %q, listed %q", out, listed.String())
+		t.Errorf(safety.Violation+"exported %q, listed %q", out, listed.String())
 	}
 
 	from := events[1].Index

@@ -19,6 +19,7 @@ import (
 	"murder/test/kit/harness"
 	"murder/test/kit/ledger"
 	"murder/test/kit/mupdateline"
+	"murder/test/kit/safety"
 )
 
 var update = flag.Bool("update", false, "write the fixture of each release that has none, with that release's programs")
@@ -70,7 +71,7 @@ func TestFixtures(t *testing.T) {
 			must(t, err)
 			want := reservation.ReplaceAll(recorded("backup.txt"), nil)
 			if got := read(t, today, dir, "backup export "+restored+" --format ctl_mboxlist"); !bytes.Equal(got, want) {
-				t.Errorf("restored:\n%.2000s\nwant:\n%.2000s", got, want)
+				t.Errorf(safety.Violation+"restored:\n%.2000s\nwant:\n%.2000s", got, want)
 			}
 		})
 	}

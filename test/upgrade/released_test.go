@@ -16,6 +16,7 @@ import (
 	"murder/fsm"
 	"murder/test/kit/harness"
 	"murder/test/kit/ledger"
+	"murder/test/kit/safety"
 )
 
 // paced starts writers that leave CPU time to the other tests. TestEveryOrder writes at full speed.
@@ -132,7 +133,7 @@ func releasedData(t *testing.T, _ harness.Release, p programs) {
 	changeAll(t, c, p.newer)
 	for i, q := range questions {
 		if after := said(q...); after != before[i] {
-			t.Errorf("%v: the release said %.2000s, now it is %.2000s", q, before[i], after)
+			t.Errorf("%s%v: the release said %.2000s, now it is %.2000s", safety.If(q[1] == "list"), q, before[i], after)
 		}
 	}
 	if after := string(murderctl(t, p, c, "backup", "verify", backup, "-o", "json")); after != before[len(before)-1] {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"murder/internal/auth"
+	"murder/test/kit/safety"
 )
 
 // Whatever a server sends, it is an outage, never a login, and nobody waits for longer than he must.
@@ -59,7 +60,7 @@ func TestStrangeAnswers(t *testing.T) {
 				BindDN: "cn=murder", Password: func() (string, error) { return "x", nil }, Timeout: time.Minute, Logger: slog.New(slog.DiscardHandler),
 			})
 			if a, err := s.Verify(t.Context(), "alice", "alice-pw", imap); !errors.Is(err, auth.ErrUnavailable) {
-				t.Errorf("%+v %v", a, err)
+				t.Errorf("%s%+v %v", safety.If(err == nil), a, err)
 			} else if name == "a message of 1 GB" && !strings.Contains(err.Error(), "greater than maximum") {
 				t.Errorf("the size limit did not refuse the message: %v", err)
 			} else {

@@ -11,6 +11,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/auth/authtest"
+	"murder/test/kit/safety"
 )
 
 func timeIn(d time.Duration) string { return time.Now().Add(d).UTC().Format("20060102150405Z") }
@@ -169,7 +170,7 @@ func TestIgnoredLockout(t *testing.T) {
 			t.Errorf("lookup of %s: %v, want %v: %v", user, a.State, want, err)
 		}
 		if _, err := s.Verify(t.Context(), user, user+"-pw", imap); auth.StateOf(err) != auth.Locked {
-			t.Errorf("password of %s: %v", user, err)
+			t.Errorf("%spassword of %s: %v", safety.If(err == nil), user, err)
 		}
 	}
 	if got := s.Warnings(t.Context()); len(got) != 1 || strings.Contains(got[0], "guessed") {

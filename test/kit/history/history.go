@@ -17,6 +17,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // checkLimit bounds the check of a history, which is exponential in what is open at one time.
@@ -119,7 +120,7 @@ func (h *History) Check() error {
 	for name, ops := range byName {
 		switch porcupine.CheckOperationsTimeout(model, ops, checkLimit) {
 		case porcupine.Illegal:
-			return fmt.Errorf("history of %s is not linearizable, and was to here:\n%s", name, tell(ops))
+			return fmt.Errorf(safety.Violation+"history of %s is not linearizable, and was to here:\n%s", name, tell(ops))
 		case porcupine.Unknown:
 			return fmt.Errorf("%w within %s: that of %s, %d operations", ErrUndecided, checkLimit, name, len(ops))
 		}

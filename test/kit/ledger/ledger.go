@@ -18,6 +18,7 @@ import (
 
 	"murder/internal/mbox"
 	"murder/mupdate"
+	"murder/test/kit/safety"
 )
 
 const (
@@ -307,5 +308,5 @@ func (l *Ledger) Check(ctx context.Context, addr string) error {
 	if len(broken) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s breaks %d of %d promises:\n%s", addr, len(broken), len(l.names), strings.Join(broken[:min(10, len(broken))], "\n"))
+	return fmt.Errorf(safety.Violation+"%s breaks %d of %d promises:\n%s", addr, len(broken), len(l.names), strings.Join(broken[:min(10, len(broken))], "\n"))
 }

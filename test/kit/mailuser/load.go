@@ -13,6 +13,7 @@ import (
 
 	"murder/test/kit/imapline"
 	"murder/test/kit/lmtpline"
+	"murder/test/kit/safety"
 )
 
 const (
@@ -270,7 +271,7 @@ func (l *Load) Check(t testing.TB, before Picture, now Backend) Counts {
 	t.Helper()
 	counts, err := l.Count(now.IMAP)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatal(safety.If(safety.MailboxGone(err)), err)
 	}
 	var after Picture
 	if l.traffic.Mailbox == "" {
@@ -279,14 +280,14 @@ func (l *Load) Check(t testing.TB, before Picture, now Backend) Counts {
 		after, err = l.user.Mailbox(now.IMAP, l.traffic.Mailbox, true)
 	}
 	if err != nil {
-		t.Fatal(err)
+		t.Fatal(safety.If(safety.MailboxGone(err)), err)
 	}
 	differences := Differences(before, after, true)
 	t.Logf("%s: %d messages acknowledged, %d deferred; lost or duplicated %d, bounced %d, reported gone %d, differences %d of %d facts",
 		l.user.Name, counts.Acknowledged, counts.Deferred, len(counts.Lost), len(counts.Bounced), len(counts.Gone), len(differences), len(before))
 	for _, faults := range [][]string{counts.Lost, counts.Bounced, counts.Gone, differences} {
 		if len(faults) > 0 {
-			t.Errorf("%s:\n%s", l.user.Name, strings.Join(faults[:min(len(faults), 10)], "\n"))
+			t.Errorf(safety.Violation+"%s:\n%s", l.user.Name, strings.Join(faults[:min(len(faults), 10)], "\n"))
 		}
 	}
 	return counts
