@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,6 +16,8 @@ import (
 	"murder/cluster/identity"
 	"murder/cluster/storage"
 	"murder/fsm"
+	"murder/test/kit/safety"
+	"murder/test/kit/seed"
 )
 
 // stoppedCoordinator returns the configuration of a coordinator that has written something, taken a
@@ -162,7 +163,7 @@ func TestChangedBits(t *testing.T) {
 	if len(want) < 40 {
 		t.Fatalf("%d entries", len(want))
 	}
-	rnd := rand.New(rand.NewPCG(rand.Uint64(), 2))
+	rnd := seed.Rand(t)
 	found, harmless := 0, 0
 	for i := range 100 {
 		b := bytes.Clone(whole)
@@ -180,7 +181,7 @@ func TestChangedBits(t *testing.T) {
 		for index, data := range want {
 			// What reads as a newer version stops the node when it is applied.
 			if !bytes.Equal(got[index], data) && (fsm.CheckEntry(got[index]) == nil || fsm.CheckApplied(got[index]) == nil) {
-				t.Errorf("change %d: entry %d is not what was written, and nobody noticed: %x, was %x", i, index, got[index], data)
+				t.Errorf(safety.Violation+"change %d: entry %d is not what was written, and nobody noticed: %x, was %x", i, index, got[index], data)
 			}
 		}
 	}

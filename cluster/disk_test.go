@@ -12,6 +12,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/storage"
+	"murder/test/kit/safety"
+	"murder/test/kit/seed"
 )
 
 // disk is what a node's log lies on, and what is wrong with it. It outlives the node's process.
@@ -183,7 +185,7 @@ func (r *rig) crashing(id string, armed ...func()) *crash {
 func TestCrashInTheMiddleOfAWrite(t *testing.T) {
 	t.Parallel()
 	r := startRig(t, 3, 0)
-	rnd := rand.New(rand.NewPCG(rand.Uint64(), 3))
+	rnd := seed.Rand(t)
 	for _, kind := range []string{"follower", "leader"} {
 		l := r.waitLeader()
 		write(t, l, activate("user.before-"+kind))
@@ -206,7 +208,7 @@ func TestCrashInTheMiddleOfAWrite(t *testing.T) {
 				t.Fatal(err)
 			}
 			if s, err := Inspect(cfg); err != nil || s.LastIndex < least {
-				t.Fatalf("%s, crash %d: entry %d is the last, not %d: %v", kind, i, s.LastIndex, least, err)
+				t.Fatalf("%s%s, crash %d: entry %d is the last, not %d: %v", safety.If(err == nil), kind, i, s.LastIndex, least, err)
 			}
 		}
 		r.heal()

@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"murder/internal/mbox"
+	"murder/test/kit/seed"
 )
 
 // model is the map as one would first write it down: plain maps, no history, nothing derived.
@@ -288,6 +289,7 @@ func countServers(v *View) []ServerCount {
 // Random commands in random batches, some of them sent again, with restores in between: the machine
 // agrees with the model, with its own changes, and with a second copy of itself.
 func TestModel(t *testing.T) {
+	seed.Rapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		want := newModel()
 		one, two := New(), New()

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"murder/test/kit/seed"
 )
 
 // normalise runs the normaliser over input cut into pieces. ok is false if the data did not end.
@@ -150,6 +152,7 @@ func TestFold(t *testing.T) {
 // Whatever comes in, and however it is cut, what goes out is what the rule says.
 func TestNormaliseIsTheReference(t *testing.T) {
 	octets := rapid.SampledFrom([]byte("\r\n\r\n..\x00ab"))
+	seed.Rapid(t)
 	rapid.Check(t, func(t *rapid.T) {
 		input := rapid.SliceOf(octets).Draw(t, "input")
 		if rapid.Bool().Draw(t, "ended") {

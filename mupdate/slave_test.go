@@ -14,6 +14,8 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
+	"murder/test/kit/seed"
 )
 
 // merge is what Cyrus's slave does with a dump (Cyrus: mupdate.c, mupdate_synchronize): it walks its own
@@ -62,6 +64,7 @@ func TestSlavesAreWhole(t *testing.T) {
 		{"mboxsort, configured", mbox.OrderMboxsort, mbox.OrderMboxsort, `user\.[ab]([-. ^(][ab])?([-. ^][ab])?|d!user\.[ab]([-. ^][ab])?|[ad]\.x`},
 	} {
 		t.Run(c.what, func(t *testing.T) {
+			seed.Rapid(t)
 			rapid.Check(t, func(r *rapid.T) {
 				unified := rapid.Bool().Draw(r, "unified")
 				dir := newMemory()
@@ -100,7 +103,7 @@ func TestSlavesAreWhole(t *testing.T) {
 					slave[e.Name] = e.Location
 				}
 				if !maps.Equal(slave, want) {
-					r.Errorf("the slave has %v, want %v; dump %v, then %v", slave, want, dump, rows)
+					r.Errorf(safety.Violation+"the slave has %v, want %v; dump %v, then %v", slave, want, dump, rows)
 				}
 			})
 		})

@@ -2,13 +2,14 @@ package mupdate
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
+	"murder/test/kit/seed"
 )
 
 // A row that is held when the stream falls behind is made up for too: the client may know the name as a
@@ -96,7 +97,7 @@ func TestSlowStreamIsCut(t *testing.T) {
 // Whatever comes together and whatever is held back: what followers have after many changes is right. One follows
 // everything, one is a unified server, one is interested in one server only.
 func TestWhatFollowersHave(t *testing.T) {
-	random := rand.New(rand.NewPCG(1, rand.Uint64()))
+	random := seed.Rand(t)
 	for range 8 {
 		dir := newMemory()
 		cfg := testConfig(t, dir)
@@ -148,7 +149,7 @@ func TestWhatFollowersHave(t *testing.T) {
 			for i := range 4 {
 				name := fmt.Sprint("n", i)
 				if have[name] != want[name] && !mayDiffer(have[name], want[name]) {
-					t.Errorf("%s is at %q, and one has it at %q", name, want[name], have[name])
+					t.Errorf(safety.Violation+"%s is at %q, and one has it at %q", name, want[name], have[name])
 				}
 			}
 		}

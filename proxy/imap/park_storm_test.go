@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	testseed "murder/test/kit/seed"
 )
 
 // Everything at once happens to sessions that park all the time: news, kicks, backends that hang up, mailboxes that
@@ -28,11 +30,14 @@ func TestEndsWhileParking(t *testing.T) {
 			r := parkRig(t, secure, secure, 200*time.Microsecond, func(c *Config) { c.Metrics = metrics })
 			stop, last := make(chan struct{}), make(chan struct{})
 			var world, clients sync.WaitGroup
+			seeds := testseed.Rand(t) // each goroutine gets its own source
+			news, ends := testseed.From(seeds.Uint64()), testseed.From(seeds.Uint64())
 			every := func(pause time.Duration, do func()) {
+				rnd := testseed.From(seeds.Uint64())
 				world.Go(func() {
 					for {
 						select {
-						case <-time.After(rand.N(2 * pause)):
+						case <-time.After(upTo(rnd, 2*pause)):
 							do()
 						case <-stop:
 							return
@@ -48,7 +53,7 @@ func TestEndsWhileParking(t *testing.T) {
 				}
 				return nil
 			}
-			every(500*time.Microsecond, func() { r.stubs["b1"].tell(fmt.Sprintf("* %d EXISTS", rand.N(1000))) })
+			every(500*time.Microsecond, func() { r.stubs["b1"].tell(fmt.Sprintf("* %d EXISTS", news.IntN(1000))) })
 			every(7*time.Millisecond, func() {
 				if s := one(); s != nil {
 					r.srv.Kick(s.id, "")
@@ -56,7 +61,7 @@ func TestEndsWhileParking(t *testing.T) {
 			})
 			every(9*time.Millisecond, func() {
 				if s := one(); s != nil {
-					[]func(){s.sever, s.kill, func() { s.breakOff("test") }}[rand.N(3)]()
+					[]func(){s.sever, s.kill, func() { s.breakOff("test") }}[ends.IntN(3)]()
 				}
 			})
 			every(40*time.Millisecond, r.stubs["b1"].hangUp)
@@ -71,13 +76,14 @@ func TestEndsWhileParking(t *testing.T) {
 				}
 			})
 			for range 16 {
+				rnd := testseed.From(seeds.Uint64())
 				clients.Go(func() {
 					for {
 						select {
 						case <-last:
 							return
 						default:
-							r.visit(secure)
+							r.visit(rnd, secure)
 						}
 					}
 				})
@@ -111,7 +117,7 @@ func TestEndsWhileParking(t *testing.T) {
 }
 
 // visit is a client that comes, does this and that with pauses, and goes, or is sent away. It is never left waiting.
-func (r *rig) visit(secure bool) {
+func (r *rig) visit(rnd *rand.Rand, secure bool) {
 	conn, err := net.Dial("tcp", r.addr)
 	if err != nil {
 		return
@@ -144,15 +150,15 @@ func (r *rig) visit(secure bool) {
 	if !say("s SELECT INBOX\r\n") || !until("s ") {
 		return
 	}
-	for n := range 1 + rand.N(40) {
-		<-time.After(rand.N(600 * time.Microsecond))
-		switch rand.N(5) {
+	for n := range 1 + rnd.IntN(40) {
+		<-time.After(upTo(rnd, 600*time.Microsecond))
+		switch rnd.IntN(5) {
 		case 0:
 			if !say(fmt.Sprintf("i%d IDLE\r\n", n)) || !until("+") {
 				return
 			}
-			<-time.After(rand.N(2 * time.Millisecond))
-			if rand.N(20) == 0 { // waits until it is sent away, or there is news
+			<-time.After(upTo(rnd, 2*time.Millisecond))
+			if rnd.IntN(20) == 0 { // waits until it is sent away, or there is news
 				until("*")
 				return
 			}
@@ -182,7 +188,7 @@ func (r *rig) visit(secure bool) {
 				return
 			}
 		}
-		if rand.N(60) == 0 {
+		if rnd.IntN(60) == 0 {
 			return // without a word
 		}
 	}

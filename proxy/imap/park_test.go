@@ -18,6 +18,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
+	testseed "murder/test/kit/seed"
 )
 
 const soon = 5 * time.Millisecond
@@ -333,15 +334,17 @@ func TestStormWhileParking(t *testing.T) {
 				}
 			}}}.make(t)
 			var clients sync.WaitGroup
+			seeds := testseed.Rand(t)
 			for i := range 8 {
 				d := r.rest(fmt.Sprint(i), "selected")
+				rnd := testseed.From(seeds.Uint64())
 				clients.Go(func() {
 					for n := range 150 {
 						var text bytes.Buffer
-						k := 1 + rand.N(3)
+						k := 1 + rnd.IntN(3)
 						for j := range k {
 							tag := fmt.Sprintf("c%d-%d", n, j)
-							switch rand.N(4) {
+							switch rnd.IntN(4) {
 							case 0:
 								fmt.Fprintf(&text, "%s IDLE\r\nDONE\r\n", tag)
 							case 1:
@@ -351,10 +354,10 @@ func TestStormWhileParking(t *testing.T) {
 							}
 						}
 						raw := text.Bytes()
-						cut := rand.N(len(raw))
+						cut := rnd.IntN(len(raw))
 						d.raw(string(raw[:cut]))
-						if rand.N(2) == 0 {
-							<-time.After(rand.N(time.Millisecond))
+						if rnd.IntN(2) == 0 {
+							<-time.After(upTo(rnd, time.Millisecond))
 						}
 						d.raw(string(raw[cut:]))
 						for last := fmt.Sprintf("c%d-%d ", n, k-1); ; {
@@ -367,7 +370,7 @@ func TestStormWhileParking(t *testing.T) {
 								break
 							}
 						}
-						<-time.After(rand.N(time.Millisecond))
+						<-time.After(upTo(rnd, time.Millisecond))
 					}
 				})
 			}
@@ -375,6 +378,10 @@ func TestStormWhileParking(t *testing.T) {
 			r.asleep()
 		})
 	}
+}
+
+func upTo(rnd *rand.Rand, limit time.Duration) time.Duration {
+	return time.Duration(rnd.Int64N(int64(limit)))
 }
 
 // dreamer is a sleeper that notes when it is woken.

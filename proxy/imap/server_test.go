@@ -8,7 +8,6 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"runtime"
 	"slices"
@@ -23,6 +22,7 @@ import (
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
+	testseed "murder/test/kit/seed"
 )
 
 func TestSTARTTLSDropsWhatFollows(t *testing.T) {
@@ -569,8 +569,9 @@ func TestPipelineStorm(t *testing.T) {
 	cmds := []string{"NOOP", "SELECT INBOX", `SELECT "Shared Folders/shared"`, "FETCH 1:* FLAGS", `STATUS "Shared Folders/shared" (MESSAGES)`,
 		"STATUS INBOX (MESSAGES)", "LIST \"\" \"*\"", "SEARCH ALL", "UNSELECT", "APPEND Work {3+}\r\nabc", "SEARCH TEXT {3+}\r\nfoo", "FETCH 1 BODY[]"}
 	const n = 300
+	rnd := testseed.Rand(t)
 	for i := range n {
-		fmt.Fprintf(&out, "t%d %s\r\n", i, cmds[rand.N(len(cmds))])
+		fmt.Fprintf(&out, "t%d %s\r\n", i, cmds[rnd.IntN(len(cmds))])
 	}
 	go d.conn.Write(out.Bytes())
 	for i := range n {
