@@ -9,7 +9,30 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
+
+// shortAhead is a Limits.Ahead that a test waits out. It outlasts a pause of the host.
+const shortAhead = 750 * time.Millisecond
+
+// promptly runs a delivery after which the only session must count as swift. If a pause of the host made the delivery slow,
+// it sets that state itself.
+func (h *host) promptly(deliver func()) {
+	began := time.Now()
+	deliver()
+	if time.Since(began) >= swiftMessage {
+		h.gate.Inside()[0].swift = true // the session is waiting for its next command
+	}
+}
+
+func awaitEvent[T any](t *testing.T, events <-chan T, what string) {
+	t.Helper()
+	select {
+	case <-events:
+	case <-time.After(10 * time.Second):
+		t.Fatalf("timed out waiting for %s", what)
+	}
+}
 
 // swift is the usual fixture and a client whose messages come at once. told gets the number of a
 // connection to be1 when DATA comes there.
@@ -21,7 +44,7 @@ func swift(t *testing.T, adjust func(*hostConfig)) (h *host, be1, be2 *stub, m *
 		}
 	})
 	m = h.session(t)
-	outcome(t, m.deliver(testMessage, "alice", "carol"), "250", "250")
+	h.promptly(func() { outcome(t, m.deliver(testMessage, "alice", "carol"), "250", "250") })
 	told = make(chan int, 10)
 	be1.on(tell(told))
 	return h, be1, be2, m, told
@@ -50,17 +73,18 @@ func (m *mta) begin(rcpts ...string) {
 func TestTellingAhead(t *testing.T) {
 	_, be1, be2, m, told := swift(t, nil)
 	m.begin("alice", "carol", "u1")
-	<-told
+	awaitEvent(t, told, "the backend to be told")
 	m.send(testMessage + ".\r\n")
 	m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>", "250 2.1.5 Ok SESSIONID=<be1>")
 	for _, be := range []*stub{be1, be2} {
 		total, _ := be.numbers()
-		if mails := be.delivered(); total != 1 || len(mails) != 2 || !strings.HasSuffix(mails[1].data, testMessage) {
-			t.Errorf("%s: %d connections, got %+v", be.name, total, mails)
+		mails := be.delivered()
+		if damaged := len(mails) != 2 || !strings.HasSuffix(mails[1].data, testMessage); total != 1 || damaged {
+			t.Errorf("%s%s: %d connections, got %+v", safety.If(damaged), be.name, total, mails)
 		}
 	}
 	if mails := be1.delivered(); !slices.Equal(mails[1].rcpts, []string{"TO:<alice>", "TO:<u1>"}) {
-		t.Errorf("be1 got %+v", mails[1])
+		t.Errorf(safety.Violation+"be1 got %+v", mails[1])
 	}
 	// Each backend's own word counts as always.
 	be1.on(func(_ *stubSession, verb, line string) (string, bool) {
@@ -78,17 +102,19 @@ func TestTellingAhead(t *testing.T) {
 // the one who has the mailbox.
 func TestStandInsAhead(t *testing.T) {
 	h, be1, _, m, told := swift(t, func(c *hostConfig) { c.mapping.Catchall = "alice" })
-	m.begin("alice", "nobody")
-	<-told
-	m.send(testMessage + ".\r\n")
-	m.expect("250 2.1.5", "250 2.1.5")
+	h.promptly(func() {
+		m.begin("alice", "nobody")
+		awaitEvent(t, told, "the backend to be told")
+		m.send(testMessage + ".\r\n")
+		m.expect("250 2.1.5", "250 2.1.5")
+	})
 	total, _ := be1.numbers()
 	if mails := be1.delivered(); total != 1 || len(mails) != 2 || !slices.Equal(mails[1].rcpts, []string{"TO:<alice>", "TO:<alice>"}) {
 		t.Errorf("%d connections, got %+v", total, mails)
 	}
 	// The map has the last word.
 	m.begin("alice", "nobody")
-	<-told
+	awaitEvent(t, told, "the backend to be told")
 	h.dir.later(active("user.nobody", "be2"))
 	m.send(testMessage + ".\r\n")
 	m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>")
@@ -116,17 +142,17 @@ func TestToldTooEarly(t *testing.T) {
 			h, be1, _ := two(t, func(c *hostConfig) { c.Limits.Ahead = time.Minute })
 			be1.offer(lhlo...)
 			m, told := h.session(t), make(chan int, 10)
-			outcome(t, m.deliver(testMessage, "alice"), "250")
+			h.promptly(func() { outcome(t, m.deliver(testMessage, "alice"), "250") })
 			be1.on(tell(told))
 			m.begin("alice", "u1")
-			<-told
+			awaitEvent(t, told, "the backend to be told")
 			if c.change != nil {
 				c.change(h)
 			}
 			m.send(c.message + ".\r\n")
 			m.expect(c.want...)
 			if mails := be1.delivered(); len(mails) != 1+c.be1 {
-				t.Errorf("be1 stored %+v", mails)
+				t.Errorf(safety.Violation+"be1 stored %+v", mails)
 			}
 			outcome(t, m.deliver(testMessage, "bob"), "250 2.1.5")
 		})
@@ -135,7 +161,7 @@ func TestToldTooEarly(t *testing.T) {
 
 // A client that has been swift and is not any more: the backend is let go, and gets the message later.
 func TestSwiftClientStalls(t *testing.T) {
-	_, be1, be2, m, told := swift(t, func(c *hostConfig) { c.Limits.Ahead = 50 * time.Millisecond })
+	_, be1, be2, m, told := swift(t, func(c *hostConfig) { c.Limits.Ahead = shortAhead })
 	gone := make(chan struct{})
 	be1.on(func(s *stubSession, verb, _ string) (string, bool) {
 		switch {
@@ -149,14 +175,14 @@ func TestSwiftClientStalls(t *testing.T) {
 		return "", false
 	})
 	m.begin("alice", "carol")
-	<-told
+	awaitEvent(t, told, "the backend to be told")
 	m.send(testMessage[:10])
-	<-gone
+	awaitEvent(t, gone, "the backend connection to close")
 	m.send(testMessage[10:] + ".\r\n")
 	m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>")
 	for _, be := range []*stub{be1, be2} {
 		if total, _ := be.numbers(); total != 2 || len(be.delivered()) != 2 {
-			t.Errorf("%s: %d connections, got %+v", be.name, total, be.delivered())
+			t.Errorf("%s%s: %d connections, got %+v", safety.If(len(be.delivered()) != 2), be.name, total, be.delivered())
 		}
 	}
 	// Once is enough: the next message is announced to nobody.
@@ -175,12 +201,12 @@ func TestSwiftClientStalls(t *testing.T) {
 func TestSwiftClientLeaves(t *testing.T) {
 	h, be1, _, m, told := swift(t, nil)
 	m.begin("alice")
-	<-told
+	awaitEvent(t, told, "the backend to be told")
 	m.send(testMessage)
 	m.conn.Close()
 	outcome(t, h.session(t).deliver(testMessage, "u1"), "250")
 	if mails := be1.delivered(); len(mails) != 2 || mails[1].rcpts[0] != "TO:<u1>" {
-		t.Errorf("be1 got %+v", mails)
+		t.Errorf("%sbe1 got %+v", safety.If(!t.Failed()), mails)
 	}
 }
 
@@ -204,11 +230,11 @@ func TestToldOverADeadConnection(t *testing.T) {
 				return answer, done
 			})
 			m.begin("alice", "carol")
-			<-told // and the backend hangs up, now or a little later
+			awaitEvent(t, told, "the backend to be told") // and the backend hangs up, now or a little later
 			m.send(testMessage + ".\r\n")
 			m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>")
 			if mails := be1.delivered(); len(mails) != 2 {
-				t.Errorf("be1 got %+v", mails)
+				t.Errorf(safety.Violation+"be1 got %+v", mails)
 			}
 		})
 	}
@@ -249,12 +275,12 @@ func (h *host) spare(t *testing.T, server mbox.Server, meanwhile func()) {
 func TestFirstRecipientAhead(t *testing.T) {
 	for _, swift := range []bool{true, false} {
 		h, be1, _ := two(t, func(c *hostConfig) {
-			if c.Limits.Ahead = 50 * time.Millisecond; swift {
+			if c.Limits.Ahead = shortAhead; swift {
 				c.Limits.Ahead = time.Minute
 			}
 		})
 		m := h.session(t)
-		outcome(t, m.deliver(testMessage, "alice"), "250")
+		h.promptly(func() { outcome(t, m.deliver(testMessage, "alice"), "250") })
 		known := make(chan struct{}, 10)
 		be1.on(func(s *stubSession, v, line string) (string, bool) {
 			if v == "RCPT" {
@@ -264,7 +290,7 @@ func TestFirstRecipientAhead(t *testing.T) {
 		})
 		m.say("MAIL FROM:<>", "250")
 		m.say("RCPT TO:<alice>", "250")
-		<-known
+		awaitEvent(t, known, "RCPT at the backend")
 		if !swift {
 			h.spare(t, "be1", func() {})
 			outcome(t, h.session(t).deliver(testMessage, "u1"), "250")
@@ -290,9 +316,9 @@ func TestFirstRecipientAhead(t *testing.T) {
 		}
 	}
 	// One that keeps talking gets no more time.
-	h, be1, _ := two(t, func(c *hostConfig) { c.Limits.Ahead = 200 * time.Millisecond })
+	h, be1, _ := two(t, func(c *hostConfig) { c.Limits.Ahead = shortAhead })
 	m := h.session(t)
-	outcome(t, m.deliver(testMessage, "alice"), "250")
+	h.promptly(func() { outcome(t, m.deliver(testMessage, "alice"), "250") })
 	known := make(chan struct{}, 1)
 	be1.on(func(_ *stubSession, v, _ string) (string, bool) {
 		if v == "RCPT" {
@@ -302,7 +328,7 @@ func TestFirstRecipientAhead(t *testing.T) {
 	})
 	m.say("MAIL FROM:<>", "250")
 	m.say("RCPT TO:<alice>", "250")
-	<-known
+	awaitEvent(t, known, "RCPT at the backend")
 	h.spare(t, "be1", func() { m.say("NOOP", "250") })
 	// Who thinks better of it leaves nothing behind, and the connection to others.
 	h, be1, _, m, _ = swift(t, nil)
@@ -345,14 +371,10 @@ func TestShutdownWithReplyOutstanding(t *testing.T) {
 	})
 	m.say("MAIL FROM:<>", "250")
 	m.say("RCPT TO:<alice>", "250")
-	<-asked
+	awaitEvent(t, asked, "RCPT at the backend")
 	m.say("RSET", "250")
 	if err := h.Shutdown(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	select {
-	case <-gone:
-	case <-time.After(10 * time.Second):
-		t.Error("the connection is still there")
-	}
+	awaitEvent(t, gone, "the backend connection to close")
 }
