@@ -200,6 +200,7 @@ func (d *delivery) attempt(p *pool, g *group, fresh bool) *failure {
 			p.drop(c)
 		}
 	}()
+	defer c.conn.PostponeDrain()()
 	if d.cfg.Resolver.offLimits(g.server) { // checked now: a switchover that begins later drains this connection
 		return &failure{err: errSwitching, reply: d.srv.replyFor(Route{Status: Moving}), retry: true}
 	}

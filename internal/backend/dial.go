@@ -218,6 +218,7 @@ type Conn struct {
 	mu     sync.Mutex // for replacing Conn against Close
 	judged atomic.Bool
 	closed atomic.Bool
+	busy   atomic.Bool // see PostponeDrain
 	probe  bool
 	secure bool
 }

@@ -27,11 +27,12 @@ func (s *Set) Drain(ctx context.Context, name mbox.Server) error {
 	srv.open.mu.Lock()
 	conns := slices.Collect(maps.Keys(srv.open.all))
 	srv.open.mu.Unlock()
-	for _, c := range conns {
-		c.shutDown(unix.SHUT_WR)
-	}
 	for began := time.Now(); ; {
 		conns = slices.DeleteFunc(conns, func(c *Conn) bool {
+			if c.busy.Load() {
+				return false
+			}
+			c.shutDown(unix.SHUT_WR) // repeating it changes nothing
 			ended, unread := c.peerState()
 			if !ended && unread && time.Since(began) > slowReader { // such as a download over a slow link
 				c.shutDown(unix.SHUT_RDWR)
@@ -48,6 +49,15 @@ func (s *Set) Drain(ctx context.Context, name mbox.Server) error {
 			return fmt.Errorf("%s is still working on %d commands: %w", name, len(conns), ctx.Err())
 		}
 	}
+}
+
+// PostponeDrain makes Drain wait until done is called before it shuts this connection down.
+//
+// Cyrus: lmtpd sends its replies only when a read would block (lib/prot.c, prot_fill), and discards them at the end of its
+// input (imap/lmtpengine.c, lmtpmode). It would store the message without saying so, and the MTA would send it again.
+func (c *Conn) PostponeDrain() (done func()) {
+	c.busy.Store(true)
+	return func() { c.busy.Store(false) }
 }
 
 // control calls f with the connection's socket, unless that is closed.

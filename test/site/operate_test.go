@@ -84,7 +84,7 @@ func (s *site) underLoad(name string, frontendsRestart bool, do func()) {
 			_, _ = c.Do("EXAMINE INBOX")
 			r, err := c.OK("SEARCH SUBJECT %s", id)
 			if n := len(strings.Fields(strings.Join(r.Lines, " "))) - 2; err == nil && n != sent {
-				return fmt.Errorf("%d of %d messages have arrived", n, sent)
+				return fmt.Errorf("%d messages were sent, and the inbox has %d", sent, n)
 			}
 			return err
 		})
