@@ -68,7 +68,7 @@ func TestStalledBackups(t *testing.T) {
 	for range maxBackups {
 		p, w := io.Pipe()
 		ends = append(ends, p)
-		stalled.Go(func() { n.Backup(context.Background(), w) })
+		stalled.Go(func() { w.CloseWithError(n.Backup(context.Background(), w)) })
 		if _, err := p.Read(make([]byte, 1)); err != nil {
 			t.Fatal(err)
 		}

@@ -45,6 +45,9 @@ type snapshotGate struct {
 	dir   string // of the snapshots
 	slots chan struct{}
 
+	creating sync.Mutex
+	created  int64 // when the last snapshot was created, in Unix milliseconds
+
 	mu      sync.Mutex
 	damaged map[string]bool // by id
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -30,7 +31,15 @@ func dropUnfinished(dir, begin string) error {
 
 // Create implements raft.SnapshotStore.
 func (g *snapshotGate) Create(version raft.SnapshotVersion, index, term uint64, members raft.Configuration, at uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	// The library names a snapshot by term, index and millisecond (file_snapshot.go, snapshotName), and cannot finish one whose
+	// name exists. Backups of an idle map have the same term and index.
+	g.creating.Lock()
+	defer g.creating.Unlock()
+	if time.Now().UnixMilli() == g.created {
+		time.Sleep(time.Millisecond)
+	}
 	sink, err := g.SnapshotStore.Create(version, index, term, members, at, t)
+	g.created = time.Now().UnixMilli()
 	if err != nil {
 		return nil, errors.Join(err, dropUnfinished(g.dir, fmt.Sprintf("%d-%d-", term, index)))
 	}

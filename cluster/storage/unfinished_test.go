@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -67,4 +68,29 @@ func TestUnfinishedSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 	remain(good.ID())
+}
+
+// In the bubble the clock stands still, as it seems to on fast storage.
+func TestSnapshotsInOneMillisecond(t *testing.T) {
+	dir := t.TempDir()
+	files, err := raft.NewFileSnapshotStoreWithLogger(dir, retainSnapshots, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, transport := raft.NewInmemTransport("")
+	synctest.Test(t, func(t *testing.T) {
+		gate := &snapshotGate{SnapshotStore: files, dir: filepath.Join(dir, "snapshots")}
+		for range retainSnapshots {
+			sink, err := gate.Create(raft.SnapshotVersionMax, 50, 2, raft.Configuration{}, 1, transport)
+			if err == nil {
+				err = sink.Close()
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+	if list, err := files.List(); err != nil || len(list) != retainSnapshots {
+		t.Errorf("%d snapshots, %v", len(list), err)
+	}
 }
