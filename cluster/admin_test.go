@@ -189,7 +189,7 @@ func TestMetrics(t *testing.T) {
 			t.Logf("missing: %v", missing)
 		}
 	}()
-	r.eventually("the other nodes have been heard of", func() bool { _, ok := n.leading.Load().Position("f1"); return ok })
+	r.eventually("the other nodes have been heard of", func() bool { _, ok := r.waitTerm().Position("f1"); return ok })
 	r.eventually("all metrics", func() bool {
 		families, err := reg.Gather()
 		if err != nil {

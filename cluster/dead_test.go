@@ -104,7 +104,7 @@ func TestDeadServersStay(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			old := l.membersOf(l.engine.Load(), l.leading.Load().Since(time.Now().Add(-c.led)))
+			old := l.membersOf(l.engine.Load(), r.waitTerm().Since(time.Now().Add(-c.led)))
 			for _, id := range []string{"c1", "c2"} {
 				old.Heard(id, transport.Beat{})
 			}

@@ -18,6 +18,7 @@ import (
 	"murder/cluster/commit"
 	"murder/cluster/identity"
 	"murder/cluster/lead"
+	"murder/cluster/membership"
 	"murder/cluster/outcome"
 	"murder/cluster/storage"
 	"murder/internal/mbox"
@@ -349,6 +350,16 @@ func (r *rig) waitLeader() *Node {
 	var l *Node
 	r.eventually("a leader", func() bool { l = r.leader(); return l != nil })
 	return l
+}
+
+// waitTerm returns the state of the current leader. A node that led a moment ago may have none after a pause of the host.
+func (r *rig) waitTerm() (term *membership.Members) {
+	r.t.Helper()
+	r.eventually("a leader", func() bool {
+		term = r.waitLeader().leading.Load()
+		return term != nil
+	})
+	return term
 }
 
 func activate(name string) mbox.Write {

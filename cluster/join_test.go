@@ -95,10 +95,10 @@ func TestJoinRefusals(t *testing.T) {
 	req := membership.JoinRequest{Cluster: e.identity.ClusterID, Node: "f9", Role: identity.Coordinator, MinCluster: 1, MaxCluster: 1}
 	tok, _ := jointoken.Parse(good)
 	req.Token, req.Secret = tok.ID, tok.Secret
-	_, err = c1.leading.Load().TakeIn(ctx, req)
+	_, err = r.waitTerm().TakeIn(ctx, req)
 	wantRefusal(t, "lying about the role", err, "create one for that role")
 	req.Role, req.Cluster = identity.Frontend, "elsewhere"
-	_, err = c1.leading.Load().TakeIn(ctx, req)
+	_, err = r.waitTerm().TakeIn(ctx, req)
 	wantRefusal(t, "other cluster", err, "cluster elsewhere")
 
 	twin := r.config("f1", identity.Frontend)

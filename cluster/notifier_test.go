@@ -61,8 +61,8 @@ func TestFollowersHearSoon(t *testing.T) {
 func TestFormerLeaderTellsNothing(t *testing.T) {
 	t.Parallel()
 	r := startRig(t, 3, 0)
+	term := r.waitTerm().Number
 	old := r.waitLeader()
-	term := old.leading.Load().Number
 	write(t, old, activate("user.a"))
 	l := r.moveLead()
 	write(t, l, activate("user.b"))

@@ -21,6 +21,7 @@ func TestLearnerLogIsTrimmed(t *testing.T) {
 	if _, err := f.Barrier(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
+	write(t, f, activate("user.next")) // applied entries are trimmed when the next one is stored
 	e := f.engine.Load()
 	if err := e.feed.keep(); err != nil {
 		t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 
 	"murder/cluster/storage"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // A learner forgets what it has applied, without a snapshot, and follows a new leader all the same.
@@ -34,7 +35,7 @@ func TestLearnerForgetsItsLog(t *testing.T) {
 	r.eventually("another leader", func() bool { return r.leader() != nil })
 	fill(entries, entries+10)
 	if got := f.View().Len(); got != entries+10 {
-		t.Errorf("%d mailboxes", got)
+		t.Errorf(safety.Violation+"%d mailboxes", got)
 	}
 	// After a gap that is longer than what it keeps the leader's log serves it, and no snapshot.
 	r.isolate("f1")

@@ -154,13 +154,13 @@ func TestAutoFinalize(t *testing.T) {
 		}
 		l := r.moveLead()
 		for range 2 {
-			l.leading.Load().Round(testContext(t))
+			r.waitTerm().Round(testContext(t))
 		}
 		if v := l.State(); v.ClusterVersion() != 1 || !strings.HasPrefix(v.Setting(raisable), fmt.Sprint(maxCluster, " ")) {
 			t.Errorf("version %d, note %q", v.ClusterVersion(), v.Setting(raisable))
 		}
 		led.Store(int64(19 * time.Hour))
-		l.leading.Load().Round(testContext(t))
+		r.waitTerm().Round(testContext(t))
 		r.eventually("the time is kept in the log", func() bool { return f1.State().Clock() > uint64((19 * time.Hour).Milliseconds()) })
 		led.Store(0) // the next leader begins from there
 		if v := r.moveLead().State().ClusterVersion(); v != 1 {

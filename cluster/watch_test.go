@@ -13,6 +13,7 @@ import (
 	"murder/cluster/storage"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 // A learner whose copy is found to differ throws it away and ends; started again it has the right one.
@@ -44,7 +45,7 @@ func TestDivergedLearner(t *testing.T) {
 	r.eventually("the wrong copy", func() bool { _, ok := f1.View().Get("user.wrong"); return ok })
 	write(t, l, activate("user.b"))
 	v := l.State()
-	if _, err := l.leading.Load().Do(testContext(t), fsm.Checkpoint{Index: v.Index(), Digest: v.Digest()}); err != nil {
+	if _, err := r.waitTerm().Do(testContext(t), fsm.Checkpoint{Index: v.Index(), Digest: v.Digest()}); err != nil {
 		t.Fatal(err)
 	}
 	select {
@@ -63,7 +64,7 @@ func TestDivergedLearner(t *testing.T) {
 	}
 	mustHave(t, f1, "user.right")
 	if _, ok := f1.View().Get("user.wrong"); ok {
-		t.Error("the wrong copy came back")
+		t.Error(safety.Violation + "the wrong copy came back")
 	}
 	mustHave(t, f1, "user.b")
 	r.equalDigests()
@@ -163,7 +164,7 @@ func TestDigestAfterQuietRestart(t *testing.T) {
 	r := startRig(t, 1, 1)
 	l, f1 := r.nodes["c1"], r.nodes["f1"]
 	write(t, l, activate("user.a"))
-	if _, err := l.leading.Load().Do(testContext(t), fsm.Empty{}); err != nil {
+	if _, err := r.waitTerm().Do(testContext(t), fsm.Empty{}); err != nil {
 		t.Fatal(err)
 	}
 	r.eventually("the learner there", func() bool { return f1.State().Index() >= l.State().Index() })
