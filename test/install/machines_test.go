@@ -46,12 +46,14 @@ var shared struct {
 // site is a network of machines, from which nothing else can be reached.
 type site struct {
 	t     *testing.T
-	name  string // of the network, and the beginning of the containers' names
+	ctx   context.Context // ends at an interrupt, so that the machines are still removed
+	name  string          // of the network, and the beginning of the containers' names
 	image string
 }
 
 type machine struct {
 	t    *testing.T
+	ctx  context.Context
 	name string // of the container
 }
 
@@ -69,7 +71,7 @@ func newSite(t *testing.T) *site {
 		}
 		recipe = append(recipe, text...)
 	}
-	s := &site{t: t, name: fmt.Sprintf("murder-install-%d-%d", os.Getpid(), sites.Add(1)), image: fmt.Sprintf("murder-machine:%x", sha256.Sum256(recipe))[:28]}
+	s := &site{t: t, ctx: harness.Interruptible(t), name: fmt.Sprintf("murder-install-%d-%d", os.Getpid(), sites.Add(1)), image: fmt.Sprintf("murder-machine:%x", sha256.Sum256(recipe))[:28]}
 	shared.imageOnce.Do(func() {
 		shared.image.Go(func() {
 			// An interrupted import can leave a partial image, so look for a file from the end of the archive.
@@ -84,9 +86,7 @@ func newSite(t *testing.T) *site {
 	})
 	s.host(patience, "docker", "network", "create", "--internal", s.name)
 	t.Cleanup(func() {
-		if !keep() {
-			s.host(patience, "docker", "network", "rm", s.name)
-		}
+		s.remove("network", "rm", s.name)
 	})
 	return s
 }
@@ -99,7 +99,7 @@ func (s *site) currentPackage() string {
 		if dist == "" {
 			dist = filepath.Join(s.checkout(), "bin", "test-packages")
 			build, _, _ := strings.Cut(newGuide(s.t, "../..").take("../README.md", "Run it"), "\n")
-			s.host(buildLimit, "env", "-C", s.checkout(), "VERSION="+currentVersion, "DIST="+dist, "ARCHES="+runtime.GOARCH, "ARCHES="+runtime.GOARCH, "sh", "-c", build)
+			s.host(buildLimit, "env", "-C", s.checkout(), "VERSION="+currentVersion, "DIST="+dist, "ARCHES="+runtime.GOARCH, "sh", "-c", build)
 		}
 		shared.deb = one(s.t, dist+"/murder_"+currentVersion[1:]+"_*.deb")
 	})
@@ -120,10 +120,18 @@ func (s *site) step(name string, do func()) {
 // keep says that the machines shall stay behind the test, for somebody who wants to look around: MURDER_KEEP=1.
 func keep() bool { return os.Getenv("MURDER_KEEP") != "" }
 
+// remove runs a Docker command that cleans up, also after an interrupt.
+func (s *site) remove(args ...string) {
+	if !keep() {
+		cleaner := site{t: s.t, ctx: context.Background()}
+		cleaner.host(patience, "docker", args...)
+	}
+}
+
 // host runs a program on this machine, and returns what it says.
 func (s *site) host(limit time.Duration, name string, args ...string) string {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	ctx, cancel := context.WithTimeout(s.ctx, limit)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	if err != nil {
@@ -143,7 +151,7 @@ func (s *site) boot(name string, aliases ...string) *machine {
 	if shared.image.Wait(); shared.imageErr != nil {
 		s.t.Fatalf("making the image of the machines: %v", shared.imageErr)
 	}
-	m := &machine{s.t, s.name + "-" + name}
+	m := &machine{s.t, s.ctx, s.name + "-" + name}
 	// systemd needs its own mounts, and a view of the control groups that it may write to.
 	args := []string{"run", "-d", "--name", m.name, "--network", s.name, "--hostname", name + ".example.org",
 		"--cap-add", "SYS_ADMIN", "--security-opt", "seccomp=unconfined", "--security-opt", "apparmor=unconfined",
@@ -152,16 +160,14 @@ func (s *site) boot(name string, aliases ...string) *machine {
 	for _, alias := range append(aliases, name) {
 		args = append(args, "--network-alias", alias+".example.org")
 	}
-	s.host(patience, "docker", append(args, s.image, "/sbin/init")...)
 	s.t.Cleanup(func() {
 		if s.t.Failed() {
 			out, _ := m.try("systemctl --failed --no-pager; journalctl -n 60 --no-pager", "")
 			s.t.Logf("%s at the end:\n%s", name, out)
 		}
-		if !keep() {
-			s.host(patience, "docker", "rm", "-f", "-v", m.name)
-		}
+		s.remove("rm", "-f", "-v", m.name)
 	})
+	s.host(patience, "docker", append(args, s.image, "/sbin/init")...)
 	return m
 }
 
@@ -186,7 +192,7 @@ func names(machines []*machine) (names []string) {
 
 // try gives commands to root's shell, which ends at the first that fails, and types what they ask for.
 func (m *machine) try(commands, typed string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(m.ctx, patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "docker", "exec", "-i", "-w", "/root", m.name, "bash", "-e", "-o", "pipefail", "-c", commands)
 	cmd.Stdin = strings.NewReader(typed)
@@ -213,7 +219,7 @@ func (m *machine) until(want, commands string, typed ...string) string {
 		if err == nil && strings.Contains(out, want) {
 			return out
 		}
-		if time.Since(begin) > patience {
+		if time.Since(begin) > patience || m.ctx.Err() != nil {
 			m.t.Fatalf("%s has not said %q within %v: %v\n%s\n%s", m.name, want, patience, err, commands, out)
 		}
 		<-time.After(500 * time.Millisecond) // between two questions

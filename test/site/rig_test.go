@@ -12,7 +12,6 @@ import (
 	"net/smtp"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -20,6 +19,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
 )
 
@@ -43,12 +43,7 @@ func newSite(t *testing.T) *site {
 	if image == "" {
 		t.Skip("MURDER_SITE names no image: make site-check")
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	t.Cleanup(stop)
-	if deadline, ok := t.Deadline(); ok {
-		ctx, stop = context.WithDeadline(ctx, deadline.Add(-time.Minute))
-		t.Cleanup(stop)
-	}
+	ctx := harness.Interruptible(t)
 	// Below the checkout, which Docker can mount also where it runs in a virtual machine.
 	dir, err := os.MkdirTemp("../../bin", "site-check-")
 	if err == nil {
