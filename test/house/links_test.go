@@ -90,6 +90,9 @@ func brokenReferences(t *testing.T, tree fs.FS) (broken []string, checked int) {
 
 func resolves(tree fs.FS, ref string) bool {
 	file, anchor, hasAnchor := strings.Cut(ref, "#")
+	if slices.ContainsFunc([]string{"bin", "dist", "docs/generated"}, func(built string) bool { return under(file, built) }) {
+		return false // a fresh clone lacks it
+	}
 	if !hasAnchor {
 		_, err := fs.Stat(tree, file)
 		return err == nil
@@ -110,11 +113,12 @@ func TestLinksResolve(t *testing.T) {
 
 func TestBrokenLinksAreFound(t *testing.T) {
 	broken, _ := brokenReferences(t, fstest.MapFS{
-		"README.md": {Data: []byte("[a](docs/a.md#use-n) [b](gone.md) [c](https://example.org) `[d](code.md)`")},
+		"README.md": {Data: []byte("[a](docs/a.md#use-n) [b](gone.md) [c](https://example.org) `[d](code.md)` [e](bin/a)")},
+		"bin/a":     {},
 		"docs/a.md": {Data: []byte("# Use `%n`\n```\n# comment\n```\n## Use n\n[a](#use-n-1) [b](#comment) [c](../README.md)")},
 		"main.go":   {Data: []byte(`"see docs/a.md and docs/b.md"`)},
 	})
-	want := []string{"README.md: gone.md", "docs/a.md: docs/a.md#comment", "main.go: docs/b.md"}
+	want := []string{"README.md: gone.md", "README.md: bin/a", "docs/a.md: docs/a.md#comment", "main.go: docs/b.md"}
 	if !slices.Equal(broken, want) {
 		t.Errorf("got %q, want %q", broken, want)
 	}
