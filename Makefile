@@ -21,13 +21,21 @@ PARALLEL ?= 3
 CONTAINER_TOOL ?= podman
 
 # `make lint` runs go vet. Go cannot tell when a test of real processes is out of date, so results are never cached.
-TEST = go test -vet=off -count=1
+# test/ci runs go test and summarizes its failures.
+TEST = go run ./test/ci -vet=off -count=1
 TEST_CYRUS = $(TEST) -tags 'hashicorpmetrics cyrus'
 
 # The race detector costs about ten times the CPU time. It skips the packages that start whole clusters, and those tests of
 # fsm that do not have Concurrent in their names.
-RACE = $(shell go list ./... | grep -vE '^murder/(cluster|cmd|fsm|test)(/|$$)')
-NO_RACE = ./cluster/... ./cmd/... ./fsm/... ./test/...
+RACE = $(shell go list ./... | grep -vE '^murder/(cluster|cmd|fsm|test)(/|$$)') ./test/ci/
+NO_RACE = $(filter-out murder/test/ci,$(shell go list ./cluster/... ./cmd/... ./fsm/... ./test/...))
+
+# listed FILE: a pattern for -run or -skip that matches exactly the tests in the file.
+listed = $(shell sed -n '/^Test/{s|/|$$/^|g;s/.*/^&$$/p;}' $(1) | paste -sd '|' -)
+SLOW_SUITES = ./cluster/ ./test/moves/ ./test/upgrade/
+SLOW_TESTS = $(call listed,test/ci/slow.txt)
+SHORT_SUITES = ./test/moves/ ./test/delivery/ ./test/cyrus/ ./test/differential/
+SHORT_TESTS = $(call listed,test/ci/cyrus.txt)
 
 # Packages with tests against real Cyrus. test/install and test/operations have their own targets.
 CYRUS = $(filter-out ./test/install/ ./test/operations/,$(sort $(dir $(shell grep -rlE --include='*_test.go' '^//go:build .*cyrus' ./test))))
@@ -36,7 +44,7 @@ UNTAGGED = $(shell grep -L '^//go:build' $(CYRUS:%=%*_test.go) | xargs sed -n 's
 
 # The tests that run on every Cyrus release.
 RELEASE_SUITES = ./test/cyrus/ ./test/imapcyrus/ ./test/delivery/ ./test/moves/
-RELEASE_TESTS = ^($(shell grep '^Test' test/releases/tests.txt | paste -sd '|'))$$
+RELEASE_TESTS = $(call listed,test/releases/tests.txt)
 CYRUS_RELEASE ?= 3.10
 
 # What the tests with real Cyrus and real clients need from Debian.
@@ -50,13 +58,13 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 EXIM = bin/exim/usr/sbin/exim4
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-long surface test-deps test-cyrus test-release test-releases test-operations test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
 
 help: ## this list
-	@sed -n 's/^\([a-z-]*\):[^#]*## /\1\t/p' Makefile | expand -t 16
+	@sed -n 's/^\([a-z-]*\):[^#]*## /\1\t/p' Makefile | expand -t 18
 
 demo: build ## a cluster on this machine, with a guided tour
 	@d=$$(mktemp -d) && bin/murderd dev --dir "$$d" --tour; s=$$?; rm -rf "$$d"; exit $$s
@@ -79,11 +87,18 @@ site-images:
 mail-image:
 	@deploy/compose/mail-image
 
-test: ## all tests that need only Go; with the race detector if there is a C compiler
-	@if CGO_ENABLED=1 go build -race runtime/race 2>/dev/null; then export CGO_ENABLED=1; race=-race; else \
+test: ## the tests that need only Go, except test-slow; with the race detector if there is a C compiler
+	@if CGO_ENABLED=1 go build -race runtime/race 2>/dev/null; then cgo=1 race=-race; else cgo=0 race=; \
 		echo "Skipping the race detector: it needs a C compiler and a 64-bit system. All tests still run."; fi; \
-		$(TEST) -p 4 $$race $(RACE) && $(TEST) $$race -run Concurrent ./fsm/
-	$(TEST) -p 3 -timeout 20m $(NO_RACE)
+	status=0; \
+	CGO_ENABLED=$$cgo $(TEST) $$race -timeout 5m -p 4 $(RACE) || status=1; \
+	CGO_ENABLED=$$cgo $(TEST) $$race -timeout 5m -run Concurrent ./fsm/ || status=1; \
+	$(TEST) -timeout 10m -run '^TestProgramsBuild$$' ./test/upgrade/ || status=1; \
+	$(TEST) -timeout 8m -p 3 -skip '^TestProgramsBuild$$|$(SLOW_TESTS)' $(NO_RACE) || status=1; \
+	exit $$status
+
+test-slow: ## the slow matrices that need only Go: upgrades in every order, downgrades, drains, slow links
+	$(TEST) -timeout 20m -p 2 -run '$(SLOW_TESTS)' $(SLOW_SUITES)
 
 test-long: ## the long forms of the tests, several hours; needs root and test-deps
 	MURDER_LONG=1 $(TEST) -p 1 -timeout 30m ./...
@@ -106,16 +121,22 @@ unpack = @d=$$(mktemp -d) && chmod 755 $$d && (cd $$d && apt-get download -qq $(
 $(EXIM):
 	$(call unpack,exim4-daemon-light,bin/exim)
 
-test-cyrus: ## tests against real Cyrus, MTAs, directories and clients; needs root, which installs what is missing
+missing-deps:
 	@if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null && \
 		! { [ -e $(EXIM) ] && dpkg -s $(DEBIAN) >/dev/null 2>&1; }; then $(MAKE) test-deps; fi
-	$(TEST_CYRUS) -timeout 20m ./test/cyrus/ # alone: Cyrus's own frontend fails on an overloaded machine
-	$(TEST_CYRUS) -timeout 30m -p 2 -skip '^($(UNTAGGED))$$' $(filter-out ./test/cyrus/,$(CYRUS))
+
+test-cyrus-short: missing-deps ## CI's tests against real Cyrus, Postfix and Exim; needs root, which installs what is missing
+	MURDER_RELEASES=0 $(TEST_CYRUS) -timeout 6m -p 2 -run '$(SHORT_TESTS)' $(SHORT_SUITES)
+
+# test/cyrus runs alone: Cyrus's own frontend fails on an overloaded machine.
+test-cyrus: missing-deps ## all tests against real Cyrus, MTAs, directories and clients; needs root, which installs what is missing
+	$(TEST_CYRUS) -timeout 20m ./test/cyrus/; status=$$?; \
+	$(TEST_CYRUS) -timeout 30m -p 2 -skip '^($(UNTAGGED))$$' $(filter-out ./test/cyrus/,$(CYRUS)) && exit $$status
 
 test-release: ## the core tests on CYRUS_RELEASE (3.10), which is unpacked at its first use; RUN=. for the whole suites; needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 30m -p 1 -run '$(or $(RUN),$(RELEASE_TESTS))' $(RELEASE_SUITES)
 
-test-releases: ## what CI leaves out: Cyrus 3.2 and 3.12, moves to each later release, installation on Debian 12; needs root, test-deps and Docker
+test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, installation on Debian 12; needs root, test-deps and Docker
 	@failed=; \
 	for release in 3.2 3.12; do MURDER_REQUIRE_CYRUS=1 $(MAKE) test-release CYRUS_RELEASE=$$release || failed="$$failed $$release"; done; \
 	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release $(CYRUS) || failed="$$failed mixed"; \
@@ -172,8 +193,9 @@ lint: $(GOLANGCI) ## gofmt, vet of every variant, go.mod tidy; golangci-lint on 
 	@bad=$$(gofmt -l .); [ -z "$$bad" ] || { echo "not gofmt'ed: $$bad"; exit 1; }
 	.ci/vet
 	go mod tidy -diff
-	@base=$$(sed -n 's/^ *new-from-rev: //p' .golangci.yml); if git cat-file -e $$base; then $(GOLANGCI) run; else \
-		echo "commit $$base is not here, so nobody can tell what is new: git fetch --unshallow"; fi
+	@base=$$(sed -n 's/^ *new-from-rev: //p' .golangci.yml); if git cat-file -e $$base; then $(GOLANGCI) run; \
+	elif [ "$$(git rev-parse --is-shallow-repository)" = false ]; then echo "correct new-from-rev in .golangci.yml: no commit $$base"; exit 1; \
+	else echo "SKIPPED golangci-lint: it needs the Git history (git fetch --unshallow)" | tee -a $${MURDER_SUMMARY:-/dev/null}; fi
 
 docs: man ## docs/config.md, docs/metrics.md, docs/imap-verbs.md, docs/admin-api.md, docs/alerts.md; man pages and shell completion in docs/generated
 	bin/murderd config reference >docs/config.md
@@ -201,8 +223,11 @@ image: build ## container image murder:VERSION, and a file in DIST for docker lo
 	"$$tool" build -q --build-arg VERSION=$(VERSION) -t murder:$(VERSION) -f deploy/Containerfile . && \
 	"$$tool" save murder:$(VERSION) | gzip >$(DIST)/murder_$(VERSION)_image.tar.gz
 
-check: ## exactly what CI runs; PARTS='lint test' runs only those, `make -k check` continues after a failed part
-	@.ci/run $(if $(findstring k,$(firstword -$(MAKEFLAGS))),-k) $(PARTS)
+check: ## exactly what CI runs; PARTS='lint test' runs only those
+	@.ci/run $(PARTS)
+
+check-full: ## check, and the suites with Cyrus 3.10, containers, packages and faults; takes PARTS; needs root and Docker
+	@.ci/run --full $(PARTS)
 
 clean: ## remove what was built
 	rm -rf bin dist docs/generated

@@ -24,7 +24,7 @@ import (
 // Ordinary accidents of an operator. None may wipe a message. Everybody is sent a message after each step and at the end.
 //
 // With reconciliation none bounces a message or hides a folder, with pushes and without, under both hierarchy separators.
-// CI runs each accident in one of these four settings. Without reconciliation three have a cost, which doctor names.
+// make test-cyrus runs each accident in one of these four settings. Without reconciliation three have a cost, which doctor names.
 func TestAccidents(t *testing.T) {
 	t.Parallel()
 	for i, a := range []struct {

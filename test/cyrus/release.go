@@ -33,9 +33,13 @@ var suites = map[Release]string{Release32: "bullseye", Release36: "bookworm", Re
 const debianPrograms = "/usr/lib/cyrus/bin"
 
 // Require skips the test unless this run may use the release. 3.2 and 3.12 come from Debian's old and unstable suites, on
-// which CI must not depend, so they need MURDER_RELEASES=1 (make test-releases). Start calls it for the releases of its nodes.
+// which make check-full must not depend, so they need MURDER_RELEASES=1 (make test-releases). CI sets MURDER_RELEASES=0, which
+// allows only the default release. Start calls it for the releases of its nodes.
 func (r Release) Require(t testing.TB) {
 	t.Helper()
+	if r != "" && os.Getenv("MURDER_RELEASES") == "0" {
+		t.Skipf("needs Cyrus %s: run by make test-cyrus", r)
+	}
 	if (r == Release32 || r == Release312) && os.Getenv("MURDER_RELEASES") == "" && string(r) != os.Getenv("MURDER_CYRUS") {
 		t.Skipf("needs Cyrus %s: run by make test-releases, or set MURDER_RELEASES=1", r)
 	}

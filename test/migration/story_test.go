@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// stretch is how long the load lasts, at least, between two steps of a story. 0 is for the short form that CI has time for.
+// stretch is how long the load lasts, at least, between two steps of a story. 0 is for the short form of make test-cyrus.
 var stretch, _ = time.ParseDuration(os.Getenv("MURDER_MIGRATION"))
 
 // lasting is how long the load of a whole story lasts at least, and a long outage.

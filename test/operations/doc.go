@@ -13,5 +13,5 @@
 //
 // A failing script is shrunk, and printed. Any step can be removed, because a step that does not apply is skipped. To replay
 // a script, save it and set MURDER_SCRIPT; to keep it as a regression test, put it in testdata/soak. Those in
-// testdata itself run in CI, and must fail on 3d11829.
+// testdata itself run in make test-operations, and must fail on 3d11829.
 package operations

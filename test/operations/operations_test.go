@@ -24,8 +24,8 @@ func TestMain(m *testing.M) {
 	harness.Exit(m.Run())
 }
 
-// ciSeeds are the seeds of CI. They are fixed, so that a change does not fail there for a fault that it has not caused.
-var ciSeeds = []uint64{1, 2, 3, 4}
+// fixedSeeds are those of make test-operations, so that a change does not fail there for a fault that it has not caused.
+var fixedSeeds = []uint64{1, 2, 3, 4}
 
 // programs returns the directory of the programs under test.
 func programs(t *testing.T) string {
@@ -73,7 +73,7 @@ func play(t *testing.T, bin string, sc script) {
 	t.Errorf("what happened:\n%s\n%v\n\nTo repeat it, save this and set MURDER_SCRIPT to the file:\n\n# %s\n%s", o.account, o.failure, o.failure.kind, sc)
 }
 
-// TestSeeds plays the scripts of CI's seeds, or that of MURDER_SEED. With MURDER_SOAK it plays one seed after the other for so long.
+// TestSeeds plays the scripts of fixedSeeds, or that of MURDER_SEED. With MURDER_SOAK it plays one seed after the other for so long.
 func TestSeeds(t *testing.T) {
 	t.Parallel()
 	bin := programs(t)
@@ -97,7 +97,7 @@ func TestSeeds(t *testing.T) {
 		workers.Wait()
 		return
 	}
-	seeds := ciSeeds
+	seeds := fixedSeeds
 	if os.Getenv("MURDER_SCRIPT") != "" {
 		t.Skip("only MURDER_SCRIPT is played")
 	}

@@ -29,7 +29,7 @@ type player struct {
 // After any commands, changes by others and breaks, a client agrees with the backend or has been closed for a reason, and a
 // sequence number has reached the message that it meant.
 func (s *site) testRandom(t *testing.T) {
-	from := uint64(1) // so that CI fails no change for a fault that it has not caused
+	from := uint64(1) // so that make test-cyrus fails no change for a fault that it has not caused
 	if harness.IsLong() {
 		from = rand.Uint64()
 	}

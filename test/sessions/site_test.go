@@ -345,11 +345,11 @@ func TestSessionsRelease312(t *testing.T) {
 	startSite(t, cyrus.Release312).test(t, cyrus.Release312)
 }
 
-// test runs each case on one release in CI, and on all of them in the long run.
+// test runs each case on one release, and on all of them in the long run.
 func (s *site) test(t *testing.T, release cyrus.Release) {
 	run := func(name string, short cyrus.Release, test func(*testing.T)) {
 		t.Run(name, func(t *testing.T) {
-			if release != short && release != cyrus.Release312 { // which CI leaves out
+			if release != short && release != cyrus.Release312 { // which make test-cyrus leaves out
 				harness.Long(t)
 			}
 			defer s.barred.Store(false)

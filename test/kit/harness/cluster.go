@@ -371,6 +371,7 @@ func (c *Cluster) Close() error {
 			errs = append(errs, fmt.Errorf("murderd dev left %s (process %d) behind", id, pid))
 		}
 	}
+	fmt.Fprint(os.Stderr, panics(os.DirFS(c.Dir)))
 	if os.Getenv("MURDER_KEEP") == "" {
 		os.RemoveAll(c.Dir)
 	}

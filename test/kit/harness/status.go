@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/test/kit/safety"
 )
 
 // pause lies between two questions about what nobody announces.
@@ -104,19 +105,20 @@ func (c *Cluster) Equal() error {
 		return err
 	}
 	defer client.Close()
+	unreachable := func(n admin.NodeDigest) bool { return n.Error != "" }
 	report, err := poll(ctx, func() (admin.DigestReport, error) {
 		r, err := client.Digest(ctx)
 		if err != nil {
 			return r, err
 		}
 		if !r.Equal || len(r.Nodes) < len(c.ids) {
-			return r, fmt.Errorf("not equal: %+v", r)
+			return r, fmt.Errorf("%snot equal: %+v", safety.If(!r.Equal && !slices.ContainsFunc(r.Nodes, unreachable)), r)
 		}
 		return r, nil
 	})
 	for _, n := range report.Nodes {
 		if err == nil && n.Digest != report.Nodes[0].Digest {
-			err = fmt.Errorf("the report says equal and is not: %+v", report)
+			err = fmt.Errorf(safety.Violation+"the report says equal and is not: %+v", report)
 		}
 	}
 	return err

@@ -1,0 +1,31 @@
+package upgrade
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"murder/test/kit/harness"
+)
+
+// make test runs this first and alone, so that the compiler does not make the nodes of other tests miss their timeouts.
+func TestProgramsBuild(t *testing.T) {
+	wantVersion := func(dir, version string) {
+		t.Helper()
+		out, err := exec.Command(filepath.Join(dir, "murderd"), "--version").CombinedOutput()
+		if err != nil || !strings.Contains(string(out), version) {
+			t.Errorf("want version %s, got %q, %v", version, out, err)
+		}
+	}
+	if _, err := harness.Binaries(); err != nil {
+		t.Fatal(err)
+	}
+	p := build(t)
+	wantVersion(p.older, older)
+	wantVersion(p.newer, newer)
+	wantVersion(harness.Build(t, newer, "skew"), newer)
+	for _, r := range harness.Releases {
+		wantVersion(r.Programs(t), r.Commit)
+	}
+}
