@@ -18,9 +18,7 @@ func TestLearnerLogIsTrimmed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := f.Barrier(testContext(t)); err != nil {
-		t.Fatal(err)
-	}
+	r.eventually("the learner has applied them", func() bool { return f.State().Index() >= n.State().Index() })
 	write(t, f, activate("user.next")) // applied entries are trimmed when the next one is stored
 	e := f.engine.Load()
 	if err := e.feed.keep(); err != nil {
