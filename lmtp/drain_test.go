@@ -20,7 +20,7 @@ func TestDrainWaitsForTheReply(t *testing.T) {
 		if h.set.Drain(ctx, "be1") == nil {
 			t.Error("Drain did not wait for the delivery")
 		}
-		// Like lmtpd, send no reply if the input has ended.
+		// Like lmtpd over TLS, send no reply if the input has ended.
 		s.conn.SetReadDeadline(time.Now().Add(50 * time.Millisecond))
 		_, err := s.in.Peek(1)
 		s.conn.SetReadDeadline(time.Time{})

@@ -19,9 +19,11 @@ const (
 	slowReader = time.Second
 )
 
-// Drain ends all connections to a server without losing a response. It shuts down their sending side: the server completes
+// Drain ends all connections to a server. It shuts down their sending side: the server completes
 // the commands that it has received, drops incomplete ones, and closes its side. When Drain returns nil, the server has
 // nothing more to do for those connections. It fails if ctx ends while the server still works on a command.
+//
+// Over TLS, pop3d completes a QUIT but cannot confirm it (imap/pop3d.c, popd_reset). For lmtpd, see PostponeDrain.
 func (s *Set) Drain(ctx context.Context, name mbox.Server) error {
 	_, srv := s.use(name)
 	srv.open.mu.Lock()
@@ -53,8 +55,9 @@ func (s *Set) Drain(ctx context.Context, name mbox.Server) error {
 
 // PostponeDrain makes Drain wait until done is called before it shuts this connection down.
 //
-// Cyrus: lmtpd sends its replies only when a read would block (lib/prot.c, prot_fill), and discards them at the end of its
-// input (imap/lmtpengine.c, lmtpmode). It would store the message without saying so, and the MTA would send it again.
+// Cyrus: lmtpd sends its replies only when a read would block (lib/prot.c, prot_fill), so it sees the end of its input
+// first. With TLS it then cannot write, because that is a fatal error in OpenSSL 3. Without TLS it adds a 421
+// (imap/lmtpengine.c, lmtpmode), which puts the other replies in doubt. The MTA would send a stored message again.
 func (c *Conn) PostponeDrain() (done func()) {
 	c.busy.Store(true)
 	return func() { c.busy.Store(false) }
