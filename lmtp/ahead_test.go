@@ -80,11 +80,11 @@ func TestTellingAhead(t *testing.T) {
 		total, _ := be.numbers()
 		mails := be.delivered()
 		if damaged := len(mails) != 2 || !strings.HasSuffix(mails[1].data, testMessage); total != 1 || damaged {
-			t.Errorf("%s%s: %d connections, got %+v", safety.If(damaged), be.name, total, mails)
+			t.Errorf("%s%s: %d connections, got %+v", safety.If(damaged && !t.Failed()), be.name, total, mails)
 		}
 	}
 	if mails := be1.delivered(); !slices.Equal(mails[1].rcpts, []string{"TO:<alice>", "TO:<u1>"}) {
-		t.Errorf(safety.Violation+"be1 got %+v", mails[1])
+		t.Errorf("%sbe1 got %+v", safety.If(!t.Failed()), mails[1])
 	}
 	// Each backend's own word counts as always.
 	be1.on(func(_ *stubSession, verb, line string) (string, bool) {
@@ -152,7 +152,7 @@ func TestToldTooEarly(t *testing.T) {
 			m.send(c.message + ".\r\n")
 			m.expect(c.want...)
 			if mails := be1.delivered(); len(mails) != 1+c.be1 {
-				t.Errorf(safety.Violation+"be1 stored %+v", mails)
+				t.Errorf("%sbe1 stored %+v", safety.If(!t.Failed()), mails)
 			}
 			outcome(t, m.deliver(testMessage, "bob"), "250 2.1.5")
 		})
@@ -182,7 +182,7 @@ func TestSwiftClientStalls(t *testing.T) {
 	m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>")
 	for _, be := range []*stub{be1, be2} {
 		if total, _ := be.numbers(); total != 2 || len(be.delivered()) != 2 {
-			t.Errorf("%s%s: %d connections, got %+v", safety.If(len(be.delivered()) != 2), be.name, total, be.delivered())
+			t.Errorf("%s%s: %d connections, got %+v", safety.If(len(be.delivered()) != 2 && !t.Failed()), be.name, total, be.delivered())
 		}
 	}
 	// Once is enough: the next message is announced to nobody.
@@ -234,7 +234,7 @@ func TestToldOverADeadConnection(t *testing.T) {
 			m.send(testMessage + ".\r\n")
 			m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>")
 			if mails := be1.delivered(); len(mails) != 2 {
-				t.Errorf(safety.Violation+"be1 got %+v", mails)
+				t.Errorf("%sbe1 got %+v", safety.If(!t.Failed()), mails)
 			}
 		})
 	}

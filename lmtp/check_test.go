@@ -42,10 +42,10 @@ func TestBackendAnswersRcpt(t *testing.T) {
 	m.send(testMessage + ".\r\n")
 	m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>", "250 2.1.5 Ok SESSIONID=<be1>", "250 2.1.5 Ok SESSIONID=<be2>")
 	if mails := be1.delivered(); len(mails) != 1 || !slices.Equal(mails[0].rcpts, []string{"TO:<alice>", "TO:<u1>"}) {
-		t.Errorf(safety.Violation+"be1 got %+v", mails)
+		t.Errorf("%sbe1 got %+v", safety.If(!t.Failed()), mails)
 	}
 	if mails := be2.delivered(); len(mails) != 1 || !slices.Equal(mails[0].rcpts, []string{"TO:<carol>", "TO:<carol+x>"}) {
-		t.Errorf(safety.Violation+"be2 got %+v", mails)
+		t.Errorf("%sbe2 got %+v", safety.If(!t.Failed()), mails)
 	}
 	// Nobody at all, then the same connections again.
 	m.say("MAIL FROM:<>", "250")
@@ -139,7 +139,7 @@ func TestHeldConnectionDies(t *testing.T) {
 			m := h.session(t)
 			outcome(t, m.deliver(testMessage, "carol", "bob"), "250 2.1.5 Ok SESSIONID=<be2>", "250 2.1.5 Ok SESSIONID=<be2>")
 			if mails := be2.delivered(); len(mails) != 1 || len(mails[0].rcpts) != 2 {
-				t.Errorf(safety.Violation+"be2 got %+v", mails)
+				t.Errorf("%sbe2 got %+v", safety.If(!t.Failed()), mails)
 			}
 		})
 	}
@@ -158,7 +158,7 @@ func TestMovedWhileHeld(t *testing.T) {
 	m.send(testMessage + ".\r\n")
 	m.expect("250 2.1.5 Ok SESSIONID=<be1>", "250", "451 4.2.1", "550 5.1.1")
 	if mails := be1.delivered(); len(mails) != 1 || !slices.Equal(mails[0].rcpts, []string{"TO:<carol>", "TO:<alice>"}) || len(be2.delivered()) != 0 {
-		t.Errorf(safety.Violation+"be1 got %+v, be2 got %d", mails, len(be2.delivered()))
+		t.Errorf("%sbe1 got %+v, be2 got %d", safety.If(!t.Failed()), mails, len(be2.delivered()))
 	}
 	// The map is behind: the backend that knows better sends us to look again.
 	be1.on(func(_ *stubSession, v, line string) (string, bool) {

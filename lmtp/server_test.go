@@ -424,7 +424,7 @@ func TestLogLine(t *testing.T) {
 }
 
 func TestPanicEndsOneSession(t *testing.T) {
-	h, _, _ := two(t, nil)
+	h, _, _ := two(t, func(c *hostConfig) { c.Logger = slog.New(slog.DiscardHandler) })
 	other, m := h.session(t), h.session(t)
 	m.say("MAIL FROM:<>", "250")
 	h.dir.panic(true)

@@ -340,6 +340,7 @@ func newHost(t testing.TB, dir *directory, stubs []*stub, adjust func(*hostConfi
 		t.Fatal(err)
 	}
 	c.Resolver = resolver
+	c.Logger = safety.Logger(t, c.Logger)
 	srv, err := New(c.Config)
 	if err != nil {
 		t.Fatal(err)

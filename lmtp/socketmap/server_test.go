@@ -18,6 +18,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/mbox"
 	"murder/lmtp"
+	"murder/test/kit/safety"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -80,7 +81,7 @@ func fixture(t testing.TB) (*Server, *directory) {
 	set := backend.New(backend.Config{Servers: map[mbox.Server]backend.Settings{
 		"be1": {Host: "10.0.0.1", Ports: map[backend.Service]int{backend.LMTP: 24}},
 	}})
-	s, err := New(Config{Resolver: r, Backends: set, ProxyTransport: "lmtp:unix:/run/lmtp"})
+	s, err := New(Config{Resolver: r, Backends: set, ProxyTransport: "lmtp:unix:/run/lmtp", Logger: safety.Logger(t, nil)})
 	if err != nil {
 		t.Fatal(err)
 	}

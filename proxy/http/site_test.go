@@ -77,6 +77,7 @@ func newSite(t *testing.T, handler http.HandlerFunc, changes ...func(*login.Conf
 		change(&cfg)
 	}
 	var err error
+	cfg.Logger = safety.Logger(t, cfg.Logger)
 	if s.Server, err = New(cfg); err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"io"
 	"log/slog"
 	"math/big"
 	"net"
@@ -96,11 +95,12 @@ func inVirtualTime(t *testing.T, o rigOptions, story func(t *testing.T, r *rig))
 func (o rigOptions) make(t testing.TB) *rig {
 	t.Helper()
 	r := &rig{t: t, net: o.net, dir: newMemory(), stubs: map[string]*stub{}, users: map[string]*dialogue{}, log: &lockedBuffer{}}
-	var log io.Writer = r.log
-	if testing.Verbose() {
-		log = io.MultiWriter(r.log, os.Stderr)
-	}
-	logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(r.log.String())
+		}
+	})
+	logger := slog.New(slog.NewTextHandler(r.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	cfg := Config{
 		Hostname: "fe", Directory: r.dir, Namespace: mbox.Namespace{Alt: true}, ProbeInterval: -1, Logger: logger,
 	}

@@ -14,6 +14,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/mbox"
 	"murder/proxy/login/logintest"
+	"murder/test/kit/safety"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -53,6 +54,7 @@ func startWith(t *testing.T, prefix string, m *logintest.Map, ports map[mbox.Ser
 	t.Helper()
 	cfg := Config{Config: logintest.Config(t, backend.NNTP, m, ports), Prefix: prefix}
 	cfg.Metrics = prometheus.NewRegistry()
+	cfg.Logger = safety.Logger(t, cfg.Logger)
 	s, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)

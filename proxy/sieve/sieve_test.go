@@ -19,6 +19,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/mbox"
 	"murder/proxy/login/logintest"
+	"murder/test/kit/safety"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -70,6 +71,7 @@ func start(t *testing.T, m *logintest.Map, ports map[mbox.Server]int, change fun
 	if change != nil {
 		change(&cfg)
 	}
+	cfg.Logger = safety.Logger(t, cfg.Logger)
 	s, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -6,18 +6,24 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 func main() {
+	// A time limit or Ctrl-C still gets a summary of what has failed and what was running.
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGPIPE)
+	defer stop()
 	r := runner{out: os.Stdout, retry: os.Getenv("MURDER_RETRY") == "1"}
-	summary, passed := r.run(os.Args[1:])
+	summary, passed := r.run(ctx, os.Args[1:])
 	fmt.Print(summary)
 	if file := os.Getenv("MURDER_SUMMARY"); file != "" {
 		if err := appendTo(file, summary); err != nil {
@@ -45,15 +51,14 @@ type runner struct {
 	retry bool
 }
 
-func (r runner) run(args []string) (summary string, passed bool) {
-	failures, err := r.goTest(args)
-	if err != nil {
-		return fmt.Sprintf("FAIL go test: %v\n", err), false
+func (r runner) run(ctx context.Context, args []string) (summary string, passed bool) {
+	failures, err := r.goTest(ctx, args)
+	if passed = err == nil; !passed {
+		summary, r.retry = fmt.Sprintf("FAIL go test: %v\n", err), false
 	}
 	flags := slices.DeleteFunc(slices.Clone(args), isPackage)
-	passed = true
 	for _, first := range failures {
-		text, flaky := r.judge(first, flags)
+		text, flaky := r.judge(ctx, first, flags)
 		summary += text
 		passed = passed && flaky
 	}
@@ -65,7 +70,7 @@ func isPackage(arg string) bool {
 }
 
 // judge retries a failed package if the rules allow it, and returns its part of the summary.
-func (r runner) judge(first *result, flags []string) (summary string, flaky bool) {
+func (r runner) judge(ctx context.Context, first *result, flags []string) (summary string, flaky bool) {
 	if !r.retry {
 		return fmt.Sprintf("FAIL %s\n%s", first.name, first.summary()), false
 	}
@@ -73,7 +78,7 @@ func (r runner) judge(first *result, flags []string) (summary string, flaky bool
 		return fmt.Sprintf("FAIL %s, not retried: %s\n%s", first.name, reason, first.summary()), false
 	}
 	fmt.Fprintf(r.out, "retrying %s alone\n", first.name)
-	second, err := r.goTest(slices.Concat(flags, []string{first.name}))
+	second, err := r.goTest(ctx, slices.Concat(flags, []string{first.name}))
 	switch {
 	case err != nil:
 		return fmt.Sprintf("FAIL %s, and retrying it: %v\n%s", first.name, err, first.summary()), false
@@ -84,9 +89,10 @@ func (r runner) judge(first *result, flags []string) (summary string, flaky bool
 }
 
 // goTest returns the packages that failed. An error means that some packages may not have run.
-func (r runner) goTest(args []string) ([]*result, error) {
-	cmd := exec.Command("go", append([]string{"test", "-json"}, args...)...)
+func (r runner) goTest(ctx context.Context, args []string) ([]*result, error) {
+	cmd := exec.CommandContext(ctx, "go", append([]string{"test", "-json"}, args...)...)
 	cmd.Dir, cmd.Stderr = r.dir, os.Stderr
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 	events, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err

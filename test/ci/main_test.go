@@ -116,7 +116,7 @@ func TestRetryRules(t *testing.T) {
 			}
 			dir := t.TempDir()
 			addPackage(t, dir, "sample", c.failures, c.statement)
-			summary, passed := runner{dir: dir, out: io.Discard, retry: true}.run(strings.Fields("-vet=off -count=1 " + c.flag + " ./..."))
+			summary, passed := runner{dir: dir, out: io.Discard, retry: true}.run(t.Context(), strings.Fields("-vet=off -count=1 "+c.flag+" ./..."))
 			if passed != c.passed || strings.HasPrefix(summary, "FLAKY murder/sample") != c.passed || strings.Contains(summary, "not part") {
 				t.Errorf("passed: %v, summary: %q", passed, summary)
 			}
@@ -133,7 +133,7 @@ func TestPackagesAreJudgedSeparately(t *testing.T) {
 	addPackage(t, dir, "flaky", 1, "t.Fail()")
 	addPackage(t, dir, "good", 0, "")
 	var log strings.Builder
-	summary, passed := runner{dir: dir, out: &log, retry: true}.run([]string{"-vet=off", "-count=1", "./..."})
+	summary, passed := runner{dir: dir, out: &log, retry: true}.run(t.Context(), []string{"-vet=off", "-count=1", "./..."})
 	if passed {
 		t.Error("passed with a package that does not build")
 	}
@@ -147,7 +147,7 @@ func TestNoRetryByDefault(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	addPackage(t, dir, "flaky", 1, "t.Fail()")
-	if summary, passed := (runner{dir: dir, out: io.Discard}).run([]string{"-vet=off", "./..."}); passed {
+	if summary, passed := (runner{dir: dir, out: io.Discard}).run(t.Context(), []string{"-vet=off", "./..."}); passed {
 		t.Errorf("passed: %q", summary)
 	}
 	wantRuns(t, dir, "flaky", 1)
@@ -155,7 +155,7 @@ func TestNoRetryByDefault(t *testing.T) {
 
 func TestFailureOfGoItself(t *testing.T) {
 	t.Parallel()
-	if summary, passed := (runner{dir: t.TempDir(), out: io.Discard, retry: true}).run([]string{"-count=many"}); passed {
+	if summary, passed := (runner{dir: t.TempDir(), out: io.Discard, retry: true}).run(t.Context(), []string{"-count=many"}); passed {
 		t.Errorf("passed: %q", summary)
 	}
 }

@@ -37,6 +37,11 @@ func readEvents(in io.Reader, out io.Writer, verbose bool) (failures []*result, 
 	for decoder := json.NewDecoder(in); ; {
 		var e event
 		if err := decoder.Decode(&e); errors.Is(err, io.EOF) {
+			for _, r := range running { // go test was killed
+				if len(r.tests) > 0 {
+					failures = append(failures, r)
+				}
+			}
 			return failures, nil
 		} else if err != nil {
 			return nil, fmt.Errorf("reading its output: %w", err)
@@ -59,6 +64,7 @@ func readEvents(in io.Reader, out io.Writer, verbose bool) (failures []*result, 
 		case e.Action == "pass":
 			delete(running, e.Package)
 		case e.Action == "fail":
+			delete(running, e.Package)
 			r.buildFailed = e.FailedBuild != ""
 			r.output = append(r.output, event{Output: builds[e.FailedBuild]})
 			failures = append(failures, r)

@@ -29,7 +29,7 @@ func noRetry(r *result) string {
 		return "data race"
 	case violation.MatchString(all):
 		return shorten(violation.FindString(all))
-	case strings.Contains(r.text(r.failed), safety.RecoveredPanic): // tests that pass may have caused one on purpose
+	case safety.RecoveredPanic.MatchString(r.text(r.failed)): // tests that pass may have caused one on purpose
 		return "the product logged a panic"
 	}
 	for _, at := range crash.FindAllStringIndex(all, -1) {

@@ -16,11 +16,12 @@ func runScript(t *testing.T, makefile string, args ...string) (end string, passe
 	writeFile(t, filepath.Join(dir, "Makefile"), makefile)
 	addPackage(t, dir, "once", 1, `t.Error("first failure")`)
 	addPackage(t, dir, "twice", 2, `t.Error("lasting failure")`)
+	addPackage(t, dir, "hangs", 2, `time.Sleep(time.Hour)`)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("bash", append([]string{".ci/run"}, args...)...)
+	cmd := exec.Command("bash", append([]string{"-c", `SCRIPT_PID=$$ exec .ci/run "$@"`, "bash"}, args...)...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), runMain+"=1", "TEST="+self+" -vet=off -count=1")
 	out, err := cmd.CombinedOutput()
 	_, end, finished := strings.Cut(string(out), "=== minutes")
@@ -51,10 +52,15 @@ func TestScript(t *testing.T) {
 		{"two failures fail", "test:; $(TEST) ./twice", "test", false, []string{"TestSample", "lasting failure", "FAILED: test\n"}},
 		{"every part runs", "lint:; @echo unused variable; false\ntest:; $(TEST) ./twice\ndemo-once:; true", "lint test demo-once", false,
 			[]string{"unused variable", "lasting failure", "demo-once", "FAILED: lint test\n"}},
+		{"a part that is stopped names its tests", "test:; $(TEST) -v ./hangs | { grep -q 'RUN   TestSample'; kill $$SCRIPT_PID; }", "test", false,
+			[]string{"TestSample (did not finish)", "FAILED: test\n"}},
 		{"the full tier does not retry", "test-slow:; $(TEST) ./once", "--full test-slow", false, []string{"first failure"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
+			if _, err := exec.LookPath("timeout"); err != nil && strings.Contains(c.makefile, "kill") {
+				t.Skip("needs the timeout command, which gives a part its own process group")
+			}
 			end, passed := runScript(t, c.makefile, strings.Fields(c.args)...)
 			if passed != c.passed {
 				t.Errorf("passed: %v: %q", passed, end)

@@ -349,7 +349,7 @@ func (c *Cluster) StartAll(ids []string) error {
 func (c *Cluster) Done() <-chan struct{} { return c.dev.done }
 
 // Close stops everything in order and removes the cluster's directory. It fails if something had to
-// be killed.
+// be killed, or if a node has panicked.
 func (c *Cluster) Close() error {
 	defer c.release()
 	var errs []error
@@ -371,7 +371,9 @@ func (c *Cluster) Close() error {
 			errs = append(errs, fmt.Errorf("murderd dev left %s (process %d) behind", id, pid))
 		}
 	}
-	fmt.Fprint(os.Stderr, panics(os.DirFS(c.Dir)))
+	if found := panics(os.DirFS(c.Dir)); found != "" {
+		errs = append(errs, fmt.Errorf("a node panicked:\n%s", found))
+	}
 	if os.Getenv("MURDER_KEEP") == "" {
 		os.RemoveAll(c.Dir)
 	}

@@ -21,7 +21,7 @@ func panics(dir fs.FS) string {
 		log, _ := fs.ReadFile(dir, f.Name())
 		at := 0
 		for line := range strings.Lines(string(log)) {
-			if strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || strings.Contains(line, safety.RecoveredPanic) {
+			if strings.HasPrefix(line, "panic: ") || strings.HasPrefix(line, "fatal error: ") || safety.RecoveredPanic.MatchString(line) {
 				fmt.Fprintf(&b, "panic: in %s\n%.4000s\n", f.Name(), log[at:])
 				break
 			}

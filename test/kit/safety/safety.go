@@ -4,6 +4,3 @@ package safety
 // Violation begins the message of a test that saw lost or altered mail, access by the wrong user, a lost acknowledged write,
 // or a history that is not linearizable. Do not use it for a timeout or a connection error.
 const Violation = "SAFETY VIOLATION: "
-
-// RecoveredPanic is part of the stack trace that our servers log when they recover from a panic.
-const RecoveredPanic = "runtime/debug.Stack()"
