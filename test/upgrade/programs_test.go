@@ -13,7 +13,7 @@ import (
 func TestProgramsBuild(t *testing.T) {
 	wantVersion := func(dir, version string) {
 		t.Helper()
-		out, err := exec.Command(filepath.Join(dir, "murderd"), "--version").CombinedOutput()
+		out, err := exec.Command(filepath.Join(dir, "murderd"), "version").CombinedOutput()
 		if err != nil || !strings.Contains(string(out), version) {
 			t.Errorf("want version %s, got %q, %v", version, out, err)
 		}
