@@ -19,7 +19,8 @@ import (
 //
 //   - A raft connection carries the dialler's epoch in the name of its protocol, and a node takes none of an
 //     epoch before its own. A later one it takes over: it has slept through a recovery.
-//   - A leader that meets an authenticated node of a later epoch is of those that were left out. It stops.
+//   - A coordinator with a log that meets an authenticated node of a later epoch was left out. It keeps its own epoch,
+//     because it could still be elected, and stops if it leads.
 //   - A frontend or an agent may have heard more than the coordinator that was recovered. It calls its copy current
 //     only when the leader says that the new epoch has all of it; if not, it throws the copy away and begins anew.
 //
@@ -38,8 +39,10 @@ func (n *Node) noteEpoch(epoch uint64, from string) {
 		if epoch <= own {
 			return
 		}
-		if n.leading.Load() != nil && epochOf(n.State()) < epoch {
-			n.leftOut(epoch, from)
+		if n.coordinatedBefore(epoch) {
+			if n.leading.Load() != nil {
+				n.leftOut(epoch, from)
+			}
 			return
 		}
 		if !n.port.Epoch.CompareAndSwap(own, epoch) {
@@ -58,6 +61,13 @@ func (n *Node) noteEpoch(epoch uint64, from string) {
 		}
 		return
 	}
+}
+
+// coordinatedBefore reports whether this node is a coordinator whose log predates an epoch. A recovery removes all other
+// coordinators, and one that joins afterwards learns the epoch before it gets its first entry.
+func (n *Node) coordinatedBefore(epoch uint64) bool {
+	e := n.engine.Load()
+	return e != nil && e.identity.Role == identity.Coordinator && len(e.feed.servers()) > 0 && epochOf(n.State()) < epoch
 }
 
 // provenance is what a learner knows of the entries behind its copy, once it has met a later epoch.

@@ -78,6 +78,12 @@ func TestRecover(t *testing.T) {
 // one that wants the recovered one to follow.
 func TestRecoveredFollowsNoOldMajority(t *testing.T) {
 	t.Parallel()
+	t.Run("together", func(t *testing.T) { oldMajorityReturns(t, false) })
+	t.Run("one meets the new epoch first", func(t *testing.T) { oldMajorityReturns(t, true) })
+}
+
+func oldMajorityReturns(t *testing.T, meetFirst bool) {
+	t.Parallel()
 	r := newRig(t)
 	ended := make(chan string, 100)
 	r.configure = func(c *Config) {
@@ -100,7 +106,16 @@ func TestRecoveredFollowsNoOldMajority(t *testing.T) {
 		if id != l {
 			old = append(old, r.open(r.cfgs[id]))
 		}
+		if meetFirst && len(old) == 1 {
+			r.eventually("it is told", func() bool { return strings.Contains(old[0].Status(testContext(t)).Problem, "has been removed") })
+		}
 	}
+	r.eventually("an old coordinator exits", func() bool {
+		if leader, _ := n.Leader(); leader != l && leader != "" {
+			t.Fatalf(safety.Violation+"the recovered node follows %s", leader)
+		}
+		return len(ended) > 0
+	})
 	end := <-ended
 	id, why, _ := strings.Cut(end, " ")
 	if id == l || !strings.HasPrefix(why, "76 ") || !strings.Contains(why, "recovered without this coordinator (epoch 1, here 0)") {
