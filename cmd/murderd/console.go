@@ -41,9 +41,7 @@ func (d *daemon) registerConsole(h *clusterservice.Host) {
 	d.events.Register(h, version, filepath.Join(d.cfg.Node.DataDir, "audit-pending.json"))
 	h.Register(clusterservice.Service{Name: "console", Describe: func(n *admin.NodeStatus) {
 		n.Backup, n.NoBackup = d.backups.Last(), d.reloaded.Load().Backup.Dir == ""
-		if d.cert != nil {
-			n.ClientCertExpires = d.cert.Expires()
-		}
+		d.describeCertificates(n)
 	}})
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 func (d *daemon) openLDAP(name string, c config.LDAP) (server, error) {
-	trust, err := trusting(c.CAFile)
+	trust, err := d.trusting(name, c.CAFile)
 	if err != nil {
 		return nil, err
 	}

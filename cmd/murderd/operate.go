@@ -133,8 +133,6 @@ func (d *daemon) AllowShrink() error {
 	return nil
 }
 
-const certificateWarning = 14 * 24 * time.Hour
-
 // findings are what this process has to say to an operator.
 func (d *daemon) findings() []admin.Finding {
 	var list []admin.Finding
@@ -151,11 +149,7 @@ func (d *daemon) findings() []admin.Finding {
 			problem("sign-on", server, "murderctl user test NAME queries it again", "users.%s: %v", name, err)
 		}
 	}
-	if d.cert != nil {
-		if left := time.Until(d.cert.Expires()); left < certificateWarning {
-			problem("certificate", d.cfg.TLS.CertFile, "renew it; it is reloaded when the file changes", "the TLS certificate for clients expires in %d days", int(left.Hours()/24))
-		}
-	}
+	list = append(list, d.certificateFindings()...)
 	if text := d.backups.Trouble(time.Now()); text != "" {
 		problem("backup", d.cfg.Backup.Dir, "run murderctl backup save FILE, and check the log", "%s", text)
 	}

@@ -177,7 +177,7 @@ func (d *daemon) openIssuers() map[string]auth.Mechanism {
 }
 
 // trusting returns the TLS settings towards servers whose authorities are in a file, or the system's.
-func trusting(caFile string) (*tls.Config, error) {
+func (d *daemon) trusting(_, caFile string) (*tls.Config, error) {
 	trust := &tls.Config{MinVersion: tls.VersionTLS12}
 	if caFile == "" {
 		return trust, nil
