@@ -111,6 +111,11 @@ func FormerPrimaries(v *fsm.View, server mbox.Server) (list []mbox.Server) {
 	return list
 }
 
+// KnownPair reports whether one of two backends is known to have replicated to the other, even if that has been cleared since.
+func KnownPair(v *fsm.View, a, b mbox.Server) bool {
+	return slices.ContainsFunc(pairs(v), func(p pair) bool { return p.From == a && p.To == b || p.From == b && p.To == a })
+}
+
 // Site returns what cyrussync.Delete must know about the cluster. Each has a Probe of its own, which reuses its results.
 func (a Admin) Site() cyrussync.Site {
 	h := a.r.host

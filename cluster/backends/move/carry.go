@@ -141,7 +141,7 @@ func (s *Service) inspect(ctx context.Context, moves []Request) (notes []string,
 	if users > maxInspected {
 		notes = append(notes, fmt.Sprintf("the scripts and denials of %d of %d users were checked; murderctl move status reports the others", maxInspected, users))
 	}
-	return notes, ctx.Err()
+	return append(notes, newRouteNotes(s.host.State(), moves)...), ctx.Err()
 }
 
 func (s *Service) inspectUser(ctx context.Context, source *cyrusadmin.Client, inbox mbox.Name) (caveats, error) {

@@ -34,6 +34,9 @@ func (w *worker) probe(ctx context.Context) error {
 	if last, ok := w.probed.Load(r); !w.Name.IsInbox() || ok && time.Since(last.(time.Time)) < probeValid {
 		return nil
 	}
+	if err := w.checkUndeclared(ctx); err != nil {
+		return err
+	}
 	w.Probing = true
 	if err := w.enter(fsm.MoveCopying); err != nil {
 		return err

@@ -1,0 +1,108 @@
+package move
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"murder/cluster/backends"
+	"murder/cluster/jobs"
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+// A target may be a direct replica that was never declared. While its sync_client is stopped, the only sign of that is a copy
+// of any of the source's mailboxes. See checkPair for the harm.
+
+// checkUndeclared refuses a route with that sign. It records the pair, so that the refusal outlasts the copy.
+func (w *worker) checkUndeclared(ctx context.Context) error {
+	if w.logCleared() || backends.KnownPair(w.host.State(), w.From, w.To) {
+		return nil
+	}
+	names, err := w.unexplainedCopies(ctx)
+	if err != nil {
+		return fmt.Errorf("%s: %w", w.To, err)
+	}
+	for chunk := range slices.Chunk(names, 100) {
+		originals, err := w.pair.Source.States(ctx, chunk)
+		if err != nil {
+			return fmt.Errorf("%s: %w", w.From, err)
+		}
+		copies, err := w.pair.Target.States(ctx, chunk)
+		if err != nil {
+			return fmt.Errorf("%s: %w", w.To, err)
+		}
+		for _, c := range copies {
+			if !slices.ContainsFunc(originals, func(f cyrusadmin.Folder) bool { return f.UniqueID == c.UniqueID }) {
+				continue
+			}
+			if err := w.admin.RememberReplication(ctx, w.From, w.To); err != nil {
+				return err
+			}
+			return jobs.Permanent(fmt.Errorf("%s has a copy of %s that no move has made, so %s", w.To, c.Name, replicationAdvice(w.From, w.To)))
+		}
+	}
+	return nil
+}
+
+// unexplainedCopies returns the source's inboxes and shared mailboxes that the target lists, unless it has held them earlier or
+// a move has copied them.
+func (w *worker) unexplainedCopies(ctx context.Context) ([]mbox.Name, error) {
+	naming, err := w.pair.Target.Naming(ctx)
+	if err != nil {
+		return nil, err
+	}
+	listed, err := w.pair.Target.List(ctx, naming)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := w.host.Barrier(ctx); err != nil { // so that every move whose copy is listed is known
+		return nil, err
+	}
+	v, found := w.host.State(), map[mbox.Name]bool{}
+	for external := range listed {
+		for _, name := range naming.Internal(external) {
+			if e, _ := v.Get(name); activeAt(e, w.From) && fsm.MoveRoot(name) == name && !cyrussync.IsProbe(name) && !onceHeld(v, name, w.To) {
+				found[name] = true
+			}
+		}
+	}
+	eachMove(v, func(it fsm.JobItem) {
+		if m, _ := it.Move(); found[m.Name] && v.Serving(v.CurrentName(m.To)) == w.To {
+			if p := decode[progress](it.Data); p.OurCopy || p.Written || it.State == fsm.ItemRunning && it.ID != w.ID {
+				delete(found, m.Name)
+			}
+		}
+	})
+	return slices.Sorted(maps.Keys(found)), nil
+}
+
+func onceHeld(v *fsm.View, name mbox.Name, server mbox.Server) (held bool) {
+	v.History(name, func(e fsm.Event) bool {
+		held = v.Serving(v.CurrentName(e.Old.Server())) == server
+		return !held
+	})
+	return held
+}
+
+// newRouteNotes tells a plan's reader about the case that leaves no sign: a replica that was erased, or never filled.
+func newRouteNotes(v *fsm.View, moves []Request) []string {
+	seen := map[link]bool{}
+	eachMove(v, func(it fsm.JobItem) {
+		if m, _ := it.Move(); succeeded(it) {
+			seen[link{v.CurrentName(m.From), v.CurrentName(m.To)}] = true
+		}
+	})
+	for _, r := range moves {
+		if l := (link{r.From, r.To}); r.Name.IsInbox() && !seen[l] {
+			if seen[l] = true; !backends.KnownPair(v, l.from, l.to) {
+				return []string{"check that no sync_host in a source's imapd.conf names its target: a sync_client would delete the moved users there " +
+					`(docs/replicas.md, "Direct replication")`}
+			}
+		}
+	}
+	return nil
+}
