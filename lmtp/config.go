@@ -90,9 +90,9 @@ type Config struct {
 	Backends Backends  // required
 	// Auth verifies MTAs; nil for trusted sources only.
 	Auth *auth.Mechanisms
-	// Admins may deliver after AUTH, beside the administrators of the whole system.
+	// Admins returns who may deliver after AUTH, beside the administrators of the whole system.
 	// Cyrus: lmtp_admins.
-	Admins []string
+	Admins func() []string
 	// TrustedNetworks need no AUTH.
 	TrustedNetworks []netip.Prefix
 	// Proxies are load balancers whose connections begin with a header of the PROXY protocol.

@@ -35,7 +35,7 @@ func plain(user, password string) string {
 func TestAuth(t *testing.T) {
 	h, _, _ := two(t, func(c *hostConfig) {
 		c.listen.Trusted = false
-		c.Auth, c.Admins, c.Limits.AuthPause = newAuth(t, false), []string{"mta"}, time.Millisecond
+		c.Auth, c.Admins, c.Limits.AuthPause = newAuth(t, false), onlyMTA, time.Millisecond
 		c.Limits.BadCommands = 100
 	})
 	m := h.dial(t)
@@ -139,7 +139,7 @@ func TestSTARTTLS(t *testing.T) {
 	}
 	h, be1, _ := two(t, func(c *hostConfig) {
 		c.TLS, c.listen.Trusted = certs.TLS(), false
-		c.Auth, c.Admins = newAuth(t, false), []string{"mta"}
+		c.Auth, c.Admins = newAuth(t, false), onlyMTA
 	})
 	m := h.dial(t)
 	m.send("LHLO x\r\n")
@@ -245,7 +245,7 @@ func (h *host) away(t *testing.T) *mta {
 
 // Over a network a password needs TLS, and is not even asked for without.
 func TestAuthNeedsTLS(t *testing.T) {
-	h, _, _ := two(t, func(c *hostConfig) { c.Auth, c.Admins = newAuth(t, false), []string{"mta"} })
+	h, _, _ := two(t, func(c *hostConfig) { c.Auth, c.Admins = newAuth(t, false), onlyMTA })
 	m := h.away(t)
 	m.send("LHLO x\r\n")
 	if rep := m.reply(); strings.Contains(rep, "PLAIN") {
@@ -253,7 +253,7 @@ func TestAuthNeedsTLS(t *testing.T) {
 	}
 	m.say("AUTH PLAIN "+plain("mta", "secret"), "538 5.7.11")
 	m.say("MAIL FROM:<>", "530 5.7.0")
-	h, _, _ = two(t, func(c *hostConfig) { c.Auth, c.Admins = newAuth(t, true), []string{"mta"} })
+	h, _, _ = two(t, func(c *hostConfig) { c.Auth, c.Admins = newAuth(t, true), onlyMTA })
 	m = h.away(t)
 	m.say("LHLO x", "250")
 	m.say("AUTH PLAIN "+plain("mta", "secret"), "235 2.7.0")
@@ -276,3 +276,5 @@ func TestAuthUnavailable(t *testing.T) {
 	m.say("AUTH PLAIN "+plain("mta", "secret"), "454 4.7.0")
 	m.say("MAIL FROM:<>", "530 5.7.0")
 }
+
+func onlyMTA() []string { return []string{"mta"} }

@@ -209,7 +209,11 @@ func decodeResponse(s string) ([]byte, error) {
 // authenticated admits those who may deliver. An ordinary user may not, with the right password
 // either, and waits as long as one with a wrong one.
 func (ss *session) authenticated(res auth.Result) {
-	admin := slices.Contains(ss.cfg.Admins, res.Authc) || res.Authc == res.Authz && (res.Account.Admin || res.Account.StandsIn(ss.cfg.Admins))
+	var admins []string
+	if ss.cfg.Admins != nil {
+		admins = ss.cfg.Admins()
+	}
+	admin := slices.Contains(admins, res.Authc) || res.Authc == res.Authz && (res.Account.Admin || res.Account.StandsIn(admins))
 	if !admin {
 		ss.log.Info("login refused", "user", res.Authc, "err", "may not deliver mail")
 		timer := time.NewTimer(ss.cfg.Limits.AuthPause)

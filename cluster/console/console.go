@@ -36,8 +36,8 @@ type Config struct {
 
 	// Login returns the mechanisms by which users authenticate, or nil if the node has none, or none yet.
 	Login func() *auth.Mechanisms
-	// Readers are the canonical users and groups that may view the console without being administrators.
-	Readers []string
+	// Readers returns the canonical users and groups that may view the console without being administrators.
+	Readers func() []string
 	// AppSources are the sources of app passwords. Those are for mail clients, and do not open the console.
 	AppSources []string
 

@@ -41,7 +41,7 @@ func (g gate) access(a auth.Account) admin.Access {
 	switch {
 	case a.Admin && !(g.Namespace.Virtual && strings.Contains(a.Name, "@")):
 		return admin.AccessAdmin
-	case a.StandsIn(g.Readers):
+	case a.StandsIn(g.Readers()):
 		return admin.AccessRead
 	}
 	return 0

@@ -117,7 +117,7 @@ func newSite(t *testing.T, actions bool) *site {
 	mechanisms := auth.NewMechanisms(auth.Config{Source: s.users, Pause: -1, Separator: "*", Failures: limit.NewFailures(5, time.Hour, 16)})
 	s.Console = New(Config{
 		API: admin.NewLocalClient(admin.NewHandler(routes)), Node: "c1", Namespace: mbox.Namespace{Virtual: true}, Hostnames: []string{"mail.example.org"},
-		Actions: actions, Login: func() *auth.Mechanisms { return mechanisms }, Readers: []string{"group:helpdesk"}, AppSources: []string{"app_passwords"},
+		Actions: actions, Login: func() *auth.Mechanisms { return mechanisms }, Readers: func() []string { return []string{"group:helpdesk"} }, AppSources: []string{"app_passwords"},
 		Log: slog.New(slog.DiscardHandler), Now: func() time.Time { return s.now },
 	})
 	return s

@@ -65,7 +65,7 @@ func (d *daemon) checkedFrontend() *checkup.Frontend {
 		}
 	}
 	// No name is guessed, not even "cyrus": a backend with autocreate_quota would give a wrong guess an inbox.
-	f.Admins = slices.DeleteFunc(d.sameNames(d.cfg.Users.Admins), func(name string) bool { return strings.HasPrefix(name, "group:") })
+	f.Admins = slices.DeleteFunc(d.sameNames(d.current().Users.Admins), func(name string) bool { return strings.HasPrefix(name, "group:") })
 	return f
 }
 

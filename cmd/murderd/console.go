@@ -38,6 +38,7 @@ type webConsole struct {
 
 // registerConsole adds the services whose data only the console and murderctl show.
 func (d *daemon) registerConsole(h *clusterservice.Host) {
+	d.registerReload(h)
 	d.events.Register(h, version, filepath.Join(d.cfg.Node.DataDir, "audit-pending.json"))
 	h.Register(clusterservice.Service{Name: "console", Describe: func(n *admin.NodeStatus) {
 		n.Backup, n.NoBackup = d.backups.Last(), d.reloaded.Load().Backup.Dir == ""
@@ -85,7 +86,8 @@ func (d *daemon) openConsole(api http.Handler) error {
 	c := &d.cfg.Console
 	d.console.Console = console.New(console.Config{
 		API: admin.NewLocalClient(api).AllNodes(), Node: d.cfg.Node.ID, Version: version, Namespace: namespace(&d.cfg.Namespace),
-		Hostnames: c.Hostnames, Actions: c.Actions, Login: d.users.login.Load, Readers: d.sameNames(c.Readers),
+		Hostnames: c.Hostnames, Actions: c.Actions, Login: d.users.login.Load,
+		Readers:    func() []string { return d.sameNames(d.current().Console.Readers) },
 		AppSources: append(d.cfg.Users.AppSources(), "app_passwords"), Log: d.log, Now: time.Now,
 	})
 	for _, addr := range d.cfg.ConsoleAddrs() {

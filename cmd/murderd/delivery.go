@@ -55,7 +55,8 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 		return nil, err
 	}
 	srv, err := lmtp.New(lmtp.Config{
-		Hostname: hostname(c.Hostname), Resolver: f.resolver, Backends: d.backends, Auth: f.auth, Admins: d.sameNames(c.Admins),
+		Hostname: hostname(c.Hostname), Resolver: f.resolver, Backends: d.backends, Auth: f.auth,
+		Admins:          func() []string { return d.sameNames(d.current().LMTP.Admins) },
 		TrustedNetworks: trusted, Proxies: proxies, SoftNoAuth: c.SoftNoAuth, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
 		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID, Recent: &d.userStatus.Recent,

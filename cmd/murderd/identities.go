@@ -36,10 +36,14 @@ type fileIdentities struct {
 	mechs    []string // the SCRAM mechanisms for which all have keys
 }
 
+func (d *daemon) authenticatesBackends() bool {
+	return d.cfg.Listens("mupdate") || d.cfg.Listens("replication")
+}
+
 // loadIdentities reads the identities at startup and on a reload. After an error the previous ones stay.
 func (d *daemon) loadIdentities(cfg *config.Config) error {
 	c := &cfg.MUPDATE
-	if d.cfg.Listens("mupdate") || d.cfg.Listens("replication") { // other nodes need not be able to read the passwords
+	if d.authenticatesBackends() { // other nodes need not be able to read the passwords
 		if err := d.identities.load(c); err != nil {
 			return err
 		}

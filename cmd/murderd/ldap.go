@@ -21,7 +21,8 @@ func (d *daemon) openLDAP(name string, c config.LDAP) (server, error) {
 		BindDN: c.BindDN, Password: func() (string, error) { return secret(c.PasswordFile, "") },
 		Base: c.Base, Filter: c.Filter, Domains: c.Domains, NameAttribute: c.Name, GroupsAttribute: c.Groups,
 		GroupBase: c.GroupBase, GroupFilter: c.GroupFilter, GroupName: c.GroupName, HomeAttribute: c.Home,
-		PrivilegedGroups: privilegedGroups(d.cfg), AllowAmbiguousNames: c.AmbiguousNames, IgnoreState: c.IgnoreState, PasswordPolicy: c.PasswordPolicy,
+		PrivilegedGroups:    func() []string { return privilegedGroups(d.current()) },
+		AllowAmbiguousNames: c.AmbiguousNames, IgnoreState: c.IgnoreState, PasswordPolicy: c.PasswordPolicy,
 		Connections: cmp.Or(c.Connections, sourceConnections), Timeout: cmp.Or(c.Timeout.Duration, sourceTimeout),
 		Logger: d.log, Metrics: d.reg,
 	})
@@ -29,7 +30,7 @@ func (d *daemon) openLDAP(name string, c config.LDAP) (server, error) {
 
 // privilegedGroups returns the groups that the configuration gives rights to, without "group:".
 func privilegedGroups(c *config.Config) (groups []string) {
-	for _, name := range slices.Concat(c.Users.Admins, c.Users.Proxies, c.LMTP.Admins) {
+	for _, name := range slices.Concat(c.Users.Admins, c.Users.Proxies, c.LMTP.Admins, c.Console.Readers) {
 		if group, ok := strings.CutPrefix(name, "group:"); ok && !slices.Contains(groups, group) {
 			groups = append(groups, group)
 		}

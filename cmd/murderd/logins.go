@@ -28,9 +28,8 @@ func (d *daemon) mechanisms() (*auth.Mechanisms, error) {
 	m := auth.NewMechanisms(auth.Config{
 		Separator: c.Separator, External: auth.CertificateName(c.Certificate...),
 		Source: source, Further: further, Mechs: orNil(upper(c.Mechs)), AllowPlaintext: c.AllowPlaintext,
-		Admins: d.sameNames(c.Admins), Proxies: d.sameNames(c.Proxies), Pause: pause(c.Pause), Failures: d.users.failures,
-		Groups: d.users.groups, Webmail: webmail, DomainAdmins: c.AdminScope == "domain" && d.cfg.Namespace.VirtDomains,
-		BackendIdentities: d.sameNames(d.cfg.BackendIdentities()), SharedNames: c.SharedNames,
+		Rights: d.rights(), Pause: pause(c.Pause), Failures: d.users.failures,
+		Groups: d.users.groups, Webmail: webmail, SharedNames: c.SharedNames,
 		HasMailbox: func(user string) bool {
 			e, ok := d.node.View().Get(namespace(&d.cfg.Namespace).Inbox(mbox.UserID(user)))
 			return ok && (e.State == mbox.Active || e.Transfer)
@@ -40,6 +39,27 @@ func (d *daemon) mechanisms() (*auth.Mechanisms, error) {
 	})
 	d.users.login.Store(m)
 	return m, nil
+}
+
+func (d *daemon) rights() auth.Rights {
+	c := d.current()
+	return auth.Rights{
+		Admins: d.sameNames(c.Users.Admins), Proxies: d.sameNames(c.Users.Proxies),
+		DomainAdmins: c.Users.AdminScope == "domain" && c.Namespace.VirtDomains,
+		// The backends may still trust the identities from before a reload.
+		BackendIdentities: d.sameNames(slices.Concat(c.BackendIdentities(), d.cfg.BackendIdentities())),
+	}
+}
+
+// fileErrors returns why files of users or groups could not be reloaded.
+func (u *users) fileErrors() (errs []error) {
+	if u.file != nil {
+		errs = append(errs, u.file.Err())
+	}
+	if u.groups != nil {
+		errs = append(errs, u.groups.Err())
+	}
+	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }
 
 // sameNames returns names of the configuration as they are after a login.

@@ -1,45 +1,160 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
 	"errors"
+	"fmt"
+	"strings"
+	"sync"
 	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/cluster"
+	"murder/cluster/admin"
 	"murder/cluster/backends"
+	clusterservice "murder/cluster/service"
 	"murder/internal/config"
 	"murder/internal/lifecycle"
 	"murder/internal/obs"
+	"murder/internal/textfile"
 )
 
-type reloadState struct{ atomic.Pointer[config.Config] }
+// reloadState is the configuration in use, and how it differs from the file that was last reloaded.
+type reloadState struct {
+	atomic.Pointer[config.Config]
 
-// reload takes over what may change while running: the level of the log, users, MUPDATE identities, the certificate, how
-// backends are reached, for how long connections to them are kept, when snapshots are taken, and the schedule of backups.
+	mu          sync.Mutex
+	failure     error
+	failedSince time.Time
+	needRestart []string
+}
+
+// current returns the configuration in use. Read reloadable keys from it, and not from d.cfg.
+func (d *daemon) current() *config.Config { return cmp.Or(d.reloaded.Load(), d.cfg) }
+
+// reload applies the keys that package config declares as reloadable.
 func (d *daemon) reload() {
 	lifecycle.Reloading()
 	defer lifecycle.Notify(lifecycle.Ready)
-	cfg, err := config.Load(d.file)
+	cfg, changes, err := d.prepareReload()
 	if err != nil {
+		d.reloaded.fail(err)
 		d.log.Error("configuration reload failed; keeping the old settings", "file", d.file, "err", err)
 		return
 	}
-	if cfg.Node.Role != d.cfg.Node.Role { // an emptied file, say, whose defaults are those of a coordinator
-		d.log.Error("configuration reload failed: changing the role needs a restart", "file", d.file, "role", cfg.Node.Role)
-		return
+	err = d.apply(cfg)
+	d.reloaded.finish(changes.NeedRestart, err)
+	if len(changes.NeedRestart) > 0 {
+		d.log.Warn("changed keys need a restart, and keep their old values until then", "keys", strings.Join(changes.NeedRestart, " "))
 	}
-	errs := []error{obs.SetLevel(d.level, cfg.Log.Level), d.users.reload()}
-	errs = append(errs, d.reloadCertificates(cfg))
-	errs = append(errs, d.node.Backends().Reload(func() (backends.Settings, error) { return d.frontendSettings(&cfg.Backends) }))
-	errs = append(errs, d.loadIdentities(cfg))
-	errs = append(errs, d.node.Tune(cluster.Tuning{SnapshotInterval: cfg.Cluster.SnapshotInterval.Duration,
-		SnapshotThreshold: cfg.Cluster.SnapshotThreshold, TrailingLogs: cfg.Cluster.TrailingLogs}))
-	d.backups.Configure(cfg.Backup)
-	d.reloaded.Store(cfg)
-	d.node.Backends().SetAdmin(adminSettings(cfg))
-	d.services.reload(cfg)
-	if err := errors.Join(errs...); err != nil {
+	// The users files have findings of their own, which end when a file is repaired.
+	if err := errors.Join(err, d.users.reload()); err != nil {
 		d.log.Error("configuration reload was incomplete", "err", err)
 		return
 	}
-	d.log.Info("reloaded", "hint", "listeners and limits change with a restart only")
+	d.log.Info("reloaded", "changed", strings.Join(changes.Applied, " "))
+}
+
+// prepareReload reads the configuration and the files that it names, and changes nothing.
+func (d *daemon) prepareReload() (cfg *config.Config, changes config.Changes, err error) {
+	text, err := textfile.ReadRaw(d.file)
+	if err != nil {
+		return nil, changes, err
+	}
+	next, err := config.Parse(text, d.file)
+	if err != nil {
+		return nil, changes, err
+	}
+	cfg, changes = d.current().Reload(next)
+	switch {
+	case len(bytes.TrimSpace(text)) == 0 && len(changes.Applied) > 0: // as a full disk leaves it
+		return nil, changes, fmt.Errorf("%s is empty", d.file)
+	case next.Node.Role != cfg.Node.Role: // the role decides the defaults of other keys
+		return nil, changes, fmt.Errorf("node.role has changed from %s to %s, which needs a restart", cfg.Node.Role, next.Node.Role)
+	}
+	var errs []error
+	if cfg.Serves() {
+		_, err := d.frontendSettings(&cfg.Backends)
+		errs = append(errs, err)
+	}
+	if d.authenticatesBackends() {
+		errs = append(errs, new(identities).load(&cfg.MUPDATE))
+	}
+	return cfg, changes, errors.Join(errs...)
+}
+
+// apply fails only if a file has changed since prepareReload.
+func (d *daemon) apply(cfg *config.Config) error {
+	d.reloaded.Store(cfg)
+	if login := d.users.login.Load(); login != nil {
+		login.SetRights(d.rights())
+	}
+	d.backups.Configure(cfg.Backup)
+	d.node.Backends().SetAdmin(adminSettings(cfg))
+	d.services.reload(cfg)
+	return errors.Join(
+		obs.SetLevel(d.level, cfg.Log.Level),
+		d.reloadCertificates(cfg),
+		d.node.Backends().Reload(func() (backends.Settings, error) { return d.frontendSettings(&cfg.Backends) }),
+		d.loadIdentities(cfg),
+		d.tuneSnapshots(),
+	)
+}
+
+// tuneSnapshots has no effect before the node has joined a cluster.
+func (d *daemon) tuneSnapshots() error {
+	c := &d.current().Cluster
+	return d.node.Tune(cluster.Tuning{SnapshotInterval: c.SnapshotInterval.Duration, SnapshotThreshold: c.SnapshotThreshold, TrailingLogs: c.TrailingLogs})
+}
+
+func (r *reloadState) fail(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.failure == nil {
+		r.failedSince = time.Now()
+	}
+	r.failure = err
+}
+
+func (r *reloadState) finish(needRestart []string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.needRestart, r.failure, r.failedSince = needRestart, err, time.Now()
+}
+
+func (d *daemon) registerReload(h *clusterservice.Host) {
+	successful := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "murder_config_last_reload_successful", Help: "0 from a failed configuration reload until one succeeds, otherwise 1.",
+	}, func() float64 {
+		d.reloaded.mu.Lock()
+		defer d.reloaded.mu.Unlock()
+		if d.reloaded.failure != nil {
+			return 0
+		}
+		return 1
+	})
+	h.Register(clusterservice.Service{Name: "configuration", Findings: d.reloadFindings, Metrics: successful})
+}
+
+func (d *daemon) reloadFindings() (list []admin.Finding) {
+	add := func(detail, next string, since time.Time) {
+		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "configuration", Subject: d.cfg.Node.ID, Detail: detail, Next: next, Since: since})
+	}
+	for _, err := range d.users.fileErrors() {
+		add(fmt.Sprintf("logins use the earlier contents of a file: %v", err), "repair the file; it is reloaded automatically", time.Time{})
+	}
+	r := &d.reloaded
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.failure != nil: // a restart is no safe advice now
+		add("the last reload failed, so the old settings are in use, and the next start may fail: "+strings.Join(strings.Fields(r.failure.Error()), " "),
+			"run murderd config check on that node, correct the error, and reload", r.failedSince)
+	case len(r.needRestart) > 0:
+		add("changed keys need a restart: "+strings.Join(r.needRestart, ", "), "restart murderd on that node; restart coordinators one at a time", time.Time{})
+	}
+	return list
 }

@@ -57,7 +57,7 @@ func (d *daemon) openMUPDATE() (*service, error) {
 }
 
 func (d *daemon) openIMAP(f frontend) (*service, error) {
-	c := &d.cfg.IMAP
+	c := &d.current().IMAP
 	cert := d.tlsFor("imap")
 	proxies, err := prefixes(c.Proxies)
 	if err != nil {

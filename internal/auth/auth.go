@@ -96,6 +96,9 @@ type Account struct {
 	// GroupAliases are further names of the account's groups, such as full DNs. Lists in the configuration may use
 	// them as group:NAME; ACLs may not.
 	GroupAliases []string
+	// DirectoryGroups is how many of the first Groups give rights only through GroupAliases. Their names need not be unique,
+	// and the account may have been read before a reload gave rights to such a name.
+	DirectoryGroups int
 	// AllowNets are lists of networks, each like Dovecot's allow_nets. The client must be in every list.
 	AllowNets []string
 

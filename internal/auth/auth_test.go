@@ -257,7 +257,7 @@ func TestScramUnknownUserLooksKnown(t *testing.T) {
 
 func TestPassword(t *testing.T) {
 	m := mechanisms(t, Config{
-		Admins:    []string{"bob"},
+		Rights:    Rights{Admins: []string{"bob"}},
 		Canonical: func(s string) (string, error) { return strings.ToLower(s), nil },
 	})
 	for _, c := range []struct {

@@ -101,8 +101,8 @@ func (m *Mechanisms) flagged(a Account) Account {
 	if m.cfg.Groups != nil {
 		a.Groups = slices.Concat(a.Groups, m.cfg.Groups.of(a.Name))
 	}
-	a.Admin = a.Admin || a.StandsIn(m.cfg.Admins)
-	a.Proxy = a.Proxy || a.StandsIn(m.cfg.Proxies)
+	a.Admin = a.Admin || a.StandsIn(m.rights.Load().Admins)
+	a.Proxy = a.Proxy || a.StandsIn(m.rights.Load().Proxies)
 	return a
 }
 
@@ -117,5 +117,5 @@ func (a Account) StandsIn(list []string) bool {
 }
 
 func (a Account) inGroup(group string) bool {
-	return slices.Contains(a.Groups, group) || slices.Contains(a.GroupAliases, group)
+	return slices.Contains(a.Groups[a.DirectoryGroups:], group) || slices.Contains(a.GroupAliases, group)
 }

@@ -11,6 +11,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/emersion/go-sasl"
@@ -56,12 +57,8 @@ type Config struct {
 	Mechs []string
 	// AllowPlaintext offers PLAIN and LOGIN in clear to any peer, not only on loopback.
 	AllowPlaintext bool
-	// Admins and Proxies name accounts that get the flag whatever the source says.
-	Admins, Proxies []string
-	// DomainAdmins lets an administrator whose name has a domain act only for users of that domain.
-	DomainAdmins bool
-	// BackendIdentities are the names by which the cluster logs in at backends, where they are administrators.
-	BackendIdentities []string
+	// Rights apply until SetRights.
+	Rights Rights
 	// SharedNames says that accounts with the same name in several sources are one person.
 	SharedNames bool
 	// Groups adds the groups of a file to those that the source knows; nil adds none.
@@ -109,6 +106,7 @@ type Mechanisms struct {
 	logins *prometheus.CounterVec
 	salts  []byte // key of the salts shown for unknown users
 	wrong  repeats
+	rights atomic.Pointer[Rights]
 }
 
 // NewMechanisms returns the mechanisms of cfg. It panics without a source.
@@ -137,7 +135,7 @@ func NewMechanisms(cfg Config) *Mechanisms {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
-	return &Mechanisms{
+	m := &Mechanisms{
 		cfg:   cfg,
 		salts: randomBytes(32),
 		wrong: repeats{key: randomBytes(32), seen: make(map[mac]time.Time)},
@@ -146,6 +144,8 @@ func NewMechanisms(cfg Config) *Mechanisms {
 			Help: "Attempts to log in, by protocol, mechanism and result (ok, rejected, unavailable, malformed, limited, gone).",
 		}, []string{"protocol", "mechanism", "result"})),
 	}
+	m.SetRights(cfg.Rights)
+	return m
 }
 
 // Register adds c to r, or returns what has been added before in its place. A nil r is none.

@@ -165,7 +165,7 @@ func (m *Mechanisms) authorize(ctx context.Context, authc Account, authz string,
 		}
 	}
 	named := authc.Admin || r.Authz == r.Authc && (authc.Proxy || authc.Source == "file")
-	if err == nil && !named && c.Protocol != "lmtp" && slices.Contains(m.cfg.BackendIdentities, r.Authz) {
+	if err == nil && !named && c.Protocol != "lmtp" && slices.Contains(m.rights.Load().BackendIdentities, r.Authz) {
 		return Result{}, &SourceError{Source: authc.Source, Err: fmt.Errorf("%w: %s is the cluster's identity at the backends, and is not in users.admins", ErrNotAuthorized, r.Authz)}
 	}
 	return r, err
@@ -221,7 +221,7 @@ func (m *Mechanisms) actAs(ctx context.Context, authc Account, authz string, c C
 // (virtual-domains.rst) limits one whose name has a domain to that domain.
 func (m *Mechanisms) administers(a Account, user string) bool {
 	domain := domainOf(a.Name)
-	return a.Admin && (!m.cfg.DomainAdmins || domain == "" || domain == domainOf(user))
+	return a.Admin && (!m.rights.Load().DomainAdmins || domain == "" || domain == domainOf(user))
 }
 
 func domainOf(name string) string {

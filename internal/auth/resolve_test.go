@@ -64,7 +64,7 @@ func oneStep(t *testing.T, m *Mechanisms, mech, response string, c Conn) (Accoun
 }
 
 func TestAliasCannotBypassAnEarlierSource(t *testing.T) {
-	cfg := Config{Admins: []string{"boss"}, Source: Chain(
+	cfg := Config{Rights: Rights{Admins: []string{"boss"}}, Source: Chain(
 		Named{Name: "file", Source: users(t, "boss:{PLAIN}b", "cyrus:{PLAIN}c:@admin", "web:{PLAIN}w:@proxy", "left:!*", "both:{PLAIN}x")},
 		Named{Name: "ldap.x", Source: people{"boss": {Name: "boss"}, "cyrus": {Name: "Cyrus"}, "web": {Name: "web"}, "left": {Name: "left"}, "both": {Name: "both"}}}),
 		Canonical: lower}
@@ -98,7 +98,7 @@ func TestTokenRules(t *testing.T) {
 		{"new", Proof{AcceptUnknown: true, UnknownDomains: []string{"*"}}, true},
 		{"karl", Proof{Unprivileged: true, Groups: []string{"admins"}}, true},
 	} {
-		m := mechanisms(t, Config{Source: source, Canonical: lower, Further: bearerOf(c.rules), Admins: []string{"group:admins", "root@example.org"},
+		m := mechanisms(t, Config{Source: source, Canonical: lower, Further: bearerOf(c.rules), Rights: Rights{Admins: []string{"group:admins", "root@example.org"}},
 			HasMailbox: func(user string) bool { return user == "old@other.org" || user == "left" }})
 		a, err := oneStep(t, m, XOAuth2, c.name, local)
 		if (err == nil) != c.in || err != nil && !errors.Is(err, ErrRejected) || a.Admin && c.rules.Unprivileged {
@@ -135,7 +135,7 @@ func TestDomainAdmins(t *testing.T) {
 		{"gone@a.example*boss@a.example", false}, {"u2*boss@a.example", false}, {"cyrus*boss@a.example", false},
 	} {
 		for _, limited := range []bool{false, true} {
-			m := mechanisms(t, Config{Source: source, Separator: "*", DomainAdmins: limited})
+			m := mechanisms(t, Config{Source: source, Separator: "*", Rights: Rights{DomainAdmins: limited}})
 			_, err := m.Password(t.Context(), c.login, "pw", local)
 			if in := c.within || !limited; (err == nil) != in || !in && !errors.Is(err, ErrNotAuthorized) {
 				t.Errorf("%s, limited %v: %v", c.login, limited, err)
@@ -220,7 +220,7 @@ func TestScramHeedsState(t *testing.T) {
 func TestBackendIdentityIsNoUser(t *testing.T) {
 	source := Chain(Named{Name: "file", Source: users(t, "cyrus:{PLAIN}pw:@admin", "web:{PLAIN}pw:@proxy", "local:{PLAIN}pw")},
 		Named{Name: "ldap.x", Source: people{"murder": {Name: "murder"}, "alice": {Name: "alice"}}})
-	m := mechanisms(t, Config{Source: source, Separator: "*", BackendIdentities: []string{"murder", "local", "unlisted", "web"},
+	m := mechanisms(t, Config{Source: source, Separator: "*", Rights: Rights{BackendIdentities: []string{"murder", "local", "unlisted", "web"}},
 		Further: bearerOf(Proof{AcceptUnknown: true, UnknownDomains: []string{"*"}})})
 	for login, want := range map[string]error{
 		"murder": ErrNotAuthorized, "murder@example.org": ErrNotAuthorized, "murder*web": ErrNotAuthorized, "unlisted*web": ErrNotAuthorized,

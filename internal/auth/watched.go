@@ -25,6 +25,7 @@ type watched struct {
 	load func(text []byte, info os.FileInfo) error // text is decoded: see package textfile
 
 	checked atomic.Int64 // unix nanoseconds of the last look
+	failure atomic.Pointer[error]
 
 	mu    sync.Mutex // held while reading
 	seen  os.FileInfo
@@ -38,7 +39,17 @@ func (w *watched) Reload() error {
 	return w.read()
 }
 
-func (w *watched) read() error {
+// Err returns why the earlier contents are in use, or nil.
+func (w *watched) Err() error {
+	go w.look() // for the next call: a node without logins would never look
+	if err := w.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+func (w *watched) read() (err error) {
+	defer func() { w.failure.Store(&err) }()
 	r, err := os.Open(w.path)
 	if err != nil {
 		w.seen = nil

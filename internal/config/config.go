@@ -40,10 +40,10 @@ type Config struct {
 	Users       Users       `toml:"users" doc:"User authentication at frontends ([guide](authentication.md))."`
 	Namespace   Namespace   `toml:"namespace" doc:"How mailbox names appear to clients. It must match imapd.conf on the backends."`
 	Backends    Backends    `toml:"backends" doc:"How backends are reached."`
-	Move        Move        `toml:"move" doc:"The administrator that coordinators log in as at the backends. Set it on every coordinator and on no frontend. A change takes effect on SIGHUP."`
-	Failover    Failover    `toml:"failover" doc:"How coordinators make sure that a dead backend is off. Set it on every coordinator. A change takes effect on SIGHUP."`
+	Move        Move        `toml:"move" doc:"The administrator that coordinators log in as at the backends. Set it on every coordinator and on no frontend."`
+	Failover    Failover    `toml:"failover" doc:"How coordinators make sure that a dead backend is off. Set it on every coordinator."`
 	Replication Replication `toml:"replication" doc:"The relay on coordinators through which backends [replicate](replicas.md). It is off until it has an address to listen on."`
-	Reconcile   Reconcile   `toml:"reconcile" doc:"How often coordinators [compare the map with the backends](reconciliation.md). It needs move.authname. The leader's setting counts; a change takes effect on SIGHUP."`
+	Reconcile   Reconcile   `toml:"reconcile" doc:"How often coordinators [compare the map with the backends](reconciliation.md). It needs move.authname. The leader's setting counts."`
 	MUPDATE     MUPDATE     `toml:"mupdate" doc:"The MUPDATE server, which Cyrus's mupdate_server points at."`
 	Migration   Migration   `toml:"migration" doc:"The old MUPDATE master during a [migration](migration.md). The same on every coordinator."`
 	IMAP        IMAP        `toml:"imap" doc:"The IMAP frontend."`
@@ -90,14 +90,14 @@ type Admin struct {
 
 // Backup is the schedule of backups.
 type Backup struct {
-	Dir   string   `toml:"dir" doc:"Directory for scheduled backups; it must exist. \"\" for none. A change takes effect on SIGHUP."`
+	Dir   string   `toml:"dir" doc:"Directory for scheduled backups; it must exist. \"\" for none."`
 	Every Duration `toml:"every" doc:"Interval between backups."`
 	Keep  int      `toml:"keep" doc:"Number of backups to keep. Older ones are removed."`
 }
 
 // Log is logging.
 type Log struct {
-	Level  string `toml:"level" doc:"debug, info, warn or error. A change takes effect on SIGHUP."`
+	Level  string `toml:"level" doc:"debug, info, warn or error."`
 	Format string `toml:"format" doc:"text or json."`
 }
 
@@ -267,7 +267,7 @@ type IMAP struct {
 	MaxMessage     int64                `toml:"max_message" doc:"Maximum size of an appended message in bytes; 0 leaves the limit to the backends."`
 	Suppress       []string             `toml:"suppress_capabilities" doc:"Capabilities to hide from clients. Cyrus: suppress_capabilities."`
 	HideOrigin     bool                 `toml:"hide_origin" doc:"Do not send the client's address to backends for their logs. Saves one command per login."`
-	WarmFor        Duration             `toml:"warm_for" doc:"How long a backend connection is cached after logout for the user's next session, which speeds up webmail; \"0s\" disables it. A change takes effect on SIGHUP. [Cost on the backends](backends.md#cached-connections)."`
+	WarmFor        Duration             `toml:"warm_for" doc:"How long a backend connection is cached after logout for the user's next session, which speeds up webmail; \"0s\" disables it. [Cost on the backends](backends.md#cached-connections)."`
 	ResumeFor      Duration             `toml:"resume_for" doc:"How long a session tries to resume after it has lost the backend of its selected mailbox; \"0s\" closes it at once, also when the user is moved. [What clients see](failure-modes.md#open-imap-sessions)."`
 	SpecialUse     bool                 `toml:"specialusealways" doc:"Include special-use flags in every LIST and LSUB response, so that clients find the Sent and Trash folders. Cyrus: specialusealways."`
 	Referrals      bool                 `toml:"referrals" doc:"Refer clients that request it (RFC 2193) to backends that have a public name. Cyrus: proxyd_disable_mailbox_referrals, which is the opposite."`

@@ -141,20 +141,25 @@ func Reference(w io.Writer) error {
 		"One TOML file, `/etc/murder/murderd.toml`. Missing keys keep their defaults, and unknown keys are errors.\n" +
 		"`murderd config check` validates a file, `murderd config dump --changed` shows what differs from the defaults, and\n" +
 		"`murderd config example` prints a commented file. `make docs` generates this page from the source.\n" +
-		"The default listeners are a frontend's. Of these, coordinators and agents have only MUPDATE's, an agent on loopback.\n")
+		"The default listeners are a frontend's. Of these, coordinators and agents have only MUPDATE's, an agent on loopback.\n" +
+		"A [reload](operations.md#reload) applies the keys that are marked in the last column. All others need a restart.\n")
 	walk(reflect.ValueOf(*c), reflect.ValueOf(*c), nil, "", func(e entry) {
 		switch {
 		case e.table && len(e.key) == 0:
 		case e.table && len(e.key) == 1 && len(typeFields(e.key)) == 0:
 			fmt.Fprintf(&b, "\n## [%s]\n\n%s\n", keyPath(e.key), e.doc)
 		case e.table:
-			fmt.Fprintf(&b, "\n## [%s]\n\n%s\n\n| Key | Default | Meaning |\n|---|---|---|\n", keyPath(e.key), e.doc)
+			fmt.Fprintf(&b, "\n## [%s]\n\n%s\n\n| Key | Default | Meaning | Reload |\n|---|---|---|---|\n", keyPath(e.key), e.doc)
 		default:
 			value := "`" + literal(e.value) + "`"
 			if slices.Equal(e.key, []string{"node", "id"}) {
 				value = ""
 			}
-			fmt.Fprintf(&b, "| `%s` | %s | %s |\n", e.key[len(e.key)-1], value, e.doc)
+			reload := ""
+			if isReloadable(e.key) {
+				reload = "yes "
+			}
+			fmt.Fprintf(&b, "| `%s` | %s | %s | %s|\n", e.key[len(e.key)-1], value, e.doc, reload)
 		}
 	})
 	_, err := io.WriteString(w, b.String())

@@ -5,7 +5,7 @@ type Replication struct {
 	Listen         []string `toml:"listen" doc:"Addresses for the backends' sync_client, usually [\":2005\"]. It offers STARTTLS with the certificate of the tls section."`
 	AllowPlaintext bool     `toml:"allow_plaintext" doc:"Let backends replicate without TLS. They then never use it."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent connections. With sync_rightnow_channel, each Cyrus process that has changed a mailbox within 30 seconds has one."`
-	Timeout        Duration `toml:"timeout" doc:"How long a replica that still accepts logins may take for one command. One that accepts none is disconnected after 7 seconds. A change takes effect on SIGHUP."`
+	Timeout        Duration `toml:"timeout" doc:"How long a replica that still accepts logins may take for one command. One that accepts none is disconnected after 7 seconds."`
 }
 
 func defaultReplication() Replication { return Replication{MaxConnections: 4096, Timeout: seconds(60)} }

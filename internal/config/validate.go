@@ -187,6 +187,9 @@ func (c *Config) validateCluster(k *checker) {
 	if !slices.Contains([]int{1, 3, 5}, c.Cluster.Voters) {
 		k.add("cluster.voters", "an even number tolerates no more failures than the odd one below it", "%d is not valid: want 1, 3 or 5", c.Cluster.Voters)
 	}
+	if d := c.Cluster.SnapshotInterval; d.Duration > 0 && d.Duration < 5*time.Millisecond { // raft.ValidateConfig
+		k.add("cluster.snapshot_interval", "", "%s is too short: want 5ms or more", d)
+	}
 	c.validateBootstrap(k)
 	if a := c.Cluster.AutoFinalize; a != "now" && a != "never" {
 		if d, err := time.ParseDuration(a); err != nil || d < 0 {

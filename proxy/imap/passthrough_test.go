@@ -107,7 +107,7 @@ func TestPassThroughKeepsTheConnection(t *testing.T) {
 
 // Who logs in to act for another is not given the connection of the one who has the password.
 func TestPassThroughForAnother(t *testing.T) {
-	passThrough(t, auth.Config{Proxies: []string{"bob"}}, func(t *testing.T, r *rig) {
+	passThrough(t, auth.Config{Rights: auth.Rights{Proxies: []string{"bob"}}}, func(t *testing.T, r *rig) {
 		d := r.open("A")
 		d.expect("* OK ...")
 		d.send("a AUTHENTICATE PLAIN " + base64.StdEncoding.EncodeToString([]byte("alice\x00bob\x00secret")))
@@ -268,7 +268,7 @@ func TestIdentificationWithMailbox(t *testing.T) {
 
 // The connection lasts as long as the session is its user's, and no longer; nobody else ever has it.
 func TestPassThroughLeavesNothing(t *testing.T) {
-	passThrough(t, auth.Config{Proxies: []string{"bob"}}, func(t *testing.T, r *rig) {
+	passThrough(t, auth.Config{Rights: auth.Rights{Proxies: []string{"bob"}}}, func(t *testing.T, r *rig) {
 		open := func(want int) {
 			t.Helper()
 			eventually(t, "connections to backends", func() bool {

@@ -135,7 +135,7 @@ func TestAutocreateForOthers(t *testing.T) {
 	source := auth.Chain(auth.Named{Name: "file", Source: accounts()})
 	r := newRig(t, func(c *Config) {
 		c.Autocreate, c.Placement.Servers = true, []mbox.Server{"b2"}
-		c.Auth = auth.NewMechanisms(auth.Config{Source: source, Proxies: []string{"carol"}, Pause: -1, Separator: "*"})
+		c.Auth = auth.NewMechanisms(auth.Config{Source: source, Rights: auth.Rights{Proxies: []string{"carol"}}, Pause: -1, Separator: "*"})
 	})
 	for name, want := range map[string]bool{"dvae*cyrus": false, "denied*cyrus": true, "fresh*carol": true} {
 		user, _, _ := strings.Cut(name, "*")

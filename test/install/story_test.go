@@ -127,6 +127,17 @@ func TestSite(t *testing.T) {
 		frontend.until("Still works.", strings.ReplaceAll(read, "INDEX=1", "INDEX=2"), password)
 	})
 
+	step("a reload just after a restart", func() {
+		for _, node := range nodes {
+			pid := node.run("systemctl restart murderd && systemctl reload murderd && pidof murderd")
+			node.until("msg=reloaded", "journalctl _PID="+strings.TrimSpace(pid))
+			node.run("murderctl wait --for leader,ready --timeout 1m")
+			if now := node.run("pidof murderd"); now != pid {
+				t.Errorf("murderd has exited: process %s is now %s", pid, now)
+			}
+		}
+	})
+
 	step("an upgrade refuses no connection", func() { upgradeUnderLoad(t, c[0], frontend, release) })
 
 	step("new keys, and what an older version would not know", func() {

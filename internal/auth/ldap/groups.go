@@ -39,8 +39,11 @@ type privileged struct {
 	dn   *ldap.DN // nil for a short name
 }
 
-func parsePrivileged(list []string) (groups []privileged) {
-	for _, text := range list {
+func (s *Source) privileged() (groups []privileged) {
+	if s.cfg.PrivilegedGroups == nil {
+		return nil
+	}
+	for _, text := range s.cfg.PrivilegedGroups() {
 		p := privileged{text: text}
 		if IsDN(text) {
 			p.dn = parseDN(text)
@@ -88,7 +91,7 @@ func (s *Source) addGroups(ctx context.Context, a *auth.Account, entry *ldap.Ent
 		s.warn("the directory returned only some of a user's groups", "user", a.Name, "groups", len(groups),
 			"hint", "raise the directory's size limit for bind_dn, or narrow group_base")
 	}
-	for _, p := range s.privileged {
+	for _, p := range s.privileged() {
 		member, err := s.isMember(ctx, groups, p)
 		if err != nil {
 			return err
@@ -103,6 +106,7 @@ func (s *Source) addGroups(ctx context.Context, a *auth.Account, entry *ldap.Ent
 		}
 	}
 	a.Groups = aclNames(groups)
+	a.DirectoryGroups = len(a.Groups)
 	return nil
 }
 

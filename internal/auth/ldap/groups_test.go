@@ -41,7 +41,7 @@ func TestPrivilegedGroups(t *testing.T) {
 				want = ""
 			}
 			cfg := settings(t, slapd)
-			cfg.PrivilegedGroups = []string{group}
+			cfg.PrivilegedGroups = func() []string { return []string{group} }
 			edit(&cfg)
 			s := open(t, cfg)
 			for _, user := range []string{"boss", "reader", "outsider", "forger"} {
@@ -49,13 +49,16 @@ func TestPrivilegedGroups(t *testing.T) {
 					t.Errorf("%s, group:%s: %+v %v", mode, group, a, err)
 				}
 			}
+			if a, err := s.Lookup(t.Context(), "reader", imap); err != nil || a.StandsIn([]string{"group:mailadmins"}) {
+				t.Errorf("%s: an account that was cached before a reload gets rights through a group with the same name: %+v %v", mode, a, err)
+			}
 			if want == "" {
 				wantWarning(t, s, "group:"+group+" gives no rights because several groups have that name")
 			}
 		}
 	}
 	cfg := settings(t, slapd)
-	cfg.GroupBase, cfg.PrivilegedGroups = authtest.Groups, []string{"cn=typo," + authtest.Groups}
+	cfg.GroupBase, cfg.PrivilegedGroups = authtest.Groups, func() []string { return []string{"cn=typo," + authtest.Groups} }
 	s := open(t, cfg)
 	for user, want := range map[string][]string{"boss": {"mailadmins", "helpdesk", "Helpdesk"}, "outsider": nil} {
 		if a, err := s.Lookup(t.Context(), user, imap); err != nil || !slices.Equal(a.Groups, want) {

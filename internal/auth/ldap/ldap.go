@@ -46,9 +46,9 @@ type Config struct {
 	GroupName       string // the attribute that names a group
 	HomeAttribute   string
 
-	// PrivilegedGroups are the groups that the configuration gives rights to, each a full DN or a name. An account in
+	// PrivilegedGroups returns the groups that the configuration gives rights to, each a full DN or a name. An account in
 	// one of them has it among its GroupAliases as it is written here.
-	PrivilegedGroups    []string
+	PrivilegedGroups    func() []string
 	AllowAmbiguousNames bool     // NameAttribute may have several values, and several entries the same one
 	IgnoreState         []string // attributes that block no account
 	PasswordPolicy      string   // DN of OpenLDAP's default policy
@@ -66,7 +66,6 @@ type Source struct {
 	filter      template.Template
 	groupFilter template.Template
 	groupBase   *ldap.DN
-	privileged  []privileged
 	attributes  []string // to read from a user's entry
 	servers     *servers.List
 	pools       []*pool // one for each server
@@ -80,7 +79,7 @@ var _ auth.AccountSource = (*Source)(nil)
 
 // New returns the source. It connects to nothing.
 func New(cfg Config) (*Source, error) {
-	s := &Source{cfg: cfg, groupBase: parseDN(cfg.GroupBase), privileged: parsePrivileged(cfg.PrivilegedGroups), warned: map[string]time.Time{}}
+	s := &Source{cfg: cfg, groupBase: parseDN(cfg.GroupBase), warned: map[string]time.Time{}}
 	s.attributes = slices.DeleteFunc(append(stateAttributes(), cfg.NameAttribute, cfg.HomeAttribute, cfg.GroupsAttribute), func(a string) bool {
 		return a == "" || strings.EqualFold(a, tokenGroups)
 	})

@@ -60,7 +60,7 @@ func campus(t testing.TB, more ...string) *authtest.Slapd {
 func TestVerify(t *testing.T) {
 	slapd := campus(t, authtest.Person("twin", "mailAlternateAddress: both@example.org"), authtest.Person("twin2", "mailAlternateAddress: both@example.org"))
 	s := open(t, settings(t, slapd))
-	want := auth.Account{Name: "alice", Groups: []string{"staff"}, Home: "backend2", Source: "ldap.campus", Server: slapd.Secure, Entry: "uid=alice," + authtest.People}
+	want := auth.Account{Name: "alice", Groups: []string{"staff"}, DirectoryGroups: 1, Home: "backend2", Source: "ldap.campus", Server: slapd.Secure, Entry: "uid=alice," + authtest.People}
 	for _, name := range []string{"alice", "ALICE", "alice@example.org", "a.smith@example.org"} {
 		if a, err := s.Verify(t.Context(), name, "alice-pw", imap); err != nil || !reflect.DeepEqual(a, want) {
 			t.Errorf("%s: %+v %v", name, a, err)

@@ -127,7 +127,7 @@ func (s *Source) groupWarnings(ctx context.Context) (warnings []string) {
 	if s.searchesGroups() {
 		attribute = s.groupName()
 	}
-	for _, p := range s.privileged {
+	for _, p := range s.privileged() {
 		if p.dn != nil {
 			if _, err := s.search(ctx, entryQuery(p.text, noAttributes)); errors.Is(err, errHidden) {
 				warnings = append(warnings, fmt.Sprintf("group:%s does not exist in this directory, or %s may not see it", p.text, s.searchesAs()))

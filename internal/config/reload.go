@@ -1,0 +1,109 @@
+package config
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// reloadable are the keys and tables that a running node applies on SIGHUP. Every other key needs a restart.
+// Reload and docs/config.md both follow this list.
+var reloadable = []string{
+	"cluster.snapshot_interval", "cluster.snapshot_threshold", "cluster.trailing_logs",
+	"console.readers",
+	"backup",
+	"log.level",
+	"tls.cert_file", "tls.key_file", "tls.client_ca_file",
+	"users.admins", "users.admin_scope", "users.proxies",
+	"backends.default", "backends.servers",
+	"move",
+	"failover",
+	"replication.timeout",
+	"reconcile",
+	"mupdate.identities", "mupdate.peers",
+	"imap.warm_for",
+	"lmtp.admins",
+}
+
+func isReloadable(key []string) bool {
+	name := generic(key) + "."
+	return slices.ContainsFunc(reloadable, func(prefix string) bool { return strings.HasPrefix(name, prefix+".") })
+}
+
+// Changes names the keys that differ between the running configuration and a file. An added or removed table is one name.
+type Changes struct {
+	Applied     []string
+	NeedRestart []string
+}
+
+// Reload returns the configuration that a node has after it reloads next, and changes neither.
+func (c *Config) Reload(next *Config) (*Config, Changes) {
+	m := merger{held: c.heldBack(next)}
+	merged := *c
+	m.merge(reflect.ValueOf(&merged).Elem(), reflect.ValueOf(*next), nil)
+	return &merged, m.Changes
+}
+
+// heldBack returns the reloadable keys whose change is only valid together with one that needs a restart.
+func (c *Config) heldBack(next *Config) []string {
+	switch {
+	case (c.TLS.CertFile == "") != (next.TLS.CertFile == ""): // listeners decide at startup whether they offer TLS
+		return []string{"tls.cert_file", "tls.key_file", "tls.client_ca_file"}
+	case c.TLS.RequireClientCert != next.TLS.RequireClientCert, !slices.Equal(c.Users.Certificate, next.Users.Certificate):
+		return []string{"tls.client_ca_file"} // under the old rules, a new CA's certificate could name another user
+	}
+	return nil
+}
+
+type merger struct {
+	Changes
+	held []string
+}
+
+// accept records a changed key, and reports whether it is applied.
+func (m *merger) accept(key []string) bool {
+	name := keyPath(key)
+	if !isReloadable(key) || slices.Contains(m.held, name) {
+		m.NeedRestart = append(m.NeedRestart, name)
+		return false
+	}
+	m.Applied = append(m.Applied, name)
+	return true
+}
+
+func (m *merger) merge(running, next reflect.Value, key []string) {
+	switch {
+	case isValue(running.Type()):
+		if literal(running) != literal(next) && m.accept(key) {
+			running.Set(next)
+		}
+	case running.Kind() == reflect.Map:
+		m.mergeTables(running, next, key)
+	default:
+		for i := range running.NumField() {
+			m.merge(running.Field(i), next.Field(i), append(slices.Clip(key), running.Type().Field(i).Tag.Get("toml")))
+		}
+	}
+}
+
+// mergeTables replaces the map, because the running one has concurrent readers.
+func (m *merger) mergeTables(running, next reflect.Value, key []string) {
+	names := mapKeys(running)
+	maps.Copy(names, mapKeys(next))
+	merged := reflect.MakeMap(running.Type())
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		index, at := reflect.ValueOf(name), append(slices.Clip(key), name)
+		table, wanted := running.MapIndex(index), next.MapIndex(index)
+		switch {
+		case table.IsValid() && wanted.IsValid():
+			table = reflect.New(table.Type()).Elem()
+			table.Set(running.MapIndex(index))
+			m.merge(table, wanted, at)
+		case m.accept(at):
+			table = wanted
+		}
+		merged.SetMapIndex(index, table)
+	}
+	running.Set(merged)
+}
