@@ -101,19 +101,16 @@ func (a Admin) ClearReplication(ctx context.Context, from, to mbox.Server) error
 	return a.r.updatePairs(ctx, func(list []pair) []pair { return withPair(list, from, to, func(p *pair) { p.Cleared = true }) })
 }
 
-// FormerPrimaries returns the servers that have replicated to a backend, and may still have a log for it.
-func FormerPrimaries(v *fsm.View, server mbox.Server) (list []mbox.Server) {
+// FormerPrimaries returns the servers that have replicated to a backend: those that may still have a log for it, and the others.
+func FormerPrimaries(v *fsm.View, server mbox.Server) (logging, cleared []mbox.Server) {
 	for _, p := range pairs(v) {
-		if p.To == server && !p.Cleared {
-			list = append(list, p.From)
+		if p.To == server && p.Cleared {
+			cleared = append(cleared, p.From)
+		} else if p.To == server {
+			logging = append(logging, p.From)
 		}
 	}
-	return list
-}
-
-// KnownPair reports whether one of two backends is known to have replicated to the other, even if that has been cleared since.
-func KnownPair(v *fsm.View, a, b mbox.Server) bool {
-	return slices.ContainsFunc(pairs(v), func(p pair) bool { return p.From == a && p.To == b || p.From == b && p.To == a })
+	return logging, cleared
 }
 
 // Site returns what cyrussync.Delete must know about the cluster. Each has a Probe of its own, which reuses its results.

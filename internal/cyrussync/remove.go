@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -59,6 +60,15 @@ func (p *Pair) copyDeletion(ctx context.Context, root mbox.Name, origin Origin) 
 	}
 	if err != nil {
 		return d, err
+	}
+	if origin == Foreign || origin == Forced {
+		var fresh *Index // no cached listing may allow a deletion
+		other, folder, err := fresh.sharing(ctx, p.Target, copies, true, time.Time{})
+		if err != nil {
+			return d, at(p.Target, err)
+		} else if other != "" {
+			return d, fmt.Errorf("the copy is kept, because %s and %s on %s %w", other, folder, server(p.Target), ErrSharedFiles)
+		}
 	}
 	d = p.ownCopy(root, copies)
 	switch d.inMove = false; origin {

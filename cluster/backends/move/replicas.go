@@ -1,6 +1,7 @@
 package move
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -95,26 +96,40 @@ func (w *worker) checkFences(v *fsm.View) error {
 	return nil
 }
 
-// skipLostUIDs does for a user who was in the switch what a failover of the target does for the others: the successor may lack
-// the last messages, and must not give their UIDs to new mail.
-func (w *worker) skipLostUIDs(ctx context.Context) error {
-	v := w.host.State()
+// lostTarget returns the backend to which the user was switched, if that has failed over since.
+func (w *worker) lostTarget(v *fsm.View) (fsm.Backend, bool) {
 	submitted, _ := w.task.Item.Move()
 	old, _ := v.Backend(v.CurrentName(submitted.To))
-	if old.Fence == fsm.Unfenced || old.FencedAt < time.UnixMilli(w.Switched).Unix() {
+	return old, old.Fence != fsm.Unfenced && old.FencedAt >= time.UnixMilli(w.Switched).Unix()
+}
+
+// releaseEarly ends the hold before slow work, unless takeOver has work to do first.
+func (w *worker) releaseEarly() error {
+	if _, lost := w.lostTarget(w.host.State()); lost {
 		return nil
+	}
+	return w.enter(stepFinishing)
+}
+
+// takeOver does for a user who was in the switch what a failover of the target does for the others: the successor may lack
+// the last messages and changes of rights. It describes the folders that Cyrus refuses to change.
+func (w *worker) takeOver(ctx context.Context) (refused []string, err error) {
+	v := w.host.State()
+	old, lost := w.lostTarget(v)
+	if !lost {
+		return nil, nil
 	}
 	acls := map[mbox.Name]mbox.ACL{}
 	for _, e := range records(v, w.ns, w.Name) {
 		if activeAt(e, w.To) {
-			acls[e.Name] = e.ACL
+			acls[e.Name] = cmp.Or(e.ACL, cyrussync.NoRights)
 		}
 	}
 	failed, err := cyrussync.Failover{Backend: old.Name, At: old.FencedAt}.TakeOver(ctx, w.pair.Target, w.Name, acls)
 	for name, why := range failed {
-		w.host.Log.Warn("new mail may reuse UIDs", "mailbox", name, "backend", w.To, "err", why)
+		refused = append(refused, fmt.Sprintf("%s may have an earlier ACL, and reuse UIDs: %v", name, why))
 	}
-	return err
+	return refused, err
 }
 
 // retryAfterFailovers is the leader's task. It reopens the moves that have given up on a backend which has a successor now.
@@ -190,7 +205,8 @@ func checkPair(v *fsm.View, from, to mbox.Server) error {
 
 // directPrimaries omits those that replicated through the coordinators, which refuse them now.
 func directPrimaries(v *fsm.View, server mbox.Server) []mbox.Server {
-	return slices.DeleteFunc(backends.FormerPrimaries(v, server), func(from mbox.Server) bool { return marker.Last(v, from, server).Relayed })
+	logging, _ := backends.FormerPrimaries(v, server)
+	return slices.DeleteFunc(logging, func(from mbox.Server) bool { return marker.Last(v, from, server).Relayed })
 }
 
 // link is a direction of replication.

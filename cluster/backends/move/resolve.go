@@ -128,11 +128,16 @@ func (w *worker) complete(ctx context.Context, entries []mbox.Entry) error {
 	for _, f := range folders {
 		arrived[f.Name] = f
 	}
+	v := w.host.State()
+	_, failedOver := w.lostTarget(v)
 	var writes []mbox.Write
 	for _, e := range entries {
 		switch f, ok := arrived[e.Name]; {
 		case !e.Transfer:
 		case ok:
+			if hold, held := v.Transfer(e.Name); held && failedOver { // the successor may have an earlier ACL
+				f.ACL = hold.ACL
+			}
 			writes = append(writes, activation(e, mbox.At(w.To, f.Partition), f.ACL))
 		case strings.HasSuffix(string(e.Name), ".#sieve"): // Cyrus: xfer_reactivate, for a target that stores scripts as files
 			writes = append(writes, removal(e))

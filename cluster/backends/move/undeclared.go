@@ -19,7 +19,7 @@ import (
 
 // checkUndeclared refuses a route with that sign. It records the pair, so that the refusal outlasts the copy.
 func (w *worker) checkUndeclared(ctx context.Context) error {
-	if w.logCleared() || backends.KnownPair(w.host.State(), w.From, w.To) {
+	if w.logCleared() || knownPair(w.host.State(), w.From, w.To) {
 		return nil
 	}
 	names, err := w.unexplainedCopies(ctx)
@@ -80,6 +80,10 @@ func (w *worker) unexplainedCopies(ctx context.Context) ([]mbox.Name, error) {
 	return slices.Sorted(maps.Keys(found)), nil
 }
 
+func knownPair(v *fsm.View, a, b mbox.Server) bool {
+	return slices.Contains(slices.Concat(backends.FormerPrimaries(v, a)), b) || slices.Contains(slices.Concat(backends.FormerPrimaries(v, b)), a)
+}
+
 func onceHeld(v *fsm.View, name mbox.Name, server mbox.Server) (held bool) {
 	v.History(name, func(e fsm.Event) bool {
 		held = v.Serving(v.CurrentName(e.Old.Server())) == server
@@ -98,7 +102,7 @@ func newRouteNotes(v *fsm.View, moves []Request) []string {
 	})
 	for _, r := range moves {
 		if l := (link{r.From, r.To}); r.Name.IsInbox() && !seen[l] {
-			if seen[l] = true; !backends.KnownPair(v, l.from, l.to) {
+			if seen[l] = true; !knownPair(v, l.from, l.to) {
 				return []string{"check that no sync_host in a source's imapd.conf names its target: a sync_client would delete the moved users there " +
 					`(docs/replicas.md, "Direct replication")`}
 			}

@@ -282,7 +282,8 @@ func (w *worker) copy(ctx context.Context) error {
 		w.task.SetProgress(w.copied)
 		w.metrics.bytes.Add(float64(bytes))
 	}
-	for n := 0; n < maxRounds && !w.options.Plain; n++ {
+	plain := w.options.Plain && w.site.Peers(w.To).Replica == "" // a replica must have the mail before the source drops it
+	for n := 0; n < maxRounds && !plain; n++ {
 		start := time.Now()
 		round, err := w.pair.Copy(ctx, w.Name, w.mayCopyLarge)
 		if time.Since(begun) > time.Minute { // any earlier outage is long over
@@ -431,7 +432,7 @@ func (w *worker) check(ctx context.Context) error {
 		}
 	}
 	if openToEveryone(records(w.host.State(), w.ns, w.Name)) { // again, for those who have read there since the copy
-		if err := w.enter(stepFinishing); err != nil {
+		if err := w.releaseEarly(); err != nil {
 			return err
 		}
 		if _, err := w.carryEveryonesSeen(ctx, w.pair.Target); err != nil {
@@ -441,13 +442,14 @@ func (w *worker) check(ctx context.Context) error {
 	if len(w.pair.Source.SeenSkipped)+len(w.pair.Target.SeenSkipped) > 0 {
 		w.Caveats |= caveatSeenTooLong
 	}
-	if err := w.replicateSeen(ctx, func() error { return w.enter(stepFinishing) }); err != nil {
+	if err := w.replicateSeen(ctx, w.releaseEarly); err != nil {
 		return err
 	}
-	if len(differences) > 0 {
-		if err := w.skipLostUIDs(ctx); err != nil {
-			return err
-		}
+	refused, err := w.takeOver(ctx)
+	if err != nil {
+		return err
+	}
+	if differences = append(differences, refused...); len(differences) > 0 {
 		return w.suspect(differences...)
 	}
 	if w.Name.IsInbox() {
