@@ -336,18 +336,29 @@ func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candida
 	return r.restore(ctx, f, b.take())
 }
 
+// destination returns the target's folder for the late mail of f. It has only a name if it must be created.
+func (r *rescue) destination(f cyrusadmin.Folder) cyrusadmin.Folder {
+	ns := r.Source.Namespace()
+	if home := r.homeByID[f.UniqueID]; home.Name != "" && !ns.IsDeleted(home.Name) {
+		return home
+	}
+	name := undeleted(ns, f.Name)
+	if below, ok := strings.CutPrefix(string(name), string(r.rootHere)); ok {
+		name = r.root.Name + mbox.Name(below)
+	}
+	user, _ := owner(r.root.Name)
+	for ; ; name += "-recovered" { // another folder of that name may be shared with users who could not read f
+		home, exists := r.homeByName[name]
+		if !exists || name == r.root.Name || !slices.ContainsFunc(home.ACL.Beyond(f.ACL), func(id string) bool { return id != string(user) }) {
+			home.Name = name
+			return home
+		}
+	}
+}
+
 func (r *rescue) restore(ctx context.Context, f cyrusadmin.Folder, records []cyrusadmin.Record) error {
 	if len(records) > 0 && !r.dryRun {
-		ns := r.Source.Namespace()
-		home := r.homeByID[f.UniqueID]
-		if home.Name == "" || ns.IsDeleted(home.Name) {
-			name := undeleted(ns, f.Name)
-			if below, ok := strings.CutPrefix(string(name), string(r.rootHere)); ok {
-				name = r.root.Name + mbox.Name(below)
-			}
-			home = r.homeByName[name]
-			home.Name = name
-		}
+		home := r.destination(f)
 		partition, wanted := cmp.Or(home.Partition, r.root.Partition), len(records)
 		if err := r.stage(ctx, f, partition, records); err != nil {
 			return err

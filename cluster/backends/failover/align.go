@@ -73,7 +73,7 @@ func newAlignment(names []mbox.Name) alignment {
 // decide judges each name of a replica that has reached the log index since. It leaves to confirmNew the inboxes and shared
 // mailboxes that were created after that, and returns their times of creation.
 func (a alignment) decide(v *fsm.View, backend mbox.Server, since uint64, names []mbox.Name) (created map[mbox.Name]int64) {
-	h := readHistory(func(yield func(fsm.Event) bool) { v.Events(0, yield) }, since)
+	h := historySince(v, since)
 	found, interrupted := h.identify(names), interruptedRenames(v)
 	created = map[mbox.Name]int64{}
 	for _, name := range names {

@@ -1,9 +1,11 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -44,6 +46,27 @@ func (w *worker) discard(ctx context.Context, p *cyrussync.Pair, root mbox.Name,
 		return errReused
 	}
 	return w.remove(ctx, p.Source, p.Target, root, compared)
+}
+
+// checkSetAside refuses mailboxes that an earlier failover has set aside, unless the successor has their mail. They are in the
+// deleted hierarchy, but no user has deleted them.
+func (w *worker) checkSetAside(ctx context.Context, root mbox.Name, folders []cyrusadmin.Folder) error {
+	aside := slices.DeleteFunc(slices.Clone(folders), func(f cyrusadmin.Folder) bool { return !cyrussync.IsSetAside(w.admin.Namespace(), f.Name) })
+	if len(aside) == 0 {
+		return nil
+	}
+	v := w.host.State()
+	successor := lastSuccessor(v, w.Backend)
+	if v.Fenced(successor) || !slices.Contains(w.admin.Named(), successor) {
+		return refusal(fmt.Sprintf("%s was set aside by a failover, and may be the only copy", aside[0].Name))
+	}
+	p, err := w.pair(ctx, successor)
+	if err != nil {
+		return err
+	}
+	found, err := cyrussync.Deletion{Site: w.site, Copy: p.Source, InUse: p.Target, Root: root, Folders: aside,
+		Had: func(_, inUse cyrusadmin.Folder) uint32 { return inUse.LastUID }}.Check(ctx)
+	return asRefusal(cmp.Or(err, found.Err()))
 }
 
 // remove deletes folders from the old backend that the recovery has dealt with. home is nil for a user who was deleted.

@@ -169,5 +169,13 @@ func (h history) identify(names []mbox.Name) map[mbox.Name][]*life {
 
 // incomplete reports whether a record may have been replaced since, by events that the history has dropped.
 func (h history) incomplete(e mbox.Entry) bool {
-	return h.since > 0 && e.Index > h.since && (h.lost || h.cut[e.Name])
+	return e.Index > h.since && (h.lost && !h.blind() || h.cut[e.Name])
+}
+
+// blind reports that every record may have been replaced, because nothing is known about the replica. To set all mailboxes
+// aside would help no user, so the plan says it.
+func (h history) blind() bool { return h.lost && h.since == 0 }
+
+func historySince(v *fsm.View, since uint64) history {
+	return readHistory(func(yield func(fsm.Event) bool) { v.Events(0, yield) }, since)
 }

@@ -495,6 +495,9 @@ func (w *worker) unmapped(ctx context.Context, root mbox.Name) error {
 			return asRefusal(err)
 		}
 	}
+	if err := w.checkSetAside(ctx, root, folders); err != nil {
+		return err
+	}
 	return w.remove(ctx, c, nil, root, folders)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/marker"
 	"murder/cluster/backends/relay"
 	"murder/cluster/jobs"
 	"murder/cluster/outcome"
@@ -133,6 +134,10 @@ func describeFailover(v *fsm.View, r Report, aligned alignment, alive, isOff boo
 		line("The replica's lag is unknown. Any amount of mail can be missing.")
 	}
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
+	if historySince(v, marker.Last(v, mbox.Server(r.Backend), mbox.Server(r.Replica)).Index).blind() {
+		line("The replica is not known to have been up to date within the map's history. If its replication stopped long ago, a name " +
+			"that was reused since then opens the earlier owner's mail: check that it has recent mail first.")
+	}
 	doubted := aligned.doubted()
 	if n := len(aligned.renames) + len(aligned.aside) - len(doubted); n > 0 {
 		line("The replica has missed the renaming or deletion of %s, which is repeated there.", admin.Count(n, "mailbox"))

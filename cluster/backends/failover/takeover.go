@@ -135,7 +135,7 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params) (sw
 
 // takeOver prepares each user's folders on the replica, and then points their records there. It returns those that Cyrus refuses.
 func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records []mbox.Entry) (unusable []mbox.Entry, err error) {
-	users := byRoot(records)
+	users, h := byRoot(records), historySince(v, marker.Last(v, p.Backend, p.Replica).Index)
 	queue := make(chan []mbox.Entry, len(users))
 	for _, user := range users {
 		queue <- user
@@ -152,7 +152,7 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 			defer c.Close()
 			var ready []mbox.Entry
 			for user := range queue {
-				good, bad, err := s.takeOverUser(ctx, v, c, p.Backend, user)
+				good, bad, err := s.takeOverUser(ctx, v, h, c, p.Backend, user)
 				if err != nil {
 					return fmt.Errorf("preparing %s on %s: %w", user[0].Name, p.Replica, err)
 				}
@@ -173,7 +173,7 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 	return unusable, err
 }
 
-func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, c *cyrusadmin.Client, backend mbox.Server, records []mbox.Entry) (good, bad []mbox.Entry, err error) {
+func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h history, c *cyrusadmin.Client, backend mbox.Server, records []mbox.Entry) (good, bad []mbox.Entry, err error) {
 	acls := make(map[mbox.Name]mbox.ACL, len(records))
 	for _, e := range records {
 		if acls[e.Name] = e.ACL; e.Transfer {
@@ -183,7 +183,7 @@ func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, c *cyrusadmin.C
 	}
 	root := fsm.MoveRoot(records[0].Name)
 	var failed map[mbox.Name]error
-	if err = limitACLs(ctx, v, c, marker.Last(v, backend, c.Conn().Server).Index, acls); err == nil {
+	if err = limitACLs(ctx, v, c, h, acls); err == nil {
 		failed, err = failoverOf(v, backend).TakeOver(ctx, c, root, acls)
 	}
 	if cyrussync.IsRefusal(err) {
@@ -204,9 +204,9 @@ func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, c *cyrusadmin.C
 }
 
 // limitACLs reduces some ACLs to what the replica grants too: those that may come from a backup, so that no revoked right returns,
-// and those of names that were reused before the log index reached. If that change was lost with the sync log, the replica still
-// has the earlier mailbox.
-func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, reached uint64, acls map[mbox.Name]mbox.ACL) error {
+// and those of names that were reused before h.since, or beyond the history. If that change was lost with the sync log, the replica
+// still has the earlier mailbox.
+func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, h history, acls map[mbox.Name]mbox.ACL) error {
 	var doubtful []mbox.Name
 	for name := range acls {
 		var doubt, deleted, reused bool
@@ -219,11 +219,11 @@ func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, rea
 			case fsm.EventDeleted, fsm.EventUnbound, fsm.EventForced, fsm.EventRemoved:
 				deleted = deleted || e.Location == ""
 			case fsm.EventReserved: // with Old, Cyrus has not reported the deletion
-				reused = (deleted || e.Old != "") && e.Index <= reached
+				reused = (deleted || e.Old != "") && e.Index <= h.since
 			}
 			return true
 		})
-		if doubt || reused {
+		if e, _ := v.Get(name); doubt || reused || h.incomplete(e) || h.blind() {
 			doubtful = append(doubtful, name)
 		}
 	}
