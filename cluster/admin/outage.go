@@ -180,6 +180,9 @@ func (b Backend) explain(h *BackendHealth) {
 		usual = "check the password, and proxyservers and lmtp_admins in its imapd.conf"
 	}
 	h.Advice = cmp.Or(strings.Join(hints, "; also "), usual)
+	if advice := FilesAdvice(failure.LastError); advice != "" {
+		h.What, h.Advice = "cannot be reached from "+failure.Node+", which is out of file descriptors", advice
+	}
 }
 
 // Finding returns the one finding about a backend's outage, if it has one.

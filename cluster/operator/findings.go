@@ -51,6 +51,9 @@ func ofNodes(nodes []admin.NodeStatus, outages []admin.Finding) (list []admin.Fi
 	seen := make(map[[5]string]int)
 	for _, m := range nodes {
 		for _, own := range m.Findings {
+			if advice := admin.FilesAdvice(own.Detail); advice != "" { // whatever failed, it is not the cause
+				own.Next = advice
+			}
 			// Of the findings about backends, only outages have a beginning.
 			if own.Kind == "backend" && !own.Since.IsZero() && slices.ContainsFunc(outages, func(f admin.Finding) bool { return f.Subject == own.Subject }) {
 				continue
