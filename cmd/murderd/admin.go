@@ -150,9 +150,13 @@ func (d *daemon) recipient(w http.ResponseWriter, r *http.Request) {
 const maxAdminConns = 512
 
 func (d *daemon) serveHTTP(ln net.Listener, h http.Handler, identify func(net.Conn) admin.Caller) {
+	limit := maxAdminConns
+	if ln.Addr().Network() == "tcp" {
+		limit = fitConnections(limit)
+	}
 	srv := &http.Server{
 		Handler: h, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
-		ConnState:   listening.LimitHTTP(maxAdminConns),
+		ConnState:   listening.LimitHTTP(limit),
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context { return admin.WithCaller(ctx, identify(conn)) },
 	}
 	d.admin = append(d.admin, srv)

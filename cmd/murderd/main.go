@@ -20,6 +20,7 @@ import (
 	"murder/cluster"
 	"murder/internal/clidoc"
 	"murder/internal/config"
+	"murder/internal/lifecycle/signals"
 	"murder/internal/obs"
 	"murder/internal/release"
 )
@@ -31,15 +32,18 @@ func main() { os.Exit(run(os.Args[1:])) }
 
 // run is main with an exit code: 0, 1 for a failure, 2 for a wrong command line, or the cluster's.
 func run(args []string) int {
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
-	defer stop()
+	// The handler is never removed, so that a second signal cannot replace the exit code.
+	ctx, _ := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	root := newRoot()
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
+	if log, ok := root.ErrOrStderr().(*obs.LogWriter); ok {
+		defer log.Flush()
+	}
 	if err == nil {
 		return 0
 	}
-	fmt.Fprintln(os.Stderr, "murderd: "+err.Error())
+	fmt.Fprintln(root.ErrOrStderr(), "murderd: "+err.Error())
 	var usage usageError
 	var old *cluster.VersionError
 	var coded interface{ ExitCode() int }
@@ -73,9 +77,18 @@ func newRoot() *cobra.Command {
 		return usageError{fmt.Errorf("%w; \"%s --help\" lists the flags", err, cmd.CommandPath())}
 	})
 	serve := newServe()
+	root.PersistentPreRun = func(cmd *cobra.Command, _ []string) {
+		if cmd != root && cmd != serve {
+			signals.Release()
+		}
+	}
 	// murderd --config FILE is murderd serve --config FILE.
 	root.Flags().AddFlagSet(serve.Flags())
+	showVersion := root.Flags().Bool("version", false, "print the version")
 	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if *showVersion {
+			return newVersion().RunE(cmd, args)
+		}
 		if cmd.Flags().NFlag() == 0 {
 			return cmd.Help()
 		}

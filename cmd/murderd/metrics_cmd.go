@@ -44,6 +44,8 @@ func metricsReference(w io.Writer) error {
 	}
 	c.Users.Saslauthd = "/nobody/asks"
 	c.Users.LDAP = map[string]config.LDAP{"x": {URLs: []string{"ldap://127.0.0.1:1"}, Filter: "(uid=%u)"}}
+	d.reg.MustRegister(obs.NewLogWriter(io.Discard).Dropped)
+	d.guardFiles()
 	if err := d.openSecrets(); err != nil {
 		return err
 	}

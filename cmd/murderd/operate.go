@@ -135,7 +135,7 @@ func (d *daemon) AllowShrink() error {
 
 // findings are what this process has to say to an operator.
 func (d *daemon) findings() []admin.Finding {
-	var list []admin.Finding
+	list := d.openFilesFindings()
 	problem := func(kind, subject, next, format string, args ...any) {
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: kind, Subject: subject, Next: next, Detail: fmt.Sprintf(format, args...)})
 	}

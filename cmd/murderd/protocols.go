@@ -24,7 +24,8 @@ import (
 
 // protocols registers what a frontend serves, in start order. name is the protocol's section in the configuration, whose
 // addresses are in config.Listeners. open is called only if there are any: at startup, and again after each drain. It
-// registers metrics with d.scope. The daemon does the rest, from the service that open returns.
+// registers metrics with d.scope. The daemon does the rest, from the service that open returns and the protocol's entries
+// in open_files.go.
 var protocols = []struct {
 	name string
 	open func(*daemon, frontend) (*service, error)
@@ -165,7 +166,7 @@ func (d *daemon) start(name string, open func() (*service, error)) error {
 		d.sessions.Add(s.sessions)
 	}
 	for _, l := range s.listeners {
-		if err := d.bind(l); err != nil {
+		if err := d.bind(name, l); err != nil {
 			return err
 		}
 	}
@@ -188,7 +189,7 @@ func (d *daemon) listeners(protocol string, cert *tls.Config, serve func(net.Lis
 }
 
 // bind listens on all addresses of l, or on none, and serves them.
-func (d *daemon) bind(l listener) error {
+func (d *daemon) bind(protocol string, l listener) error {
 	var bound []net.Listener
 	for _, addr := range l.addrs {
 		if at, err := netip.ParseAddrPort(addr); err == nil {
@@ -201,7 +202,7 @@ func (d *daemon) bind(l listener) error {
 			}
 			return fmt.Errorf("listening for %s: %w%s", l.name, err, listenHint(addr, err))
 		}
-		bound = append(bound, ln)
+		bound = append(bound, d.files.Listener(ln, protocol, busyResponse(d.cfg, protocol, addr)))
 	}
 	for _, ln := range bound {
 		d.own.add(ln.Addr())

@@ -7,15 +7,14 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	stdlog "log"
 	"log/slog"
 	"net"
 	"net/http"
 	"os"
-	"os/signal"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -42,8 +41,10 @@ import (
 	"murder/internal/config"
 	"murder/internal/config/advice"
 	"murder/internal/lifecycle"
+	"murder/internal/lifecycle/signals"
 	listening "murder/internal/listen"
 	"murder/internal/obs"
+	"murder/internal/openfiles"
 	"murder/internal/textfile"
 )
 
@@ -58,6 +59,10 @@ func newServe() *cobra.Command {
 	withParent := cmd.Flags().Bool("with-parent", false, "end when standard input closes")
 	cmd.Flags().MarkHidden("with-parent")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		hup := signals.Keep()
+		stderr := obs.NewLogWriter(os.Stderr)
+		cmd.Root().SetErr(stderr) // for the final error; run flushes it
+		stdlog.SetOutput(stderr)  // net/http and other libraries log there
 		ctx := cmd.Context()
 		if *withParent {
 			var orphaned context.CancelFunc
@@ -67,7 +72,7 @@ func newServe() *cobra.Command {
 				orphaned()
 			}()
 		}
-		return serve(ctx, *file)
+		return serve(ctx, *file, hup, stderr)
 	}
 	return cmd
 }
@@ -114,6 +119,7 @@ type daemon struct {
 	scope    *obs.Scope // metrics of the services
 	own      ownAddresses
 	ports    listening.Ports
+	files    *openfiles.Guard
 	serving  atomic.Bool
 	leaving  atomic.Bool // the last clients finish what they are doing
 	failed   chan error  // a listener that broke
@@ -122,17 +128,18 @@ type daemon struct {
 }
 
 // serve is the life of a node, in the order in which its parts start.
-func serve(ctx context.Context, file string) error {
+func serve(ctx context.Context, file string, hup <-chan os.Signal, stderr *obs.LogWriter) error {
 	inherited, inheritErr := lifecycle.Inherited() // first: if the start fails, nothing may stay in systemd's store
 	cfg, tolerated, err := examine(file)
 	if err != nil {
 		return err
 	}
-	log, level, err := obs.NewLogger(os.Stderr, cfg.Log.Level, cfg.Log.Format)
+	log, level, err := obs.NewLogger(stderr, cfg.Log.Level, cfg.Log.Format)
 	if err != nil {
 		return err
 	}
 	d := &daemon{file: file, cfg: cfg, log: log, level: level, reg: obs.NewRegistry(version), failed: make(chan error, 1)}
+	d.reg.MustRegister(stderr.Dropped)
 	log.Info("starting", "version", version, "node", cfg.Node.ID, "role", cfg.Node.Role)
 	if inheritErr != nil {
 		log.Warn("taking the listening sockets back from systemd failed", "err", inheritErr)
@@ -148,6 +155,7 @@ func serve(ctx context.Context, file string) error {
 	if limit := lifecycle.LimitMemory(); limit > 0 {
 		log.Info("memory is limited by the control group", "limit_mib", limit>>20)
 	}
+	d.guardFiles()
 	go lifecycle.GiveBack(ctx)
 	lifecycle.RelaxTimers()
 
@@ -179,11 +187,14 @@ func serve(ctx context.Context, file string) error {
 	defer stopWatchdog()
 	go lifecycle.RunWatchdog(watchdog, func() bool { return d.live().OK })
 
+	// A reload ends by reporting readiness, so it stays pending until the node has reported that itself.
+	var earlyHUP <-chan os.Signal
 	if !d.node.Synced() {
+		earlyHUP = hup
 		d.tellReady("waiting to join a cluster, or for a complete map")
 		log.Info("waiting for a complete map", "hint", "murderctl cluster init, or murderctl cluster join TOKEN")
 	}
-	if err := d.awaitMap(ctx); err != nil {
+	if !d.reloadUntilMap(ctx, earlyHUP) {
 		return nil // told to stop before there was anything to serve
 	}
 
@@ -201,9 +212,6 @@ func serve(ctx context.Context, file string) error {
 	d.tellReady("serving")
 	log.Info("ready", "services", d.services.names())
 
-	hup := make(chan os.Signal, 1)
-	signal.Notify(hup, syscall.SIGHUP)
-	defer signal.Stop(hup)
 	alive := time.NewTicker(turnInterval)
 	defer alive.Stop()
 	defer d.turns.rest()
@@ -318,6 +326,20 @@ func (d *daemon) advertised() map[string]string {
 		}
 	}
 	return services
+}
+
+// reloadUntilMap applies reloads during awaitMap, which can take days. It returns false if ctx ends first.
+func (d *daemon) reloadUntilMap(ctx context.Context, hup <-chan os.Signal) bool {
+	done := make(chan error, 1)
+	go func() { done <- d.awaitMap(ctx) }()
+	for {
+		select {
+		case err := <-done:
+			return err == nil
+		case <-hup:
+			d.reload()
+		}
+	}
 }
 
 // awaitMap waits until this node has a complete copy and, for a while, until that is known to be

@@ -28,6 +28,7 @@ const unitName = "murderd.service"
 type runsAs struct {
 	user, group string
 	more        []string
+	openFiles   string // LimitNOFILE=
 }
 
 // readUnit reads the daemon's unit and its drop-ins. The user is "" without a unit, or where it names none.
@@ -58,6 +59,8 @@ func readUnit(dirs []string) (r runsAs) {
 			switch strings.TrimSpace(key) {
 			case "User":
 				r.user = value
+			case "LimitNOFILE":
+				r.openFiles = value
 			case "Group":
 				r.group = value
 			case "SupplementaryGroups":
