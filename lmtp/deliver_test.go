@@ -567,7 +567,7 @@ func TestBackendTLS(t *testing.T) {
 			h := newHost(t, newDirectory(active("user.alice", "be1")), []*stub{be}, nil)
 			servers := settingsOf(be)
 			set := servers["be1"]
-			set.TLS, set.Verify, set.RootCAs = backend.StartTLS, c.verify, x509.NewCertPool()
+			set.TLS, set.Verify, set.RootCAs = backend.StartTLS, c.verify, x509.NewCertPool
 			servers["be1"] = set
 			h.set.Update(backend.Settings{}, servers)
 			outcome(t, h.session(t).deliver(testMessage, "alice"), c.want)

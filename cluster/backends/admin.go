@@ -23,7 +23,10 @@ type AdminSettings struct {
 }
 
 // SetAdmin replaces the administrator's login. Call it while the node is being opened, and on each reload.
-func (r *Registry) SetAdmin(s AdminSettings) { r.admin.Store(&s) }
+func (r *Registry) SetAdmin(s AdminSettings) {
+	r.admin.Store(&s)
+	r.inspections.repeat("")
+}
 
 // Reach says which fenced backends an Admin connects to.
 type Reach uint8

@@ -42,8 +42,9 @@ type Registry struct {
 	local     atomic.Pointer[Settings]
 	admin     atomic.Pointer[AdminSettings]
 
-	watcher watcher
-	census  census
+	watcher     watcher
+	census      census
+	inspections inspections
 
 	mu          sync.Mutex
 	authorized  []mbox.Server
@@ -60,6 +61,7 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 	r.local.Store(&Settings{})
 	r.watcher.roster.Store(newRoster(h.ID, nil))
 	r.watcher.backends, r.watcher.own = make(map[mbox.Server]*watched), backend.New(backend.Config{})
+	r.inspections.of = make(map[endpoint]*inspection)
 	r.admin.Store(&AdminSettings{})
 	h.Register(service.Service{
 		Name: "backends",
@@ -141,6 +143,7 @@ func (r *Registry) Reload(load func() (Settings, error)) error {
 	}
 	r.local.Store(&local)
 	set.Update(local.Default, local.Servers)
+	r.inspections.repeat("")
 	return nil
 }
 

@@ -3,14 +3,10 @@ package backends
 import (
 	"context"
 	"crypto/sha256"
-	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/emersion/go-sasl"
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
@@ -18,7 +14,6 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
-	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
 
@@ -124,31 +119,11 @@ func (r *Registry) fetch(ctx context.Context, name mbox.Server) presented {
 		p.Error = "it connects without TLS; change that with murderctl backend set " + admin.ShellWord(name) + " --tls starttls"
 		return p
 	}
-	anonymous := backend.Settings{Host: set.Host, Ports: set.Ports, Bind: set.Bind, TLS: set.TLS, TLSName: set.TLSName,
-		Certificate: set.Certificate, Verify: backend.VerifyNone}
-	h := &handshakeOnly{Set: backend.New(backend.Config{Servers: map[mbox.Server]backend.Settings{name: anonymous}})}
-	_, err := imapclient.Dialer{Backends: h}.Connect(ctx, name, "", "")
-	if p.DER = h.der; p.DER == nil {
-		p.Error = fmt.Sprint(err)
+	set.Fenced = false // a rebuilt backend must be trusted before it can return
+	if chain, err := set.Presented(ctx, name, backend.IMAP); err != nil {
+		p.Error = err.Error()
+	} else {
+		p.DER = chain[0].Raw
 	}
 	return p
-}
-
-// handshakeOnly ends a connection where the login would begin.
-type handshakeOnly struct {
-	*backend.Set
-	conn *backend.Conn
-	der  []byte
-}
-
-func (h *handshakeOnly) Dial(ctx context.Context, name mbox.Server, svc backend.Service) (_ *backend.Conn, err error) {
-	h.conn, err = h.Set.Dial(ctx, name, svc)
-	return h.conn, err
-}
-
-func (h *handshakeOnly) SASL(mbox.Server, []string, string, bool) (string, sasl.Client, error) {
-	if c, ok := h.conn.Conn.(*tls.Conn); ok {
-		h.der = c.ConnectionState().PeerCertificates[0].Raw
-	}
-	return "", nil, errors.New("no login is attempted")
 }

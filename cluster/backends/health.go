@@ -106,14 +106,19 @@ func (r *Registry) survey(ctx context.Context, q healthQuery) (admin.BackendList
 }
 
 func (r *Registry) answerHealth(ctx context.Context, _ identity.Member, q healthQuery) ([]admin.BackendStatus, error) {
-	var disks sync.WaitGroup
-	if q.Ping && !q.NoDisks {
-		disks.Go(func() { r.readDisks(ctx, q.Alone) })
+	var extras sync.WaitGroup
+	if q.Ping && !q.NoDisks { // doctor and the console query too often for these
+		extras.Go(func() { r.readDisks(ctx, q.Alone) })
+		extras.Go(func() {
+			limited, cancel := context.WithTimeout(ctx, inspectWait)
+			defer cancel()
+			r.InspectCertificates(limited, "")
+		})
 	}
 	if q.Ping && r.openSet() != nil {
 		r.ping(ctx, "")
 	}
-	disks.Wait()
+	extras.Wait()
 	var list []admin.BackendStatus
 	for _, b := range r.health() {
 		list = append(list, b.Services...)
@@ -148,6 +153,10 @@ func (r *Registry) observe(set *backend.Set, server mbox.Server) admin.Backend {
 		s := statusOf(state, all, b.Fenced)
 		was := w.states[s.Service]
 		s.Node, s.Since = r.host.ID, was.Since
+		expiry := r.inspections.expiry(endpoint{server, state.Service})
+		if s.CertExpires = expiry.At; expiry.Soon() {
+			s.CertWarning = expiry.String()
+		}
 		if state.Service == backend.IMAP {
 			s.Disk = w.disk.Disk
 		}
@@ -168,6 +177,7 @@ func (r *Registry) observe(set *backend.Set, server mbox.Server) admin.Backend {
 
 // changed follows up on a service that has failed or recovered: the others have probably done the same.
 func (r *Registry) changed(w *watched, server mbox.Server, svc backend.Service) {
+	r.inspections.repeat(server) // a restart loads a new certificate
 	for other, p := range w.probes {
 		if other != svc {
 			p.last = time.Time{}

@@ -77,6 +77,7 @@ func (r *Registry) watch(ctx context.Context) {
 			return (routine || state.Down()) && age >= every-watchEvery/2
 		})
 		r.forgetUnlisted()
+		r.inspectDue()
 		r.health()
 		r.watcher.mu.Lock()
 		changed := r.watcher.changed

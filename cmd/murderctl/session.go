@@ -172,6 +172,9 @@ func newBackendStatus(c *ctl) *cobra.Command {
 					}
 					for _, s := range b.Services {
 						states = append(states, s)
+						if warning := b.Server + ": " + s.CertWarning; s.CertWarning != "" && !slices.Contains(strings.Split(t.Foot, "\n"), warning) {
+							t.Foot = joinLines(t.Foot, warning)
+						}
 						next, last := "", s.LastError
 						if s.State == "down" {
 							next = localTime(s.RetryAt)
@@ -192,7 +195,7 @@ func newBackendStatus(c *ctl) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&ping, "ping", false, "have the frontends probe each backend first, and read its disk space")
+	cmd.Flags().BoolVar(&ping, "ping", false, "have the frontends probe each backend first, and read its disk space and certificate")
 	return scope.addTo(cmd)
 }
 

@@ -74,6 +74,14 @@ func askSources(ctx context.Context, c *config.Config, w io.Writer) error {
 			}
 		}
 	}
+	d.certs.Recheck(time.Now())
+	for _, e := range d.certs.List() {
+		if e.Soon() {
+			if _, err := fmt.Fprintf(w, "%s: warning: %s: %v\n", e.Use, e.Name, e.Expiry); err != nil {
+				return err
+			}
+		}
+	}
 	if len(silent) > 0 {
 		return fmt.Errorf("users of %s cannot log in now", strings.Join(silent, ", "))
 	}

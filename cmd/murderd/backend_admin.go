@@ -10,6 +10,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/config"
 	"murder/internal/mbox"
+	"murder/internal/tlsconf"
 )
 
 // adminSettings says how this node reaches backends as an administrator. Only a coordinator has an identity.
@@ -46,7 +47,7 @@ func addressOf(cfg *config.Config, v *fsm.View, server mbox.Server) (backend.Set
 			one.Servers[name] = public(b)
 		}
 	}
-	local, err := backendSettings(&one)
+	local, err := backendSettings(&one, new(tlsconf.Inventory))
 	if err != nil {
 		return backend.Settings{}, err
 	}

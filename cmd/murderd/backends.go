@@ -11,7 +11,7 @@ import (
 
 // frontendSettings is backendSettings with what the registry needs to describe and to test a new backend.
 func (d *daemon) frontendSettings(c *config.Backends) (backends.Settings, error) {
-	s, err := backendSettings(c)
+	s, err := backendSettings(c, &d.certs.Inventory)
 	s.Namespace, s.ProbeLMTP = namespace(&d.cfg.Namespace), d.operations.probeLMTP
 	s.NoProbes = d.cfg.IMAP.ProbeInterval.Duration < 0
 	for _, svc := range []backend.Service{backend.IMAP, backend.LMTP, backend.POP3, backend.Sieve, backend.NNTP, backend.HTTP} {

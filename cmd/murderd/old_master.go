@@ -2,42 +2,64 @@ package main
 
 import (
 	"crypto/tls"
+	"errors"
 	"fmt"
-	"log/slog"
+	"net"
 	"slices"
+	"strings"
+	"time"
 
 	"murder/cluster/migration"
 	"murder/internal/config"
 	"murder/internal/mbox"
-	"murder/internal/tlsconf"
 	"murder/mupdate"
 	"murder/mupdate/migrate"
 )
 
 // oldMaster prepares the connection to the MUPDATE master of a Cyrus Murder that is being taken over, nil without one.
-func oldMaster(c *config.Migration, log *slog.Logger) (*migrate.Master, error) {
+func (d *daemon) oldMaster(c *config.Migration) (*migrate.Master, error) {
 	if c.Master == "" {
 		return nil, nil
 	}
-	cfg := migrate.Config{Address: c.Master, User: c.Authname, Mechs: c.Mechs, AllowPlaintext: c.AllowPlaintext, Logger: log}
+	cfg := migrate.Config{Address: c.Master, User: c.Authname, Mechs: c.Mechs, AllowPlaintext: c.AllowPlaintext, Logger: d.log}
 	var err error
 	if cfg.Password, err = secret(c.PasswordFile, c.Password); err != nil {
 		return nil, fmt.Errorf("migration.password_file: %w", err)
 	}
 	if c.TLS == "implicit" {
-		cfg.TLSMode, cfg.TLS = mupdate.Implicit, &tls.Config{MinVersion: tls.VersionTLS12}
-		if c.CAFile != "" {
-			if cfg.TLS.RootCAs, err = tlsconf.LoadCAs(c.CAFile); err != nil {
-				return nil, fmt.Errorf("migration.ca_file: %w", err)
-			}
+		trust, err := d.certs.Trust("migration", c.CAFile)
+		if err != nil {
+			return nil, fmt.Errorf("migration.ca_file: %w", err)
 		}
+		host, port, err := net.SplitHostPort(c.Master)
+		if err != nil {
+			host, port = strings.Trim(c.Master, "[]"), mupdate.DefaultPort
+		}
+		cfg.TLSMode, cfg.TLS = mupdate.Implicit, trust.Client(host)
+		trust.RecheckWith(func() {
+			if d.needsOldMaster() {
+				verifyTunnel(net.JoinHostPort(host, port), trust.Client(host))
+			}
+		})
 	}
 	return migrate.New(cfg), nil
 }
 
+// needsOldMaster reports whether a migration is under way.
+func (d *daemon) needsOldMaster() bool {
+	return d.serving.Load() && migration.PhaseOf(d.node.State()).Decides()
+}
+
+// verifyTunnel ends a handshake once the certificate has been recorded, so that the old master gets no session.
+func verifyTunnel(address string, cfg *tls.Config) {
+	verify := cfg.VerifyConnection
+	cfg.VerifyConnection = func(state tls.ConnectionState) error { return errors.Join(verify(state), errors.New("only a check")) }
+	_, _ = tls.DialWithDialer(&net.Dialer{Timeout: 5 * time.Second}, "tcp", address, cfg) // it always fails
+}
+
 // migration is what the node has to know of the master of before, nil without one.
 func (d *daemon) migration() (*migration.Config, error) {
-	m, err := oldMaster(&d.cfg.Migration, d.log)
+	m, err := d.oldMaster(&d.cfg.Migration)
 	if m == nil {
 		return nil, err
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -39,18 +38,8 @@ const failureAddresses = 1 << 16
 // openSecrets reads the certificate and the users.
 func (d *daemon) openSecrets() error {
 	c := d.cfg
-	if c.TLS.CertFile != "" {
-		least, err := tlsconf.ParseVersion(c.TLS.MinVersion)
-		if err != nil {
-			return err
-		}
-		d.certs.server, err = tlsconf.Load(tlsconf.Config{
-			CertFile: c.TLS.CertFile, KeyFile: c.TLS.KeyFile, ClientCAFile: c.TLS.ClientCAFile, RequireClientCert: c.TLS.RequireClientCert,
-			MinVersion: least, Logger: d.log,
-		})
-		if err != nil {
-			return err
-		}
+	if err := d.openCertificates(); err != nil {
+		return err
 	}
 	d.users = &users{failures: limit.NewFailures(c.Users.Failures, c.Users.FailureEvery.Duration, failureAddresses), remotes: map[string]remote{}}
 	if c.Users.File != "" {
@@ -149,8 +138,8 @@ func servers(names []string) []mbox.Server {
 
 // backendSettings translates how backends are reached; each server takes over from the default what
 // it does not say itself.
-func backendSettings(c *config.Backends) (s backends.Settings, err error) {
-	if s.Default, err = oneBackend(&c.Default); err != nil {
+func backendSettings(c *config.Backends, files *tlsconf.Inventory) (s backends.Settings, err error) {
+	if s.Default, err = oneBackend(&c.Default, files); err != nil {
 		return s, fmt.Errorf("backends.default: %w", err)
 	}
 	s.Servers, s.Own = map[mbox.Server]backend.Settings{}, map[mbox.Server][]string{}
@@ -159,7 +148,7 @@ func backendSettings(c *config.Backends) (s backends.Settings, err error) {
 		// A port, a host and a name for certificates belong to one server.
 		whole.Host, whole.TLSName, whole.Public = b.Host, b.TLSName, b.Public
 		inherit(&whole, &b)
-		set, err := oneBackend(&whole)
+		set, err := oneBackend(&whole, files)
 		if err != nil {
 			return s, fmt.Errorf("backends.servers.%s: %w", name, err)
 		}
@@ -201,7 +190,7 @@ func inherit(whole, b *config.Backend) {
 	whole.AllowPlaintext = whole.AllowPlaintext || b.AllowPlaintext
 }
 
-func oneBackend(b *config.Backend) (set backend.Settings, err error) {
+func oneBackend(b *config.Backend, files *tlsconf.Inventory) (set backend.Settings, err error) {
 	set = backend.Settings{
 		Host:  b.Host,
 		Ports: map[backend.Service]int{backend.IMAP: b.IMAP, backend.LMTP: b.LMTP, backend.POP3: b.POP3, backend.Sieve: b.Sieve, backend.NNTP: b.NNTP, backend.HTTP: b.HTTP},
@@ -217,38 +206,19 @@ func oneBackend(b *config.Backend) (set backend.Settings, err error) {
 		}
 	}
 	if b.CAFile != "" {
-		if set.RootCAs, err = tlsconf.LoadCAs(b.CAFile); err != nil {
+		f, err := files.Open(tlsconf.Paths{CA: b.CAFile})
+		if err != nil {
 			return set, err
 		}
+		set.RootCAs = f.CAs
 	}
 	if b.CertFile != "" {
-		set.Certificate = clientCertificate(b.CertFile, b.KeyFile)
-		if _, err = set.Certificate(); err != nil {
+		f, err := files.Open(tlsconf.Paths{Cert: b.CertFile, Key: b.KeyFile})
+		if err != nil {
 			return set, err
 		}
+		set.Certificate = func() (*tls.Certificate, error) { return f.Certificate(), nil }
 	}
 	set.Password, err = secret(b.PasswordFile, b.Password)
 	return set, err
-}
-
-// clientCertificate reads our certificate anew at most once a minute, so that a renewed one is used.
-func clientCertificate(certFile, keyFile string) func() (*tls.Certificate, error) {
-	var mu sync.Mutex
-	var cert tls.Certificate
-	var read time.Time
-	return func() (*tls.Certificate, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		if time.Since(read) > time.Minute {
-			fresh, err := tlsconf.LoadPair(certFile, keyFile)
-			switch {
-			case err == nil:
-				cert, read = fresh, time.Now()
-			case read.IsZero():
-				return nil, fmt.Errorf("loading certificate %s with key %s: %w", certFile, keyFile, err)
-			}
-		}
-		current := cert
-		return &current, nil
-	}
 }

@@ -125,8 +125,12 @@ func (u *users) forget(user string) {
 }
 
 func (d *daemon) openSQL(name string, c config.SQL) (server, error) {
-	return sql.New(sql.Config{
-		Name: name, URLs: c.URLs, CAFile: c.CAFile, AllowPlaintext: c.AllowPlaintext, Query: c.Query, Domains: c.Domains, DefaultScheme: c.DefaultScheme,
+	trust, err := d.certs.Trust("users."+name, c.CAFile)
+	if err != nil {
+		return nil, err
+	}
+	source, err := sql.New(sql.Config{
+		Name: name, URLs: c.URLs, TLS: trust.Client, AllowPlaintext: c.AllowPlaintext, Query: c.Query, Domains: c.Domains, DefaultScheme: c.DefaultScheme,
 		Password: func() (string, error) {
 			if c.PasswordFile == "" {
 				return "", nil
@@ -136,6 +140,10 @@ func (d *daemon) openSQL(name string, c config.SQL) (server, error) {
 		Connections: cmp.Or(c.Connections, sourceConnections), Timeout: cmp.Or(c.Timeout.Duration, sourceTimeout),
 		Logger: d.log, Metrics: d.reg,
 	})
+	if err == nil && !c.AllowPlaintext {
+		trust.RecheckWith(source.Greet)
+	}
+	return source, err
 }
 
 // openFurther returns the mechanisms of tokens and tickets, nil if none is configured.
@@ -158,20 +166,22 @@ func (d *daemon) openFurther() (map[string]auth.Mechanism, error) {
 // openIssuers returns the mechanisms of tokens, nil if no issuer is configured.
 func (d *daemon) openIssuers() map[string]auth.Mechanism {
 	c := &d.cfg.Users
+	if len(c.OIDC) == 0 {
+		return nil
+	}
+	trust, _ := d.certs.Trust("users.oidc", "") // only a file can fail
 	var list []oidc.Config
 	for _, name := range slices.Sorted(maps.Keys(c.OIDC)) {
 		o := c.OIDC[name]
 		list = append(list, oidc.Config{
-			Name: "oidc." + name, Issuer: o.Issuer, Audience: o.Audience, Check: o.Check, URL: o.URL, ClientID: o.ClientID,
+			Name: "oidc." + name, Issuer: o.Issuer, Audience: o.Audience, Check: o.Check, URL: o.URL, ClientID: o.ClientID, TLS: trust.Web(name),
 			ClientSecret: func() (string, error) { return secret(o.SecretFile, "") },
 			Scope:        o.Scope, NameClaim: o.Name, GroupsClaim: o.Groups, AcceptUnknown: o.AcceptUnknown,
 			UnknownDomains: o.UnknownDomains, AllowAdmins: o.AllowAdmins, AllowIDTokens: o.AllowIDTokens, Logger: d.log, Metrics: d.reg,
 		})
 	}
-	if len(list) == 0 {
-		return nil
-	}
 	issuers := oidc.New(list...)
+	trust.RecheckWith(issuers.Greet)
 	d.users.remotes["oidc"] = issuers
 	return oidc.Mechanisms(issuers, func(conn auth.Conn) bool { return conn.Protocol != "lmtp" && (c.AllowPlaintext || conn.Private()) })
 }

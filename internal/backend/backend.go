@@ -85,7 +85,7 @@ type Settings struct {
 
 	TLS         TLSPolicy
 	Verify      Verification
-	RootCAs     *x509.CertPool                   // nil means the system's
+	RootCAs     func() *x509.CertPool            // nil means the system's
 	TLSName     string                           // expected with VerifyName and sent as SNI; "" means Host
 	Pins        []string                         // SHA-256 of the public key (SPKI) in hexadecimal
 	Certificate func() (*tls.Certificate, error) // client certificate; nil for none

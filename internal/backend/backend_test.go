@@ -570,13 +570,13 @@ func TestTLS(t *testing.T) {
 		set  Settings
 		ok   bool
 	}{
-		{"ca", Settings{RootCAs: pool}, true},
-		{"ca, another name", Settings{RootCAs: pool, TLSName: "x"}, true},
-		{"wrong ca", Settings{RootCAs: otherPool}, false},
+		{"ca", Settings{RootCAs: pool.Clone}, true},
+		{"ca, another name", Settings{RootCAs: pool.Clone, TLSName: "x"}, true},
+		{"wrong ca", Settings{RootCAs: otherPool.Clone}, false},
 		{"system's cas", Settings{}, false},
-		{"name", Settings{RootCAs: pool, Verify: VerifyName, TLSName: "be1.example"}, true},
-		{"name of the host", Settings{RootCAs: pool, Verify: VerifyName}, true},
-		{"wrong name", Settings{RootCAs: pool, Verify: VerifyName, TLSName: "be2.example"}, false},
+		{"name", Settings{RootCAs: pool.Clone, Verify: VerifyName, TLSName: "be1.example"}, true},
+		{"name of the host", Settings{RootCAs: pool.Clone, Verify: VerifyName}, true},
+		{"wrong name", Settings{RootCAs: pool.Clone, Verify: VerifyName, TLSName: "be2.example"}, false},
 		{"pin", Settings{Verify: VerifyPin, Pins: []string{otherPin, strings.ToUpper(pin)}}, true},
 		{"wrong pin", Settings{Verify: VerifyPin, Pins: []string{otherPin}}, false},
 		{"no pin", Settings{Verify: VerifyPin}, false},

@@ -11,6 +11,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"murder/internal/tlsconf"
 )
 
 // NeedStartTLS reports whether the policy demands StartTLS and it has not happened yet.
@@ -57,7 +59,6 @@ func (set Settings) tlsConfig() (*tls.Config, error) {
 	cfg := &tls.Config{
 		MinVersion:         tls.VersionTLS12,
 		ServerName:         set.TLSName,
-		RootCAs:            set.RootCAs,
 		ClientSessionCache: tls.NewLRUClientSessionCache(sessionCache),
 	}
 	if cfg.ServerName == "" {
@@ -69,16 +70,9 @@ func (set Settings) tlsConfig() (*tls.Config, error) {
 	if set.Verify == VerifyPin && len(set.Pins) == 0 && len(set.Trusted) == 0 {
 		return nil, errors.New("no pins")
 	}
-	if set.Verify == VerifyName && len(set.Trusted) == 0 {
-		return cfg, nil
-	}
-	trusted := x509.NewCertPool()
-	for _, der := range set.Trusted {
-		cert, err := x509.ParseCertificate([]byte(der))
-		if err != nil {
-			return nil, fmt.Errorf("trusted certificate: %w", err)
-		}
-		trusted.AddCert(cert)
+	trusted, err := set.trustedPool()
+	if err != nil {
+		return nil, err
 	}
 	// Whatever replaces the standard check runs in VerifyConnection, which resumed sessions pass too.
 	cfg.InsecureSkipVerify = true
@@ -88,18 +82,43 @@ func (set Settings) tlsConfig() (*tls.Config, error) {
 	return cfg, nil
 }
 
+func (set Settings) trustedPool() (*x509.CertPool, error) {
+	trusted := x509.NewCertPool()
+	for _, der := range set.Trusted {
+		cert, err := x509.ParseCertificate([]byte(der))
+		if err != nil {
+			return nil, fmt.Errorf("trusted certificate: %w", err)
+		}
+		trusted.AddCert(cert)
+	}
+	return trusted, nil
+}
+
+func (set Settings) roots() *x509.CertPool {
+	if set.RootCAs == nil {
+		return nil
+	}
+	return set.RootCAs()
+}
+
+// expectedName returns name if the certificate must have it, otherwise "".
+func (set Settings) expectedName(leaf *x509.Certificate, name string) string {
+	if set.Verify == VerifyName && !slices.Contains(set.Trusted, string(leaf.Raw)) {
+		return name
+	}
+	return ""
+}
+
+func (set Settings) pinned(leaf *x509.Certificate) bool {
+	pin := Pin(leaf)
+	return slices.ContainsFunc(set.Pins, func(p string) bool { return strings.EqualFold(p, pin) })
+}
+
 // verify checks the certificates that a server has sent. trusted holds Settings.Trusted.
 func (set Settings) verify(chain []*x509.Certificate, trusted *x509.CertPool, name string) error {
 	leaf := chain[0]
 	signedBy := func(roots *x509.CertPool) error {
-		opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
-		for _, cert := range chain[1:] {
-			opts.Intermediates.AddCert(cert)
-		}
-		if set.Verify == VerifyName && !slices.Contains(set.Trusted, string(leaf.Raw)) {
-			opts.DNSName = name
-		}
-		_, err := leaf.Verify(opts)
+		_, err := tlsconf.Verify(chain, roots, set.expectedName(leaf, name))
 		return err
 	}
 	if len(set.Trusted) > 0 {
@@ -109,10 +128,10 @@ func (set Settings) verify(chain []*x509.Certificate, trusted *x509.CertPool, na
 	}
 	switch set.Verify {
 	case VerifyCA, VerifyName:
-		return signedBy(set.RootCAs)
+		return signedBy(set.roots())
 	case VerifyPin:
-		if pin := Pin(leaf); !slices.ContainsFunc(set.Pins, func(p string) bool { return strings.EqualFold(p, pin) }) {
-			return fmt.Errorf("the key %s is not pinned", pin)
+		if !set.pinned(leaf) {
+			return fmt.Errorf("the key %s is not pinned", Pin(leaf))
 		}
 	case VerifyNone:
 	}

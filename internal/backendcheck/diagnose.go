@@ -91,9 +91,10 @@ func (t Target) untrusted(ctx context.Context, a *attempt, address string) Resul
 	blind.Settings.Verify, blind.Settings.Authname, blind.Settings.Password, blind.Settings.Certificate = backend.VerifyNone, "", "", nil
 	cert := blind.login(ctx, a.service).certificate
 	var wrongName x509.HostnameError
+	var invalid x509.CertificateInvalidError
 	switch {
-	case cert == nil || time.Now().After(cert.NotAfter):
-		return r.fix(ImapdConf, "a valid certificate and its key", "tls_server_cert: /etc/cyrus/cert.pem", "tls_server_key: /etc/cyrus/key.pem")
+	case cert == nil || time.Now().After(cert.NotAfter), errors.As(a.err, &invalid) && invalid.Reason == x509.Expired:
+		return r.fix(ImapdConf, "a valid certificate with its chain, and its key", "tls_server_cert: /etc/cyrus/cert.pem", "tls_server_key: /etc/cyrus/key.pem")
 	case errors.As(a.err, &wrongName) && len(cert.DNSNames) > 0:
 		return r.fix(MurderdTOML, "if that is the backend's name", t.table(), fmt.Sprintf("tls_name = %q", cert.DNSNames[0]))
 	}

@@ -1,40 +1,38 @@
 package tlsconf
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
-	"fmt"
 	"slices"
 	"time"
 )
 
-// completeChain appends the intermediate CAs in file to a certificate that has none. Sites that come from Cyrus rely on
+// completeChain appends intermediate CAs to a certificate that has none. Sites that come from Cyrus rely on
 // this: OpenSSL builds a missing chain from the CAs that verify clients (SSL_CTX_set_mode(3), SSL_MODE_NO_AUTO_CHAIN).
-func completeChain(pair *tls.Certificate, file string) error {
-	if len(pair.Certificate) > 1 {
-		return nil
-	}
-	text, err := readPEM(file)
-	if err != nil {
-		return fmt.Errorf("loading intermediate CAs: %w", err)
-	}
-	var cas []*x509.Certificate
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		ca, err := x509.ParseCertificate(block.Bytes)
-		if err == nil && !bytes.Equal(ca.RawSubject, ca.RawIssuer) && time.Now().Before(ca.NotAfter) {
-			cas = append(cas, ca)
+func completeChain(pair *tls.Certificate, cas []*x509.Certificate) {
+	for _, ca := range issuers(pair.Leaf, cas) {
+		if time.Now().After(ca.NotAfter) {
+			return
 		}
-	}
-	for last := pair.Leaf; ; {
-		i := slices.IndexFunc(cas, func(ca *x509.Certificate) bool {
-			return bytes.Equal(ca.RawSubject, last.RawIssuer) && last.CheckSignatureFrom(ca) == nil
-		})
-		if i < 0 {
-			return nil
-		}
-		last = cas[i]
-		pair.Certificate, cas = append(pair.Certificate, last.Raw), slices.Delete(cas, i, i+1)
+		pair.Certificate = append(pair.Certificate, ca.Raw)
 	}
 }
+
+// issuers returns the path from a certificate towards its root. Of a CA that was reissued it takes the certificate that
+// expires last.
+func issuers(c *x509.Certificate, cas []*x509.Certificate) (path []*x509.Certificate) {
+	cas = slices.SortedStableFunc(slices.Values(cas), func(a, b *x509.Certificate) int { return b.NotAfter.Compare(a.NotAfter) })
+	for !selfIssued(c) {
+		i := slices.IndexFunc(cas, func(ca *x509.Certificate) bool {
+			return slices.Equal(ca.RawSubject, c.RawIssuer) && c.CheckSignatureFrom(ca) == nil
+		})
+		if i < 0 {
+			break
+		}
+		c = cas[i]
+		path, cas = append(path, c), slices.Delete(cas, i, i+1)
+	}
+	return path
+}
+
+func selfIssued(c *x509.Certificate) bool { return slices.Equal(c.RawSubject, c.RawIssuer) }

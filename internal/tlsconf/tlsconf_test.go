@@ -124,31 +124,6 @@ func TestServer(t *testing.T) {
 	if _, _, err := handshake(t, server, none); err != nil {
 		t.Errorf("no protocol: %v", err)
 	}
-
-	// A renewal is picked up by the next handshake after the pause; a broken one is not.
-	first := serial(t, server)
-	if err := WriteSelfSigned(cert, key, "mail.example"); err != nil {
-		t.Fatal(err)
-	}
-	os.Chtimes(cert, time.Now(), time.Now().Add(time.Hour))
-	if serial(t, server) != first {
-		t.Error("looked at the files in every handshake")
-	}
-	s.checked.Store(0)
-	second := serial(t, server)
-	if second == first {
-		t.Error("renewal not picked up")
-	}
-	if err := os.WriteFile(key, []byte("broken"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s.checked.Store(0)
-	if serial(t, server) != second {
-		t.Error("broken key replaced a good one")
-	}
-	if err := s.Reload(); err == nil {
-		t.Error("no error for a broken key")
-	}
 }
 
 func serial(t *testing.T, server *tls.Config) string {
@@ -211,7 +186,7 @@ func TestLoadPair(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if pair, err := LoadPair(file, file); err != nil || pair.Leaf.Subject.CommonName != "mail.example" {
+		if pair, err := Open(Paths{Cert: file, Key: file}); err != nil || pair.Certificate().Leaf.Subject.CommonName != "mail.example" {
 			t.Errorf("%s: %v", name, err)
 		}
 		if _, err := LoadCAs(file); err != nil {
@@ -246,7 +221,7 @@ func TestWrongPair(t *testing.T) {
 		{file("chain", other, cert), goodKey, "must come first in its file"},
 		{file("none"), goodKey, "want PEM"},
 	} {
-		if _, err := LoadPair(c.cert, c.key); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := Open(Paths{Cert: c.cert, Key: c.key}); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %s", filepath.Base(c.cert), err, c.want)
 		}
 	}

@@ -21,7 +21,7 @@ const maxLines = 600
 // what operators' tools exchange with a node.
 var doors = map[string]int{
 	"cluster":                     42,
-	"cluster/backends":            45,
+	"cluster/backends":            47,
 	"cluster/backup":              18,
 	"cluster/backends/balance":    10,
 	"cluster/bootstrap":           8,

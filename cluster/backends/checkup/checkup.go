@@ -249,6 +249,7 @@ func (s *Service) checkOne(ctx context.Context, server mbox.Server, frontends []
 	}
 	if !down { // otherwise the coordinator has only found the same
 		b.add(s.host.ID, asAdmin...)
+		b.add(s.host.ID, s.testCertificate(ctx, server)...)
 		b.add(s.host.ID, s.cfg.Replication(ctx, server)...)
 		s.keep(server, slices.Concat(asAdmin, moves))
 	}
@@ -286,6 +287,9 @@ func (s *Service) test(ctx context.Context, _ identity.Member, req testRequest) 
 	defer cancel()
 	target, report := s.run(ctx, f, req.Server, true)
 	reply := testReply{Results: report.Results, Address: report.Address, Down: report.Down}
+	if !report.Down {
+		reply.Results = append(reply.Results, s.testCertificate(ctx, req.Server)...)
+	}
 	if !slices.ContainsFunc(report.Results, func(r backendcheck.Result) bool { return r.Check == "proxy-login" && r.Status == backendcheck.OK }) {
 		return reply, nil
 	}
@@ -300,4 +304,10 @@ func (s *Service) test(ctx context.Context, _ identity.Member, req testRequest) 
 		reply.Moves = []backendcheck.Result{target.Moves(ctx)}
 	}
 	return reply, nil
+}
+
+// testCertificate also updates the registry's list, from which doctor reports the result.
+func (s *Service) testCertificate(ctx context.Context, server mbox.Server) []backendcheck.Result {
+	s.cfg.Backends.InspectCertificates(ctx, server)
+	return backendcheck.Certificate(server, s.cfg.Backends.Certificates()[server])
 }

@@ -4,6 +4,7 @@ package oidc
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -47,6 +48,7 @@ type Config struct {
 	AllowAdmins    bool
 	AllowIDTokens  bool
 
+	TLS     *tls.Config // nil for the default
 	Logger  *slog.Logger
 	Metrics prometheus.Registerer
 }
@@ -82,6 +84,13 @@ func (s *Issuers) Down() map[string]error {
 		}
 	}
 	return down
+}
+
+// Greet opens a new connection to each issuer, and to the host of its keys or its token endpoint.
+func (s *Issuers) Greet() {
+	for _, i := range s.list {
+		i.web.reconnect()
+	}
 }
 
 // Retry asks the issuers that do not answer again.

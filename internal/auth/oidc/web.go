@@ -44,9 +44,31 @@ func newWeb(cfg Config) *web {
 		client: &http.Client{Timeout: webTimeout, CheckRedirect: func(*http.Request, []*http.Request) error {
 			return errors.New("the OIDC issuer returned a redirect: set url to the final address")
 		}}}
+	if cfg.TLS != nil {
+		transport := http.DefaultTransport.(*http.Transport).Clone()
+		transport.TLSClientConfig, w.client.Transport = cfg.TLS, transport
+	}
 	w.servers = servers.New(cfg.Name, []string{cfg.Issuer}, func(int) error { return w.greet() }, cfg.Logger, cfg.Metrics)
 	w.servers.Hit, w.servers.Patience = "tokens that need it are not accepted", ""
 	return w
+}
+
+// reconnect causes a TLS handshake with each host that is in use. The responses do not matter.
+func (w *web) reconnect() {
+	w.mu.Lock()
+	addresses := []string{w.url}
+	w.mu.Unlock()
+	if w.cfg.URL == "" {
+		addresses = append(addresses, strings.TrimSuffix(w.cfg.Issuer, "/")+discovery)
+	}
+	w.client.CloseIdleConnections()
+	for _, address := range addresses {
+		if strings.HasPrefix(address, "https:") {
+			if resp, err := w.client.Head(address); err == nil {
+				resp.Body.Close()
+			}
+		}
+	}
 }
 
 // greet tells whether the issuer answers, whatever it says about itself.

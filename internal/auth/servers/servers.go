@@ -163,6 +163,15 @@ func (l *List) Ask(ctx context.Context, question func(ctx context.Context, i int
 	return l.allDown(last)
 }
 
+// Greet opens a new connection to each server, which shows its current certificate. Failures are left for logins to find.
+func (l *List) Greet() {
+	var all sync.WaitGroup
+	for i := range l.servers {
+		all.Go(func() { _ = l.greeted(i) })
+	}
+	all.Wait()
+}
+
 // greeted greets a server, once for all who ask at the same time.
 func (l *List) greeted(i int) error {
 	l.mu.Lock()

@@ -21,7 +21,6 @@ import (
 
 	"murder/internal/auth/servers"
 	"murder/internal/auth/template"
-	"murder/internal/tlsconf"
 )
 
 const idleFor = 5 * time.Minute
@@ -33,10 +32,8 @@ func open(cfg *Config, text string) (db database, name string, err error) {
 		return nil, "", errors.New("cannot parse a server's address") // the error would show a password
 	}
 	trust := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: u.Hostname()}
-	if cfg.CAFile != "" {
-		if trust.RootCAs, err = tlsconf.LoadCAs(cfg.CAFile); err != nil {
-			return nil, "", err
-		}
+	if cfg.TLS != nil {
+		trust = cfg.TLS(u.Hostname())
 	}
 	if cfg.AllowPlaintext || local(u) {
 		trust = nil

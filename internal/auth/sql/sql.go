@@ -3,6 +3,7 @@ package sql
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -24,7 +25,7 @@ type Config struct {
 	Name           string   // of the source: sql.NAME
 	URLs           []string // postgres:// or mysql://, in the order of preference
 	Password       func() (string, error)
-	CAFile         string
+	TLS            func(host string) *tls.Config // nil verifies with the system's CAs
 	AllowPlaintext bool
 	Query          string
 	Domains        []string      // of its users, for a Query that does not compare the domain
@@ -95,6 +96,9 @@ func (s *Source) Close() {
 
 // Down returns the servers that do not answer, and why.
 func (s *Source) Down() map[string]error { return s.servers.Down() }
+
+// Greet opens a new connection to each server.
+func (s *Source) Greet() { s.servers.Greet() }
 
 // Retry asks the servers that do not answer again.
 func (s *Source) Retry(ctx context.Context) {

@@ -11,7 +11,6 @@ import (
 	"murder/internal/auth"
 	"murder/internal/config"
 	"murder/internal/textfile"
-	"murder/internal/tlsconf"
 )
 
 // Notes checks the users, groups, certificate and password files, and the login rules. canonical converts a user
@@ -34,12 +33,7 @@ func Notes(c *config.Config, canonical func(string) (string, error)) (notes []er
 	} else if errors.Is(err, textfile.ErrTooLarge) {
 		notes = append(notes, fmt.Errorf("murderd will not start: %w", err))
 	}
-	if c.TLS.CertFile != "" {
-		if _, err := tlsconf.LoadPair(c.TLS.CertFile, c.TLS.KeyFile); err != nil {
-			notes = append(notes, fmt.Errorf("%s with %s: murderd will not start: %w", c.TLS.CertFile, c.TLS.KeyFile, err))
-		}
-	}
-	return slices.Concat(notes, loginNotes(c, canonical, accounts), SecretNotes(c), fenceNotes(c))
+	return slices.Concat(notes, CertificateNotes(c), loginNotes(c, canonical, accounts), SecretNotes(c), fenceNotes(c))
 }
 
 // SecretNotes names files without a password, and passwords with a blank at an end: it counts, and is rarely meant.

@@ -1,0 +1,168 @@
+package backends
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"murder/cluster/service"
+	"murder/internal/backend"
+	"murder/internal/mbox"
+	"murder/internal/tlsconf"
+)
+
+const (
+	inspectEvery = 5 * time.Minute
+	// inspectSoon applies while a certificate is about to expire, so that its finding ends soon after the renewal, and after
+	// a failure. It grows with the number of frontends.
+	inspectSoon = 10 * time.Second
+	// inspectWait is how long murderctl backend status --ping waits for the handshakes.
+	inspectWait = service.CallTimeout / 2
+)
+
+// endpoint is a service of a backend. Each may have its own certificate (imapd.conf(5): options take a service's name as a
+// prefix).
+type endpoint struct {
+	server  mbox.Server
+	service backend.Service
+}
+
+// inspections has when the certificates of the backends expire.
+type inspections struct {
+	mu sync.Mutex
+	of map[endpoint]*inspection
+}
+
+type inspection struct {
+	expiry   tlsconf.Expiry
+	began    time.Time // of the handshake that found expiry
+	due      time.Time
+	revision uint64 // of the backend's record
+	running  int
+}
+
+// Certificates returns the first expiry among the services of each backend that this node connects to. It does not block.
+func (r *Registry) Certificates() map[mbox.Server]tlsconf.Expiry {
+	r.inspections.mu.Lock()
+	defer r.inspections.mu.Unlock()
+	first := make(map[mbox.Server]tlsconf.Expiry)
+	for at, i := range r.inspections.of {
+		if e, seen := first[at.server]; !i.expiry.IsZero() && (!seen || i.expiry.At.Before(e.At)) {
+			first[at.server] = i.expiry
+		}
+	}
+	return first
+}
+
+// InspectCertificates updates Certificates for one backend, or for all if server is "".
+func (r *Registry) InspectCertificates(ctx context.Context, server mbox.Server) {
+	for _, done := range r.startInspections(func(at endpoint, _ *inspection) bool { return server == "" || at.server == server }) {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (r *Registry) inspectDue() {
+	v := r.host.State()
+	r.startInspections(func(at endpoint, i *inspection) bool {
+		b, _ := v.Backend(at.server)
+		return i.running == 0 && (time.Now().After(i.due) || i.revision != b.Index)
+	})
+}
+
+// endpoints returns what this node connects to: true as a frontend, false only as the administrator.
+func (r *Registry) endpoints() map[endpoint]bool {
+	all, listed := make(map[endpoint]bool), r.unfenced(InUse|Registered)
+	if admin := r.Admin(ReachInService); admin.Authname() != "" {
+		for _, server := range admin.Named() {
+			if slices.Contains(listed, server) {
+				all[endpoint{server, backend.IMAP}] = false
+			}
+		}
+	}
+	if set := r.openSet(); set != nil {
+		for _, server := range listed {
+			for _, s := range set.State(server) {
+				if !s.Absent {
+					all[endpoint{server, s.Service}] = true
+				}
+			}
+		}
+	}
+	return all
+}
+
+// startInspections forgets the backends that are gone, and returns a channel for each inspection that is closed when it ends.
+func (r *Registry) startInspections(wanted func(endpoint, *inspection) bool) (running []chan struct{}) {
+	all, s := r.endpoints(), &r.inspections
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.of, func(at endpoint, _ *inspection) bool { _, used := all[at]; return !used })
+	for at, frontend := range all {
+		if s.of[at] == nil {
+			s.of[at] = new(inspection)
+		}
+		i := s.of[at]
+		if i.running > 1 || !wanted(at, i) { // one that is under way may have begun before a renewal
+			continue
+		}
+		b, _ := r.host.State().Backend(at.server)
+		done := make(chan struct{})
+		i.running, i.revision, i.due, running = i.running+1, b.Index, time.Now().Add(inspectEvery-rand.N(inspectEvery/4)), append(running, done)
+		r.host.Go(func(ctx context.Context) {
+			defer close(done)
+			select {
+			case <-time.After(r.watcher.roster.Load().spread()): // all frontends may be doing this now
+				r.inspect(ctx, at, frontend, i)
+			case <-ctx.Done():
+			}
+		})
+	}
+	return running
+}
+
+func (r *Registry) inspect(ctx context.Context, at endpoint, frontend bool, i *inspection) {
+	var expiry tlsconf.Expiry
+	var err error
+	began, settings := time.Now(), r.lookup(at.server)
+	if !frontend {
+		settings, err = r.Admin(ReachInService).Settings(at.server)
+	}
+	if err == nil {
+		expiry, err = settings.Expiry(ctx, at.server, at.service)
+	}
+	r.inspections.mu.Lock()
+	defer r.inspections.mu.Unlock()
+	if i.running--; err == nil && began.After(i.began) {
+		i.expiry, i.began = expiry, began
+	}
+	soon := time.Now().Add(max(inspectSoon, time.Duration(r.watcher.roster.Load().frontends)*time.Second))
+	if (err != nil || i.expiry.Soon()) && soon.Before(i.due) {
+		i.due = soon
+	}
+}
+
+// repeat makes the inspections of a backend due, or of all if server is "".
+func (s *inspections) repeat(server mbox.Server) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for at, i := range s.of {
+		if server == "" || at.server == server {
+			i.due = time.Time{}
+		}
+	}
+}
+
+func (s *inspections) expiry(at endpoint) tlsconf.Expiry {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := s.of[at]; i != nil {
+		return i.expiry
+	}
+	return tlsconf.Expiry{}
+}
