@@ -296,3 +296,18 @@ groups:
           summary: "the cluster CA expires within a year, as reported by {{ $labels.instance }}"
           runbook: "murderctl cluster rotate-keys"
           description: "Run the command on a coordinator while all nodes are up, then again with --yes. It causes no downtime. See docs/certificates.md#rotate-the-clusters-keys."
+      - alert: MurderTLSCertificateExpires
+        expr: min by (use, name) (murder_tls_certificate_expiry_seconds{use!="node", use!="cluster_ca"}) - time() < 14 * 86400
+        labels: {severity: ticket}
+        annotations:
+          summary: "a certificate in the chain of {{ $labels.name }} ({{ $labels.use }}) has expired or expires within 14 days"
+          runbook: "murderctl doctor"
+          description: "The command names the certificate and the nodes, and says if renewed files cannot be loaded. Connections that depend on it fail once it has expired. See docs/certificates.md#expiry-warnings."
+      - alert: MurderReloadFailed
+        expr: murder_config_last_reload_successful == 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} could not reload its configuration, so it uses the old settings and its next start may fail"
+          runbook: "murderctl doctor"
+          description: "The command shows the error. Run murderd config check on that node, correct the file, and reload. Do not restart the node before the check passes."

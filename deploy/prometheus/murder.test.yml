@@ -324,6 +324,27 @@ tests:
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 4m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: [{labels: '{alertname="MurderCertificateEnds"}', value: 1}]}
+  - name: MurderTLSCertificateExpires
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_tls_certificate_expiry_seconds{instance="c1", use="backend", name="be1"}', values: 1209900x10 9000000x10}
+      - {series: 'murder_tls_certificate_expiry_seconds{instance="f1", use="backend", name="be1"}', values: 1209900x10 9000000x10}
+      - {series: 'murder_tls_certificate_expiry_seconds{instance="c1", use="node", name="node.pem"}', values: 1000x20}
+      - {series: 'murder_tls_certificate_expiry_seconds{instance="c1", use="cluster_ca", name="ca.pem"}', values: 1000x20}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 4m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 6m, exp_samples: [{labels: '{alertname="MurderTLSCertificateExpires"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 13m, exp_samples: []}
+  - name: MurderReloadFailed
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_config_last_reload_successful{instance="c1"}', values: 1 0x10 1x10}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 4m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 8m, exp_samples: [{labels: '{alertname="MurderReloadFailed"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
   - name: MurderAuthorityEnds
     interval: 1m
     input_series:
