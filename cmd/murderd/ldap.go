@@ -12,12 +12,12 @@ import (
 )
 
 func (d *daemon) openLDAP(name string, c config.LDAP) (server, error) {
-	trust, err := d.trusting(name, c.CAFile)
+	trust, err := d.certs.Trust("users."+name, c.CAFile)
 	if err != nil {
 		return nil, err
 	}
-	return ldap.New(ldap.Config{
-		Name: name, URLs: c.URLs, TLS: trust, AllowPlaintext: c.AllowPlaintext,
+	source, err := ldap.New(ldap.Config{
+		Name: name, URLs: c.URLs, TLS: trust.Client, AllowPlaintext: c.AllowPlaintext,
 		BindDN: c.BindDN, Password: func() (string, error) { return secret(c.PasswordFile, "") },
 		Base: c.Base, Filter: c.Filter, Domains: c.Domains, NameAttribute: c.Name, GroupsAttribute: c.Groups,
 		GroupBase: c.GroupBase, GroupFilter: c.GroupFilter, GroupName: c.GroupName, HomeAttribute: c.Home,
@@ -26,6 +26,10 @@ func (d *daemon) openLDAP(name string, c config.LDAP) (server, error) {
 		Connections: cmp.Or(c.Connections, sourceConnections), Timeout: cmp.Or(c.Timeout.Duration, sourceTimeout),
 		Logger: d.log, Metrics: d.reg,
 	})
+	if err == nil {
+		trust.RecheckWith(source.Greet)
+	}
+	return source, err
 }
 
 // privilegedGroups returns the groups that the configuration gives rights to, without "group:".

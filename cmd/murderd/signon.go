@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,7 +15,6 @@ import (
 	"murder/internal/auth/oidc"
 	"murder/internal/auth/sql"
 	"murder/internal/config"
-	"murder/internal/tlsconf"
 	"murder/proxy/imap"
 )
 
@@ -184,15 +182,4 @@ func (d *daemon) openIssuers() map[string]auth.Mechanism {
 	trust.RecheckWith(issuers.Greet)
 	d.users.remotes["oidc"] = issuers
 	return oidc.Mechanisms(issuers, func(conn auth.Conn) bool { return conn.Protocol != "lmtp" && (c.AllowPlaintext || conn.Private()) })
-}
-
-// trusting returns the TLS settings towards servers whose authorities are in a file, or the system's.
-func (d *daemon) trusting(_, caFile string) (*tls.Config, error) {
-	trust := &tls.Config{MinVersion: tls.VersionTLS12}
-	if caFile == "" {
-		return trust, nil
-	}
-	var err error
-	trust.RootCAs, err = tlsconf.LoadCAs(caFile)
-	return trust, err
 }

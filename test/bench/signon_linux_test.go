@@ -44,7 +44,7 @@ func directory(b *testing.B) (*authtest.Slapd, ldap.Config) {
 		b.Fatal(err)
 	}
 	return slapd, ldap.Config{
-		Name: "ldap.campus", URLs: []string{slapd.URL}, AllowPlaintext: true, TLS: &tls.Config{RootCAs: cas, MinVersion: tls.VersionTLS12},
+		Name: "ldap.campus", URLs: []string{slapd.URL}, AllowPlaintext: true, TLS: func(string) *tls.Config { return &tls.Config{RootCAs: cas, MinVersion: tls.VersionTLS12} },
 		BindDN: authtest.Service, Password: func() (string, error) { return authtest.Secret, nil }, Base: authtest.People, Filter: "(uid=%u)",
 		Connections: directoryConns, Timeout: 2 * time.Second, Logger: slog.New(slog.DiscardHandler),
 	}
@@ -93,7 +93,7 @@ func BenchmarkSignOnDirectory(b *testing.B) {
 			})
 		})
 		b.Run(kind+"/connection=bare", func(b *testing.B) {
-			run(b, directoryConns, func(int) (*bare, error) { return dialBare(url, cfg.TLS) }, (*bare).login)
+			run(b, directoryConns, func(int) (*bare, error) { return dialBare(url, cfg.TLS("")) }, (*bare).login)
 		})
 		b.Run(kind+"/connection=kept", func(b *testing.B) {
 			s := openLDAP(b, cfg)

@@ -29,7 +29,7 @@ import (
 type Config struct {
 	Name           string   // of the source: ldap.NAME
 	URLs           []string // ldaps://, ldap:// with STARTTLS, or ldapi://, in the order of preference
-	TLS            *tls.Config
+	TLS            func(host string) *tls.Config
 	AllowPlaintext bool // ldap:// without STARTTLS
 
 	BindDN   string                 // "" searches anonymously
@@ -110,6 +110,9 @@ func (s *Source) Close() {
 
 // Down returns the servers that do not answer, and why.
 func (s *Source) Down() map[string]error { return s.servers.Down() }
+
+// Greet opens a new connection to each server.
+func (s *Source) Greet() { s.servers.Greet() }
 
 // Retry asks the servers that do not answer again.
 func (s *Source) Retry(ctx context.Context) {

@@ -29,7 +29,7 @@ func settings(t testing.TB, s *authtest.Slapd) Config {
 		t.Fatal(err)
 	}
 	return Config{
-		Name: "ldap.campus", URLs: []string{s.Secure}, TLS: &tls.Config{RootCAs: cas, MinVersion: tls.VersionTLS12},
+		Name: "ldap.campus", URLs: []string{s.Secure}, TLS: func(string) *tls.Config { return &tls.Config{RootCAs: cas, MinVersion: tls.VersionTLS12} },
 		BindDN: authtest.Service, Password: func() (string, error) { return authtest.Secret, nil },
 		Base: authtest.People, Filter: filter, NameAttribute: "uid", GroupsAttribute: "memberOf", HomeAttribute: "mailHost",
 		Connections: 4, Timeout: 2 * time.Second, Logger: slog.New(slog.DiscardHandler),
@@ -147,8 +147,8 @@ func TestMistakesAreNamed(t *testing.T) {
 		edit func(*Config)
 		want string
 	}{
-		{"authority", func(c *Config) { c.TLS = &tls.Config{} }, "127.0.0.1 presents a certificate from an unknown CA: set ca_file"},
-		{"authority by STARTTLS", func(c *Config) { c.TLS, c.URLs = &tls.Config{}, []string{slapd.URL} }, "127.0.0.1 presents a certificate from an unknown CA: set ca_file"},
+		{"authority", func(c *Config) { c.TLS = nil }, "127.0.0.1 presents a certificate from an unknown CA: set ca_file"},
+		{"authority by STARTTLS", func(c *Config) { c.TLS, c.URLs = nil, []string{slapd.URL} }, "127.0.0.1 presents a certificate from an unknown CA: set ca_file"},
 		{"name", func(c *Config) { c.URLs = []string{slapd.Strange} }, "127.0.0.2 presents a certificate for other names"},
 		{"service password", func(c *Config) { c.Password = func() (string, error) { return "x", nil } }, authtest.Service + " cannot bind (49): check bind_password_file"},
 		{"no password file", func(c *Config) {

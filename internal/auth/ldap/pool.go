@@ -300,9 +300,9 @@ func (p *pool) connect(ctx context.Context, limit time.Duration) (*client, error
 	if err != nil {
 		return nil, err
 	}
-	settings := p.cfg.TLS.Clone()
-	if settings == nil {
-		settings = &tls.Config{MinVersion: tls.VersionTLS12}
+	settings := &tls.Config{MinVersion: tls.VersionTLS12}
+	if p.cfg.TLS != nil {
+		settings = p.cfg.TLS(p.url.Hostname())
 	}
 	settings.ServerName = p.url.Hostname()
 	stream := socket
