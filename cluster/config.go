@@ -71,6 +71,8 @@ type Config struct {
 	Answers map[string]Answerer
 	// Register adds services to the node (package service). Open calls it once, before the node starts.
 	Register func(*service.Host, *backends.Registry)
+	// BeforeExit runs before the node ends the process after a fatal error. It is optional.
+	BeforeExit func()
 	// AuthorizedBackends are the backends that this node's MUPDATE identities and peer rules name.
 	AuthorizedBackends []mbox.Server
 	// Migration is how a coordinator reaches the MUPDATE master that the site had before; nil without one.
@@ -170,7 +172,12 @@ func (c *Config) complete() error {
 		c.hooks.tryWrite = tryWrite
 	}
 	if c.hooks.exit == nil {
-		c.hooks.exit = func(code int, _ string) { os.Exit(code) }
+		c.hooks.exit = func(code int, _ string) {
+			if c.BeforeExit != nil {
+				c.BeforeExit()
+			}
+			os.Exit(code)
+		}
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/service"
 	"murder/internal/backend"
@@ -53,6 +54,8 @@ func (w *watched) contact(states []backend.State) (c Contact, tried bool) {
 	for _, s := range states {
 		switch {
 		case s.Absent, !s.Down() && s.HeardAt.IsZero(): // its first attempt has no result yet
+			continue
+		case s.Down() && admin.FilesAdvice(s.LastError) != "": // this node's own fault is no reason for a failover
 			continue
 		case !s.Down():
 			c.Reached = true

@@ -44,7 +44,7 @@ func (o *logins) look(ctx context.Context) (known []admin.MigrationBackend) {
 	if err != nil {
 		return nil
 	}
-	names := slices.AppendSeq(o.service.registry.Names(expected|backends.HoldsMailboxes), maps.Keys(o.service.cfg.Hosts))
+	names := slices.AppendSeq(o.service.registry.Names(expected|backends.HoldsMailboxes), maps.Keys(o.service.cfg.hosts()))
 	slices.Sort(names)
 	for _, s := range slices.Compact(names) {
 		if b := o.of(ctx, s, list); b.SignOn != "" || b.SignOnProblem != "" {
@@ -83,8 +83,15 @@ func (o *logins) alone(ctx context.Context, s mbox.Server, seen admin.SignOn) bo
 	p := o.places[s]
 	if time.Since(p.at) > placeFresh {
 		p.at = time.Now()
-		p.addrs, _ = o.service.addressesOf(ctx, cmp.Or(o.service.cfg.Hosts[s], string(s))) // it need not be known here
+		p.addrs, _ = o.service.addressesOf(ctx, cmp.Or(o.service.cfg.hosts()[s], string(s))) // it need not be known here
 		o.places[s] = p
 	}
 	return slices.Contains(p.addrs, seen.Peer.Unmap().WithZone(""))
+}
+
+func (c *Config) hosts() map[mbox.Server]string {
+	if c.Hosts == nil {
+		return nil
+	}
+	return c.Hosts()
 }

@@ -41,8 +41,8 @@ type Config struct {
 	Old    Old
 	// Admits reports whether the configuration lets anybody write for a backend; nil admits all.
 	Admits func(mbox.Server) bool
-	// Hosts are where backends are whose names do not lead there.
-	Hosts map[mbox.Server]string
+	// Hosts returns the addresses of backends whose names do not lead to them. It is optional.
+	Hosts func() map[mbox.Server]string
 	// Frontends are the Cyrus frontends that follow the master, by name or address; may be none.
 	Frontends []string
 	Patience  time.Duration // how long the answer to a write waits for the master at most; default one second

@@ -60,7 +60,7 @@ func newConfigCheck() *cobra.Command {
 		if text, err := textfile.ReadSmall(*file); err == nil && len(bytes.TrimSpace(text)) == 0 {
 			fmt.Fprintln(cmd.ErrOrStderr(), *file+": is empty, so every key has its default")
 		}
-		for _, note := range slices.Concat(advice.Notes(c, canonical(&c.Namespace)), ldapNotes(c, *ask)) {
+		for _, note := range slices.Concat(advice.Notes(c, canonical(&c.Namespace)), ldapNotes(c, *ask), openFilesNotes(c)) {
 			if errors.Is(note, textfile.ErrTooLarge) {
 				return note
 			}
@@ -75,7 +75,11 @@ func newConfigCheck() *cobra.Command {
 				return fmt.Errorf("before you downgrade this node to version %s, remove these keys and restore the settings that they replaced:\n%w", *other, unknown)
 			}
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: good (node %s, role %s)\n", *file, c.Node.ID, c.Node.Role)
+		verdict := "good"
+		if len(advice.CertificateNotes(c)) > 0 {
+			verdict = "valid, but a certificate needs attention"
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s (node %s, role %s)\n", *file, verdict, c.Node.ID, c.Node.Role)
 		return err
 	}
 	return cmd

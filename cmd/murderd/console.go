@@ -38,7 +38,6 @@ type webConsole struct {
 
 // registerConsole adds the services whose data only the console and murderctl show.
 func (d *daemon) registerConsole(h *clusterservice.Host) {
-	d.registerReload(h)
 	d.events.Register(h, version, filepath.Join(d.cfg.Node.DataDir, "audit-pending.json"))
 	h.Register(clusterservice.Service{Name: "console", Describe: func(n *admin.NodeStatus) {
 		n.Backup, n.NoBackup = d.backups.Last(), d.reloaded.Load().Backup.Dir == ""
@@ -104,7 +103,7 @@ func (d *daemon) openConsole(api http.Handler) error {
 			d.console.addr, _ = ln.Addr().(*net.TCPAddr)
 			d.console.tls = !config.Loopback(addr)
 		}
-		if ln = netutil.LimitListener(ln, maxConsoleConnections); !config.Loopback(addr) {
+		if ln = netutil.LimitListener(ln, fitConnections(maxConsoleConnections)); !config.Loopback(addr) {
 			ln = tls.NewListener(ln, d.tlsFor("http/1.1"))
 		}
 		srv := &http.Server{

@@ -51,13 +51,16 @@ func (d *daemon) rights() auth.Rights {
 	}
 }
 
-// fileErrors returns why files of users or groups could not be reloaded.
+// fileErrors returns why files of users, groups or app passwords could not be reloaded.
 func (u *users) fileErrors() (errs []error) {
 	if u.file != nil {
 		errs = append(errs, u.file.Err())
 	}
 	if u.groups != nil {
 		errs = append(errs, u.groups.Err())
+	}
+	if apps := u.apps.Load(); apps != nil {
+		errs = append(errs, apps.Err())
 	}
 	return slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 }

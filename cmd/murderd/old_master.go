@@ -26,6 +26,7 @@ func (d *daemon) oldMaster(c *config.Migration) (*migrate.Master, error) {
 	if cfg.Password, err = secret(c.PasswordFile, c.Password); err != nil {
 		return nil, fmt.Errorf("migration.password_file: %w", err)
 	}
+	cfg.Reread = func() (string, error) { return secret(c.PasswordFile, c.Password) }
 	if c.TLS == "implicit" {
 		trust, err := d.certs.Trust("migration", c.CAFile)
 		if err != nil {
@@ -63,13 +64,17 @@ func (d *daemon) migration() (*migration.Config, error) {
 	if m == nil {
 		return nil, err
 	}
-	c := &migration.Config{Master: d.cfg.Migration.Master, Old: m, Frontends: d.cfg.Migration.Frontends, Hosts: make(map[mbox.Server]string)}
-	for name, b := range d.cfg.Backends.Servers {
-		if b.Host != "" {
-			c.Hosts[mbox.Server(name)] = b.Host
+	c := &migration.Config{Master: d.cfg.Migration.Master, Old: m, Frontends: d.cfg.Migration.Frontends}
+	c.Hosts = func() map[mbox.Server]string {
+		hosts := map[mbox.Server]string{}
+		for name, b := range d.current().Backends.Servers {
+			if b.Host != "" {
+				hosts[mbox.Server(name)] = b.Host
+			}
 		}
+		return hosts
 	}
-	c.Admits = func(s mbox.Server) bool { return mayWriteFor(d.cfg.MUPDATE.Identities, s) }
+	c.Admits = func(s mbox.Server) bool { return mayWriteFor(d.current().MUPDATE.Identities, s) }
 	return c, nil
 }
 

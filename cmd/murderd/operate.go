@@ -91,6 +91,7 @@ func (o *operations) clear() {
 func (d *daemon) registerServices(h *clusterservice.Host, registry *backends.Registry) {
 	d.sessions.Register(h, d.canonicalUser)
 	d.registerConsole(h)
+	d.registerReload(h)
 	d.registerLocks(h)
 	d.registerUserStatus(h)
 	d.registerBackendServices(h, registry)
@@ -151,7 +152,7 @@ func (d *daemon) findings() []admin.Finding {
 	}
 	list = append(list, d.certificateFindings()...)
 	if text := d.backups.Trouble(time.Now()); text != "" {
-		problem("backup", d.cfg.Backup.Dir, "run murderctl backup save FILE, and check the log", "%s", text)
+		problem("backup", d.current().Backup.Dir, "run murderctl backup save FILE, and check the log", "%s", text)
 	}
 	return list
 }

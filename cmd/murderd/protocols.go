@@ -137,7 +137,7 @@ func (d *daemon) openServices() error {
 }
 
 func (d *daemon) openFrontend() (f frontend, err error) {
-	settings, err := d.frontendSettings(&d.cfg.Backends)
+	settings, err := d.frontendSettings(&d.current().Backends)
 	if err != nil {
 		return f, err
 	}

@@ -75,7 +75,7 @@ func (d *daemon) prepareReload() (cfg *config.Config, changes config.Changes, er
 	case next.Node.Role != cfg.Node.Role: // the role decides the defaults of other keys
 		return nil, changes, fmt.Errorf("node.role has changed from %s to %s, which needs a restart", cfg.Node.Role, next.Node.Role)
 	}
-	var errs []error
+	errs := []error{checkCertificates(cfg)}
 	if cfg.Serves() {
 		_, err := d.frontendSettings(&cfg.Backends)
 		errs = append(errs, err)

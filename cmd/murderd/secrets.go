@@ -23,8 +23,9 @@ import (
 
 // users is where passwords are checked.
 type users struct {
-	file     *auth.File      // nil without a file
-	groups   *auth.GroupFile // nil without a file
+	file     *auth.File                   // nil without a file
+	groups   *auth.GroupFile              // nil without a file
+	apps     atomic.Pointer[auth.AppFile] // nil without a file, and until logins are opened
 	failures *limit.Failures
 	remotes  map[string]remote
 	memories []forgetful

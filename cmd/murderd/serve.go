@@ -85,6 +85,8 @@ type daemon struct {
 	level *slog.LevelVar
 	reg   *prometheus.Registry
 
+	flushLog func()
+
 	certs    certificates
 	users    *users
 	node     *cluster.Node
@@ -138,7 +140,7 @@ func serve(ctx context.Context, file string, hup <-chan os.Signal, stderr *obs.L
 	if err != nil {
 		return err
 	}
-	d := &daemon{file: file, cfg: cfg, log: log, level: level, reg: obs.NewRegistry(version), failed: make(chan error, 1)}
+	d := &daemon{file: file, cfg: cfg, log: log, level: level, flushLog: stderr.Flush, reg: obs.NewRegistry(version), failed: make(chan error, 1)}
 	d.reg.MustRegister(stderr.Dropped)
 	log.Info("starting", "version", version, "node", cfg.Node.ID, "role", cfg.Node.Role)
 	if inheritErr != nil {
@@ -196,6 +198,10 @@ func serve(ctx context.Context, file string, hup <-chan os.Signal, stderr *obs.L
 	}
 	if !d.reloadUntilMap(ctx, earlyHUP) {
 		return nil // told to stop before there was anything to serve
+	}
+
+	if err := d.tuneSnapshots(); err != nil { // after a reload that came before the join
+		return err
 	}
 
 	// From here on answers are true, so whoever asks may come.
@@ -267,6 +273,7 @@ func (d *daemon) openNode() error {
 		AuthorizedBackends: authorizedBackends(&d.cfg.MUPDATE),
 		Migration:          old,
 		Serving:            func() bool { return d.serving.Load() || d.leaving.Load() },
+		BeforeExit:         d.flushLog,
 		Logger:             d.log,
 		Metrics:            d.reg,
 	})

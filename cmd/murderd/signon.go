@@ -52,6 +52,7 @@ func (d *daemon) openSources() (auth.Source, error) {
 		if err != nil {
 			return nil, err
 		}
+		d.users.apps.Store(apps)
 		sources = append(sources, auth.Named{Name: "app_passwords", Source: apps, Apps: true})
 	}
 	apps := c.AppSources()

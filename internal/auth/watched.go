@@ -2,6 +2,7 @@ package auth
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -49,7 +50,11 @@ func (w *watched) Err() error {
 }
 
 func (w *watched) read() (err error) {
-	defer func() { w.failure.Store(&err) }()
+	defer func() {
+		if w.known || !errors.Is(err, os.ErrNotExist) { // the file of app passwords is created on first use
+			w.failure.Store(&err)
+		}
+	}()
 	r, err := os.Open(w.path)
 	if err != nil {
 		w.seen = nil

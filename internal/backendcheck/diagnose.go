@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"murder/internal/backend"
+	"murder/internal/openfiles"
 )
 
 // programs are the commands of Cyrus's services in cyrus.conf.
@@ -62,6 +63,8 @@ func (t Target) unreachable(a *attempt, address string, port int) Result {
 	check := a.service.String()
 	r := result(check, Problem, "%s: %v", address, a.err)
 	switch {
+	case openfiles.Exhausted(a.err): // not the backend's fault
+		return r
 	case errors.Is(a.err, backend.ErrLoop):
 		return r.fix(MurderdTOML, "the backend's own address and port", t.table(), `host = "ADDRESS"`)
 	case errors.As(a.err, new(*net.DNSError)):

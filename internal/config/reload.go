@@ -15,13 +15,14 @@ var reloadable = []string{
 	"backup",
 	"log.level",
 	"tls.cert_file", "tls.key_file", "tls.client_ca_file",
-	"users.admins", "users.admin_scope", "users.proxies",
+	"users.admins", "users.admin_scope", "users.proxies", "users.ldap.NAME.ca_file", "users.sql.NAME.ca_file",
 	"backends.default", "backends.servers",
 	"move",
 	"failover",
 	"replication.timeout",
 	"reconcile",
 	"mupdate.identities", "mupdate.peers",
+	"migration.ca_file",
 	"imap.warm_for",
 	"lmtp.admins",
 }
@@ -46,14 +47,28 @@ func (c *Config) Reload(next *Config) (*Config, Changes) {
 }
 
 // heldBack returns the reloadable keys whose change is only valid together with one that needs a restart.
-func (c *Config) heldBack(next *Config) []string {
+func (c *Config) heldBack(next *Config) (keys []string) {
 	switch {
 	case (c.TLS.CertFile == "") != (next.TLS.CertFile == ""): // listeners decide at startup whether they offer TLS
-		return []string{"tls.cert_file", "tls.key_file", "tls.client_ca_file"}
+		keys = []string{"tls.cert_file", "tls.key_file", "tls.client_ca_file"}
 	case c.TLS.RequireClientCert != next.TLS.RequireClientCert, !slices.Equal(c.Users.Certificate, next.Users.Certificate):
-		return []string{"tls.client_ca_file"} // under the old rules, a new CA's certificate could name another user
+		keys = []string{"tls.client_ca_file"} // under the old rules, a new CA's certificate could name another user
 	}
-	return nil
+	// The CA of new servers would refuse the old ones.
+	for name, ldap := range c.Users.LDAP {
+		if !slices.Equal(ldap.URLs, next.Users.LDAP[name].URLs) {
+			keys = append(keys, keyPath([]string{"users", "ldap", name, "ca_file"}))
+		}
+	}
+	for name, sql := range c.Users.SQL {
+		if !slices.Equal(sql.URLs, next.Users.SQL[name].URLs) {
+			keys = append(keys, keyPath([]string{"users", "sql", name, "ca_file"}))
+		}
+	}
+	if c.Migration.Master != next.Migration.Master || c.Migration.TLS != next.Migration.TLS {
+		keys = append(keys, "migration.ca_file")
+	}
+	return keys
 }
 
 type merger struct {

@@ -69,6 +69,7 @@ func TestReloadChanges(t *testing.T) {
 	base := func() *Config {
 		c := Default(Frontend)
 		c.TLS.CertFile, c.Backends.Servers = "old.pem", map[string]Backend{"be1": {}}
+		c.Users.SQL = map[string]SQL{"db": {}}
 		return c
 	}
 	for name, c := range map[string]struct {
@@ -78,6 +79,9 @@ func TestReloadChanges(t *testing.T) {
 		"empty list":  {func(c *Config) { c.Users.Admins = []string{} }, "", ""},
 		"certificate": {func(c *Config) { c.TLS.CertFile = "new.pem" }, "tls.cert_file", ""},
 		"TLS off":     {func(c *Config) { c.TLS.CertFile = "" }, "", "tls.cert_file"},
+		"CA":          {func(c *Config) { c.Users.SQL["db"] = SQL{CAFile: "ca.pem"} }, "users.sql.db.ca_file", ""},
+		"CA and server": {func(c *Config) { c.Users.SQL["db"] = SQL{CAFile: "ca.pem", URLs: []string{"new"}} },
+			"", "users.sql.db.urls users.sql.db.ca_file"},
 		"CA and names": {func(c *Config) { c.TLS.ClientCAFile, c.Users.Certificate = "ca.pem", []string{"upn"} },
 			"", "tls.client_ca_file users.certificate_name"},
 		"tables": {func(c *Config) {

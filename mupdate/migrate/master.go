@@ -38,6 +38,8 @@ import (
 type Config struct {
 	Address        string // HOST or HOST:PORT
 	User, Password string
+	// Reread, if set, returns the current password for each login. If it fails, Password is used.
+	Reread         func() (string, error)
 	Mechs          []string // in order of preference; empty for SCRAM, then PLAIN where it is allowed
 	AllowPlaintext bool     // PLAIN in clear, also beyond this host
 	TLS            *tls.Config
@@ -194,7 +196,12 @@ func (m *Master) recognise(c *mupdate.Client) error {
 
 // signOn chooses as a Cyrus backend does, which takes the strongest that is offered (Cyrus: backend.c).
 func (m *Master) signOn(offered []string, secured bool) (sasl.Client, error) {
-	mechs := m.cfg.Mechs
+	mechs, password := m.cfg.Mechs, m.cfg.Password
+	if m.cfg.Reread != nil {
+		if current, err := m.cfg.Reread(); err == nil {
+			password = current
+		}
+	}
 	if len(mechs) == 0 {
 		mechs = []string{auth.ScramSHA256, auth.ScramSHA1, auth.Plain}
 	}
@@ -203,10 +210,10 @@ func (m *Master) signOn(offered []string, secured bool) (sasl.Client, error) {
 			continue
 		}
 		if !strings.EqualFold(mech, auth.Plain) {
-			return auth.NewScramClient(strings.ToUpper(mech), m.cfg.User, m.cfg.Password, "")
+			return auth.NewScramClient(strings.ToUpper(mech), m.cfg.User, password, "")
 		}
 		if secured || m.cfg.AllowPlaintext {
-			return sasl.NewPlainClient("", m.cfg.User, m.cfg.Password), nil
+			return sasl.NewPlainClient("", m.cfg.User, password), nil
 		}
 	}
 	return nil, fmt.Errorf("%w among %q", mupdate.ErrNoMechanism, offered)

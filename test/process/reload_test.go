@@ -2,6 +2,7 @@ package process
 
 import (
 	"bytes"
+	"crypto/tls"
 	"encoding/base64"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"murder/internal/config"
+	"murder/internal/tlsconf/certtest"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
 	"murder/test/kit/safety"
@@ -77,10 +79,18 @@ func TestReloadAppliesOrReports(t *testing.T) {
 	const succeeded, failed = "msg=reloaded", "configuration reload failed"
 	s.cfg.Users.Admins, s.cfg.Users.Proxies = []string{"U1"}, []string{"u2"}
 	s.cfg.IMAP.MaxPerUser += 7
+	s.cfg.TLS.CertFile = certtest.Write(t, filepath.Join(t.TempDir(), "new.pem"), certtest.Issue(t, nil, "renewed", 90))
+	s.cfg.TLS.KeyFile = s.cfg.TLS.CertFile
 	s.save(succeeded)
 	if !s.actsForOthers("u1") || !s.actsForOthers("u2") {
 		t.Fatal("the new administrator and proxy cannot log in for another user")
 	}
+	conn, err := tls.Dial("tcp", s.Addr("f1", "imaps"), &tls.Config{InsecureSkipVerify: true})
+	s.must(err)
+	if name := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; name != "renewed" {
+		t.Errorf("the certificate for %s is still served", name)
+	}
+	conn.Close()
 	if log := s.Logs(10000); !strings.Contains(log, "keys=imap.max_per_user") {
 		t.Errorf("the log does not name the key that needs a restart:\n%s", log)
 	}
