@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"maps"
 
 	"murder/cluster/commit"
@@ -43,21 +44,38 @@ func withService(services map[string]string, name, address string) map[string]st
 // leader does not reach this node, it is the leader that knows the registry: a node that is not where the
 // registry says gets no entries that could tell it so.
 func (n *Node) announce(ctx context.Context, e *engine) error {
-	have, ok := n.State().Node(n.cfg.NodeID)
-	if !n.synced.Load() || n.sought.Load() != nil {
-		// Into a record of its own: that of the copy is shared with the copy.
-		var told fsm.Node
-		l, err := n.leaderLink(ctx)
-		if err == nil {
-			err = l.Call(ctx, "record", struct{}{}, &told)
+	return register(ctx, n, e, !n.synced.Load() || n.sought.Load() != nil)
+}
+
+// register writes this node's record if it differs from the local one, or with askLeader from the leader's. The leader and
+// this node's other goroutines write it too, so after a conflict it starts again from the leader's.
+func register(ctx context.Context, n *Node, e *engine, askLeader bool) error {
+	var conflict error
+	for {
+		have, _ := n.State().Node(n.cfg.NodeID)
+		if askLeader && n.leading.Load() == nil {
+			have = fsm.Node{} // its maps are shared with the replica
+			l, err := n.leaderLink(ctx)
+			if err == nil {
+				err = l.Call(ctx, "record", struct{}{}, &have)
+			}
+			if err != nil {
+				return err
+			}
 		}
-		if err != nil {
+		if conflict != nil && have.ID == "" { // it was removed, and must not register again
+			return conflict
+		}
+		err := updateRecord(ctx, n, have, n.record(e))
+		if refused, ok := errors.AsType[*commit.RefusedError](err); !ok || refused.Refusal != fsm.RefusedChanged || ctx.Err() != nil {
 			return err
 		}
-		have, ok = told, true
+		conflict, askLeader = err, true
 	}
-	want := n.record(e)
-	if ok && have.Role == want.Role && have.State == want.State && have.Address == want.Address &&
+}
+
+func updateRecord(ctx context.Context, n *Node, have, want fsm.Node) error {
+	if have.Role == want.Role && have.State == want.State && have.Address == want.Address &&
 		maps.Equal(have.Services, want.Services) && have.DurableLog == want.DurableLog &&
 		have.MinCluster == want.MinCluster && have.MaxCluster == want.MaxCluster && have.BinaryVersion == want.BinaryVersion {
 		return nil
@@ -68,7 +86,7 @@ func (n *Node) announce(ctx context.Context, e *engine) error {
 		}
 	}
 	// Others change the attributes, or remove the record: what was read may be old by now, and is sent on the
-	// condition that it is not. Refused, it is read again at the next turn.
+	// condition that it is not.
 	want.Attributes, want.Index = have.Attributes, have.Index
 	results, _, err := n.proposer.Do(ctx, "", fsm.RegisterNode{Node: want})
 	if err == nil {

@@ -30,7 +30,7 @@ func (n *Node) standDownOrBack(ctx context.Context, do string) error {
 	}
 	n.idle.Store(false)
 	n.draining.Store(false)
-	return n.announce(ctx, n.engine.Load())
+	return register(ctx, n, n.engine.Load(), true) // the local map may not show the drain yet
 }
 
 // StandDown prepares this node for its end, or for a time without clients: it is no longer ready, hands

@@ -2,12 +2,10 @@ package cluster
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
 
-	"murder/cluster/commit"
 	"murder/fsm"
 	"murder/test/kit/safety"
 )
@@ -107,9 +105,7 @@ func TestRecordOfTheLeader(t *testing.T) {
 		if err := l.propose(testContext(t), fsm.RegisterNode{Node: rec}); err != nil {
 			t.Fatal(err)
 		}
-		// The node's own periodic announcement can come first.
-		err := f1.announce(testContext(t), f1.engine.Load())
-		if refused, ok := errors.AsType[*commit.RefusedError](err); err != nil && (!ok || refused.Refusal != fsm.RefusedChanged) {
+		if err := f1.announce(testContext(t), f1.engine.Load()); err != nil {
 			t.Fatal(err)
 		}
 		if rec, _ := old.Node("f1"); len(rec.Services) > 1 {
