@@ -32,6 +32,36 @@ func ReadSnapshotHeader(r io.Reader) (SnapshotHeader, error) {
 	return readFirst(b)
 }
 
+// CheckSnapshot verifies that a snapshot is complete and that its checksums match, without building the map.
+func CheckSnapshot(r io.Reader) (SnapshotHeader, error) {
+	b, done, err := openSnapshot(r)
+	if err != nil {
+		return SnapshotHeader{}, err
+	}
+	defer done()
+	h, err := readFirst(b)
+	for err == nil {
+		switch {
+		case b.more:
+			b.buf = b.buf[:0]
+			err = b.block()
+		case b.open == sectionTrailer:
+			return h, b.end()
+		default:
+			err = b.next()
+		}
+	}
+	return h, err
+}
+
+// end checks that nothing follows the trailer.
+func (b *blockReader) end() error {
+	if _, err := b.r.ReadByte(); err != io.EOF {
+		return corrupt("snapshot has data after its end")
+	}
+	return nil
+}
+
 func openSnapshot(r io.Reader) (*blockReader, func(), error) {
 	var magic [len(snapshotMagic) + 1]byte
 	if _, err := io.ReadFull(r, magic[:]); err != nil && err != io.EOF && err != io.ErrUnexpectedEOF {
@@ -120,8 +150,8 @@ func (l *loader) load() error {
 	if l.mail.finish(); err != nil {
 		return err
 	}
-	if _, err := l.b.r.ReadByte(); err != io.EOF {
-		return corrupt("snapshot has data after its end")
+	if err := l.b.end(); err != nil {
+		return err
 	}
 	m, h := l.m, l.header
 	m.index, m.clock, m.clusterVersion = h.Index, h.Clock, h.ClusterVersion

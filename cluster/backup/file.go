@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -28,18 +29,18 @@ type Info struct {
 }
 
 // Inspect reads only the header of a backup.
-func Inspect(path string) (Info, error) {
-	h, err := readHeader(path)
-	return Info{File: path, ClusterID: h.ClusterID, Index: h.Index, Digest: h.Digest.String(), Version: h.ClusterVersion, Mailboxes: h.Mailboxes}, err
+func Inspect(r io.Reader) (Info, error) {
+	h, err := fsm.ReadSnapshotHeader(r)
+	return Info{ClusterID: h.ClusterID, Index: h.Index, Digest: h.Digest.String(), Version: h.ClusterVersion, Mailboxes: h.Mailboxes}, err
 }
 
 // Verify reads a whole backup, which checks its checksums, counts and digest.
-func Verify(path string) (Info, error) {
-	v, err := Read(path)
+func Verify(r io.Reader) (Info, error) {
+	v, err := Read(r)
 	if err != nil {
 		return Info{}, err
 	}
-	i := Info{File: path, ClusterID: v.Setting(fsm.SettingClusterID), Index: v.Index(), Digest: v.Digest().String(),
+	i := Info{ClusterID: v.Setting(fsm.SettingClusterID), Index: v.Index(), Digest: v.Digest().String(),
 		Version: v.ClusterVersion(), Mailboxes: uint64(v.Len()), Whole: true}
 	for range v.Holds {
 		i.Reservations++
@@ -66,15 +67,10 @@ func readHeader(path string) (h fsm.SnapshotHeader, err error) {
 }
 
 // Read loads a backup into memory.
-func Read(path string) (*fsm.View, error) {
-	f, err := os.Open(path)
+func Read(r io.Reader) (*fsm.View, error) {
+	m, err := fsm.ReadSnapshot(bufio.NewReaderSize(r, 1<<20))
 	if err != nil {
 		return nil, err
-	}
-	defer f.Close()
-	m, err := fsm.ReadSnapshot(bufio.NewReaderSize(f, 1<<20))
-	if err != nil {
-		return nil, fmt.Errorf("reading %s: %w", path, err)
 	}
 	return m.View(), nil
 }
@@ -89,20 +85,33 @@ type Saved struct {
 // indexMark in the name of a backup stands for its index.
 const indexMark = "{index}"
 
-// Save writes a backup atomically. "{index}" in path becomes the backup's log index.
-func Save(path string, write func(io.Writer) error) (s Saved, err error) {
-	part := strings.ReplaceAll(path, indexMark, "unfinished")
-	s.Octets, err = atomicfile.Edit(part, 0o600, write)
-	if err != nil {
-		return s, fmt.Errorf("saving a backup: %w", err)
+// Fetch returns the backup that source writes, if it is complete and intact. It is held in memory, compressed, so that a
+// corrupt one replaces nothing, and a slow reader of a pipe does not run into the node's timeout.
+func Fetch(source func(io.Writer) error) ([]byte, Saved, error) {
+	var data bytes.Buffer
+	if err := source(&data); err != nil {
+		return nil, Saved{}, fmt.Errorf("saving a backup: %w", err)
 	}
-	h, err := readHeader(part)
+	h, err := fsm.CheckSnapshot(bytes.NewReader(data.Bytes()))
+	if err != nil {
+		return nil, Saved{}, fmt.Errorf("the node sent an unusable backup, so nothing was written: %w; try another node", err)
+	}
+	return data.Bytes(), Saved{Index: h.Index, Octets: int64(data.Len())}, nil
+}
+
+// Save writes a backup to a regular file atomically. "{index}" in path becomes the backup's log index.
+func Save(path string, source func(io.Writer) error) (Saved, error) {
+	data, s, err := Fetch(source)
 	if err != nil {
 		return s, err
 	}
-	s.Index, s.File = h.Index, strings.ReplaceAll(path, indexMark, strconv.FormatUint(h.Index, 10))
-	if s.File == part {
-		return s, nil
+	s.File = strings.ReplaceAll(path, indexMark, strconv.FormatUint(s.Index, 10))
+	_, err = atomicfile.Edit(s.File, 0o600, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
+	if err != nil {
+		return s, fmt.Errorf("saving a backup: %w", err)
 	}
-	return s, os.Rename(part, s.File)
+	return s, nil
 }

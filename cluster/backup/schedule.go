@@ -126,7 +126,7 @@ func backupFiles(dir string) []string {
 	entries, _ := os.ReadDir(dir)
 	var files []string
 	for _, e := range entries {
-		if path := filepath.Join(dir, e.Name()); !backupTime(path).IsZero() {
+		if path := filepath.Join(dir, e.Name()); e.Type().IsRegular() && !backupTime(path).IsZero() {
 			files = append(files, path)
 		}
 	}

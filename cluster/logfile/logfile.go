@@ -205,6 +205,9 @@ func Compact(dataDir string) (s Sizes, err error) {
 	if err != nil {
 		return s, fmt.Errorf("compacting the log: %w: only the data directory of a coordinator has one", err)
 	}
+	if path, err = filepath.EvalSymlinks(path); err != nil { // a link to another disk stays one
+		return s, fmt.Errorf("compacting the log: %w", err)
+	}
 	s.Before = info.Size()
 	// Not read-only: of two that compact at once the second gets the lock when the first is done, or gives up, and
 	// must not write over what has taken the place of its file.

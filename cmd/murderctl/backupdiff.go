@@ -1,8 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
-	"os"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,22 +21,16 @@ func newBackupDiff(c *ctl) *cobra.Command {
 		Example: "  murderctl backup diff map.snapshot master.dump\n" +
 			"  ssh mupdate.example.org \"su cyrus -s /bin/sh -c '/usr/lib/cyrus/bin/ctl_mboxlist -d'\" | murderctl backup diff map.snapshot -",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v, err := backup.Read(args[0])
+			if args[0] == stdio && args[1] == stdio {
+				return usageError{errors.New("only one of FILE and DUMP can be standard input")}
+			}
+			v, err := readInput(cmd, args[0], backup.Read)
 			if err != nil {
 				return err
 			}
-			in := cmd.InOrStdin()
-			if args[1] != "-" {
-				f, err := os.Open(args[1])
-				if err != nil {
-					return err
-				}
-				defer f.Close()
-				in = f
-			}
-			d, err := backup.Compare(v, in)
+			d, err := readInput(cmd, args[1], func(r io.Reader) (backup.Comparison, error) { return backup.Compare(v, r) })
 			if err != nil {
-				return fmt.Errorf("reading %s: %w", args[1], err)
+				return err
 			}
 			t := output.Table{Head: []string{"DIFFERENCE", "MAILBOXES", "SUCH AS"}, Foot: fmt.Sprintf("%s here, %d there", admin.Count(d.Here, "mailbox"), d.There)}
 			if d.NoServer > 0 {

@@ -2,6 +2,8 @@ package main
 
 import (
 	"bufio"
+	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -21,10 +23,11 @@ func newBackupInspect(c *ctl) *cobra.Command {
 		Long:    "Reads only the start of the file. Use \"backup verify\" to check all of it.",
 		Example: "  murderctl backup inspect map.snapshot",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			i, err := backup.Inspect(args[0])
+			i, err := readInput(cmd, args[0], backup.Inspect)
 			if err != nil {
 				return err
 			}
+			i.File = args[0]
 			return c.show(cmd, i, backupTable(i))
 		},
 	}
@@ -33,13 +36,15 @@ func newBackupInspect(c *ctl) *cobra.Command {
 func newBackupVerify(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "verify FILE", Short: "Check a backup for corruption", Args: cobra.ExactArgs(1),
-		Long:    "Reads the whole file and verifies its checksums, counts and digest. Exits with 1 if it is corrupt.",
+		Long: "Reads the whole file and verifies its checksums, counts and digest. Exits with 1 if it is corrupt.\n" +
+			"FILE may be a pipe, or \"-\" for standard input.",
 		Example: "  murderctl backup verify map.snapshot",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			i, err := backup.Verify(args[0])
+			i, err := readInput(cmd, args[0], backup.Verify)
 			if err != nil {
 				return err
 			}
+			i.File = args[0]
 			t := backupTable(i)
 			t.Row("reservations", i.Reservations)
 			t.Row("conflicts", i.Conflicts)
@@ -73,24 +78,25 @@ func newBackupExport() *cobra.Command {
 			if !ok {
 				return usageError{fmt.Errorf("unknown format %q: want ctl_mboxlist or jsonl", format)}
 			}
-			v, err := backup.Read(args[0])
+			v, err := readInput(cmd, args[0], backup.Read)
 			if err != nil {
 				return err
 			}
-			out := cmd.OutOrStdout()
-			if to != "" {
-				f, err := os.Create(to)
-				if err != nil {
+			fill := func(out io.Writer) error {
+				w := bufio.NewWriter(out)
+				if err := write(v, w); err != nil {
 					return err
 				}
-				defer f.Close()
-				out = f
+				return w.Flush()
 			}
-			w := bufio.NewWriter(out)
-			if err := write(v, w); err != nil {
+			if path := cmp.Or(to, stdio); isStream(path) {
+				return writeStream(cmd, path, fill)
+			}
+			f, err := os.Create(to)
+			if err != nil {
 				return err
 			}
-			return w.Flush()
+			return errors.Join(fill(f), f.Close())
 		},
 	}
 	cmd.Flags().StringVar(&format, "format", "", "`format`: ctl_mboxlist or jsonl")

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/cluster/backup"
 	"murder/cluster/cutover"
 	"murder/cmd/murderctl/output"
 )
@@ -65,18 +66,21 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 	cmd.Use, cmd.Args = do, cobra.NoArgs
 	f := cmd.Flags()
 	yes := yesFlag(cmd)
-	backup := new(string)
+	file := new(string)
 	switch do {
 	case admin.MigrateFollow:
 		f.BoolVar(&req.AllowShrink, "allow-shrink", false, "import the old master's map even if it lacks most of the records here")
 	case admin.MigrateTakeover:
 		f.BoolVar(&req.OldIsGone, "old-is-gone", false, "the old master is permanently down: continue from the last state received")
-		f.StringVar(backup, "backup", "before-takeover-{index}.snapshot", "`file` for the backup that is saved first; \"\" for none")
+		f.StringVar(file, "backup", "before-takeover-{index}.snapshot", "`file` for the backup that is saved first; \"\" for none")
 	case admin.MigrateRollback:
 		f.BoolVar(&req.AcceptOld, "accept-old", false, "accept the old master's map as it is, after it has run without this cluster")
 		f.BoolVar(&req.AllowShrink, "allow-shrink", false, "with --accept-old: even if it lacks most of the records here")
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *file == stdio {
+			return usageError{errors.New("--backup needs a regular file, not standard output")}
+		}
 		begun := false
 		err := c.stream(cmd, migrateSilence, func(ctx context.Context, client *admin.Client, arrived func()) error {
 			a, err := cutover.PlanStep(ctx, client, do, req)
@@ -90,7 +94,7 @@ func newMigrateStep(c *ctl, do string, cmd *cobra.Command) *cobra.Command {
 			if err := c.mayStep(cmd, req, a, *yes); err != nil {
 				return err
 			}
-			if err := backupFirst(ctx, cmd, client, *backup, req.OldIsGone, arrived); err != nil {
+			if err := backupFirst(ctx, cmd, client, *file, req.OldIsGone, arrived); err != nil {
 				return err
 			}
 			req.Apply, req.Index = true, a.Index
@@ -169,7 +173,7 @@ func backupFirst(ctx context.Context, cmd *cobra.Command, client *admin.Client, 
 		defer cancel()
 		ctx = limited
 	}
-	s, err := saveBackup(ctx, client, file, arrived)
+	s, err := backup.Save(file, backupSource(ctx, client, arrived))
 	switch {
 	case err == nil:
 		cmd.PrintErrln("backup in " + s.File)

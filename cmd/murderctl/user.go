@@ -15,6 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"murder/cmd/murderctl/output"
+	"murder/internal/atomicfile"
 	"murder/internal/auth"
 	"murder/internal/auth/pwhash"
 	"murder/internal/config"
@@ -103,8 +104,11 @@ func newUserPasswd(file *string) *cobra.Command {
 	return cmd
 }
 
-// findUser returns the lines of the users file that are about one user.
+// findUser returns the lines of the users file that are about one user, before an edit.
 func findUser(file, name string) (found []auth.User, err error) {
+	if _, err := atomicfile.Target(file); err != nil { // reading a pipe would block
+		return nil, err
+	}
 	text, err := textfile.Read(file)
 	if err != nil {
 		return nil, err
@@ -226,7 +230,12 @@ func newUserRemove(file *string) *cobra.Command {
 		Use: "remove NAME", Short: "Remove a user from the users file", Args: cobra.ExactArgs(1),
 		Long:    "This takes effect immediately, without --yes. The user's mailboxes are not deleted.",
 		Example: "  murderctl user remove jane",
-		RunE:    func(_ *cobra.Command, args []string) error { return auth.RemoveUser(*file, canonical(*file), args[0]) },
+		RunE: func(_ *cobra.Command, args []string) error {
+			if _, err := atomicfile.Target(*file); err != nil {
+				return err
+			}
+			return auth.RemoveUser(*file, canonical(*file), args[0])
+		},
 	}
 }
 

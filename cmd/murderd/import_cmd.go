@@ -116,10 +116,13 @@ func readBackends(args []string) (files []cyrusimport.Backend, err error) {
 }
 
 func writeImported(to string, text []byte, secrets map[string]string) error {
-	if _, err := os.Stat(to); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Lstat(to); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("%s already exists: choose another file, or move it away", to)
 	}
 	for _, path := range slices.Sorted(maps.Keys(secrets)) {
+		if _, err := atomicfile.Target(path); err != nil {
+			return err
+		}
 		if have, err := os.ReadFile(path); err == nil && strings.TrimRight(string(have), "\r\n") != secrets[path] {
 			return fmt.Errorf("%s contains a different password, so nothing was written: choose another directory with --secrets, or move the file away", path)
 		}

@@ -10,8 +10,11 @@ import (
 )
 
 // Write makes fill write a file beside path, flushes it to disk, and renames it to path. It returns
-// the size. On an error path is as it was.
+// the size. On an error path is as it was. Only a regular file is replaced (see Target).
 func Write(path string, mode os.FileMode, fill func(io.Writer) error) (size int64, err error) {
+	if path, err = Target(path); err != nil {
+		return 0, err
+	}
 	return write(path, func(f *os.File) error { return f.Chmod(mode) }, fill)
 }
 

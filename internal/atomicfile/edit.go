@@ -13,8 +13,8 @@ import (
 // mode, owner and group, and a symbolic link stays one. A new one belongs to whom its directory belongs: its group can
 // read it if mode says so, unless that is only the writer's own.
 func Edit(path string, mode os.FileMode, fill func(io.Writer) error) (size int64, err error) {
-	if target, err := filepath.EvalSymlinks(path); err == nil {
-		path = target
+	if path, err = Target(path); err != nil {
+		return 0, err
 	}
 	old, err := os.Stat(path)
 	switch {

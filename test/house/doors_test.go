@@ -22,7 +22,7 @@ const maxLines = 600
 var doors = map[string]int{
 	"cluster":                     42,
 	"cluster/backends":            47,
-	"cluster/backup":              18,
+	"cluster/backup":              19,
 	"cluster/backends/balance":    10,
 	"cluster/bootstrap":           8,
 	"cluster/backends/checkup":    9,
@@ -38,7 +38,7 @@ var doors = map[string]int{
 	"cluster/search":              4,
 	"cluster/timeline":            2,
 	"cluster/backends/failover":   16,
-	"cluster/gossip":              14,
+	"cluster/gossip":              15,
 	"cluster/identity":            40,
 	"cluster/jobs":                25,
 	"cluster/jointoken":           8,

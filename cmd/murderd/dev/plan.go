@@ -203,6 +203,9 @@ func (p *plan) ofRole(role string) []*node {
 
 // write makes the files that the nodes read. Data of an earlier run stays.
 func (p *plan) write() error {
+	if info, err := os.Lstat(p.env()); err == nil && !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a regular file: move it away, or choose another --dir", p.env())
+	}
 	if err := os.Remove(p.env()); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
