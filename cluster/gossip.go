@@ -62,3 +62,14 @@ func (n *Node) find(node string) string {
 	}
 	return ""
 }
+
+// saveAddresses writes what the registry says for the next start. It must run while Raft does: without a leader, the local map
+// may be older than what was saved.
+func saveAddresses(n *Node, e *engine) {
+	if _, led := n.Leader(); led && n.synced.Load() {
+		n.rememberPeers(e)
+	}
+	if g := n.gossip.Load(); g != nil {
+		g.Save()
+	}
+}

@@ -282,6 +282,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 			n.log.Warn("stopping although no other node has become the leader", "err", err)
 		}
 		n.rememberJudgement(e)
+		saveAddresses(n, e)
 		if e.identity.Role != identity.Coordinator && n.synced.Load() {
 			// So that the next start has something to begin with.
 			if err := e.feed.keep(); err != nil {

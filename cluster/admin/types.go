@@ -115,6 +115,8 @@ type NodeStatus struct {
 	Address  string            `json:"address"`
 	Services map[string]string `json:"services,omitempty"`
 	Suffrage string            `json:"suffrage"` // voter, learner, none
+	// MovedFrom is the address that Raft still has for a node that now advertises another.
+	MovedFrom string `json:"moved_from,omitempty"`
 	// AwaitsVote says that a coordinator is to become a voter: until then the cluster has one less than it seems.
 	AwaitsVote bool   `json:"awaits_vote,omitempty"`
 	State      string `json:"state"`            // of the registry: joining, active, draining

@@ -3,11 +3,9 @@ package gossip
 import (
 	"bytes"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,8 +17,12 @@ import (
 // typed by hand.
 const KeyFile = "gossip-key"
 
-// peersFile has the gossip addresses of the members, for a start without a leader.
-const peersFile = "gossip-peers"
+// These files have the members' gossip addresses, for a start without a leader. After a member has moved, either may be the
+// first to have its new address.
+const (
+	peersFile = "gossip-peers" // from the registry
+	heardFile = "gossip-heard" // from the members themselves
+)
 
 const keyLen = 32 // AES-256
 
@@ -73,31 +75,4 @@ func (g *Gossip) UseKeys(keys ...[]byte) error {
 		}
 	}
 	return nil
-}
-
-// readPeers returns what keep has written. Without it only the registry says whom to call.
-func readPeers(dir string) map[string]string {
-	peers := make(map[string]string)
-	if data, err := os.ReadFile(filepath.Join(dir, peersFile)); err != nil || json.Unmarshal(data, &peers) != nil {
-		return map[string]string{}
-	}
-	return peers
-}
-
-// keep writes the addresses down if they have changed.
-func (g *Gossip) keep(peers map[string]string) {
-	g.mu.Lock()
-	same := maps.Equal(peers, g.keeping)
-	g.keeping = peers
-	g.mu.Unlock()
-	if same {
-		return
-	}
-	data, err := json.Marshal(peers)
-	if err == nil {
-		err = identity.WriteFile(filepath.Join(g.cfg.Dir, peersFile), data, 0o600)
-	}
-	if err != nil {
-		g.cfg.Log.Warn("cannot save the members' gossip addresses", "err", err)
-	}
 }

@@ -67,12 +67,20 @@ type Gossip struct {
 	registry Registry
 	list     *memberlist.Memberlist
 	ring     *memberlist.Keyring
+	opened   time.Time
+	expected []string      // the members of the last run
+	news     chan struct{} // a member was heard
+	calls    sync.WaitGroup
 
-	mu      sync.Mutex
-	alive   map[string]string // cluster addresses of those that are heard
-	joins   map[string]string // of those, except this node: the argument of Memberlist.Join
-	gone    map[string]bool   // who was heard once
-	keeping map[string]string // gossip addresses, as they are kept for the next start
+	saving               sync.Mutex // taken before mu
+	peersFile, heardFile addressFile
+
+	mu    sync.Mutex
+	alive map[string]string // cluster addresses of those that are heard
+	joins map[string]string // of those, except this node: the argument of Memberlist.Join
+	gone  map[string]bool   // who was heard once
+	peers addresses         // of the registry when it was last current
+	heard addresses         // where each member was last heard
 }
 
 // Open opens the gossip port.
@@ -82,7 +90,10 @@ func Open(cfg Config, registry Registry) (*Gossip, error) {
 		return nil, fmt.Errorf("gossip address: %w", err)
 	}
 	g := &Gossip{cfg: cfg, registry: registry, alive: make(map[string]string), joins: make(map[string]string),
-		gone: make(map[string]bool), keeping: readPeers(cfg.Dir)}
+		gone: make(map[string]bool), opened: time.Now(), news: make(chan struct{}, 1),
+		peersFile: readAddresses(cfg.Dir, peersFile), heardFile: readAddresses(cfg.Dir, heardFile)}
+	g.peers, g.heard = g.peersFile.saved, maps.Clone(g.heardFile.saved)
+	g.expected = slices.AppendSeq(slices.Collect(maps.Keys(g.peers)), maps.Keys(g.heard))
 	c := memberlist.DefaultLANConfig()
 	if cfg.Wide {
 		c = memberlist.DefaultWANConfig()
@@ -127,50 +138,28 @@ func splitPort(addr string) (string, int, error) {
 	return host, int(port), nil
 }
 
-// Run looks for members that are not heard, until ctx ends.
+// Run looks for members that are not heard and saves their addresses, until ctx ends.
 func (g *Gossip) Run(ctx context.Context) {
+	next := time.NewTimer(0)
+	defer next.Stop()
 	for {
-		current := g.registry.Current()
-		g.call(current)
-		pause := hurry
-		if current {
-			pause = interval
-		}
 		select {
-		case <-time.After(pause):
+		case <-next.C:
+			// Nothing waits for these: an abandoned address may take 10 s to fail (memberlist: Config.TCPTimeout).
+			for target := range g.missing() {
+				g.calls.Go(func() { _, _ = g.list.Join([]string{target}) }) // the next round retries
+			}
+			if g.registry.Current() {
+				next.Reset(interval)
+			} else {
+				g.calls.Go(g.exchange)
+				next.Reset(hurry)
+			}
+		case <-g.news:
 		case <-ctx.Done():
 			return
 		}
-	}
-}
-
-// call calls members that are not heard, where the registry has them and where they were last: without a leader the copy
-// may be old.
-func (g *Gossip) call(current bool) {
-	where := make(map[string]string)
-	g.registry.Gossiping(func(node, addr string) bool {
-		if addr != "" && node != g.cfg.Node {
-			where[node] = addr
-		}
-		return true
-	})
-	if current {
-		g.keep(where)
-	}
-	g.mu.Lock()
-	kept := maps.Clone(g.keeping)
-	g.mu.Unlock()
-	var calls sync.WaitGroup
-	for _, list := range []map[string]string{where, kept} {
-		for node, addr := range list {
-			if g.State(node) != "alive" {
-				calls.Go(func() { _, _ = g.list.Join([]string{node + "/" + addr}) }) // who does not answer is called again
-			}
-		}
-		calls.Wait()
-	}
-	if !current {
-		g.exchange()
+		g.Save()
 	}
 }
 
@@ -185,12 +174,15 @@ func (g *Gossip) exchange() {
 	}
 }
 
-// Close ends it. A node that stops for long says so.
+// Close ends it, after Run has returned. A node that stops for long says so.
 func (g *Gossip) Close(leave bool) {
 	if leave {
+		g.linger()
 		_ = g.list.Leave(leaving) // the others find out by themselves
 	}
 	g.list.Shutdown()
+	g.Save()
+	g.calls.Wait()
 }
 
 // Find returns the cluster address of a member that is heard.
@@ -228,6 +220,11 @@ func (g *Gossip) hear(m *memberlist.Node) {
 	delete(g.gone, m.Name)
 	if m.Name != g.cfg.Node {
 		g.joins[m.Name] = m.Name + "/" + m.Address()
+		g.heard[m.Name] = m.Address()
+		select {
+		case g.news <- struct{}{}:
+		default:
+		}
 	}
 }
 

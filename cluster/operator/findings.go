@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -105,7 +106,8 @@ func (f *finder) cluster(s admin.Status) {
 	}
 	switch {
 	case s.VotersUp < s.Quorum:
-		f.problem("quorum", "", "start the other coordinators; if they are permanently lost: murderd recover", "%d of %d voters respond and %d are needed: the map cannot be changed", s.VotersUp, s.Voters, s.Quorum)
+		f.problem("quorum", "", cmp.Or(s.MovedAdvice(), "start the other coordinators; if they are permanently lost: murderd recover"),
+			"%d of %d voters respond and %d are needed: the map cannot be changed", s.VotersUp, s.Voters, s.Quorum)
 		f.urgent()
 	case s.Leader == "":
 		f.problem("quorum", "", "murderctl node list", "no leader is known")

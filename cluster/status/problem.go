@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,7 +20,8 @@ func problem(s admin.Status) string {
 	}
 	switch {
 	case s.Voters > 0 && s.VotersUp < s.Quorum:
-		return fmt.Sprintf("no quorum: %d of %d voters reachable (%s): start them again; if they are permanently lost, run \"murderd recover\" on the one with the newest replica", s.VotersUp, s.Voters, strings.Join(silent, ", "))
+		next := cmp.Or(s.MovedAdvice(), `start them again; if they are permanently lost, run "murderd recover" on the one with the newest replica`)
+		return fmt.Sprintf("no quorum: %d of %d voters reachable (%s): %s", s.VotersUp, s.Voters, strings.Join(silent, ", "), next)
 	case s.Leader == "":
 		return "no leader is known at the moment"
 	}

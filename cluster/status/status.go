@@ -150,6 +150,11 @@ func (from Source) ask(ctx context.Context, self string, m *admin.NodeStatus) {
 		}
 	}
 	own.ClockAheadMS = clockAhead(own, asked, time.Now())
+	for _, s := range from.Servers {
+		if string(s.ID) == m.ID && string(s.Address) != own.Address {
+			own.MovedFrom = string(s.Address)
+		}
+	}
 	own.ID, own.Role, own.Address, own.Services = m.ID, m.Role, m.Address, m.Services
 	own.Suffrage, own.State, own.Gossip = m.Suffrage, m.State, m.Gossip
 	*m = own
