@@ -62,6 +62,7 @@ func (o *lister) arrive(item *listed) {
 // send completes and sends what has been gathered.
 func (o *lister) send() {
 	asked := make([][]*question, len(o.wait))
+	status, id := splitID(o.l.status)
 	for i := range o.wait {
 		item := &o.wait[i]
 		if item.entry.Transfer && (o.l.rights || o.l.status+o.l.metadata != "") {
@@ -84,7 +85,7 @@ func (o *lister) send() {
 		if o.l.onlyUse && item.use == "" {
 			continue
 		}
-		for _, want := range []struct{ verb, args, word string }{{"STATUS", o.l.status, "STATUS"}, {"GETMETADATA", o.l.metadata, "METADATA"}} {
+		for _, want := range []struct{ verb, args, word string }{{"STATUS", status, "STATUS"}, {"STATUS", id, "STATUS"}, {"GETMETADATA", o.l.metadata, "METADATA"}} {
 			if want.args == "" {
 				continue
 			}
@@ -109,6 +110,11 @@ func (o *lister) send() {
 			if o.s.answered(q); q.x.err != nil {
 				o.failed(q.at.Location.Server())
 			}
+		}
+		if qs := asked[i]; id != "" && len(qs) > 1 {
+			qs[0].lines, qs[1].lines = joinID(qs[0].lines, qs[1].lines), nil
+		}
+		for _, q := range asked[i] {
 			o.s.writeRaw(q.lines)
 			if q.word == "METADATA" && coversServerEntry(" "+o.l.metadata) {
 				o.s.writeServerEntry(item.ext, q.at)

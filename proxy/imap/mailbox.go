@@ -20,6 +20,9 @@ func (s *session) atMailbox(c *command) error {
 	}
 	s.noteCondstore(c.name, c.Rest())
 	x, err := s.atPlace(ext, func(e mbox.Entry) (*exchange, error) {
+		if c.name == "STATUS" {
+			return s.passStatus(e.Location.Server(), c)
+		}
 		return s.pass(e.Location.Server(), c)
 	})
 	if err != nil {

@@ -73,6 +73,7 @@ func TestWebmailReuse(t *testing.T) {
 			}
 		}
 	}
+	t.Run("mailbox ID", w.mailboxID)
 	t.Run("hung backend", w.hung)
 }
 
