@@ -37,8 +37,8 @@ func (d *daemon) current() *config.Config { return cmp.Or(d.reloaded.Load(), d.c
 
 // reload applies the keys that package config declares as reloadable.
 func (d *daemon) reload() {
-	lifecycle.Reloading()
-	defer lifecycle.Notify(lifecycle.Ready)
+	_ = lifecycle.Reloading() // tellReady has logged it if the service manager cannot be notified
+	defer func() { _ = lifecycle.Notify(lifecycle.Ready) }()
 	cfg, changes, err := d.prepareReload()
 	if err != nil {
 		d.reloaded.fail(err)

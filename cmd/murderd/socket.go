@@ -23,6 +23,9 @@ func listenUnix(path string, mode os.FileMode) (net.Listener, error) {
 		conn.Close()
 		return nil, fmt.Errorf("%s is in use: is another murderd running here?", path)
 	case errors.Is(err, syscall.ECONNREFUSED):
+		if info, err := os.Lstat(path); err == nil && info.Mode().Type() != os.ModeSocket {
+			return nil, fmt.Errorf("%s exists and is not a socket: move it away, or configure another path", path)
+		}
 		if err := os.Remove(path); err != nil {
 			return nil, err
 		}

@@ -64,3 +64,14 @@ func TestSocket(t *testing.T) {
 		})
 	}
 }
+
+func TestSocketReplacesNoFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "s")
+	if err := os.WriteFile(path, []byte("data"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, refusal := listenUnix(path, 0o600)
+	if text, err := os.ReadFile(path); refusal == nil || string(text) != "data" {
+		t.Errorf("listening: %v; the file has %q, %v", refusal, text, err)
+	}
+}
