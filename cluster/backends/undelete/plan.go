@@ -204,6 +204,9 @@ func notes(ns mbox.Namespace, folders []Folder, kept int) (list []string) {
 	if slices.ContainsFunc(folders, func(f Folder) bool { return cyrussync.IsSetAside(ns, f.Copy) }) {
 		list = append(list, "A date in 2038 marks a copy that a failover has set aside. It may be from an earlier user of the name: check that first.")
 	}
+	if former, next := folders[0].owners(ns); former != next {
+		list = append(list, "The former owner loses all rights, and the new owner, if any, gets them. Other users keep theirs.")
+	}
 	if others := kept - len(folders); others > 0 {
 		list = append(list, fmt.Sprintf("Left as they are: %s. murderctl mailbox show lists them, and --all includes the same user's if their names are free.", admin.Count(others, "other deleted folder")))
 	}

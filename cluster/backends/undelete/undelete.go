@@ -102,7 +102,7 @@ func (s *Service) rename(ctx context.Context, folders []Folder) error {
 			defer c.Close()
 			clients[f.Server] = c
 		}
-		switch err := c.Rename(ctx, f.Copy, f.Name); {
+		switch err := restore(ctx, c, f); {
 		case errors.As(err, new(*imapclient.StatusError)) && !f.Name.IsInbox():
 			refused = append(refused, fmt.Errorf("%s: %w", f.Name, err))
 		case err != nil:
