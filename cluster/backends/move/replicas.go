@@ -194,10 +194,10 @@ func replicationAdvice(from, to mbox.Server) string {
 
 // checkPair refuses a route along which replication has run, in either direction. XFER logs the deletion of the user at the
 // source, and a sync_client replays it whenever it starts (Cyrus: sync_support.c, do_unuser).
-func checkPair(v *fsm.View, from, to mbox.Server) error {
-	for _, l := range [...]link{{from, to}, {to, from}} {
-		if slices.Contains(directPrimaries(v, l.to), l.from) {
-			return l.refusal()
+func (w *worker) checkPair() error {
+	for _, l := range [...]link{{w.From, w.To}, {w.To, w.From}} {
+		if !w.logCleared() && slices.Contains(directPrimaries(w.host.State(), l.to), l.from) {
+			return jobs.Permanent(l.refusal())
 		}
 	}
 	return nil

@@ -19,8 +19,8 @@ import (
 
 // checkUndeclared refuses a route with that sign. It records the pair, so that the refusal outlasts the copy.
 func (w *worker) checkUndeclared(ctx context.Context) error {
-	if w.logCleared() || knownPair(w.host.State(), w.From, w.To) {
-		return nil
+	if knownPair(w.host.State(), w.From, w.To) {
+		return w.checkPair() // a parallel move may just have recorded it
 	}
 	names, err := w.unexplainedCopies(ctx)
 	if err != nil {
@@ -38,6 +38,9 @@ func (w *worker) checkUndeclared(ctx context.Context) error {
 		for _, c := range copies {
 			if !slices.ContainsFunc(originals, func(f cyrusadmin.Folder) bool { return f.UniqueID == c.UniqueID }) {
 				continue
+			}
+			if w.logCleared() {
+				return w.admin.ClearReplication(ctx, w.From, w.To)
 			}
 			if err := w.admin.RememberReplication(ctx, w.From, w.To); err != nil {
 				return err

@@ -118,7 +118,7 @@ func (w *worker) run(ctx context.Context) error {
 	if err := w.awaitReplica(ctx); err != nil {
 		return err
 	}
-	if err := w.pair.CheckUnshared(ctx); err != nil {
+	if err := cmp.Or(w.pair.CheckUnshared(ctx), w.checkPair()); err != nil {
 		return err
 	}
 	if err := w.hold(ctx); err != nil {
@@ -230,8 +230,8 @@ func (w *worker) prepare(ctx context.Context) error {
 	case v.Standby(w.From) || v.Standby(w.To):
 		return jobs.Permanent(fmt.Errorf("%s or %s is now a replica: see murderctl backend list", w.From, w.To))
 	}
-	if err := checkPair(v, w.From, w.To); err != nil && !w.logCleared() {
-		return jobs.Permanent(err)
+	if err := w.checkPair(); err != nil {
+		return err
 	}
 	if err := w.releaseStrays(ctx, v); err != nil {
 		return err
