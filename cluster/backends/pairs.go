@@ -116,7 +116,8 @@ func FormerPrimaries(v *fsm.View, server mbox.Server) (logging, cleared []mbox.S
 // Site returns what cyrussync.Delete must know about the cluster. Each has a Probe of its own, which reuses its results.
 func (a Admin) Site() cyrussync.Site {
 	h := a.r.host
-	return cyrussync.Site{Dialer: a, Guard: a.guard, Peers: a.peers, Lost: a.lost, Log: h.Log, Probe: &cyrussync.Probe{Owner: fmt.Sprint(h.ID, " ", a.reach)}}
+	return cyrussync.Site{Dialer: a, Guard: a.guard, Peers: a.peers, Lost: a.lost, Served: a.served, Log: h.Log,
+		Probe: &cyrussync.Probe{Owner: fmt.Sprint(h.ID, " ", a.reach)}}
 }
 
 func (a Admin) guard(ctx context.Context, name mbox.Name, at mbox.Server) error {
@@ -139,6 +140,17 @@ func (a Admin) lost(root mbox.Name, at mbox.Server) (name mbox.Name) {
 		return name == ""
 	})
 	return name
+}
+
+func (a Admin) served(root mbox.Name, at mbox.Server) (names []mbox.Name) {
+	v := a.r.host.State()
+	mbox.Subtree(v, root, func(e mbox.Entry) bool {
+		if e.State == mbox.Active && e.Location.Server() == v.CurrentName(at) && fsm.MoveRoot(e.Name) == root {
+			names = append(names, e.Name)
+		}
+		return root.IsInbox() // a shared mailbox is a root of its own
+	})
+	return names
 }
 
 func (a Admin) peers(server mbox.Server) (peers cyrussync.Peers) {

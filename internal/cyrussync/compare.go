@@ -150,6 +150,33 @@ func (p *Pair) checkReplicaNamesake(ctx context.Context, root cyrusadmin.Folder)
 	return ctx.Err()
 }
 
+// firstUnreadable returns one of the names that a backend lists but cannot open, or "". Cyrus omits its state without an error
+// (sync_support.c, sync_mailbox_byentry), as it does for a folder that was deleted.
+func firstUnreadable(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) (mbox.Name, error) {
+	folders, err := c.States(ctx, names)
+	if err != nil || len(folders) == len(names) {
+		return "", err
+	}
+	naming, err := c.Naming(ctx)
+	if err != nil {
+		return "", err
+	}
+	opened := byName(folders)
+	for _, name := range names {
+		if opened[name].Name != "" {
+			continue
+		}
+		answers, err := c.ACLs(ctx, []mbox.Extern{naming.External(name)})
+		if err != nil {
+			return "", err
+		}
+		if answers[0].Presence == cyrusadmin.Present {
+			return name, nil
+		}
+	}
+	return "", nil
+}
+
 // firstBehind describes the first of the wanted folders that is missing among the others, or has fewer UIDs there.
 func firstBehind(wanted, folders []cyrusadmin.Folder) string {
 	have := byUniqueID(folders)

@@ -51,6 +51,10 @@ type Site struct {
 	Peers func(mbox.Server) Peers
 	// Lost returns a mailbox below a root that a backend has lost, or "".
 	Lost func(root mbox.Name, at mbox.Server) mbox.Name
+	// Served returns the mailboxes below a root that the map has on a backend. Lost requires it.
+	Served func(root mbox.Name, at mbox.Server) []mbox.Name
+	// DuplicateIDs are unique IDs that several of the source's mailboxes have. Rescue cannot tell whose mail those hold.
+	DuplicateIDs map[string]bool
 	// Flush waits, for a few seconds at most, until a backend's replica has all its changes.
 	Flush func(ctx context.Context, backend mbox.Server)
 	Probe *Probe
@@ -185,7 +189,7 @@ func (d Deletion) checkWithoutProbe(ctx context.Context) error {
 	if d.InUse != nil && address(d.InUse) == address(d.Copy) {
 		return sameServer(d.InUse, d.Copy)
 	}
-	if err := cmp.Or(d.checkNotLost(), d.checkDeletedFolders(ctx)); err != nil {
+	if err := cmp.Or(d.checkNotLost(ctx), d.checkDeletedFolders(ctx)); err != nil {
 		return err
 	}
 	isLive := func(f cyrusadmin.Folder) bool { return !d.Copy.Namespace().IsDeleted(f.Name) }
@@ -213,14 +217,23 @@ func (d Deletion) checkWithoutProbe(ctx context.Context) error {
 }
 
 // checkNotLost precedes the comparisons that take an absent folder for one that the user has deleted.
-func (d Deletion) checkNotLost() error {
+func (d Deletion) checkNotLost(ctx context.Context) error {
 	if d.Force || d.InUse == nil || d.Lost == nil || d.Had == nil && d.leftovers == nil {
 		return nil
 	}
 	if name := d.Lost(d.Root, server(d.InUse)); name != "" {
 		return keep(ErrLost, "%s has lost %s, so this may be the only copy: see murderctl doctor", server(d.InUse), name)
 	}
-	return nil
+	served := d.Served(d.Root, server(d.InUse))
+	if d.byMove { // other damage must not prevent an abort
+		copied := byName(d.Folders)
+		served = slices.DeleteFunc(served, func(name mbox.Name) bool { return copied[name].Name == "" })
+	}
+	name, err := firstUnreadable(ctx, d.InUse, served)
+	if name != "" {
+		return keep(ErrLost, "%s cannot open %s, so this may be the only copy: restore it there", server(d.InUse), name)
+	}
+	return at(d.InUse, err)
 }
 
 // checkDeletedFolders keeps a copy with a deleted folder whose removal a sync_client would repeat on a backend in service.

@@ -6,9 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 
@@ -75,14 +73,14 @@ func (p *Pair) rescueInto(ctx context.Context, fo Failover, root, into mbox.Name
 	}
 	r := &rescue{Pair: p, dryRun: dryRun, known: &spool{dir: p.TempDir}, unread: homes,
 		homeByID: byUniqueID(homes), homeByName: byName(homes), root: homes[0], rootHere: undeleted(ns, root),
-		had: fo.received(homes[0]), unreadHere: slices.Clone(folders)}
+		had: fo.received(homes[0]), unreadHere: slices.Clone(folders), hereByID: byUniqueID(folders), left: map[folderUID]bool{}}
 	defer r.known.close()
 	r.sameOwner = folders[0].Name == r.rootHere && folders[0].Identity() == homes[0].Identity()
 	if err := p.lowerToCommon(ctx, r.had, folders, r.homeByID); err != nil {
 		return Rescued{}, err
 	}
 	done := received{}
-	for _, f := range folders {
+	for _, f := range deletedLast(ns, folders) {
 		home, isThere := r.homeByID[f.UniqueID]
 		if _, noted := r.had[f.UniqueID]; r.had.covers(f) || f.SameMessages(home) || ns.IsDeleted(f.Name) && (isThere || noted) {
 			continue
@@ -183,6 +181,8 @@ type rescue struct {
 	*Pair
 	dryRun     bool
 	homeByID   map[string]cyrusadmin.Folder
+	hereByID   map[string]cyrusadmin.Folder // the source's folders
+	left       map[folderUID]bool           // messages whose expunge was replicated
 	homeByName map[mbox.Name]cyrusadmin.Folder
 	root       cyrusadmin.Folder // at the target
 	rootHere   mbox.Name         // its name at the source, as it was before any deletion
@@ -198,33 +198,13 @@ type rescue struct {
 // another person after a deletion or a rename, and Cyrus keeps the deleted folders of all its owners side by side.
 func (r *rescue) isOwn(f cyrusadmin.Folder) bool {
 	ns := r.Source.Namespace()
+	if r.DuplicateIDs[f.UniqueID] {
+		return false
+	}
 	if home, ok := r.homeByID[f.UniqueID]; ok && home.Identity() == f.Identity() && !ns.IsDeleted(home.Name) {
 		return true
 	}
 	return r.sameOwner && !ns.IsDeleted(f.Name)
-}
-
-// learn remembers a folder's messages up to a UID.
-func (r *rescue) learn(ctx context.Context, c *cyrusadmin.Client, name mbox.Name, upTo uint32) error {
-	if upTo == 0 {
-		return nil
-	}
-	list, err := r.dump(ctx, c, name)
-	if err != nil {
-		return err
-	}
-	defer list.close()
-	return eachRecord(list, func(record cyrusadmin.Record) error {
-		if record.UID > upTo {
-			return nil
-		}
-		return r.remember(record)
-	})
-}
-
-func (r *rescue) remember(record cyrusadmin.Record) error {
-	_, err := io.WriteString(r.known, record.GUID+"\n")
-	return err
 }
 
 // eachLate calls each for the messages of f that replication has not brought to home.
@@ -297,15 +277,8 @@ func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candida
 	if len(candidates) == 0 {
 		return nil
 	}
-	for ; len(r.unread) > 0; r.unread = r.unread[1:] { // only now, because most users have no candidates
-		if err := r.learn(ctx, r.Target, r.unread[0].Name, math.MaxUint32); err != nil {
-			return err
-		}
-	}
-	for ; len(r.unreadHere) > 0; r.unreadHere = r.unreadHere[1:] { // the target may have purged them since
-		if err := r.learn(ctx, r.Source, r.unreadHere[0].Name, r.had[r.unreadHere[0].UniqueID].uid); err != nil {
-			return err
-		}
+	if err := r.learnFor(ctx, f); err != nil { // only now, because most users have no candidates
+		return err
 	}
 	unknown := make(map[string]bool, len(candidates))
 	for _, record := range candidates {

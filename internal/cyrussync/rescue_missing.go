@@ -122,7 +122,7 @@ func (p *Pair) CopyMissing(ctx context.Context, fo Failover, root mbox.Name, m M
 		}
 		// The source's ACL may be older than the map's. A folder that the map lacks may have been renamed or deleted since.
 		if copied, acls[f.Name] = append(copied, f), f.ACL; missing {
-			acls[f.Name] = commonACL(f, acl)
+			acls[f.Name] = CommonACL(f, acl)
 		} else if whole && !ns.IsDeleted(f.Name) {
 			acls[f.Name] = cmp.Or(ownersRights(f), NoRights)
 		}
@@ -146,8 +146,8 @@ func (p *Pair) sourceFoldersAmong(ctx context.Context, root mbox.Name, among []m
 	return folders, at(p.Source, cmp.Or(err, p.record(root, folders)))
 }
 
-// commonACL returns the rights that both a folder and the map grant. A renamed user has rights only in the map.
-func commonACL(f cyrusadmin.Folder, mapped mbox.ACL) mbox.ACL {
+// CommonACL returns the rights that both a folder and the map grant. A renamed user has rights only in the map.
+func CommonACL(f cyrusadmin.Folder, mapped mbox.ACL) mbox.ACL {
 	if ownersRights(f) == "" {
 		f.ACL += ownersRights(cyrusadmin.Folder{Name: f.Name, ACL: mapped})
 	}

@@ -102,7 +102,7 @@ func checkRenamed(ctx context.Context, site Site, holder mbox.Server, root mbox.
 	}
 	site.Index = nil // its listing may be from before the rename
 	d := Deletion{Site: site, InUse: c, Root: root, leftovers: &l}
-	if err := d.checkNotLost(); err != nil {
+	if err := d.checkNotLost(ctx); err != nil {
 		return err
 	}
 	_, _, err = d.checkArrived(ctx)

@@ -3,6 +3,9 @@
 package moves
 
 import (
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"murder/test/kit/safety"
@@ -63,4 +66,66 @@ func TestDiscardKeepsSetAsideMail(t *testing.T) {
 	if left := s.as(t, s.be1, "cyrus", `LIST "" DELETED.user.lee.7FFFF000`); left != "" {
 		t.Errorf("a replicated inbox is kept: %s", left)
 	}
+}
+
+// The replica learns that the messages have left their folders, but not where they went.
+func TestReturnRecoversMailThatWasFiledLate(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "pat")
+	s.as(t, s.be1, "cyrus", "CREATE user.pat", "CREATE user.pat.a", "CREATE user.pat.b", "CREATE user.pat.c", "CREATE user.pat.kept")
+	sources := []string{"INBOX.a", "INBOX.b", "INBOX.c"}
+	for _, folder := range sources {
+		s.put(t, s.be1, "pat", folder, folder)
+	}
+	s.replay(t)
+	for _, folder := range sources {
+		s.as(t, s.be1, "pat", "SELECT "+folder, "MOVE 1 INBOX.kept")
+	}
+	s.exec(t, s.be1, "sync_client", "-L", "-m", "user.pat.b")
+	s.as(t, s.be1, "pat", "DELETE INBOX.a")
+	s.failOver(t)
+	s.as(t, s.be2, "pat", "SELECT INBOX.c", `STORE 1 +FLAGS \Deleted`, "CLOSE") // this one must not come back
+	for range 2 {
+		s.ctl(t, "backend", "return", s.be1.Server, "--yes")
+		s.wantMail(t, "pat", "INBOX.kept", "INBOX.a", "INBOX.b")
+	}
+}
+
+func TestDiscardKeepsWhatTheSuccessorCannotOpen(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "pat")
+	s.as(t, s.be1, "cyrus", "CREATE user.pat", "CREATE user.pat.work")
+	s.put(t, s.be1, "pat", "INBOX.work", "only")
+	s.replay(t)
+	s.failOver(t)
+	noError(t, os.Remove(filepath.Join(s.exec(t, s.be2, "mbpath", "user.pat.work"), "cyrus.index")))
+	s.refused(t, "cannot open user.pat.work", "backend", "return", s.be1.Server, "--discard", "--yes")
+	s.wantCopies(t, s.be1, "pat", "INBOX.work", 1, "only")
+}
+
+func TestDiscardKeepsFoldersWithOneDirectory(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "kim", "lee")
+	sameID := " (MAILBOXID " + strings.Repeat("a", 24) + ")"
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.lee", "CREATE user.kim.work"+sameID)
+	s.replay(t)
+	s.as(t, s.be1, "cyrus", "CREATE user.lee.work"+sameID)
+	s.put(t, s.be1, "lee", "INBOX.work", "private")
+	s.failOver(t)
+	s.refused(t, "user.kim.work", "backend", "return", s.be1.Server, "--discard", "--yes")
+	s.wantCopies(t, s.be1, "lee", "INBOX.work", 1, "private")
+	s.wantMail(t, "kim", "INBOX.work")
+}
+
+func TestUndeleteGivesTheRightsToTheNewOwner(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "jane", "boss")
+	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.work", "CREATE user.boss")
+	s.put(t, s.be1, "jane", "INBOX.work", "earlier")
+	s.as(t, s.be1, "cyrus", "SETACL user.jane cyrus x", "DELETE user.jane", "CREATE user.jane")
+	s.ctl(t, "mailbox", "undelete", "jane", "--to", "user.boss.Jane", "--yes")
+	s.AwaitEqual(t)
+	s.wantNoAccess(t, "jane", "user.boss.Jane")
+	s.wantNoAccess(t, "jane", "user.boss.Jane.work")
+	s.wantMail(t, "boss", "INBOX.Jane.work", "earlier")
 }

@@ -105,7 +105,7 @@ func (a alignment) decide(v *fsm.View, backend mbox.Server, since uint64, names 
 			}
 		case len(lives) == 1 && only.name != name:
 			a.aside[name] = time.Time{}
-		case isRoot && h.since > 0 && only.createdIndex > h.since && len(h.former[name]) == 0:
+		case isRoot && (h.since > 0 || h.cut[name]) && only.createdIndex > h.since && len(h.former[name]) == 0:
 			created[name] = only.createdAt
 		case isRoot && h.incomplete(e):
 			a.aside[name] = time.Time{}

@@ -13,11 +13,13 @@ import (
 )
 
 // checkReadable refuses a user with a folder that is listed but not among folders. Cyrus silently omits a folder that it
-// cannot open (sync_support.c, sync_mailbox_byentry), so its mail has not been compared.
+// cannot open (sync_support.c, sync_mailbox_byentry), so its mail has not been compared. Nor has that of a shared directory.
 func (r *recovery) checkReadable(root mbox.Name, folders []cyrusadmin.Folder) error {
 	read := make(map[mbox.Name]bool, len(folders))
 	for _, f := range folders {
-		read[f.Name] = true
+		if read[f.Name] = true; r.site.DuplicateIDs[f.UniqueID] {
+			return refusal(fmt.Sprintf("%s has the same unique ID and files as another mailbox", f.Name))
+		}
 	}
 	for _, name := range r.listed[root] {
 		if !read[name] {
@@ -25,6 +27,20 @@ func (r *recovery) checkReadable(root mbox.Name, folders []cyrusadmin.Folder) er
 		}
 	}
 	return nil
+}
+
+// duplicateIDs returns the unique IDs of mailboxes that have one directory, as they do from Cyrus 3.6 on.
+func duplicateIDs(ctx context.Context, c *cyrusadmin.Client) (map[string]bool, error) {
+	seen, twice := map[string]bool{}, map[string]bool{}
+	if !c.HasSieveFolders() || !c.HasIDs() {
+		return twice, nil
+	}
+	return twice, c.IDs(ctx, func(_ mbox.Extern, id string) {
+		if seen[id] {
+			twice[id] = true
+		}
+		seen[id] = true
+	})
 }
 
 // discard deletes a user from the old backend. Compared are its folders there, as they were before the recovery.

@@ -53,6 +53,9 @@ func (r *recovery) survey(ctx context.Context) error {
 			return err
 		}
 	}
+	if r.site.DuplicateIDs, err = duplicateIDs(ctx, p.Source); err != nil {
+		return err
+	}
 	for _, name := range r.probes {
 		if err := cyrussync.DeleteProbe(ctx, p.Source, name); err != nil {
 			return err

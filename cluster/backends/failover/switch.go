@@ -136,7 +136,7 @@ func describeFailover(v *fsm.View, r Report, aligned alignment, alive, isOff boo
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
 	if historySince(v, marker.Last(v, mbox.Server(r.Backend), mbox.Server(r.Replica)).Index).blind() {
 		line("The replica is not known to have been up to date within the map's history. If its replication stopped long ago, a name " +
-			"that was reused since then opens the earlier owner's mail: check that it has recent mail first.")
+			"that was reused since then opens the earlier owner's mail: check that it has recent mail first. Rights that it lacks are dropped.")
 	}
 	doubted := aligned.doubted()
 	if n := len(aligned.renames) + len(aligned.aside) - len(doubted); n > 0 {

@@ -232,7 +232,11 @@ func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, h h
 	}
 	folders, err := replica.States(ctx, doubtful)
 	for _, f := range folders {
-		acls[f.Name] = cmp.Or(acls[f.Name].Common(f.ACL), cyrussync.NoRights)
+		if l := h.current[f.Name]; l != nil && l.earlierName != "" && fsm.MoveRoot(l.earlierName) != fsm.MoveRoot(f.Name) {
+			acls[f.Name] = cyrussync.CommonACL(f, acls[f.Name]) // the replica's ACL may have the owner's former name
+		} else {
+			acls[f.Name] = cmp.Or(acls[f.Name].Common(f.ACL), cyrussync.NoRights)
+		}
 	}
 	return err
 }
