@@ -81,6 +81,8 @@ func findingTrouble(f admin.Finding, s admin.Status) trouble {
 		t.Title = "Node " + f.Subject + " is out of service"
 	case f.Kind == "backup" && f.Subject == "":
 		t.Title = "No backups are scheduled"
+	case f.Kind == "configuration":
+		t.Title = "The running settings differ from the files"
 	case f.Kind == "open-files":
 		t.Title = "The limit on open files is too low"
 	case f.Kind == "version" && f.Subject == "":

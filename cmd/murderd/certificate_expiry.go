@@ -56,7 +56,7 @@ func (d *daemon) certificateFindings() (findings []admin.Finding) {
 			Next: "renew it; it is reloaded when the file changes"}
 		switch {
 		case e.Err != nil:
-			f.Detail = fmt.Sprintf("%s: the files on disk are not in use, and the next start may fail: %v", e.Use, e.Err)
+			f.Detail = fmt.Sprintf("%s: the files on disk are invalid, so any earlier ones stay in use, and the next start may fail: %v", e.Use, e.Err)
 			f.Next = "correct the files, and make them readable for murderd's user; loading is retried automatically"
 		case !e.Soon(), slices.ContainsFunc(list, func(other tlsconf.Entry) bool { return covers(other, e) }):
 			continue

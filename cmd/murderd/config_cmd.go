@@ -75,9 +75,12 @@ func newConfigCheck() *cobra.Command {
 				return fmt.Errorf("before you downgrade this node to version %s, remove these keys and restore the settings that they replaced:\n%w", *other, unknown)
 			}
 		}
+		if err := checkFiles(c); err != nil {
+			return fmt.Errorf("the configuration cannot be used: %w", err)
+		}
 		verdict := "good"
 		if len(advice.CertificateNotes(c)) > 0 {
-			verdict = "valid, but a certificate needs attention"
+			verdict = "valid, but a certificate needs renewal"
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s (node %s, role %s)\n", *file, verdict, c.Node.ID, c.Node.Role)
 		return err

@@ -1,10 +1,11 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -69,21 +70,35 @@ func (d *daemon) prepareReload() (cfg *config.Config, changes config.Changes, er
 		return nil, changes, err
 	}
 	cfg, changes = d.current().Reload(next)
-	switch {
-	case len(bytes.TrimSpace(text)) == 0 && len(changes.Applied) > 0: // as a full disk leaves it
-		return nil, changes, fmt.Errorf("%s is empty", d.file)
-	case next.Node.Role != cfg.Node.Role: // the role decides the defaults of other keys
-		return nil, changes, fmt.Errorf("node.role has changed from %s to %s, which needs a restart", cfg.Node.Role, next.Node.Role)
+	// A truncated file has defaults in their place, and would remove identities and backends.
+	for _, key := range []string{"node.id", "node.role", "node.data_dir"} {
+		if slices.Contains(changes.NeedRestart, key) {
+			return nil, changes, fmt.Errorf("%s has changed: check that this is the node's own, complete file; an intended change needs a restart", key)
+		}
 	}
-	errs := []error{checkCertificates(cfg)}
+	if !setsAKey.Match(text) && len(changes.Applied) > 0 {
+		return nil, changes, fmt.Errorf("%s is empty, or has only comments", d.file)
+	}
+	return cfg, changes, checkFiles(cfg)
+}
+
+var setsAKey = regexp.MustCompile(`(?m)^[^#\n]*=`)
+
+// checkFiles loads the certificates and passwords without which a start or a reload fails.
+func checkFiles(cfg *config.Config) error {
+	if err := checkCertificates(cfg); err != nil {
+		return err
+	}
+	trial := &daemon{cfg: cfg}
 	if cfg.Serves() {
-		_, err := d.frontendSettings(&cfg.Backends)
-		errs = append(errs, err)
+		if _, err := trial.frontendSettings(&cfg.Backends); err != nil {
+			return err
+		}
 	}
-	if d.authenticatesBackends() {
-		errs = append(errs, new(identities).load(&cfg.MUPDATE))
+	if trial.authenticatesBackends() {
+		return trial.identities.load(&cfg.MUPDATE)
 	}
-	return cfg, changes, errors.Join(errs...)
+	return nil
 }
 
 // apply fails only if a file has changed since prepareReload.
@@ -141,7 +156,7 @@ func (d *daemon) registerReload(h *clusterservice.Host) {
 
 func (d *daemon) reloadFindings() (list []admin.Finding) {
 	add := func(detail, next string, since time.Time) {
-		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "configuration", Subject: d.cfg.Node.ID, Detail: detail, Next: next, Since: since})
+		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "configuration", Subject: d.file, Detail: detail, Next: next, Since: since})
 	}
 	for _, err := range d.users.fileErrors() {
 		add(fmt.Sprintf("logins use the earlier contents of a file: %v", err), "repair the file; it is reloaded automatically", time.Time{})

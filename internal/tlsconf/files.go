@@ -1,6 +1,7 @@
 package tlsconf
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Paths names PEM files that are loaded together: a certificate with its key, CAs, or both.
@@ -22,20 +24,42 @@ type Files struct {
 }
 
 type content struct {
-	sums   [3][sha256.Size]byte
-	pair   tls.Certificate
-	expiry Expiry // of pair
-	pool   *x509.CertPool
-	cas    []Expiry
+	sums      [3][sha256.Size]byte
+	pair      tls.Certificate
+	expiry    Expiry // of pair
+	pool      *x509.CertPool
+	cas       []Expiry
+	truncated string // a file that ends inside a block, which package pem skips
 	// clients has the CAs that have verified client certificates. New content starts without any.
 	clients sightings
+}
+
+// flaw returns why peers may fail with content that can be parsed.
+func (c *content) flaw() error {
+	const clockSlack = time.Minute
+	switch leaf := c.pair.Leaf; {
+	case c.truncated != "":
+		return fmt.Errorf("%s is truncated: its last block has no END line", c.truncated)
+	case leaf != nil && time.Until(leaf.NotBefore) > clockSlack:
+		return fmt.Errorf("the certificate is not valid before %s", leaf.NotBefore.UTC().Format("2006-01-02 15:04 MST"))
+	}
+	return nil
 }
 
 // Open loads files once. Inventory.Open returns files that are kept up to date.
 func Open(paths Paths) (*Files, error) {
 	f := &Files{paths: paths}
-	_, err := f.refresh()
-	return f, err
+	return f, f.ensureLoaded()
+}
+
+// ensureLoaded fails only if there is no content to use.
+func (f *Files) ensureLoaded() error {
+	if f.content.Load() == nil {
+		if _, err := f.refresh(); f.content.Load() == nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Certificate returns the certificate with its chain and key.
@@ -67,7 +91,9 @@ func (f *Files) refresh() (changed bool, err error) {
 	old, failed := f.content.Load(), f.err()
 	c, err := f.paths.load(old)
 	if err == nil {
-		f.content.Store(c)
+		if err = c.flaw(); err == nil || old == nil { // a node must still start with it
+			f.content.Store(c)
+		}
 	}
 	f.failure.Store(new(err))
 	return f.content.Load() != old || fmt.Sprint(err) != fmt.Sprint(failed), err
@@ -83,6 +109,9 @@ func (p Paths) load(old *content) (c *content, err error) {
 		}
 		if texts[i], err = readPEM(file); err != nil {
 			return nil, fmt.Errorf("loading %s: %w", [...]string{"certificate", "key", "CA certificates"}[i], err)
+		}
+		if bytes.LastIndex(texts[i], []byte("-----BEGIN")) > bytes.LastIndex(texts[i], []byte("-----END")) {
+			c.truncated = file
 		}
 		c.sums[i] = sha256.Sum256(texts[i])
 	}

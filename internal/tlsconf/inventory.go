@@ -79,10 +79,8 @@ func (inv *Inventory) at(paths Paths) *Files {
 
 // Open returns files that are kept up to date while a use names them. It fails only if they have never been loaded.
 func (inv *Inventory) Open(paths Paths) (f *Files, err error) {
-	if f = inv.at(paths); f.content.Load() == nil {
-		_, err = f.refresh()
-	}
-	return f, err
+	f = inv.at(paths)
+	return f, f.ensureLoaded()
 }
 
 func (inv *Inventory) snapshot() ([]Use, map[Paths]*Files, map[string]*Trust) {

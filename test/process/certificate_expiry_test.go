@@ -30,17 +30,24 @@ func TestCertificateExpiry(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), patience)
 		defer cancel()
 		await(t, ctx, fmt.Sprintf("%q present: %v", text, present), func() error {
-			if got := get(); strings.Contains(got, text) != present {
+			if got := get(); got == "" || strings.Contains(got, text) != present {
 				return fmt.Errorf("got %s", got)
 			}
 			return nil
 		})
 	}
 	doctor := func() string {
-		out, err := c.Murderctl(t.Context(), "c1", "doctor")
-		return strings.Join(strings.Fields(fmt.Sprint(string(out), err)), " ")
+		out, _ := c.Murderctl(t.Context(), "c1", "doctor") // it fails if there are findings
+		return strings.Join(strings.Fields(string(out)), " ")
 	}
-	metrics := func(id string) func() string { return func() string { return fmt.Sprint(c.Metrics(t.Context(), id)) } }
+	metrics := func(id string) func() string {
+		return func() string {
+			if all, err := c.Metrics(t.Context(), id); err == nil {
+				return fmt.Sprint(all)
+			}
+			return ""
+		}
+	}
 
 	port := fmt.Sprint(certtest.Serve(t, backend.Load))
 	d.run("backend", "add", "extra", "--host", "127.0.0.1", "--tls", "implicit", "--imap", port, "--lmtp", port, "--pop3", port, "--sieve", port)
@@ -60,7 +67,7 @@ func TestCertificateExpiry(t *testing.T) {
 	until(doctor, `"be1" expires`, false)
 	d.run("backend", "remove", "extra", "--yes")
 	until(metrics("c1"), `use="backend"`, false)
-	until(doctor, "not in use", true)
+	until(doctor, "files on disk are invalid", true)
 	certtest.Write(t, served, certtest.Issue(t, root, "mail", 90))
 	until(doctor, served, false)
 

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"encoding/base64"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -97,11 +98,14 @@ func TestReloadAppliesOrReports(t *testing.T) {
 	s.awaitDoctor("need a restart: imap.max_per_user", true)
 
 	s.write([]byte("[users\n"), failed)
-	s.write(nil, failed)
+	s.write([]byte("# Managed by Ansible\n[node]\nrole = 'frontend'\n"), failed)
 	s.cfg.Users.Admins, s.cfg.Users.Proxies = nil, nil
 	s.cfg.Backends.Default.CAFile = filepath.Join(t.TempDir(), "ca.pem")
 	s.must(os.WriteFile(s.cfg.Backends.Default.CAFile, []byte("no certificate"), 0o600))
 	s.save(failed)
+	if out, err := exec.CommandContext(t.Context(), binary(t), "config", "check", "--config", s.Env("F1_CONFIG")).CombinedOutput(); err == nil {
+		t.Errorf("config check accepts what the reload refuses: %s", out)
+	}
 	if !s.actsForOthers("u1") {
 		t.Error("a failed reload was applied in part")
 	}

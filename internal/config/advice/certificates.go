@@ -71,12 +71,10 @@ func backendFiles(c *config.Config) (uses []tlsconf.Use) {
 	return uses
 }
 
-// CertificateNotes names the certificate files that cannot be loaded, or that expire within 14 days.
+// CertificateNotes names the certificate files that expire within 14 days.
 func CertificateNotes(c *config.Config) (notes []error) {
 	var files tlsconf.Inventory
-	if err := files.Follow(CertificateFiles(c)); err != nil {
-		notes = append(notes, fmt.Errorf("murderd will not start or reload: %w", err))
-	}
+	_ = files.Follow(CertificateFiles(c)) // a file that cannot be loaded is an error of config check, not a note
 	for _, e := range files.List() {
 		if e.Soon() && !e.Spare {
 			notes = append(notes, fmt.Errorf("%s: %s: %v; renew it", e.Name, e.Use, e.Expiry))
