@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"murder/test/cyrus"
+	"murder/test/kit/harness"
 	"murder/test/kit/safety"
 )
 
@@ -119,7 +121,8 @@ func TestDiscardKeepsFoldersWithOneDirectory(t *testing.T) {
 
 func TestUndeleteGivesTheRightsToTheNewOwner(t *testing.T) {
 	t.Parallel()
-	s := startReturnSite(t, "jane", "boss")
+	// Without conversations, with which Cyrus 3.2 undeletes nothing (mailbox.c, mailbox_rename_copy).
+	s := returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"jane", "boss"}, NoPush: true})}
 	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.work", "CREATE user.boss")
 	s.put(t, s.be1, "jane", "INBOX.work", "earlier")
 	s.as(t, s.be1, "cyrus", "SETACL user.jane cyrus x", "DELETE user.jane", "CREATE user.jane")
