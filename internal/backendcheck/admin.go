@@ -66,7 +66,7 @@ func (t Target) Privileges(ctx context.Context, admins []string) (Privileges, Re
 		return "", result(check, Skipped, "%q is not in admins, and no administrator is known to try", name)
 	}
 	return ProxyOnly, result(check, OK, "%s: %q is not in admins, and gets no administrator's rights as %s; "+
-		"other administrators are tried only if they are in users.admins", ProxyOnly, name, strings.Join(admins, ", "))
+		"other administrators are tried only if they are in users.admins, and have no inbox elsewhere", ProxyOnly, name, strings.Join(admins, ", "))
 }
 
 // AdminLogin tests the identity of move.authname.

@@ -118,3 +118,19 @@ func TestLeastPrivilege(t *testing.T) {
 	restartBackend(t, be1)
 	privileges(backendcheck.Admin)
 }
+
+func TestCheckCreatesNoInboxForAUser(t *testing.T) {
+	t.Parallel()
+	m := newDocumented(t, 2, "--set", `f1/users.admins=["u1"]`)
+	be1, be2 := m.Node("be1"), m.Node("be2")
+	setOptions(t, be1, "autocreate_quota: 5000")
+	restartBackend(t, be1)
+	ok(t, signOn(t, be2, m.Admin()), "CREATE user.u1")
+	m.lives(t, "user.u1", be2)
+	if b := m.checkBackend(t, "f1"); b.Privileges != backendcheck.ProxyOnly {
+		t.Errorf("privileges: %+v", b)
+	}
+	if be1.logged("user.u1")+be1.logged("User u1") > 0 {
+		t.Errorf("be1 tried to create a second inbox:\n%s", be1.tail(30))
+	}
+}

@@ -293,7 +293,11 @@ func (s *Service) test(ctx context.Context, _ identity.Member, req testRequest) 
 	if !slices.ContainsFunc(report.Results, func(r backendcheck.Result) bool { return r.Check == "proxy-login" && r.Status == backendcheck.OK }) {
 		return reply, nil
 	}
-	admins := slices.Clone(f.Admins)
+	// A login as a user could autocreate a second inbox, or hide a lost one (Cyrus: imapd.c, autocreate_inbox).
+	admins := slices.DeleteFunc(slices.Clone(f.Admins), func(name string) bool {
+		inbox, isUser := s.host.State().Get(f.Namespace.Inbox(mbox.UserID(name)))
+		return isUser && (inbox.State != mbox.Active || inbox.Missing || inbox.Location.Server() != req.Server)
+	})
 	if req.Admin != "" && !slices.Contains(admins, req.Admin) {
 		admins = append(admins, req.Admin)
 	}
