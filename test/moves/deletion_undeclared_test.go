@@ -34,4 +34,6 @@ func TestMoveToAnUndeclaredReplica(t *testing.T) {
 	s.await(t, plan, move.PlanDone)
 	s.replay(s.be1)
 	s.wantMessages(t, s.be2, u.Root()+".work", 3)
+
+	s.await(t, s.begin(t, 1, s.user(t, s.be1).Name), move.PlanDone) // one confirmation is enough
 }
