@@ -3,11 +3,14 @@
 package moves
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"murder/internal/mbox"
+	"murder/mupdate"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/safety"
@@ -46,6 +49,34 @@ func TestFailoverBeyondTheHistory(t *testing.T) {
 	s.failOver(t)
 	s.wantNoAccess(t, "hugo", "INBOX")
 	s.wantNoAccess(t, "ida", "user.pat.Pay")
+}
+
+// Later changes have filled the whole history, and no marker has ever passed.
+func TestFailoverToAReplicaOfUnknownAge(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "pat")
+	s.as(t, s.be1, "cyrus", "CREATE user.pat")
+	s.put(t, s.be1, "pat", "INBOX", "kept")
+	s.exec(t, s.be1, "sync_client", "-L", "-u", "pat")
+	c, err := mupdate.Dial(t.Context(), mupdate.ClientConfig{Addresses: s.Addrs("mupdate")[:1], SASL: mupdate.Password("cyrus", "labpass")})
+	noError(t, err)
+	defer c.Close()
+	for batch := range 34 {
+		writes := make([]mbox.Write, 0, 1000)
+		for i := range 500 {
+			name := mbox.Name(fmt.Sprintf("news.%d.%d", batch, i))
+			writes = append(writes, mbox.Write{Kind: mbox.Activate, Name: name, Location: mbox.At(mbox.Server(s.be1.Server), "default"), ACL: "cyrus\tl\t"},
+				mbox.Write{Kind: mbox.Delete, Name: name})
+		}
+		_, err := c.Batch(t.Context(), writes)
+		noError(t, err)
+	}
+	s.be1.Kill()
+	failOver := []string{"backend", "fail-over", s.be1.Server, "--is-off", "--yes"}
+	s.refused(t, "earlier owner's mail", failOver...)
+	s.ctl(t, append(failOver, "--force")...)
+	s.AwaitEqual(t)
+	s.wantMail(t, "pat", "INBOX", "kept")
 }
 
 func TestDiscardKeepsSetAsideMail(t *testing.T) {

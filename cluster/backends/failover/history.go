@@ -29,6 +29,7 @@ type life struct {
 // history says which mailboxes have had each name since a replica was last known to be up to date.
 type history struct {
 	since   uint64 // a log index, 0 if unknown
+	begins  int64  // the Unix time of the oldest event
 	current map[mbox.Name]*life
 	former  map[mbox.Name][]*life
 	earlier map[mbox.Name][]*life // those that left each name up to since
@@ -50,7 +51,7 @@ func readHistory(events iter.Seq[fsm.Event], since uint64) history {
 	folders := map[mbox.Name][]mbox.Name{} // those that were reserved, by inbox
 	for e := range events {
 		if total++; total == 1 {
-			first = e.Index
+			first, h.begins = e.Index, e.At
 		}
 		reaches[e.Name] = reaches[e.Name] || e.Index <= since
 		if lines[e.Name]++; lines[e.Name] >= linesPerName && !reaches[e.Name] {
@@ -173,8 +174,14 @@ func (h history) incomplete(e mbox.Entry) bool {
 }
 
 // blind reports that every record may have been replaced, because nothing is known about the replica. To set all mailboxes
-// aside would help no user, so the plan says it.
+// aside would help no user, so the operator decides.
 func (h history) blind() bool { return h.lost && h.since == 0 }
+
+// covers reports whether the history shows every reuse of a name that a replica can have missed, or at least which names are in
+// doubt. Before cluster version 5 no marker is stored, but the leader may know the lag.
+func (h history) covers(lag *Lag) bool {
+	return !h.blind() || lag != nil && lag.Reached.Unix() > h.begins
+}
 
 func historySince(v *fsm.View, since uint64) history {
 	return readHistory(func(yield func(fsm.Event) bool) { v.Events(0, yield) }, since)

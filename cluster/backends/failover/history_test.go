@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -90,6 +91,17 @@ func TestHistoryKnowsItsGaps(t *testing.T) {
 	}
 	if h := readHistory(slices.Values(slices.Repeat(events, busyHistory/linesPerName+1)), 5); !h.incomplete(quiet) || h.incomplete(mbox.Entry{Name: "old", Index: 5}) {
 		t.Error("with a full history, exactly the records that have changed since are in doubt")
+	}
+}
+
+func TestFullHistoryNeedsAKnownLag(t *testing.T) {
+	events := slices.Repeat([]fsm.Event{{Index: 10, At: 1000, Kind: fsm.EventUpdated, Name: "busy", Location: "be1!p"}}, busyHistory)
+	full := readHistory(slices.Values(events), 0)
+	if full.covers(nil) || full.covers(&Lag{}) || full.covers(&Lag{Reached: time.Unix(999, 0)}) {
+		t.Error("a replica that may be older than the history is accepted")
+	}
+	if !full.covers(&Lag{Reached: time.Unix(1001, 0)}) || !readHistory(slices.Values(events), 5).covers(nil) || !readHistory(slices.Values(events[:9]), 0).covers(nil) {
+		t.Error("a known lag, a stored marker or a complete history is not enough")
 	}
 }
 

@@ -70,6 +70,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	alive, fenceExec := s.responds(ctx, b.Name), s.cfg.FenceExec()
 	// If the backend has lost everything, only a failover clears the replica's doubtful copies, which block backend forget.
 	onlyWay := len(aligned.doubted()) > 0 && !slices.ContainsFunc(records.lacking, func(e mbox.Entry) bool { return !e.Missing })
+	h := historySince(v, marker.Last(v, b.Name, replica).Index)
 	switch {
 	case v.Standby(replica) && len(records.present) == 0 && len(records.lacking) > 0 && !onlyWay:
 		r.Blocked = fmt.Sprintf("the replica %s has none of the %d mailboxes, so a failover would help no user. Repair %s, or restore the mailboxes on the replica",
@@ -83,8 +84,12 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	case !isOff && len(fenceExec) == 0:
 		r.Blocked = fmt.Sprintf("failover.fence_exec is not set, and %s may only be cut off from the coordinators. "+
 			"Power it off, then run: murderctl backend fail-over %[1]s --is-off --yes", b.Name)
+	case v.Standby(replica) && !h.covers(r.Lag) && !req.Force:
+		r.Blocked = fmt.Sprintf("%s may have stopped replicating before %s, when the map's history begins. A name that was reused in between "+
+			"would open the earlier owner's mail. Add --force only if several users have later mail there, or if you never reuse names",
+			replica, time.Unix(h.begins, 0).Format(time.DateTime+" MST"))
 	}
-	if r.Plan = describeFailover(v, r, aligned, alive, isOff, fenceExec); !req.Apply {
+	if r.Plan = describeFailover(v, h, r, aligned, alive, isOff, fenceExec); !req.Apply {
 		return r, nil
 	}
 	if r.Blocked != "" {
@@ -114,7 +119,7 @@ func (s *Service) isReadOnly(ctx context.Context, server mbox.Server) (bool, err
 	return c.ReadOnly(ctx)
 }
 
-func describeFailover(v *fsm.View, r Report, aligned alignment, alive, isOff bool, fenceExec []string) string {
+func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive, isOff bool, fenceExec []string) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	if alive {
@@ -134,9 +139,8 @@ func describeFailover(v *fsm.View, r Report, aligned alignment, alive, isOff boo
 		line("The replica's lag is unknown. Any amount of mail can be missing.")
 	}
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
-	if historySince(v, marker.Last(v, mbox.Server(r.Backend), mbox.Server(r.Replica)).Index).blind() {
-		line("The replica is not known to have been up to date within the map's history. If its replication stopped long ago, a name " +
-			"that was reused since then opens the earlier owner's mail: check that it has recent mail first. Rights that it lacks are dropped.")
+	if h.blind() {
+		line("No marker is stored for the replica, so access rights that it lacks are dropped.")
 	}
 	doubted := aligned.doubted()
 	if n := len(aligned.renames) + len(aligned.aside) - len(doubted); n > 0 {
