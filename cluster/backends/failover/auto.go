@@ -72,14 +72,19 @@ func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
 			return Report{}, err
 		}
 	}
-	err = errors.Join(s.host.Propose(ctx, fsm.SetSetting{Key: settingAuto + string(b.Name), Value: string(value)}),
-		s.host.Propose(ctx, fsm.SetSetting{Key: settingAuto + string(replica)}))
+	err = s.storeAuto(ctx, b.Name, replica, string(value))
 	if it, open := v.OpenJobItem(itemName(b.Name)); err == nil && open && it.State == fsm.ItemFailed && b.Fence == fsm.Unfenced {
 		err = s.cfg.Jobs.Abort(ctx, it.ID.Job) // the operator has dealt with it
 	}
 	s.host.Log.Warn("automatic failover set", "backend", b.Name, "wait", wait, "by", req.By)
 	r.Status = statusOf(s.host.State(), b.Name, nil)
 	return r, err
+}
+
+// storeAuto replaces a pair's autoSetting, which may be under either name.
+func (s *Service) storeAuto(ctx context.Context, backend, replica mbox.Server, value string) error {
+	return errors.Join(s.host.Propose(ctx, fsm.SetSetting{Key: settingAuto + string(backend), Value: value}),
+		s.host.Propose(ctx, fsm.SetSetting{Key: settingAuto + string(replica)}))
 }
 
 func (s *Service) isRelayed(ctx context.Context, v *fsm.View, backend, replica mbox.Server) bool {

@@ -2,15 +2,27 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"murder/cluster/backends"
+	"murder/cluster/commit"
 	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/cyrussync"
 )
 
+// setReplica repeats all checks if the replica's record has changed meanwhile. Logins and the leader write it too.
 func (s *Service) setReplica(ctx context.Context, req Request) (Report, error) {
+	for {
+		r, err := s.declare(ctx, req)
+		if refused, ok := errors.AsType[*commit.RefusedError](err); !ok || refused.Refusal != fsm.RefusedChanged {
+			return r, err
+		}
+	}
+}
+
+func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
 	_, primary, err := s.find(ctx, req.Backend)
 	if err != nil {
 		return Report{}, err
@@ -39,6 +51,11 @@ func (s *Service) setReplica(ctx context.Context, req Request) (Report, error) {
 	}
 	if err := s.admin.RememberReplication(ctx, primary.Name, replica.Name); err != nil {
 		return Report{}, err
+	}
+	if replica.ReplicaOf == "" && autoWait(v, primary.Name, replica.Name) > 0 { // left by an earlier pair of these names
+		if err := s.storeAuto(ctx, primary.Name, replica.Name, ""); err != nil {
+			return Report{}, err
+		}
 	}
 	replica.ReplicaOf = primary.Name
 	if err := s.host.Propose(ctx, fsm.PutBackend{Backend: replica}); err != nil {

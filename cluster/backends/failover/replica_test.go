@@ -1,0 +1,82 @@
+package failover
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"murder/cluster/backends"
+	"murder/cluster/backends/relay"
+	"murder/cluster/commit"
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+var declareBe2 = Request{Backend: "be1", Replica: "be2"}
+
+// newPairService runs on a state machine with be1 and be2. It has no administrator's login, so it connects to nothing.
+func newPairService(t *testing.T) *Service {
+	m := fsm.New()
+	h := &service.Host{ID: "c1", Role: identity.Coordinator, Log: slog.New(slog.DiscardHandler), Now: time.Now, State: m.View,
+		Member: func() bool { return true }, Barrier: func(context.Context) (uint64, error) { return m.Index(), nil },
+		Propose: func(_ context.Context, c fsm.Command) error {
+			applied, err := m.Apply(m.Index()+1, fsm.AppendBatch(nil, 0, []fsm.Envelope{{Command: c}}))
+			if err != nil {
+				return err
+			}
+			return commit.Refused(applied.Results[0])
+		}}
+	registry := backends.New(h, nil, func(*fsm.View) bool { return false })
+	s := &Service{host: h, admin: registry.Admin(backends.ReachFenced), cfg: Config{Backends: registry, Relay: new(relay.Service)}}
+	s.cfg.Relay.Register(h, relay.Config{Backends: registry, Port: func(mbox.Server) int { return 0 }, Timeout: func() time.Duration { return time.Minute }})
+	for _, c := range []fsm.Command{fsm.SetClusterVersion{Version: fsm.Version5},
+		fsm.PutBackend{Backend: fsm.Backend{Name: "be1"}}, fsm.PutBackend{Backend: fsm.Backend{Name: "be2"}}} {
+		wantSuccess(t, h.Propose(t.Context(), c))
+	}
+	return s
+}
+
+func wantSuccess(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDeclarationMeetsAnotherChange(t *testing.T) {
+	for want, change := range map[string]func(*fsm.Backend){
+		"":                           func(b *fsm.Backend) { b.Drain = true },
+		"already the replica of be3": func(b *fsm.Backend) { b.ReplicaOf = "be3" },
+	} {
+		s := newPairService(t)
+		propose := s.host.Propose
+		s.host.Propose = func(ctx context.Context, c fsm.Command) error {
+			if _, ok := c.(fsm.PutBackend); ok {
+				s.host.Propose = propose
+				wantSuccess(t, s.update(ctx, "be2", change))
+			}
+			return propose(ctx, c)
+		}
+		_, err := s.setReplica(t.Context(), declareBe2)
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+		if b := recordOf(s.host.State(), "be2"); want == "" && (b.ReplicaOf != "be1" || !b.Drain) {
+			t.Errorf("a change is lost: %+v", b)
+		}
+	}
+}
+
+func TestNewPairHasNoAutomaticFailover(t *testing.T) {
+	s := newPairService(t)
+	for _, want := range []int{0, 60} { // a setting of an earlier pair, and then one of this pair
+		wantSuccess(t, s.host.Propose(t.Context(), fsm.SetSetting{Key: settingAuto + "be2", Value: `{"with":"be1","seconds":60}`}))
+		if r, err := s.setReplica(t.Context(), declareBe2); err != nil || r.AutoSeconds != want {
+			t.Errorf("the wait is %d, want %d: %v", r.AutoSeconds, want, err)
+		}
+	}
+}
