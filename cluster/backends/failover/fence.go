@@ -42,6 +42,8 @@ func (s *Service) testFence(ctx context.Context, req Request) (Report, error) {
 		return Report{}, outcome.Refuse("failover.fence_exec is not set on %s", s.host.ID)
 	case records > 0 && !v.Fenced(b.Name), switching:
 		return Report{}, outcome.Refuse("%s serves users, and the test would power it off: test its replica, or first run murderctl backend switch-over %[1]s", b.Name)
+	case v.Fenced(b.ReplicaOf):
+		return Report{}, outcome.Refuse("%s is taking over from %s, and the test would power it off: see murderctl backend replica list", b.Name, b.ReplicaOf)
 	}
 	r := Report{Status: statusOf(v, b.Name, nil), Plan: fmt.Sprintf("%s runs this as in a failover: %s %s\n%[3]s is really powered off, and you must start it again.",
 		s.host.ID, strings.Join(argv, " "), b.Name)}
@@ -49,9 +51,14 @@ func (s *Service) testFence(ctx context.Context, req Request) (Report, error) {
 		return r, nil
 	}
 	s.host.Log.Warn("testing failover.fence_exec", "backend", b.Name, "by", req.By)
+	wasUp := s.responds(ctx, b.Name)
 	if err := s.powerOff(ctx, b.Name); err != nil {
 		return r, outcome.Refuse("%v", err)
 	}
 	r.Applied, r.Plan = true, fmt.Sprintf("failover.fence_exec works on %s: %s is off. Start it again, and repeat the test on the other coordinators.", s.host.ID, b.Name)
+	if !wasUp {
+		r.Plan = fmt.Sprintf("failover.fence_exec exited with 0 on %s, but its effect is untested: %s did not respond before it either. "+
+			"Start that server, and repeat the test.", s.host.ID, b.Name)
+	}
 	return r, nil
 }
