@@ -56,6 +56,8 @@ func (o outage) obstacle() error {
 		return err
 	case p.Time.IsZero() || o.now.Sub(p.Seen) > dead+maxUnobserved:
 		return errors.New("it is not known how far its replica was behind")
+	case p.Diverged:
+		return errors.New("its replica lacks changes that were not in the sync log")
 	case !p.Relayed:
 		return errors.New("it does not replicate through the cluster, so it could overwrite its replica when it starts")
 	case p.Seen.Sub(p.Time) > maxAutoLag:

@@ -21,6 +21,7 @@ func TestWhenFailoverIsAutomatic(t *testing.T) {
 		"not known":           func(o *outage) { o.point = marker.Point{} },
 		"through the cluster": func(o *outage) { o.point.Relayed = false },
 		"up to 1m2s behind":   func(o *outage) { o.point.Time = o.point.Time.Add(-time.Minute) },
+		"lacks changes":       func(o *outage) { o.point.Diverged = true },
 		"an hour ago":         func(o *outage) { o.lastFailover = o.now.Add(-59 * time.Minute) },
 	} {
 		now := time.Unix(1e9, 0)

@@ -173,6 +173,9 @@ func (m *monitor) lagOf(backend mbox.Server) *Lag {
 	l.Reached, l.Measured, l.Users, l.Messages = w.point.Time, w.point.Seen, w.point.Users, w.point.Messages
 	l.Complete, l.Diverged, l.Ahead, l.Stale = w.found.complete, w.found.diverged, w.found.ahead, w.found.stale
 	l.Reused = w.found.reused
+	if w.point.Diverged && l.Diverged.Count == 0 { // the comparison may not have come to them yet
+		l.Reached = time.Time{}
+	}
 	if l.Measured.After(since) {
 		l.Seconds = int((l.Measured.Sub(since) + time.Second - 1) / time.Second)
 	}
@@ -284,7 +287,7 @@ func (w *watcher) arrived(p marker.Point, route string) {
 	if w.marked, w.lag.RelayError = p.Time, ""; route != "" {
 		w.lag.Route, w.point.Relayed = route, route == marker.RouteRelay
 	}
-	if w.found.verified || !before.Time.IsZero() && w.found.diverged.Count == 0 {
+	if w.found.verified || !before.Time.IsZero() && !before.Diverged {
 		w.point.Index, w.point.Time = p.Index, p.Time
 	}
 	if before.Relayed != w.point.Relayed || w.point.Time.Sub(before.Time) > storeEvery { // the first point, or one after an outage

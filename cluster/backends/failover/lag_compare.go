@@ -273,6 +273,10 @@ func (c *comparer) publish(v *fsm.View, reused Names) {
 	if c.found = found; found.complete || found.messages > c.point.Messages {
 		c.point.Users, c.point.Messages = found.users, found.messages
 	}
+	if diverged := found.diverged.Count > 0 || c.point.Diverged && !found.verified; diverged != c.point.Diverged {
+		c.point.Diverged = diverged
+		c.storeSoon()
+	}
 }
 
 func take(names iter.Seq[mbox.Name], most int) (list []mbox.Name) {

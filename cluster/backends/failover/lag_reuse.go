@@ -13,7 +13,7 @@ import (
 // changed after the index.
 func (w *watcher) beforeLostReuse(ctx context.Context, p marker.Point) marker.Point {
 	w.mu.Lock()
-	since, stuck := w.point.Index, w.found.diverged.Count > 0
+	since, stuck := w.point.Index, w.point.Diverged
 	w.mu.Unlock()
 	if since == 0 { // only a full comparison sets the first point
 		return p

@@ -26,10 +26,28 @@ type Point struct {
 	Users, Messages int
 	// Relayed is true if the last markers came through the relay. Otherwise a fence does not stop the replication.
 	Relayed bool
+	// Diverged is true from when a comparison contradicts the markers until a full one agrees with them. Time is then no bound.
+	Diverged bool
 }
 
 // stored is a Point in few bytes: a setting must hold those of 512 pairs. Times are Unix milliseconds, 0 for none.
 type stored [6]int64
+
+// The bits of the last number.
+const (
+	flagRelayed = 1 << iota
+	flagDiverged
+)
+
+func (p Point) flags() (flags int64) {
+	if p.Relayed {
+		flags |= flagRelayed
+	}
+	if p.Diverged {
+		flags |= flagDiverged
+	}
+	return flags
+}
 
 func key(backend, replica mbox.Server) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(backend+" "+replica)))
@@ -51,7 +69,7 @@ func Last(v *fsm.View, backend, replica mbox.Server) (p Point) {
 	if s[2] != 0 {
 		p.Seen = time.UnixMilli(s[2])
 	}
-	p.Users, p.Messages, p.Relayed = int(s[3]), int(s[4]), s[5] != 0
+	p.Users, p.Messages, p.Relayed, p.Diverged = int(s[3]), int(s[4]), s[5]&flagRelayed != 0, s[5]&flagDiverged != 0
 	return p
 }
 
@@ -78,7 +96,7 @@ func Store(ctx context.Context, h *service.Host, latest func(backend, replica mb
 		}
 		k := key(backend, replica)
 		if p, ok := latest(backend, replica); ok {
-			points[k] = stored{int64(p.Index), millis(p.Time), millis(p.Seen), int64(p.Users), int64(p.Messages), map[bool]int64{true: 1}[p.Relayed]}
+			points[k] = stored{int64(p.Index), millis(p.Time), millis(p.Seen), int64(p.Users), int64(p.Messages), p.flags()}
 		} else if s, ok := old[k]; ok {
 			points[k] = s
 		}
