@@ -217,6 +217,7 @@ func TestAutomaticFailoverHoldsBack(t *testing.T) {
 func TestAutomaticFailoverIgnoresTheLeadersPartition(t *testing.T) {
 	t.Parallel()
 	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim"}})
+	stopReplication := s.detachReplication(t)
 	s.as(t, s.be1, "cyrus", "CREATE user.kim")
 	s.awaitReplicated(t)
 	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
@@ -226,8 +227,43 @@ func TestAutomaticFailoverIgnoresTheLeadersPartition(t *testing.T) {
 	unused := s.be1.Host[:strings.LastIndex(s.be1.Host, ".")] + ".99" // in the test's own network
 	noError(t, os.WriteFile(file, regexp.MustCompile(regexp.QuoteMeta(s.be1.Host)+`\b`).ReplaceAll(conf, []byte(unused)), 0o600))
 	noError(t, s.Kill("c1"))
+	stopReplication() // it has no route to the relay either
 	noError(t, s.Start("c1"))
 	s.awaitDoctor(t, "f1 still reaches it")
-	s.deliver(t, "kim", "served", 250)
+	s.awaitDelivery(t, "kim", "served")
 	s.wantUntouched(t)
+
+	// The mail of that time is not on the replica, which counts when the backend really dies.
+	s.awaitLag(t, "the lag grows", func(l failover.Lag) bool { return l.Seconds > 30 })
+	s.awaitDoctor(t, "the leader cannot measure")
+	s.be1.Kill()
+	s.awaitDoctor(t, "its replica was up to")
+	s.wantUntouched(t)
+}
+
+// After a power cut, the server that boots last gets the whole wait. Here it hangs, as a host without power does.
+func TestAutomaticFailoverWaitsAfterACommonOutage(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"be2", "be3"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			const wait = 15 * time.Second
+			s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Backends: 3})
+			s.as(t, s.be1, "cyrus", "CREATE user.kim")
+			s.as(t, s.rig.Node("be3"), "cyrus", "CREATE user.lee")
+			s.awaitReplicated(t)
+			s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", wait.String())
+			other := s.rig.Node(name)
+			noError(t, s.be1.Pause())
+			defer s.be1.Kill()
+			other.Kill()
+			s.awaitDoctor(t, other.Server+" is down too")
+			back := time.Now()
+			noError(t, other.Start())
+			s.status(t, s.be1, "the failover begins", func(st failover.Status) bool { return st.Job != nil })
+			if after := time.Since(back); after < wait {
+				t.Errorf("be1 is powered off %v after %s has started", after, name)
+			}
+		})
+	}
 }

@@ -175,7 +175,7 @@ func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) 
 	if err := o.obstacle(); err != nil {
 		return err
 	}
-	if err := a.checkOthers(ctx, v, backend); err != nil {
+	if err := a.checkOthers(ctx, v, backend, replica, o.wait); err != nil {
 		return err
 	}
 	_, err = a.planFailover(ctx, Request{Backend: string(backend), Apply: true, By: byAuto, automatic: true})
@@ -196,19 +196,24 @@ func lastFailover(v *fsm.View) time.Time {
 	return time.Unix(last, 0)
 }
 
-// checkOthers fails if another backend with mailboxes is down. That is more likely the network or the power than two servers.
-func (a *autopilot) checkOthers(ctx context.Context, v *fsm.View, backend mbox.Server) error {
+// checkOthers fails if the replica or another backend with mailboxes has been down during the wait. That is more likely the network
+// or the power than two servers, and this backend may only be the last to boot.
+func (a *autopilot) checkOthers(ctx context.Context, v *fsm.View, backend, replica mbox.Server, wait time.Duration) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(16)
 	for _, other := range a.admin.Named() {
-		if records, _ := v.Count(other); other == backend || records == 0 || v.Standby(other) {
+		if records, _ := v.Count(other); other == backend || other != replica && (records == 0 || v.Standby(other)) {
 			continue
 		}
 		group.Go(func() error {
 			contacts, silent, err := a.cfg.Backends.Contacts(ctx, other)
-			if err == nil && isDown(contacts) {
+			switch {
+			case err != nil:
+			case wasDown(contacts, 0):
 				err = fmt.Errorf("%s is down too", other)
-			} else if err == nil && len(contacts) == 0 && len(silent) > 0 {
+			case wasDown(contacts, wait):
+				err = fmt.Errorf("%s has been up for less than %v, so this one may still be starting", other, wait)
+			case len(contacts) == 0 && len(silent) > 0 && other != replica: // the plan reads the replica
 				err = fmt.Errorf("no node that responds knows whether %s is up", other)
 			}
 			return err

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -31,21 +32,22 @@ type outage struct {
 
 // confirmed returns for how long the backend has been dead, or why it may be alive. A node that reaches it outweighs all others.
 func (o outage) confirmed() (time.Duration, error) {
-	votes, longest := map[identity.Role]int{}, time.Duration(0)
+	votes, longest := map[identity.Role]int{}, map[identity.Role]time.Duration{}
 	for _, c := range o.contacts {
 		if c.Reached {
 			return 0, fmt.Errorf("%s still reaches it", c.Node)
 		}
 		if c.For >= o.wait {
 			votes[c.Role]++
-			longest = max(longest, c.For)
+			longest[c.Role] = max(longest[c.Role], c.For)
 		}
 	}
 	if 2*votes[identity.Coordinator] <= o.coordinators || 2*votes[identity.Frontend] < o.frontends {
 		return 0, fmt.Errorf("only %d of %d coordinators and %d of %d frontends have been without it for %v",
 			votes[identity.Coordinator], o.coordinators, votes[identity.Frontend], o.frontends, o.wait)
 	}
-	return longest, nil
+	// Frontends may have delivered mail long after the coordinators, and so the relay, had lost the backend.
+	return cmp.Or(longest[identity.Frontend], longest[identity.Coordinator]), nil
 }
 
 // obstacle returns why the backend must not fail over without an operator, or nil.
@@ -68,11 +70,11 @@ func (o outage) obstacle() error {
 	return nil
 }
 
-// isDown reports whether most of the nodes that have tried a backend do not reach it.
-func isDown(contacts []backends.Contact) bool {
+// wasDown reports whether most of the nodes that have tried a backend do not reach it, or have done so for less than within.
+func wasDown(contacts []backends.Contact, within time.Duration) bool {
 	down := 0
 	for _, c := range contacts {
-		if !c.Reached {
+		if !c.Reached || c.For < within {
 			down++
 		}
 	}

@@ -23,6 +23,12 @@ func TestWhenFailoverIsAutomatic(t *testing.T) {
 		"up to 1m2s behind":   func(o *outage) { o.point.Time = o.point.Time.Add(-time.Minute) },
 		"lacks changes":       func(o *outage) { o.point.Diverged = true },
 		"an hour ago":         func(o *outage) { o.lastFailover = o.now.Add(-59 * time.Minute) },
+		"how far its replica": func(o *outage) { // the coordinators lost it an hour before the frontends
+			o.point.Time, o.point.Seen = o.point.Time.Add(-time.Hour), o.point.Seen.Add(-time.Hour)
+			for i := range 3 {
+				o.contacts[i].For += time.Hour
+			}
+		},
 	} {
 		now := time.Unix(1e9, 0)
 		died := now.Add(-5 * time.Minute)

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
+	"murder/cluster/backends"
 	"murder/cluster/backends/marker"
 	"murder/cluster/backends/relay"
 	"murder/cluster/lead"
@@ -48,6 +50,8 @@ type Lag struct {
 	BackendError string `json:"backend_error,omitempty"`
 	ReplicaError string `json:"replica_error,omitempty"`
 	RelayError   string `json:"relay_error,omitempty"`
+
+	reachedBy string // see watchUnmeasured
 }
 
 // Names is a number of mailboxes, with the first few.
@@ -118,6 +122,7 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 				m.watchers[b.ReplicaOf] = w
 				wg.Go(func() { w.sendMarkers(ctx) })
 				wg.Go(func() { w.compare(ctx) })
+				wg.Go(func() { w.watchUnmeasured(ctx) })
 			}
 		}
 		m.mu.Unlock()
@@ -228,6 +233,29 @@ func (w *watcher) sendMarkers(ctx context.Context) {
 		} else {
 			w.recheckReplica(ctx)
 		}
+	}
+}
+
+// watchUnmeasured lets the lag grow while the leader cannot write markers on a backend that is running: it still takes mail.
+// A contact counts only after maxUnobserved. The queries before that make each node probe, so none reports a dead backend as reached.
+func (w *watcher) watchUnmeasured(ctx context.Context) {
+	for sleep(ctx, roundEvery) {
+		w.mu.Lock()
+		unmeasured := w.lag.BackendError != "" && !w.point.Seen.IsZero()
+		w.mu.Unlock()
+		var contacts []backends.Contact
+		if unmeasured && !w.paused() {
+			contacts, _, _ = w.cfg.Backends.Contacts(ctx, w.backend) // the next round tries again
+		}
+		i := slices.IndexFunc(contacts, func(c backends.Contact) bool { return c.Reached })
+		w.mu.Lock()
+		if now := w.host.Now(); i < 0 {
+			w.lag.reachedBy = ""
+		} else if now.Sub(w.point.Seen) > maxUnobserved {
+			w.point.Seen, w.lag.reachedBy = now, contacts[i].Node
+			w.storeSoon()
+		}
+		w.mu.Unlock()
 	}
 }
 

@@ -189,6 +189,9 @@ func replicaFindings(st Status) (list []admin.Finding) {
 	switch {
 	case lag.ReplicaError != "":
 		add(admin.LevelProblem, "murderctl backend check "+replica, fmt.Sprintf("its replica %s cannot be read: %s", st.Replica, lag.ReplicaError))
+	case lag.BackendError != "" && lag.reachedBy != "":
+		add(admin.LevelProblem, "murderctl backend check "+backend,
+			fmt.Sprintf("%s still reaches it, but the leader cannot measure its replication: %s", lag.reachedBy, lag.BackendError))
 	case lag.BackendError != "":
 		add(admin.LevelNotice, "if it cannot be repaired: murderctl backend fail-over "+backend, fmt.Sprintf("it does not respond; its replica %s was %s", st.Replica, lag))
 	case lag.RelayError != "":
