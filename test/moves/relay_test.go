@@ -282,3 +282,13 @@ func TestRelayOnEachRelease(t *testing.T) {
 		})
 	}
 }
+
+// An operator has changed mupdate_password, and has forgotten sync_password.
+func TestRelayReportsAWrongPassword(t *testing.T) {
+	t.Parallel()
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true})
+	noError(t, s.be1.Extend(strings.Replace(s.imapdConf, "MUPDATE_PASSWORD", "outdated", 1), s.cyrusConf))
+	noError(t, s.be1.Restart())
+	s.wantDoctor(t, "check sync_password")
+	s.wantChecked(t, "check sync_password")
+}

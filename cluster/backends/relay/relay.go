@@ -155,6 +155,12 @@ func (s *Server) serve(conn net.Conn) {
 func (s *Server) refuseLogin(conn net.Conn, user string, err error) {
 	s.metrics.logins.WithLabelValues(resultDenied).Inc()
 	s.host.Log.Warn("login refused", "protocol", "csync", "peer", conn.RemoteAddr().String(), "user", user, "err", err)
+	// Anyone can claim the name, but a refusal is shown only while the backend's markers are late.
+	if backend, ok := s.cfg.Backend(user); ok {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.refusals[s.host.State().CurrentName(backend)] = refusal{"a login as " + user + " has failed; check sync_password", time.Now()}
+	}
 }
 
 // errInactive is the normal refusal of a replica's own sync_client.
