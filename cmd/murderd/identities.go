@@ -15,6 +15,7 @@ import (
 	"murder/internal/auth"
 	"murder/internal/auth/pwhash"
 	"murder/internal/config"
+	"murder/internal/limit"
 	"murder/internal/mbox"
 	"murder/mupdate"
 )
@@ -165,11 +166,11 @@ func (ids *identities) LoggedIn(ctx context.Context, r auth.Result) {
 }
 
 // mupdateMechanisms returns how MUPDATE clients log in.
-func (d *daemon) mupdateMechanisms() *auth.Mechanisms {
+func (d *daemon) mupdateMechanisms(failures *limit.Failures) *auth.Mechanisms {
 	return auth.NewMechanisms(auth.Config{
 		Source: auth.Services{ServiceDirectory: &d.identities}, Canonical: d.identities.canonical,
 		Mechs: orNil(upper(d.cfg.MUPDATE.Mechs)), AllowPlaintext: d.cfg.MUPDATE.AllowPlaintext, Pause: pause(d.cfg.Users.Pause),
-		Failures: d.users.failures, Logger: d.log, Metrics: d.reg,
+		Failures: failures, Logger: d.log, Metrics: d.reg,
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/backends/relay"
 	"murder/internal/csync"
+	"murder/internal/limit"
 	"murder/internal/mbox"
 	"murder/mupdate"
 )
@@ -32,7 +33,9 @@ func (d *daemon) relayConfig(registry *backends.Registry) relay.Config {
 
 func (d *daemon) openReplication() (*service, error) {
 	c := &d.cfg.Replication
-	srv := d.relay.NewServer(csync.Server{Name: hostname(d.cfg.MUPDATE.ServerName), Auth: d.mupdateMechanisms(), TLS: d.tlsFor(),
+	// sync_client retries a wrong password every second, which must not lock its server out of MUPDATE.
+	failures := limit.NewFailures(d.cfg.Users.Failures, d.cfg.Users.FailureEvery.Duration, failureAddresses)
+	srv := d.relay.NewServer(csync.Server{Name: hostname(d.cfg.MUPDATE.ServerName), Auth: d.mupdateMechanisms(failures), TLS: d.tlsFor(),
 		AllowPlaintext: c.AllowPlaintext}, c.MaxConnections)
 	serve := func(ln net.Listener, _ *tls.Config) error { return srv.Serve(ln) }
 	return &service{listeners: d.listeners("replication", nil, serve), stop: srv.Shutdown}, nil

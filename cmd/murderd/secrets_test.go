@@ -41,7 +41,7 @@ func TestNamesOfConfiguration(t *testing.T) {
 	}
 	d.cfg.MUPDATE.Identities = map[string]config.Identity{"Backend7": {Role: "backend", Password: "x"}}
 	err = d.identities.load(&d.cfg.MUPDATE)
-	m := d.mupdateMechanisms()
+	m := d.mupdateMechanisms(d.users.failures)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestMUPDATEProxy(t *testing.T) {
 		}
 		d.identities.proxy, d.identities.state = c.allow, fsm.New().View
 		err := d.identities.load(&d.cfg.MUPDATE)
-		m := d.mupdateMechanisms()
+		m := d.mupdateMechanisms(d.users.failures)
 		if err != nil {
 			t.Fatal(err)
 		}
