@@ -267,3 +267,40 @@ func TestAutomaticFailoverWaitsAfterACommonOutage(t *testing.T) {
 		})
 	}
 }
+
+// The replica breaks after its backend has died, so no comparison shows it. A switchover is waiting all the while.
+func TestAutomaticFailoverNeedsAUsableReplica(t *testing.T) {
+	t.Parallel()
+	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--set", "move.settle=1h"}}, cyrus.Options{Users: []string{"kim"}})
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	s.awaitDelivery(t, "kim", "before")
+	s.awaitReplicated(t)
+	s.refused(t, "move.settle", "backend", "switch-over", s.be1.Server)
+	s.ctl(t, "backend", "switch-over", s.be1.Server, "--yes", "--detach")
+	s.be1.Kill()
+	s.be2.Kill()
+	spool, err := s.be2.Snapshot(cyrus.Spool)
+	noError(t, err)
+	noError(t, s.be2.Erase(cyrus.Spool))
+	noError(t, s.be2.Start())
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
+	s.awaitDoctor(t, "cannot open 1 of 1")
+	s.refused(t, "mount its partitions", "backend", "fail-over", s.be1.Server, "--yes")
+
+	s.be2.Kill()
+	noError(t, s.be2.Mount(spool))
+	noError(t, s.be2.Configure("lmtp_admins: nobody"))
+	noError(t, s.be2.Start())
+	s.awaitDoctor(t, "frontends cannot use "+s.be2.Server)
+	s.wantUntouched(t)
+
+	s.be2.Kill()
+	noError(t, s.be2.Configure())
+	noError(t, s.be2.Start())
+	s.awaitDelivery(t, "kim", "after")
+	s.wantMail(t, "kim", "INBOX", "before", "after")
+
+	// While the old server is off, the command can be repeated for mailboxes that were restored on the replica.
+	s.status(t, s.be1, "the return waits", func(st failover.Status) bool { return st.Job != nil && st.Job.Step == "waiting" })
+	s.ctl(t, "backend", "fail-over", s.be1.Server, "--yes")
+}

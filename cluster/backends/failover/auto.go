@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/marker"
+	"murder/cluster/identity"
 	"murder/cluster/lead"
 	"murder/cluster/outcome"
 	"murder/cluster/service"
@@ -68,6 +70,9 @@ func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
 	r, value := Report{Applied: true, Plan: fmt.Sprintf("%s fails over only on your command.", b.Name)}, []byte(nil)
 	if wait > 0 {
 		r.Plan = fmt.Sprintf("If %s is dead for %v, it is powered off and fails over to %s.", b.Name, wait, replica)
+		if until := lastFailover(v).Add(quietPeriod); until.After(s.host.Now()) {
+			r.Plan += " That applies from " + until.Format(time.DateTime+" MST") + ", an hour after the last attempt."
+		}
 		if value, err = json.Marshal(autoSetting{replica, req.AutoSeconds}); err != nil {
 			return Report{}, err
 		}
@@ -133,6 +138,7 @@ func (a *autopilot) setBlocked(blocked map[mbox.Server]string) {
 }
 
 func (a *autopilot) explain() (list []admin.Finding) {
+	list = a.checkFenceExec()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for backend, why := range a.blocked {
@@ -143,12 +149,28 @@ func (a *autopilot) explain() (list []admin.Finding) {
 	return list
 }
 
+// checkFenceExec runs on every coordinator, because any of them may have to power a backend off.
+func (a *autopilot) checkFenceExec() []admin.Finding {
+	if a.host.Role != identity.Coordinator || !a.host.Member() || len(a.cfg.FenceExec()) > 0 {
+		return nil
+	}
+	v := a.host.State()
+	for b := range v.RegisteredBackends {
+		if b.ReplicaOf != "" && autoWait(v, b.ReplicaOf, b.Name) > 0 {
+			return []admin.Finding{{Level: admin.LevelProblem, Kind: "replica", Subject: string(b.ReplicaOf),
+				Detail: "its automatic failover can fail: failover.fence_exec is not set on " + a.host.ID,
+				Next:   "set it there, reload, and try it with murderctl backend test-fence"}}
+		}
+	}
+	return nil
+}
+
 // consider starts a backend's failover if that is due, or returns what prevents it.
 func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) error {
 	v, m := a.host.State(), a.monitor.Load()
 	o := outage{now: a.host.Now(), wait: autoWait(v, backend, replica), point: marker.Last(v, backend, replica)}
 	it, open := v.OpenJobItem(itemName(backend))
-	if _, switching := v.SwitchoverOf(backend); o.wait == 0 || m == nil || switching || v.Fenced(backend) || open && it.State != fsm.ItemFailed {
+	if o.wait == 0 || m == nil || v.Fenced(backend) || open && it.State != fsm.ItemFailed {
 		return nil
 	}
 	if lag := m.lagOf(backend); lag == nil || o.now.Sub(lag.Measured) < o.wait {
@@ -172,11 +194,16 @@ func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) 
 		}
 	}
 	o.lastFailover = lastFailover(v)
-	if err := o.obstacle(); err != nil {
+	if err := o.obstacle(); err != nil && open {
+		return fmt.Errorf("%w; the last attempt: %s", err, it.Error)
+	} else if err != nil {
 		return err
 	}
 	if err := a.checkOthers(ctx, v, backend, replica, o.wait); err != nil {
 		return err
+	}
+	if planned, ok := v.SwitchoverOf(backend); ok { // it cannot succeed now, but may be waiting for move.settle
+		return cmp.Or(a.cfg.Jobs.Abort(ctx, planned.ID.Job), errors.New("its switchover is being canceled first"))
 	}
 	_, err = a.planFailover(ctx, Request{Backend: string(backend), Apply: true, By: byAuto, automatic: true})
 	return err

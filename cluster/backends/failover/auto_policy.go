@@ -65,7 +65,7 @@ func (o outage) obstacle() error {
 	case p.Seen.Sub(p.Time) > maxAutoLag:
 		return fmt.Errorf("its replica was up to %v behind", p.Seen.Sub(p.Time).Round(time.Second))
 	case o.now.Sub(o.lastFailover) < quietPeriod:
-		return fmt.Errorf("there was a failover less than an hour ago, at %s", o.lastFailover.Format(time.DateTime+" MST"))
+		return fmt.Errorf("a failover was attempted less than an hour ago, at %s", o.lastFailover.Format(time.DateTime+" MST"))
 	}
 	return nil
 }

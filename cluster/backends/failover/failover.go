@@ -66,6 +66,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 		service.Handle(callStatus, service.AnyMember, func(context.Context, identity.Member, service.None) ([]Status, error) {
 			return s.statuses(), nil
 		}),
+		service.Handle(callReady, service.Coordinators, s.tryReplica),
 	}})
 	s.registerAuto()
 	const inspect = "murderctl backend replica list # job"

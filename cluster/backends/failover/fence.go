@@ -45,7 +45,7 @@ func (s *Service) testFence(ctx context.Context, req Request) (Report, error) {
 	case v.Fenced(b.ReplicaOf):
 		return Report{}, outcome.Refuse("%s is taking over from %s, and the test would power it off: see murderctl backend replica list", b.Name, b.ReplicaOf)
 	}
-	r := Report{Status: statusOf(v, b.Name, nil), Plan: fmt.Sprintf("%s runs this as in a failover: %s %s\n%[3]s is really powered off, and you must start it again.",
+	r := Report{Status: statusOf(v, b.Name, nil), Plan: fmt.Sprintf("%s runs this as in a failover: %s %s\nThat really powers %[3]s off, so you must start it again.",
 		s.host.ID, strings.Join(argv, " "), b.Name)}
 	if !req.Apply {
 		return r, nil

@@ -39,6 +39,8 @@ func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
 		return Report{}, outcome.Refuse("%s is itself a replica, or is fenced: see murderctl backend replica list", primary.Name)
 	case other != "" && other != replica.Name:
 		return Report{}, outcome.Refuse("%s already has the replica %s: first run murderctl backend replica remove %[1]s", primary.Name, other)
+	case replica.Fence != fsm.Unfenced && replica.Successor == primary.Name:
+		return Report{}, outcome.Refuse("%s is fenced and may have mail that exists nowhere else: instead run murderctl backend return %[1]s --rejoin", replica.Name)
 	case replica.Fence != fsm.Unfenced:
 		return Report{}, outcome.Refuse("%s is fenced and may have mail that exists nowhere else: first run murderctl backend return %[1]s --discard", replica.Name)
 	case replica.ReplicaOf != "" && replica.ReplicaOf != primary.Name:
@@ -65,7 +67,8 @@ func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
 	lines := s.cfg.Relay.Lines(primary.Name, replica.Name)
 	return Report{Applied: true, Status: statusOf(s.host.State(), primary.Name, nil), Lines: &lines,
 		Plan: fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies.\n"+
-			"Add these lines on both servers, restart Cyrus, and run murderctl backend check %[2]s.\n\n%s", replica.Name, primary.Name, lines)}, nil
+			"Add these lines on both servers, and restart Cyrus. On %[2]s, copy what exists already: sync_client -L -A, and\n"+
+			"sync_client -L -m NAME for each shared mailbox. Then run murderctl backend check %[2]s.\n\n%s", replica.Name, primary.Name, lines)}, nil
 }
 
 func (s *Service) removeReplica(ctx context.Context, req Request) (Report, error) {

@@ -71,6 +71,20 @@ func TestDeclarationMeetsAnotherChange(t *testing.T) {
 	}
 }
 
+func TestEveryCoordinatorNeedsAFenceProgram(t *testing.T) {
+	a := autopilot{Service: newPairService(t)}
+	a.cfg.FenceExec = func() []string { return nil }
+	_, err := a.setReplica(t.Context(), declareBe2)
+	wantSuccess(t, err)
+	if _, err := a.setAuto(t.Context(), Request{Backend: "be1", AutoSeconds: 60}); err == nil || !strings.Contains(err.Error(), "fence_exec") || len(a.explain()) > 0 {
+		t.Errorf("enabling it here: %v, %v", err, a.explain())
+	}
+	wantSuccess(t, a.storeAuto(t.Context(), "be1", "be2", `{"with":"be2","seconds":60}`))
+	if found := a.explain(); len(found) != 1 || !strings.Contains(found[0].Detail, "not set on c1") {
+		t.Errorf("after another coordinator has enabled it: %v", found)
+	}
+}
+
 func TestNewPairHasNoAutomaticFailover(t *testing.T) {
 	s := newPairService(t)
 	for _, want := range []int{0, 60} { // a setting of an earlier pair, and then one of this pair

@@ -146,6 +146,7 @@ func (s *Service) findings() (list []admin.Finding) {
 	if s.monitor.Load() == nil {
 		return nil
 	}
+	v := s.host.State()
 	for _, st := range s.statuses() {
 		word := admin.ShellWord(st.Backend)
 		add := func(level, kind, next, format string, args ...any) {
@@ -172,6 +173,9 @@ func (s *Service) findings() (list []admin.Finding) {
 		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Left > 0:
 			add(admin.LevelProblem, "fence", "see docs/replicas.md for what stays; then murderctl backend return "+word,
 				"%d users have data only there, such as %s", job.Recovery.Left, job.Recovery.FirstLeft)
+		case st.State == StateReturned && rejoinObstacle(v, recordOf(v, mbox.Server(st.Backend))) == nil:
+			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --rejoin; or to empty it: murderctl backend return "+word+" --discard",
+				"it has returned, and has only stale copies; %s has no replica", st.Replica)
 		case st.State == StateReturned:
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --discard", "it has returned, and has only stale copies")
 		case st.Lag != nil:
@@ -203,7 +207,7 @@ func replicaFindings(st Status) (list []admin.Finding) {
 		add(admin.LevelProblem, "check that sync_client -R -L runs there, and read its log", fmt.Sprintf("its replica %s is %s", st.Replica, lag))
 	}
 	if lag.Ahead.Count > 0 {
-		add(admin.LevelProblem, "if it was restored from a backup, stop it and run murderctl backend fail-over "+backend+
+		add(admin.LevelProblem, "check that its partitions are mounted; if it was restored from a backup, stop it and run murderctl backend fail-over "+backend+
 			"; if they were deleted or renamed on purpose: murderctl mailbox delete-copy NAME --at "+replica,
 			fmt.Sprintf("its replica %s is ahead, with mail in %s that the backend lacks: %s", st.Replica, admin.Count(lag.Ahead.Count, "mailbox"), lag.Ahead.First))
 	}
@@ -216,7 +220,7 @@ func replicaFindings(st Status) (list []admin.Finding) {
 			fmt.Sprintf("its replica %s still has the earlier mailbox of a reused name or unique ID, which can stop all replication, in %s", st.Replica, lag.Reused.First))
 	}
 	if lag.Route == marker.RouteDirect {
-		add(admin.LevelNotice, "change sync_host, sync_port, sync_try_imap, sync_authname and sync_password to the lines that this prints: "+
+		add(admin.LevelNotice, "on both servers, change sync_host, the other sync_ options and cyrus.conf to the lines that this prints: "+
 			"murderctl backend replica set "+backend+" --on "+replica,
 			fmt.Sprintf("its replication is not fenced: it writes directly to %s, and would overwrite mail there if it ran after a failover", st.Replica))
 	}

@@ -3,6 +3,7 @@ package failover
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,6 +28,9 @@ const (
 // aliveLimit is how long a plan waits for the backend that is believed to be dead.
 const aliveLimit = 2 * time.Second
 
+// staleDecision is after how many seconds of waiting, as for a quorum, an automatic failover tests its backend again.
+const staleDecision = 2
+
 func firstNames(records []mbox.Entry) (names []string) {
 	for _, e := range records[:min(len(records), maxNamed)] {
 		names = append(names, string(e.Name))
@@ -45,18 +49,19 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 		return Report{}, outcome.Refuse("%s has no replica: if a server has its copies, declare it with murderctl backend replica set %[1]s --on REPLICA", b.Name)
 	case v.Fenced(replica):
 		return Report{}, outcome.Refuse("%s has already failed over to %s, which is fenced too", b.Name, replica)
-	case b.Fence == fsm.Returned:
+	case b.Fence == fsm.Returned && !awaitsFirstStart(v, b.Name):
 		return Report{}, outcome.Refuse("%s has failed over to %s and has returned: see murderctl backend return %[1]s", b.Name, replica)
 	}
 	aligned, err := s.compare(ctx, b.Name, replica)
-	readOnly := false
+	var records sorted
+	var ready readiness
 	if err == nil {
-		readOnly, err = s.isReadOnly(ctx, replica)
+		records = sortRecords(v, b.Name, aligned.has)
+		ready, err = s.testReplica(ctx, replica, records.present, aligned)
 	}
 	if err != nil {
 		return Report{}, outcome.Refuse("nothing was done: the replica %s cannot be read: %v", replica, err)
 	}
-	records := sortRecords(v, b.Name, aligned.has)
 	r := Report{Status: statusOf(v, b.Name, nil), Mailboxes: len(records.present)}
 	r.Replica, r.Lag = string(replica), s.lagOf(ctx, b.Name)
 	r.Missing, r.MissingNames = len(records.lacking), firstNames(records.lacking)
@@ -77,7 +82,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 			replica, len(records.lacking), b.Name)
 	case alive && req.automatic:
 		r.Blocked = "it responds again"
-	case readOnly:
+	case ready.readOnly:
 		r.Blocked = fmt.Sprintf("users could change nothing on %s: %s", replica, readOnlyAdvice)
 	case alive && req.IsOff:
 		r.Blocked = fmt.Sprintf("%s still responds, so it is not off. Stop it first: it would keep accepting mail that users never see", b.Name)
@@ -88,8 +93,14 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 		r.Blocked = fmt.Sprintf("%s may have stopped replicating before %s, when the map's history begins. A name that was reused in between "+
 			"would open the earlier owner's mail. Add --force only if several users have later mail there, or if you never reuse names",
 			replica, time.Unix(h.begins, 0).Format(time.DateTime+" MST"))
+	case req.automatic, ready.opened == 0 && ready.tried > 0 && !req.Force:
+		r.Blocked = ready.fault(replica)
 	}
-	if r.Plan = describeFailover(v, h, r, aligned, alive, isOff, fenceExec); !req.Apply {
+	r.Plan = describeFailover(v, h, r, aligned, alive, isOff, fenceExec)
+	if fault := ready.fault(replica); fault != "" && fault != r.Blocked {
+		r.Plan += "\nWARNING: " + fault + "."
+	}
+	if !req.Apply {
 		return r, nil
 	}
 	if r.Blocked != "" {
@@ -110,13 +121,12 @@ func (s *Service) responds(ctx context.Context, server mbox.Server) bool {
 	return err == nil
 }
 
-func (s *Service) isReadOnly(ctx context.Context, server mbox.Server) (bool, error) {
-	c, err := dialer{s}.Dial(ctx, server)
-	if err != nil {
-		return false, err
-	}
-	defer c.Close()
-	return c.ReadOnly(ctx)
+// awaitsFirstStart reports whether a backend has stayed off since its automatic failover, so that nothing is half recovered.
+func awaitsFirstStart(v *fsm.View, backend mbox.Server) bool {
+	it, open := v.OpenJobItem(itemName(backend))
+	job, _ := v.Job(it.ID.Job)
+	var c checkpoint
+	return open && job.By == byAuto && it.Step == stepWaiting && json.Unmarshal([]byte(it.Data), &c) == nil && c.Users == 0
 }
 
 func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive, isOff bool, fenceExec []string) string {
@@ -197,6 +207,9 @@ func (s *Service) failOver(ctx context.Context, t *jobs.Task, p params) error {
 // fence returns nil once nothing on the backend can reach users or the replica.
 func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 	if !s.host.State().Fenced(p.Backend) {
+		if p.Automatic && s.host.Now().Unix()-t.Job.Created > staleDecision && s.responds(ctx, p.Backend) {
+			return jobs.Aborted("the backend responds again")
+		}
 		if err := s.checkWritable(ctx, p.Replica); err != nil {
 			return jobs.Permanent(err)
 		}
@@ -233,7 +246,8 @@ func (s *Service) giveUp(ctx context.Context, p params, why error) error {
 		return jobs.Postpone(retryDelay, err)
 	}
 	s.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(p.Backend), Text: "failed over to " + string(p.Replica), By: byAuto, Error: why.Error()})
-	return jobs.Permanent(fmt.Errorf("%w; the fence is lifted. Fail over by hand, or correct the program and repeat murderctl backend replica auto", why))
+	return jobs.Permanent(fmt.Errorf("%w; the fence is lifted. Fail over by hand, because the next automatic attempt is in an hour. "+
+		"After you correct the program, murderctl backend replica auto clears this error", why))
 }
 
 // unfence keeps FencedAt from cluster version 5 on. It then says when the backend last failed over.
