@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"net"
 	"strings"
 	"sync"
 
@@ -25,6 +26,12 @@ type dialogue struct {
 	pending []bool // answers owed, oldest first: true if many lines follow a +OK
 	lost    bool   // too many were owed to keep count
 	over    bool   // the client said QUIT or is gone, or the backend spoke unasked
+	closed  bool   // the backend gets no more commands
+
+	// A drain waits for the reply to QUIT. Cyrus: pop3d reads before it flushes that reply (pop3d.c, popd_reset), and over TLS
+	// it cannot write once it has seen the end of its input.
+	postpone func() (resume func())
+	resume   func() // nil before QUIT
 
 	command [16]byte // beginning of the client's current line
 	length  int      // of that line so far
@@ -37,7 +44,9 @@ type dialogue struct {
 // up carries the client's octets.
 func (d *dialogue) up(s *login.Session, b *login.Backend) error {
 	err := carry(&s.Reader, func(p []byte) error {
-		d.asked(p)
+		if !d.asked(p) {
+			return net.ErrClosed
+		}
 		_, err := b.Write(p)
 		return err
 	})
@@ -64,6 +73,7 @@ func (d *dialogue) down(s *login.Session, b *login.Backend) error {
 		}
 		return nil
 	})
+	d.close()
 	if errors.Is(err, errClient) {
 		return err
 	}
@@ -71,6 +81,15 @@ func (d *dialogue) down(s *login.Session, b *login.Backend) error {
 		s.Say("-ERR [SYS/TEMP] Backend connection lost\r\n")
 	}
 	return io.EOF // whatever it was: the client hears the end in good order
+}
+
+// close notes that the backend's side has ended.
+func (d *dialogue) close() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed = true; d.resume != nil {
+		d.resume()
+	}
 }
 
 var (
@@ -94,10 +113,13 @@ func carry(r io.Reader, put func([]byte) error) error {
 	}
 }
 
-// asked looks at octets of the client.
-func (d *dialogue) asked(p []byte) {
+// asked looks at bytes of the client, and reports whether they go to the backend.
+func (d *dialogue) asked(p []byte) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.closed {
+		return false
+	}
 	for len(p) > 0 {
 		i := bytes.IndexByte(p, '\n')
 		part := p
@@ -109,12 +131,13 @@ func (d *dialogue) asked(p []byte) {
 		}
 		d.length += len(part)
 		if i < 0 {
-			return
+			break
 		}
 		d.owe(strings.TrimRight(string(d.command[:min(d.length, len(d.command))]), "\r"))
 		d.length = 0
 		p = p[i+1:]
 	}
+	return true
 }
 
 // owe notes the answer to a command, of which the beginning is enough.
@@ -127,7 +150,9 @@ func (d *dialogue) owe(command string) {
 	case "LIST", "UIDL":
 		many = strings.TrimSpace(arg) == ""
 	case "QUIT":
-		d.over = true
+		if d.over = true; d.postpone != nil {
+			d.resume = d.postpone()
+		}
 	}
 	if len(d.pending) >= maxPending {
 		d.lost = true
@@ -172,10 +197,12 @@ func (d *dialogue) answered(p []byte) int {
 	return all
 }
 
-// ending reports whether the session is about to end by itself, as after QUIT.
+// ending reports whether the session is about to end by itself, as after QUIT. If not, the caller closes the backend's
+// connection, so no QUIT may be sent from now on.
 func (d *dialogue) ending() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.closed = d.closed || !d.over
 	return d.over
 }
 

@@ -212,7 +212,7 @@ func (s *session) enter(account auth.Account, folder string) error {
 	if err := s.Say(consent + "\r\n"); err != nil {
 		return err
 	}
-	var d dialogue
+	d := dialogue{postpone: b.PostponeDrain}
 	s.Finishing(d.ending)
 	s.Pipe(b, func() error { return d.up(s.Session, b) }, func() error { return d.down(s.Session, b) }, nil)
 	return errLeave
