@@ -44,6 +44,9 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 	if err := s.mayCopy(to, move); err != nil {
 		return err
 	}
+	if move { // a switchover between the copy and the expunge would leave both
+		defer s.sel.at.nc.PostponeDrain()()
+	}
 	t := &transfer{s: s, src: s.sel.at, to: ext, pending: make(map[uint32]message)}
 	verb := "FETCH "
 	if byUID {

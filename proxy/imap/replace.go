@@ -41,6 +41,7 @@ func (s *session) replace(c *command) error {
 	if err := s.mayCopy(to, true); err != nil {
 		return s.refuseLiteral(c, err)
 	}
+	defer s.sel.at.nc.PostponeDrain()() // as in copyAcross
 	uid, err := s.uidOf(strings.TrimSuffix(c.name, "REPLACE") + "FETCH" + string(head[seq:c.args]) + " (UID)")
 	if err != nil {
 		return s.refuseLiteral(c, err)
