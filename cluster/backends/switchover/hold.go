@@ -10,6 +10,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/identity"
 	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/locate"
 	"murder/internal/mbox"
 )
@@ -32,7 +33,10 @@ type call struct {
 	Index  uint64      `json:"index"`
 }
 
-// askFrontends returns the response of every node that serves clients, except those whose process has exited.
+// askFrontends returns the response of every node that serves clients, except coordinators whose process has exited.
+//
+// A stopped frontend is an error. If it later starts without a leader, it delivers by its saved map, and the old server accepts
+// that mail. So does one behind a firewall that rejects connections, which looks the same from here.
 func askFrontends[T bool | []mbox.Name](ctx context.Context, h *service.Host, name string, c call) (all []T, err error) {
 	v := h.State()
 	c.Index = v.Index()
@@ -46,7 +50,10 @@ func askFrontends[T bool | []mbox.Name](ctx context.Context, h *service.Host, na
 			var response T
 			failure := h.Call(ctx, node.ID, node.Address, name, c, &response)
 			if failure != nil && backends.Exited(node) {
-				return
+				if node.Role != fsm.RoleFrontend {
+					return
+				}
+				failure = fmt.Errorf("it refuses connections: start it, or if it is gone permanently, run murderctl node remove %s", node.ID)
 			}
 			mu.Lock()
 			defer mu.Unlock()
