@@ -22,7 +22,10 @@ const (
 )
 
 // pair has an administrator's connection to a backend and one to its replica.
-type pair struct{ backend, replica *cyrusadmin.Client }
+type pair struct {
+	backend, replica *cyrusadmin.Client
+	quotaRoots       map[mbox.Name]bool // of the backend's mailboxes that differing has read
+}
 
 func (s *Service) dial(ctx context.Context, backend, replica mbox.Server) (p pair, err error) {
 	if p.backend, err = s.admin.Dial(ctx, backend); err != nil {
@@ -32,6 +35,7 @@ func (s *Service) dial(ctx context.Context, backend, replica mbox.Server) (p pai
 		p.backend.Close()
 		return p, fmt.Errorf("%s: %w", replica, err)
 	}
+	p.quotaRoots = map[mbox.Name]bool{}
 	return p, nil
 }
 
@@ -47,6 +51,7 @@ type state struct {
 	uidValidity, lastUID uint32
 	modSeq               uint64
 	crc, annotationCRC   uint32
+	quotaRoot            mbox.Name
 }
 
 func (a state) equal(b state) bool {
@@ -56,6 +61,7 @@ func (a state) equal(b state) bool {
 	if a.annotationCRC == 0 || b.annotationCRC == 0 {
 		a.annotationCRC = b.annotationCRC
 	}
+	a.quotaRoot = b.quotaRoot // see complete
 	return a == b
 }
 
@@ -72,7 +78,7 @@ func read(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) (map[mbo
 			return nil, fmt.Errorf("%s: %w", c.Conn().Server, err)
 		}
 		for _, f := range folders {
-			states[f.Name] = state{f.UniqueID, f.ACL, f.UIDValidity, f.LastUID, f.ModSeq, f.CRC, f.AnnotationCRC}
+			states[f.Name] = state{f.UniqueID, f.ACL, f.UIDValidity, f.LastUID, f.ModSeq, f.CRC, f.AnnotationCRC, f.QuotaRoot}
 		}
 	}
 	return states, nil
@@ -86,6 +92,11 @@ func (p pair) differing(ctx context.Context, names []mbox.Name) ([]mbox.Name, er
 	wg.Go(func() { copies, replicaErr = read(ctx, p.replica, names) })
 	originals, err := read(ctx, p.backend, names)
 	wg.Wait()
+	for _, s := range originals {
+		if s.quotaRoot != "" {
+			p.quotaRoots[s.quotaRoot] = true
+		}
+	}
 	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return originals[n].equal(copies[n]) }), cmp.Or(err, replicaErr)
 }
 

@@ -129,6 +129,12 @@ func (w *worker) swap(ctx context.Context) (held time.Time, err error) {
 	defer p.close()
 	busy, err := w.compareAll(ctx, p)
 	if err == nil {
+		err = w.complete(ctx, p)
+	}
+	if err == nil {
+		err = w.sync(ctx, syncLimit) // so that the users do not wait for what complete has logged
+	}
+	if err == nil {
 		_, err = w.checkReady(ctx, w.From, w.To) // the comparison may have taken long
 	}
 	if err = cmp.Or(err, w.task.Continue()); err != nil {
@@ -218,5 +224,6 @@ func (w *worker) checkOldServer(ctx context.Context) (merged int, err error) {
 		return len(late) - len(left), fmt.Errorf("%d mailboxes have changes only on %s (%s): stop what connects to it directly, then run sync_client -L -m MAILBOX on %s",
 			len(left), w.From, examples(left), w.To)
 	}
-	return len(late), nil
+	// A user may have activated another script between complete and the hold.
+	return len(late), w.relinkScripts(ctx, p.backend, mailboxesAt(w.host.State(), w.To))
 }

@@ -1,8 +1,9 @@
 // Package switchover swaps a running backend with its replica, for maintenance.
 //
-// A job compares the two servers while users work (compare.go). It then holds the users at every frontend (hold.go), waits
-// until the replica has the last changes, and commits one fsm.SwitchOver (job.go). Until that commit, any failure only
-// releases the users. The old server keeps its mail and becomes the replica, so the same command swaps back.
+// A job compares the two servers while users work (compare.go), and adds what replication leaves out (complete.go). It then holds
+// the users at every frontend (hold.go), waits until the replica has the last changes, and commits one fsm.SwitchOver (job.go).
+// Until that commit, any failure only releases the users.
+// The old server keeps its mail and becomes the replica, so the same command swaps back.
 package switchover
 
 import (

@@ -1,0 +1,177 @@
+package switchover
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+// maxRounds limits how often a seen state is copied while its reader changes it.
+const maxRounds = 10
+
+// complete gives a replica with equal mailboxes what it lacks outside them. Users keep working.
+//
+// Cyrus: the first copy takes quotas, subscriptions and seen states only along with a user who has an inbox on the backend
+// (sync_support.c, sync_do_user). That leaves out the quotas of shared mailboxes, and readers from other backends.
+func (w *worker) complete(ctx context.Context, p pair) error {
+	v, ns := w.host.State(), p.backend.Namespace()
+	for root := range p.quotaRoots {
+		if err := cmp.Or(w.task.Continue(), p.replicateQuota(ctx, root)); err != nil {
+			return fmt.Errorf("copying the quota of %s: %w", root, err)
+		}
+	}
+	names := mailboxesAt(v, w.From)
+	for _, name := range names {
+		if user, _ := ns.Owner(name); name.IsInbox() {
+			if err := cmp.Or(w.task.Continue(), p.copySubscriptions(ctx, user)); err != nil {
+				return fmt.Errorf("copying the subscriptions of %s: %w", user, err)
+			}
+		}
+	}
+	for users := range slices.Chunk(readers(v, ns, names), batch) {
+		if err := cmp.Or(w.task.Continue(), p.copySeen(ctx, users)); err != nil {
+			return fmt.Errorf("copying seen states: %w", err)
+		}
+	}
+	return w.relinkScripts(ctx, p.replica, names)
+}
+
+// replicateQuota sets the backend's limits again if the replica has others. Cyrus logs them for replication even if they stay
+// the same (mboxlist.c, mboxlist_setquotas).
+func (p pair) replicateQuota(ctx context.Context, root mbox.Name) error {
+	have, err := p.replica.QuotaLimits(ctx, root)
+	if err != nil {
+		return err
+	}
+	want, err := p.backend.QuotaLimits(ctx, root)
+	if err != nil || want == have || want.Root == "" {
+		return err
+	}
+	return p.backend.SetQuotaLimits(ctx, want)
+}
+
+func (p pair) copySubscriptions(ctx context.Context, user mbox.UserID) error {
+	have, err := p.replica.Subscriptions(ctx, user)
+	if err != nil {
+		return err
+	}
+	slices.Sort(have)
+	want, err := p.backend.Subscriptions(ctx, user)
+	for _, name := range want {
+		if _, found := slices.BinarySearch(have, name); !found && err == nil {
+			err = p.replica.Subscribe(ctx, user, name, true)
+		}
+	}
+	return err
+}
+
+// readers returns the users who may have a seen state for one of the mailboxes.
+func readers(v *fsm.View, ns mbox.Namespace, names []mbox.Name) []mbox.UserID {
+	users, everyone := map[mbox.UserID]bool{}, false
+	for _, name := range names {
+		e, _ := v.Get(name)
+		named, open := cyrussync.Readers([]cyrusadmin.Folder{{Name: name, ACL: e.ACL}})
+		everyone = everyone || open
+		for _, user := range named {
+			users[user] = true
+		}
+	}
+	if everyone {
+		v.Ascend("", func(e mbox.Entry) bool {
+			if user, _ := ns.Owner(e.Name); e.Name.IsInbox() {
+				users[user] = true
+			}
+			return true
+		})
+	}
+	return slices.Sorted(maps.Keys(users))
+}
+
+// copySeen compares a user again after each write, which may have replaced a newer state that was replicated meanwhile.
+func (p pair) copySeen(ctx context.Context, users []mbox.UserID) error {
+	type key struct {
+		user    mbox.UserID
+		mailbox string
+	}
+	for range maxRounds {
+		lacking, active := map[key]cyrusadmin.Seen{}, []mbox.UserID{}
+		err := p.backend.SeenBy(ctx, users, func(user mbox.UserID, s cyrusadmin.Seen) {
+			lacking[key{user, s.UniqueID}], active = s, append(active, user)
+		})
+		if err != nil || len(active) == 0 {
+			return err
+		}
+		err = p.replica.SeenBy(ctx, slices.Compact(active), func(user mbox.UserID, s cyrusadmin.Seen) {
+			if k := (key{user, s.UniqueID}); lacking[k].UIDs == s.UIDs {
+				delete(lacking, k)
+			}
+		})
+		if err != nil {
+			return err
+		}
+		written := map[mbox.UserID]bool{}
+		for k, s := range lacking {
+			if err := p.replica.SetSeen(ctx, k.user, s); err == nil {
+				written[k.user] = true
+			} else if !errors.Is(err, cyrusadmin.ErrTooLong) { // no retry would help
+				return err
+			}
+		}
+		if users = slices.Collect(maps.Keys(written)); len(users) == 0 {
+			return nil
+		}
+	}
+	return fmt.Errorf("that of %s keeps changing", users[0])
+}
+
+// relinkScripts applies relinkScript to the mailboxes that hold Sieve scripts.
+func (w *worker) relinkScripts(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) error {
+	for _, name := range names {
+		if !c.HasSieveFolders() || !strings.HasSuffix(string(name), ".#sieve") {
+			continue
+		}
+		err := cmp.Or(w.task.Continue(), relinkScript(ctx, c, name))
+		if err != nil && !errors.Is(err, cyrusadmin.ErrNoMailbox) && !errors.Is(err, cyrusadmin.ErrChecksum) { // changed meanwhile
+			return fmt.Errorf("activating the script in %s on %s: %w", name, w.To, err)
+		}
+	}
+	return nil
+}
+
+// relinkScript makes a server run the script that replication has marked as active.
+//
+// Cyrus: a replica applies flags in UID order. If a user returns to an older script, it links that one, and then removes the link
+// for the newer one (mailbox.c, mailbox_update_sieve). lmtpd reads only the link (lmtp_sieve.c, sieve_find_script). Clearing and
+// setting the flag in one command restores it and leaves the mailbox as it was. The command is refused if the mailbox has changed
+// since it was read (sync_support.c, sync_apply_mailbox and sync_mailbox_compare_update).
+func relinkScript(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
+	var dump bytes.Buffer
+	if err := c.Dump(ctx, name, &dump); err != nil {
+		return err
+	}
+	scripts, err := cyrusadmin.NewFolderReader(&dump)
+	if err != nil {
+		return err
+	}
+	for {
+		r, err := scripts.Next()
+		if err != nil || r.UID == 0 {
+			return err
+		}
+		if !r.Expunged() && slices.Contains(r.Flags, `\Flagged`) && r.UID < scripts.Folder.LastUID {
+			inactive := r
+			inactive.Flags = nil
+			return c.Apply(ctx, scripts.Folder, []cyrusadmin.Record{inactive, r})
+		}
+	}
+}
