@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -75,10 +76,39 @@ func (s *switchSite) wantOnlyActive(t *testing.T) {
 	}
 }
 
-// interrupted switches over while something is killed during the hold, and repeats the command if that has given up.
-func (s *switchSite) interrupted(t *testing.T, victim string) {
+// stallHold leaves a POP3 QUIT unanswered, for which a hold waits.
+func (s *switchSite) stallHold(t *testing.T) (resume func()) {
+	t.Helper()
+	c, err := dialLines(s.Addr("f1", "pop3"))
+	noError(t, err)
+	t.Cleanup(func() { c.Close() })
+	if c.run(t, "", "USER kim", "PASS labpass") < 3 {
+		t.Fatal("the POP3 login failed")
+	}
+	pids, err := s.active.Servers("pop3d")
+	noError(t, err)
+	signal := func(sig syscall.Signal) {
+		for _, pid := range pids {
+			_ = syscall.Kill(pid, sig) // it may have been killed with its server
+		}
+	}
+	signal(syscall.SIGSTOP)
+	noError(t, c.PrintfLine("QUIT"))
+	return func() { signal(syscall.SIGCONT) }
+}
+
+// interrupted switches over while something is killed, and repeats the command if that has given up. Unless the hold is stalled,
+// it is so short that the kill may come after the switch.
+func (s *switchSite) interrupted(t *testing.T, victim string, stalled bool) {
+	resume := func() {}
+	if stalled {
+		resume = s.stallHold(t)
+	}
 	job := s.start(t)
 	holding := s.watch(t, job, func(st switchover.Status) bool { return st.Step == "holding" || st.Switched })
+	if stalled && holding.Step != "holding" {
+		t.Fatalf("the hold did not wait for a running command: %+v", holding)
+	}
 	node, server := holding.Worker, map[string]*cyrus.Node{"backend": s.active, "replica": s.standby}[victim]
 	if victim == "leader" {
 		var err error
@@ -87,9 +117,11 @@ func (s *switchSite) interrupted(t *testing.T, victim string) {
 	}
 	if server != nil {
 		server.Kill()
+		resume()
 		noError(t, server.Start())
 	} else {
 		noError(t, s.Kill(node))
+		resume()
 		s.watch(t, job, func(st switchover.Status) bool { return st.Switched })
 		noError(t, s.Start(node))
 	}
@@ -135,12 +167,12 @@ func TestSwitchover(t *testing.T) {
 
 	victims := []string{"worker"}
 	if harness.IsLong() {
-		victims = slices.Repeat([]string{"worker", "backend", "leader", "replica"}, 2)
+		victims = append(victims, slices.Repeat([]string{"backend", "leader", "replica", "worker"}, 2)...) // ten with the one above
 	}
 	for i, victim := range victims {
 		load.Await(t)
 		s.as(t, s.active, "kim", fmt.Sprint("CREATE INBOX.new", i), fmt.Sprintf("RENAME INBOX.new%d INBOX.renamed%[1]d", i))
-		s.interrupted(t, victim)
+		s.interrupted(t, victim, i < 4)
 		s.as(t, s.active, "kim", fmt.Sprint("DELETE INBOX.renamed", i))
 	}
 	load.Await(t)
