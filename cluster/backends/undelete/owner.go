@@ -5,8 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"strings"
 
+	"murder/cluster/admin"
 	"murder/cluster/names"
+	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/imapclient"
@@ -22,6 +26,54 @@ func (f Folder) owners(ns mbox.Namespace) (former, next mbox.UserID) {
 	former, _ = ns.Owner(c.Original)
 	next, _ = ns.Owner(f.Name)
 	return former, next
+}
+
+const scriptsStay = "Sieve scripts are not restored with --to, because Cyrus would apply them to the new owner's mail"
+
+// isScripts reports whether a copy holds Sieve scripts. Cyrus activates them for the folder's owner, whatever its name, at the
+// rename or at the next dav_reconstruct (mailbox.c, mailbox_add_sieve).
+func isScripts(c names.Copy) bool {
+	return strings.HasSuffix(string(c.Original), ".#sieve")
+}
+
+func errEarlierOwner(name mbox.Name, why string) error {
+	return &admin.Error{Code: http.StatusConflict, Message: why + fmt.Sprintf("; the copy of %s is from an earlier user of that name", name),
+		Hint: "only if both are the same person, name the place with --to, such as --to " + admin.ShellWord(freeName(name))}
+}
+
+// checkSameOwner refuses a folder that was deleted before its inbox was created. The map cannot show that after the rename of a user,
+// which leaves their deleted folders under the old name (imapd.c, cmd_rename).
+//
+// A UIDVALIDITY is the time of creation, or more if the user's counter is ahead (mboxname.c, mboxname_nextuidvalidity). Then that of
+// the user's own folders is higher still.
+func (s *Service) checkSameOwner(ctx context.Context, folders []Folder) error {
+	root := fsm.MoveRoot(folders[0].Name)
+	if !root.IsInbox() {
+		return nil
+	}
+	c, err := s.admin.Dial(ctx, folders[0].Server)
+	if err != nil {
+		return fmt.Errorf("logging in to %s: %w", folders[0].Server, err)
+	}
+	defer c.Close()
+	if folders[0].Name == root { // it comes back too
+		root = folders[0].Copy
+	}
+	inbox, err := c.Folder(ctx, root)
+	if err != nil {
+		return fmt.Errorf("reading %s: %w", root, err)
+	}
+	for _, f := range folders {
+		if f.Deleted.Unix() >= int64(inbox.UIDValidity) {
+			continue
+		}
+		if kept, err := c.Folder(ctx, f.Copy); err != nil {
+			return fmt.Errorf("reading %s: %w", f.Copy, err)
+		} else if kept.UIDValidity < inbox.UIDValidity {
+			return errEarlierOwner(f.Name, "the inbox was created after the deletion")
+		}
+	}
+	return nil
 }
 
 // restore renames a copy. Cyrus keeps its ACL (mboxlist.c, mboxlist_renamemailbox), so one that changes its owner gets a new

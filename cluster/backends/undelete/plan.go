@@ -40,15 +40,18 @@ func plan(v *fsm.View, ns mbox.Namespace, req Request) (Report, error) {
 	owner := owners.of(copies[anchor])
 	if inbox := fsm.MoveRoot(root); owner != "" && req.To == "" {
 		if _, exists := v.Get(inbox); exists {
-			return Report{}, &admin.Error{Code: http.StatusConflict,
-				Message: fmt.Sprintf("%s exists, and is never overwritten; the copy of %s is from an earlier user of that name", inbox, root),
-				Hint:    "only if both are the same person, name the place with --to, such as --to " + admin.ShellWord(freeName(root))}
+			return Report{}, errEarlierOwner(root, string(inbox)+" exists, and is never overwritten")
 		}
 	}
 	chosen = slices.DeleteFunc(chosen, func(c names.Copy) bool { return owners.of(c) != owner })
 	if cyrussync.IsSetAside(ns, owner) { // its date does not show whether the copies that were deleted normally are the same user's
 		aside := cyrussync.IsSetAside(ns, copies[anchor].Name)
 		chosen = slices.DeleteFunc(chosen, func(c names.Copy) bool { return cyrussync.IsSetAside(ns, c.Name) != aside })
+	}
+	if req.To != "" {
+		if chosen = slices.DeleteFunc(chosen, isScripts); len(chosen) == 0 {
+			return Report{}, outcome.Refuse("%s", scriptsStay)
+		}
 	}
 	report, planned, taken := Report{Name: string(root)}, make(map[mbox.Name]mbox.Server), []mbox.Name(nil)
 	for _, c := range chosen {
@@ -74,6 +77,9 @@ func plan(v *fsm.View, ns mbox.Namespace, req Request) (Report, error) {
 		fmt.Fprintf(digest, "%q %q %q\n", f.Copy, f.Name, f.Server)
 	}
 	report.Fingerprint, report.Notes = fmt.Sprintf("%x", digest.Sum(nil)), notes(ns, report.Folders, len(copies))
+	if req.To != "" && slices.ContainsFunc(copies, isScripts) {
+		report.Notes = append(report.Notes, scriptsStay+".")
+	}
 	return report, nil
 }
 

@@ -73,6 +73,9 @@ func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
 		return Report{}, err
 	}
 	report, err := plan(s.host.State(), s.admin.Namespace(), req)
+	if err == nil && req.To == "" {
+		err = s.checkSameOwner(ctx, report.Folders)
+	}
 	if err != nil || !req.Apply {
 		return report, err
 	}

@@ -1,0 +1,55 @@
+//go:build cyrus
+
+package moves
+
+import (
+	"testing"
+	"time"
+
+	"murder/test/cyrus"
+	"murder/test/kit/harness"
+	"murder/test/kit/mailuser"
+)
+
+func startUndeleteSite(t *testing.T, conf ...string) returnSite {
+	return returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1},
+		cyrus.Options{Users: []string{"jane", "boss"}, NoPush: true, Conf: map[string][]string{"": conf}})}
+}
+
+// The old directory layout is that of every user from before Cyrus 3.6.
+func TestUndeleteInstallsNoScriptForAnotherUser(t *testing.T) {
+	t.Parallel()
+	s := startUndeleteSite(t, "mailbox_legacy_dirs: yes")
+	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.boss")
+	s.put(t, s.be1, "jane", "INBOX", "earlier")
+	_, err := mailuser.User{Name: "jane"}.Sieve(s.be1.Addr(cyrus.SievePort), `PUTSCRIPT "gone" "discard;"`, `SETACTIVE "gone"`)
+	noError(t, err)
+	s.as(t, s.be1, "cyrus", "SETACL user.jane cyrus x", "DELETE user.jane")
+	s.ctl(t, "mailbox", "undelete", "jane", "--to", "user.boss.Jane", "--yes")
+	s.AwaitEqual(t)
+	s.deliver(t, "boss", "later", 250)
+	s.wantMail(t, "boss", "INBOX", "later")
+	s.wantMail(t, "boss", "INBOX.Jane", "earlier")
+}
+
+// No deleted inbox shows that the name has had another owner.
+func TestUndeleteKeepsARenamedUsersFolderPrivate(t *testing.T) {
+	t.Parallel()
+	s := startUndeleteSite(t)
+	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.Pay")
+	s.put(t, s.be1, "jane", "INBOX.Pay", "private")
+	validity := int64(s.statusItem(t, s.be1, "jane", "INBOX.Pay", "UIDVALIDITY"))
+	s.as(t, s.be1, "jane", "DELETE INBOX.Pay")
+	s.as(t, s.be1, "cyrus", "RENAME user.jane user.boss")
+	last := max(validity, time.Now().Unix())
+	pairAwait(t, "Cyrus's clock has advanced", func() error { return pairCheck(time.Now().Unix() > last+1, last) })
+	s.as(t, s.be1, "cyrus", "CREATE user.jane")
+	s.refused(t, "earlier user of that name", "mailbox", "undelete", "jane", "--all", "--yes")
+	s.wantNoAccess(t, "jane", "INBOX.Pay")
+	s.ctl(t, "mailbox", "undelete", "user.jane.Pay", "--to", "user.boss.Pay", "--yes")
+	s.AwaitEqual(t)
+	s.wantMail(t, "boss", "INBOX.Pay", "private")
+
+	s.as(t, s.be1, "jane", "CREATE INBOX.Own", "DELETE INBOX.Own")
+	s.ctl(t, "mailbox", "undelete", "user.jane.Own", "--yes")
+}
