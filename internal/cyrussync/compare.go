@@ -115,17 +115,17 @@ func (p *Pair) AwaitReplica(ctx context.Context, root mbox.Name) error {
 	return p.awaitReplica(ctx, p.Target, folders)
 }
 
-// AwaitRenamed is AwaitReplica for folders of the source that the target has under other names.
+// AwaitRenamed is AwaitReplica for folders of the source that the target has under other names. It also fails with ErrLost.
 func (p *Pair) AwaitRenamed(ctx context.Context, folders []cyrusadmin.Folder) error {
-	if p.peers(server(p.Target)).Replica == "" {
-		return nil
-	}
 	now, err := p.Target.FoldersByID(ctx, slices.Collect(maps.Keys(byUniqueID(folders))))
 	if err != nil {
 		return at(p.Target, err)
 	}
-	if inbox := byUniqueID(now)[folders[0].UniqueID]; inbox.Name.IsInbox() { // a rescue may have added folders
-		return p.AwaitReplica(ctx, inbox.Name)
+	if inbox := byUniqueID(now)[folders[0].UniqueID]; inbox.Name.IsInbox() {
+		if err := (Deletion{Site: p.Site, InUse: p.Target, Root: inbox.Name, Had: hadAll}).checkNotLost(ctx); err != nil {
+			return err
+		}
+		return p.AwaitReplica(ctx, inbox.Name) // a rescue may have added folders
 	}
 	return p.awaitReplica(ctx, p.Target, now)
 }

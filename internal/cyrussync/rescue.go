@@ -73,7 +73,7 @@ func (p *Pair) rescueInto(ctx context.Context, fo Failover, root, into mbox.Name
 	}
 	r := &rescue{Pair: p, dryRun: dryRun, known: &spool{dir: p.TempDir}, unread: homes,
 		homeByID: byUniqueID(homes), homeByName: byName(homes), root: homes[0], rootHere: undeleted(ns, root),
-		had: fo.received(homes[0]), unreadHere: slices.Clone(folders), hereByID: byUniqueID(folders), left: map[folderUID]bool{}}
+		had: fo.received(homes[0]), unreadHere: slices.Clone(folders), hereByID: byUniqueID(folders)}
 	defer r.known.close()
 	r.sameOwner = folders[0].Name == r.rootHere && folders[0].Identity() == homes[0].Identity()
 	if err := p.lowerToCommon(ctx, r.had, folders, r.homeByID); err != nil {
@@ -182,7 +182,6 @@ type rescue struct {
 	dryRun     bool
 	homeByID   map[string]cyrusadmin.Folder
 	hereByID   map[string]cyrusadmin.Folder // the source's folders
-	left       map[folderUID]bool           // messages whose expunge was replicated
 	homeByName map[mbox.Name]cyrusadmin.Folder
 	root       cyrusadmin.Folder // at the target
 	rootHere   mbox.Name         // its name at the source, as it was before any deletion

@@ -12,11 +12,6 @@ import (
 // A Rescue skips the messages that the user has at the target, or has deleted there. A deletion that was made at the source
 // does not count: it may be one half of a move whose other half the target lacks.
 
-type folderUID struct {
-	folder string // unique ID
-	uid    uint32
-}
-
 // deletedLast returns the folders in the order that learnFor needs.
 func deletedLast(ns mbox.Namespace, folders []cyrusadmin.Folder) []cyrusadmin.Folder {
 	var live, deleted []cyrusadmin.Folder
@@ -34,19 +29,17 @@ func deletedLast(ns mbox.Namespace, folders []cyrusadmin.Folder) []cyrusadmin.Fo
 func (r *rescue) learnFor(ctx context.Context, late cyrusadmin.Folder) (err error) {
 	r.unread, err = r.learn(ctx, r.Target, r.unread, late, func(f cyrusadmin.Folder, record cyrusadmin.Record) bool {
 		// After TakeOver's gap, the target's own changes have mod-sequences that the source has not reached.
-		if _, gap := r.had[f.UniqueID]; gap && record.Expunged() && record.ModSeq <= r.hereByID[f.UniqueID].ModSeq {
-			r.left[folderUID{f.UniqueID, record.UID}] = true
-			return false
-		}
-		return true
+		_, gap := r.had[f.UniqueID]
+		return !gap || !record.Expunged() || record.ModSeq > r.hereByID[f.UniqueID].ModSeq
 	})
 	if err != nil {
 		return err
 	}
-	// The target may have purged these since.
+	// The target may have purged these since. One whose expunge was replicated had left it before the failover.
 	r.unreadHere = slices.DeleteFunc(r.unreadHere, func(f cyrusadmin.Folder) bool { return r.had[f.UniqueID].uid == 0 })
 	r.unreadHere, err = r.learn(ctx, r.Source, r.unreadHere, late, func(f cyrusadmin.Folder, record cyrusadmin.Record) bool {
-		return record.UID <= r.had[f.UniqueID].uid && !r.left[folderUID{f.UniqueID, record.UID}]
+		had := r.had[f.UniqueID]
+		return record.UID <= had.uid && (!record.Expunged() || record.ModSeq > had.modSeq)
 	})
 	return err
 }

@@ -34,13 +34,13 @@ type Failover struct {
 // on the root, so it outlasts the messages and folders that the user deletes.
 type received map[string]mark
 
-// mark is the last UID of a folder, and the time of its last message.
+// mark is the last UID of a folder, the time of its last message, and its mod-sequence.
 type mark struct {
-	uid uint32
-	at  uint64
+	uid        uint32
+	at, modSeq uint64
 }
 
-func markOf(f cyrusadmin.Folder) mark { return mark{f.LastUID, f.LastAppend()} }
+func markOf(f cyrusadmin.Folder) mark { return mark{f.LastUID, f.LastAppend(), f.ModSeq} }
 
 func (fo Failover) noteKey() string {
 	hash := sha256.Sum256([]byte(fo.Backend))
@@ -56,7 +56,7 @@ func (fo Failover) received(root cyrusadmin.Folder) received {
 	for _, word := range words[1:] {
 		numbers, id, _ := strings.Cut(word, ":")
 		var m mark
-		if _, err := fmt.Sscanf(numbers, "%d/%d", &m.uid, &m.at); err == nil {
+		if _, err := fmt.Sscanf(numbers, "%d/%d/%d", &m.uid, &m.at, &m.modSeq); err == nil {
 			r[id] = m
 		}
 	}
@@ -66,7 +66,7 @@ func (fo Failover) received(root cyrusadmin.Folder) received {
 func (fo Failover) noted(root cyrusadmin.Folder, r received) cyrusadmin.Folder {
 	text := strconv.AppendInt(nil, fo.At, 10)
 	for _, id := range slices.Sorted(maps.Keys(r)) {
-		text = fmt.Appendf(text, " %d/%d:%s", r[id].uid, r[id].at, id)
+		text = fmt.Appendf(text, " %d/%d/%d:%s", r[id].uid, r[id].at, r[id].modSeq, id)
 	}
 	return root.WithNote(fo.noteKey(), string(text))
 }
