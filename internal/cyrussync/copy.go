@@ -104,7 +104,24 @@ func (p *Pair) CheckUnshared(ctx context.Context) error {
 	for id, name := range p.sourceHad {
 		folders = append(folders, cyrusadmin.Folder{Name: name, UniqueID: id})
 	}
-	return p.checkUnshared(ctx, index, folders)
+	if err = p.checkUnshared(ctx, index, folders); err == nil {
+		p.unshared = byUniqueID(folders)
+	}
+	return err
+}
+
+// recheckUnshared covers the time in which a move has waited for its switch. The user is held by now, so the source is listed only
+// if a folder is newer than CheckUnshared, or another mailbox has taken its ID.
+func (p *Pair) recheckUnshared(ctx context.Context, folders []cyrusadmin.Folder) error {
+	if p.unshared == nil || !p.Source.HasSieveFolders() || !p.Source.HasIDs() {
+		return nil
+	}
+	if !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return p.unshared[f.UniqueID].Name != f.Name }) {
+		if same, err := stillOwnIDs(ctx, p.Source, folders, true); same || err != nil {
+			return at(p.Source, err)
+		}
+	}
+	return p.checkUnshared(ctx, nil, folders)
 }
 
 // checkUnshared asks the source itself, because the cluster knows of duplicates only at version 5, and only after a search.

@@ -63,8 +63,9 @@ type Pair struct {
 	staged    map[stagedFile]bool
 	previous  func() error // see finishPrevious
 	root      mbox.Name
-	sourceHad map[string]mbox.Name // the root's folders that the source has ever listed, by unique ID
-	named     map[mbox.Name]bool   // all names that they have had, and so all that were written at the target
+	sourceHad map[string]mbox.Name         // the root's folders that the source has ever listed, by unique ID
+	named     map[mbox.Name]bool           // all names that they have had, and so all that were written at the target
+	unshared  map[string]cyrusadmin.Folder // those that have passed CheckUnshared, by unique ID
 	sent      Traffic
 }
 

@@ -49,6 +49,9 @@ func (p *Pair) Snapshot(ctx context.Context, root mbox.Name, names []mbox.Name) 
 	if err := p.checkUnlisted(ctx, root); err != nil {
 		return s, err
 	}
+	if err := p.recheckUnshared(ctx, s.Detail); err != nil {
+		return s, err
+	}
 	s.Summary = summarize(s.Detail)
 	for _, f := range s.Detail {
 		if f.QuotaRoot == f.Name {

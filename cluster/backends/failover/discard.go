@@ -29,8 +29,13 @@ func (r *recovery) checkReadable(root mbox.Name, folders []cyrusadmin.Folder) er
 	return nil
 }
 
-// duplicateIDs returns the unique IDs of mailboxes that have one directory, as they do from Cyrus 3.6 on.
-func duplicateIDs(ctx context.Context, c *cyrusadmin.Client) (map[string]bool, error) {
+// duplicateIDs returns the unique IDs of the old backend's mailboxes that have one directory, as they do from Cyrus 3.6 on.
+func (r *recovery) duplicateIDs(ctx context.Context) (map[string]bool, error) {
+	c, err := dialer{r.Service}.Dial(ctx, r.Backend)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
 	seen, twice := map[string]bool{}, map[string]bool{}
 	if !c.HasSieveFolders() || !c.HasIDs() {
 		return twice, nil

@@ -16,7 +16,10 @@ const sampleSize = 500
 
 // survey precedes the recovery of users. It makes sure that the old backend's listing can be trusted and that the backend does not
 // replicate, and finds what the failover has set aside.
-func (r *recovery) survey(ctx context.Context) error {
+func (r *recovery) survey(ctx context.Context) (err error) {
+	if r.site.DuplicateIDs, err = r.duplicateIDs(ctx); err != nil {
+		return err
+	}
 	v := r.host.State()
 	successor := lastSuccessor(v, r.Backend)
 	r.failover, r.setAside = failoverOf(v, r.Backend), map[string]cyrusadmin.Folder{}
@@ -52,9 +55,6 @@ func (r *recovery) survey(ctx context.Context) error {
 		if err := p.CheckOneWay(ctx, folders[0].Partition); err != nil {
 			return err
 		}
-	}
-	if r.site.DuplicateIDs, err = duplicateIDs(ctx, p.Source); err != nil {
-		return err
 	}
 	for _, name := range r.probes {
 		if err := cyrussync.DeleteProbe(ctx, p.Source, name); err != nil {

@@ -49,20 +49,27 @@ func (d *discarding) deletions(ctx context.Context, names []mbox.Name) (list []c
 }
 
 // checkUnshared refuses, even with --force, a copy that has the unique ID of a mailbox in use on the same backend. From Cyrus 3.6
-// on, they have one directory.
+// on, they have one directory. If the other is a copy too, its owner may lack that mail, which is a doubt.
 func (d *discarding) checkUnshared(ctx context.Context, copies []cyrusadmin.Folder) error {
-	if !d.client.HasSieveFolders() {
+	if !d.client.HasSieveFolders() || !d.client.HasIDs() {
 		return nil
 	}
-	byID := make(map[string]mbox.Name, len(copies))
+	byID, own := map[string]mbox.Name{}, map[mbox.Extern]bool{}
 	for _, f := range copies {
-		byID[f.UniqueID] = f.Name
+		byID[f.UniqueID], own[d.naming.External(f.Name)] = f.Name, true
 	}
 	var shared error
-	err := d.eachID(ctx, d.server, func(inUse mbox.Name, id string) {
-		if name, ok := byID[id]; ok && name != inUse {
+	err := d.client.IDs(ctx, func(ext mbox.Extern, id string) {
+		name, ok := byID[id]
+		if !ok || own[ext] {
+			return
+		}
+		v, others := d.host.State(), d.naming.Internal(ext)
+		if i := slices.IndexFunc(others, func(n mbox.Name) bool { return heldBy(v, n, d.server) }); i >= 0 {
 			shared = outcome.Refuse("the copy of %s has the same unique ID as %s, which is in use on %s and would be destroyed too; see %s",
-				name, inUse, d.server, duplicatesDoc)
+				name, others[i], d.server, duplicatesDoc)
+		} else {
+			d.doubts = append(d.doubts, fmt.Sprintf("%s has the same unique ID as %s, whose copy would be destroyed too", name, ext))
 		}
 	})
 	if err != nil {
