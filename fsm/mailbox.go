@@ -311,6 +311,12 @@ func (m *Machine) remove(cur mbox.Entry, w MailboxWrite) {
 	if m.clusterVersion >= Version5 && cur.State == mbox.Active && !t.witnessed() { // a leftover may now be the last copy
 		m.dropDepartures(cur.Name)
 	}
+	// A move keeps its copy when the original is gone. A push or a round would bring the mailbox back from that.
+	if m.clusterVersion >= Version5 && cur.State == mbox.Active && t.witnessed() {
+		if target := m.moveTarget(cur.Name); target != "" && target != cur.Location.Server() {
+			m.setDeparture(Departure{Name: cur.Name, Server: target, Index: m.index, Clock: m.clock, At: w.At})
+		}
+	}
 	if _, ok := m.tombstones.get(cur.Name); !ok || cur.State == mbox.Active || cur.Transfer {
 		m.bury(t)
 	}
