@@ -24,8 +24,8 @@ func ServesClients(n fsm.Node) bool {
 	return n.Role == fsm.RoleFrontend
 }
 
-// Exited reports whether a node's host refuses connections to it. Its sessions have then ended with its process, and it
-// serves no client before it has fetched the current map again.
+// Exited reports whether a node's host refuses connections to it. Its sessions have then ended with its process. After a
+// restart without a leader, it serves its saved map.
 func Exited(n fsm.Node) bool {
 	conn, err := net.DialTimeout("tcp", n.Address, 100*time.Millisecond)
 	if err == nil {

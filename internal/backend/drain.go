@@ -23,7 +23,7 @@ const (
 // the commands that it has received, drops incomplete ones, and closes its side. When Drain returns nil, the server has
 // nothing more to do for those connections. It fails if ctx ends while the server still works on a command.
 //
-// Over TLS, pop3d completes a QUIT but cannot confirm it (imap/pop3d.c, popd_reset). For lmtpd, see PostponeDrain.
+// For lmtpd, pop3d and work that takes several commands, see PostponeDrain.
 func (s *Set) Drain(ctx context.Context, name mbox.Server) error {
 	_, srv := s.use(name)
 	srv.open.mu.Lock()
