@@ -197,6 +197,9 @@ func (p *Pair) finishUser(ctx context.Context, user mbox.UserID, before Snapshot
 		}
 		differences = append(differences, lost...)
 	}
+	if err := relinkScripts(ctx, p.Target, folders); err != nil {
+		return nil, err
+	}
 	got, err := p.Target.Meta(ctx, folders[0].Name)
 	if err != nil {
 		return nil, at(p.Target, err)

@@ -143,6 +143,9 @@ func (fo Failover) takeOver(ctx context.Context, c *cyrusadmin.Client, root mbox
 	default:
 		add(marks)
 	}
+	if err := relinkScripts(ctx, c, folders); err != nil {
+		return nil, err
+	}
 	for _, f := range folders {
 		goal := f
 		goal.ACL = cmp.Or(acls[f.Name], f.ACL)
@@ -163,6 +166,18 @@ func (fo Failover) takeOver(ctx context.Context, c *cyrusadmin.Client, root mbox
 		}
 	}
 	return failed, nil
+}
+
+// relinkScripts makes a server that has received a user's folders run the active script. A refusal is no reason to keep the user out.
+func relinkScripts(ctx context.Context, c *cyrusadmin.Client, folders []cyrusadmin.Folder) error {
+	for _, f := range folders {
+		if isScripts(f) && !c.Namespace().IsDeleted(f.Name) {
+			if err := c.RelinkScript(ctx, f.Name); err != nil && !IsRefusal(err) {
+				return at(c, err)
+			}
+		}
+	}
+	return nil
 }
 
 // IsRefusal reports whether a backend has declined one operation, and the connection is still usable.

@@ -1,7 +1,6 @@
 package switchover
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -134,44 +133,16 @@ func (p pair) copySeen(ctx context.Context, users []mbox.UserID) error {
 	return fmt.Errorf("that of %s keeps changing", users[0])
 }
 
-// relinkScripts applies relinkScript to the mailboxes that hold Sieve scripts.
+// relinkScripts applies RelinkScript to the mailboxes that hold Sieve scripts.
 func (w *worker) relinkScripts(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) error {
 	for _, name := range names {
 		if !c.HasSieveFolders() || !strings.HasSuffix(string(name), ".#sieve") {
 			continue
 		}
-		err := cmp.Or(w.task.Continue(), relinkScript(ctx, c, name))
+		err := cmp.Or(w.task.Continue(), c.RelinkScript(ctx, name))
 		if err != nil && !errors.Is(err, cyrusadmin.ErrNoMailbox) && !errors.Is(err, cyrusadmin.ErrChecksum) { // changed meanwhile
 			return fmt.Errorf("activating the script in %s on %s: %w", name, w.To, err)
 		}
 	}
 	return nil
-}
-
-// relinkScript makes a server run the script that replication has marked as active.
-//
-// Cyrus: a replica applies flags in UID order. If a user returns to an older script, it links that one, and then removes the link
-// for the newer one (mailbox.c, mailbox_update_sieve). lmtpd reads only the link (lmtp_sieve.c, sieve_find_script). Clearing and
-// setting the flag in one command restores it and leaves the mailbox as it was. The command is refused if the mailbox has changed
-// since it was read (sync_support.c, sync_apply_mailbox and sync_mailbox_compare_update).
-func relinkScript(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
-	var dump bytes.Buffer
-	if err := c.Dump(ctx, name, &dump); err != nil {
-		return err
-	}
-	scripts, err := cyrusadmin.NewFolderReader(&dump)
-	if err != nil {
-		return err
-	}
-	for {
-		r, err := scripts.Next()
-		if err != nil || r.UID == 0 {
-			return err
-		}
-		if !r.Expunged() && slices.Contains(r.Flags, `\Flagged`) && r.UID < scripts.Folder.LastUID {
-			inactive := r
-			inactive.Flags = nil
-			return c.Apply(ctx, scripts.Folder, []cyrusadmin.Record{inactive, r})
-		}
-	}
 }

@@ -1,0 +1,56 @@
+//go:build cyrus
+
+package moves
+
+import (
+	"fmt"
+	"testing"
+
+	"murder/cluster/backends/move"
+	"murder/fsm"
+	"murder/test/cyrus"
+	"murder/test/kit/mailuser"
+)
+
+// startVacation gives a user a script that files into INBOX.filed, and activates a newer one. end returns to the first.
+func startVacation(t *testing.T, n *cyrus.Node, user string) (end func()) {
+	sieve := func(commands ...string) {
+		_, err := mailuser.User{Name: user}.Sieve(n.Addr(cyrus.SievePort), commands...)
+		noError(t, err)
+	}
+	put := func(name, text string) string { return fmt.Sprintf("PUTSCRIPT %q {%d+}\r\n%s", name, len(text), text) }
+	sieve(put("usual", `require "fileinto"; fileinto "INBOX.filed";`), put("away", "keep;"), `SETACTIVE "away"`)
+	return func() { sieve(`SETACTIVE "usual"`) }
+}
+
+func TestFailoverKeepsAnOlderScriptActive(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "jane")
+	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.filed")
+	endVacation := startVacation(t, s.be1, "jane")
+	s.replay(t)
+	endVacation()
+	s.replay(t)
+	s.failOver(t)
+	s.deliver(t, "jane", "after", 250)
+	s.wantMail(t, "jane", "INBOX.filed", "after")
+}
+
+func TestMoveKeepsAnOlderScriptActive(t *testing.T) {
+	t.Parallel()
+	s := startDeletionSite(t)
+	u := s.user(t, s.be1, "filed")
+	endVacation := startVacation(t, s.be1, u.Name)
+	tr := s.at(t, u, moment{step: fsm.MoveHolding}, func() { s.control(t, move.Pause, u) })
+	plan := s.begin(t, 1, u.Name)
+	tr.await(t)
+	until(t, "the pause", func() bool { return s.plan(plan).Running == 0 })
+	endVacation()
+	s.ctl(t, "resume", plan)
+	s.await(t, plan, move.PlanDone)
+	until(t, "the delivery", func() bool {
+		reply, err := pairDeliver(s.cluster.Addr("f1", "lmtp"), u.Name, "after")
+		return err == nil && reply.Code == 250
+	})
+	s.wantMessages(t, s.be2, u.Root()+".filed", 4)
+}
