@@ -79,6 +79,19 @@ func TestFailoverToAReplicaOfUnknownAge(t *testing.T) {
 	s.wantMail(t, "pat", "INBOX", "kept")
 }
 
+func TestReturnNamesAUserWhoIsOnNeitherServer(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "kim")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	s.replay(t)
+	s.as(t, s.be1, "cyrus", "CREATE user.zed", "LOCALDELETE user.zed")
+	s.failOver(t)
+	rejoin := []string{"backend", "return", s.be1.Server, "--rejoin", "--yes"}
+	s.refused(t, "backend forget", rejoin...)
+	s.ctl(t, "backend", "forget", s.be1.Server, "--yes")
+	s.ctl(t, rejoin...)
+}
+
 func TestDiscardKeepsSetAsideMail(t *testing.T) {
 	t.Parallel()
 	s := startReturnSite(t, "kim", "lee", "max")

@@ -131,7 +131,7 @@ func (r *recovery) copyMissing(ctx context.Context, p *cyrussync.Pair, root mbox
 		missing.ACLs[e.Name] = e.ACL
 	}
 	folders, otherwiseNamed, err := p.CopyMissing(ctx, r.failover, root, missing)
-	if err != nil {
+	if onNeither := errors.Is(err, cyrussync.ErrNotAtSource) && len(r.listed[root]) == 0; err != nil && !onNeither {
 		return err
 	}
 	var copied, renamed []mbox.Entry
