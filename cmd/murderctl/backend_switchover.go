@@ -65,7 +65,7 @@ func newBackendSwitchOver(c *ctl) *cobra.Command {
 func describeSwitchover(s switchover.Status) string {
 	switch {
 	case s.Finished && !s.Switched:
-		return "nothing has changed: the users stay on " + s.Backend
+		return "the switchover of " + s.Backend + " has changed nothing"
 	case s.Finished:
 		text := fmt.Sprintf("the users are on %s, and %s is its replica", s.Replica, s.Backend)
 		if s.PauseSeconds > 0 {

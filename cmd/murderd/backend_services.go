@@ -33,7 +33,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
 	d.mover.Register(h, move.Config{Backends: registry, Jobs: runner, Settings: d.moveSettings, TempDir: d.cfg.Node.DataDir,
 		Occupants: d.services.occupants})
-	d.switchover.Register(h, switchover.Config{Backends: registry, Jobs: runner, Occupants: d.services.occupants,
+	d.switchover.Register(h, switchover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Occupants: d.services.occupants,
 		Socketmap: d.cfg.Serves() && d.cfg.Listens("socketmap"), Settle: func() time.Duration { return d.moveSettings().Settle }})
 	d.planner.Register(h, drain.Config{Mover: &d.mover, Backends: registry, Placement: d.servedPlacement})
 }

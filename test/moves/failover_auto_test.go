@@ -277,6 +277,8 @@ func TestAutomaticFailoverNeedsAUsableReplica(t *testing.T) {
 	s.awaitReplicated(t)
 	s.refused(t, "move.settle", "backend", "switch-over", s.be1.Server)
 	s.ctl(t, "backend", "switch-over", s.be1.Server, "--yes", "--detach")
+	s.awaitDoctor(t, "is waiting to start")
+	s.refused(t, "--cancel", "backend", "switch-over", s.be1.Server, "--yes", "--now")
 	s.be1.Kill()
 	s.be2.Kill()
 	spool, err := s.be2.Snapshot(cyrus.Spool)

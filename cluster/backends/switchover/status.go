@@ -1,9 +1,11 @@
 package switchover
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 
+	"murder/cluster/admin"
 	"murder/fsm"
 )
 
@@ -61,6 +63,21 @@ func statusOf(v *fsm.View, job uint32) Status {
 	s, _ := it.Switchover()
 	return Status{Job: job, Backend: string(s.From), Replica: string(s.To), Step: it.Step, Worker: it.Worker, Mailboxes: int(it.Size), Compared: int(it.Progress),
 		Finished: it.State > fsm.ItemRunning, Error: it.Error, Outcome: outcomeOf(it)}
+}
+
+// findings shows unfinished switchovers, which may outlast the command that started them.
+func (s *Service) findings() (list []admin.Finding) {
+	if _, err := s.host.Leading(); err != nil {
+		return nil
+	}
+	for _, st := range latest(s.host.State()) {
+		if !st.Finished {
+			list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "replica", Subject: st.Backend,
+				Detail: "its switchover to " + st.Replica + " is " + cmp.Or(st.Step, "waiting to start"),
+				Next:   "wait, or stop it with murderctl backend switch-over " + admin.ShellWord(st.Backend) + " --cancel"})
+		}
+	}
+	return list
 }
 
 // latest returns the newest switchover of each backend, oldest first.

@@ -45,6 +45,7 @@ const (
 type Config struct {
 	Backends  *backends.Registry
 	Jobs      *jobs.Runner
+	Relay     *relay.Service
 	Occupants locate.Occupants
 	Socketmap bool                 // this node may tell an MTA where to deliver
 	Settle    func() time.Duration // move.settle
@@ -60,7 +61,7 @@ type Service struct {
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachInService)
-	h.Register(service.Service{Name: "switchover", Calls: []service.Call{
+	h.Register(service.Service{Name: "switchover", Findings: s.findings, Calls: []service.Call{
 		service.Handle(callReady, service.Coordinators, s.ready),
 		service.Handle(callHold, service.Coordinators, s.confirmHold),
 	}})
@@ -124,7 +125,12 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 		settle = 0
 	}
 	r := Report{Status: Status{Backend: string(from), Replica: string(to), Mailboxes: v.Server(from).Active}}
-	if r.Plan = describe(r.Status, settle); !req.Apply {
+	r.Plan = describe(r.Status, settle)
+	// Only a warning, because a refused sync_client of Cyrus 3.2 waits for minutes.
+	if !relay.Observe(ctx, s.host, to, func(o relay.Observation) bool { return o.Standby }).Standby {
+		r.Plan += fmt.Sprintf("\nWARNING: no sync_client of %s has logged in lately, so its users may get no replica: run murderctl backend check %s.", to, from)
+	}
+	if !req.Apply {
 		return r, nil
 	}
 	item := fsm.SwitchoverItem(from, to)
@@ -142,9 +148,12 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 // serveOpen responds for a server that is in a switchover already. Repeating the command follows that one.
 func (s *Service) serveOpen(ctx context.Context, v *fsm.View, open fsm.Switchover, named mbox.Server, req Request) (Report, error) {
 	r := Report{Status: statusOf(v, open.ID.Job), Plan: fmt.Sprintf("%s is already being switched over to %s.", open.From, open.To)}
+	job, _ := v.Job(open.ID.Job)
 	switch {
 	case named != open.From:
 		return r, outcome.Refuse("the switchover from %s has not finished: follow it with murderctl backend switch-over %[1]s --yes", open.From)
+	case req.Now && !req.Cancel && r.Step == "" && job.Limits.Delay > 0:
+		return r, outcome.Refuse("a switchover of %s is waiting for move.settle: run murderctl backend switch-over %[1]s --cancel, then repeat this command", named)
 	case !req.Cancel:
 		return r, nil
 	case switched(v, open):
@@ -226,6 +235,9 @@ func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (settle 
 	defer p.close()
 	if err := checkWritable(ctx, p.replica); err != nil {
 		return 0, fmt.Errorf("%s: %w", to, err)
+	}
+	if err := s.cfg.Relay.TryLogin(ctx, from); err != nil {
+		return 0, fmt.Errorf("%s could not become the replica: %w; run murderctl backend check %[1]s", from, err)
 	}
 	socketmaps, err := askFrontends[bool](ctx, s.host, callReady, call{Server: to})
 	if slices.Contains(socketmaps, true) {
