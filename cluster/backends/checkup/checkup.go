@@ -129,10 +129,18 @@ func Routes(s *Service) []admin.Route {
 		func(ctx context.Context, _ *http.Request, req CheckRequest) (CheckReport, error) {
 			report, err := s.check(ctx, req)
 			if err == nil && req.Server != "" && len(report.Backends) == 0 {
-				err = &admin.Error{Code: http.StatusNotFound, Message: "no backend " + req.Server, Hint: "murderctl backend list"}
+				err = s.notChecked(req.Server)
 			}
 			return report, err
 		})}
+}
+
+func (s *Service) notChecked(server string) error {
+	if s.host.State().Fenced(mbox.Server(server)) {
+		return &admin.Error{Code: http.StatusNotFound, Message: server + " is fenced after a failover, so frontends cannot test it",
+			Hint: "see docs/replicas.md#when-the-server-is-back"}
+	}
+	return &admin.Error{Code: http.StatusNotFound, Message: "no backend " + server, Hint: "murderctl backend list"}
 }
 
 // check hands the request to the leader unless this is a coordinator, because only those may call other nodes. If that

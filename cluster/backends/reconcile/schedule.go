@@ -230,6 +230,11 @@ func (l *leader) roundNow(ctx context.Context, server mbox.Server) (Report, erro
 	if err := l.unable(); err != nil {
 		return Report{Server: server, Skipped: err.Error()}, nil //nolint:nilerr // no round is a result
 	}
+	if v := l.host.State(); v.Fenced(server) {
+		return Report{Server: server, Skipped: "it is fenced"}, nil
+	} else if v.Standby(server) {
+		return Report{Server: server, Skipped: "it is a replica"}, nil
+	}
 	b := l.find(server)
 	if b == nil {
 		return Report{}, outcome.Refuse("no backend %q is known: see murderctl backend list", server)
