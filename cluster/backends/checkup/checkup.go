@@ -8,11 +8,13 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
+	"murder/cluster/backends/relay"
 	"murder/cluster/identity"
 	"murder/cluster/service"
 	"murder/internal/backend"
@@ -122,6 +124,28 @@ func (b *CheckedBackend) add(node string, results ...backendcheck.Result) {
 	}
 }
 
+// addReplica adds the problems and notices of the backend's replica.
+func (b *CheckedBackend) addReplica(replica CheckedBackend) {
+	if replica.Problems == 0 {
+		b.add("", backendcheck.Result{Check: "replica", Status: backendcheck.OK, Detail: replica.Server + " passes the tests of logins and options"})
+	}
+	for _, r := range replica.Results {
+		if r.Check == "mupdate-login" && r.Status == backendcheck.Skipped { // a replica may not log in until it has users
+			r.Status, r.Detail = backendcheck.Notice, "its mupdate_password is untested: run ctl_mboxlist -m -w there, and repeat this check"
+		}
+		if r.Status != backendcheck.Problem && r.Status != backendcheck.Notice {
+			continue
+		}
+		r.Check, r.Detail, r.Fixes = "replica-"+r.Check, replica.Server+": "+r.Detail, slices.Clone(r.Fixes)
+		for i, fix := range r.Fixes {
+			if fix.File != backendcheck.MurderdTOML {
+				r.Fixes[i].Note = strings.TrimSuffix("for "+replica.Server+", not "+b.Server+"; "+fix.Note, "; ")
+			}
+		}
+		b.add("", r)
+	}
+}
+
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: "/v1/backend-checks", ReadOnly: true, Access: admin.AccessAdmin, Timeout: time.Hour,
@@ -193,7 +217,15 @@ func (s *Service) coordinate(ctx context.Context, req CheckRequest) (CheckReport
 	slices.Sort(names)
 	names = slices.DeleteFunc(slices.Compact(names), func(name mbox.Server) bool { return req.Server != "" && string(name) != req.Server })
 	report.Backends = append(report.Backends, make([]CheckedBackend, len(names))...)
-	inParallel(len(names), func(i int) { report.Backends[i] = s.checkOne(ctx, names[i], frontends, logins) })
+	if replica, ok := relay.Target(s.host.State(), mbox.Server(req.Server)); ok && len(names) == 1 {
+		// In a check of all backends, the replica has its own entry.
+		checked := make(chan CheckedBackend)
+		go func() { checked <- s.checkOne(ctx, replica, true, frontends, logins) }()
+		report.Backends[0] = s.checkOne(ctx, names[0], false, frontends, logins)
+		report.Backends[0].addReplica(<-checked)
+		return report, ctx.Err()
+	}
+	inParallel(len(names), func(i int) { report.Backends[i] = s.checkOne(ctx, names[i], false, frontends, logins) })
 	return report, ctx.Err()
 }
 
@@ -215,6 +247,7 @@ type testRequest struct {
 	Server mbox.Server `json:"server"`
 	Admin  string      `json:"admin,omitempty"` // move.authname, if the backend has confirmed it
 	Moves  bool        `json:"moves,omitempty"` // also test allowusermoves
+	Basic  bool        `json:"basic,omitempty"` // test neither that nor the privileges
 }
 
 type testReply struct {
@@ -225,15 +258,16 @@ type testReply struct {
 	Down       bool                    `json:"down,omitempty"`
 }
 
-// checkOne tests a backend as the coordinators' administrator, and from every frontend.
-func (s *Service) checkOne(ctx context.Context, server mbox.Server, frontends []string, logins []Login) CheckedBackend {
+// checkOne tests a backend as the coordinators' administrator, and from every frontend. A basic check leaves out
+// replication, and the tests that can create a mailbox.
+func (s *Service) checkOne(ctx context.Context, server mbox.Server, basic bool, frontends []string, logins []Login) CheckedBackend {
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
-	asAdmin, confirmed := s.testAsAdmin(ctx, server)
+	asAdmin, confirmed := s.testAsAdmin(ctx, server, basic)
 	replies, errs := make([]testReply, len(frontends)), make([]error, len(frontends))
 	inParallel(len(frontends), func(i int) {
 		node, _ := s.host.State().Node(frontends[i])
-		req := testRequest{Server: server, Admin: confirmed, Moves: confirmed == "" && i == 0}
+		req := testRequest{Server: server, Admin: confirmed, Moves: confirmed == "" && i == 0, Basic: basic}
 		errs[i] = s.host.Call(ctx, frontends[i], node.Address, callTest, req, &replies[i])
 	})
 
@@ -258,6 +292,8 @@ func (s *Service) checkOne(ctx context.Context, server mbox.Server, frontends []
 	if !down { // otherwise the coordinator has only found the same
 		b.add(s.host.ID, asAdmin...)
 		b.add(s.host.ID, s.testCertificate(ctx, server)...)
+	}
+	if !down && !basic {
 		b.add(s.host.ID, s.cfg.Replication(ctx, server)...)
 		s.keep(server, slices.Concat(asAdmin, moves))
 	}
@@ -266,7 +302,7 @@ func (s *Service) checkOne(ctx context.Context, server mbox.Server, frontends []
 }
 
 // testAsAdmin runs the tests that need move.authname. confirmed is that name if the backend accepts it as an administrator.
-func (s *Service) testAsAdmin(ctx context.Context, server mbox.Server) (results []backendcheck.Result, confirmed string) {
+func (s *Service) testAsAdmin(ctx context.Context, server mbox.Server, basic bool) (results []backendcheck.Result, confirmed string) {
 	untested := func(err error) []backendcheck.Result {
 		return []backendcheck.Result{{Check: "admin-login", Status: backendcheck.Skipped, Detail: err.Error()}}
 	}
@@ -282,7 +318,10 @@ func (s *Service) testAsAdmin(ctx context.Context, server mbox.Server) (results 
 	if login.Status != backendcheck.OK {
 		return []backendcheck.Result{login}, ""
 	}
-	return []backendcheck.Result{login, target.Moves(ctx)}, s.admin.Authname()
+	if results = []backendcheck.Result{login}; !basic {
+		results = append(results, target.Moves(ctx))
+	}
+	return results, s.admin.Authname()
 }
 
 // test runs a frontend's tests of one backend.
@@ -298,7 +337,7 @@ func (s *Service) test(ctx context.Context, _ identity.Member, req testRequest) 
 	if !report.Down {
 		reply.Results = append(reply.Results, s.testCertificate(ctx, req.Server)...)
 	}
-	if !slices.ContainsFunc(report.Results, func(r backendcheck.Result) bool { return r.Check == "proxy-login" && r.Status == backendcheck.OK }) {
+	if req.Basic || !slices.ContainsFunc(report.Results, func(r backendcheck.Result) bool { return r.Check == "proxy-login" && r.Status == backendcheck.OK }) {
 		return reply, nil
 	}
 	// A login as a user could autocreate a second inbox, or hide a lost one (Cyrus: imapd.c, autocreate_inbox).
