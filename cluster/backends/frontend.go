@@ -1,6 +1,7 @@
 package backends
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"murder/fsm"
+	"murder/internal/backendcheck"
 	"murder/internal/mbox"
 )
 
@@ -34,12 +36,29 @@ func Exited(n fsm.Node) bool {
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// TryBackend logs in to a backend over IMAP and LMTP, as this node would for a user. It returns nil unless the node is a frontend.
+// TryBackend logs in to a Cyrus backend or replica over IMAP and LMTP, as this node would for a user, and compares its
+// namespace and virtdomains with this node's. It returns nil unless the node is a frontend.
 func (r *Registry) TryBackend(ctx context.Context, name mbox.Server) error {
-	if set := r.openSet(); set != nil {
-		return r.tryBackend(ctx, set, name)
+	set := r.openSet()
+	if set == nil {
+		return nil
 	}
-	return nil
+	if err := r.tryBackend(ctx, set, name); err != nil {
+		return err
+	}
+	b, _ := r.host.State().Backend(name)
+	return backendcheck.Target{Server: name, Settings: set.Settings(name), Namespace: r.admin.Load().Namespace,
+		DomainsInUse: func() bool { return r.DomainsInUse(cmp.Or(b.ReplicaOf, name)) }}.TrySession(ctx)
+}
+
+// DomainsInUse reports whether a backend, or with "" any, has a mailbox outside the default domain. It can walk the whole map.
+func (r *Registry) DomainsInUse(server mbox.Server) (found bool) {
+	r.host.State().AscendAt(string(server), func(e mbox.Entry) bool {
+		domain, _ := e.Name.Split()
+		found = domain != "" && (server == "" || e.Location.Server() == server)
+		return !found
+	})
+	return found
 }
 
 // DrainConnections is backend.Set.Drain for this node's connections to a backend, if it is a frontend.

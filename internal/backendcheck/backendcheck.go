@@ -105,6 +105,8 @@ type Target struct {
 	Namespace mbox.Namespace
 	// FormerNames are accepted as its servername too, after murderctl backend rename.
 	FormerNames []mbox.Server
+	// DomainsInUse reports whether any mailbox depends on virtdomains. It is called only if the backend lacks that option.
+	DomainsInUse func() bool
 	// Own is backend.Config.Own.
 	Own func(netip.AddrPort) bool
 	// Coordinator means that Settings has the identity of move.authname instead of the frontends'.

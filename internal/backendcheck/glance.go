@@ -2,6 +2,8 @@ package backendcheck
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"murder/internal/imapclient"
 )
@@ -15,4 +17,26 @@ func (t Target) Glance(ctx context.Context) (ok bool) {
 		return err
 	})
 	return ok && err == nil
+}
+
+// TrySession is Glance with a test of virtdomains, and returns the first problem. It writes nothing.
+func (t Target) TrySession(ctx context.Context) error {
+	err := t.connect(ctx, probeUser, func(ctx context.Context, c *imapclient.Conn) error {
+		spaces, err := namespaces(ctx, c)
+		if err != nil {
+			return err
+		}
+		r := compareNamespace(t.Namespace, spaces)
+		if r.Status != Problem && t.Namespace.Virtual {
+			r = t.virtualDomains(ctx, c)
+		}
+		if r.Status == Problem {
+			return errors.New(r.Detail)
+		}
+		return ctx.Err()
+	})
+	if err != nil {
+		return fmt.Errorf("a user's session on %s: %w", t.Server, err)
+	}
+	return nil
 }

@@ -56,6 +56,9 @@ func (t Target) options(ctx context.Context, login *attempt, seen *imapFacts) (r
 		}
 		results = []Result{result(check, OK, "%q may act as users", t.Settings.Authname),
 			compareNamespace(t.Namespace, spaces), subscriptions(ctx, c), mupdateServer(c.Caps)}
+		if t.Namespace.Virtual {
+			results = append(results, t.virtualDomains(ctx, c))
+		}
 		return nil
 	})
 	switch {
@@ -145,6 +148,31 @@ func subscriptions(ctx context.Context, c *imapclient.Conn) Result {
 		return result(check, Skipped, "%v", err)
 	}
 	return result(check, OK, "its users can subscribe to folders on other backends")
+}
+
+// virtualDomains asks to create a top-level mailbox in another domain, which no user may do. The reason for the refusal
+// shows the option.
+//
+// Cyrus: mboxlist.c, mboxlist_create_namecheck, tests the name before the rights, and both before it chooses a partition.
+// mboxname.c, mboxname_policycheck, accepts "!", which ends the domain of an internal name, only with virtdomains.
+func (t Target) virtualDomains(ctx context.Context, c *imapclient.Conn) Result {
+	const check = "virtdomains"
+	_, err := c.RunContext(ctx, "CREATE murder-check!absent")
+	switch {
+	case refusedWith(err, "Permission denied"):
+		return result(check, OK, "it is on, as at the frontends")
+	case !refusedWith(err, "Invalid mailbox name"):
+		return result(check, Skipped, "unexpected response to CREATE: %v", err)
+	}
+	lines := []string{"virtdomains: userid"}
+	if t.Namespace.DefaultDomain != "" {
+		lines = append(lines, "defaultdomain: "+t.Namespace.DefaultDomain)
+	}
+	r := result(check, Notice, "virtdomains is on at the frontends but off there, so it cannot serve users who have a domain").fix(ImapdConf, "", lines...)
+	if t.DomainsInUse != nil && t.DomainsInUse() {
+		r.Status, r.Optional = Problem, true // it still serves the default domain
+	}
+	return r
 }
 
 // refusedWith reports whether err is a NO or BAD with the given text (Cyrus: imap_err.et).
