@@ -9,6 +9,7 @@ import (
 
 	"murder/cluster/backends/marker"
 	"murder/cluster/backends/relay"
+	"murder/internal/backend"
 	"murder/internal/backendcheck"
 	"murder/internal/mbox"
 )
@@ -43,6 +44,9 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 	seen := relay.Observe(ctx, s.host, backend, func(o relay.Observation) bool { return o.Refusal != "" })
 	switch {
 	case errors.Is(err, marker.ErrBehind) && seen.Refusal != "":
+		if err := s.cfg.Relay.TryLogin(ctx, replica); err != nil {
+			return []backendcheck.Result{s.cannotReceive("replication", replica, fmt.Errorf("%s does not replicate: %w", backend, err))}
+		}
 		return []backendcheck.Result{result("replication", backendcheck.Problem, fmt.Sprintf("%s does not replicate: %s", backend, seen.Refusal))}
 	case errors.Is(err, marker.ErrBehind):
 		return []backendcheck.Result{result("replication", backendcheck.Problem, fmt.Sprintf("after %v, %v", checkLimit, err))}
@@ -52,17 +56,63 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 	took := point.Seen.Sub(point.Time).Round(time.Millisecond)
 	switch pair.Route(ctx) {
 	case marker.RouteDirect:
-		return []backendcheck.Result{result("replication", backendcheck.Notice, fmt.Sprintf("%s writes directly to %s, so its replication is not fenced", backend, replica))}
+		return []backendcheck.Result{result("replication", backendcheck.Notice, fmt.Sprintf("%s writes directly to %s, so its replication is not fenced", backend, replica)),
+			s.checkCopy(ctx, backend, replica)}
 	case "":
 		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Notice,
-			Detail: fmt.Sprintf("changes reach %s, but a coordinator does not respond, so their route is unknown", replica)}}
+			Detail: fmt.Sprintf("changes reach %s, but a coordinator does not respond, so their route is unknown", replica)}, s.checkCopy(ctx, backend, replica)}
 	}
 	forth := result("replication", backendcheck.OK, fmt.Sprintf("changes of %s reach %s through the relay within %v", backend, replica, took))
-	back := result("replication-back", backendcheck.OK, fmt.Sprintf("%s is ready to replicate to %s after a switchover", replica, backend))
+	// Cyrus reads sync_log only to write that log (sync_log.c, sync_log_enabled), and no relay accepts a replica's changes.
+	back := result("replication-back", backendcheck.OK,
+		fmt.Sprintf("sync_client of %s reaches a relay, and sync_server of %s accepts the login; sync_log on %[1]s cannot be tested", replica, backend))
 	if err := s.cfg.Relay.TryLogin(ctx, backend); err != nil {
-		back = result(back.Check, backendcheck.Problem, fmt.Sprintf("%s could not receive replication after a switchover: %v", backend, err))
+		back = s.cannotReceive(back.Check, backend, fmt.Errorf("%s could not receive replication after a switchover: %w", backend, err))
 	} else if !relay.Observe(ctx, s.host, replica, func(o relay.Observation) bool { return o.Standby }).Standby {
 		back = result(back.Check, backendcheck.Problem, fmt.Sprintf("no sync_client of %s has logged in to a relay lately, so it would not replicate after a switchover", replica))
 	}
-	return []backendcheck.Result{forth, back}
+	return []backendcheck.Result{forth, back, s.checkCopy(ctx, backend, replica)}
+}
+
+// cannotReceive reports a failed login at a server's sync_server. The sync_ lines of imapd.conf have no part in that.
+func (s *Service) cannotReceive(check string, server mbox.Server, err error) backendcheck.Result {
+	r := backendcheck.Result{Check: check, Status: backendcheck.Problem, Detail: err.Error()}
+	if !errors.Is(err, backend.ErrUnreachable) {
+		return r
+	}
+	for line := range strings.Lines(s.cfg.Relay.Lines(server, server).CyrusConf) {
+		if strings.Contains(line, "sync_server") {
+			r.Fixes = []backendcheck.Fix{{File: backendcheck.CyrusConf, Lines: []string{strings.TrimSpace(line)},
+				Note: fmt.Sprintf("in SERVICES on %s; also check that no firewall blocks the port", server)}}
+		}
+	}
+	return r
+}
+
+// checkCopy reports the leader's comparison of the mailboxes, because markers arrive without the initial copy too. The operator
+// may have just started replication or the copy, so the comparison gets a few rounds to notice.
+func (s *Service) checkCopy(ctx context.Context, active, replica mbox.Server) backendcheck.Result {
+	var lag Lag
+	for end := time.Now().Add(3 * roundEvery); ; {
+		if latest := s.lagOf(ctx, active); latest != nil {
+			lag = *latest
+		}
+		if lag.Complete && lag.known() || time.Now().After(end) || !sleep(ctx, roundEvery/8) {
+			break
+		}
+	}
+	r := backendcheck.Result{Check: "replication-copy", Status: backendcheck.Problem}
+	switch {
+	case lag.Ahead.Count > 0: // copying could delete that mail
+		r.Detail = fmt.Sprintf("%s has mail that %s lacks, in %s; see murderctl doctor", replica, active, lag.Ahead.First)
+	case lag.Diverged.Count > 0:
+		r.Detail = fmt.Sprintf("%s lacks mailboxes or changes that are not in the sync log: %s", replica, lag.Diverged.First)
+		r.Fixes = []backendcheck.Fix{{File: backendcheck.Shell, Lines: []string{"sync_client -L -A", "sync_client -L -m NAME"},
+			Note: fmt.Sprintf("on %s, unless it was restored from a backup; the second line for each shared mailbox", active)}}
+	case lag.Complete && lag.known():
+		r.Status, r.Detail = backendcheck.OK, fmt.Sprintf("the last comparison found all mailboxes of %s on %s", active, replica)
+	default:
+		r.Status, r.Detail = backendcheck.Notice, fmt.Sprintf("the comparison with %s has not finished, so it may lack mailboxes; repeat this check later", replica)
+	}
+	return r
 }
