@@ -46,19 +46,10 @@ func (r *Registry) TryBackend(ctx context.Context, name mbox.Server) error {
 	if err := r.tryBackend(ctx, set, name); err != nil {
 		return err
 	}
-	b, _ := r.host.State().Backend(name)
-	return backendcheck.Target{Server: name, Settings: set.Settings(name), Namespace: r.admin.Load().Namespace,
-		DomainsInUse: func() bool { return r.DomainsInUse(cmp.Or(b.ReplicaOf, name)) }}.TrySession(ctx)
-}
-
-// DomainsInUse reports whether a backend, or with "" any, has a mailbox outside the default domain. It can walk the whole map.
-func (r *Registry) DomainsInUse(server mbox.Server) (found bool) {
-	r.host.State().AscendAt(string(server), func(e mbox.Entry) bool {
-		domain, _ := e.Name.Split()
-		found = domain != "" && (server == "" || e.Location.Server() == server)
-		return !found
-	})
-	return found
+	v := r.host.State()
+	b, _ := v.Backend(name)
+	served := func(yield func(mbox.Entry) bool) { v.AscendAt(string(cmp.Or(b.ReplicaOf, name))+"!", yield) }
+	return backendcheck.Target{Server: name, Settings: set.Settings(name), Namespace: r.admin.Load().Namespace, Mailboxes: served}.TrySession(ctx)
 }
 
 // DrainConnections is backend.Set.Drain for this node's connections to a backend, if it is a frontend.

@@ -8,6 +8,7 @@ package backendcheck
 import (
 	"context"
 	"fmt"
+	"iter"
 	"net/netip"
 	"slices"
 	"strings"
@@ -105,8 +106,8 @@ type Target struct {
 	Namespace mbox.Namespace
 	// FormerNames are accepted as its servername too, after murderctl backend rename.
 	FormerNames []mbox.Server
-	// DomainsInUse reports whether any mailbox depends on virtdomains. It is called only if the backend lacks that option.
-	DomainsInUse func() bool
+	// Mailboxes are those that the backend should be able to serve. Run and TrySession walk them if it lacks virtdomains.
+	Mailboxes iter.Seq[mbox.Entry]
 	// Own is backend.Config.Own.
 	Own func(netip.AddrPort) bool
 	// Coordinator means that Settings has the identity of move.authname instead of the frontends'.

@@ -169,8 +169,11 @@ func (t Target) virtualDomains(ctx context.Context, c *imapclient.Conn) Result {
 		lines = append(lines, "defaultdomain: "+t.Namespace.DefaultDomain)
 	}
 	r := result(check, Notice, "virtdomains is on at the frontends but off there, so it cannot serve users who have a domain").fix(ImapdConf, "", lines...)
-	if t.DomainsInUse != nil && t.DomainsInUse() {
-		r.Status, r.Optional = Problem, true // it still serves the default domain
+	for e := range t.Mailboxes {
+		if domain, _ := e.Name.Split(); domain != "" {
+			r.Status, r.Optional = Problem, true // it still serves the default domain
+			break
+		}
 	}
 	return r
 }

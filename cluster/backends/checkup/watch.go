@@ -147,7 +147,7 @@ func (s *Service) again(_ context.Context, _ identity.Member, server mbox.Server
 func (s *Service) target(f *Frontend, server mbox.Server) backendcheck.Target {
 	registered, _ := s.host.State().Backend(server)
 	return backendcheck.Target{Server: server, Settings: f.Backends.Settings(server), Namespace: f.Namespace, Own: f.Own,
-		FormerNames: registered.FormerNames, DomainsInUse: func() bool { return s.cfg.Backends.DomainsInUse("") }}
+		FormerNames: registered.FormerNames, Mailboxes: func(yield func(mbox.Entry) bool) { s.host.State().Ascend("", yield) }}
 }
 
 // run tests a backend, and records the outcome for doctor and for the backend's state.
