@@ -16,6 +16,9 @@ const (
 	callReady = "failover-ready" // a coordinator to every node
 	// readySample is how many mailboxes a plan opens on the replica.
 	readySample = 100
+	// loginLimit ends before the coordinator stops waiting. A timeout counts as a refusal, because Cyrus delays those by three
+	// seconds (lib/imapoptions, failedloginpause).
+	loginLimit = 5 * service.CallTimeout / 2
 )
 
 // readiness is whether a replica could serve users.
@@ -59,8 +62,6 @@ func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records 
 	} else if !cyrussync.IsRefusal(err) { // one corrupt mailbox must not stop a failover
 		return r, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, aliveLimit)
-	defer cancel()
 	refusals, _, err := service.Gather[string](ctx, s.host, callReady, replica)
 	if len(refusals) > 0 && !slices.Contains(refusals, "") {
 		r.refusal = refusals[0]
@@ -73,8 +74,11 @@ func (s *Service) tryReplica(ctx context.Context, _ identity.Member, replica mbo
 	if node, _ := s.host.State().Node(s.host.ID); !backends.ServesClients(node) {
 		return nil, nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, loginLimit)
+	defer cancel()
+	var why string
 	if err := s.cfg.Backends.TryBackend(ctx, replica); err != nil {
-		return []string{s.host.ID + ": " + err.Error()}, ctx.Err()
+		why = s.host.ID + ": " + err.Error()
 	}
-	return []string{""}, nil
+	return []string{why}, nil
 }
