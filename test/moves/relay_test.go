@@ -106,7 +106,7 @@ func TestRelay(t *testing.T) {
 }
 
 func (s *relaySite) testLogins(t *testing.T) {
-	s.wantChecked(t, "reach be2.rig.test through the relay", "be2.rig.test is ready to replicate")
+	s.wantChecked(t, "reach be2.rig.test through the relay", "sync_client of be2.rig.test reaches a relay")
 	if log := strings.Join(s.be2.Log(), "\n"); !strings.Contains(log, "/csync[") || slices.ContainsFunc(s.be2.Log(), func(line string) bool {
 		return strings.Contains(line, "/csync[") && strings.Contains(line, "User logged in") && !strings.Contains(line, "+TLS")
 	}) {
@@ -278,7 +278,7 @@ func TestRelayOnEachRelease(t *testing.T) {
 			s.awaitReplicated(t)
 			s.wantCopies(t, s.be2, "kim", "INBOX", 1, "one")
 			wantText(t, manageSieve(t, s.be2, "kim", `GETSCRIPT "main"`), "replicated")
-			s.wantChecked(t, "reach be2.rig.test through the relay", "be2.rig.test is ready to replicate")
+			s.wantChecked(t, "reach be2.rig.test through the relay", "sync_client of be2.rig.test reaches a relay")
 		})
 	}
 }
