@@ -121,8 +121,16 @@ func (p *Pair) recheckUnshared(ctx context.Context, folders []cyrusadmin.Folder)
 			return at(p.Source, err)
 		}
 	}
-	return p.checkUnshared(ctx, nil, folders)
+	ctx, cancel := context.WithTimeout(ctx, heldListing)
+	defer cancel()
+	if err := p.checkUnshared(ctx, nil, folders); err != nil {
+		return fmt.Errorf("checking the folders that have changed since the copy: %w", err)
+	}
+	return nil
 }
+
+// heldListing is how long a user may wait for a listing. After that the attempt fails, and the next one lists before the hold.
+const heldListing = 5 * time.Second
 
 // checkUnshared asks the source itself, because the cluster knows of duplicates only at version 5, and only after a search.
 func (p *Pair) checkUnshared(ctx context.Context, index *Index, folders []cyrusadmin.Folder) error {
