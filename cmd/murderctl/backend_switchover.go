@@ -81,6 +81,8 @@ func describeSwitchover(s switchover.Status) string {
 		return fmt.Sprintf("switched; checking %s: %d of %d mailboxes", s.Backend, s.Compared, s.Mailboxes)
 	case s.Step == "holding":
 		return "holding the users"
+	case s.Compared >= s.Mailboxes && s.Error == "":
+		return "comparing quotas, subscriptions and seen flags"
 	case s.Error != "":
 		return fmt.Sprintf("comparing again: %d of %d mailboxes (%s)", s.Compared, s.Mailboxes, s.Error)
 	}

@@ -133,16 +133,22 @@ func (p pair) copySeen(ctx context.Context, users []mbox.UserID) error {
 	return fmt.Errorf("that of %s keeps changing", users[0])
 }
 
-// relinkScripts applies RelinkScript to the mailboxes that hold Sieve scripts.
+// relinkScripts applies RelinkScript to the mailboxes that hold Sieve scripts. A second call skips those that are unchanged,
+// because a delivery would miss the link while Cyrus replaces it.
 func (w *worker) relinkScripts(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) error {
-	for _, name := range names {
-		if !c.HasSieveFolders() || !strings.HasSuffix(string(name), ".#sieve") {
+	if !c.HasSieveFolders() {
+		return nil
+	}
+	folders, err := c.States(ctx, slices.DeleteFunc(names, func(name mbox.Name) bool { return !strings.HasSuffix(string(name), ".#sieve") }))
+	for _, f := range folders {
+		if w.linked[f.Name] == f.ModSeq {
 			continue
 		}
-		err := cmp.Or(w.task.Continue(), c.RelinkScript(ctx, name))
-		if err != nil && !errors.Is(err, cyrusadmin.ErrNoMailbox) && !errors.Is(err, cyrusadmin.ErrChecksum) { // changed meanwhile
-			return fmt.Errorf("activating the script in %s on %s: %w", name, w.To, err)
+		if err := cmp.Or(w.task.Continue(), c.RelinkScript(ctx, f.Name)); err == nil {
+			w.linked[f.Name] = f.ModSeq
+		} else if !errors.Is(err, cyrusadmin.ErrNoMailbox) && !errors.Is(err, cyrusadmin.ErrChecksum) { // changed meanwhile
+			return fmt.Errorf("activating the script in %s on %s: %w", f.Name, w.To, err)
 		}
 	}
-	return nil
+	return err
 }

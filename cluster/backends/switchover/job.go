@@ -39,6 +39,7 @@ type worker struct {
 	fsm.Switchover
 	task    *jobs.Task
 	markers marker.Pair
+	linked  map[mbox.Name]uint64 // the mod-sequence at which relinkScripts has handled each mailbox
 }
 
 func (s *Service) run(ctx context.Context, t *jobs.Task) error {
@@ -46,7 +47,7 @@ func (s *Service) run(ctx context.Context, t *jobs.Task) error {
 	if !ok {
 		return jobs.Aborted("the job names no backend")
 	}
-	w := &worker{Service: s, Switchover: item, task: t}
+	w := &worker{Service: s, Switchover: item, task: t, linked: map[mbox.Name]uint64{}}
 	result := outcomeOf(t.Item)
 	if !switched(s.host.State(), item) {
 		held, err := w.swap(ctx)
