@@ -142,7 +142,7 @@ func newBackendFailOver(c *ctl) *cobra.Command {
 			"  murderctl backend fail-over be1.example.org --is-off --yes",
 	}
 	cmd.Flags().BoolVar(&req.IsOff, "is-off", false, "you have made sure that the backend is powered off; failover.fence_exec does not run")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "accept a replica that opens no sampled mailbox, or one of unknown age, where a reused name could open the earlier owner's mail")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "accept a replica of unknown age, where a reused name could open the earlier owner's mail")
 	c.runFailoverJob(cmd, failover.PathFailOver, &req)
 	return cmd
 }
@@ -248,6 +248,11 @@ func (c *ctl) followJob(cmd *cobra.Command, s failover.Status) (failover.Status,
 		}
 		switch i := slices.IndexFunc(list, func(o failover.Status) bool { return o.Backend == s.Backend || o.Job != nil && o.Job.ID == id }); {
 		case i < 0 || list[i].Job == nil || list[i].Job.ID < id: // not applied there yet
+		case s.Job.Kind == "fail-over" && list[i].Job.Kind == "return" && !list[i].Job.Finished: // the cluster may have started that
+			if list[i].State == failover.StateReturned { // which only follows a complete failover
+				s = list[i]
+				s.Job = &failover.Job{ID: id, Kind: "fail-over", State: "done", Finished: true}
+			}
 		case list[i].Job.ID > id:
 			return s, errors.New("another command has replaced this one")
 		case list[i].Backend != s.Backend: // it has become that backend's replica

@@ -286,8 +286,8 @@ func TestAutomaticFailoverNeedsAUsableReplica(t *testing.T) {
 	noError(t, s.be2.Erase(cyrus.Spool))
 	noError(t, s.be2.Start())
 	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
-	s.awaitDoctor(t, "cannot open 1 of 1")
-	s.refused(t, "mount its partitions", "backend", "fail-over", s.be1.Server, "--yes")
+	s.awaitDoctor(t, "opens no sampled mailbox")
+	s.refused(t, "mount it", "backend", "fail-over", s.be1.Server, "--force", "--yes")
 
 	s.be2.Kill()
 	noError(t, s.be2.Mount(spool))
@@ -305,4 +305,8 @@ func TestAutomaticFailoverNeedsAUsableReplica(t *testing.T) {
 	// While the old server is off, the command can be repeated for mailboxes that were restored on the replica.
 	s.status(t, s.be1, "the return waits", func(st failover.Status) bool { return st.Job != nil && st.Job.Step == "waiting" })
 	s.ctl(t, "backend", "fail-over", s.be1.Server, "--yes")
+	s.status(t, s.be1, "the return waits again", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	s.AwaitEqual(t)
+	noError(t, s.be1.Start())
+	s.status(t, s.be2, "be1 is the replica", func(st failover.Status) bool { return st.Replica == s.be1.Server })
 }

@@ -73,7 +73,7 @@ func TestFailoverToAReplicaOfUnknownAge(t *testing.T) {
 	}
 	s.be1.Kill()
 	failOver := []string{"backend", "fail-over", s.be1.Server, "--is-off", "--yes"}
-	s.refused(t, "earlier owner's mail", failOver...)
+	s.refused(t, "Add --force", failOver...)
 	s.ctl(t, append(failOver, "--force")...)
 	s.AwaitEqual(t)
 	s.wantMail(t, "pat", "INBOX", "kept")

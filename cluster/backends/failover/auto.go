@@ -250,7 +250,7 @@ func (a *autopilot) checkOthers(ctx context.Context, v *fsm.View, backend, repli
 }
 
 // startReturn follows an automatic failover at once, because a fenced Cyrus with ctl_mboxlist -m in START cannot start. The job
-// waits for the server.
+// waits for the server. It also follows an operator's repetition of that failover, which has Rejoin.
 func (a *autopilot) startReturn(ctx context.Context, v *fsm.View, backend mbox.Server) error {
 	var last fsm.Job
 	var lastParams params
@@ -260,7 +260,7 @@ func (a *autopilot) startReturn(ctx context.Context, v *fsm.View, backend mbox.S
 			last, lastParams = j, p
 		}
 	}
-	if last.Kind != kindFailover || !lastParams.Automatic || last.Done() == 0 {
+	if last.Kind != kindFailover || !lastParams.Automatic && !lastParams.Rejoin || last.Done() == 0 {
 		return nil
 	}
 	_, err := a.submit(ctx, kindReturn, params{Backend: backend, Rejoin: true, Automatic: true}, byAuto)

@@ -3,36 +3,39 @@ package failover
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"time"
 
 	"murder/cluster/backends"
 	"murder/cluster/identity"
-	"murder/cluster/service"
+	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
 
 const (
-	callReady = "failover-ready" // a coordinator to every node
-	// readySample is how many mailboxes a plan opens on the replica.
+	callReady = "failover-ready" // a coordinator to the frontends
+	// readySample is how many mailboxes of each partition a plan opens on the replica.
 	readySample = 100
-	// loginLimit ends before the coordinator stops waiting. A timeout counts as a refusal, because Cyrus delays those by three
-	// seconds (lib/imapoptions, failedloginpause).
-	loginLimit = 5 * service.CallTimeout / 2
+	// loginLimit allows for the three seconds by which Cyrus delays a refusal (lib/imapoptions, failedloginpause).
+	loginLimit = 5 * time.Second
 )
 
 // readiness is whether a replica could serve users.
 type readiness struct {
-	readOnly      bool
-	tried, opened int    // mailboxes. Cyrus lists them also if their partition is not mounted
-	refusal       string // of a frontend's login, unless another frontend's has succeeded
+	readOnly bool
+	// unmounted is a partition on which no sampled mailbox opens. Cyrus still lists those mailboxes.
+	unmounted string
+	opens     bool   // some mailbox on any partition
+	refusal   string // of a frontend's login, unless another frontend's has succeeded
 }
 
 // fault says why users could not work on the replica, or is empty.
 func (r readiness) fault(replica mbox.Server) string {
 	switch {
-	case r.opened < r.tried:
-		return fmt.Sprintf("%s cannot open %d of %d sampled mailboxes: mount its partitions, or run reconstruct there", replica, r.tried-r.opened, r.tried)
+	case r.unmounted != "":
+		return fmt.Sprintf("%s opens no sampled mailbox on the partition %s: mount it, or run reconstruct there", replica, r.unmounted)
 	case r.refusal != "":
 		return fmt.Sprintf("frontends cannot use %s (%s): run murderctl backend check %[1]s", replica, r.refusal)
 	}
@@ -49,36 +52,75 @@ func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records 
 	if r.readOnly, err = c.ReadOnly(ctx); err != nil || !s.host.State().Standby(replica) {
 		return r, err
 	}
-	var sample []mbox.Name
-	for i := 0; i < len(records); i += 1 + len(records)/readySample {
-		sample = append(sample, records[i].Name)
-	}
-	for _, to := range a.renames { // the replica does not have these names yet
-		sample = slices.DeleteFunc(sample, func(name mbox.Name) bool { return name == to })
-	}
-	folders, err := c.States(ctx, sample)
-	if err == nil {
-		r.tried, r.opened = len(sample), len(folders)
-	} else if !cyrussync.IsRefusal(err) { // one corrupt mailbox must not stop a failover
-		return r, err
-	}
-	refusals, _, err := service.Gather[string](ctx, s.host, callReady, replica)
-	if len(refusals) > 0 && !slices.Contains(refusals, "") {
-		r.refusal = refusals[0]
-	}
+	r.refusal = s.askFrontends(ctx, replica)
+	err = r.openSamples(ctx, c, records, a)
 	return r, err
 }
 
-// tryReplica returns why this frontend cannot log in to a replica, or "". Other nodes return nothing.
-func (s *Service) tryReplica(ctx context.Context, _ identity.Member, replica mbox.Server) ([]string, error) {
-	if node, _ := s.host.State().Node(s.host.ID); !backends.ServesClients(node) {
-		return nil, nil
+func (r *readiness) openSamples(ctx context.Context, c *cyrusadmin.Client, records []mbox.Entry, a alignment) error {
+	future, byPartition := map[mbox.Name]bool{}, map[string][]mbox.Name{}
+	for _, to := range a.renames {
+		future[to] = true
 	}
+	for _, e := range records {
+		if _, partition := e.Location.Split(); !future[e.Name] && !c.Namespace().IsDeleted(e.Name) {
+			byPartition[partition] = append(byPartition[partition], e.Name)
+		}
+	}
+	for _, partition := range slices.Sorted(maps.Keys(byPartition)) {
+		var sample []mbox.Name
+		for names, i := byPartition[partition], 0; i < len(names); i += 1 + len(names)/readySample {
+			sample = append(sample, names[i])
+		}
+		// Cyrus omits what it cannot open (sync_support.c, sync_get_mailboxes).
+		switch folders, err := c.States(ctx, sample); {
+		case len(folders) > 0, cyrussync.IsRefusal(err):
+			r.opens = true
+		case err != nil:
+			return err
+		default:
+			r.unmounted = partition
+		}
+	}
+	return nil
+}
+
+// askFrontends returns readiness.refusal. The first success ends it, so that a frontend on the dead host delays no failover.
+func (s *Service) askFrontends(ctx context.Context, replica mbox.Server) (refusal string) {
 	ctx, cancel := context.WithTimeout(ctx, loginLimit)
 	defer cancel()
-	var why string
+	type reply struct {
+		refusal string
+		err     error
+	}
+	nodes := slices.Collect(s.host.State().Nodes)
+	replies, asked := make(chan reply, len(nodes)), 0
+	for _, node := range nodes {
+		if backends.ServesClients(node) {
+			asked++
+			go func() {
+				var r reply
+				r.err = s.host.Call(ctx, node.ID, node.Address, callReady, replica, &r.refusal)
+				replies <- r
+			}()
+		}
+	}
+	for range asked {
+		r := <-replies
+		if r.err == nil && r.refusal == "" {
+			return ""
+		}
+		refusal = max(refusal, r.refusal)
+	}
+	return refusal
+}
+
+// tryReplica returns why this frontend cannot use a replica, or "".
+func (s *Service) tryReplica(ctx context.Context, _ identity.Member, replica mbox.Server) (why string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, loginLimit-time.Second/2)
+	defer cancel()
 	if err := s.cfg.Backends.TryBackend(ctx, replica); err != nil {
 		why = s.host.ID + ": " + err.Error()
 	}
-	return []string{why}, nil
+	return why, nil
 }

@@ -71,7 +71,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 		}
 	}
 	// Repeating a completed failover picks up mailboxes that have been restored on the replica.
-	isOff := req.IsOff || b.Fence == fsm.Fenced && !v.Standby(replica)
+	isOff := req.IsOff || b.Fence != fsm.Unfenced && !v.Standby(replica)
 	alive, fenceExec := s.responds(ctx, b.Name), s.cfg.FenceExec()
 	// If the backend has lost everything, only a failover clears the replica's doubtful copies, which block backend forget.
 	onlyWay := len(aligned.doubted()) > 0 && !slices.ContainsFunc(records.lacking, func(e mbox.Entry) bool { return !e.Missing })
@@ -89,11 +89,13 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	case !isOff && len(fenceExec) == 0:
 		r.Blocked = fmt.Sprintf("failover.fence_exec is not set, and %s may only be cut off from the coordinators. "+
 			"Power it off, then run: murderctl backend fail-over %[1]s --is-off --yes", b.Name)
+	case ready.unmounted != "" && !ready.opens:
+		r.Blocked = ready.fault(replica)
 	case v.Standby(replica) && !h.covers(r.Lag) && !req.Force:
 		r.Blocked = fmt.Sprintf("%s may have stopped replicating before %s, when the map's history begins. A name that was reused in between "+
 			"would open the earlier owner's mail. Add --force only if several users have later mail there, or if you never reuse names",
 			replica, time.Unix(h.begins, 0).Format(time.DateTime+" MST"))
-	case req.automatic, ready.opened == 0 && ready.tried > 0 && !req.Force:
+	case req.automatic:
 		r.Blocked = ready.fault(replica)
 	}
 	r.Plan = describeFailover(v, h, r, aligned, alive, isOff, fenceExec)
@@ -106,7 +108,8 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	if r.Blocked != "" {
 		return r, outcome.Refuse("%s", r.Blocked)
 	}
-	r.Status, err = s.submit(ctx, kindFailover, params{Backend: b.Name, Replica: replica, IsOff: isOff, Automatic: req.automatic}, req.By)
+	r.Status, err = s.submit(ctx, kindFailover, params{Backend: b.Name, Replica: replica, IsOff: isOff, Automatic: req.automatic,
+		Rejoin: b.Fence == fsm.Returned}, req.By)
 	r.Applied = err == nil
 	return r, err
 }
@@ -151,6 +154,9 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
 	if h.blind() {
 		line("No marker is stored for the replica, so access rights that it lacks are dropped.")
+	}
+	if !h.covers(r.Lag) {
+		line("If its replication stopped long ago, a name that was reused since then opens the earlier owner's mail.")
 	}
 	doubted := aligned.doubted()
 	if n := len(aligned.renames) + len(aligned.aside) - len(doubted); n > 0 {
