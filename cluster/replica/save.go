@@ -2,14 +2,19 @@ package replica
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
 // saveShare limits the time spent on writing a very large map: the pause is at least this many times the last write.
 const saveShare = 10
 
-// Saver writes the map to disk whenever it has changed, at most once per interval. A node that restarts while no leader is
-// reachable serves its last snapshot, and raft takes snapshots by the number of entries, however long those take to come.
+// saveCheckEvery is how soon a change of the users' locks is saved. An old map only delays mail, but old locks admit users.
+const saveCheckEvery = time.Second
+
+// Saver writes the map to disk whenever it has changed, at most once per interval unless locks have changed. A node that
+// restarts while no leader is reachable serves its last snapshot, and raft takes snapshots by the number of entries,
+// however long those take to come.
 type Saver struct {
 	Replica  *Replica
 	Interval func() time.Duration
@@ -21,19 +26,27 @@ type Saver struct {
 // Run saves until ctx ends.
 func (s Saver) Run(ctx context.Context) {
 	var took time.Duration
+	last, savedLocks := time.Now(), slices.Collect(s.Replica.View().UserLocks)
 	for {
 		select {
-		case <-time.After(max(s.Interval(), saveShare*took)):
+		case <-time.After(max(min(s.Interval(), saveCheckEvery), saveShare*took)):
 		case <-ctx.Done():
 			return
 		}
-		begun := time.Now()
-		if s.Allowed() && s.Replica.changedAt() > s.Saved() {
-			if err := s.Save(); err != nil && ctx.Err() == nil {
-				s.Replica.log.Warn("snapshot failed", "err", err)
-			}
+		begun, locks := time.Now(), slices.Collect(s.Replica.View().UserLocks)
+		if begun.Sub(last) >= s.Interval() || !slices.Equal(locks, savedLocks) {
+			s.saveIfChanged(ctx)
+			last, savedLocks = time.Now(), locks // after a failure too: the next try comes with the interval
 		}
 		took = time.Since(begun)
+	}
+}
+
+func (s Saver) saveIfChanged(ctx context.Context) {
+	if s.Allowed() && s.Replica.changedAt() > s.Saved() {
+		if err := s.Save(); err != nil && ctx.Err() == nil {
+			s.Replica.log.Warn("snapshot failed", "err", err)
+		}
 	}
 }
 
