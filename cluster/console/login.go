@@ -165,7 +165,8 @@ func (c *Console) authenticated(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		now := c.cfg.Now()
 		g, ok := c.logins.update(secretOf(r), now, func(g *grant) { g.used = now })
-		if ok && g.account && (r.Method != http.MethodGet || now.Sub(g.checked) > recheckEvery) {
+		if ok && g.account && (r.Method != http.MethodGet || now.Sub(g.checked) > recheckEvery ||
+			c.cfg.Login().CheckLock(auth.Account{Name: g.caller.Name}) != nil) {
 			g, ok = c.recheck(r, g)
 		}
 		if !ok {

@@ -200,6 +200,20 @@ func TestSessionFollowsAccount(t *testing.T) {
 	}
 }
 
+func TestLockEndsSession(t *testing.T) {
+	t.Parallel()
+	for _, down := range []bool{false, true} {
+		s := newSite(t, true)
+		session := sessionOf(s.byPassword("root", "secret"))
+		locking := auth.NewMechanisms(auth.Config{Source: s.users, Locked: func(user string) bool { return user == "root" }})
+		s.cfg.Login = func() *auth.Mechanisms { return locking }
+		s.users.down.Store(down)
+		if code := s.do(session, "/", nil).Code; code != http.StatusUnauthorized {
+			t.Errorf("source down %v: status %d", down, code)
+		}
+	}
+}
+
 func TestNewPasswordEndsSession(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, true)

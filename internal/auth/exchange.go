@@ -77,6 +77,9 @@ func (x *Exchange) Next(response []byte) (challenge []byte, done bool, err error
 	if err == nil && !done {
 		return challenge, false, nil
 	}
+	if err == nil { // again: a client can put off the end of SCRAM until its user's sessions have been closed
+		err = x.m.checkLockOn(x.conn, x.result.Account)
+	}
 	x.over = true
 	x.result.Mech = x.mech
 	return nil, err == nil, x.m.settle(x.ctx, began, x.conn, attempt{x.mech, x.user, x.as}, err)

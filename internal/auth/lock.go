@@ -16,6 +16,14 @@ func (m *Mechanisms) CheckLock(a Account) error {
 	return nil
 }
 
+// checkLockOn is CheckLock for a login on c. A lock does not stop delivery.
+func (m *Mechanisms) checkLockOn(c Conn, a Account) error {
+	if c.Protocol == "lmtp" {
+		return nil
+	}
+	return m.CheckLock(a)
+}
+
 // AccountName returns the canonical name of the account that a login name leads to, whatever the account's state.
 // known is false if no source has such an account, or can say so without a password.
 func (m *Mechanisms) AccountName(ctx context.Context, typed string, c Conn) (name string, known bool, err error) {

@@ -154,8 +154,8 @@ func (m *Mechanisms) authorize(ctx context.Context, authc Account, authz string,
 		return Result{}, &SourceError{Source: authc.Source, Err: fmt.Errorf("%w: %s is not in the account's allow_nets", ErrRejected, client)}
 	}
 	r, err := m.actAs(ctx, authc, authz, c, others)
-	if err == nil && c.Protocol != "lmtp" { // a lock does not stop delivery
-		if err := m.CheckLock(r.Account); err != nil {
+	if err == nil {
+		if err := m.checkLockOn(c, r.Account); err != nil {
 			return Result{}, &SourceError{Source: authc.Source, Err: err}
 		}
 	}
