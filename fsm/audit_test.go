@@ -101,3 +101,13 @@ func TestUserLocks(t *testing.T) {
 		}
 	}
 }
+
+func TestLockCoversBothSpellingsOfADot(t *testing.T) {
+	for locked, other := range map[string]string{"jane^doe": "jane.doe", "jane.doe": "jane^doe"} {
+		r := rigAtVersion5(t)
+		r.do(LockUser{UserLock{User: locked}})
+		if _, ok := r.reloaded().View().UserLock(other); !ok || r.do(UnlockUser{other}).Refusal != NotRefused {
+			t.Errorf("the lock of %s does not cover %s", locked, other)
+		}
+	}
+}

@@ -1,5 +1,7 @@
 package fsm
 
+import "strings"
+
 const (
 	maxUserLocks  = 100_000
 	maxLockedName = 512
@@ -27,7 +29,11 @@ const (
 func (LockUser) kind() kind   { return kindLockUser }
 func (UnlockUser) kind() kind { return kindUnlockUser }
 
+// lockName gives one lock to the names that have one inbox: the map writes the user jane.doe as jane^doe.
+func lockName(user string) string { return strings.ReplaceAll(user, "^", ".") }
+
 func (m *Machine) lockUser(l UserLock) Result {
+	l.User = lockName(l.User)
 	if l.User == "" || len(l.User) > maxLockedName {
 		return Result{Refusal: RefusedUnknown, Detail: "not a user name"}
 	}
@@ -40,14 +46,14 @@ func (m *Machine) lockUser(l UserLock) Result {
 }
 
 func (m *Machine) unlockUser(user string) Result {
-	if _, ok := m.locks.delete(user); !ok {
+	if _, ok := m.locks.delete(lockName(user)); !ok {
 		return Result{Refusal: RefusedUnknown, Detail: clip(user, maxAuditField)}
 	}
 	return Result{}
 }
 
 // UserLock returns the lock of a user, by canonical name.
-func (v *View) UserLock(user string) (UserLock, bool) { return getRow(v.locks, user) }
+func (v *View) UserLock(user string) (UserLock, bool) { return getRow(v.locks, lockName(user)) }
 
 // UserLocks walks the locks by user.
 func (v *View) UserLocks(yield func(UserLock) bool) { eachRow(v.locks, yield) }
