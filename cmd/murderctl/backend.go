@@ -62,7 +62,7 @@ func postBackend[Out, In any](c *ctl, cmd *cobra.Command, path string, in In) (o
 // printNotes writes to standard error, so that standard output can be redirected into a file.
 func printNotes(cmd *cobra.Command, notes []string, missing map[string]string) {
 	for _, note := range notes {
-		cmd.PrintErrln(output.Text(note))
+		cmd.PrintErrln(note)
 	}
 	for _, id := range sortedKeys(missing) {
 		cmd.PrintErrf("warning: node %s gets the change when it catches up: %s\n", id, missing[id])

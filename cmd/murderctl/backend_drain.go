@@ -128,7 +128,7 @@ func (c *ctl) startBalance(cmd *cobra.Command, p drain.Preview, q *drain.Query, 
 
 // printBalance shows a plan on standard error, like all plans. With -o wide it lists every move.
 func (c *ctl) printBalance(cmd *cobra.Command, p drain.Preview, q *drain.Query) error {
-	out, wide := output.Escaped(cmd.ErrOrStderr()), output.Format(c.format) == output.WideFormat
+	out, wide := cmd.ErrOrStderr(), output.Format(c.format) == output.WideFormat
 	if wide {
 		moves := output.Table{Head: []string{"MAILBOX", "FROM", "TO", "SIZE"}}
 		for _, m := range p.Moves {

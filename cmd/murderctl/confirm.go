@@ -37,7 +37,7 @@ func (c *ctl) confirm(cmd *cobra.Command, yes bool, p *admin.Plan, details any) 
 	if !yes {
 		cmd.PrintErrln("With --yes:") // summaries are in the present tense, and could be taken for results
 	}
-	cmd.PrintErrln(output.Text(p.Summary))
+	cmd.PrintErrln(p.Summary)
 	return c.decide(cmd, yes, p, details)
 }
 

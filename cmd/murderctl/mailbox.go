@@ -71,7 +71,7 @@ func (c *ctl) list(cmd *cobra.Command, q admin.MailboxQuery) error {
 	if err == nil && !found {
 		cmd.PrintErrln(c.nothingFound(cmd, "mailboxes")) // scripts count the lines of standard output
 	}
-	if err != nil || c.format == string(output.JSONFormat) {
+	if err != nil || len(t.Rows) == 0 {
 		return err
 	}
 	return c.show(cmd, nil, t)
@@ -106,7 +106,7 @@ func newMailboxShow(c *ctl) *cobra.Command {
 				} else if d.Tombstone == nil {
 					hint := "murderctl mailbox search finds names by a part of them"
 					if len(d.Deleted) > 0 {
-						cmd.PrintErrln(output.Text(t.Foot))
+						cmd.PrintErrln(t.Foot)
 						hint = ""
 					}
 					return &admin.Error{Code: 404, Message: "no mailbox " + strconv.Quote(args[0]), Hint: hint}

@@ -42,7 +42,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	root.SetArgs(args)
 	root.SetIn(stdin)
 	root.SetOut(stdout)
-	root.SetErr(stderr)
+	root.SetErr(output.Escaped(stderr)) // plans and warnings quote names that users choose
 	err := root.ExecuteContext(ctx)
 	var code exitCode
 	var usage usageError
@@ -190,6 +190,9 @@ func (c *ctl) ask(cmd *cobra.Command, f func(context.Context, *admin.Client) err
 
 // show prints a result in the format wanted.
 func (c *ctl) show(cmd *cobra.Command, value any, t output.Table) error {
+	if len(t.Head) > 0 && len(t.Rows) == 0 && t.Foot == "" && output.Format(c.format).ForPeople() {
+		cmd.PrintErrln("nothing to list") // scripts count the lines of standard output
+	}
 	return output.Print(cmd.OutOrStdout(), output.Format(c.format), value, t)
 }
 

@@ -149,7 +149,7 @@ func progressLine(p move.PlanStatus) string {
 // a restart of the node.
 func (c *ctl) watchPlan(cmd *cobra.Command, id string, limit int) error {
 	const patience, lineEvery = time.Minute, 10 * time.Second
-	out, width := cmd.ErrOrStderr(), 0
+	out, width := output.Unescaped(cmd.ErrOrStderr()), 0
 	if f, ok := out.(*os.File); ok {
 		width, _, _ = term.GetSize(int(f.Fd()))
 	}
@@ -173,14 +173,14 @@ func (c *ctl) watchPlan(cmd *cobra.Command, id string, limit int) error {
 			answered = time.Now()
 			if problem := firstProblem(p); problem != "" && problem != reported {
 				reported = problem
-				fmt.Fprintln(out, problem)
+				cmd.PrintErrln(problem)
 			}
 			if width > 0 {
-				line := bar(p.BytesDone, p.Bytes) + " " + progressLine(p)
+				line := bar(p.BytesDone, p.Bytes) + " " + output.Text(progressLine(p))
 				fmt.Fprint(out, line[:min(len(line), width-1)])
 			} else if time.Since(printed) >= lineEvery {
 				printed = time.Now()
-				fmt.Fprintln(out, progressLine(p))
+				cmd.PrintErrln(progressLine(p))
 			}
 		}
 		select {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"murder/cmd/murderctl/output"
 	"murder/internal/atomicfile"
 )
 
@@ -97,7 +98,7 @@ func isTerminal(w io.Writer) bool {
 // sameFile reports whether two writers lead to one file or pipe.
 func sameFile(a, b io.Writer) bool {
 	stat := func(w io.Writer) (info fs.FileInfo) {
-		if f, ok := w.(*os.File); ok {
+		if f, ok := output.Unescaped(w).(*os.File); ok {
 			info, _ = f.Stat() // nil equals nothing
 		}
 		return info

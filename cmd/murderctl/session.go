@@ -23,7 +23,8 @@ func newSessionList(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the client sessions of all frontends", Args: cobra.NoArgs,
 		Long: "A coordinator queries all nodes; a frontend lists only its own sessions, unless you add --all-nodes.\n" +
-			"Each node lists at most 10,000, and the command warns if one reaches that limit.",
+			"Each node lists at most 10,000, and the command warns if one reaches that limit. BY is the\n" +
+			"administrator or proxy who logged in for the user.",
 		Example: "  murderctl session list --user jane",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
@@ -38,6 +39,12 @@ func newSessionList(c *ctl) *cobra.Command {
 					}
 					t.Row(s.Node, s.ID, s.Protocol, s.User, s.Peer, s.TLS, localTime(s.Since), time.Since(s.Active).Round(time.Second),
 						s.Command, s.Mailbox, strings.Join(s.Backends, ","))
+				}
+				if output.Format(c.format).ForPeople() { // scripts rely on the columns of -o plain
+					t.Head = append(t.Head, "BY")
+					for i, s := range a.Sessions {
+						t.Rows[i] = append(t.Rows[i], s.By)
+					}
 				}
 				t.Foot = joinLines(admin.Count(len(a.Sessions), "session"), partial(a.Only, a.Missing))
 				if len(a.Truncated) > 0 {

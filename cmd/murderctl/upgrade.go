@@ -233,7 +233,8 @@ func (u *upgrade) start(ctx context.Context, n admin.NodeStatus) error {
 	line := strings.NewReplacer("{node}", n.ID, "{host}", host).Replace(u.exec)
 	u.say(n.ID, "exec", line)
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", line)
-	cmd.Stdout, cmd.Stderr = u.cmd.ErrOrStderr(), u.cmd.ErrOrStderr()
+	out := output.Unescaped(u.cmd.ErrOrStderr())
+	cmd.Stdout, cmd.Stderr = out, out
 	return cmd.Run()
 }
 

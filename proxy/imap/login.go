@@ -163,10 +163,7 @@ func (s *session) loggedIn(c *command, account auth.Account, kept *keeper) error
 		s.log().Info("login refused", "user", account.Name, "err", errTooMany)
 		return errTooMany
 	}
-	s.setUser(mbox.UserID(account.Name))
-	s.mu.Lock()
-	s.by = account.By
-	s.mu.Unlock()
+	s.setUser(mbox.UserID(account.Name), account.By)
 	s.admin, s.groups, s.groupsAt = account.Admin, account.Groups, time.Now()
 	s.known, s.member = account.Source != "" && !account.Unlisted, nil
 	s.token, s.tokenGroups = account.Unlisted, account.Shown
@@ -192,14 +189,14 @@ func (s *session) leave() {
 	if !s.admin {
 		s.srv.users.Release(string(s.user))
 	}
-	s.setUser("")
+	s.setUser("", "")
 	s.token = false
 }
 
-func (s *session) setUser(user mbox.UserID) {
+func (s *session) setUser(user mbox.UserID, by string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.user = user
+	s.user, s.by = user, by
 }
 
 // starttls executes STARTTLS. What the client has sent behind it in clear is dropped, never

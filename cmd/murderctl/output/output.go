@@ -63,6 +63,14 @@ func Text(text string) string {
 // Escaped returns a writer that applies Text, but keeps tabs. A character must not be split between two writes.
 func Escaped(w io.Writer) io.Writer { return escaper{w} }
 
+// Unescaped undoes Escaped, for callers that need the file or control a terminal.
+func Unescaped(w io.Writer) io.Writer {
+	if e, ok := w.(escaper); ok {
+		return e.w
+	}
+	return w
+}
+
 type escaper struct{ w io.Writer }
 
 func (e escaper) Write(p []byte) (int, error) {
