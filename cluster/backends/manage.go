@@ -80,7 +80,7 @@ func checkName(name mbox.Server) error {
 func record(v *fsm.View, name mbox.Server) (fsm.Backend, error) {
 	if now := v.CurrentName(name); now != name {
 		return fsm.Backend{}, &admin.Error{Code: http.StatusConflict, Message: fmt.Sprintf("%s has been renamed to %s", name, now),
-			Hint: fmt.Sprintf("to use the name for another server: murderctl backend set %s --drop-name %s", now, name)}
+			Hint: fmt.Sprintf("to use the name for another server: murderctl backend set %s --drop-name %s", admin.ShellWord(string(now)), admin.ShellWord(string(name)))}
 	}
 	if b, ok := v.Backend(name); ok {
 		return b, nil

@@ -68,7 +68,7 @@ func (g *Gate) giveAgain(lost []mbox.Entry) {
 
 // planReunion lets our map count after the master has worked without us. What differs is found by another dump.
 func (g *Gate) planReunion(p *plan) {
-	p.say("this cluster is already authoritative; the old master changed %d mailboxes independently, and those changes will be overwritten", g.differs())
+	p.say("this cluster is already authoritative; the old master changed %s independently, and those changes will be overwritten", admin.Count(g.differs(), "mailbox"))
 	p.carryOut = func(ctx context.Context) error {
 		if err := g.set(ctx, fsm.SetSetting{Key: settingApart}); err != nil {
 			return err
@@ -88,6 +88,6 @@ func (g *Gate) differs() int {
 // undecided forbids what needs to know whose map counts.
 func (g *Gate) undecided(p *plan) {
 	if p.from.apart(g.Copy.View()) {
-		p.against(admin.ObstacleStop, p.from.Master, nextApart, "the old master ran without this cluster and changed %d mailboxes", g.differs())
+		p.against(admin.ObstacleStop, p.from.Master, nextApart, "the old master ran without this cluster and changed %s", admin.Count(g.differs(), "mailbox"))
 	}
 }

@@ -56,7 +56,7 @@ func (g *Gate) Findings() (list []admin.Finding) {
 	case admin.PhaseLead:
 		apart := g.Phase().apart(g.Copy.View())
 		if apart {
-			add(admin.LevelProblem, s.Master, nextApart, "the old master ran without this cluster and changed %d mailboxes", g.differs())
+			add(admin.LevelProblem, s.Master, nextApart, "the old master ran without this cluster and changed %s", admin.Count(g.differs(), "mailbox"))
 		}
 		owes := s.Owed > 0 && time.Since(s.OwedSince) > alarmAfter && !apart
 		behind, all := g.behindFrontends()

@@ -62,7 +62,7 @@ func (g *Gate) shutOut(p *plan, s admin.MigrationStatus, level string) {
 		wrote := slices.ContainsFunc(s.Backends, func(b admin.MigrationBackend) bool { return b.Server == string(c.Server) && b.Through.Count > 0 })
 		if g.admits != nil && !g.admits(c.Server) && !wrote {
 			p.against(level, string(c.Server), "add it to the servers of one of mupdate.identities on every coordinator, and reload them",
-				"%s has %d mailboxes, and no writerIdentity may write for it here", c.Server, c.Active)
+				"%s has %s, and no identity may write for it here", c.Server, admin.Count(c.Active, "mailbox"))
 		}
 	}
 }

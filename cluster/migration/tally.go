@@ -104,7 +104,7 @@ func (g *Gate) Status() admin.MigrationStatus {
 		s.Problem = fmt.Sprintf("%v: %s", g.shrunk, nextShrunk)
 	}
 	if s.Problem == "" && g.phase.apart(v) {
-		s.Problem = fmt.Sprintf("the old master ran without this cluster and changed %d mailboxes: %s", g.differ, nextApart)
+		s.Problem = fmt.Sprintf("the old master ran without this cluster and changed %s: %s", admin.Count(g.differ, "mailbox"), nextApart)
 	}
 	for _, d := range g.debts {
 		if d.owed && (s.OwedSince.IsZero() || d.begun.Before(s.OwedSince)) {
