@@ -217,6 +217,12 @@ func (s *Service) align(ctx context.Context, c *cyrusadmin.Client, a alignment) 
 	log := s.host.Log.With("replica", c.Conn().Server)
 	setAside := func(name mbox.Name, at time.Time) error {
 		to, err := cyrussync.SetAside(ctx, c, name, at)
+		// No user reaches a deleted mailbox, so one that Cyrus does not rename (mailbox.c, mailbox_rename_copy, with conversations)
+		// must not hold up the failover.
+		if cyrussync.IsRefusal(err) && c.Namespace().IsDeleted(name) {
+			log.Warn("a replica's deleted mailbox cannot be renamed; cyr_expire will purge it", "mailbox", name, "err", err)
+			return nil
+		}
 		if err != nil && !errors.Is(err, cyrusadmin.ErrNoMailbox) { // what Cyrus cannot open is not switched either
 			return fmt.Errorf("%s may be another owner's, and cannot be set aside: %w; rename it to a DELETED name there", name, err)
 		}
