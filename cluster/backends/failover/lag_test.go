@@ -85,3 +85,13 @@ func TestReusedNames(t *testing.T) {
 		}
 	}
 }
+
+func TestNoCopyIsAdvisedToAReplicaThatIsAhead(t *testing.T) {
+	ahead := Names{1, "user.ann.Work"}
+	for _, lag := range []Lag{{Ahead: ahead, Diverged: Names{1, "user.ann.Lists"}}, {Ahead: ahead, Seconds: 3600}} {
+		list := replicaFindings(Status{Backend: "be1", Replica: "be2", Lag: &lag})
+		if len(list) != 1 || !strings.Contains(list[0].Detail, "is ahead") || strings.Contains(list[0].Next, "sync_client") {
+			t.Errorf("%+v: %+v", lag, list)
+		}
+	}
+}

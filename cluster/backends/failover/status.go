@@ -200,6 +200,7 @@ func replicaFindings(st Status) (list []admin.Finding) {
 		add(admin.LevelNotice, "if it cannot be repaired: murderctl backend fail-over "+backend, fmt.Sprintf("it does not respond; its replica %s was %s", st.Replica, lag))
 	case lag.RelayError != "":
 		add(admin.LevelProblem, "murderctl backend check "+backend, "it does not replicate: "+lag.RelayError)
+	case lag.Ahead.Count > 0: // reported below; sync_client would delete what only the replica has
 	case lag.Diverged.Count > 0:
 		add(admin.LevelProblem, "copy them there with sync_client -L -A, and sync_client -L -m NAME for shared mailboxes",
 			fmt.Sprintf("its replica %s is behind in %s, although the sync log has been processed: %s", st.Replica, admin.Count(lag.Diverged.Count, "mailbox"), lag.Diverged.First))
