@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"encoding/binary"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -67,55 +68,79 @@ func auditKey(at int64, node string) string {
 	return string(binary.BigEndian.AppendUint64(nil, uint64(at))) + node
 }
 
-// writer is whose share of the log a record counts against: a node's administrators, or its automatic actions.
-func (r AuditRecord) writer() string {
-	if r.By == "" {
-		return "c" + r.Node
-	}
-	return "a" + r.Node
+// Action is the record's text without its details.
+func (r AuditRecord) Action() string {
+	action, _, _ := strings.Cut(r.Text, " (")
+	return action
 }
 
-// recordAudit makes room by dropping the oldest record of the writer that has the most. So a flood of automatic
-// repairs, or a compromised node, cannot push out what was done elsewhere.
+// share is the part of the log that a record counts against: its writer, a NUL and its action. Each node has two writers:
+// its administrators, and its automatic actions.
+func (r AuditRecord) share() string {
+	if r.By == "" {
+		return "c" + r.Node + "\x00" + r.Action()
+	}
+	return "a" + r.Node + "\x00" + r.Action()
+}
+
 func (m *Machine) recordAudit(r AuditRecord) Result {
 	r = r.Clipped()
-	if old, known := m.audit.get(auditKey(r.At, r.Node)); known {
+	key := auditKey(r.At, r.Node)
+	if old, known := m.audit.get(key); known {
 		if old.Result == AuditStarted && r.Result != AuditStarted {
+			m.dropAudit(indexKey{s: old.share(), t: key})
 			old.Subject, old.Text, old.Result, old.Error = r.Subject, r.Text, r.Result, r.Error
-			m.audit.set(auditKey(r.At, r.Node), old)
+			m.indexAudit(old)
 		}
 		return Result{}
+	}
+	if m.audit.len() >= maxAuditRecords {
+		m.dropAudit(m.expendableAudit())
 	}
 	m.indexAudit(r)
-	if m.audit.len() <= maxAuditRecords {
-		return Result{}
-	}
-	largest, most := "", 0
-	m.auditCounts.Scan(func(writer string, n int) bool {
-		if n > most {
-			largest, most = writer, n
-		}
-		return true
-	})
-	var oldest indexKey
-	m.auditWriters.Ascend(indexKey{s: largest}, func(k indexKey) bool {
-		oldest = k
-		return false
-	})
-	m.audit.delete(oldest.t)
-	m.auditWriters.Delete(oldest)
-	if m.auditCounts.Set(largest, most-1); most == 1 {
-		m.auditCounts.Delete(largest)
-	}
 	return Result{}
 }
 
+// expendableAudit returns the oldest record of the most frequent action of the writer that has the most. So a compromised
+// node cannot push out what was done elsewhere, and hourly backups or a large drain cannot push out a restore.
+func (m *Machine) expendableAudit() (oldest indexKey) {
+	var current, largest struct {
+		writer, share string
+		total, most   int
+	}
+	m.auditCounts.Scan(func(share string, n int) bool {
+		if writer, _, _ := strings.Cut(share, "\x00"); writer != current.writer {
+			current.writer, current.total, current.most = writer, 0, 0
+		}
+		if n > current.most {
+			current.share, current.most = share, n
+		}
+		if current.total += n; current.total > largest.total {
+			largest = current
+		}
+		return true
+	})
+	m.auditWriters.Ascend(indexKey{s: largest.share}, func(k indexKey) bool {
+		oldest = k
+		return false
+	})
+	return oldest
+}
+
 func (m *Machine) indexAudit(r AuditRecord) {
-	key := auditKey(r.At, r.Node)
-	m.audit.set(key, r)
-	m.auditWriters.Set(indexKey{s: r.writer(), t: key})
-	n, _ := m.auditCounts.Get(r.writer())
-	m.auditCounts.Set(r.writer(), n+1)
+	k := indexKey{s: r.share(), t: auditKey(r.At, r.Node)}
+	m.audit.set(k.t, r)
+	m.auditWriters.Set(k)
+	n, _ := m.auditCounts.Get(k.s)
+	m.auditCounts.Set(k.s, n+1)
+}
+
+func (m *Machine) dropAudit(k indexKey) {
+	m.audit.delete(k.t)
+	m.auditWriters.Delete(k)
+	if n, _ := m.auditCounts.Delete(k.s); n > 1 {
+		m.auditCounts.Set(k.s, n-1)
+	}
 }
 
 // AuditLog walks the audit log, newest first.

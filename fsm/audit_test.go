@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -68,6 +69,25 @@ func TestAuditFloodDropsOnlyTheFloodersRecords(t *testing.T) {
 	}
 	if r.m.Digest() != restarted.Digest() {
 		t.Error("a replica that was restarted dropped other records")
+	}
+}
+
+func TestRoutineActionsDoNotPushOutRareOnes(t *testing.T) {
+	r := rigAtVersion5(t)
+	restore := AuditRecord{At: 1, Node: "c1", By: "root", Text: "was restored (deletes 9)", Result: AuditDone}
+	r.do(RecordAudit{restore})
+	for at := range int64(maxAuditRecords + 10) {
+		rec := AuditRecord{At: 2 + at, Node: "c1", By: "root", Text: "was to be downloaded"}
+		r.m.recordAudit(rec)
+		rec.Text, rec.Result = fmt.Sprintf("was downloaded (id %d)", at), AuditDone
+		r.m.recordAudit(rec)
+	}
+	r.m.view = nil
+	if !r.m.View().Audited(restore) || r.m.audit.len() != maxAuditRecords {
+		t.Errorf("%d records, or the restore was dropped", r.m.audit.len())
+	}
+	if got, want := r.m.auditCounts.Values(), r.reloaded().auditCounts.Values(); !slices.Equal(got, want) {
+		t.Errorf("the shares are %v, but %v after a restart", got, want)
 	}
 }
 

@@ -48,8 +48,8 @@ type Machine struct {
 	eventNames   *index                 // name, number
 	refusals     *index                 // number
 	marks        *index                 // number
-	auditWriters *index                 // writer, key
-	auditCounts  btree.Map[string, int] // by writer
+	auditWriters *index                 // share, key
+	auditCounts  btree.Map[string, int] // by share
 	jobIndexes   jobIndexes
 	backendNames btree.Map[string, mbox.Server] // by authname and former name
 
