@@ -25,13 +25,16 @@ type Auditor interface {
 
 // trail is the audit record of one request. A nil trail records nothing.
 type trail struct {
-	auditor Auditor
-	route   Route
-	event   SiteEvent
-	fields  description
-	plan    bool // the request asks only for a plan
-	end     func(SiteEvent)
+	auditor   Auditor
+	route     Route
+	event     SiteEvent
+	fields    description
+	plan      bool // the request asks only for a plan
+	unchanged bool // the handler knows that the plan has changed nothing
+	end       func(SiteEvent)
 }
+
+var errNotApplied = errors.New("the plan was blocked, or had nothing to do")
 
 type trailKey struct{}
 
@@ -46,7 +49,7 @@ func (r Route) audited() bool { return r.Event != "" || r.Method != http.MethodG
 // serveAudited serves a request and records it. A JSON route reports its request and result itself.
 func serveAudited(auditor Auditor, route Route, w http.ResponseWriter, r *http.Request) {
 	caller := CallerOf(r.Context())
-	t := &trail{auditor: auditor, route: route, event: SiteEvent{Kind: EventAdmin, By: caller.Operator(""), From: caller.From}}
+	t := &trail{auditor: auditor, route: route, event: SiteEvent{Kind: EventAdmin, By: caller.Operator(""), From: caller.From, Polled: route.Polled}}
 	t.fields.addURL(route, r)
 	if slices.ContainsFunc(route.Query, func(p Param) bool { return p.Name == "apply" }) {
 		t.plan = !r.URL.Query().Has("apply")
@@ -71,11 +74,11 @@ func (t *trail) begin(ctx context.Context, request reflect.Value) {
 		return
 	}
 	t.fields.addRequest(request)
-	if apply, ok := jsonField(request, "apply"); ok && apply.IsZero() {
+	if apply, ok := jsonField(request, "apply"); ok && apply.IsZero() && !t.route.Immediate {
 		t.plan = true
 	}
 	claimed := t.fields.by
-	t.event.At, t.event.By = time.Now(), cmp.Or(CallerOf(ctx).Operator(claimed), "unknown")
+	t.event.At, t.event.By = time.Now(), cmp.Or(CallerOf(ctx).Operator(claimed), UnknownOperator)
 	t.event.Subject = cmp.Or(t.route.Subject, t.fields.subject)
 	if t.route.Subject != "" && t.fields.subject != "" {
 		t.event.Subject += " " + t.fields.subject
@@ -89,8 +92,11 @@ func (t *trail) finish(response reflect.Value, err error) {
 	if t == nil {
 		return
 	}
+	if applied, ok := jsonField(response, "applied"); err == nil && ok && applied.IsZero() {
+		err = errNotApplied
+	}
 	if t.plan {
-		if applied, ok := jsonField(response, "applied"); err != nil || ok && applied.IsZero() {
+		if err != nil || t.unchanged {
 			return
 		}
 		t.end = t.auditor.Begin(t.worded("was to be", ResultUnfinished))
@@ -115,6 +121,31 @@ func (t *trail) worded(verb, result string) SiteEvent {
 		e.Text += " (" + strings.Join(t.fields.details, ", ") + ")"
 	}
 	return e
+}
+
+// Action is a change that a client makes without the node, such as an edit of the users file. The client reports it
+// before it starts, and again with the result.
+type Action struct {
+	Subject string    `json:"subject"`
+	Event   string    `json:"event"` // continues "SUBJECT was"
+	Details []string  `json:"details,omitempty"`
+	Started time.Time `json:"started,omitzero"` // "at" of the response to the first report
+	Done    bool      `json:"done,omitempty"`
+	Error   string    `json:"error,omitempty"`
+}
+
+// Record words the audit record of an action that a caller has reported.
+func (a Action) Record(c Caller) SiteEvent {
+	t := trail{route: Route{Event: a.Event}, fields: description{details: a.Details},
+		event: SiteEvent{Kind: EventAdmin, Subject: a.Subject, By: cmp.Or(c.Name, UnknownOperator), From: c.From + ", self-reported"}}
+	switch {
+	case !a.Done:
+		return t.worded("was to be", ResultUnfinished)
+	case a.Error == "":
+		return t.worded("was", ResultOK)
+	}
+	t.event.Bad, t.event.Error = true, a.Error
+	return t.worded("could not be", ResultFailed)
 }
 
 // Describe sets the subject and the details of a request's audit record, for a handler that knows them better than the

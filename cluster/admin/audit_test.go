@@ -21,6 +21,13 @@ func (l *auditList) Begin(e SiteEvent) func(SiteEvent) {
 	return add
 }
 
+// migrated has taken every step already.
+type migrated struct{ Migrator }
+
+func (migrated) Migrate(context.Context, string, MigrationRequest) (MigrationAnswer, error) {
+	return MigrationAnswer{Applied: true}, nil
+}
+
 func TestRoutesAreAuditedUnlessTheyOptOut(t *testing.T) {
 	type request struct {
 		Server string `json:"server"`
@@ -38,6 +45,8 @@ func TestRoutesAreAuditedUnlessTheyOptOut(t *testing.T) {
 		switch in.Server {
 		case "refuses":
 			return response{}, errors.New("bad secret " + in.Secret)
+		case "blocked":
+			return response{}, nil
 		case "unknown":
 			return response{}, mbox.ErrUnknownOutcome
 		}
@@ -46,7 +55,9 @@ func TestRoutesAreAuditedUnlessTheyOptOut(t *testing.T) {
 	route := func(path, event string, readOnly bool) Route {
 		return JSON(Route{Method: "POST", Path: path, Access: AccessAdmin, Summary: "x", Event: event, ReadOnly: readOnly}, handle)
 	}
-	routes := []Route{route("/new", "", false), route("/set", "changed", false), route("/always", "declared", false), route("/test", "", true)}
+	routes := []Route{route("/new", "", false), route("/set", "changed", false), route("/always", "declared", false), route("/test", "", true),
+		JSON(Route{Method: "POST", Path: "/now", Access: AccessAdmin, Summary: "x", Event: "declared", Immediate: true}, handle)}
+	routes = append(routes, MigrationRoutes(migrated{})...)
 	for _, c := range []struct {
 		path     string
 		in       request
@@ -62,6 +73,11 @@ func TestRoutesAreAuditedUnlessTheyOptOut(t *testing.T) {
 		{"/set", request{Server: "unknown", Apply: true}, true,
 			[]string{"ops|socket|unknown was to be changed|unfinished|", "ops|socket|unknown may have been changed|failed|" + mbox.ErrUnknownOutcome.Error()}},
 		{"/always", request{Server: "be1"}, true, []string{"ops|socket|be1 was to be declared|unfinished|", "ops|socket|be1 was declared (deletes 3)|ok|"}},
+		{"/set", request{Server: "blocked", Apply: true}, true,
+			[]string{"ops|socket|blocked was to be changed|unfinished|", "ops|socket|blocked could not be changed|failed|" + errNotApplied.Error()}},
+		{"/now", request{Server: "refuses"}, true,
+			[]string{"ops|socket|refuses was to be declared|unfinished|", "ops|socket|refuses could not be declared|failed|bad secret "}},
+		{"/v1/migration/takeover", request{}, true, nil},
 		{"/set", request{Server: "be1"}, true, nil},
 		{"/test", request{Server: "be1", Apply: true}, true, nil},
 	} {

@@ -25,6 +25,12 @@ const (
 	ResultUnfinished = "unfinished" // still running, or its node stopped or left the cluster
 )
 
+// Operators that are not a person's name.
+const (
+	UnknownOperator = "unknown"            // someone acted on the host, and the node cannot tell who
+	AutoFailover    = "automatic failover" // owns the jobs that the cluster starts itself
+)
+
 // SiteEvent is something that happened to a mailbox, a node or a backend, or that an administrator did.
 type SiteEvent struct {
 	At      time.Time `json:"at"`
@@ -38,6 +44,7 @@ type SiteEvent struct {
 	From   string `json:"from,omitempty"`
 	Result string `json:"result,omitempty"`
 	Error  string `json:"error,omitempty"`
+	Polled bool   `json:"-"` // see Route.Polled
 }
 
 // EventQuery selects events. All conditions must hold.

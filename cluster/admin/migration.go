@@ -175,6 +175,9 @@ func MigrationRoutes(m Migrator) []Route {
 			Subject: "migration step " + do, Event: "applied"},
 			func(ctx context.Context, _ *http.Request, req MigrationRequest) (MigrationAnswer, error) {
 				req.By = CallerOf(ctx).Operator(req.By)
+				if t := trailOf(ctx); t != nil {
+					t.unchanged = !req.Apply // the plan of a step that was taken earlier also says "applied"
+				}
 				return m.Migrate(ctx, do, req)
 			})
 	}

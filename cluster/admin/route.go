@@ -43,6 +43,10 @@ type Route struct {
 
 	// Every request that is not a GET goes into the audit log, unless it asks only for a plan or the route is ReadOnly.
 	ReadOnly bool
+	// Immediate marks a route that has no plan, although its request has an "apply" field.
+	Immediate bool
+	// Polled marks a route that clients repeat while they wait. Equal requests with equal results share a record.
+	Polled bool
 	// Event words the audit record, and continues "SUBJECT was": "drained". It also makes a GET route audited.
 	Event string
 	// Subject is put before the name that the request gives, if it gives one: "join token".

@@ -71,7 +71,7 @@ func (h handler) clusterRoutes() []Route {
 			func(ctx context.Context, _ *http.Request, _ None) (FinalizeAnswer, error) {
 				return h.node.Finalize(ctx)
 			}),
-		JSON(Route{Method: "POST", Path: "/v1/cluster/rotate-keys", Subject: "the key rotation", Event: "advanced", Access: AccessAdmin, Summary: "Start the next step of rotating the cluster CA and the gossip key."},
+		JSON(Route{Method: "POST", Path: "/v1/cluster/rotate-keys", Subject: "the key rotation", Event: "advanced", Polled: true, Access: AccessAdmin, Summary: "Start the next step of rotating the cluster CA and the gossip key."},
 			func(ctx context.Context, _ *http.Request, req RotateRequest) (Keys, error) {
 				return h.node.RotateKeys(ctx, req)
 			}),

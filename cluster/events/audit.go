@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"net/http"
 	"os"
 	"slices"
 	"sync"
@@ -18,7 +19,7 @@ import (
 )
 
 const (
-	// maxPending bounds the records that wait for a quorum, or for cluster version 5. The oldest are dropped.
+	// maxPending bounds the records that wait for a quorum, or for cluster version 5.
 	maxPending = 1000
 	// commitWait is how long a request waits for its record. An action is never refused for lack of one: it may be
 	// the repair that brings the quorum back.
@@ -41,8 +42,9 @@ type outbox struct {
 	records []fsm.AuditRecord
 	lastAt  int64
 
-	saveMu sync.Mutex
-	saved  []fsm.AuditRecord
+	saveMu  sync.Mutex
+	saved   []fsm.AuditRecord
+	failing bool // the last save has failed
 }
 
 // nextAt returns a time that no other record of this node has.
@@ -57,11 +59,25 @@ func (o *outbox) put(r fsm.AuditRecord) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.records = slices.DeleteFunc(o.records, func(old fsm.AuditRecord) bool { return old.At == r.At })
-	o.records = append(o.records[max(0, len(o.records)-maxPending+1):], r)
+	if len(o.records) >= maxPending {
+		i := expendable(o.records)
+		o.records = slices.Delete(o.records, i, i+1)
+	}
+	o.records = append(o.records, r)
 	select {
 	case o.wake <- struct{}{}:
 	default:
 	}
+}
+
+// expendable returns the index of the oldest record of the most frequent action.
+func expendable(records []fsm.AuditRecord) int {
+	counts, most := make(map[string]int), 0
+	for _, r := range records {
+		counts[r.Action()]++
+		most = max(most, counts[r.Action()])
+	}
+	return slices.IndexFunc(records, func(r fsm.AuditRecord) bool { return counts[r.Action()] == most })
 }
 
 func (o *outbox) drop(r fsm.AuditRecord) {
@@ -88,21 +104,23 @@ func (o *outbox) load() error {
 	return err
 }
 
-// save makes the file agree with the pending records. There is no file while there are none.
-func (o *outbox) save() error {
+// save makes the file agree with the pending records. There is no file while there are none. Of several failures in a
+// row, it returns only the first.
+func (o *outbox) save() (err error) {
 	o.saveMu.Lock()
 	defer o.saveMu.Unlock()
-	records := o.pending()
-	if slices.Equal(records, o.saved) {
+	records, retry := o.pending(), o.failing
+	if !retry && slices.Equal(records, o.saved) {
 		return nil
 	}
-	if o.saved = records; len(records) == 0 {
-		if err := os.Remove(o.file); !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
+	if len(records) > 0 {
+		_, err = atomicfile.Write(o.file, 0o600, func(w io.Writer) error { return json.NewEncoder(w).Encode(records) })
+	} else if err = os.Remove(o.file); errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	if o.saved, o.failing = records, err != nil; retry {
 		return nil
 	}
-	_, err := atomicfile.Write(o.file, 0o600, func(w io.Writer) error { return json.NewEncoder(w).Encode(records) })
 	return err
 }
 
@@ -117,11 +135,11 @@ func sameAction(a, b admin.SiteEvent) bool {
 	return a.By == b.By && a.From == b.From && a.Subject == b.Subject && a.Text == b.Text && a.Error == b.Error
 }
 
-// Begin implements admin.Auditor. A request that repeats the one before it with the same result is recorded once in
-// repeatTime: a key rotation polls its route until each step is complete.
+// Begin implements admin.Auditor. A polled request that repeats the one before it with the same result is recorded once
+// in repeatTime.
 func (s *Service) Begin(begin admin.SiteEvent) (end func(admin.SiteEvent)) {
 	at, last := s.outbox.nextAt(s.host.Now()), s.latest.Load()
-	repeats := last != nil && sameAction(last.begin, begin) && time.Since(last.recorded) < repeatTime
+	repeats := begin.Polled && last != nil && sameAction(last.begin, begin) && time.Since(last.recorded) < repeatTime
 	committed := !repeats && s.await(s.enqueue(at, begin))
 	return func(e admin.SiteEvent) {
 		if repeats && sameAction(last.end, e) {
@@ -137,25 +155,56 @@ func (s *Service) Begin(begin admin.SiteEvent) (end func(admin.SiteEvent)) {
 	}
 }
 
+// report records a change that a client makes itself. A result completes only a record that the same caller has reported.
+func (s *Service) report(ctx context.Context, _ *http.Request, a admin.Action) (admin.SiteEvent, error) {
+	if a.Subject == "" || a.Event == "" {
+		return admin.SiteEvent{}, &admin.Error{Code: http.StatusBadRequest, Message: "subject and event are required"}
+	}
+	e := a.Record(admin.CallerOf(ctx))
+	at, own := a.Started.UnixNano(), fsm.AuditRecord{By: e.By, From: e.From, Subject: e.Subject}.Clipped()
+	if r, ok := s.unfinished(at); !a.Done || !ok || r.By != own.By || r.From != own.From || r.Subject != own.Subject {
+		at = s.outbox.nextAt(s.host.Now())
+	}
+	r := s.enqueue(at, e)
+	s.await(r)
+	return eventOf(r), nil
+}
+
+// unfinished returns this node's record of a time, if it has no result yet.
+func (s *Service) unfinished(at int64) (fsm.AuditRecord, bool) {
+	for _, r := range s.outbox.pending() {
+		if r.At == at {
+			return r, r.Result == fsm.AuditStarted
+		}
+	}
+	for r := range s.host.State().AuditLog {
+		if r.At == at && r.Node == s.host.ID {
+			return r, r.Result == fsm.AuditStarted
+		}
+	}
+	return fsm.AuditRecord{}, false
+}
+
 // audit implements service.Host.Audit.
 func (s *Service) audit(e admin.SiteEvent) {
 	if e.Result = admin.ResultOK; e.Error != "" || e.Bad {
 		e.Result = admin.ResultFailed
 	}
+	if e.By == admin.AutoFailover {
+		e.By, e.From = "", e.By
+	}
 	s.enqueue(s.outbox.nextAt(cmp.Or(e.At, s.host.Now())), e)
 }
 
 func (s *Service) enqueue(at int64, e admin.SiteEvent) fsm.AuditRecord {
-	r := fsm.AuditRecord{At: at, Node: s.host.ID, By: e.By, From: e.From, Kind: cmp.Or(e.Kind, admin.EventAdmin),
+	r := fsm.AuditRecord{At: at, Node: s.host.ID, By: e.By, From: e.From, Kind: e.Kind,
 		Subject: e.Subject, Text: e.Text, Error: e.Error}.Clipped()
 	for result, name := range resultNames {
 		if name == e.Result {
 			r.Result = result
 		}
 	}
-	if r.Result != fsm.AuditStarted {
-		s.host.Log.Info("audit", "subject", r.Subject, "event", r.Text, "by", cmp.Or(r.By, byCluster), "from", r.From, "result", e.Result, "error", r.Error)
-	}
+	s.host.Log.Info("audit", "subject", r.Subject, "event", r.Text, "by", cmp.Or(r.By, byCluster), "from", r.From, "result", e.Result, "error", r.Error)
 	s.outbox.put(r)
 	return r
 }

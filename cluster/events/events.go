@@ -138,6 +138,9 @@ func history(v *fsm.View, q admin.EventQuery) (list []admin.SiteEvent) {
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
+		admin.JSON(admin.Route{Method: "POST", Path: "/v1/events", Access: admin.AccessAdmin, ReadOnly: true, // the request is its own record
+			Summary: "Add a change that the client makes itself to the audit log. Send it again with `done`, and the first response's `at` as `started`."},
+			s.report),
 		admin.JSON(admin.Route{Method: "GET", Path: "/v1/events", Access: admin.AccessRead,
 			Summary: "List the latest events of mailboxes, nodes and backends, and the audit log, newest first.",
 			Query: []admin.Param{

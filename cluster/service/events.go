@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -30,6 +31,7 @@ func (h *Host) Record(e admin.SiteEvent) {
 // Audit adds something that the cluster has done to the replicated audit log, and to this node's log. It does not block.
 // By is empty unless an administrator started the work. Bad or Error marks a failure.
 func (h *Host) Audit(e admin.SiteEvent) {
+	e.Kind = cmp.Or(e.Kind, admin.EventAdmin)
 	if h.Auditor == nil {
 		h.Record(e)
 		return

@@ -57,7 +57,8 @@ func Routes(s *Service) []admin.Route {
 		PathFailOver: "ordered to fail over", PathReturn: "ordered to return its mail",
 		PathAuto: "given a rule for automatic failover", PathTestFence: "powered off as a test"}
 	post := func(path, summary string, do func(context.Context, Request) (Report, error)) admin.Route {
-		return admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessAdmin, Timeout: 5 * time.Minute, Summary: summary + " On a coordinator.", Event: events[path]},
+		return admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessAdmin, Timeout: 5 * time.Minute, Summary: summary + " On a coordinator.", Event: events[path],
+			Immediate: path == PathReplicas || path == PathAuto},
 			func(ctx context.Context, _ *http.Request, req Request) (Report, error) {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return do(ctx, req)
