@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,6 +48,8 @@ func TestDeadServersAreReplaced(t *testing.T) {
 	r.kill("f1")
 	r.eventually("the dead voter and the dead learner are gone", func() bool { return !r.registered(victim) && !r.registered("f1") })
 	r.waitVoters(3)
+	r.awaitAudit("c4 was promoted to voter")
+	r.awaitAudit("f1 was removed from the cluster")
 	if !slices.ContainsFunc(r.followers(l), func(n *Node) bool { return n == spare }) {
 		t.Error("the spare one does not follow")
 	}
@@ -58,6 +61,21 @@ func TestDeadServersAreReplaced(t *testing.T) {
 		t.Errorf("%s finds %+v: %v", victim, found, err)
 	}
 	r.leaderCounts(3)
+}
+
+// awaitAudit waits until a running node has recorded an action.
+func (r *rig) awaitAudit(prefix string) {
+	r.t.Helper()
+	r.eventually("the audit log has: "+prefix, func() bool {
+		for _, n := range r.nodes {
+			for _, e := range n.host.Recorded() {
+				if strings.HasPrefix(e.Subject+" "+e.Text, prefix) {
+					return true
+				}
+			}
+		}
+		return false
+	})
 }
 
 // leaderCounts waits until the leader counts so many voters: others may not belong any more.

@@ -112,7 +112,7 @@ func (n *Node) leadHost(e *engine) lead.Host {
 // membersOf looks after the members while this node leads.
 func (n *Node) membersOf(e *engine, t *lead.Term) *membership.Members {
 	return membership.New(t, membership.Node{
-		Cluster: e.identity.ClusterID, Port: n.port, Propose: n.propose, Pause: n.pause,
+		Cluster: e.identity.ClusterID, Port: n.port, Propose: n.propose, Pause: n.pause, Audit: n.host.Audit,
 		HandOver: func(ctx context.Context) error { return n.transferTo(ctx, "") },
 		Serve:    n.standDownOrBack, Draining: n.drained, Authority: n.pki.CA,
 		Coordinators: func() []string { return append(n.peerAddresses(e), n.port.Advertise) },

@@ -61,6 +61,7 @@ func TestRecover(t *testing.T) {
 		st := n.Status(ctx)
 		return st.Voters == 1 && len(st.Nodes) == 2 && st.Problem == ""
 	})
+	r.awaitAudit("the cluster was recovered")
 	write(t, r.nodes["f1"], activate("user.f"))
 	r.equalDigests()
 	// A lost one that comes back with its old data is told what to do.

@@ -138,6 +138,7 @@ func TestAutoFinalize(t *testing.T) {
 	t.Run("now", func(t *testing.T) {
 		r := start(t, "now", new(atomic.Int64))
 		r.eventually("the version is raised", func() bool { return r.nodes["f1"].State().ClusterVersion() == maxCluster })
+		r.awaitAudit("the cluster version was finalized")
 	})
 	t.Run("after a day", func(t *testing.T) {
 		var led atomic.Int64

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/lead"
 	"murder/cluster/service"
@@ -77,6 +78,7 @@ func (r *Registry) admit(ctx context.Context, b fsm.Backend) {
 	}
 	b.Pending = false
 	if r.host.Propose(ctx, fsm.PutBackend{Backend: b}) == nil {
+		r.host.Audit(admin.SiteEvent{Subject: string(b.Name), Text: "was opened to new users"})
 		r.host.Log.Info("the frontends can use the new backend; it gets new users from now on", "backend", string(b.Name))
 	}
 }

@@ -98,6 +98,9 @@ func (r *Runner) Submit(ctx context.Context, spec fsm.JobSpec, items []fsm.ItemS
 	if err := r.control(ctx, id, fsm.StartJob); err != nil {
 		return id, fmt.Errorf("starting job %d: %w", id, err)
 	}
+	if spec.By == admin.AutoFailover { // other jobs have the record of their request
+		r.host.Audit(admin.SiteEvent{Subject: spec.Title, Text: fmt.Sprintf("was started (job %d)", id), By: spec.By})
+	}
 	return id, nil
 }
 

@@ -58,7 +58,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 func (r *Runner) schedule(ctx context.Context, term *lead.Term) {
 	r.watch(ctx, func() {
 		for {
-			c := r.next(r.host.State(), term.LeaseClock(), r.host.Now(), func(v *fsm.View) string { return pickWorker(v, term) })
+			v := r.host.State()
+			c := r.next(v, term.LeaseClock(), r.host.Now(), func(v *fsm.View) string { return pickWorker(v, term) })
 			if c == nil {
 				return
 			}
@@ -66,6 +67,11 @@ func (r *Runner) schedule(ctx context.Context, term *lead.Term) {
 				// Usually a race with a worker or an operator. The next round starts from the new state.
 				r.host.Log.Debug("job command not applied", "err", err)
 				return
+			}
+			if update, ok := c.(fsm.UpdateJobItem); ok && update.Action == fsm.ExpireItem {
+				j, _ := v.Job(update.ID.Job)
+				it, _ := v.JobItem(update.ID)
+				r.auditEnd(j, it, update.Action, "its worker, "+it.Worker+", stopped responding")
 			}
 		}
 	})

@@ -116,7 +116,10 @@ func (r *Runner) attempt(ctx context.Context, j fsm.Job, it fsm.JobItem) {
 	log := r.host.Log.With("job", j.ID, "item", it.Name)
 	if lost := t.update(action, delay, func(p *fsm.ItemReport) { p.Error = text }); lost != nil {
 		log.Warn("job item lost its lease and will be resumed", "err", lost)
-	} else if action == fsm.RetryItem || action == fsm.FailItem {
+		return
+	}
+	r.auditEnd(j, it, action, text)
+	if action == fsm.RetryItem || action == fsm.FailItem {
 		log.Warn("attempt at a job item failed", "attempt", it.Attempts, "err", err)
 	}
 }

@@ -143,5 +143,5 @@ func (m *Members) finalizeWhenDue(ctx context.Context) error {
 		}
 		return nil
 	}
-	return m.raise(ctx, o)
+	return m.audit(m.raise(ctx, o), "the cluster version", fmt.Sprintf("was finalized (cluster_version %d)", o.Possible))
 }

@@ -63,7 +63,7 @@ func (m *Members) cleanUp(ctx context.Context) error {
 	case victim != "":
 		m.Log.Warn("removing a node that has been unreachable for too long", "peer", victim, "dur", m.Silence(victim).Round(time.Second))
 		m.kickSoon() // raft's configuration follows the registry
-		return m.node.Propose(ctx, fsm.RemoveNode{ID: victim})
+		return m.audit(m.node.Propose(ctx, fsm.RemoveNode{ID: victim}), victim, "was removed from the cluster (unreachable for too long)")
 	case replace:
 		return m.replaceDead(ctx)
 	}
@@ -77,7 +77,7 @@ func (m *Members) replaceDead(ctx context.Context) error {
 			continue
 		}
 		m.Log.Warn("promoting a node to replace a dead voter", "peer", string(s.ID))
-		return lead.Await(ctx, m.Raft.AddVoter(s.ID, s.Address, 0, lead.CallLimit))
+		return m.audit(lead.Await(ctx, m.Raft.AddVoter(s.ID, s.Address, 0, lead.CallLimit)), string(s.ID), "was promoted to voter (to replace a dead one)")
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"murder/cluster/admin"
 	"murder/cluster/commit"
 	"murder/cluster/identity"
 	"murder/cluster/lead"
@@ -107,6 +108,7 @@ func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 		}
 	}
 	m.kickSoon()
+	m.node.Audit(admin.SiteEvent{Subject: req.Node, From: req.Address, Text: "was admitted (role " + string(req.Role) + ", join token " + req.Token + ")"})
 	m.Log.Info("node admitted", "peer", req.Node, "role", string(req.Role), "address", req.Address)
 	return answer, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/lead"
 	"murder/cluster/replica"
@@ -30,6 +31,8 @@ type Node struct {
 	Port    *transport.Port
 	// Propose makes one command happen exactly once; a refusal is an error.
 	Propose func(context.Context, fsm.Command) error
+	// Audit adds a record to the audit log.
+	Audit func(admin.SiteEvent)
 	// Pause waits before the next attempt.
 	Pause func(ctx context.Context, failures int) error
 	// HandOver lets another voter lead.
@@ -127,7 +130,7 @@ func (m *Members) reconcile(ctx context.Context) error {
 			if servers[at].Suffrage == raft.Voter {
 				change = m.Raft.AddVoter
 			}
-			err, done = lead.Await(ctx, change(id, addr, 0, lead.CallLimit)), true
+			err, done = m.audit(lead.Await(ctx, change(id, addr, 0, lead.CallLimit)), rec.ID, "got a new cluster address ("+rec.Address+")"), true
 		}
 		return !done
 	})
@@ -158,6 +161,14 @@ func (m *Members) dropUnregistered(ctx context.Context, servers []raft.Server) (
 		}
 	}
 	return false, nil
+}
+
+// audit records an automatic change if it has succeeded, and returns err. A failed one is tried again in the next round.
+func (m *Members) audit(err error, subject, text string) error {
+	if err == nil {
+		m.node.Audit(admin.SiteEvent{Subject: subject, Text: text})
+	}
+	return err
 }
 
 func (m *Members) kickSoon() {

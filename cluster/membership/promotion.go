@@ -33,7 +33,7 @@ func (m *Members) promote(ctx context.Context, servers []raft.Server) error {
 	m.Log.Info("promoting a node to voter", "peer", string(s.ID), "voters", voters+1)
 	err := lead.Await(ctx, m.Raft.AddVoter(s.ID, s.Address, 0, lead.CallLimit))
 	m.kickSoon()
-	return err
+	return m.audit(err, string(s.ID), "was promoted to voter")
 }
 
 // ready reports whether a learner may become a voter now.

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"strings"
 
+	"murder/cluster/admin"
 	"murder/cluster/lead"
 	"murder/fsm"
 )
@@ -41,5 +43,7 @@ func (m *Members) FinishRecovery(ctx context.Context, mark string) error {
 		}
 	}
 	m.Log.Warn("recovered from a lost quorum: this node is the only voter until others join", "lost", lost, "epoch", epoch)
+	m.node.Audit(admin.SiteEvent{Subject: "the cluster", By: admin.UnknownOperator, From: "murderd recover",
+		Text: "was recovered from a lost quorum (removed " + strings.Join(lost, " ") + ")"})
 	return os.Remove(mark)
 }

@@ -26,6 +26,7 @@ import (
 // reloadState is the configuration in use, and how it differs from the file that was last reloaded.
 type reloadState struct {
 	atomic.Pointer[config.Config]
+	audit func(admin.SiteEvent)
 
 	mu          sync.Mutex
 	failure     error
@@ -44,6 +45,7 @@ func (d *daemon) reload() {
 	if err != nil {
 		d.reloaded.fail(err)
 		d.log.Error("configuration reload failed; keeping the old settings", "file", d.file, "err", err)
+		d.auditReload("could not be reloaded", nil, true)
 		return
 	}
 	err = d.apply(cfg)
@@ -54,9 +56,23 @@ func (d *daemon) reload() {
 	// The users files have findings of their own, which end when a file is repaired.
 	if err := errors.Join(err, d.users.reload()); err != nil {
 		d.log.Error("configuration reload was incomplete", "err", err)
+		d.auditReload("was partly reloaded", changes.Applied, true)
 		return
 	}
 	d.log.Info("reloaded", "changed", strings.Join(changes.Applied, " "))
+	d.auditReload("was reloaded", changes.Applied, false)
+}
+
+// auditReload records the names of keys, but neither values nor the error, which may quote a password.
+func (d *daemon) auditReload(text string, keys []string, failed bool) {
+	e := admin.SiteEvent{Subject: "the configuration of " + d.cfg.Node.ID, Text: text, By: admin.UnknownOperator, From: "SIGHUP"}
+	if len(keys) > 0 {
+		e.Text += " (" + strings.Join(keys, ", ") + ")"
+	}
+	if failed {
+		e.Error = "see the node's log"
+	}
+	d.reloaded.audit(e)
 }
 
 // prepareReload reads the configuration and the files that it names, and changes nothing.
@@ -141,6 +157,7 @@ func (r *reloadState) finish(needRestart []string, err error) {
 }
 
 func (d *daemon) registerReload(h *clusterservice.Host) {
+	d.reloaded.audit = h.Audit
 	successful := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "murder_config_last_reload_successful", Help: "0 from a failed configuration reload until one succeeds, otherwise 1.",
 	}, func() float64 {
