@@ -19,7 +19,7 @@ func newEvents(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "events", Short: "List what has happened, and who did what", Args: cobra.NoArgs,
 		Long: "Merges the audit log and the history of the map with what each node has observed since it started.\n" +
-			"--kind admin shows only the audit log: the last 20,000 actions of administrators and of the cluster.",
+			"--kind admin shows only the audit log: up to 20,000 actions of administrators and of the cluster.",
 		Example: "  murderctl events\n" +
 			"  murderctl events --kind admin --by root\n" +
 			"  murderctl events --kind backend --name be1",

@@ -63,6 +63,9 @@ func TestFinalizeAsks(t *testing.T) {
 		}
 		return run(t.Context(), args, stdin, &out, &errs), errs.String()
 	}
+	if code, said := finalize(nil, "--plan"); code != 0 || done.Load() != 0 || !strings.Contains(said, "from 1 to 2") {
+		t.Errorf("--plan: exit %d, done %d: %s", code, done.Load(), said)
+	}
 	if code, said := finalize(nil); code != 0 || done.Load() != 1 || !strings.Contains(said, "from 1 to 2") || !strings.Contains(said, "warning") {
 		t.Errorf("a script from before: exit %d, done %d: %s", code, done.Load(), said)
 	}

@@ -86,7 +86,7 @@ func newResync(c *ctl) *cobra.Command {
 		results, failed := []resyncResult{}, 0
 		for _, s := range servers {
 			fmt.Fprintln(cmd.ErrOrStderr(), "resync of "+s)
-			r := resync(cmd.Context(), s, strings.ReplaceAll(*line, "{server}", s), *limit)
+			r := c.resync(cmd, s, strings.ReplaceAll(*line, "{server}", s), *limit)
 			results = append(results, r)
 			result := "done"
 			if r.Error != "" {
@@ -137,16 +137,21 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func resync(ctx context.Context, server, line string, limit time.Duration) resyncResult {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	begun := time.Now()
+// resync keeps the command line and its output out of the audit log: either may contain a password.
+func (c *ctl) resync(cmd *cobra.Command, server, line string, limit time.Duration) resyncResult {
+	r := resyncResult{Server: server, Command: line}
 	var said tail
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", line)
-	cmd.Stdout, cmd.Stderr = &said, &said
-	cmd.WaitDelay = time.Second // what it has started may hold the pipe
-	err := cmd.Run()
-	r := resyncResult{Server: server, Command: line, Seconds: time.Since(begun).Round(time.Millisecond).Seconds()}
+	err := c.audited(cmd, admin.Action{Subject: server, Event: "resynced"}, func() error {
+		ctx, cancel := context.WithTimeout(cmd.Context(), limit)
+		defer cancel()
+		begun := time.Now()
+		shell := exec.CommandContext(ctx, "/bin/sh", "-c", line)
+		shell.Stdout, shell.Stderr = &said, &said
+		shell.WaitDelay = time.Second // what it has started may hold the pipe
+		err := shell.Run()
+		r.Seconds = time.Since(begun).Round(time.Millisecond).Seconds()
+		return err
+	})
 	if err != nil {
 		r.Error = strings.TrimSpace(err.Error() + ": " + strings.TrimSpace(string(said)))
 	}

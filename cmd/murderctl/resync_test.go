@@ -9,7 +9,7 @@ import (
 )
 
 func TestResync(t *testing.T) {
-	node := answers(t, map[string]string{"GET /v1/backends": `{"backends":[{"server":"b2"},{"server":"b1"}]}`, "GET /v1/migration": `{"phase":""}`})
+	node := answers(t, map[string]string{"GET /v1/backends": `{"backends":[{"server":"b2"},{"server":"b1"}]}`, "GET /v1/migration": `{"phase":""}`, "POST /v1/events": `{}`})
 	done := filepath.Join(t.TempDir(), "done")
 	line := "echo {server} >>" + done + "; [ {server} != b1 ] || { echo no room >&2; exit 3; }"
 	base := []string{"--addr", node, "resync", "--exec", line}
@@ -47,7 +47,7 @@ func TestResyncDuringAMigration(t *testing.T) {
 		code int
 		says string
 	}{"follow": {1, "may lag behind"}, "lead": {0, "warning: a Cyrus Murder"}, "final": {0, "on 1 backend ("}} {
-		node := answers(t, map[string]string{"GET /v1/migration": `{"phase":"` + phase + `"}`})
+		node := answers(t, map[string]string{"GET /v1/migration": `{"phase":"` + phase + `"}`, "POST /v1/events": `{}`})
 		code, _, stderr := ctlRun(t, "", "--addr", node, "resync", "b1", "--exec", "true", "--yes")
 		if code != want.code || !strings.Contains(stderr, want.says) {
 			t.Errorf("%s: exit %d: %s", phase, code, stderr)

@@ -158,7 +158,8 @@ func (u *upgrade) upgrade(ctx context.Context, w status.Wave) error {
 	var wg sync.WaitGroup
 	failed := make([]error, len(w.Nodes))
 	for i, id := range w.Nodes {
-		wg.Go(func() { failed[i] = u.restart(ctx, id) })
+		action := admin.Action{Subject: id, Event: "upgraded", Details: []string{"version " + u.to}}
+		wg.Go(func() { failed[i] = u.ctl.audited(u.cmd, action, func() error { return u.restart(ctx, id) }) })
 	}
 	wg.Wait()
 	return errors.Join(failed...)

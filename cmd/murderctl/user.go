@@ -28,13 +28,13 @@ const defaultUsersFile = "/etc/murder/users"
 func newUser(c *ctl) *cobra.Command {
 	cmd := group("user", "Check, lock and unlock users, and edit the users file")
 	file := cmd.PersistentFlags().StringP("file", "f", defaultUsersFile, "users `file`, as set by users.file in murderd.toml")
-	cmd.AddCommand(newUserSet(file), newUserPasswd(file), newUserRemove(file), newUserList(c, file),
+	cmd.AddCommand(newUserSet(c, file), newUserPasswd(c, file), newUserRemove(c, file), newUserList(c, file),
 		newUserStatus(c), newUserLock(c), newUserUnlock(c), newUserLocks(c), newUserTest(c), newUserForget(c), newUserApp(c))
 	cmd.Example = "  murderctl user status jane\n  murderctl user lock jane --reason phished\n  murderctl user add jane --groups staff"
 	return cmd
 }
 
-func newUserSet(file *string) *cobra.Command {
+func newUserSet(c *ctl, file *string) *cobra.Command {
 	var u auth.User
 	var form string
 	cmd := &cobra.Command{
@@ -55,7 +55,11 @@ func newUserSet(file *string) *cobra.Command {
 			if u.Password, err = newHash(cmd, u.Name, form); err != nil {
 				return err
 			}
-			if err := auth.SetUser(*file, canonical(*file), u); err != nil {
+			edit := fileEdit(*file, u.Name, "added to the users file", grantsOf(u)...)
+			if len(old) > 0 {
+				edit.Event = "replaced in the users file"
+			}
+			if err := c.audited(cmd, edit, func() error { return auth.SetUser(*file, canonical(*file), u) }); err != nil {
 				return noFolder(*file, err)
 			}
 			if len(old) > 0 {
@@ -72,11 +76,24 @@ func newUserSet(file *string) *cobra.Command {
 	return cmd
 }
 
+func grantsOf(u auth.User) (grants []string) {
+	if u.Admin {
+		grants = append(grants, "admin")
+	}
+	if u.Proxy {
+		grants = append(grants, "proxy")
+	}
+	if len(u.Groups) > 0 {
+		grants = append(grants, "groups "+strings.Join(u.Groups, " "))
+	}
+	return grants
+}
+
 func formFlag(cmd *cobra.Command, form *string) {
 	cmd.Flags().StringVar(form, "form", pwhash.FormScramSHA256, "`form` of the hash: scram-sha-256 (works with every mechanism), argon2id or bcrypt (PLAIN and LOGIN only)")
 }
 
-func newUserPasswd(file *string) *cobra.Command {
+func newUserPasswd(c *ctl, file *string) *cobra.Command {
 	var form string
 	cmd := &cobra.Command{
 		Use: "passwd NAME", Short: "Change a user's password, keeping groups and rights", Args: cobra.ExactArgs(1),
@@ -97,7 +114,9 @@ func newUserPasswd(file *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return auth.SetPassword(*file, canonical(*file), args[0], hash)
+			return c.audited(cmd, fileEdit(*file, args[0], "given a new password"), func() error {
+				return auth.SetPassword(*file, canonical(*file), args[0], hash)
+			})
 		},
 	}
 	formFlag(cmd, &form)
@@ -225,16 +244,18 @@ func readPassword(cmd *cobra.Command, name string) (string, error) {
 	return line, nil
 }
 
-func newUserRemove(file *string) *cobra.Command {
+func newUserRemove(c *ctl, file *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove a user from the users file", Args: cobra.ExactArgs(1),
 		Long:    "This takes effect immediately, without --yes. The user's mailboxes are not deleted.",
 		Example: "  murderctl user remove jane",
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := atomicfile.Target(*file); err != nil {
 				return err
 			}
-			return auth.RemoveUser(*file, canonical(*file), args[0])
+			return c.audited(cmd, fileEdit(*file, args[0], "removed from the users file"), func() error {
+				return auth.RemoveUser(*file, canonical(*file), args[0])
+			})
 		},
 	}
 }

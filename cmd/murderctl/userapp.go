@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -36,7 +37,8 @@ func newUserAppAdd(c *ctl, file *string) *cobra.Command {
 				return err
 			}
 			password, kept := auth.NewAppPassword(strings.TrimSpace(args[0]), label, protocol)
-			if err := auth.AddAppPassword(*file, canonical(*file), kept); err != nil {
+			edit := fileEdit(*file, "an app password of "+kept.User, "created", "label "+label, "protocol "+cmp.Or(protocol, "any"))
+			if err := c.audited(cmd, edit, func() error { return auth.AddAppPassword(*file, canonical(*file), kept) }); err != nil {
 				return noFolder(*file, err)
 			}
 			t := output.Table{Head: []string{"PASSWORD"}, Foot: "It cannot be shown again. Spaces and letter case are ignored."}
@@ -96,7 +98,8 @@ func newUserAppRemove(c *ctl, file *string) *cobra.Command {
 		Use: "remove NAME LABEL", Short: "Revoke an app password", Args: cobra.ExactArgs(2),
 		Example: "  murderctl user app-password remove jane phone",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := auth.RemoveAppPassword(*file, canonical(*file), args[0], args[1]); err != nil {
+			edit := fileEdit(*file, "an app password of "+args[0], "revoked", "label "+args[1])
+			if err := c.audited(cmd, edit, func() error { return auth.RemoveAppPassword(*file, canonical(*file), args[0], args[1]) }); err != nil {
 				return err
 			}
 			c.done(cmd, "removed")

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +15,8 @@ import (
 	"murder/test/kit/harness"
 	"murder/test/kit/mupdateline"
 )
+
+const typedSecret = "hunter2-typed"
 
 // operated is a cluster that the operator "oncall" works on.
 type operated struct {
@@ -26,6 +29,7 @@ func (o operated) run(node string, code int, args ...string) string {
 	cmd := exec.CommandContext(o.t.Context(), filepath.Join(filepath.Dir(binary(o.t)), "murderctl"),
 		append([]string{"--addr", o.Env(strings.ToUpper(node) + "_ADMIN"), "--timeout", "20s"}, args...)...)
 	cmd.Env = append(os.Environ(), "MURDER_OPERATOR=oncall")
+	cmd.Stdin = strings.NewReader(typedSecret + "\n")
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState.ExitCode() != code {
 		o.t.Fatalf("%q: %v, want exit %d: %s", args, err, code, out)
@@ -79,6 +83,26 @@ func (o operated) activate(name, location, acl string) error {
 	return err
 }
 
+// changeWithoutTheAPI makes the changes that no route carries out, and returns the records to expect.
+func (o operated) changeWithoutTheAPI() []string {
+	users, apps := filepath.Join(o.t.TempDir(), "users"), filepath.Join(o.t.TempDir(), "apps")
+	o.must(o.Signal("f1", syscall.SIGHUP))
+	o.run("f1", 0, "user", "add", "kim", "--admin", "-f", users)
+	o.run("f1", 0, "user", "passwd", "kim", "--form", "plain", "-f", users)
+	o.run("f1", 0, "user", "remove", "kim", "-f", users)
+	o.run("f1", 0, "user", "app-password", "add", "kim", "--label", "phone", "-f", apps)
+	o.run("f1", 0, "user", "app-password", "remove", "kim", "phone", "-f", apps)
+	o.run("c1", 1, "backend", "resync", "b1", "--exec", "echo "+typedSecret+"; false", "--yes")
+	events := o.run("c1", 0, "events", "--kind", "admin")
+	if strings.Contains(events+o.Logs(10000), typedSecret) || strings.Contains(events, "was to be added") {
+		o.t.Errorf("a secret was recorded, or a result was not:\n%s", events)
+	}
+	o.want(events, "was promoted to voter", "was admitted (role frontend")
+	return []string{"unknown f1 ok: the configuration of f1 was reloaded", "oncall c1 failed: b1 could not be resynced",
+		"oncall f1 ok: kim was added to the users file (admin, file /", "oncall f1 ok: kim was given a new password", "oncall f1 ok: kim was removed",
+		"oncall f1 ok: an app password of kim was created (label phone", "oncall f1 ok: an app password of kim was revoked"}
+}
+
 func TestAuditLogSurvives(t *testing.T) {
 	t.Parallel()
 	o := operated{harness.Start(t, harness.Options{Args: []string{"--demo-backends", "0"}}), t}
@@ -97,6 +121,7 @@ func TestAuditLogSurvives(t *testing.T) {
 		"oncall c1 failed: be7.example.org. could not be registered", "oncall f1 ok: a was locked (reason phished)",
 		"oncall f1 ok: the map was restored from a backup (deletes 1)",
 	}
+	records = append(records, o.changeWithoutTheAPI()...)
 	o.awaitEvents("c2", "admin", records...)
 	_, secret, _ := strings.Cut(added, "mupdate_password: ")
 	secret, _, _ = strings.Cut(secret, "\n")
