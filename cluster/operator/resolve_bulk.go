@@ -44,8 +44,10 @@ func (b BulkResolve) Plan(ctx context.Context) (admin.Plan, error) {
 		return admin.Plan{}, err
 	}
 	if len(conflicts) == 0 {
+		// A push is not always enough: the claim of a stale copy counts only after the holder has reported its loss.
 		return admin.Plan{}, &admin.Error{Code: 404, Message: fmt.Sprintf("%s and %s have no conflicting names", b.Holder, b.Against),
-			Hint: "murderctl mailbox conflicts; a server claims its mailboxes when it runs ctl_mboxlist -m"}
+			Hint: "murderctl mailbox conflicts; if some are not listed yet, run murderctl backend reconcile " + admin.ShellWord(b.Holder) +
+				", or ctl_mboxlist -m there once more, and try again"}
 	}
 	// The subject has no direction, so that swapping the servers counts as a changed plan.
 	p := admin.Plan{Subject: min(b.Holder, b.Against) + " and " + max(b.Holder, b.Against)}
