@@ -35,6 +35,7 @@ func TestFailoverChecksBothServers(t *testing.T) {
 	s.wantCopies(t, s.be2, "lee", "INBOX.work", 1, "early")
 	s.wantMail(t, "lee", "INBOX.work", "early")
 
+	s.refused(t, "replicates directly", "backend", "return", s.be1.Server)
 	reconfigure(s.be1, "sync_rightnow_channel: \"\"\n")
 	s.refused(t, "sync_rightnow_channel", "backend", "return", s.be1.Server, "--yes")
 	reconfigure(s.be1, "")

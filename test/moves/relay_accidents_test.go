@@ -88,6 +88,10 @@ func TestFailedOverServerCannotReachItsSuccessor(t *testing.T) {
 	if _, err := s.Murderctl(t.Context(), s.at, "backend", "fail-over", a.Server, "--is-off", "--yes"); err != nil && !strings.Contains(err.Error(), "stay unavailable") {
 		t.Fatal(err)
 	}
+	_, plan := s.Murderctl(t.Context(), s.at, "backend", "return", a.Server)
+	if wantText(t, fmt.Sprint(plan), "serves no user"); strings.Contains(fmt.Sprint(plan), "sync_host") {
+		t.Errorf("the plan would end replication through the relay: %v", plan)
+	}
 
 	if !strings.Contains(s.as(t, r, "kim", `LIST "" INBOX.deleted`), "deleted") {
 		s.as(t, r, "kim", "CREATE INBOX.deleted")

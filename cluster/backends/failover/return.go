@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"murder/cluster/backends/marker"
 	"murder/cluster/jobs"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -81,8 +82,11 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 	case req.Rejoin && rejoinObstacle(v, b) != nil:
 		return r, outcome.Refuse("%v", rejoinObstacle(v, b))
 	default:
-		r.Plan = fmt.Sprintf("If %s replicates directly and not through the cluster, end that first, or it overwrites newer changes on %s: "+cyrussync.StopReplication+".\n"+
-			"%[1]s may then start, but serves no user. Each message that only it has is appended where the user is now.", b.Name, b.Successor)
+		if !marker.Last(v, b.Name, b.Successor).Relayed { // a pair that uses the relay needs those settings after a rejoin
+			r.Plan = fmt.Sprintf("If %s replicates directly and not through the cluster, end that first, or it overwrites newer changes on %s: %s.\n",
+				b.Name, b.Successor, cyrussync.StopReplication)
+		}
+		r.Plan += fmt.Sprintf("%s may start once the return has begun, but serves no user. Each message that only it has is appended where the user is now.", b.Name)
 		if r.Missing > 0 {
 			r.Plan += fmt.Sprintf("\nThe %d mailboxes that the replica lacked are copied: %s", r.Missing, ellipsis(r.MissingNames, r.Missing))
 		}

@@ -152,6 +152,7 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 		line("The replica's lag is unknown. Any amount of mail can be missing.")
 	}
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
+	line("Cyrus does not replicate cyr_deny entries or global Sieve scripts. If you use calalarmd, start it on %s afterwards.", r.Replica)
 	if h.blind() {
 		line("No marker is stored for the replica, so access rights that it lacks are dropped.")
 	}
