@@ -18,7 +18,8 @@ import (
 // checkDamage fails if the source cannot read a folder or a message. round is the last one of the copy.
 func (w *worker) checkDamage(ctx context.Context, round cyrussync.Round) error {
 	damaged := func(name mbox.Name, what string) error {
-		return fmt.Errorf("%s cannot read %s: run reconstruct -G for that folder there", w.From, what+string(name))
+		// Cyrus: mailbox.c, mailbox_reconstruct_compare_update, only reports a changed file without -R, which gives it a new UID.
+		return fmt.Errorf("%s cannot read %s: restore the file from a backup, or run reconstruct -G -R for that folder there", w.From, what+string(name))
 	}
 	if len(round.Unreadable) > 0 { // a message may only have been expunged meanwhile
 		again, err := w.pair.Copy(ctx, w.Name, w.mayCopyLarge)

@@ -282,7 +282,8 @@ func (w *worker) copy(ctx context.Context) error {
 		w.task.SetProgress(w.copied)
 		w.metrics.bytes.Add(float64(bytes))
 	}
-	plain := w.options.Plain && w.site.Peers(w.To).Replica == "" // a replica must have the mail before the source drops it
+	// A replica must have the mail before the source drops it. And only a copy finds the folder on which an XFER has failed.
+	plain := w.options.Plain && w.site.Peers(w.To).Replica == "" && w.task.Item.Failures == 0
 	for n := 0; n < maxRounds && !plain; n++ {
 		start := time.Now()
 		round, err := w.pair.Copy(ctx, w.Name, w.mayCopyLarge)
@@ -315,7 +316,8 @@ func (w *worker) copy(ctx context.Context) error {
 
 func (w *worker) mayCopyLarge() bool {
 	hour := w.host.Now().Hour()
-	return w.options.Window != "" || w.options.ByDay || w.ByDay || hour >= nightStart && hour < nightEnd
+	return w.options.Window != "" || w.options.ByDay || w.ByDay || w.options.Plain && w.task.Item.Failures > 0 ||
+		hour >= nightStart && hour < nightEnd
 }
 
 func untilNight(now time.Time) time.Duration {
