@@ -57,6 +57,15 @@ func (p *Pair) addQuotasAbove(ctx context.Context, inbox mbox.Name, folders []cy
 	return err
 }
 
+// ResetsQuota predicts RestoreQuotas's result: whether a user without a quota root comes below one at the target.
+func (p *Pair) ResetsQuota(ctx context.Context, inbox cyrusadmin.Folder) (bool, error) {
+	if inbox.QuotaRoot != "" {
+		return false, nil
+	}
+	quotas, err := quotasAbove(ctx, p.Target, inbox.Name, nil)
+	return len(quotas) > 0, err
+}
+
 // RestoreQuotas undoes what an XFER has done to the target's roots above the user. recreated means that one had been
 // deleted, so its usage starts at zero.
 func (p *Pair) RestoreQuotas(ctx context.Context, before Summary) (recreated bool, err error) {

@@ -12,6 +12,7 @@ import (
 	"murder/cluster/backends/marker"
 	"murder/cluster/jobs"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
 
@@ -30,19 +31,23 @@ const (
 	caveatDenied
 	caveatReplicaSeen
 	caveatSeenTooLong
+	caveatMailboxScript
+	caveatFiledInto
 )
 
-// caveatTexts follow the user's name, in the order of the constants.
+// caveatTexts follow the name of the user or shared mailbox, in the order of the constants.
 var caveatTexts = []string{
 	"has a Sieve script that includes a global script: unless TARGET has that one too, no rule runs",
 	"has a Sieve script that files mail outside their own folders: unless that folder is on TARGET too, the mail goes to their inbox",
 	"needs a conversations database on TARGET, or JMAP shows empty folders: after the move, run ctl_conversationsdb -b for the user there",
 	"loses JMAP, because TARGET has conversations: no",
 	"has private server annotations that TARGET did not get: compare annotation_definitions on both backends",
-	"is below a quota root that only TARGET has, and XFER has reset its usage: run quota -f there",
+	"is below a quota root that only TARGET has, and whose usage XFER resets: after the move, run quota -f there",
 	"is denied on SOURCE, and is moved only if TARGET denies them too: run cyr_deny there (private server annotations then stay behind), or use murderctl user lock instead",
 	"has read mail in shared folders on SOURCE, whose replica is behind: after a failover of SOURCE, that mail may be unread again",
 	"has a reader whose seen state is too long for Cyrus's replication: some mail is unread again",
+	"is filtered by a global Sieve script: unless TARGET has that one too, no rule runs",
+	"accepts posts from users on SOURCE: unless they are on TARGET too, their Sieve scripts can no longer file mail into it",
 }
 
 func (c caveats) describe(from, to mbox.Server) (texts []string) {
@@ -93,22 +98,38 @@ func scriptCaveats(ctx context.Context, source *cyrusadmin.Client, session *cyru
 	return c, nil
 }
 
-// maxInspected is for how many users a plan looks for caveats, which takes a login each. Every move reports its own.
+// sharedCaveats are those of a shared mailbox that leaves a backend.
+func (s *Service) sharedCaveats(f cyrusadmin.Folder, from mbox.Server) (c caveats) {
+	for _, a := range f.Annotations() {
+		if a.Entry == "/vendor/cmu/cyrus-imapd/sieve" && a.Value != "" { // Cyrus: lmtp_sieve.c, run_sieve
+			c |= caveatMailboxScript
+		}
+	}
+	v, ns := s.host.State(), s.namespace()
+	for who, rights := range f.ACL.Entries {
+		inbox, _ := v.Get(ns.Inbox(mbox.UserID(who)))
+		if strings.Contains(rights, "p") && (who == "anyone" || strings.HasPrefix(who, "group:") || activeAt(inbox, from)) {
+			c |= caveatFiledInto
+		}
+	}
+	return c
+}
+
+// maxInspected is for how many moves a plan looks for caveats, which takes a login each. Every move reports its own.
 const maxInspected = 200
 
 // inspect returns a note for each caveat that some of the moves will have.
 func (s *Service) inspect(ctx context.Context, moves []Request) (notes []string, err error) {
 	clients := map[mbox.Server]*cyrusadmin.Client{}
-	defer func() {
+	disconnect := func() {
 		for _, c := range clients {
 			c.Close()
 		}
-	}()
-	affected, users := map[string][]string{}, 0
-	for _, r := range moves {
-		if !r.Name.IsInbox() {
-			continue
-		}
+		clear(clients)
+	}
+	defer disconnect()
+	affected := map[string][]mbox.Name{}
+	for i, r := range moves {
 		for _, server := range []mbox.Server{r.From, r.To} {
 			if clients[server] == nil {
 				c, err := s.dial(ctx, server)
@@ -118,38 +139,68 @@ func (s *Service) inspect(ctx context.Context, moves []Request) (notes []string,
 				clients[server] = c
 			}
 		}
-		found := routeCaveats(clients[r.From], clients[r.To])
-		if users++; users <= maxInspected {
-			own, err := s.inspectUser(ctx, clients[r.From], r.Name)
+		var found caveats
+		if r.Name.IsInbox() {
+			found = routeCaveats(clients[r.From], clients[r.To])
+		}
+		if i < maxInspected {
+			own, err := s.inspectMove(ctx, clients[r.From], clients[r.To], r)
 			if err != nil { // its move will report that
-				clients[r.From].Close()
-				delete(clients, r.From)
+				disconnect()
 			}
 			found |= own
 		}
 		for _, text := range found.describe(r.From, r.To) {
-			affected[text] = append(affected[text], displayName(s.namespace(), r.Name))
+			affected[text] = append(affected[text], r.Name)
 		}
 	}
 	for _, text := range slices.Sorted(maps.Keys(affected)) {
-		who := affected[text][0]
-		if names := affected[text]; len(names) > 1 {
-			who = fmt.Sprintf("each of %d users (%s)", len(names), shorten(strings.Join(names[:min(len(names), 20)], ", "), 100))
-		}
-		notes = append(notes, who+" "+text)
+		notes = append(notes, subject(s.namespace(), affected[text])+" "+text)
 	}
-	if users > maxInspected {
-		notes = append(notes, fmt.Sprintf("the scripts and denials of %d of %d users were checked; murderctl move status reports the others", maxInspected, users))
+	if len(moves) > maxInspected {
+		notes = append(notes, fmt.Sprintf("the scripts, denials and quotas of %d of %d moves were checked; murderctl move status reports the others", maxInspected, len(moves)))
 	}
 	return append(notes, newRouteNotes(s.host.State(), moves)...), ctx.Err()
 }
 
-func (s *Service) inspectUser(ctx context.Context, source *cyrusadmin.Client, inbox mbox.Name) (caveats, error) {
+// subject begins a note about some users, or about some shared mailboxes.
+func subject(ns mbox.Namespace, roots []mbox.Name) string {
+	var names []string
+	for _, root := range roots[:min(len(roots), 20)] {
+		names = append(names, displayName(ns, root))
+	}
+	if len(roots) == 1 {
+		return names[0]
+	}
+	kind := "shared mailboxes"
+	if roots[0].IsInbox() {
+		kind = "users"
+	}
+	return fmt.Sprintf("each of %d %s (%s)", len(roots), kind, shorten(strings.Join(names, ", "), 100))
+}
+
+func (s *Service) inspectMove(ctx context.Context, source, target *cyrusadmin.Client, r Request) (caveats, error) {
 	ctx, cancel := context.WithTimeout(ctx, inspectPatience)
 	defer cancel()
-	if _, err := source.Folder(ctx, inbox); err != nil { // or the login could create an inbox
+	root, err := source.Folder(ctx, r.Name) // first, or the user's login could create an inbox
+	if err != nil {
 		return 0, err
 	}
+	if !r.Name.IsInbox() {
+		return s.sharedCaveats(root, r.From), nil
+	}
+	found, err := s.inspectUser(ctx, source, r.Name)
+	if err != nil {
+		return 0, err
+	}
+	resets, err := (&cyrussync.Pair{Source: source, Target: target}).ResetsQuota(ctx, root)
+	if resets {
+		found |= caveatQuotaUsage
+	}
+	return found, err
+}
+
+func (s *Service) inspectUser(ctx context.Context, source *cyrusadmin.Client, inbox mbox.Name) (caveats, error) {
 	user, _ := s.namespace().Owner(inbox)
 	session, err := source.AsUser(ctx, user)
 	if errors.Is(err, cyrusadmin.ErrDenied) {
@@ -164,6 +215,7 @@ func (s *Service) inspectUser(ctx context.Context, source *cyrusadmin.Client, in
 // carryUserState runs during the hold, when the target has the inbox's copy and the user can change nothing.
 func (w *worker) carryUserState(ctx context.Context) error {
 	if !w.Name.IsInbox() {
+		w.Caveats = w.sharedCaveats(w.snapshot.Detail[0], w.From)
 		return nil
 	}
 	w.Caveats = w.Caveats&caveatQuotaUsage | routeCaveats(w.pair.Source, w.pair.Target)
