@@ -146,6 +146,21 @@ func isScripts(f cyrusadmin.Folder) bool { return f.Type == "f" } // MBTYPE_SIEV
 // hasAlarms is true for calendars and JMAP submissions. Cyrus: mboxlist.c, mboxlist_mbtype_to_string.
 func hasAlarms(f cyrusadmin.Folder) bool { return strings.ContainsAny(f.Type, "cs") }
 
+// alarmsLast orders folders for a copy, because calalarmd also acts on copies (Cyrus: caldav_alarm.c). Children such as
+// #calendars.Attachments stay behind their parent, or Cyrus 3.6 would try to create it (mboxlist.c, mboxlist_update_intermediaries).
+func alarmsLast(folders []cyrusadmin.Folder) []cyrusadmin.Folder {
+	var first, last []cyrusadmin.Folder
+	for _, f := range folders {
+		isParent := func(other cyrusadmin.Folder) bool { return strings.HasPrefix(string(f.Name), string(other.Name)+".") }
+		if hasAlarms(f) || slices.ContainsFunc(last, isParent) {
+			last = append(last, f)
+		} else {
+			first = append(first, f)
+		}
+	}
+	return append(first, last...)
+}
+
 // Copy brings the target's copy of the root up to date, without telling the map and while the source stays in use.
 // Before it lists a folder with more than LargeFolder messages it asks allowLarge, unless that is nil.
 // It fails with ErrCopyChanged if it finds that something else has written to the copy.
@@ -171,9 +186,7 @@ func (p *Pair) Copy(ctx context.Context, root mbox.Name, allowLarge func() bool)
 		return round, err
 	}
 	round.Folders, round.Read = len(folders), map[mbox.Name]bool{}
-	// Mail comes first: calalarmd also acts on the copies of calendars and of scheduled mail (Cyrus: caldav_alarm.c).
-	mail := slices.DeleteFunc(slices.Clone(folders), hasAlarms)
-	for _, f := range append(mail, slices.DeleteFunc(folders, func(f cyrusadmin.Folder) bool { return !hasAlarms(f) })...) {
+	for _, f := range alarmsLast(folders) {
 		round.Read[f.Name] = true
 		old, exists := copies[f.UniqueID]
 		if !exists {
