@@ -3,17 +3,16 @@
 package moves
 
 import (
-	"bufio"
 	"bytes"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io/fs"
-	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"murder/cluster/backends/move"
 	"murder/internal/mbox"
@@ -26,9 +25,12 @@ import (
 // carrySite has virtual domains, and a target whose options differ from the source's.
 type carrySite struct{ *copySite }
 
-func startCarrySite(t *testing.T) carrySite {
+func startCarrySite(t *testing.T, o cyrus.Options) carrySite {
 	cyrus.Require(t)
-	o := cyrus.Options{Net: claimNet(t), Unix: true, Users: []string{}}
+	if !cyrus.AtLeast(t, 3, 6) {
+		t.Skip("XFER of Cyrus 3.2 cannot move users with unixhierarchysep")
+	}
+	o.Net, o.Unix = claimNet(t), true
 	args := must[[]string](t)(cyrus.ClusterArgs(o))
 	args = append(args, "--set", "namespace.virtdomains=true", "--set", "namespace.defaultdomain=rig.test", "--set", "move.retry_delay=100ms")
 	s := &copySite{ns: mbox.Namespace{Alt: true, Virtual: true}}
@@ -36,7 +38,10 @@ func startCarrySite(t *testing.T) carrySite {
 	o.Mupdate, o.Conf = s.cluster.Addr("c1", "mupdate"), map[string][]string{
 		"":    {"virtdomains: userid", "defaultdomain: rig.test"},
 		"be1": {"sieve_extensions: fileinto include regex"},
-		"be2": {"sieve_extensions: fileinto include", "conversations: yes", "literalminus: yes"},
+		"be2": {"sieve_extensions: fileinto include", "literalminus: yes"},
+	}
+	if !o.HTTP { // which sets it on both
+		o.Conf["be2"] = append(o.Conf["be2"], "conversations: yes")
 	}
 	rig := cyrus.Start(t, o)
 	s.be1, s.be2, s.dir = rig.Node("be1"), rig.Node("be2"), rig.Dir
@@ -52,7 +57,11 @@ func (s carrySite) add(t *testing.T, name string) string {
 
 // plan returns what murderctl shows before a move.
 func (s carrySite) plan(t *testing.T, user string) string {
-	out, err := s.cluster.Murderctl(t.Context(), "c1", "move", "user", user, "--to", s.be2.Server) // exits with 1 without --yes
+	return s.planOf(t, "move", "user", user, "--to", s.be2.Server)
+}
+
+func (s carrySite) planOf(t *testing.T, args ...string) string {
+	out, err := s.cluster.Murderctl(t.Context(), "c1", args...) // exits with 1 without --yes
 	return fmt.Sprint(string(out), err)
 }
 
@@ -72,26 +81,18 @@ func (s carrySite) finish(t *testing.T, user, step string, args ...string) (m mo
 	return m
 }
 
-func (s carrySite) move(t *testing.T, user, step string) move.Status {
+func (s carrySite) move(t *testing.T, user, step string, flags ...string) move.Status {
 	t.Helper()
-	return s.finish(t, user, step, "user", user, "--to", s.be2.Server, "--now", "--yes", "--detach")
+	return s.finish(t, user, step, append([]string{"user", user, "--to", s.be2.Server, "--now", "--yes", "--detach"}, flags...)...)
+}
+
+func (s carrySite) moveShared(t *testing.T, name, step string) move.Status {
+	t.Helper()
+	return s.finish(t, name, step, "mailbox", name, "--to", s.be2.Server, "--now", "--yes", "--detach")
 }
 
 func (s carrySite) activate(t *testing.T, user, script string) {
-	conn := must[net.Conn](t)(net.Dial("tcp", s.be1.Addr(cyrus.SievePort)))
-	defer conn.Close()
-	in, login := bufio.NewReader(conn), base64.StdEncoding.EncodeToString([]byte(user+"\x00cyrus\x00labpass"))
-	for _, command := range []string{"", `AUTHENTICATE "PLAIN" "` + login + `"`,
-		fmt.Sprintf("PUTSCRIPT \"rules\" {%d+}\r\n%s", len(script), script), `SETACTIVE "rules"`, "LOGOUT"} {
-		if command != "" {
-			fmt.Fprintf(conn, "%s\r\n", command)
-		}
-		for line := ""; !strings.HasPrefix(line, "OK"); {
-			if line = must[string](t)(in.ReadString('\n')); strings.HasPrefix(line, "NO") {
-				t.Fatalf("%.12s: %s", command, line)
-			}
-		}
-	}
+	manageSieve(t, s.be1, user, fmt.Sprintf("PUTSCRIPT \"rules\" {%d+}\r\n%s", len(script), script), `SETACTIVE "rules"`, "LOGOUT")
 }
 
 // messageFile returns the file of a user's first message on be1.
@@ -106,23 +107,43 @@ func (s carrySite) messageFile(t *testing.T, user string) (found string) {
 }
 
 // userFiles is every file that Cyrus keeps for a user outside their folders, by suffix, and what a move does about it.
-// Cyrus: user.c, user_file_suffixes and wipe_user_file_suffixes. user_deletedata also names the scripts, quota roots, search
-// index and alarms; annotations.db and user_deny.db have rows for users. TestMoveCarries has a case for each of those but the
-// search index, which squatter builds again, and the alarms, which test/dav follows with the calendars.
+// Cyrus 3.2 to 3.12: user.c, user_deletedata, and the callers of mboxname_conf_getpath. The rest of a user's state is in:
+//
+//	sievedir, quotas.db    carried by XFER, and compared; roots above the user: "domain quotas"
+//	annotations.db         carried by the move: "everything of a user"
+//	user_deny.db           not carried, so the move fails: "cyr_deny"
+//	mailboxes.db           has group memberships from 3.12 on, which travel with the folders: "groups"
+//	caldav_alarm.sqlite3   built again from the calendars: TestMoveCarriesCalendars
+//	deliver.db             left behind, as docs/moving.md says: duplicate suppression and vacation replies
+//	the search index       left behind, as docs/moving.md says
 var userFiles = map[string]string{
 	"sub":           "carried by XFER, and compared",
 	"seen":          "carried by XFER; the state of other users by the move",
 	"counters":      "built again from the folders",
 	"conversations": "built again from the folders; the plan notes a backend without it",
-	"dav":           "built again from the calendars and address books",
+	"dav":           "built again from the calendars and address books: TestMoveCarriesCalendars",
 	"xapianactive":  "part of the search index",
 	"mboxkey":       "keys of URLAUTH, which frontends do not offer",
 }
 
 func TestMoveCarries(t *testing.T) {
 	t.Parallel()
-	s := startCarrySite(t)
+	s := startCarrySite(t, cyrus.Options{Users: []string{}})
 	notes := func(m move.Status) string { return strings.Join(m.Notes, "\n") }
+
+	t.Run("every kind of plan warns", func(t *testing.T) {
+		const warning = "includes a global script"
+		for _, user := range []string{"first", "second"} {
+			s.activate(t, s.add(t, user), `require "include"; include :global "spam";`)
+		}
+		wantText(t, s.planOf(t, "backend", "drain", s.be1.Server), warning)
+		wantText(t, s.planOf(t, "backend", "rebalance", "--by", "count"), warning)
+		wantText(t, s.planOf(t, "move", "user", "first", "--to", s.be2.Server, "--plain"), warning)
+		wantText(t, notes(s.move(t, "first", move.StepDone, "--plain")), warning)
+		undo := s.planOf(t, "move", "undo", "first")
+		wantText(t, undo, warning)
+		wantText(t, undo, "loses JMAP")
+	})
 
 	t.Run("everything of a user", func(t *testing.T) {
 		u, _ := s.create(t, "hugo", mailuser.Size{})
@@ -148,12 +169,23 @@ func TestMoveCarries(t *testing.T) {
 		s.run(t, s.be2, "cyrus", "SETQUOTA @both.example (STORAGE 500000)", "SETQUOTA @target.example (STORAGE 7000)")
 		for domain, limit := range map[string]string{"both.example": " 500000)", "source.example": " 5000)", "target.example": " 7000)"} {
 			user := s.add(t, "ann@"+domain)
-			m := s.move(t, user, move.StepDone)
-			wantText(t, s.run(t, s.be2, user, "GETQUOTAROOT INBOX"), limit)
-			if reset := strings.Contains(notes(m), "quota -f"); reset != (domain == "target.example") {
-				t.Errorf("%s: %s", user, notes(m))
+			for _, text := range []string{s.plan(t, user), notes(s.move(t, user, move.StepDone))} {
+				if reset := strings.Contains(text, "quota -f"); reset != (domain == "target.example") {
+					t.Errorf("%s: %s", user, text)
+				}
 			}
+			wantText(t, s.run(t, s.be2, user, "GETQUOTAROOT INBOX"), limit)
 		}
+	})
+
+	t.Run("groups", func(t *testing.T) {
+		if !cyrus.AtLeast(t, 3, 12) {
+			return
+		}
+		user := s.add(t, "member")
+		s.run(t, s.be1, "cyrus", "SETUSERGROUP member group:staff")
+		s.move(t, user, move.StepDone)
+		wantText(t, s.run(t, s.be2, "cyrus", "GETUSERGROUP member"), "group:staff")
 	})
 
 	t.Run("cyr_deny", func(t *testing.T) {
@@ -175,6 +207,21 @@ func TestMoveCarries(t *testing.T) {
 			for _, text := range []string{s.plan(t, user), notes(s.move(t, user, move.StepDone))} {
 				if wantText(t, text, c[1]); c[1] == "" && strings.Contains(text, "Sieve") {
 					t.Errorf("%s needs no note: %s", user, text)
+				}
+			}
+		}
+	})
+
+	t.Run("scripts and shared mailboxes", func(t *testing.T) {
+		for name, c := range map[string][2]string{
+			"filtered": {`SETMETADATA filtered (/shared/vendor/cmu/cyrus-imapd/sieve "spam")`, "is filtered by a global Sieve script"},
+			"posted":   {"SETACL posted " + s.add(t, "poster") + " lrp", "no longer file mail into it"},
+			"quiet":    {"SETACL quiet poster lr", ""},
+		} {
+			s.run(t, s.be1, "cyrus", "CREATE "+name, "SETACL "+name+" cyrus lrswipkxtean", c[0])
+			for _, text := range []string{s.planOf(t, "move", "mailbox", name, "--to", s.be2.Server), notes(s.moveShared(t, name, move.StepDone))} {
+				if wantText(t, text, c[1]); c[1] == "" && strings.Contains(text, "Sieve") {
+					t.Errorf("%s needs no note: %s", name, text)
 				}
 			}
 		}
@@ -210,28 +257,89 @@ func TestMoveCarries(t *testing.T) {
 			"corrupt": func(file string) error { return os.WriteFile(file, []byte("Subject: other\r\n\r\n"), 0o600) },
 			"noindex": func(file string) error { return os.Remove(filepath.Join(filepath.Dir(file), "cyrus.index")) },
 		} {
-			s.run(t, s.be1, "cyrus", "CREATE user/"+user, "CREATE user/"+user+"/work")
-			s.fill(t, s.be1, user, "work", "mail-of-"+user, 1)
-			noError(t, damage(s.messageFile(t, user)))
-			m := s.move(t, user, move.StepFailed)
-			for _, want := range []string{s.be1.Server + " cannot read", "user." + user + ".work", "reconstruct"} {
-				wantText(t, m.Error, want)
-			}
-			if m.HoldSeconds > 0 {
-				t.Errorf("%s was locked out", user)
+			for user, flags := range map[string][]string{user: nil, "plain" + user: {"--plain"}} {
+				t.Run(user, func(t *testing.T) {
+					s.run(t, s.be1, "cyrus", "CREATE user/"+user, "CREATE user/"+user+"/work")
+					s.fill(t, s.be1, user, "work", "mail-of-"+user, 1)
+					noError(t, damage(s.messageFile(t, user)))
+					m := s.move(t, user, move.StepFailed, flags...)
+					for _, want := range []string{s.be1.Server + " cannot read", "user." + user + ".work", "reconstruct -G -R"} {
+						wantText(t, m.Error, want)
+					}
+					if m.HoldSeconds > 0 && flags == nil {
+						t.Errorf("%s was locked out", user)
+					}
+					must[string](t)(s.be1.Exec("reconstruct", "-G", "-R", "user/"+user+"/work"))
+					s.finish(t, user, move.StepDone, "retry", user)
+					if !strings.HasSuffix(user, "nofile") {
+						wantText(t, s.run(t, s.be2, user, "STATUS work (MESSAGES)"), "MESSAGES 1")
+					}
+				})
 			}
 		}
 	})
 
-	t.Run("content that the target cannot store", func(t *testing.T) {
-		user := s.add(t, "regex")
-		s.activate(t, user, `require "regex"; if header :regex "subject" "a+" { stop; }`)
-		m := s.move(t, user, move.StepFailed)
-		wantText(t, m.Error, "user.regex.#sieve")
-		if wantText(t, m.Error, "log"); m.Attempts > 3 {
-			t.Errorf("%d attempts", m.Attempts)
-		}
+	t.Run("damage in a shared mailbox", func(t *testing.T) {
+		s.run(t, s.be1, "cyrus", "CREATE news", "SETACL news cyrus lrsi")
+		s.fill(t, s.be1, "cyrus", "news", "mail-of-news", 1)
+		noError(t, os.Remove(s.messageFile(t, "news")))
+		wantText(t, s.moveShared(t, "news", move.StepFailed).Error, s.be1.Server+" cannot read the message with UID 1 in news")
 	})
+
+	t.Run("content that the target cannot store", func(t *testing.T) {
+		for user, flags := range map[string][]string{"regex": nil, "plainregex": {"--plain"}} {
+			t.Run(user, func(t *testing.T) {
+				s.activate(t, s.add(t, user), `require "regex"; if header :regex "subject" "a+" { stop; }`)
+				m := s.move(t, user, move.StepFailed, flags...)
+				wantText(t, m.Error, "user."+user+".#sieve")
+				if wantText(t, m.Error, "log"); m.Attempts > 3+len(flags) { // XFER names no folder
+					t.Errorf("%d attempts", m.Attempts)
+				}
+			})
+		}
+		t.Run("keyword", func(t *testing.T) {
+			user := s.add(t, "keyword")
+			s.run(t, s.be1, user, "SELECT INBOX", "STORE 1 +FLAGS (NIL)", "UNSELECT")
+			wantText(t, s.move(t, user, move.StepFailed).Error, "user.keyword was copied")
+		})
+	})
+}
+
+// The target builds its DAV index and its alarms from the folders, and the source drops the alarms.
+func TestMoveCarriesCalendars(t *testing.T) {
+	t.Parallel()
+	const python = "/usr/bin/python3"
+	if cyrus.Require(t, python); !cyrus.HasHTTP() {
+		t.Skip("this Cyrus has no httpd")
+	}
+	s := startCarrySite(t, cyrus.Options{Users: []string{"cal"}, HTTP: true})
+	user := s.add(t, "cal")
+	request := func(n *cyrus.Node, method, body string, want int) {
+		t.Helper()
+		url := "http://" + n.Addr(cyrus.HTTPPort) + "/dav/calendars/user/cal/Default/dentist.ics"
+		req := must[*http.Request](t)(http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body)))
+		req.SetBasicAuth(user, "labpass")
+		req.Header.Set("Content-Type", "text/calendar")
+		res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+		noError(t, err)
+		defer res.Body.Close()
+		if res.StatusCode != want {
+			t.Fatalf("%s at %s: %s", method, n.Name, res.Status)
+		}
+	}
+	start := time.Now().UTC().Add(time.Hour)
+	request(s.be1, "PUT", strings.Join([]string{"BEGIN:VCALENDAR", "VERSION:2.0", "PRODID:-//murder//test//EN", "BEGIN:VEVENT", "UID:dentist",
+		"DTSTAMP:20240101T090000Z", start.Format("DTSTART:20060102T150405Z"), "DURATION:PT1H", "SUMMARY:dentist",
+		"BEGIN:VALARM", "ACTION:DISPLAY", "DESCRIPTION:dentist", "TRIGGER:-PT5M", "END:VALARM", "END:VEVENT", "END:VCALENDAR", ""}, "\r\n"), http.StatusCreated)
+	must[string](t)(s.be1.Exec("calalarmd", "-t", fmt.Sprint(time.Now().Unix()+60)))
+	s.move(t, user, move.StepDone)
+	request(s.be2, "GET", "", http.StatusOK)
+	for n, want := range map[*cyrus.Node]string{s.be1: "0", s.be2: "1"} {
+		const count = `import sqlite3, sys; print(*sqlite3.connect(sys.argv[1]).execute("SELECT count(*) FROM events").fetchone(), end="")`
+		if got := must[string](t)(n.Exec(python, "-c", count, filepath.Join(s.dir, n.Name, "conf", "caldav_alarm.sqlite3"))); got != want {
+			t.Errorf("%s has %s alarms, want %s", n.Name, got, want)
+		}
+	}
 }
 
 // What a moved user has read in a shared mailbox of the source also stays on the source's replica.
