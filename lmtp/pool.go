@@ -110,6 +110,7 @@ func (p *pool) take(ctx context.Context, fresh, wait bool) (*client, error) {
 			p.release()
 			return nil, err
 		}
+		c.conn.Pooled(func() bool { return p.expire(c) })
 	}
 	c.taken = time.Now()
 	return c, nil
@@ -235,6 +236,7 @@ func (p *pool) forget(w chan *client) bool {
 // put gives a connection back for others to use.
 func (p *pool) put(c *client) {
 	c.uses++
+	c.conn.Served()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.usual = time.Since(c.taken)
@@ -278,19 +280,21 @@ func (p *pool) serve(c *client) {
 	w <- c
 }
 
-// expire closes a connection that has not been used for a while.
-func (p *pool) expire(c *client) {
+// expire closes a connection if it is unused, and reports whether it did.
+func (p *pool) expire(c *client) bool {
 	p.mu.Lock()
 	for i, other := range p.idle {
 		if other == c {
 			p.idle = append(p.idle[:i], p.idle[i+1:]...)
 			p.open--
+			c.expiry.Stop()
 			p.mu.Unlock()
 			c.quit()
-			return
+			return true
 		}
 	}
 	p.mu.Unlock()
+	return false
 }
 
 func (p *pool) close() {

@@ -176,6 +176,9 @@ func (b Backend) explain(h *BackendHealth) {
 		if usual = "on that host, check that Cyrus is running (systemctl status cyrus-imapd)"; !worst.Out() {
 			usual = "check the network between the backend and those frontends"
 		}
+		if h.Cause == "not responding" && imap.Reached+lmtp.Reached > 0 {
+			usual = "check whether " + worst.Name + " has reached its maxchild in the backend's cyrus.conf, and the network to the backend"
+		}
 	case BackendRefused:
 		usual = "check the password, and proxyservers and lmtp_admins in its imapd.conf"
 	}

@@ -109,7 +109,7 @@ func cyrusConf(frontend description) string {
   imap        cmd="imapd%s -U 30" listen="%s" maxchild=1000
   pop3        cmd="pop3d%[1]s -U 30" listen="%[3]s" maxchild=200
   sieve       cmd="timsieved" listen="%s" maxchild=100
-  lmtp        cmd="lmtpd" listen="%s" maxchild=20
+  lmtp        cmd="lmtpd" listen="%s" maxchild=100
 }
 EVENTS {
   murderpush  cmd="ctl_mboxlist -m" period=525600

@@ -295,7 +295,7 @@ type State struct {
 	RefusedAt time.Time
 	// Fault is why the last login failed otherwise; Problem is what the last check found.
 	Fault, Problem Fault
-	// Absent says that the server does not seem to have this service: it has never answered, and IMAP does.
+	// Absent says that the server does not seem to have this service: it has never answered, and IMAP or LMTP does.
 	Absent bool
 	// DownSince is when the current outage began, zero if there is none. Only a successful dialogue ends it.
 	DownSince time.Time
@@ -348,7 +348,8 @@ func (s *Set) State(name mbox.Server) []State {
 				st.HeardAt = m.epoch.Add(time.Duration(heard))
 			}
 			// Mail must be delivered and read; the others a site may do without.
-			st.Absent = (svc == POP3 || svc == Sieve || svc == NNTP || svc == HTTP) && st.goodAt.IsZero() && st.LastError != "" && !srv.breakers[IMAP].status().goodAt.IsZero()
+			st.Absent = (svc == POP3 || svc == Sieve || svc == NNTP || svc == HTTP) && st.goodAt.IsZero() && st.LastError != "" &&
+				(!srv.breakers[IMAP].status().goodAt.IsZero() || !srv.breakers[LMTP].status().goodAt.IsZero())
 			states = append(states, st)
 		}
 	}

@@ -221,6 +221,8 @@ type Conn struct {
 	busy   atomic.Bool // see PostponeDrain
 	probe  bool
 	secure bool
+
+	release atomic.Pointer[func() bool] // see Pooled
 }
 
 // watch has the system find out when the server is gone, whether it owes an acknowledgement or nothing.

@@ -80,6 +80,9 @@ func (s *Set) LoginEnded(name mbox.Server, svc Service, err error) {
 	}
 	b.mu.Lock()
 	b.fault = fault
+	if err == nil && (svc == NNTP || svc == HTTP) { // no check tests these, so Checked never clears it
+		b.refusal = ""
+	}
 	report := err != nil && fault.At.Sub(b.faultLogged) >= alarmEvery
 	if report {
 		b.used, b.faultLogged = true, fault.At

@@ -51,7 +51,9 @@ func (s *Set) Probe(ctx context.Context, name mbox.Server, svc Service) {
 	defer cancel()
 	err := s.aside(limited, name, svc, func(conn net.Conn) error {
 		in := bufio.NewReader(io.LimitReader(conn, maxProbeBytes))
-		if _, err := in.Peek(1); err != nil {
+		stop := srv.makeRoom(svc)
+		_, err := in.Peek(1)
+		if stop(); err != nil {
 			return err
 		}
 		m.hear()

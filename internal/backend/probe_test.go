@@ -140,6 +140,74 @@ func TestBusyServerHasNoOutage(t *testing.T) {
 	})
 }
 
+func TestProbeReplacesAnIdleConnection(t *testing.T) {
+	withPausable(t, func(t *testing.T, p *pausable) {
+		released := 0
+		for _, idle := range []bool{false, true, true} {
+			conn, err := p.Dial(t.Context(), sick, LMTP)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			if _, err := conn.Read(make([]byte, 64)); err != nil {
+				t.Fatal(err)
+			}
+			conn.Pooled(func() bool {
+				if idle {
+					released++
+					p.stopped.Store(false)
+				}
+				return idle
+			})
+		}
+		p.stopped.Store(true)
+		p.Probe(t.Context(), sick, LMTP)
+		if st := p.State(sick)[0]; st.Down() || p.Hung(sick, LMTP) || released != 1 {
+			t.Errorf("%d connections released: %+v", released, st)
+		}
+	})
+}
+
+func TestDeliveryEndsOnlyAnOutageWithoutGreeting(t *testing.T) {
+	for mood, ends := range map[string]bool{"hung": true, "refusing": false} {
+		withMoody(t, func(t *testing.T, m *moody) {
+			conn, err := m.Dial(t.Context(), sick, LMTP)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			m.become(mood)
+			m.Probe(t.Context(), sick, LMTP)
+			if conn.Served(); !m.State(sick)[0].Down() {
+				t.Errorf("%s: ended without a response", mood)
+			}
+			time.Sleep(time.Millisecond)
+			conn.Heard()
+			if conn.Served(); m.State(sick)[0].Down() == ends {
+				t.Errorf("%s: %+v", mood, m.State(sick))
+			}
+		})
+	}
+}
+
+func TestAbsentServiceAtFrontendWithoutIMAP(t *testing.T) {
+	withMoody(t, func(t *testing.T, m *moody) {
+		m.monitor(sick, LMTP).breaker.probed(time.Now())
+		m.become("refusing")
+		if m.Probe(t.Context(), sick, Sieve); !m.Usable(sick, Sieve) {
+			t.Errorf("%+v", m.State(sick))
+		}
+	})
+}
+
+func TestLoginEndsRefusalOfUncheckedService(t *testing.T) {
+	set := New(Config{})
+	set.LoginFailed(sick, NNTP, ErrNoMechanism)
+	if set.LoginEnded(sick, NNTP, nil); !set.Usable(sick, NNTP) {
+		t.Errorf("%+v", set.State(sick))
+	}
+}
+
 func TestErrorsNameTheCauseOnce(t *testing.T) {
 	withMoody(t, func(t *testing.T, m *moody) {
 		m.become("refusing")

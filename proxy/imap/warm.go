@@ -140,6 +140,13 @@ func (w *warmPool) fill(p *place, so *backendConn) {
 				defer w.mu.Unlock()
 				w.drop(p, "expired")
 			})
+			so.Net.Pooled(func() bool {
+				w.mu.Lock()
+				defer w.mu.Unlock()
+				idle := !p.taken && !p.gone
+				w.drop(p, "crowded")
+				return idle
+			})
 		}
 	}
 }

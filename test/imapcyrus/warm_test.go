@@ -414,10 +414,10 @@ func (w *warmWorld) crowded(t *testing.T) {
 		c.ok("SELECT INBOX")
 		open = append(open, c)
 	}
+	before := w.dropped(t, "f1", "crowded") // a probe may be the first to need a place
 	for _, c := range open {
 		c.ok("LOGOUT")
 	}
-	before := w.dropped(t, "f1", "crowded")
 	dial(t, w.f1, "cyrus").ok("SETACL user/jutta jutta lrswipkxtecda") // which needs a sixth place
 	if w.dropped(t, "f1", "crowded") == before {
 		t.Error("no connection was given up for somebody else")
