@@ -47,6 +47,9 @@ func (r *Registry) Outages(ctx context.Context) (outages []admin.Finding) {
 	list, _ := r.survey(ctx, healthQuery{Ping: true, NoDisks: true}) // the nodes' own findings remain
 	for _, b := range list.Backends {
 		if f, ok := b.Finding(); ok {
+			if list.Only != "" { // it may be this node that is cut off
+				f.Detail += " (as seen from " + list.Only + " alone)"
+			}
 			outages = append(outages, f)
 		}
 	}
@@ -224,7 +227,8 @@ func (w *watched) event(b admin.Backend) (e admin.SiteEvent, ok bool) {
 		w.seen, w.seenAt = h.What, time.Now()
 	}
 	clearCut := w.recorded == "" && (h.State == admin.BackendMisconfigured || h.Services[0].Out() && h.Services[1].Reached == 0)
-	if w.seen == w.recorded || !clearCut && time.Since(w.seenAt) < settle {
+	checked := w.recorded == "is "+admin.BackendMisconfigured && !h.Failing() // only a check that passes ends that state
+	if w.seen == w.recorded || !clearCut && !checked && time.Since(w.seenAt) < settle {
 		return e, false
 	}
 	w.recorded = w.seen

@@ -65,7 +65,7 @@ func TestOneEventForEachChange(t *testing.T) {
 		{"down", "down", "no route to host", true},
 		{"up", "up", "", false}, // its configuration has not been checked yet
 		{"misconfigured", "up", "namespace", true},
-		{"up", "up", "", true},
+		{"up", "up", "", false}, // now it has
 	} {
 		b := admin.Backend{Server: "be1", Services: []admin.BackendStatus{
 			{Node: "f1", Service: "imap", State: step.imap, LastError: step.cause}, {Node: "f1", Service: "lmtp", State: step.lmtp, LastError: step.cause}}}
