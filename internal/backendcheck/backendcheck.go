@@ -110,6 +110,8 @@ type Target struct {
 	Mailboxes iter.Seq[mbox.Entry]
 	// Own is backend.Config.Own.
 	Own func(netip.AddrPort) bool
+	// Delivering reports whether this node's own LMTP connections work. It may be nil.
+	Delivering func() bool
 	// Coordinator means that Settings has the identity of move.authname instead of the frontends'.
 	Coordinator bool
 }

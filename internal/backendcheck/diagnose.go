@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,6 +34,9 @@ func (t Target) diagnose(ctx context.Context, a *attempt, seen imapFacts) Result
 		return result(check, OK, "%s accepts the login, without TLS", address)
 	case extra && seen.foreign:
 		return result(check, Skipped, "the backend is not Cyrus")
+	case a.service == backend.LMTP && a.stage == greeting && a.timedOut && t.Delivering != nil && t.Delivering():
+		return result(check, Notice, "%s delivers mail, but greets no further connection: raise its maxchild in cyrus.conf "+
+			"above the sum of the frontends' lmtp.max_backend_connections", address)
 	}
 	switch a.stage {
 	case connecting, greeting:
@@ -69,7 +71,7 @@ func (t Target) unreachable(a *attempt, address string, port int) Result {
 		return r.fix(MurderdTOML, "the backend's own address and port", t.table(), `host = "ADDRESS"`)
 	case errors.As(a.err, new(*net.DNSError)):
 		return r.fix(MurderdTOML, "or add the name to the DNS", t.table(), `host = "ADDRESS"`)
-	case a.stage == greeting && errors.Is(a.err, os.ErrDeadlineExceeded) && t.Settings.TLS != backend.Implicit:
+	case a.stage == greeting && a.timedOut && t.Settings.TLS != backend.Implicit:
 		return r.fix(MurderdTOML, "if the port expects TLS at once; otherwise the service hangs or has reached its maxchild", t.table(), `tls = "implicit"`)
 	case a.stage == greeting:
 		r.Detail += "; see Cyrus's log"

@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"murder/internal/backend"
 	"murder/internal/imapwire"
@@ -42,6 +43,7 @@ type attempt struct {
 	service     backend.Service
 	stage       stage
 	err         error
+	timedOut    bool
 	address     netip.Addr
 	greeting    string
 	offersTLS   bool
@@ -146,6 +148,7 @@ func (t Target) login(ctx context.Context, svc backend.Service) *attempt {
 	if a.err = a.greet(ctx); a.err == nil {
 		a.err = a.identify(set)
 	}
+	a.timedOut = !time.Now().Before(deadline) // err does not tell: the context may close the connection first
 	return a
 }
 

@@ -60,14 +60,14 @@ type Service struct {
 
 	mu        sync.Mutex
 	watched   map[mbox.Server]watched
-	kept      map[mbox.Server]kept
+	kept      map[mbox.Server]*kept
 	schedules map[mbox.Server]*schedule
 }
 
 // Register adds the service to a node.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachReturned)
-	s.watched, s.kept, s.schedules = make(map[mbox.Server]watched), make(map[mbox.Server]kept), make(map[mbox.Server]*schedule)
+	s.watched, s.kept, s.schedules = make(map[mbox.Server]watched), make(map[mbox.Server]*kept), make(map[mbox.Server]*schedule)
 	h.Register(service.Service{Name: "checkup", Run: s.watch, Findings: s.findings, Calls: []service.Call{
 		service.Handle(callCheck, service.AnyMember, func(ctx context.Context, _ identity.Member, req CheckRequest) (CheckReport, error) {
 			return s.coordinate(ctx, req)
@@ -309,19 +309,29 @@ func (s *Service) testAsAdmin(ctx context.Context, server mbox.Server, basic boo
 	if s.admin.Authname() == "" {
 		return untested(cyrusadmin.ErrNoIdentity), ""
 	}
-	settings, err := s.admin.Settings(server)
+	target, err := s.adminTarget(server)
 	if err != nil {
 		return untested(err), ""
 	}
-	target := backendcheck.Target{Server: server, Settings: settings, Namespace: s.admin.Namespace(), Coordinator: true}
 	login := target.AdminLogin(ctx)
 	if login.Status != backendcheck.OK {
 		return []backendcheck.Result{login}, ""
 	}
-	if results = []backendcheck.Result{login}; !basic {
+	results = []backendcheck.Result{login}
+	if s.host.State().Server(server).Active > 0 {
+		results = append(results, target.Spool(ctx))
+	}
+	// Without its spool, the backend would create the test mailboxes below the mount point.
+	if !basic && results[len(results)-1].Status != backendcheck.Problem {
 		results = append(results, target.Moves(ctx))
 	}
 	return results, s.admin.Authname()
+}
+
+func (s *Service) adminTarget(server mbox.Server) (backendcheck.Target, error) {
+	settings, err := s.admin.Settings(server)
+	return backendcheck.Target{Server: server, Settings: settings, Namespace: s.admin.Namespace(), Coordinator: true,
+		Mailboxes: func(yield func(mbox.Entry) bool) { s.host.State().AscendAt(string(server), yield) }}, err
 }
 
 // test runs a frontend's tests of one backend.

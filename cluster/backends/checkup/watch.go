@@ -65,6 +65,8 @@ func (w watched) unconfirmed(problems []backendcheck.Result) []backendcheck.Resu
 type kept struct {
 	results []backendcheck.Result
 	at      time.Time
+	// retestAt is when a spool problem is tested again; zero while that runs.
+	retestAt time.Time
 }
 
 func (s *Service) watch(ctx context.Context) {
@@ -77,6 +79,7 @@ func (s *Service) watch(ctx context.Context) {
 		if f := s.cfg.Frontend(); f != nil && f.Watch && len(f.Services) > 0 {
 			s.startDue(f)
 		}
+		s.retestSpools()
 	}
 }
 
@@ -146,7 +149,13 @@ func (s *Service) again(_ context.Context, _ identity.Member, server mbox.Server
 
 func (s *Service) target(f *Frontend, server mbox.Server) backendcheck.Target {
 	registered, _ := s.host.State().Backend(server)
-	return backendcheck.Target{Server: server, Settings: f.Backends.Settings(server), Namespace: f.Namespace, Own: f.Own,
+	began := time.Now()
+	delivering := func() bool {
+		return slices.ContainsFunc(f.Backends.State(server), func(st backend.State) bool {
+			return st.Service == backend.LMTP && !st.Down() && st.HeardAt.After(began)
+		})
+	}
+	return backendcheck.Target{Server: server, Settings: f.Backends.Settings(server), Namespace: f.Namespace, Own: f.Own, Delivering: delivering,
 		FormerNames: registered.FormerNames, Mailboxes: func(yield func(mbox.Entry) bool) { s.host.State().Ascend("", yield) }}
 }
 
@@ -205,7 +214,7 @@ func (s *Service) record(f *Frontend, server mbox.Server, report backendcheck.Re
 			}
 		}
 	}
-	if fresh := before.unconfirmed(w.problems); len(fresh) > 0 && !asked && !slices.ContainsFunc(w.problems, mismatch) {
+	if fresh := before.unconfirmed(w.problems); len(fresh) > 0 && !asked && !slices.ContainsFunc(w.problems, certain) {
 		before.at, before.interval, before.suspects = w.at, retryFirst, append(before.suspects, fresh...)
 		s.watched[server] = before
 		return false
@@ -222,20 +231,44 @@ func (s *Service) record(f *Frontend, server mbox.Server, report backendcheck.Re
 	return tested && !slices.EqualFunc(before.problems, w.problems, func(a, b backendcheck.Result) bool { return a.Check == b.Check })
 }
 
-// mismatch is the one problem that needs no confirmation, because a restart cannot cause it.
-func mismatch(r backendcheck.Result) bool { return r.Check == "namespace" }
+// certain problems need no confirmation, because a restart cannot cause them.
+func certain(r backendcheck.Result) bool { return r.Check == "namespace" || r.Check == "login" }
 
 func (s *Service) keep(server mbox.Server, results []backendcheck.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.kept[server] = kept{results, time.Now()}
+	s.kept[server] = &kept{results: results, at: time.Now(), retestAt: time.Now().Add(glanceEvery)}
+}
+
+// retestSpools repeats the spool tests that have failed, so that doctor stops reporting a partition once it is mounted.
+func (s *Service) retestSpools() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for server, k := range s.kept {
+		at := slices.IndexFunc(k.results, func(r backendcheck.Result) bool { return r.Check == "spool" && r.Status == backendcheck.Problem })
+		if at < 0 || k.retestAt.IsZero() || time.Now().Before(k.retestAt) || time.Since(k.at) >= keepFor {
+			continue
+		}
+		k.retestAt = time.Time{}
+		s.host.Go(func(ctx context.Context) {
+			r := backendcheck.Result{Status: backendcheck.Skipped}
+			if target, err := s.adminTarget(server); err == nil {
+				r = target.Spool(ctx)
+			}
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			if k.retestAt = time.Now().Add(glanceEvery); r.Status != backendcheck.Skipped {
+				k.results[at] = r
+			}
+		})
+	}
 }
 
 // forget drops the kept results of a backend that is about to be checked again, perhaps by another node; "" means all.
 func (s *Service) forget(server mbox.Server) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.kept, func(name mbox.Server, _ kept) bool { return server == "" || name == server })
+	maps.DeleteFunc(s.kept, func(name mbox.Server, _ *kept) bool { return server == "" || name == server })
 }
 
 func (s *Service) findings() []admin.Finding {
@@ -259,8 +292,12 @@ func (s *Service) findings() []admin.Finding {
 		}
 	}
 	for _, server := range known {
-		for _, r := range s.kept[server].results {
-			if r.Status == backendcheck.Problem && time.Since(s.kept[server].at) < keepFor {
+		k := s.kept[server]
+		if k == nil || time.Since(k.at) >= keepFor {
+			continue
+		}
+		for _, r := range k.results {
+			if r.Status == backendcheck.Problem {
 				list = append(list, finding(server, r))
 			}
 		}

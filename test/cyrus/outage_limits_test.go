@@ -1,0 +1,76 @@
+//go:build cyrus
+
+package cyrus
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"murder/internal/backendcheck"
+	"murder/test/kit/harness"
+)
+
+// The frontend's idle connection takes the only lmtpd. That is no outage, and must defer no mail.
+func TestLMTPAtMaxchildIsNoOutage(t *testing.T) {
+	harness.Long(t)
+	t.Parallel()
+	m := newDocumented(t, 1, "--set", "f1/pop3.listen=[]")
+	be := m.Node("be1")
+	ok(t, signOn(t, be, m.Admin()), "CREATE user.u1")
+	editFile(t, filepath.Join(be.dir, "cyrus.conf"), func(s string) string {
+		return regexp.MustCompile(`( lmtp .*)prefork=\d+ maxchild=400`).ReplaceAllString(s, "${1}maxchild=1")
+	})
+	restartBackend(t, be)
+	deliver := func() error {
+		r := m.deliver(t, "u1", "test")
+		return unless(r.Code == 250, fmt.Sprint(r))
+	}
+	healthy := func() error {
+		problems := m.backendProblems(t)
+		return unless(problems == "", problems)
+	}
+	eventually(t, healthy)
+	eventually(t, deliver)
+	for began := time.Now(); time.Since(began) < 6*time.Second; time.Sleep(250 * time.Millisecond) {
+		if err := healthy(); err != nil {
+			t.Fatalf("while idle: %v; delivery: %v", err, deliver())
+		}
+	}
+	if err := deliver(); err != nil {
+		t.Error(err)
+	}
+	if b := m.checkBackend(t, "c1"); b.Problems > 0 {
+		t.Errorf("%+v", b.Results)
+	}
+}
+
+func TestCheckFindsUnmountedSpool(t *testing.T) {
+	t.Parallel()
+	m := newDocumented(t, 1, "--set", "f1/pop3.listen=[]")
+	be := m.Node("be1")
+	ok(t, signOn(t, be, m.Admin()), "CREATE user.u1")
+	check := func(want backendcheck.Status) {
+		t.Helper()
+		results := m.checkBackend(t, "f1").Results
+		if !slices.ContainsFunc(results, func(r backendcheck.Result) bool { return r.Check == "spool" && r.Status == want }) {
+			t.Fatalf("want %s for the spool: %+v", want, results)
+		}
+	}
+	check(backendcheck.OK)
+	s := &site{murder: m, t: t}
+	repair := s.unmount(be, Spool)
+	check(backendcheck.Problem)
+	if problems := m.backendProblems(t); !strings.Contains(problems, "on partition default") {
+		t.Errorf("doctor: %q", problems)
+	}
+	repair()
+	eventually(t, func() error {
+		problems := m.backendProblems(t)
+		return unless(problems == "", problems)
+	})
+}
