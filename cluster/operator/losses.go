@@ -87,7 +87,7 @@ func (n namesByServer) sorted(yield func(mbox.Server, []mbox.Name) bool) {
 func (f *finder) losses(v *fsm.View) {
 	pushed, restored, stale, foreign := namesByServer{}, namesByServer{}, namesByServer{}, namesByServer{}
 	writers := sync.OnceValue(func() map[mbox.Server]map[string]bool { return writersOf(v) })
-	rights := namesByServer{}
+	rights, last := namesByServer{}, namesByServer{}
 	for e := range eventsOf(v) {
 		if e.Kind == fsm.EventUpdated && f.now.Sub(time.Unix(e.At, 0)) < lossNotice &&
 			(strings.HasPrefix(e.Session, mbox.PushSession) || strings.HasPrefix(e.Session, mbox.ReconcileSession)) {
@@ -97,11 +97,15 @@ func (f *finder) losses(v *fsm.View) {
 		if !loss || f.now.Sub(time.Unix(e.At, 0)) >= lossNotice {
 			continue
 		}
-		_, exists := v.Get(e.Name)
+		record, exists := v.Get(e.Name)
 		from, claimant := e.Old.Server(), e.Location.Server()
 		switch {
 		case e.Kind == fsm.EventConflict && exists && claimant != from && v.Leftover(e.Name, claimant) && !v.InConflict(e.Name):
-			if !v.Reconciled() { // otherwise rounds report the copies that are still there
+			switch {
+			case v.Reconciled(): // rounds report the copies that are still there
+			case record.Missing:
+				last.add(claimant, e.Name)
+			default:
 				stale.add(claimant, e.Name)
 			}
 		case exists, v.InDeletedTree(e.Name):
@@ -130,6 +134,10 @@ func (f *finder) losses(v *fsm.View) {
 	for server, names := range rights.sorted {
 		f.notice("acl", string(server), "if it was restored from a backup, revoked rights are back: check them with listacl in cyradm",
 			"had other ACLs than the map for %s (%s), and the map has taken them", admin.Count(len(names), "mailbox"), someNames(names))
+	}
+	for server, names := range last.sorted {
+		f.notice("leftover", string(server), "keep them; to use them: "+resync(server)+", then resolve the conflicts",
+			"may have the only copies of %s missing on other backends (%s)", admin.Count(len(names), "mailbox"), someNames(names))
 	}
 	for server, names := range stale.sorted {
 		f.notice("leftover", string(server),

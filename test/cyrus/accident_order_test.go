@@ -18,6 +18,9 @@ func TestSourcePushesBeforeTheLossIsKnown(t *testing.T) {
 	s.reboot(s.be1, func() error { return s.be1.Mount(old1) })
 	s.reboot(s.be2, func() error { return s.be2.Mount(old2) })
 	s.wantMissing("u1")
+	if advice, _ := s.cluster.Murderctl(t.Context(), "c1", "doctor"); strings.Contains(string(advice), "delete-copy") {
+		t.Errorf("doctor advises deleting the only copy:\n%s", advice)
+	}
 
 	resolve := []string{"mailbox", "resolve", "--against", s.be2.Server, "--holder", s.be1.Server, "--yes"}
 	out, err := s.cluster.Murderctl(t.Context(), "c1", resolve...)
