@@ -2,6 +2,7 @@ package cyrusadmin
 
 import (
 	"strconv"
+	"strings"
 
 	"murder/internal/imapwire"
 )
@@ -44,6 +45,9 @@ func (d *dlist) copy(dst []byte) ([]byte, error) {
 
 // copyPair is copy for the value of a key, which it appends first.
 func (d *dlist) copyPair(dst []byte, key string) ([]byte, error) {
+	if key == "" || strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r >= '{' || strings.ContainsRune(`"%()\`, r) }) {
+		return nil, errDlist // keys are sent as atoms
+	}
 	return d.copy(append(append(append(dst, ' '), key...), ' '))
 }
 

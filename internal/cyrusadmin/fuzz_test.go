@@ -59,6 +59,7 @@ func FuzzFolder(f *testing.F) {
 	seed.Corpus(f, 400, dlistSyntax,
 		"* MAILBOX %(UNIQUEID u MBOXNAME {6}\r\na \"b\"c MBOXTYPE c SYNC_CRC 4294967295 LAST_UID 8 HIGHESTMODSEQ 9 XCONVMODSEQ 3 RECORD ("+record+"))",
 		`* MAILBOX %(UNIQUEID u MBOXNAME user.a ACL "a	lr	" PARTITION default ANNOTATIONS (%(ENTRY /x USERID a VALUE NIL)) RECORD ())`)
+	f.Add([]byte("* MAILBOX %({2\n0 0 0 0 RECORD())")) // a key that is no atom
 	f.Fuzz(func(t *testing.T, text []byte) {
 		folder, records, err := readFolder(text)
 		if err != nil {
