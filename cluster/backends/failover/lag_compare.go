@@ -222,18 +222,18 @@ func (c *comparer) round(ctx context.Context) {
 			}
 		}
 	}
-	var deleted []string
+	var stray []string
 	before := c.host.Now().Add(-2 * stalledAfter)
 	if backendErr == nil && replicaErr == nil && c.stalled() {
-		deleted = c.deletedCopies(ctx, v, c.diffs.lacking(before))
+		stray = c.strayCopies(ctx, v, c.diffs.lacking(before))
 	}
-	c.publish(v, c.diffs.reused(before, deleted...))
+	c.publish(v, c.diffs.reused(before, stray...))
 }
 
-// deletedCopies returns the DELETED names under which the replica has some of the backend's mailboxes. A backend that is restored
-// to before a deletion causes that, and the replica can then refuse them for ever (Cyrus 3.6: sync_support.c, sync_apply_mailbox,
-// "uniqueid already in use"). After an error it returns none, and the next round reports the server.
-func (c *comparer) deletedCopies(ctx context.Context, v *fsm.View, names []mbox.Name) (deleted []string) {
+// strayCopies returns the names, deleted or without an inbox, under which the replica has some of the backend's mailboxes. A backend
+// that is restored to before a deletion or rename causes that, and the replica can then refuse them for ever (Cyrus 3.6:
+// sync_support.c, sync_apply_mailbox, "uniqueid already in use"). After an error it returns none, and the next round reports the server.
+func (c *comparer) strayCopies(ctx context.Context, v *fsm.View, names []mbox.Name) (stray []string) {
 	if len(names) == 0 {
 		return nil
 	}
@@ -251,12 +251,21 @@ func (c *comparer) deletedCopies(ctx context.Context, v *fsm.View, names []mbox.
 	if err != nil {
 		return nil
 	}
+	var roots []mbox.Name
 	for _, f := range copies {
-		if v.InDeletedTree(f.Name) {
-			deleted = append(deleted, string(f.Name))
+		roots = append(roots, fsm.MoveRoot(f.Name))
+	}
+	slices.Sort(roots)
+	found, err := c.positions(ctx, c.replica, slices.Compact(roots))
+	if err != nil {
+		return nil
+	}
+	for _, f := range copies {
+		if _, hasRoot := found[fsm.MoveRoot(f.Name)]; v.InDeletedTree(f.Name) || !hasRoot {
+			stray = append(stray, string(f.Name))
 		}
 	}
-	return deleted
+	return stray
 }
 
 func (c *comparer) publish(v *fsm.View, reused Names) {
