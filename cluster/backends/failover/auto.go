@@ -24,7 +24,7 @@ import (
 const (
 	// settingAuto and a servername hold an autoSetting.
 	settingAuto = "auto-failover/"
-	byAuto      = "automatic failover"
+	byAuto      = admin.AutoFailover
 	autoEvery   = 250 * time.Millisecond
 	minAutoWait = time.Second
 	maxAutoWait = 24 * time.Hour

@@ -252,7 +252,6 @@ func (s *Service) giveUp(ctx context.Context, p params, why error) error {
 	if err := cmp.Or(ctx.Err(), s.update(ctx, p.Backend, s.unfence)); err != nil {
 		return jobs.Postpone(retryDelay, err)
 	}
-	s.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(p.Backend), Text: "failed over to " + string(p.Replica), By: byAuto, Error: why.Error()})
 	return jobs.Permanent(fmt.Errorf("%w; the fence is lifted. Fail over by hand, because the next automatic attempt is in an hour. "+
 		"After you correct the program, murderctl backend replica auto clears this error", why))
 }

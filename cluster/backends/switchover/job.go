@@ -99,7 +99,6 @@ func (w *worker) giveUpOrRetry(err error) error {
 	if !differs && paired && to == w.To && w.task.Item.Failures+1 < maxFailures {
 		return jobs.Backoff(retryDelay, err)
 	}
-	w.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(w.From), Text: "switched over to " + string(w.To), By: w.task.Job.By, Error: err.Error()})
 	return jobs.Aborted(err.Error())
 }
 
