@@ -169,6 +169,9 @@ func (s *Server) checkResponse(res *http.Response) error {
 		s.cfg.Backends.LoginFailed(to.server, backend.HTTP, refused)
 		return refused
 	}
+	if !to.anonymous && res.StatusCode/100 == 2 {
+		s.cfg.Backends.LoginEnded(to.server, backend.HTTP, nil)
+	}
 	if res.StatusCode == http.StatusServiceUnavailable && res.Header.Get("Retry-After") == "" { // Cyrus 3.12 in place of that 500
 		res.Header.Set("Retry-After", retryAfter)
 	}
