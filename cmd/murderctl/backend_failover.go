@@ -41,7 +41,11 @@ func newReplicaList(c *ctl) *cobra.Command {
 			}
 			t := output.Table{Head: []string{"BACKEND", "STATE", "REPLICA", "LAG", "LAST JOB", "AUTOMATIC"}}
 			for _, s := range list {
-				t.Row(s.Backend, s.State, s.Replica, describeLag(s), describeJob(s.Job), describeAuto(s))
+				state := s.State
+				if output.Format(c.format).ForPeople() {
+					state = s.Condition()
+				}
+				t.Row(s.Backend, state, s.Replica, describeLag(s), describeJob(s.Job), describeAuto(s))
 			}
 			if len(list) == 0 {
 				t.Foot = "no backend has a replica: see murderctl backend replica set"

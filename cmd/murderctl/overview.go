@@ -212,7 +212,7 @@ func (o overview) replicas() (rows []string) {
 		if r.State == failover.StateActive {
 			rows = append(rows, strings.TrimSuffix(fmt.Sprintf("%s to %s: %s", r.Backend, cmp.Or(r.Replica, "none"), describeLag(r)), ": "))
 		} else {
-			rows = append(rows, fmt.Sprintf("%s is %s; %s has taken over", r.Backend, r.State, r.Replica))
+			rows = append(rows, fmt.Sprintf("%s is %s; %s has taken over", r.Backend, r.Condition(), r.Replica))
 		}
 	}
 	return rows

@@ -278,7 +278,17 @@ func (r *recovery) leave(root mbox.Name, why error) {
 	if errors.Is(why, errLost) {
 		r.Lost++
 	}
-	r.Left, r.FirstLeft = r.Left+1, cmp.Or(r.FirstLeft, strings.ToValidUTF8(fmt.Sprintf("%.40s: %.90s", root, why), ""))
+	r.Left, r.FirstLeft = r.Left+1, cmp.Or(r.FirstLeft, fitCheckpoint(fmt.Sprintf("%.100s: %.600s", root, why)))
+}
+
+// fitCheckpoint shortens a text until its JSON leaves room for the other fields of a checkpoint.
+func fitCheckpoint(text string) string {
+	for ; ; text = text[:len(text)*9/10] {
+		text = strings.ToValidUTF8(text, "")
+		if encoded, err := json.Marshal(text); err != nil || len(encoded) <= fsm.MaxJobText*3/4 {
+			return text
+		}
+	}
 }
 
 // roots returns the users and shared mailboxes of the old backend by their sortKey.

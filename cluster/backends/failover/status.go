@@ -39,6 +39,14 @@ type Status struct {
 	Job         *Job `json:"job,omitempty"` // its latest failover or return
 }
 
+// Condition is State for people. A backend has StateReturned as soon as it may start, even if it is still off.
+func (s Status) Condition() string {
+	if j := s.Job; s.State == StateReturned && j != nil && !j.Finished && (j.Step == "" || j.Step == stepWaiting) {
+		return "waiting to return"
+	}
+	return s.State
+}
+
 // Job is the progress of a failover or a return.
 type Job struct {
 	ID       uint32    `json:"id"`
