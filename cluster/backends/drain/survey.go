@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/balance"
 	"murder/cluster/backends/move"
@@ -163,7 +164,7 @@ func (s *site) closed(server mbox.Server) string {
 	case s.View.Standby(server):
 		return "it is a replica, or fenced"
 	case b.Pending:
-		return "it has not passed its first check; see murderctl backend status " + string(server)
+		return "it has not passed its first check; see murderctl backend status " + admin.ShellWord(server)
 	case brake.Engaged(s.View, server):
 		return "it lacks many of its mailboxes; see murderctl doctor"
 	case b.Drain || slices.Contains(s.policy.Drained, server):

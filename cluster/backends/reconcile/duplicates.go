@@ -215,6 +215,9 @@ func duplicateFindings(v *fsm.View, list []duplicate) (findings []admin.Finding)
 			Detail: text + ", so neither can move to the other's backend", Next: "see " + duplicatesDoc}
 		if shared {
 			f.Level, f.Detail = admin.LevelProblem, text+": from Cyrus 3.6 on they share their messages, and deleting one destroys both"
+			if slices.ContainsFunc(d, v.InDeletedTree) {
+				f.Next = "disable cyr_expire on that backend now, because it would purge the deleted one; then " + f.Next
+			}
 		}
 		findings = append(findings, f)
 	}
