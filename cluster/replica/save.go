@@ -26,24 +26,29 @@ type Saver struct {
 // Run saves until ctx ends.
 func (s Saver) Run(ctx context.Context) {
 	var took time.Duration
-	last, savedLocks := time.Now(), slices.Collect(s.Replica.View().UserLocks)
+	var urgent bool // locks have changed since the last snapshot
+	last, seenAt, seen := time.Now(), s.Replica.changedAt(), slices.Collect(s.Replica.View().UserLocks)
 	for {
 		select {
 		case <-time.After(max(min(s.Interval(), saveCheckEvery), saveShare*took)):
 		case <-ctx.Done():
 			return
 		}
-		begun, locks := time.Now(), slices.Collect(s.Replica.View().UserLocks)
-		if begun.Sub(last) >= s.Interval() || !slices.Equal(locks, savedLocks) {
+		begun := time.Now()
+		if at := s.Replica.changedAt(); at != seenAt {
+			locks := slices.Collect(s.Replica.View().UserLocks)
+			urgent, seenAt, seen = urgent || !slices.Equal(locks, seen), at, locks
+		}
+		if (urgent || begun.Sub(last) >= s.Interval()) && s.Allowed() {
 			s.saveIfChanged(ctx)
-			last, savedLocks = time.Now(), locks // after a failure too: the next try comes with the interval
+			last, urgent = time.Now(), false // after a failure too: the next try comes with the interval
 		}
 		took = time.Since(begun)
 	}
 }
 
 func (s Saver) saveIfChanged(ctx context.Context) {
-	if s.Allowed() && s.Replica.changedAt() > s.Saved() {
+	if s.Replica.changedAt() > s.Saved() {
 		if err := s.Save(); err != nil && ctx.Err() == nil {
 			s.Replica.log.Warn("snapshot failed", "err", err)
 		}

@@ -15,9 +15,11 @@ func TestLocksAreSavedBeforeTheInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := quietReplica(t)
 		var saved atomic.Uint64
+		allowedFrom := time.Now().Add(10 * time.Second)
 		go Saver{
-			Replica: r, Saved: saved.Load, Interval: func() time.Duration { return time.Minute }, Allowed: func() bool { return true },
-			Save: func() error { saved.Store(r.changedAt()); return nil },
+			Replica: r, Saved: saved.Load, Interval: func() time.Duration { return time.Minute },
+			Allowed: func() bool { return time.Now().After(allowedFrom) },
+			Save:    func() error { saved.Store(r.changedAt()); return nil },
 		}.Run(t.Context())
 		var index uint64
 		for _, step := range []struct {
@@ -26,7 +28,8 @@ func TestLocksAreSavedBeforeTheInterval(t *testing.T) {
 			saved   bool
 		}{
 			{fsm.SetClusterVersion{Version: 5}, 2 * time.Second, false},
-			{fsm.LockUser{Lock: fsm.UserLock{User: "jane"}}, 2 * time.Second, true},
+			{fsm.LockUser{Lock: fsm.UserLock{User: "jane"}}, 2 * time.Second, false},
+			{fsm.MailboxWrite{Write: activate("user.c")}, 8 * time.Second, true},
 			{fsm.MailboxWrite{Write: activate("user.a")}, 2 * time.Second, false},
 			{fsm.UnlockUser{User: "jane"}, 2 * time.Second, true},
 			{fsm.MailboxWrite{Write: activate("user.b")}, time.Minute, true},
