@@ -1,6 +1,7 @@
 package jobs
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -16,18 +17,19 @@ func (r *Runner) auditEnd(j fsm.Job, it fsm.JobItem, action fsm.ItemAction, reas
 	var result string
 	switch {
 	case action == fsm.FinishItem, action == fsm.RetainItem && !cleaning:
-		result = "was completed"
+		result = "completed"
 	case action == fsm.AbortItem:
-		result = "was aborted"
+		result, reason = "did not complete", cmp.Or(reason, "aborted")
 	case action == fsm.FailItem, counts && it.Failures+1 >= j.Limits.Attempts:
 		result = "failed"
 	default:
 		return
 	}
-	subject := "the " + j.Kind + " of " + it.Name
+	// The kind is part of the text, by which a full log drops records: a large drain must not push out a failover.
+	work := "its " + j.Kind
 	if cleaning {
-		subject = "the clean-up after " + subject
+		work = "the clean-up after " + work
 	}
 	details := strings.Join(append([]string{j.Title}, it.Resources...), ", ")
-	r.host.Audit(admin.SiteEvent{Subject: subject, Text: result + " (" + details + ")", By: j.By, From: fmt.Sprint("job ", j.ID), Error: reason})
+	r.host.Audit(admin.SiteEvent{Subject: it.Name, Text: result + " " + work + " (" + details + ")", By: j.By, From: fmt.Sprint("job ", j.ID), Error: reason})
 }

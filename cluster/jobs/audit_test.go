@@ -27,8 +27,8 @@ func TestResultsAreAudited(t *testing.T) {
 		for _, e := range c.host.Recorded() {
 			got = append(got, e.Subject+" "+e.Text+e.Error)
 		}
-		want := []string{"the clean-up after the test of a was completed (title, be1)", "the test of a was completed (title, be1)",
-			"the test of b failed (title, be1)disk full", "the test of c was aborted (title, be1)obsolete", "title was started (job 1)"}
+		want := []string{"a completed its test (title, be1)", "a completed the clean-up after its test (title, be1)",
+			"b failed its test (title, be1)disk full", "c did not complete its test (title, be1)obsolete", "title was started (job 1)"}
 		if slices.Sort(got); !slices.Equal(got, want) {
 			t.Errorf("got %q", got)
 		}

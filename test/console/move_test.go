@@ -41,7 +41,7 @@ func TestMovingUsersAndHungBackend(t *testing.T) {
 
 	from, to := move("u1", "--now")
 	f1.await("/jobs", "No job is running.", "1 of 1 moved", from+" to "+to)
-	f1.await("/events?kind=admin", "the move of user.u1 was completed")
+	f1.await("/events?kind=admin", "user.u1 completed its move")
 	f1.await("/user?name=u1", "u1 can log in, receive mail", " on "+to+".")
 
 	from, to = move("u2", "--detach") // it waits for move.settle
