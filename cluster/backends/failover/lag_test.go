@@ -90,7 +90,7 @@ func TestNoCopyIsAdvisedToAReplicaThatIsAhead(t *testing.T) {
 	ahead := Names{1, "user.ann.Work"}
 	for _, lag := range []Lag{{Ahead: ahead, Diverged: Names{1, "user.ann.Lists"}}, {Ahead: ahead, Seconds: 3600}} {
 		list := replicaFindings(Status{Backend: "be1", Replica: "be2", Lag: &lag})
-		if len(list) != 1 || !strings.Contains(list[0].Detail, "is ahead") || strings.Contains(list[0].Next, "sync_client") {
+		if len(list) != 2 || !strings.Contains(list[1].Detail, "is ahead") || strings.Contains(list[0].Next, "sync_client") {
 			t.Errorf("%+v: %+v", lag, list)
 		}
 	}

@@ -12,8 +12,10 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/marker"
+	"murder/cluster/names"
 	"murder/cluster/service"
 	"murder/fsm"
+	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
 
@@ -168,6 +170,10 @@ func (s *Service) findings() (list []admin.Finding) {
 			if job != nil && job.Recovery != nil && job.Recovery.Left > 0 {
 				why = "; the last return has left " + job.Recovery.FirstLeft
 			}
+			if copied := s.expiringCopy(v, st); copied != "" {
+				add(admin.LevelProblem, "fence", "disable cyr_expire on "+st.Replica+" until that mailbox is back",
+					"%s on %s may be the last copy of an unavailable mailbox", copied, st.Replica)
+			}
 			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "it is fenced, and %d mailboxes that are still there are unavailable: %s%s",
 				st.Missing, ellipsis(st.MissingNames, st.Missing), why)
 		case st.State == StateFenced:
@@ -193,11 +199,31 @@ func (s *Service) findings() (list []admin.Finding) {
 	return list
 }
 
+// expiringCopy returns a deleted copy on the successor of one of the missing mailboxes. align leaves such a copy where cyr_expire
+// purges it if Cyrus refuses the rename.
+func (s *Service) expiringCopy(v *fsm.View, st Status) mbox.Name {
+	ns := s.admin.Namespace()
+	for _, e := range recordsAt(v, mbox.Server(st.Backend)) {
+		for _, c := range names.Deleted(v, ns, e.Name) {
+			if c.Original == e.Name && string(c.Location.Server()) == st.Replica && !cyrussync.IsSetAside(ns, c.Name) {
+				return c.Name
+			}
+		}
+	}
+	return ""
+}
+
 func replicaFindings(st Status) (list []admin.Finding) {
 	add := func(level, next, detail string) {
 		list = append(list, admin.Finding{Level: level, Kind: "replica", Subject: st.Backend, Detail: detail, Next: next})
 	}
 	lag, backend, replica := st.Lag, admin.ShellWord(st.Backend), admin.ShellWord(st.Replica)
+	unlessAhead := func(next string) string {
+		if lag.Ahead.Count > 0 {
+			return "first resolve the mailboxes in which it is ahead: copying would delete their mail"
+		}
+		return next
+	}
 	switch {
 	case lag.ReplicaError != "":
 		add(admin.LevelProblem, "murderctl backend check "+replica, fmt.Sprintf("its replica %s cannot be read: %s", st.Replica, lag.ReplicaError))
@@ -208,12 +234,11 @@ func replicaFindings(st Status) (list []admin.Finding) {
 		add(admin.LevelNotice, "if it cannot be repaired: murderctl backend fail-over "+backend, fmt.Sprintf("it does not respond; its replica %s was %s", st.Replica, lag))
 	case lag.RelayError != "":
 		add(admin.LevelProblem, "murderctl backend check "+backend, "it does not replicate: "+lag.RelayError)
-	case lag.Ahead.Count > 0: // reported below; sync_client would delete what only the replica has
 	case lag.Diverged.Count > 0:
-		add(admin.LevelProblem, "copy them there with sync_client -L -A, and sync_client -L -m NAME for shared mailboxes",
+		add(admin.LevelProblem, unlessAhead("copy them there with sync_client -L -A, and sync_client -L -m NAME for shared mailboxes"),
 			fmt.Sprintf("its replica %s is behind in %s, although the sync log has been processed: %s", st.Replica, admin.Count(lag.Diverged.Count, "mailbox"), lag.Diverged.First))
 	case time.Duration(lag.Seconds)*time.Second >= tolerableLag:
-		add(admin.LevelProblem, "check that sync_client -R -L runs there, and read its log", fmt.Sprintf("its replica %s is %s", st.Replica, lag))
+		add(admin.LevelProblem, unlessAhead("check that sync_client -R -L runs there, and read its log"), fmt.Sprintf("its replica %s is %s", st.Replica, lag))
 	}
 	if lag.Ahead.Count > 0 {
 		add(admin.LevelProblem, "check that its partitions are mounted; if it was restored from a backup, stop it and run murderctl backend fail-over "+backend+
