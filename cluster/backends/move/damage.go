@@ -19,7 +19,8 @@ import (
 func (w *worker) checkDamage(ctx context.Context, round cyrussync.Round) error {
 	damaged := func(name mbox.Name, what string) error {
 		// Cyrus: mailbox.c, mailbox_reconstruct_compare_update, only reports a changed file without -R, which gives it a new UID.
-		return fmt.Errorf("%s cannot read %s: restore the file from a backup, or run reconstruct -G -R for that folder there", w.From, what+string(name))
+		return fmt.Errorf("%s cannot read %s: restore the file from its replica or a backup; "+
+			"only if neither has it, run reconstruct -G -R for that folder there", w.From, what+string(name))
 	}
 	if len(round.Unreadable) > 0 { // a message may only have been expunged meanwhile
 		again, err := w.pair.Copy(ctx, w.Name, w.mayCopyLarge)

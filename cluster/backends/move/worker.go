@@ -316,7 +316,7 @@ func (w *worker) copy(ctx context.Context) error {
 
 func (w *worker) mayCopyLarge() bool {
 	hour := w.host.Now().Hour()
-	return w.options.Window != "" || w.options.ByDay || w.ByDay || w.options.Plain && w.task.Item.Failures > 0 ||
+	return w.options.Window != "" || w.options.ByDay || w.ByDay || w.options.Plain && w.task.Item.Failures > 0 && w.site.Peers(w.To).Replica == "" ||
 		hour >= nightStart && hour < nightEnd
 }
 
