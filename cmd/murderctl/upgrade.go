@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,7 +32,8 @@ type upgrade struct {
 	to                string
 	exec              string
 	stable, nodeLimit time.Duration
-	total, done       int
+	total             int
+	done              atomic.Int32
 }
 
 func newUpgrade(c *ctl) *cobra.Command {
@@ -199,8 +201,7 @@ func (u *upgrade) restart(ctx context.Context, id string) error {
 	if err := u.awaitHealthy(ctx, id); err != nil {
 		return err
 	}
-	u.done++
-	u.say(id, "upgraded", fmt.Sprintf("%d of %d nodes", u.done, u.total))
+	u.say(id, "upgraded", fmt.Sprintf("%d of %d nodes", u.done.Add(1), u.total))
 	return nil
 }
 
