@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"murder/test/cyrus"
@@ -198,7 +199,22 @@ func (s *site) saveMap() {
 func (s *site) restoreMap() {
 	if s.savedMap != nil {
 		s.savedMap.excuse()
+		before := s.records()
 		s.mapRestored = s.operate("backup", "restore", s.savedMap.file) || s.mapRestored
+		s.dropTraceless(before)
+	}
+}
+
+// dropTraceless forgets the users whose only disk was lost, and whose record a restore of the map has then removed.
+func (s *site) dropTraceless(before map[string]record) {
+	after := s.records()
+	for name, p := range s.people {
+		inbox := s.internalName(name)
+		home := s.server(before[inbox].server)
+		promised := slices.ContainsFunc(s.messages, func(m *message) bool { return m.owner == p && m.promise == visible })
+		if home != nil && home.lostData && !promised && after[inbox] == (record{}) && s.bestHolder(inbox) == nil {
+			delete(s.people, name)
+		}
 	}
 }
 
