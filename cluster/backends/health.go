@@ -154,6 +154,7 @@ func (r *Registry) observe(set *backend.Set, server mbox.Server) admin.Backend {
 	states := make(map[string]admin.BackendStatus, len(all))
 	for _, state := range all {
 		s := statusOf(state, all, b.Fenced)
+		w.closed = w.closed || state.Problem.Closed
 		was := w.states[s.Service]
 		s.Node, s.Since = r.host.ID, was.Since
 		expiry := r.inspections.expiry(endpoint{server, state.Service})
@@ -206,6 +207,8 @@ func statusOf(s backend.State, all []backend.State, fenced bool) admin.BackendSt
 		if s.Problem.At.After(s.DownSince) || slices.ContainsFunc(all, func(o backend.State) bool { return o.DownSince.IsZero() }) {
 			b.Hint = s.Problem.Hint
 		}
+	case s.Problem.Closed:
+		b.State, b.LastError, b.LastAt, b.Hint = admin.BackendDown, s.Problem.Reason, s.Problem.At, s.Problem.Hint
 	case s.Shut():
 		b.State, b.LastError, b.LastAt, b.Hint = admin.BackendRefused, s.Refused, s.RefusedAt, s.Problem.Hint
 	case s.Problem.Reason != "":
@@ -227,7 +230,8 @@ func (w *watched) event(b admin.Backend) (e admin.SiteEvent, ok bool) {
 		w.seen, w.seenAt = h.What, time.Now()
 	}
 	clearCut := w.recorded == "" && (h.State == admin.BackendMisconfigured || h.Services[0].Out() && h.Services[1].Reached == 0)
-	checked := w.recorded == "is "+admin.BackendMisconfigured && !h.Failing() // only a check that passes ends that state
+	checked := (w.closed || w.recorded == "is "+admin.BackendMisconfigured) && !h.Failing() // only a check that passes ends those
+	w.closed = w.closed && h.Failing()
 	if w.seen == w.recorded || !clearCut && !checked && time.Since(w.seenAt) < settle {
 		return e, false
 	}

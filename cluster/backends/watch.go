@@ -45,6 +45,7 @@ type watched struct {
 	recorded, seen string
 	seenAt         time.Time
 	reachedSince   time.Time // zero while it is not reached
+	closed         bool      // for maintenance, during the recorded outage
 }
 
 // probing is the schedule of one service.

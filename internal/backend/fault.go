@@ -15,6 +15,7 @@ type Fault struct {
 	Reason string // "" if there is none
 	Hint   string // what to change
 	At     time.Time
+	Closed bool // for maintenance, so no setting is wrong
 }
 
 // hintTLS names the settings on both sides, because the error alone cannot tell which is wrong.

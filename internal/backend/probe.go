@@ -24,7 +24,6 @@ type goodbye struct {
 }
 
 var goodbyes = [services]goodbye{
-	// Cyrus: imapd.c, cmdloop, greets with OK even if a shutdown message exists, and then says BYE without a tagged response.
 	IMAP:  {"* OK", "p LOGOUT", "p OK", []string{"p "}},
 	LMTP:  {"220 ", "QUIT", "221", []string{"4", "5"}},
 	POP3:  {"+OK", "QUIT", "+OK", []string{"-ERR"}},

@@ -73,10 +73,15 @@ type Result struct {
 	Nodes  []string `json:"nodes,omitempty"` // that got this result
 	// Optional means that a problem limits one feature, which a site may do without.
 	Optional bool `json:"optional,omitempty"`
+	// Closed means that an administrator has closed the backend for maintenance.
+	Closed bool `json:"closed,omitempty"`
 }
 
 // Advice returns the fixes on one line.
 func (r Result) Advice() string {
+	if r.Closed {
+		return "after the maintenance, remove msg/shutdown from the backend's configdirectory"
+	}
 	var ways []string
 	for _, f := range r.Fixes {
 		ways = append(ways, f.Where()+": "+strings.Join(f.Lines, " | "))

@@ -38,6 +38,9 @@ func (t Target) diagnose(ctx context.Context, a *attempt, seen imapFacts) Result
 		return result(check, Notice, "%s delivers mail, but greets no further connection: raise its maxchild in cyrus.conf "+
 			"above the sum of the frontends' lmtp.max_backend_connections", address)
 	}
+	if r, ok := closed(a.err); ok {
+		return r
+	}
 	switch a.stage {
 	case connecting, greeting:
 		r := t.unreachable(a, address, port)

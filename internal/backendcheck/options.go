@@ -61,7 +61,9 @@ func (t Target) options(ctx context.Context, login *attempt, seen *imapFacts) (r
 		}
 		return nil
 	})
-	switch {
+	switch r, isClosed := closed(err); {
+	case isClosed:
+		return []Result{r}
 	case errors.Is(err, imapclient.ErrCredentials), errors.Is(err, imapclient.ErrNotAuthorized):
 		return []Result{t.notProxy(result(check, Problem, "%q may log in, but may not act as users", t.Settings.Authname))}
 	case err != nil:

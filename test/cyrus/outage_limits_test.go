@@ -3,7 +3,9 @@
 package cyrus
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -62,13 +64,13 @@ func TestCheckFindsUnmountedSpool(t *testing.T) {
 		}
 	}
 	check(backendcheck.OK)
-	s := &site{murder: m, t: t}
-	repair := s.unmount(be, Spool)
+	s, spool := &site{murder: m, t: t}, filepath.Join(be.dir, "spool")
+	s.reboot(be, func() error { return errors.Join(os.Rename(spool, spool+".away"), os.Mkdir(spool, 0o755)) })
 	check(backendcheck.Problem)
 	if problems := m.backendProblems(t); !strings.Contains(problems, "on partition default") {
 		t.Errorf("doctor: %q", problems)
 	}
-	repair()
+	s.reboot(be, func() error { return errors.Join(os.RemoveAll(spool), os.Rename(spool+".away", spool)) })
 	eventually(t, func() error {
 		problems := m.backendProblems(t)
 		return unless(problems == "", problems)

@@ -94,11 +94,11 @@ func TestOutagesOnEverySurface(t *testing.T) {
 			want: verdict{"down", "lmtp down on all frontends", "is down for LMTP", "connection refused", "New mail for 2 users is deferred."}},
 		{name: "no ManageSieve", begin: services("sieve", "#sieve"), end: services("#sieve", "sieve"), long: true,
 			want: verdict{"degraded", "sieve down on all frontends", "is down for ManageSieve", "connection refused", "2 users cannot edit filters."}},
-		{name: "shutdown message", long: true, end: func() { must(os.Remove(shutdown)) },
+		{name: "shutdown message", end: func() { must(os.Remove(shutdown)) },
 			begin: func() {
 				must(errors.Join(os.MkdirAll(filepath.Dir(shutdown), 0o755), os.WriteFile(shutdown, []byte("back at noon\n"), 0o644)))
 			},
-			want: verdict{"down", "imap down on all frontends", "is down", "back at noon", "2 users cannot read mail"}},
+			want: verdict{"down", bothDown, "is down", "back at noon", all}},
 	} {
 		if c.long && !harness.IsLong() {
 			continue

@@ -225,14 +225,14 @@ func (s *Service) record(f *Frontend, server mbox.Server, report backendcheck.Re
 		}
 	}
 	for svc, r := range w.verdicts {
-		f.Backends.Checked(server, svc, backend.Fault{Reason: r.Detail, Hint: r.Advice(), At: w.at})
+		f.Backends.Checked(server, svc, backend.Fault{Reason: r.Detail, Hint: r.Advice(), At: w.at, Closed: r.Closed})
 	}
 	s.watched[server] = w
 	return tested && !slices.EqualFunc(before.problems, w.problems, func(a, b backendcheck.Result) bool { return a.Check == b.Check })
 }
 
 // certain problems need no confirmation, because a restart cannot cause them.
-func certain(r backendcheck.Result) bool { return r.Check == "namespace" || r.Check == "login" }
+func certain(r backendcheck.Result) bool { return r.Check == "namespace" || r.Closed }
 
 func (s *Service) keep(server mbox.Server, results []backendcheck.Result) {
 	s.mu.Lock()
@@ -251,13 +251,14 @@ func (s *Service) retestSpools() {
 		}
 		k.retestAt = time.Time{}
 		s.host.Go(func(ctx context.Context) {
-			r := backendcheck.Result{Status: backendcheck.Skipped}
+			r, began := backendcheck.Result{Status: backendcheck.Skipped}, time.Now()
 			if target, err := s.adminTarget(server); err == nil {
 				r = target.Spool(ctx)
 			}
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			if k.retestAt = time.Now().Add(glanceEvery); r.Status != backendcheck.Skipped {
+			pause := max(glanceEvery, 20*time.Since(began)) // the test walks all the backend's records
+			if k.retestAt = time.Now().Add(pause); r.Status != backendcheck.Skipped {
 				k.results[at] = r
 			}
 		})
