@@ -214,11 +214,13 @@ func TestMoveCarries(t *testing.T) {
 
 	t.Run("scripts and shared mailboxes", func(t *testing.T) {
 		for name, c := range map[string][2]string{
-			"filtered": {`SETMETADATA filtered (/shared/vendor/cmu/cyrus-imapd/sieve "spam")`, "is filtered by a global Sieve script"},
-			"posted":   {"SETACL posted " + s.add(t, "poster") + " lrp", "no longer file mail into it"},
-			"quiet":    {"SETACL quiet poster lr", ""},
+			"filtered": {`SETMETADATA user/poster/new (/shared/vendor/cmu/cyrus-imapd/sieve "spam")`, "is filtered by a global Sieve script"},
+			"posted":   {"SETACL user/poster/new " + s.add(t, "poster") + " lrp", "no longer file mail into it"},
+			"quiet":    {"SETACL user/poster/new poster lr", ""},
 		} {
-			s.run(t, s.be1, "cyrus", "CREATE "+name, "SETACL "+name+" cyrus lrswipkxtean", c[0])
+			// Cyrus 3.6.1 fails an assertion on SETMETADATA of a shared mailbox (mboxlist.c, assert_namespacelocked).
+			s.run(t, s.be1, "cyrus", "CREATE user/poster/new", "SETACL user/poster/new cyrus lrswipkxtean", "DELETEACL user/poster/new poster",
+				c[0], "RENAME user/poster/new "+name)
 			for _, text := range []string{s.planOf(t, "move", "mailbox", name, "--to", s.be2.Server), notes(s.moveShared(t, name, move.StepDone))} {
 				if wantText(t, text, c[1]); c[1] == "" && strings.Contains(text, "Sieve") {
 					t.Errorf("%s needs no note: %s", name, text)
