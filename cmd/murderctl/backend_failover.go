@@ -223,10 +223,10 @@ func (c *ctl) runFailoverJob(cmd *cobra.Command, path string, req *failover.Requ
 		case job.State != "done":
 			return codedError{fmt.Errorf("the %s has not completed: %s", job.Kind, cmp.Or(job.Error, job.State)), 1}
 		case job.Recovery != nil && job.Recovery.Left > 0:
-			return codedError{fmt.Errorf("%d users have data only on %s, such as %s; the log of %s names all",
-				job.Recovery.Left, report.Backend, job.Recovery.FirstLeft, job.Worker), 1}
+			return codedError{fmt.Errorf("data of %s is only on %s, such as %s; the log of %s names all",
+				admin.Count(job.Recovery.Left, "user"), report.Backend, job.Recovery.FirstLeft, job.Worker), 1}
 		case report.Missing > 0:
-			return codedError{fmt.Errorf("%d mailboxes stay unavailable, and their mail is deferred: %s", report.Missing, strings.Join(report.MissingNames, ", ")), 1}
+			return codedError{fmt.Errorf("%s will stay unavailable, with mail deferred: %s", admin.Count(report.Missing, "mailbox"), strings.Join(report.MissingNames, ", ")), 1}
 		}
 		return nil
 	}

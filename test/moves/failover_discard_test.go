@@ -47,7 +47,7 @@ func (s *pairSite) replay(t *testing.T) {
 func (s returnSite) failOver(t *testing.T) {
 	t.Helper()
 	s.be1.Kill()
-	if _, err := s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--yes"); err != nil && !strings.Contains(err.Error(), "mailboxes stay unavailable") {
+	if _, err := s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--yes"); err != nil && !strings.Contains(err.Error(), "will stay unavailable") {
 		t.Fatal(err)
 	}
 	s.AwaitEqual(t)
@@ -157,7 +157,7 @@ func TestReturnKeepsMailOfEarlierOwners(t *testing.T) {
 	s.as(t, s.be2, "cyrus", "SETACL user.kim cyrus x", "DELETE user.kim", "CREATE user.kim", "RENAME user.lee user.lena", "RENAME user.max user.lee",
 		"DELETE notices", "CREATE notices", "SETACL notices anyone lrswip")
 
-	s.refused(t, "users have data only on", "backend", "return", s.be1.Server, "--discard", "--yes")
+	s.refused(t, " is only on ", "backend", "return", s.be1.Server, "--discard", "--yes")
 	for _, m := range []struct{ user, mailbox, id string }{{"kim", "INBOX", "private.kim"}, {"kim", "INBOX.new", "private.4"},
 		{"kim", "notices", "private.5"}, {"lee", "INBOX", "private.lee"}} {
 		s.wantCopies(t, s.be1, m.user, m.mailbox, 1, m.id)

@@ -120,7 +120,7 @@ func testLateChanges(t *testing.T, mode string) {
 	lateUID, lateModSeq := s.statusItem(t, s.be1, "pat", "INBOX", "UIDNEXT"), s.statusItem(t, s.be1, "pat", "INBOX", "HIGHESTMODSEQ")
 	s.be1.Kill()
 	s.refused(t, "where no user reaches them: user.hugo", "backend", "fail-over", s.be1.Server, "--is-off")
-	s.refused(t, "mailboxes stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	s.refused(t, "will stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.reconcile(t, s.be2)
 	s.AwaitEqual(t)
 

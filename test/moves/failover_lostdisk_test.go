@@ -115,7 +115,7 @@ func TestReturnRestoresWhatTheSuccessorHasLost(t *testing.T) {
 	out, _ := s.Murderctl(t.Context(), s.at, "doctor") // it exits with 1
 	// lee is not one of them, because the name has a new owner.
 	wantIn(t, string(out), "older copies of 3 users", "if that is impossible: murderctl backend return "+s.be1.Server+" --restore-missing")
-	s.refused(t, "1 users have data only on "+s.be1.Server+", such as user.lee: its backend has lost it, and the history cannot confirm the owner",
+	s.refused(t, "data of 1 user is only on "+s.be1.Server+", such as user.lee: its backend has lost it, and the history cannot confirm the owner",
 		"backend", "return", s.be1.Server, "--restore-missing", "--yes")
 	s.AwaitEqual(t)
 	s.wantMail(t, "kim", "INBOX", "early", "late")

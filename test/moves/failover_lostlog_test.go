@@ -49,7 +49,7 @@ func TestFailoverAfterNewOwnerWasLost(t *testing.T) {
 	s.awaitReplicated(t)
 	renew("lee", "replicated")
 	s.dieAfterLosing(t, func() { renew("kim", "lost") }, nil)
-	s.refused(t, "mailboxes stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	s.refused(t, "will stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.AwaitEqual(t)
 
 	s.wantNoAccess(t, "kim", "INBOX")
@@ -71,7 +71,7 @@ func TestFailoverAfterRenamesWereLost(t *testing.T) {
 			"RENAME INBOX.sent INBOX.archive", "RENAME INBOX.outbox INBOX.sent",
 			"RENAME INBOX.notes INBOX.diary", "CREATE INBOX.notes", "SETACL INBOX.notes lee lr")
 	}, nil)
-	s.refused(t, "mailboxes stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	s.refused(t, "will stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.AwaitEqual(t)
 
 	s.wantMail(t, "kim", "INBOX.final", "draft")
@@ -106,7 +106,7 @@ func TestFailoverAfterLostAndLateChanges(t *testing.T) {
 		s.as(t, s.be1, "kim", "CREATE INBOX.notes", "SETACL INBOX.notes lee lr", "RENAME INBOX.draft INBOX.team", "SETACL INBOX.team lee lr")
 		s.as(t, s.be1, "cyrus", "RENAME user.cat user.ann", "RENAME user.fay user.dan", "RENAME user.ida user.gil")
 	})
-	s.refused(t, "mailboxes stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	s.refused(t, "will stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.AwaitEqual(t)
 
 	for _, folder := range []string{"old", "notes", "team"} { // on the replica these are kim's private folders

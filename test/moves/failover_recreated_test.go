@@ -28,7 +28,7 @@ func TestReturnKeepsOwnersApartOnRelease32(t *testing.T) {
 	s.as(t, s.be1, "cyrus", "SETACL user.kim cyrus x", "DELETE user.kim", "CREATE user.kim")
 	s.put(t, s.be1, "kim", "INBOX", "later")
 	s.be1.Kill()
-	s.refused(t, "mailboxes stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	s.refused(t, "will stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 
 	noError(t, s.be1.Start())
 	const earlier = "DELETED.user.kim.7FFFF000"

@@ -324,7 +324,7 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	shown := fmt.Sprintf("behind, lacking at least %d messages of %d users", lag.Messages, lag.Users)
 	began := time.Now()
 	_, err = s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
-	for _, text := range []string{shown, "was at most", "3 mailboxes stay unavailable", "notices, user.kim.new, user.lee"} {
+	for _, text := range []string{shown, "was at most", "3 mailboxes will stay unavailable", "notices, user.kim.new, user.lee"} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Fatalf("want %q in: %v", text, err)
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/marker"
 	"murder/cluster/backends/relay"
@@ -72,7 +73,7 @@ func (l Lag) String() string {
 		text += fmt.Sprintf(", lacking at least %d messages of %d users", l.Messages, l.Users)
 	}
 	if l.Ahead.Count > 0 {
-		text += fmt.Sprintf(", and ahead in %d mailboxes", l.Ahead.Count)
+		text += ", and ahead in " + admin.Count(l.Ahead.Count, "mailbox")
 	}
 	return text
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/commit"
 	"murder/cluster/outcome"
@@ -46,7 +47,7 @@ func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
 	case replica.ReplicaOf != "" && replica.ReplicaOf != primary.Name:
 		return Report{}, outcome.Refuse("%s is already the replica of %s: use one Cyrus instance for each replica", replica.Name, replica.ReplicaOf)
 	case records > 0 || replicaOf(v, replica.Name) != "":
-		return Report{}, outcome.Refuse("%s is a backend in its own right, with %d mailboxes: use a separate Cyrus instance as the replica", replica.Name, records)
+		return Report{}, outcome.Refuse("%s is a backend in its own right, with %s: use a separate Cyrus instance as the replica", replica.Name, admin.Count(records, "mailbox"))
 	}
 	if err := backends.CheckNoMoves(v, replica.Name); err != nil {
 		return Report{}, err

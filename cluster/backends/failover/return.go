@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends/marker"
 	"murder/cluster/jobs"
 	"murder/cluster/outcome"
@@ -88,7 +89,7 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 		}
 		r.Plan += fmt.Sprintf("%s may start once the return has begun, but serves no user. Each message that only it has is appended where the user is now.", b.Name)
 		if r.Missing > 0 {
-			r.Plan += fmt.Sprintf("\nThe %d mailboxes that the replica lacked are copied: %s", r.Missing, ellipsis(r.MissingNames, r.Missing))
+			r.Plan += fmt.Sprintf("\nThe %s that the replica lacked will be copied: %s", admin.Count(r.Missing, "mailbox"), ellipsis(r.MissingNames, r.Missing))
 		}
 		if req.RestoreMissing {
 			r.Plan += fmt.Sprintf("\nMailboxes that other backends have lost are copied too, as %s had them at its failover: later mail is absent, "+

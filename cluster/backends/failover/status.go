@@ -174,8 +174,8 @@ func (s *Service) findings() (list []admin.Finding) {
 				add(admin.LevelProblem, "fence", "disable cyr_expire on "+st.Replica+" until that mailbox is back",
 					"%s on %s may be the last copy of an unavailable mailbox", copied, st.Replica)
 			}
-			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "it is fenced, and %d mailboxes that are still there are unavailable: %s%s",
-				st.Missing, ellipsis(st.MissingNames, st.Missing), why)
+			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "it is fenced, and still has %s that users cannot reach: %s%s",
+				admin.Count(st.Missing, "mailbox"), ellipsis(st.MissingNames, st.Missing), why)
 		case st.State == StateFenced:
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+"; if its disks are lost: murderctl backend remove "+word,
 				"it has failed over to %s, and may have mail that was never replicated", st.Replica)
@@ -186,7 +186,7 @@ func (s *Service) findings() (list []admin.Finding) {
 				"it has older copies of %s that another backend has lost", admin.Count(job.Recovery.Lost, "user"))
 		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Left > 0:
 			add(admin.LevelProblem, "fence", "see docs/replicas.md for what stays; then murderctl backend return "+word,
-				"%d users have data only there, such as %s", job.Recovery.Left, job.Recovery.FirstLeft)
+				"data of %s is only there, such as %s", admin.Count(job.Recovery.Left, "user"), job.Recovery.FirstLeft)
 		case st.State == StateReturned && rejoinObstacle(v, recordOf(v, mbox.Server(st.Backend))) == nil:
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --rejoin; or to empty it: murderctl backend return "+word+" --discard",
 				"it has returned, and has only stale copies; %s has no replica", st.Replica)

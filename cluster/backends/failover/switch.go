@@ -144,7 +144,7 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 	if !isOff && len(fenceExec) > 0 {
 		line("Then this command must succeed: %s %s", strings.Join(fenceExec, " "), r.Backend)
 	}
-	line("%d users with %d mailboxes switch to %s.", r.Users, r.Mailboxes, r.Replica)
+	line("%s with %s will switch to %s.", admin.Count(r.Users, "user"), admin.Count(r.Mailboxes, "mailbox"), r.Replica)
 	if r.Lag != nil && !r.Lag.Measured.IsZero() {
 		line("The replica was %s when %s last responded, at %s.", r.Lag, r.Backend, r.Lag.Measured.Format(time.DateTime+" MST"))
 	}
@@ -167,7 +167,7 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 		line("%d of its mailboxes may be earlier ones of the same name. They are set aside, where no user reaches them: %s", n, ellipsis(doubted[:min(n, maxNamed)], n))
 	}
 	if r.Missing > 0 {
-		line("The replica lacks %d mailboxes, which stay unavailable; mail for them is deferred: %s", r.Missing, ellipsis(r.MissingNames, r.Missing))
+		line("The replica lacks %s, which will stay unavailable, with mail deferred: %s", admin.Count(r.Missing, "mailbox"), ellipsis(r.MissingNames, r.Missing))
 	}
 	for m := range v.HeldMoves {
 		if string(m.From) == r.Backend || string(m.To) == r.Backend {
