@@ -25,7 +25,7 @@ func newMailboxDiscard(c *ctl) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&req.Server, "at", "", "`backend` that has the copy")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "even if the copy has messages that were not found at the holder or its replica")
-	cmd.MarkFlagRequired("at")
+	_ = cmd.MarkFlagRequired("at") // the flag exists
 	yes := yesFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req.Name, req.By = args[0], operatorName()

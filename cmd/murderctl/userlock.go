@@ -28,7 +28,7 @@ func newUserLock(c *ctl) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&req.Reason, "reason", "", "`text` for user status and the audit log")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "even if the name has neither an account nor a mailbox")
-	cmd.MarkFlagRequired("reason")
+	_ = cmd.MarkFlagRequired("reason") // the flag exists
 	return cmd
 }
 
