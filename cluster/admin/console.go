@@ -25,10 +25,13 @@ func (c *Client) ConsoleLink(ctx context.Context, by string) (ConsoleLink, error
 	return Call[ConsoleLink](ctx, c, http.MethodPost, "/v1/console/links", ConsoleLinkRequest{by})
 }
 
-// BriefError reduces a connection error to the address and the system's own words. Other errors stay as they are.
+// BriefError reduces a connection error to the address and the system's own words, and a refused login to the backend's.
 func BriefError(err string) string {
 	if _, cause, ok := strings.Cut(err, "dial tcp "); ok {
 		return strings.TrimSuffix(strings.Replace(cause, "connect: ", "", 1), ")")
+	}
+	if _, cause, ok := strings.Cut(err, "refuses our login: backend is not available: "); ok {
+		return cause
 	}
 	return err
 }

@@ -182,6 +182,9 @@ func (b Backend) explain(h *BackendHealth) {
 	case BackendRefused:
 		usual = "check the password, and proxyservers and lmtp_admins in its imapd.conf"
 	}
+	if !worst.Out() && failure.State != BackendDown { // changing the backend would lock the other frontends out
+		hints, usual = nil, "other frontends can use it: compare their [backends] settings and password with those of "+Few(worst.Failing)
+	}
 	h.Advice = cmp.Or(strings.Join(hints, "; also "), usual)
 	if advice := FilesAdvice(failure.LastError); advice != "" {
 		h.What, h.Advice = "cannot be reached from "+failure.Node+", which is out of file descriptors", advice

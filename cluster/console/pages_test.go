@@ -58,7 +58,7 @@ func TestPagesPointToUndelete(t *testing.T) {
 
 func TestBackupsThatAreNotScheduled(t *testing.T) {
 	t.Parallel()
-	for unset, want := range map[bool]string{true: "none is scheduled", false: "no scheduled backup yet"} {
+	for unset, want := range map[bool]string{true: "none is scheduled", false: "none is known"} {
 		s := newSite(t, false)
 		s.status.Nodes[0].NoBackup, s.status.Nodes[1].NoBackup = unset, true
 		wantAll(t, s.text("/"), want)

@@ -187,8 +187,15 @@ func (f *facts) withMove(v verdict) verdict {
 	return v.and("A move from %s to %s is not finished; it disconnects the user briefly.", f.move.From, f.move.To)
 }
 
-func (f *facts) backendDown(protocol, detail string) verdict {
-	return notYet("backend_down", "backend "+f.status.Backend+" is unavailable", "murderctl backend check "+admin.ShellWord(f.status.Backend)).
+func (f *facts) backendDown(check, protocol, detail string) verdict {
+	why, prober := "backend "+f.status.Backend+" is unavailable", f.prober(check)
+	for _, r := range f.reports {
+		if problem, serves := r.Problems[check]; serves && problem == "" && r.Node != prober {
+			why += " from " + prober + ", but " + r.Node + " reports no failure"
+			break
+		}
+	}
+	return notYet("backend_down", why, "murderctl backend check "+admin.ShellWord(f.status.Backend)).
 		and("%s: %s.", protocol, admin.BriefError(detail))
 }
 
@@ -240,7 +247,7 @@ func (f *facts) login() verdict {
 	case f.inbox == locate.NotFound && (f.unconfirmed || !p.Autocreate):
 		return f.noInbox()
 	case p.Down != "":
-		return f.backendDown("IMAP", p.Down)
+		return f.backendDown(admin.CheckLogin, "IMAP", p.Down)
 	case p.Denied:
 		return f.denied()
 	case p.Busy:
@@ -293,7 +300,7 @@ func (f *facts) mail() verdict {
 	var v verdict
 	switch {
 	case p.Down != "":
-		return f.backendDown("LMTP", p.Down)
+		return f.backendDown(admin.CheckMail, "LMTP", p.Down)
 	case f.inbox == locate.NotFound && !f.majority:
 		return noMajority
 	case f.inbox == locate.NotFound && result == delivered:
@@ -370,7 +377,7 @@ func (f *facts) filters(login verdict) verdict {
 		return v
 	}
 	if p := f.probes[admin.CheckFilters]; p.Down != "" {
-		v := f.backendDown("ManageSieve", p.Down).and("Existing filters still run.")
+		v := f.backendDown(admin.CheckFilters, "ManageSieve", p.Down).and("Existing filters still run.")
 		v.why = "the ManageSieve service of " + f.status.Backend + " is unavailable"
 		if p.Absent { // a site may do without it, and then this is no outage
 			v.verdict, v.cause, v.why = admin.VerdictUnknown, notServed, "backend "+f.status.Backend+" does not seem to run ManageSieve"

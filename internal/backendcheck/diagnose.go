@@ -138,7 +138,7 @@ func (t Target) refusal(a *attempt, seen imapFacts) Result {
 		key = "move.password_file"
 	}
 	password := func(r Result) Result {
-		return r.fix(Shell, "on the backend, with the password in "+key,
+		return r.fix(Shell, "on the backend, with the password in "+key+"; but if another node can log in, correct that file instead",
 			fmt.Sprintf("saslpasswd2 -c -u %s %s", shellWord(string(t.Server)), shellWord(name)))
 	}
 	// Cyrus: mysasl_proxy_policy says this of a user in the deny database, unless that user is an administrator.

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -48,6 +49,32 @@ func TestLMTPAtMaxchildIsNoOutage(t *testing.T) {
 	}
 	if b := m.checkBackend(t, "c1"); b.Problems > 0 {
 		t.Errorf("%+v", b.Results)
+	}
+}
+
+// Only one of the frontends logs in regularly, so the other must test after its reload.
+func TestReloadWithWrongPassword(t *testing.T) {
+	t.Parallel()
+	m := newDocumented(t, 1, "--frontends", "2")
+	m.down = true
+	be := m.Node("be1")
+	ok(t, signOn(t, be, m.Admin()), "CREATE user.u1")
+	awaitFirstChecks(t, be)
+	setting := regexp.MustCompile(`(?s)(\[backends\.default\].*?password = )\S+`)
+	for _, step := range []struct{ password, want string }{{"wrong", "on all frontends"}, {m.Password(), ""}} {
+		for _, id := range []string{"f1", "f2"} {
+			editFile(t, m.cluster.Env(strings.ToUpper(id)+"_CONFIG"), func(s string) string { return setting.ReplaceAllString(s, `${1}"`+step.password+`"`) })
+			if err := m.cluster.Signal(id, syscall.SIGHUP); err != nil {
+				t.Fatal(err)
+			}
+		}
+		began := time.Now()
+		eventuallyWithin(t, time.Minute, func() error {
+			out, _ := m.cluster.Murderctl(t.Context(), "c1", "backend", "list") // its output is judged
+			state := regexp.MustCompile(`(?:imap|lmtp) \w+ (on all frontends|on \S+)|$`).FindStringSubmatch(string(out))[1]
+			return unless(strings.Contains(string(out), be.Server) && state == step.want, string(out))
+		})
+		t.Logf("%q after %v", step.want, time.Since(began))
 	}
 }
 

@@ -51,6 +51,18 @@ type schedule struct {
 	began   time.Time // the latest test or glance
 	again   time.Time // when to test out of turn, zero for never
 	outage  bool      // of some service, at the latest tick
+	login   login     // at the latest tick
+}
+
+// login has the settings whose change calls for a new test. Only a backend's lookout would notice it otherwise.
+type login struct {
+	host, tlsName, authname, password string
+	tls                               backend.TLSPolicy
+	verify                            backend.Verification
+}
+
+func loginOf(s backend.Settings) login {
+	return login{s.Host, s.TLSName, s.Authname, s.Password, s.TLS, s.Verify}
 }
 
 // unconfirmed returns the problems that no earlier test has found.
@@ -97,6 +109,9 @@ func (s *Service) startDue(f *Frontend) {
 		}
 		plan := s.schedules[server]
 		lookout, spread := s.cfg.Backends.Lookout(server)
+		if now := loginOf(f.Backends.Settings(server)); now != plan.login {
+			plan.login, plan.again = now, time.Now()
+		}
 		whole, glance := plan.due(s.watched[server], f.Backends.State(server), lookout, spread)
 		if plan.running || !whole && !glance {
 			continue
