@@ -240,6 +240,7 @@ func (s *site) doctor() (problems []string) {
 		}
 		text := fmt.Sprintf("%s %s %s: %s -> %s", f.Level, f.Kind, f.Subject, f.Detail, f.Next)
 		s.note("doctor: " + text)
+		s.separate(f.Detail)
 		if _, stale, ok := strings.Cut(f.Detail, "on other backends now: "); ok {
 			f.Next = strings.Replace(f.Next, "NAME", stale, 1)
 		}
