@@ -35,6 +35,8 @@ func (s *site) separate(finding string) {
 			commands = append(commands, "RENAME "+quoted(other)+" "+quoted(name+"-new."+sub))
 		}
 	}
+	s.doOnServer(step{"expire"}, n) // the nightly job comes before the operator
+	s.checkDisks()
 	commands = append(commands, "LOCALDELETE "+old, "LOCALDELETE "+quoted(match[1]), "RENAME "+copied+" "+old)
 	s.with(n.Addr(cyrus.IMAPPort), "cyrus", func(c session) {
 		for _, command := range commands {

@@ -52,13 +52,17 @@ func (l *leader) searchDuplicates() {
 		found := l.duplicates
 		l.mu.Unlock()
 		began := time.Now()
-		if wanted && began.After(due) {
+		search := wanted && began.After(due)
+		if search {
 			found = l.findDuplicates(l.ctx, found)
 			wanted, due = false, time.Now().Add(min(searchRest*time.Since(began), 24*time.Hour))
 		}
 		began = time.Now()
 		found = l.confirmDuplicates(l.ctx, found)
 		recheck = max(recheckEvery, searchRest*time.Since(began))
+		if search {
+			l.protectDuplicates(l.ctx, found)
+		}
 		l.mu.Lock()
 		l.duplicates = found
 		l.mu.Unlock()
@@ -164,6 +168,39 @@ func (s *Service) confirmDuplicates(ctx context.Context, list []duplicate) (conf
 	return confirmed
 }
 
+// protectDuplicates keeps cyr_expire from purging a deleted mailbox that shares its files with one in use.
+func (s *Service) protectDuplicates(ctx context.Context, list []duplicate) {
+	v := s.host.State()
+	for _, d := range list {
+		for _, name := range d {
+			e, _ := v.Get(name)
+			server := e.Location.Server()
+			if !v.InDeletedTree(name) || !slices.ContainsFunc(d, func(n mbox.Name) bool { return !v.InDeletedTree(n) && heldBy(v, n, server) }) {
+				continue
+			}
+			if err := s.neverPurge(ctx, server, name); err != nil {
+				s.host.Log.Error("a mailbox with a duplicate unique ID cannot be protected from cyr_expire; see murderctl doctor",
+					"backend", server, "mailbox", name, "err", err)
+			}
+		}
+	}
+}
+
+// neverPurge sets the annotation that Cyrus reads in cyr_expire.c, delete. Before 3.6 each name has its own files.
+func (s *Service) neverPurge(ctx context.Context, server mbox.Server, name mbox.Name) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	c, err := s.admin.Dial(ctx, server)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if !c.HasSieveFolders() {
+		return nil
+	}
+	return c.Annotate(ctx, name, cyrusadmin.Annotation{Entry: "/vendor/cmu/cyrus-imapd/delete", Value: "0"})
+}
+
 func (s *Service) states(ctx context.Context, server mbox.Server, names []mbox.Name) ([]cyrusadmin.Folder, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -216,7 +253,7 @@ func duplicateFindings(v *fsm.View, list []duplicate) (findings []admin.Finding)
 		if shared {
 			f.Level, f.Detail = admin.LevelProblem, text+": from Cyrus 3.6 on they share their messages, and deleting one destroys both"
 			if slices.ContainsFunc(d, v.InDeletedTree) {
-				f.Next = "disable cyr_expire on that backend now, because it would purge the deleted one; then " + f.Next
+				f.Next = "disable cyr_expire on that backend until they are separated; " + f.Next
 			}
 		}
 		findings = append(findings, f)
