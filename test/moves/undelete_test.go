@@ -39,10 +39,10 @@ func TestUndeleteKeepsARenamedUsersFolderPrivate(t *testing.T) {
 	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.Pay")
 	s.put(t, s.be1, "jane", "INBOX.Pay", "private")
 	validity := int64(s.statusItem(t, s.be1, "jane", "INBOX.Pay", "UIDVALIDITY"))
+	// As on a real site, the deletion is later than the UIDVALIDITY that the next inbox inherits.
+	pairAwait(t, "Cyrus's clock has advanced", func() error { return pairCheck(time.Now().Unix() > validity+1, validity) })
 	s.as(t, s.be1, "jane", "DELETE INBOX.Pay")
 	s.as(t, s.be1, "cyrus", "RENAME user.jane user.boss")
-	last := max(validity, time.Now().Unix())
-	pairAwait(t, "Cyrus's clock has advanced", func() error { return pairCheck(time.Now().Unix() > last+1, last) })
 	s.as(t, s.be1, "cyrus", "CREATE user.jane")
 	s.refused(t, "earlier user of that name", "mailbox", "undelete", "jane", "--all", "--yes")
 	s.wantNoAccess(t, "jane", "INBOX.Pay")
@@ -51,5 +51,13 @@ func TestUndeleteKeepsARenamedUsersFolderPrivate(t *testing.T) {
 	s.wantMail(t, "boss", "INBOX.Pay", "private")
 
 	s.as(t, s.be1, "jane", "CREATE INBOX.Own", "DELETE INBOX.Own")
+	s.ctl(t, "mailbox", "undelete", "user.jane.Own", "--yes")
+
+	// A user who has been undeleted is the same one.
+	s.as(t, s.be1, "jane", "DELETE INBOX.Own")
+	deleted := time.Now().Unix()
+	pairAwait(t, "Cyrus's clock has advanced", func() error { return pairCheck(time.Now().Unix() > deleted+1, deleted) })
+	s.as(t, s.be1, "cyrus", "SETACL user.jane cyrus x", "DELETE user.jane")
+	s.ctl(t, "mailbox", "undelete", "jane", "--yes")
 	s.ctl(t, "mailbox", "undelete", "user.jane.Own", "--yes")
 }

@@ -41,15 +41,54 @@ func errEarlierOwner(name mbox.Name, why string) error {
 		Hint: "only if both are the same person, name the place with --to, such as --to " + admin.ShellWord(freeName(name))}
 }
 
-// checkSameOwner refuses a folder that was deleted before its inbox was created. The map cannot show that after the rename of a user,
+// fullHistory is the number of events from which on the map's history may have dropped some.
+const fullHistory = 1 << 14
+
+// checkHistory refuses a folder if another mailbox has taken the name of its inbox since its deletion.
+func checkHistory(v *fsm.View, ns mbox.Namespace, root mbox.Name, folders []Folder) error {
+	follows := func(e fsm.Event, f Folder) bool {
+		kept, _ := v.Get(f.Copy)
+		return e.At > f.Deleted.Unix() || e.Index > kept.Index
+	}
+	var oldest, taken fsm.Event
+	total, undeleting := 0, map[string]bool{} // by session: a rename is a DELETE and a RESERVE (mboxlist.c, mboxlist_renamemailbox)
+	v.Events(0, func(e fsm.Event) bool {
+		if total++; total == 1 {
+			oldest = e
+		}
+		if c, ok := names.AsCopy(ns, e.Name); ok && c.Original == root && e.Location == "" {
+			undeleting[e.Session] = true
+		}
+		if e.Name == root && e.Kind == fsm.EventReserved && !undeleting[e.Session] && (folders[0].Name != root || !follows(e, folders[0])) {
+			taken = e
+		}
+		return true
+	})
+	inbox, _ := v.Get(root)
+	for _, f := range folders {
+		switch kept, _ := v.Get(f.Copy); {
+		case follows(taken, f):
+			return errEarlierOwner(f.Name, "the inbox was created after the deletion")
+		case total >= fullHistory && follows(oldest, f) && inbox.Index > kept.Index:
+			return errEarlierOwner(f.Name, "the inbox has changed since the deletion, and the history is too short to rule this out")
+		}
+	}
+	return nil
+}
+
+// checkSameOwner refuses a folder that was deleted before its inbox was created. No deleted inbox shows that after the rename of a user,
 // which leaves their deleted folders under the old name (imapd.c, cmd_rename).
 //
 // A UIDVALIDITY is the time of creation, or more if the user's counter is ahead (mboxname.c, mboxname_nextuidvalidity). Then that of
-// the user's own folders is higher still.
+// the user's own folders is higher still. But from 3.6 on, a recently used name continues the earlier UIDVALIDITY (mboxlist.c,
+// mboxlist_createmailbox), so the history is needed too.
 func (s *Service) checkSameOwner(ctx context.Context, folders []Folder) error {
 	root := fsm.MoveRoot(folders[0].Name)
 	if !root.IsInbox() {
 		return nil
+	}
+	if err := checkHistory(s.host.State(), s.admin.Namespace(), root, folders); err != nil {
+		return err
 	}
 	c, err := s.admin.Dial(ctx, folders[0].Server)
 	if err != nil {
