@@ -20,10 +20,22 @@ const (
 	searchers   = 4    // backends that are asked at a time
 )
 
+const onlySelected = "(selected)"
+
 // esearch executes ESEARCH (RFC 7377): each mailbox is opened read-only on a connection of its own, so
 // that the client's selected mailbox is left alone.
 func (s *session) esearch(c *command) error {
-	list, criteria, err := s.searchSources(c)
+	source, criteria, err := parseSearch(c)
+	if err != nil {
+		return err
+	}
+	if bytes.EqualFold(source, []byte(onlySelected)) {
+		return s.searchSelected(c.tag, criteria)
+	}
+	if options, _, _ := bytes.Cut(criteria, []byte(")")); bytes.Contains(bytes.ToUpper(options), []byte("SAVE")) {
+		return bad("SAVE is for the selected mailbox only")
+	}
+	list, err := s.searchSources(source)
 	if err != nil {
 		return err
 	}
@@ -92,16 +104,49 @@ func (s *session) searchAt(tag string, server mbox.Server, items []listed, crite
 			return not, err
 		}
 		for _, line := range untagged {
-			// "* ESEARCH (TAG "ours") UID ALL 1:3"; without a match nothing is to be said.
-			_, found, ok := strings.Cut(line, ")")
-			if !strings.HasPrefix(line, "* ESEARCH ") || !ok || strings.TrimSpace(found) == "UID" || strings.TrimSpace(found) == "" {
-				continue
-			}
-			s.writeRaw([]byte("* ESEARCH (TAG " + imapwire.Quote(tag) + " MAILBOX " + s.nameString(string(item.ext)) +
-				" UIDVALIDITY " + validity + ")" + found + "\r\n"))
+			s.writeMatches(tag, string(item.ext), validity, line)
 		}
 	}
 	return not, nil
+}
+
+// searchSelected searches on the session's own connection: only there do sequence numbers and "$" have the client's meaning.
+func (s *session) searchSelected(tag string, criteria []byte) error {
+	if s.sel.at == nil {
+		return errNotSelected
+	}
+	// A literal counts as unread, so that its text is not taken for search keys.
+	first, _, literal := bytes.Cut(criteria, []byte("\r\n"))
+	search := &command{tag: tag, name: "UID SEARCH", verb: verbs["UID SEARCH"], line: first, open: literal}
+	if err := s.needMailbox(search); err != nil {
+		return err
+	}
+	s.noteCondstore(search.name, first)
+	if search.savesResult() {
+		s.sel.at.forbidResume(reasonSavedSearch)
+	}
+	ext, validity := s.selectedName(), fmt.Sprint(s.sel.validity)
+	x := &exchange{tag: tag, all: true, take: func(line []byte) bool { return s.writeMatches(tag, ext, validity, string(line)) }}
+	if err := s.sel.at.do(x, func(string) []byte { return fmt.Appendf(nil, "%s UID SEARCH %s\r\n", tag, criteria) }); err != nil {
+		return err
+	}
+	if st, code, text := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
+		return &result{st.String(), code, text}
+	}
+	return ok("Completed")
+}
+
+// writeMatches reports whether line is a result, such as `* ESEARCH (TAG "x") UID ALL 1:3`, and sends it with its mailbox unless
+// nothing has matched (RFC 7377 section 2.1).
+func (s *session) writeMatches(tag, ext, validity, line string) bool {
+	_, found, ok := strings.Cut(line, ")")
+	if !ok || !strings.HasPrefix(line, "* ESEARCH ") {
+		return false
+	}
+	if found = strings.TrimSpace(found); found != "" && found != "UID" && !strings.Contains(found+" ", "COUNT 0 ") {
+		s.writeRaw([]byte("* ESEARCH (TAG " + imapwire.Quote(tag) + " MAILBOX " + s.nameString(ext) + " UIDVALIDITY " + validity + ") " + found + "\r\n"))
+	}
+	return true
 }
 
 // aside opens a connection that is signed on as the user and belongs to one command only.
@@ -139,12 +184,34 @@ func (so *backendConn) close() {
 	so.Net.Close()
 }
 
-// searchSources reads "[IN (source...)] [RETURN (...)] criteria" and finds the mailboxes meant that the
-// user may read.
-func (s *session) searchSources(c *command) (list []listed, criteria []byte, err error) {
+// parseSearch reads "[IN (source...)] [RETURN (...)] criteria". The criteria that it returns begin with RETURN.
+func parseSearch(c *command) (source, criteria []byte, err error) {
 	if !c.Accept(' ') {
 		return nil, nil, fmt.Errorf("%w: criteria are missing", imapwire.ErrSyntax)
 	}
+	source = []byte(onlySelected)
+	if imapwire.HasPrefixFold(c.Rest(), "IN ") {
+		c.Pos += len("IN ")
+		start := c.Pos
+		if c.Peek() != '(' {
+			return nil, nil, fmt.Errorf("%w: a list of sources is missing", imapwire.ErrSyntax)
+		}
+		if err := c.SkipList(0); err != nil {
+			return nil, nil, err
+		}
+		source = c.Data[start:c.Pos]
+		if !c.Accept(' ') {
+			return nil, nil, fmt.Errorf("%w: criteria are missing", imapwire.ErrSyntax)
+		}
+	}
+	if criteria = c.Rest(); !imapwire.HasPrefixFold(criteria, "RETURN ") {
+		criteria = append([]byte("RETURN (ALL) "), criteria...)
+	}
+	return source, criteria, nil
+}
+
+// searchSources finds the mailboxes in a list of sources that the user may read.
+func (s *session) searchSources(source []byte) (list []listed, err error) {
 	found := make(map[mbox.Extern]bool)
 	var moving error
 	add := func(item listed) bool {
@@ -163,28 +230,13 @@ func (s *session) searchSources(c *command) (list []listed, criteria []byte, err
 		}
 		return len(list) <= maxSearched
 	}
-	source := []byte("(selected)")
-	if imapwire.HasPrefixFold(c.Rest(), "IN ") {
-		c.Pos += len("IN ")
-		start := c.Pos
-		if c.Peek() != '(' {
-			return nil, nil, fmt.Errorf("%w: a list of sources is missing", imapwire.ErrSyntax)
-		}
-		if err := c.SkipList(0); err != nil {
-			return nil, nil, err
-		}
-		source = c.Data[start:c.Pos]
-		if !c.Accept(' ') {
-			return nil, nil, fmt.Errorf("%w: criteria are missing", imapwire.ErrSyntax)
-		}
-	}
 	if err := s.upToDate(); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	p := imapwire.Parser{Data: source}
 	words, err := p.List()
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	for i := 0; i < len(words); {
 		kind := strings.ToLower(words[i])
@@ -200,31 +252,25 @@ func (s *session) searchSources(c *command) (list []listed, criteria []byte, err
 				inner := imapwire.Parser{Data: []byte(words[i])}
 				more, err := inner.List()
 				if err != nil {
-					return nil, nil, err
+					return nil, err
 				}
 				names = append(names, more...)
 			}
 			if len(names) == 0 {
-				return nil, nil, fmt.Errorf("%w: a mailbox is missing", imapwire.ErrSyntax)
+				return nil, fmt.Errorf("%w: a mailbox is missing", imapwire.ErrSyntax)
 			}
 		}
 		if err := s.searchSource(kind, names, add); err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
 	if moving != nil {
-		return nil, nil, moving
+		return nil, moving
 	}
 	if len(list) > maxSearched {
-		return nil, nil, no("LIMIT", "Too many mailboxes in one search")
+		return nil, no("LIMIT", "Too many mailboxes in one search")
 	}
-	criteria = c.Rest()
-	if !imapwire.HasPrefixFold(criteria, "RETURN ") {
-		criteria = append([]byte("RETURN (ALL) "), criteria...)
-	} else if options, _, _ := bytes.Cut(criteria, []byte(")")); bytes.Contains(bytes.ToUpper(options), []byte("SAVE")) {
-		return nil, nil, bad("SAVE is for one mailbox only")
-	}
-	return list, criteria, nil
+	return list, nil
 }
 
 var sourceWords = []string{"selected", "selected-delayed", "inboxes", "personal", "subscribed", "subtree", "subtree-one", "mailboxes"}
@@ -238,7 +284,7 @@ func (s *session) searchSource(kind string, names []string, add func(listed) boo
 		if s.sel.at == nil {
 			return errNotSelected
 		}
-		names = []string{s.sel.ext}
+		names = []string{s.selectedName()}
 		fallthrough
 	case "mailboxes":
 		for _, ext := range names {

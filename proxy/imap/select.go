@@ -15,6 +15,7 @@ type selection struct {
 	name     mbox.Name // in the map
 	ext      string    // as the client named it
 	fence    int64     // Config.LastFence of that backend when the mailbox was selected
+	validity uint32    // UIDVALIDITY
 	fixed    bool      // it is read only: EXAMINE, or too few rights
 	examined bool
 	detached bool // at is closed, and the session can resume (see detach.go)
@@ -71,7 +72,7 @@ func (s *session) selectAt(c *command, ext string, e mbox.Entry) (*exchange, err
 	switch st, code, _ := imapwire.ParseStatus(x.tagged); {
 	case st == imapwire.OK:
 		s.opened(selection{at: s.at(server), name: e.Name, ext: ext, fence: fence, examined: c.name == "EXAMINE",
-			fixed: imapwire.CodeName(code) == "READ-ONLY"})
+			validity: x.state.validity, fixed: imapwire.CodeName(code) == "READ-ONLY"})
 		if bytes.Contains(bytes.ToUpper(c.Rest()), []byte("VENDOR.")) { // Cyrus: VENDOR.CMU-INCLUDE-EXPUNGED shows other messages
 			s.sel.at.forbidResume(reasonUnsupported)
 		}
@@ -79,6 +80,14 @@ func (s *session) selectAt(c *command, ext string, e mbox.Entry) (*exchange, err
 		s.opened(old) // Cyrus: what is not understood closes nothing
 	}
 	return x, nil
+}
+
+// selectedName returns the name of the selected mailbox in the session's encoding, which ENABLE may have changed since SELECT.
+func (s *session) selectedName() string {
+	if ext, ok := s.view.External(s.sel.name); ok {
+		return string(ext)
+	}
+	return s.sel.ext
 }
 
 // opened notes which mailbox is selected.
