@@ -56,7 +56,7 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 		return err
 	}
 	if len(t.list) == 0 {
-		if byUID {
+		if byUID || set == "$" { // RFC 5182 section 2.1
 			return ok("Nothing to copy")
 		}
 		return no("", "No matching messages")
