@@ -31,12 +31,7 @@ func (s *session) appendMessage(c *command) error {
 	if err := s.elsewhere(e.Location.Server(), ext); err != nil {
 		return err
 	}
-	var x *exchange
-	if at, ok := catenateAt(head, c.args); ok {
-		x, err = s.catenateTo(e.Location.Server(), c, head, at)
-	} else {
-		x, err = s.streamTo(e.Location.Server(), c, head)
-	}
+	x, err := s.appendAt(e.Location.Server(), c, head, c.args)
 	if err != nil {
 		return err
 	}
@@ -44,6 +39,14 @@ func (s *session) appendMessage(c *command) error {
 		return s.tryCreate(s.whyMissing(e)) // the client still has the message, and knows when to come again
 	}
 	return s.tagged(c, x)
+}
+
+// appendAt sends an APPEND or REPLACE to server. The mailbox argument starts at head[args].
+func (s *session) appendAt(server mbox.Server, c *command, head []byte, args int) (*exchange, error) {
+	if at, ok := catenateAt(head, args); ok {
+		return s.catenateTo(server, c, head, at)
+	}
+	return s.streamTo(server, c, head)
 }
 
 // whyMissing explains the answer of a backend that does not know a mailbox of the map: it has been

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
+	"strconv"
 	"strings"
 	"time"
 
@@ -14,6 +16,12 @@ import (
 
 // maxURL bounds a URL given as a literal.
 const maxURL = 4 << 10
+
+// What precedes the literal of a part.
+const (
+	textPart = "TEXT "
+	utf8Part = "UTF8 ("
+)
 
 // errAnswered means that the destination has answered before it had the whole command.
 var errAnswered = errors.New("refused by the destination")
@@ -61,7 +69,7 @@ func (s *session) catenateTo(server mbox.Server, c *command, head []byte, at int
 	if err != nil {
 		return nil, s.refuseLiteral(c, err)
 	}
-	x := &exchange{tag: c.tag, hold: true, more: make(chan struct{}, 1), all: b == s.sel.at}
+	x := &exchange{tag: c.tag, hold: true, more: make(chan struct{}, 1), all: b == s.sel.at, removes: c.removes()}
 	k := &catenate{s: s, c: c, dst: b, x: x, open: make(map[mbox.Server]*backendConn)}
 	defer func() {
 		for _, so := range k.open {
@@ -111,13 +119,19 @@ func (k *catenate) parts(text []byte) error {
 			k.dst.out.put([]byte(" "))
 		}
 		k.part = true
+		word = strings.ToUpper(word)
+		if word == "UTF8" && k.s.enabled&utf8Accept != 0 && p.Accept('(') { // RFC 6855 section 4
+			word = utf8Part
+		} else {
+			word += " "
+		}
 		literal := k.c.open && literalIsFirst(append([]byte(" "), p.Rest()...))
-		switch strings.ToUpper(word) {
-		case "TEXT":
+		switch word {
+		case textPart, utf8Part:
 			if !literal {
 				return fmt.Errorf("%w: TEXT needs a literal", imapwire.ErrSyntax)
 			}
-			if err = k.text(k.c.lit.Size); err == nil {
+			if err = k.text(word, k.c.lit); err == nil {
 				err = k.grant()
 			}
 			if err == nil {
@@ -126,7 +140,13 @@ func (k *catenate) parts(text []byte) error {
 			if err == nil {
 				p = imapwire.Parser{Data: bytes.Clone(k.s.buf)}
 			}
-		case "URL":
+			if err == nil && word == utf8Part {
+				if !p.Accept(')') {
+					return fmt.Errorf("%w: a parenthesis is missing", imapwire.ErrSyntax)
+				}
+				_ = k.dst.out.puts(")") // the flush reports a failure
+			}
+		case "URL ":
 			var link string
 			if literal {
 				link, err = k.literalURL()
@@ -147,12 +167,15 @@ func (k *catenate) parts(text []byte) error {
 }
 
 // text announces a part of the message, if there is room for it.
-func (k *catenate) text(size int64) error {
-	if limit := k.s.cfg.Limits.Append; limit > 0 && k.size+size > limit {
+func (k *catenate) text(kind string, lit imapwire.Literal) error {
+	if limit := k.s.cfg.Limits.Append; limit > 0 && k.size+lit.Size > limit {
 		return errTooBig
 	}
-	k.size += size
-	if !k.dst.announce(k.x, fmt.Appendf(nil, "TEXT {%d}", size), false) {
+	k.size += lit.Size
+	if lit.Binary {
+		kind += "~"
+	}
+	if !k.dst.announce(k.x, fmt.Appendf(nil, "%s{%d}", kind, lit.Size), false) {
 		return errAnswered
 	}
 	return nil
@@ -187,11 +210,12 @@ func (k *catenate) url(link string) error {
 	if strings.ContainsAny(link, "\r\n\x00") { // Cyrus writes it into its answer as it is
 		return fmt.Errorf("%w: line break in a URL", imapwire.ErrSyntax)
 	}
-	part, ok := parsePart(link)
-	if ok {
-		e, err := k.s.resolve(part.mailbox)
-		if err == nil && !k.s.srv.same(e.Location.Server(), k.dst.server) {
-			if sent, err := k.fetch(e.Location.Server(), part); sent || err != nil {
+	if part, ok := parsePart(link); ok {
+		if part.mailbox == "" && part.validity == "" { // not a new mailbox of the same name
+			part.validity = fmt.Sprint(k.s.sel.validity)
+		}
+		if server, ext := k.source(part.mailbox); server != "" {
+			if sent, err := k.fetch(server, ext, part); sent || err != nil {
 				return err
 			}
 		}
@@ -205,9 +229,29 @@ func (k *catenate) url(link string) error {
 	return k.dst.out.puts(link)
 }
 
+// source returns the server of a URL's mailbox and its name in this session, or nothing if the URL is left to the destination.
+func (k *catenate) source(mailbox string) (server mbox.Server, ext string) {
+	ext, err := mbox.EncodeUTF7(mailbox)
+	understood := true // by the destination, if it has the mailbox
+	switch {
+	case err != nil, mailbox == "" && (k.s.sel.at == nil || k.s.sel.at == k.dst):
+		return "", ""
+	case mailbox == "":
+		ext, understood = k.s.selectedName(), false
+	case k.s.utf8():
+		// Cyrus 3.10 and 3.12 then encode the name twice (imapd.c, catenate_url), and find no mailbox or another one.
+		ext, understood = mailbox, ext == mailbox
+	}
+	e, err := k.s.resolve(ext)
+	if err != nil || understood && k.s.srv.same(e.Location.Server(), k.dst.server) {
+		return "", ""
+	}
+	return e.Location.Server(), ext
+}
+
 // fetch sends a part that lies at another server; sent is false if there is none, and an error means that
 // the destination has been sent something incomplete.
-func (k *catenate) fetch(server mbox.Server, part urlPart) (sent bool, err error) {
+func (k *catenate) fetch(server mbox.Server, ext string, part urlPart) (sent bool, err error) {
 	so := k.open[server]
 	if so == nil {
 		if so, err = k.s.aside(server); err != nil {
@@ -216,7 +260,7 @@ func (k *catenate) fetch(server mbox.Server, part urlPart) (sent bool, err error
 		}
 		k.open[server] = so
 	}
-	validity, err := so.Examine(part.mailbox)
+	validity, err := so.Examine(ext)
 	if err != nil || part.validity != "" && validity != part.validity {
 		return false, nil
 	}
@@ -237,12 +281,12 @@ func (k *catenate) fetch(server mbox.Server, part urlPart) (sent bool, err error
 		if err != nil {
 			return sent, lostIf(sent, err)
 		}
-		if !more {
+		if !more && !bytes.HasSuffix(line, []byte(` "")`)) { // an empty part is not sent as a literal
 			continue
 		}
 		put := func([]byte) error { return nil }
 		if !sent && bytes.Contains(line, []byte(" FETCH (")) && bytes.Contains(line, []byte("BODY[")) {
-			if err := k.text(lit.Size); err != nil { // the destination would take the message for commands
+			if err := k.text(textPart, lit); err != nil { // the destination would take the message for commands
 				return false, err
 			}
 			sent = true
@@ -266,23 +310,20 @@ func lostIf(sent bool, err error) error {
 	return errors.Join(errBackendDown, err)
 }
 
-// urlPart is what a URL of a part of a message names (RFC 5092).
+// urlPart is what a URL of a part of a message names (RFC 5092). The mailbox is in UTF-8, and empty for the selected one.
 type urlPart struct{ mailbox, validity, uid, section, partial string }
 
 // parsePart reads "/mailbox;UIDVALIDITY=v/;UID=n/;SECTION=s/;PARTIAL=from.count". URLs that name a
 // server are not ours to follow.
+//
+// Cyrus: each of these slashes is optional (imapurl.c, imapurl_fromURL).
 func parsePart(link string) (part urlPart, ok bool) {
-	path, ok := strings.CutPrefix(link, "/")
-	if !ok || strings.HasPrefix(path, "/") {
+	if strings.HasPrefix(link, "//") || strings.HasPrefix(link, "imap://") {
 		return part, false
 	}
-	pieces := strings.Split(path, "/;")
-	name := pieces[0]
-	if i := strings.Index(strings.ToUpper(name), ";UIDVALIDITY="); i >= 0 {
-		name, part.validity = name[:i], name[i+len(";UIDVALIDITY="):]
-	}
+	pieces := strings.Split(strings.ReplaceAll(strings.TrimPrefix(link, "/"), "/;", ";"), ";")
 	var err error
-	if part.mailbox, err = url.PathUnescape(name); err != nil || part.mailbox == "" {
+	if part.mailbox, err = url.PathUnescape(pieces[0]); err != nil {
 		return part, false
 	}
 	for _, piece := range pieces[1:] {
@@ -291,6 +332,8 @@ func parsePart(link string) (part urlPart, ok bool) {
 			return part, false
 		}
 		switch strings.ToUpper(key) {
+		case "UIDVALIDITY":
+			part.validity = value
 		case "UID":
 			part.uid = value
 		case "SECTION":
@@ -299,7 +342,13 @@ func parsePart(link string) (part urlPart, ok bool) {
 			if strings.Trim(value, "0123456789.") != "" {
 				return part, false
 			}
+			if !strings.Contains(value, ".") { // up to the end, but FETCH needs a length
+				value += "." + strconv.Itoa(math.MaxInt32)
+			}
 			part.partial = "<" + value + ">"
+		case "EXPIRE", "URLAUTH": // the user's own rights apply
+		default:
+			return part, false
 		}
 	}
 	return part, part.uid != "" && strings.Trim(part.uid, "0123456789") == ""

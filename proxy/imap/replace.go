@@ -21,7 +21,7 @@ func (s *session) replace(c *command) error {
 	if err != nil {
 		return err
 	}
-	to, err := s.look(s.normalized(ext))
+	to, err := s.look(ext)
 	if err != nil {
 		return s.refuseLiteral(c, s.tryCreate(err))
 	}
@@ -29,7 +29,7 @@ func (s *session) replace(c *command) error {
 		return err
 	}
 	if s.srv.same(to.Location.Server(), s.sel.at.server) && s.sel.at.caps.Has("REPLACE") {
-		x, err := s.streamTo(s.sel.at.server, c, head)
+		x, err := s.appendAt(s.sel.at.server, c, head, c.args)
 		if err != nil {
 			return err
 		}
@@ -46,7 +46,8 @@ func (s *session) replace(c *command) error {
 	if err != nil {
 		return s.refuseLiteral(c, err)
 	}
-	x, err := s.streamTo(to.Location.Server(), c, append([]byte(c.tag+" APPEND"), head[c.args:]...))
+	start := c.tag + " APPEND"
+	x, err := s.appendAt(to.Location.Server(), c, append([]byte(start), head[c.args:]...), len(start))
 	if err != nil {
 		return err
 	}

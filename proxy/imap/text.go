@@ -21,7 +21,7 @@ func (s *session) utf8() bool { return s.enabled&(utf8Accept|imap4rev2) != 0 }
 // normalized returns the name of the mailbox that a backend will use for ext. The backend is still sent ext, so that it
 // reports the difference with OLDNAME (RFC 9051 section 6.3.9.7).
 //
-// Cyrus: normalize_mboxname converts to NFC in SELECT, EXAMINE, APPEND, REPLACE, CREATE, DELETE and RENAME, and nowhere else.
+// Cyrus: normalize_mboxname converts to NFC in SELECT, EXAMINE, APPEND, CREATE, DELETE and RENAME. REPLACE looks the name up first.
 func (s *session) normalized(ext string) string {
 	if !s.utf8() || norm.NFC.IsNormalString(ext) {
 		return ext

@@ -153,6 +153,50 @@ func TestMessages(t *testing.T) {
 		has(t, lines, `* ESEARCH (TAG "t..." MAILBOX "Shared Folders/pool" UIDVALIDITY ...) UID ...ALL 1:...`)
 		has(t, e.ok("FETCH 1 FLAGS"), "* 1 FETCH...") // still selected
 	})
+	t.Run("CATENATE on another backend equals CATENATE on the same", func(t *testing.T) {
+		e, d := at(t, "erin"), direct(t, world.Be1, "erin")
+		const from = "Entw&APw-rfe"
+		e.ok("CREATE %s", from)
+		e.append(from, message("part"))
+		for _, part := range []string{`URL "/Entw%C3%BCrfe/;UID=1"`, `URL "Parts;UID=1;PARTIAL=1.3"`, `URL ";UID=1"`, `URL "/Parts/;UID=1/;PARTIAL=5"`,
+			`URL "/Parts/;UID=1/;PARTIAL=5000.2"`, "TEXT ~{3+}\r\na\x00b"} {
+			stored := func(c *client, to string) string {
+				const head = "Content-Transfer-Encoding: binary\r\n\r\nx"
+				c.ok("SELECT %s", from)
+				c.ok("APPEND %s CATENATE (TEXT {%d+}\r\n%s %s)", to, len(head), head, part)
+				c.ok("SELECT %s", to)
+				_, body, _ := strings.Cut(strings.Join(c.ok("FETCH * BODY.PEEK[]"), ""), "BODY[]")
+				return body
+			}
+			if ours, want := stored(e, pool), stored(d, from); ours != want || want == "" {
+				t.Errorf("%q: got %q, want %q", part, ours, want)
+			}
+		}
+		e.do("NO [BADURL ...", `APPEND %s CATENATE (URL "/Parts/;UID=1/;SECT=1")`, pool)
+		e.ok(`REPLACE 1 %s CATENATE (URL "/Parts/;UID=1")`, pool)
+		e.ok(`REPLACE 1 %s CATENATE (URL "/Shared%%20Folders/pool/;UID=2")`, from)
+	})
+	t.Run("searches use the session's sequence numbers and saved result", func(t *testing.T) {
+		e, d := at(t, "erin"), direct(t, world.Be1, "erin")
+		e.ok("CREATE Searched")
+		e.append("Searched", message("part"))
+		e.append("Searched", message("part"))
+		e.ok("SELECT Searched")
+		d.ok("SELECT Searched")
+		d.ok(`STORE 1 +FLAGS (\Deleted)`)
+		d.ok("CLOSE")
+		has(t, e.ok("ESEARCH 2"), `* ESEARCH (TAG "t..." MAILBOX Searched UIDVALIDITY ...) UID ALL 2`)
+		if lines := strings.Join(e.ok("ESEARCH IN (mailboxes Searched) RETURN (COUNT) DRAFT"), ""); strings.Contains(lines, "ESEARCH") {
+			t.Errorf("without a match: %s", lines)
+		}
+		if !strings.Contains(strings.Join(e.ok("CAPABILITY"), ""), "SEARCHRES") {
+			return
+		}
+		e.ok("ESEARCH RETURN (SAVE) SUBJECT {4+}\r\npart")
+		has(t, e.ok("ESEARCH IN (selected) UID $"), "* ESEARCH ... UID ALL 2")
+		e.ok("SEARCH RETURN (SAVE) DRAFT")
+		e.ok("MOVE $ %s", pool)
+	})
 	t.Run("104 108 IDLE and news", func(t *testing.T) {
 		other := direct(t, world.Be1, "erin")
 		tag, err := e.Send("IDLE")

@@ -45,12 +45,15 @@ func (s *site) testUTF8(t *testing.T) {
 		s.change(t, "CREATE INBOX.&AOQ-", "SUBSCRIBE INBOX.&AOQ-", "SUBSCRIBE INBOX.elsewhere")
 		c.ok("ENABLE %s", extension)
 		want(t, c.ok(`LIST (SUBSCRIBED) "" *`), `"INBOX.ä"`, "INBOX.elsewhere")
+		c.ok("APPEND \"INBOX.ä\" {14+}\r\nSubject: x\r\n\r\n")
+		c.ok("APPEND INBOX CATENATE (URL %q)", "/INBOX.%C3%A4/;UID=1") // which Cyrus itself does not find
 		s.change(t, "RENAME INBOX.&AOQ- "+s.folder(t, 0).name()+".old")
 		want(t, ours, "* ENABLED "+extension, "(MESSAGES 1)")
 	}
 	if strings.Contains(offered, "UTF8=ACCEPT") { // which Cyrus's own proxy could not relay
 		c.ok("ENABLE UTF8=ACCEPT")
 		c.ok("APPEND INBOX UTF8 (~{15+}\r\nSubject: é\r\n\r\n)")
+		c.ok("APPEND INBOX CATENATE (UTF8 (~{15+}\r\nSubject: é\r\n\r\n) TEXT {1+}\r\nx)")
 	}
 	if strings.Contains(offered, "URL-PARTIAL") {
 		f := s.folder(t, 1)
