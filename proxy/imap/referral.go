@@ -50,12 +50,12 @@ func (s *session) elsewhere(server mbox.Server, ext string) error {
 	}
 	s.unsynced = s.unsynced || v.barrier // what the client changes there, it finds here
 	// Cyrus: imapd_refer.
-	return no("REFERRAL imap://;AUTH=*@"+public+"/"+urlMailbox(ext), "Remote mailbox")
+	return no("REFERRAL imap://;AUTH=*@"+public+"/"+urlMailbox(ext, s.utf8()), "Remote mailbox")
 }
 
 // urlMailbox writes a mailbox's name for a URL (RFC 5092 section 3): in UTF-8, with what Cyrus escapes.
-func urlMailbox(ext string) string {
-	if text, err := mbox.DecodeUTF7(ext); err == nil {
+func urlMailbox(ext string, utf8 bool) string {
+	if text, err := mbox.DecodeUTF7(ext); err == nil && !utf8 {
 		ext = text
 	}
 	var b strings.Builder
