@@ -62,8 +62,11 @@ func TestTokensOfWrongClocks(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantRefusal(t, fmt.Sprint("ended, by ", by), joins.Join(ctx, old.Token), "expired at")
+		asked := time.Now()
 		made, err := lead.CreateToken(ctx, admin.TokenRequest{Role: "frontend"})
-		if left := time.Until(made.Expires); err != nil || left > time.Hour || left < time.Hour-time.Minute {
+		// The other clocks are read over the network, in whole milliseconds: the estimate errs by less than the call's duration
+		// and two roundings.
+		if left := time.Until(made.Expires); err != nil || left > time.Hour+time.Since(asked)+2*time.Millisecond || left < time.Hour-time.Minute {
 			t.Errorf("by %v: a token lives for %v: %v", by, left, err)
 		}
 		tok, err := other.CreateToken(ctx, admin.TokenRequest{Role: "frontend"})
