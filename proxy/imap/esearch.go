@@ -22,7 +22,7 @@ const (
 
 const onlySelected = "(selected)"
 
-// esearch executes ESEARCH (RFC 7377): each mailbox is opened read-only on a connection of its own, so
+// esearch executes ESEARCH (RFC 7377): each other mailbox is opened read-only on a connection of its own, so
 // that the client's selected mailbox is left alone.
 func (s *session) esearch(c *command) error {
 	source, criteria, err := parseSearch(c)
@@ -40,7 +40,12 @@ func (s *session) esearch(c *command) error {
 		return err
 	}
 	groups := make(map[mbox.Server][]listed)
+	withSelected := false
 	for _, item := range list {
+		if s.sel.at != nil && item.entry.Name == s.sel.name {
+			withSelected = true
+			continue
+		}
 		server := item.entry.Location.Server()
 		groups[server] = append(groups[server], item)
 	}
@@ -74,6 +79,9 @@ func (s *session) esearch(c *command) error {
 				return errMoving
 			}
 		}
+	}
+	if withSelected {
+		return s.searchSelected(c.tag, criteria)
 	}
 	return ok("Completed")
 }

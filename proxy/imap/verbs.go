@@ -130,7 +130,7 @@ func table() []verb {
 		{name: "SUBSCRIBE", phases: loggedIn, route: routeHome, idempotent: true, run: (*session).subscribe},
 		{name: "UNSUBSCRIBE", phases: loggedIn, route: routeHome, idempotent: true, run: (*session).subscribe},
 		{name: "GETMETADATA", phases: loggedIn, route: routeMany, idempotent: true, run: (*session).getMetadata, note: "Entries of the server (\"\") come from the backend of the user's INBOX."},
-		{name: "ESEARCH", phases: loggedIn, route: routeMany, idempotent: true, run: (*session).esearch, note: "Uses separate backend connections, unless only the selected mailbox is searched."},
+		{name: "ESEARCH", phases: loggedIn, route: routeMany, idempotent: true, run: (*session).esearch, note: "Uses separate backend connections for all but the selected mailbox."},
 
 		{name: "GETUSERGROUP", phases: loggedIn, route: routeHome, admin: true, run: (*session).atHome},
 		{name: "SETUSERGROUP", phases: loggedIn, route: routeHome, admin: true, run: (*session).atHome},

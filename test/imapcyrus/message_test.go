@@ -185,7 +185,7 @@ func TestMessages(t *testing.T) {
 		d.ok("SELECT Searched")
 		d.ok(`STORE 1 +FLAGS (\Deleted)`)
 		d.ok("CLOSE")
-		has(t, e.ok("ESEARCH 2"), `* ESEARCH (TAG "t..." MAILBOX Searched UIDVALIDITY ...) UID ALL 2`)
+		has(t, e.ok("ESEARCH IN (selected inboxes) 2"), `* ESEARCH (TAG "t..." MAILBOX Searched UIDVALIDITY ...) UID ALL 2`)
 		if lines := strings.Join(e.ok("ESEARCH IN (mailboxes Searched) RETURN (COUNT) DRAFT"), ""); strings.Contains(lines, "ESEARCH") {
 			t.Errorf("without a match: %s", lines)
 		}
