@@ -29,11 +29,8 @@ func (s *session) copyMessages(c *command) error {
 	if !isSequenceSet(set) {
 		return fmt.Errorf("%w: a set of messages is needed", imapwire.ErrSyntax)
 	}
-	e, err := s.resolve(ext)
+	e, err := s.findTarget(c, s.resolve, ext)
 	if err != nil {
-		return s.tryCreate(err)
-	}
-	if err := s.needMailbox(c); err != nil { // it may have detached while it waited for a hold
 		return err
 	}
 	if !s.srv.same(e.Location.Server(), s.sel.at.server) {

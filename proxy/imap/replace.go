@@ -21,11 +21,8 @@ func (s *session) replace(c *command) error {
 	if err != nil {
 		return err
 	}
-	to, err := s.look(ext)
+	to, err := s.findTarget(c, s.look, ext)
 	if err != nil {
-		return s.refuseLiteral(c, s.tryCreate(err))
-	}
-	if err := s.needMailbox(c); err != nil { // it may have detached while it waited for a hold
 		return err
 	}
 	if s.srv.same(to.Location.Server(), s.sel.at.server) && s.sel.at.caps.Has("REPLACE") {

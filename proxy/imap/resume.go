@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"regexp"
+	"slices"
 	"sync"
 	"time"
 
@@ -92,6 +94,20 @@ func (s *session) needMailbox(c *command) error {
 		case <-time.After(pause):
 		case <-s.ctx.Done():
 			return errors.Join(errClient, s.ctx.Err())
+		}
+	}
+}
+
+// findTarget looks up the mailbox to which a command of the selected state writes. The session may detach while the lookup
+// waits, and the target may move while the session resumes.
+func (s *session) findTarget(c *command, lookup func(string) (mbox.Entry, error), ext string) (mbox.Entry, error) {
+	for {
+		e, err := lookup(ext)
+		if s.noticeLoss(); err != nil || !s.sel.detached {
+			return e, s.tryCreate(err)
+		}
+		if err := s.needMailbox(c); err != nil {
+			return e, err
 		}
 	}
 }
@@ -194,10 +210,27 @@ func (s *session) reattach(c *command) error {
 		s.writeRaw(changes.report(s.enabled))
 	}
 	s.opened(sel)
+	s.gap.flagsSent = changes.changed != ""
 	if !sel.untold && !changes.relayFlags(s.enabled) {
 		return &closure{reasonBusy, "UNAVAILABLE", "Mailbox server lost"}
 	}
 	return nil
+}
+
+// silentStore matches the arguments of a STORE up to .SILENT: a set, modifiers and the operation.
+var silentStore = regexp.MustCompile(`(?i)^ \S+ (?:\([^)]*\) )?[+-]?FLAGS(\.SILENT) `)
+
+// unsilence removes .SILENT from the STORE commands that directly follow a resume. The client may have sent them before it
+// got the flags of that resume, and would take those older flags for the result.
+func (g *gap) unsilence(c *command) {
+	if g == nil || !g.flagsSent {
+		return
+	}
+	if c.name != "STORE" && c.name != "UID STORE" {
+		g.flagsSent = false
+	} else if at := silentStore.FindSubmatchIndex(c.line[c.args:]); at != nil {
+		c.line = slices.Delete(c.line, c.args+at[2], c.args+at[3])
+	}
 }
 
 // checkAccount asks whether the user may still log in. If no source can tell, the session continues, as it would have.

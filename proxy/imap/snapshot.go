@@ -142,9 +142,12 @@ func (c *conn) renewSnapshot() {
 		if !ok {
 			return imapwire.IsStatusLine(line) && !isPermanentFlags(line)
 		}
-		// Cyrus: after a STATUS of this mailbox it can have messages for which it sent no EXISTS (index_status).
+		// Cyrus: after a STATUS of this mailbox it can have messages for which it sent no EXISTS (index_status). If it has
+		// reported one of those as VANISHED, our count is below the client's. EXISTS makes all three agree.
 		if int(f.seq) > c.census.messages {
-			return true
+			c.census.messages = int(f.seq)
+			c.viewChanged(false)
+			c.s.writeRaw([]byte("* " + strconv.Itoa(int(f.seq)) + " EXISTS\r\n"))
 		}
 		if f.identified && f.seq == last+1 {
 			newest, last = append(newest[max(len(newest)+1-snapshotSize, 0):], f.messageID), f.seq
@@ -169,7 +172,8 @@ func (c *conn) renewSnapshot() {
 			store()
 		}
 	}
-	if before.count > 0 && c.run(x, "FETCH "+strconv.Itoa(int(last+1))+":* (UID EMAILID)") != nil {
+	empty := before.count == 0 && (before.removals == 0 || c.enabled&qresync == 0) // after VANISHED the count is not certain
+	if !empty && c.run(x, "FETCH "+strconv.Itoa(int(last+1))+":* (UID EMAILID)") != nil {
 		return
 	}
 	c.mu.Lock()
