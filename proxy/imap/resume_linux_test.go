@@ -1,7 +1,6 @@
 package imap
 
 import (
-	"fmt"
 	"testing"
 	"time"
 )
@@ -13,12 +12,8 @@ func TestParkedAfterSnapshot(t *testing.T) {
 	b1.mu.Lock()
 	b1.caps += " OBJECTID"
 	b1.mu.Unlock()
-	var identities string
-	for n := 1; n <= 7; n++ {
-		identities += fmt.Sprintf(`* %d FETCH (UID %[1]d EMAILID (M%[1]d))\n`, n)
-	}
 	b1.fail("SELECT", emptyMailbox)
-	b1.fail("FETCH", identities+"TAG OK done")
+	b1.fail("FETCH", identities(7))
 	d := r.rest("A", "idling")
 	d.expect("* 7 EXISTS") // which the stub says again when IDLE is renewed
 	r.asleep()

@@ -1,6 +1,8 @@
 package imap
 
 import (
+	"cmp"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -15,24 +17,29 @@ import (
 
 const emptyMailbox = `* 0 EXISTS\n* OK [UIDVALIDITY 7] ok\n* OK [UIDNEXT 1] ok\n* OK [HIGHESTMODSEQ 1] ok\nTAG OK [READ-WRITE] done`
 
-// detached runs a test with a session that has lost the backend of its empty INBOX.
-func detached(t *testing.T, test func(t *testing.T, r *rig, d *dialogue, fences *atomic.Int64)) {
-	fences := new(atomic.Int64)
-	inVirtualTime(t, rigOptions{config: []func(*Config){func(c *Config) {
-		c.ResumeFor = 5 * time.Minute
-		c.LastFence = func(mbox.Server) (int64, bool) { return fences.Load(), false }
-	}}}, func(t *testing.T, r *rig) {
+// attached runs a test with a session that has selected its empty INBOX, and could resume.
+func attached(t *testing.T, configure func(*Config), test func(t *testing.T, r *rig, d *dialogue)) {
+	inVirtualTime(t, rigOptions{config: []func(*Config){func(c *Config) { c.ResumeFor = 5 * time.Minute }, configure}}, func(t *testing.T, r *rig) {
 		b1 := r.stubs["b1"]
-		b1.mu.Lock()
-		b1.caps += " OBJECTID"
-		b1.mu.Unlock()
+		b1.change(func(b *stub) { b.caps += " OBJECTID" })
+		r.learnCapabilities()
 		d := r.login("A", "alice")
 		b1.fail("SELECT", emptyMailbox)
 		d.send("s SELECT INBOX")
 		d.until("s")
-		b1.stop()
-		synctest.Wait()
 		b1.fail("SELECT", emptyMailbox)
+		test(t, r, d)
+	})
+}
+
+// detached is attached after the backend has stopped.
+func detached(t *testing.T, test func(t *testing.T, r *rig, d *dialogue, fences *atomic.Int64)) {
+	fences := new(atomic.Int64)
+	attached(t, func(c *Config) {
+		c.LastFence = func(mbox.Server) (int64, bool) { return fences.Load(), false }
+	}, func(t *testing.T, r *rig, d *dialogue) {
+		r.stubs["b1"].stop()
+		synctest.Wait()
 		test(t, r, d, fences)
 	})
 }
@@ -91,4 +98,93 @@ func TestAppendFollowsResume(t *testing.T) {
 			t.Errorf("%sthe new backend lacks the message after %q", safety.If(strings.HasPrefix(got[len(got)-1], "a OK")), got)
 		}
 	})
+}
+
+// So does a COPY or REPLACE whose session has detached during the lookup of its target.
+func TestTargetFollowsResume(t *testing.T) {
+	for _, command := range []string{"UID COPY 1 Work", "UID REPLACE 1 Work {2+}\r\nhi"} {
+		attached(t, func(*Config) {}, func(t *testing.T, r *rig, d *dialogue) {
+			const work, acl = "user.alice.Work", "alice\tlrswipkxtecda\t"
+			b1 := r.stubs["b1"]
+			r.dir.put(mbox.Entry{Name: work, Location: "b1!default", State: mbox.Reserved, Transfer: true})
+			d.send("c " + command)
+			synctest.Wait()
+			b1.stop()
+			synctest.Wait()
+			r.dir.set(work, "b2!default", acl)
+			synctest.Wait()
+			r.dir.set(work, "b1!default", acl)
+			b1.change(func(b *stub) { b.caps += " REPLACE" })
+			b1.fail("UID_FETCH", "TAG NO this starts a copy to another backend")
+			b1.fail("UID_COPY", "TAG OK here")
+			b1.fail("UID_REPLACE", "TAG OK here")
+			b1.start()
+			d.expect("c OK here")
+		})
+	}
+}
+
+func TestIdleRetriesEverySecond(t *testing.T) {
+	detached(t, func(t *testing.T, r *rig, d *dialogue, _ *atomic.Int64) {
+		r.dir.put(mbox.Entry{Name: "user.alice", Location: "b1!default", State: mbox.Reserved, Transfer: true}) // each attempt takes a barrier
+		d.send("i IDLE")
+		d.expect("+ idling")
+		before := r.dir.count()
+		time.Sleep(200 * time.Second)
+		if n := r.dir.count() - before; n < 170 || n > 240 {
+			t.Errorf("%d attempts in 200 s", n)
+		}
+		takes(t, atOnce, atOnce, "DONE", func() {
+			d.send("DONE")
+			d.expect("i OK ...")
+		})
+	})
+}
+
+// identities is the response to a snapshot's FETCH.
+func identities(messages int) (text string) {
+	for n := 1; n <= messages; n++ {
+		text += fmt.Sprintf(`* %d FETCH (UID %[1]d EMAILID (M%[1]d))\n`, n)
+	}
+	return text + "TAG OK done"
+}
+
+// VANISHED for a message that had no EXISTS must not make the snapshot omit one that the client has.
+func TestSnapshotCorrectsCount(t *testing.T) {
+	for _, messages := range []int{1, 3} {
+		attached(t, func(*Config) {}, func(_ *testing.T, r *rig, d *dialogue) {
+			b1 := r.stubs["b1"]
+			d.do("ENABLE QRESYNC")
+			b1.fail("NOOP", fmt.Sprintf(`* %d EXISTS\n* VANISHED 9\nTAG OK done`, messages))
+			b1.fail("FETCH", identities(messages))
+			d.do("NOOP")
+			time.Sleep(2 * snapshotAfter)
+			d.do("CHECK")
+			b1.stop()
+			synctest.Wait()
+			b1.change(func(b *stub) {
+				b.faults["SELECT"] = []string{strings.Replace(emptyMailbox, "UIDNEXT 1", "UIDNEXT 10", 1)}
+			})
+			b1.start()
+			d.send("n NOOP")
+			d.expect("* VANISHED " + formatSet([]uint32{1, 2, 3}[:messages]))
+		})
+	}
+}
+
+func TestSilentStoreAfterResume(t *testing.T) {
+	g := &gap{flagsSent: true}
+	for _, step := range [][2]string{
+		{"a STORE 1 +FLAGS.SILENT (flags.silent)", "a STORE 1 +FLAGS (flags.silent)"},
+		{"a uid store 1:3 (UNCHANGEDSINCE 5) flags.silent x", "a uid store 1:3 (UNCHANGEDSINCE 5) flags x"},
+		{"a STORE 1 -FLAGS flags.silent x"},
+		{`a STORE 1 ANNOTATION (/comment (value.priv " FLAGS.SILENT "))`},
+		{"a NOOP"},
+		{"a STORE 1 +FLAGS.SILENT (x)"},
+	} {
+		c, err := parseCommand([]byte(step[0]))
+		if g.unsilence(c); err != nil || string(c.line) != cmp.Or(step[1], step[0]) {
+			t.Errorf("%s became %s (%v)", step[0], c.line, err)
+		}
+	}
 }

@@ -254,8 +254,12 @@ func (s *session) awaitLine(until time.Time) ([]byte, error) {
 		return nil, errNudged
 	}
 	if s.phase != fresh { // before login one deadline holds for everything
-		// Up to a second late, so that not every command has to set it.
-		if slack := s.srv.slack(); until.After(s.deadline) || s.deadline.Sub(until) > slack {
+		// Up to a second late, so that not every command has to set it. That would double the pause between attempts to resume.
+		slack := s.srv.slack()
+		if s.sel.detached {
+			slack = 0
+		}
+		if until.After(s.deadline) || s.deadline.Sub(until) > slack {
 			s.deadline = until.Add(slack)
 			s.clear.SetReadDeadline(s.deadline)
 		}
