@@ -200,7 +200,7 @@ func (c *conn) serves() bool {
 			if err == nil {
 				so.Net.SetDeadline(time.Now().Add(s.cfg.Limits.BackendReply))
 				_, err = so.Examine(string(name))
-				so.Net.Close()
+				so.Logout()
 			}
 			saw.there = err == nil
 			return saw, nil
