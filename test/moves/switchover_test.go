@@ -145,6 +145,7 @@ func TestSwitchover(t *testing.T) {
 	s.wantOnlyActive(t)
 	s.as(t, s.be2, "cyrus", "LOCALDELETE user.gone")
 
+	s.deliver(t, "kim", "known", 250) // so that the session has a message to compare at the replica
 	idle, err := imapline.Login(s.Addr("f1", "imap"), "kim", "labpass")
 	noError(t, err)
 	defer idle.Close()
@@ -159,8 +160,8 @@ func TestSwitchover(t *testing.T) {
 	noError(t, json.Unmarshal([]byte(s.ctl(t, s.command("--yes", "-o", "json")...)), &report))
 	s.finish(t, report.Job)
 	s.deliver(t, "kim", "pushed", 250)
-	for line := ""; !strings.Contains(line, "1 EXISTS"); {
-		if line, err = idle.Line(pairPatience); err != nil || strings.Contains(line, "BYE") {
+	for line := ""; !strings.Contains(line, "2 EXISTS"); {
+		if line, err = idle.Line(pairPatience); err != nil || strings.Contains(line, "BYE") || strings.Contains(line, "EXPUNGE") {
 			t.Fatalf("IDLE after the switchover: %q, %v", line, err)
 		}
 	}

@@ -36,6 +36,7 @@ type client struct {
 	out  io.Writer
 
 	view               []message
+	expunged           []int // UIDs
 	condstore, qresync bool
 	pending            []string // the commands that await their tagged response, with tags
 	tags               int
@@ -200,7 +201,7 @@ func (c *client) apply(line string) error {
 	case words[1] == "BYE":
 		c.bye = line
 	case strings.Contains(line, "[CLOSED]"):
-		c.view = nil
+		c.view, c.expunged = nil, nil
 	case strings.Contains(line, "EMAILID"), words[1] == "ESEARCH" && !strings.Contains(strings.Join(c.pending, ""), "SEARCH"),
 		!opening && (strings.Contains(line, "[UIDVALIDITY") || strings.Contains(line, "[UIDNEXT")):
 		return errors.New("the client has not asked for it")
@@ -218,6 +219,7 @@ func (c *client) apply(line string) error {
 		if c.qresync || !mayExpunge || n < 1 || n > len(c.view) {
 			return errors.New("EXPUNGE is not allowed")
 		}
+		c.expunged = append(c.expunged, c.view[n-1].uid)
 		c.view = slices.Delete(c.view, n-1, n)
 	case words[2] == "FETCH":
 		if n < 1 || n > len(c.view) || strings.Contains(line, "MODSEQ") && !c.condstore {
@@ -265,7 +267,7 @@ func (c *client) vanish(set string) error {
 		if i < 0 {
 			return fmt.Errorf("UID %d is unknown", uid)
 		}
-		c.view = slices.Delete(c.view, i, i+1)
+		c.view, c.expunged = slices.Delete(c.view, i, i+1), append(c.expunged, uid)
 	}
 	return nil
 }
@@ -292,6 +294,9 @@ func (c *client) verify(truth []message) {
 	c.t.Helper()
 	if c.ok("NOOP"); !c.agrees(truth) {
 		c.t.Fatalf("after %q the view is\n%v, want\n%v", c.seen, c.view, truth)
+	}
+	if slices.ContainsFunc(truth, func(m message) bool { return slices.Contains(c.expunged, m.uid) }) {
+		c.t.Fatalf("UIDs %v were reported as expunged, but the backend has %v", c.expunged, truth)
 	}
 	if len(truth) > 0 {
 		c.ok("FETCH 1:* (UID FLAGS)")

@@ -152,7 +152,7 @@ func (s *site) awaitDetached(t testing.TB, folders ...*folder) {
 		check(t, err)
 		for _, session := range list.Sessions {
 			for _, f := range folders {
-				if session.Mailbox == f.name() && !session.Detached && session.Command != "IDLE" {
+				if strings.Contains(session.Mailbox, f.base) && !session.Detached && session.Command != "IDLE" {
 					return false
 				}
 			}

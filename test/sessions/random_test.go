@@ -57,7 +57,11 @@ func (s *site) testRandom(t *testing.T) {
 		if kind >= 2 {
 			s.move(t)
 		} else {
-			s.cut(t)
+			interrupt := s.cut
+			if harness.IsLong() {
+				interrupt = []func(testing.TB){s.cut, s.restart, s.crash}[r.IntN(3)]
+			}
+			interrupt(t)
 			s.awaitDetached(t, folders...)
 			c := s.login(t, owner) // refused reconnections may have opened the circuit breaker
 			until(t, "the backend", func() bool { return strings.HasPrefix(c.do("STATUS INBOX (MESSAGES)"), "OK") })

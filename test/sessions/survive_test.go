@@ -51,10 +51,11 @@ func (s *site) play(t *testing.T, interrupt func(testing.TB), list []scenario) {
 	s.barred.Store(false)
 	for i, sc := range list {
 		t.Run(sc.name, func(t *testing.T) {
-			if clients[i] != nil {
-				clients[i].t = t
-				sc.after(t, folders[i], clients[i])
+			if clients[i] == nil {
+				t.Skip("this release lacks the extension")
 			}
+			clients[i].t = t
+			sc.after(t, folders[i], clients[i])
 		})
 	}
 }
@@ -145,6 +146,13 @@ func (s *site) testSurvival(t *testing.T, interrupt func(testing.TB)) {
 			c.view = f.truth(t)
 			return c
 		}, during: func(f *folder, t testing.TB) { f.expunge(t, "1,6") }, after: pushed},
+		{name: "2 IDLE that was told of the first message's expunge", before: func(t *testing.T, f *folder) *client {
+			c := s.selects(t, f)
+			f.expunge(t, "1")
+			c.idle() // the frontend checks on a second connection that the mailbox has not left
+			c.await(f.truth(t))
+			return c
+		}, after: pushed},
 		{name: "3 quiet session", before: func(t *testing.T, f *folder) *client {
 			c := s.selects(t, f)
 			f.expunge(t, "5")
@@ -163,11 +171,11 @@ func (s *site) testSurvival(t *testing.T, interrupt func(testing.TB)) {
 			verified(t, f, c)
 		}},
 		{name: "4 by number", during: func(f *folder, t testing.TB) { f.add(t, 1) }, after: func(t *testing.T, f *folder, c *client) {
-			c.ok(`STORE 3 +FLAGS.SILENT (meant)`)
-			if c.view[2].flags = "meant"; f.truth(t)[2] != c.view[2] {
-				t.Errorf("%v", f.truth(t))
-			}
+			c.view[2].flags, c.view[3].flags = "meant", "too" // a client that uses SILENT has changed its own copy
+			c.send(`STORE 3 +FLAGS.SILENT (meant)`, `UID STORE 4 flags.silent (too)`)
+			want(t, c.result()+c.result(), "OK", "no NO", "no BAD")
 			verified(t, f, c)
+			want(t, fmt.Sprint(c.view), "{3 meant} {4 too}")
 		}},
 		{name: "5 by number after an expunge", after: func(t *testing.T, f *folder, c *client) {
 			c.send(`STORE 3 +FLAGS (meant)`)
@@ -198,6 +206,12 @@ func (s *site) testSurvival(t *testing.T, interrupt func(testing.TB)) {
 		{name: "7 8 large folder with CONDSTORE", messages: 300, before: enabled("CONDSTORE"), during: flagOldest, after: onlyChanged},
 		{name: "7 empty folder", messages: -1, before: s.idles, during: func(f *folder, t testing.TB) { f.add(t, 2) }, after: pushed},
 		{name: "7 emptied folder", before: s.idles, during: func(f *folder, t testing.TB) { f.expunge(t, "1:5") }, after: pushed},
+		{name: "7 folder emptied earlier, with QRESYNC", before: func(t *testing.T, f *folder) *client {
+			c := enabled("QRESYNC")(t, f)
+			f.expunge(t, "1:5")
+			verified(t, f, c)
+			return c
+		}, during: func(f *folder, t testing.TB) { f.add(t, 2) }, after: verified},
 		{name: "7 shared folder", before: func(t *testing.T, f *folder) *client { return s.login(t, "reader").open("SELECT", f.shared()) },
 			during: func(f *folder, t testing.TB) {
 				f.churn(t)
