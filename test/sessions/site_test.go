@@ -125,7 +125,8 @@ func (s *site) observe(node int, l dialogue.Line) dialogue.Fate {
 	tag, text, _ := strings.Cut(l.Text, " ")
 	switch {
 	case l.Client && (strings.HasPrefix(text, "SELECT ") || strings.HasPrefix(text, "EXAMINE ")):
-		if *k = (link{selected: text}); s.barred.Load() {
+		// EXAMINE passes: the frontend uses it to confirm an expunge, and closes a stale session if that fails.
+		if *k = (link{selected: text}); s.barred.Load() && strings.HasPrefix(text, "SELECT ") {
 			return dialogue.CutBefore
 		}
 	case l.Client && strings.HasSuffix(text, ":* (UID EMAILID)"):
