@@ -6,6 +6,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"slices"
 )
 
 const (
@@ -71,6 +72,7 @@ func (b *blockWriter) write(p []byte) {
 type blockReader struct {
 	r    *bufio.Reader
 	buf  []byte // of the open section: read and verified, not yet taken
+	room []byte // the array of buf, reused for each block
 	more bool   // the open section may have further blocks
 	open section
 	rows [lastSection + 1]uint64
@@ -147,10 +149,8 @@ func (b *blockReader) block() error {
 		return err
 	}
 	have := len(b.buf)
-	if cap(b.buf) < have+int(n) {
-		b.buf = append(make([]byte, 0, have+blockSize), b.buf...)
-	}
-	b.buf = b.buf[:have+int(n)]
+	b.room = slices.Grow(append(b.room[:0], b.buf...), int(n))
+	b.buf = b.room[:have+int(n)]
 	if err := b.full(b.buf[have:]); err != nil {
 		return err
 	}

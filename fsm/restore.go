@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"bufio"
+	"cmp"
 	"io"
 
 	"github.com/klauspost/compress/zstd"
@@ -146,8 +147,7 @@ func (l *loader) load() error {
 		return err
 	}
 	l.mail = newMailboxLoader(&l.m.mail)
-	err = l.sections()
-	if l.mail.finish(); err != nil {
+	if err := cmp.Or(l.sections(), l.mail.finish()); err != nil {
 		return err
 	}
 	if err := l.b.end(); err != nil {

@@ -3,6 +3,7 @@ package fsm
 import (
 	"crypto/subtle"
 	"strings"
+	"sync"
 
 	"murder/internal/mbox"
 )
@@ -11,30 +12,34 @@ const (
 	// nameChunk is the size of the allocations that hold a snapshot's names. The garbage collector then has a hundredth of the
 	// objects to trace. A chunk stays until all its names are deleted.
 	nameChunk = 4 << 10
-	// hashBatch is how many mailboxes are handed over for hashing at a time.
-	hashBatch = 4096
+	// loadBatch is how many mailboxes pass from one stage to the next at a time.
+	loadBatch = 4096
 )
 
-// mailboxLoader fills an empty mailmap with the rows of a snapshot. A node serves nobody until that is done, so the hashing
-// runs on a second processor.
+// mailboxLoader fills an empty mailmap with the rows of a snapshot. A node serves nobody until that is done, so decoding,
+// inserting and hashing run in parallel. Nothing else may use the tree before finish returns.
 type mailboxLoader struct {
 	m      *mailmap
 	before item // of which the next takes its prefix
 	shapes []*shared
 	names  strings.Builder
 
-	batch      []item
-	full, free chan []item
-	hashed     chan Digest
+	batch         []item
+	decoded, free chan []item
+	stages        sync.WaitGroup
+	duplicate     bool   // the result of insert
+	sum           Digest // the result of hash
 }
 
 func newMailboxLoader(m *mailmap) *mailboxLoader {
-	const batches = 4
-	l := &mailboxLoader{m: m, full: make(chan []item, batches), free: make(chan []item, batches), hashed: make(chan Digest)}
+	const batches = 32
+	l := &mailboxLoader{m: m, decoded: make(chan []item, batches), free: make(chan []item, batches)}
 	for range batches - 1 {
 		l.free <- nil
 	}
-	go l.hash()
+	inserted := make(chan []item, batches)
+	l.stages.Go(func() { l.insert(inserted) })
+	l.stages.Go(func() { l.hash(inserted) })
 	return l
 }
 
@@ -57,32 +62,46 @@ func (l *mailboxLoader) add(r *reader) bool {
 	l.names.Write(rest)
 	l.before = item{name: mbox.Name(l.names.String()[start:]), index: index, shared: l.shapes[id]}
 	l.before.use()
-	if _, twice := l.m.tree.Load(l.before); twice {
-		return false
-	}
-	if l.batch = append(l.batch, l.before); len(l.batch) == hashBatch {
-		l.full <- l.batch
+	if l.batch = append(l.batch, l.before); len(l.batch) == loadBatch {
+		l.decoded <- l.batch
 		l.batch = <-l.free
 	}
 	return true
 }
 
-func (l *mailboxLoader) hash() {
+func (l *mailboxLoader) insert(inserted chan<- []item) {
+	tree := l.m.tree
+	for batch := range l.decoded {
+		for _, it := range batch {
+			if _, twice := tree.Load(it); twice {
+				l.duplicate = true
+			}
+		}
+		inserted <- batch
+	}
+	close(inserted)
+	l.m.compact()
+}
+
+func (l *mailboxLoader) hash(inserted <-chan []item) {
 	var d digester
-	for batch := range l.full {
+	for batch := range inserted {
 		for _, it := range batch {
 			toggle(&d, sectionMailboxes, appendItem, it)
 		}
 		l.free <- batch[:0]
 	}
-	l.hashed <- d.Digest
+	l.sum = d.Digest
 }
 
-// finish adds the mailboxes to the digest. It must be called, also after an error.
-func (l *mailboxLoader) finish() {
-	l.full <- l.batch
-	close(l.full)
-	l.m.compact()
-	sum := <-l.hashed
-	subtle.XORBytes(l.m.digest.Digest[:], l.m.digest.Digest[:], sum[:])
+// finish completes the tree and adds the mailboxes to the digest. It must be called, also after an error.
+func (l *mailboxLoader) finish() error {
+	l.decoded <- l.batch
+	close(l.decoded)
+	l.stages.Wait()
+	subtle.XORBytes(l.m.digest.Digest[:], l.m.digest.Digest[:], l.sum[:])
+	if l.duplicate {
+		return corrupt("snapshot has a mailbox twice")
+	}
+	return nil
 }
