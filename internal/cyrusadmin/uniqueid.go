@@ -45,19 +45,15 @@ func (c *Client) IDs(ctx context.Context, each func(name mbox.Extern, id string)
 			return fmt.Errorf("the backend has more than %d mailboxes", maxMailboxes)
 		}
 		return readSyncResponse(in, r, func(_ string, d *dlist) error {
-			name, id, err := readMailboxID(d)
+			var name mbox.Extern
+			var id string
+			err := cmp.Or(str(d, &name), d.expect("(MAILBOXID"), d.expect("("), str(d, &id))
 			if err == nil {
 				each(name, id)
 			}
 			return err
 		})
 	})
-}
-
-// readMailboxID parses the arguments of a STATUS response that has only MAILBOXID.
-func readMailboxID(d *dlist) (name mbox.Extern, id string, err error) {
-	err = cmp.Or(str(d, &name), d.expect("(MAILBOXID"), d.expect("("), str(d, &id))
-	return name, id, err
 }
 
 // FoldersByID returns the states of the mailboxes that the backend has under those unique IDs. Before Cyrus 3.6 that takes a listing,

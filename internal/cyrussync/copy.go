@@ -96,16 +96,15 @@ func (p *Pair) CheckUnshared(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	index := p.Index
+	if deletes { // a write to the original hides a duplicate that is newer than the listing
+		index = nil
+	}
 	folders := make([]cyrusadmin.Folder, 0, len(p.sourceHad))
 	for id, name := range p.sourceHad {
 		folders = append(folders, cyrusadmin.Folder{Name: name, UniqueID: id})
 	}
-	if !deletes {
-		err = p.checkUnshared(ctx, p.Index, folders)
-	} else if !p.provesUnshared(ctx, folders) { // a write to the original hides a duplicate that is newer than the listing
-		err = p.checkUnshared(ctx, nil, folders)
-	}
-	if err == nil {
+	if err = p.checkUnshared(ctx, index, folders); err == nil {
 		p.unshared = byUniqueID(folders)
 	}
 	return err

@@ -27,9 +27,6 @@ type Map interface {
 	Names(root mbox.Name) []mbox.Name
 	// Place returns the root under which a name moves, and the backend that has it, if any.
 	Place(mbox.Name) (root mbox.Name, at mbox.Server)
-	// Applied returns the log index of the map, and Written that of a record's last change, or 0 without a record.
-	Applied() uint64
-	Written(mbox.Name) uint64
 }
 
 // Index finds a user's folders on a large backend without listing it each time. An administrator's LIST reads all mailboxes
@@ -53,7 +50,6 @@ type indexed struct {
 // listing is what a backend had at one time. It does not change.
 type listing struct {
 	taken    time.Time
-	applied  uint64 // Map.Applied at that time
 	address  string
 	unmapped map[mbox.Name][]mbox.Name // by root; nil if there are too many
 	seed     maphash.Seed
@@ -116,7 +112,7 @@ func (x *Index) list(ctx context.Context, c *cyrusadmin.Client) (*listing, error
 	if err != nil {
 		return nil, err
 	}
-	l := &listing{taken: time.Now(), applied: x.Map.Applied(), address: address(c), unmapped: map[mbox.Name][]mbox.Name{}, seed: maphash.MakeSeed()}
+	l := &listing{taken: time.Now(), address: address(c), unmapped: map[mbox.Name][]mbox.Name{}, seed: maphash.MakeSeed()}
 	unmapped := 0
 	err = c.IDs(ctx, func(ext mbox.Extern, id string) {
 		l.ids = append(l.ids, hashedID{maphash.String(l.seed, id), maphash.String(l.seed, string(ext))})
@@ -165,8 +161,10 @@ func (x *Index) sharing(ctx context.Context, c *cyrusadmin.Client, folders []cyr
 	if err != nil {
 		return "", "", err
 	}
-	if same, err := l.stillAlone(ctx, c, naming, folders, exist); same || err != nil {
-		return "", "", err
+	if l != nil && !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return !l.alone(f.UniqueID, naming.External(f.Name), exist) }) {
+		if same, err := stillOwnIDs(ctx, c, folders, exist); same || err != nil {
+			return "", "", err
+		}
 	}
 	byID, listed := byUniqueID(folders), map[string]mbox.Extern{}
 	err = c.IDs(ctx, func(name mbox.Extern, id string) {
@@ -184,45 +182,6 @@ func (x *Index) sharing(ctx context.Context, c *cyrusadmin.Client, folders []cyr
 		listed[id] = name
 	})
 	return other, with, err
-}
-
-// stillAlone reports whether no other name had one of the folders' IDs, or was the last to be written with it since. l may be nil.
-func (l *listing) stillAlone(ctx context.Context, c *cyrusadmin.Client, naming cyrusadmin.Naming, folders []cyrusadmin.Folder, exist bool) (bool, error) {
-	if l == nil || slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return !l.alone(f.UniqueID, naming.External(f.Name), exist) }) {
-		return false, nil
-	}
-	return stillOwnIDs(ctx, c, folders, exist)
-}
-
-// provesUnshared reports whether the source's folders have no duplicates, without listing it again. Unlike stillAlone, it detects
-// a new duplicate whose original was written after it. In any doubt, and after any error, it reports false.
-func (p *Pair) provesUnshared(ctx context.Context, folders []cyrusadmin.Folder) bool {
-	if !p.Source.HasPreviousNames() {
-		return false
-	}
-	l, err := p.Index.recent(ctx, p.Source, time.Time{})
-	if l == nil || err != nil {
-		return false
-	}
-	naming, err := p.Source.Naming(ctx)
-	if err != nil {
-		return false
-	}
-	if same, err := l.stillAlone(ctx, p.Source, naming, folders, true); !same || err != nil {
-		return false
-	}
-	c, err := p.Dialer.Dial(ctx, server(p.Source))
-	if err != nil {
-		return false
-	}
-	previous, err := c.PreviousNames(ctx, p.root)
-	return err == nil && !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool {
-		if previous[f.UniqueID] != cyrusadmin.RenamedWithin {
-			return previous[f.UniqueID] != cyrusadmin.NeverRenamed
-		}
-		written := p.Index.Map.Written(f.Name) // a rename since the listing would hide a duplicate's name
-		return written == 0 || written > l.applied
-	})
 }
 
 // alone reports whether no other name had the ID. If the mailbox exists, it must have been listed too.

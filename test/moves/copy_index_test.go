@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"murder/fsm"
-	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 	"murder/test/cyrus"
@@ -24,16 +23,6 @@ type fixedMap struct {
 }
 
 func (fixedMap) Large(mbox.Server) bool { return true }
-
-func (fixedMap) Applied() uint64 { return 1 }
-
-// Written says that the names in the map are older than any listing, and all others newer.
-func (m fixedMap) Written(name mbox.Name) uint64 {
-	if m.names[name] {
-		return 1
-	}
-	return 2
-}
 
 func (m fixedMap) Names(root mbox.Name) (names []mbox.Name) {
 	for name := range m.names {
@@ -153,51 +142,6 @@ func (s *copySite) testNewerThanIndex(t *testing.T) {
 	}
 	if !errors.Is(err, cyrussync.ErrSharedFiles) {
 		t.Errorf("a duplicate whose original was written last: %v", err)
-	}
-}
-
-// From Cyrus 3.10 on, the name history replaces a listing per move. No sequence of writes may hide a duplicate from it.
-func (s *copySite) testPreviousNames(t *testing.T) {
-	if !cyrus.AtLeast(t, 3, 10) {
-		t.Skip("needs IMAP4rev2")
-	}
-	const twin, touch = "CREATE twin-$u (MAILBOXID $id)", "SETACL user.$u.f bob lr"
-	cases := []struct {
-		user          string
-		before, after []string // the listing
-		previous      cyrusadmin.PreviousName
-		want          error
-	}{
-		{"hist-plain", nil, []string{touch}, cyrusadmin.NeverRenamed, nil},
-		{"hist-renamed", []string{"RENAME user.$u.f user.$u.&AOQ-", "RENAME user.$u.&AOQ- user.$u.&APY-"}, nil, cyrusadmin.RenamedWithin, nil},
-		{"hist-deleted", []string{"SETACL user.$u.f cyrus lx", "DELETE user.$u.f"}, nil, cyrusadmin.RenamedWithin, nil},
-		{"hist-hidden", nil, []string{twin, touch}, cyrusadmin.MaybeDuplicate, cyrussync.ErrSharedFiles},
-		{"hist-similar", nil, []string{"CREATE user.$u2 (MAILBOXID $id)", touch}, cyrusadmin.MaybeDuplicate, cyrussync.ErrSharedFiles},
-		{"hist-back", nil, []string{twin, "RENAME user.$u.f user.$u.g", "RENAME user.$u.g user.$u.f"}, cyrusadmin.RenamedWithin, cyrussync.ErrSharedFiles},
-	}
-	id := func(user string) string { return (strings.ReplaceAll(user, "-", "") + strings.Repeat("0", 24))[:24] }
-	run := func(user string, commands ...string) {
-		for _, command := range commands {
-			s.run(t, s.be1, "cyrus", strings.NewReplacer("$u", user, "$id", id(user)).Replace(command))
-		}
-	}
-	for _, c := range cases {
-		run(c.user, "CREATE user.$u", "CREATE user.$u.f (MAILBOXID $id)")
-		run(c.user, c.before...)
-	}
-	p, m := s.indexed(t, "user.hist-renamed.&APY-", "user.hist-hidden.f", "user.hist-similar.f")
-	p.Index = &cyrussync.Index{Map: slowMap{m}}
-	for _, c := range cases {
-		root := mbox.Name("user." + c.user)
-		noError(t, p.Prepare(t.Context(), root))
-		run(c.user, c.after...)
-		if err := p.CheckUnshared(t.Context()); !errors.Is(err, c.want) {
-			t.Errorf("%s: %v, want %v", c.user, err, c.want)
-		}
-		previous, err := s.open(t, s.be1, s.be2).Source.PreviousNames(t.Context(), root)
-		if err != nil || previous[id(c.user)] != c.previous {
-			t.Errorf("%s: %v, %v, want %v", c.user, previous, err, c.previous)
-		}
 	}
 }
 

@@ -39,7 +39,6 @@ func TestCopier(t *testing.T) {
 	t.Run("with an index", s.testIndexedMove)
 	t.Run("refusals with an index", s.testIndexedRefusals)
 	t.Run("newer than the index", s.testNewerThanIndex)
-	t.Run("name history", s.testPreviousNames)
 	s.wantNoCrash(t)
 }
 

@@ -23,10 +23,3 @@ func (m indexMap) Place(name mbox.Name) (root mbox.Name, at mbox.Server) {
 	e, _ := m.s.host.State().Get(name)
 	return fsm.MoveRoot(name), e.Location.Server()
 }
-
-func (m indexMap) Applied() uint64 { return m.s.host.State().Index() }
-
-func (m indexMap) Written(name mbox.Name) uint64 {
-	e, _ := m.s.host.State().Get(name)
-	return e.Index
-}
