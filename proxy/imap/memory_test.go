@@ -169,3 +169,10 @@ func (m *memory) set(name mbox.Name, at mbox.Location, acl mbox.ACL) {
 	defer m.mu.Unlock()
 	m.put(mbox.Entry{Name: name, Location: at, ACL: acl, State: mbox.Active})
 }
+
+// deactivate marks a mailbox as being moved.
+func (m *memory) deactivate(name mbox.Name, at mbox.Location) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.put(mbox.Entry{Name: name, Location: at, State: mbox.Reserved, Transfer: true})
+}

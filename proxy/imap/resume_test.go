@@ -106,7 +106,7 @@ func TestTargetFollowsResume(t *testing.T) {
 		attached(t, func(*Config) {}, func(t *testing.T, r *rig, d *dialogue) {
 			const work, acl = "user.alice.Work", "alice\tlrswipkxtecda\t"
 			b1 := r.stubs["b1"]
-			r.dir.put(mbox.Entry{Name: work, Location: "b1!default", State: mbox.Reserved, Transfer: true})
+			r.dir.deactivate(work, "b1!default")
 			d.send("c " + command)
 			synctest.Wait()
 			b1.stop()
@@ -126,7 +126,7 @@ func TestTargetFollowsResume(t *testing.T) {
 
 func TestIdleRetriesEverySecond(t *testing.T) {
 	detached(t, func(t *testing.T, r *rig, d *dialogue, _ *atomic.Int64) {
-		r.dir.put(mbox.Entry{Name: "user.alice", Location: "b1!default", State: mbox.Reserved, Transfer: true}) // each attempt takes a barrier
+		r.dir.deactivate("user.alice", "b1!default") // each attempt takes a barrier
 		d.send("i IDLE")
 		d.expect("+ idling")
 		before := r.dir.count()
