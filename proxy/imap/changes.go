@@ -55,7 +55,7 @@ func (s *session) findChanges(e mbox.Entry) (_ *changes, err error) {
 		}
 	}()
 	if !b.canResume() {
-		return nil, &closure{reasonUnsupported, "UNAVAILABLE", "Mailbox moved, reconnect"}
+		return nil, &closure{reasonUnsupported, "UNAVAILABLE", "Mailbox server has changed, reconnect"}
 	}
 	if err := s.checkAccount(); err != nil {
 		return nil, err

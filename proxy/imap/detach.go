@@ -68,11 +68,10 @@ var (
 
 // gap is the state of a session that has detached at least once. It is the driver's.
 type gap struct {
-	planned   bool        // it left its backend, and did not lose it
-	flagsSent bool        // the resume has sent flags, and only STORE has been relayed since
-	failing   time.Time   // the first failed attempt to resume; zero if there was none
-	losses    []time.Time // within lossWindow
-	stations  []station   // the backends that have had the mailbox since the session detached
+	planned  bool        // it left its backend, and did not lose it
+	failing  time.Time   // the first failed attempt to resume; zero if there was none
+	losses   []time.Time // within lossWindow
+	stations []station   // the backends that have had the mailbox since the session detached
 }
 
 // station is a backend, with the value of Config.LastFence when the mailbox was first seen there.

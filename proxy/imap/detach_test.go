@@ -1,6 +1,7 @@
 package imap
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"sync/atomic"
@@ -32,14 +33,17 @@ func TestResumeConditions(t *testing.T) {
 		locked       bool
 		lacks        string // a capability
 		enable, want string
+		command      string
 	}{
-		"nothing":           {want: resumed},
-		"directory is down": {lookup: auth.ErrUnavailable, want: resumed},
-		"disabled":          {lookup: &auth.StateError{State: auth.Disabled}, want: gone},
-		"locked":            {locked: true, want: gone},
-		"no CONDSTORE":      {lacks: " CONDSTORE", want: "* BYE [UNAVAILABLE] Mailbox moved..."},
-		"no ESEARCH":        {lacks: " ESEARCH", want: "* BYE [UNAVAILABLE] Mailbox moved..."},
-		"no QRESYNC":        {enable: "QRESYNC", want: "* BYE [UNAVAILABLE] " + errEnable.text},
+		"nothing":            {want: resumed},
+		"directory is down":  {lookup: auth.ErrUnavailable, want: resumed},
+		"disabled":           {lookup: &auth.StateError{State: auth.Disabled}, want: gone},
+		"disabled, SELECT":   {lookup: &auth.StateError{State: auth.Disabled}, command: "SELECT INBOX", want: gone},
+		"disabled, UNSELECT": {lookup: &auth.StateError{State: auth.Disabled}, command: "UNSELECT", want: gone},
+		"locked":             {locked: true, want: gone},
+		"no CONDSTORE":       {lacks: " CONDSTORE", want: "* BYE [UNAVAILABLE] Mailbox server has changed..."},
+		"no ESEARCH":         {lacks: " ESEARCH", want: "* BYE [UNAVAILABLE] Mailbox server has changed..."},
+		"no QRESYNC":         {enable: "QRESYNC", want: "* BYE [UNAVAILABLE] " + errEnable.text},
 	} {
 		t.Run(name, func(t *testing.T) {
 			source := &changingAccounts{AccountSource: accounts(), err: c.lookup}
@@ -57,7 +61,7 @@ func TestResumeConditions(t *testing.T) {
 				source.changed.Store(true)
 				b1.change(func(b *stub) { b.caps = strings.Replace(b.caps, c.lacks, "", 1) })
 				b1.start()
-				d.send("n CHECK")
+				d.send("n " + cmp.Or(c.command, "CHECK"))
 				d.expect(c.want)
 			})
 		})

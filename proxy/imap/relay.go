@@ -18,7 +18,7 @@ func (s *session) relay(c *command) error {
 	if c.open && !c.takesLiteral(c.line) {
 		return s.refuseLiteral(c, errMisplaced)
 	}
-	s.gap.unsilence(c)
+	s.sel.unsilence(c)
 	b := s.sel.at
 	if c.savesResult() {
 		b.forbidResume(reasonSavedSearch)

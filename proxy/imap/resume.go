@@ -209,8 +209,8 @@ func (s *session) reattach(c *command) error {
 	} else {
 		s.writeRaw(changes.report(s.enabled))
 	}
+	sel.flagsSent = sel.flagsSent || changes.changed != ""
 	s.opened(sel)
-	s.gap.flagsSent = changes.changed != ""
 	if !sel.untold && !changes.relayFlags(s.enabled) {
 		return &closure{reasonBusy, "UNAVAILABLE", "Mailbox server lost"}
 	}
@@ -220,15 +220,13 @@ func (s *session) reattach(c *command) error {
 // silentStore matches the arguments of a STORE up to .SILENT: a set, modifiers and the operation.
 var silentStore = regexp.MustCompile(`(?i)^ \S+ (?:\([^)]*\) )?[+-]?FLAGS(\.SILENT) `)
 
-// unsilence removes .SILENT from the STORE commands that directly follow a resume. The client may have sent them before it
-// got the flags of that resume, and would take those older flags for the result.
-func (g *gap) unsilence(c *command) {
-	if g == nil || !g.flagsSent {
+// unsilence removes .SILENT from a STORE once a resume has sent flags. The client may have sent the command before it got
+// those older flags, and would take them for the result. Nothing shows when it has read them, so this lasts until SELECT.
+func (sel *selection) unsilence(c *command) {
+	if !sel.flagsSent || c.name != "STORE" && c.name != "UID STORE" {
 		return
 	}
-	if c.name != "STORE" && c.name != "UID STORE" {
-		g.flagsSent = false
-	} else if at := silentStore.FindSubmatchIndex(c.line[c.args:]); at != nil {
+	if at := silentStore.FindSubmatchIndex(c.line[c.args:]); at != nil {
 		c.line = slices.Delete(c.line, c.args+at[2], c.args+at[3])
 	}
 }

@@ -141,6 +141,19 @@ func TestIdleRetriesEverySecond(t *testing.T) {
 	})
 }
 
+// The client has three messages, and we count one. It must not be told that there are two.
+func TestSnapshotNeverLowersCount(t *testing.T) {
+	attached(t, func(*Config) {}, func(_ *testing.T, r *rig, d *dialogue) {
+		b1 := r.stubs["b1"]
+		d.do("ENABLE QRESYNC")
+		b1.fail("NOOP", `* 3 EXISTS\n* VANISHED 8:9\nTAG OK done`)
+		b1.fail("FETCH", strings.Replace(identities(3), "(UID 2", "(FLAGS (x) UID 2", 1))
+		d.do("NOOP")
+		d.expect("* 3 EXISTS")
+		d.expect("* 2 FETCH (FLAGS (x) UID 2)")
+	})
+}
+
 // identities is the response to a snapshot's FETCH.
 func identities(messages int) (text string) {
 	for n := 1; n <= messages; n++ {
@@ -173,17 +186,17 @@ func TestSnapshotCorrectsCount(t *testing.T) {
 }
 
 func TestSilentStoreAfterResume(t *testing.T) {
-	g := &gap{flagsSent: true}
+	sel := &selection{flagsSent: true}
 	for _, step := range [][2]string{
 		{"a STORE 1 +FLAGS.SILENT (flags.silent)", "a STORE 1 +FLAGS (flags.silent)"},
 		{"a uid store 1:3 (UNCHANGEDSINCE 5) flags.silent x", "a uid store 1:3 (UNCHANGEDSINCE 5) flags x"},
 		{"a STORE 1 -FLAGS flags.silent x"},
 		{`a STORE 1 ANNOTATION (/comment (value.priv " FLAGS.SILENT "))`},
 		{"a NOOP"},
-		{"a STORE 1 +FLAGS.SILENT (x)"},
+		{"a STORE 1 +FLAGS.SILENT (x)", "a STORE 1 +FLAGS (x)"},
 	} {
 		c, err := parseCommand([]byte(step[0]))
-		if g.unsilence(c); err != nil || string(c.line) != cmp.Or(step[1], step[0]) {
+		if sel.unsilence(c); err != nil || string(c.line) != cmp.Or(step[1], step[0]) {
 			t.Errorf("%s became %s (%v)", step[0], c.line, err)
 		}
 	}

@@ -11,15 +11,16 @@ import (
 
 // selection is the mailbox that a session has selected. The driver writes it with the session's lock.
 type selection struct {
-	at       *conn     // the connection to its backend; nil: nothing is selected
-	name     mbox.Name // in the map
-	ext      string    // as the client named it
-	fence    int64     // Config.LastFence of that backend when the mailbox was selected
-	validity uint32    // UIDVALIDITY
-	fixed    bool      // it is read only: EXAMINE, or too few rights
-	examined bool
-	detached bool // at is closed, and the session can resume (see detach.go)
-	untold   bool // it has resumed for CLOSE, and the client does not know what has changed
+	at        *conn     // the connection to its backend; nil: nothing is selected
+	name      mbox.Name // in the map
+	ext       string    // as the client named it
+	fence     int64     // Config.LastFence of that backend when the mailbox was selected
+	validity  uint32    // UIDVALIDITY
+	fixed     bool      // it is read only: EXAMINE, or too few rights
+	examined  bool
+	detached  bool // at is closed, and the session can resume (see detach.go)
+	untold    bool // it has resumed for CLOSE, and the client does not know what has changed
+	flagsSent bool // a resume has sent flags
 }
 
 // selectMailbox executes SELECT and EXAMINE (RFC 9051 section 6.3.2). The client sees what the

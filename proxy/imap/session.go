@@ -403,13 +403,13 @@ func (s *session) dispatch(c *command) error {
 			return err
 		}
 	}
-	if err := s.refreshAccount(); err != nil {
-		return err
-	}
 	if s.noticeLoss(); v.needsMailbox() {
 		if err := s.needMailbox(c); err != nil {
 			return err
 		}
+	}
+	if err := s.refreshAccount(); err != nil {
+		return err
 	}
 	if err := s.catchUp(c); err != nil {
 		return s.refuseLiteral(c, err)

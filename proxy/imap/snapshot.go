@@ -2,6 +2,7 @@ package imap
 
 import (
 	"bytes"
+	"fmt"
 	"hash/crc32"
 	"slices"
 	"strconv"
@@ -87,6 +88,10 @@ func (c *conn) startSnapshot(state mailboxState) {
 func (c *conn) viewChanged(removed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.viewChangedLocked(removed)
+}
+
+func (c *conn) viewChangedLocked(removed bool) {
 	c.snap.count, c.snap.stale = uint32(max(c.census.messages, 0)), true
 	if removed {
 		c.snap.removals++
@@ -136,23 +141,19 @@ func (c *conn) renewSnapshot() {
 		return
 	}
 	var newest []messageID
+	var extra unannounced
 	last := before.count - min(before.count, snapshotSize)
 	x := &exchange{all: true, stall: c.s.cfg.Limits.BackendReply, take: func(line []byte) bool {
 		f, ok := parseFetch(line)
 		if !ok {
 			return imapwire.IsStatusLine(line) && !isPermanentFlags(line)
 		}
-		// Cyrus: after a STATUS of this mailbox it can have messages for which it sent no EXISTS (index_status). If it has
-		// reported one of those as VANISHED, our count is below the client's. EXISTS makes all three agree.
-		if int(f.seq) > c.census.messages {
-			c.census.messages = int(f.seq)
-			c.viewChanged(false)
-			c.s.writeRaw([]byte("* " + strconv.Itoa(int(f.seq)) + " EXISTS\r\n"))
-		}
 		if f.identified && f.seq == last+1 {
 			newest, last = append(newest[max(len(newest)+1-snapshotSize, 0):], f.messageID), f.seq
 		}
-		if f.news != "" {
+		if int(f.seq) > c.census.messages {
+			extra.last, extra.flags = max(extra.last, int(f.seq)), append(extra.flags, f.news...)
+		} else if f.news != "" {
 			c.s.writeRaw([]byte(f.news)) // Cyrus reports each change of flags only once
 		}
 		return true
@@ -168,13 +169,17 @@ func (c *conn) renewSnapshot() {
 		}
 	}
 	x.finish = func(st imapwire.Status) {
-		if st == imapwire.OK {
+		if extra.count(c); st == imapwire.OK {
 			store()
 		}
 	}
 	empty := before.count == 0 && (before.removals == 0 || c.enabled&qresync == 0) // after VANISHED the count is not certain
 	if !empty && c.run(x, "FETCH "+strconv.Itoa(int(last+1))+":* (UID EMAILID)") != nil {
 		return
+	}
+	if len(extra.report) > 0 {
+		c.s.writeRaw(extra.report)
+		c.s.flush()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -183,6 +188,27 @@ func (c *conn) renewSnapshot() {
 	} else if c.snap.stale && c.snap.count == before.count && c.snap.removals == before.removals { // else the timer is running again
 		c.snap.incomplete = true
 	}
+}
+
+// unannounced is the messages that a snapshot finds beyond our count.
+//
+// Cyrus: after a STATUS of the selected mailbox it can have messages for which it sent no EXISTS (index_status). If it has
+// reported one of those as VANISHED, our count is below the client's. One EXISTS makes all three agree. It must wait for the
+// last message, because a lower number could reduce the client's count.
+type unannounced struct {
+	last   int
+	flags  []byte // their FETCH responses, which must follow EXISTS
+	report []byte // for the client
+}
+
+// count adds the messages to the connection's count at the end of the response; c.mu is held.
+func (u *unannounced) count(c *conn) {
+	if u.last > c.census.messages {
+		c.census.messages = u.last
+		c.viewChangedLocked(false)
+		u.report = fmt.Appendf(nil, "* %d EXISTS\r\n", u.last)
+	}
+	u.report = append(u.report, u.flags...)
 }
 
 // run is do for a command of our own.
