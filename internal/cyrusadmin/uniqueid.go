@@ -34,7 +34,16 @@ func (c *Client) EndProcess() { c.conn.Net.Leave("z " + endProcess + "\r\n") }
 // IDs calls each with every mailbox and its unique ID. Its memory is constant, and Cyrus opens no mailbox for it
 // (statuscache_db.c, status_lookup_mbentry).
 func (c *Client) IDs(ctx context.Context, each func(name mbox.Extern, id string)) error {
-	cmd := imapclient.NewCommand(`LIST "" (*) RETURN (STATUS (MAILBOXID))`)
+	return c.listStatus(ctx, "MAILBOXID", func(name mbox.Extern, id string, _ uint32) { each(name, id) })
+}
+
+// IDsAndValidity is IDs with each mailbox's UIDVALIDITY, which Cyrus also takes from its mailbox list.
+func (c *Client) IDsAndValidity(ctx context.Context, each func(name mbox.Extern, id string, validity uint32)) error {
+	return c.listStatus(ctx, "UIDVALIDITY MAILBOXID", each)
+}
+
+func (c *Client) listStatus(ctx context.Context, items string, each func(name mbox.Extern, id string, validity uint32)) error {
+	cmd := imapclient.NewCommand(`LIST "" (*) RETURN (STATUS (` + items + `))`)
 	cmd.IdleTimeout = idleTimeout
 	in, count := bufio.NewReader(nil), 0
 	return c.conn.Stream(ctx, cmd, func(r *imapclient.Response) error {
@@ -47,9 +56,13 @@ func (c *Client) IDs(ctx context.Context, each func(name mbox.Extern, id string)
 		return readSyncResponse(in, r, func(_ string, d *dlist) error {
 			var name mbox.Extern
 			var id string
-			err := cmp.Or(str(d, &name), d.expect("(MAILBOXID"), d.expect("("), str(d, &id))
-			if err == nil {
-				each(name, id)
+			var validity uint32
+			err := cmp.Or(str(d, &name), d.expect("("))
+			if err == nil && d.expect("UIDVALIDITY") == nil { // Cyrus: imapd.c, print_statusline, has a fixed order
+				err = number(d, &validity)
+			}
+			if err = cmp.Or(err, d.expect("MAILBOXID"), d.expect("("), str(d, &id)); err == nil {
+				each(name, id, validity)
 			}
 			return err
 		})

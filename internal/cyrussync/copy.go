@@ -92,19 +92,12 @@ func (p *Pair) Prepare(ctx context.Context, root mbox.Name) error {
 // CheckUnshared fails with ErrSharedFiles if a folder that the Pair has read shares its directory with another mailbox, which
 // the switch would delete. It is called just before the switch, because Prepare can be days earlier.
 func (p *Pair) CheckUnshared(ctx context.Context) error {
-	deletes, err := p.xferDeletesFiles(ctx)
-	if err != nil {
-		return err
-	}
-	index := p.Index
-	if deletes { // a write to the original hides a duplicate that is newer than the listing
-		index = nil
-	}
 	folders := make([]cyrusadmin.Folder, 0, len(p.sourceHad))
 	for id, name := range p.sourceHad {
 		folders = append(folders, cyrusadmin.Folder{Name: name, UniqueID: id})
 	}
-	if err = p.checkUnshared(ctx, index, folders); err == nil {
+	err := p.checkUnshared(ctx, p.Index, folders)
+	if err == nil {
 		p.unshared = byUniqueID(folders)
 	}
 	return err
@@ -117,7 +110,7 @@ func (p *Pair) recheckUnshared(ctx context.Context, folders []cyrusadmin.Folder)
 		return nil
 	}
 	if !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return p.unshared[f.UniqueID].Name != f.Name }) {
-		if same, err := stillOwnIDs(ctx, p.Source, folders, true); same || err != nil {
+		if _, same, err := stillOwnIDs(ctx, p.Source, folders, true); same || err != nil {
 			return at(p.Source, err)
 		}
 	}

@@ -27,14 +27,18 @@ type Map interface {
 	Names(root mbox.Name) []mbox.Name
 	// Place returns the root under which a name moves, and the backend that has it, if any.
 	Place(mbox.Name) (root mbox.Name, at mbox.Server)
+	// Applied returns the map's log index.
+	Applied() uint64
+	// Written returns the names at a backend whose records have been written after a log index, unless XFER is moving them.
+	Written(ctx context.Context, at mbox.Server, after uint64) ([]mbox.Name, error)
 }
 
 // Index finds a user's folders on a large backend without listing it each time. An administrator's LIST reads all mailboxes
 // whatever its pattern (Cyrus: mboxlist.c, mboxlist_do_find), so a drain would cost the square of the backend's size.
 //
 // It combines the map with a recent listing, which has what the map lacks. That gives only names: their states are always read
-// from the backend. It misses a folder that has been created without a record, or has lost its record, since the listing. So it
-// alone must never allow a deletion. It is safe for concurrent use.
+// from the backend. It misses a folder that has been created without a record, or has lost its record, since the listing. So a
+// deletion needs more than its names. It is safe for concurrent use.
 type Index struct {
 	Map Map
 
@@ -50,13 +54,17 @@ type indexed struct {
 // listing is what a backend had at one time. It does not change.
 type listing struct {
 	taken    time.Time
+	applied  uint64 // Map.Applied before that
 	address  string
 	unmapped map[mbox.Name][]mbox.Name // by root; nil if there are too many
 	seed     maphash.Seed
 	ids      []hashedID // sorted
 }
 
-type hashedID struct{ id, name uint64 }
+type hashedID struct {
+	id, name uint64
+	validity uint32
+}
 
 func compareID(h hashedID, id uint64) int { return cmp.Compare(h.id, id) }
 
@@ -74,18 +82,20 @@ func (x *Index) recent(ctx context.Context, c *cyrusadmin.Client, since time.Tim
 			return nil, err
 		}
 		b.latest = l
-		time.AfterFunc(min(listingReuse*time.Since(l.taken), maxListingAge), func() {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			if b.latest == l {
-				b.latest = nil
-			}
-		})
+		time.AfterFunc(min(listingReuse*time.Since(l.taken), maxListingAge), func() { b.expire(l) })
 	}
 	if b.latest.unmapped == nil {
 		return nil, nil
 	}
 	return b.latest, nil
+}
+
+func (b *indexed) expire(l *listing) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.latest == l {
+		b.latest = nil
+	}
 }
 
 // used reports whether a listing of the backend has ever been shared.
@@ -112,10 +122,10 @@ func (x *Index) list(ctx context.Context, c *cyrusadmin.Client) (*listing, error
 	if err != nil {
 		return nil, err
 	}
-	l := &listing{taken: time.Now(), address: address(c), unmapped: map[mbox.Name][]mbox.Name{}, seed: maphash.MakeSeed()}
+	l := &listing{taken: time.Now(), applied: x.Map.Applied(), address: address(c), unmapped: map[mbox.Name][]mbox.Name{}, seed: maphash.MakeSeed()}
 	unmapped := 0
-	err = c.IDs(ctx, func(ext mbox.Extern, id string) {
-		l.ids = append(l.ids, hashedID{maphash.String(l.seed, id), maphash.String(l.seed, string(ext))})
+	err = c.IDsAndValidity(ctx, func(ext mbox.Extern, id string, validity uint32) {
+		l.ids = append(l.ids, hashedID{maphash.String(l.seed, id), maphash.String(l.seed, string(ext)), validity})
 		names := naming.Internal(ext)
 		if slices.ContainsFunc(names, func(n mbox.Name) bool { _, at := x.Map.Place(n); return at == server(c) }) {
 			return
@@ -145,66 +155,4 @@ func (x *Index) folders(ctx context.Context, c *cyrusadmin.Client, root mbox.Nam
 		return c.Folders(ctx, root)
 	}
 	return c.FoldersAmong(ctx, root, slices.Concat(x.Map.Names(root), l.unmapped[root], known))
-}
-
-// sharing returns the name of another mailbox that has the unique ID of one of the folders, and that folder. From Cyrus 3.6 on,
-// such mailboxes have one directory. exist says whether the backend has the folders themselves.
-func (x *Index) sharing(ctx context.Context, c *cyrusadmin.Client, folders []cyrusadmin.Folder, exist bool, since time.Time) (other mbox.Extern, with mbox.Name, err error) {
-	if !c.HasSieveFolders() || !c.HasIDs() {
-		return "", "", nil
-	}
-	naming, err := c.Naming(ctx)
-	if err != nil {
-		return "", "", err
-	}
-	l, err := x.recent(ctx, c, since)
-	if err != nil {
-		return "", "", err
-	}
-	if l != nil && !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return !l.alone(f.UniqueID, naming.External(f.Name), exist) }) {
-		if same, err := stillOwnIDs(ctx, c, folders, exist); same || err != nil {
-			return "", "", err
-		}
-	}
-	byID, listed := byUniqueID(folders), map[string]mbox.Extern{}
-	err = c.IDs(ctx, func(name mbox.Extern, id string) {
-		f, ok := byID[id]
-		if !ok {
-			return
-		}
-		own := naming.External(f.Name)
-		// A folder that exists may just have been renamed, so only a second name counts.
-		if first, twice := listed[id]; twice && name == own {
-			other, with = first, f.Name
-		} else if twice || !exist && name != own {
-			other, with = name, f.Name
-		}
-		listed[id] = name
-	})
-	return other, with, err
-}
-
-// alone reports whether no other name had the ID. If the mailbox exists, it must have been listed too.
-func (l *listing) alone(id string, name mbox.Extern, exists bool) bool {
-	own := hashedID{maphash.String(l.seed, id), maphash.String(l.seed, string(name))}
-	i, found := slices.BinarySearchFunc(l.ids, own.id, compareID)
-	if !found {
-		return !exists
-	}
-	return l.ids[i] == own && (i+1 == len(l.ids) || l.ids[i+1].id != own.id)
-}
-
-// stillOwnIDs reports whether no mailbox has taken one of the folders' IDs since a listing. Cyrus keeps one record for each ID,
-// which names the mailbox that was written last (mboxlist.c, mboxlist_update_entry).
-func stillOwnIDs(ctx context.Context, c *cyrusadmin.Client, folders []cyrusadmin.Folder, exist bool) (bool, error) {
-	ids := make([]string, len(folders))
-	for i, f := range folders {
-		ids[i] = f.UniqueID
-	}
-	owners, err := c.FoldersByID(ctx, ids)
-	now := byUniqueID(owners)
-	return err == nil && !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool {
-		owner, ok := now[f.UniqueID]
-		return owner.Name != f.Name && (ok || exist)
-	}), err
 }

@@ -3,8 +3,11 @@
 package moves
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -38,6 +41,18 @@ func (m fixedMap) Place(name mbox.Name) (mbox.Name, mbox.Server) {
 		return fsm.MoveRoot(name), m.at
 	}
 	return fsm.MoveRoot(name), ""
+}
+
+func (fixedMap) Applied() uint64 { return 1 }
+
+// Written returns the names with "new" in them.
+func (m fixedMap) Written(context.Context, mbox.Server, uint64) (names []mbox.Name, err error) {
+	for name := range m.names {
+		if strings.Contains(string(name), "new") {
+			names = append(names, name)
+		}
+	}
+	return names, nil
 }
 
 // indexed returns a pair with an index whose map has only the given names.
@@ -107,12 +122,9 @@ func (s *copySite) testIndexedRefusals(t *testing.T) {
 // What appears after a listing is not in the index, and XFER must not delete it.
 func (s *copySite) testNewerThanIndex(t *testing.T) {
 	ctx := t.Context()
-	first, root, twinned := s.small(t, "listed"), s.small(t, "unlisted"), s.small(t, "twinned")
-	id := strings.Repeat("n", 24)
-	s.run(t, s.be1, "cyrus", fmt.Sprintf("CREATE %s.twin (MAILBOXID %s)", twinned, id))
+	first, root := s.small(t, "listed"), s.small(t, "unlisted")
 	p, m := s.indexed(t)
-	index := &cyrussync.Index{Map: slowMap{m}}
-	p.Index = index
+	p.Index = &cyrussync.Index{Map: slowMap{m}}
 	noError(t, p.Prepare(ctx, first))
 
 	only := string(root) + ".only"
@@ -131,17 +143,79 @@ func (s *copySite) testNewerThanIndex(t *testing.T) {
 	if kept := s.files(t, s.be2, "nowhere-else"); len(kept) != 3 {
 		t.Errorf("of 3 messages, the target has %q", kept)
 	}
+}
 
-	if !cyrus.AtLeast(t, 3, 8) { // XFER deletes no files
-		return
+// A listing is reused for the check before a switch. No sequence of writes may hide a newer duplicate from that check.
+func (s *copySite) testDuplicateAfterListing(t *testing.T) {
+	if !cyrus.AtLeast(t, 3, 6) {
+		t.Skip("each name has its own directory")
 	}
-	s.run(t, s.be1, "cyrus", fmt.Sprintf("CREATE twin-newer (MAILBOXID %s)", id), fmt.Sprintf("SETACL %s.twin bob lr", twinned))
-	p.Index = index
-	if err = p.Prepare(ctx, twinned); err == nil {
-		err = p.CheckUnshared(ctx)
+	const own, touch = "CREATE user.$u.f (MAILBOXID $id)", "SETACL user.$u.f bob lr"
+	const twin = "CREATE new-$u (MAILBOXID $id)"
+	cases := []struct {
+		user          string
+		before, after []string // the listing
+		recorded      string   // what the map gains
+		lists         bool
+		want          error
+	}{
+		{"plain", []string{own}, []string{touch}, "", false, nil},
+		{"newfolder", nil, []string{own}, "user.$u.f", false, nil},
+		{"neighbour", []string{own}, []string{"CREATE new-$u"}, "new-$u", false, nil},
+		{"unrecorded", []string{own}, []string{"LOCAL" + twin, touch}, "", true, cyrussync.ErrSharedFiles},
+		{"renamed", []string{own}, []string{twin, "RENAME user.$u.f user.$u.g", "RENAME user.$u.g user.$u.f"}, "", true, cyrussync.ErrSharedFiles},
+		{"newtwins", nil, []string{twin, own}, "new-$u user.$u.f", true, cyrussync.ErrSharedFiles},
+		{"local", nil, []string{"LOCAL" + twin, "LOCAL" + own}, "", true, cyrussync.ErrSharedFiles},
+		{"unreadable", []string{own}, nil, "new-$u", true, nil},
 	}
-	if !errors.Is(err, cyrussync.ErrSharedFiles) {
-		t.Errorf("a duplicate whose original was written last: %v", err)
+	expand := func(user, text string) string {
+		return strings.NewReplacer("$u", user, "$id", (user + strings.Repeat("0", 24))[:24]).Replace(text)
+	}
+	run := func(user string, commands ...string) {
+		for _, command := range commands {
+			s.run(t, s.be1, "cyrus", expand(user, command))
+		}
+	}
+	for _, c := range cases {
+		run(c.user, "CREATE user.$u")
+		run(c.user, c.before...)
+		noError(t, s.open(t, s.be1, s.be2).Prepare(t.Context(), mbox.Name("user."+c.user))) // creates #sieve
+	}
+	listings := s.countListings(t)
+	_, m := s.indexed(t)
+	index := &cyrussync.Index{Map: slowMap{m}}
+	for _, c := range cases {
+		root, p := mbox.Name("user."+c.user), s.open(t, s.be1, s.be2)
+		p.Index = index
+		noError(t, p.Prepare(t.Context(), root))
+		run(c.user, c.after...)
+		for name := range strings.FieldsSeq(expand(c.user, c.recorded)) {
+			m.names[mbox.Name(name)] = true
+		}
+		before := listings()
+		_, err := p.Snapshot(t.Context(), root, []mbox.Name{root + ".f"}) // shows the pair the new folder
+		noError(t, err)
+		if err := p.CheckUnshared(t.Context()); !errors.Is(err, c.want) || listings() > before != c.lists {
+			t.Errorf("%s: %v after %d listings, want %v", c.user, err, listings()-before, c.want)
+		}
+		p.Close()
+	}
+}
+
+// countListings counts the listings of IDs on be1 in new connections, by Cyrus's telemetry log.
+func (s *copySite) countListings(t *testing.T) func() int {
+	dir := filepath.Join(s.be1.Dir(), "conf", "log", "cyrus")
+	noError(t, errors.Join(os.MkdirAll(dir, 0o755), os.Chmod(dir, 0o777)))
+	t.Cleanup(func() { noError(t, os.RemoveAll(dir)) })
+	return func() (n int) {
+		logs, err := filepath.Glob(filepath.Join(dir, "*"))
+		noError(t, err)
+		for _, log := range logs {
+			text, err := os.ReadFile(log)
+			noError(t, err)
+			n += strings.Count(string(text), "(*) RETURN (STATUS")
+		}
+		return n
 	}
 }
 

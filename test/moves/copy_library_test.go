@@ -39,6 +39,7 @@ func TestCopier(t *testing.T) {
 	t.Run("with an index", s.testIndexedMove)
 	t.Run("refusals with an index", s.testIndexedRefusals)
 	t.Run("newer than the index", s.testNewerThanIndex)
+	t.Run("duplicate after a listing", s.testDuplicateAfterListing)
 	s.wantNoCrash(t)
 }
 

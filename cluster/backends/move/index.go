@@ -1,6 +1,9 @@
 package move
 
 import (
+	"context"
+	"slices"
+
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -22,4 +25,30 @@ func (m indexMap) Names(root mbox.Name) []mbox.Name {
 func (m indexMap) Place(name mbox.Name) (root mbox.Name, at mbox.Server) {
 	e, _ := m.s.host.State().Get(name)
 	return fsm.MoveRoot(name), e.Location.Server()
+}
+
+func (m indexMap) Applied() uint64 { return m.s.host.State().Index() }
+
+func (m indexMap) Written(ctx context.Context, at mbox.Server, after uint64) (names []mbox.Name, err error) {
+	if _, err := m.s.host.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	v := m.s.host.State()
+	for after < v.Index() {
+		var changes []mbox.Change
+		if changes, after, err = m.s.host.Changes(ctx, after); err != nil {
+			return nil, err
+		}
+		for _, c := range changes {
+			if c.Location.Server() != at {
+				continue
+			}
+			// A query would wait for a running XFER, whose own move has compared its IDs with all others.
+			if now, _ := v.Get(c.Name); now.Location.Server() == at && !now.Transfer {
+				names = append(names, c.Name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
