@@ -32,8 +32,7 @@ func (s *session) refreshAccount() error {
 	}
 	wait := time.Duration(0)
 	if s.member == nil {
-		// A detached session could otherwise select another mailbox without the check of a resume.
-		if time.Since(s.groupsAt) < groupsFor && !s.sel.detached {
+		if time.Since(s.groupsAt) < groupsFor {
 			return nil
 		}
 		wait, s.groupsAt, s.member = groupsWait, time.Now(), make(chan membership, 1)

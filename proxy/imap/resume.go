@@ -66,6 +66,21 @@ func (r *resumeSlots) acquire(server mbox.Server) (release func()) {
 	}
 }
 
+// endGap resumes a detached session if the command needs its mailbox. One that leaves the mailbox instead must pass the same check
+// of the account.
+func (s *session) endGap(c *command) error {
+	switch s.noticeLoss(); {
+	case c.verb.needsMailbox():
+		return s.needMailbox(c)
+	case s.sel.detached && (c.name == "SELECT" || c.name == "EXAMINE" || c.name == "UNSELECT"):
+		if final := finalError(s.checkAccount()); final != nil {
+			s.cannotResume(final)
+			return errEnding
+		}
+	}
+	return nil
+}
+
 // needMailbox resumes a detached session for a command. After nil it is attached, unless the command is NOOP.
 func (s *session) needMailbox(c *command) error {
 	if s.noticeLoss(); !s.sel.detached {
@@ -240,7 +255,7 @@ func (s *session) checkAccount() error {
 	if locked || errors.Is(err, auth.ErrRejected) && s.known {
 		return &closure{reasonAccount, "", accountGone}
 	}
-	s.groupsAt = time.Now()
+	s.groupsAt, s.member = time.Now(), nil // an outstanding lookup is older
 	if err := s.become(membership{groups, err}); err != nil {
 		return fmt.Errorf("checking the account: %w", err)
 	}

@@ -403,12 +403,10 @@ func (s *session) dispatch(c *command) error {
 			return err
 		}
 	}
-	if s.noticeLoss(); v.needsMailbox() {
-		if err := s.needMailbox(c); err != nil {
-			return err
-		}
-	}
 	if err := s.refreshAccount(); err != nil {
+		return err
+	}
+	if err := s.endGap(c); err != nil {
 		return err
 	}
 	if err := s.catchUp(c); err != nil {

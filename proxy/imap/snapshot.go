@@ -169,6 +169,9 @@ func (c *conn) renewSnapshot() {
 		}
 	}
 	x.finish = func(st imapwire.Status) {
+		if x.err != nil { // the connection is lost, and c.mu is not held
+			return
+		}
 		if extra.count(c); st == imapwire.OK {
 			store()
 		}
