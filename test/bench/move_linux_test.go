@@ -151,7 +151,7 @@ func BenchmarkMove(b *testing.B) {
 func BenchmarkMoveGrowth(b *testing.B) {
 	const users = 20 // as many as the status of a plan lists
 	s := startMoveSite(b)
-	var own [2]float64
+	var own, typical [2]float64
 	for i, size := range [][2]int{{0, 10_000}, {10_000, 100_000}} {
 		s.check(errors.Join(addListed(s.from, size[0], size[1]), addListed(s.to, size[0], size[1])))
 		names := make([]string, users)
@@ -168,13 +168,27 @@ func BenchmarkMoveGrowth(b *testing.B) {
 		root := mbox.Name(s.newUser(mailuser.Small).Root())
 		s.timed(func(p *cyrussync.Pair) error { _, err := p.Copy(b.Context(), root, nil); return err })
 		xfer := s.timed(func(p *cyrussync.Pair) error { return p.Xfer(b.Context(), root, mbox.Server(s.to.Server)) })
-		own[i] = each - held
+		own[i], typical[i] = each-held, medianRest(plan.Moves)
+		b.ReportMetric(typical[i], fmt.Sprint("median-rest-s-", size[1]))
 		b.ReportMetric(own[i], fmt.Sprint("rest-s-", size[1]))
 		b.ReportMetric(held, fmt.Sprint("lockout-s-", size[1]))
 		b.ReportMetric(xfer, fmt.Sprint("xfer-s-", size[1]))
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(own[1]/own[0], "large/small")
+	b.ReportMetric(typical[1]/typical[0], "median-large/small")
+}
+
+// medianRest is the median time between the ends of two moves, without the lock-out. It leaves out what a plan pays only once in
+// minutes, which a short plan spreads over few moves.
+func medianRest(moves []move.Status) float64 {
+	slices.SortFunc(moves, func(a, b move.Status) int { return a.Since.Compare(b.Since) })
+	var rests []float64
+	for i, m := range moves[1:] {
+		rests = append(rests, m.Since.Sub(moves[i].Since).Seconds()-m.HoldSeconds)
+	}
+	slices.Sort(rests)
+	return rests[len(rests)/2]
 }
 
 // Does a worker's memory grow with the size of a message or a folder? The figure is the coordinator's peak resident memory
