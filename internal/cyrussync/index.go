@@ -29,8 +29,8 @@ type Map interface {
 	Place(mbox.Name) (root mbox.Name, at mbox.Server)
 	// Applied returns the map's log index.
 	Applied() uint64
-	// Written returns the names at a backend whose records have been written after a log index, unless XFER is moving them.
-	Written(ctx context.Context, at mbox.Server, after uint64) ([]mbox.Name, error)
+	// Written returns a backend's records that have been written after a log index, except those in a switch.
+	Written(ctx context.Context, at mbox.Server, after uint64) ([]mbox.Entry, error)
 }
 
 // Index finds a user's folders on a large backend without listing it each time. An administrator's LIST reads all mailboxes
@@ -51,7 +51,7 @@ type indexed struct {
 	latest *listing
 }
 
-// listing is what a backend had at one time. It does not change.
+// listing is what a backend had at one time.
 type listing struct {
 	taken    time.Time
 	applied  uint64 // Map.Applied before that
@@ -59,6 +59,9 @@ type listing struct {
 	unmapped map[mbox.Name][]mbox.Name // by root; nil if there are too many
 	seed     maphash.Seed
 	ids      []hashedID // sorted
+
+	mu      sync.Mutex
+	written map[mbox.Entry]string // the IDs of newer records, as far as they have been read
 }
 
 type hashedID struct {
@@ -122,7 +125,8 @@ func (x *Index) list(ctx context.Context, c *cyrusadmin.Client) (*listing, error
 	if err != nil {
 		return nil, err
 	}
-	l := &listing{taken: time.Now(), applied: x.Map.Applied(), address: address(c), unmapped: map[mbox.Name][]mbox.Name{}, seed: maphash.MakeSeed()}
+	l := &listing{taken: time.Now(), applied: x.Map.Applied(), address: address(c), unmapped: map[mbox.Name][]mbox.Name{}, seed: maphash.MakeSeed(),
+		written: map[mbox.Entry]string{}}
 	unmapped := 0
 	err = c.IDsAndValidity(ctx, func(ext mbox.Extern, id string, validity uint32) {
 		l.ids = append(l.ids, hashedID{maphash.String(l.seed, id), maphash.String(l.seed, string(ext)), validity})

@@ -2,11 +2,14 @@ package cyrussync
 
 import (
 	"context"
+	"errors"
 	"hash/maphash"
+	"maps"
 	"slices"
 	"time"
 
 	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
 
@@ -51,6 +54,8 @@ func (x *Index) sharing(ctx context.Context, c *cyrusadmin.Client, folders []cyr
 // hide a newer duplicate from the ID's record, so it also looks for two other signs:
 //   - The creation of a mailbox replaces the index in its directory, and so the UIDVALIDITY (Cyrus: mailbox.c, mailbox_create).
 //   - The map has gained a mailbox with that ID. That covers a duplicate whose UIDVALIDITY happens to be the same.
+//
+// A name that ctl_mboxlist -u or reconstruct -P adds has neither sign until it is pushed.
 func (x *Index) stillAlone(ctx context.Context, c *cyrusadmin.Client, l *listing, naming cyrusadmin.Naming, folders []cyrusadmin.Folder, exist bool) (bool, error) {
 	if slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return !l.alone(f.UniqueID, naming.External(f.Name)) }) {
 		return false, nil
@@ -59,45 +64,59 @@ func (x *Index) stillAlone(ctx context.Context, c *cyrusadmin.Client, l *listing
 	if !same || err != nil || !exist {
 		return same, err
 	}
-	newer, complete := x.newer(ctx, c, l)
+	newer, complete, err := x.newer(ctx, c, l)
 	if !complete {
 		x.backend(server(c)).expire(l) // or every move would have the same doubt
-		return false, nil
+		return false, err
 	}
-	for _, f := range current {
-		listed := l.find(f.UniqueID)
-		switch {
-		case slices.ContainsFunc(newer[f.UniqueID], func(name mbox.Name) bool { return name != f.Name }):
-			return false, nil
-		case len(listed) > 0 && listed[0].validity != f.UIDValidity:
-			return false, nil
-		case len(listed) == 0 && len(newer[f.UniqueID]) == 0: // a new folder must at least be in the map
-			return false, nil
+	return !slices.ContainsFunc(current, func(f cyrusadmin.Folder) bool {
+		if slices.ContainsFunc(newer[f.UniqueID], func(name mbox.Name) bool { return name != f.Name }) {
+			return true
 		}
-	}
-	return true, nil
+		if listed := l.find(f.UniqueID); len(listed) > 0 {
+			return listed[0].validity != f.UIDValidity
+		}
+		// A new folder has only the second sign. That must do for #sieve, which Prepare creates for most users.
+		return !isScripts(f) || len(newer[f.UniqueID]) == 0
+	}), nil
 }
 
 // newer returns the names of the backend's mailboxes whose records have been written since a listing, by unique ID. It also
-// reports whether it could read them all.
-func (x *Index) newer(ctx context.Context, c *cyrusadmin.Client, l *listing) (names map[string][]mbox.Name, complete bool) {
+// reports whether it could read them all. Each is read once, because that opens the mailbox.
+func (x *Index) newer(ctx context.Context, c *cyrusadmin.Client, l *listing) (names map[string][]mbox.Name, complete bool, err error) {
 	written, err := x.Map.Written(ctx, server(c), l.applied)
-	if err != nil || len(written) == 0 {
-		return nil, err == nil
-	}
-	folders, err := c.States(ctx, written)
-	if err != nil {
-		return nil, false
+	if err != nil { // too many changes, or no quorum
+		return nil, false, ctx.Err()
 	}
 	names = map[string][]mbox.Name{}
-	for _, f := range folders {
-		names[f.UniqueID] = append(names[f.UniqueID], f.Name)
+	unread := map[mbox.Name]mbox.Entry{}
+	l.mu.Lock()
+	for _, e := range written {
+		if id, ok := l.written[e]; ok {
+			names[id] = append(names[id], e.Name)
+		} else {
+			unread[e.Name] = e
+		}
 	}
-	read := byName(folders)
-	return names, !slices.ContainsFunc(written, func(name mbox.Name) bool {
-		_, at := x.Map.Place(name)
-		return read[name].Name == "" && at == server(c)
-	})
+	l.mu.Unlock()
+	folders, err := c.States(ctx, slices.Collect(maps.Keys(unread)))
+	if _, refused := errors.AsType[*imapclient.StatusError](err); refused {
+		return nil, false, nil
+	} else if err != nil {
+		return nil, false, err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, f := range folders {
+		l.written[unread[f.Name]], names[f.UniqueID] = f.UniqueID, append(names[f.UniqueID], f.Name)
+		delete(unread, f.Name)
+	}
+	for name := range unread {
+		if _, at := x.Map.Place(name); at == server(c) {
+			return nil, false, nil
+		}
+	}
+	return names, true, nil
 }
 
 // find returns the entries with an ID, at most two.

@@ -46,13 +46,13 @@ func (m fixedMap) Place(name mbox.Name) (mbox.Name, mbox.Server) {
 func (fixedMap) Applied() uint64 { return 1 }
 
 // Written returns the names with "new" in them.
-func (m fixedMap) Written(context.Context, mbox.Server, uint64) (names []mbox.Name, err error) {
+func (m fixedMap) Written(context.Context, mbox.Server, uint64) (records []mbox.Entry, err error) {
 	for name := range m.names {
 		if strings.Contains(string(name), "new") {
-			names = append(names, name)
+			records = append(records, mbox.Entry{Name: name})
 		}
 	}
-	return names, nil
+	return records, nil
 }
 
 // indexed returns a pair with an index whose map has only the given names.
@@ -152,6 +152,7 @@ func (s *copySite) testDuplicateAfterListing(t *testing.T) {
 	}
 	const own, touch = "CREATE user.$u.f (MAILBOXID $id)", "SETACL user.$u.f bob lr"
 	const twin = "CREATE new-$u (MAILBOXID $id)"
+	const undump = "new-$u\t0 default anyone\tl\t>$id 1 2 3 4 -\n" // leaves the directory as it is
 	cases := []struct {
 		user          string
 		before, after []string // the listing
@@ -160,12 +161,12 @@ func (s *copySite) testDuplicateAfterListing(t *testing.T) {
 		want          error
 	}{
 		{"plain", []string{own}, []string{touch}, "", false, nil},
-		{"newfolder", nil, []string{own}, "user.$u.f", false, nil},
+		{"newscripts", nil, nil, "user.$u.#sieve", false, nil},
 		{"neighbour", []string{own}, []string{"CREATE new-$u"}, "new-$u", false, nil},
 		{"unrecorded", []string{own}, []string{"LOCAL" + twin, touch}, "", true, cyrussync.ErrSharedFiles},
 		{"renamed", []string{own}, []string{twin, "RENAME user.$u.f user.$u.g", "RENAME user.$u.g user.$u.f"}, "", true, cyrussync.ErrSharedFiles},
-		{"newtwins", nil, []string{twin, own}, "new-$u user.$u.f", true, cyrussync.ErrSharedFiles},
-		{"local", nil, []string{"LOCAL" + twin, "LOCAL" + own}, "", true, cyrussync.ErrSharedFiles},
+		{"newfolder", nil, []string{"LOCAL" + twin, own}, "user.$u.f", true, cyrussync.ErrSharedFiles},
+		{"undumped", []string{own}, []string{undump, touch}, "new-$u", true, cyrussync.ErrSharedFiles},
 		{"unreadable", []string{own}, nil, "new-$u", true, nil},
 	}
 	expand := func(user, text string) string {
@@ -173,13 +174,19 @@ func (s *copySite) testDuplicateAfterListing(t *testing.T) {
 	}
 	run := func(user string, commands ...string) {
 		for _, command := range commands {
-			s.run(t, s.be1, "cyrus", expand(user, command))
+			if command == undump {
+				must[string](t)(s.be1.ExecInput(expand(user, command), "ctl_mboxlist", "-u", "-L"))
+			} else {
+				s.run(t, s.be1, "cyrus", expand(user, command))
+			}
 		}
 	}
 	for _, c := range cases {
 		run(c.user, "CREATE user.$u")
 		run(c.user, c.before...)
-		noError(t, s.open(t, s.be1, s.be2).Prepare(t.Context(), mbox.Name("user."+c.user))) // creates #sieve
+		if !strings.Contains(c.recorded, "#sieve") { // create it before the listing
+			noError(t, s.open(t, s.be1, s.be2).Prepare(t.Context(), mbox.Name("user."+c.user)))
+		}
 	}
 	listings := s.countListings(t)
 	_, m := s.indexed(t)
@@ -193,7 +200,7 @@ func (s *copySite) testDuplicateAfterListing(t *testing.T) {
 			m.names[mbox.Name(name)] = true
 		}
 		before := listings()
-		_, err := p.Snapshot(t.Context(), root, []mbox.Name{root + ".f"}) // shows the pair the new folder
+		_, err := p.Snapshot(t.Context(), root, []mbox.Name{root + ".f", root + ".#sieve"}) // shows the pair the new folders
 		noError(t, err)
 		if err := p.CheckUnshared(t.Context()); !errors.Is(err, c.want) || listings() > before != c.lists {
 			t.Errorf("%s: %v after %d listings, want %v", c.user, err, listings()-before, c.want)

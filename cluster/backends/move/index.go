@@ -2,7 +2,6 @@ package move
 
 import (
 	"context"
-	"slices"
 
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -29,26 +28,28 @@ func (m indexMap) Place(name mbox.Name) (root mbox.Name, at mbox.Server) {
 
 func (m indexMap) Applied() uint64 { return m.s.host.State().Index() }
 
-func (m indexMap) Written(ctx context.Context, at mbox.Server, after uint64) (names []mbox.Name, err error) {
+func (m indexMap) Written(ctx context.Context, at mbox.Server, after uint64) (written []mbox.Entry, err error) {
 	if _, err := m.s.host.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	v := m.s.host.State()
+	v, names := m.s.host.State(), map[mbox.Name]bool{}
 	for after < v.Index() {
 		var changes []mbox.Change
 		if changes, after, err = m.s.host.Changes(ctx, after); err != nil {
 			return nil, err
 		}
 		for _, c := range changes {
-			if c.Location.Server() != at {
-				continue
-			}
-			// A query would wait for a running XFER, whose own move has compared its IDs with all others.
-			if now, _ := v.Get(c.Name); now.Location.Server() == at && !now.Transfer {
-				names = append(names, c.Name)
+			if c.Location.Server() == at {
+				names[c.Name] = true
 			}
 		}
 	}
-	slices.Sort(names)
-	return slices.Compact(names), nil
+	for name := range names {
+		// A query would wait for the user's XFER, and that move has just compared its IDs with all others.
+		move, _ := v.MoveOf(name)
+		if e, _ := v.Get(name); e.Location.Server() == at && !e.Transfer && !move.Held {
+			written = append(written, e)
+		}
+	}
+	return written, nil
 }
