@@ -101,6 +101,35 @@ func (b *indexed) expire(l *listing) {
 	}
 }
 
+// ListAhead starts the listings that a user's move will need, each on a connection of its own. They then overlap each other and
+// the wait of a Probe. stop cancels those that are still running.
+func (p *Pair) ListAhead(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var listings sync.WaitGroup
+	x, dialer := p.Index, p.Dialer
+	for _, name := range []mbox.Server{server(p.Source), server(p.Target)} {
+		if x == nil || !x.Map.Large(name) || x.backend(name).hasListing() {
+			continue
+		}
+		listings.Go(func() {
+			if c, err := dialer.Dial(ctx, name); err == nil {
+				defer c.Close()
+				_, _ = x.recent(ctx, c, time.Time{}) // after an error the move lists by itself, and reports why that fails
+			}
+		})
+	}
+	return func() { cancel(); listings.Wait() }
+}
+
+// hasListing also counts one that another move is taking.
+func (b *indexed) hasListing() bool {
+	if !b.mu.TryLock() {
+		return true
+	}
+	defer b.mu.Unlock()
+	return b.latest != nil
+}
+
 // used reports whether a listing of the backend has ever been shared.
 func (x *Index) used(name mbox.Server) bool {
 	x.mu.Lock()

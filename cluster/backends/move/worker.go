@@ -242,6 +242,9 @@ func (w *worker) prepare(ctx context.Context) error {
 	if err := w.connect(ctx); err != nil {
 		return err
 	}
+	if w.Name.IsInbox() {
+		defer w.pair.ListAhead(ctx)()
+	}
 	if err := w.probe(ctx); err != nil {
 		return err
 	}
