@@ -155,10 +155,10 @@ func TestMessages(t *testing.T) {
 	})
 	t.Run("CATENATE on another backend equals CATENATE on the same", func(t *testing.T) {
 		e, d := at(t, "erin"), direct(t, world.Be1, "erin")
-		const from = "Entw&APw-rfe"
+		const from = "Anh&AOQ-nge"
 		e.ok("CREATE %s", from)
 		e.append(from, message("part"))
-		for _, part := range []string{`URL "/Entw%C3%BCrfe/;UID=1"`, `URL "Parts;UID=1;PARTIAL=1.3"`, `URL ";UID=1"`, `URL "/Parts/;UID=1/;PARTIAL=5"`,
+		for _, part := range []string{`URL "/Anh%C3%A4nge/;UID=1"`, `URL "Parts;UID=1;PARTIAL=1.3"`, `URL ";UID=1"`, `URL "/Parts/;UID=1/;PARTIAL=5"`,
 			`URL "/Parts/;UID=1/;PARTIAL=5000.2"`, "TEXT ~{3+}\r\na\x00b"} {
 			stored := func(c *client, to string) string {
 				const head = "Content-Transfer-Encoding: binary\r\n\r\nx"
