@@ -49,7 +49,7 @@ func TestMovesShareAListing(t *testing.T) {
 		return dialogue.Pass
 	})
 	s.await(t, s.begin(t, 1, append(users, "--parallel", "4")...), move.PlanDone)
-	if n := listings.Load(); n > 2 { // one doubt is possible if the map is a moment behind an XFER
+	if n := listings.Load(); n != 1 {
 		t.Errorf("%d listings for %d moves", n, len(users))
 	}
 
