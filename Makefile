@@ -146,8 +146,9 @@ test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, installation 
 test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed; needs root and test-deps
 	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST_CYRUS) -timeout 0 $(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') ./test/operations/
 
-# Samba's LDAP ports are fixed, so the test gets a network namespace with nothing but loopback.
-test-ad: ## the Active Directory examples against a Samba domain controller; needs root, installs Samba and starts no service
+# Samba's LDAP ports are fixed, so the test gets a network namespace with nothing but loopback. Go cannot download the
+# programs' modules there, so they are built first.
+test-ad: build ## the Active Directory examples against a Samba domain controller; needs root, installs Samba and starts no service
 	test/signon/install-samba
 	MURDER_AD=1 $(TEST_CYRUS) -run '^TestSamba' -exec "unshare --net sh -c 'ip link set lo up && exec \"\$$0\" \"\$$@\"'" ./test/signon/
 
