@@ -54,8 +54,10 @@ type BackendCredentials struct {
 type BackendRotation struct {
 	Server string `json:"server"`
 	// GraceSeconds is how long the old password stays valid after the first login with the new one.
-	GraceSeconds int64  `json:"grace_seconds,omitempty"`
-	By           string `json:"by,omitempty"`
+	GraceSeconds int64 `json:"grace_seconds,omitempty"`
+	// Revoke refuses the old password at once, without waiting for a login with the new one.
+	Revoke bool   `json:"revoke,omitempty"`
+	By     string `json:"by,omitempty"`
 }
 
 // BackendRename asks to change a backend's servername in the map and the registry.

@@ -52,12 +52,18 @@ func (r *Registry) rotatePassword(ctx context.Context, req admin.BackendRotation
 	if req.GraceSeconds < 0 || req.GraceSeconds > int64(maxGrace.Seconds()) {
 		return out, invalid("the grace period must be between 0 and %v", maxGrace)
 	}
+	if req.Revoke && req.GraceSeconds > 0 {
+		return out, invalid("a revoked password has no grace period: give either --revoke or --grace")
+	}
 	b, err := r.update(ctx, req.Server, func(_ *fsm.View, b *fsm.Backend) (err error) {
 		if b.Login.Authname == "" {
 			return outcome.Refuse("%s has no MUPDATE identity in the registry: create one with murderctl backend add %[1]s, "+
 				"or set second_password_file for its identity in the configuration files and reload", b.Name)
 		}
 		out.Password, err = newPassword(&b.Login, req.GraceSeconds)
+		if req.Revoke {
+			b.Login.OldVerifier = ""
+		}
 		return err
 	})
 	if err != nil {
@@ -68,6 +74,10 @@ func (r *Registry) rotatePassword(ctx context.Context, req admin.BackendRotation
 	out.Notes = []string{"Replace this line in imapd.conf and restart Cyrus. The old password works until the first login with the new one."}
 	if grace := time.Duration(req.GraceSeconds) * time.Second; grace > 0 {
 		out.Notes = []string{fmt.Sprintf("Replace this line in imapd.conf and reload Cyrus. The old password works until %v after the first login with the new one.", grace)}
+	}
+	if req.Revoke {
+		out.Notes = []string{"The old password is refused from now on. Replace this line in imapd.conf and restart Cyrus.",
+			"To close connections that have already logged in with it, restart the nodes that serve MUPDATE, one at a time."}
 	}
 	out.Notes = append(out.Notes, "If the server replicates through the coordinators, change sync_password too.")
 	out.Missing = r.awaitNodes(ctx, b.Name)

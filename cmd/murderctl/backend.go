@@ -119,13 +119,24 @@ func newBackendRotatePassword(c *ctl) *cobra.Command {
 		Use: "rotate-password BACKEND", Short: "Generate a new MUPDATE password for a backend", Args: cobra.ExactArgs(1),
 		Long: "The new password is shown only once. Both passwords work until the backend has used the new one.\n" +
 			"Running Cyrus processes keep the old one, so either restart Cyrus, or reload it and give a --grace\n" +
-			"that outlasts its open sessions. Repeating the command replaces a new password that was never used.",
-		Example: "  murderctl backend rotate-password be1.example.org --grace 24h",
+			"that outlasts its open sessions. Repeating the command replaces a new password that was never used.\n" +
+			"If the old password has leaked, use --revoke. The backend can then neither change folders nor\n" +
+			"replicate until it has the new one.",
+		Example: "  murderctl backend rotate-password be1.example.org --grace 24h\n" +
+			"  murderctl backend rotate-password be1.example.org --revoke",
 	}
 	grace := cmd.Flags().Duration("grace", 0, "`time` for which the old password still works after the first login with the new one")
+	revoke := cmd.Flags().Bool("revoke", false, "refuse the old password at once")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		out, err := postBackend[admin.BackendCredentials](c, cmd, backends.PathPassword,
-			admin.BackendRotation{Server: args[0], GraceSeconds: int64(*grace / time.Second), By: operatorName()})
+		var req struct {
+			admin.BackendRotation
+			Essential []string `json:"essential,omitempty"`
+		}
+		req.BackendRotation = admin.BackendRotation{Server: args[0], GraceSeconds: int64(*grace / time.Second), Revoke: *revoke, By: operatorName()}
+		if *revoke {
+			req.Essential = []string{"revoke"} // an older node would ignore the field, and keep the password valid
+		}
+		out, err := postBackend[admin.BackendCredentials](c, cmd, backends.PathPassword, req)
 		if err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	api "murder/cluster/admin"
 	"murder/test/kit/harness"
 	"murder/test/kit/mupdateline"
+	"murder/test/kit/safety"
 )
 
 // registrySite is a coordinator and a frontend, which both serve MUPDATE.
@@ -61,6 +62,27 @@ func (s registrySite) reload(node, text string) {
 	s.must(err)
 	s.must(os.WriteFile(file, append(old, text...), 0o600))
 	s.must(s.Signal(node, syscall.SIGHUP))
+}
+
+// A compromised backend is turned off, so no login with the new password retires the leaked one.
+func TestRevokeBackendPassword(t *testing.T) {
+	t.Parallel()
+	s := registrySite{harness.Start(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--demo-backends", "0"}}), t}
+	var added, unused, rotated api.BackendCredentials
+	s.must(s.MurderctlJSON(t.Context(), "c1", &added, "backend", "add", "be9", "--host", "127.0.0.1", "--imap", "1"))
+	s.must(s.MurderctlJSON(t.Context(), "c1", &unused, "backend", "rotate-password", "be9"))
+	if _, err := s.Murderctl(t.Context(), "c1", "backend", "rotate-password", "be9", "--revoke", "--grace", "1h"); err == nil {
+		t.Error("--revoke was accepted with --grace")
+	}
+	s.must(s.MurderctlJSON(t.Context(), "c1", &rotated, "backend", "rotate-password", "be9", "--revoke"))
+	for _, node := range []string{"c1", "f1"} {
+		if s.accepts(node, added.Authname, added.Password) || s.accepts(node, added.Authname, unused.Password) {
+			t.Errorf("%s: %s accepts a revoked password", safety.Violation, node)
+		}
+	}
+	if !s.accepts("f1", added.Authname, rotated.Password) {
+		t.Error("the new password is refused")
+	}
 }
 
 func TestBackendRegistry(t *testing.T) {
