@@ -133,8 +133,8 @@ func exercise(t *testing.T, cfg ClientConfig) {
 	}
 }
 
-// A stream outlives its server; every connection begins with a whole dump.
-func TestFollow(t *testing.T) {
+// A stream ends with its server, and the next connection begins with a whole dump.
+func TestUpdateAfterReconnect(t *testing.T) {
 	dir := newMemory()
 	dir.have(mbox.Entry{Name: "one", Location: "a!p", State: mbox.Active})
 	ctx, cancel := context.WithCancel(t.Context())
@@ -143,14 +143,20 @@ func TestFollow(t *testing.T) {
 	events := make(chan string, 100)
 	note := func(format string, args ...any) { events <- fmt.Sprintf(format, args...) }
 	done := make(chan error, 1)
-	go func() {
-		done <- Follow(ctx, ClientConfig{Addresses: []string{first.addr, second.addr}, SASL: Password("ro", testPassword)}, nil, Events{
+	follow := func() {
+		c, err := Dial(ctx, ClientConfig{Addresses: []string{first.addr, second.addr}, SASL: Password("ro", testPassword)})
+		if err != nil {
+			note("%v", err)
+			return
+		}
+		defer c.Close()
+		done <- c.Update(ctx, nil, Events{
 			Begin:  func() { note("begin") },
 			Row:    func(e mbox.Entry) error { note("%s %s", e.State, e.Name); return nil },
 			Synced: func() error { note("synced"); return nil },
-			Lost:   func(error) { note("lost") },
 		})
-	}()
+	}
+	go follow()
 	expect := func(want ...string) {
 		t.Helper()
 		for _, w := range want {
@@ -163,7 +169,11 @@ func TestFollow(t *testing.T) {
 	dir.have(mbox.Entry{Name: "two", Location: "a!p", State: mbox.Reserved})
 	expect("reserved two")
 	first.Shutdown(t.Context())
-	expect("lost", "begin", "active one", "reserved two", "synced")
+	if err := <-done; err == nil {
+		t.Error("the stream ended without an error")
+	}
+	go follow()
+	expect("begin", "active one", "reserved two", "synced")
 	dir.have(mbox.Entry{Name: "one"})
 	expect("absent one")
 	cancel()

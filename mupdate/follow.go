@@ -2,8 +2,6 @@ package mupdate
 
 import (
 	"context"
-	"math/rand/v2"
-	"time"
 
 	"murder/internal/mbox"
 )
@@ -17,8 +15,6 @@ type Events struct {
 	Row func(mbox.Entry) error
 	// Synced says that the dump is complete: what was not in it is gone.
 	Synced func() error
-	// Lost says why the stream broke, before Follow tries again.
-	Lost func(error)
 }
 
 // Update follows the map, or the records of some servers, until the connection or ctx ends; the
@@ -74,40 +70,5 @@ func (c *Client) Update(ctx context.Context, hosts []mbox.Server, ev Events) err
 		if err != nil {
 			return describe(err, "UPDATE", args)
 		}
-	}
-}
-
-// Pauses between attempts of Follow, before jitter.
-const (
-	firstRetry = 500 * time.Millisecond
-	lastRetry  = 20 * time.Second
-)
-
-// Follow keeps an UPDATE stream alive until ctx ends, whose error it returns. Every new connection
-// begins with a whole dump. A stream that was complete makes the next attempt come soon again.
-func Follow(ctx context.Context, cfg ClientConfig, hosts []mbox.Server, ev Events) error {
-	retry := firstRetry
-	synced := ev.Synced
-	ev.Synced = func() error {
-		retry = firstRetry
-		if synced == nil {
-			return nil
-		}
-		return synced()
-	}
-	for {
-		c, err := Dial(ctx, cfg)
-		if err == nil {
-			err = c.Update(ctx, hosts, ev)
-			c.Close()
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if ev.Lost != nil {
-			ev.Lost(err)
-		}
-		pause(ctx, retry/2+rand.N(retry))
-		retry = min(2*retry, lastRetry)
 	}
 }

@@ -135,11 +135,3 @@ func (r Release) find() (installation, error) {
 
 // Release returns the release that the node runs, never the empty one.
 func (n *Node) Release() Release { return n.cyrus.release() }
-
-// SetRelease gives a stopped node another release from its next start on, as an upgrade of its packages would.
-func (n *Node) SetRelease(r Release) (err error) {
-	if n.cyrus, err = r.installation(); err != nil {
-		return err
-	}
-	return n.writeConf()
-}

@@ -49,11 +49,15 @@ func testClient(t *testing.T, addr string, be1 *Node, user string) {
 	stream, stop := context.WithCancel(ctx)
 	defer stop()
 	ended := make(chan error, 1)
+	follower, err := mupdate.Dial(ctx, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer follower.Close()
 	go func() {
-		ended <- mupdate.Follow(stream, config, nil, mupdate.Events{
+		ended <- follower.Update(stream, nil, mupdate.Events{
 			Row:    func(e mbox.Entry) error { rows <- e; return nil },
 			Synced: func() error { close(synced); return nil },
-			Lost:   func(err error) { t.Logf("the stream from %s: %v", addr, err) },
 		})
 	}()
 	select {

@@ -345,9 +345,6 @@ func (c *Cluster) StartAll(ids []string) error {
 	return nil
 }
 
-// Done tells the end of `murderd dev`.
-func (c *Cluster) Done() <-chan struct{} { return c.dev.done }
-
 // Close stops everything in order and removes the cluster's directory. It fails if something had to
 // be killed, or if a node has panicked.
 func (c *Cluster) Close() error {

@@ -48,14 +48,6 @@ func (b *Backend) Create(name mbox.Name, acl mbox.ACL) error {
 	return b.session(func(c *mupdateline.Conn) error { return b.make(c, name, mbox.At(b.Server, partition), acl) })
 }
 
-// SetACL changes the rights to a mailbox.
-func (b *Backend) SetACL(name mbox.Name, acl mbox.ACL) error {
-	return b.session(func(c *mupdateline.Conn) error {
-		_, err := c.Do("ACTIVATE", string(name), string(mbox.At(b.Server, partition)), string(acl))
-		return err
-	})
-}
-
 // Rename is also how Cyrus deletes, with delete_mode "delayed". From 3.6 on it sends no partition then.
 func (b *Backend) Rename(from, to mbox.Name, acl mbox.ACL) error {
 	return b.session(func(c *mupdateline.Conn) error {
@@ -72,18 +64,6 @@ func (b *Backend) Expire(name mbox.Name) error {
 		_, err := c.Do("DELETE", string(name))
 		return err
 	})
-}
-
-// Transfer moves a mailbox to another backend, which tells its master.
-func (b *Backend) Transfer(name mbox.Name, acl mbox.ACL, to *Backend) error {
-	err := b.session(func(c *mupdateline.Conn) error {
-		_, err := c.Do("DEACTIVATE", string(name), string(mbox.At(b.Server, partition)))
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	return to.SetACL(name, acl)
 }
 
 // Refused reports whether a master has answered with a refusal.
