@@ -76,7 +76,7 @@ groups:
         annotations:
           summary: "the leader reports that the map of {{ $labels.peer }} does not advance"
           runbook: "murderctl doctor"
-          description: "Proceed as for MurderMapStalled. This alert also covers nodes that are not scraped or run an older release."
+          description: "Proceed as for MurderMapStalled. This alert also covers nodes that are not scraped."
       - alert: MurderStoreSlow
         expr: murder_store_call_age_seconds > 1
         labels: {severity: page}
@@ -139,7 +139,7 @@ groups:
         annotations:
           summary: "the replica of {{ $labels.backend }} is more than 5 minutes behind, so a failover would lack that mail"
           runbook: "murderctl backend replica list"
-          description: "Check that sync_client runs on the backend, and read its log. Run sync_client -L -u USER for users whom it has skipped. See docs/replicas.md#set-up-a-replica."
+          description: "Check that sync_client runs on the backend, and read its log. Run sync_client -L -u USER for users whom it has skipped, unless murderctl doctor says that the replica is ahead: that would delete their mail. See docs/replicas.md#set-up-a-replica."
       - alert: MurderReplicaDown
         expr: max by (backend) (murder_backend_replica_up) == 0
         for: 5m
@@ -170,7 +170,7 @@ groups:
         annotations:
           summary: "a move of a user or shared mailbox has failed or is suspect"
           runbook: "murderctl doctor"
-          description: "murderctl move show names the cause. If the move has failed, fix that and run murderctl move retry. If it is suspect, the user is already on the target: restore what is missing before you run murderctl move abort. See docs/moving.md#if-a-move-fails."
+          description: "murderctl move show names the cause. If the move has failed, fix that and run murderctl move retry. If it is suspect, the user is already on the target: restore what is missing before you run murderctl move abort USER. See docs/moving.md#if-a-move-fails."
       - alert: MurderOldMasterLost
         expr: murder_migration_late_seconds > 15 and on (instance) murder_migration_phase{phase="follow"} == 1
         labels: {severity: page}
@@ -265,7 +265,7 @@ groups:
           runbook: "murderctl backend list"
           description: "Run murderctl user test NAME --password on a frontend to see which source is unavailable. For saslauthd, also try testsaslauthd. With users.passthrough, check the backends."
       - alert: MurderPanic
-        expr: increase(murder_imap_panics_total[1h]) > 0 or increase(murder_pop3_panics_total[1h]) > 0 or increase(murder_sieve_panics_total[1h]) > 0
+        expr: increase(murder_imap_panics_total[1h]) > 0 or increase(murder_pop3_panics_total[1h]) > 0 or increase(murder_sieve_panics_total[1h]) > 0 or increase(murder_nntp_panics_total[1h]) > 0
         labels: {severity: ticket}
         annotations:
           summary: "a session on {{ $labels.instance }} ended with an internal error"

@@ -305,9 +305,10 @@ tests:
     input_series:
       - {series: 'up{job="murder", instance="c1"}', values: 1x400}
       - {series: 'murder_imap_panics_total{instance="f1"}', values: 0x10 1x10}
+      - {series: 'murder_nntp_panics_total{instance="f2"}', values: 0x10 1x10}
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
-      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: '{alertname="MurderPanic"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: '{alertname="MurderPanic"}', value: 2}]}
   - name: MurderDiskFills
     interval: 1m
     input_series:
