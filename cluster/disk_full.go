@@ -36,7 +36,7 @@ func (n *Node) watchSpace(e *engine) {
 		case e.identity.Role != identity.Coordinator:
 		case s.Less(storage.RoomToStop):
 			n.log.Error("disk is full; stopping this coordinator", "free_mib", s.Free>>20, "size_mib", s.Size>>20,
-				"hint", "free disk space or run murderctl node free-ballast, then start it again")
+				"hint", "free 256 MiB, of which murderctl node free-ballast provides 64, then start it again")
 			n.cfg.hooks.exit(outcome.ExitStore, fmt.Sprintf("%s free on the disk of %s; stopping this coordinator to avoid a partial write", s, n.cfg.DataDir))
 			return
 		case s.Less(storage.RoomToYield) && n.leading.Load() != nil && time.Since(yielded) > yieldInterval:

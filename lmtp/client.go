@@ -161,7 +161,7 @@ func (c *client) quit() {
 }
 
 // errIdentity marks a login that failed because of our credentials.
-var errIdentity = errors.New("our identity is refused")
+var errIdentity = errors.New("the frontend's login is refused")
 
 // dial opens a connection and signs on. Sign-on is a dialogue, one command at a time.
 //

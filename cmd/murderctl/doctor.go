@@ -17,7 +17,7 @@ func newDoctor(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "doctor", Short: "List problems, each with the command to run next", Args: cobra.NoArgs,
 		Long: "Checks for mailbox conflicts, interrupted renames, stuck moves and unconfirmed creations; nodes that\n" +
-			"are unreachable, lagging or diverged; backends that are down or reject our credentials; and\n" +
+			"are unreachable, lagging or diverged; backends that are down or refuse the nodes' logins; and\n" +
 			"certificates, clocks and backups. Exits with 1 if there is a problem.",
 		Example: "  murderctl doctor\n" +
 			"  murderctl doctor -o json",

@@ -18,10 +18,10 @@ func newNode(c *ctl) *cobra.Command {
 // newFreeBallast works without a node: it is for one that cannot start.
 func newFreeBallast() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "free-ballast", Short: "Free reserved disk space so that a coordinator can start", Args: cobra.NoArgs,
+		Use: "free-ballast", Short: "Free the disk space that a coordinator has reserved", Args: cobra.NoArgs,
 		Long: "A coordinator reserves space with a ballast file in its data directory. If the disk is full,\n" +
-			"deleting that file lets the node start and gives you time to free more space. The node recreates the\n" +
-			"file when it starts with enough space.",
+			"deleting that file frees 64 MiB. To start, the node needs 256 MiB, or 5 % of a smaller disk. It\n" +
+			"recreates the file when it starts with enough space.",
 		Example: "  murderctl node free-ballast --data-dir /var/lib/murder",
 	}
 	dir := dataDirFlag(cmd)

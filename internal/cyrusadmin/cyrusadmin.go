@@ -15,7 +15,7 @@ import (
 )
 
 // ErrNotAdmin means that the connection's identity is not in the backend's admins.
-var ErrNotAdmin = errors.New("our identity is not an administrator there")
+var ErrNotAdmin = errors.New("the login is not an administrator there")
 
 // Client runs commands on one connection, one at a time.
 type Client struct {

@@ -30,7 +30,7 @@ var (
 	// ErrNotAtSource means that the source lacks the root: it has moved, is being moved, or was deleted.
 	ErrNotAtSource = errors.New("the source does not have the mailbox")
 	// ErrForeignCopy means that the target has mailboxes of that name that this move has not created.
-	ErrForeignCopy = errors.New("the target has a copy that is not ours")
+	ErrForeignCopy = errors.New("the target has a copy that no move has made")
 	// ErrCopyChanged means that something other than this move has written to the copy.
 	ErrCopyChanged = errors.New("the copy at the target has been written to")
 	// ErrRefused means that the target responds but does not accept the copy.
