@@ -199,7 +199,7 @@ lint: $(GOLANGCI) ## gofmt, vet of every variant, go.mod tidy; golangci-lint on 
 	else echo "SKIPPED golangci-lint: it needs the Git history (git fetch --unshallow)" | tee -a $${MURDER_SUMMARY:-/dev/null}; fi
 
 docs: man ## docs/config.md, docs/metrics.md, docs/imap-verbs.md, docs/admin-api.md, docs/alerts.md; man pages and shell completion in docs/generated
-	bin/murderd config reference >docs/config.md
+	bin/murderd config reference --brief >docs/config.md
 	bin/murderd metrics-reference >docs/metrics.md
 	bin/murderd imap-verbs >docs/imap-verbs.md
 	bin/murderd admin-api >docs/admin-api.md

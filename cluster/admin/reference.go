@@ -142,16 +142,20 @@ func (x typeIndex) describe(t reflect.Type) string {
 }
 
 func (x typeIndex) fields(t reflect.Type) (list []string) {
-	for _, f := range reflect.VisibleFields(t) {
+	for f := range t.Fields() {
 		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if !f.IsExported() || name == "-" || f.Anonymous && name == "" {
-			continue
+		switch {
+		case f.Anonymous && name == "" && f.IsExported():
+			list = append(list, "all fields of "+x.describe(f.Type))
+		case f.Anonymous && name == "":
+			list = append(list, x.fields(f.Type)...)
+		case f.IsExported() && name != "-":
+			optional := ""
+			if strings.Contains(options, "omit") {
+				optional = "?"
+			}
+			list = append(list, fmt.Sprintf("`%s`%s (%s)", cmp.Or(name, f.Name), optional, x.describe(f.Type)))
 		}
-		optional := ""
-		if strings.Contains(options, "omit") {
-			optional = "?"
-		}
-		list = append(list, fmt.Sprintf("`%s`%s (%s)", cmp.Or(name, f.Name), optional, x.describe(f.Type)))
 	}
 	return list
 }

@@ -211,7 +211,7 @@ type Backend struct {
 type MUPDATE struct {
 	Listen            []string                `toml:"listen" doc:"Addresses, with STARTTLS if there is a certificate."`
 	ListenTLS         []string                `toml:"listen_tls" doc:"Addresses with implicit TLS (Cyrus: mupdate_server: host:port/tls)."`
-	Proxies           []string                `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers). Their connections must begin with a PROXY header, which gives the client's address."`
+	Proxies           []string                `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
 	ServerName        string                  `toml:"server_name" doc:"Name in the greeting. Default: the host name."`
 	Upstream          string                  `toml:"upstream" doc:"Name of the cluster in the greeting of frontends and agents."`
 	Mechs             []string                `toml:"mechs" doc:"SASL mechanisms that may be offered. Empty: all but the -PLUS forms, which Cyrus cannot use."`
@@ -257,7 +257,7 @@ type PeerSettings struct {
 type IMAP struct {
 	Listen         []string             `toml:"listen" doc:"Addresses with STARTTLS."`
 	ListenTLS      []string             `toml:"listen_tls" doc:"Addresses with implicit TLS."`
-	Proxies        []string             `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers). Their connections must begin with a PROXY header, which gives the client's address."`
+	Proxies        []string             `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
 	Hostname       string               `toml:"hostname" doc:"Name in the greeting. Default: the host name."`
 	MaxConnections int                  `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int                  `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit. Cyrus: maxlogins_per_host."`
@@ -273,7 +273,7 @@ type IMAP struct {
 	Referrals      bool                 `toml:"referrals" doc:"Refer clients that request it (RFC 2193) to backends that have a public name. Cyrus: proxyd_disable_mailbox_referrals, which is the opposite."`
 	ReferralsOn    []string             `toml:"referrals_on" doc:"Send referrals only on these listen addresses. Empty: on all."`
 	ReferralStatus bool                 `toml:"referrals_status" doc:"Also refer STATUS commands, which costs the client a login at each backend. Cyrus: proxyd_allow_status_referral."`
-	ProbeInterval  Duration             `toml:"probe_interval" doc:"Interval between checks of each backend's capabilities."`
+	ProbeInterval  Duration             `toml:"probe_interval" doc:"Interval between checks of each backend's capabilities. A negative value also stops the probes of working backends."`
 	Placement      string               `toml:"placement" doc:"How a new user's backend is chosen: least-mailboxes, round-robin, random, weighted, explicit (the administrator names it), or by free disk space: freespace-most, freespace-percent-most, freespace-percent-weighted, freespace-percent-weighted-delta. Cyrus: serverlist_select_mode."`
 	FullAt         int                  `toml:"placement_full_at" doc:"Disk usage in percent at which a backend gets no new users, unless all have reached it; 0 for no limit. Cyrus: serverlist_select_soft_usage_limit."`
 	Autocreate     bool                 `toml:"autocreate" doc:"Give users without an INBOX one at their first IMAP or POP3 login. The backend's autocreate_* options apply; without them it needs move.authname, or the frontends' identity in admins."`
@@ -292,7 +292,7 @@ type PlaceRule struct {
 type POP3 struct {
 	Listen         []string `toml:"listen" doc:"Addresses with STLS."`
 	ListenTLS      []string `toml:"listen_tls" doc:"Addresses with implicit TLS."`
-	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers). Their connections must begin with a PROXY header, which gives the client's address."`
+	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int      `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit."`
 	MaxPerUser     int      `toml:"max_per_user" doc:"Maximum sessions per user; 0 for no limit."`
@@ -303,7 +303,7 @@ type POP3 struct {
 // Sieve is the ManageSieve frontend.
 type Sieve struct {
 	Listen         []string `toml:"listen" doc:"Addresses with STARTTLS."`
-	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers). Their connections must begin with a PROXY header, which gives the client's address."`
+	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int      `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit."`
 	MaxPerUser     int      `toml:"max_per_user" doc:"Maximum sessions per user; 0 for no limit."`
@@ -316,7 +316,7 @@ type Sieve struct {
 type NNTP struct {
 	Listen         []string `toml:"listen" doc:"Addresses with STARTTLS. Default: none."`
 	ListenTLS      []string `toml:"listen_tls" doc:"Addresses with implicit TLS."`
-	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers). Their connections must begin with a PROXY header, which gives the client's address."`
+	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
 	Prefix         string   `toml:"newsprefix" doc:"Prefix of the mailboxes that are newsgroups, as on the backends. Cyrus: newsprefix."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int      `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit."`
@@ -330,7 +330,7 @@ type LMTP struct {
 	ListenTrusted   []string `toml:"listen_trusted" doc:"Addresses on which any client may deliver without authentication. Wildcard addresses are not allowed; use trusted_networks instead."`
 	ListenTLS       []string `toml:"listen_tls" doc:"Addresses with implicit TLS."`
 	Socket          Socket   `toml:"socket" doc:"The Unix sockets for delivery."`
-	Proxies         []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers). Their connections must begin with a PROXY header, which gives the client's address."`
+	Proxies         []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
 	Hostname        string   `toml:"hostname" doc:"Name in the greeting and in Received. Default: the host name."`
 	TrustedNetworks []string `toml:"trusted_networks" doc:"Addresses or prefixes of MTAs that need not log in."`
 	Admins          []string `toml:"admins" doc:"Users, or group:NAME, who may deliver after logging in, in addition to users.admins. Cyrus: lmtp_admins."`

@@ -203,7 +203,7 @@ func TestExample(t *testing.T) {
 // docs/config.md is made from the source; "make docs" writes it.
 func TestReferenceIsCurrent(t *testing.T) {
 	var b bytes.Buffer
-	if err := Reference(&b); err != nil {
+	if err := Reference(&b, true); err != nil {
 		t.Fatal(err)
 	}
 	got, err := os.ReadFile("../../docs/config.md")

@@ -131,8 +131,8 @@ func Example(w io.Writer, role string) error {
 	return err
 }
 
-// Reference writes every key as Markdown.
-func Reference(w io.Writer) error {
+// Reference writes every key as Markdown. With brief, a table that has the keys of an earlier one only refers to that.
+func Reference(w io.Writer, brief bool) error {
 	// A frontend's defaults have the most listeners.
 	c := withSamples(Default(Frontend))
 	c.Node.Role = Coordinator // the role of a file that names none
@@ -143,9 +143,19 @@ func Reference(w io.Writer) error {
 		"`murderd config example` prints a commented file. `make docs` generates this page from the source.\n" +
 		"The default listeners are a frontend's. Of these, coordinators and agents have only MUPDATE's, an agent on loopback.\n" +
 		"A [reload](operations.md#reload) applies the keys that are marked in the last column. All others need a restart.\n")
+	first := map[reflect.Type]string{}
+	repeated := false
 	walk(reflect.ValueOf(*c), reflect.ValueOf(*c), nil, "", func(e entry) {
+		t, _ := typeOf(e.key)
+		if e.table {
+			if repeated = brief && first[t] != ""; !repeated {
+				first[t] = keyPath(e.key)
+			}
+		}
 		switch {
-		case e.table && len(e.key) == 0:
+		case e.table && repeated:
+			fmt.Fprintf(&b, "\n## [%s]\n\n%s It has the keys of `[%s]`.\n", keyPath(e.key), e.doc, first[t])
+		case repeated, e.table && len(e.key) == 0:
 		case e.table && len(e.key) == 1 && len(typeFields(e.key)) == 0:
 			fmt.Fprintf(&b, "\n## [%s]\n\n%s\n", keyPath(e.key), e.doc)
 		case e.table:

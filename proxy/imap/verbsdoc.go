@@ -28,12 +28,22 @@ Any other command gets BAD. If a backend is unreachable, only commands for its m
 | Command | State | Runs on | Retried | Waits for map | Referral | Notes |
 |---|---|---|---|---|---|---|
 `)
+	// Commands that are handled alike share a row.
+	var rows []string
+	names := map[string][]string{}
 	for _, v := range table() {
 		note := v.note
 		if v.admin {
 			note = strings.TrimSpace("Administrators only. " + note)
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s | %s | %s | %s | %s |\n", v.name, v.phases, v.route, mark(v.idempotent), mark(v.barrier), v.refers, note)
+		row := fmt.Sprintf("%s | %s | %s | %s | %s | %s", v.phases, v.route, mark(v.idempotent), mark(v.barrier), v.refers, note)
+		if names[row] == nil {
+			rows = append(rows, row)
+		}
+		names[row] = append(names[row], v.name)
+	}
+	for _, row := range rows {
+		fmt.Fprintf(&b, "| %s | %s |\n", strings.Join(names[row], ", "), row)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
