@@ -56,6 +56,9 @@ func (r *Registry) rotatePassword(ctx context.Context, req admin.BackendRotation
 		return out, invalid("a revoked password has no grace period: give either --revoke or --grace")
 	}
 	b, err := r.update(ctx, req.Server, func(_ *fsm.View, b *fsm.Backend) (err error) {
+		if req.Revoke && (b.Login.Authname == "" || r.inFile(b.Login.Authname)) {
+			return outcome.Refuse("nothing was revoked, because the MUPDATE identity of %s is not in the registry: %s", b.Name, revokeInFile)
+		}
 		if b.Login.Authname == "" {
 			return outcome.Refuse("%s has no MUPDATE identity in the registry: create one with murderctl backend add %[1]s, "+
 				"or set second_password_file for its identity in the configuration files and reload", b.Name)
@@ -76,12 +79,26 @@ func (r *Registry) rotatePassword(ctx context.Context, req admin.BackendRotation
 		out.Notes = []string{fmt.Sprintf("Replace this line in imapd.conf and reload Cyrus. The old password works until %v after the first login with the new one.", grace)}
 	}
 	if req.Revoke {
-		out.Notes = []string{"The old password is refused from now on. Replace this line in imapd.conf and restart Cyrus.",
-			"To close connections that have already logged in with it, restart the nodes that serve MUPDATE, one at a time."}
+		out.Notes = r.revocationNotes(b)
 	}
 	out.Notes = append(out.Notes, "If the server replicates through the coordinators, change sync_password too.")
 	out.Missing = r.awaitNodes(ctx, b.Name)
 	return out, nil
+}
+
+const revokeInFile = "replace its password_file on every node that has it, including agents, and restart those nodes one at a time"
+
+// revocationNotes says what a leaked password can still do. The backend may also have identities in the configuration.
+func (r *Registry) revocationNotes(b fsm.Backend) (notes []string) {
+	for _, login := range r.describeLogins(r.host.State(), b.Name) {
+		if login.Source == fromFile {
+			notes = append(notes, fmt.Sprintf("NOT REVOKED: the identity %s in the configuration can still write for %s. If its password has leaked, %s.",
+				login.Value, b.Name, revokeInFile))
+		}
+	}
+	return append(notes,
+		fmt.Sprintf("The old password of %s is refused from now on. Replace this line in imapd.conf and restart Cyrus.", b.Login.Authname),
+		"Connections that have logged in with it keep working until you restart the nodes, one at a time.")
 }
 
 // label identifies a verifier without revealing it.

@@ -120,8 +120,8 @@ func newBackendRotatePassword(c *ctl) *cobra.Command {
 		Long: "The new password is shown only once. Both passwords work until the backend has used the new one.\n" +
 			"Running Cyrus processes keep the old one, so either restart Cyrus, or reload it and give a --grace\n" +
 			"that outlasts its open sessions. Repeating the command replaces a new password that was never used.\n" +
-			"If the old password has leaked, use --revoke. The backend can then neither change folders nor\n" +
-			"replicate until it has the new one.",
+			"If the old password has leaked, use --revoke. The backend's MUPDATE and replication logins then fail\n" +
+			"until it has the new one. Open connections, and identities in the configuration, keep working.",
 		Example: "  murderctl backend rotate-password be1.example.org --grace 24h\n" +
 			"  murderctl backend rotate-password be1.example.org --revoke",
 	}
