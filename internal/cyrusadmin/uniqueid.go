@@ -31,13 +31,18 @@ func (c *Client) WithNewID() string {
 // EndProcess closes the connection so that its process serves nobody else. Cyrus logs an error for that.
 func (c *Client) EndProcess() { c.conn.Net.Leave("z " + endProcess + "\r\n") }
 
-// IDs calls each with every mailbox and its unique ID. Its memory is constant, and Cyrus opens no mailbox for it
+// IDs calls each with every mailbox that is listed with a unique ID. Its memory is constant, and Cyrus opens no mailbox for it
 // (statuscache_db.c, status_lookup_mbentry).
 func (c *Client) IDs(ctx context.Context, each func(name mbox.Extern, id string)) error {
-	return c.listStatus(ctx, "MAILBOXID", func(name mbox.Extern, id string, _ uint32) { each(name, id) })
+	return c.listStatus(ctx, "MAILBOXID", func(name mbox.Extern, id string, _ uint32) {
+		if id != "" {
+			each(name, id)
+		}
+	})
 }
 
-// IDsAndValidity is IDs with each mailbox's UIDVALIDITY, which Cyrus also takes from its mailbox list.
+// IDsAndValidity lists every mailbox, also with its UIDVALIDITY, which Cyrus takes from its mailbox list too. The ID is empty if
+// that list has none.
 func (c *Client) IDsAndValidity(ctx context.Context, each func(name mbox.Extern, id string, validity uint32)) error {
 	return c.listStatus(ctx, "UIDVALIDITY MAILBOXID", each)
 }
@@ -61,7 +66,12 @@ func (c *Client) listStatus(ctx context.Context, items string, each func(name mb
 			if err == nil && d.expect("UIDVALIDITY") == nil { // Cyrus: imapd.c, print_statusline, has a fixed order
 				err = number(d, &validity)
 			}
-			if err = cmp.Or(err, d.expect("MAILBOXID"), d.expect("("), str(d, &id)); err == nil {
+			// Before 3.6, an old or undumped record can lack the ID, and Cyrus prints the null pointer (3.2: statuscache_db.c,
+			// status_fill_mbentry).
+			if err = cmp.Or(err, d.expect("MAILBOXID"), d.expect("(")); err == nil && !d.peekIs("(null)") {
+				err = str(d, &id)
+			}
+			if err == nil {
 				each(name, id, validity)
 			}
 			return err
@@ -84,8 +94,8 @@ func (c *Client) FoldersByID(ctx context.Context, ids []string) ([]Folder, error
 		wanted[id] = true
 	}
 	var names []mbox.Name
-	err = c.IDs(ctx, func(name mbox.Extern, id string) {
-		if wanted[id] {
+	err = c.listStatus(ctx, "MAILBOXID", func(name mbox.Extern, id string, _ uint32) {
+		if wanted[id] || id == "" { // the mailbox itself has an ID even if its record has none
 			names = append(names, naming.Internal(name)...)
 		}
 	})

@@ -20,12 +20,17 @@ import (
 func TestMovesShareAListing(t *testing.T) {
 	t.Parallel()
 	s := startCyrusMoveSite(t, 1, nil, "reconcile.every=0s")
+	// Cyrus before 3.6 has no -L, and its dump has no unique IDs. Records without one must not stop a move.
+	undump, line := []string{"-u"}, "filler%04d\t0 default anyone\tl\t\n"
+	if cyrus.AtLeast(t, 3, 6) {
+		undump, line = []string{"-u", "-L"}, "filler%04d\t0 default anyone\tl\t>filler%[1]d 1 2 3 4 -\n"
+	}
 	var list strings.Builder
 	for n := range 2000 { // without files
-		fmt.Fprintf(&list, "filler%04d\t0 default anyone\tl\t>filler%d 1 2 3 4 -\n", n, n)
+		fmt.Fprintf(&list, line, n)
 	}
 	source := s.rig.Node("be1")
-	must[string](t)(source.ExecInput(list.String(), "ctl_mboxlist", "-u", "-L"))
+	must[string](t)(source.ExecInput(list.String(), "ctl_mboxlist", undump...))
 	must[string](t)(source.Exec("ctl_mboxlist", "-m"))
 	run := func(commands ...string) {
 		c := must[*imapline.Conn](t)(source.IMAP("cyrus"))
