@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"murder/test/kit/harness"
+	"murder/test/kit/hosts"
 	"murder/test/kit/safety"
 )
 
@@ -18,7 +19,6 @@ func TestPartitions(t *testing.T) {
 	}
 	r := newReport(t)
 	rnd := r.rand()
-	sh(t, "ip link set lo up")
 	c := harness.Start(t, harness.Options{})
 	w := separate(t, c, rnd)
 	k := begin(r, c, rnd.Uint64())
@@ -30,22 +30,22 @@ func TestPartitions(t *testing.T) {
 		what string
 		cut  func(l string)
 	}{
-		{"leader cut off from all", func(l string) { w.cutBoth(l, append(others(l), "f1")...) }},
-		{"leader reaches only the learner", func(l string) { w.cutBoth(l, others(l)...) }},
-		{"leader is not heard", func(l string) { w.cut(l, others(l)...) }},
-		{"leader hears nobody", func(l string) { w.cut(others(l)[0], l); w.cut(others(l)[1], l) }},
-		{"leader and one follower apart", func(l string) { w.cutBoth(l, others(l)[0]) }},
-		{"followers apart", func(l string) { w.cutBoth(others(l)[0], others(l)[1]) }},
-		{"learner cut off", func(string) { w.cutBoth("f1", c.Coordinators()...) }},
-		{"all apart", func(l string) { w.cutBoth(l, others(l)...); w.cutBoth(others(l)[0], others(l)[1]) }},
-		{"leader paused while cut off", func(l string) { w.cutBoth(l, others(l)...); must(t, c.Pause(l)) }},
-		{"everything late", func(string) { w.everywhere(rule{delay: 20 * time.Millisecond, jitter: 20 * time.Millisecond}) }},
-		{"much lost", func(string) { w.everywhere(rule{loss: .05}) }},
+		{"leader cut off from all", func(l string) { w.Cut(l, append(others(l), "f1")...) }},
+		{"leader reaches only the learner", func(l string) { w.Cut(l, others(l)...) }},
+		{"leader is not heard", func(l string) { w.CutOneWay(l, others(l)...) }},
+		{"leader hears nobody", func(l string) { w.CutOneWay(others(l)[0], l); w.CutOneWay(others(l)[1], l) }},
+		{"leader and one follower apart", func(l string) { w.Cut(l, others(l)[0]) }},
+		{"followers apart", func(l string) { w.Cut(others(l)[0], others(l)[1]) }},
+		{"learner cut off", func(string) { w.Cut("f1", c.Coordinators()...) }},
+		{"all apart", func(l string) { w.Cut(l, others(l)...); w.Cut(others(l)[0], others(l)[1]) }},
+		{"leader paused while cut off", func(l string) { w.Cut(l, others(l)...); must(t, c.Pause(l)) }},
+		{"everything late", func(string) { w.SetDefault(hosts.Link{Delay: 20 * time.Millisecond, Jitter: 20 * time.Millisecond}) }},
+		{"much lost", func(string) { w.SetDefault(hosts.Link{Loss: .05}) }},
 	} {
 		l := leaderOf(t, c)
 		f.cut(l)
 		k.under(f.what, l, d)
-		w.heal()
+		w.Heal()
 		must(t, c.Resume(l))
 		k.during("healed", d/2)
 	}
@@ -70,14 +70,13 @@ func TestBrokenBuildIsFoundOut(t *testing.T) {
 	}
 	r := newReport(t)
 	rnd := r.rand()
-	sh(t, "ip link set lo up")
 	c := harness.Start(t, harness.Options{})
 	w := separate(t, c, rnd)
 	k := begin(r, c, rnd.Uint64())
 	k.during("all is well", time.Second)
-	w.cutBoth("f1", c.Coordinators()...)
+	w.Cut("f1", c.Coordinators()...)
 	k.under("learner cut off", "f1", 2*time.Second)
-	w.heal()
+	w.Heal()
 	k.during("healed", time.Second)
 	if err := k.judge(); err == nil {
 		t.Error("reads from a copy that nobody confirmed were not found out")

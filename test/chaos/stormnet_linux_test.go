@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"murder/test/kit/harness"
+	"murder/test/kit/hosts"
 )
 
 // A storm of faults on processes, on the network between them, and on their disks.
@@ -21,7 +22,6 @@ func TestStormInNetworks(t *testing.T) {
 	}
 	r := newReport(t)
 	rnd := r.rand()
-	sh(t, "mount --make-rprivate /\nip link set lo up")
 	var c *harness.Cluster
 	t.Cleanup(func() { // behind the end of the nodes: what is mounted cannot be removed
 		for _, id := range c.Coordinators() {
@@ -39,7 +39,10 @@ func TestStormInNetworks(t *testing.T) {
 	newStorm(r, c, rnd).run(append(append(processFaults(), networkFaults(w)...), fault{kind: "full disk of a coordinator", do: fullDisk}))
 }
 
-func networkFaults(w *wire) []fault {
+// longLine carries 1 MB a second, there and back in 200 ms.
+var longLine = hosts.Link{Delay: 100 * time.Millisecond, Rate: 1 << 20}
+
+func networkFaults(w *hosts.Network) []fault {
 	during := func(kind string, cut func(s *storm, leader string, others []string) error) fault {
 		return fault{kind: kind, do: func(s *storm) error {
 			l, err := s.leader()
@@ -48,7 +51,7 @@ func networkFaults(w *wire) []fault {
 			}
 			others := slices.DeleteFunc(s.c.Coordinators(), func(id string) bool { return id == l })
 			s.rnd.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-			defer w.heal()
+			defer w.Heal()
 			if err := cut(s, l, others); err != nil {
 				return err
 			}
@@ -60,52 +63,52 @@ func networkFaults(w *wire) []fault {
 		return slices.DeleteFunc(s.c.Nodes(), func(id string) bool { return id == but })
 	}
 	return []fault{
-		during("leader cut off from all", func(s *storm, l string, _ []string) error { w.cutBoth(l, everybody(s, l)...); return nil }),
-		during("leader reaches learners only", func(_ *storm, l string, others []string) error { w.cutBoth(l, others...); return nil }),
-		during("leader is not heard", func(_ *storm, l string, others []string) error { w.cut(l, others...); return nil }),
+		during("leader cut off from all", func(s *storm, l string, _ []string) error { w.Cut(l, everybody(s, l)...); return nil }),
+		during("leader reaches learners only", func(_ *storm, l string, others []string) error { w.Cut(l, others...); return nil }),
+		during("leader is not heard", func(_ *storm, l string, others []string) error { w.CutOneWay(l, others...); return nil }),
 		during("leader hears nobody", func(_ *storm, l string, others []string) error {
 			for _, o := range others {
-				w.cut(o, l)
+				w.CutOneWay(o, l)
 			}
 			return nil
 		}),
-		during("leader and one follower apart", func(_ *storm, l string, others []string) error { w.cutBoth(l, others[0]); return nil }),
-		during("one follower hears the leader no more", func(_ *storm, l string, others []string) error { w.cut(l, others[0]); return nil }),
-		during("followers apart", func(_ *storm, _ string, others []string) error { w.cutBoth(others[0], others[1]); return nil }),
+		during("leader and one follower apart", func(_ *storm, l string, others []string) error { w.Cut(l, others[0]); return nil }),
+		during("one follower hears the leader no more", func(_ *storm, l string, others []string) error { w.CutOneWay(l, others[0]); return nil }),
+		during("followers apart", func(_ *storm, _ string, others []string) error { w.Cut(others[0], others[1]); return nil }),
 		during("a learner cut off", func(s *storm, _ string, _ []string) error {
 			id, err := s.learner()
-			w.cutBoth(id, everybody(s, id)...)
+			w.Cut(id, everybody(s, id)...)
 			return err
 		}),
 		during("switch parted in two", func(s *storm, _ string, _ []string) error {
 			ids := s.c.Nodes()
 			s.rnd.Shuffle(len(ids), func(i, j int) { ids[i], ids[j] = ids[j], ids[i] })
 			at := 1 + s.rnd.IntN(len(ids)-1)
-			w.split(ids[:at], ids[at:])
+			w.Split(ids[:at], ids[at:])
 			return nil
 		}),
 		during("all apart", func(s *storm, _ string, _ []string) error {
 			for _, id := range s.c.Nodes() {
-				w.cutBoth(id, everybody(s, id)...)
+				w.Cut(id, everybody(s, id)...)
 			}
 			return nil
 		}),
 		during("everything late", func(s *storm, _ string, _ []string) error {
-			w.everywhere(rule{delay: s.between(time.Millisecond, 30*time.Millisecond), jitter: 20 * time.Millisecond})
+			w.SetDefault(hosts.Link{Delay: s.between(time.Millisecond, 30*time.Millisecond), Jitter: 20 * time.Millisecond})
 			return nil
 		}),
 		during("packets lost", func(s *storm, _ string, _ []string) error {
-			w.everywhere(rule{loss: .01 + s.rnd.Float64()/10})
+			w.SetDefault(hosts.Link{Loss: .01 + s.rnd.Float64()/10})
 			return nil
 		}),
-		during("slow links everywhere", func(*storm, string, []string) error { w.everywhere(longLine); return nil }),
+		during("slow links everywhere", func(*storm, string, []string) error { w.SetDefault(longLine); return nil }),
 		{kind: "learner taken in again over a slow link", do: func(s *storm) error {
 			id, err := s.learner()
 			if err != nil {
 				return err
 			}
-			defer w.heal()
-			w.slow(id, everybody(s, id)...)
+			defer w.Heal()
+			w.SetLinks(longLine, id, everybody(s, id)...)
 			return removed(func(*storm) (string, error) { return id, nil })(s)
 		}, soak: true},
 		{kind: "leader stopped by SIGSTOP while cut off", do: func(s *storm) error {
@@ -113,10 +116,10 @@ func networkFaults(w *wire) []fault {
 			if err != nil {
 				return err
 			}
-			w.cutBoth(l, everybody(s, l)...)
+			w.Cut(l, everybody(s, l)...)
 			err = s.c.Pause(l)
 			time.Sleep(s.between(time.Second, 4*time.Second))
-			w.heal()
+			w.Heal()
 			if rerr := s.c.Resume(l); err == nil {
 				err = rerr
 			}
@@ -131,12 +134,12 @@ func networkFaults(w *wire) []fault {
 			if err != nil {
 				return err
 			}
-			w.cutBoth(other, everybody(s, other)...)
+			w.Cut(other, everybody(s, other)...)
 			if err := s.c.Kill(l); err != nil {
 				return err
 			}
 			time.Sleep(s.between(100*time.Millisecond, 3*time.Second))
-			w.heal()
+			w.Heal()
 			if err := s.goOn(10); err != nil {
 				return err
 			}

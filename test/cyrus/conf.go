@@ -32,7 +32,7 @@ func (n *Node) imapdConf() string {
 	set("mboxname_lockpath", "%s/run/lock", n.dir)
 	set("sievedir", "%s/sieve", n.dir)
 	set("defaultpartition", "default")
-	set("partition-default", "%s/spool", n.dir)
+	set("partition-default", "%s", n.defaultPartition())
 	set("partition-second", "%s/spool2", n.dir)
 	set("hashimapspool", "yes")
 	set("unixhierarchysep", "%t", o.Unix)
@@ -48,7 +48,6 @@ func (n *Node) imapdConf() string {
 	set("allowstarttls", "yes") // Cyrus 3.8.6, 3.10.2 and 3.12.1 no longer offer it of themselves
 	set("failedloginpause", "0")
 	set("popminpoll", "0")
-	set("client_timeout", "10s")
 
 	switch n.kind {
 	case frontend:

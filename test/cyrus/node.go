@@ -42,6 +42,7 @@ type Node struct {
 	done  chan struct{} // closed when cmd has ended
 
 	moreImapd, moreCyrus string // see Extend
+	spoolStates          string // a directory; see MountSpool
 }
 
 // mupdate is the MUPDATE server that this node is told; empty for a master.

@@ -244,6 +244,9 @@ func (r *Rig) of(k kind) []*Node {
 func (r *Rig) Close() {
 	for _, n := range r.nodes {
 		n.Kill()
+		if n.spoolStates != "" {
+			_ = n.spoolScript(unmountSpoolScript, SpoolGone) // at the latest, it goes with the mount namespace
+		}
 	}
 	if r.log != nil {
 		r.log.close()

@@ -1,11 +1,13 @@
 package cyrus
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"syscall"
 )
 
 // Volume is a copy of some of a node's data directories.
@@ -47,7 +49,7 @@ func (n *Node) Mount(v Volume) error {
 
 func (n *Node) removeParts(parts []string) error {
 	for _, part := range parts {
-		if err := os.RemoveAll(filepath.Join(n.dir, part)); err != nil {
+		if err := os.RemoveAll(filepath.Join(n.dir, part)); err != nil && !errors.Is(err, syscall.EBUSY) { // a mount point is only emptied
 			return err
 		}
 	}

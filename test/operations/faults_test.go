@@ -102,8 +102,10 @@ func (s *site) hang(n *server) {
 	}
 }
 
-// boot starts or wakes a server. One that starts pushes its mailboxes, as in the manual; the cluster may refuse that.
+// boot repairs a server's host, and starts or wakes Cyrus.
+// A server that starts pushes its mailboxes, as in the manual; the cluster may refuse that.
 func (s *site) boot(n *server) {
+	s.repairHost(n.Name)
 	if n.up() {
 		return
 	}
@@ -219,6 +221,7 @@ func (s *site) dropTraceless(before map[string]record) {
 }
 
 func (s *site) restartCoordinator() {
-	must(s.cluster.Kill("c1"))
-	must(s.cluster.Start("c1"))
+	id := s.working(coordinators)
+	must(s.cluster.Kill(id))
+	must(s.cluster.Start(id))
 }

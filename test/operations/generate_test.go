@@ -34,13 +34,18 @@ func generate(from uint64) script {
 	g := &generator{Rand: seed.From(from), script: script{config: config{}}, servers: []string{"be1", "be2"},
 		replica: map[string]string{}, home: map[string]string{"ann": "be1", "bob": "be1", "cat": "be2"}}
 	for _, option := range slices.Sorted(maps.Keys(options)) {
-		if values := options[option]; g.chance(map[string]int{"replicas": 50, "replication": -15}[option] + 35) {
+		if values := options[option]; option != "hosts" && g.chance(map[string]int{"replicas": 50, "replication": -15}[option]+35) {
 			g.config[option] = g.pick(values[1:])
 		}
 	}
 	for i := range g.config.replicas() {
 		g.servers = append(g.servers, "be"+strconv.Itoa(3+i))
 		g.replica[g.servers[i]] = g.servers[2+i]
+	}
+	if from%5 == 0 { // few, because such a site costs several times as much
+		g.config["hosts"] = options["hosts"][1+from/5%2]
+		g.focus = "ann"
+		g.nodeOutage()
 	}
 	for len(g.steps) < 20 {
 		g.focus = g.pick(userNames[:3])
@@ -91,6 +96,10 @@ func (g *generator) incident() {
 		server = g.pick(g.servers)
 	}
 	switch n := g.IntN(100); {
+	case g.config.hasHosts() && g.chance(25):
+		g.nodeOutage()
+	case g.config.hasHosts() && g.chance(40):
+		g.degrade(server)
 	case n < 35:
 		g.outage(server)
 	case n < 65:
@@ -181,9 +190,51 @@ func (g *generator) outage(server string) {
 	}
 }
 
+// nodeOutage is a fault of a coordinator's or frontend's host, during which a backend may fail too.
+func (g *generator) nodeOutage() {
+	first, server := len(g.steps) == 0, g.home[g.focus]
+	host := g.pick(slices.Concat(coordinators, frontends, []string{"c1", "leader", "leader"}))
+	faults := []step{{"power-off", host}, {"freeze", host}, {"slow", host}, {"cut", host, "nodes"}, {"cut", host, g.pick(g.servers)}}
+	fault := faults[g.IntN(len(faults))]
+	g.add(fault...)
+
+	// Later, an earlier incident may have stopped replication. Without agents, Cyrus leaves only a host that it cannot connect to.
+	if first && (g.config.hasAgents() || fault[0] == "power-off") {
+		g.add("await-replica", server)
+	}
+	g.meanwhile()
+	if g.chance(40) {
+		g.fail(server)
+	}
+	g.maybe(80, "repair-hosts")
+}
+
+// degrade is a fault with which a backend or its replica keeps running.
+func (g *generator) degrade(server string) {
+	host := server
+	if g.replica[server] != "" && g.chance(30) {
+		host = g.replica[server]
+	}
+	faults := []step{{"slow", host}, {"cut", host, g.pick([]string{"coordinators", "frontends", "nodes"})},
+		{"spool", host, "full"}, {"spool", host, "read-only"}, {"spool", host, "gone"}}
+	g.add(faults[g.IntN(len(faults))]...)
+
+	g.add("deliver", g.focus)
+	g.meanwhile()
+	if g.chance(30) {
+		g.add("kill", server)
+		g.fail(server)
+	}
+	g.maybe(80, "repair-hosts")
+}
+
 // fail takes a server down, and usually fails it over and brings it back.
 func (g *generator) fail(server string) {
-	g.add(g.pick([]string{"kill", "kill", "kill", "hang", "lose-disk"}), server)
+	faults := []string{"kill", "kill", "kill", "hang", "lose-disk"}
+	if g.config.hasHosts() {
+		faults = []string{"power-off", "power-off", "freeze", "kill", "lose-disk"}
+	}
+	g.add(g.pick(faults), server)
 	g.maybe(30, "deliver", g.user())
 	replica := g.replica[server]
 	if replica == "" || !g.maybe(90, "fail-over", server) {

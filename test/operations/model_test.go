@@ -17,6 +17,7 @@ const (
 	exposed   = "a user reads another's mail"
 	reusedUID = "a UID names two messages"
 	hidden    = "a user does not see all their mail at the end"
+	stopped   = "one host stops mail or its replication"
 	unhealthy = "doctor's advice does not lead to a clean state"
 )
 
@@ -170,6 +171,9 @@ func (s *site) replaceDisk(n *server, change func()) {
 	records := s.records()
 	_, replica := s.role(n)
 	before := n.onDisk()
+	if fault := s.faults[n.Name]; fault != nil && fault[0] == "spool" { // the new disk works
+		s.repairHost(n.Name)
+	}
 	change()
 	n.lostData = true
 	disks := map[*server]map[string]bool{}

@@ -15,20 +15,46 @@ import (
 
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
+	"murder/test/kit/hosts"
 	"murder/test/kit/parallel"
 	"murder/test/kit/seed"
 )
 
 func TestMain(m *testing.M) {
+	if !hosts.IsIsolated() && len(cyrus.Missing()) == 0 && hosts.Available() == nil {
+		harness.Exit(runIsolated())
+	}
 	parallel.PerCPU(3) // a script mostly waits
 	harness.Exit(m.Run())
+}
+
+// runIsolated runs the tests in namespaces in which they can create hosts. It builds first, because that may need the network.
+func runIsolated() (exitCode int) {
+	bin, err := harness.Binaries()
+	if err == nil {
+		cmd := hosts.Isolated(os.Args[1:]...)
+		cmd.Env = append(cmd.Env, "MURDER_BIN="+bin)
+		cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+		err = cmd.Run()
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	return 0
+}
+
+func requireHosts(t testing.TB) {
+	if !hosts.IsIsolated() {
+		cyrus.Lacking(t, fmt.Sprint(hosts.Available()))
+	}
 }
 
 // fixedSeeds are those of make test-operations, so that a change does not fail there for a fault that it has not caused.
 var fixedSeeds = []uint64{1, 2, 3, 4}
 
 // programs returns the directory of the programs under test.
-func programs(t *testing.T) string {
+func programs(t testing.TB) string {
 	cyrus.Require(t)
 	bin, err := harness.Binaries()
 	if err != nil {
@@ -47,6 +73,9 @@ func duration(t *testing.T, variable string, otherwise time.Duration) time.Durat
 
 // play runs a script, and shrinks it for at most MURDER_SHRINK if it fails.
 func play(t *testing.T, bin string, sc script) {
+	if sc.config.hasHosts() {
+		requireHosts(t)
+	}
 	t.Logf("the script:\n%s", sc)
 	o := run(bin, sc)
 	if o.failure == nil {
@@ -141,6 +170,15 @@ func TestScripts(t *testing.T) {
 	t.Parallel()
 	bin := programs(t)
 	eachScript(t, "testdata", func(t *testing.T, sc script, _ string) { play(t, bin, sc) })
+}
+
+// TestHostScripts plays a script for each fault of a host.
+func TestHostScripts(t *testing.T) {
+	if os.Getenv("MURDER_SCRIPT") != "" {
+		t.Skip("TestScripts plays MURDER_SCRIPT")
+	}
+	bin := programs(t)
+	eachScript(t, "testdata/hosts", func(t *testing.T, sc script, _ string) { play(t, bin, sc) })
 }
 
 // TestSoakFindings plays the scripts that have failed in long runs.

@@ -235,7 +235,7 @@ func (s *site) doctor() (problems []string) {
 	}
 	var list []advice
 	for _, f := range findings {
-		if f.Kind == "quorum" || f.Kind == "backup" { // the site has one coordinator, and no scheduled backups
+		if f.Kind == "quorum" && !s.config.hasHosts() || f.Kind == "backup" { // one coordinator, and no scheduled backups
 			continue
 		}
 		text := fmt.Sprintf("%s %s %s: %s -> %s", f.Level, f.Kind, f.Subject, f.Detail, f.Next)
@@ -311,7 +311,7 @@ func (s *site) abort(p *person) {
 }
 
 func (s *site) failOver(n *server) {
-	if n.hung && s.config.is("replication", "direct") { // --is-off must be true
+	if s.keepsWaiting(n) && s.config.is("replication", "direct") { // --is-off must be true
 		s.kill(n)
 	}
 	s.operate("backend", "fail-over", n.Server, "--is-off")
@@ -348,9 +348,13 @@ func (s *site) withoutConversations(run func()) {
 	}
 }
 
-// add registers a server again. It keeps its address and its MUPDATE login.
+// add registers a server again. It keeps its address, and a MUPDATE login that is in the nodes' files.
 func (s *site) add(n *server) {
-	s.operate("backend", "add", n.Server, "--host", n.Host, "--tls", "none")
+	if !s.config.hasHosts() {
+		s.operate("backend", "add", n.Server, "--host", n.Host, "--tls", "none")
+	} else if err := s.register(n); err != nil {
+		s.note(err.Error())
+	}
 }
 
 // setReplica declares a replica, sets up the replication, and copies the existing users.
@@ -365,8 +369,9 @@ func (s *site) setReplica(n, replica *server) bool {
 	if _, lines, relayed := strings.Cut(printed, "# imapd.conf\n"); relayed && s.config.is("replication", "relay") {
 		lines, _, _ = strings.Cut(lines, "# cyrus.conf")
 		for _, n := range []*server{n, replica} {
-			n.relayed = true
-			s.replicate(n, strings.NewReplacer("MUPDATE_AUTHNAME", n.Name, "MUPDATE_PASSWORD", password).Replace(lines))
+			n.relayed, n.printed = true, printed
+			s.applySysctl(n)
+			s.replicate(n, lines)
 		}
 	} else { // also with a release that has no relay
 		s.replicate(n, "sync_log: yes", "sync_host: "+replica.Server, "sync_authname: cyrus", "sync_password: "+password,

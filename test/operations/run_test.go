@@ -21,9 +21,26 @@ type outcome struct {
 }
 
 // run plays a script on a new site with the programs in bin.
-func run(bin string, sc script) (o outcome) {
-	s := &site{config: sc.config, bin: bin, began: time.Now(), retries: map[string]int{}, locked: map[string]bool{},
-		mail: mail{people: map[string]*person{}, uids: map[uid]*message{}}}
+func run(bin string, sc script) outcome {
+	ran := 0
+	o := withSite(bin, sc.config, func(s *site) {
+		s.check()
+		for _, st := range sc.steps {
+			ran++
+			fmt.Fprintf(&s.log, "%6.1f %s\n", time.Since(s.began).Seconds(), st)
+			s.do(st)
+			s.check()
+		}
+		s.finish()
+	})
+	o.ran = ran
+	return o
+}
+
+// withSite starts a site, and removes it when use has returned or failed.
+func withSite(bin string, c config, use func(*site)) (o outcome) {
+	s := &site{config: c, bin: bin, began: time.Now(), retries: map[string]int{}, locked: map[string]bool{},
+		faults: map[string]step{}, commandLimit: stepLimit, mail: mail{people: map[string]*person{}, uids: map[uid]*message{}}}
 	defer s.close()
 	defer func() {
 		if r := recover(); r != nil {
@@ -33,21 +50,14 @@ func run(bin string, sc script) (o outcome) {
 			}
 			if os.Getenv("MURDER_KEEP") != "" && s.rig != nil {
 				s.note(s.rig.Logs(3000) + s.cluster.Logs(300))
-			} else if o.failure.kind == brokenTest && s.rig != nil {
+			} else if (o.failure.kind == brokenTest || o.failure.kind == stopped) && s.rig != nil {
 				s.note(s.rig.Logs(15) + s.cluster.Logs(15))
 			}
 		}
 		o.account = s.log.String()
 	}()
 	s.start()
-	s.check()
-	for _, st := range sc.steps {
-		o.ran++
-		fmt.Fprintf(&s.log, "%6.1f %s\n", time.Since(s.began).Seconds(), st)
-		s.do(st)
-		s.check()
-	}
-	s.finish()
+	use(s)
 	return o
 }
 
@@ -66,6 +76,8 @@ func (s *site) check() {
 func (s *site) do(st step) {
 	if verbs[st[0]] == 0 {
 		s.doGlobal(st[0])
+	} else if slices.Contains(hostFaults, st[0]) {
+		s.inject(st)
 	} else if st[0] == "create-user" {
 		s.createUser(st[1], s.server(st[2]))
 	} else if n := s.server(st[1]); n != nil {
@@ -89,6 +101,8 @@ func (s *site) doGlobal(verb string) {
 		s.restoreMap()
 	case "restart-coordinator":
 		s.restartCoordinator()
+	case "repair-hosts":
+		s.repairHosts()
 	case "wait":
 		limit := stepLimit
 		if slices.ContainsFunc(s.servers, func(n *server) bool { return !n.up() || n.stalled }) { // the work may wait for it
@@ -142,6 +156,8 @@ func (s *site) doOnServer(st step, n *server) {
 		n.stalled = false
 		n.startSync()
 		s.catchUp(n, catchUpLimit)
+	case "await-replica":
+		s.awaitReplica(n)
 	case "snapshot":
 		s.takeSnapshot(n)
 	case "restore-disk":
@@ -194,6 +210,7 @@ func (s *site) doOnUser(st step, p *person) {
 // finish repairs the faults, and follows doctor's advice until the site is clean.
 func (s *site) finish() {
 	fmt.Fprintf(&s.log, "%6.1f the end: repairs\n", time.Since(s.began).Seconds())
+	s.repairHosts()
 	for name := range s.locked {
 		s.lock(name, "unlock")
 	}

@@ -21,6 +21,9 @@ var options = map[string][]string{
 	// relay: the servers are set up once, as murderctl says, and never edited. direct: they replicate to each other, and
 	// the operator heeds the manual's warnings about that.
 	"replication": {"relay", "direct"},
+	// one: a coordinator, a frontend and the Cyrus servers share loopback. separate: c1 to c3, f1, f2 and each Cyrus server
+	// have their own host, and use TLS. agents: each Cyrus host also has an agent.
+	"hosts": {"one", "separate", "agents"},
 }
 
 // verbs are the kinds of steps, with the number of their arguments.
@@ -36,7 +39,17 @@ var verbs = map[string]int{
 	// Faults, and their repair.
 	"kill": 1, "hang": 1, "boot": 1, "stop-replication": 1, "start-replication": 1, "snapshot": 1, "restore-disk": 1, "lose-disk": 1,
 	"restart-coordinator": 0,
+	// Faults of hosts, their repair, and the check that mail is delivered and replicated despite them.
+	"power-off": 1, "freeze": 1, "cut": 2, "slow": 1, "spool": 2, "repair-hosts": 0, "await-replica": 1,
 }
+
+// hostFaults are the verbs that need separate hosts. Their first argument is a host, or "leader".
+var hostFaults = []string{"power-off", "freeze", "cut", "slow", "spool"}
+
+var (
+	coordinators = []string{"c1", "c2", "c3"}
+	frontends    = []string{"f1", "f2"}
+)
 
 // config has the options that differ from their defaults.
 type config map[string]string
@@ -49,6 +62,9 @@ func (c config) get(option string) string {
 }
 
 func (c config) is(option, value string) bool { return c.get(option) == value }
+
+func (c config) hasHosts() bool  { return !c.is("hosts", "one") }
+func (c config) hasAgents() bool { return c.is("hosts", "agents") }
 
 func (c config) replicas() int { return slices.Index(options["replicas"], c.get("replicas")) }
 

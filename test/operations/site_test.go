@@ -19,6 +19,7 @@ import (
 
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
+	"murder/test/kit/hosts"
 	"murder/test/kit/loopback"
 )
 
@@ -29,7 +30,7 @@ const (
 	stepLimit = 15 * time.Second
 )
 
-// site is one coordinator and one frontend before two to four Cyrus servers.
+// site is a cluster before two to four Cyrus servers. The option hosts decides its size.
 type site struct {
 	config  config
 	bin     string
@@ -37,6 +38,8 @@ type site struct {
 	cluster *harness.Cluster
 	rig     *cyrus.Rig
 	servers []*server
+	network *hosts.Network  // nil with hosts=one
+	faults  map[string]step // by host
 	began   time.Time
 	log     strings.Builder
 	legacy  bool // mailbox_legacy_dirs
@@ -46,6 +49,8 @@ type site struct {
 	advice      []advice       // of the last command, if it has failed
 	retries     map[string]int // by move
 	locked      map[string]bool
+
+	commandLimit time.Duration // for murderctl
 }
 
 // server is a machine with Cyrus.
@@ -53,6 +58,9 @@ type server struct {
 	*cyrus.Node
 	conf       []string // imapd.conf, apart from replication
 	syncConf   []string
+	printed    string // by backend replica set
+	authname   string // for MUPDATE and the relay
+	password   string
 	replicates bool   // its cyrus.conf starts sync_client
 	relayed    bool   // its sync_host is the relay
 	stalled    bool   // by stop-replication
@@ -100,7 +108,11 @@ func await(limit time.Duration, done func() bool) bool {
 
 func (s *site) start() {
 	var err error
-	s.net, err = loopback.Claim()
+	if s.config.hasHosts() {
+		s.net, err = hosts.Subnet()
+	} else {
+		s.net, err = loopback.Claim()
+	}
 	must(err)
 	o := cyrus.Options{Net: s.net, Backends: 2 + s.config.replicas(), Unix: s.config.is("separator", "slash"), NoPush: true}
 	for _, name := range userNames {
@@ -108,32 +120,45 @@ func (s *site) start() {
 	}
 	args, err := cyrus.ClusterArgs(o)
 	must(err)
-	o.LoginOf = map[string]string{}
-	for i := range o.Backends { // the relay knows a backend by its own login
-		name := fmt.Sprint("be", i+1)
-		order, err := cyrus.OrderArgs(name)
-		must(err)
-		o.LoginOf[name], args = name, slices.Concat(args, order, []string{"--mupdate-backend", name + ":" + password + "=" + name + ".rig.test"})
+	settings := []string{"reconcile.every=1h", "move.keep=" + keep.String(), "move.retry_delay=200ms"}
+	cluster := harness.Options{Bin: s.bin, Net: s.net, Coordinators: 1}
+	if s.config.hasHosts() {
+		cluster.Coordinators, cluster.Frontends = len(coordinators), len(frontends)
+		settings = append(settings, s.secure(&o)...)
+	} else {
+		args = append(args, configuredLogins(&o)...)
+		settings = append(settings, "cluster.timing=wan")
 	}
-	settings := []string{"reconcile.every=1h", "move.keep=" + keep.String(), "move.retry_delay=200ms", "cluster.timing=wan"}
 	if s.config.is("domains", "yes") {
 		settings = append(settings, "namespace.virtdomains=true", "namespace.defaultdomain=rig.test")
 	}
 	for _, setting := range settings {
 		args = append(args, "--set", setting)
 	}
-	s.cluster, err = harness.New(harness.Options{Bin: s.bin, Net: s.net, Coordinators: 1, Args: args})
+	cluster.Args = args
+	s.cluster, err = harness.New(cluster)
 	must(err)
 	o.Mupdate, o.Users = s.cluster.Addr("c1", "mupdate"), []string{}
+	if s.config.hasHosts() {
+		s.moveToHosts(&o)
+	}
 	s.rig, err = cyrus.New(o)
 	must(err)
 	s.legacy = !s.config.is("layout", "current")
 	for _, node := range s.rig.Backends() {
-		n := &server{Node: node, conf: s.imapdConf(node)}
+		n := &server{Node: node, conf: s.imapdConf(node), authname: node.Name, password: password}
 		s.servers = append(s.servers, n)
+		if s.config.hasHosts() {
+			s.install(n)
+		}
 		s.configure(n)
 	}
 	must(s.rig.StartAll())
+	if s.config.hasHosts() {
+		for _, n := range s.servers {
+			s.push(n) // a registered backend gets users after its first login
+		}
+	}
 	for i := range s.config.replicas() {
 		if !await(finalLimit, func() bool { return s.setReplica(s.servers[i], s.servers[2+i]) }) {
 			fail(brokenTest, "the replica was refused")
@@ -146,6 +171,18 @@ func (s *site) start() {
 			s.configure(n)
 		}
 	}
+}
+
+// configuredLogins gives each backend a login in the nodes' files, and returns the arguments of murderd dev for that.
+func configuredLogins(o *cyrus.Options) (args []string) {
+	o.LoginOf = map[string]string{}
+	for i := range o.Backends { // the relay knows a backend by its own login
+		name := fmt.Sprint("be", i+1)
+		order, err := cyrus.OrderArgs(name)
+		must(err)
+		o.LoginOf[name], args = name, slices.Concat(args, order, []string{"--mupdate-backend", name + ":" + password + "=" + name + ".rig.test"})
+	}
+	return args
 }
 
 func (s *site) imapdConf(n *cyrus.Node) []string {
@@ -167,7 +204,12 @@ func (s *site) imapdConf(n *cyrus.Node) []string {
 // and one that is waiting for the MUPDATE server then fails its command.
 func (s *site) configure(n *server) {
 	legacy := fmt.Sprint("mailbox_legacy_dirs: ", s.legacy)
-	must(n.Configure(slices.Concat(n.conf, n.syncConf, []string{legacy})...))
+	syncConf := strings.NewReplacer("MUPDATE_AUTHNAME", n.authname, "MUPDATE_PASSWORD", n.password).Replace(strings.Join(n.syncConf, "\n"))
+	conf := slices.DeleteFunc(slices.Clone(n.conf), func(line string) bool { // a printed option replaces one of the same name
+		option, _, _ := strings.Cut(line, ":")
+		return strings.Contains(syncConf, "\n"+option+":")
+	})
+	must(n.Configure(append(conf, syncConf, legacy)...))
 	if n.up() {
 		reloads := func() int { return strings.Count(strings.Join(n.Log(), "\n"), "Services reconfigured") }
 		before := reloads()
@@ -189,6 +231,9 @@ func (s *site) close() {
 		}
 		_ = s.cluster.Close()
 	}
+	if s.network != nil {
+		s.network.Close()
+	}
 	if s.net != nil {
 		_ = s.net.Release()
 	}
@@ -204,11 +249,11 @@ func (s *site) server(name string) *server {
 	return nil
 }
 
-// murderctl runs a command at the coordinator. It returns the output, and the error messages.
+// murderctl runs a command at a coordinator that works. It returns the output, and the error messages.
 func (s *site) murderctl(args ...string) (out, messages string, ok bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), stepLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), s.commandLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "murderctl"), append([]string{"--addr", s.cluster.Env("C1_ADMIN")}, args...)...)
+	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "murderctl"), append([]string{"--addr", s.cluster.Addr(s.working(coordinators), "admin")}, args...)...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := cmd.Run()

@@ -48,7 +48,7 @@ func (s *site) with(addr, login string, do func(session)) {
 
 // as runs do at the frontend.
 func (s *site) as(p *person, do func(session)) {
-	s.with(s.cluster.Addr("f1", "imap"), s.address(p.name), do)
+	s.with(s.frontend("imap"), s.address(p.name), do)
 }
 
 // try reports whether a command has succeeded.
@@ -127,14 +127,14 @@ func (s *site) look(p *person, onlyOwn bool) (seen map[string]bool) {
 	return seen
 }
 
-// blocked returns the names of the users whose server hangs. Their IMAP commands would only wait.
+// blocked returns the names of the users whose server hangs or is unreachable. Their IMAP commands would only wait.
 func (s *site) blocked() map[string]bool {
-	if !slices.ContainsFunc(s.servers, func(n *server) bool { return n.hung }) {
+	if !slices.ContainsFunc(s.servers, s.keepsWaiting) {
 		return nil
 	}
 	names, records := map[string]bool{}, s.records()
 	for _, name := range userNames {
-		if n := s.server(records[s.internalName(name)].server); n != nil && n.hung {
+		if n := s.server(records[s.internalName(name)].server); n != nil && s.keepsWaiting(n) {
 			names[name] = true
 		}
 	}
@@ -169,7 +169,7 @@ func (s *site) populate() {
 // deliver reports whether a message has been acknowledged in time.
 func (s *site) deliver(p *person, limit time.Duration) bool {
 	m, text := s.newMessage(p, "INBOX")
-	addr, to, result := s.cluster.Addr("f1", "lmtp"), s.address(p.name), make(chan lmtpline.Reply, 1)
+	addr, to, result := s.frontend("lmtp"), s.address(p.name), make(chan lmtpline.Reply, 1)
 	go func() {
 		reply := lmtpline.Reply{Text: "no reply"}
 		if c, err := lmtpline.Dial(addr); err == nil {
@@ -268,7 +268,7 @@ func (s *site) createUser(name string, n *server) (created bool) {
 	if s.people[name] != nil || !s.inUse(n) {
 		return false
 	}
-	s.with(s.cluster.Addr("f1", "imap"), "cyrus", func(c session) {
+	s.with(s.frontend("imap"), "cyrus", func(c session) {
 		created = c.change("CREATE " + s.account(name).Inbox() + " " + n.Server + "!default")
 	})
 	if created {
@@ -281,7 +281,7 @@ func (s *site) createUser(name string, n *server) (created bool) {
 // Afterwards the user no longer has the name, unless the command has failed and the inbox still exists.
 func (s *site) administer(p *person, command string, begin func()) (done bool) {
 	inbox := s.account(p.name).Inbox()
-	s.with(s.cluster.Addr("f1", "imap"), "cyrus", func(c session) {
+	s.with(s.frontend("imap"), "cyrus", func(c session) {
 		if !c.change("SETACL " + inbox + " cyrus lrswipkxtecda") {
 			return
 		}

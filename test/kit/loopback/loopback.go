@@ -32,14 +32,22 @@ func Claim() (*Net, error) {
 	}
 	var last error
 	for range 50 {
-		prefix := fmt.Sprintf("127.%d.%d", 100+rand.IntN(100), 1+rand.IntN(250))
-		lock, err := net.Listen("tcp", fmt.Sprintf("%s.254:%d", prefix, lockPort))
+		n, err := ClaimPrefix(fmt.Sprintf("127.%d.%d", 100+rand.IntN(100), 1+rand.IntN(250)))
 		if err == nil {
-			return &Net{prefix: prefix, lock: lock}, nil
+			return n, nil
 		}
 		last = err
 	}
 	return nil, fmt.Errorf("claiming a loopback net: %w", last)
+}
+
+// ClaimPrefix claims a particular net, whose addresses must be local.
+func ClaimPrefix(prefix string) (*Net, error) {
+	lock, err := net.Listen("tcp", fmt.Sprintf("%s.254:%d", prefix, lockPort))
+	if err != nil {
+		return nil, err
+	}
+	return &Net{prefix: prefix, lock: lock}, nil
 }
 
 // ClaimOrWait is Claim, but where the system has only 127.0.0.1 it waits until no other test uses that address.
