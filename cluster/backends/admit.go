@@ -10,7 +10,6 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/lead"
-	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/imapclient"
@@ -22,8 +21,6 @@ import (
 
 const (
 	callProbe = "backend-probe"
-	// probeTimeout ends before AskAll does, so that a frontend that cannot connect is not taken for one that is down.
-	probeTimeout = 5 * service.CallTimeout / 2
 	// refusalPause outlasts the time for which the IMAP proxy avoids a backend that has refused its password.
 	refusalPause   = 6 * time.Second
 	admitFirstWait = time.Second
@@ -72,8 +69,9 @@ func (r *Registry) admitPending(ctx context.Context, _ *lead.Term) {
 
 // admit ends a backend's pending state if the frontends can use it with the settings of b.
 func (r *Registry) admit(ctx context.Context, b fsm.Backend) {
-	results, _, err := service.Gather[string](ctx, r.host, callProbe, query{b.Name, b.Index})
-	if err != nil || len(results) == 0 || slices.ContainsFunc(results, func(failure string) bool { return failure != "" }) {
+	failed := func(failure string) bool { return failure != "" }
+	results, err := gatherProbes(ctx, r.host, callProbe, probeQuery{query: query{b.Name, b.Index}}, failed)
+	if err != nil || len(results) == 0 || slices.ContainsFunc(results, failed) {
 		return
 	}
 	b.Pending = false
@@ -84,12 +82,12 @@ func (r *Registry) admit(ctx context.Context, b fsm.Backend) {
 }
 
 // probe returns nothing on a node that is no frontend. Otherwise it returns one string: why the backend is unusable, or "".
-func (r *Registry) probe(ctx context.Context, _ identity.Member, q query) ([]string, error) {
+func (r *Registry) probe(ctx context.Context, _ identity.Member, q probeQuery) ([]string, error) {
 	set := r.openSet()
 	if set == nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, q.limit())
 	defer cancel()
 	err := r.catchUp(ctx, q.Index)
 	if err == nil {

@@ -69,6 +69,7 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 			service.Handle(callHealth, service.Relayed, r.answerHealth),
 			service.Handle(callRecheck, service.Relayed, r.recheck),
 			service.Handle(callContact, service.Coordinators, r.ownContact),
+			service.Handle(callKnock, service.Coordinators, r.knock),
 			service.Handle(callDescribe, service.Relayed, r.describe),
 			service.Handle(callProbe, service.Coordinators, r.probe),
 			service.Handle(callCertificate, service.Coordinators, r.fetchForCoordinator),

@@ -11,7 +11,6 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
-	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/mbox"
@@ -81,7 +80,7 @@ func (r *Registry) certificate(ctx context.Context, typed string) (cert admin.Ba
 	if err != nil {
 		return cert, err
 	}
-	seen, _, err := service.Gather[presented](ctx, r.host, callCertificate, query{b.Name, v.Index()})
+	seen, err := gatherProbes(ctx, r.host, callCertificate, probeQuery{query: query{b.Name, v.Index()}}, func(p presented) bool { return p.Error != "" })
 	if err != nil {
 		return cert, err
 	}
@@ -100,11 +99,11 @@ func (r *Registry) certificate(ctx context.Context, typed string) (cert admin.Ba
 	return DescribeCertificate(seen[0].DER)
 }
 
-func (r *Registry) fetchForCoordinator(ctx context.Context, _ identity.Member, q query) ([]presented, error) {
+func (r *Registry) fetchForCoordinator(ctx context.Context, _ identity.Member, q probeQuery) ([]presented, error) {
 	if r.openSet() == nil {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, q.limit())
 	defer cancel()
 	if err := r.catchUp(ctx, q.Index); err != nil {
 		return nil, err

@@ -14,7 +14,7 @@ import (
 
 const (
 	diskEvery   = 15 * time.Minute // each reading makes Cyrus log an error: see cyrusadmin.Client.FreeSpace
-	diskTimeout = 5 * time.Second
+	diskTimeout = backend.LoginLimit
 )
 
 type diskReading struct {

@@ -25,6 +25,8 @@ func Routes(r *Registry) []admin.Route {
 	}
 	rename := post(PathRename, "renamed", "Plan or apply the change of a backend's servername.")
 	rename.Timeout = 5 * time.Minute
+	certificate := post(PathCertificate, "", "Fetch the certificate that the backend `server` presents, without trusting it.")
+	certificate.Timeout = time.Minute
 	return []admin.Route{
 		admin.JSON(post(PathAdd, "registered", "Register a backend and generate its MUPDATE password."),
 			func(ctx context.Context, _ *http.Request, req admin.BackendAddition) (admin.BackendCredentials, error) {
@@ -36,7 +38,7 @@ func Routes(r *Registry) []admin.Route {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return r.change(ctx, req)
 			}),
-		admin.JSON(post(PathCertificate, "", "Fetch the certificate that the backend `server` presents, without trusting it."),
+		admin.JSON(certificate,
 			func(ctx context.Context, _ *http.Request, req admin.BackendChange) (admin.BackendCertificate, error) {
 				return r.certificate(ctx, req.Server)
 			}),

@@ -146,7 +146,8 @@ func newBackendFailOver(c *ctl) *cobra.Command {
 			"  murderctl backend fail-over be1.example.org --is-off --yes",
 	}
 	cmd.Flags().BoolVar(&req.IsOff, "is-off", false, "you have made sure that the backend is powered off; failover.fence_exec does not run")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "accept a replica of unknown age, where a reused name could open the earlier owner's mail")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "accept a replica of unknown age, where a reused name could open the earlier owner's mail; "+
+		"with --is-off, also a backend address that accepts connections but never greets")
 	c.runFailoverJob(cmd, failover.PathFailOver, &req)
 	return cmd
 }

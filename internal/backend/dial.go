@@ -146,6 +146,7 @@ func (srv *server) admit(ctx context.Context, svc Service, waiting prometheus.Ga
 
 // open tries the addresses in the order in which the resolver prefers them.
 func (c *Conn) open(ctx context.Context) error {
+	handshake := ctx
 	ctx, cancel := context.WithTimeout(ctx, dialAll)
 	defer cancel()
 	addrs, err := c.srv.address.of(ctx, c.terms.Host)
@@ -196,7 +197,9 @@ func (c *Conn) open(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", ErrUnreachable, errors.Join(errs...))
 	}
 	if c.terms.TLS == Implicit || c.terms.TLS == StartTLS && c.svc == HTTP { // HTTP has no STARTTLS
-		return c.StartTLS(ctx)
+		handshake, stop := context.WithTimeout(handshake, LoginLimit)
+		defer stop()
+		return c.StartTLS(handshake)
 	}
 	return nil
 }

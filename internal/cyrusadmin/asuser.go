@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"murder/internal/backend"
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
@@ -26,7 +27,7 @@ func (c *Client) AsUser(ctx context.Context, user mbox.UserID) (*UserSession, er
 	if c.backends == nil {
 		return nil, errors.New("the connection was not opened by a Dialer")
 	}
-	conn, err := imapclient.Dialer{Backends: c.backends}.Connect(ctx, c.conn.Server, string(user), "")
+	conn, err := imapclient.Dialer{Backends: c.backends, Timeout: backend.LoginLimit}.Connect(ctx, c.conn.Server, string(user), "")
 	s := &UserSession{c: New(conn, c.ns)}
 	var lines []string
 	if err == nil {

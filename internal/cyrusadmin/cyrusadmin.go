@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
@@ -26,8 +27,9 @@ type Client struct {
 	ns    mbox.Namespace
 	admin bool // CheckAdmin has succeeded
 	// authname is our identity, if a Dialer has opened the connection.
-	authname string
-	backends imapclient.Backends // for further connections, likewise
+	authname  string
+	backends  imapclient.Backends // for further connections, likewise
+	loginTime time.Duration
 	// sieveFolders is set once replication commands treat #sieve as a mailbox.
 	sieveFolders bool
 }

@@ -21,7 +21,7 @@ const maxLines = 600
 // what operators' tools exchange with a node.
 var doors = map[string]int{
 	"cluster":                     42,
-	"cluster/backends":            47,
+	"cluster/backends":            48,
 	"cluster/backup":              19,
 	"cluster/backends/balance":    10,
 	"cluster/bootstrap":           8,
@@ -46,7 +46,7 @@ var doors = map[string]int{
 	"cluster/logfile":             11,
 	"cluster/membership":          30,
 	"cluster/migration":           23,
-	"cluster/backends/marker":     13,
+	"cluster/backends/marker":     14,
 	"cluster/backends/relay":      21,
 	"cluster/backends/switchover": 8,
 	"cluster/backends/move":       30,

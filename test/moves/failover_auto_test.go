@@ -116,10 +116,7 @@ func TestAutomaticFailoverAndRejoin(t *testing.T) {
 		site.put(t, s.be1, m[0], m[1], "early."+m[0]+"."+m[1])
 	}
 	s.refused(t, "serves users", "backend", "test-fence", s.be1.Server, "--yes")
-	pairAwait(t, "the test of the fence fails", func() error { // a busy server can look dead
-		_, err := s.Murderctl(t.Context(), s.at, "backend", "test-fence", s.be2.Server, "--yes")
-		return pairCheck(err != nil && strings.Contains(err.Error(), "still responds"), err)
-	})
+	s.refused(t, "still responds", "backend", "test-fence", s.be2.Server, "--yes")
 	noError(t, os.Remove(filepath.Join(s.dir, "fenced")))
 	s.awaitReplicated(t)
 
@@ -230,6 +227,7 @@ func TestAutomaticFailoverIgnoresTheLeadersPartition(t *testing.T) {
 	stopReplication() // it has no route to the relay either
 	noError(t, s.Start("c1"))
 	s.awaitDoctor(t, "f1 still reaches it")
+	s.refused(t, "still responds to f1", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.awaitDelivery(t, "kim", "served")
 	s.wantUntouched(t)
 

@@ -301,10 +301,7 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	t.Parallel()
 	s := startReplicaSite(t, 1, harness.Repeat(8, sizeFromEnv(t, "MURDER_FAILOVER_USERS", 10_000)), true)
 	s.replicateAndFallBehind(t)
-	pairAwait(t, "--is-off is refused", func() error { // without --yes, because a busy server can look dead
-		_, err := s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off")
-		return pairCheck(err != nil && strings.Contains(err.Error(), "nothing was done: "+s.be1.Server+" still responds"), err)
-	})
+	s.refused(t, "nothing was done: "+s.be1.Server+" still responds", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	session, err := imapline.Login(s.Addr("f1", "imap"), "jane", "labpass")
 	noError(t, err)
 	defer session.Close()
@@ -314,16 +311,17 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	locked := s.others[1]
 	s.ctl(t, "user", "lock", locked, "--reason", "phished")
 
-	// To the coordinators, a stopped server looks like one that has lost power or is cut off. It closes no connection.
+	// A stopped server looks like one that has lost power behind a TCP proxy. It closes no connection.
 	noError(t, s.be1.Pause())
 	s.refused(t, "--is-off", "backend", "failover", s.be1.Server, "--yes")
+	s.refused(t, "slow or hung", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	lag := s.awaitStatus(t, "nothing is fenced", func(st failover.Status) bool { return st.State == failover.StateActive && st.Job == nil }).Lag
 	if !s.showsLateMail(lag) {
 		t.Fatalf("the lag is %+v", lag)
 	}
 	shown := fmt.Sprintf("behind, lacking at least %d messages of %d users", lag.Messages, lag.Users)
 	began := time.Now()
-	_, err = s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	_, err = s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--force", "--yes")
 	for _, text := range []string{shown, "was at most", "3 mailboxes will stay unavailable", "notices, user.kim.new, user.lee"} {
 		if err == nil || !strings.Contains(err.Error(), text) {
 			t.Fatalf("want %q in: %v", text, err)

@@ -28,8 +28,8 @@ const (
 	callInventory = "backend-check-inventory"
 	callTest      = "backend-check-test"
 
-	atOnce      = 8 // backends
-	testTimeout = 90 * time.Second
+	atOnce      = 8               // backends
+	testTimeout = 4 * time.Minute // for about 20 logins, each of which can be slow
 	leaderWait  = 2 * time.Second
 )
 

@@ -120,7 +120,7 @@ func (s *Service) confirmNew(ctx context.Context, replica mbox.Server, created m
 	if len(created) == 0 {
 		return nil
 	}
-	c, err := dialer{s}.Dial(ctx, replica)
+	c, err := s.admin.Dial(ctx, replica)
 	if err != nil {
 		return err
 	}

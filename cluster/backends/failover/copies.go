@@ -5,14 +5,10 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"murder/fsm"
 	"murder/internal/mbox"
 )
-
-// standbyLogin is short because a fenced backend is often dead.
-const standbyLogin = 3 * time.Second
 
 // StandbyCopies asks the replica of a backend, and all fenced backends, which of some mailboxes they have. Their copies are no
 // conflicts, so the map does not know them. unknown are the servers that cannot be asked.
@@ -45,9 +41,7 @@ func (s *Service) StandbyCopies(ctx context.Context, server mbox.Server, names [
 
 // copiesOn returns those of names that a server has, also under the name that they had when it was fenced.
 func (s *Service) copiesOn(ctx context.Context, v *fsm.View, b fsm.Backend, names []mbox.Name) ([]mbox.Name, error) {
-	login, cancel := context.WithTimeout(ctx, standbyLogin)
-	defer cancel()
-	c, err := s.admin.Dial(login, b.Name)
+	c, err := s.admin.Dial(ctx, b.Name)
 	if err != nil {
 		return nil, err
 	}

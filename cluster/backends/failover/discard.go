@@ -31,7 +31,7 @@ func (r *recovery) checkReadable(root mbox.Name, folders []cyrusadmin.Folder) er
 
 // duplicateIDs returns the unique IDs of the old backend's mailboxes that have one directory, as they do from Cyrus 3.6 on.
 func (r *recovery) duplicateIDs(ctx context.Context) (map[string]bool, error) {
-	c, err := dialer{r.Service}.Dial(ctx, r.Backend)
+	c, err := r.admin.Dial(ctx, r.Backend)
 	if err != nil {
 		return nil, err
 	}

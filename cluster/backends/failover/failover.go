@@ -36,7 +36,6 @@ const (
 
 	callStatus = "failover-status" // any node to the leader
 
-	dialLimit = 10 * time.Second
 	// retryDelay is the time between two attempts of a job that waits for a backend.
 	retryDelay = 2 * time.Second
 	// maxNamed is how many mailboxes a plan or a status lists.
@@ -205,15 +204,6 @@ func recordsAt(v *fsm.View, server mbox.Server) (list []mbox.Entry) {
 	return list
 }
 
-// dialer limits the time for a login: the backends here are often dead.
-type dialer struct{ *Service }
-
-func (d dialer) Dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialLimit)
-	defer cancel()
-	return d.admin.Dial(ctx, server)
-}
-
 // listing is what a backend has.
 type listing struct {
 	cyrusadmin.Naming
@@ -221,7 +211,7 @@ type listing struct {
 }
 
 func (s *Service) list(ctx context.Context, server mbox.Server) (l listing, err error) {
-	c, err := dialer{s}.Dial(ctx, server)
+	c, err := s.admin.Dial(ctx, server)
 	if err != nil {
 		return l, err
 	}

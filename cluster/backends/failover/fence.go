@@ -7,9 +7,47 @@ import (
 	"strings"
 
 	"murder/cluster/outcome"
+	"murder/internal/backend"
 	"murder/internal/fence"
 	"murder/internal/mbox"
 )
+
+// liveness is the strongest sign of life that any node gets from a server.
+type liveness struct {
+	server mbox.Server
+	sign   backend.Sign
+	node   string
+}
+
+func (s *Service) liveness(ctx context.Context, server mbox.Server, patient bool) liveness {
+	sign, node := s.cfg.Backends.Alive(ctx, server, patient)
+	return liveness{server, sign, node}
+}
+
+func (l liveness) off() bool    { return l.sign == backend.NoSign }
+func (l liveness) greets() bool { return l.sign == backend.Greets }
+
+func (l liveness) String() string {
+	switch {
+	case l.off():
+		return fmt.Sprintf("%s does not respond to any node", l.server)
+	case l.greets():
+		return fmt.Sprintf("%s still responds to %s", l.server, l.node)
+	}
+	return fmt.Sprintf("%s still responds to %s: it accepts connections, but is slow or hung", l.server, l.node)
+}
+
+// contradictsOff returns why the operator's word that the server is off is not accepted, or "".
+func (l liveness) contradictsOff(force bool) string {
+	why := fmt.Sprintf("%s, so it is not off. Stop it first: it would keep accepting mail that users never see", l)
+	switch {
+	case l.greets():
+		return why
+	case l.off(), force:
+		return ""
+	}
+	return why + ". If it is off, and a proxy or firewall accepts those connections, add --force"
+}
 
 // powerOff runs failover.fence_exec, and checks the result.
 func (s *Service) powerOff(ctx context.Context, server mbox.Server) error {
@@ -23,10 +61,12 @@ func (s *Service) powerOff(ctx context.Context, server mbox.Server) error {
 			s.host.ID, err)
 	case err != nil:
 		return fmt.Errorf("failover.fence_exec failed on %s: %w", s.host.ID, err)
-	case s.responds(ctx, server):
-		return fmt.Errorf("failover.fence_exec succeeded, but %s still responds", server)
 	}
-	return nil
+
+	if alive := s.liveness(ctx, server, true); !alive.off() {
+		return fmt.Errorf("failover.fence_exec succeeded, but %s", alive)
+	}
+	return ctx.Err()
 }
 
 // testFence really powers a server off. A program has no dry run that we could rely on.
@@ -51,7 +91,7 @@ func (s *Service) testFence(ctx context.Context, req Request) (Report, error) {
 		return r, nil
 	}
 	s.host.Log.Warn("testing failover.fence_exec", "backend", b.Name, "by", req.By)
-	wasUp := s.responds(ctx, b.Name)
+	wasUp := !s.liveness(ctx, b.Name, false).off()
 	if err := s.powerOff(ctx, b.Name); err != nil {
 		return r, outcome.Refuse("%v", err)
 	}

@@ -268,9 +268,7 @@ func (w *watcher) recheckReplica(ctx context.Context) {
 	if !both {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkLimit)
-	defer cancel()
-	c, err := dialer{w.Service}.Dial(ctx, w.replica)
+	c, err := w.admin.Dial(ctx, w.replica)
 	if err != nil {
 		return
 	}

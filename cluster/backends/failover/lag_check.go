@@ -38,9 +38,7 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 	}
 	pair := marker.Pair{Host: s.host, Admin: s.admin, Backend: backend, Replica: replica}
 	defer pair.Close()
-	limited, cancel := context.WithTimeout(ctx, checkLimit)
-	defer cancel()
-	point, err := pair.Sync(limited)
+	point, err := pair.SyncWithin(ctx, checkLimit)
 	seen := relay.Observe(ctx, s.host, backend, func(o relay.Observation) bool { return o.Refusal != "" })
 	switch {
 	case errors.Is(err, marker.ErrBehind) && seen.Refusal != "":

@@ -9,6 +9,7 @@ import (
 
 	"murder/cluster/backends"
 	"murder/cluster/identity"
+	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
@@ -18,8 +19,8 @@ const (
 	callReady = "failover-ready" // a coordinator to the frontends
 	// readySample is how many mailboxes of each partition a plan opens on the replica.
 	readySample = 100
-	// loginLimit allows for the three seconds by which Cyrus delays a refusal (lib/imapoptions, failedloginpause).
-	loginLimit = 5 * time.Second
+	// loginLimit is for a frontend's three logins. A call to a dead frontend fails sooner, with its link.
+	loginLimit = 3 * backend.LoginLimit
 )
 
 // readiness is whether a replica could serve users.
@@ -44,7 +45,7 @@ func (r readiness) fault(replica mbox.Server) string {
 
 // testReplica tries the replica as its users would. records are those that would switch to it.
 func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records []mbox.Entry, a alignment) (r readiness, err error) {
-	c, err := dialer{s}.Dial(ctx, replica)
+	c, err := s.admin.Dial(ctx, replica)
 	if err != nil {
 		return r, err
 	}

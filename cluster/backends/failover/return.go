@@ -476,7 +476,7 @@ func (r *recovery) count(rescued cyrussync.Rescued, err error) error {
 
 // unmapped handles a root that the map lacks. It needs no recovery if it was deleted before the failover, or had no late mail.
 func (w *worker) unmapped(ctx context.Context, root mbox.Name) error {
-	c, err := dialer{w.Service}.Dial(ctx, w.Backend)
+	c, err := w.admin.Dial(ctx, w.Backend)
 	if err != nil {
 		return err
 	}
@@ -520,7 +520,7 @@ func (w *worker) pair(ctx context.Context, home mbox.Server) (*cyrussync.Pair, e
 	if p := w.pairs[home]; p != nil {
 		return p, nil
 	}
-	p, err := cyrussync.Open(ctx, dialer{w.Service}, w.Backend, home)
+	p, err := cyrussync.Open(ctx, w.admin, w.Backend, home)
 	if err != nil {
 		return nil, err
 	}

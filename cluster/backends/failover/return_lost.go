@@ -80,7 +80,7 @@ func (r *recovery) reclaim(ctx context.Context, listed listing) (listing, error)
 }
 
 func (r *recovery) renameCopies(ctx context.Context, renames map[mbox.Name]mbox.Name) error {
-	c, err := dialer{r.Service}.Dial(ctx, r.Backend)
+	c, err := r.admin.Dial(ctx, r.Backend)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ type Request struct {
 	Backend string `json:"backend"`
 	Replica string `json:"replica,omitempty"` // to declare
 	IsOff   bool   `json:"is_off,omitempty"`  // failover: the operator vouches that the backend is powered off
-	Force   bool   `json:"force,omitempty"`   // failover: accept a replica of unknown age
+	Force   bool   `json:"force,omitempty"`   // failover: accept a replica of unknown age, and IsOff for an address that accepts but never greets
 	Discard bool   `json:"discard,omitempty"` // return: delete the recovered users from the backend
 	Rejoin  bool   `json:"rejoin,omitempty"`  // return: make the backend its successor's replica
 	// RestoreMissing lets a return copy the mailboxes that other backends have lost since the failover.

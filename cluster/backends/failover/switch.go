@@ -25,9 +25,6 @@ const (
 	stepSwitching = "switching"
 )
 
-// aliveLimit is how long a plan waits for the backend that is believed to be dead.
-const aliveLimit = 2 * time.Second
-
 // staleDecision is after how many seconds of waiting, as for a quorum, an automatic failover tests its backend again.
 const staleDecision = 2
 
@@ -52,6 +49,11 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	case b.Fence == fsm.Returned && !awaitsFirstStart(v, b.Name):
 		return Report{}, outcome.Refuse("%s has failed over to %s and has returned: see murderctl backend return %[1]s", b.Name, replica)
 	}
+	// Only these requests treat a hung server differently from a slow one.
+	patient := req.automatic || req.IsOff && req.Force && req.Apply
+	tested := make(chan liveness, 1)
+	go func() { tested <- s.liveness(ctx, b.Name, patient) }()
+
 	aligned, err := s.compare(ctx, b.Name, replica)
 	var records sorted
 	var ready readiness
@@ -72,7 +74,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	}
 	// Repeating a completed failover picks up mailboxes that have been restored on the replica.
 	isOff := req.IsOff || b.Fence != fsm.Unfenced && !v.Standby(replica)
-	alive, fenceExec := s.responds(ctx, b.Name), s.cfg.FenceExec()
+	alive, fenceExec := <-tested, s.cfg.FenceExec()
 	// If the backend has lost everything, only a failover clears the replica's doubtful copies, which block backend forget.
 	onlyWay := len(aligned.doubted()) > 0 && !slices.ContainsFunc(records.lacking, func(e mbox.Entry) bool { return !e.Missing })
 	h := historySince(v, marker.Last(v, b.Name, replica).Index)
@@ -80,12 +82,12 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	case v.Standby(replica) && len(records.present) == 0 && len(records.lacking) > 0 && !onlyWay:
 		r.Blocked = fmt.Sprintf("the replica %s has none of the %d mailboxes, so a failover would help no user. Repair %s, or restore the mailboxes on the replica",
 			replica, len(records.lacking), b.Name)
-	case alive && req.automatic:
-		r.Blocked = "it responds again"
+	case alive.greets() && req.automatic:
+		r.Blocked = alive.String()
 	case ready.readOnly:
 		r.Blocked = fmt.Sprintf("users could change nothing on %s: %s", replica, readOnlyAdvice)
-	case alive && req.IsOff:
-		r.Blocked = fmt.Sprintf("%s still responds, so it is not off. Stop it first: it would keep accepting mail that users never see", b.Name)
+	case req.IsOff && alive.contradictsOff(req.Force) != "":
+		r.Blocked = alive.contradictsOff(req.Force)
 	case !isOff && len(fenceExec) == 0:
 		r.Blocked = fmt.Sprintf("failover.fence_exec is not set, and %s may only be cut off from the coordinators. "+
 			"Power it off, then run: murderctl backend fail-over %[1]s --is-off --yes", b.Name)
@@ -108,20 +110,13 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	if r.Blocked != "" {
 		return r, outcome.Refuse("%s", r.Blocked)
 	}
+	if err := ctx.Err(); err != nil { // the test of the backend was interrupted
+		return r, err
+	}
 	r.Status, err = s.submit(ctx, kindFailover, params{Backend: b.Name, Replica: replica, IsOff: isOff, Automatic: req.automatic,
 		Rejoin: b.Fence == fsm.Returned}, req.By)
 	r.Applied = err == nil
 	return r, err
-}
-
-func (s *Service) responds(ctx context.Context, server mbox.Server) bool {
-	ctx, cancel := context.WithTimeout(ctx, aliveLimit)
-	defer cancel()
-	c, err := dialer{s}.Dial(ctx, server)
-	if err == nil {
-		c.Close()
-	}
-	return err == nil
 }
 
 // awaitsFirstStart reports whether a backend has stayed off since its automatic failover, so that nothing is half recovered.
@@ -132,14 +127,10 @@ func awaitsFirstStart(v *fsm.View, backend mbox.Server) bool {
 	return open && job.By == byAuto && it.Step == stepWaiting && json.Unmarshal([]byte(it.Data), &c) == nil && c.Users == 0
 }
 
-func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive, isOff bool, fenceExec []string) string {
+func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive liveness, isOff bool, fenceExec []string) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
-	if alive {
-		line("%s still responds to this coordinator.", r.Backend)
-	} else {
-		line("%s does not respond.", r.Backend)
-	}
+	line("%s.", alive)
 	line("It is fenced: frontends stop using it, and MUPDATE refuses it.")
 	if !isOff && len(fenceExec) > 0 {
 		line("Then this command must succeed: %s %s", strings.Join(fenceExec, " "), r.Backend)
@@ -214,7 +205,7 @@ func (s *Service) failOver(ctx context.Context, t *jobs.Task, p params) error {
 // fence returns nil once nothing on the backend can reach users or the replica.
 func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 	if !s.host.State().Fenced(p.Backend) {
-		if p.Automatic && s.host.Now().Unix()-t.Job.Created > staleDecision && s.responds(ctx, p.Backend) {
+		if p.Automatic && s.host.Now().Unix()-t.Job.Created > staleDecision && s.liveness(ctx, p.Backend, true).greets() {
 			return jobs.Aborted("the backend responds again")
 		}
 		if err := s.checkWritable(ctx, p.Replica); err != nil {

@@ -61,7 +61,7 @@ const readOnlyAdvice = "remove readonly and replicaonly from its imapd.conf, res
 // checkWritable tries an ordinary write on a replica. Nothing else shows replicaonly (Cyrus 3.12: mboxlist.c,
 // mboxlist_createmailbox, fails an assertion). A replica that does not respond passes: the job waits for it later.
 func (s *Service) checkWritable(ctx context.Context, replica mbox.Server) error {
-	c, err := dialer{s}.Dial(ctx, replica)
+	c, err := s.admin.Dial(ctx, replica)
 	if err != nil {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (s *Service) prepare(ctx context.Context, p params) error {
 	if len(a.aside)+len(a.renames) == 0 {
 		return nil
 	}
-	c, err := dialer{s}.Dial(ctx, p.Replica)
+	c, err := s.admin.Dial(ctx, p.Replica)
 	if err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 	group, ctx := errgroup.WithContext(ctx)
 	for range min(takeoverWorkers, len(users)) {
 		group.Go(func() error {
-			c, err := dialer{s}.Dial(ctx, p.Replica)
+			c, err := s.admin.Dial(ctx, p.Replica)
 			if err != nil {
 				return fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 			}

@@ -59,10 +59,10 @@ const (
 // Sync returns when the replica has received all that the backend had logged for replication before the call. It runs on any
 // coordinator. Cyrus requeues a mailbox that is locked, and does not log what was there before replication was set up, so
 // callers also compare the mailboxes that they depend on.
-func Sync(ctx context.Context, h *service.Host, a *backends.Admin, backend, replica mbox.Server) (Point, error) {
+func Sync(ctx context.Context, h *service.Host, a *backends.Admin, backend, replica mbox.Server, limit time.Duration) (Point, error) {
 	p := Pair{Host: h, Admin: *a, Backend: backend, Replica: replica}
 	defer p.Close()
-	return p.Sync(ctx)
+	return p.SyncWithin(ctx, limit)
 }
 
 // Pair keeps its connections from one Sync to the next. It is used by one goroutine.
@@ -96,6 +96,19 @@ func (p *Pair) Sync(ctx context.Context) (Point, error) {
 	}
 	point.Seen = p.Host.Now()
 	return point, p.removeWritten(ctx)
+}
+
+// SyncWithin is Sync with a time limit that begins after the logins, which can be slow.
+func (p *Pair) SyncWithin(ctx context.Context, limit time.Duration) (Point, error) {
+	for _, server := range []mbox.Server{p.Backend, p.Replica} {
+		if _, err := p.client(ctx, server); err != nil {
+			return Point{}, err
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return p.Sync(ctx)
 }
 
 // Route returns the way by which the markers of the last Sync came, or "" if that cannot be told.
@@ -231,24 +244,34 @@ func (p *Pair) sweep(ctx context.Context) error {
 	return p.removeWritten(ctx)
 }
 
+func (p *Pair) client(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error) {
+	if c := p.clients[server]; c != nil {
+		return c, nil
+	}
+	c, err := p.Admin.Dial(ctx, server)
+	if err != nil {
+		return nil, &ServerError{server, err}
+	}
+	if p.clients == nil {
+		p.clients = map[mbox.Server]*cyrusadmin.Client{}
+	}
+	p.clients[server] = c
+	return c, nil
+}
+
 // at runs a command on a server. The command does not end with ctx at once, so that the connection stays usable for Close.
 func (p *Pair) at(ctx context.Context, server mbox.Server, do func(context.Context, *cyrusadmin.Client) error) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+	c, err := p.client(ctx, server)
+	if err != nil {
+		return err
+	}
+
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandLimit)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(cleanupLimit/4, cancel) })()
-	c := p.clients[server]
-	if c == nil {
-		if c, err = p.Admin.Dial(limited, server); err != nil {
-			return &ServerError{server, err}
-		}
-		if p.clients == nil {
-			p.clients = map[mbox.Server]*cyrusadmin.Client{}
-		}
-		p.clients[server] = c
-	}
 	if err := do(limited, c); err != nil {
 		c.Close()
 		delete(p.clients, server)

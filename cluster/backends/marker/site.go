@@ -16,9 +16,7 @@ const flushLimit = 3 * time.Second
 func Site(h *service.Host, a backends.Admin) cyrussync.Site {
 	site := a.Site()
 	site.Flush = func(ctx context.Context, backend mbox.Server) {
-		ctx, cancel := context.WithTimeout(ctx, flushLimit)
-		defer cancel()
-		_, _ = Sync(ctx, h, &a, backend, site.Peers(backend).Replica) // it fails if nothing replicates, and then nothing is in flight
+		_, _ = Sync(ctx, h, &a, backend, site.Peers(backend).Replica, flushLimit) // it fails if nothing replicates, and then nothing is in flight
 	}
 	return site
 }

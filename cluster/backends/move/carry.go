@@ -129,7 +129,8 @@ func (s *Service) inspect(ctx context.Context, moves []Request) (notes []string,
 	}
 	defer disconnect()
 	affected := map[string][]mbox.Name{}
-	for i, r := range moves {
+	began, inspected := time.Now(), 0
+	for _, r := range moves {
 		for _, server := range []mbox.Server{r.From, r.To} {
 			if clients[server] == nil {
 				c, err := s.dial(ctx, server)
@@ -143,7 +144,8 @@ func (s *Service) inspect(ctx context.Context, moves []Request) (notes []string,
 		if r.Name.IsInbox() {
 			found = routeCaveats(clients[r.From], clients[r.To])
 		}
-		if i < maxInspected {
+		if inspected < maxInspected && time.Since(began) < time.Minute { // each costs a login, which can be slow
+			inspected++
 			own, err := s.inspectMove(ctx, clients[r.From], clients[r.To], r)
 			if err != nil { // its move will report that
 				disconnect()
@@ -157,8 +159,8 @@ func (s *Service) inspect(ctx context.Context, moves []Request) (notes []string,
 	for _, text := range slices.Sorted(maps.Keys(affected)) {
 		notes = append(notes, subject(s.namespace(), affected[text])+" "+text)
 	}
-	if len(moves) > maxInspected {
-		notes = append(notes, fmt.Sprintf("the scripts, denials and quotas of %d of %d moves were checked; murderctl move status reports the others", maxInspected, len(moves)))
+	if len(moves) > inspected {
+		notes = append(notes, fmt.Sprintf("the scripts, denials and quotas of %d of %d moves were checked; murderctl move status reports the others", inspected, len(moves)))
 	}
 	return append(notes, newRouteNotes(s.host.State(), moves)...), ctx.Err()
 }
@@ -180,7 +182,7 @@ func subject(ns mbox.Namespace, roots []mbox.Name) string {
 }
 
 func (s *Service) inspectMove(ctx context.Context, source, target *cyrusadmin.Client, r Request) (caveats, error) {
-	ctx, cancel := context.WithTimeout(ctx, inspectPatience)
+	ctx, cancel := context.WithTimeout(ctx, inspectPatience+source.LoginTime()) // it logs in again, as the user
 	defer cancel()
 	root, err := source.Folder(ctx, r.Name) // first, or the user's login could create an inbox
 	if err != nil {
@@ -326,9 +328,7 @@ func (w *worker) replicateSeen(ctx context.Context, before func() error) error {
 	if err := before(); err != nil {
 		return err
 	}
-	limited, cancel := context.WithTimeout(ctx, replicaPatience)
-	defer cancel()
-	if _, err := marker.Sync(limited, w.host, &w.admin, w.From, replica); err != nil {
+	if _, err := marker.Sync(ctx, w.host, &w.admin, w.From, replica, replicaPatience); err != nil {
 		w.Caveats |= caveatReplicaSeen
 	}
 	states, err := read()

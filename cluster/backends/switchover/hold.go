@@ -67,6 +67,8 @@ func askFrontends[T bool | []mbox.Name](ctx context.Context, h *service.Host, na
 }
 
 func (s *Service) catchUp(ctx context.Context, index uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
+	defer cancel()
 	for changed := s.host.Changed(); s.host.State().Index() < index; changed = s.host.Changed() {
 		select {
 		case <-changed:

@@ -179,9 +179,7 @@ func (w *worker) commit(ctx context.Context, p pair, busy []mbox.Name) error {
 }
 
 func (w *worker) sync(ctx context.Context, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	_, err := w.markers.Sync(ctx)
+	_, err := w.markers.SyncWithin(ctx, limit)
 	return err
 }
 

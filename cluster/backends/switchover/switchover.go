@@ -24,6 +24,7 @@ import (
 	"murder/cluster/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
+	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/locate"
@@ -35,8 +36,8 @@ const Path = "/v1/backends/switch-over"
 
 const (
 	kind = "switch-over"
-	// readyLimit is for the logins with which a plan tests both servers.
-	readyLimit = 8 * time.Second
+	// readyLimit is for the logins with which a plan tests both servers: three of its own, and then three of each frontend.
+	readyLimit = 6 * backend.LoginLimit
 	// writeProbe exists on the replica for a moment.
 	writeProbe mbox.Name = cyrussync.ProbePrefix + "switch"
 )
@@ -94,7 +95,7 @@ func Routes(s *Service) []admin.Route {
 				}
 				return latest(s.host.State()), nil
 			}),
-		admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, Timeout: time.Minute, Event: "asked to switch over",
+		admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, Timeout: 2 * readyLimit, Event: "asked to switch over",
 			Summary: "Plan, start or cancel the swap of a backend with its replica. On a coordinator."},
 			func(ctx context.Context, _ *http.Request, req Request) (Report, error) {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
