@@ -19,7 +19,10 @@ const MinVersion = 1
 // VersionMigration is when every node knows SettingMigration. The machine itself stores it like any other.
 const VersionMigration = 3
 
-// Version5 is the gate of everything that release 0.4.0 adds to the replicated state and its rules.
+// Version5 is the gate of everything that release 0.4.0 added to the replicated state and its rules.
+//
+// It is released, so put nothing more behind it: a 0.4.0 node would apply the same log differently. The next new command, field
+// or rule needs a Version6, with MaxVersion raised in version_current.go and version_previous.go.
 const Version5 = 5
 
 // What is no command of its own has its gate here.

@@ -109,53 +109,27 @@ func read(t *testing.T, r *bufio.Reader, last func(string) bool) (lines []string
 	}
 }
 
-// requests are what the admin API takes.
-var requests = strings.Split(`GET /livez
-GET /readyz
-GET /healthz/cluster
-GET /metrics
-GET /v1/backends
-GET /v1/backup
-GET /v1/changes
-POST /v1/cluster/finalize
-POST /v1/cluster/init
-POST /v1/cluster/join
-POST /v1/cluster/rotate-keys
-DELETE /v1/cluster/members/{id}
-PUT /v1/cluster/members/{id}/address
-POST /v1/cluster/members/{id}/demote
-POST /v1/cluster/members/{id}/drain
-POST /v1/cluster/members/{id}/promote
-POST /v1/cluster/members/{id}/undrain
-GET /v1/cluster/tokens
-POST /v1/cluster/tokens
-DELETE /v1/cluster/tokens/{id}
-POST /v1/cluster/transfer
-GET /v1/conflicts
-GET /v1/details/{name}
-GET /v1/digest
-GET /v1/findings
-GET /v1/history/{name}
-GET /v1/list
-GET /v1/mailboxes
-GET /v1/mailboxes/{name}
-GET /v1/migration
-GET /v1/migration/differences
-POST /v1/migration/{do}
-POST /v1/mupdate/allow-shrink
-GET /v1/recipients/{addr}
-POST /v1/repair
-GET /v1/reservations
-POST /v1/restore
-GET /v1/sessions
-DELETE /v1/sessions/{id}
-GET /v1/status
-POST /v1/users/forget
-POST /v1/users/test`, "\n")
+// documented matches a request in the reference of the admin API.
+var documented = regexp.MustCompile("(?m)^\\| `([A-Z]+ /[^`]*)`")
+
+// requests are those in the reference, and those that were promised.
+func requests(t *testing.T, bin string, promised []string) (all []string) {
+	t.Helper()
+	for _, match := range documented.FindAllStringSubmatch(run(t, bin, "murderd", "admin-api"), -1) {
+		all = append(all, match[1])
+	}
+	for _, line := range promised {
+		if words := strings.Fields(line); words[0] == "route" {
+			all = append(all, words[1]+" "+words[2])
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
+}
 
 // routes are the requests that a listener knows: of others it says that there is no such request. A frontend refuses what
 // would change the cluster.
-func routes(t *testing.T, c *harness.Cluster) []string {
+func routes(t *testing.T, c *harness.Cluster, requests []string) []string {
 	t.Helper()
 	var lines []string
 	for _, listener := range []struct{ name, network, addr string }{{"admin.socket", "unix", c.Env("F1_ADMIN")}, {"admin.listen", "tcp", c.Addr("f1", "http")}} {
@@ -206,7 +180,7 @@ func answers(t *testing.T, c *harness.Cluster) []string {
 	var lines []string
 	for _, path := range strings.Fields(`/livez /readyz /healthz/cluster /v1/backends /v1/cluster/tokens /v1/conflicts /v1/details/` + settled + ` /v1/details/` + deleted +
 		` /v1/details/` + begun + ` /v1/details/` + moving + ` /v1/digest /v1/findings /v1/history/` + settled + ` /v1/list /v1/mailboxes /v1/mailboxes/` + settled + ` /v1/mailboxes/user.nobody
-		/v1/mailboxes/` + moving + ` /v1/migration /v1/recipients/u1 /v1/reservations /v1/sessions /v1/status`) {
+		/v1/mailboxes/` + moving + ` /v1/migration /v1/recipients/u1 /v1/reservations /v1/search?q=anna /v1/sessions /v1/status`) {
 		resp := ask(t, client, http.MethodGet, path, "")
 		defer resp.Body.Close()
 		kind := path
@@ -238,16 +212,17 @@ func outputs(t *testing.T, c *harness.Cluster) []string {
 	}
 	for _, command := range []string{"cluster token create --role frontend", "backend list", "backend status", "cluster health", "cluster status", "cluster token list",
 		"cluster verify", "mailbox conflicts", "mailbox history " + settled, "mailbox list", "mailbox reservations", "mailbox show " + settled,
-		"mailbox show " + deleted, "mailbox show " + begun, "node status", "session list", "user list -f " + users, "doctor", "backup save " + backup, "backup inspect " + backup, "backup verify " + backup, "mailbox resolve " + settled + " --holder two.example.org --yes"} {
+		"mailbox show " + deleted, "mailbox show " + begun, "node status", "session list", "user list -f " + users, "doctor", "backup save " + backup, "backup inspect " + backup, "backup verify " + backup,
+		"user lock u2 --reason phished --force", "user locks", "events --kind admin", "mailbox resolve " + settled + " --holder two.example.org --yes"} {
 		node := "f1"
-		if strings.HasPrefix(command, "cluster token create") { // which a frontend may not do
+		if strings.HasPrefix(command, "cluster token create") || strings.HasPrefix(command, "user lock") { // which a frontend may not do
 			node = "c1"
 		}
 		out, err := c.Murderctl(t.Context(), node, append(strings.Fields(command), "-o", "json")...)
 		if err != nil && len(out) == 0 { // doctor has something to say
 			t.Fatal(err)
 		}
-		kind := regexp.MustCompile(` (user\.|/|-).*`).ReplaceAllString(command, "")
+		kind := regexp.MustCompile(` (user\.|u2|/|-).*`).ReplaceAllString(command, "")
 		lines = append(lines, decode(t, "output "+kind, bytes.NewReader(out))...)
 	}
 	return lines

@@ -48,7 +48,7 @@ func commands(t *testing.T, bin string, promised []string) []string {
 			}
 		}
 	}
-	for _, hidden := range []string{"config reference", "imap-verbs", "metrics-reference"} {
+	for _, hidden := range []string{"admin-api", "config reference", "imap-verbs", "metrics-reference"} {
 		if run(t, bin, "murderd", strings.Fields(hidden)...) != "" {
 			lines = append(lines, "command murderd "+hidden)
 		}
@@ -71,7 +71,7 @@ var (
 	placeholder = regexp.MustCompile(`[A-Z]+`)
 	listed      = regexp.MustCompile(`(?s)\n(?:Available Commands|Additional Commands|Daily use|Backends|Cluster|Repair and scripts):\n(.*?)\n(?:\n|$)`)
 	subcommand  = regexp.MustCompile(`(?m)^  ([a-z-]+) +\S`)
-	option      = regexp.MustCompile(`(?m)^ +(?:-\w, )?(--[a-z-]+)( \S+)?(?:  .*?(\(default .*\))?)?$`)
+	option      = regexp.MustCompile(`(?m)^ +(?:-\w, )?(--[a-z0-9-]+)( \S+)?(?:  .*?(\(default .*\))?)?$`)
 	optional    = regexp.MustCompile(`\[[^\]]*\]\S*`)
 )
 

@@ -44,7 +44,7 @@ func TestNothingIsGone(t *testing.T) {
 	fill(t, c)
 	offered = append(offered, answers(t, c)...)
 	offered = append(offered, outputs(t, c)...)
-	offered = append(offered, routes(t, c)...)
+	offered = append(offered, routes(t, c, requests(t, bin, promised))...)
 	offered = append(offered, capabilities(t, c)...)
 
 	if *write {

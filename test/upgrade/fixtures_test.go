@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 
+	"murder/fsm"
 	"murder/test/kit/harness"
 	"murder/test/kit/ledger"
 	"murder/test/kit/mupdateline"
@@ -72,6 +73,12 @@ func TestFixtures(t *testing.T) {
 			want := reservation.ReplaceAll(recorded("backup.txt"), nil)
 			if got := read(t, today, dir, "backup export "+restored+" --format ctl_mboxlist"); !bytes.Equal(got, want) {
 				t.Errorf(safety.Violation+"restored:\n%.2000s\nwant:\n%.2000s", got, want)
+			}
+
+			if r.ClusterVersion >= fsm.Version5 {
+				checkRestoredState(t, c, dir)
+				checkStoredState(t, dir, "snapshot")
+				checkStoredState(t, dir, "backup")
 			}
 		})
 	}
@@ -139,8 +146,10 @@ func includes(got, want any) bool {
 
 func writeFixture(t *testing.T, r harness.Release, path string) {
 	bin, dir := r.Programs(t), t.TempDir()
-	c := harness.Start(t, harness.Options{Bin: bin, Args: []string{"--demo-backends", "0",
+	c := startSwitchedOver(t, harness.Options{Bin: bin, Args: []string{
 		"--set", "cluster.snapshot_interval=200ms", "--set", "cluster.snapshot_threshold=32"}})
+	recordState(t, c, dir)
+
 	for _, session := range [][][]string{
 		{
 			{"ACTIVATE", "example.org!user.jane^doe.Entw&APw-rfe", "one.example.org!default", "jane.doe@example.org\tlrswipkxtecdan\t-anyone\tp\t"},

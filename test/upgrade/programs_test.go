@@ -25,7 +25,7 @@ func TestProgramsBuild(t *testing.T) {
 	wantVersion(p.older, older)
 	wantVersion(p.newer, newer)
 	wantVersion(harness.Build(t, newer, "skew"), newer)
-	for _, r := range harness.Releases {
+	for _, r := range []harness.Release{harness.Releases[0], harness.Releases[1], harness.Latest()} { // only make test-slow runs the others
 		wantVersion(r.Programs(t), r.Commit)
 	}
 }
