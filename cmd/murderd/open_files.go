@@ -10,6 +10,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/internal/config"
+	"murder/internal/csync"
 	"murder/internal/openfiles"
 )
 
@@ -39,7 +40,7 @@ func fileDemands(c *config.Config) []openfiles.Demand {
 // busyResponses are the temporary errors for a client that has just connected.
 var busyResponses = map[string]string{
 	"mupdate":     "* BYE \"Server Unable\"\r\n", // as at mupdate.max_connections
-	"replication": "* BYE Too many connections\r\n",
+	"replication": csync.Busy,
 	"imap":        "* BYE [UNAVAILABLE] Too many connections, try again later\r\n", // RFC 5530 section 3
 	"pop3":        "-ERR [SYS/TEMP] Too many connections, try again later\r\n",     // RFC 3206 section 4
 	"sieve":       "BYE (TRYLATER) \"Too many connections\"\r\n",                   // RFC 5804 section 1.3

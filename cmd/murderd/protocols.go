@@ -17,6 +17,7 @@ import (
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/config"
+	listening "murder/internal/listen"
 	"murder/internal/locate"
 	"murder/internal/obs"
 	"murder/lmtp"
@@ -58,6 +59,7 @@ type service struct {
 	occupants locate.Occupants            // for the hold of a move
 	reload    func(*config.Config)        // on SIGHUP
 	ready     func(*admin.Health)         // adds readiness checks
+	listening func() bool                 // its ports are closed while this is false
 }
 
 // listener is a list of addresses that are served in the same way.
@@ -166,7 +168,7 @@ func (d *daemon) start(name string, open func() (*service, error)) error {
 		d.sessions.Add(s.sessions)
 	}
 	for _, l := range s.listeners {
-		if err := d.bind(name, l); err != nil {
+		if err := d.bind(name, l, s.listening); err != nil {
 			return err
 		}
 	}
@@ -189,7 +191,7 @@ func (d *daemon) listeners(protocol string, cert *tls.Config, serve func(net.Lis
 }
 
 // bind listens on all addresses of l, or on none, and serves them.
-func (d *daemon) bind(protocol string, l listener) error {
+func (d *daemon) bind(protocol string, l listener, wanted func() bool) error {
 	var bound []net.Listener
 	for _, addr := range l.addrs {
 		if at, err := netip.ParseAddrPort(addr); err == nil {
@@ -201,6 +203,9 @@ func (d *daemon) bind(protocol string, l listener) error {
 				ln.Close()
 			}
 			return fmt.Errorf("listening for %s: %w%s", l.name, err, listenHint(addr, err))
+		}
+		if wanted != nil {
+			ln = listening.While(ln, wanted)
 		}
 		bound = append(bound, d.files.Listener(ln, protocol, busyResponse(d.cfg, protocol, addr)))
 	}

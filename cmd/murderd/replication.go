@@ -33,10 +33,16 @@ func (d *daemon) relayConfig(registry *backends.Registry) relay.Config {
 
 func (d *daemon) openReplication() (*service, error) {
 	c := &d.cfg.Replication
+	if !d.cfg.Votes() {
+		forwarder := d.relay.NewForwarder(c.MaxConnections)
+		serve := func(ln net.Listener, _ *tls.Config) error { return forwarder.Serve(ln) }
+		return &service{listeners: d.listeners("replication", nil, serve), stop: forwarder.Shutdown}, nil
+	}
+
 	// sync_client retries a wrong password every second, which must not lock its server out of MUPDATE.
 	failures := limit.NewFailures(d.cfg.Users.Failures, d.cfg.Users.FailureEvery.Duration, failureAddresses)
 	srv := d.relay.NewServer(csync.Server{Name: hostname(d.cfg.MUPDATE.ServerName), Auth: d.mupdateMechanisms(failures), TLS: d.tlsFor(),
 		AllowPlaintext: c.AllowPlaintext}, c.MaxConnections)
 	serve := func(ln net.Listener, _ *tls.Config) error { return srv.Serve(ln) }
-	return &service{listeners: d.listeners("replication", nil, serve), stop: srv.Shutdown}, nil
+	return &service{listeners: d.listeners("replication", nil, serve), stop: srv.Shutdown, listening: d.relay.Listening}, nil
 }

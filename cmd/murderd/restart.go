@@ -36,11 +36,11 @@ func (d *daemon) inheritPorts(sockets map[string]*os.File) (release func()) {
 }
 
 // bequeathPorts lets systemd hold the listening sockets until the next process accepts from them. A coordinator's MUPDATE
-// port is left out: a backend that is refused there connects to another coordinator at once.
+// and replication ports are left out: a backend that is refused there connects to another coordinator at once.
 func (d *daemon) bequeathPorts() {
 	stored := false
 	d.ports.Bequeath(func(addr string, socket syscall.Conn) bool {
-		if d.cfg.Votes() && (slices.Contains(d.cfg.MUPDATE.Listen, addr) || slices.Contains(d.cfg.MUPDATE.ListenTLS, addr)) {
+		if d.cfg.Votes() && slices.Contains(slices.Concat(d.cfg.MUPDATE.Listen, d.cfg.MUPDATE.ListenTLS, d.cfg.Replication.Listen), addr) {
 			return false
 		}
 		err := lifecycle.Store(addr, socket)

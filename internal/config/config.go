@@ -42,7 +42,7 @@ type Config struct {
 	Backends    Backends    `toml:"backends" doc:"How backends are reached."`
 	Move        Move        `toml:"move" doc:"The administrator that coordinators log in as at the backends. Set it on every coordinator and on no frontend."`
 	Failover    Failover    `toml:"failover" doc:"How coordinators make sure that a dead backend is off. Set it on every coordinator."`
-	Replication Replication `toml:"replication" doc:"The relay on coordinators through which backends [replicate](replicas.md). It is off until it has an address to listen on."`
+	Replication Replication `toml:"replication" doc:"The relay on coordinators through which backends [replicate](replicas.md). Agents forward to it. It is off until it has an address to listen on."`
 	Reconcile   Reconcile   `toml:"reconcile" doc:"How often coordinators [compare the map with the backends](reconciliation.md). It needs move.authname. The leader's setting counts."`
 	MUPDATE     MUPDATE     `toml:"mupdate" doc:"The MUPDATE server, which Cyrus's mupdate_server points at."`
 	Migration   Migration   `toml:"migration" doc:"The old MUPDATE master during a [migration](migration.md). The same on every coordinator."`

@@ -102,13 +102,6 @@ func (r *Replica) login(ctx context.Context, set *backend.Set, conn *backend.Con
 	return errors.New("the login does not end")
 }
 
-func (r *Replica) exchange(line string) (string, error) {
-	if err := r.writeLine(line); err != nil {
-		return "", err
-	}
-	return r.readLine()
-}
-
 func (r *Replica) readGreeting() (mechs []string, err error) {
 	for range maxReplies {
 		line, err := r.readLine()

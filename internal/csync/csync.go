@@ -1,5 +1,5 @@
 // Package csync speaks Cyrus's replication protocol up to the end of the login, as a server and as a client. What follows
-// the login is left to the caller.
+// the login is left to the caller, which can follow it with a Scanner.
 //
 // The protocol has no specification. Cyrus: sync_server.c, dobanner and cmdloop, and csync_protocol in sync_support.c.
 package csync
@@ -43,6 +43,18 @@ func (c *Conn) readLine() (string, error) {
 func (c *Conn) writeLine(line string) error {
 	_, err := c.Write([]byte(line + "\r\n"))
 	return err
+}
+
+func (c *Conn) exchange(line string) (string, error) {
+	if err := c.writeLine(line); err != nil {
+		return "", err
+	}
+	return c.readLine()
+}
+
+// Text makes a message safe for a response: one line, which announces no literal.
+func Text(message string) string {
+	return strings.ReplaceAll(strings.Join(strings.Fields(message), " "), "}", ")")
 }
 
 // decode reads a SASL message. "=" is an empty initial response.

@@ -16,6 +16,9 @@ import (
 // maxCommands limits the commands before the login. sync_client sends two.
 const maxCommands = 8
 
+// relayBanner ends the greeting.
+const relayBanner = " murder replication relay"
+
 // Server accepts logins.
 type Server struct {
 	Name string // in the greeting
@@ -23,6 +26,8 @@ type Server struct {
 	TLS  *tls.Config // nil without a certificate
 	// AllowPlaintext permits a login without STARTTLS, and with it mail in clear text.
 	AllowPlaintext bool
+	// Degraded, if set, reports whether an agent should prefer another relay.
+	Degraded func(agent string) bool
 }
 
 // LoginError is a login with wrong credentials.
@@ -37,7 +42,8 @@ func (e *LoginError) Unwrap() error { return e.Err }
 // Login is a client that has authenticated. It waits for Admit or Refuse.
 type Login struct {
 	auth.Result
-	conn *Conn
+	Agent string // that claims to have forwarded the connection
+	conn  *Conn
 }
 
 // Admit confirms the login, and returns the connection.
@@ -45,7 +51,7 @@ func (l *Login) Admit() (*Conn, error) { return l.conn, l.conn.writeLine("OK Suc
 
 // Refuse tells the client why it is not served. The caller closes the connection.
 func (l *Login) Refuse(reason string) {
-	_ = l.conn.writeLine("NO " + strings.Join(strings.Fields(reason), " ")) // it may have left
+	_ = l.conn.writeLine("NO " + Text(reason)) // it may have left
 }
 
 // Accept runs the dialogue until the client has authenticated. A client gets one attempt. The caller sets a deadline on the
@@ -56,6 +62,7 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Login, error) {
 	if err := s.greet(c, peer); err != nil {
 		return nil, err
 	}
+	var agent, reply string
 	for range maxCommands {
 		line, err := c.readLine()
 		if err != nil {
@@ -64,7 +71,7 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Login, error) {
 		verb, args, _ := strings.Cut(line, " ")
 		switch verb = strings.ToUpper(verb); {
 		case verb == "AUTHENTICATE":
-			return s.authenticate(ctx, c, peer, args)
+			return s.authenticate(ctx, c, peer, agent, args)
 		case verb == "STARTTLS" && s.TLS != nil && peer.TLS == nil:
 			if err := c.writeLine("OK Begin TLS negotiation now"); err != nil {
 				return nil, err
@@ -76,7 +83,8 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Login, error) {
 			c, peer.TLS = newConn(secured), new(secured.ConnectionState()) // drops what was pipelined in clear text
 			err = s.greet(c, peer)
 		case verb == "NOOP":
-			err = c.writeLine("OK Noop completed")
+			agent, reply = s.noop(args)
+			err = c.writeLine(reply)
 		case verb == "EXIT":
 			return nil, errors.Join(net.ErrClosed, c.writeLine("OK Finished"))
 		default:
@@ -107,10 +115,10 @@ func (s *Server) greet(c *Conn, peer auth.Conn) error {
 	if s.TLS != nil && peer.TLS == nil {
 		b.WriteString("* STARTTLS\r\n")
 	}
-	return c.writeLine(b.String() + "* SIEVE-MAILBOX\r\n* REPLICATION-ARCHIVE\r\n* OK " + s.Name + " murder replication relay")
+	return c.writeLine(b.String() + "* SIEVE-MAILBOX\r\n* REPLICATION-ARCHIVE\r\n* OK " + s.Name + relayBanner)
 }
 
-func (s *Server) authenticate(ctx context.Context, c *Conn, peer auth.Conn, args string) (*Login, error) {
+func (s *Server) authenticate(ctx context.Context, c *Conn, peer auth.Conn, agent, args string) (*Login, error) {
 	mech, initial, hasInitial := strings.Cut(args, " ")
 	refuse := func(user, text string, err error) (*Login, error) {
 		(&Login{conn: c}).Refuse(text)
@@ -130,7 +138,7 @@ func (s *Server) authenticate(ctx context.Context, c *Conn, peer auth.Conn, args
 	for err == nil { // each mechanism has a fixed number of steps
 		challenge, done, refusal := x.Next(response)
 		if done {
-			return &Login{x.Result(), c}, nil
+			return &Login{x.Result(), agent, c}, nil
 		}
 		if err = refusal; err != nil {
 			break

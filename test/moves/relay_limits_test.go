@@ -3,6 +3,7 @@
 package moves
 
 import (
+	"strings"
 	"testing"
 
 	"murder/test/cyrus"
@@ -24,8 +25,8 @@ func TestRelayLimitsConnections(t *testing.T) {
 		conn, err := dialLines(c.Addr("c1", "csync"))
 		noError(t, err)
 		t.Cleanup(func() { conn.Close() })
-		_, err = conn.ReadLine()
-		return conn, err == nil
+		line, err := conn.ReadLine()
+		return conn, err == nil && !strings.HasPrefix(line, "* BYE")
 	}
 	var last lineSession
 	for range 3 {

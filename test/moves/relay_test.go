@@ -112,12 +112,17 @@ func (s *relaySite) testLogins(t *testing.T) {
 	}) {
 		t.Errorf("the relay has not logged in with TLS:\n%s", log)
 	}
-	for _, c := range [][3]string{{"be1", "wrong", "NO authentication failed"}, {"be2", "labpass", "NO be2.rig.test may not replicate"},
+	for _, c := range [][3]string{{"be1", "wrong", "NO authentication failed"},
 		{"murder", "labpass", "NO sync_authname must be"}, {"cyrus", "labpass", "NO sync_authname must be"}, {"kim", "labpass", "NO authentication failed"}} {
 		if _, response := s.csyncLogin(t, "c1", c[0], c[1]); !strings.HasPrefix(response, c[2]) {
 			t.Errorf("%s got %q, want %q", c[0], response, c[2])
 		}
 	}
+
+	held, response := s.csyncLogin(t, "c1", "be2", "labpass")
+	wantText(t, response, "OK")
+	fmt.Fprint(held, "APPLY SUB %(USERID kim MBOXNAME from-the-replica)\r\n")
+	wantText(t, must[string](t)(bufio.NewReader(held).ReadString('\n')), "BYE be2.rig.test may not replicate")
 }
 
 // imapd replicates each marker itself, which must not hide that the sync log is not being worked off.
@@ -161,12 +166,24 @@ func (s *relaySite) testSilentReplica(t *testing.T) {
 
 // admitted returns a connection as be1 that the relay of a node has admitted.
 func (s *relaySite) admitted(t *testing.T, node string) (conn net.Conn) {
+	s.awaitPort(t, s.Addr(node, "csync"), true)
 	pairAwait(t, node+" admits be1", func() error {
 		var response string
 		conn, response = s.csyncLogin(t, node, "be1", "labpass")
 		return pairCheck(strings.HasPrefix(response, "OK"), response)
 	})
 	return conn
+}
+
+func (s *relaySite) awaitPort(t *testing.T, address string, open bool) {
+	t.Helper()
+	pairAwait(t, fmt.Sprint(address, " is open: ", open), func() error {
+		conn, err := net.Dial("tcp", address)
+		if err == nil {
+			conn.Close()
+		}
+		return pairCheck(open == (err == nil), err)
+	})
 }
 
 func wantClosed(t *testing.T, conn net.Conn) {
@@ -181,9 +198,7 @@ func (s *relaySite) testNoLeader(t *testing.T) {
 	noError(t, s.Pause("c2"))
 	noError(t, s.Pause("c3"))
 	wantClosed(t, conn)
-	if _, response := s.csyncLogin(t, "c1", "be1", "labpass"); !strings.Contains(response, "no contact with the leader") {
-		t.Errorf("a login without a leader: %q", response)
-	}
+	s.awaitPort(t, s.Addr("c1", "csync"), false)
 	noError(t, s.Resume("c2"))
 	noError(t, s.Resume("c3"))
 	s.awaitReplicated(t)

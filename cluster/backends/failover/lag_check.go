@@ -66,7 +66,7 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 		fmt.Sprintf("sync_client of %s reaches a relay, and sync_server of %s accepts the login; sync_log on %[1]s cannot be tested", replica, backend))
 	if err := s.cfg.Relay.TryLogin(ctx, backend); err != nil {
 		back = s.cannotReceive(back.Check, backend, fmt.Errorf("%s could not receive replication after a switchover: %w", backend, err))
-	} else if !relay.Observe(ctx, s.host, replica, func(o relay.Observation) bool { return o.Standby }).Standby {
+	} else if !marker.Standby(ctx, s.host, &s.admin, replica) {
 		back = result(back.Check, backendcheck.Problem, fmt.Sprintf("no sync_client of %s has logged in to a relay lately, so it would not replicate after a switchover", replica))
 	}
 	return []backendcheck.Result{forth, back, s.checkCopy(ctx, backend, replica)}

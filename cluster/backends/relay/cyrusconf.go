@@ -1,11 +1,13 @@
 package relay
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"strconv"
 	"strings"
 
+	"murder/fsm"
 	"murder/internal/csync"
 	"murder/internal/mbox"
 )
@@ -14,25 +16,41 @@ import (
 type Lines struct {
 	ImapdConf string   `json:"imapd_conf"`
 	CyrusConf string   `json:"cyrus_conf"`
+	Sysctl    string   `json:"sysctl,omitempty"`
 	Notes     []string `json:"notes,omitempty"`
 }
 
-// Lines returns the configuration of a pair. Cyrus's sync_timeout applies when a coordinator hangs, and must outlast
-// replication.timeout.
+// Without an agent, only the kernel can tell a dead coordinator from a slow command. Cyrus's sync_timeout counts from the last
+// byte that was read, and does not apply to a write (prot.c, prot_fill). Keepalives cover the wait for a response, and
+// tcp_retries2 unacknowledged data; each gives up after about 13 seconds (tcp(7)).
+const (
+	deadHostOptions = `sync_client_client_timeout: 3
+tcp_keepalive: yes
+tcp_keepalive_idle: 4
+tcp_keepalive_intvl: 2
+tcp_keepalive_cnt: 4
+`
+	deadHostSysctl = "net.ipv4.tcp_retries2 = 5\n"
+)
+
+// Lines returns the configuration of a pair. Cyrus's sync_timeout limits a synchronously replicated delivery, and must outlast
+// replication.timeout. An option that begins with the name of a program or service applies only to that (libconfig.c,
+// config_read_file), which gives large folders more time.
 func (s *Service) Lines(backend, replica mbox.Server) (l Lines) {
 	v := s.host.State()
-	host, port := "COORDINATORS", strconv.Itoa(csync.DefaultPort)
-	nodes := relays(v)
-	if len(nodes) == 0 {
+	if len(relays(v)) == 0 {
 		l.Notes = append(l.Notes, `No coordinator relays replication yet: set replication.listen = [":2005"] on each, and restart them.`)
-	} else if h, p, err := net.SplitHostPort(nodes[0].Services["csync"]); err == nil {
-		host, port = h, p
 	}
-	if shared := s.cfg.Backends.MUPDATEHost(); shared != "" {
-		host = shared
-	} else if len(nodes) != 1 {
-		l.Notes = append(l.Notes, "Change sync_host to a DNS name with the addresses of all coordinators.")
+
+	host, port, viaAgent := agentAddress(v)
+	if viaAgent {
+		l.Notes = append(l.Notes, fmt.Sprintf(`Both servers need an agent with replication.listen = [%q]. Otherwise see "Without agents" in docs/replicas.md.`,
+			net.JoinHostPort(host, port)))
+	} else {
+		host, port = l.coordinatorAddress(v, s.cfg.Backends.MUPDATEHost())
 	}
+
+	timeout := 2 * s.cfg.Timeout()
 	l.ImapdConf = fmt.Sprintf(`sync_log: yes
 sync_host: %s
 sync_port: %s
@@ -42,7 +60,16 @@ sync_password: MUPDATE_PASSWORD
 sync_repeat_interval: 0
 sync_reconnect_maxwait: 1
 sync_timeout: %d
-`, host, port, 2*int(s.cfg.Timeout().Seconds()))
+sync_client_sync_timeout: %d
+csync_sync_timeout: %[4]d
+`, host, port, int(timeout.Seconds()), int(max(timeout, bulkTimeout).Seconds()))
+	if !viaAgent {
+		l.ImapdConf += deadHostOptions
+		l.Sysctl = deadHostSysctl
+		l.Notes = append(l.Notes, "Put the sysctl line into /etc/sysctl.d/murder.conf and run sysctl --system, or a dead coordinator stops replication for 15 minutes.",
+			"A hung coordinator still stops it. Agents prevent that, and need no sysctl: see docs/backends.md.")
+	}
+
 	l.CyrusConf = fmt.Sprintf(`SERVICES {
   csync       cmd="sync_server" listen="%d"
 }
@@ -51,6 +78,7 @@ DAEMON {
 }
 `, s.cfg.Port(replica))
 	l.Notes = append(l.Notes, "sync_authname and sync_password are each server's own mupdate_authname and mupdate_password.",
+		`If imapd.conf sets sync_log_channels, add "" to its list, as in: sync_log_channels: "" squatter`,
 		"If cyrus.conf has one of these sections, add the line to it: Cyrus ignores a second section of the same name.") // masterconf.c, masterconf_getsection
 	if port := s.cfg.Port(backend); port != s.cfg.Port(replica) {
 		l.Notes = append(l.Notes, fmt.Sprintf("On %s, sync_server listens on port %d.", backend, port))
@@ -58,6 +86,39 @@ DAEMON {
 	return l
 }
 
+// agentAddress returns where the agents listen, if any of them forwards replication.
+func agentAddress(v *fsm.View) (host, port string, ok bool) {
+	for n := range v.Nodes {
+		host, port, err := net.SplitHostPort(n.Services["csync"])
+		if n.Role != fsm.RoleAgent || err != nil {
+			continue
+		}
+		if host == "::1" { // sync_host cannot have a colon (backend.c, backend_connect)
+			host = "localhost"
+		} else if !net.ParseIP(host).IsLoopback() {
+			host = "127.0.0.1"
+		}
+		return host, port, true
+	}
+	return "", "", false
+}
+
+// coordinatorAddress prefers the name that all coordinators share, and adds a note if there is none.
+func (l *Lines) coordinatorAddress(v *fsm.View, shared string) (host, port string) {
+	nodes := relays(v)
+	if len(nodes) > 0 {
+		host, port, _ = net.SplitHostPort(nodes[0].Services["csync"])
+	}
+	if shared == "" && len(nodes) != 1 {
+		l.Notes = append(l.Notes, "Change sync_host to a DNS name with the addresses of all coordinators.")
+	}
+	return cmp.Or(shared, host, "COORDINATORS"), cmp.Or(port, strconv.Itoa(csync.DefaultPort))
+}
+
 func (l Lines) String() string {
-	return fmt.Sprintf("# imapd.conf\n%s\n# cyrus.conf\n%s\n%s", l.ImapdConf, l.CyrusConf, strings.Join(l.Notes, "\n"))
+	text := fmt.Sprintf("# imapd.conf\n%s\n# cyrus.conf\n%s\n", l.ImapdConf, l.CyrusConf)
+	if l.Sysctl != "" {
+		text += "# sysctl.conf\n" + l.Sysctl + "\n"
+	}
+	return text + strings.Join(l.Notes, "\n")
 }

@@ -32,7 +32,16 @@ var (
 
 // lease is the time until which this node may relay. It begins before a read barrier, so a node that has missed a fence stops
 // within leaseTime of that fence.
-type lease struct{ until atomic.Pointer[time.Time] }
+type lease struct {
+	until atomic.Pointer[time.Time]
+	lost  atomic.Bool // it has expired, and a renewal has failed
+
+	extending sync.Mutex
+}
+
+// Listening reports whether the relay's port should be open. Cyrus tries another coordinator only if its connection fails
+// (backend.c, backend_connect).
+func (s *Service) Listening() bool { return !s.lease.lost.Load() }
 
 // valid also consults the wall clock: the monotonic one stands still while a virtual machine is suspended.
 func (l *lease) valid() bool {
@@ -44,15 +53,28 @@ func (s *Service) renew(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, renewLimit)
 	defer cancel()
 	until := time.Now().Add(leaseTime)
-	if _, err := s.host.Barrier(ctx); err != nil {
+	_, err := s.host.Barrier(ctx)
+
+	s.lease.extending.Lock()
+	defer s.lease.extending.Unlock()
+	// No session outlives its lease. Its backend may have continued through another coordinator, and a command that has waited
+	// here would undo newer ones.
+	if !s.lease.valid() {
+		for _, c := range s.open() {
+			c.cut(errNoLease)
+		}
+		s.lease.lost.Store(err != nil)
+	}
+	if err != nil {
 		return err
 	}
+
 	s.cutForbidden() // first, so that the new lease covers none of them
 	s.lease.until.Store(&until)
 	return nil
 }
 
-// run renews the lease while there are sessions, and watches them.
+// run renews the lease, and watches the sessions.
 func (s *Service) run(ctx context.Context) {
 	for tick := time.Tick(renewEvery); ; {
 		select {
@@ -60,15 +82,12 @@ func (s *Service) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		open := s.open()
-		if len(open) == 0 {
+		if !s.serving.Load() {
 			continue
 		}
-		expired := s.renew(ctx) != nil && !s.lease.valid()
-		for _, c := range open {
-			if expired {
-				c.cut(errNoLease)
-			}
+
+		_ = s.renew(ctx) // it closes the port and the sessions if the lease has expired
+		for _, c := range s.open() {
 			s.checkSilence(c)
 		}
 	}
@@ -83,7 +102,7 @@ func (s *Service) open() (list []*session) {
 	return list
 }
 
-// cutForbidden closes the sessions that the local map no longer allows, and returns them.
+// cutForbidden closes the sessions that the local map no longer allows or no longer holds, and returns them.
 func (s *Service) cutForbidden() (list []*session) {
 	open, v := s.open(), s.host.State()
 	targets := map[mbox.Server]mbox.Server{}

@@ -1,14 +1,15 @@
 package relay
 
 import (
-	"bytes"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"murder/cluster/identity"
 	"murder/cluster/service"
 	"murder/fsm"
+	"murder/internal/csync"
 	"murder/internal/mbox"
 )
 
@@ -24,23 +25,15 @@ const (
 	refusalAge = time.Minute
 )
 
-// markerCommand begins the command that replicates a marker. Cyrus sends it on its own, after the response to the previous
-// command (sync_support.c, sync_set_sub), so it is at the start of a read.
-var markerCommand = []byte("APPLY SUB %(USERID " + MarkerUser + " MBOXNAME ")
-
 // markerLog counts how often the latest markers have passed.
 type markerLog struct {
 	mu           sync.Mutex
 	newer, older map[string]int
 }
 
-func (l *markerLog) scan(data []byte) {
-	rest, ok := bytes.CutPrefix(data, markerCommand)
-	if !ok {
-		return
-	}
-	name, _, ok := bytes.Cut(rest, []byte(")"))
-	if !ok || len(name) > maxMarker {
+// add counts a command if it replicates a marker (sync_support.c, sync_set_sub).
+func (l *markerLog) add(r csync.Request) {
+	if r.Kind != "APPLY SUB" || r.User != MarkerUser || len(r.Mailbox) > maxMarker {
 		return
 	}
 	l.mu.Lock()
@@ -48,7 +41,7 @@ func (l *markerLog) scan(data []byte) {
 	if l.newer == nil || len(l.newer) == maxMarkers {
 		l.older, l.newer = l.newer, map[string]int{}
 	}
-	l.newer[string(name)]++
+	l.newer[r.Mailbox]++
 }
 
 func (l *markerLog) count(marker string) int {
@@ -61,8 +54,40 @@ func (l *markerLog) count(marker string) int {
 type Observation struct {
 	Passed  map[string]int `json:"passed,omitempty"`  // how often each marker has passed
 	Refusal string         `json:"refusal,omitempty"` // why a relay has lately been unable to serve the backend
-	Standby bool           `json:"standby,omitempty"` // its sync_client has lately logged in, and was refused as a replica's is
+	Standby bool           `json:"standby,omitempty"` // its sync_client is held, as a replica's is
 	Partial bool           `json:"-"`                 // a relay did not respond
+
+	Unreachable []string `json:"-"` // those relays
+
+	// Relays of 0.4.0 report none of these.
+	Sessions int           `json:"sessions,omitempty"`  // its open connections to the replica
+	Busy     bool          `json:"busy,omitempty"`      // changes other than markers make progress
+	Stuck    bool          `json:"stuck,omitempty"`     // Refusal is about a failed change, which has a finding of its own
+	Relay    string        `json:"relay,omitempty"`     // the coordinator of its last login
+	Agent    string        `json:"agent,omitempty"`     // through which that login came
+	LoginAge time.Duration `json:"login_age,omitempty"` // of that login
+}
+
+// merge adds the observation of another relay.
+func (o *Observation) merge(other Observation) {
+	for marker, n := range other.Passed {
+		o.Passed[marker] += n
+	}
+	o.Standby, o.Partial, o.Busy = o.Standby || other.Standby, o.Partial || other.Partial, o.Busy || other.Busy
+	o.Sessions += other.Sessions
+	o.Unreachable = append(o.Unreachable, other.Unreachable...)
+	slices.Sort(o.Unreachable)
+
+	later := other.Relay != "" && (o.Relay == "" || other.LoginAge < o.LoginAge)
+	if later {
+		o.Relay, o.Agent, o.LoginAge = other.Relay, other.Agent, other.LoginAge
+	}
+	if other.Refusal != "" && (later || o.Refusal == "") {
+		o.Refusal, o.Stuck = other.Refusal, other.Stuck
+	}
+	if o.Busy { // another relay serves it
+		o.Refusal, o.Stuck = "", false
+	}
 }
 
 type observeRequest struct {
@@ -75,11 +100,29 @@ func (s *Service) observe(_ context.Context, _ identity.Member, req observeReque
 	for _, marker := range req.Markers {
 		o.Passed[marker] = s.markers.count(marker)
 	}
+
+	now := time.Now()
+	for _, c := range s.open() {
+		if c.backend != req.Backend {
+			continue
+		}
+		o.Standby, o.Busy = o.Standby || c.standby(), o.Busy || c.dialogue.busy(now)
+		if c.relaying.Load() {
+			o.Sessions++
+		}
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	o.Standby = time.Since(s.standby[req.Backend]) < refusalAge
-	if r := s.refusals[req.Backend]; time.Since(r.at) < refusalAge {
-		o.Refusal = "the relay on " + s.host.ID + " cannot serve it: " + r.text
+	b := s.historyOf(req.Backend)
+	if !b.login.IsZero() {
+		o.Relay, o.Agent, o.LoginAge = s.host.ID, b.agent, now.Sub(b.login)
+	}
+	if now.Sub(b.refusal.at) < refusalAge {
+		o.Refusal = "the relay on " + s.host.ID + " cannot serve it: " + b.refusal.text
+	} else if b.stuck.current(now) {
+		replica, _ := Target(s.host.State(), req.Backend)
+		o.Refusal, o.Stuck, o.Busy = b.stuck.cause(req.Backend, replica), true, false
 	}
 	return o, nil
 }
@@ -95,17 +138,15 @@ func Observe(ctx context.Context, h *service.Host, backend mbox.Server, enough f
 		go func() {
 			var o Observation
 			err := h.Call(ctx, node.ID, node.Address, callObserve, observeRequest{backend, markers}, &o)
-			o.Partial = err != nil
+			if err != nil {
+				o.Partial, o.Unreachable = true, []string{node.ID}
+			}
 			replies <- o
 		}()
 	}
 	all := Observation{Passed: map[string]int{}}
 	for range nodes {
-		o := <-replies
-		for marker, n := range o.Passed {
-			all.Passed[marker] += n
-		}
-		all.Refusal, all.Standby, all.Partial = max(all.Refusal, o.Refusal), all.Standby || o.Standby, all.Partial || o.Partial
+		all.merge(<-replies)
 		if enough(all) {
 			break
 		}

@@ -3,6 +3,8 @@
 //
 // A backend logs in with its own MUPDATE identity. The coordinator logs in to the replica's sync_server as the administrator,
 // and then copies bytes (session.go). It does so only under a lease (lease.go), and cuts off a replica that hangs (silence.go).
+// It holds a backend that it cannot serve (hold.go), and delays one whose changes fail (stuck.go). On an agent, the service
+// only chooses a coordinator (forward.go).
 package relay
 
 import (
@@ -12,8 +14,10 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -27,7 +31,7 @@ const (
 	loginLimit = 20 * time.Second
 	// maxStrangers limits the connections from one address that have not logged in yet.
 	maxStrangers = 256
-	// logEvery spaces out the log lines about one backend. A refused sync_client retries every second.
+	// logEvery spaces out the log lines about one backend.
 	logEvery = time.Minute
 )
 
@@ -63,13 +67,24 @@ type Service struct {
 	metrics metrics
 	lease   lease
 	markers markerLog
+	routing routing
+	serving atomic.Bool // a Server is open, and needs the lease
 
-	mu       sync.Mutex
-	sessions map[*session]struct{}     // those that have a replica
-	silent   map[mbox.Server]*silence  // replicas that are being probed
-	refusals map[mbox.Server]refusal   // the last one of each backend, until it is admitted
-	standby  map[mbox.Server]time.Time // the last login of each server that may not replicate
-	logged   map[mbox.Server]time.Time // when a refusal was last logged
+	mu        sync.Mutex
+	sessions  map[*session]struct{}         // those that have logged in
+	silent    map[mbox.Server]*silence      // replicas that are being probed
+	loginTime map[mbox.Server]time.Duration // of the last login at each replica
+	history   map[mbox.Server]*history
+}
+
+// history is what this relay has seen of one backend.
+type history struct {
+	login    time.Time // the last one
+	agent    string    // through which it came
+	refusal  refusal   // the last one, until it is served
+	degraded time.Time // when its replica was last unavailable
+	logged   time.Time // when a refusal was last logged
+	stuck    stuck
 }
 
 type refusal struct {
@@ -77,12 +92,21 @@ type refusal struct {
 	at   time.Time
 }
 
+// historyOf needs s.mu.
+func (s *Service) historyOf(backend mbox.Server) *history {
+	if s.history[backend] == nil {
+		s.history[backend] = &history{}
+	}
+	return s.history[backend]
+}
+
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin, s.metrics = h, cfg, cfg.Backends.Admin(backends.ReachInService), newMetrics()
 	s.sessions, s.silent = map[*session]struct{}{}, map[mbox.Server]*silence{}
-	s.refusals, s.standby, s.logged = map[mbox.Server]refusal{}, map[mbox.Server]time.Time{}, map[mbox.Server]time.Time{}
-	h.Register(service.Service{Name: "replication", Run: s.run, Metrics: s.metrics, Calls: []service.Call{
+	s.loginTime, s.history, s.routing.routes = map[mbox.Server]time.Duration{}, map[mbox.Server]*history{}, map[string]*route{}
+	findings := func() []admin.Finding { return append(s.stuckFindings(), s.routing.findings(h.ID)...) }
+	h.Register(service.Service{Name: "replication", Run: s.run, Metrics: s.metrics, Findings: findings, Calls: []service.Call{
 		service.Handle(callStop, service.Coordinators, s.confirmStop),
 		service.Handle(callObserve, service.Coordinators, s.observe),
 	}})
@@ -98,6 +122,8 @@ type Server struct {
 
 // NewServer returns a server for at most maxConnections at a time. A node that returns from a drain needs a new one.
 func (s *Service) NewServer(login csync.Server, maxConnections int) *Server {
+	login.Degraded = s.degraded
+	s.serving.Store(true)
 	return &Server{Service: s, login: login, strangers: limit.NewConns(0, maxStrangers),
 		gate: listen.Gate[*session]{Limit: limit.NewConns(maxConnections, 0), Log: s.host.Log}}
 }
@@ -106,7 +132,10 @@ func (s *Service) NewServer(login csync.Server, maxConnections int) *Server {
 func (s *Server) Serve(ln net.Listener) error { return s.gate.Serve(ln, s.serve) }
 
 // Shutdown closes all connections. Cyrus keeps what it has not replicated in its sync log.
-func (s *Server) Shutdown(ctx context.Context) error { return s.gate.Shutdown(ctx) }
+func (s *Server) Shutdown(ctx context.Context) error {
+	defer s.serving.Store(false)
+	return s.gate.Shutdown(ctx)
+}
 
 func (s *Server) serve(conn net.Conn) {
 	c := newSession(s.Service, conn)
@@ -120,6 +149,7 @@ func (s *Server) serve(conn net.Conn) {
 	}
 	if err != nil {
 		s.metrics.logins.WithLabelValues(resultLimit).Inc()
+		_, _ = io.WriteString(conn, csync.Busy) // so that an agent keeps its other connections
 		return
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, loginLimit)
@@ -140,16 +170,42 @@ func (s *Server) serve(conn net.Conn) {
 		login.Refuse(text)
 		return
 	}
-	defer s.forget(c)
-	replica, err := s.connect(ctx, c, s.host.State().CurrentName(backend))
-	if s.record(c.backend, err); err != nil {
+	c.backend = s.host.State().CurrentName(backend)
+	s.admit(c, login)
+}
+
+// admit serves an authenticated backend. It confirms the login first, because the replica may take longer to greet than Cyrus
+// waits (client_timeout).
+func (s *Service) admit(c *session, login *csync.Login) {
+	if s.awaitsReplica(c.backend) {
+		s.metrics.logins.WithLabelValues(resultUnavailable).Inc()
+		login.Refuse("the replica is unavailable")
+		return
+	}
+	if err := s.enter(c, login.Agent); err != nil {
+		s.record(c.backend, err)
 		login.Refuse(err.Error())
 		return
 	}
-	defer replica.Close()
-	if client, err := login.Admit(); err == nil {
-		c.relay(client, replica)
+	defer s.forget(c)
+
+	c.admitted.Store(true)
+	client, err := login.Admit()
+	if err != nil {
+		return
 	}
+
+	replica, err := s.connect(c)
+	if errors.Is(err, context.Canceled) {
+		return
+	}
+	s.record(c.backend, err)
+	if err != nil {
+		c.hold(client, err)
+		return
+	}
+	defer replica.Close()
+	c.relay(client, replica)
 }
 
 func (s *Server) refuseLogin(conn net.Conn, user string, err error) {
@@ -159,27 +215,24 @@ func (s *Server) refuseLogin(conn net.Conn, user string, err error) {
 	if backend, ok := s.cfg.Backend(user); ok {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.refusals[s.host.State().CurrentName(backend)] = refusal{"a login as " + user + " has failed; check sync_password", time.Now()}
+		s.historyOf(s.host.State().CurrentName(backend)).refusal = refusal{"a login as " + user + " has failed; check sync_password", time.Now()}
 	}
 }
 
-// errInactive is the normal refusal of a replica's own sync_client.
+// errInactive is normal for a replica's own sync_client.
 var errInactive = errors.New("it is not an active backend with a replica")
 
 // connect logs in to the backend's replica, if the backend may replicate now.
-func (s *Service) connect(ctx context.Context, c *session, backend mbox.Server) (*csync.Replica, error) {
-	c.backend = backend
-	if _, ok := Target(s.host.State(), backend); !ok { // a stale map can only delay replication
-		return nil, fmt.Errorf("%s may not replicate: %w", backend, errInactive)
+func (s *Service) connect(c *session) (*csync.Replica, error) {
+	if c.replica == "" {
+		return nil, fmt.Errorf("%s may not replicate: %w", c.backend, errInactive)
 	}
-	if !s.lease.valid() {
-		if err := s.renew(ctx); err != nil {
-			return nil, fmt.Errorf("%w: %w", errNoLease, err)
-		}
+	if s.isSilent(c.replica) {
+		return nil, fmt.Errorf("%s: %w", c.replica, errSilent)
 	}
-	if err := s.enter(c); err != nil {
-		return nil, err
-	}
+
+	ctx, cancel := context.WithTimeout(c.ctx, s.patience(c.replica))
+	defer cancel()
 	replica, err := s.dial(ctx, c.replica)
 	if timedOut(err) {
 		s.suspect(c.replica, true)
@@ -187,21 +240,26 @@ func (s *Service) connect(ctx context.Context, c *session, backend mbox.Server) 
 	return replica, err
 }
 
-// enter binds a session to its replica. The rule is checked under the lock, so that cutForbidden misses no session.
-func (s *Service) enter(c *session) error {
+// enter binds a session to its replica, or to none. The rule is checked under the lock, so that cutForbidden misses no session.
+func (s *Service) enter(c *session, agent string) error {
+	if !s.lease.valid() {
+		if err := s.renew(c.ctx); err != nil {
+			return fmt.Errorf("%w: %w", errNoLease, err)
+		}
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	replica, ok := Target(s.host.State(), c.backend)
-	if !ok {
-		return fmt.Errorf("%s may not replicate: %w", c.backend, errInactive)
-	}
-	if self, _ := s.host.State().Node(s.host.ID); self.Services["csync"] == "" { // AwaitStopped would not wait for it
+	v := s.host.State()
+	if self, _ := v.Node(s.host.ID); self.Services["csync"] == "" { // AwaitStopped would not wait for it
 		return errors.New("this coordinator is still starting")
 	}
-	if state := s.silent[replica]; state != nil && state.confirmed {
-		return fmt.Errorf("%s: %w", replica, errSilent)
-	}
-	c.replica, s.sessions[c] = replica, struct{}{}
+	c.replica, _ = Target(v, c.backend)
+	s.sessions[c] = struct{}{}
+
+	node, _ := v.Node(agent)
+	b := s.historyOf(c.backend)
+	b.login, b.agent = time.Now(), node.ID
 	return nil
 }
 
@@ -218,12 +276,21 @@ func (s *Service) dial(ctx context.Context, replica mbox.Server) (*csync.Replica
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialLimit)
 	defer cancel()
-	return csync.Dial(ctx, replica, settings, s.cfg.Port(replica), func(got mbox.Server) error {
+	began := time.Now()
+	conn, err := csync.Dial(ctx, replica, settings, s.cfg.Port(replica), func(got mbox.Server) error {
 		if s.host.State().CurrentName(got) != replica { // replication would overwrite another server's mailboxes
 			return &backends.MisnamedError{Want: replica, Got: got}
 		}
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.loginTime[replica] = time.Since(began)
+	return conn, nil
 }
 
 // TryLogin logs in to a backend's sync_server, as the relay would if that were the replica.
@@ -239,22 +306,27 @@ func (s *Service) TryLogin(ctx context.Context, server mbox.Server) error {
 func (s *Service) record(backend mbox.Server, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	b := s.historyOf(backend)
 	switch {
 	case err == nil:
 		s.metrics.logins.WithLabelValues(resultOK).Inc()
-		delete(s.refusals, backend)
-		return
+		b.refusal, b.degraded = refusal{}, time.Time{}
 	case errors.Is(err, errInactive):
 		s.metrics.logins.WithLabelValues(resultInactive).Inc()
-		if s.standby[backend] = time.Now(); !s.host.State().LockedOut(backend) {
-			return
+		if s.host.State().LockedOut(backend) {
+			s.logRefusal(backend, err.Error())
 		}
 	default:
 		s.metrics.logins.WithLabelValues(resultUnavailable).Inc()
-		s.refusals[backend] = refusal{err.Error(), time.Now()}
+		b.refusal, b.degraded = refusal{err.Error(), time.Now()}, time.Now()
+		s.logRefusal(backend, err.Error())
 	}
-	if time.Since(s.logged[backend]) >= logEvery {
-		s.logged[backend] = time.Now()
-		s.host.Log.Warn("replication refused", "backend", backend, "err", err)
+}
+
+// logRefusal needs s.mu.
+func (s *Service) logRefusal(backend mbox.Server, reason string) {
+	if b := s.historyOf(backend); time.Since(b.logged) >= logEvery {
+		b.logged = time.Now()
+		s.host.Log.Warn("replication refused", "backend", backend, "err", reason)
 	}
 }

@@ -28,14 +28,19 @@ type session struct {
 	cancel context.CancelCauseFunc
 	done   chan struct{} // closed when the replica can no longer act on it
 
-	backend, replica mbox.Server // fixed before it is in Service.sessions
-	admitted         atomic.Bool
-	// waiting is when the replica was last sent something that it has not responded to; nil if there is nothing.
-	waiting atomic.Pointer[time.Time]
+	began            time.Time
+	backend, replica mbox.Server // fixed before it is in Service.sessions; no replica if the backend is inactive
+	dialogue         dialogue
+
+	admitted atomic.Bool // its login is confirmed
+	relaying atomic.Bool // it has a connection to the replica
+	delayed  atomic.Bool // it has failed, and stays open to delay the next attempt
+	worked   atomic.Bool // it is held, and has tried to replicate
+	parked   atomic.Bool // it is held, and has given up
 }
 
 func newSession(s *Service, socket net.Conn) *session {
-	c := &session{Service: s, socket: socket, done: make(chan struct{})}
+	c := &session{Service: s, socket: socket, began: time.Now(), done: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	return c
 }
@@ -57,14 +62,14 @@ func (c *session) Cut() { c.cut(listen.ErrClosing) }
 
 // Drain implements listen.Session. A synchronously replicated delivery may finish its command.
 func (c *session) Drain() {
-	if c.waiting.Load() == nil {
+	if c.dialogue.idle() || c.delayed.Load() {
 		c.Cut()
 	}
 }
 
 // relay copies bytes in both directions until either side closes or the session is cut.
 func (c *session) relay(client *csync.Conn, replica *csync.Replica) {
-	c.admitted.Store(true)
+	c.relaying.Store(true)
 	open := c.metrics.connections.WithLabelValues(string(c.backend))
 	open.Inc()
 	defer open.Dec()
@@ -73,7 +78,7 @@ func (c *session) relay(client *csync.Conn, replica *csync.Replica) {
 		half, ok := replica.Socket.(interface{ CloseWrite() error })
 		if !ok || errors.Is(context.Cause(c.ctx), errSilent) || half.CloseWrite() != nil ||
 			replica.Socket.SetDeadline(time.Now().Add(finishLimit)) != nil {
-			replica.Socket.Close()
+			abort(replica.Socket)
 		}
 	})
 	sent := make(chan struct{})
@@ -83,6 +88,7 @@ func (c *session) relay(client *csync.Conn, replica *csync.Replica) {
 	}()
 	c.cut(c.receive(client, replica))
 	_, _ = io.Copy(io.Discard, replica) // until its EOF or the deadline
+	abort(replica.Socket)
 	<-sent
 	reason := context.Cause(c.ctx)
 	if label, ok := cutReasons[reason]; ok {
@@ -99,15 +105,26 @@ func (c *session) send(client io.Reader, replica io.Writer) error {
 			return err
 		}
 		// Checked for each write, because this process may have been paused since the last one.
-		if !c.lease.valid() && c.renew(c.ctx) != nil {
+		if !c.lease.valid() {
 			return errNoLease
 		}
 		if err := c.ctx.Err(); err != nil {
 			return err
 		}
-		c.markers.scan(buf[:n])
-		c.waiting.Store(new(time.Now()))
+
+		for _, r := range c.dialogue.sent(buf[:n], time.Now()) {
+			c.markers.add(r)
+			if r.Kind != "NOOP" { // which sync_client sends when it has given up
+				continue
+			}
+			waited := c.backOff(c.dialogue.refused())
+			if waited {
+				return io.EOF // it exits, which frees what its logins have leaked
+			}
+		}
+
 		if _, err := replica.Write(buf[:n]); err != nil {
+			<-c.ctx.Done() // receive fails too, and may delay the backend
 			return err
 		}
 		bytes.Add(float64(n))
@@ -119,11 +136,27 @@ func (c *session) receive(client io.Writer, replica io.Reader) error {
 	for {
 		n, err := replica.Read(buf)
 		if n == 0 {
+			if f := c.dialogue.interrupted(); f != nil && c.ctx.Err() == nil {
+				c.backOff(f)
+			}
 			return err
 		}
-		c.waiting.Store(nil)
+
+		request, accepted := c.dialogue.received(buf[:n], time.Now())
+		if accepted {
+			c.accepted(request)
+		}
 		if _, err := client.Write(buf[:n]); err != nil {
 			return err
 		}
 	}
+}
+
+// abort closes a connection and discards what it has not sent. After a partition, the kernel would otherwise deliver an old
+// command behind newer ones that took another route.
+func abort(conn net.Conn) {
+	if tcp, ok := conn.(interface{ SetLinger(int) error }); ok {
+		_ = tcp.SetLinger(0) // fails only if it is closed already
+	}
+	conn.Close()
 }

@@ -15,7 +15,12 @@ import (
 
 const (
 	suspectAfter = 2 * time.Second
-	dialLimit    = 5 * time.Second
+	// silentAfter is added to the time of a replica's last login. Cyrus looks up the client's name before each greeting
+	// (global.c, get_clienthost), which takes 5 seconds for each name server that is down.
+	silentAfter = 7 * time.Second
+	dialLimit   = 45 * time.Second
+	// degradedFor is how long an agent prefers other coordinators after this one has failed to reach its replica.
+	degradedFor = 10 * time.Second
 )
 
 var (
@@ -25,17 +30,50 @@ var (
 
 // silence is the state of a replica that is being probed.
 type silence struct {
-	confirmed bool // logins are refused without a new attempt
+	confirmed bool // backends are held without a new attempt
 }
 
 func (s *Service) checkSilence(c *session) {
-	switch since := c.waiting.Load(); {
-	case since == nil:
-	case time.Since(*since) > s.cfg.Timeout():
-		c.cut(errSlow)
-	case time.Since(*since) > suspectAfter:
+	switch silent, overdue := c.dialogue.silence(time.Now(), s.cfg.Timeout()); {
+	case c.delayed.Load():
+	case overdue:
+		s.giveUp(c, errSlow)
+	case silent > suspectAfter:
 		s.suspect(c.replica, false)
 	}
+}
+
+// giveUp ends a session whose replica does not respond.
+func (s *Service) giveUp(c *session, reason error) {
+	s.mu.Lock()
+	b := s.historyOf(c.backend)
+	b.refusal, b.degraded = refusal{reason.Error(), time.Now()}, time.Now()
+	s.mu.Unlock()
+	c.cut(reason)
+}
+
+func (s *Service) degraded(agent string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, b := range s.history {
+		if b.agent == agent && time.Since(b.degraded) < degradedFor {
+			return true
+		}
+	}
+	return false
+}
+
+// patience returns how long a login may take before the replica counts as silent.
+func (s *Service) patience(replica mbox.Server) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.loginTime[replica] + silentAfter
+}
+
+func (s *Service) isSilent(replica mbox.Server) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.silent[replica] != nil && s.silent[replica].confirmed
 }
 
 // suspect probes a replica, unless that is being done already.
@@ -51,23 +89,23 @@ func (s *Service) suspect(replica mbox.Server, confirmed bool) {
 
 // probe logs in until the attempt no longer times out. A replica that refuses connections delays nobody.
 func (s *Service) probe(ctx context.Context, replica mbox.Server, state *silence) {
-	for ctx.Err() == nil {
-		if !timedOut(s.TryLogin(ctx, replica)) {
+	for retry := true; retry; retry = sleep(ctx, renewEvery) {
+		result := make(chan error, 1)
+		go func() { result <- s.TryLogin(ctx, replica) }()
+
+		var err error
+		select {
+		case err = <-result:
+		case <-time.After(s.patience(replica)):
+			s.confirmSilence(replica, state)
+			err = <-result // a late success raises the patience
+		}
+		if !timedOut(err) {
 			break
 		}
-		s.mu.Lock()
-		state.confirmed = true
-		s.mu.Unlock()
-		for _, c := range s.open() {
-			if c.replica == replica {
-				c.cut(errSilent)
-			}
-		}
-		select {
-		case <-time.After(renewEvery):
-		case <-ctx.Done():
-		}
+		s.confirmSilence(replica, state)
 	}
+
 	s.mu.Lock()
 	state.confirmed = false
 	s.mu.Unlock()
@@ -76,6 +114,18 @@ func (s *Service) probe(ctx context.Context, replica mbox.Server, state *silence
 		defer s.mu.Unlock()
 		delete(s.silent, replica)
 	})
+}
+
+func (s *Service) confirmSilence(replica mbox.Server, state *silence) {
+	s.mu.Lock()
+	state.confirmed = true
+	s.mu.Unlock()
+
+	for _, c := range s.open() {
+		if c.replica == replica && c.relaying.Load() {
+			s.giveUp(c, errSilent)
+		}
+	}
 }
 
 // timedOut includes a host on the local network that is off: the kernel reports that after about three seconds.

@@ -128,7 +128,7 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	r := Report{Status: Status{Backend: string(from), Replica: string(to), Mailboxes: v.Server(from).Active}}
 	r.Plan = describe(r.Status, settle)
 	// Only a warning, because a refused sync_client of Cyrus 3.2 waits for minutes.
-	if !relay.Observe(ctx, s.host, to, func(o relay.Observation) bool { return o.Standby }).Standby {
+	if !marker.Standby(ctx, s.host, &s.admin, to) {
 		r.Plan += fmt.Sprintf("\nWARNING: no sync_client of %s has logged in lately, so its users may get no replica: run murderctl backend check %s.", to, from)
 	}
 	if !req.Apply {

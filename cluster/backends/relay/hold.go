@@ -1,0 +1,81 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"murder/internal/csync"
+	"murder/internal/mbox"
+)
+
+// A backend that cannot be served is held instead of refused. Before Cyrus 3.6.3, each refused login leaks a TLS session
+// (backend.c, backend_disconnect), and before 3.6 it doubles the pause until the next (sync_client.c, replica_connect).
+//
+// Its commands fail at once, because with sync_rightnow_channel a delivery waits for them. Only a rolling sync_client then
+// sends NOOP (sync_client.c, do_daemon), which gets no response. When the connection closes, it exits and keeps its sync log,
+// and Cyrus's master starts it again.
+
+// retryAfter is how long a backend is held whose replica is unavailable.
+const retryAfter = 2 * time.Second
+
+// heldReply makes Cyrus give up without retrying whole users (sync_support.c, IMAP_BYE_LOGOUT).
+const heldReply = "BYE "
+
+// hold forwards nothing, and returns when the session is cut or the client leaves.
+func (c *session) hold(client io.ReadWriter, reason error) {
+	if !errors.Is(reason, errInactive) {
+		defer time.AfterFunc(retryAfter, func() { c.cut(io.EOF) }).Stop()
+	}
+
+	var commands csync.Scanner
+	buf := make([]byte, bufferSize)
+	for {
+		n, err := client.Read(buf)
+		for _, command := range commands.Scan(buf[:n]) {
+			_, err = io.WriteString(client, c.respondHeld(command, reason))
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+func (c *session) respondHeld(command csync.Line, reason error) string {
+	switch command.Request().Kind {
+	case "NOOP":
+		c.parked.Store(true)
+		return ""
+	case "RESTART", "EXIT": // an idle sync_client reconnects every ten minutes
+		return "OK\r\n"
+	case "APPLY CAPABILITIES": // part of every login
+	default:
+		c.worked.Store(true)
+	}
+	return heldReply + csync.Text(reason.Error()) + "\r\n"
+}
+
+// standby reports whether the session is a rolling sync_client that waits for its server to become active.
+func (c *session) standby() bool { return c.replica == "" && (c.parked.Load() || !c.worked.Load()) }
+
+// awaitsReplica reports whether a backend's sync_client is being held for an unavailable replica. Other logins are then
+// refused: a process with sync_rightnow_channel retries a failed login, but keeps a closed connection (sync_checkpoint).
+func (s *Service) awaitsReplica(backend mbox.Server) bool {
+	for _, c := range s.open() {
+		if c.backend == backend && c.replica != "" && c.parked.Load() {
+			return true
+		}
+	}
+	return false
+}
+
+// sleep returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

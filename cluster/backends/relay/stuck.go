@@ -1,0 +1,127 @@
+package relay
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/internal/csync"
+	"murder/internal/mbox"
+)
+
+// When a change fails, sync_client reconnects without a pause and repeats the same log file (sync_client.c, do_daemon). No
+// later change is replicated meanwhile. The relay spaces out these attempts, and reports the cause.
+
+const (
+	maxBackoff = 8 * time.Second
+	// stuckMargin is how late the next failure may be before the backend counts as repaired.
+	stuckMargin = 5 * time.Second
+)
+
+// stuck is a series of sessions of one backend that have ended in a failed change.
+type stuck struct {
+	failure     *failure // the latest; nil if its cause is on the backend
+	count       int
+	first, last time.Time
+	took        time.Duration // how long the latest session ran
+}
+
+// after returns the series with one more session, which ran from began until now.
+func (s stuck) after(f *failure, began, now time.Time) stuck {
+	next := stuck{failure: f, count: s.count + 1, first: s.first, last: now, took: now.Sub(began)}
+	repeated := f != nil && s.failure != nil && *f == *s.failure
+	if began.Sub(s.last) > maxBackoff+stuckMargin || !repeated && next.took > stuckMargin {
+		next.count, next.first = 1, now
+	}
+	return next
+}
+
+// backoff is zero after one failure, which is normal when a mailbox is renamed during its replication.
+func (s stuck) backoff() time.Duration {
+	if s.count < 2 {
+		return 0
+	}
+	return min(time.Second<<min(s.count-2, 8), maxBackoff)
+}
+
+func (s stuck) current(now time.Time) bool {
+	return s.count > 2 && now.Sub(s.last) < s.backoff()+2*s.took+stuckMargin
+}
+
+func (s stuck) cause(backend, replica mbox.Server) string {
+	f := s.failure
+	if f == nil {
+		return fmt.Sprintf("sync_client on %s fails repeatedly, although %s refuses nothing", backend, replica)
+	}
+
+	what := "a change"
+	if f.Mailbox != "" {
+		what = fmt.Sprintf("mailbox %q", f.Mailbox)
+	} else if f.User != "" {
+		what = fmt.Sprintf("a change of user %q", f.User)
+	}
+	return fmt.Sprintf("%s refuses %s: %.200q", replica, what, f.Kind+": "+f.reply)
+}
+
+// repair never advises a deletion or sync_client: the replica's copy may be the only one.
+func (s stuck) repair(backend, replica mbox.Server) string {
+	f := s.failure
+	switch {
+	case f == nil:
+		return fmt.Sprintf("read sync_client's errors in the mail log of %s, and check that its partitions are mounted", backend)
+	case strings.Contains(f.reply, "IMAP_MAILBOX_MOVED"):
+		return fmt.Sprintf(`%s has another mailbox with that name or unique ID: see "reused name" in docs/replicas.md`, replica)
+	case f.Partition != "":
+		return fmt.Sprintf("on %s, check that %q is in imapd.conf, mounted, writable and not full; its mail log has the cause. "+
+			"Replication resumes automatically", replica, "partition-"+f.Partition)
+	}
+	return fmt.Sprintf("on %s, check that the partitions of %s exist, and are mounted, writable and not full; its mail log has the cause. "+
+		"Replication resumes automatically", replica, backend)
+}
+
+// backOff records that a session ends in a failed change, and delays the next one. It reports whether it has waited.
+func (c *session) backOff(f *failure) bool {
+	c.mu.Lock()
+	b := c.historyOf(c.backend)
+	if b.stuck.count > 0 && c.began.Before(b.stuck.last) { // no retry: a restart of the replica ends many sessions at once
+		c.mu.Unlock()
+		return false
+	}
+	b.stuck = b.stuck.after(f, c.began, time.Now())
+	state := b.stuck
+	if state.current(time.Now()) {
+		c.logRefusal(c.backend, state.cause(c.backend, c.replica))
+	}
+	c.mu.Unlock()
+
+	c.delayed.Store(state.backoff() > 0)
+	sleep(c.ctx, state.backoff())
+	return c.delayed.Load()
+}
+
+// accepted ends the series when the replica has carried out the command that it had refused.
+func (c *session) accepted(r csync.Request) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b := c.historyOf(c.backend)
+	if b.stuck.failure != nil && b.stuck.failure.repairedBy(r) {
+		b.stuck = stuck{}
+	}
+}
+
+func (s *Service) stuckFindings() (list []admin.Finding) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for backend, b := range s.history {
+		if !b.stuck.current(time.Now()) {
+			continue
+		}
+		if replica, ok := Target(s.host.State(), backend); ok {
+			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replication-refused", Subject: string(backend),
+				Urgency: admin.UrgencyNow, Since: b.stuck.first, Detail: b.stuck.cause(backend, replica), Next: b.stuck.repair(backend, replica),
+				Impact: fmt.Sprintf("No later change of %s is replicated, so new mail would be lost with its disks.", backend)})
+		}
+	}
+	return list
+}
