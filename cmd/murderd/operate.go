@@ -90,6 +90,7 @@ func (o *operations) clear() {
 // registerServices adds the services of this process to its node.
 func (d *daemon) registerServices(h *clusterservice.Host, registry *backends.Registry) {
 	d.sessions.Register(h, d.canonicalUser)
+	d.isolation.Register(h)
 	d.registerConsole(h)
 	d.registerReload(h)
 	d.registerLocks(h)

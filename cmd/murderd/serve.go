@@ -33,6 +33,7 @@ import (
 	"murder/cluster/backends/undelete"
 	"murder/cluster/backup"
 	"murder/cluster/events"
+	"murder/cluster/isolation"
 	"murder/cluster/sessions"
 	"murder/cluster/userlock"
 	"murder/cluster/userstatus"
@@ -105,6 +106,7 @@ type daemon struct {
 	relay      relay.Service
 
 	identities identities
+	isolation  isolation.Service
 	operations operations
 	backups    *backup.Scheduler
 	sessions   sessions.Service

@@ -53,7 +53,7 @@ func (d *daemon) openMUPDATE() (*service, error) {
 		}
 		return srv.Serve(ln)
 	}
-	return &service{listeners: d.listeners("mupdate", d.tlsFor(), serve), stop: srv.Shutdown, commits: true}, nil
+	return &service{listeners: d.listeners("mupdate", d.tlsFor(), serve), stop: srv.Shutdown, commits: true, listening: d.isolation.Connected}, nil
 }
 
 func (d *daemon) openIMAP(f frontend) (*service, error) {

@@ -40,6 +40,7 @@ var doors = map[string]int{
 	"cluster/backends/failover":   16,
 	"cluster/gossip":              15,
 	"cluster/identity":            40,
+	"cluster/isolation":           3,
 	"cluster/jobs":                25,
 	"cluster/jointoken":           8,
 	"cluster/lead":                30,
