@@ -112,6 +112,9 @@ func (l Line) Request() Request {
 	switch {
 	case keyed:
 		r.readKeys(&p)
+	case strings.HasPrefix(args, "(%{"): // message files
+		p.Pos = len("(%{")
+		r.Partition = firstString(&p)
 	case strings.Contains(object, "MAILBOX"), strings.HasSuffix(object, "QUOTA"), object == "ANNOTATION":
 		r.Mailbox = firstString(&p)
 	case strings.HasSuffix(object, "USER"), object == "META":

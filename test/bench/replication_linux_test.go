@@ -15,7 +15,8 @@ import (
 	"murder/test/kit/mupdateline"
 )
 
-// replicationSite has be1 copy users to be2 with TLS, on the channel "relay" through a coordinator, or on the channel "direct".
+// replicationSite has be1 copy users to be2 with TLS, on the channel "relay" through a coordinator, "agent" through an agent as
+// well, or "direct".
 type replicationSite struct{ moveSite }
 
 func startReplicationSite(b *testing.B) *replicationSite {
@@ -34,11 +35,14 @@ func startReplicationSite(b *testing.B) *replicationSite {
 		args = append(args, "--set", set)
 	}
 	s.cluster = harness.Start(b, harness.Options{Net: net, Coordinators: 3, Args: args})
+	agent := net.Host(81)
+	s.check(s.cluster.Join(b.Context(), "a1", "agent", agent, fmt.Sprintf("[mupdate]\nlisten = []\n[replication]\nlisten = [\"%s:2006\"]\n", agent)))
 	o.Mupdate = s.cluster.Addr("c1", "mupdate")
 	o.Conf = map[string][]string{
 		"": {"tls_server_cert: " + papers.File("server.pem"), "tls_server_key: " + papers.File("server.key")},
 		"be1": {"direct_sync_port: 2005", "relay_sync_port: 2505", "sync_try_imap: no", "sync_password: labpass", "relay_sync_host: " + net.Host(1), "relay_sync_authname: be1",
-			"direct_sync_host: be2.rig.test", "direct_sync_authname: cyrus"},
+			"direct_sync_host: be2.rig.test", "direct_sync_authname: cyrus",
+			"agent_sync_host: " + agent, "agent_sync_port: 2006", "agent_sync_authname: be1"},
 		"be2": {"csync_allowplaintext: no", "csync_sasl_mech_list: PLAIN", "delete_mode: immediate"}, // sync_client uses TLS only if it must
 	}
 	rig := cyrus.Start(b, o)
@@ -84,7 +88,7 @@ func (s *replicationSite) copy(channel, user string) (float64, error) {
 func middle(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
 // How fast is replication through the relay, divided by direct replication? And does the coordinator's memory grow with the size
-// of a message? Both routes use TLS. Each figure is the median of three copies.
+// of a message? All routes use TLS. Each figure is the median of three copies.
 func BenchmarkReplicationRelay(b *testing.B) {
 	s := startReplicationSite(b)
 	for _, shape := range []struct {
@@ -101,7 +105,7 @@ func BenchmarkReplicationRelay(b *testing.B) {
 			}
 			for b.Loop() {
 				for range 3 {
-					for _, channel := range []string{"direct", "relay"} {
+					for _, channel := range []string{"direct", "relay", "agent"} {
 						before := counter("go_memstats_alloc_bytes_total")
 						took, err := s.copy(channel, user)
 						s.check(err)
@@ -113,6 +117,7 @@ func BenchmarkReplicationRelay(b *testing.B) {
 			}
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(middle(seconds["direct"])/middle(seconds["relay"]), "relay/direct")
+			b.ReportMetric(middle(seconds["direct"])/middle(seconds["agent"]), "agent/direct")
 			b.ReportMetric(float64(shape.count*shape.size)/1e6/middle(seconds["relay"]), "MB/s")
 			b.ReportMetric(middle(allocated)/1e6, "MB-allocated")
 		})

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
@@ -113,4 +114,26 @@ func TestRelayReportsARefusedMailbox(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The first copy sends a folder in one command, which takes longer than replication.timeout.
+func TestRelayCopiesAHugeFolder(t *testing.T) {
+	harness.Long(t)
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--set", "replication.timeout=2s"}},
+		cyrus.Options{NoPush: true, Users: []string{"kim"}})
+	noError(t, s.be1.Extend(s.imapdConf, ""))
+	noError(t, s.be1.Restart())
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.last")
+	s.file(t, s.be1, "kim", "INBOX", "many")
+	s.file(t, s.be1, "kim", "INBOX.last", "one")
+	for range 12 + 6 {
+		s.as(t, s.be1, "kim", "SELECT INBOX", "UID COPY 1:4096 INBOX")
+	}
+
+	began := time.Now()
+	_, err := s.be1.Exec("sync_client", "-L", "-A")
+	noError(t, err)
+	t.Logf("the copy took %v", time.Since(began))
+	wantText(t, s.as(t, s.be2, "kim", "STATUS INBOX (MESSAGES)"), fmt.Sprint("MESSAGES ", 7*4096))
+	s.wantCopies(t, s.be2, "kim", "INBOX.last", 1, "one")
 }

@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"cmp"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +14,8 @@ const (
 	// bulkTimeout is the default of Cyrus's sync_timeout. A first copy sends each folder in one command, however large it is
 	// (sync_support.c, do_folders).
 	bulkTimeout = 30 * time.Minute
+	// fatalError begins the last line of a sync_server that exits (sync_server.c, fatal).
+	fatalError = "* Fatal error"
 	// busyFor is how long after its last progress a backend counts as replicating.
 	busyFor = 10 * time.Second
 )
@@ -54,8 +55,8 @@ func (d *dialogue) sent(data []byte, now time.Time) (requests []csync.Request) {
 
 func (d *dialogue) begin(line csync.Line) {
 	r := line.Request()
-	if r.Kind == "APPLY MESSAGE" || r.Kind == "APPLY RESERVE" { // they serve the mailbox or user that was last named
-		r.Mailbox, r.User, r.Partition = d.request.Mailbox, d.request.User, cmp.Or(r.Partition, d.request.Partition)
+	if uploads(r) { // it serves the mailbox or user that was last named
+		r.Mailbox, r.User = d.request.Mailbox, d.request.User
 	}
 	d.request = r
 	d.bulk = d.bulk || line.Size > bulkSize
@@ -72,11 +73,11 @@ func (d *dialogue) received(data []byte, now time.Time) (accepted csync.Request,
 	d.waiting = now
 	for _, line := range d.responses.Scan(data) {
 		d.bulk = d.bulk || line.Size > bulkSize
-		switch line.Verb() {
-		case "OK":
+		switch verb := line.Verb(); {
+		case verb == "OK":
 			accepted, ok = d.request, true
 			d.succeed(now)
-		case "NO", "BAD":
+		case verb == "NO", verb == "BAD", strings.HasPrefix(line.Head, fatalError):
 			d.fail(line.Head)
 		}
 	}
@@ -106,6 +107,8 @@ func (f *failure) repairedBy(r csync.Request) bool {
 	return f.Kind == r.Kind && f.Mailbox == r.Mailbox && f.User == r.User
 }
 
+func uploads(r csync.Request) bool { return r.Kind == "APPLY MESSAGE" || r.Kind == "APPLY RESERVE" }
+
 func carriesMail(r csync.Request) bool {
 	return r.User != MarkerUser && (r.Mailbox != "" || r.User != "")
 }
@@ -121,6 +124,9 @@ func (d *dialogue) refused() *failure {
 func (d *dialogue) interrupted() *failure {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.failure != nil && strings.HasPrefix(d.failure.reply, fatalError) {
+		return d.failure
+	}
 	if d.waiting.IsZero() || !carriesMail(d.request) {
 		return nil
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,6 +32,7 @@ type session struct {
 	began            time.Time
 	backend, replica mbox.Server // fixed before it is in Service.sessions; no replica if the backend is inactive
 	dialogue         dialogue
+	failing          sync.Once
 
 	admitted atomic.Bool // its login is confirmed
 	relaying atomic.Bool // it has a connection to the replica

@@ -56,9 +56,12 @@ func (s stuck) cause(backend, replica mbox.Server) string {
 	}
 
 	what := "a change"
-	if f.Mailbox != "" {
+	switch {
+	case f.Mailbox != "" && (uploads(f.Request) || f.Kind == "GET MAILBOXES"):
+		what = fmt.Sprintf("mailbox %q, or a folder that changed with it", f.Mailbox)
+	case f.Mailbox != "":
 		what = fmt.Sprintf("mailbox %q", f.Mailbox)
-	} else if f.User != "" {
+	case f.User != "":
 		what = fmt.Sprintf("a change of user %q", f.User)
 	}
 	return fmt.Sprintf("%s refuses %s: %.200q", replica, what, f.Kind+": "+f.reply)
@@ -82,22 +85,25 @@ func (s stuck) repair(backend, replica mbox.Server) string {
 
 // backOff records that a session ends in a failed change, and delays the next one. It reports whether it has waited.
 func (c *session) backOff(f *failure) bool {
-	c.mu.Lock()
-	b := c.historyOf(c.backend)
-	if b.stuck.count > 0 && c.began.Before(b.stuck.last) { // no retry: a restart of the replica ends many sessions at once
-		c.mu.Unlock()
-		return false
-	}
-	b.stuck = b.stuck.after(f, c.began, time.Now())
-	state := b.stuck
-	if state.current(time.Now()) {
-		c.logRefusal(c.backend, state.cause(c.backend, c.replica))
-	}
-	c.mu.Unlock()
-
-	c.delayed.Store(state.backoff() > 0)
-	sleep(c.ctx, state.backoff())
+	c.failing.Do(func() { // both directions can notice the failure
+		pause := c.recordFailure(f, time.Now())
+		c.delayed.Store(pause > 0)
+		sleep(c.ctx, pause)
+	})
 	return c.delayed.Load()
+}
+
+func (c *session) recordFailure(f *failure, now time.Time) (pause time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b := c.historyOf(c.backend)
+	if !c.began.Before(b.stuck.last) { // otherwise it is no retry: a restart of the replica ends many sessions at once
+		b.stuck = b.stuck.after(f, c.began, now)
+	}
+	if b.stuck.current(now) {
+		c.logRefusal(c.backend, b.stuck.cause(c.backend, c.replica))
+	}
+	return b.stuck.backoff()
 }
 
 // accepted ends the series when the replica has carried out the command that it had refused.
