@@ -47,7 +47,7 @@ var doors = map[string]int{
 	"cluster/logfile":             11,
 	"cluster/membership":          30,
 	"cluster/migration":           23,
-	"cluster/backends/marker":     14,
+	"cluster/backends/marker":     15,
 	"cluster/backends/relay":      26,
 	"cluster/backends/switchover": 8,
 	"cluster/backends/move":       30,
