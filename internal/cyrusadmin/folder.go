@@ -134,18 +134,22 @@ func (f Folder) allAnnotations() []Annotation { return parseAnnotations(f.annota
 func parseAnnotations(pair []byte) (list []Annotation) {
 	d := &dlist{in: bufio.NewReaderSize(bytes.NewReader(bytes.TrimPrefix(pair, []byte(" ANNOTATIONS"))), len(pair))}
 	_ = d.list(func() error { // fails at once if there are none
-		var a Annotation
-		fields := map[string]*string{"ENTRY": &a.Entry, "USERID": &a.UserID, "VALUE": &a.Value}
-		err := d.pairs(func(key string) error {
-			if field := fields[key]; field != nil {
-				return str(d, field)
-			}
-			return d.skip()
-		})
+		a, err := readAnnotation(d)
 		list = append(list, a)
 		return err
 	})
 	return list
+}
+
+func readAnnotation(d *dlist) (a Annotation, err error) {
+	fields := map[string]*string{"ENTRY": &a.Entry, "USERID": &a.UserID, "VALUE": &a.Value}
+	err = d.pairs(func(key string) error {
+		if field := fields[key]; field != nil {
+			return str(d, field)
+		}
+		return d.skip()
+	})
+	return a, err
 }
 
 // Record is the state of one message.

@@ -133,7 +133,7 @@ func (p *Pair) CopyMissing(ctx context.Context, fo Failover, root mbox.Name, m M
 	if err := errors.Join(p.unstage(ctx), p.copyMeta(ctx, root, copied)); err != nil {
 		return nil, nil, err
 	}
-	failed, err := fo.takeOver(ctx, p.Target, root, acls, max(m.Gap, UIDGap))
+	failed, err := Takeover{Failover: fo, gap: m.Gap}.Prepare(ctx, p.Target, root, acls)
 	if err == nil && len(failed) > 0 {
 		name := slices.Min(slices.Collect(maps.Keys(failed)))
 		err = fmt.Errorf("%w: %s: %w", ErrRefused, name, failed[name])

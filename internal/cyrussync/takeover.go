@@ -49,11 +49,16 @@ func (fo Failover) noteKey() string {
 
 // received returns an empty result for the note of an earlier failover of the same backend.
 func (fo Failover) received(root cyrusadmin.Folder) received {
-	r, words := received{}, strings.Fields(root.Note(fo.noteKey()))
+	words := strings.Fields(root.Note(fo.noteKey()))
 	if len(words) == 0 || words[0] != strconv.FormatInt(fo.At, 10) {
-		return r
+		return received{}
 	}
-	for _, word := range words[1:] {
+	return parseMarks(words[1:])
+}
+
+func parseMarks(words []string) received {
+	r := received{}
+	for _, word := range words {
 		numbers, id, _ := strings.Cut(word, ":")
 		var m mark
 		if _, err := fmt.Sscanf(numbers, "%d/%d/%d", &m.uid, &m.at, &m.modSeq); err == nil {
@@ -63,12 +68,15 @@ func (fo Failover) received(root cyrusadmin.Folder) received {
 	return r
 }
 
-func (fo Failover) noted(root cyrusadmin.Folder, r received) cyrusadmin.Folder {
-	text := strconv.AppendInt(nil, fo.At, 10)
+func (r received) words() (words []string) {
 	for _, id := range slices.Sorted(maps.Keys(r)) {
-		text = fmt.Appendf(text, " %d/%d/%d:%s", r[id].uid, r[id].at, r[id].modSeq, id)
+		words = append(words, fmt.Sprintf("%d/%d/%d:%s", r[id].uid, r[id].at, r[id].modSeq, id))
 	}
-	return root.WithNote(fo.noteKey(), string(text))
+	return words
+}
+
+func (fo Failover) noted(root cyrusadmin.Folder, r received) cyrusadmin.Folder {
+	return root.WithNote(fo.noteKey(), fmt.Sprintf("%d %s", fo.At, strings.Join(r.words(), " ")))
 }
 
 // timeNote holds the time of the last advance. Rescued messages are no later than that, but they can be later than their
@@ -83,33 +91,54 @@ func notedAt(root cyrusadmin.Folder) uint64 {
 // casAttempts limits how often a note is tried on a folder that keeps changing.
 const casAttempts = 20
 
-// advance merges UIDs into the note of a root that may be in use, and returns the result. Cyrus refuses the state of a folder that
-// has changed since it was read (sync_support.c, sync_apply_mailbox), which makes this a compare-and-swap.
-func (fo Failover) advance(ctx context.Context, c *cyrusadmin.Client, root mbox.Name, merge func(received)) (received, error) {
+// changeNotes updates a root that may be in use. Cyrus refuses the state of a folder that has changed since it was read
+// (sync_support.c, sync_apply_mailbox), which makes this a compare-and-swap.
+func changeNotes(ctx context.Context, c *cyrusadmin.Client, root mbox.Name, change func(cyrusadmin.Folder) (_ cyrusadmin.Folder, changed bool)) error {
 	for attempt := 1; ; attempt++ {
 		f, err := c.Folder(ctx, root)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		before := fo.received(f)
-		after := maps.Clone(before)
-		if merge(after); maps.Equal(before, after) {
-			return after, nil
+		f, changed := change(f)
+		if !changed {
+			return nil
 		}
-		f = fo.noted(f, after).WithNote(timeNote, strconv.FormatInt(time.Now().Unix(), 10))
 		if err := c.Apply(ctx, f, nil); !errors.Is(err, cyrusadmin.ErrChecksum) || attempt == casAttempts {
-			return after, err
+			return err
 		}
 	}
 }
 
-// TakeOver prepares a replica's copies of one root for users: each gets its ACL from acls, and a UIDGap. It notes how far each
-// had come, for Rescue. It can be repeated, and returns the folders that Cyrus cannot open or change.
-func (fo Failover) TakeOver(ctx context.Context, c *cyrusadmin.Client, root mbox.Name, acls map[mbox.Name]mbox.ACL) (failed map[mbox.Name]error, err error) {
-	return fo.takeOver(ctx, c, root, acls, UIDGap)
+// advance merges UIDs into the note of a root that may be in use, and returns the result.
+func (fo Failover) advance(ctx context.Context, c *cyrusadmin.Client, root mbox.Name, merge func(received)) (marks received, err error) {
+	err = changeNotes(ctx, c, root, func(f cyrusadmin.Folder) (cyrusadmin.Folder, bool) {
+		marks = fo.received(f)
+		merge(marks)
+		return fo.noted(f, marks).WithNote(timeNote, strconv.FormatInt(time.Now().Unix(), 10)), !maps.Equal(marks, fo.received(f))
+	})
+	return marks, err
 }
 
-func (fo Failover) takeOver(ctx context.Context, c *cyrusadmin.Client, root mbox.Name, acls map[mbox.Name]mbox.ACL, gap uint32) (failed map[mbox.Name]error, err error) {
+// Takeover is one attempt to prepare a replica's copies for users.
+type Takeover struct {
+	Failover
+	Earlier   Journal // of earlier attempts
+	ToJournal bool    // otherwise marks go straight into the root's note
+	gap       uint32  // if more than UIDGap
+}
+
+// TakeOver is Takeover.Prepare for a single root.
+func (fo Failover) TakeOver(ctx context.Context, c *cyrusadmin.Client, root mbox.Name, acls map[mbox.Name]mbox.ACL) (failed map[mbox.Name]error, err error) {
+	earlier, err := fo.ReadJournal(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	return Takeover{Failover: fo, Earlier: earlier}.Prepare(ctx, c, root, acls)
+}
+
+// Prepare gives each of a root's folders its ACL from acls, and a UIDGap. It first records how far each had come, for Rescue. It
+// can be repeated, and returns the folders that Cyrus cannot open or change.
+func (t Takeover) Prepare(ctx context.Context, c *cyrusadmin.Client, root mbox.Name, acls map[mbox.Name]mbox.ACL) (failed map[mbox.Name]error, err error) {
 	folders, err := c.FoldersAmong(ctx, root, slices.Collect(maps.Keys(acls)))
 	if err != nil {
 		return nil, err
@@ -120,29 +149,38 @@ func (fo Failover) takeOver(ctx context.Context, c *cyrusadmin.Client, root mbox
 	}
 	hasRoot := len(folders) > 0 && folders[0].Name == root
 	_, rootIsNew := acls[root]
+	var top cyrusadmin.Folder
+	if hasRoot {
+		top = folders[0]
+	}
 	if hasRoot && !rootIsNew {
 		folders = folders[1:]
 	}
+
 	add := func(r received) {
+		r.lowerTo(t.Earlier[journalRoot{root, top.UniqueID}].marks)
 		for _, f := range folders {
 			if _, known := r[f.UniqueID]; !known {
 				r[f.UniqueID] = markOf(f)
 			}
 		}
 	}
-	marks := received{}
+	marks := t.received(top)
+	add(marks)
 	switch {
-	case hasRoot && rootIsNew: // the note is stored with its gap, before any other folder gets one
-		marks = fo.received(folders[0])
-		add(marks)
-		folders[0] = fo.noted(folders[0], marks)
-	case hasRoot:
-		if marks, err = fo.advance(ctx, c, root, add); err != nil {
-			return nil, err
-		}
+	case !hasRoot:
+	case t.ToJournal:
+		err = t.writeJournal(ctx, c, top, marks)
+	case rootIsNew: // the note is stored with its gap, before any other folder gets one
+		folders[0] = t.noted(top, marks)
 	default:
-		add(marks)
+		marks, err = t.advance(ctx, c, root, add)
 	}
+	if err != nil {
+		return nil, err
+	}
+
+	gap := max(t.gap, UIDGap)
 	if err := relinkScripts(ctx, c, folders); err != nil {
 		return nil, err
 	}

@@ -2,7 +2,7 @@
 //
 // The site runs Cyrus's own replication. The leader measures how far each replica is behind (lag.go). A failover
 // (switch.go) fences the backend, makes sure that it is off, repeats on the replica the renames and deletions that it
-// has missed (history.go, align.go), and points the map there (takeover.go). A return (return.go) lets
+// has missed (history.go, align.go), and points the map there (takeover.go, journal.go). A return (return.go) lets
 // the old backend start without serving anything, and recovers the mail that was never replicated. Both are jobs, so they
 // survive the loss of a coordinator. fsm/failover.go has the rules that hold on every node.
 package failover
@@ -67,6 +67,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 		}),
 		service.Handle(callReady, service.Coordinators, s.tryReplica),
 	}})
+	h.Register(service.Service{Name: "failover-journal", Lead: s.transferJournals})
 	s.registerAuto()
 	const inspect = "murderctl backend replica list # job"
 	cfg.Jobs.Handle(kindFailover, jobs.Kind{Run: s.handler(s.failOver), Inspect: inspect})

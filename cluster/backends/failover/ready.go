@@ -25,7 +25,8 @@ const (
 
 // readiness is whether a replica could serve users.
 type readiness struct {
-	readOnly bool
+	readOnly  bool
+	noJournal string // see journalObstacle
 	// unmounted is a partition on which no sampled mailbox opens. Cyrus still lists those mailboxes.
 	unmounted string
 	opens     bool   // some mailbox on any partition
@@ -50,6 +51,7 @@ func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records 
 		return r, err
 	}
 	defer c.Close()
+	r.noJournal = journalObstacle(s.host.State(), s.host.ID, c.HasServerNotes())
 	if r.readOnly, err = c.ReadOnly(ctx); err != nil || !s.host.State().Standby(replica) {
 		return r, err
 	}

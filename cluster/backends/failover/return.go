@@ -101,6 +101,9 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 		if req.Discard {
 			r.Plan += fmt.Sprintf("\nThen the recovered users are deleted from %s permanently. Once it is empty, it becomes a drained backend.", b.Name)
 		}
+		if why := s.stalledReturn(ctx, b.Successor); why != "" {
+			r.Plan += "\nWARNING: " + why + "."
+		}
 	}
 	if !req.Apply {
 		return r, nil
@@ -121,6 +124,7 @@ type recovery struct {
 	listed  map[mbox.Name][]mbox.Name  // the old backend's mailboxes by user, the inbox first
 	served  map[mbox.Name][]mbox.Name  // for a rejoin, the successor's mailboxes by user
 	lost    map[mbox.Name]error        // see findLost
+	unnoted map[mbox.Name]error        // see transferJournal
 	probes  []mbox.Name                // test mailboxes that the failure has left on the old backend
 	// failover identifies the notes that say what the replica had. setAside are its doubtful mailboxes, by unique ID.
 	failover cyrussync.Failover
@@ -191,6 +195,14 @@ func (r *recovery) run(ctx context.Context) error {
 	listed, err := r.list(ctx, r.Backend)
 	if err != nil {
 		return cmp.Or(r.save(stepWaiting), fmt.Errorf("waiting for %s to start: %w", r.Backend, err))
+	}
+	if r.Automatic {
+		if why := r.stalledReturn(ctx, recordOf(v, r.Backend).Successor); why != "" {
+			return cmp.Or(r.save(stepWaiting), fmt.Errorf("%s; then murderctl backend return %s --rejoin skips this wait", why, r.Backend))
+		}
+	}
+	if r.unnoted, err = r.transferJournal(ctx, r.Backend, false); err != nil {
+		return cmp.Or(r.save(stepRecovering), err)
 	}
 	if r.Restore {
 		if listed, err = r.reclaim(ctx, listed); err != nil {
@@ -322,6 +334,7 @@ func (r refusal) Error() string { return string(r) }
 const (
 	errUnmapped  refusal = "it was deleted or renamed; see docs/replicas.md"
 	errReused    refusal = "the name now belongs to another mailbox; see docs/replicas.md"
+	errMoving    refusal = "it is being moved; repeat the command afterwards"
 	errReceiving refusal = "it still receives mail there; stop the MTA that delivers it, and repeat the command"
 )
 
@@ -347,7 +360,7 @@ func (r *recovery) home(root mbox.Name) (mbox.Server, error) {
 	case !exists:
 		return "", errUnmapped
 	case open && m.Started || e.State != mbox.Active && e.Location.Server() != r.Backend:
-		return "", refusal("it is being moved; repeat the command afterwards")
+		return "", errMoving
 	case v.Standby(home):
 		return "", refusal(string(home) + " is out of service")
 	}
@@ -382,6 +395,9 @@ func (w *worker) user(ctx context.Context, root mbox.Name) error {
 	home, err := w.home(root)
 	if err != nil {
 		return err
+	}
+	if errors.Is(w.unnoted[root], errMoving) { // the move has ended since
+		return errMoving
 	}
 	p, err := w.pair(ctx, home)
 	if err != nil {

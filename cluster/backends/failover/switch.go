@@ -51,7 +51,8 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	}
 	// Only these requests treat a hung server differently from a slow one.
 	patient := req.automatic || req.IsOff && req.Force && req.Apply
-	tested := make(chan liveness, 1)
+	tested, stalled := make(chan liveness, 1), make(chan string, 1) // side by side, because each can wait for a dead node
+	go func() { stalled <- s.stalledBy(ctx, replica) }()
 	go func() { tested <- s.liveness(ctx, b.Name, patient) }()
 
 	aligned, err := s.compare(ctx, b.Name, replica)
@@ -104,6 +105,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	if fault := ready.fault(replica); fault != "" && fault != r.Blocked {
 		r.Plan += "\nWARNING: " + fault + "."
 	}
+	r.Plan += stallWarning(<-stalled, replica, ready.noJournal)
 	if !req.Apply {
 		return r, nil
 	}
@@ -224,6 +226,9 @@ func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 	if err != nil {
 		return jobs.Postpone(retryDelay, err)
 	}
+
+	stopped := make(chan error, 1) // a dead coordinator's lease expires while the backend is powered off
+	go func() { stopped <- relay.AwaitStopped(ctx, s.host, p.Backend) }()
 	if !p.IsOff {
 		if err := s.powerOff(ctx, p.Backend); err != nil && p.Automatic {
 			return s.giveUp(ctx, p, err)
@@ -232,7 +237,7 @@ func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 				"or lift the fence with murderctl backend return %[2]s", err, p.Backend))
 		}
 	}
-	if err := relay.AwaitStopped(ctx, s.host, p.Backend); err != nil {
+	if err := <-stopped; err != nil {
 		return jobs.Postpone(retryDelay, err)
 	}
 	return nil

@@ -135,6 +135,11 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params) (sw
 
 // takeOver prepares each user's folders on the replica, and then points their records there. It returns those that Cyrus refuses.
 func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records []mbox.Entry) (unusable []mbox.Entry, err error) {
+	attempt, err := s.beginTakeover(ctx, v, p)
+	if err != nil {
+		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+	}
+
 	users, h := byRoot(records), historySince(v, marker.Last(v, p.Backend, p.Replica).Index)
 	queue := make(chan []mbox.Entry, len(users))
 	for _, user := range users {
@@ -152,7 +157,7 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 			defer c.Close()
 			var ready []mbox.Entry
 			for user := range queue {
-				good, bad, err := s.takeOverUser(ctx, v, h, c, p.Backend, user)
+				good, bad, err := s.takeOverUser(ctx, v, h, c, attempt, user)
 				if err != nil {
 					return fmt.Errorf("preparing %s on %s: %w", user[0].Name, p.Replica, err)
 				}
@@ -173,7 +178,19 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 	return unusable, err
 }
 
-func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h history, c *cyrusadmin.Client, backend mbox.Server, records []mbox.Entry) (good, bad []mbox.Entry, err error) {
+func (s *Service) beginTakeover(ctx context.Context, v *fsm.View, p params) (t cyrussync.Takeover, err error) {
+	c, err := s.admin.Dial(ctx, p.Replica)
+	if err != nil {
+		return t, err
+	}
+	defer c.Close()
+
+	t.Failover, t.ToJournal = failoverOf(v, p.Backend), journalObstacle(v, s.host.ID, c.HasServerNotes()) == ""
+	t.Earlier, err = t.ReadJournal(ctx, c)
+	return t, err
+}
+
+func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h history, c *cyrusadmin.Client, attempt cyrussync.Takeover, records []mbox.Entry) (good, bad []mbox.Entry, err error) {
 	acls := make(map[mbox.Name]mbox.ACL, len(records))
 	for _, e := range records {
 		if acls[e.Name] = e.ACL; e.Transfer {
@@ -184,7 +201,7 @@ func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h history, c *c
 	root := fsm.MoveRoot(records[0].Name)
 	var failed map[mbox.Name]error
 	if err = limitACLs(ctx, v, c, h, acls); err == nil {
-		failed, err = failoverOf(v, backend).TakeOver(ctx, c, root, acls)
+		failed, err = attempt.Prepare(ctx, c, root, acls)
 	}
 	if cyrussync.IsRefusal(err) {
 		s.host.Log.Warn("a user cannot switch to the replica", "replica", c.Conn().Server, "mailbox", root, "err", err)

@@ -1,0 +1,183 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"murder/cluster/lead"
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+const (
+	// A note that takes slowNote has probably waited for a dead MUPDATE address, and so have the server's users.
+	slowNote = 2 * time.Second
+	// transferPause follows a transfer that has left entries in the journal.
+	transferPause = 10 * time.Minute
+)
+
+// journalObstacle returns why a failover must write each user's note at once, or "". See cyrussync.Journal.
+func journalObstacle(v *fsm.View, self string, hasServerNotes bool) string {
+	if !hasServerNotes {
+		return "its Cyrus is older than 3.6"
+	}
+	own, _ := v.Node(self)
+	for n := range v.Nodes {
+		if n.Role == fsm.RoleCoordinator && n.BinaryVersion != own.BinaryVersion { // 0.4.0 would resume the job without the journal
+			return "the coordinators run different releases"
+		}
+	}
+	return ""
+}
+
+// transferJournals is the leader's task that empties the journals of finished failovers, when that delays no user.
+func (s *Service) transferJournals(ctx context.Context, _ *lead.Term) {
+	type attempt struct {
+		job  uint32
+		done bool
+		at   time.Time
+	}
+	attempts := map[cyrussync.Failover]attempt{}
+
+	for sleep(ctx, retryDelay) {
+		v := s.host.State()
+		for b := range v.RegisteredBackends {
+			it, open := v.OpenJobItem(itemName(b.Name))
+			if b.Fence == fsm.Unfenced || recordOf(v, b.Successor).ReplicaOf == b.Name || open && it.Step != stepWaiting {
+				continue
+			}
+			fo, job := failoverOf(v, b.Name), lastFailoverJob(v) // a repeated failover adds entries
+			last := attempts[fo]
+			if last.job == job && (last.done || time.Since(last.at) < transferPause) || s.stalledBy(ctx, b.Successor) != "" {
+				continue
+			}
+
+			left, err := s.transferJournal(ctx, b.Name, true)
+			attempts[fo] = attempt{job, err == nil && len(left) == 0, time.Now()}
+			if err != nil && ctx.Err() == nil {
+				s.host.Log.Warn("cannot store the failover's positions with the mailboxes; retrying later", "backend", b.Name, "err", err)
+			}
+		}
+	}
+}
+
+func lastFailoverJob(v *fsm.View) (id uint32) {
+	for j := range v.Jobs {
+		if j.Kind == kindFailover {
+			id = max(id, j.ID)
+		}
+	}
+	return id
+}
+
+// transfer is one pass over a journal.
+type transfer struct {
+	*Service
+	failover cyrussync.Failover
+	keeper   mbox.Server // of the journal
+	clients  map[mbox.Server]*cyrusadmin.Client
+	slow     bool
+}
+
+// transferJournal moves a failover's journal into the notes of the roots. It returns why entries have stayed.
+func (s *Service) transferJournal(ctx context.Context, backend mbox.Server, stopIfSlow bool) (left map[mbox.Name]error, err error) {
+	v := s.host.State()
+	t := &transfer{Service: s, failover: failoverOf(v, backend), keeper: v.Active(lastSuccessor(v, backend)), clients: map[mbox.Server]*cyrusadmin.Client{}}
+	left = map[mbox.Name]error{}
+	if v.Fenced(t.keeper) || !slices.Contains(s.admin.Named(), t.keeper) {
+		return left, nil
+	}
+	defer t.close()
+
+	c, err := t.client(ctx, t.keeper)
+	if err != nil {
+		return nil, err
+	}
+	journal, err := t.failover.ReadJournal(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, e := range journal {
+		err := t.entry(ctx, e)
+		if err == nil {
+			err = e.Remove(ctx, c)
+		}
+		switch {
+		case err != nil && !isRefusal(err):
+			return nil, err
+		case t.slow && stopIfSlow:
+			return nil, errors.New("a change took seconds: check that each address of the backend's mupdate_server responds")
+		case err != nil:
+			left[e.Root] = err
+		}
+	}
+	return left, nil
+}
+
+// entry returns nil when the journal no longer needs an entry.
+func (t *transfer) entry(ctx context.Context, e cyrussync.JournalEntry) error {
+	c, root, err := t.locate(ctx, e)
+	if err != nil || root == "" {
+		return err
+	}
+	if m, open := t.host.State().MoveOf(root); open && m.Started {
+		return errMoving
+	}
+
+	began := time.Now()
+	err = t.failover.Transfer(ctx, c, root, e)
+	t.slow = time.Since(began) > slowNote
+	return err
+}
+
+// locate finds a root that may have been moved, renamed or deleted since the failover. It returns no name for one that is purged.
+func (t *transfer) locate(ctx context.Context, e cyrussync.JournalEntry) (*cyrusadmin.Client, mbox.Name, error) {
+	v := t.host.State()
+	record, mapped := v.Get(e.Root)
+	if home := record.Location.Server(); mapped && !v.Standby(home) {
+		c, err := t.client(ctx, home)
+		if err != nil {
+			return nil, "", err
+		}
+		f, err := c.Folder(ctx, e.Root)
+		if err != nil || f.UniqueID == e.UniqueID {
+			return c, e.Root, err
+		}
+	}
+
+	c := t.clients[t.keeper]
+	found, err := c.FoldersByID(ctx, []string{e.UniqueID})
+	switch {
+	case err != nil:
+		return nil, "", err
+	case len(found) > 0:
+		return c, found[0].Name, nil
+	case mapped && v.Standby(record.Location.Server()):
+		return nil, "", refusal("its backend is out of service")
+	}
+	return nil, "", nil
+}
+
+func (t *transfer) client(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error) {
+	if c := t.clients[server]; c != nil {
+		return c, nil
+	}
+	c, err := t.admin.Dial(ctx, server)
+	if err != nil {
+		return nil, fmt.Errorf("waiting for %s: %w", server, err)
+	}
+	t.clients[server] = c
+	return c, nil
+}
+
+func (t *transfer) close() {
+	for _, c := range t.clients {
+		c.Close()
+	}
+}
