@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"murder/cluster/admin"
 	"murder/internal/tlsconf"
@@ -113,4 +114,14 @@ func (s *site) applySysctl(n *server) {
 	for _, line := range sysctlLine.FindAllStringSubmatch(n.printed, -1) {
 		s.onHost(n.Name, "sysctl", line[1]+"="+line[2])
 	}
+}
+
+// usePrintedServices restarts a server with the printed lines of cyrus.conf. Steps can then no longer stop its sync_client.
+func (s *site) usePrintedServices(n *server) {
+	_, cyrusConf, _ := strings.Cut(n.printed, "# cyrus.conf\n")
+	n.endSync()
+	must(n.Extend("", cyrusConf))
+	n.Kill()
+	must(n.Start())
+	n.stopSync = func() {}
 }

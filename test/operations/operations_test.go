@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -44,10 +45,16 @@ func runIsolated() (exitCode int) {
 	return 0
 }
 
-func requireHosts(t testing.TB) {
+// hostSites limits how many sites with separate hosts run at once. On an overloaded machine, their leaders step down.
+var hostSites = make(chan struct{}, runtime.GOMAXPROCS(0))
+
+// reserveHosts waits until the test may start a site with separate hosts.
+func reserveHosts(t testing.TB) (release func()) {
 	if !hosts.IsIsolated() {
 		cyrus.Lacking(t, fmt.Sprint(hosts.Available()))
 	}
+	hostSites <- struct{}{}
+	return func() { <-hostSites }
 }
 
 // fixedSeeds are those of make test-operations, so that a change does not fail there for a fault that it has not caused.
@@ -74,7 +81,7 @@ func duration(t *testing.T, variable string, otherwise time.Duration) time.Durat
 // play runs a script, and shrinks it for at most MURDER_SHRINK if it fails.
 func play(t *testing.T, bin string, sc script) {
 	if sc.config.hasHosts() {
-		requireHosts(t)
+		defer reserveHosts(t)()
 	}
 	t.Logf("the script:\n%s", sc)
 	o := run(bin, sc)
