@@ -34,7 +34,7 @@ NO_RACE = $(filter-out murder/test/ci,$(shell go list ./cluster/... ./cmd/... ./
 listed = $(shell sed -n '/^Test/{s|/|$$/^|g;s/.*/^&$$/p;}' $(1) | paste -sd '|' -)
 SLOW_SUITES = ./cluster/ ./test/moves/ ./test/upgrade/
 SLOW_TESTS = $(call listed,test/ci/slow.txt)
-SHORT_SUITES = ./test/moves/ ./test/delivery/ ./test/cyrus/ ./test/differential/
+SHORT_SUITES = ./test/moves/ ./test/delivery/ ./test/cyrus/ ./test/differential/ ./test/operations/
 SHORT_TESTS = $(call listed,test/ci/cyrus.txt)
 
 # Packages with tests against real Cyrus. test/install and test/operations have their own targets.
@@ -58,7 +58,7 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 EXIM = bin/exim/usr/sbin/exim4
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -144,7 +144,11 @@ test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, installation 
 	[ -z "$$failed" ] || { echo "FAILED:$$failed"; exit 1; }
 
 test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed; needs root and test-deps
-	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST_CYRUS) -timeout 0 $(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') ./test/operations/
+	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST_CYRUS) -timeout 0 $(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$' ./test/operations/
+
+test-outages: ## each coordinator off, hung and cut off under load, on Cyrus 3.6 and 3.10; needs root and test-deps
+	@status=0; for release in 3.6 3.10; do echo "Cyrus $$release"; \
+		MURDER_CYRUS=$$release $(TEST_CYRUS) -timeout 25m -v -run '^TestOutages$$' ./test/operations/ || status=1; done; exit $$status
 
 # Samba's LDAP ports are fixed, so the test gets a network namespace with nothing but loopback. Go cannot download the
 # programs' modules there, so they are built first.

@@ -8,10 +8,14 @@
 //   - no user can read another's mail without a right to it;
 //   - no UID names two messages.
 //
-// At the end it repairs the faults and follows doctor's advice. That must lead to a state in which doctor finds no problem,
+// The step await-replica also checks that the fault of one host stops neither mail nor its replication.
+//
+// At the end the test repairs the faults and follows doctor's advice. That must lead to a state in which doctor finds no problem,
 // and every user receives mail and sees all of it.
 //
 // A failing script is shrunk, and printed. Any step can be removed, because a step that does not apply is skipped. To replay
 // a script, save it and set MURDER_SCRIPT; to keep it as a regression test, put it in testdata/soak. Those in
-// testdata itself run in make test-operations, and must fail on 3d11829.
+// testdata itself run in make test-operations, and must fail on 3d11829. Those in testdata/hosts run there too.
+//
+// TestOutages and the benchmarks use the same site, under continuous load.
 package operations

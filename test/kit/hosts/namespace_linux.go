@@ -18,7 +18,7 @@ const isolatedVariable = "MURDER_ISOLATED"
 const isolateScript = `
 TMPDIR=$(mktemp -d "${TMPDIR:-/tmp}/hXXXX") && chmod 755 "$TMPDIR" && export TMPDIR || exit
 unshare --net --pid --mount-proc --kill-child sh -c 'ip link set lo up && "$@"; exit $?' init "$@" &
-trap 'kill -KILL $!; sleep 1' TERM
+trap 'trap "" TERM; kill -KILL $!; sleep 1' TERM
 wait $!
 status=$?
 [ -n "$MURDER_KEEP" ] || rm -rf "$TMPDIR"
