@@ -49,6 +49,9 @@ func ParseAddress(path string) (Address, error) {
 	return a, nil
 }
 
+// Domain returns the domain as it was written, or "".
+func (a Address) Domain() string { return a.domain }
+
 // cutPath splits at the last "@" outside quotes, and refuses what the backends would: else the message would come again and
 // again.
 //

@@ -22,7 +22,8 @@ func (d *daemon) openResolver() (*lmtp.Resolver, error) {
 	if err != nil {
 		return nil, err
 	}
-	recipients := socketmap.Handler(resolver, c.DeferUnknown)
+	d.domains.Set(d.current().Socketmap.ASCIIDomains())
+	recipients := socketmap.Handler(resolver, &d.domains, c.DeferUnknown)
 	d.recipients.Store(&recipients)
 	return resolver, nil
 }
@@ -96,7 +97,7 @@ func (d *daemon) openSocketmap(f frontend) (*service, error) {
 	c := &d.cfg.Socketmap
 	srv, err := socketmap.New(socketmap.Config{
 		Resolver: f.resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, OwnTransport: ownTransport(d.cfg.LMTP.ListenTrusted), DeferUnknown: d.cfg.LMTP.DeferUnknown,
-		Connections: c.MaxConnections, Logger: d.log, Metrics: d.scope,
+		Domains: &d.domains, Connections: c.MaxConnections, Logger: d.log, Metrics: d.scope,
 	})
 	if err != nil {
 		return nil, err
@@ -119,4 +120,14 @@ func prefixes(list []string) ([]netip.Prefix, error) {
 		all = append(all, p)
 	}
 	return all, nil
+}
+
+func (d *daemon) socketmapFindings() []admin.Finding {
+	if !d.domains.Needed() {
+		return nil
+	}
+	return []admin.Finding{{Level: admin.LevelProblem, Kind: "socketmap", Subject: d.cfg.Node.ID,
+		Detail: "an MTA looks up mail routes here, but socketmap.domains is not set",
+		Impact: "Outgoing mail can be delivered to a local user of the same name, or to the catchall.",
+		Next:   "list all of the site's mail domains in socketmap.domains on every frontend, and reload murderd; mail for an omitted domain can bounce"}}
 }

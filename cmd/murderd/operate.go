@@ -152,6 +152,7 @@ func (d *daemon) findings() []admin.Finding {
 		}
 	}
 	list = append(list, d.certificateFindings()...)
+	list = append(list, d.socketmapFindings()...)
 	if text := d.backups.Trouble(time.Now()); text != "" {
 		problem("backup", d.current().Backup.Dir, "run murderctl backup save FILE, and check the log", "%s", text)
 	}

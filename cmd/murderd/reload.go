@@ -124,6 +124,7 @@ func (d *daemon) apply(cfg *config.Config) error {
 		login.SetRights(d.rights())
 	}
 	d.backups.Configure(cfg.Backup)
+	d.domains.Set(cfg.Socketmap.ASCIIDomains())
 	d.node.Backends().SetAdmin(adminSettings(cfg))
 	d.services.reload(cfg)
 	return errors.Join(

@@ -47,6 +47,7 @@ import (
 	"murder/internal/obs"
 	"murder/internal/openfiles"
 	"murder/internal/textfile"
+	"murder/lmtp/socketmap"
 )
 
 func newServe() *cobra.Command {
@@ -95,6 +96,7 @@ type daemon struct {
 	backends *backend.Set
 	// recipients answers look-ups of addresses once delivery is open.
 	recipients atomic.Pointer[http.Handler]
+	domains    socketmap.Domains
 
 	reloaded reloadState // the latest configuration; cfg is the one from the start
 

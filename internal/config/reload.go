@@ -25,6 +25,7 @@ var reloadable = []string{
 	"migration.ca_file",
 	"imap.warm_for",
 	"lmtp.admins",
+	"socketmap.domains",
 }
 
 func isReloadable(key []string) bool {

@@ -371,6 +371,7 @@ func (c *Config) validateFrontends(k *checker) {
 	k.prefixes("nntp.proxies", c.NNTP.Proxies)
 	k.prefixes("http.proxies", c.HTTP.Proxies)
 	k.addresses("socketmap.listen", c.Socketmap.Listen, true)
+	k.mailDomains("socketmap.domains", c.Socketmap.Domains)
 	k.socket("socketmap.socket", &c.Socketmap.Socket)
 	for _, name := range slices.Sorted(maps.Keys(c.Socketmap.Tables)) {
 		key := keyPath([]string{"socketmap", "tables", name})

@@ -52,11 +52,17 @@ func (s *Server) ask(ctx context.Context, table, key string) answer {
 	default:
 		return noMap
 	}
+
+	s.cfg.Domains.note(table, key)
 	address, err := lmtp.ParseAddress(key)
-	if err != nil {
+	if err != nil || s.cfg.Domains.excludes(table, address) {
 		return absent
 	}
 	route := s.cfg.Resolver.Resolve(ctx, address, "")
+	if s.cfg.Domains.excludesFallback(address, route) {
+		return s.unknown()
+	}
+
 	if table == "transport" && (route.Status == lmtp.Found || route.Status == lmtp.Moving) && s.cfg.Resolver.InMove(route.Name) {
 		// An MTA keeps the answer for queued mail, and after the move the source would reject that with 550.
 		if via := cmp.Or(s.cfg.ProxyTransport, s.cfg.OwnTransport); via != "" {

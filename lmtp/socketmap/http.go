@@ -21,16 +21,19 @@ type Recipient struct {
 // Handler answers GET requests whose path value "addr" is an address: register it under
 // "GET /v1/recipients/{addr}". 200 means found; 404 not found, which is certain unless the query says
 // stale=ok; 503 that the map cannot be asked, or, if deferUnknown, that it does not have the recipient yet.
-func Handler(r *lmtp.Resolver, deferUnknown bool) http.Handler {
+func Handler(r *lmtp.Resolver, domains *Domains, deferUnknown bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		address, err := lmtp.ParseAddress(req.PathValue("addr"))
-		if err != nil {
+		if err != nil || domains.excludes("mailbox", address) {
 			respond(w, http.StatusNotFound, Recipient{Fresh: true})
 			return
 		}
 		route, sure := r.Peek(address, "")
 		if !sure && req.URL.Query().Get("stale") != "ok" {
 			route = r.Resolve(req.Context(), address, "")
+		}
+		if domains.excludesFallback(address, route) {
+			route = lmtp.Route{Status: lmtp.Unknown, Index: route.Index, Fresh: route.Fresh}
 		}
 		answer := Recipient{User: string(route.User), Mailbox: string(route.Name), Index: route.Index, Fresh: route.Fresh}
 		if route.Status == lmtp.Unknown && deferUnknown {

@@ -35,6 +35,7 @@ type Backends interface {
 // Config says how a Server works.
 type Config struct {
 	Resolver *lmtp.Resolver // required
+	Domains  *Domains       // nil allows all
 	// Backends gives host and LMTP port of servers; nil means the server's own name and port 2003.
 	Backends Backends
 	// ProxyTransport is the value of the map transport-proxy, such as lmtp:unix:/run/murder/lmtp.sock;
@@ -67,6 +68,9 @@ type Server struct {
 func New(cfg Config) (*Server, error) {
 	if cfg.Resolver == nil {
 		return nil, errors.New("socketmap: no resolver")
+	}
+	if cfg.Domains == nil {
+		cfg.Domains = new(Domains)
 	}
 	if cfg.Connections == 0 {
 		cfg.Connections = 1000

@@ -140,7 +140,7 @@ func TestDeferUnknown(t *testing.T) {
 	for addr, want := range map[string]int{"nobody": 503, "alice": 200} {
 		req, rec := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
 		req.SetPathValue("addr", addr)
-		Handler(s.cfg.Resolver, true).ServeHTTP(rec, req)
+		Handler(s.cfg.Resolver, s.cfg.Domains, true).ServeHTTP(rec, req)
 		if rec.Code != want {
 			t.Errorf("%s: got %d, want %d", addr, rec.Code, want)
 		}
@@ -278,7 +278,7 @@ func TestTable(t *testing.T) {
 func TestHTTP(t *testing.T) {
 	s, dir := fixture(t)
 	mux := http.NewServeMux()
-	mux.Handle("GET /v1/recipients/{addr}", Handler(s.cfg.Resolver, false))
+	mux.Handle("GET /v1/recipients/{addr}", Handler(s.cfg.Resolver, s.cfg.Domains, false))
 	get := func(path string) (int, Recipient) {
 		t.Helper()
 		rec := httptest.NewRecorder()

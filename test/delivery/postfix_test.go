@@ -178,7 +178,7 @@ func TestMTAs(t *testing.T) {
 	for _, be := range []string{"be1", "be2"} {
 		trusted = append(trusted, "--set", fmt.Sprintf(`f2/backends.servers."%s.rig.test".lmtp=%d`, be, cyrus.TrustedLMTPPort))
 	}
-	w := newWorld(t, options{tables: true, flags: trusted})
+	w := newWorld(t, options{tables: true, flags: append(trusted, "--set", `f1/socketmap.domains=["example.org"]`)})
 	if err := signOn(t, w.be2, "bob").Append("INBOX", letter("fill", strings.Repeat("full\r\n", 300))); err != nil {
 		t.Fatal(err)
 	}
@@ -206,6 +206,8 @@ func postfixStory(t *testing.T, w *world) {
 			{"socketmap:unix:" + w.socket("map") + ":mailbox", "bob@example.org", "bob@example.org\n"},
 			{tcp, "alice@example.org", "alice@example.org\n"},
 			{tcp, "nobody@example.org", ""},
+			{tcp, "alice@partner.example", ""},
+			{table + ":transport-proxy", "alice@partner.example", ""},
 		} {
 			out, err := run(t, "", "postmap", "-c", p.dir, "-q", c.key, c.table)
 			if out != c.want || (err == nil) != (c.want != "") {
@@ -256,7 +258,7 @@ func postfixStory(t *testing.T, w *world) {
 	// Without a frontend in between: Postfix asks for the place and goes there itself, also after a move.
 	t.Run("direct", func(t *testing.T) {
 		direct := "socketmap:inet:" + w.cluster.Addr("f2", "socketmap") + ":transport" // it knows of the port where backends trust MTAs
-		must(t, "postconf", "-c", p.dir, "-e", "transport_maps="+direct)
+		must(t, "postconf", "-c", p.dir, "-e", "transport_maps="+direct, "default_transport=discard")
 		must(t, "postfix", "-c", p.dir, "reload")
 		to := func(id string, places map[string]*cyrus.Node) {
 			t.Helper()
@@ -285,7 +287,8 @@ func postfixStory(t *testing.T, w *world) {
 			t.Fatal(err)
 		}
 		to("direct-moved", map[string]*cyrus.Node{"alice": w.be1, "dave": w.be2})
-		must(t, "postconf", "-c", p.dir, "-e", "transport_maps=")
+		outgoingMail(t, w, p)
+		must(t, "postconf", "-c", p.dir, "-e", "transport_maps=", "default_transport=smtp")
 		must(t, "postfix", "-c", p.dir, "reload")
 	})
 

@@ -1,0 +1,60 @@
+package socketmap
+
+import (
+	"strings"
+	"sync/atomic"
+
+	"murder/lmtp"
+)
+
+// Domains limits lookups to the site's mail domains. An MTA also queries its routing tables for outgoing mail, and the resolver
+// alone would match jane@partner.example to the local jane, or to a fallback recipient.
+//
+// The zero value allows every domain. Its methods may be called from any goroutine.
+type Domains struct {
+	names  atomic.Pointer[map[string]bool] // nil for no limit
+	routed atomic.Bool                     // a routing map has been queried
+}
+
+// Set replaces the domains. They are in lowercase ASCII, without a trailing dot.
+func (d *Domains) Set(domains []string) {
+	if len(domains) == 0 {
+		d.names.Store(nil)
+		return
+	}
+
+	names := make(map[string]bool, len(domains))
+	for _, name := range domains {
+		names[name] = true
+	}
+	d.names.Store(&names)
+}
+
+// Needed reports whether no domains are set although an MTA routes mail by these lookups.
+func (d *Domains) Needed() bool { return d.routed.Load() && d.names.Load() == nil }
+
+// note records a query that may route mail. Scripts also query the backend map, but with user names.
+func (d *Domains) note(table, key string) {
+	if !d.routed.Load() && (isTransport(table) || table == "backend" && strings.Contains(key, "@")) {
+		d.routed.Store(true)
+	}
+}
+
+func isTransport(table string) bool { return table == "transport" || table == "transport-proxy" }
+
+// excludes reports whether a key is outside the site. It needs no mailbox map, so outgoing mail does not wait for a quorum.
+//
+// Postfix: besides addresses, transport(5) has the keys "domain", ".domain" and "*".
+func (d *Domains) excludes(table string, a lmtp.Address) bool {
+	names := d.names.Load()
+	if a.Domain() == "" {
+		return a.Path == "*" || strings.HasPrefix(a.Path, ".") || names != nil && isTransport(table)
+	}
+	return names != nil && !(*names)[strings.ToLower(strings.TrimSuffix(a.Domain(), "."))]
+}
+
+// excludesFallback reports whether a key without a domain has matched only the catchall or the backend for unknown users. Such a
+// key may itself be another site's domain.
+func (d *Domains) excludesFallback(a lmtp.Address, route lmtp.Route) bool {
+	return a.Domain() == "" && route.Instead && !route.Shared && d.names.Load() != nil
+}
