@@ -14,7 +14,7 @@ const (
 
 // Urgencies of a Finding.
 const (
-	UrgencyNow   = "now"   // users notice it
+	UrgencyNow   = "now"   // users notice it, or their mail is at risk
 	UrgencyToday = "today" // it can wait until working hours
 	UrgencyNote  = "note"
 )
@@ -22,7 +22,7 @@ const (
 // Finding is something that needs a human, with the command to go on with.
 type Finding struct {
 	Level   string `json:"level"`
-	Kind    string `json:"kind"`              // reconcile, incomplete, servername, missing, removed, leftover, clone, conflict, cut-rename, transfer, unconfirmed, node, quorum, backend, certificate, clock, version, backup, spool, migration
+	Kind    string `json:"kind"`              // reconcile, incomplete, servername, missing, removed, leftover, clone, conflict, cut-rename, transfer, unconfirmed, node, quorum, backend, certificate, clock, version, backup, spool, migration, replica, agent
 	Subject string `json:"subject,omitempty"` // the mailbox, node or server
 	Detail  string `json:"detail"`
 	Next    string `json:"next,omitempty"` // a command

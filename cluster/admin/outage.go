@@ -149,7 +149,7 @@ func (b Backend) explain(h *BackendHealth) {
 	}
 	switch {
 	case b.Mailboxes == 0:
-		h.Urgency, h.Impact = UrgencyToday, "It has no mailboxes, so no user is affected."
+		h.Urgency, h.Impact = UrgencyToday, "No mailbox is served from it."
 	case b.Users == 0:
 		h.Impact = "It has no inboxes, but " + Count(b.Mailboxes, "other mailbox") + "."
 	case !worst.Out():

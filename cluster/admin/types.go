@@ -159,6 +159,10 @@ type NodeStatus struct {
 	Clients           int       `json:"clients,omitempty"`                   // sessions of mail clients
 	DiskFree          uint64    `json:"disk_free,omitempty"`                 // bytes, in the data directory
 	ClientCertExpires time.Time `json:"client_certificate_expires,omitzero"` // of the certificate shown to clients
+	// BackendLogins has each backend's last successful login at this node's MUPDATE server.
+	BackendLogins map[string]time.Time `json:"backend_logins,omitempty"`
+	// ReplicatingWithout is set by the leader: the unreachable coordinators without which all backends are seen to replicate.
+	ReplicatingWithout []string `json:"replicating_without,omitempty"`
 	// Findings are what the process itself has to say to an operator.
 	Findings []Finding `json:"findings,omitempty"`
 }

@@ -105,9 +105,6 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) {
 func (c *Console) announce(p *overviewPage, worst trouble) {
 	p.Headline = strings.TrimSpace(worst.Title + ". " + worst.Impact)
 	if worst.Urgency != admin.UrgencyNow {
-		if worst.Impact == "" {
-			p.Detail = "No user is known to be affected."
-		}
 		return
 	}
 	if !worst.Since.IsZero() {

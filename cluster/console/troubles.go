@@ -37,6 +37,7 @@ var kinds = map[string]struct{ one, many, impact string }{
 	"disk":        {"A disk needs attention (%s)", "%s disks need attention", ""},
 	"missing":     {"%s lacks some of its mailboxes", "%s backends lack mailboxes", "Mail for those mailboxes is deferred."},
 	"node":        {"Node %s needs attention", "%s nodes need attention", ""},
+	"replica":     {"The replication of %s needs attention", "The replication of %s backends needs attention", ""},
 	"sign-on":     {"The authentication server %s is unreachable", "%s authentication servers are unreachable", ""},
 	"spool":       {"A frontend cannot write to its spool %s", "%s spool directories are not writable", "It defers all mail."},
 	"stalled":     {"Node %s has stopped replicating", "%s nodes have stopped replicating", "New and moved mailboxes are unknown there."},
@@ -65,7 +66,7 @@ func findingTrouble(f admin.Finding, s admin.Status) trouble {
 	case s.ClusterID == "" && f.Kind == "node":
 		t.Title, t.Impact, t.Detail = s.Node+" is not a member of a cluster yet", "It serves no clients until it joins or creates one.", sentence(s.Problem)
 	case f.Kind == "quorum" && f.Urgency == admin.UrgencyNow:
-		t.Title, t.Impact = "The cluster has no leader", "No mailbox can be created, renamed or shared; existing users can still read and receive mail."
+		t.Title, t.Impact = "The cluster has no leader", "No mailbox can be created, renamed or shared. Reading and delivering mail need no leader, but can wait behind such a change."
 		if s.VotersUp < s.Quorum {
 			t.Title = "The cluster has lost its quorum"
 		}
@@ -81,6 +82,10 @@ func findingTrouble(f admin.Finding, s admin.Status) trouble {
 		t.Title = "Node " + f.Subject + " is out of service"
 	case f.Kind == "backup" && f.Subject == "":
 		t.Title = "No backups are scheduled"
+	case f.Kind == "replica" && f.Subject == "":
+		t.Title = "Replication needs a quorum"
+	case f.Kind == "agent":
+		t.Title = "Agents would protect backends from a failed coordinator"
 	case f.Kind == "configuration":
 		t.Title = "The running settings differ from the files"
 	case f.Kind == "open-files":

@@ -39,6 +39,9 @@ func (o *Operator) Findings(ctx context.Context) []admin.Finding {
 		f.records(o.node.State())
 	}
 	f.list = slices.Concat(f.list, outages, ofNodes(s.Nodes, outages))
+	if s.ClusterID != "" && s.Refused == "" {
+		f.list = siteOf(s, o.node.State()).withImpacts(f.list)
+	}
 	if f.list == nil {
 		f.list = []admin.Finding{}
 	}
@@ -152,7 +155,6 @@ func (f *finder) member(m admin.NodeStatus, s admin.Status) {
 	}
 	if m.Error != "" {
 		f.problem("node", m.ID, "on that host: systemctl status murderd; if it is permanently lost: murderctl node remove "+m.ID, "does not respond: %s", admin.BriefError(m.Error))
-		f.list[len(f.list)-1].Impact = impactOfLoss(m, s)
 		return
 	}
 	switch {
@@ -176,23 +178,6 @@ func (f *finder) member(m admin.NodeStatus, s admin.Status) {
 	if m.State == "draining" || m.Draining {
 		f.notice("node", m.ID, "murderctl node status "+m.ID, "is draining: it accepts no clients")
 	}
-}
-
-// impactOfLoss says what it means for users that a node is down.
-func impactOfLoss(m admin.NodeStatus, s admin.Status) string {
-	impact := "Mail is not affected."
-	switch {
-	case m.Role == "agent":
-		return "Folders on its backend cannot be changed."
-	case m.Role == "frontend" || m.Services["imap"] != "" || m.Services["lmtp"] != "":
-		impact = "Its clients and mail must use another frontend."
-	case s.VotersUp < s.Quorum:
-		return ""
-	}
-	if m.Suffrage == "voter" && s.VotersUp == s.Quorum {
-		impact += " One more failure stops folder changes."
-	}
-	return impact
 }
 
 // few reports the first rows of a kind, and how many there are of the others.

@@ -14,20 +14,24 @@ var usersNotice = []string{"backend", "missing", "spool", "transfer", "stalled"}
 // rank gives every finding an urgency, and sorts the most urgent first.
 func rank(list []admin.Finding) {
 	for i := range list {
-		switch f := &list[i]; {
-		case f.Urgency != "":
-		case f.Level != admin.LevelProblem:
-			f.Urgency = admin.UrgencyNote
-		case slices.Contains(usersNotice, f.Kind):
-			f.Urgency = admin.UrgencyNow
-		default:
-			f.Urgency = admin.UrgencyToday
-		}
+		list[i].Urgency = urgencyOf(list[i])
 	}
 	order := []string{admin.UrgencyNow, admin.UrgencyToday, admin.UrgencyNote}
 	slices.SortStableFunc(list, func(a, b admin.Finding) int {
 		return cmp.Compare(slices.Index(order, a.Urgency), slices.Index(order, b.Urgency))
 	})
+}
+
+func urgencyOf(f admin.Finding) string {
+	switch {
+	case f.Urgency != "":
+		return f.Urgency
+	case f.Level != admin.LevelProblem:
+		return admin.UrgencyNote
+	case slices.Contains(usersNotice, f.Kind):
+		return admin.UrgencyNow
+	}
+	return admin.UrgencyToday
 }
 
 // urgent marks the latest finding as one that users notice.

@@ -63,6 +63,8 @@ func describeLag(s failover.Status) string {
 		return "not measured yet"
 	case lag.ReplicaError != "":
 		return "unknown: " + lag.ReplicaError
+	case lag.Stopped != "":
+		return "stopped; " + lag.String()
 	case lag.Measured.IsZero():
 		return "unknown: " + lag.BackendError
 	case lag.BackendError != "":

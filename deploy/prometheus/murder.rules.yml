@@ -35,7 +35,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader, so mailboxes cannot be created, moved or shared through it"
           runbook: "murderctl node list"
-          description: "If only this node reports it, check its connection to port 7401 of the coordinators. If all do, start enough coordinators for a majority. Known mailboxes keep working. If the majority is permanently lost, see docs/recovery.md."
+          description: "If only this node reports it, check its connection to port 7401 of the coordinators. If all do, start enough coordinators for a majority. Known mailboxes need no leader, but replication through the coordinators stops until there is one. If the majority is permanently lost, see docs/recovery.md."
       - alert: MurderNodeSilent
         expr: count(murder_peer_silence_seconds > 10) by (peer) > 0
         for: 1m
@@ -43,7 +43,7 @@ groups:
         annotations:
           summary: "the leader cannot reach {{ $labels.peer }}"
           runbook: "murderctl cluster health"
-          description: "Start that node, or check that its port 7401 is reachable. If it is a voter, one more failure may stop all changes. If it will not return, remove it with murderctl node remove."
+          description: "Start that node, or check that its port 7401 is reachable. If it is a voter, one more failure may stop all changes. A hung coordinator can stall backends that have no agent, so restart it. If it will not return, remove it with murderctl node remove."
       - alert: MurderNoSpareVoter
         expr: murder_spare_voters < 1 and murder_voters > 1
         for: 1m
@@ -133,6 +133,14 @@ groups:
           summary: "the map could not be compared with {{ $labels.backend }} for over an hour, so differences are not repaired"
           runbook: "murderctl backend check {{ $labels.backend }}"
           description: "The command runs a round and shows its error. Check that the coordinators reach the backend's IMAP port and trust its certificate, and that move.authname is in its admins with the right password. See docs/reconciliation.md."
+      # The range bridges a change of leader. Without a leader, MurderNoLeader fires instead.
+      - alert: MurderReplicationStopped
+        expr: max by (backend) (max_over_time(murder_backend_replication_stopped[1m])) == 1
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.backend }} has stopped replicating, so its new mail may have no second copy"
+          runbook: "murderctl doctor"
+          description: "The command names the cause, such as a hung coordinator, a dead agent or a sync_client that is not running. Do not fail over: the replica lacks that mail. See docs/troubleshooting.md#replication-has-stopped."
       - alert: MurderReplicaBehind
         expr: max by (backend) (murder_backend_replica_lag_seconds) > 300
         labels: {severity: ticket}

@@ -142,6 +142,17 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 175m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 185m, exp_samples: [{labels: '{alertname="MurderReconcileFails"}', value: 1}]}
       - {expr: 'count by (backend) (ALERTS{alertstate="firing"})', eval_time: 290m, exp_samples: [{labels: '{backend="be1"}', value: 1}]}
+  - name: MurderReplicationStopped
+    interval: 15s
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_replication_stopped{instance="c1", backend="be1"}', values: 0x7 1x7 stale}
+      - {series: 'murder_backend_replication_stopped{instance="c2", backend="be1"}', values: _x16 0 1x3 0x20}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 1m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 2m, exp_samples: [{labels: '{alertname="MurderReplicationStopped"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 4m, exp_samples: [{labels: '{alertname="MurderReplicationStopped"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 7m, exp_samples: []}
   - name: MurderReplicaBehind
     interval: 1m
     input_series:

@@ -68,7 +68,7 @@ type Service struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachReturned)
 	s.watched, s.kept, s.schedules = make(map[mbox.Server]watched), make(map[mbox.Server]*kept), make(map[mbox.Server]*schedule)
-	h.Register(service.Service{Name: "checkup", Run: s.watch, Findings: s.findings, Calls: []service.Call{
+	h.Register(service.Service{Name: "checkup", Run: s.watch, Findings: s.findings, Describe: s.describeLogins, Calls: []service.Call{
 		service.Handle(callCheck, service.AnyMember, func(ctx context.Context, _ identity.Member, req CheckRequest) (CheckReport, error) {
 			return s.coordinate(ctx, req)
 		}),

@@ -40,6 +40,19 @@ func latest(logins []Login, match func(Login) bool) (last Login, found bool) {
 	return last, found
 }
 
+// describeLogins lets doctor tell which backends use an agent.
+func (s *Service) describeLogins(status *admin.NodeStatus) {
+	status.BackendLogins = map[string]time.Time{}
+	for _, l := range s.cfg.Logins() {
+		at := s.host.Now().Add(-l.Age)
+		for _, server := range l.Servers {
+			if l.Refusal == "" && at.After(status.BackendLogins[string(server)]) {
+				status.BackendLogins[string(server)] = at
+			}
+		}
+	}
+}
+
 // judgeLogins reports a backend's last MUPDATE login. Nothing makes Cyrus log in without also changing the map, so this
 // relies on its own attempts.
 func judgeLogins(server mbox.Server, addresses []netip.Addr, logins []Login) backendcheck.Result {

@@ -61,7 +61,7 @@ type Service struct {
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachFenced)
-	h.Register(service.Service{Name: "failover", Lead: s.lead, Findings: s.findings, Metrics: collector{s}, Calls: []service.Call{
+	h.Register(service.Service{Name: "failover", Lead: s.lead, Findings: s.findings, Describe: s.describe, Metrics: collector{s}, Calls: []service.Call{
 		service.Handle(callStatus, service.AnyMember, func(context.Context, identity.Member, service.None) ([]Status, error) {
 			return s.statuses(), nil
 		}),

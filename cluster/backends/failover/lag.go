@@ -11,7 +11,6 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/marker"
-	"murder/cluster/backends/relay"
 	"murder/cluster/lead"
 	"murder/internal/mbox"
 )
@@ -52,6 +51,11 @@ type Lag struct {
 	ReplicaError string `json:"replica_error,omitempty"`
 	RelayError   string `json:"relay_error,omitempty"`
 
+	// Stopped says why nothing is replicated although both servers respond.
+	Stopped string `json:"stopped,omitempty"`
+
+	remedy    string // for Stopped
+	agentless bool   // Cyrus connects to the relays itself
 	reachedBy string // see watchUnmeasured
 }
 
@@ -97,6 +101,8 @@ type watcher struct {
 	marked time.Time    // the point of the last markers, whatever the comparison says; at first, when the watcher began
 	found  comparison
 	lag    Lag // only its errors and its route
+
+	progress progress
 }
 
 func (s *Service) lead(ctx context.Context, _ *lead.Term) {
@@ -120,10 +126,12 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 				ctx, stop := context.WithCancel(ctx)
 				w := &watcher{Service: s, backend: b.ReplicaOf, replica: b.Name, stop: stop, urgent: m.urgent,
 					point: marker.Last(v, b.ReplicaOf, b.Name), marked: s.host.Now()}
+				w.progress = newProgress(w.point, w.marked)
 				m.watchers[b.ReplicaOf] = w
 				wg.Go(func() { w.sendMarkers(ctx) })
 				wg.Go(func() { w.compare(ctx) })
 				wg.Go(func() { w.watchUnmeasured(ctx) })
+				wg.Go(func() { w.watchProgress(ctx) })
 			}
 		}
 		m.mu.Unlock()
@@ -185,6 +193,7 @@ func (m *monitor) lagOf(backend mbox.Server) *Lag {
 	if l.Measured.After(since) {
 		l.Seconds = int((l.Measured.Sub(since) + time.Second - 1) / time.Second)
 	}
+	w.judgeProgress(&l)
 	return &l
 }
 
@@ -211,17 +220,11 @@ func (w *watcher) storeSoon() {
 func (w *watcher) sendMarkers(ctx context.Context) {
 	pair := &marker.Pair{Host: w.host, Admin: w.admin, Backend: w.backend, Replica: w.replica}
 	defer pair.Close()
-	var explained time.Time
 	pair.Waiting = func() {
 		if w.paused() {
 			w.storeSoon()
 		}
-		if w.responded(nil); w.stalled() && time.Since(explained) > roundEvery {
-			refusal := relay.Observe(ctx, w.host, w.backend, func(o relay.Observation) bool { return o.Refusal != "" }).Refusal
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.lag.RelayError, explained = refusal, time.Now()
-		}
+		w.responded(nil)
 	}
 	for pause := time.Duration(0); sleep(ctx, pause); pause = roundEvery {
 		if w.paused() {
@@ -311,7 +314,8 @@ func (w *watcher) arrived(p marker.Point, route string) {
 		return
 	}
 	before := w.point
-	if w.marked, w.lag.RelayError = p.Time, ""; route != "" {
+	w.marked, w.progress.awaited = p.Time, p.Seen
+	if route != "" {
 		w.lag.Route, w.point.Relayed = route, route == marker.RouteRelay
 	}
 	if w.found.verified || !before.Time.IsZero() && !before.Diverged {

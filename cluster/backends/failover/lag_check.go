@@ -39,7 +39,7 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 	pair := marker.Pair{Host: s.host, Admin: s.admin, Backend: backend, Replica: replica}
 	defer pair.Close()
 	point, err := pair.SyncWithin(ctx, checkLimit)
-	seen := relay.Observe(ctx, s.host, backend, func(o relay.Observation) bool { return o.Refusal != "" })
+	seen := s.observe(ctx, backend)
 	switch {
 	case errors.Is(err, marker.ErrBehind) && seen.Refusal != "":
 		if err := s.cfg.Relay.TryLogin(ctx, replica); err != nil {
@@ -47,7 +47,9 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 		}
 		return []backendcheck.Result{result("replication", backendcheck.Problem, fmt.Sprintf("%s does not replicate: %s", backend, seen.Refusal))}
 	case errors.Is(err, marker.ErrBehind):
-		return []backendcheck.Result{result("replication", backendcheck.Problem, fmt.Sprintf("after %v, %v", checkLimit, err))}
+		late := result("replication", backendcheck.Problem, fmt.Sprintf("after %v, %s has not received the latest changes of %s", checkLimit, replica, backend))
+		e := evidence{seen: seen, agentDown: s.agentDown(ctx, seen.Agent), direct: bypassesRelays(marker.Last(v, backend, replica))}
+		return []backendcheck.Result{explainLate(late, e)}
 	case err != nil:
 		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Problem, Detail: "not tested: " + err.Error()}}
 	}
@@ -70,6 +72,30 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 		back = result(back.Check, backendcheck.Problem, fmt.Sprintf("no sync_client of %s has logged in to a relay lately, so it would not replicate after a switchover", replica))
 	}
 	return []backendcheck.Result{forth, back, s.checkCopy(ctx, backend, replica)}
+}
+
+// explainLate adds the cause to a result about late markers. It keeps the pair's lines as the fix only where they may be missing.
+func explainLate(r backendcheck.Result, e evidence) backendcheck.Result {
+	logFixes := []backendcheck.Fix{
+		{File: backendcheck.ImapdConf, Lines: []string{defaultChannel},
+			Note: `if sync_log_channels is set, add "" to its channels on both servers, and restart Cyrus`},
+		{File: backendcheck.ImapdConf, Lines: []string{"sync_log: yes"}, Note: "if it is missing; also check that sync_client -R -L runs"},
+	}
+	c := e.likelyCause()
+	why, next := e.explain(c)
+
+	switch {
+	case e.seen.Busy:
+		why, r.Fixes = "other changes are arriving, as during a backlog; repeat this check later, and if the lag keeps growing, check that sync_client -R -L runs", nil
+	case c == causeNothingSent:
+		r.Fixes = logFixes
+	case c == causeDirect:
+		r.Fixes = append(logFixes, r.Fixes...)
+	case c == causeAgent, c == causeCoordinator:
+		why, r.Fixes = why+"; "+next, nil
+	}
+	r.Detail += ": " + why
+	return r
 }
 
 // cannotReceive reports a failed login at a server's sync_server. The sync_ lines of imapd.conf have no part in that.

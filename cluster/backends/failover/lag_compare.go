@@ -202,6 +202,7 @@ func (c *comparer) round(ctx context.Context) {
 		c.cursor, c.due = "", time.Time{}
 	}
 	v = c.host.State()
+	advanced := false
 	for _, name := range names {
 		old, known := c.diffs[name]
 		switch e, mapped := v.Get(name); {
@@ -209,12 +210,14 @@ func (c *comparer) round(ctx context.Context) {
 		case mapped && e.State != mbox.Active: // Cyrus omits a mailbox that is being moved
 			delete(c.diffs, name)
 		case backendErr == nil:
+			advanced = advanced || known && atReplica[name] != old.replica
 			c.diffs.observe(name, atBackend[name], atReplica[name], now, marked)
 		case known && !old.ahead && atReplica[name].reached(old.latest):
 			delete(c.diffs, name)
 		}
 	}
 	if backendErr == nil && replicaErr == nil {
+		c.recordRound(advanced, now)
 		c.queue = c.queue[queued:]
 		if c.cursor = next; sweeping && next == "" && c.queueUnmapped(ctx) == nil {
 			if c.due = now.Add(sweepEvery); c.swept.IsZero() {
@@ -228,6 +231,16 @@ func (c *comparer) round(ctx context.Context) {
 		stray = c.strayCopies(ctx, v, c.diffs.lacking(before))
 	}
 	c.publish(v, c.diffs.reused(before, stray...))
+}
+
+// recordRound notes a round that has read both servers, and whether a mailbox that differed has changed on the replica.
+func (c *comparer) recordRound(advanced bool, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.progress.compared = now
+	if advanced {
+		c.progress.active = now
+	}
 }
 
 // strayCopies returns the names, deleted or without an inbox, under which the replica has some of the backend's mailboxes. A backend

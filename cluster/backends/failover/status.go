@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -157,6 +158,7 @@ func (s *Service) findings() (list []admin.Finding) {
 		return nil
 	}
 	v := s.host.State()
+	var agentless []string
 	for _, st := range s.statuses() {
 		word := admin.ShellWord(st.Backend)
 		add := func(level, kind, next, format string, args ...any) {
@@ -194,7 +196,16 @@ func (s *Service) findings() (list []admin.Finding) {
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --discard", "it has returned, and has only stale copies")
 		case st.Lag != nil:
 			list = append(list, replicaFindings(st)...)
+			if st.Lag.agentless {
+				agentless = append(agentless, st.Backend)
+			}
 		}
+	}
+
+	if len(agentless) > 0 && len(coordinatorIDs(v)) > 1 {
+		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "agent",
+			Detail: "the replication of " + admin.Few(agentless) + " uses no agent, so one hung coordinator can stop it",
+			Next:   "run an agent on both servers of each pair, and point sync_host at it: see docs/backends.md#agents"})
 	}
 	return list
 }
@@ -227,13 +238,16 @@ func replicaFindings(st Status) (list []admin.Finding) {
 	switch {
 	case lag.ReplicaError != "":
 		add(admin.LevelProblem, "murderctl backend check "+replica, fmt.Sprintf("its replica %s cannot be read: %s", st.Replica, lag.ReplicaError))
+		list[0].Impact = fmt.Sprintf("%s cannot fail over, and its new mail may have no second copy.", st.Backend)
 	case lag.BackendError != "" && lag.reachedBy != "":
 		add(admin.LevelProblem, "murderctl backend check "+backend,
 			fmt.Sprintf("%s still reaches it, but the leader cannot measure its replication: %s", lag.reachedBy, lag.BackendError))
 	case lag.BackendError != "":
 		add(admin.LevelNotice, "if it cannot be repaired: murderctl backend fail-over "+backend, fmt.Sprintf("it does not respond; its replica %s was %s", st.Replica, lag))
-	case lag.RelayError != "":
-		add(admin.LevelProblem, "murderctl backend check "+backend, "it does not replicate: "+lag.RelayError)
+	case lag.Stopped != "":
+		add(admin.LevelProblem, unlessAhead(strings.TrimPrefix(lag.remedy+"; then murderctl backend check "+backend, "; then ")),
+			fmt.Sprintf("its replication to %s has stopped: %s", st.Replica, lag.Stopped))
+		list[0].Urgency, list[0].Impact = admin.UrgencyNow, fmt.Sprintf("New mail on %s may have no second copy.", st.Backend)
 	case lag.Diverged.Count > 0:
 		add(admin.LevelProblem, unlessAhead("copy them there with sync_client -L -A, and sync_client -L -m NAME for shared mailboxes"),
 			fmt.Sprintf("its replica %s is behind in %s, although the sync log has been processed: %s", st.Replica, admin.Count(lag.Diverged.Count, "mailbox"), lag.Diverged.First))
@@ -269,13 +283,14 @@ var (
 	descSeconds  = gauge("murder_backend_replica_lag_seconds", "Upper bound of the time by which a backend's replica is behind, measured with markers.")
 	descMessages = gauge("murder_backend_replica_lag_messages", "Messages that a backend's replica is known to lack.")
 	descUp       = gauge("murder_backend_replica_up", "1 if a backend's replica could be read in the last comparison, else 0.")
+	descStopped  = gauge("murder_backend_replication_stopped", "1 if a backend's replication makes no progress although both servers respond, else 0.")
 	descFenced   = gauge("murder_backend_fenced", "1 from a backend's failover until a return has reached it, else 0.")
 )
 
 type collector struct{ *Service }
 
 func (collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descSeconds, descMessages, descUp, descFenced} {
+	for _, d := range []*prometheus.Desc{descSeconds, descMessages, descUp, descStopped, descFenced} {
 		ch <- d
 	}
 }
@@ -291,6 +306,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		if set(descFenced, one[st.State == StateFenced || st.Job != nil && st.Job.Step == stepWaiting && !st.Job.Finished]); st.Lag != nil {
 			set(descUp, one[st.Lag.ReplicaError == ""])
+			set(descStopped, one[st.Lag.Stopped != ""])
 		}
 		if st.Lag != nil && !st.Lag.Measured.IsZero() {
 			set(descSeconds, st.Lag.Seconds)

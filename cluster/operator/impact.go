@@ -1,0 +1,125 @@
+package operator
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/fsm"
+)
+
+// site is what decides how the loss of a node affects mail.
+type site struct {
+	admin.Status
+	backends   []string // that hold mailboxes
+	replicated []string // backends that have a replica
+}
+
+func siteOf(status admin.Status, v *fsm.View) site {
+	s := site{Status: status}
+	for c := range v.Servers {
+		if !v.Standby(c.Server) {
+			s.backends = append(s.backends, string(c.Server))
+		}
+	}
+	for b := range v.RegisteredBackends {
+		if b.ReplicaOf != "" {
+			s.replicated = append(s.replicated, string(b.ReplicaOf))
+		}
+	}
+	return s
+}
+
+// withImpacts completes the findings with what lost nodes and a lost quorum mean for mail.
+func (s site) withImpacts(list []admin.Finding) []admin.Finding {
+	troubled := slices.ContainsFunc(list, affectsMail) ||
+		slices.ContainsFunc(s.Nodes, func(m admin.NodeStatus) bool { return m.Error != "" && (m.Role == "agent" || servesMail(m)) })
+
+	var lost []string
+	for i, f := range list {
+		m, _ := s.Member(f.Subject)
+		if f.Kind != "node" || m.Error == "" || m.Refused != "" {
+			continue
+		}
+		list[i].Impact = s.impactOfLoss(m, troubled)
+		if m.Role == "coordinator" {
+			lost = append(lost, m.ID)
+		}
+	}
+
+	if s.VotersUp < s.Quorum && s.Leader == "" && slices.ContainsFunc(s.Nodes, s.relays) {
+		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replica", Urgency: admin.UrgencyNow,
+			Detail: "replication through the coordinators has stopped, unless a majority of them works out of this node's reach: there is no quorum",
+			Impact: "New mail on " + admin.Few(s.replicated) + " is not replicated.", Next: "restore the quorum; replication then resumes automatically"})
+	}
+	if exposed := s.withoutAgent(); len(lost) > 0 && len(exposed) > 0 && s.VotersUp >= s.Quorum {
+		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "agent",
+			Detail: "no agent is known for " + admin.Few(exposed) + ": folder changes there can stall or fail while mupdate_server leads to " + admin.Few(lost),
+			Next:   "for a long outage, take its address out of mupdate_server; an agent on each backend prevents this: see docs/backends.md#agents"})
+	}
+	return list
+}
+
+func affectsMail(f admin.Finding) bool {
+	return urgencyOf(f) == admin.UrgencyNow || f.Level == admin.LevelProblem && (f.Kind == "replica" || f.Kind == "fence")
+}
+
+func servesMail(m admin.NodeStatus) bool {
+	return m.Role == "frontend" || m.Services["imap"] != "" || m.Services["lmtp"] != ""
+}
+
+func (s site) relays(m admin.NodeStatus) bool {
+	return len(s.replicated) > 0 && m.Role == "coordinator" && m.Services["csync"] != ""
+}
+
+// impactOfLoss says what it means for users that a node is down. troubled is whether anything else affects mail.
+//
+// A delivery does not use MUPDATE, but needs the locks that Cyrus holds while it waits for a coordinator: the user's during a folder
+// change, and that of mailboxes.db during a change of annotations (mboxlist.c, mboxlist_createmailbox and mboxlist_update).
+func (s site) impactOfLoss(m admin.NodeStatus, troubled bool) string {
+	if m.Role == "agent" {
+		return "Folders on its backend cannot be changed, deliveries can wait behind such a change, and any replication through it stops."
+	}
+
+	var parts []string
+	if servesMail(m) {
+		parts = append(parts, "Its clients and mail must use another frontend.")
+	}
+	refuses := strings.Contains(m.Error, "connection refused") // so Cyrus does not wait for it
+	if exposed := s.withoutAgent(); m.Role == "coordinator" && !refuses && len(exposed) > 0 {
+		parts = append(parts, "Folder changes on "+admin.Few(exposed)+" can stall, and hold up logins and deliveries.")
+	}
+	if s.VotersUp < s.Quorum {
+		return strings.Join(parts, " ")
+	}
+
+	leader, _ := s.Member(s.Leader)
+	if s.relays(m) && !slices.Contains(leader.ReplicatingWithout, m.ID) {
+		parts = append(parts, "Replication is not confirmed to work without it.")
+	}
+	if len(parts) == 0 && !troubled {
+		parts = append(parts, "Mail is not affected.")
+	}
+	if m.Suffrage == "voter" && s.VotersUp == s.Quorum {
+		parts = append(parts, "One more failure stops folder changes.")
+	}
+	return strings.Join(parts, " ")
+}
+
+// withoutAgent returns the backends that may connect to coordinators for MUPDATE: their last known login was at one, or none is known.
+func (s site) withoutAgent() (list []string) {
+	for _, backend := range s.backends {
+		var last time.Time
+		direct := true
+		for _, m := range s.Nodes {
+			if at := m.BackendLogins[backend]; at.After(last) {
+				last, direct = at, m.Role == "coordinator"
+			}
+		}
+		if direct {
+			list = append(list, backend)
+		}
+	}
+	return list
+}

@@ -1,0 +1,49 @@
+package operator
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"murder/cluster/admin"
+)
+
+// c1 hangs. Unless a case changes that, be1 uses an agent, and is seen to replicate.
+func TestImpactOfALostCoordinator(t *testing.T) {
+	t.Parallel()
+	const c1, c2, c3, agent = 0, 1, 2, 3
+	login := func(at int64) map[string]time.Time { return map[string]time.Time{"be1": time.Unix(at, 0)} }
+	for name, c := range map[string]struct {
+		change     func(*site)
+		unaffected bool
+		want       string
+	}{
+		"all is known":              {func(*site) {}, true, "One more failure"},
+		"no replicas":               {func(s *site) { s.replicated, s.Nodes[c2].ReplicatingWithout = nil, nil }, true, ""},
+		"no markers since":          {func(s *site) { s.Nodes[c2].ReplicatingWithout = nil }, false, "Replication is not confirmed"},
+		"no login is known":         {func(s *site) { s.Nodes[agent].BackendLogins = nil }, false, "Folder changes on be1 can stall"},
+		"the agent is bypassed":     {func(s *site) { s.Nodes[c3].BackendLogins = login(3) }, false, "no agent is known for be1"},
+		"the agent is new":          {func(s *site) { s.Nodes[c3].BackendLogins = login(1) }, true, ""},
+		"the agent is down":         {func(s *site) { s.Nodes[agent].Error = "timeout" }, false, "replication through it stops"},
+		"only the process has died": {func(s *site) { s.Nodes[c1].Error, s.Nodes[agent].BackendLogins = "connect: connection refused", nil }, true, "no agent is known"},
+		"a map has stalled":         {func(s *site) { s.Nodes[c3].StalledSeconds = 60 }, false, ""},
+		"an election":               {func(s *site) { s.Leader = "" }, false, "Replication is not confirmed"},
+		"no quorum":                 {func(s *site) { s.Leader, s.VotersUp, s.Nodes[c3].Error = "", 1, "timeout" }, false, "coordinators has stopped"},
+	} {
+		s := site{backends: []string{"be1"}, replicated: []string{"be1"}, Status: admin.Status{ClusterID: "c", Leader: "c2", Voters: 3, VotersUp: 2, Quorum: 2}}
+		for _, id := range []string{"c1", "c2", "c3"} {
+			s.Nodes = append(s.Nodes, admin.NodeStatus{ID: id, Role: "coordinator", Suffrage: "voter", Synced: true, Services: map[string]string{"csync": ":2005"}})
+		}
+		s.Nodes = append(s.Nodes, admin.NodeStatus{ID: "a1", Role: "agent", Synced: true, BackendLogins: login(2)})
+		s.Nodes[c1].Error, s.Nodes[c2].ReplicatingWithout = "timeout", []string{"c1"}
+		c.change(&s)
+
+		var f finder
+		f.cluster(s.Status)
+		got := fmt.Sprint(s.withImpacts(f.list))
+		if strings.Contains(got, "Mail is not affected") != c.unaffected || !strings.Contains(got, c.want) || strings.Contains(got, "has stopped") != (s.VotersUp < s.Quorum) {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
