@@ -241,7 +241,8 @@ func (w *watcher) sendMarkers(ctx context.Context) {
 }
 
 // watchUnmeasured lets the lag grow while the leader cannot write markers on a backend that is running: it still takes mail.
-// A contact counts only after maxUnobserved. The queries before that make each node probe, so none reports a dead backend as reached.
+// A contact is reported after stoppedAfter, and counts after maxUnobserved. The queries before that make each node probe,
+// so none reports a dead backend as reached.
 func (w *watcher) watchUnmeasured(ctx context.Context) {
 	for sleep(ctx, roundEvery) {
 		w.mu.Lock()
@@ -253,10 +254,15 @@ func (w *watcher) watchUnmeasured(ctx context.Context) {
 		}
 		i := slices.IndexFunc(contacts, func(c backends.Contact) bool { return c.Reached })
 		w.mu.Lock()
-		if now := w.host.Now(); i < 0 {
+		now := w.host.Now()
+		unobserved := now.Sub(w.point.Seen)
+		if i < 0 {
 			w.lag.reachedBy = ""
-		} else if now.Sub(w.point.Seen) > maxUnobserved {
-			w.point.Seen, w.lag.reachedBy = now, contacts[i].Node
+		} else if unobserved > stoppedAfter {
+			w.lag.reachedBy = contacts[i].Node
+		}
+		if i >= 0 && unobserved > maxUnobserved {
+			w.point.Seen = now
 			w.storeSoon()
 		}
 		w.mu.Unlock()
