@@ -107,14 +107,14 @@ func (s site) impactOfLoss(m admin.NodeStatus, troubled bool) string {
 	return strings.Join(parts, " ")
 }
 
-// withoutAgent returns the backends that may connect to coordinators for MUPDATE: their last known login was at one, or none is known.
+// withoutAgent returns the backends that may connect to coordinators for MUPDATE: all whose last known login was not at an agent.
 func (s site) withoutAgent() (list []string) {
 	for _, backend := range s.backends {
 		var last time.Time
 		direct := true
 		for _, m := range s.Nodes {
 			if at := m.BackendLogins[backend]; at.After(last) {
-				last, direct = at, m.Role == "coordinator"
+				last, direct = at, m.Role != "agent"
 			}
 		}
 		if direct {

@@ -38,10 +38,12 @@ func TestStoppedReplicationIsReported(t *testing.T) {
 			return pairCheck(err == nil && strings.Contains(string(out), "be1.rig.test uses no agent"), string(out))
 		})
 	})
-	t.Run("an unused coordinator hangs", func(t *testing.T) {
+	t.Run("an unused coordinator hangs, and is killed", func(t *testing.T) {
 		noError(t, s.Pause("c3"))
+		s.wantDoctor(t, "hold up logins and deliveries. One more failure", "no agent is known for be1.rig.test")
+		noError(t, s.Kill("c3"))
 		s.wantDoctor(t, "Mail is not affected")
-		noError(t, s.Resume("c3"))
+		noError(t, s.Restart(t.Context(), "c3"))
 		s.AwaitEqual(t)
 	})
 	t.Run("the coordinator in use hangs", func(t *testing.T) {

@@ -55,6 +55,7 @@ type Lag struct {
 	Stopped string `json:"stopped,omitempty"`
 
 	remedy    string // for Stopped
+	stuck     bool   // Stopped is about a change that the replica refuses
 	agentless bool   // Cyrus connects to the relays itself
 	reachedBy string // see watchUnmeasured
 }

@@ -105,7 +105,7 @@ func (w *watcher) judgeProgress(l *Lag) {
 	if c == notStopped || w.paused() || l.BackendError != "" || l.ReplicaError != "" {
 		return
 	}
-	l.RelayError = e.seen.Refusal
+	l.RelayError, l.stuck = e.seen.Refusal, e.seen.Stuck
 	l.Stopped, l.remedy = e.explain(c)
 }
 

@@ -24,7 +24,7 @@ func TestWhetherReplicationHasStopped(t *testing.T) {
 		"a backlog":                     {evidence{late: time.Hour, idle: busyWindow, seen: seen{Sessions: 1, Busy: true}}, ""},
 		"a refusal in an election":      {evidence{late: stalledAfter, idle: stalledAfter, seen: seen{Refusal: "no leader"}}, ""},
 		"a wrong password":              {evidence{late: long / 2, idle: long / 2, seen: seen{Refusal: "check sync_password"}}, "sync_password"},
-		"a refused mailbox is retried":  {evidence{late: long, seen: seen{Busy: true, Refusal: "user.kim"}}, "user.kim"},
+		"a refused mailbox is retried":  {evidence{late: long, seen: seen{Stuck: true, Refusal: "user.kim"}}, "user.kim"},
 		"a hung coordinator":            {evidence{late: long, idle: long, seen: seen{Unreachable: c1, Relay: "c2"}}, "coordinator c1"},
 		"an agent avoids that":          {evidence{late: long, idle: long, seen: seen{Unreachable: c1, Agent: "a1"}}, "sync_client is not running"},
 		"a hung agent":                  {evidence{late: long, idle: long, seen: seen{Sessions: 1, Agent: "a1"}, agentDown: true}, "agent a1 does not respond"},

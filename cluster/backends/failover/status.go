@@ -244,6 +244,7 @@ func replicaFindings(st Status) (list []admin.Finding) {
 			fmt.Sprintf("%s still reaches it, but the leader cannot measure its replication: %s", lag.reachedBy, lag.BackendError))
 	case lag.BackendError != "":
 		add(admin.LevelNotice, "if it cannot be repaired: murderctl backend fail-over "+backend, fmt.Sprintf("it does not respond; its replica %s was %s", st.Replica, lag))
+	case lag.stuck: // the relay reports it, with the repair
 	case lag.Stopped != "":
 		add(admin.LevelProblem, unlessAhead(strings.TrimPrefix(lag.remedy+"; then murderctl backend check "+backend, "; then ")),
 			fmt.Sprintf("its replication to %s has stopped: %s", st.Replica, lag.Stopped))
