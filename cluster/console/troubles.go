@@ -84,6 +84,8 @@ func findingTrouble(f admin.Finding, s admin.Status) trouble {
 		t.Title = "No backups are scheduled"
 	case f.Kind == "replica" && f.Subject == "":
 		t.Title = "Replication needs a quorum"
+	case f.Kind == "replication-refused":
+		t.Title = "The replica of " + f.Subject + " refuses a change"
 	case f.Kind == "agent":
 		t.Title = "Agents would protect backends from a failed coordinator"
 	case f.Kind == "configuration":

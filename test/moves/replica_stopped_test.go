@@ -43,7 +43,7 @@ func TestStoppedReplicationIsReported(t *testing.T) {
 		s.wantDoctor(t, "hold up logins and deliveries. One more failure", "no agent is known for be1.rig.test")
 		noError(t, s.Kill("c3"))
 		s.wantDoctor(t, "Mail is not affected")
-		noError(t, s.Restart(t.Context(), "c3"))
+		noError(t, s.Start("c3"))
 		s.AwaitEqual(t)
 	})
 	t.Run("the coordinator in use hangs", func(t *testing.T) {

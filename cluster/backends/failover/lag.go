@@ -23,6 +23,8 @@ const (
 	storeEvery = 10 * time.Second
 	// stalledAfter is how long a marker may take before the mailboxes are compared to find out what is missing.
 	stalledAfter = 5 * time.Second
+	// unmeasuredAfter is when it is a problem that only other nodes reach a backend.
+	unmeasuredAfter = 20 * time.Second
 )
 
 // Lag is how far a replica is behind.
@@ -242,7 +244,7 @@ func (w *watcher) sendMarkers(ctx context.Context) {
 }
 
 // watchUnmeasured lets the lag grow while the leader cannot write markers on a backend that is running: it still takes mail.
-// A contact is reported after stoppedAfter, and counts after maxUnobserved. The queries before that make each node probe,
+// A contact is reported after unmeasuredAfter, and counts after maxUnobserved. The queries before that make each node probe,
 // so none reports a dead backend as reached.
 func (w *watcher) watchUnmeasured(ctx context.Context) {
 	for sleep(ctx, roundEvery) {
@@ -259,7 +261,7 @@ func (w *watcher) watchUnmeasured(ctx context.Context) {
 		unobserved := now.Sub(w.point.Seen)
 		if i < 0 {
 			w.lag.reachedBy = ""
-		} else if unobserved > stoppedAfter {
+		} else if unobserved > unmeasuredAfter {
 			w.lag.reachedBy = contacts[i].Node
 		}
 		if i >= 0 && unobserved > maxUnobserved {

@@ -41,6 +41,8 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 	point, err := pair.SyncWithin(ctx, checkLimit)
 	seen := s.observe(ctx, backend)
 	switch {
+	case errors.Is(err, marker.ErrBehind) && seen.Stuck:
+		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Problem, Detail: seen.Refusal + "; murderctl doctor shows the repair"}}
 	case errors.Is(err, marker.ErrBehind) && seen.Refusal != "":
 		if err := s.cfg.Relay.TryLogin(ctx, replica); err != nil {
 			return []backendcheck.Result{s.cannotReceive("replication", replica, fmt.Errorf("%s does not replicate: %w", backend, err))}

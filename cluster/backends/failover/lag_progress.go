@@ -32,7 +32,7 @@ func newProgress(stored marker.Point, now time.Time) progress {
 	if stored.Time.IsZero() || stored.Diverged {
 		return progress{awaited: now}
 	}
-	return progress{awaited: now.Add(-min(stored.Seen.Sub(stored.Time), stoppedAfter*3/4))}
+	return progress{awaited: now.Add(-min(stored.Seen.Sub(stored.Time), stoppedAfter-stalledAfter))}
 }
 
 func (p *progress) record(seen relay.Observation, agentDown bool, now time.Time) {

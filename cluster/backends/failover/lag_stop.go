@@ -10,7 +10,7 @@ import (
 
 // stoppedAfter is how long replication may show no progress. It outlasts an election, a switchover and a change of relay, and
 // leaves a new leader time to report within 30 seconds.
-const stoppedAfter = 20 * time.Second
+const stoppedAfter = 15 * time.Second
 
 // defaultChannel keeps the log that sync_client reads when a site has a channel for its search index.
 // Cyrus: sync_log.c, sync_log_init, logs only to the listed channels, and "" names the default one (3.2 to 3.12).
@@ -40,7 +40,7 @@ const (
 
 // stopped decides whether replication has stopped, and why. Late markers alone do not show that: they also wait behind a backlog.
 func (e evidence) stopped() cause {
-	if e.idle >= stoppedAfter || e.seen.Refusal != "" && e.late > stalledAfter {
+	if e.idle >= stoppedAfter && !e.seen.Busy || e.seen.Refusal != "" && e.late > stalledAfter {
 		return e.likelyCause()
 	}
 	return notStopped

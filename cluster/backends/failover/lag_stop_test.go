@@ -45,10 +45,10 @@ func TestWhenAStopIsReported(t *testing.T) {
 		stored          marker.Point
 		busyUntil, want int // seconds after the election
 	}{
-		"an unknown lag":                 {want: 20},
-		"after an hour without a quorum": {stored: marker.Point{Time: at(-3600), Seen: at(-3600)}, want: 20},
+		"an unknown lag":                 {want: 15},
+		"after an hour without a quorum": {stored: marker.Point{Time: at(-3600), Seen: at(-3600)}, want: 15},
 		"stopped under the last leader":  {stored: marker.Point{Time: at(-3600), Seen: at(-2)}, want: 5},
-		"a backlog stops at 100 seconds": {stored: marker.Point{Time: at(-3600), Seen: at(-2)}, busyUntil: 110, want: 120},
+		"a backlog stops at 100 seconds": {stored: marker.Point{Time: at(-3600), Seen: at(-2)}, busyUntil: 110, want: 115},
 	} {
 		p := newProgress(c.stored, at(0))
 		for second := 0; second <= c.want; second++ {
