@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"murder/cluster/backends/failover"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -103,4 +104,24 @@ func TestFailoverJournalBecomesNotes(t *testing.T) {
 	if got := s.as(t, s.be2, "cyrus", "SYNCGET MAILBOXES (user.kim)"); !strings.Contains(got, "LAST_UID 200001 ") || !strings.Contains(got, "42 100001/") {
 		t.Errorf("%sthe repeated attempt has ignored the journal: %s", safety.If(true), got)
 	}
+}
+
+// A return makes Cyrus connect to MUPDATE for each user, so it does not start by itself while that could block the others.
+func TestAutomaticReturnWaitsForAHungCoordinator(t *testing.T) {
+	t.Parallel()
+	s := startAutoSite(t, harness.Options{Coordinators: 3, Frontends: 1}, cyrus.Options{Users: []string{"kim"}})
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	s.awaitReplicated(t)
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
+	s.be1.Kill()
+	noError(t, s.Pause("c3"))
+	s.awaitDelivery(t, "kim", "after")
+
+	s.status(t, s.be1, "the return begins", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	noError(t, s.be1.Start())
+	s.awaitDoctor(t, "skips this wait")
+
+	noError(t, s.Resume("c3"))
+	s.status(t, s.be2, "be1 is the replica", func(st failover.Status) bool { return st.Replica == s.be1.Server })
+	s.awaitReplicated(t)
 }

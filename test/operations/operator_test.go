@@ -311,7 +311,7 @@ func (s *site) abort(p *person) {
 }
 
 func (s *site) failOver(n *server) {
-	if s.keepsWaiting(n) && s.config.is("replication", "direct") { // --is-off must be true
+	if n.hung || s.keepsWaiting(n) && s.config.is("replication", "direct") { // --is-off must be true
 		s.kill(n)
 	}
 	s.operate("backend", "fail-over", n.Server, "--is-off")
