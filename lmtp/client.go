@@ -31,6 +31,9 @@ type client struct {
 
 	progress *progress // of its pool
 	taken    time.Time // when it was last handed out
+
+	turn     time.Duration // 0 without rotation
+	turnEnds time.Time
 }
 
 // Read is what in reads from.
@@ -191,6 +194,11 @@ func dial(ctx context.Context, cfg *Config, server mbox.Server, p *progress) (*c
 	if err != nil {
 		conn.Close()
 		return nil, err
+	}
+
+	if cfg.Rotate != nil && cfg.Rotate(server) {
+		c.turn = max(minTurn, loginsPerTurn*time.Since(c.born))
+		c.startTurn()
 	}
 	return c, nil
 }

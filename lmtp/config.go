@@ -64,7 +64,7 @@ type Limits struct {
 	// BackendSilence ends that wait if no connection to the backend has received anything for so long, and for twice as
 	// long as its last transaction took [2.5s]. Waiters occupy connections that the MTA needs for other backends.
 	BackendSilence time.Duration
-	BackendIdle    time.Duration // an unused connection is closed [30s]; must stay below Cyrus's 360 s
+	BackendIdle    time.Duration // an unused connection is closed [33s]; above Cyrus's 30 s (rotation.go), and below its 360 s
 	BackendAge     time.Duration // a connection is not used again [10m]
 	// BackendUses is how many transactions one connection serves [1000]. A new one, with a process, LHLO and AUTH, costs
 	// as much as four deliveries: after 100 that would show. What a process may take up BackendAge bounds.
@@ -107,6 +107,8 @@ type Config struct {
 	// process there for as long as the client takes to send its message. Without it the map alone
 	// answers RCPT.
 	CheckAtBackend bool
+	// Rotate reports whether the connections to a backend take turns (rotation.go); nil for none.
+	Rotate func(mbox.Server) bool
 	// MaxMessage is the largest message in octets. 0 means no limit of our own. Each recipient is held to
 	// his backend's limit, too.
 	MaxMessage int64
@@ -166,7 +168,7 @@ func (l *Limits) fill() {
 	or(&l.BackendWaiters, 200)
 	or(&l.BackendWait, 30*time.Second)
 	or(&l.BackendSilence, 2500*time.Millisecond)
-	or(&l.BackendIdle, 30*time.Second)
+	or(&l.BackendIdle, 33*time.Second)
 	or(&l.BackendAge, 10*time.Minute)
 	or(&l.BackendUses, 1000)
 	or(&l.SignOn, 30*time.Second)

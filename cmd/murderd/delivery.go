@@ -60,7 +60,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 		Admins:          func() []string { return d.sameNames(d.current().LMTP.Admins) },
 		TrustedNetworks: trusted, Proxies: proxies, SoftNoAuth: c.SoftNoAuth, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
-		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID, Recent: &d.userStatus.Recent,
+		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID, Recent: &d.userStatus.Recent, Rotate: d.rotatesLMTP,
 		Limits: lmtp.Limits{
 			Connections: c.MaxConnections, PerSource: c.MaxPerAddress, BackendConns: c.MaxBackend, Recipients: c.MaxRecipients, Spool: c.MaxSpool,
 			Idle: c.IdleTimeout.Duration, Data: c.DataTimeout.Duration, Handling: c.HandlingTimeout.Duration,
@@ -130,4 +130,15 @@ func (d *daemon) socketmapFindings() []admin.Finding {
 		Detail: "an MTA looks up mail routes here, but socketmap.domains is not set",
 		Impact: "Outgoing mail can be delivered to a local user of the same name, or to the catchall.",
 		Next:   "list all of the site's mail domains in socketmap.domains on every frontend, and reload murderd; mail for an omitted domain can bounce"}}
+}
+
+// rotatesLMTP reports whether a backend has a replica, and room for resting connections: under max_connections they could keep
+// users out.
+func (d *daemon) rotatesLMTP(server mbox.Server) bool {
+	for b := range d.node.State().RegisteredBackends {
+		if b.ReplicaOf == server {
+			return d.backends.Settings(server).MaxConns == 0
+		}
+	}
+	return false
 }
