@@ -1,8 +1,12 @@
 package main
 
 import (
+	"os"
+	"path/filepath"
+
 	"github.com/spf13/cobra"
 
+	"murder/cluster/admin"
 	"murder/internal/config"
 	"murder/internal/fence"
 )
@@ -22,4 +26,18 @@ func newFenceHelper() *cobra.Command {
 			return fence.Serve(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout(), argv)
 		},
 	}
+}
+
+// fenceFindings reports SSH keys in the data directory, which packages up to 0.4.0 made the home of the user murder.
+func (d *daemon) fenceFindings() []admin.Finding {
+	if len(d.current().Failover.FenceExec) == 0 || os.Getenv(fence.SocketVariable) == "" {
+		return nil
+	}
+	keys := filepath.Join(d.cfg.Node.DataDir, ".ssh")
+	if _, err := os.Lstat(keys); err != nil {
+		return nil
+	}
+	return []admin.Finding{{Level: admin.LevelNotice, Kind: "fence-keys", Subject: d.cfg.Node.ID,
+		Detail: keys + " is in the data directory: the daemon can read these SSH keys, and emptying the directory deletes them",
+		Next:   `see "Move the fence program's SSH keys" in docs/replicas.md`}}
 }

@@ -151,8 +151,7 @@ func (d *daemon) findings() []admin.Finding {
 			problem("sign-on", server, "murderctl user test NAME queries it again", "users.%s: %v", name, err)
 		}
 	}
-	list = append(list, d.certificateFindings()...)
-	list = append(list, d.socketmapFindings()...)
+	list = slices.Concat(list, d.certificateFindings(), d.socketmapFindings(), d.fenceFindings())
 	if text := d.backups.Trouble(time.Now()); text != "" {
 		problem("backup", d.current().Backup.Dir, "run murderctl backup save FILE, and check the log", "%s", text)
 	}
