@@ -4,6 +4,7 @@ package moves
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -53,4 +54,15 @@ func TestSynchronousReplicationResumes(t *testing.T) {
 	noError(t, s.Stop("c1"))
 	noError(t, s.Start("c1"))
 	awaitSynchronous("a restart of the coordinator")
+
+	agent := fmt.Sprintf("[mupdate]\nlisten = [%q]\n[replication]\nlisten = [%q]\n", s.be1.Addr(3906), s.be1.Addr(2006))
+	noError(t, s.Join(t.Context(), "a1", "agent", s.be1.Host, agent))
+	others := regexp.MustCompile(`(?m)^sync_(host|port): .*\n`).ReplaceAllString(s.imapdConf, "")
+	noError(t, s.be1.Extend(others+"sync_host: "+s.be1.Host+"\nsync_port: 2006\n", ""))
+	noError(t, s.be1.Restart())
+	awaitSynchronous("the change to an agent")
+
+	noError(t, s.Stop("a1"))
+	noError(t, s.Start("a1"))
+	awaitSynchronous("a restart of the agent")
 }
