@@ -48,6 +48,10 @@ func (n *Node) serve(ctx context.Context, conn *tls.Conn, peer identity.Member, 
 		s.handle(ctx, f)
 	})
 	n.log.Debug("link ended", "node", peer.Node, "err", err)
+
+	if rec, ok := n.State().Node(peer.Node); ok {
+		n.port.Reroute(rec.ID, rec.Address)
+	}
 }
 
 // server answers what one member asks over its link.

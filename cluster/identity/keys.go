@@ -163,7 +163,7 @@ func (k *Keys) Verify(chain []*x509.Certificate) (Member, error) {
 // ServerConfig accepts any client certificate: the port verifies it after the handshake, so that a
 // refusal can be said in words where a TLS alert could not.
 func (k *Keys) ServerConfig(hello *tls.ClientHelloInfo, epoch uint64) *tls.Config {
-	protocols := []string{ProtocolRPC}
+	protocols := []string{ProtocolRPC, ProtocolTunnel}
 	for _, p := range hello.SupportedProtos {
 		if theirs, ok := RaftEpoch(p); ok && theirs >= epoch {
 			protocols = append(protocols, p)

@@ -11,6 +11,8 @@ const (
 	ProtocolRaft = "murder-raft/1"
 	ProtocolRPC  = "murder-rpc/1"
 	ProtocolJoin = "murder-join/1" // no client certificate: the join token speaks for the node
+
+	ProtocolTunnel = "murder-tunnel/1"
 )
 
 // ProtocolBoot is the protocol of nodes that have no certificates yet.

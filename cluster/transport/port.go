@@ -43,12 +43,14 @@ type Port struct {
 	Meet func(epoch uint64, node string)
 	// Find returns where a node is heard, "" if it is not: it may have come back elsewhere than the map says.
 	Find func(node string) string
+	// Tunnels is nil if all connections must be direct.
+	Tunnels Tunnels
 	// Accept is called, each time on a goroutine of its own, for what is not raft. For a refused peer
 	// the reason is set, for Refuse.
 	Accept func(ctx context.Context, conn *tls.Conn, m identity.Member, refused error)
 
 	mu    sync.Mutex
-	conns map[*tls.Conn]struct{} // accepted, and of raft also dialled
+	conns map[*tls.Conn]string // accepted ones, and with their target's ID those that raft has dialled
 
 	raftConns chan net.Conn
 	ctx       context.Context
@@ -73,7 +75,7 @@ func Listen(addr, advertise string, log *slog.Logger, d Dialer) (*Port, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Port{
 		Ln: ln, Advertise: adv, Instance: rand.Text(), log: log, dialer: d,
-		conns: make(map[*tls.Conn]struct{}), raftConns: make(chan net.Conn), ctx: ctx, cancel: cancel,
+		conns: make(map[*tls.Conn]string), raftConns: make(chan net.Conn), ctx: ctx, cancel: cancel,
 	}, nil
 }
 
@@ -128,6 +130,10 @@ func (p *Port) acceptLoop() {
 				p.log.Debug("cluster port: handshake failed", "peer", raw.RemoteAddr().String(), "err", err)
 				return
 			}
+			if refused == nil && conn.ConnectionState().NegotiatedProtocol == identity.ProtocolTunnel {
+				p.serveTunnel(conn, raw, m)
+				return
+			}
 			if refused == nil && m.Node != "" {
 				steady.trust()
 			}
@@ -161,7 +167,7 @@ func (p *Port) handshake(raw net.Conn) (conn *tls.Conn, m identity.Member, refus
 	switch {
 	case state.NegotiatedProtocol == identity.ProtocolJoin, state.NegotiatedProtocol == identity.ProtocolBoot:
 		return conn, m, nil, nil
-	case isRaft, state.NegotiatedProtocol == identity.ProtocolRPC:
+	case isRaft, state.NegotiatedProtocol == identity.ProtocolRPC, state.NegotiatedProtocol == identity.ProtocolTunnel:
 	default:
 		return nil, m, nil, errors.New("peer uses no protocol that this port serves")
 	}
@@ -189,13 +195,13 @@ func (p *Port) dispatch(conn *tls.Conn, m identity.Member, refused error) {
 			return
 		}
 		select {
-		case p.raftConns <- p.track(conn):
+		case p.raftConns <- p.track(conn, ""):
 		case <-p.ctx.Done():
 			conn.Close()
 		}
 		return
 	}
-	defer p.track(conn).Close()
+	defer p.track(conn, "").Close()
 	p.Accept(p.ctx, conn, m, refused)
 }
 
@@ -205,10 +211,10 @@ type trackedConn struct {
 	port *Port
 }
 
-func (p *Port) track(conn *tls.Conn) *trackedConn {
+func (p *Port) track(conn *tls.Conn, target string) *trackedConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.conns[conn] = struct{}{}
+	p.conns[conn] = target
 	if p.ctx.Err() != nil {
 		conn.NetConn().Close()
 	}
@@ -243,7 +249,7 @@ func (p *Port) dial(ctx context.Context, addr, alpn, node string) (*tls.Conn, er
 			return p.dialBoth(ctx, addr, heard, c)
 		}
 	}
-	return p.DialTLS(ctx, addr, c)
+	return p.dialNode(ctx, node, addr, c)
 }
 
 // headStart is how long dialBoth waits for the registered address after the other one has answered.
@@ -285,9 +291,14 @@ func (p *Port) dialBoth(ctx context.Context, addr, heard string, c *tls.Config) 
 }
 
 func (p *Port) DialTLS(ctx context.Context, addr string, c *tls.Config) (*tls.Conn, error) {
+	return p.dialNode(ctx, "", addr, c)
+}
+
+// dialNode can use a tunnel, unless node is "".
+func (p *Port) dialNode(ctx context.Context, node, addr string, c *tls.Config) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	raw, err := p.dialTCP(ctx, addr)
+	raw, err := p.connect(ctx, node, addr)
 	if err != nil {
 		return nil, fmt.Errorf("connecting to %s: %w", addr, err)
 	}

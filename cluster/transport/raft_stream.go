@@ -27,7 +27,7 @@ func (s *raftStream) Dial(addr raft.ServerAddress, timeout time.Duration) (net.C
 	if err != nil {
 		return nil, err
 	}
-	return s.port.track(conn), nil
+	return s.port.track(conn, node), nil
 }
 
 func (s *raftStream) Accept() (net.Conn, error) {

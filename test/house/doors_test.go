@@ -62,7 +62,7 @@ var doors = map[string]int{
 	"cluster/sessions":            9,
 	"cluster/status":              14,
 	"cluster/storage":             25,
-	"cluster/transport":           42,
+	"cluster/transport":           44,
 	"cluster/names":               9,
 	"cluster/userlock":            4,
 	"cluster/backends/undelete":   6,
