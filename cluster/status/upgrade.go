@@ -43,19 +43,18 @@ func UpgradeOrder(s admin.Status, to string) []Wave {
 	slices.SortStableFunc(learners, order)
 	slices.SortStableFunc(voters, order)
 
+	// Agents are counted separately, or a site with many of them would restart all its frontends in one wave.
 	var waves []Wave
-	all := 0
-	for _, n := range s.Nodes {
-		if n.Suffrage != "voter" {
-			all++
+	for _, agents := range []bool{false, true} {
+		other := func(n admin.NodeStatus) bool { return n.Suffrage == "voter" || (n.Role == "agent") != agents }
+		all := len(slices.DeleteFunc(slices.Clone(s.Nodes), other))
+		for part := range slices.Chunk(slices.DeleteFunc(slices.Clone(learners), other), max(1, (all+4)/5)) {
+			w := Wave{Kind: "learners"}
+			for _, n := range part {
+				w.Nodes = append(w.Nodes, n.ID)
+			}
+			waves = append(waves, w)
 		}
-	}
-	for part := range slices.Chunk(learners, max(1, (all+4)/5)) {
-		w := Wave{Kind: "learners"}
-		for _, n := range part {
-			w.Nodes = append(w.Nodes, n.ID)
-		}
-		waves = append(waves, w)
 	}
 	for _, n := range voters {
 		kind := "voter"

@@ -32,6 +32,12 @@ func TestUpgradeOrder(t *testing.T) {
 	for i := range 11 {
 		many = append(many, member(fmt.Sprintf("f%02d", i), "learner", "1"))
 	}
+	withAgents := []admin.NodeStatus{voters[0], member("f1", "learner", "1"), member("f2", "learner", "1")}
+	for i := range 6 {
+		agent := member(fmt.Sprint("a", i), "learner", "1")
+		agent.Role = "agent"
+		withAgents = append(withAgents, agent)
+	}
 	drained := member("c3", "voter", "1")
 	drained.Draining, drained.State = true, "draining"
 	for _, tt := range []struct {
@@ -41,6 +47,7 @@ func TestUpgradeOrder(t *testing.T) {
 	}{
 		{"leader last", cluster(voters...), "c2, c3, c1"},
 		{"a fifth of the learners", cluster(many...), "f00 f01 f02, f03 f04 f05, f06 f07 f08, f09 f10, c2, c3, c1"},
+		{"agents do not enlarge the frontends' waves", cluster(withAgents...), "f1, f2, a0 a1, a2 a3, a4 a5, c1"},
 		{"half done", cluster(member("c1", "voter", "1"), member("c2", "voter", "2"), member("c3", "voter", "1"), member("f1", "learner", "2")), "c3, c1"},
 		{"stopped after a drain", cluster(member("c1", "voter", "1"), member("c2", "voter", "1"), drained), "c3, c2, c1"},
 		{"done", cluster(member("c1", "voter", "2"), member("f1", "learner", "2")), ""},
