@@ -46,10 +46,13 @@ type conn struct {
 	loggedIn bool
 	named    bool // its role came from Config.Roles
 	evicted  atomic.Bool
+	leaving  atomic.Bool // ends when it has settled
 	follows  atomic.Bool // has a stream
 	failures int
 	started  time.Time
 	since    time.Time // from when the client has been waiting for the commands at hand
+
+	idleSince time.Time // from when the server has been waiting for the client
 
 	session mbox.Session
 	role    Role
@@ -77,7 +80,7 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	c := &conn{srv: s, base: nc, nc: nc, started: time.Now()}
-	c.since = c.started
+	c.since, c.idleSince = c.started, c.started
 	c.in = input{r: nc, p: parser{literal: maxLoginLiteral}}
 	c.out.w = nc
 	c.session.ID = s.sessionID()
@@ -210,9 +213,10 @@ func (c *conn) fill() error {
 
 // await reads more input until the deadline, or until the session is interrupted.
 func (c *conn) await(deadline time.Time) error {
-	for {
-		closing := c.srv.closing.Load()
-		if closing {
+	c.idleSince = time.Now()
+	for woken := false; ; {
+		leaving := c.leaving.Load()
+		if leaving {
 			deadline = c.settled()
 		}
 		c.base.SetReadDeadline(deadline)
@@ -220,7 +224,7 @@ func (c *conn) await(deadline time.Time) error {
 		if err := c.interrupted(); err != nil {
 			return err
 		}
-		if c.srv.closing.Load() != closing {
+		if c.leaving.Load() != leaving {
 			continue
 		}
 		err := c.in.fill()
@@ -230,9 +234,18 @@ func (c *conn) await(deadline time.Time) error {
 		if stop := c.interrupted(); stop != nil {
 			return stop
 		}
-		if closing || !c.srv.closing.Load() || !errors.Is(err, os.ErrDeadlineExceeded) {
+		if woken || !c.leaving.Load() || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return err
 		}
+		woken = true // by leave, which does that once
+	}
+}
+
+// leave ends the session once it has settled.
+func (c *conn) leave() {
+	already := c.leaving.Swap(true)
+	if !already {
+		c.interrupt()
 	}
 }
 
@@ -242,7 +255,7 @@ func (c *conn) settled() time.Time {
 	if c.stream != nil || c.loggedIn && c.role == Reader {
 		return time.Time{}
 	}
-	return c.since.Add(c.srv.settle)
+	return c.idleSince.Add(c.srv.settle)
 }
 
 // interrupt makes a blocked or future fill return.
@@ -256,7 +269,7 @@ func (c *conn) interrupted() error {
 	switch {
 	case c.evicted.Load():
 		last = "Server Unable"
-	case c.srv.closing.Load() && !time.Now().Before(c.settled()):
+	case c.leaving.Load() && !time.Now().Before(c.settled()):
 		last = "shutting down"
 	default:
 		return nil

@@ -6,8 +6,10 @@ import (
 	"crypto/tls"
 	"encoding/hex"
 	"log/slog"
+	"maps"
 	"net"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -144,13 +146,28 @@ func (s *Server) run(c *conn) {
 		c.endSession()
 	}()
 	c.serve()
-	if c.greeted && !c.loggedIn && c.failures == 0 && !c.evicted.Load() && !s.closing.Load() {
+	if c.greeted && !c.loggedIn && c.failures == 0 && !c.evicted.Load() && !c.leaving.Load() {
 		s.signs.failed(c, leftAtGreeting)
 	}
 }
 
 func (s *Server) sessionID() string {
 	return s.cfg.NodeID + "-" + s.nonce + "-" + strconv.FormatUint(s.counter.Add(1), 36)
+}
+
+// Dismiss ends the present sessions as Shutdown does, but continues to accept new ones.
+func (s *Server) Dismiss(ctx context.Context) error {
+	s.mu.Lock()
+	present := slices.Collect(maps.Keys(s.conns))
+	s.mu.Unlock()
+	return listen.Dismiss(ctx, listen.Grace, present, s.holds, (*conn).leave)
+}
+
+func (s *Server) holds(c *conn) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, ok := s.conns[c]
+	return ok
 }
 
 // Shutdown closes the listeners, lets every session finish the commands it has received, and a backend the change that
@@ -160,7 +177,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.closing.Store(true)
 	s.listeners.Close()
 	for c := range s.conns {
-		c.interrupt()
+		c.leave()
 	}
 	s.mu.Unlock()
 	done := make(chan struct{})

@@ -16,7 +16,8 @@ const drainInterval = 100 * time.Millisecond
 // "murderctl node drain" have in common. With hurry, new clients are waiting for the next process.
 func (d *daemon) closeServices(hurry bool) {
 	defer d.leaving.Store(false)
-	if last := d.ports.Close(); d.cfg.Serves() {
+	last := d.ports.Close()
+	if d.queuesClients() {
 		time.Sleep(listening.Grace - time.Since(last))
 	}
 	sessions := lifecycle.Stage{Name: "sessions", Limit: d.cfg.Node.DrainTimeout.Duration}
@@ -55,6 +56,7 @@ func (d *daemon) followDrain(ctx context.Context) {
 			d.log.Info("draining: closing sessions", "limit", d.cfg.Node.DrainTimeout.Duration)
 			d.tellReady("drained")
 			time.Sleep(time.Until(d.warnBalancers()))
+			d.withdrawAgentPorts()
 			d.closeServices(false)
 			d.log.Info("all clients have disconnected", "hint", "stop the node now, or murderctl node undrain")
 		case !drained && !d.serving.Load():
@@ -62,6 +64,7 @@ func (d *daemon) followDrain(ctx context.Context) {
 				d.fail(fmt.Errorf("back in service: %w", err))
 				return
 			}
+			d.storeAgentPorts()
 			d.serving.Store(true)
 			d.tellReady("serving")
 			d.log.Info("back in service", "services", d.services.names())

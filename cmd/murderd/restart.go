@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"murder/internal/config"
 	"murder/internal/lifecycle"
 )
 
@@ -55,6 +56,33 @@ func (d *daemon) bequeathPorts() {
 	}
 	if err := lifecycle.Settle(); err != nil {
 		d.log.Warn("systemd has not confirmed that it holds the listening sockets", "err", err)
+	}
+}
+
+func (d *daemon) isAgent() bool { return d.cfg.Node.Role == config.Agent }
+
+// queuesClients reports whether new clients wait for the next process during a restart.
+func (d *daemon) queuesClients() bool { return d.cfg.Serves() || d.isAgent() }
+
+// storeAgentPorts lets systemd hold an agent's sockets all the time. Its backend has no other node to try, so it should
+// wait for the next process after a crash too.
+func (d *daemon) storeAgentPorts() {
+	if d.isAgent() {
+		d.bequeathPorts()
+	}
+}
+
+// withdrawAgentPorts undoes storeAgentPorts, so that a drained agent refuses Cyrus and can bind its ports again later.
+func (d *daemon) withdrawAgentPorts() {
+	if !d.isAgent() {
+		return
+	}
+	var addrs []string
+	for _, l := range d.cfg.Listeners() {
+		addrs = append(addrs, *l.Addrs...)
+	}
+	if err := lifecycle.Withdraw(addrs); err != nil {
+		d.log.Warn("systemd may still hold the listening sockets; restart murderd instead of undraining it", "err", err)
 	}
 }
 

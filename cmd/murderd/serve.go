@@ -213,6 +213,7 @@ func serve(ctx context.Context, file string, hup <-chan os.Signal, stderr *obs.L
 		return err
 	}
 	releasePorts()
+	d.storeAgentPorts()
 	d.serving.Store(true)
 	following, unfollow := context.WithCancel(ctx)
 	followed := make(chan struct{})

@@ -53,7 +53,11 @@ func (d *daemon) openMUPDATE() (*service, error) {
 		}
 		return srv.Serve(ln)
 	}
-	return &service{listeners: d.listeners("mupdate", d.tlsFor(), serve), stop: srv.Shutdown, commits: true, listening: d.isolation.Connected}, nil
+	s := &service{listeners: d.listeners("mupdate", d.tlsFor(), serve), stop: srv.Shutdown, commits: true, listening: d.isolation.Connected}
+	if d.isAgent() { // elsewhere, a dismissed Cyrus frontend would reconnect and fetch the whole map twice
+		s.dismiss = srv.Dismiss
+	}
+	return s, nil
 }
 
 func (d *daemon) openIMAP(f frontend) (*service, error) {

@@ -24,7 +24,7 @@ const (
 //  6. the admin API ends, so that an operator can watch until here.
 func (d *daemon) shutdown() {
 	lifecycle.Notify(lifecycle.Stopping)
-	if d.serving.Load() {
+	if d.serving.Load() && !d.isAgent() { // an agent did so when it opened them
 		d.bequeathPorts()
 	}
 	noticed := d.warnBalancers()
@@ -37,7 +37,7 @@ func (d *daemon) shutdown() {
 	lifecycle.Stop(context.Background(), d.log, lead)
 	time.Sleep(time.Until(noticed))
 	d.dismissSessions()
-	d.closeServices(d.cfg.Serves())
+	d.closeServices(d.queuesClients())
 	lifecycle.Stop(context.Background(), d.log, node, api)
 	d.log.Info("stopped")
 }

@@ -42,9 +42,19 @@ func Inherited() (map[string]*os.File, error) {
 		syscall.CloseOnExec(firstInherited + i)
 		name, err := url.QueryUnescape(escaped)
 		sockets[name] = os.NewFile(uintptr(firstInherited+i), name)
-		errs = append(errs, err, Notify("FDSTOREREMOVE=1\nFDNAME="+escaped))
+		errs = append(errs, err)
+		names[i] = name
 	}
-	return sockets, errors.Join(append(errs, Settle())...)
+	return sockets, errors.Join(append(errs, Withdraw(names))...)
+}
+
+// Withdraw takes sockets out of the store, and waits until the service manager has closed its copies.
+func Withdraw(names []string) error {
+	var errs []error
+	for _, name := range names {
+		errs = append(errs, Notify("FDSTOREREMOVE=1\nFDNAME="+url.QueryEscape(name)))
+	}
+	return errors.Join(append(errs, Settle())...)
 }
 
 // Settle waits until the service manager has processed all notifications (sd_notify_barrier(3)).

@@ -27,10 +27,13 @@ type port struct {
 	of        *Ports
 	addr      string
 	inherited bool
+	accepting sync.RWMutex // read-locked during Accept
 }
 
 // Accept implements net.Listener.
 func (p *port) Accept() (net.Conn, error) {
+	p.accepting.RLock()
+	defer p.accepting.RUnlock()
 	conn, err := p.Listener.Accept()
 	if err != nil {
 		return nil, err
@@ -41,6 +44,13 @@ func (p *port) Accept() (net.Conn, error) {
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: keepIdle, Interval: keepInterval, Count: keepCount})
 	}
 	return conn, nil
+}
+
+// closeAndWait returns when lastAccept includes a client that was being accepted.
+func (p *port) closeAndWait() {
+	p.Close()
+	p.accepting.Lock()
+	defer p.accepting.Unlock()
 }
 
 // Inherit takes over the sockets of the previous process. They queue clients until Listen or Release.
@@ -133,7 +143,7 @@ func (p *Ports) Close() (lastAccept time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, o := range p.open {
-		o.Close()
+		o.closeAndWait()
 	}
 	p.open = nil
 	if last := p.lastAccept.Load(); last != nil {
