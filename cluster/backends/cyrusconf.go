@@ -12,8 +12,21 @@ import (
 	"murder/internal/mbox"
 )
 
+// agentMUPDATE is an agent's default mupdate.listen.
+const agentMUPDATE = "127.0.0.1:3905"
+
+// Values of client_timeout, in seconds. Cyrus (backend.c, backend_connect): it limits the connect to each address, and each
+// read until the login has finished, but no command. It applies to connections to other backends too, as for XFER.
+const (
+	// directTimeout is the cost of a dead coordinator. It must still allow a backend to greet after 5 s, as it does when its
+	// first name server is down (global.c, get_clienthost), and Cyrus counts in whole seconds (prot.c, prot_fill).
+	directTimeout = "7"
+	// agentTimeout covers the restart of an agent with a large map, while systemd holds its socket.
+	agentTimeout = "30"
+)
+
 // writeCyrusConf adds the configuration that makes a Cyrus server the backend that the frontends expect.
-func (r *Registry) writeCyrusConf(out *admin.BackendCredentials, views []description) {
+func (r *Registry) writeCyrusConf(out *admin.BackendCredentials, given string, views []description) {
 	v := r.host.State()
 	frontend := description{Settings: describeSettings(&Settings{}, v, mbox.Server(out.Server))}
 	if i := slices.IndexFunc(views, func(d description) bool { return d.Frontend }); i >= 0 {
@@ -21,11 +34,9 @@ func (r *Registry) writeCyrusConf(out *admin.BackendCredentials, views []descrip
 	} else {
 		out.Notes = append(out.Notes, "No frontend has responded. These lines assume that frontends log in as murder, and omit the namespace options.")
 	}
-	server := v.Setting(settingMUPDATEServer)
-	if server == "" {
-		server = anyMUPDATEServer(v, r.host.ID)
-		out.Notes = append(out.Notes, "mupdate_server names a single coordinator. For failover, change it to a DNS name with the addresses of all "+
-			"coordinators; --mupdate-server stores that name for later backends.")
+	server, note := chooseMUPDATEServer(given, v.Setting(settingMUPDATEServer), anyMUPDATEServer(v, r.host.ID), hasAgents(v))
+	if note != "" {
+		out.Notes = append(out.Notes, note)
 	}
 	r.mu.Lock()
 	mover := r.mover
@@ -38,11 +49,52 @@ func (r *Registry) writeCyrusConf(out *admin.BackendCredentials, views []descrip
 
 // MUPDATEHost returns the host name that an operator has given to all coordinators, or "". An agent's loopback address is none.
 func (r *Registry) MUPDATEHost() string {
-	host, _, _ := net.SplitHostPort(strings.TrimSuffix(r.host.State().Setting(settingMUPDATEServer), "/tls"))
-	if host == "localhost" || net.ParseIP(host).IsLoopback() {
+	host, local := mupdateHost(r.host.State().Setting(settingMUPDATEServer))
+	if local {
 		return ""
 	}
 	return host
+}
+
+// mupdateHost returns the host of a mupdate_server, and whether that is the backend's own.
+func mupdateHost(server string) (host string, local bool) {
+	host, _, _ = net.SplitHostPort(strings.TrimSuffix(server, "/tls"))
+	return host, host == "localhost" || net.ParseIP(host).IsLoopback()
+}
+
+// chooseMUPDATEServer returns a new backend's mupdate_server, and what the operator must know about it. given is the value
+// of --mupdate-server, and stored the one given last.
+func chooseMUPDATEServer(given, stored, coordinator string, agents bool) (server, note string) {
+	const needsAgent = "These lines need an agent on the backend's host: see docs/agents.md. For a backend without one, set mupdate_server " +
+		"to a DNS name with the addresses of all coordinators, and client_timeout to " + directTimeout + "."
+	server = cmp.Or(given, stored)
+	_, local := mupdateHost(server)
+	switch {
+	case local:
+		return server, needsAgent
+	case agents && given == "":
+		return agentMUPDATE, needsAgent
+	case server != "":
+		return server, ""
+	}
+	return coordinator, "mupdate_server names a single coordinator. For failover, run an agent on the backend (docs/agents.md), or change it " +
+		"to a DNS name with the addresses of all coordinators; --mupdate-server stores that name for later backends."
+}
+
+func hasAgents(v *fsm.View) bool {
+	for n := range v.Nodes {
+		if n.Role == fsm.RoleAgent {
+			return true
+		}
+	}
+	return false
+}
+
+func clientTimeout(mupdateServer string) string {
+	if _, local := mupdateHost(mupdateServer); local {
+		return agentTimeout
+	}
+	return directTimeout
 }
 
 func anyMUPDATEServer(v *fsm.View, preferred string) (address string) {
@@ -63,6 +115,7 @@ func imapdConf(c *admin.BackendCredentials, mupdateServer, mover string, fronten
 	set("mupdate_authname", c.Authname)
 	set("mupdate_username", c.Authname)
 	set("mupdate_password", c.Password)
+	set("client_timeout", clientTimeout(mupdateServer))
 	mover = cmp.Or(mover, proxy) // without move.authname, only the frontends' identity can move users
 	set("admins", strings.Join(slices.Compact([]string{"cyrus", mover}), " "))
 	set("proxyservers", proxy)

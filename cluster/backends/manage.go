@@ -191,7 +191,7 @@ func (r *Registry) add(ctx context.Context, req admin.BackendAddition) (out admi
 	out.Server, out.Authname = string(b.Name), b.Login.Authname
 	views, missing, _ := r.describeAll(ctx, b.Name) // the password must be returned either way
 	out.Missing = missing
-	r.writeCyrusConf(&out, views)
+	r.writeCyrusConf(&out, mupdateServer, views)
 	if r.host.State().Fenced(b.Name) {
 		out.Notes = append(out.Notes, fmt.Sprintf("%s has failed over and is still fenced, because it may have old data. Even if its disks are empty, %s.",
 			b.Name, liftFence(b.Name)))

@@ -77,11 +77,12 @@ func newBackendAdd(c *ctl) *cobra.Command {
 		Long: "NAME is the servername in its imapd.conf. The command registers it on all nodes and generates its\n" +
 			"MUPDATE password, which is shown only once. The backend gets new users when it has logged in to\n" +
 			"MUPDATE and the frontends can log in to it. A backend that is in use already keeps working.",
-		Example: "  murderctl backend add be2.example.org --mupdate-server coordinators.example.org\n" +
+		Example: "  murderctl backend add be1.example.org\n" +
+			"  murderctl backend add be2.example.org --mupdate-server coordinators.example.org\n" +
 			"  murderctl backend add be3.example.org --host 192.0.2.13 --proxy-password-file /etc/murder/secrets/mover",
 	}
 	change := backendFlags(cmd)
-	server := cmd.Flags().String("mupdate-server", "", "DNS `name` with the addresses of all coordinators (default: the one given last)")
+	server := cmd.Flags().String("mupdate-server", "", "DNS `name` with the addresses of all coordinators (default: the local agent if the cluster has agents, else the name given last)")
 	proxyFile := cmd.Flags().String("proxy-password-file", "", "`file` with the password for the proxy_password line; it is not sent to the cluster")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		var proxyPassword string

@@ -212,7 +212,8 @@ func (s *Service) coordinate(ctx context.Context, req CheckRequest) (CheckReport
 		} else if inv.Frontend {
 			frontends = append(frontends, r.Node)
 		}
-		names, logins = append(names, inv.Names...), append(logins, inv.Logins...)
+		node, _ := s.host.State().Node(r.Node)
+		names, logins = append(names, inv.Names...), append(logins, locateLogins(ctx, node, inv.Logins)...)
 	}
 	slices.Sort(names)
 	names = slices.DeleteFunc(slices.Compact(names), func(name mbox.Server) bool { return req.Server != "" && string(name) != req.Server })

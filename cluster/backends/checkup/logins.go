@@ -2,14 +2,17 @@ package checkup
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
 	"murder/cluster/admin"
+	"murder/fsm"
 	"murder/internal/backendcheck"
 	"murder/internal/mbox"
 )
@@ -28,6 +31,34 @@ type Login struct {
 	Servers  []mbox.Server `json:"servers,omitempty"` // that it belongs to, if that is known
 	Refusal  string        `json:"refusal,omitempty"` // "" if it succeeded
 	Age      time.Duration `json:"age"`
+
+	atAgent bool // from loopback, so from the agent's own backend
+}
+
+// markAgentLogins marks the logins that an agent has seen from its own host.
+func markAgentLogins(node fsm.Node, logins []Login) []Login {
+	for i, l := range logins {
+		logins[i].atAgent = node.Role == fsm.RoleAgent && l.Peer.IsLoopback()
+	}
+	return logins
+}
+
+// locateLogins returns a node's logins. One at an agent that belongs to no backend gets the addresses of the agent's host
+// instead of loopback, so that judgeLogins finds the backend.
+func locateLogins(ctx context.Context, node fsm.Node, logins []Login) (located []Login) {
+	host, _, _ := net.SplitHostPort(node.Address)
+	for _, l := range markAgentLogins(node, logins) {
+		if !l.atAgent || len(l.Servers) > 0 {
+			located = append(located, l)
+			continue
+		}
+		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // without any, doctor still reports the login
+		for _, addr := range addrs {
+			l.Peer = addr.Unmap()
+			located = append(located, l)
+		}
+	}
+	return located
 }
 
 // latest returns the most recent of the logins that match.
@@ -80,6 +111,9 @@ func refusal(l Login) backendcheck.Result {
 			l.Identity, l.Peer, l.Age.Round(time.Second), l.Refusal)}
 	fix := backendcheck.Fix{File: backendcheck.ImapdConf, Lines: []string{"mupdate_password: PASSWORD"}, Note: "the password of that identity" + retry}
 	switch {
+	case !l.Known && l.atAgent:
+		fix.Lines = []string{"mupdate_authname: IDENTITY", "mupdate_username: IDENTITY", "mupdate_password: PASSWORD"}
+		fix.Note = "use the identity from murderctl backend add, because the agent does not know those in the coordinators' files" + retry
 	case !l.Known:
 		fix.Lines = []string{"mupdate_authname: IDENTITY", "mupdate_username: IDENTITY"}
 		fix.Note = "that identity does not exist: use the one created for this backend" + retry
