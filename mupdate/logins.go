@@ -39,7 +39,8 @@ func (l *logins) record(c *conn, name string, err error) {
 	if name == "" || known && id.Role != Backend {
 		return
 	}
-	login := Login{Peer: c.peer.Addr(), Identity: name, Known: known, Servers: id.Servers, At: time.Now()}
+	// A refusal is delayed, and must not count as newer than a login that has succeeded meanwhile.
+	login := Login{Peer: c.peer.Addr(), Identity: name, Known: known, Servers: id.Servers, At: c.since}
 	if err != nil {
 		login.Refusal = authText(err)
 	}
@@ -49,11 +50,14 @@ func (l *logins) record(c *conn, name string, err error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.last[key].At.After(login.At) {
+		return
+	}
 	if l.last == nil {
 		l.last = make(map[loginKey]Login)
 	}
 	if _, there := l.last[key]; !there && len(l.last) >= maxSignOns {
-		oldest, at := key, login.At
+		oldest, at := key, time.Now()
 		for k, other := range l.last {
 			if !other.At.After(at) {
 				oldest, at = k, other.At
