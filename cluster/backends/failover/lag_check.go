@@ -47,7 +47,7 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 		if err := s.cfg.Relay.TryLogin(ctx, replica); err != nil {
 			return []backendcheck.Result{s.cannotReceive("replication", replica, fmt.Errorf("%s does not replicate: %w", backend, err))}
 		}
-		return []backendcheck.Result{result("replication", backendcheck.Problem, fmt.Sprintf("%s does not replicate: %s", backend, seen.Refusal))}
+		fallthrough
 	case errors.Is(err, marker.ErrBehind):
 		late := result("replication", backendcheck.Problem, fmt.Sprintf("after %v, %s has not received the latest changes of %s", checkLimit, replica, backend))
 		e := evidence{seen: seen, agentDown: s.agentDown(ctx, seen.Agent), direct: bypassesRelays(marker.Last(v, backend, replica))}
@@ -93,7 +93,7 @@ func explainLate(r backendcheck.Result, e evidence) backendcheck.Result {
 		r.Fixes = logFixes
 	case c == causeDirect:
 		r.Fixes = append(logFixes, r.Fixes...)
-	case c == causeAgent, c == causeCoordinator:
+	case c == causeAgent, c == causeCoordinator, c == causeRefusal:
 		why, r.Fixes = why+"; "+next, nil
 	}
 	r.Detail += ": " + why

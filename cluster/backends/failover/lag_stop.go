@@ -2,6 +2,7 @@ package failover
 
 import (
 	"fmt"
+	"strings"
 	"time"
 
 	"murder/cluster/admin"
@@ -63,7 +64,10 @@ func (e evidence) likelyCause() cause {
 	return causeNotConnected
 }
 
-// explain words a cause, and the step that comes before murderctl backend check, if there is one.
+// wrongPassword reads the text, because that is all that the relays of every release send.
+func (e evidence) wrongPassword() bool { return strings.Contains(e.seen.Refusal, "sync_password") }
+
+// explain words a cause, and the step that comes before murderctl backend check.
 func (e evidence) explain(c cause) (why, next string) {
 	const (
 		checkClient = "on the backend, check that sync_client -R -L runs, and read its log"
@@ -74,7 +78,10 @@ func (e evidence) explain(c cause) (why, next string) {
 	case causeAgent:
 		return fmt.Sprintf("its agent %s does not respond", e.seen.Agent), "on that host, check the network and restart murderd"
 	case causeRefusal:
-		return e.seen.Refusal, ""
+		if e.wrongPassword() {
+			return e.seen.Refusal, "on the backend, set sync_password to its mupdate_password, and restart Cyrus"
+		}
+		return e.seen.Refusal, "check that this coordinator reaches the leader and the replica's sync_server"
 	case causeCoordinator:
 		nodes := admin.Few(e.seen.Unreachable)
 		return fmt.Sprintf("Cyrus is probably waiting for coordinator %s, which does not respond", nodes),

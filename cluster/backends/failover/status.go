@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -246,7 +245,7 @@ func replicaFindings(st Status) (list []admin.Finding) {
 		add(admin.LevelNotice, "if it cannot be repaired: murderctl backend fail-over "+backend, fmt.Sprintf("it does not respond; its replica %s was %s", st.Replica, lag))
 	case lag.stuck: // the relay reports it, with the repair
 	case lag.Stopped != "":
-		add(admin.LevelProblem, unlessAhead(strings.TrimPrefix(lag.remedy+"; then murderctl backend check "+backend, "; then ")),
+		add(admin.LevelProblem, unlessAhead(lag.remedy+"; then murderctl backend check "+backend),
 			fmt.Sprintf("its replication to %s has stopped: %s", st.Replica, lag.Stopped))
 		list[0].Urgency, list[0].Impact = admin.UrgencyNow, fmt.Sprintf("New mail on %s may have no second copy.", st.Backend)
 	case lag.Diverged.Count > 0:
