@@ -3,9 +3,9 @@ package cyrussync
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"maps"
-	"net/url"
 	"strings"
 
 	"murder/internal/cyrusadmin"
@@ -49,8 +49,8 @@ func parseJournal(notes map[string]string) Journal {
 	j := Journal{}
 	for key, text := range notes {
 		id, rest, _ := strings.Cut(text, " ")
-		escaped, marks, _ := strings.Cut(rest, " ")
-		root, _ := url.QueryUnescape(escaped) // without a name, the root is still found by its ID
+		encoded, marks, _ := strings.Cut(rest, " ")
+		root, _ := hex.DecodeString(encoded) // without a name, the root is still found by its ID
 
 		of := journalRoot{mbox.Name(root), id}
 		e := JournalEntry{of, parseMarks(strings.Fields(marks)), append(j[of].keys, key)}
@@ -65,7 +65,7 @@ func (fo Failover) journalNotes(root cyrusadmin.Folder, marks received) map[stri
 	var texts []string
 	for _, word := range marks.words() {
 		if len(texts) == 0 || len(texts[len(texts)-1])+1+len(word) > cyrusadmin.MaxServerNote {
-			texts = append(texts, root.UniqueID+" "+url.QueryEscape(string(root.Name)))
+			texts = append(texts, fmt.Sprintf("%s %x", root.UniqueID, string(root.Name)))
 		}
 		texts[len(texts)-1] += " " + word
 	}
