@@ -12,6 +12,7 @@ import (
 
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
+	"murder/test/kit/safety"
 )
 
 func (s *relaySite) logins(t *testing.T, result string) float64 {
@@ -74,6 +75,44 @@ func TestRelayKeepsChangesForAnAbsentReplica(t *testing.T) {
 		s.awaitReplicated(t)
 		wantText(t, s.as(t, s.be2, "cyrus", c.query), c.want)
 	}
+}
+
+// Cyrus deletes a sync log if the last step for it succeeds. With the cache, an unchanged user needs only RESTART.
+func TestRelayKeepsALogThatEndsInRestart(t *testing.T) {
+	t.Parallel()
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true, Users: []string{"kim", "lee"}})
+	conf := filepath.Join(s.be1.Dir(), "conf")
+	noError(t, s.be1.Extend(s.imapdConf+"sync_cache_db_path: "+conf+"/sync_cache.db\n", ""))
+	noError(t, s.be1.Restart())
+	replay := func(log string) error {
+		noError(t, os.WriteFile(conf+"/replayed", []byte(log), 0o644))
+		noError(t, os.Chmod(conf+"/replayed", 0o666)) // Cyrus locks it
+		_, err := s.be1.Exec("sync_client", "-L", "-R", "-f", conf+"/replayed")
+		return err
+	}
+
+	const bothUsers = "MAILBOX user.kim\nMAILBOX user.lee\n"
+	onlyRestart := ""
+	if cyrus.AtLeast(t, 3, 4) {
+		onlyRestart = bothUsers
+	}
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.lee")
+	noError(t, replay(bothUsers))
+	noError(t, s.be2.Stop())
+	noError(t, replay(onlyRestart))
+	s.file(t, s.be1, "kim", "INBOX", "waiting")
+	for range 10 { // Cyrus takes the users in random order
+		if err := replay(bothUsers); err == nil {
+			t.Fatal(safety.Violation + "without a replica, the mail counts as replicated")
+		}
+	}
+	if err := replay("ANNOTATION \"\"\n"); err == nil { // Cyrus 3.2 follows it with RESTART
+		t.Error("without a replica, a server annotation counts as replicated")
+	}
+
+	noError(t, s.be2.Start())
+	noError(t, replay(bothUsers))
+	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "waiting")
 }
 
 func TestRelayReportsARefusedMailbox(t *testing.T) {

@@ -47,8 +47,14 @@ func (c *session) respondHeld(command csync.Line, reason error) string {
 	case "NOOP":
 		c.parked.Store(true)
 		return ""
-	case "RESTART", "EXIT": // an idle sync_client reconnects every ten minutes
-		return "OK\r\n"
+	case "EXIT":
+		return "OK Finished\r\n"
+	case "RESTART":
+		// An idle sync_client sends it every ten minutes. After a failed command, OK would replace that error, and Cyrus would
+		// delete its sync log (sync_support.c, split_user_mailboxes).
+		if !c.worked.Load() {
+			return "OK Restarting\r\n" // Cyrus requires a text
+		}
 	case "APPLY CAPABILITIES": // part of every login
 	default:
 		c.worked.Store(true)
