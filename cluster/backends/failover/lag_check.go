@@ -27,7 +27,13 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 	if !ok || s.admin.Authname() == "" {
 		return nil
 	}
-	lines := s.cfg.Relay.Lines(backend, replica)
+
+	pair := marker.Pair{Host: s.host, Admin: s.admin, Backend: backend, Replica: replica}
+	defer pair.Close()
+	point, err := pair.SyncWithin(ctx, checkLimit)
+	seen := s.observe(ctx, backend)
+
+	lines := s.cfg.Relay.Lines(backend, replica, seen.Relay != "" && seen.Agent == "")
 	result := func(check string, status backendcheck.Status, detail string) backendcheck.Result {
 		r := backendcheck.Result{Check: check, Status: status, Detail: detail}
 		if status != backendcheck.OK {
@@ -36,10 +42,6 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 		}
 		return r
 	}
-	pair := marker.Pair{Host: s.host, Admin: s.admin, Backend: backend, Replica: replica}
-	defer pair.Close()
-	point, err := pair.SyncWithin(ctx, checkLimit)
-	seen := s.observe(ctx, backend)
 	switch {
 	case errors.Is(err, marker.ErrBehind) && seen.Stuck:
 		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Problem, Detail: seen.Refusal + "; murderctl doctor shows the repair"}}
@@ -106,7 +108,7 @@ func (s *Service) cannotReceive(check string, server mbox.Server, err error) bac
 	if !errors.Is(err, backend.ErrUnreachable) {
 		return r
 	}
-	for line := range strings.Lines(s.cfg.Relay.Lines(server, server).CyrusConf) {
+	for line := range strings.Lines(s.cfg.Relay.Lines(server, server, false).CyrusConf) {
 		if strings.Contains(line, "sync_server") {
 			r.Fixes = []backendcheck.Fix{{File: backendcheck.CyrusConf, Lines: []string{strings.TrimSpace(line)},
 				Note: fmt.Sprintf("in SERVICES on %s; also check that no firewall blocks the port", server)}}

@@ -65,7 +65,7 @@ func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
 		return Report{}, err
 	}
 	s.host.Log.Info("replica declared", "backend", primary.Name, "replica", replica.Name, "by", req.By)
-	lines := s.cfg.Relay.Lines(primary.Name, replica.Name)
+	lines := s.cfg.Relay.Lines(primary.Name, replica.Name, false)
 	return Report{Applied: true, Status: statusOf(s.host.State(), primary.Name, nil), Lines: &lines,
 		Plan: fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies.\n"+
 			"Add these lines on both servers, and restart Cyrus. On %[2]s, copy what exists already: sync_client -L -A, and\n"+

@@ -36,18 +36,24 @@ tcp_keepalive_cnt: 4
 // Lines returns the configuration of a pair. Cyrus's sync_timeout limits a synchronously replicated delivery, and must outlast
 // replication.timeout. An option that begins with the name of a program or service applies only to that (libconfig.c,
 // config_read_file), which gives large folders more time.
-func (s *Service) Lines(backend, replica mbox.Server) (l Lines) {
-	v := s.host.State()
+//
+// The lines use agents if the site has any, unless the caller knows that this pair is agentless.
+func (s *Service) Lines(backend, replica mbox.Server, agentless bool) Lines {
+	return s.lines(s.host.State(), s.cfg.Backends.MUPDATEHost(), backend, replica, agentless)
+}
+
+func (s *Service) lines(v *fsm.View, sharedHost string, backend, replica mbox.Server, agentless bool) (l Lines) {
 	if len(relays(v)) == 0 {
 		l.Notes = append(l.Notes, `No coordinator relays replication yet: set replication.listen = [":2005"] on each, and restart them.`)
 	}
 
 	host, port, viaAgent := agentAddress(v)
+	viaAgent = viaAgent && !agentless
 	if viaAgent {
 		l.Notes = append(l.Notes, fmt.Sprintf(`Both servers need an agent with replication.listen = [%q]. Otherwise see "Without agents" in docs/replicas.md.`,
 			net.JoinHostPort(host, port)))
 	} else {
-		host, port = l.coordinatorAddress(v, s.cfg.Backends.MUPDATEHost())
+		host, port = l.coordinatorAddress(v, sharedHost)
 	}
 
 	timeout := 2 * s.cfg.Timeout()
