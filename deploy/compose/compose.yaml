@@ -10,7 +10,7 @@ x-common: &common
     secrets: {condition: service_completed_successfully}
 
 x-murder: &murder
-  <<: *common
+  restart: unless-stopped
   image: ${MURDER_IMAGE:-murder:site}
   read_only: true
   cap_drop: [ALL]
@@ -19,17 +19,22 @@ x-murder: &murder
   stop_grace_period: 75s
 
 x-coordinator: &coordinator
-  <<: *murder
-  networks:
-    default: {aliases: [coordinators]}
+  <<: [*common, *murder]
 
 x-frontend: &frontend
-  <<: *murder
+  <<: [*common, *murder]
   networks:
     default: {aliases: [frontends]}
 
-x-backend: &backend
+# Holds the host name and the network that a Cyrus server shares with its agent, so that either can restart alone.
+x-host: &host
   <<: *common
+  image: murder-mail:2
+  init: true
+  command: sleep infinity
+
+x-backend: &backend
+  restart: unless-stopped
   image: murder-mail:2
   command: /site/backend
   healthcheck:
@@ -64,18 +69,47 @@ services:
 
   be1:
     <<: *backend
-    hostname: be1
+    network_mode: service:be1-host
     environment: [REPLICATES=yes]
     volumes: ["be1-db:/var/lib/cyrus", "be1-mail:/var/spool/cyrus", "be1-sieve:/var/spool/sieve", "etc-be1:/etc/cyrus:ro", "./mail:/site:ro"]
+  be1-agent:
+    <<: *murder
+    network_mode: service:be1-host
+    volumes: ["be1-agent:/var/lib/murder", "etc-agent:/etc/murder:ro", "./agent.toml:/etc/murder/murderd.toml:ro"]
+  be1-host:
+    <<: *host
+    hostname: be1
+    networks:
+      default: {aliases: [be1]}
+
   be1r: # be1's replica
     <<: *backend
-    hostname: be1r
+    network_mode: service:be1r-host
     environment: [REPLICATES=yes]
     volumes: ["be1r-db:/var/lib/cyrus", "be1r-mail:/var/spool/cyrus", "be1r-sieve:/var/spool/sieve", "etc-be1r:/etc/cyrus:ro", "./mail:/site:ro"]
+  be1r-agent:
+    <<: *murder
+    network_mode: service:be1r-host
+    volumes: ["be1r-agent:/var/lib/murder", "etc-agent:/etc/murder:ro", "./agent.toml:/etc/murder/murderd.toml:ro"]
+  be1r-host:
+    <<: *host
+    hostname: be1r
+    networks:
+      default: {aliases: [be1r]}
+
   be2:
     <<: *backend
-    hostname: be2
+    network_mode: service:be2-host
     volumes: ["be2-db:/var/lib/cyrus", "be2-mail:/var/spool/cyrus", "be2-sieve:/var/spool/sieve", "etc-be2:/etc/cyrus:ro", "./mail:/site:ro"]
+  be2-agent:
+    <<: *murder
+    network_mode: service:be2-host
+    volumes: ["be2-agent:/var/lib/murder", "etc-agent:/etc/murder:ro", "./agent.toml:/etc/murder/murderd.toml:ro"]
+  be2-host:
+    <<: *host
+    hostname: be2
+    networks:
+      default: {aliases: [be2]}
 
   mta:
     <<: *common
@@ -99,6 +133,7 @@ services:
       - accounts:/out/accounts
       - etc-coordinator:/out/coordinator
       - etc-frontend:/out/frontend
+      - etc-agent:/out/agent
       - etc-be1:/out/be1
       - etc-be1r:/out/be1r
       - etc-be2:/out/be2
@@ -111,18 +146,22 @@ volumes:
   c3:
   f1:
   f2:
+  be1-agent:
   be1-db:
   be1-mail:
   be1-sieve:
+  be1r-agent:
   be1r-db:
   be1r-mail:
   be1r-sieve:
+  be2-agent:
   be2-db:
   be2-mail:
   be2-sieve:
   mta-queue:
   etc-coordinator:
   etc-frontend:
+  etc-agent:
   etc-be1:
   etc-be1r:
   etc-be2:

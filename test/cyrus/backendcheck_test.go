@@ -42,7 +42,7 @@ func newDocumented(t *testing.T, backends int, flags ...string) *murder {
 	}
 	block = regexp.MustCompile(`\$\(cat \S+\)`).ReplaceAllString(block, m.Password())
 	for _, n := range m.Backends() {
-		here := strings.NewReplacer("$(hostname)", n.Server, "$(hostname -s)", n.Name, "coordinators.example.org:3905", n.mupdate(),
+		here := strings.NewReplacer("servername: $(hostname)", "servername: "+n.Server, "$(hostname)", n.Name, "127.0.0.1:3905", n.mupdate(),
 			"/etc/cyrus/cert.pem", p.File("server.pem"), "/etc/cyrus/key.pem", p.File("server.key")).Replace(block)
 		// What the rig grants by default must come from the page.
 		setOptions(t, n, "admins:", "proxyservers:", "proxy_authname:", "proxy_password:", "allowusermoves:", "allowstarttls:")

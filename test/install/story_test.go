@@ -33,7 +33,7 @@ func TestSite(t *testing.T) {
 
 	var c [3]*machine
 	for i := range c {
-		c[i] = s.boot(fmt.Sprintf("coordinator%d", i+1), "coordinators")
+		c[i] = s.boot(fmt.Sprintf("coordinator%d", i+1))
 	}
 	backend, another, frontend := s.boot("backend1"), s.boot("backend2"), s.boot("frontend1")
 	nodes := append(c[:], frontend)
@@ -59,7 +59,12 @@ func TestSite(t *testing.T) {
 		c[2].run(others)
 	})
 	prepare, start := g.take("backends.md", "Create the backend's credentials"), g.take("backends.md", "cyrus.conf")
-	step("a backend", func() { backend.run(prepare + g.take("backends.md", "imapd.conf") + start) })
+	installAgent := agentInstaller(g, c[0], release)
+	step("a backend", func() {
+		installAgent(backend)
+		c[0].run(g.take("backends.md", "Register the first backend"))
+		backend.run(prepare + g.take("backends.md", "imapd.conf") + start)
+	})
 	step("the coordinators trust the backend", func() {
 		trust := g.take("install.md", "The backends")
 		for _, m := range c {
@@ -77,6 +82,7 @@ func TestSite(t *testing.T) {
 	var read string
 	step("the first mail", func() {
 		frontend.until("problems: 0", "murderctl backend check")
+		frontend.until("", "! murderctl backend list | grep pending")
 		frontend.run(g.take("install.md", "The first mailbox"), password)
 		frontend.run(g.take("install.md", "Delivery"))
 		frontend.run(g.take("install.md", "Delivery"))
@@ -91,6 +97,7 @@ func TestSite(t *testing.T) {
 			return all
 		}
 		before := pids()
+		installAgent(another)
 		c[0].run(g.take("backends.md", "Add a backend"))
 		seen := fingerprint.FindString(another.run(prepare + g.take("backends.md", "Add a backend") + start))
 		c[0].until("unknown authority", "murderctl backend list")
@@ -102,6 +109,7 @@ func TestSite(t *testing.T) {
 			t.Errorf("murderd was restarted: processes %q are now %q", before, after)
 		}
 	})
+	step("an agent restarts without failing a folder change", func() { restartAgent(t, c[0], backend, release) })
 	step("a renewed certificate", func() { renew(g, frontend) })
 	step("a user of saslauthd", func() {
 		frontend.run("useradd paul; echo paul:paul | chpasswd; echo START=yes >>/etc/default/saslauthd; systemctl start saslauthd")
@@ -121,6 +129,7 @@ func TestSite(t *testing.T) {
 		s.power(backend)
 		backend.until("* OK", "exec 3<>/dev/tcp/localhost/143; head -n 1 <&3") // though there is no coordinator
 		s.power(nodes...)
+		s.power(another)
 		frontend.until("It works.", read, password)
 		c[0].until("backend1.example.org", "murderctl mailbox show user.jane.notes")
 		frontend.run("printf 'Subject: again\n\nStill works.\n' | sendmail jane@example.org")

@@ -5,6 +5,7 @@ package install
 import (
 	"encoding/json"
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -23,7 +24,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 	s.host(patience, "git", "clone", "-q", "--no-checkout", from.Require(t), tree)
 	s.host(patience, "git", "-C", tree, "checkout", "-q", from.Commit)
 	current := s.currentPackage() // first: the release's build then finds the dependencies compiled
-	s.host(buildLimit, "make", "-C", tree, "package", "VERSION="+from.Commit, "DIST=dist")
+	s.host(buildLimit, "make", "-C", tree, "package", "VERSION="+from.Commit, "DIST=dist", "ARCHES="+runtime.GOARCH)
 	released, manual := one(t, tree+"/dist/murder_*.deb"), newGuide(t, tree)
 
 	var c []*machine
@@ -94,6 +95,8 @@ func TestUpgradeFromRelease(t *testing.T) {
 		frontend.until("It works.", read, password)
 		c[0].until("", "murderctl cluster verify")
 	})
+
+	s.step("an agent for the running backend", func() { addAgent(newGuide(t, "../.."), c[0], backend, current) })
 }
 
 // upgrade brings all nodes to a package while mailboxes are created and mail is sent.

@@ -184,6 +184,10 @@ func (s *site) upgradeAndBack() {
 	s.t.Cleanup(func() { _, _ = s.command("docker", "rmi", "-f", next) })
 	for _, to := range []struct{ image, version string }{{next, version}, {s.image, before.Nodes[0].Version}} {
 		s.image = to.image
+		for _, agent := range []string{"be1-agent", "be1r-agent", "be2-agent"} { // without systemd, this interrupts folder changes
+			s.must("compose", "up", "-d", "--no-deps", agent)
+			s.awaitCtl(agent, "wait", "--for", "ready")
+		}
 		s.underLoad("cluster upgrade to "+to.version, true, func() {
 			s.check(s.command(filepath.Join(programs, "murderctl"), "--addr", filepath.Join(s.dir, "run/admin.sock"), "cluster", "upgrade",
 				"--to", to.version, "--stable", "3s", "--exec", admin.ShellWord(filepath.Join(s.dir, "site"))+" compose up -d --no-deps {node}"))

@@ -82,6 +82,16 @@ func TestSite(t *testing.T) {
 		s.docker("start", leader)
 		s.awaitVoters(3)
 	})
+	s.underLoad("the leader hangs, and the agents hide that from Cyrus", false, func() {
+		leader := s.container(s.awaitVoters(3))
+		s.docker("pause", leader)
+		defer s.docker("unpause", leader)
+		s.check("", s.imap(s.address("f1", "993"), "ben", func(c *imapline.Conn) error {
+			_, err := c.OK("CREATE INBOX.hung")
+			return err
+		}))
+		s.roundTrip("hung")
+	})
 	s.step("all replicas are equal, and doctor finds nothing", func() {
 		s.awaitCtl("cluster", "verify")
 		s.awaitCtl("doctor")

@@ -1,0 +1,68 @@
+//go:build cyrus
+
+package install
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// agentInstaller returns a function that installs an agent on a Cyrus server as the manual says.
+func agentInstaller(g *guide, coordinator *machine, release string) func(*machine) {
+	invite, install := g.take("agents.md", "Install an agent"), g.take("agents.md", "Install an agent")
+	return func(backend *machine) {
+		backend.copyTo(release)
+		backend.run(strings.ReplaceAll(install, "TOKEN", token.FindString(coordinator.run(invite))))
+	}
+}
+
+// addAgent converts a backend whose identity is in the coordinators' files.
+func addAgent(g *guide, coordinator, backend *machine, release string) {
+	agentInstaller(g, coordinator, release)(backend)
+	coordinator.run(g.take("agents.md", "Register its login"))
+	backend.run(g.take("agents.md", "Register its login"))
+	backend.run(g.take("agents.md", "Point Cyrus at the agent"))
+	g.done("agents.md")
+
+	backend.until("", asMover+"'CREATE user.jane.agent'")
+	backend.run(`curl -sS localhost:7403/metrics | grep 'mupdate_commands_total.*RESERVE'`)
+	coordinator.until("problems: 0", "murderctl backend check")
+}
+
+// asMover, followed by an IMAP command, runs that on a backend.
+const asMover = `curl -sS -u "mover:$(cat /etc/cyrus/mover)" imap://localhost/ -X `
+
+// restartAgent restarts and upgrades an agent while Cyrus changes folders. No change may fail, and the replication port
+// may refuse no connection.
+func restartAgent(t *testing.T, coordinator, backend *machine, release string) {
+	t.Helper()
+	backend.run("systemctl show -p After cyrus-imapd | grep murderd.service")
+	backend.copyTo("folders.pl")
+	backend.run("rm -f stop; touch folders.log; nohup perl folders.pl >folders.log 2>&1 &")
+	progress := func() {
+		lines := strings.TrimSpace(backend.run("wc -l <folders.log"))
+		backend.until("", "tail -n +$(("+lines+" + 6)) folders.log | grep ^ok")
+	}
+	for _, prepare := range []string{"true", "true", "dpkg -i " + filepath.Base(release)} {
+		progress()
+		backend.run(prepare + "; systemctl restart murderd")
+	}
+	progress()
+	backend.run("touch stop")
+	backend.until("done\n", "cat folders.log")
+	if failures, err := backend.try("grep -vE '^(ok|done)' folders.log", ""); err == nil {
+		t.Errorf("during three restarts of the agent:\n%s", failures)
+	}
+	t.Log(backend.run(`echo "$(grep -c ^ok folders.log) rounds of folder changes; the slowest: $(sort -k 2 -n folders.log | tail -n 1) s"`))
+
+	// A drained agent refuses Cyrus. Back in service, it keeps its ports through a crash.
+	coordinator.run("murderctl node drain backend1")
+	backend.until("", "! (exec 3<>/dev/tcp/127.0.0.1/3905)")
+	coordinator.run("murderctl node undrain backend1")
+	backend.until("serving", "systemctl show -p StatusText murderd")
+	backend.run(`pid=$(pidof murderd); kill -KILL $pid; tail -s 0.1 --pid $pid -f /dev/null
+		(exec 3<>/dev/tcp/127.0.0.1/2006)
+		` + asMover + "'CREATE user.jane.crash'")
+	coordinator.run("murderctl mailbox show user.jane.crash")
+}
