@@ -34,7 +34,8 @@ func fenceOutsideSandbox(t *testing.T, coordinator *machine) {
 		t.Helper()
 		coordinator.run("murderctl wait --for leader,ready,voters --timeout 1m")
 		coordinator.run("systemctl reload --no-block murderd")
-		coordinator.run(`murderctl backend add spare.example.org --host 127.0.0.1
+		// Every node probes the spare, and on the default ports the frontend would reach itself.
+		coordinator.run(`murderctl backend add spare.example.org --host 127.0.0.1 --imap 1 --lmtp 2 --pop3 3 --sieve 4
 			murderctl backend test-fence spare.example.org --yes
 			murderctl backend remove spare.example.org --yes`)
 
