@@ -32,6 +32,7 @@ func TestSlowServers(t *testing.T) {
 		"move": {home: "be2.rig.test", run: func(s *site) {
 			s.inject(step{"slow", "be2"})
 			succeed(s, "backend", "check", backend)
+			succeed(s, "backend", "set", backend, "--fetch-certificate", "--yes")
 			succeed(s, "move", "user", "dan", "--to", "be2.rig.test", "--yes")
 		}},
 	} {
