@@ -67,7 +67,21 @@ func UnknownTo(version, file string) (Problems, error) {
 		problems = append(problems, Problem{File: file, Line: at.Line, Column: at.Column, Key: keyPath(path),
 			Message: "version " + version + " does not know this key and will not start with it"})
 	})
+
+	if versions[len(versions)-1] == "0.4.0" && forwardsReplication(tree) { // it knows the key, but only for coordinators
+		const key = "replication.listen"
+		problems = append(problems, Problem{File: file, Line: places[key].Line, Column: places[key].Column, Key: key,
+			Message: "an agent of version " + version + " will not start with this key; point Cyrus's sync_host and sync_port at the coordinators before you remove it"})
+	}
 	return problems, nil
+}
+
+// forwardsReplication reports whether a file configures an agent with a replication port.
+func forwardsReplication(tree map[string]any) bool {
+	node, _ := tree["node"].(map[string]any)
+	replication, _ := tree["replication"].(map[string]any)
+	listen, _ := replication["listen"].([]any)
+	return node["role"] == string(Agent) && len(listen) > 0
 }
 
 // strangers finds what is not among the keys. Of a table without any known key it finds the table only.
