@@ -115,6 +115,33 @@ func TestRelayKeepsALogThatEndsInRestart(t *testing.T) {
 	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "waiting")
 }
 
+func (s *relaySite) addPartition(t *testing.T, n *cyrus.Node, cyrusConf string) {
+	dir := filepath.Join(n.Dir(), "extra")
+	noError(t, os.MkdirAll(dir, 0o777))
+	noError(t, os.Chmod(dir, 0o777))
+	noError(t, n.Extend(s.imapdConf+"partition-extra: "+dir+"\n", cyrusConf))
+	noError(t, n.Restart())
+}
+
+// Cyrus drops the shared mailboxes from its log, unless they happen to come after all the users.
+func TestRelayReportsASkippedMailbox(t *testing.T) {
+	t.Parallel()
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true})
+	s.addPartition(t, s.be1, s.cyrusConf)
+	for range 3 { // until the comparison that follows a restart has ended
+		s.awaitReplicated(t)
+	}
+
+	noError(t, s.be2.Pause()) // so that the changes share a log file
+	for i := range 20 {
+		s.as(t, s.be1, "cyrus", fmt.Sprint("CREATE user.n", i))
+	}
+	s.as(t, s.be1, "cyrus", "CREATE notices extra")
+	noError(t, s.be2.Resume())
+	s.wantDoctor(t, "notices")
+	s.wantChecked(t, "notices")
+}
+
 func TestRelayReportsARefusedMailbox(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
@@ -124,20 +151,13 @@ func TestRelayReportsARefusedMailbox(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true, Users: []string{"kim"}})
-			addPartition := func(n *cyrus.Node, cyrusConf string) {
-				dir := filepath.Join(n.Dir(), "extra")
-				noError(t, os.MkdirAll(dir, 0o777))
-				noError(t, os.Chmod(dir, 0o777))
-				noError(t, n.Extend(s.imapdConf+"partition-extra: "+dir+"\n", cyrusConf))
-				noError(t, n.Restart())
-			}
-			addPartition(s.be1, "")
+			s.addPartition(t, s.be1, "")
 			s.as(t, s.be1, "cyrus", fmt.Sprintf("CREATE %q extra", c.mailbox))
 			if c.mail {
 				s.file(t, s.be1, "kim", "INBOX", "waiting")
 			}
 			before := s.logins(t, "ok")
-			addPartition(s.be1, s.cyrusConf)
+			s.addPartition(t, s.be1, s.cyrusConf)
 
 			s.wantDoctor(t, fmt.Sprintf(`be2.rig.test refuses mailbox \"%s\"`, c.mailbox), "partition-extra")
 			s.wantChecked(t, "refuses mailbox")
@@ -145,7 +165,7 @@ func TestRelayReportsARefusedMailbox(t *testing.T) {
 				t.Errorf("sync_client has logged in %v times", attempts)
 			}
 
-			addPartition(s.be2, s.cyrusConf)
+			s.addPartition(t, s.be2, s.cyrusConf)
 			s.awaitReplicated(t)
 			wantText(t, s.as(t, s.be2, "cyrus", `LIST "" *`), c.mailbox)
 			if out, _ := s.Murderctl(t.Context(), s.at, "doctor"); strings.Contains(string(out), "replication-refused") {

@@ -185,13 +185,18 @@ func (c *comparer) round(ctx context.Context) {
 	if sweeping {
 		names, next = c.sweep(v)
 	}
+	c.mu.Lock()
+	marked, refused := c.marked, c.progress.seen.Refused
+	c.mu.Unlock()
+	for _, name := range refused {
+		if e, ok := v.Get(name); ok && c.covers(v, e) {
+			names = append(names, name)
+		}
+	}
 	queued := min(len(c.queue), perRound)
 	names = slices.Concat(names, c.queue[:queued], take(maps.Keys(c.diffs), perRound))
 	slices.Sort(names)
 	names = slices.Compact(names)
-	c.mu.Lock()
-	marked := c.marked
-	c.mu.Unlock()
 
 	atBackend, backendErr := c.positions(ctx, c.backend, names)
 	now := c.host.Now()
@@ -291,6 +296,9 @@ func (c *comparer) publish(v *fsm.View, reused Names) {
 	found.verified = found.complete && found.diverged.Count == 0 && (found.oldest.IsZero() || found.oldest.After(c.swept))
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if found.diverged.Count > c.found.diverged.Count && len(c.progress.seen.Refused) > 0 {
+		c.due = time.Time{} // Cyrus has also dropped the rest of the refused mailbox's batch
+	}
 	// The previous leader's figures stay until this one knows better.
 	if c.found = found; found.complete || found.messages > c.point.Messages {
 		c.point.Users, c.point.Messages = found.users, found.messages
@@ -315,12 +323,16 @@ func (c *comparer) sweep(v *fsm.View) (names []mbox.Name, next mbox.Name) {
 	v.Ascend(c.cursor, func(e mbox.Entry) bool {
 		if len(names) == perRound {
 			next = e.Name
-		} else if e.State == mbox.Active && e.Location.Server() == c.backend && !v.InDeletedTree(e.Name) {
+		} else if c.covers(v, e) {
 			names = append(names, e.Name)
 		}
 		return next == ""
 	})
 	return names, next
+}
+
+func (c *comparer) covers(v *fsm.View, e mbox.Entry) bool {
+	return e.State == mbox.Active && e.Location.Server() == c.backend && !v.InDeletedTree(e.Name)
 }
 
 // queueUnmapped finds the mailboxes on the replica that the map does not have on the backend.

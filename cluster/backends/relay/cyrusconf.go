@@ -73,7 +73,7 @@ csync_sync_timeout: %[4]d
 		l.ImapdConf += deadHostOptions
 		l.Sysctl = deadHostSysctl
 		l.Notes = append(l.Notes, "Put the sysctl line into /etc/sysctl.d/murder.conf and run sysctl --system, or a dead coordinator stops replication for 15 minutes.",
-			"A hung coordinator still stops it. Agents prevent that, and need no sysctl: see docs/backends.md.")
+			"A hung coordinator still stops it. Agents prevent that, and need no sysctl: see docs/agents.md.")
 	}
 
 	l.CyrusConf = fmt.Sprintf(`SERVICES {

@@ -62,12 +62,12 @@ func (d *dialogue) begin(line csync.Line) {
 	d.bulk = d.bulk || line.Size > bulkSize
 }
 
-// received takes bytes from the replica, and returns the command that they confirm, if any.
-func (d *dialogue) received(data []byte, now time.Time) (accepted csync.Request, ok bool) {
+// received takes bytes from the replica, and returns the command that they confirm or refuse, if any.
+func (d *dialogue) received(data []byte, now time.Time) (accepted, refused csync.Request) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.waiting.IsZero() {
-		return accepted, false
+		return accepted, refused
 	}
 
 	d.waiting = now
@@ -75,13 +75,14 @@ func (d *dialogue) received(data []byte, now time.Time) (accepted csync.Request,
 		d.bulk = d.bulk || line.Size > bulkSize
 		switch verb := line.Verb(); {
 		case verb == "OK":
-			accepted, ok = d.request, true
+			accepted = d.request
 			d.succeed(now)
 		case verb == "NO", verb == "BAD", strings.HasPrefix(line.Head, fatalError):
+			refused = d.request
 			d.fail(line.Head)
 		}
 	}
-	return accepted, ok
+	return accepted, refused
 }
 
 func (d *dialogue) succeed(now time.Time) {

@@ -58,6 +58,7 @@ type Observation struct {
 	Partial bool           `json:"-"`                 // a relay did not respond
 
 	Unreachable []string `json:"-"` // those relays
+	served      bool     // the relay of its last login has connected it to the replica
 
 	// Relays of 0.4.0 report none of these.
 	Sessions int           `json:"sessions,omitempty"`  // its open connections to the replica
@@ -66,6 +67,7 @@ type Observation struct {
 	Relay    string        `json:"relay,omitempty"`     // the coordinator of its last login
 	Agent    string        `json:"agent,omitempty"`     // through which that login came
 	LoginAge time.Duration `json:"login_age,omitempty"` // of that login
+	Refused  []mbox.Name   `json:"refused,omitempty"`   // mailboxes that the replica has lately refused
 }
 
 // merge adds the observation of another relay.
@@ -75,17 +77,19 @@ func (o *Observation) merge(other Observation) {
 	}
 	o.Standby, o.Partial, o.Busy = o.Standby || other.Standby, o.Partial || other.Partial, o.Busy || other.Busy
 	o.Sessions += other.Sessions
+	o.Refused = append(o.Refused, other.Refused...)
 	o.Unreachable = append(o.Unreachable, other.Unreachable...)
 	slices.Sort(o.Unreachable)
 
 	later := other.Relay != "" && (o.Relay == "" || other.LoginAge < o.LoginAge)
 	if later {
 		o.Relay, o.Agent, o.LoginAge = other.Relay, other.Agent, other.LoginAge
+		o.served = other.Sessions > 0 && other.Refusal == ""
 	}
 	if other.Refusal != "" && (later || o.Refusal == "") {
 		o.Refusal, o.Stuck = other.Refusal, other.Stuck
 	}
-	if o.Busy { // another relay serves it
+	if o.Busy || o.served { // another relay serves it
 		o.Refusal, o.Stuck = "", false
 	}
 }
@@ -117,6 +121,9 @@ func (s *Service) observe(_ context.Context, _ identity.Member, req observeReque
 	b := s.historyOf(req.Backend)
 	if !b.login.IsZero() {
 		o.Relay, o.Agent, o.LoginAge = s.host.ID, b.agent, now.Sub(b.login)
+	}
+	if now.Sub(b.lastRefused) < refusalAge {
+		o.Refused = slices.Clone(b.refused)
 	}
 	if now.Sub(b.refusal.at) < refusalAge {
 		o.Refusal = "the relay on " + s.host.ID + " cannot serve it: " + b.refusal.text

@@ -144,10 +144,7 @@ func (c *session) receive(client io.Writer, replica io.Reader) error {
 			return err
 		}
 
-		request, accepted := c.dialogue.received(buf[:n], time.Now())
-		if accepted {
-			c.accepted(request)
-		}
+		c.recordResult(c.dialogue.received(buf[:n], time.Now()))
 		if _, err := client.Write(buf[:n]); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package relay
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 const (
 	maxBackoff = 8 * time.Second
+	maxRefused = 100
 	// stuckMargin is how late the next failure may be before the backend counts as repaired.
 	stuckMargin = 5 * time.Second
 )
@@ -106,13 +108,20 @@ func (c *session) recordFailure(f *failure, now time.Time) (pause time.Duration)
 	return b.stuck.backoff()
 }
 
-// accepted ends the series when the replica has carried out the command that it had refused.
-func (c *session) accepted(r csync.Request) {
+// recordResult ends the series when the replica accepts the command that it had refused. It lists refused mailboxes for the
+// leader's comparison, because Cyrus drops a shared one from its log if a user's change succeeds after it (sync_support.c,
+// split_user_mailboxes).
+func (c *session) recordResult(accepted, refused csync.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b := c.historyOf(c.backend)
-	if b.stuck.failure != nil && b.stuck.failure.repairedBy(r) {
+	if b.stuck.failure != nil && b.stuck.failure.repairedBy(accepted) {
 		b.stuck = stuck{}
+	}
+
+	if name := mbox.Name(refused.Mailbox); name != "" {
+		others := slices.DeleteFunc(b.refused, func(n mbox.Name) bool { return n == name })
+		b.refused, b.lastRefused = append(others[max(0, len(others)-maxRefused+1):], name), time.Now()
 	}
 }
 
