@@ -12,6 +12,7 @@ package fsm
 //	4  the tables whose snapshot sections follow sectionDepartures, and the commands that fill them;
 //	   MarkMailbox and missing mailboxes; IfIndex as a condition of a DELETE
 //	5  the rules and commands that name Version5 as their gate
+//	6  those that name Version6
 //
 // A binary speaks the newest and those before it that are in use, so that one can be upgraded to the next while both run.
 const MinVersion = 1
@@ -21,9 +22,12 @@ const VersionMigration = 3
 
 // Version5 is the gate of everything that release 0.4.0 added to the replicated state and its rules.
 //
-// It is released, so put nothing more behind it: a 0.4.0 node would apply the same log differently. The next new command, field
-// or rule needs a Version6, with MaxVersion raised in version_current.go and version_previous.go.
+// It is released, so put nothing more behind it: a 0.4.0 node would apply the same log differently.
 const Version5 = 5
+
+// Version6 is the gate of what release 0.5.0 adds. That includes a failover's journal on the backend: 0.4.0 would resume the job
+// without it, and take unreplicated mail for replicated.
+const Version6 = 6
 
 // What is no command of its own has its gate here.
 const (

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -56,6 +57,8 @@ type Service struct {
 	cfg     Config
 	admin   backends.Admin
 	monitor atomic.Pointer[monitor] // nil unless this node leads
+
+	transferring sync.Mutex // a journal; a late transfer would lower the positions that a return has advanced
 }
 
 // Register adds the service to a node that is being opened.

@@ -21,16 +21,21 @@ const (
 	transferPause = 10 * time.Minute
 )
 
+const errOutOfService refusal = "its backend is out of service"
+
+// blocksReturn reports whether a root whose entry has stayed in the journal for this reason must wait. Without its positions, a
+// return would bring back deleted mail. A root that no server in service has needs none.
+func blocksReturn(reason error) bool {
+	return reason != nil && !errors.Is(reason, cyrusadmin.ErrNoMailbox) && !errors.Is(reason, errOutOfService)
+}
+
 // journalObstacle returns why a failover must write each user's note at once, or "". See cyrussync.Journal.
-func journalObstacle(v *fsm.View, self string, hasServerNotes bool) string {
+func journalObstacle(v *fsm.View, hasServerNotes bool) string {
 	if !hasServerNotes {
 		return "its Cyrus is older than 3.6"
 	}
-	own, _ := v.Node(self)
-	for n := range v.Nodes {
-		if n.Role == fsm.RoleCoordinator && n.BinaryVersion != own.BinaryVersion { // 0.4.0 would resume the job without the journal
-			return "the coordinators run different releases"
-		}
+	if v.ClusterVersion() < fsm.Version6 {
+		return "the cluster's upgrade is not finalized"
 	}
 	return ""
 }
@@ -86,6 +91,9 @@ type transfer struct {
 
 // transferJournal moves a failover's journal into the notes of the roots. It returns why entries have stayed.
 func (s *Service) transferJournal(ctx context.Context, backend mbox.Server, stopIfSlow bool) (left map[mbox.Name]error, err error) {
+	s.transferring.Lock()
+	defer s.transferring.Unlock()
+
 	v := s.host.State()
 	t := &transfer{Service: s, failover: failoverOf(v, backend), keeper: v.Active(lastSuccessor(v, backend)), clients: map[mbox.Server]*cyrusadmin.Client{}}
 	left = map[mbox.Name]error{}
@@ -159,7 +167,7 @@ func (t *transfer) locate(ctx context.Context, e cyrussync.JournalEntry) (*cyrus
 	case len(found) > 0:
 		return c, found[0].Name, nil
 	case mapped && v.Standby(record.Location.Server()):
-		return nil, "", refusal("its backend is out of service")
+		return nil, "", errOutOfService
 	}
 	return nil, "", nil
 }

@@ -51,7 +51,7 @@ func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records 
 		return r, err
 	}
 	defer c.Close()
-	r.noJournal = journalObstacle(s.host.State(), s.host.ID, c.HasServerNotes())
+	r.noJournal = journalObstacle(s.host.State(), c.HasServerNotes())
 	if r.readOnly, err = c.ReadOnly(ctx); err != nil || !s.host.State().Standby(replica) {
 		return r, err
 	}

@@ -396,8 +396,8 @@ func (w *worker) user(ctx context.Context, root mbox.Name) error {
 	if err != nil {
 		return err
 	}
-	if errors.Is(w.unnoted[root], errMoving) { // the move has ended since
-		return errMoving
+	if err := w.unnoted[root]; blocksReturn(err) {
+		return err
 	}
 	p, err := w.pair(ctx, home)
 	if err != nil {
