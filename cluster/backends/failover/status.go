@@ -204,7 +204,7 @@ func (s *Service) findings() (list []admin.Finding) {
 	if len(agentless) > 0 && len(coordinatorIDs(v)) > 1 {
 		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "agent",
 			Detail: "the replication of " + admin.Few(agentless) + " uses no agent, so one hung coordinator can stop it",
-			Next:   "run an agent on both servers of each pair, and point sync_host at it: see docs/backends.md#agents"})
+			Next:   "run an agent on both servers of each pair, and point sync_host at it: see docs/agents.md"})
 	}
 	return list
 }
