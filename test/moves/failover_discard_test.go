@@ -20,7 +20,12 @@ import (
 type returnSite struct{ *pairSite }
 
 func startReturnSite(t *testing.T, users ...string) returnSite {
-	s := startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: users, NoPush: true,
+	return startReturnSiteWith(t, "", users...)
+}
+
+// startReturnSiteWith runs the programs in a directory, such as those of a release.
+func startReturnSiteWith(t *testing.T, programs string, users ...string) returnSite {
+	s := startPairSite(t, harness.Options{Bin: programs, Coordinators: 1, Frontends: 1}, cyrus.Options{Users: users, NoPush: true,
 		Conf: map[string][]string{"": append([]string{"conversations: yes"}, replicateToBe2[2:]...), "be1": replicateToBe2[:2]}})
 	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
 	return returnSite{s}

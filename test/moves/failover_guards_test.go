@@ -49,8 +49,7 @@ func TestFailoverChecksBothServers(t *testing.T) {
 // Only a frontend of 0.4.0 reaches the backend. It cannot connect on request, so its own probes count.
 func TestOlderFrontendShowsThatAServerRuns(t *testing.T) {
 	t.Parallel()
-	older := harness.Releases[3].Programs(t)
-	s := startReturnSite(t, "kim")
+	s := startReturnSiteWith(t, harness.Releases[3].Programs(t), "kim")
 	s.as(t, s.be1, "cyrus", "CREATE user.kim")
 	s.replay(t)
 
@@ -60,7 +59,7 @@ func TestOlderFrontendShowsThatAServerRuns(t *testing.T) {
 	noError(t, os.WriteFile(s.Env("C1_CONFIG"), bytes.ReplaceAll(conf, []byte(s.be1.Host), []byte(unused)), 0o600))
 	noError(t, s.Kill("c1"))
 	noError(t, s.Kill("f1"))
-	s.Use("f1", older)
+	s.Use("c1", must[string](t)(harness.Binaries()))
 	noError(t, s.StartAll([]string{"c1", "f1"}))
 	s.deliver(t, "kim", "served", 250)
 
