@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -70,7 +71,9 @@ func (s *site) timeFailover(users int, o outage) time.Duration {
 		inboxes = append(inboxes, fmt.Sprintf("user.u%d %s!default", i, backend.Server))
 	}
 	s.makeLeader("c1")
-	s.mustCreate(inboxes...)
+	for batch := range slices.Chunk(inboxes, 100) { // a session has a time limit
+		s.mustCreate(batch...)
+	}
 	if !s.catchUp(backend, finalLimit) {
 		fail(stopped, "replication does not catch up")
 	}
