@@ -58,7 +58,7 @@ func reserveHosts(t testing.TB) (release func()) {
 }
 
 // fixedSeeds are those of make test-operations, so that a change does not fail there for a fault that it has not caused.
-var fixedSeeds = []uint64{1, 2, 3, 4}
+var fixedSeeds = []uint64{1, 2, 3, 4, 5, 10}
 
 // programs returns the directory of the programs under test.
 func programs(t testing.TB) string {
