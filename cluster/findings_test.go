@@ -78,7 +78,7 @@ func TestFindings(t *testing.T) {
 		s := n.Status(testContext(t))
 		return s.VotersUp == 2 && s.Leader != "" && s.Leader != "c3"
 	})
-	want("conflict user.k", "unconfirmed user.u", "cut-rename user.c", "transfer user.m", "node c3", "quorum")
+	want("conflict user.k", "unconfirmed user.u", "cut-rename user.c", "transfer user.m", "node c3", "quorum", "agent")
 }
 
 // A coordinator asks the processes of all nodes; a frontend hears only itself.
