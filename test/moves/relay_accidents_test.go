@@ -55,14 +55,17 @@ func (s *relaySite) file(t *testing.T, n *cyrus.Node, user, mailbox, id string) 
 	s.as(t, n, user, fmt.Sprintf("APPEND %s {%d+}\r\n%s", mailbox, len(text), text))
 }
 
-// awaitRefusals returns when a server's sync_client has been refused twice more.
-func awaitRefusals(t *testing.T, n *cyrus.Node) {
+// awaitRefusal lets a stopped server run, and returns when the relay has refused its login or its sync log.
+func awaitRefusal(t *testing.T, n *cyrus.Node, run func() error) {
 	t.Helper()
 	count := func() int {
-		return strings.Count(strings.Join(n.Log(), "\n"), "couldn't authenticate to backend server")
+		log := strings.Join(n.Log(), "\n")
+		return strings.Count(log, "couldn't authenticate to backend server") + strings.Count(log, "log-run failed")
 	}
+
 	before := count()
-	pairAwait(t, n.Name+" is refused", func() error { return pairCheck(count() >= before+2, count()) })
+	noError(t, run())
+	pairAwait(t, n.Name+" is refused", func() error { return pairCheck(count() > before, count()) })
 }
 
 // Whatever runs on a failed-over server, with no file edited, its successor does not change.
@@ -85,7 +88,8 @@ func TestFailedOverServerCannotReachItsSuccessor(t *testing.T) {
 	s.as(t, a, "cyrus", "XFER user.max "+b.Server)
 	noError(t, a.Pause())
 	noError(t, r.Start())
-	if _, err := s.Murderctl(t.Context(), s.at, "backend", "fail-over", a.Server, "--is-off", "--yes"); err != nil && !strings.Contains(err.Error(), "stay unavailable") {
+	failOver := []string{"backend", "fail-over", a.Server, "--is-off", "--force", "--yes"} // a hung server does not count as off
+	if _, err := s.Murderctl(t.Context(), s.at, failOver...); err != nil && !strings.Contains(err.Error(), "stay unavailable") {
 		t.Fatal(err)
 	}
 	_, plan := s.Murderctl(t.Context(), s.at, "backend", "return", a.Server)
@@ -107,18 +111,22 @@ func TestFailedOverServerCannotReachItsSuccessor(t *testing.T) {
 			s.ctl(t, "mailbox", "list", "--server", r.Server, "--consistent", "-o", "plain", "user.max*")
 	}
 	before := state()
-	harmless := func(accident string) {
+	unchanged := func(accident string) {
 		t.Helper()
-		awaitRefusals(t, a)
 		if after := state(); after != before {
 			t.Fatalf(safety.Violation+"after %s the successor has changed from\n%s\nto\n%s", accident, before, after)
 		}
 	}
+	// The relay holds sync_client after one attempt. A restart makes it try again.
+	harmless := func(accident string) {
+		t.Helper()
+		a.Kill()
+		awaitRefusal(t, a, a.Start)
+		unchanged(accident)
+	}
 
-	noError(t, a.Resume())
-	harmless("waking up")
-	a.Kill()
-	noError(t, a.Start())
+	awaitRefusal(t, a, a.Resume)
+	unchanged("waking up")
 	harmless("a boot with a deleted folder, late mail, a late script and a user who had left")
 	_, err := a.Exec("cyr_expire", "-X", "0s")
 	noError(t, err)
