@@ -7,9 +7,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
-	"murder/cluster/membership"
+	"murder/cluster/status"
 	"murder/cluster/transport"
-	"murder/fsm"
 )
 
 var _ admin.Node = (*Node)(nil)
@@ -47,11 +46,8 @@ func (n *Node) Ready(ctx context.Context, q admin.ReadyQuery) admin.Health {
 		h.Add("leads", n.leading.Load() != nil, "")
 	}
 	if q.Voter && n.cfg.Role.Member() == identity.Coordinator {
-		e := n.engine.Load()
-		awaits := e == nil || membership.AwaitsVote(n.cfg.NodeID, e.feed.servers(), n.State(), n.cfg.Voters, func(rec fsm.Node) bool {
-			return n.port.Answers(ctx, rec.ID, rec.Address)
-		})
-		h.Add("votes", !awaits, "a coordinator becomes a voter after it has stayed caught up for cluster.promote_after")
+		err := checkVoter(ctx, n)
+		h.Add("votes", err == nil, detail(err))
 	}
 	if q.Barrier > 0 {
 		ctx, cancel := context.WithTimeout(ctx, q.Barrier)
@@ -60,6 +56,20 @@ func (n *Node) Ready(ctx context.Context, q admin.ReadyQuery) admin.Health {
 		h.Add("barrier", err == nil, detail(err))
 	}
 	return h
+}
+
+// checkVoter says why the next coordinator must not be stopped yet, or returns nil.
+func checkVoter(ctx context.Context, n *Node) error {
+	e := n.engine.Load()
+	if e == nil {
+		return errNotMember
+	}
+
+	s := admin.Status{Node: n.cfg.NodeID, ClusterID: e.identity.ClusterID}
+	s.Leader, _ = n.Leader()
+	source := statusSource(n, e)
+	source.OnlyCoordinators = true // a dead frontend must not delay a probe
+	return status.CheckVoter(status.Of(ctx, s, source))
 }
 
 // staleness says that nobody tells this node of changes at the moment, "" if somebody does. Its copy serves

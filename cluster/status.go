@@ -26,12 +26,16 @@ func (n *Node) Status(ctx context.Context) admin.Status {
 	if r := n.refusal.Load(); r != nil {
 		s.Problem, s.Refused = *r, *r
 	}
-	s = status.Of(ctx, s, status.Source{
-		Own: n.ownStatus, Map: n.State(), Servers: e.feed.servers(), Links: n.links, Rules: n.cfg.rules(),
-		Gossip: n.gossip.Load(), Flagged: n.acks.Flagged,
-	})
+	s = status.Of(ctx, s, statusSource(n, e))
 	s.Keys = n.pki.Status(s.Nodes)
 	return s
+}
+
+func statusSource(n *Node, e *engine) status.Source {
+	return status.Source{
+		Own: n.ownStatus, Map: n.State(), Servers: e.feed.servers(), Links: n.links, Rules: n.cfg.rules(),
+		Gossip: n.gossip.Load(), Flagged: n.acks.Flagged,
+	}
 }
 
 // Healthy reports whether the cluster as a whole could stand the loss of one more voter.

@@ -26,7 +26,7 @@ func (h handler) healthRoutes() []Route {
 			Summary: "Check that the node can serve clients.",
 			Query: []Param{
 				{"leader", "the node must be the leader"},
-				{"voter", "a coordinator that is due to vote must be a voter"},
+				{"voter", "a coordinator must vote if it is due to, and the quorum must survive stopping another"},
 				{"max_lag", "the most log entries that the node may be behind"},
 				{"barrier", "a consistent read must succeed within this duration, at most `30s`"},
 			}},

@@ -13,7 +13,7 @@ var conditions = map[string]func(admin.Status) bool{
 	"member": func(s admin.Status) bool { return s.ClusterID != "" },
 	"leader": func(s admin.Status) bool { return s.Leader != "" },
 	"ready":  func(s admin.Status) bool { n, ok := s.Member(s.Node); return ok && n.Synced && n.Lag == 0 },
-	"voter":  func(s admin.Status) bool { n, ok := s.Member(s.Node); return ok && s.ClusterID != "" && !n.AwaitsVote },
+	"voter":  func(s admin.Status) bool { return CheckVoter(s) == nil },
 	"voters": func(s admin.Status) bool { return s.Voters > 1 && s.VotersUp == s.Voters },
 }
 

@@ -30,6 +30,8 @@ type Source struct {
 	Rules   membership.Rules
 	Gossip  *gossip.Gossip           // nil if there is none
 	Flagged func(node string) string // which promise a voter has broken, "" for none
+	// OnlyCoordinators leaves out all other members.
+	OnlyCoordinators bool
 }
 
 // Of asks every member how it is and completes what a node knows by itself: its id, the cluster's, who leads, and why the
@@ -73,6 +75,9 @@ func count(s *admin.Status) {
 // askEverybody returns all members, by id.
 func (from Source) askEverybody(ctx context.Context, self string) []admin.NodeStatus {
 	list := from.members()
+	if from.OnlyCoordinators {
+		list = slices.DeleteFunc(list, func(m admin.NodeStatus) bool { return m.Role != "coordinator" && m.Suffrage != voter })
+	}
 	ctx, cancel := context.WithTimeout(ctx, askLimit)
 	defer cancel()
 	var wg sync.WaitGroup

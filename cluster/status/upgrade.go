@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -19,7 +20,10 @@ type Wave struct {
 // UpgradeOrder is the order of an upgrade: learners in waves of a fifth, then the followers among the voters one
 // by one, and the leader last, so that the lead moves once. Nodes that run the version already are left
 // out, but one that is still draining goes first of its kind.
-func UpgradeOrder(s admin.Status, to string) []Wave {
+//
+// If any backend is replicated, agents restart one by one: a replica does not log in to MUPDATE, so the cluster cannot tell which
+// two agents belong to a pair.
+func UpgradeOrder(s admin.Status, to string, replicated bool) []Wave {
 	var learners, voters []admin.NodeStatus
 	for _, n := range s.Nodes {
 		switch {
@@ -43,12 +47,16 @@ func UpgradeOrder(s admin.Status, to string) []Wave {
 	slices.SortStableFunc(learners, order)
 	slices.SortStableFunc(voters, order)
 
-	// Agents are counted separately, or a site with many of them would restart all its frontends in one wave.
+	// Each role is counted separately, or a site with many other learners would restart all its frontends in one wave.
 	var waves []Wave
-	for _, agents := range []bool{false, true} {
-		other := func(n admin.NodeStatus) bool { return n.Suffrage == "voter" || (n.Role == "agent") != agents }
+	for _, role := range []string{"frontend", "agent", "coordinator"} {
+		other := func(n admin.NodeStatus) bool { return n.Suffrage == "voter" || cmp.Or(n.Role, "frontend") != role }
 		all := len(slices.DeleteFunc(slices.Clone(s.Nodes), other))
-		for part := range slices.Chunk(slices.DeleteFunc(slices.Clone(learners), other), max(1, (all+4)/5)) {
+		size := max(1, (all+4)/5)
+		if role == "agent" && replicated {
+			size = 1
+		}
+		for part := range slices.Chunk(slices.DeleteFunc(slices.Clone(learners), other), size) {
 			w := Wave{Kind: "learners"}
 			for _, n := range part {
 				w.Nodes = append(w.Nodes, n.ID)

@@ -53,12 +53,25 @@ func TestUpgradeOrder(t *testing.T) {
 		{"done", cluster(member("c1", "voter", "2"), member("f1", "learner", "2")), ""},
 	} {
 		var steps []string
-		for _, w := range UpgradeOrder(tt.s, "2") {
+		for _, w := range UpgradeOrder(tt.s, "2", false) {
 			steps = append(steps, strings.Join(w.Nodes, " "))
 		}
 		if got := strings.Join(steps, ", "); got != tt.order {
 			t.Errorf("%s: %s, want %s", tt.name, got, tt.order)
 		}
+	}
+}
+
+func TestUpgradeKeepsAFrontendAndHalfOfEachPair(t *testing.T) {
+	var nodes []admin.NodeStatus
+	for role, count := range map[string]int{"agent": 12, "coordinator": 4, "frontend": 2} {
+		for i := range count {
+			nodes = append(nodes, admin.NodeStatus{ID: fmt.Sprint(role, i), Role: role, Suffrage: "learner"})
+		}
+	}
+
+	if waves := UpgradeOrder(cluster(nodes...), "2", true); len(waves) != len(nodes) {
+		t.Errorf("want one node in each step: %v", waves)
 	}
 }
 
@@ -102,11 +115,12 @@ func TestHealthyVoter(t *testing.T) {
 	if err := CheckUpgraded(n, "2"); err == nil || !strings.Contains(err.Error(), "does not vote yet") {
 		t.Errorf("got %v", err)
 	}
-	s := admin.Status{Node: "c3", ClusterID: "x", Nodes: []admin.NodeStatus{n}}
+	s := following(3)
+	s.Nodes[2].AwaitsVote = true
 	if Condition("voter")(s) {
 		t.Error("waited for a vote in vain")
 	}
-	if s.Nodes[0].AwaitsVote = false; !Condition("voter")(s) {
+	if s.Nodes[2].AwaitsVote = false; !Condition("voter")(s) {
 		t.Error("c3 is as it shall be")
 	}
 }

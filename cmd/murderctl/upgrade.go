@@ -8,6 +8,7 @@ import (
 	"net"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -41,6 +42,7 @@ func newUpgrade(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "upgrade", Short: "Run a rolling upgrade of all nodes", Args: cobra.NoArgs,
 		Long: "Upgrades the learners first, a fifth at a time, then the voters one by one, and the leader last.\n" +
+			"If any backend has a replica, the agents also restart one by one.\n" +
 			"Before each step, every node must respond, be caught up and have the same map, and the cluster must\n" +
 			"keep its quorum without the node. The node is then restarted with the new version,\n" +
 			"either by --exec or by you while the command waits. The upgrade continues once the node has been\n" +
@@ -84,7 +86,7 @@ func (u *upgrade) show(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	p := upgradePlan{To: u.to, Waves: status.UpgradeOrder(s, u.to)}
+	p := upgradePlan{To: u.to, Waves: u.order(ctx, s)}
 	t := output.Table{Head: []string{"STEP", "KIND", "NODES"}}
 	for i, w := range p.Waves {
 		t.Row(i+1, w.Kind, strings.Join(w.Nodes, " "))
@@ -107,11 +109,11 @@ func (u *upgrade) run(ctx context.Context, finalize bool) error {
 	if err != nil {
 		return err
 	}
-	for _, w := range status.UpgradeOrder(s, u.to) {
+	for _, w := range u.order(ctx, s) {
 		u.total += len(w.Nodes)
 	}
 	for {
-		waves := status.UpgradeOrder(s, u.to) // again each time: who leads may have changed
+		waves := u.order(ctx, s) // again each time: who leads may have changed
 		if len(waves) == 0 {
 			break
 		}
@@ -135,6 +137,19 @@ func (u *upgrade) run(ctx context.Context, finalize bool) error {
 	}
 	u.say("", "finalized", fmt.Sprintf("the cluster version is %d", a.Version))
 	return nil
+}
+
+// order returns the remaining waves. If the backends cannot be listed, it assumes that they have replicas.
+func (u *upgrade) order(ctx context.Context, s admin.Status) []status.Wave {
+	if !slices.ContainsFunc(s.Nodes, func(n admin.NodeStatus) bool { return n.Role == "agent" }) {
+		return status.UpgradeOrder(s, u.to, false)
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, u.ctl.timeout)
+	defer cancel()
+	list, err := u.client.Backends(ctx)
+	paired := func(b admin.Backend) bool { return b.ReplicaOf != "" || b.Fenced }
+	return status.UpgradeOrder(s, u.to, err != nil || slices.ContainsFunc(list.Backends, paired))
 }
 
 // next is what is left to do.

@@ -31,7 +31,7 @@ func newWait(c *ctl) *cobra.Command {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error { return await(ctx, client, conditions) })
 		},
 	}
-	cmd.Flags().StringSliceVar(&conditions, "for", []string{"leader", "ready"}, "`conditions`: member (the node has joined), leader (a leader is known), ready (the node is caught up and serving), voter (it votes, if it is due to), voters (all respond), version=VERSION (every node runs it)")
+	cmd.Flags().StringSliceVar(&conditions, "for", []string{"leader", "ready"}, "`conditions`: member (the node has joined), leader (a leader is known), ready (the node is caught up and serving), voter (on a coordinator: it votes if it is due to, and the next one can be stopped), voters (all respond), version=VERSION (every node runs it)")
 	return cmd
 }
 
@@ -54,6 +54,9 @@ func await(ctx context.Context, client *admin.Client, conditions []string) error
 		}
 		if len(missing) == 0 {
 			return nil
+		}
+		if err == nil && slices.Contains(missing, "voter") {
+			err = status.CheckVoter(s)
 		}
 		if ctx.Err() == nil || why == nil {
 			why = err

@@ -60,7 +60,7 @@ var doors = map[string]int{
 	"cluster/rollback":            9,
 	"cluster/service":             21,
 	"cluster/sessions":            9,
-	"cluster/status":              14,
+	"cluster/status":              15,
 	"cluster/storage":             25,
 	"cluster/transport":           44,
 	"cluster/names":               9,
