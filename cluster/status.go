@@ -52,6 +52,7 @@ func (n *Node) ownStatus() admin.NodeStatus {
 		Synced: n.synced.Load(), Draining: n.draining.Load(), Diverged: n.replica.Diverged(), Disputed: n.replica.Dispute() != nil,
 		Version: n.cfg.BinaryVersion, MinCluster: minCluster, MaxCluster: maxCluster, Clock: n.now(), DiskFree: n.dir.Space().Free,
 	}
+	s.WantedVoters = n.cfg.Voters
 	s.StalledSeconds = int64(n.stall.Duration(time.Now()).Seconds())
 	if m := n.leading.Load(); m != nil {
 		s.StalledPeers = m.StalledSeconds()

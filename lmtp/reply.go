@@ -65,6 +65,7 @@ var (
 	replyUnsure       = answer(451, "4.4.3 Mailbox directory unavailable, try again later")
 	replyNotSynced    = answer(451, "4.3.2 Mailbox directory not loaded yet, try again later")
 	replyLoop         = answer(451, "4.4.6 Mailbox is recorded on this frontend itself")
+	replyDisputed     = answer(451, "4.3.5 Namespace settings differ between nodes, try again later")
 	replyTooMany      = answer(452, "4.5.3 Too many recipients")
 
 	replyTooBig       = answer(552, "5.3.4 Message too big")
@@ -85,7 +86,7 @@ var (
 
 // replyOf is the answer to RCPT, and to the data for a recipient who has been lost meanwhile.
 func replyOf(s Status) reply {
-	return [...]reply{replyRecipient, replyUnknownUser, replyNoPost, replyMoving, replyUnsure, replyNotSynced, replyLoop}[s]
+	return [...]reply{replyRecipient, replyUnknownUser, replyNoPost, replyMoving, replyUnsure, replyNotSynced, replyLoop, replyDisputed}[s]
 }
 
 func (r reply) is2xx() bool { return r.code/100 == 2 }

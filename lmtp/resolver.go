@@ -25,10 +25,11 @@ const (
 	Unsure           // the map could not be asked
 	NotSynced        // this node has no complete map yet
 	Loop             // the map says that the mailbox is on this very frontend
+	Disputed         // not found, but another node maps addresses differently
 )
 
 func (s Status) String() string {
-	return [...]string{"found", "unknown", "no-post", "moving", "unsure", "not-synced", "loop"}[s]
+	return [...]string{"found", "unknown", "no-post", "moving", "unsure", "not-synced", "loop", "disputed"}[s]
 }
 
 // Route is where mail for an address goes.
@@ -54,6 +55,8 @@ type Route struct {
 type ResolverConfig struct {
 	Directory Directory // required
 	Mapping   Mapping
+	// Contradicted reports whether another node has a different Mapping; nil for never.
+	Contradicted func() bool
 	// Self are the names under which backends or the map might call this frontend.
 	Self []mbox.Server
 	// UnknownUsers is the backend that creates mailboxes when mail arrives for users without one;
@@ -82,6 +85,10 @@ func NewResolver(cfg ResolverConfig) (*Resolver, error) {
 
 // Synced reports whether there is a map to look at.
 func (r *Resolver) Synced() bool { return r.cfg.Directory.Synced() }
+
+// Contradicted reports whether the mapping may be wrong. An address that is not found must then neither bounce nor go to a
+// fallback mailbox.
+func (r *Resolver) Contradicted() bool { return r.cfg.Contradicted != nil && r.cfg.Contradicted() }
 
 // Resolve finds the backend of an address. poster is the user in whose name shared mailboxes are
 // posted to, "" for anyone. An active mailbox is answered from the local copy at once; every other
@@ -150,6 +157,9 @@ func (r *Resolver) look(v mbox.View, a Address, t Target, ok bool, poster mbox.U
 	}
 	if ok && route.Status == Unknown && locate.Unconfirmed(v, route.Name) {
 		route.Status = Unsure
+	}
+	if (route.Status == Unknown || route.Status == NoPost || route.Instead) && r.Contradicted() {
+		route.Status, route.Instead = Disputed, false
 	}
 	if route.Status != Unknown {
 		return route

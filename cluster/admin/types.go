@@ -159,6 +159,8 @@ type NodeStatus struct {
 	Clients           int       `json:"clients,omitempty"`                   // sessions of mail clients
 	DiskFree          uint64    `json:"disk_free,omitempty"`                 // bytes, in the data directory
 	ClientCertExpires time.Time `json:"client_certificate_expires,omitzero"` // of the certificate shown to clients
+	// WantedVoters is the node's cluster.voters.
+	WantedVoters int `json:"wanted_voters,omitempty"`
 	// BackendLogins has each backend's last successful login at this node's MUPDATE server.
 	BackendLogins map[string]time.Time `json:"backend_logins,omitempty"`
 	// ReplicatingWithout is set by the leader: the unreachable coordinators without which all backends are seen to replicate.
@@ -166,6 +168,9 @@ type NodeStatus struct {
 	// Findings are what the process itself has to say to an operator.
 	Findings []Finding `json:"findings,omitempty"`
 }
+
+// AddressingService is the entry among a registered node's services that holds its namespace settings. A status omits it.
+const AddressingService = "addressing"
 
 // DigestReport compares the copies of all nodes at one index.
 type DigestReport struct {

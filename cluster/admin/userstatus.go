@@ -53,7 +53,7 @@ type UserCheck struct {
 	Title   string `json:"title"`   // for people: "Log in", or "Read mail" if only the backend fails
 	Verdict string `json:"verdict"` // yes, not yet, no, unknown
 	// Cause is empty after a yes. Otherwise: unknown_user, locked, source_down, no_mailbox, missing_mailbox, moving,
-	// backend_down, backend_refuses, over_quota, no_majority, not_served, untested.
+	// backend_down, backend_refuses, settings_differ, over_quota, no_majority, not_served, untested.
 	Cause   string `json:"cause,omitempty"`
 	Reason  string `json:"reason"`            // whole sentences
 	Command string `json:"command,omitempty"` // what to run next

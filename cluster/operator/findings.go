@@ -29,16 +29,19 @@ const (
 // the other nodes say of themselves.
 func (o *Operator) Findings(ctx context.Context) []admin.Finding {
 	f := finder{now: o.now()}
-	var outages []admin.Finding
+	var outages, settings []admin.Finding
 	var survey sync.WaitGroup
 	survey.Go(func() { outages = o.Outages(ctx) })
+	if o.Settings != nil {
+		survey.Go(func() { settings = o.Settings(ctx) })
+	}
 	s := o.node.Status(ctx)
 	survey.Wait()
 	f.cluster(s)
 	if s.ClusterID != "" {
 		f.records(o.node.State())
 	}
-	f.list = slices.Concat(f.list, outages, ofNodes(s.Nodes, outages))
+	f.list = slices.Concat(f.list, outages, settings, ofNodes(s.Nodes, outages))
 	if s.ClusterID != "" && s.Refused == "" {
 		f.list = siteOf(s, o.node.State()).withImpacts(f.list)
 	}
@@ -122,6 +125,7 @@ func (f *finder) cluster(s admin.Status) {
 	case s.VotersUp == s.Quorum:
 		f.problem("quorum", "", "murderctl node list", "%d of %d voters respond: one more failure stops folder changes", s.VotersUp, s.Voters)
 	}
+	f.missingVoters(s)
 	if s.Unbacked() {
 		f.notice("backup", "", "set backup.dir on a coordinator, unless you run murderctl backup save regularly", "no node has scheduled backups of the map")
 	}

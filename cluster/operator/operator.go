@@ -14,6 +14,8 @@ import (
 type Operator struct {
 	// Outages returns one finding for each backend that fails.
 	Outages func(context.Context) []admin.Finding
+	// Settings returns one finding for each setting that differs between nodes. It may be nil.
+	Settings func(context.Context) []admin.Finding
 
 	id      string // of the node
 	node    Node

@@ -3,6 +3,7 @@ package status
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sort"
 	"sync"
@@ -107,6 +108,8 @@ const (
 func (from Source) members() []admin.NodeStatus {
 	members := make(map[string]admin.NodeStatus)
 	for rec := range from.Map.Nodes {
+		rec.Services = maps.Clone(rec.Services)
+		delete(rec.Services, admin.AddressingService)
 		members[rec.ID] = admin.NodeStatus{
 			ID: rec.ID, Role: rec.Role.String(), Address: rec.Address, Services: rec.Services, State: rec.State.String(),
 			Suffrage: "none", Version: rec.BinaryVersion, MinCluster: rec.MinCluster, MaxCluster: rec.MaxCluster,

@@ -301,6 +301,8 @@ func (f *facts) mail() verdict {
 	switch {
 	case p.Down != "":
 		return f.backendDown(admin.CheckMail, "LMTP", p.Down)
+	case strings.Contains(p.Reply, " 4.3.5 Namespace settings"):
+		v = notYet("settings_differ", "the namespace settings differ between nodes", "murderctl doctor")
 	case f.inbox == locate.NotFound && !f.majority:
 		return noMajority
 	case f.inbox == locate.NotFound && result == delivered:

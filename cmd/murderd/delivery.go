@@ -16,8 +16,8 @@ func (d *daemon) openResolver() (*lmtp.Resolver, error) {
 	c := &d.cfg.LMTP
 	resolver, err := lmtp.NewResolver(lmtp.ResolverConfig{
 		Directory: d.node,
-		Mapping:   d.mapping(),
-		Self:      d.self(), UnknownUsers: mbox.Server(c.UnknownBackend), Metrics: d.scope,
+		Mapping:   d.mapping(), Contradicted: d.settings.Contradicted,
+		Self: d.self(), UnknownUsers: mbox.Server(c.UnknownBackend), Metrics: d.scope,
 	})
 	if err != nil {
 		return nil, err

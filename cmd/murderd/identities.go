@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"slices"
@@ -35,6 +36,8 @@ type fileIdentities struct {
 	folded   map[string]string // names by their lower case
 	peers    []mupdate.PeerRule
 	mechs    []string // the SCRAM mechanisms for which all have keys
+
+	passwords string // a digest of each first password, for sharedSettings
 }
 
 func (d *daemon) authenticatesBackends() bool {
@@ -77,7 +80,12 @@ func (f *fileIdentities) add(name string, id config.Identity, proxy bool) error 
 	if err != nil {
 		return err
 	}
-	first, locked, err := storedPassword(name, id.PasswordFile, id.Password)
+	password, err := secret(id.PasswordFile, id.Password)
+	if err != nil {
+		return err
+	}
+	f.passwords += fmt.Sprintf("%x", sha256.Sum256([]byte(password)))
+	first, locked, err := storedPassword(name, "", password)
 	if err != nil {
 		return err
 	}

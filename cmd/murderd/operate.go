@@ -93,6 +93,7 @@ func (d *daemon) registerServices(h *clusterservice.Host, registry *backends.Reg
 	d.isolation.Register(h)
 	d.registerConsole(h)
 	d.registerReload(h)
+	d.settings.Register(h, d.publishedSettings(), d.sharedSettings)
 	d.registerLocks(h)
 	d.registerUserStatus(h)
 	d.registerBackendServices(h, registry)

@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster"
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/checkup"
 	"murder/cluster/backends/delegate"
@@ -35,6 +36,7 @@ import (
 	"murder/cluster/events"
 	"murder/cluster/isolation"
 	"murder/cluster/sessions"
+	"murder/cluster/settings"
 	"murder/cluster/userlock"
 	"murder/cluster/userstatus"
 	"murder/internal/auth"
@@ -113,6 +115,7 @@ type daemon struct {
 	backups    *backup.Scheduler
 	sessions   sessions.Service
 	undeleter  undelete.Service
+	settings   settings.Service
 	locks      userlock.Service
 	userStatus userstatus.Service
 	console    webConsole
@@ -288,6 +291,7 @@ func (d *daemon) openNode() error {
 	if err != nil {
 		return fmt.Errorf("opening the node: %w", err)
 	}
+	node.Operator.Settings = d.settings.Findings
 	d.node = node
 	return nil
 }
@@ -327,6 +331,9 @@ func (d *daemon) advertised() map[string]string {
 	services := map[string]string{}
 	if d.cfg.Node.Role == config.Both { // its listeners may all be sockets or TLS ports, which are not advertised
 		services[backends.FrontendService] = "yes"
+	}
+	if published := d.publishedSettings(); published != "" {
+		services[admin.AddressingService] = published
 	}
 	api := config.Listener{Addrs: &[]string{d.cfg.Admin.Listen}, Advertise: "http"}
 	for _, l := range append(d.cfg.Listeners(), api) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"murder/internal/auth/pwhash"
@@ -148,6 +149,8 @@ func passwdFields(u User, extra []string) (_ User, doubt string) {
 type Users struct {
 	accounts map[string]stored
 	mechs    []string
+
+	fingerprint func() string
 }
 
 type stored struct {
@@ -222,6 +225,7 @@ func (t *Users) add(u User, line int, canonical func(string) (string, error)) er
 
 // finish finds the mechanisms for which every account has keys. One without a password needs none.
 func (t *Users) finish() *Users {
+	t.fingerprint = sync.OnceValue(t.fingerprintOfAccounts)
 	for _, mech := range []string{ScramSHA256, ScramSHA1} {
 		some, all := false, true
 		for _, a := range t.accounts {

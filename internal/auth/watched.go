@@ -28,6 +28,8 @@ type watched struct {
 	checked atomic.Int64 // unix nanoseconds of the last look
 	failure atomic.Pointer[error]
 
+	fingerprint atomic.Pointer[string]
+
 	mu    sync.Mutex // held while reading
 	seen  os.FileInfo
 	known bool // something has been loaded
@@ -76,6 +78,7 @@ func (w *watched) read() (err error) {
 	if err != nil {
 		return fmt.Errorf("reading %s: %w", w.what, err)
 	}
+	w.fingerprint.Store(new(fingerprintOfText(text)))
 	return nil
 }
 

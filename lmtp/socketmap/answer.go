@@ -31,6 +31,8 @@ type answer struct {
 var (
 	absent = answer{notFound, ""}
 	noMap  = answer{malformed, "no such map"}
+
+	disputed = answer{temporary, "namespace settings differ between nodes"}
 )
 
 // unknown answers for a recipient or folder that is not in the map.
@@ -81,6 +83,8 @@ func (s *Server) ask(ctx context.Context, table, key string) answer {
 		if table == "transport" || table == "backend" || table == "mailbox-strict" {
 			return answer{temporary, "mailbox is being moved or created"}
 		}
+	case lmtp.Disputed:
+		return disputed
 	case lmtp.Loop:
 		return answer{temporary, "mailbox is recorded on this frontend itself"}
 	default:
@@ -101,6 +105,9 @@ func (s *Server) value(ctx context.Context, table, key string, address lmtp.Addr
 		switch s.cfg.Resolver.Folder(route.Folder) {
 		case locate.Found:
 		case locate.NotFound:
+			if s.cfg.Resolver.Contradicted() {
+				return disputed
+			}
 			return s.unknown()
 		case locate.Creating, locate.Moving:
 			return answer{temporary, "mailbox is being moved or created"}

@@ -59,6 +59,7 @@ var doors = map[string]int{
 	"cluster/replica":             28,
 	"cluster/rollback":            9,
 	"cluster/service":             21,
+	"cluster/settings":            5,
 	"cluster/sessions":            9,
 	"cluster/status":              15,
 	"cluster/storage":             25,
