@@ -27,7 +27,7 @@ func stoppedCoordinator(t *testing.T, snapshot bool) (*rig, Config) {
 	r := newRig(t)
 	r.configure = func(cfg *Config) { cfg.TrailingLogs = 10 }
 	n := r.open(r.config("c1", identity.Coordinator))
-	if _, err := n.Init(testContext(t), admin.InitRequest{}); err != nil {
+	if _, err := n.Init(testContext(t), admin.InitRequest{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	for i := range 40 {

@@ -31,7 +31,7 @@ func (n *Node) keepUp(e *engine) {
 			n.sought.Store(nil)
 		} else {
 			if e.identity.Role != identity.Coordinator {
-				n.wg.Go(func() { n.boot.Remind(n.ctx, e.identity.ClusterID) })
+				n.wg.Go(func() { restartIfEvicted(n, e.identity.ClusterID) })
 			}
 			if time.Since(seen) > seekAfter {
 				n.seekLeader(ctx, e)

@@ -252,7 +252,7 @@ func (r *rig) grow(coordinators, learners int) {
 	t.Helper()
 	ctx := testContext(t)
 	c1 := r.open(r.config("c1", identity.Coordinator))
-	if _, err := c1.Init(ctx, admin.InitRequest{}); err != nil {
+	if _, err := c1.Init(ctx, admin.InitRequest{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup

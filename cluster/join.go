@@ -17,6 +17,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/bootstrap"
+	"murder/cluster/gossip"
 	"murder/cluster/identity"
 	"murder/cluster/jointoken"
 	"murder/cluster/membership"
@@ -45,6 +46,18 @@ func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswe
 	if !identity.ValidID(answer.ClusterID) {
 		return answer, outcome.Refuse("cluster id %q: use 1 to 63 letters, digits, dots, hyphens and underscores", answer.ClusterID)
 	}
+	if e := n.engine.Load(); e != nil {
+		return answer, outcome.Refuse("node %s is already a member of cluster %s, and nothing was changed: in a script, use --id %[2]s or --if-not-exists", n.cfg.NodeID, e.identity.ClusterID)
+	}
+
+	id := &identity.Identity{ClusterID: answer.ClusterID, NodeID: n.cfg.NodeID, Role: identity.Coordinator}
+	if !req.Force {
+		if err := awaitUnclaimed(ctx, n.port, n.timing.silence); err != nil {
+			return answer, err
+		}
+		id.ProbationEnds = n.now().Add(probation)
+	}
+
 	ca, err := identity.NewAuthority(answer.ClusterID, n.now())
 	if err != nil {
 		return answer, err
@@ -57,7 +70,6 @@ func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswe
 	if err != nil {
 		return answer, err
 	}
-	id := &identity.Identity{ClusterID: answer.ClusterID, NodeID: n.cfg.NodeID, Role: identity.Coordinator}
 	cert, err := ca.Issue(key.Public(), identity.Member{Cluster: id.ClusterID, Node: id.NodeID, Role: id.Role}, n.now())
 	if err != nil {
 		return answer, err
@@ -66,6 +78,10 @@ func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswe
 	if err := n.become(id, files, true); err != nil {
 		return answer, err
 	}
+
+	// A client that times out must not leave the cluster half created, because its next attempt changes nothing.
+	ctx, cancel := context.WithTimeout(n.ctx, joinLimit)
+	defer cancel()
 	for {
 		err := n.propose(ctx, fsm.SetSetting{Key: fsm.SettingClusterID, Value: id.ClusterID})
 		if err == nil {
@@ -103,9 +119,11 @@ func (n *Node) become(id *identity.Identity, files membershipFiles, bootstrap bo
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	// What a try left that was cut short was never part of anything.
-	if err := os.RemoveAll(filepath.Join(dir, storage.RaftDir)); err != nil {
-		return err
+	// An interrupted attempt or a discarded membership may have left these.
+	for _, name := range []string{storage.RaftDir, gossip.KeyFile} {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			return err
+		}
 	}
 	err := identity.WriteFile(filepath.Join(dir, identity.CAFile), files.ca, 0o644)
 	if err == nil && files.caKey != nil {
@@ -229,7 +247,7 @@ func (n *Node) welcome(ctx context.Context, addrs []string) (refused error) {
 func (n *Node) waitSynced(ctx context.Context) error {
 	for failures := 0; !n.synced.Load(); failures++ {
 		if err := n.pause(ctx, failures); err != nil {
-			return fmt.Errorf("this node has joined, but its map is not complete yet: %w", err)
+			return fmt.Errorf("this node has joined and keeps trying, but its map is not complete yet (%w): run murderctl doctor on a coordinator", err)
 		}
 	}
 	return nil
@@ -348,6 +366,7 @@ func newBootstrap(n *Node) *bootstrap.Node {
 			defer cancel()
 			return n.Join(ctx, token)
 		},
+		Evicted: func(ctx context.Context, cluster, node string) bool { return confirmEviction(ctx, n, cluster, node) },
 		Token: func(ctx context.Context, role identity.Role) (string, error) {
 			t, err := n.CreateToken(ctx, admin.TokenRequest{Role: string(role), Lifetime: bootToken})
 			return t.Token, err

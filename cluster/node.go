@@ -177,6 +177,11 @@ func Open(cfg Config) (*Node, error) {
 			return nil, err
 		}
 	}
+	id, err = discardIfEvicted(n, id)
+	if err != nil {
+		p.Close()
+		return nil, err
+	}
 	p.Start()
 	n.pulse.set(time.Now())
 	n.wg.Go(n.keepPulse)
@@ -221,6 +226,7 @@ func (n *Node) start(id *identity.Identity, check func() error) error {
 		}
 		return known
 	}
+	k.Admission = func(id string) uint64 { return membership.Admission(n.State(), id) }
 	n.port.Keys.Store(k)
 	f, err := n.openRaft(id.Role, check)
 	if err != nil {

@@ -22,6 +22,9 @@ func (n *Node) admit(m identity.Member) error {
 	if membership.RoleOf(rec.Role) != m.Role {
 		return outcome.Refuse("node %s is registered as a %s, but its certificate is for a %s: empty its data directory and join it again", m.Node, rec.Role, m.Role)
 	}
+	if err := n.port.Keys.Load().CheckCurrent(m); err != nil { // for a connection that is older than the replacement
+		return outcome.Refuse("%v", err)
+	}
 	return nil
 }
 

@@ -49,6 +49,9 @@ func (n *Node) confirmCopy() error {
 	if n.origin.before.Load() != nil {
 		return errUnproven
 	}
+	if err := checkUnclaimed(n); err != nil {
+		return err
+	}
 	if err := n.replica.Doubted(); err != nil {
 		return outcome.Refuse("%v", err)
 	}

@@ -67,6 +67,7 @@ func (n *Node) registerServices() {
 	}
 	n.host = h
 	h.Register(service.Service{Name: "node", Calls: append(n.calls(), service.Relay(h))})
+	h.Register(service.Service{Name: "second cluster", Findings: func() []admin.Finding { return secondClusterFindings(n) }})
 	timeline.Register(h)
 	n.Client = membership.NewClient(h.CallLeader)
 	n.Issuer = jointoken.NewIssuer(h, keys, func(ctx context.Context) time.Time { return commonNow(n.Status(ctx), n.now()) })

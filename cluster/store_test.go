@@ -20,7 +20,7 @@ func TestDatabaseCutShort(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	n := r.open(r.config("c1", identity.Coordinator))
-	if _, err := n.Init(testContext(t), admin.InitRequest{}); err != nil {
+	if _, err := n.Init(testContext(t), admin.InitRequest{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	write(t, n, activate("user.a"))

@@ -20,6 +20,10 @@ import (
 // The error is mbox.ErrUnavailable when nothing has happened and mbox.ErrUnknownOutcome when any of
 // the writes may have been made.
 func (n *Node) Write(ctx context.Context, writes []mbox.Write) ([]mbox.Verdict, error) {
+	if err := checkUnclaimed(n); err != nil {
+		return nil, fmt.Errorf("%w: %w", mbox.ErrUnavailable, err)
+	}
+
 	ctx, cancel := commit.WithDeadline(ctx)
 	defer cancel()
 	begun, leads := time.Now(), n.leading.Load() != nil

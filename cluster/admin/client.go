@@ -74,7 +74,12 @@ func (c *Client) Init(ctx context.Context, req InitRequest) (a InitAnswer, err e
 
 // Join makes the node a member.
 func (c *Client) Join(ctx context.Context, token string) error {
-	return c.do(ctx, http.MethodPost, "/v1/cluster/join", JoinRequest{token}, nil)
+	return c.JoinWithin(ctx, token, 0)
+}
+
+// JoinWithin is Join, but fails after the given time without progress.
+func (c *Client) JoinWithin(ctx context.Context, token string, timeout time.Duration) error {
+	return c.do(ctx, http.MethodPost, "/v1/cluster/join", JoinRequest{Token: token, Timeout: timeout}, nil)
 }
 
 // CreateToken makes a join token.

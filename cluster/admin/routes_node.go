@@ -53,7 +53,7 @@ func (h handler) clusterRoutes() []Route {
 			}),
 		JSON(Route{Method: "POST", Path: "/v1/cluster/join", Subject: "this node", Event: "joined to the cluster", Access: AccessAdmin, Timeout: joinLimit, Summary: "Join this node to a cluster."},
 			func(ctx context.Context, _ *http.Request, req JoinRequest) (None, error) {
-				return None{}, h.node.Join(ctx, req.Token)
+				return None{}, h.node.JoinWithin(ctx, req.Token, req.Timeout)
 			}),
 		JSON(Route{Method: "POST", Path: "/v1/cluster/tokens", Subject: "a join token", Event: "created", Access: AccessAdmin, Summary: "Create a join token."},
 			func(ctx context.Context, _ *http.Request, req TokenRequest) (TokenAnswer, error) {

@@ -14,7 +14,7 @@ import (
 // Node is what the handler needs of a node.
 type Node interface {
 	Init(context.Context, InitRequest) (InitAnswer, error)
-	Join(ctx context.Context, token string) error
+	JoinWithin(ctx context.Context, token string, timeout time.Duration) error
 	CreateToken(context.Context, TokenRequest) (TokenAnswer, error)
 	Tokens() []TokenInfo
 	RevokeToken(ctx context.Context, id string) error

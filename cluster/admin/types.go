@@ -9,6 +9,7 @@ import "time"
 // InitRequest makes a new cluster of one node.
 type InitRequest struct {
 	ClusterID string `json:"cluster_id,omitempty"` // drawn if empty
+	Force     bool   `json:"force,omitempty"`      // do not check whether another cluster has this node as a member
 }
 
 // InitAnswer says what was made.
@@ -43,7 +44,8 @@ type TokenInfo struct {
 
 // JoinRequest makes this node a member.
 type JoinRequest struct {
-	Token string `json:"token"`
+	Token   string        `json:"token"`
+	Timeout time.Duration `json:"timeout,omitempty"` // nanoseconds without progress after which the request fails
 }
 
 // TransferRequest moves the leader: to a node, or to whoever is furthest if To is empty.

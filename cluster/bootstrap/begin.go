@@ -14,7 +14,9 @@
 package bootstrap
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -26,11 +28,13 @@ import (
 	"murder/cluster/transport"
 )
 
-// Config is the same for all nodes.
+// Config is the same for all nodes, except that only coordinators should have Secret.
 type Config struct {
 	Expect int      // how many coordinators; 0 if this is not wanted
 	Peers  []string // the cluster addresses of all of them
-	Secret []byte   // of all nodes
+
+	Secret         []byte // admits every role
+	FrontendSecret []byte // admits only frontends and agents; nil if there is none
 }
 
 const (
@@ -45,14 +49,30 @@ func (c *Config) Check(role identity.Role, own string) error {
 	switch {
 	case c.Expect == 0 && len(c.Peers) == 0:
 		return nil
-	case len(c.Secret) < minSecret:
-		return fmt.Errorf("bootstrap secret: %d bytes are too few, want at least %d", len(c.Secret), minSecret)
+	case len(c.secretFor(role)) < minSecret:
+		return fmt.Errorf("bootstrap secret: %d bytes are too few, want at least %d", len(c.secretFor(role)), minSecret)
+	case c.FrontendSecret != nil && len(c.FrontendSecret) < minSecret:
+		return fmt.Errorf("bootstrap secret for frontends: %d bytes are too few, want at least %d", len(c.FrontendSecret), minSecret)
+	case bytes.Equal(c.Secret, c.FrontendSecret):
+		return errors.New("bootstrap_secret_file and bootstrap_frontend_secret_file hold the same secret, so a frontend could join as a coordinator: generate one for each")
 	case c.Expect != len(c.Peers):
 		return fmt.Errorf("bootstrap_expect is %d but bootstrap_peers lists %d coordinators: list all of them, including this one", c.Expect, len(c.Peers))
 	case role.Member() == identity.Coordinator && !slices.Contains(c.Peers, own):
 		return fmt.Errorf("bootstrap_peers (%s) does not list this coordinator's own address %s", strings.Join(c.Peers, ", "), own)
 	}
 	return nil
+}
+
+// secretFor returns the secret with which a node signs its requests.
+func (c *Config) secretFor(role identity.Role) []byte {
+	if isFrontendOrAgent(role) && c.FrontendSecret != nil {
+		return c.FrontendSecret
+	}
+	return c.Secret
+}
+
+func isFrontendOrAgent(role identity.Role) bool {
+	return role == identity.Frontend || role == identity.Agent
 }
 
 // Node is one that bootstraps, or answers those that do.
@@ -68,6 +88,8 @@ type Node struct {
 	Join   func(ctx context.Context, token string) error
 	// Token lets a node with this role join.
 	Token func(context.Context, identity.Role) (string, error)
+	// Evicted reports whether this node's cluster has the given ID, and has removed a node automatically.
+	Evicted func(ctx context.Context, cluster, node string) bool
 
 	waiting    atomic.Pointer[string]
 	reminded   atomic.Pointer[string] // of which cluster, and by whom

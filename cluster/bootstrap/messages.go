@@ -44,6 +44,8 @@ type reply struct {
 	Why    string   `json:"why,omitempty"`   // a member gives none
 	Peers  []string `json:"peers"`           // whom a node without a cluster expects
 	Was    string   `json:"was,omitempty"`   // what a member has reminded it of
+
+	Evicted bool `json:"evicted,omitempty"` // the sender of a reminder was removed automatically, and should join again
 }
 
 // askAll asks all other coordinators at the same time; silent says of each that gave no answer why.
@@ -82,10 +84,11 @@ func (n *Node) askOne(ctx context.Context, addr, cluster string) (r reply, err e
 	stop := context.AfterFunc(ctx, func() { conn.NetConn().Close() })
 	defer stop()
 	q := question{Node: n.ID, Role: n.Role.Member(), Address: n.Port.Advertise, Peers: n.Peers, Cluster: cluster}
-	if err := n.send(conn, "question", q); err != nil {
+	secret := n.secretFor(n.Role)
+	if err := send(conn, secret, "question", q); err != nil {
 		return r, err
 	}
-	if err := n.receive(conn, "reply", &r); err != nil {
+	if _, err := receive(conn, "reply", &r, secret); err != nil {
 		return r, fmt.Errorf("%w: does it have the same bootstrap secret?", err)
 	}
 	return r, nil
@@ -102,7 +105,11 @@ func (n *Node) Serve(ctx context.Context, conn *tls.Conn) {
 	defer cancel()
 	conn.SetDeadline(time.Now().Add(askLimit))
 	var q question
-	if err := n.receive(conn, "question", &q); err != nil {
+	secret, err := receive(conn, "question", &q, n.Secret, n.FrontendSecret)
+	if err == nil && !isFrontendOrAgent(q.Role) && !hmac.Equal(secret, n.Secret) {
+		err = errors.New("it wants to join as a coordinator, but has the bootstrap secret for frontends and agents")
+	}
+	if err != nil {
 		n.Log.Warn("bootstrap request refused", "peer", conn.RemoteAddr().String(), "err", err)
 		return
 	}
@@ -111,10 +118,13 @@ func (n *Node) Serve(ctx context.Context, conn *tls.Conn) {
 		n.hear(q)
 	}
 	r.Was = n.was()
-	if r.Member && q.Cluster == "" && (q.Role != identity.Coordinator || slices.Contains(r.Peers, q.Address)) {
-		asking, cancel := context.WithTimeout(ctx, askLimit/3) // without a leader the reply must still get there
-		defer cancel()
-		var err error
+
+	asking, stop := context.WithTimeout(ctx, askLimit/3) // without a leader the reply must still get there
+	defer stop()
+	if r.Member && q.Cluster != "" {
+		r.Evicted = n.Evicted(asking, q.Cluster, q.Node)
+	}
+	if r.Member && q.Cluster == "" && (isFrontendOrAgent(q.Role) || slices.Contains(r.Peers, q.Address)) {
 		if r.Token, err = n.Token(asking, q.Role); err != nil {
 			n.Log.Warn("cannot create a token for a joining node", "joining", q.Node, "err", err)
 			if outcome.ClassOf(err) == outcome.ClassRefused {
@@ -122,29 +132,29 @@ func (n *Node) Serve(ctx context.Context, conn *tls.Conn) {
 			}
 		}
 	}
-	n.send(conn, "reply", r)
+	_ = send(conn, secret, "reply", r) // the other node retries
 }
 
 // A message is the proof (32 octets), then JSON.
 
-func (n *Node) proof(conn *tls.Conn, what string, body []byte) ([]byte, error) {
+func prove(conn *tls.Conn, secret []byte, what string, body []byte) ([]byte, error) {
 	state := conn.ConnectionState()
 	binding, err := state.ExportKeyingMaterial(identity.ProtocolBoot+" "+what, nil, sha256.Size)
 	if err != nil {
 		return nil, err
 	}
-	mac := hmac.New(sha256.New, n.Secret)
+	mac := hmac.New(sha256.New, secret)
 	mac.Write(binding)
 	mac.Write(body)
 	return mac.Sum(nil), nil
 }
 
-func (n *Node) send(conn *tls.Conn, what string, v any) error {
+func send[M question | reply](conn *tls.Conn, secret []byte, what string, v M) error {
 	body, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	proof, err := n.proof(conn, what, body)
+	proof, err := prove(conn, secret, what, body)
 	if err != nil {
 		return err
 	}
@@ -152,23 +162,30 @@ func (n *Node) send(conn *tls.Conn, what string, v any) error {
 	return err
 }
 
-func (n *Node) receive(conn *tls.Conn, what string, v any) error {
+// receive reads a message, and returns the one of the secrets that its sender knows.
+func receive[M question | reply](conn *tls.Conn, what string, v *M, secrets ...[]byte) ([]byte, error) {
 	f, err := transport.ReadFrame(conn)
 	switch {
 	case err != nil:
-		return err
+		return nil, err
 	case f.Kind != transport.FrameCall || len(f.Payload) < sha256.Size || len(f.Payload) > maxMessage:
-		return transport.ErrShort
+		return nil, transport.ErrShort
 	}
+
 	proof, body := f.Payload[:sha256.Size], f.Payload[sha256.Size:]
-	want, err := n.proof(conn, what, body)
-	if err != nil {
-		return err
+	for _, secret := range secrets {
+		if len(secret) == 0 { // not configured
+			continue
+		}
+		want, err := prove(conn, secret, what, body)
+		if err != nil {
+			return nil, err
+		}
+		if hmac.Equal(proof, want) {
+			return secret, json.NewDecoder(bytes.NewReader(body)).Decode(v)
+		}
 	}
-	if !hmac.Equal(proof, want) {
-		return errors.New("it has a different bootstrap secret")
-	}
-	return json.NewDecoder(bytes.NewReader(body)).Decode(v)
+	return nil, errors.New("it has a different bootstrap secret")
 }
 
 // ServerConfig is for connections on which only the secret counts: the certificate is worth nothing.

@@ -4,16 +4,19 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 )
 
 // Remind tells the coordinators of a cluster that this node is a member of, while it does not find it: who has lost his
-// data must not begin another. One call at a time does something.
-func (n *Node) Remind(ctx context.Context, cluster string) {
+// data must not begin another. One call at a time does something. It reports whether the cluster has removed this node
+// automatically.
+func (n *Node) Remind(ctx context.Context, cluster string) (evicted bool) {
 	if n.Expect == 0 || !n.reminding.CompareAndSwap(false, true) {
-		return
+		return false
 	}
 	defer n.reminding.Store(false)
-	n.askAll(ctx, cluster)
+	replies, _ := n.askAll(ctx, cluster)
+	return slices.ContainsFunc(replies, func(r reply) bool { return r.Evicted })
 }
 
 // hear takes a reminder.

@@ -94,7 +94,8 @@ func (g *Guard) answer(ctx context.Context, peer identity.Member, c claim) (v ve
 	return v, nil
 }
 
-// CheckMove refuses a new address for a node while another process answers at its registered one.
+// CheckMove refuses a new address for a node while another process answers at its registered one, or another member at
+// the new one.
 func (g *Guard) CheckMove(ctx context.Context, node, address string) error {
 	rec, ok := g.host.State().Node(node)
 	if !ok || rec.Address == address {
@@ -103,6 +104,14 @@ func (g *Guard) CheckMove(ctx context.Context, node, address string) error {
 	if g.occupied(ctx, node, rec.Address, claim{Address: address}) {
 		g.report(node, rec.Address, address)
 		return outcome.Refuse("node id %s is in use by a live node at %s: choose another id, or stop that node first", node, rec.Address)
+	}
+	for other := range g.host.State().Nodes {
+		if other.Address != address {
+			continue
+		}
+		if err := g.node.Port.CheckVacant(ctx, address, node); err != nil {
+			return err
+		}
 	}
 	if err := ctx.Err(); err != nil {
 		return outcome.NotProposed("checking the old address of node %s: %v", node, err)

@@ -17,6 +17,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -33,13 +34,20 @@ type Member struct {
 	Cluster string
 	Node    string
 	Role    Role
+	// Admission tells apart the nodes that have had one ID: it is the log index at which this one joined. It is 0 for the node
+	// that created the cluster, and for those that joined before cluster version 6.
+	Admission uint64
 }
 
 func (m Member) uri() *url.URL {
-	return &url.URL{Scheme: "murder", Host: m.Cluster, Path: "/" + m.Node + "/" + string(m.Role)}
+	u := &url.URL{Scheme: "murder", Host: m.Cluster, Path: "/" + m.Node + "/" + string(m.Role)}
+	if m.Admission != 0 {
+		u.RawQuery = "admission=" + strconv.FormatUint(m.Admission, 10)
+	}
+	return u
 }
 
-// memberOf reads the name in a certificate: the URI murder://CLUSTER/NODE/ROLE.
+// memberOf reads the name in a certificate: the URI murder://CLUSTER/NODE/ROLE[?admission=NUMBER].
 func memberOf(cert *x509.Certificate) (Member, error) {
 	for _, u := range cert.URIs {
 		if u.Scheme != "murder" {
@@ -49,7 +57,8 @@ func memberOf(cert *x509.Certificate) (Member, error) {
 		if ok && u.Host != "" && ValidID(node) {
 			switch r := Role(role); r {
 			case Coordinator, Frontend, Agent:
-				return Member{u.Host, node, r}, nil
+				admission, _ := strconv.ParseUint(u.Query().Get("admission"), 10, 64) // 0 if absent
+				return Member{u.Host, node, r, admission}, nil
 			}
 		}
 	}

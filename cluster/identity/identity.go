@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"time"
 )
 
 // Identity is the file that makes a data directory a member. It is written last when a node becomes
@@ -33,6 +34,8 @@ type Identity struct {
 	// DivergedAt is how far the copy was then, 0 if that is not known: a copy that begins with a snapshot of
 	// later is another, for a copy that was found wrong keeps none.
 	DivergedAt uint64 `json:"diverged_at,omitempty"`
+	// ProbationEnds is set on the node that created the cluster. Until then it gives way to a cluster that claims it as a member.
+	ProbationEnds time.Time `json:"probation_ends,omitzero"`
 }
 
 // Files of the data directory.
@@ -66,6 +69,14 @@ func (id *Identity) Write(dir string) error {
 		return err
 	}
 	return WriteFile(filepath.Join(dir, identityFile), append(data, '\n'), 0o644)
+}
+
+// Discard ends the membership of a data directory. The next join replaces the other files.
+func Discard(dir string) error {
+	if err := os.Remove(filepath.Join(dir, identityFile)); err != nil {
+		return fmt.Errorf("discarding the old membership: %w", err)
+	}
+	return syncDir(dir)
 }
 
 // MarkClone bars a copy of a coordinator from starting again, and reports whether it did. The copy lacks the votes and entries

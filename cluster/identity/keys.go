@@ -28,6 +28,8 @@ type Keys struct {
 	// valid yet: the cluster was switched off for long, or a leader's clock was wrong when it issued one. A node that has
 	// been removed is not known. Nil: all must be valid now.
 	Known func(node string) bool
+	// Admission returns the latest admission number that this node knows for an ID. It may be nil.
+	Admission func(node string) uint64
 }
 
 // ReadKeys reads what the data directory of a member holds.
@@ -47,7 +49,11 @@ func ReadKeys(dir string, self Member, now func() time.Time) (*Keys, error) {
 	k := &Keys{Self: self, dir: dir, now: now}
 	k.trusted.Store(&trusted)
 	cert, err := k.parse(pems[1])
+	if err != nil {
+		return nil, err
+	}
 	k.cert.Store(cert)
+	k.Self, err = memberOf(cert.Leaf) // adds the admission number
 	return k, err
 }
 
@@ -110,7 +116,7 @@ func (k *Keys) parse(pair []byte) (*tls.Certificate, error) {
 	ca := k.issuer(cert.Leaf)
 	switch {
 	case err != nil:
-	case m != k.Self:
+	case m.Cluster != k.Self.Cluster || m.Node != k.Self.Node || m.Role != k.Self.Role:
 		err = fmt.Errorf("it names %s", m.uri())
 	case ca == nil:
 		err = errors.New("it was issued by a CA that this node does not trust")
@@ -157,7 +163,24 @@ func (k *Keys) Verify(chain []*x509.Certificate) (Member, error) {
 	if (at.Before(first) || at.After(last)) && (k.Known == nil || !k.Known(m.Node)) {
 		return m, fmt.Errorf("certificate of node %s is valid from %s to %s and the time here is %s: check the clocks; if it has expired, join the node again", m.Node, first.UTC().Format(time.RFC3339), last.UTC().Format(time.RFC3339), at.UTC().Format(time.RFC3339))
 	}
-	return m, nil
+	return m, k.CheckCurrent(m)
+}
+
+// CheckCurrent refuses a peer whose ID has since been given to another node. Admission numbers only rise, so a stale map never
+// refuses the replacement.
+func (k *Keys) CheckCurrent(m Member) error {
+	var latest uint64
+	if k.Admission != nil {
+		latest = k.Admission(m.Node)
+	}
+	if m.Node == k.Self.Node {
+		latest = max(latest, k.Self.Admission)
+	}
+
+	if m.Admission < latest {
+		return fmt.Errorf("another node has joined as %s, so the one with this certificate has been removed: to bring it back, give it an unused id, empty its data directory and join it again", m.Node)
+	}
+	return nil
 }
 
 // ServerConfig accepts any client certificate: the port verifies it after the handshake, so that a

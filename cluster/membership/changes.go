@@ -56,6 +56,12 @@ func (m *Members) exclusively(ctx context.Context, decide func(context.Context) 
 }
 
 func (m *Members) change(ctx context.Context, req Request) error {
+	if req.Do == "remove" { // also if it was evicted before: now it must not come back
+		if err := m.setEvicted(ctx, req.Node, false); err != nil {
+			return err
+		}
+	}
+
 	rec, ok := m.Copy.View().Node(req.Node)
 	if !ok {
 		return outcome.Refuse("node %s is not a member: see murderctl node list", req.Node)
@@ -82,7 +88,7 @@ func (m *Members) change(ctx context.Context, req Request) error {
 			return err
 		}
 		return m.changeVoters(ctx, func() raft.Future {
-			return m.Raft.AddVoter(raft.ServerID(req.Node), raft.ServerAddress(rec.Address), 0, lead.CallLimit)
+			return m.Raft.AddVoter(raft.ServerID(req.Node), raftAddress(lead.Servers(m.Raft), rec, m.Copy.View().ClusterVersion()), 0, lead.CallLimit)
 		})
 	case "demote", "remove":
 		if leads {
@@ -116,6 +122,9 @@ func (m *Members) change(ctx context.Context, req Request) error {
 		host, _, err := net.SplitHostPort(req.Address)
 		if ip := net.ParseIP(host); err != nil || host == "" || ip != nil && ip.IsUnspecified() {
 			return outcome.Refuse("address %q: want a host and a port that other nodes can dial", req.Address)
+		}
+		if err := m.node.Port.CheckVacant(ctx, req.Address, rec.ID); outcome.ClassOf(err) == outcome.ClassRefused {
+			return err
 		}
 		rec.Address = req.Address
 		if err := m.replaceRecord(ctx, rec); err != nil {
@@ -189,6 +198,7 @@ func (m *Members) remove(ctx context.Context, node string) error {
 	if err := m.node.Propose(ctx, fsm.RemoveNode{ID: node}); err != nil {
 		return err
 	}
+	delete(m.joined, node)
 	if err := m.forgetServer(ctx, node); err != nil {
 		return fmt.Errorf("node %s is no longer registered, but is still in the Raft configuration: %w", node, err)
 	}

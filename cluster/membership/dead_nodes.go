@@ -18,7 +18,7 @@ import (
 //     time: each leader counts from its own beginning;
 //   - a voter goes only when as many voters as are configured are alive without it, and more than are needed
 //     then. If a coordinator stands by and keeps up, it is made a voter first;
-//   - nobody goes who drains: somebody is at work there;
+//   - draining is no exception, because every node that stops cleanly is recorded as draining;
 //   - one goes at a time, and none while any voter but those has fallen silent lately.
 const (
 	DeadCoordinator = 24 * time.Hour
@@ -62,8 +62,8 @@ func (m *Members) cleanUp(ctx context.Context) error {
 	switch {
 	case victim != "":
 		m.Log.Warn("removing a node that has been unreachable for too long", "peer", victim, "dur", m.Silence(victim).Round(time.Second))
-		m.kickSoon() // raft's configuration follows the registry
-		return m.audit(m.node.Propose(ctx, fsm.RemoveNode{ID: victim}), victim, "was removed from the cluster (unreachable for too long)")
+		m.kickSoon()
+		return m.evict(ctx, victim, "unreachable for too long")
 	case replace:
 		return m.replaceDead(ctx)
 	}
@@ -87,5 +87,6 @@ func (m *Members) isDead(rec fsm.Node) bool {
 	if rec.Role == fsm.RoleCoordinator {
 		limit = m.rules.DeadCoordinator
 	}
-	return rec.ID != "" && rec.ID != m.ID && rec.State != fsm.NodeDraining && m.Silence(rec.ID) >= limit
+	// Silence also counts the time before a node joined.
+	return rec.ID != "" && rec.ID != m.ID && m.Silence(rec.ID) >= limit && time.Since(m.joined[rec.ID]) >= limit
 }

@@ -63,6 +63,8 @@ func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 		return JoinAnswer{}, outcome.NotProposed("leader %s does not have the CA key yet", m.ID)
 	case err != nil:
 		return JoinAnswer{}, outcome.Refuse("public key: %v", err)
+	case req.Role != RoleOf(use.Role): // it goes into the certificate
+		return JoinAnswer{}, outcome.Refuse("role %q: want coordinator, frontend or agent", req.Role)
 	case !identity.ValidID(req.Node):
 		return JoinAnswer{}, outcome.Refuse("node id %q is not valid", req.Node)
 	case req.MaxCluster < v.ClusterVersion() || req.MinCluster > v.ClusterVersion():
@@ -77,21 +79,20 @@ func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 	if req.Role == identity.Coordinator && req.Free < storage.MinFree {
 		return JoinAnswer{}, outcome.Refuse("node %s has %d MiB free in its data directory: a coordinator needs %d", req.Node, req.Free>>20, storage.MinFree>>20)
 	}
-	// Nothing can be remembered of a member that comes back with an empty disk, least of all a vote.
-	if err := m.exclusively(ctx, func(ctx context.Context) error { return m.forgetServer(ctx, req.Node) }); err != nil {
-		return JoinAnswer{}, outcome.NotProposed("removing the former node %s: %v", req.Node, err)
+	if err := m.node.Port.CheckVacant(ctx, req.Address, req.Node); err != nil {
+		return JoinAnswer{}, err
 	}
-	if err := m.node.Propose(ctx, use); err != nil {
-		return JoinAnswer{}, refusal("using the token", err)
-	}
-	err = m.node.Propose(ctx, fsm.RegisterNode{Node: fsm.Node{
-		ID: req.Node, Role: RoleInMap(req.Role), State: fsm.NodeJoining, Address: req.Address, Services: req.Services,
-		DurableLog: req.Role == identity.Coordinator, MinCluster: req.MinCluster, MaxCluster: req.MaxCluster, BinaryVersion: req.Version,
-	}})
+
+	member := identity.Member{Cluster: m.node.Cluster, Node: req.Node, Role: req.Role}
+	err = m.exclusively(ctx, func(ctx context.Context) (err error) {
+		member.Admission, err = m.enrol(ctx, req, use)
+		return err
+	})
 	if err != nil {
-		return JoinAnswer{}, refusal("registering", err)
+		return JoinAnswer{}, err
 	}
-	cert, err := ca.Issue(pub, identity.Member{Cluster: m.node.Cluster, Node: req.Node, Role: req.Role}, now)
+
+	cert, err := ca.Issue(pub, member, now)
 	if err != nil {
 		return JoinAnswer{}, err
 	}
@@ -113,14 +114,10 @@ func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 	return answer, nil
 }
 
-// checkToken says in words what UseToken will decide.
+// checkToken says in words what UseToken will decide, and is stricter about a used-up token.
 func checkToken(v *fsm.View, use fsm.UseToken) error {
 	t, ok := v.Token(use.ID)
 	const again = "create a new one with murderctl cluster token create"
-	used := false
-	for _, id := range t.UsedBy {
-		used = used || id == use.NodeID
-	}
 	switch {
 	case !ok:
 		return outcome.Refuse("the token is unknown or was revoked: %s", again)
@@ -131,7 +128,7 @@ func checkToken(v *fsm.View, use fsm.UseToken) error {
 			time.Unix(t.ExpiresUnix, 0).UTC().Format(time.RFC3339), time.Unix(use.Now, 0).UTC().Format(time.RFC3339), again)
 	case t.Role != use.Role:
 		return outcome.Refuse("the token is for a %s, not for a %s: create one for that role", t.Role, use.Role)
-	case t.UsesLeft == 0 && !used:
+	case t.UsesLeft == 0 && !admittedWith(v, use.NodeID, t):
 		return outcome.Refuse("the token is used up: %s", again)
 	}
 	return nil

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -22,7 +21,8 @@ type Members struct {
 	rules Rules
 	kick  chan struct{} // capacity 1
 
-	changing chan struct{} // a slot: see exclusively
+	changing chan struct{}        // a slot: see exclusively
+	joined   map[string]time.Time // when members joined in this term; guarded by changing
 }
 
 // Node is what these decisions need of the node that leads, beyond its term.
@@ -61,7 +61,7 @@ type Rules struct {
 
 // New begins to look after the members in a term.
 func New(t *lead.Term, n Node, r Rules) *Members {
-	return &Members{Term: t, node: n, rules: r, kick: make(chan struct{}, 1), changing: make(chan struct{}, 1)}
+	return &Members{Term: t, node: n, rules: r, kick: make(chan struct{}, 1), changing: make(chan struct{}, 1), joined: make(map[string]time.Time)}
 }
 
 const interval = time.Second // between two rounds of Keep
@@ -106,61 +106,6 @@ func (m *Members) Round(ctx context.Context) {
 			m.Log.Warn("this node is draining but is still the leader", "err", err)
 		}
 	}
-}
-
-// reconcile makes at most one change: raft allows one at a time.
-func (m *Members) reconcile(ctx context.Context) error {
-	f := m.Raft.GetConfiguration()
-	if err := f.Error(); err != nil {
-		return err
-	}
-	servers := f.Configuration().Servers
-	var err error
-	done := false
-	m.Copy.View().Nodes(func(rec fsm.Node) bool {
-		at := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == rec.ID })
-		id, addr := raft.ServerID(rec.ID), raft.ServerAddress(rec.Address)
-		switch {
-		case at < 0:
-			m.Log.Info("adding node", "peer", rec.ID, "address", rec.Address)
-			err, done = lead.Await(ctx, m.Raft.AddNonvoter(id, addr, 0, lead.CallLimit)), true
-		case servers[at].Address != addr:
-			m.Log.Info("node has a new address", "peer", rec.ID, "address", rec.Address)
-			change := m.Raft.AddNonvoter
-			if servers[at].Suffrage == raft.Voter {
-				change = m.Raft.AddVoter
-			}
-			err, done = m.audit(lead.Await(ctx, change(id, addr, 0, lead.CallLimit)), rec.ID, "got a new cluster address ("+rec.Address+")"), true
-		}
-		return !done
-	})
-	if !done && err == nil {
-		done, err = m.dropUnregistered(ctx, servers)
-	}
-	if done || err != nil {
-		if err == nil {
-			m.kickSoon()
-		}
-		return err
-	}
-	return m.promote(ctx, servers)
-}
-
-// dropUnregistered takes one server out that has been removed from the registry.
-func (m *Members) dropUnregistered(ctx context.Context, servers []raft.Server) (bool, error) {
-	v := m.Copy.View()
-	if _, ok := v.Node(m.ID); !ok {
-		return false, nil // a cluster that is just beginning
-	}
-	for _, s := range servers {
-		if _, ok := v.Node(string(s.ID)); !ok {
-			m.Log.Info("removing node", "peer", string(s.ID))
-			err := lead.Await(ctx, m.Raft.RemoveServer(s.ID, 0, lead.CallLimit))
-			m.node.Dropped(s.ID)
-			return true, err
-		}
-	}
-	return false, nil
 }
 
 // audit records an automatic change if it has succeeded, and returns err. A failed one is tried again in the next round.

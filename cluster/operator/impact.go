@@ -39,6 +39,10 @@ func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 	var lost []string
 	for i, f := range list {
 		m, _ := s.Member(f.Subject)
+		if f.Kind == "node" && inOtherCluster(m) {
+			list[i].Impact, list[i].Urgency = secondClusterImpact, admin.UrgencyNow
+			continue
+		}
 		if f.Kind != "node" || m.Error == "" || m.Refused != "" {
 			continue
 		}

@@ -30,6 +30,9 @@ type Port struct {
 	log       *slog.Logger
 	dialer    Dialer // instead of a plain TCP connection; nil for that
 
+	Opened  time.Time
+	Foreign atomic.Pointer[Contact] // the latest; nil if there was none
+
 	Keys  atomic.Pointer[identity.Keys] // nil until the node is a member
 	Epoch atomic.Uint64
 	// RecoveredAt is set before the port serves, by the node that the epoch has begun with.
@@ -74,7 +77,7 @@ func Listen(addr, advertise string, log *slog.Logger, d Dialer) (*Port, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Port{
-		Ln: ln, Advertise: adv, Instance: rand.Text(), log: log, dialer: d,
+		Ln: ln, Advertise: adv, Instance: rand.Text(), log: log, dialer: d, Opened: time.Now(),
 		conns: make(map[*tls.Conn]string), raftConns: make(chan net.Conn), ctx: ctx, cancel: cancel,
 	}, nil
 }
@@ -145,9 +148,11 @@ func (p *Port) acceptLoop() {
 // handshake returns the connection and who the peer is; refused says why it is not welcome.
 func (p *Port) handshake(raw net.Conn) (conn *tls.Conn, m identity.Member, refused, err error) {
 	k := p.Keys.Load()
+	var offered []string
 	conn = tls.Server(raw, &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		GetConfigForClient: func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+			offered = h.SupportedProtos
 			switch {
 			case p.Boot != nil && len(h.SupportedProtos) == 1 && h.SupportedProtos[0] == identity.ProtocolBoot:
 				return p.Boot, nil
@@ -160,6 +165,7 @@ func (p *Port) handshake(raw net.Conn) (conn *tls.Conn, m identity.Member, refus
 	ctx, cancel := context.WithTimeout(p.ctx, handshakeTimeout)
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {
+		p.noteFailedHandshake(raw.RemoteAddr(), offered)
 		return nil, m, nil, err
 	}
 	state := conn.ConnectionState()

@@ -3,8 +3,10 @@ package transport
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 
 	"murder/cluster/identity"
+	"murder/cluster/outcome"
 )
 
 // Outbound returns a port that does not listen, for a command that runs on a stopped node and only calls Probe.
@@ -32,4 +34,18 @@ func (p *Port) Probe(ctx context.Context, addr string, use func(l *Link, node st
 		use(l, peer.Node)
 	}
 	return err
+}
+
+// CheckVacant refuses an address for a node if another member responds there. After a timeout the error is temporary: a member
+// may hang there.
+func (p *Port) CheckVacant(ctx context.Context, addr, node string) error {
+	occupant := node
+	err := p.Probe(ctx, addr, func(_ *Link, peer string) { occupant = peer })
+	switch {
+	case occupant != node:
+		return outcome.Refuse("address %s is in use by the live node %s: give node %s its own cluster.advertise", addr, occupant, node)
+	case errors.Is(err, context.DeadlineExceeded):
+		return outcome.NotProposed("checking which node is at %s: %v", addr, err)
+	}
+	return nil
 }

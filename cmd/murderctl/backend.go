@@ -103,7 +103,7 @@ func newBackendAdd(c *ctl) *cobra.Command {
 		out.Notes = append(out.Notes, "The password is shown only once. Each option replaces a line of the same name.")
 		return c.showCredentials(cmd, out, "# imapd.conf\n"+out.ImapdConf+"\n# cyrus.conf\n"+out.CyrusConf)
 	}
-	return cmd
+	return c.repeatable(cmd, "if-not-exists", "succeed, and change nothing, if the backend is already registered", "is registered already")
 }
 
 func (c *ctl) showCredentials(cmd *cobra.Command, out admin.BackendCredentials, text string) error {

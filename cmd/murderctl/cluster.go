@@ -19,49 +19,6 @@ func newCluster(c *ctl) *cobra.Command {
 		newInit(c), newToken(c), newJoin(c), newStatus(c), newHealth(c), newVerify(c), newTransfer(c), newUpgrade(c), newFinalize(c), newRotateKeys(c))
 }
 
-func newInit(c *ctl) *cobra.Command {
-	var req admin.InitRequest
-	cmd := &cobra.Command{
-		Use: "init", Short: "Create a new cluster on this node", Args: cobra.NoArgs,
-		Long: "The node generates the cluster CA and becomes the leader. Run this once, on one coordinator. All\n" +
-			"other nodes join.",
-		Example: "  murderctl cluster init",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				a, err := client.Init(ctx, req)
-				if err != nil {
-					return err
-				}
-				return c.show(cmd, a, output.Table{
-					Rows: [][]string{{a.ClusterID}}, Head: []string{"CLUSTER"},
-					Foot: "next: murderctl cluster token create --role coordinator --uses 2",
-				})
-			})
-		},
-	}
-	cmd.Flags().StringVar(&req.ClusterID, "id", "", "`name` of the cluster; random if empty")
-	return cmd
-}
-
-func newJoin(c *ctl) *cobra.Command {
-	return &cobra.Command{
-		Use: "join TOKEN", Short: "Join this node to a cluster", Args: cobra.ExactArgs(1),
-		Long: "TOKEN is the line printed by \"murderctl cluster token create\". It contains the addresses of the\n" +
-			"cluster. A coordinator starts as a learner, and becomes a voter once it has kept up with the log for\n" +
-			"a while.",
-		Example: "  murderctl cluster join \"$(cat token.txt)\"",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) error {
-				if err := client.Join(ctx, args[0]); err != nil {
-					return err
-				}
-				c.done(cmd, "joined; murderctl node list shows its replication progress")
-				return nil
-			})
-		},
-	}
-}
-
 func newHealth(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "health", Short: "Check the health of the cluster, for monitoring", Args: cobra.NoArgs,

@@ -16,6 +16,7 @@ func newMember(c *ctl) *cobra.Command {
 	remove := newMemberVote(c, "remove", "Remove a node from the cluster permanently", (*admin.Client).Remove)
 	remove.Long = "To bring the node back, empty its data directory and join it again. For a node that is still running,\n" +
 		"\"node leave\" drains it first. Run this on a coordinator."
+	c.repeatable(remove, "if-exists", "succeed if the node is not a member", "is not a member: see")
 	return group("member", "Change the members and voters of the cluster", newMemberPromote(c), demote, remove, newMemberAddress(c))
 }
 

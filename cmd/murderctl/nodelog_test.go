@@ -22,7 +22,7 @@ func TestNodeLog(t *testing.T) {
 			n.Shutdown(context.Background())
 		}
 	}()
-	if _, err := n.Init(t.Context(), admin.InitRequest{}); err != nil {
+	if _, err := n.Init(t.Context(), admin.InitRequest{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	w := mbox.Write{Kind: mbox.Activate, Name: "user.jane", Location: "b1!p", By: mbox.Session{ID: "s", Identity: "cyrus"}}

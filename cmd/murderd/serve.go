@@ -161,6 +161,9 @@ func serve(ctx context.Context, file string, hup <-chan os.Signal, stderr *obs.L
 	for _, note := range advice.SecretNotes(cfg) {
 		log.Warn("a password file looks wrong", "err", note)
 	}
+	for _, note := range advice.BootstrapNotes(cfg) {
+		log.Warn("frontends and agents should have their own bootstrap secret", "err", note)
+	}
 	if limit := lifecycle.LimitMemory(); limit > 0 {
 		log.Info("memory is limited by the control group", "limit_mib", limit>>20)
 	}
@@ -301,11 +304,24 @@ func bootstrapOf(c *config.Cluster) (cluster.Bootstrap, error) {
 	if c.BootstrapExpect == 0 {
 		return cluster.Bootstrap{}, nil
 	}
-	secret, err := textfile.ReadRaw(c.BootstrapSecret) // any octets will do: many sites draw them from /dev/urandom
+	secret, err := readBootstrapSecret(c.BootstrapSecret)
 	if err != nil {
-		return cluster.Bootstrap{}, fmt.Errorf("reading the bootstrap secret: %w", err)
+		return cluster.Bootstrap{}, err
 	}
-	return cluster.Bootstrap{Expect: c.BootstrapExpect, Peers: c.BootstrapPeers, Secret: bytes.TrimSpace(secret)}, nil
+	frontendSecret, err := readBootstrapSecret(c.FrontendSecret)
+	return cluster.Bootstrap{Expect: c.BootstrapExpect, Peers: c.BootstrapPeers, Secret: secret, FrontendSecret: frontendSecret}, err
+}
+
+// readBootstrapSecret returns nil only if no file is configured.
+func readBootstrapSecret(file string) ([]byte, error) {
+	if file == "" {
+		return nil, nil
+	}
+	secret, err := textfile.ReadRaw(file) // any bytes will do: many sites draw them from /dev/urandom
+	if err != nil {
+		return nil, fmt.Errorf("reading the bootstrap secret: %w", err)
+	}
+	return append([]byte{}, bytes.TrimSpace(secret)...), nil
 }
 
 // advertise is the address under which others reach a listener: what the operator says, else the

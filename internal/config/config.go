@@ -78,7 +78,8 @@ type Cluster struct {
 	CleanupDead       bool     `toml:"cleanup_dead_servers" doc:"Remove unreachable nodes automatically: a coordinator after a day, if enough other voters are alive, and other nodes after an hour. The leader's setting applies."`
 	BootstrapExpect   int      `toml:"bootstrap_expect" doc:"For automation without join tokens: this many coordinators with the same settings create the cluster, and all other nodes join it. 0: use murderctl cluster init and join. Ignored once the node is a member."`
 	BootstrapPeers    []string `toml:"bootstrap_peers" doc:"The advertised addresses of these coordinators, host:port. The same on every node."`
-	BootstrapSecret   string   `toml:"bootstrap_secret_file" doc:"File with a secret of at least 16 bytes, the same on every node. Anyone who knows it can join."`
+	BootstrapSecret   string   `toml:"bootstrap_secret_file" doc:"File with a secret of at least 16 bytes, the same on every coordinator. It admits nodes in any role, so keep it off frontends and agents."`
+	FrontendSecret    string   `toml:"bootstrap_frontend_secret_file" doc:"File with another secret of at least 16 bytes, the same on every node. It admits only frontends and agents."`
 	ReadyTimeout      Duration `toml:"ready_timeout" doc:"How long to wait at start for a complete map before serving anyway."`
 }
 

@@ -220,9 +220,14 @@ func (c *Config) validateBootstrap(k *checker) {
 	for _, p := range peers {
 		k.address("cluster.bootstrap_peers", p, false)
 	}
-	if c.Cluster.BootstrapSecret == "" {
-		k.add("cluster.bootstrap_secret_file", "generate a secret with \"openssl rand -hex 32\" and use it on every node", "is not set")
+	switch {
+	case c.Cluster.BootstrapSecret != "":
+	case c.Votes():
+		k.add("cluster.bootstrap_secret_file", "generate a secret with \"openssl rand -hex 32\" and use it on every coordinator", "is not set")
+	case c.Cluster.FrontendSecret == "":
+		k.add("cluster.bootstrap_frontend_secret_file", "copy the file that this key names on the coordinators", "is not set")
 	}
+	k.readable("cluster.bootstrap_frontend_secret_file", c.Cluster.FrontendSecret)
 	k.readable("cluster.bootstrap_secret_file", c.Cluster.BootstrapSecret)
 }
 

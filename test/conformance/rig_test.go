@@ -86,7 +86,7 @@ func newSite(t testing.TB, voters int) *site {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	first := s.open("c1", cluster.Coordinator)
-	if _, err := first.Init(ctx, admin.InitRequest{}); err != nil {
+	if _, err := first.Init(ctx, admin.InitRequest{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	var joins sync.WaitGroup

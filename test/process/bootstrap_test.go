@@ -57,7 +57,14 @@ bootstrap_peers = [%q, %q, %q]
 bootstrap_secret_file = %q
 `, f.at.Host(1)+":7401", f.at.Host(2)+":7401", f.at.Host(3)+":7401", filepath.Join(f.dir, "secret"))
 	}
-	text := fmt.Sprintf(`[node]
+	if err := os.WriteFile(conf, []byte(f.config(id, role, host, bootstrap)), 0o600); err != nil {
+		f.t.Fatal(err)
+	}
+	f.launch(id, conf)
+}
+
+func (f *fleet) config(id, role string, host int, bootstrap string) string {
+	return fmt.Sprintf(`[node]
 id = %q
 role = %q
 data_dir = %q
@@ -69,13 +76,16 @@ listen = %q
 [admin]
 socket = %q
 listen = ""
+[console]
+listen = []
 [mupdate]
 listen = [%q]
 `, id, role, filepath.Join(f.dir, id), f.at.Host(host)+":7401", bootstrap,
 		f.at.Host(host)+":7402", f.socket(id), f.at.Host(host)+":3905")
-	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
-		f.t.Fatal(err)
-	}
+}
+
+func (f *fleet) launch(id, conf string) {
+	f.t.Helper()
 	log, err := os.OpenFile(filepath.Join(f.dir, id+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		f.t.Fatal(err)
@@ -139,6 +149,9 @@ func TestBootstrap(t *testing.T) {
 	})
 	f.start("c1", "coordinator", 1)
 	first := f.whole(ctx, "a1", 4)
+	for _, id := range []string{"a1", "c1"} { // they share one secret
+		awaitInLog(t, ctx, filepath.Join(f.dir, id+".log"), "should have their own bootstrap secret")
+	}
 
 	for _, id := range []string{"c1", "c2", "c3"} {
 		f.stop(id, syscall.SIGTERM)

@@ -117,7 +117,7 @@ func (r *runner) join(ctx context.Context) error {
 		return err
 	}
 	if !member {
-		if _, err := client.Init(ctx, admin.InitRequest{}); err != nil {
+		if _, err := client.Init(ctx, admin.InitRequest{Force: true}); err != nil {
 			return fmt.Errorf("creating a cluster on %s: %w", first.id, err)
 		}
 	}
