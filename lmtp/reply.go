@@ -34,6 +34,7 @@ var (
 	replyFull          = answer(421, "4.3.2 Too many connections, try again later")
 	replyIdle          = answer(421, "4.4.2 Idle for too long")
 	replyTooManyErrors = answer(421, "4.7.0 Too many errors")
+	replyRevoked       = answer(421, "4.7.0 This login may no longer deliver mail")
 	replyPanic         = answer(421, "4.3.0 Internal error")
 
 	replyUnknownCommand = answer(500, "5.5.2 Command unrecognized")

@@ -35,6 +35,7 @@ type session struct {
 	tls     *tls.ConnectionState
 	trusted bool
 	authc   string // who has authenticated
+	rights  uint64 // auth.Mechanisms.RightsVersion at that time
 	lhlo    string // what the client calls itself; "" before LHLO
 	tx      *transaction
 	swift   bool // the last message came at once

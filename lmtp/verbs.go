@@ -209,10 +209,8 @@ func decodeResponse(s string) ([]byte, error) {
 // authenticated admits those who may deliver. An ordinary user may not, with the right password
 // either, and waits as long as one with a wrong one.
 func (ss *session) authenticated(res auth.Result) {
-	var admins []string
-	if ss.cfg.Admins != nil {
-		admins = ss.cfg.Admins()
-	}
+	ss.rights = ss.cfg.Auth.RightsVersion()
+	admins := ss.admins()
 	admin := slices.Contains(admins, res.Authc) || res.Authc == res.Authz && (res.Account.Admin || res.Account.StandsIn(admins))
 	if !admin {
 		ss.log.Info("login refused", "user", res.Authc, "err", "may not deliver mail")
@@ -248,6 +246,10 @@ func (ss *session) mail(args string) {
 	switch {
 	case !ss.allowed():
 		ss.refuseUntrusted()
+		return
+	case ss.loginRevoked():
+		ss.say(replyRevoked)
+		ss.over = true
 		return
 	case ss.lhlo == "" || ss.tx != nil:
 		ss.wrong(replySequence)

@@ -224,6 +224,10 @@ func (c *conn) login(r auth.Result) error {
 		c.bound = slices.Clone(rule.Servers)
 		c.session.Servers = c.bound
 	}
+	if c.named {
+		id.Servers = rule.Servers
+		c.grant.Store(&grant{r.Authc, id})
+	}
 	set := func(on bool, flag mbox.SessionFlags) {
 		if on {
 			c.session.Flags |= flag

@@ -46,8 +46,9 @@ type conn struct {
 	loggedIn bool
 	named    bool // its role came from Config.Roles
 	evicted  atomic.Bool
-	leaving  atomic.Bool // ends when it has settled
-	follows  atomic.Bool // has a stream
+	leaving  atomic.Bool           // ends when it has settled
+	follows  atomic.Bool           // has a stream
+	grant    atomic.Pointer[grant] // nil unless named
 	failures int
 	started  time.Time
 	since    time.Time // from when the client has been waiting for the commands at hand

@@ -31,13 +31,13 @@ func (r fixedRoles) Identity(name string) (Identity, bool) {
 func (r fixedRoles) PeerRules() []PeerRule               { return r.peers }
 func (fixedRoles) LoggedIn(context.Context, auth.Result) {}
 
-// revoked reports whether the session's identity has been removed, or made a reader, since its login.
+// revoked reports whether the session's identity has been removed, or given a lower role, since its login.
 func (c *conn) revoked() bool {
 	if !c.named {
 		return false
 	}
 	id, ok := c.srv.cfg.Roles.Identity(c.session.Identity)
-	return !ok || id.Role == Reader
+	return !ok || id.Role < c.role
 }
 
 // current returns a server's name in the map. A renamed backend uses its former name until Cyrus is reconfigured, and

@@ -11,9 +11,10 @@ import (
 type Session struct {
 	Node     string    `json:"node"`
 	ID       string    `json:"id"`
-	Protocol string    `json:"protocol"`       // imap, pop3, sieve
-	User     string    `json:"user,omitempty"` // empty before login
-	By       string    `json:"by,omitempty"`   // who logged in, if they act for User
+	Protocol string    `json:"protocol"`        // imap, pop3, sieve
+	User     string    `json:"user,omitempty"`  // empty before login
+	By       string    `json:"by,omitempty"`    // who logged in, if they act for User
+	Admin    bool      `json:"admin,omitempty"` // an IMAP session with an administrator's rights
 	Peer     string    `json:"peer"`
 	TLS      bool      `json:"tls"`
 	Since    time.Time `json:"since"`

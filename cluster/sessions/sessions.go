@@ -119,11 +119,11 @@ func (s *Service) kickLocal(req kickRequest) bool {
 	return false
 }
 
-// Disconnect closes this node's sessions that the given users have, or have opened for others, and returns their number.
-func (s *Service) Disconnect(users func(name string) bool, reason string) (closed int) {
+// Disconnect closes this node's sessions that match, and returns their number.
+func (s *Service) Disconnect(match func(admin.Session) bool, reason string) (closed int) {
 	for _, server := range s.local() {
 		for _, session := range server.List() {
-			if (users(session.User) || users(session.By)) && server.Kick(session.ID, reason) {
+			if match(session) && server.Kick(session.ID, reason) {
 				s.host.Log.Info("session closed", "conn", session.ID, "user", session.User, "reason", reason)
 				closed++
 			}

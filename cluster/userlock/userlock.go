@@ -40,8 +40,8 @@ type Config struct {
 	Account func(ctx context.Context, typed string) (name string, known bool)
 	// Recipient returns the mailbox that receives the mail for an address.
 	Recipient func(address string) (mbox.Name, bool)
-	// Disconnect closes this node's sessions of the given users, and returns their number.
-	Disconnect func(users func(name string) bool, reason string) int
+	// Disconnect closes this node's sessions that match, and returns their number.
+	Disconnect func(match func(admin.Session) bool, reason string) int
 	// Forget clears this node's authentication cache for a user.
 	Forget func(user string)
 }
@@ -186,7 +186,8 @@ func (s *Service) enforce(ctx context.Context, lock fsm.UserLock) (admin.LockRep
 
 func (s *Service) disconnect() int {
 	v := s.host.State()
-	return s.cfg.Disconnect(func(user string) bool { _, locked := v.UserLock(user); return locked }, farewell)
+	locked := func(user string) bool { _, ok := v.UserLock(user); return ok }
+	return s.cfg.Disconnect(func(session admin.Session) bool { return locked(session.User) || locked(session.By) }, farewell)
 }
 
 // watch closes sessions on a node that the command did not reach, and those whose login was under way.

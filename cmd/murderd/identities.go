@@ -24,10 +24,11 @@ import (
 // identities are the MUPDATE logins of the configuration file and, after those, of the backend registry.
 // It implements mupdate.Roles and auth.ServiceDirectory.
 type identities struct {
-	file     atomic.Pointer[fileIdentities]
-	state    func() *fsm.View
-	registry *backends.Registry
-	proxy    bool // mupdate.allow_proxy
+	file      atomic.Pointer[fileIdentities]
+	state     func() *fsm.View
+	registry  *backends.Registry
+	proxy     bool         // mupdate.allow_proxy
+	suspended func() error // while it fails, no identity has a role; may be nil
 }
 
 type fileIdentities struct {
@@ -153,6 +154,9 @@ func (ids *identities) Service(name string) (auth.Service, bool) {
 }
 
 func (ids *identities) Identity(name string) (mupdate.Identity, bool) {
+	if ids.suspended != nil && ids.suspended() != nil {
+		return mupdate.Identity{}, false
+	}
 	if id, ok := ids.file.Load().roles[name]; ok {
 		return id, true
 	}
@@ -178,7 +182,7 @@ func (d *daemon) mupdateMechanisms(failures *limit.Failures) *auth.Mechanisms {
 	return auth.NewMechanisms(auth.Config{
 		Source: auth.Services{ServiceDirectory: &d.identities}, Canonical: d.identities.canonical,
 		Mechs: orNil(upper(d.cfg.MUPDATE.Mechs)), AllowPlaintext: d.cfg.MUPDATE.AllowPlaintext, Pause: pause(d.cfg.Users.Pause),
-		Failures: failures, Logger: d.log, Metrics: d.reg,
+		Suspended: d.removal.Err, Failures: failures, Logger: d.log, Metrics: d.reg,
 	})
 }
 

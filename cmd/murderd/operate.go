@@ -94,6 +94,7 @@ func (d *daemon) registerServices(h *clusterservice.Host, registry *backends.Reg
 	d.registerConsole(h)
 	d.registerReload(h)
 	d.settings.Register(h, d.publishedSettings(), d.sharedSettings)
+	d.registerRevocation(h)
 	d.registerLocks(h)
 	d.registerUserStatus(h)
 	d.registerBackendServices(h, registry)

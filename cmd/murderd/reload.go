@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -54,7 +55,9 @@ func (d *daemon) reload() {
 		d.log.Warn("changed keys need a restart, and keep their old values until then", "keys", strings.Join(changes.NeedRestart, " "))
 	}
 	// The users files have findings of their own, which end when a file is repaired.
-	if err := errors.Join(err, d.users.reload()); err != nil {
+	err = errors.Join(err, d.users.reload())
+	d.closeRevoked(context.Background())
+	if err != nil {
 		d.log.Error("configuration reload was incomplete", "err", err)
 		d.auditReload("was partly reloaded", changes.Applied, true)
 		return

@@ -35,6 +35,7 @@ import (
 	"murder/cluster/backup"
 	"murder/cluster/events"
 	"murder/cluster/isolation"
+	"murder/cluster/removal"
 	"murder/cluster/sessions"
 	"murder/cluster/settings"
 	"murder/cluster/userlock"
@@ -116,6 +117,7 @@ type daemon struct {
 	sessions   sessions.Service
 	undeleter  undelete.Service
 	settings   settings.Service
+	removal    removal.Service
 	locks      userlock.Service
 	userStatus userstatus.Service
 	console    webConsole

@@ -14,7 +14,7 @@ func (d *daemon) canonicalUser(name string) string { return d.sameNames([]string
 func imapSessions(s *imap.Server) sessions.Server {
 	return sessions.Server{Kick: s.Kick, Count: s.SessionCount, List: func() (list []admin.Session) {
 		for _, i := range s.Sessions() {
-			list = append(list, admin.Session{ID: i.ID, Protocol: "imap", User: i.User, By: i.By, Peer: i.Peer, TLS: i.TLS, Since: i.Since,
+			list = append(list, admin.Session{ID: i.ID, Protocol: "imap", User: i.User, By: i.By, Admin: i.Admin, Peer: i.Peer, TLS: i.TLS, Since: i.Since,
 				Active: i.Active, Command: i.Command, Mailbox: i.Mailbox, Detached: i.Detached, Backends: i.Backends, In: i.In, Out: i.Out})
 		}
 		return list

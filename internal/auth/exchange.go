@@ -22,6 +22,7 @@ type Exchange struct {
 	user   string // as given, for the log
 	as     string // whom the client wants to act for, for the log
 	result Result
+	rights uint64 // RightsVersion at the start
 	begun  bool
 	over   bool
 }
@@ -35,7 +36,7 @@ func (m *Mechanisms) Start(ctx context.Context, mech string, c Conn) (*Exchange,
 	if err := m.usable(mech, c); err != nil {
 		return nil, err
 	}
-	x := &Exchange{m: m, ctx: ctx, conn: c, mech: mech}
+	x := &Exchange{m: m, ctx: ctx, conn: c, mech: mech, rights: m.RightsVersion()}
 	switch mech {
 	case Plain:
 		x.server = sasl.NewPlainServer(x.password)
@@ -77,8 +78,8 @@ func (x *Exchange) Next(response []byte) (challenge []byte, done bool, err error
 	if err == nil && !done {
 		return challenge, false, nil
 	}
-	if err == nil { // again: a client can put off the end of SCRAM until its user's sessions have been closed
-		err = x.m.checkLockOn(x.conn, x.result.Account)
+	if err == nil {
+		err = x.recheck()
 	}
 	x.over = true
 	x.result.Mech = x.mech

@@ -3,15 +3,28 @@ package auth
 import (
 	"context"
 	"errors"
+	"fmt"
 )
 
 // CheckLock returns an error that wraps ErrRejected if an administrator has locked the account, or the one that acts
 // for it. Every login checks this. A session that resumes without a new login must do so itself.
+// It also returns the error of CheckSuspended.
 func (m *Mechanisms) CheckLock(a Account) error {
 	for _, user := range []string{a.Name, a.By} {
 		if user != "" && m.cfg.Locked != nil && m.cfg.Locked(user) {
 			return &StateError{State: Locked, Detail: "by murderctl user lock", Name: user}
 		}
+	}
+	return m.CheckSuspended()
+}
+
+// CheckSuspended returns an error that wraps ErrUnavailable while the node accepts no logins.
+func (m *Mechanisms) CheckSuspended() error {
+	if m.cfg.Suspended == nil {
+		return nil
+	}
+	if err := m.cfg.Suspended(); err != nil {
+		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return nil
 }
@@ -19,7 +32,7 @@ func (m *Mechanisms) CheckLock(a Account) error {
 // checkLockOn is CheckLock for a login on c. A lock does not stop delivery.
 func (m *Mechanisms) checkLockOn(c Conn, a Account) error {
 	if c.Protocol == "lmtp" {
-		return nil
+		return m.CheckSuspended()
 	}
 	return m.CheckLock(a)
 }

@@ -80,6 +80,9 @@ type Config struct {
 	// Locked reports whether an administrator has locked a user, by canonical name; nil for never. See CheckLock.
 	Locked func(user string) bool
 
+	// Suspended returns why the node accepts no logins at all, or nil. It may be nil itself.
+	Suspended func() error
+
 	// Pause is the time from a login attempt to its refusal; 0 means 3 s, negative none.
 	Pause time.Duration
 	// Timeout bounds the time until the source has answered, in whose queue there may be many; 0 means 30 s.
@@ -107,6 +110,8 @@ type Mechanisms struct {
 	salts  []byte // key of the salts shown for unknown users
 	wrong  repeats
 	rights atomic.Pointer[Rights]
+
+	rightsVersion atomic.Uint64
 }
 
 // NewMechanisms returns the mechanisms of cfg. It panics without a source.
@@ -144,7 +149,7 @@ func NewMechanisms(cfg Config) *Mechanisms {
 			Help: "Attempts to log in, by protocol, mechanism and result (ok, rejected, unavailable, malformed, limited, gone).",
 		}, []string{"protocol", "mechanism", "result"})),
 	}
-	m.SetRights(cfg.Rights)
+	m.rights.Store(&cfg.Rights)
 	return m
 }
 

@@ -11,4 +11,13 @@ type Rights struct {
 }
 
 // SetRights replaces the rights for all later logins.
-func (m *Mechanisms) SetRights(r Rights) { m.rights.Store(&r) }
+func (m *Mechanisms) SetRights(r Rights) {
+	m.rights.Store(&r)
+	m.RightsChanged()
+}
+
+// RightsChanged records that open sessions may have lost rights.
+func (m *Mechanisms) RightsChanged() { m.rightsVersion.Add(1) }
+
+// RightsVersion counts the calls of SetRights and RightsChanged.
+func (m *Mechanisms) RightsVersion() uint64 { return m.rightsVersion.Load() }

@@ -163,8 +163,8 @@ func (s *session) loggedIn(c *command, account auth.Account, kept *keeper) error
 		s.log().Info("login refused", "user", account.Name, "err", errTooMany)
 		return errTooMany
 	}
-	s.setUser(mbox.UserID(account.Name), account.By)
-	s.admin, s.groups, s.groupsAt = account.Admin, account.Groups, time.Now()
+	s.setUser(mbox.UserID(account.Name), account.By, account.Admin)
+	s.groups, s.groupsAt = account.Groups, time.Now()
 	s.known, s.member = account.Source != "" && !account.Unlisted, nil
 	s.token, s.tokenGroups = account.Unlisted, account.Shown
 	s.view = s.cfg.Namespace.View(s.user, s.admin, false)
@@ -189,14 +189,14 @@ func (s *session) leave() {
 	if !s.admin {
 		s.srv.users.Release(string(s.user))
 	}
-	s.setUser("", "")
+	s.setUser("", "", false)
 	s.token = false
 }
 
-func (s *session) setUser(user mbox.UserID, by string) {
+func (s *session) setUser(user mbox.UserID, by string, admin bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.user, s.by = user, by
+	s.user, s.by, s.admin = user, by, admin
 }
 
 // starttls executes STARTTLS. What the client has sent behind it in clear is dropped, never
@@ -281,7 +281,7 @@ func (s *session) unauthenticate(c *command) error {
 	}
 	s.leave()
 	s.before, s.inAt, s.outAt = time.Since(s.since), s.in.Total, s.out.total.Load()
-	s.admin, s.groups, s.view, s.promised = false, nil, mbox.Viewer{}, offer{}
+	s.groups, s.view, s.promised = nil, mbox.Viewer{}, offer{}
 	s.enabled, s.special, s.unsynced, s.refer.wanted = 0, specialUse{}, false, false
 	s.phase, s.plus = fresh, magicPlus{}
 	s.reported.Store(nil)

@@ -3,6 +3,7 @@ package imap
 import (
 	"fmt"
 
+	"murder/internal/auth"
 	"murder/internal/mbox"
 )
 
@@ -35,6 +36,9 @@ func (s *session) rename(c *command) error {
 		return err
 	}
 	x, err := s.atPlace(s.normalized(from), func(e mbox.Entry) (*exchange, error) {
+		if s.inboxLocked(e.Name) && !s.inboxLocked(name) {
+			return nil, no("CANNOT", "The user is locked: first lock the new name too, with murderctl user lock --force")
+		}
 		above, found, err := s.ancestor(name)
 		if err != nil {
 			return nil, err
@@ -65,6 +69,12 @@ func (s *session) rename(c *command) error {
 	}
 	s.special.forget()
 	return s.conclude(c, x)
+}
+
+// inboxLocked reports whether name is the inbox of a locked user. A lock belongs to a name, so a rename would escape it.
+func (s *session) inboxLocked(name mbox.Name) bool {
+	owner, _ := s.cfg.Namespace.Owner(name)
+	return name.IsInbox() && s.cfg.Auth.CheckLock(auth.Account{Name: string(owner)}) != nil
 }
 
 // renameTo executes "RENAME name name location": between partitions of a server, or to another.

@@ -262,6 +262,7 @@ type SessionInfo struct {
 	By       string // who logged in, if they act for User
 	Peer     string
 	TLS      bool
+	Admin    bool // User was an administrator at the login
 	Since    time.Time
 	Active   time.Time // last command
 	Command  string    // verb being executed, "" when idle
@@ -296,7 +297,7 @@ func (s *Server) SessionCount() int {
 func (s *session) info() SessionInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i := SessionInfo{ID: s.id, User: string(s.user), By: s.by, Peer: s.peer.String(), TLS: s.secure(), Since: s.since, Active: s.began,
+	i := SessionInfo{ID: s.id, User: string(s.user), By: s.by, Admin: s.admin, Peer: s.peer.String(), TLS: s.secure(), Since: s.since, Active: s.began,
 		Command: s.command, Mailbox: s.sel.ext, In: s.came, Out: s.out.total.Load()}
 	if s.sel.at != nil {
 		i.Backend, i.Detached = string(s.sel.at.server), s.sel.detached

@@ -56,6 +56,7 @@ var doors = map[string]int{
 	"cluster/pki":                 10,
 	"cluster/plans":               5,
 	"cluster/backends/reconcile":  22,
+	"cluster/removal":             3,
 	"cluster/replica":             28,
 	"cluster/rollback":            9,
 	"cluster/service":             21,
