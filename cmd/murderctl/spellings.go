@@ -34,7 +34,7 @@ var tasks = []struct {
 	{"Daily use:", []string{"status", "doctor", "events", "console", "user", "session", "mailbox"}},
 	{"Backends:", []string{"backend", "move"}},
 	{"Cluster:", []string{"cluster", "node", "migrate"}},
-	{"Repair and scripts:", []string{"backup", "watch", "wait"}},
+	{"Repair and scripts:", []string{"backup", "debug", "watch", "wait"}},
 }
 
 // respell moves commands from spare, a second tree of all commands, to their current names in root.

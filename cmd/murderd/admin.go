@@ -21,6 +21,7 @@ import (
 	"murder/cluster/backends/move"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/backends/switchover"
+	"murder/cluster/debug"
 	"murder/cluster/operator"
 	"murder/cluster/plans"
 	"murder/cluster/sessions"
@@ -51,6 +52,7 @@ func (d *daemon) routes() []admin.Route {
 		failover.Routes(&d.failover),
 		switchover.Routes(&d.switchover),
 		plans.Routes(new(plans.Cache)),
+		debug.Routes(&d.debug),
 		d.ownRoutes(),
 	)
 }

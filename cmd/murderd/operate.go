@@ -95,6 +95,7 @@ func (d *daemon) registerServices(h *clusterservice.Host, registry *backends.Reg
 	d.registerReload(h)
 	d.settings.Register(h, d.publishedSettings(), d.sharedSettings)
 	d.registerRevocation(h)
+	d.registerDebug(h)
 	d.registerLocks(h)
 	d.registerUserStatus(h)
 	d.registerBackendServices(h, registry)

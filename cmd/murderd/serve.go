@@ -33,6 +33,7 @@ import (
 	"murder/cluster/backends/switchover"
 	"murder/cluster/backends/undelete"
 	"murder/cluster/backup"
+	"murder/cluster/debug"
 	"murder/cluster/events"
 	"murder/cluster/isolation"
 	"murder/cluster/removal"
@@ -118,6 +119,7 @@ type daemon struct {
 	undeleter  undelete.Service
 	settings   settings.Service
 	removal    removal.Service
+	debug      debug.Service
 	locks      userlock.Service
 	userStatus userstatus.Service
 	console    webConsole

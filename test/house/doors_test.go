@@ -30,6 +30,7 @@ var doors = map[string]int{
 	"cluster/clone":               8,
 	"cluster/commit":              39,
 	"cluster/compare":             7,
+	"cluster/debug":               4,
 	"cluster/cutover":             11,
 	"cluster/backends/drain":      12,
 	"cluster/election":            4,

@@ -1,0 +1,84 @@
+package main
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"murder/cluster/admin"
+	"murder/cmd/murderctl/output"
+	"murder/internal/atomicfile"
+)
+
+// debugResult is the output of murderctl debug.
+type debugResult struct {
+	File    string            `json:"file"`
+	Files   []string          `json:"files"`
+	Missing map[string]string `json:"missing"`
+}
+
+func newDebug(c *ctl) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "debug [FILE]", Short: "Write an archive of diagnostics for a bug report", Args: cobra.MaximumNArgs(1),
+		Long: "Collects the status, findings and events, and each node's metrics, settings, stacks and profiles.\n" +
+			"It needs no quorum, and skips nodes that do not respond within --timeout. Only a coordinator can\n" +
+			"collect the files of other nodes. The archive has no passwords or keys, but it names hosts, users\n" +
+			"and mailboxes. The default FILE is murder-debug-TIME.tar.gz.",
+		Example: "  murderctl debug\n" +
+			"  murderctl debug report.tar.gz --cpu-seconds 20",
+	}
+	seconds := cmd.Flags().Int("cpu-seconds", 2, "length of the CPU profiles, 1 to 20 `seconds`")
+
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *seconds < 1 || *seconds > admin.MaxProfileSeconds {
+			return usageError{fmt.Errorf("--cpu-seconds %d: want 1 to %d", *seconds, admin.MaxProfileSeconds)}
+		}
+		file := "murder-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
+		if len(args) > 0 {
+			file = args[0]
+		}
+		client, err := c.client()
+		if err != nil {
+			return usageError{err}
+		}
+		defer client.Close()
+
+		d := diagnostics{client: client, timeout: c.timeout, cpuSeconds: *seconds, files: map[string][]byte{}, missing: map[string]string{}}
+		if err := d.collect(cmd.Context()); err != nil {
+			return err
+		}
+		if _, err := atomicfile.Write(file, 0o600, func(w io.Writer) error { return writeArchive(w, d.files) }); err != nil {
+			return err
+		}
+
+		cmd.PrintErr(string(d.files[missingFile]))
+		result := debugResult{File: file, Files: slices.Sorted(maps.Keys(d.files)), Missing: d.missing}
+		var t output.Table
+		t.Row(file)
+		return c.show(cmd, result, t)
+	}
+	return cmd
+}
+
+func writeArchive(w io.Writer, files map[string][]byte) error {
+	compressed := gzip.NewWriter(w)
+	archive := tar.NewWriter(compressed)
+	now := time.Now().Truncate(time.Second)
+
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if err := archive.WriteHeader(&tar.Header{Name: "murder-debug/" + name, Mode: 0o600, Size: int64(len(files[name])), ModTime: now}); err != nil {
+			return err
+		}
+		if _, err := archive.Write(files[name]); err != nil {
+			return err
+		}
+	}
+	return errors.Join(archive.Close(), compressed.Close())
+}
