@@ -75,7 +75,12 @@ func register(ctx context.Context, n *Node, e *engine, askLeader bool) error {
 }
 
 func updateRecord(ctx context.Context, n *Node, have, want fsm.Node) error {
-	if have.Role == want.Role && have.State == want.State && have.Address == want.Address &&
+	want.Attributes = have.Attributes
+	if n.State().ClusterVersion() >= fsm.Version6 {
+		want = want.InZone(n.cfg.Zone)
+	}
+
+	if have.Role == want.Role && have.State == want.State && have.Address == want.Address && have.Zone() == want.Zone() &&
 		maps.Equal(have.Services, want.Services) && have.DurableLog == want.DurableLog &&
 		have.MinCluster == want.MinCluster && have.MaxCluster == want.MaxCluster && have.BinaryVersion == want.BinaryVersion {
 		return nil
@@ -87,7 +92,7 @@ func updateRecord(ctx context.Context, n *Node, have, want fsm.Node) error {
 	}
 	// Others change the attributes, or remove the record: what was read may be old by now, and is sent on the
 	// condition that it is not.
-	want.Attributes, want.Index = have.Attributes, have.Index
+	want.Index = have.Index
 	results, _, err := n.proposer.Do(ctx, "", fsm.RegisterNode{Node: want})
 	if err == nil {
 		err = commit.Refused(results[0])

@@ -40,6 +40,10 @@ type Config struct {
 	Services map[string]string
 	// Timing is "lan" (default), "lan-fast" or "wan": how soon a silent leader is replaced.
 	Timing string
+	// Zone is the node's failure domain, in lower case; empty for none.
+	Zone string
+	// TieBreaker makes a coordinator hand leadership to any other voter that can take it.
+	TieBreaker bool
 	// Voters is how many coordinators shall vote: 1, 3 (default) or 5.
 	Voters int
 	// PromoteAfter is how long a new coordinator must keep up before it votes; default 10 s.

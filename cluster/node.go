@@ -16,6 +16,7 @@ import (
 	"murder/cluster/compare"
 	"murder/cluster/election"
 	"murder/cluster/gossip"
+	"murder/cluster/handover"
 	"murder/cluster/identity"
 	"murder/cluster/jointoken"
 	"murder/cluster/membership"
@@ -62,6 +63,7 @@ type Node struct {
 	pki       *pki.Manager
 	migration *migration.Service
 	election  *election.Watcher
+	handover  *handover.Service
 	acks      *rollback.Detector
 	clones    *clone.Guard
 
@@ -366,7 +368,7 @@ func (n *Node) lag() (entries uint64, age time.Duration, ok bool) {
 
 // beat is what this node tells its peers each second.
 func (n *Node) beat() transport.Beat {
-	b := transport.Beat{Leading: n.leading.Load() != nil, Diverged: n.replica.Diverged()}
+	b := transport.Beat{Leading: n.leading.Load() != nil, Diverged: n.replica.Diverged(), Fitness: n.handover.Fitness()}
 	b.Applied, _ = n.replica.Applied()
 	if e := n.engine.Load(); e != nil {
 		p := e.feed.place()

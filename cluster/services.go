@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,6 +13,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/election"
+	"murder/cluster/handover"
 	"murder/cluster/identity"
 	"murder/cluster/jointoken"
 	"murder/cluster/lead"
@@ -20,6 +22,7 @@ import (
 	"murder/cluster/pki"
 	"murder/cluster/rollback"
 	"murder/cluster/service"
+	"murder/cluster/storage"
 	"murder/cluster/timeline"
 	"murder/fsm"
 )
@@ -74,13 +77,14 @@ func (n *Node) registerServices() {
 	n.acks = rollback.New(h, ownRaft)
 	n.clones = newCloneGuard(n)
 	n.election = election.New(h, election.Node{
-		Raft: ownRaft, Refuses: n.port.Refuses, LeaderChanged: n.leaderChange,
+		Raft: ownRaft, Refuses: n.port.Refuses, LeaderChanged: n.leaderChange, TieBreaker: n.cfg.TieBreaker,
 		Unfit: func() bool {
 			return n.draining.Load() || n.replica.Diverged() || time.Since(n.stoodIn.get()) < standInPause
 		},
 		Leader: func() (id, addr string) { return n.engine.Load().feed.leader() },
 		Stand:  func(leader string) { n.becomeCandidate(n.engine.Load(), leader) },
 	})
+	n.handover = handover.New(h, handover.Node{TieBreaker: n.cfg.TieBreaker, LogDir: filepath.Join(n.cfg.DataDir, storage.RaftDir), Transfer: n.transferTo})
 	n.backends = backends.New(h, n.cfg.AuthorizedBackends, func(v *fsm.View) bool { return migration.PhaseOf(v).Decides() })
 	n.Operator.Outages = n.backends.Outages
 	n.migration = migration.NewService(h, n.backends, n.cfg.Migration, n.timing.lease, func(ctx context.Context, host string) ([]netip.Addr, error) {

@@ -48,7 +48,7 @@ func (n *Node) ownStatus() admin.NodeStatus {
 	v := n.State()
 	s := admin.NodeStatus{
 		ID: n.cfg.NodeID, Role: string(n.cfg.Role.Member()), Address: n.port.Advertise, Services: n.cfg.Services,
-		AppliedIndex: v.Index(), Digest: v.Digest().String(), Mailboxes: v.Len(),
+		Zone: n.cfg.Zone, AppliedIndex: v.Index(), Digest: v.Digest().String(), Mailboxes: v.Len(),
 		Synced: n.synced.Load(), Draining: n.draining.Load(), Diverged: n.replica.Diverged(), Disputed: n.replica.Dispute() != nil,
 		Version: n.cfg.BinaryVersion, MinCluster: minCluster, MaxCluster: maxCluster, Clock: n.now(), DiskFree: n.dir.Space().Free,
 	}

@@ -10,6 +10,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/commit"
+	"murder/cluster/handover"
 	"murder/cluster/lead"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -108,12 +109,12 @@ func (n *Node) checkWrites(e *engine) {
 func tryWrite(ctx context.Context, r *raft.Raft) error { return lead.Await(ctx, r.Barrier(0)) }
 
 // successor chooses among the other voters, or takes the one that is asked for. The first that answers is
-// taken: one that was heard of lately, does not drain, runs the newest version, and is furthest, in this
-// order. One whose copy is known to be wrong never is.
+// taken: one that was heard of lately, does not drain, is no tie-breaker, has no slow disk, runs the newest version, and
+// is furthest, in this order. One whose copy is known to be wrong never is.
 func (n *Node) successor(ctx context.Context, e *engine, to string) (raft.Server, error) {
 	type candidate struct {
 		raft.Server
-		rank [4]uint64
+		rank [5]uint64
 	}
 	var list []candidate
 	r, v := n.leading.Load(), n.State()
@@ -132,8 +133,8 @@ func (n *Node) successor(ctx context.Context, e *engine, to string) (raft.Server
 			continue
 		}
 		rec, _ := v.Node(id)
-		list = append(list, candidate{s, [4]uint64{uint64(flag(p.Lately())),
-			uint64(flag(rec.State != fsm.NodeDraining)), uint64(rec.MaxCluster), p.Last}})
+		list = append(list, candidate{s, [5]uint64{uint64(flag(p.Lately())),
+			uint64(flag(rec.State != fsm.NodeDraining)), handover.Preference(p.Fitness), uint64(rec.MaxCluster), p.Last}})
 	}
 	slices.SortStableFunc(list, func(a, b candidate) int { return slices.Compare(b.rank[:], a.rank[:]) })
 	for _, c := range list {

@@ -28,6 +28,7 @@ type Backend struct {
 	FencedAt  int64       // Unix seconds
 	Successor mbox.Server // the replica that took a fenced backend's place
 
+	Zone  string // its failure domain, from Version6 on
 	Login BackendLogin
 	Index uint64 // log index of the last change; set by the machine
 }
@@ -180,6 +181,7 @@ func (m *Machine) checkBackend(b Backend, old mbox.Server) Result {
 }
 
 func (m *Machine) putBackend(b Backend) Result {
+	b = m.gateZone(b)
 	r := m.checkBackend(b, b.Name)
 	if r.Refusal == NotRefused {
 		if old, _ := m.backends.get(b.Name); old.Fence == fencedAndRemoved {

@@ -15,16 +15,24 @@ func appendBackend(dst []byte, b Backend) []byte {
 	}
 	dst = appendBool(appendInt(appendInt(dst, l.Grace), l.FirstUse), l.Used)
 	dst = appendString(appendUint(dst, b.Index), b.ReplicaOf)
-	return appendString(appendInt(append(dst, byte(b.Fence)), b.FencedAt), b.Successor)
+	dst = appendString(appendInt(append(dst, byte(b.Fence)), b.FencedAt), b.Successor)
+	if b.Zone == "" { // the row keeps the digest that it has in earlier releases
+		return dst
+	}
+	return appendString(dst, b.Zone)
 }
 
 func readBackend(r *reader) Backend {
-	return Backend{Name: mbox.Server(r.string()), FormerNames: readList[mbox.Server](r),
+	b := Backend{Name: mbox.Server(r.string()), FormerNames: readList[mbox.Server](r),
 		Host: r.string(), Ports: BackendPorts{r.uint32(), r.uint32(), r.uint32(), r.uint32(), r.uint32(), r.uint32()},
 		TLS: r.string(), Certificates: readList[string](r), Weight: r.uint32(), Drain: r.bool(), Pending: r.bool(),
 		Login: BackendLogin{Authname: r.string(), Order: r.string(), Verifier: r.string(), OldVerifier: r.string(),
 			Grace: r.int(), FirstUse: r.int(), Used: r.bool()},
 		Index: r.uint(), ReplicaOf: mbox.Server(r.string()), Fence: Fence(r.byte()), FencedAt: r.int(), Successor: mbox.Server(r.string())}
+	if len(r.b) > 0 {
+		b.Zone = r.string()
+	}
+	return b
 }
 
 func appendList[S ~string](dst []byte, list []S) []byte {

@@ -25,6 +25,7 @@ type BackendChange struct {
 	Weight *int    `json:"weight,omitempty"`
 	Drain  *bool   `json:"drain,omitempty"`
 	Order  *string `json:"order,omitempty"`
+	Zone   *string `json:"zone,omitempty"`
 	// Trust adds certificates, in DER. Distrust removes them by fingerprint.
 	Trust     [][]byte `json:"trust,omitempty"`
 	Distrust  []string `json:"distrust,omitempty"`

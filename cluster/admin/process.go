@@ -53,6 +53,7 @@ type Backend struct {
 
 	Registered  bool             `json:"registered,omitempty"` // it has a record in the registry
 	Pending     string           `json:"pending,omitempty"`    // why a new backend gets no new users yet
+	Zone        string           `json:"zone,omitempty"`
 	ReplicaOf   string           `json:"replica_of,omitempty"`
 	Fenced      bool             `json:"fenced,omitempty"` // by a failover
 	FormerNames []string         `json:"former_names,omitempty"`

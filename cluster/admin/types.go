@@ -82,6 +82,9 @@ type Status struct {
 	VotersUp int          `json:"voters_up"`
 	Quorum   int          `json:"quorum"`
 	Nodes    []NodeStatus `json:"nodes"`
+	// Zones is empty unless a node or backend names one. Unzoned then lists the nodes and backends that do not.
+	Zones   []Zone   `json:"zones,omitempty"`
+	Unzoned []string `json:"unzoned,omitempty"`
 	// Problem is a sentence for the operator, empty when all is well.
 	Problem string `json:"problem,omitempty"`
 	// Keys is how the cluster's authority is, and how far it is replaced.
@@ -117,6 +120,9 @@ type NodeStatus struct {
 	Address  string            `json:"address"`
 	Services map[string]string `json:"services,omitempty"`
 	Suffrage string            `json:"suffrage"` // voter, learner, none
+	// Zone is also known while the node is down; TieBreaker is not.
+	Zone       string `json:"zone,omitempty"`
+	TieBreaker bool   `json:"tie_breaker,omitempty"`
 	// MovedFrom is the address that Raft still has for a node that now advertises another.
 	MovedFrom string `json:"moved_from,omitempty"`
 	// AwaitsVote says that a coordinator is to become a voter: until then the cluster has one less than it seems.

@@ -156,6 +156,7 @@ func summarize(out *admin.Backend, v *fsm.View, views []description) {
 		}
 	}
 	out.Registered, out.ReplicaOf, out.Fenced = registered, string(b.ReplicaOf), b.Fence != fsm.Unfenced
+	out.Zone = b.Zone
 	for _, name := range b.FormerNames {
 		out.FormerNames = append(out.FormerNames, string(name))
 	}

@@ -170,7 +170,7 @@ func (r *Registry) add(ctx context.Context, req admin.BackendAddition) (out admi
 			return &admin.Error{Code: http.StatusConflict, Message: fmt.Sprintf("%s is registered already", name),
 				Hint: "murderctl backend set changes it, and murderctl backend rotate-password gives it a new password"}
 		}
-		if err := cmp.Or(checkName(name), applyChange(&b, req.BackendChange)); err != nil {
+		if err := cmp.Or(checkName(name), applyChange(&b, req.BackendChange), changeZone(v, &b, req.Zone)); err != nil {
 			return err
 		}
 		b.Login.Authname = r.newAuthname(v, name)
@@ -200,7 +200,9 @@ func (r *Registry) add(ctx context.Context, req admin.BackendAddition) (out admi
 }
 
 func (r *Registry) change(ctx context.Context, req admin.BackendChange) (admin.BackendList, error) {
-	b, err := r.update(ctx, req.Server, func(_ *fsm.View, b *fsm.Backend) error { return applyChange(b, req) })
+	b, err := r.update(ctx, req.Server, func(v *fsm.View, b *fsm.Backend) error {
+		return cmp.Or(applyChange(b, req), changeZone(v, b, req.Zone))
+	})
 	if err != nil {
 		return admin.BackendList{}, err
 	}

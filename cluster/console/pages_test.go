@@ -188,3 +188,15 @@ func TestJobsPage(t *testing.T) {
 		"1 of 4 moved, about 10 minutes left", "murderctl move retry 17.1", "0 bytes of 2.0 kB", "1 on 1 of 2 nodes", "412,380 records")
 	wantAll(t, s.text("/"), "drain b1", "the nodes run 2 versions")
 }
+
+func TestZones(t *testing.T) {
+	t.Parallel()
+	if page := newSite(t, false).page("/"); strings.Contains(page, "Zones") {
+		t.Errorf("a site without zones shows them:\n%s", page)
+	}
+
+	s := newSite(t, false)
+	s.status.Zones = []admin.Zone{{Name: "north", Nodes: []string{"c1"}, LosesQuorum: true, LosesPairs: []string{"b1"}}, {Name: "far"}}
+	s.status.Unzoned = []string{"f1"}
+	wantAll(t, s.text("/"), "north", "the quorum; both servers of a pair (b1)", "only redundancy", "in no zone: f1")
+}

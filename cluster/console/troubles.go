@@ -39,11 +39,13 @@ var kinds = map[string]struct{ one, many, impact string }{
 	"node":        {"Node %s needs attention", "%s nodes need attention", ""},
 	"replica":     {"The replication of %s needs attention", "The replication of %s backends needs attention", ""},
 	"sign-on":     {"The authentication server %s is unreachable", "%s authentication servers are unreachable", ""},
+	"slow-disk":   {"The disk of %s is slow", "%s coordinators have slow disks", ""},
 	"spool":       {"A frontend cannot write to its spool %s", "%s spool directories are not writable", "It defers all mail."},
 	"stalled":     {"Node %s has stopped replicating", "%s nodes have stopped replicating", "New and moved mailboxes are unknown there."},
 	"transfer":    {"The move of %s is stuck", "%s moves are stuck", "Mail for it is deferred."},
 	"unconfirmed": {"%s may not exist on its backend", "%s changes were not confirmed to their backends", ""},
 	"version":     {"Node %s runs an incompatible version", "%s nodes run an incompatible version", ""},
+	"zone":        {"Zone %s is a single point of failure", "The layout of the zones has %s weaknesses", ""},
 }
 
 var (
@@ -86,6 +88,8 @@ func findingTrouble(f admin.Finding, s admin.Status) trouble {
 		t.Title = "Replication needs a quorum"
 	case f.Kind == "replication-refused":
 		t.Title = "The replica of " + f.Subject + " refuses a change"
+	case f.Kind == "zone" && f.Subject == "":
+		t.Title = "Some hosts have no zone"
 	case f.Kind == "agent":
 		t.Title = "Agents would protect backends from a failed coordinator"
 	case f.Kind == "configuration":

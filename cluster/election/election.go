@@ -33,7 +33,7 @@ import (
 //     network that is gone refuses nothing. All these take raft's own time.
 //   - One voter stands in, not all: the others that agree yield to it, and do not stand in for a while. A voter
 //     yields only to one whose log is as long as its own, for no other could win, and of two with equal logs to
-//     the one that comes first by its id.
+//     the one that is no tie-breaker, or else comes first by its id.
 //   - A node stands in once in two seconds at most, so that terms cannot run away whatever else is wrong.
 //   - Learners, nodes that drain, and those whose copy is known to be wrong never do.
 const (
@@ -57,6 +57,8 @@ type Node struct {
 	Refuses func(ctx context.Context, addr string) bool
 	// Unfit reports whether this node must not be a candidate now.
 	Unfit func() bool
+	// TieBreaker lets any other voter with an equal log go first.
+	TieBreaker bool
 	// Stand makes this node a candidate in place of a leader.
 	Stand func(leader string)
 }
@@ -144,10 +146,11 @@ type goneAnswer struct {
 // voterLog is how far a voter's log goes, and whether it shall not stand in: it drains, its copy is wrong, or it
 // has done so lately.
 type voterLog struct {
-	Node      string `json:"node"`
-	LastTerm  uint64 `json:"last_term"`
-	LastIndex uint64 `json:"last_index"`
-	Unfit     bool   `json:"unfit"`
+	Node       string `json:"node"`
+	LastTerm   uint64 `json:"last_term"`
+	LastIndex  uint64 `json:"last_index"`
+	Unfit      bool   `json:"unfit"`
+	TieBreaker bool   `json:"tie_breaker,omitempty"`
 }
 
 // before reports whether a voter shall rather stand in than another. Of two, one comes before the other.
@@ -155,7 +158,13 @@ func (l voterLog) before(o voterLog) bool {
 	if l.Unfit != o.Unfit {
 		return o.Unfit
 	}
-	return cmp.Or(cmp.Compare(o.LastTerm, l.LastTerm), cmp.Compare(o.LastIndex, l.LastIndex), cmp.Compare(l.Node, o.Node)) < 0
+	if order := cmp.Or(cmp.Compare(o.LastTerm, l.LastTerm), cmp.Compare(o.LastIndex, l.LastIndex)); order != 0 {
+		return order < 0
+	}
+	if l.TieBreaker != o.TieBreaker {
+		return o.TieBreaker
+	}
+	return l.Node < o.Node
 }
 
 // yielding keeps a voter from standing in and letting another do so at the same time.
@@ -224,7 +233,7 @@ func (w *Watcher) voterLog(ctx context.Context) voterLog {
 	stats := w.node.Raft().Stats() // the only place where the library tells the term
 	term, _ := strconv.ParseUint(stats["last_log_term"], 10, 64)
 	index, _ := strconv.ParseUint(stats["last_log_index"], 10, 64)
-	return voterLog{Node: w.host.ID, LastTerm: term, LastIndex: index, Unfit: busy || w.node.Unfit()}
+	return voterLog{Node: w.host.ID, LastTerm: term, LastIndex: index, Unfit: busy || w.node.Unfit(), TieBreaker: w.node.TieBreaker}
 }
 
 // mayStandIn answers another voter's request.

@@ -8,7 +8,8 @@ import (
 // Of two voters one comes before the other, whoever looks: the one with the longer log that may stand in.
 func TestWhoStandsIn(t *testing.T) {
 	t.Parallel()
-	inOrder := []voterLog{{"c3", 4, 10, false}, {"c1", 4, 9, false}, {"c2", 4, 9, false}, {"c4", 3, 99, false}, {"c5", 5, 100, true}, {"c0", 4, 100, true}}
+	inOrder := []voterLog{{"c3", 4, 10, false, false}, {"a1", 4, 10, false, true}, {"c1", 4, 9, false, false}, {"c2", 4, 9, false, false},
+		{"c4", 3, 99, false, false}, {"c5", 5, 100, true, false}, {"c0", 4, 100, true, false}}
 	for i, a := range inOrder {
 		for j, b := range inOrder {
 			if a.before(b) != (i < j) {

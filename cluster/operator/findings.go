@@ -131,6 +131,7 @@ func (f *finder) cluster(s admin.Status) {
 	}
 	f.keys(s.Keys)
 	f.clocks(s.Nodes)
+	f.zones(s)
 	versions := map[string][]string{}
 	for _, m := range s.Nodes {
 		f.member(m, s)

@@ -34,7 +34,7 @@ func siteOf(status admin.Status, v *fsm.View) site {
 // withImpacts completes the findings with what lost nodes and a lost quorum mean for mail.
 func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 	troubled := slices.ContainsFunc(list, affectsMail) ||
-		slices.ContainsFunc(s.Nodes, func(m admin.NodeStatus) bool { return m.Error != "" && (m.Role == "agent" || servesMail(m)) })
+		slices.ContainsFunc(s.Nodes, func(m admin.NodeStatus) bool { return m.Error != "" && (m.Role == "agent" || m.ServesMail()) })
 
 	var lost []string
 	for i, f := range list {
@@ -69,10 +69,6 @@ func affectsMail(f admin.Finding) bool {
 	return urgencyOf(f) == admin.UrgencyNow || f.Level == admin.LevelProblem && (f.Kind == "replica" || f.Kind == "fence")
 }
 
-func servesMail(m admin.NodeStatus) bool {
-	return m.Role == "frontend" || m.Services["imap"] != "" || m.Services["lmtp"] != ""
-}
-
 func (s site) relays(m admin.NodeStatus) bool {
 	return len(s.replicated) > 0 && m.Role == "coordinator" && m.Services["csync"] != ""
 }
@@ -87,7 +83,7 @@ func (s site) impactOfLoss(m admin.NodeStatus, troubled bool) string {
 	}
 
 	var parts []string
-	if servesMail(m) {
+	if m.ServesMail() {
 		parts = append(parts, "Its clients and mail must use another frontend.")
 	}
 	refuses := strings.Contains(m.Error, "connection refused") // so Cyrus does not wait for it

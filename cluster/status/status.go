@@ -43,6 +43,7 @@ func Of(ctx context.Context, s admin.Status, from Source) admin.Status {
 	o := membership.OutlookOf(from.Map)
 	s.VersionPossible, s.VersionBlockedBy, s.VersionRaisedAt = o.Possible, o.Blockers(), o.RaisedAt(from.Map, from.Rules.FinalizeAfter)
 	count(&s)
+	s.Zones, s.Unzoned = zonesOf(s, placedBackends(from.Map))
 	if s.Problem == "" {
 		s.Problem = problem(s)
 	}
@@ -112,7 +113,7 @@ func (from Source) members() []admin.NodeStatus {
 		delete(rec.Services, admin.AddressingService)
 		members[rec.ID] = admin.NodeStatus{
 			ID: rec.ID, Role: rec.Role.String(), Address: rec.Address, Services: rec.Services, State: rec.State.String(),
-			Suffrage: "none", Version: rec.BinaryVersion, MinCluster: rec.MinCluster, MaxCluster: rec.MaxCluster,
+			Zone: rec.Zone(), Suffrage: "none", Version: rec.BinaryVersion, MinCluster: rec.MinCluster, MaxCluster: rec.MaxCluster,
 		}
 	}
 	for _, s := range from.Servers {

@@ -11,6 +11,13 @@ type Beat struct {
 	Term          uint64
 	Applied, Last uint64
 	Diverged      bool
+	Fitness
+}
+
+// Fitness is how well a coordinator is suited to lead. Releases up to 0.4.0 neither send nor read it.
+type Fitness struct {
+	TieBreaker bool
+	Flush      time.Duration // the latency of its disk; 0 if unknown
 }
 
 func (b Beat) append(dst []byte) []byte {
@@ -18,7 +25,8 @@ func (b Beat) append(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, b.Term)
 	dst = binary.AppendUvarint(dst, b.Applied)
 	dst = binary.AppendUvarint(dst, b.Last)
-	return append(dst, flag(b.Diverged))
+	dst = append(dst, flag(b.Diverged), flag(b.TieBreaker))
+	return binary.AppendUvarint(dst, uint64(b.Flush))
 }
 
 func decodeBeat(p []byte) (Beat, error) {
@@ -26,6 +34,9 @@ func decodeBeat(p []byte) (Beat, error) {
 	b := Beat{Leading: d.Byte() == 1, Term: d.Uvarint(), Applied: d.Uvarint(), Last: d.Uvarint()}
 	if len(d.Buf) > 0 {
 		b.Diverged = d.Byte() == 1
+	}
+	if len(d.Buf) > 0 {
+		b.Fitness = Fitness{TieBreaker: d.Byte() == 1, Flush: time.Duration(d.Uvarint())}
 	}
 	return b, d.Err
 }

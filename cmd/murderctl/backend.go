@@ -31,11 +31,12 @@ func backendFlags(cmd *cobra.Command) func(server string) admin.BackendChange {
 	weight := f.Int("weight", 0, "`share` of new users with imap.placement = weighted (default 1)")
 	drain := f.Bool("drain", false, "place no new users there; --drain=false ends that")
 	order := f.String("order", "", "sort `order` of its mailbox list, for Cyrus before 3.6: as the key order of mupdate.identities")
+	zone := f.String("zone", "", "`name` of its room or data centre, as in node.zone")
 	return func(server string) admin.BackendChange {
 		return admin.BackendChange{Server: server, By: operatorName(), Host: given(cmd, "host", host),
 			IMAP: given(cmd, "imap", imap), LMTP: given(cmd, "lmtp", lmtp), POP3: given(cmd, "pop3", pop3), Sieve: given(cmd, "sieve", sieve),
 			NNTP: given(cmd, "nntp", nntp), HTTP: given(cmd, "http", http), TLS: given(cmd, "tls", tls), Weight: given(cmd, "weight", weight),
-			Drain: given(cmd, "drain", drain), Order: given(cmd, "order", order)}
+			Drain: given(cmd, "drain", drain), Order: given(cmd, "order", order), Zone: given(cmd, "zone", zone)}
 	}
 }
 

@@ -19,7 +19,7 @@ import (
 
 func newBackendSet(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "set BACKEND", Short: "Change a backend's address, weight or trusted certificates", Args: cobra.ExactArgs(1),
+		Use: "set BACKEND", Short: "Change a backend's address, zone, weight or trusted certificates", Args: cobra.ExactArgs(1),
 		Long: "The change reaches all nodes at once. An empty value or 0 restores the default. A key in the\n" +
 			"backend's own entry in a configuration file takes precedence.\n\n" +
 			"A certificate is shown first, and trusted only with --yes or a matching --fingerprint. Compare it\n" +
@@ -66,6 +66,9 @@ func newBackendSet(c *ctl) *cobra.Command {
 					cmd.PrintErrf("warning: %s is also set in the configuration file of %s, which takes precedence\n", key, join(s.Nodes...))
 				}
 			}
+		}
+		if b.Zone != "" {
+			t.Row("zone", b.Zone, "registry", "")
 		}
 		printNotes(cmd, nil, list.Missing)
 		return c.show(cmd, b, t)

@@ -119,6 +119,9 @@ func (o overview) print(w io.Writer, wide bool) error {
 	part("Nodes", "", "none", "murderctl node list", o.nodes())
 	part("Backends", "backends", "none", "murderctl backend list", o.backends())
 	part("Replicas", "replicas", "none", "murderctl backend replica list", o.replicas())
+	if len(o.Cluster.Zones) > 0 {
+		part("Zones", "", "", "murderctl status -o wide", zoneRows(o.Cluster))
+	}
 	part("Jobs", "jobs", "none running", "murderctl move status", o.jobs())
 	o.Findings, t.Foot = withoutRepeats(o.Findings), "\nNo problems found."
 	if problems := len(slices.DeleteFunc(slices.Clone(o.Findings), func(f admin.Finding) bool { return f.Level != admin.LevelProblem })); problems > 0 {

@@ -132,7 +132,9 @@ func newBackendList(c *ctl) *cobra.Command {
 					return err
 				}
 				t := output.Table{Head: []string{"SERVER", "MAILBOXES", "RESERVED", "STATE", "CONNECTIONS"}, Foot: partial(a.Only, a.Missing)}
+				var zones []string
 				for _, b := range a.Backends {
+					zones = append(zones, b.Zone)
 					conns := 0
 					for _, s := range b.Services {
 						conns += s.Connections
@@ -143,6 +145,7 @@ func newBackendList(c *ctl) *cobra.Command {
 				if output.Format(c.format) == output.WideFormat {
 					addSettingColumns(&t, a.Backends)
 				}
+				addZoneColumn(&t, zones)
 				return c.show(cmd, a, t)
 			})
 		},

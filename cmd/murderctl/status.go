@@ -82,7 +82,12 @@ func statusTable(s admin.Status, wide bool) output.Table {
 	if wide {
 		t.Head = append(t.Head, "TERM", "LAST", "COMMIT", "GOSSIP", "SPEAKS", "CERTIFICATE UNTIL")
 	}
+	var zones, tieBreakers []string
 	for _, n := range s.Nodes {
+		zones = append(zones, n.Zone)
+		if n.TieBreaker {
+			tieBreakers = append(tieBreakers, n.ID)
+		}
 		raft := join(n.Suffrage, n.Raft)
 		switch {
 		case n.Error != "":
@@ -116,11 +121,16 @@ func statusTable(s admin.Status, wide bool) output.Table {
 		}
 		t.Row(row...)
 	}
+	addZoneColumn(&t, zones)
+
 	var foot []string
 	if s.ClusterID == "" {
 		foot = append(foot, "this node has not joined a cluster yet: run murderctl cluster init or murderctl cluster join TOKEN")
 	} else {
 		foot = append(foot, fmt.Sprintf("cluster %s: %d of %d voters respond, %d are needed", s.ClusterID, s.VotersUp, s.Voters, s.Quorum))
+	}
+	if len(tieBreakers) > 0 {
+		foot = append(foot, "tie-breakers: "+strings.Join(tieBreakers, ", "))
 	}
 	if s.Problem != "" {
 		foot = append(foot, "problem: "+s.Problem)

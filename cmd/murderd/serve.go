@@ -274,6 +274,8 @@ func (d *daemon) openNode() error {
 		GossipListen:       d.cfg.Gossip.Listen,
 		Services:           d.advertised(),
 		Timing:             c.Timing,
+		Zone:               strings.ToLower(d.cfg.Node.Zone),
+		TieBreaker:         c.TieBreaker,
 		Voters:             c.Voters,
 		PromoteAfter:       c.PromoteAfter.Duration,
 		BinaryVersion:      version,

@@ -84,6 +84,14 @@ groups:
           summary: "the disk of {{ $labels.instance }} does not respond"
           runbook: "murderctl node check-disk"
           description: "The coordinator exits after 10 seconds, so that another can lead. Run the command on that host, and check the kernel log and other I/O load."
+      - alert: MurderDiskSlow
+        expr: murder_disk_flush_seconds >= 0.1
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the disk of {{ $labels.instance }} is slow, which can delay folder changes"
+          runbook: "murderctl node check-disk"
+          description: "Run the command on that host, and check the kernel log and other I/O load. A slow leader hands over if another voter has a fast disk."
       - alert: MurderCopyDiffers
         expr: murder_copy_diverged == 1
         labels: {severity: page}

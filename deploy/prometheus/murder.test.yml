@@ -84,6 +84,14 @@ tests:
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 11m, exp_samples: [{labels: '{alertname="MurderStoreSlow"}', value: 1}]}
+  - name: MurderDiskSlow
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_disk_flush_seconds{instance="c1"}', values: 0.09x10 0.3x10}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 17m, exp_samples: [{labels: '{alertname="MurderDiskSlow"}', value: 1}]}
   - name: MurderCopyDiffers
     interval: 1m
     input_series:

@@ -59,6 +59,7 @@ type Config struct {
 type Node struct {
 	ID           string   `toml:"id" doc:"Name of this node in the cluster. Default: the host name up to its first dot."`
 	Role         string   `toml:"role" doc:"coordinator (stores the map), frontend (serves mail clients), both, or agent (runs on a backend)."`
+	Zone         string   `toml:"zone" doc:"The room or data centre of this host, for the report of what each [zone's](zones.md) loss would cost."`
 	DataDir      string   `toml:"data_dir" doc:"Directory for this node's snapshots, Raft log and keys."`
 	DrainTimeout Duration `toml:"drain_timeout" doc:"How long sessions may continue when the node is stopped or drained."`
 	Development  bool     `toml:"development" doc:"Marks a test setup, in which this file may contain secrets."`
@@ -70,6 +71,7 @@ type Cluster struct {
 	Advertise         string   `toml:"advertise" doc:"host:port at which other nodes reach this one. Default: the host name, if listen names no address."`
 	Timing            string   `toml:"timing" doc:"How quickly an unreachable leader is replaced (failover): lan, lan-fast or wan."`
 	Voters            int      `toml:"voters" doc:"Number of voting coordinators: 1, 3 or 5."`
+	TieBreaker        bool     `toml:"tie_breaker" doc:"This coordinator votes, but leads only while no other can. Set it on a [distant one](zones.md#keep-a-distant-coordinator-from-leading). Other roles ignore it."`
 	PromoteAfter      Duration `toml:"promote_after" doc:"How long a new coordinator must keep up before it votes."`
 	SnapshotInterval  Duration `toml:"snapshot_interval" doc:"How often to check whether a snapshot of the map is due. On frontends and agents one is due whenever the map has changed."`
 	SnapshotThreshold uint64   `toml:"snapshot_threshold" doc:"A snapshot is due after this many log entries, or 4 MiB of them."`

@@ -41,6 +41,7 @@ func TestMessages(t *testing.T) {
 		{"bootstrap without secret", "[cluster]\nbootstrap_expect = 1\nbootstrap_peers = [\"c1:7401\"]\n", `cluster.bootstrap_secret_file: is not set; generate a secret with "openssl rand`},
 		{"listen", "[cluster]\nlisten = \"host\"\n", `f:2:1: cluster.listen: "host" is not an address: want "host:port" or ":port"`},
 		{"advertise", "[cluster]\nadvertise = \"0.0.0.0:7401\"\n", `cannot be dialled by other nodes; use the address`},
+		{"zone", "[node]\nzone = \"room 1\"\n", `want 1 to 63 letters`},
 		{"timing", "[cluster]\ntiming = \"fast\"\n", `want lan, lan-fast or wan`},
 		{"no admin", "[admin]\nsocket = \"\"\nlisten = \"\"\n", `f:2:1: admin.socket: is empty, and so is admin.listen; murderctl could not`},
 		{"admin socket", "[admin]\nsocket = \"x\"\n", `"x" is not a valid socket path`},

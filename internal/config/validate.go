@@ -142,6 +142,9 @@ func (c *Config) validate() Problems {
 	if !nodeID.MatchString(c.Node.ID) {
 		k.add("node.id", "", "%q is not valid: want 1 to 63 letters, digits, \".\", \"-\" and \"_\", starting with a letter or digit", c.Node.ID)
 	}
+	if c.Node.Zone != "" && !nodeID.MatchString(c.Node.Zone) {
+		k.add("node.zone", "", "%q is not valid: want 1 to 63 letters, digits, \".\", \"-\" and \"_\", starting with a letter or digit", c.Node.Zone)
+	}
 	if c.Node.DataDir == "" {
 		k.add("node.data_dir", "specify a directory that only murderd uses, such as /var/lib/murder", "is empty")
 	}

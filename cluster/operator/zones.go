@@ -1,0 +1,36 @@
+package operator
+
+import "murder/cluster/admin"
+
+// zones reports a layout that cannot survive the loss of a zone; a node that is down has its own finding. These are notices,
+// because a site with two rooms cannot avoid all of them, and doctor would never pass there.
+func (f *finder) zones(s admin.Status) {
+	voters, frontends := make(map[string]int), make(map[string]int)
+	for _, n := range s.Nodes {
+		if n.Suffrage == "voter" {
+			voters[n.Zone]++
+		}
+		if n.ServesMail() {
+			frontends[n.Zone]++
+		}
+	}
+
+	for _, z := range s.Zones {
+		if voters[z.Name] > 0 && s.Voters-voters[z.Name] < s.Quorum {
+			f.notice("zone", z.Name, "spread the voters over three zones: see docs/zones.md",
+				"holds %d of %d voters: its loss would cost the quorum", voters[z.Name], s.Voters)
+		}
+		if frontends[z.Name] > 0 && len(frontends) == 1 {
+			f.notice("zone", z.Name, "add a frontend in another zone", "holds all frontends: its loss would stop logins and deliveries")
+		}
+		if len(z.LosesPairs) > 0 {
+			f.notice("zone", z.Name, "keep each replica in another zone than its backend: see docs/replicas.md",
+				"holds both servers of a pair: after its loss, %s could not fail over", admin.Few(z.LosesPairs))
+		}
+	}
+
+	if len(s.Unzoned) > 0 {
+		f.notice("zone", "", "set node.zone on a node and restart it; for a backend: murderctl backend set BACKEND --zone ZONE",
+			"no zone is known for %s: the loss of a zone may cost more than status shows", admin.Few(s.Unzoned))
+	}
+}
