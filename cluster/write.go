@@ -24,6 +24,11 @@ func (n *Node) Write(ctx context.Context, writes []mbox.Write) ([]mbox.Verdict, 
 		return nil, fmt.Errorf("%w: %w", mbox.ErrUnavailable, err)
 	}
 
+	// Cyrus opens a session for every change, so recording each end would take a third of the log.
+	if len(writes) == 1 && n.State().RedundantEnd(writes[0]) {
+		return []mbox.Verdict{{Outcome: mbox.Done}}, nil
+	}
+
 	ctx, cancel := commit.WithDeadline(ctx)
 	defer cancel()
 	begun, leads := time.Now(), n.leading.Load() != nil

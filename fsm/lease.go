@@ -128,6 +128,22 @@ func (m *Machine) heal(w MailboxWrite, n mbox.Name) {
 	m.event(EventHealed, w, t.Location, "")
 }
 
+// RedundantEnd reports whether w ends a session that has logged out and left nothing for endSession to do. The view must
+// include all of that session's writes. Later entries do not matter, because only a session's own writes give it a lease or a hold.
+func (v *View) RedundantEnd(w mbox.Write) bool {
+	if w.Kind != mbox.EndSession || w.Name != "" || w.By.Flags&mbox.LoggedOut == 0 {
+		return false
+	}
+
+	holds := false
+	v.sessionHolds.Ascend(indexKey{s: w.By.ID}, func(k indexKey) bool {
+		holds = k.s == w.By.ID
+		return false
+	})
+	_, leased := v.Lease(w.By.ID)
+	return !holds && !leased
+}
+
 func (m *Machine) endSession(w MailboxWrite) {
 	session := w.By.ID
 	precise := m.clusterVersion >= versionSessionEnd

@@ -191,6 +191,7 @@ func (m *Machine) View() *View {
 			backendNames: m.backendNames.Copy(),
 			audit:        m.audit.rows.Copy(),
 			locks:        m.locks.rows.Copy(),
+			sessionHolds: m.sessionHolds.Copy(),
 		}
 	}
 	return m.view

@@ -39,6 +39,7 @@ type View struct {
 	backendNames *btree.Map[string, mbox.Server]
 	audit        *btree.Map[string, *AuditRecord]
 	locks        *btree.Map[string, *UserLock]
+	sessionHolds *index
 }
 
 var _ mbox.View = (*View)(nil)
