@@ -187,16 +187,11 @@ func (l *listing) parseReturn(c *command) error {
 
 // answerList gathers and sends the lines.
 func (s *session) answerList(l *listing) error {
-	out, err := s.newLister(l)
+	out, err := s.startList(l)
 	if err != nil {
 		return err
 	}
 	s.noteCondstore("STATUS", []byte(l.status))
-	if l.subs {
-		if out.subs, err = s.subscriptions(l); err != nil {
-			return err // an empty or partial list would make clients forget folders
-		}
-	}
 	if l.onlySub {
 		for _, item := range s.subscribed(l, out.subs) {
 			out.add(item)

@@ -15,11 +15,11 @@ import (
 const maxSubscriptions = 100_000
 
 // subscriptions asks the home backend for the subscriptions that a listing may need. A failure is a failure: an
-// empty list would make clients drop their folders.
+// empty list would make clients drop their folders. It ends with a barrier, which shows whether that backend is still the home.
 func (s *session) subscriptions(l *listing) (subs map[mbox.Extern]bool, err error) {
 	err = s.whileHome(func(server mbox.Server) (sure bool, err error) {
 		subs, err = s.subscriptionsAt(server, l.prefix())
-		return len(subs) > 0, err
+		return false, err
 	})
 	if errors.Is(err, errNoInbox) { // confirmed by a barrier; usual for administrators
 		return nil, nil
@@ -201,11 +201,11 @@ func (s *session) lsub(c *command) error {
 	}
 	p := mbox.CompilePattern(ref, pattern, s.view.Separator())
 	l := &listing{word: "LSUB", patterns: []mbox.Pattern{p}, recursive: p.Levels()}
-	out, err := s.newLister(l)
+	subs, err := s.subscriptions(l)
 	if err != nil {
 		return err
 	}
-	subs, err := s.subscriptions(l)
+	out, err := s.newLister(l, s.barrierErr)
 	if err != nil {
 		return err
 	}

@@ -26,9 +26,10 @@ func (s *session) barrierWithin(limit time.Duration) error {
 	if err != nil {
 		s.srv.unconfirmed.Store(true)
 		s.srv.metrics.barriers.WithLabelValues("failed").Inc()
-		return fmt.Errorf("%w: %w", mbox.ErrUnavailable, err)
+		s.barrierErr = fmt.Errorf("%w: %w", mbox.ErrUnavailable, err)
+		return s.barrierErr
 	}
-	s.unsynced = false
+	s.unsynced, s.barrierErr = false, nil
 	s.srv.unconfirmed.Store(false)
 	s.srv.metrics.barriers.WithLabelValues("ok").Inc()
 	return nil

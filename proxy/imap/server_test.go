@@ -452,6 +452,7 @@ func TestBarriers(t *testing.T) {
 	}{
 		{"STATUS INBOX (MESSAGES)", 0}, {"STATUS nosuch (MESSAGES)", 1}, {"LIST \"\" \"*\"", 1},
 		{"CREATE New", 2}, {"STATUS New (MESSAGES)", 0}, {"SETACL New bob lr", 1}, {"MYRIGHTS New", 1}, {"CREATE New", 1},
+		{`LSUB "" "nosuch*"`, 1}, {`LSUB "" "*"`, 1}, {`LIST (SUBSCRIBED) "" "*"`, 1}, {`LIST "" "*" RETURN (SUBSCRIBED)`, 1},
 	} {
 		before := r.dir.count()
 		d.send("a " + c.cmd)

@@ -62,10 +62,11 @@ type session struct {
 	phase       phase
 	admin       bool
 	deflated    bool
-	unsynced    bool // the map may lack an operation of this session
-	first       bool // nothing has been read yet
-	restless    bool // cannot be parked
-	woken       bool // has just been parked, and so has written nothing
+	unsynced    bool  // the map may lack an operation of this session
+	barrierErr  error // the result of the last barrier
+	first       bool  // nothing has been read yet
+	restless    bool  // cannot be parked
+	woken       bool  // has just been parked, and so has written nothing
 	groups      []string
 	groupsAt    time.Time       // when they were last asked for
 	known       bool            // a source knows the user, so that it can also forget him
