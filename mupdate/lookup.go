@@ -16,13 +16,19 @@ func (c *conn) find(f *frame, args []string) error {
 	if learner {
 		limit = c.srv.cfg.NoopTimeout
 	}
+	staleOK := learner && c.session.Flags&mbox.Sync == 0
+	if staleOK && c.srv.outage.active.Load() {
+		limit = min(limit, outageWait)
+	}
+
 	if err := c.barrier(limit); err != nil {
-		if !learner || c.session.Flags&mbox.Sync != 0 {
+		if !staleOK {
 			c.withhold(c.name(args[0]))
 			c.reply(f.tag, "NO", noQuorum)
 			return nil
 		}
 		c.srv.metrics.stale.Inc()
+		c.srv.watchOutage()
 	}
 	view := c.srv.cfg.Directory.View()
 	e, ok := view.Get(c.name(args[0]))

@@ -32,6 +32,7 @@ type Server struct {
 	wg      sync.WaitGroup // sessions
 	streams atomic.Int64
 	ends    ends
+	outage  outage
 	guard   shrinkGuard
 	signs   signOns
 	logins  logins
@@ -182,7 +183,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	s.mu.Unlock()
 	done := make(chan struct{})
 	go func() { s.wg.Wait(); close(done) }()
-	defer func() { s.cancel(); s.ends.wg.Wait() }()
+	defer func() { s.cancel(); s.ends.wg.Wait(); s.outage.wg.Wait() }()
 	select {
 	case <-done:
 		return nil
