@@ -42,6 +42,8 @@ func expected(msg string, args []any) bool {
 	switch msg {
 	case "failed to heartbeat to", "failed to contact":
 		return true // reach.heartbeat says it, when the node's silence is worth a line
+	case "failed to get log": // a snapshot is sent instead; where the entry is needed, the library panics
+		return slices.Contains(args, any(raft.ErrLogNotFound))
 	case "failed to decode incoming command":
 		return slices.ContainsFunc(args, func(a any) bool {
 			err, ok := a.(error)

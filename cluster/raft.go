@@ -94,7 +94,8 @@ func (n *Node) openRaft(role identity.Role, check func() error) (*raftFeed, erro
 	if n.cfg.hooks.outOfTurn {
 		raftSide.raftTransport = carrier
 	}
-	r, err := raft.NewRaft(rc, n.replica, log, st.Stable, st.Snapshots, raftSide)
+	leading := func() bool { return n.leading.Load() != nil }
+	r, err := raft.NewRaft(rc, n.replica, snapshotFirst{log, st.Snapshots, leading}, st.Stable, st.Snapshots, raftSide)
 	if err != nil {
 		close(done)
 		trans.Close()
