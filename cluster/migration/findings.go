@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/fsm"
 )
 
 // findingKind is the Kind of findings about a migration.
@@ -39,6 +40,7 @@ func (g *Gate) Findings() (list []admin.Finding) {
 	}
 	switch s.Phase {
 	case admin.PhaseFollow:
+		list = append(list, abandonedReservations(g.Copy.View())...)
 		if hangs(s) {
 			lost, away = time.Now().Add(-s.Late), true
 		}
@@ -77,6 +79,25 @@ func (g *Gate) Findings() (list []admin.Finding) {
 				add(admin.LevelNotice, b.Server, "switch its writes to this cluster: see murderctl migrate status", "it still writes directly to the old master, most recently %s ago", time.Since(b.Direct.Last).Round(time.Second))
 			}
 		}
+	}
+	return list
+}
+
+// abandonedReservations names interrupted creations. While the old master is authoritative, their reservations never expire.
+func abandonedReservations(v *fsm.View) []admin.Finding {
+	const abandonedAfter, maxListed = 45 * time.Second, 20
+
+	var list []admin.Finding
+	for h := range v.Holds {
+		age := time.Duration(v.Clock()-h.Since) * time.Millisecond
+		if h.Transfer || age < abandonedAfter || len(list) == maxListed {
+			continue
+		}
+
+		e, _ := v.Get(h.Name)
+		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: findingKind, Subject: string(h.Name),
+			Detail: fmt.Sprintf("has been reserved at the old master for %s; its creation may have been interrupted", age.Round(time.Second)),
+			Next:   fmt.Sprintf("check on %s; if it is not there: %s", e.Location.Server(), admin.Suggest("mailbox release", h.Name))})
 	}
 	return list
 }

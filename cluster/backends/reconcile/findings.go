@@ -56,6 +56,9 @@ func (l *leader) findings() (list []admin.Finding) {
 			add(now.Sub(l.since) > grace, "incomplete", name, next,
 				"has not been compared with the new or restored map yet: until then, mail for all unknown users is deferred")
 		}
+		if b.stopVerifying != nil {
+			list = append(list, b.verificationFindings(v)...)
+		}
 		records, _ := v.Count(server)
 		switch {
 		case r.Servername != "":

@@ -68,6 +68,11 @@ type backend struct {
 	failing  time.Time // since when, zero after a success
 	complete uint64    // the index at which its last complete round began
 	pushes   [2]uint64 // the indexes that its last two pushes saw, the older first
+
+	// During a migration (migrating.go). Guarded by leader.mu.
+	stopVerifying context.CancelFunc
+	lacking       []mbox.Entry
+	unverified    error
 }
 
 // round is a request for a round, which everybody shares who asks before it begins.
@@ -114,6 +119,7 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 // updateBackends follows the list of backends, and starts or stops their automatic tasks.
 func (l *leader) updateBackends() {
 	known, automatic := l.known(), l.unable() == nil && l.cfg.Every() > 0
+	verifies := l.verifies()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.automatic = automatic
@@ -136,6 +142,7 @@ func (l *leader) updateBackends() {
 			b.stop()
 			b.stop = nil
 		}
+		l.setVerifying(b, stays && verifies)
 		if !stays {
 			delete(l.backends, server)
 			l.metrics.forget(server)
