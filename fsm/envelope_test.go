@@ -88,7 +88,12 @@ func TestFixtures(t *testing.T) {
 // A newer writer may have added fields at the end.
 func TestLongerBody(t *testing.T) {
 	for name, command := range samples {
-		body := append(appendBody(nil, command), "more"...)
+		body := appendBody(nil, command)
+		switch command.(type) {
+		case PutBackend, RenameBackend: // an empty zone is omitted only if no field follows it
+			body = appendString(body, "")
+		}
+		body = append(body, "more"...)
 		got, ok := readBody(command.kind(), body, new(mbox.Session))
 		if !ok || !reflect.DeepEqual(got, command) {
 			t.Errorf("%s: %+v", name, got)
