@@ -218,6 +218,10 @@ func (s *relaySite) testFence(t *testing.T) {
 	})
 
 	awake, asleep := s.admitted(t, "c1"), s.admitted(t, "c3")
+	// The login succeeds before the relay has reached the replica, and a relay that is paused then forwards nothing anyway.
+	fmt.Fprint(asleep, "NOOP\r\n")
+	response, err := bufio.NewReader(asleep).ReadString('\n')
+	noError(t, cmp.Or(err, pairCheck(strings.HasPrefix(response, "OK"), response)))
 	noError(t, s.Pause("c3"))
 	pairAwait(t, "all threads of c3 have stopped", func() error { // a signal takes effect only when a thread is next scheduled
 		out, err := exec.Command("ps", "-L", "-o", "state=", "-p", strconv.Itoa(s.PID("c3"))).Output()
