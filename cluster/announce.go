@@ -52,8 +52,9 @@ func (n *Node) announce(ctx context.Context, e *engine) error {
 func register(ctx context.Context, n *Node, e *engine, askLeader bool) error {
 	var conflict error
 	for {
-		have, _ := n.State().Node(n.cfg.NodeID)
-		if askLeader && n.leading.Load() == nil {
+		// A snapshot can be older than this node's join. Without the leader's record, it would erase its admission number.
+		have, known := n.State().Node(n.cfg.NodeID)
+		if (askLeader || !known) && n.leading.Load() == nil {
 			have = fsm.Node{} // its maps are shared with the replica
 			l, err := n.leaderLink(ctx)
 			if err == nil {

@@ -206,8 +206,12 @@ func (n *Node) Join(ctx context.Context, tokenLine string) error {
 	if err := os.MkdirAll(n.cfg.DataDir, 0o700); err != nil {
 		return err
 	}
+	nonce, err := joinNonce(n.cfg.DataDir)
+	if err != nil {
+		return err
+	}
 	req := membership.JoinRequest{
-		Cluster: t.Cluster, Token: t.ID, Secret: t.Secret,
+		Cluster: t.Cluster, Token: t.ID, Secret: t.Secret, Nonce: nonce,
 		Node: n.cfg.NodeID, Role: t.Role, Address: n.port.Advertise, Services: n.cfg.Services,
 		PublicKey: pub, MinCluster: minCluster, MaxCluster: maxCluster, Version: n.cfg.BinaryVersion,
 		Free: storage.FreeSpace(n.cfg.DataDir),
@@ -221,6 +225,7 @@ func (n *Node) Join(ctx context.Context, tokenLine string) error {
 	if err := n.become(id, files, false); err != nil {
 		return err
 	}
+	_ = os.Remove(filepath.Join(n.cfg.DataDir, nonceFile)) // a leftover is as well protected as the node's key
 	return n.waitSynced(ctx)
 }
 

@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -101,13 +103,34 @@ func TestMoveToStoppedMembersAddress(t *testing.T) {
 	write(t, f2, activate("user.a"))
 }
 
+func TestUsedTokenAdmitsOnlyItsHost(t *testing.T) {
+	t.Parallel()
+	r, ctx := startRig(t, 1, 0), testContext(t)
+	token, cfg := r.token(identity.Frontend), r.config("f1", identity.Frontend)
+	obstacle := filepath.Join(cfg.DataDir, identity.CertFile)
+	if err := os.MkdirAll(obstacle, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.open(cfg).Join(ctx, token); err == nil || !r.registered("f1") {
+		t.Fatalf("the join was not interrupted after the admission: %v", err)
+	}
+	r.kill("f1")
+	other := r.openTwin(r.config("f1", identity.Frontend))
+	wantRefusal(t, "another host, during the join", other.Join(ctx, token), "used up")
+
+	if err := os.Remove(obstacle); err != nil {
+		t.Fatal(err)
+	}
+	r.mustJoin(cfg, token)
+	r.kill("f1")
+	wantRefusal(t, "another host, after the join", other.Join(ctx, token), "used up")
+}
+
 func TestRemovedCredentialsStayInvalid(t *testing.T) {
 	t.Parallel()
 	r, ctx := startRig(t, 1, 0), testContext(t)
 	used := r.token(identity.Frontend)
 	r.mustJoin(r.config("f1", identity.Frontend), used)
-	r.kill("f1")
-	r.mustJoin(r.config("f1", identity.Frontend), used) // a member may repeat its join
 	removed := r.cfgs["f1"]
 	r.kill("f1")
 	r.mustRemove("f1")

@@ -2,6 +2,8 @@ package membership
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"slices"
 	"strconv"
 	"time"
@@ -15,7 +17,7 @@ import (
 // renew a certificate without its admission number.
 const (
 	attrAdmission = "admission" // see identity.Member
-	attrToken     = "join-token"
+	attrJoin      = "join"      // see JoinRequest.fingerprint
 )
 
 // Admission returns the lowest admission number that a certificate for this node ID must have.
@@ -25,11 +27,22 @@ func Admission(v *fsm.View, node string) uint64 {
 	return number
 }
 
-// admittedWith reports whether a node is a member through this token. Only then may it repeat its join with a used-up token.
-func admittedWith(v *fsm.View, node string, t fsm.Token) bool {
-	rec, member := v.Node(node)
-	latest := rec.Attributes[attrToken]
-	return member && slices.Contains(t.UsedBy, node) && (latest == "" || latest == t.ID)
+// fingerprint identifies one host's use of one token. Every node can read it, so it is a hash.
+func (r JoinRequest) fingerprint() string {
+	sum := sha256.Sum256([]byte(r.Token + " " + r.Nonce))
+	return hex.EncodeToString(sum[:])
+}
+
+// repeatsJoin reports whether a request comes from the host that this token has admitted, which may have missed the response.
+func repeatsJoin(v *fsm.View, req JoinRequest, t fsm.Token) bool {
+	rec, member := v.Node(req.Node)
+	switch {
+	case !member || !slices.Contains(t.UsedBy, req.Node):
+		return false
+	case v.ClusterVersion() < fsm.Version6: // earlier releases neither send nor forward a nonce
+		return rec.Address == req.Address
+	}
+	return req.Nonce != "" && rec.Attributes[attrJoin] == req.fingerprint()
 }
 
 // displacedBy returns the other members that have the joining node's address. It refuses a join that would take an ID or an
@@ -56,7 +69,7 @@ func displacedBy(req JoinRequest, registered []fsm.Node) (displaced []fsm.Node, 
 // run exclusively.
 func (m *Members) enrol(ctx context.Context, req JoinRequest, use fsm.UseToken) (admission uint64, err error) {
 	v := m.Copy.View()
-	if err := checkToken(v, use); err != nil { // a concurrent join may have used it up
+	if err := checkToken(v, req, use); err != nil { // a concurrent join may have used it up
 		return 0, err
 	}
 	displaced, err := displacedBy(req, slices.Collect(v.Nodes))
@@ -84,7 +97,7 @@ func (m *Members) enrol(ctx context.Context, req JoinRequest, use fsm.UseToken) 
 	}
 	if v.ClusterVersion() >= fsm.Version6 {
 		admission = v.Index()
-		rec.Attributes = map[string]string{attrAdmission: strconv.FormatUint(admission, 10), attrToken: req.Token}
+		rec.Attributes = map[string]string{attrAdmission: strconv.FormatUint(admission, 10), attrJoin: req.fingerprint()}
 	}
 	if err := m.node.Propose(ctx, fsm.RegisterNode{Node: rec}); err != nil {
 		return 0, refusal("registering", err)

@@ -32,6 +32,9 @@ type JoinRequest struct {
 	MaxCluster uint32            `json:"max_cluster"`
 	Version    string            `json:"version"`
 	Free       uint64            `json:"free"` // octets on the disk
+
+	// Nonce is a secret of the joining host that stays the same until its join has succeeded.
+	Nonce string `json:"nonce,omitempty"`
 }
 
 // JoinAnswer is what makes it a member.
@@ -53,7 +56,7 @@ func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 	hash := sha256.Sum256([]byte(req.Secret))
 	now := m.node.Clock(ctx)
 	use := fsm.UseToken{ID: req.Token, SecretHash: hash, Role: RoleInMap(req.Role), NodeID: req.Node, Now: now.Unix()}
-	if err := checkToken(v, use); err != nil {
+	if err := checkToken(v, req, use); err != nil {
 		return JoinAnswer{}, err
 	}
 	ca := m.node.Authority()
@@ -115,7 +118,7 @@ func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 }
 
 // checkToken says in words what UseToken will decide, and is stricter about a used-up token.
-func checkToken(v *fsm.View, use fsm.UseToken) error {
+func checkToken(v *fsm.View, req JoinRequest, use fsm.UseToken) error {
 	t, ok := v.Token(use.ID)
 	const again = "create a new one with murderctl cluster token create"
 	switch {
@@ -128,7 +131,7 @@ func checkToken(v *fsm.View, use fsm.UseToken) error {
 			time.Unix(t.ExpiresUnix, 0).UTC().Format(time.RFC3339), time.Unix(use.Now, 0).UTC().Format(time.RFC3339), again)
 	case t.Role != use.Role:
 		return outcome.Refuse("the token is for a %s, not for a %s: create one for that role", t.Role, use.Role)
-	case t.UsesLeft == 0 && !admittedWith(v, use.NodeID, t):
+	case t.UsesLeft == 0 && !repeatsJoin(v, req, t):
 		return outcome.Refuse("the token is used up: %s", again)
 	}
 	return nil
