@@ -40,6 +40,9 @@ func (m *Machine) write(w MailboxWrite) mbox.Verdict {
 	case mbox.Remove:
 		v = m.removeIf(w, cur)
 	}
+	if v.Outcome == mbox.Done {
+		m.followRename(w, cur)
+	}
 	m.followSession(w, cur, v)
 	return v
 }

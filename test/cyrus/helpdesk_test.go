@@ -45,7 +45,22 @@ func TestHelpDesk(t *testing.T) {
 	root.Close()
 	t.Run("undelete a folder", h.undeleteFolder)
 	t.Run("undelete a user", h.undeleteUser)
+	t.Run("rename a locked user", h.renameLocked)
 	t.Run("lock", h.lock)
+}
+
+func (h helpDesk) renameLocked(t *testing.T) {
+	root := signOn(t, h.Node("be1"), h.Admin())
+	ok(t, root, "CREATE user.u7")
+	ok(t, root, "CREATE user.u7.Sent")
+	h.expect(t, "c1", true, "user lock u7 --reason phished")
+
+	ok(t, root, "RENAME user.u7 user.u4")
+	h.push(t, h.Node("be1")) // see TestRenameLosesThePartition
+
+	h.expect(t, "c1", true, "user unlock u7", "u7 is unlocked")
+	h.expect(t, "c1", true, "user unlock u4", "u4 is unlocked")
+	ok(t, h.login(t, "u4"), "SELECT INBOX.Sent")
 }
 
 // expect runs murderctl, and checks whether it succeeds and what it prints.
