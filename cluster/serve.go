@@ -10,6 +10,7 @@ import (
 	"murder/cluster/commit"
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
+	"murder/cluster/removal"
 	"murder/cluster/transport"
 	"murder/fsm"
 )
@@ -19,6 +20,9 @@ const maxCalls = 32 // at the same time on one connection
 // serve answers what other nodes ask on the cluster port, but for raft.
 func (n *Node) serve(ctx context.Context, conn *tls.Conn, peer identity.Member, refused error) {
 	switch protocol := conn.ConnectionState().NegotiatedProtocol; protocol {
+	case identity.ProtocolRemoval:
+		removal.Serve(ctx, n.host, conn)
+		return
 	case identity.ProtocolJoin, identity.ProtocolBoot:
 		select {
 		case n.joins <- struct{}{}:

@@ -32,7 +32,8 @@ func (n *Node) registerServices() {
 	h := &service.Host{
 		ID: n.cfg.NodeID, Role: n.cfg.Role.Member(), Log: n.log, Now: n.now,
 		State: n.State, Barrier: n.Barrier, Propose: n.propose, Status: n.Status, Pause: n.pause,
-		Write: n.Write, Changes: n.Changes, Links: n.links, LeaderLink: n.leaderLink,
+		Write: n.Write, Changes: n.Changes, Links: n.links, LeaderLink: n.leaderLink, Port: n.port,
+		Coordinators: func() []string { return n.peerAddresses(n.engine.Load()) },
 		Changed: func() <-chan struct{} {
 			_, moved := n.replica.Applied()
 			return moved

@@ -57,6 +57,8 @@ type ResolverConfig struct {
 	Mapping   Mapping
 	// Contradicted reports whether another node has a different Mapping; nil for never.
 	Contradicted func() bool
+	// Suspended returns an error while the map must not be used, which defers all mail. It may be nil.
+	Suspended func() error
 	// Self are the names under which backends or the map might call this frontend.
 	Self []mbox.Server
 	// UnknownUsers is the backend that creates mailboxes when mail arrives for users without one;
@@ -86,6 +88,14 @@ func NewResolver(cfg ResolverConfig) (*Resolver, error) {
 // Synced reports whether there is a map to look at.
 func (r *Resolver) Synced() bool { return r.cfg.Directory.Synced() }
 
+// unusable reports whether no address can be looked up, and the status that all of them then have.
+func (r *Resolver) unusable() (Status, bool) {
+	if r.cfg.Suspended != nil && r.cfg.Suspended() != nil {
+		return Unsure, true
+	}
+	return NotSynced, !r.Synced()
+}
+
 // Contradicted reports whether the mapping may be wrong. An address that is not found must then neither bounce nor go to a
 // fallback mailbox.
 func (r *Resolver) Contradicted() bool { return r.cfg.Contradicted != nil && r.cfg.Contradicted() }
@@ -104,8 +114,8 @@ func (r *Resolver) ResolveFresh(ctx context.Context, a Address, poster mbox.User
 
 // Peek answers from the local copy alone, and says whether that is as good as Resolve's answer.
 func (r *Resolver) Peek(a Address, poster mbox.UserID) (route Route, sure bool) {
-	if !r.Synced() {
-		return Route{Status: NotSynced, Path: a.Path}, true
+	if status, unusable := r.unusable(); unusable {
+		return Route{Status: status, Path: a.Path}, true
 	}
 	t, ok := r.cfg.Mapping.Target(a)
 	route = r.look(r.cfg.Directory.View(), a, t, ok, poster)
@@ -126,8 +136,8 @@ func (r *Resolver) await(ctx context.Context, route Route, a Address, poster mbo
 }
 
 func (r *Resolver) resolve(ctx context.Context, a Address, poster mbox.UserID, fresh bool) Route {
-	if !r.Synced() {
-		return Route{Status: NotSynced, Path: a.Path}
+	if status, unusable := r.unusable(); unusable {
+		return Route{Status: status, Path: a.Path}
 	}
 	t, ok := r.cfg.Mapping.Target(a)
 	if !ok && r.cfg.Mapping.Catchall == "" {

@@ -31,4 +31,5 @@ type LockReport struct {
 	Disconnected int               `json:"disconnected"`      // sessions
 	Missing      map[string]string `json:"missing,omitempty"` // nodes that have not confirmed the change
 	Only         string            `json:"only,omitempty"`    // as in SessionList
+	Removed      []RemovedNode     `json:"removed,omitempty"` // former members that never get the change, and may still be running
 }

@@ -13,6 +13,9 @@ const (
 	ProtocolJoin = "murder-join/1" // no client certificate: the join token speaks for the node
 
 	ProtocolTunnel = "murder-tunnel/1"
+
+	// ProtocolRemoval lets a node ask whether it has been removed. Package removal verifies the certificates.
+	ProtocolRemoval = "murder-removal/1"
 )
 
 // ProtocolBoot is the protocol of nodes that have no certificates yet.

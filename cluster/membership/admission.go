@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -84,6 +85,12 @@ func (m *Members) enrol(ctx context.Context, req JoinRequest, use fsm.UseToken) 
 		if err := m.evict(ctx, rec.ID, "node "+req.Node+" joined with its address"); err != nil {
 			return 0, refusal("removing node "+rec.ID, err)
 		}
+	}
+
+	// The former node with this ID may still be running. One that had this address is not.
+	vacated := func(n admin.RemovedNode) bool { return n.Address == req.Address }
+	if err := m.setUnconfirmed(ctx, slices.DeleteFunc(withUnconfirmed(m.Copy.View(), req.Node), vacated)); err != nil {
+		return 0, refusal("recording the former node "+req.Node, err)
 	}
 	// A member that comes back with an empty disk has forgotten its log and its votes.
 	if err := m.forgetServer(ctx, req.Node); err != nil {

@@ -22,12 +22,14 @@ const attrNoVote = "no-vote"
 
 // Request is an operator's change of one member, carried out by the leader.
 type Request struct {
-	Do      string `json:"do"` // promote, demote, remove, address, drain, undrain
+	Do      string `json:"do"` // promote, demote, remove, address, drain, undrain, stopped
 	Node    string `json:"node"`
 	Address string `json:"address,omitempty"`
 	Force   bool   `json:"force,omitempty"` // promote: to an even number of voters
 	// Voters are those that the operator saw when he decided to demote or remove one; nil if he did not look.
 	Voters []string `json:"voters,omitempty"`
+	// Admission says which of the removed nodes with this ID has stopped.
+	Admission uint64 `json:"admission,omitempty"`
 }
 
 // Leaving reports whether a node asks to go, or for a step on the way: every node may, for itself.
@@ -37,6 +39,9 @@ func (r Request) Leaving(node string) bool {
 
 // Change makes one, or says why not.
 func (m *Members) Change(ctx context.Context, req Request) error {
+	if req.Do == "stopped" {
+		return m.exclusively(ctx, func(ctx context.Context) error { return m.confirmStopped(ctx, req) })
+	}
 	if req.Do == "drain" || req.Do == "undrain" { // these wait for other nodes, and leave raft's configuration alone
 		return m.change(ctx, req)
 	}
@@ -195,6 +200,9 @@ func (m *Members) changeVoters(ctx context.Context, f func() raft.Future) error 
 // remove takes a node out of the registry and then out of raft's configuration. If this leader is lost in between, the next
 // one's Keep finishes the work.
 func (m *Members) remove(ctx context.Context, node string) error {
+	if err := m.setUnconfirmed(ctx, withUnconfirmed(m.Copy.View(), node)); err != nil {
+		return err
+	}
 	if err := m.node.Propose(ctx, fsm.RemoveNode{ID: node}); err != nil {
 		return err
 	}

@@ -28,6 +28,12 @@ func (m *Members) FinishRecovery(ctx context.Context, mark string) error {
 		return true
 	})
 	for _, id := range lost {
+		v := m.Copy.View()
+		if change, needed := unconfirmedChange(v, withUnconfirmed(v, id)); needed {
+			if _, err := m.Do(ctx, change); err != nil {
+				return fmt.Errorf("recording the removal of node %s: %w", id, err)
+			}
+		}
 		if _, err := m.Do(ctx, fsm.RemoveNode{ID: id}); err != nil {
 			return fmt.Errorf("removing node %s: %w", id, err)
 		}

@@ -127,9 +127,7 @@ func (m *Manager) RotateKeys(ctx context.Context, req admin.RotateRequest) (admi
 	case len(keys.Waits) > 0:
 		return *keys, nil
 	case s.Step == stepTrust:
-		if err = m.revokeTokens(ctx); err == nil {
-			err = m.propose(ctx, s, keysStep{Step: stepUse, Authority: s.Authority})
-		}
+		err = m.beginUse(ctx, s)
 	case s.Step == stepUse:
 		err = m.propose(ctx, s, keysStep{Step: stepDrop, Authority: s.Authority})
 	case s.Step == stepDrop:
@@ -157,6 +155,16 @@ func (m *Manager) begin(ctx context.Context, keys *identity.Keys, s keysStep) er
 	}
 	m.next.Store(ca)
 	return m.propose(ctx, s, keysStep{Step: stepTrust, Authority: string(identity.EncodeCertificates(ca.Certificate()))})
+}
+
+func (m *Manager) beginUse(ctx context.Context, s keysStep) error {
+	if err := m.endorse(ctx, s); err != nil {
+		return err
+	}
+	if err := m.revokeTokens(ctx); err != nil {
+		return err
+	}
+	return m.propose(ctx, s, keysStep{Step: stepUse, Authority: s.Authority})
 }
 
 // orphaned reports whether the key of the new authority was lost with the node that drew it: nobody who answers has it. No

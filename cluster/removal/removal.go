@@ -1,5 +1,6 @@
-// Package removal finds out whether this node has been removed from its cluster. Such a node no longer receives locks, so it must
-// refuse logins. One that has only lost its quorum or its certificate must keep serving, so it takes a coordinator's refusal.
+// Package removal tells a node that it has been removed from its cluster. Such a node no longer receives locks or changes of the map,
+// so it must refuse logins and defer mail. One that has only lost its quorum must keep serving, so it takes a coordinator's verdict.
+// The cluster lists a removed node until it, or an operator, confirms that it no longer serves.
 package removal
 
 import (
@@ -8,16 +9,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"murder/cluster/admin"
 	"murder/cluster/identity"
-	"murder/cluster/outcome"
 	"murder/cluster/service"
-	"murder/fsm"
 )
 
 const (
@@ -26,8 +23,6 @@ const (
 
 	// markerFile keeps the result for a start at which no coordinator is reachable.
 	markerFile = "removed"
-	// refusalText is in the refusal of every release (cluster.Node.admit). The protocol has no code for it.
-	refusalText = "has been removed"
 )
 
 var errRemoved = errors.New("this node has been removed from its cluster: stop it, or empty its data directory and join it again")
@@ -56,12 +51,23 @@ func (s *Service) Err() error {
 }
 
 func (s *Service) watch(ctx context.Context) {
+	var req request
 	for {
+		rec, registered := s.host.State().Node(s.host.ID)
+		// While a new node replays the log, the record can be that of a former node with its ID.
+		if rec.Index > s.host.Port.Keys.Load().Self.Admission {
+			req.Registered = rec.Index
+		}
+
 		pause := checkEvery
-		_, registered := s.host.State().Node(s.host.ID)
-		if removed := s.removed.Load(); removed || !registered || s.host.Leader() == "" {
-			s.set(s.ask(ctx).removed(removed))
-			pause = askEvery
+		req.Suspended = s.removed.Load()
+		if req.Suspended || !registered || s.host.Leader() == "" {
+			_, err := os.Stat(s.marker)
+			req.Saved = req.Suspended && err == nil
+			s.set(isRemoved(s.askAll(ctx, req), req.Suspended))
+			if s.removed.Load() == req.Suspended { // a change is confirmed sooner
+				pause = askEvery
+			}
 		}
 
 		select {
@@ -72,62 +78,45 @@ func (s *Service) watch(ctx context.Context) {
 	}
 }
 
-// responses counts how the coordinators treat this node.
-type responses struct {
-	accepted, refused int
-	leaderAccepted    bool
-}
-
-// removed allows for a coordinator whose map is behind: it may know neither of this node's join nor of its removal.
-func (r responses) removed(before bool) bool {
-	return !r.leaderAccepted && (before || r.refused > r.accepted)
-}
-
-func (s *Service) ask(ctx context.Context) (r responses) {
+// askAll returns a verdict for each of the other coordinators.
+func (s *Service) askAll(ctx context.Context, req request) []verdict {
 	if _, err := s.host.Leading(); err == nil {
-		return responses{leaderAccepted: true}
+		return []verdict{member}
 	}
-	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	var mu sync.Mutex
+	addrs := s.host.Coordinators()
+	verdicts := make([]verdict, len(addrs))
 	var wg sync.WaitGroup
-	for n := range s.host.State().Nodes {
-		if n.Role != fsm.RoleCoordinator || n.ID == s.host.ID {
-			continue
-		}
+	for i, addr := range addrs {
 		wg.Go(func() {
-			var status admin.NodeStatus
-			err := s.host.Call(ctx, n.ID, n.Address, "status", service.None(nil), &status)
-
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case err == nil && status.Synced: // without a complete map it accepts any node
-				r.accepted++
-				r.leaderAccepted = r.leaderAccepted || status.Leader == n.ID
-			case isRemoval(err):
-				r.refused++
+			verdicts[i] = ask(ctx, s.host.Port, addr, req)
+			if verdicts[i] == removed && !req.Suspended { // do not admit users while an unreachable coordinator times out
+				cancel()
 			}
 		})
 	}
 	wg.Wait()
-	return r
+	return verdicts
 }
 
-func isRemoval(err error) bool {
-	f, ok := errors.AsType[*outcome.Failure](err)
-	return ok && f.Class == outcome.ClassRefused && strings.Contains(f.Text, refusalText)
+func isRemoved(verdicts []verdict, before bool) bool {
+	count := make(map[verdict]int)
+	for _, v := range verdicts {
+		count[v]++
+	}
+	return count[member] == 0 && (before || count[removed] > 0 || 2*count[refused] > len(verdicts))
 }
 
-func (s *Service) set(removed bool) {
-	before := s.removed.Swap(removed)
-	if before == removed {
+func (s *Service) set(now bool) {
+	before := s.removed.Swap(now)
+	if before == now {
 		return
 	}
 
 	var err error
-	if removed {
+	if now {
 		s.host.Log.Error("refusing all logins", "err", errRemoved)
 		err = identity.WriteFile(s.marker, []byte(errRemoved.Error()+"\n"), 0o644)
 	} else {

@@ -79,6 +79,10 @@ type Host struct {
 	// Auditor is set by the service that keeps the audit log. Services call Audit.
 	Auditor func(admin.SiteEvent)
 
+	// Coordinators returns the addresses of the other coordinators, as far as this node knows them. The node must be a member.
+	Coordinators func() []string
+
+	Port       *transport.Port
 	Links      *transport.LinkSet
 	LeaderLink func(context.Context) (*transport.Link, error)
 

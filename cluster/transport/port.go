@@ -171,7 +171,8 @@ func (p *Port) handshake(raw net.Conn) (conn *tls.Conn, m identity.Member, refus
 	state := conn.ConnectionState()
 	epoch, isRaft := identity.RaftEpoch(state.NegotiatedProtocol)
 	switch {
-	case state.NegotiatedProtocol == identity.ProtocolJoin, state.NegotiatedProtocol == identity.ProtocolBoot:
+	case state.NegotiatedProtocol == identity.ProtocolJoin, state.NegotiatedProtocol == identity.ProtocolBoot,
+		state.NegotiatedProtocol == identity.ProtocolRemoval:
 		return conn, m, nil, nil
 	case isRaft, state.NegotiatedProtocol == identity.ProtocolRPC, state.NegotiatedProtocol == identity.ProtocolTunnel:
 	default:

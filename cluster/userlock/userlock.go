@@ -13,6 +13,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
+	"murder/cluster/membership"
 	"murder/cluster/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -177,7 +178,7 @@ func (s *Service) unlock(ctx context.Context, req admin.LockRequest) (report adm
 // enforce waits until every node has the latest locks, and reports those that have not confirmed it.
 func (s *Service) enforce(ctx context.Context, lock fsm.UserLock) (admin.LockReport, error) {
 	closed, err := service.Survey[int](ctx, s.host, callEnforce, lock.User)
-	report := admin.LockReport{UserLock: describe(lock), Missing: closed.Missing, Only: closed.Only}
+	report := admin.LockReport{UserLock: describe(lock), Missing: closed.Missing, Only: closed.Only, Removed: membership.Unconfirmed(s.host.State())}
 	for _, n := range closed.Items {
 		report.Disconnected += n
 	}

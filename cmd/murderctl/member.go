@@ -15,7 +15,8 @@ func newMember(c *ctl) *cobra.Command {
 	demote.Long = "The node keeps replicating, but does not vote until it is promoted manually. Run this on a coordinator."
 	remove := newMemberVote(c, "remove", "Remove a node from the cluster permanently", (*admin.Client).Remove)
 	remove.Long = "To bring the node back, empty its data directory and join it again. For a node that is still running,\n" +
-		"\"node leave\" drains it first. Run this on a coordinator."
+		"\"node leave\" drains it first. If the node does not confirm its removal, the command warns, and you\n" +
+		"must make sure that it is stopped. Run this on a coordinator."
 	c.repeatable(remove, "if-exists", "succeed if the node is not a member", "is not a member: see")
 	return group("member", "Change the members and voters of the cluster", newMemberPromote(c), demote, remove, newMemberAddress(c))
 }
@@ -52,6 +53,9 @@ func newMemberVote(c *ctl, verb, short string, do func(c *admin.Client, ctx cont
 			}
 			if err := do(client, ctx, args[0], voters...); err != nil {
 				return err
+			}
+			if node, known := s.Member(args[0]); known && verb == "remove" {
+				return c.showRemoval(ctx, cmd, client, plan, node)
 			}
 			return c.show(cmd, appliedPlan{plan, true}, output.Table{})
 		})

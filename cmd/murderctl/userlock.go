@@ -57,6 +57,9 @@ func (c *ctl) changeLock(cmd *cobra.Command, path string, req admin.LockRequest,
 			cmd.PrintErrf("warning: only node %s has confirmed the change; the others get it when they catch up\n", report.Only)
 		}
 		printNotes(cmd, nil, report.Missing)
+		if path == admin.PathLock {
+			warnNotLocked(cmd, report)
+		}
 		return c.show(cmd, report, output.Table{Foot: result(report)})
 	})
 }

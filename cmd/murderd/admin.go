@@ -24,6 +24,7 @@ import (
 	"murder/cluster/debug"
 	"murder/cluster/operator"
 	"murder/cluster/plans"
+	"murder/cluster/removal"
 	"murder/cluster/sessions"
 	"murder/cluster/userstatus"
 	"murder/internal/config"
@@ -41,6 +42,7 @@ func (d *daemon) routes() []admin.Route {
 		admin.MigrationRoutes(cluster.Migrator(d.node)),
 		operator.ForgetRoutes(d.node.Operator, &d.failover),
 		backends.Routes(d.node.Backends()),
+		removal.Routes(&d.removal),
 		sessions.Routes(&d.sessions),
 		userstatus.Routes(&d.userStatus),
 		d.consoleRoutes(),
