@@ -223,6 +223,9 @@ func (ss *session) authenticated(res auth.Result) {
 		ss.wrong(replyAuthFailed)
 		return
 	}
+	if res.Authc == res.Authz {
+		ss.cfg.Auth.WatchRights(res.Account, ss.authConn())
+	}
 	ss.authc = res.Authc
 	ss.say(replyAuthOK)
 }

@@ -14,7 +14,7 @@ type Session struct {
 	Protocol string    `json:"protocol"`        // imap, pop3, sieve
 	User     string    `json:"user,omitempty"`  // empty before login
 	By       string    `json:"by,omitempty"`    // who logged in, if they act for User
-	Admin    bool      `json:"admin,omitempty"` // an IMAP session with an administrator's rights
+	Admin    bool      `json:"admin,omitempty"` // User was an administrator at the login
 	Peer     string    `json:"peer"`
 	TLS      bool      `json:"tls"`
 	Since    time.Time `json:"since"`

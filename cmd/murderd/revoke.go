@@ -11,6 +11,8 @@ import (
 
 const (
 	revokeEvery = time.Second
+	// rightsPollEvery is how often LDAP and SQL are asked about the administrators, proxies and MTAs that have logged in.
+	rightsPollEvery = 30 * time.Second
 	// rightsLookupLimit bounds the lookups of one pass over the sessions, which a reload waits for.
 	rightsLookupLimit = 5 * time.Second
 	// slowestLogin is how long after a change a login that was checked just before it can still become a session.
@@ -21,6 +23,21 @@ func (d *daemon) registerRevocation(h *clusterservice.Host) {
 	d.removal.Register(h, d.cfg.Node.DataDir)
 	d.identities.suspended = d.removal.Err
 	h.Register(clusterservice.Service{Name: "revocation", Run: d.watchRights})
+	h.Register(clusterservice.Service{Name: "remote rights", Run: d.pollRights})
+}
+
+// pollRights is separate from watchRights, which a slow source must not delay.
+func (d *daemon) pollRights(ctx context.Context) {
+	for {
+		select {
+		case <-time.After(rightsPollEvery):
+		case <-ctx.Done():
+			return
+		}
+		if login := d.users.login.Load(); login != nil {
+			login.PollRights(ctx, d.users.forget)
+		}
+	}
 }
 
 // watchRights covers what a reload does not: the node's removal, files that are reloaded automatically, and logins in progress.

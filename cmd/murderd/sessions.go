@@ -38,7 +38,7 @@ type loginServer interface {
 func loginSessions(protocol string, s loginServer) sessions.Server {
 	return sessions.Server{Kick: s.Kick, Count: s.SessionCount, List: func() (list []admin.Session) {
 		for _, i := range s.Sessions() {
-			session := admin.Session{ID: i.ID, Protocol: protocol, User: i.User, By: i.By, Peer: i.Peer, TLS: i.TLS, Since: i.Since, Active: i.Active}
+			session := admin.Session{ID: i.ID, Protocol: protocol, User: i.User, By: i.By, Admin: i.Admin, Peer: i.Peer, TLS: i.TLS, Since: i.Since, Active: i.Active}
 			if i.Backend != "" {
 				session.Backends = []string{i.Backend}
 			}

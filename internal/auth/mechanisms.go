@@ -112,6 +112,7 @@ type Mechanisms struct {
 	rights atomic.Pointer[Rights]
 
 	rightsVersion atomic.Uint64
+	privileged    privileged
 }
 
 // NewMechanisms returns the mechanisms of cfg. It panics without a source.

@@ -153,6 +153,10 @@ func (m *Mechanisms) authorize(ctx context.Context, authc Account, authz string,
 	if client := m.Client(c).Addr(); !authc.allowedFrom(client) {
 		return Result{}, &SourceError{Source: authc.Source, Err: fmt.Errorf("%w: %s is not in the account's allow_nets", ErrRejected, client)}
 	}
+	if authc.Admin || authc.Proxy {
+		m.WatchRights(authc, c)
+	}
+
 	r, err := m.actAs(ctx, authc, authz, c, others)
 	if err == nil {
 		if err := m.checkLockOn(c, r.Account); err != nil {

@@ -24,6 +24,8 @@ type credentials struct {
 	digest  [sha256.Size]byte // of the Authorization and Authorize-As headers
 	user    string
 	by      string
+	admin   bool
+	rights  uint64 // auth.Mechanisms.RightsVersion before the check
 	expires time.Time
 }
 
@@ -35,13 +37,14 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request, c *session
 		return "", false
 	}
 	digest := sha256.Sum256([]byte(header + "\n" + r.Header.Get("Authorize-As")))
-	if digest == c.verified.digest && time.Now().Before(c.verified.expires) &&
+	rights := s.cfg.Auth.RightsVersion()
+	if digest == c.verified.digest && rights == c.verified.rights && time.Now().Before(c.verified.expires) &&
 		s.cfg.Auth.CheckLock(auth.Account{Name: c.verified.user, By: c.verified.by}) == nil {
 		return c.verified.user, true
 	}
 	account, err := s.verify(r, c)
 	if err == nil {
-		c.verified = credentials{digest: digest, user: account.Name, by: account.By, expires: time.Now().Add(verifiedFor)}
+		c.verified = credentials{digest: digest, user: account.Name, by: account.By, admin: account.Admin, rights: rights, expires: time.Now().Add(verifiedFor)}
 		s.metrics.logins.WithLabelValues("ok").Inc()
 		c.log.Info("login", append([]any{"user", account.Name, "tls", c.secure}, account.Facts()...)...)
 		return account.Name, true

@@ -129,7 +129,7 @@ func (c *Session) Connect(account auth.Account, authz string, name mbox.Name, si
 		c.srv.users.Release(account.Name)
 		return nil, err
 	}
-	c.user, c.by, c.backend, c.mailbox = account.Name, account.By, b, name
+	c.user, c.by, c.admin, c.backend, c.mailbox = account.Name, account.By, account.Admin, b, name
 	c.srv.metrics.logins.WithLabelValues("ok").Inc()
 	c.Log = c.Log.With("user", account.Name, "backend", string(b.Server()))
 	c.Log.Info("login", append([]any{"tls", c.TLS()}, account.Facts()...)...)

@@ -124,6 +124,7 @@ type Info struct {
 	ID      string
 	User    string // "" before login
 	By      string // who logged in, if they act for User
+	Admin   bool   // User was an administrator at the login
 	Peer    string
 	TLS     bool
 	Since   time.Time

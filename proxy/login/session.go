@@ -55,6 +55,7 @@ type Session struct {
 	mu        sync.Mutex
 	user      string
 	by        string // who logged in, if they act for user
+	admin     bool   // user was an administrator at the login
 	secured   bool
 	backend   *Backend
 	mailbox   mbox.Name // by which backend was found
@@ -145,7 +146,7 @@ func (c *Session) Enter(account auth.Account) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.user, c.by = account.Name, account.By
+	c.user, c.by, c.admin = account.Name, account.By, account.Admin
 	c.srv.metrics.logins.WithLabelValues("ok").Inc()
 	c.Log = c.Log.With("user", account.Name)
 	c.Log.Info("login", "tls", c.TLS())
@@ -234,7 +235,7 @@ func (c *Session) close() {
 func (c *Session) info() Info {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	info := Info{ID: c.ID, User: c.user, By: c.by, Peer: c.peer.String(), TLS: c.secured || c.proxyTLS, Since: c.since, Active: c.since}
+	info := Info{ID: c.ID, User: c.user, By: c.by, Admin: c.admin, Peer: c.peer.String(), TLS: c.secured || c.proxyTLS, Since: c.since, Active: c.since}
 	if last := c.last.Load(); last != 0 {
 		info.Active = time.Unix(0, last)
 	}
