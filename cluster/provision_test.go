@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -124,6 +125,41 @@ func TestUsedTokenAdmitsOnlyItsHost(t *testing.T) {
 	r.mustJoin(cfg, token)
 	r.kill("f1")
 	wantRefusal(t, "another host, after the join", other.Join(ctx, token), "used up")
+}
+
+func TestReplacedNodeIsUnconfirmed(t *testing.T) {
+	t.Parallel()
+	r := startRig(t, 1, 1)
+	first := r.nodes["f1"].Address()
+	r.kill("f1")
+	r.mustJoin(r.config("f1", identity.Frontend), r.token(identity.Frontend))
+
+	// A reinstallation at the same address leaves no former node behind.
+	r.kill("f1")
+	cfg := r.cfgs["f1"]
+	cfg.DataDir = t.TempDir()
+	r.mustJoin(cfg, r.token(identity.Frontend))
+	if got := membership.Unconfirmed(r.nodes["c1"].State()); len(got) != 1 || got[0].Address != first {
+		t.Errorf("unconfirmed: %+v, want the node at %s", got, first)
+	}
+}
+
+func TestRegisteringKeepsAdmission(t *testing.T) {
+	t.Parallel()
+	r := startRig(t, 1, 1)
+	c1 := r.nodes["c1"]
+	want := membership.Admission(c1.State(), "f1")
+	r.kill("f1")
+	r.forbid("c1", "f1") // so its map lacks its own record
+	f1 := r.open(r.cfgs["f1"])
+	f1.sought.Store(&leaderHint{"c1", c1.Address()})
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	_ = register(ctx, f1, f1.engine.Load(), false) // only its effect at the leader matters
+	if got := membership.Admission(c1.State(), "f1"); got != want {
+		t.Errorf("the admission number changed from %d to %d", want, got)
+	}
 }
 
 func TestRemovedCredentialsStayInvalid(t *testing.T) {

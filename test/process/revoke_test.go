@@ -1,12 +1,15 @@
 package process
 
 import (
+	"bufio"
 	"bytes"
 	"fmt"
 	"net"
 	"net/http"
 	"net/textproto"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -56,9 +59,25 @@ func TestRemovedNodeRefusesLogins(t *testing.T) {
 	s := registrySite{harness.Start(t, harness.Options{Net: n, Coordinators: 1, Args: setFlags("f1/nntp.listen="+nntp, "f1/http.listen="+dav,
 		"f1/cluster.ready_timeout=1s")}), t}
 	open := s.imapAs("", "u1")
+	s.must(s.AwaitBackends(t.Context()))
+	_, err = s.imapAs("", "cyrus").OK("CREATE user.u1")
+	s.must(err)
+	mta := s.dialogue(s.Addr("f1", "lmtp"))
+	mta("LHLO mta\r\nMAIL FROM:<>\r\nRCPT TO:<u1>\r\nDATA", "354 ")
 
 	s.ctl("node", "remove", "f1", "--yes")
+	s.await("f1 confirms", func() bool { return !strings.Contains(s.ctl("node", "removed"), "f1") })
 	s.await("the session is closed", func() bool { return closed(open) })
+
+	mta("Subject: late\r\n\r\n.", "451 ")
+	mta("MAIL FROM:<>\r\nRCPT TO:<u1>", "451 ")
+	lookup, err := net.Dial("tcp", s.Addr("f1", "socketmap"))
+	s.must(err)
+	defer lookup.Close()
+	fmt.Fprint(lookup, "10:mailbox u1,")
+	if got, err := bufio.NewReader(lookup).ReadString(','); !strings.Contains(got, ":TEMP ") {
+		t.Errorf("socketmap: %q, %v", got, err)
+	}
 
 	// All failures are temporary, so that clients keep their passwords and try another frontend.
 	plain := plainResponse("", "cyrus")
@@ -80,6 +99,49 @@ func TestRemovedNodeRefusesLogins(t *testing.T) {
 	s.must(s.Kill("c1"))
 	s.must(s.Start("f1"))
 	s.dialogue(s.Addr("f1", "imap"))("a LOGIN u1 labpass", "a NO [UNAVAILABLE]")
+}
+
+// ctlWithWarnings is ctl, with standard error.
+func (s registrySite) ctlWithWarnings(args ...string) string {
+	s.t.Helper()
+	bin, err := harness.Binaries()
+	s.must(err)
+	out, err := exec.CommandContext(s.t.Context(), filepath.Join(bin, "murderctl"), append(args, "--addr", s.Env("C1_ADMIN"))...).CombinedOutput()
+	if err != nil {
+		s.t.Fatalf("%v: %v: %s", args, err, out)
+	}
+	return string(out)
+}
+
+func TestRemovedNodeMissesKeyRotations(t *testing.T) {
+	t.Parallel()
+	s := registrySite{harness.Start(t, harness.Options{Coordinators: 1, Frontends: 2, Args: setFlags("cluster.ready_timeout=1s")}), t}
+	lock := func() string { return s.ctlWithWarnings("user", "lock", "u1", "--reason", "phished", "--force") }
+	for _, id := range []string{"f1", "f2"} {
+		s.must(s.Stop(id))
+		for _, out := range []string{s.ctlWithWarnings("node", "remove", id, "--yes"), lock()} {
+			if !strings.Contains(out, "removal not confirmed by") || !strings.Contains(out, id+" at ") {
+				t.Errorf("no warning about %s: %s", id, out)
+			}
+		}
+	}
+	s.ctl("cluster", "rotate-keys", "--yes")
+	s.ctl("cluster", "rotate-keys", "--yes")
+
+	// Alone, it cannot tell its removal from a lost quorum.
+	s.must(s.Stop("c1"))
+	s.must(s.Start("f1"))
+	open := s.imapAs("", "u1")
+
+	s.must(s.Start("c1"))
+	s.await("the session is closed", func() bool { return closed(open) })
+	s.dialogue(s.Addr("f1", "imap"))("a LOGIN u1 labpass", "a NO [UNAVAILABLE]")
+	s.await("f1 confirms", func() bool { return !strings.Contains(s.ctl("node", "removed"), "f1") })
+
+	s.ctl("node", "removed", "--stopped", "f2")
+	if out := lock(); strings.Contains(out, "warning") {
+		t.Error(out)
+	}
 }
 
 func TestReloadClosesSessionsThatLostARight(t *testing.T) {
