@@ -32,7 +32,7 @@ NO_RACE = $(filter-out murder/test/ci,$(shell go list ./cluster/... ./cmd/... ./
 
 # listed FILE: a pattern for -run or -skip that matches exactly the tests in the file.
 listed = $(shell sed -n '/^Test/{s|/|$$/^|g;s/.*/^&$$/p;}' $(1) | paste -sd '|' -)
-SLOW_SUITES = ./cluster/ ./test/moves/ ./test/upgrade/
+SLOW_SUITES = ./cluster/ ./test/moves/ ./test/process/ ./test/upgrade/
 SLOW_TESTS = $(call listed,test/ci/slow.txt)
 SHORT_SUITES = ./test/moves/ ./test/delivery/ ./test/cyrus/ ./test/differential/ ./test/operations/
 SHORT_TESTS = $(call listed,test/ci/cyrus.txt)

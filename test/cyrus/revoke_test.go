@@ -52,6 +52,7 @@ func TestRevocationClosesEveryProtocol(t *testing.T) {
 
 	h.expect(t, "c1", true, "node remove f1 --yes")
 	awaitClosed(t, ordinary)
+	h.down = true // the final comparison needs f1
 }
 
 // openSessions logs in at f1 with every protocol for users except IMAP.

@@ -25,8 +25,8 @@ func TestRightsRemovedInDirectory(t *testing.T) {
 	slapd.Add(authtest.Person("dave"), authtest.Person("erin"),
 		"dn: cn=web,ou=groups\nobjectClass: groupOfNames\nmember: uid=bob"+people+"\nmember: uid=dave"+people,
 		"dn: cn=mta,ou=groups\nobjectClass: groupOfNames\nmember: uid=erin"+people)
-	open := func(protocol, authz, user string) *talk {
-		c := r.talk(protocol)
+	open := func(authz, user string) *talk {
+		c := r.talk("imap")
 		t.Cleanup(func() { c.conn.Close() })
 		c.start("PLAIN", b64(authz+"\x00"+user+"\x00"+user+"-pw"))
 		if got := c.outcome(); got != "OK" {
@@ -35,9 +35,13 @@ func TestRightsRemovedInDirectory(t *testing.T) {
 		c.conn.SetDeadline(time.Now().Add(2 * time.Minute))
 		return c
 	}
-	lose := []*talk{open("imap", "", "alice"), open("imap", "u2", "alice"), open("imap", "u2", "bob")}
-	keep := []*talk{open("imap", "", "bob"), open("imap", "u2", "dave")}
-	mta := open("lmtp", "", "erin")
+	lose := []*talk{open("", "alice"), open("u2", "alice"), open("u2", "bob")}
+	keep := []*talk{open("", "bob"), open("u2", "dave")}
+	mta := r.talk("lmtp")
+	defer mta.conn.Close()
+	mta.conn.SetDeadline(time.Now().Add(2 * time.Minute))
+	mta.say("LHLO mta\r\nAUTH PLAIN %s", b64("\x00erin\x00erin-pw"))
+	mta.until("235 ")
 
 	slapd.Set("cn=mta,ou=groups", "member", "uid=carol"+people)
 	slapd.Set("cn=inner,ou=groups", "member", "uid=carol"+people)

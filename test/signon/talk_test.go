@@ -35,7 +35,7 @@ func (r *rig) talkFrom(peer, protocol string) *talk {
 		fmt.Fprintf(conn, "PROXY TCP4 %s 192.0.2.1 4000 143\r\n", peer)
 	}
 	c := &talk{r.t, protocol, conn, bufio.NewScanner(conn)}
-	c.until("* OK", "+OK", "OK")
+	c.until("* OK", "+OK", "OK", "220 ")
 	return c
 }
 
