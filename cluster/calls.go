@@ -52,6 +52,9 @@ func (n *Node) calls() []service.Call {
 			if m == nil {
 				return membership.JoinAnswer{}, n.notLeading()
 			}
+			if err := refuseIfClaimed(n); err != nil {
+				return membership.JoinAnswer{}, err
+			}
 			return m.TakeIn(ctx, req)
 		}),
 		service.Handle("member", service.AnyMember, func(ctx context.Context, peer identity.Member, req membership.Request) (service.None, error) {

@@ -37,6 +37,7 @@ func (n *Node) keepUp(e *engine) {
 				n.seekLeader(ctx, e)
 			}
 		}
+		reviewProbation(n, e)
 		n.followLeader(ctx, e)
 		n.copies.Judge(ctx)
 		n.rememberJudgement(e)
@@ -130,5 +131,5 @@ func (n *Node) keepIdentity(e *engine, change func(*identity.Identity)) {
 	}
 	e.identity.Peers, e.identity.ClusterVersion, e.identity.Epoch = id.Peers, id.ClusterVersion, id.Epoch
 	e.identity.Damaged, e.identity.Diverged, e.identity.DivergedAt = id.Damaged, id.Diverged, id.DivergedAt
-	e.identity.CloneOf = id.CloneOf
+	e.identity.CloneOf, e.identity.ProbationEnds, e.identity.ClaimedBy = id.CloneOf, id.ProbationEnds, id.ClaimedBy
 }

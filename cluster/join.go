@@ -47,7 +47,7 @@ func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswe
 		return answer, outcome.Refuse("cluster id %q: use 1 to 63 letters, digits, dots, hyphens and underscores", answer.ClusterID)
 	}
 	if e := n.engine.Load(); e != nil {
-		return answer, outcome.Refuse("node %s is already a member of cluster %s, and nothing was changed: in a script, use --id %[2]s or --if-not-exists", n.cfg.NodeID, e.identity.ClusterID)
+		return initAgain(n, e, req)
 	}
 
 	id := &identity.Identity{ClusterID: answer.ClusterID, NodeID: n.cfg.NodeID, Role: identity.Coordinator}
@@ -55,6 +55,7 @@ func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswe
 		if err := awaitUnclaimed(ctx, n.port, n.timing.silence); err != nil {
 			return answer, err
 		}
+		n.port.Foreign.Store(nil) // from coordinators that have been stopped since
 		id.ProbationEnds = n.now().Add(probation)
 	}
 
@@ -342,6 +343,9 @@ func (n *Node) serveJoin(ctx context.Context, conn *tls.Conn) {
 }
 
 func (n *Node) takeInOrPass(ctx context.Context, req membership.JoinRequest) (answer membership.JoinAnswer, err error) {
+	if err := refuseIfClaimed(n); err != nil {
+		return answer, err
+	}
 	if r := n.leading.Load(); r != nil {
 		return r.TakeIn(ctx, req)
 	}
@@ -373,6 +377,9 @@ func newBootstrap(n *Node) *bootstrap.Node {
 		},
 		Evicted: func(ctx context.Context, cluster, node string) bool { return confirmEviction(ctx, n, cluster, node) },
 		Token: func(ctx context.Context, role identity.Role) (string, error) {
+			if err := refuseIfClaimed(n); err != nil { // the node then takes the first cluster's token
+				return "", err
+			}
 			t, err := n.CreateToken(ctx, admin.TokenRequest{Role: string(role), Lifetime: bootToken})
 			return t.Token, err
 		},

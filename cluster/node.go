@@ -109,6 +109,8 @@ type engine struct {
 	keys      *identity.Keys
 	feed      feed
 	*raftFeed // the same, for what only voters do; nil if the copy comes from another feed
+
+	standing atomic.Pointer[standing] // never nil
 }
 
 type leaderHint struct {
@@ -244,6 +246,7 @@ func (n *Node) start(id *identity.Identity, check func() error) error {
 		}
 	}
 	e := &engine{identity: id, keys: k, feed: f, raftFeed: f}
+	e.standing.Store(&standing{probationEnds: id.ProbationEnds, claimedBy: id.ClaimedBy})
 	index, _ := n.replica.Applied()
 	if epoch := epochOf(n.State()); epoch < id.Epoch {
 		n.origin.doubt(id.Role, epoch, index)

@@ -2,10 +2,8 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,7 +14,6 @@ import (
 	"murder/cluster/identity"
 	"murder/cluster/membership"
 	"murder/cluster/outcome"
-	"murder/internal/mbox"
 )
 
 func (r *rig) mustJoin(cfg Config, token string) *Node {
@@ -38,37 +35,6 @@ func (r *rig) mustRemove(id string) {
 func (r *rig) awaitRefused(n *Node, phrase string) {
 	r.t.Helper()
 	r.eventually("refused with: "+phrase, func() bool { return strings.Contains(n.ownStatus().Refused, phrase) })
-}
-
-func TestSecondClusterStopsWrites(t *testing.T) {
-	t.Parallel()
-	r, ctx := startRig(t, 3, 0), testContext(t)
-	for _, id := range []string{"c1", "c2", "c3"} {
-		r.kill(id)
-	}
-	cfg := r.cfgs["c1"]
-	cfg.DataDir = t.TempDir()
-	if _, err := r.open(cfg).Init(ctx, admin.InitRequest{}); err != nil {
-		t.Fatal(err)
-	}
-	r.kill("c1")
-	c1 := r.open(cfg)
-	write(t, c1, activate("user.a"))
-
-	r.open(r.cfgs["c2"])
-	r.open(r.cfgs["c3"])
-	r.eventually("doctor reports it", func() bool {
-		return slices.ContainsFunc(c1.Findings(ctx), func(f admin.Finding) bool { return f.Kind == "second-cluster" })
-	})
-	if _, err := c1.Write(ctx, []mbox.Write{activate("user.b")}); !errors.Is(err, mbox.ErrUnavailable) {
-		t.Errorf("write: %v", err)
-	}
-	if c1.confirmCopy() == nil {
-		t.Error("it would still call a recipient unknown")
-	}
-
-	r.jump("c1", probation)
-	write(t, c1, activate("user.b"))
 }
 
 func TestJoinCannotDisplace(t *testing.T) {

@@ -30,6 +30,9 @@ func (n *Node) Ready(ctx context.Context, q admin.ReadyQuery) admin.Health {
 	if r := n.refusal.Load(); r != nil {
 		h.Add("welcome", false, *r)
 	}
+	if err := refuseIfClaimed(n); err != nil {
+		h.Add("only cluster", false, err.Error())
+	}
 	h.Add("room on the disk", true, n.crampedness()) // a copy in memory serves; a coordinator stops in time (disk_full.go)
 	if q.MaxLag == 0 {
 		q.MaxLag = defaultMaxLag

@@ -106,6 +106,9 @@ func (s *server) propose(ctx context.Context, f transport.Frame) {
 	if err == nil {
 		err = s.node.admit(s.peer) // it may have been removed since it connected
 	}
+	if err == nil {
+		err = checkUnclaimed(s.node)
+	}
 	if err != nil {
 		s.Fail(f.ID, err)
 		return
@@ -141,6 +144,10 @@ func (s *server) readIndex(f transport.Frame) {
 	r := s.node.leading.Load()
 	if r == nil {
 		s.Fail(f.ID, s.node.notLeading())
+		return
+	}
+	if err := checkUnclaimed(s.node); err != nil {
+		s.Fail(f.ID, err)
 		return
 	}
 	if d := (transport.Decoder{Buf: f.Payload}); len(d.Buf) > 0 {

@@ -23,6 +23,7 @@ func (n *Node) Status(ctx context.Context) admin.Status {
 	}
 	s.ClusterID = e.identity.ClusterID
 	s.Leader, _ = n.Leader()
+	s.Problem = detail(refuseIfClaimed(n))
 	if r := n.refusal.Load(); r != nil {
 		s.Problem, s.Refused = *r, *r
 	}

@@ -12,6 +12,9 @@ type InitRequest struct {
 	Force     bool   `json:"force,omitempty"`      // do not check whether another cluster has this node as a member
 }
 
+// KindSecondCluster is the kind of a new cluster's finding that another cluster has claimed its coordinator.
+const KindSecondCluster = "second-cluster"
+
 // InitAnswer says what was made.
 type InitAnswer struct {
 	ClusterID string `json:"cluster_id"`

@@ -36,6 +36,8 @@ type Identity struct {
 	DivergedAt uint64 `json:"diverged_at,omitempty"`
 	// ProbationEnds is set on the node that created the cluster. Until then it gives way to a cluster that claims it as a member.
 	ProbationEnds time.Time `json:"probation_ends,omitzero"`
+	// ClaimedBy is the host from which such a claim came. It outlasts the probation.
+	ClaimedBy string `json:"claimed_by,omitempty"`
 }
 
 // Files of the data directory.

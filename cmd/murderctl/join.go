@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -37,6 +38,7 @@ func newInit(c *ctl) *cobra.Command {
 					return err
 				case s.Refused != "":
 					return &admin.Error{Message: s.Refused}
+				case isSecondCluster(s): // the node refuses, unless --force is given
 				case s.ClusterID != "" && (req.ClusterID == "" || req.ClusterID == s.ClusterID):
 					return show(s.ClusterID, "nothing to do: this node is already a member")
 				}
@@ -50,6 +52,11 @@ func newInit(c *ctl) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+func isSecondCluster(s admin.Status) bool {
+	own, _ := s.Member(s.Node)
+	return slices.ContainsFunc(own.Findings, func(f admin.Finding) bool { return f.Kind == admin.KindSecondCluster })
 }
 
 // joinGrace lets the node's own timeout come first, because its error names the cause.
