@@ -78,10 +78,10 @@ func register(ctx context.Context, n *Node, e *engine, askLeader bool) error {
 func updateRecord(ctx context.Context, n *Node, have, want fsm.Node) error {
 	want.Attributes = have.Attributes
 	if n.State().ClusterVersion() >= fsm.Version6 {
-		want = want.InZone(n.cfg.Zone)
+		want = want.InZone(n.cfg.Zone).WithAddressing(n.cfg.Addressing)
 	}
 
-	if have.Role == want.Role && have.State == want.State && have.Address == want.Address && have.Zone() == want.Zone() &&
+	if have.Role == want.Role && have.State == want.State && have.Address == want.Address && maps.Equal(have.Attributes, want.Attributes) &&
 		maps.Equal(have.Services, want.Services) && have.DurableLog == want.DurableLog &&
 		have.MinCluster == want.MinCluster && have.MaxCluster == want.MaxCluster && have.BinaryVersion == want.BinaryVersion {
 		return nil

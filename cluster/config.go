@@ -42,6 +42,8 @@ type Config struct {
 	Timing string
 	// Zone is the node's failure domain, in lower case; empty for none.
 	Zone string
+	// Addressing is how the node maps mail addresses to mailboxes (settings.Publish); empty if it does not.
+	Addressing string
 	// TieBreaker makes a coordinator hand leadership to any other voter that can take it.
 	TieBreaker bool
 	// Voters is how many coordinators shall vote: 1, 3 (default) or 5.

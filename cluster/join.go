@@ -213,7 +213,7 @@ func (n *Node) Join(ctx context.Context, tokenLine string) error {
 	}
 	req := membership.JoinRequest{
 		Cluster: t.Cluster, Token: t.ID, Secret: t.Secret, Nonce: nonce,
-		Node: n.cfg.NodeID, Role: t.Role, Address: n.port.Advertise, Services: n.cfg.Services,
+		Node: n.cfg.NodeID, Role: t.Role, Address: n.port.Advertise, Services: n.cfg.Services, Addressing: n.cfg.Addressing,
 		PublicKey: pub, MinCluster: minCluster, MaxCluster: maxCluster, Version: n.cfg.BinaryVersion,
 		Free: storage.FreeSpace(n.cfg.DataDir),
 	}

@@ -180,9 +180,6 @@ type NodeStatus struct {
 	Findings []Finding `json:"findings,omitempty"`
 }
 
-// AddressingService is the entry among a registered node's services that holds its namespace settings. A status omits it.
-const AddressingService = "addressing"
-
 // DigestReport compares the copies of all nodes at one index.
 type DigestReport struct {
 	Index uint64       `json:"index"`

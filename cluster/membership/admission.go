@@ -105,6 +105,7 @@ func (m *Members) enrol(ctx context.Context, req JoinRequest, use fsm.UseToken) 
 	if v.ClusterVersion() >= fsm.Version6 {
 		admission = v.Index()
 		rec.Attributes = map[string]string{attrAdmission: strconv.FormatUint(admission, 10), attrJoin: req.fingerprint()}
+		rec = rec.WithAddressing(req.Addressing) // or a reinstallation would hide a contradiction until the node has the map
 	}
 	if err := m.node.Propose(ctx, fsm.RegisterNode{Node: rec}); err != nil {
 		return 0, refusal("registering", err)

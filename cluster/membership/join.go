@@ -27,6 +27,7 @@ type JoinRequest struct {
 	Role       identity.Role     `json:"role"`
 	Address    string            `json:"address"`
 	Services   map[string]string `json:"services,omitempty"`
+	Addressing string            `json:"addressing,omitempty"`
 	PublicKey  []byte            `json:"public_key"` // PKIX
 	MinCluster uint32            `json:"min_cluster"`
 	MaxCluster uint32            `json:"max_cluster"`

@@ -5,11 +5,10 @@ import (
 	"net/url"
 	"slices"
 
-	"murder/cluster/admin"
 	"murder/internal/config"
 )
 
-// Publish encodes the settings that map addresses to mailboxes, for admin.AddressingService in the node's record.
+// Publish encodes the settings that map addresses to mailboxes, for the node's record.
 func Publish(shared []config.Shared) string {
 	values := url.Values{}
 	for _, s := range shared {
@@ -25,7 +24,7 @@ func Publish(shared []config.Shared) string {
 func (s *Service) Contradicted() bool {
 	agreeing := []string{"", s.published} // most records are alike, and need no decoding
 	for n := range s.host.State().Nodes {
-		theirs := n.Services[admin.AddressingService]
+		theirs := n.Addressing()
 		if n.ID == s.host.ID || slices.Contains(agreeing, theirs) {
 			continue
 		}
@@ -49,7 +48,7 @@ func contradict(a, b url.Values) bool {
 // addressing returns what all members have published.
 func (s *Service) addressing() (list []value) {
 	for n := range s.host.State().Nodes {
-		values := decode(n.Services[admin.AddressingService])
+		values := decode(n.Addressing())
 		if n.ID == s.host.ID { // the record may be from before a restart
 			values = decode(s.published)
 		}

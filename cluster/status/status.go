@@ -3,7 +3,6 @@ package status
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sort"
 	"sync"
@@ -109,8 +108,6 @@ const (
 func (from Source) members() []admin.NodeStatus {
 	members := make(map[string]admin.NodeStatus)
 	for rec := range from.Map.Nodes {
-		rec.Services = maps.Clone(rec.Services)
-		delete(rec.Services, admin.AddressingService)
 		members[rec.ID] = admin.NodeStatus{
 			ID: rec.ID, Role: rec.Role.String(), Address: rec.Address, Services: rec.Services, State: rec.State.String(),
 			Zone: rec.Zone(), Suffrage: "none", Version: rec.BinaryVersion, MinCluster: rec.MinCluster, MaxCluster: rec.MaxCluster,

@@ -21,7 +21,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster"
-	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/checkup"
 	"murder/cluster/backends/delegate"
@@ -275,6 +274,7 @@ func (d *daemon) openNode() error {
 		Services:           d.advertised(),
 		Timing:             c.Timing,
 		Zone:               strings.ToLower(d.cfg.Node.Zone),
+		Addressing:         d.publishedSettings(),
 		TieBreaker:         c.TieBreaker,
 		Voters:             c.Voters,
 		PromoteAfter:       c.PromoteAfter.Duration,
@@ -353,9 +353,6 @@ func (d *daemon) advertised() map[string]string {
 	services := map[string]string{}
 	if d.cfg.Node.Role == config.Both { // its listeners may all be sockets or TLS ports, which are not advertised
 		services[backends.FrontendService] = "yes"
-	}
-	if published := d.publishedSettings(); published != "" {
-		services[admin.AddressingService] = published
 	}
 	api := config.Listener{Addrs: &[]string{d.cfg.Admin.Listen}, Advertise: "http"}
 	for _, l := range append(d.cfg.Listeners(), api) {
