@@ -18,7 +18,7 @@ import (
 //     time: each leader counts from its own beginning;
 //   - a voter goes only when as many voters as are configured are alive without it, and more than are needed
 //     then. If a coordinator stands by and keeps up, it is made a voter first;
-//   - draining is no exception, because every node that stops cleanly is recorded as draining;
+//   - of the nodes that were drained or stopped cleanly, only frontends go (inMaintenance);
 //   - one goes at a time, and none while any voter but those has fallen silent lately.
 const (
 	DeadCoordinator = 24 * time.Hour
@@ -83,10 +83,20 @@ func (m *Members) replaceDead(ctx context.Context) error {
 }
 
 func (m *Members) isDead(rec fsm.Node) bool {
+	if inMaintenance(rec, m.Copy.View().ClusterVersion()) {
+		return false
+	}
+
 	limit := m.rules.DeadLearner
 	if rec.Role == fsm.RoleCoordinator {
 		limit = m.rules.DeadCoordinator
 	}
 	// Silence also counts the time before a node joined.
 	return rec.ID != "" && rec.ID != m.ID && m.Silence(rec.ID) >= limit && time.Since(m.joined[rec.ID]) >= limit
+}
+
+// inMaintenance reports whether a node was drained or stopped cleanly, and is expected back. A removed coordinator cannot rejoin
+// with its data, and a backend cannot start without its agent. Frontends come and go, and can rejoin from version 6 on (Evicted).
+func inMaintenance(rec fsm.Node, version uint32) bool {
+	return rec.State == fsm.NodeDraining && (rec.Role != fsm.RoleFrontend || version < fsm.Version6)
 }

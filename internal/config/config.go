@@ -77,7 +77,7 @@ type Cluster struct {
 	SnapshotThreshold uint64   `toml:"snapshot_threshold" doc:"A snapshot is due after this many log entries, or 4 MiB of them."`
 	TrailingLogs      uint64   `toml:"trailing_logs" doc:"Log entries kept for nodes that were offline. A node that is further behind gets a snapshot."`
 	AutoFinalize      string   `toml:"auto_finalize" doc:"Delay between upgrading the last node and raising the cluster version: a duration, now or never (murderctl cluster finalize). Until then nodes can be downgraded."`
-	CleanupDead       bool     `toml:"cleanup_dead_servers" doc:"Remove unreachable nodes automatically: a coordinator after a day, if enough other voters are alive, and other nodes after an hour. The leader's setting applies."`
+	CleanupDead       bool     `toml:"cleanup_dead_servers" doc:"Remove unreachable nodes automatically: a coordinator after a day, if enough other voters are alive, and other nodes after an hour. Cleanly stopped coordinators and agents stay. The leader's setting applies."`
 	BootstrapExpect   int      `toml:"bootstrap_expect" doc:"For automation without join tokens: this many coordinators with the same settings create the cluster, and all other nodes join it. 0: use murderctl cluster init and join. Ignored once the node is a member."`
 	BootstrapPeers    []string `toml:"bootstrap_peers" doc:"The advertised addresses of these coordinators, host:port. The same on every node."`
 	BootstrapSecret   string   `toml:"bootstrap_secret_file" doc:"File with a secret of at least 16 bytes, the same on every coordinator. It admits nodes in any role, so keep it off frontends and agents."`
