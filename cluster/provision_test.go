@@ -14,6 +14,7 @@ import (
 	"murder/cluster/identity"
 	"murder/cluster/membership"
 	"murder/cluster/outcome"
+	"murder/fsm"
 )
 
 func (r *rig) mustJoin(cfg Config, token string) *Node {
@@ -55,6 +56,26 @@ func TestJoinCannotDisplace(t *testing.T) {
 	wantRefusal(t, "setting that address", r.nodes["c1"].SetAddress(ctx, "c3", live), "live node f1")
 	wantRefusal(t, "moving to that address", r.nodes["c1"].clones.CheckMove(ctx, "c3", live), "live node f1")
 	r.leaderCounts(3)
+}
+
+func TestFailingChangeBlocksNoOther(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	r.configure = func(c *Config) { c.AutoFinalize, c.hooks.first = "never", 1 } // at version 1, Raft refuses a duplicate address
+	r.grow(1, 0)
+	c1 := r.waitLeader()
+	duplicate := fsm.Node{ID: "a-first", Role: fsm.RoleFrontend, Address: c1.Address(), MinCluster: minCluster, MaxCluster: maxCluster}
+	if err := c1.propose(testContext(t), fsm.RegisterNode{Node: duplicate}); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, id := range []string{"c2", "c3"} {
+		r.mustJoin(r.config(id, identity.Coordinator), r.token(identity.Coordinator))
+	}
+	r.leaderCounts(3)
+	if servers := c1.engine.Load().feed.servers(); len(servers) != 3 {
+		t.Errorf("the change did not fail: %v", servers)
+	}
 }
 
 func TestMoveToStoppedMembersAddress(t *testing.T) {

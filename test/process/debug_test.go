@@ -15,6 +15,10 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/jcmturner/gokrb5/v8/iana/etypeID"
+	"github.com/jcmturner/gokrb5/v8/keytab"
 
 	api "murder/cluster/admin"
 	"murder/internal/auth"
@@ -87,7 +91,9 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	clientKey := certtest.Write(t, filepath.Join(dir, "client.pem"), certtest.Issue(t, nil, "client", 90))
+	keytabFile, serviceKey := writeKeytab(t)
 	args := append(setFlags(
+		"f1/users.kerberos.keytab="+keytabFile, "f1/users.kerberos.realm=EXAMPLE.ORG",
 		"mupdate.identities.be1.password="+planted, "mupdate.identities.be1.second_password_file="+file,
 		"c1/move.authname=cyrus", "c1/move.password="+planted,
 		`c1/failover.fence_exec=["/bin/sh", "-c", "echo `+planted+`; exit 1"]`,
@@ -104,12 +110,13 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 	s.restartWith("c1", "cluster.bootstrap_expect=1", "cluster.bootstrap_peers="+s.Addr("c1", "cluster"), "cluster.bootstrap_secret_file="+file,
 		"cluster.bootstrap_frontend_secret_file="+file+"2", "migration.master=127.0.0.1:1", "migration.authname=cyrus", "migration.password="+planted)
 
-	secrets := append(s.generatedSecrets(apps), planted)
+	secrets := append(s.generatedSecrets(apps), planted, serviceKey)
 	secrets = append(secrets, s.storedKeys(clientKey, apps, s.Dir+"/key.pem", s.Dir+"/*/data/*key*", s.Dir+"/*/data/node.pem")...)
 	s.usePlantedSecrets()
 
 	files := s.debugArchive("c1")
 	s.wantNodesInArchive(files, "c1", "f1")
+	s.wantInArchive(files, "nodes/f1/settings.toml", keytabFile)
 	s.wantInArchive(files, "findings.json", "the last reload failed")
 	s.wantInArchive(files, "events-admin.json", "fence_exec failed")
 	for name, data := range files {
@@ -121,6 +128,21 @@ func TestDebugArchiveHasNoSecrets(t *testing.T) {
 			}
 		}
 	}
+}
+
+func writeKeytab(t *testing.T) (file, key string) {
+	t.Helper()
+	keys := keytab.New()
+	if err := keys.AddEntry("imap/mail.example.org", "EXAMPLE.ORG", planted, time.Now(), 1, etypeID.AES256_CTS_HMAC_SHA1_96); err != nil {
+		t.Fatal(err)
+	}
+
+	file = filepath.Join(t.TempDir(), "keytab")
+	data, err := keys.Marshal()
+	if err := errors.Join(err, os.WriteFile(file, data, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	return file, string(keys.Entries[0].Key.KeyValue)
 }
 
 // generatedSecrets creates a backend's password, a join token, a console link and an app password.
