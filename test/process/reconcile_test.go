@@ -46,3 +46,12 @@ func TestNoReconciliation(t *testing.T) {
 		})
 	}
 }
+
+// The cluster may have been created by mistake, for a site whose backends have users.
+func TestNewClusterDefersUnknownUsers(t *testing.T) {
+	t.Parallel()
+	args := append(setFlags("reconcile.every=1h"), "--backend", "be.test=127.0.0.1,imap=1,lmtp=1,pop3=1,sieve=1")
+	s := registrySite{harness.Start(t, harness.Options{Coordinators: 1, Args: args}), t}
+
+	s.await("mail is deferred", func() bool { return s.mailResult("f1", "jane") == "451 TEMP" })
+}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"murder/cluster/admin"
@@ -42,6 +43,7 @@ type leader struct {
 	wg    sync.WaitGroup
 	// compared says that a round has succeeded, which prompts a search for duplicate unique IDs.
 	compared chan struct{}
+	newMap   atomic.Bool // holdIfNew has work to do
 
 	mu         sync.Mutex
 	ended      bool
@@ -92,14 +94,14 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 	l := &leader{Service: s, ctx: ctx, slots: make(chan struct{}, maxRounds), poke: make(chan struct{}, 1),
 		backends: map[mbox.Server]*backend{}, deletions: deletions{pending: map[mbox.Name]uint64{}}}
 	l.compared, l.duplicates = make(chan struct{}, 1), storedDuplicates(s.host.State())
-	l.holdIfNew()
+	l.newMap.Store(s.mapIsNew())
 	l.updateBackends()
 	s.leader.Store(l)
 	l.wg.Go(l.followChanges)
 	l.wg.Go(l.searchDuplicates)
 	for tick := time.Tick(time.Second); ctx.Err() == nil; {
 		l.updateBackends()
-		if err := errors.Join(l.publishChecked(), l.updateHold()); err != nil && ctx.Err() == nil {
+		if err := errors.Join(l.holdIfNew(), l.publishChecked(), l.updateHold()); err != nil && ctx.Err() == nil {
 			s.host.Log.Debug("the state of reconciliation was not stored; retrying", "err", err)
 		}
 		select {

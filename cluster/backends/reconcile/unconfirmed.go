@@ -68,7 +68,8 @@ func (l *leader) changed(changes []mbox.Change, index uint64) {
 	v := l.host.State()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.deletions.seen = index; len(changes) == 0 && v.Incomplete() { // perhaps a restore has just ended
+	l.deletions.seen = index
+	if len(changes) == 0 && (v.Incomplete() || l.newMap.Load()) { // perhaps a restore or cluster init has just ended
 		signal(l.poke)
 	}
 	for _, c := range changes {
@@ -144,16 +145,28 @@ func (l *leader) store(old fsm.Setting, value string) error {
 	return l.host.Propose(ctx, fsm.SetSetting{Key: old.Key, Value: value, IfIndex: old.Index})
 }
 
-// holdIfNew marks a map that has never had a record as incomplete: its backends may have users.
-func (l *leader) holdIfNew() {
-	v, used := l.host.State(), false
+// mapIsNew reports whether the map has never had a record, and can be compared with the backends, which may have users.
+func (s *Service) mapIsNew() bool {
+	v, used := s.host.State(), false
 	v.Events(0, func(fsm.Event) bool { used = true; return false })
-	if used || v.Len() > 0 || v.Incomplete() || v.Reconciled() || l.unable() != nil || l.cfg.Every() == 0 {
-		return
+	return !used && v.Len() == 0 && !v.Incomplete() && !v.Reconciled() && s.unable() == nil && s.cfg.Every() > 0
+}
+
+// holdIfNew marks a map that was new when the term began as incomplete. A cluster's first term begins at cluster version 1, so this
+// has to wait until cluster init has raised it.
+func (l *leader) holdIfNew() error {
+	v := l.host.State()
+	if !l.newMap.Load() || v.ClusterVersion() < fsm.VersionReconcile {
+		return nil
 	}
-	if err := l.store(setting(v, fsm.SettingIncomplete), fsm.IncompleteNew); err != nil {
-		l.host.Log.Warn("mail for unknown users will bounce before the backends have been read", "err", err)
+
+	if hold := setting(v, fsm.SettingIncomplete); hold.Value == "" { // else a restore has begun
+		if err := l.store(hold, fsm.IncompleteNew); err != nil {
+			return err
+		}
 	}
+	l.newMap.Store(false)
+	return nil
 }
 
 // progress lists the backends that have been read since the map became incomplete.
