@@ -85,6 +85,7 @@ func newBackendAdd(c *ctl) *cobra.Command {
 	change := backendFlags(cmd)
 	server := cmd.Flags().String("mupdate-server", "", "DNS `name` with the addresses of all coordinators (default: the local agent if the cluster has agents, else the name given last)")
 	proxyFile := cmd.Flags().String("proxy-password-file", "", "`file` with the password for the proxy_password line; it is not sent to the cluster")
+	cmd.PreRunE = c.checkZoneFlag
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		var proxyPassword string
 		if *proxyFile != "" {

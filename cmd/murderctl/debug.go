@@ -30,7 +30,7 @@ func newDebug(c *ctl) *cobra.Command {
 		Long: "Collects the status, findings and events, and each node's metrics, settings, stacks and profiles.\n" +
 			"It needs no quorum, and skips nodes that do not respond within --timeout. Only a coordinator can\n" +
 			"collect the files of other nodes. The archive has no passwords or keys, but it names hosts, users\n" +
-			"and mailboxes. The default FILE is murder-debug-TIME.tar.gz.",
+			"and mailboxes. The default FILE is murder-debug-TIME.tar.gz, and \"-\" is standard output.",
 		Example: "  murderctl debug\n" +
 			"  murderctl debug report.tar.gz --cpu-seconds 20",
 	}
@@ -54,6 +54,9 @@ func newDebug(c *ctl) *cobra.Command {
 		if err := d.collect(cmd.Context()); err != nil {
 			return err
 		}
+		if isStream(file) { // a report could end up in the same stream, and the archive has missing.txt
+			return writeStream(cmd, file, func(w io.Writer) error { return pipeArchive(w, d.files) })
+		}
 		if _, err := atomicfile.Write(file, 0o600, func(w io.Writer) error { return writeArchive(w, d.files) }); err != nil {
 			return err
 		}
@@ -65,6 +68,13 @@ func newDebug(c *ctl) *cobra.Command {
 		return c.show(cmd, result, t)
 	}
 	return cmd
+}
+
+func pipeArchive(w io.Writer, files map[string][]byte) error {
+	if isTerminal(w) {
+		return usageError{errors.New("the archive is binary and is not written to a terminal: redirect the output, or name a file")}
+	}
+	return writeArchive(w, files)
 }
 
 func writeArchive(w io.Writer, files map[string][]byte) error {

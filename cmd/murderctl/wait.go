@@ -38,7 +38,9 @@ func newWait(c *ctl) *cobra.Command {
 func await(ctx context.Context, client *admin.Client, conditions []string) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	var why error // the last that the node has said of it
+	// The last complete poll explains a timeout: one that was interrupted misses every condition.
+	var unmet []string
+	var why error
 	for {
 		s, err := client.Status(ctx)
 		var missing []string
@@ -58,13 +60,13 @@ func await(ctx context.Context, client *admin.Client, conditions []string) error
 		if err == nil && slices.Contains(missing, "voter") {
 			err = status.CheckVoter(s)
 		}
-		if ctx.Err() == nil || why == nil {
-			why = err
+		if ctx.Err() == nil || unmet == nil {
+			unmet, why = missing, err
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			what := fmt.Errorf("timed out waiting for %s", strings.Join(missing, ", "))
+			what := fmt.Errorf("timed out waiting for %s", strings.Join(unmet, ", "))
 			if why != nil {
 				return errors.Join(what, why)
 			}
