@@ -11,8 +11,7 @@ import (
 // A released coordinator gives no verdict on a removal. It only refuses the node.
 func TestRemovedByRelease(t *testing.T) {
 	t.Parallel()
-	latest := harness.Releases[len(harness.Releases)-1]
-	p := programs{older: latest.Programs(t), newer: harness.Build(t, newer)}
+	p := programs{older: harness.Latest().Programs(t), newer: harness.Build(t, newer)}
 	c := p.start(t)
 	must(t, c.Stop("f1"))
 	c.Use("f1", p.newer)
