@@ -96,3 +96,18 @@ func TestAdviceOnSyncLogChannels(t *testing.T) {
 	s.wantResumed(t)
 	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "logged")
 }
+
+// The leader connects when the replica is declared, which is before the operator has the lines for imapd.conf.
+func TestReplicationTurnedOnByAReload(t *testing.T) {
+	t.Parallel()
+	s := &replicaSite{pairSite: startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--set", "cluster.timing=wan"}},
+		cyrus.Options{Users: []string{}})}
+	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
+	s.awaitStatus(t, "a marker is written", func(st failover.Status) bool { return st.Lag != nil && !st.Lag.Measured.IsZero() })
+
+	noError(t, s.be1.Configure(replicateToBe2...))
+	noError(t, s.be1.Reload())
+	t.Cleanup(s.be1.Daemon("sync_client", "-R", "-L"))
+
+	s.awaitStatus(t, "markers arrive", func(st failover.Status) bool { return st.Lag != nil && st.Lag.Route == "direct" && st.Lag.Stopped == "" })
+}

@@ -263,6 +263,11 @@ func (s *site) doctor() (problems []string) {
 		if n := s.server(f.Subject); n != nil && n.up() && strings.Contains(f.Next, "sync_client -L -A") {
 			s.tool(n, "sync_client", "-L", "-A")
 		}
+		if n := s.server(f.Subject); n != nil && !n.replicates && strings.Contains(f.Next, "check that sync_client -R -L runs") {
+			if _, replica := s.role(n); replica != nil { // a rejoin does not reverse direct replication
+				s.setReplica(n, replica)
+			}
+		}
 		if f.Level == admin.LevelProblem {
 			problems = append(problems, text)
 		}

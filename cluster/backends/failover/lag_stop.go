@@ -94,6 +94,9 @@ func (e evidence) explain(c cause) (why, next string) {
 		if e.seen.Agent != "" {
 			return "sync_client is not running, or reaches no relay through agent " + e.seen.Agent, checkClient + " and the agent's"
 		}
+		if e.seen.Relay == "" { // it may also be a new pair with direct replication
+			return "sync_client is not running, or reaches no relay, and nothing arrives directly", checkClient + "; " + checkLog
+		}
 		return "sync_client is not running, or reaches no relay", checkClient
 	default:
 		return "", ""

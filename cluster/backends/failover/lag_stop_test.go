@@ -30,6 +30,7 @@ func TestWhetherReplicationHasStopped(t *testing.T) {
 		"an agent avoids that":          {evidence{late: long, idle: long, seen: seen{Unreachable: c1, Agent: "a1"}}, "sync_client is not running"},
 		"a hung agent":                  {evidence{late: long, idle: long, seen: seen{Sessions: 1, Agent: "a1"}, agentDown: true}, "agent a1 does not respond"},
 		"no sync_client":                {evidence{late: long, idle: long}, "sync_client is not running"},
+		"an unknown route":              {evidence{late: long, idle: long}, "sync_log: yes"},
 		"another channel":               {evidence{late: long, idle: long, seen: seen{Sessions: 1}}, `sync_log_channels: "" squatter`},
 		"direct":                        {evidence{late: long, idle: long, seen: seen{Unreachable: c1}, direct: true}, "no relay is in use"},
 	} {

@@ -31,6 +31,8 @@ const (
 	// rewriteAfter doubles with each marker of one wait. It is above the 100 ms for which an idle sync_client sleeps.
 	rewriteAfter = 250 * time.Millisecond
 	maxRewrite   = time.Hour
+	// overdueAfter is when a marker may never arrive: the log was deleted, or the imapd that took it writes none.
+	overdueAfter = 8 * time.Second
 	// directAfter is how many markers in a row must arrive at once and past the relays to show direct, synchronous replication.
 	directAfter = 3
 	// abandonedAfter is when the marker of a coordinator that has crashed is removed.
@@ -148,9 +150,14 @@ func (p *Pair) send(ctx context.Context) error {
 	}
 	for began, due := time.Now(), time.Duration(0); ; {
 		fresh := ""
-		if time.Since(began) >= due {
-			if due = time.Since(began) + min(max(due, rewriteAfter), maxRewrite); len(awaited) == 0 || due > time.Minute {
-				fresh = newMarker(p.Host.Now()) // after a minute also in case that the log has been deleted
+		if waited := time.Since(began); waited >= due {
+			due = waited + min(max(due, rewriteAfter), maxRewrite)
+			overdue := waited >= overdueAfter
+			if overdue {
+				p.reconnect(ctx)
+			}
+			if overdue || len(awaited) == 0 {
+				fresh = newMarker(p.Host.Now())
 			}
 		}
 		if err := p.write(ctx, fresh); err != nil {
@@ -257,6 +264,20 @@ func (p *Pair) client(ctx context.Context, server mbox.Server) (*cyrusadmin.Clie
 	}
 	p.clients[server] = c
 	return c, nil
+}
+
+// reconnect replaces the connection to the backend, if it accepts another. After a reload that turns on sync_log, an imapd
+// keeps its old options until its client disconnects (master/service.c, main).
+func (p *Pair) reconnect(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, commandLimit)
+	defer cancel()
+	c, err := p.Admin.Dial(ctx, p.Backend)
+	if err != nil {
+		return // the next command on the old connection reports an outage
+	}
+
+	p.clients[p.Backend].Close()
+	p.clients[p.Backend] = c
 }
 
 // at runs a command on a server. The command does not end with ctx at once, so that the connection stays usable for Close.
