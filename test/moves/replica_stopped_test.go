@@ -109,5 +109,7 @@ func TestReplicationTurnedOnByAReload(t *testing.T) {
 	noError(t, s.be1.Reload())
 	t.Cleanup(s.be1.Daemon("sync_client", "-R", "-L"))
 
-	s.awaitStatus(t, "markers arrive", func(st failover.Status) bool { return st.Lag != nil && st.Lag.Route == "direct" && st.Lag.Stopped == "" })
+	s.awaitStatus(t, "markers arrive", func(st failover.Status) bool {
+		return st.Lag != nil && st.Lag.Route == "direct" && st.Lag.Stopped == ""
+	})
 }
