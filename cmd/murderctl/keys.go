@@ -22,7 +22,7 @@ func newRotateKeys(c *ctl) *cobra.Command {
 			"certificates from it (use), and stop trusting the old one (drop). Each step waits for every\n" +
 			"registered node.\n\n" +
 			"If the CA's key was exposed, first close every node's cluster and gossip ports to untrusted hosts.\n" +
-			"Otherwise whoever has the old key can get the new one.\n\n" +
+			"Otherwise a host with the old key can get the new one.\n\n" +
 			"If the rotation is interrupted, the cluster keeps working. Repeat the command to resume it. Run this\n" +
 			"on a coordinator.",
 		Example: "  murderctl cluster rotate-keys\n" +
