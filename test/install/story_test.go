@@ -220,7 +220,9 @@ func fromSources(s *site, g *guide) {
 	s.host(patience, "docker", "cp", dir+"/root/usr/local/.", m.name+":/usr/local/")
 	m.until("", "systemctl is-system-running | grep -E 'running|degraded'")
 	m.run(there.String())
-	m.run("grep -rhoE '/usr/[a-z/]*share/doc/murder/[^] `]+' /usr/local/share/doc/murder/docs | xargs ls") // what the pages name is there
+	for _, role := range []string{"coordinator", "frontend", "agent"} { // what the pages name is there
+		m.run("grep -rhoE '/usr/[a-z/]*share/doc/murder/[^] `\"]+' /usr/local/share/doc/murder/docs | sed 's/[$]role/" + role + "/' | xargs ls")
+	}
 	m.run(`printf '[node]\nrole = "coordinator"\n' >/etc/murder/murderd.toml
 		systemctl enable --now murderd
 		murderctl cluster init
