@@ -79,7 +79,7 @@ type provenance struct {
 type copyBefore struct{ epoch, applied uint64 }
 
 // errUnproven is no refusal: the leader tells soon.
-var errUnproven = errors.New("the cluster was recovered, and this replica may have entries that the cluster lost")
+var errUnproven = errors.New("the cluster was recovered, and this copy of the map may have entries that the cluster lost")
 
 // doubt is told of a later epoch, with the one that the copy is of and how far it is.
 func (p *provenance) doubt(role identity.Role, epoch, applied uint64) {
@@ -97,7 +97,7 @@ func (p *provenance) ask(leader *transport.Link, epoch uint64, log *slog.Logger)
 	case before.epoch+1 == leader.Epoch && before.applied <= leader.RecoveredAt:
 		p.before.Store(nil)
 	case !p.lost.Swap(true):
-		log.Error("this replica may have entries that the cluster lost when it was recovered", "epoch", leader.Epoch,
+		log.Error("this copy of the map may have entries that the cluster lost when it was recovered", "epoch", leader.Epoch,
 			"index", before.applied, "recovered_at", leader.RecoveredAt)
 	}
 }

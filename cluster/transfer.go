@@ -146,7 +146,7 @@ func (n *Node) successor(ctx context.Context, e *engine, to string) (raft.Server
 	case len(list) > 0:
 		return raft.Server{}, outcome.NotProposed("node %s does not respond", list[0].ID)
 	case wrong != "":
-		return raft.Server{}, outcome.Refuse("the replica on node %s differs from that of a majority of the voters, so it must not lead", wrong)
+		return raft.Server{}, outcome.Refuse("the copy of the map on node %s differs from that of a majority of the voters, so it must not lead", wrong)
 	case to != "":
 		return raft.Server{}, outcome.Refuse("node %s is not another voter: see murderctl node list", to)
 	}

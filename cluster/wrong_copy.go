@@ -51,7 +51,7 @@ func (n *Node) rememberJudgement(e *engine) {
 // beginAnew ends the process of a learner whose copy was found to be wrong, after throwing that copy
 // away: started again, it gets everything from the leader.
 func (n *Node) beginAnew(e *engine) {
-	n.log.Error("replica has diverged; this learner discards it and exits, and fetches the map again at its next start")
+	n.log.Error("this node's copy of the map has diverged; this learner discards it and exits, and fetches the map again at its next start")
 	ended := make(chan error, 1)
 	go func() { ended <- e.feed.stop() }() // it must not write another snapshot of it
 	select {
@@ -62,7 +62,7 @@ func (n *Node) beginAnew(e *engine) {
 	case <-time.After(lead.CallLimit):
 	}
 	if err := n.dir.DropSnapshots(); err != nil {
-		n.log.Error("cannot remove the diverged replica", "err", err)
+		n.log.Error("cannot remove the diverged copy of the map", "err", err)
 	}
-	n.cfg.hooks.exit(outcome.ExitStore, "the replica differed from that of a majority of the voters and was discarded")
+	n.cfg.hooks.exit(outcome.ExitStore, "the copy of the map differed from that of a majority of the voters and was discarded")
 }

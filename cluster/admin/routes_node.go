@@ -41,7 +41,7 @@ func (h handler) clusterRoutes() []Route {
 	return []Route{
 		JSON(Route{Method: "GET", Path: "/v1/status", Access: AccessLocal, Summary: "Describe the cluster and its nodes."},
 			func(ctx context.Context, _ *http.Request, _ None) (Status, error) { return h.node.Status(ctx), nil }),
-		JSON(Route{Method: "GET", Path: "/v1/digest", Access: AccessLocal, Summary: "Compare the replicas of all nodes at one log index."},
+		JSON(Route{Method: "GET", Path: "/v1/digest", Access: AccessLocal, Summary: "Compare all nodes' copies of the map at one log index."},
 			func(ctx context.Context, _ *http.Request, _ None) (DigestReport, error) { return h.node.Digest(ctx) }),
 		JSON(Route{Method: "GET", Path: "/v1/findings", Access: AccessLocal, Summary: "List what needs an operator's attention."},
 			func(ctx context.Context, _ *http.Request, _ None) ([]Finding, error) {

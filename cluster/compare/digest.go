@@ -33,7 +33,7 @@ func (c *Copies) All(ctx context.Context) (admin.DigestReport, error) {
 	// began from a snapshot behind the last change would not have the digest of a barrier's index.
 	index, err := c.Mark(ctx)
 	if err != nil {
-		return admin.DigestReport{}, fmt.Errorf("comparing replicas: %w", err)
+		return admin.DigestReport{}, fmt.Errorf("comparing the copies of the map: %w", err)
 	}
 	report := admin.DigestReport{Index: index, Equal: true}
 	var addrs []string
@@ -85,7 +85,7 @@ func (c *Copies) Answer(ctx context.Context, req Request) (Answer, error) {
 // digestAt returns the digest of this copy at an index that it has reached or is about to.
 func (c *Copies) digestAt(ctx context.Context, index uint64) (string, error) {
 	if err := c.Own.Wait(ctx, index); err != nil {
-		return "", outcome.NotProposed("the replica on node %s has not reached index %d", c.Node, index)
+		return "", outcome.NotProposed("the copy of the map on node %s has not reached index %d", c.Node, index)
 	}
 	d, ok := c.Own.DigestAt(index)
 	if !ok {

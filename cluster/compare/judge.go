@@ -48,9 +48,9 @@ func (c *Copies) Judge(ctx context.Context) {
 	}
 	switch right, _ := c.Majority(ctx, d.Index); right {
 	case "":
-		c.Log.Error("replica differs from the leader's, and there is no majority to determine which is correct", "index", d.Index)
+		c.Log.Error("this node's copy of the map differs from the leader's, and there is no majority to determine which is correct", "index", d.Index)
 	case d.Own.String():
-		c.Log.Error("the leader's replica differs from that of a majority of the voters", "index", d.Index, "leader", d.Leader.String(), "right", right)
+		c.Log.Error("the leader's copy of the map differs from that of a majority of the voters", "index", d.Index, "leader", d.Leader.String(), "right", right)
 		c.Own.Decide(d, false)
 	default:
 		c.Log.Error(replica.ErrDiverged.Error(), "index", d.Index, "own", d.Own.String(), "right", right, "hint", replica.DivergedHint)

@@ -41,7 +41,7 @@ var kinds = map[string]struct{ one, many, impact string }{
 	"sign-on":     {"The authentication server %s is unreachable", "%s authentication servers are unreachable", ""},
 	"slow-disk":   {"The disk of %s is slow", "%s coordinators have slow disks", ""},
 	"spool":       {"A frontend cannot write to its spool %s", "%s spool directories are not writable", "It defers all mail."},
-	"stalled":     {"Node %s has stopped replicating", "%s nodes have stopped replicating", "New and moved mailboxes are unknown there."},
+	"stalled":     {"The copy of the map on %s has stalled", "The copies of the map on %s nodes have stalled", "New and moved mailboxes are unknown there."},
 	"transfer":    {"The move of %s is stuck", "%s moves are stuck", "Mail for it is deferred."},
 	"unconfirmed": {"%s may not exist on its backend", "%s changes were not confirmed to their backends", ""},
 	"version":     {"Node %s runs an incompatible version", "%s nodes run an incompatible version", ""},

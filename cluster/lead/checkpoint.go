@@ -22,7 +22,7 @@ func (t *Term) checkpoint(ctx context.Context) error {
 		t.Copy.Condemn()
 		return replica.ErrDiverged
 	case split:
-		t.Log.Error("the voters' replicas differ, and there is no majority to determine which is correct", "index", v.Index(), "hint", "murderctl cluster verify")
+		t.Log.Error("the voters' copies of the map differ, and there is no majority to determine which is correct", "index", v.Index(), "hint", "murderctl cluster verify")
 	}
 	_, err := t.Do(ctx, fsm.Checkpoint{Index: v.Index(), Digest: v.Digest()})
 	if err == nil {

@@ -166,9 +166,9 @@ func (f *finder) member(m admin.NodeStatus, s admin.Status) {
 	case m.Refused != "":
 		f.problem("node", m.ID, joinAnew, "the cluster refuses it: %s", m.Refused)
 	case m.Diverged:
-		f.problem("node", m.ID, replica.DivergedHint, "its replica differs from that of a majority of the voters")
+		f.problem("node", m.ID, replica.DivergedHint, "its copy of the map differs from that of a majority of the voters")
 	case m.Disputed:
-		f.problem("node", m.ID, "start all voters, then murderctl cluster verify", "its replica differs from the leader's, and it is not known which is correct")
+		f.problem("node", m.ID, "start all voters, then murderctl cluster verify", "its copy of the map differs from the leader's, and it is not known which is correct")
 	case !m.Synced:
 		f.problem("node", m.ID, "murderctl node status "+m.ID, "has no complete copy of the map yet")
 	case m.Lag > lagAlarm:

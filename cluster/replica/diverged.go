@@ -6,7 +6,7 @@ import (
 	"murder/fsm"
 )
 
-var ErrDiverged = errors.New("this node's replica differs from that of a majority of the voters")
+var ErrDiverged = errors.New("this node's copy of the map differs from that of a majority of the voters")
 
 const DivergedHint = "its memory or disk may be faulty: stop murderd, run murderctl node remove for it on another coordinator, empty its data directory, and join it again"
 
@@ -22,7 +22,7 @@ func (r *Replica) Doubted() error {
 	case r.diverged.Load():
 		return ErrDiverged
 	case r.disputed.Load() != nil:
-		return errors.New("this node's replica differs from the leader's, and it is not known which is correct")
+		return errors.New("this node's copy of the map differs from the leader's, and it is not known which is correct")
 	}
 	return nil
 }
@@ -40,11 +40,11 @@ func (r *Replica) check(c fsm.Comparison) {
 	case r.diverged.Load():
 	case c.Own == c.Leader:
 		if r.disputed.Swap(nil) != nil {
-			r.log.Warn("replica matches the leader's again", "index", c.Index)
+			r.log.Warn("this node's copy of the map matches the leader's again", "index", c.Index)
 		}
 	default:
 		r.disputed.Store(&c)
-		r.log.Error("replica differs from the leader's; querying the voters", "index", c.Index, "own", c.Own.String(), "leader", c.Leader.String())
+		r.log.Error("this node's copy of the map differs from the leader's; querying the voters", "index", c.Index, "own", c.Own.String(), "leader", c.Leader.String())
 	}
 }
 

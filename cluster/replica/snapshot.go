@@ -12,7 +12,7 @@ import (
 	"murder/internal/mbox"
 )
 
-var errPart = errors.New("this replica has never been complete: there is nothing to snapshot yet")
+var errPart = errors.New("this copy of the map has never been complete: there is nothing to snapshot yet")
 
 // Snapshot implements raft.FSM: it takes the copy, which costs nothing. A wrong one is not kept: the snapshot
 // before and the log since then are better.
@@ -81,7 +81,7 @@ func (r *Replica) Restore(rc io.ReadCloser) error {
 	r.digests[index%digestsKept] = indexDigest{index, m.Digest()}
 	r.disputed.Store(nil)
 	if r.diverged.Swap(false) {
-		r.log.Warn("the diverged replica was replaced with the leader's", "index", index)
+		r.log.Warn("the diverged copy of the map was replaced with the leader's", "index", index)
 	}
 	if fits {
 		r.append(changes)

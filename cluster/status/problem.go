@@ -20,7 +20,7 @@ func problem(s admin.Status) string {
 	}
 	switch {
 	case s.Voters > 0 && s.VotersUp < s.Quorum:
-		next := cmp.Or(s.MovedAdvice(), `start them again; if they are permanently lost, run "murderd recover" on the one with the newest replica`)
+		next := cmp.Or(s.MovedAdvice(), `start them again; if they are permanently lost, run "murderd recover" on the one with the newest copy of the map`)
 		return fmt.Sprintf("no quorum: %d of %d voters reachable (%s): %s", s.VotersUp, s.Voters, strings.Join(silent, ", "), next)
 	case s.Leader == "":
 		return "no leader is known at the moment"
@@ -35,13 +35,13 @@ func problem(s admin.Status) string {
 	}
 	for _, m := range s.Nodes {
 		if m.Diverged {
-			return fmt.Sprintf("the replica on node %s differs from that of a majority of the voters: %s", m.ID, replica.DivergedHint)
+			return fmt.Sprintf("the copy of the map on node %s differs from that of a majority of the voters: %s", m.ID, replica.DivergedHint)
 		}
 		if m.StalledSeconds > 0 {
 			return fmt.Sprintf("node %s: %s: run murderctl doctor", m.ID, stalled(m))
 		}
 		if m.Disputed {
-			return fmt.Sprintf("the replicas on node %s and on the leader differ, and there is no majority to determine which is correct: start the other voters, then run murderctl cluster verify", m.ID)
+			return fmt.Sprintf("the copies of the map on node %s and on the leader differ, and there is no majority to determine which is correct: start the other voters, then run murderctl cluster verify", m.ID)
 		}
 	}
 	if absent := blockedByAbsent(s); len(absent) > 0 {

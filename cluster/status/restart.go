@@ -55,7 +55,7 @@ func checkFollows(n, leader admin.NodeStatus) error {
 	case n.Leader != leader.ID || n.Term != leader.Term:
 		return fmt.Errorf("node %s does not follow the leader", n.ID)
 	case n.Diverged, n.Disputed:
-		return fmt.Errorf("the replica on node %s differs from the others", n.ID)
+		return fmt.Errorf("the copy of the map on node %s differs from the others", n.ID)
 	case !n.Synced || n.Lag > maxUpgradeLag || n.StalledSeconds > 0:
 		return fmt.Errorf("node %s is %d entries behind", n.ID, n.Lag)
 	case n.Draining: // it may be shutting down

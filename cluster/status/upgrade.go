@@ -91,7 +91,7 @@ func MayRestart(s admin.Status, d admin.DigestReport, w Wave) error {
 		case n.Error != "":
 			return fmt.Errorf("node %s does not respond (%s): start it, or remove it with murderctl node remove", n.ID, n.Error)
 		case n.Diverged, n.Disputed:
-			return fmt.Errorf("the replica on node %s differs from the others: see murderctl node list", n.ID)
+			return fmt.Errorf("the copy of the map on node %s differs from the others: see murderctl node list", n.ID)
 		case !n.Synced || n.Lag > maxUpgradeLag:
 			return fmt.Errorf("node %s is %d entries behind", n.ID, n.Lag)
 		case n.Draining && !own && n.Suffrage == "voter":
@@ -105,11 +105,11 @@ func MayRestart(s admin.Status, d admin.DigestReport, w Wave) error {
 	}
 	for _, n := range d.Nodes {
 		if n.Error != "" {
-			return fmt.Errorf("replica on node %s: %s", n.Node, n.Error)
+			return fmt.Errorf("copy of the map on node %s: %s", n.Node, n.Error)
 		}
 	}
 	if !d.Equal {
-		return fmt.Errorf("the replicas are not equal at index %d: see murderctl cluster verify", d.Index)
+		return fmt.Errorf("the copies of the map are not equal at index %d: see murderctl cluster verify", d.Index)
 	}
 	return nil
 }

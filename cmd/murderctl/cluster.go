@@ -67,7 +67,7 @@ func silent(err error) bool {
 func newVerify(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "verify", Short: "Verify that all nodes have the same map", Args: cobra.NoArgs,
-		Long: "Compares the digests of all replicas at one log index. Exits with 0 only if every node responded and\n" +
+		Long: "Compares the digests of all copies of the map at one log index. Exits with 0 only if every node responded and\n" +
 			"all digests are equal.",
 		Example: "  murderctl cluster verify",
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -81,9 +81,9 @@ func newVerify(c *ctl) *cobra.Command {
 					t.Row(n.Node, n.Digest, n.Error)
 				}
 				if d.Equal {
-					t.Foot = fmt.Sprintf("all replicas are equal at index %d", d.Index)
+					t.Foot = fmt.Sprintf("all copies of the map are equal at index %d", d.Index)
 				} else {
-					t.Foot = fmt.Sprintf("cannot confirm that all replicas are equal at index %d: to repair a replica that differs, empty its node's data directory and join again", d.Index)
+					t.Foot = fmt.Sprintf("cannot confirm that all copies of the map are equal at index %d: to repair a copy that differs, empty its node's data directory and join again", d.Index)
 				}
 				if err := c.show(cmd, d, t); err != nil {
 					return err

@@ -74,7 +74,7 @@ func newRecover() *cobra.Command {
 		case plan.Furthest != here.NodeID && !*force:
 			fmt.Fprintf(out, "Nothing was changed. Continue on %s: it has entries that %s lacks.\n", plan.Furthest, here.NodeID)
 			if *yes {
-				return fmt.Errorf("node %s does not have the newest replica: run this on %s, or use --force if that node is lost too", here.NodeID, plan.Furthest)
+				return fmt.Errorf("node %s does not have the newest copy of the map: run this on %s, or use --force if that node is lost too", here.NodeID, plan.Furthest)
 			}
 			return nil
 		case !*yes && len(others) == 0:
@@ -129,7 +129,7 @@ func printRecovery(out io.Writer, r cluster.RecoveryPlan) {
 			mark = "the furthest"
 		}
 		if s.Diverged {
-			mark = strings.TrimPrefix(mark+", its replica has diverged", ", ")
+			mark = strings.TrimPrefix(mark+", its copy of the map has diverged", ", ")
 		}
 		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%s\n", s.NodeID, s.Epoch, s.Term, s.LastIndex, s.SnapshotIndex, mark)
 	}

@@ -289,7 +289,7 @@ func TestMembersByTool(t *testing.T) {
 	at := desk{t, c, "f1"}
 	at.retry("cluster", "join", token.Token)
 	c.AwaitEqual(t) // verify gives f1 only three seconds to catch up
-	if out := bytes.ToUpper([]byte(d.run("cluster", "verify"))); !bytes.Contains(out, []byte("ALL REPLICAS ARE EQUAL")) {
+	if out := bytes.ToUpper([]byte(d.run("cluster", "verify"))); !bytes.Contains(out, []byte("ALL COPIES OF THE MAP ARE EQUAL")) {
 		t.Errorf("%s", out)
 	}
 }

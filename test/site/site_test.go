@@ -92,7 +92,7 @@ func TestSite(t *testing.T) {
 		}))
 		s.roundTrip("hung")
 	})
-	s.step("all replicas are equal, and doctor finds nothing", func() {
+	s.step("all copies of the map are equal, and doctor finds nothing", func() {
 		s.awaitCtl("cluster", "verify")
 		s.awaitCtl("doctor")
 	})

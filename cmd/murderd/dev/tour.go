@@ -43,7 +43,7 @@ func (r *runner) tour(ctx context.Context) error {
 		{"Read mail during the leader election", t.read},
 		{fmt.Sprintf("Create a mailbox for %s during the failover", users[2].Name), t.createDuringFailover},
 		{"Restart the killed coordinator", t.restart},
-		{"Compare all replicas of the map", t.equal},
+		{"Compare all copies of the map", t.equal},
 	}
 	r.print("The tour:\n")
 	for i, s := range steps {
@@ -336,10 +336,10 @@ func (g *guide) equal(ctx context.Context) (string, error) {
 	for {
 		report, err := client.Digest(ctx)
 		if err == nil && report.Equal && len(report.Nodes) == want {
-			return fmt.Sprintf("%d replicas, each with digest %s at index %d", want, report.Nodes[0].Digest, report.Index), nil
+			return fmt.Sprintf("%d copies, each with digest %s at index %d", want, report.Nodes[0].Digest, report.Index), nil
 		}
 		if err == nil {
-			err = fmt.Errorf("the replicas differ, or a node does not respond: %+v", report.Nodes)
+			err = fmt.Errorf("the copies of the map differ, or a node does not respond: %+v", report.Nodes)
 		}
 		select {
 		case <-ctx.Done():
