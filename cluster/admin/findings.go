@@ -32,6 +32,9 @@ type Finding struct {
 	Mailboxes int       `json:"mailboxes,omitempty"` // that are affected, if known
 	Users     int       `json:"users,omitempty"`     // likewise
 	Impact    string    `json:"impact,omitempty"`    // what it means for users, in a sentence
+
+	// CausedBy is the server whose failure has led to this finding. Output for people omits the finding if it lists that outage.
+	CausedBy string `json:"caused_by,omitempty"`
 }
 
 // Finder is what the handler needs of a node to find what needs a human.
