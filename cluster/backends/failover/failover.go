@@ -1,7 +1,7 @@
 // Package failover replaces a dead Cyrus backend with its replica, on an operator's command or automatically (auto.go).
 //
 // The site runs Cyrus's own replication. The leader measures how far each replica is behind (lag.go). A failover
-// (switch.go) fences the backend, makes sure that it is off, repeats on the replica the renames and deletions that it
+// (job.go) fences the backend, makes sure that it is off, repeats on the replica the renames and deletions that it
 // has missed (history.go, align.go), and points the map there (takeover.go, journal.go). A return (return.go) lets
 // the old backend start without serving anything, and recovers the mail that was never replicated. Both are jobs, so they
 // survive the loss of a coordinator. fsm/failover.go has the rules that hold on every node.

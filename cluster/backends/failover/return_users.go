@@ -1,0 +1,343 @@
+package failover
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/imapclient"
+	"murder/internal/mbox"
+)
+
+// workers is how many users are recovered at a time. Most of the time goes to waiting for the backends' disks.
+const workers = 4
+
+// worker recovers one user after another.
+type worker struct {
+	*recovery
+	pairs map[mbox.Server]*cyrussync.Pair
+}
+
+// users recovers the roots that follow the checkpoint. Results are counted in order, so that the checkpoint skips no user.
+func (r *recovery) users(ctx context.Context, roots map[string]mbox.Name) error {
+	todo := slices.DeleteFunc(slices.Sorted(maps.Keys(roots)), func(key string) bool { return key <= r.After })
+	r.Users = r.Checked + len(todo)
+	if err := r.save(stepRecovering); err != nil {
+		return err
+	}
+	results := make([]chan error, len(todo))
+	for i := range results {
+		results[i] = make(chan error, 1)
+	}
+	var next atomic.Int64
+	var wg sync.WaitGroup
+	stop := func() { next.Store(int64(len(todo))) }
+	defer wg.Wait()
+	defer stop()
+	for range workers {
+		wg.Go(func() {
+			w := &worker{recovery: r, pairs: map[mbox.Server]*cyrussync.Pair{}}
+			defer w.disconnect()
+			for i := int(next.Add(1)) - 1; i < len(todo); i = int(next.Add(1)) - 1 {
+				err := w.user(ctx, roots[todo[i]])
+				if results[i] <- err; isRefusal(err) {
+					w.disconnect()
+				} else if err != nil {
+					stop()
+				}
+			}
+		})
+	}
+	saved := time.Now()
+	for i, key := range todo {
+		if err := <-results[i]; isRefusal(err) {
+			r.leave(roots[key], err)
+		} else if err != nil {
+			return fmt.Errorf("recovering %s: %w", roots[key], err)
+		}
+		if r.Checked, r.After = r.Checked+1, key; r.messages.Load()+r.mailboxes.Load() > 0 || time.Since(saved) > time.Second {
+			if err := r.save(stepRecovering); err != nil {
+				return err
+			}
+			saved = time.Now()
+		}
+	}
+	return nil
+}
+
+// leave records that a user's data stays on the old backend.
+func (r *recovery) leave(root mbox.Name, why error) {
+	r.host.Log.Warn("data stays on the returned backend", "backend", r.Backend, "mailbox", root, "err", why)
+	if errors.Is(why, errLost) {
+		r.Lost++
+	}
+	r.Left, r.FirstLeft = r.Left+1, cmp.Or(r.FirstLeft, fitCheckpoint(fmt.Sprintf("%.100s: %.600s", root, why)))
+}
+
+// fitCheckpoint shortens a text until its JSON leaves room for the other fields of a checkpoint.
+func fitCheckpoint(text string) string {
+	for ; ; text = text[:len(text)*9/10] {
+		text = strings.ToValidUTF8(text, "")
+		if encoded, err := json.Marshal(text); err != nil || len(encoded) <= fsm.MaxJobText*3/4 {
+			return text
+		}
+	}
+}
+
+// roots returns the users and shared mailboxes of the old backend by their sortKey.
+func (r *recovery) roots(listed listing) map[string]mbox.Name {
+	v, roots := r.host.State(), map[string]mbox.Name{}
+	r.listed, r.missing = map[mbox.Name][]mbox.Name{}, map[mbox.Name][]mbox.Entry{}
+	for _, name := range listed.internalNames(v) {
+		if cyrussync.IsProbe(name) {
+			r.probes = append(r.probes, name)
+			continue
+		}
+		root := fsm.MoveRoot(name)
+		r.listed[root], roots[sortKey(root)] = append(r.listed[root], name), root
+		if all := r.listed[root]; name == root {
+			all[0], all[len(all)-1] = name, all[0]
+		}
+	}
+	for _, e := range recordsAt(v, r.Backend) {
+		root := fsm.MoveRoot(e.Name)
+		r.missing[root], roots[sortKey(root)] = append(r.missing[root], e), root
+	}
+	return roots
+}
+
+// refusal is why one user cannot be recovered. Unlike a lost connection, it does not stop the others.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+const (
+	errUnmapped  refusal = "it was deleted or renamed; see docs/replicas.md"
+	errReused    refusal = "the name now belongs to another mailbox; see docs/replicas.md"
+	errMoving    refusal = "it is being moved; repeat the command afterwards"
+	errReceiving refusal = "it still receives mail there; stop the MTA that delivers it, and repeat the command"
+)
+
+func isRefusal(err error) bool {
+	if errors.Is(err, cyrussync.ErrReplicating) || errors.Is(err, cyrussync.ErrSameServer) {
+		return false
+	}
+	_, ours := errors.AsType[refusal](err)
+	_, theirs := errors.AsType[*imapclient.StatusError](err)
+	return ours || theirs || slices.ContainsFunc([]error{cyrusadmin.ErrNoMailbox, cyrusadmin.ErrChecksum, cyrussync.ErrRefused,
+		cyrussync.ErrForeignCopy, cyrussync.ErrNotAtSource, cyrussync.ErrCopyChanged, cyrussync.ErrKept}, func(known error) bool { return errors.Is(err, known) })
+}
+
+// home returns the backend that has a user now or, if the replica lacked the user, the one that shall.
+func (r *recovery) home(root mbox.Name) (mbox.Server, error) {
+	v := r.host.State()
+	e, exists := v.Get(root)
+	home := e.Location.Server()
+	if home == r.Backend {
+		home = lastSuccessor(v, r.Backend)
+	}
+	switch m, open := v.MoveOf(root); {
+	case !exists:
+		return "", errUnmapped
+	case open && m.Started || e.State != mbox.Active && e.Location.Server() != r.Backend:
+		return "", errMoving
+	case v.Standby(home):
+		return "", refusal(string(home) + " is out of service")
+	}
+	return home, nil
+}
+
+// successors returns a backend and those that have replaced it, in the order of their failovers.
+func successors(v *fsm.View, server mbox.Server) (chain []mbox.Server) {
+	for ; server != "" && !slices.Contains(chain, server); server = recordOf(v, server).Successor {
+		if chain = append(chain, server); !v.Fenced(server) {
+			break
+		}
+	}
+	return chain
+}
+
+func lastSuccessor(v *fsm.View, server mbox.Server) mbox.Server {
+	chain := successors(v, server)
+	return chain[len(chain)-1]
+}
+
+func (w *worker) user(ctx context.Context, root mbox.Name) error {
+	inbox, exists := w.host.State().Get(root)
+	if err := w.lost[root]; err != nil && (len(w.missing[root]) == 0 || inbox.Missing && inbox.Location.Server() != w.Backend) {
+		return err // otherwise after the copy of what is missing here
+	}
+	if dropped, err := w.dropFormerName(ctx, root); err != nil {
+		return err
+	} else if dropped || !exists {
+		return w.unmapped(ctx, root)
+	}
+	home, err := w.home(root)
+	if err != nil {
+		return err
+	}
+	if err := w.unnoted[root]; blocksReturn(err) {
+		return err
+	}
+	p, err := w.pair(ctx, home)
+	if err != nil {
+		return err
+	}
+	folders, err := p.Source.States(ctx, w.listed[root])
+	if err != nil {
+		return err
+	}
+	copies, err := p.Target.States(ctx, w.listed[root])
+	if err != nil {
+		return err
+	}
+	switch hasRoot := len(folders) > 0 && folders[0].Name == root; {
+	case hasRoot && len(copies) > 0 && copies[0].Name == root && folders[0].Identity() != copies[0].Identity():
+		// Its remaining records are the other mailbox's folders. They would keep the present owner from using those names.
+		return cmp.Or[error](w.write(ctx, mbox.Remove, w.ofOtherOwner(root, home)), errReused)
+	case !hasRoot && len(folders) > 0 && len(w.missing[root]) > 0: // nothing shows whose folders these are
+		return refusal("run reconstruct there: Cyrus cannot open the inbox")
+	}
+	incomplete := w.copyMissing(ctx, p, root, home, folders, copies)
+	if _, partly := errors.AsType[refusal](incomplete); incomplete != nil && !partly {
+		return incomplete
+	}
+	if err := w.lost[root]; err != nil {
+		return err
+	}
+	if len(w.missing[root]) > 0 { // what was just copied needs no rescue
+		if copies, err = p.Target.States(ctx, w.listed[root]); err != nil {
+			return err
+		}
+	}
+	incomplete = cmp.Or(w.checkReadable(root, folders), incomplete)
+	replicated, err := p.Replicated(ctx, w.failover, folders, copies)
+	if err == nil && !replicated {
+		err = w.rescue(ctx, p, root)
+	}
+	if err := cmp.Or(err, incomplete); err != nil || !w.Discard && !w.Rejoin {
+		return err
+	}
+	if w.Rejoin && home == recordOf(w.host.State(), w.Backend).Successor {
+		return w.mirror(ctx, p, root, folders)
+	}
+	return w.discard(ctx, p, root, home, folders)
+}
+
+// ofOtherOwner returns the records on the old backend below an inbox that is in use elsewhere.
+func (r *recovery) ofOtherOwner(root mbox.Name, home mbox.Server) []mbox.Entry {
+	if inbox, _ := r.host.State().Get(root); inbox.Location.Server() != home {
+		return nil
+	}
+	return r.missing[root]
+}
+
+func (r *recovery) rescue(ctx context.Context, p *cyrussync.Pair, root mbox.Name) error {
+	return r.count(p.Rescue(ctx, r.failover, root, false))
+}
+
+// rescueRenamed recovers the late mail of a user who has been renamed on the successor. It fails with errUnmapped for any other.
+func (w *worker) rescueRenamed(ctx context.Context, inbox cyrusadmin.Folder) error {
+	v := w.host.State()
+	successor := recordOf(v, w.Backend).Successor
+	if v.Standby(successor) {
+		return errUnmapped
+	}
+	p, err := w.pair(ctx, successor)
+	if err != nil {
+		return err
+	}
+	renamed, err := p.Renamed(ctx, w.failover, inbox)
+	if err != nil || renamed == "" {
+		return cmp.Or[error](err, errUnmapped)
+	}
+	if home, err := w.home(renamed); err != nil || home != successor {
+		return cmp.Or[error](err, errUnmapped)
+	}
+	return w.count(p.RescueRenamed(ctx, w.failover, inbox.Name, renamed))
+}
+
+// count adds up what a rescue has appended, and returns a refusal for what it has left.
+func (r *recovery) count(rescued cyrussync.Rescued, err error) error {
+	switch r.messages.Add(int64(rescued.Messages)); {
+	case err != nil:
+		return err
+	case rescued.Foreign > 0:
+		return refusal(fmt.Sprintf("%d messages may be an earlier owner's, see %s", rescued.Foreign, rescued.ForeignFolder))
+	case rescued.Skipped > 0:
+		return refusal(fmt.Sprintf("%d events, contacts, scripts or corrupt messages cannot be merged", rescued.Skipped))
+	}
+	return nil
+}
+
+// unmapped handles a root that the map lacks. It needs no recovery if it was deleted before the failover, or had no late mail.
+func (w *worker) unmapped(ctx context.Context, root mbox.Name) error {
+	c, err := w.admin.Dial(ctx, w.Backend)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	folders, err := c.States(ctx, w.listed[root])
+	if err != nil {
+		return err
+	}
+	live := slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return !c.Namespace().IsDeleted(f.Name) })
+	if live {
+		ok, err := w.superseded(ctx, folders)
+		if !ok && err == nil {
+			if err = errUnmapped; folders[0].Name == root {
+				err = w.rescueRenamed(ctx, folders[0])
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	// A replica keeps deleted folders as its backend does.
+	if err := w.checkReadable(root, folders); err != nil || !w.Discard && (!w.Rejoin || !live) || len(folders) == 0 {
+		return err
+	}
+	if live {
+		p, err := w.pair(ctx, recordOf(w.host.State(), w.Backend).Successor)
+		if err == nil {
+			err = p.AwaitRenamed(ctx, folders)
+		}
+		if err != nil {
+			return asRefusal(err)
+		}
+	}
+	if err := w.checkSetAside(ctx, root, folders); err != nil {
+		return err
+	}
+	return w.remove(ctx, c, nil, root, folders)
+}
+
+func (w *worker) pair(ctx context.Context, home mbox.Server) (*cyrussync.Pair, error) {
+	if p := w.pairs[home]; p != nil {
+		return p, nil
+	}
+	p, err := cyrussync.Open(ctx, w.admin, w.Backend, home)
+	if err != nil {
+		return nil, err
+	}
+	p.Site, w.pairs[home] = w.site, p
+	return p, nil
+}
+
+func (w *worker) disconnect() {
+	for _, p := range w.pairs {
+		p.Close()
+	}
+	clear(w.pairs)
+}
