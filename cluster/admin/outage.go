@@ -38,6 +38,8 @@ type ServiceHealth struct {
 	Reached       int           // by this many frontends
 	Failing       []string      // the other frontends that have tried
 	Failure       BackendStatus // the oldest
+	Slow          []string      // those among Reached that it keeps waiting
+	delay         BackendStatus // of one of them
 	loss          string
 }
 
@@ -50,6 +52,7 @@ func (s ServiceHealth) Tried() int { return s.Reached + len(s.Failing) }
 // BackendHealth is the verdict on a backend. Every command, page and event takes it from Backend.Health.
 type BackendHealth struct {
 	State    string
+	Verdict  string // "" if it is fenced, or no frontend has tried it
 	Since    time.Time
 	Services []ServiceHealth // IMAP and LMTP first
 	// Worst is the failing service that users miss most, or IMAP if all work.
@@ -89,6 +92,7 @@ func (b Backend) Health() BackendHealth {
 		worst = max(0, slices.IndexFunc(h.Services, func(s ServiceHealth) bool { return len(s.Failing) > 0 }))
 	}
 	h.Worst = h.Services[worst]
+	h.Verdict = h.verdict()
 	switch {
 	case b.Fenced:
 		h.State = BackendFenced
@@ -110,10 +114,14 @@ func (b Backend) Health() BackendHealth {
 func (b Backend) serviceHealth(service string) ServiceHealth {
 	h := ServiceHealth{Service: service}
 	for _, s := range b.Services {
+		s.Verdict = cmp.Or(s.Verdict, verdictOfState[s.State])
 		switch {
 		case b.Fenced || s.Service != service || s.State == BackendAbsent || s.State == BackendFenced:
-		case s.State == BackendUp:
+		case s.Verdict == VerdictUp:
 			h.Reached++
+		case s.Verdict == VerdictSlow:
+			h.Reached++
+			h.Slow, h.delay = append(h.Slow, s.Node), s
 		default:
 			if h.Failing = append(h.Failing, s.Node); len(h.Failing) == 1 || s.Since.Before(h.Failure.Since) {
 				h.Failure = s
@@ -136,7 +144,7 @@ func (b Backend) explain(h *BackendHealth) {
 	case failure.State == BackendRefused:
 		h.What = "refuses the frontends' login for " + worst.Name
 	case failure.State != BackendDown:
-		h.What = "is " + failure.State
+		h.What = "is " + failure.Verdict
 	case imap.Out() && lmtp.Reached == 0:
 		h.What = "is down"
 	default:
@@ -195,7 +203,7 @@ func (b Backend) explain(h *BackendHealth) {
 func (b Backend) Finding() (f Finding, ok bool) {
 	h := b.Health()
 	if !h.Failing() {
-		return f, false
+		return b.slowFinding(h)
 	}
 	return Finding{Level: LevelProblem, Kind: "backend", Subject: b.Server, Urgency: h.Urgency, Since: h.Since,
 		Detail: h.What + ": " + h.Cause, Impact: h.Impact, Users: b.Users, Mailboxes: b.Mailboxes,

@@ -45,8 +45,9 @@ type KickAnswer struct {
 // Backend is a server of the map, and how it is reached.
 type Backend struct {
 	Server    string          `json:"server"`
-	State     string          `json:"state,omitempty"` // up, degraded, down, refused, unusable, misconfigured, fenced, unknown
-	Users     int             `json:"users"`           // whose inbox is there
+	State     string          `json:"state,omitempty"`   // up, degraded, down, refused, unusable, misconfigured, fenced, unknown
+	Verdict   string          `json:"verdict,omitempty"` // of the service whose trouble users notice most
+	Users     int             `json:"users"`             // whose inbox is there
 	Mailboxes int             `json:"mailboxes"`
 	Reserved  int             `json:"reserved"`
 	Services  []BackendStatus `json:"services,omitempty"` // those used by frontends since they started
@@ -64,9 +65,10 @@ type Backend struct {
 type BackendStatus struct {
 	Node        string    `json:"node"`
 	Server      string    `json:"server"`
-	Service     string    `json:"service"`        // imap, lmtp, pop3, sieve
-	State       string    `json:"state"`          // up, down, refused, unusable, misconfigured, absent (it does not seem to have this service)
-	Since       time.Time `json:"since,omitzero"` // when the frontend first saw this state
+	Service     string    `json:"service"`           // imap, lmtp, pop3, sieve
+	State       string    `json:"state"`             // up, down, refused, unusable, misconfigured, absent (it does not seem to have this service)
+	Verdict     string    `json:"verdict,omitempty"` // up, slow, failing, down, misconfigured; none if absent or fenced
+	Since       time.Time `json:"since,omitzero"`    // when the frontend first saw this state
 	Connections int       `json:"connections"`
 	Failures    int       `json:"failures,omitempty"` // to connect, in a row
 	RetryAt     time.Time `json:"retry_at,omitzero"`

@@ -25,7 +25,7 @@ type AdminSettings struct {
 // SetAdmin replaces the administrator's login. Call it while the node is being opened, and on each reload.
 func (r *Registry) SetAdmin(s AdminSettings) {
 	r.admin.Store(&s)
-	r.inspections.repeat("")
+	r.Health.Reloaded()
 }
 
 // Reach says which fenced backends an Admin connects to.

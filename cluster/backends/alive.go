@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"murder/cluster/backends/health"
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
 	"murder/cluster/service"
@@ -93,13 +94,13 @@ func (r *Registry) askToKnock(ctx context.Context, n fsm.Node, req knockRequest,
 // askForContact stands in for callKnock on release 0.4.0. Its probes take seconds to notice a power-off, so only a lasting contact counts.
 func (r *Registry) askForContact(ctx context.Context, n fsm.Node, server mbox.Server) backend.Sign {
 	for end := time.Now().Add(slowGreeting); time.Now().Before(end); {
-		var contacts []Contact
-		err := r.host.Call(ctx, n.ID, n.Address, callContact, server, &contacts)
+		var contacts []health.Contact
+		err := r.host.Call(ctx, n.ID, n.Address, health.CallContact, server, &contacts)
 		if err != nil || len(contacts) == 0 || !contacts[0].Reached {
 			return backend.NoSign
 		}
 		select {
-		case <-time.After(watchEvery):
+		case <-time.After(quickGreeting):
 		case <-ctx.Done():
 			return backend.NoSign
 		}

@@ -1,6 +1,6 @@
 // Package backends is the one source of the list of backends. It merges what this node's configuration says with what
-// the replicated state knows, feeds the frontend's backend.Set from the result, and reports each backend's health. It
-// also has the rules by which operators change the replicated registry.
+// the replicated state knows, feeds the frontend's backend.Set from the result, and lists the backends with their health.
+// It also has the rules by which operators change the replicated registry.
 package backends
 
 import (
@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"murder/cluster/backends/health"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
@@ -37,14 +38,15 @@ const (
 
 // Registry is one node's list of backends. It is safe for concurrent use.
 type Registry struct {
+	// Health is what this node knows about how the backends work.
+	Health *health.Monitor
+
 	host      *service.Host
 	migrating func(*fsm.View) bool
 	local     atomic.Pointer[Settings]
 	admin     atomic.Pointer[AdminSettings]
 
-	watcher     watcher
-	census      census
-	inspections inspections
+	census census
 
 	mu          sync.Mutex
 	authorized  []mbox.Server
@@ -59,27 +61,38 @@ type Registry struct {
 func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bool) *Registry {
 	r := &Registry{host: h, authorized: authorized, migrating: migrating, probeErrors: map[mbox.Server]string{}}
 	r.local.Store(&Settings{})
-	r.watcher.roster.Store(newRoster(h.ID, nil))
-	r.watcher.backends, r.watcher.own = make(map[mbox.Server]*watched), backend.New(backend.Config{})
-	r.inspections.of = make(map[endpoint]*inspection)
 	r.admin.Store(&AdminSettings{})
 	h.Register(service.Service{
 		Name: "backends",
 		Calls: []service.Call{
-			service.Handle(callHealth, service.Relayed, r.answerHealth),
-			service.Handle(callRecheck, service.Relayed, r.recheck),
-			service.Handle(callContact, service.Coordinators, r.ownContact),
 			service.Handle(callKnock, service.Coordinators, r.knock),
 			service.Handle(callDescribe, service.Relayed, r.describe),
 			service.Handle(callProbe, service.Coordinators, r.probe),
 			service.Handle(callCertificate, service.Coordinators, r.fetchForCoordinator),
 		},
-		Run:      r.watch,
-		Lead:     r.admitPending,
-		Findings: r.findings,
+		Lead: r.admitPending,
 	})
+	r.Health = health.New(h, r.healthConfig())
 	h.Register(service.Service{Name: "fence", Run: r.disconnectFenced, Lead: r.recordPairs})
 	return r
+}
+
+func (r *Registry) healthConfig() health.Config {
+	admin := r.Admin(ReachInService)
+	return health.Config{
+		Set:           r.openSet,
+		Services:      func() []backend.Service { return r.local.Load().Services },
+		ProbesOff:     func() bool { return r.local.Load().NoProbes },
+		InUse:         func() []mbox.Server { return r.Names(InUse) },
+		Listed:        func() []mbox.Server { return r.Names(InUse | Registered) },
+		AdminSettings: admin.Settings,
+		Administered: func() []mbox.Server {
+			if admin.Authname() == "" {
+				return nil
+			}
+			return admin.Named()
+		},
+	}
 }
 
 // Names returns the backends that are known from any of the given sources, sorted.
@@ -144,7 +157,7 @@ func (r *Registry) Reload(load func() (Settings, error)) error {
 	}
 	r.local.Store(&local)
 	set.Update(local.Default, local.Servers)
-	r.inspections.repeat("")
+	r.Health.Reloaded()
 	return nil
 }
 

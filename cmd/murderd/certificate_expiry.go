@@ -41,7 +41,7 @@ func (d *daemon) siteCertificates() []tlsconf.Entry {
 		return e.Err == nil && strings.HasPrefix(e.Use, "migration") && !d.needsOldMaster()
 	})
 	if d.serving.Load() { // before that, d.node may not be set
-		backends := d.node.Backends().Certificates()
+		backends := d.node.Backends().Health.Certificates()
 		for _, server := range slices.Sorted(maps.Keys(backends)) {
 			list = append(list, tlsconf.Entry{Use: useBackend, Name: string(server), Expiry: backends[server], Peer: true})
 		}

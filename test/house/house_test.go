@@ -140,7 +140,7 @@ func TestBackendFeaturesAreLeaves(t *testing.T) {
 			continue
 		}
 		for _, imp := range p.Imports {
-			if under(imp, features) {
+			if under(imp, features) && imp != features+"health" { // which is part of every node
 				t.Errorf("%s imports %s: only cmd/murderd adds a feature to a node", p.ImportPath, imp)
 			}
 		}

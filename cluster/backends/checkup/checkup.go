@@ -370,6 +370,6 @@ func (s *Service) test(ctx context.Context, _ identity.Member, req testRequest) 
 
 // testCertificate also updates the registry's list, from which doctor reports the result.
 func (s *Service) testCertificate(ctx context.Context, server mbox.Server) []backendcheck.Result {
-	s.cfg.Backends.InspectCertificates(ctx, server)
-	return backendcheck.Certificate(server, s.cfg.Backends.Certificates()[server])
+	s.cfg.Backends.Health.InspectCertificates(ctx, server)
+	return backendcheck.Certificate(server, s.cfg.Backends.Health.Certificates()[server])
 }

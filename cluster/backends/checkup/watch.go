@@ -108,7 +108,7 @@ func (s *Service) startDue(f *Frontend) {
 			s.schedules[server] = new(schedule)
 		}
 		plan := s.schedules[server]
-		lookout, spread := s.cfg.Backends.Lookout(server)
+		lookout, spread := s.cfg.Backends.Health.Lookout(server)
 		if now := loginOf(f.Backends.Settings(server)); now != plan.login {
 			plan.login, plan.again = now, time.Now()
 		}
@@ -153,7 +153,7 @@ func (p *schedule) due(w watched, states []backend.State, lookout bool, spread t
 
 // again has a backend tested soon, because its lookout has found a change.
 func (s *Service) again(_ context.Context, _ identity.Member, server mbox.Server) (service.None, error) {
-	lookout, spread := s.cfg.Backends.Lookout(server)
+	lookout, spread := s.cfg.Backends.Health.Lookout(server)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if plan := s.schedules[server]; plan != nil && !lookout && plan.again.IsZero() {
@@ -191,7 +191,7 @@ func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, aske
 	if ctx.Err() != nil {
 		return target, report
 	}
-	if lookout, _ := s.cfg.Backends.Lookout(server); s.record(f, server, report, asked) && lookout {
+	if lookout, _ := s.cfg.Backends.Health.Lookout(server); s.record(f, server, report, asked) && lookout {
 		s.host.Go(func(ctx context.Context) { _, _ = s.host.AskAll(ctx, callAgain, server) }) // who misses it tests later
 	}
 	return target, report

@@ -177,7 +177,7 @@ func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) 
 		return nil
 	}
 	var err error
-	if o.contacts, _, err = a.cfg.Backends.Contacts(ctx, backend); err != nil {
+	if o.contacts, _, err = a.cfg.Backends.Health.Contacts(ctx, backend); err != nil {
 		return err
 	}
 	for _, c := range o.contacts {
@@ -233,7 +233,7 @@ func (a *autopilot) checkOthers(ctx context.Context, v *fsm.View, backend, repli
 			continue
 		}
 		group.Go(func() error {
-			contacts, silent, err := a.cfg.Backends.Contacts(ctx, other)
+			contacts, silent, err := a.cfg.Backends.Health.Contacts(ctx, other)
 			switch {
 			case err != nil:
 			case wasDown(contacts, 0):

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"murder/cluster/backends"
+	"murder/cluster/backends/health"
 	"murder/cluster/backends/marker"
 	"murder/cluster/identity"
 )
@@ -25,7 +25,7 @@ type outage struct {
 	now                     time.Time
 	wait                    time.Duration
 	coordinators, frontends int // in the cluster
-	contacts                []backends.Contact
+	contacts                []health.Contact
 	point                   marker.Point
 	lastFailover            time.Time
 }
@@ -71,7 +71,7 @@ func (o outage) obstacle() error {
 }
 
 // wasDown reports whether most of the nodes that have tried a backend do not reach it, or have done so for less than within.
-func wasDown(contacts []backends.Contact, within time.Duration) bool {
+func wasDown(contacts []health.Contact, within time.Duration) bool {
 	down := 0
 	for _, c := range contacts {
 		if !c.Reached || c.For < within {

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends"
+	"murder/cluster/backends/health"
 	"murder/cluster/backends/marker"
 	"murder/cluster/identity"
 )
@@ -35,7 +35,7 @@ func TestWhenFailoverIsAutomatic(t *testing.T) {
 		o := outage{now: now, wait: 5 * time.Minute, coordinators: 3, frontends: 2, point: marker.Point{Time: died.Add(-2 * time.Second), Seen: died, Relayed: true}}
 		for _, node := range []string{"c1", "c2", "c3", "f1", "f2"} {
 			role := map[byte]identity.Role{'c': identity.Coordinator, 'f': identity.Frontend}[node[0]]
-			o.contacts = append(o.contacts, backends.Contact{Node: node, Role: role, For: 5 * time.Minute})
+			o.contacts = append(o.contacts, health.Contact{Node: node, Role: role, For: 5 * time.Minute})
 		}
 		change(&o)
 		if err := o.obstacle(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends"
+	"murder/cluster/backends/health"
 	"murder/cluster/backends/marker"
 	"murder/cluster/lead"
 	"murder/internal/mbox"
@@ -251,11 +251,11 @@ func (w *watcher) watchUnmeasured(ctx context.Context) {
 		w.mu.Lock()
 		unmeasured := w.lag.BackendError != "" && !w.point.Seen.IsZero()
 		w.mu.Unlock()
-		var contacts []backends.Contact
+		var contacts []health.Contact
 		if unmeasured && !w.paused() {
-			contacts, _, _ = w.cfg.Backends.Contacts(ctx, w.backend) // the next round tries again
+			contacts, _, _ = w.cfg.Backends.Health.Contacts(ctx, w.backend) // the next round tries again
 		}
-		i := slices.IndexFunc(contacts, func(c backends.Contact) bool { return c.Reached })
+		i := slices.IndexFunc(contacts, func(c health.Contact) bool { return c.Reached })
 		w.mu.Lock()
 		now := w.host.Now()
 		unobserved := now.Sub(w.point.Seen)

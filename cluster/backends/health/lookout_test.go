@@ -1,4 +1,4 @@
-package backends
+package health
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/mbox"
@@ -38,16 +39,15 @@ func TestProbeRateDoesNotGrowWithFrontends(t *testing.T) {
 
 // A record can come and go between two rounds of the watcher.
 func TestOutageEndsWithLastRecord(t *testing.T) {
-	r := newRegistry(t, fsm.Version5)
-	set := r.Open(Settings{}, backend.Config{})
+	set, listed := backend.New(backend.Config{}), []mbox.Server{"be1"}
+	m := New(&service.Host{ID: "f1", Now: time.Now, State: fsm.New().View},
+		Config{Set: func() *backend.Set { return set }, Listed: func() []mbox.Server { return listed }})
 	set.LoginFailed("be1", backend.IMAP, errors.New("refused"))
-	if list := r.health(); len(list) != 1 {
+	if list := m.ownView(); len(list) != 1 {
 		t.Fatalf("with a record: %+v", list)
 	}
-	if err := r.host.Propose(t.Context(), fsm.MailboxWrite{Write: mbox.Write{Kind: mbox.Delete, Name: "user.a"}}); err != nil {
-		t.Fatal(err)
-	}
-	if list := r.health(); len(list) != 0 {
+	listed = nil
+	if list := m.ownView(); len(list) != 0 {
 		t.Errorf("without a record: %+v", list)
 	}
 }

@@ -1,4 +1,4 @@
-package backends
+package health
 
 import (
 	"context"
@@ -24,30 +24,30 @@ type diskReading struct {
 
 // readDisks updates the disk space of the backends whose lookout this frontend is, or of all if it is the only one queried.
 // It waits briefly. After a failure the previous reading stays, with its time.
-func (r *Registry) readDisks(ctx context.Context, alone bool) {
-	set := r.openSet()
+func (m *Monitor) readDisks(ctx context.Context, alone bool) {
+	set := m.cfg.Set()
 	if set == nil {
 		return
 	}
 	var readings sync.WaitGroup
-	for _, server := range r.unfenced(InUse) {
-		if lookout, _ := r.Lookout(server); !lookout && !alone || !set.Usable(server, backend.IMAP) {
+	for _, server := range m.unfenced(m.cfg.InUse()) {
+		if lookout, _ := m.Lookout(server); !lookout && !alone || !set.Usable(server, backend.IMAP) {
 			continue
 		}
-		r.watcher.mu.Lock()
-		if w := r.watcher.of(server); time.Since(w.disk.tried) >= diskEvery {
+		m.watcher.mu.Lock()
+		if w := m.watcher.of(server); time.Since(w.disk.tried) >= diskEvery {
 			w.disk.tried = time.Now()
 			readings.Add(1)
-			r.host.Go(func(ctx context.Context) {
+			m.host.Go(func(ctx context.Context) {
 				defer readings.Done()
 				if disk, ok := readDisk(ctx, set, server); ok {
-					r.watcher.mu.Lock()
-					defer r.watcher.mu.Unlock()
+					m.watcher.mu.Lock()
+					defer m.watcher.mu.Unlock()
 					w.disk.Disk = disk
 				}
 			})
 		}
-		r.watcher.mu.Unlock()
+		m.watcher.mu.Unlock()
 	}
 	ctx, cancel := context.WithTimeout(ctx, pingWait)
 	defer cancel()

@@ -1,4 +1,4 @@
-package backends
+package health
 
 import (
 	"context"
@@ -12,7 +12,8 @@ import (
 	"murder/internal/mbox"
 )
 
-const callContact = "backend-contact"
+// CallContact takes a server's name, and returns a node's Contact, if it has tried that server.
+const CallContact = "backend-contact"
 
 // Contact says whether one node reaches a backend. A backend that refuses the login or is misconfigured is reached.
 type Contact struct {
@@ -28,23 +29,23 @@ type Contact struct {
 // Contacts returns, on a coordinator, the contact of every node that has tried a backend, and why other nodes did not
 // respond. Frontends probe all backends that are not fenced. Coordinators with move.authname probe replicas and their
 // backends.
-func (r *Registry) Contacts(ctx context.Context, server mbox.Server) (contacts []Contact, missing map[string]string, err error) {
-	return service.Gather[Contact](ctx, r.host, callContact, server)
+func (m *Monitor) Contacts(ctx context.Context, server mbox.Server) (contacts []Contact, missing map[string]string, err error) {
+	return service.Gather[Contact](ctx, m.host, CallContact, server)
 }
 
-func (r *Registry) ownContact(ctx context.Context, _ identity.Member, server mbox.Server) ([]Contact, error) {
-	r.ping(ctx, server)
-	set, servers, _ := r.targets()
+func (m *Monitor) ownContact(ctx context.Context, _ identity.Member, server mbox.Server) ([]Contact, error) {
+	m.ping(ctx, server)
+	set, servers, _ := m.targets()
 	if !slices.Contains(servers, server) {
 		return nil, nil
 	}
-	r.watcher.mu.Lock()
-	defer r.watcher.mu.Unlock()
-	c, tried := r.watcher.of(server).contact(set.State(server))
+	m.watcher.mu.Lock()
+	defer m.watcher.mu.Unlock()
+	c, tried := m.watcher.of(server).contact(set.State(server))
 	if !tried {
 		return nil, nil
 	}
-	c.Node, c.Role = r.host.ID, r.host.Role
+	c.Node, c.Role = m.host.ID, m.host.Role
 	return []Contact{c}, nil
 }
 
@@ -75,32 +76,31 @@ func (w *watched) contact(states []backend.State) (c Contact, tried bool) {
 }
 
 // watchPairs has a coordinator that is no frontend probe the backends that can fail over, and their replicas.
-func (r *Registry) watchPairs() {
-	admin := r.Admin(ReachInService)
-	if r.openSet() != nil || admin.Authname() == "" {
+func (m *Monitor) watchPairs() {
+	if m.cfg.Set() != nil || len(m.cfg.Administered()) == 0 {
 		return
 	}
 	var paired []mbox.Server
 	settings := make(map[mbox.Server]backend.Settings)
-	for b := range r.host.State().RegisteredBackends {
+	for b := range m.host.State().RegisteredBackends {
 		if b.ReplicaOf == "" {
 			continue
 		}
 		for _, server := range []mbox.Server{b.Name, b.ReplicaOf} {
-			if s, err := admin.Settings(server); err == nil && !s.Fenced && !slices.Contains(paired, server) {
+			if s, err := m.cfg.AdminSettings(server); err == nil && !s.Fenced && !slices.Contains(paired, server) {
 				s.Password = "" // a probe does not log in
 				paired, settings[server] = append(paired, server), s
 			}
 		}
 	}
-	r.watcher.mu.Lock()
-	defer r.watcher.mu.Unlock()
-	r.watcher.own.Update(backend.Settings{Fenced: true}, settings)
-	for _, server := range r.watcher.paired {
+	m.watcher.mu.Lock()
+	defer m.watcher.mu.Unlock()
+	m.watcher.own.Update(backend.Settings{Fenced: true}, settings)
+	for _, server := range m.watcher.paired {
 		if !slices.Contains(paired, server) {
-			r.watcher.own.Forget(server, 0)
-			delete(r.watcher.backends, server)
+			m.watcher.own.Forget(server, 0)
+			delete(m.watcher.backends, server)
 		}
 	}
-	r.watcher.paired = paired
+	m.watcher.paired = paired
 }

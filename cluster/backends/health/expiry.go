@@ -1,4 +1,4 @@
-package backends
+package health
 
 import (
 	"context"
@@ -45,11 +45,11 @@ type inspection struct {
 }
 
 // Certificates returns the first expiry among the services of each backend that this node connects to. It does not block.
-func (r *Registry) Certificates() map[mbox.Server]tlsconf.Expiry {
-	r.inspections.mu.Lock()
-	defer r.inspections.mu.Unlock()
+func (m *Monitor) Certificates() map[mbox.Server]tlsconf.Expiry {
+	m.inspections.mu.Lock()
+	defer m.inspections.mu.Unlock()
 	first := make(map[mbox.Server]tlsconf.Expiry)
-	for at, i := range r.inspections.of {
+	for at, i := range m.inspections.of {
 		if e, seen := first[at.server]; !i.expiry.IsZero() && (!seen || i.expiry.At.Before(e.At)) {
 			first[at.server] = i.expiry
 		}
@@ -58,8 +58,8 @@ func (r *Registry) Certificates() map[mbox.Server]tlsconf.Expiry {
 }
 
 // InspectCertificates updates Certificates for one backend, or for all if server is "".
-func (r *Registry) InspectCertificates(ctx context.Context, server mbox.Server) {
-	for _, done := range r.startInspections(func(at endpoint, _ *inspection) bool { return server == "" || at.server == server }) {
+func (m *Monitor) InspectCertificates(ctx context.Context, server mbox.Server) {
+	for _, done := range m.startInspections(func(at endpoint, _ *inspection) bool { return server == "" || at.server == server }) {
 		select {
 		case <-done:
 		case <-ctx.Done():
@@ -67,25 +67,23 @@ func (r *Registry) InspectCertificates(ctx context.Context, server mbox.Server) 
 	}
 }
 
-func (r *Registry) inspectDue() {
-	v := r.host.State()
-	r.startInspections(func(at endpoint, i *inspection) bool {
+func (m *Monitor) inspectDue() {
+	v := m.host.State()
+	m.startInspections(func(at endpoint, i *inspection) bool {
 		b, _ := v.Backend(at.server)
 		return i.running == 0 && (time.Now().After(i.due) || i.revision != b.Index)
 	})
 }
 
 // endpoints returns what this node connects to: true as a frontend, false only as the administrator.
-func (r *Registry) endpoints() map[endpoint]bool {
-	all, listed := make(map[endpoint]bool), r.unfenced(InUse|Registered)
-	if admin := r.Admin(ReachInService); admin.Authname() != "" {
-		for _, server := range admin.Named() {
-			if slices.Contains(listed, server) {
-				all[endpoint{server, backend.IMAP}] = false
-			}
+func (m *Monitor) endpoints() map[endpoint]bool {
+	all, listed := make(map[endpoint]bool), m.unfenced(m.cfg.Listed())
+	for _, server := range m.cfg.Administered() {
+		if slices.Contains(listed, server) {
+			all[endpoint{server, backend.IMAP}] = false
 		}
 	}
-	if set := r.openSet(); set != nil {
+	if set := m.cfg.Set(); set != nil {
 		for _, server := range listed {
 			for _, s := range set.State(server) {
 				if !s.Absent {
@@ -98,8 +96,8 @@ func (r *Registry) endpoints() map[endpoint]bool {
 }
 
 // startInspections forgets the backends that are gone, and returns a channel for each inspection that is closed when it ends.
-func (r *Registry) startInspections(wanted func(endpoint, *inspection) bool) (running []chan struct{}) {
-	all, s := r.endpoints(), &r.inspections
+func (m *Monitor) startInspections(wanted func(endpoint, *inspection) bool) (running []chan struct{}) {
+	all, s := m.endpoints(), &m.inspections
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.of, func(at endpoint, _ *inspection) bool { _, used := all[at]; return !used })
@@ -111,14 +109,14 @@ func (r *Registry) startInspections(wanted func(endpoint, *inspection) bool) (ru
 		if i.running > 1 || !wanted(at, i) { // one that is under way may have begun before a renewal
 			continue
 		}
-		b, _ := r.host.State().Backend(at.server)
+		b, _ := m.host.State().Backend(at.server)
 		done := make(chan struct{})
 		i.running, i.revision, i.due, running = i.running+1, b.Index, time.Now().Add(inspectEvery-rand.N(inspectEvery/4)), append(running, done)
-		r.host.Go(func(ctx context.Context) {
+		m.host.Go(func(ctx context.Context) {
 			defer close(done)
 			select {
-			case <-time.After(r.watcher.roster.Load().spread()): // all frontends may be doing this now
-				r.inspect(ctx, at, frontend, i)
+			case <-time.After(m.watcher.roster.Load().spread()): // all frontends may be doing this now
+				m.inspect(ctx, at, frontend, i)
 			case <-ctx.Done():
 			}
 		})
@@ -126,22 +124,25 @@ func (r *Registry) startInspections(wanted func(endpoint, *inspection) bool) (ru
 	return running
 }
 
-func (r *Registry) inspect(ctx context.Context, at endpoint, frontend bool, i *inspection) {
+func (m *Monitor) inspect(ctx context.Context, at endpoint, frontend bool, i *inspection) {
 	var expiry tlsconf.Expiry
 	var err error
-	began, settings := time.Now(), r.lookup(at.server)
-	if !frontend {
-		settings, err = r.Admin(ReachInService).Settings(at.server)
+	var settings backend.Settings
+	began := time.Now()
+	if frontend {
+		settings = m.cfg.Set().Settings(at.server)
+	} else {
+		settings, err = m.cfg.AdminSettings(at.server)
 	}
 	if err == nil {
 		expiry, err = settings.Expiry(ctx, at.server, at.service)
 	}
-	r.inspections.mu.Lock()
-	defer r.inspections.mu.Unlock()
+	m.inspections.mu.Lock()
+	defer m.inspections.mu.Unlock()
 	if i.running--; err == nil && began.After(i.began) {
 		i.expiry, i.began = expiry, began
 	}
-	soon := time.Now().Add(max(inspectSoon, time.Duration(r.watcher.roster.Load().frontends)*time.Second))
+	soon := time.Now().Add(max(inspectSoon, time.Duration(m.watcher.roster.Load().frontends)*time.Second))
 	if (err != nil || i.expiry.Soon()) && soon.Before(i.due) {
 		i.due = soon
 	}

@@ -1,4 +1,4 @@
-package backends
+package health
 
 import (
 	"cmp"
@@ -63,28 +63,28 @@ func (w *watcher) of(server mbox.Server) *watched {
 }
 
 // watch probes the backends without waiting for traffic, and records the changes.
-func (r *Registry) watch(ctx context.Context) {
+func (m *Monitor) watch(ctx context.Context) {
 	for n, tick := 0, time.Tick(watchEvery); ; n++ {
 		if n%int(probeEvery/watchEvery) == 0 {
-			r.watcher.roster.Store(r.currentRoster())
-			r.watchPairs()
+			m.watcher.roster.Store(m.currentRoster())
+			m.watchPairs()
 		}
-		roster, routine := r.watcher.roster.Load(), !r.local.Load().NoProbes
-		r.startProbes(false, func(server mbox.Server, state backend.State, age time.Duration) bool {
+		roster, routine := m.watcher.roster.Load(), !m.cfg.ProbesOff()
+		m.startProbes(false, func(server mbox.Server, state backend.State, age time.Duration) bool {
 			every := roster.interval(server, state)
 			if every > probeEvery {
-				every = time.Duration(float64(every) * r.watcher.backends[server].probes[state.Service].pace)
+				every = time.Duration(float64(every) * m.watcher.backends[server].probes[state.Service].pace)
 			}
 			return (routine || state.Down()) && age >= every-watchEvery/2
 		})
-		r.forgetUnlisted()
-		r.inspectDue()
-		r.health()
-		r.watcher.mu.Lock()
-		changed := r.watcher.changed
-		r.watcher.changed = nil
-		r.watcher.mu.Unlock()
-		r.announce(changed)
+		m.forgetUnlisted()
+		m.inspectDue()
+		m.ownView()
+		m.watcher.mu.Lock()
+		changed := m.watcher.changed
+		m.watcher.changed = nil
+		m.watcher.mu.Unlock()
+		m.announce(changed)
 		select {
 		case <-tick:
 		case <-ctx.Done():
@@ -94,23 +94,23 @@ func (r *Registry) watch(ctx context.Context) {
 }
 
 // targets returns what this node probes.
-func (r *Registry) targets() (set *backend.Set, servers []mbox.Server, served []backend.Service) {
-	if set := r.openSet(); set != nil {
-		return set, r.unfenced(InUse), r.local.Load().Services
+func (m *Monitor) targets() (set *backend.Set, servers []mbox.Server, served []backend.Service) {
+	if set := m.cfg.Set(); set != nil {
+		return set, m.unfenced(m.cfg.InUse()), m.cfg.Services()
 	}
-	r.watcher.mu.Lock()
-	defer r.watcher.mu.Unlock()
-	return r.watcher.own, r.watcher.paired, []backend.Service{backend.IMAP}
+	m.watcher.mu.Lock()
+	defer m.watcher.mu.Unlock()
+	return m.watcher.own, m.watcher.paired, []backend.Service{backend.IMAP}
 }
 
 // startProbes probes the services that are due, and returns a channel for each of them that is closed when its probe has
-// ended. due runs with r.watcher.mu held. together means that all frontends do this now.
-func (r *Registry) startProbes(together bool, due func(server mbox.Server, state backend.State, age time.Duration) bool) (running []chan struct{}) {
-	set, servers, served := r.targets()
-	r.watcher.mu.Lock()
-	defer r.watcher.mu.Unlock()
+// ended. due runs with m.watcher.mu held. together means that all frontends do this now.
+func (m *Monitor) startProbes(together bool, due func(server mbox.Server, state backend.State, age time.Duration) bool) (running []chan struct{}) {
+	set, servers, served := m.targets()
+	m.watcher.mu.Lock()
+	defer m.watcher.mu.Unlock()
 	for _, server := range servers {
-		w, known := r.watcher.of(server), set.State(server)
+		w, known := m.watcher.of(server), set.State(server)
 		for _, state := range withServices(known, served) {
 			p := w.probes[state.Service]
 			if p == nil {
@@ -127,10 +127,10 @@ func (r *Registry) startProbes(together bool, due func(server mbox.Server, state
 			if p.running == nil {
 				var delay time.Duration
 				if together {
-					delay = r.watcher.roster.Load().spread()
+					delay = m.watcher.roster.Load().spread()
 				}
 				p.last, p.running = time.Now(), make(chan struct{})
-				r.host.Go(func(ctx context.Context) { r.runProbe(ctx, set, server, state.Service, p, delay) })
+				m.host.Go(func(ctx context.Context) { m.runProbe(ctx, set, server, state.Service, p, delay) })
 			}
 			running = append(running, p.running)
 		}
@@ -148,29 +148,29 @@ func withServices(states []backend.State, served []backend.Service) []backend.St
 	return states
 }
 
-func (r *Registry) runProbe(ctx context.Context, set *backend.Set, server mbox.Server, svc backend.Service, p *probing, delay time.Duration) {
+func (m *Monitor) runProbe(ctx context.Context, set *backend.Set, server mbox.Server, svc backend.Service, p *probing, delay time.Duration) {
 	select {
 	case <-time.After(delay):
 		set.Probe(ctx, server, svc)
 	case <-ctx.Done():
 	}
-	frontend := r.openSet() == set
-	r.watcher.mu.Lock()
-	defer r.watcher.mu.Unlock()
+	frontend := m.cfg.Set() == set
+	m.watcher.mu.Lock()
+	defer m.watcher.mu.Unlock()
 	close(p.running)
 	p.running = nil
-	if w := r.watcher.backends[server]; w != nil {
+	if w := m.watcher.backends[server]; w != nil {
 		w.contact(set.State(server))
 		if frontend {
-			r.observe(set, server)
+			m.observe(set, server)
 		}
 	}
 }
 
 // ping probes the services that have not been probed lately, of one backend or of all, and waits briefly for the results.
-func (r *Registry) ping(ctx context.Context, only mbox.Server) {
-	fresh := min(max(time.Duration(r.watcher.roster.Load().frontends)*pingStep, pingMin), pingMax)
-	running := r.startProbes(true, func(server mbox.Server, state backend.State, age time.Duration) bool {
+func (m *Monitor) ping(ctx context.Context, only mbox.Server) {
+	fresh := min(max(time.Duration(m.watcher.roster.Load().frontends)*pingStep, pingMin), pingMax)
+	running := m.startProbes(true, func(server mbox.Server, state backend.State, age time.Duration) bool {
 		return server == cmp.Or(only, server) && age >= fresh && (!state.Absent || age >= pingMax)
 	})
 	ctx, cancel := context.WithTimeout(ctx, pingWait)
@@ -185,17 +185,17 @@ func (r *Registry) ping(ctx context.Context, only mbox.Server) {
 
 // forgetUnlisted drops what is known about servers that have no record, no registration and no configuration, so that
 // they leave the metrics.
-func (r *Registry) forgetUnlisted() {
-	set := r.openSet()
+func (m *Monitor) forgetUnlisted() {
+	set := m.cfg.Set()
 	if set == nil {
 		return
 	}
-	listed := r.Names(InUse | Registered)
-	r.watcher.mu.Lock()
-	defer r.watcher.mu.Unlock()
-	for _, server := range slices.AppendSeq(set.Used(), maps.Keys(r.watcher.backends)) {
+	listed := m.cfg.Listed()
+	m.watcher.mu.Lock()
+	defer m.watcher.mu.Unlock()
+	for _, server := range slices.AppendSeq(set.Used(), maps.Keys(m.watcher.backends)) {
 		if _, is := slices.BinarySearch(listed, server); !is && set.Forget(server, unlistedIdle) {
-			delete(r.watcher.backends, server)
+			delete(m.watcher.backends, server)
 		}
 	}
 }

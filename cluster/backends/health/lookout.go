@@ -1,4 +1,4 @@
-package backends
+package health
 
 import (
 	"context"
@@ -34,6 +34,8 @@ const (
 	spreadMax  = 3 * time.Second
 )
 
+var services = []backend.Service{backend.IMAP, backend.LMTP, backend.POP3, backend.Sieve, backend.NNTP, backend.HTTP}
+
 // roster has the frontends that can be lookouts. It does not change.
 type roster struct {
 	self      string
@@ -67,14 +69,14 @@ func newRoster(self string, nodes []fsm.Node) *roster {
 }
 
 // currentRoster leaves out the nodes that are drained or gone, and those of releases that have no lookouts.
-func (r *Registry) currentRoster() *roster {
+func (m *Monitor) currentRoster() *roster {
 	var nodes []fsm.Node
-	for n := range r.host.State().Nodes {
-		if n.MaxCluster >= fsm.Version5 && n.State != fsm.NodeDraining && !r.host.Gone(n.ID) {
+	for n := range m.host.State().Nodes {
+		if n.MaxCluster >= fsm.Version5 && n.State != fsm.NodeDraining && !m.host.Gone(n.ID) {
 			nodes = append(nodes, n)
 		}
 	}
-	return newRoster(r.host.ID, nodes)
+	return newRoster(m.host.ID, nodes)
 }
 
 func (r *roster) lookout(server mbox.Server, svc backend.Service) bool {
@@ -113,26 +115,26 @@ func (r *roster) spread() time.Duration {
 
 // Lookout reports whether this frontend is the one that watches a backend's IMAP service for all. Otherwise it should
 // delay by spread what all frontends do together.
-func (r *Registry) Lookout(server mbox.Server) (is bool, spread time.Duration) {
-	roster := r.watcher.roster.Load()
+func (m *Monitor) Lookout(server mbox.Server) (is bool, spread time.Duration) {
+	roster := m.watcher.roster.Load()
 	return roster.lookout(server, backend.IMAP), roster.spread()
 }
 
 // announce has all nodes probe backends whose state has changed. Those that miss it find out at their own pace.
-func (r *Registry) announce(changed []mbox.Server) {
-	if len(changed) == 0 || r.watcher.roster.Load().frontends < 2 {
+func (m *Monitor) announce(changed []mbox.Server) {
+	if len(changed) == 0 || m.watcher.roster.Load().frontends < 2 {
 		return
 	}
-	r.host.Go(func(ctx context.Context) {
+	m.host.Go(func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(ctx, 3*service.CallTimeout)
 		defer cancel()
-		_, _ = r.host.AskAll(ctx, callRecheck, changed) // it fails only if the request cannot be encoded
+		_, _ = m.host.AskAll(ctx, callRecheck, changed) // it fails only if the request cannot be encoded
 	})
 }
 
 // recheck probes the backends of an announcement. A name that this node does not use is ignored.
-func (r *Registry) recheck(_ context.Context, _ identity.Member, changed []mbox.Server) (service.None, error) {
-	r.startProbes(true, func(server mbox.Server, _ backend.State, age time.Duration) bool {
+func (m *Monitor) recheck(_ context.Context, _ identity.Member, changed []mbox.Server) (service.None, error) {
+	m.startProbes(true, func(server mbox.Server, _ backend.State, age time.Duration) bool {
 		return age >= watchEvery && slices.Contains(changed, server)
 	})
 	return nil, nil

@@ -1,0 +1,101 @@
+// Package health gives each service of each backend one verdict: up, slow, failing, down or misconfigured. It learns from
+// this node's real traffic, which internal/backend records, and probes the services that are silent.
+package health
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"murder/cluster/admin"
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/internal/backend"
+	"murder/internal/mbox"
+)
+
+// CallStatus takes a Query, and returns a frontend's admin.BackendStatus for each service.
+const CallStatus = "process-backends"
+
+// Query is the request of CallStatus. Older nodes ignore the fields that they do not know.
+type Query struct {
+	Ping    bool `json:"ping,omitempty"`
+	NoDisks bool `json:"no_disks,omitempty"`
+	Alone   bool `json:"alone,omitempty"` // no other node is queried
+}
+
+// Config is what the Monitor needs of the registry. The functions follow reloads.
+type Config struct {
+	// Set returns the frontend's connections, or nil unless this node is serving as a frontend.
+	Set func() *backend.Set
+	// Services are those that the frontend serves.
+	Services func() []backend.Service
+	// ProbesOff reports whether only services that have failed are probed.
+	ProbesOff func() bool
+	// InUse are the backends that a frontend may have to connect to. Listed adds the other registered ones. Both are sorted,
+	// and include fenced backends.
+	InUse, Listed func() []mbox.Server
+	// AdminSettings returns how this node reaches a backend as its administrator, or an error if it cannot.
+	AdminSettings func(mbox.Server) (backend.Settings, error)
+	// Administered are the backends for which this node has an administrator's login.
+	Administered func() []mbox.Server
+}
+
+// Monitor is one node's knowledge of the backends' health. It is safe for concurrent use.
+type Monitor struct {
+	host *service.Host
+	cfg  Config
+
+	watcher     watcher
+	inspections inspections
+}
+
+// New registers the health service.
+func New(h *service.Host, cfg Config) *Monitor {
+	m := &Monitor{host: h, cfg: cfg}
+	m.watcher.roster.Store(newRoster(h.ID, nil))
+	m.watcher.backends = make(map[mbox.Server]*watched)
+	m.watcher.own = backend.New(backend.Config{})
+	m.inspections.of = make(map[endpoint]*inspection)
+
+	h.Register(service.Service{
+		Name: "health",
+		Calls: []service.Call{
+			service.Handle(CallStatus, service.Relayed, m.status),
+			service.Handle(callRecheck, service.Relayed, m.recheck),
+			service.Handle(CallContact, service.Coordinators, m.ownContact),
+		},
+		Run:      m.watch,
+		Findings: m.findings,
+		Metrics:  collector{m},
+	})
+	return m
+}
+
+// Reloaded has the certificates inspected again, because this node may now trust others.
+func (m *Monitor) Reloaded() { m.inspections.repeat("") }
+
+func (m *Monitor) unfenced(servers []mbox.Server) []mbox.Server {
+	return slices.DeleteFunc(servers, m.host.State().Fenced)
+}
+
+func (m *Monitor) status(ctx context.Context, _ identity.Member, q Query) ([]admin.BackendStatus, error) {
+	var extras sync.WaitGroup
+	if q.Ping && !q.NoDisks { // doctor and the console query too often for these
+		extras.Go(func() { m.readDisks(ctx, q.Alone) })
+		extras.Go(func() {
+			limited, cancel := context.WithTimeout(ctx, inspectWait)
+			defer cancel()
+			m.InspectCertificates(limited, "")
+		})
+	}
+	if q.Ping && m.cfg.Set() != nil {
+		m.ping(ctx, "")
+	}
+	extras.Wait()
+	var list []admin.BackendStatus
+	for _, b := range m.ownView() {
+		list = append(list, b.Services...)
+	}
+	return list, nil
+}

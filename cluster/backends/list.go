@@ -1,0 +1,97 @@
+package backends
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends/health"
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/internal/mbox"
+)
+
+// outagesWait keeps doctor and the console quick while a node does not respond.
+const outagesWait = 1500 * time.Millisecond
+
+// List returns every backend that is in use or registered, with each frontend's view of it.
+func (r *Registry) List(ctx context.Context) (admin.BackendList, error) {
+	return r.list(ctx, health.Query{})
+}
+
+// Ping is List after the frontends have probed each backend, and one of them has read its disk space.
+func (r *Registry) Ping(ctx context.Context) (admin.BackendList, error) {
+	return r.list(ctx, health.Query{Ping: true, Alone: r.host.Role == identity.Frontend && admin.OwnOnly(ctx)})
+}
+
+// Outages returns one finding for each backend that some frontend cannot use.
+func (r *Registry) Outages(ctx context.Context) (outages []admin.Finding) {
+	ctx, cancel := context.WithTimeout(ctx, outagesWait)
+	defer cancel()
+	list, _ := r.survey(ctx, health.Query{Ping: true, NoDisks: true}) // the nodes' own findings remain
+	for _, b := range list.Backends {
+		if f, ok := b.Finding(); ok {
+			if list.Only != "" { // it may be this node that is cut off
+				f.Detail += " (as seen from " + list.Only + " alone)"
+			}
+			outages = append(outages, f)
+		}
+	}
+	return outages
+}
+
+func (r *Registry) list(ctx context.Context, q health.Query) (admin.BackendList, error) {
+	views := make(map[mbox.Server][]description)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		described, _, _ := r.describeAll(ctx, "") // a node of an older version has no description
+		for _, d := range described {
+			views[d.Server] = append(views[d.Server], d)
+		}
+	})
+	list, err := r.survey(ctx, q)
+	wg.Wait()
+	if err != nil {
+		return list, err
+	}
+	for name := range views {
+		if at, found := slices.BinarySearchFunc(list.Backends, name, compareName); !found {
+			list.Backends = slices.Insert(list.Backends, at, admin.Backend{Server: string(name)})
+		}
+	}
+	v := r.host.State()
+	for i := range list.Backends {
+		b := &list.Backends[i]
+		summarize(b, v, views[mbox.Server(b.Server)])
+		h := b.Health()
+		b.State, b.Verdict = h.State, h.Verdict
+	}
+	return list, nil
+}
+
+func compareName(b admin.Backend, name mbox.Server) int { return cmp.Compare(b.Server, string(name)) }
+
+// survey returns the backends with what the frontends know of their health, sorted.
+func (r *Registry) survey(ctx context.Context, q health.Query) (admin.BackendList, error) {
+	states, err := service.Survey[admin.BackendStatus](ctx, r.host, health.CallStatus, q)
+	if err != nil {
+		return admin.BackendList{}, err
+	}
+	list := admin.BackendList{Backends: []admin.Backend{}, Missing: states.Missing, Only: states.Only}
+	v, names, services := r.host.State(), r.Names(InUse|Registered), make(map[mbox.Server][]admin.BackendStatus)
+	for _, s := range states.Items {
+		name := mbox.Server(s.Server)
+		names, services[name] = append(names, name), append(services[name], s)
+	}
+	slices.Sort(names)
+	users := r.census.of(v)
+	for _, name := range slices.Compact(names) {
+		c := v.Server(name)
+		list.Backends = append(list.Backends, admin.Backend{Server: string(name), Users: users[name], Mailboxes: c.Active, Reserved: c.Reserved,
+			Fenced: v.Fenced(name), Services: services[name]})
+	}
+	return list, nil
+}
