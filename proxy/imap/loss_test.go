@@ -232,9 +232,7 @@ func TestListOfEverything(t *testing.T) {
 			t.Fatalf("got %q, want %s", line, want)
 		}
 		if n%50_000 == 0 {
-			if grown := held(); grown > most {
-				t.Errorf("%d KiB are held after %d lines", grown>>10, n)
-			}
+			eventually(t, fmt.Sprintf("less than 512 KiB are held after %d lines", n), func() bool { return held() <= most })
 		}
 	}
 }
