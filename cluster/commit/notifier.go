@@ -173,7 +173,8 @@ func (t *Notifier) notifyAll() {
 func (t *Notifier) consider(h *peer) {
 	if t.leads != 0 && t.leads == t.term && !h.busy && h.lacks() {
 		h.busy = true
-		t.Spawn(func() { t.notify(h, t.term) })
+		term := t.term // the new goroutine starts without the lock
+		t.Spawn(func() { t.notify(h, term) })
 	}
 }
 
