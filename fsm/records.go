@@ -128,6 +128,14 @@ type Event struct {
 	Session  string
 }
 
+// A history that has dropped its oldest event still has at least this many, in all or for one name. Refused claims and
+// missing marks are dropped out of turn, so they do not count. The total leaves a margin, because earlier cluster
+// versions gave them no fixed share.
+const (
+	TruncatedEvents     = maxEvents - 2*(maxRefused+maxMarks)
+	TruncatedNameEvents = maxEventsPerName - maxRefusedPerName - maxMarksPerName
+)
+
 // Bounds of the tables. The machine drops the oldest rows beyond them, or refuses what would exceed
 // them where dropping could do harm.
 const (

@@ -10,13 +10,6 @@ import (
 	"murder/internal/mbox"
 )
 
-// The map's history keeps 32 lines for a name, and twice busyHistory in all. Up to 12 of a name's lines are refused claims and
-// missing marks, which are dropped out of turn. So a name that has lost its oldest line still has linesPerName.
-const (
-	linesPerName = 20
-	busyHistory  = 1 << 14
-)
-
 // life is one mailbox, whatever names it has had. MUPDATE carries no unique IDs, so this is what the map knows of them.
 type life struct {
 	name mbox.Name // "" once it is deleted
@@ -54,7 +47,7 @@ func readHistory(events iter.Seq[fsm.Event], since uint64) history {
 			first, h.begins = e.Index, e.At
 		}
 		reaches[e.Name] = reaches[e.Name] || e.Index <= since
-		if lines[e.Name]++; lines[e.Name] >= linesPerName && !reaches[e.Name] {
+		if lines[e.Name]++; lines[e.Name] >= fsm.TruncatedNameEvents && !reaches[e.Name] {
 			h.cut[e.Name] = true
 		}
 		if e.Index > since && (e.Kind == fsm.EventReserved || movesRoot(e)) {
@@ -103,7 +96,7 @@ func readHistory(events iter.Seq[fsm.Event], since uint64) history {
 			deletedBy[e.Session] = l
 		}
 	}
-	h.lost = total >= busyHistory && first > since
+	h.lost = total >= fsm.TruncatedEvents && first > since
 	return h
 }
 

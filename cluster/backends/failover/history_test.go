@@ -79,7 +79,7 @@ func TestHistoryNeverMistakesAMailbox(t *testing.T) {
 
 func TestHistoryKnowsItsGaps(t *testing.T) {
 	var events []fsm.Event
-	for i := range uint64(linesPerName) {
+	for i := range uint64(fsm.TruncatedNameEvents) {
 		events = append(events, fsm.Event{Index: 10 + i, Kind: fsm.EventUpdated, Name: "busy", Location: "be1!p"})
 	}
 	busy, quiet := mbox.Entry{Name: "busy", Index: 41}, mbox.Entry{Name: "quiet", Index: 41}
@@ -89,13 +89,13 @@ func TestHistoryKnowsItsGaps(t *testing.T) {
 	if readHistory(slices.Values(events), 10).incomplete(busy) {
 		t.Error("a history that reaches back far enough is in doubt")
 	}
-	if h := readHistory(slices.Values(slices.Repeat(events, busyHistory/linesPerName+1)), 5); !h.incomplete(quiet) || h.incomplete(mbox.Entry{Name: "old", Index: 5}) {
+	if h := readHistory(slices.Values(slices.Repeat(events, fsm.TruncatedEvents/fsm.TruncatedNameEvents+1)), 5); !h.incomplete(quiet) || h.incomplete(mbox.Entry{Name: "old", Index: 5}) {
 		t.Error("with a full history, exactly the records that have changed since are in doubt")
 	}
 }
 
 func TestFullHistoryNeedsAKnownLag(t *testing.T) {
-	events := slices.Repeat([]fsm.Event{{Index: 10, At: 1000, Kind: fsm.EventUpdated, Name: "busy", Location: "be1!p"}}, busyHistory)
+	events := slices.Repeat([]fsm.Event{{Index: 10, At: 1000, Kind: fsm.EventUpdated, Name: "busy", Location: "be1!p"}}, fsm.TruncatedEvents)
 	full := readHistory(slices.Values(events), 0)
 	if full.covers(nil) || full.covers(&Lag{}) || full.covers(&Lag{Reached: time.Unix(999, 0)}) {
 		t.Error("a replica that may be older than the history is accepted")
