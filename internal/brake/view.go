@@ -15,6 +15,13 @@ type (
 	}
 )
 
+// FullView has all of those methods. The daemon asserts that its map does.
+type FullView interface {
+	counter
+	missingWalker
+	deletedTree
+}
+
 func count(v mbox.View, server mbox.Server) (records, missing int) {
 	if c, ok := v.(counter); ok {
 		return c.Count(server)

@@ -32,11 +32,6 @@ const (
 	evictGrace = 3 * time.Second
 )
 
-// moveView is a map that knows the open moves. *fsm.View is one.
-type moveView interface {
-	MoveState(mbox.Name) (open, held bool)
-}
-
 // Held reports whether a move or a switchover keeps clients away from a mailbox.
 func Held(v mbox.View, name mbox.Name) (held bool) {
 	if m, ok := v.(moveView); ok {
@@ -55,13 +50,13 @@ func InMove(v mbox.View, name mbox.Name) (open bool) {
 
 // OffLimits reports whether a server must get no work for users now, because a switchover has begun since the lookup.
 func OffLimits(v mbox.View, server mbox.Server) bool {
-	s, ok := v.(interface{ OffLimits(mbox.Server) bool })
+	s, ok := v.(switchoverView)
 	return ok && s.OffLimits(server)
 }
 
 // Active returns the server that does the work of one that the configuration names: after a switchover, its former replica.
 func Active(v mbox.View, server mbox.Server) mbox.Server {
-	if p, ok := v.(interface{ Active(mbox.Server) mbox.Server }); ok {
+	if p, ok := v.(pairView); ok {
 		return p.Active(server)
 	}
 	return server
@@ -76,7 +71,7 @@ func (fencedError) Error() string { return "the mailbox's backend is fenced" }
 func (fencedError) Unwrap() error { return mbox.ErrUnavailable }
 
 func fenced(v mbox.View, server mbox.Server) bool {
-	f, ok := v.(interface{ Fenced(mbox.Server) bool })
+	f, ok := v.(fenceView)
 	return ok && f.Fenced(server)
 }
 

@@ -66,7 +66,7 @@ func In(v mbox.View, name mbox.Name) Result {
 // since the map was created or restored, or the inbox was deleted a moment ago. Nothing irreversible may follow from its
 // absence then, such as a bounce or a second inbox.
 func Unconfirmed(v mbox.View, name mbox.Name) bool {
-	u, knows := v.(interface{ Unconfirmed(mbox.Name, int64) bool })
+	u, knows := v.(unconfirmedView)
 	return knows && In(v, name).Status == NotFound && u.Unconfirmed(name, time.Now().Unix())
 }
 

@@ -67,8 +67,8 @@ func (f *follower) run(ctx context.Context) {
 	}
 }
 
-// surveyor is a View that can skip the mailboxes which only their owners can use. LIST waits for rebuild after a start.
-type surveyor interface {
+// SurveyView is a View that can skip the mailboxes which only their owners can use. LIST waits for rebuild after a start.
+type SurveyView interface {
 	Survey(visit func(mbox.Entry)) map[mbox.Location]int
 }
 
@@ -76,7 +76,7 @@ type surveyor interface {
 func (f *follower) rebuild() uint64 {
 	view := f.dir.View()
 	t := newTables(f.ns)
-	if s, ok := view.(surveyor); ok {
+	if s, ok := view.(SurveyView); ok {
 		for location, records := range s.Survey(t.grant) {
 			t.count(location, records)
 		}

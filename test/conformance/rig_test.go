@@ -14,22 +14,9 @@ import (
 
 	"murder/cluster"
 	"murder/cluster/admin"
-	"murder/fsm"
 	"murder/internal/auth"
 	"murder/internal/mbox"
 	"murder/mupdate"
-)
-
-// What protects the copies of backends is optional between the packages, so the compiler must say that
-// it is there.
-var (
-	_ mupdate.Directory    = (*cluster.Node)(nil)
-	_ mupdate.ConflictView = (*fsm.View)(nil)
-	_ mupdate.TransferView = (*fsm.View)(nil)
-	_ mupdate.LeftoverView = (*fsm.View)(nil)
-	_ mupdate.DeletionView = (*fsm.View)(nil)
-	_ mupdate.DeletedView  = (*fsm.View)(nil)
-	_ mupdate.LocatedView  = (*fsm.View)(nil)
 )
 
 const (
