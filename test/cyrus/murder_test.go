@@ -20,6 +20,7 @@ import (
 	"murder/test/kit/loopback"
 	"murder/test/kit/mupdateline"
 	"murder/test/kit/safety"
+	"murder/test/kit/wait"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -347,15 +348,7 @@ func eventually(t testing.TB, try func() error) {
 
 func eventuallyWithin(t testing.TB, limit time.Duration, try func() error) {
 	t.Helper()
-	for end := time.Now().Add(limit); ; time.Sleep(20 * time.Millisecond) {
-		err := try()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatalf("still, after %s: %v", limit, err)
-		}
-	}
+	wait.NoError(t, limit, try)
 }
 
 // inStep runs ctl_mboxlist -mw, which compares a backend's list with the MUPDATE server's and says

@@ -22,6 +22,7 @@ import (
 	"murder/test/kit/imapline"
 	"murder/test/kit/loopback"
 	"murder/test/kit/safety"
+	"murder/test/kit/wait"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -212,13 +213,7 @@ func fetch(t testing.TB, n *cyrus.Node, user, mailbox, item string) []string {
 // eventually repeats what nobody announces until it succeeds.
 func eventually(t testing.TB, try func() error) {
 	t.Helper()
-	var err error
-	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if err = try(); err == nil {
-			return
-		}
-	}
-	t.Fatal(err)
+	wait.NoError(t, 30*time.Second, try)
 }
 
 // run executes a program for at most a minute and returns what it writes.

@@ -14,6 +14,7 @@ import (
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
+	"murder/test/kit/wait"
 )
 
 // world is the system all stories share.
@@ -132,10 +133,5 @@ func message(subject string) string {
 // eventually waits for what another process brings about.
 func eventually(t testing.TB, what string, cond func() bool) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if cond() {
-			return
-		}
-	}
-	t.Fatal("never: " + what)
+	wait.Until(t, 20*time.Second, what, cond)
 }

@@ -19,6 +19,7 @@ import (
 	"murder/test/kit/mailuser"
 	"murder/test/kit/safety"
 	"murder/test/kit/seed"
+	"murder/test/kit/wait"
 )
 
 // moveSite is a cluster with one frontend before three backends. Relays let a test act at an exact moment of a move.
@@ -163,11 +164,7 @@ const movePatience = 3 * time.Minute
 
 func until(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(movePatience); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("still waiting for " + what)
-		}
-	}
+	wait.Until(t, movePatience, what, done)
 }
 
 // plan returns a plan, or that of a user's latest move. It is empty if the frontend does not respond.

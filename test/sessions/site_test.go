@@ -19,6 +19,7 @@ import (
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"
 	"murder/test/kit/loopback"
+	"murder/test/kit/wait"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -170,11 +171,7 @@ func (s *site) awaitSnapshots(t testing.TB, folders ...*folder) {
 
 func until(t testing.TB, what string, done func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("still waiting for " + what)
-		}
-	}
+	wait.Until(t, patience, what, done)
 }
 
 func (s *site) login(t *testing.T, user string) *client {
