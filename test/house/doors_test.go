@@ -50,7 +50,6 @@ var doors = map[string]int{
 	"cluster/logfile":             11,
 	"cluster/membership":          33,
 	"cluster/migration":           23,
-	"cluster/backends/marker":     15,
 	"cluster/backends/relay":      26,
 	"cluster/backends/switchover": 8,
 	"cluster/backends/move":       30,
@@ -72,6 +71,8 @@ var doors = map[string]int{
 	"cluster/userlock":            4,
 	"cluster/backends/undelete":   6,
 	"cluster/userstatus":          9,
+
+	"cluster/backends/replication": 36,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is

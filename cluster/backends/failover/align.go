@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/replication"
 	"murder/cluster/commit"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -54,7 +54,7 @@ func (s *Service) planAlignment(ctx context.Context, v *fsm.View, backend, repli
 	if !v.Standby(replica) {
 		return a, nil
 	}
-	created := a.decide(v, backend, marker.Last(v, backend, replica).Index, names)
+	created := a.decide(v, backend, replication.Last(v, backend, replica).Index, names)
 	if err := s.confirmNew(ctx, replica, created, a.aside); err != nil {
 		return a, err
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/backends/replication"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -137,7 +138,7 @@ func (s *modelSite) fallBehind(losesLog bool) (replica map[mbox.Name]box, since 
 	replica, since = s.replicate(), s.m.Index()
 	if losesLog {
 		s.changes("lost", s.r.IntN(12))
-		if !slices.ContainsFunc(reusedRoots(s.m.View(), "be1", since), func(n mbox.Name) bool { return replica[n].id != 0 && replica[n].id != s.boxes[n].id }) {
+		if !slices.ContainsFunc(replication.ReusedRoots(s.m.View(), "be1", since), func(n mbox.Name) bool { return replica[n].id != 0 && replica[n].id != s.boxes[n].id }) {
 			since = s.m.Index()
 		}
 	} else {

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/replication"
 	"murder/cluster/identity"
 	"murder/cluster/lead"
 	"murder/cluster/outcome"
@@ -94,7 +94,7 @@ func (s *Service) storeAuto(ctx context.Context, backend, replica mbox.Server, v
 
 func (s *Service) isRelayed(ctx context.Context, v *fsm.View, backend, replica mbox.Server) bool {
 	lag := s.lagOf(ctx, backend)
-	return marker.Last(v, backend, replica).Relayed || lag != nil && lag.Route == marker.RouteRelay
+	return replication.Last(v, backend, replica).Relayed || lag != nil && lag.Route == replication.RouteRelay
 }
 
 // autopilot is the leader's task that starts automatic failovers, and the returns that follow them.
@@ -167,13 +167,13 @@ func (a *autopilot) checkFenceExec() []admin.Finding {
 
 // consider starts a backend's failover if that is due, or returns what prevents it.
 func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) error {
-	v, m := a.host.State(), a.monitor.Load()
-	o := outage{now: a.host.Now(), wait: autoWait(v, backend, replica), point: marker.Last(v, backend, replica)}
+	v := a.host.State()
+	o := outage{now: a.host.Now(), wait: autoWait(v, backend, replica), point: replication.Last(v, backend, replica)}
 	it, open := v.OpenJobItem(itemName(backend))
-	if o.wait == 0 || m == nil || v.Fenced(backend) || open && it.State != fsm.ItemFailed {
+	if o.wait == 0 || v.Fenced(backend) || open && it.State != fsm.ItemFailed {
 		return nil
 	}
-	if lag := m.lagOf(backend); lag == nil || o.now.Sub(lag.Measured) < o.wait {
+	if lag := a.monitor.Lag(backend); lag == nil || o.now.Sub(lag.Measured) < o.wait {
 		return nil
 	}
 	var err error

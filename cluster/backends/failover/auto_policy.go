@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"murder/cluster/backends/health"
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/replication"
 	"murder/cluster/identity"
 )
 
@@ -15,7 +15,7 @@ const (
 	// maxAutoLag is how far the replica may have been behind when its backend last responded.
 	maxAutoLag = 15 * time.Second
 	// maxUnobserved is how long before the outage that response may have been. The leader stores it every ten seconds.
-	maxUnobserved = 30 * time.Second
+	maxUnobserved = replication.MaxUnobserved
 	// quietPeriod follows each failover, of any backend. A series of them points to a common cause, which replicas do not cure.
 	quietPeriod = time.Hour
 )
@@ -26,7 +26,7 @@ type outage struct {
 	wait                    time.Duration
 	coordinators, frontends int // in the cluster
 	contacts                []health.Contact
-	point                   marker.Point
+	point                   replication.Point
 	lastFailover            time.Time
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"murder/cluster/backends/health"
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/replication"
 	"murder/cluster/identity"
 )
 
@@ -18,7 +18,7 @@ func TestWhenFailoverIsAutomatic(t *testing.T) {
 		"only 1 of 3 coord":   func(o *outage) { o.contacts[0].For, o.contacts[1].For = time.Minute, time.Minute },
 		"0 of 2 frontends":    func(o *outage) { o.contacts = o.contacts[:3] }, // they may be cut off together with it
 		"not known how far":   func(o *outage) { o.point.Seen = o.point.Seen.Add(-time.Minute) },
-		"not known":           func(o *outage) { o.point = marker.Point{} },
+		"not known":           func(o *outage) { o.point = replication.Point{} },
 		"through the cluster": func(o *outage) { o.point.Relayed = false },
 		"up to 1m2s behind":   func(o *outage) { o.point.Time = o.point.Time.Add(-time.Minute) },
 		"lacks changes":       func(o *outage) { o.point.Diverged = true },
@@ -32,7 +32,7 @@ func TestWhenFailoverIsAutomatic(t *testing.T) {
 	} {
 		now := time.Unix(1e9, 0)
 		died := now.Add(-5 * time.Minute)
-		o := outage{now: now, wait: 5 * time.Minute, coordinators: 3, frontends: 2, point: marker.Point{Time: died.Add(-2 * time.Second), Seen: died, Relayed: true}}
+		o := outage{now: now, wait: 5 * time.Minute, coordinators: 3, frontends: 2, point: replication.Point{Time: died.Add(-2 * time.Second), Seen: died, Relayed: true}}
 		for _, node := range []string{"c1", "c2", "c3", "f1", "f2"} {
 			role := map[byte]identity.Role{'c': identity.Coordinator, 'f': identity.Frontend}[node[0]]
 			o.contacts = append(o.contacts, health.Contact{Node: node, Role: role, For: 5 * time.Minute})

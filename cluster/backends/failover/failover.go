@@ -1,6 +1,6 @@
 // Package failover replaces a dead Cyrus backend with its replica, on an operator's command or automatically (auto.go).
 //
-// The site runs Cyrus's own replication. The leader measures how far each replica is behind (lag.go). A failover
+// The site runs Cyrus's own replication. The leader measures how far each replica is behind (package replication). A failover
 // (job.go) fences the backend, makes sure that it is off, repeats on the replica the renames and deletions that it
 // has missed (history.go, align.go), and points the map there (takeover.go, journal.go). A return (return.go) lets
 // the old backend start without serving anything, and recovers the mail that was never replicated. Both are jobs, so they
@@ -15,11 +15,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"murder/cluster/backends"
 	"murder/cluster/backends/relay"
+	"murder/cluster/backends/replication"
 	"murder/cluster/commit"
 	"murder/cluster/identity"
 	"murder/cluster/jobs"
@@ -56,7 +56,7 @@ type Service struct {
 	host    *service.Host
 	cfg     Config
 	admin   backends.Admin
-	monitor atomic.Pointer[monitor] // nil unless this node leads
+	monitor replication.Monitor
 
 	transferring sync.Mutex // a journal; a late transfer would lower the positions that a return has advanced
 }
@@ -64,13 +64,14 @@ type Service struct {
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachFenced)
-	h.Register(service.Service{Name: "failover", Lead: s.lead, Findings: s.findings, Describe: s.describe, Metrics: collector{s}, Calls: []service.Call{
+	h.Register(service.Service{Name: "failover", Findings: s.findings, Metrics: collector{s}, Calls: []service.Call{
 		service.Handle(callStatus, service.AnyMember, func(context.Context, identity.Member, service.None) ([]Status, error) {
 			return s.statuses(), nil
 		}),
 		service.Handle(callReady, service.Coordinators, s.tryReplica),
 	}})
 	h.Register(service.Service{Name: "failover-journal", Lead: s.transferJournals})
+	s.monitor.Register(h, replication.Config{Backends: cfg.Backends, Relay: cfg.Relay, Ping: callStatus, LeaderLag: s.lagOf})
 	s.registerAuto()
 	const inspect = "murderctl backend replica list # job"
 	cfg.Jobs.Handle(kindFailover, jobs.Kind{Run: s.handler(s.failOver), Inspect: inspect})
@@ -239,4 +240,13 @@ func (s *Service) write(ctx context.Context, kind mbox.Kind, records []mbox.Entr
 		}
 	}
 	return nil
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }

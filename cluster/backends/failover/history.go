@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"murder/cluster/backends/replication"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -50,7 +51,7 @@ func readHistory(events iter.Seq[fsm.Event], since uint64) history {
 		if lines[e.Name]++; lines[e.Name] >= fsm.TruncatedNameEvents && !reaches[e.Name] {
 			h.cut[e.Name] = true
 		}
-		if e.Index > since && (e.Kind == fsm.EventReserved || movesRoot(e)) {
+		if e.Index > since && (e.Kind == fsm.EventReserved || replication.MovesRoot(e)) {
 			h.changed[e.Name] = true
 		}
 		switch e.Kind {
@@ -111,11 +112,6 @@ func (h history) leave(l *life, name mbox.Name, index uint64) {
 	if !slices.Contains(left[name], l) {
 		left[name] = append(left[name], l)
 	}
-}
-
-// movesRoot reports whether an event gives an inbox or a shared mailbox another server.
-func movesRoot(e fsm.Event) bool {
-	return (e.Kind == fsm.EventMoved || e.Kind == fsm.EventTakeover || e.Kind == fsm.EventForced) && fsm.MoveRoot(e.Name) == e.Name
 }
 
 // lives returns the mailboxes that a replica can have under a name. It is empty if the history does not mention the name.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/marker"
 	"murder/cluster/backends/relay"
+	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -78,7 +78,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	alive, fenceExec := <-tested, s.cfg.FenceExec()
 	// If the backend has lost everything, only a failover clears the replica's doubtful copies, which block backend forget.
 	onlyWay := len(aligned.doubted()) > 0 && !slices.ContainsFunc(records.lacking, func(e mbox.Entry) bool { return !e.Missing })
-	h := historySince(v, marker.Last(v, b.Name, replica).Index)
+	h := historySince(v, replication.Last(v, b.Name, replica).Index)
 	switch {
 	case v.Standby(replica) && len(records.present) == 0 && len(records.lacking) > 0 && !onlyWay:
 		r.Blocked = fmt.Sprintf("the replica %s has none of the %d mailboxes, so a failover would help no user. Repair %s, or restore the mailboxes on the replica",
@@ -141,7 +141,7 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 	if r.Lag != nil && !r.Lag.Measured.IsZero() {
 		line("The replica was %s when %s last responded, at %s.", r.Lag, r.Backend, r.Lag.Measured.Format(time.DateTime+" MST"))
 	}
-	if r.Lag == nil || !r.Lag.known() {
+	if r.Lag == nil || !r.Lag.Known() {
 		line("The replica's lag is unknown. Any amount of mail can be missing.")
 	}
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -77,7 +77,7 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 	case req.Rejoin && rejoinObstacle(v, b) != nil:
 		return r, outcome.Refuse("%v", rejoinObstacle(v, b))
 	default:
-		if !marker.Last(v, b.Name, b.Successor).Relayed { // a pair that uses the relay needs those settings after a rejoin
+		if !replication.Last(v, b.Name, b.Successor).Relayed { // a pair that uses the relay needs those settings after a rejoin
 			r.Plan = fmt.Sprintf("If %s replicates directly and not through the cluster, end that first, or it overwrites newer changes on %s: %s.\n",
 				b.Name, b.Successor, cyrussync.StopReplication)
 		}

@@ -11,10 +11,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/replication"
 	"murder/cluster/names"
 	"murder/cluster/service"
 	"murder/fsm"
+	"murder/internal/backendcheck"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
@@ -25,6 +26,9 @@ const (
 	StateFenced   = "fenced"
 	StateReturned = "returned"
 )
+
+// Lag is part of a Status.
+type Lag = replication.Lag
 
 // Status describes a backend that has a replica, or has failed over.
 type Status struct {
@@ -122,9 +126,7 @@ func (s *Service) statuses() []Status {
 	list := []Status{}
 	for _, name := range slices.Compact(names) {
 		status := statusOf(v, name, jobs)
-		if m := s.monitor.Load(); m != nil {
-			status.Lag = m.lagOf(name)
-		}
+		status.Lag = s.monitor.Lag(name)
 		list = append(list, status)
 	}
 	return list
@@ -149,11 +151,14 @@ func (s *Service) lagOf(ctx context.Context, backend mbox.Server) *Lag {
 	return nil
 }
 
-const tolerableLag = 5 * time.Minute
+// CheckReplication tests the pair that a server belongs to, if there is one, for murderctl backend check.
+func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []backendcheck.Result {
+	return s.monitor.Check(ctx, server)
+}
 
 // findings are the leader's, so that each appears once.
 func (s *Service) findings() (list []admin.Finding) {
-	if s.monitor.Load() == nil {
+	if !s.monitor.Leads() {
 		return nil
 	}
 	v := s.host.State()
@@ -194,19 +199,13 @@ func (s *Service) findings() (list []admin.Finding) {
 		case st.State == StateReturned:
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --discard", "it has returned, and has only stale copies")
 		case st.Lag != nil:
-			list = append(list, replicaFindings(st)...)
-			if st.Lag.agentless {
+			list = append(list, replication.Findings(st.Backend, st.Replica, st.Lag)...)
+			if st.Lag.Agentless() {
 				agentless = append(agentless, st.Backend)
 			}
 		}
 	}
-
-	if len(agentless) > 0 && len(coordinatorIDs(v)) > 1 {
-		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "agent",
-			Detail: "the replication of " + admin.Few(agentless) + " uses no agent, so one hung coordinator can stop it",
-			Next:   "run an agent on both servers of each pair, and point sync_host at it: see docs/agents.md"})
-	}
-	return list
+	return append(list, replication.AgentFindings(v, agentless)...)
 }
 
 // expiringCopy returns a deleted copy on the successor of one of the missing mailboxes. align leaves such a copy where cyr_expire
@@ -221,58 +220,6 @@ func (s *Service) expiringCopy(v *fsm.View, st Status) mbox.Name {
 		}
 	}
 	return ""
-}
-
-func replicaFindings(st Status) (list []admin.Finding) {
-	add := func(level, next, detail string) {
-		list = append(list, admin.Finding{Level: level, Kind: "replica", Subject: st.Backend, Detail: detail, Next: next})
-	}
-	lag, backend, replica := st.Lag, admin.ShellWord(st.Backend), admin.ShellWord(st.Replica)
-	unlessAhead := func(next string) string {
-		if lag.Ahead.Count > 0 {
-			return "first resolve the mailboxes in which it is ahead: copying would delete their mail"
-		}
-		return next
-	}
-	switch {
-	case lag.ReplicaError != "":
-		add(admin.LevelProblem, "murderctl backend check "+replica, fmt.Sprintf("its replica %s cannot be read: %s", st.Replica, lag.ReplicaError))
-		list[0].Impact = fmt.Sprintf("%s cannot fail over, and its new mail may have no second copy.", st.Backend)
-	case lag.BackendError != "" && lag.reachedBy != "":
-		add(admin.LevelProblem, "murderctl backend check "+backend,
-			fmt.Sprintf("%s still reaches it, but the leader cannot measure its replication: %s", lag.reachedBy, lag.BackendError))
-	case lag.BackendError != "":
-		add(admin.LevelNotice, "if it cannot be repaired: murderctl backend fail-over "+backend, fmt.Sprintf("it does not respond; its replica %s was %s", st.Replica, lag))
-	case lag.stuck: // the relay reports it, with the repair
-	case lag.Stopped != "":
-		add(admin.LevelProblem, unlessAhead(lag.remedy+"; then murderctl backend check "+backend),
-			fmt.Sprintf("its replication to %s has stopped: %s", st.Replica, lag.Stopped))
-		list[0].Urgency, list[0].Impact = admin.UrgencyNow, fmt.Sprintf("New mail on %s may have no second copy.", st.Backend)
-	case lag.Diverged.Count > 0:
-		add(admin.LevelProblem, unlessAhead("copy them there with sync_client -L -A, and sync_client -L -m NAME for shared mailboxes"),
-			fmt.Sprintf("its replica %s is behind in %s, although the sync log has been processed: %s", st.Replica, admin.Count(lag.Diverged.Count, "mailbox"), lag.Diverged.First))
-	case time.Duration(lag.Seconds)*time.Second >= tolerableLag:
-		add(admin.LevelProblem, unlessAhead("check that sync_client -R -L runs there, and read its log"), fmt.Sprintf("its replica %s is %s", st.Replica, lag))
-	}
-	if lag.Ahead.Count > 0 {
-		add(admin.LevelProblem, "check that its partitions are mounted; if it was restored from a backup, stop it and run murderctl backend fail-over "+backend+
-			"; if they were deleted or renamed on purpose: murderctl mailbox delete-copy NAME --at "+replica,
-			fmt.Sprintf("its replica %s is ahead, with mail in %s that the backend lacks: %s", st.Replica, admin.Count(lag.Ahead.Count, "mailbox"), lag.Ahead.First))
-	}
-	if lag.Stale.Count > 0 {
-		add(admin.LevelProblem, "murderctl mailbox delete-copy NAME --at "+replica,
-			fmt.Sprintf("its replica %s still has %d mailboxes that are on other backends now: %s", st.Replica, lag.Stale.Count, lag.Stale.First))
-	}
-	if lag.Reused.Count > 0 && lag.BackendError == "" && lag.ReplicaError == "" { // otherwise it may be out of date
-		add(admin.LevelProblem, `if sync_client logs "Mailbox exists with another name or uniqueid", follow "Watch the lag" in docs/replicas.md`,
-			fmt.Sprintf("its replica %s still has the earlier mailbox of a reused name or unique ID, which can stop all replication, in %s", st.Replica, lag.Reused.First))
-	}
-	if lag.Route == marker.RouteDirect {
-		add(admin.LevelNotice, "on both servers, change sync_host, the other sync_ options and cyrus.conf to the lines that this prints: "+
-			"murderctl backend replica set "+backend+" --on "+replica,
-			fmt.Sprintf("its replication is not fenced: it writes directly to %s, and would overwrite mail there if it ran after a failover", st.Replica))
-	}
-	return list
 }
 
 func gauge(name, help string) *prometheus.Desc {
@@ -296,7 +243,7 @@ func (collector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	if c.monitor.Load() == nil {
+	if !c.monitor.Leads() {
 		return
 	}
 	one := map[bool]int{true: 1}

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -140,7 +140,7 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 	}
 
-	users, h := byRoot(records), historySince(v, marker.Last(v, p.Backend, p.Replica).Index)
+	users, h := byRoot(records), historySince(v, replication.Last(v, p.Backend, p.Replica).Index)
 	queue := make(chan []mbox.Entry, len(users))
 	for _, user := range users {
 		queue <- user

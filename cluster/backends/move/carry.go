@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -328,7 +328,7 @@ func (w *worker) replicateSeen(ctx context.Context, before func() error) error {
 	if err := before(); err != nil {
 		return err
 	}
-	if _, err := marker.Sync(ctx, w.host, &w.admin, w.From, replica, replicaPatience); err != nil {
+	if _, err := replication.Sync(ctx, w.host, &w.admin, w.From, replica, replicaPatience); err != nil {
 		w.Caveats |= caveatReplicaSeen
 	}
 	states, err := read()

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"murder/cluster/backends"
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/cluster/lead"
 	"murder/cluster/outcome"
@@ -206,7 +206,7 @@ func (w *worker) checkPair() error {
 // directPrimaries omits those that replicated through the coordinators, which refuse them now.
 func directPrimaries(v *fsm.View, server mbox.Server) []mbox.Server {
 	logging, _ := backends.FormerPrimaries(v, server)
-	return slices.DeleteFunc(logging, func(from mbox.Server) bool { return marker.Last(v, from, server).Relayed })
+	return slices.DeleteFunc(logging, func(from mbox.Server) bool { return replication.Last(v, from, server).Relayed })
 }
 
 // link is a direction of replication.

@@ -17,7 +17,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/replication"
 	"murder/cluster/identity"
 	"murder/cluster/migration"
 	"murder/cluster/outcome"
@@ -65,7 +65,7 @@ type Service struct {
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin, s.notifying = h, cfg, cfg.Backends.Admin(backends.ReachReturned), make(chan struct{}, maxNotifying)
-	s.site, s.metrics = marker.Site(h, s.admin), newMetrics(h)
+	s.site, s.metrics = replication.Site(h, s.admin), newMetrics(h)
 	h.Register(service.Service{
 		Name: "reconcile", Lead: s.lead, Findings: s.findings, Metrics: s.metrics,
 		Calls: []service.Call{

@@ -16,7 +16,7 @@ import (
 const (
 	callObserve = "replication-observe"
 
-	// MarkerUser has no mailboxes. Package marker writes its markers as this user's subscriptions.
+	// MarkerUser has no mailboxes. Package replication writes its markers as this user's subscriptions.
 	MarkerUser = "murder-marker"
 	// maxMarkers is how many markers a generation of the markerLog holds, and maxMarker limits the name of one.
 	maxMarkers = 4096

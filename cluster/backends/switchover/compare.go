@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"murder/cluster/backends/replication"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -44,60 +45,28 @@ func (p pair) close() {
 	p.replica.Close()
 }
 
-// state is what is compared of a mailbox. It is zero if the server lacks it.
-type state struct {
-	id                   string
-	acl                  mbox.ACL
-	uidValidity, lastUID uint32
-	modSeq               uint64
-	crc, annotationCRC   uint32
-	quotaRoot            mbox.Name
-}
-
-func (a state) equal(b state) bool {
-	if a.crc == 0 || b.crc == 0 { // unknown. Cyrus: mailbox.c, mailbox_crceq
-		a.crc = b.crc
+func read(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) (map[mbox.Name]replication.Position, error) {
+	positions, err := replication.ReadPositions(ctx, c, names)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", c.Conn().Server, err)
 	}
-	if a.annotationCRC == 0 || b.annotationCRC == 0 {
-		a.annotationCRC = b.annotationCRC
-	}
-	a.quotaRoot = b.quotaRoot // see complete
-	return a == b
-}
-
-// ahead reports whether a copy has changes that another copy of the same mailbox lacks.
-func (a state) ahead(b state) bool {
-	return a.id == b.id && (a.lastUID > b.lastUID || a.modSeq > b.modSeq)
-}
-
-func read(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) (map[mbox.Name]state, error) {
-	states := make(map[mbox.Name]state, len(names))
-	for names := range slices.Chunk(names, batch) {
-		folders, err := c.States(ctx, names)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", c.Conn().Server, err)
-		}
-		for _, f := range folders {
-			states[f.Name] = state{f.UniqueID, f.ACL, f.UIDValidity, f.LastUID, f.ModSeq, f.CRC, f.AnnotationCRC, f.QuotaRoot}
-		}
-	}
-	return states, nil
+	return positions, nil
 }
 
 // differing returns the mailboxes that are not equal. It reads both servers at once.
 func (p pair) differing(ctx context.Context, names []mbox.Name) ([]mbox.Name, error) {
-	var copies map[mbox.Name]state
+	var copies map[mbox.Name]replication.Position
 	var replicaErr error
 	var wg sync.WaitGroup
 	wg.Go(func() { copies, replicaErr = read(ctx, p.replica, names) })
 	originals, err := read(ctx, p.backend, names)
 	wg.Wait()
 	for _, s := range originals {
-		if s.quotaRoot != "" {
-			p.quotaRoots[s.quotaRoot] = true
+		if s.QuotaRoot != "" {
+			p.quotaRoots[s.QuotaRoot] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return originals[n].equal(copies[n]) }), cmp.Or(err, replicaErr)
+	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return originals[n].Equal(copies[n]) }), cmp.Or(err, replicaErr)
 }
 
 // aheadOnReplica returns the mailboxes with changes that only the replica has. The backend is read later, so what it has
@@ -108,7 +77,7 @@ func (p pair) aheadOnReplica(ctx context.Context, names []mbox.Name) ([]mbox.Nam
 		return nil, err
 	}
 	originals, err := read(ctx, p.backend, names)
-	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return !copies[n].ahead(originals[n]) }), err
+	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return !copies[n].HasChangesBeyond(originals[n]) }), err
 }
 
 // onlyOnReplica returns the mailboxes that the replica lists and the map does not have. It would bring them back.

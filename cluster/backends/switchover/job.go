@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/marker"
 	"murder/cluster/backends/relay"
+	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -38,7 +38,7 @@ type worker struct {
 	*Service
 	fsm.Switchover
 	task    *jobs.Task
-	markers marker.Pair
+	markers replication.Pair
 	linked  map[mbox.Name]uint64 // the mod-sequence at which relinkScripts has handled each mailbox
 }
 
@@ -110,14 +110,14 @@ func (w *worker) swap(ctx context.Context) (held time.Time, err error) {
 	if _, err := replicaFor(w.host.State(), w.From); err != nil {
 		return held, err
 	}
-	w.markers = marker.Pair{Host: w.host, Admin: w.admin, Backend: w.From, Replica: w.To}
+	w.markers = replication.Pair{Host: w.host, Admin: w.admin, Backend: w.From, Replica: w.To}
 	defer w.markers.Close()
 	if err := w.sync(ctx, syncLimit); err != nil {
 		return held, err
 	}
 	switch w.markers.Route(ctx) {
-	case marker.RouteRelay:
-	case marker.RouteDirect:
+	case replication.RouteRelay:
+	case replication.RouteDirect:
 		return held, errDirect(w.From)
 	default:
 		return held, fmt.Errorf("no coordinator confirms that it relays the replication of %s", w.From)
@@ -195,7 +195,7 @@ func (w *worker) awaitRelays(ctx context.Context) {
 // checkOldServer tests the reversed replication, and has Cyrus merge what has reached only the old server, such as a delivery
 // that bypassed the frontends. It returns the number of merged mailboxes.
 func (w *worker) checkOldServer(ctx context.Context) (merged int, err error) {
-	w.markers = marker.Pair{Host: w.host, Admin: w.admin, Backend: w.To, Replica: w.From}
+	w.markers = replication.Pair{Host: w.host, Admin: w.admin, Backend: w.To, Replica: w.From}
 	defer w.markers.Close()
 	if err := w.sync(ctx, syncLimit); err != nil {
 		return 0, fmt.Errorf("replication to %s does not work yet: %w", w.From, err)

@@ -17,8 +17,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/backends/marker"
 	"murder/cluster/backends/relay"
+	"murder/cluster/backends/replication"
 	"murder/cluster/identity"
 	"murder/cluster/jobs"
 	"murder/cluster/outcome"
@@ -128,7 +128,7 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	r := Report{Status: Status{Backend: string(from), Replica: string(to), Mailboxes: v.Server(from).Active}}
 	r.Plan = describe(r.Status, settle)
 	// Only a warning, because a refused sync_client of Cyrus 3.2 waits for minutes.
-	if !marker.Standby(ctx, s.host, &s.admin, to) {
+	if !replication.Standby(ctx, s.host, &s.admin, to) {
 		r.Plan += fmt.Sprintf("\nWARNING: no sync_client of %s has logged in lately, so its users may get no replica: run murderctl backend check %s.", to, from)
 	}
 	if !req.Apply {
@@ -200,7 +200,7 @@ func replicaFor(v *fsm.View, from mbox.Server) (mbox.Server, error) {
 	case !ok:
 		return "", outcome.Refuse("%s has no replica: see docs/replicas.md#set-up-a-replica", from)
 	}
-	if p, known := marker.Reached(v, from, to); known && !p.Relayed {
+	if p, known := replication.Reached(v, from, to); known && !p.Relayed {
 		return "", outcome.Refuse("%v", errDirect(from))
 	}
 	for j := range v.Jobs {

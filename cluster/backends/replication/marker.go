@@ -1,11 +1,4 @@
-// Package marker finds out how far a replica has come, by sending markers through Cyrus's replication.
-//
-// A marker is a subscription of a user who does not exist. It is no mailbox, so it is in no listing and not in the map. Cyrus logs
-// and replicates each subscription on its own, so callers do not disturb each other.
-//
-// sync_client finishes one log file before it takes the next (sync_client.c, do_daemon_work). When a second marker has arrived
-// that was written after the first had arrived, everything before the first has therefore been processed.
-package marker
+package replication
 
 import (
 	"context"
@@ -23,6 +16,12 @@ import (
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
+
+// A marker is a subscription of a user who does not exist. It is no mailbox, so it is in no listing and not in the map. Cyrus logs
+// and replicates each subscription on its own, so callers do not disturb each other.
+//
+// sync_client finishes one log file before it takes the next (sync_client.c, do_daemon_work). When a second marker has arrived
+// that was written after the first had arrived, everything before the first has therefore been processed.
 
 const (
 	commandLimit = 10 * time.Second

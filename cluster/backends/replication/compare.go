@@ -1,4 +1,4 @@
-package failover
+package replication
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 
 const (
 	roundLimit = 30 * time.Second
+	listLimit  = 10 * time.Minute
 	// restFactor times its duration passes after a round, which bounds the load on both servers.
 	restFactor = 5
 	// A sweep compares all mailboxes: once a day, after either server has been away, and while markers do not arrive.
@@ -24,45 +25,20 @@ const (
 	maxDifferences = 100_000
 )
 
-// position is how far a copy of a mailbox has come. It is zero if there is no copy.
-type position struct {
-	identity string
-	lastUID  uint32
-	modSeq   uint64
-	validity uint32
-}
-
-// reached is false for another mailbox of the same name.
-func (p position) reached(other position) bool {
-	return p.identity == other.identity && p.lastUID >= other.lastUID && p.modSeq >= other.modSeq
-}
-
-// exceeds reports whether p has mail that other lacks, also as a later mailbox of the same name.
-func (p position) exceeds(other position) bool {
-	return p.identity != "" && (other.identity == "" || p.identity == other.identity && p.lastUID > other.lastUID) ||
-		p.lastUID > 0 && other.precedes(p)
-}
-
-// precedes reports whether p is an earlier mailbox of the same name, with mail. If it was deleted and created again while
-// replication was stopped, Cyrus 3.6 can fail on it for ever (sync_support.c, do_folders, finds no tombstone).
-func (p position) precedes(other position) bool {
-	return p.lastUID > 0 && other.identity != "" && p.identity != other.identity && p.validity < other.validity
-}
-
 // difference is a mailbox whose two copies differ. That is normal until markers that were written after since have arrived.
 type difference struct {
 	since           time.Time
-	first           position // the backend's at since
-	latest, replica position
+	first           Position // the backend's at since
+	latest, replica Position
 	ahead, lasting  bool
 }
 
 type differences map[mbox.Name]difference
 
 // observe records the positions of one mailbox. The backend's was read first, and both after the markers of marked had arrived.
-func (d differences) observe(name mbox.Name, backend, replica position, now, marked time.Time) {
+func (d differences) observe(name mbox.Name, backend, replica Position, now, marked time.Time) {
 	old, known := d[name]
-	next := difference{since: now, first: backend, latest: backend, replica: replica, ahead: replica.exceeds(backend)}
+	next := difference{since: now, first: backend, latest: backend, replica: replica, ahead: replica.hasMailBeyond(backend)}
 	switch {
 	case !next.ahead && replica.reached(backend):
 		delete(d, name)
@@ -105,7 +81,7 @@ func (d differences) sum(elsewhere func(mbox.Name) bool) (c comparison) {
 			continue
 		}
 		if diff.replica.identity != diff.latest.identity {
-			diff.replica = position{}
+			diff.replica = Position{}
 		}
 		users[fsm.MoveRoot(name)] = true
 		c.messages += max(int(diff.latest.lastUID)-int(diff.replica.lastUID), 0)
@@ -137,11 +113,6 @@ func (d differences) reused(before time.Time, list ...string) Names {
 	}
 	slices.Sort(list)
 	return namesOf(slices.Compact(list))
-}
-
-func namesOf(list []string) Names {
-	slices.Sort(list)
-	return Names{len(list), ellipsis(list[:min(len(list), maxNamed)], len(list))}
 }
 
 // comparer is the state of a watcher's comparison.
@@ -337,7 +308,14 @@ func (c *comparer) covers(v *fsm.View, e mbox.Entry) bool {
 
 // queueUnmapped finds the mailboxes on the replica that the map does not have on the backend.
 func (c *comparer) queueUnmapped(ctx context.Context) error {
-	listed, err := c.list(ctx, c.replica)
+	client := c.clients[c.replica]
+	ctx, cancel := context.WithTimeout(ctx, listLimit)
+	defer cancel()
+	naming, err := client.Naming(ctx)
+	if err != nil {
+		return err
+	}
+	listed, err := client.List(ctx, naming)
 	if err != nil {
 		return err
 	}
@@ -347,15 +325,15 @@ func (c *comparer) queueUnmapped(ctx context.Context) error {
 		return e.Location.Server() == c.backend || v.InDeletedTree(name) || c.admin.Namespace().IsDeleted(name)
 	}
 	c.queue = nil
-	for ext, presence := range listed.names {
-		if names := listed.Internal(ext); presence == cyrusadmin.Present && len(c.queue) < maxDifferences && !slices.ContainsFunc(names, expected) {
+	for ext, presence := range listed {
+		if names := naming.Internal(ext); presence == cyrusadmin.Present && len(c.queue) < maxDifferences && !slices.ContainsFunc(names, expected) {
 			c.queue = append(c.queue, names...)
 		}
 	}
 	return nil
 }
 
-func (c *comparer) positions(ctx context.Context, server mbox.Server, names []mbox.Name) (map[mbox.Name]position, error) {
+func (c *comparer) positions(ctx context.Context, server mbox.Server, names []mbox.Name) (map[mbox.Name]Position, error) {
 	ctx, cancel := context.WithTimeout(ctx, roundLimit)
 	defer cancel()
 	client := c.clients[server]
@@ -366,15 +344,10 @@ func (c *comparer) positions(ctx context.Context, server mbox.Server, names []mb
 		}
 		c.clients[server] = client
 	}
-	folders, err := client.States(ctx, names)
+	found, err := ReadPositions(ctx, client, names)
 	if err != nil {
 		client.Close()
 		delete(c.clients, server)
-		return nil, err
 	}
-	found := make(map[mbox.Name]position, len(folders))
-	for _, f := range folders {
-		found[f.Name] = position{f.Identity(), f.LastUID, f.ModSeq, f.UIDValidity}
-	}
-	return found, nil
+	return found, err
 }

@@ -1,4 +1,4 @@
-package failover
+package replication
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/marker"
 	"murder/cluster/backends/relay"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -17,7 +16,7 @@ import (
 // busyWindow is how old the activity behind relay.Observation.Busy can be.
 const busyWindow = 10 * time.Second
 
-// progress is a watcher's record of the signs that replication works. lag_stop.go judges them.
+// progress is a watcher's record of the signs that replication works. stop.go judges them.
 type progress struct {
 	awaited   time.Time // since when markers are awaited from servers that both respond
 	active    time.Time // when a relay or the comparison last saw other changes arrive
@@ -28,7 +27,7 @@ type progress struct {
 }
 
 // newProgress counts part of the delay that the previous leader has stored, so that an election hides a stop only briefly.
-func newProgress(stored marker.Point, now time.Time) progress {
+func newProgress(stored Point, now time.Time) progress {
 	if stored.Time.IsZero() || stored.Diverged {
 		return progress{awaited: now}
 	}
@@ -82,24 +81,24 @@ func (w *watcher) watchProgress(ctx context.Context) {
 }
 
 // observe waits for all relays.
-func (s *Service) observe(ctx context.Context, backend mbox.Server) relay.Observation {
-	return relay.Observe(ctx, s.host, backend, func(relay.Observation) bool { return false })
+func (m *Monitor) observe(ctx context.Context, backend mbox.Server) relay.Observation {
+	return relay.Observe(ctx, m.host, backend, func(relay.Observation) bool { return false })
 }
 
-func (s *Service) agentDown(ctx context.Context, id string) bool {
-	agent, ok := s.host.State().Node(id)
+func (m *Monitor) agentDown(ctx context.Context, id string) bool {
+	agent, ok := m.host.State().Node(id)
 	if !ok {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
 	defer cancel()
-	return s.host.Call(ctx, agent.ID, agent.Address, callStatus, nil, nil) != nil
+	return m.host.Call(ctx, agent.ID, agent.Address, m.cfg.Ping, nil, nil) != nil
 }
 
 // judgeProgress adds to a measurement whether replication has stopped. The caller holds the lock.
 func (w *watcher) judgeProgress(l *Lag) {
-	e := w.progress.evidence(l.Route == marker.RouteDirect || bypassesRelays(w.point), w.host.Now())
-	l.agentless = l.Route == marker.RouteRelay && e.seen.Relay != "" && e.seen.Agent == ""
+	e := w.progress.evidence(l.Route == RouteDirect || bypassesRelays(w.point), w.host.Now())
+	l.agentless = l.Route == RouteRelay && e.seen.Relay != "" && e.seen.Agent == ""
 
 	c := e.stopped()
 	if c == notStopped || w.paused() || l.BackendError != "" || l.ReplicaError != "" {
@@ -109,25 +108,25 @@ func (w *watcher) judgeProgress(l *Lag) {
 	l.Stopped, l.remedy = e.explain(c)
 }
 
-func bypassesRelays(p marker.Point) bool { return !p.Time.IsZero() && !p.Relayed }
+func bypassesRelays(p Point) bool { return !p.Time.IsZero() && !p.Relayed }
 
 // describe names, on the leader, the lost coordinators without which every pair is known to replicate.
-func (s *Service) describe(status *admin.NodeStatus) {
-	m := s.monitor.Load()
-	if m == nil {
+func (m *Monitor) describe(status *admin.NodeStatus) {
+	t := m.term.Load()
+	if t == nil {
 		return
 	}
-	m.mu.Lock()
-	watchers := slices.Collect(maps.Values(m.watchers))
-	m.mu.Unlock()
+	t.mu.Lock()
+	watchers := slices.Collect(maps.Values(t.watchers))
+	t.mu.Unlock()
 	if len(watchers) == 0 {
 		return
 	}
 
-	nodes := coordinatorIDs(s.host.State())
+	nodes := coordinatorIDs(m.host.State())
 	for _, w := range watchers {
 		w.mu.Lock()
-		nodes = slices.DeleteFunc(nodes, func(node string) bool { return !w.progress.survived(node, w.marked, s.host.Now()) })
+		nodes = slices.DeleteFunc(nodes, func(node string) bool { return !w.progress.survived(node, w.marked, m.host.Now()) })
 		w.mu.Unlock()
 	}
 	status.ReplicatingWithout = nodes

@@ -1,4 +1,4 @@
-package failover
+package replication
 
 import (
 	"strings"
@@ -8,43 +8,47 @@ import (
 	"murder/internal/mbox"
 )
 
+func position(id string, lastUID uint32, modSeq uint64, validity uint32) Position {
+	return Position{identity: id, uniqueID: id, lastUID: lastUID, modSeq: modSeq, validity: validity}
+}
+
 func TestDifferences(t *testing.T) {
 	d, at := differences{}, func(second int) time.Time { return time.Unix(1700000000+int64(second), 0) }
 	jane := Names{1, "user.jane"}
 	for _, step := range []struct {
 		what             string
 		second, marked   int
-		backend, replica position
+		backend, replica Position
 		want             comparison
 	}{
-		{"equal", 0, 0, position{"a", 5, 9, 1}, position{"a", 5, 9, 1}, comparison{}},
-		{"the replica was read later", 2, 1, position{"a", 5, 9, 1}, position{"a", 6, 10, 1}, comparison{}},
-		{"and again", 4, 3, position{"a", 6, 10, 1}, position{"a", 7, 11, 1}, comparison{}},
-		{"a delivery", 6, 5, position{"a", 8, 12, 1}, position{"a", 7, 11, 1}, comparison{users: 1, messages: 1, oldest: at(6)}},
-		{"steady writes", 8, 7, position{"a", 10, 14, 1}, position{"a", 9, 13, 1}, comparison{users: 1, messages: 1, oldest: at(8)}},
-		{"replication stops", 66, 7, position{"a", 13, 17, 1}, position{"a", 9, 13, 1}, comparison{users: 1, messages: 4, oldest: at(8)}},
-		{"the log was deleted", 68, 67, position{"a", 13, 17, 1}, position{"a", 9, 13, 1}, comparison{users: 1, messages: 4, oldest: at(8), diverged: jane}},
-		{"only flags are left", 70, 69, position{"a", 13, 18, 1}, position{"a", 13, 17, 1}, comparison{users: 1, oldest: at(70)}},
-		{"caught up", 72, 71, position{"a", 13, 18, 1}, position{"a", 13, 18, 1}, comparison{}},
-		{"the name has a new owner", 74, 73, position{"b", 1, 2, 1}, position{"a", 13, 18, 1}, comparison{users: 1, messages: 1, oldest: at(74)}},
-		{"the replica keeps the old one", 76, 75, position{"b", 1, 2, 1}, position{"a", 13, 18, 1}, comparison{users: 1, messages: 1, oldest: at(74), diverged: jane}},
-		{"the backend was restored", 78, 77, position{"a", 9, 13, 1}, position{"a", 13, 18, 1}, comparison{}},
-		{"and stays behind", 80, 79, position{"a", 9, 13, 1}, position{"a", 13, 18, 1}, comparison{ahead: jane}},
-		{"equal again", 80, 79, position{"a", 13, 18, 1}, position{"a", 13, 18, 1}, comparison{}},
-		{"restored to an earlier owner", 80, 79, position{"a", 13, 18, 1}, position{"b", 1, 2, 2}, comparison{}},
-		{"who stays", 82, 79, position{"a", 13, 18, 1}, position{"b", 1, 2, 2}, comparison{ahead: jane}},
-		{"deleted on both", 82, 81, position{}, position{}, comparison{}},
-		{"a deletion is under way", 84, 83, position{}, position{"c", 1, 2, 1}, comparison{}},
-		{"it is late", 86, 83, position{}, position{"c", 1, 2, 1}, comparison{}},
-		{"it never arrives", 88, 87, position{}, position{"c", 1, 2, 1}, comparison{ahead: jane}},
+		{"equal", 0, 0, position("a", 5, 9, 1), position("a", 5, 9, 1), comparison{}},
+		{"the replica was read later", 2, 1, position("a", 5, 9, 1), position("a", 6, 10, 1), comparison{}},
+		{"and again", 4, 3, position("a", 6, 10, 1), position("a", 7, 11, 1), comparison{}},
+		{"a delivery", 6, 5, position("a", 8, 12, 1), position("a", 7, 11, 1), comparison{users: 1, messages: 1, oldest: at(6)}},
+		{"steady writes", 8, 7, position("a", 10, 14, 1), position("a", 9, 13, 1), comparison{users: 1, messages: 1, oldest: at(8)}},
+		{"replication stops", 66, 7, position("a", 13, 17, 1), position("a", 9, 13, 1), comparison{users: 1, messages: 4, oldest: at(8)}},
+		{"the log was deleted", 68, 67, position("a", 13, 17, 1), position("a", 9, 13, 1), comparison{users: 1, messages: 4, oldest: at(8), diverged: jane}},
+		{"only flags are left", 70, 69, position("a", 13, 18, 1), position("a", 13, 17, 1), comparison{users: 1, oldest: at(70)}},
+		{"caught up", 72, 71, position("a", 13, 18, 1), position("a", 13, 18, 1), comparison{}},
+		{"the name has a new owner", 74, 73, position("b", 1, 2, 1), position("a", 13, 18, 1), comparison{users: 1, messages: 1, oldest: at(74)}},
+		{"the replica keeps the old one", 76, 75, position("b", 1, 2, 1), position("a", 13, 18, 1), comparison{users: 1, messages: 1, oldest: at(74), diverged: jane}},
+		{"the backend was restored", 78, 77, position("a", 9, 13, 1), position("a", 13, 18, 1), comparison{}},
+		{"and stays behind", 80, 79, position("a", 9, 13, 1), position("a", 13, 18, 1), comparison{ahead: jane}},
+		{"equal again", 80, 79, position("a", 13, 18, 1), position("a", 13, 18, 1), comparison{}},
+		{"restored to an earlier owner", 80, 79, position("a", 13, 18, 1), position("b", 1, 2, 2), comparison{}},
+		{"who stays", 82, 79, position("a", 13, 18, 1), position("b", 1, 2, 2), comparison{ahead: jane}},
+		{"deleted on both", 82, 81, Position{}, Position{}, comparison{}},
+		{"a deletion is under way", 84, 83, Position{}, position("c", 1, 2, 1), comparison{}},
+		{"it is late", 86, 83, Position{}, position("c", 1, 2, 1), comparison{}},
+		{"it never arrives", 88, 87, Position{}, position("c", 1, 2, 1), comparison{ahead: jane}},
 	} {
 		d.observe("user.jane", step.backend, step.replica, at(step.second), at(step.marked))
 		if got := d.sum(func(mbox.Name) bool { return false }); got != step.want {
 			t.Errorf("%s: %+v, want %+v", step.what, got, step.want)
 		}
 	}
-	d.observe("user.kim", position{"k", 2, 3, 1}, position{}, at(90), at(89))
-	d.observe("user.kim.Sent", position{"s", 1, 2, 1}, position{}, at(90), at(89))
+	d.observe("user.kim", position("k", 2, 3, 1), Position{}, at(90), at(89))
+	d.observe("user.kim.Sent", position("s", 1, 2, 1), Position{}, at(90), at(89))
 	if got, want := d.sum(func(mbox.Name) bool { return true }), (comparison{users: 1, messages: 3, oldest: at(90), stale: jane}); got != want {
 		t.Errorf("a user whom the replica lacks, and one who has moved away: %+v, want %+v", got, want)
 	}
@@ -67,19 +71,19 @@ func TestLagText(t *testing.T) {
 
 func TestReusedNames(t *testing.T) {
 	d, at := differences{}, time.Unix(1700000000, 0)
-	earlier, later := position{"a", 5, 9, 1}, position{"b", 1, 2, 2}
+	earlier, later := position("a", 5, 9, 1), position("b", 1, 2, 2)
 	d.observe("user.reused", later, earlier, at, at)
 	d.observe("user.reused.Work", later, earlier, at, at)
 	d.observe("user.owner.Work", later, earlier, at, at)
 	d.observe("user.restored", earlier, later, at, at)
-	d.observe("user.unused", later, position{"a", 0, 1, 1}, at, at)
+	d.observe("user.unused", later, position("a", 0, 1, 1), at, at)
 	d.observe("user.recent", later, earlier, at.Add(time.Minute), at)
 	if got, want := d.reused(at.Add(time.Second)), (Names{2, "user.owner, user.reused"}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 	reused := Names{1, "user.reused"}
 	for _, lag := range []Lag{{Reused: reused}, {Reused: reused, BackendError: "refused"}, {Reused: reused, ReplicaError: "refused"}} {
-		list := replicaFindings(Status{Backend: "be1", Replica: "be2", Lag: &lag})
+		list := Findings("be1", "be2", &lag)
 		if advised := strings.Contains(list[len(list)-1].Detail, "user.reused"); advised != (lag.BackendError+lag.ReplicaError == "") {
 			t.Errorf("%+v: %+v", lag, list)
 		}
@@ -89,7 +93,7 @@ func TestReusedNames(t *testing.T) {
 func TestNoCopyIsAdvisedToAReplicaThatIsAhead(t *testing.T) {
 	ahead := Names{1, "user.ann.Work"}
 	for _, lag := range []Lag{{Ahead: ahead, Diverged: Names{1, "user.ann.Lists"}}, {Ahead: ahead, Seconds: 3600}} {
-		list := replicaFindings(Status{Backend: "be1", Replica: "be2", Lag: &lag})
+		list := Findings("be1", "be2", &lag)
 		if len(list) != 2 || !strings.Contains(list[1].Detail, "is ahead") || strings.Contains(list[0].Next, "sync_client") {
 			t.Errorf("%+v: %+v", lag, list)
 		}

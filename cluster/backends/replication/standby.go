@@ -1,4 +1,4 @@
-package marker
+package replication
 
 import (
 	"context"

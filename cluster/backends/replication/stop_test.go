@@ -1,4 +1,4 @@
-package failover
+package replication
 
 import (
 	"strings"
@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/marker"
 	"murder/cluster/backends/relay"
 )
 
@@ -44,13 +43,13 @@ func TestWhetherReplicationHasStopped(t *testing.T) {
 func TestWhenAStopIsReported(t *testing.T) {
 	at := func(seconds int) time.Time { return time.Unix(1e9+int64(seconds), 0) }
 	for name, c := range map[string]struct {
-		stored          marker.Point
+		stored          Point
 		busyUntil, want int // seconds after the election
 	}{
 		"an unknown lag":                 {want: 15},
-		"after an hour without a quorum": {stored: marker.Point{Time: at(-3600), Seen: at(-3600)}, want: 15},
-		"stopped under the last leader":  {stored: marker.Point{Time: at(-3600), Seen: at(-2)}, want: 5},
-		"a backlog stops at 100 seconds": {stored: marker.Point{Time: at(-3600), Seen: at(-2)}, busyUntil: 110, want: 115},
+		"after an hour without a quorum": {stored: Point{Time: at(-3600), Seen: at(-3600)}, want: 15},
+		"stopped under the last leader":  {stored: Point{Time: at(-3600), Seen: at(-2)}, want: 5},
+		"a backlog stops at 100 seconds": {stored: Point{Time: at(-3600), Seen: at(-2)}, busyUntil: 110, want: 115},
 	} {
 		p := newProgress(c.stored, at(0))
 		for second := 0; second <= c.want; second++ {
@@ -76,7 +75,7 @@ func TestOnlyLaterMarkersShowThatALossIsHarmless(t *testing.T) {
 }
 
 func TestNoAdviceToResumeOverAReplicaThatIsAhead(t *testing.T) {
-	f := replicaFindings(Status{Lag: &Lag{Stopped: "why", remedy: "start sync_client", Ahead: Names{Count: 1}}})[0]
+	f := Findings("be1", "be2", &Lag{Stopped: "why", remedy: "start sync_client", Ahead: Names{Count: 1}})[0]
 	if f.Level != admin.LevelProblem || !strings.Contains(f.Detail, "has stopped") || strings.Contains(f.Next, "sync_client") {
 		t.Errorf("%+v", f)
 	}

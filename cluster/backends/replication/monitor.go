@@ -1,22 +1,24 @@
-package failover
+// Package replication observes how far each backend's replica is behind.
+//
+// The leader measures that in two ways (monitor.go). Markers (marker.go) show how much of its sync log Cyrus has processed. A
+// comparison of the mailboxes (compare.go) finds what is not in that log. The result is stored as a Point, which a failover reads.
+package replication
 
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/backends/health"
-	"murder/cluster/backends/marker"
+	"murder/cluster/backends/relay"
 	"murder/cluster/lead"
+	"murder/cluster/service"
 	"murder/internal/mbox"
 )
-
-// The leader measures each replica in two ways. Markers (this file) show how far Cyrus has worked off its sync log. A comparison
-// of the mailboxes (lag_compare.go) finds what is not in that log.
 
 const (
 	roundEvery = 2 * time.Second
@@ -25,68 +27,39 @@ const (
 	stalledAfter = 5 * time.Second
 	// unmeasuredAfter is when it is a problem that only other nodes reach a backend.
 	unmeasuredAfter = 20 * time.Second
+	// MaxUnobserved is how long before an outage a stored Point.Seen can be.
+	MaxUnobserved = 30 * time.Second
 )
 
-// Lag is how far a replica is behind.
-type Lag struct {
-	// Seconds is the time from Reached to Measured. Without Reached, it is the age of the oldest change known to be missing.
-	Seconds  int       `json:"seconds"`
-	Reached  time.Time `json:"reached,omitzero"`  // the replica has everything from before this time
-	Measured time.Time `json:"measured,omitzero"` // when the backend last responded
-	Route    string    `json:"route,omitempty"`   // relay or direct
-
-	// What the replica lacks in the mailboxes that have been compared.
-	Users    int  `json:"users"` // and shared mailboxes
-	Messages int  `json:"messages"`
-	Complete bool `json:"complete"` // every mailbox has been compared at least once
-	// Diverged counts the mailboxes that still differ although the sync log has been worked off. Seconds is then no upper bound.
-	Diverged Names `json:"diverged,omitzero"`
-	// Ahead are mailboxes with mail that only the replica has. Stale are its copies of mailboxes that are on another backend.
-	Ahead Names `json:"ahead,omitzero"`
-	Stale Names `json:"stale,omitzero"`
-	// Reused are the users and shared mailboxes in which the replica still has an earlier mailbox under a reused name,
-	// and its deleted mailboxes whose unique IDs the backend uses.
-	Reused Names `json:"reused,omitzero"`
-
-	// Errors of the last round.
-	BackendError string `json:"backend_error,omitempty"`
-	ReplicaError string `json:"replica_error,omitempty"`
-	RelayError   string `json:"relay_error,omitempty"`
-
-	// Stopped says why nothing is replicated although both servers respond.
-	Stopped string `json:"stopped,omitempty"`
-
-	remedy    string // for Stopped
-	stuck     bool   // Stopped is about a change that the replica refuses
-	agentless bool   // Cyrus connects to the relays itself
-	reachedBy string // see watchUnmeasured
+// Config connects a Monitor to its node.
+type Config struct {
+	Backends *backends.Registry
+	Relay    *relay.Service
+	// Ping is the name of a call without arguments that agents of every release serve.
+	Ping string
+	// LeaderLag returns the result of Monitor.Lag on the leader.
+	LeaderLag func(context.Context, mbox.Server) *Lag
 }
 
-// Names is a number of mailboxes, with the first few.
-type Names struct {
-	Count int    `json:"count"`
-	First string `json:"first"`
+// Monitor measures all replicas while its node leads.
+type Monitor struct {
+	host  *service.Host
+	cfg   Config
+	admin backends.Admin
+	term  atomic.Pointer[term] // nil unless this node leads
 }
 
-// known reports whether Seconds is an upper bound.
-func (l Lag) known() bool { return !l.Reached.IsZero() && l.Diverged.Count == 0 }
-
-func (l Lag) String() string {
-	text := "behind by an unknown amount"
-	if l.known() {
-		text = fmt.Sprintf("at most %v behind", time.Duration(l.Seconds)*time.Second)
-	}
-	if l.Users > 0 {
-		text += fmt.Sprintf(", lacking at least %d messages of %d users", l.Messages, l.Users)
-	}
-	if l.Ahead.Count > 0 {
-		text += ", and ahead in " + admin.Count(l.Ahead.Count, "mailbox")
-	}
-	return text
+// Register adds the monitor to a node that is being opened.
+func (m *Monitor) Register(h *service.Host, cfg Config) {
+	m.host, m.cfg, m.admin = h, cfg, cfg.Backends.Admin(backends.ReachFenced)
+	h.Register(service.Service{Name: "replication-lag", Lead: m.lead, Describe: m.describe})
 }
 
-// monitor is the leader's measurement of all replicas in one term.
-type monitor struct {
+// Leads reports whether this node is the one that measures.
+func (m *Monitor) Leads() bool { return m.term.Load() != nil }
+
+// term holds the measurements of one leader.
+type term struct {
 	mu       sync.Mutex
 	watchers map[mbox.Server]*watcher // by backend
 	urgent   chan struct{}            // a point should be stored now
@@ -94,88 +67,96 @@ type monitor struct {
 
 // watcher measures one backend's replica.
 type watcher struct {
-	*Service
+	*Monitor
 	backend, replica mbox.Server
 	stop             context.CancelFunc
 	urgent           chan<- struct{}
 
 	mu     sync.Mutex
-	point  marker.Point // what is stored
-	marked time.Time    // the point of the last markers, whatever the comparison says; at first, when the watcher began
+	point  Point     // what is stored
+	marked time.Time // the point of the last markers, whatever the comparison says; at first, when the watcher began
 	found  comparison
 	lag    Lag // only its errors and its route
 
 	progress progress
 }
 
-func (s *Service) lead(ctx context.Context, _ *lead.Term) {
-	m := &monitor{watchers: map[mbox.Server]*watcher{}, urgent: make(chan struct{}, 1)}
-	s.monitor.Store(m)
-	defer s.monitor.Store(nil)
+func (m *Monitor) lead(ctx context.Context, _ *lead.Term) {
+	t := &term{watchers: map[mbox.Server]*watcher{}, urgent: make(chan struct{}, 1)}
+	m.term.Store(t)
+	defer m.term.Store(nil)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { s.storePoints(ctx, m) })
+	wg.Go(func() { m.storePoints(ctx, t) })
 	for sleep(ctx, roundEvery/4) {
-		v := s.host.State()
-		m.mu.Lock()
-		for backend, w := range m.watchers {
-			if recordOf(v, w.replica).ReplicaOf != backend {
+		v := m.host.State()
+		t.mu.Lock()
+		for backend, w := range t.watchers {
+			if b, _ := v.Backend(w.replica); b.ReplicaOf != backend {
 				w.stop()
-				delete(m.watchers, backend)
+				delete(t.watchers, backend)
 			}
 		}
 		for b := range v.RegisteredBackends {
-			if b.ReplicaOf != "" && m.watchers[b.ReplicaOf] == nil {
+			if b.ReplicaOf != "" && t.watchers[b.ReplicaOf] == nil {
 				ctx, stop := context.WithCancel(ctx)
-				w := &watcher{Service: s, backend: b.ReplicaOf, replica: b.Name, stop: stop, urgent: m.urgent,
-					point: marker.Last(v, b.ReplicaOf, b.Name), marked: s.host.Now()}
+				w := &watcher{Monitor: m, backend: b.ReplicaOf, replica: b.Name, stop: stop, urgent: t.urgent,
+					point: Last(v, b.ReplicaOf, b.Name), marked: m.host.Now()}
 				w.progress = newProgress(w.point, w.marked)
-				m.watchers[b.ReplicaOf] = w
+				t.watchers[b.ReplicaOf] = w
 				wg.Go(func() { w.sendMarkers(ctx) })
 				wg.Go(func() { w.compare(ctx) })
 				wg.Go(func() { w.watchUnmeasured(ctx) })
 				wg.Go(func() { w.watchProgress(ctx) })
 			}
 		}
-		m.mu.Unlock()
+		t.mu.Unlock()
 	}
 }
 
-func (s *Service) storePoints(ctx context.Context, m *monitor) {
+func (m *Monitor) storePoints(ctx context.Context, t *term) {
 	for tick := time.Tick(storeEvery); ; {
 		select {
 		case <-tick:
-		case <-m.urgent:
+		case <-t.urgent:
 		case <-ctx.Done():
 			return
 		}
-		err := marker.Store(ctx, s.host, func(backend, replica mbox.Server) (marker.Point, bool) {
-			w := m.watcher(backend)
+		err := Store(ctx, m.host, func(backend, replica mbox.Server) (Point, bool) {
+			w := t.watcher(backend)
 			if w == nil || w.replica != replica {
-				return marker.Point{}, false
+				return Point{}, false
 			}
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			return w.point, true
 		})
 		if err != nil && ctx.Err() == nil {
-			s.host.Log.Info("cannot store how far the replicas have come", "err", err)
+			m.host.Log.Info("cannot store how far the replicas have come", "err", err)
 		}
 	}
 }
 
-func (m *monitor) watcher(backend mbox.Server) *watcher {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.watchers[backend]
+func (t *term) watcher(backend mbox.Server) *watcher {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.watchers[backend]
 }
 
-// lagOf returns the last measurement of a backend's replica, nil if there is none.
-func (m *monitor) lagOf(backend mbox.Server) *Lag {
-	w := m.watcher(backend)
+// Lag returns the last measurement of a backend's replica. It is nil if there is none, and on all nodes but the leader.
+func (m *Monitor) Lag(backend mbox.Server) *Lag {
+	t := m.term.Load()
+	if t == nil {
+		return nil
+	}
+	w := t.watcher(backend)
 	if w == nil {
 		return nil
 	}
+	return w.measurement()
+}
+
+func (w *watcher) measurement() *Lag {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	l, since := w.lag, w.point.Time
@@ -221,7 +202,7 @@ func (w *watcher) storeSoon() {
 }
 
 func (w *watcher) sendMarkers(ctx context.Context) {
-	pair := &marker.Pair{Host: w.host, Admin: w.admin, Backend: w.backend, Replica: w.replica}
+	pair := &Pair{Host: w.host, Admin: w.admin, Backend: w.backend, Replica: w.replica}
 	defer pair.Close()
 	pair.Waiting = func() {
 		if w.paused() {
@@ -244,7 +225,7 @@ func (w *watcher) sendMarkers(ctx context.Context) {
 }
 
 // watchUnmeasured lets the lag grow while the leader cannot write markers on a backend that is running: it still takes mail.
-// A contact is reported after unmeasuredAfter, and counts after maxUnobserved. The queries before that make each node probe,
+// A contact is reported after unmeasuredAfter, and counts after MaxUnobserved. The queries before that make each node probe,
 // so none reports a dead backend as reached.
 func (w *watcher) watchUnmeasured(ctx context.Context) {
 	for sleep(ctx, roundEvery) {
@@ -264,7 +245,7 @@ func (w *watcher) watchUnmeasured(ctx context.Context) {
 		} else if unobserved > unmeasuredAfter {
 			w.lag.reachedBy = contacts[i].Node
 		}
-		if i >= 0 && unobserved > maxUnobserved {
+		if i >= 0 && unobserved > MaxUnobserved {
 			w.point.Seen = now
 			w.storeSoon()
 		}
@@ -294,7 +275,7 @@ func (w *watcher) recheckReplica(ctx context.Context) {
 func (w *watcher) responded(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	failure, failed := errors.AsType[*marker.ServerError](err)
+	failure, failed := errors.AsType[*ServerError](err)
 	before := w.lag
 	switch {
 	case err != nil && !failed:
@@ -316,7 +297,7 @@ func (w *watcher) responded(err error) {
 
 // arrived advances the point, unless the comparison contradicts the markers. They cover only what was logged, so the first point
 // needs a full comparison.
-func (w *watcher) arrived(p marker.Point, route string) {
+func (w *watcher) arrived(p Point, route string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.paused() {
@@ -325,7 +306,7 @@ func (w *watcher) arrived(p marker.Point, route string) {
 	before := w.point
 	w.marked, w.progress.awaited = p.Time, p.Seen
 	if route != "" {
-		w.lag.Route, w.point.Relayed = route, route == marker.RouteRelay
+		w.lag.Route, w.point.Relayed = route, route == RouteRelay
 	}
 	if w.found.verified || !before.Time.IsZero() && !before.Diverged {
 		w.point.Index, w.point.Time = p.Index, p.Time

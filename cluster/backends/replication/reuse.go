@@ -1,9 +1,8 @@
-package failover
+package replication
 
 import (
 	"context"
 
-	"murder/cluster/backends/marker"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -11,7 +10,7 @@ import (
 // beforeLostReuse keeps a point's log index where it was while the replica has an earlier owner's mailbox under a name that has
 // been reused since. Markers also pass changes that were lost with the sync log, and a failover doubts only names that have
 // changed after the index.
-func (w *watcher) beforeLostReuse(ctx context.Context, p marker.Point) marker.Point {
+func (w *watcher) beforeLostReuse(ctx context.Context, p Point) Point {
 	w.mu.Lock()
 	since, stuck := w.point.Index, w.point.Diverged
 	w.mu.Unlock()
@@ -20,16 +19,16 @@ func (w *watcher) beforeLostReuse(ctx context.Context, p marker.Point) marker.Po
 	}
 	if stuck { // the comparison may clear that before the caller stores the point
 		p.Index = since
-	} else if names := reusedRoots(w.host.State(), w.backend, since); len(names) > 0 && !w.hasNoNamesakes(ctx, names) {
+	} else if names := ReusedRoots(w.host.State(), w.backend, since); len(names) > 0 && !w.hasNoNamesakes(ctx, names) {
 		p.Index = since
 	}
 	return p
 }
 
-// reusedRoots returns the backend's inboxes and shared mailboxes that were created or moved there after a log index, under a name with a history.
-func reusedRoots(v *fsm.View, backend mbox.Server, since uint64) (names []mbox.Name) {
+// ReusedRoots returns the backend's inboxes and shared mailboxes that were created or moved there after a log index, under a name with a history.
+func ReusedRoots(v *fsm.View, backend mbox.Server, since uint64) (names []mbox.Name) {
 	v.LatestEvents(func(e fsm.Event) bool {
-		if e.Index <= since || e.Kind != fsm.EventReserved && !movesRoot(e) || fsm.MoveRoot(e.Name) != e.Name || v.InDeletedTree(e.Name) {
+		if e.Index <= since || e.Kind != fsm.EventReserved && !MovesRoot(e) || fsm.MoveRoot(e.Name) != e.Name || v.InDeletedTree(e.Name) {
 			return e.Index > since
 		}
 		reused := e.Old != ""
@@ -60,4 +59,9 @@ func (w *watcher) hasNoNamesakes(ctx context.Context, names []mbox.Name) bool {
 		}
 	}
 	return err == nil
+}
+
+// MovesRoot reports whether an event gives an inbox or a shared mailbox another server.
+func MovesRoot(e fsm.Event) bool {
+	return (e.Kind == fsm.EventMoved || e.Kind == fsm.EventTakeover || e.Kind == fsm.EventForced) && fsm.MoveRoot(e.Name) == e.Name
 }

@@ -1,4 +1,4 @@
-package failover
+package replication
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"murder/cluster/backends/marker"
 	"murder/cluster/backends/relay"
 	"murder/internal/backend"
 	"murder/internal/backendcheck"
@@ -17,23 +16,23 @@ import (
 // checkLimit is how long murderctl backend check waits for the markers.
 const checkLimit = 10 * time.Second
 
-// CheckReplication tests the replication of the pair that a server belongs to, if there is one, for murderctl backend check.
-func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []backendcheck.Result {
-	v, backend := s.host.State(), server
-	if b := recordOf(v, server); b.ReplicaOf != "" {
+// Check tests the replication of the pair that a server belongs to, if there is one, for murderctl backend check.
+func (m *Monitor) Check(ctx context.Context, server mbox.Server) []backendcheck.Result {
+	v, backend := m.host.State(), server
+	if b, _ := v.Backend(server); b.ReplicaOf != "" {
 		backend = b.ReplicaOf
 	}
 	replica, ok := relay.Target(v, backend)
-	if !ok || s.admin.Authname() == "" {
+	if !ok || m.admin.Authname() == "" {
 		return nil
 	}
 
-	pair := marker.Pair{Host: s.host, Admin: s.admin, Backend: backend, Replica: replica}
+	pair := Pair{Host: m.host, Admin: m.admin, Backend: backend, Replica: replica}
 	defer pair.Close()
 	point, err := pair.SyncWithin(ctx, checkLimit)
-	seen := s.observe(ctx, backend)
+	seen := m.observe(ctx, backend)
 
-	lines := s.cfg.Relay.Lines(backend, replica, seen.Relay != "" && seen.Agent == "")
+	lines := m.cfg.Relay.Lines(backend, replica, seen.Relay != "" && seen.Agent == "")
 	result := func(check string, status backendcheck.Status, detail string) backendcheck.Result {
 		r := backendcheck.Result{Check: check, Status: status, Detail: detail}
 		if status != backendcheck.OK {
@@ -43,39 +42,39 @@ func (s *Service) CheckReplication(ctx context.Context, server mbox.Server) []ba
 		return r
 	}
 	switch {
-	case errors.Is(err, marker.ErrBehind) && seen.Stuck:
+	case errors.Is(err, ErrBehind) && seen.Stuck:
 		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Problem, Detail: seen.Refusal + "; murderctl doctor shows the repair"}}
-	case errors.Is(err, marker.ErrBehind) && seen.Refusal != "":
-		if err := s.cfg.Relay.TryLogin(ctx, replica); err != nil {
-			return []backendcheck.Result{s.cannotReceive("replication", replica, fmt.Errorf("%s does not replicate: %w", backend, err))}
+	case errors.Is(err, ErrBehind) && seen.Refusal != "":
+		if err := m.cfg.Relay.TryLogin(ctx, replica); err != nil {
+			return []backendcheck.Result{m.cannotReceive("replication", replica, fmt.Errorf("%s does not replicate: %w", backend, err))}
 		}
 		fallthrough
-	case errors.Is(err, marker.ErrBehind):
+	case errors.Is(err, ErrBehind):
 		late := result("replication", backendcheck.Problem, fmt.Sprintf("after %v, %s has not received the latest changes of %s", checkLimit, replica, backend))
-		e := evidence{seen: seen, agentDown: s.agentDown(ctx, seen.Agent), direct: bypassesRelays(marker.Last(v, backend, replica))}
+		e := evidence{seen: seen, agentDown: m.agentDown(ctx, seen.Agent), direct: bypassesRelays(Last(v, backend, replica))}
 		return []backendcheck.Result{explainLate(late, e)}
 	case err != nil:
 		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Problem, Detail: "not tested: " + err.Error()}}
 	}
 	took := point.Seen.Sub(point.Time).Round(time.Millisecond)
 	switch pair.Route(ctx) {
-	case marker.RouteDirect:
+	case RouteDirect:
 		return []backendcheck.Result{result("replication", backendcheck.Notice, fmt.Sprintf("%s writes directly to %s, so its replication is not fenced", backend, replica)),
-			s.checkCopy(ctx, backend, replica)}
+			m.checkCopy(ctx, backend, replica)}
 	case "":
 		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Notice,
-			Detail: fmt.Sprintf("changes reach %s, but a coordinator does not respond, so their route is unknown", replica)}, s.checkCopy(ctx, backend, replica)}
+			Detail: fmt.Sprintf("changes reach %s, but a coordinator does not respond, so their route is unknown", replica)}, m.checkCopy(ctx, backend, replica)}
 	}
 	forth := result("replication", backendcheck.OK, fmt.Sprintf("changes of %s reach %s through the relay within %v", backend, replica, took))
 	// Cyrus reads sync_log only to write that log (sync_log.c, sync_log_enabled), and no relay accepts a replica's changes.
 	back := result("replication-back", backendcheck.OK,
 		fmt.Sprintf("sync_client of %s reaches a relay, and sync_server of %s accepts the login; sync_log on %[1]s cannot be tested", replica, backend))
-	if err := s.cfg.Relay.TryLogin(ctx, backend); err != nil {
-		back = s.cannotReceive(back.Check, backend, fmt.Errorf("%s could not receive replication after a switchover: %w", backend, err))
-	} else if !marker.Standby(ctx, s.host, &s.admin, replica) {
+	if err := m.cfg.Relay.TryLogin(ctx, backend); err != nil {
+		back = m.cannotReceive(back.Check, backend, fmt.Errorf("%s could not receive replication after a switchover: %w", backend, err))
+	} else if !Standby(ctx, m.host, &m.admin, replica) {
 		back = result(back.Check, backendcheck.Problem, fmt.Sprintf("no sync_client of %s has logged in to a relay lately, so it would not replicate after a switchover", replica))
 	}
-	return []backendcheck.Result{forth, back, s.checkCopy(ctx, backend, replica)}
+	return []backendcheck.Result{forth, back, m.checkCopy(ctx, backend, replica)}
 }
 
 // explainLate adds the cause to a result about late markers. It keeps the pair's lines as the fix only where they may be missing.
@@ -103,12 +102,12 @@ func explainLate(r backendcheck.Result, e evidence) backendcheck.Result {
 }
 
 // cannotReceive reports a failed login at a server's sync_server. The sync_ lines of imapd.conf have no part in that.
-func (s *Service) cannotReceive(check string, server mbox.Server, err error) backendcheck.Result {
+func (m *Monitor) cannotReceive(check string, server mbox.Server, err error) backendcheck.Result {
 	r := backendcheck.Result{Check: check, Status: backendcheck.Problem, Detail: err.Error()}
 	if !errors.Is(err, backend.ErrUnreachable) {
 		return r
 	}
-	for line := range strings.Lines(s.cfg.Relay.Lines(server, server, false).CyrusConf) {
+	for line := range strings.Lines(m.cfg.Relay.Lines(server, server, false).CyrusConf) {
 		if strings.Contains(line, "sync_server") {
 			r.Fixes = []backendcheck.Fix{{File: backendcheck.CyrusConf, Lines: []string{strings.TrimSpace(line)},
 				Note: fmt.Sprintf("in SERVICES on %s; also check that no firewall blocks the port", server)}}
@@ -119,13 +118,13 @@ func (s *Service) cannotReceive(check string, server mbox.Server, err error) bac
 
 // checkCopy reports the leader's comparison of the mailboxes, because markers arrive without the initial copy too. The operator
 // may have just started replication or the copy, so the comparison gets a few rounds to notice.
-func (s *Service) checkCopy(ctx context.Context, active, replica mbox.Server) backendcheck.Result {
+func (m *Monitor) checkCopy(ctx context.Context, active, replica mbox.Server) backendcheck.Result {
 	var lag Lag
 	for end := time.Now().Add(3 * roundEvery); ; {
-		if latest := s.lagOf(ctx, active); latest != nil {
+		if latest := m.cfg.LeaderLag(ctx, active); latest != nil {
 			lag = *latest
 		}
-		if lag.Complete && lag.known() || time.Now().After(end) || !sleep(ctx, roundEvery/8) {
+		if lag.Complete && lag.Known() || time.Now().After(end) || !sleep(ctx, roundEvery/8) {
 			break
 		}
 	}
@@ -137,7 +136,7 @@ func (s *Service) checkCopy(ctx context.Context, active, replica mbox.Server) ba
 		r.Detail = fmt.Sprintf("%s lacks mailboxes or changes that are not in the sync log: %s", replica, lag.Diverged.First)
 		r.Fixes = []backendcheck.Fix{{File: backendcheck.Shell, Lines: []string{"sync_client -L -A", "sync_client -L -m NAME"},
 			Note: fmt.Sprintf("on %s, unless it was restored from a backup; the second line for each shared mailbox", active)}}
-	case lag.Complete && lag.known():
+	case lag.Complete && lag.Known():
 		r.Status, r.Detail = backendcheck.OK, fmt.Sprintf("the last comparison found all mailboxes of %s on %s", active, replica)
 	default:
 		r.Status, r.Detail = backendcheck.Notice, fmt.Sprintf("the comparison with %s has not finished, so it may lack mailboxes; repeat this check later", replica)

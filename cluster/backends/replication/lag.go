@@ -1,0 +1,83 @@
+package replication
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"murder/cluster/admin"
+)
+
+// maxNamed is how many mailboxes Names lists.
+const maxNamed = 20
+
+// Lag is how far a replica is behind.
+type Lag struct {
+	// Seconds is the time from Reached to Measured. Without Reached, it is the age of the oldest change known to be missing.
+	Seconds  int       `json:"seconds"`
+	Reached  time.Time `json:"reached,omitzero"`  // the replica has everything from before this time
+	Measured time.Time `json:"measured,omitzero"` // when the backend last responded
+	Route    string    `json:"route,omitempty"`   // relay or direct
+
+	// What the replica lacks in the mailboxes that have been compared.
+	Users    int  `json:"users"` // and shared mailboxes
+	Messages int  `json:"messages"`
+	Complete bool `json:"complete"` // every mailbox has been compared at least once
+	// Diverged counts the mailboxes that still differ although the sync log has been worked off. Seconds is then no upper bound.
+	Diverged Names `json:"diverged,omitzero"`
+	// Ahead are mailboxes with mail that only the replica has. Stale are its copies of mailboxes that are on another backend.
+	Ahead Names `json:"ahead,omitzero"`
+	Stale Names `json:"stale,omitzero"`
+	// Reused are the users and shared mailboxes in which the replica still has an earlier mailbox under a reused name,
+	// and its deleted mailboxes whose unique IDs the backend uses.
+	Reused Names `json:"reused,omitzero"`
+
+	// Errors of the last round.
+	BackendError string `json:"backend_error,omitempty"`
+	ReplicaError string `json:"replica_error,omitempty"`
+	RelayError   string `json:"relay_error,omitempty"`
+
+	// Stopped says why nothing is replicated although both servers respond.
+	Stopped string `json:"stopped,omitempty"`
+
+	remedy    string // for Stopped
+	stuck     bool   // Stopped is about a change that the replica refuses
+	agentless bool   // Cyrus connects to the relays itself
+	reachedBy string // see watchUnmeasured
+}
+
+// Names is a number of mailboxes, with the first few.
+type Names struct {
+	Count int    `json:"count"`
+	First string `json:"first"`
+}
+
+// Known reports whether Seconds is an upper bound.
+func (l Lag) Known() bool { return !l.Reached.IsZero() && l.Diverged.Count == 0 }
+
+func (l Lag) String() string {
+	text := "behind by an unknown amount"
+	if l.Known() {
+		text = fmt.Sprintf("at most %v behind", time.Duration(l.Seconds)*time.Second)
+	}
+	if l.Users > 0 {
+		text += fmt.Sprintf(", lacking at least %d messages of %d users", l.Messages, l.Users)
+	}
+	if l.Ahead.Count > 0 {
+		text += ", and ahead in " + admin.Count(l.Ahead.Count, "mailbox")
+	}
+	return text
+}
+
+// Agentless reports whether Cyrus connects to the relays itself.
+func (l Lag) Agentless() bool { return l.agentless }
+
+func namesOf(list []string) Names {
+	slices.Sort(list)
+	first := strings.Join(list[:min(len(list), maxNamed)], ", ")
+	if len(list) > maxNamed {
+		first += ", ..."
+	}
+	return Names{len(list), first}
+}
