@@ -147,6 +147,14 @@ func TestSite(t *testing.T) {
 		}
 	})
 
+	step("coordinators restart in turn", func() {
+		safe := g.take("upgrade.md", "Restart coordinators with your own tools")
+		for _, coordinator := range c {
+			coordinator.run("systemctl restart murderd")
+			coordinator.run(safe)
+		}
+	})
+
 	step("an upgrade refuses no connection", func() { upgradeUnderLoad(t, c[0], frontend, release) })
 
 	step("new keys, and what an older version would not know", func() {
