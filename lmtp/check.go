@@ -50,6 +50,9 @@ func (ss *session) ask(rc *recipient) reply {
 		return replyInternal
 	}
 	rep := ss.offer(rc)
+	if rep.isSpoolError() {
+		ss.cfg.Backends.SpoolFailed(rc.route.Server, rc.route.User, rep.String())
+	}
 	if !rep.denies(rc) {
 		return rep.passedOn()
 	}

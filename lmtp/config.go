@@ -35,6 +35,7 @@ type Backends interface {
 	SASL(server mbox.Server, offered []string, authz string, secured bool) (mech string, client sasl.Client, err error)
 	LoginFailed(server mbox.Server, svc backend.Service, err error)
 	LoginEnded(server mbox.Server, svc backend.Service, err error)
+	SpoolFailed(server mbox.Server, user mbox.UserID, reply string)
 	Broken(server mbox.Server, svc backend.Service) bool
 	Watch(ctx context.Context, server mbox.Server, svc backend.Service) (context.Context, func())
 }

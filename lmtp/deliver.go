@@ -245,6 +245,8 @@ type transfer struct {
 	*delivery
 	c     *client
 	spent bool // the connection is of no more use although all went well
+
+	spoolFailed bool // a storage error has been reported
 }
 
 // run sends the envelope, unless the backend has it already, and the message. The recipients that it
@@ -280,6 +282,7 @@ func (t *transfer) run(g *group) *failure {
 		t.spent = t.spent || data.code == 354 // it waits for a message, and would store an empty one
 		return nil
 	case data.code != 354:
+		t.reportOutcome(accepted[0], data)
 		t.settleAll(accepted, data.passedOn())
 		return nil
 	}
@@ -421,6 +424,7 @@ func (rep reply) denies(rc *recipient) bool {
 // judge settles a recipient by the backend's word, unless it says that he is not there: the map knows
 // better.
 func (t *transfer) judge(rc *recipient, rep reply) {
+	t.reportOutcome(rc, rep)
 	if rep.denies(rc) {
 		server, away := t.c.server, *rc
 		rc.settled = true // as far as this group is concerned

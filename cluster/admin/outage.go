@@ -194,6 +194,9 @@ func (b Backend) explain(h *BackendHealth) {
 		hints, usual = nil, "other frontends can use it: compare their [backends] settings and password with those of "+Few(worst.Failing)
 	}
 	h.Advice = cmp.Or(strings.Join(hints, "; also "), usual)
+	if failure.Spool != "" {
+		b.explainSpool(h, users)
+	}
 	if advice := FilesAdvice(failure.LastError); advice != "" {
 		h.What, h.Advice = "cannot be reached from "+failure.Node+", which is out of file descriptors", advice
 	}

@@ -76,6 +76,7 @@ type BackendStatus struct {
 	LastAt      time.Time `json:"last_at,omitzero"` // of LastError
 	Hint        string    `json:"hint,omitempty"`   // what to change, if unusable or misconfigured
 	Disk        Disk      `json:"disk,omitzero"`    // with imap, once a ping has read it
+	Spool       string    `json:"spool,omitempty"`  // if that is what fails: closed, full or partial
 
 	CertExpires time.Time `json:"certificate_expires,omitzero"`  // of its chain, unless the dates are not verified
 	CertWarning string    `json:"certificate_warning,omitempty"` // from 14 days before that

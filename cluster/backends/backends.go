@@ -86,6 +86,7 @@ func (r *Registry) healthConfig() health.Config {
 		InUse:         func() []mbox.Server { return r.Names(InUse) },
 		Listed:        func() []mbox.Server { return r.Names(InUse | Registered) },
 		AdminSettings: admin.Settings,
+		DialAdmin:     admin.Dial,
 		Administered: func() []mbox.Server {
 			if admin.Authname() == "" {
 				return nil

@@ -240,6 +240,7 @@ type server struct {
 	open     openConns
 	current  *terms // nil: not looked up yet
 	address  addresses
+	spool    spoolErrors
 	breakers [services]breaker
 	monitors [services]monitor
 	turns    [services]chan struct{} // held by connections that wait for the greeting

@@ -1,8 +1,9 @@
 // Package backendcheck tests a Cyrus backend over the protocols that frontends use, and says which line to change for
 // each problem.
 //
-// No test logs in as a real user or touches a real mailbox. The only writes are a subscription of the pseudo-user
-// "anyone" and, in Target.Moves, two empty mailboxes that the backend does not announce; all are removed at once.
+// No test logs in as a real user or changes a real mailbox. The only writes are a subscription of the pseudo-user
+// "anyone", a temporary file in TestSpool and, in Target.Moves, two empty mailboxes that the backend does not announce;
+// all are removed at once.
 package backendcheck
 
 import (
@@ -113,6 +114,9 @@ type Target struct {
 	FormerNames []mbox.Server
 	// Mailboxes are those that the backend should be able to serve. Run and TrySession walk them if it lacks virtdomains.
 	Mailboxes iter.Seq[mbox.Entry]
+	// Sample has the mailboxes that Glance and Run try to open. They pass each storage error to SpoolFailed.
+	Sample      Sample
+	SpoolFailed func(owner mbox.UserID, reply string)
 	// Own is backend.Config.Own.
 	Own func(netip.AddrPort) bool
 	// Delivering reports whether this node's own LMTP connections work. It may be nil.

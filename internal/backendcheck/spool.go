@@ -1,73 +1,174 @@
 package backendcheck
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
 
-// spoolSample is how many mailboxes of a partition must fail to open, if it has that many.
-const spoolSample = 20
+// PartitionState is the outcome of a partition's test.
+type PartitionState string
 
-// Spool tests that one of Mailboxes opens on each partition. It needs an administrator, and reads no message.
-//
-// Cyrus starts without its partitions, accepts logins and lists their mailboxes. sync_support.c, sync_get_mailboxes, omits
-// those that it cannot open.
-func (t Target) Spool(ctx context.Context) Result {
-	const check = "spool"
-	samples := make(map[string][]mbox.Name)
-	for e := range t.Mailboxes {
-		server, partition := e.Location.Split()
-		if server == t.Server && e.State == mbox.Active && !e.Missing && len(samples[partition]) < spoolSample && !t.Namespace.IsDeleted(e.Name) {
-			samples[partition] = append(samples[partition], e.Name)
-		}
-	}
-	if len(samples) == 0 {
-		return result(check, Skipped, "the backend has no mailboxes")
-	}
-	var opened, failed []string
-	err := t.connect(ctx, "", func(ctx context.Context, c *imapclient.Conn) error {
-		admin := cyrusadmin.New(c, t.Namespace)
-		for _, partition := range slices.Sorted(maps.Keys(samples)) {
-			switch opens, listed, err := openAny(ctx, admin, samples[partition]); {
-			case err != nil:
-				return err
-			case opens:
-				opened = append(opened, partition)
-			case listed: // otherwise the map is wrong, which reconciliation reports
-				failed = append(failed, partition)
-			}
-		}
-		return nil
-	})
-	switch {
-	case len(failed) > 0:
-		return result(check, Problem, "no sampled mailbox opens on partition %s, so its users cannot read or receive mail: "+
-			"check that it is mounted and that Cyrus may read it, and see Cyrus's log", strings.Join(failed, ", "))
-	case err != nil:
-		return result(check, Skipped, "%v", err)
-	case len(opened) == 0:
-		return result(check, Skipped, "the backend lists none of the sampled mailboxes")
-	}
-	return result(check, OK, "mailboxes open on partition %s", strings.Join(opened, ", "))
+// The states of a partition. Cyrus does not report why a file operation failed, so each is named after its usual cause.
+const (
+	PartitionWorks    PartitionState = "works"
+	PartitionUntested PartitionState = "untested"  // the server lists none of the sampled mailboxes
+	PartitionFull     PartitionState = "full"      // mailboxes open, but no file can be written
+	PartitionReadOnly PartitionState = "read-only" // mailboxes open only for reading, so SELECT fails
+	PartitionLost     PartitionState = "lost"      // no mailbox opens
+)
+
+// partitionFaults are in the order of their severity.
+var partitionFaults = []struct {
+	state          PartitionState
+	reason, advice string
+}{
+	{PartitionLost, "it opens no sampled mailbox on partition %s",
+		"mount partition %s, and check that Cyrus may read it"},
+	{PartitionReadOnly, "its mailboxes on partition %s are read-only",
+		"look for disk errors (dmesg), and remount partition %s read-write"},
+	{PartitionFull, "it cannot store mail on partition %s",
+		"free space on partition %s (df -h, df -i), or remount it read-write if it has some"},
 }
 
-// openAny reports whether one of the mailboxes opens, or else whether the backend lists one.
-func openAny(ctx context.Context, admin *cyrusadmin.Client, names []mbox.Name) (opens, listed bool, err error) {
-	for _, name := range names {
-		if folders, err := admin.States(ctx, []mbox.Name{name}); err != nil || len(folders) > 0 {
-			return err == nil, listed, err
+// Partition is the test of one partition.
+type Partition struct {
+	Name   string         `json:"name"`
+	State  PartitionState `json:"state"`
+	Failed int            `json:"failed,omitempty"` // mailboxes that did not open
+	Reply  string         `json:"reply,omitempty"`  // Cyrus's
+}
+
+// Spool is the test of each partition that has mailboxes.
+type Spool []Partition
+
+// In returns the names of the partitions that are in one of the states.
+func (s Spool) In(states ...PartitionState) (names []string) {
+	for _, p := range s {
+		if slices.Contains(states, p.State) {
+			names = append(names, p.Name)
 		}
-		presence, err := admin.Lookup(ctx, name)
-		if err != nil {
-			return false, false, err
-		}
-		listed = listed || presence == cyrusadmin.Present
 	}
-	return false, listed, nil
+	return names
+}
+
+// Faulty returns the partitions that cannot store mail.
+func (s Spool) Faulty() []string { return s.In(PartitionLost, PartitionReadOnly, PartitionFull) }
+
+// Unopenable returns the partitions on which users cannot select a mailbox either.
+func (s Spool) Unopenable() []string { return s.In(PartitionLost, PartitionReadOnly) }
+
+// Failing reports whether any partition is faulty.
+func (s Spool) Failing() bool { return len(s.Faulty()) > 0 }
+
+// OpensNothing reports whether users can open no mailbox on any partition. A server's only mailbox may just be corrupt.
+func (s Spool) OpensNothing() bool {
+	failed := 0
+	for _, p := range s {
+		failed += p.Failed
+	}
+	return len(s.Unopenable()) == len(s) && failed > 1
+}
+
+// Explain says what fails, and what to do on that host. reply is what a client got, or "" to quote the test's own.
+func (s Spool) Explain(reply string) (reason, advice string) {
+	var reasons, steps []string
+	for _, fault := range partitionFaults {
+		i := slices.IndexFunc(s, func(p Partition) bool { return p.State == fault.state })
+		if i < 0 {
+			continue
+		}
+		names := strings.Join(s.In(fault.state), ", ")
+		reasons = append(reasons, fmt.Sprintf(fault.reason, names))
+		steps = append(steps, fmt.Sprintf(fault.advice, names))
+		reply = cmp.Or(reply, s[i].Reply)
+	}
+
+	reason = strings.Join(reasons, ", and ")
+	if reply != "" {
+		reason += fmt.Sprintf(" (Cyrus: %.200q)", reply)
+	}
+	return reason, strings.Join(steps, "; ")
+}
+
+// TestSpool opens sampled mailboxes until one on each partition works, and writes a temporary file there. It reads no
+// message, and changes no mailbox. A server that is slow yields an error, never a fault.
+func TestSpool(ctx context.Context, admin *cyrusadmin.Client, sample Sample) (Spool, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	var spool Spool
+	for _, name := range slices.Sorted(maps.Keys(sample)) {
+		p, err := testPartition(ctx, admin, name, sample[name])
+		if err != nil {
+			return nil, fmt.Errorf("testing partition %s: %w", name, err)
+		}
+		spool = append(spool, p)
+	}
+	return spool, nil
+}
+
+// Cyrus starts without its partitions, accepts logins and lists their mailboxes. sync_support.c, sync_get_mailboxes, omits
+// those that it cannot open for reading.
+func testPartition(ctx context.Context, admin *cyrusadmin.Client, name string, mailboxes []mbox.Name) (Partition, error) {
+	p := Partition{Name: name, State: PartitionUntested}
+	for _, mailbox := range mailboxes {
+		presence, err := admin.Lookup(ctx, mailbox)
+		if err != nil {
+			return p, err
+		}
+		if presence != cyrusadmin.Present { // reconciliation or the replica's lag reports that
+			continue
+		}
+
+		readable, err := admin.States(ctx, []mbox.Name{mailbox})
+		if err != nil {
+			return p, err
+		}
+		reply, err := refusalIn(admin.TryOpen(ctx, mailbox))
+		if err != nil {
+			return p, err
+		}
+
+		failed := backend.IsSpoolError(reply) || strings.Contains(reply, "invalid format") // imap_err.et, IMAP_MAILBOX_BADFORMAT
+		switch {
+		case !failed && len(readable) > 0:
+			return testStoring(ctx, admin, name, readable[0])
+		case !failed: // it has just been moved or deleted
+			continue
+		case len(readable) > 0:
+			p.State = PartitionReadOnly
+		case p.State == PartitionUntested:
+			p.State = PartitionLost
+		}
+		p.Failed++
+		p.Reply = reply
+	}
+	return p, nil
+}
+
+// testStoring needs a mailbox that has opened: on a partition that is not mounted, Cyrus would write below the mount point.
+func testStoring(ctx context.Context, admin *cyrusadmin.Client, name string, opened cyrusadmin.Folder) (Partition, error) {
+	reply, err := refusalIn(admin.TryStore(ctx, opened.Partition))
+	if reply != "" { // it speaks of syntax, which would mislead
+		return Partition{Name: name, State: PartitionFull}, nil
+	}
+	return Partition{Name: name, State: PartitionWorks}, err
+}
+
+// refusalIn separates a server's NO or BAD from a failure of the connection.
+func refusalIn(err error) (reply string, other error) {
+	if refusal, ok := errors.AsType[*imapclient.StatusError](err); ok {
+		return fmt.Sprintf("%s %.200s", refusal.Status, refusal.Text), nil
+	}
+	return "", err
 }

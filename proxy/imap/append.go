@@ -99,8 +99,7 @@ func (s *session) streamTo(server mbox.Server, c *command, head []byte) (*exchan
 	}
 	b.push()
 	<-x.done
-	st, _, _ := imapwire.ParseStatus(x.tagged)
-	s.srv.metrics.atBackend(server, st)
+	s.srv.recordResponse(server, x.tagged)
 	return x, x.err
 }
 

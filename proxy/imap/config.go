@@ -43,6 +43,7 @@ type Backends interface {
 	SASL(server mbox.Server, offered []string, authz string, secured bool) (string, sasl.Client, error)
 	LoginFailed(server mbox.Server, svc backend.Service, err error)
 	LoginEnded(server mbox.Server, svc backend.Service, err error)
+	SpoolFailed(server mbox.Server, user mbox.UserID, reply string)
 	Watch(ctx context.Context, server mbox.Server, svc backend.Service) (context.Context, func())
 	Hung(server mbox.Server, svc backend.Service) bool
 	Servers() []mbox.Server

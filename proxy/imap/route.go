@@ -321,8 +321,7 @@ func (s *session) ask(server mbox.Server, again bool, x *exchange, format func(t
 		reused := c.asked
 		x.tag, x.all = tag, all || c == s.sel.at
 		err = c.do(x, format)
-		st, _, _ := imapwire.ParseStatus(x.tagged)
-		s.srv.metrics.atBackend(server, st)
+		s.srv.recordResponse(server, x.tagged)
 		welcome := c.welcomed()
 		s.traces = s.traces || !welcome // whatever it has refused, it is not kept again
 		if err == nil || c == s.sel.at || !reused || !again || x.answered || welcome && errors.Is(err, os.ErrDeadlineExceeded) {

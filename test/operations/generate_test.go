@@ -46,6 +46,7 @@ func generate(from uint64) script {
 		g.config["hosts"] = options["hosts"][1+from/5%2]
 		g.focus = "ann"
 		g.nodeOutage()
+		g.spoolFault(g.home[g.focus])
 	}
 	for len(g.steps) < 20 {
 		g.focus = g.pick(userNames[:3])
@@ -98,7 +99,9 @@ func (g *generator) incident() {
 	switch n := g.IntN(100); {
 	case g.config.hasHosts() && g.chance(25):
 		g.nodeOutage()
-	case g.config.hasHosts() && g.chance(40):
+	case g.config.hasHosts() && g.chance(20):
+		g.spoolFault(server)
+	case g.config.hasHosts() && g.chance(30):
 		g.degrade(server)
 	case n < 35:
 		g.outage(server)
@@ -215,8 +218,7 @@ func (g *generator) degrade(server string) {
 	if g.replica[server] != "" && g.chance(30) {
 		host = g.replica[server]
 	}
-	faults := []step{{"slow", host}, {"cut", host, g.pick([]string{"coordinators", "frontends", "nodes"})},
-		{"spool", host, "full"}, {"spool", host, "read-only"}, {"spool", host, "gone"}}
+	faults := []step{{"slow", host}, {"cut", host, g.pick([]string{"coordinators", "frontends", "nodes"})}}
 	g.add(faults[g.IntN(len(faults))]...)
 
 	g.add("deliver", g.focus)
@@ -225,6 +227,32 @@ func (g *generator) degrade(server string) {
 		g.add("kill", server)
 		g.fail(server)
 	}
+	g.maybe(80, "repair-hosts")
+}
+
+// spoolFault breaks the spool of a backend or of its replica. The operator usually does what doctor or a refusal says.
+func (g *generator) spoolFault(server string) {
+	host, replica := server, g.replica[server]
+	if replica != "" && g.chance(35) {
+		host = replica
+	}
+	state := g.pick(spoolStates)
+	g.add("spool", host, state)
+	g.add("deliver", g.focus)
+	g.meanwhile()
+
+	switch n := g.IntN(100); {
+	case n < 50:
+		g.add("check")
+		g.add("doctor")
+	case n < 70 && replica != "":
+		g.add("switch-over", server)
+		g.add("advice")
+	case n < 85:
+		g.add("kill", server)
+		g.fail(server)
+	}
+	g.meanwhile()
 	g.maybe(80, "repair-hosts")
 }
 

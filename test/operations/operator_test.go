@@ -11,6 +11,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/move"
+	"murder/test/cyrus"
 )
 
 // operate runs a command as an operator does: first for the plan, and then with --yes. It remembers the advice of a failure.
@@ -65,7 +66,7 @@ func (s *site) followOne(a advice) {
 			s.push(n)
 		}
 	case a.is("backend", "fail-over") && n != nil:
-		if !n.up() || n.lostData || !a.conditional {
+		if !n.up() || n.lostData || s.spoolState(n) == cyrus.SpoolGone || !a.conditional {
 			s.kill(n)
 			s.failOver(n)
 		}
@@ -241,6 +242,7 @@ func (s *site) doctor() (problems []string) {
 		text := fmt.Sprintf("%s %s %s: %s -> %s", f.Level, f.Kind, f.Subject, f.Detail, f.Next)
 		s.note("doctor: " + text)
 		s.separate(f.Detail)
+		s.repairSpool(f)
 		if _, stale, ok := strings.Cut(f.Detail, "on other backends now: "); ok {
 			f.Next = strings.Replace(f.Next, "NAME", stale, 1)
 		}

@@ -46,6 +46,9 @@ var verbs = map[string]int{
 // hostFaults are the verbs that need separate hosts. Their first argument is a host, or "leader".
 var hostFaults = []string{"power-off", "freeze", "cut", "slow", "spool"}
 
+// spoolStates are the values for the last argument of spool.
+var spoolStates = []string{"full", "read-only", "gone"}
+
 var (
 	coordinators = []string{"c1", "c2", "c3"}
 	frontends    = []string{"f1", "f2"}

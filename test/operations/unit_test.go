@@ -35,6 +35,22 @@ func TestSeedsCoverAllStepsAndOptions(t *testing.T) {
 	}
 }
 
+func TestSeedsBreakSpoolsOfBackendsAndReplicas(t *testing.T) {
+	drawn := map[string]bool{}
+	for from := range uint64(300) {
+		for _, st := range generate(from).steps {
+			drawn[st.String()] = true
+		}
+	}
+	for _, host := range []string{"be1", "be3"} {
+		for _, state := range spoolStates {
+			if st := (step{"spool", host, state}); !drawn[st.String()] {
+				t.Errorf("%s is never drawn", st)
+			}
+		}
+	}
+}
+
 func TestShrinkKeepsOnlyWhatTheFailureNeeds(t *testing.T) {
 	for from := range uint64(50) {
 		s := generate(from)

@@ -257,6 +257,8 @@ type testReply struct {
 	Privileges backendcheck.Privileges `json:"privileges,omitempty"`
 	Address    netip.Addr              `json:"address,omitzero"`
 	Down       bool                    `json:"down,omitempty"`
+	SpoolReply string                  `json:"spool_reply,omitempty"` // the latest storage error
+	SpoolFault string                  `json:"spool_fault,omitempty"` // the frontend's verdict
 }
 
 // checkOne tests a backend as the coordinators' administrator, and from every frontend. A basic check leaves out
@@ -264,7 +266,7 @@ type testReply struct {
 func (s *Service) checkOne(ctx context.Context, server mbox.Server, basic bool, frontends []string, logins []Login) CheckedBackend {
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
-	asAdmin, confirmed := s.testAsAdmin(ctx, server, basic)
+	asAdmin, spool, confirmed := s.testAsAdmin(ctx, server, basic)
 	replies, errs := make([]testReply, len(frontends)), make([]error, len(frontends))
 	inParallel(len(frontends), func(i int) {
 		node, _ := s.host.State().Node(frontends[i])
@@ -292,6 +294,7 @@ func (s *Service) checkOne(ctx context.Context, server mbox.Server, basic bool, 
 	}
 	if !down { // otherwise the coordinator has only found the same
 		b.add(s.host.ID, asAdmin...)
+		b.add(s.host.ID, s.spoolResults(server, spool, replies)...)
 		b.add(s.host.ID, s.testCertificate(ctx, server)...)
 	}
 	if !down && !basic {
@@ -303,30 +306,28 @@ func (s *Service) checkOne(ctx context.Context, server mbox.Server, basic bool, 
 }
 
 // testAsAdmin runs the tests that need move.authname. confirmed is that name if the backend accepts it as an administrator.
-func (s *Service) testAsAdmin(ctx context.Context, server mbox.Server, basic bool) (results []backendcheck.Result, confirmed string) {
+func (s *Service) testAsAdmin(ctx context.Context, server mbox.Server, basic bool) (results []backendcheck.Result, spool spoolCheck, confirmed string) {
 	untested := func(err error) []backendcheck.Result {
 		return []backendcheck.Result{{Check: "admin-login", Status: backendcheck.Skipped, Detail: err.Error()}}
 	}
 	if s.admin.Authname() == "" {
-		return untested(cyrusadmin.ErrNoIdentity), ""
+		return untested(cyrusadmin.ErrNoIdentity), spool, ""
 	}
 	target, err := s.adminTarget(server)
 	if err != nil {
-		return untested(err), ""
+		return untested(err), spool, ""
 	}
 	login := target.AdminLogin(ctx)
 	if login.Status != backendcheck.OK {
-		return []backendcheck.Result{login}, ""
+		return []backendcheck.Result{login}, spool, ""
 	}
 	results = []backendcheck.Result{login}
-	if s.host.State().Server(server).Active > 0 {
-		results = append(results, target.Spool(ctx))
-	}
+	spool = s.checkSpool(ctx, server)
 	// Without its spool, the backend would create the test mailboxes below the mount point.
-	if !basic && results[len(results)-1].Status != backendcheck.Problem {
+	if !basic && !spool.Failing() {
 		results = append(results, target.Moves(ctx))
 	}
-	return results, s.admin.Authname()
+	return results, spool, s.admin.Authname()
 }
 
 func (s *Service) adminTarget(server mbox.Server) (backendcheck.Target, error) {
@@ -344,7 +345,8 @@ func (s *Service) test(ctx context.Context, _ identity.Member, req testRequest) 
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 	target, report := s.run(ctx, f, req.Server, true)
-	reply := testReply{Results: report.Results, Address: report.Address, Down: report.Down}
+	reply := testReply{Results: report.Results, Address: report.Address, Down: report.Down,
+		SpoolReply: f.Backends.SpoolErrors(req.Server).Reply, SpoolFault: s.cfg.Backends.Health.SpoolFault(req.Server)}
 	if !report.Down {
 		reply.Results = append(reply.Results, s.testCertificate(ctx, req.Server)...)
 	}

@@ -77,8 +77,6 @@ func (w watched) unconfirmed(problems []backendcheck.Result) []backendcheck.Resu
 type kept struct {
 	results []backendcheck.Result
 	at      time.Time
-	// retestAt is when a spool problem is tested again; zero while that runs.
-	retestAt time.Time
 }
 
 func (s *Service) watch(ctx context.Context) {
@@ -91,7 +89,6 @@ func (s *Service) watch(ctx context.Context) {
 		if f := s.cfg.Frontend(); f != nil && f.Watch && len(f.Services) > 0 {
 			s.startDue(f)
 		}
-		s.retestSpools()
 	}
 }
 
@@ -171,6 +168,7 @@ func (s *Service) target(f *Frontend, server mbox.Server) backendcheck.Target {
 		})
 	}
 	return backendcheck.Target{Server: server, Settings: f.Backends.Settings(server), Namespace: f.Namespace, Own: f.Own, Delivering: delivering,
+		Sample: s.sample(f, server), SpoolFailed: func(owner mbox.UserID, reply string) { f.Backends.SpoolFailed(server, owner, reply) },
 		FormerNames: registered.FormerNames, Mailboxes: func(yield func(mbox.Entry) bool) { s.host.State().Ascend("", yield) }}
 }
 
@@ -252,32 +250,7 @@ func certain(r backendcheck.Result) bool { return r.Check == "namespace" || r.Cl
 func (s *Service) keep(server mbox.Server, results []backendcheck.Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.kept[server] = &kept{results: results, at: time.Now(), retestAt: time.Now().Add(glanceEvery)}
-}
-
-// retestSpools repeats the spool tests that have failed, so that doctor stops reporting a partition once it is mounted.
-func (s *Service) retestSpools() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for server, k := range s.kept {
-		at := slices.IndexFunc(k.results, func(r backendcheck.Result) bool { return r.Check == "spool" && r.Status == backendcheck.Problem })
-		if at < 0 || k.retestAt.IsZero() || time.Now().Before(k.retestAt) || time.Since(k.at) >= keepFor {
-			continue
-		}
-		k.retestAt = time.Time{}
-		s.host.Go(func(ctx context.Context) {
-			r, began := backendcheck.Result{Status: backendcheck.Skipped}, time.Now()
-			if target, err := s.adminTarget(server); err == nil {
-				r = target.Spool(ctx)
-			}
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			pause := max(glanceEvery, 20*time.Since(began)) // the test walks all the backend's records
-			if k.retestAt = time.Now().Add(pause); r.Status != backendcheck.Skipped {
-				k.results[at] = r
-			}
-		})
-	}
+	s.kept[server] = &kept{results: results, at: time.Now()}
 }
 
 // forget drops the kept results of a backend that is about to be checked again, perhaps by another node; "" means all.

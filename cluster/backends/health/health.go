@@ -11,6 +11,7 @@ import (
 	"murder/cluster/identity"
 	"murder/cluster/service"
 	"murder/internal/backend"
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -37,6 +38,8 @@ type Config struct {
 	InUse, Listed func() []mbox.Server
 	// AdminSettings returns how this node reaches a backend as its administrator, or an error if it cannot.
 	AdminSettings func(mbox.Server) (backend.Settings, error)
+	// DialAdmin logs in as that administrator.
+	DialAdmin func(context.Context, mbox.Server) (*cyrusadmin.Client, error)
 	// Administered are the backends for which this node has an administrator's login.
 	Administered func() []mbox.Server
 }
@@ -48,6 +51,7 @@ type Monitor struct {
 
 	watcher     watcher
 	inspections inspections
+	spools      spools
 }
 
 // New registers the health service.
@@ -69,6 +73,7 @@ func New(h *service.Host, cfg Config) *Monitor {
 		Findings: m.findings,
 		Metrics:  collector{m},
 	})
+	m.registerSpools()
 	return m
 }
 

@@ -36,8 +36,9 @@ func (m *Monitor) observe(set *backend.Set, server mbox.Server) admin.Backend {
 	v, w, all := m.host.State(), m.watcher.of(server), set.State(server)
 	b := admin.Backend{Server: string(server), Mailboxes: v.Server(server).Active, Fenced: v.Fenced(server)}
 	states := make(map[string]admin.BackendStatus, len(all))
+	spool := m.spoolFault(set, server)
 	for _, state := range all {
-		s := statusOf(state, all, b.Fenced)
+		s := spool.apply(statusOf(state, all, b.Fenced), all)
 		w.closed = w.closed || state.Problem.Closed
 		was := w.states[s.Service]
 		s.Node, s.Since = m.host.ID, was.Since

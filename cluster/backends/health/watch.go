@@ -79,6 +79,7 @@ func (m *Monitor) watch(ctx context.Context) {
 		})
 		m.forgetUnlisted()
 		m.inspectDue()
+		m.watchSpools()
 		m.ownView()
 		m.watcher.mu.Lock()
 		changed := m.watcher.changed

@@ -122,6 +122,9 @@ func (w *worker) swap(ctx context.Context) (held time.Time, err error) {
 	default:
 		return held, fmt.Errorf("no coordinator confirms that it relays the replication of %s", w.From)
 	}
+	if err := w.checkSpools(ctx, w.From, w.To); err != nil { // the job may have waited since its plan
+		return held, err
+	}
 	p, err := w.dial(ctx, w.From, w.To)
 	if err != nil {
 		return held, err

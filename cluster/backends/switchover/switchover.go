@@ -118,6 +118,9 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	if err := s.checkSpools(ctx, from, to); err != nil {
+		return Report{}, outcome.Refuse("nothing was done: %v", err)
+	}
 	settle, err := s.checkReady(ctx, from, to)
 	if err != nil {
 		return Report{}, outcome.Refuse("nothing was done: %v", err)
