@@ -28,6 +28,8 @@ type pair struct {
 	FailedOver int64 `json:"failed_over,omitempty"`
 	// Cleared is set once an operator has confirmed that From has no replication settings and no log for To.
 	Cleared bool `json:"cleared,omitempty"`
+	// Waived equals FailedOver once an operator has said that To needs no replica. From cluster version 6 on.
+	Waived int64 `json:"waived,omitempty"`
 }
 
 // pairs returns the stored pairs and those of the registry, by their current names.

@@ -123,7 +123,8 @@ func newReplicaSet(c *ctl) *cobra.Command {
 func newReplicaRemove(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove BACKEND", Short: "Stop treating a server as a backend's replica", Args: cobra.ExactArgs(1),
-		Long:    "The replica becomes an ordinary, drained backend. Nothing is deleted there.",
+		Long: "The replica becomes an ordinary, drained backend. Nothing is deleted there.\n" +
+			"For a backend that a failover has left without a replica, it records that none is wanted.",
 		Example: "  murderctl backend replica remove be1.example.org --yes",
 	}
 	yes := yesFlag(cmd)

@@ -164,6 +164,15 @@ groups:
           summary: "the replica of {{ $labels.backend }} cannot be read, so that backend cannot fail over"
           runbook: "murderctl backend replica list"
           description: "The command shows the error. Start Cyrus on the replica, and check that move.authname is in its admins."
+      # The range bridges a new leader's first measurement. Three causes have alerts of their own.
+      - alert: MurderNoWorkingReplica
+        expr: max by (backend) (max_over_time(murder_backend_redundancy_lost[2m])) == 1 unless on (backend) (murder_backend_replica_up == 0 or murder_backend_replication_stopped == 1 or murder_backend_replica_lag_seconds > 300)
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.backend }} has no working replica, so its new mail may have no second copy"
+          runbook: "murderctl doctor"
+          description: "The command names the cause. After a failover, run murderctl backend return with --rejoin for the old server, or declare a new replica. If the backend needs none, run murderctl backend replica remove. See docs/replicas.md#a-backend-has-no-working-replica."
       - alert: MurderBackendFenced
         expr: max by (backend) (murder_backend_fenced) == 1
         for: 1h
@@ -241,6 +250,23 @@ groups:
           summary: "a frontend cannot use a service of {{ $labels.backend }}"
           runbook: "murderctl status"
           description: "The command shows the cause and how many users are affected; murderctl user list --server NAME lists them. Start Cyrus, or correct the network, certificate or login that it names. Frontends reconnect automatically, and the MTA retries. If the server is lost and has a replica, see docs/replicas.md#fail-over."
+      - alert: MurderBackendFailing
+        expr: max by (backend) (murder_backend_service_verdict{verdict="failing"}) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.backend }} responds, but cannot store or open mail"
+          runbook: "murderctl doctor"
+          description: "The command shows Cyrus's reply and the partition. On that host, check that it is mounted read-write and has free space and inodes. The MTA retries deferred mail. If the disks are lost and the backend has a replica, see docs/replicas.md#fail-over."
+      # An overloaded service alternates between slow and up.
+      - alert: MurderBackendSlow
+        expr: max by (backend, service) (avg_over_time(murder_backend_service_verdict{verdict="slow"}[5m])) > 0.5
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "a service of {{ $labels.backend }} responds slowly, so clients wait"
+          runbook: "murderctl backend status {{ $labels.backend }}"
+          description: "The command names the service. On that host, check the load, the disks, reverse DNS lookups of the frontends, and the service's maxchild in cyrus.conf."
       - alert: MurderBackendRefusesUs
         expr: sum by (backend) (increase(murder_backend_login_failures_total[5m])) > 0 unless min by (backend) (murder_backend_up) == 1
         labels: {severity: page}

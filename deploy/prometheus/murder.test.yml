@@ -174,9 +174,20 @@ tests:
     input_series:
       - {series: 'up{job="murder", instance="c1"}', values: 1x400}
       - {series: 'murder_backend_replica_up{instance="c1", backend="be1"}', values: 1x10 0x20}
+      - {series: 'murder_backend_redundancy_lost{instance="c1", backend="be1"}', values: 0x4 1x26}
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 14m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 18m, exp_samples: [{labels: '{alertname="MurderReplicaDown"}', value: 1}]}
+  - name: MurderNoWorkingReplica
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_redundancy_lost{instance="c1", backend="be1"}', values: 0x9 1x5 stale}
+      - {series: 'murder_backend_redundancy_lost{instance="c2", backend="be1"}', values: _x16 0 1x10 0x10}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 21m, exp_samples: [{labels: '{alertname="MurderNoWorkingReplica"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 32m, exp_samples: []}
   - name: MurderBackendFenced
     interval: 1m
     input_series:
@@ -268,6 +279,23 @@ tests:
     promql_expr_test:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 13m, exp_samples: [{labels: '{alertname="MurderBackendDown"}', value: 1}]}
+  - name: MurderBackendFailing
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_service_verdict{instance="f1", backend="be1", service="lmtp", verdict="failing"}', values: 0x9 1x10}
+      - {series: 'murder_backend_service_verdict{instance="f1", backend="be1", service="lmtp", verdict="up"}', values: 1x9 0x10}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 10m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 12m, exp_samples: [{labels: '{alertname="MurderBackendFailing"}', value: 1}]}
+  - name: MurderBackendSlow
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_service_verdict{instance="f1", backend="be1", service="lmtp", verdict="slow"}', values: 0x9 1x4 0 1x10}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 20m, exp_samples: [{labels: '{alertname="MurderBackendSlow"}', value: 1}]}
   - name: MurderBackendRefusesUs
     interval: 1m
     input_series:

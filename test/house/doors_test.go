@@ -72,7 +72,7 @@ var doors = map[string]int{
 	"cluster/backends/undelete":   6,
 	"cluster/userstatus":          9,
 
-	"cluster/backends/replication": 36,
+	"cluster/backends/replication": 37,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is

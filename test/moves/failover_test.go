@@ -89,6 +89,7 @@ func (s *replicaSite) awaitStatus(t *testing.T, what string, wanted func(failove
 	t.Helper()
 	pairAwait(t, what, func() error {
 		list, err := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)
+		list = slices.DeleteFunc(list, func(st failover.Status) bool { return st.Replica == "" && st.Job == nil }) // a successor
 		if err != nil || len(list) != 1 {
 			return fmt.Errorf("%+v: %w", list, err)
 		}

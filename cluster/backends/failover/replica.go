@@ -80,6 +80,9 @@ func (s *Service) removeReplica(ctx context.Context, req Request) (Report, error
 	if primary.ReplicaOf != "" { // named by the replica, whose backend may have been removed
 		primary = recordOf(v, primary.ReplicaOf)
 	}
+	if backends.Unreplicated(v)[primary.Name] != "" {
+		return s.waiveReplica(ctx, v, primary.Name, req)
+	}
 	replica := replicaOf(v, primary.Name)
 	switch {
 	case replica == "":
@@ -96,6 +99,9 @@ func (s *Service) removeReplica(ctx context.Context, req Request) (Report, error
 	}
 	if !req.Apply {
 		return r, nil
+	}
+	if err := s.admin.WaiveReplica(ctx, primary.Name, replica); err != nil {
+		return Report{}, err
 	}
 	s.host.Log.Warn("replica removed", "backend", primary.Name, "replica", replica, "by", req.By)
 	return r, s.update(ctx, replica, func(b *fsm.Backend) { b.ReplicaOf, b.Drain = "", true })

@@ -5,12 +5,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/backends/replication"
 	"murder/cluster/names"
 	"murder/cluster/service"
@@ -30,13 +32,17 @@ const (
 // Lag is part of a Status.
 type Lag = replication.Lag
 
-// Status describes a backend that has a replica, or has failed over.
+// Status describes a backend that has a replica, has failed over, or has been left without a replica by a failover.
 type Status struct {
 	Backend  string    `json:"backend"`
 	Replica  string    `json:"replica,omitempty"` // after a failover, the backend that took its place
 	State    string    `json:"state"`
 	FencedAt time.Time `json:"fenced_at,omitzero"`
 	Lag      *Lag      `json:"lag,omitempty"`
+	// Redundancy says whether an active backend has a working replica: ok, measuring or lost. It is empty if none is expected.
+	Redundancy       string `json:"redundancy,omitempty"`
+	RedundancyReason string `json:"redundancy_reason,omitempty"` // why it is lost
+	facts            replication.Facts
 	// Missing counts the mailboxes that are still on a fenced backend; MissingNames are the first 20.
 	Missing      int      `json:"missing"`
 	MissingNames []string `json:"missing_names,omitempty"`
@@ -86,9 +92,9 @@ func latestJobs(v *fsm.View) map[mbox.Server]*Job {
 }
 
 func statusOf(v *fsm.View, name mbox.Server, jobs map[mbox.Server]*Job) Status {
-	b := recordOf(v, name)
-	s := Status{Backend: string(name), Replica: string(cmp.Or(b.Successor, replicaOf(v, name))), State: StateActive, Job: jobs[name]}
-	if b.Fence == fsm.Unfenced {
+	pair := v.Pair(name)
+	s := Status{Backend: string(name), Replica: string(cmp.Or(pair.Replacement(), pair.Replica())), State: StateActive, Job: jobs[name]}
+	if !pair.Fenced() {
 		// A return can end by making its backend a replica, which has no status of its own.
 		if j := jobs[mbox.Server(s.Replica)]; j != nil && j.Kind == kindReturn && (!j.Finished || j.State == "done") && (s.Job == nil || j.ID > s.Job.ID) {
 			s.Job = j
@@ -96,7 +102,9 @@ func statusOf(v *fsm.View, name mbox.Server, jobs map[mbox.Server]*Job) Status {
 		s.AutoSeconds = int(autoWait(v, name, mbox.Server(s.Replica)).Seconds())
 		return s
 	}
-	if s.State, s.FencedAt = StateFenced, time.Unix(b.FencedAt, 0); b.Fence == fsm.Returned {
+
+	s.State, s.FencedAt = StateFenced, time.Unix(recordOf(v, name).FencedAt, 0)
+	if pair.State == fsm.PairReturned {
 		s.State = StateReturned
 	}
 	if s.Missing, _ = v.Count(name); s.Missing > 0 {
@@ -114,11 +122,12 @@ func statusOf(v *fsm.View, name mbox.Server, jobs map[mbox.Server]*Job) Status {
 func (s *Service) statuses() []Status {
 	v := s.host.State()
 	jobs := latestJobs(v)
-	var names []mbox.Server
+	predecessors := backends.Unreplicated(v)
+	names := slices.Collect(maps.Keys(predecessors))
 	for b := range v.RegisteredBackends {
-		if b.ReplicaOf != "" {
-			names = append(names, b.ReplicaOf)
-		} else if b.Fence != fsm.Unfenced || jobs[b.Name] != nil {
+		if pair := v.Pair(b.Name); pair.State == fsm.PairReplica {
+			names = append(names, pair.Partner)
+		} else if pair.Fenced() || jobs[b.Name] != nil {
 			names = append(names, b.Name)
 		}
 	}
@@ -127,6 +136,7 @@ func (s *Service) statuses() []Status {
 	for _, name := range slices.Compact(names) {
 		status := statusOf(v, name, jobs)
 		status.Lag = s.monitor.Lag(name)
+		status.judge(v, predecessors[name], jobs)
 		list = append(list, status)
 	}
 	return list
@@ -183,7 +193,7 @@ func (s *Service) findings() (list []admin.Finding) {
 			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "it is fenced, and still has %s that users cannot reach: %s%s",
 				admin.Count(st.Missing, "mailbox"), ellipsis(st.MissingNames, st.Missing), why)
 		case st.State == StateFenced:
-			add(admin.LevelNotice, "fence", "murderctl backend return "+word+"; if its disks are lost: murderctl backend remove "+word,
+			add(admin.LevelNotice, "fence", "murderctl backend return "+word+rejoinFlag(v, st)+"; if its disks are lost: murderctl backend remove "+word,
 				"it has failed over to %s, and may have mail that was never replicated", st.Replica)
 		case st.State == StateReturned && job != nil && job.State != "done":
 			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "its return has not completed, so it may have mail that exists nowhere else: %s", cmp.Or(job.Error, job.State))
@@ -198,9 +208,9 @@ func (s *Service) findings() (list []admin.Finding) {
 				"it has returned, and has only stale copies; %s has no replica", st.Replica)
 		case st.State == StateReturned:
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --discard", "it has returned, and has only stale copies")
-		case st.Lag != nil:
-			list = append(list, replication.Findings(st.Backend, st.Replica, st.Lag)...)
-			if st.Lag.Agentless() {
+		default:
+			list = append(list, replication.Findings(st.facts)...)
+			if st.Lag != nil && st.Lag.Agentless() {
 				agentless = append(agentless, st.Backend)
 			}
 		}
@@ -231,13 +241,14 @@ var (
 	descMessages = gauge("murder_backend_replica_lag_messages", "Messages that a backend's replica is known to lack.")
 	descUp       = gauge("murder_backend_replica_up", "1 if a backend's replica could be read in the last comparison, else 0.")
 	descStopped  = gauge("murder_backend_replication_stopped", "1 if a backend's replication makes no progress although both servers respond, else 0.")
+	descLost     = gauge("murder_backend_redundancy_lost", "1 if a backend has no working replica although it is meant to have one, else 0.")
 	descFenced   = gauge("murder_backend_fenced", "1 from a backend's failover until a return has reached it, else 0.")
 )
 
 type collector struct{ *Service }
 
 func (collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descSeconds, descMessages, descUp, descStopped, descFenced} {
+	for _, d := range []*prometheus.Desc{descSeconds, descMessages, descUp, descStopped, descLost, descFenced} {
 		ch <- d
 	}
 }
@@ -254,6 +265,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		if set(descFenced, one[st.State == StateFenced || st.Job != nil && st.Job.Step == stepWaiting && !st.Job.Finished]); st.Lag != nil {
 			set(descUp, one[st.Lag.ReplicaError == ""])
 			set(descStopped, one[st.Lag.Stopped != ""])
+		}
+		if st.Redundancy != "" {
+			set(descLost, one[st.Redundancy == replication.RedundancyLost])
 		}
 		if st.Lag != nil && !st.Lag.Measured.IsZero() {
 			set(descSeconds, st.Lag.Seconds)

@@ -135,7 +135,7 @@ func (s *Service) stuckFindings() (list []admin.Finding) {
 		if replica, ok := Target(s.host.State(), backend); ok {
 			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replication-refused", Subject: string(backend),
 				Urgency: admin.UrgencyNow, Since: b.stuck.first, Detail: b.stuck.cause(backend, replica), Next: b.stuck.repair(backend, replica),
-				Impact: fmt.Sprintf("No later change of %s is replicated, so new mail would be lost with its disks.", backend)})
+				Impact: fmt.Sprintf("%s has no working replica: no later change is replicated, so new mail would be lost with its disks.", backend)})
 		}
 	}
 	return list

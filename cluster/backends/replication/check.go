@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,10 +19,8 @@ const checkLimit = 10 * time.Second
 
 // Check tests the replication of the pair that a server belongs to, if there is one, for murderctl backend check.
 func (m *Monitor) Check(ctx context.Context, server mbox.Server) []backendcheck.Result {
-	v, backend := m.host.State(), server
-	if b, _ := v.Backend(server); b.ReplicaOf != "" {
-		backend = b.ReplicaOf
-	}
+	v := m.host.State()
+	backend := cmp.Or(v.Pair(server).Primary(), server)
 	replica, ok := relay.Target(v, backend)
 	if !ok || m.admin.Authname() == "" {
 		return nil

@@ -214,6 +214,9 @@ func (c *comparer) recordRound(advanced bool, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.progress.compared = now
+	if c.point.Time.IsZero() && c.swept.IsZero() && c.cursor != "" { // the first sweep of a large backend takes many rounds
+		c.graceFrom = now
+	}
 	if advanced {
 		c.progress.active = now
 	}

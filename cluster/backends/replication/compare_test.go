@@ -83,7 +83,7 @@ func TestReusedNames(t *testing.T) {
 	}
 	reused := Names{1, "user.reused"}
 	for _, lag := range []Lag{{Reused: reused}, {Reused: reused, BackendError: "refused"}, {Reused: reused, ReplicaError: "refused"}} {
-		list := Findings("be1", "be2", &lag)
+		list := Findings(Facts{Backend: "be1", Replica: "be2", Lag: &lag})
 		if advised := strings.Contains(list[len(list)-1].Detail, "user.reused"); advised != (lag.BackendError+lag.ReplicaError == "") {
 			t.Errorf("%+v: %+v", lag, list)
 		}
@@ -93,7 +93,7 @@ func TestReusedNames(t *testing.T) {
 func TestNoCopyIsAdvisedToAReplicaThatIsAhead(t *testing.T) {
 	ahead := Names{1, "user.ann.Work"}
 	for _, lag := range []Lag{{Ahead: ahead, Diverged: Names{1, "user.ann.Lists"}}, {Ahead: ahead, Seconds: 3600}} {
-		list := Findings("be1", "be2", &lag)
+		list := Findings(Facts{Backend: "be1", Replica: "be2", Lag: &lag})
 		if len(list) != 2 || !strings.Contains(list[1].Detail, "is ahead") || strings.Contains(list[0].Next, "sync_client") {
 			t.Errorf("%+v: %+v", lag, list)
 		}

@@ -2,45 +2,37 @@ package replication
 
 import (
 	"fmt"
-	"time"
 
 	"murder/cluster/admin"
 	"murder/fsm"
 )
 
-const tolerableLag = 5 * time.Minute
+// Findings returns what is wrong with a backend's replica.
+func Findings(f Facts) (list []admin.Finding) {
+	r := Judge(f)
+	reportedByRelay := f.Lag != nil && f.Lag.stuck && f.Lag.SpoolError == ""
+	if r.State == RedundancyLost && !reportedByRelay {
+		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replica", Subject: string(f.Backend),
+			Detail: fmt.Sprintf("%s has no working replica: %s", f.Backend, r.Reason),
+			Impact: fmt.Sprintf("New mail on %s may have no second copy.", f.Backend),
+			Next:   r.next, Urgency: r.urgency, CausedBy: string(r.causedBy)})
+	}
+	if f.Lag == nil {
+		return list
+	}
+	return append(list, otherFindings(string(f.Backend), string(f.Replica), f.Lag)...)
+}
 
-// Findings returns what is wrong with a measured pair.
-func Findings(active, standby string, lag *Lag) (list []admin.Finding) {
+// otherFindings are those that a working replica can have too.
+func otherFindings(active, standby string, lag *Lag) (list []admin.Finding) {
 	add := func(level, next, detail string) {
 		list = append(list, admin.Finding{Level: level, Kind: "replica", Subject: active, Detail: detail, Next: next})
 	}
 	backend, replica := admin.ShellWord(active), admin.ShellWord(standby)
-	unlessAhead := func(next string) string {
-		if lag.Ahead.Count > 0 {
-			return "first resolve the mailboxes in which it is ahead: copying would delete their mail"
-		}
-		return next
-	}
-	switch {
-	case lag.ReplicaError != "":
-		add(admin.LevelProblem, "murderctl backend check "+replica, fmt.Sprintf("its replica %s cannot be read: %s", standby, lag.ReplicaError))
-		list[0].Impact = fmt.Sprintf("%s cannot fail over, and its new mail may have no second copy.", active)
-	case lag.BackendError != "" && lag.reachedBy != "":
-		add(admin.LevelProblem, "murderctl backend check "+backend,
-			fmt.Sprintf("%s still reaches it, but the leader cannot measure its replication: %s", lag.reachedBy, lag.BackendError))
-	case lag.BackendError != "":
+
+	if lag.BackendError != "" && lag.reachedBy == "" && lag.ReplicaError == "" && lag.SpoolError == "" {
 		add(admin.LevelNotice, "if it cannot be repaired: murderctl backend fail-over "+backend, fmt.Sprintf("it does not respond; its replica %s was %s", standby, lag))
-	case lag.stuck: // the relay reports it, with the repair
-	case lag.Stopped != "":
-		add(admin.LevelProblem, unlessAhead(lag.remedy+"; then murderctl backend check "+backend),
-			fmt.Sprintf("its replication to %s has stopped: %s", standby, lag.Stopped))
-		list[0].Urgency, list[0].Impact = admin.UrgencyNow, fmt.Sprintf("New mail on %s may have no second copy.", active)
-	case lag.Diverged.Count > 0:
-		add(admin.LevelProblem, unlessAhead("copy them there with sync_client -L -A, and sync_client -L -m NAME for shared mailboxes"),
-			fmt.Sprintf("its replica %s is behind in %s, although the sync log has been processed: %s", standby, admin.Count(lag.Diverged.Count, "mailbox"), lag.Diverged.First))
-	case time.Duration(lag.Seconds)*time.Second >= tolerableLag:
-		add(admin.LevelProblem, unlessAhead("check that sync_client -R -L runs there, and read its log"), fmt.Sprintf("its replica %s is %s", standby, lag))
+		list[0].CausedBy = active
 	}
 	if lag.Ahead.Count > 0 {
 		add(admin.LevelProblem, "check that its partitions are mounted; if it was restored from a backup, stop it and run murderctl backend fail-over "+backend+

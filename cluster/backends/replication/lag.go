@@ -38,12 +38,17 @@ type Lag struct {
 	ReplicaError string `json:"replica_error,omitempty"`
 	RelayError   string `json:"relay_error,omitempty"`
 
+	// SpoolError says why the replica, although it responds, cannot store or open mail.
+	SpoolError  string `json:"spool_error,omitempty"`
+	spoolRemedy string
+
 	// Stopped says why nothing is replicated although both servers respond.
 	Stopped string `json:"stopped,omitempty"`
 
 	remedy    string // for Stopped
 	stuck     bool   // Stopped is about a change that the replica refuses
 	agentless bool   // Cyrus connects to the relays itself
+	measuring bool   // see measuringGrace
 	reachedBy string // see watchUnmeasured
 }
 
@@ -55,6 +60,9 @@ type Names struct {
 
 // Known reports whether Seconds is an upper bound.
 func (l Lag) Known() bool { return !l.Reached.IsZero() && l.Diverged.Count == 0 }
+
+// responds reports whether both servers did in the last round.
+func (l Lag) responds() bool { return l.BackendError == "" && l.ReplicaError == "" }
 
 func (l Lag) String() string {
 	text := "behind by an unknown amount"

@@ -78,7 +78,8 @@ type watcher struct {
 	found  comparison
 	lag    Lag // only its errors and its route
 
-	progress progress
+	progress  progress
+	graceFrom time.Time // see measuringGrace
 }
 
 func (m *Monitor) lead(ctx context.Context, _ *lead.Term) {
@@ -92,26 +93,30 @@ func (m *Monitor) lead(ctx context.Context, _ *lead.Term) {
 		v := m.host.State()
 		t.mu.Lock()
 		for backend, w := range t.watchers {
-			if b, _ := v.Backend(w.replica); b.ReplicaOf != backend {
+			if v.Pair(w.replica).Primary() != backend {
 				w.stop()
 				delete(t.watchers, backend)
 			}
 		}
-		for b := range v.RegisteredBackends {
-			if b.ReplicaOf != "" && t.watchers[b.ReplicaOf] == nil {
-				ctx, stop := context.WithCancel(ctx)
-				w := &watcher{Monitor: m, backend: b.ReplicaOf, replica: b.Name, stop: stop, urgent: t.urgent,
-					point: Last(v, b.ReplicaOf, b.Name), marked: m.host.Now()}
-				w.progress = newProgress(w.point, w.marked)
-				t.watchers[b.ReplicaOf] = w
-				wg.Go(func() { w.sendMarkers(ctx) })
-				wg.Go(func() { w.compare(ctx) })
-				wg.Go(func() { w.watchUnmeasured(ctx) })
-				wg.Go(func() { w.watchProgress(ctx) })
+		for backend, replica := range v.Replicas {
+			if t.watchers[backend] == nil {
+				t.watchers[backend] = m.watch(ctx, &wg, t, backend, replica)
 			}
 		}
 		t.mu.Unlock()
 	}
+}
+
+func (m *Monitor) watch(ctx context.Context, wg *sync.WaitGroup, t *term, backend, replica mbox.Server) *watcher {
+	ctx, stop := context.WithCancel(ctx)
+	point, now := Last(m.host.State(), backend, replica), m.host.Now()
+	w := &watcher{Monitor: m, backend: backend, replica: replica, stop: stop, urgent: t.urgent,
+		point: point, marked: now, graceFrom: now, progress: newProgress(point, now)}
+
+	for _, task := range []func(context.Context){w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress} {
+		wg.Go(func() { task(ctx) })
+	}
+	return w
 }
 
 func (m *Monitor) storePoints(ctx context.Context, t *term) {
@@ -177,6 +182,7 @@ func (w *watcher) measurement() *Lag {
 	if l.Measured.After(since) {
 		l.Seconds = int((l.Measured.Sub(since) + time.Second - 1) / time.Second)
 	}
+	l.measuring = !w.point.Diverged && w.host.Now().Sub(w.graceFrom) < measuringGrace
 	w.judgeProgress(&l)
 	return &l
 }
@@ -289,6 +295,9 @@ func (w *watcher) responded(err error) {
 	}
 	if w.lag.BackendError == "" && !w.paused() {
 		w.point.Seen = w.host.Now()
+	}
+	if !before.responds() && w.lag.responds() {
+		w.graceFrom = w.host.Now()
 	}
 	if before.BackendError == "" && w.lag.BackendError != "" || before.ReplicaError == "" && w.lag.ReplicaError != "" {
 		w.storeSoon()

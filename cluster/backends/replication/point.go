@@ -90,9 +90,10 @@ func Store(ctx context.Context, h *service.Host, latest func(backend, replica mb
 	millis := func(t time.Time) int64 { return max(t.UnixMilli(), 0) }
 	old, points := load(v), map[string]stored{}
 	for b := range v.RegisteredBackends {
-		backend, replica := b.ReplicaOf, b.Name
-		if b.Fence != fsm.Unfenced {
-			backend, replica = b.Name, b.Successor
+		pair := v.Pair(b.Name)
+		backend, replica := pair.Primary(), b.Name
+		if pair.Fenced() {
+			backend, replica = b.Name, pair.Partner
 		}
 		k := key(backend, replica)
 		if p, ok := latest(backend, replica); ok {

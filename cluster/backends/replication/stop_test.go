@@ -75,7 +75,7 @@ func TestOnlyLaterMarkersShowThatALossIsHarmless(t *testing.T) {
 }
 
 func TestNoAdviceToResumeOverAReplicaThatIsAhead(t *testing.T) {
-	f := Findings("be1", "be2", &Lag{Stopped: "why", remedy: "start sync_client", Ahead: Names{Count: 1}})[0]
+	f := Findings(Facts{Replica: "be2", Lag: &Lag{Stopped: "why", remedy: "start sync_client", Ahead: Names{Count: 1}}})[0]
 	if f.Level != admin.LevelProblem || !strings.Contains(f.Detail, "has stopped") || strings.Contains(f.Next, "sync_client") {
 		t.Errorf("%+v", f)
 	}
