@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"murder/internal/cyrusadmin"
@@ -266,10 +267,16 @@ func (r *Round) failed(folder mbox.Name, err error) error {
 // alignNames removes and renames copies as the user has done at the source. It returns the remaining ones by unique ID.
 func (p *Pair) alignNames(ctx context.Context, folders, found []cyrusadmin.Folder) (map[string]cyrusadmin.Folder, error) {
 	wanted, copies, taken := byUniqueID(folders), byUniqueID(found), byName(found)
+	checkIDs := sync.OnceValues(func() (IDCheck, error) { return CheckIDs(ctx, p.Target, found) }) // most rounds delete nothing
 	drop := func(f cyrusadmin.Folder) error {
+		ids, err := checkIDs()
+		if err != nil {
+			return err
+		}
+
 		delete(copies, f.UniqueID)
 		delete(taken, f.Name)
-		return Delete(ctx, p.ownCopy(folders[0].Name, []cyrusadmin.Folder{f}))
+		return Delete(ctx, p.ownCopy(folders[0].Name, []cyrusadmin.Folder{f}, ids))
 	}
 	var misnamed []cyrusadmin.Folder
 	for _, f := range slices.Backward(found) {

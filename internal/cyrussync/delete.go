@@ -53,8 +53,9 @@ type Site struct {
 	Lost func(root mbox.Name, at mbox.Server) mbox.Name
 	// Served returns the mailboxes below a root that the map has on a backend. Lost requires it.
 	Served func(root mbox.Name, at mbox.Server) []mbox.Name
-	// DuplicateIDs are unique IDs that several of the source's mailboxes have. Rescue cannot tell whose mail those hold.
-	DuplicateIDs map[string]bool
+	// ReturnedIDs is the check of a server that returns after a failover. Mirror requires it. Rescue cannot tell whose mail is in
+	// a folder with a shared ID.
+	ReturnedIDs IDCheck
 	// Flush waits, for a few seconds at most, until a backend's replica has all its changes.
 	Flush func(ctx context.Context, backend mbox.Server)
 	Probe *Probe
@@ -97,6 +98,8 @@ type Deletion struct {
 	Root mbox.Name
 	// Folders are deleted, unless they have received mail since they were read.
 	Folders []cyrusadmin.Folder
+	// IDs must cover the Folders, also with Force.
+	IDs IDCheck
 	// Had returns the UID up to which the server in use is known to have had the messages of a folder. inUse is its folder with
 	// the same unique ID, if any. Such a message, and any that it has as expunged or in a deleted folder, counts as deleted by
 	// the user. If Had is nil, the user must still be able to read every message.
@@ -113,7 +116,7 @@ type Deletion struct {
 // Delete deletes a copy permanently, and then the same mailboxes on the replica of its backend. It does so only if it has just
 // established that:
 //
-//  1. the copy and the mailbox in use are not the same files;
+//  1. the copy shares its files neither with the mailbox in use nor with another one (Deletion.IDs);
 //  2. the server in use, and its replica, have all mail of the copy (compare.go, and wipe.go for the files that a move has left);
 //  3. no sync_client, running or started later, can repeat the deletion on the server in use.
 //
@@ -188,6 +191,9 @@ func sameServer(a, b *cyrusadmin.Client) error {
 func (d Deletion) checkWithoutProbe(ctx context.Context) error {
 	if d.InUse != nil && address(d.InUse) == address(d.Copy) {
 		return sameServer(d.InUse, d.Copy)
+	}
+	if err := d.IDs.permits(server(d.Copy), d.Folders); err != nil {
+		return err
 	}
 	if err := cmp.Or(d.checkNotLost(ctx), d.checkDeletedFolders(ctx)); err != nil {
 		return err

@@ -73,7 +73,7 @@ func hadAll(f, _ cyrusadmin.Folder) uint32 { return f.LastUID }
 // dropRescued deletes a folder of the target, all of whose messages the source has had.
 func (p *Pair) dropRescued(ctx context.Context, root mbox.Name, f cyrusadmin.Folder) error {
 	return Delete(ctx, Deletion{Site: p.Site, Copy: p.Target, InUse: p.Source, Root: root, Folders: []cyrusadmin.Folder{f}, TempDir: p.TempDir,
-		Had: hadAll, inMove: true})
+		IDs: p.ReturnedIDs, Had: hadAll, inMove: true})
 }
 
 // mirrorNames renames and deletes the target's folders as the user has done at the source. It returns the rest by unique ID.

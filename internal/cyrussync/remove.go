@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -61,16 +60,12 @@ func (p *Pair) copyDeletion(ctx context.Context, root mbox.Name, origin Origin) 
 	if err != nil {
 		return d, err
 	}
-	if origin == Foreign || origin == Forced {
-		var fresh *Index // no cached listing may allow a deletion
-		other, folder, err := fresh.sharing(ctx, p.Target, copies, true, time.Time{})
-		if err != nil {
-			return d, at(p.Target, err)
-		} else if other != "" {
-			return d, fmt.Errorf("the copy is kept, because %s and %s on %s %w", other, folder, server(p.Target), ErrSharedFiles)
-		}
+	ids, err := CheckIDs(ctx, p.Target, copies)
+	if err != nil {
+		return d, err
 	}
-	d = p.ownCopy(root, copies)
+
+	d = p.ownCopy(root, copies, ids)
 	switch d.inMove = false; origin {
 	case Ours:
 		if copies[0].Name == root && copies[0].UniqueID != folders[0].UniqueID {
@@ -85,8 +80,8 @@ func (p *Pair) copyDeletion(ctx context.Context, root mbox.Name, origin Origin) 
 }
 
 // ownCopy is the deletion of folders that a move has copied to the target.
-func (p *Pair) ownCopy(root mbox.Name, folders []cyrusadmin.Folder) Deletion {
-	return Deletion{Site: p.Site, Copy: p.Target, InUse: p.Source, Root: root, Folders: folders, TempDir: p.TempDir, inMove: true, byMove: true,
+func (p *Pair) ownCopy(root mbox.Name, folders []cyrusadmin.Folder, ids IDCheck) Deletion {
+	return Deletion{Site: p.Site, Copy: p.Target, InUse: p.Source, Root: root, Folders: folders, IDs: ids, TempDir: p.TempDir, inMove: true, byMove: true,
 		Had: func(copied, original cyrusadmin.Folder) uint32 {
 			if original.Name == "" && p.isCopied(copied) {
 				return copied.LastUID

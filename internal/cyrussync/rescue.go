@@ -43,14 +43,14 @@ func (p *Pair) Rescue(ctx context.Context, fo Failover, root mbox.Name, dryRun b
 // Renamed returns the name that the target has given to a user's inbox since the failover, or "".
 func (p *Pair) Renamed(ctx context.Context, fo Failover, inbox cyrusadmin.Folder) (mbox.Name, error) {
 	found, err := p.Target.FoldersByID(ctx, []string{inbox.UniqueID})
-	if IsRefusal(err) || p.DuplicateIDs[inbox.UniqueID] {
+	if IsRefusal(err) || p.ReturnedIDs.IsShared(inbox.UniqueID) {
 		return "", nil
 	}
 	now := byUniqueID(found)[inbox.UniqueID]
 	if _, takenOver := fo.received(now)[inbox.UniqueID]; !takenOver || !inbox.Name.IsInbox() || !now.Name.IsInbox() || now.Name == inbox.Name {
 		return "", at(p.Target, err)
 	}
-	// Before Cyrus 3.6, two users with one unique ID have their own files, and are not among DuplicateIDs.
+	// Before Cyrus 3.6, two users with one unique ID have their own files, and do not count as shared.
 	if other, err := p.Source.States(ctx, []mbox.Name{now.Name}); err != nil || len(other) > 0 && other[0].UniqueID == inbox.UniqueID {
 		return "", at(p.Source, err)
 	}
@@ -201,7 +201,7 @@ type rescue struct {
 // another person after a deletion or a rename, and Cyrus keeps the deleted folders of all its owners side by side.
 func (r *rescue) isOwn(f cyrusadmin.Folder) bool {
 	ns := r.Source.Namespace()
-	if r.DuplicateIDs[f.UniqueID] {
+	if r.ReturnedIDs.IsShared(f.UniqueID) {
 		return false
 	}
 	if home, ok := r.homeByID[f.UniqueID]; ok && home.Identity() == f.Identity() && !ns.IsDeleted(home.Name) {

@@ -81,6 +81,7 @@ func (p *Pair) removeOriginal(ctx context.Context, c *cyrusadmin.Client, name mb
 	}
 	failedOver := !p.peers(server(p.Target)).FailedOver.IsZero() // its UIDs may have a gap
 	return Delete(ctx, Deletion{Site: p.Site, Copy: c, InUse: p.Target, Root: name, Folders: folders, TempDir: p.TempDir,
+		IDs: checkedBeforeSwitch(c, folders),
 		Had: func(_, arrived cyrusadmin.Folder) uint32 {
 			if failedOver && c == p.Source {
 				return 0

@@ -71,11 +71,12 @@ func EndWipe(ctx context.Context, site Site, source *cyrusadmin.Client, target m
 	if err := checkRenamed(ctx, site, target, root, l); err != nil {
 		return err
 	}
-	if err := (&Pair{Source: source}).checkUnshared(ctx, nil, folders); err != nil {
+	ids, err := CheckIDs(ctx, source, folders)
+	if err != nil {
 		return err
 	}
 	return keepSeen(ctx, source, root, folders, func() error {
-		return Delete(ctx, Deletion{Site: site, Copy: source, Root: root, Folders: folders, Force: true})
+		return Delete(ctx, Deletion{Site: site, Copy: source, Root: root, Folders: folders, IDs: ids, Force: true})
 	})
 }
 

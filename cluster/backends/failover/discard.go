@@ -17,7 +17,8 @@ import (
 func (r *recovery) checkReadable(root mbox.Name, folders []cyrusadmin.Folder) error {
 	read := make(map[mbox.Name]bool, len(folders))
 	for _, f := range folders {
-		if read[f.Name] = true; r.site.DuplicateIDs[f.UniqueID] {
+		read[f.Name] = true
+		if r.site.ReturnedIDs.IsShared(f.UniqueID) {
 			return refusal(fmt.Sprintf("%s has the same unique ID and files as another mailbox", f.Name))
 		}
 	}
@@ -29,23 +30,13 @@ func (r *recovery) checkReadable(root mbox.Name, folders []cyrusadmin.Folder) er
 	return nil
 }
 
-// duplicateIDs returns the unique IDs of the old backend's mailboxes that have one directory, as they do from Cyrus 3.6 on.
-func (r *recovery) duplicateIDs(ctx context.Context) (map[string]bool, error) {
+func (r *recovery) checkIDs(ctx context.Context) (cyrussync.IDCheck, error) {
 	c, err := r.admin.Dial(ctx, r.Backend)
 	if err != nil {
-		return nil, err
+		return cyrussync.IDCheck{}, err
 	}
 	defer c.Close()
-	seen, twice := map[string]bool{}, map[string]bool{}
-	if !c.HasSieveFolders() || !c.HasIDs() {
-		return twice, nil
-	}
-	return twice, c.IDs(ctx, func(_ mbox.Extern, id string) {
-		if seen[id] {
-			twice[id] = true
-		}
-		seen[id] = true
-	})
+	return cyrussync.CheckAllIDs(ctx, c)
 }
 
 // discard deletes a user from the old backend. Compared are its folders there, as they were before the recovery.
@@ -85,14 +76,14 @@ func (w *worker) checkSetAside(ctx context.Context, root mbox.Name, folders []cy
 	if err != nil {
 		return err
 	}
-	found, err := cyrussync.Deletion{Site: w.site, Copy: p.Source, InUse: p.Target, Root: root, Folders: aside,
+	found, err := cyrussync.Deletion{Site: w.site, Copy: p.Source, InUse: p.Target, Root: root, Folders: aside, IDs: w.site.ReturnedIDs,
 		Had: func(_, inUse cyrusadmin.Folder) uint32 { return inUse.LastUID }}.Check(ctx)
 	return asRefusal(cmp.Or(err, found.Err()))
 }
 
 // remove deletes folders from the old backend that the recovery has dealt with. home is nil for a user who was deleted.
 func (r *recovery) remove(ctx context.Context, old, home *cyrusadmin.Client, root mbox.Name, recovered []cyrusadmin.Folder) error {
-	return asRefusal(cyrussync.Delete(ctx, cyrussync.Deletion{Site: r.site, Copy: old, InUse: home, Root: root, Folders: recovered,
+	return asRefusal(cyrussync.Delete(ctx, cyrussync.Deletion{Site: r.site, Copy: old, InUse: home, Root: root, Folders: recovered, IDs: r.site.ReturnedIDs,
 		Had: func(f, _ cyrusadmin.Folder) uint32 { return f.LastUID }}))
 }
 

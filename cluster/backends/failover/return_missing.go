@@ -17,7 +17,8 @@ const sampleSize = 500
 // survey precedes the recovery of users. It makes sure that the old backend's listing can be trusted and that the backend does not
 // replicate, and finds what the failover has set aside.
 func (r *recovery) survey(ctx context.Context) (err error) {
-	if r.site.DuplicateIDs, err = r.duplicateIDs(ctx); err != nil {
+	r.site.ReturnedIDs, err = r.checkIDs(ctx)
+	if err != nil {
 		return err
 	}
 	v := r.host.State()

@@ -25,7 +25,8 @@ func (d *discarding) deletions(ctx context.Context, names []mbox.Name) (list []c
 	for _, f := range folders {
 		opened[f.Name] = f
 	}
-	if err := d.checkUnshared(ctx, folders); err != nil {
+	ids, err := d.checkIDs(ctx, folders)
+	if err != nil {
 		return nil, err
 	}
 	site, index := d.site, map[mbox.Name]int{}
@@ -41,41 +42,40 @@ func (d *discarding) deletions(ctx context.Context, names []mbox.Name) (list []c
 				return nil, err
 			}
 			index[root] = len(list)
-			list = append(list, cyrussync.Deletion{Site: site, Copy: d.client, InUse: holder, Root: root, Force: d.force})
+			list = append(list, cyrussync.Deletion{Site: site, Copy: d.client, InUse: holder, Root: root, IDs: ids, Force: d.force})
 		}
 		list[index[root]].Folders = append(list[index[root]].Folders, opened[name])
 	}
 	return list, nil
 }
 
-// checkUnshared refuses, even with --force, a copy that has the unique ID of a mailbox in use on the same backend. From Cyrus 3.6
-// on, they have one directory. If the other is a copy too, its owner may lack that mail, which is a doubt.
-func (d *discarding) checkUnshared(ctx context.Context, copies []cyrusadmin.Folder) error {
-	if !d.client.HasSieveFolders() || !d.client.HasIDs() {
-		return nil
-	}
-	byID, own := map[string]mbox.Name{}, map[mbox.Extern]bool{}
-	for _, f := range copies {
-		byID[f.UniqueID], own[d.naming.External(f.Name)] = f.Name, true
-	}
-	var shared error
-	err := d.client.IDs(ctx, func(ext mbox.Extern, id string) {
-		name, ok := byID[id]
-		if !ok || own[ext] {
-			return
-		}
-		v, others := d.host.State(), d.naming.Internal(ext)
-		if i := slices.IndexFunc(others, func(n mbox.Name) bool { return heldBy(v, n, d.server) }); i >= 0 {
-			shared = outcome.Refuse("the copy of %s has the same unique ID as %s, which is in use on %s and would be destroyed too; see %s",
-				name, others[i], d.server, duplicatesDoc)
-		} else {
-			d.doubts = append(d.doubts, fmt.Sprintf("%s has the same unique ID as %s, whose copy would be destroyed too", name, ext))
-		}
-	})
+// checkIDs refuses, even with --force, a copy that has the unique ID of a mailbox in use on the same backend. If the other is a
+// copy too, its owner may lack that mail, which is a doubt.
+func (d *discarding) checkIDs(ctx context.Context, copies []cyrusadmin.Folder) (cyrussync.IDCheck, error) {
+	ids, err := cyrussync.CheckIDs(ctx, d.client, copies)
 	if err != nil {
-		return fmt.Errorf("reading the unique IDs at %s: %w", d.server, err)
+		return ids, err
 	}
-	return shared
+
+	v, own := d.host.State(), map[mbox.Extern]bool{}
+	for _, f := range copies {
+		own[d.naming.External(f.Name)] = true
+	}
+	for _, f := range copies {
+		for _, ext := range ids.Sharers(f.UniqueID) {
+			if own[ext] {
+				continue
+			}
+			others := d.naming.Internal(ext)
+			if i := slices.IndexFunc(others, func(n mbox.Name) bool { return heldBy(v, n, d.server) }); i >= 0 {
+				return ids, outcome.Refuse("the copy of %s has the same unique ID as %s, which is in use on %s and would be destroyed too; see %s",
+					f.Name, others[i], d.server, duplicatesDoc)
+			}
+			d.doubts = append(d.doubts, fmt.Sprintf("%s has the same unique ID as %s, whose copy would be destroyed too", f.Name, ext))
+		}
+		ids.Allow(f.UniqueID)
+	}
+	return ids, nil
 }
 
 // guard also refuses a mailbox whose record has changed since the plan.
