@@ -17,6 +17,8 @@ const (
 	listingReuse, maxListingAge = 100, 15 * time.Minute
 	// maxUnmapped bounds a listing's memory. A backend with more such mailboxes is listed for each user.
 	maxUnmapped = 100_000
+	// sentinelLimit ends the wait for a connection that a reboot has dropped without a reset.
+	sentinelLimit = 5 * time.Second
 )
 
 // Map is what an Index needs of the mailbox map.
@@ -40,7 +42,8 @@ type Map interface {
 // from the backend. It misses a folder that has been created without a record, or has lost its record, since the listing. So a
 // deletion needs more than its names. It is safe for concurrent use.
 type Index struct {
-	Map Map
+	Map    Map
+	Dialer Dialer
 
 	mu       sync.Mutex
 	backends map[mbox.Server]*indexed
@@ -53,9 +56,12 @@ type indexed struct {
 
 // listing is what a backend had at one time.
 type listing struct {
-	taken    time.Time
-	applied  uint64 // Map.Applied before that
-	address  string
+	taken   time.Time
+	applied uint64 // Map.Applied before that
+	address string
+	// sentinel is an idle connection from before the listing. A backend that was away may have been restored, and even the shortest
+	// restart ends its sessions (Cyrus: master/master.c, begin_shutdown).
+	sentinel *cyrusadmin.Client
 	unmapped map[mbox.Name][]mbox.Name // by root; nil if there are too many
 	seed     maphash.Seed
 	ids      []hashedID // sorted
@@ -79,12 +85,21 @@ func (x *Index) recent(ctx context.Context, c *cyrusadmin.Client, since time.Tim
 	b := x.backend(server(c))
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.latest == nil || b.latest.taken.Before(since) || b.latest.address != address(c) {
-		l, err := x.list(ctx, c)
+
+	if l := b.latest; l != nil && (l.taken.Before(since) || l.address != address(c) || !l.uninterrupted(ctx)) {
+		b.drop()
+	}
+	if b.latest == nil {
+		sentinel, err := x.Dialer.Dial(ctx, server(c))
 		if err != nil {
 			return nil, err
 		}
-		b.latest = l
+		l, err := x.list(ctx, c)
+		if err != nil {
+			sentinel.Close()
+			return nil, err
+		}
+		l.sentinel, b.latest = sentinel, l
 		time.AfterFunc(min(listingReuse*time.Since(l.taken), maxListingAge), func() { b.expire(l) })
 	}
 	if b.latest.unmapped == nil {
@@ -97,8 +112,22 @@ func (b *indexed) expire(l *listing) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.latest == l {
-		b.latest = nil
+		b.drop()
 	}
+}
+
+// drop forgets the latest listing. The caller holds mu.
+func (b *indexed) drop() {
+	b.latest.sentinel.Close()
+	b.latest = nil
+}
+
+// uninterrupted reports whether the backend has been running since the listing. The caller holds indexed.mu.
+func (l *listing) uninterrupted(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sentinelLimit) // other moves need the connection too
+	defer cancel()
+	_, err := l.sentinel.Conn().RunContext(ctx, "NOOP")
+	return err == nil
 }
 
 // ListAhead starts the listings that a user's move will need, each on a connection of its own. They then overlap each other and

@@ -62,7 +62,7 @@ func (s *copySite) indexed(t *testing.T, names ...mbox.Name) (*cyrussync.Pair, f
 		m.names[name] = true
 	}
 	p := s.open(t, s.be1, s.be2)
-	p.Index = &cyrussync.Index{Map: m}
+	p.Index = &cyrussync.Index{Map: m, Dialer: p.Dialer}
 	return p, m
 }
 
@@ -90,7 +90,7 @@ func (s *copySite) testIndexedMove(t *testing.T) {
 	summary, err := switchUser(ctx, p, root)
 	noError(t, err)
 	s.wantPicture(t, u, s.be2, before)
-	p.Index = &cyrussync.Index{Map: fixedMap{}}
+	p.Index = &cyrussync.Index{Map: fixedMap{}, Dialer: p.Dialer}
 	noError(t, p.Wipe(ctx, root, cyrussync.Leftovers{Summary: summary}))
 	if left := s.files(t, s.be1, "Subject: indexed."); len(left) > 0 {
 		t.Errorf("the wipe has left %q", left)
@@ -124,7 +124,7 @@ func (s *copySite) testNewerThanIndex(t *testing.T) {
 	ctx := t.Context()
 	first, root := s.small(t, "listed"), s.small(t, "unlisted")
 	p, m := s.indexed(t)
-	p.Index = &cyrussync.Index{Map: slowMap{m}}
+	p.Index = &cyrussync.Index{Map: slowMap{m}, Dialer: p.Dialer}
 	noError(t, p.Prepare(ctx, first))
 
 	only := string(root) + ".only"
@@ -189,8 +189,8 @@ func (s *copySite) testDuplicateAfterListing(t *testing.T) {
 		}
 	}
 	listings := s.countListings(t)
-	_, m := s.indexed(t)
-	index := &cyrussync.Index{Map: slowMap{m}}
+	first, m := s.indexed(t)
+	index := &cyrussync.Index{Map: slowMap{m}, Dialer: first.Dialer}
 	for _, c := range cases {
 		root, p := mbox.Name("user."+c.user), s.open(t, s.be1, s.be2)
 		p.Index = index

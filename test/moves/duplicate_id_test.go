@@ -4,10 +4,13 @@ package moves
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
 
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
 
@@ -90,5 +93,34 @@ func TestSwitchFindsANewDuplicateID(t *testing.T) {
 		if _, err := p.Snapshot(t.Context(), root, []mbox.Name{root + ".own"}); !errors.Is(err, duplicateIDError(t)) {
 			t.Errorf("Snapshot after the creation of %s: %v", order[1], err)
 		}
+	}
+}
+
+// A restored mailbox list can have a duplicate that leaves no other sign.
+func TestRestartExpiresAListing(t *testing.T) {
+	t.Parallel()
+	s := startCopySite(t, false)
+	s.run(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.own"+withID("k"))
+	p, m := s.indexed(t)
+	noError(t, p.Prepare(t.Context(), "user.kim")) // creates the folder for scripts before the listing
+	for i := range 10 {                            // each adds two seconds to the listing's life
+		s.run(t, s.be1, "cyrus", fmt.Sprint("CREATE filler", i))
+	}
+	index := &cyrussync.Index{Map: slowMap{m}, Dialer: p.Dialer}
+	p.Index = index
+	noError(t, p.Prepare(t.Context(), "user.kim"))
+	own := must[cyrusadmin.Folder](t)(p.Source.Folder(t.Context(), "user.kim.own"))
+	if !p.Source.HasSieveFolders() {
+		t.Skip("each name has its own directory")
+	}
+
+	noError(t, s.be1.Restart())
+	must[string](t)(s.be1.ExecInput("twin\t0 default anyone\tl\t>"+own.UniqueID+" 1 2 3 4 -\n", "ctl_mboxlist", "-u", "-L"))
+	s.run(t, s.be1, "cyrus", "SETACL user.kim.own bob lr")
+
+	p = s.open(t, s.be1, s.be2)
+	p.Index = index
+	if err := p.Prepare(t.Context(), "user.kim"); !errors.Is(err, cyrussync.ErrSharedFiles) {
+		t.Errorf("after the restart: %v", err)
 	}
 }

@@ -67,6 +67,7 @@ type Service struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin, s.runner, s.metrics = h, cfg, cfg.Backends.Admin(backends.ReachInService), cfg.Jobs, newMetrics(h)
 	s.site, s.index.Map = replication.Site(h, s.admin), indexMap{s}
+	s.index.Dialer = dialer{s}
 	s.runner.Handle(jobKind, jobs.Kind{Run: s.handle((*worker).run), Abort: s.handle((*worker).abort), Cleanup: s.handle((*worker).cleanup),
 		Inspect: "murderctl move status", Pace: newPacer(h, s.dial).factor})
 	h.Register(service.Service{Name: "move", Lead: s.retryAfterFailovers, Findings: s.findings, Metrics: s.metrics})
