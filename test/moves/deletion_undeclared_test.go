@@ -28,6 +28,7 @@ func TestMoveToAnUndeclaredReplica(t *testing.T) {
 	failure := s.plan(plan).Moves[0].Error
 	wantText(t, failure, "has a copy of "+older.Root())
 	wantNoDestructiveAdvice(t, failure)
+	wantText(t, s.plan(plan).Moves[0].Next, "murderctl move retry "+plan+".1 --sync-log-cleared")
 
 	s.configure(t, s.be1, "sync_log: no")
 	s.ctl(t, "retry", plan, "--sync-log-cleared")

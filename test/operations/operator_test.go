@@ -295,6 +295,7 @@ func (s *site) adviceOnMoves() (list []advice) {
 				list = append(list, advice{args: []string{"move", "abort", m.ID}})
 				continue
 			}
+			m.Next = strings.TrimSuffix(m.Next, " --sync-log-cleared") // this operator has cleared no log
 			specific := recommended(m.Error)
 			if list = append(list, specific...); !slices.ContainsFunc(specific, func(a advice) bool { return a.is("move", "retry") }) {
 				list = append(list, recommended(m.Next)...) // a second retry would undo the flags of the first

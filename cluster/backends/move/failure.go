@@ -95,6 +95,7 @@ func (w *worker) conclude(ctx context.Context, err error) error {
 		step = stepFinishing
 	}
 	err = w.classify(ctx, err, step != fsm.MoveCopying)
+	w.Needs = w.flagsAfter(err)
 	action, _ := jobs.Action(err)
 	if encode(w.progress) != w.task.Item.Data && step != StepDone || step != w.Step {
 		if lost := w.enter(step); lost != nil {

@@ -47,6 +47,7 @@ type progress struct {
 
 	Source      cyrussync.Summary `json:"s,omitzero"`   // what the source had at the hold
 	Differences string            `json:"df,omitempty"` // why the move is suspect
+	Needs       retryFlags        `json:"rf,omitempty"` // what the last error asks for
 	Caveats     caveats           `json:"cv,omitempty"`
 	// Drops counts the connections that have ended at the folder whose name has the checksum DroppedAt.
 	Drops     uint8  `json:"dn,omitempty"`

@@ -213,7 +213,8 @@ func directPrimaries(v *fsm.View, server mbox.Server) []mbox.Server {
 type link struct{ from, to mbox.Server }
 
 func (l link) refusal() error {
-	return outcome.Refuse("%s has been the replica of %s, or has had a copy of one of its users. So %s", l.to, l.from, replicationAdvice(l.from, l.to))
+	err := outcome.Refuse("%s has been the replica of %s, or has had a copy of one of its users. So %s", l.to, l.from, replicationAdvice(l.from, l.to))
+	return needsFlag{err, flagSyncLogCleared}
 }
 
 // formerLinks returns the replication that can harm the moves: that of checkPair, and that to a target from a server which the

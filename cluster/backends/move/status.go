@@ -123,7 +123,7 @@ func statusOf(v *fsm.View, it fsm.JobItem) Status {
 	case it.State == fsm.ItemFailed && it.Step == StepSuspect:
 		s.Next = "murderctl move abort " + s.ID
 	case it.State == fsm.ItemFailed:
-		s.Step, s.Next = StepFailed, "murderctl move retry "+s.ID
+		s.Step, s.Next = StepFailed, retryCommand(it.ID, p.Needs)
 	case it.State == fsm.ItemRunning:
 		s.Step, s.Worker = cmp.Or(it.Step, fsm.MoveCopying), it.Worker
 	case !it.Pinned:

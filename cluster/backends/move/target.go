@@ -49,8 +49,8 @@ func (w *worker) replaceCopy(ctx context.Context, cause error, asked bool) error
 	switch forceable := errors.Is(kept, cyrussync.ErrUnmatched) || errors.Is(kept, cyrussync.ErrReplicaBehind); {
 	case kept != nil && !forceable, errors.Is(kept, cyrussync.ErrReplicaBehind) && !w.Force:
 		return kept
-	case replicated && !left && !w.OurCopy && !w.Written && !w.logCleared():
-		return jobs.Permanent(fmt.Errorf("%s has a copy of this very mailbox that no move has made, so %s", w.To, replicationAdvice(w.From, w.To)))
+	case replicated && !left && !w.OurCopy && !w.Written && !w.logCleared() && !replicatedByEarlierHolder(w.host.State(), w.Name, link{w.From, w.To}):
+		return w.mayReplicate(w.Name)
 	case asked && w.Force:
 		origin = cyrussync.Forced
 	case kept != nil || !asked && !left:
@@ -69,7 +69,8 @@ func (w *worker) adviseOnCopy(cause, kept error) error {
 	if kept != nil {
 		return jobs.Permanent(fmt.Errorf(`%w; it is kept: %w; see docs/moving.md, "If a move fails"`, cause, kept))
 	}
-	return jobs.Permanent(fmt.Errorf("%w; %s has all its mail, so you can run %s --discard-copy", cause, w.From, w.retryCommand()))
+	err := fmt.Errorf("%w; %s has all its mail, so you can run %s", cause, w.From, retryCommand(w.ID, flagDiscardCopy))
+	return jobs.Permanent(needsFlag{err, flagDiscardCopy})
 }
 
 // failOnChangedCopy is adviseOnCopy for a copy that has turned out not to be the move's alone.
@@ -83,7 +84,7 @@ func (w *worker) failOnChangedCopy(ctx context.Context, cause error) error {
 	return w.adviseOnCopy(cause, kept)
 }
 
-func (w *worker) retryCommand() string { return "murderctl move retry " + formatID(w.ID) }
+func (w *worker) retryCommand() string { return retryCommand(w.ID, 0) }
 
 // leftByEarlierMove reports whether the previous move of the name to this target was aborted without removing its copy.
 func (w *worker) leftByEarlierMove() (left bool) {

@@ -45,14 +45,28 @@ func (w *worker) checkUndeclared(ctx context.Context) error {
 			if err := w.admin.RememberReplication(ctx, w.From, w.To); err != nil {
 				return err
 			}
-			return jobs.Permanent(fmt.Errorf("%s has a copy of %s that no move has made, so %s", w.To, c.Name, replicationAdvice(w.From, w.To)))
+			return w.mayReplicate(c.Name)
 		}
 	}
 	return nil
 }
 
-// unexplainedCopies returns the source's inboxes and shared mailboxes that the target lists, unless it has held them earlier or
-// a move has copied them.
+// mayReplicate fails the move because of an unexplained copy at the target.
+func (w *worker) mayReplicate(copied mbox.Name) error {
+	err := fmt.Errorf("%s has a copy of %s that no move has made, so %s", w.To, copied, replicationAdvice(w.From, w.To))
+	return jobs.Permanent(needsFlag{err, flagSyncLogCleared})
+}
+
+// replicatedByEarlierHolder reports whether a mailbox has left a third backend whose replica the target was. The target's copy then
+// is no sign that the source replicates. checkLinks covers the third backend's sync log.
+func replicatedByEarlierHolder(v *fsm.View, name mbox.Name, l link) bool {
+	return slices.ContainsFunc(slices.Concat(backends.FormerPrimaries(v, l.to)), func(primary mbox.Server) bool {
+		return primary != l.from && v.Leftover(name, primary)
+	})
+}
+
+// unexplainedCopies returns the source's inboxes and shared mailboxes that the target lists, unless it has held them earlier, also
+// as a replica, or a move has copied them.
 func (w *worker) unexplainedCopies(ctx context.Context) ([]mbox.Name, error) {
 	naming, err := w.pair.Target.Naming(ctx)
 	if err != nil {
@@ -80,6 +94,7 @@ func (w *worker) unexplainedCopies(ctx context.Context) ([]mbox.Name, error) {
 			}
 		}
 	})
+	maps.DeleteFunc(found, func(name mbox.Name, _ bool) bool { return replicatedByEarlierHolder(v, name, link{w.From, w.To}) })
 	return slices.Sorted(maps.Keys(found)), nil
 }
 

@@ -1,0 +1,62 @@
+//go:build cyrus
+
+package moves
+
+import (
+	"strings"
+	"testing"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends/move"
+	"murder/test/cyrus"
+	"murder/test/kit/harness"
+)
+
+// The replica has missed the user's departure from its backend, and then takes over.
+func TestMoveToASuccessorWithAStaleCopy(t *testing.T) {
+	t.Parallel()
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Backends: 3, Users: []string{"kim"}})
+	be3 := s.rig.Node("be3")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.lee")
+	s.AwaitEqual(t)
+	s.deliver(t, "kim", "early", 250)
+	s.awaitReplicated(t)
+	s.be2.Kill()
+	s.ctl(t, "move", "user", "kim", "--to", be3.Server, "--yes")
+	s.be1.Kill()
+	noError(t, s.be2.Start())
+	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	s.deliver(t, "kim", "later", 250)
+
+	if _, err := s.Murderctl(t.Context(), s.at, "move", "user", "kim", "--to", s.be2.Server, "--yes"); err == nil {
+		t.Fatal("the copy was replaced unasked")
+	}
+	m := must[move.PlanStatus](t)(move.Client{Client: must[*admin.Client](t)(s.Admin(s.at))}.Show(t.Context(), "kim", 1)).Moves[0]
+	if m.Next != "murderctl move retry "+m.ID+" --discard-copy" {
+		t.Fatalf("after %q the next command is %q", m.Error, m.Next)
+	}
+	s.ctl(t, strings.Fields(m.Next)[1:]...)
+	s.ctl(t, "move", "status", strings.TrimSuffix(m.ID, ".1"), "--watch")
+	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "early", "later")
+}
+
+// It follows "A user has deleted mail" in docs/recovery.md.
+func TestUnexpunge(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "kim")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	s.put(t, s.be1, "kim", "INBOX", "one")
+	s.put(t, s.be1, "kim", "INBOX", "two")
+	s.replay(t)
+	s.as(t, s.be1, "kim", "SELECT INBOX", `STORE 1:* +FLAGS (\Deleted)`, "EXPUNGE")
+	s.replay(t)
+
+	t.Log(s.exec(t, s.be1, "unexpunge", "-l", "user.kim"))
+	t.Log(s.exec(t, s.be1, "unexpunge", "-u", "-d", "-v", "user.kim", "1"))
+	s.AwaitEqual(t)
+	s.wantMail(t, "kim", "INBOX", "one")
+	t.Log(s.exec(t, s.be1, "unexpunge", "-t", "2h", "-d", "-v", "user.kim"))
+	s.wantMail(t, "kim", "INBOX", "one", "two")
+	s.replay(t)
+	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "one", "two")
+}
