@@ -169,6 +169,7 @@ func newBackendReturn(c *ctl) *cobra.Command {
 	cmd.Flags().BoolVar(&req.Discard, "discard", false, "then delete the recovered users there, so that it can be used again")
 	cmd.Flags().BoolVar(&req.Rejoin, "rejoin", false, "then make it the replica of its successor, copying only what differs")
 	cmd.Flags().BoolVar(&req.RestoreMissing, "restore-missing", false, "also copy the mailboxes that other backends have lost since the failover")
+	cmd.Flags().BoolVar(&req.SpoolLost, "spool-lost", false, "its spool is lost, not just unmounted: give up the mail of copies that reconstruct has left empty")
 	cmd.MarkFlagsMutuallyExclusive("discard", "rejoin")
 	c.runFailoverJob(cmd, failover.PathReturn, &req)
 	return cmd
@@ -191,6 +192,9 @@ func (c *ctl) applyFailover(cmd *cobra.Command, yes bool, path string, req failo
 	}
 	if req.RestoreMissing {
 		plan.Subject, plan.Changes = plan.Subject+" --restore-missing", append(plan.Changes, admin.Change{Action: "restore", From: report.Backend})
+	}
+	if req.SpoolLost {
+		plan.Subject, plan.Changes = plan.Subject+" --spool-lost", append(plan.Changes, admin.Change{Action: "give up spool", From: report.Backend})
 	}
 	if report.Blocked != "" {
 		if err := c.confirm(cmd, false, &plan, report); !errors.Is(err, errNotConfirmed) {

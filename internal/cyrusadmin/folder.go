@@ -46,6 +46,15 @@ func (f Folder) Identity() string {
 	return f.UniqueID + "/" + strconv.FormatUint(uint64(f.UIDValidity), 10)
 }
 
+// MayBeRebuilt reports whether f can be a copy of original whose index reconstruct has created again. That keeps the unique ID
+// and takes a higher UIDVALIDITY (Cyrus: mailbox.c, mailbox_reconstruct_create). So does a reused name: see Identity.
+func (f Folder) MayBeRebuilt(original Folder) bool {
+	return f.UniqueID == original.UniqueID && f.UIDValidity > original.UIDValidity
+}
+
+// IsEmptied is MayBeRebuilt for a folder in which reconstruct has found no message file.
+func (f Folder) IsEmptied(original Folder) bool { return f.MayBeRebuilt(original) && f.LastUID == 0 }
+
 // LastAppend is when the last message arrived, in Unix seconds. Replication keeps it (sync_support.c, sync_apply_mailbox).
 func (f Folder) LastAppend() uint64 { return f.lastAppend }
 

@@ -105,11 +105,14 @@ func (p *Pair) mirrorNames(ctx context.Context, root mbox.Name, folders, found [
 
 func (p *Pair) mirrorFolder(ctx context.Context, root, f cyrusadmin.Folder, copies map[string]cyrusadmin.Folder) (err error) {
 	if old, exists := copies[f.UniqueID]; exists {
-		if f.CRC != 0 && f.CRC == old.CRC && f.AnnotationCRC == old.AnnotationCRC { // no message list is needed
+		switch {
+		case old.IsEmptied(f): // Cyrus never lowers a UIDVALIDITY (sync_support.c, sync_apply_mailbox)
+			err = ErrCopyChanged
+		case f.CRC != 0 && f.CRC == old.CRC && f.AnnotationCRC == old.AnnotationCRC: // no message list is needed
 			goal := f
 			goal.Partition = old.Partition
 			err = p.written(p.Target.Apply(ctx, goal, nil))
-		} else {
+		default:
 			err = p.copyFolder(ctx, f, old)
 		}
 		if !errors.Is(err, ErrCopyChanged) && !errors.Is(err, cyrusadmin.ErrChecksum) && !errors.Is(err, errUnfinished) {

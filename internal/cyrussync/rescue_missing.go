@@ -94,6 +94,8 @@ func (p *Pair) CopyMissing(ctx context.Context, fo Failover, root mbox.Name, m M
 		// Cyrus replaces a folder that has never had a message (sync_support.c, sync_apply_mailbox).
 		case inUse && other.UniqueID != f.UniqueID && (!automatic || other.LastUID > 0):
 			continue
+		case hidden && f.IsEmptied(old) && IsSetAside(p.Target.Namespace(), old.Name):
+			return nil, nil, keep(ErrKept, "%s is empty, so %s on %s may be its only copy; see docs/replicas.md", f.Name, old.Name, server(p.Target))
 		case hidden && old.Identity() != f.Identity():
 			return nil, nil, fmt.Errorf("first delete %s on %s with cyradm: it was deleted before the failover, and %s has its unique ID, so %w",
 				old.Name, server(p.Target), f.Name, ErrRefused)

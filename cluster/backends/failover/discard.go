@@ -24,7 +24,7 @@ func (r *recovery) checkReadable(root mbox.Name, folders []cyrusadmin.Folder) er
 	}
 	for _, name := range r.listed[root] {
 		if !read[name] {
-			return refusal(fmt.Sprintf("run reconstruct there: Cyrus cannot open %s", name))
+			return r.cannotOpen(name)
 		}
 	}
 	return nil
@@ -54,8 +54,8 @@ func (w *worker) discard(ctx context.Context, p *cyrussync.Pair, root mbox.Name,
 	}
 	if current, err := p.Target.Folder(ctx, root); err != nil {
 		return err
-	} else if compared[0].Name == root && compared[0].Identity() != current.Identity() {
-		return errReused
+	} else if err := w.checkSameMailbox(compared[0], current); err != nil && compared[0].Name == root {
+		return err
 	}
 	return w.remove(ctx, p.Source, p.Target, root, compared)
 }

@@ -86,6 +86,7 @@ type params struct {
 	Discard   bool        `json:"discard,omitempty"`
 	Rejoin    bool        `json:"rejoin,omitempty"`
 	Restore   bool        `json:"restore,omitempty"`
+	SpoolLost bool        `json:"spool_lost,omitempty"`
 	Automatic bool        `json:"automatic,omitempty"`
 }
 

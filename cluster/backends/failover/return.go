@@ -37,6 +37,8 @@ type Recovery struct {
 	FirstLeft string `json:"first_left,omitempty"` // with the reason
 	// Lost are those of Left who are missing on another backend, and whom Request.RestoreMissing may restore.
 	Lost int `json:"lost,omitempty"`
+	// Emptied says that the return has stopped at a copy that needs Request.SpoolLost.
+	Emptied bool `json:"emptied,omitempty"`
 }
 
 // checkpoint is a return's ItemReport.Data.
@@ -72,6 +74,8 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 		return r, outcome.Refuse("the failover of %s is unfinished: see murderctl backend replica list", b.Name)
 	case req.RestoreMissing && v.ClusterVersion() < fsm.Version5:
 		return r, outcome.Refuse("--restore-missing needs cluster version 5: upgrade all nodes, then run murderctl cluster finalize")
+	case req.SpoolLost && v.ClusterVersion() < fsm.Version6:
+		return r, outcome.Refuse("--spool-lost needs cluster version 6: upgrade all nodes, then run murderctl cluster finalize")
 	case req.Rejoin && req.Discard:
 		return r, outcome.Refuse("a backend can either be emptied or become the replica")
 	case req.Rejoin && rejoinObstacle(v, b) != nil:
@@ -89,6 +93,10 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 			r.Plan += fmt.Sprintf("\nMailboxes that other backends have lost are copied too, as %s had them at its failover: later mail is absent, "+
 				"and deleted mail is back. If their own data can be mounted or restored, do that instead.", b.Name)
 		}
+		if req.SpoolLost {
+			r.Plan += fmt.Sprintf("\nMail that only the lost spool of %s had is given up, and mailboxes that the replica lacked come back empty. "+
+				"If that spool can be mounted or restored, do that instead.", b.Name)
+		}
 		if req.Rejoin {
 			r.Plan += fmt.Sprintf("\nThen %s gets the state of %s, and becomes its replica. Its unreplicated flag changes are undone.", b.Name, b.Successor)
 		}
@@ -102,7 +110,7 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 	if !req.Apply {
 		return r, nil
 	}
-	r.Status, err = s.submit(ctx, kindReturn, params{Backend: b.Name, Discard: req.Discard, Rejoin: req.Rejoin, Restore: req.RestoreMissing}, req.By)
+	r.Status, err = s.submit(ctx, kindReturn, params{Backend: b.Name, Discard: req.Discard, Rejoin: req.Rejoin, Restore: req.RestoreMissing, SpoolLost: req.SpoolLost}, req.By)
 	r.Applied = err == nil
 	return r, err
 }
@@ -145,6 +153,9 @@ func (s *Service) recover(ctx context.Context, t *jobs.Task, p params) error {
 	switch err := r.run(ctx); {
 	case errors.Is(err, cyrussync.ErrReplicating), errors.Is(err, cyrussync.ErrSameServer), errors.Is(err, errNoRejoin):
 		return jobs.Permanent(err)
+	case errors.Is(err, errEmptied):
+		r.Emptied = true
+		return cmp.Or(r.save(stepRecovering), jobs.Permanent(err))
 	case errors.Is(err, errUnfinished):
 		return jobs.Permanent(fmt.Errorf("%w: repeat murderctl backend fail-over %s", err, p.Backend))
 	case err != nil:

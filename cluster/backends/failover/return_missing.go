@@ -53,6 +53,9 @@ func (r *recovery) survey(ctx context.Context) (err error) {
 	case len(folders) > 0 && len(r.listed) == 0:
 		return fmt.Errorf("%s lists no mailboxes, but has %s: check its imapd.conf with murderctl backend check", r.Backend, folders[0].Name)
 	case len(folders) > 0:
+		if err := r.checkSample(ctx, p, sample, folders); err != nil {
+			return err
+		}
 		if err := p.CheckOneWay(ctx, folders[0].Partition); err != nil {
 			return err
 		}

@@ -202,13 +202,19 @@ func (w *worker) user(ctx context.Context, root mbox.Name) error {
 	if err != nil {
 		return err
 	}
-	switch hasRoot := len(folders) > 0 && folders[0].Name == root; {
-	case hasRoot && len(copies) > 0 && copies[0].Name == root && folders[0].Identity() != copies[0].Identity():
-		// Its remaining records are the other mailbox's folders. They would keep the present owner from using those names.
-		return cmp.Or[error](w.write(ctx, mbox.Remove, w.ofOtherOwner(root, home)), errReused)
-	case !hasRoot && len(folders) > 0 && len(w.missing[root]) > 0: // nothing shows whose folders these are
-		return refusal("run reconstruct there: Cyrus cannot open the inbox")
+	if err := w.checkNotEmptied(folders, copies); err != nil {
+		return err
 	}
+	switch hasRoot := len(folders) > 0 && folders[0].Name == root; {
+	case hasRoot && len(copies) > 0 && copies[0].Name == root:
+		if err := w.checkSameMailbox(folders[0], copies[0]); err != nil {
+			// Its remaining records are the other mailbox's folders. They would keep the present owner from using those names.
+			return cmp.Or(w.write(ctx, mbox.Remove, w.ofOtherOwner(root, home)), err)
+		}
+	case !hasRoot && len(w.missing[root]) > 0 && (len(folders) > 0 || slices.Contains(w.listed[root], root)):
+		return w.cannotOpen(root) // nothing shows whose folders these are
+	}
+
 	incomplete := w.copyMissing(ctx, p, root, home, folders, copies)
 	if _, partly := errors.AsType[refusal](incomplete); incomplete != nil && !partly {
 		return incomplete

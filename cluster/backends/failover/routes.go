@@ -30,6 +30,8 @@ type Request struct {
 	Rejoin  bool   `json:"rejoin,omitempty"`  // return: make the backend its successor's replica
 	// RestoreMissing lets a return copy the mailboxes that other backends have lost since the failover.
 	RestoreMissing bool `json:"restore_missing,omitempty"`
+	// SpoolLost confirms that the mail is gone from the copies that reconstruct has left empty.
+	SpoolLost bool `json:"spool_lost,omitempty"`
 	// AutoSeconds is for how long the backend must be dead to fail over automatically. 0 turns that off.
 	AutoSeconds int    `json:"auto_seconds,omitempty"`
 	Apply       bool   `json:"apply,omitempty"` // otherwise only the plan is returned; a declaration needs none

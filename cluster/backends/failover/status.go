@@ -69,6 +69,8 @@ type Job struct {
 	Worker   string    `json:"worker,omitempty"`
 	Error    string    `json:"error,omitempty"` // why it has failed, or what it waits for
 	Recovery *Recovery `json:"recovery,omitempty"`
+
+	params params
 }
 
 func latestJobs(v *fsm.View) map[mbox.Server]*Job {
@@ -82,7 +84,7 @@ func latestJobs(v *fsm.View) map[mbox.Server]*Job {
 		if !ok {
 			continue
 		}
-		job := &Job{ID: j.ID, Kind: j.Kind, Step: it.Step, State: it.State.String(), Finished: j.Pending() == 0, Worker: it.Worker, Error: it.Error}
+		job := &Job{ID: j.ID, Kind: j.Kind, Step: it.Step, State: it.State.String(), Finished: j.Pending() == 0, Worker: it.Worker, Error: it.Error, params: p}
 		if c := new(checkpoint); j.Kind == kindReturn && json.Unmarshal([]byte(it.Data), c) == nil {
 			job.Recovery = &c.Recovery
 		}
@@ -178,6 +180,7 @@ func (s *Service) findings() (list []admin.Finding) {
 		add := func(level, kind, next, format string, args ...any) {
 			list = append(list, admin.Finding{Level: level, Kind: kind, Subject: st.Backend, Detail: fmt.Sprintf(format, args...), Next: next})
 		}
+		resume := nextForFenced(v, mbox.Server(st.Backend), st.Job)
 		switch job := st.Job; {
 		case job != nil && !job.Finished:
 			add(admin.LevelProblem, "fence", "murderctl backend replica list", "its %s is unfinished: %s", job.Kind, cmp.Or(job.Error, job.Step, job.State))
@@ -190,18 +193,18 @@ func (s *Service) findings() (list []admin.Finding) {
 				add(admin.LevelProblem, "fence", "disable cyr_expire on "+st.Replica+" until that mailbox is back",
 					"%s on %s may be the last copy of an unavailable mailbox", copied, st.Replica)
 			}
-			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "it is fenced, and still has %s that users cannot reach: %s%s",
+			add(admin.LevelProblem, "fence", resume, "it is fenced, and still has %s that users cannot reach: %s%s",
 				admin.Count(st.Missing, "mailbox"), ellipsis(st.MissingNames, st.Missing), why)
 		case st.State == StateFenced:
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+rejoinFlag(v, st)+"; if its disks are lost: murderctl backend remove "+word,
 				"it has failed over to %s, and may have mail that was never replicated", st.Replica)
 		case st.State == StateReturned && job != nil && job.State != "done":
-			add(admin.LevelProblem, "fence", "murderctl backend return "+word, "its return has not completed, so it may have mail that exists nowhere else: %s", cmp.Or(job.Error, job.State))
+			add(admin.LevelProblem, "fence", resume, "its return has not completed, so it may have mail that exists nowhere else: %s", cmp.Or(job.Error, job.State))
 		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Lost > 0:
-			add(admin.LevelProblem, "fence", "mount or restore their backend's data, and repeat the return; if that is impossible: murderctl backend return "+word+" --restore-missing",
+			add(admin.LevelProblem, "fence", resume,
 				"it has older copies of %s that another backend has lost", admin.Count(job.Recovery.Lost, "user"))
 		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Left > 0:
-			add(admin.LevelProblem, "fence", "see docs/replicas.md for what stays; then murderctl backend return "+word,
+			add(admin.LevelProblem, "fence", "see docs/replicas.md for what stays; then "+resume,
 				"data of %s is only there, such as %s", admin.Count(job.Recovery.Left, "user"), job.Recovery.FirstLeft)
 		case st.State == StateReturned && rejoinObstacle(v, recordOf(v, mbox.Server(st.Backend))) == nil:
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --rejoin; or to empty it: murderctl backend return "+word+" --discard",

@@ -1,0 +1,62 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+// A server that has lost its spool but kept its configdirectory lists mailboxes that it cannot open, and reconstruct makes them
+// empty. An unmounted spool looks the same, before and after, but has mail that a finished return would never recover. So only
+// the operator's word lets a return go past such copies.
+
+var errEmptied = errors.New("is empty after a reconstruct")
+
+// cannotOpen is the refusal for a mailbox that the old backend lists, but cannot open.
+func (r *recovery) cannotOpen(name mbox.Name) refusal {
+	return refusal(fmt.Sprintf("Cyrus cannot open %.150s: mount its partition or, only if its files are lost or corrupt, run reconstruct there; then %s",
+		name, r.returnCommand()))
+}
+
+// checkSample stops the return from an emptied server before it changes any user. The mailboxes that the successor lacks could
+// not show that by themselves.
+func (r *recovery) checkSample(ctx context.Context, p *cyrussync.Pair, sample []mbox.Name, folders []cyrusadmin.Folder) error {
+	copies, err := p.Target.States(ctx, sample)
+	if err != nil {
+		return err
+	}
+	return r.checkNotEmptied(folders, copies)
+}
+
+// checkNotEmptied compares the old backend's folders with their copies in use.
+func (r *recovery) checkNotEmptied(folders, copies []cyrusadmin.Folder) error {
+	if r.SpoolLost {
+		return nil
+	}
+
+	inUse := make(map[mbox.Name]cyrusadmin.Folder, len(copies))
+	for _, f := range copies {
+		inUse[f.Name] = f
+	}
+	for _, f := range folders {
+		if f.IsEmptied(inUse[f.Name]) {
+			return fmt.Errorf("%.150s on %s %w, and its spool may have mail that was never replicated: %s", f.Name, r.Backend, errEmptied, r.spoolAdvice())
+		}
+	}
+	return nil
+}
+
+// checkSameMailbox returns why the old backend's root cannot be taken for a copy of the one in use, or nil.
+func (r *recovery) checkSameMailbox(old, inUse cyrusadmin.Folder) error {
+	switch {
+	case old.Identity() == inUse.Identity(), r.SpoolLost && old.IsEmptied(inUse):
+		return nil
+	case old.MayBeRebuilt(inUse):
+		return "reconstruct has rebuilt its index, or " + errReused
+	}
+	return errReused
+}
