@@ -10,6 +10,7 @@ import (
 	"murder/cluster/backends/drain"
 	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
+	"murder/cluster/backends/mtawait"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/backends/switchover"
 	"murder/cluster/jobs"
@@ -31,16 +32,22 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.relay.Register(h, d.relayConfig(registry))
 	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay,
 		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
+	mtaWait := mtawait.Register(h, mtawait.Config{Settle: d.moveSettle, LastLookup: d.domains.LastBackendLookup})
 	d.mover.Register(h, move.Config{Backends: registry, Jobs: runner, Settings: d.moveSettings, TempDir: d.cfg.Node.DataDir,
-		Occupants: d.services.occupants})
+		Occupants: d.services.occupants, MTAWait: mtaWait})
 	d.switchover.Register(h, switchover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Occupants: d.services.occupants,
-		Socketmap: d.cfg.Serves() && d.cfg.Listens("socketmap"), Settle: func() time.Duration { return d.moveSettings().Settle }})
+		Socketmap: d.cfg.Serves() && d.cfg.Listens("socketmap"), MTAWait: mtaWait})
 	d.planner.Register(h, drain.Config{Mover: &d.mover, Backends: registry, Placement: d.servedPlacement})
+}
+
+func (d *daemon) moveSettle() (wait time.Duration, explicit bool) {
+	settle := d.reloaded.Load().Move.Settle
+	return settle.Duration, settle.Explicit
 }
 
 func (d *daemon) moveSettings() move.Settings {
 	m := d.reloaded.Load().Move
-	return move.Settings{Settle: m.Settle.Duration, Keep: m.Keep.Duration, RetryDelay: m.RetryDelay.Duration,
+	return move.Settings{Keep: m.Keep.Duration, RetryDelay: m.RetryDelay.Duration,
 		Timeout: m.Timeout.Duration, Rate: uint64(m.Rate)}
 }
 

@@ -202,7 +202,7 @@ func expected(key []string) string {
 
 func describe(t reflect.Type) string {
 	switch {
-	case t == reflect.TypeFor[Duration]():
+	case isDuration(t):
 		return `a duration such as "10s"`
 	case t == reflect.TypeFor[Rate]():
 		return `a rate such as "40MB/s"`

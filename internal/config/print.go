@@ -53,7 +53,11 @@ func walk(v, def reflect.Value, key []string, doc string, visit func(entry)) {
 
 // isValue reports whether a type is written as one value, not as a table.
 func isValue(t reflect.Type) bool {
-	return t == reflect.TypeFor[Duration]() || t.Kind() != reflect.Struct && t.Kind() != reflect.Map
+	return isDuration(t) || t.Kind() != reflect.Struct && t.Kind() != reflect.Map
+}
+
+func isDuration(t reflect.Type) bool {
+	return t == reflect.TypeFor[Duration]() || t == reflect.TypeFor[Wait]()
 }
 
 func mapKeys(m reflect.Value) map[string]bool {
@@ -218,7 +222,7 @@ func comment(text string) string {
 
 // literal writes a value as TOML.
 func literal(v reflect.Value) string {
-	if d, ok := v.Interface().(Duration); ok {
+	if d, ok := v.Interface().(fmt.Stringer); ok && isDuration(v.Type()) {
 		return quote(d.String())
 	}
 	switch v.Kind() {

@@ -91,7 +91,8 @@ func (m *merger) accept(key []string) bool {
 func (m *merger) merge(running, next reflect.Value, key []string) {
 	switch {
 	case isValue(running.Type()):
-		if literal(running) != literal(next) && m.accept(key) {
+		changed := literal(running) != literal(next) || isDuration(running.Type()) && !running.Equal(next) // see Wait.Explicit
+		if changed && m.accept(key) {
 			running.Set(next)
 		}
 	case running.Kind() == reflect.Map:

@@ -20,7 +20,7 @@ func (e *valueError) locate(data []byte, file string) Problem {
 		t, _ := typeOf(parts)
 		_, rest, _ := bytes.Cut(data[at.Offset:], []byte("="))
 		words := strings.FieldsFunc(string(rest[:min(len(rest), 100)]), func(r rune) bool { return r <= ' ' || r == '#' })
-		parsed := t == reflect.TypeFor[Duration]() || t == reflect.TypeFor[Rate]()
+		parsed := isDuration(t) || t == reflect.TypeFor[Rate]()
 		if parsed && len(words) > 0 && words[0] == e.text && (p.Line == 0 || at.Line < p.Line) {
 			p.Key, p.Line, p.Column = key, at.Line, at.Column
 		}

@@ -3,6 +3,7 @@ package socketmap
 import (
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"murder/lmtp"
 )
@@ -14,6 +15,7 @@ import (
 type Domains struct {
 	names  atomic.Pointer[map[string]bool] // nil for no limit
 	routed atomic.Bool                     // a routing map has been queried
+	direct atomic.Pointer[time.Time]       // see LastBackendLookup
 }
 
 // Set replaces the domains. They are in lowercase ASCII, without a trailing dot.
@@ -33,9 +35,21 @@ func (d *Domains) Set(domains []string) {
 // Needed reports whether no domains are set although an MTA routes mail by these lookups.
 func (d *Domains) Needed() bool { return d.routed.Load() && d.names.Load() == nil }
 
+// LastBackendLookup returns when a query last could route mail past the frontends, to within a second, or the zero time.
+func (d *Domains) LastBackendLookup() time.Time {
+	if at := d.direct.Load(); at != nil {
+		return *at
+	}
+	return time.Time{}
+}
+
 // note records a query that may route mail. Scripts also query the backend map, but with user names.
 func (d *Domains) note(table, key string) {
-	if !d.routed.Load() && (isTransport(table) || table == "backend" && strings.Contains(key, "@")) {
+	direct := table == "transport" || table == "backend" && strings.Contains(key, "@")
+	if direct && time.Since(d.LastBackendLookup()) > time.Second {
+		d.direct.Store(new(time.Now()))
+	}
+	if !d.routed.Load() && (direct || isTransport(table)) {
 		d.routed.Store(true)
 	}
 }

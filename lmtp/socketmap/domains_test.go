@@ -85,3 +85,16 @@ func TestDomainsAreNeededForRouting(t *testing.T) {
 		}
 	}
 }
+
+func TestLastBackendLookup(t *testing.T) {
+	for query, want := range map[[2]string]bool{
+		{"transport", "jane@example.org"}: true, {"backend", "jane@example.org"}: true,
+		{"transport-proxy", "jane@example.org"}: false, {"mailbox", "jane@example.org"}: false, {"backend", "jane"}: false,
+	} {
+		var d Domains
+		d.note(query[0], query[1])
+		if got := !d.LastBackendLookup().IsZero(); got != want {
+			t.Errorf("%q counts as a route to a backend: %t", query, got)
+		}
+	}
+}

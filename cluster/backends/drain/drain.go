@@ -138,6 +138,9 @@ func (s *Service) preview(ctx context.Context, q Query) (Preview, error) {
 		s.cache(q, p)
 	}
 	p.estimate(site.Limits)
+	if len(p.Moves) > 0 {
+		p.Notes = slices.Concat(p.Notes, s.cfg.Mover.WaitNotes(ctx, q.Options))
+	}
 	return p.Preview, nil
 }
 

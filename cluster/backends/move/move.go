@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"murder/cluster/backends"
+	"murder/cluster/backends/mtawait"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/cluster/service"
@@ -36,14 +37,15 @@ const jobKind = "move"
 
 // Settings are the move.* keys of the configuration.
 type Settings struct {
-	Settle, Keep, RetryDelay, Timeout time.Duration
-	Rate                              uint64
+	Keep, RetryDelay, Timeout time.Duration
+	Rate                      uint64
 }
 
 // Config connects the service to its process.
 type Config struct {
 	Backends *backends.Registry
 	Jobs     *jobs.Runner
+	MTAWait  *mtawait.Service
 	Settings func() Settings // follows reloads
 	// TempDir takes the message lists of large folders.
 	TempDir string

@@ -28,14 +28,14 @@ func TestMoveNumbers(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	settings := Settings{Settle: time.Minute, Rate: 5}
+	settings := Settings{Rate: 5}
 	o := Options{Limits: Limits{Window: "22:30-6:00", PerHour: 60}}
-	want := fsm.JobLimits{Parallel: 8, PerResource: 2, Rate: 5, Delay: 60_000, Interval: 60_000, WindowStart: 22*60 + 30, WindowEnd: 6 * 60}
+	want := fsm.JobLimits{Parallel: 8, PerResource: 2, Rate: 5, Interval: 60_000, WindowStart: 22*60 + 30, WindowEnd: 6 * 60}
 	if got, err := o.resolve(settings); err != nil || got != want {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
-	o = Options{Now: true, Limits: Limits{Window: "20:00 - 24:00"}}
-	if got, err := o.resolve(settings); err != nil || got.Delay != 0 || got.WindowEnd != 0 {
+	o = Options{Limits: Limits{Window: "20:00 - 24:00"}}
+	if got, err := o.resolve(settings); err != nil || got.WindowEnd != 0 {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	for _, bad := range []Limits{{Window: "22:00"}, {Window: "25:00-06:00"}, {Window: "night"}, {Parallel: 1000}} {

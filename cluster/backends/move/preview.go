@@ -85,12 +85,19 @@ func (s *Service) preview(ctx context.Context, q Query) (p Preview, err error) {
 	if err != nil {
 		return p, err
 	}
-	p.Notes = append(p.Notes, notes...)
-	if settings.Settle > 0 && !q.Options.Now {
-		p.Notes = append(p.Notes, fmt.Sprintf("the first move starts after %v (move.settle), when no MTA has mail queued for the old backend; "+
-			"if all mail arrives through frontends, use --now", settings.Settle))
-	}
+	p.Notes = slices.Concat(p.Notes, notes, s.WaitNotes(ctx, q.Options))
 	return p, nil
+}
+
+// WaitNotes tells a plan's reader why it would not start at once.
+func (s *Service) WaitNotes(ctx context.Context, o Options) []string {
+	if o.Now {
+		return nil
+	}
+	if wait := s.cfg.MTAWait.Needed(ctx); wait.For > 0 {
+		return []string{"the first move starts " + wait.Explain()}
+	}
+	return nil
 }
 
 // named returns the moves of the users and mailboxes in a query.

@@ -85,6 +85,10 @@ func (s *Service) Submit(ctx context.Context, o Options, moves []Request) (uint3
 	if err := s.clearLinks(ctx, v, moves...); err != nil {
 		return 0, err
 	}
+	if !o.Now { // last, so that no lookup during the checks is missed
+		limits.Delay = uint64(s.cfg.MTAWait.Needed(ctx).For.Milliseconds())
+	}
+
 	title := o.Title
 	o.Title = ""
 	id, err := s.runner.Submit(ctx, fsm.JobSpec{Kind: jobKind, Title: shorten(title, maxTitleLen), By: o.By, Params: encode(o), Limits: limits}, items)
@@ -97,10 +101,7 @@ func (s *Service) Submit(ctx context.Context, o Options, moves []Request) (uint3
 // resolve fills in the defaults, and returns the limits for the job runner.
 func (o *Options) resolve(settings Settings) (fsm.JobLimits, error) {
 	o.Parallel, o.PerBackend, o.Rate = cmp.Or(o.Parallel, defaultParallel), cmp.Or(o.PerBackend, defaultPerBackend), cmp.Or(o.Rate, settings.Rate)
-	l := fsm.JobLimits{Parallel: o.Parallel, PerResource: o.PerBackend, Rate: o.Rate, Delay: uint64(settings.Settle.Milliseconds())}
-	if o.Now {
-		l.Delay = 0
-	}
+	l := fsm.JobLimits{Parallel: o.Parallel, PerResource: o.PerBackend, Rate: o.Rate}
 	if o.PerHour > 0 {
 		l.Interval = uint64(time.Hour.Milliseconds()) / uint64(o.PerHour)
 	}

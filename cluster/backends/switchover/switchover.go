@@ -13,10 +13,10 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
+	"murder/cluster/backends/mtawait"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
 	"murder/cluster/identity"
@@ -48,8 +48,8 @@ type Config struct {
 	Jobs      *jobs.Runner
 	Relay     *relay.Service
 	Occupants locate.Occupants
-	Socketmap bool                 // this node may tell an MTA where to deliver
-	Settle    func() time.Duration // move.settle
+	Socketmap bool // this node may tell an MTA where to deliver
+	MTAWait   *mtawait.Service
 }
 
 // Service is one node's part in switchovers.
@@ -121,15 +121,16 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	if err := s.checkSpools(ctx, from, to); err != nil {
 		return Report{}, outcome.Refuse("nothing was done: %v", err)
 	}
-	settle, err := s.checkReady(ctx, from, to)
+	socketmap, err := s.checkReady(ctx, from, to)
 	if err != nil {
 		return Report{}, outcome.Refuse("nothing was done: %v", err)
 	}
-	if req.Now {
-		settle = 0
+	var wait mtawait.Wait
+	if socketmap && !req.Now {
+		wait = s.cfg.MTAWait.Needed(ctx)
 	}
 	r := Report{Status: Status{Backend: string(from), Replica: string(to), Mailboxes: v.Server(from).Active}}
-	r.Plan = describe(r.Status, settle)
+	r.Plan = describe(r.Status, wait)
 	// Only a warning, because a refused sync_client of Cyrus 3.2 waits for minutes.
 	if !replication.Standby(ctx, s.host, &s.admin, to) {
 		r.Plan += fmt.Sprintf("\nWARNING: no sync_client of %s has logged in lately, so its users may get no replica: run murderctl backend check %s.", to, from)
@@ -140,7 +141,7 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	item := fsm.SwitchoverItem(from, to)
 	item.Size = uint64(r.Mailboxes)
 	spec := fsm.JobSpec{Kind: kind, Title: "backend switch-over " + string(from), By: req.By,
-		Limits: fsm.JobLimits{Attempts: maxWorkers, Delay: uint64(settle.Milliseconds())}}
+		Limits: fsm.JobLimits{Attempts: maxWorkers, Delay: uint64(wait.For.Milliseconds())}}
 	id, err := s.cfg.Jobs.Submit(ctx, spec, []fsm.ItemSpec{item})
 	if err != nil {
 		return Report{}, err
@@ -228,26 +229,23 @@ func errDirect(from mbox.Server) error {
 	return fmt.Errorf("%s replicates directly, so the cluster cannot reverse its replication: see docs/replicas.md#set-up-a-replica", from)
 }
 
-// checkReady tests that the replica can serve users. It returns how long an MTA may still deliver directly to the backend.
-func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (settle time.Duration, err error) {
+// checkReady tests that the replica can serve users. It reports whether any frontend serves the socketmap.
+func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (socketmap bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readyLimit)
 	defer cancel()
 	p, err := s.dial(ctx, from, to)
 	if err != nil {
-		return 0, err
+		return false, err
 	}
 	defer p.close()
 	if err := checkWritable(ctx, p.replica); err != nil {
-		return 0, fmt.Errorf("%s: %w", to, err)
+		return false, fmt.Errorf("%s: %w", to, err)
 	}
 	if err := s.cfg.Relay.TryLogin(ctx, from); err != nil {
-		return 0, fmt.Errorf("%s could not become the replica: %w; run murderctl backend check %[1]s", from, err)
+		return false, fmt.Errorf("%s could not become the replica: %w; run murderctl backend check %[1]s", from, err)
 	}
 	socketmaps, err := askFrontends[bool](ctx, s.host, callReady, call{Server: to})
-	if slices.Contains(socketmaps, true) {
-		settle = s.cfg.Settle()
-	}
-	return settle, err
+	return slices.Contains(socketmaps, true), err
 }
 
 // checkWritable tests that users could change their mailboxes on a replica. It may close the connection.
@@ -271,12 +269,11 @@ func checkWritable(ctx context.Context, c *cyrusadmin.Client) error {
 	return cyrussync.DeleteProbe(ctx, c, writeProbe)
 }
 
-func describe(s Status, settle time.Duration) string {
+func describe(s Status, wait mtawait.Wait) string {
 	plan := fmt.Sprintf("%d mailboxes switch from %s to %s, after both servers have been compared.\n"+
 		"Logins and deliveries wait for a few seconds. %[2]s then becomes the replica.\n", s.Mailboxes, s.Backend, s.Replica)
-	if settle > 0 {
-		plan += fmt.Sprintf("It starts after %v (move.settle), when no MTA has mail queued for %s. If all mail arrives through frontends, use --now.\n",
-			settle, s.Backend)
+	if wait.For > 0 {
+		plan += "It starts " + wait.Explain() + ".\n"
 	}
 	return plan + fmt.Sprintf("First redirect any MTA or Cyrus frontend that connects to %s by itself: the cluster cannot make those wait.", s.Backend)
 }

@@ -295,7 +295,7 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 	}
 	if n.role == config.Coordinator && len(o.Admins) > 0 && len(p.servers) > 0 {
 		c.Move.Authname, c.Move.Password = o.Admins[0].Name, o.Admins[0].Password
-		c.Move.Settle = config.Duration{}
+		c.Move.Settle = config.Wait{Explicit: true}
 	}
 	if csync, ok := n.addr["csync"]; ok {
 		c.Replication.Listen, c.Replication.AllowPlaintext = []string{csync}, true

@@ -1,0 +1,126 @@
+// Package mtawait decides whether a move or a switchover first waits for MTA queues.
+//
+// An MTA with a transport map keeps a backend's address with its queued mail, which then bypasses the frontends. Only the frontends
+// know whether they have given out such an address, so each is asked.
+package mtawait
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"murder/cluster/backends"
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/fsm"
+)
+
+const (
+	callUsage = "transport-map-usage"
+	// inUseFor is how long a lookup counts, so that a quiet night does not hide a transport map.
+	inUseFor = 24 * time.Hour
+)
+
+// Config connects the service to its node.
+type Config struct {
+	// Settle returns move.settle, and whether the configuration sets it.
+	Settle func() (wait time.Duration, explicit bool)
+	// LastLookup returns when an MTA last asked this process for a recipient's backend, or the zero time.
+	LastLookup func() time.Time
+}
+
+// Service is one node's part in the decision.
+type Service struct {
+	host    *service.Host
+	cfg     Config
+	started time.Time
+}
+
+// Wait is the time before an operation starts. The zero value starts it at once.
+type Wait struct {
+	For    time.Duration
+	Reason string // without ages, so that a plan stays the same until it is confirmed
+}
+
+// Explain returns the words for a plan, which follow "starts".
+func (w Wait) Explain() string {
+	return fmt.Sprintf("after %v (move.settle), so that MTA queues can empty, because %s; if all mail arrives through frontends, use --now", w.For, w.Reason)
+}
+
+// usage is a frontend's response.
+type usage struct {
+	Uptime   time.Duration `json:"uptime"`
+	LookedUp bool          `json:"looked_up"` // within inUseFor
+}
+
+// frontend is what is known about one.
+type frontend struct {
+	id        string
+	responded bool
+	usage
+}
+
+// Register adds the service to a node that is being opened.
+func Register(h *service.Host, cfg Config) *Service {
+	s := &Service{host: h, cfg: cfg, started: time.Now()}
+	h.Register(service.Service{Name: "mta-wait", Calls: []service.Call{service.Handle(callUsage, service.Coordinators, s.localUsage)}})
+	return s
+}
+
+func (s *Service) localUsage(context.Context, identity.Member, service.None) (usage, error) {
+	return usage{Uptime: time.Since(s.started), LookedUp: time.Since(s.cfg.LastLookup()) < inUseFor}, nil
+}
+
+// Needed returns the wait for an operation that is submitted now. It runs on a coordinator.
+func (s *Service) Needed(ctx context.Context) Wait {
+	settle, explicit := s.cfg.Settle()
+	switch {
+	case settle == 0:
+		return Wait{}
+	case explicit:
+		return Wait{settle, "the configuration sets that wait"}
+	}
+	return decide(settle, s.askFrontends(ctx))
+}
+
+func (s *Service) askFrontends(ctx context.Context) []frontend {
+	var nodes []fsm.Node
+	for n := range s.host.State().Nodes {
+		if backends.ServesClients(n) {
+			nodes = append(nodes, n)
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, 3*service.CallTimeout)
+	defer cancel()
+	list := make([]frontend, len(nodes))
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		wg.Go(func() {
+			var u usage
+			err := s.host.Call(ctx, n.ID, n.Address, callUsage, nil, &u)
+			list[i] = frontend{n.ID, err == nil, u}
+		})
+	}
+	wg.Wait()
+	return list
+}
+
+// decide waits unless every frontend rules out a transport map. A lookup is named before a doubt.
+func decide(settle time.Duration, frontends []frontend) Wait {
+	for _, f := range frontends {
+		if f.LookedUp {
+			return Wait{settle, "the transport map of " + f.id + " was queried in the last day"}
+		}
+	}
+	for _, f := range frontends {
+		switch {
+		case !f.responded:
+			return Wait{settle, f.id + " is unreachable or runs an older release, and may have served a transport map"}
+		case f.Uptime < settle:
+			return Wait{settle, f.id + " has just started, and may have served a transport map before"}
+		}
+	}
+	return Wait{}
+}
