@@ -70,7 +70,7 @@ var doors = map[string]int{
 	"cluster/names":               9,
 	"cluster/userlock":            4,
 	"cluster/backends/undelete":   6,
-	"cluster/backends/mtawait":    4,
+	"cluster/backends/mtawait":    6,
 	"cluster/userstatus":          9,
 
 	"cluster/backends/replication": 37,

@@ -160,7 +160,7 @@ func (r *recovery) home(root mbox.Name) (mbox.Server, error) {
 
 // successors returns a backend and those that have replaced it, in the order of their failovers.
 func successors(v *fsm.View, server mbox.Server) (chain []mbox.Server) {
-	for ; server != "" && !slices.Contains(chain, server); server = recordOf(v, server).Successor {
+	for ; server != "" && !slices.Contains(chain, server); server = v.Pair(server).Replacement() {
 		if chain = append(chain, server); !v.Fenced(server) {
 			break
 		}
@@ -235,7 +235,7 @@ func (w *worker) user(ctx context.Context, root mbox.Name) error {
 	if err := cmp.Or(err, incomplete); err != nil || !w.Discard && !w.Rejoin {
 		return err
 	}
-	if w.Rejoin && home == recordOf(w.host.State(), w.Backend).Successor {
+	if w.Rejoin && home == w.host.State().Pair(w.Backend).Replacement() {
 		return w.mirror(ctx, p, root, folders)
 	}
 	return w.discard(ctx, p, root, home, folders)
@@ -256,7 +256,7 @@ func (r *recovery) rescue(ctx context.Context, p *cyrussync.Pair, root mbox.Name
 // rescueRenamed recovers the late mail of a user who has been renamed on the successor. It fails with errUnmapped for any other.
 func (w *worker) rescueRenamed(ctx context.Context, inbox cyrusadmin.Folder) error {
 	v := w.host.State()
-	successor := recordOf(v, w.Backend).Successor
+	successor := v.Pair(w.Backend).Replacement()
 	if v.Standby(successor) {
 		return errUnmapped
 	}
@@ -315,7 +315,7 @@ func (w *worker) unmapped(ctx context.Context, root mbox.Name) error {
 		return err
 	}
 	if live {
-		p, err := w.pair(ctx, recordOf(w.host.State(), w.Backend).Successor)
+		p, err := w.pair(ctx, w.host.State().Pair(w.Backend).Replacement())
 		if err == nil {
 			err = p.AwaitRenamed(ctx, folders)
 		}

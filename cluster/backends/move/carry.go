@@ -308,12 +308,7 @@ const replicaPatience = 10 * time.Second
 // with the user, and sync_client drops seen states that are in the same batch (Cyrus: sync_support.c, sync_apply_unuser and
 // sync_do_reader). So they are written again afterwards. before is called ahead of any wait.
 func (w *worker) replicateSeen(ctx context.Context, before func() error) error {
-	var replica mbox.Server
-	for b := range w.host.State().RegisteredBackends {
-		if b.ReplicaOf == w.From {
-			replica = b.Name
-		}
-	}
+	replica := w.host.State().Pair(w.From).Replica()
 	if replica == "" || !w.Name.IsInbox() {
 		return nil
 	}

@@ -100,7 +100,7 @@ func (w *worker) checkFences(v *fsm.View) error {
 func (w *worker) lostTarget(v *fsm.View) (fsm.Backend, bool) {
 	submitted, _ := w.task.Item.Move()
 	old, _ := v.Backend(v.CurrentName(submitted.To))
-	return old, old.Fence != fsm.Unfenced && old.FencedAt >= time.UnixMilli(w.Switched).Unix()
+	return old, v.Pair(old.Name).Fenced() && old.FencedAt >= time.UnixMilli(w.Switched).Unix()
 }
 
 // releaseEarly ends the hold before slow work, unless takeOver has work to do first.
