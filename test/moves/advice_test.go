@@ -3,6 +3,7 @@
 package moves
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -59,4 +60,32 @@ func TestUnexpunge(t *testing.T) {
 	s.wantMail(t, "kim", "INBOX", "one", "two")
 	s.replay(t)
 	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "one", "two")
+}
+
+func TestPlansSayWhyTheyWait(t *testing.T) {
+	t.Parallel()
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Backends: 3, Users: []string{"kim"}})
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	file := s.Env("C1_CONFIG")
+	noError(t, os.WriteFile(file, []byte(strings.Replace(string(must[[]byte](t)(os.ReadFile(file))), `settle = "0s"`, "", 1)), 0o600))
+	noError(t, s.Stop("c1"))
+	noError(t, s.Start("c1"))
+	s.awaitReplicated(t)
+	moveKim := []string{"move", "user", "kim", "--to", "be3"}
+	all := [][]string{moveKim, {"backend", "drain", s.be1.Server}, {"backend", "switch-over", s.be1.Server}}
+	wantReason := func(reason string, commands ...[]string) {
+		t.Helper()
+		for _, command := range commands {
+			s.refused(t, "starts after 15m0s (move.settle), so that MTA queues can empty, because "+reason, command...)
+		}
+	}
+
+	wantReason("f1 has just started", all...)
+	must[string](t)(s.transport("kim"))
+	wantReason("the transport map of f1 was queried", all...)
+	noError(t, s.Kill("f1"))
+	wantReason("f1 is unreachable", moveKim)
+
+	s.ctl(t, append(moveKim, "--yes", "--detach")...)
+	wantIn(t, s.ctl(t, "move", "status", "-o", "json"), "starts_in_seconds")
 }
