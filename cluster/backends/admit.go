@@ -10,6 +10,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/lead"
+	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/imapclient"
@@ -89,7 +90,7 @@ func (r *Registry) probe(ctx context.Context, _ identity.Member, q probeQuery) (
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.limit())
 	defer cancel()
-	err := r.catchUp(ctx, q.Index)
+	err := r.host.AwaitIndex(ctx, q.Index, service.CallTimeout)
 	if err == nil {
 		err = r.tryBackend(ctx, set, q.Server)
 	}

@@ -11,6 +11,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
+	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/mbox"
@@ -105,7 +106,7 @@ func (r *Registry) fetchForCoordinator(ctx context.Context, _ identity.Member, q
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.limit())
 	defer cancel()
-	if err := r.catchUp(ctx, q.Index); err != nil {
+	if err := r.host.AwaitIndex(ctx, q.Index, service.CallTimeout); err != nil {
 		return nil, err
 	}
 	return []presented{r.fetch(ctx, q.Server)}, nil

@@ -48,25 +48,8 @@ func (r *Registry) describeAll(ctx context.Context, server mbox.Server) (all []d
 	return service.Gather[description](ctx, r.host, callDescribe, query{server, r.host.State().Index()})
 }
 
-// catchUp waits until the replica has a log index. It needs no leader, so that backends can be listed without one.
-func (r *Registry) catchUp(ctx context.Context, index uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
-	defer cancel()
-	for {
-		changed := r.host.Changed()
-		if r.host.State().Index() >= index {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return errBehind
-		}
-	}
-}
-
 func (r *Registry) describe(ctx context.Context, _ identity.Member, q query) (list []description, err error) {
-	if err := r.catchUp(ctx, q.Index); err != nil {
+	if err := r.host.AwaitIndex(ctx, q.Index, service.CallTimeout); err != nil {
 		return nil, err
 	}
 	names := []mbox.Server{q.Server}

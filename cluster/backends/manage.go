@@ -14,10 +14,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/commit"
-	"murder/cluster/identity"
 	"murder/cluster/names"
-	"murder/cluster/outcome"
-	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -32,8 +29,6 @@ var (
 	// Cyrus: a servername is a host, host:port or host:port/option.
 	validName = regexp.MustCompile(`^[A-Za-z0-9_\[][A-Za-z0-9_.:/\[\]-]{0,254}$`)
 	validHost = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,253}$`)
-
-	errBehind = errors.New("its replica is behind")
 )
 
 func invalid(format string, args ...any) error {
@@ -42,16 +37,10 @@ func invalid(format string, args ...any) error {
 
 // current returns the latest state, or why this node cannot change the registry.
 func (r *Registry) current(ctx context.Context) (*fsm.View, error) {
-	if !r.host.Member() {
-		return nil, service.ErrNotMember
-	}
-	if r.host.Role != identity.Coordinator {
-		return nil, outcome.Refuse("node %s has the role %s and cannot change backends: run the command on a coordinator", r.host.ID, r.host.Role)
-	}
-	if _, err := r.host.Barrier(ctx); err != nil {
+	v, err := r.Admin(ReachInService).Latest(ctx)
+	if err != nil {
 		return nil, err
 	}
-	v := r.host.State()
 	if !v.Enabled(fsm.PutBackend{}) {
 		return nil, &admin.Error{Code: http.StatusConflict,
 			Message: fmt.Sprintf("the backend registry needs cluster version 4, and the cluster is at version %d", v.ClusterVersion()),

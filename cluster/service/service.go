@@ -4,6 +4,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -107,3 +108,18 @@ func (h *Host) Register(s Service) {
 
 // Services returns the services in the order of their registration.
 func (h *Host) Services() []Service { return h.services }
+
+// AwaitIndex waits until State has a log index, for at most limit. Unlike Barrier, it needs no leader.
+func (h *Host) AwaitIndex(ctx context.Context, index uint64, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+
+	for changed := h.Changed(); h.State().Index() < index; changed = h.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return errors.New("its copy of the map is behind")
+		}
+	}
+	return nil
+}

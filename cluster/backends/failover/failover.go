@@ -13,7 +13,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -23,8 +22,6 @@ import (
 	"murder/cluster/commit"
 	"murder/cluster/identity"
 	"murder/cluster/jobs"
-	"murder/cluster/migration"
-	"murder/cluster/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -139,32 +136,11 @@ func (s *Service) submit(ctx context.Context, kind string, p params, by string) 
 
 // find returns the latest state and a backend's record in it, or why this node cannot work on it.
 func (s *Service) find(ctx context.Context, typed string) (*fsm.View, fsm.Backend, error) {
-	switch {
-	case !s.host.Member():
-		return nil, fsm.Backend{}, service.ErrNotMember
-	case s.host.Role != identity.Coordinator:
-		return nil, fsm.Backend{}, outcome.Refuse("node %s has the role %s: run the command on a coordinator", s.host.ID, s.host.Role)
-	}
-	if _, err := s.host.Barrier(ctx); err != nil {
+	v, name, err := s.admin.Find(ctx, backends.Operation{Name: "replicas and failover", Version: 4}, typed)
+	if err != nil {
 		return nil, fsm.Backend{}, err
 	}
-	v, named := s.host.State(), s.admin.Named()
-	i := slices.Index(named, mbox.Server(typed))
-	if i < 0 { // host names are not case-sensitive
-		i = slices.IndexFunc(named, func(name mbox.Server) bool { return strings.EqualFold(string(name), strings.TrimSpace(typed)) })
-	}
-	switch {
-	case !v.Enabled(fsm.FailOver{}):
-		return nil, fsm.Backend{}, outcome.Refuse("replicas and failover need cluster version 4: upgrade all nodes, then run murderctl cluster finalize")
-	case migration.PhaseOf(v).Decides():
-		return nil, fsm.Backend{}, outcome.Refuse("the old MUPDATE master knows no replicas or fences: finish the migration first")
-	case i < 0:
-		return nil, fsm.Backend{}, outcome.Refuse("%.80q is not a registered backend: see murderctl backend list, and murderctl backend add", typed)
-	}
-	if _, registered := v.Backend(named[i]); !registered && v.Fenced(named[i]) { // a configuration file still names it
-		return nil, fsm.Backend{}, outcome.Refuse("%s was removed after a failover, and is still fenced: first run murderctl backend add %[1]s", named[i])
-	}
-	return v, recordOf(v, named[i]), nil
+	return v, recordOf(v, name), nil
 }
 
 // recordOf returns a backend's record, or a new one.

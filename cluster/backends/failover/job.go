@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
@@ -86,7 +87,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	case alive.greets() && req.automatic:
 		r.Blocked = alive.String()
 	case ready.readOnly:
-		r.Blocked = fmt.Sprintf("users could change nothing on %s: %s", replica, readOnlyAdvice)
+		r.Blocked = fmt.Sprintf("users could change nothing on %s: %s", replica, backends.ReadOnlyAdvice)
 	case req.IsOff && alive.contradictsOff(req.Force) != "":
 		r.Blocked = alive.contradictsOff(req.Force)
 	case !isOff && len(fenceExec) == 0:

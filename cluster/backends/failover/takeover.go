@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"murder/cluster/backends"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/fsm"
@@ -56,24 +57,18 @@ func failoverOf(v *fsm.View, backend mbox.Server) cyrussync.Failover {
 	return cyrussync.Failover{Backend: backend, At: recordOf(v, backend).FencedAt}
 }
 
-const readOnlyAdvice = "remove readonly and replicaonly from its imapd.conf, restart Cyrus there, and repeat the command"
-
-// checkWritable tries an ordinary write on a replica. Nothing else shows replicaonly (Cyrus 3.12: mboxlist.c,
-// mboxlist_createmailbox, fails an assertion). A replica that does not respond passes: the job waits for it later.
+// checkWritable passes a replica that does not respond, because the job waits for it later.
 func (s *Service) checkWritable(ctx context.Context, replica mbox.Server) error {
 	c, err := s.admin.Dial(ctx, replica)
 	if err != nil {
 		return nil
 	}
 	defer c.Close()
-	defer c.EndProcess() // it chooses a partition, which reseeds its unique IDs
-	if err = cyrussync.DeleteProbe(ctx, c, writeProbe); err == nil {
-		err = c.LocalCreate(ctx, writeProbe)
+
+	if err := backends.CheckWritable(ctx, c, writeProbe); err != nil {
+		return fmt.Errorf("the replica %s: %w", replica, err)
 	}
-	if err != nil {
-		return fmt.Errorf("the replica %s accepts no changes (%w): %s", replica, err, readOnlyAdvice)
-	}
-	return cyrussync.DeleteProbe(ctx, c, writeProbe)
+	return nil
 }
 
 // compare lists the replica and compares it with the map.

@@ -76,7 +76,7 @@ func planNumbered(v *fsm.View, id string) (j fsm.Job, isNumber bool, err error) 
 
 // control applies a request, and returns the plan afterwards.
 func (s *Service) control(ctx context.Context, c Control) (PlanStatus, error) {
-	v, err := s.coordinate(ctx)
+	v, err := s.admin.Begin(ctx, operation)
 	if err = cmp.Or(err, checkPartition(c.Partition)); err != nil {
 		return PlanStatus{}, err
 	}

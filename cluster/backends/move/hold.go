@@ -27,12 +27,8 @@ func registerHolds(h *service.Host, occupants locate.Occupants) {
 	confirm := func(ctx context.Context, _ identity.Member, index uint64) (service.None, error) {
 		ctx, cancel := context.WithTimeout(ctx, confirmLimit)
 		defer cancel()
-		for changed := h.Changed(); h.State().Index() < index; changed = h.Changed() {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-				return nil, errors.New("its map is behind")
-			}
+		if err := h.AwaitIndex(ctx, index, confirmLimit); err != nil {
+			return nil, err
 		}
 		v := h.State()
 		return nil, locate.Evict(ctx, occupants(func(name mbox.Name) bool { return locate.Held(v, name) }))

@@ -23,7 +23,7 @@ type Planning struct {
 
 // Planning fails if this node cannot start a plan with these options.
 func (s *Service) Planning(ctx context.Context, o Options) (Planning, error) {
-	v, err := s.coordinate(ctx)
+	v, err := s.admin.Begin(ctx, operation)
 	if err != nil {
 		return Planning{}, err
 	}

@@ -44,7 +44,7 @@ type Planned struct {
 const maxNamed = 10
 
 func (s *Service) preview(ctx context.Context, q Query) (p Preview, err error) {
-	v, err := s.coordinate(ctx)
+	v, err := s.admin.Begin(ctx, operation)
 	if err != nil {
 		return p, err
 	}

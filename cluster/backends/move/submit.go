@@ -9,10 +9,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/migration"
+	"murder/cluster/backends"
 	"murder/cluster/outcome"
-	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -32,30 +30,11 @@ type route struct {
 	partition string
 }
 
-// coordinate returns the current state if this node may change plans.
-func (s *Service) coordinate(ctx context.Context) (*fsm.View, error) {
-	switch {
-	case !s.host.Member():
-		return nil, service.ErrNotMember
-	case s.host.Role != identity.Coordinator:
-		return nil, outcome.Refuse("node %s has the role %s: run this command on a coordinator", s.host.ID, s.host.Role)
-	}
-	if _, err := s.host.Barrier(ctx); err != nil {
-		return nil, err
-	}
-	v := s.host.State()
-	switch {
-	case !v.Enabled(fsm.CreateJob{}):
-		return nil, outcome.Refuse("moves need cluster version 4: upgrade all nodes, then run murderctl cluster finalize")
-	case migration.PhaseOf(v).Decides():
-		return nil, outcome.Refuse("nothing can be moved until the migration from the old master is finalized")
-	}
-	return v, nil
-}
+var operation = backends.Operation{Name: "moves", Version: 4}
 
 // Submit checks a plan, stores it and returns its number. The plan then runs without the caller.
 func (s *Service) Submit(ctx context.Context, o Options, moves []Request) (uint32, error) {
-	v, err := s.coordinate(ctx)
+	v, err := s.admin.Begin(ctx, operation)
 	if err != nil {
 		return 0, err
 	}

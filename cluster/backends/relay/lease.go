@@ -124,14 +124,8 @@ type stopRequest struct {
 }
 
 func (s *Service) confirmStop(ctx context.Context, _ identity.Member, req stopRequest) (service.None, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaseTime)
-	defer cancel()
-	for changed := s.host.Changed(); s.host.State().Index() < req.Index; changed = s.host.Changed() {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil, errors.New("its map is behind")
-		}
+	if err := s.host.AwaitIndex(ctx, req.Index, leaseTime); err != nil {
+		return nil, err
 	}
 	for _, c := range s.cutForbidden() {
 		if c.backend == req.Backend {

@@ -66,24 +66,11 @@ func askFrontends[T bool | []mbox.Name](ctx context.Context, h *service.Host, na
 	return all, err
 }
 
-func (s *Service) catchUp(ctx context.Context, index uint64) error {
-	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
-	defer cancel()
-	for changed := s.host.Changed(); s.host.State().Index() < index; changed = s.host.Changed() {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return errors.New("its map is behind")
-		}
-	}
-	return nil
-}
-
 // ready tests that this frontend can use the replica, and returns Config.Socketmap.
 func (s *Service) ready(ctx context.Context, _ identity.Member, c call) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, readyLimit)
 	defer cancel()
-	if err := s.catchUp(ctx, c.Index); err != nil {
+	if err := s.host.AwaitIndex(ctx, c.Index, confirmLimit); err != nil {
 		return false, err
 	}
 	if err := s.cfg.Backends.TryBackend(ctx, c.Server); err != nil {
@@ -97,7 +84,7 @@ func (s *Service) ready(ctx context.Context, _ identity.Member, c call) (bool, e
 func (s *Service) confirmHold(ctx context.Context, _ identity.Member, c call) (inUse []mbox.Name, err error) {
 	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
 	defer cancel()
-	if err := s.catchUp(ctx, c.Index); err != nil {
+	if err := s.host.AwaitIndex(ctx, c.Index, confirmLimit); err != nil {
 		return nil, err
 	}
 	v := s.host.State()

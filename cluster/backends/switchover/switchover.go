@@ -8,24 +8,20 @@ package switchover
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/mtawait"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
-	"murder/cluster/identity"
 	"murder/cluster/jobs"
 	"murder/cluster/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
-	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/locate"
 	"murder/internal/mbox"
@@ -105,7 +101,7 @@ func Routes(s *Service) []admin.Route {
 }
 
 func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
-	v, from, err := s.find(ctx, req.Backend)
+	v, from, err := s.admin.Find(ctx, backends.Operation{Name: "switchovers", Version: fsm.Version5}, req.Backend)
 	if err != nil {
 		return Report{}, err
 	}
@@ -168,31 +164,6 @@ func (s *Service) serveOpen(ctx context.Context, v *fsm.View, open fsm.Switchove
 	return r, s.cfg.Jobs.Abort(ctx, open.ID.Job)
 }
 
-// find returns the latest state, and the backend that an operator means.
-func (s *Service) find(ctx context.Context, typed string) (*fsm.View, mbox.Server, error) {
-	switch {
-	case !s.host.Member():
-		return nil, "", service.ErrNotMember
-	case s.host.Role != identity.Coordinator:
-		return nil, "", outcome.Refuse("node %s is not a coordinator: run the command on one", s.host.ID)
-	}
-	if _, err := s.host.Barrier(ctx); err != nil {
-		return nil, "", err
-	}
-	v, named := s.host.State(), s.admin.Named()
-	i := slices.Index(named, mbox.Server(typed))
-	if i < 0 { // host names are not case-sensitive
-		i = slices.IndexFunc(named, func(name mbox.Server) bool { return strings.EqualFold(string(name), strings.TrimSpace(typed)) })
-	}
-	switch {
-	case !v.Enabled(fsm.SwitchOver{}):
-		return nil, "", outcome.Refuse("a switchover needs cluster version %d: upgrade all nodes, then run murderctl cluster finalize", fsm.Version5)
-	case i < 0:
-		return nil, "", outcome.Refuse("%.80q is not a registered backend: see murderctl backend list", typed)
-	}
-	return v, named[i], nil
-}
-
 // replicaFor returns the server that a backend can be switched over to, or why the state forbids it.
 func replicaFor(v *fsm.View, from mbox.Server) (mbox.Server, error) {
 	to, ok := relay.Target(v, from)
@@ -238,7 +209,7 @@ func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (socketm
 		return false, err
 	}
 	defer p.close()
-	if err := checkWritable(ctx, p.replica); err != nil {
+	if err := backends.CheckWritable(ctx, p.replica, writeProbe); err != nil {
 		return false, fmt.Errorf("%s: %w", to, err)
 	}
 	if err := s.cfg.Relay.TryLogin(ctx, from); err != nil {
@@ -246,27 +217,6 @@ func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (socketm
 	}
 	socketmaps, err := askFrontends[bool](ctx, s.host, callReady, call{Server: to})
 	return slices.Contains(socketmaps, true), err
-}
-
-// checkWritable tests that users could change their mailboxes on a replica. It may close the connection.
-func checkWritable(ctx context.Context, c *cyrusadmin.Client) error {
-	if readOnly, err := c.ReadOnly(ctx); err != nil {
-		return err
-	} else if readOnly {
-		return errors.New("it accepts no changes from users: remove readonly from its imapd.conf")
-	}
-	// Only a write shows replicaonly: it fails an assertion. Cyrus 3.12: mboxname.c, mboxname_assert_canadd.
-	if v, err := c.Version(ctx); err != nil || v.OlderSeries(cyrusadmin.Version{3, 12}) {
-		return err
-	}
-	defer c.EndProcess() // it chooses a partition, which reseeds its unique IDs
-	if err := cyrussync.DeleteProbe(ctx, c, writeProbe); err != nil {
-		return err
-	}
-	if err := c.LocalCreate(ctx, writeProbe); err != nil {
-		return fmt.Errorf("it accepts no changes from users (%w): remove replicaonly from its imapd.conf", err)
-	}
-	return cyrussync.DeleteProbe(ctx, c, writeProbe)
 }
 
 func describe(s Status, wait mtawait.Wait) string {

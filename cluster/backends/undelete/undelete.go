@@ -11,7 +11,6 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/identity"
 	"murder/cluster/outcome"
 	"murder/cluster/service"
 	"murder/internal/cyrusadmin"
@@ -61,18 +60,15 @@ func (s *Service) Register(h *service.Host, registry *backends.Registry) {
 }
 
 func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
-	switch {
-	case !s.host.Member():
-		return Report{}, service.ErrNotMember
-	case s.host.Role != identity.Coordinator:
-		return Report{}, outcome.Refuse("node %s is not a coordinator: run the command on one", s.host.ID)
-	case s.admin.Authname() == "":
-		return Report{}, outcome.Refuse("%v", cyrusadmin.ErrNoIdentity)
-	}
-	if _, err := s.host.Barrier(ctx); err != nil {
+	v, err := s.admin.Latest(ctx)
+	if err != nil {
 		return Report{}, err
 	}
-	report, err := plan(s.host.State(), s.admin.Namespace(), req)
+	if s.admin.Authname() == "" {
+		return Report{}, outcome.Refuse("%v", cyrusadmin.ErrNoIdentity)
+	}
+
+	report, err := plan(v, s.admin.Namespace(), req)
 	if err == nil && req.To == "" {
 		err = s.checkSameOwner(ctx, report.Folders)
 	}
