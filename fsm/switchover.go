@@ -108,13 +108,22 @@ func (m *Machine) excludeSwitchover(spec ItemSpec) (r Result) {
 	if isSwitchover {
 		m.jobIndexes.names.Scan(func(other *JobItem) bool {
 			move, ok := other.Move()
-			if from, to := m.currentName(move.From), m.currentName(move.To); ok && (from == s.From || to == s.From) {
+			if ok && m.moveUses(move, s.From) {
 				r = refuseJob(RefusedDuplicate, "%q is being moved from or to %s in plan %d", other.Name, s.From, other.ID.Job)
 			}
 			return r.Refusal == NotRefused
 		})
 	}
 	return r
+}
+
+// moveUses reports whether a server is a move's source or target. Before Version6, that ignores failovers.
+func (m *Machine) moveUses(move Move, server mbox.Server) bool {
+	from, to := m.currentName(move.From), m.currentName(move.To)
+	if m.clusterVersion >= Version6 {
+		from, to = moveEnd(from, m.clusterVersion, m.backends.rows.Get), moveEnd(to, m.clusterVersion, m.backends.rows.Get)
+	}
+	return from == server || to == server
 }
 
 // SwitchOver points all records of a backend to its replica, and makes the backend the replica, in one step. The worker has

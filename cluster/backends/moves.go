@@ -33,10 +33,8 @@ func findMove(v *fsm.View, server mbox.Server, match func(fsm.Job, fsm.JobItem) 
 		}
 		v.JobItems(fsm.ItemID{Job: j.ID}, func(it fsm.JobItem) bool {
 			m, isMove := it.Move()
-			for _, end := range [...]mbox.Server{v.CurrentName(m.From), v.CurrentName(m.To)} {
-				if isMove && it.State <= fsm.ItemFailed && (end == server || v.Serving(end) == server) && match(j, it) {
-					item, found = it, true
-				}
+			if isMove && it.State <= fsm.ItemFailed && v.MoveDependsOn(m, server) && match(j, it) {
+				item, found = it, true
 			}
 			return !found
 		})

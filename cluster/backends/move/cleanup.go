@@ -127,7 +127,7 @@ func (w *worker) wipe(ctx context.Context) error {
 		}
 	}
 	switch later, open := v.MoveOf(w.Name); {
-	case open && later.Started && (later.From == w.From || later.To == w.From), holder == "" && !w.Name.IsInbox():
+	case open && later.Started && v.MoveDependsOn(later, w.From), holder == "" && !w.Name.IsInbox():
 		return nil // the files belong to a later move, or there are none
 	case holder == w.From:
 		return w.checkReturned(ctx)

@@ -150,7 +150,7 @@ func (s *Service) controlMove(ctx context.Context, it fsm.JobItem, c Control) er
 	}
 	if m, _ := it.Move(); c.SyncLogCleared {
 		v := s.host.State()
-		if err := s.clearLinks(ctx, v, Request{Name: m.Name, From: v.Serving(v.CurrentName(m.From)), To: v.Serving(v.CurrentName(m.To))}); err != nil {
+		if err := s.clearLinks(ctx, v, Request{Name: m.Name, From: v.MoveEnd(m.From), To: v.MoveEnd(m.To)}); err != nil {
 			return err
 		}
 	}

@@ -192,7 +192,7 @@ func (s *Service) reversals(v *fsm.View, id string, p *Preview) (moves []Request
 	}
 	for _, it := range items {
 		m := statusOf(v, it)
-		m.From, m.To = v.Active(v.Serving(m.From)), v.Active(v.Serving(m.To)) // after a failover or a switchover
+		m.From, m.To = v.Active(v.MoveEnd(m.From)), v.Active(v.MoveEnd(m.To)) // after a failover or a switchover
 		switch e, exists := v.Get(m.Mailbox); {
 		case m.Step != StepDone:
 			p.Notes = append(p.Notes, fmt.Sprintf("%s is left alone: move %s is %s", m.Name, m.ID, m.Step))

@@ -27,7 +27,7 @@ import (
 func (w *worker) followFailovers(v *fsm.View) {
 	w.From, w.To = v.CurrentName(w.From), v.CurrentName(w.To)
 	if w.submittedFrom = w.From; w.task.Item.State != fsm.ItemCleaning {
-		w.From, w.To = v.Serving(w.From), v.Serving(w.To)
+		w.From, w.To = v.MoveEnd(w.From), v.MoveEnd(w.To)
 		return
 	}
 	for _, server := range w.admin.Named() {
@@ -99,8 +99,21 @@ func (w *worker) checkFences(v *fsm.View) error {
 // lostTarget returns the backend to which the user was switched, if that has failed over since.
 func (w *worker) lostTarget(v *fsm.View) (fsm.Backend, bool) {
 	submitted, _ := w.task.Item.Move()
-	old, _ := v.Backend(v.CurrentName(submitted.To))
-	return old, v.Pair(old.Name).Fenced() && old.FencedAt >= time.UnixMilli(w.Switched).Unix()
+	candidates := v.MovePath(submitted.To)
+	for b := range v.RegisteredBackends {
+		// The target may have failed over to a server that had rejoined as its replica. The path then ends before it.
+		if v.Fenced(b.Name) && v.MoveEnd(b.Name) == v.MoveEnd(submitted.To) && w.Switched != 0 {
+			candidates = append(candidates, b.Name)
+		}
+	}
+
+	for _, server := range candidates {
+		old, registered := v.Backend(server)
+		if registered && v.Fenced(server) && old.FencedAt >= time.UnixMilli(w.Switched).Unix() {
+			return old, true
+		}
+	}
+	return fsm.Backend{}, false
 }
 
 // releaseEarly ends the hold before slow work, unless takeOver has work to do first.

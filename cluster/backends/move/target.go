@@ -90,7 +90,7 @@ func (w *worker) retryCommand() string { return retryCommand(w.ID, 0) }
 func (w *worker) leftByEarlierMove() (left bool) {
 	v := w.host.State()
 	eachMove(v, func(it fsm.JobItem) {
-		if m, _ := it.Move(); m.Name == w.Name && it.ID != w.ID && it.Attempts > 0 && v.Serving(v.CurrentName(m.To)) == w.To {
+		if m, _ := it.Move(); m.Name == w.Name && it.ID != w.ID && it.Attempts > 0 && v.MoveEnd(m.To) == w.To {
 			left = it.State == fsm.ItemAborted && decode[progress](it.Data).OurCopy
 		}
 	})

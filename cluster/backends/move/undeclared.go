@@ -88,7 +88,7 @@ func (w *worker) unexplainedCopies(ctx context.Context) ([]mbox.Name, error) {
 		}
 	}
 	eachMove(v, func(it fsm.JobItem) {
-		if m, _ := it.Move(); found[m.Name] && v.Serving(v.CurrentName(m.To)) == w.To {
+		if m, _ := it.Move(); found[m.Name] && v.MoveEnd(m.To) == w.To {
 			if p := decode[progress](it.Data); p.OurCopy || p.Written || it.State == fsm.ItemRunning && it.ID != w.ID {
 				delete(found, m.Name)
 			}

@@ -227,6 +227,8 @@ func (w *worker) prepare(ctx context.Context) error {
 		return w.drop(ctx, "it has been deleted")
 	case root.Location.Server() != w.From:
 		return w.drop(ctx, fmt.Sprintf("it is on %s now", root.Location.Server()))
+	case w.From == w.To:
+		return w.drop(ctx, "its source and target have become a backend and its replica")
 	case v.Standby(w.From) || v.Standby(w.To):
 		return jobs.Permanent(fmt.Errorf("%s or %s is now a replica: see murderctl backend list", w.From, w.To))
 	}

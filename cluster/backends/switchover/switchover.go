@@ -178,19 +178,8 @@ func replicaFor(v *fsm.View, from mbox.Server) (mbox.Server, error) {
 	if p, known := replication.Reached(v, from, to); known && !p.Relayed {
 		return "", outcome.Refuse("%v", errDirect(from))
 	}
-	for j := range v.Jobs {
-		if j.Pending()+j.Items[fsm.ItemFailed] == 0 {
-			continue
-		}
-		var open bool
-		v.JobItems(fsm.ItemID{Job: j.ID}, func(it fsm.JobItem) bool {
-			m, isMove := it.Move()
-			open = isMove && it.State <= fsm.ItemFailed && (v.CurrentName(m.From) == from || v.CurrentName(m.To) == from)
-			return !open
-		})
-		if open {
-			return "", outcome.Refuse("plan %d moves users from or to %s: let it finish, or run murderctl move abort %[1]d", j.ID, from)
-		}
+	if err := backends.CheckNoMoves(v, from); err != nil {
+		return "", err
 	}
 	return to, nil
 }
