@@ -15,7 +15,6 @@ import (
 	"murder/cluster/backends/replication"
 	"murder/cluster/identity"
 	"murder/cluster/lead"
-	"murder/cluster/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -54,19 +53,14 @@ func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
 		return Report{}, err
 	}
 	replica, wait := replicaOf(v, b.Name), time.Duration(req.AutoSeconds)*time.Second
-	switch {
-	case v.ClusterVersion() < fsm.Version5:
-		return Report{}, outcome.Refuse("automatic failover needs cluster version 5: upgrade all nodes, then run murderctl cluster finalize")
-	case replica == "":
-		return Report{}, outcome.Refuse("%s has no replica: see murderctl backend replica list", b.Name)
-	case req.AutoSeconds == 0:
-	case req.AutoSeconds < int(minAutoWait.Seconds()) || req.AutoSeconds > int(maxAutoWait.Seconds()):
-		return Report{}, outcome.Refuse("the wait must be between %v and %v", minAutoWait, maxAutoWait)
-	case len(s.cfg.FenceExec()) == 0:
-		return Report{}, outcome.Refuse("automatic failover needs failover.fence_exec on every coordinator, and %s has none", s.host.ID)
-	case !s.isRelayed(ctx, v, b.Name, replica):
-		return Report{}, outcome.Refuse("%s is not known to replicate through the cluster: see murderctl backend check %[1]s", b.Name)
+	facts := autoFacts{node: s.host.ID, canPowerOff: len(s.cfg.FenceExec()) > 0}
+	if wait > 0 && facts.canPowerOff { // it queries the leader
+		facts.relayed = s.isRelayed(ctx, v, b.Name, replica)
 	}
+	if err := checkAuto(v, b.Name, req.AutoSeconds, facts); err != nil {
+		return Report{}, err
+	}
+
 	r, value := Report{Applied: true, Plan: fmt.Sprintf("%s fails over only on your command.", b.Name)}, []byte(nil)
 	if wait > 0 {
 		r.Plan = fmt.Sprintf("If %s is dead for %v, it is powered off and fails over to %s.", b.Name, wait, replica)

@@ -1,16 +1,12 @@
 package failover
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
@@ -41,15 +37,11 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	if err != nil {
 		return Report{}, err
 	}
-	replica := cmp.Or(b.Successor, replicaOf(v, b.Name))
-	switch {
-	case replica == "":
-		return Report{}, outcome.Refuse("%s has no replica: if a server has its copies, declare it with murderctl backend replica set %[1]s --on REPLICA", b.Name)
-	case v.Fenced(replica):
-		return Report{}, outcome.Refuse("%s has already failed over to %s, which is fenced too", b.Name, replica)
-	case b.Fence == fsm.Returned && !awaitsFirstStart(v, b.Name):
-		return Report{}, outcome.Refuse("%s has failed over to %s and has returned: see murderctl backend return %[1]s", b.Name, replica)
+	replica, err := failoverTarget(v, b.Name)
+	if err != nil {
+		return Report{}, err
 	}
+
 	// Only these requests treat a hung server differently from a slow one.
 	patient := req.automatic || req.IsOff && req.Force && req.Apply
 	tested, stalled := make(chan liveness, 1), make(chan string, 1) // side by side, because each can wait for a dead node
@@ -74,35 +66,18 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 			r.Users++
 		}
 	}
-	// Repeating a completed failover picks up mailboxes that have been restored on the replica.
-	isOff := req.IsOff || b.Fence != fsm.Unfenced && !v.Standby(replica)
-	alive, fenceExec := <-tested, s.cfg.FenceExec()
-	// If the backend has lost everything, only a failover clears the replica's doubtful copies, which block backend forget.
-	onlyWay := len(aligned.doubted()) > 0 && !slices.ContainsFunc(records.lacking, func(e mbox.Entry) bool { return !e.Missing })
+
+	fenceExec := s.cfg.FenceExec()
+	facts := failoverFacts{backend: b.Name, replica: replica, repeated: v.Pair(b.Name).Replaced(), canPowerOff: len(fenceExec) > 0,
+		alive: <-tested, ready: ready, records: records, doubted: len(aligned.doubted())}
 	h := historySince(v, replication.Last(v, b.Name, replica).Index)
-	switch {
-	case v.Standby(replica) && len(records.present) == 0 && len(records.lacking) > 0 && !onlyWay:
-		r.Blocked = fmt.Sprintf("the replica %s has none of the %d mailboxes, so a failover would help no user. Repair %s, or restore the mailboxes on the replica",
-			replica, len(records.lacking), b.Name)
-	case alive.greets() && req.automatic:
-		r.Blocked = alive.String()
-	case ready.readOnly:
-		r.Blocked = fmt.Sprintf("users could change nothing on %s: %s", replica, backends.ReadOnlyAdvice)
-	case req.IsOff && alive.contradictsOff(req.Force) != "":
-		r.Blocked = alive.contradictsOff(req.Force)
-	case !isOff && len(fenceExec) == 0:
-		r.Blocked = fmt.Sprintf("failover.fence_exec is not set, and %s may only be cut off from the coordinators. "+
-			"Power it off, then run: murderctl backend fail-over %[1]s --is-off --yes", b.Name)
-	case ready.unmounted != "" && !ready.opens:
-		r.Blocked = ready.fault(replica)
-	case v.Standby(replica) && !h.covers(r.Lag) && !req.Force:
-		r.Blocked = fmt.Sprintf("%s may have stopped replicating before %s, when the map's history begins. A name that was reused in between "+
-			"would open the earlier owner's mail. Add --force only if several users have later mail there, or if you never reuse names",
-			replica, time.Unix(h.begins, 0).Format(time.DateTime+" MST"))
-	case req.automatic:
-		r.Blocked = ready.fault(replica)
+	if !h.covers(r.Lag) {
+		facts.historyGap = time.Unix(h.begins, 0)
 	}
-	r.Plan = describeFailover(v, h, r, aligned, alive, isOff, fenceExec)
+
+	isOff := facts.isOff(req)
+	r.Blocked = facts.obstacle(req)
+	r.Plan = describeFailover(v, h, r, aligned, facts.alive, isOff, fenceExec)
 	if fault := ready.fault(replica); fault != "" && fault != r.Blocked {
 		r.Plan += "\nWARNING: " + fault + "."
 	}
@@ -117,17 +92,9 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 		return r, err
 	}
 	r.Status, err = s.submit(ctx, kindFailover, params{Backend: b.Name, Replica: replica, IsOff: isOff, Automatic: req.automatic,
-		Rejoin: b.Fence == fsm.Returned}, req.By)
+		Rejoin: v.Pair(b.Name).State == fsm.PairReturned}, req.By)
 	r.Applied = err == nil
 	return r, err
-}
-
-// awaitsFirstStart reports whether a backend has stayed off since its automatic failover, so that nothing is half recovered.
-func awaitsFirstStart(v *fsm.View, backend mbox.Server) bool {
-	it, open := v.OpenJobItem(itemName(backend))
-	job, _ := v.Job(it.ID.Job)
-	var c checkpoint
-	return open && job.By == byAuto && it.Step == stepWaiting && json.Unmarshal([]byte(it.Data), &c) == nil && c.Users == 0
 }
 
 func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive liveness, isOff bool, fenceExec []string) string {
@@ -164,7 +131,7 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 		line("The replica lacks %s, which will stay unavailable, with mail deferred: %s", admin.Count(r.Missing, "mailbox"), ellipsis(r.MissingNames, r.Missing))
 	}
 	for m := range v.HeldMoves {
-		if string(m.From) == r.Backend || string(m.To) == r.Backend {
+		if v.MoveDependsOn(m, mbox.Server(r.Backend)) {
 			line("%s is in the middle of a move: check it with murderctl move status.", m.Name)
 		}
 	}
@@ -186,13 +153,13 @@ func (s *Service) failOver(ctx context.Context, t *jobs.Task, p params) error {
 		}
 	}
 	if t.Item.Step != stepSwitching {
-		if err := cmp.Or(t.Continue(), t.Step(stepPreparing, "")); err != nil {
+		if err := advance(t, stepPreparing); err != nil {
 			return err
 		}
 		if err := s.prepare(ctx, p); err != nil {
 			return jobs.Postpone(retryDelay, err)
 		}
-		if err := cmp.Or(t.Continue(), t.Step(stepSwitching, "")); err != nil {
+		if err := advance(t, stepSwitching); err != nil {
 			return err
 		}
 	}
@@ -203,6 +170,14 @@ func (s *Service) failOver(ctx context.Context, t *jobs.Task, p params) error {
 	s.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(p.Backend), Text: "failed over to " + string(p.Replica), By: t.Job.By})
 	s.host.Log.Warn("backend failed over", "backend", p.Backend, "replica", p.Replica, "mailboxes", switched, "missing", missing)
 	return nil
+}
+
+// advance records the next step, unless the job has been paused or aborted.
+func advance(t *jobs.Task, step string) error {
+	if err := t.Continue(); err != nil {
+		return err
+	}
+	return t.Step(step, "")
 }
 
 // fence returns nil once nothing on the backend can reach users or the replica.
@@ -218,13 +193,7 @@ func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 	if err := t.Step(stepFencing, ""); err != nil {
 		return err
 	}
-	err := s.update(ctx, p.Backend, func(b *fsm.Backend) {
-		if b.Fence == fsm.Unfenced { // the time also identifies the failover
-			b.FencedAt = max(s.host.Now().Unix(), b.FencedAt+1)
-		}
-		b.Fence, b.Successor = fsm.Fenced, p.Replica
-	})
-	if err != nil {
+	if err := s.setFence(ctx, p.Backend, p.Replica); err != nil {
 		return jobs.Postpone(retryDelay, err)
 	}
 
@@ -246,16 +215,12 @@ func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 
 // giveUp ends an automatic failover whose fence program has failed. No operator is there to lift the fence if the backend recovers.
 func (s *Service) giveUp(ctx context.Context, p params, why error) error {
-	if err := cmp.Or(ctx.Err(), s.update(ctx, p.Backend, s.unfence)); err != nil {
+	if err := ctx.Err(); err != nil { // the program was interrupted, and the next worker runs it again
+		return jobs.Postpone(retryDelay, err)
+	}
+	if err := s.liftFence(ctx, p.Backend); err != nil {
 		return jobs.Postpone(retryDelay, err)
 	}
 	return jobs.Permanent(fmt.Errorf("%w; the fence is lifted. Fail over by hand, because the next automatic attempt is in an hour. "+
 		"After you correct the program, murderctl backend replica auto clears this error", why))
-}
-
-// unfence keeps FencedAt from cluster version 5 on. It then says when the backend last failed over.
-func (s *Service) unfence(b *fsm.Backend) {
-	if b.Fence, b.Successor = fsm.Unfenced, ""; s.host.State().ClusterVersion() < fsm.Version5 {
-		b.FencedAt = 0
-	}
 }

@@ -76,15 +76,13 @@ func (s *Service) testFence(ctx context.Context, req Request) (Report, error) {
 		return Report{}, err
 	}
 	argv := s.cfg.FenceExec()
-	_, switching := v.SwitchoverOf(b.Name)
-	switch records, _ := v.Count(b.Name); {
-	case len(argv) == 0:
+	if len(argv) == 0 {
 		return Report{}, outcome.Refuse("failover.fence_exec is not set on %s", s.host.ID)
-	case records > 0 && !v.Fenced(b.Name), switching:
-		return Report{}, outcome.Refuse("%s serves users, and the test would power it off: test its replica, or first run murderctl backend switch-over %[1]s", b.Name)
-	case v.Fenced(b.ReplicaOf):
-		return Report{}, outcome.Refuse("%s is taking over from %s, and the test would power it off: see murderctl backend replica list", b.Name, b.ReplicaOf)
 	}
+	if err := checkTestFence(v, b.Name); err != nil {
+		return Report{}, err
+	}
+
 	r := Report{Status: statusOf(v, b.Name, nil), Plan: fmt.Sprintf("%s runs this as in a failover: %s %s\nThat really powers %[3]s off, so you must start it again.",
 		s.host.ID, strings.Join(argv, " "), b.Name)}
 	if !req.Apply {

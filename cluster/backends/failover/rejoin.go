@@ -2,7 +2,6 @@ package failover
 
 import (
 	"context"
-	"fmt"
 
 	"murder/cluster/admin"
 	"murder/fsm"
@@ -13,17 +12,6 @@ import (
 
 // A return with Rejoin makes the old backend its successor's replica. Once a user's late mail is recovered, the copy there is
 // brought to the successor's state. The successor's sync log has what changes meanwhile.
-
-// rejoinObstacle returns why a returned backend cannot become its successor's replica, or nil.
-func rejoinObstacle(v *fsm.View, b fsm.Backend) error {
-	switch other := replicaOf(v, b.Successor); {
-	case v.Standby(b.Successor):
-		return fmt.Errorf("%w: %s is out of service", errNoRejoin, b.Successor)
-	case other != "":
-		return fmt.Errorf("%w: %s has the replica %s", errNoRejoin, b.Successor, other)
-	}
-	return nil
-}
 
 // prepareRejoin returns the users of both servers by their sortKey.
 func (r *recovery) prepareRejoin(ctx context.Context) (map[string]mbox.Name, error) {
@@ -84,13 +72,14 @@ func (w *worker) mirror(ctx context.Context, p *cyrussync.Pair, root mbox.Name, 
 }
 
 func (r *recovery) finishRejoin(ctx context.Context) error {
-	b := recordOf(r.host.State(), r.Backend)
-	if err := rejoinObstacle(r.host.State(), b); err != nil {
+	v := r.host.State()
+	successor := v.Pair(r.Backend).Partner
+	if err := rejoinObstacle(v, successor); err != nil {
 		return err
 	}
-	if err := r.update(ctx, r.Backend, func(old *fsm.Backend) { r.unfence(old); old.ReplicaOf = b.Successor }); err != nil {
+	if err := r.markRejoined(ctx, r.Backend, successor); err != nil {
 		return err
 	}
-	r.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(r.Backend), Text: "made the replica of " + string(b.Successor), By: r.task.Job.By})
+	r.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(r.Backend), Text: "made the replica of " + string(successor), By: r.task.Job.By})
 	return nil
 }

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/commit"
-	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/cyrussync"
 )
@@ -32,36 +30,19 @@ func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	records, _ := v.Count(replica.Name)
-	switch other := replicaOf(v, primary.Name); {
-	case primary.Name == replica.Name:
-		return Report{}, outcome.Refuse("a backend cannot be its own replica")
-	case primary.Standby():
-		return Report{}, outcome.Refuse("%s is itself a replica, or is fenced: see murderctl backend replica list", primary.Name)
-	case other != "" && other != replica.Name:
-		return Report{}, outcome.Refuse("%s already has the replica %s: first run murderctl backend replica remove %[1]s", primary.Name, other)
-	case replica.Fence != fsm.Unfenced && replica.Successor == primary.Name:
-		return Report{}, outcome.Refuse("%s is fenced and may have mail that exists nowhere else: instead run murderctl backend return %[1]s --rejoin", replica.Name)
-	case replica.Fence != fsm.Unfenced:
-		return Report{}, outcome.Refuse("%s is fenced and may have mail that exists nowhere else: first run murderctl backend return %[1]s --discard", replica.Name)
-	case replica.ReplicaOf != "" && replica.ReplicaOf != primary.Name:
-		return Report{}, outcome.Refuse("%s is already the replica of %s: use one Cyrus instance for each replica", replica.Name, replica.ReplicaOf)
-	case records > 0 || replicaOf(v, replica.Name) != "":
-		return Report{}, outcome.Refuse("%s is a backend in its own right, with %s: use a separate Cyrus instance as the replica", replica.Name, admin.Count(records, "mailbox"))
-	}
-	if err := backends.CheckNoMoves(v, replica.Name); err != nil {
+	if err := checkDeclare(v, primary.Name, replica.Name); err != nil {
 		return Report{}, err
 	}
+
 	if err := s.admin.RememberReplication(ctx, primary.Name, replica.Name); err != nil {
 		return Report{}, err
 	}
-	if replica.ReplicaOf == "" && autoWait(v, primary.Name, replica.Name) > 0 { // left by an earlier pair of these names
+	if v.Pair(replica.Name).State == fsm.PairSingle && autoWait(v, primary.Name, replica.Name) > 0 { // left by an earlier pair of these names
 		if err := s.storeAuto(ctx, primary.Name, replica.Name, ""); err != nil {
 			return Report{}, err
 		}
 	}
-	replica.ReplicaOf = primary.Name
-	if err := s.host.Propose(ctx, fsm.PutBackend{Backend: replica}); err != nil {
+	if err := s.makeReplica(ctx, replica, primary.Name); err != nil {
 		return Report{}, err
 	}
 	s.host.Log.Info("replica declared", "backend", primary.Name, "replica", replica.Name, "by", req.By)
@@ -77,19 +58,15 @@ func (s *Service) removeReplica(ctx context.Context, req Request) (Report, error
 	if err != nil {
 		return Report{}, err
 	}
-	if primary.ReplicaOf != "" { // named by the replica, whose backend may have been removed
-		primary = recordOf(v, primary.ReplicaOf)
-	}
+	primary = recordOf(v, v.Active(primary.Name)) // it may be named by its replica, also after its own removal
 	if backends.Unreplicated(v)[primary.Name] != "" {
 		return s.waiveReplica(ctx, v, primary.Name, req)
 	}
-	replica := replicaOf(v, primary.Name)
-	switch {
-	case replica == "":
-		return Report{}, outcome.Refuse("%s has no replica: see murderctl backend replica list", primary.Name)
-	case primary.Fence != fsm.Unfenced:
-		return Report{}, outcome.Refuse("the failover of %s is unfinished: repeat murderctl backend fail-over %[1]s, or undo it with murderctl backend return %[1]s", primary.Name)
+	if err := checkRemoveReplica(v, primary.Name); err != nil {
+		return Report{}, err
 	}
+
+	replica := v.Pair(primary.Name).Partner
 	r := Report{Status: statusOf(v, primary.Name, nil), Applied: req.Apply, Plan: fmt.Sprintf("%s becomes a drained backend, and %s can no longer fail over. "+
 		"Each copy that %[1]s still has becomes a conflict.\nIf %[2]s replicates directly to it, end that first: %[3]s. "+
 		"A sync log that is replayed later can delete users on %[1]s.", replica, primary.Name, cyrussync.StopReplication)}
@@ -104,5 +81,5 @@ func (s *Service) removeReplica(ctx context.Context, req Request) (Report, error
 		return Report{}, err
 	}
 	s.host.Log.Warn("replica removed", "backend", primary.Name, "replica", replica, "by", req.By)
-	return r, s.update(ctx, replica, func(b *fsm.Backend) { b.ReplicaOf, b.Drain = "", true })
+	return r, s.detachReplica(ctx, replica)
 }

@@ -8,11 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
-	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -53,37 +53,23 @@ func sortKey(root mbox.Name) string {
 	return fmt.Sprintf("%x", sum[:16])
 }
 
-// neverSwitched reports whether a fenced backend's replica has not taken over any mailbox.
-func neverSwitched(v *fsm.View, b fsm.Backend) bool {
-	records, _ := v.Count(b.Successor)
-	return records == 0 && recordOf(v, b.Successor).ReplicaOf == b.Name
-}
-
 func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 	v, b, err := s.find(ctx, req.Backend)
 	if err != nil {
 		return Report{}, err
 	}
 	r := Report{Status: statusOf(v, b.Name, nil)}
-	switch {
-	case b.Fence == fsm.Unfenced:
-		return r, outcome.Refuse("%s is not fenced: see murderctl backend replica list", b.Name)
-	case neverSwitched(v, b):
-		r.Plan = fmt.Sprintf("No mailbox has switched to %s. The fence is lifted, and %s serves its users again.", b.Successor, b.Name)
-	case recordOf(v, b.Successor).ReplicaOf == b.Name:
-		return r, outcome.Refuse("the failover of %s is unfinished: see murderctl backend replica list", b.Name)
-	case req.RestoreMissing && v.ClusterVersion() < fsm.Version5:
-		return r, outcome.Refuse("--restore-missing needs cluster version 5: upgrade all nodes, then run murderctl cluster finalize")
-	case req.SpoolLost && v.ClusterVersion() < fsm.Version6:
-		return r, outcome.Refuse("--spool-lost needs cluster version 6: upgrade all nodes, then run murderctl cluster finalize")
-	case req.Rejoin && req.Discard:
-		return r, outcome.Refuse("a backend can either be emptied or become the replica")
-	case req.Rejoin && rejoinObstacle(v, b) != nil:
-		return r, outcome.Refuse("%v", rejoinObstacle(v, b))
-	default:
-		if !replication.Last(v, b.Name, b.Successor).Relayed { // a pair that uses the relay needs those settings after a rejoin
+	if err := checkReturn(v, b.Name, req); err != nil {
+		return r, err
+	}
+
+	pair := v.Pair(b.Name)
+	if neverSwitched(v, pair) {
+		r.Plan = fmt.Sprintf("No mailbox has switched to %s. The fence is lifted, and %s serves its users again.", pair.Partner, b.Name)
+	} else {
+		if !replication.Last(v, b.Name, pair.Partner).Relayed { // a pair that uses the relay needs those settings after a rejoin
 			r.Plan = fmt.Sprintf("If %s replicates directly and not through the cluster, end that first, or it overwrites newer changes on %s: %s.\n",
-				b.Name, b.Successor, cyrussync.StopReplication)
+				b.Name, pair.Partner, cyrussync.StopReplication)
 		}
 		r.Plan += fmt.Sprintf("%s may start once the return has begun, but serves no user. Each message that only it has is appended where the user is now.", b.Name)
 		if r.Missing > 0 {
@@ -98,12 +84,12 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 				"If that spool can be mounted or restored, do that instead.", b.Name)
 		}
 		if req.Rejoin {
-			r.Plan += fmt.Sprintf("\nThen %s gets the state of %s, and becomes its replica. Its unreplicated flag changes are undone.", b.Name, b.Successor)
+			r.Plan += fmt.Sprintf("\nThen %s gets the state of %s, and becomes its replica. Its unreplicated flag changes are undone.", b.Name, pair.Partner)
 		}
 		if req.Discard {
 			r.Plan += fmt.Sprintf("\nThen the recovered users are deleted from %s permanently. Once it is empty, it becomes a drained backend.", b.Name)
 		}
-		if why := s.stalledReturn(ctx, b.Successor); why != "" {
+		if why := s.stalledReturn(ctx, pair.Partner); why != "" {
 			r.Plan += "\nWARNING: " + why + "."
 		}
 	}
@@ -142,6 +128,11 @@ var errUnfinished = errors.New("the failover is unfinished")
 
 var errNoRejoin = errors.New("the backend cannot become its successor's replica")
 
+var errOpenMoves = errors.New("its mail is recovered, but it stays fenced")
+
+// movesDelay is longer than retryDelay, because moves can take hours, and each attempt lists both servers.
+const movesDelay = 30 * time.Second
+
 // recover is the job.
 func (s *Service) recover(ctx context.Context, t *jobs.Task, p params) error {
 	r := &recovery{Service: s, params: p, task: t, site: s.admin.Site()}
@@ -158,6 +149,8 @@ func (s *Service) recover(ctx context.Context, t *jobs.Task, p params) error {
 		return cmp.Or(r.save(stepRecovering), jobs.Permanent(err))
 	case errors.Is(err, errUnfinished):
 		return jobs.Permanent(fmt.Errorf("%w: repeat murderctl backend fail-over %s", err, p.Backend))
+	case errors.Is(err, errOpenMoves):
+		return jobs.Postpone(movesDelay, err)
 	case err != nil:
 		return jobs.Postpone(retryDelay, err)
 	}
@@ -176,15 +169,16 @@ func (r *recovery) save(step string) error {
 
 func (r *recovery) run(ctx context.Context) error {
 	v := r.host.State()
-	switch b := recordOf(v, r.Backend); {
-	case b.Fence == fsm.Unfenced: // by an earlier attempt
+	pair := v.Pair(r.Backend)
+	switch {
+	case !pair.Fenced(): // by an earlier attempt
 		return nil
-	case neverSwitched(v, b):
-		return r.update(ctx, r.Backend, r.unfence)
-	case recordOf(v, b.Successor).ReplicaOf == b.Name:
+	case neverSwitched(v, pair):
+		return r.liftFence(ctx, r.Backend)
+	case pair.State == fsm.PairFailingOver:
 		return errUnfinished
-	case b.Fence == fsm.Fenced:
-		if err := r.update(ctx, r.Backend, func(b *fsm.Backend) { b.Fence = fsm.Returned }); err != nil {
+	case pair.State == fsm.PairFailedOver:
+		if err := r.markReturned(ctx, r.Backend); err != nil {
 			return err
 		}
 	}
@@ -193,7 +187,7 @@ func (r *recovery) run(ctx context.Context) error {
 		return cmp.Or(r.save(stepWaiting), fmt.Errorf("waiting for %s to start: %w", r.Backend, err))
 	}
 	if r.Automatic {
-		if why := r.stalledReturn(ctx, recordOf(v, r.Backend).Successor); why != "" {
+		if why := r.stalledReturn(ctx, pair.Partner); why != "" {
 			return cmp.Or(r.save(stepWaiting), fmt.Errorf("%s; then murderctl backend return %s --rejoin skips this wait", why, r.Backend))
 		}
 	}
@@ -228,8 +222,12 @@ func (r *recovery) run(ctx context.Context) error {
 	if records, _ := r.host.State().Count(r.Backend); !r.Discard && !r.Rejoin || r.Left+records > 0 {
 		return nil
 	}
+
+	if err := checkUnfence(r.host.State(), r.Backend, r.Rejoin); err != nil { // an automatic return has had no plan
+		return fmt.Errorf("%w: %w", errOpenMoves, err)
+	}
 	if r.Rejoin {
 		return r.finishRejoin(ctx)
 	}
-	return r.update(ctx, r.Backend, func(b *fsm.Backend) { r.unfence(b); b.Drain = true })
+	return r.markEmptied(ctx, r.Backend)
 }

@@ -37,7 +37,7 @@ func nextForFenced(v *fsm.View, backend mbox.Server, last *Job) string {
 	}
 
 	p = last.params
-	p.Rejoin = p.Rejoin && rejoinObstacle(v, recordOf(v, backend)) == nil
+	p.Rejoin = p.Rejoin && rejoinObstacle(v, v.Pair(backend).Partner) == nil
 	switch r := last.Recovery; {
 	case r != nil && r.Emptied:
 		return p.spoolAdvice()

@@ -206,7 +206,7 @@ func (s *Service) findings() (list []admin.Finding) {
 		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Left > 0:
 			add(admin.LevelProblem, "fence", "see docs/replicas.md for what stays; then "+resume,
 				"data of %s is only there, such as %s", admin.Count(job.Recovery.Left, "user"), job.Recovery.FirstLeft)
-		case st.State == StateReturned && rejoinObstacle(v, recordOf(v, mbox.Server(st.Backend))) == nil:
+		case st.State == StateReturned && rejoinObstacle(v, mbox.Server(st.Replica)) == nil:
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --rejoin; or to empty it: murderctl backend return "+word+" --discard",
 				"it has returned, and has only stale copies; %s has no replica", st.Replica)
 		case st.State == StateReturned:

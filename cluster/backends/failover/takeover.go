@@ -122,7 +122,7 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params) (sw
 	if err := s.write(ctx, mbox.MarkMissing, append(records.lacking, unusable...)); err != nil {
 		return 0, 0, err
 	}
-	if err := s.update(ctx, p.Replica, func(b *fsm.Backend) { b.ReplicaOf, b.Pending = "", false }); err != nil {
+	if err := s.promote(ctx, p.Replica); err != nil {
 		return 0, 0, err
 	}
 	return len(records.present) - len(unusable), len(records.lacking) + len(unusable), s.inheritLeftovers(ctx, p.Backend, p.Replica, has)

@@ -1,7 +1,6 @@
 package switchover
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,20 +24,29 @@ const maxRounds = 10
 func (w *worker) complete(ctx context.Context, p pair) error {
 	v, ns := w.host.State(), p.backend.Namespace()
 	for root := range p.quotaRoots {
-		if err := cmp.Or(w.task.Continue(), p.replicateQuota(ctx, root)); err != nil {
+		if err := w.task.Continue(); err != nil {
+			return err
+		}
+		if err := p.replicateQuota(ctx, root); err != nil {
 			return fmt.Errorf("copying the quota of %s: %w", root, err)
 		}
 	}
 	names := mailboxesAt(v, w.From)
 	for _, name := range names {
 		if user, _ := ns.Owner(name); name.IsInbox() {
-			if err := cmp.Or(w.task.Continue(), p.copySubscriptions(ctx, user)); err != nil {
+			if err := w.task.Continue(); err != nil {
+				return err
+			}
+			if err := p.copySubscriptions(ctx, user); err != nil {
 				return fmt.Errorf("copying the subscriptions of %s: %w", user, err)
 			}
 		}
 	}
 	for users := range slices.Chunk(readers(v, ns, names), batch) {
-		if err := cmp.Or(w.task.Continue(), p.copySeen(ctx, users)); err != nil {
+		if err := w.task.Continue(); err != nil {
+			return err
+		}
+		if err := p.copySeen(ctx, users); err != nil {
 			return fmt.Errorf("copying seen states: %w", err)
 		}
 	}
@@ -144,7 +152,10 @@ func (w *worker) relinkScripts(ctx context.Context, c *cyrusadmin.Client, names 
 		if w.linked[f.Name] == f.ModSeq {
 			continue
 		}
-		if err := cmp.Or(w.task.Continue(), c.RelinkScript(ctx, f.Name)); err == nil {
+		if err := w.task.Continue(); err != nil {
+			return err
+		}
+		if err := c.RelinkScript(ctx, f.Name); err == nil {
 			w.linked[f.Name] = f.ModSeq
 		} else if !errors.Is(err, cyrusadmin.ErrNoMailbox) && !errors.Is(err, cyrusadmin.ErrChecksum) { // changed meanwhile
 			return fmt.Errorf("activating the script in %s on %s: %w", f.Name, w.To, err)

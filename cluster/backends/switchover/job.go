@@ -107,7 +107,7 @@ func (w *worker) swap(ctx context.Context) (held time.Time, err error) {
 	if err := w.task.Step(stepComparing, ""); err != nil { // also ends the hold of an earlier attempt
 		return held, err
 	}
-	if _, err := replicaFor(w.host.State(), w.From); err != nil {
+	if _, err := Target(w.host.State(), w.From); err != nil {
 		return held, err
 	}
 	w.markers = replication.Pair{Host: w.host, Admin: w.admin, Backend: w.From, Replica: w.To}

@@ -110,7 +110,7 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	} else if req.Cancel {
 		return Report{}, outcome.Refuse("%s is not being switched over", from)
 	}
-	to, err := replicaFor(v, from)
+	to, err := Target(v, from)
 	if err != nil {
 		return Report{}, err
 	}
@@ -150,43 +150,13 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 func (s *Service) serveOpen(ctx context.Context, v *fsm.View, open fsm.Switchover, named mbox.Server, req Request) (Report, error) {
 	r := Report{Status: statusOf(v, open.ID.Job), Plan: fmt.Sprintf("%s is already being switched over to %s.", open.From, open.To)}
 	job, _ := v.Job(open.ID.Job)
-	switch {
-	case named != open.From:
-		return r, outcome.Refuse("the switchover from %s has not finished: follow it with murderctl backend switch-over %[1]s --yes", open.From)
-	case req.Now && !req.Cancel && r.Step == "" && job.Limits.Delay > 0:
-		return r, outcome.Refuse("a switchover of %s is waiting for move.settle: run murderctl backend switch-over %[1]s --cancel, then repeat this command", named)
-	case !req.Cancel:
-		return r, nil
-	case switched(v, open):
-		return r, outcome.Refuse("the users are already on %s: to go back, run murderctl backend switch-over %[1]s", open.To)
+	facts := openFacts{Switchover: open, settling: r.Step == "" && job.Limits.Delay > 0, switched: switched(v, open)}
+	if err := facts.check(named, req); err != nil || !req.Cancel {
+		return r, err
 	}
+
 	r.Applied = true
 	return r, s.cfg.Jobs.Abort(ctx, open.ID.Job)
-}
-
-// replicaFor returns the server that a backend can be switched over to, or why the state forbids it.
-func replicaFor(v *fsm.View, from mbox.Server) (mbox.Server, error) {
-	to, ok := relay.Target(v, from)
-	switch active := v.Active(from); {
-	case v.Fenced(from):
-		return "", outcome.Refuse("%s has failed over: see murderctl backend return", from)
-	case active != from:
-		return "", outcome.Refuse("%s is a replica: to make it the active server, run murderctl backend switch-over %s", from, active)
-	case !ok:
-		return "", outcome.Refuse("%s has no replica: see docs/replicas.md#set-up-a-replica", from)
-	}
-	if p, known := replication.Reached(v, from, to); known && !p.Relayed {
-		return "", outcome.Refuse("%v", errDirect(from))
-	}
-	if err := backends.CheckNoMoves(v, from); err != nil {
-		return "", err
-	}
-	return to, nil
-}
-
-// errDirect refuses a pair whose old server would go on writing to the new one.
-func errDirect(from mbox.Server) error {
-	return fmt.Errorf("%s replicates directly, so the cluster cannot reverse its replication: see docs/replicas.md#set-up-a-replica", from)
 }
 
 // checkReady tests that the replica can serve users. It reports whether any frontend serves the socketmap.
