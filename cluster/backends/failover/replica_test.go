@@ -18,10 +18,10 @@ import (
 
 var declareBe2 = Request{Backend: "be1", Replica: "be2"}
 
-// newPairService runs on a state machine with be1 and be2. It has no administrator's login, so it connects to nothing.
-func newPairService(t *testing.T) *Service {
+// newHost is a coordinator that consists of an empty state machine.
+func newHost() *service.Host {
 	m := fsm.New()
-	h := &service.Host{ID: "c1", Role: identity.Coordinator, Log: slog.New(slog.DiscardHandler), Now: time.Now, State: m.View,
+	return &service.Host{ID: "c1", Role: identity.Coordinator, Log: slog.New(slog.DiscardHandler), Now: time.Now, State: m.View,
 		Member: func() bool { return true }, Barrier: func(context.Context) (uint64, error) { return m.Index(), nil },
 		Propose: func(_ context.Context, c fsm.Command) error {
 			applied, err := m.Apply(m.Index()+1, fsm.AppendBatch(nil, 0, []fsm.Envelope{{Command: c}}))
@@ -30,6 +30,11 @@ func newPairService(t *testing.T) *Service {
 			}
 			return commit.Refused(applied.Results[0])
 		}}
+}
+
+// newPairService runs on a state machine with be1 and be2. It has no administrator's login, so it connects to nothing.
+func newPairService(t *testing.T) *Service {
+	h := newHost()
 	registry := backends.New(h, nil, func(*fsm.View) bool { return false })
 	s := &Service{host: h, admin: registry.Admin(backends.ReachFenced), cfg: Config{Backends: registry, Relay: new(relay.Service)}}
 	s.cfg.Relay.Register(h, relay.Config{Backends: registry, Port: func(mbox.Server) int { return 0 }, Timeout: func() time.Duration { return time.Minute }})
@@ -93,4 +98,21 @@ func TestNewPairHasNoAutomaticFailover(t *testing.T) {
 			t.Errorf("the wait is %d, want %d: %v", r.AutoSeconds, want, err)
 		}
 	}
+}
+
+func TestPreconditionsOfAnOperation(t *testing.T) {
+	h, migrating := changes{replicaRecord("a", "")}.apply(t, fsm.Version5), false
+	admin := backends.New(h, nil, func(*fsm.View) bool { return migrating }).Admin(backends.ReachFenced)
+	find := func(version uint32, typed string) error {
+		_, _, err := admin.Find(t.Context(), backends.Operation{Name: "tests", Version: version}, typed)
+		return err
+	}
+
+	wantRefusal(t, "another spelling", find(5, " A"), "")
+	wantRefusal(t, "unknown name", find(5, "x"), "not a registered backend")
+	wantRefusal(t, "old cluster", find(6, "a"), "tests need cluster version 6")
+	migrating = true
+	wantRefusal(t, "migration", find(5, "a"), "finish the migration")
+	h.Role = identity.Frontend
+	wantRefusal(t, "frontend", find(5, "a"), "on a coordinator")
 }

@@ -1,0 +1,30 @@
+package switchover
+
+import (
+	"strings"
+	"testing"
+
+	"murder/internal/mbox"
+)
+
+func TestRequestsDuringASwitchover(t *testing.T) {
+	requests := [...]Request{{}, {Now: true}, {Cancel: true}, {Now: true, Cancel: true}}
+	for name, c := range map[string]struct {
+		facts openFacts
+		want  [len(requests)]string
+	}{
+		"settling":  {openFacts{settling: true}, [...]string{"", "a --cancel", "", ""}},
+		"comparing": {},
+		"switched":  {openFacts{switched: true}, [...]string{"", "", "already on b", "already on b"}},
+	} {
+		c.facts.From, c.facts.To = "a", "b"
+		for i, req := range requests {
+			for named, want := range map[mbox.Server]string{"a": c.want[i], "b": "has not finished"} {
+				err := c.facts.check(named, req)
+				if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+					t.Errorf("%s, %+v for %s: got %v, want %q", name, req, named, err, want)
+				}
+			}
+		}
+	}
+}
