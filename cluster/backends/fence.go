@@ -20,8 +20,9 @@ func (r *Registry) disconnectFenced(ctx context.Context) {
 		case <-tick:
 		}
 		if set := r.openSet(); set != nil {
-			for b := range r.host.State().RegisteredBackends {
-				if b.Fence != fsm.Unfenced {
+			v := r.host.State()
+			for b := range v.RegisteredBackends {
+				if v.Fenced(b.Name) {
 					set.Disconnect(b.Name)
 				}
 			}
@@ -42,7 +43,7 @@ func checkUnpaired(v *fsm.View, names ...mbox.Server) error {
 		}
 	}
 	for b := range v.RegisteredBackends {
-		if b.Standby() && slices.ContainsFunc(names, func(s mbox.Server) bool { return s != "" && (s == b.Name || s == b.ReplicaOf || s == b.Successor) }) {
+		if b.Standby() && slices.ContainsFunc(names, func(s mbox.Server) bool { return s != "" && (s == b.Name || s == v.Pair(b.Name).Partner) }) {
 			return outcome.Refuse("%s is a replica or is fenced, and depends on the present names: see murderctl backend replica list, and end that first", b.Name)
 		}
 	}

@@ -1,7 +1,6 @@
 package backends
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -47,8 +46,7 @@ func (r *Registry) TryBackend(ctx context.Context, name mbox.Server) error {
 		return err
 	}
 	v := r.host.State()
-	b, _ := v.Backend(name)
-	served := func(yield func(mbox.Entry) bool) { v.AscendAt(string(cmp.Or(b.ReplicaOf, name))+"!", yield) }
+	served := func(yield func(mbox.Entry) bool) { v.AscendAt(string(v.Active(name))+"!", yield) }
 	return backendcheck.Target{Server: name, Settings: set.Settings(name), Namespace: r.admin.Load().Namespace, Mailboxes: served}.TrySession(ctx)
 }
 

@@ -39,11 +39,12 @@ func pairs(v *fsm.View) (list []pair) {
 		list[i].From, list[i].To = v.CurrentName(p.From), v.CurrentName(p.To)
 	}
 	for b := range v.RegisteredBackends {
-		if b.ReplicaOf != "" {
-			list = withPair(list, b.ReplicaOf, b.Name, func(p *pair) { p.Cleared = false })
+		role := v.Pair(b.Name)
+		if role.State == fsm.PairReplica {
+			list = withPair(list, role.Partner, b.Name, func(p *pair) { p.Cleared = false })
 		}
-		if b.Fence != fsm.Unfenced && b.Successor != "" {
-			list = withPair(list, b.Name, b.Successor, func(p *pair) { p.FailedOver = b.FencedAt })
+		if role.Replacement() != "" {
+			list = withPair(list, b.Name, role.Partner, func(p *pair) { p.FailedOver = b.FencedAt })
 		}
 	}
 	return list
@@ -158,22 +159,22 @@ func (a Admin) served(root mbox.Name, at mbox.Server) (names []mbox.Name) {
 func (a Admin) peers(server mbox.Server) (peers cyrussync.Peers) {
 	v, named := a.r.host.State(), a.Named()
 	server = v.CurrentName(server)
-	self, _ := v.Backend(server)
+	self := v.Pair(server)
 	var failedOver int64
 	for _, p := range pairs(v) {
 		if p.From == server || p.To == server {
 			failedOver = max(failedOver, p.FailedOver)
 		}
-		switch to, _ := v.Backend(p.To); {
+		switch {
 		case p.From != server || v.Fenced(p.To) || !slices.Contains(named, p.To):
-		case to.ReplicaOf == server && self.Fence == fsm.Unfenced:
+		case self.State == fsm.PairActive && self.Partner == p.To:
 			peers.Replica = p.To
 		case !p.Cleared:
 			peers.Former = append(peers.Former, p.To)
 		}
 	}
 	// A replica that was configured like its backend may replicate back.
-	if p := self.ReplicaOf; p != "" && !v.Fenced(p) && slices.Contains(named, p) && !slices.Contains(peers.Former, p) {
+	if p := self.Primary(); p != "" && !v.Fenced(p) && slices.Contains(named, p) && !slices.Contains(peers.Former, p) {
 		peers.Former = append(peers.Former, p)
 	}
 	if failedOver > 0 {

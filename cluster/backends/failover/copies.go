@@ -18,7 +18,7 @@ func (s *Service) StandbyCopies(ctx context.Context, server mbox.Server, names [
 	v, has := s.host.State(), map[mbox.Server][]mbox.Name{}
 	names = slices.DeleteFunc(slices.Clone(names), v.InDeletedTree) // no return or failover needs their records
 	for b := range v.RegisteredBackends {
-		if b.ReplicaOf != server && b.Fence == fsm.Unfenced {
+		if pair := v.Pair(b.Name); pair.Primary() != server && !pair.Fenced() {
 			continue
 		}
 		wg.Go(func() {
@@ -50,7 +50,7 @@ func (s *Service) copiesOn(ctx context.Context, v *fsm.View, b fsm.Backend, name
 	for _, name := range names {
 		standsFor[name] = append(standsFor[name], name)
 	}
-	if b.Fence != fsm.Unfenced {
+	if v.Fenced(b.Name) {
 		past := sinceFailover(v, b)
 		for _, name := range names {
 			if earlier, known := past.earlierName(name); known && earlier != name {

@@ -53,12 +53,13 @@ func (s *Service) transferJournals(ctx context.Context, _ *lead.Term) {
 		v := s.host.State()
 		for b := range v.RegisteredBackends {
 			it, open := v.OpenJobItem(itemName(b.Name))
-			if b.Fence == fsm.Unfenced || recordOf(v, b.Successor).ReplicaOf == b.Name || open && it.Step != stepWaiting {
+			pair := v.Pair(b.Name)
+			if !pair.Replaced() || open && it.Step != stepWaiting {
 				continue
 			}
 			fo, job := failoverOf(v, b.Name), lastFailoverJob(v) // a repeated failover adds entries
 			last := attempts[fo]
-			if last.job == job && (last.done || time.Since(last.at) < transferPause) || s.stalledBy(ctx, b.Successor) != "" {
+			if last.job == job && (last.done || time.Since(last.at) < transferPause) || s.stalledBy(ctx, pair.Partner) != "" {
 				continue
 			}
 

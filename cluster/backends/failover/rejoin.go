@@ -24,7 +24,7 @@ func (r *recovery) prepareRejoin(ctx context.Context) (map[string]mbox.Name, err
 	}
 	v, roots := r.host.State(), r.roots(listed)
 	r.served = map[mbox.Name][]mbox.Name{}
-	for _, e := range recordsAt(v, recordOf(v, r.Backend).Successor) {
+	for _, e := range recordsAt(v, v.Pair(r.Backend).Replacement()) {
 		root := fsm.MoveRoot(e.Name)
 		r.served[root], roots[sortKey(root)] = append(r.served[root], e.Name), root
 	}
@@ -53,7 +53,7 @@ func (r *recovery) dropDeparted(ctx context.Context) error {
 // superseded reports whether the successor has had all mail of folders, whose root it now has under another name.
 func (w *worker) superseded(ctx context.Context, folders []cyrusadmin.Folder) (bool, error) {
 	v := w.host.State()
-	successor := recordOf(v, w.Backend).Successor
+	successor := v.Pair(w.Backend).Replacement()
 	if v.Standby(successor) {
 		return false, nil
 	}

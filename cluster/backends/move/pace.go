@@ -103,7 +103,7 @@ func (p *pacer) measure(ctx context.Context) {
 		}
 		v.JobItems(fsm.ItemID{Job: j.ID}, func(it fsm.JobItem) bool {
 			if m, ok := it.Move(); ok && it.State <= fsm.ItemRunning {
-				involved[m.From], involved[m.To] = true, true
+				involved[v.MoveEnd(m.From)], involved[v.MoveEnd(m.To)] = true, true
 			}
 			return true
 		})
@@ -119,7 +119,7 @@ func (p *pacer) measure(ctx context.Context) {
 	for server := range involved {
 		wg.Go(func() {
 			began := time.Now()
-			c, err := p.dial(ctx, v.CurrentName(server))
+			c, err := p.dial(ctx, server)
 			took := time.Since(began)
 			if err == nil {
 				c.Close()
@@ -144,8 +144,8 @@ func (p *pacer) factor(it fsm.JobItem) float64 {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := time.Now()
-	return min(p.backends[m.From].factor(now), p.backends[m.To].factor(now))
+	v, now := p.host.State(), time.Now()
+	return min(p.backends[v.MoveEnd(m.From)].factor(now), p.backends[v.MoveEnd(m.To)].factor(now))
 }
 
 func (p *pacer) findings() (list []admin.Finding) {

@@ -37,15 +37,11 @@ const (
 
 // Target returns the replica to which a backend may replicate. This is the relay's only rule.
 func Target(v *fsm.View, backend mbox.Server) (replica mbox.Server, ok bool) {
-	if v.Standby(backend) {
+	pair := v.Pair(backend)
+	if pair.State != fsm.PairActive {
 		return "", false
 	}
-	for b := range v.RegisteredBackends {
-		if b.ReplicaOf == backend && backend != "" && b.Fence == fsm.Unfenced {
-			return b.Name, true
-		}
-	}
-	return "", false
+	return pair.Partner, true
 }
 
 // Config connects the service to its process. Its functions follow reloads.
