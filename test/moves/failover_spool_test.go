@@ -84,6 +84,7 @@ func TestReturnWithAnUnmountedSpool(t *testing.T) {
 	noError(t, s.be1.Stop())
 	noError(t, s.be1.Mount(spool))
 	noError(t, s.be1.Start())
+	t.Log(s.be1.Exec("reconstruct"))
 	s.ctl(t, rejoin...)
 	s.AwaitEqual(t)
 	s.wantMail(t, "kim", "INBOX", "early", "after", "late")

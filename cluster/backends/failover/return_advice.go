@@ -21,8 +21,10 @@ func (p params) returnCommand() string {
 	return command
 }
 
+// spoolAdvice includes another reconstruct, which puts the old UIDVALIDITY back into the mailbox list (Cyrus: reconstruct.c,
+// do_reconstruct).
 func (p params) spoolAdvice() string {
-	return "stop Cyrus there, mount the spool, and run " + p.returnCommand() + "; if it is lost permanently: " + p.returnCommand() + " --spool-lost"
+	return "stop Cyrus there, mount the spool, start Cyrus, run reconstruct again, then " + p.returnCommand() + "; if it is lost permanently: " + p.returnCommand() + " --spool-lost"
 }
 
 // nextForFenced says how to continue with a fenced backend: with the flags of its last job, and any that the job's error asks for.

@@ -52,6 +52,8 @@ func (r *recovery) survey(ctx context.Context) (err error) {
 		return err
 	case len(folders) > 0 && len(r.listed) == 0:
 		return fmt.Errorf("%s lists no mailboxes, but has %s: check its imapd.conf with murderctl backend check", r.Backend, folders[0].Name)
+	case len(folders) == 0 && len(r.listed) > 0: // a rejoin would write new users below the mount point
+		return fmt.Errorf("%s %w: %w", r.Backend, errNoSpool, r.cannotOpen(slices.Min(sample)))
 	case len(folders) > 0:
 		if err := r.checkSample(ctx, p, sample, folders); err != nil {
 			return err
@@ -113,15 +115,15 @@ func (w *worker) dropFormerName(ctx context.Context, root mbox.Name) (dropped bo
 }
 
 // copyMissing copies the user's mailboxes that the replica lacked, and points their records to home. originals and copies are
-// what the two have under the old backend's names.
-func (r *recovery) copyMissing(ctx context.Context, p *cyrussync.Pair, root mbox.Name, home mbox.Server, originals, copies []cyrusadmin.Folder) error {
+// what the two have under the old backend's names. It returns the folders for scripts that the copying has added to originals.
+func (r *recovery) copyMissing(ctx context.Context, p *cyrussync.Pair, root mbox.Name, home mbox.Server, originals, copies []cyrusadmin.Folder) (added []cyrusadmin.Folder, err error) {
 	records := r.missing[root]
 	lacksAutomatic := slices.ContainsFunc(originals, func(original cyrusadmin.Folder) bool {
 		_, automatic := cyrussync.IsAutomatic(original.Name)
 		return automatic && !slices.ContainsFunc(copies, func(f cyrusadmin.Folder) bool { return f.UniqueID == original.UniqueID })
 	})
 	if len(records) == 0 && !lacksAutomatic {
-		return nil
+		return nil, nil
 	}
 	missing := cyrussync.Missing{SetAside: r.setAside, ACLs: map[mbox.Name]mbox.ACL{}, Gap: r.uidGap()}
 	missing.InUse = func(name mbox.Name) bool {
@@ -136,8 +138,14 @@ func (r *recovery) copyMissing(ctx context.Context, p *cyrussync.Pair, root mbox
 	}
 	folders, otherwiseNamed, err := p.CopyMissing(ctx, r.failover, root, missing)
 	if onNeither := errors.Is(err, cyrussync.ErrNotAtSource) && len(r.listed[root]) == 0; err != nil && !onNeither {
-		return err
+		return nil, err
 	}
+	for _, f := range folders {
+		if _, automatic := cyrussync.IsAutomatic(f.Name); automatic && !slices.Contains(r.listed[root], f.Name) {
+			added = append(added, f)
+		}
+	}
+
 	var copied, renamed []mbox.Entry
 	for _, e := range records {
 		if slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return f.Name == e.Name }) {
@@ -147,13 +155,13 @@ func (r *recovery) copyMissing(ctx context.Context, p *cyrussync.Pair, root mbox
 		}
 	}
 	if err := errors.Join(r.repoint(ctx, r.Backend, home, copied), r.write(ctx, mbox.Remove, renamed), r.addRecords(ctx, p, folders)); err != nil {
-		return err
+		return nil, err
 	}
 	r.mailboxes.Add(int64(len(copied)))
 	if left := len(records) - len(copied) - len(renamed); left > 0 {
-		return refusal(fmt.Sprintf("%d of its mailboxes are on neither backend; see murderctl backend forget", left))
+		return added, refusal(fmt.Sprintf("%d of its mailboxes are on neither backend; see murderctl backend forget", left))
 	}
-	return nil
+	return added, nil
 }
 
 // uidGap lets a copied mailbox skip the UIDs that it may have used before it was lost: those after each failover since the old

@@ -14,7 +14,10 @@ import (
 // empty. An unmounted spool looks the same, before and after, but has mail that a finished return would never recover. So only
 // the operator's word lets a return go past such copies.
 
-var errEmptied = errors.New("is empty after a reconstruct")
+var (
+	errNoSpool = errors.New("opens no sampled mailbox")
+	errEmptied = errors.New("is empty after a reconstruct")
+)
 
 // cannotOpen is the refusal for a mailbox that the old backend lists, but cannot open.
 func (r *recovery) cannotOpen(name mbox.Name) refusal {

@@ -215,7 +215,8 @@ func (w *worker) user(ctx context.Context, root mbox.Name) error {
 		return w.cannotOpen(root) // nothing shows whose folders these are
 	}
 
-	incomplete := w.copyMissing(ctx, p, root, home, folders, copies)
+	added, incomplete := w.copyMissing(ctx, p, root, home, folders, copies)
+	folders = append(folders, added...)
 	if _, partly := errors.AsType[refusal](incomplete); incomplete != nil && !partly {
 		return incomplete
 	}
