@@ -119,7 +119,7 @@ func (b Backend) serviceHealth(service string) ServiceHealth {
 		case b.Fenced || s.Service != service || s.State == BackendAbsent || s.State == BackendFenced:
 		case s.Verdict == VerdictUp:
 			h.Reached++
-		case s.Verdict == VerdictSlow:
+		case s.Verdict == VerdictSlow && s.State == BackendUp: // otherwise logins time out
 			h.Reached++
 			h.Slow, h.delay = append(h.Slow, s.Node), s
 		default:
@@ -184,7 +184,7 @@ func (b Backend) explain(h *BackendHealth) {
 		if usual = "on that host, check that Cyrus is running (systemctl status cyrus-imapd)"; !worst.Out() {
 			usual = "check the network between the backend and those frontends"
 		}
-		if h.Cause == "not responding" && imap.Reached+lmtp.Reached > 0 {
+		if h.Cause == "not responding" && b.failsAlone(failure) {
 			usual = "check whether " + worst.Name + " has reached its maxchild in the backend's cyrus.conf, and the network to the backend"
 		}
 	case BackendRefused:
@@ -192,6 +192,9 @@ func (b Backend) explain(h *BackendHealth) {
 	}
 	if !worst.Out() && failure.State != BackendDown { // changing the backend would lock the other frontends out
 		hints, usual = nil, "other frontends can use it: compare their [backends] settings and password with those of "+Few(worst.Failing)
+	}
+	if failure.Verdict == VerdictSlow {
+		hints, usual = nil, slowAdvice
 	}
 	h.Advice = cmp.Or(strings.Join(hints, "; also "), usual)
 	if failure.Spool != "" {

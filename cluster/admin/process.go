@@ -129,8 +129,10 @@ type Process interface {
 func ProcessRoutes(p Process) []Route {
 	return []Route{
 		JSON(Route{Method: "GET", Path: "/v1/backends", Access: AccessLocal, Summary: "List the backends and whether the frontends can reach them.",
-			Query: []Param{{"ping", "the frontends first probe each backend, and one of them reads its disk space"}, AllParam}},
+			Query: []Param{{"ping", "the frontends first probe each backend, and one of them reads its disk space"},
+				{"routine", "with ping, for repeated queries: certificates and working services other than IMAP and LMTP are not probed"}, AllParam}},
 			func(ctx context.Context, r *http.Request, _ None) (BackendList, error) {
+				ctx = context.WithValue(ctx, routineKey{}, r.URL.Query().Has("routine"))
 				return p.Backends(Scoped(ctx, r), r.URL.Query().Has("ping"))
 			}),
 		JSON(Route{Method: "POST", Path: "/v1/users/test", ReadOnly: true, Access: AccessAdmin, Summary: "Test a login against every authentication source."},
@@ -160,6 +162,16 @@ func (c *Client) Kick(ctx context.Context, id, reason, by string) (a KickAnswer,
 // Backends lists the servers of the map and how the frontends reach them.
 func (c *Client) Backends(ctx context.Context) (a BackendList, err error) {
 	return a, c.do(ctx, http.MethodGet, c.scoped("/v1/backends", url.Values{}), nil, &a)
+}
+
+type routineKey struct{}
+
+// Routine reports whether a query for the backends is one of a series, and should therefore cost them little.
+func Routine(ctx context.Context) bool { return ctx.Value(routineKey{}) == true }
+
+// PollBackends is PingBackends for repeated queries.
+func (c *Client) PollBackends(ctx context.Context) (BackendList, error) {
+	return Call[BackendList](ctx, c, http.MethodGet, c.scoped("/v1/backends", url.Values{"ping": {""}, "routine": {""}}), nil)
 }
 
 // PingBackends is Backends after the frontends have connected to each backend.

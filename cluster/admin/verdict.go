@@ -1,6 +1,10 @@
 package admin
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+	"time"
+)
 
 // The verdicts on a service of a backend.
 const (
@@ -52,6 +56,18 @@ func (h BackendHealth) verdict() string {
 	return verdict
 }
 
+const slowAdvice = "on that host, check the load, reverse DNS lookups, and whether the service has reached its maxchild in cyrus.conf"
+
+// failsAlone reports whether a service has kept failing while the same frontend reached IMAP or LMTP. When a whole server
+// stops or returns, its services differ only until the next probe.
+func (b Backend) failsAlone(failure BackendStatus) bool {
+	const probeRound = 5 * time.Second
+	return failure.LastAt.Sub(failure.Since) > probeRound && slices.ContainsFunc(b.Services, func(s BackendStatus) bool {
+		essential := s.Service == "imap" || s.Service == "lmtp"
+		return essential && s.Node == failure.Node && s.State == BackendUp && failure.LastAt.Sub(s.Since) > probeRound
+	})
+}
+
 // slowFinding is the notice about a backend that works, but has a slow service.
 func (b Backend) slowFinding(h BackendHealth) (f Finding, ok bool) {
 	for _, s := range h.Services {
@@ -60,8 +76,7 @@ func (b Backend) slowFinding(h BackendHealth) (f Finding, ok bool) {
 		}
 		return Finding{Level: LevelNotice, Kind: "backend", Subject: b.Server, Since: s.delay.Since,
 			Detail: "is slow for " + s.Name + ": " + BriefError(s.delay.LastError),
-			Next: "on that host, check the load, reverse DNS lookups, and whether the service has reached its maxchild in cyrus.conf; " +
-				"then murderctl backend status " + ShellWord(b.Server)}, true
+			Next:   slowAdvice + "; then murderctl backend status " + ShellWord(b.Server)}, true
 	}
 	return f, false
 }

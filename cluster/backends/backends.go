@@ -82,7 +82,6 @@ func (r *Registry) healthConfig() health.Config {
 	return health.Config{
 		Set:           r.openSet,
 		Services:      func() []backend.Service { return r.local.Load().Services },
-		ProbesOff:     func() bool { return r.local.Load().NoProbes },
 		InUse:         func() []mbox.Server { return r.Names(InUse) },
 		Listed:        func() []mbox.Server { return r.Names(InUse | Registered) },
 		AdminSettings: admin.Settings,

@@ -24,7 +24,7 @@ func (r *Registry) List(ctx context.Context) (admin.BackendList, error) {
 
 // Ping is List after the frontends have probed each backend, and one of them has read its disk space.
 func (r *Registry) Ping(ctx context.Context) (admin.BackendList, error) {
-	return r.list(ctx, health.Query{Ping: true, Alone: r.host.Role == identity.Frontend && admin.OwnOnly(ctx)})
+	return r.list(ctx, health.Query{Ping: true, Routine: admin.Routine(ctx), Alone: r.host.Role == identity.Frontend && admin.OwnOnly(ctx)})
 }
 
 // Outages returns one finding for each backend that some frontend cannot use.

@@ -20,9 +20,8 @@ type Settings struct {
 	Own map[mbox.Server][]string
 
 	Namespace mbox.Namespace
-	// Services are those that the frontend serves, and therefore probes. With NoProbes it probes only those that have failed.
+	// Services are those that the frontend serves, and therefore probes.
 	Services []backend.Service
-	NoProbes bool
 	// ProbeLMTP tests delivery to a backend without sending mail. It may be nil.
 	ProbeLMTP func(context.Context, mbox.Server) error
 }

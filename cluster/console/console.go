@@ -63,7 +63,7 @@ type Console struct {
 // New returns a console.
 func New(cfg Config) *Console {
 	c := &Console{cfg: cfg}
-	c.status.fetch, c.findings.fetch, c.backends.fetch, c.plans.fetch = cfg.API.Status, cfg.API.Findings, cfg.API.PingBackends, c.fetchPlans
+	c.status.fetch, c.findings.fetch, c.backends.fetch, c.plans.fetch = cfg.API.Status, cfg.API.Findings, cfg.API.PollBackends, c.fetchPlans
 	c.recent.fetch = func(ctx context.Context) (admin.EventList, error) {
 		return cfg.API.Events(ctx, admin.EventQuery{Limit: 6})
 	}

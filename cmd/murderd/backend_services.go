@@ -22,6 +22,9 @@ import (
 // registerBackendServices adds the features that work on backends.
 func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backends.Registry) {
 	registry.SetAdmin(adminSettings(d.cfg))
+	if d.cfg.IMAP.ProbeInterval.Never() {
+		registry.Health.StopRoutineProbes()
+	}
 	runner := jobs.New(h, jobs.Config{})
 	d.delegate.Register(h, registry)
 	d.undeleter.Register(h, registry)
@@ -65,7 +68,7 @@ func (d *daemon) checkedFrontend() *checkup.Frontend {
 		return nil
 	}
 	f := &checkup.Frontend{Backends: d.backends, Namespace: namespace(&d.cfg.Namespace), Own: d.own.listens,
-		Watch: d.cfg.IMAP.ProbeInterval.Duration >= 0}
+		Watch: !d.cfg.IMAP.ProbeInterval.Never()}
 	for _, svc := range []backend.Service{backend.IMAP, backend.LMTP, backend.Sieve, backend.POP3} {
 		if d.cfg.Listens(svc.String()) {
 			f.Services = append(f.Services, svc)

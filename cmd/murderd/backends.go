@@ -13,7 +13,6 @@ import (
 func (d *daemon) frontendSettings(c *config.Backends) (backends.Settings, error) {
 	s, err := backendSettings(c, &d.certs.Inventory)
 	s.Namespace, s.ProbeLMTP = namespace(&d.cfg.Namespace), d.operations.probeLMTP
-	s.NoProbes = d.cfg.IMAP.ProbeInterval.Duration < 0
 	for _, svc := range []backend.Service{backend.IMAP, backend.LMTP, backend.POP3, backend.Sieve, backend.NNTP, backend.HTTP} {
 		if d.cfg.Listens(svc.String()) {
 			s.Services = append(s.Services, svc)

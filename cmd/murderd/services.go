@@ -74,7 +74,8 @@ func (d *daemon) openIMAP(f frontend) (*service, error) {
 			PerAddress: c.MaxPerAddress, PerUser: c.MaxPerUser, Append: c.MaxMessage},
 		Placement: d.placement(), Autocreate: c.Autocreate, Delegate: &d.delegate,
 		Suspect:  d.reconciler.Suspect,
-		Suppress: c.Suppress, HideOrigin: c.HideOrigin, WarmFor: c.WarmFor.Duration, ProbeInterval: c.ProbeInterval.Duration, SpecialUse: c.SpecialUse,
+		Suppress: c.Suppress, HideOrigin: c.HideOrigin, WarmFor: c.WarmFor.Duration, SpecialUse: c.SpecialUse,
+		ProbeInterval: max(c.ProbeInterval.Duration, 0), ProbeOnce: c.ProbeInterval.Never(),
 		ResumeFor: c.ResumeFor.Duration, LastFence: d.lastFence,
 		Referrals: imap.Referrals{At: refers(c.Referrals, c.ReferralsOn), Status: c.ReferralStatus},
 		Logger:    d.log, Metrics: d.scope,
@@ -172,7 +173,7 @@ func (d *daemon) openSieve(f frontend) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
-	srv, err := sieve.New(sieve.Config{Config: base, Referrals: refers(c.Referrals, c.ReferralsOn)})
+	srv, err := sieve.New(sieve.Config{Config: base, ProbeOnce: d.cfg.IMAP.ProbeInterval.Never(), Referrals: refers(c.Referrals, c.ReferralsOn)})
 	if err != nil {
 		return nil, err
 	}

@@ -263,7 +263,7 @@ func (s *Set) use(name mbox.Server) (*terms, *server) {
 		for svc := range srv.turns {
 			srv.turns[svc] = make(chan struct{}, approach)
 			srv.monitors[svc] = monitor{set: s, name: name, svc: Service(svc), breaker: &srv.breakers[svc], epoch: time.Now(),
-				waiters: make(map[*waiter]struct{})}
+				srv: srv, slot: make(chan struct{}, 1), waiters: make(map[*waiter]struct{})}
 		}
 		s.servers[name] = srv
 	}
@@ -302,6 +302,10 @@ type State struct {
 	DownSince time.Time
 	// HeardAt is when the last byte arrived on any connection, zero if none has.
 	HeardAt time.Time
+	// Delay is how long the service keeps new connections waiting, or zero if that is not long enough to matter.
+	Delay time.Duration
+	// SuspectAt is the time of the latest Set.Suspect.
+	SuspectAt time.Time
 
 	triedAt, goodAt time.Time
 }
@@ -351,9 +355,11 @@ func (s *Set) State(name mbox.Server) []State {
 			// Mail must be delivered and read; the others a site may do without.
 			st.Absent = (svc == POP3 || svc == Sieve || svc == NNTP || svc == HTTP) && st.goodAt.IsZero() && st.LastError != "" &&
 				(!srv.breakers[IMAP].status().goodAt.IsZero() || !srv.breakers[LMTP].status().goodAt.IsZero())
+			st.Delay = m.delay()
 			states = append(states, st)
 		}
 	}
+	excuseDelays(states, time.Now())
 	return states
 }
 

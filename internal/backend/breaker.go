@@ -39,6 +39,7 @@ type breaker struct {
 	refusedAt time.Time
 
 	fault, problem Fault
+	suspectAt      time.Time
 	faultLogged    time.Time
 	droppingSince  time.Time // the first of the logins in a row that the server has dropped
 }
@@ -179,7 +180,7 @@ func (b *breaker) status() State {
 		return State{}
 	}
 	st := State{Breaker: "closed", Failures: b.failures, RetryAt: b.retryAt, Conns: b.conns, LastError: b.lastErr, LastAt: b.lastAt, triedAt: b.triedAt, goodAt: b.goodAt,
-		Refused: b.refusal, RefusedAt: b.refusedAt, Fault: b.fault, Problem: b.problem, DownSince: b.downSince}
+		Refused: b.refusal, RefusedAt: b.refusedAt, Fault: b.fault, Problem: b.problem, DownSince: b.downSince, SuspectAt: b.suspectAt}
 	switch {
 	case b.probing:
 		st.Breaker = "half-open"

@@ -83,16 +83,23 @@ func (s *Set) dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, e
 		return nil, ErrBusy
 	}
 	b := &srv.breakers[svc]
-	wait := srv.monitors[svc].add(func(error) {}) // the caller's own deadline decides, or its Watch
-	probe, err := srv.admit(ctx, svc, s.metrics.waiting.WithLabelValues(string(name), svc.String()))
+	prober, err := takeProbeSlot(ctx, name, svc)
 	if err != nil {
-		srv.monitors[svc].remove(wait)
+		srv.conns.Add(-1)
+		return nil, err
+	}
+	c := &Conn{set: s, terms: terms, srv: srv, svc: svc, prober: prober}
+	if prober == nil {
+		c.wait = srv.monitors[svc].add(func(error) {}) // the caller's own deadline decides, or its Watch
+	}
+	c.probe, err = srv.admit(ctx, svc, s.metrics.waiting.WithLabelValues(string(name), svc.String()))
+	if err != nil {
+		c.endWait()
 		srv.conns.Add(-1)
 		return nil, err
 	}
 	b.count(1)
-	began := time.Now()
-	c := &Conn{set: s, terms: terms, srv: srv, svc: svc, probe: probe, began: began, wait: wait}
+	c.began = time.Now()
 	if err := c.open(ctx); err != nil {
 		switch {
 		case errors.Is(err, ErrLoop):
@@ -110,7 +117,7 @@ func (s *Set) dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, e
 		c.judge(nil, true)
 	}
 	s.metrics.dials.WithLabelValues(string(name), svc.String(), "ok").Inc()
-	s.metrics.seconds.WithLabelValues(svc.String()).Observe(time.Since(began).Seconds())
+	s.metrics.seconds.WithLabelValues(svc.String()).Observe(time.Since(c.began).Seconds())
 	return c, nil
 }
 
@@ -217,7 +224,8 @@ type Conn struct {
 	srv    *server
 	svc    Service
 	began  time.Time
-	wait   *waiter    // for the greeting
+	wait   *waiter    // for the greeting, unless this is a probe
+	prober *monitor   // whose probe this is; nil for real traffic
 	mu     sync.Mutex // for replacing Conn against Close
 	judged atomic.Bool
 	closed atomic.Bool
@@ -237,6 +245,10 @@ func (c *Conn) watch() {
 	if !ok {
 		return
 	}
+	if c.prober != nil {
+		_ = tcp.SetKeepAliveConfig(probeKeepAlive) // it has been closed meanwhile
+		return
+	}
 	_ = errors.Join(tcp.SetKeepAliveConfig(keepAlive), socket.BoundRetransmission(tcp, unanswered)) // it has been closed meanwhile
 }
 
@@ -246,9 +258,12 @@ func (c *Conn) judge(err error, decided bool) {
 		return
 	}
 	b, m := &c.srv.breakers[c.svc], &c.srv.monitors[c.svc]
-	m.remove(c.wait)
+	c.endWait()
 	switch {
 	case decided && err == nil:
+		if c.prober != nil && c.svc != HTTP {
+			c.prober.hear()
+		}
 		m.greeted(time.Since(c.began))
 		b.ok(time.Now())
 	case decided && !c.hurried(err):
@@ -257,6 +272,15 @@ func (c *Conn) judge(err error, decided bool) {
 		b.undecided()
 	}
 	<-c.srv.turns[c.svc]
+}
+
+// endWait ends the wait for the greeting.
+func (c *Conn) endWait() {
+	if c.prober != nil {
+		<-c.prober.slot
+		return
+	}
+	c.srv.monitors[c.svc].remove(c.wait)
 }
 
 // hurried reports whether a caller gave up too soon to say anything of the server: most of his time was over when it

@@ -19,7 +19,7 @@ const (
 	slowReader = time.Second
 )
 
-// Drain ends all connections to a server. It shuts down their sending side: the server completes
+// Drain ends all connections to a server, except probes. It shuts down their sending side: the server completes
 // the commands that it has received, drops incomplete ones, and closes its side. When Drain returns nil, the server has
 // nothing more to do for those connections. It fails if ctx ends while the server still works on a command.
 //
@@ -29,12 +29,17 @@ func (s *Set) Drain(ctx context.Context, name mbox.Server) error {
 	srv.open.mu.Lock()
 	conns := slices.Collect(maps.Keys(srv.open.all))
 	srv.open.mu.Unlock()
+	conns = slices.DeleteFunc(conns, func(c *Conn) bool { return c.prober != nil })
+
 	for began := time.Now(); ; {
 		conns = slices.DeleteFunc(conns, func(c *Conn) bool {
 			if c.busy.Load() {
 				return false
 			}
-			c.shutDown(unix.SHUT_WR) // repeating it changes nothing
+			c.shutDown(unix.SHUT_WR)                                   // repeating it changes nothing
+			if !c.judged.Load() && (c.svc == POP3 || c.svc == Sieve) { // their clients send nothing before the greeting
+				return true
+			}
 			ended, unread := c.peerState()
 			if !ended && unread && time.Since(began) > slowReader { // such as a download over a slow link
 				c.shutDown(unix.SHUT_RDWR)

@@ -56,3 +56,23 @@ func TestDrainKeepsResponses(t *testing.T) {
 		t.Errorf("the response: %q, %v", got, err)
 	}
 }
+
+func TestDrainIgnoresProbes(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0") // it never accepts
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+	server, set := mbox.Server(ln.Addr().String()), New(Config{Default: Settings{TLS: NoTLS}})
+	conn, err := set.Dial(set.Probing(t.Context()), server, IMAP)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	if err := set.Drain(ctx, server); err != nil {
+		t.Error(err)
+	}
+}

@@ -46,7 +46,7 @@ func (set Settings) Expiry(ctx context.Context, server mbox.Server, svc Service)
 
 // Presented returns the unverified chain of a service. It sends no password.
 func (set Settings) Presented(ctx context.Context, server mbox.Server, svc Service) ([]*x509.Certificate, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*dialAll)
+	ctx, cancel := context.WithTimeout(ctx, slowLimit)
 	defer cancel()
 	set.Verify, set.Trusted = VerifyNone, nil
 	c, err := New(Config{Servers: map[mbox.Server]Settings{server: set}}).Dial(ctx, server, svc)

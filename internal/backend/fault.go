@@ -16,6 +16,7 @@ type Fault struct {
 	Hint   string // what to change
 	At     time.Time
 	Closed bool // for maintenance, so no setting is wrong
+	Slow   bool // it only took too long, so no setting is wrong
 }
 
 // hintTLS names the settings on both sides, because the error alone cannot tell which is wrong.
@@ -74,8 +75,8 @@ func (s *Set) LoginEnded(name mbox.Server, svc Service, err error) {
 	}
 	var fault Fault
 	if err != nil {
-		fault = Fault{Reason: err.Error(), At: time.Now()}
-		if errors.Is(err, ErrTLS) {
+		fault = Fault{Reason: err.Error(), At: time.Now(), Slow: TimedOut(err)}
+		if errors.Is(err, ErrTLS) && !fault.Slow {
 			fault.Hint = hintTLS
 		}
 	}

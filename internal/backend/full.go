@@ -23,8 +23,8 @@ func (c *Conn) Served() {
 	}
 }
 
-// makeRoom closes one idle connection of a service after the other, until stop is called.
-func (srv *server) makeRoom(svc Service) (stop func()) {
+// makeRoom closes one idle connection of a service after the other, until greeted is closed or stop is called.
+func (srv *server) makeRoom(svc Service, greeted <-chan struct{}) (stop func()) {
 	wait := releaseEvery + srv.monitors[svc].patience() - probeWait // longer for a service that always greets slowly
 	if svc == IMAP {
 		wait += quietAfter - releaseEvery // a user's cached connection costs more to replace
@@ -35,6 +35,8 @@ func (srv *server) makeRoom(svc Service) (stop func()) {
 			select {
 			case <-time.After(wait):
 				srv.open.releaseOne(svc)
+			case <-greeted:
+				return
 			case <-stopped:
 				return
 			}

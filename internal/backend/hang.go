@@ -2,8 +2,6 @@ package backend
 
 import (
 	"context"
-	"errors"
-	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,9 +16,9 @@ const (
 	quietAfter = time.Second
 	// probeWait is how long the probe's greeting may take. A server that is known to greet slowly gets twice its usual time.
 	probeWait = 1500 * time.Millisecond
-	// probeLife is when a probe gives up its connection and opens a new one. It is as long as LMTP waits for a greeting:
-	// a server that needs longer than the probe, say for a reverse DNS lookup, would never get mail.
-	probeLife = 30 * time.Second
+	// lmtpGrace replaces probeWait for LMTP while the server's IMAP responds. After a reload, a busy server has to start
+	// every process anew (Cyrus: master/master.c, reread_conf), and mail should wait for that.
+	lmtpGrace = 5 * time.Second
 	// LastChance is how long a connection to a hung service may still take to respond. A server at its maxchild greets
 	// nobody, and so looks hung until one of its existing connections says something.
 	LastChance = 250 * time.Millisecond
@@ -80,7 +78,9 @@ type monitor struct {
 	svc   Service
 	epoch time.Time // the durations below count from here
 
+	srv     *server
 	breaker *breaker
+	slot    chan struct{} // held by the one probe that waits for a greeting
 
 	heard atomic.Int64 // when the last byte arrived
 	hung  atomic.Bool
@@ -89,20 +89,15 @@ type monitor struct {
 	mu       sync.Mutex
 	waiters  map[*waiter]struct{}
 	checking bool          // a call of check is scheduled
-	probe    *hangProbe    // nil if none runs
-	greeting time.Duration // how long the service takes to greet, as far as a probe has seen
+	probe    *probe        // nil if none runs
+	greeting time.Duration // how long the latest greeting took
+	misses   int           // probes in a row that were never greeted
 }
 
 type waiter struct {
 	since       time.Duration
 	interrupt   func(cause error) // must not block
 	interrupted bool
-}
-
-type hangProbe struct {
-	began   time.Duration
-	cancel  context.CancelFunc
-	overdue bool // it has led to the verdict
 }
 
 func (m *monitor) now() time.Duration { return time.Since(m.epoch) }
@@ -137,11 +132,6 @@ func (m *monitor) remove(w *waiter) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.waiters, w)
-	// An overdue probe continues: it notices the recovery, or measures a slow greeting.
-	if len(m.waiters) == 0 && m.probe != nil && !m.probe.overdue {
-		m.probe.cancel()
-		m.probe = nil
-	}
 	return w.interrupted
 }
 
@@ -157,7 +147,12 @@ func (m *monitor) hear() {
 func (m *monitor) greeted(after time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.greeting = min(m.greeting, after)
+	m.greeting, m.misses = min(after, slowLimit), 0
+
+	// The listen queue is served in order, so a probe that a much later connection has overtaken is stuck in one process.
+	if m.probe != nil && m.now()-after > m.probe.began+slowAfter && m.svc != HTTP { // which has no greeting
+		m.dropProbeLocked()
+	}
 }
 
 // check runs at least once a second while callers wait.
@@ -173,20 +168,20 @@ func (m *monitor) check() {
 	for w := range m.waiters {
 		oldest = min(oldest, w.since)
 	}
-	due := max(oldest, time.Duration(m.heard.Load())) + quietAfter
+	silentSince := max(oldest, time.Duration(m.heard.Load()))
+	due := silentSince + quietAfter
+	if m.greeting >= slowAfter { // a probe would only lengthen the queue
+		due += m.greeting
+	}
 	if now >= due {
-		if m.probe == nil {
-			ctx, cancel := context.WithCancel(context.Background())
-			m.probe = &hangProbe{began: now, cancel: cancel}
-			go m.runProbe(ctx, m.probe)
-		}
-		due = max(due, m.probe.began) + m.patienceLocked()
+		p := m.probeLocked()
+		due = max(due, p.began) + m.hangLimitLocked(silentSince)
 	}
 	if now < due {
 		time.AfterFunc(min(due-now, quietAfter), m.check)
 		return
 	}
-	m.checking, m.probe.overdue = false, true
+	m.checking = false
 	m.asked.Store(true)
 	m.hung.Store(true)
 	m.breaker.down(time.Now(), time.Now(), ErrHung)
@@ -198,46 +193,14 @@ func (m *monitor) check() {
 	clear(m.waiters)
 }
 
-// runProbe connects until the service responds or no caller needs it any more. The verdict ends with the probe, so an
-// old one never refuses a caller.
-func (m *monitor) runProbe(ctx context.Context, p *hangProbe) {
-	defer p.cancel()
-	for {
-		began := m.now()
-		err := m.set.knock(ctx, m.name, m.svc)
-		took := m.now() - began
-		// A refused connection is not a hang: callers learn of it at once.
-		var netErr net.Error
-		silent := errors.As(err, &netErr) && netErr.Timeout() && took >= probeWait
-
-		m.mu.Lock()
-		switch {
-		case m.probe != p:
-		case err == nil:
-			m.probe, m.greeting = nil, took
-			m.hear()
-		case !silent: // from hung to unreachable, which is no recovery
-			m.probe = nil
-			m.breaker.down(m.epoch.Add(began), time.Now(), err)
-			m.hung.Store(false)
-		case m.asked.Swap(false) || len(m.waiters) > 0:
-			m.mu.Unlock()
-			continue
-		default:
-			m.probe = nil
-			m.hung.Store(false)
-		}
-		m.mu.Unlock()
-		return
+// hangLimitLocked is how long a probe may wait before callers are refused. The service has been silent since the given time.
+func (m *monitor) hangLimitLocked(silentSince time.Duration) time.Duration {
+	limit := m.patienceLocked()
+	switch {
+	case (m.svc == POP3 || m.svc == Sieve) && m.heard.Load() > 0: // their sessions use one backend, so waiting delays nothing else
+		return max(limit, slowLimit)
+	case m.svc == LMTP && m.srv.monitors[IMAP].heardSince(m.epoch.Add(silentSince+LastChance)):
+		return max(limit, lmtpGrace)
 	}
-}
-
-// knock waits for the first byte on a new connection.
-func (s *Set) knock(ctx context.Context, name mbox.Server, svc Service) error {
-	ctx, cancel := context.WithTimeout(ctx, probeLife)
-	defer cancel()
-	return s.aside(ctx, name, svc, func(conn net.Conn) error {
-		_, err := conn.Read(make([]byte, 4096)) // all of it: closing with unread data would reset the connection
-		return err
-	})
+	return limit
 }

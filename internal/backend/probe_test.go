@@ -220,3 +220,72 @@ func TestErrorsNameTheCauseOnce(t *testing.T) {
 		}
 	})
 }
+
+// Scheduled probes, the detection of hangs and background logins share one place in the listen queue.
+func TestOneProbeWaitsAtATime(t *testing.T) {
+	withPausable(t, func(t *testing.T, p *pausable) {
+		p.stopped.Store(true)
+		began := time.Now()
+		for _, step := range []struct {
+			until time.Duration
+			dials int64
+		}{{5 * time.Second, 1}, {35 * time.Second, 2}, {95 * time.Second, 3}, {155 * time.Second, 4}} {
+			for time.Since(began) < step.until {
+				p.Probe(t.Context(), sick, IMAP)
+				p.interrupted(t, IMAP, time.Minute)
+				if _, err := New(p.cfg).Dial(p.Probing(t.Context()), sick, IMAP); !TimedOut(err) {
+					t.Fatalf("a second probe: %v", err)
+				}
+			}
+			if n := p.dials.Load(); n != step.dials {
+				t.Errorf("%d connections in %v, want %d", n, time.Since(began), step.dials)
+			}
+		}
+	})
+}
+
+func TestStuckProbeRefusesNoClient(t *testing.T) {
+	withMoody(t, func(t *testing.T, m *moody) {
+		m.become("hung")
+		m.Probe(t.Context(), sick, IMAP)
+		time.Sleep(time.Second)
+		m.mu.Lock()
+		m.mood = "" // the probe's connection stays
+		m.mu.Unlock()
+
+		if !m.greets(t.Context()) {
+			t.Fatal("the client was refused")
+		}
+		m.Probe(t.Context(), sick, IMAP)
+		if st := m.State(sick)[0]; st.Down() || st.Delay != 0 {
+			t.Errorf("%+v", st)
+		}
+	})
+}
+
+func TestOptionalServiceIsSlowBeforeItIsDown(t *testing.T) {
+	withMoody(t, func(t *testing.T, m *moody) {
+		m.Probe(t.Context(), sick, IMAP)
+		m.monitor(sick, Sieve).breaker.probed(time.Now())
+		m.become("hung")
+		m.Probe(t.Context(), sick, Sieve)
+		if st := m.State(sick)[1]; !st.Usable() || st.Delay != slowAfter {
+			t.Errorf("at first: %+v", st)
+		}
+
+		time.Sleep(slowLimit)
+		if st := m.State(sick)[1]; !st.Down() {
+			t.Errorf("when its clients have given up: %+v", st)
+		}
+	})
+}
+
+func TestMailWaitsLongerWhileIMAPResponds(t *testing.T) {
+	withPausable(t, func(t *testing.T, p *pausable) {
+		p.stopped.Store(true)
+		time.AfterFunc(2*time.Second, p.monitor(sick, IMAP).hear)
+		if after := p.interrupted(t, LMTP, time.Minute); after != 6*time.Second {
+			t.Errorf("interrupted after %v", after)
+		}
+	})
+}

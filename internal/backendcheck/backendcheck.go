@@ -76,6 +76,12 @@ type Result struct {
 	Optional bool `json:"optional,omitempty"`
 	// Closed means that an administrator has closed the backend for maintenance.
 	Closed bool `json:"closed,omitempty"`
+	// Slow means that the service only took too long, so no setting is wrong.
+	Slow bool `json:"slow,omitempty"`
+	// Ungreeted means that a slow service did not even greet.
+	Ungreeted bool `json:"-"`
+	// Untrusted means that the certificate was received and refused.
+	Untrusted bool `json:"-"`
 }
 
 // Advice returns the fixes on one line.
@@ -121,6 +127,10 @@ type Target struct {
 	Own func(netip.AddrPort) bool
 	// Delivering reports whether this node's own LMTP connections work. It may be nil.
 	Delivering func() bool
+	// Worked are the services that have greeted this node before.
+	Worked []backend.Service
+	// Quiet ends the test of POP3 before the login, for which Cyrus logs an error: pop3d.c, openinbox, tries to create the inbox.
+	Quiet bool
 	// Coordinator means that Settings has the identity of move.authname instead of the frontends'.
 	Coordinator bool
 }
@@ -159,6 +169,7 @@ func (t Target) Run(ctx context.Context, services []backend.Service) Report {
 			r.Address = a.address
 		}
 		results := []Result{t.diagnose(ctx, a, seen)}
+		seen.greeted = seen.greeted || a.stage > greeting
 		switch {
 		case i == 0 && a.stage <= greeting && a.err != nil:
 			return Report{Results: results, Address: r.Address, Down: true}

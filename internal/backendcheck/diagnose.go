@@ -41,6 +41,12 @@ func (t Target) diagnose(ctx context.Context, a *attempt, seen imapFacts) Result
 	if r, ok := closed(a.err); ok {
 		return r
 	}
+	if a.timedOut && (a.stage > greeting || slices.Contains(t.Worked, a.service) || a.stage == greeting && seen.greeted) {
+		r := slow(check, address)
+		r.Ungreeted = a.stage <= greeting
+		r.Optional = extra && r.Ungreeted
+		return r
+	}
 	switch a.stage {
 	case connecting, greeting:
 		r := t.unreachable(a, address, port)
@@ -59,6 +65,13 @@ func (t Target) diagnose(ctx context.Context, a *attempt, seen imapFacts) Result
 		return t.refusal(a, seen)
 	}
 	return result(check, Problem, "%s responds but cannot be used: %v; see Cyrus's log", address, a.err)
+}
+
+// slow is the result of a timeout that no setting explains.
+func slow(check, what string) Result {
+	r := result(check, Problem, "%s did not respond in time: check the backend's load, and the network to it", what)
+	r.Slow = true
+	return r
 }
 
 // table is the header of the backend's own settings in murderd.toml.
@@ -100,6 +113,7 @@ func (t Target) untrusted(ctx context.Context, a *attempt, address string) Resul
 	cert := blind.login(ctx, a.service).certificate
 	var wrongName x509.HostnameError
 	var invalid x509.CertificateInvalidError
+	r.Untrusted = errors.As(a.err, new(x509.UnknownAuthorityError)) || errors.As(a.err, &wrongName) || errors.As(a.err, &invalid)
 	switch {
 	case cert == nil || time.Now().After(cert.NotAfter), errors.As(a.err, &invalid) && invalid.Reason == x509.Expired:
 		return r.fix(ImapdConf, "a valid certificate with its chain, and its key", "tls_server_cert: /etc/cyrus/cert.pem", "tls_server_key: /etc/cyrus/key.pem")

@@ -135,6 +135,10 @@ func (t Target) login(ctx context.Context, svc backend.Service) *attempt {
 		if errors.Is(a.err, backend.ErrTLS) {
 			a.stage = handshaking
 		}
+		if errors.Is(a.err, backend.ErrHung) { // another probe is waiting for the greeting
+			a.stage = greeting
+		}
+		a.timedOut = backend.TimedOut(a.err)
 		return a
 	}
 	defer a.conn.Leave(a.quit + "\r\n")
@@ -145,7 +149,8 @@ func (t Target) login(ctx context.Context, svc backend.Service) *attempt {
 		a.address = peer.Addr().Unmap()
 	}
 	a.in = bufio.NewReader(a.conn)
-	if a.err = a.greet(ctx); a.err == nil {
+	a.err = a.greet(ctx)
+	if a.err == nil && (svc != backend.POP3 || !t.Quiet) {
 		a.err = a.identify(set)
 	}
 	a.timedOut = !time.Now().Before(deadline) // err does not tell: the context may close the connection first

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"murder/internal/backend"
 	"murder/internal/imapclient"
 )
 
@@ -19,6 +20,11 @@ func (t Target) Glance(ctx context.Context) (ok bool) {
 		return err
 	})
 	return ok && err == nil
+}
+
+// AcceptsLogin reports whether a service accepts the frontends' identity.
+func (t Target) AcceptsLogin(ctx context.Context, svc backend.Service) bool {
+	return t.login(ctx, svc).err == nil
 }
 
 // TrySession is Glance with a test of virtdomains, and returns the first problem. It writes nothing.

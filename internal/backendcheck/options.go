@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"murder/internal/backend"
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
@@ -19,6 +20,7 @@ const probeUser = "anyone"
 
 // imapFacts is what the IMAP tests tell those of other services.
 type imapFacts struct {
+	greeted       bool // so the TLS policy, which all services share, is right
 	wrongPassword bool
 	mayProxy      bool
 	foreign       bool // not Cyrus, so its options do not apply
@@ -67,6 +69,8 @@ func (t Target) options(ctx context.Context, login *attempt, seen *imapFacts) (r
 		return []Result{r}
 	case errors.Is(err, imapclient.ErrCredentials), errors.Is(err, imapclient.ErrNotAuthorized):
 		return []Result{t.notProxy(result(check, Problem, "%q may log in, but may not act as users", t.Settings.Authname))}
+	case backend.TimedOut(err):
+		return []Result{slow(check, "a user's session")}
 	case err != nil:
 		return []Result{result(check, Problem, "a user's session fails: %v; see Cyrus's log", err)}
 	}

@@ -276,7 +276,7 @@ type IMAP struct {
 	Referrals      bool                 `toml:"referrals" doc:"Refer clients that request it (RFC 2193) to backends that have a public name. Cyrus: proxyd_disable_mailbox_referrals, which is the opposite."`
 	ReferralsOn    []string             `toml:"referrals_on" doc:"Send referrals only on these listen addresses. Empty: on all."`
 	ReferralStatus bool                 `toml:"referrals_status" doc:"Also refer STATUS commands, which costs the client a login at each backend. Cyrus: proxyd_allow_status_referral."`
-	ProbeInterval  Duration             `toml:"probe_interval" doc:"Interval between checks of each backend's capabilities. A negative value also stops the probes of working backends."`
+	ProbeInterval  Interval             `toml:"probe_interval" doc:"Interval between checks of each backend's capabilities while clients log in. A negative value stops all routine probes of working backends."`
 	Placement      string               `toml:"placement" doc:"How a new user's backend is chosen: least-mailboxes, round-robin, random, weighted, explicit (the administrator names it), or by free disk space: freespace-most, freespace-percent-most, freespace-percent-weighted, freespace-percent-weighted-delta. Cyrus: serverlist_select_mode."`
 	FullAt         int                  `toml:"placement_full_at" doc:"Disk usage in percent at which a backend gets no new users, unless all have reached it; 0 for no limit. Cyrus: serverlist_select_soft_usage_limit."`
 	Autocreate     bool                 `toml:"autocreate" doc:"Give users without an INBOX one at their first IMAP or POP3 login. The backend's autocreate_* options apply; without them it needs move.authname, or the frontends' identity in admins."`
@@ -413,7 +413,7 @@ func Default(role string) *Config {
 		Move:        defaultMove(),
 		Replication: defaultReplication(),
 		Reconcile:   Reconcile{Every: seconds(3600)},
-		IMAP: IMAP{MaxConnections: 20000, LoginTimeout: seconds(60), IdleTimeout: seconds(1800), WarmFor: seconds(20), ResumeFor: seconds(300), ProbeInterval: seconds(60),
+		IMAP: IMAP{MaxConnections: 20000, LoginTimeout: seconds(60), IdleTimeout: seconds(1800), WarmFor: seconds(20), ResumeFor: seconds(300), ProbeInterval: Interval(seconds(60)),
 			Placement: "least-mailboxes", SpecialUse: true},
 		POP3:  POP3{MaxConnections: 10000, IdleTimeout: seconds(2100)},
 		Sieve: Sieve{MaxConnections: 10000, IdleTimeout: seconds(2100)},

@@ -57,7 +57,7 @@ func isValue(t reflect.Type) bool {
 }
 
 func isDuration(t reflect.Type) bool {
-	return t == reflect.TypeFor[Duration]() || t == reflect.TypeFor[Wait]()
+	return t == reflect.TypeFor[Duration]() || t == reflect.TypeFor[Wait]() || t == reflect.TypeFor[Interval]()
 }
 
 func mapKeys(m reflect.Value) map[string]bool {

@@ -17,6 +17,7 @@ func (srv *Server) acquaint(ctx context.Context, user mbox.UserID) error {
 	if srv.cfg.ProbeInterval <= 0 {
 		return nil
 	}
+	srv.refresh.Wanted()
 	inbox, _ := srv.cfg.Directory.View().Get(srv.cfg.Namespace.Inbox(user))
 	if home := inbox.Location.Server(); home != "" {
 		srv.meet(ctx, home)

@@ -46,6 +46,9 @@ type Backends interface {
 	SpoolFailed(server mbox.Server, user mbox.UserID, reply string)
 	Watch(ctx context.Context, server mbox.Server, svc backend.Service) (context.Context, func())
 	Hung(server mbox.Server, svc backend.Service) bool
+	State(server mbox.Server) []backend.State
+	Suspect(server mbox.Server, svc backend.Service)
+	Probing(ctx context.Context) context.Context
 	Servers() []mbox.Server
 	All() []mbox.Server
 	Settings(server mbox.Server) backend.Settings
@@ -109,6 +112,8 @@ type Config struct {
 	// ProbeInterval is the time between two looks at the capabilities of each backend; 0 means
 	// 60 s, negative never.
 	ProbeInterval time.Duration
+	// ProbeOnce limits those looks to backends that are new or have failed.
+	ProbeOnce bool
 	// SpecialUse shows the special-use flags of a user's own mailboxes in every answer to LIST and LSUB, which asks his
 	// home backend. Cyrus: specialusealways, which its frontends do not honour.
 	SpecialUse bool

@@ -81,6 +81,7 @@ func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello
 		srv.pause.begin(server)
 		srv.cfg.Backends.LoginFailed(server, backend.IMAP, err)
 	case errors.Is(err, imapclient.ErrNotAuthorized):
+		srv.cfg.Backends.Suspect(server, backend.IMAP)
 		err = fmt.Errorf("logging in to %s: %w", server, errAuthz)
 	case errors.Is(err, imapclient.ErrTooManySessions):
 		err = fmt.Errorf("logging in to %s: %w", server, errMany)
@@ -161,12 +162,14 @@ func (s *session) signOn(server mbox.Server) (*backendConn, error) {
 // take makes a connection that is signed on as the user one of the session's.
 func (s *session) take(so *backendConn) (*conn, error) {
 	s.srv.caps.learn(so.Server, so.Caps)
+	s.srv.refresh.Learned(so.Server)
 	so.Net.SetDeadline(time.Now().Add(s.cfg.Limits.BackendLogin))
 	err := so.enable(s.enabled)
 	if err == nil {
 		err = s.checkNamespace(so)
 	}
 	if err != nil {
+		s.cfg.Backends.Suspect(so.Server, backend.IMAP)
 		so.Net.Close()
 		return nil, err
 	}

@@ -93,13 +93,16 @@ func TestExplicitPlacement(t *testing.T) {
 	d.expect("x OK ...")
 }
 
-// Free space comes from the backends by itself.
+// Free space comes from the backends when a mailbox is placed.
 func TestFreeSpace(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Placement.Policy = placement.FreeSpace; c.ProbeInterval = 10 * time.Millisecond })
 	r.stubs["b2"].mu.Lock()
 	r.stubs["b2"].free = "5000;9000"
 	r.stubs["b2"].mu.Unlock()
-	eventually(t, "free space is known", func() bool { return r.srv.place.of("b2") == placement.Space{Free: 5000, Total: 9000} })
+	eventually(t, "free space is known", func() bool {
+		r.srv.place.order(r.srv, "user.new")
+		return r.srv.place.of("b2") == placement.Space{Free: 5000, Total: 9000}
+	})
 }
 
 // A new user gets one INBOX, wherever and however often he logs in, and an administrator none.

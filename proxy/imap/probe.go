@@ -2,12 +2,9 @@ package imap
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
-	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 	"murder/internal/placement"
@@ -19,34 +16,19 @@ const probesAtOnce = 8
 // probeSoon is when a backend that did not respond is visited again, so that operators see its recovery soon.
 const probeSoon = 5 * time.Second
 
-// probesPerSpace makes the query for free space rare: each one ends a process of Cyrus, which logs an error.
-const probesPerSpace = 10
-
-// probe keeps the capability table fresh by short visits to every backend under our own identity.
+// probe keeps the capability table fresh by short visits to the backends under our own identity.
 func (srv *Server) probe(ctx context.Context) {
-	var mu sync.Mutex
-	responded, visited := make(map[mbox.Server]time.Time), make(map[mbox.Server]int)
+	ctx = srv.cfg.Backends.Probing(ctx)
 	for {
 		list := srv.cfg.Backends.All()
 		srv.caps.keep(list)
-		maps.DeleteFunc(responded, func(server mbox.Server, at time.Time) bool {
-			return time.Since(at) >= srv.cfg.ProbeInterval || srv.cfg.Backends.Hung(server, backend.IMAP)
-		})
-		due := slices.DeleteFunc(slices.Clone(list), func(server mbox.Server) bool { return !responded[server].IsZero() })
+
 		var visits sync.WaitGroup
 		turns := make(chan struct{}, probesAtOnce)
-		for _, server := range due {
+		for _, server := range srv.refresh.Due(list, srv.cfg.Backends.State, srv.cfg.ProbeInterval, srv.cfg.ProbeOnce) {
 			turns <- struct{}{}
 			visits.Go(func() {
-				mu.Lock()
-				readSpace := visited[server]%probesPerSpace == 0
-				mu.Unlock()
-				if srv.visit(ctx, server, readSpace) {
-					mu.Lock()
-					responded[server] = time.Now()
-					visited[server]++
-					mu.Unlock()
-				}
+				srv.visit(ctx, server, srv.caps.of(server) == nil)
 				<-turns
 			})
 		}
@@ -59,28 +41,29 @@ func (srv *Server) probe(ctx context.Context) {
 	}
 }
 
-// visit looks at one backend, and reports whether it answers.
-func (srv *Server) visit(ctx context.Context, server mbox.Server, readSpace bool) bool {
+// visit looks at one backend.
+func (srv *Server) visit(ctx context.Context, server mbox.Server, readSpace bool) {
 	if ctx.Err() != nil {
-		return false
+		return
 	}
 	so, err := srv.connect(ctx, server, "", "")
 	if err != nil {
 		if ctx.Err() == nil {
 			srv.cfg.Logger.Debug("backend probe failed", "backend", server, "err", err)
 		}
-		return false
+		return
 	}
 	defer so.Net.Close()
 	defer context.AfterFunc(ctx, func() { so.Net.Close() })()
 	srv.caps.learn(server, so.Caps)
+	srv.refresh.Learned(server)
 	so.Net.SetDeadline(time.Now().Add(time.Second))
 	if srv.cfg.Placement.NeedsSpace() && readSpace {
+		srv.place.markRead(server)
 		if s, err := cyrusadmin.New(so.Conn, srv.cfg.Namespace).FreeSpace(ctx); err == nil {
 			srv.place.learn(server, placement.Space(s))
 		}
-		return true
+		return
 	}
 	_, _ = so.Run("LOGOUT") // the login has already shown that the backend works
-	return true
 }

@@ -67,9 +67,11 @@ func TestProbeRepeatsOnlyWhatFailed(t *testing.T) {
 		b2.stop()
 		b1.forget()
 		b2.forget()
-		time.Sleep(3*time.Minute + time.Second)
-		if n := b1.logins(); n != 3 {
-			t.Errorf("%d visits to the working backend in three minutes", n)
+		time.Sleep(time.Second)
+		r.srv.refresh.Wanted()
+		time.Sleep(3 * time.Minute)
+		if n := b1.logins(); n != 1 {
+			t.Errorf("%d visits to the working backend in the three minutes after one client", n)
 		}
 		if n := strings.Count(r.log.String(), "backend probe failed"); n < 20 {
 			t.Errorf("%d visits to the backend that is down", n)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"murder/internal/backend"
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
 )
@@ -74,6 +75,9 @@ func (c *conn) one(head []byte, x *exchange, selected bool) bool {
 		line, err := c.in.ReadResponse(maxTagged)
 		if err == nil {
 			err = imapclient.ParseBye(line)
+		}
+		if bye, ok := errors.AsType[*imapclient.ByeError](err); ok && bye.Alert { // a denied user, or maintenance
+			c.s.cfg.Backends.Suspect(c.server, backend.IMAP)
 		}
 		c.lost(err, true)
 		return false

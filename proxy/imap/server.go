@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"murder/internal/backend"
 	"murder/internal/imapwire"
 	"murder/internal/limit"
 	"murder/internal/listen"
@@ -40,6 +41,7 @@ type Server struct {
 	mapChange func() <-chan struct{}
 	// meetings are the visits to backends that logins wait for.
 	meetings singleflight.Group
+	refresh  backend.Refresh // of caps
 	// sights are questions whether a server has a mailbox (see vanish.go).
 	sights singleflight.Group
 	conns  *limit.Conns

@@ -39,6 +39,7 @@ type Backends interface {
 	LoginEnded(server mbox.Server, svc backend.Service, err error)
 	Settings(server mbox.Server) backend.Settings
 	State(server mbox.Server) []backend.State
+	Probing(ctx context.Context) context.Context
 	Servers() []mbox.Server
 	Watch(ctx context.Context, server mbox.Server, svc backend.Service) (context.Context, func())
 }

@@ -16,7 +16,7 @@ import (
 
 const (
 	probeEvery = time.Minute
-	probeLimit = 5 * time.Second
+	probeLimit = 30 * time.Second // as long as a client waits
 	firstWait  = 2 * time.Second
 )
 
@@ -77,12 +77,14 @@ func (t *capTable) common(name string) string {
 	return strings.Join(words, " ")
 }
 
-// probe asks the configured backends what they can do, now and every minute. One that does not
+// probe asks the configured backends what they can do, now and whenever that is due. One that does not
 // answer does not count.
 func (s *Server) probe(ctx context.Context) {
+	backends := s.Config().Backends
+	ctx = backends.Probing(ctx)
 	for round := 0; ; round++ {
 		var work sync.WaitGroup
-		for _, server := range s.Config().Backends.Servers() {
+		for _, server := range s.refresh.Due(backends.Servers(), backends.State, probeEvery, s.probeOnce) {
 			work.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, probeLimit)
 				defer cancel()
@@ -96,6 +98,7 @@ func (s *Server) probe(ctx context.Context) {
 					return
 				}
 				s.caps.learn(server, caps)
+				s.refresh.Learned(server)
 				b.Say("LOGOUT\r\n")
 				b.Close()
 			})
@@ -177,6 +180,8 @@ func (s *Server) signOn(ctx context.Context, b *login.Backend, authz string) err
 		}
 	}
 	s.caps.learn(b.Server(), caps)
+	s.refresh.Wanted()
+	s.refresh.Learned(b.Server())
 	start := func(mech string, initial []byte) ([]byte, bool, error) {
 		line := "AUTHENTICATE " + quote(mech)
 		if initial != nil {

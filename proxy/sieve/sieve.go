@@ -29,6 +29,8 @@ type Config struct {
 	// Referrals tells on which listeners users are sent to their backend instead of relaying, where it has a public name;
 	// nil: on none. Cyrus: sieve_allowreferrals.
 	Referrals func(listener net.Addr) bool
+	// ProbeOnce queries the capabilities only of backends that are new or have failed.
+	ProbeOnce bool
 }
 
 // Server is a ManageSieve frontend: Serve, Shutdown, Sessions and Kick are login.Server's.
@@ -36,12 +38,14 @@ type Server struct {
 	*login.Server
 	referrals func(net.Addr) bool
 	caps      capTable
+	refresh   backend.Refresh // of caps
+	probeOnce bool
 }
 
 // New returns a server that listens on nothing yet, and begins to ask the backends what they can do.
 // Shutdown must be called to release it.
 func New(cfg Config) (*Server, error) {
-	s := &Server{referrals: cfg.Referrals}
+	s := &Server{referrals: cfg.Referrals, probeOnce: cfg.ProbeOnce}
 	base, err := login.NewServer(cfg.Config, login.Protocol{
 		Name:    "sieve",
 		Service: backend.Sieve,

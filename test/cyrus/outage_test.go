@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"html"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -35,10 +36,10 @@ type onCall struct {
 	events int // about be2, so far
 }
 
-// TestOutagesOnEverySurface is a table of outage by surface, on a site without traffic.
+// TestOutagesOnEverySurface is a table of outage by surface, on a site with at most one client.
 func TestOutagesOnEverySurface(t *testing.T) {
 	t.Parallel()
-	m := newDocumented(t, 2, "--frontends", "2")
+	m := newDocumented(t, 2, "--frontends", "2", "--set", "imap.warm_for=1ms")
 	m.down = true
 	be1, be2 := m.Node("be1"), m.Node("be2")
 	ok(t, signOn(t, be1, m.Admin()), "CREATE user.u1")
@@ -78,41 +79,66 @@ func TestOutagesOnEverySurface(t *testing.T) {
 	mismatch := verdict{"misconfigured", "imap misconfigured on all frontends", "is misconfigured",
 		"the backend and the frontends differ in unixhierarchysep, so its mailboxes cannot be opened", "2 users cannot read mail."}
 	shutdown := filepath.Join(be2.dir, "conf/msg/shutdown")
+	stranger := Issue(t, "backend.rig.test", "nobody")
+	conf, err := os.ReadFile(filepath.Join(be2.dir, "imapd.conf"))
+	must(err)
+	certificate := func(lines ...string) func() {
+		return func() { setOptions(t, be2, lines...); must(be2.Reload()) }
+	}
+	readMail := func() {
+		eventually(t, func() error { // a reload takes a moment
+			c, err := net.Dial("tcp", m.cluster.Addr("f1", "imap"))
+			must(err)
+			defer c.Close()
+			c.SetDeadline(time.Now().Add(time.Second))
+			fmt.Fprintf(c, "a LOGIN u2 %s\r\nb EXAMINE INBOX\r\nc LOGOUT\r\n", m.Password())
+			said, _ := io.ReadAll(c)
+			return unless(!strings.Contains(string(said), "b OK"), string(said))
+		})
+	}
 	began, logged := time.Now(), len(be1.Log())
 	for _, c := range []struct {
 		name       string
 		begin, end func()
 		want       verdict
-		long       bool
+		client     func() // meets the failure
+		quiet      bool   // IMAP and LMTP still greet, so without a client it may take a minute
 	}{
 		{name: "stopped", begin: func() { must(be2.Stop()) }, end: func() { must(be2.Start()) },
 			want: verdict{"down", bothDown, "is down", "connection refused", all}},
 		{name: "hung", begin: func() { must(be2.Pause()) }, end: func() { must(be2.Resume()) },
 			want: verdict{"down", bothDown, "is down", "not responding", all}},
-		{name: "namespace, without a restart", begin: namespace("yes", be2.Reload), end: namespace("no", be2.Reload), want: mismatch},
+		{name: "namespace, without a restart", begin: namespace("yes", be2.Reload), end: namespace("no", be2.Reload), want: mismatch, quiet: true},
+		{name: "untrusted certificate", quiet: true, client: readMail,
+			begin: certificate("tls_server_cert: "+stranger.File("server.pem"), "tls_server_key: "+stranger.File("server.key")),
+			end:   certificate(regexp.MustCompile(`(?m)^tls_server_(cert|key): .*$`).FindAllString(string(conf), -1)...),
+			want:  verdict{"misconfigured", "imap misconfigured on all frontends", "is misconfigured", "unknown authority", ""}},
 		{name: "no LMTP", begin: services("lmtp", "#lmtp"), end: services("#lmtp", "lmtp"),
 			want: verdict{"down", "lmtp down on all frontends", "is down for LMTP", "connection refused", "New mail for 2 users is deferred."}},
-		{name: "no ManageSieve", begin: services("sieve", "#sieve"), end: services("#sieve", "sieve"), long: true,
+		{name: "no ManageSieve", begin: services("sieve", "#sieve"), end: services("#sieve", "sieve"), quiet: true,
 			want: verdict{"degraded", "sieve down on all frontends", "is down for ManageSieve", "connection refused", "2 users cannot edit filters."}},
-		{name: "shutdown message", end: func() { must(os.Remove(shutdown)) },
+		{name: "shutdown message", quiet: true, client: readMail, end: func() { must(os.Remove(shutdown)) },
 			begin: func() {
 				must(errors.Join(os.MkdirAll(filepath.Dir(shutdown), 0o755), os.WriteFile(shutdown, []byte("back at noon\n"), 0o644)))
 			},
 			want: verdict{"down", bothDown, "is down", "back at noon", all}},
 	} {
-		if c.long && !harness.IsLong() {
+		if c.quiet && c.client == nil && !harness.IsLong() {
 			continue
 		}
 		c.begin()
-		o.agree(c.name, c.want)
+		if c.client != nil {
+			c.client()
+		}
+		o.agree(c.name, c.want, c.quiet && c.client == nil)
 		c.end()
-		o.agree(c.name+", over", verdict{})
+		o.agree(c.name+", over", verdict{}, c.quiet)
 	}
 
-	// The healthy backend has seen none of that: one login in 3 s, and one reading of its disks.
+	// The healthy backend has seen none of that: two logins in 45 s, and one reading of its disks.
 	log := strings.Join(be1.Log()[logged:], "\n")
-	if logins, limit := strings.Count(log, "User logged in"), int(time.Since(began)/(3*time.Second))+8; logins == 0 || logins > limit {
-		t.Errorf("%d logins at be1 in %v, want 1 to %d", logins, time.Since(began), limit)
+	if logins, limit := strings.Count(log, "User logged in"), 2*int(time.Since(began)/(45*time.Second))+8; logins > limit {
+		t.Errorf("%d logins at be1 in %v, want at most %d", logins, time.Since(began), limit)
 	}
 	if readings := strings.Count(strings.Join(be1.Log(), "\n"), "num too big"); readings != 1 {
 		t.Errorf("the disks of be1 were read %d times", readings)
@@ -120,7 +146,7 @@ func TestOutagesOnEverySurface(t *testing.T) {
 }
 
 // awaitFirstChecks waits until both frontends have repeated the checks of a backend that failed while the site was starting.
-// Each check has one ManageSieve login, and its last login comes 3 s after that.
+// Each check has one ManageSieve login.
 func awaitFirstChecks(t *testing.T, n *Node) {
 	t.Helper()
 	checks, since := 0, time.Now()
@@ -136,13 +162,14 @@ func awaitFirstChecks(t *testing.T, n *Node) {
 }
 
 // agree waits until all surfaces give a verdict. Those that make no frontend probe come first.
-func (o *onCall) agree(name string, want verdict) {
+func (o *onCall) agree(name string, want verdict, quiet bool) {
 	o.t.Helper()
 	began := time.Now()
-	eventually(o.t, func() error { return errors.Join(o.metrics(want), o.list(want), o.event(want)) })
+	eventuallyWithin(o.t, time.Minute, func() error { return errors.Join(o.metrics(want), o.list(want), o.event(want)) })
 	// The promise is 5 s. CI shares its processors.
 	took, limit := time.Since(began).Round(10*time.Millisecond), time.Duration(harness.Repeat(15, 5))*time.Second
-	if o.t.Logf("%s: reported after %v", name, took); took > limit {
+	o.t.Logf("%s: reported after %v", name, took)
+	if !quiet && took > limit {
 		o.t.Errorf("%s: that is more than %v", name, limit)
 	}
 	eventually(o.t, func() error { return errors.Join(o.doctor(want), o.console(want), o.status(want)) })

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -22,7 +23,8 @@ type collector struct {
 	file  *os.File
 	mu    sync.Mutex
 	lines []string
-	added chan struct{} // closed and replaced at every line
+	tap   func(severity int, line string) // see Rig.MeasureLoad
+	added chan struct{}                   // closed and replaced at every line
 
 	flushing sync.Mutex
 	self     net.Conn      // sends markers
@@ -71,8 +73,15 @@ func (c *collector) run() {
 			continue
 		}
 		line := strings.TrimRight(string(buf[:n]), "\n\x00")
+		priority := 0
+		if m := header.FindStringSubmatch(line); m != nil {
+			priority, _ = strconv.Atoi(m[1]) // it has only digits
+		}
 		line = header.ReplaceAllString(line, "")
 		c.mu.Lock()
+		if c.tap != nil {
+			c.tap(priority%8, line)
+		}
 		c.lines = append(c.lines, line)
 		if len(c.lines) > keptLines {
 			c.lines = append([]string(nil), c.lines[keptLines/2:]...)

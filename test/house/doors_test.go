@@ -32,7 +32,7 @@ var doors = map[string]int{
 	"cluster/compare":             7,
 	"cluster/debug":               4,
 	"cluster/cutover":             11,
-	"cluster/backends/health":     18,
+	"cluster/backends/health":     20,
 	"cluster/backends/drain":      12,
 	"cluster/election":            4,
 	"cluster/console":             10,

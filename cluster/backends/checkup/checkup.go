@@ -40,7 +40,7 @@ type Frontend struct {
 	Own       func(netip.AddrPort) bool // see backend.Config
 	Services  []backend.Service         // that it serves, IMAP first
 	Admins    []string                  // see backendcheck.Target.Privileges
-	Watch     bool                      // also test in the background
+	Watch     bool                      // also repeat the tests of backends that work
 }
 
 // Config connects the service to its process. The functions may be called at any time after Register.
@@ -344,7 +344,7 @@ func (s *Service) test(ctx context.Context, _ identity.Member, req testRequest) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
-	target, report := s.run(ctx, f, req.Server, true)
+	target, report := s.run(ctx, f, req.Server, occasion{asked: true})
 	reply := testReply{Results: report.Results, Address: report.Address, Down: report.Down,
 		SpoolReply: f.Backends.SpoolErrors(req.Server).Reply, SpoolFault: s.cfg.Backends.Health.SpoolFault(req.Server)}
 	if !report.Down {

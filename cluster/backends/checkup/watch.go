@@ -3,6 +3,7 @@ package checkup
 import (
 	"context"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -18,51 +19,24 @@ const (
 	callAgain = "backend-check-again"
 
 	tickEvery = 250 * time.Millisecond
-	// A backend that works is tested again after watchEvery. One that does not is retried at intervals that double
-	// from retryFirst to retryMax.
-	watchEvery = 5 * time.Minute
-	retryFirst = time.Second
-	retryMax   = 30 * time.Second
-	// glanceEvery is how often a backend's lookout logs in, or repeats the whole test while that fails. It notifies the
-	// other frontends of a change.
-	glanceEvery = 3 * time.Second
 	// keepFor is how long doctor repeats what only an operator's check can find.
 	keepFor = 24 * time.Hour
 )
 
 // watched is a frontend's last test of a backend.
 type watched struct {
-	problems []backendcheck.Result
-	verdicts map[backend.Service]backendcheck.Result // those that the backend.Set has been given
-	at       time.Time
-	interval time.Duration
-	down     bool // the latest attempt got no greeting; the rest is of the test before
-	glance   bool // it is Cyrus, and this frontend serves IMAP
+	problems  []backendcheck.Result
+	verdicts  map[backend.Service]backendcheck.Result // those that the backend.Set has been given
+	at        time.Time
+	changedAt time.Time // at, if the test before had other problems
+	interval  time.Duration
+	down      bool // the latest attempt got no greeting; the rest is of the test before
+	glance    bool // it is Cyrus, and this frontend serves IMAP
 	// asked means that an operator's check has shown the optional problems. Until then they are notices, because the
 	// site may have done without those features for years.
 	asked bool
 	// suspects are new problems that the next test must confirm: the backend may have been restarting.
 	suspects []backendcheck.Result
-}
-
-// schedule is what the background task knows about a backend between two tests.
-type schedule struct {
-	running bool
-	began   time.Time // the latest test or glance
-	again   time.Time // when to test out of turn, zero for never
-	outage  bool      // of some service, at the latest tick
-	login   login     // at the latest tick
-}
-
-// login has the settings whose change calls for a new test. Only a backend's lookout would notice it otherwise.
-type login struct {
-	host, tlsName, authname, password string
-	tls                               backend.TLSPolicy
-	verify                            backend.Verification
-}
-
-func loginOf(s backend.Settings) login {
-	return login{s.Host, s.TLSName, s.Authname, s.Password, s.TLS, s.Verify}
 }
 
 // unconfirmed returns the problems that no earlier test has found.
@@ -86,7 +60,7 @@ func (s *Service) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if f := s.cfg.Frontend(); f != nil && f.Watch && len(f.Services) > 0 {
+		if f := s.cfg.Frontend(); f != nil && len(f.Services) > 0 {
 			s.startDue(f)
 		}
 	}
@@ -102,24 +76,26 @@ func (s *Service) startDue(f *Frontend) {
 	maps.DeleteFunc(s.schedules, func(server mbox.Server, _ *schedule) bool { return !slices.Contains(inUse, server) })
 	for _, server := range inUse {
 		if s.schedules[server] == nil {
-			s.schedules[server] = new(schedule)
+			s.schedules[server] = &schedule{pace: 1 - rand.Float64()/2}
 		}
 		plan := s.schedules[server]
-		lookout, spread := s.cfg.Backends.Health.Lookout(server)
-		if now := loginOf(f.Backends.Settings(server)); now != plan.login {
-			plan.login, plan.again = now, time.Now()
-		}
-		whole, glance := plan.due(s.watched[server], f.Backends.State(server), lookout, spread)
-		if plan.running || !whole && !glance {
+		now, lookout := time.Now(), s.cfg.Backends.Health.Lookout(server)
+		seen := situation{last: s.watched[server], states: f.Backends.State(server), login: loginOf(f.Backends.Settings(server)),
+			lookout: lookout, routine: f.Watch}
+		plan.notice(seen, now)
+		test := plan.due(seen, now)
+		if test == noTest {
 			continue
 		}
-		if plan.running, plan.began = true, time.Now(); whole {
-			plan.again = time.Time{}
-		}
+
+		announce := lookout.Self || plan.clientFailed
+		plan.start(test, now)
 		s.host.Go(func(ctx context.Context) {
-			if whole || !s.target(f, server).Glance(ctx) {
-				s.run(ctx, f, server, false)
+			ctx = f.Backends.Probing(ctx)
+			if test == wholeTest || !s.glance(ctx, f, server) {
+				s.run(ctx, f, server, occasion{announce: announce})
 			}
+
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			plan.running = false
@@ -127,33 +103,24 @@ func (s *Service) startDue(f *Frontend) {
 	}
 }
 
-// due decides between the whole test, a glance, and neither.
-func (p *schedule) due(w watched, states []backend.State, lookout bool, spread time.Duration) (whole, glance bool) {
-	outage := slices.ContainsFunc(states, func(st backend.State) bool { return st.Down() })
-	reached := slices.ContainsFunc(states, func(st backend.State) bool { return st.DownSince.IsZero() })
-	// Real traffic has met a failure, or a test has: find its cause, or that it is over.
-	failing := slices.ContainsFunc(states, func(st backend.State) bool { return st.Shut() || st.Faulty() || st.Problem.Reason != "" })
-	switch ended := p.outage && !outage; { // a restart may have changed the configuration
-	case ended && lookout:
-		p.again = time.Now()
-	case ended && failing:
-		p.again = time.Now().Add(spread)
+// glance reports whether IMAP and LMTP accept a login. An open LMTP connection has shown that already.
+func (s *Service) glance(ctx context.Context, f *Frontend, server mbox.Server) bool {
+	target := s.target(f, server)
+	if !target.Glance(ctx) {
+		return false
 	}
-	p.outage = outage
-	if failing {
-		w.interval = min(w.interval, retryMax)
-	}
-	lookoutDue := lookout && reached && time.Since(p.began) >= glanceEvery-tickEvery/2
-	whole = time.Since(w.at) >= w.interval || !p.again.IsZero() && !p.again.After(time.Now()) || lookoutDue && (failing || outage)
-	return whole, lookoutDue && w.glance
+	idle := func(st backend.State) bool { return st.Service == backend.LMTP && st.Usable() && st.Conns == 0 }
+	return !slices.ContainsFunc(f.Backends.State(server), idle) || target.AcceptsLogin(ctx, backend.LMTP)
 }
 
-// again has a backend tested soon, because its lookout has found a change.
+// again has a backend tested soon, because another frontend has found a change.
 func (s *Service) again(_ context.Context, _ identity.Member, server mbox.Server) (service.None, error) {
-	lookout, spread := s.cfg.Backends.Health.Lookout(server)
+	spread := s.cfg.Backends.Health.Lookout(server).Spread
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if plan := s.schedules[server]; plan != nil && !lookout && plan.again.IsZero() {
+
+	ownNews := time.Since(s.watched[server].changedAt) < retryFirst // the sender is called too
+	if plan := s.schedules[server]; plan != nil && !ownNews && plan.again.IsZero() {
 		plan.again = time.Now().Add(spread)
 	}
 	return nil, nil
@@ -172,9 +139,25 @@ func (s *Service) target(f *Frontend, server mbox.Server) backendcheck.Target {
 		FormerNames: registered.FormerNames, Mailboxes: func(yield func(mbox.Entry) bool) { s.host.State().Ascend("", yield) }}
 }
 
+// occasion is why a test runs.
+type occasion struct {
+	asked    bool // by an operator
+	announce bool // the other frontends should hear of a change
+}
+
 // run tests a backend, and records the outcome for doctor and for the backend's state.
-func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, asked bool) (backendcheck.Target, backendcheck.Report) {
+func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, why occasion) (backendcheck.Target, backendcheck.Report) {
 	target := s.target(f, server)
+	target.Quiet = !why.asked
+	for _, st := range f.Backends.State(server) {
+		if st.Worked() {
+			target.Worked = append(target.Worked, st.Service)
+		}
+		if st.Service == backend.POP3 && (st.Shut() || st.Problem.Reason != "") { // only a login shows whether that is over
+			target.Quiet = false
+		}
+	}
+
 	report := target.Run(ctx, f.Services)
 	states := f.Backends.State(server)
 	// The test has its own connections. Where it disagrees with the backend's state, a probe brings that up to date.
@@ -189,7 +172,8 @@ func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, aske
 	if ctx.Err() != nil {
 		return target, report
 	}
-	if lookout, _ := s.cfg.Backends.Health.Lookout(server); s.record(f, server, report, asked) && lookout {
+	changed := s.record(f, server, report, why.asked)
+	if changed && why.announce {
 		s.host.Go(func(ctx context.Context) { _, _ = s.host.AskAll(ctx, callAgain, server) }) // who misses it tests later
 	}
 	return target, report
@@ -218,7 +202,12 @@ func (s *Service) record(f *Frontend, server mbox.Server, report backendcheck.Re
 		if r.Status != backendcheck.Problem {
 			continue
 		}
-		if w.problems = append(w.problems, r); !r.Optional || w.asked {
+		if r.Ungreeted { // the probes report that, and its end
+			maps.DeleteFunc(w.verdicts, func(_ backend.Service, v backendcheck.Result) bool { return v.Ungreeted })
+			continue
+		}
+		w.problems = append(w.problems, r)
+		if !r.Optional || w.asked {
 			w.interval = retry
 		}
 		for _, st := range f.Backends.State(server) {
@@ -238,14 +227,19 @@ func (s *Service) record(f *Frontend, server mbox.Server, report backendcheck.Re
 		}
 	}
 	for svc, r := range w.verdicts {
-		f.Backends.Checked(server, svc, backend.Fault{Reason: r.Detail, Hint: r.Advice(), At: w.at, Closed: r.Closed})
+		f.Backends.Checked(server, svc, backend.Fault{Reason: r.Detail, Hint: r.Advice(), At: w.at, Closed: r.Closed, Slow: r.Slow})
+	}
+
+	changed = tested && !slices.EqualFunc(before.problems, w.problems, func(a, b backendcheck.Result) bool { return a.Check == b.Check })
+	if changed {
+		w.changedAt = w.at
 	}
 	s.watched[server] = w
-	return tested && !slices.EqualFunc(before.problems, w.problems, func(a, b backendcheck.Result) bool { return a.Check == b.Check })
+	return changed
 }
 
 // certain problems need no confirmation, because a restart cannot cause them.
-func certain(r backendcheck.Result) bool { return r.Check == "namespace" || r.Closed }
+func certain(r backendcheck.Result) bool { return r.Check == "namespace" || r.Closed || r.Untrusted }
 
 func (s *Service) keep(server mbox.Server, results []backendcheck.Result) {
 	s.mu.Lock()

@@ -34,7 +34,7 @@ func (m *Monitor) Contacts(ctx context.Context, server mbox.Server) (contacts []
 }
 
 func (m *Monitor) ownContact(ctx context.Context, _ identity.Member, server mbox.Server) ([]Contact, error) {
-	m.ping(ctx, server)
+	m.ping(ctx, server, false)
 	set, servers, _ := m.targets()
 	if !slices.Contains(servers, server) {
 		return nil, nil
@@ -82,11 +82,8 @@ func (m *Monitor) watchPairs() {
 	}
 	var paired []mbox.Server
 	settings := make(map[mbox.Server]backend.Settings)
-	for b := range m.host.State().RegisteredBackends {
-		if b.ReplicaOf == "" {
-			continue
-		}
-		for _, server := range []mbox.Server{b.Name, b.ReplicaOf} {
+	for primary, replica := range m.host.State().Replicas {
+		for _, server := range []mbox.Server{replica, primary} {
 			if s, err := m.cfg.AdminSettings(server); err == nil && !s.Fenced && !slices.Contains(paired, server) {
 				s.Password = "" // a probe does not log in
 				paired, settings[server] = append(paired, server), s

@@ -31,7 +31,7 @@ func (m *Monitor) readDisks(ctx context.Context, alone bool) {
 	}
 	var readings sync.WaitGroup
 	for _, server := range m.unfenced(m.cfg.InUse()) {
-		if lookout, _ := m.Lookout(server); !lookout && !alone || !set.Usable(server, backend.IMAP) {
+		if !m.Lookout(server).Self && !alone || !set.Usable(server, backend.IMAP) {
 			continue
 		}
 		m.watcher.mu.Lock()
@@ -59,7 +59,7 @@ func (m *Monitor) readDisks(ctx context.Context, alone bool) {
 }
 
 func readDisk(ctx context.Context, set *backend.Set, server mbox.Server) (admin.Disk, bool) {
-	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
+	ctx, cancel := context.WithTimeout(set.Probing(ctx), diskTimeout)
 	defer cancel()
 	conn, err := imapclient.Dialer{Backends: set}.Connect(ctx, server, "", "")
 	if err != nil {

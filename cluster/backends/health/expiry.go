@@ -15,10 +15,12 @@ import (
 )
 
 const (
-	inspectEvery = 5 * time.Minute
-	// inspectSoon applies while a certificate is about to expire, so that its finding ends soon after the renewal, and after
-	// a failure. It grows with the number of frontends.
+	// inspectEvery is long, because a handshake costs Cyrus disk syncs, and the warning comes 14 days ahead.
+	inspectEvery = time.Hour
+	// After a failure, and while a certificate is about to expire, the interval grows from inspectSoon up to inspectStep
+	// for each frontend. A restart of the backend shows a renewal at once.
 	inspectSoon = 10 * time.Second
+	inspectStep = 2 * time.Minute
 	// inspectWait is how long murderctl backend status --ping waits for the handshakes.
 	inspectWait = service.CallTimeout / 2
 )
@@ -42,6 +44,7 @@ type inspection struct {
 	due      time.Time
 	revision uint64 // of the backend's record
 	running  int
+	troubled time.Time // since when inspections have failed or warned
 }
 
 // Certificates returns the first expiry among the services of each backend that this node connects to. It does not block.
@@ -68,10 +71,12 @@ func (m *Monitor) InspectCertificates(ctx context.Context, server mbox.Server) {
 }
 
 func (m *Monitor) inspectDue() {
-	v := m.host.State()
+	v, off := m.host.State(), m.probesOff.Load()
 	m.startInspections(func(at endpoint, i *inspection) bool {
 		b, _ := v.Backend(at.server)
-		return i.running == 0 && (time.Now().After(i.due) || i.revision != b.Index)
+		routine := !i.due.IsZero() && !i.began.IsZero() && !i.expiry.Soon()
+		due := time.Now().After(i.due) && !(off && routine)
+		return i.running == 0 && (due || i.revision != b.Index)
 	})
 }
 
@@ -135,15 +140,25 @@ func (m *Monitor) inspect(ctx context.Context, at endpoint, frontend bool, i *in
 		settings, err = m.cfg.AdminSettings(at.server)
 	}
 	if err == nil {
-		expiry, err = settings.Expiry(ctx, at.server, at.service)
+		set, _, _ := m.targets()
+		expiry, err = settings.Expiry(set.Probing(ctx), at.server, at.service)
 	}
 	m.inspections.mu.Lock()
 	defer m.inspections.mu.Unlock()
 	if i.running--; err == nil && began.After(i.began) {
 		i.expiry, i.began = expiry, began
 	}
-	soon := time.Now().Add(max(inspectSoon, time.Duration(m.watcher.roster.Load().frontends)*time.Second))
-	if (err != nil || i.expiry.Soon()) && soon.Before(i.due) {
+	if err == nil && !i.expiry.Soon() {
+		i.troubled = time.Time{}
+		return
+	}
+
+	if i.troubled.IsZero() {
+		i.troubled = began
+	}
+	frontends := time.Duration(max(m.watcher.roster.Load().frontends, 1))
+	soon := time.Now().Add(min(max(inspectSoon, time.Since(i.troubled)/4), frontends*inspectStep))
+	if soon.Before(i.due) {
 		i.due = soon
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
@@ -22,7 +23,8 @@ const CallStatus = "process-backends"
 type Query struct {
 	Ping    bool `json:"ping,omitempty"`
 	NoDisks bool `json:"no_disks,omitempty"`
-	Alone   bool `json:"alone,omitempty"` // no other node is queried
+	Alone   bool `json:"alone,omitempty"`   // no other node is queried
+	Routine bool `json:"routine,omitempty"` // see admin.Routine
 }
 
 // Config is what the Monitor needs of the registry. The functions follow reloads.
@@ -31,8 +33,6 @@ type Config struct {
 	Set func() *backend.Set
 	// Services are those that the frontend serves.
 	Services func() []backend.Service
-	// ProbesOff reports whether only services that have failed are probed.
-	ProbesOff func() bool
 	// InUse are the backends that a frontend may have to connect to. Listed adds the other registered ones. Both are sorted,
 	// and include fenced backends.
 	InUse, Listed func() []mbox.Server
@@ -46,8 +46,9 @@ type Config struct {
 
 // Monitor is one node's knowledge of the backends' health. It is safe for concurrent use.
 type Monitor struct {
-	host *service.Host
-	cfg  Config
+	host      *service.Host
+	cfg       Config
+	probesOff atomic.Bool
 
 	watcher     watcher
 	inspections inspections
@@ -77,6 +78,9 @@ func New(h *service.Host, cfg Config) *Monitor {
 	return m
 }
 
+// StopRoutineProbes has a service probed only at first, on request, and while it is slow or down.
+func (m *Monitor) StopRoutineProbes() { m.probesOff.Store(true) }
+
 // Reloaded has the certificates inspected again, because this node may now trust others.
 func (m *Monitor) Reloaded() { m.inspections.repeat("") }
 
@@ -86,8 +90,11 @@ func (m *Monitor) unfenced(servers []mbox.Server) []mbox.Server {
 
 func (m *Monitor) status(ctx context.Context, _ identity.Member, q Query) ([]admin.BackendStatus, error) {
 	var extras sync.WaitGroup
-	if q.Ping && !q.NoDisks { // doctor and the console query too often for these
+	thorough := q.Ping && !q.NoDisks && !q.Routine
+	if q.Ping && !q.NoDisks {
 		extras.Go(func() { m.readDisks(ctx, q.Alone) })
+	}
+	if thorough {
 		extras.Go(func() {
 			limited, cancel := context.WithTimeout(ctx, inspectWait)
 			defer cancel()
@@ -95,7 +102,7 @@ func (m *Monitor) status(ctx context.Context, _ identity.Member, q Query) ([]adm
 		})
 	}
 	if q.Ping && m.cfg.Set() != nil {
-		m.ping(ctx, "")
+		m.ping(ctx, "", thorough)
 	}
 	extras.Wait()
 	var list []admin.BackendStatus

@@ -14,7 +14,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// Each service of each backend has one frontend as its lookout, which probes it every probeEvery and notifies the others
+// Each service of each backend has one frontend as its lookout, which probes it while it is silent and notifies the others
 // of a change. Those probe less often the more they are, so a backend's load does not grow with their number. No node
 // has to agree on who the lookout is: two cost a few probes, and none delays the news.
 
@@ -23,8 +23,12 @@ const (
 	probeEvery  = 2 * time.Second
 	// crowdStep is what each frontend adds to the interval of those that are not the lookout.
 	crowdStep = 500 * time.Millisecond
-	// extraEvery is their least interval for services other than IMAP and LMTP.
-	extraEvery = time.Minute
+	// The optional services are probed less often, because each probe costs a process (Cyrus: timsieved/timsieved.c,
+	// service_main) or a log line (imap/pop3d.c, popd_reset).
+	optionalEvery = 45 * time.Second
+	optionalStep  = 25 * time.Second
+	// witnessEvery is for coordinators, whose probes only confirm an outage before a failover.
+	witnessEvery = 5 * time.Second
 	// absentEvery is for services that a backend does not seem to run.
 	absentEvery = 5 * time.Minute
 	// A service that is down is probed twice as often, and at least every retryMax.
@@ -89,40 +93,53 @@ func (r *roster) lookout(server mbox.Server, svc backend.Service) bool {
 	return candidates[h.Sum32()%uint32(len(candidates))] == r.self
 }
 
-// interval is the time between this node's probes of a service.
-func (r *roster) interval(server mbox.Server, state backend.State) time.Duration {
-	every := probeEvery
-	if !r.lookout(server, state.Service) {
-		every = max(every, time.Duration(r.frontends)*crowdStep)
+// interval is how long a service may be silent before this node probes it. repeats counts the probes since its verdict
+// changed.
+func (r *roster) interval(server mbox.Server, state backend.State, repeats int) time.Duration {
+	lookout, essential := r.lookout(server, state.Service), state.Service.Essential()
+	crowd := time.Duration(r.frontends)
+	if lookout {
+		crowd = 0
 	}
+	often, seldom := max(probeEvery, crowd*crowdStep), max(optionalEvery, crowd*optionalStep)
+	backoff := often / 2 << min(repeats, 6)
+
 	switch {
 	case state.Absent:
 		return absentEvery
+	case state.Down() && essential:
+		return min(often/2, retryMax)
 	case state.Down():
-		return min(every/2, retryMax)
-	case !essential(state.Service) && !r.lookout(server, state.Service):
-		return max(every, extraEvery)
+		return min(backoff, retryMax)
+	case essential && (lookout || state.Delay == 0):
+		return often
+	case state.Delay > 0: // each probe of a slow service delays a client
+		return min(backoff, seldom)
 	}
-	return every
+	return seldom
 }
-
-func essential(svc backend.Service) bool { return svc == backend.IMAP || svc == backend.LMTP }
 
 // spread is how long this node delays a probe that all frontends start together.
 func (r *roster) spread() time.Duration {
 	return rand.N(1 + min(time.Duration(r.frontends)*spreadStep, spreadMax))
 }
 
-// Lookout reports whether this frontend is the one that watches a backend's IMAP service for all. Otherwise it should
-// delay by spread what all frontends do together.
-func (m *Monitor) Lookout(server mbox.Server) (is bool, spread time.Duration) {
+// Lookout is a frontend's part in watching a backend's IMAP service.
+type Lookout struct {
+	Self      bool          // it watches for all
+	Spread    time.Duration // by which it should delay what all frontends do together
+	Frontends int
+}
+
+// Lookout returns this frontend's part.
+func (m *Monitor) Lookout(server mbox.Server) Lookout {
 	roster := m.watcher.roster.Load()
-	return roster.lookout(server, backend.IMAP), roster.spread()
+	return Lookout{Self: roster.lookout(server, backend.IMAP), Spread: roster.spread(), Frontends: roster.frontends}
 }
 
 // announce has all nodes probe backends whose state has changed. Those that miss it find out at their own pace.
 func (m *Monitor) announce(changed []mbox.Server) {
-	if len(changed) == 0 || m.watcher.roster.Load().frontends < 2 {
+	if len(changed) == 0 {
 		return
 	}
 	m.host.Go(func(ctx context.Context) {

@@ -14,7 +14,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// However many frontends there are, one of them probes every 2 s, and all together about twice a second.
+// However many frontends there are, one of them probes IMAP every 2 s, and all together about twice a second.
 func TestProbeRateDoesNotGrowWithFrontends(t *testing.T) {
 	for _, frontends := range []int{1, 2, 20, 200} {
 		nodes := []fsm.Node{{ID: "c1", Role: fsm.RoleCoordinator, Services: map[string]string{"http": "c1:7403"}}}
@@ -25,14 +25,27 @@ func TestProbeRateDoesNotGrowWithFrontends(t *testing.T) {
 			perSecond, lookouts, shortest := 0.0, 0, time.Hour
 			for _, n := range nodes[1:] {
 				r := newRoster(n.ID, nodes)
-				every := r.interval("be1", backend.State{Service: svc})
+				every := r.interval("be1", backend.State{Service: svc}, 0)
 				if perSecond, shortest = perSecond+1/every.Seconds(), min(shortest, every); r.lookout("be1", svc) {
 					lookouts++
 				}
 			}
-			if lookouts != 1 || shortest != 2*time.Second || perSecond > 2.5 {
+			every, limit := 2*time.Second, 2.5
+			if !svc.Essential() {
+				every, limit = 45*time.Second, 4.0/60
+			}
+			if lookouts != 1 || shortest != every || perSecond > limit {
 				t.Errorf("%d frontends, %s: %d lookouts, every %v, %.1f probes a second", frontends, svc, lookouts, shortest, perSecond)
 			}
+		}
+	}
+}
+
+func TestProbesOfASlowServiceBackOff(t *testing.T) {
+	slow := backend.State{Service: backend.Sieve, Delay: 3 * time.Second}
+	for repeats, seconds := range []float64{1, 2, 4, 8, 16, 32, 45, 45} {
+		if got := newRoster("f1", nil).interval("be1", slow, repeats); got.Seconds() != seconds {
+			t.Errorf("after %d probes: %v, want %v s", repeats, got, seconds)
 		}
 	}
 }

@@ -51,6 +51,9 @@ func (m *Monitor) observe(set *backend.Set, server mbox.Server) admin.Backend {
 		}
 		if s.State != was.State || s.Verdict != was.Verdict {
 			s.Since = time.Now()
+			if p := w.probes[state.Service]; p != nil {
+				p.repeats = 0
+			}
 		}
 		if was.State != "" && (s.State == admin.BackendDown) != (was.State == admin.BackendDown) {
 			m.changed(w, server, state.Service)

@@ -1,7 +1,9 @@
 package health
 
 import (
+	"fmt"
 	"slices"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/internal/backend"
@@ -29,12 +31,19 @@ func statusOf(s backend.State, all []backend.State, fenced bool) admin.BackendSt
 	case s.Shut():
 		b.Verdict, b.State = admin.VerdictMisconfigured, admin.BackendRefused
 		cause = backend.Fault{Reason: s.Refused, At: s.RefusedAt, Hint: s.Problem.Hint}
+	case s.Problem.Slow:
+		b.Verdict, b.State, cause = admin.VerdictSlow, admin.BackendUnusable, s.Problem
 	case s.Problem.Reason != "":
 		b.Verdict, b.State, cause = admin.VerdictMisconfigured, admin.BackendMisconfigured, s.Problem
+	case s.Faulty() && s.Fault.Slow:
+		b.Verdict, b.State, cause = admin.VerdictSlow, admin.BackendUnusable, s.Fault
 	case s.Faulty() && s.Fault.Hint != "": // only a failure of TLS names settings
 		b.Verdict, b.State, cause = admin.VerdictMisconfigured, admin.BackendUnusable, s.Fault
 	case s.Faulty():
 		b.Verdict, b.State, cause = admin.VerdictFailing, admin.BackendUnusable, s.Fault
+	case s.Delay > 0:
+		b.Verdict, b.State = admin.VerdictSlow, admin.BackendUp
+		cause = backend.Fault{Reason: fmt.Sprintf("new connections wait %v for its greeting", s.Delay.Round(time.Second)), At: s.HeardAt}
 	default:
 		b.Verdict, b.State = admin.VerdictUp, admin.BackendUp
 	}

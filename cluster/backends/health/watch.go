@@ -50,7 +50,9 @@ type watched struct {
 
 // probing is the schedule of one service.
 type probing struct {
-	last    time.Time
+	last    time.Time // when the latest probe began; zero makes one due
+	ended   time.Time
+	repeats int           // probes since the verdict changed
 	running chan struct{} // closed when the probe ends; nil if none runs
 	pace    float64       // shortens long intervals, so that frontends drift apart
 }
@@ -69,14 +71,7 @@ func (m *Monitor) watch(ctx context.Context) {
 			m.watcher.roster.Store(m.currentRoster())
 			m.watchPairs()
 		}
-		roster, routine := m.watcher.roster.Load(), !m.cfg.ProbesOff()
-		m.startProbes(false, func(server mbox.Server, state backend.State, age time.Duration) bool {
-			every := roster.interval(server, state)
-			if every > probeEvery {
-				every = time.Duration(float64(every) * m.watcher.backends[server].probes[state.Service].pace)
-			}
-			return (routine || state.Down()) && age >= every-watchEvery/2
-		})
+		m.probeSilent()
 		m.forgetUnlisted()
 		m.inspectDue()
 		m.watchSpools()
@@ -92,6 +87,33 @@ func (m *Monitor) watch(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// probeSilent probes the services that have been silent for their interval, and those that are slow or down.
+func (m *Monitor) probeSilent() {
+	roster, off, frontend := m.watcher.roster.Load(), m.probesOff.Load(), m.cfg.Set() != nil
+	m.startProbes(false, func(server mbox.Server, state backend.State, age time.Duration) bool {
+		p := m.watcher.backends[server].probes[state.Service]
+		every := roster.interval(server, state, p.repeats)
+		if every > optionalEvery || every > probeEvery && state.Service.Essential() {
+			every = time.Duration(float64(every) * p.pace)
+		}
+
+		switch {
+		case p.last.IsZero():
+			return true
+		case state.Down():
+		case state.Delay > 0:
+			age = time.Since(p.ended)
+		case off:
+			return false
+		case !frontend:
+			every = max(every, witnessEvery)
+		default:
+			age = min(age, time.Since(state.HeardAt))
+		}
+		return age >= every-watchEvery/2
+	})
 }
 
 // targets returns what this node probes.
@@ -116,7 +138,7 @@ func (m *Monitor) startProbes(together bool, due func(server mbox.Server, state 
 			p := w.probes[state.Service]
 			if p == nil {
 				// Whether a backend runs another service can be told only once IMAP or LMTP has a result.
-				if len(known) == 0 && !essential(state.Service) && slices.ContainsFunc(served, essential) {
+				if len(known) == 0 && !state.Service.Essential() && slices.ContainsFunc(served, backend.Service.Essential) {
 					continue
 				}
 				p = &probing{pace: 1 - rand.Float64()/4}
@@ -159,7 +181,8 @@ func (m *Monitor) runProbe(ctx context.Context, set *backend.Set, server mbox.Se
 	m.watcher.mu.Lock()
 	defer m.watcher.mu.Unlock()
 	close(p.running)
-	p.running = nil
+	p.running, p.ended = nil, time.Now()
+	p.repeats++
 	if w := m.watcher.backends[server]; w != nil {
 		w.contact(set.State(server))
 		if frontend {
@@ -169,10 +192,22 @@ func (m *Monitor) runProbe(ctx context.Context, set *backend.Set, server mbox.Se
 }
 
 // ping probes the services that have not been probed lately, of one backend or of all, and waits briefly for the results.
-func (m *Monitor) ping(ctx context.Context, only mbox.Server) {
+// Unless it is thorough, it leaves out the optional services that work: doctor, the console and failovers query often.
+func (m *Monitor) ping(ctx context.Context, only mbox.Server, thorough bool) {
 	fresh := min(max(time.Duration(m.watcher.roster.Load().frontends)*pingStep, pingMin), pingMax)
 	running := m.startProbes(true, func(server mbox.Server, state backend.State, age time.Duration) bool {
-		return server == cmp.Or(only, server) && age >= fresh && (!state.Absent || age >= pingMax)
+		if server != cmp.Or(only, server) || age < fresh {
+			return false
+		}
+		switch {
+		case state.Down():
+			return true
+		case state.Delay > 0: // the result would come too late
+			return false
+		case thorough:
+			return !state.Absent || age >= pingMax
+		}
+		return state.Service.Essential() && time.Since(state.HeardAt) >= fresh
 	})
 	ctx, cancel := context.WithTimeout(ctx, pingWait)
 	defer cancel()
