@@ -199,8 +199,10 @@ func (m *Monitor) ping(ctx context.Context, only mbox.Server, thorough bool) {
 		if server != cmp.Or(only, server) || age < fresh {
 			return false
 		}
+		// A failover needs every service to be silent, so an old success must not hold it up.
+		imapDown := m.watcher.backends[server].states[backend.IMAP.String()].State == admin.BackendDown
 		switch {
-		case state.Down():
+		case state.Down(), imapDown && only != "" && !state.Absent:
 			return true
 		case state.Delay > 0: // the result would come too late
 			return false
