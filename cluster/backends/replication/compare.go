@@ -31,6 +31,8 @@ type difference struct {
 	first           Position // the backend's at since
 	latest, replica Position
 	ahead, lasting  bool
+	counted         bool // see countMessages
+	count           int
 }
 
 type differences map[mbox.Name]difference
@@ -51,6 +53,9 @@ func (d differences) observe(name mbox.Name, backend, replica Position, now, mar
 		next.since, next.first, next.lasting = old.since, old.first, marked.After(old.since)
 		// No change that is still under way explains more mail in the same mailbox.
 		next.lasting = next.lasting || next.ahead && backend.identity != ""
+	}
+	if old.latest == backend && old.replica == replica {
+		next.counted, next.count = old.counted, old.count
 	}
 	d[name] = next
 }
@@ -80,11 +85,8 @@ func (d differences) sum(elsewhere func(mbox.Name) bool) (c comparison) {
 		if diff.ahead {
 			continue
 		}
-		if diff.replica.identity != diff.latest.identity {
-			diff.replica = Position{}
-		}
 		users[fsm.MoveRoot(name)] = true
-		c.messages += max(int(diff.latest.lastUID)-int(diff.replica.lastUID), 0)
+		c.messages += diff.missing()
 		if c.oldest.IsZero() || diff.since.Before(c.oldest) {
 			c.oldest = diff.since
 		}
@@ -194,6 +196,7 @@ func (c *comparer) round(ctx context.Context) {
 	}
 	if backendErr == nil && replicaErr == nil {
 		c.recordRound(advanced, now)
+		c.countMessages(ctx, names)
 		c.queue = c.queue[queued:]
 		if c.cursor = next; sweeping && next == "" && c.queueUnmapped(ctx) == nil {
 			if c.due = now.Add(sweepEvery); c.swept.IsZero() {

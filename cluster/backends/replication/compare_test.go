@@ -12,6 +12,55 @@ func position(id string, lastUID uint32, modSeq uint64, validity uint32) Positio
 	return Position{identity: id, uniqueID: id, lastUID: lastUID, modSeq: modSeq, validity: validity}
 }
 
+// countWithoutGaps is countMessages for mailboxes that have a message for each UID.
+func countWithoutGaps(d differences) {
+	for name, diff := range d {
+		diff.count = int(diff.latest.lastUID)
+		d[name] = diff
+	}
+}
+
+func TestUIDGapsAreNoMessages(t *testing.T) {
+	for replica, want := range map[Position]int{{}: 7, position("a", 50, 1, 1): 7, position("a", 700150, 1, 1): 3} {
+		d := difference{latest: position("a", 700153, 2, 1), replica: replica, count: 7}
+		if got := d.missing(); got != want {
+			t.Errorf("with %+v, %d messages are missing, want %d", replica, got, want)
+		}
+	}
+}
+
+func TestMeaningsOfAhead(t *testing.T) {
+	base := position("a", 5, 9, 2)
+	base.crc = 1
+	with := func(change func(*Position)) Position {
+		p := base
+		change(&p)
+		return p
+	}
+
+	type result struct{ equal, reached, changes, mail bool }
+	for name, c := range map[string]struct {
+		p    Position
+		want result
+	}{
+		"an unknown checksum": {with(func(p *Position) { p.crc = 0 }), result{equal: true, reached: true}},
+		"another quota root":  {with(func(p *Position) { p.QuotaRoot = "user.kim" }), result{equal: true, reached: true}},
+		"another checksum":    {with(func(p *Position) { p.crc = 2 }), result{reached: true}},
+		"another ACL":         {with(func(p *Position) { p.acl = "kim\tl\t" }), result{reached: true}},
+		"a new flag":          {position("a", 5, 10, 2), result{reached: true, changes: true}},
+		"a new message":       {position("a", 6, 10, 2), result{reached: true, changes: true, mail: true}},
+		"behind":              {position("a", 4, 8, 2), result{}},
+		"a later namesake":    {position("b", 1, 2, 3), result{mail: true}},
+		"an earlier namesake": {position("b", 9, 20, 1), result{}},
+		"no copy":             {},
+	} {
+		got := result{c.p.Equal(base), c.p.reached(base), c.p.HasChangesBeyond(base), c.p.hasMailBeyond(base)}
+		if got != c.want {
+			t.Errorf("%s: %+v, want %+v", name, got, c.want)
+		}
+	}
+}
+
 func TestDifferences(t *testing.T) {
 	d, at := differences{}, func(second int) time.Time { return time.Unix(1700000000+int64(second), 0) }
 	jane := Names{1, "user.jane"}
@@ -43,12 +92,14 @@ func TestDifferences(t *testing.T) {
 		{"it never arrives", 88, 87, Position{}, position("c", 1, 2, 1), comparison{ahead: jane}},
 	} {
 		d.observe("user.jane", step.backend, step.replica, at(step.second), at(step.marked))
+		countWithoutGaps(d)
 		if got := d.sum(func(mbox.Name) bool { return false }); got != step.want {
 			t.Errorf("%s: %+v, want %+v", step.what, got, step.want)
 		}
 	}
 	d.observe("user.kim", position("k", 2, 3, 1), Position{}, at(90), at(89))
 	d.observe("user.kim.Sent", position("s", 1, 2, 1), Position{}, at(90), at(89))
+	countWithoutGaps(d)
 	if got, want := d.sum(func(mbox.Name) bool { return true }), (comparison{users: 1, messages: 3, oldest: at(90), stale: jane}); got != want {
 		t.Errorf("a user whom the replica lacks, and one who has moved away: %+v, want %+v", got, want)
 	}
