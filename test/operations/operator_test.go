@@ -246,6 +246,11 @@ func (s *site) doctor() (problems []string) {
 		if _, stale, ok := strings.Cut(f.Detail, "on other backends now: "); ok {
 			f.Next = strings.Replace(f.Next, "NAME", stale, 1)
 		}
+		if rejoin, _, ok := strings.Cut(f.Next, "; if that server is lost: "); ok { // here it always returns
+			f.Next = rejoin
+		} else if _, waive, ok := strings.Cut(f.Next, "; if it needs none: "); ok {
+			f.Next = waive
+		}
 		list = append(list, recommended(f.Next)...)
 		// That page recommends --force for what a return has left. Earlier releases say so themselves.
 		forceable := strings.Contains(f.Detail+f.Next, "see docs/replicas.md") || strings.Contains(f.Detail, "--force")
