@@ -31,7 +31,7 @@ func (c *ctl) replicas(cmd *cobra.Command) (list []failover.Status, err error) {
 func newReplicaList(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "Show each replica's lag, and the backends that have failed over", Args: cobra.NoArgs,
-		Long: "The lag is an upper bound: the leader sends a marker through the replication every two seconds.\n" +
+		Long: "The lag is an upper bound: the leader sends a marker through the replication every two to six seconds.\n" +
 			"It also compares all mailboxes once a day, after an outage, and while the markers are late.",
 		Example: "  murderctl backend replica list",
 		RunE: func(cmd *cobra.Command, _ []string) error {

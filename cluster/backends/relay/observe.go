@@ -18,6 +18,8 @@ const (
 
 	// MarkerUser has no mailboxes. Package replication writes its markers as this user's subscriptions.
 	MarkerUser = "murder-marker"
+	// MarkerRemoval and a marker's name stand for its removal, which relays of 0.4.0 do not count.
+	MarkerRemoval = "-"
 	// maxMarkers is how many markers a generation of the markerLog holds, and maxMarker limits the name of one.
 	maxMarkers = 4096
 	maxMarker  = 128
@@ -33,15 +35,20 @@ type markerLog struct {
 
 // add counts a command if it replicates a marker (sync_support.c, sync_set_sub).
 func (l *markerLog) add(r csync.Request) {
-	if r.Kind != "APPLY SUB" || r.User != MarkerUser || len(r.Mailbox) > maxMarker {
+	if r.Kind != "APPLY SUB" && r.Kind != "APPLY UNSUB" || r.User != MarkerUser || len(r.Mailbox) > maxMarker {
 		return
 	}
+	marker := r.Mailbox
+	if r.Kind == "APPLY UNSUB" {
+		marker = MarkerRemoval + marker
+	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.newer == nil || len(l.newer) == maxMarkers {
 		l.older, l.newer = l.newer, map[string]int{}
 	}
-	l.newer[r.Mailbox]++
+	l.newer[marker]++
 }
 
 func (l *markerLog) count(marker string) int {
@@ -68,6 +75,7 @@ type Observation struct {
 	Agent    string        `json:"agent,omitempty"`     // through which that login came
 	LoginAge time.Duration `json:"login_age,omitempty"` // of that login
 	Refused  []mbox.Name   `json:"refused,omitempty"`   // mailboxes that the replica has lately refused
+	Reply    string        `json:"reply,omitempty"`     // the replica's, if Stuck
 }
 
 // merge adds the observation of another relay.
@@ -87,10 +95,10 @@ func (o *Observation) merge(other Observation) {
 		o.served = other.Sessions > 0 && other.Refusal == ""
 	}
 	if other.Refusal != "" && (later || o.Refusal == "") {
-		o.Refusal, o.Stuck = other.Refusal, other.Stuck
+		o.Refusal, o.Stuck, o.Reply = other.Refusal, other.Stuck, other.Reply
 	}
 	if o.Busy || o.served { // another relay serves it
-		o.Refusal, o.Stuck = "", false
+		o.Refusal, o.Stuck, o.Reply = "", false, ""
 	}
 }
 
@@ -130,6 +138,9 @@ func (s *Service) observe(_ context.Context, _ identity.Member, req observeReque
 	} else if b.stuck.current(now) {
 		replica, _ := Target(s.host.State(), req.Backend)
 		o.Refusal, o.Stuck, o.Busy = b.stuck.cause(req.Backend, replica), true, false
+		if f := b.stuck.failure; f != nil {
+			o.Reply = f.Kind + ": " + f.reply
+		}
 	}
 	return o, nil
 }

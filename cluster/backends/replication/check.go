@@ -29,7 +29,13 @@ func (m *Monitor) Check(ctx context.Context, server mbox.Server) []backendcheck.
 	pair := Pair{Host: m.host, Admin: m.admin, Backend: backend, Replica: replica}
 	defer pair.Close()
 	point, err := pair.SyncWithin(ctx, checkLimit)
+	if err != nil && !errors.Is(err, ErrBehind) {
+		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Problem, Detail: "not tested: " + err.Error()}}
+	}
 	seen := m.observe(ctx, backend)
+	if failing := m.checkSpools(ctx, backend, replica, seen); failing != nil {
+		return failing
+	}
 
 	lines := m.cfg.Relay.Lines(backend, replica, seen.Relay != "" && seen.Agent == "")
 	result := func(check string, status backendcheck.Status, detail string) backendcheck.Result {
@@ -52,8 +58,6 @@ func (m *Monitor) Check(ctx context.Context, server mbox.Server) []backendcheck.
 		late := result("replication", backendcheck.Problem, fmt.Sprintf("after %v, %s has not received the latest changes of %s", checkLimit, replica, backend))
 		e := evidence{seen: seen, agentDown: m.agentDown(ctx, seen.Agent), direct: bypassesRelays(Last(v, backend, replica))}
 		return []backendcheck.Result{explainLate(late, e)}
-	case err != nil:
-		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Problem, Detail: "not tested: " + err.Error()}}
 	}
 	took := point.Seen.Sub(point.Time).Round(time.Millisecond)
 	switch pair.Route(ctx) {

@@ -34,7 +34,7 @@ func otherFindings(active, standby string, lag *Lag) (list []admin.Finding) {
 		add(admin.LevelNotice, "if it cannot be repaired: murderctl backend fail-over "+backend, fmt.Sprintf("it does not respond; its replica %s was %s", standby, lag))
 		list[0].CausedBy = active
 	}
-	if lag.Ahead.Count > 0 {
+	if lag.Ahead.Count > 0 && lag.backendSpool.reason == "" { // Cyrus omits mailboxes that it cannot open
 		add(admin.LevelProblem, "check that its partitions are mounted; if it was restored from a backup, stop it and run murderctl backend fail-over "+backend+
 			"; if they were deleted or renamed on purpose: murderctl mailbox delete-copy NAME --at "+replica,
 			fmt.Sprintf("its replica %s is ahead, with mail in %s that the backend lacks: %s", standby, admin.Count(lag.Ahead.Count, "mailbox"), lag.Ahead.First))

@@ -39,8 +39,9 @@ type Lag struct {
 	RelayError   string `json:"relay_error,omitempty"`
 
 	// SpoolError says why the replica, although it responds, cannot store or open mail.
-	SpoolError  string `json:"spool_error,omitempty"`
-	spoolRemedy string
+	SpoolError   string `json:"spool_error,omitempty"`
+	spoolRemedy  string
+	backendSpool spoolFault
 
 	// Stopped says why nothing is replicated although both servers respond.
 	Stopped string `json:"stopped,omitempty"`

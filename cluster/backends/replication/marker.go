@@ -22,6 +22,10 @@ import (
 //
 // sync_client finishes one log file before it takes the next (sync_client.c, do_daemon_work). When a second marker has arrived
 // that was written after the first had arrived, everything before the first has therefore been processed.
+//
+// Adding or removing a subscription costs each server two disk syncs (mboxlist.c, mboxlist_changesub; sync_log.c, sync_log_base).
+// So a repeated Sync uses the removal of the previous one's marker as its second marker. It cannot remove its own first marker
+// instead: when sync_client repeats a failed log file, it sends each subscription's current state (sync_support.c, user_sub).
 
 const (
 	commandLimit = 10 * time.Second
@@ -36,7 +40,9 @@ const (
 	directAfter = 3
 	// abandonedAfter is when the marker of a coordinator that has crashed is removed.
 	abandonedAfter = 24 * time.Hour
-	cleanupLimit   = time.Second
+	// maxSpareAge keeps a marker from being reused when a sweep might remove it.
+	maxSpareAge  = time.Hour
+	cleanupLimit = time.Second
 )
 
 // ErrBehind means that a marker had not arrived when the caller's context ended.
@@ -74,9 +80,11 @@ type Pair struct {
 	// Waiting, if set, is called whenever both servers have responded while a marker is on its way.
 	Waiting func()
 
+	repeats bool // Sync is called regularly, and keeps a spare
 	clients map[mbox.Server]*cyrusadmin.Client
-	written []string // markers that are still on the backend
-	arrived string   // the last marker that did
+	written []string // markers to remove from the backend
+	arrived string   // the last marker that was added to the replica
+	spare   string   // a marker of the last Sync that is still on both servers
 }
 
 // Sync is like the function Sync. Its error is a *ServerError, or wraps ErrBehind.
@@ -87,8 +95,8 @@ func (p *Pair) Sync(ctx context.Context) (Point, error) {
 		_, err = p.markers(ctx, p.Replica)
 	}
 	point := Point{Index: p.Host.State().Index(), Time: p.Host.Now()}
-	for i := 0; i < 2 && err == nil; i++ {
-		err = p.send(ctx)
+	if err == nil {
+		err = p.sendTwo(ctx)
 	}
 	if err != nil && ctx.Err() != nil {
 		return Point{}, fmt.Errorf("%w: %s has not received the latest changes of %s; check that sync_client runs there", ErrBehind, p.Replica, p.Backend)
@@ -97,6 +105,52 @@ func (p *Pair) Sync(ctx context.Context) (Point, error) {
 	}
 	point.Seen = p.Host.Now()
 	return point, p.removeWritten(ctx)
+}
+
+func (p *Pair) sendTwo(ctx context.Context) error {
+	spare := p.spare
+	p.releaseSpare()
+	there, err := p.send(ctx, newMarker(p.Host.Now()))
+	if err != nil {
+		return err
+	}
+
+	first, second := p.arrived, newMarker(p.Host.Now())
+	if slices.Contains(there, spare) && p.age(spare) < maxSpareAge {
+		second = relay.MarkerRemoval + spare
+	}
+	if _, err := p.send(ctx, second); err != nil {
+		return err
+	}
+
+	if p.repeats {
+		p.spare = first
+		p.forget(first)
+	}
+	return nil
+}
+
+func (p *Pair) releaseSpare() {
+	if p.spare != "" {
+		p.written, p.spare = append(p.written, p.spare), ""
+	}
+}
+
+func (p *Pair) forget(marker string) {
+	p.written = slices.DeleteFunc(p.written, func(m string) bool { return m == marker })
+}
+
+// ping checks that both servers respond, and writes nothing.
+func (p *Pair) ping(ctx context.Context) error {
+	if err := p.at(ctx, p.Backend, noop); err != nil {
+		return err
+	}
+	return p.at(ctx, p.Replica, noop)
+}
+
+func noop(ctx context.Context, c *cyrusadmin.Client) error {
+	_, err := c.States(ctx, nil)
+	return err
 }
 
 // SyncWithin is Sync with a time limit that begins after the logins, which can be slow.
@@ -126,6 +180,10 @@ func (p *Pair) Route(ctx context.Context) string {
 
 // Close removes the markers that are under way, and logs out.
 func (p *Pair) Close() {
+	// After a change of roles, a removal would never be replicated. The new backend's sweep does it.
+	if p.spare != "" && !p.Host.State().Standby(p.Backend) {
+		p.releaseSpare()
+	}
 	if p.clients[p.Backend] != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), cleanupLimit)
 		defer cancel()
@@ -137,12 +195,12 @@ func (p *Pair) Close() {
 	clear(p.clients)
 }
 
-// send returns when sync_client has replicated a marker that this call has written.
+// send returns when sync_client has replicated next, or a later marker of this call. It returns the markers on the replica.
 //
 // With sync_rightnow_channel, imapd also replicates the marker itself, before it responds and whatever is waiting in the log
 // (imapd.c, cmd_syncapply). So a marker counts if it arrives only after that response, or passes the relays twice. One that is
 // there at once may also be the work of a fast sync_client, so more are written.
-func (p *Pair) send(ctx context.Context) error {
+func (p *Pair) send(ctx context.Context, next string) ([]string, error) {
 	var awaited, early []string
 	twice := func(o relay.Observation) bool {
 		return slices.ContainsFunc(early, func(m string) bool { return o.Passed[m] > 1 })
@@ -156,21 +214,21 @@ func (p *Pair) send(ctx context.Context) error {
 				p.reconnect(ctx)
 			}
 			if overdue || len(awaited) == 0 {
-				fresh = newMarker(p.Host.Now())
+				fresh, next = next, newMarker(p.Host.Now())
 			}
 		}
 		if err := p.write(ctx, fresh); err != nil {
-			return err
+			return nil, err
 		}
 		there, err := p.markers(ctx, p.Replica)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if i := slices.IndexFunc(awaited, func(m string) bool { return slices.Contains(there, m) }); i >= 0 {
-			p.arrived = awaited[i]
-			return nil
+		if i := slices.IndexFunc(awaited, func(m string) bool { return hasArrived(there, m) }); i >= 0 {
+			p.recordArrival(awaited[i])
+			return there, nil
 		}
-		if slices.Contains(there, fresh) {
+		if hasArrived(there, fresh) {
 			early = append(early, fresh)
 		} else if fresh != "" {
 			awaited = append(awaited, fresh)
@@ -180,8 +238,8 @@ func (p *Pair) send(ctx context.Context) error {
 			// Direct synchronous replication hides its log from us. Only the comparison of mailboxes covers that.
 			direct := len(early) >= directAfter && !o.Partial && !slices.ContainsFunc(early, func(m string) bool { return o.Passed[m] > 0 })
 			if twice(o) || direct {
-				p.arrived = early[len(early)-1]
-				return nil
+				p.recordArrival(early[len(early)-1])
+				return there, nil
 			}
 		}
 		if p.Waiting != nil {
@@ -190,8 +248,20 @@ func (p *Pair) send(ctx context.Context) error {
 		select {
 		case <-time.After(min(max(time.Since(began)/10, minPoll), maxPoll)):
 		case <-ctx.Done():
-			return ctx.Err()
+			return nil, ctx.Err()
 		}
+	}
+}
+
+func hasArrived(onReplica []string, marker string) bool {
+	name, removal := strings.CutPrefix(marker, relay.MarkerRemoval)
+	return slices.Contains(onReplica, name) != removal
+}
+
+// recordArrival ignores a removal: at a relay that does not count those, it would look like direct replication.
+func (p *Pair) recordArrival(marker string) {
+	if !strings.HasPrefix(marker, relay.MarkerRemoval) {
+		p.arrived = marker
 	}
 }
 
@@ -199,16 +269,33 @@ func newMarker(now time.Time) string {
 	return fmt.Sprintf("m%d-%s", now.Unix(), strings.ToLower(rand.Text()[:12]))
 }
 
-// write adds a marker on the backend. Without one it only checks that the backend responds.
+// age is 0 for a subscription that is no marker.
+func (p *Pair) age(marker string) time.Duration {
+	stamp, _, _ := strings.Cut(strings.TrimPrefix(marker, "m"), "-")
+	at, err := strconv.ParseInt(stamp, 10, 64)
+	if err != nil {
+		return 0
+	}
+	return p.Host.Now().Sub(time.Unix(at, 0))
+}
+
+// write adds or removes a marker on the backend. Without one it only checks that the backend responds.
 func (p *Pair) write(ctx context.Context, marker string) error {
-	return p.at(ctx, p.Backend, func(ctx context.Context, c *cyrusadmin.Client) error {
-		if marker == "" {
-			_, err := c.States(ctx, nil)
-			return err
+	if marker == "" {
+		return p.at(ctx, p.Backend, noop)
+	}
+
+	name, removal := strings.CutPrefix(marker, relay.MarkerRemoval)
+	err := p.at(ctx, p.Backend, func(ctx context.Context, c *cyrusadmin.Client) error {
+		if !removal {
+			p.written = append(p.written, name)
 		}
-		p.written = append(p.written, marker)
-		return c.Subscribe(ctx, relay.MarkerUser, mbox.Name(marker), true)
+		return c.Subscribe(ctx, relay.MarkerUser, mbox.Name(name), !removal)
 	})
+	if err == nil && removal {
+		p.forget(name)
+	}
+	return err
 }
 
 func (p *Pair) markers(ctx context.Context, server mbox.Server) (list []string, err error) {
@@ -224,11 +311,8 @@ func (p *Pair) markers(ctx context.Context, server mbox.Server) (list []string, 
 
 // removeWritten removes markers from the backend. Replication removes them from the replica.
 func (p *Pair) removeWritten(ctx context.Context) error {
-	for ; len(p.written) > 0; p.written = p.written[1:] {
-		err := p.at(ctx, p.Backend, func(ctx context.Context, c *cyrusadmin.Client) error {
-			return c.Subscribe(ctx, relay.MarkerUser, mbox.Name(p.written[0]), false)
-		})
-		if err != nil {
+	for len(p.written) > 0 {
+		if err := p.write(ctx, relay.MarkerRemoval+p.written[0]); err != nil {
 			return err
 		}
 	}
@@ -242,8 +326,7 @@ func (p *Pair) sweep(ctx context.Context) error {
 		return err
 	}
 	for _, marker := range there {
-		stamp, _, _ := strings.Cut(strings.TrimPrefix(marker, "m"), "-")
-		if at, err := strconv.ParseInt(stamp, 10, 64); err == nil && p.Host.Now().Sub(time.Unix(at, 0)) > abandonedAfter {
+		if p.age(marker) > abandonedAfter {
 			p.written = append(p.written, marker)
 		}
 	}

@@ -22,6 +22,9 @@ import (
 
 const (
 	roundEvery = 2 * time.Second
+	// idleEvery is the time between the markers of a pair without changes. It must stay well below the lag that an automatic
+	// failover accepts, because an idle backend looks the same as one whose sync_client has just hung.
+	idleEvery  = 3 * roundEvery
 	storeEvery = 10 * time.Second
 	// stalledAfter is how long a marker may take before the mailboxes are compared to find out what is missing.
 	stalledAfter = 5 * time.Second
@@ -72,11 +75,12 @@ type watcher struct {
 	stop             context.CancelFunc
 	urgent           chan<- struct{}
 
-	mu     sync.Mutex
-	point  Point     // what is stored
-	marked time.Time // the point of the last markers, whatever the comparison says; at first, when the watcher began
-	found  comparison
-	lag    Lag // only its errors and its route
+	mu      sync.Mutex
+	point   Point     // what is stored
+	marked  time.Time // the point of the last markers, whatever the comparison says; at first, when the watcher began
+	skipped time.Time // the last round that needed no markers
+	found   comparison
+	lag     Lag // only its errors and its route
 
 	progress  progress
 	graceFrom time.Time // see measuringGrace
@@ -113,7 +117,7 @@ func (m *Monitor) watch(ctx context.Context, wg *sync.WaitGroup, t *term, backen
 	w := &watcher{Monitor: m, backend: backend, replica: replica, stop: stop, urgent: t.urgent,
 		point: point, marked: now, graceFrom: now, progress: newProgress(point, now)}
 
-	for _, task := range []func(context.Context){w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress} {
+	for _, task := range []func(context.Context){w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress, w.watchSpools} {
 		wg.Go(func() { task(ctx) })
 	}
 	return w
@@ -208,7 +212,7 @@ func (w *watcher) storeSoon() {
 }
 
 func (w *watcher) sendMarkers(ctx context.Context) {
-	pair := &Pair{Host: w.host, Admin: w.admin, Backend: w.backend, Replica: w.replica}
+	pair := &Pair{Host: w.host, Admin: w.admin, Backend: w.backend, Replica: w.replica, repeats: true}
 	defer pair.Close()
 	pair.Waiting = func() {
 		if w.paused() {
@@ -221,13 +225,40 @@ func (w *watcher) sendMarkers(ctx context.Context) {
 			w.storeSoon()
 			continue
 		}
+		if w.skipRound() {
+			w.responded(pair.ping(ctx))
+			continue
+		}
+
 		point, err := pair.Sync(ctx)
-		if w.responded(err); err == nil {
+		w.responded(err)
+		if err == nil {
 			w.arrived(w.beforeLostReuse(ctx, point), pair.Route(ctx))
 		} else {
 			w.recheckReplica(ctx)
 		}
 	}
+}
+
+// skipRound reports whether this round needs no markers. Its time then counts toward the lag, but not as a delay.
+func (w *watcher) skipRound() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := w.host.Now()
+	if w.needsMarkers(now) {
+		return false
+	}
+	w.skipped, w.progress.awaited = now, now
+	return true
+}
+
+// needsMarkers decides by what the relays see, which includes mail that bypasses the frontends. The caller holds the lock.
+func (w *watcher) needsMarkers(now time.Time) bool {
+	seen := w.progress.seen
+	settled := w.lag.responds() && w.point.Time.Equal(w.marked) && w.found.users == 0
+	// An idle sync_client reconnects only when it has something to send (sync_client.c, do_daemon_work).
+	connected := !seen.Partial && seen.Refusal == "" && (seen.Sessions > 0 || !w.point.Relayed)
+	return !settled || !connected || seen.Busy || now.Sub(w.marked) >= idleEvery
 }
 
 // watchUnmeasured lets the lag grow while the leader cannot write markers on a backend that is running: it still takes mail.
@@ -328,5 +359,6 @@ func (w *watcher) arrived(p Point, route string) {
 func (w *watcher) stalled() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.host.Now().Sub(w.marked) > stalledAfter
+	now := w.host.Now()
+	return min(now.Sub(w.marked), now.Sub(w.skipped)) > stalledAfter
 }

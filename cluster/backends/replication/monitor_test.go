@@ -65,3 +65,42 @@ func TestDivergenceOutlastsTheLeader(t *testing.T) {
 	c.swept = now
 	round(c, "it has been repaired", true)
 }
+
+func TestWhenMarkersAreSent(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*watcher)
+		want   int // rounds with markers in a minute
+	}{
+		"idle":                {func(*watcher) {}, 10},
+		"direct":              {func(w *watcher) { w.point.Relayed, w.progress.seen.Sessions = false, 0 }, 10},
+		"mail passes a relay": {func(w *watcher) { w.progress.seen.Busy = true }, 30},
+		"a relay is lost":     {func(w *watcher) { w.progress.seen.Partial = true }, 30},
+		"disconnected":        {func(w *watcher) { w.progress.seen.Sessions = 0 }, 30},
+		"a mailbox differs":   {func(w *watcher) { w.found.users = 1 }, 30},
+		"no point yet":        {func(w *watcher) { w.point = Point{} }, 30},
+	} {
+		m, now := newMonitor(t), time.Unix(1e9, 0)
+		m.host.Now = func() time.Time { return now }
+		w := &watcher{Monitor: m, backend: "be1", replica: "be2", marked: now, point: Point{Time: now, Relayed: true}}
+		w.progress.seen.Sessions = 1
+		c.change(w)
+
+		sent := 0
+		for range time.Minute / roundEvery {
+			now = now.Add(roundEvery)
+			if w.stalled() {
+				t.Errorf("%s: a pause counts as a delay", name)
+			}
+			skipped := w.skipRound()
+			if !skipped {
+				sent++
+				w.arrived(Point{Time: now, Seen: now}, "")
+			} else if w.point.Time.Equal(now) {
+				t.Errorf("%s: the point advances without markers", name)
+			}
+		}
+		if sent != c.want {
+			t.Errorf("%s: %d rounds, want %d", name, sent, c.want)
+		}
+	}
+}

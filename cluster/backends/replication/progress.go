@@ -31,7 +31,8 @@ func newProgress(stored Point, now time.Time) progress {
 	if stored.Time.IsZero() || stored.Diverged {
 		return progress{awaited: now}
 	}
-	return progress{awaited: now.Add(-min(stored.Seen.Sub(stored.Time), stoppedAfter-stalledAfter))}
+	delay := max(stored.Seen.Sub(stored.Time)-idleEvery, 0)
+	return progress{awaited: now.Add(-min(delay, stoppedAfter-stalledAfter))}
 }
 
 func (p *progress) record(seen relay.Observation, agentDown bool, now time.Time) {
@@ -106,6 +107,11 @@ func (w *watcher) judgeProgress(l *Lag) {
 	}
 	l.RelayError, l.stuck = e.seen.Refusal, e.seen.Stuck
 	l.Stopped, l.remedy = e.explain(c)
+	if l.backendSpool.reason != "" {
+		l.Stopped, l.remedy = l.backendSpool.reason, l.backendSpool.remedy
+	} else if l.SpoolError != "" {
+		l.Stopped, l.remedy = "the replica's spool is failing", l.spoolRemedy
+	}
 }
 
 func bypassesRelays(p Point) bool { return !p.Time.IsZero() && !p.Relayed }

@@ -82,7 +82,7 @@ func (f Facts) judgeLag() (r Redundancy) {
 		r.causedBy = f.Replica
 	case lag.SpoolError != "": // before the cases that it causes, whose advice would write to that spool
 		r = lost(lag.spoolRemedy, "the spool of %s is failing: %s", f.Replica, lag.SpoolError)
-		r.causedBy, r.urgency = f.Replica, admin.UrgencyNow
+		r.urgency = admin.UrgencyNow // no causedBy: the replica's own finding lacks the reply that the relay has seen
 	case lag.BackendError != "" && lag.reachedBy != "":
 		r = lost(check, "%s still reaches it, but the leader cannot measure its replication: %s", lag.reachedBy, lag.BackendError)
 	case lag.BackendError != "" && !current && !lag.measuring:
@@ -91,6 +91,9 @@ func (f Facts) judgeLag() (r Redundancy) {
 	case lag.Stopped != "":
 		r = lost(lag.unlessAhead(lag.remedy+"; then "+check), "its replication to %s has stopped: %s", f.Replica, lag.Stopped)
 		r.urgency = admin.UrgencyNow
+		if lag.backendSpool.reason != "" {
+			r.causedBy = f.Backend
+		}
 	case lag.Diverged.Count > 0:
 		r = lost(lag.unlessAhead("copy them there with sync_client -L -A, and sync_client -L -m NAME for shared mailboxes"),
 			"its replica %s is behind in %s, although the sync log has been processed: %s", f.Replica, admin.Count(lag.Diverged.Count, "mailbox"), lag.Diverged.First)
