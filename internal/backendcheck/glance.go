@@ -12,11 +12,10 @@ import (
 // Glance reports whether a user's session can be opened and has the frontends' namespace. It costs one login, so it can
 // be repeated much more often than Run, which explains a failure.
 func (t Target) Glance(ctx context.Context) (ok bool) {
-	user := t.sampleUser()
-	err := t.connect(ctx, user, func(ctx context.Context, c *imapclient.Conn) error {
+	err := t.connect(ctx, probeUser, func(ctx context.Context, c *imapclient.Conn) error {
 		spaces, err := namespaces(ctx, c)
 		ok = compareNamespace(t.Namespace, spaces).Status != Problem
-		t.openSample(ctx, c, user)
+		t.openSample(ctx, c)
 		return err
 	})
 	return ok && err == nil

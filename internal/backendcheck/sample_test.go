@@ -26,3 +26,19 @@ func TestOneUserCannotFillTheSample(t *testing.T) {
 		t.Errorf("got %v", sample)
 	}
 }
+
+func TestProbeNamesMailboxesInEveryDomain(t *testing.T) {
+	for _, c := range []struct {
+		ns   mbox.Namespace
+		name mbox.Name
+		want string
+	}{
+		{mbox.Namespace{Alt: true}, "user.ann", "Other Users/ann"},
+		{mbox.Namespace{Alt: true, Virtual: true}, "example.org!user.a^b", "Shared Folders/example/org!user/a.b"},
+		{mbox.Namespace{Dot: true, Virtual: true}, "example.org!user.ann", "example.org!user.ann"},
+	} {
+		if got := probeName(c.ns, c.name); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}

@@ -33,7 +33,7 @@ var partitionFaults = []struct {
 	reason, advice string
 }{
 	{PartitionLost, "it opens no sampled mailbox on partition %s",
-		"mount partition %s, and check that Cyrus may read it"},
+		"mount partition %s or restore its files, and check that Cyrus may read it"},
 	{PartitionReadOnly, "its mailboxes on partition %s are read-only",
 		"look for disk errors (dmesg), and remount partition %s read-write"},
 	{PartitionFull, "it cannot store mail on partition %s",
@@ -79,8 +79,9 @@ func (s Spool) OpensNothing() bool {
 	return len(s.Unopenable()) == len(s) && failed > 1
 }
 
-// Explain says what fails, and what to do on that host. reply is what a client got, or "" to quote the test's own.
-func (s Spool) Explain(reply string) (reason, advice string) {
+// Explain says what fails, and what to do on that host. clientReply is quoted if the test has no reply of its own.
+func (s Spool) Explain(clientReply string) (reason, advice string) {
+	var reply string
 	var reasons, steps []string
 	for _, fault := range partitionFaults {
 		i := slices.IndexFunc(s, func(p Partition) bool { return p.State == fault.state })
@@ -94,6 +95,7 @@ func (s Spool) Explain(reply string) (reason, advice string) {
 	}
 
 	reason = strings.Join(reasons, ", and ")
+	reply = cmp.Or(reply, clientReply)
 	if reply != "" {
 		reason += fmt.Sprintf(" (Cyrus: %.200q)", reply)
 	}
@@ -117,48 +119,47 @@ func TestSpool(ctx context.Context, admin *cyrusadmin.Client, sample Sample) (Sp
 	return spool, nil
 }
 
-// Cyrus starts without its partitions, accepts logins and lists their mailboxes. sync_support.c, sync_get_mailboxes, omits
-// those that it cannot open for reading.
+// testPartition passes as soon as one mailbox does. Cyrus starts without its partitions, and still lists their mailboxes.
 func testPartition(ctx context.Context, admin *cyrusadmin.Client, name string, mailboxes []mbox.Name) (Partition, error) {
 	p := Partition{Name: name, State: PartitionUntested}
 	for _, mailbox := range mailboxes {
-		presence, err := admin.Lookup(ctx, mailbox)
-		if err != nil {
-			return p, err
-		}
-		if presence != cyrusadmin.Present { // reconciliation or the replica's lag reports that
-			continue
-		}
-
-		readable, err := admin.States(ctx, []mbox.Name{mailbox})
-		if err != nil {
-			return p, err
-		}
-		reply, err := refusalIn(admin.TryOpen(ctx, mailbox))
-		if err != nil {
-			return p, err
-		}
-
-		failed := backend.IsSpoolError(reply) || strings.Contains(reply, "invalid format") // imap_err.et, IMAP_MAILBOX_BADFORMAT
+		actual, err := admin.TryOpen(ctx, mailbox)
+		reply, err := refusalIn(err)
 		switch {
-		case !failed && len(readable) > 0:
-			return testStoring(ctx, admin, name, readable[0])
-		case !failed: // it has just been moved or deleted
+		case err != nil:
+			return p, err
+		case actual != "":
+			return testStoring(ctx, admin, name, actual)
+		case !cannotOpen(reply): // it is absent, which reconciliation or the replica's lag reports
 			continue
-		case len(readable) > 0:
+		}
+		p.Failed++
+		p.Reply = reply
+
+		ns := admin.Namespace()
+		ext, _ := ns.View("", true, false).External(mailbox) // an administrator can name every mailbox
+		reply, err = openForReading(ctx, admin.Conn(), string(ext))
+		switch {
+		case err != nil:
+			return p, err
+		case !cannotOpen(reply):
 			p.State = PartitionReadOnly
 		case p.State == PartitionUntested:
 			p.State = PartitionLost
 		}
-		p.Failed++
-		p.Reply = reply
 	}
 	return p, nil
 }
 
-// testStoring needs a mailbox that has opened: on a partition that is not mounted, Cyrus would write below the mount point.
-func testStoring(ctx context.Context, admin *cyrusadmin.Client, name string, opened cyrusadmin.Folder) (Partition, error) {
-	reply, err := refusalIn(admin.TryStore(ctx, opened.Partition))
+// cannotOpen includes corrupt index files (Cyrus: imap_err.et, IMAP_MAILBOX_BADFORMAT).
+func cannotOpen(reply string) bool {
+	return backend.IsSpoolError(reply) || strings.Contains(reply, "invalid format")
+}
+
+// testStoring writes to the partition of a mailbox that has opened. On one that is not mounted, Cyrus would write below
+// the mount point.
+func testStoring(ctx context.Context, admin *cyrusadmin.Client, name, actual string) (Partition, error) {
+	reply, err := refusalIn(admin.TryStore(ctx, actual))
 	if reply != "" { // it speaks of syntax, which would mislead
 		return Partition{Name: name, State: PartitionFull}, nil
 	}

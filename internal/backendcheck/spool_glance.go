@@ -2,6 +2,8 @@ package backendcheck
 
 import (
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"murder/internal/backend"
@@ -13,50 +15,59 @@ import (
 // openLimit ends the wait for a mailbox that is locked, which is no fault.
 const openLimit = 2 * time.Second
 
-// sampleUser returns probeUser in the domain of a sampled mailbox, because a user cannot name those of other domains.
+// probeName returns a mailbox's name for probeUser, who is in no domain (Cyrus: global.c, canonify_userid).
 //
-// Cyrus: mboxname.c, mboxname_policycheck, forbids that inbox in every domain.
-func (t Target) sampleUser() string {
-	for _, names := range t.Sample { // any partition
-		if domain, _ := names[0].Split(); domain != "" && t.Namespace.Virtual {
-			return probeUser + "@" + domain
-		}
+// Cyrus: mboxname.c, mbname_intname, joins the levels of a shared mailbox's name with dots, and keeps a "!". So each internal
+// name can be written as a shared one, whatever its domain. The ACL applies as usual.
+func probeName(ns mbox.Namespace, name mbox.Name) string {
+	viewer := ns.View(probeUser, false, false)
+	if ext, ok := viewer.External(name); ok {
+		return string(ext)
 	}
-	return probeUser
+
+	levels := strings.Split(string(name), ".")
+	if _, shared := viewer.Prefixes(); shared != "" {
+		levels = slices.Insert(levels, 0, shared)
+	}
+	text := strings.Join(levels, string(ns.Separator()))
+	if ns.Dot {
+		return text
+	}
+	return strings.ReplaceAll(text, "^", ".")
 }
 
 // openSample reports the partitions on which no sampled mailbox opens to SpoolFailed. It needs no rights, and may close
 // the connection.
-func (t Target) openSample(ctx context.Context, c *imapclient.Conn, user string) {
+func (t Target) openSample(ctx context.Context, c *imapclient.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, openLimit)
 	defer cancel()
 
-	viewer := t.Namespace.View(mbox.UserID(user), false, false)
 	for _, names := range t.Sample {
-		for name, reply := range openAny(ctx, c, viewer, names) {
+		for name, reply := range openAny(ctx, c, t.Namespace, names) {
 			owner, _ := t.Namespace.Owner(name)
 			t.SpoolFailed(owner, reply)
 		}
 	}
 }
 
-// openAny returns the replies if each of the mailboxes has a storage error. It sends an APPEND without a message, which
-// cannot succeed. EXAMINE would read the whole index, and create a seen database.
-//
-// Cyrus: append.c, append_check, opens the mailbox for reading, before the rights are tested and the arguments parsed.
-func openAny(ctx context.Context, c *imapclient.Conn, viewer mbox.Viewer, names []mbox.Name) map[mbox.Name]string {
+// openAny returns the replies if each of the mailboxes has a storage error.
+func openAny(ctx context.Context, c *imapclient.Conn, ns mbox.Namespace, names []mbox.Name) map[mbox.Name]string {
 	replies := make(map[mbox.Name]string)
 	for _, name := range names {
-		ext, ok := viewer.External(name)
-		if !ok {
-			continue
-		}
-		_, err := c.RunContext(ctx, "APPEND "+imapwire.Astring(string(ext))+" NIL")
-		reply, _ := refusalIn(err) // the probes report a connection that fails
+		reply, _ := openForReading(ctx, c, probeName(ns, name)) // the probes report a connection that fails
 		if !backend.IsSpoolError(reply) {
 			return nil
 		}
 		replies[name] = reply
 	}
 	return replies
+}
+
+// openForReading returns the reply to an APPEND without a message, which cannot succeed. EXAMINE would read the whole index,
+// and create a seen database.
+//
+// Cyrus: append.c, append_check, opens the mailbox for reading, before the rights are tested and the arguments parsed.
+func openForReading(ctx context.Context, c *imapclient.Conn, mailbox string) (reply string, err error) {
+	_, err = c.RunContext(ctx, "APPEND "+imapwire.Astring(mailbox)+" NIL")
+	return refusalIn(err)
 }

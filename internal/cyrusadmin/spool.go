@@ -14,16 +14,26 @@ import (
 // testFileSize is more than the few blocks that a full file system often has left.
 const testFileSize = 256 << 10
 
-// TryOpen opens a mailbox for writing, as SELECT and a delivery do, but changes nothing.
+const partitionEntry = "/shared/vendor/cmu/cyrus-imapd/partition"
+
+// TryOpen opens a mailbox for writing, as SELECT and a delivery do, but changes nothing. It returns the partition, or ""
+// if the server names none.
 //
 // Cyrus: annotate.c, annotate_state_set_scope, calls mailbox_open_iwl also to read an annotation.
-func (c *Client) TryOpen(ctx context.Context, name mbox.Name) error {
+func (c *Client) TryOpen(ctx context.Context, name mbox.Name) (partition string, err error) {
 	ext, err := c.external(name)
 	if err != nil {
-		return err
+		return "", err
 	}
-	_, err = c.conn.RunContext(ctx, "GETMETADATA "+imapwire.Astring(string(ext))+" /shared/vendor/cmu/cyrus-imapd/size")
-	return err
+
+	untagged, err := c.conn.RunContext(ctx, "GETMETADATA "+imapwire.Astring(string(ext))+" "+partitionEntry)
+	for _, line := range untagged {
+		at := strings.LastIndex(line, partitionEntry) // the mailbox's name can contain it too
+		if at >= 0 && !strings.HasSuffix(line, " NIL)") {
+			partition = strings.Trim(line[at+len(partitionEntry):], `" ()`)
+		}
+	}
+	return partition, err
 }
 
 // TryStore writes a temporary file on a partition, outside any mailbox, and removes it. The partition must exist.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"murder/cluster/backends/health"
@@ -46,17 +45,4 @@ func (s *Service) spoolResults(server mbox.Server, c spoolCheck, replies []testR
 		r.Status, r.Detail = backendcheck.OK, "mailboxes open, and mail can be stored, on partition "+strings.Join(working, ", ")
 	}
 	return []backendcheck.Result{r}
-}
-
-// sample returns the mailboxes that a frontend's routine login opens. Without virtdomains it opens none, because Cyrus
-// would take "anyone" in a domain for an ordinary user, and might create an inbox.
-func (s *Service) sample(f *Frontend, server mbox.Server) backendcheck.Sample {
-	s.mu.Lock()
-	w := s.watched[server]
-	s.mu.Unlock()
-
-	if slices.ContainsFunc(slices.Concat(w.problems, w.suspects), func(r backendcheck.Result) bool { return r.Check == "virtdomains" }) {
-		return nil
-	}
-	return s.cfg.Backends.Health.Sample(f.Namespace, server)
 }

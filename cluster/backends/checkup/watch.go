@@ -135,7 +135,8 @@ func (s *Service) target(f *Frontend, server mbox.Server) backendcheck.Target {
 		})
 	}
 	return backendcheck.Target{Server: server, Settings: f.Backends.Settings(server), Namespace: f.Namespace, Own: f.Own, Delivering: delivering,
-		Sample: s.sample(f, server), SpoolFailed: func(owner mbox.UserID, reply string) { f.Backends.SpoolFailed(server, owner, reply) },
+		Sample:      s.cfg.Backends.Health.Sample(f.Namespace, server),
+		SpoolFailed: func(owner mbox.UserID, reply string) { f.Backends.SpoolFailed(server, owner, reply) },
 		FormerNames: registered.FormerNames, Mailboxes: func(yield func(mbox.Entry) bool) { s.host.State().Ascend("", yield) }}
 }
 

@@ -44,6 +44,12 @@ type spoolKnowledge struct {
 	untested  bool // the latest request has failed, as it does without move.authname
 }
 
+// spoolRequest is the request of callTestSpool.
+type spoolRequest struct {
+	Server mbox.Server `json:"server"`
+	Reply  string      `json:"reply,omitempty"` // the frontend's latest storage error
+}
+
 // spoolReport is the request of callSpoolTested.
 type spoolReport struct {
 	Server mbox.Server        `json:"server"`
@@ -92,15 +98,15 @@ func (m *Monitor) watchSpools() {
 		}
 		k.waiting, k.requested = true, time.Now()
 		m.spools.known[server] = k
-		m.host.Go(func(ctx context.Context) { m.requestSpoolTest(ctx, server) })
+		m.host.Go(func(ctx context.Context) { m.requestSpoolTest(ctx, set, server) })
 	}
 }
 
-func (m *Monitor) requestSpoolTest(ctx context.Context, server mbox.Server) {
+func (m *Monitor) requestSpoolTest(ctx context.Context, set *backend.Set, server mbox.Server) {
 	ctx, cancel := context.WithTimeout(ctx, spoolTestLimit)
 	defer cancel()
 	var spool backendcheck.Spool
-	err := m.host.CallLeader(ctx, callTestSpool, server, &spool)
+	err := m.host.CallLeader(ctx, callTestSpool, spoolRequest{server, set.SpoolErrors(server).Reply}, &spool)
 
 	m.spools.mu.Lock()
 	defer m.spools.mu.Unlock()

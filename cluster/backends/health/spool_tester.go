@@ -52,6 +52,7 @@ func (t SpoolTest) after(previous SpoolTest) SpoolTest {
 // spoolTester runs one test of a server at a time.
 type spoolTester struct {
 	last    SpoolTest
+	reply   string        // that a client has got during the current fault
 	running chan struct{} // closed when the test ends; nil if none runs
 }
 
@@ -77,9 +78,29 @@ func (m *Monitor) LastSpoolTest(server mbox.Server) SpoolTest {
 	return SpoolTest{}
 }
 
-func (m *Monitor) testForFrontend(ctx context.Context, _ identity.Member, server mbox.Server) (backendcheck.Spool, error) {
-	t, err := m.RecentSpoolTest(ctx, server)
-	return t.Spool, err
+// testForFrontend also passes one frontend's reply on to the others, because the test gets none from a full partition.
+func (m *Monitor) testForFrontend(ctx context.Context, _ identity.Member, req spoolRequest) (backendcheck.Spool, error) {
+	test, err := m.RecentSpoolTest(ctx, req.Server)
+	if err != nil {
+		return nil, err
+	}
+
+	m.spools.mu.Lock()
+	defer m.spools.mu.Unlock()
+	t := m.spools.testers[req.Server]
+	if !test.Failing() {
+		t.reply = ""
+		return test.Spool, nil
+	}
+
+	t.reply = cmp.Or(req.Reply, t.reply)
+	spool := slices.Clone(test.Spool)
+	for i, p := range spool {
+		if p.State == backendcheck.PartitionFull {
+			spool[i].Reply = t.reply
+		}
+	}
+	return spool, nil
 }
 
 func (m *Monitor) awaitSpoolTest(ctx context.Context, server mbox.Server, fresh func(SpoolTest) bool) (SpoolTest, error) {
