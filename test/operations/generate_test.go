@@ -253,6 +253,9 @@ func (g *generator) spoolFault(server string) {
 		g.fail(server)
 	}
 	g.meanwhile()
+	if state == "gone" && host == server && replica != "" {
+		g.maybe(60, "replace-spool", server)
+	}
 	g.maybe(80, "repair-hosts")
 }
 

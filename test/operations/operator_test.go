@@ -70,6 +70,7 @@ func (s *site) followOne(a advice) {
 			s.kill(n)
 			s.failOver(n)
 		}
+	case slices.Contains(a.args, "--spool-lost") && n != nil && !n.newSpool:
 	case a.is("backend", "return") && n != nil:
 		s.returnServer(n, a.args[3:]...)
 	case a.is("backend", "forget") && n != nil: // even "if its disks are lost": the command must keep what a fenced backend has
@@ -335,7 +336,11 @@ func (s *site) returnServer(n *server, flags ...string) {
 		flags = append(slices.Clone(flags), "--detach")
 	}
 	args := append([]string{"backend", "return", n.Server}, flags...)
-	if _, messages, _ := s.operateWithOutput(args...); strings.Contains(messages, "cannot be renamed back") && s.allUp() {
+	out, messages, _ := s.operateWithOutput(args...)
+	if n.newSpool && n.up() && strings.Contains(out+messages, "run reconstruct there") {
+		s.tool(n, "reconstruct")
+	}
+	if strings.Contains(messages, "cannot be renamed back") && s.allUp() {
 		s.withoutConversations(func() { s.operate(args...) })
 	}
 }

@@ -162,6 +162,8 @@ func (s *site) doOnServer(st step, n *server) {
 		s.takeSnapshot(n)
 	case "restore-disk":
 		s.restoreDisk(n)
+	case "replace-spool":
+		s.replaceSpool(n)
 	case "lose-disk":
 		s.loseDisk(n)
 	}

@@ -38,7 +38,7 @@ var verbs = map[string]int{
 	"save-map": 0, "restore-map": 0, "lock": 1, "unlock": 1, "undelete": 2, "wait": 0, "wait-cleanup": 0,
 	// Faults, and their repair.
 	"kill": 1, "hang": 1, "boot": 1, "stop-replication": 1, "start-replication": 1, "snapshot": 1, "restore-disk": 1, "lose-disk": 1,
-	"restart-coordinator": 0,
+	"restart-coordinator": 0, "replace-spool": 1,
 	// Faults of hosts, their repair, and the check that mail is delivered and replicated despite them.
 	"power-off": 1, "freeze": 1, "cut": 2, "slow": 1, "spool": 2, "repair-hosts": 0, "await-replica": 1,
 }

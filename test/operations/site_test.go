@@ -68,6 +68,7 @@ type server struct {
 	pushDue    bool   // the push at its start has failed; the manual's murder-push repeats it
 	hung       bool
 	lostData   bool // its disk has been lost or restored
+	newSpool   bool // by replace-spool
 	snapshot   *snapshot
 }
 

@@ -41,6 +41,16 @@ func (s *site) repairSpool(f admin.Finding) {
 	}
 }
 
+// replaceSpool gives a server that has failed over empty partitions. It keeps its configdirectory.
+func (s *site) replaceSpool(n *server) {
+	if failedOver, _ := s.role(n); !failedOver {
+		return
+	}
+	s.kill(n)
+	s.replaceDisk(n, func() { must(n.Erase(append([]string{"archive", "meta"}, cyrus.Spool...))) })
+	n.newSpool = true
+}
+
 // awaitFailing waits until doctor reports a server as failing with all the texts. Without any, it must no longer do so.
 func (s *site) awaitFailing(t *testing.T, n *server, limit time.Duration, texts ...string) {
 	var findings []admin.Finding
