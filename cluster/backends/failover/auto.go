@@ -52,7 +52,7 @@ func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	replica, wait := replicaOf(v, b.Name), time.Duration(req.AutoSeconds)*time.Second
+	replica, wait := v.Pair(b.Name).Replica(), time.Duration(req.AutoSeconds)*time.Second
 	facts := autoFacts{node: s.host.ID, canPowerOff: len(s.cfg.FenceExec()) > 0}
 	if wait > 0 && facts.canPowerOff { // it queries the leader
 		facts.relayed = s.isRelayed(ctx, v, b.Name, replica)
@@ -63,7 +63,7 @@ func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
 
 	r, value := Report{Applied: true, Plan: fmt.Sprintf("%s fails over only on your command.", b.Name)}, []byte(nil)
 	if wait > 0 {
-		r.Plan = fmt.Sprintf("If %s is dead for %v, it is powered off and fails over to %s.", b.Name, wait, replica)
+		r.Plan = fmt.Sprintf("If %s is dead for %v, or opens no mailbox for so long, it is powered off and fails over to %s.", b.Name, wait, replica)
 		if until := lastFailover(v).Add(quietPeriod); until.After(s.host.Now()) {
 			r.Plan += " That applies from " + until.Format(time.DateTime+" MST") + ", an hour after the last attempt."
 		}
@@ -72,7 +72,7 @@ func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
 		}
 	}
 	err = s.storeAuto(ctx, b.Name, replica, string(value))
-	if it, open := v.OpenJobItem(itemName(b.Name)); err == nil && open && it.State == fsm.ItemFailed && b.Fence == fsm.Unfenced {
+	if it, open := v.OpenJobItem(itemName(b.Name)); err == nil && open && it.State == fsm.ItemFailed && !v.Fenced(b.Name) {
 		err = s.cfg.Jobs.Abort(ctx, it.ID.Job) // the operator has dealt with it
 	}
 	s.host.Log.Warn("automatic failover set", "backend", b.Name, "wait", wait, "by", req.By)
@@ -109,14 +109,15 @@ func (a *autopilot) run(ctx context.Context, _ *lead.Term) {
 		v, blocked := a.host.State(), map[mbox.Server]string{}
 		for b := range v.RegisteredBackends {
 			var err error
-			subject := b.Name
-			if b.Fence == fsm.Fenced {
+			pair := v.Pair(b.Name)
+			switch pair.State {
+			case fsm.PairFailedOver:
 				err = a.startReturn(ctx, v, b.Name)
-			} else if b.ReplicaOf != "" {
-				subject, err = b.ReplicaOf, a.consider(ctx, b.ReplicaOf, b.Name)
+			case fsm.PairReplica: // its backend may be unregistered
+				err = a.consider(ctx, pair.Partner, b.Name)
 			}
 			if err != nil {
-				blocked[subject] = err.Error()
+				blocked[cmp.Or(pair.Primary(), b.Name)] = err.Error()
 			}
 		}
 		// Each refusal has cost a query of all nodes.
@@ -136,8 +137,12 @@ func (a *autopilot) explain() (list []admin.Finding) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for backend, why := range a.blocked {
+		fault := "it does not respond to the leader"
+		if a.cfg.Backends.Health.LastSpoolTest(backend).OpensNothing() {
+			fault = "it opens no mailbox"
+		}
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replica", Subject: string(backend),
-			Detail: "it does not respond to the leader, and does not fail over automatically: " + why,
+			Detail: fault + ", and does not fail over automatically: " + why,
 			Next:   "repair it, or see the plan of murderctl backend fail-over " + admin.ShellWord(string(backend))})
 	}
 	return list
@@ -149,9 +154,9 @@ func (a *autopilot) checkFenceExec() []admin.Finding {
 		return nil
 	}
 	v := a.host.State()
-	for b := range v.RegisteredBackends {
-		if b.ReplicaOf != "" && autoWait(v, b.ReplicaOf, b.Name) > 0 {
-			return []admin.Finding{{Level: admin.LevelProblem, Kind: "replica", Subject: string(b.ReplicaOf),
+	for backend, replica := range v.Replicas {
+		if autoWait(v, backend, replica) > 0 {
+			return []admin.Finding{{Level: admin.LevelProblem, Kind: "replica", Subject: string(backend),
 				Detail: "its automatic failover can fail: failover.fence_exec is not set on " + a.host.ID,
 				Next:   "set it there, reload, and try it with murderctl backend test-fence"}}
 		}
@@ -167,26 +172,11 @@ func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) 
 	if o.wait == 0 || v.Fenced(backend) || open && it.State != fsm.ItemFailed {
 		return nil
 	}
-	if lag := a.monitor.Lag(backend); lag == nil || o.now.Sub(lag.Measured) < o.wait {
-		return nil
-	}
-	var err error
-	if o.contacts, _, err = a.cfg.Backends.Health.Contacts(ctx, backend); err != nil {
+	due, err := a.observe(ctx, v, backend, &o)
+	if !due {
 		return err
 	}
-	for _, c := range o.contacts {
-		if c.Node == a.host.ID && c.Reached { // it is only slow
-			return nil
-		}
-	}
-	for n := range v.Nodes {
-		switch n.Role {
-		case fsm.RoleCoordinator:
-			o.coordinators++
-		case fsm.RoleFrontend:
-			o.frontends++
-		}
-	}
+
 	o.lastFailover = lastFailover(v)
 	if err := o.obstacle(); err != nil && open {
 		return fmt.Errorf("%w; the last attempt: %s", err, it.Error)
@@ -199,8 +189,38 @@ func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) 
 	if planned, ok := v.SwitchoverOf(backend); ok { // it cannot succeed now, but may be waiting for move.settle
 		return cmp.Or(a.cfg.Jobs.Abort(ctx, planned.ID.Job), errors.New("its switchover is being canceled first"))
 	}
-	_, err = a.planFailover(ctx, Request{Backend: string(backend), Apply: true, By: byAuto, automatic: true})
+	_, err = a.planFailover(ctx, Request{Backend: string(backend), Apply: true, By: byAuto, automatic: true, spoolClosed: !o.closedSince.IsZero()})
 	return err
+}
+
+// observe adds the evidence to an outage, and reports whether the backend has failed the leader for the whole wait.
+func (a *autopilot) observe(ctx context.Context, v *fsm.View, backend mbox.Server, o *outage) (due bool, err error) {
+	if test, closed := a.closedSpool(ctx, backend); closed {
+		o.closedSince = a.host.Now().Add(-time.Since(test.ClosedSince))
+		return test.ClosedFor() >= o.wait, nil
+	}
+	if lag := a.monitor.Lag(backend); lag == nil || o.now.Sub(lag.Measured) < o.wait {
+		return false, nil
+	}
+
+	o.contacts, _, err = a.cfg.Backends.Health.Contacts(ctx, backend)
+	if err != nil {
+		return false, err
+	}
+	for _, c := range o.contacts {
+		if c.Node == a.host.ID && c.Reached { // it is only slow
+			return false, nil
+		}
+	}
+	for n := range v.Nodes {
+		switch n.Role {
+		case fsm.RoleCoordinator:
+			o.coordinators++
+		case fsm.RoleFrontend:
+			o.frontends++
+		}
+	}
+	return true, nil
 }
 
 // lastFailover includes attempts, so that a fence program that fails is not run again and again.

@@ -20,7 +20,7 @@ const (
 	quietPeriod = time.Hour
 )
 
-// outage is what the leader knows about a backend that does not respond to it.
+// outage is what the leader knows about a backend that does not respond to it, or opens no mailbox.
 type outage struct {
 	now                     time.Time
 	wait                    time.Duration
@@ -28,10 +28,16 @@ type outage struct {
 	contacts                []health.Contact
 	point                   replication.Point
 	lastFailover            time.Time
+	// closedSince is set if it responds, but has opened no mailbox since then. Its own replies show that, so no node votes.
+	closedSince time.Time
 }
 
 // confirmed returns for how long the backend has been dead, or why it may be alive. A node that reaches it outweighs all others.
 func (o outage) confirmed() (time.Duration, error) {
+	if !o.closedSince.IsZero() {
+		return o.now.Sub(o.closedSince), nil
+	}
+
 	votes, longest := map[identity.Role]int{}, map[identity.Role]time.Duration{}
 	for _, c := range o.contacts {
 		if c.Reached {
@@ -50,6 +56,13 @@ func (o outage) confirmed() (time.Duration, error) {
 	return cmp.Or(longest[identity.Frontend], longest[identity.Coordinator]), nil
 }
 
+// lag is how far the replica was behind when the backend could last store mail.
+//
+// Cyrus: no marker overtakes a logged mailbox that does not open (sync_support.c, find_reserve_all and do_mailboxes).
+func (o outage) lag() time.Duration {
+	return cmp.Or(o.closedSince, o.point.Seen).Sub(o.point.Time)
+}
+
 // obstacle returns why the backend must not fail over without an operator, or nil.
 func (o outage) obstacle() error {
 	dead, err := o.confirmed()
@@ -62,8 +75,8 @@ func (o outage) obstacle() error {
 		return errors.New("its replica lacks changes that were not in the sync log")
 	case !p.Relayed:
 		return errors.New("it does not replicate through the cluster, so it could overwrite its replica when it starts")
-	case p.Seen.Sub(p.Time) > maxAutoLag:
-		return fmt.Errorf("its replica was up to %v behind", p.Seen.Sub(p.Time).Round(time.Second))
+	case o.lag() > maxAutoLag:
+		return fmt.Errorf("its replica was up to %v behind", o.lag().Round(time.Second))
 	case o.now.Sub(o.lastFailover) < quietPeriod:
 		return fmt.Errorf("a failover was attempted less than an hour ago, at %s", o.lastFailover.Format(time.DateTime+" MST"))
 	}

@@ -43,3 +43,26 @@ func TestWhenFailoverIsAutomatic(t *testing.T) {
 		}
 	}
 }
+
+func TestWhenLostSpoolFailsOver(t *testing.T) {
+	for _, c := range []struct {
+		want   string
+		change func(*outage)
+	}{
+		{"", func(*outage) {}}, // the markers stopped with the spool
+		{"", func(o *outage) { o.point.Time = o.now }},
+		{"up to 1m2s behind", func(o *outage) { o.point.Time = o.point.Time.Add(-time.Minute) }},
+		{"not known", func(o *outage) { o.point = replication.Point{} }},
+		{"lacks changes", func(o *outage) { o.point.Diverged = true }},
+		{"through the cluster", func(o *outage) { o.point.Relayed = false }},
+		{"an hour ago", func(o *outage) { o.lastFailover = o.now.Add(-time.Minute) }},
+	} {
+		now := time.Unix(1e9, 0)
+		lost := now.Add(-5 * time.Minute)
+		o := outage{now: now, wait: 5 * time.Minute, closedSince: lost, point: replication.Point{Time: lost.Add(-2 * time.Second), Seen: now, Relayed: true}}
+		c.change(&o)
+		if err := o.obstacle(); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("got %v, want %q", err, c.want)
+		}
+	}
+}

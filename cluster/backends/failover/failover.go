@@ -163,16 +163,6 @@ func (s *Service) update(ctx context.Context, name mbox.Server, change func(*fsm
 	}
 }
 
-// replicaOf returns the declared replica of a backend, or "".
-func replicaOf(v *fsm.View, primary mbox.Server) mbox.Server {
-	for b := range v.RegisteredBackends {
-		if b.ReplicaOf == primary {
-			return b.Name
-		}
-	}
-	return ""
-}
-
 // recordsAt returns the mailboxes that the map has on a backend, including those in transfer, in mbox.OrderDB.
 func recordsAt(v *fsm.View, server mbox.Server) (list []mbox.Entry) {
 	if n, _ := v.Count(server); n == 0 {

@@ -70,6 +70,9 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	fenceExec := s.cfg.FenceExec()
 	facts := failoverFacts{backend: b.Name, replica: replica, repeated: v.Pair(b.Name).Replaced(), canPowerOff: len(fenceExec) > 0,
 		alive: <-tested, ready: ready, records: records, doubted: len(aligned.doubted())}
+	if req.spoolClosed && facts.alive.greets() {
+		facts.opensNothing = s.opensNothing(ctx, b.Name)
+	}
 	h := historySince(v, replication.Last(v, b.Name, replica).Index)
 	if !h.covers(r.Lag) {
 		facts.historyGap = time.Unix(h.begins, 0)
@@ -183,7 +186,7 @@ func advance(t *jobs.Task, step string) error {
 // fence returns nil once nothing on the backend can reach users or the replica.
 func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 	if !s.host.State().Fenced(p.Backend) {
-		if p.Automatic && s.host.Now().Unix()-t.Job.Created > staleDecision && s.liveness(ctx, p.Backend, true).greets() {
+		if p.Automatic && s.host.Now().Unix()-t.Job.Created > staleDecision && s.liveness(ctx, p.Backend, true).greets() && !s.opensNothing(ctx, p.Backend) {
 			return jobs.Aborted("the backend responds again")
 		}
 		if err := s.checkWritable(ctx, p.Replica); err != nil {

@@ -30,6 +30,7 @@ type readiness struct {
 	// unmounted is a partition on which no sampled mailbox opens. Cyrus still lists those mailboxes.
 	unmounted string
 	opens     bool   // some mailbox on any partition
+	spool     string // see spoolFault
 	refusal   string // of a frontend's login, unless another frontend's has succeeded
 }
 
@@ -38,6 +39,8 @@ func (r readiness) fault(replica mbox.Server) string {
 	switch {
 	case r.unmounted != "":
 		return fmt.Sprintf("%s opens no sampled mailbox on the partition %s: mount it, or run reconstruct there", replica, r.unmounted)
+	case r.spool != "":
+		return r.spool
 	case r.refusal != "":
 		return fmt.Sprintf("frontends cannot use %s (%s): run murderctl backend check %[1]s", replica, r.refusal)
 	}
@@ -57,6 +60,9 @@ func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records 
 	}
 	r.refusal = s.askFrontends(ctx, replica)
 	err = r.openSamples(ctx, c, records, a)
+	if err == nil {
+		r.spool = s.spoolFault(ctx, c, replica)
+	}
 	return r, err
 }
 

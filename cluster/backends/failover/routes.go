@@ -37,7 +37,8 @@ type Request struct {
 	Apply       bool   `json:"apply,omitempty"` // otherwise only the plan is returned; a declaration needs none
 	By          string `json:"by,omitempty"`
 
-	automatic bool
+	automatic   bool
+	spoolClosed bool // the reason of an automatic failover
 }
 
 // Report is the plan of a request. Once it is applied, Status.Job is the job that was started.

@@ -95,6 +95,8 @@ type failoverFacts struct {
 	doubted          int // mailboxes on the replica that may be earlier ones of the same name
 	// historyGap is when the map's history begins, if replication may have stopped before that.
 	historyGap time.Time
+	// opensNothing means that the backend has opened no mailbox for the whole wait, and still does not.
+	opensNothing bool
 }
 
 // isOff reports whether the backend need not be powered off.
@@ -113,7 +115,7 @@ func (f failoverFacts) obstacle(req Request) string {
 	case f.useless():
 		return fmt.Sprintf("the replica %s has none of the %d mailboxes, so a failover would help no user. Repair %s, or restore the mailboxes on the replica",
 			f.replica, len(f.records.lacking), f.backend)
-	case f.alive.greets() && req.automatic:
+	case f.alive.greets() && req.automatic && !f.opensNothing:
 		return f.alive.String()
 	case f.ready.readOnly:
 		return fmt.Sprintf("users could change nothing on %s: %s", f.replica, backends.ReadOnlyAdvice)

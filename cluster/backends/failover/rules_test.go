@@ -231,6 +231,8 @@ func TestObstaclesToAFailover(t *testing.T) {
 		"unmounted":         {facts: failoverFacts{ready: readiness{unmounted: "p"}}, want: results{mount, mount, mount, mount}},
 		"partly unmounted":  {facts: failoverFacts{ready: readiness{unmounted: "p", opens: true}}, want: results{"", "", "", mount}},
 		"refuses frontends": {facts: failoverFacts{ready: readiness{refusal: "NO"}}, want: results{"", "", "", "frontends cannot use"}},
+		"lost spool":        {facts: failoverFacts{alive: liveness{sign: backend.Greets}, opensNothing: true}, want: results{"", notOff, notOff, ""}},
+		"full replica":      {facts: failoverFacts{ready: readiness{spool: "is failing"}}, want: results{"", "", "", "is failing"}},
 		"of unknown age":    {facts: failoverFacts{historyGap: time.Now()}, want: results{gap, gap, "", gap}},
 	} {
 		c.facts.canPowerOff = !c.noProgram

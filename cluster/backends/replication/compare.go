@@ -174,6 +174,9 @@ func (c *comparer) round(ctx context.Context) {
 	atBackend, backendErr := c.positions(ctx, c.backend, names)
 	now := c.host.Now()
 	atReplica, replicaErr := c.positions(ctx, c.replica, names)
+	if backendErr == nil {
+		backendErr = c.checkOmitted(ctx, names, atBackend, atReplica)
+	}
 	if replicaErr != nil { // it may come back with other disks
 		c.cursor, c.due, c.swept = "", time.Time{}, time.Time{}
 	} else if backendErr != nil {
