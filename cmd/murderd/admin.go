@@ -53,6 +53,7 @@ func (d *daemon) routes() []admin.Route {
 		drain.Routes(&d.planner),
 		failover.Routes(&d.failover),
 		switchover.Routes(&d.switchover),
+		admin.RoleChangeRoutes(d.failover.RoleChanges, d.switchover.RoleChanges),
 		plans.Routes(new(plans.Cache)),
 		debug.Routes(&d.debug),
 		d.ownRoutes(),

@@ -1,0 +1,52 @@
+package failover
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/fsm"
+)
+
+// RoleChanges returns the failovers and returns that the job table still has.
+func (s *Service) RoleChanges() (list []admin.RoleChange) {
+	v := s.host.State()
+	for j := range v.Jobs {
+		it, ok := v.JobItem(fsm.ItemID{Job: j.ID})
+		if !ok || j.Kind != kindFailover && j.Kind != kindReturn || j.State == fsm.JobDraft {
+			continue
+		}
+		var p params
+		if err := json.Unmarshal([]byte(j.Params), &p); err != nil {
+			continue
+		}
+
+		change := admin.RoleChange{Job: j.ID, Kind: j.Kind, Backend: string(p.Backend), Started: time.Unix(j.Created, 0), By: j.By,
+			State: it.State.String(), Step: it.Step}
+		if it.State != fsm.ItemDone {
+			change.Error = it.Error
+		}
+		if j.Kind == kindFailover {
+			change.Replica = string(p.Replica)
+		} else {
+			change.Result = describeRecovered(it)
+		}
+		list = append(list, change)
+	}
+	return list
+}
+
+func describeRecovered(it fsm.JobItem) string {
+	var c checkpoint
+	err := json.Unmarshal([]byte(it.Data), &c)
+	if err != nil || c.Users == 0 {
+		return ""
+	}
+
+	text := fmt.Sprintf("%s and %s recovered", admin.Count(c.Messages, "message"), admin.Count(c.Mailboxes, "mailbox"))
+	if c.Left > 0 {
+		text += "; data of " + admin.Count(c.Left, "user") + " was left there"
+	}
+	return text
+}
