@@ -33,6 +33,10 @@ type Finding struct {
 	Users     int       `json:"users,omitempty"`     // likewise
 	Impact    string    `json:"impact,omitempty"`    // what it means for users, in a sentence
 
+	// Outage is set if no frontend can read or deliver mail on the server in Subject.
+	Outage bool `json:"outage,omitempty"`
+	// Failover is set if a replica can take over. Next begins with it.
+	Failover Offer `json:"failover,omitzero"`
 	// CausedBy is the server whose failure has led to this finding. Output for people omits the finding if it lists that outage.
 	CausedBy string `json:"caused_by,omitempty"`
 }

@@ -156,6 +156,10 @@ func (b Backend) explain(h *BackendHealth) {
 		users = "1 user"
 	}
 	switch {
+	case b.Mailboxes == 0 && b.ReplicaOf != "" && h.Out():
+		h.Urgency, h.Impact = UrgencyToday, b.ReplicaOf+" has no working replica, and its new mail may have no second copy."
+	case b.Mailboxes == 0 && b.ReplicaOf != "":
+		h.Urgency, h.Impact = UrgencyToday, "The users of "+b.ReplicaOf+" would notice that after a failover."
 	case b.Mailboxes == 0:
 		h.Urgency, h.Impact = UrgencyToday, "No mailbox is served from it."
 	case b.Users == 0:
@@ -212,8 +216,23 @@ func (b Backend) Finding() (f Finding, ok bool) {
 		return b.slowFinding(h)
 	}
 	return Finding{Level: LevelProblem, Kind: "backend", Subject: b.Server, Urgency: h.Urgency, Since: h.Since,
-		Detail: h.What + ": " + h.Cause, Impact: h.Impact, Users: b.Users, Mailboxes: b.Mailboxes,
+		Detail: h.What + ": " + h.Cause, Impact: h.Impact, Users: b.Users, Mailboxes: b.Mailboxes, Outage: h.Out(),
 		Next: strings.TrimPrefix(h.Advice+"; then "+h.Command, "; then ")}, true
+}
+
+// Findings returns the Finding of each backend that has one.
+func (l BackendList) Findings() (list []Finding) {
+	for _, b := range l.Backends {
+		f, ok := b.Finding()
+		if !ok {
+			continue
+		}
+		if l.Only != "" { // it may be this node that is cut off
+			f.Detail += " (as seen from " + l.Only + " alone)"
+		}
+		list = append(list, f)
+	}
+	return list
 }
 
 // Drained reports whether an operator has stopped the placement of new users on the backend.

@@ -28,19 +28,14 @@ func (r *Registry) Ping(ctx context.Context) (admin.BackendList, error) {
 }
 
 // Outages returns one finding for each backend that some frontend cannot use.
-func (r *Registry) Outages(ctx context.Context) (outages []admin.Finding) {
+func (r *Registry) Outages(ctx context.Context) []admin.Finding { return r.Probe(ctx).Findings() }
+
+// Probe is a quick Ping, without settings and disk space. It is empty if the frontends cannot be queried.
+func (r *Registry) Probe(ctx context.Context) admin.BackendList {
 	ctx, cancel := context.WithTimeout(ctx, outagesWait)
 	defer cancel()
 	list, _ := r.survey(ctx, health.Query{Ping: true, NoDisks: true}) // the nodes' own findings remain
-	for _, b := range list.Backends {
-		if f, ok := b.Finding(); ok {
-			if list.Only != "" { // it may be this node that is cut off
-				f.Detail += " (as seen from " + list.Only + " alone)"
-			}
-			outages = append(outages, f)
-		}
-	}
-	return outages
+	return list
 }
 
 func (r *Registry) list(ctx context.Context, q health.Query) (admin.BackendList, error) {
@@ -91,7 +86,7 @@ func (r *Registry) survey(ctx context.Context, q health.Query) (admin.BackendLis
 	for _, name := range slices.Compact(names) {
 		c := v.Server(name)
 		list.Backends = append(list.Backends, admin.Backend{Server: string(name), Users: users[name], Mailboxes: c.Active, Reserved: c.Reserved,
-			Fenced: v.Fenced(name), Services: services[name]})
+			Fenced: v.Fenced(name), ReplicaOf: string(v.Pair(name).Primary()), Services: services[name]})
 	}
 	return list, nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/failover"
 )
 
 type backendView struct {
@@ -18,15 +19,41 @@ type backendView struct {
 	NewUsers          string
 }
 
-// Word is the state of the whole backend.
+// Word is the verdict on reading and delivering mail. Exceptions has the other services.
 func (b backendView) Word() string {
 	switch {
 	case b.Pending != "" && !b.Verdict.Failing():
 		return "pending"
 	case b.Verdict.State == admin.BackendUnknown:
 		return "not used yet"
+	case b.Fenced:
+		return admin.BackendFenced
+	case b.Verdict.Out():
+		return b.Verdict.Verdict
+	case len(b.IMAP.Failing)+len(b.LMTP.Failing) > 0:
+		return admin.BackendDegraded
+	case len(b.IMAP.Slow)+len(b.LMTP.Slow) > 0:
+		return admin.VerdictSlow
 	}
-	return b.Verdict.State
+	return admin.VerdictUp
+}
+
+// Exceptions names the services that are not up on a backend that still serves mail.
+func (b backendView) Exceptions() string {
+	if b.Verdict.Out() {
+		return ""
+	}
+
+	var parts []string
+	for _, s := range b.Verdict.Services {
+		switch {
+		case s.Out() || s.Verdict() == admin.VerdictSlow:
+			parts = append(parts, s.Name+" is "+s.Verdict())
+		case len(s.Failing) > 0:
+			parts = append(parts, s.Name+" fails from "+few(s.Failing))
+		}
+	}
+	return strings.Join(parts, "; ")
 }
 
 // NearlyFull reports whether a tenth or less of its disk space is left.
@@ -75,8 +102,8 @@ func viewBackends(list admin.BackendList) (views []backendView) {
 	return views
 }
 
-// backendTrouble is the line about a failing backend.
-func (c *Console) backendTrouble(b backendView) trouble {
+// backendTrouble is the line about a failing backend. Its finding knows whether a replica can take over.
+func (c *Console) backendTrouble(b backendView, findings []admin.Finding) trouble {
 	h := b.Verdict
 	t := trouble{Urgency: h.Urgency, Kind: "backend", Subject: b.Server, Count: 1, Since: h.Since, Users: b.Users,
 		Title: b.Server + " " + h.What, Impact: h.Impact, Advice: h.Advice, Command: h.Command}
@@ -85,43 +112,87 @@ func (c *Console) backendTrouble(b backendView) trouble {
 		t.Detail += " since " + c.when(h.Since)
 	}
 	t.Detail += ": " + sentence(h.Cause)
+
+	for _, f := range findings {
+		if f.Outage && f.Subject == b.Server && h.Out() {
+			t.Impact, t.Failover = f.Impact, f.Failover
+		}
+	}
 	return t
 }
 
 type backendsPage struct {
 	frame
 	Backends []backendView
+	Pairs    []pairView
 	Troubles []trouble
 }
 
 func (c *Console) backendList(w http.ResponseWriter, r *http.Request) {
-	list, err := c.backends.get()
+	var list admin.BackendList
+	var findings []admin.Finding
+	var pairs []failover.Status
+	var err, findingsErr, pairsErr error
+	together(
+		func() { list, err = c.backends.get() },
+		func() { findings, findingsErr = c.findings.get() },
+		func() { pairs, pairsErr = c.pairs.get() },
+	)
 	if err != nil {
 		c.refused(w, r, "The backends could not be listed.", err)
 		return
 	}
+
 	p := backendsPage{frame: c.frame(w, r, "Backends"), Backends: viewBackends(list)}
 	p.partial(list.Only, list.Missing)
-	var titles []string
+	p.failed("The findings", findingsErr)
+	p.failed("The pairs", pairsErr)
+	p.Pairs = c.viewPairs(pairs, p.Backends)
+	p.Troubles = slices.DeleteFunc(c.troubles(findings, p.Backends, admin.Status{}), func(t trouble) bool {
+		hint := t.Urgency == admin.UrgencyNote && t.Since.IsZero() // unlike a slow service; the overview has those
+		return hint || !slices.Contains([]string{"backend", "replica", "replication-refused", "fence"}, t.Kind)
+	})
+	p.Headline, p.Detail = p.summary()
+	c.render(w, http.StatusOK, "backends", p)
+}
+
+// summary counts a backend as up if all frontends can read and deliver mail there, however slowly.
+func (p backendsPage) summary() (headline, detail string) {
+	if len(p.Backends) == 0 {
+		return "There are no backends yet.", "Register one with murderctl backend add NAME."
+	}
+
 	up := 0
 	for _, b := range p.Backends {
-		if b.Word() == admin.BackendUp {
+		if b.Word() == admin.VerdictUp || b.Word() == admin.VerdictSlow {
 			up++
-		} else if b.Verdict.Failing() {
-			t := c.backendTrouble(b)
-			p.Troubles, titles = append(p.Troubles, t), append(titles, t.Title)
 		}
 	}
-	switch n := len(p.Backends); {
-	case n == 0:
-		p.Headline, p.Detail = "There are no backends yet.", "Register one with murderctl backend add NAME."
-	case up == n && n > 1:
-		p.Headline = fmt.Sprintf("All %d backends are up.", n)
-	default:
-		p.Headline = fmt.Sprintf("%d of %s up.", up, count(n, "backend is", "backends are"))
-		if len(titles) > 0 {
-			p.Detail = strings.Join(titles[:min(len(titles), 3)], "; ") + "."
+	headline = fmt.Sprintf("%d of %s up.", up, count(len(p.Backends), "backend is", "backends are"))
+	if up == len(p.Backends) && up > 1 {
+		headline = fmt.Sprintf("All %d backends are up.", up)
+	}
+
+	var unprotected []string
+	for _, pair := range p.Pairs {
+		if pair.Unprotected && !slices.Contains(unprotected, pair.Servers[0].Name) {
+			unprotected = append(unprotected, pair.Servers[0].Name)
 		}
 	}
-	c.render(w, http.StatusOK, "backends", p)
+	if len(unprotected) == 1 {
+		headline += " " + unprotected[0] + " has no working replica."
+	} else if len(unprotected) > 1 {
+		headline += " " + num(len(unprotected)) + " have no working replica."
+	}
+
+	var titles []string
+	for _, t := range p.Troubles {
+		if t.Kind == "backend" && len(titles) < 3 {
+			titles = append(titles, t.Title)
+		}
+	}
+	if len(titles) > 0 {
+		detail = strings.Join(titles, "; ") + "."
+	}
+	return headline, detail
 }

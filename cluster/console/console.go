@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/failover"
 	"murder/internal/auth"
 	"murder/internal/mbox"
 )
@@ -58,12 +59,14 @@ type Console struct {
 	recent   shared[admin.EventList]
 	sessions shared[admin.SessionList]
 	plans    shared[[]plan]
+	pairs    shared[[]failover.Status]
 }
 
 // New returns a console.
 func New(cfg Config) *Console {
 	c := &Console{cfg: cfg}
 	c.status.fetch, c.findings.fetch, c.backends.fetch, c.plans.fetch = cfg.API.Status, cfg.API.Findings, cfg.API.PollBackends, c.fetchPlans
+	c.pairs.fetch = c.fetchPairs
 	c.recent.fetch = func(ctx context.Context) (admin.EventList, error) {
 		return cfg.API.Events(ctx, admin.EventQuery{Limit: 6})
 	}

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	maxPlans     = 10
-	movesPerPlan = 20
+	maxPlans       = 10
+	movesPerPlan   = 20
+	maxRoleChanges = 50
 )
 
 // plan is a set of moves.
@@ -92,6 +93,9 @@ type jobsPage struct {
 	Upgrade   *upgrade
 	Status    admin.Status
 	Migration admin.MigrationStatus
+
+	RoleChanges  []roleChange
+	OlderChanges int
 }
 
 func (c *Console) jobs(w http.ResponseWriter, r *http.Request) {
@@ -100,7 +104,8 @@ func (c *Console) jobs(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	var plans []plan
 	var findings []admin.Finding
-	var plansErr, statusErr, findingsErr, migrationErr error
+	var changes []roleChange
+	var changesErr, plansErr, statusErr, findingsErr, migrationErr error
 	together(
 		func() {
 			plans, plansErr = c.plans.get()
@@ -115,11 +120,15 @@ func (c *Console) jobs(w http.ResponseWriter, r *http.Request) {
 		func() { p.Status, statusErr = c.status.get() },
 		func() { findings, findingsErr = c.findings.get() },
 		func() { p.Migration, migrationErr = c.cfg.API.Migration(ctx) },
+		func() { changes, changesErr = c.fetchRoleChanges(ctx) },
 	)
 	p.failed("The moves", plansErr)
 	p.failed("The cluster status", statusErr)
 	p.failed("The findings", findingsErr)
 	p.failed("The migration", migrationErr)
+	p.failed("The switchovers and failovers", changesErr)
+	p.RoleChanges = changes[:min(len(changes), maxRoleChanges)]
+	p.OlderChanges = len(changes) - len(p.RoleChanges)
 	p.Upgrade, p.Omitted = upgradeOf(p.Status), len(plans)-len(p.Plans)
 	var stuck, failed, open int
 	for _, f := range findings {
@@ -136,6 +145,9 @@ func (c *Console) jobs(w http.ResponseWriter, r *http.Request) {
 		if holds {
 			parts = append(parts, text)
 		}
+	}
+	for _, change := range changes[:min(len(changes), joinAbove)] {
+		add(change.Open(), change.Title()+" is not finished.")
 	}
 	add(stuck > 0, count(stuck, "move is", "moves are")+" stuck.")
 	add(failed > 0, count(failed, "move has", "moves have")+" failed.")

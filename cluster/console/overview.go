@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/failover"
 )
 
 type overviewPage struct {
@@ -15,6 +16,7 @@ type overviewPage struct {
 	Troubles []trouble
 	Share    *share
 	Backends []backendView
+	Pairs    []pairView
 	Status   admin.Status
 	Cluster  clusterFacts
 	Plans    []plan
@@ -51,6 +53,8 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) {
 		backends                                            admin.BackendList
 		recent                                              admin.EventList
 		plans                                               []plan
+		pairs                                               []failover.Status
+		pairsErr                                            error
 		statusErr, findingsErr, backendsErr, eventsErr, err error
 	)
 	together(
@@ -59,6 +63,7 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) {
 		func() { backends, backendsErr = c.backends.get() },
 		func() { recent, eventsErr = c.recent.get() },
 		func() { plans, err = c.plans.get() },
+		func() { pairs, pairsErr = c.pairs.get() },
 	)
 	p.failed("The cluster status", statusErr)
 	p.failed("The findings", findingsErr)
@@ -66,13 +71,14 @@ func (c *Console) overview(w http.ResponseWriter, r *http.Request) {
 	p.failed("The events", eventsErr)
 	p.failed("The moves", err)
 	if p.Status.ClusterID != "" {
+		p.failed("The pairs", pairsErr)
 		missing := maps.Clone(backends.Missing) // a node that is down has a line of its own
 		maps.DeleteFunc(missing, func(id, _ string) bool { n, _ := p.Status.Member(id); return n.Error != "" })
 		p.partial(backends.Only, missing)
 	}
 
 	p.Backends, p.Events, p.Cluster, p.Upgrade = viewBackends(backends), recent.Events, factsOf(p.Status), upgradeOf(p.Status)
-	p.Share = shareOf(p.Backends)
+	p.Share, p.Pairs = shareOf(p.Backends), c.viewPairs(pairs, p.Backends)
 	for _, plan := range plans {
 		if !plan.Finished() || plan.Failed > 0 {
 			p.Plans = append(p.Plans, plan)

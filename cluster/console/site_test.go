@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
 	"murder/internal/auth"
 	"murder/internal/limit"
@@ -32,6 +33,8 @@ type site struct {
 	status    admin.Status
 	findings  []admin.Finding
 	backends  []admin.Backend
+	pairs     []failover.Status
+	history   []admin.RoleChange
 	mailboxes []admin.Mailbox
 	sessions  []admin.Session
 	events    []admin.SiteEvent
@@ -84,6 +87,7 @@ func newSite(t *testing.T, actions bool) *site {
 		get("/v1/status", func(*http.Request) admin.Status { return s.status }),
 		get("/v1/findings", func(*http.Request) []admin.Finding { return s.findings }),
 		get("/v1/backends", func(*http.Request) admin.BackendList { return admin.BackendList{Backends: s.backends} }),
+		get(failover.PathReplicas, func(*http.Request) []failover.Status { return s.pairs }),
 		get("/v1/sessions", func(*http.Request) admin.SessionList { return admin.SessionList{Sessions: s.sessions} }),
 		get("/v1/events", func(*http.Request) admin.EventList { return admin.EventList{Events: s.events} }),
 		get("/v1/moves", func(*http.Request) []move.PlanStatus { return []move.PlanStatus{s.plan} }),
@@ -106,6 +110,7 @@ func newSite(t *testing.T, actions bool) *site {
 			return found
 		}),
 	}
+	routes = append(routes, admin.RoleChangeRoutes(func() []admin.RoleChange { return s.history })...)
 	for _, pattern := range []string{"DELETE /v1/sessions/{id}", "POST /v1/cluster/members/{id}/{do}", "POST /v1/cluster/transfer"} {
 		method, path, _ := strings.Cut(pattern, " ")
 		routes = append(routes, admin.JSON(admin.Route{Method: method, Path: path, Access: admin.AccessAdmin, Summary: "test"},

@@ -21,6 +21,7 @@ type trouble struct {
 	Impact                 string // who is affected
 	Detail, Advice         string
 	Command                string
+	Failover               admin.Offer // comes before Advice
 	Since                  time.Time
 	Users                  int
 	Count                  int // of the findings that it stands for
@@ -35,6 +36,7 @@ var kinds = map[string]struct{ one, many, impact string }{
 	"conflict":    {"%s is claimed by two backends", "%s mailboxes are claimed by two backends", "Both copies are kept until you decide."},
 	"cut-rename":  {"%s may be lost in an interrupted rename", "%s renames may have been interrupted", ""},
 	"disk":        {"A disk needs attention (%s)", "%s disks need attention", ""},
+	"fence":       {"The failover of %s needs attention", "The failovers of %s backends need attention", ""},
 	"missing":     {"%s lacks some of its mailboxes", "%s backends lack mailboxes", "Mail for those mailboxes is deferred."},
 	"node":        {"Node %s needs attention", "%s nodes need attention", ""},
 	"replica":     {"The replication of %s needs attention", "The replication of %s backends needs attention", ""},
@@ -86,6 +88,12 @@ func findingTrouble(f admin.Finding, s admin.Status) trouble {
 		t.Title = "No backups are scheduled"
 	case f.Kind == "replica" && f.Subject == "":
 		t.Title = "Replication needs a quorum"
+	case f.Kind == "backend" && strings.HasPrefix(f.Detail, "is slow"):
+		what, why, _ := strings.Cut(f.Detail, ": ")
+		t.Title, t.Detail = f.Subject+" "+what, sentence(why)
+	case f.Kind == "replica" && strings.Contains(f.Detail, f.Subject+" has no working replica: "):
+		t.Title = f.Subject + " has no working replica"
+		_, t.Detail, _ = strings.Cut(t.Detail, t.Title+": ")
 	case f.Kind == "replication-refused":
 		t.Title = "The replica of " + f.Subject + " refuses a change"
 	case f.Kind == "zone" && f.Subject == "":
@@ -105,9 +113,13 @@ func findingTrouble(f admin.Finding, s admin.Status) trouble {
 	default:
 		t.Title = strings.TrimSuffix("Check "+f.Kind+": "+f.Subject, ": ")
 	}
+
+	first, otherwise, _ := strings.Cut(f.Next, "; if ")
 	switch {
 	case isCommand(f.Next):
 		t.Command = f.Next
+	case isCommand(first) && (f.Kind == "replica" || f.Kind == "fence"):
+		t.Advice, t.Command = "run this command; if "+otherwise, first
 	case f.Kind == "node" || f.Kind == "quorum":
 		t.Advice, t.Command = f.Next, "murderctl node list"
 	case f.Subject != "" && (f.Kind == "unconfirmed" || f.Kind == "cut-rename"):
@@ -124,10 +136,10 @@ func (c *Console) troubles(findings []admin.Finding, backends []backendView, s a
 	failing := make(map[string]bool)
 	for _, b := range backends {
 		if b.Verdict.Failing() {
-			list, failing[b.Server] = append(list, c.backendTrouble(b)), true
+			list, failing[b.Server] = append(list, c.backendTrouble(b, findings)), true
 		}
 	}
-	for _, f := range findings {
+	for _, f := range admin.WithoutRepeats(findings) {
 		switch {
 		case f.Kind == "backend" && failing[f.Subject]:
 		case f.Kind == "quorum" && f.Urgency == admin.UrgencyToday && s.VotersUp < s.Voters: // the line about the voter says so

@@ -65,6 +65,7 @@ func ofNodes(nodes []admin.NodeStatus, outages []admin.Finding) (list []admin.Fi
 			if own.Kind == "backend" && !own.Since.IsZero() && slices.ContainsFunc(outages, func(f admin.Finding) bool { return f.Subject == own.Subject }) {
 				continue
 			}
+			own.Outage = false // one node cannot know that
 			key := [5]string{own.Level, own.Kind, own.Subject, own.Detail, own.Next}
 			at, ok := seen[key]
 			if !ok {

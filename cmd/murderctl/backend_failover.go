@@ -45,7 +45,7 @@ func newReplicaList(c *ctl) *cobra.Command {
 				if output.Format(c.format).ForPeople() {
 					state = s.Condition()
 				}
-				t.Row(s.Backend, state, s.Replica, describeLag(s), describeJob(s.Job), describeAuto(s))
+				t.Row(s.Backend, state, s.Replica, s.DescribeLag(), describeJob(s.Job), describeAuto(s))
 			}
 			if len(list) == 0 {
 				t.Foot = "no backend has a replica: see murderctl backend replica set"
@@ -53,24 +53,6 @@ func newReplicaList(c *ctl) *cobra.Command {
 			return c.show(cmd, list, t)
 		},
 	}
-}
-
-func describeLag(s failover.Status) string {
-	switch lag := s.Lag; {
-	case s.State != failover.StateActive || s.Replica == "":
-		return ""
-	case lag == nil:
-		return "not measured yet"
-	case lag.ReplicaError != "":
-		return "unknown: " + lag.ReplicaError
-	case lag.Stopped != "":
-		return "stopped; " + lag.String()
-	case lag.Measured.IsZero():
-		return "unknown: " + lag.BackendError
-	case lag.BackendError != "":
-		return fmt.Sprintf("%s; the backend has not responded for %v", lag, time.Since(lag.Measured).Round(time.Second))
-	}
-	return s.Lag.String()
 }
 
 func describeAuto(s failover.Status) string {

@@ -12,7 +12,26 @@ import (
 	"murder/internal/mbox"
 )
 
-// backendState is the column STATE of backend list.
+// backendVerdict is the column STATE of backend list for people.
+func backendVerdict(b admin.Backend) string {
+	h := b.Health()
+	state := backendState(b)
+	if h.Failing() && (b.Pending == "" || b.ReplicaOf != "") {
+		state = failingServices(h, admin.ServiceHealth.Verdict)
+		if b.ReplicaOf != "" {
+			state = "replica of " + b.ReplicaOf + ", " + state
+		}
+	}
+
+	for _, s := range h.Services {
+		if s.Verdict() == admin.VerdictSlow && !h.Out() {
+			state += ", " + s.Service + " slow"
+		}
+	}
+	return state
+}
+
+// backendState is that column for scripts, which know the states but not the verdicts.
 func backendState(b admin.Backend) string {
 	h := b.Health()
 	switch {
@@ -23,7 +42,7 @@ func backendState(b admin.Backend) string {
 	case b.Pending != "" && b.ReplicaOf == "":
 		return "pending"
 	case h.Failing():
-		return failingServices(h)
+		return failingServices(h, func(s admin.ServiceHealth) string { return s.Failure.State })
 	}
 	state := h.State
 	if state == admin.BackendUnknown {
@@ -36,7 +55,7 @@ func backendState(b admin.Backend) string {
 }
 
 // failingServices leaves out the others while IMAP or LMTP fails everywhere.
-func failingServices(h admin.BackendHealth) string {
+func failingServices(h admin.BackendHealth, word func(admin.ServiceHealth) string) string {
 	var parts []string
 	for _, s := range h.Services {
 		if len(s.Failing) == 0 || h.Out() && s.Service != "imap" && s.Service != "lmtp" {
@@ -46,7 +65,7 @@ func failingServices(h admin.BackendHealth) string {
 		if s.Out() && len(s.Failing) > 1 {
 			where = "all frontends"
 		}
-		parts = append(parts, s.Service+" "+s.Failure.State+" on "+where)
+		parts = append(parts, s.Service+" "+word(s)+" on "+where)
 	}
 	return strings.Join(parts, ", ")
 }

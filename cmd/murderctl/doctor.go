@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -28,7 +27,7 @@ func newDoctor(c *ctl) *cobra.Command {
 					return err
 				}
 				if output.Format(c.format).ForPeople() {
-					found = withoutRepeats(found)
+					found = admin.WithoutRepeats(found)
 				}
 				t := output.Table{Head: []string{"LEVEL", "KIND", "SUBJECT", "DETAIL", "NEXT"}}
 				problems := 0
@@ -58,15 +57,6 @@ func newDoctor(c *ctl) *cobra.Command {
 	}
 }
 
-// withoutRepeats drops the warning that the quorum has no voter to spare if the finding about a dead voter says so.
-// Scripts get both, because they may select findings by kind.
-func withoutRepeats(found []admin.Finding) []admin.Finding {
-	said := slices.ContainsFunc(found, func(f admin.Finding) bool { return f.Kind == "node" && strings.Contains(f.Impact, "One more failure") })
-	return slices.DeleteFunc(slices.Clone(found), func(f admin.Finding) bool {
-		return said && f.Kind == "quorum" && f.Urgency == admin.UrgencyToday
-	})
-}
-
 // printFindings is for people: sentences are too long for columns.
 func printFindings(w io.Writer, found []admin.Finding) {
 	w = output.Escaped(w)
@@ -82,8 +72,8 @@ func printFindings(w io.Writer, found []admin.Finding) {
 		if impact != "" {
 			fmt.Fprintf(w, "    %s\n", impact)
 		}
-		if f.Next != "" {
-			fmt.Fprintf(w, "    -> %s\n", f.Next)
+		for _, choice := range f.Choices() {
+			fmt.Fprintf(w, "    -> %s\n", choice)
 		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -123,7 +122,7 @@ func (o overview) print(w io.Writer, wide bool) error {
 		part("Zones", "", "", "murderctl status -o wide", zoneRows(o.Cluster))
 	}
 	part("Jobs", "jobs", "none running", "murderctl move status", o.jobs())
-	o.Findings, t.Foot = withoutRepeats(o.Findings), "\nNo problems found."
+	o.Findings, t.Foot = admin.WithoutRepeats(o.Findings), "\nNo problems found."
 	if problems := len(slices.DeleteFunc(slices.Clone(o.Findings), func(f admin.Finding) bool { return f.Level != admin.LevelProblem })); problems > 0 {
 		t.Foot = "\n" + counted(problems, "problem") + ":"
 	}
@@ -198,27 +197,44 @@ func nodeTrouble(n admin.NodeStatus) string {
 }
 
 func (o overview) backends() []string {
-	var failing, others []string
+	var failing, slow, others []string
 	for _, b := range o.Backends {
-		row := fmt.Sprintf("%s: %s, %s", b.Server, backendState(b), admin.Count(b.Users, "user"))
+		row := fmt.Sprintf("%s: %s, %s", b.Server, backendVerdict(b), admin.Count(b.Users, "user"))
 		if h := b.Health(); h.Failing() {
-			failing = append(failing, fmt.Sprintf("%s %s, %s", b.Server, h.What, admin.Count(b.Users, "user")))
+			role := admin.Count(b.Users, "user")
+			if b.ReplicaOf != "" {
+				role = "replica of " + b.ReplicaOf
+			}
+			failing = append(failing, fmt.Sprintf("%s %s, %s", b.Server, h.What, role))
+		} else if h.Verdict == admin.VerdictSlow {
+			slow = append(slow, row)
 		} else {
 			others = append(others, row)
 		}
 	}
-	return append(failing, others...)
+	return slices.Concat(failing, slow, others)
 }
 
-func (o overview) replicas() (rows []string) {
+func (o overview) replicas() []string {
+	var lacking, others []string
 	for _, r := range o.Replicas {
-		if r.State == failover.StateActive {
-			rows = append(rows, strings.TrimSuffix(fmt.Sprintf("%s to %s: %s", r.Backend, cmp.Or(r.Replica, "none"), describeLag(r)), ": "))
+		row := fmt.Sprintf("%s to %s: %s", r.Backend, r.Replica, r.BriefLag())
+		switch {
+		case r.State != failover.StateActive:
+			row = fmt.Sprintf("%s is %s; %s has taken over", r.Backend, r.Condition(), r.Replica)
+		case r.Replica == "":
+			row = r.Backend + " has no replica"
+		case r.LacksReplica():
+			row = fmt.Sprintf("%s to %s: not working, %s", r.Backend, r.Replica, r.BriefLag())
+		}
+
+		if r.LacksReplica() {
+			lacking = append(lacking, row)
 		} else {
-			rows = append(rows, fmt.Sprintf("%s is %s; %s has taken over", r.Backend, r.Condition(), r.Replica))
+			others = append(others, row)
 		}
 	}
-	return rows
+	return append(lacking, others...)
 }
 
 func (o overview) jobs() (rows []string) {

@@ -140,7 +140,11 @@ func newBackendList(c *ctl) *cobra.Command {
 						conns += s.Connections
 					}
 					t.Foot = joinLines(t.Foot, backendNote(b))
-					t.Row(b.Server, b.Mailboxes, b.Reserved, backendState(b), conns)
+					state := backendState(b)
+					if output.Format(c.format).ForPeople() {
+						state = backendVerdict(b)
+					}
+					t.Row(b.Server, b.Mailboxes, b.Reserved, state, conns)
 				}
 				if output.Format(c.format) == output.WideFormat {
 					addSettingColumns(&t, a.Backends)
@@ -192,7 +196,11 @@ func newBackendStatus(c *ctl) *cobra.Command {
 						if last != "" {
 							last = localTime(s.LastAt) + " " + last
 						}
-						t.Row(s.Server, s.Service, s.Node, s.State, s.Connections, s.Failures, next, last)
+						state := s.State
+						if s.Verdict != "" && output.Format(c.format).ForPeople() {
+							state = s.Verdict
+						}
+						t.Row(s.Server, s.Service, s.Node, state, s.Connections, s.Failures, next, last)
 					}
 				}
 				if !known {

@@ -300,6 +300,7 @@ func (d *daemon) openNode() error {
 	if err != nil {
 		return fmt.Errorf("opening the node: %w", err)
 	}
+	node.Operator.Outages = d.failover.Outages
 	node.Operator.Settings = d.settings.Findings
 	d.node = node
 	return nil

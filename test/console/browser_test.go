@@ -76,22 +76,6 @@ func TestInChromium(t *testing.T) {
 
 	b := startBrowser(t)
 	base := "http://" + c.Addr("c1", "console")
-	inspect := func(name, address string) {
-		t.Helper()
-		b.open(address)
-		for _, width := range []int{390, 768, 1440} {
-			for _, scheme := range []string{"light", "dark"} {
-				b.show(width, scheme)
-				for _, fault := range eval[[]string](b, audit) {
-					t.Errorf("%s at %d px, %s: %s", name, width, scheme, fault)
-				}
-				if dir := os.Getenv("MURDER_SCREENSHOTS"); dir != "" && width != 768 {
-					check(t, os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d-%s.png", name, width, scheme)), b.screenshot(), 0o644))
-				}
-			}
-		}
-		checkTabOrder(b, name)
-	}
 	headline := func(path string, parts ...string) {
 		t.Helper()
 		eventually(t, func() string {
@@ -100,7 +84,7 @@ func TestInChromium(t *testing.T) {
 		})
 	}
 
-	inspect("login", "http://"+c.Addr("f1", "console")+"/login")
+	b.inspect("login", "http://"+c.Addr("f1", "console")+"/login")
 	b.open(link(t, c, "c1"))
 	b.load(func() { eval[bool](b, `document.querySelector("button").focus(), true`); b.press("Enter") })
 	headline("/backends", "All 3 backends are up.")
@@ -122,7 +106,7 @@ func TestInChromium(t *testing.T) {
 		"overview": "/", "mailboxes": "/mailboxes", "user": "/user?name=u1", "user-down": "/user?name=u2", "mailbox": "/mailbox?name=" + nasty[3],
 		"backends": "/backends", "sessions": "/sessions", "jobs": "/jobs", "events": "/events", "drain": "/node?do=drain&id=f2",
 	} {
-		inspect(name, base+path)
+		b.inspect(name, base+path)
 	}
 	for _, name := range nasty {
 		headline("/mailboxes?q="+url.QueryEscape(name), strings.ReplaceAll(name, "\u202e", `\u202e`)+" is on ")
@@ -154,6 +138,25 @@ func TestInChromium(t *testing.T) {
 	if requests == 0 {
 		t.Error("no request was recorded")
 	}
+}
+
+// inspect checks a page in each width and colour scheme.
+func (b *browser) inspect(name, address string) {
+	t := b.t
+	t.Helper()
+	b.open(address)
+	for _, width := range []int{390, 768, 1440} {
+		for _, scheme := range []string{"light", "dark"} {
+			b.show(width, scheme)
+			for _, fault := range eval[[]string](b, audit) {
+				t.Errorf("%s at %d px, %s: %s", name, width, scheme, fault)
+			}
+			if dir := os.Getenv("MURDER_SCREENSHOTS"); dir != "" && width != 768 {
+				check(t, os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d-%s.png", name, width, scheme)), b.screenshot(), 0o644))
+			}
+		}
+	}
+	checkTabOrder(b, name)
 }
 
 // checkTabOrder presses Tab once for each link and control, which must get the focus in the order of the document.

@@ -21,7 +21,7 @@ const maxLines = 600
 // what operators' tools exchange with a node.
 var doors = map[string]int{
 	"cluster":                     42,
-	"cluster/backends":            50,
+	"cluster/backends":            51,
 	"cluster/backup":              19,
 	"cluster/backends/balance":    10,
 	"cluster/bootstrap":           8,
@@ -39,7 +39,7 @@ var doors = map[string]int{
 	"cluster/events":              4,
 	"cluster/search":              4,
 	"cluster/timeline":            2,
-	"cluster/backends/failover":   16,
+	"cluster/backends/failover":   18,
 	"cluster/gossip":              15,
 	"cluster/handover":            5,
 	"cluster/identity":            46,
@@ -51,7 +51,7 @@ var doors = map[string]int{
 	"cluster/membership":          33,
 	"cluster/migration":           23,
 	"cluster/backends/relay":      26,
-	"cluster/backends/switchover": 9,
+	"cluster/backends/switchover": 10,
 	"cluster/backends/move":       30,
 	"cluster/operator":            24,
 	"cluster/outcome":             9,

@@ -81,7 +81,7 @@ var rules = []struct {
 	{room: "murder/cluster/jobs", forbid: []string{"murder/", "net", "os"},
 		allow: []string{"murder/cluster/admin", "murder/cluster/commit", "murder/cluster/identity", "murder/cluster/lead", "murder/cluster/outcome", "murder/cluster/service", "murder/fsm"},
 		why:   "the job runner does not know what its jobs do"},
-	{room: "murder/cluster/console", forbid: []string{"murder/"}, allow: []string{"murder/cluster/admin", "murder/cluster/backends/move", "murder/internal/auth", "murder/internal/mbox"},
+	{room: "murder/cluster/console", forbid: []string{"murder/"}, allow: []string{"murder/cluster/admin", "murder/cluster/backends/move", "murder/cluster/backends/failover", "murder/internal/auth", "murder/internal/mbox"},
 		why: "the console shows only what the admin API returns"},
 	{room: "murder", forbid: []string{"github.com/hashicorp/"}, except: []string{"murder/cluster", "murder/fsm", "murder/test"},
 		why: "only cluster, and one thin file of fsm, know hashicorp"},

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -49,6 +50,8 @@ type Status struct {
 	// AutoSeconds is for how long the backend must be dead to fail over automatically; 0 if it never does.
 	AutoSeconds int  `json:"auto_seconds,omitempty"`
 	Job         *Job `json:"job,omitempty"` // its latest failover or return
+	// PowersOff is whether the leader has a failover.fence_exec.
+	PowersOff bool `json:"powers_off,omitempty"`
 }
 
 // Condition is State for people. A backend has StateReturned as soon as it may start, even if it is still off.
@@ -57,6 +60,39 @@ func (s Status) Condition() string {
 		return "waiting to return"
 	}
 	return s.State
+}
+
+// LacksReplica reports whether the backend should have a working replica, and has none. A leader of release 0.4.0 reports only the lag.
+func (s Status) LacksReplica() bool {
+	return s.Redundancy == replication.RedundancyLost || s.Redundancy == "" && s.Lag != nil && (s.Lag.ReplicaError != "" || s.Lag.Stopped != "")
+}
+
+// BriefLag is DescribeLag with only the cause of an error.
+func (s Status) BriefLag() string {
+	text := s.DescribeLag()
+	if err, failed := strings.CutPrefix(text, "unknown: "); failed {
+		return "lag unknown: " + admin.BriefError(err)
+	}
+	return text
+}
+
+// DescribeLag is Lag for people, or "" unless the backend is active and has a replica.
+func (s Status) DescribeLag() string {
+	switch lag := s.Lag; {
+	case s.State != StateActive || s.Replica == "":
+		return ""
+	case lag == nil:
+		return "not measured yet"
+	case lag.ReplicaError != "":
+		return "unknown: " + lag.ReplicaError
+	case lag.Stopped != "":
+		return "stopped; " + lag.String()
+	case lag.Measured.IsZero():
+		return "unknown: " + lag.BackendError
+	case lag.BackendError != "":
+		return fmt.Sprintf("%s; the backend has not responded for %v", lag, time.Since(lag.Measured).Round(time.Second))
+	}
+	return s.Lag.String()
 }
 
 // Job is the progress of a failover or a return.
@@ -138,6 +174,7 @@ func (s *Service) statuses() []Status {
 	for _, name := range slices.Compact(names) {
 		status := statusOf(v, name, jobs)
 		status.Lag = s.monitor.Lag(name)
+		status.PowersOff = s.monitor.Leads() && len(s.cfg.FenceExec()) > 0
 		status.judge(v, predecessors[name], jobs)
 		list = append(list, status)
 	}
