@@ -129,11 +129,16 @@ type Target struct {
 	Delivering func() bool
 	// Worked are the services that have greeted this node before.
 	Worked []backend.Service
+	// Delay is how long the backend is known to take for a greeting.
+	Delay time.Duration
 	// Quiet ends the test of POP3 before the login, for which Cyrus logs an error: pop3d.c, openinbox, tries to create the inbox.
 	Quiet bool
 	// Coordinator means that Settings has the identity of move.authname instead of the frontends'.
 	Coordinator bool
 }
+
+// limit extends timeout for a slow backend, where a test may wait for two other probes before its own greeting.
+func (t Target) limit() time.Duration { return timeout + 3*t.Delay }
 
 // set returns connections that bypass the circuit breaker and the connection limit of real traffic.
 func (t Target) set() *backend.Set {

@@ -128,7 +128,7 @@ func classifySieve(line string) (reply, string) {
 
 // login connects to a service and authenticates as a frontend would.
 func (t Target) login(ctx context.Context, svc backend.Service) *attempt {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, t.limit())
 	defer cancel()
 	a, set := &attempt{service: svc, protocol: protocols[svc]}, t.set()
 	if a.conn, a.err = set.Dial(ctx, t.Server, svc); a.err != nil {

@@ -28,7 +28,7 @@ type imapFacts struct {
 
 // connect logs in as authz, or as the identity itself, and calls run.
 func (t Target) connect(ctx context.Context, authz string, run func(context.Context, *imapclient.Conn) error) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, t.limit())
 	defer cancel()
 	c, err := imapclient.Dialer{Backends: t.set()}.Connect(ctx, t.Server, authz, "")
 	if err != nil {

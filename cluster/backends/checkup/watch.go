@@ -134,10 +134,17 @@ func (s *Service) target(f *Frontend, server mbox.Server) backendcheck.Target {
 			return st.Service == backend.LMTP && !st.Down() && st.HeardAt.After(began)
 		})
 	}
+	var delay time.Duration
+	for _, st := range f.Backends.State(server) {
+		if !st.Down() {
+			delay = max(delay, min(st.Delay, backend.LoginLimit))
+		}
+	}
+
 	return backendcheck.Target{Server: server, Settings: f.Backends.Settings(server), Namespace: f.Namespace, Own: f.Own, Delivering: delivering,
 		Sample:      s.cfg.Backends.Health.Sample(f.Namespace, server),
 		SpoolFailed: func(owner mbox.UserID, reply string) { f.Backends.SpoolFailed(server, owner, reply) },
-		FormerNames: registered.FormerNames, Mailboxes: func(yield func(mbox.Entry) bool) { s.host.State().Ascend("", yield) }}
+		Delay:       delay, FormerNames: registered.FormerNames, Mailboxes: func(yield func(mbox.Entry) bool) { s.host.State().Ascend("", yield) }}
 }
 
 // occasion is why a test runs.
