@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,4 +55,30 @@ func TestAutomaticFailoverOfLostSpool(t *testing.T) {
 	s.be1.Kill()
 	noError(t, os.Remove(fenced))
 	s.awaitDelivery(t, "kim", "after")
+}
+
+// Deliveries get the same reply as from a lost spool.
+func TestCorruptMailboxesAreNoSpoolFault(t *testing.T) {
+	t.Parallel()
+	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim", "lee", "max"}})
+	s.as(t, s.be1, "cyrus", "CREATE user.kim default", "CREATE user.lee default", "CREATE user.max default")
+	s.awaitDelivery(t, "max", "before")
+	s.awaitReplicated(t)
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "1s")
+
+	for _, user := range []string{"kim", "lee"} {
+		dir, err := s.be1.Exec("mbpath", "user."+user)
+		noError(t, err)
+		noError(t, os.Remove(filepath.Join(strings.TrimSpace(dir), "cyrus.index")))
+		if reply, err := pairDeliver(s.Addr("f1", "lmtp"), user, "deferred"); err != nil || reply.Code != 451 {
+			t.Fatalf("got %v, %v; want 451", reply, err)
+		}
+	}
+
+	checked, _ := s.Murderctl(t.Context(), s.at, "backend", "check", s.be1.Server) // its other tests may fail
+	findings, _ := s.Murderctl(t.Context(), s.at, "doctor")
+	if !strings.Contains(string(checked), "mail can be stored") || strings.Contains(string(findings), "is failing") {
+		t.Errorf("the spool is blamed:\n%s%s", checked, findings)
+	}
+	s.wantUntouched(t)
 }
