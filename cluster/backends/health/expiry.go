@@ -156,8 +156,8 @@ func (m *Monitor) inspect(ctx context.Context, at endpoint, frontend bool, i *in
 	if i.troubled.IsZero() {
 		i.troubled = began
 	}
-	frontends := time.Duration(max(m.watcher.roster.Load().frontends, 1))
-	soon := time.Now().Add(min(max(inspectSoon, time.Since(i.troubled)/4), frontends*inspectStep))
+	frontends := max(m.watcher.roster.Load().frontends, 1)
+	soon := time.Now().Add(min(max(inspectSoon, time.Since(i.troubled)/4), time.Duration(frontends)*inspectStep))
 	if soon.Before(i.due) {
 		i.due = soon
 	}

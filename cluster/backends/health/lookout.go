@@ -97,11 +97,12 @@ func (r *roster) lookout(server mbox.Server, svc backend.Service) bool {
 // changed.
 func (r *roster) interval(server mbox.Server, state backend.State, repeats int) time.Duration {
 	lookout, essential := r.lookout(server, state.Service), state.Service.Essential()
-	crowd := time.Duration(r.frontends)
+	crowd := r.frontends
 	if lookout {
 		crowd = 0
 	}
-	often, seldom := max(probeEvery, crowd*crowdStep), max(optionalEvery, crowd*optionalStep)
+	often := max(probeEvery, time.Duration(crowd)*crowdStep)
+	seldom := max(optionalEvery, time.Duration(crowd)*optionalStep)
 	backoff := often / 2 << min(repeats, 6)
 
 	switch {

@@ -53,7 +53,7 @@ func TestSpoolVerdict(t *testing.T) {
 
 func TestWhenSpoolIsTested(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	ago := func(seconds time.Duration) time.Time { return now.Add(-seconds * time.Second) }
+	ago := func(seconds int) time.Time { return now.Add(-time.Duration(seconds) * time.Second) }
 
 	for name, c := range map[string]struct {
 		known     spoolKnowledge
