@@ -404,7 +404,8 @@ func alive(pid int) bool {
 	}
 	_, rest, _ := strings.Cut(string(stat), ") ")
 	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
-	return !strings.HasPrefix(rest, "Z") || len(threads) > 1
+	ended := strings.HasPrefix(rest, "Z") || strings.HasPrefix(rest, "X") // X while it is being reaped: proc_pid_stat(5)
+	return !ended || len(threads) > 1
 }
 
 // Logs returns the last lines of every log of the cluster.
