@@ -38,7 +38,7 @@ type readiness struct {
 func (r readiness) fault(replica mbox.Server) string {
 	switch {
 	case r.unmounted != "":
-		return fmt.Sprintf("%s opens no sampled mailbox on the partition %s: mount it, or run reconstruct there", replica, r.unmounted)
+		return fmt.Sprintf("%s opens no sampled mailbox on the partition %s: mount it read-write; without its files, reconstruct would give users empty mailboxes", replica, r.unmounted)
 	case r.spool != "":
 		return r.spool
 	case r.refusal != "":

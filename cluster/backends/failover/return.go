@@ -142,7 +142,8 @@ func (s *Service) recover(ctx context.Context, t *jobs.Task, p params) error {
 		}
 	}
 	switch err := r.run(ctx); {
-	case errors.Is(err, cyrussync.ErrReplicating), errors.Is(err, cyrussync.ErrSameServer), errors.Is(err, errNoRejoin), errors.Is(err, errNoSpool):
+	case errors.Is(err, cyrussync.ErrReplicating), errors.Is(err, cyrussync.ErrSameServer), errors.Is(err, errNoRejoin),
+		errors.Is(err, errNoSpool), errors.Is(err, errNoFiles):
 		return jobs.Permanent(err)
 	case errors.Is(err, errEmptied):
 		r.Emptied = true

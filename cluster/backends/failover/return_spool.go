@@ -16,12 +16,13 @@ import (
 
 var (
 	errNoSpool = errors.New("opens no sampled mailbox")
+	errNoFiles = errors.New("has index files, but lacks their messages")
 	errEmptied = errors.New("is empty after a reconstruct")
 )
 
 // cannotOpen is the refusal for a mailbox that the old backend lists, but cannot open.
 func (r *recovery) cannotOpen(name mbox.Name) refusal {
-	return refusal(fmt.Sprintf("Cyrus cannot open %.150s: mount its partition or, only if its files are lost or corrupt, run reconstruct there; then %s",
+	return refusal(fmt.Sprintf("Cyrus cannot open %.150s: mount its partition read-write or, only if its files are lost or corrupt, run reconstruct there; then %s",
 		name, r.returnCommand()))
 }
 
@@ -32,7 +33,15 @@ func (r *recovery) checkSample(ctx context.Context, p *cyrussync.Pair, sample []
 	if err != nil {
 		return err
 	}
-	return r.checkNotEmptied(folders, copies)
+	if err := r.checkNotEmptied(folders, copies); err != nil || !r.Rejoin {
+		return err
+	}
+
+	name, err := p.FindFileless(ctx, folders) // a rejoin would keep those folders as the replica's copies
+	if name != "" {
+		return fmt.Errorf("%s %w: %w", r.Backend, errNoFiles, r.cannotOpen(name))
+	}
+	return err
 }
 
 // checkNotEmptied compares the old backend's folders with their copies in use.
