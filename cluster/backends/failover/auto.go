@@ -67,6 +67,9 @@ func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
 		if until := lastFailover(v).Add(quietPeriod); until.After(s.host.Now()) {
 			r.Plan += " That applies from " + until.Format(time.DateTime+" MST") + ", an hour after the last attempt."
 		}
+		if why := s.whyUnusable(ctx, replica); why != "" {
+			r.Plan += "\nWARNING: a failover may be refused: " + why + "."
+		}
 		if value, err = json.Marshal(autoSetting{replica, req.AutoSeconds}); err != nil {
 			return Report{}, err
 		}
@@ -96,10 +99,12 @@ type autopilot struct {
 	*Service
 	mu      sync.Mutex
 	blocked map[mbox.Server]string // why a backend that seems dead has not failed over
+
+	replicaClosed map[mbox.Server]time.Time // see outage
 }
 
 func (s *Service) registerAuto() {
-	a := &autopilot{Service: s}
+	a := &autopilot{Service: s, replicaClosed: map[mbox.Server]time.Time{}}
 	s.host.Register(service.Service{Name: "automatic-failover", Lead: a.run, Findings: a.explain})
 }
 
@@ -197,6 +202,7 @@ func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) 
 func (a *autopilot) observe(ctx context.Context, v *fsm.View, backend mbox.Server, o *outage) (due bool, err error) {
 	if test, closed := a.closedSpool(ctx, backend); closed {
 		o.closedSince = a.host.Now().Add(-time.Since(test.ClosedSince))
+		o.replicaClosed = a.lastClosed(ctx, v.Pair(backend).Replica())
 		return test.ClosedFor() >= o.wait, nil
 	}
 	if lag := a.monitor.Lag(backend); lag == nil || o.now.Sub(lag.Measured) < o.wait {

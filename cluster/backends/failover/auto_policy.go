@@ -30,6 +30,8 @@ type outage struct {
 	lastFailover            time.Time
 	// closedSince is set if it responds, but has opened no mailbox since then. Its own replies show that, so no node votes.
 	closedSince time.Time
+	// replicaClosed is when the replica last had the same fault meanwhile. Shared storage may return for one server after the other.
+	replicaClosed time.Time
 }
 
 // confirmed returns for how long the backend has been dead, or why it may be alive. A node that reaches it outweighs all others.
@@ -60,7 +62,7 @@ func (o outage) confirmed() (time.Duration, error) {
 //
 // Cyrus: no marker overtakes a logged mailbox that does not open (sync_support.c, find_reserve_all and do_mailboxes).
 func (o outage) lag() time.Duration {
-	return cmp.Or(o.closedSince, o.point.Seen).Sub(o.point.Time)
+	return cmp.Or(o.point.Closed, o.closedSince, o.point.Seen).Sub(o.point.Time)
 }
 
 // obstacle returns why the backend must not fail over without an operator, or nil.
@@ -77,6 +79,8 @@ func (o outage) obstacle() error {
 		return errors.New("it does not replicate through the cluster, so it could overwrite its replica when it starts")
 	case o.lag() > maxAutoLag:
 		return fmt.Errorf("its replica was up to %v behind", o.lag().Round(time.Second))
+	case o.now.Sub(o.replicaClosed) < o.wait:
+		return fmt.Errorf("its replica's spool has failed too in the last %v, so they may have a common fault", o.wait)
 	case o.now.Sub(o.lastFailover) < quietPeriod:
 		return fmt.Errorf("a failover was attempted less than an hour ago, at %s", o.lastFailover.Format(time.DateTime+" MST"))
 	}

@@ -51,6 +51,9 @@ func TestWhenLostSpoolFailsOver(t *testing.T) {
 	}{
 		{"", func(*outage) {}}, // the markers stopped with the spool
 		{"", func(o *outage) { o.point.Time = o.now }},
+		{"", func(o *outage) { o.point.Closed, o.closedSince = o.closedSince, o.closedSince.Add(time.Minute) }}, // a new leader
+		{"common fault", func(o *outage) { o.replicaClosed = o.now.Add(-time.Minute) }},
+		{"", func(o *outage) { o.replicaClosed = o.now.Add(-o.wait) }},
 		{"up to 1m2s behind", func(o *outage) { o.point.Time = o.point.Time.Add(-time.Minute) }},
 		{"not known", func(o *outage) { o.point = replication.Point{} }},
 		{"lacks changes", func(o *outage) { o.point.Diverged = true }},

@@ -2,12 +2,18 @@ package failover
 
 import (
 	"context"
+	"time"
 
+	"murder/cluster/backends"
 	"murder/cluster/backends/health"
 	"murder/internal/backendcheck"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
+
+// usableLimit keeps a dead replica from using up the time of a command that only warns about it.
+const usableLimit = 5 * time.Second
 
 // closedSpool returns the test that shows that a backend opens no mailbox, if there is one. Once that has been found, the
 // leader keeps testing by itself.
@@ -19,10 +25,42 @@ func (a *autopilot) closedSpool(ctx context.Context, backend mbox.Server) (test 
 	return test, err == nil && test.OpensNothing()
 }
 
+// lastClosed tests a replica, and returns when one of these tests last found a partition on which no mailbox opens.
+func (a *autopilot) lastClosed(ctx context.Context, replica mbox.Server) time.Time {
+	test, _ := a.cfg.Backends.Health.RecentSpoolTest(ctx, replica) // the plan refuses one that does not respond
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(test.Unopenable()) > 0 {
+		a.replicaClosed[replica] = a.host.Now()
+	}
+	return a.replicaClosed[replica]
+}
+
 // opensNothing is the last test before a server that greets is powered off without an operator.
 func (s *Service) opensNothing(ctx context.Context, backend mbox.Server) bool {
 	test, err := s.cfg.Backends.Health.TestSpool(ctx, backend)
 	return err == nil && test.OpensNothing()
+}
+
+// whyUnusable says why users could not write on a replica, or is empty. With readonly or replicaonly it replicates as usual,
+// so only the outage would show that.
+func (s *Service) whyUnusable(ctx context.Context, replica mbox.Server) string {
+	ctx, cancel := context.WithTimeout(ctx, usableLimit)
+	defer cancel()
+	c, err := s.admin.Dial(ctx, replica)
+	if err != nil {
+		return err.Error()
+	}
+	defer c.Close()
+
+	if fault := s.spoolFault(ctx, c, replica); fault != "" { // the next test would write below the mount point
+		return fault
+	}
+	if err := backends.CheckWritable(ctx, c, cyrussync.ProbePrefix+"auto"); err != nil {
+		return "the replica " + string(replica) + ": " + err.Error()
+	}
+	return ""
 }
 
 // spoolFault says why a replica could not store its users' mail, or is empty. It may close the connection.

@@ -82,6 +82,7 @@ type watcher struct {
 	found   comparison
 	lag     Lag // only its errors and its route
 
+	closure   closure
 	progress  progress
 	graceFrom time.Time // see measuringGrace
 }
@@ -115,7 +116,7 @@ func (m *Monitor) watch(ctx context.Context, wg *sync.WaitGroup, t *term, backen
 	ctx, stop := context.WithCancel(ctx)
 	point, now := Last(m.host.State(), backend, replica), m.host.Now()
 	w := &watcher{Monitor: m, backend: backend, replica: replica, stop: stop, urgent: t.urgent,
-		point: point, marked: now, graceFrom: now, progress: newProgress(point, now)}
+		point: point, marked: now, graceFrom: now, progress: newProgress(point, now), closure: closure{point.Closed, point.Seen}}
 
 	for _, task := range []func(context.Context){w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress, w.watchSpools} {
 		wg.Go(func() { task(ctx) })
@@ -136,9 +137,7 @@ func (m *Monitor) storePoints(ctx context.Context, t *term) {
 			if w == nil || w.replica != replica {
 				return Point{}, false
 			}
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			return w.point, true
+			return w.pointToStore(), true
 		})
 		if err != nil && ctx.Err() == nil {
 			m.host.Log.Info("cannot store how far the replicas have come", "err", err)

@@ -22,6 +22,8 @@ type Point struct {
 	Time  time.Time
 	// Seen is when the backend last responded. If it has died since, Seen minus Time is at least its replica's lag then.
 	Seen time.Time
+	// Closed is since when the backend had opened no mailbox at Seen, or zero.
+	Closed time.Time
 	// Users and Messages are what the replica was known to lack at Seen.
 	Users, Messages int
 	// Relayed is true if the last markers came through the relay. Otherwise a fence does not stop the replication.
@@ -31,9 +33,10 @@ type Point struct {
 }
 
 // stored is a Point in few bytes: a setting must hold those of 512 pairs. Times are Unix milliseconds, 0 for none.
-type stored [6]int64
+// Release 0.4.0 ignores and omits the last number.
+type stored [7]int64
 
-// The bits of the last number.
+// The bits of the sixth number.
 const (
 	flagRelayed = 1 << iota
 	flagDiverged
@@ -69,6 +72,9 @@ func Last(v *fsm.View, backend, replica mbox.Server) (p Point) {
 	if s[2] != 0 {
 		p.Seen = time.UnixMilli(s[2])
 	}
+	if s[6] != 0 {
+		p.Closed = time.UnixMilli(s[6])
+	}
 	p.Users, p.Messages, p.Relayed, p.Diverged = int(s[3]), int(s[4]), s[5]&flagRelayed != 0, s[5]&flagDiverged != 0
 	return p
 }
@@ -97,7 +103,7 @@ func Store(ctx context.Context, h *service.Host, latest func(backend, replica mb
 		}
 		k := key(backend, replica)
 		if p, ok := latest(backend, replica); ok {
-			points[k] = stored{int64(p.Index), millis(p.Time), millis(p.Seen), int64(p.Users), int64(p.Messages), p.flags()}
+			points[k] = stored{int64(p.Index), millis(p.Time), millis(p.Seen), int64(p.Users), int64(p.Messages), p.flags(), millis(p.Closed)}
 		} else if s, ok := old[k]; ok {
 			points[k] = s
 		}

@@ -28,7 +28,7 @@ func faultOf(server mbox.Server, spool backendcheck.Spool, reply string) spoolFa
 }
 
 // symptoms are the signs that a spool may have failed.
-type symptoms struct{ refused, late, lacks bool }
+type symptoms struct{ refused, late, lacks, wasClosed bool }
 
 // spoolWatch follows one server's spool.
 type spoolWatch struct {
@@ -47,6 +47,7 @@ func (w *watcher) watchSpools(ctx context.Context) {
 	for sleep(ctx, roundEvery/4) {
 		w.mu.Lock()
 		seen, found, lag := w.progress.seen, w.found, w.lag
+		wasClosed := !w.closure.since.IsZero() // also under the previous leader
 		w.mu.Unlock()
 		if w.paused() {
 			continue
@@ -54,7 +55,7 @@ func (w *watcher) watchSpools(ctx context.Context) {
 
 		late := w.stalled() && lag.responds() && !seen.Busy
 		if lag.BackendError == "" {
-			w.updateSpool(ctx, &backend, symptoms{refused: seen.Stuck, late: late, lacks: found.ahead.Count > 0})
+			w.updateSpool(ctx, &backend, symptoms{refused: seen.Stuck, late: late, lacks: found.ahead.Count > 0, wasClosed: wasClosed})
 		}
 		if lag.ReplicaError == "" {
 			w.updateSpool(ctx, &replica, symptoms{refused: seen.Stuck || len(seen.Refused) > 0, late: late, lacks: found.diverged.Count > 0})
@@ -78,8 +79,14 @@ func (w *watcher) updateSpool(ctx context.Context, s *spoolWatch, current sympto
 	}
 
 	s.tested = now
-	if test, err := health.RecentSpoolTest(ctx, s.server); err == nil {
-		s.spool = test.Spool
+	test, err := health.RecentSpoolTest(ctx, s.server)
+	if err != nil {
+		return
+	}
+
+	s.spool = test.Spool
+	if s.server == w.backend {
+		w.recordClosure(test.OpensNothing())
 	}
 }
 
