@@ -75,3 +75,22 @@ func TestAutomaticFailoverOfReadOnlySpool(t *testing.T) {
 		})
 	}
 }
+
+// Cyrus keeps running and markers keep arriving, so only the spool's return can start a comparison.
+func TestRestoredSpoolIsCompared(t *testing.T) {
+	t.Parallel()
+	s, _ := startClosingSite(t)
+	spool := filepath.Join(s.be1.Dir(), "spool")
+	noError(t, exec.Command("cp", "-a", spool, spool+".backup").Run())
+	s.deliver(t, "lee", "newer", 250)
+	s.awaitReplicated(t)
+
+	noError(t, os.Rename(spool, spool+".lost"))
+	s.deliver(t, "kim", "deferred", 451)
+	s.awaitDoctor(t, "opens no sampled mailbox")
+	s.awaitReplicated(t)
+
+	noError(t, os.RemoveAll(spool)) // Cyrus may have created it
+	noError(t, os.Rename(spool+".backup", spool))
+	s.awaitLag(t, "the replica is ahead", func(l failover.Lag) bool { return l.Ahead.First == "user.lee" })
+}

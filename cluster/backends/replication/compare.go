@@ -17,7 +17,7 @@ const (
 	listLimit  = 10 * time.Minute
 	// restFactor times its duration passes after a round, which bounds the load on both servers.
 	restFactor = 5
-	// A sweep compares all mailboxes: once a day, after either server has been away, and while markers do not arrive.
+	// A sweep compares all mailboxes: once a day, after either server or its spool has been away, and while markers do not arrive.
 	sweepEvery = 24 * time.Hour
 	// perRound is how many mailboxes a round takes from the sweep, and from those that are known to differ.
 	perRound = 1000
@@ -152,6 +152,10 @@ func (w *watcher) compare(ctx context.Context) {
 
 // round compares some mailboxes. Without the backend it still notices when the replica catches up.
 func (c *comparer) round(ctx context.Context) {
+	if c.spoolBack.Swap(false) {
+		c.cursor, c.due = "", time.Time{}
+	}
+
 	v, sweeping := c.host.State(), c.cursor != "" || c.stalled() || c.host.Now().After(c.due)
 	var names []mbox.Name
 	var next mbox.Name

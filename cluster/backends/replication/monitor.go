@@ -74,6 +74,7 @@ type watcher struct {
 	backend, replica mbox.Server
 	stop             context.CancelFunc
 	urgent           chan<- struct{}
+	spoolBack        atomic.Bool // since the last comparison began; it may have been restored from a backup
 
 	mu      sync.Mutex
 	point   Point     // what is stored

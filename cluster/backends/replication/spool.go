@@ -84,6 +84,9 @@ func (w *watcher) updateSpool(ctx context.Context, s *spoolWatch, current sympto
 		return
 	}
 
+	if len(test.Unopenable()) < len(s.spool.Unopenable()) {
+		w.spoolBack.Store(true)
+	}
 	s.spool = test.Spool
 	if s.server == w.backend {
 		w.recordClosure(test.OpensNothing())
