@@ -130,7 +130,7 @@ func ProcessRoutes(p Process) []Route {
 	return []Route{
 		JSON(Route{Method: "GET", Path: "/v1/backends", Access: AccessLocal, Summary: "List the backends and whether the frontends can reach them.",
 			Query: []Param{{"ping", "the frontends first probe each backend, and one of them reads its disk space"},
-				{"routine", "with ping, for repeated queries: certificates and working services other than IMAP and LMTP are not probed"}, AllParam}},
+				{"routine", "with ping, for repeated queries: certificates and working services other than IMAP and LMTP are not probed, and disk space is read only once"}, AllParam}},
 			func(ctx context.Context, r *http.Request, _ None) (BackendList, error) {
 				ctx = context.WithValue(ctx, routineKey{}, r.URL.Query().Has("routine"))
 				return p.Backends(Scoped(ctx, r), r.URL.Query().Has("ping"))

@@ -129,12 +129,17 @@ type backendsPage struct {
 }
 
 func (c *Console) backendList(w http.ResponseWriter, r *http.Request) {
+	backends := &c.pinged
+	if r.URL.Query().Has("every") { // Cyrus logs an error for each reading of its disk space
+		backends = &c.backends
+	}
+
 	var list admin.BackendList
 	var findings []admin.Finding
 	var pairs []failover.Status
 	var err, findingsErr, pairsErr error
 	together(
-		func() { list, err = c.backends.get() },
+		func() { list, err = backends.get() },
 		func() { findings, findingsErr = c.findings.get() },
 		func() { pairs, pairsErr = c.pairs.get() },
 	)

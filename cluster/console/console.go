@@ -56,6 +56,7 @@ type Console struct {
 	status   shared[admin.Status]
 	findings shared[[]admin.Finding]
 	backends shared[admin.BackendList]
+	pinged   shared[admin.BackendList] // with recent disk space
 	recent   shared[admin.EventList]
 	sessions shared[admin.SessionList]
 	plans    shared[[]plan]
@@ -66,7 +67,7 @@ type Console struct {
 func New(cfg Config) *Console {
 	c := &Console{cfg: cfg}
 	c.status.fetch, c.findings.fetch, c.backends.fetch, c.plans.fetch = cfg.API.Status, cfg.API.Findings, cfg.API.PollBackends, c.fetchPlans
-	c.pairs.fetch = c.fetchPairs
+	c.pairs.fetch, c.pinged.fetch = c.fetchPairs, cfg.API.PingBackends
 	c.recent.fetch = func(ctx context.Context) (admin.EventList, error) {
 		return cfg.API.Events(ctx, admin.EventQuery{Limit: 6})
 	}

@@ -22,20 +22,25 @@ type diskReading struct {
 	tried time.Time
 }
 
+// due lets a routine query cause only the first reading, so that a console that is left open logs no errors in Cyrus.
+func (d diskReading) due(q Query, now time.Time) bool {
+	return now.Sub(d.tried) >= diskEvery && (!q.Routine || d.At.IsZero())
+}
+
 // readDisks updates the disk space of the backends whose lookout this frontend is, or of all if it is the only one queried.
 // It waits briefly. After a failure the previous reading stays, with its time.
-func (m *Monitor) readDisks(ctx context.Context, alone bool) {
+func (m *Monitor) readDisks(ctx context.Context, q Query) {
 	set := m.cfg.Set()
 	if set == nil {
 		return
 	}
 	var readings sync.WaitGroup
 	for _, server := range m.unfenced(m.cfg.InUse()) {
-		if !m.Lookout(server).Self && !alone || !set.Usable(server, backend.IMAP) {
+		if !m.Lookout(server).Self && !q.Alone || !set.Usable(server, backend.IMAP) {
 			continue
 		}
 		m.watcher.mu.Lock()
-		if w := m.watcher.of(server); time.Since(w.disk.tried) >= diskEvery {
+		if w := m.watcher.of(server); w.disk.due(q, time.Now()) {
 			w.disk.tried = time.Now()
 			readings.Add(1)
 			m.host.Go(func(ctx context.Context) {

@@ -92,7 +92,7 @@ func (m *Monitor) status(ctx context.Context, _ identity.Member, q Query) ([]adm
 	var extras sync.WaitGroup
 	thorough := q.Ping && !q.NoDisks && !q.Routine
 	if q.Ping && !q.NoDisks {
-		extras.Go(func() { m.readDisks(ctx, q.Alone) })
+		extras.Go(func() { m.readDisks(ctx, q) })
 	}
 	if thorough {
 		extras.Go(func() {
