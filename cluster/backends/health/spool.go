@@ -74,7 +74,7 @@ func (k spoolKnowledge) failing(now time.Time) bool {
 
 // due reports whether to request a test. The leader may respond with one from before an error, so each error causes two.
 func (k spoolKnowledge) due(now, lastError time.Time) bool {
-	if k.waiting || now.Sub(k.requested) < spoolRetest {
+	if k.waiting || now.Sub(k.requested) < spoolRetest || now.Sub(k.received) < spoolRetest { // it would get the same test again
 		return false
 	}
 	return k.failing(now) || !lastError.IsZero() && (k.untested || k.requested.Before(lastError.Add(spoolRetest)))

@@ -65,6 +65,7 @@ func TestWhenSpoolIsTested(t *testing.T) {
 		"a test is waiting":          {spoolKnowledge{waiting: true}, now, false},
 		"a stream of errors":         {spoolKnowledge{requested: ago(1)}, now, false},
 		"the test may have been old": {spoolKnowledge{requested: ago(4)}, ago(5), true},
+		"the last test is reused":    {spoolKnowledge{requested: ago(3), received: ago(2)}, now, false},
 		"it came after the error":    {spoolKnowledge{requested: ago(4)}, ago(8), false},
 		"it could not run":           {spoolKnowledge{requested: ago(4), untested: true}, ago(8), true},
 		"until the repair":           {known: spoolKnowledge{spool: backendcheck.Spool{fullPartition}, requested: ago(4), received: ago(4)}, due: true},
