@@ -264,6 +264,9 @@ func (c *Conn) judge(err error, decided bool) {
 		if c.prober != nil && c.svc != HTTP {
 			c.prober.hear()
 		}
+		if c.prober != nil && (c.svc == POP3 || c.svc == Sieve) { // their routine tests replace the other probes
+			c.prober.greeted(time.Since(c.began))
+		}
 		m.greeted(time.Since(c.began))
 		b.ok(time.Now())
 	case decided && !c.hurried(err):

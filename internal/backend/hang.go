@@ -16,8 +16,8 @@ const (
 	quietAfter = time.Second
 	// probeWait is how long the probe's greeting may take. A server that is known to greet slowly gets twice its usual time.
 	probeWait = 1500 * time.Millisecond
-	// lmtpGrace replaces probeWait for LMTP while the server's IMAP responds. After a reload, a busy server has to start
-	// every process anew (Cyrus: master/master.c, reread_conf), and mail should wait for that.
+	// lmtpGrace replaces probeWait for LMTP while the server's IMAP responds. After a reload, a busy server has to restart
+	// every process (Cyrus: master/master.c, reread_conf), and mail should wait for that.
 	lmtpGrace = 5 * time.Second
 	// LastChance is how long a connection to a hung service may still take to respond. A server at its maxchild greets
 	// nobody, and so looks hung until one of its existing connections says something.

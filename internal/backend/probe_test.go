@@ -289,3 +289,23 @@ func TestMailWaitsLongerWhileIMAPResponds(t *testing.T) {
 		}
 	})
 }
+
+func TestRoutineLoginFindsASlowService(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := Config{Default: Settings{TLS: NoTLS}, Dial: func(context.Context, string) (net.Conn, error) {
+			ours, theirs := net.Pipe()
+			time.AfterFunc(3*time.Second, func() { io.WriteString(theirs, "O") })
+			return ours, nil
+		}}
+		owner := New(cfg)
+		conn, err := New(cfg).Dial(owner.Probing(t.Context()), sick, Sieve)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		conn.Read(make([]byte, 1))
+		if delay := owner.monitor(sick, Sieve).delay(); delay != 3*time.Second {
+			t.Errorf("the delay is %v", delay)
+		}
+	})
+}

@@ -131,7 +131,10 @@ type Target struct {
 	Worked []backend.Service
 	// Delay is how long the backend is known to take for a greeting.
 	Delay time.Duration
-	// Quiet ends the test of POP3 before the login, for which Cyrus logs an error: pop3d.c, openinbox, tries to create the inbox.
+	// Quiet ends the test of POP3 once a mechanism is chosen, because no login there is free of side effects.
+	//
+	// Cyrus: pop3d.c, openinbox, calls autocreate_user even without autocreate_quota. That logs an error for probeUser, keeps a
+	// lock for "anonymous", on which pop3d aborts, and creates our identity's inbox if that is not in proxyservers or admins.
 	Quiet bool
 	// Coordinator means that Settings has the identity of move.authname instead of the frontends'.
 	Coordinator bool

@@ -60,7 +60,7 @@ func (t Target) diagnose(ctx context.Context, a *attempt, seen imapFacts) Result
 	case handshaking:
 		return t.untrusted(ctx, a, address)
 	case choosingMechanism:
-		return t.noMechanism(a)
+		return t.noMechanism(a, seen)
 	case authenticating:
 		return t.refusal(a, seen)
 	}
@@ -124,7 +124,7 @@ func (t Target) untrusted(ctx context.Context, a *attempt, address string) Resul
 		t.table(), `verify = "pin"`, fmt.Sprintf("pins = [%q]", backend.Pin(cert)))
 }
 
-func (t Target) noMechanism(a *attempt) Result {
+func (t Target) noMechanism(a *attempt, seen imapFacts) Result {
 	r := result("login", Problem, "%s: %v", a.service, a.err)
 	plain := slices.Contains(a.mechanisms, "PLAIN")
 	switch {
@@ -138,6 +138,8 @@ func (t Target) noMechanism(a *attempt) Result {
 		return r.fix(MurderdTOML, "on a trusted network only; otherwise set up TLS", t.table(), "allow_plaintext = true")
 	case !a.secure:
 		return r.fix(ImapdConf, "on a trusted network only; otherwise set up TLS", "allowplaintext: yes", "sasl_mech_list: PLAIN")
+	case seen.mayProxy: // IMAP works, so this service has its own list
+		return r.fix(ImapdConf, keepOthers, a.service.String()+"_sasl_mech_list: PLAIN")
 	}
 	return r.fix(ImapdConf, keepOthers+"; Debian has PLAIN in libsasl2-modules", "sasl_mech_list: PLAIN")
 }

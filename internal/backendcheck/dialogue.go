@@ -150,7 +150,12 @@ func (t Target) login(ctx context.Context, svc backend.Service) *attempt {
 	}
 	a.in = bufio.NewReader(a.conn)
 	a.err = a.greet(ctx)
-	if a.err == nil && (svc != backend.POP3 || !t.Quiet) {
+	switch {
+	case a.err != nil:
+	case svc == backend.POP3 && t.Quiet:
+		a.stage = choosingMechanism
+		_, _, a.err = set.SASL(t.Server, a.mechanisms, a.authz, a.conn.Secured())
+	default:
 		a.err = a.identify(set)
 	}
 	a.timedOut = !time.Now().Before(deadline) // err does not tell: the context may close the connection first

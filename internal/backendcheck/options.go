@@ -61,7 +61,7 @@ func (t Target) options(ctx context.Context, login *attempt, seen *imapFacts) (r
 		if t.Namespace.Virtual {
 			results = append(results, t.virtualDomains(ctx, c))
 		}
-		t.openSample(ctx, c)
+		t.glanceAtSpool(ctx, c)
 		return nil
 	})
 	switch r, isClosed := closed(err); {

@@ -135,9 +135,9 @@ func TestOutagesOnEverySurface(t *testing.T) {
 		o.agree(c.name+", over", verdict{}, c.quiet)
 	}
 
-	// The healthy backend has seen none of that: two logins in 45 s, and one reading of its disks.
+	// The healthy backend has seen none of that: three logins in 45 s, and one reading of its disks.
 	log := strings.Join(be1.Log()[logged:], "\n")
-	if logins, limit := strings.Count(log, "User logged in"), 2*int(time.Since(began)/(45*time.Second))+8; logins > limit {
+	if logins, limit := strings.Count(log, "User logged in"), 3*int(time.Since(began)/(45*time.Second))+8; logins > limit {
 		t.Errorf("%d logins at be1 in %v, want at most %d", logins, time.Since(began), limit)
 	}
 	if readings := strings.Count(strings.Join(be1.Log(), "\n"), "num too big"); readings != 1 {

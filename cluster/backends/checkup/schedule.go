@@ -50,6 +50,12 @@ type schedule struct {
 	// glancePause doubles while clients keep raising suspicions, as a user does whom the backend denies.
 	glancePause time.Duration
 
+	// needsUser means that a glance cannot use the identity's own session.
+	needsUser bool
+
+	optionalRunning bool
+	optionalBegan   time.Time
+
 	// These are of the latest tick.
 	outage, failing bool
 	suspect         bool
@@ -113,9 +119,14 @@ func (p *schedule) due(s situation, now time.Time) testKind {
 	return noTest
 }
 
+// asSelf reports whether a glance need not act as a user: no user was refused, and the ManageSieve login tests that right.
+func (p *schedule) asSelf(s situation) bool {
+	return !p.needsUser && !p.suspect && slices.Contains(s.optional(), backend.Sieve)
+}
+
 func (p *schedule) start(test testKind, now time.Time) {
-	if test == wholeTest {
-		p.again = time.Time{}
+	if test == wholeTest && !p.again.IsZero() { // the configuration may have changed
+		p.again, p.needsUser = time.Time{}, false
 	}
 	if !p.suspect || now.Sub(p.began) >= glanceEvery {
 		p.glancePause = 0

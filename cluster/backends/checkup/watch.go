@@ -76,23 +76,28 @@ func (s *Service) startDue(f *Frontend) {
 	maps.DeleteFunc(s.schedules, func(server mbox.Server, _ *schedule) bool { return !slices.Contains(inUse, server) })
 	for _, server := range inUse {
 		if s.schedules[server] == nil {
-			s.schedules[server] = &schedule{pace: 1 - rand.Float64()/2}
+			s.schedules[server] = &schedule{pace: 1 - rand.Float64()/2, optionalBegan: time.Now()}
 		}
 		plan := s.schedules[server]
 		now, lookout := time.Now(), s.cfg.Backends.Health.Lookout(server)
 		seen := situation{last: s.watched[server], states: f.Backends.State(server), login: loginOf(f.Backends.Settings(server)),
 			lookout: lookout, routine: f.Watch}
 		plan.notice(seen, now)
+		if services := plan.optionalDue(seen, now); len(services) > 0 {
+			plan.optionalRunning, plan.optionalBegan = true, now
+			s.host.Go(func(ctx context.Context) { s.tryOptional(ctx, f, server, plan, services) })
+		}
+
 		test := plan.due(seen, now)
 		if test == noTest {
 			continue
 		}
 
-		announce := lookout.Self || plan.clientFailed
+		announce, asSelf := lookout.Self || plan.clientFailed, plan.asSelf(seen)
 		plan.start(test, now)
 		s.host.Go(func(ctx context.Context) {
 			ctx = f.Backends.Probing(ctx)
-			if test == wholeTest || !s.glance(ctx, f, server) {
+			if test == wholeTest || !s.glance(ctx, f, server, plan, asSelf) {
 				s.run(ctx, f, server, occasion{announce: announce})
 			}
 
@@ -104,11 +109,22 @@ func (s *Service) startDue(f *Frontend) {
 }
 
 // glance reports whether IMAP and LMTP accept a login. An open LMTP connection has shown that already.
-func (s *Service) glance(ctx context.Context, f *Frontend, server mbox.Server) bool {
+func (s *Service) glance(ctx context.Context, f *Frontend, server mbox.Server, plan *schedule, asSelf bool) bool {
 	target := s.target(f, server)
-	if !target.Glance(ctx) {
+	var ok, tested bool
+	if asSelf {
+		ok, tested = target.GlanceAsSelf(ctx)
+		s.mu.Lock()
+		plan.needsUser = !tested
+		s.mu.Unlock()
+	}
+	if !tested {
+		ok = target.Glance(ctx)
+	}
+	if !ok {
 		return false
 	}
+
 	idle := func(st backend.State) bool { return st.Service == backend.LMTP && st.Usable() && st.Conns == 0 }
 	return !slices.ContainsFunc(f.Backends.State(server), idle) || target.AcceptsLogin(ctx, backend.LMTP)
 }
