@@ -73,10 +73,12 @@ func (c *Client) releaseID(ctx context.Context, id string) error {
 	if err != nil || !v.OlderSeries(Version{3, 12}) || v.OlderSeries(Version{3, 6}) {
 		return err
 	}
-	tombstone := quote(c.HiddenName(mbox.Name(id)))
-	return c.applyAll(ctx,
-		fmt.Sprintf("SYNCAPPLY LOCAL_MAILBOX %%(UNIQUEID %s MBOXNAME %s MBOXTYPE d HIGHESTMODSEQ 1)", quote(id), tombstone),
-		fmt.Sprintf("SYNCAPPLY LOCAL_UNMAILBOX %s", tombstone))
+	return c.applyAll(ctx, c.addTombstone(id), fmt.Sprintf("SYNCAPPLY LOCAL_UNMAILBOX %s", quote(c.HiddenName(mbox.Name(id)))))
+}
+
+// addTombstone returns the command that records a unique ID as deleted, under the ID's HiddenName.
+func (c *Client) addTombstone(id string) string {
+	return fmt.Sprintf("SYNCAPPLY LOCAL_MAILBOX %%(UNIQUEID %s MBOXNAME %s MBOXTYPE d HIGHESTMODSEQ 1)", quote(id), quote(c.HiddenName(mbox.Name(id))))
 }
 
 // HiddenName is the name that RemoveUnreplicated gives a folder. It is like that of Cyrus's mboxname_todeleted.
@@ -96,8 +98,26 @@ func (c *Client) applyAll(ctx context.Context, commands ...string) error {
 }
 
 // LocalRemove deletes a mailbox at once, without telling the map. Replication repeats that. One that does not exist is no error.
-func (c *Client) LocalRemove(ctx context.Context, name mbox.Name) error {
-	return ignoreMissing(c.sync(ctx, syncCommand("SYNCAPPLY LOCAL_UNMAILBOX %s", quote(name)), nil))
+//
+// Cyrus 3.12 leaves a tombstone without the unique ID (mboxlist.c, mboxlist_deletemailbox). For a shared mailbox, sync_client
+// then fails permanently (sync_support.c, do_folders and do_mailboxes). So a second tombstone gets that ID, under a name that
+// is never reused.
+func (c *Client) LocalRemove(ctx context.Context, f Folder) error {
+	v, err := c.Version(ctx)
+	if err != nil {
+		return err
+	}
+
+	commands := []string{fmt.Sprintf("SYNCAPPLY LOCAL_UNMAILBOX %s", quote(f.Name))}
+	if c.HasSieveFolders() && !v.OlderSeries(Version{3, 12}) {
+		commands = append(commands, c.addTombstone(f.UniqueID))
+	}
+	return c.conn.Pipeline(ctx, slices.Values(commands), syncTimeout, func(_ int, _ []string, refusal *imapclient.StatusError) error {
+		if refusal == nil {
+			return nil
+		}
+		return ignoreMissing(syncError(refusal))
+	})
 }
 
 // LocalRemoveUser deletes a user's folders, except deleted ones, and their subscriptions, seen state, quota and scripts,

@@ -168,7 +168,7 @@ func DeleteProbe(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) erro
 
 // removeProbe deletes in the ordinary way, which replication repeats: a probe should disappear everywhere.
 func (d Deletion) removeProbe(ctx context.Context) error {
-	_, err := d.Copy.Folder(ctx, d.Root) // waits for its XFER
+	f, err := d.Copy.Folder(ctx, d.Root) // waits for its XFER
 	switch user, isUser := owner(d.Root); {
 	case errors.Is(err, cyrusadmin.ErrNoMailbox):
 		return nil
@@ -176,7 +176,7 @@ func (d Deletion) removeProbe(ctx context.Context) error {
 	case isUser:
 		err = d.Copy.LocalRemoveUser(ctx, user)
 	default:
-		err = d.Copy.LocalRemove(ctx, d.Root)
+		err = d.Copy.LocalRemove(ctx, f)
 	}
 	return at(d.Copy, err)
 }
