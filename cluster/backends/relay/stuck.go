@@ -74,7 +74,8 @@ func (s stuck) repair(backend, replica mbox.Server) string {
 	f := s.failure
 	switch {
 	case f == nil:
-		return fmt.Sprintf("read sync_client's errors in the mail log of %s, and check that its partitions are mounted", backend)
+		return fmt.Sprintf("read sync_client's errors in the mail log of %s, and check that its partitions are mounted; "+
+			`for "no tombstone", see docs/replicas.md`, backend)
 	case strings.Contains(f.reply, "IMAP_MAILBOX_MOVED"):
 		return fmt.Sprintf(`%s has another mailbox with that name or unique ID: see "reused name" in docs/replicas.md`, replica)
 	case f.Partition != "":
