@@ -33,7 +33,7 @@ type Point struct {
 }
 
 // stored is a Point in few bytes: a setting must hold those of 512 pairs. Times are Unix milliseconds, 0 for none.
-// Release 0.4.0 ignores and omits the last number.
+// The last number is 0 before cluster version 6. Release 0.4.0 ignores and omits it.
 type stored [7]int64
 
 // The bits of the sixth number.
@@ -103,6 +103,9 @@ func Store(ctx context.Context, h *service.Host, latest func(backend, replica mb
 		}
 		k := key(backend, replica)
 		if p, ok := latest(backend, replica); ok {
+			if v.ClusterVersion() < fsm.Version6 {
+				p.Closed = time.Time{}
+			}
 			points[k] = stored{int64(p.Index), millis(p.Time), millis(p.Seen), int64(p.Users), int64(p.Messages), p.flags(), millis(p.Closed)}
 		} else if s, ok := old[k]; ok {
 			points[k] = s
