@@ -85,13 +85,19 @@ func (r *recovery) survey(ctx context.Context) (err error) {
 	return err
 }
 
-// dropFormerName removes the records of a user whom the successor serves under a later name. A backend that was restored from a
-// backup brings the former name back, and its replica then seems to lack that user.
+// dropFormerName removes the records of a user who has been deleted, or whom the successor serves under a later name. A backend
+// that was restored from a backup brings such records back, and its replica then seems to lack those mailboxes. Their files stay.
 func (w *worker) dropFormerName(ctx context.Context, root mbox.Name) (dropped bool, err error) {
+	v := w.host.State()
+	record, exists := v.Get(root)
 	_, lost := w.lost[root]
-	if inbox, _ := w.host.State().Get(root); inbox.Location.Server() != w.Backend || lost {
+	switch {
+	case !exists && !v.Incomplete():
+		return true, w.write(ctx, mbox.Remove, w.missing[root])
+	case record.Location.Server() != w.Backend || lost:
 		return false, nil
 	}
+
 	home, err := w.home(root)
 	if err != nil {
 		return false, err
