@@ -31,6 +31,7 @@ func (s *site) operateWithOutput(args ...string) (out, messages string, ok bool)
 		shown = ""
 	}
 	s.note(fmt.Sprintf("$ murderctl %s\n%.1500s", strings.Join(args, " "), shown))
+	s.noteSetAside(shown)
 	if s.advice = nil; !ok {
 		s.advice = recommended(messages)
 	}

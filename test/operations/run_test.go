@@ -223,6 +223,7 @@ func (s *site) finish() {
 		s.repair()
 		await(stepLimit/3, s.idle)
 		problems := s.doctor()
+		s.undeleteMissed()
 		s.checkDisks()
 		if last = s.unseen(); len(problems) > 0 {
 			last = failure{unhealthy, strings.Join(problems, "\n")}

@@ -46,6 +46,7 @@ type site struct {
 	mail
 	savedMap    *savedMap
 	mapRestored bool
+	setAside    []string       // see noteSetAside
 	advice      []advice       // of the last command, if it has failed
 	retries     map[string]int // by move
 	locked      map[string]bool

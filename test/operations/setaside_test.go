@@ -1,0 +1,35 @@
+//go:build cyrus
+
+package operations
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+var setAsideAdvice = regexp.MustCompile(`restore it with murderctl mailbox undelete: (.*)`)
+
+// noteSetAside remembers the mailboxes that only a failover's plan names.
+func (s *site) noteSetAside(output string) {
+	if match := setAsideAdvice.FindStringSubmatch(output); match != nil {
+		s.setAside = append(s.setAside, strings.Split(match[1], ", ")...)
+	}
+}
+
+// undeleteMissed follows that plan's advice for the folders whose mail a user misses.
+func (s *site) undeleteMissed() {
+	for _, name := range s.setAside {
+		records := s.records()
+		for _, p := range s.everyone() {
+			inbox := s.internalName(p.name)
+			folder, own := strings.CutPrefix(name, inbox+".")
+			if !own || records[inbox].state != "active" || records[name] != (record{}) {
+				continue
+			}
+			if slices.ContainsFunc(s.misses(p), func(m *message) bool { return m.folder == folder }) {
+				s.operate("mailbox", "undelete", name)
+			}
+		}
+	}
+}
