@@ -15,7 +15,7 @@ import (
 const filesSample = 5
 
 // FindFileless returns one of the source's folders on a partition that lacks its message files, or "". With the index files
-// on a metapartition, such folders open and equal their copies. The newest mail is tested, because it is archived last.
+// on a metapartition, such folders open and equal their copies.
 func (p *Pair) FindFileless(ctx context.Context, folders []cyrusadmin.Folder) (mbox.Name, error) {
 	newestFirst := func(a, b cyrusadmin.Folder) int { return cmp.Compare(b.LastAppend(), a.LastAppend()) }
 	byPartition := map[string][]cyrusadmin.Folder{}
@@ -39,12 +39,12 @@ func (p *Pair) mostlyFileless(ctx context.Context, folders []cyrusadmin.Folder) 
 	var lacking []mbox.Name
 	intact := 0
 	for _, f := range folders {
-		hasMail, hasFile, err := p.fetchNewest(ctx, f)
+		hasMail, hasFiles, err := p.fetchEnds(ctx, f)
 		switch {
 		case IsRefusal(err): // that concerns only its user
 		case err != nil:
 			return "", err
-		case hasFile:
+		case hasFiles:
 			intact++
 		case hasMail:
 			lacking = append(lacking, f.Name)
@@ -60,28 +60,30 @@ func (p *Pair) mostlyFileless(ctx context.Context, folders []cyrusadmin.Folder) 
 	return "", nil
 }
 
-func (p *Pair) fetchNewest(ctx context.Context, f cyrusadmin.Folder) (hasMail, hasFile bool, err error) {
+// fetchEnds reads the oldest and the newest message. The first may be on an archive partition, and the second from after the loss.
+func (p *Pair) fetchEnds(ctx context.Context, f cyrusadmin.Folder) (hasMail, hasFiles bool, err error) {
 	list, err := p.dump(ctx, p.Source, f.Name)
 	if err != nil {
 		return false, false, err
 	}
 	defer list.close()
 
-	var newest cyrusadmin.Record
+	var ends []cyrusadmin.Record
 	err = eachRecord(list, func(r cyrusadmin.Record) error {
 		if !r.Expunged() {
-			newest = r
+			ends = append(ends[:min(len(ends), 1)], r)
 		}
 		return nil
 	})
-	if err != nil || newest.UID == 0 {
+	if err != nil || len(ends) == 0 {
 		return false, false, err
 	}
 
-	err = p.Source.Fetch(ctx, f, []cyrusadmin.Record{newest}, func(_ cyrusadmin.Record, _ int64, file io.Reader) error {
-		hasFile = true
+	files := 0
+	err = p.Source.Fetch(ctx, f, ends, func(_ cyrusadmin.Record, _ int64, file io.Reader) error {
+		files++
 		_, err := io.Copy(io.Discard, file)
 		return err
 	})
-	return true, hasFile, at(p.Source, err)
+	return true, files == len(ends), at(p.Source, err)
 }

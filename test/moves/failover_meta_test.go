@@ -8,12 +8,37 @@ import (
 	"murder/test/cyrus"
 )
 
-// The index files survive the spool, so the mailboxes open, and equal the successor's.
+// addMetapartition lets the index files survive the spool, so that the mailboxes still open, and equal their copies.
+func addMetapartition(t *testing.T, n *cyrus.Node) {
+	t.Helper()
+	noError(t, n.Extend("metapartition-default: "+n.Dir()+"/meta\nmetapartition_files: header index cache expunge squat annotations\n", ""))
+	noError(t, n.Restart())
+}
+
+func TestReplicaWithoutMessageFiles(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "kim")
+	addMetapartition(t, s.be2)
+	s.as(t, s.be1, "cyrus", "CREATE user.kim default")
+	s.put(t, s.be1, "kim", "INBOX", "early")
+	s.replay(t)
+
+	noError(t, s.be2.Stop())
+	noError(t, s.be2.Erase(cyrus.Spool))
+	noError(t, s.be2.Start())
+	s.put(t, s.be1, "kim", "INBOX", "after")
+	s.replay(t)
+
+	const fault = "lacks the message files of most sampled mailboxes, such as user.kim"
+	s.refused(t, fault, "backend", "switch-over", s.be1.Server, "--now")
+	noError(t, s.be1.Stop())
+	s.refused(t, fault, "backend", "fail-over", s.be1.Server)
+}
+
 func TestRejoinWithoutMessageFiles(t *testing.T) {
 	t.Parallel()
 	s := startReturnSite(t, "kim", "lee")
-	noError(t, s.be1.Extend("metapartition-default: "+s.be1.Dir()+"/meta\nmetapartition_files: header index cache expunge squat annotations\n", ""))
-	noError(t, s.be1.Restart())
+	addMetapartition(t, s.be1)
 	for _, user := range []string{"kim", "lee"} {
 		s.as(t, s.be1, "cyrus", "CREATE user."+user+" default")
 		s.put(t, s.be1, user, "INBOX", "early")

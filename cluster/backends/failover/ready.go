@@ -63,6 +63,9 @@ func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records 
 	if err == nil {
 		r.spool = s.spoolFault(ctx, c, replica)
 	}
+	if err == nil && r.spool == "" {
+		r.spool = s.cfg.Backends.Health.MissingFiles(ctx, c, replica)
+	}
 	return r, err
 }
 

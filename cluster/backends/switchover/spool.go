@@ -2,6 +2,7 @@ package switchover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"murder/cluster/backends/health"
@@ -19,6 +20,20 @@ func (s *Service) checkSpools(ctx context.Context, from, to mbox.Server) error {
 		case len(test.Unopenable()) > 0, server == to && test.Failing():
 			return fmt.Errorf("%s is failing: %s", server, health.DescribeSpool(s.host.State(), server, test.Spool, ""))
 		}
+	}
+	return nil
+}
+
+// checkFiles has its own connection, because the test may close it.
+func (s *Service) checkFiles(ctx context.Context, replica mbox.Server) error {
+	c, err := s.admin.Dial(ctx, replica)
+	if err != nil {
+		return fmt.Errorf("%s: %w", replica, err)
+	}
+	defer c.Close()
+
+	if fault := s.cfg.Backends.Health.MissingFiles(ctx, c, replica); fault != "" {
+		return errors.New(fault)
 	}
 	return nil
 }

@@ -171,6 +171,9 @@ func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (socketm
 	if err := backends.CheckWritable(ctx, p.replica, writeProbe); err != nil {
 		return false, fmt.Errorf("%s: %w", to, err)
 	}
+	if err := s.checkFiles(ctx, to); err != nil {
+		return false, err
+	}
 	if err := s.cfg.Relay.TryLogin(ctx, from); err != nil {
 		return false, fmt.Errorf("%s could not become the replica: %w; run murderctl backend check %[1]s", from, err)
 	}
