@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/cluster/backends"
+	"murder/cluster/backends/replication"
 	"murder/cluster/identity"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
@@ -64,7 +65,7 @@ func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records 
 		r.spool = s.spoolFault(ctx, c, replica)
 	}
 	if err == nil && r.spool == "" {
-		r.spool = s.cfg.Backends.Health.MissingFiles(ctx, c, replica)
+		r.spool = replication.MissingFiles(ctx, s.host.Log, s.cfg.Backends.Health, c)
 	}
 	return r, err
 }

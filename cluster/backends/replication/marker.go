@@ -48,14 +48,14 @@ const (
 // ErrBehind means that a marker had not arrived when the caller's context ended.
 var ErrBehind = errors.New("the replica is behind")
 
-// ServerError is a failure of the backend or of the replica.
-type ServerError struct {
+// serverError is a failure of the backend or of the replica.
+type serverError struct {
 	Server mbox.Server
 	Err    error
 }
 
-func (e *ServerError) Error() string { return fmt.Sprintf("%s: %v", e.Server, e.Err) }
-func (e *ServerError) Unwrap() error { return e.Err }
+func (e *serverError) Error() string { return fmt.Sprintf("%s: %v", e.Server, e.Err) }
+func (e *serverError) Unwrap() error { return e.Err }
 
 // The ways by which replication reaches a replica.
 const (
@@ -87,7 +87,7 @@ type Pair struct {
 	spare   string   // a marker of the last Sync that is still on both servers
 }
 
-// Sync is like the function Sync. Its error is a *ServerError, or wraps ErrBehind.
+// Sync is like the function Sync. Its error is a *serverError, or wraps ErrBehind.
 func (p *Pair) Sync(ctx context.Context) (Point, error) {
 	// The backend is read first, so that it counts as seen whatever the replica does, and no marker is written for an absent replica.
 	err := p.sweep(ctx)
@@ -339,7 +339,7 @@ func (p *Pair) client(ctx context.Context, server mbox.Server) (*cyrusadmin.Clie
 	}
 	c, err := p.Admin.Dial(ctx, server)
 	if err != nil {
-		return nil, &ServerError{server, err}
+		return nil, &serverError{server, err}
 	}
 	if p.clients == nil {
 		p.clients = map[mbox.Server]*cyrusadmin.Client{}
@@ -378,7 +378,7 @@ func (p *Pair) at(ctx context.Context, server mbox.Server, do func(context.Conte
 	if err := do(limited, c); err != nil {
 		c.Close()
 		delete(p.clients, server)
-		return &ServerError{server, err}
+		return &serverError{server, err}
 	}
 	return nil
 }

@@ -312,7 +312,7 @@ func (w *watcher) recheckReplica(ctx context.Context) {
 func (w *watcher) responded(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	failure, failed := errors.AsType[*ServerError](err)
+	failure, failed := errors.AsType[*serverError](err)
 	before := w.lag
 	switch {
 	case err != nil && !failed:

@@ -64,7 +64,7 @@ func TestAnOldPointIsExcusedAfterAnOutage(t *testing.T) {
 		}
 	}
 
-	after(time.Hour, &ServerError{"be1", errors.New("refused")}, RedundancyOK)
+	after(time.Hour, &serverError{"be1", errors.New("refused")}, RedundancyOK)
 	after(time.Hour, nil, RedundancyMeasuring)
 	after(measuringGrace, nil, RedundancyLost)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"murder/cluster/backends/health"
+	"murder/cluster/backends/replication"
 	"murder/internal/mbox"
 )
 
@@ -32,7 +33,7 @@ func (s *Service) checkFiles(ctx context.Context, replica mbox.Server) error {
 	}
 	defer c.Close()
 
-	if fault := s.cfg.Backends.Health.MissingFiles(ctx, c, replica); fault != "" {
+	if fault := replication.MissingFiles(ctx, s.host.Log, s.cfg.Backends.Health, c); fault != "" {
 		return errors.New(fault)
 	}
 	return nil

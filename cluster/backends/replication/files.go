@@ -1,12 +1,14 @@
-package health
+package replication
 
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
+	"murder/cluster/backends/health"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
@@ -16,10 +18,11 @@ import (
 const filesLimit = 5 * time.Second
 
 // MissingFiles says that a replica has lost its message files, and what to do, or is empty. With the index files on a
-// metapartition, it passes TestSpool and equals its backend. This test reads messages, so it is not routine. One that cannot
+// metapartition, it passes the spool test and equals its backend. This test reads messages, so it is not routine. One that cannot
 // finish finds nothing, and may close the connection.
-func (m *Monitor) MissingFiles(ctx context.Context, c *cyrusadmin.Client, replica mbox.Server) string {
-	names := slices.Concat(slices.Collect(maps.Values(m.Sample(c.Namespace(), replica)))...)
+func MissingFiles(ctx context.Context, log *slog.Logger, h *health.Monitor, c *cyrusadmin.Client) string {
+	replica := c.Conn().Server
+	names := slices.Concat(slices.Collect(maps.Values(h.Sample(c.Namespace(), replica)))...)
 	ctx, cancel := context.WithTimeout(ctx, filesLimit)
 	defer cancel()
 
@@ -29,7 +32,7 @@ func (m *Monitor) MissingFiles(ctx context.Context, c *cyrusadmin.Client, replic
 		name, err = (&cyrussync.Pair{Source: c}).FindFileless(ctx, folders)
 	}
 	if err != nil {
-		m.host.Log.Warn("cannot test a replica's message files", "replica", replica, "err", err)
+		log.Warn("cannot test a replica's message files", "replica", replica, "err", err)
 	}
 	if name == "" {
 		return ""
