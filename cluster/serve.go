@@ -15,7 +15,8 @@ import (
 	"murder/fsm"
 )
 
-const maxCalls = 32 // at the same time on one connection
+// The calls at the same time on one connection. See service.Call.Waiting.
+const maxCalls, maxWaitingCalls = 32, 16384
 
 // serve answers what other nodes ask on the cluster port, but for raft.
 func (n *Node) serve(ctx context.Context, conn *tls.Conn, peer identity.Member, refused error) {
@@ -42,7 +43,7 @@ func (n *Node) serve(ctx context.Context, conn *tls.Conn, peer identity.Member, 
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	s := &server{node: n, peer: peer, calls: make(chan struct{}, maxCalls)}
+	s := &server{node: n, peer: peer, calls: make(chan struct{}, maxCalls), waits: make(chan struct{}, maxWaitingCalls)}
 	defer s.wg.Wait()
 	defer cancel()
 	err := n.port.Serve(conn, n.self, s.heard, func(l *transport.Served, f transport.Frame) {
@@ -64,6 +65,7 @@ type server struct {
 	node  *Node
 	peer  identity.Member
 	calls chan struct{}
+	waits chan struct{}
 	wg    sync.WaitGroup
 }
 
@@ -82,16 +84,31 @@ func (s *server) handle(ctx context.Context, f transport.Frame) {
 	case transport.FrameConfirm:
 		s.confirm(f)
 	case transport.FrameCall:
-		s.calls <- struct{}{}
-		s.wg.Go(func() {
-			s.answer(ctx, f)
-			<-s.calls
-		})
+		s.startCall(ctx, f)
 	default:
 		if f.ID != 0 { // nobody waits for an answer otherwise
 			s.Fail(f.ID, outcome.Unsupported("node %s runs version %s, which does not support requests of kind %d: upgrade it first", s.node.cfg.NodeID, s.node.cfg.BinaryVersion, f.Kind))
 		}
 	}
+}
+
+// startCall stops the link while too many ordinary calls run. It refuses a waiting call instead, because those can last.
+func (s *server) startCall(ctx context.Context, f transport.Frame) {
+	d, slots := transport.Decoder{Buf: f.Payload}, s.calls
+	method := string(d.Bytes())
+	if s.node.host.Waits(method) {
+		slots = s.waits
+	}
+	if len(slots) == maxWaitingCalls {
+		s.Fail(f.ID, outcome.Refuse("%d requests of node %s are waiting already", maxWaitingCalls, s.peer.Node))
+		return
+	}
+
+	slots <- struct{}{}
+	s.wg.Go(func() {
+		s.answer(ctx, f)
+		<-slots
+	})
 }
 
 // propose puts what another node forwards into this leader's queue. A node that does not lead says

@@ -28,7 +28,8 @@ type Backend struct {
 	FencedAt  int64       // Unix seconds
 	Successor mbox.Server // the replica that took a fenced backend's place
 
-	Zone  string // its failure domain, from Version6 on
+	Zone  string   // its failure domain, from Version6 on
+	Sync  SyncMode // from Version6 on; see View.SyncMode
 	Login BackendLogin
 	Index uint64 // log index of the last change; set by the machine
 }
@@ -181,7 +182,7 @@ func (m *Machine) checkBackend(b Backend, old mbox.Server) Result {
 }
 
 func (m *Machine) putBackend(b Backend) Result {
-	b = m.gateZone(b)
+	b = m.gateBackend(b)
 	r := m.checkBackend(b, b.Name)
 	if r.Refusal == NotRefused {
 		if old, _ := m.backends.get(b.Name); old.Fence == fencedAndRemoved {

@@ -16,10 +16,13 @@ func appendBackend(dst []byte, b Backend) []byte {
 	dst = appendBool(appendInt(appendInt(dst, l.Grace), l.FirstUse), l.Used)
 	dst = appendString(appendUint(dst, b.Index), b.ReplicaOf)
 	dst = appendString(appendInt(append(dst, byte(b.Fence)), b.FencedAt), b.Successor)
-	if b.Zone == "" { // the row keeps the digest that it has in earlier releases
-		return dst
+	switch {
+	case b.Sync != SyncOff:
+		return appendString(appendString(dst, b.Zone), b.Sync)
+	case b.Zone != "":
+		return appendString(dst, b.Zone)
 	}
-	return appendString(dst, b.Zone)
+	return dst // the row keeps the digest that it has in earlier releases
 }
 
 func readBackend(r *reader) Backend {
@@ -31,6 +34,9 @@ func readBackend(r *reader) Backend {
 		Index: r.uint(), ReplicaOf: mbox.Server(r.string()), Fence: Fence(r.byte()), FencedAt: r.int(), Successor: mbox.Server(r.string())}
 	if len(r.b) > 0 {
 		b.Zone = r.string()
+	}
+	if len(r.b) > 0 {
+		b.Sync = SyncMode(r.string())
 	}
 	return b
 }

@@ -11,7 +11,7 @@ import (
 // renameBackend takes time in proportion to the backend's mailboxes. It is one step all the same: a user whose folders
 // had two servernames could not rename them.
 func (m *Machine) renameBackend(c RenameBackend) Result {
-	c.Backend = m.gateZone(c.Backend)
+	c.Backend = m.gateBackend(c.Backend)
 	from, to := c.Old, c.Backend.Name
 	if old, _ := m.backends.get(from); old.Index != c.OldIndex {
 		return Result{Refusal: RefusedChanged, Detail: string(from)}

@@ -69,6 +69,12 @@ func (r *Registry) Alive(ctx context.Context, server mbox.Server, patient bool) 
 	return sign, node
 }
 
+// Responds reports whether a server greets this node now. It waits for a slow one.
+func (r *Registry) Responds(ctx context.Context, server mbox.Server) bool {
+	sign, err := r.knock(ctx, identity.Member{}, knockRequest{Server: server, Wait: slowGreeting})
+	return err == nil && sign == backend.Greets
+}
+
 // isLoopback reports whether a host means another machine to each node.
 func isLoopback(host string) bool {
 	addr, err := netip.ParseAddr(host)

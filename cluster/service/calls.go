@@ -34,6 +34,7 @@ const (
 type Call struct {
 	name   string
 	access Access
+	waits  bool
 	handle func(ctx context.Context, peer identity.Member, body []byte) (any, error)
 }
 
@@ -42,7 +43,7 @@ type None *struct{}
 
 // Handle declares a call. An error of the handler reaches the caller as a refusal, unless it is an *outcome.Failure.
 func Handle[In, Out any](name string, access Access, handler func(ctx context.Context, peer identity.Member, in In) (Out, error)) Call {
-	return Call{name, access, func(ctx context.Context, peer identity.Member, body []byte) (any, error) {
+	return Call{name: name, access: access, handle: func(ctx context.Context, peer identity.Member, body []byte) (any, error) {
 		var in In
 		if err := json.Unmarshal(body, &in); err != nil {
 			return nil, outcome.Refuse("request: %v", err)
@@ -50,6 +51,15 @@ func Handle[In, Out any](name string, access Access, handler func(ctx context.Co
 		return handler(ctx, peer, in)
 	}}
 }
+
+// Waiting marks a call that is sent for each client, and mostly waits. Such calls have a limit of their own, and delay no others.
+func (c Call) Waiting() Call {
+	c.waits = true
+	return c
+}
+
+// Waits reports whether a call is marked as Waiting.
+func (h *Host) Waits(name string) bool { return h.calls[name].waits }
 
 // RequireCoordinator refuses any other peer. It is for handlers whose access level depends on the request.
 func RequireCoordinator(peer identity.Member, call string) error {

@@ -17,7 +17,7 @@ import (
 )
 
 func newBackendReplica(c *ctl) *cobra.Command {
-	return group("replica", "Manage the replicas that backends can fail over to", newReplicaList(c), newReplicaSet(c), newReplicaRemove(c), newReplicaAuto(c))
+	return group("replica", "Manage the replicas that backends can fail over to", newReplicaList(c), newReplicaSet(c), newReplicaRemove(c), newReplicaAuto(c), newReplicaSync(c))
 }
 
 func (c *ctl) replicas(cmd *cobra.Command) (list []failover.Status, err error) {
@@ -39,13 +39,13 @@ func newReplicaList(c *ctl) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := output.Table{Head: []string{"BACKEND", "STATE", "REPLICA", "LAG", "LAST JOB", "AUTOMATIC"}}
+			t := output.Table{Head: []string{"BACKEND", "STATE", "REPLICA", "LAG", "LAST JOB", "AUTOMATIC", "SYNCHRONOUS"}}
 			for _, s := range list {
 				state := s.State
 				if output.Format(c.format).ForPeople() {
 					state = s.Condition()
 				}
-				t.Row(s.Backend, state, s.Replica, s.DescribeLag(), describeJob(s.Job), describeAuto(s))
+				t.Row(s.Backend, state, s.Replica, s.DescribeLag(), describeJob(s.Job), describeAuto(s), s.DescribeSync())
 			}
 			if len(list) == 0 {
 				t.Foot = "no backend has a replica: see murderctl backend replica set"

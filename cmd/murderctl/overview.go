@@ -227,8 +227,12 @@ func (o overview) replicas() []string {
 		case r.LacksReplica():
 			row = fmt.Sprintf("%s to %s: not working, %s", r.Backend, r.Replica, r.BriefLag())
 		}
+		sync := r.DescribeSync()
+		if sync != "" {
+			row += "; " + sync
+		}
 
-		if r.LacksReplica() {
+		if r.LacksReplica() || sync != "" && !r.Protected {
 			lacking = append(lacking, row)
 		} else {
 			others = append(others, row)

@@ -13,6 +13,7 @@ import (
 	"murder/cluster/backends/mtawait"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/backends/switchover"
+	"murder/cluster/backends/syncrep"
 	"murder/cluster/jobs"
 	clusterservice "murder/cluster/service"
 	"murder/internal/backend"
@@ -33,7 +34,8 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.reconciler.Register(h, reconcile.Config{Backends: registry, Migrating: d.cfg.Migration.Master != "",
 		Every: func() time.Duration { return d.reloaded.Load().Reconcile.Every.Duration }})
 	d.relay.Register(h, d.relayConfig(registry))
-	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay,
+	d.syncrep.Register(h, syncrep.Config{Barrier: d.relay.Barrier, Responds: registry.Responds})
+	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
 		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
 	mtaWait := mtawait.Register(h, mtawait.Config{Settle: d.moveSettle, LastLookup: d.domains.LastBackendLookup})
 	d.mover.Register(h, move.Config{Backends: registry, Jobs: runner, Settings: d.moveSettings, TempDir: d.cfg.Node.DataDir,

@@ -30,6 +30,7 @@ import (
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/switchover"
+	"murder/cluster/backends/syncrep"
 	"murder/cluster/backends/undelete"
 	"murder/cluster/backup"
 	"murder/cluster/debug"
@@ -109,6 +110,7 @@ type daemon struct {
 	failover   failover.Service
 	switchover switchover.Service
 	relay      relay.Service
+	syncrep    syncrep.Service
 
 	identities identities
 	isolation  isolation.Service

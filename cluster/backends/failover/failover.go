@@ -20,6 +20,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
+	"murder/cluster/backends/syncrep"
 	"murder/cluster/commit"
 	"murder/cluster/identity"
 	"murder/cluster/jobs"
@@ -47,6 +48,7 @@ type Config struct {
 	Jobs      *jobs.Runner
 	FenceExec func() []string
 	Relay     *relay.Service
+	Sync      *syncrep.Service
 }
 
 // Service is one node's part in failovers.

@@ -39,6 +39,7 @@ func (s *Service) waiveReplica(ctx context.Context, v *fsm.View, backend mbox.Se
 
 	r := Report{Status: statusOf(v, backend, nil), Applied: req.Apply,
 		Plan: fmt.Sprintf("%s stays without a replica, and that is no longer reported as a problem. It cannot fail over.", backend)}
+	r.Plan += deferralWarning(v, backend, backend)
 	if !req.Apply {
 		return r, nil
 	}

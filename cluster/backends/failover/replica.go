@@ -74,6 +74,7 @@ func (s *Service) removeReplica(ctx context.Context, req Request) (Report, error
 		r.Plan += fmt.Sprintf("\nWARNING: %s has mail that %s lacks, in %s. If %[2]s was restored from a backup, fail over instead.",
 			replica, primary.Name, lag.Ahead.First)
 	}
+	r.Plan += deferralWarning(v, primary.Name, primary.Name)
 	if !req.Apply {
 		return r, nil
 	}

@@ -17,6 +17,7 @@ const (
 	PathFailOver      = "/v1/backends/fail-over"
 	PathReturn        = "/v1/backends/return"
 	PathAuto          = "/v1/backends/replicas/auto"
+	PathSync          = "/v1/backends/replicas/sync"
 	PathTestFence     = "/v1/backends/test-fence"
 )
 
@@ -34,6 +35,7 @@ type Request struct {
 	SpoolLost bool `json:"spool_lost,omitempty"`
 	// AutoSeconds is for how long the backend must be dead to fail over automatically. 0 turns that off.
 	AutoSeconds int    `json:"auto_seconds,omitempty"`
+	Sync        string `json:"sync,omitempty"`  // the mode to set: off, prefer or require
 	Apply       bool   `json:"apply,omitempty"` // otherwise only the plan is returned; a declaration needs none
 	By          string `json:"by,omitempty"`
 
@@ -58,10 +60,10 @@ type Report struct {
 func Routes(s *Service) []admin.Route {
 	events := map[string]string{PathReplicas: "given a replica", PathRemoveReplica: "separated from its replica",
 		PathFailOver: "ordered to fail over", PathReturn: "ordered to return its mail",
-		PathAuto: "given a rule for automatic failover", PathTestFence: "powered off as a test"}
+		PathAuto: "given a rule for automatic failover", PathSync: "given a mode of replication", PathTestFence: "powered off as a test"}
 	post := func(path, summary string, do func(context.Context, Request) (Report, error)) admin.Route {
 		return admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessAdmin, Timeout: 5 * time.Minute, Summary: summary + " On a coordinator.", Event: events[path],
-			Immediate: path == PathReplicas || path == PathAuto},
+			Immediate: path == PathReplicas || path == PathAuto || path == PathSync},
 			func(ctx context.Context, _ *http.Request, req Request) (Report, error) {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return do(ctx, req)
@@ -80,6 +82,7 @@ func Routes(s *Service) []admin.Route {
 		post(PathFailOver, "Plan or start the failover of a backend to its replica.", s.planFailover),
 		post(PathReturn, "Plan or start the recovery of mail from a backend that has failed over.", s.planReturn),
 		post(PathAuto, "Turn automatic failover on or off for a backend.", s.setAuto),
+		post(PathSync, "Set whether mail is acknowledged only once the replica has it.", s.setSync),
 		post(PathTestFence, "Plan or run failover.fence_exec for a server without users.", s.testFence),
 	}
 }

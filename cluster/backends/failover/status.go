@@ -44,6 +44,13 @@ type Status struct {
 	Redundancy       string `json:"redundancy,omitempty"`
 	RedundancyReason string `json:"redundancy_reason,omitempty"` // why it is lost
 	facts            replication.Facts
+	// Sync is prefer or require if an active backend replicates synchronously. Protected is whether its acknowledged mail is on
+	// both servers now, and Deferring whether it takes no mail for lack of a working replica.
+	Sync              fsm.SyncMode `json:"sync,omitempty"`
+	Protected         bool         `json:"protected"`
+	UnprotectedReason string       `json:"unprotected_reason,omitempty"`
+	Deferring         bool         `json:"deferring,omitempty"`
+	syncFails         bool         // no barrier passes
 	// Missing counts the mailboxes that are still on a fenced backend; MissingNames are the first 20.
 	Missing      int      `json:"missing"`
 	MissingNames []string `json:"missing_names,omitempty"`
@@ -138,6 +145,9 @@ func statusOf(v *fsm.View, name mbox.Server, jobs map[mbox.Server]*Job) Status {
 			s.Job = j
 		}
 		s.AutoSeconds = int(autoWait(v, name, mbox.Server(s.Replica)).Seconds())
+		if pair.State != fsm.PairReplica {
+			s.Sync = v.SyncMode(name)
+		}
 		return s
 	}
 
@@ -165,7 +175,7 @@ func (s *Service) statuses() []Status {
 	for b := range v.RegisteredBackends {
 		if pair := v.Pair(b.Name); pair.State == fsm.PairReplica {
 			names = append(names, pair.Partner)
-		} else if pair.Fenced() || jobs[b.Name] != nil {
+		} else if pair.Fenced() || jobs[b.Name] != nil || b.Sync != fsm.SyncOff {
 			names = append(names, b.Name)
 		}
 	}
@@ -176,6 +186,9 @@ func (s *Service) statuses() []Status {
 		status.Lag = s.monitor.Lag(name)
 		status.PowersOff = s.monitor.Leads() && len(s.cfg.FenceExec()) > 0
 		status.judge(v, predecessors[name], jobs)
+		if status.Sync != fsm.SyncOff {
+			status.judgeProtection(s.cfg.Sync.Check(name))
+		}
 		list = append(list, status)
 	}
 	return list
@@ -217,6 +230,7 @@ func (s *Service) findings() (list []admin.Finding) {
 		add := func(level, kind, next, format string, args ...any) {
 			list = append(list, admin.Finding{Level: level, Kind: kind, Subject: st.Backend, Detail: fmt.Sprintf(format, args...), Next: next})
 		}
+		list = append(list, st.syncFindings()...)
 		resume := nextForFenced(v, mbox.Server(st.Backend), st.Job)
 		switch job := st.Job; {
 		case job != nil && !job.Finished:
@@ -277,18 +291,20 @@ func gauge(name, help string) *prometheus.Desc {
 }
 
 var (
-	descSeconds  = gauge("murder_backend_replica_lag_seconds", "Upper bound of the time by which a backend's replica is behind, measured with markers.")
-	descMessages = gauge("murder_backend_replica_lag_messages", "Messages that a backend's replica is known to lack.")
-	descUp       = gauge("murder_backend_replica_up", "1 if a backend's replica could be read in the last comparison, else 0.")
-	descStopped  = gauge("murder_backend_replication_stopped", "1 if a backend's replication makes no progress although both servers respond, else 0.")
-	descLost     = gauge("murder_backend_redundancy_lost", "1 if a backend has no working replica although it is meant to have one, else 0.")
-	descFenced   = gauge("murder_backend_fenced", "1 from a backend's failover until a return has reached it, else 0.")
+	descSeconds   = gauge("murder_backend_replica_lag_seconds", "Upper bound of the time by which a backend's replica is behind, measured with markers.")
+	descMessages  = gauge("murder_backend_replica_lag_messages", "Messages that a backend's replica is known to lack.")
+	descUp        = gauge("murder_backend_replica_up", "1 if a backend's replica could be read in the last comparison, else 0.")
+	descStopped   = gauge("murder_backend_replication_stopped", "1 if a backend's replication makes no progress although both servers respond, else 0.")
+	descLost      = gauge("murder_backend_redundancy_lost", "1 if a backend has no working replica although it is meant to have one, else 0.")
+	descProtected = gauge("murder_backend_protected", "1 if a backend's acknowledged mail is on its replica too, else 0. Only with synchronous replication.")
+	descDeferring = gauge("murder_backend_sync_deferring", "1 if a backend's mail is deferred because it requires a working replica, else 0.")
+	descFenced    = gauge("murder_backend_fenced", "1 from a backend's failover until a return has reached it, else 0.")
 )
 
 type collector struct{ *Service }
 
 func (collector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descSeconds, descMessages, descUp, descStopped, descLost, descFenced} {
+	for _, d := range []*prometheus.Desc{descSeconds, descMessages, descUp, descStopped, descLost, descProtected, descDeferring, descFenced} {
 		ch <- d
 	}
 }
@@ -305,6 +321,10 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		if set(descFenced, one[st.State == StateFenced || st.Job != nil && st.Job.Step == stepWaiting && !st.Job.Finished]); st.Lag != nil {
 			set(descUp, one[st.Lag.ReplicaError == ""])
 			set(descStopped, one[st.Lag.Stopped != ""])
+		}
+		if st.Sync != fsm.SyncOff {
+			set(descProtected, one[st.Protected])
+			set(descDeferring, one[st.Deferring])
 		}
 		if st.Redundancy != "" {
 			set(descLost, one[st.Redundancy == replication.RedundancyLost])

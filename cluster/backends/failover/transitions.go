@@ -17,7 +17,7 @@ func (s *Service) makeReplica(ctx context.Context, checked fsm.Backend, primary 
 
 // detachReplica takes a server from replica to single. It is drained, because it still has copies.
 func (s *Service) detachReplica(ctx context.Context, replica mbox.Server) error {
-	return s.update(ctx, replica, func(b *fsm.Backend) { b.ReplicaOf, b.Drain = "", true })
+	return s.update(ctx, replica, func(b *fsm.Backend) { b.ReplicaOf, b.Drain, b.Sync = "", true, fsm.SyncOff })
 }
 
 // setFence takes a backend from active to failing over, or from returned to failed over.
@@ -37,7 +37,9 @@ func (s *Service) liftFence(ctx context.Context, backend mbox.Server) error {
 
 // promote takes a server from replica to single, and thereby its backend from failing over to failed over.
 func (s *Service) promote(ctx context.Context, replica mbox.Server) error {
-	return s.update(ctx, replica, func(b *fsm.Backend) { b.ReplicaOf, b.Pending = "", false })
+	return s.update(ctx, replica, func(b *fsm.Backend) {
+		b.ReplicaOf, b.Pending, b.Sync = "", false, s.host.State().SyncMode(replica)
+	})
 }
 
 // markReturned takes a backend from failed over to returned.
@@ -58,6 +60,7 @@ func (s *Service) markEmptied(ctx context.Context, backend mbox.Server) error {
 	return s.update(ctx, backend, func(b *fsm.Backend) {
 		s.unfence(b)
 		b.ReplicaOf, b.Drain = "", true // a switchover may have committed just before the fence
+		b.Sync = fsm.SyncOff
 	})
 }
 

@@ -85,6 +85,13 @@ func (d *dialogue) received(data []byte, now time.Time) (accepted, refused csync
 	return accepted, refused
 }
 
+// answered ends a command to which the relay itself responds.
+func (d *dialogue) answered() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.waiting = time.Time{}
+}
+
 func (d *dialogue) succeed(now time.Time) {
 	d.waiting = time.Time{}
 	if carriesMail(d.request) {
@@ -111,7 +118,7 @@ func (f *failure) repairedBy(r csync.Request) bool {
 func uploads(r csync.Request) bool { return r.Kind == "APPLY MESSAGE" || r.Kind == "APPLY RESERVE" }
 
 func carriesMail(r csync.Request) bool {
-	return r.User != MarkerUser && (r.Mailbox != "" || r.User != "")
+	return r.User != MarkerUser && !isBarrier(r) && (r.Mailbox != "" || r.User != "")
 }
 
 // refused returns why sync_client has given up, or nil if the cause is on the backend.

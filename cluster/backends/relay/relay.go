@@ -4,7 +4,7 @@
 // A backend logs in with its own MUPDATE identity. The coordinator logs in to the replica's sync_server as the administrator,
 // and then copies bytes (session.go). It does so only under a lease (lease.go), and cuts off a replica that hangs (silence.go).
 // It holds a backend that it cannot serve (hold.go), and delays one whose changes fail (stuck.go). On an agent, the service
-// only chooses a coordinator (forward.go).
+// only chooses a coordinator (forward.go). Synchronous replication waits for its barriers (barrier.go).
 package relay
 
 import (
@@ -84,6 +84,9 @@ type history struct {
 
 	refused     []mbox.Name // the latest mailboxes that its replica has refused
 	lastRefused time.Time
+
+	barriers     *barriers
+	barrierRelay string // the coordinator that passed this node's last barrier
 }
 
 type refusal struct {
@@ -108,6 +111,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	h.Register(service.Service{Name: "replication", Run: s.run, Metrics: s.metrics, Findings: findings, Calls: []service.Call{
 		service.Handle(callStop, service.Coordinators, s.confirmStop),
 		service.Handle(callObserve, service.Coordinators, s.observe),
+		service.Handle(callBarrier, service.AnyMember, s.serveBarrier).Waiting(),
 	}})
 }
 

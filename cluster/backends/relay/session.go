@@ -32,6 +32,7 @@ type session struct {
 	began            time.Time
 	backend, replica mbox.Server // fixed before it is in Service.sessions; no replica if the backend is inactive
 	dialogue         dialogue
+	barrier          barrierReader
 	failing          sync.Once
 
 	admitted atomic.Bool // its login is confirmed
@@ -99,7 +100,7 @@ func (c *session) relay(client *csync.Conn, replica *csync.Replica) {
 	}
 }
 
-func (c *session) send(client io.Reader, replica io.Writer) error {
+func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 	buf, bytes := make([]byte, bufferSize), c.metrics.bytes.WithLabelValues(string(c.backend))
 	for {
 		n, err := client.Read(buf)
@@ -114,15 +115,21 @@ func (c *session) send(client io.Reader, replica io.Writer) error {
 			return err
 		}
 
-		for _, r := range c.dialogue.sent(buf[:n], time.Now()) {
-			c.markers.add(r)
-			if r.Kind != "NOOP" { // which sync_client sends when it has given up
-				continue
+		fresh := c.dialogue.idle()
+		requests := c.dialogue.sent(buf[:n], time.Now())
+		for _, r := range requests {
+			if err := c.inspect(r); err != nil {
+				return err
 			}
-			waited := c.backOff(c.dialogue.refused())
-			if waited {
-				return io.EOF // it exits, which frees what its logins have leaked
+		}
+
+		// A barrier's command that arrives in pieces is forwarded. It changes nothing on the replica either.
+		if fresh && len(requests) == 1 && isBarrier(requests[0]) {
+			c.dialogue.answered()
+			if _, err := io.WriteString(client, "OK success\r\n"); err != nil {
+				return err
 			}
+			continue
 		}
 
 		if _, err := replica.Write(buf[:n]); err != nil {
@@ -131,6 +138,22 @@ func (c *session) send(client io.Reader, replica io.Writer) error {
 		}
 		bytes.Add(float64(n))
 	}
+}
+
+// inspect takes a command before it is forwarded. An error ends the session.
+func (c *session) inspect(r csync.Request) error {
+	switch {
+	case isBarrier(r):
+		c.readBarrier(r)
+	case r.Kind == "NOOP": // which sync_client sends when it has given up
+		waited := c.backOff(c.dialogue.refused())
+		if waited {
+			return io.EOF // it exits, which frees what its logins have leaked
+		}
+	default:
+		c.markers.add(r)
+	}
+	return nil
 }
 
 func (c *session) receive(client io.Writer, replica io.Reader) error {

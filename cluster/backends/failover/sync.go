@@ -1,0 +1,133 @@
+package failover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/backends/relay"
+	"murder/cluster/backends/replication"
+	"murder/cluster/backends/syncrep"
+	"murder/cluster/outcome"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+var syncModes = map[string]fsm.SyncMode{"off": fsm.SyncOff, "prefer": fsm.SyncPrefer, "require": fsm.SyncRequire}
+
+// setSync changes the mode of the pair that a server belongs to. A stricter mode is tested first, so that it stops no mail.
+func (s *Service) setSync(ctx context.Context, req Request) (Report, error) {
+	mode, valid := syncModes[strings.ToLower(req.Sync)]
+	if !valid {
+		return Report{}, outcome.Refuse("%q is not a mode of replication: use off, prefer or require", req.Sync)
+	}
+	v, name, err := s.admin.Find(ctx, backends.Operation{Name: "synchronous replicas", Version: fsm.Version6}, req.Backend)
+	if err != nil {
+		return Report{}, err
+	}
+
+	backend := syncOwner(v, name)
+	if stricter(mode, v.SyncMode(backend)) {
+		if err := s.trySync(ctx, v, backend); err != nil {
+			return Report{}, err
+		}
+	}
+
+	servers := []mbox.Server{backend}
+	if replica := v.Pair(backend).Replica(); replica != "" { // it may take over meanwhile
+		servers = append(servers, replica)
+	}
+	for _, server := range servers {
+		if err := s.update(ctx, server, func(b *fsm.Backend) { b.Sync = mode }); err != nil {
+			return Report{}, err
+		}
+	}
+	s.host.Log.Warn("synchronous replication set", "backend", backend, "mode", req.Sync, "by", req.By)
+	return Report{Status: statusOf(s.host.State(), backend, nil), Applied: true, Plan: describeMode(backend, mode)}, nil
+}
+
+// syncOwner returns the server whose record has the mode for a server's users.
+func syncOwner(v *fsm.View, server mbox.Server) mbox.Server { return v.Active(v.Serving(server)) }
+
+func stricter(mode, than fsm.SyncMode) bool {
+	return mode != than && (than == fsm.SyncOff || mode == fsm.SyncRequire)
+}
+
+func (s *Service) trySync(ctx context.Context, v *fsm.View, backend mbox.Server) error {
+	word := admin.ShellWord(backend)
+	if _, paired := relay.Target(v, backend); !paired {
+		return outcome.Refuse("%s is not an active backend with a replica: see murderctl backend replica list", backend)
+	}
+	if err := s.cfg.Relay.Barrier(ctx, backend); err != nil {
+		return outcome.Refuse("nothing was changed: %v. The replica must be current, and replication must use the relay: run murderctl backend check %s", err, word)
+	}
+	return nil
+}
+
+func describeMode(backend mbox.Server, mode fsm.SyncMode) string {
+	switch mode {
+	case fsm.SyncRequire:
+		return fmt.Sprintf("Mail for %s is acknowledged once its replica has it.\nWithout a working replica, mail is deferred, also after a failover.", backend)
+	case fsm.SyncPrefer:
+		return fmt.Sprintf("Mail for %s is acknowledged once its replica has it.\nWithout a working replica, mail is still accepted, and doctor reports a problem.", backend)
+	default:
+		return fmt.Sprintf("Mail for %s is acknowledged before its replica has it. A lost disk can lose the latest messages.", backend)
+	}
+}
+
+// deferralWarning is the part of a plan that leaves a server of backend's pair without a replica.
+func deferralWarning(v *fsm.View, backend, survivor mbox.Server) string {
+	if v.SyncMode(syncOwner(v, backend)) != fsm.SyncRequire {
+		return ""
+	}
+	return fmt.Sprintf("\nWARNING: synchronous replication is required, so %s defers all mail while it has no working replica. To accept mail meanwhile: %s",
+		survivor, syncrep.RelaxCommand(survivor))
+}
+
+// judgeProtection adds whether acknowledged mail is on both servers. It follows judge, and barrier is from syncrep.Service.Check.
+func (s *Status) judgeProtection(barrier error) {
+	s.syncFails = barrier != nil && !errors.Is(barrier, syncrep.ErrUntested)
+	switch {
+	case s.Redundancy == replication.RedundancyLost:
+		s.UnprotectedReason = s.RedundancyReason
+	case barrier != nil:
+		s.UnprotectedReason = barrier.Error()
+	case s.Redundancy != replication.RedundancyOK || !s.Lag.Complete:
+		s.UnprotectedReason = "its mailboxes are still being compared with the replica's"
+	case s.Lag.BackendError != "":
+		s.UnprotectedReason = "it does not respond"
+	default:
+		s.Protected = true
+	}
+	s.Deferring = s.syncFails && s.Sync == fsm.SyncRequire
+}
+
+// DescribeSync is the mode and the protection for people, or "" if replication is not synchronous.
+func (s Status) DescribeSync() string {
+	switch {
+	case s.Sync == fsm.SyncOff:
+		return ""
+	case s.Protected:
+		return fmt.Sprintf("protected (%s)", s.Sync)
+	case s.Deferring:
+		return fmt.Sprintf("deferring mail (%s)", s.Sync)
+	}
+	return fmt.Sprintf("not protected (%s)", s.Sync)
+}
+
+// syncFindings omits what other findings say: that a backend is down, or that its mail has no second copy.
+func (s Status) syncFindings() []admin.Finding {
+	down := s.Lag != nil && s.Lag.BackendError != ""
+	if !s.syncFails || down && !s.LacksReplica() || s.LacksReplica() && !s.Deferring {
+		return nil
+	}
+
+	f := syncrep.Finding(mbox.Server(s.Backend), s.Sync, s.UnprotectedReason)
+	if word := admin.ShellWord(s.Backend); s.Replica == "" && !s.Deferring {
+		f.Next = "murderctl backend replica set " + word + " --on SERVER; if it needs none: murderctl backend replica sync " + word + " off"
+	}
+	return []admin.Finding{f}
+}

@@ -1,0 +1,226 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/csync"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+const (
+	callBarrier = "replication-barrier"
+	// BarrierLimit is how long a barrier may take.
+	BarrierLimit = 10 * time.Second
+	// writerIdle is when the connection for a backend's barriers is closed.
+	writerIdle = time.Minute
+)
+
+var errNotRelayed = errors.New("no coordinator connects the backend to its replica")
+
+// barriers serves the callers who wait for one backend.
+type barriers struct {
+	wake chan struct{} // for the writer
+
+	mu       sync.Mutex
+	log      barrierLog
+	waiters  int
+	writing  bool          // writeBarriers runs
+	failure  error         // of the last attempt to write one
+	advanced chan struct{} // closed when a barrier may have passed
+}
+
+func (s *Service) barriersOf(backend mbox.Server) *barriers {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := s.historyOf(backend)
+	if h.barriers == nil {
+		h.barriers = &barriers{log: newBarrierLog(), wake: make(chan struct{}, 1), advanced: make(chan struct{})}
+	}
+	return h.barriers
+}
+
+func notify(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
+
+// serveBarrier reports true when a barrier has passed, and false at once unless this node relays for the backend.
+func (s *Service) serveBarrier(ctx context.Context, peer identity.Member, backend mbox.Server) (bool, error) {
+	if peer.Role == identity.Agent {
+		return false, service.RequireCoordinator(peer, callBarrier)
+	}
+	if s.host.State().ClusterVersion() < fsm.Version6 || !s.relaysFor(backend) {
+		return false, nil
+	}
+
+	b := s.barriersOf(backend)
+	n, start := b.join()
+	defer b.leave()
+	if start {
+		s.host.Go(func(ctx context.Context) { s.writeBarriers(ctx, backend, b) })
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, BarrierLimit)
+	defer cancel()
+	err := b.await(ctx, n)
+	return err == nil, err
+}
+
+func (s *Service) relaysFor(backend mbox.Server) bool {
+	return slices.ContainsFunc(s.open(), func(c *session) bool { return c.backend == backend && c.relaying.Load() })
+}
+
+func (b *barriers) join() (n uint64, startWriter bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiters++
+	startWriter, b.writing = !b.writing, true
+	notify(b.wake)
+	return b.log.want(), startWriter
+}
+
+func (b *barriers) leave() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiters--
+}
+
+// await returns when barrier n has passed, or an attempt to write it has failed.
+func (b *barriers) await(ctx context.Context, n uint64) error {
+	for waited := false; ; waited = true {
+		b.mu.Lock()
+		passed, written, failure, advanced := b.log.passed >= n, b.log.answered >= n, b.failure, b.advanced
+		b.mu.Unlock()
+		switch {
+		case passed:
+			return nil
+		case waited && !written && failure != nil:
+			return fmt.Errorf("writing to the backend's sync log: %w", failure)
+		}
+
+		select {
+		case <-advanced:
+		case <-ctx.Done():
+			return errLate
+		}
+	}
+}
+
+// broadcast needs b.mu.
+func (b *barriers) broadcast() {
+	close(b.advanced)
+	b.advanced = make(chan struct{})
+}
+
+// writeBarriers writes one barrier for all callers so far, until there have been none for a while.
+func (s *Service) writeBarriers(ctx context.Context, backend mbox.Server, b *barriers) {
+	for b.awaitTurn(ctx) {
+		err := s.writeOnOneConnection(ctx, backend, b)
+		if err == nil {
+			return
+		}
+
+		b.mu.Lock()
+		b.failure = err
+		b.broadcast()
+		b.mu.Unlock()
+		sleep(ctx, repeatAfter)
+	}
+}
+
+// writeOnOneConnection returns nil when the writer has ended.
+func (s *Service) writeOnOneConnection(ctx context.Context, backend mbox.Server, b *barriers) error {
+	login, cancel := context.WithTimeout(ctx, dialLimit)
+	defer cancel()
+	c, err := s.admin.Dial(login, backend)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	if err := c.CheckBarrierUser(login); err != nil {
+		return err
+	}
+
+	for more := true; more; more = b.awaitTurn(ctx) {
+		if _, active := Target(s.host.State(), backend); !active {
+			return errInactive
+		}
+		if err := b.write(ctx, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *barriers) write(ctx context.Context, c *cyrusadmin.Client) error {
+	b.mu.Lock()
+	name := b.log.issue(time.Now())
+	b.failure = nil
+	b.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, BarrierLimit)
+	defer cancel()
+	err := c.LogBarrier(ctx, MarkerUser, mbox.Name(name))
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.log.recordResult(err)
+	return err
+}
+
+// awaitTurn returns when a barrier is due. After false, the writer must end, and the next caller starts another.
+func (b *barriers) awaitTurn(ctx context.Context) bool {
+	for idleAt := time.Now().Add(writerIdle); ctx.Err() == nil; {
+		b.mu.Lock()
+		needed, pause := b.waiters > 0 && b.log.wanted > b.log.passed, time.Until(idleAt)
+		if needed {
+			pause = time.Until(b.log.due())
+		}
+		b.writing = needed || pause > 0
+		b.mu.Unlock()
+		if pause <= 0 {
+			return needed
+		}
+
+		select {
+		case <-b.wake:
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+	}
+	return false
+}
+
+func beginsBarrier(r csync.Request) bool {
+	return r.Kind == "APPLY UNSUB" && r.User == MarkerUser && strings.HasPrefix(r.Mailbox, barrierPrefix)
+}
+
+func isBarrier(r csync.Request) bool {
+	return beginsBarrier(r) || r.Kind == "APPLY UNUSER" && r.User == cyrusadmin.BarrierUser
+}
+
+// readBarrier takes a command for which isBarrier holds.
+func (c *session) readBarrier(r csync.Request) {
+	b := c.barriersOf(c.backend)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	notify(b.wake)
+	if beginsBarrier(r) {
+		b.log.begin(&c.barrier, r.Mailbox)
+		return
+	}
+	b.log.end(&c.barrier)
+	b.broadcast()
+}
