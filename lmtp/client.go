@@ -34,6 +34,8 @@ type client struct {
 
 	turn     time.Duration // 0 without rotation
 	turnEnds time.Time
+
+	postponed backend.Postponements // by its transfer, and by earlier ones that wait for the replica
 }
 
 // Read is what in reads from.

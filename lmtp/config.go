@@ -89,6 +89,8 @@ type Config struct {
 	Hostname string    // in the greeting and in Received; "" means the host's name
 	Resolver *Resolver // required
 	Backends Backends  // required
+	// Replication delays or refuses acknowledgements; nil never does.
+	Replication Replication
 	// Auth verifies MTAs; nil for trusted sources only.
 	Auth *auth.Mechanisms
 	// Admins returns who may deliver after AUTH, beside the administrators of the whole system.
@@ -143,6 +145,9 @@ func (c *Config) check() error {
 	}
 	if c.SpoolDir == "" {
 		c.SpoolDir = os.TempDir()
+	}
+	if c.Replication == nil {
+		c.Replication = asynchronous{}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

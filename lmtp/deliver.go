@@ -192,6 +192,23 @@ func (d *delivery) attempt(p *pool, g *group, fresh bool) *failure {
 			return asFailure(err)
 		}
 	}
+
+	t := &transfer{delivery: d, c: c, synchronous: d.cfg.Replication.Synchronous(g.server)}
+	c.postponed.Add(c.conn)
+	defer c.postponed.Done()
+	if t.synchronous {
+		d.srv.occupants.add(t, g.rcpts)
+		defer d.srv.occupants.remove(t)
+	}
+
+	f := t.runAndRelease(p, g)
+	d.awaitReplica(g.server, t.stored)
+	return f
+}
+
+// runAndRelease runs the transfer, and returns its connection to the pool.
+func (t *transfer) runAndRelease(p *pool, g *group) *failure {
+	d, c := t.delivery, t.c
 	usable := false
 	defer func() {
 		if usable {
@@ -200,13 +217,11 @@ func (d *delivery) attempt(p *pool, g *group, fresh bool) *failure {
 			p.drop(c)
 		}
 	}()
-	defer c.conn.PostponeDrain()()
 	if d.cfg.Resolver.offLimits(g.server) { // checked now: a switchover that begins later drains this connection
 		return &failure{err: errSwitching, reply: d.srv.replyFor(Route{Status: Moving}), retry: true}
 	}
 	stop := context.AfterFunc(d.ctx, func() { c.conn.Close() })
 	defer stop()
-	t := &transfer{delivery: d, c: c}
 	f := t.run(g)
 	usable = stop() && f == nil && !t.spent
 	return f
@@ -247,6 +262,9 @@ type transfer struct {
 	spent bool // the connection is of no more use although all went well
 
 	spoolFailed bool // a storage error has been reported
+
+	synchronous bool     // the backend was when the transfer began
+	stored      []result // successes that wait for the replica
 }
 
 // run sends the envelope, unless the backend has it already, and the message. The recipients that it
@@ -256,10 +274,14 @@ func (t *transfer) run(g *group) *failure {
 	// gives one answer for all recipients.
 	const added = 1024
 	if t.c.size > 0 && t.msg.size+added > t.c.size {
-		t.settleAll(g.rcpts, replyTooBig)
-		t.spent = g.hold != nil && g.hold.ahead // it waits for the message
+		t.refuse(g, replyTooBig)
 		return nil
 	}
+	if !t.srv.admits(t.log, g.server) {
+		t.refuse(g, replyNoReplica)
+		return nil
+	}
+
 	accepted := g.rcpts
 	var data reply
 	var f *failure
@@ -291,6 +313,12 @@ func (t *transfer) run(g *group) *failure {
 		return lost("sending the message", err)
 	}
 	return t.replies(accepted)
+}
+
+// refuse settles a group without sending the message.
+func (t *transfer) refuse(g *group, rep reply) {
+	t.settleAll(g.rcpts, rep)
+	t.spent = g.hold != nil && g.hold.ahead // it waits for the message
 }
 
 // envelope sends MAIL, RCPT and DATA in one flight, unless they have been sent ahead, and returns the
@@ -429,6 +457,11 @@ func (t *transfer) judge(rc *recipient, rep reply) {
 		server, away := t.c.server, *rc
 		rc.settled = true // as far as this group is concerned
 		t.work.Go(func() { t.absent(&away, server) })
+		return
+	}
+	if rep.is2xx() && (t.synchronous || t.cfg.Replication.Synchronous(t.c.server)) {
+		rc.settled = true // awaitReplica has the last word
+		t.stored = append(t.stored, result{rc, rep.passedOn()})
 		return
 	}
 	t.settle(rc, rep.passedOn())

@@ -31,12 +31,12 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		}, []string{"stage", "result"})),
 		deliveries: register(r, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "murder_lmtp_delivery_seconds",
-			Help:    "Time from the client's final dot to a backend's last reply.",
+			Help:    "Time from the client's final dot to a backend's last reply, including any wait for its replica.",
 			Buckets: []float64{.001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60, 120, 300, 600},
 		}, []string{"backend"})),
 		uncertain: register(r, prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "murder_lmtp_uncertain_total",
-			Help: "Recipients whose backend was lost after the final dot: the MTA will send the message again.",
+			Help: "Recipients whose backend was lost after the final dot, or whose replica did not confirm the message: the MTA will send the message again.",
 		})),
 		alerts: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lmtp_alerts_total",

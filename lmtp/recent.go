@@ -51,6 +51,8 @@ func (s *Server) ownReply(user mbox.UserID) (reply, *recipient) {
 	switch {
 	case route.Status != Found || route.Instead:
 		return s.replyFor(route), nil
+	case s.cfg.Replication.Admit(route.Server) != nil:
+		return replyNoReplica, nil
 	case s.store.room() != nil:
 		return replySpoolFull, nil
 	}

@@ -83,6 +83,8 @@ var (
 	replyBackendTLS   = answer(451, "4.7.5 Cannot secure the connection to the mail server, try again later")
 	replyBackendState = answer(451, "4.5.0 Mail server disagrees about the protocol, try again later")
 	replyNotAtBackend = answer(451, "4.2.0 Mailbox is not where the directory says, try again later")
+	replyNoReplica    = answer(451, "4.3.0 Mail server has no working replica, try again later")
+	replyUnconfirmed  = answer(451, "4.3.0 Message stored, but not confirmed on the replica, try again later")
 )
 
 // replyOf is the answer to RCPT, and to the data for a recipient who has been lost meanwhile.

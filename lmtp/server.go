@@ -23,6 +23,8 @@ type Server struct {
 	store   *store
 	ctx     context.Context // ends when sessions must give up
 	stop    context.CancelFunc
+
+	occupants occupants
 }
 
 // New returns a server that listens on nothing yet. Shutdown must be called to release it.

@@ -302,6 +302,8 @@ func (ss *session) rcpt(args string) {
 	case route.Status != Found:
 	case ss.cfg.Backends.Broken(route.Server, backend.LMTP):
 		rep = replyUnreachable
+	case !ss.srv.admits(ss.log, route.Server):
+		rep = replyNoReplica
 	case ss.cfg.CheckAtBackend:
 		rep = ss.ask(rc)
 	case route.ByGroup:

@@ -56,7 +56,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 		return nil, err
 	}
 	srv, err := lmtp.New(lmtp.Config{
-		Hostname: hostname(c.Hostname), Resolver: f.resolver, Backends: d.backends, Auth: f.auth,
+		Hostname: hostname(c.Hostname), Resolver: f.resolver, Backends: d.backends, Replication: &d.syncrep, Auth: f.auth,
 		Admins:          func() []string { return d.sameNames(d.current().LMTP.Admins) },
 		TrustedNetworks: trusted, Proxies: proxies, SoftNoAuth: c.SoftNoAuth, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
@@ -90,7 +90,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 			health.Add("folder for messages", true, dir)
 		}
 	}
-	return &service{listeners: listeners, stop: srv.Shutdown, dismiss: srv.Dismiss, commits: true, ready: ready}, nil
+	return &service{listeners: listeners, stop: srv.Shutdown, dismiss: srv.Dismiss, commits: true, ready: ready, occupants: srv.Occupants}, nil
 }
 
 func (d *daemon) openSocketmap(f frontend) (*service, error) {

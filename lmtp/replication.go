@@ -1,0 +1,57 @@
+package lmtp
+
+import (
+	"context"
+	"log/slog"
+
+	"murder/internal/mbox"
+)
+
+// Replication decides when mail for a backend may be acknowledged. *syncrep.Service satisfies it.
+type Replication interface {
+	// Synchronous reports whether Confirm may block or fail.
+	Synchronous(server mbox.Server) bool
+	// Admit fails if nothing may be stored on the server now. It does not block.
+	Admit(server mbox.Server) error
+	// Confirm returns nil when what the server has stored so far may be acknowledged.
+	Confirm(ctx context.Context, server mbox.Server) error
+}
+
+// asynchronous is the Replication that never waits.
+type asynchronous struct{}
+
+func (asynchronous) Synchronous(mbox.Server) bool               { return false }
+func (asynchronous) Admit(mbox.Server) error                    { return nil }
+func (asynchronous) Confirm(context.Context, mbox.Server) error { return nil }
+
+// admits reports whether mail may be sent to a backend now, and logs why not.
+func (s *Server) admits(log *slog.Logger, server mbox.Server) bool {
+	err := s.cfg.Replication.Admit(server)
+	if err != nil {
+		log.Info("mail is deferred until it can be replicated", "backend", string(server), "err", err)
+	}
+	return err == nil
+}
+
+// awaitReplica settles the recipients for whom a synchronous backend has stored the message. After a failure only the MTA
+// sends it again: a second attempt here would store another copy.
+func (d *delivery) awaitReplica(server mbox.Server, stored []result) {
+	if len(stored) == 0 {
+		return
+	}
+	d.tell()
+
+	err := d.cfg.Replication.Confirm(d.ctx, server)
+	if err != nil {
+		d.srv.metrics.uncertain.Add(float64(len(stored)))
+		d.log.Warn("message stored, but not confirmed on the replica; the MTA will send it again",
+			"backend", string(server), "rcpts", len(stored), "err", err)
+	}
+
+	for _, res := range stored {
+		if err != nil {
+			res.reply = replyUnconfirmed
+		}
+		d.note(res.rcpt, res.reply)
+	}
+}
