@@ -41,8 +41,11 @@ func (s *session) appendMessage(c *command) error {
 	return s.tagged(c, x)
 }
 
-// appendAt sends an APPEND or REPLACE to server. The mailbox argument starts at head[args].
+// appendAt sends an APPEND or REPLACE to server, and waits for its replica. The mailbox argument starts at head[args].
 func (s *session) appendAt(server mbox.Server, c *command, head []byte, args int) (*exchange, error) {
+	if err := s.admitWrite(server); err != nil {
+		return nil, s.refuseLiteral(c, err)
+	}
 	if at, ok := catenateAt(head, args); ok {
 		return s.catenateTo(server, c, head, at)
 	}
@@ -100,7 +103,10 @@ func (s *session) streamTo(server mbox.Server, c *command, head []byte) (*exchan
 	b.push()
 	<-x.done
 	s.srv.recordResponse(server, x.tagged)
-	return x, x.err
+	if x.err != nil {
+		return x, x.err
+	}
+	return x, b.awaitReplica(x)
 }
 
 // tooBig reports whether the next literal is a message beyond our limit.

@@ -98,7 +98,10 @@ func (s *session) catenateTo(server mbox.Server, c *command, head []byte, at int
 		return nil, err
 	}
 	<-x.done
-	return x, x.err
+	if x.err != nil {
+		return x, x.err
+	}
+	return x, b.awaitReplica(x)
 }
 
 // parts passes everything from the first part on.

@@ -96,6 +96,8 @@ type Config struct {
 	Autocreate bool
 	// Delegate is used on backends where our identity is not an administrator; nil for none.
 	Delegate Delegate
+	// Replication delays or refuses acknowledgements; nil never does.
+	Replication Replication
 	// Suspect, if set, is told of a record whose backend has denied the mailbox. It must not block.
 	Suspect func(mbox.Entry)
 	// Suppress lists capabilities that are never shown, exact tokens.
@@ -134,6 +136,9 @@ func (c *Config) check() error {
 	}
 	if c.Hostname == "" {
 		c.Hostname, _ = os.Hostname()
+	}
+	if c.Replication == nil {
+		c.Replication = asynchronous{}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -56,6 +56,7 @@ type conn struct {
 	byUser  bool
 	// essential: the session waits for this backend even if it is hung (see hang.go).
 	essential bool
+	postponed backend.Postponements
 
 	// Of the pump.
 	relaying bool // within pass, with the lock on the client's writer

@@ -9,7 +9,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// copyMessages executes COPY, MOVE and their UID forms. Within one server they are relayed;
+// copyMessages executes COPY, MOVE and their UID forms. Within one server they are relayed (but see movewithin.go);
 // between two, messages go from one to the other through here (see copyacross.go).
 func (s *session) copyMessages(c *command) error {
 	if !c.Accept(' ') {
@@ -33,14 +33,29 @@ func (s *session) copyMessages(c *command) error {
 	if err != nil {
 		return err
 	}
+	if err := s.admitWrite(e.Location.Server()); err != nil {
+		return err
+	}
+
 	if !s.srv.same(e.Location.Server(), s.sel.at.server) {
 		return s.copyAcross(c, set, ext, e)
 	}
+	if c.removes() && s.cfg.Replication.Synchronous(s.sel.at.server) {
+		return s.moveWithin(c, e)
+	}
 	x := &exchange{tag: c.tag, all: true, removes: c.removes()}
-	if err := s.sel.at.do(x, func(string) []byte { return append(bytes.Clone(c.line), "\r\n"...) }); err != nil {
+	if err := s.sel.at.store(x, c.line); err != nil {
 		return err
 	}
 	return s.tagged(c, x)
+}
+
+// store sends a whole COPY or MOVE, and waits for its response and for the replica.
+func (c *conn) store(x *exchange, line []byte) error {
+	if err := c.do(x, func(string) []byte { return append(bytes.Clone(line), "\r\n"...) }); err != nil {
+		return err
+	}
+	return c.awaitReplica(x)
 }
 
 // isSequenceSet reports whether set is one (RFC 9051 section 9), or "$" (RFC 5182).

@@ -45,7 +45,7 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 		return err
 	}
 	if move { // a switchover between the copy and the expunge would leave both
-		defer s.sel.at.nc.PostponeDrain()()
+		defer s.sel.at.postponeDrain()()
 	}
 	t := &transfer{s: s, src: s.sel.at, to: ext, pending: make(map[uint32]message)}
 	verb := "FETCH "
@@ -86,7 +86,7 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 	if code != "" {
 		s.writeRaw([]byte("* OK [" + code + "] Copied\r\n"))
 	}
-	return t.removeSource()
+	return t.src.removeCopied(formatSet(t.copied))
 }
 
 // survey asks the source which messages there are, with what has to be kept of each.
@@ -184,6 +184,9 @@ func (t *transfer) copy() (string, error) {
 	t.s.srv.metrics.atBackend(t.dst.server, st)
 	if st != imapwire.OK {
 		return "", refusalOf(t.x.tagged)
+	}
+	if err := t.dst.awaitReplica(t.x); err != nil {
+		return "", err
 	}
 	if rest, ok := strings.CutPrefix(code, "APPENDUID "); ok {
 		if _, set, ok := strings.Cut(rest, " "); ok && countSet(set) == len(t.copied) {
@@ -295,24 +298,35 @@ func (t *transfer) fail(err error) {
 	}
 }
 
-// removeSource ends a MOVE: what has been copied is expunged here, and nothing else.
-func (t *transfer) removeSource() error {
-	set := formatSet(t.copied)
+// maxRanges keeps a set of UIDs below 128 KiB. Cyrus: maxword.
+const maxRanges = 5000
+
+// removeCopied ends a MOVE or REPLACE: a set of UIDs is expunged from the selected mailbox, and nothing else.
+func (c *conn) removeCopied(set string) error {
+	for ranges := range slices.Chunk(strings.Split(set, ","), maxRanges) {
+		if err := c.expunge(strings.Join(ranges, ",")); err != nil {
+			return err
+		}
+	}
+	return ok("Completed")
+}
+
+func (c *conn) expunge(set string) error {
 	for _, cmd := range []string{"UID STORE " + set + ` +FLAGS.SILENT (\Deleted)`, "UID EXPUNGE " + set} {
 		x := &exchange{all: true, removes: true}
-		err := t.src.do(x, func(tag string) []byte { return []byte(tag + " " + cmd + "\r\n") })
+		err := c.do(x, func(tag string) []byte { return []byte(tag + " " + cmd + "\r\n") })
 		if err != nil {
 			return no("UNAVAILABLE", "The messages were copied, but the server of this mailbox was lost before they were removed here")
 		}
 		if st, _, text := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
 			undo := &exchange{all: true}
-			t.src.do(undo, func(tag string) []byte {
+			_ = c.do(undo, func(tag string) []byte { // the command fails in any case
 				return []byte(tag + " UID STORE " + set + ` -FLAGS.SILENT (\Deleted)` + "\r\n")
 			})
 			return no("CANNOT", "The messages were copied but not removed here: "+text)
 		}
 	}
-	return ok("Completed")
+	return nil
 }
 
 // formatSet writes UIDs, in their order, as a sequence set.

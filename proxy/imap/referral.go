@@ -39,7 +39,7 @@ func (s *session) wantReferrals() { s.refer.wanted = s.refer.offered }
 // elsewhere ends the command that is being executed with the address of the mailbox, if the client wants to go there
 // and can; else it returns nil.
 func (s *session) elsewhere(server mbox.Server, ext string) error {
-	if !s.refer.wanted {
+	if !s.refer.wanted || s.cfg.Replication.Synchronous(server) { // only a frontend waits for the replica
 		return nil
 	}
 	v := verbs[s.command]

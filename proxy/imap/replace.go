@@ -6,7 +6,7 @@ import (
 	"murder/internal/imapwire"
 )
 
-// replace executes REPLACE (RFC 8508). The backend does it if it can and has both mailboxes; else the new
+// replace executes REPLACE (RFC 8508). The backend does it if it can, has both mailboxes and is not synchronous; else the new
 // message is appended first, and the old one removed when the other is safe.
 func (s *session) replace(c *command) error {
 	p := imapwire.Parser{Data: c.line, Pos: c.args}
@@ -25,7 +25,7 @@ func (s *session) replace(c *command) error {
 	if err != nil {
 		return err
 	}
-	if s.srv.same(to.Location.Server(), s.sel.at.server) && s.sel.at.caps.Has("REPLACE") {
+	if s.srv.same(to.Location.Server(), s.sel.at.server) && s.sel.at.caps.Has("REPLACE") && !s.cfg.Replication.Synchronous(s.sel.at.server) {
 		x, err := s.appendAt(s.sel.at.server, c, head, c.args)
 		if err != nil {
 			return err
@@ -38,7 +38,7 @@ func (s *session) replace(c *command) error {
 	if err := s.mayCopy(to, true); err != nil {
 		return s.refuseLiteral(c, err)
 	}
-	defer s.sel.at.nc.PostponeDrain()() // as in copyAcross
+	defer s.sel.at.postponeDrain()() // as in copyAcross
 	uid, err := s.uidOf(strings.TrimSuffix(c.name, "REPLACE") + "FETCH" + string(head[seq:c.args]) + " (UID)")
 	if err != nil {
 		return s.refuseLiteral(c, err)
@@ -55,7 +55,7 @@ func (s *session) replace(c *command) error {
 	if code != "" {
 		s.writeRaw([]byte("* OK [" + code + "] Replacement stored\r\n"))
 	}
-	return (&transfer{s: s, src: s.sel.at, copied: []uint32{uid}}).removeSource()
+	return s.sel.at.removeCopied(formatSet([]uint32{uid}))
 }
 
 // uidOf runs a FETCH of the UID of one message of the selected mailbox.

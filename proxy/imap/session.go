@@ -438,6 +438,10 @@ func (s *session) finish(c *command, err error) bool {
 		}
 		return false
 	}
+	if errors.Is(err, errUnreplicated) {
+		s.endUnreplicated(c, err)
+		return false
+	}
 	if c.open {
 		// Whatever failed, failed before the literal was taken.
 		if err = s.refuseLiteral(c, err); errors.Is(err, errClient) {

@@ -96,11 +96,11 @@ func table() []verb {
 		{name: "CANCELUPDATE", phases: selected, route: routeRelay, run: (*session).relay},
 
 		{name: "COPY", phases: selected, route: routeMailbox, mailbox: 2, run: (*session).copyMessages, note: "Between backends it uses one APPEND, so all messages are copied or none."},
-		{name: "MOVE", phases: selected, route: routeMailbox, mailbox: 2, run: (*session).copyMessages, note: "Between backends it appends, then expunges. A failure can leave a duplicate, but loses nothing."},
+		{name: "MOVE", phases: selected, route: routeMailbox, mailbox: 2, run: (*session).copyMessages, note: "Between backends, and with synchronous replication, it copies, then expunges. A failure can leave a duplicate, but loses nothing."},
 		{name: "UID COPY", phases: selected, route: routeMailbox, mailbox: 2, run: (*session).copyMessages},
 		{name: "UID MOVE", phases: selected, route: routeMailbox, mailbox: 2, run: (*session).copyMessages},
 		{name: "APPEND", phases: loggedIn, route: routeMailbox, mailbox: 1, stream: true, refers: everybody, run: (*session).appendMessage, note: "Messages are streamed; the frontend does not store them."},
-		{name: "REPLACE", phases: selected, route: routeMailbox, mailbox: 2, stream: true, run: (*session).replace, note: "Between backends it appends, then expunges."},
+		{name: "REPLACE", phases: selected, route: routeMailbox, mailbox: 2, stream: true, run: (*session).replace, note: "Between backends, and with synchronous replication, it appends, then expunges."},
 		{name: "UID REPLACE", phases: selected, route: routeMailbox, mailbox: 2, stream: true, run: (*session).replace},
 
 		{name: "STATUS", phases: loggedIn, route: routeMailbox, mailbox: 1, idempotent: true, refers: whereSet, run: (*session).atMailbox},

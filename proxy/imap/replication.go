@@ -1,0 +1,75 @@
+package imap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"murder/internal/imapwire"
+	"murder/internal/mbox"
+)
+
+// Replication decides when a command that stores messages may be acknowledged. *syncrep.Service satisfies it. It is asked for
+// each command, so a change applies to open sessions.
+type Replication interface {
+	// Synchronous reports whether Confirm may block or fail.
+	Synchronous(server mbox.Server) bool
+	// Admit fails if nothing may be stored on the server now. It does not block.
+	Admit(server mbox.Server) error
+	// Confirm returns nil when what the server has stored so far may be acknowledged.
+	Confirm(ctx context.Context, server mbox.Server) error
+}
+
+// asynchronous is the Replication that never waits.
+type asynchronous struct{}
+
+func (asynchronous) Synchronous(mbox.Server) bool               { return false }
+func (asynchronous) Admit(mbox.Server) error                    { return nil }
+func (asynchronous) Confirm(context.Context, mbox.Server) error { return nil }
+
+var (
+	errNoReplica = no("UNAVAILABLE", "The server of this mailbox has no working replica, try again later")
+	// errUnreplicated ends the session without a tagged response: OK would promise a second copy, and NO would claim that
+	// nothing was stored (RFC 9051 sections 6.3.12 and 6.4.7).
+	errUnreplicated = errors.New("messages are not confirmed on the replica")
+)
+
+// admitWrite returns the refusal of a command that would store messages on server, or nil.
+func (s *session) admitWrite(server mbox.Server) error {
+	if err := s.cfg.Replication.Admit(server); err != nil {
+		return fmt.Errorf("%w: %w", errNoReplica, err)
+	}
+	return nil
+}
+
+// awaitReplica returns nil when the client may learn the result of x, a completed command that stores messages.
+func (c *conn) awaitReplica(x *exchange) error {
+	replication := c.s.cfg.Replication
+	if !replication.Synchronous(c.server) || !x.succeeded() {
+		return nil
+	}
+
+	defer c.postponeDrain()() // a switchover would fail the confirmation
+	if err := replication.Confirm(c.s.ctx, c.server); err != nil {
+		return fmt.Errorf("%w: %w", errUnreplicated, err)
+	}
+	return nil
+}
+
+func (x *exchange) succeeded() bool {
+	st, _, _ := imapwire.ParseStatus(x.tagged)
+	return st == imapwire.OK
+}
+
+// postponeDrain makes a switchover wait until done is called. Calls may be nested.
+func (c *conn) postponeDrain() (done func()) {
+	c.postponed.Add(c.nc)
+	return c.postponed.Done
+}
+
+// endUnreplicated reports errUnreplicated.
+func (s *session) endUnreplicated(c *command, err error) {
+	s.log().Warn("session closed without a response to its command", "cmd", c.name, "err", err)
+	s.srv.metrics.command(c, "NO", "UNAVAILABLE")
+	s.sayBye("UNAVAILABLE", "The last command was not confirmed on the replica; reconnect and check its result")
+}
