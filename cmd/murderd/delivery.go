@@ -23,7 +23,7 @@ func (d *daemon) openResolver() (*lmtp.Resolver, error) {
 		return nil, err
 	}
 	d.domains.Set(d.current().Socketmap.ASCIIDomains())
-	recipients := socketmap.Handler(resolver, &d.domains, c.DeferUnknown)
+	recipients := socketmap.Handler(resolver, &d.domains, c.DeferUnknown, d.syncrep.Synchronous)
 	d.recipients.Store(&recipients)
 	return resolver, nil
 }
@@ -97,7 +97,7 @@ func (d *daemon) openSocketmap(f frontend) (*service, error) {
 	c := &d.cfg.Socketmap
 	srv, err := socketmap.New(socketmap.Config{
 		Resolver: f.resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, OwnTransport: ownTransport(d.cfg.LMTP.ListenTrusted), DeferUnknown: d.cfg.LMTP.DeferUnknown,
-		Domains: &d.domains, Connections: c.MaxConnections, Logger: d.log, Metrics: d.scope,
+		Domains: &d.domains, Synchronous: d.syncrep.Synchronous, Connections: c.MaxConnections, Logger: d.log, Metrics: d.scope,
 	})
 	if err != nil {
 		return nil, err
@@ -123,6 +123,27 @@ func prefixes(list []string) ([]netip.Prefix, error) {
 }
 
 func (d *daemon) socketmapFindings() []admin.Finding {
+	return append(d.domainFindings(), d.transportFindings()...)
+}
+
+// transportFindings reports a transport map that must name a frontend, and knows of none.
+func (d *daemon) transportFindings() []admin.Finding {
+	if d.domains.LastBackendLookup().IsZero() || d.cfg.Socketmap.ProxyTransport != "" || len(d.cfg.LMTP.ListenTrusted) > 0 {
+		return nil
+	}
+
+	for b := range d.node.State().RegisteredBackends {
+		if d.syncrep.Synchronous(b.Name) {
+			return []admin.Finding{{Level: admin.LevelProblem, Kind: "socketmap", Subject: d.cfg.Node.ID,
+				Detail: "synchronous replication needs delivery through a frontend, but socketmap.proxy_transport is not set",
+				Impact: "The transport map defers all mail for backends with synchronous replication.",
+				Next:   "set socketmap.proxy_transport to the MTA's transport for a frontend's LMTP port, and restart murderd"}}
+		}
+	}
+	return nil
+}
+
+func (d *daemon) domainFindings() []admin.Finding {
 	if !d.domains.Needed() {
 		return nil
 	}

@@ -67,10 +67,7 @@ func (s *Server) ask(ctx context.Context, table, key string) answer {
 
 	if table == "transport" && (route.Status == lmtp.Found || route.Status == lmtp.Moving) && s.cfg.Resolver.InMove(route.Name) {
 		// An MTA keeps the answer for queued mail, and after the move the source would reject that with 550.
-		if via := cmp.Or(s.cfg.ProxyTransport, s.cfg.OwnTransport); via != "" {
-			return answer{found, via}
-		}
-		return answer{temporary, "mailbox is being moved, and socketmap.proxy_transport is not set"}
+		return s.viaFrontend("mailbox is being moved")
 	}
 	switch route.Status {
 	case lmtp.Found:
@@ -91,6 +88,14 @@ func (s *Server) ask(ctx context.Context, table, key string) answer {
 		return answer{temporary, "mailbox directory unavailable"}
 	}
 	return s.value(ctx, table, key, address, route)
+}
+
+// viaFrontend answers the transport map for mail that must not go directly to its backend.
+func (s *Server) viaFrontend(why string) answer {
+	if via := cmp.Or(s.cfg.ProxyTransport, s.cfg.OwnTransport); via != "" {
+		return answer{found, via}
+	}
+	return answer{temporary, why + ", and socketmap.proxy_transport is not set"}
 }
 
 // value answers for a recipient that exists.
@@ -117,6 +122,9 @@ func (s *Server) value(ctx context.Context, table, key string, address lmtp.Addr
 	case "transport":
 		if route.Server == "" {
 			return answer{temporary, "mailbox has no server"}
+		}
+		if s.cfg.Synchronous != nil && s.cfg.Synchronous(route.Server) {
+			return s.viaFrontend("backend replicates synchronously")
 		}
 		host, port := s.cfg.lmtpAddress(route.Server)
 		return answer{found, "lmtp:inet:[" + host + "]:" + strconv.Itoa(port)}

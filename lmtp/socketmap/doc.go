@@ -8,6 +8,7 @@
 // None of these protocols knows passwords: listen on unix sockets or loopback.
 //
 // Maps, by the name in the request: mailbox and mailbox-strict (existence; strict wants the addressed
-// folder too), transport (the backend's LMTP address), transport-proxy (a fixed value for all that
+// folder too), transport (the backend's LMTP address, or a frontend's during a move and with
+// synchronous replication), transport-proxy (a fixed value for all that
 // exist), backend (the server of a user). Known gap: no quota, which the map does not hold.
 package socketmap

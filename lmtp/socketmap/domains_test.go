@@ -20,7 +20,7 @@ func wantKind(t *testing.T, s *Server, want kind, tables []string, keys ...strin
 			if table == "http" {
 				req, rec := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil), httptest.NewRecorder()
 				req.SetPathValue("addr", key)
-				Handler(s.cfg.Resolver, s.cfg.Domains, s.cfg.DeferUnknown).ServeHTTP(rec, req)
+				Handler(s.cfg.Resolver, s.cfg.Domains, s.cfg.DeferUnknown, nil).ServeHTTP(rec, req)
 				got = map[int]kind{200: found, 404: notFound, 503: temporary}[rec.Code]
 			}
 			if got != want {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 
+	"murder/internal/mbox"
 	"murder/lmtp"
 )
 
@@ -16,12 +17,15 @@ type Recipient struct {
 	Backend string `json:"backend,omitempty"`
 	Index   uint64 `json:"applied_index"`
 	Fresh   bool   `json:"fresh"` // everything committed before the question was looked at
+	// Synchronous means that mail is protected only if it is delivered through a frontend.
+	Synchronous bool `json:"synchronous,omitempty"`
 }
 
 // Handler answers GET requests whose path value "addr" is an address: register it under
 // "GET /v1/recipients/{addr}". 200 means found; 404 not found, which is certain unless the query says
 // stale=ok; 503 that the map cannot be asked, or, if deferUnknown, that it does not have the recipient yet.
-func Handler(r *lmtp.Resolver, domains *Domains, deferUnknown bool) http.Handler {
+// synchronous is as in Config.
+func Handler(r *lmtp.Resolver, domains *Domains, deferUnknown bool, synchronous func(mbox.Server) bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		address, err := lmtp.ParseAddress(req.PathValue("addr"))
 		if err != nil || domains.excludes("mailbox", address) {
@@ -42,6 +46,7 @@ func Handler(r *lmtp.Resolver, domains *Domains, deferUnknown bool) http.Handler
 		switch route.Status {
 		case lmtp.Found, lmtp.Moving, lmtp.Loop:
 			answer.Found, answer.State, answer.Backend = true, route.State.String(), string(route.Server)
+			answer.Synchronous = synchronous != nil && synchronous(route.Server)
 			respond(w, http.StatusOK, answer)
 		case lmtp.Unknown, lmtp.NoPost:
 			respond(w, http.StatusNotFound, answer)

@@ -43,6 +43,8 @@ type Config struct {
 	ProxyTransport string
 	// OwnTransport replaces an empty ProxyTransport where the transport map must name a frontend.
 	OwnTransport string
+	// Synchronous reports whether mail for a server must pass a frontend, which waits for its replica; nil for never.
+	Synchronous func(mbox.Server) bool
 	// DeferUnknown answers temporarily for recipients that are not there, for the time of a migration, as
 	// lmtp.Config has it: an MTA that asks here first would bounce what LMTP defers.
 	DeferUnknown bool

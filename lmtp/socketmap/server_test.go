@@ -125,6 +125,23 @@ func TestAsk(t *testing.T) {
 	check("mailbox", "alice", "TEMP ")
 }
 
+func TestSynchronousBackendIsReachedThroughAFrontend(t *testing.T) {
+	s, _ := fixture(t)
+	s.cfg.Synchronous = func(server mbox.Server) bool { return server == "be1" }
+	for _, c := range []struct{ proxy, own, table, key, want string }{
+		{"proxy", "own", "transport", "alice@x", "OK proxy"},
+		{"", "own", "transport", "+news@x", "OK own"},
+		{"", "", "transport", "alice@x", "TEMP backend replicates synchronously, and socketmap.proxy_transport is not set"},
+		{"proxy", "", "transport", "bob@x", "OK lmtp:inet:[be2]:2003"},
+		{"proxy", "", "backend", "alice", "OK be1"},
+	} {
+		s.cfg.ProxyTransport, s.cfg.OwnTransport = c.proxy, c.own
+		if got := s.ask(t.Context(), c.table, c.key).socketmap(); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
 // While the map is being filled nobody is told for good that a user is not there.
 func TestDeferUnknown(t *testing.T) {
 	s, _ := fixture(t)
@@ -140,7 +157,7 @@ func TestDeferUnknown(t *testing.T) {
 	for addr, want := range map[string]int{"nobody": 503, "alice": 200} {
 		req, rec := httptest.NewRequest("GET", "/", nil), httptest.NewRecorder()
 		req.SetPathValue("addr", addr)
-		Handler(s.cfg.Resolver, s.cfg.Domains, true).ServeHTTP(rec, req)
+		Handler(s.cfg.Resolver, s.cfg.Domains, true, nil).ServeHTTP(rec, req)
 		if rec.Code != want {
 			t.Errorf("%s: got %d, want %d", addr, rec.Code, want)
 		}
@@ -278,7 +295,7 @@ func TestTable(t *testing.T) {
 func TestHTTP(t *testing.T) {
 	s, dir := fixture(t)
 	mux := http.NewServeMux()
-	mux.Handle("GET /v1/recipients/{addr}", Handler(s.cfg.Resolver, s.cfg.Domains, false))
+	mux.Handle("GET /v1/recipients/{addr}", Handler(s.cfg.Resolver, s.cfg.Domains, false, func(server mbox.Server) bool { return server == "be2" }))
 	get := func(path string) (int, Recipient) {
 		t.Helper()
 		rec := httptest.NewRecorder()
@@ -293,7 +310,7 @@ func TestHTTP(t *testing.T) {
 	if code, got := get("/v1/recipients/Alice+x@y"); code != 200 || got != want {
 		t.Errorf("got %d %+v", code, got)
 	}
-	if code, got := get("/v1/recipients/carol"); code != 200 || got.State != "reserved" || !got.Fresh {
+	if code, got := get("/v1/recipients/carol"); code != 200 || got.State != "reserved" || !got.Synchronous || !got.Fresh {
 		t.Errorf("got %d %+v", code, got)
 	}
 	if code, got := get("/v1/recipients/nobody"); code != 404 || got.Found || !got.Fresh {
