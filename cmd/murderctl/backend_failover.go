@@ -121,39 +121,59 @@ func newReplicaRemove(c *ctl) *cobra.Command {
 }
 
 func newBackendFailOver(c *ctl) *cobra.Command {
-	var req failover.Request
+	var opts pairOptions
+	req := &opts.failover
 	cmd := &cobra.Command{
-		Use: "fail-over BACKEND", Aliases: []string{"failover"}, Short: "Switch a dead backend's users to its replica", Args: cobra.ExactArgs(1),
+		Use: "fail-over {BACKEND | --zone ZONE}", Aliases: []string{"failover"}, Short: "Switch a dead backend's users to its replica",
 		Long: "Fences the backend, runs failover.fence_exec to power it off, and points the map to the replica.\n" +
 			"Mailboxes that the replica lacks stay unavailable, and their mail is deferred. The work continues\n" +
-			"if this command or a coordinator is lost. Run it on a coordinator.",
+			"if this command or a coordinator is lost. Run it on a coordinator.\n\n" +
+			"With --zone, all backends of a zone fail over concurrently, after one plan. A blocked backend does\n" +
+			"not stop the others, but the exit code is 1. Repeat the command to continue.",
 		Example: "  murderctl backend fail-over be1.example.org\n" +
-			"  murderctl backend fail-over be1.example.org --is-off --yes",
+			"  murderctl backend fail-over be1.example.org --is-off --yes\n" +
+			"  murderctl backend fail-over --zone north --is-off --yes",
 	}
 	cmd.Flags().BoolVar(&req.IsOff, "is-off", false, "you have made sure that the backend is powered off; failover.fence_exec does not run")
 	cmd.Flags().BoolVar(&req.Force, "force", false, "accept a replica of unknown age, where a reused name could open the earlier owner's mail; "+
 		"with --is-off, also a backend address that accepts connections but never greets")
-	c.runFailoverJob(cmd, failover.PathFailOver, &req)
+	c.runFailoverJob(cmd, failover.PathFailOver, &opts)
+	c.acceptZone(cmd, &opts, "fail over all backends in this `zone`")
 	return cmd
 }
 
 func newBackendReturn(c *ctl) *cobra.Command {
-	var req failover.Request
+	var opts pairOptions
+	req := &opts.failover
 	cmd := &cobra.Command{
-		Use: "return BACKEND", Short: "Recover the mail that a fenced backend never replicated", Args: cobra.ExactArgs(1),
+		Use: "return {BACKEND | --zone ZONE}", Short: "Recover the mail that a fenced backend never replicated",
 		Long: "Lets the backend start without serving users, and waits for it. Each message that only it has is\n" +
 			"appended where the user is now. Repeating the command appends nothing twice. If no mailbox has\n" +
-			"switched to the replica, it lifts the fence instead. Run it on a coordinator.",
+			"switched to the replica, it lifts the fence instead. Run it on a coordinator.\n\n" +
+			"With --zone, all fenced backends of a zone return concurrently; their users stay where they are.\n" +
+			"Backends that \"switch-over --zone\" has emptied get their users back.",
 		Example: "  murderctl backend return be1.example.org --yes\n" +
 			"  murderctl backend return be1.example.org --rejoin --yes\n" +
-			"  murderctl backend return be1.example.org --discard --yes",
+			"  murderctl backend return be1.example.org --discard --yes\n" +
+			"  murderctl backend return --zone north --rejoin --yes",
 	}
 	cmd.Flags().BoolVar(&req.Discard, "discard", false, "then delete the recovered users there, so that it can be used again")
 	cmd.Flags().BoolVar(&req.Rejoin, "rejoin", false, "then make it the replica of its successor, copying only what differs")
 	cmd.Flags().BoolVar(&req.RestoreMissing, "restore-missing", false, "also copy the mailboxes that other backends have lost since the failover")
 	cmd.Flags().BoolVar(&req.SpoolLost, "spool-lost", false, "its spool is lost, not just unmounted: give up the mail of copies that reconstruct has left empty")
+	cmd.Flags().BoolVar(&opts.switchover.Now, "now", false, "with --zone, switch back without waiting for move.settle; safe if all mail arrives through frontends")
 	cmd.MarkFlagsMutuallyExclusive("discard", "rejoin")
-	c.runFailoverJob(cmd, failover.PathReturn, &req)
+	c.runFailoverJob(cmd, failover.PathReturn, &opts)
+	c.acceptZone(cmd, &opts, "bring back all backends in this `zone`")
+	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
+		switch {
+		case len(args) == 0 && (req.Discard || req.RestoreMissing || req.SpoolLost):
+			return usageError{errors.New("--discard, --restore-missing and --spool-lost need a decision for each server: name a backend instead of --zone")}
+		case len(args) == 1 && opts.switchover.Now:
+			return usageError{errors.New("--now needs --zone: the return of one backend switches no users back")}
+		}
+		return nil
+	}
 	return cmd
 }
 
@@ -164,20 +184,7 @@ func (c *ctl) applyFailover(cmd *cobra.Command, yes bool, path string, req failo
 	if err != nil {
 		return report, err
 	}
-	plan := admin.Plan{Subject: report.Backend, Summary: report.Plan, Fingerprint: strings.Join(report.MissingNames, "\n"),
-		Changes: []admin.Change{{Action: cmd.Name(), From: report.Backend, To: report.Replica, Count: report.Missing}}}
-	if req.Discard {
-		plan.Subject, plan.Changes = plan.Subject+" --discard", append(plan.Changes, admin.Change{Action: "discard", From: report.Backend})
-	}
-	if req.Rejoin {
-		plan.Subject, plan.Changes = plan.Subject+" --rejoin", append(plan.Changes, admin.Change{Action: "rejoin", From: report.Backend})
-	}
-	if req.RestoreMissing {
-		plan.Subject, plan.Changes = plan.Subject+" --restore-missing", append(plan.Changes, admin.Change{Action: "restore", From: report.Backend})
-	}
-	if req.SpoolLost {
-		plan.Subject, plan.Changes = plan.Subject+" --spool-lost", append(plan.Changes, admin.Change{Action: "give up spool", From: report.Backend})
-	}
+	plan := failoverPlan(cmd.Name(), req, report)
 	if report.Blocked != "" {
 		if err := c.confirm(cmd, false, &plan, report); !errors.Is(err, errNotConfirmed) {
 			return report, err
@@ -191,35 +198,58 @@ func (c *ctl) applyFailover(cmd *cobra.Command, yes bool, path string, req failo
 	return postBackend[failover.Report](c, cmd, path, req)
 }
 
+func failoverPlan(action string, req failover.Request, report failover.Report) admin.Plan {
+	plan := admin.Plan{Subject: report.Backend, Summary: report.Plan, Fingerprint: strings.Join(report.MissingNames, "\n"),
+		Changes: []admin.Change{{Action: action, From: report.Backend, To: report.Replica, Count: report.Missing}}}
+	if req.Discard {
+		plan.Subject, plan.Changes = plan.Subject+" --discard", append(plan.Changes, admin.Change{Action: "discard", From: report.Backend})
+	}
+	if req.Rejoin {
+		plan.Subject, plan.Changes = plan.Subject+" --rejoin", append(plan.Changes, admin.Change{Action: "rejoin", From: report.Backend})
+	}
+	if req.RestoreMissing {
+		plan.Subject, plan.Changes = plan.Subject+" --restore-missing", append(plan.Changes, admin.Change{Action: "restore", From: report.Backend})
+	}
+	if req.SpoolLost {
+		plan.Subject, plan.Changes = plan.Subject+" --spool-lost", append(plan.Changes, admin.Change{Action: "give up spool", From: report.Backend})
+	}
+	return plan
+}
+
 // runFailoverJob makes cmd plan a request, start its job and follow it.
-func (c *ctl) runFailoverJob(cmd *cobra.Command, path string, req *failover.Request) {
-	yes := yesFlag(cmd)
-	detach := cmd.Flags().Bool("detach", false, "exit once the work has started; murderctl backend replica list shows its progress")
+func (c *ctl) runFailoverJob(cmd *cobra.Command, path string, opts *pairOptions) {
+	opts.yes = yesFlag(cmd)
+	cmd.Flags().BoolVar(&opts.detach, "detach", false, "exit once the work has started; murderctl backend replica list shows its progress")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		req.Backend = args[0]
-		report, err := c.applyFailover(cmd, *yes, path, *req)
+		opts.failover.Backend = args[0]
+		report, err := c.applyFailover(cmd, *opts.yes, path, opts.failover)
 		if err != nil {
 			return err
 		}
-		if !*detach {
+		if !opts.detach {
 			if report.Status, err = c.followJob(cmd, report.Status); err != nil {
 				return fmt.Errorf("the work continues, see murderctl backend replica list: %w", err)
 			}
 		}
-		if err := c.show(cmd, report, output.Table{Foot: report.Backend + ": " + describeJob(report.Job)}); err != nil || *detach {
+		if err := c.show(cmd, report, output.Table{Foot: report.Backend + ": " + describeJob(report.Job)}); err != nil || opts.detach {
 			return err
 		}
-		switch job := report.Job; {
-		case job.State != "done":
-			return codedError{fmt.Errorf("the %s has not completed: %s", job.Kind, cmp.Or(job.Error, job.State)), 1}
-		case job.Recovery != nil && job.Recovery.Left > 0:
-			return codedError{fmt.Errorf("data of %s is only on %s, such as %s; the log of %s names all",
-				admin.Count(job.Recovery.Left, "user"), report.Backend, job.Recovery.FirstLeft, job.Worker), 1}
-		case report.Missing > 0:
-			return codedError{fmt.Errorf("%s will stay unavailable, with mail deferred: %s", admin.Count(report.Missing, "mailbox"), strings.Join(report.MissingNames, ", ")), 1}
-		}
-		return nil
+		return failoverVerdict(report)
 	}
+}
+
+// failoverVerdict returns what a finished failover or return has left undone.
+func failoverVerdict(report failover.Report) error {
+	switch job := report.Job; {
+	case job.State != "done":
+		return codedError{fmt.Errorf("the %s has not completed: %s", job.Kind, cmp.Or(job.Error, job.State)), 1}
+	case job.Recovery != nil && job.Recovery.Left > 0:
+		return codedError{fmt.Errorf("data of %s is only on %s, such as %s; the log of %s names all",
+			admin.Count(job.Recovery.Left, "user"), report.Backend, job.Recovery.FirstLeft, job.Worker), 1}
+	case report.Missing > 0:
+		return codedError{fmt.Errorf("%s will stay unavailable, with mail deferred: %s", admin.Count(report.Missing, "mailbox"), strings.Join(report.MissingNames, ", ")), 1}
+	}
+	return nil
 }
 
 // followJob reports the progress of a backend's job until it has finished.
@@ -232,7 +262,7 @@ func (c *ctl) followJob(cmd *cobra.Command, s failover.Status) (failover.Status,
 			shown, shownAt, step = text, time.Now(), s.Job.Step
 		}
 		select {
-		case <-time.After(200 * time.Millisecond):
+		case <-time.After(c.pollInterval()):
 		case <-cmd.Context().Done():
 			return s, cmd.Context().Err()
 		}

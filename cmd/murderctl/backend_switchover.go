@@ -16,26 +16,30 @@ import (
 )
 
 func newBackendSwitchOver(c *ctl) *cobra.Command {
-	var req switchover.Request
+	var opts pairOptions
+	req := &opts.switchover
 	cmd := &cobra.Command{
-		Use: "switch-over BACKEND", Aliases: []string{"switchover"}, Short: "Swap a running backend with its replica, for maintenance", Args: cobra.ExactArgs(1),
+		Use: "switch-over {BACKEND | --zone ZONE}", Aliases: []string{"switchover"}, Short: "Swap a running backend with its replica, for maintenance",
 		Long: "Compares both servers, makes the users wait for a few seconds, and points the map to the replica.\n" +
 			"No message is lost. The backend becomes the replica; to swap back, name the other server. If the\n" +
 			"switchover cannot finish, nothing changes. It continues if this command or a coordinator is lost;\n" +
-			"repeat the command to follow it. Run it on a coordinator.",
+			"repeat the command to follow it. Run it on a coordinator.\n\n" +
+			"With --zone, all backends of a zone switch over concurrently, after one plan. A blocked backend does\n" +
+			"not stop the others, but the exit code is 1. \"backend return --zone\" brings the users back.",
 		Example: "  murderctl backend switch-over be1.example.org\n" +
-			"  murderctl backend switch-over be1.example.org --yes",
+			"  murderctl backend switch-over be1.example.org --yes\n" +
+			"  murderctl backend switch-over --zone north --yes",
 	}
-	yes := yesFlag(cmd)
-	detach := cmd.Flags().Bool("detach", false, "exit once the work has started")
+	opts.yes = yesFlag(cmd)
+	cmd.Flags().BoolVar(&opts.detach, "detach", false, "exit once the work has started")
 	cmd.Flags().BoolVar(&req.Now, "now", false, "do not wait for move.settle; safe if all mail arrives through frontends")
 	cmd.Flags().BoolVar(&req.Cancel, "cancel", false, "stop a switchover that has not switched yet")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req.Backend, req.By = args[0], operatorName()
 		report, err := postBackend[switchover.Report](c, cmd, switchover.Path, req)
 		if err == nil && !req.Cancel {
-			plan := admin.Plan{Subject: report.Backend, Summary: report.Plan, Changes: []admin.Change{{Action: cmd.Name(), From: report.Backend, To: report.Replica}}}
-			if err = c.confirm(cmd, *yes, &plan, report); err == nil && report.Job == 0 {
+			plan := switchoverPlan(report)
+			if err = c.confirm(cmd, *opts.yes, &plan, report); err == nil && report.Job == 0 {
 				req.Apply = true
 				report, err = postBackend[switchover.Report](c, cmd, switchover.Path, req)
 			}
@@ -43,23 +47,33 @@ func newBackendSwitchOver(c *ctl) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if !*detach {
+		if !opts.detach {
 			if report.Status, err = c.followSwitchover(cmd, report.Status); err != nil {
 				return fmt.Errorf("the work continues; to follow it, repeat the command: %w", err)
 			}
 		}
-		if err := c.show(cmd, report, output.Table{Foot: describeSwitchover(report.Status)}); err != nil || *detach {
+		if err := c.show(cmd, report, output.Table{Foot: describeSwitchover(report.Status)}); err != nil || opts.detach {
 			return err
 		}
-		switch {
-		case !report.Switched && !req.Cancel:
-			return codedError{errors.New(cmp.Or(report.Error, "the switchover was canceled")), 1}
-		case report.Warning != "":
-			return codedError{errors.New(report.Warning), 1}
-		}
-		return nil
+		return switchoverVerdict(report.Status, req.Cancel)
 	}
+	c.acceptZone(cmd, &opts, "switch over all backends in this `zone`")
 	return cmd
+}
+
+func switchoverPlan(report switchover.Report) admin.Plan {
+	return admin.Plan{Subject: report.Backend, Summary: report.Plan, Changes: []admin.Change{{Action: "switch-over", From: report.Backend, To: report.Replica}}}
+}
+
+// switchoverVerdict returns what a finished switchover has left undone.
+func switchoverVerdict(s switchover.Status, canceled bool) error {
+	switch {
+	case !s.Switched && !canceled:
+		return codedError{errors.New(cmp.Or(s.Error, "the switchover was canceled")), 1}
+	case s.Warning != "":
+		return codedError{errors.New(s.Warning), 1}
+	}
+	return nil
 }
 
 func describeSwitchover(s switchover.Status) string {
@@ -97,7 +111,7 @@ func (c *ctl) followSwitchover(cmd *cobra.Command, s switchover.Status) (switcho
 			shown = text
 		}
 		select {
-		case <-time.After(200 * time.Millisecond):
+		case <-time.After(c.pollInterval()):
 		case <-cmd.Context().Done():
 			return s, cmd.Context().Err()
 		}

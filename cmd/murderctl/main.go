@@ -90,6 +90,7 @@ type ctl struct {
 
 	applying        *admin.Plan // confirmed, and possibly still in the node's cache
 	unknownBackends []string    // of those on the command line
+	following       int         // how many jobs are polled concurrently
 }
 
 func newRoot() *cobra.Command {

@@ -21,6 +21,7 @@ import (
 	"murder/cluster/backends/move"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/backends/switchover"
+	"murder/cluster/backends/zone"
 	"murder/cluster/debug"
 	"murder/cluster/operator"
 	"murder/cluster/plans"
@@ -53,6 +54,7 @@ func (d *daemon) routes() []admin.Route {
 		drain.Routes(&d.planner),
 		failover.Routes(&d.failover),
 		switchover.Routes(&d.switchover),
+		zone.Routes(d.node.Backends()),
 		admin.RoleChangeRoutes(d.failover.RoleChanges, d.switchover.RoleChanges),
 		plans.Routes(new(plans.Cache)),
 		debug.Routes(&d.debug),

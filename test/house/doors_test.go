@@ -52,6 +52,7 @@ var doors = map[string]int{
 	"cluster/migration":           23,
 	"cluster/backends/relay":      26,
 	"cluster/backends/switchover": 10,
+	"cluster/backends/zone":       10,
 	"cluster/backends/move":       30,
 	"cluster/operator":            24,
 	"cluster/outcome":             9,

@@ -14,6 +14,7 @@ type Status struct {
 	Job     uint32 `json:"job,omitempty"`
 	Backend string `json:"backend"` // that was active before
 	Replica string `json:"replica"`
+	Zone    string `json:"zone,omitempty"` // see Request.Zone
 	// Step is comparing, holding or checking, or empty before the first.
 	Step      string `json:"step,omitempty"`
 	Worker    string `json:"worker,omitempty"` // the coordinator that has the job, or had it last
@@ -61,8 +62,9 @@ func switched(v *fsm.View, s fsm.Switchover) bool { return v.Active(s.From) == s
 func statusOf(v *fsm.View, job uint32) Status {
 	it, _ := v.JobItem(fsm.ItemID{Job: job})
 	s, _ := it.Switchover()
+	j, _ := v.Job(job)
 	return Status{Job: job, Backend: string(s.From), Replica: string(s.To), Step: it.Step, Worker: it.Worker, Mailboxes: int(it.Size), Compared: int(it.Progress),
-		Finished: it.State > fsm.ItemRunning, Error: it.Error, Outcome: outcomeOf(it)}
+		Finished: it.State > fsm.ItemRunning, Error: it.Error, Outcome: outcomeOf(it), Zone: j.Params}
 }
 
 // findings shows unfinished switchovers, which may outlast the command that started them.
@@ -70,7 +72,7 @@ func (s *Service) findings() (list []admin.Finding) {
 	if _, err := s.host.Leading(); err != nil {
 		return nil
 	}
-	for _, st := range latest(s.host.State()) {
+	for _, st := range Latest(s.host.State()) {
 		if !st.Finished {
 			list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "replica", Subject: st.Backend,
 				Detail: "its switchover to " + st.Replica + " is " + cmp.Or(st.Step, "waiting to start"),
@@ -80,8 +82,8 @@ func (s *Service) findings() (list []admin.Finding) {
 	return list
 }
 
-// latest returns the newest switchover of each backend, oldest first.
-func latest(v *fsm.View) []Status {
+// Latest returns the newest switchover of each backend, oldest first.
+func Latest(v *fsm.View) []Status {
 	list := []Status{}
 	for j := range v.Jobs {
 		if j.Kind == kind && j.State != fsm.JobDraft && j.State != fsm.JobRemoved {

@@ -72,6 +72,8 @@ type Request struct {
 	Apply   bool   `json:"apply,omitempty"`  // otherwise only the plan is returned
 	Cancel  bool   `json:"cancel,omitempty"` // stop the backend's switchover, unless it has switched already
 	By      string `json:"by,omitempty"`
+	// Zone records that this switchover helps to empty that zone, so that the zone's return reverses it.
+	Zone string `json:"zone,omitempty"`
 }
 
 // Report is the plan of a switchover. Once it is started, Status.Job is not 0.
@@ -89,7 +91,7 @@ func Routes(s *Service) []admin.Route {
 				if !s.host.Member() {
 					return nil, service.ErrNotMember
 				}
-				return latest(s.host.State()), nil
+				return Latest(s.host.State()), nil
 			}),
 		admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, Timeout: 2 * readyLimit, Event: "asked to switch over",
 			Summary: "Plan, start or cancel the swap of a backend with its replica. On a coordinator."},
@@ -114,6 +116,9 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	if b, _ := v.Backend(from); req.Zone != "" && req.Zone != b.Zone {
+		return Report{}, outcome.Refuse("%s is not in the zone %.80q: see murderctl backend list", from, req.Zone)
+	}
 	if err := s.checkSpools(ctx, from, to); err != nil {
 		return Report{}, outcome.Refuse("nothing was done: %v", err)
 	}
@@ -136,7 +141,7 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	}
 	item := fsm.SwitchoverItem(from, to)
 	item.Size = uint64(r.Mailboxes)
-	spec := fsm.JobSpec{Kind: kind, Title: "backend switch-over " + string(from), By: req.By,
+	spec := fsm.JobSpec{Kind: kind, Title: "backend switch-over " + string(from), By: req.By, Params: req.Zone,
 		Limits: fsm.JobLimits{Attempts: maxWorkers, Delay: uint64(wait.For.Milliseconds())}}
 	id, err := s.cfg.Jobs.Submit(ctx, spec, []fsm.ItemSpec{item})
 	if err != nil {
