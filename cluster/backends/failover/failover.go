@@ -99,7 +99,7 @@ func (s *Service) handler(run func(context.Context, *jobs.Task, params) error) f
 		if err := json.Unmarshal([]byte(t.Job.Params), &p); err != nil {
 			return jobs.Permanent(err)
 		}
-		return run(ctx, t, p)
+		return s.runReplaceable(ctx, t, func(ctx context.Context) error { return run(ctx, t, p) })
 	}
 }
 
