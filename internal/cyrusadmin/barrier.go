@@ -7,10 +7,6 @@ import (
 	"murder/internal/mbox"
 )
 
-// BarrierUser is the user whom LogBarrier deletes. It cannot exist, because Cyrus allows no ";" in the name of a mailbox
-// (mboxname.c, GOODCHARS, 3.2 to 3.12).
-const BarrierUser = "murder-end;"
-
 // CheckBarrierUser fails if BarrierUser has mailboxes, as it could on a patched Cyrus.
 func (c *Client) CheckBarrierUser(ctx context.Context) error {
 	folders, err := c.FoldersAsXfer(ctx, BarrierUser)
@@ -23,6 +19,5 @@ func (c *Client) CheckBarrierUser(ctx context.Context) error {
 // LogBarrier adds two entries to the sync log, and changes nothing else: it removes a subscription that does not exist, and then
 // BarrierUser. Cyrus logs the first only if the user has had a subscription (mboxlist.c, mboxlist_changesub).
 func (c *Client) LogBarrier(ctx context.Context, user mbox.UserID, name mbox.Name) error {
-	return c.applyAll(ctx, fmt.Sprintf("SYNCAPPLY UNSUB %%(USERID %s MBOXNAME %s)", quote(user), quote(name)),
-		fmt.Sprintf("SYNCAPPLY LOCAL_UNUSER %s", quote(BarrierUser)))
+	return c.applyAll(ctx, fmt.Sprintf("SYNCAPPLY UNSUB %%(USERID %s MBOXNAME %s)", quote(user), quote(name)), endBarrier)
 }

@@ -125,3 +125,11 @@ func (c *Client) LocalRemove(ctx context.Context, f Folder) error {
 func (c *Client) LocalRemoveUser(ctx context.Context, user mbox.UserID) error {
 	return c.sync(ctx, syncCommand("SYNCAPPLY LOCAL_UNUSER %s", quote(user)), nil)
 }
+
+// A barrier ends with the deletion of a user who cannot exist: Cyrus allows no ";" in the name of a mailbox (mboxname.c, GOODCHARS,
+// 3.2 to 3.12). sync_client replicates that as BarrierEnd.
+const (
+	BarrierUser = "murder-end;"
+	BarrierEnd  = "APPLY UNUSER"
+	endBarrier  = `SYNCAPPLY LOCAL_UNUSER "` + BarrierUser + `"`
+)

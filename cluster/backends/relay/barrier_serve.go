@@ -208,7 +208,7 @@ func beginsBarrier(r csync.Request) bool {
 }
 
 func isBarrier(r csync.Request) bool {
-	return beginsBarrier(r) || r.Kind == "APPLY UNUSER" && r.User == cyrusadmin.BarrierUser
+	return beginsBarrier(r) || r.Kind == cyrusadmin.BarrierEnd && r.User == cyrusadmin.BarrierUser
 }
 
 // readBarrier takes a command for which isBarrier holds.

@@ -33,6 +33,7 @@ type session struct {
 	backend, replica mbox.Server // fixed before it is in Service.sessions; no replica if the backend is inactive
 	dialogue         dialogue
 	barrier          barrierReader
+	batch            batch
 	failing          sync.Once
 
 	admitted atomic.Bool // its login is confirmed
@@ -153,7 +154,7 @@ func (c *session) inspect(r csync.Request) error {
 	default:
 		c.markers.add(r)
 	}
-	return nil
+	return c.checkSkipped(r)
 }
 
 func (c *session) receive(client io.Writer, replica io.Reader) error {
