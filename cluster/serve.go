@@ -11,12 +11,10 @@ import (
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
 	"murder/cluster/removal"
+	"murder/cluster/service"
 	"murder/cluster/transport"
 	"murder/fsm"
 )
-
-// The calls at the same time on one connection. See service.Call.Waiting.
-const maxCalls, maxWaitingCalls = 32, 16384
 
 // serve answers what other nodes ask on the cluster port, but for raft.
 func (n *Node) serve(ctx context.Context, conn *tls.Conn, peer identity.Member, refused error) {
@@ -43,7 +41,7 @@ func (n *Node) serve(ctx context.Context, conn *tls.Conn, peer identity.Member, 
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	s := &server{node: n, peer: peer, calls: make(chan struct{}, maxCalls), waits: make(chan struct{}, maxWaitingCalls)}
+	s := &server{node: n, peer: peer, calls: n.host.NewCallLimit()}
 	defer s.wg.Wait()
 	defer cancel()
 	err := n.port.Serve(conn, n.self, s.heard, func(l *transport.Served, f transport.Frame) {
@@ -64,8 +62,7 @@ type server struct {
 	*transport.Served
 	node  *Node
 	peer  identity.Member
-	calls chan struct{}
-	waits chan struct{}
+	calls service.CallLimit
 	wg    sync.WaitGroup
 }
 
@@ -84,31 +81,21 @@ func (s *server) handle(ctx context.Context, f transport.Frame) {
 	case transport.FrameConfirm:
 		s.confirm(f)
 	case transport.FrameCall:
-		s.startCall(ctx, f)
+		d := transport.Decoder{Buf: f.Payload}
+		release, err := s.calls(string(d.Bytes()))
+		if err != nil {
+			s.Fail(f.ID, err)
+			return
+		}
+		s.wg.Go(func() {
+			defer release()
+			s.answer(ctx, f)
+		})
 	default:
 		if f.ID != 0 { // nobody waits for an answer otherwise
 			s.Fail(f.ID, outcome.Unsupported("node %s runs version %s, which does not support requests of kind %d: upgrade it first", s.node.cfg.NodeID, s.node.cfg.BinaryVersion, f.Kind))
 		}
 	}
-}
-
-// startCall stops the link while too many ordinary calls run. It refuses a waiting call instead, because those can last.
-func (s *server) startCall(ctx context.Context, f transport.Frame) {
-	d, slots := transport.Decoder{Buf: f.Payload}, s.calls
-	method := string(d.Bytes())
-	if s.node.host.Waits(method) {
-		slots = s.waits
-	}
-	if len(slots) == maxWaitingCalls {
-		s.Fail(f.ID, outcome.Refuse("%d requests of node %s are waiting already", maxWaitingCalls, s.peer.Node))
-		return
-	}
-
-	slots <- struct{}{}
-	s.wg.Go(func() {
-		s.answer(ctx, f)
-		<-slots
-	})
 }
 
 // propose puts what another node forwards into this leader's queue. A node that does not lead says

@@ -52,15 +52,6 @@ func Handle[In, Out any](name string, access Access, handler func(ctx context.Co
 	}}
 }
 
-// Waiting marks a call that is sent for each client, and mostly waits. Such calls have a limit of their own, and delay no others.
-func (c Call) Waiting() Call {
-	c.waits = true
-	return c
-}
-
-// Waits reports whether a call is marked as Waiting.
-func (h *Host) Waits(name string) bool { return h.calls[name].waits }
-
 // RequireCoordinator refuses any other peer. It is for handlers whose access level depends on the request.
 func RequireCoordinator(peer identity.Member, call string) error {
 	if peer.Role != identity.Coordinator {

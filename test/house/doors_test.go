@@ -21,7 +21,7 @@ const maxLines = 600
 // what operators' tools exchange with a node.
 var doors = map[string]int{
 	"cluster":                     42,
-	"cluster/backends":            51,
+	"cluster/backends":            52,
 	"cluster/backup":              19,
 	"cluster/backends/balance":    10,
 	"cluster/bootstrap":           8,
@@ -39,7 +39,7 @@ var doors = map[string]int{
 	"cluster/events":              4,
 	"cluster/search":              4,
 	"cluster/timeline":            2,
-	"cluster/backends/failover":   18,
+	"cluster/backends/failover":   19,
 	"cluster/gossip":              15,
 	"cluster/handover":            5,
 	"cluster/identity":            46,
@@ -62,7 +62,7 @@ var doors = map[string]int{
 	"cluster/removal":             5,
 	"cluster/replica":             28,
 	"cluster/rollback":            9,
-	"cluster/service":             22,
+	"cluster/service":             25,
 	"cluster/settings":            5,
 	"cluster/sessions":            9,
 	"cluster/status":              15,
@@ -72,6 +72,7 @@ var doors = map[string]int{
 	"cluster/userlock":            4,
 	"cluster/backends/undelete":   6,
 	"cluster/backends/mtawait":    6,
+	"cluster/backends/syncrep":    9,
 	"cluster/userstatus":          9,
 
 	"cluster/backends/replication": 37,
