@@ -45,7 +45,7 @@ func startPairSite(t *testing.T, h harness.Options, o cyrus.Options) *pairSite {
 	return s
 }
 
-func (s *pairSite) ctl(t *testing.T, args ...string) string {
+func (s *pairSite) ctl(t testing.TB, args ...string) string {
 	t.Helper()
 	out, err := s.Murderctl(t.Context(), s.at, args...)
 	noError(t, err)
@@ -65,7 +65,7 @@ func deletesMail(args []string) bool {
 	return slices.ContainsFunc(args, func(arg string) bool { return arg == "discard" || arg == "--discard" || arg == "delete-copy" })
 }
 
-func pairGet[T any](t *testing.T, s *pairSite, path string) (T, error) {
+func pairGet[T any](t testing.TB, s *pairSite, path string) (T, error) {
 	client, err := s.Admin(s.at)
 	noError(t, err)
 	defer client.Close()
@@ -73,7 +73,7 @@ func pairGet[T any](t *testing.T, s *pairSite, path string) (T, error) {
 }
 
 // pairAwait polls until check returns nil.
-func pairAwait(t *testing.T, what string, check func() error) {
+func pairAwait(t testing.TB, what string, check func() error) {
 	t.Helper()
 	for end := time.Now().Add(time.Duration(harness.Repeat(1, 10)) * pairPatience); ; <-time.After(50 * time.Millisecond) {
 		err := check()
@@ -118,7 +118,7 @@ func (s *pairSite) create(t *testing.T, name string) (mailuser.User, mailuser.Pi
 }
 
 // as runs commands as a user at a backend, and returns their untagged responses.
-func (s *pairSite) as(t *testing.T, n *cyrus.Node, user string, commands ...string) string {
+func (s *pairSite) as(t testing.TB, n *cyrus.Node, user string, commands ...string) string {
 	t.Helper()
 	c, err := mailuser.User{Name: user}.Login(n.Addr(cyrus.IMAPPort))
 	noError(t, err)

@@ -29,7 +29,7 @@ const relayHost = "coordinators.rig.test"
 
 // startRelaySite returns when markers arrive through the relay. Each backend has a MUPDATE identity of its own, and uses the
 // frontend's MUPDATE port, so any coordinator may die. A third backend is an ordinary one.
-func startRelaySite(t *testing.T, h harness.Options, o cyrus.Options) *relaySite {
+func startRelaySite(t testing.TB, h harness.Options, o cyrus.Options) *relaySite {
 	cyrus.Require(t)
 	net, err := loopback.Claim()
 	noError(t, err)
@@ -77,7 +77,7 @@ func startRelaySite(t *testing.T, h harness.Options, o cyrus.Options) *relaySite
 }
 
 // awaitLag returns the lag of the one declared replica when it is as wanted.
-func (s *pairSite) awaitLag(t *testing.T, what string, wanted func(failover.Lag) bool) (lag failover.Lag) {
+func (s *pairSite) awaitLag(t testing.TB, what string, wanted func(failover.Lag) bool) (lag failover.Lag) {
 	t.Helper()
 	pairAwait(t, what, func() error {
 		list, err := pairGet[[]failover.Status](t, s, failover.PathReplicas)
@@ -92,7 +92,7 @@ func (s *pairSite) awaitLag(t *testing.T, what string, wanted func(failover.Lag)
 }
 
 // awaitReplicated returns when the replica has all that its backend has now, whichever of the two servers that is.
-func (s *pairSite) awaitReplicated(t *testing.T) {
+func (s *pairSite) awaitReplicated(t testing.TB) {
 	t.Helper()
 	now := time.Now()
 	s.awaitLag(t, "the replica has everything", func(l failover.Lag) bool { return l.Reached.After(now) })
