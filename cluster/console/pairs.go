@@ -14,6 +14,7 @@ type pairView struct {
 	Servers     [2]pairMember // the one with the users first
 	Replication string
 	Automatic   string
+	Serving     failover.Status // of the server with the users
 	// Unprotected is whether the users' server has no replica that could take over with their recent mail.
 	Unprotected bool
 }
@@ -36,7 +37,9 @@ func (c *Console) viewPairs(statuses []failover.Status, backends []backendView) 
 	member := func(name, role string) pairMember { return pairMember{name, role, byName[name]} }
 
 	lacksReplica, hasPredecessor := make(map[string]bool), make(map[string]bool)
+	statusOf := make(map[string]failover.Status)
 	for _, s := range statuses {
+		statusOf[s.Backend] = s
 		lacksReplica[s.Backend] = s.Replica == "" && s.LacksReplica()
 		if s.State != failover.StateActive {
 			hasPredecessor[s.Replica] = true
@@ -69,6 +72,7 @@ func (c *Console) viewPairs(statuses []failover.Status, backends []backendView) 
 			v.Unprotected = lacksReplica[s.Replica]
 		}
 
+		v.Serving = statusOf[v.Servers[0].Name]
 		if v.Unprotected {
 			unprotected = append(unprotected, v)
 		} else {

@@ -78,3 +78,16 @@ func TestOpenRoleChangeIsNeverOmitted(t *testing.T) {
 	}
 	wantAll(t, s.text("/jobs"), "Return of b1 is not finished.", "<b>off</b>", "Switchover from a to ar", "by jane", "2 more are not shown.")
 }
+
+func TestProtectionOfPairs(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	s.backends = []admin.Backend{{Server: "a"}, {Server: "b"}, {Server: "c", Fenced: true}, {Server: "cr"}}
+	s.pairs = []failover.Status{
+		{Backend: "a", Replica: "ar", State: failover.StateActive, Sync: "require", Protected: true},
+		{Backend: "b", Replica: "br", State: failover.StateActive, Sync: "prefer"},
+		{Backend: "c", Replica: "cr", State: failover.StateFenced},
+		{Backend: "cr", State: failover.StateActive, Redundancy: "lost", Sync: "require", Deferring: true},
+	}
+	wantAll(t, s.text("/backends"), "protected (require)", "not protected (prefer)", "deferring mail (require)")
+}

@@ -173,6 +173,23 @@ groups:
           summary: "{{ $labels.backend }} has no working replica, so its new mail may have no second copy"
           runbook: "murderctl doctor"
           description: "The command names the cause. After a failover, run murderctl backend return with --rejoin for the old server, or declare a new replica. If the backend needs none, run murderctl backend replica remove. See docs/replicas.md#a-backend-has-no-working-replica."
+      # The frontends' metric also works without a leader.
+      - alert: MurderNotProtected
+        expr: (min by (backend) (murder_backend_protected) == 0 or max by (backend) (murder_sync_suspended) == 1) unless on (backend) murder_backend_sync_deferring == 1
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.backend }} should replicate synchronously, but its acknowledged mail may have no second copy"
+          runbook: "murderctl doctor"
+          description: "The command names the cause. If it finds none, the mailboxes are still being compared. Protection resumes automatically. See docs/synchronous.md#mail-is-deferred-or-not-protected."
+      - alert: MurderSyncDefersMail
+        expr: max by (backend) (murder_backend_sync_deferring) == 1
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.backend }} requires a working replica and has none, so all its mail is deferred"
+          runbook: "murderctl doctor"
+          description: "Repair the replica. To accept mail without a second copy meanwhile, run murderctl backend replica sync BACKEND prefer. See docs/synchronous.md#mail-is-deferred-or-not-protected."
       - alert: MurderBackendFenced
         expr: max by (backend) (murder_backend_fenced) == 1
         for: 1h

@@ -188,6 +188,26 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 19m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 21m, exp_samples: [{labels: '{alertname="MurderNoWorkingReplica"}', value: 1}]}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 32m, exp_samples: []}
+  - name: MurderNotProtected
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_protected{instance="c1", backend="be1"}', values: 1x9 0x5 stale}
+      - {series: 'murder_sync_suspended{instance="f1", backend="be1"}', values: 0x19 1x5}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 11m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 13m, exp_samples: [{labels: '{alertname="MurderNotProtected"}', value: 1}]}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 18m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 23m, exp_samples: [{labels: '{alertname="MurderNotProtected"}', value: 1}]}
+  - name: MurderSyncDefersMail
+    interval: 1m
+    input_series:
+      - {series: 'up{job="murder", instance="c1"}', values: 1x400}
+      - {series: 'murder_backend_protected{instance="c1", backend="be1"}', values: 1x9 0x9}
+      - {series: 'murder_backend_sync_deferring{instance="c1", backend="be1"}', values: 0x9 1x9}
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 9m, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 15m, exp_samples: [{labels: '{alertname="MurderSyncDefersMail"}', value: 1}]}
   - name: MurderBackendFenced
     interval: 1m
     input_series:
