@@ -137,10 +137,10 @@ func (s *server) propose(ctx context.Context, f transport.Frame) {
 		submit(nil)
 		return
 	}
-	s.calls <- struct{}{} // the check may wait for the old address, and the link must not
-	s.wg.Go(func() {
+	release, _ := s.calls("") // only waiting calls are refused
+	s.wg.Go(func() {          // the check may wait for the old address, and the link must not
+		defer release()
 		submit(s.node.clones.CheckMove(ctx, s.peer.Node, u.Address))
-		<-s.calls
 	})
 }
 
