@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/replication"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -75,6 +76,9 @@ func (r *recovery) finishRejoin(ctx context.Context) error {
 	v := r.host.State()
 	successor := v.Pair(r.Backend).Partner
 	if err := rejoinObstacle(v, successor); err != nil {
+		return err
+	}
+	if err := replication.ResetCounter(ctx, r.host, &r.admin, successor, r.Backend); err != nil {
 		return err
 	}
 	if err := r.markRejoined(ctx, r.Backend, successor); err != nil {

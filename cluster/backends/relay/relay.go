@@ -35,7 +35,7 @@ const (
 	logEvery = time.Minute
 )
 
-// Target returns the replica to which a backend may replicate. This is the relay's only rule.
+// Target returns the replica to which a backend may replicate. The relay also refuses a restored backend (counter.go).
 func Target(v *fsm.View, backend mbox.Server) (replica mbox.Server, ok bool) {
 	pair := v.Pair(backend)
 	if pair.State != fsm.PairActive {
@@ -64,6 +64,7 @@ type Service struct {
 	lease   lease
 	markers markerLog
 	routing routing
+	clients clientCache
 	serving atomic.Bool // a Server is open, and needs the lease
 
 	mu        sync.Mutex
@@ -240,7 +241,15 @@ func (s *Service) connect(c *session) (*csync.Replica, error) {
 	if timedOut(err) {
 		s.suspect(c.replica, true)
 	}
-	return replica, err
+	if err != nil {
+		return nil, err
+	}
+
+	if err := c.checkCounter(); err != nil {
+		replica.Close()
+		return nil, err
+	}
+	return replica, nil
 }
 
 // enter binds a session to its replica, or to none. The rule is checked under the lock, so that cutForbidden misses no session.

@@ -29,6 +29,9 @@ func (m *Monitor) Check(ctx context.Context, server mbox.Server) []backendcheck.
 	pair := Pair{Host: m.host, Admin: m.admin, Backend: backend, Replica: replica}
 	defer pair.Close()
 	point, err := pair.SyncWithin(ctx, checkLimit)
+	if errors.Is(err, relay.ErrRestored) {
+		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Problem, Detail: err.Error()}}
+	}
 	if err != nil && !errors.Is(err, ErrBehind) {
 		return []backendcheck.Result{{Check: "replication", Status: backendcheck.Problem, Detail: "not tested: " + err.Error()}}
 	}

@@ -60,6 +60,14 @@ func (d differences) observe(name mbox.Name, backend, replica Position, now, mar
 	d[name] = next
 }
 
+// confirmAhead reports a mailbox that is ahead without waiting for markers. A restored backend gets none.
+func (d differences) confirmAhead(name mbox.Name) {
+	if diff := d[name]; diff.ahead {
+		diff.lasting = true
+		d[name] = diff
+	}
+}
+
 // comparison is the summary of the differences.
 type comparison struct {
 	users, messages        int
@@ -164,6 +172,7 @@ func (c *comparer) round(ctx context.Context) {
 	}
 	c.mu.Lock()
 	marked, refused := c.marked, c.progress.seen.Refused
+	restored := c.lag.Restored
 	c.mu.Unlock()
 	for _, name := range refused {
 		if e, ok := v.Get(name); ok && c.covers(v, e) {
@@ -197,6 +206,9 @@ func (c *comparer) round(ctx context.Context) {
 		case backendErr == nil:
 			advanced = advanced || known && atReplica[name] != old.replica
 			c.diffs.observe(name, atBackend[name], atReplica[name], now, marked)
+			if restored {
+				c.diffs.confirmAhead(name)
+			}
 		case known && !old.ahead && atReplica[name].reached(old.latest):
 			delete(c.diffs, name)
 		}

@@ -10,14 +10,14 @@ import (
 // Findings returns what is wrong with a backend's replica.
 func Findings(f Facts) (list []admin.Finding) {
 	r := Judge(f)
-	reportedByRelay := f.Lag != nil && f.Lag.stuck && f.Lag.SpoolError == ""
+	reportedByRelay := f.Lag != nil && f.Lag.stuck && f.Lag.SpoolError == "" && !f.Lag.Restored
 	if r.State == RedundancyLost && !reportedByRelay {
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replica", Subject: string(f.Backend),
 			Detail: fmt.Sprintf("%s has no working replica: %s", f.Backend, r.Reason),
 			Impact: fmt.Sprintf("New mail on %s may have no second copy.", f.Backend),
 			Next:   r.next, Urgency: r.urgency, CausedBy: string(r.causedBy)})
 	}
-	if f.Lag == nil {
+	if f.Lag == nil || f.Lag.Restored { // the other advice would delete the replica's newer mailboxes
 		return list
 	}
 	return append(list, otherFindings(string(f.Backend), string(f.Replica), f.Lag)...)

@@ -45,6 +45,8 @@ type Lag struct {
 
 	// Stopped says why nothing is replicated although both servers respond.
 	Stopped string `json:"stopped,omitempty"`
+	// Restored means that the backend has older data than its replica, as after a restore from a backup. The relay refuses it.
+	Restored bool `json:"restored,omitempty"`
 
 	remedy    string // for Stopped
 	stuck     bool   // Stopped is about a change that the replica refuses

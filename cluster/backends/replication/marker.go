@@ -67,7 +67,7 @@ const (
 // coordinator. Cyrus requeues a mailbox that is locked, and does not log what was there before replication was set up, so
 // callers also compare the mailboxes that they depend on.
 func Sync(ctx context.Context, h *service.Host, a *backends.Admin, backend, replica mbox.Server, limit time.Duration) (Point, error) {
-	p := Pair{Host: h, Admin: *a, Backend: backend, Replica: replica}
+	p := Pair{Host: h, Admin: *a, Backend: backend, Replica: replica, flushes: true}
 	defer p.Close()
 	return p.SyncWithin(ctx, limit)
 }
@@ -80,23 +80,22 @@ type Pair struct {
 	// Waiting, if set, is called whenever both servers have responded while a marker is on its way.
 	Waiting func()
 
-	repeats bool // Sync is called regularly, and keeps a spare
-	clients map[mbox.Server]*cyrusadmin.Client
-	written []string // markers to remove from the backend
-	arrived string   // the last marker that was added to the replica
-	spare   string   // a marker of the last Sync that is still on both servers
+	repeats  bool // Sync is called regularly, keeps a spare, and raises the restore counter
+	flushes  bool // Sync also waits for a restored backend, which may replicate directly
+	restored bool // the result of the last comparison of the restore counters
+	clients  map[mbox.Server]*cyrusadmin.Client
+	written  []string // markers to remove from the backend
+	arrived  string   // the last marker that was added to the replica
+	spare    string   // a marker of the last Sync that is still on both servers
 }
 
-// Sync is like the function Sync. Its error is a *serverError, or wraps ErrBehind.
+// Sync is like the function Sync, but fails at once for a restored backend. Its error is a *serverError, or wraps ErrBehind or
+// relay.ErrRestored.
 func (p *Pair) Sync(ctx context.Context) (Point, error) {
-	// The backend is read first, so that it counts as seen whatever the replica does, and no marker is written for an absent replica.
-	err := p.sweep(ctx)
-	if err == nil {
-		_, err = p.markers(ctx, p.Replica)
-	}
+	present, err := p.prepare(ctx)
 	point := Point{Index: p.Host.State().Index(), Time: p.Host.Now()}
 	if err == nil {
-		err = p.sendTwo(ctx)
+		err = p.sendTwo(ctx, present)
 	}
 	if err != nil && ctx.Err() != nil {
 		return Point{}, fmt.Errorf("%w: %s has not received the latest changes of %s; check that sync_client runs there", ErrBehind, p.Replica, p.Backend)
@@ -107,16 +106,41 @@ func (p *Pair) Sync(ctx context.Context) (Point, error) {
 	return point, p.removeWritten(ctx)
 }
 
-func (p *Pair) sendTwo(ctx context.Context) error {
-	spare := p.spare
+// prepare returns the markers of both servers, if new ones may be written.
+func (p *Pair) prepare(ctx context.Context) ([]string, error) {
+	// The backend is read first, so that it counts as seen whatever the replica does, and no marker is written for an absent replica.
+	if err := p.sweep(ctx); err != nil {
+		return nil, err
+	}
+	present, restored, err := p.readCounters(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	p.restored = restored
+	if restored && !p.flushes {
+		return nil, fmt.Errorf("%s: %w; see murderctl doctor", p.Backend, relay.ErrRestored)
+	}
+	return present, nil
+}
+
+func (p *Pair) sendTwo(ctx context.Context, present []string) error {
+	spare, first := p.spare, newMarker(p.Host.Now())
+	if p.repeats && p.counts() {
+		first = p.nextCounter(present)
+	}
 	p.releaseSpare()
-	there, err := p.send(ctx, newMarker(p.Host.Now()))
+	there, err := p.send(ctx, first)
 	if err != nil {
 		return err
 	}
 
-	first, second := p.arrived, newMarker(p.Host.Now())
-	if slices.Contains(there, spare) && p.age(spare) < maxSpareAge {
+	if !slices.Contains(there, first) {
+		first = p.arrived
+	}
+	p.written = append(p.written, p.superseded(present, first)...)
+	second := newMarker(p.Host.Now())
+	if slices.Contains(there, spare) && slices.Contains(p.written, spare) && p.age(spare) < maxSpareAge {
 		second = relay.MarkerRemoval + spare
 	}
 	if _, err := p.send(ctx, second); err != nil {
@@ -132,7 +156,15 @@ func (p *Pair) sendTwo(ctx context.Context) error {
 
 func (p *Pair) releaseSpare() {
 	if p.spare != "" {
-		p.written, p.spare = append(p.written, p.spare), ""
+		p.removeLater(p.spare)
+		p.spare = ""
+	}
+}
+
+// removeLater skips a marker with the restore counter, which stays until it is superseded.
+func (p *Pair) removeLater(marker string) {
+	if p.counter(marker) == 0 {
+		p.written = append(p.written, marker)
 	}
 }
 
@@ -266,8 +298,10 @@ func (p *Pair) recordArrival(marker string) {
 }
 
 func newMarker(now time.Time) string {
-	return fmt.Sprintf("m%d-%s", now.Unix(), strings.ToLower(rand.Text()[:12]))
+	return fmt.Sprintf("m%d-%s", now.Unix(), nonce())
 }
+
+func nonce() string { return strings.ToLower(rand.Text()[:12]) }
 
 // age is 0 for a subscription that is no marker.
 func (p *Pair) age(marker string) time.Duration {
@@ -288,7 +322,7 @@ func (p *Pair) write(ctx context.Context, marker string) error {
 	name, removal := strings.CutPrefix(marker, relay.MarkerRemoval)
 	err := p.at(ctx, p.Backend, func(ctx context.Context, c *cyrusadmin.Client) error {
 		if !removal {
-			p.written = append(p.written, name)
+			p.removeLater(name)
 		}
 		return c.Subscribe(ctx, relay.MarkerUser, mbox.Name(name), !removal)
 	})
@@ -327,7 +361,7 @@ func (p *Pair) sweep(ctx context.Context) error {
 	}
 	for _, marker := range there {
 		if p.age(marker) > abandonedAfter {
-			p.written = append(p.written, marker)
+			p.removeLater(marker)
 		}
 	}
 	return p.removeWritten(ctx)

@@ -81,7 +81,7 @@ type watcher struct {
 	marked  time.Time // the point of the last markers, whatever the comparison says; at first, when the watcher began
 	skipped time.Time // the last round that needed no markers
 	found   comparison
-	lag     Lag // only its errors and its route
+	lag     Lag // only its errors, its route and Restored
 
 	closure   closure
 	progress  progress
@@ -218,6 +218,7 @@ func (w *watcher) sendMarkers(ctx context.Context) {
 		if w.paused() {
 			w.storeSoon()
 		}
+		w.recordRestored(pair.restored)
 		w.responded(nil)
 	}
 	for pause := time.Duration(0); sleep(ctx, pause); pause = roundEvery {
@@ -231,6 +232,7 @@ func (w *watcher) sendMarkers(ctx context.Context) {
 		}
 
 		point, err := pair.Sync(ctx)
+		w.recordRestored(pair.restored)
 		w.responded(err)
 		if err == nil {
 			w.arrived(w.beforeLostReuse(ctx, point), pair.Route(ctx))
@@ -255,7 +257,7 @@ func (w *watcher) skipRound() bool {
 // needsMarkers decides by what the relays see, which includes mail that bypasses the frontends. The caller holds the lock.
 func (w *watcher) needsMarkers(now time.Time) bool {
 	seen := w.progress.seen
-	settled := w.lag.responds() && w.point.Time.Equal(w.marked) && w.found.users == 0
+	settled := w.lag.responds() && !w.lag.Restored && w.point.Time.Equal(w.marked) && w.found.users == 0
 	// An idle sync_client reconnects only when it has something to send (sync_client.c, do_daemon_work).
 	connected := !seen.Partial && seen.Refusal == "" && (seen.Sessions > 0 || !w.point.Relayed)
 	return !settled || !connected || seen.Busy || now.Sub(w.marked) >= idleEvery
@@ -315,7 +317,7 @@ func (w *watcher) responded(err error) {
 	failure, failed := errors.AsType[*serverError](err)
 	before := w.lag
 	switch {
-	case err != nil && !failed:
+	case err != nil && !failed && !errors.Is(err, relay.ErrRestored):
 		return
 	case failed && failure.Server == w.backend:
 		w.lag.BackendError = failure.Err.Error()

@@ -101,6 +101,11 @@ func (w *watcher) judgeProgress(l *Lag) {
 	e := w.progress.evidence(l.Route == RouteDirect || bypassesRelays(w.point), w.host.Now())
 	l.agentless = l.Route == RouteRelay && e.seen.Relay != "" && e.seen.Agent == ""
 
+	if l.Restored && !w.paused() && l.responds() && !e.direct {
+		l.Stopped = relay.ErrRestored.Error()
+		return
+	}
+
 	c := e.stopped()
 	if c == notStopped || w.paused() || l.BackendError != "" || l.ReplicaError != "" {
 		return

@@ -83,6 +83,9 @@ func (f Facts) judgeLag() (r Redundancy) {
 	case lag.SpoolError != "": // before the cases that it causes, whose advice would write to that spool
 		r = lost(lag.spoolRemedy, "the spool of %s is failing: %s", f.Replica, lag.SpoolError)
 		r.urgency = admin.UrgencyNow // no causedBy: the replica's own finding lacks the reply that the relay has seen
+	case lag.Restored:
+		r = lost(restoredAdvice(f.Backend, f.Replica), "it has older data than its replica %s, as after a restore from a backup", f.Replica)
+		r.urgency = admin.UrgencyNow
 	case lag.BackendError != "" && lag.reachedBy != "":
 		r = lost(check, "%s still reaches it, but the leader cannot measure its replication: %s", lag.reachedBy, lag.BackendError)
 	case lag.BackendError != "" && !current && !lag.measuring:

@@ -138,6 +138,9 @@ func (w *worker) swap(ctx context.Context) (held time.Time, err error) {
 		err = w.sync(ctx, syncLimit) // so that the users do not wait for what complete has logged
 	}
 	if err == nil {
+		err = replication.ResetCounter(ctx, w.host, &w.admin, w.To, w.From) // To may have been restored while it was the replica
+	}
+	if err == nil {
 		_, err = w.checkReady(ctx, w.From, w.To) // the comparison may have taken long
 	}
 	if err = cmp.Or(err, w.task.Continue()); err != nil {

@@ -1,0 +1,80 @@
+package relay
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+// A backend that is restored from a backup would bring revoked rights back to its replica, and its old tombstones would delete
+// newer folders there (sync_support.c, do_folders). So the leader keeps a rising number in its markers: the restore counter. The
+// replica gets it only from the backend, so a backend with a lower one has lost data. Each direction of a pair has its own.
+
+// ErrRestored means that a backend's restore counter is lower than its replica's.
+var ErrRestored = errors.New("the backend has older data than its replica, as after a restore from a backup")
+
+// CounterMarker returns a marker that carries a backend's restore counter. nonce has no "-".
+func CounterMarker(backend mbox.Server, counter int64, nonce string) string {
+	return fmt.Sprintf("m%d-%s%s", counter, nonce, counterSuffix(backend))
+}
+
+func counterSuffix(backend mbox.Server) string {
+	return fmt.Sprintf("_%.6x", sha256.Sum256([]byte(backend)))
+}
+
+// Counter returns a backend's highest restore counter in some markers, or 0.
+func Counter[S ~string](backend mbox.Server, markers ...S) (highest int64) {
+	suffix := counterSuffix(backend)
+	for _, marker := range markers {
+		digits, _, _ := strings.Cut(strings.TrimPrefix(string(marker), "m"), "-")
+		n, err := strconv.ParseInt(digits, 10, 64)
+		if err == nil && strings.HasSuffix(string(marker), suffix) {
+			highest = max(highest, n)
+		}
+	}
+	return highest
+}
+
+// checkCounter runs at every login, because a restore ends all connections. A backend that cannot be read is refused too:
+// sync_client also runs while Cyrus is stopped.
+func (c *session) checkCounter() error {
+	if c.host.State().ClusterVersion() < fsm.Version6 {
+		return nil
+	}
+
+	// The replica is read first, because the counter may rise in between.
+	atReplica, err := c.readCounter(c.replica)
+	if err != nil || atReplica == 0 {
+		return err
+	}
+	atBackend, err := c.readCounter(c.backend)
+	if err != nil {
+		return err
+	}
+
+	if atBackend < atReplica {
+		return fmt.Errorf("%w; see murderctl doctor", ErrRestored)
+	}
+	return nil
+}
+
+// readCounter does not use the session's connection to the replica. It would have to enable a capability there that the
+// backend may lack (see cyrusadmin.Client.Subscriptions).
+func (c *session) readCounter(server mbox.Server) (counter int64, err error) {
+	err = c.query(c.ctx, server, func(ctx context.Context, client *cyrusadmin.Client) error {
+		markers, err := client.Subscriptions(ctx, MarkerUser)
+		counter = Counter(c.backend, markers...)
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("the test for a restored backend needs the IMAP port of %s: %w", server, err)
+	}
+	return counter, nil
+}

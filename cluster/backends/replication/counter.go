@@ -1,0 +1,94 @@
+package replication
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/backends/relay"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// The first marker of each of the leader's rounds carries the restore counter (relay/counter.go), which so costs no extra write.
+// Such a marker is removed only when a higher one has reached the replica, so the counter never falls on either server.
+//
+// The counter follows the clock where it can. After a reset it is then also above that of any backup of the replica.
+
+// ResetCounter lets a backend replicate to a server, even if that has newer data.
+func ResetCounter(ctx context.Context, h *service.Host, a *backends.Admin, backend, replica mbox.Server) error {
+	p := Pair{Host: h, Admin: *a, Backend: backend, Replica: replica}
+	defer p.Close()
+	if err := p.resetCounter(ctx); err != nil {
+		return fmt.Errorf("resetting the restore counter: %w", err)
+	}
+	return nil
+}
+
+func (p *Pair) resetCounter(ctx context.Context) error {
+	if !p.counts() {
+		return nil
+	}
+	present, _, err := p.readCounters(ctx)
+	if err != nil {
+		return err
+	}
+	return p.write(ctx, p.nextCounter(present))
+}
+
+func (p *Pair) counts() bool { return p.Host.State().ClusterVersion() >= fsm.Version6 }
+
+func (p *Pair) counter(markers ...string) int64 { return relay.Counter(p.Backend, markers...) }
+
+// readCounters returns the markers of both servers, and whether the backend's counter is the lower one. The next write uses the
+// same connection, so no restore can come between the two.
+func (p *Pair) readCounters(ctx context.Context) (present []string, restored bool, err error) {
+	onReplica, err := p.markers(ctx, p.Replica) // first, because the counter may rise in between
+	if err != nil {
+		return nil, false, err
+	}
+	onBackend, err := p.markers(ctx, p.Backend)
+	if err != nil {
+		return nil, false, err
+	}
+	return slices.Concat(onBackend, onReplica), p.counts() && p.counter(onBackend...) < p.counter(onReplica...), nil
+}
+
+func (p *Pair) nextCounter(present []string) string {
+	return relay.CounterMarker(p.Backend, max(p.Host.Now().Unix(), p.counter(present...)+1), nonce())
+}
+
+// superseded returns the markers whose counter is below that of a marker that has reached the replica.
+func (p *Pair) superseded(markers []string, arrived string) (list []string) {
+	for _, marker := range markers {
+		if n := p.counter(marker); n > 0 && n < p.counter(arrived) && !slices.Contains(list, marker) {
+			list = append(list, marker)
+		}
+	}
+	return list
+}
+
+// restoredAdvice begins with the steps that lose nothing.
+func restoredAdvice(backend, replica mbox.Server) string {
+	return fmt.Sprintf("stop Cyrus on %s; if its configdirectory is only unmounted, mount it and start Cyrus; otherwise run "+
+		`murderctl backend fail-over %[1]s, which keeps the newer mail on %s; see "A backend was restored from a backup" in docs/recovery.md`,
+		admin.ShellWord(backend), replica)
+}
+
+func (w *watcher) recordRestored(restored bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if restored == w.lag.Restored {
+		return
+	}
+
+	w.lag.Restored = restored
+	w.progress.awaited = w.host.Now() // Cyrus gets time to reconnect afterwards
+	w.spoolBack.Store(true)
+	if restored {
+		w.host.Log.Warn("a backend has older data than its replica", "backend", w.backend, "replica", w.replica)
+	}
+}
