@@ -249,6 +249,7 @@ func (s *Service) connect(c *session) (*csync.Replica, error) {
 		replica.Close()
 		return nil, err
 	}
+	c.hidePurged(replica)
 	return replica, nil
 }
 
