@@ -99,7 +99,7 @@ func newReplicaSet(c *ctl) *cobra.Command {
 		}
 		return c.show(cmd, report, output.Table{Foot: report.Plan})
 	}
-	return cmd
+	return c.withReplicaForce(cmd, on)
 }
 
 func newReplicaRemove(c *ctl) *cobra.Command {

@@ -217,11 +217,13 @@ func (s *relaySite) testFence(t *testing.T) {
 		return !l.Complete && l.Reached.UnixMilli() == last.Reached.UnixMilli() && l.Seconds >= last.Seconds-1 && l.Seconds <= last.Seconds+1
 	})
 
+	noError(t, s.be1.Start()) // a relay reads its restore counter
 	awake, asleep := s.admitted(t, "c1"), s.admitted(t, "c3")
 	// The login succeeds before the relay has reached the replica, and a relay that is paused then forwards nothing anyway.
 	fmt.Fprint(asleep, "NOOP\r\n")
 	response, err := bufio.NewReader(asleep).ReadString('\n')
 	noError(t, cmp.Or(err, pairCheck(strings.HasPrefix(response, "OK"), response)))
+	noError(t, s.be1.Stop())
 	noError(t, s.Pause("c3"))
 	pairAwait(t, "all threads of c3 have stopped", func() error { // a signal takes effect only when a thread is next scheduled
 		out, err := exec.Command("ps", "-L", "-o", "state=", "-p", strconv.Itoa(s.PID("c3"))).Output()
@@ -265,6 +267,8 @@ func TestReplicaThatDiffers(t *testing.T) {
 	s.file(t, s.be1, "kim", "INBOX", "today")
 	s.awaitReplicated(t)
 	restart("", func() { noError(t, s.be1.Mount(backup)) })
+	s.awaitLag(t, "the restore is noticed", func(l failover.Lag) bool { return l.Restored })
+	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server, "--force", "--yes")
 	s.wantChecked(t, "has not received the latest changes", "sync_try_imap: no")
 
 	// While nothing replicates, a name gets a new owner and a shared mailbox goes to another backend. Then the log is lost.

@@ -13,6 +13,10 @@ import (
 
 // setReplica repeats all checks if the replica's record has changed meanwhile. Logins and the leader write it too.
 func (s *Service) setReplica(ctx context.Context, req Request) (Report, error) {
+	if req.Force {
+		return s.forceReplica(ctx, req)
+	}
+
 	for {
 		r, err := s.declare(ctx, req)
 		if refused, ok := errors.AsType[*commit.RefusedError](err); !ok || refused.Refusal != fsm.RefusedChanged {

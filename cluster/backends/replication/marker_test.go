@@ -119,7 +119,7 @@ func (m *cyrusModel) dial(t *testing.T, server mbox.Server) *cyrusadmin.Client {
 func (m *cyrusModel) start(t *testing.T) *Pair {
 	m.subs, m.passed = map[mbox.Server]map[string]bool{"be1": {}, "be2": {}}, map[string]int{}
 	h := newMonitor(t).host
-	node := fsm.Node{ID: "c1", Role: fsm.RoleCoordinator, State: fsm.NodeActive, MinCluster: 1, MaxCluster: fsm.Version5,
+	node := fsm.Node{ID: "c1", Role: fsm.RoleCoordinator, State: fsm.NodeActive, MinCluster: 1, MaxCluster: fsm.Version6,
 		Address: "c1:1", Services: map[string]string{"csync": "c1:2005"}}
 	wantSuccess(t, h.Propose(t.Context(), fsm.RegisterNode{Node: node}))
 	observe := func(context.Context, identity.Member, struct{}) (o relay.Observation, _ error) {
