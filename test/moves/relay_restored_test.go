@@ -100,7 +100,6 @@ func TestRestoredBackendCannotOverwriteItsReplica(t *testing.T) {
 	s.be1.Kill()
 	out, err = s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off") // the plan
 	wantText(t, fmt.Sprint(string(out), err), "user.jane.again")
-	t.Log(string(out), err)
 	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.rejoin(t, s.be1)
 	s.reconcile(t, s.be2)

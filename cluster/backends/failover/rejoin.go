@@ -29,7 +29,25 @@ func (r *recovery) prepareRejoin(ctx context.Context) (map[string]mbox.Name, err
 		root := fsm.MoveRoot(e.Name)
 		r.served[root], roots[sortKey(root)] = append(r.served[root], e.Name), root
 	}
-	return roots, nil
+	return roots, r.addUnmappedFolders(ctx, v)
+}
+
+// addUnmappedFolders adds the successor's folders that the map lacks until the next reconciliation. The push of a restored
+// backend removes those that are newer than its backup, and no sync log has them.
+func (r *recovery) addUnmappedFolders(ctx context.Context, v *fsm.View) error {
+	listed, err := r.list(ctx, v.Pair(r.Backend).Replacement())
+	if err != nil {
+		return err
+	}
+
+	for _, name := range listed.internalNames(v) {
+		root := fsm.MoveRoot(name)
+		_, mapped := v.Get(name)
+		if !mapped && r.served[root] != nil && !v.InDeletedTree(name) {
+			r.served[root] = append(r.served[root], name)
+		}
+	}
+	return nil
 }
 
 // dropDeparted deletes the old backend's users who were renamed or deleted after the failover. It precedes all copying, because
