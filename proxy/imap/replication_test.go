@@ -1,8 +1,11 @@
 package imap
 
 import (
+	"bufio"
+	"compress/flate"
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -188,4 +191,22 @@ func TestNoReferralToASynchronousBackend(t *testing.T) {
 	d.send("c APPEND Work {1+}\r\na\r\nd SELECT INBOX")
 	d.expect("c OK ...")
 	d.expect("* 3 EXISTS")
+}
+
+// Withheld responses must still pass through the compressor.
+func TestCompressedMoveIsConfirmed(t *testing.T) {
+	w := allWrites()["move to drop box"]
+	r, d := w.send(t, &replica{})
+	d.until("y")
+	d.send("z COMPRESS DEFLATE")
+	d.expect("z OK ...")
+	d.r = bufio.NewReader(flate.NewReader(d.r))
+	out, _ := flate.NewWriter(d.conn, flate.BestSpeed)
+
+	r.stubs["b1"].fail("MOVE", w.scripted["MOVE"])
+	fmt.Fprintf(out, "x %s\r\n", w.command)
+	out.Flush()
+	for _, want := range w.want {
+		d.expect(want)
+	}
 }
