@@ -46,6 +46,7 @@ UNTAGGED = $(shell grep -L '^//go:build' $(CYRUS:%=%*_test.go) | xargs sed -n 's
 RELEASE_SUITES = ./test/cyrus/ ./test/imapcyrus/ ./test/delivery/ ./test/moves/
 RELEASE_TESTS = $(call listed,test/releases/tests.txt)
 CYRUS_RELEASE ?= 3.10
+DURABLE_RELEASES ?= 3.6 3.10
 
 # What the tests with real Cyrus and real clients need from Debian.
 DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bin libsasl2-modules \
@@ -58,7 +59,7 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 EXIM = bin/exim/usr/sbin/exim4
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -140,15 +141,20 @@ test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, installation 
 	@failed=; \
 	for release in 3.2 3.12; do MURDER_REQUIRE_CYRUS=1 $(MAKE) test-release CYRUS_RELEASE=$$release || failed="$$failed $$release"; done; \
 	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release $(CYRUS) || failed="$$failed mixed"; \
+	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-durable DURABLE_RELEASES=3.12 || failed="$$failed durable"; \
 	MURDER_DEBIAN=bookworm $(MAKE) test-install || failed="$$failed install"; \
 	[ -z "$$failed" ] || { echo "FAILED:$$failed"; exit 1; }
 
 test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed; needs root and test-deps
-	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST_CYRUS) -timeout 0 $(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$' ./test/operations/
+	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST_CYRUS) -timeout 0 $(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$|^TestDurable' ./test/operations/
 
 test-outages: ## each coordinator off, hung and cut off under load, on Cyrus 3.6 and 3.10; needs root and test-deps
 	@status=0; for release in 3.6 3.10; do echo "Cyrus $$release"; \
 		MURDER_CYRUS=$$release $(TEST_CYRUS) -timeout 25m -v -run '^TestOutages$$' ./test/operations/ || status=1; done; exit $$status
+
+test-durable: ## synchronous replication loses no mail in KILLS (50) kills or with a whole zone, on Cyrus 3.6 and 3.10; needs root and test-deps
+	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
+		MURDER_CYRUS=$$release MURDER_KILLS=$(KILLS) $(TEST_CYRUS) -timeout 20m -v -run '^TestDurable' ./test/operations/ || status=1; done; exit $$status
 
 # Samba's LDAP ports are fixed, so the test gets a network namespace with nothing but loopback. Go cannot download the
 # programs' modules there, so they are built first.

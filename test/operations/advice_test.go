@@ -15,12 +15,12 @@ type advice struct {
 var (
 	// repairs are the commands that an operator would run. Those that only show something are left out.
 	repairs = regexp.MustCompile(`murderctl (resync|(?:move (?:retry|abort|resume)|mailbox (?:resolve|restore|remove|release|discard)|` +
-		`backend (?:check|add|remove|forget|return|fail-over|switch-over|replica set|replica remove))) ((?:\.#|[^;,:#()\n])*)`)
+		`backend (?:check|add|remove|forget|return|fail-over|switch-over|replica set|replica sync|replica remove))) ((?:\.#|[^;,:#()\n])*)`)
 	// releasedSpelling gives commands and placeholders the names that every release knows.
 	releasedSpelling = strings.NewReplacer("backend resync", "resync", "mailbox delete-copy", "mailbox discard",
 		"mailbox remove-record", "mailbox remove", "mailbox restore-record", "mailbox restore", "--holder BACKEND", "--holder SERVER")
-	// An argument is a flag, a server, a mailbox, the number of a plan or move, or the placeholder of --holder.
-	argument  = regexp.MustCompile(`^(--[a-z=-]+|be\d\.rig\.test|\S*(user\.|murder-)\S+|\d[\d./-]*|SERVER)$`)
+	// An argument is a flag, a server, a mailbox, the number of a plan or move, a weaker mode, or the placeholder of --holder.
+	argument  = regexp.MustCompile(`^(--[a-z=-]+|be\d\.rig\.test|\S*(user\.|murder-)\S+|\d[\d./-]*|prefer|off|SERVER)$`)
 	condition = regexp.MustCompile(`(?i)(^|[;,] |\. )(if|once|unless) [^;\n]*$`)
 )
 

@@ -4,6 +4,7 @@
 // A seed yields a script: a configuration and a list of steps, one per line. After every step the test checks that
 //
 //   - no acknowledged message is destroyed, unless the only disk that had it was lost;
+//   - with sync=require, the replica has each message when it is acknowledged, and shows it after a failover;
 //   - no mail for an existing user bounces;
 //   - no user can read another's mail without a right to it;
 //   - no UID names two messages.
@@ -15,7 +16,8 @@
 //
 // A failing script is shrunk, and printed. Any step can be removed, because a step that does not apply is skipped. To replay
 // a script, save it and set MURDER_SCRIPT; to keep it as a regression test, put it in testdata/soak. Those in
-// testdata itself run in make test-operations, and must fail on 3d11829. Those in testdata/hosts run there too.
+// testdata itself run in make test-operations, and must fail on 3d11829. Those in testdata/hosts and testdata/sync
+// run there too; the latter must fail with a build that acknowledges early.
 //
-// TestOutages and the benchmarks use the same site, under continuous load.
+// TestOutages, TestDurableKills, TestDurableZoneLoss and the benchmarks use the same site, under continuous load.
 package operations

@@ -118,6 +118,7 @@ func (s *site) boot(n *server) {
 		n.hung = false
 	} else {
 		must(n.Start())
+		n.servedOldData = n.lostData
 		s.push(n)
 	}
 	n.startSync()

@@ -34,13 +34,19 @@ func generate(from uint64) script {
 	g := &generator{Rand: seed.From(from), script: script{config: config{}}, servers: []string{"be1", "be2"},
 		replica: map[string]string{}, home: map[string]string{"ann": "be1", "bob": "be1", "cat": "be2"}}
 	for _, option := range slices.Sorted(maps.Keys(options)) {
-		if values := options[option]; option != "hosts" && g.chance(map[string]int{"replicas": 50, "replication": -15}[option]+35) {
+		if option == "hosts" || option == "sync" { // these depend on the seed's number
+			continue
+		}
+		if values := options[option]; g.chance(map[string]int{"replicas": 50, "replication": -15}[option] + 35) {
 			g.config[option] = g.pick(values[1:])
 		}
 	}
 	for i := range g.config.replicas() {
 		g.servers = append(g.servers, "be"+strconv.Itoa(3+i))
 		g.replica[g.servers[i]] = g.servers[2+i]
+	}
+	if from%3 == 0 && g.config.replicas() > 0 && g.config.is("replication", "relay") {
+		g.config["sync"] = "require"
 	}
 	if from%5 == 0 { // few, because such a site costs several times as much
 		g.config["hosts"] = options["hosts"][1+from/5%2]

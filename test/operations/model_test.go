@@ -13,6 +13,7 @@ import (
 // The invariants.
 const (
 	destroyed = "an acknowledged message is destroyed"
+	early     = "require acknowledges a message that the replica lacks"
 	bounced   = "mail bounces"
 	exposed   = "a user reads another's mail"
 	reusedUID = "a UID names two messages"
@@ -55,6 +56,8 @@ type message struct {
 	// excused are names that may read it in any case: a restore has undone what took their access away.
 	excused map[string]bool
 	setBack bool // a restore has freed its UID
+
+	guarantee guarantee
 }
 
 // uid is the key under which a client caches a message.
@@ -168,6 +171,8 @@ func (s *site) replaceDisk(n *server, change func()) {
 		}
 	}
 	s.checkDisks()
+	s.reviewGuarantees()
+	s.endGuarantees(n)
 	records := s.records()
 	_, replica := s.role(n)
 	before := n.onDisk()
@@ -188,6 +193,7 @@ func (s *site) replaceDisk(n *server, change func()) {
 		home := s.server(inbox.server)
 		m.setBack = m.setBack || home == n || inbox.state != "active"
 		switch {
+		case home == n && m.guarantee.backend == n && inbox.state == "active": // whatever the replica has
 		case home != n && disks[home][m.id] && inbox.state == "active":
 		case home == n && disks[replica][m.id] && inbox.state == "active":
 		case settled && slices.ContainsFunc(s.servers, func(other *server) bool { return disks[other][m.id] }):

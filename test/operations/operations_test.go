@@ -58,7 +58,10 @@ func reserveHosts(t testing.TB) (release func()) {
 }
 
 // fixedSeeds are those of make test-operations, so that a change does not fail there for a fault that it has not caused.
-var fixedSeeds = []uint64{1, 2, 3, 4, 5, 10}
+var fixedSeeds = []uint64{1, 2, 3, 4, 5, 10, syncSeed}
+
+// syncSeed sets require, and writes while replication is stopped.
+const syncSeed = 27
 
 // programs returns the directory of the programs under test.
 func programs(t testing.TB) string {
@@ -186,6 +189,16 @@ func TestHostScripts(t *testing.T) {
 	}
 	bin := programs(t)
 	eachScript(t, "testdata/hosts", func(t *testing.T, sc script, _ string) { play(t, bin, sc) })
+}
+
+// TestSyncScripts plays the scripts for synchronous replication.
+func TestSyncScripts(t *testing.T) {
+	if os.Getenv("MURDER_SCRIPT") != "" {
+		t.Skip("TestScripts plays MURDER_SCRIPT")
+	}
+	t.Parallel()
+	bin := programs(t)
+	eachScript(t, "testdata/sync", func(t *testing.T, sc script, _ string) { play(t, bin, sc) })
 }
 
 // TestSoakFindings plays the scripts that have failed in long runs.

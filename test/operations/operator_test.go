@@ -20,6 +20,12 @@ func (s *site) operate(args ...string) bool {
 	return ok
 }
 
+func (s *site) mustOperate(args ...string) {
+	if ok := s.operate(args...); !ok {
+		fail(brokenTest, "murderctl "+strings.Join(args, " ")+" has failed")
+	}
+}
+
 func (s *site) operateWithOutput(args ...string) (out, messages string, ok bool) {
 	out, messages, ok = s.murderctl(args...)
 	if !ok && strings.Contains(messages, "repeat with --yes") {
@@ -329,7 +335,7 @@ func (s *site) failOver(n *server) {
 	if n.hung || s.keepsWaiting(n) && s.config.is("replication", "direct") { // --is-off must be true
 		s.kill(n)
 	}
-	s.operate("backend", "fail-over", n.Server, "--is-off")
+	s.changeRoles(n, "backend", "fail-over", n.Server, "--is-off")
 }
 
 func (s *site) returnServer(n *server, flags ...string) {
@@ -397,6 +403,9 @@ func (s *site) setReplica(n, replica *server) bool {
 			"force_sasl_client_mech: PLAIN", "sync_repeat_interval: 0", "sync_reconnect_maxwait: 1")
 	}
 	s.tool(n, "sync_client", "-L", "-A")
+	if s.config.requiresSync() {
+		s.operate("backend", "replica", "sync", n.Server, "require")
+	}
 	return true
 }
 

@@ -16,7 +16,6 @@ import (
 	"murder/cluster/admin"
 	"murder/test/cyrus"
 	"murder/test/kit/mailuser"
-	"murder/test/kit/safety"
 )
 
 // outage is a fault of one coordinator, while be1 replicates to be3.
@@ -92,9 +91,7 @@ func withPair(t testing.TB, hosts string, test func(*site)) {
 		s.awaitReplica(s.server("be1"))
 		test(s)
 	})
-	if f := o.failure; f != nil {
-		t.Fatalf("what happened:\n%s\n%s%v", o.account, safety.If(!slices.Contains([]string{brokenTest, stopped, unhealthy}, f.kind)), f)
-	}
+	o.report(t)
 }
 
 // underLoad runs faults under LMTP and IMAP load. Then be1 loses its disk, and its replica must have all acknowledged mail.

@@ -7,7 +7,10 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"testing"
 	"time"
+
+	"murder/test/kit/safety"
 )
 
 // finalLimit is how long the site may take to recover at the end, and stuckLimit how long it may make no progress.
@@ -18,6 +21,17 @@ type outcome struct {
 	failure *failure // nil if all invariants held
 	ran     int      // steps
 	account string
+}
+
+// report fails a test that has no script to shrink.
+func (o outcome) report(t testing.TB) {
+	t.Helper()
+	if f := o.failure; f != nil {
+		t.Fatalf("what happened:\n%s\n%s%v", o.account, safety.If(!slices.Contains([]string{brokenTest, stopped, unhealthy}, f.kind)), f)
+	}
+	if os.Getenv("MURDER_KEEP") != "" {
+		t.Log(o.account)
+	}
 }
 
 // run plays a script on a new site with the programs in bin.
@@ -64,6 +78,7 @@ func withSite(bin string, c config, use func(*site)) (o outcome) {
 // check tests the invariants that hold at all times.
 func (s *site) check() {
 	s.checkDisks()
+	s.reviewGuarantees()
 	blocked := s.blocked()
 	for _, p := range s.everyone() {
 		if !blocked[p.name] {
@@ -129,7 +144,7 @@ func (s *site) doOnServer(st step, n *server) {
 	case "fail-over":
 		s.failOver(n)
 	case "switch-over":
-		s.operate("backend", "switch-over", n.Server)
+		s.changeRoles(n, "backend", "switch-over", n.Server)
 	case "return":
 		s.returnServer(n)
 	case "return-discard":

@@ -24,6 +24,8 @@ var options = map[string][]string{
 	// one: a coordinator, a frontend and the Cyrus servers share loopback. separate: c1 to c3, f1, f2 and each Cyrus server
 	// have their own host, and use TLS. agents: each Cyrus host also has an agent.
 	"hosts": {"one", "separate", "agents"},
+	// require: the operator sets that mode on each new pair that uses the relay, and relaxes it when advised to.
+	"sync": {"off", "require"},
 }
 
 // verbs are the kinds of steps, with the number of their arguments.
@@ -68,6 +70,8 @@ func (c config) is(option, value string) bool { return c.get(option) == value }
 
 func (c config) hasHosts() bool  { return !c.is("hosts", "one") }
 func (c config) hasAgents() bool { return c.is("hosts", "agents") }
+
+func (c config) requiresSync() bool { return c.is("sync", "require") && c.is("replication", "relay") }
 
 func (c config) replicas() int { return slices.Index(options["replicas"], c.get("replicas")) }
 

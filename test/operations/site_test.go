@@ -71,6 +71,8 @@ type server struct {
 	lostData   bool // its disk has been lost or restored
 	newSpool   bool // by replace-spool
 	snapshot   *snapshot
+
+	servedOldData bool // it has run since lostData was set
 }
 
 func (n *server) up() bool { return n.Running() && !n.hung }
@@ -165,6 +167,9 @@ func (s *site) start() {
 		if !await(finalLimit, func() bool { return s.setReplica(s.servers[i], s.servers[2+i]) }) {
 			fail(brokenTest, "the replica was refused")
 		}
+	}
+	if s.config.requiresSync() {
+		s.awaitProtected(s.servers[:s.config.replicas()]...)
 	}
 	s.populate()
 	if s.config.is("layout", "upgraded") {
@@ -296,6 +301,9 @@ func (s *site) records() map[string]record {
 type pair struct {
 	Backend, Replica, State string
 	Job                     *struct{ Finished bool }
+	Sync                    string
+	Protected               bool
+	UnprotectedReason       string `json:"unprotected_reason"`
 }
 
 func (s *site) pairs() (all []pair) {

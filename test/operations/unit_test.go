@@ -86,6 +86,7 @@ func TestRecommendedCommands(t *testing.T) {
 		"murderctl mailbox resolve user.ann --holder BACKEND":                                                   "mailbox resolve user.ann --holder SERVER",
 		"murderctl mailbox resolve 'user.ann.#sieve' --holder BACKEND # a comment":                              "mailbox resolve user.ann.#sieve --holder SERVER",
 		"murderctl mailbox resolve the inbox if it is contested; else murderctl resync be1.rig.test":            "resync be1.rig.test",
+		"to accept mail: murderctl backend replica sync be3.rig.test prefer":                                    "backend replica sync be3.rig.test prefer",
 		"see murderctl backend replica list, or use murderctl mailbox discard --force; murderctl move show 3.1": "",
 	} {
 		var got []string

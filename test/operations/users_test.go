@@ -169,6 +169,7 @@ func (s *site) populate() {
 // deliver reports whether a message has been acknowledged in time.
 func (s *site) deliver(p *person, limit time.Duration) bool {
 	m, text := s.newMessage(p, "INBOX")
+	guaranteed := s.guaranteeFor(p)
 	addr, to, result := s.frontend("lmtp"), s.address(p.name), make(chan lmtpline.Reply, 1)
 	go func() {
 		reply := lmtpline.Reply{Text: "no reply"}
@@ -186,7 +187,7 @@ func (s *site) deliver(p *person, limit time.Duration) bool {
 		if reply.Code >= 500 {
 			fail(bounced, fmt.Sprint(to, ": ", reply))
 		} else if reply.Code == 250 {
-			m.promise = visible
+			s.acknowledge(m, guaranteed)
 		}
 	case <-time.After(limit):
 		s.note(fmt.Sprint(m, ": no reply yet"))
@@ -211,9 +212,10 @@ func (s *site) appendTo(c session, p *person, folder string) bool {
 		p.versions[name]++
 	}
 	m, text := s.newMessage(p, folder)
+	guaranteed := s.guaranteeFor(p)
 	if c.change(fmt.Sprintf("APPEND %s {%d+}\r\n%s", name, len(text), text)) {
 		s.note(m.String())
-		m.promise = visible
+		s.acknowledge(m, guaranteed)
 	}
 	return m.promise == visible
 }
