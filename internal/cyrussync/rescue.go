@@ -22,6 +22,8 @@ type Rescued struct {
 	// Messages were appended at the target, or would be.
 	Messages int
 	Bytes    int64
+	// Resent are messages that were not appended, because the MTA has delivered them to the target too.
+	Resent int
 	// Skipped are events, contacts and scripts, which cannot be merged, and messages whose file is missing or corrupt.
 	Skipped int
 	// Foreign are messages that may belong to an earlier owner of the name. ForeignFolder has some of them.
@@ -75,7 +77,7 @@ func (p *Pair) rescueInto(ctx context.Context, fo Failover, root, into mbox.Name
 	if err != nil {
 		return Rescued{}, at(p.Target, err)
 	}
-	r := &rescue{Pair: p, dryRun: dryRun, known: &spool{dir: p.TempDir}, unread: homes,
+	r := &rescue{Pair: p, dryRun: dryRun, known: &spool{dir: p.TempDir}, unread: homes, arrivals: newArrivals(),
 		homeByID: byUniqueID(homes), homeByName: byName(homes), root: homes[0], rootHere: undeleted(ns, root),
 		had: fo.received(homes[0]), unreadHere: slices.Clone(folders), hereByID: byUniqueID(folders)}
 	defer r.known.close()
@@ -194,6 +196,7 @@ type rescue struct {
 	known      *spool              // the GUIDs at the target, one per line
 	unread     []cyrusadmin.Folder // the target's folders that are not in known yet
 	sameOwner  bool                // the root is the same mailbox at the target, by its unique ID
+	arrivals   arrivals
 	result     Rescued
 }
 
@@ -333,6 +336,11 @@ func (r *rescue) destination(f cyrusadmin.Folder) cyrusadmin.Folder {
 }
 
 func (r *rescue) restore(ctx context.Context, f cyrusadmin.Folder, records []cyrusadmin.Record) error {
+	records, err := r.withoutResent(ctx, f, records)
+	if err != nil {
+		return err
+	}
+
 	if len(records) > 0 && !r.dryRun {
 		home := r.destination(f)
 		partition, wanted := cmp.Or(home.Partition, r.root.Partition), len(records)

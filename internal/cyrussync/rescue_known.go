@@ -30,7 +30,9 @@ func (r *rescue) learnFor(ctx context.Context, late cyrusadmin.Folder) (err erro
 	r.unread, err = r.learn(ctx, r.Target, r.unread, late, func(f cyrusadmin.Folder, record cyrusadmin.Record) bool {
 		// After TakeOver's gap, the target's own changes have mod-sequences that the source has not reached.
 		_, gap := r.had[f.UniqueID]
-		return !gap || !record.Expunged() || record.ModSeq > r.hereByID[f.UniqueID].ModSeq
+		counts := !gap || !record.Expunged() || record.ModSeq > r.hereByID[f.UniqueID].ModSeq
+		r.noteArrival(f, record, counts)
+		return counts
 	})
 	if err != nil {
 		return err

@@ -32,6 +32,7 @@ type Recovery struct {
 	Messages  int `json:"messages"`         // appended to mailboxes that the replica had
 	Mailboxes int `json:"mailboxes"`        // that the replica lacked, and that were copied whole
 	Copied    int `json:"copied,omitempty"` // messages sent to the old backend to make it the replica
+	Resent    int `json:"resent,omitempty"` // messages not appended, because the MTA has delivered them again
 	// Left are the users with data that is still only on the old backend. The worker's log names all of them.
 	Left      int    `json:"left"`
 	FirstLeft string `json:"first_left,omitempty"` // with the reason
@@ -120,7 +121,7 @@ type recovery struct {
 	// absent reports whether a backend is known to have had nothing of a user when the recovery began.
 	absent func(root mbox.Name, at mbox.Server) bool
 	// What the workers have recovered since the last save.
-	messages, mailboxes, copied atomic.Int64
+	messages, mailboxes, copied, resent atomic.Int64
 }
 
 // errUnfinished is for a failover that began to switch between the plan of a return and its start.
@@ -161,6 +162,7 @@ func (s *Service) recover(ctx context.Context, t *jobs.Task, p params) error {
 func (r *recovery) save(step string) error {
 	r.Messages, r.Mailboxes = r.Messages+int(r.messages.Swap(0)), r.Mailboxes+int(r.mailboxes.Swap(0))
 	r.Copied += int(r.copied.Swap(0))
+	r.Resent += int(r.resent.Swap(0))
 	data, err := json.Marshal(r.checkpoint)
 	if err == nil {
 		err = r.task.Step(step, string(data))
@@ -219,7 +221,7 @@ func (r *recovery) run(ctx context.Context) error {
 	if err := cmp.Or(r.save(stepRecovering), err); err != nil {
 		return err
 	}
-	r.host.Log.Info("returned backend checked", "backend", r.Backend, "messages", r.Messages, "mailboxes", r.Mailboxes, "left", r.Left)
+	r.host.Log.Info("returned backend checked", "backend", r.Backend, "messages", r.Messages, "mailboxes", r.Mailboxes, "resent", r.Resent, "left", r.Left)
 	if records, _ := r.host.State().Count(r.Backend); !r.Discard && !r.Rejoin || r.Left+records > 0 {
 		return nil
 	}

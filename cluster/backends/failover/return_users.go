@@ -66,7 +66,7 @@ func (r *recovery) users(ctx context.Context, roots map[string]mbox.Name) error 
 		} else if err != nil {
 			return fmt.Errorf("recovering %s: %w", roots[key], err)
 		}
-		if r.Checked, r.After = r.Checked+1, key; r.messages.Load()+r.mailboxes.Load() > 0 || time.Since(saved) > time.Second {
+		if r.Checked, r.After = r.Checked+1, key; r.messages.Load()+r.mailboxes.Load()+r.resent.Load() > 0 || time.Since(saved) > time.Second {
 			if err := r.save(stepRecovering); err != nil {
 				return err
 			}
@@ -277,7 +277,12 @@ func (w *worker) rescueRenamed(ctx context.Context, inbox cyrusadmin.Folder) err
 
 // count adds up what a rescue has appended, and returns a refusal for what it has left.
 func (r *recovery) count(rescued cyrussync.Rescued, err error) error {
-	switch r.messages.Add(int64(rescued.Messages)); {
+	r.messages.Add(int64(rescued.Messages))
+	if err == nil { // otherwise the next attempt finds them again
+		r.resent.Add(int64(rescued.Resent))
+	}
+
+	switch {
 	case err != nil:
 		return err
 	case rescued.Foreign > 0:

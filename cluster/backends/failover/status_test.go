@@ -23,7 +23,7 @@ func TestReasonFitsTheCheckpoint(t *testing.T) {
 	}
 	const n = math.MaxInt32
 	for _, char := range []string{"a", "<", "\u65e5"} {
-		c := checkpoint{Recovery{n, n, n, n, n, n, fitCheckpoint(strings.Repeat(char, 900)), n, true}, sortKey("user.ann")}
+		c := checkpoint{Recovery{n, n, n, n, n, n, n, fitCheckpoint(strings.Repeat(char, 900)), n, true}, sortKey("user.ann")}
 		if data, err := json.Marshal(c); err != nil || len(data) > fsm.MaxJobText {
 			t.Errorf("%q: %d bytes, %v", char, len(data), err)
 		}
