@@ -174,10 +174,8 @@ func TestAutomaticFailoverAndRejoin(t *testing.T) {
 
 func TestAutomaticFailoverHoldsBack(t *testing.T) {
 	t.Parallel()
-	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim", "lee"}, Backends: 3})
-	be3 := s.rig.Node("be3")
+	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim"}})
 	s.as(t, s.be1, "cyrus", "CREATE user.kim")
-	s.as(t, be3, "cyrus", "CREATE user.lee")
 	s.awaitReplicated(t)
 
 	// A slow backend: it stalls again and again, in all for longer than the wait.
@@ -192,14 +190,14 @@ func TestAutomaticFailoverHoldsBack(t *testing.T) {
 	s.awaitReplicated(t)
 
 	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "3s")
-	be3.Kill()
+	s.be2.Kill()
 	s.be1.Kill()
-	s.awaitDoctor(t, be3.Server+" is down too")
+	s.awaitDoctor(t, s.be2.Server+" is down too")
 	s.wantUntouched(t)
 
-	// Once it is the only one, the fence program decides.
+	// Once the replica is back, the fence program decides.
 	noError(t, os.WriteFile(filepath.Join(s.dir, "broken"), nil, 0o600))
-	noError(t, be3.Start())
+	noError(t, s.be2.Start())
 	st := s.status(t, s.be1, "the failover fails", func(st failover.Status) bool { return st.Job != nil && st.Job.State == "failed" })
 	if st.State != failover.StateActive || !strings.Contains(st.Job.Error, "no power switch") {
 		t.Fatalf("after the fence program has failed: %+v, %+v", st, st.Job)
@@ -242,27 +240,20 @@ func TestAutomaticFailoverIgnoresTheLeadersPartition(t *testing.T) {
 // After a power cut, the server that boots last gets the whole wait. Here it hangs, as a host without power does.
 func TestAutomaticFailoverWaitsAfterACommonOutage(t *testing.T) {
 	t.Parallel()
-	for _, name := range []string{"be2", "be3"} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			const wait = 15 * time.Second
-			s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Backends: 3})
-			s.as(t, s.be1, "cyrus", "CREATE user.kim")
-			s.as(t, s.rig.Node("be3"), "cyrus", "CREATE user.lee")
-			s.awaitReplicated(t)
-			s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", wait.String())
-			other := s.rig.Node(name)
-			noError(t, s.be1.Pause())
-			defer s.be1.Kill()
-			other.Kill()
-			s.awaitDoctor(t, other.Server+" is down too")
-			back := time.Now()
-			noError(t, other.Start())
-			s.status(t, s.be1, "the failover begins", func(st failover.Status) bool { return st.Job != nil })
-			if after := time.Since(back); after < wait {
-				t.Errorf("be1 is powered off %v after %s has started", after, name)
-			}
-		})
+	const wait = 15 * time.Second
+	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{})
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	s.awaitReplicated(t)
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", wait.String())
+	noError(t, s.be1.Pause())
+	defer s.be1.Kill()
+	s.be2.Kill()
+	s.awaitDoctor(t, s.be2.Server+" is down too")
+	back := time.Now()
+	noError(t, s.be2.Start())
+	s.status(t, s.be1, "the failover begins", func(st failover.Status) bool { return st.Job != nil })
+	if after := time.Since(back); after < wait {
+		t.Errorf("be1 is powered off %v after its replica has started", after)
 	}
 }
 

@@ -6,10 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/replication"
@@ -27,6 +26,8 @@ const (
 	autoEvery   = 250 * time.Millisecond
 	minAutoWait = time.Second
 	maxAutoWait = 24 * time.Hour
+	// maxAutoPause limits the time between two looks at a backend whose failover is refused.
+	maxAutoPause = 5 * time.Second
 )
 
 // autoSetting enables automatic failover for a backend and one replica, whichever of the two is in service.
@@ -64,8 +65,8 @@ func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
 	r, value := Report{Applied: true, Plan: fmt.Sprintf("%s fails over only on your command.", b.Name)}, []byte(nil)
 	if wait > 0 {
 		r.Plan = fmt.Sprintf("If %s is dead for %v, or opens no mailbox for so long, it is powered off and fails over to %s.", b.Name, wait, replica)
-		if until := lastFailover(v).Add(quietPeriod); until.After(s.host.Now()) {
-			r.Plan += " That applies from " + until.Format(time.DateTime+" MST") + ", an hour after the last attempt."
+		if until := lastAttempts(v, b.Name, replica).tried.Add(quietPeriod); until.After(s.host.Now()) {
+			r.Plan += " That applies from " + until.Format(time.DateTime+" MST") + ", an hour after this pair's last attempt."
 		}
 		if why := s.whyUnusable(ctx, replica); why != "" {
 			r.Plan += "\nWARNING: a failover may be refused: " + why + "."
@@ -104,37 +105,78 @@ type autopilot struct {
 }
 
 func (s *Service) registerAuto() {
-	a := &autopilot{Service: s, replicaClosed: map[mbox.Server]time.Time{}}
+	a := &autopilot{Service: s, blocked: map[mbox.Server]string{}, replicaClosed: map[mbox.Server]time.Time{}}
 	s.host.Register(service.Service{Name: "automatic-failover", Lead: a.run, Findings: a.explain})
 }
 
+// run gives each backend its own goroutine, because the tests of a dead or hung server take seconds.
 func (a *autopilot) run(ctx context.Context, _ *lead.Term) {
-	defer a.setBlocked(nil)
-	for pause := autoEvery; sleep(ctx, pause); {
-		v, blocked := a.host.State(), map[mbox.Server]string{}
-		for b := range v.RegisteredBackends {
-			var err error
-			pair := v.Pair(b.Name)
-			switch pair.State {
-			case fsm.PairFailedOver:
-				err = a.startReturn(ctx, v, b.Name)
-			case fsm.PairReplica: // its backend may be unregistered
-				err = a.consider(ctx, pair.Partner, b.Name)
+	defer a.forgetExcept(nil)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+
+	var busy sync.Map // of mbox.Server
+	for sleep(ctx, autoEvery) {
+		pairs := autoPairs(a.host.State())
+		a.forgetExcept(pairs)
+		for backend, pair := range pairs {
+			_, running := busy.LoadOrStore(backend, true)
+			if running {
+				continue
 			}
-			if err != nil {
-				blocked[cmp.Or(pair.Primary(), b.Name)] = err.Error()
-			}
+			wg.Go(func() {
+				defer busy.Delete(backend)
+				a.attend(ctx, backend, pair)
+			})
 		}
-		// Each refusal has cost a query of all nodes.
-		pause = autoEvery * time.Duration(1+len(blocked))
-		a.setBlocked(blocked)
 	}
 }
 
-func (a *autopilot) setBlocked(blocked map[mbox.Server]string) {
+// autoPairs returns the backends that may need a failover or a return.
+func autoPairs(v *fsm.View) map[mbox.Server]fsm.Pair {
+	pairs := map[mbox.Server]fsm.Pair{}
+	for backend, replica := range v.Replicas { // the backend may be unregistered
+		if !v.Fenced(backend) && autoWait(v, backend, replica) > 0 {
+			pairs[backend] = fsm.Pair{State: fsm.PairActive, Partner: replica}
+		}
+	}
+	for b := range v.RegisteredBackends {
+		if pair := v.Pair(b.Name); pair.State == fsm.PairFailedOver {
+			pairs[b.Name] = pair
+		}
+	}
+	return pairs
+}
+
+func (a *autopilot) attend(ctx context.Context, backend mbox.Server, pair fsm.Pair) {
+	var err error
+	if pair.State == fsm.PairFailedOver {
+		err = a.startReturn(ctx, a.host.State(), backend)
+	} else {
+		err = a.consider(ctx, backend, pair.Partner)
+	}
+
+	refusals := a.setBlocked(backend, err)
+	if err != nil { // each refusal has cost a query of all nodes
+		sleep(ctx, min(autoEvery*time.Duration(refusals), maxAutoPause))
+	}
+}
+
+// setBlocked records why a backend has not failed over, or clears that. It returns how many backends are blocked.
+func (a *autopilot) setBlocked(backend mbox.Server, why error) int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.blocked = blocked
+	delete(a.blocked, backend)
+	if why != nil {
+		a.blocked[backend] = why.Error()
+	}
+	return len(a.blocked)
+}
+
+func (a *autopilot) forgetExcept(pairs map[mbox.Server]fsm.Pair) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	maps.DeleteFunc(a.blocked, func(backend mbox.Server, _ string) bool { return pairs[backend].Partner == "" })
 }
 
 func (a *autopilot) explain() (list []admin.Finding) {
@@ -172,7 +214,7 @@ func (a *autopilot) checkFenceExec() []admin.Finding {
 // consider starts a backend's failover if that is due, or returns what prevents it.
 func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) error {
 	v := a.host.State()
-	o := outage{now: a.host.Now(), wait: autoWait(v, backend, replica), point: replication.Last(v, backend, replica)}
+	o := outage{now: a.host.Now(), wait: autoWait(v, backend, replica), replica: replica}
 	it, open := v.OpenJobItem(itemName(backend))
 	if o.wait == 0 || v.Fenced(backend) || open && it.State != fsm.ItemFailed {
 		return nil
@@ -182,15 +224,17 @@ func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) 
 		return err
 	}
 
-	o.lastFailover = lastFailover(v)
+	o.point, o.last = replication.Last(v, backend, replica), lastAttempts(v, backend, replica)
+	o.replicaContacts, _, err = a.cfg.Backends.Health.Contacts(ctx, replica)
+	if err != nil {
+		return err
+	}
 	if err := o.obstacle(); err != nil && open {
 		return fmt.Errorf("%w; the last attempt: %s", err, it.Error)
 	} else if err != nil {
 		return err
 	}
-	if err := a.checkOthers(ctx, v, backend, replica, o.wait); err != nil {
-		return err
-	}
+
 	if planned, ok := v.SwitchoverOf(backend); ok { // it cannot succeed now, but may be waiting for move.settle
 		return cmp.Or(a.cfg.Jobs.Abort(ctx, planned.ID.Job), errors.New("its switchover is being canceled first"))
 	}
@@ -209,7 +253,7 @@ func (a *autopilot) observe(ctx context.Context, v *fsm.View, backend mbox.Serve
 		return false, nil
 	}
 
-	o.contacts, _, err = a.cfg.Backends.Health.Contacts(ctx, backend)
+	o.witnesses, err = a.askWitnesses(ctx, backend)
 	if err != nil {
 		return false, err
 	}
@@ -227,46 +271,6 @@ func (a *autopilot) observe(ctx context.Context, v *fsm.View, backend mbox.Serve
 		}
 	}
 	return true, nil
-}
-
-// lastFailover includes attempts, so that a fence program that fails is not run again and again.
-func lastFailover(v *fsm.View) time.Time {
-	var last int64
-	for b := range v.RegisteredBackends {
-		last = max(last, b.FencedAt)
-	}
-	for j := range v.Jobs {
-		if j.Kind == kindFailover {
-			last = max(last, j.Created)
-		}
-	}
-	return time.Unix(last, 0)
-}
-
-// checkOthers fails if the replica or another backend with mailboxes has been down during the wait. That is more likely the network
-// or the power than two servers, and this backend may only be the last to boot.
-func (a *autopilot) checkOthers(ctx context.Context, v *fsm.View, backend, replica mbox.Server, wait time.Duration) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(16)
-	for _, other := range a.admin.Named() {
-		if records, _ := v.Count(other); other == backend || other != replica && (records == 0 || v.Standby(other)) {
-			continue
-		}
-		group.Go(func() error {
-			contacts, silent, err := a.cfg.Backends.Health.Contacts(ctx, other)
-			switch {
-			case err != nil:
-			case wasDown(contacts, 0):
-				err = fmt.Errorf("%s is down too", other)
-			case wasDown(contacts, wait):
-				err = fmt.Errorf("%s has been up for less than %v, so this one may still be starting", other, wait)
-			case len(contacts) == 0 && len(silent) > 0 && other != replica: // the plan reads the replica
-				err = fmt.Errorf("no node that responds knows whether %s is up", other)
-			}
-			return err
-		})
-	}
-	return group.Wait()
 }
 
 // startReturn follows an automatic failover at once, because a fenced Cyrus with ctl_mboxlist -m in START cannot start. The job

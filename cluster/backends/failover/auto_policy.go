@@ -2,13 +2,18 @@ package failover
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"murder/cluster/backends/health"
 	"murder/cluster/backends/replication"
 	"murder/cluster/identity"
+	"murder/fsm"
+	"murder/internal/mbox"
 )
 
 const (
@@ -16,35 +21,91 @@ const (
 	maxAutoLag = 15 * time.Second
 	// maxUnobserved is how long before the outage that response may have been. The leader stores it every ten seconds.
 	maxUnobserved = replication.MaxUnobserved
-	// quietPeriod follows each failover, of any backend. A series of them points to a common cause, which replicas do not cure.
+	// quietPeriod follows each failover of a pair. A second one points to a cause that the other server does not cure.
 	quietPeriod = time.Hour
+	// decisionLife is how long the leader's decision holds. After that, the backend may have run again and left its replica behind.
+	// It is also the least time between two decisions about a pair.
+	decisionLife = time.Minute
 )
+
+// witnesses is what the nodes say about a backend.
+type witnesses struct {
+	contacts []health.Contact
+	// unheard are the frontends that cannot be asked, and may be running. A dead host looks the same as one that is cut off together
+	// with the backend, and still stores mail there.
+	unheard []string
+}
+
+// objection returns why the backend may be in use, or nil. A node that reaches it outweighs all others.
+func (w witnesses) objection() error {
+	for _, c := range w.contacts {
+		if c.Reached {
+			return fmt.Errorf("%s still reaches it", c.Node)
+		}
+	}
+	if len(w.unheard) > 0 {
+		return fmt.Errorf("frontend %s does not respond, and may still reach it", strings.Join(w.unheard, ", "))
+	}
+	return nil
+}
+
+// attempts are the times of the latest failovers from or to either server of a pair.
+type attempts struct {
+	tried    time.Time // with or without success, so that a fence program that fails is not run again and again
+	canceled time.Time // before the fence
+}
+
+// lastAttempts reads only replicated state, so every leader gets the same result.
+func lastAttempts(v *fsm.View, pair ...mbox.Server) attempts {
+	var tried, canceled int64
+	for _, server := range pair {
+		tried = max(tried, recordOf(v, server).FencedAt)
+	}
+
+	for j := range v.Jobs {
+		if j.Kind != kindFailover {
+			continue
+		}
+		var p params
+		err := json.Unmarshal([]byte(j.Params), &p)
+		switch {
+		case err != nil, !slices.Contains(pair, p.Backend) && !slices.Contains(pair, p.Replica):
+		case j.Items[fsm.ItemAborted] > 0:
+			canceled = max(canceled, j.Created)
+		default:
+			tried = max(tried, j.Created)
+		}
+	}
+	return attempts{time.Unix(tried, 0), time.Unix(canceled, 0)}
+}
 
 // outage is what the leader knows about a backend that does not respond to it, or opens no mailbox.
 type outage struct {
+	witnesses
 	now                     time.Time
 	wait                    time.Duration
 	coordinators, frontends int // in the cluster
-	contacts                []health.Contact
+	replica                 mbox.Server
+	replicaContacts         []health.Contact
 	point                   replication.Point
-	lastFailover            time.Time
+	last                    attempts
 	// closedSince is set if it responds, but has opened no mailbox since then. Its own replies show that, so no node votes.
 	closedSince time.Time
 	// replicaClosed is when the replica last had the same fault meanwhile. Shared storage may return for one server after the other.
 	replicaClosed time.Time
 }
 
-// confirmed returns for how long the backend has been dead, or why it may be alive. A node that reaches it outweighs all others.
+// confirmed returns for how long the backend has been dead, or why it may be alive.
 func (o outage) confirmed() (time.Duration, error) {
 	if !o.closedSince.IsZero() {
 		return o.now.Sub(o.closedSince), nil
 	}
+	if err := o.objection(); err != nil {
+		return 0, err
+	}
 
 	votes, longest := map[identity.Role]int{}, map[identity.Role]time.Duration{}
 	for _, c := range o.contacts {
-		if c.Reached {
-			return 0, fmt.Errorf("%s still reaches it", c.Node)
-		}
 		if c.For >= o.wait {
 			votes[c.Role]++
 			longest[c.Role] = max(longest[c.Role], c.For)
@@ -81,8 +142,14 @@ func (o outage) obstacle() error {
 		return fmt.Errorf("its replica was up to %v behind", o.lag().Round(time.Second))
 	case o.now.Sub(o.replicaClosed) < o.wait:
 		return fmt.Errorf("its replica's spool has failed too in the last %v, so they may have a common fault", o.wait)
-	case o.now.Sub(o.lastFailover) < quietPeriod:
-		return fmt.Errorf("a failover was attempted less than an hour ago, at %s", o.lastFailover.Format(time.DateTime+" MST"))
+	case o.now.Sub(o.last.tried) < quietPeriod:
+		return fmt.Errorf("a failover of this pair was attempted less than an hour ago, at %s", o.last.tried.Format(time.DateTime+" MST"))
+	case o.now.Sub(o.last.canceled) < decisionLife:
+		return errors.New("its last failover was canceled less than a minute ago")
+	case wasDown(o.replicaContacts, 0):
+		return fmt.Errorf("%s is down too", o.replica)
+	case wasDown(o.replicaContacts, o.wait): // as after a power cut
+		return fmt.Errorf("%s has been up for less than %v, so this one may still be starting", o.replica, o.wait)
 	}
 	return nil
 }
@@ -96,4 +163,34 @@ func wasDown(contacts []health.Contact, within time.Duration) bool {
 		}
 	}
 	return 2*down > len(contacts)
+}
+
+// lastLook is what the worker of an automatic failover finds just before it powers the backend off.
+type lastLook struct {
+	witnesses
+	backend, replica liveness
+	opensNothing     bool          // the backend greets, but opens no mailbox
+	age              time.Duration // of the leader's decision
+}
+
+// obstacle returns why the backend must not be powered off now, or nil. With cancel, the failover ends. Otherwise it waits,
+// because the backend is fenced, and an earlier worker may have powered it off.
+func (l lastLook) obstacle(v *fsm.View) (cancel bool, why error) {
+	backend, replica := l.backend.server, l.replica.server
+	fenced := v.Fenced(backend)
+	switch {
+	case v.Pair(backend).Replica() != replica || v.Fenced(replica):
+		return true, fmt.Errorf("%s is no longer its replica", replica)
+	case autoWait(v, backend, replica) == 0:
+		return true, errors.New("automatic failover was turned off")
+	case l.backend.greets() && !l.opensNothing:
+		return true, fmt.Errorf("the backend responds again, to %s", l.backend.node)
+	case !fenced && l.age > decisionLife:
+		return true, errors.New("it could not start within a minute, so the leader decides again")
+	case !l.replica.greets():
+		return !fenced, fmt.Errorf("its replica %s does not respond", replica)
+	case !l.opensNothing && l.objection() != nil:
+		return !fenced, l.objection()
+	}
+	return false, nil
 }

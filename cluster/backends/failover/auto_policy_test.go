@@ -12,17 +12,21 @@ import (
 
 func TestWhenFailoverIsAutomatic(t *testing.T) {
 	for want, change := range map[string]func(*outage){
-		"":                    func(o *outage) { o.contacts = o.contacts[1:4] }, // a coordinator and a frontend have died with it
+		"":                    func(o *outage) { o.contacts = o.contacts[1:4] }, // a coordinator and a frontend have been stopped
 		"c1 still reaches it": func(o *outage) { o.contacts[0].Reached = true },
 		"f2 still reaches it": func(o *outage) { o.contacts[4].Reached = true },
 		"only 1 of 3 coord":   func(o *outage) { o.contacts[0].For, o.contacts[1].For = time.Minute, time.Minute },
-		"0 of 2 frontends":    func(o *outage) { o.contacts = o.contacts[:3] }, // they may be cut off together with it
+		"0 of 2 frontends":    func(o *outage) { o.contacts = o.contacts[:3] },
+		"f2 does not respond": func(o *outage) { o.contacts, o.unheard = o.contacts[:4], []string{"f2"} },
+		"a minute ago":        func(o *outage) { o.last.canceled = o.now.Add(-time.Second) },
+		"is down too":         func(o *outage) { o.replicaContacts = o.contacts },
+		"still be starting":   func(o *outage) { o.replicaContacts = []health.Contact{{Reached: true, For: time.Minute}} },
 		"not known how far":   func(o *outage) { o.point.Seen = o.point.Seen.Add(-time.Minute) },
 		"not known":           func(o *outage) { o.point = replication.Point{} },
 		"through the cluster": func(o *outage) { o.point.Relayed = false },
 		"up to 1m2s behind":   func(o *outage) { o.point.Time = o.point.Time.Add(-time.Minute) },
 		"lacks changes":       func(o *outage) { o.point.Diverged = true },
-		"an hour ago":         func(o *outage) { o.lastFailover = o.now.Add(-59 * time.Minute) },
+		"an hour ago":         func(o *outage) { o.last.tried = o.now.Add(-59 * time.Minute) },
 		"how far its replica": func(o *outage) { // the coordinators lost it an hour before the frontends
 			o.point.Time, o.point.Seen = o.point.Time.Add(-time.Hour), o.point.Seen.Add(-time.Hour)
 			for i := range 3 {
@@ -58,7 +62,7 @@ func TestWhenLostSpoolFailsOver(t *testing.T) {
 		{"not known", func(o *outage) { o.point = replication.Point{} }},
 		{"lacks changes", func(o *outage) { o.point.Diverged = true }},
 		{"through the cluster", func(o *outage) { o.point.Relayed = false }},
-		{"an hour ago", func(o *outage) { o.lastFailover = o.now.Add(-time.Minute) }},
+		{"an hour ago", func(o *outage) { o.last.tried = o.now.Add(-time.Minute) }},
 	} {
 		now := time.Unix(1e9, 0)
 		lost := now.Add(-5 * time.Minute)

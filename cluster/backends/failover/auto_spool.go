@@ -37,10 +37,18 @@ func (a *autopilot) lastClosed(ctx context.Context, replica mbox.Server) time.Ti
 	return a.replicaClosed[replica]
 }
 
-// opensNothing is the last test before a server that greets is powered off without an operator.
+// opensNothing is the last test before a server that greets is powered off without an operator. It may already be fenced.
 func (s *Service) opensNothing(ctx context.Context, backend mbox.Server) bool {
-	test, err := s.cfg.Backends.Health.TestSpool(ctx, backend)
-	return err == nil && test.OpensNothing()
+	ctx, cancel := context.WithTimeout(ctx, decisionLife/2)
+	defer cancel()
+	c, err := s.admin.Dial(ctx, backend)
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+
+	spool, err := backendcheck.TestSpool(ctx, c, s.cfg.Backends.Health.Sample(c.Namespace(), backend))
+	return err == nil && spool.OpensNothing()
 }
 
 // whyUnusable says why users could not write on a replica, or is empty. With readonly or replicaonly it replicates as usual,

@@ -22,9 +22,6 @@ const (
 	stepSwitching = "switching"
 )
 
-// staleDecision is after how many seconds of waiting, as for a quorum, an automatic failover tests its backend again.
-const staleDecision = 2
-
 func firstNames(records []mbox.Entry) (names []string) {
 	for _, e := range records[:min(len(records), maxNamed)] {
 		names = append(names, string(e.Name))
@@ -201,9 +198,6 @@ func advance(t *jobs.Task, step string) error {
 // fence returns nil once nothing on the backend can reach users or the replica.
 func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 	if !s.host.State().Fenced(p.Backend) {
-		if p.Automatic && s.host.Now().Unix()-t.Job.Created > staleDecision && s.liveness(ctx, p.Backend, true).greets() && !s.opensNothing(ctx, p.Backend) {
-			return jobs.Aborted("the backend responds again")
-		}
 		if err := s.checkWritable(ctx, p.Replica); err != nil {
 			return jobs.Permanent(err)
 		}
@@ -211,18 +205,19 @@ func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 	if err := t.Step(stepFencing, ""); err != nil {
 		return err
 	}
-	if err := s.setFence(ctx, p.Backend, p.Replica); err != nil {
+	if p.Automatic {
+		if err := s.fenceUnattended(ctx, t, p); err != nil {
+			return err
+		}
+	} else if err := s.setFence(ctx, p.Backend, p.Replica); err != nil {
 		return jobs.Postpone(retryDelay, err)
 	}
 
 	stopped := make(chan error, 1) // a dead coordinator's lease expires while the backend is powered off
 	go func() { stopped <- relay.AwaitStopped(ctx, s.host, p.Backend) }()
 	if !p.IsOff {
-		if err := s.powerOff(ctx, p.Backend); err != nil && p.Automatic {
-			return s.giveUp(ctx, p, err)
-		} else if err != nil {
-			return jobs.Permanent(fmt.Errorf("%w; power %s off and run murderctl backend fail-over %[2]s --is-off --yes, "+
-				"or lift the fence with murderctl backend return %[2]s", err, p.Backend))
+		if err := s.powerOffFenced(ctx, p); err != nil {
+			return err
 		}
 	}
 	if err := <-stopped; err != nil {
@@ -231,14 +226,38 @@ func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 	return nil
 }
 
-// giveUp ends an automatic failover whose fence program has failed. No operator is there to lift the fence if the backend recovers.
-func (s *Service) giveUp(ctx context.Context, p params, why error) error {
-	if err := ctx.Err(); err != nil { // the program was interrupted, and the next worker runs it again
+// powerOffFenced never takes both servers of a pair. Each job stores its own fence before it reads the other server's, so of two
+// opposite failovers at least one stops here.
+func (s *Service) powerOffFenced(ctx context.Context, p params) error {
+	if _, err := s.host.Barrier(ctx); err != nil {
 		return jobs.Postpone(retryDelay, err)
+	}
+	if s.host.State().Fenced(p.Replica) {
+		return s.giveUp(ctx, p, jobs.Permanent(fmt.Errorf("%s was not powered off, because %s is fenced too: see murderctl backend replica list", p.Backend, p.Replica)))
+	}
+
+	err := s.powerOff(ctx, p.Backend)
+	switch {
+	case err == nil:
+		return nil
+	case p.Automatic: // no operator is there to lift the fence if the backend recovers
+		return s.giveUp(ctx, p, jobs.Permanent(fmt.Errorf("%w; the fence is lifted. Fail over by hand, because this pair's next automatic attempt is in an hour. "+
+			"After you correct the program, murderctl backend replica auto clears this error", err)))
+	}
+	return jobs.Permanent(fmt.Errorf("%w; power %s off and run murderctl backend fail-over %[2]s --is-off --yes, "+
+		"or lift the fence with murderctl backend return %[2]s", err, p.Backend))
+}
+
+// giveUp ends a failover with a result. It lifts the fence, unless users have switched, as by another job.
+func (s *Service) giveUp(ctx context.Context, p params, result error) error {
+	if err := ctx.Err(); err != nil { // a test or the program was interrupted, and the next worker runs it again
+		return jobs.Postpone(retryDelay, err)
+	}
+	if v := s.host.State(); !neverSwitched(v, v.Pair(p.Backend)) {
+		return result
 	}
 	if err := s.liftFence(ctx, p.Backend); err != nil {
 		return jobs.Postpone(retryDelay, err)
 	}
-	return jobs.Permanent(fmt.Errorf("%w; the fence is lifted. Fail over by hand, because the next automatic attempt is in an hour. "+
-		"After you correct the program, murderctl backend replica auto clears this error", why))
+	return result
 }
