@@ -51,6 +51,7 @@ func TestSite(t *testing.T) {
 			s.livesOn("jane", swap[1])
 		}
 	})
+	s.step("destroy be1 with its volumes, and find every message", s.destroyBackend)
 	large := strings.Repeat(strings.Repeat("0123456789", 7)+"\r\n", 31_000_000/72)
 	s.step("a message of 31 MB", func() {
 		s.check("", send(s.address("mta", "25"), "large", large, "jane"))
