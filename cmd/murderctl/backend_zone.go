@@ -85,7 +85,7 @@ func (c *ctl) confirmZone(cmd *cobra.Command, report *zoneReport, opts pairOptio
 		if err := c.confirm(cmd, false, &plan, report); !errors.Is(err, errNotConfirmed) {
 			return err
 		}
-		return fmt.Errorf("nothing was done: every backend in %s is blocked, as shown above", report.Zone)
+		return fmt.Errorf("nothing was done: all that is left to do in %s is blocked, as shown above", report.Zone)
 	}
 
 	err := c.confirm(cmd, *opts.yes, &plan, report)

@@ -8,8 +8,10 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends/failover"
 	"murder/cluster/backends/switchover"
+	"murder/cluster/backends/syncrep"
 	"murder/cluster/backends/zone"
 	"murder/cmd/murderctl/output"
+	"murder/internal/mbox"
 )
 
 // zoneReport is the plan of an operation on a zone, and then its result.
@@ -91,7 +93,7 @@ func (r *zoneReport) consequences() (lines []string) {
 		lines = append(lines, fmt.Sprintf("WARNING: pairs with sync require defer all mail while %s is off. To accept mail with only one copy:", r.Zone))
 	}
 	for _, server := range r.DeferMail {
-		lines = append(lines, "  murderctl backend replica sync "+admin.ShellWord(server)+" prefer")
+		lines = append(lines, "  "+syncrep.RelaxCommand(mbox.Server(server)))
 	}
 	return lines
 }

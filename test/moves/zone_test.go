@@ -25,7 +25,8 @@ type zoneSite struct {
 }
 
 func startZoneSite(t *testing.T) *zoneSite {
-	s := &zoneSite{autoSite: startAutoSite(t, harness.Options{Coordinators: 3, Frontends: 2, Args: []string{"--set", "cluster.timing=wan"}},
+	args := []string{"--set", "cluster.timing=wan", "--set", "move.settle=1h"}
+	s := &zoneSite{autoSite: startAutoSite(t, harness.Options{Coordinators: 3, Frontends: 2, Args: args},
 		cyrus.Options{Backends: 5, Users: []string{"jane", "kim", "lee"}})}
 	s.be3, s.be4, s.be5 = s.rig.Node("be3"), s.rig.Node("be4"), s.rig.Node("be5")
 	s.ctl(t, "backend", "replica", "set", s.be3.Server, "--on", s.be4.Server)
@@ -94,6 +95,11 @@ func (s *zoneSite) maintain(t *testing.T) {
 	wantText(t, s.run(t, false, "switch-over --zone west --yes"), "are north, south")
 	wantText(t, s.run(t, false, "fail-over --zone north --is-off --yes"), "so it is not off")
 	wantText(t, s.run(t, false, "switch-over --zone NORTH"), "be3.rig.test: switches over to be4.rig.test")
+
+	_, err := s.transport("jane") // so that a switchover waits for the MTA
+	noError(t, err)
+	s.run(t, true, "switch-over --zone north --yes --detach")
+	wantText(t, s.run(t, true, "switch-over --zone north --cancel"), "be3.rig.test has changed nothing")
 	s.wantActive(t, s.be1, s.be3)
 
 	for range 2 {

@@ -187,8 +187,8 @@ func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (socketm
 }
 
 func describe(s Status, wait mtawait.Wait) string {
-	plan := fmt.Sprintf("%d mailboxes switch from %s to %s, after both servers have been compared.\n"+
-		"Logins and deliveries wait for a few seconds. %[2]s then becomes the replica.\n", s.Mailboxes, s.Backend, s.Replica)
+	plan := fmt.Sprintf("%s will switch from %s to %s, after both servers have been compared.\n"+
+		"Logins and deliveries wait for a few seconds. %[2]s then becomes the replica.\n", admin.Count(s.Mailboxes, "mailbox"), s.Backend, s.Replica)
 	if wait.For > 0 {
 		plan += "It starts " + wait.Explain() + ".\n"
 	}
