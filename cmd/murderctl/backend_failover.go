@@ -124,7 +124,7 @@ func newBackendFailOver(c *ctl) *cobra.Command {
 	var opts pairOptions
 	req := &opts.failover
 	cmd := &cobra.Command{
-		Use: "fail-over {BACKEND | --zone ZONE}", Aliases: []string{"failover"}, Short: "Switch a dead backend's users to its replica",
+		Use: "fail-over BACKEND", Aliases: []string{"failover"}, Short: "Switch a dead backend's users to its replica",
 		Long: "Fences the backend, runs failover.fence_exec to power it off, and points the map to the replica.\n" +
 			"Mailboxes that the replica lacks stay unavailable, and their mail is deferred. The work continues\n" +
 			"if this command or a coordinator is lost. Run it on a coordinator.\n\n" +
@@ -138,7 +138,7 @@ func newBackendFailOver(c *ctl) *cobra.Command {
 	cmd.Flags().BoolVar(&req.Force, "force", false, "accept a replica of unknown age, where a reused name could open the earlier owner's mail; "+
 		"with --is-off, also a backend address that accepts connections but never greets")
 	c.runFailoverJob(cmd, failover.PathFailOver, &opts)
-	c.acceptZone(cmd, &opts, "fail over all backends in this `zone`")
+	c.acceptZone(cmd, &opts, "fail over all backends in this `zone`, instead of BACKEND")
 	return cmd
 }
 
@@ -146,7 +146,7 @@ func newBackendReturn(c *ctl) *cobra.Command {
 	var opts pairOptions
 	req := &opts.failover
 	cmd := &cobra.Command{
-		Use: "return {BACKEND | --zone ZONE}", Short: "Recover the mail that a fenced backend never replicated",
+		Use: "return BACKEND", Short: "Recover the mail that a fenced backend never replicated",
 		Long: "Lets the backend start without serving users, and waits for it. Each message that only it has is\n" +
 			"appended where the user is now. Repeating the command appends nothing twice. If no mailbox has\n" +
 			"switched to the replica, it lifts the fence instead. Run it on a coordinator.\n\n" +
@@ -164,7 +164,7 @@ func newBackendReturn(c *ctl) *cobra.Command {
 	cmd.Flags().BoolVar(&opts.switchover.Now, "now", false, "with --zone, switch back without waiting for move.settle; safe if all mail arrives through frontends")
 	cmd.MarkFlagsMutuallyExclusive("discard", "rejoin")
 	c.runFailoverJob(cmd, failover.PathReturn, &opts)
-	c.acceptZone(cmd, &opts, "bring back all backends in this `zone`")
+	c.acceptZone(cmd, &opts, "bring back all backends in this `zone`, instead of BACKEND")
 	cmd.PreRunE = func(_ *cobra.Command, args []string) error {
 		switch {
 		case len(args) == 0 && (req.Discard || req.RestoreMissing || req.SpoolLost):

@@ -19,7 +19,7 @@ func newBackendSwitchOver(c *ctl) *cobra.Command {
 	var opts pairOptions
 	req := &opts.switchover
 	cmd := &cobra.Command{
-		Use: "switch-over {BACKEND | --zone ZONE}", Aliases: []string{"switchover"}, Short: "Swap a running backend with its replica, for maintenance",
+		Use: "switch-over BACKEND", Aliases: []string{"switchover"}, Short: "Swap a running backend with its replica, for maintenance",
 		Long: "Compares both servers, makes the users wait for a few seconds, and points the map to the replica.\n" +
 			"No message is lost. The backend becomes the replica; to swap back, name the other server. If the\n" +
 			"switchover cannot finish, nothing changes. It continues if this command or a coordinator is lost;\n" +
@@ -57,7 +57,7 @@ func newBackendSwitchOver(c *ctl) *cobra.Command {
 		}
 		return switchoverVerdict(report.Status, req.Cancel)
 	}
-	c.acceptZone(cmd, &opts, "switch over all backends in this `zone`")
+	c.acceptZone(cmd, &opts, "switch over all backends in this `zone`, instead of BACKEND")
 	return cmd
 }
 

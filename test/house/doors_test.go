@@ -51,7 +51,7 @@ var doors = map[string]int{
 	"cluster/membership":          33,
 	"cluster/migration":           23,
 	"cluster/backends/relay":      26,
-	"cluster/backends/switchover": 10,
+	"cluster/backends/switchover": 11,
 	"cluster/backends/zone":       10,
 	"cluster/backends/move":       30,
 	"cluster/operator":            24,
