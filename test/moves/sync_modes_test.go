@@ -179,7 +179,8 @@ func TestSyncFollowsThePair(t *testing.T) {
 
 	s.be1.Kill()
 	relax := "backend replica sync " + s.be2.Server + " prefer"
-	wantText(t, s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes"), relax)
+	s.refused(t, relax, "backend", "fail-over", s.be1.Server, "--is-off")
+	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.be1, s.be2 = s.be2, s.be1
 	s.awaitSync(t, s.be1, "deferring mail (require)")
 	s.wantDoctor(t, relax)
