@@ -232,7 +232,7 @@ func (p *Pair) update(ctx context.Context, f, old cyrusadmin.Folder, allowLarge 
 		switch count, err := p.Source.MessageCount(ctx, f.Name); {
 		case err != nil:
 			return round.failed(f.Name, at(p.Source, err))
-		case count <= LargeFolder:
+		case count <= LargeFolder, p.noBacklog && old.LastUID < f.LastUID:
 		case old.ModSeq > 1 && old.ModSeq < f.ModSeq && old.LastUID <= f.LastUID && f.LastUID-old.LastUID <= smallBacklog:
 			return nil
 		case allowLarge != nil && !allowLarge():

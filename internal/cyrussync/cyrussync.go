@@ -67,6 +67,8 @@ type Pair struct {
 	named     map[mbox.Name]bool           // all names that they have had, and so all that were written at the target
 	unshared  map[string]cyrusadmin.Folder // those that have passed CheckUnshared, by unique ID
 	sent      Traffic
+
+	noBacklog bool // Copy leaves no message to XFER
 }
 
 // Traffic counts message files that were sent.

@@ -3,6 +3,7 @@
 package moves
 
 import (
+	"strings"
 	"testing"
 
 	"murder/cluster/backends/move"
@@ -29,4 +30,29 @@ func TestReplicationSurvivesMovesOnRelease312(t *testing.T) {
 		}
 	}
 	s.wantCopies(t, s.be2, "jane", "INBOX", 1, "early")
+}
+
+// The source drops the user at the switch, so mail that came after the copy must be on the target's replica before it.
+func TestMoveToASynchronousPair(t *testing.T) {
+	t.Parallel()
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 2, Args: []string{"--set", "move.retry_delay=1s"}},
+		cyrus.Options{Backends: 3, Users: []string{"jane"}})
+	source := s.rig.Node("be3")
+	s.as(t, source, "cyrus", "CREATE user.jane")
+	s.ctl(t, "backend", "replica", "sync", s.be1.Server, "require")
+
+	noError(t, s.Pause("f2")) // the hold waits for it
+	var plan move.PlanStatus
+	noError(t, s.MurderctlJSON(t.Context(), "c1", &plan, "move", "user", "jane", "--to", s.be1.Server, "--yes", "--detach"))
+	s.awaitMove(t, plan, "the user is held", func(m move.Status) bool { return m.Step == "holding" })
+	s.file(t, source, "jane", "INBOX", "latest")
+	noError(t, s.be2.Stop())
+	noError(t, s.Resume("f2"))
+	s.awaitMove(t, plan, "it waits for the replica", func(m move.Status) bool { return strings.Contains(m.Error, "waiting for a replica") })
+	s.wantCopies(t, source, "jane", "INBOX", 1, "latest")
+	s.deliver(t, "jane", "released", 250)
+
+	noError(t, s.be2.Start())
+	s.finishMove(t, plan)
+	s.wantCopies(t, s.be2, "jane", "INBOX", 1, "latest", "released")
 }

@@ -191,6 +191,26 @@ func (w *worker) awaitReplica(ctx context.Context) error {
 	return w.postponeForReplica(w.pair.AwaitReplica(ctx, w.Name))
 }
 
+// replicateLatest keeps the promise of a synchronous target for the mail that has arrived since awaitReplica.
+func (w *worker) replicateLatest(ctx context.Context) error {
+	if w.host.State().SyncMode(w.To) == fsm.SyncOff {
+		return nil
+	}
+	if err := w.checkRequiredReplica(); err != nil {
+		return err
+	}
+	return w.postponeForReplica(w.pair.ReplicateLatest(ctx, w.Name, w.snapshot))
+}
+
+// checkRequiredReplica postpones a move to a backend that would defer the user's mail.
+func (w *worker) checkRequiredReplica() error {
+	v := w.host.State()
+	if v.SyncMode(w.To) != fsm.SyncRequire || v.Pair(w.To).Replica() != "" {
+		return nil
+	}
+	return jobs.Postpone(w.settings.RetryDelay, fmt.Errorf("%s%s requires one, and has none; see murderctl doctor", waitingForReplica, w.To))
+}
+
 func (w *worker) postponeForReplica(err error) error {
 	if errors.Is(err, cyrussync.ErrReplicaBehind) {
 		return jobs.Postpone(w.settings.RetryDelay, fmt.Errorf("%s%w; see murderctl backend replica list", waitingForReplica, err))

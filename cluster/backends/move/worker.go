@@ -118,7 +118,7 @@ func (w *worker) run(ctx context.Context) error {
 	if err := w.awaitReplica(ctx); err != nil {
 		return err
 	}
-	if err := cmp.Or(w.pair.CheckUnshared(ctx), w.checkPair()); err != nil {
+	if err := cmp.Or(w.pair.CheckUnshared(ctx), w.checkPair(), w.checkRequiredReplica()); err != nil {
 		return err
 	}
 	if err := w.hold(ctx); err != nil {
@@ -354,6 +354,9 @@ func (w *worker) hold(ctx context.Context) error {
 // transfer tries to hand the name over. Once the step is switching, only resolve knows what has come of it.
 func (w *worker) transfer(ctx context.Context) (err error) {
 	if w.snapshot, err = w.pair.Snapshot(ctx, w.Name, namesOf(records(w.host.State(), w.ns, w.Name))); err != nil {
+		return err
+	}
+	if err := w.replicateLatest(ctx); err != nil {
 		return err
 	}
 	if err := w.carryUserState(ctx); err != nil {
