@@ -34,7 +34,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.reconciler.Register(h, reconcile.Config{Backends: registry, Migrating: d.cfg.Migration.Master != "",
 		Every: func() time.Duration { return d.reloaded.Load().Reconcile.Every.Duration }})
 	d.relay.Register(h, d.relayConfig(registry))
-	d.syncrep.Register(h, syncrep.Config{Barrier: d.relay.Barrier, Responds: registry.Responds})
+	d.syncrep.Register(h, syncrep.Config{Barrier: d.relay.Barrier, Responds: registry.Responds, Unrouted: d.lacksProxyTransport})
 	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
 		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
 	mtaWait := mtawait.Register(h, mtawait.Config{Settle: d.moveSettle, LastLookup: d.domains.LastBackendLookup})

@@ -126,9 +126,13 @@ func (d *daemon) socketmapFindings() []admin.Finding {
 	return append(d.domainFindings(), d.transportFindings()...)
 }
 
-// transportFindings reports a transport map that must name a frontend, and knows of none.
+// lacksProxyTransport reports whether a transport map is in use that cannot name a frontend.
+func (d *daemon) lacksProxyTransport() bool {
+	return !d.domains.LastBackendLookup().IsZero() && d.cfg.Socketmap.ProxyTransport == "" && len(d.cfg.LMTP.ListenTrusted) == 0
+}
+
 func (d *daemon) transportFindings() []admin.Finding {
-	if d.domains.LastBackendLookup().IsZero() || d.cfg.Socketmap.ProxyTransport != "" || len(d.cfg.LMTP.ListenTrusted) > 0 {
+	if !d.lacksProxyTransport() {
 		return nil
 	}
 

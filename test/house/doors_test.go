@@ -72,7 +72,7 @@ var doors = map[string]int{
 	"cluster/userlock":            4,
 	"cluster/backends/undelete":   6,
 	"cluster/backends/mtawait":    6,
-	"cluster/backends/syncrep":    9,
+	"cluster/backends/syncrep":    10,
 	"cluster/userstatus":          9,
 
 	"cluster/backends/replication": 37,

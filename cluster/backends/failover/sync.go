@@ -57,12 +57,11 @@ func stricter(mode, than fsm.SyncMode) bool {
 }
 
 func (s *Service) trySync(ctx context.Context, v *fsm.View, backend mbox.Server) error {
-	word := admin.ShellWord(backend)
 	if _, paired := relay.Target(v, backend); !paired {
 		return outcome.Refuse("%s is not an active backend with a replica: see murderctl backend replica list", backend)
 	}
-	if err := s.cfg.Relay.Barrier(ctx, backend); err != nil {
-		return outcome.Refuse("nothing was changed: %v. The replica must be current, and replication must use the relay: run murderctl backend check %s", err, word)
+	if err := s.cfg.Sync.Try(ctx, backend); err != nil {
+		return outcome.Refuse("nothing was changed: %v", err)
 	}
 	return nil
 }

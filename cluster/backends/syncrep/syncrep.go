@@ -33,6 +33,8 @@ type Config struct {
 	Barrier func(context.Context, mbox.Server) error
 	// Responds tests whether a backend is running now.
 	Responds func(context.Context, mbox.Server) bool
+	// Unrouted reports whether an MTA asks this node for routes, and cannot be given one through a frontend.
+	Unrouted func() bool
 }
 
 // Service is one node's part in synchronous replication.
@@ -52,7 +54,10 @@ type Service struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.metrics, s.suspended = h, cfg, newMetrics(), map[mbox.Server]error{}
 	h.Register(service.Service{Name: "synchronous-replication", Lead: s.lead, Metrics: s.metrics, Findings: s.findings,
-		Calls: []service.Call{service.Handle(callSuspended, service.Coordinators, s.listSuspended)}})
+		Calls: []service.Call{
+			service.Handle(callSuspended, service.Coordinators, s.listSuspended),
+			service.Handle(callUnrouted, service.Coordinators, s.listUnrouted),
+		}})
 }
 
 // Synchronous reports whether writes to a server must go through Admit and Confirm.

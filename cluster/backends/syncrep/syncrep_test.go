@@ -117,3 +117,14 @@ func TestInterruptedWaitAcknowledgesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestTryRefusesAnUnroutedTransportMap(t *testing.T) {
+	s := newSite(t, fsm.SyncOff)
+	s.host.Member = func() bool { return true }
+	for _, unrouted := range []bool{false, true} {
+		s.cfg.Unrouted = func() bool { return unrouted }
+		if err := s.Try(t.Context(), "a"); (err != nil) != unrouted {
+			t.Errorf("unrouted is %v: %v", unrouted, err)
+		}
+	}
+}
