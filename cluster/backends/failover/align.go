@@ -54,7 +54,12 @@ func (s *Service) planAlignment(ctx context.Context, v *fsm.View, backend, repli
 	if !v.Standby(replica) {
 		return a, nil
 	}
-	created := a.decide(v, backend, replication.Last(v, backend, replica).Index, names)
+
+	since := replication.Last(v, backend, replica).Index
+	created := a.decide(v, backend, since, names)
+	if err := s.confirmReused(ctx, replica, a.reuses(v, historySince(v, since)), a); err != nil {
+		return a, err
+	}
 	if err := s.confirmNew(ctx, replica, created, a.aside); err != nil {
 		return a, err
 	}
@@ -144,13 +149,15 @@ func (a alignment) settle(v *fsm.View, names []mbox.Name) {
 		at, rootAside := a.aside[root]
 		_, rootReused := v.Get(root)
 		_, mapped := v.Get(name)
+		gone, _ := v.Tombstone(name)
+		dropped := !mapped && mbox.Unwitnessed(gone.Session) // as by a restored backend, which then cannot rename it
 		switch renamed := a.renames[name] != ""; {
 		case rootAside && (renamed || mapped): // it may be in use, so it must not expire
 			delete(a.renames, name)
 			a.aside[name] = time.Time{}
 		case rootAside:
 			a.aside[name] = at
-		case a.renames[root] != "" && rootReused && !renamed: // the next user of the name would get it
+		case a.renames[root] != "" && (rootReused || dropped) && !renamed: // the next user of the name would get it
 			a.aside[name] = time.Time{}
 		}
 	}

@@ -3,6 +3,7 @@ package failover
 import (
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"murder/cluster/backends/replication"
 	"murder/fsm"
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -166,6 +168,15 @@ func TestAlignmentExposesAndPurgesNothing(t *testing.T) {
 		for name := range a.decide(v, "be1", since, names) {
 			if replica[name].id != s.boxes[name].id { // as confirmNew finds
 				a.aside[name] = time.Time{}
+			}
+		}
+		folders := map[mbox.Name]cyrusadmin.Folder{}
+		for name, b := range replica {
+			folders[name] = cyrusadmin.Folder{UniqueID: fmt.Sprint(b.id), UIDValidity: math.MaxUint32}
+		}
+		for name, r := range a.reuses(v, historySince(v, since)) {
+			if r.proves(name, folders) {
+				delete(a.aside, name)
 			}
 		}
 		a.settle(v, names)

@@ -1,0 +1,94 @@
+package failover
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+// A replica's mailbox under a reused name is in doubt, because it may be an earlier one. It is not if the replica has each
+// earlier one under another name, normally a deleted one, and with another unique ID.
+
+// reuse is what would show that a replica has the present mailbox of a name.
+type reuse struct {
+	earlier   []mbox.Name // the replica's names of all earlier ones
+	createdAt int64
+}
+
+// allLives returns every mailbox that has had a name. One can be listed twice.
+func (h history) allLives(name mbox.Name) []*life { return append(h.lives(name), h.earlier[name]...) }
+
+// reuses returns the doubted names for which the replica seems to have all earlier mailboxes elsewhere.
+func (a alignment) reuses(v *fsm.View, h history) map[mbox.Name]reuse {
+	place := map[*life]mbox.Name{}
+	for name := range a.has {
+		if lives := h.allLives(name); len(lives) == 1 && !h.cut[name] {
+			place[lives[0]] = name
+		}
+	}
+
+	found := map[mbox.Name]reuse{}
+	for name := range a.aside {
+		e, mapped := v.Get(name)
+		present := h.current[name]
+		if !mapped || present == nil || present.createdIndex == 0 || place[present] != "" || h.incomplete(e) {
+			continue
+		}
+
+		r := reuse{createdAt: present.createdAt}
+		for _, l := range h.allLives(name) {
+			if l != present {
+				r.earlier = append(r.earlier, place[l])
+			}
+		}
+		if len(r.earlier) > 0 && !slices.Contains(r.earlier, "") {
+			found[name] = r
+		}
+	}
+	return found
+}
+
+// proves reports whether the replica's mailbox is none of the earlier ones. Like confirmNew, it rules out older leftovers by their age.
+func (r reuse) proves(name mbox.Name, folders map[mbox.Name]cyrusadmin.Folder) bool {
+	f := folders[name]
+	same := func(other mbox.Name) bool {
+		return folders[other].UniqueID == "" || folders[other].UniqueID == f.UniqueID
+	}
+	return f.UniqueID != "" && !slices.ContainsFunc(r.earlier, same) && int64(f.UIDValidity) >= r.createdAt-clockSlack
+}
+
+// confirmReused ends the doubt about the names whose reuse the replica has received.
+func (s *Service) confirmReused(ctx context.Context, replica mbox.Server, reuses map[mbox.Name]reuse, a alignment) error {
+	if len(reuses) == 0 {
+		return nil
+	}
+	names := slices.Collect(maps.Keys(reuses))
+	for _, r := range reuses {
+		names = append(names, r.earlier...)
+	}
+
+	c, err := s.admin.Dial(ctx, replica)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	states, err := c.States(ctx, names)
+	if err != nil {
+		return err
+	}
+
+	folders := map[mbox.Name]cyrusadmin.Folder{}
+	for _, f := range states {
+		folders[f.Name] = f
+	}
+	for name, r := range reuses {
+		if r.proves(name, folders) {
+			delete(a.aside, name)
+		}
+	}
+	return nil
+}
