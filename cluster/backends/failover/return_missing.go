@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
@@ -77,7 +78,10 @@ func (r *recovery) survey(ctx context.Context) (err error) {
 	names := listed.internalNames(v)
 	_, roots := nameSets(names)
 	r.absent = func(root mbox.Name, at mbox.Server) bool { return at == successor && !roots[root] }
-	names = slices.DeleteFunc(names, func(name mbox.Name) bool { return !cyrussync.IsSetAside(r.admin.Namespace(), name) })
+	names = slices.DeleteFunc(names, func(name mbox.Name) bool {
+		_, hasOwner := v.Get(fsm.MoveRoot(name)) // a restored backend may have renamed the owner of a folder that the replica has as deleted
+		return !cyrussync.IsSetAside(r.admin.Namespace(), name) && (hasOwner || !v.InDeletedTree(name))
+	})
 	folders, err := p.Target.States(ctx, names)
 	for _, f := range folders {
 		r.setAside[f.UniqueID] = f

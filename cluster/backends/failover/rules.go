@@ -97,6 +97,7 @@ type failoverFacts struct {
 	historyGap time.Time
 	// opensNothing means that the backend has opened no mailbox for the whole wait, and still does not.
 	opensNothing bool
+	restored     bool // the replica is newer, so what it lacks was deleted or moved
 }
 
 // isOff reports whether the backend need not be powered off.
@@ -106,7 +107,7 @@ func (f failoverFacts) isOff(req Request) bool { return req.IsOff || f.repeated 
 func (f failoverFacts) useless() bool {
 	// If the backend has lost everything, only a failover clears the replica's doubtful copies, which block backend forget.
 	onlyWay := f.doubted > 0 && !slices.ContainsFunc(f.records.lacking, func(e mbox.Entry) bool { return !e.Missing })
-	return !f.repeated && len(f.records.present) == 0 && len(f.records.lacking) > 0 && !onlyWay
+	return !f.repeated && len(f.records.present) == 0 && len(f.records.lacking) > 0 && !onlyWay && !f.restored
 }
 
 // obstacle returns why the failover cannot be applied, or "".

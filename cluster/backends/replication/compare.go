@@ -9,6 +9,7 @@ import (
 
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
 
@@ -347,7 +348,7 @@ func (c *comparer) queueUnmapped(ctx context.Context) error {
 	v := c.host.State()
 	expected := func(name mbox.Name) bool {
 		e, _ := v.Get(name)
-		return e.Location.Server() == c.backend || v.InDeletedTree(name) || c.admin.Namespace().IsDeleted(name)
+		return e.Location.Server() == c.backend || v.InDeletedTree(name) || c.admin.Namespace().IsDeleted(name) || cyrussync.IsProbe(name)
 	}
 	c.queue = nil
 	for ext, presence := range listed {
