@@ -7,7 +7,8 @@
 //   - with sync=require, the replica has each message when it is acknowledged, and shows it after a failover;
 //   - no mail for an existing user bounces;
 //   - no user can read another's mail without a right to it;
-//   - no UID names two messages.
+//   - no UID names two messages;
+//   - only a backend that has lost data is reported as restored.
 //
 // The step await-replica also checks that the fault of one host stops neither mail nor its replication.
 //

@@ -19,6 +19,7 @@ const (
 	reusedUID = "a UID names two messages"
 	hidden    = "a user does not see all their mail at the end"
 	stopped   = "one host stops mail or its replication"
+	misjudged = "a backend that has lost no data counts as restored"
 	unhealthy = "doctor's advice does not lead to a clean state"
 )
 
@@ -158,6 +159,15 @@ func (s *site) checkDisks() {
 		return len(missing) == 0
 	}) {
 		fail(destroyed, fmt.Sprint("no disk has ", missing))
+	}
+}
+
+// checkRestoreCounters fails after a false alarm. Its advice is a failover, which the operator would follow without a doubt.
+func (s *site) checkRestoreCounters() {
+	for _, p := range s.pairs() {
+		if p.Lag.Restored && !s.server(p.Backend).lostData {
+			fail(misjudged, p.Backend)
+		}
 	}
 }
 

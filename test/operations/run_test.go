@@ -78,6 +78,7 @@ func withSite(bin string, c config, use func(*site)) (o outcome) {
 // check tests the invariants that hold at all times.
 func (s *site) check() {
 	s.checkDisks()
+	s.checkRestoreCounters()
 	s.reviewGuarantees()
 	blocked := s.blocked()
 	for _, p := range s.everyone() {
@@ -237,6 +238,7 @@ func (s *site) finish() {
 		time.Sleep(time.Duration(min(round, 3)) * time.Second)
 		s.repair()
 		await(stepLimit/3, s.idle)
+		s.checkRestoreCounters()
 		problems := s.doctor()
 		s.undeleteMissed()
 		s.checkDisks()

@@ -301,6 +301,7 @@ func (s *site) records() map[string]record {
 type pair struct {
 	Backend, Replica, State string
 	Job                     *struct{ Finished bool }
+	Lag                     struct{ Restored bool }
 	Sync                    string
 	Protected               bool
 	UnprotectedReason       string `json:"unprotected_reason"`
