@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 
@@ -20,32 +21,52 @@ var errSkipped = errors.New("sync_client has skipped a shared mailbox")
 type batch struct {
 	first, last string // the mailboxes named
 	shared      bool
+	// wholeUser is set when a user is being copied. Cyrus drops no error of that, and sync_client -A sends no RESTART at all.
+	wholeUser bool
+
+	previous csync.Request
+	known    *failure // the session's failure before the previous command
+	open     *failure // the first refusal that may concern a shared mailbox, until its retry succeeds
 }
 
 // skips takes a command, and reports whether Cyrus has moved on from a failed shared mailbox. refused is the session's failure.
 func (b *batch) skips(r csync.Request, refused *failure, ns mbox.Namespace) bool {
+	b.recordResult(refused)
+	b.previous = r
+
 	switch r.Kind {
 	case "RESTART": // with sync_cache_db_path, the next batch may need no lookup
-		*b = batch{}
-		return refused != nil && updates(refused.Request) && isShared(ns, refused.Mailbox)
-	case "GET MAILBOXES":
-		repeated := r.Mailbox == b.first || r.Mailbox == b.last // after a rename, or a wrong checksum
-		if b.shared && !repeated && !isShared(ns, r.Mailbox) {
+		if b.open != nil && !b.wholeUser {
 			return true
 		}
-	case "APPLY MAILBOX", "GET FULLMAILBOX":
-	default:
-		return false
+		*b = batch{known: refused}
+	case "GET USER":
+		b.wholeUser = true
+	case "GET MAILBOXES":
+		repeated := r.Mailbox == b.first || r.Mailbox == b.last // after a rename, or a wrong checksum
+		if b.shared && !b.wholeUser && !repeated && !isShared(ns, r.Mailbox) {
+			return true
+		}
+		fallthrough
+	case "APPLY MAILBOX", "APPLY RENAME", "GET FULLMAILBOX":
+		b.first, b.last, b.shared = cmp.Or(b.first, r.Mailbox), r.Mailbox, b.shared || isShared(ns, r.Mailbox)
 	}
-
-	if b.first == "" {
-		b.first = r.Mailbox
-	}
-	b.last, b.shared = r.Mailbox, b.shared || isShared(ns, r.Mailbox)
 	return false
 }
 
-func updates(r csync.Request) bool { return r.Kind == "APPLY MAILBOX" || uploads(r) }
+// recordResult takes the result of the previous command. Every refused upload counts: with sync_cache_db_path, its mailbox has
+// not been named yet. Cyrus retries none within a batch (sync_support.c, update_mailbox_once).
+func (b *batch) recordResult(refused *failure) {
+	failed := refused != nil && refused != b.known
+	b.known = refused
+
+	switch {
+	case failed && b.open == nil && (b.shared || uploads(b.previous)):
+		b.open = refused
+	case !failed && b.open != nil && !uploads(b.previous) && b.open.repairedBy(b.previous):
+		b.open = nil
+	}
+}
 
 // isShared counts a deleted folder as its user's, as Cyrus does (mboxname.c, mbname_from_intname).
 func isShared(ns mbox.Namespace, mailbox string) bool {
@@ -71,6 +92,6 @@ func (c *session) checkSkipped(r csync.Request) error {
 		return nil
 	}
 	c.dialogue.answered() // the replica owes no response
-	c.backOff(refused)
+	c.backOff(cmp.Or(c.batch.open, refused))
 	return errSkipped
 }

@@ -22,8 +22,21 @@ func TestSkippedSharedMailbox(t *testing.T) {
 		"REFUSED news; RESTART":                                       true,
 		"GET user.kim; REFUSED user.kim; RESTART; GET user.lee":       false,
 		"GET DELETED.user.kim.1; REFUSED DELETED.user.kim.1; RESTART": false,
+
+		// sync_client -A
+		"GET news; PUT news; USER; GET user.kim": false,
+		"USER; RESTART; GET news; GET user.kim":  true,
+
+		// sync_cache_db_path
+		"FULL; UPLOAD; PUT user.kim; RESTART":                   true,
+		"REFUSED news; REFUSED user.kim; PUT user.kim; RESTART": true,
+		"GET news; REFUSED user.kim; PUT user.lee; RESTART":     true,
+		"REFUSED news; GET news; REFUSED news; RESTART":         true,
+		"REFUSED news; GET news; PUT news; RESTART":             false,
+		"REFUSED user.kim; RESTART; PUT news; RESTART":          false,
 	} {
-		kinds := map[string]string{"GET": "GET MAILBOXES", "PUT": "APPLY MAILBOX", "REFUSED": "APPLY MAILBOX", "RESTART": "RESTART"}
+		kinds := map[string]string{"GET": "GET MAILBOXES", "PUT": "APPLY MAILBOX", "REFUSED": "APPLY MAILBOX", "RESTART": "RESTART",
+			"USER": "GET USER", "UPLOAD": "APPLY MESSAGE", "FULL": "APPLY MESSAGE"}
 		var b batch
 		var refused *failure
 		got := false
@@ -32,7 +45,7 @@ func TestSkippedSharedMailbox(t *testing.T) {
 			r := csync.Request{Kind: kinds[verb], Mailbox: name}
 			skips := b.skips(r, refused, mbox.Namespace{})
 			got = got || skips
-			if verb == "REFUSED" {
+			if verb == "REFUSED" || verb == "FULL" {
 				refused = &failure{Request: r}
 			}
 		}
