@@ -7,8 +7,14 @@ import (
 	"murder/internal/mbox"
 )
 
-// CheckBarrierUser fails if BarrierUser has mailboxes, as it could on a patched Cyrus.
+// CheckBarrierUser fails if BarrierUser has mailboxes, as it could on a patched Cyrus, or if Cyrus would not log its deletion
+// (user.c, user_deletedata, 3.2).
 func (c *Client) CheckBarrierUser(ctx context.Context) error {
+	v, err := c.Version(ctx)
+	if err == nil && v.OlderSeries(Version{3, 4}) {
+		return fmt.Errorf("synchronous replication needs Cyrus 3.4 or later, but the backend has %v", v)
+	}
+
 	folders, err := c.FoldersAsXfer(ctx, BarrierUser)
 	if err == nil && len(folders) > 0 {
 		return fmt.Errorf("the user name %q is reserved for synchronous replication: rename %s", BarrierUser, folders[0].Name)
