@@ -55,7 +55,8 @@ func (d *dialogue) sent(data []byte, now time.Time) (requests []csync.Request) {
 
 func (d *dialogue) begin(line csync.Line) {
 	r := line.Request()
-	if uploads(r) { // it serves the mailbox or user that was last named
+	// An upload serves the mailbox or user that was last named. With sync_cache_db_path, RESERVE can be the first to name one.
+	if uploads(r) && (r.Mailbox == "" || carriesMail(d.request)) {
 		r.Mailbox, r.User = d.request.Mailbox, d.request.User
 	}
 	d.request = r
