@@ -118,7 +118,7 @@ func TestSyncAfterAFailedUpload(t *testing.T) {
 			s.as(t, s.be1, "cyrus", "CREATE "+mailbox+" extra", "SETACL "+mailbox+" anyone lrp")
 			stop := make(chan func(), 1)
 			go func() {
-				_, _ = s.be1.WaitLog(t.Context(), "to mailbox: "+mailbox)
+				_, _ = s.be1.WaitLog(t.Context(), "<refused@")
 				stop <- s.be1.Daemon("sync_client", "-R", "-L")
 			}()
 			t.Cleanup(func() { (<-stop)() })
