@@ -71,7 +71,10 @@ func describeJob(j *failover.Job) string {
 		text = j.Kind + ": " + cmp.Or(j.Step, "starting")
 	}
 	if r := j.Recovery; r != nil && r.Users > 0 {
-		return text + fmt.Sprintf(", %d of %d users checked, %d messages and %d mailboxes recovered", r.Checked, r.Users, r.Messages, r.Mailboxes) + jobTrouble(j)
+		text += fmt.Sprintf(", %d of %d users checked, %d messages and %d mailboxes recovered", r.Checked, r.Users, r.Messages, r.Mailboxes)
+		if r.Resent > 0 {
+			text += ", " + admin.Count(r.Resent, "resent message") + " skipped"
+		}
 	}
 	return text + jobTrouble(j)
 }

@@ -58,7 +58,8 @@ type Service struct {
 	admin   backends.Admin
 	monitor replication.Monitor
 
-	transferring sync.Mutex // a journal; a late transfer would lower the positions that a return has advanced
+	// transferring has a *sync.Mutex for each server with journals. A late transfer would lower the positions that a return has advanced.
+	transferring sync.Map
 }
 
 // Register adds the service to a node that is being opened.
@@ -130,6 +131,7 @@ func (s *Service) submit(ctx context.Context, kind string, p params, by string) 
 	}
 	s.host.Log.Warn("backend "+kind+" requested", "backend", p.Backend, "by", by)
 	spec := fsm.JobSpec{Kind: kind, Title: "backend " + kind + " " + string(p.Backend), By: by, Params: string(data)}
+	spec.Limits.Parallel = fsm.MaxJobParallel // the limit is for all jobs of a kind, and pairs must not wait for each other
 	if _, err := runner.Submit(ctx, spec, []fsm.ItemSpec{{Name: name}}); err != nil {
 		return Status{}, err
 	}

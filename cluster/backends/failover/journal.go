@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"murder/cluster/lead"
@@ -90,13 +91,19 @@ type transfer struct {
 	slow     bool
 }
 
+func journalKeeper(v *fsm.View, backend mbox.Server) mbox.Server {
+	return v.Active(lastSuccessor(v, backend))
+}
+
 // transferJournal moves a failover's journal into the notes of the roots. It returns why entries have stayed.
 func (s *Service) transferJournal(ctx context.Context, backend mbox.Server, stopIfSlow bool) (left map[mbox.Name]error, err error) {
-	s.transferring.Lock()
-	defer s.transferring.Unlock()
+	stored, _ := s.transferring.LoadOrStore(journalKeeper(s.host.State(), backend), new(sync.Mutex))
+	mu := stored.(*sync.Mutex)
+	mu.Lock()
+	defer mu.Unlock()
 
 	v := s.host.State()
-	t := &transfer{Service: s, failover: failoverOf(v, backend), keeper: v.Active(lastSuccessor(v, backend)), clients: map[mbox.Server]*cyrusadmin.Client{}}
+	t := &transfer{Service: s, failover: failoverOf(v, backend), keeper: journalKeeper(v, backend), clients: map[mbox.Server]*cyrusadmin.Client{}}
 	left = map[mbox.Name]error{}
 	if v.Fenced(t.keeper) || !slices.Contains(s.admin.Named(), t.keeper) {
 		return left, nil
