@@ -90,8 +90,8 @@ func TestLongerBody(t *testing.T) {
 	for name, command := range samples {
 		body := appendBody(nil, command)
 		switch command.(type) {
-		case PutBackend, RenameBackend: // an empty zone is omitted only if no field follows it
-			body = appendString(body, "")
+		case PutBackend, RenameBackend: // an empty zone and mode are omitted only if no field follows them
+			body = appendString(appendString(body, ""), SyncOff)
 		}
 		body = append(body, "more"...)
 		got, ok := readBody(command.kind(), body, new(mbox.Session))
