@@ -59,7 +59,7 @@ type Step struct {
 // Routes returns the package's part of the admin API.
 func Routes(registry *backends.Registry) []admin.Route {
 	// The timeout lets the client wait for an election, because the leader may have been in the zone.
-	route := admin.Route{Method: "POST", Path: Path, Access: admin.AccessRead, ReadOnly: true, Timeout: 40 * time.Second,
+	route := admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, ReadOnly: true, Timeout: 40 * time.Second,
 		Summary: "List what each server of a zone needs for the action `fail-over`, `switch-over`, `cancel` or `return`. On a coordinator."}
 	return []admin.Route{admin.JSON(route, func(ctx context.Context, _ *http.Request, req Request) (Outline, error) {
 		v, err := registry.Admin(backends.ReachFenced).Begin(ctx, backends.Operation{Name: "operations on a zone", Version: fsm.Version6})
