@@ -59,6 +59,19 @@ func (s returnSite) failOver(t *testing.T) {
 	noError(t, s.be1.Start())
 }
 
+func TestPushedProbeLeavesTheMap(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t)
+	s.as(t, s.be1, "cyrus", "CREATE murder-plans", "CREATE notices", "LOCALCREATE "+cyrussync.ProbePrefix+"1")
+	s.exec(t, s.be1, "ctl_mboxlist", "-m")
+	s.as(t, s.be1, "cyrus", "SYNCAPPLY LOCAL_UNMAILBOX "+cyrussync.ProbePrefix+"1")
+
+	pairAwait(t, "only the probe's record is removed", func() error {
+		list := s.ctl(t, "mailbox", "list", "-o", "plain", "*")
+		return pairCheck(!strings.Contains(list, "probe") && strings.Contains(list, "murder-plans") && strings.Contains(list, "notices"), list)
+	})
+}
+
 func TestDiscardKeepsTheOnlyCopy(t *testing.T) {
 	t.Parallel()
 	s := startReturnSite(t, "kim", "lee", "max")

@@ -101,7 +101,7 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 	l.wg.Go(l.searchDuplicates)
 	for tick := time.Tick(time.Second); ctx.Err() == nil; {
 		l.updateBackends()
-		if err := errors.Join(l.holdIfNew(), l.publishChecked(), l.updateHold()); err != nil && ctx.Err() == nil {
+		if err := errors.Join(l.holdIfNew(), l.publishChecked(), l.updateHold(), l.dropProbeRecords()); err != nil && ctx.Err() == nil {
 			s.host.Log.Debug("the state of reconciliation was not stored; retrying", "err", err)
 		}
 		select {
