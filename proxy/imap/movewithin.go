@@ -55,11 +55,14 @@ func (s *session) canMoveInSteps(to mbox.Entry) bool {
 // moveInOneStep relays the MOVE. Its untagged COPYUID and EXPUNGE responses acknowledge it, so they wait for the replica too.
 func (s *session) moveInOneStep(c *command) error {
 	x := &exchange{tag: c.tag, all: true, removes: true}
-	stop := s.out.withhold()
+	source, stop := s.sel.name, s.out.withhold()
 	err := s.sel.at.store(x, c.line)
 	responses := stop()
 	if errors.Is(err, errLost) {
-		return fmt.Errorf("%w: %w", errUnreplicated, err)
+		err = fmt.Errorf("%w: %w", errUnreplicated, err)
+	}
+	if errors.Is(err, errUnreplicated) {
+		return fmt.Errorf("%w; if the backend is lost now, the moved messages may need unexpunge in %q on its replica", err, source)
 	}
 	if err != nil {
 		return err
