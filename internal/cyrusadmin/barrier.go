@@ -2,8 +2,10 @@ package cyrusadmin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
+	"murder/internal/imapclient"
 	"murder/internal/mbox"
 )
 
@@ -26,4 +28,14 @@ func (c *Client) CheckBarrierUser(ctx context.Context) error {
 // BarrierUser. Cyrus logs the first only if the user has had a subscription (mboxlist.c, mboxlist_changesub).
 func (c *Client) LogBarrier(ctx context.Context, user mbox.UserID, name mbox.Name) error {
 	return c.applyAll(ctx, fmt.Sprintf("SYNCAPPLY UNSUB %%(USERID %s MBOXNAME %s)", quote(user), quote(name)), endBarrier)
+}
+
+// AwaitSharedRenames returns when any rename of a shared mailbox that was in progress has ended. It renames a mailbox that cannot
+// exist: Cyrus locks all shared names before it looks one up (imapd.c, cmd_rename).
+func (c *Client) AwaitSharedRenames(ctx context.Context) error {
+	_, err := c.conn.RunContext(ctx, `RENAME "murder-wait;" "murder-wait;"`)
+	if _, refused := errors.AsType[*imapclient.StatusError](err); refused {
+		return nil
+	}
+	return err
 }

@@ -146,6 +146,16 @@ func TestSyncWithRightnowChannel(t *testing.T) {
 	s.wantProtected(t, "started")
 }
 
+func TestSyncReportsTheCache(t *testing.T) {
+	t.Parallel()
+	s := startModeSite(t, 1, "require")
+	noError(t, s.be1.Extend(s.imapdConf+"sync_cache_db_path: "+s.be1.Dir()+"/conf/sync_cache.db\n", s.cyrusConf))
+	noError(t, s.be1.Restart())
+	s.wantProtected(t, "uncached")
+	s.deliver(t, "kim", "cached", 250)
+	s.wantDoctor(t, "remove sync_cache_db_path")
+}
+
 func TestSyncWhenTheRelayDies(t *testing.T) {
 	t.Parallel()
 	s := startModeSite(t, 3, "require")

@@ -101,7 +101,7 @@ func (s *syncProtocolSite) prepare(t *testing.T, id string) {
 	s.as(t, s.be1, "cyrus", "SETQUOTA user.kim (STORAGE 1)")
 }
 
-func (s *syncProtocolSite) signalSyncClient(t *testing.T, sig syscall.Signal) {
+func (s *relaySite) signalSyncClient(t *testing.T, sig syscall.Signal) {
 	for _, pid := range must[[]int](t)(s.be1.Servers("sync_client")) {
 		noError(t, syscall.Kill(pid, sig))
 	}

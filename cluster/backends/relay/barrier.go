@@ -29,7 +29,9 @@ type barrierLog struct {
 	issued   uint64 // the last one sent to the backend
 	answered uint64 // the last one that it has confirmed
 	failed   uint64 // the last one that it has not confirmed
+	arrived  uint64 // the last one that sync_client has sent
 	passed   uint64
+	rounds   rounds
 
 	issuedAt time.Time
 	silentAt time.Time // when the first was issued since one last returned
@@ -56,8 +58,11 @@ func (l *barrierLog) want() uint64 {
 
 // due returns when the next barrier should be issued, if callers are waiting.
 func (l *barrierLog) due() time.Time {
-	gap := minBarrierGap
-	if l.wanted <= l.issued {
+	gap, needed := minBarrierGap, l.wanted
+	if l.rounds.left > 0 {
+		needed = max(needed, l.rounds.next)
+	}
+	if needed <= l.issued {
 		gap = repeatAfter
 	}
 	if !l.silentAt.IsZero() {
@@ -99,8 +104,10 @@ func (l *barrierLog) begin(r *barrierReader, name string) {
 }
 
 // end takes the second entry. sync_client sends it once for all barriers of a log file.
-func (l *barrierLog) end(r *barrierReader) {
-	if r.rolling {
-		l.passed, l.silentAt = max(l.passed, r.begun), time.Time{}
+func (l *barrierLog) end(r *barrierReader, renamed bool) {
+	if !r.rolling {
+		return
 	}
+	safe := l.rounds.arrive(r.begun, l.issued, renamed)
+	l.arrived, l.passed, l.silentAt = max(l.arrived, r.begun), max(l.passed, safe), time.Time{}
 }

@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"murder/cluster/identity"
 	"murder/cluster/service"
 	"murder/fsm"
-	"murder/internal/csync"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
@@ -36,7 +34,7 @@ type barriers struct {
 	waiters  int
 	writing  bool          // writeBarriers runs
 	failure  error         // of the last attempt to write one
-	advanced chan struct{} // closed when a barrier may have passed
+	advanced chan struct{} // closed by each update
 }
 
 func (s *Service) barriersOf(backend mbox.Server) *barriers {
@@ -118,8 +116,13 @@ func (b *barriers) await(ctx context.Context, n uint64) error {
 	}
 }
 
-// broadcast needs b.mu.
-func (b *barriers) broadcast() {
+// update makes a change under b.mu, and wakes all who wait for one.
+func (b *barriers) update(change func()) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	change()
+
+	notify(b.wake)
 	close(b.advanced)
 	b.advanced = make(chan struct{})
 }
@@ -132,10 +135,7 @@ func (s *Service) writeBarriers(ctx context.Context, backend mbox.Server, b *bar
 			return
 		}
 
-		b.mu.Lock()
-		b.failure = err
-		b.broadcast()
-		b.mu.Unlock()
+		b.update(func() { b.failure = err })
 		sleep(ctx, repeatAfter)
 	}
 }
@@ -173,10 +173,7 @@ func (b *barriers) write(ctx context.Context, c *cyrusadmin.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, BarrierLimit)
 	defer cancel()
 	err := c.LogBarrier(ctx, MarkerUser, mbox.Name(name))
-
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.log.recordResult(err)
+	b.update(func() { b.log.recordResult(err) })
 	return err
 }
 
@@ -201,26 +198,4 @@ func (b *barriers) awaitTurn(ctx context.Context) bool {
 		}
 	}
 	return false
-}
-
-func beginsBarrier(r csync.Request) bool {
-	return r.Kind == "APPLY UNSUB" && r.User == MarkerUser && strings.HasPrefix(r.Mailbox, barrierPrefix)
-}
-
-func isBarrier(r csync.Request) bool {
-	return beginsBarrier(r) || r.Kind == cyrusadmin.BarrierEnd && r.User == cyrusadmin.BarrierUser
-}
-
-// readBarrier takes a command for which isBarrier holds.
-func (c *session) readBarrier(r csync.Request) {
-	b := c.barriersOf(c.backend)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	notify(b.wake)
-	if beginsBarrier(r) {
-		b.log.begin(&c.barrier, r.Mailbox)
-		return
-	}
-	b.log.end(&c.barrier)
-	b.broadcast()
 }

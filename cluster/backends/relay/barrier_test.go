@@ -13,13 +13,21 @@ type modelCyrus struct {
 	log, running       logFile
 	client, rightnow   barrierReader
 	stored, replicated int
+
+	renames int  // how often the mailbox has been renamed
+	removed bool // the relay has yet to see the last rename in the map
+	locked  bool // a rename has not been logged yet
 }
 
 type logFile struct {
 	markers []string
 	end     bool
 	mail    int // the last message
+	name    int // modelCyrus.renames when that was logged
 }
+
+// logMailbox ends a delivery or a rename.
+func (c *modelCyrus) logMailbox() { c.log.mail, c.log.name, c.locked = c.stored, c.renames, false }
 
 // runClient processes one log file. Its mail comes after the markers, as when a first upload has failed.
 func (c *modelCyrus) runClient(fails bool) {
@@ -34,9 +42,15 @@ func (c *modelCyrus) runClient(fails bool) {
 		return
 	}
 
-	c.replicated = max(c.replicated, c.running.mail)
+	if c.locked && c.running.mail > 0 {
+		c.logMailbox()
+	}
+	if c.running.name == c.renames {
+		c.replicated = max(c.replicated, c.running.mail)
+	}
 	if c.running.end {
-		c.barriers.end(&c.client)
+		c.barriers.end(&c.client, c.removed)
+		c.removed = c.removed && !c.client.rolling
 	}
 	c.running = logFile{}
 }
@@ -46,7 +60,7 @@ func (c *modelCyrus) write(result error, meanwhile func()) (sendRightNow func())
 	name := c.barriers.issue(time.Now())
 	sendRightNow = func() {
 		c.barriers.begin(&c.rightnow, name)
-		c.barriers.end(&c.rightnow)
+		c.barriers.end(&c.rightnow, false)
 	}
 
 	c.log.markers = append(c.log.markers, "barrier-other-999", name)
@@ -61,18 +75,23 @@ func (c *modelCyrus) write(result error, meanwhile func()) (sendRightNow func())
 }
 
 func TestBarrierNeverPassesEarly(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range uint64(1000) {
 		r, c := rand.New(rand.NewPCG(seed, 0)), &modelCyrus{barriers: newBarrierLog()}
 		covers, late := map[uint64]int{}, func() {}
 		step := func() {
-			switch r.IntN(4) {
+			switch r.IntN(5) {
 			case 0:
 				c.stored++
-				c.log.mail, covers[c.barriers.want()] = c.stored, c.stored
+				c.logMailbox()
+				covers[c.barriers.want()] = c.stored
 			case 1:
 				c.runClient(r.IntN(2) == 0)
 			case 2:
 				late()
+			case 3:
+				if c.renames < renameRounds && r.IntN(4) == 0 {
+					c.renames, c.removed, c.locked = c.renames+1, true, true
+				}
 			}
 			for n, message := range covers {
 				if n <= c.barriers.passed && message > c.replicated {
@@ -89,9 +108,12 @@ func TestBarrierNeverPassesEarly(t *testing.T) {
 			}
 		}
 
-		c.write(nil, func() {})
-		c.runClient(false)
-		c.runClient(false)
+		for range renameRounds + 2 { // a round is in progress, and the next one has the wanted barrier
+			c.removed = true // as if a client kept deleting folders
+			c.write(nil, func() {})
+			c.runClient(false)
+			c.runClient(false)
+		}
 		if c.barriers.passed < c.barriers.wanted {
 			t.Fatalf("seed %d: without faults, barrier %d does not pass", seed, c.barriers.wanted)
 		}

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,7 +109,9 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin, s.metrics = h, cfg, cfg.Backends.Admin(backends.ReachInService), newMetrics()
 	s.sessions, s.silent = map[*session]struct{}{}, map[mbox.Server]*silence{}
 	s.loginTime, s.history, s.routing.routes = map[mbox.Server]time.Duration{}, map[mbox.Server]*history{}, map[string]*route{}
-	findings := func() []admin.Finding { return append(s.stuckFindings(), s.routing.findings(h.ID)...) }
+	findings := func() []admin.Finding {
+		return slices.Concat(s.stuckFindings(), s.cacheFindings(), s.routing.findings(h.ID))
+	}
 	h.Register(service.Service{Name: "replication", Run: s.run, Metrics: s.metrics, Findings: findings, Calls: []service.Call{
 		service.Handle(callStop, service.Coordinators, s.confirmStop),
 		service.Handle(callObserve, service.Coordinators, s.observe),

@@ -34,10 +34,14 @@ type session struct {
 	dialogue         dialogue
 	barrier          barrierReader
 	batch            batch
+	mapIndex         uint64 // up to which mayHaveRenamed has read
+	onlyPersonal     bool   // no shared mailbox has been named since awaitSharedRenames
+	lookedUp         bool   // it has sent a GET since the last RESTART
 	failing          sync.Once
 
 	admitted atomic.Bool // its login is confirmed
 	relaying atomic.Bool // it has a connection to the replica
+	caches   atomic.Bool // it has sync_cache_db_path
 	delayed  atomic.Bool // it has failed, and stays open to delay the next attempt
 	worked   atomic.Bool // it is held, and has tried to replicate
 	parked   atomic.Bool // it is held, and has given up
@@ -127,6 +131,9 @@ func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 		// A barrier's command that arrives in pieces is forwarded. It changes nothing on the replica either.
 		if fresh && len(requests) == 1 && isBarrier(requests[0]) {
 			c.dialogue.answered()
+			if c.barrier.rolling && !beginsBarrier(requests[0]) {
+				c.awaitNextBarrier()
+			}
 			if _, err := io.WriteString(client, "OK success\r\n"); err != nil {
 				return err
 			}
@@ -153,6 +160,10 @@ func (c *session) inspect(r csync.Request) error {
 		}
 	default:
 		c.markers.add(r)
+		c.detectCache(r)
+		if r.Kind == "GET MAILBOXES" && isShared(c.admin.Namespace(), r.Mailbox) {
+			c.onlyPersonal = false
+		}
 	}
 	return c.checkSkipped(r)
 }
