@@ -55,8 +55,13 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	if err != nil {
 		return Report{}, outcome.Refuse("nothing was done: the replica %s cannot be read: %v", replica, err)
 	}
+
+	alive := <-tested
 	r := Report{Status: statusOf(v, b.Name, nil), Mailboxes: len(records.present)}
 	r.Replica, r.Lag = string(replica), s.lagOf(ctx, b.Name)
+	if r.Lag == nil { // the leader is new, or the failover is being repeated
+		r.Lag = replication.Last(v, b.Name, replica).Lag()
+	}
 	r.Missing, r.MissingNames = len(records.lacking), firstNames(records.lacking)
 	for _, e := range records.present {
 		if e.Name.IsInbox() {
@@ -66,7 +71,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 
 	fenceExec := s.cfg.FenceExec()
 	facts := failoverFacts{backend: b.Name, replica: replica, repeated: v.Pair(b.Name).Replaced(), canPowerOff: len(fenceExec) > 0,
-		alive: <-tested, ready: ready, records: records, doubted: len(aligned.doubted()), restored: r.Lag != nil && r.Lag.Restored}
+		alive: alive, ready: ready, records: records, doubted: len(aligned.doubted()), restored: r.Lag != nil && r.Lag.Restored}
 	if req.spoolClosed && facts.alive.greets() {
 		facts.opensNothing = s.opensNothing(ctx, b.Name)
 	}
@@ -106,12 +111,7 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 		line("Then this command must succeed: %s %s", strings.Join(fenceExec, " "), r.Backend)
 	}
 	line("%s with %s will switch to %s.", admin.Count(r.Users, "user"), admin.Count(r.Mailboxes, "mailbox"), r.Replica)
-	if r.Lag != nil && !r.Lag.Measured.IsZero() {
-		line("The replica was %s when %s last responded, at %s.", r.Lag, r.Backend, r.Lag.Measured.Format(time.DateTime+" MST"))
-	}
-	if r.Lag == nil || !r.Lag.Known() {
-		line("The replica's lag is unknown. Any amount of mail can be missing.")
-	}
+	line("%s", describeLoss(r.Backend, r.Lag, v.SyncMode(mbox.Server(r.Backend))))
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
 	line("Cyrus does not replicate cyr_deny entries or global Sieve scripts. If you use calalarmd, start it on %s afterwards.", r.Replica)
 	if h.blind() {
@@ -140,6 +140,24 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 		}
 	}
 	return strings.TrimSpace(b.String())
+}
+
+// describeLoss says which mail the replica can lack. It never rules out a loss, because nothing records whether the pair was
+// protected until its backend failed.
+func describeLoss(backend string, lag *Lag, mode fsm.SyncMode) (text string) {
+	const layout = time.DateTime + " MST"
+	if lag != nil && !lag.Measured.IsZero() {
+		text = fmt.Sprintf("The replica was %s when %s last responded, at %s.\n", lag, backend, lag.Measured.Format(layout))
+	}
+	if lag == nil || !lag.Known() {
+		return text + "The replica's lag is unknown. Any amount of mail can be missing."
+	}
+
+	text += fmt.Sprintf("Mail that arrived after %s can be missing", lag.Reached.Format(layout))
+	if mode != fsm.SyncOff {
+		text += fmt.Sprintf(", unless a frontend acknowledged it while the pair was protected (%s)", mode)
+	}
+	return text + "."
 }
 
 // withoutRecord returns the names that cannot be marked as missing, so that neither doctor nor a return reports them.

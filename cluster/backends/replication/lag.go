@@ -84,6 +84,11 @@ func (l Lag) String() string {
 // Agentless reports whether Cyrus connects to the relays itself.
 func (l Lag) Agentless() bool { return l.agentless }
 
+// secondsBetween rounds up, because a lag is an upper bound.
+func secondsBetween(from, to time.Time) int {
+	return int((max(to.Sub(from), 0) + time.Second - 1) / time.Second)
+}
+
 func namesOf(list []string) Names {
 	slices.Sort(list)
 	first := strings.Join(list[:min(len(list), maxNamed)], ", ")

@@ -183,9 +183,7 @@ func (w *watcher) measurement() *Lag {
 	if w.point.Diverged && l.Diverged.Count == 0 { // the comparison may not have come to them yet
 		l.Reached = time.Time{}
 	}
-	if l.Measured.After(since) {
-		l.Seconds = int((l.Measured.Sub(since) + time.Second - 1) / time.Second)
-	}
+	l.Seconds = secondsBetween(since, l.Measured)
 	l.measuring = !w.point.Diverged && w.host.Now().Sub(w.graceFrom) < measuringGrace
 	w.judgeProgress(&l)
 	return &l

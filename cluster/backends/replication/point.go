@@ -32,6 +32,19 @@ type Point struct {
 	Diverged bool
 }
 
+// Lag returns the measurement that the point records, or nil if it has none.
+func (p Point) Lag() *Lag {
+	if p.Seen.IsZero() {
+		return nil
+	}
+
+	l := &Lag{Measured: p.Seen, Users: p.Users, Messages: p.Messages}
+	if !p.Time.IsZero() && !p.Diverged {
+		l.Reached, l.Seconds = p.Time, secondsBetween(p.Time, p.Seen)
+	}
+	return l
+}
+
 // stored is a Point in few bytes: a setting must hold those of 512 pairs. Times are Unix milliseconds, 0 for none.
 // The last number is 0 before cluster version 6. Release 0.4.0 ignores and omits it.
 type stored [7]int64
