@@ -204,13 +204,18 @@ func (s *Service) fromLeader(ctx context.Context) (list []Status) {
 	return list
 }
 
-func (s *Service) lagOf(ctx context.Context, backend mbox.Server) *Lag {
+// leaderStatus is zero for a backend that the leader does not list.
+func (s *Service) leaderStatus(ctx context.Context, backend mbox.Server) Status {
 	for _, status := range s.fromLeader(ctx) {
 		if status.Backend == string(backend) {
-			return status.Lag
+			return status
 		}
 	}
-	return nil
+	return Status{}
+}
+
+func (s *Service) lagOf(ctx context.Context, backend mbox.Server) *Lag {
+	return s.leaderStatus(ctx, backend).Lag
 }
 
 // CheckReplication tests the pair that a server belongs to, if there is one, for murderctl backend check.

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,6 +37,7 @@ func (s *Service) setSync(ctx context.Context, req Request) (Report, error) {
 		}
 	}
 
+	plan := describeMode(backend, mode) + unprotectedWarning(s.leaderStatus(ctx, backend), mode)
 	servers := []mbox.Server{backend}
 	if replica := v.Pair(backend).Replica(); replica != "" { // it may take over meanwhile
 		servers = append(servers, replica)
@@ -46,7 +48,7 @@ func (s *Service) setSync(ctx context.Context, req Request) (Report, error) {
 		}
 	}
 	s.host.Log.Warn("synchronous replication set", "backend", backend, "mode", req.Sync, "by", req.By)
-	return Report{Status: statusOf(s.host.State(), backend, nil), Applied: true, Plan: describeMode(backend, mode)}, nil
+	return Report{Status: statusOf(s.host.State(), backend, nil), Applied: true, Plan: plan}, nil
 }
 
 // syncOwner returns the server whose record has the mode for a server's users.
@@ -75,6 +77,19 @@ func describeMode(backend mbox.Server, mode fsm.SyncMode) string {
 	default:
 		return fmt.Sprintf("Mail for %s is acknowledged before its replica has it. A lost disk can lose the latest messages.", backend)
 	}
+}
+
+// unprotectedWarning says why a mode that is being set does not protect the backend yet, or is empty.
+func unprotectedWarning(before Status, mode fsm.SyncMode) string {
+	reason := cmp.Or(before.RedundancyReason, before.UnprotectedReason)
+	switch {
+	case mode == fsm.SyncOff || reason == "":
+		return ""
+	case mode == fsm.SyncRequire && before.Deferring:
+		return fmt.Sprintf("\nWARNING: %s defers all mail now: %s. To accept mail without a second copy: %s",
+			before.Backend, reason, syncrep.RelaxCommand(mbox.Server(before.Backend)))
+	}
+	return fmt.Sprintf("\nWARNING: %s is not protected now: %s. A lost disk can lose acknowledged mail; see murderctl doctor.", before.Backend, reason)
 }
 
 // deferralWarning is the part of a plan that leaves a server of backend's pair without a replica.
