@@ -14,6 +14,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends/failover"
 	"murder/cmd/murderctl/output"
+	"murder/fsm"
 )
 
 func newBackendReplica(c *ctl) *cobra.Command {
@@ -109,7 +110,8 @@ func newReplicaRemove(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "remove BACKEND", Short: "Stop treating a server as a backend's replica", Args: cobra.ExactArgs(1),
 		Long: "The replica becomes an ordinary, drained backend. Nothing is deleted there.\n" +
-			"For a backend that a failover has left without a replica, it records that none is wanted.",
+			"For a backend that a failover has left without a replica, it records that none is wanted.\n" +
+			"The mode of \"replica sync\" stays: with require, all mail is deferred until there is a new replica.",
 		Example: "  murderctl backend replica remove be1.example.org --yes",
 	}
 	yes := yesFlag(cmd)
@@ -118,9 +120,20 @@ func newReplicaRemove(c *ctl) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return c.show(cmd, report, output.Table{Foot: report.Backend + " has no replica now"})
+		return c.show(cmd, report, output.Table{Foot: describeReplicaRemoval(report.Status)})
 	}
 	return cmd
+}
+
+func describeReplicaRemoval(s failover.Status) string {
+	text, command := s.Backend+" has no replica now", "murderctl backend replica sync "+admin.ShellWord(s.Backend)
+	switch s.Sync {
+	case fsm.SyncRequire:
+		text += ", and defers all mail until it has one. To accept mail without a second copy: " + command + " prefer"
+	case fsm.SyncPrefer:
+		text += ", and is not protected until it has one. If it needs none: " + command + " off"
+	}
+	return text
 }
 
 func newBackendFailOver(c *ctl) *cobra.Command {

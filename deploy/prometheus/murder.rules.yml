@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} has no working replica, so its new mail may have no second copy"
           runbook: "murderctl doctor"
-          description: "The command names the cause. After a failover, run murderctl backend return with --rejoin for the old server, or declare a new replica. If the backend needs none, run murderctl backend replica remove. See docs/replicas.md#a-backend-has-no-working-replica."
+          description: "The command names the cause. After a failover, run murderctl backend return with --rejoin for the old server, or declare a new replica. If the backend needs none, turn off any synchronous replication, and run murderctl backend replica remove. See docs/replicas.md#a-backend-has-no-working-replica."
       # The frontends' metric also works without a leader.
       - alert: MurderNotProtected
         expr: (min by (backend) (murder_backend_protected) == 0 or max by (backend) (murder_sync_suspended) == 1) unless on (backend) murder_backend_sync_deferring == 1

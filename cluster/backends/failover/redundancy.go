@@ -17,7 +17,7 @@ func (s *Status) judge(v *fsm.View, predecessor mbox.Server, jobs map[mbox.Serve
 	}
 
 	job := jobs[predecessor]
-	s.facts = replication.Facts{Backend: mbox.Server(s.Backend), Replica: mbox.Server(s.Replica), Lag: s.Lag,
+	s.facts = replication.Facts{Backend: mbox.Server(s.Backend), Replica: mbox.Server(s.Replica), Lag: s.Lag, Sync: s.Sync,
 		Predecessor: predecessor, PredecessorPair: v.Pair(predecessor), Rejoining: job != nil && job.Kind == kindReturn && !job.Finished}
 	r := replication.Judge(s.facts)
 	s.Redundancy, s.RedundancyReason = r.State, r.Reason
@@ -36,10 +36,13 @@ func (s *Service) waiveReplica(ctx context.Context, v *fsm.View, backend mbox.Se
 	if v.ClusterVersion() < fsm.Version6 {
 		return Report{}, outcome.Refuse("%s has no replica, and recording that it needs none takes cluster version 6: upgrade all nodes, then run murderctl cluster finalize", backend)
 	}
+	if mode := v.SyncMode(backend); mode != fsm.SyncOff {
+		return Report{}, outcome.Refuse("%s needs a replica for its synchronous replication (%s). If a single copy of its mail is enough: %s",
+			backend, mode, replication.WaiverCommands(backend, mode))
+	}
 
 	r := Report{Status: statusOf(v, backend, nil), Applied: req.Apply,
 		Plan: fmt.Sprintf("%s stays without a replica, and that is no longer reported as a problem. It cannot fail over.", backend)}
-	r.Plan += deferralWarning(v, backend, backend)
 	if !req.Apply {
 		return r, nil
 	}

@@ -26,6 +26,7 @@ const (
 type Facts struct {
 	Backend, Replica mbox.Server
 	Lag              *Lag // nil until the leader has tried the servers
+	Sync             fsm.SyncMode
 
 	// Predecessor is the server whose failover has left the backend without a replica, and PredecessorPair its role now.
 	Predecessor     mbox.Server
@@ -62,7 +63,7 @@ func Judge(f Facts) Redundancy {
 
 func (f Facts) replacementAdvice() string {
 	backend, old := admin.ShellWord(f.Backend), admin.ShellWord(f.Predecessor)
-	declare := "murderctl backend replica set " + backend + " --on SERVER; if it needs none: murderctl backend replica remove " + backend
+	declare := "murderctl backend replica set " + backend + " --on SERVER; if it needs none: " + WaiverCommands(f.Backend, f.Sync)
 	switch {
 	case f.PredecessorPair.Replacement() != f.Backend:
 		return declare
@@ -70,6 +71,16 @@ func (f Facts) replacementAdvice() string {
 		return "murderctl backend replica list # shows what the return of " + old + " waits for"
 	}
 	return "murderctl backend return " + old + " --rejoin; if that server is lost: " + declare
+}
+
+// WaiverCommands returns how to record that a backend needs no replica. Its mode would outlast the replica, and can defer all mail.
+func WaiverCommands(backend mbox.Server, mode fsm.SyncMode) string {
+	word := admin.ShellWord(backend)
+	remove := "murderctl backend replica remove " + word
+	if mode == fsm.SyncOff {
+		return remove
+	}
+	return "murderctl backend replica sync " + word + " off, then " + remove
 }
 
 func (f Facts) judgeLag() (r Redundancy) {
