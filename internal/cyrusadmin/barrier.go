@@ -9,12 +9,22 @@ import (
 	"murder/internal/mbox"
 )
 
-// CheckBarrierUser fails if BarrierUser has mailboxes, as it could on a patched Cyrus, or if Cyrus would not log its deletion
-// (user.c, user_deletedata, 3.2).
-func (c *Client) CheckBarrierUser(ctx context.Context) error {
+// ErrNoBarriers means that a server's release does not log the deletion of BarrierUser (user.c, user_deletedata, 3.2).
+var ErrNoBarriers = errors.New("synchronous replication needs Cyrus 3.4 or later")
+
+// CheckBarrierRelease returns ErrNoBarriers if the server is known to be too old.
+func (c *Client) CheckBarrierRelease(ctx context.Context) error {
 	v, err := c.Version(ctx)
 	if err == nil && v.OlderSeries(Version{3, 4}) {
-		return fmt.Errorf("synchronous replication needs Cyrus 3.4 or later, but the backend has %v", v)
+		return fmt.Errorf("%w, but %s has %v", ErrNoBarriers, c.conn.Server, v)
+	}
+	return err
+}
+
+// CheckBarrierUser fails if BarrierUser has mailboxes, as it could on a patched Cyrus, or if Cyrus would not log its deletion.
+func (c *Client) CheckBarrierUser(ctx context.Context) error {
+	if err := c.CheckBarrierRelease(ctx); err != nil {
+		return err
 	}
 
 	folders, err := c.FoldersAsXfer(ctx, BarrierUser)

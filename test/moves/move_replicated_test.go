@@ -35,6 +35,7 @@ func TestReplicationSurvivesMovesOnRelease312(t *testing.T) {
 // The source drops the user at the switch, so mail that came after the copy must be on the target's replica before it.
 func TestMoveToASynchronousPair(t *testing.T) {
 	t.Parallel()
+	requireBarriers(t)
 	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 2, Args: []string{"--set", "move.retry_delay=1s"}},
 		cyrus.Options{Backends: 3, Users: []string{"jane"}})
 	source := s.rig.Node("be3")

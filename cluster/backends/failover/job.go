@@ -86,7 +86,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	if fault := ready.fault(replica); fault != "" && fault != r.Blocked {
 		r.Plan += "\nWARNING: " + fault + "."
 	}
-	r.Plan += stallWarning(<-stalled, replica, ready.noJournal) + deferralWarning(v, b.Name, replica)
+	r.Plan += stallWarning(<-stalled, replica, ready.noJournal) + deferralWarning(v, b.Name, replica) + releaseWarning(v.SyncMode(replica), ready)
 	if !req.Apply {
 		return r, nil
 	}

@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,8 +27,9 @@ const (
 
 // readiness is whether a replica could serve users.
 type readiness struct {
-	readOnly  bool
-	noJournal string // see journalObstacle
+	readOnly   bool
+	noJournal  string // see journalObstacle
+	noBarriers error  // its release cannot replicate synchronously
 	// unmounted is a partition on which no sampled mailbox opens. Cyrus still lists those mailboxes.
 	unmounted string
 	opens     bool   // some mailbox on any partition
@@ -56,6 +58,9 @@ func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records 
 	}
 	defer c.Close()
 	r.noJournal = journalObstacle(s.host.State(), c.HasServerNotes())
+	if err := c.CheckBarrierRelease(ctx); errors.Is(err, cyrusadmin.ErrNoBarriers) { // a lost connection fails below
+		r.noBarriers = err
+	}
 	if r.readOnly, err = c.ReadOnly(ctx); err != nil || !s.host.State().Standby(replica) {
 		return r, err
 	}

@@ -37,6 +37,10 @@ func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
 	if err := checkDeclare(v, primary.Name, replica.Name); err != nil {
 		return Report{}, err
 	}
+	warning, err := s.checkSyncReplica(ctx, v, primary.Name, replica.Name)
+	if err != nil {
+		return Report{}, err
+	}
 
 	if err := s.admin.RememberReplication(ctx, primary.Name, replica.Name); err != nil {
 		return Report{}, err
@@ -52,7 +56,7 @@ func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
 	s.host.Log.Info("replica declared", "backend", primary.Name, "replica", replica.Name, "by", req.By)
 	lines := s.cfg.Relay.Lines(primary.Name, replica.Name, false)
 	return Report{Applied: true, Status: statusOf(s.host.State(), primary.Name, nil), Lines: &lines,
-		Plan: fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies.\n"+
+		Plan: warning + fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies.\n"+
 			"Add these lines on both servers, and restart Cyrus. On %[2]s, copy what exists already: sync_client -L -A, and\n"+
 			"sync_client -L -m NAME for each shared mailbox. Then run murderctl backend check %[2]s.\n\n%s", replica.Name, primary.Name, lines)}, nil
 }

@@ -14,6 +14,7 @@ import (
 	"murder/cluster/backends/syncrep"
 	"murder/cluster/outcome"
 	"murder/fsm"
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -59,13 +60,62 @@ func stricter(mode, than fsm.SyncMode) bool {
 }
 
 func (s *Service) trySync(ctx context.Context, v *fsm.View, backend mbox.Server) error {
-	if _, paired := relay.Target(v, backend); !paired {
+	replica, paired := relay.Target(v, backend)
+	if !paired {
 		return outcome.Refuse("%s is not an active backend with a replica: see murderctl backend replica list", backend)
 	}
+
+	for _, server := range []mbox.Server{backend, replica} { // the mode follows the users to the replica
+		switch err := s.checkRelease(ctx, server); {
+		case errors.Is(err, cyrusadmin.ErrNoBarriers):
+			return outcome.Refuse("nothing was changed: %v. Upgrade Cyrus there first", err)
+		case err != nil:
+			return outcome.Refuse("nothing was changed: %s cannot be read: %v; run murderctl backend check %s", server, err, admin.ShellWord(server))
+		}
+	}
+
 	if err := s.cfg.Sync.Try(ctx, backend); err != nil {
 		return outcome.Refuse("nothing was changed: %v", err)
 	}
 	return nil
+}
+
+func (s *Service) checkRelease(ctx context.Context, server mbox.Server) error {
+	c, err := s.admin.Dial(ctx, server)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return c.CheckBarrierRelease(ctx)
+}
+
+// checkSyncReplica refuses a replica that is too old for its backend's mode. One that is down gets only a warning, because a
+// server with copies must be declared before it starts.
+func (s *Service) checkSyncReplica(ctx context.Context, v *fsm.View, backend, replica mbox.Server) (warning string, _ error) {
+	if v.SyncMode(backend) == fsm.SyncOff {
+		return "", nil
+	}
+
+	switch err := s.checkRelease(ctx, replica); {
+	case errors.Is(err, cyrusadmin.ErrNoBarriers):
+		return "", outcome.Refuse("nothing was changed: %v", syncrep.WithReleaseAdvice(err, backend))
+	case err != nil:
+		return fmt.Sprintf("WARNING: %v, and the version of %s cannot be read: %v. Repeat this command when it runs.\n", cyrusadmin.ErrNoBarriers, replica, err), nil
+	}
+	return "", nil
+}
+
+// releaseWarning blocks no failover: on an old replica, users can at least read their mail.
+func releaseWarning(mode fsm.SyncMode, ready readiness) string {
+	if mode == fsm.SyncOff || ready.noBarriers == nil {
+		return ""
+	}
+
+	effect := "its mail is not protected"
+	if mode == fsm.SyncRequire {
+		effect = "require defers all its mail"
+	}
+	return fmt.Sprintf("\nWARNING: %v. Until you upgrade it, %s, even with a new replica.", ready.noBarriers, effect)
 }
 
 func describeMode(backend mbox.Server, mode fsm.SyncMode) string {

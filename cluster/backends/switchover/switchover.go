@@ -17,6 +17,7 @@ import (
 	"murder/cluster/backends/mtawait"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
+	"murder/cluster/backends/syncrep"
 	"murder/cluster/jobs"
 	"murder/cluster/outcome"
 	"murder/cluster/service"
@@ -173,6 +174,11 @@ func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (socketm
 		return false, err
 	}
 	defer p.close()
+	if s.host.State().SyncMode(from) != fsm.SyncOff {
+		if err := p.replica.CheckBarrierRelease(ctx); err != nil {
+			return false, syncrep.WithReleaseAdvice(err, from)
+		}
+	}
 	if err := backends.CheckWritable(ctx, p.replica, writeProbe); err != nil {
 		return false, fmt.Errorf("%s: %w", to, err)
 	}
