@@ -115,7 +115,11 @@ func (s *zoneSite) maintain(t *testing.T) {
 func (s *zoneSite) loseAndReturn(t *testing.T) {
 	s.as(t, s.be5, "cyrus", "CREATE user.lee")
 	s.awaitReplicas(t, s.be1, s.be3)
-	s.run(t, true, "replica sync be1.rig.test require")
+	var deferring []string
+	if cyrus.AtLeast(t, 3, 4) { // 3.2 has no synchronous replication
+		s.run(t, true, "replica sync be1.rig.test require")
+		deferring = []string{s.be2.Server}
+	}
 
 	leader, err := s.Leader(t.Context())
 	noError(t, err)
@@ -131,15 +135,19 @@ func (s *zoneSite) loseAndReturn(t *testing.T) {
 	const relax = "replica sync be2.rig.test prefer"
 	plan := s.run(t, false, "fail-over --zone north --is-off")
 	wantText(t, plan, "be5.rig.test: BLOCKED: it has no replica")
-	wantText(t, plan, "\n  murderctl backend "+relax)
+	if deferring != nil {
+		wantText(t, plan, "\n  murderctl backend "+relax)
+	}
 
 	// The power switches are gone too, so the first attempt hangs.
 	noError(t, os.WriteFile(filepath.Join(s.dir, "fence"), []byte("#!/bin/sh\nexec sleep 600\n"), 0o700))
 	s.run(t, false, "fail-over --zone north --yes --detach")
 	s.status(t, s.be1, "be1 is fenced", func(st failover.Status) bool { return st.State == failover.StateFenced })
 	wantText(t, s.run(t, false, "fail-over --zone north --is-off --yes"), "not complete for be5.rig.test:")
-	s.wantRepeatChangesNothing(t)
-	s.run(t, true, relax)
+	s.wantRepeatChangesNothing(t, deferring)
+	if deferring != nil {
+		s.run(t, true, relax)
+	}
 	s.wantActive(t, s.be2, s.be4)
 
 	for _, id := range nodes {
@@ -158,7 +166,7 @@ func (s *zoneSite) loseAndReturn(t *testing.T) {
 	s.wantActive(t, s.be2, s.be4)
 }
 
-func (s *zoneSite) wantRepeatChangesNothing(t *testing.T) {
+func (s *zoneSite) wantRepeatChangesNothing(t *testing.T, deferring []string) {
 	var report struct {
 		Applied   bool
 		Servers   []struct{ Note, Blocked string }
@@ -166,7 +174,7 @@ func (s *zoneSite) wantRepeatChangesNothing(t *testing.T) {
 	}
 	noError(t, json.NewDecoder(strings.NewReader(s.run(t, false, "fail-over --zone north --is-off --yes -o json"))).Decode(&report))
 	if report.Applied || len(report.Servers) != 3 || report.Servers[0].Note == "" || report.Servers[2].Blocked == "" ||
-		!slices.Equal(report.DeferMail, []string{s.be2.Server}) {
+		!slices.Equal(report.DeferMail, deferring) {
 		t.Errorf("%+v", report)
 	}
 }
