@@ -37,8 +37,8 @@ func (s *Service) waiveReplica(ctx context.Context, v *fsm.View, backend mbox.Se
 		return Report{}, outcome.Refuse("%s has no replica, and recording that it needs none takes cluster version 6: upgrade all nodes, then run murderctl cluster finalize", backend)
 	}
 	if mode := v.SyncMode(backend); mode != fsm.SyncOff {
-		return Report{}, outcome.Refuse("%s needs a replica for its synchronous replication (%s). If a single copy of its mail is enough: %s",
-			backend, mode, replication.WaiverCommands(backend, mode))
+		return Report{}, outcome.Refuse("%s needs a replica for its synchronous replication (%s). If a single copy of its mail is enough, "+
+			"first run murderctl backend replica sync %[1]s off", backend, mode)
 	}
 
 	r := Report{Status: statusOf(v, backend, nil), Applied: req.Apply,

@@ -63,7 +63,7 @@ func Judge(f Facts) Redundancy {
 
 func (f Facts) replacementAdvice() string {
 	backend, old := admin.ShellWord(f.Backend), admin.ShellWord(f.Predecessor)
-	declare := "murderctl backend replica set " + backend + " --on SERVER; if it needs none: " + WaiverCommands(f.Backend, f.Sync)
+	declare := "murderctl backend replica set " + backend + " --on SERVER; if it needs none: " + waiverCommands(f.Backend, f.Sync)
 	switch {
 	case f.PredecessorPair.Replacement() != f.Backend:
 		return declare
@@ -73,8 +73,8 @@ func (f Facts) replacementAdvice() string {
 	return "murderctl backend return " + old + " --rejoin; if that server is lost: " + declare
 }
 
-// WaiverCommands returns how to record that a backend needs no replica. Its mode would outlast the replica, and can defer all mail.
-func WaiverCommands(backend mbox.Server, mode fsm.SyncMode) string {
+// waiverCommands returns how to record that a backend needs no replica. Its mode would outlast the replica, and can defer all mail.
+func waiverCommands(backend mbox.Server, mode fsm.SyncMode) string {
 	word := admin.ShellWord(backend)
 	remove := "murderctl backend replica remove " + word
 	if mode == fsm.SyncOff {

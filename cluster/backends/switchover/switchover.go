@@ -8,6 +8,7 @@ package switchover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -17,12 +18,12 @@ import (
 	"murder/cluster/backends/mtawait"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
-	"murder/cluster/backends/syncrep"
 	"murder/cluster/jobs"
 	"murder/cluster/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
+	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/locate"
 	"murder/internal/mbox"
@@ -175,8 +176,8 @@ func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (socketm
 	}
 	defer p.close()
 	if s.host.State().SyncMode(from) != fsm.SyncOff {
-		if err := p.replica.CheckBarrierRelease(ctx); err != nil {
-			return false, syncrep.WithReleaseAdvice(err, from)
+		if err := p.replica.CheckBarrierRelease(ctx); errors.Is(err, cyrusadmin.ErrNoBarriers) { // a lost connection fails below
+			return false, fmt.Errorf("%w. Upgrade Cyrus there; if a lost disk may cost the latest mail, run murderctl backend replica sync %s off instead", err, from)
 		}
 	}
 	if err := backends.CheckWritable(ctx, p.replica, writeProbe); err != nil {

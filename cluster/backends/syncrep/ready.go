@@ -2,13 +2,11 @@ package syncrep
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/service"
-	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -29,14 +27,6 @@ func (s *Service) Try(ctx context.Context, backend mbox.Server) error {
 		return fmt.Errorf("%w. The replica must be current, and replication must use the relay: run murderctl backend check %s", err, admin.ShellWord(backend))
 	}
 	return nil
-}
-
-// WithReleaseAdvice adds the remedy to cyrusadmin.ErrNoBarriers for a backend's replica. It returns other errors unchanged.
-func WithReleaseAdvice(err error, backend mbox.Server) error {
-	if !errors.Is(err, cyrusadmin.ErrNoBarriers) {
-		return err
-	}
-	return fmt.Errorf("%w. Upgrade Cyrus there; or if a lost disk may lose the latest mail: murderctl backend replica sync %s off", err, admin.ShellWord(backend))
 }
 
 func (s *Service) listUnrouted(context.Context, identity.Member, service.None) (nodes []string, err error) {
