@@ -319,6 +319,7 @@ func (m *Machine) remove(cur mbox.Entry, w MailboxWrite) {
 		if target := m.moveTarget(cur.Name); target != "" && target != cur.Location.Server() {
 			m.setDeparture(Departure{Name: cur.Name, Server: target, Index: m.index, Clock: m.clock, At: w.At})
 		}
+		m.departFormerReplicas(cur, w)
 	}
 	if _, ok := m.tombstones.get(cur.Name); !ok || cur.State == mbox.Active || cur.Transfer {
 		m.bury(t)

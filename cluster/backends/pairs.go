@@ -16,10 +16,7 @@ import (
 // A server that has had a replica may still be configured for it, with a log of deletions that a sync_client replays whenever
 // it starts. No command of Cyrus shows that. So the cluster remembers each pair, also after the registry has forgotten it.
 
-const (
-	settingPairs = "replication-pairs"
-	maxPairs     = 400 // so that they fit into a setting; the oldest are dropped
-)
+const maxPairs = 400 // so that they fit into a setting; the oldest are dropped
 
 type pair struct {
 	From mbox.Server `json:"from"`
@@ -34,7 +31,7 @@ type pair struct {
 
 // pairs returns the stored pairs and those of the registry, by their current names.
 func pairs(v *fsm.View) (list []pair) {
-	_ = json.Unmarshal([]byte(v.Setting(settingPairs)), &list) // the text is empty, or from updatePairs
+	_ = json.Unmarshal([]byte(v.Setting(fsm.SettingPairs)), &list) // the text is empty, or from updatePairs
 	for i, p := range list {
 		list[i].From, list[i].To = v.CurrentName(p.From), v.CurrentName(p.To)
 	}
@@ -68,15 +65,15 @@ func (r *Registry) updatePairs(ctx context.Context, change func([]pair) []pair) 
 			list = change(list)
 		}
 		value, err := json.Marshal(list[max(0, len(list)-maxPairs):])
-		if err != nil || v.ClusterVersion() < fsm.Version5 || len(list) == 0 || string(value) == v.Setting(settingPairs) {
+		if err != nil || v.ClusterVersion() < fsm.Version5 || len(list) == 0 || string(value) == v.Setting(fsm.SettingPairs) {
 			return err
 		}
 		for s := range v.Settings {
-			if s.Key == settingPairs {
+			if s.Key == fsm.SettingPairs {
 				index = s.Index
 			}
 		}
-		return r.host.Propose(ctx, fsm.SetSetting{Key: settingPairs, Value: string(value), IfIndex: index})
+		return r.host.Propose(ctx, fsm.SetSetting{Key: fsm.SettingPairs, Value: string(value), IfIndex: index})
 	})
 }
 

@@ -1,0 +1,34 @@
+package fsm
+
+import (
+	"encoding/json"
+
+	"murder/internal/mbox"
+)
+
+// SettingPairs lists the backends that have ever replicated to another, as JSON. The leader keeps it.
+const SettingPairs = "replication-pairs"
+
+// departFormerReplicas marks the copies of a deleted or renamed root on its backend's former replicas as leftovers. Those are
+// ordinary backends, so a push or a round would bring it back from there, with its old access rights.
+func (m *Machine) departFormerReplicas(gone mbox.Entry, w MailboxWrite) {
+	if m.clusterVersion < Version6 || MoveRoot(gone.Name) != gone.Name {
+		return
+	}
+
+	var pairs []struct {
+		From mbox.Server `json:"from"`
+		To   mbox.Server `json:"to"`
+	}
+	stored, _ := m.settings.get(SettingPairs)
+	if err := json.Unmarshal([]byte(stored.Value), &pairs); err != nil {
+		return // there are none
+	}
+
+	for _, p := range pairs {
+		former, _ := m.backends.get(p.To)
+		if p.From == gone.Location.Server() && former.ReplicaOf == "" && former.Fence == Unfenced {
+			m.setDeparture(Departure{Name: gone.Name, Server: p.To, Index: m.index, Clock: m.clock, At: w.At})
+		}
+	}
+}
