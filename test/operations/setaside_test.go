@@ -10,7 +10,7 @@ import (
 
 var setAsideAdvice = regexp.MustCompile(`restore it with murderctl mailbox undelete: (.*)`)
 
-// noteSetAside remembers the mailboxes that only a failover's plan names.
+// noteSetAside remembers the mailboxes that a failover's plan names.
 func (s *site) noteSetAside(output string) {
 	if match := setAsideAdvice.FindStringSubmatch(output); match != nil {
 		s.setAside = append(s.setAside, strings.Split(match[1], ", ")...)
@@ -24,11 +24,16 @@ func (s *site) undeleteMissed() {
 		for _, p := range s.everyone() {
 			inbox := s.internalName(p.name)
 			folder, own := strings.CutPrefix(name, inbox+".")
-			if !own || records[inbox].state != "active" || records[name] != (record{}) {
+			if !own || records[inbox].state != "active" {
 				continue
 			}
+
+			command := []string{"mailbox", "undelete", name}
+			if records[name] != (record{}) { // as its refusal advises
+				command = append(command, "--to", name+"-restored")
+			}
 			if slices.ContainsFunc(s.misses(p), func(m *message) bool { return m.folder == folder }) {
-				s.operate("mailbox", "undelete", name)
+				s.operate(command...)
 			}
 		}
 	}

@@ -125,11 +125,10 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 		line("The replica has missed the renaming or deletion of %s, which is repeated there.", admin.Count(n, "mailbox"))
 	}
 	if n := len(doubted); n > 0 {
-		line("%d of its mailboxes may be earlier ones of the same name. They are set aside, where no user reaches them: %s", n, ellipsis(doubted[:min(n, maxNamed)], n))
-	}
-	if names := withoutRecord(v, doubted); len(names) > 0 {
-		line("If a user misses one that is not in the map, check whose it is, and restore it with murderctl mailbox undelete: %s",
-			ellipsis(names[:min(len(names), maxNamed)], len(names)))
+		names := ellipsis(doubted[:min(n, maxNamed)], n)
+		line("%d of its mailboxes may be earlier ones of the same name. They are set aside, where no user reaches them: %s", n, names)
+		// A return brings back only those that the backend has too. One that was restored from a backup may not.
+		line("If a user still misses one's mail after the return, check whose it is, and restore it with murderctl mailbox undelete: %s", names)
 	}
 	if r.Missing > 0 {
 		line("The replica lacks %s, which will stay unavailable, with mail deferred: %s", admin.Count(r.Missing, "mailbox"), ellipsis(r.MissingNames, r.Missing))
@@ -158,17 +157,6 @@ func describeLoss(backend string, lag *Lag, mode fsm.SyncMode) (text string) {
 		text += fmt.Sprintf(", unless a frontend acknowledged it while the pair was protected (%s)", mode)
 	}
 	return text + "."
-}
-
-// withoutRecord returns the names that cannot be marked as missing, so that neither doctor nor a return reports them.
-func withoutRecord(v *fsm.View, names []string) (unmapped []string) {
-	for _, name := range names {
-		_, mapped := v.Get(mbox.Name(name))
-		if !mapped && !v.InDeletedTree(mbox.Name(name)) {
-			unmapped = append(unmapped, name)
-		}
-	}
-	return unmapped
 }
 
 func ellipsis(names []string, total int) string {
