@@ -56,8 +56,9 @@ func (n *Node) removeParts(parts []string) error {
 	return nil
 }
 
-// The cluster's probes start and end Cyrus processes during a copy, and their files come and go.
-var onlyVanished = regexp.MustCompile(`^(cp: .*/conf/(socket|proc|lock)/.*: No such file or directory\n)+$`)
+// The cluster's probes start and end Cyrus processes during a copy, and their files come and go. Cyrus also removes
+// empty parents of a deleted mailbox, up to the partition (mailbox.c, mailbox_delete_cleanup).
+var onlyVanished = regexp.MustCompile(`^(cp: .*/(conf/(socket|proc|lock)/.*|archive'|meta'): No such file or directory\n)+$`)
 
 func copyParts(from, to string, parts []string) error {
 	args := []string{"-a", "-t", to}
