@@ -18,6 +18,7 @@ type modeSite struct{ *relaySite }
 
 func startModeSite(t *testing.T, coordinators int, mode string, conf ...string) modeSite {
 	t.Helper()
+	requireBarriers(t)
 	s := modeSite{startRelaySite(t, harness.Options{Coordinators: coordinators, Frontends: 1},
 		cyrus.Options{NoPush: true, Users: []string{"kim"}, Conf: map[string][]string{"": conf}})}
 	s.as(t, s.be1, "cyrus", "CREATE user.kim")

@@ -60,6 +60,7 @@ type syncProtocolSite struct {
 }
 
 func startSyncProtocolSite(t *testing.T) *syncProtocolSite {
+	requireBarriers(t)
 	s := &syncProtocolSite{commands: syncCommands(), relaySite: startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1},
 		cyrus.Options{Backends: 3, Users: []string{"jane", "kim"}})}
 	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.kim")
