@@ -17,6 +17,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -65,7 +66,7 @@ func Run(ctx context.Context, socket string, argv []string, server string) (byHe
 	return true, nil
 }
 
-// Serve is the helper. It handles one request.
+// Serve is the helper. It handles one request, and kills the program if the daemon disconnects.
 func Serve(ctx context.Context, in io.Reader, out io.Writer, argv []string) error {
 	var req request
 	if err := json.NewDecoder(io.LimitReader(in, maxMessage)).Decode(&req); err != nil {
@@ -73,6 +74,13 @@ func Serve(ctx context.Context, in io.Reader, out io.Writer, argv []string) erro
 	}
 	r := response{Ran: len(argv) > 0 && slices.Equal(argv, req.Argv)}
 	if r.Ran {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		go func() {
+			_, _ = io.Copy(io.Discard, in) // any end means that the daemon no longer wants the server off
+			cancel()
+		}()
+
 		if err := execute(ctx, argv, req.Server); err != nil {
 			r.Error = err.Error()
 		}
@@ -92,6 +100,10 @@ func execute(ctx context.Context, argv []string, server string) error {
 	var out head
 	cmd := exec.CommandContext(ctx, argv[0], slices.Concat(argv[1:], []string{server})...)
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &out, time.Second
+	// A script's child would otherwise power the server off later, perhaps after its return.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+
 	if err := cmd.Run(); err != nil && !errors.Is(err, exec.ErrWaitDelay) { // it may leave a child behind
 		return fmt.Errorf("%w: %q", cmp.Or(ctx.Err(), err), bytes.TrimSpace(out))
 	}
