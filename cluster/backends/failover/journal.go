@@ -142,7 +142,7 @@ func (t *transfer) entry(ctx context.Context, e cyrussync.JournalEntry) error {
 	if err != nil || root == "" {
 		return err
 	}
-	if m, open := t.host.State().MoveOf(root); open && m.Started {
+	if beingMoved(t.host.State(), root) {
 		return errMoving
 	}
 

@@ -147,15 +147,24 @@ func (r *recovery) home(root mbox.Name) (mbox.Server, error) {
 	if home == r.Backend {
 		home = lastSuccessor(v, r.Backend)
 	}
-	switch m, open := v.MoveOf(root); {
+	switch {
 	case !exists:
 		return "", errUnmapped
-	case open && m.Started || e.State != mbox.Active && e.Location.Server() != r.Backend:
+	case beingMoved(v, root) || e.State != mbox.Active && e.Location.Server() != r.Backend:
 		return "", errMoving
 	case v.Standby(home):
 		return "", refusal(string(home) + " is out of service")
 	}
 	return home, nil
+}
+
+// beingMoved reports whether a move could miss a change to a root. One that has failed before its switch does not count: it may
+// be waiting for a return, and its retry copies again.
+func beingMoved(v *fsm.View, root mbox.Name) bool {
+	m, open := v.MoveOf(root)
+	item, _ := v.JobItem(m.ID)
+	stopped := item.State == fsm.ItemFailed && !m.Held && (m.Step == "" || m.Step == fsm.MoveCopying || m.Step == fsm.MoveHolding)
+	return open && m.Started && !stopped
 }
 
 // successors returns a backend and those that have replaced it, in the order of their failovers.
