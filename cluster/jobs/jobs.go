@@ -203,8 +203,11 @@ func (r *Runner) Resume(ctx context.Context, id uint32) error {
 }
 
 // Abort ends a job. Unfinished items that have started, including failed ones, go through Kind.Abort. If such an item
-// fails afterwards, call Abort again.
+// fails afterwards, call Abort again. A job whose submission was interrupted is removed.
 func (r *Runner) Abort(ctx context.Context, id uint32) error {
+	if j, _ := r.host.State().Job(id); j.State == fsm.JobDraft {
+		return r.remove(ctx, id)
+	}
 	if err := r.control(ctx, id, fsm.AbortJob); err != nil {
 		return err
 	}

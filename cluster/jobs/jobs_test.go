@@ -272,3 +272,14 @@ func TestSubmit(t *testing.T) {
 		c.after(2*time.Second, 9, "")
 	})
 }
+
+func TestAbortFreesTheNamesOfADraft(t *testing.T) {
+	withCluster(t, Kind{Run: transfer}, func(t *testing.T, c *soloCluster) {
+		draft, err := c.create(t.Context(), fsm.JobSpec{Kind: "test", Limits: fsm.JobLimits{Parallel: 1, Attempts: 1}}, 1)
+		c.must(err)
+		c.must(c.host.Propose(t.Context(), fsm.AddJobItems{Job: draft, Items: specs("a")}))
+
+		c.must(c.Abort(t.Context(), draft))
+		c.after(time.Minute, c.submit(fsm.JobLimits{}, "a"), "done/1")
+	})
+}

@@ -215,8 +215,8 @@ func (a *autopilot) checkFenceExec() []admin.Finding {
 func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) error {
 	v := a.host.State()
 	o := outage{now: a.host.Now(), wait: autoWait(v, backend, replica), replica: replica}
-	it, open := v.OpenJobItem(itemName(backend))
-	if o.wait == 0 || v.Fenced(backend) || open && it.State != fsm.ItemFailed {
+	it, _ := v.OpenJobItem(itemName(backend))
+	if o.wait == 0 || v.Fenced(backend) || hasRunningJob(v, backend) {
 		return nil
 	}
 	due, err := a.observe(ctx, v, backend, &o)
@@ -229,7 +229,7 @@ func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) 
 	if err != nil {
 		return err
 	}
-	if err := o.obstacle(); err != nil && open {
+	if err := o.obstacle(); err != nil && it.State == fsm.ItemFailed {
 		return fmt.Errorf("%w; the last attempt: %s", err, it.Error)
 	} else if err != nil {
 		return err
@@ -280,7 +280,7 @@ func (a *autopilot) startReturn(ctx context.Context, v *fsm.View, backend mbox.S
 	var lastParams params
 	for j := range v.Jobs {
 		var p params
-		if (j.Kind == kindFailover || j.Kind == kindReturn) && json.Unmarshal([]byte(j.Params), &p) == nil && p.Backend == backend {
+		if submitted(j) && (j.Kind == kindFailover || j.Kind == kindReturn) && json.Unmarshal([]byte(j.Params), &p) == nil && p.Backend == backend {
 			last, lastParams = j, p
 		}
 	}

@@ -63,7 +63,7 @@ func lastAttempts(v *fsm.View, pair ...mbox.Server) attempts {
 	}
 
 	for j := range v.Jobs {
-		if j.Kind != kindFailover {
+		if j.Kind != kindFailover || !submitted(j) {
 			continue
 		}
 		var p params

@@ -94,6 +94,15 @@ type params struct {
 // itemName is the same for both jobs, so that they exclude each other. No move has a name with "*".
 func itemName(server mbox.Server) string { return string(server) + "/*" }
 
+// submitted is false for a job whose submission was interrupted, as by the loss of its coordinator. It never runs.
+func submitted(j fsm.Job) bool { return j.State != fsm.JobDraft && j.State != fsm.JobRemoved }
+
+func hasRunningJob(v *fsm.View, server mbox.Server) bool {
+	item, open := v.OpenJobItem(itemName(server))
+	job, _ := v.Job(item.ID.Job)
+	return open && submitted(job) && item.State != fsm.ItemFailed
+}
+
 func (s *Service) handler(run func(context.Context, *jobs.Task, params) error) func(context.Context, *jobs.Task) error {
 	return func(ctx context.Context, t *jobs.Task) error {
 		var p params
@@ -108,7 +117,7 @@ func (s *Service) handler(run func(context.Context, *jobs.Task, params) error) f
 func (s *Service) submit(ctx context.Context, kind string, p params, by string) (Status, error) {
 	runner, name := s.cfg.Jobs, itemName(p.Backend)
 	if it, open := s.host.State().OpenJobItem(name); open {
-		if p.Automatic && it.State != fsm.ItemFailed {
+		if p.Automatic && hasRunningJob(s.host.State(), p.Backend) {
 			return Status{}, fmt.Errorf("a job for %s is running", p.Backend)
 		}
 		if err := runner.Abort(ctx, it.ID.Job); err != nil {

@@ -120,7 +120,7 @@ func latestJobs(v *fsm.View) map[mbox.Server]*Job {
 	latest := map[mbox.Server]*Job{}
 	for j := range v.Jobs {
 		var p params
-		if j.Kind != kindFailover && j.Kind != kindReturn || json.Unmarshal([]byte(j.Params), &p) != nil {
+		if j.Kind != kindFailover && j.Kind != kindReturn || !submitted(j) || json.Unmarshal([]byte(j.Params), &p) != nil {
 			continue
 		}
 		it, ok := v.JobItem(fsm.ItemID{Job: j.ID})
