@@ -57,6 +57,7 @@ func (c *ctl) runZone(cmd *cobra.Command, name string, opts pairOptions) error {
 	}
 
 	opts.failover.By, opts.switchover.By = operatorName(), operatorName()
+	opts.failover.IfDown = action == zone.FailOver // naming the wrong zone must not power it off
 	if action == zone.SwitchOver {
 		opts.switchover.Zone = outline.Zone
 	}

@@ -24,6 +24,7 @@ type zoneReport struct {
 	LoseReplica []string `json:"lose_replica,omitempty"`
 	DeferMail   []string `json:"defer_mail,omitempty"`
 	Unzoned     []string `json:"unzoned,omitempty"`
+	OtherZones  []string `json:"other_zones,omitempty"`
 }
 
 // zoneServer is a step with the report that the command for one backend would print.
@@ -35,7 +36,7 @@ type zoneServer struct {
 }
 
 func newZoneReport(action zone.Action, o zone.Outline) *zoneReport {
-	r := &zoneReport{Zone: o.Zone, Action: action, LoseReplica: o.LoseReplica, DeferMail: o.DeferMail, Unzoned: o.Unzoned}
+	r := &zoneReport{Zone: o.Zone, Action: action, LoseReplica: o.LoseReplica, DeferMail: o.DeferMail, Unzoned: o.Unzoned, OtherZones: o.OtherZones}
 	for _, step := range o.Steps {
 		r.Servers = append(r.Servers, &zoneServer{Step: step})
 	}
@@ -83,6 +84,9 @@ func (r *zoneReport) plan(opts pairOptions) admin.Plan {
 
 // consequences are the lines about servers outside the zone.
 func (r *zoneReport) consequences() (lines []string) {
+	if len(r.OtherZones) > 0 {
+		lines = append(lines, "Other zones with backends: "+strings.Join(r.OtherZones, ", "))
+	}
 	if len(r.Unzoned) > 0 {
 		lines = append(lines, fmt.Sprintf("In no zone, and assumed to be outside %s: %s", r.Zone, strings.Join(r.Unzoned, ", ")))
 	}

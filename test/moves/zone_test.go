@@ -94,6 +94,9 @@ func TestZone(t *testing.T) {
 func (s *zoneSite) maintain(t *testing.T) {
 	wantText(t, s.run(t, false, "switch-over --zone west --yes"), "are north, south")
 	wantText(t, s.run(t, false, "fail-over --zone north --is-off --yes"), "so it is not off")
+	healthy := s.run(t, false, "fail-over --zone north --yes")
+	wantText(t, healthy, "BLOCKED: be1.rig.test still responds")
+	wantText(t, healthy, "Other zones with backends: south")
 	wantText(t, s.run(t, false, "switch-over --zone NORTH"), "be3.rig.test: switches over to be4.rig.test")
 
 	_, err := s.transport("jane") // so that a switchover waits for the MTA

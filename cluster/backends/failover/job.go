@@ -71,7 +71,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 
 	fenceExec := s.cfg.FenceExec()
 	facts := failoverFacts{backend: b.Name, replica: replica, repeated: v.Pair(b.Name).Replaced(), canPowerOff: len(fenceExec) > 0,
-		alive: alive, ready: ready, records: records, doubted: len(aligned.doubted()), restored: r.Lag != nil && r.Lag.Restored}
+		fenced: v.Fenced(b.Name), alive: alive, ready: ready, records: records, doubted: len(aligned.doubted()), restored: r.Lag != nil && r.Lag.Restored}
 	if req.spoolClosed && facts.alive.greets() {
 		facts.opensNothing = s.opensNothing(ctx, b.Name)
 	}

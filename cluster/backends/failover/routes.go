@@ -29,6 +29,8 @@ type Request struct {
 	Force   bool   `json:"force,omitempty"`   // failover: accept a replica of unknown age, and IsOff for an address that accepts but never greets
 	Discard bool   `json:"discard,omitempty"` // return: delete the recovered users from the backend
 	Rejoin  bool   `json:"rejoin,omitempty"`  // return: make the backend its successor's replica
+	// IfDown refuses the failover of a backend that is in service and responds.
+	IfDown bool `json:"if_down,omitempty"`
 	// RestoreMissing lets a return copy the mailboxes that other backends have lost since the failover.
 	RestoreMissing bool `json:"restore_missing,omitempty"`
 	// SpoolLost confirms that the mail is gone from the copies that reconstruct has left empty.

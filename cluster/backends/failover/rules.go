@@ -88,6 +88,7 @@ func awaitsFirstStart(v *fsm.View, backend mbox.Server) bool {
 type failoverFacts struct {
 	backend, replica mbox.Server
 	repeated         bool // the failover has completed before
+	fenced           bool
 	canPowerOff      bool // failover.fence_exec is set
 	alive            liveness
 	ready            readiness
@@ -122,6 +123,8 @@ func (f failoverFacts) obstacle(req Request) string {
 		return fmt.Sprintf("users could change nothing on %s: %s", f.replica, backends.ReadOnlyAdvice)
 	case req.IsOff && f.alive.contradictsOff(req.Force) != "":
 		return f.alive.contradictsOff(req.Force)
+	case req.IfDown && f.alive.greets() && !f.fenced:
+		return fmt.Sprintf("%s. If it works, run murderctl backend switch-over %s; otherwise fail it over by name", f.alive, f.backend)
 	case !f.isOff(req) && !f.canPowerOff:
 		return fmt.Sprintf("failover.fence_exec is not set, and %s may only be cut off from the coordinators. "+
 			"Power it off, then run: murderctl backend fail-over %[1]s --is-off --yes", f.backend)

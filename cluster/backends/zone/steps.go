@@ -22,7 +22,6 @@ func outline(req Request, servers []server) (Outline, error) {
 	}
 
 	o := Outline{Zone: strings.ToLower(strings.TrimSpace(req.Zone))}
-	var others []string
 	for _, s := range servers {
 		switch s.zone {
 		case "":
@@ -30,11 +29,13 @@ func outline(req Request, servers []server) (Outline, error) {
 		case o.Zone:
 			o.Steps = append(o.Steps, rule(s))
 		default:
-			others = append(others, s.zone)
+			o.OtherZones = append(o.OtherZones, s.zone)
 		}
 	}
+	slices.Sort(o.OtherZones)
+	o.OtherZones = slices.Compact(o.OtherZones)
 	if len(o.Steps) == 0 {
-		return Outline{}, errUnknownZone(req.Zone, others)
+		return Outline{}, errUnknownZone(req.Zone, o.OtherZones)
 	}
 
 	if req.Action == FailOver || req.Action == SwitchOver {
@@ -47,9 +48,7 @@ func errUnknownZone(typed string, zones []string) error {
 	if len(zones) == 0 {
 		return outcome.Refuse("no backend has a zone: run murderctl backend set BACKEND --zone ZONE for each backend and replica")
 	}
-
-	slices.Sort(zones)
-	return outcome.Refuse("no backend is in the zone %.80q: the zones with backends are %s", typed, strings.Join(slices.Compact(zones), ", "))
+	return outcome.Refuse("no backend is in the zone %.80q: the zones with backends are %s", typed, strings.Join(zones, ", "))
 }
 
 // addSurvivors names the servers elsewhere whose partner is in the zone, or was until a failover.
@@ -116,6 +115,10 @@ func (s server) leave(action Action) Step {
 	if action == SwitchOver {
 		return s.block("%s: move its %s to another zone with murderctl backend drain %s --to BACKEND", cause, mailboxes, admin.ShellWord(s.name))
 	}
+	if s.State != fsm.PairSingle {
+		return s.block("%s: if that still runs, run murderctl backend fail-over %s; otherwise %s will stay unavailable, with mail deferred",
+			cause, admin.ShellWord(s.name), mailboxes)
+	}
 	return s.block("%s: %s will stay unavailable, with mail deferred, until the zone is back or you restore a backup", cause, mailboxes)
 }
 
@@ -131,7 +134,7 @@ func (s server) comeBack() Step {
 	case s.State == fsm.PairReplica:
 		return s.skip("it is the replica of %s; to swap them: murderctl backend switch-over %s", s.Partner, admin.ShellWord(s.Partner))
 	}
-	return s.skip("it is in service")
+	return s.skip("it has not failed over, so it only needs to be running")
 }
 
 func (s server) cancel() Step {

@@ -45,6 +45,8 @@ type Outline struct {
 	// DeferMail are those of LoseReplica that require synchronous replication.
 	DeferMail []string `json:"defer_mail,omitempty"`
 	Unzoned   []string `json:"unzoned,omitempty"` // servers that may be in the zone too
+	// OtherZones shows a misspelled zone, whose servers would be left out.
+	OtherZones []string `json:"other_zones,omitempty"`
 }
 
 // Step says what becomes of one server. It has an Action, or Blocked, or Note.
