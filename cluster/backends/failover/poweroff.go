@@ -85,6 +85,9 @@ func (s *Service) testFence(ctx context.Context, req Request) (Report, error) {
 
 	r := Report{Status: statusOf(v, b.Name, nil), Plan: fmt.Sprintf("%s runs this as in a failover: %s %s\nThat really powers %[3]s off, so you must start it again.",
 		s.host.ID, strings.Join(argv, " "), b.Name)}
+	if primary := v.Pair(b.Name).Primary(); primary != "" {
+		r.Plan += deferralWarning(v, primary, primary)
+	}
 	if !req.Apply {
 		return r, nil
 	}
