@@ -62,12 +62,14 @@ func TestAttemptsCountPerPair(t *testing.T) {
 	}
 	v := changes{
 		job(1, 100, `{"backend":"a","replica":"b"}`),
+		fsm.ControlJob{Job: 1, Action: fsm.StartJob},
 		fsm.PutBackend{Backend: fsm.Backend{Name: "c", FencedAt: 200}},
 		job(2, 300, `{"backend":"e","replica":"f"}`),
 		fsm.AddJobItems{Job: 2, Items: []fsm.ItemSpec{{Name: itemName("e")}}},
 		fsm.ControlJob{Job: 2, Action: fsm.StartJob},
 		fsm.ControlJob{Job: 2, Action: fsm.AbortJob},
 		fsm.ControlJob{Job: 2, Action: fsm.DropItems, Count: 1},
+		job(3, 400, `{"backend":"g","replica":"h"}`), // never started
 	}.apply(t, fsm.Version6).State()
 
 	for pair, want := range map[[2]mbox.Server][2]int64{
