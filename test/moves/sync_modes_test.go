@@ -147,14 +147,23 @@ func TestSyncWithRightnowChannel(t *testing.T) {
 	s.wantProtected(t, "started")
 }
 
-func TestSyncReportsTheCache(t *testing.T) {
+func TestSyncRequireRefusesTheCache(t *testing.T) {
 	t.Parallel()
 	s := startModeSite(t, 1, "require")
 	noError(t, s.be1.Extend(s.imapdConf+"sync_cache_db_path: "+s.be1.Dir()+"/conf/sync_cache.db\n", s.cyrusConf))
 	noError(t, s.be1.Restart())
-	s.wantProtected(t, "uncached")
-	s.deliver(t, "kim", "cached", 250)
-	s.wantDoctor(t, "remove sync_cache_db_path")
+	for _, rights := range []string{"l", "lr"} { // the second update uses the cache
+		s.as(t, s.be1, "cyrus", "SETACL user.kim cyrus "+rights)
+		s.awaitReplicated(t)
+	}
+
+	const advice = "remove sync_cache_db_path"
+	s.awaitSync(t, s.be1, "deferring mail (require)")
+	s.wantDoctor(t, advice)
+	s.deliver(t, "kim", "deferred", 451)
+
+	s.ctl(t, "backend", "replica", "sync", s.be1.Server, "prefer")
+	s.refused(t, advice, "backend", "replica", "sync", s.be1.Server, "require")
 }
 
 func TestSyncWhenTheRelayDies(t *testing.T) {

@@ -33,7 +33,7 @@ func (s *Service) setSync(ctx context.Context, req Request) (Report, error) {
 
 	backend := syncOwner(v, name)
 	if stricter(mode, v.SyncMode(backend)) {
-		if err := s.trySync(ctx, v, backend); err != nil {
+		if err := s.trySync(ctx, v, backend, mode); err != nil {
 			return Report{}, err
 		}
 	}
@@ -59,7 +59,7 @@ func stricter(mode, than fsm.SyncMode) bool {
 	return mode != than && (than == fsm.SyncOff || mode == fsm.SyncRequire)
 }
 
-func (s *Service) trySync(ctx context.Context, v *fsm.View, backend mbox.Server) error {
+func (s *Service) trySync(ctx context.Context, v *fsm.View, backend mbox.Server, mode fsm.SyncMode) error {
 	replica, paired := relay.Target(v, backend)
 	if !paired {
 		return outcome.Refuse("%s is not an active backend with a replica: see murderctl backend replica list", backend)
@@ -74,7 +74,11 @@ func (s *Service) trySync(ctx context.Context, v *fsm.View, backend mbox.Server)
 		}
 	}
 
-	if err := s.cfg.Sync.Try(ctx, backend); err != nil {
+	err := s.cfg.Sync.Try(ctx, backend)
+	if err == nil && mode == fsm.SyncRequire {
+		err = s.cfg.Relay.CheckNoCache(ctx, backend)
+	}
+	if err != nil {
 		return outcome.Refuse("nothing was changed: %v", err)
 	}
 	return nil

@@ -62,6 +62,9 @@ func (s *Service) serveBarrier(ctx context.Context, peer identity.Member, backen
 	if s.host.State().ClusterVersion() < fsm.Version6 || !s.relaysFor(backend) {
 		return false, nil
 	}
+	if s.host.State().SyncMode(backend) == fsm.SyncRequire && slices.Contains(s.caching(), backend) {
+		return false, errCaches
+	}
 
 	b := s.barriersOf(backend)
 	n, start := b.join()

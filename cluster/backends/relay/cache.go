@@ -1,14 +1,21 @@
 package relay
 
 import (
-	"fmt"
+	"context"
+	"errors"
+	"slices"
 	"strings"
 
-	"murder/cluster/admin"
-	"murder/fsm"
+	"murder/cluster/identity"
+	"murder/cluster/service"
 	"murder/internal/csync"
 	"murder/internal/mbox"
 )
+
+const callCaching = "replication-caching"
+
+var errCaches = errors.New("with its cache, sync_client can skip a shared mailbox unnoticed: " +
+	"remove sync_cache_db_path from imapd.conf on both servers, and restart sync_client")
 
 // detectCache finds sync_cache_db_path, with which sync_client updates a mailbox without looking it up (sync_support.c,
 // sync_do_mailboxes). It then sends nothing for a shared mailbox that it cannot open, so checkSkipped misses that.
@@ -23,18 +30,25 @@ func (c *session) detectCache(r csync.Request) {
 	}
 }
 
-func (s *Service) cacheFindings() (list []admin.Finding) {
-	reported := map[mbox.Server]bool{}
+// caching returns the backends that use the cache at this relay.
+func (s *Service) caching() (list []mbox.Server) {
 	for _, c := range s.open() {
-		if !c.caches.Load() || reported[c.backend] || s.host.State().SyncMode(c.backend) != fsm.SyncRequire {
-			continue
+		if c.caches.Load() && !slices.Contains(list, c.backend) {
+			list = append(list, c.backend)
 		}
-
-		reported[c.backend] = true
-		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "sync-cache", Subject: string(c.backend),
-			Detail: fmt.Sprintf("%s requires synchronous replication, but has sync_cache_db_path", c.backend),
-			Impact: "If sync_client cannot open a shared mailbox, its mail is acknowledged without a second copy.",
-			Next:   fmt.Sprintf("remove sync_cache_db_path from imapd.conf on %s and %s, and restart sync_client", c.backend, c.replica)})
 	}
 	return list
+}
+
+func (s *Service) listCaching(context.Context, identity.Member, service.None) ([]mbox.Server, error) {
+	return s.caching(), nil
+}
+
+// CheckNoCache returns an error if a relay would refuse a backend's barriers under fsm.SyncRequire because of the cache.
+func (s *Service) CheckNoCache(ctx context.Context, backend mbox.Server) error {
+	caching, _, err := service.Gather[mbox.Server](ctx, s.host, callCaching, nil)
+	if slices.Contains(caching, backend) {
+		return errCaches
+	}
+	return err
 }

@@ -110,11 +110,12 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	s.sessions, s.silent = map[*session]struct{}{}, map[mbox.Server]*silence{}
 	s.loginTime, s.history, s.routing.routes = map[mbox.Server]time.Duration{}, map[mbox.Server]*history{}, map[string]*route{}
 	findings := func() []admin.Finding {
-		return slices.Concat(s.stuckFindings(), s.cacheFindings(), s.routing.findings(h.ID))
+		return slices.Concat(s.stuckFindings(), s.routing.findings(h.ID))
 	}
 	h.Register(service.Service{Name: "replication", Run: s.run, Metrics: s.metrics, Findings: findings, Calls: []service.Call{
 		service.Handle(callStop, service.Coordinators, s.confirmStop),
 		service.Handle(callObserve, service.Coordinators, s.observe),
+		service.Handle(callCaching, service.Coordinators, s.listCaching),
 		service.Handle(callBarrier, service.AnyMember, s.serveBarrier).Waiting(),
 	}})
 }
