@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"murder/test/cyrus"
 )
 
 // sync_client skips the old name, and sends the barrier. The message follows only with the next log file.
@@ -44,7 +46,11 @@ func TestSyncWhenTheFolderIsRenamed(t *testing.T) {
 			noError(t, syscall.FcntlFlock(next.Fd(), syscall.F_SETLKW, &syscall.Flock_t{Type: syscall.F_WRLCK}))
 			noError(t, s.be2.Resume())
 			delivery.Wait()
-			s.wantCopies(t, s.be2, "cyrus", mailbox, 0, "renamed")
+			if cyrus.AtLeast(t, 3, 12) { // it finds the new name by the unique ID (sync_support.c, do_folders)
+				s.wantCopies(t, s.be2, "cyrus", mailbox+"2", 1, "earlier")
+			} else {
+				s.wantCopies(t, s.be2, "cyrus", mailbox, 0, "renamed")
+			}
 
 			noError(t, next.Close())
 			s.wantProtected(t, "later")
