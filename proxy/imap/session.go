@@ -274,6 +274,9 @@ func (s *session) awaitLine(until time.Time) ([]byte, error) {
 	}
 	s.mu.Lock()
 	s.waiting = false
+	if s.ending != nil && err == nil { // a read that is under way can miss the deadline, but its command must not run
+		line, err = nil, os.ErrDeadlineExceeded
+	}
 	if s.nudged && s.ending == nil {
 		s.deadline = longAgo // see interrupt
 		if errors.Is(err, os.ErrDeadlineExceeded) {
