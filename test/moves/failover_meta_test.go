@@ -6,28 +6,29 @@ import (
 	"testing"
 
 	"murder/test/cyrus"
+	"murder/test/kit/harness"
 )
 
 // addMetapartition lets the index files survive the spool, so that the mailboxes still open, and equal their copies.
-func addMetapartition(t *testing.T, n *cyrus.Node) {
+func addMetapartition(t *testing.T, n *cyrus.Node, imapdConf, cyrusConf string) {
 	t.Helper()
-	noError(t, n.Extend("metapartition-default: "+n.Dir()+"/meta\nmetapartition_files: header index cache expunge squat annotations\n", ""))
+	noError(t, n.Extend(imapdConf+"metapartition-default: "+n.Dir()+"/meta\nmetapartition_files: header index cache expunge squat annotations\n", cyrusConf))
 	noError(t, n.Restart())
 }
 
 func TestReplicaWithoutMessageFiles(t *testing.T) {
 	t.Parallel()
-	s := startReturnSite(t, "kim")
-	addMetapartition(t, s.be2)
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true, Users: []string{"kim"}})
+	addMetapartition(t, s.be2, s.imapdConf, s.cyrusConf)
 	s.as(t, s.be1, "cyrus", "CREATE user.kim default")
-	s.put(t, s.be1, "kim", "INBOX", "early")
-	s.replay(t)
+	returnSite{s.pairSite}.put(t, s.be1, "kim", "INBOX", "early")
+	s.awaitReplicated(t)
 
 	noError(t, s.be2.Stop())
 	noError(t, s.be2.Erase(cyrus.Spool))
 	noError(t, s.be2.Start())
-	s.put(t, s.be1, "kim", "INBOX", "after")
-	s.replay(t)
+	returnSite{s.pairSite}.put(t, s.be1, "kim", "INBOX", "after")
+	s.awaitReplicated(t)
 
 	const fault = "lacks the message files of most sampled mailboxes, such as user.kim"
 	s.refused(t, fault, "backend", "switch-over", s.be1.Server, "--now")
@@ -38,7 +39,7 @@ func TestReplicaWithoutMessageFiles(t *testing.T) {
 func TestRejoinWithoutMessageFiles(t *testing.T) {
 	t.Parallel()
 	s := startReturnSite(t, "kim", "lee")
-	addMetapartition(t, s.be1)
+	addMetapartition(t, s.be1, "", "")
 	for _, user := range []string{"kim", "lee"} {
 		s.as(t, s.be1, "cyrus", "CREATE user."+user+" default")
 		s.put(t, s.be1, user, "INBOX", "early")
