@@ -30,7 +30,7 @@ type answer struct {
 
 var (
 	absent = answer{notFound, ""}
-	noMap  = answer{malformed, "no such map"}
+	noMap  = answer{malformed, "no such map; to check recipients, use the map name mailbox"}
 
 	disputed = answer{temporary, "namespace settings differ between nodes"}
 )
@@ -47,9 +47,12 @@ func (s *Server) unknown() answer {
 func (s *Server) ask(ctx context.Context, table, key string) answer {
 	switch table {
 	case "mailbox", "mailbox-strict", "transport", "backend":
+	case "smmapd", "cyrus":
+		// Cyrus: smmapd ignores the map's name. Its manual uses these for Postfix and Sendmail (setup-postfix.rst, setup-sendmail.rst).
+		table = "mailbox"
 	case "transport-proxy":
 		if s.cfg.ProxyTransport == "" {
-			return noMap
+			return answer{malformed, "no such map: socketmap.proxy_transport is not set"}
 		}
 	default:
 		return noMap

@@ -105,6 +105,11 @@ func TestAsk(t *testing.T) {
 	check("mailbox", "+news@x", "OK +news@x")
 	check("mailbox", "+quiet", "NOTFOUND ")
 	check("mailbox", "dave", "TEMP ")
+	for _, alias := range []string{"smmapd", "cyrus"} {
+		check(alias, "alice@x", "OK alice@x")
+		check(alias, "alice+Foo", "OK alice+Foo")
+		check(alias, "nobody", "NOTFOUND ")
+	}
 	check("mailbox-strict", "alice", "OK alice")
 	check("mailbox-strict", "alice+Work", "OK alice+Work")
 	check("mailbox-strict", "alice+Foo", "NOTFOUND ")
@@ -116,7 +121,7 @@ func TestAsk(t *testing.T) {
 	check("transport", "nobody", "NOTFOUND ")
 	check("transport-proxy", "alice", "OK lmtp:unix:/run/lmtp")
 	check("backend", "alice", "OK be1")
-	check("quota", "alice", "PERM ")
+	check("quota", "alice", "PERM no such map; to check recipients, use the map name mailbox")
 	dir.set(mbox.ErrUnavailable, true)
 	check("mailbox", "alice", "OK alice")
 	check("mailbox", "unheard", "TEMP ")
