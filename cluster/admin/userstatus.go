@@ -23,6 +23,8 @@ type UserStatus struct {
 	Count   int         `json:"folder_count"`      // also those that Folders omits
 	Quota   []UserQuota `json:"quota,omitempty"`
 
+	Script *SieveScript `json:"script,omitempty"` // the active one, if it could be read
+
 	Deliveries []Delivery `json:"deliveries"` // newest first; at most 100, of the last 24 hours
 	Logins     []Login    `json:"logins"`     // likewise
 
@@ -53,7 +55,7 @@ type UserCheck struct {
 	Title   string `json:"title"`   // for people: "Log in", or "Read mail" if only the backend fails
 	Verdict string `json:"verdict"` // yes, not yet, no, unknown
 	// Cause is empty after a yes. Otherwise: unknown_user, locked, source_down, no_mailbox, missing_mailbox, moving,
-	// backend_down, backend_refuses, settings_differ, over_quota, no_majority, not_served, untested.
+	// backend_down, backend_refuses, settings_differ, over_quota, filtered, no_majority, not_served, untested.
 	Cause   string `json:"cause,omitempty"`
 	Reason  string `json:"reason"`            // whole sentences
 	Command string `json:"command,omitempty"` // what to run next
@@ -67,7 +69,7 @@ type UserQuota struct {
 	Limit    int64  `json:"limit"`
 }
 
-// Delivery is the result of one message for one recipient. It has neither sender nor subject.
+// Delivery is the result of one message for one recipient. It has no subject or content.
 type Delivery struct {
 	At      time.Time `json:"at"`
 	Node    string    `json:"node"`
@@ -76,6 +78,14 @@ type Delivery struct {
 	Size    int64     `json:"size"`   // in bytes; 0 if the recipient was refused before the message was sent
 	Backend string    `json:"backend,omitempty"`
 	Peer    string    `json:"peer,omitempty"` // the MTA's address; empty on a unix socket
+
+	Via       string `json:"via,omitempty"`        // lmtp, or socketmap, which is told only the recipient
+	From      string `json:"from,omitempty"`       // the envelope sender; <> for a bounce
+	To        string `json:"to,omitempty"`         // the envelope recipient
+	User      string `json:"user,omitempty"`       // whom that address names; empty for a shared mailbox
+	MessageID string `json:"message_id,omitempty"` // without angle brackets
+	QueueID   string `json:"queue_id,omitempty"`   // the MTA's, from the first Received field
+	Session   string `json:"session,omitempty"`    // Cyrus's SESSIONID, as in the backend's log
 }
 
 // Login is one attempt to authenticate.
