@@ -28,6 +28,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	}
 	runner := jobs.New(h, jobs.Config{})
 	d.delegate.Register(h, registry)
+	d.provision.Register(h, registry)
 	d.undeleter.Register(h, registry)
 	d.checkup.Register(h, checkup.Config{Backends: registry, Frontend: d.checkedFrontend, Logins: d.operations.logins,
 		Replication: d.failover.CheckReplication})

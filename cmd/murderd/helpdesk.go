@@ -7,6 +7,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
+	"murder/cluster/backends/provision"
 	"murder/cluster/backends/undelete"
 	"murder/cluster/names"
 	"murder/cluster/outcome"
@@ -83,7 +84,7 @@ func (h host) Repair(ctx context.Context, req admin.RepairRequest) (admin.Repair
 }
 
 func (d *daemon) helpDeskRoutes() []admin.Route {
-	return slices.Concat(userlock.Routes(&d.locks), undelete.Routes(&d.undeleter), names.Routes(names.Config{
+	return slices.Concat(userlock.Routes(&d.locks), undelete.Routes(&d.undeleter), provision.Routes(&d.provision), names.Routes(names.Config{
 		State:     func() *fsm.View { return d.node.State() },
 		Namespace: func() mbox.Namespace { return namespace(&d.cfg.Namespace) },
 		Backends: func() []mbox.Server {

@@ -27,6 +27,7 @@ import (
 	"murder/cluster/backends/drain"
 	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
+	"murder/cluster/backends/provision"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/switchover"
@@ -117,6 +118,7 @@ type daemon struct {
 	operations operations
 	backups    *backup.Scheduler
 	sessions   sessions.Service
+	provision  provision.Service
 	undeleter  undelete.Service
 	settings   settings.Service
 	removal    removal.Service

@@ -45,6 +45,15 @@ func (c *Client) Naming(ctx context.Context) (Naming, error) {
 	return Naming{}, fmt.Errorf("%w: LIST names no hierarchy separator", imapclient.ErrProtocol)
 }
 
+// UseBackendSeparator makes later commands write names with the backend's separator, instead of the configured one.
+func (c *Client) UseBackendSeparator(ctx context.Context) error {
+	naming, err := c.Naming(ctx)
+	if err == nil {
+		c.ns.Dot = naming.ns.Dot
+	}
+	return err
+}
+
 // External returns a name as an administrator writes it.
 func (n Naming) External(name mbox.Name) mbox.Extern {
 	ext, _ := n.ns.View("", true, false).External(name) // an administrator has a name for everything

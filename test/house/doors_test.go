@@ -71,6 +71,7 @@ var doors = map[string]int{
 	"cluster/names":               9,
 	"cluster/userlock":            4,
 	"cluster/backends/undelete":   6,
+	"cluster/backends/provision":  17,
 	"cluster/backends/mtawait":    6,
 	"cluster/backends/syncrep":    10,
 	"cluster/userstatus":          9,

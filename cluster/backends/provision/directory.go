@@ -1,0 +1,80 @@
+package provision
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"murder/cluster/admin"
+	"murder/cluster/names"
+	"murder/cluster/outcome"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// directory decides what the map allows. It does no I/O.
+type directory struct {
+	*fsm.View
+	ns mbox.Namespace
+}
+
+func isShared(name mbox.Name) bool {
+	_, personal := name.User()
+	return !personal
+}
+
+// find returns the existing mailbox that a typed name means. It does not choose between a user and a shared mailbox.
+func (d directory) find(typed string, shared bool) (mbox.Entry, error) {
+	if len(typed) > mbox.MaxNameLen {
+		return mbox.Entry{}, outcome.Refuse("the name is longer than %d bytes", mbox.MaxNameLen)
+	}
+	var found []mbox.Entry
+	for _, name := range names.Spellings(d.ns, typed, true) {
+		if e, ok := d.Get(name); ok && (!shared || isShared(name)) {
+			found = append(found, e)
+		}
+	}
+
+	user := slices.IndexFunc(found, func(e mbox.Entry) bool { return e.Name.IsInbox() })
+	switch {
+	case len(found) == 0:
+		return mbox.Entry{}, &admin.Error{Code: http.StatusNotFound, Message: fmt.Sprintf("there is no user or mailbox %.200q", typed),
+			Hint: "to see whether it was deleted or renamed: " + admin.Suggest("mailbox show", strings.TrimSpace(typed))}
+	case d.ns.IsDeleted(found[0].Name):
+		return mbox.Entry{}, outcome.Refuse("%s is a deleted copy: murderctl mailbox undelete restores it, and cyr_expire removes it", found[0].Name)
+	case isShared(found[0].Name) && user > 0:
+		return mbox.Entry{}, outcome.Refuse("%q is both a user and a shared mailbox: write %s, or add --shared", typed, admin.ShellWord(found[user].Name))
+	}
+	return found[0], nil
+}
+
+// checkSettled refuses a mailbox for which a change could be lost, or reach the wrong copy.
+func (d directory) checkSettled(e mbox.Entry) error {
+	server := e.Location.Server()
+	_, moving := d.MoveOf(e.Name)
+	_, switching := d.SwitchoverOf(server)
+	switch {
+	case moving || e.Transfer:
+		return outcome.Refuse("%s is being moved: wait for the move or cancel it; see murderctl move status", fsm.MoveRoot(e.Name))
+	case switching || d.Standby(server):
+		return outcome.Refuse("%s is on %s, which is in a switchover or failover: try again afterwards", e.Name, server)
+	case e.Missing:
+		return outcome.Refuse("%s is missing on %s: see murderctl doctor", e.Name, server)
+	case e.State != mbox.Active:
+		return outcome.Refuse("%s is being created or renamed: try again in a moment", e.Name)
+	}
+	return nil
+}
+
+// tree returns a mailbox and those below it, parents first, if all are settled and on one backend.
+func (d directory) tree(root mbox.Entry) (entries []mbox.Entry, err error) {
+	mbox.Subtree(d, root.Name, func(e mbox.Entry) bool {
+		entries, err = append(entries, e), d.checkSettled(e)
+		if err == nil && e.Location.Server() != root.Location.Server() {
+			err = outcome.Refuse("%s is on %s, but %s is on %s: move them to one backend first", root.Name, root.Location.Server(), e.Name, e.Location.Server())
+		}
+		return err == nil
+	})
+	return entries, err
+}

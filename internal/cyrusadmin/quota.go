@@ -1,0 +1,97 @@
+package cyrusadmin
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
+	"murder/internal/mbox"
+)
+
+// Unlimited is the limit of a resource that has none.
+const Unlimited = -1
+
+// Storage is the storage quota that applies to a mailbox, in KiB.
+type Storage struct {
+	Root        mbox.Extern // "" if no quota root applies
+	Own         bool        // the root is the mailbox itself, not one above it
+	Used, Limit int64       // Cyrus reports Used only together with a limit
+
+	others []string // the root's other limits, as SETQUOTA takes them
+}
+
+// Storage reads the storage quota of a mailbox.
+func (c *Client) Storage(ctx context.Context, name mbox.Name) (Storage, error) {
+	ext, err := c.external(name)
+	if err != nil {
+		return Storage{}, err
+	}
+	lines, err := c.conn.RunContext(ctx, "GETQUOTAROOT "+imapwire.Astring(string(ext)))
+	if err != nil {
+		return Storage{}, err
+	}
+
+	for _, line := range lines {
+		if rest, ok := strings.CutPrefix(line, "* QUOTA "); ok {
+			s, err := parseStorage(rest)
+			s.Own = s.Root == ext
+			return s, err
+		}
+	}
+	return Storage{Limit: Unlimited}, nil
+}
+
+// parseStorage reads the arguments of a QUOTA response (RFC 9208 section 4.2.1).
+func parseStorage(text string) (Storage, error) {
+	invalid := fmt.Errorf("%w: cannot parse the quota %.200q", imapclient.ErrProtocol, text)
+	p := imapwire.Parser{Data: []byte(text)}
+	root, err := p.Astring(false)
+	words := strings.Fields(strings.Trim(string(p.Rest()), " ()\r\n"))
+	if err != nil || len(words)%3 != 0 {
+		return Storage{}, invalid
+	}
+
+	s := Storage{Root: mbox.Extern(root), Limit: Unlimited}
+	for ; len(words) > 0; words = words[3:] {
+		used, errUsed := strconv.ParseInt(words[1], 10, 64)
+		limit, errLimit := strconv.ParseInt(words[2], 10, 64)
+		switch {
+		case errUsed != nil || errLimit != nil:
+			return Storage{}, invalid
+		case strings.EqualFold(words[0], "STORAGE"):
+			s.Used, s.Limit = used, limit
+		default:
+			s.others = append(s.others, words[0], words[2])
+		}
+	}
+	return s, nil
+}
+
+// SetStorage sets the storage limit of a mailbox, and returns the quota that applied before. It repeats the root's other
+// limits, because SETQUOTA removes those that it does not name (RFC 9208 section 4.1.3).
+func (c *Client) SetStorage(ctx context.Context, name mbox.Name, limit int64) (Storage, error) {
+	before, err := c.Storage(ctx, name)
+	if err != nil || !before.Own && limit == Unlimited { // an empty root would exempt the mailbox from the one above it
+		return before, err
+	}
+	ext, err := c.external(name)
+	if err != nil {
+		return before, err
+	}
+	if strings.HasPrefix(string(ext), "+") { // Cyrus takes the first one for a flag (imapd.c, cmd_setquota)
+		ext = "+" + ext
+	}
+
+	var limits []string
+	if limit != Unlimited {
+		limits = append(limits, "STORAGE", strconv.FormatInt(limit, 10))
+	}
+	if before.Own {
+		limits = append(limits, before.others...)
+	}
+	_, err = c.conn.RunContext(ctx, fmt.Sprintf("SETQUOTA %s (%s)", imapwire.Astring(string(ext)), strings.Join(limits, " ")))
+	return before, err
+}
