@@ -3,6 +3,8 @@ package backends
 import (
 	"strings"
 	"testing"
+
+	"murder/internal/cyrusconf"
 )
 
 func TestChooseMUPDATEServer(t *testing.T) {
@@ -20,8 +22,9 @@ func TestChooseMUPDATEServer(t *testing.T) {
 		{"localhost:3905/tls", "", false, "localhost:3905/tls", "30", "need an agent"},
 	} {
 		server, note := chooseMUPDATEServer(c.given, c.stored, "c1:3905", c.agents)
-		if server != c.server || clientTimeout(server) != c.timeout || !strings.Contains(note, c.note) || (note == "") != (c.note == "") {
-			t.Errorf("%+v: got %s, client_timeout %s, note %q", c, server, clientTimeout(server), note)
+		lines := cyrusconf.RenderOptions(cyrusconf.Server{MUPDATEServer: server}.Options())
+		if server != c.server || !strings.Contains(lines, "client_timeout: "+c.timeout+"\n") || !strings.Contains(note, c.note) || (note == "") != (c.note == "") {
+			t.Errorf("%+v: got %s, note %q, and:\n%s", c, server, note, lines)
 		}
 	}
 }

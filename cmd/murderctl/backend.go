@@ -14,6 +14,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cmd/murderctl/output"
+	"murder/internal/cyrusconf"
 	"murder/internal/textfile"
 )
 
@@ -85,8 +86,13 @@ func newBackendAdd(c *ctl) *cobra.Command {
 	change := backendFlags(cmd)
 	server := cmd.Flags().String("mupdate-server", "", "DNS `name` with the addresses of all coordinators (default: the local agent if the cluster has agents, else the name given last)")
 	proxyFile := cmd.Flags().String("proxy-password-file", "", "`file` with the password for the proxy_password line; it is not sent to the cluster")
+	var outgoing cyrusconf.Outgoing
+	cmd.Flags().StringVar(&outgoing.SMTPHost, "smtp-host", "", "`host[:port]` of the MTA that relays Sieve's forwards and vacation replies (default: the backend's sendmail)")
 	cmd.PreRunE = c.checkZoneFlag
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if err := outgoing.Validate(); err != nil {
+			return err
+		}
 		var proxyPassword string
 		if *proxyFile != "" {
 			if proxyPassword, err = textfile.Secret(*proxyFile); err != nil {
@@ -101,6 +107,10 @@ func newBackendAdd(c *ctl) *cobra.Command {
 			out.ImapdConf = strings.Replace(out.ImapdConf, line[0], line[0]+"proxy_password: "+proxyPassword+"\n", 1)
 		} else if line != nil {
 			out.Notes = append(out.Notes, "To move users between backends, add proxy_password with the password of "+line[1]+".")
+		}
+		out.ImapdConf += cyrusconf.RenderOptions(outgoing.Options())
+		if outgoing.SMTPHost == "" {
+			out.Notes = append(out.Notes, `Sieve's forwards and vacation replies need a running MTA on the backend, or smtp_host: see "Outgoing mail" in docs/backends.md.`)
 		}
 		out.Notes = append(out.Notes, "The password is shown only once. Each option replaces a line of the same name.")
 		return c.showCredentials(cmd, out, "# imapd.conf\n"+out.ImapdConf+"\n# cyrus.conf\n"+out.CyrusConf)

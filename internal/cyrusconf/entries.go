@@ -18,7 +18,10 @@ const (
 	Daemon   Section = "DAEMON"
 )
 
-const syncPort = "2005"
+const (
+	syncPort    = "2005"
+	pushCommand = "ctl_mboxlist -m"
+)
 
 // Entry is a line of cyrus.conf.
 type Entry struct {
@@ -82,8 +85,7 @@ func (s Server) Entries() []Entry {
 		stock(p.Service("lmtpunix", "lmtpd", p.run("socket/lmtp"), "maxchild=20")),
 		stock(p.Service("notify", "notifyd", p.run("socket/notify"), `proto="udp"`, "prefork=1")),
 
-		// An event runs at startup and then after its period, a year. In START, the push would stop Cyrus when no coordinator is up.
-		{Section: Events, Name: "murderpush", Command: cmp.Or(p.Push, PushPath), Params: []string{"period=525600"}},
+		s.pushEntry(),
 		stock(p.Tool(Events, "checkpoint", "ctl_cyrusdb -c", "period=30")),
 		stock(p.Tool(Events, "delprune", "cyr_expire -E 3 -D 28 -X 28", "at=0401")),
 		stock(p.Tool(Events, "tlsprune", "tls_prune", "at=0401")),
@@ -91,6 +93,16 @@ func (s Server) Entries() []Entry {
 		// Without idled, IDLE polls once a minute. In DAEMON it does not fork, and the master restarts it (idled.c, CYRUS_ISDAEMON).
 		p.entry(Daemon, "idled", p.Services, "idled", nil),
 	}, s.ReplicationEntries()...)
+}
+
+// pushEntry is an event, which runs at startup and then after its period, a year. In START, the push would stop Cyrus when no
+// coordinator is up.
+func (s Server) pushEntry() Entry {
+	e := s.Paths.Tool(Events, "murderpush", pushCommand, "period=525600")
+	if !s.PushOnce {
+		e.Command, e.Args = cmp.Or(s.Paths.Push, PushPath), nil
+	}
+	return e
 }
 
 // ReplicationEntries returns the part of Entries that a pair needs.
@@ -106,7 +118,7 @@ func (s Server) ReplicationEntries() []Entry {
 
 // PushScript returns the program that the murderpush event runs. Install it at PushPath, or at Paths.Push, with mode 755.
 func (s Server) PushScript() string {
-	push := s.Paths.Tool(Events, "", "ctl_mboxlist -m").Cmd()
+	push := s.Paths.Tool(Events, "", pushCommand).Cmd()
 	if s.Paths.Tools == "" {
 		push = "/usr/sbin/cyrus " + push
 	}

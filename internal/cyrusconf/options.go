@@ -53,7 +53,7 @@ const (
 
 // Options returns what the server needs in addition to a packaged imapd.conf, which has the directories and SASL settings.
 func (s Server) Options() []Option {
-	return slices.Concat(s.clusterOptions(), s.accessOptions(), s.namespaceOptions(), s.tlsOptions(), s.outgoingOptions(), s.ReplicationOptions())
+	return slices.Concat(s.clusterOptions(), s.accessOptions(), s.namespaceOptions(), s.tlsOptions(), s.Outgoing.Options(), s.ReplicationOptions())
 }
 
 func password(name string, l Login) []Option {
@@ -144,8 +144,9 @@ func (s Server) tlsOptions() []Option {
 	}
 }
 
-func (s Server) outgoingOptions() []Option {
-	switch out := s.Outgoing; {
+// Options returns the part of a server's options that sends mail.
+func (out Outgoing) Options() []Option {
+	switch {
 	case out.SMTPHost != "":
 		return []Option{{Name: "smtp_backend", Value: "host"}, {Name: "smtp_host", Value: withSMTPPort(out.SMTPHost)}}
 	case out.Sendmail != "":
@@ -163,8 +164,8 @@ func withSMTPPort(address string) string {
 	return host + ":25" + address[len(host):]
 }
 
-// BulkTimeoutSeconds is how long the replication of a large folder may take.
-const BulkTimeoutSeconds = 30 * 60
+// bulkTimeoutSeconds is how long the replication of a large folder may take.
+const bulkTimeoutSeconds = 30 * 60
 
 // ReplicationOptions returns the part of Options that a pair needs.
 func (s Server) ReplicationOptions() []Option {
@@ -173,7 +174,7 @@ func (s Server) ReplicationOptions() []Option {
 		return nil
 	}
 	timeout := cmp.Or(r.TimeoutSeconds, 120)
-	bulkTimeout := strconv.Itoa(max(timeout, BulkTimeoutSeconds))
+	bulkTimeout := strconv.Itoa(max(timeout, bulkTimeoutSeconds))
 	port := AgentSyncPort
 	if r.Agentless {
 		port = syncPort

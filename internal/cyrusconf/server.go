@@ -5,6 +5,8 @@ package cyrusconf
 import (
 	"fmt"
 	"net"
+	"regexp"
+	"strconv"
 	"strings"
 	"unicode"
 
@@ -41,6 +43,8 @@ type Server struct {
 	Replication *Replication `json:"replication,omitempty"`
 	Outgoing    Outgoing     `json:"outgoing,omitzero"`
 	Paths       Paths        `json:"paths,omitzero"`
+	// PushOnce runs ctl_mboxlist without PushScript, so that a failed push is not retried.
+	PushOnce bool `json:"push_once,omitempty"`
 }
 
 // Login is a SASL identity. The options for an empty password are omitted.
@@ -119,6 +123,24 @@ func (s Server) Validate() error {
 		if len(word) > maxValue || strings.ContainsFunc(word, needsQuoting) {
 			return fmt.Errorf("%.80q cannot be used in cyrus.conf: use only letters, digits and %s", word, wordPunctuation)
 		}
+	}
+	return s.Outgoing.Validate()
+}
+
+// Cyrus splits the address at its first colon, so it cannot be an IPv6 address (backend.c, backend_connect).
+var smtpHost = regexp.MustCompile(`^[\w.-]{1,253}(?::(\d{1,5}))?(?:/tls)?$`)
+
+// Validate refuses an SMTP host that Cyrus could not connect to.
+func (out Outgoing) Validate() error {
+	if out.SMTPHost == "" {
+		return nil
+	}
+	m := smtpHost.FindStringSubmatch(withSMTPPort(out.SMTPHost))
+	if m == nil {
+		return fmt.Errorf("%.80q is not a valid SMTP host: use HOST[:PORT][/tls], with a DNS name or an IPv4 address", out.SMTPHost)
+	}
+	if port, err := strconv.ParseUint(m[1], 10, 16); err != nil || port == 0 {
+		return fmt.Errorf("the port of SMTP host %q must be between 1 and 65535", out.SMTPHost)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ import (
 	"murder/test/kit/manual"
 )
 
-// newDocumented starts a Murder whose backends have the imapd.conf lines and the deny entry of docs/backends.md.
+// newDocumented starts a Murder whose backends have the imapd.conf lines and the deny entry of docs/backend-manual-setup.md.
 func newDocumented(t *testing.T, backends int, flags ...string) *murder {
 	t.Helper()
 	p := Issue(t, "backend.rig.test", "nobody")
@@ -32,7 +32,7 @@ func newDocumented(t *testing.T, backends int, flags ...string) *murder {
 	}
 	m := newMurder(t, Options{Backends: backends, NoPush: true, Users: []string{"mover", "u1", "u2", "u3", "u4"}}, flags...)
 	m.ours(t)
-	page, err := manual.Read("../../docs/backends.md")
+	page, err := manual.Read("../../docs/backend-manual-setup.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -58,12 +58,12 @@ func TestSite(t *testing.T) {
 		c[1].run(others)
 		c[2].run(others)
 	})
-	prepare, start := g.take("backends.md", "Create the backend's credentials"), g.take("backends.md", "cyrus.conf")
+	prepare, start := g.take("backend-manual-setup.md", "Create the backend's credentials"), g.take("backend-manual-setup.md", "cyrus.conf")
 	installAgent := agentInstaller(g, c[0], release)
 	step("a backend", func() {
 		installAgent(backend)
-		c[0].run(g.take("backends.md", "Register the first backend"))
-		backend.run(prepare + g.take("backends.md", "imapd.conf") + start)
+		c[0].run(g.take("backend-manual-setup.md", "Register the first backend"))
+		backend.run(prepare + g.take("backend-manual-setup.md", "imapd.conf") + start)
 	})
 	step("the coordinators trust the backend", func() {
 		trust := g.take("install.md", "The backends")
@@ -98,10 +98,10 @@ func TestSite(t *testing.T) {
 		}
 		before := pids()
 		installAgent(another)
-		c[0].run(g.take("backends.md", "Add a backend"))
-		seen := fingerprint.FindString(another.run(prepare + g.take("backends.md", "Add a backend") + start))
+		c[0].run(g.take("backend-manual-setup.md", "Add a backend"))
+		seen := fingerprint.FindString(another.run(prepare + g.take("backend-manual-setup.md", "Add a backend") + start))
 		c[0].until("unknown authority", "murderctl backend list")
-		c[0].run(strings.ReplaceAll(g.take("backends.md", "Add a backend"), "FINGERPRINT", seen))
+		c[0].run(strings.ReplaceAll(g.take("backend-manual-setup.md", "Add a backend"), "FINGERPRINT", seen))
 		c[0].until("", "! murderctl backend list | grep pending")
 		frontend.run("curl -sS -u cyrus imap://localhost/ -X 'CREATE user.bert'", password) // on the emptier backend
 		c[0].until("backend2.example.org", "murderctl mailbox show user.bert")
@@ -185,7 +185,7 @@ func TestSite(t *testing.T) {
 	})
 	step("from a clone of the sources", func() { fromSources(s, g) })
 	g.done("install.md")
-	g.done("backends.md")
+	g.done("backend-manual-setup.md")
 	g.done("upgrade.md", "Upgrade", "Upgrade") // TestUpgradeFromRelease runs these
 	g.done("certificates.md")
 }

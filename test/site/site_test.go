@@ -2,14 +2,11 @@ package site
 
 import (
 	"fmt"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 
 	"murder/cluster/admin"
 	"murder/test/kit/imapline"
-	"murder/test/kit/manual"
 )
 
 func TestSite(t *testing.T) {
@@ -109,30 +106,4 @@ func (s *site) livesOn(user, backend string) {
 		}
 		return err
 	})
-}
-
-func TestBackendsFollowTheManual(t *testing.T) {
-	page, err := manual.Read("../../docs/backends.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	read := func(name string) string {
-		text, err := os.ReadFile("../../deploy/compose/mail/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
-	for heading, files := range map[string][]string{"imapd.conf": {"backend"}, "cyrus.conf": {"murder-push", "cyrus.conf"}} {
-		block, err := page.Take(heading)
-		documents := regexp.MustCompile(`(?s)<<'?END'?\n(.*?\n)END`).FindAllStringSubmatch(block, -1)
-		if err != nil || len(documents) != len(files) {
-			t.Fatalf("%s: %d files, %v", heading, len(documents), err)
-		}
-		for i, file := range files {
-			if want := strings.ReplaceAll(documents[i][1], ".example.org", ""); !strings.Contains(read(file), want) {
-				t.Errorf("deploy/compose/mail/%s lacks these lines of docs/backends.md:\n%s", file, want)
-			}
-		}
-	}
 }

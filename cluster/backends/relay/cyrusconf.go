@@ -9,6 +9,7 @@ import (
 
 	"murder/fsm"
 	"murder/internal/csync"
+	"murder/internal/cyrusconf"
 	"murder/internal/mbox"
 )
 
@@ -20,22 +21,12 @@ type Lines struct {
 	Notes     []string `json:"notes,omitempty"`
 }
 
-// Without an agent, only the kernel can tell a dead coordinator from a slow command. Cyrus's sync_timeout counts from the last
-// byte that was read, and does not apply to a write (prot.c, prot_fill). Keepalives cover the wait for a response, and
-// tcp_retries2 unacknowledged data; each gives up after about 13 seconds (tcp(7)).
-const (
-	deadHostOptions = `sync_client_client_timeout: 3
-tcp_keepalive: yes
-tcp_keepalive_idle: 4
-tcp_keepalive_intvl: 2
-tcp_keepalive_cnt: 4
-`
-	deadHostSysctl = "net.ipv4.tcp_retries2 = 5\n"
-)
+// Replication returns the settings of a server whose agent listens on the default address.
+func (s *Service) Replication() *cyrusconf.Replication {
+	return &cyrusconf.Replication{TimeoutSeconds: int(2 * s.cfg.Timeout().Seconds())}
+}
 
-// Lines returns the configuration of a pair. Cyrus's sync_timeout limits a synchronously replicated delivery, and must outlast
-// replication.timeout. An option that begins with the name of a program or service applies only to that (libconfig.c,
-// config_read_file), which gives large folders more time.
+// Lines returns the configuration of a pair.
 //
 // The lines use agents if the site has any, unless the caller knows that this pair is agentless.
 func (s *Service) Lines(backend, replica mbox.Server, agentless bool) Lines {
@@ -47,42 +38,27 @@ func (s *Service) lines(v *fsm.View, sharedHost string, backend, replica mbox.Se
 		l.Notes = append(l.Notes, `No coordinator relays replication yet: set replication.listen = [":2005"] on each, and restart them.`)
 	}
 
-	host, port, viaAgent := agentAddress(v)
-	viaAgent = viaAgent && !agentless
-	if viaAgent {
-		l.Notes = append(l.Notes, fmt.Sprintf(`Both servers need an agent with replication.listen = [%q]. Otherwise see "Without agents" in docs/replicas.md.`,
-			net.JoinHostPort(host, port)))
-	} else {
-		host, port = l.coordinatorAddress(v, sharedHost)
+	server := cyrusconf.Server{
+		MUPDATE:     cyrusconf.Login{Name: "MUPDATE_AUTHNAME", Password: "MUPDATE_PASSWORD"},
+		Listen:      cyrusconf.Listen{Sync: strconv.Itoa(s.cfg.Port(replica))},
+		Replication: s.Replication(),
 	}
-
-	timeout := 2 * s.cfg.Timeout()
-	l.ImapdConf = fmt.Sprintf(`sync_log: yes
-sync_host: %s
-sync_port: %s
-sync_try_imap: no
-sync_authname: MUPDATE_AUTHNAME
-sync_password: MUPDATE_PASSWORD
-sync_repeat_interval: 0
-sync_reconnect_maxwait: 1
-sync_timeout: %d
-sync_client_sync_timeout: %d
-csync_sync_timeout: %[4]d
-`, host, port, int(timeout.Seconds()), int(max(timeout, bulkTimeout).Seconds()))
-	if !viaAgent {
-		l.ImapdConf += deadHostOptions
-		l.Sysctl = deadHostSysctl
+	r := server.Replication
+	host, port, viaAgent := agentAddress(v)
+	r.Agentless = agentless || !viaAgent
+	if r.Agentless {
+		r.Host, r.Port = l.coordinatorAddress(v, sharedHost)
 		l.Notes = append(l.Notes, "Put the sysctl line into /etc/sysctl.d/murder.conf and run sysctl --system, or a dead coordinator stops replication for 15 minutes.",
 			"A hung coordinator still stops it. Agents prevent that, and need no sysctl: see docs/agents.md.")
+	} else {
+		r.Host, r.Port = host, port
+		l.Notes = append(l.Notes, fmt.Sprintf(`Both servers need an agent with replication.listen = [%q]. Otherwise see "Without agents" in docs/replicas.md.`,
+			net.JoinHostPort(host, port)))
 	}
 
-	l.CyrusConf = fmt.Sprintf(`SERVICES {
-  csync       cmd="sync_server" listen="%d"
-}
-DAEMON {
-  syncclient  cmd="sync_client -R -L"
-}
-`, s.cfg.Port(replica))
+	l.ImapdConf = cyrusconf.RenderOptions(server.ReplicationOptions())
+	l.CyrusConf = cyrusconf.RenderEntries(server.ReplicationEntries())
+	l.Sysctl = server.Sysctl()
 	l.Notes = append(l.Notes, "sync_authname and sync_password are each server's own mupdate_authname and mupdate_password.",
 		`If imapd.conf sets sync_log_channels, add "" to its list, as in: sync_log_channels: "" squatter`,
 		"If cyrus.conf has one of these sections, add the line to it: Cyrus ignores a second section of the same name.") // masterconf.c, masterconf_getsection
