@@ -55,3 +55,28 @@ func syncDir(dir string) error {
 	defer d.Close()
 	return d.Sync()
 }
+
+// WriteOwned is Write for a file that must have its owner and group before anyone can open it. An ID of -1 is the writer's.
+func WriteOwned(path string, mode os.FileMode, uid, gid int, content []byte) error {
+	path, err := Target(path)
+	if err != nil {
+		return err
+	}
+
+	own := func(f *os.File) error {
+		if err := f.Chown(uid, gid); err != nil {
+			return err
+		}
+		return f.Chmod(mode)
+	}
+	_, err = write(path, own, func(w io.Writer) error { _, err := w.Write(content); return err })
+	return err
+}
+
+// Rename is os.Rename within a directory, flushed to disk.
+func Rename(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return syncDir(filepath.Dir(to))
+}
