@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"murder/internal/config"
+	"murder/internal/cyrusconf/syntax"
 )
 
 // access translates the options that decide who can log in, and how.
@@ -209,7 +210,7 @@ func (t *translation) clientCertificates(scope []Service) {
 	t.note("users.mechs: EXTERNAL is not offered, because it would accept certificates that Cyrus refused for some service; users need a password")
 }
 
-func certificatesOff(v string) bool { b, ok := cyrusSwitch(v); return ok && !b }
+func certificatesOff(v string) bool { b, ok := syntax.Switch(v); return ok && !b }
 
 func certificatesRequired(v string) bool { return strings.HasPrefix(strings.ToLower(v), "require") }
 

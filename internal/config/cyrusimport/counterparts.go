@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"murder/internal/config"
+	"murder/internal/cyrusconf/syntax"
 )
 
 // A counterpart stores the value of an option of imapd.conf in its key, or says why it cannot.
@@ -102,7 +103,7 @@ func (t *translation) apply(r rule) {
 
 func truth(to *bool) counterpart {
 	return func(v string) string {
-		b, ok := cyrusSwitch(v)
+		b, ok := syntax.Switch(v)
 		if !ok {
 			return "ignored: the value is neither yes nor no"
 		}
@@ -162,21 +163,7 @@ func cyrusBool(v string) (value, ok bool) {
 	return false, false
 }
 
-// cyrusSwitch reads them as Cyrus does where it expects them, by their beginning: a comment may follow.
-//
-// Cyrus: config_parse_switch.
-func cyrusSwitch(v string) (value, ok bool) {
-	v = strings.ToLower(v) + "  "
-	switch {
-	case strings.ContainsRune("1yt", rune(v[0])), v[:2] == "on":
-		return true, true
-	case strings.ContainsRune("0nf", rune(v[0])), v[:2] == "of":
-		return false, true
-	}
-	return false, false
-}
-
-func on(value string) bool { b, _ := cyrusSwitch(value); return b }
+func on(value string) bool { b, _ := syntax.Switch(value); return b }
 
 // cyrusSpan reads numbers with units, which add up; unit is that of a number at the end without one.
 //

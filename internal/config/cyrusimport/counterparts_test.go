@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"murder/internal/cyrusconf/syntax"
 )
 
 // Values mean what they mean to Cyrus, with what people write behind them.
@@ -12,7 +14,7 @@ func TestCyrusValues(t *testing.T) {
 	for v, want := range map[string]string{"yes": "true", "yes  # since 2019": "true", "On": "true", "1": "true", "t": "true", "no": "false", "no, never": "false", "OFF": "false", "0": "false",
 		"maybe": "", "o": "", "": ""} {
 		got := ""
-		if b, ok := cyrusSwitch(v); ok {
+		if b, ok := syntax.Switch(v); ok {
 			got = map[bool]string{true: "true", false: "false"}[b]
 		}
 		if got != want {

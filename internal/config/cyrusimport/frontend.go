@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"murder/internal/config"
+	"murder/internal/cyrusconf/syntax"
 )
 
 // hostRules is about access control that is in neither file.
@@ -45,7 +46,7 @@ func (t *translation) frontend() {
 func (t *translation) domains() {
 	ns := &t.in.Config.Namespace
 	o := t.pick(t.of(""), firstSet, "off", "virtdomains")
-	byAddress, isSwitch := cyrusSwitch(o.Value)
+	byAddress, isSwitch := syntax.Switch(o.Value)
 	ns.VirtDomains = byAddress || !isSwitch
 	if byAddress {
 		t.report(o, "treated as userid: the domain is not derived from the server's address, so users must include it in their login names")

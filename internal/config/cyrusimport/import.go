@@ -6,13 +6,13 @@ package cyrusimport
 
 import (
 	"fmt"
-	"iter"
 	"maps"
-	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
 	"murder/internal/config"
+	"murder/internal/cyrusconf/syntax"
 	"murder/internal/textfile"
 )
 
@@ -43,12 +43,12 @@ func (in *Imported) Report() (lines []string) {
 }
 
 // Option is one line of an imapd.conf.
-type Option struct {
-	Key, Value, File string
-	Line             int
-}
+type Option = syntax.Option
 
 const maxIncludes = 16
+
+// trailingSpace is what a copy from a terminal adds, even after a backslash.
+var trailingSpace = regexp.MustCompile(`(?m)[ \t]+$`)
 
 // ReadIMAPDConf reads an imapd.conf with its @include lines.
 func ReadIMAPDConf(file string) ([]Option, error) { return readIMAPDConf(file, 0) }
@@ -61,52 +61,25 @@ func readIMAPDConf(file string, depth int) ([]Option, error) {
 	if err != nil {
 		return nil, err
 	}
+	own, err := syntax.Options(file, trailingSpace.ReplaceAllString(string(data), ""))
+	if err != nil {
+		return nil, err
+	}
+
 	var options []Option
-	for n, text := range logicalLines(string(data)) {
-		if text == "" || text[0] == '#' {
+	for _, o := range own {
+		if o.Key != syntax.Include {
+			o.Value = strings.TrimSpace(o.Value) // no-break spaces too
+			options = append(options, o)
 			continue
 		}
-		key, value, ok := strings.Cut(text, ":")
-		if !ok {
-			return nil, fmt.Errorf("%s:%d: want \"option: value\"", file, n)
+		more, err := readIMAPDConf(o.Value, depth+1)
+		if err != nil {
+			return nil, fmt.Errorf("%s:%d: %w", file, o.Line, err)
 		}
-		key, value = strings.ToLower(strings.TrimSpace(key)), strings.TrimSpace(value)
-		if key == "@include" {
-			if !filepath.IsAbs(value) {
-				value = filepath.Join(filepath.Dir(file), value)
-			}
-			more, err := readIMAPDConf(value, depth+1)
-			if err != nil {
-				return nil, fmt.Errorf("%s:%d: %w", file, n, err)
-			}
-			options = append(options, more...)
-			continue
-		}
-		options = append(options, Option{key, value, file, n})
+		options = append(options, more...)
 	}
 	return options, nil
-}
-
-// logicalLines yields lines, joined where a backslash ends one, by the number of the first.
-//
-// Cyrus: config_read_file joins before it looks for comments and colons, and adds no blank.
-func logicalLines(text string) iter.Seq2[int, string] {
-	return func(yield func(int, string) bool) {
-		whole, first := "", 1
-		for i, line := range strings.Split(text, "\n") {
-			if rest, more := strings.CutSuffix(strings.TrimRight(line, " \t"), `\`); more {
-				whole += rest
-				continue
-			}
-			if !yield(first, strings.TrimSpace(whole+line)) {
-				return
-			}
-			whole, first = "", i+2
-		}
-		if whole != "" {
-			yield(first, strings.TrimSpace(whole))
-		}
-	}
 }
 
 type translation struct {
