@@ -110,7 +110,7 @@ func (s *Server) Option(name string) string {
 }
 
 // Admins returns the administrators of the main IMAP service.
-func (s *Server) Admins() []string { return strings.Fields(s.Option("admins")) }
+func (s *Server) Admins() []string { return syntax.Words(s.Option("admins")) }
 
 // Partitions returns each partition's directory by name.
 func (s *Server) Partitions() map[string]string {

@@ -115,6 +115,7 @@ func TestMerge(t *testing.T) {
 			[]string{"main_admins: b mover\nweb_admins: c\nweb_sync_log: yes\nweb_altnamespace: 0\n", "\nin_admins: a murder\n", "!lmtp_admins"}},
 		"lmtpd -a stays local": {site{imapd: "admins: a\n", cyrus: services(`lmtp cmd="lmtpd -a" listen=localhost:24`)},
 			[]string{"\nlmtp cmd=\"lmtpd -a\" listen=localhost:24\n", `lmtp2       cmd="lmtpd" listen="2003"`, "lmtp2_admins: murder\n"}},
+		"odd list":       {site{imapd: "admins: a\u00a0b # c\n"}, []string{"admins: a\u00a0b # c mover\n", "also after #"}},
 		"dormant rights": {site{imapd: "lmtp_admins: postman\n"}, []string{`lmtp_admins ("postman") will apply`}},
 		"loopback": {site{cyrus: services(`s4 cmd=timsieved listen="localhost:4190" proto=tcp4 maxchild=5# few`, `s6 cmd=timsieved listen=[::1]:4190`)},
 			[]string{`s4 cmd=timsieved listen="4190" proto=tcp maxchild=100# few` + "\n#s6"}},

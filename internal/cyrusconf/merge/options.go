@@ -179,7 +179,11 @@ func (m *merger) refuseNamespace(in scope, w cyrusconf.Option, have string) {
 }
 
 func (m *merger) grant(in scope, w cyrusconf.Option) {
-	for _, login := range strings.Fields(w.Value) {
+	if o := m.lookup(in, w.Name); o != nil && o.Line > 0 && strings.Contains(o.Value, "#") {
+		m.note("%s:%d: Cyrus reads every word of %s as a login, also after #. Move the comment to its own line.", o.File, o.Line, o.Key)
+	}
+
+	for _, login := range syntax.Words(w.Value) {
 		added := m.addWord(in, w.Name, login)
 		if added {
 			m.note("%s gains %q. Any existing account of that name gets these rights too.", m.lookup(in, w.Name).Key, login)
@@ -188,7 +192,7 @@ func (m *merger) grant(in scope, w cyrusconf.Option) {
 }
 
 func (m *merger) addWord(in scope, name, word string) (added bool) {
-	words := strings.Fields(m.value(in, name))
+	words := syntax.Words(m.value(in, name))
 	if slices.Contains(words, word) {
 		return false
 	}

@@ -45,7 +45,7 @@ func (m *merger) mergeSASL() {
 }
 
 func (s *Server) lists(in scope, name, word string) bool {
-	return slices.ContainsFunc(strings.Fields(s.value(in, name)), func(w string) bool { return strings.EqualFold(w, word) })
+	return slices.ContainsFunc(syntax.Words(s.value(in, name)), func(w string) bool { return strings.EqualFold(w, word) })
 }
 
 // checkPasswordMethod refuses a setup in which auxprop, or the cluster's accounts, would let others in.

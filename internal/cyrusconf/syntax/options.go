@@ -91,3 +91,8 @@ func Switch(v string) (value, ok bool) {
 	}
 	return false, false
 }
+
+// Words splits a list such as admins. As in Cyrus (global.c, global_authisa), a no-break space separates nothing, and # starts no comment.
+func Words(list string) []string {
+	return strings.FieldsFunc(list, func(r rune) bool { return strings.ContainsRune(space, r) })
+}
