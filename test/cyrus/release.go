@@ -135,3 +135,13 @@ func (r Release) find() (installation, error) {
 
 // Release returns the release that the node runs, never the empty one.
 func (n *Node) Release() Release { return n.cyrus.release() }
+
+// PackagedConf returns the directory with the imapd.conf and cyrus.conf that the default release was installed with.
+func PackagedConf(t testing.TB) string {
+	t.Helper()
+	in, err := Release("").installation()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return in.root + "/etc"
+}
