@@ -10,6 +10,8 @@ type Caller struct {
 	// Delegate lets the caller name the operator in a request. It is set on the admin socket, where the peer is
 	// usually root and only murderctl knows who ran sudo.
 	Delegate bool
+	// Guard limits a caller with AccessHelpDesk, who can change nothing without one.
+	Guard Guard
 }
 
 type callerKey struct{}

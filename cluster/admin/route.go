@@ -13,17 +13,18 @@ import (
 type Access int
 
 const (
-	AccessPublic Access = iota + 1 // anyone who reaches admin.listen: health checks and metrics
-	AccessLocal                    // any user of the host, unauthenticated, if admin.listen is a loopback address
-	AccessRead                     // authenticated: also who is logged in, and who changed what from where
-	AccessAdmin                    // authenticated: changes, secrets and backups
+	AccessPublic   Access = iota + 1 // anyone who reaches admin.listen: health checks and metrics
+	AccessLocal                      // any user of the host, unauthenticated, if admin.listen is a loopback address
+	AccessRead                       // authenticated: also who is logged in, and who changed what from where
+	AccessHelpDesk                   // authenticated: locks, undeletion and quotas, where MayChange allows it
+	AccessAdmin                      // authenticated: changes, secrets and backups
 )
 
 func (a Access) String() string {
 	if a < AccessPublic || a > AccessAdmin {
 		return "none"
 	}
-	return [...]string{AccessPublic: "public", AccessLocal: "local", AccessRead: "read", AccessAdmin: "admin"}[a]
+	return [...]string{AccessPublic: "public", AccessLocal: "local", AccessRead: "read", AccessHelpDesk: "helpdesk", AccessAdmin: "admin"}[a]
 }
 
 // Route is one row of the admin API's table. JSON and Raw attach its handler.

@@ -13,7 +13,7 @@ import (
 func (c *Console) acting(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if admin.CallerOf(r.Context()).Access < admin.AccessAdmin {
-			c.message(w, r, http.StatusForbidden, "This session is read-only.", "Actions need an administrator, and console.actions = true on this node.")
+			c.message(w, r, http.StatusForbidden, "This session may not do that.", "This action needs an administrator, and console.actions = true on this node.")
 			return
 		}
 		next(w, r)

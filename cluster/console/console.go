@@ -39,6 +39,11 @@ type Config struct {
 	Login func() *auth.Mechanisms
 	// Readers returns the canonical users and groups that may view the console without being administrators.
 	Readers func() []string
+	// HelpDesk returns those who may also lock, unlock, undelete and set quotas, for the users that Guard allows.
+	HelpDesk func() []string
+	Guard    admin.Guard
+	// BackendAdmin reports whether this node has an administrator's login at the backends.
+	BackendAdmin func() bool
 	// AppSources are the sources of app passwords. Those are for mail clients, and do not open the console.
 	AppSources []string
 
@@ -78,6 +83,7 @@ func New(cfg Config) *Console {
 	private.HandleFunc("GET /mailboxes", c.search)
 	private.HandleFunc("GET /mailbox", c.mailbox)
 	private.HandleFunc("GET /user", c.user)
+	private.HandleFunc("GET /trace", c.trace)
 	private.HandleFunc("GET /backends", c.backendList)
 	private.HandleFunc("GET /sessions", c.sessionList)
 	private.HandleFunc("GET /jobs", c.jobs)
@@ -85,6 +91,12 @@ func New(cfg Config) *Console {
 	private.HandleFunc("GET /node", c.acting(c.nodePlan))
 	private.HandleFunc("POST /node", c.acting(c.nodeAction))
 	private.HandleFunc("POST /sessions/end", c.acting(c.endSession))
+	private.HandleFunc("POST /lock", c.helping(c.lock))
+	private.HandleFunc("POST /unlock", c.helping(c.unlock))
+	private.HandleFunc("GET /undelete", c.helping(c.onBackends(c.undeletePlan)))
+	private.HandleFunc("POST /undelete", c.helping(c.onBackends(c.undelete)))
+	private.HandleFunc("POST /quota", c.helping(c.onBackends(c.setQuota)))
+	private.HandleFunc("POST /trace/locate", c.acting(c.onBackends(c.locate)))
 	private.HandleFunc("POST /logout", c.logout)
 	private.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		c.message(w, r, http.StatusNotFound, "There is no such page.", "")

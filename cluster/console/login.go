@@ -41,10 +41,23 @@ func (g gate) access(a auth.Account) admin.Access {
 	switch {
 	case a.Admin && !(g.Namespace.Virtual && strings.Contains(a.Name, "@")):
 		return admin.AccessAdmin
+	case a.StandsIn(g.HelpDesk()):
+		return admin.AccessHelpDesk
 	case a.StandsIn(g.Readers()):
 		return admin.AccessRead
 	}
 	return 0
+}
+
+// maxAccess is the most that any session may do. Without console.actions, administrators can do what the help desk can.
+func (g gate) maxAccess() admin.Access {
+	switch {
+	case g.Actions:
+		return admin.AccessAdmin
+	case len(g.HelpDesk()) > 0:
+		return admin.AccessHelpDesk
+	}
+	return admin.AccessRead
 }
 
 // Admit implements auth.Gate.
@@ -55,7 +68,7 @@ func (g gate) Admit(a auth.Account) error {
 	case slices.Contains(g.AppSources, a.Source):
 		return fmt.Errorf("%w: the console accepts no app passwords", auth.ErrNotAuthorized)
 	case g.access(a) == 0:
-		return fmt.Errorf("%w: the console is for administrators of the whole site and for console.readers", auth.ErrNotAuthorized)
+		return fmt.Errorf("%w: the console is for administrators of the whole site, console.helpdesk and console.readers", auth.ErrNotAuthorized)
 	}
 	return nil
 }
@@ -173,9 +186,7 @@ func (c *Console) authenticated(next http.Handler) http.Handler {
 			c.loginPage(w, r, http.StatusUnauthorized, "")
 			return
 		}
-		if !c.cfg.Actions {
-			g.caller.Access = admin.AccessRead
-		}
+		g.caller.Access, g.caller.Guard = min(g.caller.Access, gate{&c.cfg}.maxAccess()), c.cfg.Guard
 		g.caller.From = "console from " + r.RemoteAddr
 		next.ServeHTTP(w, r.WithContext(admin.WithCaller(r.Context(), g.caller)))
 	})

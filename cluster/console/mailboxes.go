@@ -108,11 +108,13 @@ func stateOf(m admin.Mailbox) string {
 // record is what the map knows about one name.
 type record struct {
 	admin.Detail
-	Name      string
-	Partition string
-	Changed   string        // when it last changed
-	History   []admin.Event // newest first
-	Undelete  string        // the command, if Cyrus has kept copies
+	Name       string
+	Partition  string
+	Changed    string        // when it last changed
+	History    []admin.Event // newest first
+	Undelete   string        // the command, if Cyrus has kept copies
+	Shared     bool
+	TakesQuota bool // it is an existing inbox or shared mailbox
 }
 
 func (c *Console) record(ctx context.Context, name string) (rec record, err error) {
@@ -127,6 +129,9 @@ func (c *Console) record(ctx context.Context, name string) (rec record, err erro
 	if slices.Reverse(rec.History); err != nil || rec.Mailbox == nil {
 		return rec, err
 	}
+	_, personal := mbox.Name(name).User()
+	rec.Shared = !personal && !c.cfg.Namespace.IsDeleted(mbox.Name(name))
+	rec.TakesQuota = rec.Shared || mbox.Name(name).IsInbox()
 	rec.Partition = mbox.Location(rec.Location).Partition()
 	after, before := rec.ChangedAfter, rec.ChangedBefore
 	switch i := slices.IndexFunc(rec.History, func(e admin.Event) bool { return e.Index == rec.Index }); {

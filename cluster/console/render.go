@@ -28,7 +28,8 @@ type frame struct {
 	Query            string   // in the search box
 
 	Site, Node, Version, Viewer string
-	MayAct                      bool
+	MayAct, MayHelp             bool
+	BackendAdmin                bool
 	Now                         time.Time
 	Here, Toggle                string // this page, and the same with automatic refresh switched
 	Refreshing                  bool
@@ -45,7 +46,8 @@ func (c *Console) site() string {
 func (c *Console) frame(w http.ResponseWriter, r *http.Request, section string) frame {
 	caller := admin.CallerOf(r.Context())
 	f := frame{Title: section, Section: section, Site: c.site(), Node: c.cfg.Node, Version: c.cfg.Version,
-		Viewer: caller.Name, MayAct: caller.Access == admin.AccessAdmin, Now: c.cfg.Now()}
+		Viewer: caller.Name, MayAct: caller.Access == admin.AccessAdmin, MayHelp: caller.Access >= admin.AccessHelpDesk,
+		BackendAdmin: c.cfg.BackendAdmin(), Now: c.cfg.Now()}
 	if r.Method != http.MethodGet || section == "" {
 		return f
 	}
@@ -92,11 +94,14 @@ func (c *Console) message(w http.ResponseWriter, r *http.Request, code int, head
 
 // refused shows an error of the admin API in its own words.
 func (c *Console) refused(w http.ResponseWriter, r *http.Request, headline string, err error) {
-	code := http.StatusBadGateway
+	c.message(w, r, statusOf(err), headline, err.Error())
+}
+
+func statusOf(err error) int {
 	if e := (*admin.Error)(nil); errors.As(err, &e) {
-		code = e.Code
+		return e.Code
 	}
-	c.message(w, r, code, headline, err.Error())
+	return http.StatusBadGateway
 }
 
 // pages are parsed on first use: most nodes never show one.

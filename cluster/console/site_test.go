@@ -18,6 +18,8 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
+	"murder/cluster/backends/provision"
+	"murder/cluster/backends/undelete"
 	"murder/internal/auth"
 	"murder/internal/limit"
 	"murder/internal/mbox"
@@ -29,6 +31,9 @@ type site struct {
 	t     *testing.T
 	now   time.Time
 	users *users
+
+	helpDesk []string
+	frontend bool
 
 	status    admin.Status
 	findings  []admin.Finding
@@ -42,6 +47,7 @@ type site struct {
 	plan      move.PlanStatus
 	migration admin.MigrationStatus
 	user      admin.UserStatus
+	traced    admin.Trace
 	changes   atomic.Int32 // requests that would have changed something
 }
 
@@ -94,6 +100,8 @@ func newSite(t *testing.T, actions bool) *site {
 		get("/v1/moves/{plan}", func(*http.Request) move.PlanStatus { return s.plan }),
 		get("/v1/migration", func(*http.Request) admin.MigrationStatus { return s.migration }),
 		get("/v1/users/status", func(*http.Request) admin.UserStatus { return s.user }),
+		get(admin.PathLocks, func(*http.Request) []admin.UserLock { return nil }),
+		get("/v1/trace", func(*http.Request) admin.Trace { return s.traced }),
 		get("/v1/history/{name...}", func(*http.Request) []admin.Event {
 			return []admin.Event{{Kind: "activated", Location: "b1!p", Index: 7}}
 		}),
@@ -111,18 +119,22 @@ func newSite(t *testing.T, actions bool) *site {
 		}),
 	}
 	routes = append(routes, admin.RoleChangeRoutes(func() []admin.RoleChange { return s.history })...)
+	change := func(context.Context, *http.Request, admin.None) (admin.None, error) {
+		s.changes.Add(1)
+		return admin.None{}, nil
+	}
 	for _, pattern := range []string{"DELETE /v1/sessions/{id}", "POST /v1/cluster/members/{id}/{do}", "POST /v1/cluster/transfer"} {
 		method, path, _ := strings.Cut(pattern, " ")
-		routes = append(routes, admin.JSON(admin.Route{Method: method, Path: path, Access: admin.AccessAdmin, Summary: "test"},
-			func(context.Context, *http.Request, admin.None) (admin.None, error) {
-				s.changes.Add(1)
-				return admin.None{}, nil
-			}))
+		routes = append(routes, admin.JSON(admin.Route{Method: method, Path: path, Access: admin.AccessAdmin, Summary: "test"}, change))
+	}
+	for _, path := range []string{admin.PathLock, admin.PathUnlock, undelete.Path, provision.PathQuota, "/v1/trace/locate"} {
+		routes = append(routes, admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessHelpDesk, Summary: "test"}, change))
 	}
 	mechanisms := auth.NewMechanisms(auth.Config{Source: s.users, Pause: -1, Separator: "*", Failures: limit.NewFailures(5, time.Hour, 16)})
 	s.Console = New(Config{
 		API: admin.NewLocalClient(admin.NewHandler(routes)), Node: "c1", Namespace: mbox.Namespace{Virtual: true}, Hostnames: []string{"mail.example.org"},
 		Actions: actions, Login: func() *auth.Mechanisms { return mechanisms }, Readers: func() []string { return []string{"group:helpdesk"} }, AppSources: []string{"app_passwords"},
+		HelpDesk: func() []string { return s.helpDesk }, BackendAdmin: func() bool { return !s.frontend },
 		Log: slog.New(slog.DiscardHandler), Now: func() time.Time { return s.now },
 	})
 	return s
@@ -197,6 +209,6 @@ func wantAll(t *testing.T, text string, parts ...string) {
 }
 
 var (
-	pagePaths   = []string{"/", "/mailboxes", "/mailbox?name=x", "/user?name=jane", "/backends", "/sessions", "/jobs", "/events"}
+	pagePaths   = []string{"/", "/mailboxes", "/mailbox?name=x", "/user?name=jane", "/trace?to=jane", "/backends", "/sessions", "/jobs", "/events"}
 	actionForms = map[string]url.Values{"/node": {"do": {"drain"}, "id": {"f1"}}, "/sessions/end": {"id": {"S"}}}
 )

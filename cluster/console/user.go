@@ -17,6 +17,7 @@ const userTimeout = 20 * time.Second
 type userPage struct {
 	frame
 	Status   admin.UserStatus
+	Lock     *admin.UserLock
 	Record   record
 	Sessions sessionTable
 	Folders  []folder
@@ -63,6 +64,8 @@ func (c *Console) showUser(w http.ResponseWriter, r *http.Request, name string) 
 	p.Sessions = tableOf(p.frame, sessions.Sessions)
 	p.Record, err = c.record(r.Context(), s.Inbox)
 	p.failed("The history", err)
+	p.Lock, err = c.lockOf(r.Context(), s.User)
+	p.failed("The locks", err)
 	if s.Backend != "" {
 		p.Detail = fmt.Sprintf("%s on %s.", count(s.Count, "folder", "folders"), s.Backend)
 	}

@@ -146,6 +146,10 @@ func (s *Service) lock(ctx context.Context, req admin.LockRequest) (report admin
 			Hint: "murderctl mailbox search finds users, and --force locks the name anyway"}
 	}
 	admin.Describe(ctx, who.Name, "reason "+req.Reason)
+	if err := admin.MayChange(ctx, mbox.UserID(who.Name)); err != nil {
+		return report, err
+	}
+
 	lock := fsm.UserLock{User: who.Name, Reason: req.Reason, By: req.By, At: s.host.Now().Unix()}
 	if err := s.host.Propose(ctx, fsm.LockUser{Lock: lock}); err != nil {
 		return report, err
@@ -169,6 +173,10 @@ func (s *Service) unlock(ctx context.Context, req admin.LockRequest) (report adm
 		}
 	}
 	admin.Describe(ctx, lock.User, "reason "+cmp.Or(strings.TrimSpace(req.Reason), "not given"))
+	if err := admin.MayChange(ctx, mbox.UserID(lock.User)); err != nil {
+		return report, err
+	}
+
 	if err := s.host.Propose(ctx, fsm.UnlockUser{User: lock.User}); err != nil {
 		return report, err
 	}
@@ -224,7 +232,7 @@ func describe(l fsm.UserLock) admin.UserLock {
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	post := func(path, event, summary string, do func(context.Context, admin.LockRequest) (admin.LockReport, error)) admin.Route {
-		return admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessAdmin, Event: event, Summary: summary},
+		return admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessHelpDesk, Event: event, Summary: summary},
 			func(ctx context.Context, _ *http.Request, req admin.LockRequest) (admin.LockReport, error) {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return do(ctx, req)

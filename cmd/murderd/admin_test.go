@@ -30,12 +30,14 @@ func TestUnauthenticatedRoutes(t *testing.T) {
 		admin.AccessPublic: {"/healthz/cluster", "/livez", "/metrics", "/readyz"},
 		admin.AccessLocal: {"/v1/backends", "/v1/changes", "/v1/details/{name...}", "/v1/digest", "/v1/findings", "/v1/list",
 			"/v1/mailboxes", "/v1/mailboxes/{name...}", "/v1/recipients/{addr}", "/v1/status"},
+		// So must a route for the help desk, which has to call admin.MayChange.
+		admin.AccessHelpDesk: {"/v1/quota", "/v1/undelete", "/v1/users/lock", "/v1/users/unlock"},
 	}
 	routes := allRoutes()
 	admin.NewHandler(routes) // panics on an incomplete or duplicate route
 	got := map[admin.Access][]string{}
 	for _, r := range routes {
-		if r.Method != "GET" && r.Access != admin.AccessAdmin {
+		if r.Method != "GET" && r.Access < admin.AccessHelpDesk {
 			t.Errorf("%s %s needs only %s access", r.Method, r.Path, r.Access)
 		}
 		got[r.Access] = append(got[r.Access], r.Path)

@@ -18,6 +18,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/console"
 	"murder/cluster/events"
+	"murder/cluster/privileged"
 	"murder/cluster/search"
 	clusterservice "murder/cluster/service"
 	"murder/fsm"
@@ -31,6 +32,8 @@ const maxConsoleConnections = 256
 // webConsole is the console of this node, and where it listens.
 type webConsole struct {
 	*console.Console
+	guard privileged.Service
+
 	addr *net.TCPAddr // of the first listener; nil without one
 	tls  bool
 	err  error // why the default address could not be used
@@ -39,6 +42,7 @@ type webConsole struct {
 // registerConsole adds the services whose data only the console and murderctl show.
 func (d *daemon) registerConsole(h *clusterservice.Host) {
 	d.events.Register(h, version, filepath.Join(d.cfg.Node.DataDir, "audit-pending.json"))
+	d.console.guard.Register(h, d.privilegesOf)
 	h.Register(clusterservice.Service{Name: "console", Describe: func(n *admin.NodeStatus) {
 		n.Backup, n.NoBackup = d.backups.Last(), d.reloaded.Load().Backup.Dir == ""
 		d.describeCertificates(n)
@@ -86,8 +90,10 @@ func (d *daemon) openConsole(api http.Handler) error {
 	d.console.Console = console.New(console.Config{
 		API: admin.NewLocalClient(api).AllNodes(), Node: d.cfg.Node.ID, Version: version, Namespace: namespace(&d.cfg.Namespace),
 		Hostnames: c.Hostnames, Actions: c.Actions, Login: d.users.login.Load,
-		Readers:    func() []string { return d.sameNames(d.current().Console.Readers) },
-		AppSources: append(d.cfg.Users.AppSources(), "app_passwords"), Log: d.log, Now: time.Now,
+		Readers:  func() []string { return d.sameNames(d.current().Console.Readers) },
+		HelpDesk: d.helpDeskMembers, Guard: &d.console.guard,
+		BackendAdmin: func() bool { return adminSettings(d.current()).Authname != "" },
+		AppSources:   append(d.cfg.Users.AppSources(), "app_passwords"), Log: d.log, Now: time.Now,
 	})
 	for _, addr := range d.cfg.ConsoleAddrs() {
 		ln, err := net.Listen("tcp", addr)

@@ -34,7 +34,7 @@ func (d *daemon) openLDAP(name string, c config.LDAP) (server, error) {
 
 // privilegedGroups returns the groups that the configuration gives rights to, without "group:".
 func privilegedGroups(c *config.Config) (groups []string) {
-	for _, name := range slices.Concat(c.Users.Admins, c.Users.Proxies, c.LMTP.Admins, c.Console.Readers) {
+	for _, name := range slices.Concat(c.Users.Admins, c.Users.Proxies, c.LMTP.Admins, c.Console.Readers, c.Console.HelpDesk) {
 		if group, ok := strings.CutPrefix(name, "group:"); ok && !slices.Contains(groups, group) {
 			groups = append(groups, group)
 		}

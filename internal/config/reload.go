@@ -11,7 +11,7 @@ import (
 // Reload and docs/config.md both follow this list.
 var reloadable = []string{
 	"cluster.snapshot_interval", "cluster.snapshot_threshold", "cluster.trailing_logs",
-	"console.readers",
+	"console.readers", "console.helpdesk",
 	"backup",
 	"log.level",
 	"tls.cert_file", "tls.key_file", "tls.client_ca_file",

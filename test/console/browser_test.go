@@ -142,9 +142,14 @@ func TestInChromium(t *testing.T) {
 
 // inspect checks a page in each width and colour scheme.
 func (b *browser) inspect(name, address string) {
+	b.t.Helper()
+	b.open(address)
+	b.inspectCurrent(name)
+}
+
+func (b *browser) inspectCurrent(name string) {
 	t := b.t
 	t.Helper()
-	b.open(address)
 	for _, width := range []int{390, 768, 1440} {
 		for _, scheme := range []string{"light", "dark"} {
 			b.show(width, scheme)

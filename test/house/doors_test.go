@@ -69,6 +69,7 @@ var doors = map[string]int{
 	"cluster/storage":             25,
 	"cluster/transport":           47,
 	"cluster/names":               9,
+	"cluster/privileged":          4,
 	"cluster/userlock":            4,
 	"cluster/backends/undelete":   6,
 	"cluster/backends/provision":  17,

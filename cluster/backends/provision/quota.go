@@ -47,6 +47,11 @@ func (s *Service) Quota(ctx context.Context, req QuotaRequest) (QuotaReport, err
 		return QuotaReport{}, err
 	}
 
+	owner, _ := d.ns.Owner(root.Name)
+	if err := admin.MayChange(ctx, owner); err != nil {
+		return QuotaReport{}, err
+	}
+
 	server := root.Location.Server()
 	c, err := s.dial(ctx, server)
 	if err != nil {

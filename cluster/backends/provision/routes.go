@@ -23,7 +23,7 @@ func Routes(s *Service) []admin.Route {
 			func(ctx context.Context, r *http.Request, _ admin.None) (QuotaReport, error) {
 				return s.Quota(ctx, QuotaRequest{Name: r.URL.Query().Get("name"), Shared: r.URL.Query().Has("shared")})
 			}),
-		admin.JSON(admin.Route{Method: "POST", Path: PathQuota, Access: admin.AccessAdmin, Timeout: 2 * time.Minute, Event: "given a quota",
+		admin.JSON(admin.Route{Method: "POST", Path: PathQuota, Access: admin.AccessHelpDesk, Timeout: 2 * time.Minute, Event: "given a quota",
 			Summary: "Set the storage quota of a user or mailbox. On a coordinator."},
 			func(ctx context.Context, _ *http.Request, req QuotaRequest) (QuotaReport, error) {
 				if req.Limit == "" {

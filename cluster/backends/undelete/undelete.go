@@ -69,6 +69,9 @@ func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
 	}
 
 	report, err := plan(v, s.admin.Namespace(), req)
+	if err == nil {
+		err = s.authorize(ctx, req, report)
+	}
 	if err == nil && req.To == "" {
 		err = s.checkSameOwner(ctx, report.Folders)
 	}
@@ -85,6 +88,26 @@ func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
 	report.Applied = true
 	_, _ = s.host.Barrier(ctx) // so that the next command sees the new names; they are committed either way
 	return report, nil
+}
+
+// authorize lets the help desk return mail only to its former owner, who must be an ordinary user.
+func (s *Service) authorize(ctx context.Context, req Request, plan Report) error {
+	if req.To != "" {
+		return admin.RequireAdmin(ctx, "undelete under another name")
+	}
+
+	checked := make(map[mbox.UserID]bool)
+	for _, f := range plan.Folders {
+		owner, _ := s.admin.Namespace().Owner(f.Name)
+		if checked[owner] {
+			continue
+		}
+		if err := admin.MayChange(ctx, owner); err != nil {
+			return err
+		}
+		checked[owner] = true
+	}
+	return nil
 }
 
 // rename continues after a folder that Cyrus refuses, so that one odd folder does not keep back a user's mail.
@@ -116,7 +139,7 @@ func (s *Service) rename(ctx context.Context, folders []Folder) error {
 
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
-	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, Timeout: time.Hour, Event: "undeleted",
+	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessHelpDesk, Timeout: time.Hour, Event: "undeleted",
 		Summary: "Plan or apply the return of a deleted folder or user that Cyrus has kept. On a coordinator."},
 		func(ctx context.Context, _ *http.Request, req Request) (Report, error) { return s.undelete(ctx, req) })}
 }

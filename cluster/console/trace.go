@@ -1,0 +1,97 @@
+package console
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"murder/cluster/admin"
+)
+
+type tracePage struct {
+	frame
+	Filter         admin.TraceQuery
+	Found, Similar traceTable
+	Coverage       []string
+}
+
+type traceTable struct {
+	ID, Title string
+	Rows      []admin.Delivery
+	MayLocate bool
+}
+
+func (c *Console) trace(w http.ResponseWriter, r *http.Request) {
+	field := func(name string) string { return strings.TrimSpace(r.URL.Query().Get(name)) }
+	p := tracePage{frame: c.frame(w, r, "Trace"), Filter: admin.TraceQuery{Any: field("id"), From: field("from"), To: field("to")}}
+	if p.Filter == (admin.TraceQuery{}) {
+		p.Headline, p.Detail = "Trace a message.", "Search the recent deliveries of all frontends. One field is enough."
+		c.render(w, http.StatusOK, "trace", p)
+		return
+	}
+
+	found, err := c.cfg.API.Trace(r.Context(), p.Filter)
+	if err != nil {
+		p.Headline, p.Detail = "The search failed.", err.Error()
+		c.render(w, statusOf(err), "trace", p)
+		return
+	}
+
+	p.Headline, p.Detail = summarizeTrace(found)
+	p.partial(found.Only, found.Missing)
+	p.Found = traceTable{ID: "found", Title: "Deliveries", Rows: found.Deliveries, MayLocate: p.MayAct && p.BackendAdmin}
+	p.Similar = traceTable{ID: "similar", Title: "Refused for similar addresses", Rows: found.Similar}
+	p.Coverage = found.Notes
+	c.render(w, http.StatusOK, "trace", p)
+}
+
+func summarizeTrace(t admin.Trace) (headline, detail string) {
+	results := make(map[string]int)
+	for _, d := range t.Deliveries {
+		results[d.Result]++
+	}
+	var parts []string
+	for _, result := range []string{"delivered", "deferred", "refused"} {
+		if n := results[result]; n > 0 {
+			parts = append(parts, num(n)+" "+result)
+		}
+	}
+
+	if len(t.Similar) > 0 {
+		detail = "Mail for a similar address was refused: the sender may have misspelled it."
+	}
+	switch n, list := len(t.Deliveries), strings.Join(parts, ", "); {
+	case n == 0:
+		return "No delivery was found.", detail
+	case t.More:
+		return fmt.Sprintf("The newest %d attempts: %s.", n, list), "Narrow the search to see older ones. " + detail
+	default:
+		return count(n, "attempt", "attempts") + ": " + list + ".", detail
+	}
+}
+
+type locatePage struct {
+	frame
+	MessageID string
+	Located   admin.Located
+}
+
+// locate searches a user's mail, so it is for administrators, and a POST that no link or refresh can trigger.
+func (c *Console) locate(w http.ResponseWriter, r *http.Request) {
+	req := admin.LocateRequest{User: r.PostFormValue("user"), MessageID: r.PostFormValue("id")}
+	located, err := c.cfg.API.Locate(r.Context(), req)
+	if err != nil {
+		c.refused(w, r, "The folders could not be searched.", err)
+		return
+	}
+
+	p := locatePage{frame: c.frame(w, r, "Trace"), MessageID: req.MessageID, Located: located}
+	p.Headline, p.Detail = "Found "+count(len(located.Copies), "copy", "copies")+" of the message.", located.Summary
+	if len(located.Copies) == 0 {
+		p.Headline = "The message was not found."
+	}
+	if len(located.Skipped) > 0 {
+		p.Notes = append(p.Notes, "Not searched: "+few(located.Skipped)+".")
+	}
+	c.render(w, http.StatusOK, "locate", p)
+}
