@@ -43,7 +43,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(output.Escaped(stderr)) // plans and warnings quote names that users choose
-	err := root.ExecuteContext(ctx)
+	cmd, err := root.ExecuteContextC(ctx)
 	var code exitCode
 	var usage usageError
 	switch {
@@ -52,7 +52,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	case errors.As(err, &code):
 		return int(code)
 	}
-	fmt.Fprintln(stderr, "murderctl: "+output.Text(err.Error()))
+	fmt.Fprintln(stderr, "murderctl: "+output.Text(errorText(cmd, err)))
 	if hint := hintFor(err); hint != "" {
 		fmt.Fprintln(stderr, "hint: "+hint)
 	}
@@ -140,6 +140,7 @@ func newRoot() *cobra.Command {
 	respell(root, spare)
 	groupByTask(root)
 	explainArguments(root)
+	clidoc.SummaryFirst(root)
 	root.AddCommand(newVersion(), clidoc.Command(root, "8"))
 	return root
 }
@@ -154,12 +155,12 @@ func commands(c *ctl) []*cobra.Command {
 // group is a command that only holds others. Its example consists of the first examples of its commands.
 func group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: use, Short: short,
+		Use: use, Short: short, SuggestionsMinimumDistance: 2,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil
 			}
-			return usageError{fmt.Errorf("unknown command %q; \"%s --help\" lists the commands", args[0], cmd.CommandPath())}
+			return unknownSubcommand(cmd, args[0])
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}

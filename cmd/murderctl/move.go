@@ -37,7 +37,8 @@ func newMoveUser(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "user USER... --to BACKEND", Short: "Move users to another backend", Args: cobra.MinimumNArgs(1),
 		Long: "Copies the user's mail while they keep working, and then switches backends. During the switch,\n" +
-			"usually about a second, their sessions are closed, and logins and deliveries wait.\n\n" + moveHelp,
+			"usually about a second, commands, logins and deliveries wait. IMAP sessions stay open; POP3 and\n" +
+			"ManageSieve sessions are closed.\n\n" + moveHelp,
 		Example: "  murderctl move user jane --to be4.example.org\n" +
 			"  murderctl move user jane --to be4.example.org --family --yes",
 	}

@@ -89,27 +89,6 @@ func joinLines(lines ...string) string {
 	return strings.Join(slices.DeleteFunc(lines, func(s string) bool { return s == "" }), "\n")
 }
 
-func newSessionKick(c *ctl) *cobra.Command {
-	var reason string
-	cmd := &cobra.Command{
-		Use: "kick ID", Short: "Disconnect a client session", Args: cobra.ExactArgs(1),
-		Long:    "ID is from \"session list\". Most clients reconnect automatically.",
-		Example: "  murderctl session kick 5KQ2M7XA --reason 'password changed'",
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				a, err := client.Kick(ctx, args[0], reason, operatorName())
-				if err != nil {
-					return err
-				}
-				c.done(cmd, "session %s on %s was ended", args[0], a.Node)
-				return nil
-			})
-		},
-	}
-	cmd.Flags().StringVar(&reason, "reason", "", "`text` to send to the client")
-	return cmd
-}
-
 func newBackend(c *ctl) *cobra.Command {
 	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendAdd(c), newBackendSet(c),
 		newBackendReconcile(c), newBackendCordon(c), newBackendUncordon(c), newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c),

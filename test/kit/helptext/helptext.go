@@ -26,6 +26,7 @@ func Check(t *testing.T, newRoot func() *cobra.Command, exempt ...string) {
 		if word := jargon.FindString(cmd.Short + "\n" + cmd.Long + "\n" + cmd.LocalFlags().FlagUsages()); word != "" && !slices.Contains(exempt, name) {
 			t.Errorf("%s: replace %q in the help with the standard term", name, word)
 		}
+		checkSummary(t, cmd)
 		found := false
 		for line := range strings.Lines(cmd.Example) {
 			target, err := parse(newRoot(), line)
@@ -42,6 +43,18 @@ func Check(t *testing.T, newRoot func() *cobra.Command, exempt ...string) {
 		}
 	}
 	visit(newRoot())
+}
+
+// checkSummary requires that the help page starts with the summary, and continues with the description.
+func checkSummary(t *testing.T, cmd *cobra.Command) {
+	t.Helper()
+	var page strings.Builder
+	cmd.SetOut(&page)
+	cmd.HelpFunc()(cmd, nil)
+
+	if !strings.HasPrefix(page.String(), cmd.Short+".\n\n"+strings.TrimSpace(cmd.Long)) || strings.HasPrefix(cmd.Long, cmd.Short) {
+		t.Errorf("%s: the help must start with the summary, once:\n%s", cmd.CommandPath(), &page)
+	}
 }
 
 var shellWord = regexp.MustCompile(`(?:'[^']*'|"[^"]*"|[^\s'"])+`)
