@@ -19,6 +19,7 @@ type Server struct {
 	cfg     Config
 	gate    listen.Gate[*session]
 	metrics *metrics
+	tlsLog  listen.TLSFailures
 	pools   *pools
 	store   *store
 	ctx     context.Context // ends when sessions must give up
@@ -87,7 +88,7 @@ func (s *Server) serve(conn net.Conn, opt ListenOptions) {
 	defer conn.Close()
 	peer, local, err := listen.Named(conn, s.cfg.Proxies)
 	if err != nil {
-		s.cfg.Logger.Warn("cannot determine the client's address", "err", err)
+		listen.LogBadHeader(s.cfg.Logger, err)
 		return
 	}
 	ss := newSession(s, socket.New(conn), peer, local, opt)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"murder/internal/auth"
+	"murder/internal/listen"
 )
 
 // session is one client. Everything but Drain and Cut belongs to the goroutine of run.
@@ -116,7 +117,6 @@ func (ss *session) run(implicit *tls.Config) {
 	}()
 	if implicit != nil {
 		if err := ss.startTLS(implicit); err != nil {
-			ss.log.Debug("tls handshake failed", "err", err)
 			return
 		}
 	}
@@ -124,6 +124,9 @@ func (ss *session) run(implicit *tls.Config) {
 	for !ss.over {
 		line, err := ss.readLine(maxCommand, ss.cfg.Limits.Idle)
 		switch {
+		case err == nil && ss.lhlo == "" && listen.StartsTLS(line):
+			ss.logTLSFailure(listen.ErrPlaintextPort)
+			ss.over = true
 		case err == nil:
 			ss.command(line)
 			if ss.bad >= ss.cfg.Limits.BadCommands {
@@ -230,7 +233,8 @@ func (ss *session) startTLS(cfg *tls.Config) error {
 	ctx, cancel := context.WithTimeout(ss.srv.ctx, 30*time.Second)
 	defer cancel()
 	conn := tls.Server(ss.sock, cfg)
-	if err := conn.HandshakeContext(ctx); err != nil {
+	if err := listen.Handshake(ctx, conn); err != nil {
+		ss.logTLSFailure(err)
 		return err
 	}
 	state := conn.ConnectionState()
@@ -239,6 +243,10 @@ func (ss *session) startTLS(cfg *tls.Config) error {
 	ss.lhlo, ss.authc = "", ""
 	ss.reset()
 	return nil
+}
+
+func (ss *session) logTLSFailure(err error) {
+	ss.srv.tlsLog.Log(ss.log.With("protocol", "lmtp"), ss.peer.Addr(), ss.cfg.Proxies, err)
 }
 
 // reset ends a transaction.

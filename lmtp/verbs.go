@@ -134,7 +134,6 @@ func (ss *session) verbStartTLS(args string) {
 			return
 		}
 		if err := ss.startTLS(ss.cfg.TLS); err != nil {
-			ss.log.Debug("tls handshake failed", "err", err)
 			ss.over = true
 		}
 	}

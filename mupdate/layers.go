@@ -2,6 +2,7 @@ package mupdate
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/klauspost/compress/flate"
 
 	"murder/internal/inflate"
+	"murder/internal/listen"
 )
 
 // startTLS begins TLS (RFC 3656 section 4.10). What was pipelined behind the command came in clear
@@ -49,8 +51,8 @@ func (c *conn) handshake(tc *tls.Conn) error {
 	if err := c.interrupted(); err != nil {
 		return errLogout
 	}
-	if err := tc.Handshake(); err != nil {
-		c.log.Info("TLS handshake failed", "err", err)
+	if err := listen.Handshake(context.Background(), tc); err != nil {
+		c.srv.tlsLog.Log(c.log.With("protocol", "mupdate"), c.peer.Addr(), nil, err)
 		c.out.buf = nil
 		return fmt.Errorf("TLS handshake: %w", err)
 	}

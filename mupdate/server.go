@@ -23,6 +23,7 @@ type Server struct {
 	cfg     Config
 	log     *slog.Logger
 	metrics *metrics
+	tlsLog  listen.TLSFailures
 
 	nonce   string // drawn at start, part of every session id
 	counter atomic.Uint64

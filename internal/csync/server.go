@@ -54,6 +54,9 @@ func (l *Login) Refuse(reason string) {
 	_ = l.conn.writeLine("NO " + Text(reason)) // it may have left
 }
 
+// ErrHandshake marks the errors of Accept that come from STARTTLS.
+var ErrHandshake = errors.New("TLS handshake")
+
 // Accept runs the dialogue until the client has authenticated. A client gets one attempt. The caller sets a deadline on the
 // connection, and closes it.
 func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Login, error) {
@@ -77,8 +80,8 @@ func (s *Server) Accept(ctx context.Context, raw net.Conn) (*Login, error) {
 				return nil, err
 			}
 			secured := tls.Server(raw, s.TLS)
-			if err := secured.HandshakeContext(ctx); err != nil {
-				return nil, fmt.Errorf("TLS handshake: %w", err)
+			if err := listen.Handshake(ctx, secured); err != nil {
+				return nil, fmt.Errorf("%w: %w", ErrHandshake, err)
 			}
 			c, peer.TLS = newConn(secured), new(secured.ConnectionState()) // drops what was pipelined in clear text
 			err = s.greet(c, peer)

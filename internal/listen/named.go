@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"net"
 	"net/netip"
@@ -64,6 +65,13 @@ func NamedTLS(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort
 	return AddrPort(source), AddrPort(destination), ssl.ClientSSL(), nil
 }
 
+// LogBadHeader logs an error of Named, unless the connection was only a TCP health check.
+func LogBadHeader(log *slog.Logger, err error) {
+	if !errors.Is(err, errHealthCheck) {
+		log.Warn("cannot determine the client's address", "err", err)
+	}
+}
+
 // headerTimeout is how long a proxy may take to name its client.
 const headerTimeout = 5 * time.Second
 
@@ -86,6 +94,9 @@ func init() { proxyproto.MaxV2HeaderSize = math.MaxUint16 }
 func readHeader(r io.Reader) (*proxyproto.Header, error) {
 	raw := make([]byte, 1, longestV1)
 	if _, err := io.ReadFull(r, raw); err != nil {
+		if disconnected(err) {
+			err = fmt.Errorf("%w: %w", errHealthCheck, err)
+		}
 		return nil, err
 	}
 	more := func(n int) error {

@@ -56,7 +56,7 @@ func (c *proxiedConn) name() {
 		c.mu.Unlock()
 		if c.err = err; err != nil {
 			c.nameless.Store(true)
-			c.of.log.Warn("cannot determine the client's address", "err", err)
+			LogBadHeader(c.of.log, err)
 			return
 		}
 		c.peer, c.local = net.TCPAddrFromAddrPort(peer), net.TCPAddrFromAddrPort(local)

@@ -35,6 +35,7 @@ const (
 type Server struct {
 	cfg       login.Config
 	metrics   metrics
+	tlsLog    listen.TLSFailures
 	gate      listen.Gate[*session]
 	requests  *limit.Users
 	locator   locate.Locator
@@ -97,7 +98,7 @@ func (s *Server) serve(sock net.Conn, implicit *tls.Config) {
 	defer sock.Close()
 	peer, local, proxyTLS, err := listen.NamedTLS(sock, s.cfg.Proxies)
 	if err != nil {
-		s.cfg.Logger.Warn("cannot determine the client's address", "err", err)
+		listen.LogBadHeader(s.cfg.Logger, err)
 		return
 	}
 	c := s.newSession(sock, peer, local, implicit)
@@ -117,8 +118,7 @@ func (s *Server) serve(sock net.Conn, implicit *tls.Config) {
 	s.metrics.sessions.Inc()
 	defer s.metrics.sessions.Dec()
 	if err := c.handshake(); err != nil {
-		s.metrics.tlsFailed.Inc()
-		c.log.Debug("tls handshake failed", "err", err)
+		c.tlsFailed(err)
 		return
 	}
 	_ = s.http.Serve(&oneConn{next: c, addr: sock.LocalAddr()}) // returns net.ErrClosed from the second Accept

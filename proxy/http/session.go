@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"murder/internal/auth"
+	"murder/internal/listen"
 	"murder/internal/mbox"
 	"murder/proxy/login"
 )
@@ -27,6 +28,8 @@ type session struct {
 	since    time.Time
 	stall    time.Duration
 	log      *slog.Logger
+	srv      *Server
+	hasRead  bool // net/http reads from one goroutine at a time
 
 	ctx       context.Context // parent of the requests' contexts
 	cancel    context.CancelFunc
@@ -48,7 +51,7 @@ type session struct {
 type sessionKey struct{}
 
 func (s *Server) newSession(sock net.Conn, peer, local netip.AddrPort, implicit *tls.Config) *session {
-	c := &session{Conn: sock, sock: sock, id: rand.Text()[:12], since: time.Now(), stall: s.cfg.Limits.Idle, closed: make(chan struct{})}
+	c := &session{srv: s, Conn: sock, sock: sock, id: rand.Text()[:12], since: time.Now(), stall: s.cfg.Limits.Idle, closed: make(chan struct{})}
 	if implicit != nil {
 		c.Conn, c.secure = tls.Server(sock, implicit), true
 	}
@@ -67,12 +70,27 @@ func (c *session) handshake() error {
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
 	defer cancel()
-	if err := conn.HandshakeContext(ctx); err != nil {
+	if err := listen.Handshake(ctx, conn); err != nil {
 		return err
 	}
 	state := conn.ConnectionState()
 	c.client.TLS = &state
 	return nil
+}
+
+func (c *session) tlsFailed(err error) {
+	c.srv.metrics.tlsFailed.Inc()
+	c.srv.tlsLog.Log(c.log, c.client.Peer.Addr(), c.srv.cfg.Proxies, err)
+}
+
+// Read reports a TLS handshake on a plaintext port, which net/http refuses silently.
+func (c *session) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if !c.hasRead && listen.StartsTLS(p[:n]) {
+		c.tlsFailed(listen.ErrPlaintextPort)
+	}
+	c.hasRead = true
+	return n, err
 }
 
 // Write fails if the client stops reading. http.Server.WriteTimeout would limit the whole response instead.

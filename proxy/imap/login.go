@@ -13,6 +13,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/imapwire"
+	"murder/internal/listen"
 	"murder/internal/mbox"
 )
 
@@ -210,7 +211,6 @@ func (s *session) starttls(c *command) error {
 	}
 	s.in.Release()
 	if err := s.startTLS(s.cfg.TLS); err != nil {
-		s.log().Debug("tls handshake failed", "err", err)
 		return errLogout // nothing can be said any more
 	}
 	return nil
@@ -220,8 +220,8 @@ func (s *session) startTLS(cfg *tls.Config) error {
 	conn := tls.Server(&belowTLS{Conn: s.sock, stall: s.cfg.Limits.Write}, cfg)
 	ctx, cancel := context.WithTimeout(s.ctx, 30*time.Second)
 	defer cancel()
-	if err := conn.HandshakeContext(ctx); err != nil {
-		s.srv.metrics.tlsFailed.Inc()
+	if err := listen.Handshake(ctx, conn); err != nil {
+		s.tlsFailed(err)
 		return err
 	}
 	total := s.in.Total
@@ -234,6 +234,11 @@ func (s *session) startTLS(cfg *tls.Config) error {
 	s.conn = conn
 	s.mu.Unlock()
 	return nil
+}
+
+func (s *session) tlsFailed(err error) {
+	s.srv.metrics.tlsFailed.Inc()
+	s.srv.tlsLog.Log(s.log().With("protocol", "imap"), s.peer.Addr(), s.cfg.Proxies, err)
 }
 
 // belowTLS is a client's socket to TLS, which also writes of its own accord: to answer a KeyUpdate (RFC 8446

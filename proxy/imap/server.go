@@ -32,6 +32,7 @@ type Server struct {
 	caps     *capTable
 	follow   *follower
 	metrics  *metrics
+	tlsLog   listen.TLSFailures
 	place    placer
 	pause    signOnPauses
 	spaces   namespaces
@@ -113,7 +114,7 @@ func (s *Server) Serve(ln net.Listener, implicit *tls.Config) error {
 func (s *Server) serve(conn net.Conn, implicit *tls.Config, refer referrals) {
 	peer, local, proxyTLS, err := listen.NamedTLS(conn, s.cfg.Proxies)
 	if err != nil {
-		s.cfg.Logger.Warn("cannot determine the client's address", "err", err)
+		listen.LogBadHeader(s.cfg.Logger, err)
 		conn.Close()
 		return
 	}
@@ -132,7 +133,6 @@ func (s *Server) serve(conn net.Conn, implicit *tls.Config, refer referrals) {
 	}
 	if implicit != nil {
 		if err := ss.startTLS(implicit); err != nil {
-			ss.log().Debug("tls handshake failed", "err", err)
 			ss.close()
 			return
 		}

@@ -18,6 +18,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/imapwire"
+	"murder/internal/listen"
 	"murder/internal/mbox"
 )
 
@@ -358,6 +359,9 @@ func (s *session) execute(line []byte) bool {
 	}
 	if s.first && (err != nil || c.verb == nil) {
 		// Some other protocol, or a browser made to speak to us.
+		if listen.StartsTLS(line) {
+			s.tlsFailed(listen.ErrPlaintextPort)
+		}
 		s.sayBye("", "This is an IMAP server")
 		return false
 	}

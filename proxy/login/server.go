@@ -30,6 +30,7 @@ type Server struct {
 	cfg     Config
 	proto   Protocol
 	metrics *metrics
+	tlsLog  listen.TLSFailures
 	gate    listen.Gate[*Session]
 	users   *limit.Users
 	ctx     context.Context
@@ -63,7 +64,7 @@ func (s *Server) Serve(ln net.Listener, implicit *tls.Config) error {
 func (s *Server) serve(sock net.Conn, at net.Addr, implicit *tls.Config) {
 	peer, local, proxyTLS, err := listen.NamedTLS(sock, s.cfg.Proxies)
 	if err != nil {
-		s.cfg.Logger.Warn("cannot determine the client's address", "protocol", s.proto.Name, "err", err)
+		listen.LogBadHeader(s.cfg.Logger.With("protocol", s.proto.Name), err)
 		sock.Close()
 		return
 	}

@@ -17,12 +17,13 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/imapwire"
+	"murder/internal/listen"
 	"murder/internal/mbox"
 )
 
 // Errors of ReadLine beside those of the connection.
 var (
-	ErrTLSOctets = errors.New("TLS handshake on a plaintext port")
+	ErrTLSOctets = listen.ErrPlaintextPort
 	// ErrCancelled is for the ask of Authenticate.
 	ErrCancelled = errors.New("client cancelled authentication")
 )
@@ -99,9 +100,8 @@ func (c *Session) StartTLS(cfg *tls.Config) error {
 	conn := tls.Server(c.sock, cfg)
 	ctx, cancel := context.WithTimeout(c.Ctx, 30*time.Second)
 	defer cancel()
-	if err := conn.HandshakeContext(ctx); err != nil {
-		c.srv.metrics.tlsFailed.Inc()
-		c.Log.Debug("tls handshake failed", "err", err)
+	if err := listen.Handshake(ctx, conn); err != nil {
+		c.TLSFailed(err)
 		return err
 	}
 	state := conn.ConnectionState()
@@ -112,6 +112,12 @@ func (c *Session) StartTLS(cfg *tls.Config) error {
 	defer c.mu.Unlock()
 	c.secured = true
 	return nil
+}
+
+// TLSFailed counts and logs a failed handshake.
+func (c *Session) TLSFailed(err error) {
+	c.srv.metrics.tlsFailed.Inc()
+	c.srv.tlsLog.Log(c.Log, c.peer.Addr(), c.cfg.Proxies, err)
 }
 
 // Authenticate runs a SASL exchange. initial is nil without an initial response. ask sends a challenge

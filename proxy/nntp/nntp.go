@@ -90,6 +90,7 @@ func (s *session) run() {
 		case errors.Is(err, imapwire.ErrLineTooLong):
 			err = s.leave("501 Line too long") // where it ends is not known
 		case errors.Is(err, login.ErrTLSOctets):
+			s.TLSFailed(err)
 			err = s.leave("400 TLS begins with STARTTLS here")
 		}
 	}

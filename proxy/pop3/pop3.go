@@ -81,6 +81,7 @@ func (s *session) run() {
 		case s.Ending() != "":
 			s.Say("-ERR [SYS/TEMP] " + s.Ending() + "\r\n")
 		case errors.Is(err, login.ErrTLSOctets):
+			s.TLSFailed(err)
 			s.Say("-ERR TLS begins with STLS here\r\n")
 		}
 		return

@@ -95,6 +95,7 @@ func (s *session) run() {
 		case s.Ending() != "":
 			s.Say("BYE (TRYLATER) " + quote(s.Ending()) + "\r\n")
 		case errors.Is(err, login.ErrTLSOctets):
+			s.TLSFailed(err)
 			s.Say("BYE \"TLS begins with STARTTLS here\"\r\n")
 		}
 		return

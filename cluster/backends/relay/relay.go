@@ -126,6 +126,7 @@ type Server struct {
 	login     csync.Server
 	gate      listen.Gate[*session]
 	strangers *limit.Conns
+	tlsLog    listen.TLSFailures
 }
 
 // NewServer returns a server for at most maxConnections at a time. A node that returns from a drain needs a new one.
@@ -165,6 +166,9 @@ func (s *Server) serve(conn net.Conn) {
 	defer context.AfterFunc(ctx, func() { c.cutUnlessAdmitted(ctx.Err()) })()
 	login, err := s.login.Accept(ctx, conn)
 	s.strangers.Release(peer)
+	if errors.Is(err, csync.ErrHandshake) {
+		s.tlsLog.Log(s.host.Log.With("protocol", "csync", "peer", conn.RemoteAddr().String()), peer, nil, err)
+	}
 	if failed, ok := errors.AsType[*csync.LoginError](err); ok {
 		s.refuseLogin(conn, failed.User, err)
 	}
