@@ -197,7 +197,7 @@ func (d *daemon) bind(protocol string, l listener, wanted func() bool) error {
 		if at, err := netip.ParseAddrPort(addr); err == nil {
 			d.own.add(net.TCPAddrFromAddrPort(at)) // before a client can connect
 		}
-		ln, err := d.listen(addr, l.socket)
+		ln, err := d.listen(protocol, addr, l.socket)
 		if err != nil {
 			for _, ln := range bound {
 				ln.Close()

@@ -45,9 +45,9 @@ func listenUnix(path string, mode os.FileMode) (net.Listener, error) {
 }
 
 // listen listens on an address, or on the path of a socket as its settings say.
-func (d *daemon) listen(addr string, s *config.Socket) (net.Listener, error) {
+func (d *daemon) listen(protocol, addr string, s *config.Socket) (net.Listener, error) {
 	if !strings.HasPrefix(addr, "/") {
-		return d.ports.Listen(addr, func() (net.Listener, error) { return listening.TCP(addr) })
+		return d.ports.ListenTCP(addr, keepalive(protocol, d.cfg.Keepalive))
 	}
 	uids, err := lookUpAll(s.Users)
 	if err != nil {
@@ -77,6 +77,15 @@ func (d *daemon) listen(addr string, s *config.Socket) (net.Listener, error) {
 		ln = listening.OnlyUsers(ln, uids, d.log)
 	}
 	return ln, nil
+}
+
+// keepalive is patient with users' devices. A server that has vanished must soon release its transactions and reservations.
+func keepalive(protocol string, c config.Keepalive) net.KeepAliveConfig {
+	switch protocol {
+	case "imap", "pop3", "sieve", "nntp", "http":
+		return net.KeepAliveConfig{Enable: true, Idle: c.Idle.Duration, Interval: c.Interval.Duration, Count: c.Count}
+	}
+	return listening.ServerKeepalive
 }
 
 // ownership is what Chown needs; -1 leaves it as it is.

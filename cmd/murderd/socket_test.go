@@ -32,7 +32,7 @@ func TestSocket(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "s")
-			ln, err := d.listen(path, &c.settings)
+			ln, err := d.listen("lmtp", path, &c.settings)
 			if (err == nil) != c.made {
 				t.Fatal(err)
 			}

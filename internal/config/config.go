@@ -37,6 +37,7 @@ type Config struct {
 	Backup      Backup      `toml:"backup" doc:"Scheduled backups of the map. Enable them on one or two coordinators."`
 	Log         Log         `toml:"log" doc:"Logging to standard error."`
 	TLS         TLS         `toml:"tls" doc:"The TLS certificate for clients. Connections between nodes use the cluster's own certificates."`
+	Keepalive   Keepalive   `toml:"keepalive" doc:"TCP keepalive for [quiet clients](operations.md#quiet-clients) of IMAP, POP3, ManageSieve, NNTP and HTTP."`
 	Users       Users       `toml:"users" doc:"User authentication at frontends ([guide](authentication.md))."`
 	Namespace   Namespace   `toml:"namespace" doc:"How mailbox names appear to clients. It must match imapd.conf on the backends."`
 	Backends    Backends    `toml:"backends" doc:"How backends are reached."`
@@ -266,7 +267,7 @@ type IMAP struct {
 	MaxPerAddress  int                  `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit. Cyrus: maxlogins_per_host."`
 	MaxPerUser     int                  `toml:"max_per_user" doc:"Maximum sessions per user; 0 for no limit. Cyrus: maxlogins_per_user."`
 	LoginTimeout   Duration             `toml:"login_timeout" doc:"Time allowed between connecting and logging in."`
-	IdleTimeout    Duration             `toml:"idle_timeout" doc:"Idle timeout; at least 30m (RFC 9051)."`
+	IdleTimeout    Duration             `toml:"idle_timeout" doc:"Idle timeout; at least 30m (RFC 9051). The default allows for clients that poll every 30 minutes. Cyrus: timeout."`
 	MaxMessage     int64                `toml:"max_message" doc:"Maximum size of an appended message in bytes; 0 leaves the limit to the backends."`
 	Suppress       []string             `toml:"suppress_capabilities" doc:"Capabilities to hide from clients. Cyrus: suppress_capabilities."`
 	HideOrigin     bool                 `toml:"hide_origin" doc:"Do not send the client's address to backends for their logs. Saves one command per login."`
@@ -413,7 +414,8 @@ func Default(role string) *Config {
 		Move:        defaultMove(),
 		Replication: defaultReplication(),
 		Reconcile:   Reconcile{Every: seconds(3600)},
-		IMAP: IMAP{MaxConnections: 20000, LoginTimeout: seconds(60), IdleTimeout: seconds(1800), WarmFor: seconds(20), ResumeFor: seconds(300), ProbeInterval: Interval(seconds(60)),
+		Keepalive:   Keepalive{Idle: seconds(180), Interval: seconds(60), Count: 10},
+		IMAP: IMAP{MaxConnections: 20000, LoginTimeout: seconds(60), IdleTimeout: seconds(32 * 60), WarmFor: seconds(20), ResumeFor: seconds(300), ProbeInterval: Interval(seconds(60)),
 			Placement: "least-mailboxes", SpecialUse: true},
 		POP3:  POP3{MaxConnections: 10000, IdleTimeout: seconds(2100)},
 		Sieve: Sieve{MaxConnections: 10000, IdleTimeout: seconds(2100)},

@@ -27,6 +27,7 @@ type port struct {
 	of        *Ports
 	addr      string
 	inherited bool
+	keepalive net.KeepAliveConfig
 	accepting sync.RWMutex // read-locked during Accept
 }
 
@@ -41,7 +42,7 @@ func (p *port) Accept() (net.Conn, error) {
 	p.of.lastAccept.Store(new(time.Now()))
 	if tcp, ok := conn.(*net.TCPConn); ok && p.inherited { // net.FileListener has set Go's default of 15 s
 		// This fails only if the client has left, which the first read reports.
-		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: keepIdle, Interval: keepInterval, Count: keepCount})
+		_ = tcp.SetKeepAliveConfig(p.keepalive)
 	}
 	return conn, nil
 }
@@ -62,6 +63,15 @@ func (p *Ports) Inherit(sockets map[string]*os.File) {
 
 // Listen returns the inherited socket for an address or path, or else the result of bind.
 func (p *Ports) Listen(addr string, bind func() (net.Listener, error)) (net.Listener, error) {
+	return p.listen(addr, ServerKeepalive, bind)
+}
+
+// ListenTCP returns the inherited socket for an address, or else a new one. Either way its connections get this keepalive.
+func (p *Ports) ListenTCP(addr string, keepalive net.KeepAliveConfig) (net.Listener, error) {
+	return p.listen(addr, keepalive, func() (net.Listener, error) { return listenTCP(addr, keepalive) })
+}
+
+func (p *Ports) listen(addr string, keepalive net.KeepAliveConfig, bind func() (net.Listener, error)) (net.Listener, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	ln := p.adopt(addr)
@@ -75,7 +85,7 @@ func (p *Ports) Listen(addr string, bind func() (net.Listener, error)) (net.List
 			return nil, err
 		}
 	}
-	p.open = append(p.open, &port{Listener: ln, of: p, addr: addr, inherited: inherited})
+	p.open = append(p.open, &port{Listener: ln, of: p, addr: addr, inherited: inherited, keepalive: keepalive})
 	return p.open[len(p.open)-1], nil
 }
 

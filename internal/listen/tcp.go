@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// A peer that has vanished is noticed within two minutes.
-const (
-	keepIdle     = time.Minute
-	keepInterval = 10 * time.Second
-	keepCount    = 3
-)
+// ServerKeepalive is for peers on a reliable network. One that has vanished is noticed within two minutes.
+var ServerKeepalive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: 10 * time.Second, Count: 3}
 
-// TCP listens on an address.
-func TCP(addr string) (net.Listener, error) { return config.Listen(context.Background(), "tcp", addr) }
+// TCP listens on an address, with ServerKeepalive.
+func TCP(addr string) (net.Listener, error) { return listenTCP(addr, ServerKeepalive) }
+
+func listenTCP(addr string, keepalive net.KeepAliveConfig) (net.Listener, error) {
+	return config(keepalive).Listen(context.Background(), "tcp", addr)
+}

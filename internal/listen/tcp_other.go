@@ -4,4 +4,6 @@ package listen
 
 import "net"
 
-var config = net.ListenConfig{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: keepIdle, Interval: keepInterval, Count: keepCount}}
+func config(keepalive net.KeepAliveConfig) *net.ListenConfig {
+	return &net.ListenConfig{KeepAliveConfig: keepalive}
+}

@@ -60,7 +60,7 @@ type Limits struct {
 	PerAddress  int           // of them from one address; loopback is not counted [no limit]
 	PerUser     int           // of them logged in as one user, administrators aside [no limit]
 	PreAuth     time.Duration // from connect to login [60s]
-	Idle        time.Duration // without a command [30m]
+	Idle        time.Duration // without a command [32m]
 	Write       time.Duration // a client that does not read [10m]
 	Line        int           // octets of a command without its literals; before login at most maxFreshLine [1 MiB]
 	Arguments   int           // octets of a command that is read whole, with literals [256 KiB]
@@ -163,7 +163,7 @@ func (c *Config) check() error {
 func (l *Limits) fill() {
 	or(&l.Connections, 20000)
 	or(&l.PreAuth, time.Minute)
-	or(&l.Idle, 30*time.Minute)
+	or(&l.Idle, 32*time.Minute)
 	or(&l.Write, 10*time.Minute)
 	or(&l.Line, 1<<20) // Cyrus: each word may have 128 KiB (maxword), and a command may have several sets of UIDs
 	or(&l.Arguments, 256<<10)

@@ -199,6 +199,8 @@ func postfixStory(t *testing.T, w *world) {
 			{table + ":mailbox", "alice@example.org", "alice@example.org\n"},
 			{table + ":mailbox", "Alice+Foo@Example.Org", "Alice+Foo@Example.Org\n"},
 			{table + ":mailbox", "nobody@example.org", ""},
+			{table + ":smmapd", "alice@example.org", "alice@example.org\n"},
+			{table + ":smmapd", "nobody@example.org", ""},
 			{table + ":mailbox-strict", "alice+Work@example.org", "alice+Work@example.org\n"},
 			{table + ":mailbox-strict", "alice+None@example.org", ""},
 			{table + ":transport", "carol@example.org", fmt.Sprintf("lmtp:inet:[%s]:%d\n", host, cyrus.LMTPPort)},

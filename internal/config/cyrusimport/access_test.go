@@ -54,7 +54,7 @@ func TestOrdinarySites(t *testing.T) {
 		options        string
 		services, want []string
 	}{
-		{"", usual, []string{"lmtp = 24", "sieve = 2000", "trusted_networks = []", "backends.default.tls:", "cyr_deny:", `idle_timeout = "32m"`, "!require_client_cert"}},
+		{"", usual, []string{"lmtp = 24", "sieve = 2000", "trusted_networks = []", "backends.default.tls:", "cyr_deny:", "TCP probe every 3m", "!require_client_cert"}},
 		{"tls_client_certs: require\ntls_ca_file: DIR/ca.pem", usual, []string{"require_client_cert = true", `certificate_name = ["cn"]`}},
 		{"imap_tls_client_certs: require\ntls_client_ca_file: DIR/ca.pem", usual, []string{"require_client_cert = true", "now applies to lmtp too"}},
 		{"tls_client_certs: require\ntls_client_ca_dir: /cas", usual, []string{"require_client_cert = true", "does not start until", "tls_client_ca_dir: /cas"}},
@@ -71,6 +71,13 @@ func TestOrdinarySites(t *testing.T) {
 		{"proxyservers: fe", []string{plainIMAP, `mupdate cmd="mupdate -m" listen=3905`}, []string{"also a backend", "![imap]"}},
 		{"imapmagicplus: yes\ncalendarprefix: #cal\nusername_tolower: no", usual, []string{"imapmagicplus = true", `calendarprefix = "#cal"`, "username_tolower = false"}},
 		{"virtdomains: userid\nadmins: a@example.org\nloginrealms: example.org", usual, []string{`defaultdomain = "internal"`, "users.admin_scope:", "not restricted by realm"}},
+		{"tcp_keepalive: yes\ntcp_keepalive_idle: 20m\ntcp_keepalive_intvl: 75\ntcp_keepalive_cnt: 0", usual,
+			[]string{`idle = "20m"`, `interval = "1m15s"`, "!count =", "tls_server_cert, tcp_keepalive, tcp_keepalive_idle", "!keepalive."}},
+		{"imap_tcp_keepalive: on\ntcp_keepalive_intvl: 2\ntcp_keepalive_cnt: 4", usual, []string{"count = 4", "no reception for 6s"}},
+		{"tcp_keepalive_idle: 20m", usual, []string{"tcp_keepalive is off", `!idle = "20m"`}},
+		{"tcp_keepalive: 1\ntcp_keepalive_idle: 1d\ntcp_keepalive_cnt: 500", usual, []string{"keepalive.idle: left out", "keepalive.count: left out"}},
+		{"", []string{plainIMAP, `smmap cmd="smmapd" listen="127.0.0.1:2004"`}, []string{"named smmapd, cyrus or mailbox", "check quotas", "mailbox-strict"}},
+		{"", []string{plainIMAP, `smmap cmd="smmapd -p" listen="127.0.0.1:2004"`}, []string{"check quotas", "!mailbox-strict", "!-p:"}},
 		{"unix_group_enable: no", usual, []string{"!groups_file"}},
 		{"", []string{`a cmd="imapd -p 256 -U 5" listen=10143 proto=tcp4 maxchild=9 prefork=1`, `b cmd="imapd -sHNZ" listen=10993 colour=red`},
 			[]string{"a: -p:", "proto=tcp4", "maxchild of a", "-U, prefork=", "b: -H:", "imap.proxies", "b: -N:", "b: -Z: unknown", "colour: unknown"}},
@@ -85,6 +92,9 @@ func TestOrdinarySites(t *testing.T) {
 		}
 		in.Complete()
 		usable(t, c.options, in)
+		if got := in.Config.IMAP.IdleTimeout; got.Minutes() != 32 {
+			t.Errorf("%q: imap.idle_timeout is %s, want Cyrus's 32m", c.options, got)
+		}
 		var b strings.Builder
 		if err := in.Config.Dump(&b, true, false); err != nil {
 			t.Fatal(err)

@@ -14,7 +14,8 @@ import (
 const combined = `admins proxyservers allowplaintext tls_required sasl_minimum_layer sasl_mech_list sasl_pwcheck_method sasl_saslauthd_path
 	auth_mech unix_group_enable virtdomains httpmodules proxy_password force_sasl_client_mech client_bind client_bind_name
 	proxyd_disable_mailbox_referrals proxyd_allow_status_referral tls_server_cert tls_cert_file tls_server_key tls_key_file tls_versions
-	tls_client_certs tls_client_ca_file tls_ca_file tls_client_ca_dir tls_ca_path tls_crl_file tls_client_cert tls_client_key`
+	tls_client_certs tls_client_ca_file tls_ca_file tls_client_ca_dir tls_ca_path tls_crl_file tls_client_cert tls_client_key
+	tcp_keepalive tcp_keepalive_cnt tcp_keepalive_idle tcp_keepalive_intvl`
 
 // unsupported are the options that a Cyrus frontend obeys and ours does not. same is the value, if any, with which
 // nothing changes.
@@ -36,7 +37,7 @@ var unsupported = []struct{ names, same, consequence string }{
 	{"foolstupidclients", "no", "LIST * shows all mailboxes, not only the user's own"},
 	{"ignorereference", "no", "the reference argument of LIST is used"},
 	{"submitservers", "", "URLAUTH for submission servers is decided by this option on the backends"},
-	{"imapidletimeout", "", "IDLE has no timeout of its own; see imap.idle_timeout"},
+	{"imapidletimeout", "", "clients in IDLE are disconnected after imap.idle_timeout; raise that if they relied on a longer time"},
 	{"imapidresponse", "yes", "the ID command is always answered"},
 	{"serverinfo", "on", "murderd uses its own greetings, which can show the host name"},
 	{"literalminus", "no", "the frontend chooses which literals it offers; see imap.suppress_capabilities"},
@@ -102,7 +103,7 @@ const irrelevant = `acl_admin_implies_write allowallsubscribe allowspecialusesub
 // irrelevantFamilies are the same by prefix.
 const irrelevantFamilies = `annotation_ aps_ archive_ autocreate_ backup_ caldav_ calendar_ carddav_ caringo_ conversations_ debug_ event_
 	ischedule_ jmap_ mailbox_ master_ mupdate_workers_ object_storage_ openio_ partition_select_ prometheus_ quota_ quotawarn restore_ rss_
-	search_ skiplist_ smtp_ specialuse_ sql_ srs_ statuscache sync_ tcp_keepalive virusscan_ webdav_ xlist- zoneinfo_`
+	search_ skiplist_ smtp_ specialuse_ sql_ srs_ statuscache sync_ virusscan_ webdav_ xlist- zoneinfo_`
 
 var listedNames = sync.OnceValue(func() map[string]bool {
 	names := strings.Fields(combined + " " + irrelevant)

@@ -19,6 +19,7 @@ func (t *translation) frontend() {
 	for _, r := range rules(c) {
 		t.apply(r)
 	}
+	t.keepalive()
 	t.domains()
 	t.access()
 	t.backends()

@@ -76,6 +76,9 @@ func (t *translation) listeners(entries []Service) {
 		*keys[key] = config.AddListener(*keys[key], addr)
 		t.flags(s, addr)
 		t.params(s, addr)
+		if protocol == "socketmap" {
+			t.smmapd(s)
+		}
 		if limit, ok := s.Params["maxchild"]; ok && limit != "-1" {
 			limited = append(limited, s.Name)
 		}
@@ -88,6 +91,20 @@ func (t *translation) listeners(entries []Service) {
 	}
 }
 
+// smmapd notes how the socketmap differs from that service.
+//
+// Cyrus: verify_user and begin_handling in imap/smmapd.c.
+func (t *translation) smmapd(s Service) {
+	note := func(text string) { t.note("cyrus.conf: service %s: %s", s.Name, text) }
+
+	note("the MTA's map must be named smmapd, cyrus or mailbox; Cyrus ignored the name, but an unknown one now defers all mail")
+	note("lookups no longer check quotas or cyr_deny, so the MTA accepts such users' mail, and it is deferred or bounced at delivery")
+	note("lookups also find the recipients of lmtp.catchall and lmtp.unknown_user_backend, if you set those")
+	if !s.has("p") {
+		note("user+folder is now accepted even if the folder does not exist; to reject it, name the MTA's map mailbox-strict")
+	}
+}
+
 // flags accounts for the flags of a service.
 //
 // Cyrus: getopt in master/service.c and in each service, as of 3.6.1 and 3.12.3.
@@ -96,15 +113,13 @@ func (t *translation) flags(s Service, addr string) {
 	for _, flag := range slices.Sorted(maps.Keys(s.Flags)) {
 		note := func(why string) { t.note("cyrus.conf: service %s: -%s: %s", s.Name, flag, why) }
 		switch which := protocol + " -" + flag; {
-		case flag == "s", which == "lmtp -a", which == "mupdate -m", which == "nntp -r":
+		case flag == "s", which == "lmtp -a", which == "mupdate -m", which == "nntp -r", which == "socketmap -p":
 		case strings.Contains("UTDX", flag): // process reuse and debugging
 			t.in.Irrelevant = appendNew(t.in.Irrelevant, "-"+flag)
 		case flag == "C":
 			t.note("cyrus.conf: service %s has options of its own in %s (-C), which were not read, so any stricter rules there are not enforced: import that file too, and compare", s.Name, s.Flags[flag])
 		case flag == "H":
 			note("Cyrus expected a PROXY header on " + addr + "; connections from the load balancer fail until you list it in " + protocol + ".proxies, and other hosts can connect directly")
-		case which == "socketmap -p":
-			note("not supported: a lookup checks the +folder part of an address as LMTP does")
 		case flag == "p":
 			note("Cyrus treated " + addr + " as already encrypted; here passwords without TLS are accepted only from loopback or with users.allow_plaintext: move the port to " + protocol + ".listen_tls, or run the tunnel on this host")
 		case flag == "N":
