@@ -20,7 +20,7 @@ const concurrentKicks = 16
 func newSessionKick(c *ctl) *cobra.Command {
 	var user, reason string
 	cmd := &cobra.Command{
-		Use: "kick [ID | --user USER]", Short: "Disconnect a client session, or all sessions of a user",
+		Use: "kick ID | --user USER", Short: "Disconnect a client session, or all sessions of a user",
 		Long: "ID is from \"session list\". Most clients reconnect automatically; \"user lock\" prevents that.\n" +
 			"Use --user on a coordinator. It exits with 1 if sessions may remain on a node that it could not reach.",
 		Example: "  murderctl session kick --user jane --reason 'password changed'\n" +

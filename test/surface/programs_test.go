@@ -84,6 +84,9 @@ func command(t *testing.T, bin, program string, path []string) []string {
 	_, usage, _ := strings.Cut(help, "Usage:\n")
 	usage, _, _ = strings.Cut(usage, "\n")
 	lines := []string{"command " + strings.Join(strings.Fields(optional.ReplaceAllString(usage, "")), " ")}
+	if first, _, ok := strings.Cut(lines[0], " | "); ok && !strings.ContainsAny(first, "{(") {
+		lines = append(lines, first) // a command that gains an alternative form still offers its first
+	}
 	if _, aliases, ok := strings.Cut(help, "\nAliases:\n"); ok {
 		aliases, _, _ = strings.Cut(aliases, "\n")
 		for _, alias := range strings.Split(aliases, ",")[1:] {
