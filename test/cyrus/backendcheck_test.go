@@ -17,7 +17,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends/checkup"
 	"murder/internal/backendcheck"
-	"murder/test/kit/manual"
+	"murder/internal/cyrusconf"
 )
 
 // newDocumented starts a Murder whose backends have the imapd.conf lines and the deny entry of docs/backend-manual-setup.md.
@@ -32,21 +32,12 @@ func newDocumented(t *testing.T, backends int, flags ...string) *murder {
 	}
 	m := newMurder(t, Options{Backends: backends, NoPush: true, Users: []string{"mover", "u1", "u2", "u3", "u4"}}, flags...)
 	m.ours(t)
-	page, err := manual.Read("../../docs/backend-manual-setup.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	block, err := page.Take("imapd.conf")
-	if err != nil {
-		t.Fatal(err)
-	}
-	block = regexp.MustCompile(`\$\(cat \S+\)`).ReplaceAllString(block, m.Password())
 	for _, n := range m.Backends() {
-		here := strings.NewReplacer("servername: $(hostname)", "servername: "+n.Server, "$(hostname)", n.Name, "127.0.0.1:3905", n.mupdate(),
-			"/etc/cyrus/cert.pem", p.File("server.pem"), "/etc/cyrus/key.pem", p.File("server.key")).Replace(block)
-		// What the rig grants by default must come from the page.
-		setOptions(t, n, "admins:", "proxyservers:", "proxy_authname:", "proxy_password:", "allowusermoves:", "allowstarttls:")
-		setOptions(t, n, regexp.MustCompile(`(?m)^\w+: .*$`).FindAllString(here, -1)...)
+		s := n.server()
+		s.MUPDATEServer, s.MUPDATE.Name = n.mupdate(), n.Name
+		s.Admin = cyrusconf.Login{Name: "mover", Password: m.Password()}
+		s.TLS = cyrusconf.TLS{Cert: p.File("server.pem"), Key: p.File("server.key")}
+		setOptions(t, n, strings.Split(strings.TrimSpace(cyrusconf.RenderOptions(s.Options())), "\n")...)
 		runTool(t, n, "cyr_deny", "mover")
 		restartBackend(t, n)
 	}

@@ -3,9 +3,13 @@ package cyrus
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"murder/internal/cyrusconf"
+	"murder/internal/mbox"
 )
 
 // kind is what a node is to the Murder.
@@ -17,83 +21,31 @@ const (
 	master
 )
 
-// imapdConf writes a node's imapd.conf.
-func (n *Node) imapdConf() string {
-	var b strings.Builder
-	set := func(key, format string, args ...any) {
-		fmt.Fprintf(&b, "%s: %s\n", key, fmt.Sprintf(format, args...))
-	}
+// server describes a backend to the product's source of configuration, with the rig's paths, addresses and accounts.
+func (n *Node) server() cyrusconf.Server {
 	o := n.rig.options
-	set("servername", "%s", n.Server)
-	set("syslog_prefix", "%s", n.Name)
-	set("cyrus_user", "cyrus")
-	set("configdirectory", "%s/conf", n.dir)
-	set("proc_path", "%s/run/proc", n.dir)
-	set("mboxname_lockpath", "%s/run/lock", n.dir)
-	set("sievedir", "%s/sieve", n.dir)
-	set("defaultpartition", "default")
-	set("partition-default", "%s", n.defaultPartition())
-	set("partition-second", "%s/spool2", n.dir)
-	set("hashimapspool", "yes")
-	set("unixhierarchysep", "%t", o.Unix)
-	set("altnamespace", "%t", o.Unix)
-	set("allowusermoves", "yes")
-	set("maxlogins_per_host", "0")
+	s := cyrusconf.Server{
+		Name:      n.Server,
+		MUPDATE:   cyrusconf.Login{Name: cmp.Or(o.LoginOf[n.Name], o.Proxy), Password: o.Password},
+		Proxy:     cyrusconf.Login{Name: o.Proxy, Password: o.Password},
+		Namespace: &mbox.Namespace{Alt: o.Unix, Dot: !o.Unix},
+		Listen:    cyrusconf.Listen{IMAP: n.Addr(IMAPPort), POP3: n.Addr(POP3Port), Sieve: n.Addr(SievePort), LMTP: n.Addr(LMTPPort)},
+		Outgoing:  cyrusconf.Outgoing{SMTPHost: o.SMTPHost},
+		Paths:     n.paths(),
+	}
+	if o.LeastRights {
+		s.Admin = cyrusconf.Login{Name: o.Admin, Password: o.Password}
+	}
+	// All addresses of a rig are on loopback, but only the node's own stands for an agent. backendOptions fills in the address.
+	if host, _, _ := net.SplitHostPort(n.mupdate()); host != n.Host && host != "127.0.0.1" {
+		s.MUPDATEServer = "coordinators:3905"
+	}
+	return s
+}
 
-	set("sasl_pwcheck_method", "auxprop")
-	set("sasl_auxprop_plugin", "sasldb")
-	set("sasl_sasldb_path", "%s/conf/sasldb2", n.dir)
-	set("sasl_mech_list", "%s", "EXTERNAL PLAIN LOGIN SCRAM-SHA-1 SCRAM-SHA-256") // the first only where a certificate is shown
-	set("allowplaintext", "yes")
-	set("allowstarttls", "yes") // Cyrus 3.8.6, 3.10.2 and 3.12.1 no longer offer it of themselves
-	set("failedloginpause", "0")
-	set("popminpoll", "0")
-
-	switch n.kind {
-	case frontend:
-		set("admins", "%s", o.Admin)
-		set("allowsubscribes", "yes")
-		set("proxyd_disable_mailbox_referrals", "yes")
-	case backend:
-		if o.LeastRights {
-			set("admins", "%s", o.Admin)
-			set("lmtp_admins", "%s", o.Proxy)
-		} else {
-			set("admins", "%s %s", o.Admin, o.Proxy)
-		}
-		set("proxyservers", "%s", o.Proxy)
-		if o.Unified {
-			set("proxyd_disable_mailbox_referrals", "yes")
-		}
-	case master:
-		set("admins", "%s %s", o.Admin, o.Proxy)
-		set("mupdate_connections_max", "1024")
-		set("mupdate_workers_max", "300")
-		set("mupdate_workers_maxspare", "100")
-	}
-	if o.HTTP && n.kind == backend {
-		set("httpmodules", "caldav carddav jmap")
-		set("conversations", "yes") // JMAP needs it
-	}
-	if at := n.mupdate(); at != "" {
-		set("mupdate_server", "%s", at)
-		set("mupdate_config", "%s", map[bool]string{false: "standard", true: "unified"}[o.Unified])
-		set("mupdate_authname", "%s", cmp.Or(o.LoginOf[n.Name], o.Proxy))
-		set("mupdate_password", "%s", o.Password)
-		set("mupdate_retry_delay", "2")
-	}
-	if n.kind != master {
-		proxy := o.Proxy
-		if o.LeastRights && n.kind == backend {
-			proxy = o.Admin // XFER needs an administrator at the target
-		}
-		set("proxy_authname", "%s", proxy)
-		set("proxy_password", "%s", o.Password)
-	}
-	for _, line := range slices.Concat(o.Conf[""], o.Conf[n.Name], n.conf) {
-		b.WriteString(line + "\n")
-	}
-	return b.String() + n.moreImapd
+func (n *Node) paths() cyrusconf.Paths {
+	return cyrusconf.Paths{Services: n.cyrus.programs, Tools: n.cyrus.programs, ImapdConf: n.dir + "/imapd.conf",
+		Run: n.dir + "/run", Push: n.dir + "/murder-push"}
 }
 
 // program returns the path of one of the node's programs.
@@ -101,51 +53,105 @@ func (n *Node) program(name string) string {
 	return filepath.Join(n.cyrus.programs, name)
 }
 
-// cyrusConf writes a node's cyrus.conf.
+// imapdConf returns a node's imapd.conf. A test's line replaces an earlier one for the same option.
+func (n *Node) imapdConf() string {
+	role := n.murderOptions
+	if n.kind == backend {
+		role = n.backendOptions
+	}
+	conf := n.rig.options.Conf
+	all := slices.Concat([]string{n.packagedOptions()}, role(), conf[""], conf[n.Name], n.conf, []string{n.moreImapd})
+
+	var lines []string
+	for line := range strings.SplitSeq(strings.Join(all, "\n"), "\n") {
+		if name, _, ok := strings.Cut(line, ":"); ok {
+			lines = slices.DeleteFunc(lines, func(earlier string) bool { return strings.HasPrefix(earlier, name+":") })
+			lines = append(lines, line)
+		}
+	}
+	return strings.Join(lines, "\n") + "\n"
+}
+
+// packagedOptions takes the place of a package's imapd.conf: directories and accounts. The mechanisms are listed so that they
+// do not depend on the host's SASL plugins.
+func (n *Node) packagedOptions() string {
+	return fmt.Sprintf(`syslog_prefix: %s
+cyrus_user: cyrus
+configdirectory: %[2]s/conf
+proc_path: %[2]s/run/proc
+mboxname_lockpath: %[2]s/run/lock
+idlesocket: %[2]s/run/socket/idle
+lmtpsocket: %[2]s/run/socket/lmtp
+notifysocket: %[2]s/run/socket/notify
+sievedir: %[2]s/sieve
+defaultpartition: default
+partition-default: %[3]s
+partition-second: %[2]s/spool2
+hashimapspool: yes
+allowplaintext: yes
+sasl_pwcheck_method: auxprop
+sasl_auxprop_plugin: sasldb
+sasl_sasldb_path: %[2]s/conf/sasldb2
+sasl_mech_list: EXTERNAL PLAIN LOGIN SCRAM-SHA-1 SCRAM-SHA-256
+`, n.Name, n.dir, n.defaultPartition())
+}
+
+func (n *Node) backendOptions() []string {
+	o := n.rig.options
+	options := slices.DeleteFunc(n.server().Options(), func(option cyrusconf.Option) bool {
+		return strings.HasPrefix(option.Name, "tls_server_") || // a test that uses TLS brings its certificate
+			strings.HasPrefix(option.Name, "mupdate_") && n.mupdate() == ""
+	})
+
+	lines := []string{cyrusconf.RenderOptions(options)}
+	if at := n.mupdate(); at != "" {
+		lines = append(lines, "mupdate_server: "+at)
+	}
+	if o.Unified {
+		lines = append(lines, "mupdate_config: unified", "mupdate_retry_delay: 2", "proxyd_disable_mailbox_referrals: yes")
+	}
+	if o.HTTP {
+		lines = append(lines, "httpmodules: caldav carddav jmap", "conversations: yes") // JMAP needs conversations
+	}
+	return lines
+}
+
 func (n *Node) cyrusConf() string {
-	var b strings.Builder
-	c := n.dir + "/imapd.conf"
-	fmt.Fprintf(&b, "START {\n  recover cmd=\"%s -C %s -r\"\n", n.program("ctl_cyrusdb"), c)
-	if n.kind == backend && n.mupdate() != "" && !n.rig.options.NoPush {
-		fmt.Fprintf(&b, "  push cmd=\"%s -C %s -m\"\n", n.program("ctl_mboxlist"), c)
+	role := n.murderEntries
+	if n.kind == backend {
+		role = n.backendEntries
 	}
-	b.WriteString("}\nSERVICES {\n")
-	service := func(name, program string, port, prefork int) {
-		if !n.cyrus.has(strings.Fields(program)[0]) {
-			return // Cyrus has been built without it
-		}
-		fmt.Fprintf(&b, "  %s cmd=\"%s\" listen=\"%s:%d\" prefork=%d maxchild=400\n",
-			name, n.program(strings.Replace(program, " ", " -C "+c+" ", 1)), n.Host, port, prefork)
+	entries := slices.DeleteFunc(role(), func(e cyrusconf.Entry) bool { // Cyrus can be built without some programs
+		return filepath.Dir(e.Command) == filepath.Clean(n.cyrus.programs) && !n.cyrus.has(filepath.Base(e.Command))
+	})
+	return mergeSections(cyrusconf.RenderEntries(entries), n.moreCyrus)
+}
+
+func (n *Node) backendEntries() []cyrusconf.Entry {
+	o, entries := n.rig.options, n.server().Entries()
+	push := slices.IndexFunc(entries, func(e cyrusconf.Entry) bool { return e.Name == "murderpush" })
+	switch {
+	case o.NoPush || n.mupdate() == "":
+		entries = slices.Delete(entries, push, push+1)
+	case !o.BackgroundPush:
+		entries[push] = n.paths().Tool(cyrusconf.Start, "push", "ctl_mboxlist -m")
 	}
-	switch n.kind {
-	case master:
-		as := "mupdate -m"
-		if n.mupdate() != "" {
-			as = "mupdate "
-		}
-		service("mupdate", as, MupdatePort, 1)
-	case frontend:
-		service("mupdate", "mupdate ", MupdatePort, 1)
-	case backend:
-		if !strings.Contains(n.moreCyrus, "sync_server") {
-			service("csync", "sync_server ", SyncPort, 0)
-		}
-		if o := n.rig.options; o.Unified {
-			service("mupdate", "mupdate ", MupdatePort, 1)
-		}
+
+	// Optional services, which start no process until a test connects.
+	entries = append(entries, n.service("nntp", "nntpd", NNTPPort), n.service("lmtptrusted", "lmtpd -a", TrustedLMTPPort))
+	if !strings.Contains(n.moreCyrus, "sync_server") {
+		entries = append(entries, n.service("csync", "sync_server", SyncPort))
 	}
-	if n.kind != master {
-		service("imap", "imapd ", IMAPPort, 2)
-		service("pop3", "pop3d ", POP3Port, 0)
-		service("nntp", "nntpd ", NNTPPort, 0)
-		service("lmtp", "lmtpd ", LMTPPort, 0)
-		service("lmtptrusted", "lmtpd -a", TrustedLMTPPort, 0)
-		service("sieve", "timsieved ", SievePort, 0)
+	if o.HTTP {
+		entries = append(entries, n.service("http", "httpd", HTTPPort), n.service("https", "httpd -s", HTTPSPort))
 	}
-	if n.rig.options.HTTP && n.kind == backend {
-		service("http", "httpd ", HTTPPort, 0)
-		service("https", "httpd -s", HTTPSPort, 0)
+
+	if o.Unified {
+		entries = append(entries, n.service("mupdate", "mupdate", MupdatePort, "prefork=1"))
 	}
-	fmt.Fprintf(&b, "}\nEVENTS {\n  checkpoint cmd=\"%s -C %s -c\" period=60\n}\n", n.program("ctl_cyrusdb"), c)
-	return mergeSections(b.String(), n.moreCyrus)
+	return entries
+}
+
+func (n *Node) service(name, cmd string, port int, params ...string) cyrusconf.Entry {
+	return n.paths().Service(name, cmd, n.Addr(port), append(params, "maxchild=400")...)
 }

@@ -2,6 +2,8 @@
 // Release) for tests: backends, frontends and, for comparison, Cyrus's own MUPDATE master, all on
 // loopback addresses of one machine, and tells the stories of a Murder whose MUPDATE server is ours.
 //
+// Backends get the product's configuration, from internal/cyrusconf. A test sets only the options that it is about.
+//
 // Nothing outside the rig's own temporary directory is changed. Every server runs in a mount
 // namespace of its own, where /dev/log is the rig's collector and /etc/services and /etc/hosts are
 // the rig's files, and in a process namespace of its own, so that the death of its first process,

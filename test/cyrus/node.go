@@ -88,12 +88,15 @@ func (n *Node) Rename(server string) error {
 // configure makes the directories, configuration and accounts.
 func (n *Node) configure() error {
 	for _, d := range []string{"conf/db", "conf/socket", "conf/proc", "conf/log", "conf/msg", "conf/quota",
-		"conf/user", "conf/sieve", "conf/ptclient", "spool", "spool2", "archive", "meta", "sieve", "run/proc", "run/lock"} {
+		"conf/user", "conf/sieve", "conf/ptclient", "spool", "spool2", "archive", "meta", "sieve", "run/proc", "run/lock", "run/socket"} {
 		if err := os.MkdirAll(filepath.Join(n.dir, d), 0o755); err != nil {
 			return err
 		}
 	}
 	if err := n.writeConf(); err != nil {
+		return err
+	}
+	if err := os.WriteFile(n.paths().Push, []byte(n.server().PushScript()), 0o755); err != nil {
 		return err
 	}
 	if err := n.writeAccounts(); err != nil {

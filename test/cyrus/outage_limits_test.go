@@ -26,7 +26,7 @@ func TestLMTPAtMaxchildIsNoOutage(t *testing.T) {
 	be := m.Node("be1")
 	ok(t, signOn(t, be, m.Admin()), "CREATE user.u1")
 	editFile(t, filepath.Join(be.dir, "cyrus.conf"), func(s string) string {
-		return regexp.MustCompile(`( lmtp .*)prefork=\d+ maxchild=400`).ReplaceAllString(s, "${1}maxchild=1")
+		return regexp.MustCompile(`( lmtp .*)maxchild=\d+`).ReplaceAllString(s, "${1}maxchild=1")
 	})
 	restartBackend(t, be)
 	deliver := func() error {

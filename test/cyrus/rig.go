@@ -61,8 +61,15 @@ type Options struct {
 	// HTTP starts httpd on the backends, with CalDAV, CardDAV and JMAP.
 	HTTP bool
 
+	// SMTPHost is the MTA for the backends' outgoing mail.
+	SMTPHost string
+
+	// BackgroundPush runs murder-push as an event, as the product does. Otherwise the push runs in START, so that it has
+	// finished when Start returns, and cannot overlap a test's changes.
+	BackgroundPush bool
+
 	NoPush bool                // no ctl_mboxlist -m at the start of a backend
-	Conf   map[string][]string // further imapd.conf lines, by node; "" for every node
+	Conf   map[string][]string // imapd.conf lines to add or replace, by node; "" for every node
 
 	// Releases are the Cyrus releases of nodes, by their names; "" for every other node.
 	Releases map[string]Release

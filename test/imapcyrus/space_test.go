@@ -38,7 +38,7 @@ func space(t *testing.T, unix bool, conf []string, users []string, flags ...stri
 	c := harness.Start(t, harness.Options{Net: n, Coordinators: 1, Args: append(args, order...)})
 	host, port, _ := net.SplitHostPort(c.Addr("c1", "mupdate"))
 	rig := cyrus.Start(t, cyrus.Options{Net: n, Unix: unix, Users: users, Hosts: map[string][]string{"mupdate.rig.test": {host}},
-		Mupdate: "mupdate.rig.test:" + port, Conf: map[string][]string{"": append([]string{"allowallsubscribe: yes"}, conf...)}})
+		Mupdate: "mupdate.rig.test:" + port, Conf: map[string][]string{"": conf}})
 	if err := c.AwaitBackends(t.Context()); err != nil {
 		t.Fatal(err)
 	}

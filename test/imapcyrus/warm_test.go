@@ -401,7 +401,7 @@ func (w *warmWorld) crowded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	narrow := regexp.MustCompile(`(  imap .*)prefork=2 maxchild=400`).ReplaceAll(text, []byte("${1}prefork=0 maxchild=5"))
+	narrow := regexp.MustCompile(`(  imap .*)maxchild=\d+`).ReplaceAll(text, []byte("${1}maxchild=5"))
 	if err := os.WriteFile(conf, narrow, 0o644); err != nil || string(narrow) == string(text) {
 		t.Fatal("cyrus.conf is as it was", err)
 	}

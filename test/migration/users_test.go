@@ -179,7 +179,7 @@ func (s *story) answers(f frontend, user string) (all []string) {
 // cut once at most, when the frontend that it is at goes, and hears in every phase of the mail that others bring.
 func TestIdleThroughTheMove(t *testing.T) {
 	whole(t)
-	s := prepare(t, Options{Conf: map[string][]string{"": {"imapidlepoll: 1"}}})
+	s := prepare(t, Options{})
 	fe1, fe2 := s.Frontends()[0], s.Frontends()[1]
 	balancer, err := dialogue.Listen("127.0.0.1:0", fe1.Addr(cyrus.IMAPPort))
 	if err != nil {

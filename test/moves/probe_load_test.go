@@ -51,9 +51,6 @@ func TestIdlePairLoad(t *testing.T) {
 				cyrus.Options{Users: []string{"jane"}, Conf: map[string][]string{
 					"": {"tls_server_cert: " + papers.File("server.pem"), "tls_server_key: " + papers.File("server.key")}}})
 			s.as(t, s.be1, "cyrus", "CREATE user.jane")
-			for _, n := range s.rig.Backends() { // as backend add prints them
-				editServices(t, n, `(imapd|pop3d)( -C .*)prefork=\d+`, "$1 -U 30${2}")
-			}
 			time.Sleep(65 * time.Second) // the frontends started before Cyrus, and repeat their first queries within a minute
 
 			loads, err := s.rig.MeasureLoad(minutes * 60 * time.Second)
@@ -120,7 +117,7 @@ func TestSlowServiceStaysUsable(t *testing.T) {
 
 	wrapper := filepath.Join(s.be1.Dir(), "slowly")
 	noError(t, os.WriteFile(wrapper, []byte("#!/bin/sh\nsleep 3\nexec \"$@\"\n"), 0o755))
-	editServices(t, s.be1, `sieve cmd="`, "${0}"+wrapper+" ")
+	editServices(t, s.be1, `sieve +cmd="`, "${0}"+wrapper+" ")
 	for i := range harness.Repeat(4, 8) {
 		logIn(fmt.Sprint("f", 1+i%2))
 	}

@@ -62,7 +62,7 @@ func TestCheckOfAReplica(t *testing.T) {
 	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--set", "namespace.virtdomains=true",
 		"--set", "namespace.defaultdomain=rig.test", "--set", "f1/pop3.listen=[]"}}, // Cyrus delays the POP3 test by 3 s
 		cyrus.Options{NoPush: true, LeastRights: true, Conf: map[string][]string{
-			"":    {"virtdomains: userid", "allowallsubscribe: yes"},
+			"":    {"virtdomains: userid"},
 			"be1": {"defaultdomain: be1.rig.test"}, "be2": {"defaultdomain: be2.rig.test"}}}) // the realms of their accounts
 	planRefused := func(t *testing.T, text string) {
 		pairAwait(t, "the plan is refused", func() error {

@@ -194,7 +194,7 @@ func configuredLogins(o *cyrus.Options) (args []string) {
 
 func (s *site) imapdConf(n *cyrus.Node) []string {
 	lines := []string{"delete_mode: " + s.config.get("delete"), "expunge_mode: " + s.config.get("expunge"),
-		"conversations: " + s.config.get("conversations"), "allowallsubscribe: yes"}
+		"conversations: " + s.config.get("conversations")}
 	if s.config.is("domains", "yes") {
 		lines = append(lines, "virtdomains: userid", "defaultdomain: rig.test")
 	}
@@ -212,11 +212,7 @@ func (s *site) imapdConf(n *cyrus.Node) []string {
 func (s *site) configure(n *server) {
 	legacy := fmt.Sprint("mailbox_legacy_dirs: ", s.legacy)
 	syncConf := strings.NewReplacer("MUPDATE_AUTHNAME", n.authname, "MUPDATE_PASSWORD", n.password).Replace(strings.Join(n.syncConf, "\n"))
-	conf := slices.DeleteFunc(slices.Clone(n.conf), func(line string) bool { // a printed option replaces one of the same name
-		option, _, _ := strings.Cut(line, ":")
-		return strings.Contains(syncConf, "\n"+option+":")
-	})
-	must(n.Configure(append(conf, syncConf, legacy)...))
+	must(n.Configure(append(slices.Clone(n.conf), syncConf, legacy)...))
 	if n.up() {
 		reloads := func() int { return strings.Count(strings.Join(n.Log(), "\n"), "Services reconfigured") }
 		before := reloads()

@@ -40,7 +40,7 @@ func start(t *testing.T, from, to cyrus.Release, unix bool) *site {
 	check(t, err)
 	t.Cleanup(func() { _ = net.Release() })
 	o := cyrus.Options{Net: net, Unix: unix, Users: []string{"jane", "kim"}, Releases: map[string]cyrus.Release{"be1": from, "be2": to},
-		LoginOf: map[string]string{"be1": "be1", "be2": "be2"}, Conf: map[string][]string{"": {"allowallsubscribe: yes"}}}
+		LoginOf: map[string]string{"be1": "be1", "be2": "be2"}}
 	args, err := cyrus.ClusterArgs(o)
 	check(t, err)
 	for _, name := range []string{"be1", "be2"} {

@@ -67,7 +67,7 @@ func startSite(t testing.TB, release cyrus.Release) *site {
 	check(t, err)
 	t.Cleanup(func() { _ = net.Release() })
 	o := cyrus.Options{Net: net, Users: append(slices.Clone(users), "stranger"), Releases: map[string]cyrus.Release{"": release},
-		Conf: map[string][]string{"": {"imapidlepoll: 1", "munge8bit: no", "allowallsubscribe: yes"}}}
+		Conf: map[string][]string{"": {"munge8bit: no"}}}
 	args, err := cyrus.ClusterArgs(o)
 	check(t, err)
 	args = slices.Concat(args, []string{"--set", "cluster.timing=wan", "--set", "move.retry_delay=200ms",
