@@ -2,16 +2,12 @@ package backendcheck
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
-	"fmt"
 	"strings"
 
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
-	"murder/internal/cyrussync"
 	"murder/internal/imapclient"
-	"murder/internal/mbox"
 )
 
 // Privileges is what the frontends' password allows on a backend, in addition to opening every user's mail.
@@ -87,47 +83,20 @@ func (t Target) AdminLogin(ctx context.Context) Result {
 	return result(check, OK, "%q (move.authname) is an administrator", name)
 }
 
-// Moves tests allowusermoves, which needs an administrator. It creates two empty inboxes with random names, without telling the
-// MUPDATE server, and asks to rename one to the other.
+// Moves tests allowusermoves, which needs an administrator. It asks to rename one test inbox to another.
 //
 // Cyrus checks the option first, and then refuses an existing name before it writes anything (imapd.c, cmd_rename). A rename
 // that fails later makes 3.12 drop the record of the inbox's unique ID, and abort when the inbox is deleted.
 func (t Target) Moves(ctx context.Context) Result {
 	const check = "allowusermoves"
 	var renamed error
-	err := t.connect(ctx, "", func(ctx context.Context, c *imapclient.Conn) (err error) {
-		admin := cyrusadmin.New(c, t.Namespace)
-		if err := admin.CheckAdmin(ctx); err != nil {
-			return err
-		}
-		spaces, err := namespaces(ctx, c)
-		if err != nil {
-			return err
-		}
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout) // what is created must be deleted
-		defer cancel()
-		defer admin.EndProcess() // it may have chosen a partition
-		var inboxes [2]string
-		for i := range inboxes {
-			user := "murder-check-" + strings.ToLower(rand.Text()[:12])
-			inboxes[i] = "user" + spaces.other.separator + user
-			if _, err := c.RunContext(ctx, "LOCALCREATE "+inboxes[i]+admin.WithNewID()); err != nil {
-				return fmt.Errorf("creating a test mailbox: %w", err)
-			}
-			defer func() {
-				if failed := cyrussync.DeleteProbe(ctx, admin, mbox.Name("user."+user)); failed != nil {
-					err = fmt.Errorf("the empty test mailbox %s was not deleted: %w", inboxes[i], failed)
-				}
-			}()
-		}
-		_, renamed = c.RunContext(ctx, "RENAME "+inboxes[0]+" "+inboxes[1])
+	err := t.withInboxes(ctx, 2, func(ctx context.Context, c *imapclient.Conn, inboxes []testInbox) error {
+		_, renamed = c.RunContext(ctx, "RENAME "+inboxes[0].name+" "+inboxes[1].name)
 		return nil
 	})
 	switch {
-	case errors.Is(err, cyrusadmin.ErrNotAdmin):
-		return result(check, Skipped, "needs an administrator's login: set move.authname on the coordinators")
 	case err != nil:
-		return result(check, Skipped, "%v", err)
+		return untested(check, err)
 	case refusedWith(renamed, "not supported"):
 		return result(check, Problem, "users cannot be moved from this backend, or renamed").fix(ImapdConf, "", "allowusermoves: yes")
 	case refusedWith(renamed, "already exists"):

@@ -2,7 +2,7 @@
 // each problem.
 //
 // No test logs in as a real user or changes a real mailbox. The only writes are a subscription of the pseudo-user
-// "anyone", a temporary file in TestSpool and, in Target.Moves, two empty mailboxes that the backend does not announce;
+// "anyone", a temporary file in TestSpool and, in Moves and Push, test inboxes that the backend does not announce;
 // all are removed at once.
 package backendcheck
 
@@ -87,7 +87,8 @@ type Result struct {
 // Advice returns the fixes on one line.
 func (r Result) Advice() string {
 	if r.Closed {
-		return "after the maintenance, remove msg/shutdown from the backend's configdirectory"
+		// idled exits while that file exists, and the master then disables it until SIGHUP (idled.c, main; master.c, reap_child).
+		return "after the maintenance, remove msg/shutdown from the backend's configdirectory, and reload Cyrus to restart idled"
 	}
 	var ways []string
 	for _, f := range r.Fixes {

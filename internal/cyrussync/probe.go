@@ -26,10 +26,13 @@ const (
 	probeLimit = time.Minute
 )
 
+// CheckPrefix begins the names of the users that backend check creates.
+const CheckPrefix = "murder-check-"
+
 // IsProbe reports whether a mailbox is one that the cluster has created for a test. It holds nobody's mail.
 func IsProbe(name mbox.Name) bool {
-	// Release 0.3.0 used the second name, and backend check uses the third.
-	for _, prefix := range [...]string{ProbePrefix, "murder-replication-probe", "murder-check-"} {
+	// Release 0.3.0 used the second name.
+	for _, prefix := range [...]string{ProbePrefix, "murder-replication-probe", CheckPrefix} {
 		if strings.HasPrefix(strings.TrimPrefix(string(name), "user."), prefix) {
 			return true
 		}

@@ -20,11 +20,11 @@ func FrozenName(name mbox.Name) mbox.Name {
 	return name[:len(name)-len(local)] + mbox.Name(fmt.Sprintf("%s%x", frozenPrefix, hash[:10]))
 }
 
-// IsTemporary reports whether a name is one that FrozenName returns, or that of a probe outside the users. They do not belong
-// in the map.
+// IsTemporary reports whether a name is one that FrozenName returns, that of a probe outside the users, or an inbox of backend
+// check. They do not belong in the map.
 func IsTemporary(name mbox.Name) bool {
 	_, local := name.Split()
-	return strings.HasPrefix(string(local), frozenPrefix) || IsProbe(name) && !name.IsInbox()
+	return strings.HasPrefix(string(local), frozenPrefix) || IsProbe(name) && !name.IsInbox() || strings.HasPrefix(string(name), "user."+CheckPrefix)
 }
 
 // Switch is the caller's part of MoveShared.

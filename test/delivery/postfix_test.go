@@ -33,7 +33,7 @@ type postfix struct {
 func (w *world) startPostfix(t *testing.T, replace ...string) *postfix {
 	t.Helper()
 	cyrus.Require(t, "postfix", "postmap", "postqueue")
-	p := &postfix{t: t, dir: filepath.Join(w.dir, "postfix"), smtp: w.net.Host(60) + ":2525"}
+	p := &postfix{t: t, dir: filepath.Join(w.dir, "postfix"), smtp: w.smtp()}
 	for _, dir := range []string{p.dir, p.dir + "/queue", p.dir + "/data"} {
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			t.Fatal(err)

@@ -119,7 +119,8 @@ func newWorld(t *testing.T, o options) *world {
 		hosts["mupdate.rig.test"] = append(hosts["mupdate.rig.test"], host)
 	}
 	_, port, _ := strings.Cut(w.cluster.Addr("c1", "mupdate"), ":")
-	w.rig = cyrus.Start(t, cyrus.Options{Net: n, Backends: 2, Mupdate: "mupdate.rig.test:" + port, Hosts: hosts, Users: users, Conf: o.conf, Unix: o.unix})
+	w.rig = cyrus.Start(t, cyrus.Options{Net: n, Backends: 2, Mupdate: "mupdate.rig.test:" + port, Hosts: hosts, Users: users, Conf: o.conf, Unix: o.unix,
+		SMTPHost: w.smtp()})
 	w.be1, w.be2 = w.rig.Node("be1"), w.rig.Node("be2")
 	sep := map[bool]string{false: ".", true: "/"}[o.unix]
 	create := func(n *cyrus.Node, names ...string) {
@@ -139,6 +140,9 @@ func newWorld(t *testing.T, o options) *world {
 	}
 	return w
 }
+
+// smtp is where startPostfix listens.
+func (w *world) smtp() string { return w.net.Host(60) + ":2525" }
 
 // socket is where the first frontend takes mail ("lmtp") or answers look-ups ("map"), beside TCP.
 func (w *world) socket(name string) string { return filepath.Join(w.dir, "mta", name+".sock") }

@@ -42,6 +42,8 @@ func TestSite(t *testing.T) {
 			t.Errorf("mail for an unknown user: %v", err)
 		}
 	})
+	s.step("new mail is pushed", s.pushMail)
+	s.step("Sieve forwards, replies and rejects", s.sieveSendsMail)
 	s.underLoad("switch be1 over to its replica, and back", false, func() {
 		for _, swap := range [][2]string{{"be1", "be1r"}, {"be1r", "be1"}} {
 			t.Log(s.must("ctl", "backend", "switch-over", swap[0], "--yes"))

@@ -247,8 +247,8 @@ func inParallel(n int, run func(i int)) {
 type testRequest struct {
 	Server mbox.Server `json:"server"`
 	Admin  string      `json:"admin,omitempty"` // move.authname, if the backend has confirmed it
-	Moves  bool        `json:"moves,omitempty"` // also test allowusermoves
-	Basic  bool        `json:"basic,omitempty"` // test neither that nor the privileges
+	Moves  bool        `json:"moves,omitempty"` // also test allowusermoves and idled
+	Basic  bool        `json:"basic,omitempty"` // test neither those nor the privileges
 }
 
 type testReply struct {
@@ -325,7 +325,7 @@ func (s *Service) testAsAdmin(ctx context.Context, server mbox.Server, basic boo
 	spool = s.checkSpool(ctx, server)
 	// Without its spool, the backend would create the test mailboxes below the mount point.
 	if !basic && !spool.Failing() {
-		results = append(results, target.Moves(ctx))
+		results = append(results, target.Moves(ctx), target.Push(ctx))
 	}
 	return results, spool, s.admin.Authname()
 }
@@ -365,7 +365,7 @@ func (s *Service) test(ctx context.Context, _ identity.Member, req testRequest) 
 	reply.Privileges, privileges = target.Privileges(ctx, admins)
 	reply.Results = append(reply.Results, privileges)
 	if req.Moves {
-		reply.Moves = []backendcheck.Result{target.Moves(ctx)}
+		reply.Moves = []backendcheck.Result{target.Moves(ctx), target.Push(ctx)}
 	}
 	return reply, nil
 }

@@ -9,18 +9,22 @@ import (
 	"murder/internal/mbox"
 )
 
+const checkInboxes = "user." + cyrussync.CheckPrefix
+
 // dropProbeRecords removes the test mailboxes that a push has added to the map. They are deleted without telling the map, and
 // rounds skip them, so their records would stay, and keep their backend from being emptied or copied.
 func (l *leader) dropProbeRecords() error {
 	by := mbox.Session{ID: mbox.RepairSession + l.host.ID, Identity: "reconcile", Peer: l.host.ID}
 	var writes []mbox.Write
-	l.host.State().Ascend(cyrussync.ProbePrefix, func(e mbox.Entry) bool {
-		if !strings.HasPrefix(string(e.Name), cyrussync.ProbePrefix) {
-			return false
-		}
-		writes = append(writes, mbox.Write{Kind: mbox.Remove, Name: e.Name, IfIndex: e.Index, By: by})
-		return len(writes) < commit.MaxUnit
-	})
+	for _, prefix := range []string{cyrussync.ProbePrefix, checkInboxes} {
+		l.host.State().Ascend(mbox.Name(prefix), func(e mbox.Entry) bool {
+			if !strings.HasPrefix(string(e.Name), prefix) || len(writes) == commit.MaxUnit {
+				return false
+			}
+			writes = append(writes, mbox.Write{Kind: mbox.Remove, Name: e.Name, IfIndex: e.Index, By: by})
+			return true
+		})
+	}
 	if len(writes) == 0 || l.unable() != nil {
 		return nil
 	}
