@@ -95,6 +95,9 @@ func (s *session) catenateTo(server mbox.Server, c *command, head []byte, at int
 	if err != nil {
 		// An incomplete command must not stay open at a backend.
 		b.hangUp(err)
+		if b.out.err != nil {
+			err = b.lossError(err)
+		}
 		return nil, err
 	}
 	<-x.done
@@ -259,30 +262,36 @@ func (k *catenate) fetch(server mbox.Server, ext string, part urlPart) (sent boo
 	if so == nil {
 		if so, err = k.s.aside(server); err != nil {
 			k.s.log().Warn("fetching a CATENATE part failed", "backend", server, "err", err)
+			if errors.Is(err, errHomeLost) {
+				return false, err
+			}
 			return false, nil
 		}
 		k.open[server] = so
 	}
 	validity, err := so.Examine(ext)
+	if isDown(err) {
+		return false, k.sourceLost(server, false, err)
+	}
 	if err != nil || part.validity != "" && validity != part.validity {
 		return false, nil
 	}
 	so.Net.SetDeadline(time.Now().Add(k.s.cfg.Limits.BackendStall))
 	tag, err := so.Send("UID FETCH " + part.uid + " BODY.PEEK[" + part.section + "]" + part.partial)
 	if err != nil {
-		return false, nil
+		return false, k.sourceLost(server, false, err)
 	}
 	for {
 		line, err := so.In.AppendLine(nil, maxTagged)
 		if err != nil {
-			return sent, lostIf(sent, err)
+			return sent, k.sourceLost(server, sent, err)
 		}
 		if strings.HasPrefix(string(line), tag+" ") {
 			return sent, nil
 		}
 		lit, more, err := imapwire.TrailingLiteral(line)
 		if err != nil {
-			return sent, lostIf(sent, err)
+			return sent, k.sourceLost(server, sent, err)
 		}
 		if !more && !bytes.HasSuffix(line, []byte(` "")`)) { // an empty part is not sent as a literal
 			continue
@@ -301,12 +310,16 @@ func (k *catenate) fetch(server mbox.Server, ext string, part urlPart) (sent boo
 			}
 		}
 		if err := so.In.CopyN(lit.Size, put); err != nil {
-			return sent, lostIf(sent, err)
+			return sent, k.sourceLost(server, sent, err)
 		}
 	}
 }
 
-func lostIf(sent bool, err error) error {
+// sourceLost is the error after the connection to the server of a part has failed. With nil, the destination refuses the URL.
+func (k *catenate) sourceLost(server mbox.Server, sent bool, err error) error {
+	if k.s.waitsFor(server) {
+		return errors.Join(errHomeLost, errBackendDown, err)
+	}
 	if !sent {
 		return nil
 	}

@@ -3,7 +3,6 @@ package imap
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -56,6 +55,7 @@ type conn struct {
 	byUser  bool
 	// essential: the session waits for this backend even if it is hung (see hang.go).
 	essential bool
+	home      bool // the user's INBOX is there (see homewait.go)
 	postponed backend.Postponements
 
 	// Of the pump.
@@ -160,6 +160,7 @@ func (x *exchange) renew() {
 func (s *session) newConn(so *backendConn) *conn {
 	c := &conn{s: s, server: so.Server, nc: so.Net, in: so.In, caps: so.Caps, prefix: so.TagPrefix, seq: so.TagSeq,
 		enabled: so.enabled, shows: so.shows, essential: s.dependsOn(so.Server), used: time.Now(), login: so.Opened, groups: so.groups, byUser: so.byUser}
+	c.home = !s.admin && s.isHome(so.Server)
 	c.out = writer{dst: so.Net, conn: so.Net, stall: s.cfg.Limits.BackendStall}
 	c.in.OnWait, c.in.Owner = c.waiting, c
 	s.noteConns(append(slices.Clone(s.conns), c))
@@ -203,7 +204,7 @@ func (c *conn) enqueue(x *exchange) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
-		return fmt.Errorf("%w: %w", errLost, c.err)
+		return c.lossError(c.err)
 	}
 	for x.tag == "" || c.outstanding(x.tag) && x.hold && strings.HasPrefix(x.tag, c.prefix) {
 		c.seq++
@@ -457,8 +458,9 @@ func (c *conn) lost(cause error, clean bool) {
 		outcome = no("ALERT", text)
 	}
 	for _, x := range queue {
-		x.err = fmt.Errorf("%w: %w", errLost, cause)
-		if !x.hold && clean {
+		x.err = c.lossError(cause)
+		onlyBye := selected && errors.Is(x.err, errHomeLost)
+		if !x.hold && clean && !onlyBye {
 			c.s.writeRaw([]byte(x.tag + " " + outcome.Error() + "\r\n"))
 		}
 		if x.finish != nil {

@@ -156,6 +156,9 @@ func (s *session) signOn(server mbox.Server) (*backendConn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.waitsFor(server) {
+		return s.awaitHome(server, hello)
+	}
 	return s.connectWatched(server, hello)
 }
 
@@ -171,11 +174,12 @@ func (s *session) take(so *backendConn) (*conn, error) {
 	if err != nil {
 		s.cfg.Backends.Suspect(so.Server, backend.IMAP)
 		so.Net.Close()
-		return nil, err
+		return nil, s.markHomeLost(so.Server, err)
 	}
 	so.Net.SetDeadline(time.Time{})
 	so.groups = groupList(s.groups)
 	c := s.newConn(so)
+	s.reachedHome = s.reachedHome || c.home
 	if so.Caps.Has("ID") { // which a server may offer after the login only
 		c.hello = so.Hello
 	}

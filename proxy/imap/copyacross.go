@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,8 +13,9 @@ import (
 	"murder/internal/mbox"
 )
 
-// maxCopy bounds the messages of one COPY or MOVE between servers.
-const maxCopy = 10_000
+// maxCopy bounds the messages of one COPY or MOVE between servers. Cyrus stages them all, and then locks the destination
+// until it has stored the last (imapd.c, cmd_append).
+const maxCopy = 100_000
 
 // message is one to be copied.
 type message struct {
@@ -29,7 +31,7 @@ type transfer struct {
 	src, dst *conn
 	to       string // destination, as the client named it
 	list     []message
-	pending  map[uint32]message // not copied yet
+	pending  map[uint32]message // of the current FETCH, not copied yet
 	copied   []uint32           // in the order of the APPEND
 	x        *exchange          // the APPEND
 	err      error
@@ -47,7 +49,7 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 	if move { // a switchover between the copy and the expunge would leave both
 		defer s.sel.at.postponeDrain()()
 	}
-	t := &transfer{s: s, src: s.sel.at, to: ext, pending: make(map[uint32]message)}
+	t := &transfer{s: s, src: s.sel.at, to: ext}
 	verb := "FETCH "
 	if byUID {
 		verb = "UID FETCH "
@@ -99,7 +101,6 @@ func (t *transfer) survey(cmd string) error {
 		}
 		if tooMany = tooMany || len(t.list) == maxCopy; !tooMany {
 			t.list = append(t.list, m)
-			t.pending[m.uid] = m
 		}
 		return true
 	}}
@@ -115,21 +116,27 @@ func (t *transfer) survey(cmd string) error {
 	return nil
 }
 
+// fetchItems returns the items of a FETCH response by their names in upper case, nil for any other line.
+func fetchItems(line []byte) map[string]string {
+	_, rest, _ := bytes.Cut(line, []byte(" FETCH "))
+	p := imapwire.Parser{Data: rest}
+	list, err := p.List()
+	if err != nil {
+		return nil
+	}
+
+	items := make(map[string]string)
+	for i := 0; i+1 < len(list); i += 2 {
+		items[strings.ToUpper(list[i])] = list[i+1]
+	}
+	return items
+}
+
 // parseSurvey reads "* n FETCH (UID n FLAGS (...) INTERNALDATE "...")", in any order. A line that lacks
 // one of them is news about another message, and for the client.
 func parseSurvey(line []byte) (m message, ok bool) {
-	i := bytes.Index(line, []byte(" FETCH ("))
-	if i < 0 {
-		return m, false
-	}
-	p := imapwire.Parser{Data: bytes.TrimRight(line[i+len(" FETCH "):], "\r\n")}
-	items, err := p.List()
-	if err != nil {
-		return m, false
-	}
-	for j := 0; j+1 < len(items); j += 2 {
-		value := items[j+1]
-		switch strings.ToUpper(items[j]) {
+	for name, value := range fetchItems(line) {
+		switch name {
 		case "UID":
 			n, err := strconv.ParseUint(value, 10, 32)
 			if err != nil {
@@ -148,29 +155,16 @@ func parseSurvey(line []byte) (m message, ok bool) {
 
 // copy streams the messages over and returns "uidvalidity uids" of the copies, "" if unknown.
 func (t *transfer) copy() (string, error) {
-	uids := make([]uint32, len(t.list))
-	for i, m := range t.list {
-		uids[i] = m.uid
-	}
 	t.x = &exchange{hold: true, more: make(chan struct{}, 1)}
 	if err := t.dst.begin(t.x); err != nil {
 		return "", err
 	}
-	fetch := &exchange{all: true, stream: t.body}
-	err := t.src.do(fetch, func(tag string) []byte {
-		return []byte(tag + " UID FETCH " + formatSet(uids) + " (UID BODY.PEEK[])\r\n")
-	})
-	if err == nil {
-		err = t.err
-	}
-	if st, _, _ := imapwire.ParseStatus(fetch.tagged); err == nil && st != imapwire.OK {
-		err = refusalOf(fetch.tagged)
-	}
+	err := t.fetchBodies()
 	if err != nil || len(t.copied) == 0 {
 		// Without its last line the APPEND does not exist.
 		refused := t.refusal()
 		t.s.drop(t.dst)
-		if refused != nil {
+		if refused != nil && !errors.Is(err, errHomeLost) {
 			err = refused
 		}
 		return "", err
@@ -196,13 +190,41 @@ func (t *transfer) copy() (string, error) {
 	return "", nil
 }
 
+// fetchBodies feeds the APPEND, in batches whose UID sets Cyrus accepts.
+func (t *transfer) fetchBodies() error {
+	items := "UID BODY.PEEK[]"
+	if t.src.caps.Has(annotateCapability) {
+		items = "UID " + allAnnotations + " BODY.PEEK[]"
+	}
+
+	for messages := range slices.Chunk(t.list, maxRanges) {
+		uids := make([]uint32, len(messages))
+		t.pending = make(map[uint32]message, len(messages))
+		for i, m := range messages {
+			uids[i], t.pending[m.uid] = m.uid, m
+		}
+
+		fetch := &exchange{all: true, stream: t.body}
+		err := t.src.do(fetch, func(tag string) []byte { return []byte(tag + " UID FETCH " + formatSet(uids) + " (" + items + ")\r\n") })
+		switch {
+		case err != nil:
+			return err
+		case t.err != nil:
+			return t.err
+		case !fetch.succeeded():
+			return refusalOf(fetch.tagged)
+		}
+	}
+	return nil
+}
+
 // refusal returns the destination's answer if it has come before its time.
 func (t *transfer) refusal() error {
 	if !t.x.ended() {
 		return nil
 	}
 	if t.x.err != nil {
-		return errBackendDown
+		return fmt.Errorf("%w: %w", errBackendDown, t.x.err)
 	}
 	return refusalOf(t.x.tagged)
 }
@@ -212,15 +234,15 @@ func (t *transfer) body(head []byte) (bool, error) {
 	if !bytes.Contains(head, []byte(" FETCH (")) {
 		return false, nil
 	}
-	line, err := t.src.in.AppendLine(nil, maxTagged)
+	line, lit, more, err := t.readToBody()
 	if err != nil {
 		return true, err
 	}
-	lit, more, err := imapwire.TrailingLiteral(line)
-	if err != nil {
-		return true, err
+	if more { // complete the response, so that it parses
+		line = append(line[:bytes.LastIndexByte(line, ' ')+1], "NIL)"...)
 	}
-	m, wanted := t.wanted(line)
+	items := fetchItems(line)
+	m, wanted := t.wanted(items)
 	if !more {
 		if wanted {
 			t.fail(fmt.Errorf("message %d has no body as a literal", m.uid))
@@ -235,7 +257,7 @@ func (t *transfer) body(head []byte) (bool, error) {
 	put := func([]byte) error { return nil }
 	if t.err == nil {
 		delete(t.pending, m.uid)
-		t.open(m, lit.Size)
+		t.open(m, items["ANNOTATION"], lit.Size)
 	}
 	if t.err == nil {
 		put = t.dst.out.put
@@ -254,29 +276,65 @@ func (t *transfer) body(head []byte) (bool, error) {
 		return true, err
 	}
 	if t.dst.out.err != nil {
-		t.fail(errBackendDown)
+		t.fail(fmt.Errorf("%w: %w", errBackendDown, t.dst.lossError(t.dst.out.err)))
 	}
 	return true, t.src.in.CopyResponse(func([]byte) error { return nil })
 }
 
-// wanted finds the message a FETCH line is about.
-func (t *transfer) wanted(line []byte) (message, bool) {
-	upper := bytes.ToUpper(line)
-	if !bytes.Contains(upper, []byte("BODY[]")) {
-		return message{}, false
+// readToBody reads a FETCH response to its end or, if more is set, to the announcement of a literal that it leaves unread.
+// That is the body, unless the transfer has failed. Cyrus: annotations precede the body (index.c, index_fetchreply).
+func (t *transfer) readToBody() (text []byte, lit imapwire.Literal, more bool, err error) {
+	for {
+		line, err := t.src.in.AppendLine(nil, maxTaken)
+		if err != nil {
+			return nil, lit, false, err
+		}
+		text = append(text, line...)
+		lit, more, err = imapwire.TrailingLiteral(line)
+		if err != nil || !more || bodyLiteral.Match(line) {
+			return text, lit, more, err
+		}
+		if lit.Size > int64(maxTaken-len(text)) {
+			t.fail(errAnnotationsTooBig)
+			return text, lit, true, nil
+		}
+
+		text = append(text, "\r\n"...)
+		if err := t.src.in.CopyN(lit.Size, func(p []byte) error { text = append(text, p...); return nil }); err != nil {
+			return nil, lit, false, err
+		}
 	}
-	i := bytes.Index(upper, []byte("UID "))
-	if i < 0 {
-		return message{}, false
+}
+
+var bodyLiteral = regexp.MustCompile(`(?i)BODY\[\] ~?\{\d+\}$`)
+
+// wanted finds the message whose body a FETCH response has.
+func (t *transfer) wanted(items map[string]string) (message, bool) {
+	_, hasBody := items["BODY[]"]
+	uid, err := strconv.ParseUint(items["UID"], 10, 32)
+	m, pending := t.pending[uint32(uid)]
+	return m, hasBody && err == nil && pending
+}
+
+// annotations returns the argument of APPEND for the fetched annotations of a message.
+func (t *transfer) annotations(fetched string) ([]byte, error) {
+	if !t.src.caps.Has(annotateCapability) {
+		return nil, nil
 	}
-	digits, _ := imapwire.CutWord(upper[i+4:])
-	n, err := strconv.ParseUint(string(bytes.Trim(digits, "()")), 10, 32)
-	m, ok := t.pending[uint32(n)]
-	return m, err == nil && ok
+	arg, err := annotationArgument(fetched)
+	if arg != nil && !t.dst.caps.Has(annotateCapability) {
+		return nil, errNoAnnotations
+	}
+	return arg, err
 }
 
 // open announces one message at the destination.
-func (t *transfer) open(m message, size int64) {
+func (t *transfer) open(m message, fetchedAnnotations string, size int64) {
+	annotations, err := t.annotations(fetchedAnnotations)
+	if err != nil {
+		t.fail(err)
+		return
+	}
 	if t.x.ended() {
 		t.fail(errLost) // refused already; what it said is told at the end
 		return
@@ -285,9 +343,16 @@ func (t *transfer) open(m message, size int64) {
 	if len(t.copied) == 0 {
 		b = appendName([]byte(t.x.tag+" APPEND"), t.to)
 	}
-	if !t.dst.announce(t.x, fmt.Appendf(b, " %s %s {%d}", m.flags, m.date, size), false) {
-		t.fail(errLost)
+	pieces := imapwire.SplitCommand(fmt.Appendf(b, " %s %s%s {%d}\r\n", m.flags, m.date, annotations, size))
+	if pieces == nil {
+		t.fail(errMisplaced)
 		return
+	}
+	for _, piece := range pieces[:len(pieces)-1] { // the last is empty: the body follows
+		if !t.dst.announce(t.x, bytes.TrimSuffix(piece, []byte("\r\n")), false) {
+			t.fail(errLost)
+			return
+		}
 	}
 	t.copied = append(t.copied, m.uid)
 }
@@ -316,7 +381,7 @@ func (c *conn) expunge(set string) error {
 		x := &exchange{all: true, removes: true}
 		err := c.do(x, func(tag string) []byte { return []byte(tag + " " + cmd + "\r\n") })
 		if err != nil {
-			return no("UNAVAILABLE", "The messages were copied, but the server of this mailbox was lost before they were removed here")
+			return fmt.Errorf("%w: %w", no("UNAVAILABLE", "The messages were copied, but the server of this mailbox was lost before they were removed here"), err)
 		}
 		if st, _, text := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
 			undo := &exchange{all: true}

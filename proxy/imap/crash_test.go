@@ -38,9 +38,12 @@ func crashMove(t *testing.T, r *rig, at, point, when string) {
 			told = "the end"
 		} else if rest, ok := strings.CutPrefix(line, "x "); ok {
 			told = rest
+		} else if strings.HasPrefix(line, "* BYE ") {
+			told = line
 		}
 	}
-	if !slices.ContainsFunc([]string{"OK ...", "NO [UNAVAILABLE] ...", "NO [SERVERBUG] disk", "NO [CANNOT] The messages were copied but not removed..."},
+	lost := map[string]string{"b1": "* BYE [UNAVAILABLE] ...", "b2": "NO [UNAVAILABLE] ..."}[at] // b1 is the home backend
+	if !slices.ContainsFunc([]string{"OK ...", lost, "NO [SERVERBUG] disk", "NO [CANNOT] The messages were copied but not removed..."},
 		func(want string) bool { return likeness(want).MatchString(told) }) {
 		t.Errorf("the client was told %q", told)
 	}

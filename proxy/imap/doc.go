@@ -34,7 +34,8 @@
 //     one barrier: look-ups that miss, refusals by rights, and all answers of the kind "there is none",
 //     wait for a barrier; without a quorum they are NO [UNAVAILABLE]. What is on the map is served without a quorum.
 //   - A backend that cannot be reached costs its own mailboxes only: NO [UNAVAILABLE], and the session
-//     goes on. A hung backend counts as lost unless it holds the user's INBOX (see hang.go).
+//     goes on. A hung backend counts as lost unless it holds the user's INBOX (see hang.go). A session that was connected
+//     to the backend of its INBOX waits for that one, and gets BYE instead of NO (see homewait.go).
 //   - A session survives a move of its selected mailbox and a restart of its backend, and is told what changed meanwhile
 //     (see detach.go). If its view might be wrong it ends with BYE, or without a word inside a literal.
 //   - A command is sent again at most once: if a connection that had been lying about ended before

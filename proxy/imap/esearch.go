@@ -64,7 +64,7 @@ func (s *session) esearch(c *command) error {
 			defer mu.Unlock()
 			if refused = append(refused, not...); err != nil {
 				if first == nil || !isDown(err) {
-					first = err
+					first = s.markHomeLost(server, err)
 				}
 			}
 		})
@@ -180,7 +180,7 @@ func (s *session) asideWith(server mbox.Server, enabled extensions) (*backendCon
 	}
 	if err != nil {
 		so.Net.Close()
-		return nil, err
+		return nil, s.markHomeLost(server, err)
 	}
 	so.unhook = context.AfterFunc(s.ctx, func() { so.Net.Close() })
 	return so, nil

@@ -27,7 +27,7 @@ func TestBackendDiesWithinAMessage(t *testing.T) {
 	}{
 		{1 << 20, 1 << 20, `"Shared Folders/shared"`, []string{"x NO [UNAVAILABLE]..."}},
 		{200 << 20, 20 << 20, `"Shared Folders/shared"`, []string{"* BYE [UNAVAILABLE]..."}},
-		{1 << 20, 1 << 20, "Work", []string{"x NO [UNAVAILABLE]...", "* BYE [UNAVAILABLE]..."}}, // the selected one's
+		{1 << 20, 1 << 20, "Work", []string{"* BYE [UNAVAILABLE]..."}}, // the selected one's
 	} {
 		t.Run(fmt.Sprint(c.size, c.mailbox), func(t *testing.T) {
 			inVirtualTime(t, rigOptions{}, func(t *testing.T, r *rig) {
@@ -120,8 +120,9 @@ func TestBackendTakesSlowly(t *testing.T) {
 		if n := sent.Load(); n > 4*streamSize {
 			t.Errorf("%d KiB went out, though nobody takes them", n>>10)
 		}
-		// It is given up after ten minutes, and the session is not.
-		takes(t, 10*time.Minute, 11*time.Minute, "giving up", func() { d.expect("x NO [UNAVAILABLE]...") })
+		// It is given up after ten minutes, and nothing is stored.
+		takes(t, 10*time.Minute, 11*time.Minute, "giving up", func() { d.expect("* BYE [UNAVAILABLE]...") })
+		d = r.login("B", "alice")
 		d.send("z STATUS INBOX (MESSAGES)")
 		d.expect("* STATUS ...(MESSAGES 3)")
 		d.expect("z OK ...")
@@ -324,10 +325,7 @@ func TestLostBySending(t *testing.T) {
 			r.severed()
 			d.send(end)
 			takes(t, atOnce, atOnce, state, func() {
-				switch state {
-				case "selected":
-					d.expect("b NO [UNAVAILABLE] ...")
-				case "about to idle":
+				if state == "about to idle" {
 					d.expect("+ idling")
 				}
 				d.expect("* BYE [UNAVAILABLE] ...")

@@ -192,6 +192,9 @@ func (s *session) answerList(l *listing) error {
 		return err
 	}
 	s.noteCondstore("STATUS", []byte(l.status))
+	if l.use {
+		s.special.forget() // another session may have changed them
+	}
 	if l.onlySub {
 		for _, item := range s.subscribed(l, out.subs) {
 			out.add(item)
@@ -205,12 +208,12 @@ func (s *session) answerList(l *listing) error {
 	switch {
 	case out.err != nil:
 		return fmt.Errorf("%w: %w", errClient, out.err)
+	case out.refusal != nil:
+		return out.refusal
 	case out.unproven != nil:
 		return out.unproven
 	case out.down == nil && !out.late:
 		return ok("Completed")
-	case l.onlyUse:
-		return no("UNAVAILABLE", "Some servers are not available, so the list may be incomplete") // lest a client make a second Sent
 	}
 	s.writeRaw([]byte("* NO [UNAVAILABLE] Some servers are not available, so their part of the response is missing\r\n"))
 	return ok("Completed")

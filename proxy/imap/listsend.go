@@ -3,11 +3,10 @@ package imap
 import (
 	"bytes"
 	"errors"
-	"strings"
-	"time"
+	"fmt"
 
-	"murder/internal/imapclient"
 	"murder/internal/imapwire"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -26,6 +25,9 @@ type lister struct {
 	err  error
 	// unproven is why the map could not be confirmed, as long as nothing has been listed.
 	unproven error
+	// refusal is why the listing has stopped and must not succeed.
+	refusal    error
+	usesFailed bool // special uses that the client has not asked for come from the cache
 }
 
 func (o *lister) add(item listed) bool {
@@ -33,15 +35,26 @@ func (o *lister) add(item listed) bool {
 	if len(o.wait) == batch {
 		o.send()
 	}
-	return o.err == nil
+	return o.err == nil && o.refusal == nil
 }
 
-// failed notes that a backend's part of the answer is missing.
-func (o *lister) failed(server mbox.Server) {
+// failed notes that the part of the response from a mailbox's backend is missing.
+func (o *lister) failed(e mbox.Entry, err error) {
+	o.refuseIfNeeded(e, err)
 	if o.down == nil {
 		o.down = make(map[mbox.Server]bool)
 	}
-	o.down[server] = true
+	o.down[e.Location.Server()] = true
+}
+
+// refuseIfNeeded fails the listing if it cannot do without what the backend of e has failed to report.
+func (o *lister) refuseIfNeeded(e mbox.Entry, err error) {
+	switch {
+	case errors.Is(err, errHomeLost):
+		o.refusal = err
+	case o.refusal == nil && o.s.view.Owns(e.Name) && o.l.requestsUses():
+		o.refusal = fmt.Errorf("%w: %w", errUsesUnknown, err)
+	}
 }
 
 // arrive waits until a mailbox that is being moved can be asked about. If the first takes too long, the others are not
@@ -56,31 +69,33 @@ func (o *lister) arrive(item *listed) {
 	}
 	if err != nil && !errors.Is(err, errNoMailbox) {
 		o.late = true
+		o.refuseIfNeeded(item.entry, err)
 	}
 }
 
 // send completes and sends what has been gathered.
 func (o *lister) send() {
+	for i := 0; i < len(o.wait) && o.refusal == nil; i++ {
+		if err := o.addUses(&o.wait[i]); err != nil {
+			o.refuseIfNeeded(o.wait[i].entry, err)
+		}
+	}
+	if o.refusal != nil {
+		o.wait = o.wait[:0]
+		return
+	}
+
 	asked := make([][]*question, len(o.wait))
 	status, id := splitID(o.l.status)
 	for i := range o.wait {
 		item := &o.wait[i]
-		if item.entry.Transfer && (o.l.rights || o.l.status+o.l.metadata != "") {
+		leaving := item.entry.Transfer || o.l.metadata != "" && locate.Held(o.s.cfg.Directory.View(), item.entry.Name)
+		if leaving && item.entry.State != mbox.Absent && (o.l.rights || o.l.status+o.l.metadata != "") {
 			o.arrive(item)
 		}
 		server := item.entry.Location.Server()
 		if item.entry.State != mbox.Active || o.down[server] {
 			continue
-		}
-		// Cyrus: only the user's own folders have special-use flags (specialuse_flags in imapd.c). Unless the client asked
-		// for them, a backend that is down does not affect the listing.
-		if (o.l.use || o.s.cfg.SpecialUse) && o.s.view.Owns(item.entry.Name) {
-			use, err := o.s.special.of(o.s, item.entry)
-			if err != nil && o.l.use {
-				o.failed(server)
-				continue
-			}
-			item.use = use[item.ext]
 		}
 		if o.l.onlyUse && item.use == "" {
 			continue
@@ -91,7 +106,7 @@ func (o *lister) send() {
 			}
 			q, err := o.s.question(item.entry, want.verb, item.ext, want.args, want.word)
 			if err != nil {
-				o.failed(server)
+				o.failed(item.entry, err)
 				break
 			}
 			asked[i] = append(asked[i], q)
@@ -108,7 +123,7 @@ func (o *lister) send() {
 		}
 		for _, q := range asked[i] {
 			if o.s.answered(q); q.x.err != nil {
-				o.failed(q.at.Location.Server())
+				o.failed(q.at, q.x.err)
 			}
 		}
 		if qs := asked[i]; id != "" && len(qs) > 1 {
@@ -244,59 +259,4 @@ func (s *session) flushAll() {
 	for _, c := range s.conns {
 		c.push()
 	}
-}
-
-// specialUse caches which mailboxes of each backend have special-use flags (RFC 6154).
-type specialUse struct {
-	servers map[mbox.Server]useAt
-}
-
-type useAt struct {
-	at    time.Time
-	index uint64 // of the map
-	flags map[mbox.Extern]string
-}
-
-// forget drops everything, after the user has changed something.
-func (u *specialUse) forget() { u.servers = nil }
-
-// of returns the flags at the backend of a mailbox. It is asked once a minute, or when the mailbox has changed since.
-func (u *specialUse) of(s *session, e mbox.Entry) (map[mbox.Extern]string, error) {
-	server := e.Location.Server()
-	if have, ok := u.servers[server]; ok && time.Since(have.at) < time.Minute && e.Index <= have.index {
-		return have.flags, nil
-	}
-	index := s.cfg.Directory.View().Index()
-	flags := make(map[mbox.Extern]string)
-	x := &exchange{stall: s.cfg.Limits.BackendReply, take: func(line []byte) bool {
-		attrs, name, ok := imapclient.ParseList(line, "LIST")
-		if !ok {
-			return false
-		}
-		var uses []string
-		for _, a := range attrs {
-			switch strings.ToLower(a) {
-			case `\all`, `\archive`, `\drafts`, `\flagged`, `\junk`, `\sent`, `\trash`, `\important`, `\snoozed`, `\scheduled`, `\memos`:
-				uses = append(uses, a)
-			}
-		}
-		if len(uses) > 0 && len(flags) < 10_000 {
-			flags[name] = strings.Join(uses, " ")
-		}
-		return true
-	}}
-	err := s.ask(server, true, x, func(tag string) []byte { return []byte(tag + ` LIST (SPECIAL-USE) "" "*"` + "\r\n") })
-	if err == nil {
-		if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
-			err = refusalOf(x.tagged) // nothing is known, which is not that there are none
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	if u.servers == nil {
-		u.servers = make(map[mbox.Server]useAt)
-	}
-	u.servers[server] = useAt{at: time.Now(), index: index, flags: flags}
-	return flags, nil
 }

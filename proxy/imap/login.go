@@ -288,7 +288,7 @@ func (s *session) unauthenticate(c *command) error {
 	s.before, s.inAt, s.outAt = time.Since(s.since), s.in.Total, s.out.total.Load()
 	s.groups, s.view, s.promised = nil, mbox.Viewer{}, offer{}
 	s.enabled, s.special, s.unsynced, s.refer.wanted = 0, specialUse{}, false, false
-	s.phase, s.plus = fresh, magicPlus{}
+	s.phase, s.plus, s.reachedHome = fresh, magicPlus{}, false
 	s.reported.Store(nil)
 	s.allow(s.cfg.Limits.PreAuth)
 	return okCode("CAPABILITY "+s.capabilities(), "Unauthenticated")

@@ -75,8 +75,7 @@ func TestLogoutWaitsForNobody(t *testing.T) {
 }
 
 // 111: the server of the selected mailbox ends between two answers, in whatever way. What has come of them is the
-// client's; then it is told at once that nobody knows what became of its command, which is not given a second time, and
-// that it must come again.
+// client's; then the session ends at once. The command gets no tagged response, and is not sent again.
 func TestSelectedServerEnds(t *testing.T) {
 	for _, cmd := range []string{"FETCH 1:3 FLAGS", `STORE 1 +FLAGS (\Deleted)`, "EXPUNGE", "UID EXPUNGE 1", "COPY 1 Work", "UID MOVE 1 Work",
 		"SEARCH ALL", "CHECK", "NOOP", "STATUS INBOX (MESSAGES)"} {
@@ -102,7 +101,6 @@ func TestSelectedServerEnds(t *testing.T) {
 						if strings.HasPrefix(how, "*") {
 							d.expect("* 2 FETCH (FLAGS ())")
 						}
-						d.expect("x NO [UNAVAILABLE] ...unknown")
 						d.expect("* BYE [UNAVAILABLE] Mailbox server lost")
 						d.end()
 					})

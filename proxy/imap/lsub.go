@@ -85,7 +85,7 @@ func (s *session) subscriptionsAside(server mbox.Server, prefix string) (map[mbo
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", no("UNAVAILABLE", "Subscriptions cannot be read"), err)
+		return nil, fmt.Errorf("%w: %w", no("UNAVAILABLE", "Subscriptions cannot be read"), s.markHomeLost(server, err))
 	}
 	return subs, nil
 }

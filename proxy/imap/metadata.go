@@ -83,8 +83,10 @@ func (s *session) writeServerEntry(ext mbox.Extern, e mbox.Entry) {
 	s.writeRaw([]byte("* METADATA " + s.nameString(string(ext)) + " (" + value + ")\r\n"))
 }
 
-// coversServerEntry reports whether the options and entries of GETMETADATA include serverEntry: by name, by a pattern or by DEPTH.
-func coversServerEntry(args string) bool {
+func coversServerEntry(args string) bool { return coversEntry(args, serverEntry) }
+
+// coversEntry reports whether the options and entries of GETMETADATA include an entry: by name, by a pattern or by DEPTH.
+func coversEntry(args string, name mbox.Extern) bool {
 	var entries []string
 	below := ""
 	for p := (imapwire.Parser{Data: []byte(args)}); p.Accept(' '); {
@@ -107,7 +109,7 @@ func coversServerEntry(args string) bool {
 		}
 	}
 	return slices.ContainsFunc(entries, func(entry string) bool {
-		return mbox.CompilePattern("", entry, '/').Match(serverEntry) || mbox.CompilePattern("", entry+below, '/').Match(serverEntry)
+		return mbox.CompilePattern("", entry, '/').Match(name) || mbox.CompilePattern("", entry+below, '/').Match(name)
 	})
 }
 
@@ -202,6 +204,14 @@ func (s *session) metadataMailboxes(names []string) (list []listed, first error)
 			return nil, err
 		}
 		err := s.walk(l, func(item listed) bool {
+			if item.entry.State != mbox.Absent && s.view.Owns(item.entry.Name) && s.displaced(item.entry) {
+				var err error
+				item.entry, err = s.find(item.entry.Name) // skipping it would hide its special use
+				if err != nil && !errors.Is(err, errNoMailbox) {
+					first = err
+					return false
+				}
+			}
 			if item.entry.State == mbox.Active {
 				list = append(list, item)
 			}

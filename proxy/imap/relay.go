@@ -2,6 +2,7 @@ package imap
 
 import (
 	"errors"
+	"fmt"
 	"time"
 
 	"murder/internal/imapwire"
@@ -32,7 +33,7 @@ func (s *session) relay(c *command) error {
 		x.more = make(chan struct{}, 1)
 	}
 	if err := b.begin(x); err != nil {
-		return s.refuseLiteral(c, errBackendDown)
+		return s.refuseLiteral(c, fmt.Errorf("%w: %w", errBackendDown, err))
 	}
 	return s.stream(c, b, x, c.line)
 }

@@ -132,6 +132,7 @@ func (s *session) tryResume(c *command) error {
 	if s.wish() != nil {
 		return errEnding
 	}
+	defer s.failFast()() // the caller retries
 	err := s.reattach(c)
 	if err == nil {
 		reason := "lost"

@@ -80,7 +80,8 @@ func (s *session) find(name mbox.Name) (mbox.Entry, error) {
 			r = local
 		}
 	}
-	return located(r)
+	e, err := located(r)
+	return e, s.markHomeLost(r.Server(), err)
 }
 
 // active looks at the local copy.

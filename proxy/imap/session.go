@@ -68,6 +68,8 @@ type session struct {
 	first       bool  // nothing has been read yet
 	restless    bool  // cannot be parked
 	woken       bool  // has just been parked, and so has written nothing
+	reachedHome bool  // has been connected to the user's home backend (see homewait.go)
+	noWait      bool  // see failFast
 	groups      []string
 	groupsAt    time.Time       // when they were last asked for
 	known       bool            // a source knows the user, so that it can also forget him
@@ -456,6 +458,10 @@ func (s *session) finish(c *command, err error) bool {
 		}
 	}
 	r := answer(err)
+	if r.code == "UNAVAILABLE" && errors.Is(err, errHomeLost) {
+		s.endHomeLost(c, err)
+		return false
+	}
 	if r.code == "SERVERBUG" {
 		s.log().Error("command failed", "cmd", c.name, "err", err)
 	} else if r.code == "UNAVAILABLE" {

@@ -49,13 +49,13 @@ func TestSilentBackend(t *testing.T) {
 		{"sign-on", "AUTHENTICATE hang", `STATUS "Shared Folders/shared" (MESSAGES)`, 10 * time.Second, []string{"x NO [UNAVAILABLE]..."}},
 		{"a message to keep, not granted", "APPEND{ hang", `APPEND "Shared Folders/shared" {5}`, 10 * time.Minute, []string{"x NO [UNAVAILABLE]..."}},
 		{"a message kept or not", "APPEND hang", `APPEND "Shared Folders/shared" {2+}` + "\r\nab", 10 * time.Minute, []string{"x NO [UNAVAILABLE]..."}},
-		{"the open mailbox, before any answer", "FETCH hang", "FETCH 1 FLAGS", 10 * time.Minute, []string{"x NO [UNAVAILABLE]...", "* BYE [UNAVAILABLE]..."}},
+		{"the open mailbox, before any answer", "FETCH hang", "FETCH 1 FLAGS", 10 * time.Minute, []string{"* BYE [UNAVAILABLE]..."}},
 		{"the open mailbox, between answers", `FETCH * 1 FETCH (FLAGS ())\nTHEN-HANG`, "FETCH 1:2 FLAGS", 10 * time.Minute,
-			[]string{"* 1 FETCH (FLAGS ())", "x NO [UNAVAILABLE]...", "* BYE [UNAVAILABLE]..."}},
+			[]string{"* 1 FETCH (FLAGS ())", "* BYE [UNAVAILABLE]..."}},
 		{"the open mailbox, within a literal", `FETCH * 1 FETCH (BODY[] {10}\nhalfTHEN-HANG`, "FETCH 1 BODY[]", 10 * time.Minute,
 			[]string{"* 1 FETCH (BODY[] {10}", "half BYE"}},
 		{"the open mailbox, within a message for another server", `UID_FETCH * 1 FETCH (UID 1 BODY[] {10}\nhalfTHEN-HANG`,
-			`COPY 1 "Shared Folders/shared"`, 10 * time.Minute, []string{"x NO [UNAVAILABLE]...", "* BYE [UNAVAILABLE]..."}},
+			`COPY 1 "Shared Folders/shared"`, 10 * time.Minute, []string{"* BYE [UNAVAILABLE]..."}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inVirtualTime(t, rigOptions{}, func(t *testing.T, r *rig) {

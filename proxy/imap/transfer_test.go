@@ -22,7 +22,7 @@ func TestCopyBrokenOffStoresNothing(t *testing.T) {
 			d.until("s")
 			r.stubs["b1"].fail("UID_FETCH", fmt.Sprintf(`* 1 FETCH (UID 1 BODY[] {%d}\n%sTHEN-CLOSE`, 100+missing, strings.Repeat("x", 100)))
 			d.send(`x COPY 1 "Shared Folders/shared"`)
-			d.expect("x NO ...")
+			d.expect("* BYE [UNAVAILABLE] ...")
 			synctest.Wait()
 			for body := range r.stubs["b2"].bodies("shared") {
 				if body != "s1" {
@@ -254,4 +254,26 @@ func TestMoveFromReadOnly(t *testing.T) {
 	if r.stubs["b2"].saw("APPEND") {
 		t.Error("it was copied")
 	}
+}
+
+func TestCopyOfTooManyMessages(t *testing.T) {
+	inVirtualTime(t, rigOptions{}, func(t *testing.T, r *rig) {
+		d := r.login("A", "alice")
+		d.do("SELECT INBOX")
+		r.stubs["b1"].fail("FETCH", strings.Repeat(`* 1 FETCH (UID 1 FLAGS () INTERNALDATE "x")\n`, maxCopy+1)+"TAG OK done")
+
+		d.send("x COPY 1:* " + sharedFolder)
+		d.expect("x NO [LIMIT] At most 100000 messages ...")
+	})
+}
+
+func TestCopyInSeveralFetches(t *testing.T) {
+	inVirtualTime(t, rigOptions{}, func(t *testing.T, r *rig) {
+		r.stubs["b1"].add("user.alice.Many", "alice\tlrs\t", strings.Fields(strings.Repeat("x ", maxRanges+1))...)
+		d := r.login("A", "alice")
+		d.do("SELECT Many")
+
+		d.send("x COPY 1:* " + sharedFolder)
+		d.expect("x OK [COPYUID ... 1:5001 2:5002] ...")
+	})
 }

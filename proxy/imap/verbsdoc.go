@@ -18,12 +18,13 @@ This page shows how a frontend handles each IMAP command. "make docs" generates 
   backend* (which holds the user's INBOX), or *several backends*. *Relayed* commands are streamed and can be pipelined.
   *Refused* commands get NO [CANNOT].
 - **Retried**: the command is sent once more if an idle backend connection closes without responding. Other commands
-  get NO [UNAVAILABLE] in that case, because their outcome is unknown.
+  fail in that case, because their outcome is unknown.
 - **Waits for map**: the client gets OK only after the change is in the map, so it is visible at every frontend.
 - **Referral**: who is referred to the backend, if imap.referrals is set and the backend has a public name. Only clients that
   have sent RLIST, RLSUB or LIST (REMOTE) get referrals.
 
 Any other command gets BAD. If a backend is unreachable, only commands for its mailboxes fail, with NO [UNAVAILABLE].
+An open session [waits for the backend of its INBOX](failure-modes.md#open-imap-sessions), and gets BYE instead of NO.
 
 | Command | State | Runs on | Retried | Waits for map | Referral | Notes |
 |---|---|---|---|---|---|---|

@@ -171,6 +171,7 @@ func (c *conn) welcomed() bool {
 		c.s.srv.metrics.cooled.WithLabelValues("lost").Inc()
 		return false
 	}
+	c.s.reachedHome = true
 	if !c.s.inherited {
 		c.s.inherited = true
 		c.s.srv.metrics.reused.WithLabelValues(string(c.server)).Inc()

@@ -115,7 +115,7 @@ func (s *site) testLostResponse(t *testing.T) {
 		}
 		return dialogue.Pass
 	})
-	want(t, copier.do("UID COPY 1 %s", target.name()), "NO [UNAVAILABLE]", "unknown")
+	copier.send("UID COPY 1 " + target.name())
 	copier.wantClosed("[UNAVAILABLE]")
 	if got := target.truth(t); len(got) != 1 {
 		t.Errorf("the copies are %v", got)
