@@ -2,7 +2,6 @@ package backends
 
 import (
 	"cmp"
-	"context"
 	"slices"
 
 	"murder/cluster/admin"
@@ -11,17 +10,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// CyrusServer describes the Cyrus server that the frontends expect under a name, without passwords or replication.
-// mupdateServer may be empty. The notes are for the operator.
-func (r *Registry) CyrusServer(ctx context.Context, name mbox.Server, mupdateServer string) (s cyrusconf.Server, notes []string, err error) {
-	views, _, err := r.describeAll(ctx, name)
-	if err != nil {
-		return s, nil, err
-	}
-	s, notes = r.cyrusServer(name, mupdateServer, views)
-	return s, notes, nil
-}
-
+// cyrusServer describes the Cyrus server that the frontends expect under a name, without passwords or replication.
 func (r *Registry) cyrusServer(name mbox.Server, given string, views []description) (s cyrusconf.Server, notes []string) {
 	v := r.host.State()
 	frontend := description{Settings: describeSettings(&Settings{}, v, name)}
