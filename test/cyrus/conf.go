@@ -53,7 +53,7 @@ func (n *Node) program(name string) string {
 	return filepath.Join(n.cyrus.programs, name)
 }
 
-// imapdConf returns a node's imapd.conf. A test's line replaces an earlier one for the same option.
+// imapdConf returns a node's imapd.conf. A test's line replaces an earlier one for the same option, and "name:" removes it.
 func (n *Node) imapdConf() string {
 	role := n.murderOptions
 	if n.kind == backend {
@@ -64,8 +64,9 @@ func (n *Node) imapdConf() string {
 
 	var lines []string
 	for line := range strings.SplitSeq(strings.Join(all, "\n"), "\n") {
-		if name, _, ok := strings.Cut(line, ":"); ok {
-			lines = slices.DeleteFunc(lines, func(earlier string) bool { return strings.HasPrefix(earlier, name+":") })
+		name, value, _ := strings.Cut(line, ":")
+		lines = slices.DeleteFunc(lines, func(earlier string) bool { return strings.HasPrefix(earlier, name+":") })
+		if value != "" {
 			lines = append(lines, line)
 		}
 	}

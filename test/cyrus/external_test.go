@@ -38,6 +38,7 @@ func TestEmptyInitialResponse(t *testing.T) {
 	go serveExternal(l, cert, lines)
 
 	conf := []string{"tls_client_cert: " + filepath.Join(dir, "cert.pem"), "tls_client_key: " + filepath.Join(dir, "key.pem")}
+	conf = append(conf, "mupdate_username:") // it would be the initial response
 	r := Start(t, Options{Backends: 1, NoPush: true, Mupdate: l.Addr().String(), Conf: map[string][]string{"": conf}})
 	for _, f := range []string{"", "cert.pem", "key.pem"} {
 		if err := os.Chmod(filepath.Join(dir, f), 0o755); err != nil {
