@@ -18,6 +18,7 @@ type message struct {
 	spool *spool
 	head  []byte // fields added in front
 	size  int64  // octets without stuffed dots, with head
+	ids   messageIDs
 	// refusal is why the message goes nowhere; its code is 0 if it does.
 	refusal reply
 }
@@ -42,7 +43,13 @@ func (ss *session) receive() (*message, error) {
 		}
 		done = ss.piece(m, &n, hash)
 	}
-	m.head = ss.fields(&n, hash)
+	m.ids = ss.ids.finish()
+	m.head = ss.received()
+	if hash != nil && !n.messageID {
+		// The same whichever frontend the MTA tries: backends recognise by it what they have.
+		m.ids.message = hex.EncodeToString(hash.Sum(nil)[:16]) + "@content.invalid"
+		m.head = fmt.Appendf(m.head, "Message-ID: <%s>\r\n", m.ids.message)
+	}
 	m.size = n.size + int64(len(m.head))
 	ss.swift = !ss.tx.late && time.Since(began) < min(swiftMessage, limits.Ahead)
 	return m, nil
@@ -55,6 +62,7 @@ func (ss *session) piece(m *message, n *normaliser, hash hash.Hash) (done bool) 
 	src, _ := ss.in.Peek(ss.in.Buffered())
 	out, used, done := n.feed(buf[:0], src)
 	ss.in.Discard(used)
+	ss.ids.feed(out)
 	if m.refusal.code == 0 {
 		m.refusal = ss.judge(n)
 	}
@@ -114,33 +122,28 @@ func (ss *session) judge(n *normaliser) reply {
 	return reply{}
 }
 
-// fields are the trace (RFC 5321 section 4.4, RFC 3848) and whatever else is added. Return-Path is
-// the backend's to add.
-func (ss *session) fields(n *normaliser, hash hash.Hash) []byte {
-	var b strings.Builder
-	if !ss.cfg.NoTrace {
-		with := "LMTP"
-		if ss.tls != nil {
-			with += "S"
-		}
-		if ss.authc != "" {
-			with += "A"
-		}
-		from := "unix socket"
-		if ss.peer.IsValid() {
-			from = "[" + ss.peer.Addr().String() + "]"
-			if ss.peer.Addr().Is6() {
-				from = "[IPv6:" + from[1:] // RFC 5321 section 4.1.3
-			}
-		}
-		fmt.Fprintf(&b, "Received: from %s (%s)\r\n\tby %s with %s id %s;\r\n\t%s\r\n",
-			ss.lhlo, from, ss.cfg.Hostname, with, ss.id, time.Now().Format(time.RFC1123Z))
+// received returns our trace field (RFC 5321 section 4.4, RFC 3848). Return-Path is the backend's to add.
+func (ss *session) received() []byte {
+	if ss.cfg.NoTrace {
+		return nil
 	}
-	if hash != nil && !n.messageID {
-		// The same whichever frontend the MTA tries: backends recognise by it what they have.
-		fmt.Fprintf(&b, "Message-ID: <%s@content.invalid>\r\n", hex.EncodeToString(hash.Sum(nil)[:16]))
+
+	with := "LMTP"
+	if ss.tls != nil {
+		with += "S"
 	}
-	return []byte(b.String())
+	if ss.authc != "" {
+		with += "A"
+	}
+	from := "unix socket"
+	if ss.peer.IsValid() {
+		from = "[" + ss.peer.Addr().String() + "]"
+		if ss.peer.Addr().Is6() {
+			from = "[IPv6:" + from[1:] // RFC 5321 section 4.1.3
+		}
+	}
+	return fmt.Appendf(nil, "Received: from %s (%s)\r\n\tby %s with %s id %s;\r\n\t%s\r\n",
+		ss.lhlo, from, ss.cfg.Hostname, with, ss.id, time.Now().Format(time.RFC1123Z))
 }
 
 const pieceSize = 64 << 10

@@ -3,6 +3,7 @@ package lmtp
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"time"
 )
 
@@ -22,6 +23,9 @@ func (ss *session) verbData(args string) {
 	if err := ss.srv.store.room(); err != nil {
 		ss.log.Error("no space for messages", "err", err)
 		ss.srv.metrics.recipients.WithLabelValues("data", "deferred").Add(float64(len(ss.tx.rcpts)))
+		for _, rc := range ss.tx.rcpts {
+			ss.recordRefusal(ss.tx.from, rc, replySpoolFull)
+		}
 		ss.say(replySpoolFull)
 		return
 	}
@@ -68,7 +72,9 @@ const logged = 50
 
 // account writes what became of a transaction into log and metrics.
 func (ss *session) account(results []result, msg *message, gone bool, dur time.Duration) {
-	attrs := make([]slog.Attr, 0, 12)
+	sessions := ss.recordResults(results, msg)
+
+	attrs := make([]slog.Attr, 0, 15)
 	attrs = append(attrs, slog.String("from", ss.tx.from), slog.Int64("size", msg.size), slog.Int("rcpts", len(results)))
 	for _, class := range []string{"ok", "deferred", "refused"} {
 		count, names := 0, []string(nil)
@@ -76,7 +82,6 @@ func (ss *session) account(results []result, msg *message, gone bool, dur time.D
 			if resultOf(res.reply) != class {
 				continue
 			}
-			ss.record(&res.rcpt.route, res.reply, msg.size)
 			if count++; count > logged {
 				continue
 			}
@@ -91,6 +96,8 @@ func (ss *session) account(results []result, msg *message, gone bool, dur time.D
 			attrs = append(attrs, slog.Int(class, count), slog.Any(class+"_rcpts", names))
 		}
 	}
+	attrs = append(attrs, slog.String("message_id", msg.ids.message), slog.String("queue_id", msg.ids.queue()),
+		slog.String("backend_sessions", strings.Join(sessions, ",")))
 	if gone {
 		attrs = append(attrs, slog.Bool("client_gone", true))
 	}

@@ -1,24 +1,53 @@
 package lmtp
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"strings"
 	"time"
 
 	"murder/internal/mbox"
 	"murder/internal/recent"
 )
 
-// record keeps the reply to a user's mail for murderctl user status.
-func (ss *session) record(route *Route, rep reply, size int64) {
-	if route.User == "" || len(rep.lines) == 0 {
-		return
+// recordOf describes the reply to a recipient, for murderctl trace and user status.
+func (ss *session) recordOf(from string, rc *recipient, rep reply) recent.Delivery {
+	text, session := rep.textAndSession()
+	if rep.code == 550 && rep.enhanced() == "5.7.1" && rc.route.Status != NoPost {
+		text, session = "5.7.1 Refused by a filter or an ACL", "" // a Sieve script's own text can quote the message (RFC 5429)
 	}
-	text := rep.lines[len(rep.lines)-1] // it has the enhanced code
-	if rep.code == 550 && rep.enhanced() == "5.7.1" {
-		text = "5.7.1 Refused by a filter or an ACL" // a Sieve script's own text can quote the message (RFC 5429)
+	return recent.Delivery{At: time.Now(), Code: rep.code, Text: text, Session: session, Backend: string(rc.route.Server),
+		Peer: ss.peer.Addr(), From: cmp.Or(from, "<>"), To: rc.address.Path, Unknown: rc.route.Status == Unknown}
+}
+
+// recordRefusal records a reply that came before the message.
+func (ss *session) recordRefusal(from string, rc *recipient, rep reply) {
+	ss.cfg.Recent.AddRefusal(string(rc.route.User), ss.recordOf(from, rc, rep))
+}
+
+// recordResults records the replies to a message, and returns the backends' session IDs.
+func (ss *session) recordResults(results []result, msg *message) (sessions []string) {
+	for _, res := range results {
+		d := ss.recordOf(ss.tx.from, res.rcpt, res.reply)
+		d.Size, d.MessageID, d.QueueIDs = msg.size, msg.ids.message, msg.ids.queues
+		ss.cfg.Recent.AddDelivery(string(res.rcpt.route.User), d)
+
+		if d.Session != "" && len(sessions) < logged && !slices.Contains(sessions, d.Session) {
+			sessions = append(sessions, d.Session)
+		}
 	}
-	ss.cfg.Recent.AddDelivery(string(route.User),
-		recent.Delivery{At: time.Now(), Code: rep.code, Text: text, Size: size, Backend: string(route.Server), Peer: ss.peer.Addr()})
+	return sessions
+}
+
+// textAndSession splits the last line, which has the enhanced code. Cyrus appends its session ID to a success and to a
+// quota failure (lmtp_err.et).
+func (r reply) textAndSession() (text, session string) {
+	if len(r.lines) == 0 {
+		return "", ""
+	}
+	text, session, _ = strings.Cut(r.lines[len(r.lines)-1], " SESSIONID=<")
+	return text, strings.TrimSuffix(session, ">")
 }
 
 // Recipient returns the user whose inbox an address names.
@@ -51,7 +80,7 @@ func (s *Server) ownReply(user mbox.UserID) (reply, *recipient) {
 	switch {
 	case route.Status != Found || route.Instead:
 		return s.replyFor(route), nil
-	case s.cfg.Replication.Admit(route.Server) != nil:
+	case s.cfg.Replication.WouldAdmit(route.Server) != nil:
 		return replyNoReplica, nil
 	case s.store.room() != nil:
 		return replySpoolFull, nil

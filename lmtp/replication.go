@@ -13,6 +13,8 @@ type Replication interface {
 	Synchronous(server mbox.Server) bool
 	// Admit fails if nothing may be stored on the server now. It does not block.
 	Admit(server mbox.Server) error
+	// WouldAdmit is Admit for a probe, which does not count as a write.
+	WouldAdmit(server mbox.Server) error
 	// Confirm returns nil when what the server has stored so far may be acknowledged.
 	Confirm(ctx context.Context, server mbox.Server) error
 }
@@ -22,6 +24,7 @@ type asynchronous struct{}
 
 func (asynchronous) Synchronous(mbox.Server) bool               { return false }
 func (asynchronous) Admit(mbox.Server) error                    { return nil }
+func (asynchronous) WouldAdmit(mbox.Server) error               { return nil }
 func (asynchronous) Confirm(context.Context, mbox.Server) error { return nil }
 
 // admits reports whether mail may be sent to a backend now, and logs why not.

@@ -18,12 +18,18 @@ var errNoReplica = errors.New("no replica")
 // replicas makes every backend synchronous. Each Confirm sends a channel on which it waits for its result.
 type replicas struct {
 	down    atomic.Bool
+	writes  atomic.Int32 // calls of Admit
 	waiting map[mbox.Server]chan chan error
 }
 
 func (r *replicas) Synchronous(mbox.Server) bool { return true }
 
-func (r *replicas) Admit(mbox.Server) error {
+func (r *replicas) Admit(server mbox.Server) error {
+	r.writes.Add(1)
+	return r.WouldAdmit(server)
+}
+
+func (r *replicas) WouldAdmit(mbox.Server) error {
 	if r.down.Load() {
 		return errNoReplica
 	}
@@ -98,8 +104,12 @@ func TestNothingIsStoredWithoutAReplica(t *testing.T) {
 		m.say("MAIL FROM:<>", "250")
 		m.say("RCPT TO:<alice>", replyNoReplica.String())
 		m.say("RSET", "250")
+		writes := r.writes.Load()
 		if code, _, err := h.ProbeRecipient(t.Context(), "alice"); code != 451 {
 			t.Errorf("the probe got %d, %v", code, err)
+		}
+		if r.writes.Load() != writes {
+			t.Error("the probe was counted as a write")
 		}
 
 		r.down.Store(false)

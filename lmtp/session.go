@@ -30,6 +30,7 @@ type session struct {
 	in   *bufio.Reader
 	out  []byte // replies not written yet
 	line []byte
+	ids  idScanner
 
 	peer    netip.AddrPort // invalid on a unix socket
 	local   netip.AddrPort

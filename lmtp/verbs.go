@@ -263,6 +263,7 @@ func (ss *session) mail(args string) {
 	case refusal.code != 0:
 		ss.wrong(refusal)
 	case limit > 0 && env.size > limit && env.size-limit > sizeSlack:
+		ss.recordRefusal(env.from, &recipient{}, replyTooBig)
 		ss.say(replyTooBig)
 	default:
 		ss.tx = &transaction{envelope: env, began: time.Now()}
@@ -278,6 +279,8 @@ func (ss *session) rcpt(args string) {
 	}
 	address, ignoreQuota, refusal := parseRcpt(args)
 	if refusal.code != 0 {
+		path, _, _ := parsePath(args, "TO")
+		ss.recordRefusal(ss.tx.from, &recipient{address: Address{Path: path}}, refusal)
 		ss.wrong(refusal)
 		return
 	}
@@ -315,9 +318,9 @@ func (ss *session) rcpt(args string) {
 		if route.Status == Loop {
 			ss.srv.alertLoop(ss.log, route)
 		}
-		ss.record(&rc.route, rep, 0)
+		ss.recordRefusal(ss.tx.from, rc, rep)
 		ss.srv.metrics.recipients.WithLabelValues("rcpt", resultOf(rep)).Inc()
-		ss.log.Info("recipient not accepted", "mailbox", string(route.Name), "rcpt", address.Path, "reply", rep.String())
+		ss.log.Info("recipient not accepted", "mailbox", string(route.Name), "rcpt", address.Path, "reply", rep.String(), "from", ss.tx.from)
 		ss.say(rep)
 		return
 	}

@@ -12,6 +12,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/outcome"
+	"murder/fsm"
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
@@ -48,13 +49,14 @@ type who struct {
 	Invalid  string      `json:"invalid,omitempty"` // why the name means nobody
 }
 
-// identify reads a name as a login name, unless only the address of that name has an inbox.
-func identify(ns mbox.Namespace, recipient func(string) (mbox.UserID, bool), v mbox.View, name string) who {
+// identify reads a name as a login name, unless only the address of that name has an inbox, or had one.
+func identify(ns mbox.Namespace, recipient func(string) (mbox.UserID, bool), v *fsm.View, name string) who {
 	exists := func(user mbox.UserID) bool { return locate.In(v, ns.Inbox(user)).Status != locate.NotFound }
+	known := func(user mbox.UserID) bool { return exists(user) || findRemoval(v, ns, ns.Inbox(user)) != nil }
 	user, err := ns.Canonical(name)
 	address := ""
 	if recipient != nil && (err != nil || !exists(user)) {
-		if addressed, ok := recipient(name); ok && (exists(addressed) || err != nil && strings.Contains(name, "@")) {
+		if addressed, ok := recipient(name); ok && addressed != user && (known(addressed) || err != nil && strings.Contains(name, "@")) {
 			address, user, err = cmp.Or(string(user), name), addressed, nil
 		}
 	}
@@ -93,10 +95,12 @@ func (s *Service) report(name string) *report {
 	if f.Sieve {
 		r.Problems[admin.CheckFilters] = f.problem(server, backend.Sieve)
 	}
-	for _, d := range s.Recent.Deliveries(string(r.Who.User)) {
-		r.Deliveries = append(r.Deliveries, admin.Delivery{At: d.At, Node: r.Node, Result: resultOf(d.Code),
-			Reply: replyText(d.Code, d.Text), Size: d.Size, Backend: d.Backend, Peer: peerText(d.Peer)})
+
+	recipient := r.Who.User
+	if addressed, ok := f.Recipient(name); ok && locate.In(v, r.Who.Inbox).Status == locate.NotFound {
+		recipient = addressed // refusals are recorded under this name
 	}
+	r.Deliveries = s.describe(s.Recent.Deliveries(string(recipient)))
 	for _, l := range loginsOf(&s.Recent, r.Who) {
 		r.Logins = append(r.Logins, admin.Login{At: l.At, Node: r.Node, Protocol: l.Protocol, Mechanism: l.Mechanism,
 			Peer: peerText(l.Peer), OK: l.Failure == "", Reason: l.Failure, Name: l.Name})
@@ -177,6 +181,9 @@ type probeRequest struct {
 type probeResult struct {
 	Untested string `json:"untested,omitempty"` // why there is no result
 	Down     string `json:"down,omitempty"`     // why the backend could not be used
+	// Unconfirmed means that the request's field of that name is why there is no result. Slow means that Down is a timeout.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	Slow        bool `json:"slow,omitempty"`
 
 	// Of the login check:
 	Account    account           `json:"account,omitempty"`
@@ -257,12 +264,14 @@ func (s *Service) probe(ctx context.Context, req probeRequest) (r probeResult, e
 	}
 	switch {
 	case err == nil && req.Unconfirmed && req.Check != admin.CheckFilters:
+		r.Unconfirmed = true
 		r.Untested = "backend " + string(req.Backend) + " has not confirmed to an administrator (move.authname) that it has the inbox, and a test could create an empty one"
 	case err == nil, r.Denied, r.Busy:
 	case ctx.Err() != nil:
-		r.Down = fmt.Sprintf("no response within %v", probeLimit)
+		r.Down, r.Slow = fmt.Sprintf("no response within %v", probeLimit), true
 	default:
 		r.Down = backend.Cause(err)
+		r.Slow = r.Down == backend.Cause(backend.ErrHung)
 	}
 	return r, nil
 }

@@ -22,13 +22,16 @@ type facts struct {
 	inbox    locate.Status
 	// unconfirmed is set if the map lacks the inbox, but a backend may have it.
 	unconfirmed bool
-	present     bool      // the backend has confirmed that it has the inbox
+	present     bool // the backend has confirmed that it has the inbox
+	slow        bool // it did not respond to that request in time
+	removal     *removal
 	move        *fsm.Move // the user's open move
 	lock        *fsm.UserLock
 	// conflict and missing are the first of the user's folders in that state.
 	conflict, missing mbox.Name
 	reports           []report
 	probes            map[string]probeResult
+	scriptProblem     string // why the Sieve script was not read
 }
 
 // verdict is the result of a check. Without a cause it is a yes.
@@ -77,8 +80,8 @@ func (f *facts) judge() {
 		verdict
 	}{
 		{admin.CheckLogin, loginTitle(login), f.withAddress(f.withLogins(f.withMove(login)))},
-		{admin.CheckMail, "Receive mail", f.withDeliveries(f.mail())},
-		{admin.CheckFilters, "Filter mail", f.filters(login)},
+		{admin.CheckMail, "Receive mail", f.withScript(f.withDeliveries(f.mail()))},
+		{admin.CheckFilters, "Filter mail", f.withSieveLogins(f.filters(login))},
 		{admin.CheckFolders, "Change folders", f.folders(login)},
 	} {
 		v, action := c.verdict, strings.ToLower(c.title)
@@ -98,7 +101,7 @@ func (f *facts) judge() {
 	}
 	works := "No frontend serves " + s.User + "."
 	if len(can) > 0 {
-		works = s.User + " can " + enumerate(can) + "."
+		works = s.User + " can " + enumerate(can) + "." + scriptWarning(s.Script)
 	}
 	s.Summary = cmp.Or(failed, untested, works)
 	switch {
@@ -147,6 +150,10 @@ func (f *facts) userCommand(verb string) string {
 // unserved returns the verdict on a check that no frontend has tried.
 func (f *facts) unserved(check, protocol string) (v verdict, ok bool) {
 	switch untested := f.probes[check].Untested; {
+	case f.probes[check].Unconfirmed && f.slow:
+		return unknown(f.tooSlow(), admin.Suggest("backend check", f.status.Backend)), true
+	case f.probes[check].Unconfirmed:
+		return unknown(untested, admin.Suggest("backend check", f.status.Backend)), true
 	case untested != "":
 		return unknown(untested, "murderctl node list"), true
 	case f.prober(check) != "":
@@ -187,11 +194,18 @@ func (f *facts) withMove(v verdict) verdict {
 	return v.and("A move from %s to %s is not finished; it disconnects the user briefly.", f.move.From, f.move.To)
 }
 
+func (f *facts) tooSlow() string { return "backend " + f.status.Backend + " did not respond in time" }
+
 func (f *facts) backendDown(check, protocol, detail string) verdict {
 	why, prober := "backend "+f.status.Backend+" is unavailable", f.prober(check)
+	from := " from "
+	if f.probes[check].Slow {
+		why, from = f.tooSlow(), " to "
+	}
 	for _, r := range f.reports {
-		if problem, serves := r.Problems[check]; serves && problem == "" && r.Node != prober {
-			why += " from " + prober + ", but " + r.Node + " reports no failure"
+		// If the coordinator's request has timed out too, the fault is not one frontend's.
+		if problem, serves := r.Problems[check]; serves && problem == "" && r.Node != prober && !f.slow {
+			why += from + prober + ", but " + r.Node + " reports no failure"
 			break
 		}
 	}
@@ -225,6 +239,9 @@ func (f *facts) login() verdict {
 	p := f.probes[admin.CheckLogin]
 	switch p.Account {
 	case accountUnknown:
+		if f.removal != nil {
+			return no("unknown_user", f.noInbox().why, f.userCommand("test")).and("No authentication source knows this user.")
+		}
 		return no("unknown_user", "no authentication source knows this user", f.userCommand("test"))
 	case accountLocked:
 		return no("locked", "the account is disabled, expired or locked", f.userCommand("test")).and("The source reports: %s.", p.Detail)
@@ -244,6 +261,8 @@ func (f *facts) login() verdict {
 	switch {
 	case f.inbox == locate.NotFound && !f.majority:
 		return noMajority
+	case f.removal != nil && p.Autocreate:
+		return f.noInbox().and("The next login creates an empty inbox.")
 	case f.inbox == locate.NotFound && (f.unconfirmed || !p.Autocreate):
 		return f.noInbox()
 	case p.Down != "":
@@ -267,6 +286,9 @@ func (f *facts) denied() verdict {
 
 // noInbox does not suggest creating an inbox that a backend may have already: it would hide the user's mail.
 func (f *facts) noInbox() verdict {
+	if r := f.removal; r != nil && (r.kept || r.newName != "" || !f.unconfirmed) {
+		return f.removed()
+	}
 	if f.unconfirmed {
 		return notYet("no_mailbox", "the map has no inbox for this user, and the backends have not confirmed that yet", "murderctl doctor")
 	}
@@ -288,6 +310,16 @@ func (f *facts) withLogins(v verdict) verdict {
 	return v.and("The last %d logins failed, the latest with: %s.", failures, logins[0].Reason)
 }
 
+// withSieveLogins counts failures that the successful logins of a mail client would hide in withLogins.
+func (f *facts) withSieveLogins(v verdict) verdict {
+	logins := slices.DeleteFunc(slices.Clone(f.status.Logins), func(l admin.Login) bool { return l.Protocol != "sieve" })
+	failed := slices.DeleteFunc(slices.Clone(logins), func(l admin.Login) bool { return l.OK })
+	if len(failed) == 0 {
+		return v
+	}
+	return v.and("%d of the last %s failed, the latest with: %s.", len(failed), admin.Count(len(logins), "ManageSieve login"), failed[0].Reason)
+}
+
 func (f *facts) mail() verdict {
 	if v, ok := f.blocked(); ok {
 		return v
@@ -305,11 +337,13 @@ func (f *facts) mail() verdict {
 		v = notYet("settings_differ", "the namespace settings differ between nodes", "murderctl doctor")
 	case f.inbox == locate.NotFound && !f.majority:
 		return noMajority
+	case f.removal != nil && result == delivered:
+		return f.noInbox().and("Meanwhile, lmtp.catchall or lmtp.unknown_user_backend applies.")
 	case f.inbox == locate.NotFound && result == delivered:
 		return yes("the user has no inbox, so lmtp.catchall or lmtp.unknown_user_backend applies")
 	case f.inbox == locate.NotFound:
 		v = f.noInbox()
-		if f.probes[admin.CheckLogin].Account == accountUnknown {
+		if f.probes[admin.CheckLogin].Account == accountUnknown && f.removal == nil {
 			v.command = "" // probably a typing error
 		}
 	case result == delivered:
@@ -381,6 +415,9 @@ func (f *facts) filters(login verdict) verdict {
 	if p := f.probes[admin.CheckFilters]; p.Down != "" {
 		v := f.backendDown(admin.CheckFilters, "ManageSieve", p.Down).and("Existing filters still run.")
 		v.why = "the ManageSieve service of " + f.status.Backend + " is unavailable"
+		if p.Slow {
+			v.why = "the ManageSieve service of " + f.status.Backend + " did not respond in time"
+		}
 		if p.Absent { // a site may do without it, and then this is no outage
 			v.verdict, v.cause, v.why = admin.VerdictUnknown, notServed, "backend "+f.status.Backend+" does not seem to run ManageSieve"
 		}

@@ -51,6 +51,17 @@ func TestVerdicts(t *testing.T) {
 		{"absent from an incomplete map", func(f *facts) {
 			f.inbox, f.unconfirmed, f.probes = locate.NotFound, true, map[string]probeResult{"login": {Autocreate: true}, "mail": {Code: 451}}
 		}, "not yet,not yet,not yet,not yet", "have not confirmed that yet.\nmurderctl doctor"},
+		{"deleted, with autocreate", func(f *facts) {
+			f.inbox, f.removal, f.probes["login"] = locate.NotFound, &removal{kept: true}, probeResult{Autocreate: true}
+		}, "no,no,no,no", "creates an empty inbox.\nmurderctl mailbox undelete user.jane"},
+		{"deleted with the account", func(f *facts) {
+			f.inbox, f.removal = locate.NotFound, &removal{kept: true}
+			f.probes = map[string]probeResult{"login": {Account: accountUnknown}, "mail": {Code: 550}}
+		}, "no,no,no,no", "murderctl mailbox undelete user.jane"},
+		{"too slow for the lookup only", func(f *facts) {
+			f.slow, f.probes["mail"] = true, probeResult{Untested: "unconfirmed", Unconfirmed: true}
+		}, "yes,unknown,yes,yes", "be1 did not respond in time.\nmurderctl backend check be1"},
+		{"script unread", func(f *facts) { f.scriptProblem = "timeout" }, "yes,yes,yes,yes", "The Sieve script was not checked: timeout."},
 		{"being copied", func(f *facts) { f.move = move }, "yes,yes,yes,yes", "A move from be1 to be2 is not finished"},
 		{"held by a move", func(f *facts) { f.inbox, f.move, f.status.Backend = locate.Moving, move, "" },
 			"not yet,not yet,not yet,not yet", "being moved from be1 to be2.\nmurderctl move status 7"},

@@ -1,5 +1,5 @@
 // Package userstatus finds out whether one user can log in, receive mail, edit filters and change folders right now.
-// It also tests a login against each authentication source.
+// It also tests a login against each authentication source, and traces messages.
 //
 // Every frontend reports its records of the user and what it knows about the user's backend. Each check is then tried by
 // one frontend, so that thirty of them do not exhaust the user's connections at the backend.
@@ -33,6 +33,7 @@ const (
 	callReport = "user-status-report"
 	callProbe  = "user-status-probe"
 	callTrial  = "user-test"
+	callTrace  = "trace"
 )
 
 const (
@@ -52,6 +53,12 @@ type Config struct {
 	Namespace mbox.Namespace
 	// Lookup asks a backend for mailboxes as its administrator. LookupLeaderless does so without a majority.
 	Lookup, LookupLeaderless func(context.Context, mbox.Server, []mbox.Name) ([]cyrusadmin.Presence, error)
+	// DialAdmin logs in to a backend as its administrator. Only a coordinator can.
+	DialAdmin func(context.Context, mbox.Server) (*cyrusadmin.Client, error)
+	// Recipient is as in Frontend, but also set while the node is drained. It is nil if the node is no frontend.
+	Recipient func(address string) (mbox.UserID, bool)
+	// Bypassed reports whether this node's socketmap has routed mail directly to a backend.
+	Bypassed func() bool
 }
 
 // Service checks users. Call Register before the node starts.
@@ -59,23 +66,25 @@ type Service struct {
 	// Recent is where this node's protocols record deliveries and logins.
 	Recent recent.Log
 
-	host *service.Host
-	cfg  Config
+	host    *service.Host
+	cfg     Config
+	started time.Time
 }
 
 // Register adds the service to a node.
 func (s *Service) Register(h *service.Host, cfg Config) {
-	s.host, s.cfg = h, cfg
+	s.host, s.cfg, s.started = h, cfg, time.Now()
 	h.Register(service.Service{Name: "user status", Calls: []service.Call{
-		service.Handle(callStatus, service.AnyMember, func(ctx context.Context, _ identity.Member, name string) (admin.UserStatus, error) {
+		service.Handle(callStatus, service.AnyMember, func(ctx context.Context, peer identity.Member, name string) (admin.UserStatus, error) {
 			if err := checkName(name); err != nil {
 				return admin.UserStatus{}, err
 			}
-			return s.gather(ctx, name, func() bool { return s.majority(ctx) })
+			return s.gather(ctx, peer.Role, name, func() bool { return s.majority(ctx) })
 		}),
 		service.Handle(callReport, service.Coordinators, func(_ context.Context, _ identity.Member, name string) (*report, error) {
 			return s.report(name), nil
 		}),
+		service.Handle(callTrace, service.Relayed, s.searchRecords),
 		service.Handle(callTrial, service.Coordinators, s.tryForCoordinator),
 		service.Handle(callProbe, service.Coordinators, func(ctx context.Context, _ identity.Member, req probeRequest) (probeResult, error) {
 			return s.probe(ctx, req)
@@ -92,6 +101,8 @@ func Routes(s *Service) []admin.Route {
 			func(ctx context.Context, r *http.Request, _ admin.None) (admin.UserStatus, error) {
 				return s.Status(ctx, r.URL.Query().Get("user"))
 			}),
+		s.traceRoute(),
+		s.locateRoute(),
 	}
 }
 
@@ -105,7 +116,7 @@ func (s *Service) Status(ctx context.Context, name string) (status admin.UserSta
 		return status, service.ErrNotMember
 	}
 	if s.host.Role == identity.Coordinator {
-		return s.gather(ctx, name, func() bool { return s.majority(ctx) })
+		return s.gather(ctx, s.host.Role, name, func() bool { return s.majority(ctx) })
 	}
 	majority := s.majority(ctx)
 	if majority {
@@ -115,7 +126,7 @@ func (s *Service) Status(ctx context.Context, name string) (status admin.UserSta
 			return status, nil
 		}
 	}
-	status, err = s.gather(ctx, name, func() bool { return majority })
+	status, err = s.gather(ctx, s.host.Role, name, func() bool { return majority })
 	status.Only = s.host.ID
 	return status, err
 }
@@ -135,7 +146,7 @@ func (s *Service) majority(ctx context.Context) bool {
 	return err == nil
 }
 
-func (s *Service) gather(ctx context.Context, name string, majority func() bool) (admin.UserStatus, error) {
+func (s *Service) gather(ctx context.Context, caller identity.Role, name string, majority func() bool) (admin.UserStatus, error) {
 	status := admin.UserStatus{Node: s.host.ID, At: s.host.Now(),
 		Folders: []admin.Mailbox{}, Deliveries: []admin.Delivery{}, Logins: []admin.Login{}, Frontends: []string{}}
 	f := facts{status: &status}
@@ -144,12 +155,9 @@ func (s *Service) gather(ctx context.Context, name string, majority func() bool)
 	f.reports, status.Missing = s.reports(ctx, name)
 	barrier.Wait()
 
-	who := identify(s.cfg.Namespace, nil, s.host.State(), name)
-	if len(f.reports) > 0 {
-		who = f.reports[0].Who // a coordinator need not be configured with the frontends' namespace
-	}
-	if who.Invalid != "" {
-		return status, &admin.Error{Code: http.StatusBadRequest, Message: who.Invalid, Hint: "give a login name or a mail address"}
+	who, err := s.whoIs(name, f.reports)
+	if err != nil {
+		return status, err
 	}
 	status.User, status.Inbox, f.external, f.address = string(who.User), string(who.Inbox), who.External, who.Address
 	for _, r := range f.reports {
@@ -163,14 +171,52 @@ func (s *Service) gather(ctx context.Context, name string, majority func() bool)
 		f.lock = &lock
 	}
 	if f.inbox == locate.Found {
-		var absent bool
-		if f.present, absent = s.presence(ctx, mbox.Server(status.Backend), who.Inbox, f.majority); absent {
-			f.inbox = locate.Missing
-		}
+		s.confirmInbox(ctx, &f)
+	}
+
+	var script sync.WaitGroup
+	if seesMail(caller) {
+		script.Go(func() { status.Script, f.scriptProblem = s.checkScript(ctx, &f) })
+	} else {
+		f.scriptProblem = "an agent may not read it"
+		hideCorrespondents(status.Deliveries)
 	}
 	f.probes = s.probes(ctx, &f)
+	script.Wait()
+
 	f.judge()
 	return status, nil
+}
+
+func hideCorrespondents(deliveries []admin.Delivery) {
+	for i := range deliveries {
+		d := &deliveries[i]
+		d.From, d.To, d.MessageID = "", "", ""
+	}
+}
+
+// whoIs prefers a frontend's reading of a name: a coordinator need not be configured with the frontends' namespace.
+func (s *Service) whoIs(name string, reports []report) (who, error) {
+	w := identify(s.cfg.Namespace, nil, s.host.State(), name)
+	if len(reports) > 0 {
+		w = reports[0].Who
+	}
+	if w.Invalid != "" {
+		return w, &admin.Error{Code: http.StatusBadRequest, Message: w.Invalid, Hint: "give a login name or a mail address"}
+	}
+	return w, nil
+}
+
+// confirmInbox asks the backend for the inbox that the map has.
+func (s *Service) confirmInbox(ctx context.Context, f *facts) {
+	began := time.Now()
+	present, absent := s.presence(ctx, mbox.Server(f.status.Backend), mbox.Name(f.status.Inbox), f.majority)
+
+	f.present = present
+	f.slow = f.majority && time.Since(began) >= askLimit // without a majority, a coordinator may be what hangs
+	if absent {
+		f.inbox = locate.Missing
+	}
 }
 
 // presence reports whether a backend is known to have an inbox, or to lack it. Cyrus: with autocreate, a login or a RCPT
@@ -266,6 +312,9 @@ func (f *facts) readMap(v *fsm.View, ns *mbox.Namespace, inbox mbox.Name) {
 	found := locate.In(v, inbox)
 	f.inbox, f.status.Backend = found.Status, string(found.Server())
 	f.unconfirmed = locate.Unconfirmed(v, inbox)
+	if f.inbox == locate.NotFound {
+		f.removal = findRemoval(v, *ns, inbox)
+	}
 	if m, open := v.MoveOf(inbox); open {
 		f.move = &m
 	}

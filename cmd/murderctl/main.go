@@ -149,7 +149,7 @@ func commands(c *ctl) []*cobra.Command {
 	return []*cobra.Command{newCluster(c), newMember(c), newNode(c), newMailbox(c), newBackup(c), newUser(c), newWait(c),
 		newOverview(c), newDoctor(c), newSession(c), newBackend(c), newMUPDATE(c), newWatch(c), newCheck(c), newResync(c), newMigrate(c),
 		newMove(c),
-		newConsole(c), newEvents(c), newDebug(c)}
+		newConsole(c), newEvents(c), newTrace(c), newDebug(c)}
 }
 
 // group is a command that only holds others. Its example consists of the first examples of its commands.

@@ -31,7 +31,7 @@ var tasks = []struct {
 	title    string
 	commands []string
 }{
-	{"Daily use:", []string{"status", "doctor", "events", "console", "user", "session", "mailbox"}},
+	{"Daily use:", []string{"status", "doctor", "events", "trace", "console", "user", "session", "mailbox"}},
 	{"Backends:", []string{"backend", "move"}},
 	{"Cluster:", []string{"cluster", "node", "migrate"}},
 	{"Repair and scripts:", []string{"backup", "debug", "watch", "wait"}},

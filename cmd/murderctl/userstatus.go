@@ -22,7 +22,8 @@ func newUserStatus(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "status NAME", Short: "Check whether mail works for a user right now", Args: cobra.ExactArgs(1),
 		Long: "Tests whether the user can log in, receive mail, edit filters and change folders, and lists the latest\n" +
-			"deliveries and logins of all frontends. NAME is a login name or a mail address. No password is tested\n" +
+			"deliveries and logins of all frontends. It names the active Sieve script, and what that discards, forwards\n" +
+			"or files. NAME is a login name or a mail address. No password is tested\n" +
 			"and no message is sent. -o wide lists more records, and the folders. Exits with 1 if a check fails.",
 		Example: "  murderctl user status jane\n" +
 			"  murderctl user status jane@example.org -o wide",
@@ -71,10 +72,10 @@ func printUserStatus(w io.Writer, s admin.UserStatus, wide bool) error {
 			folders.Row(m.Name, m.Location, m.State)
 		}
 	}
-	deliveries := output.Table{Head: []string{"DELIVERY", "RESULT", "BYTES", "NODE", "MTA", "REPLY"},
+	deliveries := output.Table{Head: []string{"DELIVERY", "RESULT", "BYTES", "NODE", "MTA", "FROM", "QUEUE ID", "REPLY"},
 		Foot: recordsFoot("deliveries", shown(len(s.Deliveries)), len(s.Deliveries))}
 	for _, d := range s.Deliveries[:shown(len(s.Deliveries))] {
-		deliveries.Row(d.At.Local().Format(time.DateTime), d.Result, d.Size, d.Node, d.Peer, d.Reply)
+		deliveries.Row(d.At.Local().Format(time.DateTime), d.Result, d.Size, d.Node, d.Peer, d.From, d.QueueID, d.Reply)
 	}
 	logins := output.Table{Head: []string{"LOGIN", "PROTOCOL", "NODE", "CLIENT", "RESULT"}, Foot: recordsFoot("logins", shown(len(s.Logins)), len(s.Logins))}
 	for _, l := range s.Logins[:shown(len(s.Logins))] {

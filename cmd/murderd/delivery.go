@@ -97,7 +97,8 @@ func (d *daemon) openSocketmap(f frontend) (*service, error) {
 	c := &d.cfg.Socketmap
 	srv, err := socketmap.New(socketmap.Config{
 		Resolver: f.resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, OwnTransport: ownTransport(d.cfg.LMTP.ListenTrusted), DeferUnknown: d.cfg.LMTP.DeferUnknown,
-		Domains: &d.domains, Synchronous: d.syncrep.Synchronous, Connections: c.MaxConnections, Logger: d.log, Metrics: d.scope,
+		Domains: &d.domains, Synchronous: d.syncrep.Synchronous, Connections: c.MaxConnections, Recent: &d.userStatus.Recent,
+		Logger: d.log, Metrics: d.scope,
 	})
 	if err != nil {
 		return nil, err

@@ -1,13 +1,27 @@
 package main
 
 import (
+	"context"
+
+	"murder/cluster/backends"
 	clusterservice "murder/cluster/service"
 	"murder/cluster/userstatus"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
 )
 
 func (d *daemon) registerUserStatus(h *clusterservice.Host) {
-	d.userStatus.Register(h, userstatus.Config{Frontend: d.probedFrontend, Tester: d.loginTester,
-		Namespace: namespace(&d.cfg.Namespace), Lookup: d.delegate.Lookup, LookupLeaderless: d.delegate.LookupLeaderless})
+	cfg := userstatus.Config{Frontend: d.probedFrontend, Tester: d.loginTester,
+		Namespace: namespace(&d.cfg.Namespace), Lookup: d.delegate.Lookup, LookupLeaderless: d.delegate.LookupLeaderless,
+		DialAdmin: func(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error) {
+			return d.node.Backends().Admin(backends.ReachInService).Dial(ctx, server)
+		},
+		Bypassed: func() bool { return !d.domains.LastBackendLookup().IsZero() },
+	}
+	if d.cfg.Serves() {
+		cfg.Recipient = d.mapping().Recipient
+	}
+	d.userStatus.Register(h, cfg)
 }
 
 // probedFrontend returns what a user's checks need of a frontend, or nil unless this node is serving as one.

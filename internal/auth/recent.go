@@ -11,13 +11,18 @@ import (
 // mailAddress is strict about the domain, so that a password such as jane@2024 is not kept when it is typed as the name.
 var mailAddress = regexp.MustCompile(`^([^@]+)@([a-z0-9-]+\.)+[a-z]{2,}$`)
 
+// SessionRefused corrects the record of a login that has failed after its credentials were accepted.
+func (m *Mechanisms) SessionRefused(c Conn, why string) {
+	m.cfg.Recent.FailLogin(c.Protocol, c.SessionID, why)
+}
+
 // record keeps the result of a login for murderctl user status. Only a refusal keeps its own text: other errors can
 // quote what the client sent.
 func (m *Mechanisms) record(c Conn, a attempt, err error) {
 	if m.cfg.Recent == nil || a.user == "" {
 		return
 	}
-	login := recent.Login{At: time.Now(), Protocol: c.Protocol, Mechanism: a.mech, Peer: m.Client(c).Addr()}
+	login := recent.Login{At: time.Now(), Protocol: c.Protocol, Mechanism: a.mech, Peer: m.Client(c).Addr(), Session: c.SessionID}
 	switch {
 	case err == nil:
 	case errors.Is(err, ErrRejected), errors.Is(err, ErrNotAuthorized):

@@ -101,7 +101,7 @@ func (c *Client) List(ctx context.Context, n Naming) (map[mbox.Extern]Presence, 
 			return fmt.Errorf("the backend has more than %d mailboxes", maxMailboxes)
 		}
 		listed[name] = Present
-		if slices.ContainsFunc(attributes, func(a string) bool { return strings.EqualFold(a, `\Noselect`) || strings.EqualFold(a, `\NonExistent`) }) {
+		if slices.ContainsFunc(attributes, marksPlaceholder) {
 			listed[name] = Placeholder
 		}
 		return nil

@@ -1,57 +1,41 @@
-// Package recent keeps a frontend's latest deliveries and logins in memory, so that an operator can see those of one user.
+// Package recent keeps a frontend's latest deliveries and logins in memory, so that an operator can trace a message or check a user.
 //
 // Records are written on every delivery and read rarely, so they go into rings of fixed size and a query scans them. A
-// user's name is kept only as a hash: people sometimes type their password in its place.
+// login's name is kept only as a hash: people sometimes type their password in its place.
 package recent
 
 import (
-	"hash/maphash"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 )
 
 const (
 	keptDeliveries = 50_000
+	keptRefusals   = 20_000
 	keptLogins     = 10_000 // successes, and as many failures
 
-	// Limit is the most records that a query returns, and MaxAge their greatest age.
+	// Limit is the most records that a query for one user returns, and MaxAge their greatest age.
 	Limit  = 100
 	MaxAge = 24 * time.Hour
 )
-
-// Delivery is the reply that an MTA received for one recipient.
-type Delivery struct {
-	At      time.Time
-	Code    int
-	Text    string
-	Size    int64
-	Backend string
-	Peer    netip.Addr
-}
 
 // Login is one attempt to authenticate.
 type Login struct {
 	At                  time.Time
 	Protocol, Mechanism string
 	Peer                netip.Addr
+	Session             string
 	Failure             string // "" after a success
 	Name                string // the address that the client gave instead of the user's name, if that is why it failed
 }
 
 // Log is safe for concurrent use. The zero value is ready, and a nil *Log records nothing.
 type Log struct {
-	deliveries ring[Delivery]
+	// Spam to invented addresses must not push out the deliveries.
+	deliveries, refusals ring[stored]
 	// A client that polls must not push out the failures.
 	successes, failures ring[Login]
-}
-
-// AddDelivery records a delivery to a user.
-func (l *Log) AddDelivery(user string, d Delivery) {
-	if l != nil {
-		l.deliveries.add(user, d, keptDeliveries)
-	}
 }
 
 // AddLogin records a login of a user.
@@ -65,9 +49,17 @@ func (l *Log) AddLogin(user string, login Login) {
 	}
 }
 
-// Deliveries returns a user's deliveries, newest first.
-func (l *Log) Deliveries(user string) []Delivery {
-	return Newest(l.deliveries.of(user), func(d Delivery) time.Time { return d.At })
+// FailLogin turns the successful login of a session into a failure.
+func (l *Log) FailLogin(protocol, session, why string) {
+	if l == nil {
+		return
+	}
+
+	key, login, found := l.successes.take(func(l *Login) bool { return l.Session == session && l.Protocol == protocol })
+	if found {
+		login.Failure = why
+		l.failures.put(key, keptLogins, func(slot *Login) { *slot = login })
+	}
 }
 
 // Logins returns a user's logins, newest first.
@@ -80,42 +72,4 @@ func Newest[T any](list []T, at func(T) time.Time) []T {
 	list = slices.DeleteFunc(list, func(v T) bool { return time.Since(at(v)) > MaxAge })
 	slices.SortStableFunc(list, func(a, b T) int { return at(b).Compare(at(a)) })
 	return list[:min(len(list), Limit)]
-}
-
-var seed = maphash.MakeSeed()
-
-// ring keeps its keys apart from the values, so that a scan holds the lock only for microseconds.
-type ring[T any] struct {
-	mu     sync.Mutex
-	keys   []uint64
-	values []T
-	next   int
-}
-
-func (r *ring[T]) add(user string, v T, size int) {
-	key := maphash.String(seed, user)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.keys) < size {
-		r.keys, r.values = append(r.keys, key), append(r.values, v)
-	} else {
-		r.keys[r.next], r.values[r.next] = key, v
-	}
-	r.next = (r.next + 1) % size
-}
-
-// of returns the last values that were added for a user, at most Limit.
-func (r *ring[T]) of(user string) (list []T) {
-	key := maphash.String(seed, user)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for n, i := 0, r.next; n < len(r.keys) && len(list) < Limit; n++ {
-		if i--; i < 0 {
-			i = len(r.keys) - 1
-		}
-		if r.keys[i] == key {
-			list = append(list, r.values[i])
-		}
-	}
-	return list
 }

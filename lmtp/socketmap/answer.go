@@ -64,6 +64,13 @@ func (s *Server) ask(ctx context.Context, table, key string) answer {
 		return absent
 	}
 	route := s.cfg.Resolver.Resolve(ctx, address, "")
+	a := s.answerFor(ctx, table, key, address, route)
+	s.record(table, address, &route, a)
+	return a
+}
+
+// answerFor answers for an address of this site.
+func (s *Server) answerFor(ctx context.Context, table, key string, address lmtp.Address, route lmtp.Route) answer {
 	if s.cfg.Domains.excludesFallback(address, route) {
 		return s.unknown()
 	}

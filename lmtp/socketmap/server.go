@@ -18,6 +18,7 @@ import (
 	"murder/internal/limit"
 	"murder/internal/listen"
 	"murder/internal/mbox"
+	"murder/internal/recent"
 	"murder/lmtp"
 )
 
@@ -53,6 +54,7 @@ type Config struct {
 	//
 	// Postfix: it keeps connections of tcp_table for ever, and waits a second with mail at hand when it finds one closed.
 	Connections int
+	Recent      *recent.Log           // records refusals; nil for none
 	Logger      *slog.Logger          // nil discards
 	Metrics     prometheus.Registerer // nil for none
 }

@@ -157,11 +157,13 @@ func (s *session) loginFailed(c *command, err error) error {
 func (s *session) loggedIn(c *command, account auth.Account, kept *keeper) error {
 	if err := s.srv.acquaint(s.ctx, mbox.UserID(account.Name)); err != nil {
 		s.log().Warn("login refused", "user", account.Name, "err", err)
+		s.cfg.Auth.SessionRefused(s.authConn(), "backend unavailable")
 		return err
 	}
 	if !account.Admin && !s.srv.users.Acquire(account.Name) {
 		s.srv.metrics.logins.WithLabelValues("limit").Inc()
 		s.log().Info("login refused", "user", account.Name, "err", errTooMany)
+		s.cfg.Auth.SessionRefused(s.authConn(), "user has too many connections")
 		return errTooMany
 	}
 	s.setUser(mbox.UserID(account.Name), account.By, account.Admin)

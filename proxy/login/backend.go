@@ -34,6 +34,27 @@ type Refused struct {
 
 func (r *Refused) Error() string { return "backend refuses the user: " + r.Text }
 
+// sessionRefusal says why a user with valid credentials got no session. It returns "" for a failure to authenticate.
+func sessionRefusal(err error) string {
+	for _, known := range []error{ErrNoMailbox, ErrMoving, ErrTooMany} {
+		if errors.Is(err, known) {
+			return known.Error()
+		}
+	}
+	if refused, ok := errors.AsType[*Refused](err); ok {
+		return fmt.Sprintf("%.200s", refused.Error())
+	}
+
+	switch {
+	case errors.Is(err, auth.ErrRejected), errors.Is(err, auth.ErrNotAuthorized), errors.Is(err, auth.ErrUnavailable),
+		errors.Is(err, auth.ErrTooManyFailures), errors.Is(err, auth.ErrNeedsTLS):
+		return ""
+	case errors.Is(err, mbox.ErrUnavailable):
+		return "mailbox directory unavailable"
+	}
+	return fmt.Sprintf("backend unavailable: %.200s", backend.Cause(err))
+}
+
 // Backend is the connection to a user's backend.
 type Backend struct {
 	*backend.Conn

@@ -179,6 +179,9 @@ func (c *Session) LoginFailed(err error) bool {
 		c.failures++
 	}
 	c.srv.metrics.logins.WithLabelValues(outcome).Inc()
+	if why := sessionRefusal(err); why != "" {
+		c.cfg.Auth.SessionRefused(c.Conn(), why)
+	}
 	c.Log.Info("login failed", "user", c.Tried, "err", err)
 	return c.failures >= c.cfg.Limits.Failures
 }

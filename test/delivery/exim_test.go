@@ -105,6 +105,7 @@ func exim(t *testing.T, w *world) {
 		}
 	}
 	log, _ := os.ReadFile(dir + "/mainlog")
+	w.tracesQueueID(t, capture(t, `(\S+) <= .* id=noquota@`, string(log)), "noquota@example.org")
 	if strings.Contains(string(log), "** ") { // bounced
 		t.Errorf(safety.Violation+"Exim wrote:\n%s", log)
 	}

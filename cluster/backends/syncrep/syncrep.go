@@ -70,6 +70,15 @@ func (s *Service) mode(server mbox.Server) fsm.SyncMode {
 
 // Admit returns an error if mail for a server must be deferred without being stored. It does not block.
 func (s *Service) Admit(server mbox.Server) error {
+	err := s.WouldAdmit(server)
+	if err != nil {
+		s.metrics.writes.WithLabelValues(string(server), resultRefused).Inc()
+	}
+	return err
+}
+
+// WouldAdmit is Admit for a probe, which does not count as a write.
+func (s *Service) WouldAdmit(server mbox.Server) error {
 	if s.mode(server) != fsm.SyncRequire {
 		return nil
 	}
@@ -78,7 +87,6 @@ func (s *Service) Admit(server mbox.Server) error {
 	if err == nil || errors.Is(err, errReplaced) { // the caller's own lookup deals with that
 		return nil
 	}
-	s.metrics.writes.WithLabelValues(string(server), resultRefused).Inc()
 	return fmt.Errorf("%s requires synchronous replication: %w", server, err)
 }
 

@@ -1,0 +1,151 @@
+package userstatus
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/identity"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/recent"
+)
+
+const maxSimilar = 10
+
+// traceReport is one frontend's part of a trace.
+type traceReport struct {
+	Source     admin.TraceSource `json:"source"`
+	Deliveries []admin.Delivery  `json:"deliveries"` // one more than the limit, if there are more
+	Similar    []admin.Delivery  `json:"similar"`
+}
+
+func (s *Service) traceRoute() admin.Route {
+	return admin.JSON(admin.Route{Method: "GET", Path: "/v1/trace", Access: admin.AccessRead,
+		Summary: "Search the recent deliveries and refusals of all frontends. All parameters that are given must match.",
+		Query: []admin.Param{
+			{Name: "any", Summary: "a Message-ID, queue ID, sender or recipient"},
+			{Name: "message_id", Summary: "with or without angle brackets"},
+			{Name: "queue_id", Summary: "the MTA's"},
+			{Name: "from", Summary: "an envelope sender, or @DOMAIN"},
+			{Name: "to", Summary: "an address, a user name, or @DOMAIN"},
+			{Name: "since", Summary: "an RFC 3339 time"},
+			{Name: "until", Summary: "an RFC 3339 time"},
+			{Name: "limit", Summary: "100 by default, at most 250"},
+		}},
+		func(ctx context.Context, r *http.Request, _ admin.None) (admin.Trace, error) {
+			q, err := parseTraceQuery(r.URL.Query())
+			if err != nil {
+				return admin.Trace{}, err
+			}
+			return s.trace(ctx, q)
+		})
+}
+
+func (s *Service) trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, error) {
+	if !s.host.Member() {
+		return admin.Trace{}, service.ErrNotMember
+	}
+	if !seesMail(s.host.Role) {
+		return admin.Trace{}, &admin.Error{Code: http.StatusForbidden, Message: "an agent cannot trace messages",
+			Hint: "run the command on a coordinator or a frontend"}
+	}
+
+	survey, err := service.Survey[traceReport](ctx, s.host, callTrace, q)
+	if err != nil {
+		return admin.Trace{}, err
+	}
+	// A coordinator stays in the list, because it may serve mail too.
+	maps.DeleteFunc(survey.Missing, func(id, _ string) bool {
+		node, _ := s.host.State().Node(id)
+		return node.Role == fsm.RoleAgent
+	})
+	return mergeTrace(q, survey), nil
+}
+
+// seesMail reports whether a node may learn who writes to whom. Those that may can log in as any user anyway.
+func seesMail(role identity.Role) bool {
+	return role == identity.Coordinator || role == identity.Frontend
+}
+
+// searchRecords returns this node's report, also while it is drained, or none if it is no frontend.
+func (s *Service) searchRecords(_ context.Context, _ identity.Member, q admin.TraceQuery) ([]traceReport, error) {
+	if err := checkTraceQuery(q); err != nil || s.cfg.Recipient == nil {
+		return nil, err
+	}
+
+	m := newMatcher(q, s.cfg.Recipient)
+	r := traceReport{
+		Deliveries: s.describe(s.Recent.Search(q.Limit+1, m.matches)),
+		Similar:    s.describe(s.Recent.Search(maxSimilar, m.resembles)),
+	}
+
+	deliveries, refusals := s.Recent.Horizon()
+	r.Source = admin.TraceSource{Node: s.host.ID, Since: cmp.Or(deliveries, s.started), RefusedSince: cmp.Or(refusals, s.started),
+		Bypassed: s.cfg.Bypassed()}
+	return []traceReport{r}, nil
+}
+
+func (s *Service) describe(records []recent.Delivery) (list []admin.Delivery) {
+	for _, d := range records {
+		via, reply := "lmtp", replyText(d.Code, d.Text)
+		if d.Lookup {
+			via, reply = "socketmap", "socketmap: "+d.Text
+		}
+
+		queueID, _, _ := strings.Cut(d.QueueIDs, " ")
+		list = append(list, admin.Delivery{At: d.At, Node: s.host.ID, Result: resultOf(d.Code), Reply: reply, Size: d.Size,
+			Backend: d.Backend, Peer: peerText(d.Peer), Via: via, From: d.From, To: d.To, User: d.User,
+			MessageID: d.MessageID, QueueID: queueID, Session: d.Session})
+	}
+	return list
+}
+
+func mergeTrace(q admin.TraceQuery, survey service.Surveyed[traceReport]) admin.Trace {
+	t := admin.Trace{Deliveries: []admin.Delivery{}, Frontends: []admin.TraceSource{}, Missing: survey.Missing, Only: survey.Only}
+	for _, r := range survey.Items {
+		t.Frontends = append(t.Frontends, r.Source)
+		t.Deliveries = append(t.Deliveries, r.Deliveries...)
+		t.Similar = append(t.Similar, r.Similar...)
+	}
+
+	t.More = len(t.Deliveries) > q.Limit
+	t.Deliveries, t.Similar = newest(t.Deliveries, q.Limit), newest(t.Similar, maxSimilar)
+	t.Notes = coverage(t.Frontends)
+	if len(t.Deliveries)+len(t.Similar) == 0 && q.To == "" {
+		t.Notes = append(t.Notes, "A refused recipient is recorded without IDs, and by the socketmap without a sender: search by recipient too.")
+	}
+	return t
+}
+
+func newest(list []admin.Delivery, limit int) []admin.Delivery {
+	slices.SortStableFunc(list, func(a, b admin.Delivery) int { return b.At.Compare(a.At) })
+	return list[:min(len(list), limit)]
+}
+
+// coverage says since when the records of all these frontends are complete.
+func coverage(sources []admin.TraceSource) []string {
+	if len(sources) == 0 {
+		return []string{"No frontend has responded."}
+	}
+
+	since := slices.MaxFunc(sources, func(a, b admin.TraceSource) int { return a.Since.Compare(b.Since) }).Since
+	notes := []string{fmt.Sprintf("The records of %s are complete since %s.", admin.Count(len(sources), "frontend"), timeText(since))}
+
+	refusals := slices.MaxFunc(sources, func(a, b admin.TraceSource) int { return a.RefusedSince.Compare(b.RefusedSince) }).RefusedSince
+	if refusals.After(since) {
+		notes = append(notes, "Those of refused recipients are complete only since "+timeText(refusals)+".")
+	}
+	if slices.ContainsFunc(sources, func(s admin.TraceSource) bool { return s.Bypassed }) {
+		notes = append(notes, "Mail that the transport map sends directly to a backend is not recorded.")
+	}
+	return notes
+}
+
+func timeText(t time.Time) string { return t.Local().Format(time.DateTime + " MST") }

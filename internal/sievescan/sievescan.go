@@ -1,0 +1,154 @@
+// Package sievescan lists the commands of a Sieve script (RFC 5228) that can keep mail out of the inbox or forward it.
+// It evaluates no test but true and false. Cyrus has compiled the script, so its syntax is not checked.
+package sievescan
+
+import (
+	"slices"
+	"strings"
+)
+
+const (
+	maxScripts = 32 // with those that are included
+	maxActions = 500
+	maxDepth   = 100
+)
+
+// The commands that are reported.
+const (
+	Discard  = "discard"
+	Reject   = "reject" // also ereject
+	Redirect = "redirect"
+	FileInto = "fileinto"
+	Include  = "include" // only of a script that was not read
+)
+
+// Action is one command.
+type Action struct {
+	Command string
+	Target  string // the address, folder or script
+	Script  string
+	Line    int
+	// Always means that it applies to every message. For Discard, no other command saves the message either.
+	Always bool
+	Copy   bool // RFC 3894
+}
+
+// reach says for which messages a command runs.
+type reach int
+
+const (
+	never reach = iota
+	sometimes
+	always
+)
+
+type scanner struct {
+	read    func(name string) (text string, ok bool)
+	scripts []string
+	actions []Action
+	running reach // not ended by stop
+	saves   bool  // some command stores or forwards mail
+}
+
+// script is the state within one script.
+type script struct {
+	lexer
+	name    string
+	running reach // not ended by return
+}
+
+// Actions returns those of a script and of the personal scripts that it includes. read returns their texts.
+func Actions(name string, read func(name string) (text string, ok bool)) []Action {
+	s := scanner{read: read, running: always}
+	if !s.scan(name, always) {
+		return nil
+	}
+
+	// RFC 5228 section 4.4: discard cancels only the implicit keep.
+	for i, a := range s.actions {
+		s.actions[i].Always = a.Always && (a.Command != Discard || !s.saves)
+	}
+	return s.actions
+}
+
+func (s *scanner) scan(name string, r reach) (ok bool) {
+	if slices.Contains(s.scripts, name) {
+		return true
+	}
+	if len(s.scripts) == maxScripts {
+		return false
+	}
+
+	s.scripts = append(s.scripts, name)
+	text, ok := s.read(name)
+	s.block(&script{lexer: lexer{rest: text, line: 1}, name: name, running: always}, r, 0)
+	return ok
+}
+
+func (s *scanner) block(sc *script, outer reach, depth int) {
+	untaken := always // by the earlier branches of an if
+	for depth < maxDepth {
+		c := sc.command()
+		r := min(outer, s.running, sc.running)
+
+		switch c.end {
+		case ';':
+			s.execute(sc, c, r)
+		case '{':
+			if c.name != "elsif" && c.name != "else" {
+				untaken = always
+			}
+			s.block(sc, min(r, untaken, c.test()), depth+1)
+			untaken = min(untaken, always-c.test())
+		default:
+			return
+		}
+	}
+}
+
+// test says for which messages the test of a block is true. Roundcube writes "if true" for a rule without a condition,
+// and "if false" for a disabled one.
+func (c command) test() reach {
+	words := strings.TrimPrefix(strings.TrimPrefix(strings.Join(c.words, " "), "allof "), "anyof ")
+	switch {
+	case c.name == "else", words == "true":
+		return always
+	case words == "false":
+		return never
+	}
+	return sometimes
+}
+
+func (s *scanner) execute(sc *script, c command, r reach) {
+	if r == never {
+		return
+	}
+	report := func(command, target string) {
+		if len(s.actions) < maxActions {
+			s.actions = append(s.actions, Action{Command: command, Target: target, Script: sc.name, Line: c.line,
+				Always: r == always, Copy: slices.Contains(c.words, ":copy")})
+		}
+	}
+
+	switch c.name {
+	case "stop":
+		s.running = always - r
+	case "return":
+		sc.running = always - r
+	case "keep", "snooze":
+		s.saves = true
+	case Discard:
+		report(Discard, "")
+	case Reject, "ereject":
+		report(Reject, "")
+	case Redirect, FileInto:
+		s.saves = true
+		report(c.name, c.text)
+	case Include:
+		scanned := !slices.Contains(c.words, ":global") && s.scan(c.text, r)
+		if !scanned {
+			s.saves, s.running = true, min(s.running, sometimes) // it may do anything
+			report(Include, c.text)
+		}
+	}
+}

@@ -1,0 +1,54 @@
+package bench
+
+import (
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"murder/test/kit/harness"
+	"murder/test/kit/lmtpline"
+)
+
+// What is left of the delivery rate of the commit MURDER_BENCH_BASELINE? One frontend runs that commit, and takes turns
+// with one of this tree at the same backend. It should be run alone, because that frontend is not changed back.
+func BenchmarkLMTPBaseline(b *testing.B) {
+	commit := os.Getenv("MURDER_BENCH_BASELINE")
+	if commit == "" {
+		b.Skip("MURDER_BENCH_BASELINE names no commit")
+	}
+
+	programs := harness.Release{Commit: commit}.Programs(b)
+	w := start(b)
+	w.cluster.Use("f3", programs)
+	if err := w.cluster.Stop("f3"); err != nil {
+		b.Fatal(err)
+	}
+	if err := w.cluster.Start("f3"); err != nil {
+		b.Fatal(err)
+	}
+
+	const received = "Received: from a (a [192.0.2.1])\r\n\tby mx (Postfix) with ESMTP id 4F2A1C0E7B; Mon, 23 Nov 2026 10:00:00 +0000\r\n"
+	op := operation[*lmtpline.Conn]{conns: 8, open: lmtpline.Dial, do: func(conn *lmtpline.Conn, _ target) error {
+		return deliver(received+message(), "u1")(conn, 0)
+	}}
+	span := time.Duration(number("MURDER_BENCH_MS", 500)) * time.Millisecond
+
+	var ratios []float64
+	for b.Loop() {
+		rates := map[string]float64{}
+		for _, id := range []string{"f3", "f1", "f1", "f3"} { // the backend slows down as the mailbox grows
+			s, err := measureFor(target{name: id, addr: w.cluster.Addr(id, "lmtp"), pid: w.cluster.PID(id)}, op, span)
+			if err != nil {
+				b.Fatal(err)
+			}
+			rates[id] += s.rate
+		}
+		ratios = append(ratios, rates["f1"]/rates["f3"])
+	}
+
+	slices.Sort(ratios)
+	b.ReportMetric(ratios[len(ratios)/2], "of-baseline")
+	b.ReportMetric(ratios[len(ratios)/4], "lower-quartile")
+	b.ReportMetric(ratios[len(ratios)*3/4], "upper-quartile")
+}

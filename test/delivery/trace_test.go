@@ -1,0 +1,188 @@
+//go:build cyrus
+
+package delivery
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"murder/cluster/admin"
+)
+
+// capture returns the group of a pattern's first match.
+func capture(t *testing.T, pattern, text string) string {
+	t.Helper()
+	m := regexp.MustCompile(pattern).FindStringSubmatch(text)
+	if m == nil {
+		t.Fatalf("no %s in\n%s", pattern, text)
+	}
+	return m[1]
+}
+
+const suggested = `next: murderctl (.*)`
+
+func (w *world) activate(t *testing.T, user, script string) {
+	t.Helper()
+	s := dialSieve(t, w.cluster.Addr("f1", "sieve"))
+	s.say(s.login("", user), "OK")
+	s.say(fmt.Sprintf("PUTSCRIPT \"rules\" {%d+}\r\n%s\r\n", len(script), script), "OK")
+	s.say("SETACTIVE \"rules\"\r\n", "OK")
+	s.say("LOGOUT\r\n", "OK")
+}
+
+// Each case takes one command, and at most the one that it suggests.
+func TestTrace(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, options{flags: []string{"--set", `f1/socketmap.domains=["example.org"]`}})
+	host, port := hostPort(t, w.cluster.Addr("f2", "lmtp"))
+	p := w.startPostfix(t, "[127.0.0.1]:24", "["+host+"]:"+port, "inet:127.0.0.1:7404", "unix:"+w.socket("map"))
+	w.activate(t, "alice", `require ["fileinto", "ereject"];
+if header :contains "subject" "filed" { fileinto "INBOX.Work"; }
+if header :contains "subject" "lost" { discard; }
+if header :contains "subject" "unwanted" { ereject "private words"; }
+`)
+
+	t.Run("filed", func(t *testing.T) {
+		p.send(letter("filed", "x\r\n"), "alice@example.org")
+		out := w.cluster.AwaitOutput(t, "c1", "trace alice@example.org", "delivered", "f2 -> be1.rig.test", "250 2.1.5", "Session", "2 frontends are complete since")
+		w.cluster.AwaitOutput(t, "c1", capture(t, suggested, out), `alice has the message in "INBOX.Work"`, `files some mail into "INBOX.Work" (line 2)`)
+		w.cluster.AwaitOutput(t, "c2", "events --kind admin", "mail of alice", "was searched (message_id filed@example.org)")
+
+		status, err := signOn(t, w.be1, "alice").OK("STATUS INBOX.Work (RECENT UNSEEN)")
+		if err != nil || !strings.Contains(strings.Join(status.Lines, " "), "RECENT 1 UNSEEN 1") {
+			t.Errorf("the search has changed flags: %v, %v", status, err)
+		}
+
+		queueID := capture(t, `Queue ID +(\S+)`, out)
+		eventually(t, func() error {
+			log, err := os.ReadFile(p.dir + "/log")
+			if !regexp.MustCompile(queueID + `: to=<alice.*SESSIONID=<` + regexp.QuoteMeta(capture(t, `Session +(\S+)`, out)) + ">").Match(log) {
+				return fmt.Errorf("Postfix's log has other IDs (%w):\n%s", err, log)
+			}
+			return nil
+		})
+		for _, query := range []string{queueID, "<FILED@example.org>", "--from @example.net --to alice --since 1h"} {
+			w.cluster.AwaitOutput(t, "f1", "trace "+query, "filed@example.org")
+		}
+		w.cluster.AwaitOutput(t, "f1", "trace --locate "+queueID, "only a coordinator")
+	})
+
+	t.Run("discarded", func(t *testing.T) {
+		p.send(letter("lost", "x\r\n"), "alice@example.org")
+		if err := signOn(t, w.be1, "alice").Append("INBOX", letter("not-lost", "x\r\n")); err != nil { // its ID contains the other
+			t.Fatal(err)
+		}
+		out := w.cluster.AwaitOutput(t, "c1", "trace lost@example.org", "delivered")
+		w.cluster.AwaitOutput(t, "c1", capture(t, suggested, out), "not found in 2 folders of alice", `"rules" discards some mail in line 3`)
+	})
+
+	t.Run("rejected", func(t *testing.T) {
+		dialMTA(t, "tcp", w.cluster.Addr("f1", "lmtp")).transaction("<>", letter("unwanted", "x\r\n"), []string{"<alice>"}, "550 ")
+		out := w.cluster.AwaitOutput(t, "c1", "trace --from <> -o json", "Refused by a filter")
+		if strings.Contains(out, "private words") {
+			t.Error("the script's text was kept")
+		}
+	})
+
+	t.Run("unrecorded, with unusual IDs", func(t *testing.T) {
+		alice := signOn(t, w.be1, "alice")
+		w.admin(t, w.be1, `CREATE "user.alice.Alte Entw&APw-rfe"`)
+		for _, id := range []string{`"a\b"{3}%*@[10.0.0.1]`, "größe@example.org", strings.Repeat("long", 100) + "@example.org"} {
+			if err := alice.Append("INBOX.Alte Entw&APw-rfe", "message-id:\r\n <"+id+"> (comment)\r\n\r\nx\r\n"); err != nil {
+				t.Fatal(err)
+			}
+			w.cluster.AwaitOutput(t, "c1", "trace --locate --to Alice@example.org --message-id "+id, `has the message in "INBOX.Alte Entwürfe"`)
+		}
+	})
+
+	t.Run("over quota", func(t *testing.T) {
+		if err := signOn(t, w.be2, "bob").Append("INBOX", letter("fill", strings.Repeat("full\r\n", 300))); err != nil {
+			t.Fatal(err)
+		}
+		w.admin(t, w.be2, "SETQUOTA user.bob (STORAGE 1)")
+		p.send(letter("big", "x\r\n"), "bob@example.org")
+		out := w.cluster.AwaitOutput(t, "c1", "trace big@example.org", "deferred", "452 4.2.2 Over quota", "Session")
+		w.cluster.AwaitOutput(t, "c1", capture(t, suggested, out), "the mailbox is over quota")
+	})
+
+	t.Run("misspelled", func(t *testing.T) {
+		p.send(letter("typo", "x\r\n"), "carlo@example.org")
+		w.cluster.AwaitOutput(t, "c1", "trace carol@example.org", "similar addresses", "refused  carlo@example.org", "socketmap: no such mailbox")
+		w.cluster.AwaitOutput(t, "c1", "user status carlo@example.org", "socketmap: no such mailbox")
+	})
+
+	t.Run("a frontend is down", func(t *testing.T) {
+		if err := w.cluster.Kill("f2"); err != nil {
+			t.Fatal(err)
+		}
+		w.cluster.AwaitOutput(t, "c1", "trace filed@example.org", "No recorded delivery", "without node f2")
+	})
+}
+
+func TestUserStatusExplains(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, options{unix: true, conf: map[string][]string{"be1": {"delete_mode: delayed"}}})
+
+	t.Run("scripts", func(t *testing.T) {
+		w.cluster.AwaitOutput(t, "c1", "user status bob", "accepts the recipient.\n")
+		if names, err := signOn(t, w.be2, w.rig.Admin()).List("user/bob*"); err != nil || len(names) != 1 {
+			t.Errorf("after the check, bob has %q (%v)", names, err)
+		}
+
+		w.activate(t, "bob", "discard;")
+		w.cluster.AwaitOutput(t, "f1", "user status bob", `bob cannot receive mail: the active Sieve script "rules" discards all mail in line 1.`)
+		w.activate(t, "bob", `redirect "bob@elsewhere.example";`)
+		w.cluster.AwaitOutput(t, "c1", "user status bob", `change folders. The active Sieve script "rules" forwards all mail to "bob@elsewhere.example" (line 1).`)
+	})
+
+	t.Run("deleted", func(t *testing.T) {
+		w.admin(t, w.be1, "SETACL user/alice "+w.rig.Admin()+" x", "DELETE user/alice")
+		out := w.cluster.AwaitOutput(t, "c1", "user status alice@example.org", "alice cannot log in: the user was deleted on 2")
+		w.cluster.AwaitOutput(t, "c1", capture(t, suggested, out)+" --yes")
+		w.cluster.AwaitOutput(t, "c1", "user status alice", "alice can log in, receive mail", "Folders: 2")
+	})
+
+	t.Run("renamed", func(t *testing.T) {
+		w.admin(t, w.be1, "RENAME user/dave user/david.b")
+		w.cluster.AwaitOutput(t, "f2", "user status dave", "the user was renamed to david.b on 2", "next: murderctl user status david.b")
+	})
+
+	t.Run("slow backend", func(t *testing.T) {
+		if err := w.be1.Pause(); err != nil {
+			t.Fatal(err)
+		}
+		defer w.be1.Resume()
+		w.cluster.AwaitOutput(t, "c1", "user status alice", "backend be1.rig.test did not respond in time", "next: murderctl backend check be1.rig.test")
+	})
+
+	t.Run("logins that the backend fails", func(t *testing.T) {
+		if err := w.be2.Stop(); err != nil {
+			t.Fatal(err)
+		}
+		for range 10 {
+			s := dialSieve(t, w.cluster.Addr("f1", "sieve"))
+			s.say(s.login("", "carol"), "NO (TRYLATER)")
+		}
+		w.cluster.AwaitOutput(t, "c1", "user status carol", "10 of the last 10 ManageSieve logins failed, the latest with: backend unavailable")
+	})
+}
+
+// tracesQueueID checks that an ID from an MTA's log leads to one message.
+func (w *world) tracesQueueID(t *testing.T, queueID, messageID string) {
+	t.Helper()
+	var trace admin.Trace
+	out := w.cluster.AwaitOutput(t, "c1", "trace -o json --queue-id "+queueID, messageID)
+	if err := json.NewDecoder(strings.NewReader(out)).Decode(&trace); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, d := range trace.Deliveries {
+		if d.QueueID != queueID || d.MessageID != messageID {
+			t.Errorf("got %+v", d)
+		}
+	}
+}
