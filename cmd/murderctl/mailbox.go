@@ -20,7 +20,8 @@ import (
 )
 
 func newMailbox(c *ctl) *cobra.Command {
-	return group("mailbox", "Find and undelete mailboxes, and repair the map",
+	return group("mailbox", "Create, find, delete and undelete mailboxes, and repair the map",
+		newMailboxCreate(c), newMailboxRename(c), newMailboxDelete(c), newMailboxQuota(c),
 		newMailboxList(c), newMailboxSearch(c), newMailboxShow(c), newMailboxHistory(c), newMailboxConflicts(c), newMailboxReservations(c),
 		newMailboxUndelete(c), newMailboxResolve(c), newMailboxDiscard(c), newMailboxRelease(c), newMailboxRestore(c), newMailboxRemove(c))
 }

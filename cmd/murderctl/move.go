@@ -35,15 +35,26 @@ const moveHelp = "The plan is stored in the cluster and continues if this comman
 func newMoveUser(c *ctl) *cobra.Command {
 	var q move.Query
 	cmd := &cobra.Command{
-		Use: "user USER... --to BACKEND", Short: "Move users to another backend", Args: cobra.MinimumNArgs(1),
+		Use: "user USER... --to BACKEND", Short: "Move users to another backend",
 		Long: "Copies the user's mail while they keep working, and then switches backends. During the switch,\n" +
 			"usually about a second, commands, logins and deliveries wait. IMAP sessions stay open; POP3 and\n" +
 			"ManageSieve sessions are closed.\n\n" + moveHelp,
 		Example: "  murderctl move user jane --to be4.example.org\n" +
-			"  murderctl move user jane --to be4.example.org --family --yes",
+			"  murderctl move user jane --to be4.example.org --family --yes\n" +
+			"  murderctl move user --file sales.csv --to be4.example.org",
 	}
 	cmd.Flags().BoolVar(&q.Family, "family", false, "also move the users who share folders with them")
-	return c.moveCommand(cmd, &q, func(args []string) error { q.Users = args; return nil })
+	file := listFlag(cmd)
+	return c.moveCommand(cmd, &q, func(args []string) error {
+		rows, err := readList(cmd, *file, args)
+		for _, row := range rows {
+			q.Users = append(q.Users, row.Name)
+			if row.Line > 0 {
+				q.Lines = append(q.Lines, row.Line)
+			}
+		}
+		return err
+	})
 }
 
 func newMoveMailbox(c *ctl) *cobra.Command {
@@ -91,15 +102,16 @@ func (c *ctl) moveCommand(cmd *cobra.Command, q *move.Query, readArgs func([]str
 		if err := readArgs(args); err != nil {
 			return err
 		}
+		file, _ := cmd.Flags().GetString("file") // only "move user" has it
 		q.Options = flags.Options
 		var started move.PlanStatus
 		err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, arrived func()) error {
 			preview, err := move.Client{Client: client}.Preview(ctx, *q)
 			if err != nil {
-				return err
+				return listRefused(file, err)
 			}
 			arrived()
-			plan := admin.Plan{Subject: strings.Join(append(args, q.Undo), " "), Summary: describeMoves(preview)}
+			plan := admin.Plan{Subject: strings.Join(append(args, q.Undo+file), " "), Summary: describeMoves(preview)}
 			req := move.Submission{Options: flags.Options}
 			req.Title, req.By = preview.Title, operatorName()
 			for _, m := range preview.Moves {

@@ -11,6 +11,7 @@ import (
 	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
 	"murder/cluster/backends/mtawait"
+	"murder/cluster/backends/provision"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/backends/switchover"
 	"murder/cluster/backends/syncrep"
@@ -28,7 +29,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	}
 	runner := jobs.New(h, jobs.Config{})
 	d.delegate.Register(h, registry)
-	d.provision.Register(h, registry)
+	d.provision.Register(h, provision.Config{Backends: registry, Placement: d.servedPlacement, Account: d.newUserAccount})
 	d.undeleter.Register(h, registry)
 	d.checkup.Register(h, checkup.Config{Backends: registry, Frontend: d.checkedFrontend, Logins: d.operations.logins,
 		Replication: d.failover.CheckReplication})

@@ -43,6 +43,7 @@ type webConsole struct {
 func (d *daemon) registerConsole(h *clusterservice.Host) {
 	d.events.Register(h, version, filepath.Join(d.cfg.Node.DataDir, "audit-pending.json"))
 	d.console.guard.Register(h, d.privilegesOf)
+	d.audit = h.Audit
 	h.Register(clusterservice.Service{Name: "console", Describe: func(n *admin.NodeStatus) {
 		n.Backup, n.NoBackup = d.backups.Last(), d.reloaded.Load().Backup.Dir == ""
 		d.describeCertificates(n)

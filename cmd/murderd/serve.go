@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster"
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/checkup"
 	"murder/cluster/backends/delegate"
@@ -127,6 +128,7 @@ type daemon struct {
 	userStatus userstatus.Service
 	console    webConsole
 	events     events.Service
+	audit      func(admin.SiteEvent)
 	checkup    checkup.Service
 	delegate   delegate.Service
 	autocreate func(context.Context, auth.Account) // of the running IMAP server

@@ -8,10 +8,11 @@ import (
 	"slices"
 
 	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
-// Only cyrussync.Delete may call the methods of this file that delete: it has the safety rules.
+// Only cyrussync.Delete and DeleteInUse may call the methods of this file that delete: they have the safety rules.
 
 // neverExpires is the time in a deleted mailbox's name that keeps cyr_expire away from it for longest.
 const neverExpires = "7FFFFFFF"
@@ -118,6 +119,22 @@ func (c *Client) LocalRemove(ctx context.Context, f Folder) error {
 		}
 		return ignoreMissing(syncError(refusal))
 	})
+}
+
+// RemoveInUse deletes a mailbox as a client would, so delete_mode applies and replication repeats it. An inbox takes the
+// user's folders with it. Even an administrator needs the right x for that (mboxlist.c, mboxlist_deletemailbox).
+func (c *Client) RemoveInUse(ctx context.Context, f Folder) error {
+	ext, err := c.external(f.Name)
+	if err != nil {
+		return err
+	}
+	name := imapwire.Astring(string(ext))
+	if !f.ACL.RightsOf(mbox.UserID(c.authname), nil).Has(mbox.DeleteMbox) {
+		if _, err := c.conn.RunContext(ctx, fmt.Sprintf("SETACL %s %s +x", name, imapwire.Astring(c.authname))); err != nil {
+			return err
+		}
+	}
+	return c.changeTree(ctx, "DELETE "+name)
 }
 
 // LocalRemoveUser deletes a user's folders, except deleted ones, and their subscriptions, seen state, quota and scripts,

@@ -1,8 +1,13 @@
 package cyrusadmin
 
 import (
+	"cmp"
 	"context"
+	"slices"
+	"strings"
+	"time"
 
+	"murder/internal/imapclient"
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
@@ -17,6 +22,26 @@ func (c *Client) Rename(ctx context.Context, from, to mbox.Name) error {
 		}
 		command += " " + imapwire.Astring(string(ext))
 	}
-	_, err := c.conn.RunContext(ctx, command)
-	return err
+	return c.changeTree(ctx, command)
+}
+
+// treeTimeout is long because Cyrus sends nothing until it has renamed or deleted every folder.
+const treeTimeout = time.Hour
+
+// changeTree runs a command that covers a mailbox and its folders. Cyrus responds with OK even if it could not delete some of
+// them (imapd.c, delmbox).
+func (c *Client) changeTree(ctx context.Context, command string) error {
+	var refused error // returning it from the handler would close the connection
+	err := c.conn.Pipeline(ctx, slices.Values([]string{command}), treeTimeout, func(_ int, untagged []string, refusal *imapclient.StatusError) error {
+		if refusal != nil {
+			refused = refusal
+		}
+		for _, line := range untagged {
+			if strings.HasPrefix(line, "* NO delete ") || strings.HasPrefix(line, "* NO rename ") {
+				refused = &imapclient.StatusError{Status: imapwire.No, Text: "only partly done: " + strings.TrimPrefix(line, "* NO ")}
+			}
+		}
+		return nil
+	})
+	return cmp.Or(err, refused)
 }

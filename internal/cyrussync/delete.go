@@ -158,6 +158,23 @@ func (d Deletion) Check(ctx context.Context) (Comparison, error) {
 	return d.compare(ctx)
 }
 
+// DeleteInUse deletes a mailbox that is no copy, for an operator who has confirmed that. folders are the mailbox and those below
+// it, parents first. Of the tests of Delete only the first applies.
+func DeleteInUse(ctx context.Context, c *cyrusadmin.Client, folders []cyrusadmin.Folder, ids IDCheck) error {
+	if err := ids.permits(server(c), folders); err != nil {
+		return err
+	}
+	if folders[0].Name.IsInbox() {
+		folders = folders[:1]
+	}
+	for _, f := range slices.Backward(folders) { // Cyrus refuses any other mailbox that has children (imapd.c, cmd_delete)
+		if err := c.RemoveInUse(ctx, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // DeleteProbe deletes a mailbox or user for which IsProbe is true, if the backend has it.
 func DeleteProbe(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
 	if !IsProbe(name) {

@@ -24,6 +24,8 @@ type command struct {
 	annotates bool // it is about annotations
 	// began is when the first line had been read.
 	began time.Time
+	// relayed is the backend's tagged line, once session.tagged has it.
+	relayed []byte
 
 	imapwire.Parser // over raw, once readWhole has run
 }

@@ -100,6 +100,8 @@ type Config struct {
 	Replication Replication
 	// Suspect, if set, is told of a record whose backend has denied the mailbox. It must not block.
 	Suspect func(mbox.Entry)
+	// Audit, if set, records an administrator's change. It must not block.
+	Audit func(AdminChange)
 	// Suppress lists capabilities that are never shown, exact tokens.
 	// Cyrus: suppress_capabilities.
 	Suppress []string

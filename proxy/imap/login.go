@@ -167,6 +167,7 @@ func (s *session) loggedIn(c *command, account auth.Account, kept *keeper) error
 		return errTooMany
 	}
 	s.setUser(mbox.UserID(account.Name), account.By, account.Admin)
+	s.byAdmin = account.ByAdmin
 	s.groups, s.groupsAt = account.Groups, time.Now()
 	s.known, s.member = account.Source != "" && !account.Unlisted, nil
 	s.token, s.tokenGroups = account.Unlisted, account.Shown

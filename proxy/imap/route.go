@@ -347,6 +347,7 @@ func (s *session) pass(server mbox.Server, c *command) (*exchange, error) {
 func (s *session) tagged(c *command, x *exchange) error {
 	s.refresh()
 	x.tagged = withCode(x.tagged)
+	c.relayed = x.tagged
 	if err := s.say(string(x.tagged)); err != nil {
 		return err
 	}

@@ -101,6 +101,7 @@ type session struct {
 	// What operators see. The driver writes it with the lock, and reads it without.
 	user    mbox.UserID // "" before login
 	by      string      // who logged in, if they act for user
+	byAdmin bool        // an administrator acts as the user
 	sel     selection
 	command string    // verb being executed, "" when idle
 	began   time.Time // when the last command began
@@ -422,7 +423,7 @@ func (s *session) dispatch(c *command) error {
 	if err := s.catchUp(c); err != nil {
 		return s.refuseLiteral(c, err)
 	}
-	return v.run(s, c)
+	return s.runAudited(c)
 }
 
 func (s *session) wrongPhase(v *verb) *result {

@@ -31,25 +31,14 @@ const (
 )
 
 // policy is what a frontend's configuration says about placement. Coordinators need not have these keys.
-type policy struct {
-	Rules   []placement.Rule    `json:"rules,omitempty"`
-	Servers []mbox.Server       `json:"servers,omitempty"`
-	Weights map[mbox.Server]int `json:"weights"` // of every backend in use
-	Drained []mbox.Server       `json:"drained,omitempty"`
-}
+type policy = placement.Snapshot
 
 func (s *Service) localPolicy() []policy {
 	c := s.cfg.Placement()
 	if c == nil {
 		return nil
 	}
-	p := policy{Rules: c.Rules, Servers: c.Servers, Weights: map[mbox.Server]int{}}
-	for _, server := range s.cfg.Backends.Names(backends.InUse) {
-		if p.Weights[server] = c.Weight(server); !c.Accepts(server) {
-			p.Drained = append(p.Drained, server)
-		}
-	}
-	return []policy{p}
+	return []policy{c.Snapshot(s.cfg.Backends.Names(backends.InUse))}
 }
 
 // site is what is known while one plan is made.

@@ -11,11 +11,13 @@ import (
 	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/userlist"
 )
 
 // Query asks which moves an operator's command means. It has Users, Mailboxes or Undo.
 type Query struct {
 	Users     []string `json:"users,omitempty"`
+	Lines     []int    `json:"lines,omitempty"`  // of the Users in the operator's file, for error messages
 	Family    bool     `json:"family,omitempty"` // also those who share folders with them
 	Mailboxes []string `json:"mailboxes,omitempty"`
 	Only      bool     `json:"only,omitempty"` // without the mailboxes below them
@@ -108,15 +110,19 @@ func (s *Service) named(v *fsm.View, q Query, p *Preview) (moves []Request, err 
 	}
 	p.Title = fmt.Sprintf("move %s to %s", shorten(strings.Join(slices.Concat(q.Users, q.Mailboxes), ", "), 80), to)
 	ns, roots := s.namespace(), make(map[mbox.Name]bool)
-	for _, user := range q.Users {
+	var problems userlist.Problems
+	lines := make([]int, len(q.Users))
+	copy(lines, q.Lines)
+	for i, user := range q.Users {
 		inbox, err := inboxOf(ns, user)
 		if _, exists := v.Get(inbox); err == nil && !exists {
 			err = outcome.Refuse("there is no user %s: the map has no %s", user, inbox)
 		}
-		if err != nil {
-			return nil, err
-		}
+		problems.Add(lines[i], err)
 		roots[inbox] = true
+	}
+	if err := problems.Err(); err != nil {
+		return nil, outcome.Refuse("%v", err)
 	}
 	for _, inbox := range slices.Sorted(maps.Keys(roots)) {
 		if !q.Family && len(roots) > maxNamed {

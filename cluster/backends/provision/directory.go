@@ -78,3 +78,34 @@ func (d directory) tree(root mbox.Entry) (entries []mbox.Entry, err error) {
 	})
 	return entries, err
 }
+
+// subtree returns the names at and below root, parents first.
+func (d directory) subtree(root mbox.Name) (list []mbox.Name) {
+	mbox.Subtree(d, root, func(e mbox.Entry) bool {
+		list = append(list, e.Name)
+		return true
+	})
+	return list
+}
+
+// grantNotes warns of the rights that a user's name keeps on other mailboxes. The next user of the name would have them.
+func (d directory) grantNotes(inbox mbox.Name) []string {
+	if !inbox.IsInbox() {
+		return nil
+	}
+	user, _ := d.ns.Owner(inbox)
+	var granted []mbox.Name
+	d.Ascend("", func(e mbox.Entry) bool {
+		for id := range e.ACL.Entries {
+			if id == string(user) && fsm.MoveRoot(e.Name) != inbox && !d.ns.IsDeleted(e.Name) {
+				granted = append(granted, e.Name)
+			}
+		}
+		return true
+	})
+
+	if len(granted) == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("The name %s keeps its rights on %s: change those ACLs before it is used again.", user, some(granted))}
+}

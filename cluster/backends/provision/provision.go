@@ -9,6 +9,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync/atomic"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
@@ -17,26 +19,51 @@ import (
 	"murder/internal/cyrusadmin"
 	"murder/internal/imapclient"
 	"murder/internal/mbox"
+	"murder/internal/placement"
 )
+
+// changeTimeout allows for a large user in the storage layout of Cyrus 3.4, whose files are linked one by one.
+const changeTimeout = time.Hour
+
+// Config is what the service needs of its node.
+type Config struct {
+	Backends *backends.Registry
+	// Placement returns where this node places new users, or nil unless it is a frontend.
+	Placement func() *placement.Config
+	// Account looks up a user in a frontend's sources. It fails only if they are unavailable.
+	Account func(context.Context, mbox.UserID) (Account, error)
+}
 
 // Service changes mailboxes on their backends. Call Register before the node starts.
 type Service struct {
 	host  *service.Host
+	cfg   Config
 	admin backends.Admin
+	turn  atomic.Uint64 // of placements
+	modes deleteModes
 }
 
-// Register gives the service its node.
-func (s *Service) Register(h *service.Host, registry *backends.Registry) {
-	s.host, s.admin = h, registry.Admin(backends.ReachInService)
+// Register adds the service to a node.
+func (s *Service) Register(h *service.Host, cfg Config) {
+	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachInService)
+	s.modes.delayed = make(map[mbox.Server]time.Time)
+	h.Register(service.Service{Name: "provision", Calls: []service.Call{
+		service.Handle(callPlacement, service.Coordinators, s.servePlacement),
+		service.Handle(callAccounts, service.Coordinators, s.serveAccounts),
+	}})
 }
 
 // latest returns the current map, or why this node cannot change mailboxes.
 func (s *Service) latest(ctx context.Context) (directory, error) {
 	v, err := s.admin.Latest(ctx)
-	if err == nil && s.admin.Authname() == "" {
-		err = outcome.Refuse("%v: set it to an administrator of the backends", cyrusadmin.ErrNoIdentity)
+	if err != nil {
+		return directory{}, err
 	}
-	return directory{v, s.admin.Namespace()}, err
+	if s.admin.Authname() == "" {
+		return directory{}, outcome.Refuse("%v: set it to an administrator of the backends", cyrusadmin.ErrNoIdentity)
+	}
+	d := directory{v, s.admin.Namespace()}
+	return d, d.checkNamespace()
 }
 
 func (s *Service) dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error) {
@@ -54,7 +81,7 @@ func (s *Service) dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Cli
 // backendError blames the backend. A bare timeout would be reported as a lack of quorum.
 func backendError(server mbox.Server, doing string, err error) error {
 	if refusal, ok := errors.AsType[*imapclient.StatusError](err); ok {
-		return outcome.Refuse("%s: %s refused: %w", doing, server, refusal)
+		return outcome.Refuse("%s: %s refused: %.200s", doing, server, refusal.Text)
 	}
 	reason := err.Error()
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -62,4 +89,19 @@ func backendError(server mbox.Server, doing string, err error) error {
 	}
 	return &admin.Error{Code: http.StatusBadGateway, Message: fmt.Sprintf("%s on %s: %s", doing, server, reason),
 		Hint: "see " + admin.Suggest("backend check", string(server))}
+}
+
+// changeError is backendError for a command that Cyrus may carry out although its response is lost.
+func changeError(server mbox.Server, doing string, name mbox.Name, err error) error {
+	reported := backendError(server, doing+" "+string(name), err)
+	if lost, ok := errors.AsType[*admin.Error](reported); ok {
+		lost.Message += "; the outcome is unknown"
+		lost.Hint = "before you retry, check " + admin.Suggest("mailbox show", string(name))
+	}
+	return reported
+}
+
+// uninterrupted returns the context for a change of several steps, which must finish even if the client disconnects.
+func uninterrupted(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 }

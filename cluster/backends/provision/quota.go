@@ -70,7 +70,7 @@ func (s *Service) Quota(ctx context.Context, req QuotaRequest) (QuotaReport, err
 
 	now, err := c.Storage(ctx, root.Name)
 	if err == nil && now.Limit == cyrusadmin.Unlimited {
-		now.Used, err = usedKiB(ctx, c, d, root.Name)
+		now.Used, err = usedKiB(ctx, c, d.subtree(root.Name))
 	}
 	if err != nil {
 		return QuotaReport{}, backendError(server, "reading the quota of "+string(root.Name), err)
@@ -82,13 +82,7 @@ func (s *Service) Quota(ctx context.Context, req QuotaRequest) (QuotaReport, err
 		PreviousKiB: before.Limit, Notes: quotaNotes(before, now)}, nil
 }
 
-// usedKiB returns the size of a mailbox and those below it.
-func usedKiB(ctx context.Context, c *cyrusadmin.Client, d directory, root mbox.Name) (int64, error) {
-	var folders []mbox.Name
-	mbox.Subtree(d, root, func(e mbox.Entry) bool {
-		folders = append(folders, e.Name)
-		return true
-	})
+func usedKiB(ctx context.Context, c *cyrusadmin.Client, folders []mbox.Name) (int64, error) {
 	size, err := c.Size(ctx, folders)
 	return int64((size + 1023) / 1024), err
 }

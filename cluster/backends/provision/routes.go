@@ -11,12 +11,21 @@ import (
 
 // The paths of the routes.
 const (
-	PathQuota = "/v1/quota"
+	PathCreate     = "/v1/mailboxes/create"
+	PathCreatePlan = "/v1/mailboxes/create/preview"
+	PathRename     = "/v1/mailboxes/rename"
+	PathDelete     = "/v1/mailboxes/delete"
+	PathQuota      = "/v1/quota"
 )
 
 // Routes is the service's part of the admin API.
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
+		post(admin.Route{Path: PathCreatePlan, ReadOnly: true, MaxBody: 16 << 20,
+			Summary: "Check a list of new users or mailboxes, and choose their backends. On a coordinator."}, s.planCreate),
+		post(admin.Route{Path: PathCreate, Event: "created", Summary: "Create a user or mailbox, with an optional quota. On a coordinator."}, s.create),
+		post(admin.Route{Path: PathRename, Event: "renamed", Summary: "Plan or apply the rename of a user or mailbox. On a coordinator."}, s.rename),
+		post(admin.Route{Path: PathDelete, Event: "deleted", Summary: "Plan or apply the deletion of a user or mailbox. On a coordinator."}, s.delete),
 		admin.JSON(admin.Route{Method: "GET", Path: PathQuota, Access: admin.AccessAdmin, Timeout: 2 * time.Minute,
 			Summary: "The storage quota and usage of a user or mailbox. On a coordinator.",
 			Query:   []admin.Param{{Name: "name", Summary: "the user or mailbox"}, {Name: "shared", Summary: "the name is a shared mailbox"}}},
@@ -32,4 +41,9 @@ func Routes(s *Service) []admin.Route {
 				return s.Quota(ctx, req)
 			}),
 	}
+}
+
+func post[In, Out any](route admin.Route, handle func(context.Context, In) (Out, error)) admin.Route {
+	route.Method, route.Access, route.Timeout = http.MethodPost, admin.AccessAdmin, changeTimeout
+	return admin.JSON(route, func(ctx context.Context, _ *http.Request, in In) (Out, error) { return handle(ctx, in) })
 }

@@ -1,0 +1,194 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"murder/cluster/admin"
+	"murder/cluster/names"
+	"murder/cluster/outcome"
+	"murder/internal/mbox"
+	"murder/internal/placement"
+	"murder/internal/userlist"
+)
+
+// CreateList asks where mailboxes would be created.
+type CreateList struct {
+	Mailboxes    []CreateRequest `json:"mailboxes"`
+	SkipExisting bool            `json:"skip_existing,omitempty"`
+}
+
+// CreatePlan has a request for each mailbox, with its internal name and its backend, in the order in which to send them.
+type CreatePlan struct {
+	Mailboxes []CreateRequest `json:"mailboxes"`
+	Notes     []string        `json:"notes,omitempty"`
+}
+
+// planCreate checks every entry, and changes nothing.
+func (s *Service) planCreate(ctx context.Context, list CreateList) (CreatePlan, error) {
+	d, err := s.latest(ctx)
+	if err != nil {
+		return CreatePlan{}, err
+	}
+	plan, err := d.checkList(list, s.admin.Named(), s.admin.Authname())
+	if err != nil {
+		return CreatePlan{}, err
+	}
+
+	var users []mbox.UserID
+	for _, m := range plan.Mailboxes {
+		if user, personal := d.ns.Owner(mbox.Name(m.Name)); personal && m.Backend == "" {
+			users = append(users, user)
+		}
+	}
+	var settings placement.Snapshot
+	var accounts map[mbox.UserID]Account
+	if slices.ContainsFunc(plan.Mailboxes, func(m CreateRequest) bool { return m.Backend == "" }) {
+		settings, accounts, err = s.readPlacement(ctx, d, users)
+		if err != nil {
+			return CreatePlan{}, err
+		}
+	}
+
+	p := s.newPlacer(ctx, d, settings)
+	if err := p.placeAll(plan.Mailboxes, accounts); err != nil {
+		return CreatePlan{}, err
+	}
+	plan.Notes = append(plan.Notes, p.notes...)
+	unknown := slices.DeleteFunc(users, func(user mbox.UserID) bool { return !accounts[user].Unknown })
+	if len(unknown) > 0 {
+		plan.Notes = append(plan.Notes, fmt.Sprintf("No account yet for %s. To allow logins, add it to your directory, or use murderctl user add.", some(unknown)))
+	}
+	return plan, nil
+}
+
+// checkList returns the entries with their internal names, parents first.
+func (d directory) checkList(list CreateList, known []mbox.Server, authname string) (plan CreatePlan, err error) {
+	if n := len(list.Mailboxes); n == 0 || n > userlist.MaxRows {
+		return plan, outcome.Refuse("the list has %d names: want 1 to %d", n, userlist.MaxRows)
+	}
+
+	var problems userlist.Problems
+	var skipped []mbox.Name
+	listed := make(map[mbox.Name]bool)
+	for _, m := range list.Mailboxes {
+		name, err := d.newName(m.Name, m.Shared)
+		switch _, exists := d.Get(name); {
+		case err != nil:
+		case listed[name]:
+			err = fmt.Errorf("%s is listed twice", name)
+		case exists && list.SkipExisting:
+			skipped = append(skipped, name)
+		case name == d.ns.Inbox(mbox.UserID(authname)):
+			err = fmt.Errorf("%s is the backends' administrator, who must not have an inbox", authname)
+		default:
+			m, err = d.checkNew(m, name, known)
+			plan.Mailboxes = append(plan.Mailboxes, m)
+		}
+		listed[name] = true
+		problems.Add(m.Line, err)
+	}
+
+	if len(skipped) > 0 {
+		plan.Notes = append(plan.Notes, fmt.Sprintf("Skipped %s: %s.", admin.Count(len(skipped), "existing name"), some(skipped)))
+	}
+	slices.SortStableFunc(plan.Mailboxes, func(a, b CreateRequest) int { return depth(a.Name) - depth(b.Name) })
+	return plan, refuseList(problems)
+}
+
+func depth(name string) int {
+	_, local := mbox.Name(name).Split()
+	return strings.Count(string(local), ".")
+}
+
+// checkNew completes a request. Its backend stays empty if the placement rules decide.
+func (d directory) checkNew(m CreateRequest, name mbox.Name, known []mbox.Server) (CreateRequest, error) {
+	if _, err := ParseLimit(m.Quota); m.Quota != "" && err != nil {
+		return m, err
+	}
+	if asShared, err := d.newName(m.Name, true); err == nil && asShared != name {
+		if server, _ := d.parentServer(asShared); server != "" {
+			return m, fmt.Errorf("%q can be a user or a shared mailbox: write %s, or add --shared", m.Name, admin.ShellWord(name))
+		}
+	}
+	parent, err := d.parentServer(name)
+	if err := cmp.Or(err, d.checkFree(name, m.ReuseName)); err != nil {
+		return m, err
+	}
+
+	chosen, isKnown := names.Backend(d.View, known, m.Backend)
+	switch {
+	case m.Backend != "" && !isKnown:
+		return m, fmt.Errorf("there is no backend %.80q: see murderctl backend list", m.Backend)
+	case chosen != "" && parent != "" && chosen != parent:
+		return m, errApart(name, parent)
+	}
+	m.Name, m.Shared, m.Backend = string(name), isShared(name), string(cmp.Or(parent, chosen))
+	return m, nil
+}
+
+func errApart(name mbox.Name, parent mbox.Server) error {
+	return outcome.Refuse("%s must be on %s, with the mailbox above it", name, parent)
+}
+
+// placeAll gives every request a backend that responds.
+func (p *placer) placeAll(requests []CreateRequest, accounts map[mbox.UserID]Account) error {
+	var problems userlist.Problems
+	trees := make(map[mbox.Name]mbox.Server) // a new hierarchy stays together
+	for i, m := range requests {
+		name, server := mbox.Name(m.Name), mbox.Server(m.Backend)
+		top := topOf(name)
+		parent, err := p.parentServer(name)
+		switch {
+		case parent != "":
+		case trees[top] != "" && server != "" && server != trees[top]:
+			err = errApart(name, trees[top])
+		case trees[top] != "":
+			server = trees[top]
+		case server == "":
+			user, _ := p.ns.Owner(name)
+			server, err = p.place(name, accounts[user].Home)
+		case p.closed(server) != "":
+			err = fmt.Errorf("%s %s, and accepts no new mailboxes", server, p.closed(server))
+		}
+		if err == nil {
+			err = p.reach(server).err
+		}
+
+		problems.Add(m.Line, err)
+		requests[i].Backend, trees[top] = string(server), server
+		p.added[server]++
+	}
+	return refuseList(problems)
+}
+
+// topOf returns the inbox or the top-level shared mailbox that a name belongs to.
+func topOf(name mbox.Name) mbox.Name {
+	if parent, ok := name.Parent(); ok && !name.IsInbox() {
+		return topOf(parent)
+	}
+	return name
+}
+
+func refuseList(problems userlist.Problems) error {
+	if err := problems.Err(); err != nil {
+		return outcome.Refuse("%v", err)
+	}
+	return nil
+}
+
+// some names the first few items of a list.
+func some[S ~string](list []S) string {
+	const shown = 3
+	var words []string
+	for _, item := range list[:min(len(list), shown)] {
+		words = append(words, string(item))
+	}
+	if len(list) > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(words, ", "), len(list)-shown)
+	}
+	return strings.Join(words, ", ")
+}

@@ -1,0 +1,136 @@
+package provision
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"murder/cluster/admin"
+	"murder/cluster/outcome"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+// RenameRequest names a user or a mailbox, and its new name.
+type RenameRequest struct {
+	Name      string `json:"name"`
+	To        string `json:"to"`
+	Shared    bool   `json:"shared,omitempty"`     // the name is not a user's
+	ReuseName bool   `json:"reuse_name,omitempty"` // even if a deleted user with the new name could be restored
+	// Apply carries out the plan with this Fingerprint. Otherwise only the plan is returned.
+	Apply       bool   `json:"apply,omitempty"`
+	Fingerprint string `json:"fingerprint,omitempty"`
+}
+
+func (s *Service) rename(ctx context.Context, req RenameRequest) (ChangeReport, error) {
+	d, err := s.latest(ctx)
+	if err != nil {
+		return ChangeReport{}, err
+	}
+	root, err := d.find(req.Name, req.Shared)
+	if err != nil {
+		return ChangeReport{}, err
+	}
+	to, err := d.newName(req.To, isShared(root.Name))
+	if err != nil {
+		return ChangeReport{}, err
+	}
+	admin.Describe(ctx, string(root.Name), "to "+string(to))
+	if err := cmp.Or(d.checkRename(root, to), d.checkFree(to, req.ReuseName)); err != nil {
+		return ChangeReport{}, err
+	}
+	if err := s.checkAbsent(ctx, to); err != nil {
+		return ChangeReport{}, err
+	}
+
+	t, err := s.open(ctx, d, root)
+	if err != nil {
+		return ChangeReport{}, err
+	}
+	defer t.client.Close()
+	t.report.To, t.report.Undoable = to, true
+	t.report.Fingerprint = t.fingerprint()
+	if !req.Apply {
+		t.report.Notes = d.renameNotes(root.Name, to)
+		return t.report, nil
+	}
+
+	err = s.apply(ctx, t, req.Fingerprint, "renaming", t.rename)
+	if err != nil && root.Name.IsInbox() && strings.Contains(err.Error(), "not supported") {
+		err = outcome.Refuse("%v; set allowusermoves: yes in its imapd.conf", err)
+	}
+	t.report.Notes = append(t.report.Notes, directory{s.host.State(), d.ns}.grantNotes(root.Name)...)
+	return t.report, err
+}
+
+// rename also gives the new names their quotas. Cyrus does that only for a user (imapd.c, cmd_rename).
+func (t *target) rename(ctx context.Context) error {
+	from, to := t.report.Name, t.report.To
+	if from.IsInbox() {
+		return t.client.Rename(ctx, from, to)
+	}
+
+	var quotas []cyrusadmin.Quota
+	for _, f := range t.folders {
+		q, err := t.client.QuotaLimits(ctx, f.Name)
+		if err != nil {
+			return err
+		}
+		if q.Root != "" {
+			q.Root = to + f.Name[len(from):]
+			quotas = append(quotas, q)
+		}
+	}
+	if err := t.client.Rename(ctx, from, to); err != nil {
+		return err
+	}
+
+	for _, q := range quotas {
+		if err := t.client.SetQuotaLimits(ctx, q); err != nil {
+			t.report.Notes = append(t.report.Notes, fmt.Sprintf("%s has lost its quota (%s): %v", q.Root, strings.TrimSpace(q.Limits), err))
+		}
+	}
+	return nil
+}
+
+// checkRename refuses what Cyrus would do only in part, or what would give mail to another user.
+func (d directory) checkRename(root mbox.Entry, to mbox.Name) error {
+	from := root.Name
+	owner, _ := d.ns.Owner(from)
+	newOwner, _ := d.ns.Owner(to)
+	_, locked := d.UserLock(string(owner))
+	_, staysLocked := d.UserLock(string(newOwner))
+	switch {
+	case from.IsInbox() != to.IsInbox() || !from.IsInbox() && owner != newOwner:
+		return outcome.Refuse("%s cannot become %s: a user stays a user, and a folder stays with its owner", from, to)
+	case strings.HasPrefix(string(to), string(from)+".") || strings.HasPrefix(string(from), string(to)+"."):
+		return outcome.Refuse("%s cannot become %s, because one is inside the other", from, to)
+	case locked && !staysLocked:
+		return outcome.Refuse("%s is locked: first lock the new name too, with %s --force", owner, admin.Suggest("user lock", string(newOwner)))
+	}
+
+	for _, name := range d.subtree(from) {
+		renamed := to + name[len(from):]
+		if e, exists := d.Get(renamed); exists {
+			return outcome.Refuse("%s already exists on %s", renamed, e.Location.Server())
+		}
+	}
+	parent, err := d.parentServer(to)
+	if err == nil && parent != "" && parent != root.Location.Server() {
+		return outcome.Refuse("%v: first move %s there with murderctl move mailbox", errApart(to, parent), from)
+	}
+	return err
+}
+
+func (d directory) renameNotes(from, to mbox.Name) []string {
+	if !from.IsInbox() {
+		return []string{"Sieve scripts and aliases that name it are not changed, and users may have to subscribe again."}
+	}
+	old, _ := d.ns.Owner(from)
+	next, _ := d.ns.Owner(to)
+	return []string{
+		fmt.Sprintf("The account is not renamed: change %s to %s in your directory or users file.", old, next),
+		fmt.Sprintf("Mail to %s will be refused, unless your MTA has an alias for it.", old),
+	}
+}
