@@ -115,6 +115,19 @@ if header :contains "subject" "unwanted" { ereject "private words"; }
 		w.cluster.AwaitOutput(t, "c1", "user status carlo@example.org", "socketmap: no such mailbox")
 	})
 
+	t.Run("an agent learns no correspondents", func(t *testing.T) {
+		host := w.net.Host(70)
+		if err := w.cluster.Join(t.Context(), "a1", "agent", host, fmt.Sprintf("[mupdate]\nlisten = [%q]\n", host+":3905")); err != nil {
+			t.Fatal(err)
+		}
+
+		w.cluster.AwaitOutput(t, "a1", "trace alice", "an agent cannot trace")
+		out := w.cluster.AwaitOutput(t, "a1", "user status alice -o json", `"delivered"`, "an agent may not read it")
+		if regexp.MustCompile(`sender@|filed@|fileinto`).MatchString(out) {
+			t.Errorf("got %s", out)
+		}
+	})
+
 	t.Run("a frontend is down", func(t *testing.T) {
 		if err := w.cluster.Kill("f2"); err != nil {
 			t.Fatal(err)
