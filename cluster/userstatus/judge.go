@@ -292,7 +292,7 @@ func (f *facts) noInbox() verdict {
 	if f.unconfirmed {
 		return notYet("no_mailbox", "the map has no inbox for this user, and the backends have not confirmed that yet", "murderctl doctor")
 	}
-	return no("no_mailbox", "the user has no inbox", "cyradm> createmailbox "+admin.ShellWord(f.external))
+	return no("no_mailbox", "the user has no inbox", admin.Suggest("mailbox create", f.status.Inbox))
 }
 
 func (f *facts) withLogins(v verdict) verdict {
@@ -365,16 +365,23 @@ func (f *facts) mail() verdict {
 func (f *facts) overQuota() verdict {
 	v := no("over_quota", "the mailbox is over quota", "")
 	var limits string
+	var full []admin.UserQuota
 	for _, q := range f.status.Quota {
 		limit := q.Limit
 		if q.Used >= q.Limit {
 			limit = q.Used + q.Used/5 + 1
+			full = append(full, admin.UserQuota{Resource: q.Resource, Limit: limit})
 			unit := map[string]string{"STORAGE": "KiB", "MESSAGE": "messages"}[q.Resource]
 			v = v.and("%d of %d %s are used.", q.Used, q.Limit, cmp.Or(unit, q.Resource))
 		}
 		limits += fmt.Sprintf(" %s %d", q.Resource, limit)
 	}
-	if limits != "" && strings.EqualFold(f.status.Quota[0].Root, "INBOX") {
+
+	switch {
+	case limits == "" || !strings.EqualFold(f.status.Quota[0].Root, "INBOX"):
+	case len(full) == 1 && full[0].Resource == "STORAGE": // the only limit that murderctl sets
+		v.command = fmt.Sprintf("%s %dM", admin.Suggest("mailbox quota", f.status.Inbox), (full[0].Limit+1023)/1024)
+	default:
 		v.command = "cyradm> setquota " + admin.ShellWord(f.external) + limits
 	}
 	return v

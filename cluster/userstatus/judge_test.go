@@ -69,7 +69,11 @@ func TestVerdicts(t *testing.T) {
 		{"quota bounces", func(f *facts) {
 			f.probes["mail"] = probeResult{Code: 552, Reply: "552 5.2.2 Over quota"}
 			f.probes["login"] = probeResult{Quota: append(parseQuota("* QUOTA INBOX (STORAGE 100 100 MESSAGE 3 50)"), parseQuota("* QUOTAROOT INBOX INBOX")...)}
-		}, "yes,no,yes,yes", "setquota user/jane STORAGE 121 MESSAGE 50"},
+		}, "yes,no,yes,yes", "murderctl mailbox quota user.jane 1M"},
+		{"too many messages", func(f *facts) {
+			f.probes["mail"] = probeResult{Code: 452, Reply: "452 4.2.2 Over quota"}
+			f.probes["login"] = probeResult{Quota: parseQuota("* QUOTA INBOX (STORAGE 10 100 MESSAGE 50 50)")}
+		}, "yes,not yet,yes,yes", "setquota user/jane STORAGE 100 MESSAGE 61"},
 		{"no ManageSieve", func(f *facts) { f.reports = f.reports[:1]; delete(f.reports[0].Problems, "filters") },
 			"yes,yes,unknown,yes", "jane can log in, receive mail and change folders."},
 		{"backend down", func(f *facts) {

@@ -93,14 +93,16 @@ func TestUserStatus(t *testing.T) {
 	ok(t, root, "SETQUOTA user.u1 (STORAGE 2)")
 	m.waits(t, "u1")
 	mail := m.userStatus(t, "c1", "u1", "yes", "not yet/over_quota", "yes", "yes").Checks[1]
-	limits, found := strings.CutPrefix(mail.Command, "cyradm> setquota user.u1 ")
+	raise, found := strings.CutPrefix(mail.Command, "murderctl ")
 	if !found || !strings.Contains(mail.Reason, "452 4.2.2 Over quota") || !strings.Contains(mail.Reason, " of 2 KiB") {
 		t.Fatalf("got %+v", mail)
 	}
 	if _, err := m.cluster.Murderctl(t.Context(), "c1", "user", "status", "u1"); err == nil {
 		t.Error("exit code 0 although a check fails")
 	}
-	ok(t, root, "SETQUOTA user.u1 (%s)", limits)
+	if _, err := m.cluster.Murderctl(t.Context(), "c1", strings.Fields(raise)...); err != nil {
+		t.Fatal(err)
+	}
 	m.userStatus(t, "c1", "u1", all("yes")...)
 
 	m.userStatus(t, "c1", "nobody", "no/unknown_user", "no/no_mailbox", "no/unknown_user", "no/unknown_user")

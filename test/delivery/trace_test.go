@@ -138,7 +138,7 @@ if header :contains "subject" "unwanted" { ereject "private words"; }
 
 func TestUserStatusExplains(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, options{unix: true, conf: map[string][]string{"be1": {"delete_mode: delayed"}}})
+	w := newWorld(t, options{unix: true, flags: []string{"--user", "erin.b:" + password}})
 
 	t.Run("scripts", func(t *testing.T) {
 		w.cluster.AwaitOutput(t, "c1", "user status bob", "accepts the recipient.\n")
@@ -162,6 +162,12 @@ func TestUserStatusExplains(t *testing.T) {
 	t.Run("renamed", func(t *testing.T) {
 		w.admin(t, w.be1, "RENAME user/dave user/david.b")
 		w.cluster.AwaitOutput(t, "f2", "user status dave", "the user was renamed to david.b on 2", "next: murderctl user status david.b")
+	})
+
+	t.Run("new", func(t *testing.T) {
+		out := w.cluster.AwaitOutput(t, "c1", "user status erin.b", "the user has no inbox")
+		w.cluster.AwaitOutput(t, "c1", strings.ReplaceAll(capture(t, suggested, out), "'", ""))
+		w.cluster.AwaitOutput(t, "c1", "user status erin.b", "erin.b can log in, receive mail")
 	})
 
 	t.Run("slow backend", func(t *testing.T) {
