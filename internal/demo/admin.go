@@ -63,6 +63,9 @@ var adminCommands = map[string]struct {
 	"SETACL":      {3, (*adminConn).setACL},
 	"GETMETADATA": {2, (*adminConn).getMetadata},
 	"GETQUOTA":    {1, func(*adminConn, []value) error { return no("", "Quota root does not exist") }},
+	"SETQUOTA":    {2, func(*adminConn, []value) error { return no("", "Demo backends have no quotas") }},
+
+	"GETQUOTAROOT": {1, func(*adminConn, []value) error { return nil }},
 }
 
 // Close closes the connection; the server closes the session.

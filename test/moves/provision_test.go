@@ -43,6 +43,13 @@ func (s provisionSite) wantRefusal(t *testing.T, line string, want ...string) {
 	wantPhrases(t, line, strings.Replace(err.Error(), line, "", 1), want)
 }
 
+func (s provisionSite) wantStatus(t *testing.T, user string, want ...string) {
+	t.Helper()
+	s.AwaitEqual(t)
+	out, _ := s.Murderctl(t.Context(), s.at, "user", "status", user) // it exits with 1 for a user who has no inbox
+	wantPhrases(t, "user status "+user, string(out), want)
+}
+
 func wantPhrases(t *testing.T, what, text string, want []string) {
 	t.Helper()
 	t.Logf("%s\n%s", what, text)
@@ -118,6 +125,8 @@ func (s provisionSite) testUser(t *testing.T) {
 	s.ctl(t, "user", "unlock", "jane")
 	s.keepsMap(t, func() { s.wantRefusal(t, "mailbox rename jane jane.doe", "2 folders", "repeat with --yes") })
 	s.wantOutput(t, "mailbox rename jane jane.doe --yes", "user.jane user.jane^doe")
+	s.wantStatus(t, "jane", "renamed", "jane.doe")
+	s.wantRefusal(t, "mailbox quota jane", "no user or mailbox")
 	s.wantOutput(t, "mailbox quota jane.doe", "1.5 GiB")
 	s.wantMail(t, "jane.doe", "INBOX", "welcome")
 
@@ -125,6 +134,7 @@ func (s provisionSite) testUser(t *testing.T) {
 	s.ctl(t, "mailbox", "create", "user/jane.doe/Later")
 	s.wantRefusal(t, "mailbox delete jane.doe --yes", "the plan has changed")
 	s.wantOutput(t, "mailbox delete jane.doe --yes -o json", `"undoable": true`, `"applied": true`)
+	s.wantStatus(t, "jane.doe", "deleted", "mailbox undelete")
 	s.wantNoAccess(t, "jane.doe", "INBOX")
 	s.wantRefusal(t, "mailbox create jane.doe", "mailbox undelete", "--reuse-name")
 	s.wantOutput(t, "mailbox undelete jane.doe --yes", "Later", "Entw")
@@ -230,6 +240,13 @@ func (s provisionSite) testFrontend(t *testing.T) {
 }
 
 func (s provisionSite) testOutage(t *testing.T) {
+	if s.unix { // once is enough, because it waits for the login's timeout
+		noError(t, s.be2.Pause())
+		s.wantRefusal(t, "mailbox quota temp1 1G", "be2.rig.test: it did not respond in time", "backend check be2.rig.test")
+		s.wantOutput(t, "mailbox create fay", "user.fay be1")
+		noError(t, s.be2.Resume())
+	}
+
 	noError(t, s.be2.Stop())
 	s.keepsMap(t, func() {
 		s.wantRefusal(t, "mailbox create eve temp3", "be2.rig.test cannot be reached")
@@ -276,4 +293,14 @@ func TestProvisioningWithAReplica(t *testing.T) {
 			s.wantOutput(t, "mailbox create eve", "user.eve be2")
 		})
 	}
+}
+
+// The coordinator would create user.jane@other^test, which no frontend looks for.
+func TestProvisioningNeedsTheFrontendsNamespace(t *testing.T) {
+	t.Parallel()
+	s := startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--set", "f1/namespace.virtdomains=true"}}, cyrus.Options{NoPush: true})
+	pairAwait(t, "the plan is refused", func() error {
+		_, err := s.Murderctl(t.Context(), "c1", "mailbox", "create", "--file", listFile(t, "jane@other.test"))
+		return pairCheck(err != nil && strings.Contains(err.Error(), "copy their [namespace] section"), err)
+	})
 }

@@ -146,20 +146,25 @@ func (d directory) parentServer(name mbox.Name) (mbox.Server, error) {
 
 // checkNamespace refuses to name mailboxes in a way that no frontend would find. A coordinator works without [namespace].
 func (d directory) checkNamespace() error {
-	for _, own := range [][2]string{
-		{"namespace.virtdomains", strconv.FormatBool(d.ns.Virtual)},
-		{"namespace.defaultdomain", d.ns.DefaultDomain},
-		{"namespace.username_tolower", strconv.FormatBool(!d.ns.KeepCase)},
-	} {
-		var others []string
-		for n := range d.Nodes {
-			published, _ := url.ParseQuery(n.Addressing()) // what cannot be parsed is not compared
-			others = append(others, published[own[0]]...)
+	differs := false
+	for n := range d.Nodes {
+		published, _ := url.ParseQuery(n.Addressing())    // what cannot be parsed is not compared
+		if !published.Has("namespace.username_tolower") { // only nodes that serve users publish it
+			continue
 		}
-		agrees := func(value string) bool { return strings.EqualFold(strings.Trim(value, `"'`), own[1]) }
-		if len(others) > 0 && !slices.ContainsFunc(others, agrees) {
-			return outcome.Refuse("the frontends have %s = %.80s, but this coordinator does not: copy their [namespace] section to its configuration", own[0], others[0])
+		has := func(key, value string) bool {
+			return strings.EqualFold(strings.Trim(published.Get("namespace."+key), `"'`), value)
 		}
+		if has("virtdomains", strconv.FormatBool(d.ns.Virtual)) && has("username_tolower", strconv.FormatBool(!d.ns.KeepCase)) &&
+			(!d.ns.Virtual || has("defaultdomain", d.ns.DefaultDomain)) {
+			return nil
+		}
+		differs = true
+	}
+
+	if differs {
+		return outcome.Refuse("this coordinator and the frontends differ in virtdomains, defaultdomain or username_tolower: " +
+			"copy their [namespace] section to its configuration, and restart it")
 	}
 	return nil
 }

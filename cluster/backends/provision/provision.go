@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -84,7 +85,7 @@ func backendError(server mbox.Server, doing string, err error) error {
 		return outcome.Refuse("%s: %s refused: %.200s", doing, server, refusal.Text)
 	}
 	reason := err.Error()
-	if errors.Is(err, context.DeadlineExceeded) {
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
 		reason = "it did not respond in time"
 	}
 	return &admin.Error{Code: http.StatusBadGateway, Message: fmt.Sprintf("%s on %s: %s", doing, server, reason),
