@@ -29,9 +29,9 @@ import (
 
 const (
 	joinLimit   = 30 * time.Second
-	clusterIDs  = 16 // letters of a cluster id
-	maxJoinSize = 64 << 10
-	maxJoins    = 16 // at the same time: whoever asks is not known yet
+	clusterIDs  = 16      // letters of a cluster id
+	maxJoinSize = 1 << 20 // a backend sends the names of its mailboxes
+	maxJoins    = 16      // at the same time: whoever asks is not known yet
 )
 
 // Init makes a new cluster with this node as its first voter.
@@ -186,6 +186,8 @@ func (n *Node) Join(ctx context.Context, tokenLine string) error {
 	}
 	e := n.engine.Load()
 	switch {
+	case t.Role == jointoken.Backend:
+		return outcome.Refuse("the token is for a Cyrus backend: run murderctl backend join on its host")
 	case e != nil && e.identity.ClusterID == t.Cluster: // a repeated call
 		if err := n.welcome(ctx, n.peerAddresses(e)); err != nil {
 			return outcome.Refuse("%v (the data directory of node %s is %s)", err, n.cfg.NodeID, n.cfg.DataDir)
@@ -293,27 +295,7 @@ func (n *Node) askOne(ctx context.Context, addr string, t jointoken.Token, req m
 	if err != nil {
 		return answer, err
 	}
-	defer conn.Close()
-	stop := context.AfterFunc(ctx, func() { conn.NetConn().Close() })
-	defer stop()
-	data, err := json.Marshal(req)
-	if err != nil {
-		return answer, err
-	}
-	if _, err := conn.Write(transport.AppendFrame(nil, transport.FrameCall, 0, func(dst []byte) []byte {
-		return append(transport.AppendString(dst, "join"), data...)
-	})); err != nil {
-		return answer, fmt.Errorf("contacting %s: %w", addr, err)
-	}
-	f, err := transport.ReadFrame(conn)
-	switch {
-	case err != nil:
-		return answer, fmt.Errorf("contacting %s: %w", addr, err)
-	case f.Kind == transport.FrameFailed:
-		d := transport.Decoder{Buf: f.Payload}
-		return answer, &outcome.Failure{Class: d.Byte(), Text: string(d.Buf)}
-	}
-	return answer, json.Unmarshal(f.Payload, &answer)
+	return jointoken.Call[membership.JoinAnswer](ctx, conn, "join", req)
 }
 
 // serveJoin answers one request of a node that has no certificate yet.
@@ -323,13 +305,19 @@ func (n *Node) serveJoin(ctx context.Context, conn *tls.Conn) {
 	conn.SetDeadline(time.Now().Add(joinLimit))
 	f, err := transport.ReadFrame(conn)
 	d := transport.Decoder{Buf: f.Payload}
-	if err != nil || f.Kind != transport.FrameCall || len(f.Payload) > maxJoinSize || string(d.Bytes()) != "join" || d.Err != nil {
+	name := string(d.Bytes())
+	if err != nil || f.Kind != transport.FrameCall || len(f.Payload) > maxJoinSize || d.Err != nil {
 		return
 	}
+
 	var req membership.JoinRequest
-	var answer membership.JoinAnswer
-	if err = json.Unmarshal(d.Buf, &req); err == nil {
+	var data []byte
+	if name != "join" {
+		data, err = n.host.ServeTokenHolder(ctx, name, d.Buf)
+	} else if err = json.Unmarshal(d.Buf, &req); err == nil {
+		var answer membership.JoinAnswer
 		answer, err = n.takeInOrPass(ctx, req)
+		data, _ = json.Marshal(answer)
 	}
 	if err != nil {
 		n.log.Warn("join refused", "peer", conn.RemoteAddr().String(), "joining", req.Node, "err", err)
@@ -338,7 +326,6 @@ func (n *Node) serveJoin(ctx context.Context, conn *tls.Conn) {
 		}))
 		return
 	}
-	data, _ := json.Marshal(answer)
 	conn.Write(transport.AppendFrame(nil, transport.FrameAnswer, 0, func(dst []byte) []byte { return append(dst, data...) }))
 }
 

@@ -74,7 +74,8 @@ func (n *Node) registerServices() {
 	h.Register(service.Service{Name: "second cluster", Findings: func() []admin.Finding { return secondClusterFindings(n) }})
 	timeline.Register(h)
 	n.Client = membership.NewClient(h.CallLeader)
-	n.Issuer = jointoken.NewIssuer(h, keys, func(ctx context.Context) time.Time { return commonNow(n.Status(ctx), n.now()) })
+	h.Keys, h.CommonNow = keys, func(ctx context.Context) time.Time { return commonNow(n.Status(ctx), n.now()) }
+	n.Issuer = jointoken.NewIssuer(h)
 	n.acks = rollback.New(h, ownRaft)
 	n.clones = newCloneGuard(n)
 	n.election = election.New(h, election.Node{

@@ -40,12 +40,16 @@ func (r *Registry) newAuthname(v *fsm.View, name mbox.Server) string {
 // never used is replaced. The password has 130 random bits, so its verifier cannot be attacked by guessing.
 func newPassword(l *fsm.BackendLogin, grace int64) (string, error) {
 	password := rand.Text()
+	return password, setPassword(l, password, grace)
+}
+
+func setPassword(l *fsm.BackendLogin, password string, grace int64) error {
 	verifier, err := pwhash.NewVerifier(password, l.Verifier)
 	if l.FirstUse != 0 || l.OldVerifier == "" {
 		l.OldVerifier = l.Verifier
 	}
 	l.Verifier, l.FirstUse, l.Grace = verifier, 0, grace
-	return password, err
+	return err
 }
 
 func (r *Registry) rotatePassword(ctx context.Context, req admin.BackendRotation) (out admin.BackendCredentials, err error) {

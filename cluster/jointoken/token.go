@@ -56,42 +56,39 @@ func Parse(s string) (Token, error) {
 }
 
 // Issuer implements murderctl cluster token.
-type Issuer struct {
-	host  *service.Host
-	keys  func() *identity.Keys
-	clock func(context.Context) time.Time
-}
+// It uses the time that most nodes agree on, so that one wrong clock does not change a token's lifetime.
+type Issuer struct{ host *service.Host }
 
-// NewIssuer returns a node's issuer. keys returns nil until the node is a member. clock is the time that most nodes
-// agree on, so that one wrong clock does not change a token's lifetime.
-func NewIssuer(h *service.Host, keys func() *identity.Keys, clock func(context.Context) time.Time) *Issuer {
-	return &Issuer{h, keys, clock}
-}
+// NewIssuer returns a node's issuer.
+func NewIssuer(h *service.Host) *Issuer { return &Issuer{h} }
 
 // CreateToken makes a token with which nodes of one role can join. Only coordinators can.
 func (i *Issuer) CreateToken(ctx context.Context, req admin.TokenRequest) (admin.TokenAnswer, error) {
-	keys := i.keys()
-	if keys == nil {
-		return admin.TokenAnswer{}, service.ErrNotMember
-	}
 	role := identity.Role(req.Role).Member()
 	switch role {
 	case identity.Coordinator, identity.Frontend, identity.Agent:
+	case Backend:
+		return admin.TokenAnswer{}, outcome.Refuse("a backend's token is for one server: run murderctl backend token NAME")
 	default:
 		return admin.TokenAnswer{}, outcome.Refuse("role %q: want coordinator, frontend or agent", req.Role)
+	}
+	return i.create(ctx, Token{ID: rand.Text()[:10], Secret: rand.Text(), Role: role}, membership.RoleInMap(role), req)
+}
+
+func (i *Issuer) create(ctx context.Context, t Token, stored fsm.Role, req admin.TokenRequest) (admin.TokenAnswer, error) {
+	keys := i.host.Keys()
+	if keys == nil {
+		return admin.TokenAnswer{}, service.ErrNotMember
 	}
 	req.Lifetime, req.Uses = cmp.Or(req.Lifetime, tokenLife), cmp.Or(req.Uses, 1)
 	if req.Lifetime < 0 || req.Lifetime > maxTokenLife || req.Uses < 0 {
 		return admin.TokenAnswer{}, outcome.Refuse("a token is valid for at most %s and needs at least one use", maxTokenLife)
 	}
-	t := Token{
-		Cluster: keys.Self.Cluster, CAHash: identity.Fingerprint(keys.Issuer()),
-		ID: rand.Text()[:10], Secret: rand.Text(), Role: role,
-	}
-	now := i.clock(ctx)
+	t.Cluster, t.CAHash = keys.Self.Cluster, identity.Fingerprint(keys.Issuer())
+	now := i.host.CommonNow(ctx)
 	expires := now.Add(req.Lifetime)
 	err := i.host.Propose(ctx, fsm.PutToken{Now: now.Unix(), Token: fsm.Token{
-		ID: t.ID, SecretHash: sha256.Sum256([]byte(t.Secret)), Role: membership.RoleInMap(role),
+		ID: t.ID, SecretHash: sha256.Sum256([]byte(t.Secret)), Role: stored,
 		UsesLeft: uint32(req.Uses), ExpiresUnix: expires.Unix(),
 	}})
 	if err != nil {
@@ -107,7 +104,7 @@ func (i *Issuer) CreateToken(ctx context.Context, req admin.TokenRequest) (admin
 	if len(t.Addresses) == 0 {
 		return admin.TokenAnswer{}, outcome.NotProposed("no coordinator has registered yet: try again in a moment")
 	}
-	return admin.TokenAnswer{ID: t.ID, Token: t.String(), Role: string(role), Uses: req.Uses, Expires: expires.UTC()}, nil
+	return admin.TokenAnswer{ID: t.ID, Token: t.String(), Role: string(t.Role), Uses: req.Uses, Expires: expires.UTC()}, nil
 }
 
 // Tokens lists the join tokens, without their secrets.

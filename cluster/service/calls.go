@@ -28,6 +28,8 @@ const (
 	AnyMember
 	// Relayed is Coordinators, but the leader also sends the call on behalf of a frontend: see AskAll.
 	Relayed
+	// TokenHolders is Coordinators, and anyone without a certificate. The handler must verify a join token.
+	TokenHolders
 )
 
 // Call is a request that nodes send each other, in JSON. Its name and types are part of the protocol between releases.
@@ -68,6 +70,14 @@ func (h *Host) Serve(ctx context.Context, peer identity.Member, name string, bod
 		}
 	}
 	return h.dispatch(ctx, peer, name, body)
+}
+
+// ServeTokenHolder answers a call of a peer that has not authenticated.
+func (h *Host) ServeTokenHolder(ctx context.Context, name string, body []byte) (json.RawMessage, error) {
+	if h.Role != identity.Coordinator || h.calls[name].access != TokenHolders {
+		return nil, outcome.Refuse("the request %.40q needs a node's certificate", name)
+	}
+	return h.dispatch(ctx, identity.Member{}, name, body)
 }
 
 func (h *Host) dispatch(ctx context.Context, peer identity.Member, name string, body []byte) (json.RawMessage, error) {

@@ -50,6 +50,10 @@ type Host struct {
 	Role identity.Role // Coordinator, Frontend or Agent
 	Log  *slog.Logger
 	Now  func() time.Time // the wall clock
+	// CommonNow is the time that most nodes agree on. It queries them.
+	CommonNow func(context.Context) time.Time
+	// Keys returns nil until the node is a member.
+	Keys func() *identity.Keys
 
 	// State returns the local replica. After Barrier it holds everything that was committed before the call.
 	State   func() *fsm.View

@@ -26,25 +26,35 @@ func newBackendCheck(c *ctl) *cobra.Command {
 		Example: "  murderctl backend check\n" +
 			"  murderctl backend check be1.example.org -o json",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			req := checkup.CheckRequest{Server: strings.Join(args, "")}
-			var report checkup.CheckReport
-			err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
-				report, err = admin.Call[checkup.CheckReport](ctx, client, "POST", "/v1/backend-checks", req)
-				return err
-			})
+			report, err := c.checkBackends(cmd, strings.Join(args, ""))
 			if err != nil {
 				return err
-			}
-			for i := range report.Backends {
-				b := &report.Backends[i]
-				result := c.runRound(cmd, b.Server)
-				if b.Results = append(b.Results, result); result.Status == backendcheck.Problem {
-					b.Problems++
-				}
 			}
 			return c.showChecks(cmd, report)
 		},
 	}
+}
+
+// checkBackends tests one backend, or all for "".
+func (c *ctl) checkBackends(cmd *cobra.Command, server string) (checkup.CheckReport, error) {
+	req := checkup.CheckRequest{Server: server}
+	var report checkup.CheckReport
+	err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
+		report, err = admin.Call[checkup.CheckReport](ctx, client, "POST", "/v1/backend-checks", req)
+		return err
+	})
+	if err != nil {
+		return report, err
+	}
+
+	for i := range report.Backends {
+		b := &report.Backends[i]
+		result := c.runRound(cmd, b.Server)
+		if b.Results = append(b.Results, result); result.Status == backendcheck.Problem {
+			b.Problems++
+		}
+	}
+	return report, nil
 }
 
 // runRound reconciles the map with a backend. If that fails, another check or doctor names the cause.

@@ -90,7 +90,8 @@ func joinLines(lines ...string) string {
 }
 
 func newBackend(c *ctl) *cobra.Command {
-	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendAdd(c), newBackendSet(c),
+	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendToken(c), newBackendJoin(c), newBackendAdd(c),
+		newBackendSet(c),
 		newBackendReconcile(c), newBackendCordon(c), newBackendUncordon(c), newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c),
 		newBackendDrain(c), newBackendRebalance(c), newBackendFill(c),
 		newBackendReplica(c), newBackendSwitchOver(c), newBackendFailOver(c), newBackendReturn(c), newBackendTestFence(c))

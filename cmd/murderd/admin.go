@@ -17,6 +17,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/backends/checkup"
 	"murder/cluster/backends/drain"
+	"murder/cluster/backends/enroll"
 	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
 	"murder/cluster/backends/reconcile"
@@ -52,6 +53,7 @@ func (d *daemon) routes() []admin.Route {
 		reconcile.Routes(&d.reconciler),
 		move.Routes(&d.mover),
 		drain.Routes(&d.planner),
+		enroll.Routes(&d.enroll),
 		failover.Routes(&d.failover),
 		switchover.Routes(&d.switchover),
 		zone.Routes(d.node.Backends()),

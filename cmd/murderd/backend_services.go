@@ -39,6 +39,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.syncrep.Register(h, syncrep.Config{Barrier: d.relay.Barrier, Responds: registry.Responds, Unrouted: d.lacksProxyTransport})
 	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
 		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
+	d.enroll.Register(h, d.enrollConfig(registry))
 	mtaWait := mtawait.Register(h, mtawait.Config{Settle: d.moveSettle, LastLookup: d.domains.LastBackendLookup})
 	d.mover.Register(h, move.Config{Backends: registry, Jobs: runner, Settings: d.moveSettings, TempDir: d.cfg.Node.DataDir,
 		Occupants: d.services.occupants, MTAWait: mtaWait})

@@ -26,6 +26,7 @@ import (
 	"murder/cluster/backends/checkup"
 	"murder/cluster/backends/delegate"
 	"murder/cluster/backends/drain"
+	"murder/cluster/backends/enroll"
 	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
 	"murder/cluster/backends/provision"
@@ -110,6 +111,7 @@ type daemon struct {
 	mover      move.Service
 	planner    drain.Service
 	failover   failover.Service
+	enroll     enroll.Service
 	switchover switchover.Service
 	relay      relay.Service
 	syncrep    syncrep.Service

@@ -80,6 +80,18 @@ func (c *Config) Shared() (list []Shared) {
 	return list
 }
 
+// SharedWithAgents returns the keys that an agent must set to agree with this coordinator, with values for Set.
+func (c *Config) SharedWithAgents() map[string]string {
+	_, values := comparableValues(c)
+	changed := map[string]string{}
+	for _, s := range Default(Agent).Shared() {
+		if values[s.Key] != s.Value {
+			changed[s.Key] = values[s.Key]
+		}
+	}
+	return changed
+}
+
 func sharedRuleFor(key string, advisory bool) (sharedRule, bool) {
 	table, _, _ := strings.Cut(key, ".")
 	for _, r := range sharedRules {

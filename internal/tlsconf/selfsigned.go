@@ -18,7 +18,10 @@ import (
 // SelfSigned makes a certificate for hosts (names or addresses; the first becomes the common name)
 // and its key, both in PEM, valid for a year. It is its own authority and also does as a client
 // certificate: for trials and tests.
-func SelfSigned(hosts ...string) (cert, key []byte, err error) {
+func SelfSigned(hosts ...string) (cert, key []byte, err error) { return SelfSignedFor(1, hosts...) }
+
+// SelfSignedFor is SelfSigned with a lifetime in years.
+func SelfSignedFor(years int, hosts ...string) (cert, key []byte, err error) {
 	if len(hosts) == 0 {
 		return nil, nil, errors.New("generating a certificate: no host")
 	}
@@ -35,7 +38,7 @@ func SelfSigned(hosts ...string) (cert, key []byte, err error) {
 		SerialNumber:          serial,
 		Subject:               pkix.Name{CommonName: hosts[0]},
 		NotBefore:             now.Add(-time.Hour),
-		NotAfter:              now.AddDate(1, 0, 0),
+		NotAfter:              now.AddDate(years, 0, 0),
 		KeyUsage:              x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		BasicConstraintsValid: true,

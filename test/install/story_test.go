@@ -53,31 +53,16 @@ func TestSite(t *testing.T) {
 		}
 		frontend.run("mkdir dist; mv *.deb dist")
 		frontend.run(install)
-		join := token.FindString(c[0].run(g.take("install.md", "The first coordinator")))
-		others := strings.ReplaceAll(g.take("install.md", "The other coordinators"), "TOKEN", join)
-		c[1].run(others)
-		c[2].run(others)
+		startCoordinators(g, c)
 	})
+	step("a frontend", func() { startFrontend(g, c[0], frontend) })
 	prepare, start := g.take("backend-manual-setup.md", "Create the backend's credentials"), g.take("backend-manual-setup.md", "cyrus.conf")
 	installAgent := agentInstaller(g, c[0], release)
 	step("a backend", func() {
 		installAgent(backend)
 		c[0].run(g.take("backend-manual-setup.md", "Register the first backend"))
 		backend.run(prepare + g.take("backend-manual-setup.md", "imapd.conf") + start)
-	})
-	step("the coordinators trust the backend", func() {
-		trust := g.take("install.md", "The backends")
-		for _, m := range c {
-			m.run(trust)
-		}
-	})
-	step("a frontend", func() {
-		join := token.FindString(c[0].run(g.take("install.md", "A frontend")))
-		frontend.run(g.take("install.md", "A frontend"))
-		for command := range strings.Lines(g.take("install.md", "A frontend")) {
-			frontend.run(command, password)
-		}
-		frontend.run(strings.ReplaceAll(g.take("install.md", "A frontend"), "TOKEN", join))
+		c[0].run(g.take("backend-manual-setup.md", "Trust the certificate"))
 	})
 	var read string
 	step("the first mail", func() {
@@ -188,6 +173,22 @@ func TestSite(t *testing.T) {
 	g.done("backend-manual-setup.md")
 	g.done("upgrade.md", "Upgrade", "Upgrade") // TestUpgradeFromRelease runs these
 	g.done("certificates.md")
+}
+
+func startCoordinators(g *guide, c [3]*machine) {
+	join := token.FindString(c[0].run(g.take("install.md", "The first coordinator")))
+	others := strings.ReplaceAll(g.take("install.md", "The other coordinators"), "TOKEN", join)
+	c[1].run(others)
+	c[2].run(others)
+}
+
+func startFrontend(g *guide, coordinator, frontend *machine) {
+	join := token.FindString(coordinator.run(g.take("install.md", "A frontend")))
+	frontend.run(g.take("install.md", "A frontend"))
+	for command := range strings.Lines(g.take("install.md", "A frontend")) {
+		frontend.run(command, password)
+	}
+	frontend.run(strings.ReplaceAll(g.take("install.md", "A frontend"), "TOKEN", join))
 }
 
 // renew lets certbot's hook bring a new certificate while a client is connected.

@@ -9,6 +9,7 @@ import (
 	"murder/cluster/commit"
 	"murder/fsm"
 	"murder/internal/cyrussync"
+	"murder/internal/mbox"
 )
 
 // setReplica repeats all checks if the replica's record has changed meanwhile. Logins and the leader write it too.
@@ -23,6 +24,17 @@ func (s *Service) setReplica(ctx context.Context, req Request) (Report, error) {
 			return r, err
 		}
 	}
+}
+
+// CheckReplica returns why a server, registered or not, cannot become a backend's replica.
+func CheckReplica(v *fsm.View, backend, replica mbox.Server) error {
+	return checkDeclare(v, backend, replica)
+}
+
+// SetReplica declares a backend's replica.
+func (s *Service) SetReplica(ctx context.Context, backend, replica mbox.Server) error {
+	_, err := s.setReplica(ctx, Request{Backend: string(backend), Replica: string(replica)})
+	return err
 }
 
 func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
@@ -57,6 +69,7 @@ func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
 	lines := s.cfg.Relay.Lines(primary.Name, replica.Name, false)
 	return Report{Applied: true, Status: statusOf(s.host.State(), primary.Name, nil), Lines: &lines,
 		Plan: warning + fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies.\n"+
+			"Next, run murderctl backend join on %[1]s, and then on %[2]s. Or set them up by hand:\n"+
 			"Add these lines on both servers, and restart Cyrus. On %[2]s, copy what exists already: sync_client -L -A, and\n"+
 			"sync_client -L -m NAME for each shared mailbox. Then run murderctl backend check %[2]s.\n\n%s", replica.Name, primary.Name, lines)}, nil
 }

@@ -21,7 +21,7 @@ func Read(path string) (*Page, error) {
 		return nil, err
 	}
 	p := &Page{path: path, blocks: map[string][]string{}}
-	heading, block := "", ""
+	heading, block, margin := "", "", ""
 	end := func() {
 		if block != "" {
 			p.blocks[heading] = append(p.blocks[heading], strings.TrimRight(block, "\n")+"\n")
@@ -32,12 +32,15 @@ func Read(path string) (*Page, error) {
 	for line := range strings.Lines(string(text)) {
 		code, indented := strings.CutPrefix(line, "    ")
 		switch {
-		case strings.HasPrefix(line, "```"):
+		case strings.HasPrefix(strings.TrimSpace(line), "```"):
 			end()
 			fenced = !fenced
 		case fenced:
 		case indented:
-			block += code
+			if block == "" { // a block in a numbered step is indented further
+				margin = code[:len(code)-len(strings.TrimLeft(code, " "))]
+			}
+			block += strings.TrimPrefix(code, margin)
 		case strings.TrimSpace(line) == "":
 			if block != "" {
 				block += "\n"

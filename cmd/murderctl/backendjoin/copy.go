@@ -1,0 +1,153 @@
+package backendjoin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"murder/cluster/backends/failover"
+	"murder/internal/cyrushost"
+	"murder/internal/mbox"
+)
+
+const (
+	copyBatch = 20 // users for one sync_client, which costs a login
+	// copyAttempts allows for a user whom the rolling sync_client has locked, and for an election.
+	copyAttempts = 4
+	// maxFailuresInRow means that the fault is not in the mailboxes.
+	maxFailuresInRow = 3
+)
+
+func copied(lag failover.Lag) bool { return lag.Complete && lag.Known() && lag.Diverged.Count == 0 }
+
+func (j *Join) needsCopy() bool {
+	return j.Site.Replica != "" && !j.Site.Fenced && (j.state.Copy != copyPosition{} || !copied(j.lag))
+}
+
+// AwaitsCopy reports whether this server is a new replica, whose backend has yet to send its mail.
+func (j *Join) AwaitsCopy() bool { return j.Site.Primary != "" && !j.host.HasMail && !copied(j.lag) }
+
+func (j *Join) copyMail(ctx context.Context) error {
+	names, err := j.tools.Mailboxes(ctx) // again: only what is created from now on is in the sync log
+	if err != nil {
+		return err
+	}
+	units := cyrushost.CopyUnits(names)
+	total := len(units)
+
+	if j.state.Copy.ReplicaIndex != j.Site.ReplicaIndex {
+		j.state.Copy = copyPosition{ReplicaIndex: j.Site.ReplicaIndex}
+	}
+	if through := j.state.Copy.Through; through != "" {
+		units = slices.DeleteFunc(units, func(name mbox.Name) bool { return name <= through })
+		j.say("  resuming after %s", through)
+	}
+
+	c := copier{pause: 2 * time.Second, done: total - len(units)}
+	c.send = func(ctx context.Context, batch []mbox.Name) error {
+		return j.replicate(ctx, batch, fmt.Sprintf("copied %d of %d users and shared mailboxes; now at %s", c.done, total, batch[0]))
+	}
+	c.checkpoint = func(through mbox.Name) error {
+		j.state.Copy.Through = through
+		return j.state.save()
+	}
+	if err := c.run(ctx, units); err != nil {
+		return fmt.Errorf("the replica is incomplete; see murderctl doctor and the mail logs of both servers:\n%w", err)
+	}
+
+	j.say("  copied %d of %[1]d users and shared mailboxes", total)
+	j.state.Copy = copyPosition{}
+	if err := j.state.save(); err != nil {
+		return err
+	}
+	return j.awaitComparison(ctx)
+}
+
+// replicate repeats the status line meanwhile, because one user can take an hour.
+func (j *Join) replicate(ctx context.Context, batch []mbox.Name, status string) error {
+	result := make(chan error)
+	go func() { result <- j.tools.Replicate(ctx, *j.want.Namespace, batch) }()
+	for {
+		j.progress("%s", status)
+		select {
+		case err := <-result:
+			return err
+		case <-time.After(6 * progressEvery):
+		}
+	}
+}
+
+// awaitComparison keeps the check from reporting what the leader found before the copy.
+func (j *Join) awaitComparison(ctx context.Context) error {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
+		lag, err := j.readLag(ctx)
+		if err != nil || copied(lag) {
+			return err
+		}
+		j.progress("waiting for the leader to compare the servers")
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copier sends sorted units in batches. A corrupt mailbox does not keep the others from being copied.
+type copier struct {
+	send       func(context.Context, []mbox.Name) error
+	checkpoint func(through mbox.Name) error // all units up to this one are copied
+	pause      time.Duration
+
+	done, inRow int
+	failures    []error
+}
+
+func (c *copier) run(ctx context.Context, units []mbox.Name) error {
+	for batch := range slices.Chunk(units, copyBatch) {
+		if err := c.send(ctx, batch); err == nil {
+			c.done, c.inRow = c.done+len(batch), 0
+		} else {
+			c.sendEach(ctx, batch)
+		}
+
+		if c.inRow >= maxFailuresInRow {
+			break
+		}
+		if len(c.failures) > 0 {
+			continue
+		}
+		if err := c.checkpoint(batch[len(batch)-1]); err != nil {
+			return err
+		}
+	}
+	return errors.Join(c.failures...)
+}
+
+func (c *copier) sendEach(ctx context.Context, batch []mbox.Name) {
+	for _, name := range batch {
+		err := c.retry(ctx, name)
+		if err == nil {
+			c.done, c.inRow = c.done+1, 0
+			continue
+		}
+
+		c.failures, c.inRow = append(c.failures, fmt.Errorf("%s: %w", name, err)), c.inRow+1
+		if c.inRow >= maxFailuresInRow {
+			return
+		}
+	}
+}
+
+func (c *copier) retry(ctx context.Context, name mbox.Name) (err error) {
+	for attempt := range copyAttempts {
+		if err := sleep(ctx, time.Duration(attempt)*c.pause); err != nil {
+			return err
+		}
+		if err = c.send(ctx, []mbox.Name{name}); err == nil {
+			break
+		}
+	}
+	return err
+}

@@ -1,0 +1,234 @@
+// Package backendjoin is the host's side of murderctl backend join. Prepare inspects the host and the site, and refuses
+// what conflicts (conflicts.go). Apply then runs steps that are each safe to repeat (steps.go).
+package backendjoin
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends/enroll"
+	"murder/cluster/backends/failover"
+	"murder/cluster/jointoken"
+	"murder/internal/cyrusconf"
+	"murder/internal/cyrusconf/merge"
+	"murder/internal/cyrushost"
+	"murder/internal/fileplan"
+	"murder/internal/mbox"
+)
+
+const (
+	agentTimeout  = 35 * time.Second // the agent gives up first, and says why
+	progressEvery = 5 * time.Second
+)
+
+// Options are the command's input.
+type Options struct {
+	Token                *string // nil on a server that has joined
+	ImapdConf, CyrusConf string
+	Unit                 string // Cyrus's
+	SMTPHost             string
+	StartTimeout         time.Duration
+	Print                bool // the caller will use Export instead of Apply
+
+	Agent      *admin.Client
+	AwaitAgent func(context.Context) error // until it serves
+	Progress   io.Writer
+}
+
+// Join is one run of the command.
+type Join struct {
+	Site enroll.Site
+
+	o            Options
+	lock         *os.File
+	state        state
+	lastProgress time.Time
+
+	// What Prepare has found.
+	cluster   *enroll.Client // nil without an unused token
+	tools     cyrushost.Tools
+	conf      *merge.Server
+	host      merge.Host
+	mailboxes []mbox.Name
+	agent     admin.Status // zero unless it runs
+	running   bool         // Cyrus
+	lag       failover.Lag
+
+	// What it has planned.
+	want        cyrusconf.Server
+	certificate []byte // in DER
+	agentToken  string
+	agentFiles  []fileplan.File
+	ownFiles    []fileplan.File // for Cyrus, and not merged
+	merged      *merge.Result
+	agentPlan   *fileplan.Plan
+	cyrusPlan   *fileplan.Plan
+}
+
+// Prepare changes nothing, on the host or in the cluster. The caller must Close the result.
+func Prepare(ctx context.Context, o Options) (*Join, error) {
+	j := &Join{o: o, lastProgress: time.Now()}
+	for _, phase := range []func(context.Context) error{j.open, j.inspectHost, j.inspectSite, j.planFiles, j.refuseConflicts} {
+		if err := phase(ctx); err != nil {
+			j.Close()
+			return nil, err
+		}
+	}
+	return j, nil
+}
+
+// Close lets the next run begin.
+func (j *Join) Close() { j.lock.Close() }
+
+func (j *Join) open(context.Context) (err error) {
+	if os.Geteuid() != 0 {
+		return errors.New("this command reads and changes Cyrus's configuration: run it as root")
+	}
+	j.tools = cyrushost.Tools{Dir: cyrushost.Find("ctl_mboxlist"), ImapdConf: j.o.ImapdConf}
+	if j.tools.Dir == "" || cyrushost.Find("imapd") == "" || cyrushost.Find("saslpasswd2") == "" {
+		return errors.New("this host lacks Cyrus or saslpasswd2: on Debian, install cyrus-imapd, cyrus-pop3d, cyrus-replication, sasl2-bin and libsasl2-modules")
+	}
+
+	j.lock, err = os.OpenFile(lockPath, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := syscall.Flock(int(j.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		return errors.New("another murderctl backend join is running on this host: wait until it has finished")
+	}
+	j.state, err = loadState()
+	if err != nil || j.o.Token == nil {
+		return err
+	}
+	return j.useToken(*j.o.Token)
+}
+
+func (j *Join) useToken(line string) error {
+	token, err := jointoken.Parse(line)
+	switch {
+	case err != nil:
+		return errors.New("the token is incomplete: copy the whole line that murderctl backend token printed")
+	case token.Role != jointoken.Backend:
+		return fmt.Errorf("this token is for a node with the role %.20s: create one with murderctl backend token NAME", token.Role)
+	case token.ID == j.state.UsedToken:
+		return nil
+	}
+
+	j.state.Nonce, j.state.Password = cmp.Or(j.state.Nonce, rand.Text()), cmp.Or(j.state.Password, rand.Text())
+	j.cluster = &enroll.Client{Token: token, Nonce: j.state.Nonce}
+	return nil
+}
+
+func (j *Join) inspectHost(ctx context.Context) (err error) {
+	j.conf, err = merge.Read(j.o.ImapdConf, j.o.CyrusConf)
+	if err != nil {
+		return err
+	}
+	j.mailboxes, err = j.tools.Mailboxes(ctx)
+	if err != nil {
+		return err
+	}
+	j.host = merge.Host{HasMail: len(j.mailboxes) > 0, Installed: merge.InstalledIn(cyrushost.Dirs...)}
+	j.host.Hostname, err = os.Hostname()
+	if err != nil {
+		return err
+	}
+	j.host.Group, err = cyrusGroup(j.conf)
+	if err != nil {
+		return err
+	}
+	j.running = isActive(ctx, j.o.Unit)
+
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
+	defer cancel()
+	j.agent, _ = j.o.Agent.Status(ctx) // a new host has none
+	return nil
+}
+
+func (j *Join) inspectSite(ctx context.Context) (err error) {
+	switch {
+	case j.cluster != nil:
+		j.Site, err = j.cluster.Preview(ctx)
+	case j.conf.Option("mupdate_password") == "":
+		return errors.New("this server has not joined: give a new token from murderctl backend token NAME, or that of an interrupted run")
+	default:
+		j.Site, err = j.readSite(ctx, cmp.Or(j.conf.Option("servername"), j.host.Hostname))
+	}
+	if err != nil || j.agent.ClusterID == "" || j.Site.Cyrus.Replication == nil {
+		return err
+	}
+	j.lag, err = j.readLag(ctx)
+	return err
+}
+
+func (j *Join) readSite(ctx context.Context, server string) (enroll.Site, error) {
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
+	defer cancel()
+	return admin.Call[enroll.Site](ctx, j.o.Agent, "GET", enroll.PathSite+"?server="+url.QueryEscape(server), nil)
+}
+
+func (j *Join) readLag(ctx context.Context) (failover.Lag, error) {
+	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
+	defer cancel()
+
+	pairs, err := admin.Call[[]failover.Status](ctx, j.o.Agent, "GET", failover.PathReplicas, nil)
+	for _, pair := range pairs {
+		if pair.Backend == cmp.Or(string(j.Site.Primary), j.Site.Cyrus.Name) && pair.Lag != nil {
+			return *pair.Lag, nil
+		}
+	}
+	return failover.Lag{}, err
+}
+
+// Plan describes what Apply or Export would do. It has no changes if there is nothing to do.
+func (j *Join) Plan() admin.Plan {
+	plan := admin.Plan{Command: "backend join", Subject: j.want.Name}
+	var text strings.Builder
+	text.WriteString(j.agentPlan.Diff() + j.cyrusPlan.Diff())
+	for _, note := range j.notes() {
+		fmt.Fprintf(&text, "\nNote: %s", note)
+	}
+
+	steps := j.steps()
+	if len(steps) == 0 {
+		fmt.Fprintf(&text, "\n%s needs no changes.", j.want.Name)
+	} else {
+		text.WriteString("\n\nSteps:")
+	}
+	for i, s := range steps {
+		fmt.Fprintf(&text, "\n  %d. %s", i+1, s.summary)
+		plan.Changes = append(plan.Changes, admin.Change{Action: s.summary})
+	}
+	plan.Summary = strings.TrimLeft(text.String(), "\n") + "\n"
+	return plan
+}
+
+func (j *Join) say(format string, args ...any) {
+	j.lastProgress = time.Now()
+	fmt.Fprintf(j.o.Progress, format+"\n", args...)
+}
+
+// progress is say for loops: it skips lines that follow each other quickly.
+func (j *Join) progress(format string, args ...any) {
+	if time.Since(j.lastProgress) >= progressEvery {
+		j.say("  "+format, args...)
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,97 @@
+package backendjoin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"murder/cluster/backends/enroll"
+	"murder/internal/config"
+	"murder/internal/cyrusconf"
+	"murder/internal/mbox"
+)
+
+func TestStoreConflicts(t *testing.T) {
+	jane := []mbox.Name{"user.jane"}
+	taken := enroll.Comparison{Conflicts: 1, Examples: []string{"user.jane exists on be2"}}
+	for name, c := range map[string]struct {
+		site  enroll.Site
+		store store
+		want  string
+	}{
+		"standalone":             {store: store{mailboxes: jane}},
+		"taken name":             {store: store{mailboxes: jane, inMap: taken}, want: "user.jane exists on be2"},
+		"removed, with old mail": {store: store{mailboxes: jane, inMap: taken, configured: true}, want: "Rename these"},
+		"reinstalled, empty":     {site: enroll.Site{Mailboxes: 9}, want: "has 0 of them"},
+		"lost database":          {enroll.Site{Mailboxes: 9}, store{configured: true}, "has 0 of them"},
+		"replica with own mail":  {enroll.Site{Primary: "be2", Declared: true}, store{mailboxes: jane}, "overwrites"},
+		"backend made a replica": {enroll.Site{Primary: "be2"}, store{mailboxes: jane, configured: true}, "overwrites"},
+		"replica with copies":    {enroll.Site{Primary: "be2", Declared: true}, store{mailboxes: jane, inMap: taken, configured: true}, ""},
+		"missing partition":      {site: enroll.Site{Primary: "be2", Partitions: []string{"ssd"}}, want: "partition-ssd"},
+		"failed over":            {enroll.Site{Fenced: true}, store{mailboxes: jane, configured: true}, "--rejoin"},
+		"failed over, rebuilt":   {site: enroll.Site{Fenced: true, Mailboxes: 1}},
+		"user named like admin":  {store: store{mailboxes: []mbox.Name{"user.mover"}}, want: "access to all mail"},
+	} {
+		c.site.Cyrus = cyrusconf.Server{Name: "be1", Namespace: &mbox.Namespace{}, Admin: cyrusconf.Login{Name: "mover"}}
+		got := strings.Join(storeConflicts(c.site, c.store), "\n")
+		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestAgentGetsTheSharedSettings(t *testing.T) {
+	coordinator := config.Default(config.Coordinator)
+	err := errors.Join(coordinator.Set("cluster.timing", "wan"), coordinator.Set("namespace.defaultdomain", "example.org"),
+		coordinator.Set("mupdate.conflict_brake", "7"), coordinator.Set("move.authname", "mover"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	shared := coordinator.SharedWithAgents()
+	text, err := newAgentFile(enroll.Site{Host: "2001:db8::1", Agent: shared})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	agent, err := config.Parse(text, "agent")
+	if err != nil || len(shared) != 3 || !maps.Equal(agent.SharedWithAgents(), shared) || agent.Cluster.Advertise != "[2001:db8::1]:7401" {
+		t.Errorf("%v from %v:\n%s", err, shared, text)
+	}
+}
+
+func TestCopyResumesBeforeItsFirstFailure(t *testing.T) {
+	var units []mbox.Name
+	for i := range 70 {
+		units = append(units, mbox.Name(fmt.Sprintf("user.u%02d", i)))
+	}
+
+	for name, test := range map[string]struct {
+		fails          func(call int, batch []mbox.Name) bool
+		done, failures int
+		through        mbox.Name
+	}{
+		"briefly locked": {func(call int, _ []mbox.Name) bool { return call < 3 }, 70, 0, "user.u69"},
+		"corrupt user":   {func(_ int, batch []mbox.Name) bool { return slices.Contains(batch, "user.u25") }, 69, 1, "user.u19"},
+		"replica stops":  {func(call int, _ []mbox.Name) bool { return call > 2 }, 40, maxFailuresInRow, "user.u39"},
+	} {
+		var through mbox.Name
+		calls := 0
+		c := copier{checkpoint: func(name mbox.Name) error { through = name; return nil }}
+		c.send = func(_ context.Context, batch []mbox.Name) error {
+			calls++
+			if test.fails(calls, batch) {
+				return errors.New("refused")
+			}
+			return nil
+		}
+
+		err := c.run(t.Context(), units)
+		if c.done != test.done || len(c.failures) != test.failures || through != test.through || (err == nil) != (test.failures == 0) {
+			t.Errorf("%s: copied %d, saved %s: %v", name, c.done, through, err)
+		}
+	}
+}
