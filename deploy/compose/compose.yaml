@@ -46,6 +46,7 @@ services:
     <<: *coordinator
     hostname: c1
     volumes: ["c1:/var/lib/murder", "etc-coordinator:/etc/murder:ro", "./coordinator.toml:/etc/murder/murderd.toml:ro"]
+    ports: ["127.0.0.1:${SITE_HELPDESK-27405}:7405"]
   c2:
     <<: *coordinator
     hostname: c2

@@ -62,6 +62,8 @@ func TestSite(t *testing.T) {
 		s.awaitMail("f2", "jane", "large", large)
 		s.roundTrip("moved")
 	})
+	s.helpDeskCases()
+	s.step("the help desk logs in to the console", s.useHelpDeskRole)
 	if watched {
 		s.step("the dashboard's queries", s.queryDashboard)
 	}
