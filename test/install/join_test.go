@@ -164,6 +164,7 @@ func (s *joinSite) joinReplica(backend, replica *machine) {
 	replicate := strings.TrimSpace(s.g.take("replicas.md", "Set up a replica"))
 	backend.killAt(`grep -q '"through":"user' /var/lib/murder-join/state.json`, replicate)
 	s.t.Log(backend.run("cat killed.log"), backend.succeeds(replicate, "resuming after user.", "copied 63 of 63", "found all mailboxes", "problems: 0"))
+	backend.run(`! journalctl -u cyrus-imapd | grep "systemd.*timed out"`) // the frontend reconnects during the restart
 	replica.succeeds(messages, backend.run(messages))
 	replica.succeeds("cyrus quota", "5000", "team news")
 }
