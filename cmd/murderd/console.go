@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/http"
 	"path/filepath"
@@ -23,6 +22,7 @@ import (
 	clusterservice "murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/config"
+	listening "murder/internal/listen"
 	"murder/internal/mbox"
 	"murder/lmtp"
 )
@@ -115,8 +115,8 @@ func (d *daemon) openConsole(api http.Handler) error {
 		}
 		srv := &http.Server{
 			Handler: d.console, ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 30 * time.Second, MaxHeaderBytes: 32 << 10,
-			ErrorLog: slog.NewLogLogger(d.log.Handler(), slog.LevelInfo),
 		}
+		listening.LogHTTPErrors(srv, d.log.With("protocol", "console"))
 		d.admin = append(d.admin, srv)
 		go func() {
 			if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
