@@ -270,7 +270,7 @@ func (k *catenate) fetch(server mbox.Server, ext string, part urlPart) (sent boo
 		k.open[server] = so
 	}
 	validity, err := so.Examine(ext)
-	if isDown(err) {
+	if isOutage(err) {
 		return false, k.sourceLost(server, false, err)
 	}
 	if err != nil || part.validity != "" && validity != part.validity {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"murder/internal/imapclient"
+	"murder/internal/imapwire"
 	"murder/internal/locate"
 	"murder/internal/mbox"
 )
@@ -28,10 +30,15 @@ func (s *session) failFast() (restore func()) {
 	return func() { s.noWait = old }
 }
 
-// isOutage reports whether a backend has failed, rather than turned the user away with an alert.
+// isOutage reports whether a backend has failed, rather than turned the user away, refused a command or sent too long a response.
+// Those would recur after each reconnect.
 func isOutage(err error) bool {
 	_, dismissed := byeAlert(err)
-	return !dismissed && (isDown(err) || errors.Is(err, locate.ErrFenced))
+	_, refused := errors.AsType[*imapclient.StatusError](err)
+	if dismissed || refused || errors.Is(err, imapwire.ErrLineTooLong) {
+		return false
+	}
+	return isDown(err) || errors.Is(err, locate.ErrFenced)
 }
 
 // markHomeLost adds errHomeLost to an error of server, if it applies.

@@ -81,3 +81,24 @@ func TestWaitingAppendAvoidsFormerHome(t *testing.T) {
 		}
 	})
 }
+
+// After BYE a client repeats its command, so a lasting refusal would keep it reconnecting.
+func TestRefusalAtHomeKeepsSession(t *testing.T) {
+	for _, c := range []struct{ verb, response, command, want string }{
+		{"EXAMINE", "TAG NO Permission denied", "APPEND " + sharedFolder + ` CATENATE (URL "/INBOX/;UID=1")`, "x NO [BADURL ..."},
+		{"UID_SEARCH", "* ESEARCH UID ALL 1" + strings.Repeat(",1", maxTaken/2), "ESEARCH IN (personal) ALL", "x NO ..."},
+	} {
+		t.Run(c.verb, func(t *testing.T) {
+			inVirtualTime(t, rigOptions{}, func(_ *testing.T, r *rig) {
+				d := r.login("A", "alice")
+				d.do("STATUS INBOX (MESSAGES)")
+				r.stubs["b1"].fail(c.verb, c.response)
+
+				d.send("x " + c.command)
+				d.expect(c.want)
+				d.send("x NOOP")
+				d.expect("x OK ...")
+			})
+		})
+	}
+}

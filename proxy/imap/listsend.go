@@ -26,8 +26,9 @@ type lister struct {
 	// unproven is why the map could not be confirmed, as long as nothing has been listed.
 	unproven error
 	// refusal is why the listing has stopped and must not succeed.
-	refusal    error
-	usesFailed bool // special uses that the client has not asked for come from the cache
+	refusal error
+	// usesFailed lists the sources whose special uses come from the cache, if the client has not asked for them.
+	usesFailed []useSource
 }
 
 func (o *lister) add(item listed) bool {

@@ -42,14 +42,24 @@ func (o *lister) addUses(item *listed) error {
 		return s.lookUpUses(item)
 	case !s.cfg.SpecialUse:
 		return nil
-	case !o.usesFailed:
+	}
+
+	source := useSource{item.entry.Location.Server(), s.displaced(item.entry)}
+	if !slices.Contains(o.usesFailed, source) {
 		defer s.failFast()() // a plain listing works without the backend
-		o.usesFailed = s.lookUpUses(item) != nil
+		if err := s.lookUpUses(item); err == nil {
+			return nil
+		}
+		o.usesFailed = append(o.usesFailed, source)
 	}
-	if o.usesFailed {
-		item.use = s.special.servers[item.entry.Location.Server()].flags[item.ext]
-	}
+	item.use = s.special.servers[source.server].flags[item.ext]
 	return nil
+}
+
+// useSource groups the mailboxes whose lookups fail together, so that a listing waits only for the first.
+type useSource struct {
+	server mbox.Server
+	moving bool
 }
 
 // lookUpUses gets the flags of a mailbox from its backend. During a move neither backend can be trusted to have them, so it

@@ -30,3 +30,21 @@ func TestSpecialUseDuringMove(t *testing.T) {
 		})
 	}
 }
+
+func TestPlainListKeepsUsesOfWorkingBackend(t *testing.T) {
+	const acl = "alice\tlrswipkxtecda\t"
+	inVirtualTime(t, rigOptions{config: []func(*Config){func(c *Config) { c.SpecialUse = true }}}, func(t *testing.T, r *rig) {
+		r.stubs["b2"].add("user.alice.Saved", acl)
+		r.stubs["b1"].add("user.alice.Sent", acl)
+		r.stubs["b2"].stop()
+		check := func(when string) {
+			if got := strings.Join(r.login(when, "alice").do(`LIST "" S*`), "\n"); !strings.Contains(got, `\Sent`) {
+				t.Errorf("while an earlier folder is %s: %s", when, got)
+			}
+		}
+
+		check("down")
+		r.dir.deactivate("user.alice.Saved", "b2!default")
+		check("moving")
+	})
+}

@@ -36,7 +36,7 @@ func copyFolders(t *testing.T, name string) (erin *client, target string) {
 
 func TestCopyKeepsAnnotations(t *testing.T) {
 	e, target := copyFolders(t, "annotated")
-	values := []string{"note", "NIL", "Grüße \"(\\\r\nBODY[] {3}", "a\x00b", strings.Repeat("long", 20_000)}
+	values := []string{"note", "NIL", "Grüße \"(\\\r\nBODY[] {3}", "a\x00b", "", "a\tb\x01\x7f", "ends {1}", "100%\r", strings.Repeat("long", 20_000)}
 	for i, value := range values {
 		e.append("annotated", message(fmt.Sprint("note", i)))
 		e.ok("STORE %d ANNOTATION (/comment (value.shared {%d+}\r\n%s value.priv \"mine\") /altsubject (value.priv \"other\"))", i+1, len(value), value)
@@ -93,4 +93,15 @@ func TestCopyOfMalformedMessage(t *testing.T) {
 	has(t, e.ok("SEARCH UNDELETED"), "* SEARCH 1 2 3")
 	has(t, e.ok("STATUS %s (MESSAGES)", target), "...(MESSAGES 0)")
 	e.ok("MOVE 1,3 %s", target)
+}
+
+// A part that the user may not read is a bad URL, not an outage of the home backend.
+func TestCatenateOfUnreadablePart(t *testing.T) {
+	e, target := copyFolders(t, "unreadable")
+	e.ok("CREATE locked")
+	defer e.ok("DELETE locked")
+	e.append("locked", message("locked"))
+	e.ok("SETACL locked erin -r")
+
+	e.do("NO [BADURL ...", `APPEND %s CATENATE (URL "/locked/;UID=1")`, target)
 }
