@@ -253,7 +253,7 @@ func TestClientIsSilent(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inVirtualTime(t, rigOptions{}, func(t *testing.T, r *rig) {
 				d := r.login("A", "alice")
-				takes(t, 30*time.Minute, 30*time.Minute+time.Second, "waiting", func() {
+				takes(t, 32*time.Minute, 32*time.Minute+time.Second, "waiting", func() {
 					d.send(first)
 					d.expect("...")
 					d.expect("* BYE ...")

@@ -146,7 +146,7 @@ func TestLongAnswerIsNotIdling(t *testing.T) {
 			d.expect("* 1 FETCH ...")
 		}
 		d.expect("x OK done")
-		takes(t, 30*time.Minute, 30*time.Minute+time.Second, "being idle", func() { d.expect("* BYE Idle for too long") })
+		takes(t, 32*time.Minute, 32*time.Minute+time.Second, "being idle", func() { d.expect("* BYE Idle for too long") })
 	})
 }
 
