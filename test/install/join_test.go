@@ -156,7 +156,7 @@ func (s *joinSite) deliver(user string, n int) {
 }
 
 func (s *joinSite) joinReplica(backend, replica *machine) {
-	replica.run("systemctl start cyrus-imapd") // as Debian's package leaves it
+	replica.run("systemctl start cyrus-imapd") // as the package does; it fails for lack of nntpd
 	join := s.joinCommand(s.g.take("replicas.md", "Set up a replica"))
 	out := replica.succeeds(join+" --yes", "problems: 0", "next: on backend1.example.org")
 	s.t.Log(out[strings.Index(out, "[1/"):])
@@ -185,6 +185,7 @@ func (s *joinSite) adopt(old *machine) {
 	old.run(`printf '# Our settings\nadmins: cyrus\nMaxMessageSize: 9000000\n' >/etc/imapd.local
 		echo '@include: /etc/imapd.local' >>/etc/imapd.conf
 		sed -i 's/^altnamespace: no/altnamespace: yes/' /etc/imapd.conf
+		sed -i -E '/^\s*(nntp|http)\s/d' /etc/cyrus.conf
 		echo 'allowusermoves: 1' >>/etc/imapd.conf
 		for user in cyrus olga jane; do echo '` + password + `' | saslpasswd2 -p -c $user; done
 		systemctl start cyrus-imapd`)
