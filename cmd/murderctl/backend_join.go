@@ -131,7 +131,9 @@ func (c *ctl) joinBackend(cmd *cobra.Command, o backendjoin.Options, yes bool) e
 
 // skipReplication replaces the results that cannot be good before a new replica's backend has been set up too.
 func skipReplication(b *checkup.CheckedBackend) {
-	b.Results = slices.DeleteFunc(b.Results, func(r backendcheck.Result) bool { return strings.HasPrefix(r.Check, "replication") })
+	b.Results = slices.DeleteFunc(b.Results, func(r backendcheck.Result) bool {
+		return strings.HasPrefix(r.Check, "replication") || r.Check == "spool" && r.Status == backendcheck.Skipped
+	})
 	b.Results = append(b.Results, backendcheck.Result{Check: "replication", Status: backendcheck.Skipped, Detail: "the first copy has not been made"})
 
 	b.Problems = 0

@@ -39,6 +39,8 @@ func (s *Service) spoolResults(server mbox.Server, c spoolCheck, replies []testR
 		r.Status, r.Detail = backendcheck.Skipped, fmt.Sprintf("the test did not finish: %q", c.err)
 	case len(c.Spool) == 0:
 		return nil
+	case len(working) == 0 && s.host.State().Pair(server).Primary() != "":
+		r.Status, r.Detail = backendcheck.Skipped, "the replica has none of the mailboxes sampled from its backend, as before the first copy"
 	case len(working) == 0:
 		r.Status, r.Detail = backendcheck.Skipped, "the server lists none of the sampled mailboxes"
 	default:

@@ -42,9 +42,8 @@ func (j *Join) refuseConflicts(ctx context.Context) (err error) {
 	for _, c := range j.merged.Conflicts {
 		conflicts = append(conflicts, c.String())
 	}
-	if j.Site.Replica != "" && j.lag.Ahead.Count > 0 {
-		conflicts = append(conflicts, fmt.Sprintf("%s has mail that this server lacks, in %s, and replication could delete it. Follow murderctl doctor.",
-			j.Site.Replica, j.lag.Ahead.First))
+	if err := checkNotNewer(j.lag); err != nil && j.Site.Replica != "" {
+		conflicts = append(conflicts, fmt.Sprintf("%s: %v.", j.Site.Replica, err))
 	}
 	if len(conflicts) == 0 {
 		return nil
@@ -58,10 +57,15 @@ func storeConflicts(site enroll.Site, s store) (list []string) {
 	name, count := site.Cyrus.Name, len(s.mailboxes)
 
 	switch {
+	case site.Fenced && site.Replica != "": // a return would undo the failover, and send the users to this host
+		add("The failover of %s is unfinished. First complete it on a coordinator: murderctl backend fail-over %s", name, admin.ShellWord(name))
 	case site.Fenced && count > 0:
 		add("%s has failed over, and this host may have mail that exists nowhere else. Instead, run murderctl backend return %s --rejoin on a coordinator.",
 			name, admin.ShellWord(name))
 	case site.Fenced:
+	case 2*s.inMap.Known < site.Mailboxes && site.Replica != "":
+		add("The map has %s on %s, and this host has %d of them. If its disks are only unmounted, mount them. "+
+			"If they are lost, first fail over to %s (docs/replicas.md#fail-over).", admin.Count(site.Mailboxes, "mailbox"), name, s.inMap.Known, site.Replica)
 	case 2*s.inMap.Known < site.Mailboxes:
 		add("The map has %s on %s, and this host has %d of them. Mount or restore its mail (docs/recovery.md), or use a token for a new name.",
 			admin.Count(site.Mailboxes, "mailbox"), name, s.inMap.Known)

@@ -20,7 +20,7 @@ const (
 	maxFailuresInRow = 3
 )
 
-func copied(lag failover.Lag) bool { return lag.Complete && lag.Known() && lag.Diverged.Count == 0 }
+func copied(lag failover.Lag) bool { return lag.Complete && lag.Known() }
 
 func (j *Join) needsCopy() bool {
 	return j.Site.Replica != "" && !j.Site.Fenced && (j.state.Copy != copyPosition{} || !copied(j.lag))
@@ -29,7 +29,54 @@ func (j *Join) needsCopy() bool {
 // AwaitsCopy reports whether this server is a new replica, whose backend has yet to send its mail.
 func (j *Join) AwaitsCopy() bool { return j.Site.Primary != "" && !j.host.HasMail && !copied(j.lag) }
 
+// checkNotNewer protects the replica, because sync_client -u deletes the folders that only it has (sync_support.c, do_user_main).
+func checkNotNewer(lag failover.Lag) error {
+	switch {
+	case lag.Restored:
+		return errors.New("the replica has newer data than this server, as after a restore from a backup: follow murderctl doctor")
+	case lag.Ahead.Count > 0:
+		return fmt.Errorf("the replica has mail that this server lacks, in %s, and replication could delete it: follow murderctl doctor", lag.Ahead.First)
+	}
+	return nil
+}
+
+// copyObstacle returns what the copy must wait for. A replica that is in use could be ahead, and a new leader does not know that yet.
+func copyObstacle(lag failover.Lag, inUse bool) string {
+	switch {
+	case lag.ReplicaError != "":
+		return fmt.Sprintf("the leader cannot use the replica: %.200q", lag.ReplicaError)
+	case inUse && !lag.Complete:
+		return "the leader has not finished comparing the servers"
+	}
+	return ""
+}
+
+func (j *Join) awaitReplica(ctx context.Context) error {
+	inUse := j.conf.Option("sync_host") != "" && j.state.Copy == copyPosition{}
+	for end := time.Now().Add(time.Minute); ; {
+		lag, err := j.readLag(ctx)
+		if err != nil {
+			return err
+		}
+		obstacle := copyObstacle(lag, inUse)
+		if obstacle == "" {
+			return checkNotNewer(lag)
+		}
+		if time.Now().After(end) {
+			return fmt.Errorf("nothing was copied, because %s; see murderctl doctor", obstacle)
+		}
+
+		j.progress("waiting, because %s", obstacle)
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
 func (j *Join) copyMail(ctx context.Context) error {
+	if err := j.awaitReplica(ctx); err != nil {
+		return err
+	}
 	names, err := j.tools.Mailboxes(ctx) // again: only what is created from now on is in the sync log
 	if err != nil {
 		return err

@@ -38,8 +38,12 @@ func (j *Join) planFiles(context.Context) error {
 	// Without a token, the passwords stay as they are: they may have been changed since the join.
 	j.want.MUPDATE.Password = j.conf.Option("mupdate_password")
 	if j.cluster != nil {
+		j.want.MUPDATE.Password = j.state.Password
+	}
+	j.host.HasAccounts = j.cluster == nil || inService(j.Site, j.conf.Option("mupdate_authname"))
+	if !j.host.HasAccounts {
 		const unknown = "not-known-yet" // the diff masks it
-		j.want.MUPDATE.Password, j.want.Proxy.Password, j.want.Admin.Password = j.state.Password, unknown, unknown
+		j.want.Proxy.Password, j.want.Admin.Password = unknown, unknown
 	}
 
 	j.ownFiles = []fileplan.File{{Path: cyrusconf.PushPath, Content: []byte(j.want.PushScript()), Mode: 0o755}}
@@ -50,6 +54,12 @@ func (j *Join) planFiles(context.Context) error {
 		return err
 	}
 	return j.planCyrus()
+}
+
+// inService reports whether the frontends already use this installation. It then keeps its accounts even with a token, because
+// nothing shows whether the coordinators' copy of the frontends' password is outdated.
+func inService(site enroll.Site, mupdateLogin string) bool {
+	return mupdateLogin != "" && !site.Pending && !site.Fenced && site.Mailboxes > 0
 }
 
 func (j *Join) planCyrus() (err error) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"murder/cluster/backends/enroll"
+	"murder/cluster/backends/failover"
 	"murder/internal/config"
 	"murder/internal/cyrusconf"
 	"murder/internal/mbox"
@@ -23,18 +24,20 @@ func TestStoreConflicts(t *testing.T) {
 		store store
 		want  string
 	}{
-		"standalone":             {store: store{mailboxes: jane}},
-		"taken name":             {store: store{mailboxes: jane, inMap: taken}, want: "user.jane exists on be2"},
-		"removed, with old mail": {store: store{mailboxes: jane, inMap: taken, configured: true}, want: "Rename these"},
-		"reinstalled, empty":     {site: enroll.Site{Mailboxes: 9}, want: "has 0 of them"},
-		"lost database":          {enroll.Site{Mailboxes: 9}, store{configured: true}, "has 0 of them"},
-		"replica with own mail":  {enroll.Site{Primary: "be2", Declared: true}, store{mailboxes: jane}, "overwrites"},
-		"backend made a replica": {enroll.Site{Primary: "be2"}, store{mailboxes: jane, configured: true}, "overwrites"},
-		"replica with copies":    {enroll.Site{Primary: "be2", Declared: true}, store{mailboxes: jane, inMap: taken, configured: true}, ""},
-		"missing partition":      {site: enroll.Site{Primary: "be2", Partitions: []string{"ssd"}}, want: "partition-ssd"},
-		"failed over":            {enroll.Site{Fenced: true}, store{mailboxes: jane, configured: true}, "--rejoin"},
-		"failed over, rebuilt":   {site: enroll.Site{Fenced: true, Mailboxes: 1}},
-		"user named like admin":  {store: store{mailboxes: []mbox.Name{"user.mover"}}, want: "access to all mail"},
+		"standalone":              {store: store{mailboxes: jane}},
+		"taken name":              {store: store{mailboxes: jane, inMap: taken}, want: "user.jane exists on be2"},
+		"removed, with old mail":  {store: store{mailboxes: jane, inMap: taken, configured: true}, want: "Rename these"},
+		"reinstalled, empty":      {site: enroll.Site{Mailboxes: 9}, want: "has 0 of them"},
+		"lost database":           {enroll.Site{Mailboxes: 9}, store{configured: true}, "has 0 of them"},
+		"replica with own mail":   {enroll.Site{Primary: "be2", Declared: true}, store{mailboxes: jane}, "overwrites"},
+		"backend made a replica":  {enroll.Site{Primary: "be2"}, store{mailboxes: jane, configured: true}, "overwrites"},
+		"replica with copies":     {enroll.Site{Primary: "be2", Declared: true}, store{mailboxes: jane, inMap: taken, configured: true}, ""},
+		"missing partition":       {site: enroll.Site{Primary: "be2", Partitions: []string{"ssd"}}, want: "partition-ssd"},
+		"failed over":             {enroll.Site{Fenced: true}, store{mailboxes: jane, configured: true}, "--rejoin"},
+		"failed over, rebuilt":    {site: enroll.Site{Fenced: true, Mailboxes: 1}},
+		"failing over, rebuilt":   {site: enroll.Site{Fenced: true, Replica: "be2", Mailboxes: 9}, want: "is unfinished"},
+		"rebuilt, with a replica": {site: enroll.Site{Replica: "be2", Mailboxes: 9}, want: "fail over to be2"},
+		"user named like admin":   {store: store{mailboxes: []mbox.Name{"user.mover"}}, want: "access to all mail"},
 	} {
 		c.site.Cyrus = cyrusconf.Server{Name: "be1", Namespace: &mbox.Namespace{}, Admin: cyrusconf.Login{Name: "mover"}}
 		got := strings.Join(storeConflicts(c.site, c.store), "\n")
@@ -92,6 +95,43 @@ func TestCopyResumesBeforeItsFirstFailure(t *testing.T) {
 		err := c.run(t.Context(), units)
 		if c.done != test.done || len(c.failures) != test.failures || through != test.through || (err == nil) != (test.failures == 0) {
 			t.Errorf("%s: copied %d, saved %s: %v", name, c.done, through, err)
+		}
+	}
+}
+
+func TestCopyProtectsTheReplica(t *testing.T) {
+	ahead := failover.Lag{Complete: true}
+	ahead.Ahead.Count = 1
+	for name, c := range map[string]struct {
+		lag                   failover.Lag
+		inUse, waits, refuses bool
+	}{
+		"new replica":      {},
+		"new leader":       {inUse: true, waits: true},
+		"compared":         {lag: failover.Lag{Complete: true}, inUse: true},
+		"hung replica":     {lag: failover.Lag{ReplicaError: "timeout"}, waits: true},
+		"restored backend": {lag: failover.Lag{Restored: true}, refuses: true},
+		"replica ahead":    {lag: ahead, inUse: true, refuses: true},
+	} {
+		obstacle, err := copyObstacle(c.lag, c.inUse), checkNotNewer(c.lag)
+		if (obstacle != "") != c.waits || (err != nil) != c.refuses {
+			t.Errorf("%s: %q, %v", name, obstacle, err)
+		}
+	}
+}
+
+func TestOnlyAServerInServiceKeepsItsAccounts(t *testing.T) {
+	for name, c := range map[string]struct {
+		site  enroll.Site
+		login string
+		want  bool
+	}{
+		"in service":                {enroll.Site{Mailboxes: 9}, "be1", true},
+		"reinstalled with its mail": {enroll.Site{Mailboxes: 9}, "", false},
+		"never reached":             {enroll.Site{Mailboxes: 9, Pending: true}, "be1", false},
+	} {
+		if got := inService(c.site, c.login); got != c.want {
+			t.Errorf("%s: got %v", name, got)
 		}
 	}
 }

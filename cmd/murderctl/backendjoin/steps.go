@@ -41,7 +41,7 @@ func (j *Join) steps() (list []step) {
 		return list
 	}
 	add(joins, j.startAgent, "Start the agent, and join it to the cluster")
-	add(joins, j.createAccounts, "Set the passwords of "+strings.Join(strings.Fields(j.want.Proxy.Name+" "+j.want.Admin.Name), " and ")+" in sasldb")
+	add(!j.host.HasAccounts, j.createAccounts, "Set the passwords of "+strings.Join(strings.Fields(j.want.Proxy.Name+" "+j.want.Admin.Name), " and ")+" in sasldb")
 	add(joins || changes || !j.running, j.configureCyrus, "Write Cyrus's files, and "+restart)
 
 	wait := "Wait until the frontends can use the server"
@@ -81,7 +81,10 @@ func (j *Join) register(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	j.want.Proxy, j.want.Admin, j.agentToken = secrets.Proxy, secrets.Admin, secrets.AgentToken
+	j.agentToken = secrets.AgentToken
+	if !j.host.HasAccounts {
+		j.want.Proxy, j.want.Admin = secrets.Proxy, secrets.Admin
+	}
 
 	if err := j.planCyrus(); err != nil {
 		return err
@@ -190,6 +193,8 @@ func (j *Join) Export(ctx context.Context) (setup Setup, err error) {
 		if err := j.register(ctx); err != nil {
 			return setup, err
 		}
+	}
+	if !j.host.HasAccounts {
 		commands = j.accountCommands()
 	}
 	if j.agentToken != "" {

@@ -19,6 +19,8 @@ type Host struct {
 	Hostname string // Cyrus's default for servername
 	HasMail  bool   // it has at least one mailbox
 	Group    string // Cyrus's group, which may read files with passwords; by default cyrus_group, or "mail"
+	// HasAccounts means that the caller creates no accounts, so the way that passwords are checked must stay as it is.
+	HasAccounts bool
 	// Installed reports whether the first word of a cmd in cyrus.conf can be run. If it is nil, all can.
 	Installed func(program string) bool
 }
@@ -55,6 +57,7 @@ type merger struct {
 	// serving has the services that the cluster connects to.
 	serving []service
 	added   []cyrusconf.Entry
+	granted map[string][]string // the lists that each login was added to
 	result  Result
 }
 
@@ -67,7 +70,7 @@ func (s *Server) Merge(want cyrusconf.Server, host Host) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &merger{Server: own, want: want, host: host, member: own.Option("mupdate_server") != ""}
+	m := &merger{Server: own, want: want, host: host, member: own.Option("mupdate_server") != "", granted: map[string][]string{}}
 
 	// Services that have no certificate share that of IMAP, so that the cluster needs to trust only one.
 	m.want.TLS.Cert = cmp.Or(m.Option("tls_server_cert"), want.TLS.Cert)
@@ -81,6 +84,7 @@ func (s *Server) Merge(want cyrusconf.Server, host Host) (*Result, error) {
 	m.checkTLS()
 	m.mergeSASL()
 	m.mergeOptions()
+	m.noteGrants()
 	m.checkDuplicates()
 	if len(m.result.Conflicts) > 0 {
 		return &Result{Conflicts: m.result.Conflicts}, nil

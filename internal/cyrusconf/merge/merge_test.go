@@ -104,6 +104,7 @@ func TestMerge(t *testing.T) {
 		"empty server": {site{imapd: "altnamespace: no\nvirtdomains: on", empty: true},
 			[]string{"altnamespace: yes\nvirtdomains: off\n", "\nadmins: cyrus mover\n", "DAEMON {\n  idled", "!cyr_expire", "!userprefix"}},
 		"no unneeded administrator": {site{}, []string{"\nadmins: mover\n", "lmtp_admins: murder\n", `from "be1" to`}},
+		"one note for all rights":   {site{}, []string{`name: "mover" (admins), "murder" (lmtp_admins, proxyservers).`}},
 		"spellings": {site{imapd: "AltNamespace:\ton\nvirtdomains: 0\nsync_timeout: 2m\nallowusermoves: true # ok\n"},
 			[]string{"AltNamespace:\ton\nvirtdomains: 0\nsync_timeout: 2m\nallowusermoves: true # ok\n"}},
 		"include": {site{imapd: "@include: DIR/other\n", other: "ADMINS: a \\\n b\n# M\xfcller\nproxy_password: old"},
@@ -233,5 +234,24 @@ func TestEffectiveOptions(t *testing.T) {
 		server.Option("cyrus_user"), s.merge(t, false).SASL)
 	if want := "[a b] map[default:/spool] /lib/c /k cyrus {/db be1.example.org be1}\n"; got != want {
 		t.Errorf("got %swant %s", got, want)
+	}
+}
+
+func TestExistingAccountsKeepWorking(t *testing.T) {
+	const own = "proxy_authname: xfer\nproxy_password: own\nsasl_pwcheck_method: saslauthd\nsasl_auto_transition: yes\n"
+	s := site{imapd: own}
+	s.write(t)
+	server, err := s.read()
+	must(t, err)
+
+	want := wantedServer(true)
+	want.Admin.Password = ""
+	r, err := server.Merge(want, Host{HasMail: true, HasAccounts: true})
+	must(t, err)
+	if len(r.Conflicts) > 0 {
+		t.Fatal(r.Conflicts)
+	}
+	if text := string(r.Files[0].Content); !strings.Contains(text, own) || !strings.Contains(text, "sync_log: yes") {
+		t.Error(text)
 	}
 }

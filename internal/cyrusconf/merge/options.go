@@ -2,6 +2,7 @@ package merge
 
 import (
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -133,6 +134,7 @@ func (m *merger) mergeOption(in scope, w cyrusconf.Option) {
 	case w.Rule == cyrusconf.AddToList:
 		m.grant(in, w)
 	case o != nil && (same || w.Rule == cyrusconf.Default), o == nil && w.Implied:
+	case w.Name == "proxy_authname" && m.host.HasAccounts: // it belongs to proxy_password, which stays too
 	case w.Rule == cyrusconf.MustMatch && !same && m.host.HasMail && m.affectsNames(in, w.Name):
 		m.refuseNamespace(in, w, have)
 	default:
@@ -186,8 +188,19 @@ func (m *merger) grant(in scope, w cyrusconf.Option) {
 	for _, login := range syntax.Words(w.Value) {
 		added := m.addWord(in, w.Name, login)
 		if added {
-			m.note("%s gains %q. Any existing account of that name gets these rights too.", m.lookup(in, w.Name).Key, login)
+			m.granted[login] = append(m.granted[login], m.lookup(in, w.Name).Key)
 		}
+	}
+}
+
+func (m *merger) noteGrants() {
+	var logins []string
+	for _, login := range slices.Sorted(maps.Keys(m.granted)) {
+		options := slices.Compact(m.granted[login]) // several files can have the option
+		logins = append(logins, fmt.Sprintf("%q (%s)", login, strings.Join(options, ", ")))
+	}
+	if len(logins) > 0 {
+		m.note("These logins get access to all mail, as does any existing account of the same name: %s.", strings.Join(logins, ", "))
 	}
 }
 
