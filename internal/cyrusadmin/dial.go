@@ -49,6 +49,16 @@ func (d Dialer) Dial(ctx context.Context, server mbox.Server) (*Client, error) {
 		c.Close()
 		return nil, err
 	}
+
+	// Only frontends must have the backends' unixhierarchysep. With the wrong separator, every mailbox would seem absent.
+	naming, err := c.Naming(ctx)
+	switch {
+	case err == nil:
+		c.ns.Dot = naming.ns.Dot
+	case !errors.Is(err, errNoSeparator):
+		c.Close()
+		return nil, err
+	}
 	return c, nil
 }
 

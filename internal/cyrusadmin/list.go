@@ -42,17 +42,10 @@ func (c *Client) Naming(ctx context.Context) (Naming, error) {
 			return Naming{mbox.Namespace{Dot: separator == "."}}, nil
 		}
 	}
-	return Naming{}, fmt.Errorf("%w: LIST names no hierarchy separator", imapclient.ErrProtocol)
+	return Naming{}, errNoSeparator
 }
 
-// UseBackendSeparator makes later commands write names with the backend's separator, instead of the configured one.
-func (c *Client) UseBackendSeparator(ctx context.Context) error {
-	naming, err := c.Naming(ctx)
-	if err == nil {
-		c.ns.Dot = naming.ns.Dot
-	}
-	return err
-}
+var errNoSeparator = fmt.Errorf("%w: LIST names no hierarchy separator", imapclient.ErrProtocol)
 
 // External returns a name as an administrator writes it.
 func (n Naming) External(name mbox.Name) mbox.Extern {

@@ -282,5 +282,5 @@ func (c *Client) Version(ctx context.Context) (v Version, err error) {
 	return v, nil
 }
 
-// Namespace returns the naming rules that the client was given.
+// Namespace returns the naming rules that the client was given. After Dial, the separator is the backend's.
 func (c *Client) Namespace() mbox.Namespace { return c.ns }

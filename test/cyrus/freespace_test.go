@@ -54,12 +54,25 @@ func TestServerAnnotationsRepeatNoUniqueID(t *testing.T) {
 	wantDistinctIDs(t, m.Rig)
 }
 
+// dialAdmin has the default separator, as the example coordinator does, and the backend has Debian's.
+func TestAdministratorUsesTheBackendsSeparator(t *testing.T) {
+	t.Parallel()
+	m := newMurder(t, Options{Backends: 1})
+	ok(t, signOn(t, m.Node("be1"), m.Admin()), "CREATE user.kim")
+	c := dialAdmin(t, m.Rig)
+	defer c.Close()
+
+	if partition, err := c.TryOpen(t.Context(), "user.kim"); partition == "" || err != nil {
+		t.Errorf("got partition %q, %v", partition, err)
+	}
+}
+
 const queriedProcesses = 6
 
 func dialAdmin(t *testing.T, m *Rig) *cyrusadmin.Client {
 	t.Helper()
 	be1 := m.Node("be1")
-	c, err := cyrusadmin.Dialer{Authname: m.Admin(), Namespace: mbox.Namespace{Dot: true}, Settings: func(mbox.Server) (connect.Settings, error) {
+	c, err := cyrusadmin.Dialer{Authname: m.Admin(), Settings: func(mbox.Server) (connect.Settings, error) {
 		return connect.Settings{Host: be1.Host, TLS: connect.NoTLS, Authname: m.Admin(), Password: m.Password()}, nil
 	}}.Dial(t.Context(), mbox.Server(be1.Server))
 	if err != nil {

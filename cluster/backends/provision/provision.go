@@ -72,10 +72,6 @@ func (s *Service) dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Cli
 	if err != nil {
 		return nil, backendError(server, "logging in", err)
 	}
-	if err := c.UseBackendSeparator(ctx); err != nil {
-		c.Close()
-		return nil, backendError(server, "logging in", err)
-	}
 	return c, nil
 }
 
