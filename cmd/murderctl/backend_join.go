@@ -114,13 +114,17 @@ func (c *ctl) joinBackend(cmd *cobra.Command, o backendjoin.Options, yes bool) e
 
 	site := j.Site
 	if site.Fenced {
-		cmd.PrintErrf("%s is set up, but stays fenced after its failover.\nnext: on a coordinator, murderctl backend return %s --discard\n",
+		cmd.PrintErrf("%s is set up, but stays fenced after its failover.\n"+
+			"next: on a coordinator, murderctl backend return %s --rejoin makes it its successor's replica, or --discard an empty backend\n",
 			site.Cyrus.Name, admin.ShellWord(site.Cyrus.Name))
 		return c.show(cmd, checkup.CheckReport{Backends: []checkup.CheckedBackend{}}, output.Table{})
 	}
 	report, err := c.checkBackends(cmd, site.Cyrus.Name)
 	if err != nil {
 		return fmt.Errorf("the server has joined, but murderctl backend check failed: %w", err)
+	}
+	if report.Only != "" { // an agent alone would report that there are no frontends
+		return fmt.Errorf("%s has joined, but was not checked, because its agent reached no leader: repeat the command", site.Cyrus.Name)
 	}
 	if j.AwaitsCopy() {
 		skipReplication(&report.Backends[0])

@@ -51,7 +51,7 @@ func TestCopyCoversEveryMailbox(t *testing.T) {
 	want := []syncRun{
 		{args: []string{"-u", "--", "jane", "a.b@x.org"}},
 		{args: []string{"-m", "--", "user/gone/Left", `"team"/v1.2@x.org`}},
-		{[]string{"-R", "-f", "/dev/stdin"}, `QUOTA "user.gone.Left"` + "\n" + `QUOTA "x.org!\"team\".v1^2"` + "\n"},
+		{[]string{"-R", "-f", "/dev/stdin"}, `QUOTA "user.gone.Left"` + "\nQUOTA \"x.org!\"\n" + `QUOTA "x.org!\"team\".v1^2"` + "\n"},
 	}
 	if got := syncRuns(mbox.Namespace{Virtual: true}, units); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q", got)

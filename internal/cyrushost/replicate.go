@@ -72,22 +72,34 @@ func (t Tools) syncClient(ctx context.Context, r syncRun) error {
 func syncRuns(ns mbox.Namespace, units []mbox.Name) (runs []syncRun) {
 	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace
 	var users, mailboxes []string
-	var quotas strings.Builder
+	var roots []mbox.Name
 	for _, name := range units {
+		// A domain's quota root is "domain!". -u copies it only if one of the user's mailboxes refers to it.
+		_, local := name.Split()
+		if domain := name[:len(name)-len(local)]; domain != "" && !slices.Contains(roots, domain) {
+			roots = append(roots, domain)
+		}
+
 		if owner, _ := ns.Owner(name); name.IsInbox() {
 			users = append(users, string(owner))
 			continue
 		}
 		external, _ := ns.View("", true, false).External(name) // an administrator has a name for every mailbox
-		mailboxes = append(mailboxes, string(external))
-		fmt.Fprintf(&quotas, "QUOTA \"%s\"\n", escape(string(name)))
+		mailboxes, roots = append(mailboxes, string(external)), append(roots, name)
 	}
 
 	if len(users) > 0 {
 		runs = append(runs, syncRun{args: append([]string{"-u", "--"}, users...)})
 	}
 	if len(mailboxes) > 0 {
-		runs = append(runs, syncRun{args: append([]string{"-m", "--"}, mailboxes...)}, syncRun{[]string{"-R", "-f", "/dev/stdin"}, quotas.String()})
+		runs = append(runs, syncRun{args: append([]string{"-m", "--"}, mailboxes...)})
+	}
+	if len(roots) > 0 {
+		var quotas strings.Builder
+		for _, root := range roots {
+			fmt.Fprintf(&quotas, "QUOTA \"%s\"\n", escape(string(root)))
+		}
+		runs = append(runs, syncRun{[]string{"-R", "-f", "/dev/stdin"}, quotas.String()})
 	}
 	return runs
 }
