@@ -127,10 +127,6 @@ func (c *ctl) joinBackend(cmd *cobra.Command, o backendjoin.Options, yes bool) e
 		skipReplication(&report.Backends[0])
 		defer cmd.PrintErrf("next: on %s, run murderctl backend join --yes. Until then, this replica lacks its mail\n", site.Primary)
 	}
-	if report.Only != "" { // an agent alone would report that there are no frontends
-		return fmt.Errorf("the server has joined, but the leader did not finish its check: on a coordinator, run murderctl backend check %s",
-			admin.ShellWord(site.Cyrus.Name))
-	}
 	return c.showChecks(cmd, report)
 }
 

@@ -168,7 +168,7 @@ func (s *Service) notChecked(server string) error {
 }
 
 // check hands the request to the leader unless this is a coordinator, because only those may call other nodes. If that
-// fails, the node tests what it can alone.
+// fails, a frontend tests what it can alone.
 func (s *Service) check(ctx context.Context, req CheckRequest) (report CheckReport, err error) {
 	if !s.host.Member() {
 		return report, service.ErrNotMember
@@ -176,14 +176,45 @@ func (s *Service) check(ctx context.Context, req CheckRequest) (report CheckRepo
 	if s.host.Role == identity.Coordinator {
 		return s.coordinate(ctx, req)
 	}
-	wait, cancel := context.WithTimeout(ctx, leaderWait)
-	defer cancel()
-	if leader, err := s.host.LeaderLink(wait); err == nil && leader.Call(ctx, callCheck, req, &report) == nil {
+	if s.host.Role == identity.Agent {
+		return s.checkForAgent(ctx, req)
+	}
+	if report, err := s.checkAtLeader(ctx, req); err == nil {
 		return report, nil
 	}
 	report, err = s.coordinate(ctx, req)
 	report.Only = s.host.ID
 	return report, err
+}
+
+func (s *Service) checkAtLeader(ctx context.Context, req CheckRequest) (report CheckReport, err error) {
+	wait, cancel := context.WithTimeout(ctx, leaderWait)
+	defer cancel()
+	leader, err := s.host.LeaderLink(wait)
+	if err != nil {
+		return report, err
+	}
+
+	err = leader.Call(ctx, callCheck, req, &report)
+	return report, err
+}
+
+// checkForAgent retries across an election, because an agent has no logins to test anything with.
+func (s *Service) checkForAgent(ctx context.Context, req CheckRequest) (report CheckReport, err error) {
+	for attempt := range 4 {
+		select {
+		case <-ctx.Done():
+			return report, ctx.Err()
+		case <-time.After(time.Duration(attempt) * time.Second):
+		}
+
+		report, err = s.checkAtLeader(ctx, req)
+		if err == nil {
+			return report, nil
+		}
+	}
+	return report, &admin.Error{Code: http.StatusServiceUnavailable, Message: "the leader has not run the tests for this agent: " + err.Error(),
+		Hint: "run murderctl backend check on a coordinator or frontend"}
 }
 
 // inventory is what a node knows before the tests.
