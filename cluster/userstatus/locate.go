@@ -181,7 +181,7 @@ func whereabouts(l admin.Located) string {
 		skipped = " Could not search " + abridge(l.Skipped) + "."
 	}
 	if len(l.Copies) == 0 {
-		return fmt.Sprintf("The message was not found in %s of %s.", admin.Count(l.Searched, "folder"), l.User) + skipped + whyAbsent(l.Script)
+		return fmt.Sprintf("The message was not found in %s of %s.", admin.Count(l.Searched, "folder"), l.User) + skipped + whyAbsent(l)
 	}
 
 	var folders []string
@@ -205,7 +205,12 @@ func whereabouts(l admin.Located) string {
 	return text + skipped
 }
 
-func whyAbsent(script *admin.SieveScript) string {
+func whyAbsent(l admin.Located) string {
+	script := l.Script
+	if len(l.Skipped) > 0 {
+		return " It may be there." + scriptWarning(script)
+	}
+
 	effects := scriptEffects(script, sievescan.Discard, sievescan.Redirect, sievescan.Include)
 	if effects == "" {
 		return " No active Sieve rule discards or forwards mail. If it was delivered, a mail client has probably deleted it, for example by POP3."

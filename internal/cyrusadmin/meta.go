@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
@@ -199,6 +200,12 @@ func (c *Client) ScriptText(ctx context.Context, inbox mbox.Name, m Meta, name s
 		return "", nil
 	}
 	return text, ignoreMissing(err)
+}
+
+// PutScript stores and compiles a script on a backend without #sieve mailboxes.
+func (c *Client) PutScript(ctx context.Context, user mbox.UserID, name, text string) error {
+	return c.sync(ctx, syncCommand("SYNCAPPLY SIEVE %%(USERID %s FILENAME %s LAST_UPDATE %d CONTENT %s)",
+		quote(user), quote(name+".script"), time.Now().Unix(), imapwire.AppendLiteral(nil, text)), nil)
 }
 
 // ActivateScript makes a script the user's active one.

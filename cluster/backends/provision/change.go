@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"net/http"
 	"slices"
 
 	"murder/cluster/admin"
@@ -11,6 +12,8 @@ import (
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
+
+const partialHelp = "docs/mailboxes.md#if-a-change-stops-halfway"
 
 // ChangeReport is the plan of a rename or a deletion, or its result.
 type ChangeReport struct {
@@ -72,7 +75,14 @@ func (t *target) read(ctx context.Context, d directory) (err error) {
 		r.Folders = append(r.Folders, f.Name)
 	}
 	for _, name := range mapped {
-		if _, found := slices.BinarySearchFunc(r.Folders, name, mbox.OrderDB.Compare); !found {
+		if _, found := slices.BinarySearchFunc(r.Folders, name, mbox.OrderDB.Compare); found {
+			continue
+		}
+		presence, err := t.client.Lookup(ctx, name)
+		if err != nil {
+			return backendError(r.Server, "looking up "+string(name), err)
+		}
+		if presence != cyrusadmin.Placeholder || name == r.Name { // see correctMap
 			return outcome.Refuse("%s is in the map, but %s cannot open it: see murderctl doctor", name, r.Server)
 		}
 	}
@@ -107,19 +117,49 @@ func (s *Service) apply(ctx context.Context, t *target, shown, doing string, cha
 	ctx, cancel := uninterrupted(ctx)
 	defer cancel()
 	err = change(ctx)
-	if err := s.correctMap(ctx, t.client, t.entries); err != nil {
+	if err := s.correctTree(ctx, t); err != nil {
 		r.Notes = append(r.Notes, fmt.Sprintf("The map could not be checked afterwards (%v): run murderctl doctor.", err))
 	}
-	if err != nil {
-		return changeError(r.Server, doing, r.Name, err)
+	if err == nil {
+		r.Applied = true
+		return nil
 	}
-	r.Applied = true
-	return nil
+
+	if left := (directory{s.host.State(), d.ns}).subtree(r.Name); len(left) > 0 && len(left) < len(t.entries) {
+		return &admin.Error{Code: http.StatusBadGateway, Hint: "see " + partialHelp,
+			Message: fmt.Sprintf("%s %s on %s stopped halfway (%.300s); unchanged so far: %s", doing, r.Name, r.Server, err, some(left))}
+	}
+	return changeError(r.Server, doing, r.Name, err)
+}
+
+// correctTree corrects a target's old and new names. It logs in again, because a failed rename can crash Cyrus 3.12's imapd.
+func (s *Service) correctTree(ctx context.Context, t *target) error {
+	c, err := s.dial(ctx, t.report.Server)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	d, err := s.latest(ctx)
+	if err != nil {
+		return err
+	}
+
+	entries := slices.Clone(t.entries)
+	if r := t.report; r.To != "" {
+		mbox.Subtree(d, r.To, func(e mbox.Entry) bool {
+			_, planned := slices.BinarySearchFunc(r.Folders, r.Name+e.Name[len(r.To):], mbox.OrderDB.Compare)
+			if !planned && e.Location.Server() == r.Server {
+				entries = append(entries, e)
+			}
+			return true
+		})
+	}
+	return s.correctMap(ctx, c, entries)
 }
 
 // correctMap repairs what Cyrus leaves wrong in the records of mailboxes that it was asked to delete or rename. From 3.6 on it
 // does not report a permanent deletion (imapd.c, cmd_delete), and it does not restore the old record after a rename that
-// fails (mboxlist.c, mboxlist_renamemailbox).
+// fails (mboxlist.c, mboxlist_renamemailbox). That function also activates a level of the hierarchy that is no mailbox.
 func (s *Service) correctMap(ctx context.Context, c *cyrusadmin.Client, before []mbox.Entry) error {
 	d, err := s.latest(ctx) // before the backend is read, so that a later change fails the writes' conditions
 	if err != nil {

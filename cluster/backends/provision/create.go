@@ -47,6 +47,10 @@ func (s *Service) create(ctx context.Context, req CreateRequest) (QuotaReport, e
 	admin.Describe(ctx, req.Name, "on "+req.Backend, "quota "+FormatKiB(report.LimitKiB))
 
 	report.Notes = append(report.Notes, plan.Notes...)
+	user, _ := s.admin.Namespace().Owner(name)
+	if _, locked := s.host.State().UserLock(string(user)); locked && name.IsInbox() {
+		report.Notes = append(report.Notes, fmt.Sprintf("The name %s is locked, so logins are refused: see murderctl user locks.", user))
+	}
 	if e, _ := s.host.State().Get(name); e.ACL.RightsOf("anyone", nil).Has(mbox.Read) {
 		report.Notes = append(report.Notes, fmt.Sprintf("Every user can read %s. To change that, see docs/mailboxes.md#create-a-shared-mailbox.", name))
 	}

@@ -83,7 +83,7 @@ func (d directory) checkList(list CreateList, known []mbox.Server, authname stri
 		case exists && list.SkipExisting:
 			skipped = append(skipped, name)
 		case name == d.ns.Inbox(mbox.UserID(authname)):
-			err = fmt.Errorf("%s is the backends' administrator, who must not have an inbox", authname)
+			err = errAdminInbox(authname)
 		default:
 			m, err = d.checkNew(m, name, known)
 			plan.Mailboxes = append(plan.Mailboxes, m)
@@ -128,6 +128,10 @@ func (d directory) checkNew(m CreateRequest, name mbox.Name, known []mbox.Server
 	}
 	m.Name, m.Shared, m.Backend = string(name), isShared(name), string(cmp.Or(parent, chosen))
 	return m, nil
+}
+
+func errAdminInbox(authname string) error {
+	return outcome.Refuse("%s is the backends' administrator, who must not have an inbox", authname)
 }
 
 func errApart(name mbox.Name, parent mbox.Server) error {

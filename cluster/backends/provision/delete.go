@@ -90,14 +90,17 @@ func (t *target) undoNotes(untested error) []string {
 	case untested != nil:
 		return []string{fmt.Sprintf("Assume that this CANNOT be undone: testing delete_mode on %s failed (%v). It needs --permanent.", r.Server, untested)}
 	case !r.Undoable:
-		return []string{fmt.Sprintf("This CANNOT be undone: %s has delete_mode: immediate. It needs --permanent.", r.Server)}
+		return []string{fmt.Sprintf("This CANNOT be undone: %s has delete_mode: immediate, or another deletedprefix than this node. It needs --permanent.", r.Server)}
 	}
 
-	notes := []string{"This can be undone until cyr_expire removes the copy: " + admin.Suggest("mailbox undelete", string(r.Name))}
-	if t.client.HasConversations() {
-		notes = append(notes, "If it has the storage layout of Cyrus 3.4 or earlier, that needs conversations: off on the backend.")
+	undo := "until cyr_expire removes the copy: " + admin.Suggest("mailbox undelete", string(r.Name))
+	switch { // Cyrus: mailbox.c, mailbox_rename_copy
+	case !t.client.HasConversations():
+		return []string{"This can be undone " + undo}
+	case !t.client.HasSieveFolders():
+		return []string{fmt.Sprintf("Undoing this needs conversations: off on %s, and is possible %s", r.Server, undo)}
 	}
-	return notes
+	return []string{"This can be undone " + undo, "If it has the storage layout of Cyrus 3.4 or earlier, that needs conversations: off on the backend."}
 }
 
 func (d directory) deleteNotes(r ChangeReport, quota cyrusadmin.Storage) (notes []string) {
@@ -109,7 +112,7 @@ func (d directory) deleteNotes(r ChangeReport, quota cyrusadmin.Storage) (notes 
 		if quota.Own {
 			lost = fmt.Sprintf("quota (%s), subscriptions", FormatKiB(quota.Limit))
 		}
-		notes = append(notes, fmt.Sprintf("The %s and active Sieve script would have to be set again.", lost))
+		notes = append(notes, fmt.Sprintf("Even then, expect to lose the %s and all Sieve scripts.", lost))
 	}
 	user, _ := d.ns.Owner(r.Name)
 	return append(notes, fmt.Sprintf("The account is not deleted: disable %s first, or a login may create an empty inbox.", user))

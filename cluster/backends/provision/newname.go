@@ -118,7 +118,7 @@ func (d directory) checkFree(name mbox.Name, reuse bool) error {
 	}
 
 	if left := d.subtree(name); len(left) > 0 {
-		return outcome.Refuse("%s is left from an earlier user of that name: delete it first", left[0])
+		return outcome.Refuse("%s is left from an earlier user of that name, and may hold mail that is still needed: see %s", left[0], partialHelp)
 	}
 	if !reuse && d.hasDeletedCopy(name) {
 		return outcome.Refuse("%s was deleted, and can still be restored with %s; for a different person, add --reuse-name",

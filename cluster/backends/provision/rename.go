@@ -1,13 +1,14 @@
 package provision
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strings"
 
 	"murder/cluster/admin"
+	"murder/cluster/names"
 	"murder/cluster/outcome"
+	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
@@ -37,7 +38,13 @@ func (s *Service) rename(ctx context.Context, req RenameRequest) (ChangeReport, 
 		return ChangeReport{}, err
 	}
 	admin.Describe(ctx, string(root.Name), "to "+string(to))
-	if err := cmp.Or(d.checkRename(root, to), d.checkFree(to, req.ReuseName)); err != nil {
+	if authname := s.admin.Authname(); to == d.ns.Inbox(mbox.UserID(authname)) {
+		return ChangeReport{}, errAdminInbox(authname)
+	}
+	if err := d.checkRename(root, to); err != nil {
+		return ChangeReport{}, err
+	}
+	if err := d.checkFree(to, req.ReuseName); err != nil && !d.undoesPartialRename(root, to) {
 		return ChangeReport{}, err
 	}
 	if err := s.checkAbsent(ctx, to); err != nil {
@@ -68,7 +75,7 @@ func (s *Service) rename(ctx context.Context, req RenameRequest) (ChangeReport, 
 func (t *target) rename(ctx context.Context) error {
 	from, to := t.report.Name, t.report.To
 	if from.IsInbox() {
-		return t.client.Rename(ctx, from, to)
+		return t.renameUser(ctx)
 	}
 
 	var quotas []cyrusadmin.Quota
@@ -92,6 +99,24 @@ func (t *target) rename(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// undoesPartialRename reports whether a user returns to the folders that their last rename has left behind.
+func (d directory) undoesPartialRename(root mbox.Entry, to mbox.Name) bool {
+	var session string // Cyrus sends a rename's DELETE and RESERVE on a connection of its own (mboxlist.c, mboxlist_renamemailbox)
+	sameUser := false
+	d.Events(0, func(e fsm.Event) bool {
+		switch {
+		case e.Name == to && (e.Kind == fsm.EventDeleted || e.Kind == fsm.EventUnbound):
+			session, sameUser = e.Session, false
+		case e.Name == root.Name && e.Kind == fsm.EventReserved:
+			sameUser = session != "" && e.Session == session
+		}
+		return true
+	})
+
+	left, err := d.tree(mbox.Entry{Name: to, Location: root.Location})
+	return sameUser && err == nil && len(left) > 0
 }
 
 // checkRename refuses what Cyrus would do only in part, or what would give mail to another user.
@@ -129,8 +154,12 @@ func (d directory) renameNotes(from, to mbox.Name) []string {
 	}
 	old, _ := d.ns.Owner(from)
 	next, _ := d.ns.Owner(to)
-	return []string{
+	notes := []string{
 		fmt.Sprintf("The account is not renamed: change %s to %s in your directory or users file.", old, next),
 		fmt.Sprintf("Mail to %s will be refused, unless your MTA has an alias for it.", old),
 	}
+	if len(names.Deleted(d.View, d.ns, from)) > 0 {
+		notes = append(notes, "Deleted folders keep the old name: restoring one will need murderctl mailbox undelete --to.")
+	}
+	return notes
 }

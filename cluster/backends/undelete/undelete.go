@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"murder/cluster/admin"
@@ -125,6 +126,9 @@ func (s *Service) rename(ctx context.Context, folders []Folder) error {
 			clients[f.Server] = c
 		}
 		switch err := restore(ctx, c, f); {
+		case (f.Name.IsInbox() || len(refused) == len(folders)-1) && blockedByConversations(c, err):
+			return outcome.Refuse("%s refuses to restore %s (%v), and keeps the copy. In the storage layout of Cyrus 3.4 or earlier, "+
+				"this needs conversations: off; see docs/mailboxes.md#undo-a-deletion", f.Server, f.Name, err)
 		case errors.As(err, new(*imapclient.StatusError)) && !f.Name.IsInbox():
 			refused = append(refused, fmt.Errorf("%s: %w", f.Name, err))
 		case err != nil:
@@ -135,6 +139,12 @@ func (s *Service) rename(ctx context.Context, folders []Folder) error {
 		return outcome.Refuse("Cyrus refused %d of %d folders, whose copies are still kept; its log says why. The first: %v", len(refused), len(folders), refused[0])
 	}
 	return nil
+}
+
+// blockedByConversations recognizes the refusal of Cyrus's mailbox_rename_copy (mailbox.c), which no retry changes.
+func blockedByConversations(c *cyrusadmin.Client, err error) bool {
+	refusal, ok := errors.AsType[*imapclient.StatusError](err)
+	return ok && c.HasConversations() && strings.Contains(refusal.Text, "Invalid mailbox name")
 }
 
 // Routes is the service's part of the admin API.
