@@ -123,7 +123,8 @@ func newSite(t *testing.T, l layout) *site {
 	cluster := harness.Start(t, harness.Options{Net: n, Coordinators: 1, Args: args})
 	murder := cyrus.Start(t, cyrus.Options{Net: n, Releases: releases, Unix: l.unix, Users: []string{}, Mupdate: cluster.Addr("c1", "mupdate"),
 		Conf: map[string][]string{"": conf}})
-	single := cyrus.Start(t, cyrus.Options{Backends: 1, Releases: releases, Unix: l.unix, Users: []string{}, Conf: map[string][]string{"": conf}}).Node("be1")
+	single := cyrus.Start(t, cyrus.Options{Backends: 1, Releases: releases, Unix: l.unix, Users: []string{},
+		Conf: map[string][]string{"": conf, "be1": {"allowallsubscribe:"}}}).Node("be1") // only a Murder needs it
 	if err := cluster.AwaitBackends(t.Context()); err != nil {
 		t.Fatal(err)
 	}
