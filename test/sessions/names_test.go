@@ -30,7 +30,7 @@ func (s *site) testUTF8(t *testing.T) {
 				`EXAMINE "F.a´"`, "SEARCH ALL", "UNSELECT", `DELETE "F.a´"`, `LIST "" "F.*"`} {
 				c.ok("%s", strings.NewReplacer("F.", f.name()+".", "´", "\u0301").Replace(command))
 				for _, line := range c.seen {
-					if !strings.HasPrefix(line, "* OK") && !strings.HasPrefix(line, "* ESEARCH") {
+					if !strings.HasPrefix(line, "* OK") && !strings.HasPrefix(line, "* ESEARCH") && !pushedByIdled(line) {
 						text += "\n" + line
 					}
 				}
@@ -60,4 +60,10 @@ func (s *site) testUTF8(t *testing.T) {
 		c.ok("APPEND %s CATENATE (URL \"/%s/;UID=1/;PARTIAL=0.9\" TEXT {5+}\r\nx\r\n\r\n)", f.name(), f.name())
 		want(t, strings.Join(f.change(t, "UID FETCH 2 (RFC822.SIZE)"), "\n"), "RFC822.SIZE 14")
 	}
+}
+
+// pushedByIdled recognizes the notifications that Cyrus sends an IMAP4rev2 client at any time (imapd.c, push_updates). They
+// are no command's response, and a frontend does not promise to relay them.
+func pushedByIdled(line string) bool {
+	return strings.HasPrefix(line, "* LIST () ") || strings.HasPrefix(line, `* LIST (\NonExistent) `) && !strings.Contains(line, "OLDNAME")
 }
