@@ -209,12 +209,12 @@ lint: $(GOLANGCI) ## gofmt, vet of every variant, go.mod tidy; golangci-lint on 
 	elif [ "$$(git rev-parse --is-shallow-repository)" = false ]; then echo "correct new-from-rev in .golangci.yml: no commit $$base"; exit 1; \
 	else echo "SKIPPED golangci-lint: it needs the Git history (git fetch --unshallow)" | tee -a $${MURDER_SUMMARY:-/dev/null}; fi
 
-docs: man ## docs/config.md, docs/metrics.md, docs/imap-verbs.md, docs/admin-api.md, docs/alerts.md; man pages and shell completion in docs/generated
-	bin/murderd config reference --brief >docs/config.md
-	bin/murderd metrics-reference >docs/metrics.md
-	bin/murderd imap-verbs >docs/imap-verbs.md
-	bin/murderd admin-api >docs/admin-api.md
-	deploy/prometheus/page >docs/alerts.md
+docs: man ## the generated pages of docs/reference and docs/runbooks; man pages and shell completion in docs/generated
+	bin/murderd config reference --brief >docs/reference/config.md
+	bin/murderd metrics-reference >docs/reference/metrics.md
+	bin/murderd imap-verbs >docs/reference/imap-verbs.md
+	bin/murderd admin-api >docs/reference/admin-api.md
+	deploy/prometheus/page >docs/runbooks/alerts.md
 
 man: build ## man pages and shell completion, in docs/generated
 	@bin/murderd docs docs/generated

@@ -8,7 +8,7 @@ import (
 	"murder/cluster/admin"
 )
 
-// The procedure of docs/recovery.md for a change of all addresses, without any pause.
+// The procedure of docs/runbooks/recovery.md for a change of all addresses, without any pause.
 func TestAllAddressesChange(t *testing.T) {
 	t.Parallel()
 	r, elsewhere := newRig(t), newRig(t).listen
@@ -34,7 +34,7 @@ func TestAllAddressesChange(t *testing.T) {
 		move(id)
 	}
 	if list := r.nodes["c1"].Findings(ctx); !slices.ContainsFunc(list, func(f admin.Finding) bool {
-		return f.Kind == "quorum" && strings.Contains(f.Next, old.Listen) && strings.Contains(f.Next, "docs/recovery.md")
+		return f.Kind == "quorum" && strings.Contains(f.Next, old.Listen) && strings.Contains(f.Next, "docs/runbooks/recovery.md")
 	}) {
 		t.Errorf("doctor does not point to the procedure: %+v", list)
 	}

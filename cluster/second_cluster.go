@@ -17,7 +17,7 @@ import (
 // probation is how long a new cluster with one voter can be claimed. It is limited because the evidence is not authenticated.
 const probation = 24 * time.Hour
 
-const secondClusterAdvice = `see "A second cluster" in docs/automation.md`
+const secondClusterAdvice = `see "A second cluster" in docs/guides/automation.md`
 
 const contactPoll = 50 * time.Millisecond
 
@@ -42,7 +42,7 @@ func awaitUnclaimed(ctx context.Context, port *transport.Port, quiet time.Durati
 		}
 		if contact := port.Foreign.Load(); contact != before {
 			return outcome.Refuse("a cluster already exists: its coordinator at %s contacts this node as a member, and a second cluster would make mail bounce. "+
-				"Join it with murderctl cluster join; if it has lost its quorum, see docs/recovery.md", contact.Host)
+				"Join it with murderctl cluster join; if it has lost its quorum, see docs/runbooks/recovery.md", contact.Host)
 		}
 	}
 	return nil

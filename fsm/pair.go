@@ -2,7 +2,7 @@ package fsm
 
 import "murder/internal/mbox"
 
-// PairState is a server's role in a pair of a backend and its replica. docs/architecture.md shows the transitions.
+// PairState is a server's role in a pair of a backend and its replica. docs/design/architecture.md shows the transitions.
 type PairState uint8
 
 // The states of a server. They are derived from the registry, and never stored.

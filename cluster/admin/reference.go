@@ -28,7 +28,7 @@ Each route has an access level. Each level includes the ones above it.
 | public | Anyone who can reach ~admin.listen~, without authentication. |
 | local | Any user of the host, without authentication, if ~admin.listen~ is a loopback address (the default). This level can read mailbox names and ACLs. On a shared host, set ~admin.listen = ""~ or use a non-loopback address. |
 | read | Users who may open ~admin.socket~: its owner, its group and root. |
-| helpdesk | The same users. The console also calls these routes for its [help desk](console.md#set-up-a-help-desk), on ordinary users only. |
+| helpdesk | The same users. The console also calls these routes for its [help desk](../guides/console.md#set-up-a-help-desk), on ordinary users only. |
 | admin | The users of ~admin.socket~. These routes change the cluster or handle secrets. |
 
 On ~admin.listen~, a route above the caller's level responds with 404.
@@ -44,7 +44,7 @@ On ~admin.listen~, a route above the caller's level responds with 404.
   the request instead.
 - A query parameter that takes no value, such as ~consistent~, is on whenever it is present.
 - Mailbox names are internal names (~user.jane~), percent-encoded in paths.
-- Requests to routes marked "Audited" go into the [audit log](operations.md#audit-log), unless they ask only for a plan.
+- Requests to routes marked "Audited" go into the [audit log](../guides/operations.md#audit-log), unless they ask only for a plan.
   The operator is the one in the request's ~by~ field or its ~Murder-Operator~ header, or else the user who opened the socket.
 
 ## Routes
@@ -53,7 +53,7 @@ On ~admin.listen~, a route above the caller's level responds with 404.
 |---|---|---|---|---|
 `
 
-// WriteReference writes docs/admin-api.md.
+// WriteReference writes docs/reference/admin-api.md.
 func WriteReference(w io.Writer, routes []Route) error {
 	var b strings.Builder
 	b.WriteString(strings.ReplaceAll(referenceHead, "~", "`"))

@@ -32,7 +32,7 @@ type Route struct {
 	Method  string
 	Path    string // a pattern of http.ServeMux
 	Access  Access // the lowest level that may call it
-	Summary string // one sentence for docs/admin-api.md
+	Summary string // one sentence for docs/reference/admin-api.md
 	Query   []Param
 	// Timeout bounds a JSON route; the default is 30 s. With a longer one the client receives "102 Processing"
 	// while it waits. Raw routes set their own deadlines.

@@ -17,14 +17,14 @@ func (f *finder) zones(s admin.Status) {
 
 	for _, z := range s.Zones {
 		if voters[z.Name] > 0 && s.Voters-voters[z.Name] < s.Quorum {
-			f.notice("zone", z.Name, "spread the voters over three zones: see docs/zones.md",
+			f.notice("zone", z.Name, "spread the voters over three zones: see docs/guides/zones.md",
 				"holds %d of %d voters: its loss would cost the quorum", voters[z.Name], s.Voters)
 		}
 		if frontends[z.Name] > 0 && len(frontends) == 1 {
 			f.notice("zone", z.Name, "add a frontend in another zone", "holds all frontends: its loss would stop logins and deliveries")
 		}
 		if len(z.LosesPairs) > 0 {
-			f.notice("zone", z.Name, "keep each replica in another zone than its backend: see docs/replicas.md",
+			f.notice("zone", z.Name, "keep each replica in another zone than its backend: see docs/guides/replicas.md",
 				"holds both servers of a pair: after its loss, %s could not fail over", admin.Few(z.LosesPairs))
 		}
 	}

@@ -110,7 +110,7 @@ func newBackendAdd(c *ctl) *cobra.Command {
 		}
 		out.ImapdConf += cyrusconf.RenderOptions(outgoing.Options())
 		if outgoing.SMTPHost == "" {
-			out.Notes = append(out.Notes, `Sieve's forwards and vacation replies need a running MTA on the backend, or smtp_host: see "Outgoing mail" in docs/backends.md.`)
+			out.Notes = append(out.Notes, `Sieve's forwards and vacation replies need a running MTA on the backend, or smtp_host: see "Outgoing mail" in docs/guides/backends.md.`)
 		}
 		out.Notes = append(out.Notes, "The password is shown only once. Each option replaces a line of the same name.")
 		return c.showCredentials(cmd, out, "# imapd.conf\n"+out.ImapdConf+"\n# cyrus.conf\n"+out.CyrusConf)

@@ -66,7 +66,7 @@ func migrationHead(s admin.MigrationStatus) string {
 		case s.Configured:
 			return "no migration: murderctl migrate follow starts one"
 		}
-		return "no migration; docs/migration.md describes how to migrate from a Cyrus Murder"
+		return "no migration; docs/guides/migration.md describes how to migrate from a Cyrus Murder"
 	}
 	who := map[string]string{admin.PhaseFollow: "the old master is authoritative", admin.PhaseLead: "this cluster is authoritative and keeps the old master up to date",
 		admin.PhaseFinal: "the migration is finished"}[s.Phase]

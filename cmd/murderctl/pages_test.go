@@ -18,7 +18,7 @@ func TestRunbooks(t *testing.T) {
 		}
 		return string(data)
 	}
-	rules, cases, page := text("../../deploy/prometheus/murder.rules.yml"), text("../../deploy/prometheus/murder.test.yml"), text("../../docs/alerts.md")
+	rules, cases, page := text("../../deploy/prometheus/murder.rules.yml"), text("../../deploy/prometheus/murder.test.yml"), text("../../docs/runbooks/alerts.md")
 	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(rules, -1)
 	runbooks := regexp.MustCompile(`runbook: "([^#"]+)`).FindAllStringSubmatch(rules, -1)
 	if len(alerts) < 20 || len(runbooks) != len(alerts) {
@@ -34,7 +34,7 @@ func TestRunbooks(t *testing.T) {
 		line := strings.TrimSpace(runbooks[i][1])
 		shown := regexp.MustCompile(`\{\{.*?\}\}`).ReplaceAllLiteralString(line, "")
 		if !strings.Contains(page, "## "+alert[1]+"\n") || !strings.Contains(page, "\n    "+strings.TrimSpace(shown)) {
-			t.Errorf("docs/alerts.md lacks %s with %q: make docs", alert[1], shown)
+			t.Errorf("docs/runbooks/alerts.md lacks %s with %q: make docs", alert[1], shown)
 		}
 		words := strings.Fields(shown)
 		switch words[0] {
@@ -52,7 +52,7 @@ func TestRunbooks(t *testing.T) {
 
 // The page says which commands show first what they will do.
 func TestPageOnYes(t *testing.T) {
-	page, err := os.ReadFile("../../docs/operations.md")
+	page, err := os.ReadFile("../../docs/guides/operations.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestPageOnYes(t *testing.T) {
 		if cmd.Flags().Lookup("yes") != nil && !cmd.Hidden {
 			asking++
 			if name := strings.TrimPrefix(cmd.CommandPath(), "murderctl "); !strings.Contains(string(page), "`"+name+"`") {
-				t.Errorf("docs/operations.md does not say that %q needs --yes", name)
+				t.Errorf("docs/guides/operations.md does not say that %q needs --yes", name)
 			}
 		}
 		for _, sub := range cmd.Commands() {

@@ -35,7 +35,7 @@ import (
 	"murder/lmtp/socketmap"
 )
 
-// routes is the table of the admin API: the socket, the TCP port and docs/admin-api.md all come from it.
+// routes is the table of the admin API: the socket, the TCP port and docs/reference/admin-api.md all come from it.
 // The docs call it on an empty daemon, so nothing here may use a service before a request arrives.
 func (d *daemon) routes() []admin.Route {
 	return slices.Concat(
@@ -83,7 +83,7 @@ func allRoutes() []admin.Route { return (&daemon{node: new(cluster.Node)}).route
 
 func newAdminReference() *cobra.Command {
 	return &cobra.Command{
-		Use: "admin-api", Short: "Write docs/admin-api.md", Args: cobra.NoArgs, Hidden: true,
+		Use: "admin-api", Short: "Write docs/reference/admin-api.md", Args: cobra.NoArgs, Hidden: true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return admin.WriteReference(cmd.OutOrStdout(), allRoutes())
 		},

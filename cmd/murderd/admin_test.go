@@ -18,9 +18,9 @@ func TestAdminAPIPageIsCurrent(t *testing.T) {
 	if err := admin.WriteReference(&b, allRoutes()); err != nil {
 		t.Fatal(err)
 	}
-	have, err := os.ReadFile("../../docs/admin-api.md")
+	have, err := os.ReadFile("../../docs/reference/admin-api.md")
 	if err != nil || !bytes.Equal(have, b.Bytes()) {
-		t.Error("docs/admin-api.md differs from the route table: run make docs", err)
+		t.Error("docs/reference/admin-api.md differs from the route table: run make docs", err)
 	}
 }
 

@@ -143,7 +143,7 @@ func newConfigExample() *cobra.Command {
 }
 
 func newConfigReference() *cobra.Command {
-	cmd := &cobra.Command{Use: "reference", Short: "Write docs/config.md", Args: cobra.NoArgs, Hidden: true}
+	cmd := &cobra.Command{Use: "reference", Short: "Write docs/reference/config.md", Args: cobra.NoArgs, Hidden: true}
 	brief := cmd.Flags().Bool("brief", false, "do not repeat the keys that two tables share")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error { return config.Reference(cmd.OutOrStdout(), *brief) }
 	return cmd

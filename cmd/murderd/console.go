@@ -58,7 +58,7 @@ func (d *daemon) consoleRoutes() []admin.Route {
 	})
 	routes = append(routes, events.Routes(&d.events)...)
 	return append(routes, admin.JSON(admin.Route{Method: "POST", Path: "/v1/console/links", Subject: "a console link", Event: "created", Access: admin.AccessAdmin,
-		Summary: "Create a link that logs in one browser to this node's [console](console.md), within 60 seconds."},
+		Summary: "Create a link that logs in one browser to this node's [console](../guides/console.md), within 60 seconds."},
 		func(ctx context.Context, _ *http.Request, req admin.ConsoleLinkRequest) (admin.ConsoleLink, error) {
 			return d.consoleLink(cmp.Or(admin.CallerOf(ctx).Operator(req.By), "operator"))
 		}))

@@ -20,7 +20,7 @@ import (
 
 func newMetricsReference() *cobra.Command {
 	return &cobra.Command{
-		Use: "metrics-reference", Short: "Write docs/metrics.md", Args: cobra.NoArgs, Hidden: true,
+		Use: "metrics-reference", Short: "Write docs/reference/metrics.md", Args: cobra.NoArgs, Hidden: true,
 		RunE: func(cmd *cobra.Command, _ []string) error { return metricsReference(cmd.OutOrStdout()) },
 	}
 }

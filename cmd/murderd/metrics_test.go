@@ -15,9 +15,9 @@ func TestMetricsPageIsCurrent(t *testing.T) {
 	if err := metricsReference(&b); err != nil {
 		t.Fatal(err)
 	}
-	have, err := os.ReadFile("../../docs/metrics.md")
+	have, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil || !bytes.Equal(have, b.Bytes()) {
-		t.Error("docs/metrics.md is not what a node registers: run make docs", err)
+		t.Error("docs/reference/metrics.md is not what a node registers: run make docs", err)
 	}
 }
 
@@ -31,7 +31,7 @@ func TestAlertsAreOnMetrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../docs/metrics.md")
+	page, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}

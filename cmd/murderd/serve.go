@@ -303,7 +303,7 @@ func (d *daemon) openNode() error {
 		Metrics:            d.reg,
 	})
 	if errors.Is(err, fs.ErrPermission) {
-		err = fmt.Errorf("%w: all of %s must belong to user %d (in a container: docs/containers.md)", err, d.cfg.Node.DataDir, os.Getuid())
+		err = fmt.Errorf("%w: all of %s must belong to user %d (in a container: docs/guides/containers.md)", err, d.cfg.Node.DataDir, os.Getuid())
 	}
 	if err != nil {
 		return fmt.Errorf("opening the node: %w", err)

@@ -1,4 +1,4 @@
-# A whole mail site on one host, for evaluation. `make site` builds the images and starts it: docs/containers.md.
+# A whole mail site on one host, for evaluation. `make site` builds the images and starts it: docs/guides/containers.md.
 # Ports are published on loopback only. Setting a SITE_* variable to "" picks a free port.
 
 x-common: &common

@@ -1,6 +1,6 @@
 # Severity "page" needs action now; "ticket" can wait for working hours. runbook is the first command to run, and
-# description says how to continue. "make docs" generates docs/alerts.md from this file.
-# The rules expect a scrape job "murder" with every node: docs/operations.md#monitoring. murder.test.yml tests them.
+# description says how to continue. "make docs" generates docs/runbooks/alerts.md from this file.
+# The rules expect a scrape job "murder" with every node: docs/guides/operations.md#monitoring. murder.test.yml tests them.
 groups:
   - name: murder-cluster
     rules:
@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: "Prometheus reaches no node, so mail may be down"
           runbook: "murderctl node list"
-          description: "If the command works, check admin.listen and the firewall between Prometheus and the nodes. Otherwise start the nodes. If most coordinators are permanently lost, see docs/recovery.md."
+          description: "If the command works, check admin.listen and the firewall between Prometheus and the nodes. Otherwise start the nodes. If most coordinators are permanently lost, see docs/runbooks/recovery.md."
       - alert: MurderNodeDown
         expr: up{job="murder"} == 0
         for: 1m
@@ -19,7 +19,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is unreachable"
           runbook: "murderctl cluster health"
-          description: "On that host, run systemctl status murderd and read the log. systemd does not restart it after exit code 76 or 78; see docs/exit-codes.md. If the host is lost, remove the node with murderctl node remove and join a new one."
+          description: "On that host, run systemctl status murderd and read the log. systemd does not restart it after exit code 76 or 78; see docs/reference/exit-codes.md. If the host is lost, remove the node with murderctl node remove and join a new one."
       - alert: MurderNodeRestarts
         expr: changes(process_start_time_seconds{job="murder"}[1h]) > 3
         for: 5m
@@ -35,7 +35,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader, so mailboxes cannot be created, moved or shared through it"
           runbook: "murderctl node list"
-          description: "If only this node reports it, check its connection to port 7401 of the coordinators. If all do, start enough coordinators for a majority. Known mailboxes need no leader, but replication through the coordinators stops until there is one. If the majority is permanently lost, see docs/recovery.md."
+          description: "If only this node reports it, check its connection to port 7401 of the coordinators. If all do, start enough coordinators for a majority. Known mailboxes need no leader, but replication through the coordinators stops until there is one. If the majority is permanently lost, see docs/runbooks/recovery.md."
       - alert: MurderNodeSilent
         expr: count(murder_peer_silence_seconds > 10) by (peer) > 0
         for: 1m
@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} lacks mailboxes that the map has there, and their mail is deferred"
           runbook: "murderctl doctor"
-          description: "Mount or restore the backend's data before the MTA's queue expires. If the mailboxes are permanently gone, run murderctl backend forget; their mail then bounces. See docs/reconciliation.md#missing-mailboxes."
+          description: "Mount or restore the backend's data before the MTA's queue expires. If the mailboxes are permanently gone, run murderctl backend forget; their mail then bounces. See docs/guides/reconciliation.md#missing-mailboxes."
       # A failed round is retried after at most an hour. Only the leader counts, and the leader can change.
       - alert: MurderReconcileFails
         expr: sum by (backend) (increase(murder_reconcile_rounds_total{result="failed"}[2h])) > 0 unless on (backend) time() - max by (backend) (max_over_time(murder_reconcile_last_success_timestamp_seconds[2h])) < 7200
@@ -140,7 +140,7 @@ groups:
         annotations:
           summary: "the map could not be compared with {{ $labels.backend }} for over an hour, so differences are not repaired"
           runbook: "murderctl backend check {{ $labels.backend }}"
-          description: "The command runs a round and shows its error. Check that the coordinators reach the backend's IMAP port and trust its certificate, and that move.authname is in its admins with the right password. See docs/reconciliation.md."
+          description: "The command runs a round and shows its error. Check that the coordinators reach the backend's IMAP port and trust its certificate, and that move.authname is in its admins with the right password. See docs/guides/reconciliation.md."
       # The range bridges a change of leader. Without a leader, MurderNoLeader fires instead.
       - alert: MurderReplicationStopped
         expr: max by (backend) (max_over_time(murder_backend_replication_stopped[1m])) == 1
@@ -148,14 +148,14 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} has stopped replicating, so its new mail may have no second copy"
           runbook: "murderctl doctor"
-          description: "The command names the cause, such as a hung coordinator, a dead agent or a sync_client that is not running. Do not fail over: the replica lacks that mail. See docs/troubleshooting.md#replication-has-stopped."
+          description: "The command names the cause, such as a hung coordinator, a dead agent or a sync_client that is not running. Do not fail over: the replica lacks that mail. See docs/runbooks/troubleshooting.md#replication-has-stopped."
       - alert: MurderReplicaBehind
         expr: max by (backend) (murder_backend_replica_lag_seconds) > 300
         labels: {severity: ticket}
         annotations:
           summary: "the replica of {{ $labels.backend }} is more than 5 minutes behind, so a failover would lack that mail"
           runbook: "murderctl backend replica list"
-          description: "Check that sync_client runs on the backend, and read its log. Run sync_client -L -u USER for users whom it has skipped, unless murderctl doctor says that the replica is ahead: that would delete their mail. See docs/replicas.md#set-up-a-replica."
+          description: "Check that sync_client runs on the backend, and read its log. Run sync_client -L -u USER for users whom it has skipped, unless murderctl doctor says that the replica is ahead: that would delete their mail. See docs/guides/replicas.md#set-up-a-replica."
       - alert: MurderReplicaDown
         expr: max by (backend) (murder_backend_replica_up) == 0
         for: 5m
@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} has no working replica, so its new mail may have no second copy"
           runbook: "murderctl doctor"
-          description: "The command names the cause. After a failover, run murderctl backend return with --rejoin for the old server, or declare a new replica. If the backend needs none, turn off any synchronous replication, and run murderctl backend replica remove. See docs/replicas.md#a-backend-has-no-working-replica."
+          description: "The command names the cause. After a failover, run murderctl backend return with --rejoin for the old server, or declare a new replica. If the backend needs none, turn off any synchronous replication, and run murderctl backend replica remove. See docs/guides/replicas.md#a-backend-has-no-working-replica."
       # The frontends' metric also works without a leader.
       - alert: MurderNotProtected
         expr: (min by (backend) (murder_backend_protected) == 0 or max by (backend) (murder_sync_suspended) == 1) unless on (backend) murder_backend_sync_deferring == 1
@@ -181,7 +181,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} should replicate synchronously, but its acknowledged mail may have no second copy"
           runbook: "murderctl doctor"
-          description: "The command names the cause. If it finds none, the mailboxes are still being compared. Protection resumes automatically. See docs/synchronous.md#mail-is-deferred-or-not-protected."
+          description: "The command names the cause. If it finds none, the mailboxes are still being compared. Protection resumes automatically. See docs/guides/synchronous.md#mail-is-deferred-or-not-protected."
       - alert: MurderSyncDefersMail
         expr: max by (backend) (murder_backend_sync_deferring) == 1
         for: 1m
@@ -189,7 +189,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} requires a working replica and has none, so all its mail is deferred"
           runbook: "murderctl doctor"
-          description: "Repair the replica. To accept mail without a second copy meanwhile, run murderctl backend replica sync BACKEND prefer. See docs/synchronous.md#mail-is-deferred-or-not-protected."
+          description: "Repair the replica. To accept mail without a second copy meanwhile, run murderctl backend replica sync BACKEND prefer. See docs/guides/synchronous.md#mail-is-deferred-or-not-protected."
       - alert: MurderBackendFenced
         expr: max by (backend) (murder_backend_fenced) == 1
         for: 1h
@@ -197,7 +197,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} is fenced, and may have mail that was never replicated"
           runbook: "murderctl doctor"
-          description: "If the server replicates directly, disable that before Cyrus starts there, or it overwrites newer mail. Then run murderctl backend return with --rejoin. If its disks are lost, forget and remove it, and give its successor a new replica. See docs/replicas.md#when-the-server-is-back."
+          description: "If the server replicates directly, disable that before Cyrus starts there, or it overwrites newer mail. Then run murderctl backend return with --rejoin. If its disks are lost, forget and remove it, and give its successor a new replica. See docs/guides/replicas.md#when-the-server-is-back."
       - alert: MurderMoveStuck
         expr: murder_reservation_oldest_seconds{kind="move"} > 900
         labels: {severity: ticket}
@@ -212,28 +212,28 @@ groups:
         annotations:
           summary: "a move of a user or shared mailbox has failed or is suspect"
           runbook: "murderctl doctor"
-          description: "murderctl move show names the cause. If the move has failed, fix that and run murderctl move retry. If it is suspect, the user is already on the target: restore what is missing before you run murderctl move abort USER. See docs/moving.md#if-a-move-fails."
+          description: "murderctl move show names the cause. If the move has failed, fix that and run murderctl move retry. If it is suspect, the user is already on the target: restore what is missing before you run murderctl move abort USER. See docs/guides/moving.md#if-a-move-fails."
       - alert: MurderOldMasterLost
         expr: murder_migration_late_seconds > 15 and on (instance) murder_migration_phase{phase="follow"} == 1
         labels: {severity: page}
         annotations:
           summary: "the old MUPDATE master is authoritative and unreachable, so mailboxes cannot be created, moved or shared"
           runbook: "murderctl doctor"
-          description: "Start the old master. If it is permanently lost, run murderctl migrate takeover --old-is-gone. See docs/migration.md#failures."
+          description: "Start the old master. If it is permanently lost, run murderctl migrate takeover --old-is-gone. See docs/guides/migration.md#failures."
       - alert: MurderOldMasterBehind
         expr: murder_migration_owed_seconds > 5 unless on (instance) murder_migration_frontend_follows
         labels: {severity: page}
         annotations:
           summary: "the old MUPDATE master is behind, so Cyrus frontends that follow it bounce mail for new users"
           runbook: "murderctl doctor"
-          description: "Start the old master, or point the Cyrus frontends at this cluster. See docs/migration.md#5-frontends."
+          description: "Start the old master, or point the Cyrus frontends at this cluster. See docs/guides/migration.md#5-frontends."
       - alert: MurderFrontendBehind
         expr: murder_migration_frontend_follows == 0 and on (instance) (murder_migration_late_seconds > 5 or murder_migration_owed_seconds > 5) and on (instance) murder_migration_phase{phase="lead"} == 1
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.frontend }} follows the old MUPDATE master, which is behind, and bounces mail for new users"
           runbook: "murderctl doctor"
-          description: "Take that frontend out of service. Start the old master, or point the frontend at this cluster. See docs/migration.md#5-frontends."
+          description: "Take that frontend out of service. Start the old master, or point the frontend at this cluster. See docs/guides/migration.md#5-frontends."
       - alert: MurderSnapshotOld
         expr: murder_snapshot_age_seconds > 86400 and delta(murder_applied_index[1d]) > 20000
         for: 1h
@@ -256,7 +256,7 @@ groups:
         annotations:
           summary: "the newest scheduled backup on {{ $labels.instance }} is more than two days old"
           runbook: "murderctl doctor"
-          description: "Look for 'backup failed' in that node's log. backup.dir must exist, have free space, and be writable in the systemd unit. See docs/recovery.md#backups."
+          description: "Look for 'backup failed' in that node's log. backup.dir must exist, have free space, and be writable in the systemd unit. See docs/runbooks/recovery.md#backups."
   - name: murder-mail
     rules:
       - alert: MurderBackendDown
@@ -266,7 +266,7 @@ groups:
         annotations:
           summary: "a frontend cannot use a service of {{ $labels.backend }}"
           runbook: "murderctl status"
-          description: "The command shows the cause and how many users are affected; murderctl user list --server NAME lists them. Start Cyrus, or correct the network, certificate or login that it names. Frontends reconnect automatically, and the MTA retries. If the server is lost and has a replica, see docs/replicas.md#fail-over."
+          description: "The command shows the cause and how many users are affected; murderctl user list --server NAME lists them. Start Cyrus, or correct the network, certificate or login that it names. Frontends reconnect automatically, and the MTA retries. If the server is lost and has a replica, see docs/guides/replicas.md#fail-over."
       - alert: MurderBackendFailing
         expr: max by (backend) (murder_backend_service_verdict{verdict="failing"}) == 1
         for: 1m
@@ -274,7 +274,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} responds, but cannot store or open mail"
           runbook: "murderctl doctor"
-          description: "The command shows Cyrus's reply and the partition. On that host, check that it is mounted read-write and has free space and inodes. The MTA retries deferred mail. If the disks are lost and the backend has a replica, see docs/replicas.md#fail-over."
+          description: "The command shows Cyrus's reply and the partition. On that host, check that it is mounted read-write and has free space and inodes. The MTA retries deferred mail. If the disks are lost and the backend has a replica, see docs/guides/replicas.md#fail-over."
       # An overloaded service alternates between slow and up.
       - alert: MurderBackendSlow
         expr: max by (backend, service) (avg_over_time(murder_backend_service_verdict{verdict="slow"}[5m])) > 0.5
@@ -298,7 +298,7 @@ groups:
         annotations:
           summary: "more than 10 % of incoming mail is deferred"
           runbook: "murderctl doctor"
-          description: "If the command finds nothing, look up the replies from the MTA's log in docs/troubleshooting.md#mail-is-deferred-or-bounces."
+          description: "If the command finds nothing, look up the replies from the MTA's log in docs/runbooks/troubleshooting.md#mail-is-deferred-or-bounces."
       - alert: MurderNoMail
         expr: sum by (instance) (increase(murder_lmtp_recipients_total{result="deferred"}[5m])) > 3 unless sum by (instance) (increase(murder_lmtp_recipients_total{stage="data",result="ok"}[5m])) > 0
         for: 5m
@@ -339,7 +339,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has less than 2 GB of free disk space"
           runbook: "df -h /var/lib/murder"
-          description: "Free space on that host, because a coordinator stops when its disk is full. See docs/recovery.md#a-disk-is-full."
+          description: "Free space on that host, because a coordinator stops when its disk is full. See docs/runbooks/recovery.md#a-disk-is-full."
       - alert: MurderCertificateEnds
         expr: murder_certificate_expiry_seconds - time() < 14 * 86400
         labels: {severity: ticket}
@@ -354,14 +354,14 @@ groups:
         annotations:
           summary: "the cluster CA expires within a year, as reported by {{ $labels.instance }}"
           runbook: "murderctl cluster rotate-keys"
-          description: "Run the command on a coordinator while all nodes are up, then again with --yes. It causes no downtime. See docs/certificates.md#rotate-the-clusters-keys."
+          description: "Run the command on a coordinator while all nodes are up, then again with --yes. It causes no downtime. See docs/guides/certificates.md#rotate-the-clusters-keys."
       - alert: MurderTLSCertificateExpires
         expr: min by (use, name) (murder_tls_certificate_expiry_seconds{use!="node", use!="cluster_ca"}) - time() < 14 * 86400
         labels: {severity: ticket}
         annotations:
           summary: "a certificate in the chain of {{ $labels.name }} ({{ $labels.use }}) has expired or expires within 14 days"
           runbook: "murderctl doctor"
-          description: "The command names the certificate and the nodes, and says if renewed files cannot be loaded. Connections that depend on it fail once it has expired. See docs/certificates.md#expiry-warnings."
+          description: "The command names the certificate and the nodes, and says if renewed files cannot be loaded. Connections that depend on it fail once it has expired. See docs/guides/certificates.md#expiry-warnings."
       - alert: MurderReloadFailed
         expr: murder_config_last_reload_successful == 0
         for: 5m

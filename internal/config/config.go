@@ -1,7 +1,7 @@
 // Package config is the one file that configures murderd: a typed structure, its defaults, strict
 // reading with positions in every message, and printing.
 //
-// The structure is the documentation: the doc tags become the example file and docs/config.md, so
+// The structure is the documentation: the doc tags become the example file and docs/reference/config.md, so
 // neither can say something else than the code. Keys that are missing keep their defaults, unknown
 // keys are errors, secrets are read from files of their own.
 package config
@@ -33,25 +33,25 @@ type Config struct {
 	Cluster     Cluster     `toml:"cluster" doc:"The cluster port and Raft replication."`
 	Gossip      Gossip      `toml:"gossip" doc:"Failure detection and address discovery. Membership never depends on it."`
 	Admin       Admin       `toml:"admin" doc:"Where murderctl, health checks and metrics reach this node."`
-	Console     Console     `toml:"console" doc:"The [web console](console.md)."`
+	Console     Console     `toml:"console" doc:"The [web console](../guides/console.md)."`
 	Backup      Backup      `toml:"backup" doc:"Scheduled backups of the map. Enable them on one or two coordinators."`
 	Log         Log         `toml:"log" doc:"Logging to standard error."`
 	TLS         TLS         `toml:"tls" doc:"The TLS certificate for clients. Connections between nodes use the cluster's own certificates."`
-	Keepalive   Keepalive   `toml:"keepalive" doc:"TCP keepalive for [quiet clients](operations.md#quiet-clients) of IMAP, POP3, ManageSieve, NNTP and HTTP."`
-	Users       Users       `toml:"users" doc:"User authentication at frontends ([guide](authentication.md))."`
+	Keepalive   Keepalive   `toml:"keepalive" doc:"TCP keepalive for [quiet clients](../guides/operations.md#quiet-clients) of IMAP, POP3, ManageSieve, NNTP and HTTP."`
+	Users       Users       `toml:"users" doc:"User authentication at frontends ([guide](../guides/authentication.md))."`
 	Namespace   Namespace   `toml:"namespace" doc:"How mailbox names appear to clients. It must match imapd.conf on the backends."`
 	Backends    Backends    `toml:"backends" doc:"How backends are reached."`
 	Move        Move        `toml:"move" doc:"The administrator that coordinators log in as at the backends. Set it on every coordinator and on no frontend."`
 	Failover    Failover    `toml:"failover" doc:"How coordinators make sure that a dead backend is off. Set it on every coordinator."`
-	Replication Replication `toml:"replication" doc:"The relay on coordinators through which backends [replicate](replicas.md). Agents forward to it. It is off until it has an address to listen on."`
-	Reconcile   Reconcile   `toml:"reconcile" doc:"How often coordinators [compare the map with the backends](reconciliation.md). It needs move.authname. The leader's setting counts."`
+	Replication Replication `toml:"replication" doc:"The relay on coordinators through which backends [replicate](../guides/replicas.md). Agents forward to it. It is off until it has an address to listen on."`
+	Reconcile   Reconcile   `toml:"reconcile" doc:"How often coordinators [compare the map with the backends](../guides/reconciliation.md). It needs move.authname. The leader's setting counts."`
 	MUPDATE     MUPDATE     `toml:"mupdate" doc:"The MUPDATE server, which Cyrus's mupdate_server points at."`
-	Migration   Migration   `toml:"migration" doc:"The old MUPDATE master during a [migration](migration.md). The same on every coordinator."`
+	Migration   Migration   `toml:"migration" doc:"The old MUPDATE master during a [migration](../guides/migration.md). The same on every coordinator."`
 	IMAP        IMAP        `toml:"imap" doc:"The IMAP frontend."`
 	POP3        POP3        `toml:"pop3" doc:"The POP3 frontend."`
 	Sieve       Sieve       `toml:"sieve" doc:"The ManageSieve frontend."`
 	NNTP        NNTP        `toml:"nntp" doc:"The NNTP frontend. Newsgroups are shared mailboxes on backends that run Cyrus's nntpd. It is off until it has an address to listen on."`
-	HTTP        HTTP        `toml:"http" doc:"The frontend for CalDAV, CardDAV and JMAP ([setup](calendars.md)). It is off until it has an address to listen on."`
+	HTTP        HTTP        `toml:"http" doc:"The frontend for CalDAV, CardDAV and JMAP ([setup](../guides/calendars.md)). It is off until it has an address to listen on."`
 	LMTP        LMTP        `toml:"lmtp" doc:"Delivery from the MTA."`
 	Socketmap   Socketmap   `toml:"socketmap" doc:"Recipient and transport lookups for Postfix and Exim."`
 }
@@ -60,7 +60,7 @@ type Config struct {
 type Node struct {
 	ID           string   `toml:"id" doc:"Name of this node in the cluster. Default: the host name up to its first dot."`
 	Role         string   `toml:"role" doc:"coordinator (stores the map), frontend (serves mail clients), both, or agent (runs on a backend)."`
-	Zone         string   `toml:"zone" doc:"The room or data centre of this host, for the report of what each [zone's](zones.md) loss would cost."`
+	Zone         string   `toml:"zone" doc:"The room or data centre of this host, for the report of what each [zone's](../guides/zones.md) loss would cost."`
 	DataDir      string   `toml:"data_dir" doc:"Directory for this node's snapshots, Raft log and keys."`
 	DrainTimeout Duration `toml:"drain_timeout" doc:"How long sessions may continue when the node is stopped or drained."`
 	Development  bool     `toml:"development" doc:"Marks a test setup, in which this file may contain secrets."`
@@ -72,7 +72,7 @@ type Cluster struct {
 	Advertise         string   `toml:"advertise" doc:"host:port at which other nodes reach this one. Default: the host name, if listen names no address."`
 	Timing            string   `toml:"timing" doc:"How quickly an unreachable leader is replaced (failover): lan, lan-fast or wan."`
 	Voters            int      `toml:"voters" doc:"Number of voting coordinators: 1, 3 or 5."`
-	TieBreaker        bool     `toml:"tie_breaker" doc:"This coordinator votes, but leads only while no other can. Set it on a [distant one](zones.md#keep-a-distant-coordinator-from-leading). Other roles ignore it."`
+	TieBreaker        bool     `toml:"tie_breaker" doc:"This coordinator votes, but leads only while no other can. Set it on a [distant one](../guides/zones.md#keep-a-distant-coordinator-from-leading). Other roles ignore it."`
 	PromoteAfter      Duration `toml:"promote_after" doc:"How long a new coordinator must keep up before it votes."`
 	SnapshotInterval  Duration `toml:"snapshot_interval" doc:"How often to check whether a snapshot of the map is due. On frontends and agents one is due whenever the map has changed."`
 	SnapshotThreshold uint64   `toml:"snapshot_threshold" doc:"A snapshot is due after this many log entries, or 4 MiB of them."`
@@ -112,7 +112,7 @@ type TLS struct {
 	ClientCAFile string `toml:"client_ca_file" doc:"CAs whose client certificates log in by EXTERNAL. If cert_file holds only the server's certificate, its intermediate CAs are taken from here."`
 	MinVersion   string `toml:"min_version" doc:"1.2 or 1.3."`
 
-	TrustProxies      bool `toml:"trust_proxies" doc:"Treat a connection from a [load balancer](operations.md#load-balancers) as encrypted if its PROXY v2 header says that the client used TLS. For IMAP, POP3, ManageSieve, NNTP and HTTP."`
+	TrustProxies      bool `toml:"trust_proxies" doc:"Treat a connection from a [load balancer](../guides/operations.md#load-balancers) as encrypted if its PROXY v2 header says that the client used TLS. For IMAP, POP3, ManageSieve, NNTP and HTTP."`
 	RequireClientCert bool `toml:"require_client_cert" doc:"Refuse TLS clients without a certificate from client_ca_file, in every protocol including LMTP and MUPDATE. Connections without TLS are not affected. Cyrus: tls_client_certs: require."`
 }
 
@@ -215,7 +215,7 @@ type Backend struct {
 type MUPDATE struct {
 	Listen            []string                `toml:"listen" doc:"Addresses, with STARTTLS if there is a certificate."`
 	ListenTLS         []string                `toml:"listen_tls" doc:"Addresses with implicit TLS (Cyrus: mupdate_server: host:port/tls)."`
-	Proxies           []string                `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
+	Proxies           []string                `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
 	ServerName        string                  `toml:"server_name" doc:"Name in the greeting. Default: the host name."`
 	Upstream          string                  `toml:"upstream" doc:"Name of the cluster in the greeting of frontends and agents."`
 	Mechs             []string                `toml:"mechs" doc:"SASL mechanisms that may be offered. Empty: all but the -PLUS forms, which Cyrus cannot use."`
@@ -261,7 +261,7 @@ type PeerSettings struct {
 type IMAP struct {
 	Listen         []string             `toml:"listen" doc:"Addresses with STARTTLS."`
 	ListenTLS      []string             `toml:"listen_tls" doc:"Addresses with implicit TLS."`
-	Proxies        []string             `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
+	Proxies        []string             `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
 	Hostname       string               `toml:"hostname" doc:"Name in the greeting. Default: the host name."`
 	MaxConnections int                  `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int                  `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit. Cyrus: maxlogins_per_host."`
@@ -271,7 +271,7 @@ type IMAP struct {
 	MaxMessage     int64                `toml:"max_message" doc:"Maximum size of an appended message in bytes; 0 leaves the limit to the backends."`
 	Suppress       []string             `toml:"suppress_capabilities" doc:"Capabilities to hide from clients. Cyrus: suppress_capabilities."`
 	HideOrigin     bool                 `toml:"hide_origin" doc:"Do not send the client's address to backends for their logs. Saves one command per login."`
-	WarmFor        Duration             `toml:"warm_for" doc:"How long a backend connection is cached after logout for the user's next session, which speeds up webmail; \"0s\" disables it. [Cost on the backends](backends.md#cached-connections)."`
+	WarmFor        Duration             `toml:"warm_for" doc:"How long a backend connection is cached after logout for the user's next session, which speeds up webmail; \"0s\" disables it. [Cost on the backends](../guides/backends.md#cached-connections)."`
 	ResumeFor      Duration             `toml:"resume_for" doc:"How long a session tries to resume after it has lost the backend of its selected mailbox; \"0s\" closes it at once, also when the user is moved. [What clients see](failure-modes.md#open-imap-sessions)."`
 	SpecialUse     bool                 `toml:"specialusealways" doc:"Include special-use flags in every LIST and LSUB response, so that clients find the Sent and Trash folders. Cyrus: specialusealways."`
 	Referrals      bool                 `toml:"referrals" doc:"Refer clients that request it (RFC 2193) to backends that have a public name. Cyrus: proxyd_disable_mailbox_referrals, which is the opposite."`
@@ -296,7 +296,7 @@ type PlaceRule struct {
 type POP3 struct {
 	Listen         []string `toml:"listen" doc:"Addresses with STLS."`
 	ListenTLS      []string `toml:"listen_tls" doc:"Addresses with implicit TLS."`
-	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
+	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int      `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit."`
 	MaxPerUser     int      `toml:"max_per_user" doc:"Maximum sessions per user; 0 for no limit."`
@@ -307,7 +307,7 @@ type POP3 struct {
 // Sieve is the ManageSieve frontend.
 type Sieve struct {
 	Listen         []string `toml:"listen" doc:"Addresses with STARTTLS."`
-	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
+	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int      `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit."`
 	MaxPerUser     int      `toml:"max_per_user" doc:"Maximum sessions per user; 0 for no limit."`
@@ -320,7 +320,7 @@ type Sieve struct {
 type NNTP struct {
 	Listen         []string `toml:"listen" doc:"Addresses with STARTTLS. Default: none."`
 	ListenTLS      []string `toml:"listen_tls" doc:"Addresses with implicit TLS."`
-	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
+	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
 	Prefix         string   `toml:"newsprefix" doc:"Prefix of the mailboxes that are newsgroups, as on the backends. Cyrus: newsprefix."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int      `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit."`
@@ -334,7 +334,7 @@ type LMTP struct {
 	ListenTrusted   []string `toml:"listen_trusted" doc:"Addresses on which any client may deliver without authentication. Wildcard addresses are not allowed; use trusted_networks instead."`
 	ListenTLS       []string `toml:"listen_tls" doc:"Addresses with implicit TLS."`
 	Socket          Socket   `toml:"socket" doc:"The Unix sockets for delivery."`
-	Proxies         []string `toml:"proxies" doc:"Addresses or networks of [load balancers](operations.md#load-balancers), which must send a PROXY header."`
+	Proxies         []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
 	Hostname        string   `toml:"hostname" doc:"Name in the greeting and in Received. Default: the host name."`
 	TrustedNetworks []string `toml:"trusted_networks" doc:"Addresses or prefixes of MTAs that need not log in."`
 	Admins          []string `toml:"admins" doc:"Users, or group:NAME, who may deliver after logging in, in addition to users.admins. Cyrus: lmtp_admins."`
@@ -375,7 +375,7 @@ type Socket struct {
 type Socketmap struct {
 	Listen         []string         `toml:"listen" doc:"Addresses and paths of Unix sockets. There is no authentication, so keep them private."`
 	Socket         Socket           `toml:"socket" doc:"The Unix sockets for lookups, also those of the tables."`
-	Domains        []string         `toml:"domains" doc:"All mail domains of the site. Lookups find no address in any other. Empty allows every domain, which is [unsafe with a transport map](../deploy/postfix/README.md#route-mail-with-a-transport-map)."`
+	Domains        []string         `toml:"domains" doc:"All mail domains of the site. Lookups find no address in any other. Empty allows every domain, which is [unsafe with a transport map](../../deploy/postfix/README.md#route-mail-with-a-transport-map)."`
 	ProxyTransport string           `toml:"proxy_transport" doc:"Value of the transport-proxy map: how the MTA reaches this node's LMTP server. The transport map also returns it for users who are being moved, and for backends with synchronous replication; if it is empty, the first address of lmtp.listen_trusted. Example: lmtp:unix:/run/murder/lmtp.sock."`
 	MaxConnections int              `toml:"max_connections" doc:"Maximum concurrent connections."`
 	Tables         map[string]Table `toml:"tables" doc:"One map in Postfix's tcp_table protocol: mailbox, mailbox-strict, transport, transport-proxy or backend."`

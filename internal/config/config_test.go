@@ -201,18 +201,18 @@ func TestExample(t *testing.T) {
 	}
 }
 
-// docs/config.md is made from the source; "make docs" writes it.
+// docs/reference/config.md is made from the source; "make docs" writes it.
 func TestReferenceIsCurrent(t *testing.T) {
 	var b bytes.Buffer
 	if err := Reference(&b, true); err != nil {
 		t.Fatal(err)
 	}
-	got, err := os.ReadFile("../../docs/config.md")
+	got, err := os.ReadFile("../../docs/reference/config.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if string(got) != b.String() {
-		t.Error("docs/config.md is not what the source says: run make docs")
+		t.Error("docs/reference/config.md is not what the source says: run make docs")
 	}
 }
 

@@ -10,11 +10,11 @@ import (
 
 // Each example of the documentation is a configuration that can be used, once the files that it names are there.
 func TestSignOnExamples(t *testing.T) {
-	page, err := os.ReadFile("../../docs/authentication.md")
+	page, err := os.ReadFile("../../docs/guides/authentication.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	ldap, err := os.ReadFile("../../docs/ldap.md")
+	ldap, err := os.ReadFile("../../docs/guides/ldap.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -123,7 +123,7 @@ type DuplicateIDError struct {
 }
 
 func (e *DuplicateIDError) Error() string {
-	return fmt.Sprintf("%s has the same unique ID as %s on %s; see docs/recovery.md#duplicate-unique-ids", e.Name, e.Other, e.Server)
+	return fmt.Sprintf("%s has the same unique ID as %s on %s; see docs/runbooks/recovery.md#duplicate-unique-ids", e.Name, e.Other, e.Server)
 }
 
 func (e *DuplicateIDError) Unwrap() error { return e.refusal }

@@ -28,9 +28,9 @@ func TestCopiesEqualTheSource(t *testing.T) {
 	changes := slices.DeleteFunc(agentless.Options(), func(o Option) bool { return slices.Contains(printed.Options(), o) })
 
 	for file, copies := range map[string][]string{
-		"docs/backend-manual-setup.md": {RenderOptions(manual.Options()), RenderEntries(manual.Entries()), manual.PushScript()},
-		"docs/backends.md":             {RenderOptions(Outgoing{SMTPHost: "mta.example.org"}.Options())},
-		"docs/replicas.md": {RenderOptions(printed.ReplicationOptions()), RenderEntries(printed.ReplicationEntries()),
+		"docs/reference/backend-manual-setup.md": {RenderOptions(manual.Options()), RenderEntries(manual.Entries()), manual.PushScript()},
+		"docs/guides/backends.md":                {RenderOptions(Outgoing{SMTPHost: "mta.example.org"}.Options())},
+		"docs/guides/replicas.md": {RenderOptions(printed.ReplicationOptions()), RenderEntries(printed.ReplicationEntries()),
 			RenderOptions(changes), agentless.Sysctl()},
 		"deploy/compose/mail/backend":         {RenderOptions(site.Options()), RenderOptions(pair.ReplicationOptions())},
 		"deploy/compose/mail/cyrus.conf":      {RenderEntries(site.Entries())},

@@ -36,7 +36,7 @@ var (
 	// ErrRefused means that the target responds but does not accept the copy.
 	ErrRefused = errors.New("the target refuses the copy")
 	// ErrSharedFiles means that a folder has the unique ID of another mailbox on its backend, which the move would destroy.
-	ErrSharedFiles = errors.New("have the same unique ID; see docs/recovery.md#duplicate-unique-ids")
+	ErrSharedFiles = errors.New("have the same unique ID; see docs/runbooks/recovery.md#duplicate-unique-ids")
 	// ErrNotMoved means that XFER reported success and left the user at the source.
 	ErrNotMoved = errors.New("XFER reported success, but nothing has moved")
 )

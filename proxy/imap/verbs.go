@@ -14,7 +14,7 @@ const (
 )
 
 // verb is one row of the command table. What the table says is what happens, for every row alike (see
-// dispatch, ask and conclude); docs/imap-verbs.md and the tests are made from it too.
+// dispatch, ask and conclude); docs/reference/imap-verbs.md and the tests are made from it too.
 type verb struct {
 	name   string // "UID FETCH" in two words
 	phases phase

@@ -13,9 +13,9 @@ func TestVerbsPageIsCurrent(t *testing.T) {
 	if err := WriteVerbs(&b); err != nil {
 		t.Fatal(err)
 	}
-	have, err := os.ReadFile("../../docs/imap-verbs.md")
+	have, err := os.ReadFile("../../docs/reference/imap-verbs.md")
 	if err != nil || !bytes.Equal(have, b.Bytes()) {
-		t.Error("docs/imap-verbs.md is not what the table says: run make docs", err)
+		t.Error("docs/reference/imap-verbs.md is not what the table says: run make docs", err)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// WriteVerbs writes docs/imap-verbs.md: the command table as operators and testers read it.
+// WriteVerbs writes docs/reference/imap-verbs.md: the command table as operators and testers read it.
 func WriteVerbs(w io.Writer) error {
 	var b strings.Builder
 	b.WriteString(`# IMAP commands

@@ -20,7 +20,7 @@ import (
 	"murder/internal/cyrusconf"
 )
 
-// newDocumented starts a Murder whose backends have the imapd.conf lines and the deny entry of docs/backend-manual-setup.md.
+// newDocumented starts a Murder whose backends have the imapd.conf lines and the deny entry of docs/reference/backend-manual-setup.md.
 func newDocumented(t *testing.T, backends int, flags ...string) *murder {
 	t.Helper()
 	p := Issue(t, "backend.rig.test", "nobody")

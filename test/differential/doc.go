@@ -1,5 +1,5 @@
 // Package differential sends the same commands and deliveries to a single Cyrus server and to our frontend with two
-// backends, and compares the results. docs/limitations.md lists the intended differences.
+// backends, and compares the results. docs/reference/limitations.md lists the intended differences.
 //
 // Build tag cyrus; see package cyrus for the requirements.
 package differential

@@ -12,7 +12,7 @@ import (
 	"murder/test/kit/imapline"
 )
 
-// This file has every exception to the comparison. The numbers are those of docs/limitations.md.
+// This file has every exception to the comparison. The numbers are those of docs/reference/limitations.md.
 
 func (st step) verb() string {
 	verb, _, _ := strings.Cut(st.command, " ")

@@ -18,7 +18,7 @@ var (
 	heading   = regexp.MustCompile(`(?m)^#{1,6} +(.*)$`)
 	notInSlug = regexp.MustCompile(`[^\pL\pN _-]`)
 	link      = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	citation  = regexp.MustCompile(`\bdocs/[\w-]+\.md(?:#[\w-]+)?`)
+	citation  = regexp.MustCompile(`\bdocs/[\w/-]+\.md(?:#[\w-]+)?`)
 )
 
 // anchors returns the anchors that GitHub gives to the headings of a page.

@@ -22,7 +22,7 @@ func TestTroubleshootingQuotesRealMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := fs.ReadFile(root, "docs/troubleshooting.md")
+	page, err := fs.ReadFile(root, "docs/runbooks/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,2 +1,2 @@
-// Package image runs the container image as docs/containers.md says, and sends mail through it.
+// Package image runs the container image as docs/guides/containers.md says, and sends mail through it.
 package image

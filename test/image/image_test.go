@@ -108,7 +108,7 @@ func (s *site) configure() {
 	}
 }
 
-// hardened are the flags that docs/containers.md has: nothing but the volume and memory can be written.
+// hardened are the flags that docs/guides/containers.md has: nothing but the volume and memory can be written.
 var hardened = []string{"--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges", "--tmpfs", "/run/murder", "--tmpfs", "/tmp"}
 
 // run starts a container, which the test removes.
@@ -171,10 +171,10 @@ func (s *site) healthy(name string) {
 	s.await("=healthy", name, "inspect", "--format", "={{.State.Health.Status}}")
 }
 
-// page is docs/containers.md.
+// page is docs/guides/containers.md.
 func page(t *testing.T) string {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/containers.md")
+	text, err := os.ReadFile("../../docs/guides/containers.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,7 +186,7 @@ func page(t *testing.T) string {
 func TestImageTakesMail(t *testing.T) {
 	s := newSite(t)
 	if flags := strings.Join(hardened, " "); !strings.Contains(page(t), flags) {
-		t.Errorf("docs/containers.md does not have %s", flags)
+		t.Errorf("docs/guides/containers.md does not have %s", flags)
 	}
 	s.runNode("n1", hardened...)
 	s.found("n1")
@@ -242,7 +242,7 @@ func TestImageWithoutFolder(t *testing.T) {
 	}
 }
 
-// A volume that root wrote is opened after the step that docs/containers.md names. MURDER_IMAGE_BEFORE is an image that ran
+// A volume that root wrote is opened after the step that docs/guides/containers.md names. MURDER_IMAGE_BEFORE is an image that ran
 // as root; without it the present one does.
 func TestImageOpensVolumeOfRoot(t *testing.T) {
 	s := newSite(t)
@@ -258,11 +258,11 @@ func TestImageOpensVolumeOfRoot(t *testing.T) {
 
 	s.image = present
 	s.runNode("refused", hardened...)
-	s.await("docs/containers.md", "refused", "logs")
+	s.await("docs/guides/containers.md", "refused", "logs")
 
 	step := regexp.MustCompile(`(?m)^    (chown .*)$`).FindStringSubmatch(page(t))
 	if step == nil {
-		t.Fatal("docs/containers.md names no step")
+		t.Fatal("docs/guides/containers.md names no step")
 	}
 	if out, err := exec.Command("sh", "-c", strings.ReplaceAll(step[1], " murder)", " "+s.name+")")).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", step[1], err, out)

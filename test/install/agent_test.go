@@ -10,7 +10,7 @@ import (
 
 // agentInstaller returns a function that installs an agent on a Cyrus server as the manual says.
 func agentInstaller(g *guide, coordinator *machine, release string) func(*machine) {
-	invite, install := g.take("agents.md", "Install an agent"), g.take("agents.md", "Install an agent")
+	invite, install := g.take("guides/agents.md", "Install an agent"), g.take("guides/agents.md", "Install an agent")
 	return func(backend *machine) {
 		backend.copyTo(release)
 		backend.run(strings.ReplaceAll(install, "TOKEN", token.FindString(coordinator.run(invite))))
@@ -20,10 +20,10 @@ func agentInstaller(g *guide, coordinator *machine, release string) func(*machin
 // addAgent converts a backend whose identity is in the coordinators' files.
 func addAgent(g *guide, coordinator, backend *machine, release string) {
 	agentInstaller(g, coordinator, release)(backend)
-	coordinator.run(g.take("agents.md", "Register its login"))
-	backend.run(g.take("agents.md", "Register its login"))
-	backend.run(g.take("agents.md", "Point Cyrus at the agent"))
-	g.done("agents.md")
+	coordinator.run(g.take("guides/agents.md", "Register its login"))
+	backend.run(g.take("guides/agents.md", "Register its login"))
+	backend.run(g.take("guides/agents.md", "Point Cyrus at the agent"))
+	g.done("guides/agents.md")
 
 	backend.until("", asMover+"'CREATE user.jane.agent'")
 	backend.run(`curl -sS localhost:7403/metrics | grep 'mupdate_commands_total.*RESERVE'`)

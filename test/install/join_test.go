@@ -33,9 +33,9 @@ type joinSite struct {
 func TestJoin(t *testing.T) {
 	t.Parallel()
 	s := &joinSite{site: newSite(t), g: newGuide(t, "../..")}
-	add := func() string { return strings.TrimSpace(s.g.take("backends.md", "Add a backend")) }
+	add := func() string { return strings.TrimSpace(s.g.take("guides/backends.md", "Add a backend")) }
 	s.invite, s.packages, s.join = add(), add(), add()
-	s.g.done("backends.md")
+	s.g.done("guides/backends.md")
 
 	s.step("coordinators and a frontend", s.startCluster)
 	backend, replica, standalone, managed := s.cyrusHost("backend1"), s.cyrusHost("replica1"), s.cyrusHost("old"), s.cyrusHost("managed")
@@ -58,7 +58,7 @@ func (s *joinSite) install(name, command string, aliases ...string) *machine {
 func (s *joinSite) cyrusHost(name string) *machine { return s.install(name, s.packages) }
 
 func (s *joinSite) startCluster() {
-	packages := s.g.take("install.md", "Install the packages")
+	packages := s.g.take("guides/install.md", "Install the packages")
 	var c [3]*machine
 	for i := range c {
 		c[i] = s.install(fmt.Sprint("coordinator", i+1), packages)
@@ -67,9 +67,9 @@ func (s *joinSite) startCluster() {
 	s.coordinator, s.frontend = c[1], s.install("frontend1", packages, "smtp")
 	s.coordinator.fails(s.invite, "start a frontend first")
 	startFrontend(s.g, c[0], s.frontend)
-	s.frontend.run(s.g.take("install.md", "Delivery") + `postconf mynetworks_style=subnet; postconf -X mynetworks; postfix reload`)
+	s.frontend.run(s.g.take("guides/install.md", "Delivery") + `postconf mynetworks_style=subnet; postconf -X mynetworks; postfix reload`)
 
-	relay := s.g.take("replicas.md", "Set up a replica")
+	relay := s.g.take("guides/replicas.md", "Set up a replica")
 	for _, m := range c {
 		m.run("murderctl wait --for voter --timeout 2m\n" + relay)
 	}
@@ -157,11 +157,11 @@ func (s *joinSite) deliver(user string, n int) {
 
 func (s *joinSite) joinReplica(backend, replica *machine) {
 	replica.run("systemctl start cyrus-imapd") // as the package does; it fails for lack of nntpd
-	join := s.joinCommand(s.g.take("replicas.md", "Set up a replica"))
+	join := s.joinCommand(s.g.take("guides/replicas.md", "Set up a replica"))
 	out := replica.succeeds(join+" --yes", "problems: 0", "next: on backend1.example.org")
 	s.t.Log(out[strings.Index(out, "[1/"):])
 
-	replicate := strings.TrimSpace(s.g.take("replicas.md", "Set up a replica"))
+	replicate := strings.TrimSpace(s.g.take("guides/replicas.md", "Set up a replica"))
 	backend.killAt(`grep -q '"through":"user' /var/lib/murder-join/state.json`, replicate)
 	s.t.Log(backend.run("cat killed.log"), backend.succeeds(replicate, "resuming after user.", "copied 63 of 63", "found all mailboxes", "problems: 0"))
 	backend.run(`! journalctl -u cyrus-imapd | grep "systemd.*timed out"`) // the frontend reconnects during the restart

@@ -44,7 +44,7 @@ func TestSite(t *testing.T) {
 
 	step := s.step
 	step("three coordinators", func() {
-		packages := g.take("install.md", "Install the packages")
+		packages := g.take("guides/install.md", "Install the packages")
 		for _, m := range nodes {
 			m.copyTo(release)
 		}
@@ -56,22 +56,22 @@ func TestSite(t *testing.T) {
 		startCoordinators(g, c)
 	})
 	step("a frontend", func() { startFrontend(g, c[0], frontend) })
-	prepare, start := g.take("backend-manual-setup.md", "Create the backend's credentials"), g.take("backend-manual-setup.md", "cyrus.conf")
+	prepare, start := g.take("reference/backend-manual-setup.md", "Create the backend's credentials"), g.take("reference/backend-manual-setup.md", "cyrus.conf")
 	installAgent := agentInstaller(g, c[0], release)
 	step("a backend", func() {
 		installAgent(backend)
-		c[0].run(g.take("backend-manual-setup.md", "Register the first backend"))
-		backend.run(prepare + g.take("backend-manual-setup.md", "imapd.conf") + start)
-		c[0].run(g.take("backend-manual-setup.md", "Trust the certificate"))
+		c[0].run(g.take("reference/backend-manual-setup.md", "Register the first backend"))
+		backend.run(prepare + g.take("reference/backend-manual-setup.md", "imapd.conf") + start)
+		c[0].run(g.take("reference/backend-manual-setup.md", "Trust the certificate"))
 	})
 	var read string
 	step("the first mail", func() {
 		frontend.until("problems: 0", "murderctl backend check")
 		frontend.until("", "! murderctl backend list | grep pending")
-		frontend.run(g.take("install.md", "The first mailbox"), password)
-		frontend.run(g.take("install.md", "Delivery"))
-		frontend.run(g.take("install.md", "Delivery"))
-		read = g.take("install.md", "Delivery")
+		frontend.run(g.take("guides/install.md", "The first mailbox"), password)
+		frontend.run(g.take("guides/install.md", "Delivery"))
+		frontend.run(g.take("guides/install.md", "Delivery"))
+		read = g.take("guides/install.md", "Delivery")
 		frontend.until("It works.", read, password)
 	})
 	step("one more backend", func() {
@@ -83,10 +83,10 @@ func TestSite(t *testing.T) {
 		}
 		before := pids()
 		installAgent(another)
-		c[0].run(g.take("backend-manual-setup.md", "Add a backend"))
-		seen := fingerprint.FindString(another.run(prepare + g.take("backend-manual-setup.md", "Add a backend") + start))
+		c[0].run(g.take("reference/backend-manual-setup.md", "Add a backend"))
+		seen := fingerprint.FindString(another.run(prepare + g.take("reference/backend-manual-setup.md", "Add a backend") + start))
 		c[0].until("unknown authority", "murderctl backend list")
-		c[0].run(strings.ReplaceAll(g.take("backend-manual-setup.md", "Add a backend"), "FINGERPRINT", seen))
+		c[0].run(strings.ReplaceAll(g.take("reference/backend-manual-setup.md", "Add a backend"), "FINGERPRINT", seen))
 		c[0].until("", "! murderctl backend list | grep pending")
 		frontend.run("curl -sS -u cyrus imap://localhost/ -X 'CREATE user.bert'", password) // on the emptier backend
 		c[0].until("backend2.example.org", "murderctl mailbox show user.bert")
@@ -98,7 +98,7 @@ func TestSite(t *testing.T) {
 	step("a renewed certificate", func() { renew(g, frontend) })
 	step("a user of saslauthd", func() {
 		frontend.run("useradd paul; echo paul:paul | chpasswd; echo START=yes >>/etc/default/saslauthd; systemctl start saslauthd")
-		frontend.run(g.take("install.md", "A frontend"))
+		frontend.run(g.take("guides/install.md", "A frontend"))
 		frontend.run("curl -sS -u cyrus imap://localhost/ -X 'CREATE user.paul'", password)
 		frontend.until("(MESSAGES 0)", "curl -sS -u paul imap://localhost/ -X 'STATUS INBOX (MESSAGES)'", "paul")
 	})
@@ -133,7 +133,7 @@ func TestSite(t *testing.T) {
 	})
 
 	step("coordinators restart in turn", func() {
-		safe := g.take("upgrade.md", "Restart coordinators with your own tools")
+		safe := g.take("guides/upgrade.md", "Restart coordinators with your own tools")
 		for _, coordinator := range c {
 			coordinator.run("systemctl restart murderd")
 			coordinator.run(safe)
@@ -143,13 +143,13 @@ func TestSite(t *testing.T) {
 	step("an upgrade refuses no connection", func() { upgradeUnderLoad(t, c[0], frontend, release) })
 
 	step("new keys, and what an older version would not know", func() {
-		look, change, _ := strings.Cut(g.take("certificates.md", "Rotate the cluster's keys"), "\n")
+		look, change, _ := strings.Cut(g.take("guides/certificates.md", "Rotate the cluster's keys"), "\n")
 		if plan, err := c[0].try(look, ""); err == nil || !strings.Contains(plan, "a new certificate authority") {
 			t.Errorf("what would happen is not shown, or was done: %v, %s", err, plan)
 		}
 		c[0].run(change)
 		c[0].run("murderctl wait --for leader,ready,voters --timeout 1m")
-		check := strings.ReplaceAll(g.take("upgrade.md", "Downgrade"), "VERSION", "a6fdcfc")
+		check := strings.ReplaceAll(g.take("guides/upgrade.md", "Downgrade"), "VERSION", "a6fdcfc")
 		if said, err := frontend.try(check, ""); err == nil || !strings.Contains(said, "users.admin_scope") {
 			t.Errorf("the example's newer key is not named: %v, %s", err, said)
 		}
@@ -160,7 +160,7 @@ func TestSite(t *testing.T) {
 	step("the fence program", func() { fenceOutsideSandbox(t, c[0]) })
 
 	step("removed, purged, installed again", func() {
-		said := frontend.run(g.take("upgrade.md", "Remove"))
+		said := frontend.run(g.take("guides/upgrade.md", "Remove"))
 		if !strings.Contains(said, "/var/lib/murder") || !strings.Contains(said, "/etc/murder") {
 			t.Errorf("purging does not say what stays:\n%s", said)
 		}
@@ -169,26 +169,26 @@ func TestSite(t *testing.T) {
 		frontend.until("It works.", read, password)
 	})
 	step("from a clone of the sources", func() { fromSources(s, g) })
-	g.done("install.md")
-	g.done("backend-manual-setup.md")
-	g.done("upgrade.md", "Upgrade", "Upgrade") // TestUpgradeFromRelease runs these
-	g.done("certificates.md")
+	g.done("guides/install.md")
+	g.done("reference/backend-manual-setup.md")
+	g.done("guides/upgrade.md", "Upgrade", "Upgrade") // TestUpgradeFromRelease runs these
+	g.done("guides/certificates.md")
 }
 
 func startCoordinators(g *guide, c [3]*machine) {
-	join := token.FindString(c[0].run(g.take("install.md", "The first coordinator")))
-	others := strings.ReplaceAll(g.take("install.md", "The other coordinators"), "TOKEN", join)
+	join := token.FindString(c[0].run(g.take("guides/install.md", "The first coordinator")))
+	others := strings.ReplaceAll(g.take("guides/install.md", "The other coordinators"), "TOKEN", join)
 	c[1].run(others)
 	c[2].run(others)
 }
 
 func startFrontend(g *guide, coordinator, frontend *machine) {
-	join := token.FindString(coordinator.run(g.take("install.md", "A frontend")))
-	frontend.run(g.take("install.md", "A frontend"))
-	for command := range strings.Lines(g.take("install.md", "A frontend")) {
+	join := token.FindString(coordinator.run(g.take("guides/install.md", "A frontend")))
+	frontend.run(g.take("guides/install.md", "A frontend"))
+	for command := range strings.Lines(g.take("guides/install.md", "A frontend")) {
 		frontend.run(command, password)
 	}
-	frontend.run(strings.ReplaceAll(g.take("install.md", "A frontend"), "TOKEN", join))
+	frontend.run(strings.ReplaceAll(g.take("guides/install.md", "A frontend"), "TOKEN", join))
 }
 
 // renew lets certbot's hook bring a new certificate while a client is connected.
@@ -198,10 +198,10 @@ func renew(g *guide, frontend *machine) {
 		mkdir -p -m 700 $lineage /etc/letsencrypt/renewal-hooks/deploy
 		openssl req -x509 -newkey rsa:2048 -nodes -days 90 -subj /CN=imap.example.org -keyout $lineage/privkey.pem -out $lineage/fullchain.pem
 		chmod 600 $lineage/privkey.pem`)
-	frontend.run(g.take("certificates.md", "Renewal with certbot"))
+	frontend.run(g.take("guides/certificates.md", "Renewal with certbot"))
 	frontend.run(`exec 3<>/dev/tcp/localhost/143
 		head -n 1 <&3
-		` + g.take("certificates.md", "Renewal with certbot") + `
+		` + g.take("guides/certificates.md", "Renewal with certbot") + `
 		for ((i = 0; i < 60; i++)); do
 			! openssl s_client -connect localhost:993 </dev/null 2>/dev/null | grep -q 'subject=CN *= *imap.example.org' || break
 			sleep 0.5
@@ -215,7 +215,7 @@ func renew(g *guide, frontend *machine) {
 func fromSources(s *site, g *guide) {
 	s.t.Helper()
 	dir := s.t.TempDir()
-	block := "git clone file://" + s.checkout() + " murder\n" + g.take("install.md", "Install from source")
+	block := "git clone file://" + s.checkout() + " murder\n" + g.take("guides/install.md", "Install from source")
 	var here, there strings.Builder
 	for command := range strings.Lines(block) {
 		if strings.HasPrefix(command, "systemd-") || strings.HasPrefix(command, "systemctl ") {

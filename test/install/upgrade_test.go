@@ -103,7 +103,7 @@ func TestUpgradeFromRelease(t *testing.T) {
 func upgrade(g *guide, coordinators []*machine, backend, frontend *machine, release string) {
 	t := g.t
 	t.Helper()
-	install, restart := g.take("upgrade.md", "Upgrade"), g.take("upgrade.md", "Upgrade")
+	install, restart := g.take("guides/upgrade.md", "Upgrade"), g.take("guides/upgrade.md", "Upgrade")
 	running := frontend.run("pidof murderd")
 	for _, m := range append(coordinators, frontend) {
 		m.run("rm -rf *.deb dist")

@@ -75,7 +75,7 @@ func TestDurableZoneLoss(t *testing.T) {
 	}).report(t)
 }
 
-// prepareDrill sets the site up as docs/zones.md says, and returns its users.
+// prepareDrill sets the site up as docs/guides/zones.md says, and returns its users.
 func (s *site) prepareDrill() (users []string) {
 	s.commandLimit = finalLimit
 	for zone, members := range zones {

@@ -16,7 +16,7 @@ import (
 // new ID is in use (Cyrus 3.6 to 3.12: sync_support.c, sync_apply_mailbox).
 var deletedTwin = regexp.MustCompile(`(\S*DELETED\.\S+) on (\S+) and (\S+) on (\S+) have the same unique ID`)
 
-// separate follows "Duplicate unique IDs" in docs/recovery.md, if a finding is about a mailbox and a deleted one.
+// separate follows "Duplicate unique IDs" in docs/runbooks/recovery.md, if a finding is about a mailbox and a deleted one.
 func (s *site) separate(finding string) {
 	match := deletedTwin.FindStringSubmatch(finding)
 	if match == nil || match[2] != match[4] || !s.inUse(s.server(match[2])) {

@@ -33,7 +33,7 @@ func newReader(t *testing.T, old *oldmaster.Master) *reader {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := manual.Read("../../docs/migration.md")
+	page, err := manual.Read("../../docs/guides/migration.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestMigrationPage(t *testing.T) {
 	for _, block := range r.page.Left() {
 		t.Errorf("nobody has typed this: %s", block)
 	}
-	text, err := os.ReadFile("../../docs/migration.md")
+	text, err := os.ReadFile("../../docs/guides/migration.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -106,7 +106,7 @@ func TestUpgradeToLaterRelease(t *testing.T) {
 }
 
 func testUpgrade(t *testing.T, s *site) {
-	page, err := manual.Read("../../docs/compatibility.md")
+	page, err := manual.Read("../../docs/reference/compatibility.md")
 	check(t, err)
 	users := []mailuser.User{{Name: "jane"}, {Name: "kim"}}
 	var pictures []mailuser.Picture

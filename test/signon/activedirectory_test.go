@@ -54,7 +54,7 @@ func (r *rig) wantLogin(t *testing.T, user, password, want string) {
 	}
 }
 
-// The examples of docs/ldap.md against a real domain controller. Only addresses and files are changed.
+// The examples of docs/guides/ldap.md against a real domain controller. Only addresses and files are changed.
 func TestSambaDomain(t *testing.T) {
 	const (
 		refused  = "AUTHENTICATIONFAILED"

@@ -15,7 +15,7 @@ import (
 	"murder/internal/auth/authtest"
 )
 
-// The tests here log in with the examples of docs/authentication.md, of which only addresses and files are changed.
+// The tests here log in with the examples of docs/guides/authentication.md, of which only addresses and files are changed.
 
 // A Windows domain, whose users also have Keycloak, Entra ID and tickets.
 func TestDomain(t *testing.T) {

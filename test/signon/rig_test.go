@@ -54,9 +54,9 @@ func example(t testing.TB, table string, replace map[string]string) (set []strin
 // exampleOf is example for a table of which the page has several: the first below a heading.
 func exampleOf(t testing.TB, heading, table string, replace map[string]string) (set []string) {
 	t.Helper()
-	file := "../../docs/authentication.md"
+	file := "../../docs/guides/authentication.md"
 	if strings.HasPrefix(table, "users.ldap.") {
-		file = "../../docs/ldap.md"
+		file = "../../docs/guides/ldap.md"
 	}
 	page, err := os.ReadFile(file)
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 	"murder/test/kit/manual"
 )
 
-// destroyBackend types the commands of docs/containers.md.
+// destroyBackend types the commands of docs/guides/containers.md.
 func (s *site) destroyBackend() {
-	page, err := manual.Read("../../docs/containers.md")
+	page, err := manual.Read("../../docs/guides/containers.md")
 	s.check("", err)
 	typeBlock := func(want string) {
 		block := s.check(page.Take("Destroy a backend, and find every message"))

@@ -104,7 +104,7 @@ func (s *site) replace(node string) {
 	s.awaitCtl(node, "wait", "--for", "ready,voter")
 }
 
-// What docs/containers.md describes for a running site.
+// What docs/guides/containers.md describes for a running site.
 func TestOperations(t *testing.T) {
 	harness.Long(t)
 	s := newSite(t)

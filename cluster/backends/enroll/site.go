@@ -72,7 +72,7 @@ func (s *Service) site(ctx context.Context, g Grant) (Site, error) {
 		port, timeout := s.cfg.Replication(b.Name)
 		want.Listen.Sync, want.Replication = strconv.Itoa(port), &cyrusconf.Replication{TimeoutSeconds: int(2 * timeout.Seconds())}
 		if !hasRelay(v) {
-			return Site{}, outcome.Refuse("no coordinator relays replication: set replication.listen on each, as in docs/replicas.md#set-up-a-replica")
+			return Site{}, outcome.Refuse("no coordinator relays replication: set replication.listen on each, as in docs/guides/replicas.md#set-up-a-replica")
 		}
 	}
 	site.Cyrus = want

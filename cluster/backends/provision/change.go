@@ -13,7 +13,7 @@ import (
 	"murder/internal/mbox"
 )
 
-const partialHelp = "docs/mailboxes.md#if-a-change-stops-halfway"
+const partialHelp = "docs/guides/mailboxes.md#if-a-change-stops-halfway"
 
 // ChangeReport is the plan of a rename or a deletion, or its result.
 type ChangeReport struct {

@@ -52,7 +52,7 @@ func (s *Service) create(ctx context.Context, req CreateRequest) (QuotaReport, e
 		report.Notes = append(report.Notes, fmt.Sprintf("The name %s is locked, so logins are refused: see murderctl user locks.", user))
 	}
 	if e, _ := s.host.State().Get(name); e.ACL.RightsOf("anyone", nil).Has(mbox.Read) {
-		report.Notes = append(report.Notes, fmt.Sprintf("Every user can read %s. To change that, see docs/mailboxes.md#create-a-shared-mailbox.", name))
+		report.Notes = append(report.Notes, fmt.Sprintf("Every user can read %s. To change that, see docs/guides/mailboxes.md#create-a-shared-mailbox.", name))
 	}
 	return report, nil
 }

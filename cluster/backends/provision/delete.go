@@ -78,7 +78,7 @@ func (t *target) checkIDs(ctx context.Context) (cyrussync.IDCheck, error) {
 	}
 	for _, f := range t.folders {
 		if ids.IsShared(f.UniqueID) {
-			return ids, outcome.Refuse("%s have the same unique ID, so deleting one destroys all: see docs/recovery.md#duplicate-unique-ids", some(ids.Sharers(f.UniqueID)))
+			return ids, outcome.Refuse("%s have the same unique ID, so deleting one destroys all: see docs/runbooks/recovery.md#duplicate-unique-ids", some(ids.Sharers(f.UniqueID)))
 		}
 	}
 	return ids, nil

@@ -30,7 +30,7 @@ const (
 	// maxDuplicates are reported at a time, each with at most maxTwins mailboxes.
 	maxDuplicates = 500
 	maxTwins      = 16
-	duplicatesDoc = "docs/recovery.md#duplicate-unique-ids"
+	duplicatesDoc = "docs/runbooks/recovery.md#duplicate-unique-ids"
 )
 
 // duplicate is a set of mailboxes with one unique ID.

@@ -44,7 +44,7 @@ func otherFindings(active, standby string, lag *Lag) (list []admin.Finding) {
 			fmt.Sprintf("its replica %s still has %d mailboxes that are on other backends now: %s", standby, lag.Stale.Count, lag.Stale.First))
 	}
 	if lag.Reused.Count > 0 && lag.BackendError == "" && lag.ReplicaError == "" { // otherwise it may be out of date
-		add(admin.LevelProblem, `if sync_client logs "Mailbox exists with another name or uniqueid", follow "Watch the lag" in docs/replicas.md`,
+		add(admin.LevelProblem, `if sync_client logs "Mailbox exists with another name or uniqueid", follow "Watch the lag" in docs/guides/replicas.md`,
 			fmt.Sprintf("its replica %s still has the earlier mailbox of a reused name or unique ID, which can stop all replication, in %s", standby, lag.Reused.First))
 	}
 	if lag.Route == RouteDirect {
@@ -60,7 +60,7 @@ func AgentFindings(v *fsm.View, agentless []string) (list []admin.Finding) {
 	if len(agentless) > 0 && len(coordinatorIDs(v)) > 1 {
 		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "agent",
 			Detail: "the replication of " + admin.Few(agentless) + " uses no agent, so one hung coordinator can stop it",
-			Next:   "run an agent on both servers of each pair, and point sync_host at it: see docs/agents.md"})
+			Next:   "run an agent on both servers of each pair, and point sync_host at it: see docs/guides/agents.md"})
 	}
 	return list
 }

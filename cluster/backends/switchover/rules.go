@@ -24,7 +24,7 @@ func Target(v *fsm.View, from mbox.Server) (mbox.Server, error) {
 	case pair.State == fsm.PairReplica:
 		return "", outcome.Refuse("%s is a replica: to make it the active server, run murderctl backend switch-over %s", from, pair.Partner)
 	case pair.State == fsm.PairSingle:
-		return "", outcome.Refuse("%s has no replica: see docs/replicas.md#set-up-a-replica", from)
+		return "", outcome.Refuse("%s has no replica: see docs/guides/replicas.md#set-up-a-replica", from)
 	case measured && !point.Relayed:
 		return "", outcome.Refuse("%v", errDirect(from))
 	}
@@ -37,7 +37,7 @@ func Target(v *fsm.View, from mbox.Server) (mbox.Server, error) {
 
 // errDirect refuses a pair whose old server would go on writing to the new one.
 func errDirect(from mbox.Server) error {
-	return fmt.Errorf("%s replicates directly, so the cluster cannot reverse its replication: see docs/replicas.md#set-up-a-replica", from)
+	return fmt.Errorf("%s replicates directly, so the cluster cannot reverse its replication: see docs/guides/replicas.md#set-up-a-replica", from)
 }
 
 // openFacts describes a switchover that has not finished.

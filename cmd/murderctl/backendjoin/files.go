@@ -78,7 +78,7 @@ func (j *Join) planAgent() error {
 		return err
 	}
 	if cfg.Node.Role != config.Agent {
-		return fmt.Errorf("this host runs a %s (%s), and a backend needs an agent: run the command on the Cyrus server, or see docs/backend-manual-setup.md",
+		return fmt.Errorf("this host runs a %s (%s), and a backend needs an agent: run the command on the Cyrus server, or see docs/reference/backend-manual-setup.md",
 			cfg.Node.Role, config.DefaultFile)
 	}
 
@@ -213,10 +213,10 @@ func (j *Join) notes() []string {
 	}
 
 	if own := j.conf.Option("tls_server_cert"); own != "" && own != cyrusconf.CertPath {
-		notes = append(notes, "The cluster will trust "+own+" as it is now. Before it is renewed, see docs/certificates.md#renew-a-backends-certificate.")
+		notes = append(notes, "The cluster will trust "+own+" as it is now. Before it is renewed, see docs/guides/certificates.md#renew-a-backends-certificate.")
 	}
 	if j.host.HasMail && j.Site.Mailboxes == 0 && j.Site.Primary == "" {
-		notes = append(notes, "Frontends check users' passwords themselves, so this server's users need accounts there: see docs/authentication.md.")
+		notes = append(notes, "Frontends check users' passwords themselves, so this server's users need accounts there: see docs/guides/authentication.md.")
 	}
 	return notes
 }

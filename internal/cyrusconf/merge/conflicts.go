@@ -13,7 +13,7 @@ import (
 
 // checkMembership refuses a server that has another name or belongs to another Murder.
 func (m *merger) checkMembership() {
-	const migrate = "To replace a Cyrus Murder, follow docs/migration.md"
+	const migrate = "To replace a Cyrus Murder, follow docs/guides/migration.md"
 	mupdate := m.wanted("mupdate_server")
 	for _, in := range m.storeScopes() {
 		if have := m.value(in, "servername"); have != "" && !strings.EqualFold(have, m.want.Name) {
@@ -22,7 +22,7 @@ func (m *merger) checkMembership() {
 		}
 		if have := m.value(in, "mupdate_server"); have != "" && !sameAddress(have, mupdate) {
 			m.refuseOption(in, "mupdate_server", fmt.Sprintf("this server already belongs to the Murder at %q", have),
-				migrate+". If that address is this cluster, follow docs/agents.md")
+				migrate+". If that address is this cluster, follow docs/guides/agents.md")
 		}
 		if have := m.value(in, "mupdate_config"); have != "" && have != "standard" {
 			m.refuseOption(in, "mupdate_config", fmt.Sprintf(`a joining backend must be "standard", not %q`, have),
@@ -56,7 +56,7 @@ func hasOwnReplica(e *entry) bool { return e.has("S") || e.has("n") }
 
 // checkReplication refuses replication that bypasses the relay, where a failed server could overwrite its successor.
 func (m *merger) checkReplication() {
-	const remedy = "To keep that, add the server by hand (docs/replicas.md, Direct replication). " +
+	const remedy = "To keep that, add the server by hand (docs/guides/replicas.md, Direct replication). " +
 		"Otherwise let the replica catch up, and then remove the sync_ options and entries"
 
 	for _, in := range m.storeScopes() {
@@ -77,7 +77,7 @@ func (m *merger) checkReplication() {
 	for _, e := range m.running("sync_server") {
 		if e.Line > 0 && m.host.HasMail && !m.member {
 			m.refuseEntry(e, "this server accepts replication, so its mailboxes may be copies of another server's",
-				"Remove this entry only if no server replicates to it. Otherwise see docs/replicas.md, Direct replication")
+				"Remove this entry only if no server replicates to it. Otherwise see docs/guides/replicas.md, Direct replication")
 		}
 	}
 }

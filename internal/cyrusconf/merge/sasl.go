@@ -38,7 +38,7 @@ func (m *merger) mergeSASL() {
 		}
 		if path != sasl.Path {
 			m.refuseOption(s.scope(), "sasl_sasldb_path", "services "+m.serving[0].Name+" and "+s.Name+" use different password databases",
-				"Use one file for both, or add the server manually (docs/backend-manual-setup.md)")
+				"Use one file for both, or add the server manually (docs/reference/backend-manual-setup.md)")
 		}
 		m.checkPasswordMethod(s.scope())
 	}
@@ -55,7 +55,7 @@ func (s *Server) lists(in scope, name, word string) bool {
 // checkPasswordMethod refuses a setup in which auxprop, or the cluster's accounts, would let others in.
 func (m *merger) checkPasswordMethod(in scope) {
 	const method = "sasl_pwcheck_method"
-	const byHand = "create the cluster's accounts in your own password store and add the server manually (docs/backend-manual-setup.md)"
+	const byHand = "create the cluster's accounts in your own password store and add the server manually (docs/reference/backend-manual-setup.md)"
 	otherStore := slices.ContainsFunc(m.options(in.conf), func(o *syntax.Option) bool {
 		key := strings.TrimPrefix(o.Key, in.prefix)
 		return key == "sasl_sql_select" || key == "sasl_ldapdb_uri"
