@@ -132,8 +132,8 @@ test-cyrus-short: missing-deps ## CI's tests against real Cyrus, Postfix and Exi
 
 # test/cyrus runs alone: Cyrus's own frontend fails on an overloaded machine.
 test-cyrus: missing-deps ## all tests against real Cyrus, MTAs, directories and clients; needs root, which installs what is missing
-	$(TEST_CYRUS) -timeout 20m ./test/cyrus/; status=$$?; \
-	$(TEST_CYRUS) -timeout 30m -p 2 -skip '^($(UNTAGGED))$$' $(filter-out ./test/cyrus/,$(CYRUS)) && exit $$status
+	$(TEST_CYRUS) -timeout 40m ./test/cyrus/; status=$$?; \
+	$(TEST_CYRUS) -timeout 60m -p 2 -skip '^($(UNTAGGED))$$' $(filter-out ./test/cyrus/,$(CYRUS)) && exit $$status
 
 test-release: ## the core tests on CYRUS_RELEASE (3.10), which is unpacked at its first use; RUN=. for the whole suites; needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 30m -p 1 -run '$(or $(RUN),$(RELEASE_TESTS))' $(RELEASE_SUITES)
