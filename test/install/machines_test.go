@@ -162,7 +162,7 @@ func (s *site) boot(name string, aliases ...string) *machine {
 	}
 	s.t.Cleanup(func() {
 		if s.t.Failed() {
-			out, _ := m.try("systemctl --failed --no-pager; journalctl -n 60 --no-pager", "")
+			out, _ := m.shell("systemctl --failed --no-pager; journalctl -n 60 --no-pager", "")
 			s.t.Logf("%s at the end:\n%s", name, out)
 		}
 		s.remove("rm", "-f", "-v", m.name)
@@ -192,6 +192,19 @@ func names(machines []*machine) (names []string) {
 
 // try gives commands to root's shell, which ends at the first that fails, and types what they ask for.
 func (m *machine) try(commands, typed string) (string, error) {
+	out, err := m.shell(commands, typed)
+	m.record(commands, out)
+	return out, err
+}
+
+// record logs commands and their output under "go test -v". The manual's samples come from this log.
+func (m *machine) record(commands, out string) {
+	if testing.Verbose() {
+		m.t.Logf("%s# %s\n--- output\n%s", m.name, strings.TrimSpace(commands), out)
+	}
+}
+
+func (m *machine) shell(commands, typed string) (string, error) {
 	ctx, cancel := context.WithTimeout(m.ctx, patience)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "docker", "exec", "-i", "-w", "/root", m.name, "bash", "-e", "-o", "pipefail", "-c", commands)
@@ -215,8 +228,9 @@ func (m *machine) run(commands string, typed ...string) string {
 func (m *machine) until(want, commands string, typed ...string) string {
 	m.t.Helper()
 	for begin := time.Now(); ; {
-		out, err := m.try(commands, strings.Join(typed, "\n")+"\n")
+		out, err := m.shell(commands, strings.Join(typed, "\n")+"\n")
 		if err == nil && strings.Contains(out, want) {
+			m.record(commands, out)
 			return out
 		}
 		if time.Since(begin) > patience || m.ctx.Err() != nil {
