@@ -30,7 +30,7 @@ func TestCopiesEqualTheSource(t *testing.T) {
 	for file, copies := range map[string][]string{
 		"docs/reference/backend-manual-setup.md": {RenderOptions(manual.Options()), RenderEntries(manual.Entries()), manual.PushScript()},
 		"docs/guides/backends.md":                {RenderOptions(Outgoing{SMTPHost: "mta.example.org"}.Options())},
-		"docs/guides/replicas.md": {RenderOptions(printed.ReplicationOptions()), RenderEntries(printed.ReplicationEntries()),
+		"docs/reference/replication-manual-setup.md": {RenderOptions(printed.ReplicationOptions()), RenderEntries(printed.ReplicationEntries()),
 			RenderOptions(changes), agentless.Sysctl()},
 		"deploy/compose/mail/backend":         {RenderOptions(site.Options()), RenderOptions(pair.ReplicationOptions())},
 		"deploy/compose/mail/cyrus.conf":      {RenderEntries(site.Entries())},

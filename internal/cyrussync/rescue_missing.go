@@ -95,14 +95,14 @@ func (p *Pair) CopyMissing(ctx context.Context, fo Failover, root mbox.Name, m M
 		case inUse && other.UniqueID != f.UniqueID && (!automatic || other.LastUID > 0):
 			continue
 		case hidden && f.IsEmptied(old) && IsSetAside(p.Target.Namespace(), old.Name):
-			return nil, nil, keep(ErrKept, "%s is empty, so %s on %s may be its only copy; see docs/guides/replicas.md", f.Name, old.Name, server(p.Target))
+			return nil, nil, keep(ErrKept, "%s is empty, so %s on %s may be its only copy; see docs/runbooks/failover.md#if-data-stays-on-the-old-server", f.Name, old.Name, server(p.Target))
 		case hidden && old.Identity() != f.Identity():
 			return nil, nil, fmt.Errorf("first delete %s on %s with cyradm: it was deleted before the failover, and %s has its unique ID, so %w",
 				old.Name, server(p.Target), f.Name, ErrRefused)
 		case hidden && old.Name != f.Name:
 			// Cyrus: mailbox.c, mailbox_rename_copy, refuses this with conversations in the old directory layout.
 			if err = p.Target.LocalRename(ctx, old, f.Name); IsRefusal(err) {
-				return nil, nil, fmt.Errorf("its copy cannot be renamed back; see docs/guides/replicas.md: %w", at(p.Target, err))
+				return nil, nil, fmt.Errorf("its copy cannot be renamed back; see docs/runbooks/failover.md#if-data-stays-on-the-old-server: %w", at(p.Target, err))
 			}
 			err = at(p.Target, err)
 		case exists && old.Name != f.Name:

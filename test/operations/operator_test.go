@@ -261,7 +261,7 @@ func (s *site) doctor() (problems []string) {
 		}
 		list = append(list, recommended(f.Next)...)
 		// That page recommends --force for what a return has left. Earlier releases say so themselves.
-		forceable := strings.Contains(f.Detail+f.Next, "see docs/guides/replicas.md") || strings.Contains(f.Detail, "--force")
+		forceable := strings.Contains(f.Detail+f.Next, "failover.md#if-data-stays-on-the-old-server") || strings.Contains(f.Detail, "--force")
 		if n, name := s.server(f.Subject), inboxName.FindString(f.Detail); n != nil && name != "" && forceable {
 			s.checkAndDiscard(n, cmp.Or(deletedTree.FindString(f.Detail), name))
 		}

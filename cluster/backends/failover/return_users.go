@@ -123,8 +123,8 @@ type refusal string
 func (r refusal) Error() string { return string(r) }
 
 const (
-	errUnmapped  refusal = "it was deleted or renamed; see docs/guides/replicas.md"
-	errReused    refusal = "the name now belongs to another mailbox; see docs/guides/replicas.md"
+	errUnmapped  refusal = "it was deleted or renamed; see docs/runbooks/failover.md#if-data-stays-on-the-old-server"
+	errReused    refusal = "the name now belongs to another mailbox; see docs/runbooks/failover.md#if-data-stays-on-the-old-server"
 	errMoving    refusal = "it is being moved; repeat the command afterwards"
 	errReceiving refusal = "it still receives mail there; stop the MTA that delivers it, and repeat the command"
 )

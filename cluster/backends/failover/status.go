@@ -260,7 +260,7 @@ func (s *Service) findings() (list []admin.Finding) {
 			add(admin.LevelProblem, "fence", resume,
 				"it has older copies of %s that another backend has lost", admin.Count(job.Recovery.Lost, "user"))
 		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Left > 0:
-			add(admin.LevelProblem, "fence", "see docs/guides/replicas.md for what stays; then "+resume,
+			add(admin.LevelProblem, "fence", "see docs/runbooks/failover.md#if-data-stays-on-the-old-server; then "+resume,
 				"data of %s is only there, such as %s", admin.Count(job.Recovery.Left, "user"), job.Recovery.FirstLeft)
 		case st.State == StateReturned && rejoinObstacle(v, mbox.Server(st.Replica)) == nil:
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --rejoin; or to empty it: murderctl backend return "+word+" --discard",

@@ -122,7 +122,7 @@ func newRouteNotes(v *fsm.View, moves []Request) []string {
 		if l := (link{r.From, r.To}); r.Name.IsInbox() && !seen[l] {
 			if seen[l] = true; !knownPair(v, l.from, l.to) {
 				return []string{"check that no sync_host in a source's imapd.conf names its target: a sync_client would delete the moved users there " +
-					`(docs/guides/replicas.md, "Direct replication")`}
+					`(docs/reference/replication-manual-setup.md#direct-replication)`}
 			}
 		}
 	}

@@ -52,7 +52,7 @@ func (s *Service) lines(v *fsm.View, sharedHost string, backend, replica mbox.Se
 			"A hung coordinator still stops it. Agents prevent that, and need no sysctl: see docs/guides/agents.md.")
 	} else {
 		r.Host, r.Port = host, port
-		l.Notes = append(l.Notes, fmt.Sprintf(`Both servers need an agent with replication.listen = [%q]. Otherwise see "Without agents" in docs/guides/replicas.md.`,
+		l.Notes = append(l.Notes, fmt.Sprintf(`Both servers need an agent with replication.listen = [%q]. Otherwise see docs/reference/replication-manual-setup.md#without-agents.`,
 			net.JoinHostPort(host, port)))
 	}
 

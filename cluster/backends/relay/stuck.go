@@ -75,9 +75,9 @@ func (s stuck) repair(backend, replica mbox.Server) string {
 	switch {
 	case f == nil:
 		return fmt.Sprintf("read sync_client's errors in the mail log of %s, and check that its partitions are mounted; "+
-			`for "no tombstone", see docs/guides/replicas.md`, backend)
+			`for "no tombstone", see docs/reference/replication-manual-setup.md#if-the-log-says-no-tombstone`, backend)
 	case strings.Contains(f.reply, "IMAP_MAILBOX_MOVED"):
-		return fmt.Sprintf(`%s has another mailbox with that name or unique ID: see "reused name" in docs/guides/replicas.md`, replica)
+		return fmt.Sprintf(`%s has another mailbox with that name or unique ID: see docs/runbooks/failover.md#if-a-name-was-reused`, replica)
 	case f.Partition != "":
 		return fmt.Sprintf("on %s, check that %q is in imapd.conf, mounted, writable and not full; its mail log has the cause. "+
 			"Replication resumes automatically", replica, "partition-"+f.Partition)

@@ -44,7 +44,7 @@ func otherFindings(active, standby string, lag *Lag) (list []admin.Finding) {
 			fmt.Sprintf("its replica %s still has %d mailboxes that are on other backends now: %s", standby, lag.Stale.Count, lag.Stale.First))
 	}
 	if lag.Reused.Count > 0 && lag.BackendError == "" && lag.ReplicaError == "" { // otherwise it may be out of date
-		add(admin.LevelProblem, `if sync_client logs "Mailbox exists with another name or uniqueid", follow "Watch the lag" in docs/guides/replicas.md`,
+		add(admin.LevelProblem, `if sync_client logs "Mailbox exists with another name or uniqueid", follow docs/runbooks/failover.md#if-a-name-was-reused`,
 			fmt.Sprintf("its replica %s still has the earlier mailbox of a reused name or unique ID, which can stop all replication, in %s", standby, lag.Reused.First))
 	}
 	if lag.Route == RouteDirect {
