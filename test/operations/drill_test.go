@@ -28,55 +28,128 @@ const (
 	idleUsers  = 36 // in addition to userNames, who write
 )
 
-// A zone vanishes under load with its disks, the leader, a frontend and both active backends. After one command, every user
-// works again and has all acknowledged mail.
+// drill is a site whose operator follows docs/runbooks/data-centre.md.
+type drill struct {
+	*site
+	book         runbook
+	ledger       *ledger
+	north, south []*writer // by the zone of their frontend
+	users        []*probedUser
+}
+
+// A zone vanishes under load with the leader, a frontend and both active backends, one of which loses its disks. After the
+// failover, and again after the zone's return, every user works and has all acknowledged mail.
 func TestDurableZoneLoss(t *testing.T) {
 	bin := programs(t)
 	defer reserveHosts(t)()
 
 	withSite(bin, config{"hosts": "agents", "replicas": "2"}, func(s *site) {
-		users := s.prepareDrill()
-		l := newLedger()
-		north, south := s.writersOf(l, "ann", "cat"), s.writersOf(l, "bob", "dan")
+		d := drill{site: s, book: s.openRunbook("data-centre.md"), ledger: newLedger(), users: s.prepareDrill()}
+		d.north, d.south = s.writersOf(d.ledger, "ann", "cat"), s.writersOf(d.ledger, "bob", "dan")
 		s.protect("prefer", s.servers[:2]...)
 
-		atNorth, atSouth := s.startTraffic("f1", north), s.startTraffic("f2", south)
-		defer atNorth.abort()
-		defer atSouth.abort()
-		for range 3 {
-			atNorth.awaitProgress()
-			atSouth.awaitProgress()
-		}
+		d.loseNorth(t)
+		t.Logf("Cyrus %s, after the failover: %s", s.servers[0].Release(), d.checkMail())
 
-		s.makeLeader("c1")
-		s.awaitProtected(s.servers[:2]...)
-		lost := time.Now()
-		s.destroyZone("north")
-		atNorth.abort()
-		if !await(resumeLimit, func() bool { return s.leader() == "c2" }) {
-			fail(stopped, "c2 does not become the leader")
-		}
-
-		commanded := time.Now()
-		if !s.operate("backend", "fail-over", "--zone", "north", "--is-off", "--yes") {
-			fail(stopped, "the zone does not fail over")
-		}
-		returned := time.Since(commanded)
-		s.awaitUsers(users)
-		t.Logf("the command began %.1f s after the loss and took %.1f s; all %d users were back %.1f s after it began",
-			commanded.Sub(lost).Seconds(), returned.Seconds(), len(users), time.Since(commanded).Seconds())
-
-		atSouth.awaitProgress()
-		atSouth.finish()
-		t.Logf("Cyrus %s: %s", s.servers[0].Release(), s.resumeAndCheck(l, slices.Concat(north, south)))
-		if f := s.unseen(); f.kind != "" { // the mail from before the load
-			fail(f.kind, f.detail)
-		}
+		d.returnNorth()
+		t.Logf("after the return: %s", d.checkMail())
+		d.checkPairs()
+		d.book.checkComplete()
 	}).report(t)
 }
 
+func (d drill) loseNorth(t *testing.T) {
+	const heading = "A zone is lost"
+
+	atNorth, atSouth := d.startTraffic("f1", d.north), d.startTraffic("f2", d.south)
+	defer atNorth.abort()
+	defer atSouth.abort()
+	for range 3 {
+		atNorth.awaitProgress()
+		atSouth.awaitProgress()
+	}
+
+	d.makeLeader("c1")
+	d.awaitProtected(d.servers[:2]...)
+	lost := time.Now()
+	d.powerOffZone("north")
+	must(d.server("be1").Erase(cyrus.AllData))
+	atNorth.abort()
+	if !await(resumeLimit, func() bool { return d.leader() == "c2" }) {
+		fail(stopped, "c2 does not become the leader")
+	}
+	t.Logf("c2 was the leader %.1f s after the loss", time.Since(lost).Seconds())
+
+	d.book.await(heading, " is down, ", 2)
+	d.book.await(heading, ": fails over to ", 2)
+	commanded := time.Now()
+	d.book.run(heading)
+	returned := time.Since(commanded)
+	d.awaitUsers(d.users)
+	t.Logf("the failover took %.1f s; all %d users were back %.1f s after it began",
+		returned.Seconds(), len(d.users), time.Since(commanded).Seconds())
+
+	d.book.await(heading, "fenced", 2)
+	atSouth.awaitProgress()
+	atSouth.finish()
+}
+
+func (d drill) returnNorth() {
+	const rejoin, switchBack = "When the zone is back", "Move the users back"
+	const protected = "  protected (prefer)" // a whole column, unlike in "not protected"
+
+	atSouth := d.startTraffic("f2", d.south)
+	defer atSouth.abort()
+	d.repairHosts()
+	for _, n := range d.serversAmong(zones["north"]) {
+		d.boot(n)
+	}
+
+	d.book.run(rejoin)
+	d.book.run(rejoin)
+	d.book.await(rejoin, protected, 2)
+
+	atNorth := d.startTraffic("f1", d.north)
+	defer atNorth.abort()
+	atNorth.awaitProgress()
+
+	d.book.await(switchBack, "murderctl backend switch-over", 2)
+	d.book.run(switchBack)
+	d.book.await(switchBack, protected, 2)
+	for _, tr := range []*traffic{atNorth, atSouth} {
+		tr.awaitProgress()
+		tr.finish()
+	}
+	d.book.run(switchBack)
+}
+
+// checkMail reads every acknowledged message through a frontend.
+func (d drill) checkMail() audit {
+	d.awaitUsers(d.users)
+	if f := d.unseen(); f.kind != "" { // the mail from before the load
+		fail(f.kind, f.detail)
+	}
+	return d.resumeAndCheck(d.ledger, slices.Concat(d.north, d.south))
+}
+
+// checkPairs fails unless all mailboxes are in north, and their replicas in south have the writers' mail too.
+func (d drill) checkPairs() {
+	for name, r := range d.records() {
+		if r.state != "active" || !slices.Contains(d.servers[:2], d.server(r.server)) {
+			fail(unhealthy, fmt.Sprintf("%s is %s on %s", name, r.state, r.server))
+		}
+	}
+
+	d.awaitProtected(d.servers[:2]...)
+	replicas := map[string]string{}
+	for _, user := range userNames {
+		replicas[user] = d.server(d.pairOf(d.home(user)).Replica).Addr(cyrus.IMAPPort)
+	}
+	d.checkLedger(d.ledger, replicas)
+}
+
 // prepareDrill sets the site up as docs/guides/zones.md says, and returns its users.
-func (s *site) prepareDrill() (users []string) {
+func (s *site) prepareDrill() (users []*probedUser) {
 	s.commandLimit = finalLimit
 	for zone, members := range zones {
 		for _, host := range members {
@@ -96,14 +169,18 @@ func (s *site) prepareDrill() (users []string) {
 	if !await(finalLimit, func() bool { return s.createUser("dan", s.server("be2")) }) {
 		fail(brokenTest, "cannot create dan")
 	}
-	s.awaitUsers(userNames)
+	for _, name := range userNames {
+		users = append(users, &probedUser{name: name})
+	}
+	s.awaitUsers(users)
+
 	var inboxes []string
 	for i := range idleUsers {
-		users = append(users, fmt.Sprint("u", i))
+		users = append(users, &probedUser{name: fmt.Sprint("u", i)})
 		inboxes = append(inboxes, fmt.Sprintf("user.u%d %s!default", i, s.servers[i%2].Server))
 	}
 	s.mustCreate(inboxes...)
-	return append(users, userNames...)
+	return users
 }
 
 func (s *site) serversAmong(hosts []string) []*server {
@@ -125,8 +202,8 @@ func (s *site) restartWith(id, section, line string) {
 	must(s.cluster.Start(id))
 }
 
-// destroyZone drops the packets of all its hosts at the same moment, and erases its mail.
-func (s *site) destroyZone(zone string) {
+// powerOffZone drops the packets of all its hosts at the same moment.
+func (s *site) powerOffZone(zone string) {
 	s.note(zone + " vanishes")
 	for _, host := range zones[zone] {
 		s.network.PowerOff(host)
@@ -138,12 +215,17 @@ func (s *site) destroyZone(zone string) {
 	}
 	for _, n := range s.serversAmong(zones[zone]) {
 		n.Kill()
-		must(n.Erase(cyrus.AllData))
 	}
 }
 
-// awaitUsers returns when each user has received a new message and read it.
-func (s *site) awaitUsers(users []string) {
+// probedUser has the messages of roundTrip that were acknowledged.
+type probedUser struct {
+	name     string
+	received []string
+}
+
+// awaitUsers returns when each user has received a new message, and has read it and the earlier ones.
+func (s *site) awaitUsers(users []*probedUser) {
 	failures := make(chan error, len(users))
 	var clients sync.WaitGroup
 	for group := range slices.Chunk(users, 10) {
@@ -155,7 +237,7 @@ func (s *site) awaitUsers(users []string) {
 					return err == nil || errors.Is(err, errBounce)
 				})
 				if err != nil {
-					failures <- fmt.Errorf("%s: %w", user, err)
+					failures <- fmt.Errorf("%s: %w", user.name, err)
 					return
 				}
 			}
@@ -173,7 +255,7 @@ func (s *site) awaitUsers(users []string) {
 
 var errBounce = errors.New("permanent failure")
 
-func (s *site) roundTrip(user string) error {
+func (s *site) roundTrip(user *probedUser) error {
 	lmtp, err := lmtpline.Dial(s.frontend("lmtp"))
 	if err != nil {
 		return err
@@ -181,7 +263,7 @@ func (s *site) roundTrip(user string) error {
 	defer lmtp.Close()
 
 	id := fmt.Sprint("probe", time.Now().UnixNano())
-	replies, err := lmtp.Deliver(mailuser.Message(id, 1000), user)
+	replies, err := lmtp.Deliver(mailuser.Message(id, 1000), user.name)
 	switch {
 	case err != nil:
 		return err
@@ -190,8 +272,9 @@ func (s *site) roundTrip(user string) error {
 	case replies[0].Code != 250:
 		return fmt.Errorf("deferred: %s", replies[0])
 	}
+	user.received = append(user.received, id)
 
-	imap, err := s.account(user).Login(s.frontend("imap"))
+	imap, err := s.account(user.name).Login(s.frontend("imap"))
 	if err != nil {
 		return err
 	}
@@ -201,8 +284,15 @@ func (s *site) roundTrip(user string) error {
 		return err
 	}
 	reply, err := imap.OK("FETCH 1:* ENVELOPE")
-	if err == nil && !strings.Contains(strings.Join(reply.Lines, "\n"), id) {
-		return fmt.Errorf("the inbox lacks %s", id)
+	if err != nil {
+		return err
 	}
-	return err
+
+	inbox := strings.Join(reply.Lines, "\n")
+	for _, id := range user.received {
+		if !strings.Contains(inbox, id) {
+			return fmt.Errorf("the inbox lacks %s", id)
+		}
+	}
+	return nil
 }
