@@ -140,7 +140,7 @@ groups:
         annotations:
           summary: "the map could not be compared with {{ $labels.backend }} for over an hour, so differences are not repaired"
           runbook: "murderctl backend check {{ $labels.backend }}"
-          description: "The command runs a round and shows its error. Check that the coordinators reach the backend's IMAP port and trust its certificate, and that move.authname is in its admins with the right password. See docs/guides/reconciliation.md."
+          description: "The command runs a round and shows its error. Check that the coordinators reach the backend's IMAP port and trust its certificate, and that move.authname is in its admins with the right password. See docs/guides/reconciliation.md#if-a-backend-is-not-reconciled."
       # The range bridges a change of leader. Without a leader, MurderNoLeader fires instead.
       - alert: MurderReplicationStopped
         expr: max by (backend) (max_over_time(murder_backend_replication_stopped[1m])) == 1

@@ -18,7 +18,7 @@ type LDAP struct {
 	GroupBase      string   `toml:"group_base" doc:"Subtree that holds the groups; groups elsewhere are ignored. Default: base, but no limit for an attribute such as memberOf."`
 	GroupFilter    string   `toml:"group_filter" doc:"Finds a user's groups, instead of the groups attribute. Like filter, and %D is the user's DN."`
 	GroupName      string   `toml:"group_name" doc:"Attribute with a group's name, for group_filter and tokenGroups. Default: cn."`
-	IgnoreState    []string `toml:"ignore_state" doc:"Account state attributes that do not block a login, such as shadowExpire or pwdReset; lockout lets a lock after wrong passwords block only the password. docs/guides/ldap.md lists them."`
+	IgnoreState    []string `toml:"ignore_state" doc:"Account state attributes that do not block a login, such as shadowExpire or pwdReset; lockout lets a lock after wrong passwords block only the password. docs/reference/logins.md lists them."`
 	PasswordPolicy string   `toml:"password_policy" doc:"DN of OpenLDAP's default password policy (ppolicy_default), which says when a lockout ends. Default: the strictest policy in the directory."`
 	Home           string   `toml:"home" doc:"Attribute with the backend on which a new user's mailbox is created."`
 	Connections    int      `toml:"connections" doc:"Size of the connection pool for each server. More than 4 help only if password checks are slow. Default: 4."`

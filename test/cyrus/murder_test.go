@@ -477,7 +477,7 @@ func (m *murder) repair(t testing.TB, args ...string) {
 	}
 }
 
-// discard deletes the stale copies that a backend has of mailboxes that the map has elsewhere, as docs/guides/reconciliation.md says.
+// discard deletes the stale copies that a backend has of mailboxes that the map has elsewhere, as docs/runbooks/conflicts.md says.
 func (m *murder) discard(t testing.TB, n *Node) {
 	t.Helper()
 	admin := signOn(t, n, m.Admin())

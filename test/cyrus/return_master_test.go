@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// docs/guides/migration.md: a site without a standby loads the exported map into a new master.
+// docs/guides/return-to-cyrus.md: a site without a standby loads the exported map into a new master.
 func TestReturnToNewMaster(t *testing.T) {
 	t.Parallel()
 	m := newMurder(t, Options{Master: true})

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// docs/reference/security.md: the frontends change to a second account, after which the backends can drop the first.
+// docs/guides/passwords.md: the frontends change to a second account, after which the backends can drop the first.
 func TestFrontendsChangeAccount(t *testing.T) {
 	t.Parallel()
 	m := newDocumented(t, 1)

@@ -22,6 +22,7 @@ import (
 type reader struct {
 	t     *testing.T
 	page  *manual.Page
+	path  string // of the page
 	dir   string
 	paths *strings.Replacer
 	env   []string
@@ -33,11 +34,8 @@ func newReader(t *testing.T, old *oldmaster.Master) *reader {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := manual.Read("../../docs/guides/migration.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := &reader{t: t, page: page, dir: t.TempDir()}
+	r := &reader{t: t, dir: t.TempDir()}
+	r.openPage("migration.md")
 	r.paths = strings.NewReplacer("config import", "config import --secrets "+r.dir+"/murder/secrets", "config check", "config check --config "+r.dir+"/murder/murderd.toml", "/etc/murder", r.dir+"/murder", "192.0.2.10", old.Addr())
 	r.env = append(os.Environ(), "PATH="+r.dir+"/bin:"+bin+":"+os.Getenv("PATH"), "SITE="+r.dir)
 	login := "mupdate_authname: " + oldmaster.User + "\nmupdate_password: " + oldmaster.Password + "\nservername: backend1.example.org\n"
@@ -50,6 +48,32 @@ func newReader(t *testing.T, old *oldmaster.Master) *reader {
 	r.file("bin/su", "#!/bin/sh\nexec sh -c \"$5\"\n")
 	r.file("bin/ctl_mboxlist", "#!/bin/sh\n")
 	return r
+}
+
+func (r *reader) openPage(name string) {
+	r.t.Helper()
+	path := filepath.Join("../../docs/guides", name)
+	page, err := manual.Read(path)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.page, r.path = page, path
+}
+
+// finishPage checks that every block was run, and that the commands in the prose exist.
+func (r *reader) finishPage() {
+	r.t.Helper()
+	for _, block := range r.page.Left() {
+		r.t.Errorf("nobody has typed this: %s", block)
+	}
+
+	text, err := os.ReadFile(r.path)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	for _, command := range regexp.MustCompile("`(murderctl [^`]+)`").FindAllStringSubmatch(string(text), -1) {
+		r.shell(command[1] + " --help")
+	}
 }
 
 func (r *reader) file(name, text string) {
@@ -66,11 +90,16 @@ func (r *reader) file(name, text string) {
 // types runs the next block below a heading.
 func (r *reader) types(heading string) string {
 	r.t.Helper()
+	return r.shell(r.take(heading))
+}
+
+func (r *reader) take(heading string) string {
+	r.t.Helper()
 	block, err := r.page.Take(heading)
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return r.shell(block)
+	return block
 }
 
 // shell runs commands, and again if they ask for it: a new leader wants to have seen for a while who writes where.
@@ -138,11 +167,11 @@ func TestMigrationPage(t *testing.T) {
 		}
 	}
 	create("user.follow")
-	const fourth = "4. Take over"
-	again, err := r.page.Take(fourth)
-	if err != nil {
-		t.Fatal(err)
+	if said := r.types("3. Point the backends at the cluster"); !strings.Contains(said, "phase follow") {
+		t.Error(said)
 	}
+	const fourth = "4. Take over"
+	again := r.take(fourth) + r.take(fourth)
 	r.shell(again)
 	create("user.lead")
 	r.types("Roll back")
@@ -161,15 +190,9 @@ func TestMigrationPage(t *testing.T) {
 	if err := backend.Create("user.final", ""); err != nil || old.Get("user.final").State != mbox.Absent {
 		t.Errorf("%v, the old master has %+v", err, old.Get("user.final"))
 	}
-	r.types("Return to Cyrus's master") // test/cyrus loads the result into a real master
-	for _, block := range r.page.Left() {
-		t.Errorf("nobody has typed this: %s", block)
-	}
-	text, err := os.ReadFile("../../docs/guides/migration.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, command := range regexp.MustCompile("`(murderctl [^`]+)`").FindAllStringSubmatch(string(text), -1) {
-		r.shell(command[1] + " --help")
-	}
+	r.finishPage()
+
+	r.openPage("return-to-cyrus.md")
+	r.types("Load the map into a new master") // test/cyrus loads the result into a real master
+	r.finishPage()
 }

@@ -177,7 +177,7 @@ func TestVirtualDomains(t *testing.T) {
 // Guesses typed into a webmail form block the browser that they come from, and not the user.
 func TestWebmail(t *testing.T) {
 	t.Parallel()
-	r := start(t, append(exampleOf(t, "### Webmail", "users", nil), `imap.proxies=["127.0.0.0/8"]`, "users.allow_plaintext=true", "users.pause=1ms", "users.failures=3")...)
+	r := start(t, append(exampleOf(t, "## Webmail", "users", nil), `imap.proxies=["127.0.0.0/8"]`, "users.allow_plaintext=true", "users.pause=1ms", "users.failures=3")...)
 	try := func(server, browser, password string) string {
 		c := r.talkFrom(server, "imap")
 		defer c.conn.Close()

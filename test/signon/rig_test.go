@@ -63,6 +63,7 @@ func exampleOf(t testing.TB, heading, table string, replace map[string]string) (
 		t.Fatal(err)
 	}
 	_, text, _ := strings.Cut(string(page), heading)
+	text = strings.ReplaceAll(text, "\n   ", "\n") // examples in numbered steps are indented
 	_, text, found := strings.Cut(text, "\n["+table+"]")
 	text, _, _ = strings.Cut(text, "```")
 	text, _, _ = strings.Cut(text, "\n[")

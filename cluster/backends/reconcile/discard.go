@@ -85,7 +85,7 @@ func (s *Service) discard(ctx context.Context, req DiscardRequest) (report Disca
 	}
 	switch doubts := strings.Join(d.doubts[:min(len(d.doubts), maxExamples)], "; "); {
 	case doubts != "" && !req.Force:
-		return report, outcome.Refuse("mail could be lost, so the copy is kept: %s. See docs/guides/reconciliation.md, \"If a copy is kept\"", doubts)
+		return report, outcome.Refuse("mail could be lost, so the copy is kept: %s. See docs/runbooks/conflicts.md#if-a-copy-is-kept", doubts)
 	case doubts != "":
 		report.Plan += "; MAIL MAY BE LOST: " + doubts
 	default:
