@@ -42,7 +42,7 @@ func awaitUnclaimed(ctx context.Context, port *transport.Port, quiet time.Durati
 		}
 		if contact := port.Foreign.Load(); contact != before {
 			return outcome.Refuse("a cluster already exists: its coordinator at %s contacts this node as a member, and a second cluster would make mail bounce. "+
-				"Join it with murderctl cluster join; if it has lost its quorum, see docs/runbooks/recovery.md", contact.Host)
+				"Join it with murderctl cluster join; if it has lost its quorum, see docs/runbooks/recovery.md#the-quorum-is-lost-permanently", contact.Host)
 		}
 	}
 	return nil

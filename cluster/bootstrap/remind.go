@@ -22,7 +22,7 @@ func (n *Node) Remind(ctx context.Context, cluster string) (evicted bool) {
 // hear takes a reminder.
 func (n *Node) hear(q question) {
 	was := fmt.Sprintf("node %s is a member of cluster %s, whose coordinators have no data: mount their volumes and restart them; "+
-		"if the data is permanently lost, create a new cluster with murderctl cluster init on one of them (docs/runbooks/recovery.md)", q.Node, q.Cluster)
+		"if the data is permanently lost, create a new cluster with murderctl cluster init on one of them (docs/runbooks/recovery.md#rebuild-from-nothing)", q.Node, q.Cluster)
 	n.reminded.Store(&was)
 }
 

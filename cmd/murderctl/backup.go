@@ -92,8 +92,8 @@ func newBackupRestore(c *ctl) *cobra.Command {
 		Use: "restore FILE", Short: "Restore the map from a backup", Args: cobra.ExactArgs(1),
 		Long: "Shows what would change, and applies it with --yes. Names that are being created or moved, or that\n" +
 			"change after the plan, are left alone. With move.authname, the cluster then compares the map with\n" +
-			"the backends at once; otherwise follow docs/runbooks/recovery.md. The audit log and the locks of users are\n" +
-			"kept. A new cluster gets those of the backup. FILE may be a pipe, or \"-\" for standard input.",
+			"the backends at once; otherwise follow docs/runbooks/recovery.md#restore-the-map. The audit log and the\n" +
+			"locks of users are kept. A new cluster gets those of the backup.\nFILE may be a pipe, or \"-\" for standard input.",
 		Example: "  murderctl backup restore map.snapshot\n" +
 			"  murderctl backup restore map.snapshot --yes",
 	}

@@ -27,9 +27,10 @@ func newRecover() *cobra.Command {
 			"the others and --yes.\n\n" +
 			"Log entries that were not yet committed may become committed. The other coordinators must be emptied\n" +
 			"and joined again; with their old data they are refused. Frontends reconnect automatically.",
-		Example: "  murderd recover --json >c2.json     # on each coordinator\n" +
-			"  murderd recover c2.json             # shows which one to recover\n" +
-			"  murderd recover c2.json --yes       # on that one",
+		Example: "  murderd recover --yes               # on the only survivor\n" +
+			"  murderd recover --json >c3.json     # with two survivors: on c3\n" +
+			"  murderd recover c3.json             # on c2: shows which one to recover\n" +
+			"  murderd recover c3.json --yes       # on c2, if it is that one",
 	}
 	file := configFlag(cmd)
 	yes := cmd.Flags().Bool("yes", false, "apply the recovery")

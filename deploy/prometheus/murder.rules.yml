@@ -11,7 +11,7 @@ groups:
         annotations:
           summary: "Prometheus reaches no node, so mail may be down"
           runbook: "murderctl node list"
-          description: "If the command works, check admin.listen and the firewall between Prometheus and the nodes. Otherwise start the nodes. If most coordinators are permanently lost, see docs/runbooks/recovery.md."
+          description: "If the command works, check admin.listen and the firewall between Prometheus and the nodes. Otherwise start the nodes. If most coordinators are permanently lost, see docs/runbooks/recovery.md#the-quorum-is-lost-permanently."
       - alert: MurderNodeDown
         expr: up{job="murder"} == 0
         for: 1m
@@ -35,7 +35,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader, so mailboxes cannot be created, moved or shared through it"
           runbook: "murderctl node list"
-          description: "If only this node reports it, check its connection to port 7401 of the coordinators. If all do, start enough coordinators for a majority. Known mailboxes need no leader, but replication through the coordinators stops until there is one. If the majority is permanently lost, see docs/runbooks/recovery.md."
+          description: "If only this node reports it, check its connection to port 7401 of the coordinators. If all do, start enough coordinators for a majority. Known mailboxes need no leader, but replication through the coordinators stops until there is one. If the majority is permanently lost, see docs/runbooks/recovery.md#the-quorum-is-lost-permanently."
       - alert: MurderNodeSilent
         expr: count(murder_peer_silence_seconds > 10) by (peer) > 0
         for: 1m

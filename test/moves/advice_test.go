@@ -41,7 +41,7 @@ func TestMoveToASuccessorWithAStaleCopy(t *testing.T) {
 	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "early", "later")
 }
 
-// It follows "A user has deleted mail" in docs/runbooks/recovery.md.
+// It follows "Restore an expunged message" in docs/runbooks/restore-mail.md.
 func TestUnexpunge(t *testing.T) {
 	t.Parallel()
 	s := startReturnSite(t, "kim")

@@ -74,7 +74,7 @@ func (p *Pair) superseded(markers []string, arrived string) (list []string) {
 // restoredAdvice begins with the steps that lose nothing.
 func restoredAdvice(backend, replica mbox.Server) string {
 	return fmt.Sprintf("stop Cyrus on %s; if its configdirectory is only unmounted, mount it and start Cyrus; otherwise run "+
-		`murderctl backend fail-over %[1]s, which keeps the newer mail on %s; see "A backend was restored from a backup" in docs/runbooks/recovery.md`,
+		`murderctl backend fail-over %[1]s, which keeps the newer mail on %s; see docs/runbooks/restore-mail.md#a-backend-was-restored-from-a-backup`,
 		admin.ShellWord(backend), replica)
 }
 
