@@ -68,15 +68,21 @@ func (s *site) create(u mailuser.User) mailuser.Picture {
 	return before
 }
 
-// follow runs the next block of commands of the procedure.
-func (s *site) follow(page *manual.Page) {
+// follow runs the next steps of the procedure.
+func (s *site) follow(page *manual.Page, steps int) {
 	s.t.Helper()
-	block, err := page.Take("Upgrade Cyrus")
-	check(s.t, err)
+	var commands string
+	for range steps {
+		block, err := page.Take("Move the users to a new server")
+		check(s.t, err)
+		commands += block
+	}
+
 	names := strings.NewReplacer("old.example.org", s.old.Server, "new.example.org", s.new.Server)
-	for line := range strings.Lines(names.Replace(block)) {
+	for line := range strings.Lines(names.Replace(commands)) {
 		args := strings.Fields(line)[1:]
 		out, err := s.Murderctl(s.t.Context(), "c1", args...)
+		s.t.Logf("%s%s", line, out)
 		if err != nil && (slices.Contains(args, "--yes") || !strings.Contains(err.Error(), "repeat with --yes")) {
 			s.t.Fatalf("%v\n%s", err, out)
 		}
@@ -106,7 +112,7 @@ func TestUpgradeToLaterRelease(t *testing.T) {
 }
 
 func testUpgrade(t *testing.T, s *site) {
-	page, err := manual.Read("../../docs/reference/compatibility.md")
+	page, err := manual.Read("../../docs/guides/upgrade-cyrus.md")
 	check(t, err)
 	users := []mailuser.User{{Name: "jane"}, {Name: "kim"}}
 	var pictures []mailuser.Picture
@@ -126,11 +132,11 @@ func testUpgrade(t *testing.T, s *site) {
 		loads = append(loads, u.Start(t, mailuser.Traffic{IMAP: s.Addr("f1", "imap"), LMTP: s.Addr("f1", "lmtp")}))
 	}
 
-	for range 2 { // one user, then all
+	for _, steps := range []int{3, 2} { // one user, then all
 		for _, load := range loads {
 			load.Await(t)
 		}
-		s.follow(page)
+		s.follow(page, steps)
 	}
 	for i, load := range loads {
 		load.Await(t)
@@ -138,7 +144,7 @@ func testUpgrade(t *testing.T, s *site) {
 	}
 	s.wantRefused("jane", s.old, "older")
 
-	s.follow(page)
+	s.follow(page, 1)
 	s.old.Kill()
 	if left := page.Left(); len(left) > 0 {
 		t.Errorf("commands that this test does not run: %q", left)
