@@ -25,11 +25,12 @@ const (
 type joinSite struct {
 	*site
 	g                      *guide
+	coordinators           [3]*machine
 	coordinator, frontend  *machine
 	invite, packages, join string
 }
 
-// TestJoin gets from packages to a replicated backend and a switchover, and adopts a standalone server.
+// TestJoin gets from packages to a replicated backend and a switchover, adopts a standalone server, and patches the hosts.
 func TestJoin(t *testing.T) {
 	t.Parallel()
 	s := &joinSite{site: newSite(t), g: newGuide(t, "../..")}
@@ -44,6 +45,7 @@ func TestJoin(t *testing.T) {
 	s.step("a switchover", func() { s.switchOver(backend, replica) })
 	s.step("a standalone server", func() { s.adopt(standalone) })
 	s.step("printed files", func() { s.joinPrinted(managed) })
+	s.step("every host is patched", func() { s.patchEveryHost(replica, backend) })
 }
 
 func (s *joinSite) install(name, command string, aliases ...string) *machine {
@@ -64,6 +66,7 @@ func (s *joinSite) startCluster() {
 		c[i] = s.install(fmt.Sprint("coordinator", i+1), packages)
 	}
 	startCoordinators(s.g, c)
+	s.coordinators = c
 	s.coordinator, s.frontend = c[1], s.install("frontend1", packages, "smtp")
 	s.coordinator.fails(s.invite, "start a frontend first")
 	startFrontend(s.g, c[0], s.frontend)
