@@ -171,7 +171,7 @@ func TestSite(t *testing.T) {
 	step("from a clone of the sources", func() { fromSources(s, g) })
 	g.done("guides/install.md")
 	g.done("reference/backend-manual-setup.md")
-	g.done("guides/upgrade.md", "Upgrade", "Upgrade") // TestUpgradeFromRelease runs these
+	g.done("guides/upgrade.md", upgradeBlocks...)
 	g.done("guides/certificates.md")
 }
 
