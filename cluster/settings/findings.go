@@ -61,7 +61,7 @@ func describe(list []variant) admin.Finding {
 
 	f := admin.Finding{Level: admin.LevelProblem, Kind: "settings", Subject: list[0].Key,
 		Detail: "differs between nodes: " + strings.Join(parts, "; "),
-		Next:   `correct it where it is wrong: see "Settings that must agree" in docs/guides/operations.md`}
+		Next:   "correct it where it is wrong: see docs/guides/configuration.md#differs-between-nodes"}
 	if list[0].Advisory {
 		f.Level, f.Next = admin.LevelNotice, "unless this is intended, "+f.Next
 	}

@@ -52,7 +52,7 @@ func TestRunbooks(t *testing.T) {
 
 // The page says which commands show first what they will do.
 func TestPageOnYes(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guides/operations.md")
+	page, err := os.ReadFile("../../docs/reference/murderctl.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestPageOnYes(t *testing.T) {
 		if cmd.Flags().Lookup("yes") != nil && !cmd.Hidden {
 			asking++
 			if name := strings.TrimPrefix(cmd.CommandPath(), "murderctl "); !strings.Contains(string(page), "`"+name+"`") {
-				t.Errorf("docs/guides/operations.md does not say that %q needs --yes", name)
+				t.Errorf("docs/reference/murderctl.md does not say that %q needs --yes", name)
 			}
 		}
 		for _, sub := range cmd.Commands() {

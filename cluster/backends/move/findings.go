@@ -75,7 +75,7 @@ func (s *Service) findingsOf(v *fsm.View, j fsm.Job) (list []admin.Finding) {
 		if g := kept[source]; slices.Contains(named, source) {
 			list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "leftover", Subject: string(source),
 				Detail: fmt.Sprintf("the cleanup of %d moves of plan %d is incomplete; for %s, %s", g.count, j.ID, g.first.Name, g.first.Error),
-				Next:   fmt.Sprintf(`murderctl move status %d, and see docs/guides/moving.md, "Old files"`, j.ID)})
+				Next:   fmt.Sprintf("murderctl move status %d, and see docs/guides/moving.md#old-files", j.ID)})
 		}
 	}
 	return list

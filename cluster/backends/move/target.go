@@ -67,7 +67,7 @@ func (w *worker) replaceCopy(ctx context.Context, cause error, asked bool) error
 // adviseOnCopy fails a move because of a copy at the target. kept is why it must not be deleted, or nil.
 func (w *worker) adviseOnCopy(cause, kept error) error {
 	if kept != nil {
-		return jobs.Permanent(fmt.Errorf(`%w; it is kept: %w; see docs/guides/moving.md, "If a move fails"`, cause, kept))
+		return jobs.Permanent(fmt.Errorf("%w; it is kept: %w; see docs/guides/moving.md#if-a-move-fails", cause, kept))
 	}
 	err := fmt.Errorf("%w; %s has all its mail, so you can run %s", cause, w.From, retryCommand(w.ID, flagDiscardCopy))
 	return jobs.Permanent(needsFlag{err, flagDiscardCopy})

@@ -128,7 +128,7 @@ func (s *Service) rename(ctx context.Context, folders []Folder) error {
 		switch err := restore(ctx, c, f); {
 		case (f.Name.IsInbox() || len(refused) == len(folders)-1) && blockedByConversations(c, err):
 			return outcome.Refuse("%s refuses to restore %s (%v), and keeps the copy. In the storage layout of Cyrus 3.4 or earlier, "+
-				"this needs conversations: off; see docs/guides/mailboxes.md#undo-a-deletion", f.Server, f.Name, err)
+				"this needs conversations: off; see docs/guides/mailboxes.md#if-an-undelete-needs-conversations-off", f.Server, f.Name, err)
 		case errors.As(err, new(*imapclient.StatusError)) && !f.Name.IsInbox():
 			refused = append(refused, fmt.Errorf("%s: %w", f.Name, err))
 		case err != nil:
