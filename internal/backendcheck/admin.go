@@ -39,7 +39,7 @@ func (t Target) Privileges(ctx context.Context, admins []string) (Privileges, Re
 	is, err := t.isAdmin(ctx, "")
 	if is {
 		return Admin, result(check, Notice, "%s: %q is in admins, so a frontend's password gives an administrator's rights", Admin, name).
-			fix(ImapdConf, "optional; first set up move.authname, as docs/guides/backends.md says", "admins: cyrus mover", "proxyservers: "+name, "lmtp_admins: "+name)
+			fix(ImapdConf, "optional; first set up move.authname, as docs/reference/backends.md#what-the-frontends-password-allows says", "admins: cyrus mover", "proxyservers: "+name, "lmtp_admins: "+name)
 	}
 	var open, deny []string
 	for _, admin := range admins {

@@ -13,11 +13,15 @@ import (
 // The manual and the example site have no Go program to call, so they hold copies. Each must be a whole block or file.
 func TestCopiesEqualTheSource(t *testing.T) {
 	manual := Server{
+		Name:    "backend2.example.org",
+		MUPDATE: Login{Password: "MUPDATE_PASSWORD"},
+		Admin:   Login{Name: "mover", Password: "MOVER_PASSWORD"},
+	}
+	site := Server{
 		Name:    "$(hostname)",
 		MUPDATE: Login{Password: "$(cat /etc/cyrus/mupdate)"},
 		Admin:   Login{Name: "mover", Password: "$(cat /etc/cyrus/mover)"},
 	}
-	site := manual
 	site.Namespace = &mbox.Namespace{Dot: true, Virtual: true, DefaultDomain: "example.org"}
 	site.Outgoing.SMTPHost = "mta"
 	pair := site

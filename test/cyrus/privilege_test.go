@@ -33,7 +33,7 @@ func converse(t *testing.T, addr, prefix string, commands ...string) {
 	}
 }
 
-// Everything works with the lines of docs/guides/backends.md, where the frontends' identity is not an administrator.
+// Everything works with the lines of docs/reference/backend-manual-setup.md, where the frontends' identity is not an administrator.
 func TestLeastPrivilege(t *testing.T) {
 	t.Parallel()
 	m := newDocumented(t, 2, "--set", "f1/imap.autocreate=true", "--set", `f1/imap.place_on=["be1.rig.test"]`,

@@ -38,6 +38,7 @@ const asMover = `curl -sS -u "mover:$(cat /etc/cyrus/mover)" imap://localhost/ -
 func restartAgent(t *testing.T, coordinator, backend *machine, release string) {
 	t.Helper()
 	backend.run("systemctl show -p After cyrus-imapd | grep murderd.service")
+	backend.run("scp coordinator1.example.org:/etc/murder/secrets/mover /etc/cyrus/mover")
 	backend.copyTo("folders.pl")
 	backend.run("rm -f stop; touch folders.log; nohup perl folders.pl >folders.log 2>&1 &")
 	progress := func() {

@@ -171,6 +171,15 @@ func (s *site) boot(name string, aliases ...string) *machine {
 	return m
 }
 
+// bootWithPackage returns a running machine that has this tree's package in root's home.
+func (s *site) bootWithPackage(name string) *machine {
+	s.t.Helper()
+	m := s.boot(name)
+	m.until("", "systemctl is-system-running | grep -E 'running|degraded'")
+	m.copyTo(s.currentPackage())
+	return m
+}
+
 // cut takes the power from machines.
 func (s *site) cut(machines ...*machine) {
 	s.t.Helper()

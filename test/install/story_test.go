@@ -56,25 +56,11 @@ func TestSite(t *testing.T) {
 		startCoordinators(g, c)
 	})
 	step("a frontend", func() { startFrontend(g, c[0], frontend) })
-	prepare, start := g.take("reference/backend-manual-setup.md", "Create the backend's credentials"), g.take("reference/backend-manual-setup.md", "cyrus.conf")
-	installAgent := agentInstaller(g, c[0], release)
-	step("a backend", func() {
-		installAgent(backend)
-		c[0].run(g.take("reference/backend-manual-setup.md", "Register the first backend"))
-		backend.run(prepare + g.take("reference/backend-manual-setup.md", "imapd.conf") + start)
-		c[0].run(g.take("reference/backend-manual-setup.md", "Trust the certificate"))
-	})
+	step("a backend", func() { joinFirstBackend(g, c[0], backend, release) })
 	var read string
-	step("the first mail", func() {
-		frontend.until("problems: 0", "murderctl backend check")
-		frontend.until("", "! murderctl backend list | grep pending")
-		frontend.run(g.take("guides/install.md", "The first mailbox"), password)
-		frontend.run(g.take("guides/install.md", "Delivery"))
-		frontend.run(g.take("guides/install.md", "Delivery"))
-		read = g.take("guides/install.md", "Delivery")
-		frontend.until("It works.", read, password)
-	})
-	step("one more backend", func() {
+	step("the first mail", func() { read = firstMail(g, frontend) })
+	step("a second frontend", func() { secondFrontend(s, g, c[0], read) })
+	step("a backend set up manually", func() {
 		pids := func() (all string) {
 			for _, m := range nodes {
 				all += m.run("pidof murderd")
@@ -82,11 +68,7 @@ func TestSite(t *testing.T) {
 			return all
 		}
 		before := pids()
-		installAgent(another)
-		c[0].run(g.take("reference/backend-manual-setup.md", "Add a backend"))
-		seen := fingerprint.FindString(another.run(prepare + g.take("reference/backend-manual-setup.md", "Add a backend") + start))
-		c[0].until("unknown authority", "murderctl backend list")
-		c[0].run(strings.ReplaceAll(g.take("reference/backend-manual-setup.md", "Add a backend"), "FINGERPRINT", seen))
+		addManually(g, c[0], another, release)
 		c[0].until("", "! murderctl backend list | grep pending")
 		frontend.run("curl -sS -u cyrus imap://localhost/ -X 'CREATE user.bert'", password) // on the emptier backend
 		c[0].until("backend2.example.org", "murderctl mailbox show user.bert")
@@ -95,10 +77,13 @@ func TestSite(t *testing.T) {
 		}
 	})
 	step("an agent restarts without failing a folder change", func() { restartAgent(t, c[0], backend, release) })
-	step("a renewed certificate", func() { renew(g, frontend) })
+	step("a renewed certificate", func() {
+		replaceCertificate(g, frontend)
+		renew(g, frontend)
+	})
 	step("a user of saslauthd", func() {
 		frontend.run("useradd paul; echo paul:paul | chpasswd; echo START=yes >>/etc/default/saslauthd; systemctl start saslauthd")
-		frontend.run(g.take("guides/install.md", "A frontend"))
+		frontend.run(g.take("guides/install.md", "Check passwords with saslauthd"))
 		frontend.run("curl -sS -u cyrus imap://localhost/ -X 'CREATE user.paul'", password)
 		frontend.until("(MESSAGES 0)", "curl -sS -u paul imap://localhost/ -X 'STATUS INBOX (MESSAGES)'", "paul")
 	})
@@ -143,7 +128,8 @@ func TestSite(t *testing.T) {
 	step("an upgrade refuses no connection", func() { upgradeUnderLoad(t, c[0], frontend, release) })
 
 	step("new keys, and what an older version would not know", func() {
-		look, change, _ := strings.Cut(g.take("guides/certificates.md", "Rotate the cluster's keys"), "\n")
+		next := g.steps("guides/certificates.md", "Rotate the cluster's keys")
+		look, change := next(), next()
 		if plan, err := c[0].try(look, ""); err == nil || !strings.Contains(plan, "a new certificate authority") {
 			t.Errorf("what would happen is not shown, or was done: %v, %s", err, plan)
 		}
@@ -155,6 +141,17 @@ func TestSite(t *testing.T) {
 		}
 		frontend.run("sed -i /^admin_scope/d /etc/murder/murderd.toml; " + check)
 		frontend.until("It works.", read, password)
+	})
+
+	step("a standalone server", func() { adoptStandalone(s, g, c[0], frontend) })
+	step("a backend's new certificate", func() {
+		renewBackend(g, c[0], backend)
+		frontend.until("It works.", read, password)
+	})
+	step("a backend is changed, renamed and removed", func() {
+		changeBackend(g, c[0], another)
+		renameBackend(g, c[0], another)
+		removeBackend(g, c[0], another)
 	})
 
 	step("the fence program", func() { fenceOutsideSandbox(t, c[0]) })
@@ -170,25 +167,78 @@ func TestSite(t *testing.T) {
 	})
 	step("from a clone of the sources", func() { fromSources(s, g) })
 	g.done("guides/install.md")
+	g.done("guides/standalone.md")
+	g.done("guides/backend-registry.md")
 	g.done("reference/backend-manual-setup.md")
 	g.done("guides/upgrade.md", upgradeBlocks...)
 	g.done("guides/certificates.md")
 }
 
+// withToken puts the token from a command's output into other commands.
+func withToken(commands, output string) string {
+	return strings.ReplaceAll(commands, "TOKEN", token.FindString(output))
+}
+
 func startCoordinators(g *guide, c [3]*machine) {
-	join := token.FindString(c[0].run(g.take("guides/install.md", "The first coordinator")))
-	others := strings.ReplaceAll(g.take("guides/install.md", "The other coordinators"), "TOKEN", join)
-	c[1].run(others)
-	c[2].run(others)
+	next := g.steps("guides/install.md", "The first coordinator")
+	for range 4 {
+		c[0].run(next())
+	}
+	invitation := c[0].run(next())
+
+	next = g.steps("guides/install.md", "The other coordinators")
+	join := withToken(next()+next(), invitation)
+	c[1].run(join)
+	c[2].run(join)
+	for _, m := range c {
+		m.run("murderctl wait --for voter --timeout 2m")
+	}
+	c[0].until("coordinator3", next())
 }
 
 func startFrontend(g *guide, coordinator, frontend *machine) {
-	join := token.FindString(coordinator.run(g.take("guides/install.md", "A frontend")))
-	frontend.run(g.take("guides/install.md", "A frontend"))
-	for command := range strings.Lines(g.take("guides/install.md", "A frontend")) {
+	next := g.steps("guides/install.md", "A frontend")
+	invitation := coordinator.run(next())
+	frontend.run(next() + next())
+	for command := range strings.Lines(next()) {
 		frontend.run(command, password)
 	}
-	frontend.run(strings.ReplaceAll(g.take("guides/install.md", "A frontend"), "TOKEN", join))
+	frontend.run(withToken(next(), invitation))
+}
+
+// firstMail delivers a message to jane, and returns the command that reads it.
+func firstMail(g *guide, frontend *machine) string {
+	next := g.steps("guides/install.md", "The first mailbox")
+	frontend.run(next(), password)
+	frontend.succeeds(next(), "backend1.example.org")
+
+	next = g.steps("guides/install.md", "Delivery")
+	frontend.run(next() + next())
+	read := next()
+	frontend.until("It works.", read, password)
+	return read
+}
+
+// secondFrontend reads jane's mail at another frontend. It then removes that, so that later steps have only one.
+func secondFrontend(s *site, g *guide, coordinator *machine, read string) {
+	m := s.bootWithPackage("frontend2")
+	m.run("apt-get install ./murder_*.deb")
+
+	next := g.steps("guides/install.md", "A second frontend")
+	invitation := coordinator.run(next())
+	m.run(withToken(next()+next(), invitation))
+	m.until("It works.", read, password)
+	coordinator.until("", g.take("guides/install.md", "Check the site"))
+
+	m.run("systemctl disable --now murderd")
+	coordinator.until("", "murderctl node remove frontend2 --yes")
+}
+
+func replaceCertificate(g *guide, frontend *machine) {
+	next := g.steps("guides/certificates.md", "Replace the frontends' certificate")
+	frontend.run("openssl req -x509 -newkey rsa:2048 -nodes -days 90 -subj /CN=mail.example.org -keyout privkey.pem -out fullchain.pem")
+	frontend.run(next())
+	frontend.until("mail.example.org", next())
 }
 
 // renew lets certbot's hook bring a new certificate while a client is connected.
@@ -269,6 +319,11 @@ func (g *guide) take(page, heading string) string {
 		g.t.Fatal(err)
 	}
 	return block
+}
+
+// steps returns a function that takes the next block below a heading.
+func (g *guide) steps(page, heading string) func() string {
+	return func() string { return g.take(page, heading) }
 }
 
 // done fails if a page has commands that nobody has typed, but for those below some headings.
