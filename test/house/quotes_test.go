@@ -29,8 +29,12 @@ func TestTroubleshootingQuotesRealMessages(t *testing.T) {
 	_, table, _ := strings.Cut(string(page), "## By log message\n")
 	table, _, _ = strings.Cut(table, "\n## ")
 	quoted := 0
-	for row := range strings.Lines(table) {
-		first, _, _ := strings.Cut(strings.TrimPrefix(row, "|"), "|")
+	for line := range strings.Lines(table) {
+		row, isRow := strings.CutPrefix(line, "|")
+		if !isRow {
+			continue
+		}
+		first, _, _ := strings.Cut(row, "|")
 		for _, message := range codeSpan.FindAllString(first, -1) {
 			quoted++
 			if !strings.Contains(source.String(), strings.Trim(message, "`")) {
