@@ -1,0 +1,218 @@
+//go:build cyrus
+
+package moves
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"murder/test/cyrus"
+)
+
+func TestManualRestoresAMessage(t *testing.T) {
+	t.Parallel()
+	s := startBackupSite(t)
+	s.as(t, s.be1, "cyrus", "CREATE user.jane")
+	s.file(t, s.be1, "jane", "INBOX", "one")
+	s.file(t, s.be1, "jane", "INBOX", "two")
+	s.awaitReplicated(t)
+	s.copyStopped(t, s.be2)
+	expunge := func() {
+		s.as(t, s.be1, "jane", "SELECT INBOX", `STORE 1:* +FLAGS (\Deleted)`, "EXPUNGE")
+		s.awaitReplicated(t)
+		s.wantCopies(t, s.be2, "jane", "INBOX", 0, "one", "two")
+	}
+
+	expunge()
+	p := s.follow(t, restorePage, "Restore an expunged message")
+	p.ctl(t, s.be1.Server)
+	wantIn(t, p.on(t, s.be1), "UID: 1", "UID: 2")
+	p.on(t, s.be1)
+	s.wantMail(t, "jane", "INBOX", "one")
+	p.on(t, s.be1)
+	s.awaitReplicated(t)
+	s.wantCopies(t, s.be2, "jane", "INBOX", 1, "one", "two")
+
+	expunge()
+	runShell(t, s.be1, "cyrus cyr_expire -X 0s")
+	s.restoreFirstMessage(t, s.be1, "jane")
+	s.wantMail(t, "jane", "INBOX.Restored", "one")
+	s.awaitReplicated(t)
+	s.wantCopies(t, s.be2, "jane", "INBOX.Restored", 1, "one")
+}
+
+func (s *backupSite) restoreFirstMessage(t *testing.T, n *cyrus.Node, user string) {
+	p := s.follow(t, restorePage, "Restore a message from a backup")
+	s.ctl(t, strings.Fields(strings.ReplaceAll(p.take(t, 1), "jane", user))[1:]...)
+	s.awaitReplicated(t) // or the replication of the new folder could carry the message along
+	wantIn(t, runShell(t, n, strings.ReplaceAll(p.take(t, 5), "jane", user)), "1.:Subject: ", "uid 1 found")
+}
+
+// beforeBackup creates the users that the backup will have.
+func (s *backupSite) beforeBackup(t *testing.T, n *cyrus.Node) {
+	for _, user := range []string{"jane", "kim", "lee", "max"} {
+		s.as(t, n, "cyrus", "CREATE user."+user)
+		s.file(t, n, user, "INBOX", "early")
+	}
+	s.as(t, n, "jane", "SETACL INBOX lee lr")
+	s.awaitReplicated(t)
+}
+
+// afterBackup revokes a right, creates anna, renames max and moves kim away.
+func (s *backupSite) afterBackup(t *testing.T, n, other *cyrus.Node) {
+	s.awaitDelivery(t, "jane", "late")
+	s.as(t, n, "jane", "DELETEACL INBOX lee")
+	s.as(t, n, "cyrus", "CREATE user.anna", "RENAME user.max user.maxine")
+	s.file(t, n, "anna", "INBOX", "late")
+	s.ctl(t, "move", "user", "kim", "--to", other.Server, "--yes")
+	s.awaitDelivery(t, "kim", "late")
+	s.awaitReplicated(t)
+}
+
+// recreateAnna gives the user whom the backup lacks an inbox on a server.
+func (s *backupSite) recreateAnna(t *testing.T, missingAt, at *cyrus.Node) {
+	s.deliver(t, "anna", "deferred", 451)
+
+	p := s.follow(t, restorePage, "A mailbox is missing after a restore")
+	p.ctl(t, "user.anna", missingAt.Server)
+	s.ctl(t, strings.Fields(strings.ReplaceAll(p.take(t, 1), "be2", missingAt.Server))[1:]...)
+	s.ctl(t, append(strings.Fields(p.take(t, 1))[1:], "--backend", at.Server)...)
+	s.AwaitEqual(t)
+	s.awaitDelivery(t, "anna", "deferred")
+}
+
+// rescueAnna restores her mail from the files that were set aside.
+func (s *backupSite) rescueAnna(t *testing.T, at *cyrus.Node, moved string) {
+	s.backup = strings.TrimSpace(strings.TrimPrefix(moved, "moved to "))
+	s.restoreFirstMessage(t, at, "anna")
+	s.wantMail(t, "anna", "INBOX.Restored", "late")
+}
+
+func (s *backupSite) wantUIDGap(t *testing.T, n *cyrus.Node) {
+	t.Helper()
+	if next := s.statusItem(t, n, "jane", "INBOX", "UIDNEXT"); next < 100000 {
+		t.Errorf("the next UID is %d, so those of lost messages are used again", next)
+	}
+}
+
+func TestManualRestoresALoneBackend(t *testing.T) {
+	t.Parallel()
+	s := startBackupSite(t)
+	s.beforeBackup(t, s.lone)
+	s.copyStopped(t, s.lone)
+	s.throughArchive(t, s.lone)
+	s.afterBackup(t, s.lone, s.be1)
+
+	p := s.follow(t, restorePage, "Restore a backend without a replica")
+	p.on(t, s.lone)
+	moved := p.on(t, s.lone)
+	p.on(t, s.lone)
+	p.on(t, s.lone)
+	p.on(t, s.lone)
+	p.ctl(t, "missing")
+
+	s.awaitDelivery(t, "jane", "new")
+	s.wantMail(t, "jane", "INBOX", "early", "Restored", "new")
+	s.wantUIDGap(t, s.lone)
+	s.recreateAnna(t, s.lone, s.lone)
+	s.rescueAnna(t, s.lone, moved)
+
+	s.ctl(t, "backend", "forget", s.lone.Server, "user.maxine", "--yes")
+	s.ctl(t, "mailbox", "rename", "max", "maxine", "--yes")
+	s.AwaitEqual(t)
+	s.wantMail(t, "maxine", "INBOX", "early", "Restored")
+
+	s.ctl(t, "mailbox", "delete-copy", "user.kim", "--at", s.lone.Server, "--force", "--yes")
+	s.wantMail(t, "kim", "INBOX", "early", "late")
+}
+
+// snapshotUnderLoad returns the messages that lee had received before the snapshot. More arrive during it.
+func (s *backupSite) snapshotUnderLoad(t *testing.T) (ids []string) {
+	for i := range 10 {
+		ids = append(ids, fmt.Sprint("before", i))
+		s.awaitDelivery(t, "lee", ids[i])
+	}
+
+	sent := 0
+	stop := pairLoop(t, 0, func() {
+		sent++
+		if reply, err := pairDeliver(s.Addr("f1", "lmtp"), "lee", fmt.Sprint("during", sent)); reply.Code != 250 {
+			t.Errorf("a delivery during the snapshot: %v, %v", reply, err)
+		}
+	})
+	defer stop()
+	s.snapshot(t, s.be1)
+	return ids
+}
+
+func TestManualRestoresAPairFromASnapshot(t *testing.T) {
+	t.Parallel()
+	s := startBackupSite(t)
+	s.moveToBtrfs(t, s.be1)
+	s.beforeBackup(t, s.be1)
+	delivered := s.snapshotUnderLoad(t)
+	s.throughArchive(t, s.be1)
+	s.afterBackup(t, s.be1, s.lone)
+
+	p := s.follow(t, restorePage, "Restore a pair")
+	p.on(t, s.be1, s.be2)
+	moved := p.on(t, s.be1, s.be2)
+	p.on(t, s.be2)
+	p.on(t, s.be2)
+	p.ctl(t, "user.anna")
+	p.ctl(t, "fail-over done", "user.anna")
+	p.ctl(t, "compared with the map")
+	s.awaitDelivery(t, "jane", "new")
+
+	s.recreateAnna(t, s.be1, s.be2)
+	s.ctl(t, "backend", "forget", s.be1.Server, "user.maxine", "--yes")
+	s.ctl(t, "mailbox", "undelete", "max", "--yes")
+	s.ctl(t, "mailbox", "rename", "max", "maxine", "--yes")
+
+	p.on(t, s.be1)
+	p.on(t, s.be1)
+	p.ctl(t)
+
+	s.rescueAnna(t, s.be2, moved)
+	s.wantMail(t, "jane", "INBOX", "early", "new")
+	s.wantMail(t, "kim", "INBOX", "early", "late")
+	s.wantMail(t, "maxine", "INBOX", "early")
+	s.wantNoAccess(t, "lee", "user.jane")
+	s.wantUIDGap(t, s.be2)
+	s.wantCopies(t, s.be1, "jane", "INBOX", 1, "early", "new")
+	s.wantCopies(t, s.be1, "lee", "INBOX", 1, delivered...)
+}
+
+func TestManualKeepsTheNewerReplica(t *testing.T) {
+	t.Parallel()
+	s := startBackupSite(t)
+	s.beforeBackup(t, s.be1)
+	noError(t, s.be1.Stop())
+	image := must[cyrus.Volume](t)(s.be1.Snapshot(cyrus.AllData))
+	noError(t, s.be1.Start())
+	s.as(t, s.be1, "jane", "CREATE INBOX.newer")
+	s.afterBackup(t, s.be1, s.lone)
+
+	s.be1.Kill()
+	noError(t, s.be1.Mount(image))
+	noError(t, s.be1.Start())
+	s.awaitDelivery(t, "jane", "new")
+	s.wantDoctor(t, olderData)
+
+	p := s.follow(t, restorePage, "A backend was restored from a backup")
+	p.on(t, s.be1)
+	p.ctl(t, "--yes")
+	p.ctl(t, "fail-over done")
+	p.ctl(t)
+	p.on(t, s.be1)
+	p.ctl(t)
+
+	s.awaitReplicated(t)
+	s.wantMail(t, "jane", "INBOX", "early", "late", "new")
+	s.wantMail(t, "jane", "INBOX.newer")
+	s.wantMail(t, "anna", "INBOX", "late")
+	s.wantMail(t, "kim", "INBOX", "early", "late")
+	s.wantMail(t, "maxine", "INBOX", "early")
+	s.wantCopies(t, s.be1, "jane", "INBOX", 1, "early", "late", "new")
+}
