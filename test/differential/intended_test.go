@@ -30,9 +30,15 @@ func (st step) forCyrus() string {
 // askCyrus runs a step at the single server. Its listings come from a session without IMAP4rev2, with which Cyrus crashes at
 // a name that is not a mailbox (12).
 func (s *site) askCyrus(st step) imapline.Reply {
-	if !s.rev2 || st.verb() != "LIST" && st.verb() != "LSUB" {
+	if !s.rev2 {
 		return s.single.do(st.user, st.forCyrus())
 	}
+	if st.verb() != "LIST" && st.verb() != "LSUB" {
+		r := s.single.do(st.user, st.command)
+		r.Lines = slices.DeleteFunc(r.Lines, pushedByIdled)
+		return r
+	}
+
 	command, err := mbox.EncodeUTF7(st.forCyrus())
 	r := s.lister.do(st.user, command)
 	for i := 0; i < len(r.Lines) && err == nil; i++ {
@@ -42,6 +48,12 @@ func (s *site) askCyrus(st step) imapline.Reply {
 		s.single.t.Fatal(err)
 	}
 	return r
+}
+
+// pushedByIdled recognizes the LIST notifications that Cyrus sends an IMAP4rev2 client at any time (imapd.c, push_updates), and a
+// frontend never (12). One with OLDNAME can be a command's own response, and is still compared.
+func pushedByIdled(line string) bool {
+	return strings.HasPrefix(line, "* LIST ") && !strings.Contains(line, "OLDNAME")
 }
 
 // intendedRefusal reports whether the frontend refused what only a single server can do.
