@@ -72,7 +72,7 @@ services:
     <<: *backend
     network_mode: service:be1-host
     environment: [REPLICATES=yes]
-    volumes: ["be1-db:/var/lib/cyrus", "be1-mail:/var/spool/cyrus", "be1-sieve:/var/spool/sieve", "etc-be1:/etc/cyrus:ro", "./mail:/site:ro"]
+    volumes: ["be1-db:/var/lib/cyrus", "be1-mail:/var/spool/cyrus", "be1-sieve:/var/spool/sieve", "backups:/var/backups", "etc-be1:/etc/cyrus:ro", "./mail:/site:ro"]
   be1-agent:
     <<: *murder
     network_mode: service:be1-host
@@ -87,7 +87,7 @@ services:
     <<: *backend
     network_mode: service:be1r-host
     environment: [REPLICATES=yes]
-    volumes: ["be1r-db:/var/lib/cyrus", "be1r-mail:/var/spool/cyrus", "be1r-sieve:/var/spool/sieve", "etc-be1r:/etc/cyrus:ro", "./mail:/site:ro"]
+    volumes: ["be1r-db:/var/lib/cyrus", "be1r-mail:/var/spool/cyrus", "be1r-sieve:/var/spool/sieve", "backups:/var/backups", "etc-be1r:/etc/cyrus:ro", "./mail:/site:ro"]
   be1r-agent:
     <<: *murder
     network_mode: service:be1r-host
@@ -101,7 +101,7 @@ services:
   be2:
     <<: *backend
     network_mode: service:be2-host
-    volumes: ["be2-db:/var/lib/cyrus", "be2-mail:/var/spool/cyrus", "be2-sieve:/var/spool/sieve", "etc-be2:/etc/cyrus:ro", "./mail:/site:ro"]
+    volumes: ["be2-db:/var/lib/cyrus", "be2-mail:/var/spool/cyrus", "be2-sieve:/var/spool/sieve", "backups:/var/backups", "etc-be2:/etc/cyrus:ro", "./mail:/site:ro"]
   be2-agent:
     <<: *murder
     network_mode: service:be2-host
@@ -142,6 +142,7 @@ services:
 
 volumes:
   accounts:
+  backups: # shared by the Cyrus servers, in place of a backup host
   c1:
   c2:
   c3:
