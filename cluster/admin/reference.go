@@ -44,7 +44,7 @@ On ~admin.listen~, a route above the caller's level responds with 404.
   the request instead.
 - A query parameter that takes no value, such as ~consistent~, is on whenever it is present.
 - Mailbox names are internal names (~user.jane~), percent-encoded in paths.
-- Requests to routes marked "Audited" go into the [audit log](../guides/operations.md#audit-log), unless they ask only for a plan.
+- Requests to routes marked "Audited" go into the [audit log](diagnostics.md#audit-log), unless they ask only for a plan.
   The operator is the one in the request's ~by~ field or its ~Murder-Operator~ header, or else the user who opened the socket.
 
 ## Routes

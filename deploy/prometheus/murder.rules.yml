@@ -1,6 +1,6 @@
 # Severity "page" needs action now; "ticket" can wait for working hours. runbook is the first command to run, and
 # description says how to continue. "make docs" generates docs/runbooks/alerts.md from this file.
-# The rules expect a scrape job "murder" with every node: docs/guides/operations.md#monitoring. murder.test.yml tests them.
+# The rules expect a scrape job "murder" with every node: docs/guides/monitoring.md. murder.test.yml tests them.
 groups:
   - name: murder-cluster
     rules:
@@ -131,7 +131,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} lacks mailboxes that the map has there, and their mail is deferred"
           runbook: "murderctl doctor"
-          description: "Mount or restore the backend's data before the MTA's queue expires. If the mailboxes are permanently gone, run murderctl backend forget; their mail then bounces. See docs/guides/reconciliation.md#missing-mailboxes."
+          description: "Mount or restore the backend's data before the MTA's queue expires. If the mailboxes are permanently gone, run murderctl backend forget; their mail then bounces. See docs/runbooks/conflicts.md#missing-mailboxes."
       # A failed round is retried after at most an hour. Only the leader counts, and the leader can change.
       - alert: MurderReconcileFails
         expr: sum by (backend) (increase(murder_reconcile_rounds_total{result="failed"}[2h])) > 0 unless on (backend) time() - max by (backend) (max_over_time(murder_reconcile_last_success_timestamp_seconds[2h])) < 7200
@@ -155,7 +155,7 @@ groups:
         annotations:
           summary: "the replica of {{ $labels.backend }} is more than 5 minutes behind, so a failover would lack that mail"
           runbook: "murderctl backend replica list"
-          description: "Check that sync_client runs on the backend, and read its log. Run sync_client -L -u USER for users whom it has skipped, unless murderctl doctor says that the replica is ahead: that would delete their mail. See docs/guides/replicas.md#set-up-a-replica."
+          description: "Check that sync_client runs on the backend, and read its log. Run sync_client -L -u USER for users whom it has skipped, unless murderctl doctor says that the replica is ahead: that would delete their mail. See docs/runbooks/failover.md#a-backend-has-no-working-replica."
       - alert: MurderReplicaDown
         expr: max by (backend) (murder_backend_replica_up) == 0
         for: 5m
@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} has no working replica, so its new mail may have no second copy"
           runbook: "murderctl doctor"
-          description: "The command names the cause. After a failover, run murderctl backend return with --rejoin for the old server, or declare a new replica. If the backend needs none, turn off any synchronous replication, and run murderctl backend replica remove. See docs/guides/replicas.md#a-backend-has-no-working-replica."
+          description: "The command names the cause. After a failover, run murderctl backend return with --rejoin for the old server, or declare a new replica. If the backend needs none, turn off any synchronous replication, and run murderctl backend replica remove. See docs/runbooks/failover.md#a-backend-has-no-working-replica."
       # The frontends' metric also works without a leader.
       - alert: MurderNotProtected
         expr: (min by (backend) (murder_backend_protected) == 0 or max by (backend) (murder_sync_suspended) == 1) unless on (backend) murder_backend_sync_deferring == 1
@@ -197,7 +197,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} is fenced, and may have mail that was never replicated"
           runbook: "murderctl doctor"
-          description: "If the server replicates directly, disable that before Cyrus starts there, or it overwrites newer mail. Then run murderctl backend return with --rejoin. If its disks are lost, forget and remove it, and give its successor a new replica. See docs/guides/replicas.md#when-the-server-is-back."
+          description: "If the server replicates directly, disable that before Cyrus starts there, or it overwrites newer mail. Then run murderctl backend return with --rejoin. If its disks are lost, forget and remove it, and give its successor a new replica. See docs/runbooks/failover.md#when-the-server-is-back."
       - alert: MurderMoveStuck
         expr: murder_reservation_oldest_seconds{kind="move"} > 900
         labels: {severity: ticket}
@@ -256,7 +256,7 @@ groups:
         annotations:
           summary: "the newest scheduled backup on {{ $labels.instance }} is more than two days old"
           runbook: "murderctl doctor"
-          description: "Look for 'backup failed' in that node's log. backup.dir must exist, have free space, and be writable in the systemd unit. See docs/runbooks/recovery.md#backups."
+          description: "Look for 'backup failed' in that node's log. backup.dir must exist, have free space, and be writable in the systemd unit. See docs/guides/backups.md#back-up-the-map."
   - name: murder-mail
     rules:
       - alert: MurderBackendDown
@@ -266,7 +266,7 @@ groups:
         annotations:
           summary: "a frontend cannot use a service of {{ $labels.backend }}"
           runbook: "murderctl status"
-          description: "The command shows the cause and how many users are affected; murderctl user list --server NAME lists them. Start Cyrus, or correct the network, certificate or login that it names. Frontends reconnect automatically, and the MTA retries. If the server is lost and has a replica, see docs/guides/replicas.md#fail-over."
+          description: "The command shows the cause and how many users are affected; murderctl user list --server NAME lists them. Start Cyrus, or correct the network, certificate or login that it names. Frontends reconnect automatically, and the MTA retries. If the server is lost and has a replica, see docs/runbooks/failover.md#fail-over."
       - alert: MurderBackendFailing
         expr: max by (backend) (murder_backend_service_verdict{verdict="failing"}) == 1
         for: 1m
@@ -274,7 +274,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} responds, but cannot store or open mail"
           runbook: "murderctl doctor"
-          description: "The command shows Cyrus's reply and the partition. On that host, check that it is mounted read-write and has free space and inodes. The MTA retries deferred mail. If the disks are lost and the backend has a replica, see docs/guides/replicas.md#fail-over."
+          description: "The command shows Cyrus's reply and the partition. On that host, check that it is mounted read-write and has free space and inodes. The MTA retries deferred mail. If the disks are lost and the backend has a replica, see docs/runbooks/failover.md#fail-over."
       # An overloaded service alternates between slow and up.
       - alert: MurderBackendSlow
         expr: max by (backend, service) (avg_over_time(murder_backend_service_verdict{verdict="slow"}[5m])) > 0.5

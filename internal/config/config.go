@@ -29,7 +29,7 @@ const (
 
 // Config is the whole file.
 type Config struct {
-	Node        Node        `toml:"node" doc:"The node's identity and role. Never reuse an id for another host."`
+	Node        Node        `toml:"node" doc:"The node's identity and role. Reuse an id only after its earlier node has been [removed](membership.md)."`
 	Cluster     Cluster     `toml:"cluster" doc:"The cluster port and Raft replication."`
 	Gossip      Gossip      `toml:"gossip" doc:"Failure detection and address discovery. Membership never depends on it."`
 	Admin       Admin       `toml:"admin" doc:"Where murderctl, health checks and metrics reach this node."`
@@ -37,7 +37,7 @@ type Config struct {
 	Backup      Backup      `toml:"backup" doc:"Scheduled backups of the map. Enable them on one or two coordinators."`
 	Log         Log         `toml:"log" doc:"Logging to standard error."`
 	TLS         TLS         `toml:"tls" doc:"The TLS certificate for clients. Connections between nodes use the cluster's own certificates."`
-	Keepalive   Keepalive   `toml:"keepalive" doc:"TCP keepalive for [quiet clients](../guides/operations.md#quiet-clients) of IMAP, POP3, ManageSieve, NNTP and HTTP."`
+	Keepalive   Keepalive   `toml:"keepalive" doc:"TCP keepalive for [quiet clients](../guides/load-balancers.md#clients-in-idle-are-disconnected) of IMAP, POP3, ManageSieve, NNTP and HTTP."`
 	Users       Users       `toml:"users" doc:"User authentication at frontends ([guide](../guides/authentication.md))."`
 	Namespace   Namespace   `toml:"namespace" doc:"How mailbox names appear to clients. It must match imapd.conf on the backends."`
 	Backends    Backends    `toml:"backends" doc:"How backends are reached."`
@@ -112,7 +112,7 @@ type TLS struct {
 	ClientCAFile string `toml:"client_ca_file" doc:"CAs whose client certificates log in by EXTERNAL. If cert_file holds only the server's certificate, its intermediate CAs are taken from here."`
 	MinVersion   string `toml:"min_version" doc:"1.2 or 1.3."`
 
-	TrustProxies      bool `toml:"trust_proxies" doc:"Treat a connection from a [load balancer](../guides/operations.md#load-balancers) as encrypted if its PROXY v2 header says that the client used TLS. For IMAP, POP3, ManageSieve, NNTP and HTTP."`
+	TrustProxies      bool `toml:"trust_proxies" doc:"Treat a connection from a [load balancer](../guides/load-balancers.md) as encrypted if its PROXY v2 header says that the client used TLS. For IMAP, POP3, ManageSieve, NNTP and HTTP."`
 	RequireClientCert bool `toml:"require_client_cert" doc:"Refuse TLS clients without a certificate from client_ca_file, in every protocol including LMTP and MUPDATE. Connections without TLS are not affected. Cyrus: tls_client_certs: require."`
 }
 
@@ -215,7 +215,7 @@ type Backend struct {
 type MUPDATE struct {
 	Listen            []string                `toml:"listen" doc:"Addresses, with STARTTLS if there is a certificate."`
 	ListenTLS         []string                `toml:"listen_tls" doc:"Addresses with implicit TLS (Cyrus: mupdate_server: host:port/tls)."`
-	Proxies           []string                `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
+	Proxies           []string                `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/load-balancers.md), which must send a PROXY header."`
 	ServerName        string                  `toml:"server_name" doc:"Name in the greeting. Default: the host name."`
 	Upstream          string                  `toml:"upstream" doc:"Name of the cluster in the greeting of frontends and agents."`
 	Mechs             []string                `toml:"mechs" doc:"SASL mechanisms that may be offered. Empty: all but the -PLUS forms, which Cyrus cannot use."`
@@ -261,7 +261,7 @@ type PeerSettings struct {
 type IMAP struct {
 	Listen         []string             `toml:"listen" doc:"Addresses with STARTTLS."`
 	ListenTLS      []string             `toml:"listen_tls" doc:"Addresses with implicit TLS."`
-	Proxies        []string             `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
+	Proxies        []string             `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/load-balancers.md), which must send a PROXY header."`
 	Hostname       string               `toml:"hostname" doc:"Name in the greeting. Default: the host name."`
 	MaxConnections int                  `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int                  `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit. Cyrus: maxlogins_per_host."`
@@ -271,7 +271,7 @@ type IMAP struct {
 	MaxMessage     int64                `toml:"max_message" doc:"Maximum size of an appended message in bytes; 0 leaves the limit to the backends."`
 	Suppress       []string             `toml:"suppress_capabilities" doc:"Capabilities to hide from clients. Cyrus: suppress_capabilities."`
 	HideOrigin     bool                 `toml:"hide_origin" doc:"Do not send the client's address to backends for their logs. Saves one command per login."`
-	WarmFor        Duration             `toml:"warm_for" doc:"How long a backend connection is cached after logout for the user's next session, which speeds up webmail; \"0s\" disables it. [Cost on the backends](../guides/backends.md#cached-connections)."`
+	WarmFor        Duration             `toml:"warm_for" doc:"How long a backend connection is cached after logout for the user's next session, which speeds up webmail; \"0s\" disables it. [Cost on the backends](backends.md#cached-connections)."`
 	ResumeFor      Duration             `toml:"resume_for" doc:"How long a session tries to resume after it has lost the backend of its selected mailbox; \"0s\" closes it at once, also when the user is moved. [What clients see](failure-modes.md#open-imap-sessions)."`
 	SpecialUse     bool                 `toml:"specialusealways" doc:"Include special-use flags in every LIST and LSUB response, so that clients find the Sent and Trash folders. Cyrus: specialusealways."`
 	Referrals      bool                 `toml:"referrals" doc:"Refer clients that request it (RFC 2193) to backends that have a public name. Cyrus: proxyd_disable_mailbox_referrals, which is the opposite."`
@@ -296,7 +296,7 @@ type PlaceRule struct {
 type POP3 struct {
 	Listen         []string `toml:"listen" doc:"Addresses with STLS."`
 	ListenTLS      []string `toml:"listen_tls" doc:"Addresses with implicit TLS."`
-	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
+	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/load-balancers.md), which must send a PROXY header."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int      `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit."`
 	MaxPerUser     int      `toml:"max_per_user" doc:"Maximum sessions per user; 0 for no limit."`
@@ -307,7 +307,7 @@ type POP3 struct {
 // Sieve is the ManageSieve frontend.
 type Sieve struct {
 	Listen         []string `toml:"listen" doc:"Addresses with STARTTLS."`
-	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
+	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/load-balancers.md), which must send a PROXY header."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int      `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit."`
 	MaxPerUser     int      `toml:"max_per_user" doc:"Maximum sessions per user; 0 for no limit."`
@@ -320,7 +320,7 @@ type Sieve struct {
 type NNTP struct {
 	Listen         []string `toml:"listen" doc:"Addresses with STARTTLS. Default: none."`
 	ListenTLS      []string `toml:"listen_tls" doc:"Addresses with implicit TLS."`
-	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
+	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/load-balancers.md), which must send a PROXY header."`
 	Prefix         string   `toml:"newsprefix" doc:"Prefix of the mailboxes that are newsgroups, as on the backends. Cyrus: newsprefix."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent sessions."`
 	MaxPerAddress  int      `toml:"max_per_address" doc:"Maximum sessions per address; 0 for no limit."`
@@ -334,7 +334,7 @@ type LMTP struct {
 	ListenTrusted   []string `toml:"listen_trusted" doc:"Addresses on which any client may deliver without authentication. Wildcard addresses are not allowed; use trusted_networks instead."`
 	ListenTLS       []string `toml:"listen_tls" doc:"Addresses with implicit TLS."`
 	Socket          Socket   `toml:"socket" doc:"The Unix sockets for delivery."`
-	Proxies         []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
+	Proxies         []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/load-balancers.md), which must send a PROXY header."`
 	Hostname        string   `toml:"hostname" doc:"Name in the greeting and in Received. Default: the host name."`
 	TrustedNetworks []string `toml:"trusted_networks" doc:"Addresses or prefixes of MTAs that need not log in."`
 	Admins          []string `toml:"admins" doc:"Users, or group:NAME, who may deliver after logging in, in addition to users.admins. Cyrus: lmtp_admins."`

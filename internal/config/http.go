@@ -4,7 +4,7 @@ package config
 type HTTP struct {
 	Listen         []string `toml:"listen" doc:"Addresses without TLS. Passwords are accepted there only from loopback, or with users.allow_plaintext. Default: none."`
 	ListenTLS      []string `toml:"listen_tls" doc:"Addresses for HTTPS. Default: none."`
-	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/operations.md#load-balancers), which must send a PROXY header."`
+	Proxies        []string `toml:"proxies" doc:"Addresses or networks of [load balancers](../guides/load-balancers.md), which must send a PROXY header."`
 	Anonymous      bool     `toml:"anonymous" doc:"Let clients without a password read the calendars and address books whose ACL admits anyone."`
 	MaxConnections int      `toml:"max_connections" doc:"Maximum concurrent client connections."`
 	MaxPerAddress  int      `toml:"max_per_address" doc:"Maximum connections per address; 0 for no limit. Cyrus: maxlogins_per_host."`

@@ -8,7 +8,7 @@ type Move struct {
 	PasswordFile string `toml:"password_file" doc:"File that holds its password. Read again for each connection."`
 	Password     string `toml:"password" doc:"Its password, for test setups only (node.development)."`
 
-	Settle     Wait     `toml:"settle" doc:"Time from the start of a plan to its first move. An MTA that looks up the transport in the socketmap must have delivered what it has queued for the old backend by then, or that mail bounces. Unless you set this key, a plan waits only if [a transport map may be in use](../guides/moving.md#the-wait-for-mta-queues)."`
+	Settle     Wait     `toml:"settle" doc:"Time from the start of a plan to its first move. An MTA that looks up the transport in the socketmap must have delivered what it has queued for the old backend by then, or that mail bounces. Unless you set this key, a plan waits only if [a transport map may be in use](../design/moves.md#the-wait-for-mta-queues)."`
 	Keep       Duration `toml:"keep" doc:"How long the files of a moved user stay on the old backend, if Cyrus leaves them there."`
 	Rate       Rate     `toml:"rate" doc:"Default limit for copying from one backend and to one backend: bytes per second, or a quoted rate such as 40MB/s. 0: no limit."`
 	RetryDelay Duration `toml:"retry_delay" doc:"Time before a move is tried again. It doubles after each failure; the third failure ends the move."`

@@ -146,7 +146,7 @@ func Reference(w io.Writer, brief bool) error {
 		"`murderd config check` validates a file, `murderd config dump --changed` shows what differs from the defaults, and\n" +
 		"`murderd config example` prints a commented file. `make docs` generates this page from the source.\n" +
 		"The default listeners are a frontend's. Of these, coordinators and agents have only MUPDATE's, an agent on loopback.\n" +
-		"A [reload](../guides/operations.md#reload) applies the keys that are marked in the last column. All others need a restart.\n")
+		"A [reload](../guides/configuration.md#reload) applies the keys that are marked in the last column. All others need a restart.\n")
 	first := map[reflect.Type]string{}
 	repeated := false
 	walk(reflect.ValueOf(*c), reflect.ValueOf(*c), nil, "", func(e entry) {

@@ -162,7 +162,7 @@ func Routes(s *Service) []admin.Route {
 func (s *Service) notChecked(server string) error {
 	if s.host.State().Fenced(mbox.Server(server)) {
 		return &admin.Error{Code: http.StatusNotFound, Message: server + " is fenced after a failover, so frontends cannot test it",
-			Hint: "see docs/guides/replicas.md#when-the-server-is-back"}
+			Hint: "see docs/runbooks/failover.md#when-the-server-is-back"}
 	}
 	return &admin.Error{Code: http.StatusNotFound, Message: "no backend " + server, Hint: "murderctl backend list"}
 }

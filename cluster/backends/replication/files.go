@@ -38,5 +38,5 @@ func MissingFiles(ctx context.Context, log *slog.Logger, h *health.Monitor, c *c
 		return ""
 	}
 	return fmt.Sprintf("the replica %s lacks the message files of most sampled mailboxes, such as %.150s: mount its partitions, "+
-		"and do not run reconstruct; see docs/runbooks/recovery.md#a-replica-has-lost-its-spool", replica, name)
+		"and do not run reconstruct; see docs/runbooks/restore-mail.md#a-replica-has-lost-its-spool", replica, name)
 }

@@ -65,7 +65,7 @@ func storeConflicts(site enroll.Site, s store) (list []string) {
 	case site.Fenced:
 	case 2*s.inMap.Known < site.Mailboxes && site.Replica != "":
 		add("The map has %s on %s, and this host has %d of them. If its disks are only unmounted, mount them. "+
-			"If they are lost, first fail over to %s (docs/guides/replicas.md#fail-over).", admin.Count(site.Mailboxes, "mailbox"), name, s.inMap.Known, site.Replica)
+			"If they are lost, first fail over to %s (docs/runbooks/failover.md#fail-over).", admin.Count(site.Mailboxes, "mailbox"), name, s.inMap.Known, site.Replica)
 	case 2*s.inMap.Known < site.Mailboxes:
 		add("The map has %s on %s, and this host has %d of them. Mount or restore its mail (docs/runbooks/restore-mail.md), or use a token for a new name.",
 			admin.Count(site.Mailboxes, "mailbox"), name, s.inMap.Known)
