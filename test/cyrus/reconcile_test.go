@@ -43,7 +43,8 @@ func (m *murder) round(t testing.TB, n *Node) reconcile.Report {
 // awaitComplete waits until every backend has been compared with a new or restored map.
 func (m *murder) awaitComplete(t testing.TB) {
 	t.Helper()
-	eventually(t, func() error {
+	// Rounds fail until Cyrus runs, and their retry delay doubles. So the next can be as far away as Cyrus took to start.
+	eventuallyWithin(t, 2*time.Minute, func() error {
 		metrics, err := m.ours(t).Metrics(t.Context(), "f1")
 		if incomplete, ok := metrics["murder_map_incomplete"]; err == nil && (!ok || incomplete != 0) {
 			err = fmt.Errorf("murder_map_incomplete is %v (exported: %t)", incomplete, ok)
