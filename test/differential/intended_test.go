@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/text/unicode/norm"
+
 	"murder/internal/mbox"
 	"murder/test/kit/imapline"
 )
@@ -25,6 +27,15 @@ func (st step) forCyrus() string {
 		return st.command
 	}
 	return strings.Replace(st.command, `"" "inbox`, `"" "INBOX`, 1)
+}
+
+// askFrontend runs a step at the frontend. While it relays the normal form of a name, the backend's notifications pass too (12).
+func (s *site) askFrontend(st step) imapline.Reply {
+	r := s.ours.do(st.user, st.command)
+	if s.rev2 && st.changes && !norm.NFC.IsNormalString(st.command) {
+		r.Lines = slices.DeleteFunc(r.Lines, pushedByIdled)
+	}
+	return r
 }
 
 // askCyrus runs a step at the single server. Its listings come from a session without IMAP4rev2, with which Cyrus crashes at
@@ -50,8 +61,8 @@ func (s *site) askCyrus(st step) imapline.Reply {
 	return r
 }
 
-// pushedByIdled recognizes the LIST notifications that Cyrus sends an IMAP4rev2 client at any time (imapd.c, push_updates), and a
-// frontend never (12). One with OLDNAME can be a command's own response, and is still compared.
+// pushedByIdled recognizes the LIST notifications that Cyrus sends an IMAP4rev2 client at any time (imapd.c, push_updates).
+// One with OLDNAME can be a command's own response, and is still compared.
 func pushedByIdled(line string) bool {
 	return strings.HasPrefix(line, "* LIST ") && !strings.Contains(line, "OLDNAME")
 }

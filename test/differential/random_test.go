@@ -58,7 +58,7 @@ func deferred(codes []int) bool {
 
 // compare runs a step on both sides, and reports whether it succeeded.
 func (s *site) compare(t *testing.T, i int, st step) bool {
-	ours := s.ours.do(st.user, st.command)
+	ours := s.askFrontend(st)
 	if intendedRefusal(st, ours) {
 		return false
 	}
