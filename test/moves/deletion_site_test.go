@@ -136,6 +136,15 @@ func (s deletionSite) awaitFinding(t *testing.T, text string) {
 	})
 }
 
+// awaitRecord waits until the map has a mailbox on a backend. If it fails, it shows the mailbox's history.
+func (s deletionSite) awaitRecord(t *testing.T, n *cyrus.Node, mailbox string) {
+	t.Helper()
+	pairAwait(t, "the map has "+mailbox+" on "+n.Server, func() error {
+		record := s.run(t, "mailbox", "list", "--server", n.Server, "--consistent", "-o", "plain", mailbox)
+		return pairCheck(strings.Contains(record, mailbox+"\tactive\t"), s.run(t, "mailbox", "history", mailbox))
+	})
+}
+
 func (s deletionSite) pushAndReconcile(t *testing.T, n *cyrus.Node) {
 	t.Helper()
 	must[string](t)(n.Exec("ctl_mboxlist", "-m"))

@@ -3,6 +3,7 @@
 package moves
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -155,6 +156,7 @@ func TestMoveFromAReplicatedBackend(t *testing.T) {
 	s.wantMessages(t, s.be2, late.Root(), 4)
 
 	// The old server's log may still have the deletion of a user who left it.
+	s.awaitRecord(t, s.be2, left.Root())
 	s.refused(t, "--sync-log-cleared", "move", "undo", left.Name, "--yes")
 	s.ctl(t, "undo", left.Name, "--yes", "--detach", "--sync-log-cleared")
 	s.await(t, planID(s.plan(left.Name)), move.PlanDone)
@@ -464,5 +466,32 @@ func TestReplicaDeletesAMovedUserWithoutReconciliation(t *testing.T) {
 	if list := s.run(t, "mailbox", "list", "--consistent", "-o", "plain"); strings.Contains(list, "\tmissing\t") {
 		t.Errorf("after the holder's push:\n%s", list)
 	}
+	s.wantAt(t, u, 1)
+}
+
+// The replica's deletion comes after the switch, and the move stays open, as it does while it waits for the target's replica.
+func TestReplicaDeletesAUserWhoseMoveIsOpen(t *testing.T) {
+	t.Parallel()
+	s := startDeletionSite(t, "reconcile.every=1h")
+	s.logFor(t, s.be1, s.be3)
+	s.run(t, "backend", "replica", "set", s.be1.Server, "--on", s.be3.Server)
+	u := s.user(t, s.be1, "work")
+	s.replay(s.be1)
+	s.wantMessages(t, s.be3, u.Root()+".work", 3)
+
+	stalled, resume := context.WithCancel(t.Context())
+	defer resume()
+	tr := s.at(t, u, moment{link: fromCluster, text: "SYNCGET META", late: true}, func() { <-stalled.Done() })
+	plan := s.begin(t, 1, u.Name)
+	until(t, "the check after the switch", tr.fired.Load)
+
+	s.admin(t, s.be3, "SYNCAPPLY UNUSER "+u.Name) // as be1's sync_client would
+	wantText(t, s.run(t, "mailbox", "history", u.Root()), "unbound-delete")
+	s.awaitRecord(t, s.be2, u.Root())
+	s.awaitRecord(t, s.be2, u.Root()+".work")
+	wantText(t, s.status(u.Name).Step, fsm.MoveChecking)
+
+	resume()
+	s.await(t, plan, move.PlanDone)
 	s.wantAt(t, u, 1)
 }

@@ -238,7 +238,7 @@ func (c *comparison) place(now *fsm.View, copies []mbox.Entry, holderLacks map[m
 		case mailbox.ACL == mbox.WipeACL, now.DeletedElsewhere(name, c.Server):
 			c.report.Stale.add(name)
 		case !exists && !elsewhere:
-			changes = append(changes, change{c.activation(mailbox, mbox.IfAbsent, mbox.Sync), &c.report.Added})
+			changes = append(changes, change{c.addition(now, mailbox, wronglyDeleted), &c.report.Added})
 		case !exists && now.Leftover(inbox.Name, c.Server) && !inbox.Missing:
 			c.report.Stale.add(name)
 		case !exists:
@@ -281,6 +281,16 @@ func restored(v *fsm.View, name mbox.Name) bool {
 
 func (c *comparison) activation(e mbox.Entry, ifIndex uint64, flags mbox.SessionFlags) mbox.Write {
 	return mbox.Write{Kind: mbox.Activate, Name: e.Name, Location: e.Location, ACL: e.ACL, IfIndex: ifIndex, By: c.session(flags)}
+}
+
+// addition gives a mailbox a record. While a move is open, the map takes what its target has for a copy, and reports success
+// without adding it, except in a repair (fsm: guardCopies). A mailbox whose last record named the target is no copy.
+func (c *comparison) addition(now *fsm.View, mailbox mbox.Entry, wronglyDeleted bool) mbox.Write {
+	w := c.activation(mailbox, mbox.IfAbsent, mbox.Sync)
+	if wronglyDeleted && now.MoveTarget(mailbox.Name) == c.Server {
+		w.By.ID = mbox.RepairSession + w.By.ID
+	}
+	return w
 }
 
 func (c *comparison) write(ctx context.Context, changes []change) error {
