@@ -62,9 +62,10 @@ func (s *site) askCyrus(st step) imapline.Reply {
 }
 
 // pushedByIdled recognizes the LIST notifications that Cyrus sends an IMAP4rev2 client at any time (imapd.c, push_updates).
-// One with OLDNAME can be a command's own response, and is still compared.
+// A line that gives a name's normal form is a command's own response, and is still compared.
 func pushedByIdled(line string) bool {
-	return strings.HasPrefix(line, "* LIST ") && !strings.Contains(line, "OLDNAME")
+	_, oldName, _ := strings.Cut(line, "OLDNAME")
+	return strings.HasPrefix(line, "* LIST ") && norm.NFC.IsNormalString(oldName)
 }
 
 // intendedRefusal reports whether the frontend refused what only a single server can do.
