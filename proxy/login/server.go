@@ -81,6 +81,7 @@ func (s *Server) serve(sock net.Conn, at net.Addr, implicit *tls.Config) {
 		return
 	}
 	defer leave()
+	defer c.release()
 	s.metrics.sessions.Inc()
 	defer s.metrics.sessions.Dec()
 	defer c.guard()

@@ -226,7 +226,8 @@ func (c *Session) Drain() { c.end(shuttingDown, false) }
 // Cut ends the session at once. It implements listen.Session.
 func (c *Session) Cut() { c.end(shuttingDown, true) }
 
-func (c *Session) close() {
+// release frees the backend and the user's slot, before the session leaves the list.
+func (c *Session) release() {
 	c.cancel()
 	c.mu.Lock()
 	b, user := c.backend, c.user
@@ -237,6 +238,10 @@ func (c *Session) close() {
 	if user != "" {
 		c.srv.users.Release(user)
 	}
+}
+
+func (c *Session) close() {
+	c.cancel()
 	c.sock.SetDeadline(time.Now().Add(time.Second)) // for the last words of TLS
 	c.client.Conn.Close()
 }
