@@ -80,6 +80,7 @@ func TestEnableWhileSelected(t *testing.T) {
 		if b1.logins() != 0 || b1.saw("ENABLE") {
 			t.Errorf("the backend has seen %q", b1.commands())
 		}
+		synctest.Wait() // or the last session's UNSELECT can come between these commands
 		r.call("alice", "SELECT INBOX", "ENABLE QRESYNC", "FETCH 1 FLAGS")
 		got := b1.commands()
 		if at := slices.Index(got, "alice: FETCH 1 FLAGS"); at < 1 || got[at-1] != "alice: ENABLE QRESYNC" {
