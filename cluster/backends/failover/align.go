@@ -26,6 +26,7 @@ type alignment struct {
 	// aside are mailboxes that no user may get, with the time of their deletion. That is zero for one that cannot be identified.
 	aside map[mbox.Name]time.Time
 	has   map[mbox.Name]bool // the replica's names afterwards
+	point replication.Point  // how far the replica has come
 }
 
 // internalNames returns the mailboxes of a listing in mbox.OrderDB.
@@ -49,13 +50,19 @@ func (l listing) internalNames(v *fsm.View) (names []mbox.Name) {
 
 // planAlignment compares a replica's names with the map's history. A replica that is in service already is taken as it is.
 func (s *Service) planAlignment(ctx context.Context, v *fsm.View, backend, replica mbox.Server, listed listing) (alignment, error) {
+	point, err := replication.Verified(ctx, v, &s.admin, backend, replica)
+	if err != nil {
+		return alignment{}, err
+	}
+
 	names := listed.internalNames(v)
 	a := newAlignment(names)
+	a.point = point
 	if !v.Standby(replica) {
 		return a, nil
 	}
 
-	since := replication.Last(v, backend, replica).Index
+	since := point.Index
 	created := a.decide(v, backend, since, names)
 	if err := s.confirmReused(ctx, replica, a.reuses(v, historySince(v, since)), a); err != nil {
 		return a, err

@@ -8,7 +8,6 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/relay"
-	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -59,8 +58,8 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	alive := <-tested
 	r := Report{Status: statusOf(v, b.Name, nil), Mailboxes: len(records.present)}
 	r.Replica, r.Lag = string(replica), s.lagOf(ctx, b.Name)
-	if r.Lag == nil { // the leader is new, or the failover is being repeated
-		r.Lag = replication.Last(v, b.Name, replica).Lag()
+	if r.Lag == nil || aligned.point.RolledBack { // nil if the leader is new, or the failover is being repeated
+		r.Lag = aligned.point.Lag()
 	}
 	r.Missing, r.MissingNames = len(records.lacking), firstNames(records.lacking)
 	for _, e := range records.present {
@@ -71,11 +70,12 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 
 	fenceExec := s.cfg.FenceExec()
 	facts := failoverFacts{backend: b.Name, replica: replica, repeated: v.Pair(b.Name).Replaced(), canPowerOff: len(fenceExec) > 0,
-		fenced: v.Fenced(b.Name), alive: alive, ready: ready, records: records, doubted: len(aligned.doubted()), restored: r.Lag != nil && r.Lag.Restored}
+		fenced: v.Fenced(b.Name), alive: alive, ready: ready, records: records, doubted: len(aligned.doubted()), restored: r.Lag != nil && r.Lag.Restored,
+		rolledBack: aligned.point.RolledBack}
 	if req.spoolClosed && facts.alive.greets() {
 		facts.opensNothing = s.opensNothing(ctx, b.Name)
 	}
-	h := historySince(v, replication.Last(v, b.Name, replica).Index)
+	h := historySince(v, aligned.point.Index)
 	if !h.covers(r.Lag) {
 		facts.historyGap = time.Unix(h.begins, 0)
 	}
@@ -111,7 +111,12 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 		line("Then this command must succeed: %s %s", strings.Join(fenceExec, " "), r.Backend)
 	}
 	line("%s with %s will switch to %s.", admin.Count(r.Users, "user"), admin.Count(r.Mailboxes, "mailbox"), r.Replica)
-	line("%s", describeLoss(r.Backend, r.Lag, v.SyncMode(mbox.Server(r.Backend))))
+	mode := v.SyncMode(mbox.Server(r.Backend))
+	if aligned.point.RolledBack {
+		line("WARNING: %s.", describeRollback(mbox.Server(r.Replica)))
+		mode = fsm.SyncOff // acknowledged mail is lost too
+	}
+	line("%s", describeLoss(r.Backend, r.Lag, mode))
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
 	line("Cyrus does not replicate cyr_deny entries or global Sieve scripts. If you use calalarmd, start it on %s afterwards.", r.Replica)
 	if h.blind() {
@@ -139,6 +144,10 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 		}
 	}
 	return strings.TrimSpace(b.String())
+}
+
+func describeRollback(replica mbox.Server) string {
+	return fmt.Sprintf("the replica %s has older data than it had before, as after a restore from a backup", replica)
 }
 
 // describeLoss says which mail the replica can lack. It never rules out a loss, because nothing records whether the pair was

@@ -99,6 +99,7 @@ type failoverFacts struct {
 	// opensNothing means that the backend has opened no mailbox for the whole wait, and still does not.
 	opensNothing bool
 	restored     bool // the replica is newer, so what it lacks was deleted or moved
+	rolledBack   bool // the replica has lost changes that it had received
 }
 
 // isOff reports whether the backend need not be powered off.
@@ -119,6 +120,8 @@ func (f failoverFacts) obstacle(req Request) string {
 			f.replica, len(f.records.lacking), f.backend)
 	case f.alive.greets() && req.automatic && !f.opensNothing:
 		return f.alive.String()
+	case f.rolledBack && req.automatic:
+		return describeRollback(f.replica)
 	case f.ready.readOnly:
 		return fmt.Sprintf("users could change nothing on %s: %s", f.replica, backends.ReadOnlyAdvice)
 	case req.IsOff && f.alive.contradictsOff(req.Force) != "":

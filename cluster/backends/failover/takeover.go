@@ -134,8 +134,12 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 	if err != nil {
 		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 	}
+	point, err := replication.Verified(ctx, v, &s.admin, p.Backend, p.Replica)
+	if err != nil {
+		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+	}
 
-	users, h := byRoot(records), historySince(v, replication.Last(v, p.Backend, p.Replica).Index)
+	users, h := byRoot(records), historySince(v, point.Index)
 	queue := make(chan []mbox.Entry, len(users))
 	for _, user := range users {
 		queue <- user

@@ -30,6 +30,8 @@ type Point struct {
 	Relayed bool
 	// Diverged is true from when a comparison contradicts the markers until a full one agrees with them. Time is then no bound.
 	Diverged bool
+	// RolledBack is true if Verified has moved Index and Time back. It is not stored.
+	RolledBack bool
 }
 
 // Lag returns the measurement that the point records, or nil if it has none.
