@@ -78,7 +78,7 @@ var doors = map[string]int{
 	"cluster/backends/syncrep":    11,
 	"cluster/userstatus":          9,
 
-	"cluster/backends/replication": 37,
+	"cluster/backends/replication": 38,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is
