@@ -72,7 +72,9 @@ func ofNodes(nodes []admin.NodeStatus, outages []admin.Finding) (list []admin.Fi
 				at, seen[key] = len(list), len(list)
 				list, reporters = append(list, own), append(reporters, nil)
 			}
-			reporters[at] = append(reporters[at], m.ID)
+			if !slices.Contains(reporters[at], m.ID) {
+				reporters[at] = append(reporters[at], m.ID)
+			}
 		}
 	}
 	for i := range list {
@@ -155,12 +157,8 @@ func (f *finder) member(m admin.NodeStatus, s admin.Status) {
 		f.problem("stalled", m.ID, "if it is receiving a snapshot, wait. Otherwise check that the leader can connect to "+m.Address+"; on it: check the log and the free disk space, then restart murderd",
 			"its map is behind the leader's and has not advanced for %d s", m.StalledSeconds)
 	}
-	if m.Error != "" && m.Refused != "" {
-		f.problem("node", m.ID, "murderctl node remove "+m.ID+", then empty its data directory and join it again", "the cluster refuses it: %s", m.Refused)
-		return
-	}
 	if m.Error != "" {
-		f.problem("node", m.ID, "on that host: systemctl status murderd; if it is permanently lost: murderctl node remove "+m.ID, "does not respond: %s", admin.BriefError(m.Error))
+		f.unreachable(m, s.VotersUp >= s.Quorum)
 		return
 	}
 	switch {
@@ -184,6 +182,24 @@ func (f *finder) member(m admin.NodeStatus, s admin.Status) {
 	if m.State == "draining" || m.Draining {
 		f.notice("node", m.ID, "murderctl node status "+m.ID, "is draining: it accepts no clients")
 	}
+}
+
+// unreachable advises a removal only with a quorum. Without one it fails, and the recovery may need that node's data.
+func (f *finder) unreachable(m admin.NodeStatus, hasQuorum bool) {
+	if m.Refused != "" {
+		next := "keep its data directory, and restore the quorum first"
+		if hasQuorum {
+			next = "murderctl node remove " + m.ID + ", then empty its data directory and join it again"
+		}
+		f.problem("node", m.ID, next, "the cluster refuses it: %s", m.Refused)
+		return
+	}
+
+	next := "on that host: systemctl status murderd"
+	if hasQuorum {
+		next += "; if it is permanently lost: murderctl node remove " + m.ID
+	}
+	f.problem("node", m.ID, next, "does not respond: %s", admin.BriefError(m.Error))
 }
 
 // few reports the first rows of a kind, and how many there are of the others.

@@ -74,3 +74,12 @@ func by(server mbox.Server, session string) mbox.Session {
 func act(name mbox.Name, at mbox.Location, session string) mbox.Write {
 	return mbox.Write{Kind: mbox.Activate, Name: name, Location: at, By: by(at.Server(), session)}
 }
+
+func TestReporterIsNamedOnce(t *testing.T) {
+	t.Parallel()
+	twice := []admin.Finding{{Detail: "fails"}, {Detail: "fails"}}
+	got := ofNodes([]admin.NodeStatus{{ID: "c1", Findings: twice}, {ID: "c2", Findings: twice}}, nil)
+	if len(got) != 1 || got[0].Detail != "on c1, c2: fails" {
+		t.Errorf("got %+v", got)
+	}
+}

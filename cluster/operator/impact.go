@@ -14,6 +14,7 @@ type site struct {
 	admin.Status
 	backends   []string // that hold mailboxes
 	replicated []string // backends that have a replica
+	fenced     []string
 }
 
 func siteOf(status admin.Status, v *fsm.View) site {
@@ -24,6 +25,9 @@ func siteOf(status admin.Status, v *fsm.View) site {
 		}
 	}
 	for b := range v.RegisteredBackends {
+		if v.Fenced(b.Name) {
+			s.fenced = append(s.fenced, string(b.Name))
+		}
 		if b.ReplicaOf != "" {
 			s.replicated = append(s.replicated, string(b.ReplicaOf))
 		}
@@ -31,7 +35,7 @@ func siteOf(status admin.Status, v *fsm.View) site {
 	return s
 }
 
-// withImpacts completes the findings with what lost nodes and a lost quorum mean for mail.
+// withImpacts completes the findings with what lost nodes, lost zones and a lost quorum mean for mail.
 func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 	troubled := slices.ContainsFunc(list, affectsMail) ||
 		slices.ContainsFunc(s.Nodes, func(m admin.NodeStatus) bool { return m.Error != "" && (m.Role == "agent" || m.ServesMail()) })
@@ -62,7 +66,7 @@ func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 			Detail: "no agent is known for " + admin.Few(exposed) + ": folder changes there can stall or fail while mupdate_server leads to " + admin.Few(lost),
 			Next:   "for a long outage, take its address out of mupdate_server; an agent on each backend prevents this: see docs/guides/agents.md#add-agents-to-a-running-site"})
 	}
-	return list
+	return append(s.lostZones(list), list...)
 }
 
 func affectsMail(f admin.Finding) bool {

@@ -42,8 +42,40 @@ func TestImpactOfALostCoordinator(t *testing.T) {
 		var f finder
 		f.cluster(s.Status)
 		got := fmt.Sprint(s.withImpacts(f.list))
+		if strings.Contains(got, "node remove") != (s.VotersUp >= s.Quorum) {
+			t.Errorf("%s: a removal must be advised exactly if there is a quorum: %s", name, got)
+		}
 		if strings.Contains(got, "Mail is not affected") != c.unaffected || !strings.Contains(got, c.want) || strings.Contains(got, "has stopped") != (s.VotersUp < s.Quorum) {
 			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
+
+func TestLostZone(t *testing.T) {
+	t.Parallel()
+	outage := func(server, state string) admin.Finding {
+		f, _ := admin.Backend{Server: server, Services: []admin.BackendStatus{{Node: "f2", Service: "imap", State: state}}}.Finding()
+		return f
+	}
+	for name, c := range map[string]struct {
+		change  func(*site, []admin.Finding)
+		advised bool
+	}{
+		"all is down":       {func(*site, []admin.Finding) {}, true},
+		"a node responds":   {func(s *site, _ []admin.Finding) { s.Nodes[0].Error = "" }, false},
+		"b2 works":          {func(_ *site, f []admin.Finding) { f[1] = admin.Finding{} }, false},
+		"b2 refuses logins": {func(_ *site, f []admin.Finding) { f[1] = outage("b2", admin.BackendRefused) }, false},
+		"b2 is fenced":      {func(s *site, f []admin.Finding) { s.fenced, f[1] = []string{"b2"}, admin.Finding{} }, true},
+		"no failover helps": {func(_ *site, f []admin.Finding) { f[0].Failover = admin.Offer{} }, false},
+	} {
+		s := site{Status: admin.Status{Nodes: []admin.NodeStatus{{ID: "f1", Zone: "north", Error: "timeout"}, {ID: "f2"}},
+			Zones: []admin.Zone{{Name: "north", Nodes: []string{"f1"}, Backends: []string{"b1", "b2"}, FailOver: []string{"b1"}}}}}
+		found := []admin.Finding{outage("b1", admin.BackendDown), outage("b2", admin.BackendDown)}
+		found[0].OfferFailover(admin.Offer{Command: "murderctl backend fail-over b1"})
+		c.change(&s, found)
+
+		if first := s.withImpacts(found)[0]; strings.HasSuffix(first.Next, "fail-over --zone north --is-off") != c.advised {
+			t.Errorf("%s: %+v", name, first)
 		}
 	}
 }

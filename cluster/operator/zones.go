@@ -1,6 +1,11 @@
 package operator
 
-import "murder/cluster/admin"
+import (
+	"slices"
+	"strings"
+
+	"murder/cluster/admin"
+)
 
 // zones reports a layout that cannot survive the loss of a zone; a node that is down has its own finding. These are notices,
 // because a site with two rooms cannot avoid all of them, and doctor would never pass there.
@@ -33,4 +38,28 @@ func (f *finder) zones(s admin.Status) {
 		f.notice("zone", "", "set node.zone on a node and restart it; for a backend: murderctl backend set BACKEND --zone ZONE",
 			"no zone is known for %s: the loss of a zone may cost more than status shows", admin.Few(s.Unzoned))
 	}
+}
+
+// lostZones advises one failover for a zone in which nothing responds, if found offers one for any of its backends.
+func (s site) lostZones(found []admin.Finding) (list []admin.Finding) {
+	down, offered := make(map[string]bool), make(map[string]bool)
+	for _, f := range found {
+		if f.Outage {
+			down[f.Subject], offered[f.Subject] = strings.HasPrefix(f.Detail, "is down:"), f.Failover.Command != ""
+		}
+	}
+
+	for _, z := range s.Zones {
+		mayRun := slices.ContainsFunc(s.Nodes, func(m admin.NodeStatus) bool { return m.Zone == z.Name && m.Error == "" }) ||
+			slices.ContainsFunc(z.Backends, func(name string) bool { return !down[name] && !slices.Contains(s.fenced, name) })
+		helps := slices.ContainsFunc(z.FailOver, func(name string) bool { return offered[name] })
+		if mayRun || !helps || len(z.Nodes)+len(z.Backends) == 1 {
+			continue
+		}
+		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "zone", Subject: z.Name, Urgency: admin.UrgencyNow,
+			Detail: "no node or backend in this zone responds: see docs/runbooks/data-centre.md",
+			Next: "the zone may only be disconnected, so first power its servers off; then run on a coordinator: " +
+				"murderctl backend fail-over --zone " + admin.ShellWord(z.Name) + " --is-off"})
+	}
+	return list
 }

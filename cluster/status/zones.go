@@ -45,7 +45,9 @@ func placedBackends(v *fsm.View) (list []placedBackend) {
 func zonesOf(s admin.Status, backends []placedBackend) (zones []admin.Zone, unzoned []string) {
 	members := make(map[string][]string)
 	for _, n := range s.Nodes {
-		members[n.Zone] = append(members[n.Zone], n.ID)
+		if n.Zone != "" || !n.TieBreaker { // a tie-breaker is at a site of its own
+			members[n.Zone] = append(members[n.Zone], n.ID)
+		}
 	}
 	for _, b := range backends {
 		members[b.zone] = append(members[b.zone], b.name)

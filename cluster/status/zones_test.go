@@ -49,3 +49,10 @@ func TestSiteWithoutZones(t *testing.T) {
 		t.Errorf("zones %v, without a zone: %v", zones, unzoned)
 	}
 }
+
+func TestTieBreakerNeedsNoZone(t *testing.T) {
+	s := cluster(admin.NodeStatus{ID: "c1", Zone: "a", TieBreaker: true}, admin.NodeStatus{ID: "c2"}, admin.NodeStatus{ID: "c3", TieBreaker: true})
+	if zones, unzoned := zonesOf(s, nil); len(zones) != 1 || !slices.Equal(unzoned, []string{"c2"}) {
+		t.Errorf("zones %v, without a zone: %v", zones, unzoned)
+	}
+}
