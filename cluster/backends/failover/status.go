@@ -235,7 +235,7 @@ func (s *Service) findings() (list []admin.Finding) {
 		add := func(level, kind, next, format string, args ...any) {
 			list = append(list, admin.Finding{Level: level, Kind: kind, Subject: st.Backend, Detail: fmt.Sprintf(format, args...), Next: next})
 		}
-		list = append(list, st.syncFindings()...)
+		list = append(list, st.syncFindings(v)...)
 		resume := nextForFenced(v, mbox.Server(st.Backend), st.Job)
 		switch job := st.Job; {
 		case job != nil && !job.Finished:

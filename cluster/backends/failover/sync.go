@@ -187,7 +187,7 @@ func (s Status) DescribeSync() string {
 }
 
 // syncFindings omits what other findings say: that a backend is down, or that its mail has no second copy.
-func (s Status) syncFindings() []admin.Finding {
+func (s Status) syncFindings(v *fsm.View) []admin.Finding {
 	down := s.Lag != nil && s.Lag.BackendError != ""
 	if !s.syncFails || down && !s.LacksReplica() || s.LacksReplica() && !s.Deferring {
 		return nil
@@ -196,6 +196,12 @@ func (s Status) syncFindings() []admin.Finding {
 	f := syncrep.Finding(mbox.Server(s.Backend), s.Sync, s.UnprotectedReason)
 	if word := admin.ShellWord(s.Backend); s.Replica == "" && !s.Deferring {
 		f.Next = "murderctl backend replica set " + word + " --on SERVER; if it needs none: murderctl backend replica sync " + word + " off"
+		for b := range v.RegisteredBackends { // an empty successor has no finding about its redundancy
+			if string(v.Pair(b.Name).Replacement()) == s.Backend {
+				f.Next = admin.Suggest("backend return", b.Name, "--rejoin") + "; if that server is lost: " + f.Next
+				break
+			}
+		}
 	}
 	return []admin.Finding{f}
 }
