@@ -85,7 +85,7 @@ func migrationHead(s admin.MigrationStatus) string {
 	if s.Stream == admin.StreamFollowing {
 		stream = fmt.Sprintf("%.1f s behind", s.Late.Seconds())
 	}
-	head += fmt.Sprintf("\n%s; %d records here", stream, s.Rows)
+	head += fmt.Sprintf("\n%s; %s here", stream, admin.Count(s.Rows, "record"))
 	if s.OldRows > 0 {
 		head += fmt.Sprintf(", %d in the last dump", s.OldRows)
 	}
@@ -130,7 +130,24 @@ func migrationTable(s admin.MigrationStatus, now time.Time) output.Table {
 		}
 		t.Row(b.Server, activity(b.Through, now), activity(b.Direct, now), b.Refused.Count, signOn, note)
 	}
+	if len(t.Rows) == 0 {
+		t.Head = nil // migrationHead has been printed, so the output is not an empty list
+	}
+	t.Foot = nextMigrationStep(s)
 	return t
+}
+
+// nextMigrationStep leaves it to migrate check to say whether the next phase is safe.
+func nextMigrationStep(s admin.MigrationStatus) string {
+	switch {
+	case s.Leader == "" || s.Problem != "":
+		return ""
+	case s.Phase == admin.PhaseFollow:
+		return "next: murderctl migrate check shows what remains before a takeover; see docs/guides/migration.md#2-follow"
+	case s.Phase == admin.PhaseLead:
+		return "next: switch or replace any Cyrus frontends, then run murderctl migrate check; see docs/guides/migration.md#5-frontends"
+	}
+	return ""
 }
 
 func activity(a admin.Activity, now time.Time) string {

@@ -56,9 +56,15 @@ type removalResult struct {
 // showRemoval says whether a node has confirmed its removal. node is its status from before.
 func (c *ctl) showRemoval(ctx context.Context, cmd *cobra.Command, client *admin.Client, plan admin.Plan, node admin.NodeStatus) error {
 	confirmed := node.Error == "" && awaitConfirmation(ctx, client, node.ID)
-	if confirmed {
+	switch {
+	case confirmed && node.Role == "agent":
+		cmd.PrintErrf("node %s has confirmed its removal\n", node.ID)
+	case confirmed:
 		cmd.PrintErrf("node %s has confirmed its removal, and refuses logins and mail\n", node.ID)
-	} else {
+	case node.Role == "agent":
+		cmd.PrintErrf("warning: removal not confirmed by %s at %s: make sure that murderd is stopped there, then run murderctl node removed --stopped %s\n",
+			node.ID, node.Address, admin.ShellWord(node.ID))
+	default:
 		warnUnconfirmed(cmd, []admin.RemovedNode{{ID: node.ID, Address: node.Address}})
 	}
 	return c.show(cmd, removalResult{appliedPlan{plan, true}, confirmed}, output.Table{})

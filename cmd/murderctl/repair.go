@@ -71,6 +71,9 @@ func (c *ctl) repairs(cmd *cobra.Command, request func() admin.RepairRequest) (y
 				details.Copies = c.compareCopies(cmd, []string{plan.Name}, contenders(plan))
 			}
 			changes := operator.RepairChanges(req.Do, plan)
+			if req.Do == admin.DoResolve {
+				changes.Summary += contestedFolders(ctx, client, plan.Name)
+			}
 			if err := c.confirm(cmd, *yes, &changes, details); err != nil {
 				return err
 			}

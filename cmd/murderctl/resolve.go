@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -81,6 +83,22 @@ func newMailboxResolve(c *ctl) *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+// contestedFolders returns a further line for the plan if folders below a name are in conflict too.
+func contestedFolders(ctx context.Context, client *admin.Client, name string) string {
+	conflicts, _ := client.Conflicts(ctx) // the plan is valid without the warning
+	var folders []string
+	for _, k := range conflicts {
+		if strings.HasPrefix(k.Name, name+".") {
+			folders = append(folders, k.Name)
+		}
+	}
+	if folders = slices.Compact(folders); len(folders) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("\nwarning: this leaves %s in conflict (%s): resolve each one too; murderctl mailbox conflicts lists them",
+		admin.Count(len(folders), "folder"), admin.Few(folders))
 }
 
 func (c *ctl) warnOfOlderNodes(cmd *cobra.Command) {
