@@ -298,16 +298,16 @@ func (r *Registry) remove(ctx context.Context, req admin.BackendRemoval) (report
 		if err := CheckNoMoves(v, b.Name); err != nil {
 			return err
 		}
-		report = admin.BackendReport{Server: string(b.Name), Plan: fmt.Sprintf("%s would be removed from the registry", b.Name)}
+		report = admin.BackendReport{Server: string(b.Name), Plan: fmt.Sprintf("%s is removed from the registry", b.Name)}
 		if b.Login.Authname != "" {
-			report.Plan += ", and its MUPDATE password would stop working"
+			report.Plan += ", and its MUPDATE password stops working"
 		}
 		staysFenced := v.ClusterVersion() >= fsm.Version5 && v.Serving(b.Name) != b.Name
 		switch {
 		case staysFenced:
 			report.Plan += ". It stays fenced, also if it is added again, until murderctl backend return has checked its data"
 		case b.Standby():
-			report.Plan += ". It would no longer be fenced or known as a replica, so never start it with its old data"
+			report.Plan += ". It is then no longer fenced or known as a replica, so never start it with its old data"
 		}
 		if nodes := r.filesNaming(ctx, b.Name); len(nodes) > 0 && !staysFenced {
 			report.Notes = []string{fmt.Sprintf("It can still get new users, because the configuration files of %s name it: remove those entries and reload murderd.",

@@ -35,7 +35,7 @@ func (r *Registry) rename(ctx context.Context, req admin.BackendRename) (report 
 			return err
 		}
 		report = admin.BackendReport{Server: string(b.Name), Mailboxes: records(v, old.Name)}
-		report.Plan = fmt.Sprintf("The location of %s would change from %s to %s. No mail is moved or deleted. Frontends connect to %s, "+
+		report.Plan = fmt.Sprintf("The location of %s changes from %s to %s. No mail is moved or deleted. Frontends connect to %s, "+
 			"unless their files name another host", admin.Count(report.Mailboxes, "mailbox"), old.Name, b.Name, backend.Settings{Host: b.Host}.For(b.Name).Host)
 		if req.Merge {
 			report.Plan += fmt.Sprintf(". The %d mailboxes on %s count as being on the same server", records(v, b.Name), b.Name)

@@ -128,8 +128,8 @@ func planForget(ctx context.Context, v *fsm.View, standbys standbyFinder, req Fo
 		}
 	}
 	report.Mailboxes, report.Fingerprint = len(records), hex.EncodeToString(digest.Sum(nil))
-	report.Plan = fmt.Sprintf("%d records of mailboxes that %s lacks are removed, %d of them inboxes (%s). Their mail bounces from then on",
-		len(records), req.Server, report.Inboxes, someNames(namesOf(records)))
+	report.Plan = fmt.Sprintf("the map forgets %s that %s lacks, including %s (%s). Their mail bounces from then on",
+		admin.Count(len(records), "mailbox"), req.Server, admin.Count(report.Inboxes, "inbox"), someNames(namesOf(records)))
 	if report.Claimed > 0 {
 		report.Plan += fmt.Sprintf(". %d more are kept because another backend has a copy: %s", report.Claimed, strings.Join(remedies, "; "))
 	}

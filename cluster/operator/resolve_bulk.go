@@ -63,7 +63,7 @@ func (b BulkResolve) Plan(ctx context.Context) (admin.Plan, error) {
 	if len(conflicts) > examples {
 		list += " ..."
 	}
-	p.Summary = fmt.Sprintf("%[2]s and %[3]s both claim %[1]s, which %[4]s would get (%[5]s); only the map changes, and mail in the copies at %[6]s will be out of reach",
+	p.Summary = fmt.Sprintf("%[2]s and %[3]s both claim %[1]s, which %[4]s gets (%[5]s); only the map changes, and mail in the copies at %[6]s will be out of reach",
 		admin.Count(len(conflicts), "name"), b.Holder, b.Against, b.Holder, list, b.Against)
 	return p, nil
 }

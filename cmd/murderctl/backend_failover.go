@@ -72,7 +72,8 @@ func describeJob(j *failover.Job) string {
 		text = j.Kind + ": " + cmp.Or(j.Step, "starting")
 	}
 	if r := j.Recovery; r != nil && r.Users > 0 {
-		text += fmt.Sprintf(", %d of %d users checked, %d messages and %d mailboxes recovered", r.Checked, r.Users, r.Messages, r.Mailboxes)
+		text += fmt.Sprintf(", %d of %s checked, %s and %s recovered",
+			r.Checked, admin.Count(r.Users, "user"), admin.Count(r.Messages, "message"), admin.Count(r.Mailboxes, "mailbox"))
 		if r.Resent > 0 {
 			text += ", " + admin.Count(r.Resent, "resent message") + " skipped"
 		}

@@ -66,7 +66,7 @@ func TestOperate(t *testing.T) {
 		{[]string{"mailbox", "show", "user.a"}, 0, "b2 claims it too, at b2!p (by b2 from 192.0.2.2:1)"},
 		{[]string{"mailbox", "show", "user.a", "-o", "json"}, 0, `{ "name": "user.a",`},
 		{[]string{"mailbox", "resolve", "--against", "b1", "--holder", "b2"}, 1,
-			"b2 and b1 both claim 1 name, which b2 would get (user.a); only the map changes, and mail in the copies at b1 will be out of reach warning: --yes will not notice"},
+			"b2 and b1 both claim 1 name, which b2 gets (user.a); only the map changes, and mail in the copies at b1 will be out of reach warning: --yes will not notice"},
 		{[]string{"mailbox", "resolve", "--against", "b3", "--holder", "b2"}, 1, "b2 and b3 have no conflicting names (murderctl mailbox conflicts;"},
 		{[]string{"mailbox", "resolve", "user.a", "--against", "b1", "--holder", "b2"}, 2, "specify either a mailbox or, with --against, another server"},
 		{[]string{"mailbox", "resolve", "--holder", "b2"}, 2, "specify either a mailbox"},

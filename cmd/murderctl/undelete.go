@@ -39,7 +39,7 @@ func newMailboxUndelete(c *ctl) *cobra.Command {
 			t := output.Table{Head: []string{"RESTORED", "BACKEND", "DELETED"}}
 			for _, f := range report.Folders {
 				plan.Changes = append(plan.Changes, admin.Change{Action: "undelete", From: string(f.Copy), To: string(f.Name)})
-				lines = append(lines, fmt.Sprintf("%s would come back on %s, as it was when it was deleted on %s", f.Name, f.Server, localTime(f.Deleted)))
+				lines = append(lines, fmt.Sprintf("%s comes back on %s, as it was when it was deleted on %s", f.Name, f.Server, localTime(f.Deleted)))
 				t.Row(f.Name, f.Server, localTime(f.Deleted))
 			}
 			plan.Summary = strings.Join(append(lines, report.Notes...), "\n")

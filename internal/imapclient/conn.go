@@ -29,7 +29,7 @@ const (
 
 var (
 	// ErrProtocol means that the connection failed or the server broke the protocol. It wraps backend.ErrDown.
-	ErrProtocol = fmt.Errorf("not the expected IMAP server: %w", backend.ErrDown)
+	ErrProtocol = fmt.Errorf("IMAP session failed: %w", backend.ErrDown)
 	// ErrMultipleCommands means that a command has a line break outside a literal. Nothing was sent.
 	ErrMultipleCommands = errors.New("line break in a command")
 )

@@ -103,7 +103,7 @@ func (h *handshake) greet(ctx context.Context, cached Caps) error {
 	st, code, text := imapwire.ParseStatus(greeting)
 	h.Greeting = text
 	if !strings.HasPrefix(string(greeting), "* ") || st != imapwire.OK {
-		return fmt.Errorf("%w: greeting %.80q", ErrProtocol, greeting)
+		return fmt.Errorf("%w: unexpected greeting %.80q", ErrProtocol, greeting)
 	}
 	if imapwire.CodeName(code) == "CAPABILITY" || cached == nil {
 		if err := h.readCaps(code); err != nil {

@@ -109,7 +109,7 @@ func (h helpDesk) undeleteFolder(t *testing.T) {
 	for _, spelling := range []string{"restore", "restore-record"} {
 		h.expect(t, "f1", false, "mailbox "+spelling+" user.u2.Entwürfe --yes", "does not have", "mailbox undelete")
 	}
-	h.expect(t, "c1", false, "mailbox undelete user/u2/Entwürfe", "user.u2.Entw&APw-rfe.2025 would come back")
+	h.expect(t, "c1", false, "mailbox undelete user/u2/Entwürfe", "user.u2.Entw&APw-rfe.2025 comes back")
 	h.gone(t, "user.u2.Entw&APw-rfe")
 	h.expect(t, "c1", true, "mailbox undelete user/u2/Entwürfe --yes")
 	h.wantStored(t, "u2", parent, parent)

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
@@ -320,7 +321,7 @@ func TestFailoverOfADeadBackend(t *testing.T) {
 	if !s.showsLateMail(lag) {
 		t.Fatalf("the lag is %+v", lag)
 	}
-	shown := fmt.Sprintf("behind, lacking at least %d messages of %d users", lag.Messages, lag.Users)
+	shown := fmt.Sprintf("behind, lacking at least %s of %s", admin.Count(lag.Messages, "message"), admin.Count(lag.Users, "user"))
 	began := time.Now()
 	_, err = s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--force", "--yes")
 	for _, text := range []string{shown, "was at most", "3 mailboxes will stay unavailable", "notices, user.kim.new, user.lee"} {

@@ -123,7 +123,7 @@ func TestWhatOperatorsAreTold(t *testing.T) {
 		says(t, "c1", "backend drain "+empty+" --yes", true)
 		says(t, "c1", "backend drain "+empty, true, "is drained already")
 		says(t, "c1", "backend list", true, "up (no new users)")
-		says(t, "c1", "backend remove "+empty, false, empty+" would be removed", "It can still get new users")
+		says(t, "c1", "backend remove "+empty, false, empty+" is removed from the registry", "It can still get new users")
 	})
 	t.Run("a coordinator is down", func(t *testing.T) {
 		if err := c.Kill("c3"); err != nil {

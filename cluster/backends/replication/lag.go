@@ -73,7 +73,7 @@ func (l Lag) String() string {
 		text = fmt.Sprintf("at most %v behind", time.Duration(l.Seconds)*time.Second)
 	}
 	if l.Users > 0 {
-		text += fmt.Sprintf(", lacking at least %d messages of %d users", l.Messages, l.Users)
+		text += fmt.Sprintf(", lacking at least %s of %s", admin.Count(l.Messages, "message"), admin.Count(l.Users, "user"))
 	}
 	if l.Ahead.Count > 0 {
 		text += ", and ahead in " + admin.Count(l.Ahead.Count, "mailbox")
