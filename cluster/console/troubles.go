@@ -48,6 +48,7 @@ var kinds = map[string]struct{ one, many, impact string }{
 	"unconfirmed": {"%s may not exist on its backend", "%s changes were not confirmed to their backends", ""},
 	"version":     {"Node %s runs an incompatible version", "%s nodes run an incompatible version", ""},
 	"zone":        {"Zone %s is a single point of failure", "The layout of the zones has %s weaknesses", ""},
+	"zone-down":   {"Zone %s does not respond", "%s zones do not respond", ""},
 }
 
 var (

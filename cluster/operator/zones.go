@@ -56,7 +56,7 @@ func (s site) lostZones(found []admin.Finding) (list []admin.Finding) {
 		if mayRun || !helps || len(z.Nodes)+len(z.Backends) == 1 {
 			continue
 		}
-		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "zone", Subject: z.Name, Urgency: admin.UrgencyNow,
+		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "zone-down", Subject: z.Name, Urgency: admin.UrgencyNow,
 			Detail: "no node or backend in this zone responds: see docs/runbooks/data-centre.md",
 			Next: "the zone may only be disconnected, so first power its servers off; then run on a coordinator: " +
 				"murderctl backend fail-over --zone " + admin.ShellWord(z.Name) + " --is-off"})

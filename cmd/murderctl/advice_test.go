@@ -11,8 +11,8 @@ import (
 
 func TestResolveWarnsOfFolders(t *testing.T) {
 	for name, warns := range map[string]bool{"user.a": true, "user.ab": false} {
-		node := answers(t, map[string]string{"POST " + admin.PathRepair: `{"name":"` + name + `"}`,
-			"GET " + admin.PathConflicts: `[{"name":"user.a"},{"name":"user.a.Sent"},{"name":"user.a.Sent"},{"name":"user.ab"}]`})
+		node := answers(t, map[string]string{"POST /v1/repair": `{"name":"` + name + `"}`,
+			"GET /v1/conflicts": `[{"name":"user.a"},{"name":"user.a.Sent"},{"name":"user.a.Sent"},{"name":"user.ab"}]`})
 		code, _, stderr := ctlRun(t, "", "--addr", node, "mailbox", "resolve", name, "--holder", "b1", "--yes")
 		if code != 0 || strings.Contains(stderr, "leaves") != warns || warns && !strings.Contains(stderr, "1 folder in conflict (user.a.Sent)") {
 			t.Errorf("%s: exit %d: %s", name, code, stderr)
@@ -22,7 +22,7 @@ func TestResolveWarnsOfFolders(t *testing.T) {
 
 func TestMigrateStatusShowsTheNextStep(t *testing.T) {
 	for fields, want := range map[string]bool{`"phase":"follow"`: true, `"phase":"lead"`: true, `"phase":"final"`: false, `"phase":"follow","problem":"down"`: false} {
-		node := answers(t, map[string]string{"GET " + admin.PathMigration: `{"leader":"c1",` + fields + `}`})
+		node := answers(t, map[string]string{"GET /v1/migration": `{"leader":"c1",` + fields + `}`})
 		if _, stdout, stderr := ctlRun(t, "", "--addr", node, "migrate", "status"); strings.Contains(stdout, "next: ") != want || stderr != "" {
 			t.Errorf("%s: %q, %q", fields, stdout, stderr)
 		}

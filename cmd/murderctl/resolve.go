@@ -97,7 +97,7 @@ func contestedFolders(ctx context.Context, client *admin.Client, name string) st
 	if folders = slices.Compact(folders); len(folders) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("\nwarning: this leaves %s in conflict (%s): resolve each one too; murderctl mailbox conflicts lists them",
+	return fmt.Sprintf("\nwarning: this leaves %s in conflict (%s): repeat the command for each; murderctl mailbox conflicts lists them",
 		admin.Count(len(folders), "folder"), admin.Few(folders))
 }
 

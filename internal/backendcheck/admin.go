@@ -57,7 +57,7 @@ func (t Target) Privileges(ctx context.Context, admins []string) (Privileges, Re
 	case len(open) > 0:
 		return ProxyToAdmin, result(check, Notice, "%s: %q is not in admins, but may act as %s, which gives the same rights",
 			ProxyToAdmin, name, strings.Join(open, ", ")).
-			fix(Shell, "optional, on the backend; those administrators can then no longer work through frontends", deny...)
+			fix(Shell, "optional, on the backend; it closes those administrators' sessions, and they can then log in directly, but no longer work through frontends", deny...)
 	case len(admins) == 0:
 		return "", result(check, Skipped, "%q is not in admins, and no administrator is known to try", name)
 	}
