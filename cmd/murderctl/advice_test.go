@@ -11,7 +11,7 @@ import (
 
 func TestResolveWarnsOfFolders(t *testing.T) {
 	for name, warns := range map[string]bool{"user.a": true, "user.ab": false} {
-		node := answers(t, map[string]string{"POST /v1/repair": `{"name":"` + name + `"}`,
+		node := answers(t, map[string]string{"GET /v1/status": "{}", "POST /v1/repair": `{"name":"` + name + `"}`,
 			"GET /v1/conflicts": `[{"name":"user.a"},{"name":"user.a.Sent"},{"name":"user.a.Sent"},{"name":"user.ab"}]`})
 		code, _, stderr := ctlRun(t, "", "--addr", node, "mailbox", "resolve", name, "--holder", "b1", "--yes")
 		if code != 0 || strings.Contains(stderr, "leaves") != warns || warns && !strings.Contains(stderr, "1 folder in conflict (user.a.Sent)") {
