@@ -35,7 +35,7 @@ var (
 	descPeerStall = desc("peer_stalled_seconds", "On the leader: how long the map of each running node has been behind without advancing; 0 for the first 10 s.", "peer")
 	descContact   = desc("leader_silence_seconds", "Time since the leader's last heartbeat; not set on the leader.")
 	descMailboxes = desc("mailboxes", "Records in the map.")
-	descMissing   = desc("mailboxes_missing", "Mailboxes that the map has on a backend that lacks them; their mail is deferred.", "backend")
+	descMissing   = desc("mailboxes_missing", "Mailboxes that the map has on a backend that lacks them, and replaced inboxes; their mail is deferred.", "backend")
 	descHolds     = desc("reservations", "Reserved names, by kind (create, move).", "kind")
 	descHoldAge   = desc("reservation_oldest_seconds", "Age of the oldest reservation by kind, not counting time without a leader.", "kind")
 	descQueue     = desc("queue_commands", "Commands waiting on the leader.")
@@ -120,7 +120,7 @@ func (s sample) replica(v *fsm.View) {
 	s.gauge(descMailboxes, float64(v.Len()))
 	for c := range v.Servers {
 		if utf8.ValidString(string(c.Server)) { // anything else is no label value
-			s.gauge(descMissing, float64(c.Missing), string(c.Server))
+			s.gauge(descMissing, float64(c.Missing+len(v.ReusesAt(c.Server, fsm.ReuseReplaced))), string(c.Server))
 		}
 	}
 	s.gauge(descVersion, float64(v.ClusterVersion()))

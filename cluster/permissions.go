@@ -60,7 +60,7 @@ func mayPropose(peer identity.Member, c fsm.Command) error {
 		}
 	case fsm.UseBackendPassword: // any node may serve MUPDATE
 		return nil
-	case fsm.PutBackend, fsm.RemoveBackend, fsm.RenameBackend, fsm.FailOver, fsm.SwitchOver,
+	case fsm.PutBackend, fsm.RemoveBackend, fsm.RenameBackend, fsm.FailOver, fsm.SwitchOver, fsm.UpdateReuses,
 		fsm.CreateJob, fsm.AddJobItems, fsm.ControlJob, fsm.UpdateJobItem,
 		fsm.Resolve, fsm.PutToken, fsm.RevokeToken, fsm.RemoveNode, fsm.SetNodeAttribute, fsm.SetClusterVersion:
 		if peer.Role == identity.Coordinator {

@@ -108,6 +108,8 @@ var commands = map[kind]commandInfo{
 	kindRecordAudit: {1, Version5, false},
 	kindLockUser:    {1, Version5, false},
 	kindUnlockUser:  {1, Version5, false},
+
+	kindUpdateReuses: {1, Version6, false},
 }
 
 // appendBody writes the fields of a command. Fields are only ever added at the end.
@@ -171,6 +173,11 @@ func appendBody(dst []byte, c Command) []byte {
 		dst = appendUserLock(dst, c.Lock)
 	case UnlockUser:
 		dst = appendString(dst, c.User)
+	case UpdateReuses:
+		dst = appendUint(dst, uint64(len(c.Rows)))
+		for _, row := range c.Rows {
+			dst = appendReuse(dst, row)
+		}
 	case CreateJob:
 		dst = appendJobSpec(appendUints(dst, c.ID), c.Spec)
 	case AddJobItems:
@@ -247,6 +254,12 @@ func readBody(k kind, body []byte, near *mbox.Session) (Command, bool) {
 		c = LockUser{readUserLock(r)}
 	case kindUnlockUser:
 		c = UnlockUser{r.string()}
+	case kindUpdateReuses:
+		rows := make([]Reuse, r.count())
+		for i := range rows {
+			rows[i] = readReuse(r)
+		}
+		c = UpdateReuses{rows}
 	case kindCreateJob:
 		c = CreateJob{r.uint32(), readJobSpec(r)}
 	case kindAddJobItems:

@@ -38,6 +38,7 @@ type Machine struct {
 	backends   table[mbox.Server, Backend]
 	audit      table[string, AuditRecord]
 	locks      table[string, UserLock]
+	reuses     table[mbox.Name, Reuse]
 	proposers  proposers
 
 	sessionHolds *index                 // session, name
@@ -45,6 +46,7 @@ type Machine struct {
 	tombAge      *index                 // index, name
 	cutAge       *index                 // index, name
 	departureAge *index                 // index, key
+	reuseStates  *index                 // state, clock, name
 	eventNames   *index                 // name, number
 	refusals     *index                 // number
 	marks        *index                 // number
@@ -94,6 +96,8 @@ func New() *Machine {
 		backends:       newTable[mbox.Server](d, sectionBackends, appendBackend),
 		audit:          newTable[string](d, sectionAudit, appendAudit),
 		locks:          newTable[string](d, sectionLocks, appendUserLock),
+		reuses:         newTable[mbox.Name](d, sectionReuses, appendReuse),
+		reuseStates:    newIndex(),
 		auditWriters:   newIndex(),
 		proposers:      newProposers(d),
 		sessionHolds:   newIndex(),
@@ -191,6 +195,8 @@ func (m *Machine) View() *View {
 			backendNames: m.backendNames.Copy(),
 			audit:        m.audit.rows.Copy(),
 			locks:        m.locks.rows.Copy(),
+			reuses:       m.reuses.rows.Copy(),
+			reuseStates:  m.reuseStates.Copy(),
 			sessionHolds: m.sessionHolds.Copy(),
 		}
 	}
@@ -252,6 +258,8 @@ func (m *Machine) do(c Command) Result {
 		return m.lockUser(c.Lock)
 	case UnlockUser:
 		return m.unlockUser(c.User)
+	case UpdateReuses:
+		m.updateReuses(c)
 	case CreateJob:
 		return m.createJob(c)
 	case AddJobItems:

@@ -56,6 +56,7 @@ func (m *Machine) reserve(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 		m.put(cur, next)
 		m.setHold(Hold{Name: w.Name, Session: w.By.ID, Since: m.clock})
 		m.event(EventReserved, w, next.Location, "")
+		m.inboxReserved(cur)
 	case cur.Location.Server() != w.Location.Server():
 		if m.clusterVersion >= versionRefusals { // no entry in the register: the backend undoes what it made
 			m.event(EventConflict, w, w.Location, cur.Location)
@@ -69,6 +70,7 @@ func (m *Machine) reserve(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 		if m.clusterVersion >= Version5 {
 			m.event(EventReserved, w, w.Location, cur.Location)
 		}
+		m.inboxReserved(cur)
 	case !cur.Transfer:
 		if cur.Location != next.Location {
 			m.put(cur, next)
@@ -294,6 +296,7 @@ func (m *Machine) put(cur, next mbox.Entry) {
 		m.dropTombstone(next.Name)
 		m.dropCut(next.Name)
 		m.dropDeparture(next.Name, next.Location.Server())
+		m.inboxActivated(cur)
 	}
 	if cur.Location.Server() != next.Location.Server() {
 		m.dropDeparture(next.Name, "")
@@ -311,6 +314,7 @@ func (m *Machine) remove(cur mbox.Entry, w MailboxWrite) {
 	m.dropDeparture(cur.Name, "")
 	m.settle(cur.Name, "")
 	t := Tombstone{Entry: cur, Deleted: m.index, Clock: m.clock, At: w.At, Session: w.By.ID}
+	m.inboxRemoved(t)
 	if m.clusterVersion >= Version5 && cur.State == mbox.Active && !t.witnessed() { // a leftover may now be the last copy
 		m.dropDepartures(cur.Name)
 	}

@@ -118,6 +118,7 @@ func (m *Machine) dropCut(n mbox.Name) bool {
 // dropAged forgets old tombstones, cut renames and departures. All have their oldest first, because
 // neither the log index nor the lease clock ever goes back.
 func (m *Machine) dropAged() {
+	m.expireReuses()
 	for {
 		oldest, ok := m.tombAge.Min()
 		t, _ := m.tombstones.get(mbox.Name(oldest.t))

@@ -231,6 +231,8 @@ func (l *loader) add(t section, r *reader) bool {
 	case sectionLocks:
 		l := readUserLock(r)
 		m.locks.set(l.User, l)
+	case sectionReuses:
+		m.setReuse(readReuse(r))
 	case sectionProposers:
 		inc := readIncarnation(r)
 		if _, twice := m.proposers.rows.Set(inc); twice {

@@ -64,7 +64,8 @@ const (
 	sectionBackends
 	sectionAudit // from Version5 on
 	sectionLocks
-	lastSection = sectionLocks
+	sectionReuses // from Version6 on
+	lastSection   = sectionReuses
 )
 
 const sectionOptional = 1
@@ -162,12 +163,13 @@ func (s *Snapshot) writeSections(b *blockWriter) {
 	writeRows(b, sectionBackends, v.backends, appendBackend)
 	writeRows(b, sectionAudit, v.audit, appendAudit)
 	writeRows(b, sectionLocks, v.locks, appendUserLock)
+	writeRows(b, sectionReuses, v.reuses, appendReuse)
 	s.writeProposers(b)
 	rows := b.rows // of the sections before the trailer
 	b.begin(sectionTrailer)
 	buf := append(b.rowBuf(), v.digest[:]...)
 	for t := sectionHeader; t <= lastSection; t++ {
-		if t != sectionTrailer && (t < sectionAudit || v.clusterVersion >= Version5) {
+		if t != sectionTrailer && (t < sectionAudit || v.clusterVersion >= Version5) && (t < sectionReuses || v.clusterVersion >= Version6) {
 			buf = appendUint(buf, rows[t])
 		}
 	}

@@ -39,6 +39,8 @@ type View struct {
 	backendNames *btree.Map[string, mbox.Server]
 	audit        *btree.Map[string, *AuditRecord]
 	locks        *btree.Map[string, *UserLock]
+	reuses       *btree.Map[mbox.Name, *Reuse]
+	reuseStates  *index
 	sessionHolds *index
 }
 

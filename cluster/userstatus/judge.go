@@ -21,12 +21,13 @@ type facts struct {
 	majority bool
 	inbox    locate.Status
 	// unconfirmed is set if the map lacks the inbox, but a backend may have it.
-	unconfirmed bool
-	present     bool // the backend has confirmed that it has the inbox
-	slow        bool // it did not respond to that request in time
-	removal     *removal
-	move        *fsm.Move // the user's open move
-	lock        *fsm.UserLock
+	unconfirmed  bool
+	ownerInDoubt bool
+	present      bool // the backend has confirmed that it has the inbox
+	slow         bool // it did not respond to that request in time
+	removal      *removal
+	move         *fsm.Move // the user's open move
+	lock         *fsm.UserLock
 	// conflict and missing are the first of the user's folders in that state.
 	conflict, missing mbox.Name
 	reports           []report
@@ -171,6 +172,9 @@ func (f *facts) blocked() (v verdict, ok bool) {
 	case locate.Found, locate.NotFound:
 		return v, false
 	case locate.Missing:
+		if f.ownerInDoubt {
+			return notYet("missing_mailbox", "the name has had another owner, and "+f.status.Backend+" is down or has another inbox than before", "murderctl doctor"), true
+		}
 		return notYet("missing_mailbox", "the inbox is missing on "+f.status.Backend, "murderctl doctor"), true
 	case locate.Fenced:
 		return notYet("backend_down", "a failover has taken backend "+f.status.Backend+" out of service", "murderctl doctor"), true

@@ -312,6 +312,7 @@ func (f *facts) readMap(v *fsm.View, ns *mbox.Namespace, inbox mbox.Name) {
 	found := locate.In(v, inbox)
 	f.inbox, f.status.Backend = found.Status, string(found.Server())
 	f.unconfirmed = locate.Unconfirmed(v, inbox)
+	f.ownerInDoubt = locate.OwnerInDoubt(v, inbox) && !found.Entry.Missing
 	if f.inbox == locate.NotFound {
 		f.removal = findRemoval(v, *ns, inbox)
 	}

@@ -58,10 +58,10 @@ func (c *ctl) checkBackends(cmd *cobra.Command, server string) (checkup.CheckRep
 }
 
 // runRound reconciles the map with a backend. If that fails, another check or doctor names the cause.
-func (c *ctl) runRound(cmd *cobra.Command, server string) backendcheck.Result {
+func (c *ctl) runRound(cmd *cobra.Command, server string, accept ...string) backendcheck.Result {
 	var r reconcile.Report
 	err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) (err error) {
-		r, err = reconcile.Run(ctx, client, server)
+		r, err = reconcile.Run(ctx, client, server, accept...)
 		return err
 	})
 	if err != nil {
@@ -71,7 +71,7 @@ func (c *ctl) runRound(cmd *cobra.Command, server string) backendcheck.Result {
 	switch {
 	case r.Skipped != "":
 		result.Status = backendcheck.Skipped
-	case r.Missing+r.Conflicts+r.Stray.Count+r.Unreadable.Count > 0:
+	case r.Missing+r.Replaced+r.Conflicts+r.Stray.Count+r.Unreadable.Count > 0:
 		result.Status, result.Detail = backendcheck.Problem, result.Detail+"; see murderctl doctor"
 	case r.Error != "" || r.Stale.Count > 0:
 		result.Status = backendcheck.Notice

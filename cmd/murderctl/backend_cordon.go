@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 
 	"github.com/spf13/cobra"
 
@@ -44,13 +45,17 @@ func (c *ctl) cordonCommand(verb, short string, cordoned bool, result string) *c
 }
 
 func newBackendReconcile(c *ctl) *cobra.Command {
-	return &cobra.Command{
+	var accept []string
+	cmd := &cobra.Command{
 		Use: "reconcile [BACKEND...]", Short: "Compare the map with the backends now, and repair the map",
 		Long: "The cluster also does this automatically, every reconcile.every. No mail is changed. It needs\n" +
 			"move.authname on the coordinators; without that, use \"backend resync\". Exits with 1 if a backend\n" +
 			"could not be compared, or something needs your attention.",
 		Example: "  murderctl backend reconcile be1.example.org",
 		RunE: func(cmd *cobra.Command, servers []string) error {
+			if len(accept) > 0 && len(servers) != 1 {
+				return usageError{errors.New("--accept needs exactly one backend: the one that has the inbox")}
+			}
 			if len(servers) == 0 {
 				err := c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 					list, err := client.Backends(ctx)
@@ -67,7 +72,7 @@ func newBackendReconcile(c *ctl) *cobra.Command {
 			}
 			t, results, ok := output.Table{Head: []string{"BACKEND", "STATUS", "DETAIL"}}, map[string]backendcheck.Result{}, true
 			for _, server := range servers {
-				r := c.runRound(cmd, server)
+				r := c.runRound(cmd, server, accept...)
 				results[server], ok = r, ok && r.Status == backendcheck.OK
 				t.Row(server, r.Status, r.Detail)
 			}
@@ -77,4 +82,6 @@ func newBackendReconcile(c *ctl) *cobra.Command {
 			return exitCode(1)
 		},
 	}
+	cmd.Flags().StringArrayVar(&accept, "accept", nil, "unblock this replaced `INBOX`, which gives its mail to the present owner of the name; repeatable")
+	return cmd
 }

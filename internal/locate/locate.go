@@ -25,7 +25,7 @@ const (
 	NotFound                  // the map has no such mailbox
 	Creating                  // the name is reserved for a new mailbox
 	Moving                    // the mailbox is being transferred to another backend
-	Missing                   // the backend lacks the mailbox; a temporary failure
+	Missing                   // the backend lacks the mailbox, or may have another in its place; a temporary failure
 	Fenced                    // a failover has taken the backend out of service; a temporary failure
 )
 
@@ -54,6 +54,8 @@ func In(v mbox.View, name mbox.Name) Result {
 		return Result{Status: Fenced, Entry: e, Err: ErrFenced}
 	case e.Missing:
 		return Result{Status: Missing, Entry: e, Err: ErrMissing}
+	case OwnerInDoubt(v, name):
+		return Result{Status: Missing, Entry: e, Err: errOwnerInDoubt}
 	case e.State == mbox.Active:
 		return Result{Status: Found, Entry: e}
 	case e.Transfer:
@@ -69,6 +71,14 @@ func Unconfirmed(v mbox.View, name mbox.Name) bool {
 	u, knows := v.(unconfirmedView)
 	return knows && In(v, name).Status == NotFound && u.Unconfirmed(name, time.Now().Unix())
 }
+
+// OwnerInDoubt reports whether a restore may have brought back the mailbox of an earlier owner of the login name.
+func OwnerInDoubt(v mbox.View, name mbox.Name) bool {
+	o, knows := v.(ownerView)
+	return knows && o.OwnerInDoubt(name)
+}
+
+var errOwnerInDoubt = fmt.Errorf("%w, or unverified: its name has had another owner", ErrMissing)
 
 // ErrMissing is the Err of a missing mailbox. It wraps mbox.ErrUnavailable.
 var ErrMissing error = missingError{}

@@ -9,6 +9,7 @@ type FullView interface {
 	pairView
 	fenceView
 	unconfirmedView
+	ownerView
 }
 
 type (
@@ -19,4 +20,5 @@ type (
 	pairView        interface{ Active(mbox.Server) mbox.Server }
 	fenceView       interface{ Fenced(mbox.Server) bool }
 	unconfirmedView interface{ Unconfirmed(mbox.Name, int64) bool }
+	ownerView       interface{ OwnerInDoubt(mbox.Name) bool }
 )

@@ -198,6 +198,7 @@ func TestManualKeepsTheNewerReplica(t *testing.T) {
 	noError(t, s.be1.Stop())
 	image := must[cyrus.Volume](t)(s.be1.Snapshot(cyrus.AllData))
 	noError(t, s.be1.Start())
+	s.awaitReplicated(t) // a CREATE that the push at the start overtakes would look like the reuse of a name
 	s.as(t, s.be1, "jane", "CREATE INBOX.newer")
 	s.afterBackup(t, s.be1, s.lone)
 

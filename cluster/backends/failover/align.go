@@ -70,6 +70,9 @@ func (s *Service) planAlignment(ctx context.Context, v *fsm.View, backend, repli
 	if err := s.confirmNew(ctx, replica, created, a.aside); err != nil {
 		return a, err
 	}
+	if err := s.setAsideReplaced(ctx, v, backend, replica, a); err != nil {
+		return a, err
+	}
 	a.settle(v, names)
 	return a, nil
 }

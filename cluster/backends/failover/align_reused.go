@@ -1,9 +1,11 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -91,4 +93,37 @@ func (s *Service) confirmReused(ctx context.Context, replica mbox.Server, reuses
 		}
 	}
 	return nil
+}
+
+// setAsideReplaced sets aside each inbox that would get a reused name, but lacks the unique ID that is recorded for it. That also
+// holds if the history is too short, or new markers hide a restore of the replica.
+func (s *Service) setAsideReplaced(ctx context.Context, v *fsm.View, backend, replica mbox.Server, a alignment) error {
+	want := map[mbox.Name]string{}
+	for name := range a.has {
+		r, _ := v.Reuse(cmp.Or(a.renames[name], name))
+		if _, aside := a.aside[name]; aside || r.UniqueID == "" {
+			continue
+		}
+		if e, _ := v.Get(r.Name); e.Location.Server() == backend {
+			want[name] = r.UniqueID
+		}
+	}
+	if len(want) == 0 {
+		return nil
+	}
+
+	c, err := s.admin.Dial(ctx, replica)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	opened, err := c.Describe(ctx, slices.Collect(maps.Keys(want)))
+	for name, inbox := range opened {
+		if inbox.UniqueID != want[name] {
+			delete(a.renames, name)
+			a.aside[name] = time.Time{}
+		}
+	}
+	return err
 }

@@ -23,6 +23,8 @@ const settle = time.Second
 type task struct {
 	Server mbox.Server `json:"server"`
 	Names  []mbox.Name `json:"names,omitempty"`
+	// PendingInboxes limits the task to the reused names that await verification.
+	PendingInboxes bool `json:"pending_inboxes,omitempty"`
 }
 
 // item is one name that the map or the backend has.
@@ -76,6 +78,16 @@ func (c *comparison) run(ctx context.Context) (err error) {
 		return err
 	}
 	c.report.Index = c.before.Index()
+
+	if c.PendingInboxes {
+		return c.verifyInboxes(ctx, pendingInboxes(c.before, c.Server))
+	}
+	if c.Names == nil {
+		if err := c.verifyInboxes(ctx, reusedInboxes(c.before, c.Server)); err != nil {
+			return err
+		}
+	}
+
 	if c.naming, err = c.client.Naming(ctx); err != nil {
 		return err
 	}

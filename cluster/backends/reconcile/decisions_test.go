@@ -142,7 +142,14 @@ func TestIdentify(t *testing.T) {
 
 func TestALookConfirmsOnlyEarlierDeletions(t *testing.T) {
 	d := deletions{pending: map[mbox.Name]uint64{"user.before": 5, "user.after": 6, "user.other": 1}}
-	d.checked([]mbox.Name{"user.before", "user.after"}, 5)
+	names := []mbox.Name{"user.before", "user.after"}
+	for _, look := range []Report{{Index: 5, Postponed: 1}, {Index: 5, Error: "timeout"}} {
+		if again := d.checked(names, &look); len(again) != 2 || d.pending["user.before"] == 0 {
+			t.Errorf("after the unfinished look %+v: again %v, pending %v", look, again, d.pending)
+		}
+	}
+
+	d.checked(names, &Report{Index: 5})
 	if !reflect.DeepEqual(d.pending, map[mbox.Name]uint64{"user.after": 6, "user.other": 1}) {
 		t.Errorf("still pending: %v", d.pending)
 	}

@@ -59,6 +59,7 @@ func (l *leader) findings() (list []admin.Finding) {
 		if b.stopVerifying != nil {
 			list = append(list, b.verificationFindings(v)...)
 		}
+		list = append(list, replacedFindings(v, server)...)
 		records, _ := v.Count(server)
 		switch {
 		case r.Servername != "":

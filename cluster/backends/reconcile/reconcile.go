@@ -180,6 +180,8 @@ func (s *Service) notify(n notification) {
 // RoundRequest asks for a round.
 type RoundRequest struct {
 	Server string `json:"server"`
+	// Accept names replaced inboxes that belong to the present owner of their name.
+	Accept []string `json:"accept,omitempty"`
 }
 
 // Routes returns the service's part of the admin API.
@@ -188,6 +190,9 @@ func Routes(s *Service) []admin.Route {
 		admin.JSON(admin.Route{Method: "POST", Path: roundPath, Event: "reconciled with the map", Access: admin.AccessAdmin, Timeout: roundLimit,
 			Summary: "Compare the map with a backend now, and repair the map."},
 			func(ctx context.Context, _ *http.Request, req RoundRequest) (Report, error) {
+				if err := s.accept(ctx, mbox.Server(req.Server), req.Accept); err != nil {
+					return Report{}, err
+				}
 				return s.Round(ctx, mbox.Server(req.Server))
 			}),
 		admin.JSON(admin.Route{Method: "POST", Path: copiesPath, ReadOnly: true, Access: admin.AccessAdmin, Timeout: roundLimit,
@@ -217,6 +222,6 @@ func (s *Service) Round(ctx context.Context, server mbox.Server) (r Report, err 
 }
 
 // Run asks the node that client is connected to for a round.
-func Run(ctx context.Context, client *admin.Client, server string) (Report, error) {
-	return admin.Call[Report](ctx, client, "POST", roundPath, RoundRequest{Server: server})
+func Run(ctx context.Context, client *admin.Client, server string, accept ...string) (Report, error) {
+	return admin.Call[Report](ctx, client, "POST", roundPath, RoundRequest{Server: server, Accept: accept})
 }

@@ -32,6 +32,7 @@ type Report struct {
 
 	// Differences that remain.
 	Missing    int   `json:"missing"`    // records of mailboxes that the backend lacks
+	Replaced   int   `json:"replaced"`   // inboxes that may be an earlier owner's
 	Conflicts  int   `json:"conflicts"`  // copies of mailboxes that the map has elsewhere
 	Stale      Names `json:"stale"`      // such copies that are known to be leftovers
 	Stray      Names `json:"stray"`      // folders without a record whose inbox is on another backend
@@ -108,7 +109,8 @@ func (r *Report) Summary() string {
 		what  string
 	}{
 		{r.Added, "added"}, {r.Updated, "updated"}, {r.Relocated, "relocated"}, {r.Removed, "removed"}, {r.Found, "found again"},
-		{r.Missing, "missing"}, {r.Conflicts + r.Stray.Count, "in conflict"}, {r.Stale.Count, "stale"}, {r.Unreadable.Count, "unreadable"},
+		{r.Missing, "missing"}, {r.Replaced, "replaced"},
+		{r.Conflicts + r.Stray.Count, "in conflict"}, {r.Stale.Count, "stale"}, {r.Unreadable.Count, "unreadable"},
 	} {
 		if p.count > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", p.count, p.what))

@@ -61,6 +61,7 @@ type backend struct {
 	turn   chan struct{} // held by its running round
 	// Signals to its automatic tasks: run a round, run a look, stop waiting to reconnect.
 	wake, named, alive chan struct{}
+	reconnected        chan struct{} // to verifyPending
 
 	// Guarded by leader.mu.
 	stop     context.CancelFunc // of the automatic tasks, nil if they do not run
@@ -128,7 +129,7 @@ func (l *leader) updateBackends() {
 	for _, server := range known {
 		if l.backends[server] == nil {
 			one := func() chan struct{} { return make(chan struct{}, 1) }
-			l.backends[server] = &backend{server: server, turn: one(), wake: one(), named: one(), alive: one()}
+			l.backends[server] = &backend{server: server, turn: one(), wake: one(), named: one(), alive: one(), reconnected: one()}
 		}
 	}
 	for server, b := range l.backends {
@@ -140,6 +141,7 @@ func (l *leader) updateBackends() {
 			l.wg.Go(func() { l.rounds(ctx, b) })
 			l.wg.Go(func() { l.looks(ctx, b) })
 			l.wg.Go(func() { l.watch(ctx, b) })
+			l.wg.Go(func() { l.verifyPending(ctx, b) })
 		case !wanted && b.stop != nil:
 			b.stop()
 			b.stop = nil
@@ -359,10 +361,11 @@ func (l *leader) looks(ctx context.Context, b *backend) {
 		}
 		if pause = lookGap; r.Error != "" {
 			pause = retryAfter
-			continue
 		}
 		l.mu.Lock()
-		l.deletions.checked(names, r.Index)
+		for _, name := range l.deletions.checked(names, &r) {
+			b.look(name)
+		}
 		l.mu.Unlock()
 		signal(l.poke)
 	}
@@ -372,11 +375,17 @@ func (l *leader) looks(ctx context.Context, b *backend) {
 // a quick restart, which is when a backend may have lost its data.
 func (l *leader) watch(ctx context.Context, b *backend) {
 	const firstPause, maxPause, refusedPause = 100 * time.Millisecond, 2 * time.Second, time.Minute
-	lost, first := true, true
+	lost, first, blocked := true, true, false
 	for pause := firstPause; ctx.Err() == nil; pause, first = min(2*pause, maxPause), false {
 		client, err := l.dial(ctx, b.server)
 		if err == nil && lost || first { // the first, also without a connection, so that doctor has the error
 			signal(b.wake)
+		}
+		if err == nil {
+			blocked = false
+			signal(b.reconnected)
+		} else if !blocked && !isPermanent(err) && ctx.Err() == nil { // once, because another coordinator may verify them
+			blocked = l.blockReused(ctx, b.server) == nil
 		}
 		if lost = true; err == nil {
 			conn, opened := client.Conn().Net, time.Now()

@@ -31,12 +31,18 @@ type deletions struct {
 	seen    uint64               // all deletions up to here are known
 }
 
-func (d *deletions) checked(names []mbox.Name, index uint64) {
+// checked confirms the deletions that a look has covered. It returns those that need another look.
+func (d *deletions) checked(names []mbox.Name, look *Report) (again []mbox.Name) {
 	for _, name := range names {
-		if d.pending[name] <= index {
+		switch index, pending := d.pending[name]; {
+		case !pending, look.Permanent:
+		case look.Error != "" || look.Postponed > 0: // the backend may still have the inbox
+			again = append(again, name)
+		case index <= look.Index:
 			delete(d.pending, name)
 		}
 	}
+	return again
 }
 
 // followChanges queues a look for every record that a backend deletes: a clone may have done it.
