@@ -46,7 +46,7 @@ var samples = map[string]Command{
 	"record-audit":        RecordAudit{AuditRecord{1700000000123456789, "c1", "op", "console", "admin", "be1", "was not removed", AuditFailed, "it has mailboxes"}},
 	"lock-user":           LockUser{UserLock{"u", "phished", "op", 1700000000}},
 	"unlock-user":         UnlockUser{"u"},
-	"update-reuses":       UpdateReuses{[]Reuse{{"user.u", ReuseVerified, "f3a1", 17, 5000}}},
+	"update-reuses":       UpdateReuses{[]Reuse{{"user.u", ReuseVerified, InboxID{"f3a1", 1700000000}, 17, 5000}}},
 	"create-job":          CreateJob{17, JobSpec{Kind: "move", Title: "drain be1", By: "op", Params: "{}", Created: 1700000000, Limits: JobLimits{8, 2, 3, 900000, 1000, 20 << 20, 1320, 360}}},
 	"add-job-items":       AddJobItems{17, []ItemSpec{{Name: "user.u", Params: "be2", Resources: []string{"from:be1", "to:be2"}, Size: 4096}, {Name: "user.v"}}},
 	"control-job":         ControlJob{Job: 17, Action: RetryItems, From: 5, Count: 9},

@@ -53,7 +53,7 @@ func (m *Machine) failOver(c FailOver) Result {
 		}
 		next.Location = relocated(next.Location, next.Location.Server(), c.To)
 		m.put(cur, next)
-		m.inboxFailedOver(next.Name)
+		m.inboxFailedOver(cur)
 	}
 	return Result{}
 }

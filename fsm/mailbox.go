@@ -136,6 +136,9 @@ func (m *Machine) activate(w MailboxWrite, cur mbox.Entry) mbox.Verdict {
 		return mbox.Verdict{Outcome: mbox.Conflict, Holder: cur.Location}
 	}
 	m.put(cur, next)
+	if kind == EventTakeover || kind == EventForced {
+		m.verifyAgain(w.Name)
+	}
 	switch {
 	case leaves:
 		m.depart(w, holder)
@@ -314,7 +317,7 @@ func (m *Machine) remove(cur mbox.Entry, w MailboxWrite) {
 	m.dropDeparture(cur.Name, "")
 	m.settle(cur.Name, "")
 	t := Tombstone{Entry: cur, Deleted: m.index, Clock: m.clock, At: w.At, Session: w.By.ID}
-	m.inboxRemoved(t)
+	m.inboxRemoved(cur)
 	if m.clusterVersion >= Version5 && cur.State == mbox.Active && !t.witnessed() { // a leftover may now be the last copy
 		m.dropDepartures(cur.Name)
 	}

@@ -24,16 +24,31 @@ const (
 // expiringReuses are in the order in which a full table drops them. A replaced inbox stays blocked until an operator acts.
 var expiringReuses = []ReuseState{ReuseVacant, ReuseNew, ReuseVerified, ReuseUnverified}
 
-// Reuse tracks the name of an inbox that was deleted or renamed.
-type Reuse struct {
-	Name     mbox.Name
-	State    ReuseState
-	UniqueID string // of the present inbox, "" if unknown
-	Index    uint64 // of the last change
-	Clock    uint64 // when the earlier inbox left the name
+// InboxID identifies an inbox. It is zero until it has been read.
+type InboxID struct {
+	UniqueID    string
+	UIDValidity uint32
 }
 
-// UpdateReuses sets State and UniqueID. It skips each row whose Index is outdated.
+// Known reports whether the ID has been read.
+func (id InboxID) Known() bool { return id.UniqueID != "" }
+
+// Matches reports whether a backend's inbox is the recorded one. Cyrus 3.2 can give a deleted inbox's unique ID to the next one,
+// which has a higher UIDVALIDITY (mboxlist.c, mboxlist_createmailbox_opts). So has one that reconstruct has rebuilt.
+func (id InboxID) Matches(found InboxID) bool {
+	return found.UniqueID == id.UniqueID && found.UIDValidity >= id.UIDValidity
+}
+
+// Reuse tracks the name of an inbox that was deleted or renamed.
+type Reuse struct {
+	Name  mbox.Name
+	State ReuseState
+	ID    InboxID // of the present inbox
+	Index uint64  // of the last change
+	Clock uint64  // when the earlier inbox left the name
+}
+
+// UpdateReuses sets State and ID. It skips each row whose Index is outdated.
 type UpdateReuses struct{ Rows []Reuse }
 
 const kindUpdateReuses kind = 95
@@ -43,23 +58,18 @@ func (UpdateReuses) kind() kind { return kindUpdateReuses }
 func (m *Machine) updateReuses(c UpdateReuses) {
 	for _, next := range c.Rows {
 		if r, ok := m.reuses.get(next.Name); ok && r.Index == next.Index {
-			r.UniqueID = next.UniqueID
+			r.ID = next.ID
 			m.changeReuse(r, next.State)
 		}
 	}
 }
 
-// inboxRemoved keeps the unique ID of an inbox that was lost and not deleted, because a restore may follow.
-func (m *Machine) inboxRemoved(t Tombstone) {
-	if t.State != mbox.Active && !t.Transfer {
-		return
+// inboxRemoved keeps the ID, because the name can come back without a new mailbox: from a backup, or after a failed rename.
+func (m *Machine) inboxRemoved(cur mbox.Entry) {
+	if cur.State == mbox.Active || cur.Transfer {
+		r, _ := m.reuses.get(cur.Name)
+		m.trackReuse(cur.Name, ReuseVacant, r.ID)
 	}
-
-	r, _ := m.reuses.get(t.Name)
-	if t.witnessed() {
-		r.UniqueID = ""
-	}
-	m.trackReuse(t.Name, ReuseVacant, r.UniqueID)
 }
 
 // inboxReserved runs when a backend gives a name another mailbox. cur is active if Cyrus has not reported the deletion.
@@ -67,40 +77,43 @@ func (m *Machine) inboxReserved(cur mbox.Entry) {
 	r, _ := m.reuses.get(cur.Name)
 	switch {
 	case cur.State == mbox.Active:
-		m.trackReuse(cur.Name, ReuseNew, "")
-	case r.UniqueID != "":
-		m.trackReuse(cur.Name, ReuseVacant, "")
+		m.trackReuse(cur.Name, ReuseNew, InboxID{})
+	case r.ID.Known():
+		m.trackReuse(cur.Name, ReuseVacant, InboxID{})
 	}
 }
 
 func (m *Machine) inboxActivated(cur mbox.Entry) {
 	r, _ := m.reuses.get(cur.Name)
 	switch {
-	case r.State == ReuseVacant && r.UniqueID == "":
+	case r.State == ReuseVacant && !r.ID.Known():
 		m.changeReuse(r, ReuseNew)
-	case r.State == ReuseVacant, r.State == ReuseVerified && cur.Missing:
+	case r.State == ReuseVacant, cur.Missing:
+		m.verifyAgain(cur.Name)
+	}
+}
+
+// verifyAgain blocks an inbox whose record may now point to another copy.
+func (m *Machine) verifyAgain(name mbox.Name) {
+	if r, _ := m.reuses.get(name); r.ID.Known() {
 		m.changeReuse(r, ReuseUnverified)
 	}
 }
 
-// inboxFailedOver unblocks an inbox, because a failover begins by comparing the replica's unique IDs. A replaced one is verified
-// again: a return may have copied it from the old server.
-func (m *Machine) inboxFailedOver(name mbox.Name) {
-	r, _ := m.reuses.get(name)
-	switch r.State {
-	case ReuseUnverified:
+// inboxFailedOver unblocks an inbox, because a failover begins by comparing the replica's IDs. That does not cover a missing
+// one, which a return has copied from the old server.
+func (m *Machine) inboxFailedOver(cur mbox.Entry) {
+	if r, _ := m.reuses.get(cur.Name); r.ID.Known() && !cur.Missing {
 		m.changeReuse(r, ReuseVerified)
-	case ReuseReplaced:
-		m.changeReuse(r, ReuseUnverified)
 	}
 }
 
-func (m *Machine) trackReuse(name mbox.Name, state ReuseState, uniqueID string) {
+func (m *Machine) trackReuse(name mbox.Name, state ReuseState, id InboxID) {
 	if m.clusterVersion < Version6 || !name.IsInbox() {
 		return
 	}
 
-	m.changeReuse(Reuse{Name: name, UniqueID: uniqueID, Clock: m.clock}, state)
+	m.changeReuse(Reuse{Name: name, ID: id, Clock: m.clock}, state)
 	if m.reuses.len() > maxReuses {
 		m.expireReuses()
 	}
@@ -175,10 +188,11 @@ func (v *View) OwnerInDoubt(n mbox.Name) bool {
 }
 
 func appendReuse(dst []byte, r Reuse) []byte {
-	dst = appendString(appendString(appendString(dst, r.Name), r.State), r.UniqueID)
+	dst = appendString(appendString(appendString(dst, r.Name), r.State), r.ID.UniqueID)
+	dst = appendUint(dst, uint64(r.ID.UIDValidity))
 	return appendUint(appendUint(dst, r.Index), r.Clock)
 }
 
 func readReuse(r *reader) Reuse {
-	return Reuse{Name: mbox.Name(r.string()), State: ReuseState(r.string()), UniqueID: r.string(), Index: r.uint(), Clock: r.uint()}
+	return Reuse{Name: mbox.Name(r.string()), State: ReuseState(r.string()), ID: InboxID{r.string(), r.uint32()}, Index: r.uint(), Clock: r.uint()}
 }

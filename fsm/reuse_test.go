@@ -26,7 +26,7 @@ func (r reuseRig) create() {
 
 func (r reuseRig) set(state ReuseState, uniqueID string) Reuse {
 	row, _ := r.m.View().Reuse(reusedInbox)
-	row.State, row.UniqueID = state, uniqueID
+	row.State, row.ID.UniqueID = state, uniqueID
 	r.do(UpdateReuses{[]Reuse{row}})
 	return row
 }
@@ -35,7 +35,7 @@ func (r reuseRig) want(state ReuseState, uniqueID string, blocked bool) {
 	r.t.Helper()
 	v := restored(r.t, r.m).View()
 	row, _ := v.Reuse(reusedInbox)
-	if row.State != state || row.UniqueID != uniqueID || v.OwnerInDoubt(reusedInbox+".Sent") != blocked || v.OwnerInDoubt(reusedInbox+"rick") {
+	if row.State != state || row.ID.UniqueID != uniqueID || v.OwnerInDoubt(reusedInbox+".Sent") != blocked || v.OwnerInDoubt(reusedInbox+"rick") {
 		r.t.Errorf("got %+v, want %q with ID %q, blocked: %v", row, state, uniqueID, blocked)
 	}
 }
@@ -65,14 +65,33 @@ func TestReusedName(t *testing.T) {
 	r.want(ReuseNew, "", false)
 }
 
-func TestForgottenInboxKeepsItsUniqueID(t *testing.T) {
+func TestAnotherCopyOfAnInboxIsVerified(t *testing.T) {
 	r := newReuseRig(t, Version6)
 	r.create()
-	r.set(ReuseVerified, "second")
 
-	r.write(remove(reusedInbox, by(mbox.RepairSession+"op", srvA)))
-	r.write(activate(reusedInbox, "a.example!p", acl, by("2", srvA)))
+	r.set(ReuseVerified, "second")
+	r.write(remove(reusedInbox, by("2", srvA)))
+	r.write(activate(reusedInbox, "a.example!p", acl, by("3", srvA)))
 	r.want(ReuseUnverified, "second", true)
+
+	r.set(ReuseVerified, "second")
+	takeover := activate(reusedInbox, "b.example!p", acl, by("4", srvB))
+	takeover.By.Flags = mbox.Takeover
+	r.write(takeover)
+	r.want(ReuseUnverified, "second", true)
+
+	r.m.inboxFailedOver(mbox.Entry{Name: reusedInbox, Missing: true})
+	if row, _ := r.m.reuses.get(reusedInbox); row.State != ReuseUnverified {
+		t.Errorf("after a return: %+v", row)
+	}
+}
+
+func TestInboxIDMatches(t *testing.T) {
+	for found, want := range map[InboxID]bool{{"a", 5}: true, {"a", 6}: true, {"a", 4}: false, {"b", 5}: false} {
+		if got := (InboxID{"a", 5}).Matches(found); got != want {
+			t.Errorf("%v: got %v", found, got)
+		}
+	}
 }
 
 func TestReusesNeedVersion6(t *testing.T) {
@@ -85,10 +104,10 @@ func TestReusesNeedVersion6(t *testing.T) {
 
 func TestReusesAreBounded(t *testing.T) {
 	r := newReuseRig(t, Version6)
-	r.m.trackReuse("user.blocked", ReuseReplaced, "a")
-	r.m.trackReuse("user.active", ReuseVerified, "b")
+	r.m.trackReuse("user.blocked", ReuseReplaced, InboxID{"a", 1})
+	r.m.trackReuse("user.active", ReuseVerified, InboxID{"b", 1})
 	for i := range maxReuses {
-		r.m.trackReuse(mbox.Name(fmt.Sprint("user.gone", i)), ReuseVacant, "")
+		r.m.trackReuse(mbox.Name(fmt.Sprint("user.gone", i)), ReuseVacant, InboxID{})
 	}
 	if _, kept := r.m.reuses.get("user.active"); !kept || r.m.reuses.len() != maxReuses {
 		t.Errorf("%d rows; the one in use was kept: %v", r.m.reuses.len(), kept)

@@ -55,7 +55,7 @@ func In(v mbox.View, name mbox.Name) Result {
 	case e.Missing:
 		return Result{Status: Missing, Entry: e, Err: ErrMissing}
 	case OwnerInDoubt(v, name):
-		return Result{Status: Missing, Entry: e, Err: errOwnerInDoubt}
+		return Result{Status: Missing, Entry: e, Err: ErrOwnerInDoubt}
 	case e.State == mbox.Active:
 		return Result{Status: Found, Entry: e}
 	case e.Transfer:
@@ -78,7 +78,8 @@ func OwnerInDoubt(v mbox.View, name mbox.Name) bool {
 	return knows && o.OwnerInDoubt(name)
 }
 
-var errOwnerInDoubt = fmt.Errorf("%w, or unverified: its name has had another owner", ErrMissing)
+// ErrOwnerInDoubt is the Err of such a mailbox. It wraps ErrMissing.
+var ErrOwnerInDoubt = fmt.Errorf("%w, or unverified: its name has had another owner", ErrMissing)
 
 // ErrMissing is the Err of a missing mailbox. It wraps mbox.ErrUnavailable.
 var ErrMissing error = missingError{}

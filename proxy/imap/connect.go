@@ -150,7 +150,7 @@ func (s *session) signOn(server mbox.Server) (*backendConn, error) {
 	// Cyrus: with autocreate_quota, a login creates the inbox if there is none (imapd.c, authentication_success). That would
 	// clear the mark, and new mail would be stored on what may be the wrong disk.
 	if inbox := locate.In(s.cfg.Directory.View(), s.view.Inbox()); inbox.Status == locate.Missing && inbox.Server() == server {
-		return nil, inbox.Err
+		return nil, s.markHomeLost(server, inbox.Err)
 	}
 	hello, err := s.introduction()
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"murder/internal/imapclient"
 	"murder/internal/imapwire"
+	"murder/internal/locate"
 	"murder/internal/mbox"
 )
 
@@ -45,6 +46,9 @@ func (s *session) esearch(c *command) error {
 		if s.sel.at != nil && item.entry.Name == s.sel.name {
 			withSelected = true
 			continue
+		}
+		if locate.OwnerInDoubt(s.cfg.Directory.View(), item.entry.Name) {
+			return s.markHomeLost(item.entry.Location.Server(), locate.ErrOwnerInDoubt)
 		}
 		server := item.entry.Location.Server()
 		groups[server] = append(groups[server], item)

@@ -38,7 +38,7 @@ func isOutage(err error) bool {
 	if dismissed || refused || errors.Is(err, imapwire.ErrLineTooLong) {
 		return false
 	}
-	return isDown(err) || errors.Is(err, locate.ErrFenced)
+	return isDown(err) || errors.Is(err, locate.ErrFenced) || errors.Is(err, locate.ErrOwnerInDoubt)
 }
 
 // markHomeLost adds errHomeLost to an error of server, if it applies.

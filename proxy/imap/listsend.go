@@ -95,7 +95,7 @@ func (o *lister) send() {
 			o.arrive(item)
 		}
 		server := item.entry.Location.Server()
-		if item.entry.State != mbox.Active || o.down[server] {
+		if item.entry.State != mbox.Active || o.down[server] || locate.OwnerInDoubt(o.s.cfg.Directory.View(), item.entry.Name) {
 			continue
 		}
 		if o.l.onlyUse && item.use == "" {

@@ -27,8 +27,8 @@ func (s *session) newLister(l *listing, err error) (*lister, error) {
 	if err != nil && (s.unsynced || !s.admin && !listable(locate.In(s.cfg.Directory.View(), s.view.Inbox()).Entry)) {
 		return nil, err
 	}
-	if locate.OwnerInDoubt(s.cfg.Directory.View(), s.view.Inbox()) { // folder names are private too
-		return nil, locate.ErrMissing
+	if v := s.cfg.Directory.View(); locate.OwnerInDoubt(v, s.view.Inbox()) { // folder names are private too
+		return nil, s.markHomeLost(locate.In(v, s.view.Inbox()).Server(), locate.ErrOwnerInDoubt)
 	}
 	return &lister{s: s, l: l, unproven: err}, nil
 }

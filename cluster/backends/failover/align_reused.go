@@ -98,14 +98,14 @@ func (s *Service) confirmReused(ctx context.Context, replica mbox.Server, reuses
 // setAsideReplaced sets aside each inbox that would get a reused name, but lacks the unique ID that is recorded for it. That also
 // holds if the history is too short, or new markers hide a restore of the replica.
 func (s *Service) setAsideReplaced(ctx context.Context, v *fsm.View, backend, replica mbox.Server, a alignment) error {
-	want := map[mbox.Name]string{}
+	want := map[mbox.Name]fsm.InboxID{}
 	for name := range a.has {
 		r, _ := v.Reuse(cmp.Or(a.renames[name], name))
-		if _, aside := a.aside[name]; aside || r.UniqueID == "" {
+		if _, aside := a.aside[name]; aside || !r.ID.Known() {
 			continue
 		}
 		if e, _ := v.Get(r.Name); e.Location.Server() == backend {
-			want[name] = r.UniqueID
+			want[name] = r.ID
 		}
 	}
 	if len(want) == 0 {
@@ -118,11 +118,11 @@ func (s *Service) setAsideReplaced(ctx context.Context, v *fsm.View, backend, re
 	}
 	defer c.Close()
 
-	opened, err := c.Describe(ctx, slices.Collect(maps.Keys(want)))
-	for name, inbox := range opened {
-		if inbox.UniqueID != want[name] {
-			delete(a.renames, name)
-			a.aside[name] = time.Time{}
+	folders, err := c.States(ctx, slices.Collect(maps.Keys(want)))
+	for _, f := range folders {
+		if !want[f.Name].Matches(fsm.InboxID{UniqueID: f.UniqueID, UIDValidity: f.UIDValidity}) {
+			delete(a.renames, f.Name)
+			a.aside[f.Name] = time.Time{}
 		}
 	}
 	return err

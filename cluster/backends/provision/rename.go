@@ -9,6 +9,7 @@ import (
 	"murder/cluster/names"
 	"murder/cluster/outcome"
 	"murder/fsm"
+	"murder/internal/brake"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
@@ -131,6 +132,8 @@ func (d directory) checkRename(root mbox.Entry, to mbox.Name) error {
 		return outcome.Refuse("%s cannot become %s: a user stays a user, and a folder stays with its owner", from, to)
 	case strings.HasPrefix(string(to), string(from)+".") || strings.HasPrefix(string(from), string(to)+"."):
 		return outcome.Refuse("%s cannot become %s, because one is inside the other", from, to)
+	case from.IsInbox() && brake.Engaged(d.View, root.Location.Server()): // MUPDATE would refuse the new name in mid-rename
+		return outcome.Refuse("%s takes no new user names while many of its mailboxes are missing: see murderctl doctor", root.Location.Server())
 	case locked && !staysLocked:
 		return outcome.Refuse("%s is locked: first lock the new name too, with %s --force", owner, admin.Suggest("user lock", string(newOwner)))
 	}

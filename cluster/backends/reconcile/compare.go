@@ -82,11 +82,6 @@ func (c *comparison) run(ctx context.Context) (err error) {
 	if c.PendingInboxes {
 		return c.verifyInboxes(ctx, pendingInboxes(c.before, c.Server))
 	}
-	if c.Names == nil {
-		if err := c.verifyInboxes(ctx, reusedInboxes(c.before, c.Server)); err != nil {
-			return err
-		}
-	}
 
 	if c.naming, err = c.client.Naming(ctx); err != nil {
 		return err
@@ -116,7 +111,10 @@ func (c *comparison) run(ctx context.Context) (err error) {
 		}
 	}
 	c.report.Seconds += time.Since(begun).Seconds()
-	return c.confirmAndRepair(ctx, differing)
+	if err := c.confirmAndRepair(ctx, differing); err != nil || c.Names != nil {
+		return err
+	}
+	return c.verifyInboxes(ctx, reusedInboxes(c.host.State(), c.Server)) // last, because it changes how the session sees #sieve
 }
 
 // confirmAndRepair repairs the differences about which the backend gives the same answer twice. It overwrites items.

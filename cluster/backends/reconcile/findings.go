@@ -68,7 +68,11 @@ func (l *leader) findings() (list []admin.Finding) {
 		case r.Error == backends.ErrNotNamed.Error():
 			add(false, "reconcile", name, "murderctl backend add "+word, "is not reconciled: %s", r.Error)
 		case r.Error != "" && l.automatic:
-			add(records > 0 && (r.Permanent || now.Sub(b.failing) > grace), "reconcile", name, check, "is not reconciled: %s", r.Error)
+			lasting := r.Permanent || now.Sub(b.failing) > grace
+			add(records > 0 && lasting, "reconcile", name, check, "is not reconciled: %s", r.Error)
+			if lasting {
+				list = append(list, unverifiedFindings(v, server)...)
+			}
 		}
 		if r.Unreadable.Count > 0 {
 			add(true, "reconcile", name, "on it: check that the spool is mounted, run reconstruct, then "+check,

@@ -28,12 +28,14 @@ func pendingInboxes(v *fsm.View, server mbox.Server) []fsm.Reuse {
 	return v.ReusesAt(server, fsm.ReuseNew, fsm.ReuseUnverified)
 }
 
-// judgeReuse returns a row after its backend has reported a unique ID, which is "" if the inbox cannot be opened.
-func judgeReuse(r fsm.Reuse, uniqueID string) fsm.Reuse {
+// judgeReuse returns a row after its backend has reported an ID, which is zero if the inbox cannot be opened.
+func judgeReuse(r fsm.Reuse, found fsm.InboxID) fsm.Reuse {
 	switch {
-	case uniqueID == "":
-	case r.UniqueID == "" || r.UniqueID == uniqueID:
-		r.State, r.UniqueID = fsm.ReuseVerified, uniqueID
+	case !found.Known():
+	case !r.ID.Known():
+		r.State, r.ID = fsm.ReuseVerified, found
+	case r.ID.Matches(found):
+		r.State = fsm.ReuseVerified
 	default:
 		r.State = fsm.ReuseReplaced
 	}
@@ -43,18 +45,27 @@ func judgeReuse(r fsm.Reuse, uniqueID string) fsm.Reuse {
 // verifyInboxes compares the backend's unique IDs with the recorded ones. Cyrus keeps the ID in replication and XFER
 // (sync_support.c, sync_apply_mailbox), and generates another for each new mailbox (mailbox.c, mailbox_make_uniqueid).
 func (c *comparison) verifyInboxes(ctx context.Context, rows []fsm.Reuse) error {
+	if len(rows) == 0 {
+		return nil
+	}
+
 	names := make([]mbox.Name, len(rows))
 	for i, r := range rows {
 		names[i] = r.Name
 	}
-	opened, err := c.client.Describe(ctx, names)
+	folders, err := c.client.States(ctx, names)
 	if err != nil {
 		return err
 	}
 
+	found := map[mbox.Name]fsm.InboxID{}
+	for _, f := range folders {
+		found[f.Name] = fsm.InboxID{UniqueID: f.UniqueID, UIDValidity: f.UIDValidity}
+	}
+
 	var changed []fsm.Reuse
 	for _, r := range rows {
-		next := judgeReuse(r, opened[r.Name].UniqueID)
+		next := judgeReuse(r, found[r.Name])
 		if next != r {
 			changed = append(changed, next)
 		}
@@ -136,7 +147,7 @@ func (s *Service) accept(ctx context.Context, server mbox.Server, names []string
 		if r.State != fsm.ReuseReplaced || !heldBy(v, r.Name, server) {
 			return outcome.Refuse("%q is not a replaced inbox on %s: use the name that murderctl doctor prints", name, server)
 		}
-		r.State, r.UniqueID = fsm.ReuseNew, ""
+		r.State, r.ID = fsm.ReuseNew, fsm.InboxID{}
 		rows = append(rows, r)
 	}
 
@@ -158,4 +169,19 @@ func replacedFindings(v *fsm.View, server mbox.Server) (list []admin.Finding) {
 			Next: "see docs/runbooks/restore-mail.md#an-inbox-was-replaced"})
 	}
 	return list
+}
+
+// unverifiedFindings names the users who are blocked because a backend's rounds keep failing.
+func unverifiedFindings(v *fsm.View, server mbox.Server) []admin.Finding {
+	var blocked Names
+	for _, r := range v.ReusesAt(server, fsm.ReuseUnverified) {
+		blocked.add(r.Name)
+	}
+	if blocked.Count == 0 {
+		return nil
+	}
+
+	return []admin.Finding{{Level: admin.LevelProblem, Kind: "unverified", Subject: string(server),
+		Detail: fmt.Sprintf("until it is reconciled, users whose name has had another inbox are blocked, and their mail is deferred (%s)", blocked.examples()),
+		Next:   admin.Suggest("backend check", server)}}
 }

@@ -381,11 +381,13 @@ func (l *leader) watch(ctx context.Context, b *backend) {
 		if err == nil && lost || first { // the first, also without a connection, so that doctor has the error
 			signal(b.wake)
 		}
+		wasDown := !isPermanent(err) && (err != nil || lost && !first)
+		if wasDown && !blocked && ctx.Err() == nil { // once for each outage, because another coordinator may verify them
+			blocked = l.blockReused(ctx, b.server) == nil
+		}
 		if err == nil {
 			blocked = false
 			signal(b.reconnected)
-		} else if !blocked && !isPermanent(err) && ctx.Err() == nil { // once, because another coordinator may verify them
-			blocked = l.blockReused(ctx, b.server) == nil
 		}
 		if lost = true; err == nil {
 			conn, opened := client.Conn().Net, time.Now()
