@@ -28,7 +28,7 @@ func (c *ctl) audited(cmd *cobra.Command, a admin.Action, change func() error) e
 	if _, lost := c.reportAction(cmd, a); lost != nil && err == nil {
 		saying.Lock()
 		defer saying.Unlock()
-		cmd.PrintErrln("warning: the change was made, but not recorded in the audit log: " + output.Text(lost.Error()))
+		cmd.PrintErrln("warning: the change was made, but may be missing from the audit log: " + output.Text(lost.Error()))
 	}
 	return err
 }

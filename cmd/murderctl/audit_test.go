@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 func TestUsersFileIsEditedWithoutANode(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "users")
 	code, _, stderr := ctlRun(t, "pw\n", "--addr", file+".sock", "user", "add", "jane", "-f", file)
-	if _, err := os.Stat(file); err != nil || code != 0 || !strings.Contains(stderr, "not recorded in the audit log") {
+	if _, err := os.Stat(file); err != nil || code != 0 || !strings.Contains(stderr, "may be missing from the audit log") {
 		t.Errorf("exit %d, %v: %s", code, err, stderr)
 	}
 }

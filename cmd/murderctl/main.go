@@ -217,7 +217,7 @@ func hintFor(err error) string {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		return "is murderd running on this host? \"systemctl status murderd\"; another node: --addr HOST:7403"
 	case errors.Is(err, context.DeadlineExceeded):
-		return "a cluster without a majority cannot respond: \"murderctl node list\" shows which nodes are missing; --timeout waits longer"
+		return "the node is overloaded, or the cluster has no quorum: \"murderctl node list\" shows which nodes are missing; --timeout waits longer"
 	case errors.As(err, &op):
 		return "check --addr"
 	}

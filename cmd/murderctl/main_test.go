@@ -38,7 +38,7 @@ func TestFailuresSayWhatToDo(t *testing.T) {
 	}{
 		{[]string{"--addr", filepath.Join(t.TempDir(), "none"), "cluster", "status"}, 1, []string{"hint: is murderd running"}},
 		{[]string{"--addr", refused.URL, "cluster", "init"}, 1, []string{"member already", "murderctl cluster status"}},
-		{[]string{"--addr", silent.URL, "--timeout", "50ms", "cluster", "status"}, 1, []string{"hint: a cluster without a majority"}},
+		{[]string{"--addr", silent.URL, "--timeout", "50ms", "cluster", "status"}, 1, []string{"hint: the node is overloaded, or the cluster has no quorum"}},
 		{[]string{"--addr", "nonsense", "cluster", "status"}, 2, []string{"want the path of a socket"}},
 		{[]string{"-o", "xml", "cluster", "status"}, 2, []string{"want table, wide, plain or json"}},
 		{[]string{"cluster", "frobnicate"}, 2, []string{`unknown command "frobnicate"`, "lists the commands"}},
