@@ -32,7 +32,6 @@ type joinSite struct {
 
 // TestJoin gets from packages to a replicated backend and a switchover, adopts a standalone server, and patches the hosts.
 func TestJoin(t *testing.T) {
-	t.Parallel()
 	s := &joinSite{site: newSite(t), g: newGuide(t, "../..")}
 	add := func() string { return strings.TrimSpace(s.g.take("guides/backends.md", "Add a backend")) }
 	s.invite, s.packages, s.join = add(), add(), add()

@@ -30,6 +30,9 @@ const buildLimit = 10 * time.Minute
 // currentVersion is the version that the packages of this tree get.
 const currentVersion = "v9.0.0"
 
+// parallelCPUs is how many CPUs the sites need to run together. Two sites saturate two CPUs.
+const parallelCPUs = 6
+
 // sites counts the sites of this process.
 var sites atomic.Int32
 
@@ -62,6 +65,10 @@ func newSite(t *testing.T) *site {
 	if out, err := exec.Command("docker", "info", "--format", "{{.ServerVersion}}").CombinedOutput(); err != nil || os.Geteuid() != 0 {
 		t.Skipf("machines with systemd need root and Docker: %s", out)
 	}
+	if runtime.NumCPU() >= parallelCPUs {
+		t.Parallel()
+	}
+
 	suite := cmp.Or(os.Getenv("MURDER_DEBIAN"), "trixie")
 	recipe := []byte(suite)
 	for _, script := range []string{"image", "../../deploy/debian-image"} {
@@ -154,9 +161,14 @@ func (s *site) boot(name string, aliases ...string) *machine {
 	m := &machine{s.t, s.ctx, s.name + "-" + name}
 	// systemd needs its own mounts, and a view of the control groups that it may write to.
 	args := []string{"run", "-d", "--name", m.name, "--network", s.name, "--hostname", name + ".example.org",
+		"--dns", "127.0.0.1", // or Docker tries the host's name server for a machine that is off
 		"--cap-add", "SYS_ADMIN", "--security-opt", "seccomp=unconfined", "--security-opt", "apparmor=unconfined",
 		"--cgroupns=private", "--tmpfs", "/run", "--tmpfs", "/run/lock", "--tmpfs", "/tmp", "--tmpfs", "/sys/fs/cgroup",
 		"-e", "container=docker", "--stop-signal", "SIGRTMIN+3"}
+	if strings.TrimSpace(s.host(patience, "docker", "info", "--format", "{{.CgroupDriver}}")) == "cgroupfs" {
+		// In Docker's own group, all machines together would get the CPU share of one thread of a busy host.
+		args = append(args, "--cgroup-parent=/")
+	}
 	for _, alias := range append(aliases, name) {
 		args = append(args, "--network-alias", alias+".example.org")
 	}

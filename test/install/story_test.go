@@ -25,7 +25,6 @@ var fingerprint = regexp.MustCompile(`([0-9A-F]{2}:){31}[0-9A-F]{2}`)
 
 // TestSite makes a site as the pages say, and keeps it through what happens to a site: is the mail there?
 func TestSite(t *testing.T) {
-	t.Parallel()
 	s := newSite(t)
 	g := newGuide(t, "../..")
 	_, install, _ := strings.Cut(g.take("../README.md", "Run it"), "\n")

@@ -42,7 +42,6 @@ type upgradeSite struct {
 // A site is installed from the packages and the manual of the latest release. Under load, it is upgraded as today's manual
 // says, finalized, given agents and synchronous replication, and switched over. Both servers must have all mail.
 func TestUpgradeFromRelease(t *testing.T) {
-	t.Parallel()
 	s := &upgradeSite{site: newSite(t), from: harness.Latest(), g: newGuide(t, "../..")}
 	s.step("packages and machines", s.prepare)
 	s.step("installation of "+s.from.Commit, func() {
