@@ -134,6 +134,25 @@ func TestRefusedRenames(t *testing.T) {
 	}
 }
 
+func TestNoUserIsRenamedWhileManyMailboxesAreMissing(t *testing.T) {
+	batch := []fsm.Envelope{{Command: fsm.SetClusterVersion{Version: fsm.Version5}}}
+	for i := range 30 {
+		name := mbox.Name(fmt.Sprint("user.lost", i))
+		batch = append(batch,
+			fsm.Envelope{Command: fsm.CommandFor(mbox.Write{Kind: mbox.Activate, Name: name, Location: "be1!p"}, 0)},
+			fsm.Envelope{Command: fsm.CommandFor(mbox.Write{Kind: mbox.MarkMissing, Name: name, IfIndex: 1}, 0)})
+	}
+	m := fsm.New()
+	if _, err := m.Apply(1, fsm.AppendBatch(nil, 0, batch)); err != nil {
+		t.Fatal(err)
+	}
+
+	err := directory{View: m.View()}.checkRename(mbox.Entry{Name: "user.jane", Location: "be1!p"}, "user.joan")
+	if !strings.Contains(fmt.Sprint(err), "takes no new user names") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestRightsOfADeletedNameAreReported(t *testing.T) {
 	d := directoryOf(t, "user.jane be1", "user.jane.A be1", "sales be2", "DELETED.old.00001000 be1")
 	if notes := fmt.Sprint(d.grantNotes("user.jane")); !strings.Contains(notes, "rights on sales:") {
