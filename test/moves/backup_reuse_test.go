@@ -4,6 +4,8 @@ package moves
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -101,4 +103,37 @@ func TestFailoverToARestoredReplicaWithNewMarkers(t *testing.T) {
 	s.wantNoAccess(t, "pat", "INBOX")
 	s.wantNoAccess(t, "pat", "INBOX.Private")
 	s.deliver(t, "pat", "deferred", 451)
+}
+
+// The failover cannot set aside what it cannot open. Its repetition must still compare the unique IDs.
+func TestRepeatedFailoverComparesRepairedInboxes(t *testing.T) {
+	t.Parallel()
+	s := startBackupSite(t)
+	image := s.reuseAfterBackup(t, s.be1, s.be2, "pat")
+
+	noError(t, s.be2.Stop())
+	noError(t, s.be2.Mount(image))
+	noError(t, s.be2.Start())
+	s.awaitReplicated(t)
+	s.be1.Kill()
+
+	failOver := func() {
+		out, err := s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--force", "--yes")
+		wantIn(t, fmt.Sprint(string(out), err), "fail-over done")
+
+		where := s.ctl(t, "mailbox", "show", "user.pat")
+		if strings.Contains(where, s.be2.Server) {
+			t.Errorf(safety.Violation+"the map points to the earlier owner's inbox:\n%s", where)
+		}
+		s.wantNoAccess(t, "pat", "INBOX")
+		s.deliver(t, "pat", "deferred", 451)
+	}
+
+	index := filepath.Join(s.exec(t, s.be2, "mbpath", "user.pat"), "cyrus.index")
+	noError(t, os.Rename(index, index+".away"))
+	failOver()
+
+	noError(t, os.Rename(index+".away", index))
+	failOver()
+	s.wantNoAccess(t, "pat", "INBOX.Private")
 }

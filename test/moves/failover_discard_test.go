@@ -37,7 +37,7 @@ func (s returnSite) put(t *testing.T, n *cyrus.Node, user, mailbox, id string) {
 	s.as(t, n, user, fmt.Sprintf("APPEND %s {%d+}\r\n%s", mailbox, len(text), text))
 }
 
-func (s returnSite) exec(t *testing.T, n *cyrus.Node, tool string, args ...string) string {
+func (s *pairSite) exec(t *testing.T, n *cyrus.Node, tool string, args ...string) string {
 	t.Helper()
 	out, err := n.Exec(tool, args...)
 	noError(t, err)

@@ -120,10 +120,26 @@ func (s *Service) setAsideReplaced(ctx context.Context, v *fsm.View, backend, re
 
 	folders, err := c.States(ctx, slices.Collect(maps.Keys(want)))
 	for _, f := range folders {
-		if !want[f.Name].Matches(fsm.InboxID{UniqueID: f.UniqueID, UIDValidity: f.UIDValidity}) {
+		if !want[f.Name].Matches(inboxID(f)) {
 			delete(a.renames, f.Name)
 			a.aside[f.Name] = time.Time{}
 		}
 	}
 	return err
+}
+
+// hasRecordedInbox reports whether the replica has the present owner's inbox, or the name was not reused. setAsideReplaced misses
+// an inbox that could not be opened at the time, or that was restored before a failover is repeated.
+func hasRecordedInbox(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, inbox mbox.Name) (bool, error) {
+	r, _ := v.Reuse(inbox)
+	if !r.ID.Known() || r.State == fsm.ReuseVacant {
+		return true, nil
+	}
+
+	folders, err := replica.States(ctx, []mbox.Name{inbox})
+	return len(folders) == 1 && r.ID.Matches(inboxID(folders[0])), err
+}
+
+func inboxID(f cyrusadmin.Folder) fsm.InboxID {
+	return fsm.InboxID{UniqueID: f.UniqueID, UIDValidity: f.UIDValidity}
 }

@@ -190,6 +190,17 @@ func (s *Service) beginTakeover(ctx context.Context, v *fsm.View, p params) (t c
 }
 
 func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h history, c *cyrusadmin.Client, attempt cyrussync.Takeover, records []mbox.Entry) (good, bad []mbox.Entry, err error) {
+	root := fsm.MoveRoot(records[0].Name)
+	verified, err := hasRecordedInbox(ctx, v, c, root)
+	if err != nil && !cyrussync.IsRefusal(err) {
+		return nil, nil, err
+	}
+	if !verified {
+		s.host.Log.Warn("a user cannot switch to the replica, whose inbox cannot be opened or may be an earlier owner's",
+			"replica", c.Conn().Server, "mailbox", root)
+		return nil, records, nil
+	}
+
 	acls := make(map[mbox.Name]mbox.ACL, len(records))
 	for _, e := range records {
 		if acls[e.Name] = e.ACL; e.Transfer {
@@ -197,7 +208,6 @@ func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h history, c *c
 			acls[e.Name] = hold.ACL
 		}
 	}
-	root := fsm.MoveRoot(records[0].Name)
 	var failed map[mbox.Name]error
 	if err = limitACLs(ctx, v, c, h, acls); err == nil {
 		failed, err = attempt.Prepare(ctx, c, root, acls)
