@@ -180,18 +180,18 @@ func RestoreChanges(r admin.RestoreReport) admin.Plan {
 	p := admin.Plan{
 		Subject: fmt.Sprintf("backup at index %d", r.BackupIndex), Fingerprint: r.Fingerprint,
 		Changes: []admin.Change{{Action: "add", Count: r.Adds}, {Action: "change", Count: r.Changes}, {Action: "delete", Count: r.Deletes}},
-		Summary: fmt.Sprintf("the map at index %d would be restored to index %d: %d added, %d changed, %d deleted, %d skipped",
+		Summary: fmt.Sprintf("the map at index %d will be restored to index %d: %d added, %d changed, %d deleted, %d skipped",
 			r.Index, r.BackupIndex, r.Adds, r.Changes, r.Deletes, r.Skipped),
 		AsOf: r.Index,
 	}
 	p.Changes = slices.DeleteFunc(p.Changes, func(c admin.Change) bool { return c.Count == 0 })
 	for _, name := range r.Backends {
 		p.Changes = append(p.Changes, admin.Change{Action: "register", Name: name})
-		p.Summary += fmt.Sprintf("\nbackend %s would be registered again, with the password that it had", name)
+		p.Summary += fmt.Sprintf("\nbackend %s will be registered again, with the password that it had", name)
 	}
 	if n := len(r.Locks); n > 0 {
 		p.Changes = append(p.Changes, admin.Change{Action: "lock", Count: n})
-		p.Summary += "\n" + admin.Count(n, "user") + " would be locked again"
+		p.Summary += "\n" + admin.Count(n, "user") + " will be locked again"
 	}
 	return p
 }

@@ -148,7 +148,7 @@ func TestAuditLogSurvives(t *testing.T) {
 	// The cluster is lost, and a new one takes its place.
 	o.run("c3", 0, "backup", "save", full)
 	next := operated{harness.Start(t, harness.Options{Coordinators: 1, Args: []string{"--demo-backends", "0"}}), t}
-	next.want(next.run("c1", 0, "backup", "restore", full, "--yes"), "1 user would be locked again")
+	next.want(next.run("c1", 0, "backup", "restore", full, "--yes"), "1 user will be locked again")
 	next.awaitEvents("f1", "admin", records[:len(records)-1]...)
 	next.want(next.run("f1", 0, "user", "locks"), "phished")
 }

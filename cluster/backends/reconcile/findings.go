@@ -76,12 +76,12 @@ func (l *leader) findings() (list []admin.Finding) {
 		}
 		if r.Unreadable.Count > 0 {
 			add(true, "reconcile", name, "on it: check that the spool is mounted, run reconstruct, then "+check,
-				"lists %d mailboxes that it cannot open, and the map lacks them (%s)", r.Unreadable.Count, r.Unreadable.examples())
+				"lists %s that it cannot open and that the map lacks (%s)", admin.Count(r.Unreadable.Count, "mailbox"), r.Unreadable.examples())
 		}
 		if r.Stray.Count > 0 {
 			add(true, "conflict", string(r.Stray.First[0]),
 				"murderctl mailbox resolve the inbox if it is contested; else "+admin.Suggest("mailbox delete-copy", r.Stray.First[0], "--at", word),
-				"%s has %d folders of users whose inbox is on another backend; they are not in the map (%s)", name, r.Stray.Count, r.Stray.examples())
+				"%s has %s of users whose inbox is on another backend, not in the map (%s)", name, admin.Count(r.Stray.Count, "folder"), r.Stray.examples())
 		}
 		if r.Stale.Count > 0 && slices.ContainsFunc(r.Stale.First, func(n mbox.Name) bool { return !heldBy(v, n, server) }) {
 			add(false, "leftover", name, "check its servername; to free the disk space: "+admin.Suggest("mailbox delete-copy", r.Stale.First[0], "--at", word),
