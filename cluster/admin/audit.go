@@ -92,8 +92,8 @@ func (t *trail) finish(response reflect.Value, err error) {
 	if t == nil {
 		return
 	}
-	if applied, ok := jsonField(response, "applied"); err == nil && ok && applied.IsZero() {
-		err = errNotApplied
+	if err == nil {
+		err = reportedFailure(response)
 	}
 	if t.plan {
 		if err != nil || t.unchanged {
@@ -112,6 +112,19 @@ func (t *trail) finish(response reflect.Value, err error) {
 	}
 	e.Bad, e.Error = true, t.fields.scrub(err.Error())
 	t.end(e)
+}
+
+// reportedFailure returns the failure in a successful HTTP response. Beside "applied", "error" describes a job and not the request.
+func reportedFailure(response reflect.Value) error {
+	applied, hasApplied := jsonField(response, "applied")
+	failure, hasError := jsonField(response, "error")
+	switch {
+	case hasApplied && applied.IsZero():
+		return errNotApplied
+	case !hasApplied && hasError && !failure.IsZero():
+		return errors.New(failure.String())
+	}
+	return nil
 }
 
 func (t *trail) worded(verb, result string) SiteEvent {

@@ -14,7 +14,7 @@ import (
 var (
 	subjectFields = []string{"user", "backend", "server", "name", "mailbox", "old", "id"} // the first one in a request
 	textFields    = []string{"action", "address", "distrust", "do", "drop_names", "goal", "holder", "host", "message_id", "mupdate_server", "new",
-		"order", "partition", "reason", "replica", "replica_of", "role", "title", "tls", "to", "voter", "window", "zone"}
+		"order", "partition", "reason", "replica", "replica_of", "role", "sync", "title", "tls", "to", "voter", "window", "zone"}
 	resultFields = []string{"id", "adds", "changes", "deletes", "removed", "cluster_version", "step"} // of a response
 	// These only tie a request to its plan.
 	ignoredFields = []string{"apply", "as_of", "fingerprint", "index", "shown"}

@@ -40,6 +40,10 @@ func TestRoutesAreAuditedUnlessTheyOptOut(t *testing.T) {
 		Applied  bool   `json:"applied"`
 		Deletes  int    `json:"deletes"`
 		Password string `json:"password"`
+		Error    string `json:"error"`
+	}
+	type report struct {
+		Error string `json:"error"`
 	}
 	handle := func(_ context.Context, r *http.Request, in request) (response, error) {
 		switch in.Server {
@@ -50,13 +54,15 @@ func TestRoutesAreAuditedUnlessTheyOptOut(t *testing.T) {
 		case "unknown":
 			return response{}, mbox.ErrUnknownOutcome
 		}
-		return response{in.Apply || r.URL.Path == "/always", 3, "generated"}, nil
+		return response{in.Apply || r.URL.Path == "/always", 3, "generated", "of an earlier attempt"}, nil
 	}
 	route := func(path, event string, readOnly bool) Route {
 		return JSON(Route{Method: "POST", Path: path, Access: AccessAdmin, Summary: "x", Event: event, ReadOnly: readOnly}, handle)
 	}
 	routes := []Route{route("/new", "", false), route("/set", "changed", false), route("/always", "declared", false), route("/test", "", true),
 		JSON(Route{Method: "POST", Path: "/now", Access: AccessAdmin, Summary: "x", Event: "declared", Immediate: true}, handle)}
+	routes = append(routes, JSON(Route{Method: "POST", Path: "/round", Access: AccessAdmin, Summary: "x", Event: "compared", Immediate: true},
+		func(context.Context, *http.Request, request) (report, error) { return report{"no route"}, nil }))
 	routes = append(routes, MigrationRoutes(migrated{})...)
 	for _, c := range []struct {
 		path     string
@@ -75,6 +81,8 @@ func TestRoutesAreAuditedUnlessTheyOptOut(t *testing.T) {
 		{"/always", request{Server: "be1"}, true, []string{"ops|socket|be1 was to be declared|unfinished|", "ops|socket|be1 was declared (deletes 3)|ok|"}},
 		{"/set", request{Server: "blocked", Apply: true}, true,
 			[]string{"ops|socket|blocked was to be changed|unfinished|", "ops|socket|blocked could not be changed|failed|" + errNotApplied.Error()}},
+		{"/round", request{Server: "be1"}, true,
+			[]string{"ops|socket|be1 was to be compared|unfinished|", "ops|socket|be1 could not be compared|failed|no route"}},
 		{"/now", request{Server: "refuses"}, true,
 			[]string{"ops|socket|refuses was to be declared|unfinished|", "ops|socket|refuses could not be declared|failed|bad secret "}},
 		{"/v1/migration/takeover", request{}, true, nil},
