@@ -31,7 +31,7 @@ func TestVerdicts(t *testing.T) {
 		text   string // in the summary, a reason or a command
 	}{
 		{"healthy", func(*facts) {}, "yes,yes,yes,yes", "jane can log in, receive mail, filter mail and change folders."},
-		{"locked", func(f *facts) { f.lock = &fsm.UserLock{User: "jane"} }, "no,yes,no,no", "Existing filters still run"},
+		{"locked", func(f *facts) { f.lock = &fsm.UserLock{User: "jane"} }, "no,yes,no,no", "they still run"},
 		{"one frontend is cut off", func(f *facts) { f.reports[0].Problems["mail"] = "timeout" }, "yes,yes,yes,yes", "1 of 2 frontends: f1"},
 		{"source down", func(f *facts) { f.probes["login"] = probeResult{Account: accountUnavailable} },
 			"not yet,yes,not yet,not yet", "jane cannot log in right now: the authentication source is unavailable."},

@@ -97,7 +97,7 @@ func (t Target) unreachable(a *attempt, address string, port int) Result {
 	if t.Settings.TLS == backend.Implicit {
 		command += " -s"
 	}
-	return r.fix(CyrusConf, "in SERVICES; also check that Cyrus runs and that no firewall blocks the port",
+	return r.fix(CyrusConf, "in SERVICES, only if Cyrus has finished starting and no firewall blocks the port",
 		fmt.Sprintf("%s cmd=%q listen=\"%d\"", check, command, port))
 }
 

@@ -72,7 +72,7 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 			r.Plan = fmt.Sprintf("If %s replicates directly and not through the cluster, end that first, or it overwrites newer changes on %s: %s.\n",
 				b.Name, pair.Partner, cyrussync.StopReplication)
 		}
-		r.Plan += fmt.Sprintf("%s may start once the return has begun, but serves no user. Each message that only it has is appended where the user is now.", b.Name)
+		r.Plan += fmt.Sprintf("%s must run for the return, but serves no user. Each message that only it has is appended where the user is now.", b.Name)
 		if r.Missing > 0 {
 			r.Plan += fmt.Sprintf("\nThe %s that the replica lacked will be copied: %s", admin.Count(r.Missing, "mailbox"), ellipsis(r.MissingNames, r.Missing))
 		}
