@@ -11,7 +11,7 @@ const (
 	// lull is how long a process must have had little to do before memory is given back, and little how many
 	// octets it may have allocated meanwhile.
 	lull   = 4 * time.Second
-	little = 1 << 20
+	little = 4 << 20 // an idle node allocates about half of this, for gossip and backend probes
 	// worthwhile is how much there must be to give, in octets.
 	worthwhile = 4 << 20
 )

@@ -13,6 +13,7 @@ func TestExcessive(t *testing.T) {
 	}{
 		"after a wave":         {usage{live: 20 << 20, objects: 40 << 20, allocated: 1 << 30}, 1<<30 - 1<<19, true},
 		"freed, but kept":      {usage{live: 20 << 20, objects: 20 << 20, free: 20 << 20, allocated: 1 << 30}, 1 << 30, true},
+		"gossip and probes":    {usage{live: 20 << 20, objects: 40 << 20, allocated: 1 << 30}, 1<<30 - 5<<19, true},
 		"in the wave":          {usage{live: 20 << 20, objects: 40 << 20, allocated: 1 << 30}, 1<<30 - 10<<20, false},
 		"given back":           {usage{live: 20 << 20, objects: 21 << 20, free: 1 << 20, allocated: 1 << 30}, 1 << 30, false},
 		"little beside a map":  {usage{live: 1 << 30, objects: 1<<30 + 100<<20, allocated: 1 << 30}, 1 << 30, false},
