@@ -36,6 +36,7 @@ x-host: &host
 x-backend: &backend
   restart: unless-stopped
   image: murder-mail:2
+  init: true
   command: /site/backend
   healthcheck:
     test: [CMD, bash, -c, "read -t 5 </dev/tcp/127.0.0.1/143"]

@@ -106,7 +106,7 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("%s.", alive)
-	line("It is fenced: frontends stop using it, and MUPDATE refuses it.")
+	line("It will be fenced: frontends stop using it, and MUPDATE refuses it.")
 	if !isOff && len(fenceExec) > 0 {
 		line("Then this command must succeed: %s %s", strings.Join(fenceExec, " "), r.Backend)
 	}

@@ -121,8 +121,8 @@ func newRouteNotes(v *fsm.View, moves []Request) []string {
 	for _, r := range moves {
 		if l := (link{r.From, r.To}); r.Name.IsInbox() && !seen[l] {
 			if seen[l] = true; !knownPair(v, l.from, l.to) {
-				return []string{"check that no sync_host in a source's imapd.conf names its target: a sync_client would delete the moved users there " +
-					`(docs/reference/replication-manual-setup.md#direct-replication)`}
+				return []string{"check that no sync_host in a source's imapd.conf names its target: a sync_client would delete the moved users there. " +
+					"Run grep sync_host /etc/imapd.conf on each source (docs/guides/moving.md#if-the-plan-has-a-note)"}
 			}
 		}
 	}

@@ -60,7 +60,8 @@ func (s *Service) planCreate(ctx context.Context, list CreateList) (CreatePlan, 
 	plan.Notes = append(plan.Notes, p.notes...)
 	unknown := slices.DeleteFunc(users, func(user mbox.UserID) bool { return !accounts[user].Unknown })
 	if len(unknown) > 0 {
-		plan.Notes = append(plan.Notes, fmt.Sprintf("No account yet for %s. To allow logins, add it to your directory, or use murderctl user add.", some(unknown)))
+		plan.Notes = append(plan.Notes, fmt.Sprintf("No account yet for %s. If you have just added it, check it with murderctl user status. "+
+			"Otherwise add it to your directory, or use murderctl user add.", some(unknown)))
 	}
 	return plan, nil
 }
