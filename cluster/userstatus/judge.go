@@ -416,7 +416,7 @@ func (f *facts) needsInbox(login verdict) (v verdict, ok bool) {
 func (f *facts) filters(login verdict) verdict {
 	if v, ok := f.needsInbox(login); ok {
 		if v.cause == "locked" {
-			return v.and("If the user has filters, they still run and can forward mail.")
+			return v.and("%s", f.scriptWhileLocked())
 		}
 		return v
 	}

@@ -31,7 +31,9 @@ func TestVerdicts(t *testing.T) {
 		text   string // in the summary, a reason or a command
 	}{
 		{"healthy", func(*facts) {}, "yes,yes,yes,yes", "jane can log in, receive mail, filter mail and change folders."},
-		{"locked", func(f *facts) { f.lock = &fsm.UserLock{User: "jane"} }, "no,yes,no,no", "they still run"},
+		{"locked", func(f *facts) { f.lock = &fsm.UserLock{User: "jane"} }, "no,yes,no,no", "No Sieve script is active."},
+		{"locked, script unread", func(f *facts) { f.lock, f.scriptProblem = &fsm.UserLock{}, "timeout" }, "no,yes,no,no", "they still run"},
+		{"locked, with a script", func(f *facts) { f.lock, f.status.Script = &fsm.UserLock{}, &admin.SieveScript{} }, "no,yes,no,no", "script still runs"},
 		{"one frontend is cut off", func(f *facts) { f.reports[0].Problems["mail"] = "timeout" }, "yes,yes,yes,yes", "1 of 2 frontends: f1"},
 		{"source down", func(f *facts) { f.probes["login"] = probeResult{Account: accountUnavailable} },
 			"not yet,yes,not yet,not yet", "jane cannot log in right now: the authentication source is unavailable."},

@@ -169,3 +169,14 @@ func scriptWarning(script *admin.SieveScript) string {
 	}
 	return fmt.Sprintf(" The active Sieve script %q %s.", script.Name, effects)
 }
+
+// scriptWhileLocked tells an operator who has locked an account whether an intruder's rules can still run.
+func (f *facts) scriptWhileLocked() string {
+	switch {
+	case f.status.Script != nil:
+		return "The active Sieve script still runs, and can forward mail."
+	case f.scriptProblem != "" || f.inbox != locate.Found:
+		return "If the user has filters, they still run and can forward mail."
+	}
+	return "No Sieve script is active."
+}

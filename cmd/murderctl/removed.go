@@ -31,6 +31,7 @@ func newRemoved(c *ctl) *cobra.Command {
 				if _, err := admin.Call[admin.None](ctx, client, http.MethodDelete, admin.PathRemoved+"/"+url.PathEscape(id), nil); err != nil {
 					return err
 				}
+				cmd.PrintErrln(id, "is recorded as stopped")
 			}
 
 			list, err := admin.Call[[]admin.RemovedNode](ctx, client, http.MethodGet, admin.PathRemoved, nil)
