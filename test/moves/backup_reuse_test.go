@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"murder/cluster/admin"
 	"murder/test/cyrus"
 	"murder/test/kit/safety"
 )
@@ -117,16 +118,21 @@ func TestRepeatedFailoverComparesRepairedInboxes(t *testing.T) {
 	s.awaitReplicated(t)
 	s.be1.Kill()
 
-	failOver := func() {
-		out, err := s.Murderctl(t.Context(), s.at, "backend", "fail-over", s.be1.Server, "--is-off", "--force", "--yes")
-		wantIn(t, fmt.Sprint(string(out), err), "fail-over done")
+	wantBlockedAfter := func(output string, command ...string) {
+		t.Helper()
+		out, err := s.Murderctl(t.Context(), s.at, command...) // it may exit with 1: pat stays unavailable
+		wantIn(t, fmt.Sprint(string(out), err), output)
 
-		where := s.ctl(t, "mailbox", "show", "user.pat")
-		if strings.Contains(where, s.be2.Server) {
-			t.Errorf(safety.Violation+"the map points to the earlier owner's inbox:\n%s", where)
+		var inbox admin.Mailbox
+		noError(t, s.MurderctlJSON(t.Context(), s.at, &inbox, "mailbox", "show", "user.pat"))
+		if inbox.Server != s.be1.Server {
+			t.Errorf(safety.Violation+"after %v, the map points to the earlier owner's inbox: %+v", command, inbox)
 		}
 		s.wantNoAccess(t, "pat", "INBOX")
 		s.deliver(t, "pat", "deferred", 451)
+	}
+	failOver := func() {
+		wantBlockedAfter("fail-over done", "backend", "fail-over", s.be1.Server, "--is-off", "--force", "--yes")
 	}
 
 	index := filepath.Join(s.exec(t, s.be2, "mbpath", "user.pat"), "cyrus.index")
@@ -135,5 +141,10 @@ func TestRepeatedFailoverComparesRepairedInboxes(t *testing.T) {
 
 	noError(t, os.Rename(index+".away", index))
 	failOver()
+	s.wantNoAccess(t, "pat", "INBOX.Private")
+
+	wantBlockedAfter("1 in conflict", "backend", "reconcile", s.be2.Server)
+	wantBlockedAfter("their inbox is missing", "mailbox", "undelete", "user.pat", "--yes")
+	wantBlockedAfter("may be an earlier owner's", "mailbox", "resolve", "user.pat", "--yes", "--holder", s.be2.Server)
 	s.wantNoAccess(t, "pat", "INBOX.Private")
 }
