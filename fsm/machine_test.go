@@ -121,6 +121,24 @@ func TestAscendAt(t *testing.T) {
 	}
 }
 
+func TestAscendAtWithoutACL(t *testing.T) {
+	r := newRig(t)
+	r.write(activate("user.jane", "a.example!p", "jane\tlrs\t", by("1", srvA)))
+	r.write(activate("user.pat", "b.example!p", "pat\tlrs\t", by("1", srvA)))
+	v := r.m.View()
+
+	var got, want mbox.Entry
+	v.AscendAt("a.example!", func(e mbox.Entry) bool { want = e; return true })
+	want.ACL = ""
+	allocations := testing.AllocsPerRun(100, func() {
+		v.AscendAtWithoutACL("a.example!", func(e mbox.Entry) bool { got = e; return true })
+	})
+
+	if got.Name != "user.jane" || got != want || allocations != 0 {
+		t.Errorf("got %+v with %v allocations, want %+v with none", got, allocations, want)
+	}
+}
+
 func TestDeletedNames(t *testing.T) {
 	r := newRig(t)
 	for _, n := range []mbox.Name{"kept", "gone", "again"} {

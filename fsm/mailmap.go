@@ -56,8 +56,10 @@ func newMailmap(d *digester) mailmap {
 	}
 }
 
-func (it item) entry() mbox.Entry {
-	return mbox.Entry{Name: it.name, Location: it.location, ACL: unpackACL(it.shape, it.name), State: it.state,
+func (it item) entry() mbox.Entry { return it.entryWith(unpackACL(it.shape, it.name)) }
+
+func (it item) entryWith(acl mbox.ACL) mbox.Entry {
+	return mbox.Entry{Name: it.name, Location: it.location, ACL: acl, State: it.state,
 		Transfer: it.transfer, Missing: it.missing, Index: it.index}
 }
 

@@ -196,7 +196,7 @@ func (m *Monitor) Sample(ns mbox.Namespace, server mbox.Server) backendcheck.Sam
 		return cached.sample
 	}
 
-	sample := backendcheck.NewSample(ns, holder, func(yield func(mbox.Entry) bool) { v.AscendAt(string(holder), yield) })
+	sample := backendcheck.NewSample(ns, holder, func(yield func(mbox.Entry) bool) { v.AscendAtWithoutACL(string(holder), yield) })
 	m.spools.mu.Lock()
 	defer m.spools.mu.Unlock()
 	m.spools.samples[holder] = cachedSample{sample, began.Add(min(sampleReuse*time.Since(began), maxSampleAge))}
