@@ -13,6 +13,7 @@ package fsm
 //	   MarkMailbox and missing mailboxes; IfIndex as a condition of a DELETE
 //	5  the rules and commands that name Version5 as their gate
 //	6  those that name Version6
+//	7  those that name Version7
 //
 // A binary speaks the newest and those before it that are in use, so that one can be upgraded to the next while both run.
 const MinVersion = 1
@@ -25,9 +26,14 @@ const VersionMigration = 3
 // It is released, so put nothing more behind it: a 0.4.0 node would apply the same log differently.
 const Version5 = 5
 
-// Version6 is the gate of what release 0.5.0 adds. That includes a failover's journal on the backend: 0.4.0 would resume the job
+// Version6 is the gate of what release 0.5.0 added. That includes a failover's journal on the backend: 0.4.0 would resume the job
 // without it, and take unreplicated mail for replicated.
+//
+// It is released too.
 const Version6 = 6
+
+// Version7 is the gate of what release 0.6.0 adds.
+const Version7 = 7
 
 // What is no command of its own has its gate here.
 const (
