@@ -23,7 +23,12 @@ import (
 // grant, nor add one to a token of another kind.
 const Backend identity.Role = "backend"
 
-const newBackendToken = "create a new one with murderctl backend token"
+const (
+	newBackendToken = "create a new one with murderctl backend token"
+
+	backendPrefix = "backend-" // of a backend token's ID
+	agentSuffix   = "-agent"   // follows that ID in the ID of its agent's token
+)
 
 // Proof is how a host presents a backend token.
 type Proof struct {
@@ -40,7 +45,7 @@ func (p Proof) holder() string {
 
 // CreateBackendToken returns a token that one host can use for the grant.
 func (i *Issuer) CreateBackendToken(ctx context.Context, grant string, lifetime time.Duration) (admin.TokenAnswer, error) {
-	t := Token{ID: "backend-" + rand.Text()[:10], Secret: rand.Text() + " " + grant, Role: Backend}
+	t := Token{ID: backendPrefix + rand.Text()[:10], Secret: rand.Text() + " " + grant, Role: Backend}
 	return i.create(ctx, t, fsm.RoleAgent, admin.TokenRequest{Lifetime: lifetime})
 }
 
@@ -65,8 +70,29 @@ func (i *Issuer) Verify(ctx context.Context, p Proof) (grant string, err error) 
 func (i *Issuer) Redeem(ctx context.Context, p Proof) error {
 	err := i.host.Propose(ctx, fsm.UseToken{ID: p.ID, SecretHash: sha256.Sum256([]byte(p.Secret)), Role: fsm.RoleAgent,
 		NodeID: p.holder(), Now: i.host.CommonNow(ctx).Unix()})
-	if errors.As(err, new(*commit.RefusedError)) {
+	if refused(err) {
 		return outcome.Refuse("the token has just been used or revoked, or has expired: %s", newBackendToken)
 	}
 	return err
 }
+
+// CreateAgentToken returns the token for the agent of a host that has redeemed a backend token. A repeat replaces
+// it, so a backend token never has more than one.
+func (i *Issuer) CreateAgentToken(ctx context.Context, p Proof) (admin.TokenAnswer, error) {
+	t := Token{ID: p.ID + agentSuffix, Secret: rand.Text(), Role: identity.Agent}
+	if err := i.host.Propose(ctx, fsm.RevokeToken{ID: t.ID}); err != nil && !refused(err) {
+		return admin.TokenAnswer{}, err
+	}
+	created, err := i.create(ctx, t, fsm.RoleAgent, admin.TokenRequest{})
+
+	// RevokeToken removes the parent first. So it either finds this token, or has removed the parent by now.
+	if _, valid := i.host.State().Token(p.ID); !valid {
+		if err := i.host.Propose(ctx, fsm.RevokeToken{ID: t.ID}); err != nil && !refused(err) {
+			return admin.TokenAnswer{}, err
+		}
+		return admin.TokenAnswer{}, outcome.Refuse("the token has just been revoked, or has expired: %s", newBackendToken)
+	}
+	return created, err
+}
+
+func refused(err error) bool { return errors.As(err, new(*commit.RefusedError)) }

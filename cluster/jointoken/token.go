@@ -120,7 +120,16 @@ func (i *Issuer) Tokens() []admin.TokenInfo {
 	return list
 }
 
-// RevokeToken makes a token useless.
+// RevokeToken revokes a token, and the agent's token that was created with it. That one can outlast its parent.
 func (i *Issuer) RevokeToken(ctx context.Context, id string) error {
-	return i.host.Propose(ctx, fsm.RevokeToken{ID: id})
+	err := i.host.Propose(ctx, fsm.RevokeToken{ID: id})
+	if err != nil && !refused(err) || !strings.HasPrefix(id, backendPrefix) {
+		return err
+	}
+
+	agentErr := i.host.Propose(ctx, fsm.RevokeToken{ID: id + agentSuffix})
+	if refused(agentErr) { // there is none
+		return err
+	}
+	return agentErr
 }

@@ -46,7 +46,7 @@ var doors = map[string]int{
 	"cluster/identity":            46,
 	"cluster/isolation":           3,
 	"cluster/jobs":                25,
-	"cluster/jointoken":           13,
+	"cluster/jointoken":           14,
 	"cluster/lead":                30,
 	"cluster/logfile":             11,
 	"cluster/membership":          33,

@@ -41,7 +41,8 @@ const (
 type Config struct {
 	Backends *backends.Registry
 	Failover *failover.Service
-	// Logins returns the accounts of the frontends and of the administrator at a backend.
+	// Logins returns the accounts of the frontends and of the administrator at a backend. If a password cannot be
+	// read, it still returns the names.
 	Logins func(mbox.Server) (proxy, admin cyrusconf.Login, err error)
 	// Agent returns the keys that agents must share with this coordinator.
 	Agent func() map[string]string
@@ -176,7 +177,7 @@ func (s *Service) createToken(ctx context.Context, req TokenRequest) (token admi
 	return s.tokens.CreateBackendToken(ctx, string(grant), req.Lifetime)
 }
 
-// secrets takes the accounts from this coordinator's files. A frontend could name another one, to gain its rights.
+// secrets takes the accounts from this coordinator's files.
 func (s *Service) secrets(site Site) (Secrets, error) {
 	want := site.Cyrus
 	var err error
@@ -231,7 +232,7 @@ func (s *Service) redeem(ctx context.Context, g Grant, req request) (Secrets, er
 		}
 	}
 	if req.Registration.NewAgent {
-		token, err := s.tokens.CreateToken(ctx, admin.TokenRequest{Role: string(identity.Agent)})
+		token, err := s.tokens.CreateAgentToken(ctx, req.Proof)
 		if err != nil {
 			return Secrets{}, err
 		}
