@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -80,7 +81,17 @@ func (h *Host) ServeTokenHolder(ctx context.Context, name string, body []byte) (
 	return h.dispatch(ctx, identity.Member{}, name, body)
 }
 
-func (h *Host) dispatch(ctx context.Context, peer identity.Member, name string, body []byte) (json.RawMessage, error) {
+// ErrPanic is the error of a call whose handler has panicked. Otherwise one request could stop each leader in turn.
+var ErrPanic = errors.New("internal error; see the log of the node that was called")
+
+func (h *Host) dispatch(ctx context.Context, peer identity.Member, name string, body []byte) (_ json.RawMessage, err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			h.Log.Error("panic in a request", "call", name, "peer", peer.Node, "err", p, "stack", string(debug.Stack()))
+			err = ErrPanic
+		}
+	}()
+
 	c, ok := h.calls[name]
 	if !ok {
 		return nil, outcome.Refuse("node %s does not support the request %q: it may run an older version", h.ID, name)
