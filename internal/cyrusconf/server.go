@@ -18,6 +18,7 @@ const (
 	AgentMUPDATE  = "127.0.0.1:3905" // an agent's default mupdate.listen
 	AgentSyncHost = "127.0.0.1"
 	AgentSyncPort = "2006"
+	ProxyName     = "murder"
 	CertPath      = "/etc/cyrus/cert.pem"
 	KeyPath       = "/etc/cyrus/key.pem"
 	PushPath      = "/usr/local/sbin/murder-push"
@@ -153,7 +154,7 @@ func needsQuoting(r rune) bool {
 
 func (s Server) proxy() Login {
 	if s.Proxy.Name == "" {
-		s.Proxy.Name = "murder"
+		s.Proxy.Name = ProxyName
 	}
 	return s.Proxy
 }

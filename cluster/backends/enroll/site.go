@@ -60,6 +60,12 @@ func (s *Service) site(ctx context.Context, g Grant) (Site, error) {
 	if err != nil {
 		return Site{}, err
 	}
+	// A frontend could name another account, to give it access to all mail.
+	if proxy, _, _ := s.cfg.Logins(b.Name); cmp.Or(proxy.Name, cyrusconf.ProxyName) != want.Proxy.Name {
+		return Site{}, outcome.Refuse("coordinator %s lacks the frontends' login %.40q, and has %q. Correct whichever is "+
+			"wrong: set authname and password_file in [backends.default] alike on all coordinators and frontends, "+
+			"and reload murderd", s.host.ID, want.Proxy.Name, proxy.Name)
+	}
 
 	site := placeIn(v, b, g.Primary)
 	site.Host, site.Agent = cmp.Or(b.Host, host), s.cfg.Agent()
@@ -75,18 +81,11 @@ func (s *Service) site(ctx context.Context, g Grant) (Site, error) {
 			return Site{}, outcome.Refuse("no coordinator relays replication: set replication.listen on each, as in docs/guides/replicas.md#set-up-a-replica")
 		}
 	}
-	site.Cyrus = want
-	return site, checkExpected(want)
-}
-
-// checkExpected keeps a frontend from putting anything but a namespace and ports into a backend's files.
-func checkExpected(want cyrusconf.Server) error {
-	for _, port := range []string{want.Listen.IMAP, want.Listen.POP3, want.Listen.Sieve, want.Listen.LMTP} {
-		if _, err := strconv.ParseUint(port, 10, 16); err != nil {
-			return outcome.Refuse("the frontends report %.40q as a port of %s", port, want.Name)
-		}
+	site.Cyrus, err = cyrusconf.FromRemote(want)
+	if err != nil {
+		return Site{}, outcome.Refuse("the configuration for %s is invalid: %v", b.Name, err)
 	}
-	return want.Validate()
+	return site, nil
 }
 
 func checkPair(v *fsm.View, known []mbox.Server, backend, replica mbox.Server) error {

@@ -67,6 +67,9 @@ func (j *Join) planCyrus() (err error) {
 	if err != nil {
 		return err
 	}
+	if err := j.checkTargets(); err != nil {
+		return err
+	}
 	j.cyrusPlan, err = fileplan.New(cyrusJournal, slices.Concat(j.ownFiles, j.merged.Files))
 	return err
 }

@@ -19,6 +19,7 @@ import (
 	"murder/cluster/backends/enroll"
 	"murder/cluster/backends/failover"
 	"murder/cluster/jointoken"
+	"murder/internal/config"
 	"murder/internal/cyrusconf"
 	"murder/internal/cyrusconf/merge"
 	"murder/internal/cyrushost"
@@ -130,10 +131,15 @@ func (j *Join) useToken(line string) error {
 }
 
 func (j *Join) inspectHost(ctx context.Context) (err error) {
-	j.conf, err = merge.Read(j.o.ImapdConf, j.o.CyrusConf)
+	j.conf, err = readConfiguration(j.o.ImapdConf, j.o.CyrusConf)
 	if err != nil {
 		return err
 	}
+	err = j.checkPaths(config.DefaultFile, stateDir, j.tools.Dir, cyrushost.Find("imapd"), cyrushost.Find("saslpasswd2"))
+	if err != nil {
+		return err
+	}
+
 	j.mailboxes, err = j.tools.Mailboxes(ctx)
 	if err != nil {
 		return err
@@ -164,6 +170,11 @@ func (j *Join) inspectSite(ctx context.Context) (err error) {
 	default:
 		j.Site, err = j.readSite(ctx, cmp.Or(j.conf.Option("servername"), j.host.Hostname))
 	}
+	if err != nil {
+		return err
+	}
+
+	err = j.restrictSite()
 	if err != nil || j.agent.ClusterID == "" || j.Site.Cyrus.Replication == nil {
 		return err
 	}

@@ -137,6 +137,9 @@ func readOptions(path string) (*file, error) {
 	return f, nil
 }
 
+// Paths returns every name by which a file was read.
+func (s *Server) Paths() []string { return append(slices.Sorted(maps.Keys(s.files)), s.master.path) }
+
 func (s *Server) optionFiles() []*file {
 	return slices.Compact(slices.SortedFunc(maps.Values(s.files), func(a, b *file) int { return cmp.Compare(a.path, b.path) }))
 }
