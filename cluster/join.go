@@ -31,7 +31,6 @@ const (
 	joinLimit   = 30 * time.Second
 	clusterIDs  = 16      // letters of a cluster id
 	maxJoinSize = 1 << 20 // a backend sends the names of its mailboxes
-	maxJoins    = 16      // at the same time: whoever asks is not known yet
 )
 
 // Init makes a new cluster with this node as its first voter.
@@ -331,6 +330,9 @@ func (n *Node) serveJoin(ctx context.Context, conn *tls.Conn) {
 
 func (n *Node) takeInOrPass(ctx context.Context, req membership.JoinRequest) (answer membership.JoinAnswer, err error) {
 	if err := refuseIfClaimed(n); err != nil {
+		return answer, err
+	}
+	if err := protectJoin(ctx, n.State(), req); err != nil {
 		return answer, err
 	}
 	if r := n.leading.Load(); r != nil {

@@ -78,7 +78,6 @@ type Node struct {
 	idle     atomic.Bool            // drained: it takes no clients
 	spaceLow atomic.Bool            // the disk is nearly full
 	standing chan struct{}          // a slot: one changes the two above at a time
-	joins    chan struct{}          // slots
 	backups  chan struct{}          // slots
 	refusal  atomic.Pointer[string] // why the cluster does not want this node, for its operator
 	origin   provenance
@@ -150,7 +149,7 @@ func Open(cfg Config) (*Node, error) {
 	cfg.Logger = cfg.Logger.With("node", cfg.NodeID)
 	n := &Node{cfg: cfg, timing: timings[cfg.Timing], log: newOnce(cfg.Logger), dir: cfg.dataDir(), port: p, leaderChanged: make(chan struct{}), leaderSince: time.Now()}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.standing, n.joins, n.backups = make(chan struct{}, 1), make(chan struct{}, maxJoins), make(chan struct{}, maxBackups)
+	n.standing, n.backups = make(chan struct{}, 1), make(chan struct{}, maxBackups)
 	n.replica = replica.New(n.log, cfg.hooks.exit)
 	n.replica.Admits, n.replica.Alter, n.replica.Whole = cfg.checkVersion, cfg.hooks.alter, n.synced.Load
 	n.self = transport.Self{Node: cfg.NodeID, Wire: cfg.hooks.wire, Silence: n.timing.silence, Beat: n.beat}

@@ -18,22 +18,15 @@ import (
 
 // serve answers what other nodes ask on the cluster port, but for raft.
 func (n *Node) serve(ctx context.Context, conn *tls.Conn, peer identity.Member, refused error) {
-	switch protocol := conn.ConnectionState().NegotiatedProtocol; protocol {
+	switch conn.ConnectionState().NegotiatedProtocol {
 	case identity.ProtocolRemoval:
 		removal.Serve(ctx, n.host, conn)
 		return
-	case identity.ProtocolJoin, identity.ProtocolBoot:
-		select {
-		case n.joins <- struct{}{}:
-			defer func() { <-n.joins }()
-		default:
-			return // the node tries again
-		}
-		if protocol == identity.ProtocolBoot {
-			n.boot.Serve(ctx, conn)
-		} else {
-			n.serveJoin(ctx, conn)
-		}
+	case identity.ProtocolBoot:
+		n.boot.Serve(ctx, conn)
+		return
+	case identity.ProtocolJoin:
+		n.serveJoin(ctx, conn)
 		return
 	}
 	if refused != nil {

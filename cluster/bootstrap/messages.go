@@ -20,6 +20,7 @@ import (
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
 	"murder/cluster/transport"
+	"murder/internal/listen"
 )
 
 const (
@@ -108,6 +109,9 @@ func (n *Node) Serve(ctx context.Context, conn *tls.Conn) {
 	secret, err := receive(conn, "question", &q, n.Secret, n.FrontendSecret)
 	if err == nil && !isFrontendOrAgent(q.Role) && !hmac.Equal(secret, n.Secret) {
 		err = errors.New("it wants to join as a coordinator, but has the bootstrap secret for frontends and agents")
+	}
+	if err == nil {
+		err = listen.Protect(ctx)
 	}
 	if err != nil {
 		n.Log.Warn("bootstrap request refused", "peer", conn.RemoteAddr().String(), "err", err)

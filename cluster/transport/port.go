@@ -14,13 +14,10 @@ import (
 	"time"
 
 	"murder/cluster/identity"
+	"murder/internal/listen"
 )
 
-const (
-	handshakeTimeout = 3 * time.Second
-	maxHandshakes    = 64   // at the same time; more wait in the kernel's queue
-	maxConnections   = 2048 // on the cluster port
-)
+const handshakeTimeout = 3 * time.Second
 
 // Port is the one TCP port between nodes. ALPN tells its protocols apart.
 type Port struct {
@@ -55,6 +52,7 @@ type Port struct {
 	mu    sync.Mutex
 	conns map[*tls.Conn]string // accepted ones, and with their target's ID those that raft has dialled
 
+	listeners listen.Listeners
 	raftConns chan net.Conn
 	ctx       context.Context
 	cancel    context.CancelFunc
@@ -89,60 +87,10 @@ func (p *Port) Start() {
 
 func (p *Port) Close() {
 	p.cancel()
-	p.Ln.Close()
+	p.listeners.Close()
+	p.Ln.Close() // also if it was never started
 	p.Sever()
 	p.wg.Wait()
-}
-
-func (p *Port) acceptLoop() {
-	handshakes := make(chan struct{}, maxHandshakes)
-	connections := make(chan struct{}, maxConnections)
-	for {
-		select {
-		case handshakes <- struct{}{}:
-		case <-p.ctx.Done():
-			return
-		}
-		raw, err := p.Ln.Accept()
-		if err != nil {
-			if p.ctx.Err() != nil {
-				return
-			}
-			<-handshakes
-			p.log.Warn("cluster port: accepting failed", "err", err)
-			select { // out of file descriptors, most likely
-			case <-time.After(100 * time.Millisecond):
-			case <-p.ctx.Done():
-			}
-			continue
-		}
-		select {
-		case connections <- struct{}{}:
-		default:
-			raw.Close()
-			<-handshakes
-			continue
-		}
-		p.wg.Go(func() {
-			defer func() { <-connections }()
-			steady := newProgress(raw)
-			conn, m, refused, err := p.handshake(steady)
-			<-handshakes
-			if err != nil {
-				raw.Close()
-				p.log.Debug("cluster port: handshake failed", "peer", raw.RemoteAddr().String(), "err", err)
-				return
-			}
-			if refused == nil && conn.ConnectionState().NegotiatedProtocol == identity.ProtocolTunnel {
-				p.serveTunnel(conn, raw, m)
-				return
-			}
-			if refused == nil && m.Node != "" {
-				steady.trust()
-			}
-			p.dispatch(conn, m, refused)
-		})
-	}
 }
 
 // handshake returns the connection and who the peer is; refused says why it is not welcome.
@@ -192,7 +140,7 @@ func (p *Port) handshake(raw net.Conn) (conn *tls.Conn, m identity.Member, refus
 	return conn, m, refused, nil
 }
 
-func (p *Port) dispatch(conn *tls.Conn, m identity.Member, refused error) {
+func (p *Port) dispatch(ctx context.Context, conn *tls.Conn, m identity.Member, refused error) {
 	if refused != nil {
 		p.log.Warn("cluster port: peer refused", "peer", conn.RemoteAddr().String(), "node", m.Node, "err", refused)
 	}
@@ -209,7 +157,7 @@ func (p *Port) dispatch(conn *tls.Conn, m identity.Member, refused error) {
 		return
 	}
 	defer p.track(conn, "").Close()
-	p.Accept(p.ctx, conn, m, refused)
+	p.Accept(ctx, conn, m, refused)
 }
 
 // trackedConn ends with the port: the raft library leaves its idle connections open when it stops.

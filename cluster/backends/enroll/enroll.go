@@ -18,6 +18,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrusconf"
+	"murder/internal/listen"
 	"murder/internal/mbox"
 )
 
@@ -147,6 +148,9 @@ func withToken[Out any](s *Service, name string, access service.Access, handle f
 			return out, outcome.NotProposed("coordinator %s reaches no leader: %v", s.host.ID, err)
 		}
 		text, err := s.tokens.Verify(ctx, req.Proof)
+		if err == nil {
+			err = listen.Protect(ctx)
+		}
 		if err != nil {
 			return out, err
 		}
