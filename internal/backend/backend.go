@@ -71,7 +71,7 @@ const (
 type Verification uint8
 
 const (
-	VerifyCA   Verification = iota // signed by RootCAs; the name does not matter
+	VerifyCA   Verification = iota // signed by RootCAs; the name matters only if the system trusts that CA
 	VerifyName                     // signed by RootCAs, for Settings.TLSName or the host
 	VerifyPin                      // the key's SHA-256 is one of Settings.Pins
 	VerifyNone                     // any
@@ -86,11 +86,10 @@ type Settings struct {
 	TLS         TLSPolicy
 	Verify      Verification
 	RootCAs     func() *x509.CertPool            // nil means the system's
-	TLSName     string                           // expected with VerifyName and sent as SNI; "" means Host
+	TLSName     string                           // expected in the certificate and sent as SNI; "" means Host
 	Pins        []string                         // SHA-256 of the public key (SPKI) in hexadecimal
 	Certificate func() (*tls.Certificate, error) // client certificate; nil for none
-	// Trusted are certificates in DER, the server's own or its CA's, that are accepted in addition to what Verify accepts.
-	// With VerifyNone only they are accepted.
+	// Trusted are certificates in DER, the server's own or its CA's. If there are any, they replace RootCAs and Pins.
 	Trusted []string
 
 	Authname string   // our identity there
@@ -275,7 +274,7 @@ func (s *Set) use(name mbox.Server) (*terms, *server) {
 	}
 	if srv.current == nil {
 		t := &terms{Settings: s.settings(name)}
-		t.tls, t.tlsErr = t.tlsConfig()
+		t.tls, t.tlsErr = t.tlsConfig(name)
 		srv.current = t
 	}
 	return srv.current, srv

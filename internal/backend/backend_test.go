@@ -545,7 +545,7 @@ func certificate(t *testing.T, hosts ...string) (tls.Certificate, *x509.CertPool
 	}
 	pool := x509.NewCertPool()
 	pool.AddCert(cert.Leaf)
-	return cert, pool, Pin(cert.Leaf)
+	return cert, pool, tlsconf.Pin(cert.Leaf)
 }
 
 func TestTLS(t *testing.T) {

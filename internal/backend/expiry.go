@@ -2,7 +2,6 @@ package backend
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -26,21 +25,11 @@ func (set Settings) Expiry(ctx context.Context, server mbox.Server, svc Service)
 	if set.TLS == NoTLS || len(set.Trusted) == 0 && (set.Verify == VerifyPin || set.Verify == VerifyNone) {
 		return tlsconf.Expiry{}, nil
 	}
-	trusted, err := set.trustedPool()
+	chain, err := set.Presented(ctx, server, svc)
 	if err != nil {
 		return tlsconf.Expiry{}, err
 	}
-	chain, err := set.Presented(ctx, server, svc)
-	if err != nil || set.Verify == VerifyPin && set.pinned(chain[0]) {
-		return tlsconf.Expiry{}, err
-	}
-	// A refusal is an outage, which the logins report.
-	name := set.expectedName(chain[0], cmp.Or(set.TLSName, set.Host))
-	expiry, _ := tlsconf.Verify(chain, trusted, name)
-	if set.Verify == VerifyCA || set.Verify == VerifyName {
-		byCA, _ := tlsconf.Verify(chain, set.roots(), name)
-		expiry = tlsconf.Later(expiry, byCA)
-	}
+	expiry, _ := set.VerifyChain(server, chain) // a refusal is an outage, which the logins report
 	return expiry, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"testing"
 
+	"murder/internal/tlsconf"
 	"murder/internal/tlsconf/certtest"
 )
 
@@ -14,7 +15,7 @@ func TestExpiry(t *testing.T) {
 	roots.AddCert(root.Leaf)
 	roots.AddCert(ending.Leaf)
 	own, late := certtest.Issue(t, nil, "own", 2), certtest.Issue(t, ending, "late", 90)
-	trusted, pins := []string{string(own.Leaf.Raw)}, []string{Pin(own.Leaf)}
+	trusted, pins := []string{string(own.Leaf.Raw)}, []string{tlsconf.Pin(own.Leaf)}
 	for name, c := range map[string]struct {
 		cert *tls.Certificate
 		set  Settings
@@ -29,7 +30,7 @@ func TestExpiry(t *testing.T) {
 		"unverified":           {own, Settings{Verify: VerifyNone}, ""},
 		"pinned":               {own, Settings{Verify: VerifyPin, Pins: pins}, ""},
 		"trusted":              {own, Settings{Verify: VerifyNone, Trusted: trusted}, "own"},
-		"trusted and pinned":   {own, Settings{Verify: VerifyPin, Pins: pins, Trusted: trusted}, ""},
+		"trusted and pinned":   {own, Settings{Verify: VerifyPin, Pins: pins, Trusted: trusted}, "own"},
 	} {
 		c.set.TLS, c.set.RootCAs = Implicit, roots.Clone
 		c.set.Ports = map[Service]int{IMAP: certtest.Serve(t, func() *tls.Certificate { return c.cert })}

@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"strconv"
 	"time"
+
+	"murder/internal/tlsconf"
 )
 
 // LoginLimit is how long one login may take. Cyrus looks up the client's name before each greeting and before implicit TLS
@@ -43,7 +45,7 @@ func (s Settings) Knock(ctx context.Context, svc Service, wait time.Duration) (s
 	heard := &heardConn{Conn: conn}
 	var stream net.Conn = heard
 	if s.TLS == Implicit {
-		stream = tls.Client(heard, &tls.Config{InsecureSkipVerify: true}) //nolint:gosec // a server with a bad certificate runs too
+		stream = tls.Client(heard, tlsconf.Unverified("")) // a server with a bad certificate runs too
 	}
 	line, err := bufio.NewReader(stream).ReadSlice('\n')
 

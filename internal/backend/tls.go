@@ -1,17 +1,15 @@
 package backend
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
-	"strings"
 
+	"murder/internal/mbox"
 	"murder/internal/tlsconf"
 )
 
@@ -55,91 +53,54 @@ func (c *Conn) StartTLS(ctx context.Context) error {
 // sessionCache is how many sessions of a server can be resumed.
 const sessionCache = 32
 
-func (set Settings) tlsConfig() (*tls.Config, error) {
-	cfg := &tls.Config{
-		MinVersion:         tls.VersionTLS12,
-		ServerName:         set.TLSName,
-		ClientSessionCache: tls.NewLRUClientSessionCache(sessionCache),
-	}
-	if cfg.ServerName == "" {
-		cfg.ServerName = set.Host
-	}
-	if set.Certificate != nil {
-		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return set.Certificate() }
-	}
-	if set.Verify == VerifyPin && len(set.Pins) == 0 && len(set.Trusted) == 0 {
-		return nil, errors.New("no pins")
-	}
-	trusted, err := set.trustedPool()
+func (set Settings) tlsConfig(server mbox.Server) (*tls.Config, error) {
+	peer, err := set.peer(server)
 	if err != nil {
 		return nil, err
 	}
-	// Whatever replaces the standard check runs in VerifyConnection, which resumed sessions pass too.
-	cfg.InsecureSkipVerify = true
-	cfg.VerifyConnection = func(state tls.ConnectionState) error {
-		return set.verify(state.PeerCertificates, trusted, cfg.ServerName)
+	cfg := peer.Client()
+	if !set.Verifies() {
+		cfg = tlsconf.Unverified(peer.Name)
+	}
+
+	cfg.ClientSessionCache = tls.NewLRUClientSessionCache(sessionCache)
+	if set.Certificate != nil {
+		cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return set.Certificate() }
 	}
 	return cfg, nil
 }
 
-func (set Settings) trustedPool() (*x509.CertPool, error) {
-	trusted := x509.NewCertPool()
+// Verifies reports whether a TLS handshake checks the server's certificate.
+func (set Settings) Verifies() bool { return set.Verify != VerifyNone || len(set.Trusted) > 0 }
+
+// peer says which certificates are accepted, if the settings verify any.
+func (set Settings) peer(server mbox.Server) (tlsconf.Peer, error) {
+	p := tlsconf.Peer{Name: cmp.Or(set.TLSName, set.For(server).Host), CAs: set.RootCAs, AnyName: set.Verify != VerifyName}
+	if p.AnyName && set.TLSName == "" { // the host is often an address, which public certificates rarely have
+		p.Alias = Settings{}.For(server).Host
+	}
+
 	for _, der := range set.Trusted {
 		cert, err := x509.ParseCertificate([]byte(der))
 		if err != nil {
-			return nil, fmt.Errorf("trusted certificate: %w", err)
+			return p, fmt.Errorf("trusted certificate: %w", err)
 		}
-		trusted.AddCert(cert)
+		p.Registered = append(p.Registered, cert)
 	}
-	return trusted, nil
-}
-
-func (set Settings) roots() *x509.CertPool {
-	if set.RootCAs == nil {
-		return nil
-	}
-	return set.RootCAs()
-}
-
-// expectedName returns name if the certificate must have it, otherwise "".
-func (set Settings) expectedName(leaf *x509.Certificate, name string) string {
-	if set.Verify == VerifyName && !slices.Contains(set.Trusted, string(leaf.Raw)) {
-		return name
-	}
-	return ""
-}
-
-func (set Settings) pinned(leaf *x509.Certificate) bool {
-	pin := Pin(leaf)
-	return slices.ContainsFunc(set.Pins, func(p string) bool { return strings.EqualFold(p, pin) })
-}
-
-// verify checks the certificates that a server has sent. trusted holds Settings.Trusted.
-func (set Settings) verify(chain []*x509.Certificate, trusted *x509.CertPool, name string) error {
-	leaf := chain[0]
-	signedBy := func(roots *x509.CertPool) error {
-		_, err := tlsconf.Verify(chain, roots, set.expectedName(leaf, name))
-		return err
-	}
-	if len(set.Trusted) > 0 {
-		if err := signedBy(trusted); err == nil || set.Verify == VerifyNone {
-			return err
+	if set.Verify == VerifyPin {
+		if len(set.Pins) == 0 && len(set.Trusted) == 0 {
+			return p, errors.New("no pins")
 		}
+		p.Pins = set.Pins
 	}
-	switch set.Verify {
-	case VerifyCA, VerifyName:
-		return signedBy(set.roots())
-	case VerifyPin:
-		if !set.pinned(leaf) {
-			return fmt.Errorf("the key %s is not pinned", Pin(leaf))
-		}
-	case VerifyNone:
-	}
-	return nil
+	return p, nil
 }
 
-// Pin returns what Settings.Pins compares: the SHA-256 of a certificate's public key, in hexadecimal.
-func Pin(cert *x509.Certificate) string {
-	sum := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
-	return hex.EncodeToString(sum[:])
+// VerifyChain judges the result of Presented as a handshake would. See tlsconf.Peer.Verify.
+func (set Settings) VerifyChain(server mbox.Server, chain []*x509.Certificate) (tlsconf.Expiry, error) {
+	peer, err := set.peer(server)
+	if err != nil || !set.Verifies() {
+		return tlsconf.Expiry{}, err
+	}
+	return peer.Verify(chain)
 }

@@ -14,6 +14,7 @@ import (
 
 	"murder/internal/backend"
 	"murder/internal/openfiles"
+	"murder/internal/tlsconf"
 )
 
 // programs are the commands of Cyrus's services in cyrus.conf.
@@ -110,6 +111,7 @@ func (t Target) untrusted(ctx context.Context, a *attempt, address string) Resul
 	// Fetch the certificate without verifying it, and therefore without any credentials.
 	blind := t
 	blind.Settings.Verify, blind.Settings.Authname, blind.Settings.Password, blind.Settings.Certificate = backend.VerifyNone, "", "", nil
+	blind.Settings.Trusted = nil
 	cert := blind.login(ctx, a.service).certificate
 	var wrongName x509.HostnameError
 	var invalid x509.CertificateInvalidError
@@ -119,9 +121,13 @@ func (t Target) untrusted(ctx context.Context, a *attempt, address string) Resul
 		return r.fix(ImapdConf, "a valid certificate with its chain, and its key", "tls_server_cert: /etc/cyrus/cert.pem", "tls_server_key: /etc/cyrus/key.pem")
 	case errors.As(a.err, &wrongName) && len(cert.DNSNames) > 0:
 		return r.fix(MurderdTOML, "if that is the backend's name", t.table(), fmt.Sprintf("tls_name = %q", cert.DNSNames[0]))
+	case len(t.Settings.Trusted) > 0:
+		r.Detail += "; if you have renewed it, compare the fingerprint on the backend with that from " +
+			"murderctl backend set NAME --fetch-certificate"
+		return r
 	}
 	return r.fix(MurderdTOML, "this trusts the key that the backend presents now, so verify it there; or add its CA to ca_file",
-		t.table(), `verify = "pin"`, fmt.Sprintf("pins = [%q]", backend.Pin(cert)))
+		t.table(), `verify = "pin"`, fmt.Sprintf("pins = [%q]", tlsconf.Pin(cert)))
 }
 
 func (t Target) noMechanism(a *attempt, seen imapFacts) Result {

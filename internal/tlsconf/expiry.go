@@ -3,7 +3,6 @@ package tlsconf
 import (
 	"cmp"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -80,20 +79,6 @@ func ofChains(chains [][]*x509.Certificate, skip int) (last Expiry) {
 	return last
 }
 
-// Verify checks the chain that a server has sent, and returns when it becomes invalid. Along with an error it returns the
-// expired certificate, if that is the cause. nil roots are the system's, and an empty host is not compared.
-func Verify(chain []*x509.Certificate, roots *x509.CertPool, host string) (Expiry, error) {
-	opts := x509.VerifyOptions{Roots: roots, DNSName: host, Intermediates: x509.NewCertPool()}
-	for _, c := range chain[1:] {
-		opts.Intermediates.AddCert(c)
-	}
-	chains, err := chain[0].Verify(opts)
-	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && time.Now().After(invalid.Cert.NotAfter) {
-		return expiryOf(invalid.Cert, !invalid.Cert.Equal(chain[0])), err
-	}
-	return ofChains(chains, 0), err
-}
-
 // presentedExpiry returns when peers stop accepting our own certificate. Their roots are unknown, so it follows the
 // issuers among cas, and ignores those that are unrelated or have been reissued.
 func presentedExpiry(leaf *x509.Certificate, cas []*x509.Certificate) Expiry {
@@ -102,8 +87,8 @@ func presentedExpiry(leaf *x509.Certificate, cas []*x509.Certificate) Expiry {
 		first = earlier(first, expiryOf(ca, true))
 	}
 	if first.CA { // it may be a cross-signature above a root that clients trust directly
-		if public, err := Verify(append([]*x509.Certificate{leaf}, cas...), nil, ""); err == nil {
-			return Later(first, public)
+		if public, err := chainsTo(nil, append([]*x509.Certificate{leaf}, cas...)); err == nil {
+			return Later(first, ofChains(public, 0))
 		}
 	}
 	return first

@@ -3,7 +3,7 @@ package tlsconf
 import (
 	"cmp"
 	"crypto/tls"
-	"errors"
+	"crypto/x509"
 	"maps"
 	"slices"
 	"sync"
@@ -51,18 +51,11 @@ func (inv *Inventory) Trust(table, caFile string) (*Trust, error) {
 
 // Client returns the configuration for connections to a host.
 func (t *Trust) Client(host string) *tls.Config {
-	// RootCAs cannot change, so VerifyConnection replaces the standard check. Its state has no ServerName for an IP address.
-	return &tls.Config{MinVersion: tls.VersionTLS12, ServerName: host, InsecureSkipVerify: true, VerifyConnection: func(state tls.ConnectionState) error {
-		if host == "" {
-			return errors.New("the address has no host name to compare with the certificate")
-		}
-		expiry, err := Verify(state.PeerCertificates, t.files.Load().CAs(), host)
-		t.servers.record(host, expiry)
-		if err != nil {
-			return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
-		}
-		return nil
-	}}
+	return Peer{
+		Name: host,
+		CAs:  func() *x509.CertPool { return t.files.Load().CAs() },
+		Seen: func(e Expiry) { t.servers.record(host, e) },
+	}.Client()
 }
 
 // Web returns the configuration for an HTTP client, which chooses its hosts itself and uses the system's CAs. A host that is

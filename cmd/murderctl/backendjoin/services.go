@@ -14,6 +14,7 @@ import (
 
 	"murder/internal/cyrusconf"
 	"murder/internal/cyrushost"
+	"murder/internal/tlsconf"
 )
 
 const (
@@ -148,7 +149,7 @@ func (j *Join) greeting(ctx context.Context, host string) error {
 
 	conn := socket
 	if j.want.TLS.Mode == cyrusconf.TLSImplicit {
-		conn = tls.Client(socket, &tls.Config{InsecureSkipVerify: true}) // nothing is sent, and the check verifies it
+		conn = tls.Client(socket, tlsconf.Unverified("")) // nothing is sent, and the check verifies it
 	}
 	line, err := bufio.NewReader(io.LimitReader(conn, 64<<10)).ReadString('\n')
 	if err == nil && !strings.HasPrefix(line, "* OK") {
