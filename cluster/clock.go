@@ -45,6 +45,7 @@ const clocksAgree = time.Minute
 func commonNow(s admin.Status, own time.Time) time.Time {
 	var all, agree int
 	var ahead time.Duration
+	vouched := false // by a coordinator, or learners could revive expired tokens
 	for _, m := range s.Nodes {
 		if m.Clock.IsZero() {
 			continue
@@ -52,12 +53,13 @@ func commonNow(s admin.Status, own time.Time) time.Time {
 		by := time.Duration(m.ClockAheadMS) * time.Millisecond
 		if all++; by.Abs() <= clocksAgree {
 			agree++
+			vouched = vouched || m.Role == "coordinator"
 		}
 		if m.ID == s.Node {
 			ahead = by
 		}
 	}
-	if 2*agree <= all {
+	if 2*agree <= all || !vouched {
 		ahead = 0
 	}
 	return own.Add(-ahead)

@@ -169,6 +169,7 @@ func Open(cfg Config) (*Node, error) {
 	n.copies = newCopies(n)
 	n.proposer.Retry, n.proposer.Repeated = n.metrics.retries.Inc, n.metrics.repeats.Inc
 	p.Admit, p.Meet, p.Accept, p.Find = n.admit, n.noteEpoch, n.serve, n.find
+	p.MeetLearner = learnerEpochs(n)
 	p.Tunnels = agentTunnels{cfg.NodeID, n.State}
 	if err := cfg.Bootstrap.Check(cfg.Role, p.Advertise); err != nil {
 		p.Close()

@@ -88,6 +88,7 @@ func (n *Node) openRaft(role identity.Role, check func() error) (*raftFeed, erro
 	if n.cfg.hooks.transport != nil {
 		carrier = n.cfg.hooks.transport(trans)
 	}
+	carrier = &termGuard{raftTransport: carrier, state: n.State}
 	done := make(chan struct{})
 	heard := takeTurns(carrier, headerOf(trans, n.cfg.NodeID, n.port.Advertise), done)
 	log, raftSide := newAhead(n, st.Log, heard)

@@ -19,7 +19,7 @@ import (
 //
 //   - A raft connection carries the dialler's epoch in the name of its protocol, and a node takes none of an
 //     epoch before its own. A later one it takes over: it has slept through a recovery.
-//   - A coordinator with a log that meets an authenticated node of a later epoch was left out. It keeps its own epoch,
+//   - A coordinator with a log that meets a later epoch (see hearsay.go) was left out. It keeps its own epoch,
 //     because it could still be elected, and stops if it leads.
 //   - A frontend or an agent may have heard more than the coordinator that was recovered. It calls its copy current
 //     only when the leader says that the new epoch has all of it; if not, it throws the copy away and begins anew.

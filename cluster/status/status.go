@@ -52,15 +52,22 @@ func Of(ctx context.Context, s admin.Status, from Source) admin.Status {
 // count says how many voters there are, how many answer, and how far each copy is behind.
 func count(s *admin.Status) {
 	var furthest uint64
-	for _, m := range s.Nodes {
+	// A frontend or agent could make all other nodes appear to be behind.
+	witnesses := slices.DeleteFunc(slices.Clone(s.Nodes), func(m admin.NodeStatus) bool {
+		return m.Role != "coordinator" || m.Error != ""
+	})
+	if s.Leader == "" || len(witnesses) == 0 { // before a recovery, it matters which learner is ahead
+		witnesses = s.Nodes
+	}
+	for _, m := range witnesses {
 		furthest = max(furthest, m.AppliedIndex)
 	}
 	for i := range s.Nodes {
 		m := &s.Nodes[i]
 		if m.Error == "" {
-			m.Lag = furthest - m.AppliedIndex
+			m.Lag = furthest - min(furthest, m.AppliedIndex)
 		}
-		for _, leader := range s.Nodes {
+		for _, leader := range witnesses {
 			m.StalledSeconds = max(m.StalledSeconds, leader.StalledPeers[m.ID])
 		}
 		if m.Suffrage == voter {

@@ -34,8 +34,18 @@ func (s *LinkSet) open(ctx context.Context, node, addr string) (*Link, error) {
 	if err != nil {
 		return nil, err
 	}
+	peer, err := s.port.Keys.Load().Verify(conn.ConnectionState().PeerCertificates)
+	if err != nil {
+		conn.Close()
+		return nil, err
+	}
+
 	l, epoch, err := openLink(conn, node, s.self)
-	s.port.Meet(epoch, node)
+	if peer.Role == identity.Coordinator {
+		s.port.Meet(epoch, node)
+	} else {
+		s.port.MeetLearner(epoch, peer.Node)
+	}
 	return l, err
 }
 

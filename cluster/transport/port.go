@@ -41,6 +41,8 @@ type Port struct {
 	Admit func(m identity.Member) error
 	// Meet is told the epoch of a member that opens a raft connection.
 	Meet func(epoch uint64, node string)
+	// MeetLearner is told the epoch in the greeting of a frontend or agent, and Meet that of a coordinator.
+	MeetLearner func(epoch uint64, node string)
 	// Find returns where a node is heard, "" if it is not: it may have come back elsewhere than the map says.
 	Find func(node string) string
 	// Tunnels is nil if all connections must be direct.
