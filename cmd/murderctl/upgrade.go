@@ -235,7 +235,8 @@ func (u *upgrade) drain(ctx context.Context, n admin.NodeStatus) error {
 	return u.retry(ctx, func() error { return u.client.Drain(ctx, n.ID) }) // nobody may lead at the moment
 }
 
-var plainHost = regexp.MustCompile(`^[A-Za-z0-9.:_-]+$`)
+// plainHost matches a name that means nothing to a shell, and that ssh cannot take for an option.
+var plainHost = regexp.MustCompile(`^[A-Za-z0-9:_][A-Za-z0-9.:_-]*$`)
 
 // start runs the operator's command, or waits for the operator.
 func (u *upgrade) start(ctx context.Context, n admin.NodeStatus) error {
