@@ -67,8 +67,8 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 		Calls: []service.Call{
 			service.Handle(callKnock, service.Coordinators, r.knock),
 			service.Handle(callDescribe, service.Relayed, r.describe),
-			service.Handle(callProbe, service.Coordinators, r.probe),
-			service.Handle(callCertificate, service.Coordinators, r.fetchForCoordinator),
+			service.Handle(callProbe, service.Coordinators, r.probe).NotToAgents(),
+			service.Handle(callCertificate, service.Coordinators, r.fetchForCoordinator).NotToAgents(),
 		},
 		Lead: r.admitPending,
 	})

@@ -2,6 +2,8 @@ package backends
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -12,6 +14,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
+	"murder/internal/cyrusconf"
 	"murder/internal/mbox"
 )
 
@@ -45,7 +48,42 @@ func (d description) value(key string) string {
 
 // describeAll returns every node's view. The nodes that respond have applied all that this one has.
 func (r *Registry) describeAll(ctx context.Context, server mbox.Server) (all []description, missing map[string]string, err error) {
-	return service.Gather[description](ctx, r.host, callDescribe, query{server, r.host.State().Index()})
+	v := r.host.State()
+	replies, err := r.host.AskAll(ctx, callDescribe, query{server, v.Index()})
+	missing = map[string]string{}
+	for _, reply := range replies {
+		node, _ := v.Node(reply.Node)
+		list, err := readDescriptions(reply, node.Role)
+		if err != nil {
+			missing[reply.Node] = err.Error()
+		}
+		all = append(all, list...)
+	}
+	return all, missing, err
+}
+
+// readDescriptions checks a node's response, because a frontend's values become lines in Cyrus's files.
+func readDescriptions(reply service.Reply, role fsm.Role) (list []description, err error) {
+	if reply.Err != nil || len(reply.Body) == 0 {
+		return nil, reply.Err
+	}
+	if err := json.Unmarshal(reply.Body, &list); err != nil {
+		return nil, err
+	}
+
+	for i := range list {
+		d := &list[i]
+		d.Node, d.Frontend = reply.Node, d.Frontend && role != fsm.RoleAgent
+		if !d.Frontend {
+			continue
+		}
+		want := d.expected()
+		want.Name = "any" // callers use the name that they asked about
+		if _, err := cyrusconf.FromRemote(want); err != nil {
+			return nil, fmt.Errorf("its settings for %.80q are invalid: %w", d.Server, err)
+		}
+	}
+	return list, nil
 }
 
 func (r *Registry) describe(ctx context.Context, _ identity.Member, q query) (list []description, err error) {

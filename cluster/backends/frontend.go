@@ -19,7 +19,7 @@ const FrontendService = "frontend"
 func ServesClients(n fsm.Node) bool {
 	for _, protocol := range [...]string{FrontendService, "imap", "pop3", "sieve", "nntp", "lmtp"} {
 		if n.Services[protocol] != "" {
-			return true
+			return n.Role != fsm.RoleAgent // a node chooses its services, but not its role
 		}
 	}
 	return n.Role == fsm.RoleFrontend

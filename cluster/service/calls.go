@@ -31,6 +31,8 @@ const (
 	Relayed
 	// TokenHolders is Coordinators, and anyone without a certificate. The handler must verify a join token.
 	TokenHolders
+	// Frontends is Coordinators and frontends.
+	Frontends
 )
 
 // Call is a request that nodes send each other, in JSON. Its name and types are part of the protocol between releases.
@@ -39,6 +41,8 @@ type Call struct {
 	access Access
 	waits  bool
 	handle func(ctx context.Context, peer identity.Member, body []byte) (any, error)
+
+	skipsAgents bool
 }
 
 // None is the request or response of a call that has none.
@@ -65,8 +69,8 @@ func RequireCoordinator(peer identity.Member, call string) error {
 
 // Serve answers a call of an authenticated member.
 func (h *Host) Serve(ctx context.Context, peer identity.Member, name string, body []byte) (json.RawMessage, error) {
-	if c, ok := h.calls[name]; ok && c.access != AnyMember {
-		if err := RequireCoordinator(peer, name); err != nil {
+	if c, ok := h.calls[name]; ok {
+		if err := c.checkCaller(peer); err != nil {
 			return nil, err
 		}
 	}
@@ -105,6 +109,9 @@ func (h *Host) dispatch(ctx context.Context, peer identity.Member, name string, 
 
 // Call sends one request to a node, which may be this one: a node may ask itself anything. out may be nil.
 func (h *Host) Call(ctx context.Context, node, address, name string, in, out any) error {
+	if !h.sendsTo(node, name) {
+		return outcome.Refuse("node %.80q is neither a frontend nor a coordinator", node)
+	}
 	if node != h.ID {
 		l, err := h.Links.Get(ctx, node, address)
 		if err != nil {
@@ -179,7 +186,9 @@ func (h *Host) AskAll(ctx context.Context, name string, in any) ([]Reply, error)
 	if h.Member() && h.Role == identity.Coordinator {
 		replies, addrs = nil, nil
 		for rec := range h.State().Nodes {
-			replies, addrs = append(replies, Reply{Node: rec.ID}), append(addrs, rec.Address)
+			if h.sendsTo(rec.ID, name) {
+				replies, addrs = append(replies, Reply{Node: rec.ID}), append(addrs, rec.Address)
+			}
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*CallTimeout)

@@ -49,7 +49,7 @@ func (h *Host) relay(ctx context.Context, name string, body []byte) []Reply {
 	}
 	var replies []Reply
 	for rec := range h.State().Nodes {
-		if rec.ID != h.ID {
+		if rec.ID != h.ID && h.sendsTo(rec.ID, name) {
 			replies = append(replies, Reply{Node: rec.ID})
 		}
 	}

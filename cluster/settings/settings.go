@@ -102,6 +102,7 @@ func (s *Service) compare(ctx context.Context) []admin.Finding {
 	var all, private []value
 	for _, node := range slices.Sorted(maps.Keys(byNode)) {
 		for _, v := range byNode[node] {
+			v.Node = node
 			all = append(all, v)
 			if v.Blinded != nil {
 				private = append(private, v)

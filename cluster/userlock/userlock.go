@@ -70,14 +70,14 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 				return []account{s.withMailbox(typed, name, known)}, nil
 			}
 			return nil, nil
-		}),
+		}).NotToAgents(),
 		service.Handle(callEnforce, service.Relayed, func(ctx context.Context, _ identity.Member, user string) ([]int, error) {
 			cfg.Forget(user) // the stolen password must not work from the cache after the unlock
 			if _, err := h.Barrier(ctx); err != nil {
 				return nil, err
 			}
 			return []int{s.disconnect()}, nil
-		}),
+		}).NotToAgents(),
 	}})
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/service"
-	"murder/fsm"
 	"murder/internal/recent"
 )
 
@@ -61,11 +59,6 @@ func (s *Service) trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, e
 	if err != nil {
 		return admin.Trace{}, err
 	}
-	// A coordinator stays in the list, because it may serve mail too.
-	maps.DeleteFunc(survey.Missing, func(id, _ string) bool {
-		node, _ := s.host.State().Node(id)
-		return node.Role == fsm.RoleAgent
-	})
 	return mergeTrace(q, survey), nil
 }
 

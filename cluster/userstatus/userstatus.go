@@ -83,12 +83,12 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 		}),
 		service.Handle(callReport, service.Coordinators, func(_ context.Context, _ identity.Member, name string) (*report, error) {
 			return s.report(name), nil
-		}),
-		service.Handle(callTrace, service.Relayed, s.searchRecords),
-		service.Handle(callTrial, service.Coordinators, s.tryForCoordinator),
+		}).NotToAgents(),
+		service.Handle(callTrace, service.Relayed, s.searchRecords).NotToAgents(),
+		service.Handle(callTrial, service.Coordinators, s.tryForCoordinator).NotToAgents(),
 		service.Handle(callProbe, service.Coordinators, func(ctx context.Context, _ identity.Member, req probeRequest) (probeResult, error) {
 			return s.probe(ctx, req)
-		}),
+		}).NotToAgents(),
 	}})
 }
 
@@ -254,6 +254,7 @@ func (s *Service) reports(ctx context.Context, name string) (reports []report, m
 			reply.Err = json.Unmarshal(reply.Body, &r)
 		}
 		if r != nil && reply.Err == nil {
+			r.Node = reply.Node
 			reports = append(reports, *r)
 		} else if node, _ := s.host.State().Node(reply.Node); node.Role == fsm.RoleFrontend {
 			missing[reply.Node] = cmp.Or(reply.Err, errNotServing).Error()

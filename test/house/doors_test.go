@@ -63,7 +63,7 @@ var doors = map[string]int{
 	"cluster/removal":             5,
 	"cluster/replica":             28,
 	"cluster/rollback":            9,
-	"cluster/service":             26,
+	"cluster/service":             27,
 	"cluster/settings":            5,
 	"cluster/sessions":            9,
 	"cluster/status":              15,

@@ -17,6 +17,7 @@ import (
 	"murder/cluster/backends/relay"
 	"murder/cluster/identity"
 	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/backendcheck"
 	"murder/internal/cyrusadmin"
@@ -77,8 +78,8 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 			f := s.cfg.Frontend()
 			return inventory{Names: s.names(), Frontend: f != nil && len(f.Services) > 0, Logins: s.cfg.Logins()}, nil
 		}),
-		service.Handle(callTest, service.Coordinators, s.test),
-		service.Handle(callAgain, service.Relayed, s.again),
+		service.Handle(callTest, service.Coordinators, s.test).NotToAgents(),
+		service.Handle(callAgain, service.Relayed, s.again).NotToAgents(),
 	}})
 }
 
@@ -238,12 +239,15 @@ func (s *Service) coordinate(ctx context.Context, req CheckRequest) (CheckReport
 		if r.Err == nil {
 			r.Err = json.Unmarshal(r.Body, &inv)
 		}
+		node, _ := s.host.State().Node(r.Node)
+		if node.Role == fsm.RoleAgent { // it must not choose where frontends log in
+			inv = inventory{Logins: inv.Logins}
+		}
 		if r.Err != nil {
 			report.Missing[r.Node] = r.Err.Error()
 		} else if inv.Frontend {
 			frontends = append(frontends, r.Node)
 		}
-		node, _ := s.host.State().Node(r.Node)
 		names, logins = append(names, inv.Names...), append(logins, locateLogins(ctx, node, inv.Logins)...)
 	}
 	slices.Sort(names)

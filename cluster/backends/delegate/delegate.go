@@ -50,8 +50,8 @@ type Service struct {
 func (s *Service) Register(h *service.Host, registry *backends.Registry) {
 	s.host, s.admin, s.turns = h, registry.Admin(backends.ReachReturned), make(chan struct{}, atOnce)
 	h.Register(service.Service{Name: "delegate", Calls: []service.Call{
-		service.Handle(callLookup, service.AnyMember, s.lookup),
-		service.Handle(callCreate, service.AnyMember, s.create),
+		service.Handle(callLookup, service.Frontends, s.lookup),
+		service.Handle(callCreate, service.Frontends, s.create),
 	}})
 }
 
@@ -129,10 +129,7 @@ func (s *Service) call(ctx context.Context, call string, server mbox.Server, nam
 }
 
 // asAdmin serves a frontend's request on a new connection.
-func (s *Service) asAdmin(ctx context.Context, peer identity.Member, req request, run func(context.Context, *cyrusadmin.Client) error) error {
-	if peer.Role != identity.Frontend && peer.Role != identity.Coordinator {
-		return outcome.Refuse("node %s has the role %s and serves no users", peer.Node, peer.Role)
-	}
+func (s *Service) asAdmin(ctx context.Context, req request, run func(context.Context, *cyrusadmin.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c, err := s.admin.In(req.Namespace).Dial(ctx, req.Server)
@@ -143,11 +140,11 @@ func (s *Service) asAdmin(ctx context.Context, peer identity.Member, req request
 	return run(ctx, c)
 }
 
-func (s *Service) lookup(ctx context.Context, peer identity.Member, req request) (found []cyrusadmin.Presence, err error) {
+func (s *Service) lookup(ctx context.Context, _ identity.Member, req request) (found []cyrusadmin.Presence, err error) {
 	if len(req.Names) > maxNames {
 		return nil, outcome.Refuse("%d mailboxes in one lookup; the limit is %d", len(req.Names), maxNames)
 	}
-	err = s.asAdmin(ctx, peer, req, func(ctx context.Context, c *cyrusadmin.Client) error {
+	err = s.asAdmin(ctx, req, func(ctx context.Context, c *cyrusadmin.Client) error {
 		for _, name := range req.Names {
 			presence, err := c.Lookup(ctx, mbox.Name(name))
 			if err != nil {
@@ -168,7 +165,7 @@ func (s *Service) create(ctx context.Context, peer identity.Member, req request)
 	if _, exists := s.host.State().Get(inbox); exists { // also a missing one, whose mail an empty inbox would hide
 		return nil, outcome.Refuse("%s is already in the map", inbox)
 	}
-	err := s.asAdmin(ctx, peer, req, func(ctx context.Context, c *cyrusadmin.Client) error { return c.Create(ctx, inbox) })
+	err := s.asAdmin(ctx, req, func(ctx context.Context, c *cyrusadmin.Client) error { return c.Create(ctx, inbox) })
 	if err == nil {
 		s.host.Log.Info("inbox created for a frontend", "mailbox", inbox, "backend", req.Server, "frontend", peer.Node)
 	}

@@ -63,7 +63,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	h.Register(service.Service{Name: "drain", Calls: []service.Call{
 		service.Handle(callPolicy, service.Coordinators, func(context.Context, identity.Member, service.None) ([]policy, error) {
 			return s.localPolicy(), nil
-		}),
+		}).NotToAgents(),
 	}})
 }
 

@@ -66,9 +66,9 @@ func New(h *service.Host, cfg Config) *Monitor {
 	h.Register(service.Service{
 		Name: "health",
 		Calls: []service.Call{
-			service.Handle(CallStatus, service.Relayed, m.status),
-			service.Handle(callRecheck, service.Relayed, m.recheck),
-			service.Handle(CallContact, service.Coordinators, m.ownContact),
+			service.Handle(CallStatus, service.Relayed, m.status).NotToAgents(),
+			service.Handle(callRecheck, service.Relayed, m.recheck).NotToAgents(),
+			service.Handle(CallContact, service.Coordinators, m.ownContact).NotToAgents(),
 		},
 		Run:      m.watch,
 		Findings: m.findings,

@@ -51,6 +51,9 @@ func newRoster(self string, nodes []fsm.Node) *roster {
 	r := &roster{self: self, byService: make(map[backend.Service][]string)}
 	var plain []string
 	for _, n := range nodes {
+		if n.Role == fsm.RoleAgent {
+			continue
+		}
 		serves := n.Role == fsm.RoleFrontend
 		if serves {
 			plain = append(plain, n.ID)

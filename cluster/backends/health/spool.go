@@ -62,7 +62,7 @@ func (m *Monitor) registerSpools() {
 	m.spools.samples = make(map[mbox.Server]cachedSample)
 
 	m.host.Register(service.Service{Name: "spools", Calls: []service.Call{
-		service.Handle(callTestSpool, service.AnyMember, m.testForFrontend),
+		service.Handle(callTestSpool, service.Frontends, m.testForFrontend),
 		service.Handle(callSpoolTested, service.Coordinators, m.spoolTested),
 	}})
 }

@@ -49,8 +49,8 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachInService)
 	s.modes.delayed = make(map[mbox.Server]time.Time)
 	h.Register(service.Service{Name: "provision", Calls: []service.Call{
-		service.Handle(callPlacement, service.Coordinators, s.servePlacement),
-		service.Handle(callAccounts, service.Coordinators, s.serveAccounts),
+		service.Handle(callPlacement, service.Coordinators, s.servePlacement).NotToAgents(),
+		service.Handle(callAccounts, service.Coordinators, s.serveAccounts).NotToAgents(),
 	}})
 }
 

@@ -55,8 +55,8 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.metrics, s.suspended = h, cfg, newMetrics(), map[mbox.Server]error{}
 	h.Register(service.Service{Name: "synchronous-replication", Lead: s.lead, Metrics: s.metrics, Findings: s.findings,
 		Calls: []service.Call{
-			service.Handle(callSuspended, service.Coordinators, s.listSuspended),
-			service.Handle(callUnrouted, service.Coordinators, s.listUnrouted),
+			service.Handle(callSuspended, service.Coordinators, s.listSuspended).NotToAgents(),
+			service.Handle(callUnrouted, service.Coordinators, s.listUnrouted).NotToAgents(),
 		}})
 }
 
