@@ -95,6 +95,9 @@ func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswe
 			if first := n.cfg.hooks.first; first > n.State().ClusterVersion() {
 				err = n.propose(ctx, fsm.SetClusterVersion{Version: first})
 			}
+			if err == nil {
+				_ = n.pki.PinKey(ctx) // in time for the first token; keepUp retries
+			}
 			return answer, err
 		}
 		if ctx.Err() != nil {
@@ -103,7 +106,10 @@ func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswe
 	}
 }
 
-type membershipFiles struct{ ca, caKey, pair []byte }
+type membershipFiles struct {
+	ca, caKey, pair []byte
+	roster          *identity.Roster
+}
 
 // become writes a membership to the data directory and takes it up. The identity is written last.
 func (n *Node) become(id *identity.Identity, files membershipFiles, bootstrap bool) error {
@@ -131,6 +137,9 @@ func (n *Node) become(id *identity.Identity, files membershipFiles, bootstrap bo
 	}
 	if err == nil {
 		err = identity.WriteFile(filepath.Join(dir, identity.CertFile), files.pair, 0o600)
+	}
+	if err == nil {
+		err = identity.WriteRoster(dir, files.roster)
 	}
 	switch {
 	case err != nil:
@@ -224,6 +233,7 @@ func (n *Node) Join(ctx context.Context, tokenLine string) error {
 	}
 	id := &identity.Identity{ClusterID: t.Cluster, NodeID: n.cfg.NodeID, Role: t.Role, Peers: answer.Peers}
 	files := membershipFiles{ca: answer.Authority, caKey: answer.AuthorityKey, pair: identity.JoinPair(answer.Certificate, keyPEM)}
+	files.roster = answer.Roster
 	if err := n.become(id, files, false); err != nil {
 		return err
 	}
@@ -290,7 +300,7 @@ func (n *Node) askToJoin(ctx context.Context, t jointoken.Token, req membership.
 func (n *Node) askOne(ctx context.Context, addr string, t jointoken.Token, req membership.JoinRequest) (answer membership.JoinAnswer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, joinLimit)
 	defer cancel()
-	conn, err := n.port.DialTLS(ctx, addr, identity.JoinConfig(t.Cluster, t.CAHash, n.now))
+	conn, err := n.port.DialTLS(ctx, addr, identity.JoinConfig(t.Cluster, t.CAHash, t.Pins, n.now))
 	if err != nil {
 		return answer, err
 	}

@@ -231,6 +231,7 @@ func (n *Node) start(id *identity.Identity, check func() error) error {
 		return known
 	}
 	k.Admission = func(id string) uint64 { return membership.Admission(n.State(), id) }
+	k.Registered = func() identity.Pins { return membership.Pins(n.State()) }
 	n.port.Keys.Store(k)
 	f, err := n.openRaft(id.Role, check)
 	if err != nil {

@@ -9,25 +9,6 @@ import (
 	"murder/fsm"
 )
 
-// admit refuses a peer that the registry does not know.
-func (n *Node) admit(m identity.Member) error {
-	v := n.State()
-	if !n.synced.Load() {
-		return nil
-	}
-	rec, ok := v.Node(m.Node)
-	if !ok {
-		return outcome.Refuse("node %s is not registered in cluster %s, so it has been removed: to bring it back, empty its data directory and join it again", m.Node, m.Cluster)
-	}
-	if membership.RoleOf(rec.Role) != m.Role {
-		return outcome.Refuse("node %s is registered as a %s, but its certificate is for a %s: empty its data directory and join it again", m.Node, rec.Role, m.Role)
-	}
-	if err := n.port.Keys.Load().CheckCurrent(m); err != nil { // for a connection that is older than the replacement
-		return outcome.Refuse("%v", err)
-	}
-	return nil
-}
-
 // mayPropose keeps learners to what they need: writes of mail, and their own registration.
 func mayPropose(peer identity.Member, c fsm.Command) error {
 	switch c := c.(type) {

@@ -37,6 +37,8 @@ type Member struct {
 	// Admission tells apart the nodes that have had one ID: it is the log index at which this one joined. It is 0 for the node
 	// that created the cluster, and for those that joined before cluster version 6.
 	Admission uint64
+
+	presented *credentials // nil unless this is the peer of a connection
 }
 
 func (m Member) uri() *url.URL {
@@ -58,7 +60,7 @@ func memberOf(cert *x509.Certificate) (Member, error) {
 			switch r := Role(role); r {
 			case Coordinator, Frontend, Agent:
 				admission, _ := strconv.ParseUint(u.Query().Get("admission"), 10, 64) // 0 if absent
-				return Member{u.Host, node, r, admission}, nil
+				return Member{Cluster: u.Host, Node: node, Role: r, Admission: admission}, nil
 			}
 		}
 	}
@@ -240,7 +242,7 @@ func encodeCert(der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-func encodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
+func encodeKey(key crypto.PrivateKey) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		return nil, err

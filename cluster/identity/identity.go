@@ -45,7 +45,7 @@ const (
 	identityFile = "identity.json"
 	CAFile       = "ca.pem"
 	CAKeyFile    = "ca-key.pem"
-	CertFile     = "node.pem" // with its key
+	CertFile     = "node.pem" // with its endorsements and key
 )
 
 // Read returns nil and no error when the directory holds no membership yet.

@@ -23,6 +23,7 @@ type Keys struct {
 	now  func() time.Time
 	// trusted are the authorities whose certificates count: one, and two while the cluster gets a new one.
 	trusted atomic.Pointer[[]*x509.Certificate]
+	roster  atomic.Pointer[Roster]
 
 	// Known reports whether a node is a member as far as this one remembers. Its certificate may have expired, or not be
 	// valid yet: the cluster was switched off for long, or a leader's clock was wrong when it issued one. A node that has
@@ -30,6 +31,8 @@ type Keys struct {
 	Known func(node string) bool
 	// Admission returns the latest admission number that this node knows for an ID. It may be nil.
 	Admission func(node string) uint64
+	// Registered returns the pins in the local map, or nil if it has none. It may be nil.
+	Registered func() Pins
 }
 
 // ReadKeys reads what the data directory of a member holds.
@@ -46,7 +49,12 @@ func ReadKeys(dir string, self Member, now func() time.Time) (*Keys, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cluster CA certificate: %w", err)
 	}
+	roster, err := readRoster(dir)
+	if err != nil {
+		return nil, err
+	}
 	k := &Keys{Self: self, dir: dir, now: now}
+	k.roster.Store(roster)
 	k.trusted.Store(&trusted)
 	cert, err := k.parse(pems[1])
 	if err != nil {
@@ -149,7 +157,7 @@ func (k *Keys) Verify(chain []*x509.Certificate) (Member, error) {
 	if len(chain) == 0 {
 		return Member{}, errors.New("peer presented no certificate")
 	}
-	m, err := memberOf(chain[0])
+	m, err := peerOf(chain)
 	if err != nil {
 		return Member{}, err
 	}
@@ -166,8 +174,8 @@ func (k *Keys) Verify(chain []*x509.Certificate) (Member, error) {
 	return m, k.CheckCurrent(m)
 }
 
-// CheckCurrent refuses a peer whose ID has since been given to another node. Admission numbers only rise, so a stale map never
-// refuses the replacement.
+// CheckCurrent refuses a peer whose key is not pinned, or whose ID has since been given to another node. A stale map
+// does not refuse a newer node: its key is endorsed, and admission numbers only rise.
 func (k *Keys) CheckCurrent(m Member) error {
 	var latest uint64
 	if k.Admission != nil {
@@ -180,7 +188,7 @@ func (k *Keys) CheckCurrent(m Member) error {
 	if m.Admission < latest {
 		return fmt.Errorf("another node has joined as %s, so the one with this certificate has been removed: to bring it back, give it an unused id, empty its data directory and join it again", m.Node)
 	}
-	return nil
+	return checkPin(k.Pins(), m)
 }
 
 // ServerConfig accepts any client certificate: the port verifies it after the handshake, so that a
@@ -222,8 +230,8 @@ func (k *Keys) ClientConfig(alpn, node string) *tls.Config {
 	}
 }
 
-// JoinConfig trusts the authority whose hash the token carries, and nobody else.
-func JoinConfig(clusterID, caHash string, now func() time.Time) *tls.Config {
+// JoinConfig trusts only the CA and the coordinators' keys whose hashes the token carries.
+func JoinConfig(clusterID, caHash string, pins TokenPins, now func() time.Time) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		NextProtos:         []string{ProtocolJoin},
@@ -238,6 +246,9 @@ func JoinConfig(clusterID, caHash string, now func() time.Time) *tls.Config {
 				m, err := k.Verify(s.PeerCertificates)
 				if err == nil && m.Role != Coordinator {
 					err = fmt.Errorf("node %s has the role %s: only coordinators admit new nodes", m.Node, m.Role)
+				}
+				if err == nil {
+					err = checkPin(pins, m)
 				}
 				return err
 			}

@@ -29,7 +29,7 @@ func (a *Authority) Endorse(next *x509.Certificate) (s Succession, err error) {
 }
 
 // IdentifyLater names a peer whose certificate is from a trusted CA or one of its successors. The successions, oldest first, may
-// come from that peer.
+// come from that peer. Its key must be pinned or endorsed, because a stolen CA key can sign a succession too.
 func (k *Keys) IdentifyLater(chain []*x509.Certificate, successions []Succession) (Member, error) {
 	cas := slices.Clone(k.Trusted())
 	for _, s := range successions {
@@ -40,7 +40,12 @@ func (k *Keys) IdentifyLater(chain []*x509.Certificate, successions []Succession
 			cas = append(cas, next)
 		}
 	}
-	return identify(chain, cas)
+
+	m, err := identify(chain, cas)
+	if err != nil {
+		return m, err
+	}
+	return m, checkPin(k.Pins(), m)
 }
 
 // IdentifyEarlier names a peer whose certificate is from a trusted or a former CA. The successions must come from this node's own map.
@@ -60,5 +65,5 @@ func identify(chain, cas []*x509.Certificate) (Member, error) {
 	if len(chain) == 0 || !slices.ContainsFunc(cas, issued) {
 		return Member{}, errors.New("the peer has no certificate of this cluster")
 	}
-	return memberOf(chain[0])
+	return peerOf(chain)
 }

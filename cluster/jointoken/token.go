@@ -35,6 +35,8 @@ type Token struct {
 	ID        string        `json:"i"`
 	Secret    string        `json:"s"`
 	Role      identity.Role `json:"r"`
+
+	Pins identity.TokenPins `json:"k,omitzero"`
 }
 
 // String is the token in one line.
@@ -101,6 +103,7 @@ func (i *Issuer) create(ctx context.Context, t Token, stored fsm.Role, req admin
 		}
 		return true
 	})
+	t.Pins = membership.TokenPins(i.host.State())
 	if len(t.Addresses) == 0 {
 		return admin.TokenAnswer{}, outcome.NotProposed("no coordinator has registered yet: try again in a moment")
 	}

@@ -107,6 +107,9 @@ func (m *Members) enrol(ctx context.Context, req JoinRequest, use fsm.UseToken) 
 		rec.Attributes = map[string]string{attrAdmission: strconv.FormatUint(admission, 10), attrJoin: req.fingerprint()}
 		rec = rec.WithAddressing(req.Addressing) // or a reinstallation would hide a contradiction until the node has the map
 	}
+	if v.ClusterVersion() >= fsm.Version7 {
+		rec = WithKeys(rec, identity.KeyHash(req.PublicKey))
+	}
 	if err := m.node.Propose(ctx, fsm.RegisterNode{Node: rec}); err != nil {
 		return 0, refusal("registering", err)
 	}

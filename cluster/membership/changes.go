@@ -203,6 +203,9 @@ func (m *Members) remove(ctx context.Context, node string) error {
 	if err := m.setUnconfirmed(ctx, withUnconfirmed(m.Copy.View(), node)); err != nil {
 		return err
 	}
+	if err := m.withdrawVote(ctx, node); err != nil {
+		return err
+	}
 	if err := m.node.Propose(ctx, fsm.RemoveNode{ID: node}); err != nil {
 		return err
 	}
@@ -211,6 +214,16 @@ func (m *Members) remove(ctx context.Context, node string) error {
 		return fmt.Errorf("node %s is no longer registered, but is still in the Raft configuration: %w", node, err)
 	}
 	return nil
+}
+
+// withdrawVote precedes a removal. A node without a record cannot connect, so the quorum must no longer depend on it.
+func (m *Members) withdrawVote(ctx context.Context, node string) error {
+	id := raft.ServerID(node)
+	votes := slices.ContainsFunc(lead.Voters(m.Raft), func(s raft.Server) bool { return s.ID == id })
+	if !votes || m.Copy.View().ClusterVersion() < fsm.Version7 {
+		return nil
+	}
+	return m.changeVoters(ctx, func() raft.Future { return m.Raft.DemoteVoter(id, 0, lead.CallLimit) })
 }
 
 // spare checks that the voters that are alive are enough without one of them. They are asked: what was

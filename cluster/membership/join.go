@@ -45,6 +45,8 @@ type JoinAnswer struct {
 	Peers       []string `json:"peers"`
 	// AuthorityKey goes to coordinators only: each can take in nodes, should it be the last.
 	AuthorityKey []byte `json:"authority_key,omitempty"`
+	// Roster is set from cluster version 7. Certificate is then followed by its endorsements.
+	Roster *identity.Roster `json:"roster,omitempty"`
 }
 
 // TakeIn lets a node into the cluster. The checks come in an order in which each message is the one
@@ -107,6 +109,13 @@ func (m *Members) TakeIn(ctx context.Context, req JoinRequest) (JoinAnswer, erro
 		}
 	}
 	answer := JoinAnswer{Authority: identity.EncodeCertificates(trusted...), Certificate: cert, Peers: m.node.Coordinators()}
+	if joined := m.Copy.View(); joined.ClusterVersion() >= fsm.Version7 {
+		endorsements, err := Endorse(joined, m.node.Port.Keys.Load(), req.Node, pub)
+		if err != nil {
+			return JoinAnswer{}, err
+		}
+		answer.Certificate, answer.Roster = append(cert, endorsements...), RosterOf(joined)
+	}
 	if req.Role == identity.Coordinator {
 		if answer.AuthorityKey, err = ca.KeyPEM(); err != nil {
 			return JoinAnswer{}, err

@@ -82,7 +82,11 @@ func (m *Manager) renewCertificate(ctx context.Context, keys *identity.Keys) {
 	if time.Now().Before(m.renewAt) {
 		return
 	}
-	if err := m.renew(ctx, keys, nil); err != nil {
+	cert, err := m.requestCertificate(ctx, keys, leaf.RawSubjectPublicKeyInfo, nil) // the key is pinned, so it stays
+	if err == nil {
+		err = keys.Renew(cert)
+	}
+	if err != nil {
 		if errors.As(err, new(*untimelyError)) {
 			m.renewAt = time.Now().Add(untimelyPause)
 		}
@@ -93,24 +97,18 @@ func (m *Manager) renewCertificate(ctx context.Context, keys *identity.Keys) {
 	m.host.Log.Info("certificate renewed", "expires", keys.Certificate().NotAfter)
 }
 
-// renew asks the other coordinators for a certificate, of a certain authority if that matters, one after the other, and takes the first that is valid now by this
+// requestCertificate asks the other coordinators to certify a public key, by a certain authority if that matters,
+// one after the other, and takes the first that is valid now by this
 // node's clock: a coordinator whose clock is wrong, the leader's too, makes some that are not. Nobody makes his own unless he is
 // the only one: what others would think of it he cannot tell.
-func (m *Manager) renew(ctx context.Context, keys *identity.Keys, by *x509.Certificate) (err error) {
+func (m *Manager) requestCertificate(ctx context.Context, keys *identity.Keys, pub []byte,
+	by *x509.Certificate) (cert []byte, err error) {
 	defer func() {
 		m.untimely.Store(nil)
 		if late := new(untimelyError); errors.As(err, &late) {
 			m.untimely.Store(late)
 		}
 	}()
-	key, keyPEM, err := identity.NewNodeKey()
-	if err != nil {
-		return err
-	}
-	pub, err := x509.MarshalPKIXPublicKey(key.Public())
-	if err != nil {
-		return err
-	}
 	alone := keys.Self.Role == identity.Coordinator
 	err = outcome.NotProposed("no coordinator is known")
 	for rec := range m.host.State().Nodes {
@@ -126,16 +124,14 @@ func (m *Manager) renew(ctx context.Context, keys *identity.Keys, by *x509.Certi
 			err = judge(answer.Certificate, rec.ID, by, m.host.Now())
 		}
 		if err == nil {
-			return keys.SetCertificate(identity.JoinPair(answer.Certificate, keyPEM))
+			return answer.Certificate, nil
 		}
 	}
 	if alone {
-		var answer renewAnswer
-		if answer, err = m.issueRenewal(ctx, keys.Self, renewRequest{pub}); err == nil {
-			err = keys.SetCertificate(identity.JoinPair(answer.Certificate, keyPEM))
-		}
+		answer, err := m.issueRenewal(ctx, keys.Self, renewRequest{pub})
+		return answer.Certificate, err
 	}
-	return err
+	return nil, err
 }
 
 // judge returns why a certificate that another node has made is not taken. By, if not nil, is the authority that it must be of.

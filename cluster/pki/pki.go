@@ -4,6 +4,7 @@ package pki
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +34,9 @@ type Manager struct {
 
 	renewAt  time.Time                     // earliest time of the next renewal; used by Maintain only
 	untimely atomic.Pointer[untimelyError] // why the last renewed certificate was rejected
+
+	pinning sync.Mutex // held while this node's key or pin changes
+	saving  sync.Mutex // held by saveRoster
 }
 
 // New registers the PKI service.
@@ -44,9 +48,12 @@ func New(h *service.Host, n Node) *Manager {
 			service.Handle("authority", service.Coordinators, m.authorityKey),
 			service.Handle("gossip-key", service.AnyMember, m.gossipKey),
 			service.Handle("renew", service.AnyMember, m.issueRenewal),
+			service.Handle(pinCall, service.AnyMember, m.servePin),
 		},
 		Findings: m.findings,
+		Run:      m.keepRoster,
 	})
+	h.Register(service.Service{Name: "revocation", Run: m.closeRevoked, Findings: m.unpinned})
 	return m
 }
 
@@ -68,10 +75,13 @@ func (m *Manager) Load() error {
 // CA returns the CA in use, or nil if this node does not have its key.
 func (m *Manager) CA() *identity.Authority { return m.ca.Load() }
 
-// Maintain fetches a missing CA key, renews the certificate if that is due, and follows a rotation. The node calls it
+// Maintain pins the node's key, fetches a missing CA key, renews the certificate and follows a rotation. The node calls it
 // periodically from one goroutine, while it is in contact with the leader and its replica is complete.
 func (m *Manager) Maintain(ctx context.Context) {
 	keys := m.node.Keys()
+	if err := m.PinKey(ctx); err != nil {
+		m.host.Log.Debug("cannot pin this node's key yet", "err", err)
+	}
 	if keys.Self.Role == identity.Coordinator && m.ca.Load() == nil {
 		m.fetchAuthority(ctx, keys)
 	}

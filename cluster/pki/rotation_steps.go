@@ -38,6 +38,11 @@ func (m *Manager) take(ctx context.Context, keys *identity.Keys, s keysStep) err
 	if err != nil {
 		return err
 	}
+	// After a crash, older pins would let a removed node fetch the new keys from this one.
+	if err := m.saveRoster(ctx, false); err != nil {
+		return err
+	}
+
 	var ca *identity.Authority
 	if keys.Self.Role == identity.Coordinator {
 		if m.ca.Load() == nil {
@@ -76,7 +81,7 @@ func (m *Manager) use(ctx context.Context, keys *identity.Keys, step string, nex
 		}
 	}
 	if !keys.Issuer().Equal(next) {
-		if err := m.renew(ctx, keys, next); err != nil {
+		if err := m.replaceKey(ctx, keys, next); err != nil {
 			return fmt.Errorf("requesting a certificate from the new CA: %w", err)
 		}
 	}

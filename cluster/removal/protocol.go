@@ -116,9 +116,9 @@ func Serve(ctx context.Context, h *service.Host, conn *tls.Conn) {
 
 // decide allows for a local map that is behind: it may have neither the node's join nor its removal.
 func decide(ctx context.Context, h *service.Host, peer identity.Member, req request) verdict {
-	v := h.State()
+	v, keys := h.State(), h.Port.Keys.Load()
 	switch local := lookUp(v, peer); {
-	case local == member && !req.Suspended:
+	case local == member && !req.Suspended && keys.CheckCurrent(peer) == nil:
 		return undecided // nothing would change, so spare the barrier
 	case local == removed && req.Registered != 0 && v.Index() >= req.Registered:
 		return removed
@@ -126,6 +126,9 @@ func decide(ctx context.Context, h *service.Host, peer identity.Member, req requ
 
 	if _, err := h.Barrier(ctx); err != nil {
 		return undecided
+	}
+	if keys.CheckCurrent(peer) != nil { // without the pinned key it receives no more locks either
+		return removed
 	}
 	return lookUp(h.State(), peer)
 }

@@ -3,13 +3,19 @@ package transport
 import (
 	"crypto/tls"
 	"crypto/x509"
+
+	"murder/cluster/identity"
 )
 
 // Distrust ends all connections with peers that have shown a certificate which is not trusted any more. Who has a good one
 // connects again.
 func (s *LinkSet) Distrust(trusted func(chain []*x509.Certificate) bool) {
 	old := func(c *tls.Conn) bool {
-		chain := c.ConnectionState().PeerCertificates // none: a node that joins
+		state := c.ConnectionState()
+		if state.NegotiatedProtocol == identity.ProtocolRemoval { // it is for former members, and has a deadline
+			return false
+		}
+		chain := state.PeerCertificates // none: a node that joins
 		return len(chain) > 0 && !trusted(chain)
 	}
 	s.mu.Lock()

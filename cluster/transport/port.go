@@ -37,7 +37,7 @@ type Port struct {
 	Boot        *tls.Config // for nodes without certificates that bootstrap; nil if that is not wanted
 	// Admit may refuse a member by the registry; the error is a sentence for its operator. Raft connections
 	// are exempt: this node's registry may be behind, and the leader that would bring it up to date may be
-	// new to it.
+	// new to it. Keys.Verify checks the pinned key on all connections.
 	Admit func(m identity.Member) error
 	// Meet is told the epoch of a member that opens a raft connection.
 	Meet func(epoch uint64, node string)

@@ -94,7 +94,7 @@ func TestOnlyABackendTokenYieldsPasswords(t *testing.T) {
 		t.Errorf("a password is in the logs, or the frontend has received %s, %v", site, err)
 	}
 
-	conn, err := tls.Dial("tcp", first.Token.Addresses[0], identity.JoinConfig(first.Token.Cluster, first.Token.CAHash, time.Now))
+	conn, err := tls.Dial("tcp", first.Token.Addresses[0], identity.JoinConfig(first.Token.Cluster, first.Token.CAHash, first.Token.Pins, time.Now))
 	must(err)
 	if _, err := jointoken.Call[json.RawMessage](ctx, conn, "status", struct{}{}); err == nil || !strings.Contains(err.Error(), "certificate") {
 		t.Errorf("a member's request without a certificate: %v", err)

@@ -80,7 +80,7 @@ func callOne[Out any](ctx context.Context, t jointoken.Token, address, name stri
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout}, Config: identity.JoinConfig(t.Cluster, t.CAHash, time.Now)}
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout}, Config: identity.JoinConfig(t.Cluster, t.CAHash, t.Pins, time.Now)}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return out, err
