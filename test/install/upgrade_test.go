@@ -21,28 +21,28 @@ const (
 	setReplica  = "murderctl backend replica set backend1.example.org --on backend2.example.org"
 )
 
-// upgradeBlocks has the heading of each block in the upgrade guide that TestUpgradeFromRelease runs.
+// upgradeBlocks has the heading of each block in the upgrade guide that TestUpgradeWithoutAgents runs.
 var upgradeBlocks = slices.Concat(slices.Repeat([]string{"Upgrade"}, 5), []string{"Finalize", "Finalize"}, slices.Repeat([]string{fromRelease}, 4))
 
 // syncOption matches the lines for imapd.conf in the output of setReplica.
 var syncOption = regexp.MustCompile(`(?m)^c?sync_\w+: .*`)
 
-// upgradeSite is a site of the latest release, with one replicating pair and no agents.
+// upgradeSite is a site of a release, with one replicating pair.
 type upgradeSite struct {
 	*site
 	from              harness.Release
 	old, g            *guide // the release's manual, and today's
 	released, current string // their packages
 
-	c                          []*machine
+	c, agents                  []*machine
 	backend, replica, frontend *machine
 	read                       string // the command that reads the first message
 }
 
-// A site is installed from the packages and the manual of the latest release. Under load, it is upgraded as today's manual
+// A site is installed from the packages and the manual of 0.4.0. Under load, it is upgraded as today's manual
 // says, finalized, given agents and synchronous replication, and switched over. Both servers must have all mail.
-func TestUpgradeFromRelease(t *testing.T) {
-	s := &upgradeSite{site: newSite(t), from: harness.Latest(), g: newGuide(t, "../..")}
+func TestUpgradeWithoutAgents(t *testing.T) {
+	s := &upgradeSite{site: newSite(t), from: harness.Releases[3], g: newGuide(t, "../..")}
 	s.step("packages and machines", s.prepare)
 	s.step("installation of "+s.from.Commit, func() {
 		s.installCoordinators()
@@ -55,7 +55,8 @@ func TestUpgradeFromRelease(t *testing.T) {
 	mail := startTraffic(s.frontend, "127.0.0.1")
 	s.step("finalization", s.finalize)
 	s.step("agents for the running pair", s.addAgents)
-	s.step("synchronous replication, and a switchover", s.switchOver)
+	s.step("synchronous replication", s.makeSynchronous)
+	s.step("a switchover", s.switchOver)
 	mail.finish(s.backend, s.replica)
 	s.frontend.until("It works.", s.read, password)
 	s.c[0].until("", "murderctl cluster verify")
@@ -78,7 +79,7 @@ func (s *upgradeSite) prepare() {
 	}
 }
 
-func (s *upgradeSite) nodes() []*machine { return append([]*machine{s.frontend}, s.c...) }
+func (s *upgradeSite) nodes() []*machine { return slices.Concat([]*machine{s.frontend}, s.c, s.agents) }
 
 // take returns the next block of today's upgrade guide, with this site's names.
 func (s *upgradeSite) take(heading string) string {
@@ -250,10 +251,12 @@ func (s *upgradeSite) addAgents() {
 	s.c[0].until("problems: 0", s.take(fromRelease))
 }
 
-func (s *upgradeSite) switchOver() {
+func (s *upgradeSite) makeSynchronous() {
 	s.c[0].run(s.take(fromRelease))
 	s.c[0].until(protected, s.take(fromRelease))
+}
 
+func (s *upgradeSite) switchOver() {
 	s.c[0].run("murderctl backend switch-over backend1.example.org --now --yes")
 	s.c[0].succeeds("murderctl mailbox show user.jane", "backend2.example.org!")
 	s.c[0].until(protected, "murderctl backend replica list")

@@ -15,13 +15,13 @@ import (
 	"murder/test/kit/mailuser"
 )
 
-// A pair replicates through the latest release. Under load it is upgraded, made synchronous and switched over.
+// A pair replicates through release 0.4.0. Under load it is upgraded, made synchronous and switched over.
 // test/install does that with packages and agents, but needs Docker.
 func TestRollingUpgradeOfAPair(t *testing.T) {
 	t.Parallel()
 	requireBarriers(t)
 	programs := must[string](t)(harness.Binaries())
-	s := upgradingSite{modeSite{startRelaySite(t, harness.Options{Bin: harness.Latest().Programs(t), Frontends: 2},
+	s := upgradingSite{modeSite{startRelaySite(t, harness.Options{Bin: harness.Releases[3].Programs(t), Frontends: 2},
 		cyrus.Options{NoPush: true, Users: []string{"jane"}})}, programs}
 	u, before := s.create(t, "jane")
 	load := u.Start(t, mailuser.Traffic{IMAP: s.Addr("f1", "imap"), LMTP: s.Addr("f2", "lmtp")})

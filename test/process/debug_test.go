@@ -216,7 +216,7 @@ func TestDebugWithoutQuorum(t *testing.T) {
 
 func TestDebugWithOlderNode(t *testing.T) {
 	t.Parallel()
-	s := registrySite{harness.Start(t, harness.Options{Coordinators: 1, Bin: harness.Latest().Programs(t), Args: []string{"--demo-backends", "0"}}), t}
+	s := registrySite{harness.Start(t, harness.Options{Coordinators: 1, Bin: harness.Releases[3].Programs(t), Args: []string{"--demo-backends", "0"}}), t}
 	s.Use("c1", filepath.Dir(binary(t)))
 	s.restartWith("c1", "namespace.defaultdomain=example.org")
 

@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -68,11 +67,7 @@ type auditLog struct{ Events []any }
 // the release's digest.
 func checkStoredState(t *testing.T, dir, name string) {
 	t.Helper()
-	data, err := os.ReadFile(filepath.Join(dir, name))
-	must(t, err)
-	m, err := fsm.ReadSnapshot(bytes.NewReader(data))
-	must(t, err)
-	v := m.View()
+	v := readState(t, filepath.Join(dir, name))
 
 	for user, want := range map[string]bool{"u1": true, "u2": false, "u3": true} {
 		if _, locked := v.UserLock(user); locked != want {
@@ -100,7 +95,7 @@ func checkStoredState(t *testing.T, dir, name string) {
 }
 
 // startSwitchedOver returns a cluster in which a real Cyrus backend has been swapped with its replica.
-func startSwitchedOver(t *testing.T, h harness.Options) *harness.Cluster {
+func startSwitchedOver(t *testing.T, h harness.Options) (_ *harness.Cluster, active *cyrus.Node) {
 	t.Helper()
 	cyrus.Require(t)
 	net, err := loopback.Claim()
@@ -139,7 +134,7 @@ func startSwitchedOver(t *testing.T, h harness.Options) *harness.Cluster {
 	for end := time.Now().Add(patience); ; time.Sleep(time.Second) { // refused until the replica has caught up
 		_, err := c.Murderctl(t.Context(), "c1", "backend", "switch-over", backend.Server, "--yes", "--now")
 		if err == nil {
-			return c
+			return c, replica
 		}
 		if time.Now().After(end) {
 			t.Fatal(err)

@@ -80,6 +80,14 @@ func TestFixtures(t *testing.T) {
 				checkStoredState(t, dir, "snapshot")
 				checkStoredState(t, dir, "backup")
 			}
+			if r.ClusterVersion >= fsm.Version6 {
+				checkZonesAndSync(t, "restored", readState(t, restored))
+				for _, name := range []string{"snapshot", "backup"} {
+					v := readState(t, filepath.Join(dir, name))
+					checkZonesAndSync(t, name, v)
+					checkNodesAndReuses(t, name, v)
+				}
+			}
 		})
 	}
 }
@@ -146,8 +154,10 @@ func includes(got, want any) bool {
 
 func writeFixture(t *testing.T, r harness.Release, path string) {
 	bin, dir := r.Programs(t), t.TempDir()
-	c := startSwitchedOver(t, harness.Options{Bin: bin, Args: []string{
+	c, active := startSwitchedOver(t, harness.Options{Bin: bin, Args: []string{"--set", "node.zone=" + nodeZone,
 		"--set", "cluster.snapshot_interval=200ms", "--set", "cluster.snapshot_threshold=32"}})
+	recordZonesAndSync(t, c, active)
+	recordReuses(t, c, active)
 	recordState(t, c, dir)
 
 	for _, session := range [][][]string{

@@ -8,10 +8,10 @@ import (
 	"murder/test/kit/imapline"
 )
 
-// A released coordinator gives no verdict on a removal. It only refuses the node.
+// A coordinator of 0.4.0 gives no verdict on a removal. It only refuses the node.
 func TestRemovedByRelease(t *testing.T) {
 	t.Parallel()
-	p := programs{older: harness.Latest().Programs(t), newer: harness.Build(t, newer)}
+	p := programs{older: harness.Releases[3].Programs(t), newer: harness.Build(t, newer)}
 	c := p.start(t)
 	must(t, c.Stop("f1"))
 	c.Use("f1", p.newer)

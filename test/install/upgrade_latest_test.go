@@ -1,0 +1,72 @@
+//go:build cyrus
+
+package install
+
+import (
+	"strings"
+	"testing"
+
+	"murder/test/kit/harness"
+)
+
+// A site with agents and a synchronous pair is installed from the packages and the manual of the latest release.
+// Under load, it is upgraded as today's manual says, finalized, and switched over. Both servers must have all mail.
+func TestUpgradeFromRelease(t *testing.T) {
+	s := &upgradeSite{site: newSite(t), from: harness.Latest(), g: newGuide(t, "../..")}
+	s.step("packages and machines", s.prepare)
+	s.step("installation of "+s.from.Commit, func() {
+		s.installWithAgent()
+		s.joinReplica()
+	})
+
+	s.step("upgrade under load", s.upgrade)
+	s.step("a downgraded frontend", func() {
+		s.restartFrontend(s.released, s.from.Commit)
+		s.frontend.until("It works.", s.read, password)
+		s.restartFrontend(s.current, currentVersion)
+	})
+
+	mail := startTraffic(s.frontend, "127.0.0.1")
+	s.step("finalization", s.finalize)
+	s.step("a switchover", s.switchOver)
+	mail.finish(s.backend, s.replica)
+	s.frontend.until("It works.", s.read, password)
+	s.c[0].until("", "murderctl cluster verify")
+}
+
+func (s *upgradeSite) installWithAgent() {
+	packages := s.old.take("guides/install.md", "Install the packages")
+	for _, m := range s.nodes() {
+		m.copyTo(s.released)
+		m.run(packages)
+	}
+
+	startCoordinators(s.old, [3]*machine(s.c))
+	startFrontend(s.old, s.c[0], s.frontend)
+	joinFirstBackend(s.old, s.c[0], s.backend, s.released)
+	s.read = firstMail(s.old, s.frontend)
+}
+
+func (s *upgradeSite) joinReplica() {
+	next := s.old.steps("guides/replicas.md", "Set up a replica")
+	relay := next()
+	for _, m := range s.c {
+		m.run(relay)
+	}
+	invitation := s.c[0].until("", strings.ReplaceAll(next(), "replica1", "backend2"))
+
+	add := s.old.steps("guides/backends.md", "Add a backend")
+	_, packages, join := add(), add(), strings.TrimSpace(add())
+	s.replica.copyTo(s.released)
+	s.replica.run(packages)
+	s.replica.succeeds(withToken(join, invitation)+" --yes", "problems: 0")
+	s.backend.succeeds(next(), "problems: 0")
+
+	s.c[0].until("", "murderctl backend replica sync backend1.example.org prefer")
+	s.c[0].until(protected, "murderctl backend replica list")
+
+	s.agents = []*machine{s.backend, s.replica}
+	for _, m := range s.agents {
+		m.run("scp coordinator1.example.org:/etc/murder/secrets/mover /etc/cyrus/mover") // for asMover
+	}
+}
