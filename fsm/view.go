@@ -216,6 +216,9 @@ func (v *View) Events(from uint64, yield func(Event) bool) {
 	v.events.Ascend(from, func(_ uint64, e *Event) bool { return yield(*e) })
 }
 
+// EventCount returns the length of the history of all mailboxes.
+func (v *View) EventCount() int { return v.events.Len() }
+
 // LatestEvents walks the history of all mailboxes, newest first.
 func (v *View) LatestEvents(yield func(Event) bool) {
 	v.events.Reverse(func(_ uint64, e *Event) bool { return yield(*e) })

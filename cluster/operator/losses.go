@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/lineage"
 	"murder/fsm"
 	"murder/internal/brake"
 	"murder/internal/mbox"
@@ -93,7 +94,7 @@ func (f *finder) losses(v *fsm.View) {
 			(strings.HasPrefix(e.Session, mbox.PushSession) || strings.HasPrefix(e.Session, mbox.ReconcileSession)) {
 			rights.add(e.Location.Server(), e.Name)
 		}
-		loss := e.Kind == fsm.EventConflict || e.Kind == fsm.EventRemoved || isDeletion(e) && e.Name.IsInbox()
+		loss := e.Kind == fsm.EventConflict || e.Kind == fsm.EventRemoved || lineage.IsDeletion(e) && e.Name.IsInbox()
 		if !loss || f.now.Sub(time.Unix(e.At, 0)) >= lossNotice {
 			continue
 		}
@@ -113,7 +114,7 @@ func (f *finder) losses(v *fsm.View) {
 			pushed.add(from, e.Name)
 		case e.Kind == fsm.EventRemoved && e.Session == mbox.RestoreSession && !v.Reconciled() && !v.Incomplete():
 			restored.add(from, e.Name)
-		case isDeletion(e) && e.Name.IsInbox() && !v.Reconciled() && len(writers()[from]) > 1:
+		case lineage.IsDeletion(e) && e.Name.IsInbox() && !v.Reconciled() && len(writers()[from]) > 1:
 			foreign.add(from, e.Name)
 		}
 	}
@@ -146,16 +147,11 @@ func (f *finder) losses(v *fsm.View) {
 	}
 }
 
-// isDeletion reports whether a backend has deleted a mailbox. With a shared login its DELETE names no server.
-func isDeletion(e fsm.Event) bool {
-	return e.Kind == fsm.EventDeleted || e.Kind == fsm.EventUnbound && e.Location == ""
-}
-
 // writersOf returns the addresses from which each backend has created or deleted mailboxes, as far as the history goes.
 func writersOf(v *fsm.View) map[mbox.Server]map[string]bool {
 	writers := map[mbox.Server]map[string]bool{}
 	for e := range eventsOf(v) {
-		if e.Kind != fsm.EventReserved && !isDeletion(e) { // only backends do these
+		if e.Kind != fsm.EventReserved && !lineage.IsDeletion(e) { // only backends do these
 			continue
 		}
 		peer, err := netip.ParseAddrPort(e.Peer)

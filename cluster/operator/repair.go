@@ -1,14 +1,15 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/commit"
+	"murder/cluster/lineage"
 	"murder/cluster/outcome"
 	"murder/cluster/timeline"
 	"murder/fsm"
@@ -147,11 +148,7 @@ func (r *repair) decideResolve() error {
 		if c.Claimant != want {
 			continue
 		}
-		if root := fsm.MoveRoot(r.name); !r.req.Force && recreatedElsewhere(r.view, root, want) {
-			return outcome.Refuse("%s was deleted and created again, so the copy at %s may be an earlier owner's: "+
-				"add --force only after checking that the mail there is the present owner's", root, want)
-		}
-		if err := r.refuseRevokedRights(want); err != nil {
+		if err := r.refuseDoubtfulCopy(want); err != nil {
 			return err
 		}
 		r.activate(c.Claim, c.ACL)
@@ -170,25 +167,32 @@ func (r *repair) decideResolve() error {
 	return nil
 }
 
-// recreatedElsewhere reports whether the history shows that a name was given to a new mailbox, which a server has not held since.
-func recreatedElsewhere(v *fsm.View, name mbox.Name, server mbox.Server) (recreated bool) {
-	deleted := false
-	v.History(name, func(e fsm.Event) bool {
-		switch {
-		case isDeletion(e):
-			deleted = true
-		case e.Location == "" && (e.Kind == fsm.EventRemoved || e.Kind == fsm.EventForced):
-			// A comparison or a restore removes a record that its owner may still need. A frontend or an operator sees a deletion.
-			deleted = deleted || !slices.ContainsFunc([]string{mbox.PushSession, mbox.ReconcileSession, mbox.RestoreSession},
-				func(prefix string) bool { return strings.HasPrefix(e.Session, prefix) })
-		case e.Kind != fsm.EventConflict && v.CurrentName(e.Location.Server()) == server:
-			recreated = false
-		case e.Kind == fsm.EventReserved: // with Old, Cyrus has not reported the deletion
-			recreated = recreated || deleted || e.Old != ""
-		}
-		return true
-	})
-	return recreated
+// refuseDoubtfulCopy refuses a copy that could show mail to the wrong person. It names all doubts at once, because
+// --force overrides them all.
+func (r *repair) refuseDoubtfulCopy(server mbox.Server) error {
+	if r.req.Force {
+		return nil
+	}
+
+	owner, rights := r.refuseEarlierOwner(server), r.refuseRevokedRights(server)
+	if owner != nil && rights != nil {
+		return outcome.Refuse("%v. Also, %v", owner, rights)
+	}
+	return cmp.Or(owner, rights)
+}
+
+func (r *repair) refuseEarlierOwner(server mbox.Server) error {
+	const advice = "so the copy at %s may be an earlier owner's: " +
+		"add --force only after checking that the mail there is the present owner's"
+
+	root := fsm.MoveRoot(r.name)
+	switch lineage.ReusedElsewhere(r.view, root, server) {
+	case lineage.Yes:
+		return outcome.Refuse("%s was deleted and created again, "+advice, root, server)
+	case lineage.Unknown:
+		return outcome.Refuse("the history is too short to show whether the name %s was reused, "+advice, root, server)
+	}
+	return nil
 }
 
 // refuseWipe refuses a resolve while a node of an older release is a member. The losing copy becomes a leftover, and such

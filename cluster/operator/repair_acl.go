@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"murder/cluster/lineage"
 	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -15,9 +16,6 @@ const maxRevoked = 20
 // refuseRevokedRights refuses to choose a copy that has missed a revocation, because a backend enforces its own ACLs. A user's
 // folders follow the inbox, so until that is on the server they are all judged together.
 func (r *repair) refuseRevokedRights(server mbox.Server) error {
-	if r.req.Force {
-		return nil
-	}
 	var list []string
 	check := func(e mbox.Entry) {
 		if ids := revokedAt(r.view, e, server); len(ids) > 0 {
@@ -48,21 +46,14 @@ func (r *repair) refuseRevokedRights(server mbox.Server) error {
 		"add --force, and then remove them at once with deleteacl in cyradm", server, strings.Join(list, ", "))
 }
 
-// revokedAt returns who has more rights in a server's claim than in the record, if the history shows a change of the record.
+// revokedAt returns who has more rights in a server's claim than in the record, unless the record has never changed.
 func revokedAt(v *fsm.View, record mbox.Entry, server mbox.Server) (ids []string) {
 	for _, c := range v.Conflict(record.Name) {
 		if c.Claimant == server && record.State == mbox.Active {
 			ids = c.ACL.Beyond(record.ACL)
 		}
 	}
-	changed := false
-	if len(ids) > 0 {
-		v.History(record.Name, func(e fsm.Event) bool {
-			changed = e.Kind == fsm.EventUpdated
-			return !changed
-		})
-	}
-	if !changed {
+	if len(ids) == 0 || !lineage.Updated(v, record.Name).Possibly() {
 		return nil
 	}
 	return ids

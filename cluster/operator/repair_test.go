@@ -1,12 +1,14 @@
 package operator
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
 	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/test/kit/safety"
 )
 
 func TestResolveWithAnOlderNode(t *testing.T) {
@@ -116,6 +118,57 @@ func TestResolveToACopyWithRevokedRights(t *testing.T) {
 					t.Errorf("%s, %s, force %t: %v", c.what, name, force, err)
 				}
 			}
+		}
+	}
+}
+
+func TestResolveAfterTheHistoryOverflows(t *testing.T) {
+	t.Parallel()
+	const owner, shared = "a\tlrswi\t", "a\tlrswi\tcat\tlr\t"
+	m := fsm.New()
+	apply := func(c fsm.Command) {
+		if _, err := m.Apply(m.Index()+1, fsm.AppendBatch(nil, 0, []fsm.Envelope{{Command: c}})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	activate := func(name mbox.Name, at mbox.Location, acl mbox.ACL) {
+		w := act(name, at, string(at))
+		w.ACL = acl
+		apply(fsm.CommandFor(w, 0))
+	}
+	resolve := func(name mbox.Name, holder string, force bool) error {
+		r := repair{req: admin.RepairRequest{Do: admin.DoResolve, Holder: holder, Force: force}, view: m.View(), name: name}
+		r.cur, _ = r.view.Get(name)
+		return r.decide()
+	}
+
+	apply(fsm.SetClusterVersion{Version: fsm.Version6})
+	for _, name := range []mbox.Name{"user.reused", "reused"} {
+		activate(name, "b1!p", shared)
+		again := act(name, "b1!p", "b1!p")
+		again.Kind = mbox.Reserve
+		apply(fsm.CommandFor(again, 0))
+	}
+	activate("user.a", "b1!p", shared)
+	activate("user.a", "b1!p", owner)
+	for i := range 1 << 15 {
+		activate(mbox.Name(fmt.Sprint("user.other.", i)), "b3!p", owner)
+	}
+
+	for name, want := range map[mbox.Name]string{
+		"user.reused": "was deleted and created again",
+		"reused":      "the history is too short",
+		"user.a":      "may have been revoked since: user.a (cat)",
+	} {
+		activate(name, "b2!p", shared)
+		if err := resolve(name, "b2", false); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf(safety.Violation+"%s: got %v, want %q", name, err, want)
+		}
+		if err := resolve(name, "b2", true); err != nil {
+			t.Errorf("%s with --force: %v", name, err)
+		}
+		if err := resolve(name, "b1", false); err != nil {
+			t.Errorf("%s for its holder: %v", name, err)
 		}
 	}
 }

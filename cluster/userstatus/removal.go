@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/lineage"
 	"murder/cluster/names"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -28,15 +29,8 @@ func findRemoval(v *fsm.View, ns mbox.Namespace, inbox mbox.Name) *removal {
 		r.at = time.Unix(t.At, 0)
 	}
 
-	var deletion fsm.Event
-	v.History(inbox, func(e fsm.Event) bool {
-		if e.Kind == fsm.EventDeleted || e.Kind == fsm.EventUnbound {
-			deletion = e
-		}
-		return true
-	})
-	if next := renamedTo(v, deletion); next.IsInbox() && next != inbox {
-		r.at = time.Unix(deletion.At, 0)
+	if next, at := lineage.RenamedTo(v, inbox); next.IsInbox() && next != inbox {
+		r.at = at
 		r.newName, _ = ns.Owner(next)
 	}
 
@@ -44,22 +38,6 @@ func findRemoval(v *fsm.View, ns mbox.Namespace, inbox mbox.Name) *removal {
 		return nil
 	}
 	return &r
-}
-
-// renamedTo returns the name that a session has reserved directly after a deletion, or "". Cyrus: mboxlist_renamemailbox
-// (mboxlist.c) sends DELETE, RESERVE and ACTIVATE on a connection of its own.
-func renamedTo(v *fsm.View, deletion fsm.Event) (name mbox.Name) {
-	if deletion.Session == "" {
-		return ""
-	}
-
-	v.Events(deletion.N+1, func(e fsm.Event) bool {
-		if e.Session == deletion.Session && e.Kind == fsm.EventReserved {
-			name = e.Name
-		}
-		return e.Session != deletion.Session
-	})
-	return name
 }
 
 // removed never suggests a new inbox, which would stand in the way of the old one.

@@ -48,6 +48,7 @@ var doors = map[string]int{
 	"cluster/jobs":                25,
 	"cluster/jointoken":           14,
 	"cluster/lead":                30,
+	"cluster/lineage":             27,
 	"cluster/logfile":             11,
 	"cluster/membership":          39,
 	"cluster/migration":           23,
@@ -78,7 +79,7 @@ var doors = map[string]int{
 	"cluster/backends/syncrep":    11,
 	"cluster/userstatus":          9,
 
-	"cluster/backends/replication": 38,
+	"cluster/backends/replication": 36,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is

@@ -11,6 +11,7 @@ import (
 
 	"murder/cluster/backends/replication"
 	"murder/cluster/commit"
+	"murder/cluster/lineage"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -64,7 +65,7 @@ func (s *Service) planAlignment(ctx context.Context, v *fsm.View, backend, repli
 
 	since := point.Index
 	created := a.decide(v, backend, since, names)
-	if err := s.confirmReused(ctx, replica, a.reuses(v, historySince(v, since)), a); err != nil {
+	if err := s.confirmReused(ctx, replica, a.reuses(v, lineage.Read(v, since)), a); err != nil {
 		return a, err
 	}
 	if err := s.confirmNew(ctx, replica, created, a.aside); err != nil {
@@ -88,41 +89,41 @@ func newAlignment(names []mbox.Name) alignment {
 // decide judges each name of a replica that has reached the log index since. It leaves to confirmNew the inboxes and shared
 // mailboxes that were created after that, and returns their times of creation.
 func (a alignment) decide(v *fsm.View, backend mbox.Server, since uint64, names []mbox.Name) (created map[mbox.Name]int64) {
-	h := historySince(v, since)
-	found, interrupted := h.identify(names), interruptedRenames(v)
+	h := lineage.Read(v, since)
+	found, interrupted := h.Identify(names), interruptedRenames(v)
 	created = map[mbox.Name]int64{}
 	for _, name := range names {
 		e, mapped := v.Get(name)
 		lives, isRoot := found[name], fsm.MoveRoot(name) == name && !v.InDeletedTree(name)
-		var only life
+		var only lineage.Life
 		if len(lives) == 1 {
 			only = *lives[0]
 		}
 		// Markers also pass a rename that was lost with the backend's sync log. The replica's old name then is the only copy.
 		// If several mailboxes have left that name, it can be any of them, and must not get the ACL of another.
-		last := h.last[name]
-		missed := !mapped && len(lives) == 0 && last != nil && last.name != "" && !v.InDeletedTree(last.name)
-		if missed && !a.has[last.name] && !h.inherited(name, last) && fsm.MoveRoot(last.name) == fsm.MoveRoot(name) {
+		last := h.Last[name]
+		missed := !mapped && len(lives) == 0 && last != nil && last.Name != "" && !v.InDeletedTree(last.Name)
+		if missed && !a.has[last.Name] && !h.Inherited(name, last) && fsm.MoveRoot(last.Name) == fsm.MoveRoot(name) {
 			only = *last
 		}
-		successor, _ := v.Get(only.name)
+		successor, _ := v.Get(only.Name)
 		switch {
 		case mapped && e.Location.Server() != backend: // a stale copy, or a move's
-		case len(lives) > 1, len(lives) == 1 && h.changed[name] && h.inherited(name, lives[0]):
+		case len(lives) > 1, len(lives) == 1 && h.Changed[name] && h.Inherited(name, lives[0]):
 			a.aside[name] = time.Time{}
-		case only.name != "" && only.name != name && successor.Location.Server() == backend && successor.State == mbox.Active:
-			a.renames[name] = only.name
+		case only.Name != "" && only.Name != name && successor.Location.Server() == backend && successor.State == mbox.Active:
+			a.renames[name] = only.Name
 		case !mapped:
-			if at, gone := deletion(v, name, backend, h.since); gone && len(lives) == 0 && !interrupted[name] { // it may be a lost rename
+			if at, gone := deletion(v, name, backend, h.Since); gone && len(lives) == 0 && !interrupted[name] { // it may be a lost rename
 				a.aside[name] = time.Time{}
 			} else if gone && !interrupted[name] {
 				a.aside[name] = at
 			}
-		case len(lives) == 1 && only.name != name:
+		case len(lives) == 1 && only.Name != name:
 			a.aside[name] = time.Time{}
-		case isRoot && (h.since > 0 || h.cut[name]) && only.createdIndex > h.since && len(h.former[name]) == 0:
-			created[name] = only.createdAt
-		case isRoot && h.incomplete(e):
+		case isRoot && (h.Since > 0 || h.Cut[name]) && only.CreatedIndex > h.Since && len(h.Former[name]) == 0:
+			created[name] = only.CreatedAt
+		case isRoot && h.Incomplete(e):
 			a.aside[name] = time.Time{}
 		}
 	}

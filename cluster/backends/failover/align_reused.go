@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"murder/cluster/lineage"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -21,14 +22,11 @@ type reuse struct {
 	createdAt int64
 }
 
-// allLives returns every mailbox that has had a name. One can be listed twice.
-func (h history) allLives(name mbox.Name) []*life { return append(h.lives(name), h.earlier[name]...) }
-
 // reuses returns the doubted names for which the replica seems to have all earlier mailboxes elsewhere.
-func (a alignment) reuses(v *fsm.View, h history) map[mbox.Name]reuse {
-	place := map[*life]mbox.Name{}
+func (a alignment) reuses(v *fsm.View, h lineage.History) map[mbox.Name]reuse {
+	place := map[*lineage.Life]mbox.Name{}
 	for name := range a.has {
-		if lives := h.allLives(name); len(lives) == 1 && !h.cut[name] {
+		if lives := h.AllLives(name); len(lives) == 1 && !h.Cut[name] {
 			place[lives[0]] = name
 		}
 	}
@@ -36,13 +34,13 @@ func (a alignment) reuses(v *fsm.View, h history) map[mbox.Name]reuse {
 	found := map[mbox.Name]reuse{}
 	for name := range a.aside {
 		e, mapped := v.Get(name)
-		present := h.current[name]
-		if !mapped || present == nil || present.createdIndex == 0 || place[present] != "" || h.incomplete(e) {
+		present := h.Current[name]
+		if !mapped || present == nil || present.CreatedIndex == 0 || place[present] != "" || h.Incomplete(e) {
 			continue
 		}
 
-		r := reuse{createdAt: present.createdAt}
-		for _, l := range h.allLives(name) {
+		r := reuse{createdAt: present.CreatedAt}
+		for _, l := range h.AllLives(name) {
 			if l != present {
 				r.earlier = append(r.earlier, place[l])
 			}

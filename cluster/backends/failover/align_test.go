@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/replication"
+	"murder/cluster/lineage"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -140,7 +140,7 @@ func (s *modelSite) fallBehind(losesLog bool) (replica map[mbox.Name]box, since 
 	replica, since = s.replicate(), s.m.Index()
 	if losesLog {
 		s.changes("lost", s.r.IntN(12))
-		if !slices.ContainsFunc(replication.ReusedRoots(s.m.View(), "be1", since), func(n mbox.Name) bool { return replica[n].id != 0 && replica[n].id != s.boxes[n].id }) {
+		if !slices.ContainsFunc(lineage.ReusedRoots(s.m.View(), "be1", since), func(n mbox.Name) bool { return replica[n].id != 0 && replica[n].id != s.boxes[n].id }) {
 			since = s.m.Index()
 		}
 	} else {
@@ -174,7 +174,7 @@ func TestAlignmentExposesAndPurgesNothing(t *testing.T) {
 		for name, b := range replica {
 			folders[name] = cyrusadmin.Folder{UniqueID: fmt.Sprint(b.id), UIDValidity: math.MaxUint32}
 		}
-		for name, r := range a.reuses(v, historySince(v, since)) {
+		for name, r := range a.reuses(v, lineage.Read(v, since)) {
 			if r.proves(name, folders) {
 				delete(a.aside, name)
 			}
@@ -213,5 +213,14 @@ func TestAlignmentExposesAndPurgesNothing(t *testing.T) {
 	}
 	if right < all*3/4 {
 		t.Errorf("only %d of %d mailboxes are served", right, all)
+	}
+}
+
+func TestOnlyWitnessedDeletionsAreRepeated(t *testing.T) {
+	for session, want := range map[string]bool{"push/c1-7": true, "reconcile/c1": true, "restore": true, "imap-reconciler": true,
+		"c1-7": false, "imap-4f2a": false, "repair/c1": false} {
+		if got := mbox.Unwitnessed(session); got != want {
+			t.Errorf("a removal by %s: unwitnessed is %v", session, got)
+		}
 	}
 }

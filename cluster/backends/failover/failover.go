@@ -2,7 +2,7 @@
 //
 // The site runs Cyrus's own replication. The leader measures how far each replica is behind (package replication). A failover
 // (job.go) fences the backend, makes sure that it is off, repeats on the replica the renames and deletions that it
-// has missed (history.go, align.go), and points the map there (takeover.go, journal.go). A return (return.go) lets
+// has missed (align.go), and points the map there (takeover.go, journal.go). A return (return.go) lets
 // the old backend start without serving anything, and recovers the mail that was never replicated. Both are jobs, so they
 // survive the loss of a coordinator. rules.go decides what the state of a pair allows, and transitions.go changes that state.
 // fsm/failover.go has the rules that hold on every node.

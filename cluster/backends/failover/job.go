@@ -9,6 +9,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends/relay"
 	"murder/cluster/jobs"
+	"murder/cluster/lineage"
 	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -75,9 +76,9 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	if req.spoolClosed && facts.alive.greets() {
 		facts.opensNothing = s.opensNothing(ctx, b.Name)
 	}
-	h := historySince(v, aligned.point.Index)
-	if !h.covers(r.Lag) {
-		facts.historyGap = time.Unix(h.begins, 0)
+	h := lineage.Read(v, aligned.point.Index)
+	if !coversLag(h, r.Lag) {
+		facts.historyGap = time.Unix(h.Begins, 0)
 	}
 
 	isOff := facts.isOff(req)
@@ -102,7 +103,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	return r, err
 }
 
-func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive liveness, isOff bool, fenceExec []string) string {
+func describeFailover(v *fsm.View, h lineage.History, r Report, aligned alignment, alive liveness, isOff bool, fenceExec []string) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	line("%s.", alive)
@@ -119,10 +120,10 @@ func describeFailover(v *fsm.View, h history, r Report, aligned alignment, alive
 	line("%s", describeLoss(r.Backend, r.Lag, mode))
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
 	line("Cyrus does not replicate cyr_deny entries or global Sieve scripts. If you use calalarmd, start it on %s afterwards.", r.Replica)
-	if h.blind() {
+	if h.Blind() {
 		line("No marker is stored for the replica, so access rights that it lacks are dropped.")
 	}
-	if !h.covers(r.Lag) {
+	if !coversLag(h, r.Lag) {
 		line("If its replication stopped long ago, a name that was reused since then opens the earlier owner's mail.")
 	}
 	doubted := aligned.doubted()
@@ -275,4 +276,12 @@ func (s *Service) giveUp(ctx context.Context, p params, result error) error {
 		return jobs.Postpone(retryDelay, err)
 	}
 	return result
+}
+
+// coversLag reports whether the history reaches back far enough for a replica. Its lag is nil if that is unknown.
+func coversLag(h lineage.History, lag *Lag) bool {
+	if lag == nil {
+		return h.Covers(time.Time{})
+	}
+	return h.Covers(lag.Reached)
 }

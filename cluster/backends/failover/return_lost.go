@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"murder/cluster/lineage"
 	"murder/fsm"
 	"murder/internal/brake"
 	"murder/internal/cyrussync"
@@ -97,39 +98,23 @@ func (r *recovery) renameCopies(ctx context.Context, renames map[mbox.Name]mbox.
 
 // past is what the map's history says about the time since a backend was fenced.
 type past struct {
-	history
+	lineage.History
 	v     *fsm.View
 	chain []mbox.Server // the backend and its successors
 }
 
 func sinceFailover(v *fsm.View, b fsm.Backend) past {
-	var since uint64
-	v.Events(0, func(e fsm.Event) bool {
-		// Times are in seconds. Only an unfenced backend reserves and activates.
-		own := e.Location.Server() == b.Name && (e.Kind == fsm.EventReserved || e.Kind == fsm.EventActivated)
-		if e.At < b.FencedAt || e.At == b.FencedAt && own {
-			since = e.Index
-		}
-		return e.At <= b.FencedAt
-	})
-	return past{readHistory(func(yield func(fsm.Event) bool) { v.Events(0, yield) }, since), v, successors(v, b.Name)}
+	return past{lineage.Read(v, lineage.FenceIndex(v, b)), v, successors(v, b.Name)}
 }
 
 // earlierName returns the name under which the backend served a mailbox. known is false if the mailbox is newer, if it was on
 // another backend, or if the history is too short to tell.
 func (p past) earlierName(name mbox.Name) (earlier mbox.Name, known bool) {
-	l := cmp.Or(p.current[name], &life{})
-	earlier = cmp.Or(l.earlierName, name)
+	l := cmp.Or(p.Current[name], &lineage.Life{})
+	earlier = cmp.Or(l.EarlierName, name)
 	now, _ := p.v.Get(name)
-	at := now.Location
-	p.v.History(earlier, func(e fsm.Event) bool {
-		first := e.Index > p.since && e.Old != "" && e.Kind != fsm.EventConflict
-		if first {
-			at = e.Old
-		}
-		return !first
-	})
-	return earlier, l.createdIndex <= p.since && !p.lost && !p.cut[name] && !p.cut[earlier] && slices.Contains(p.chain, at.Server())
+	at := cmp.Or(lineage.LocationAt(p.v, earlier, p.Since), now.Location)
+	return earlier, l.CreatedIndex <= p.Since && !p.Lost && !p.Cut[name] && !p.Cut[earlier] && slices.Contains(p.chain, at.Server())
 }
 
 // copyOf returns the one of the backend's names that may replace a mailbox, or "". It must belong to the same user, and

@@ -11,6 +11,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
+	"murder/cluster/lineage"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -139,7 +140,7 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 	}
 
-	users, h := byRoot(records), historySince(v, point.Index)
+	users, h := byRoot(records), lineage.Read(v, point.Index)
 	queue := make(chan []mbox.Entry, len(users))
 	for _, user := range users {
 		queue <- user
@@ -189,7 +190,7 @@ func (s *Service) beginTakeover(ctx context.Context, v *fsm.View, p params) (t c
 	return t, err
 }
 
-func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h history, c *cyrusadmin.Client, attempt cyrussync.Takeover, records []mbox.Entry) (good, bad []mbox.Entry, err error) {
+func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h lineage.History, c *cyrusadmin.Client, attempt cyrussync.Takeover, records []mbox.Entry) (good, bad []mbox.Entry, err error) {
 	root := fsm.MoveRoot(records[0].Name)
 	verified, err := hasRecordedInbox(ctx, v, c, root)
 	if err != nil && !cyrussync.IsRefusal(err) {
@@ -230,26 +231,12 @@ func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h history, c *c
 }
 
 // limitACLs reduces some ACLs to what the replica grants too: those that may come from a backup, so that no revoked right returns,
-// and those of names that were reused before h.since, or beyond the history. If that change was lost with the sync log, the replica
+// and those of names that were reused before h.Since, or beyond the history. If that change was lost with the sync log, the replica
 // still has the earlier mailbox.
-func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, h history, acls map[mbox.Name]mbox.ACL) error {
+func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, h lineage.History, acls map[mbox.Name]mbox.ACL) error {
 	var doubtful []mbox.Name
 	for name := range acls {
-		var doubt, deleted, reused bool
-		v.History(name, func(e fsm.Event) bool {
-			switch e.Kind {
-			case fsm.EventUpdated, fsm.EventActivated:
-				doubt = mbox.Unwitnessed(e.Session)
-			case fsm.EventFound: // which need not have changed the ACL
-				doubt = doubt || mbox.Unwitnessed(e.Session)
-			case fsm.EventDeleted, fsm.EventUnbound, fsm.EventForced, fsm.EventRemoved:
-				deleted = deleted || e.Location == ""
-			case fsm.EventReserved: // with Old, Cyrus has not reported the deletion
-				reused = (deleted || e.Old != "") && e.Index <= h.since
-			}
-			return true
-		})
-		if e, _ := v.Get(name); doubt || reused || h.incomplete(e) || h.blind() {
+		if h.ACLInDoubt(v, name).Possibly() {
 			doubtful = append(doubtful, name)
 		}
 	}
@@ -258,7 +245,7 @@ func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, h h
 	}
 	folders, err := replica.States(ctx, doubtful)
 	for _, f := range folders {
-		if l := h.current[f.Name]; l != nil && l.earlierName != "" && fsm.MoveRoot(l.earlierName) != fsm.MoveRoot(f.Name) {
+		if l := h.Current[f.Name]; l != nil && l.EarlierName != "" && fsm.MoveRoot(l.EarlierName) != fsm.MoveRoot(f.Name) {
 			acls[f.Name] = cyrussync.CommonACL(f, acls[f.Name]) // the replica's ACL may have the owner's former name
 		} else {
 			acls[f.Name] = cmp.Or(acls[f.Name].Common(f.ACL), cyrussync.NoRights)

@@ -8,6 +8,7 @@ import (
 
 	"murder/cluster/backends"
 	"murder/cluster/jobs"
+	"murder/cluster/lineage"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -82,7 +83,9 @@ func (w *worker) unexplainedCopies(ctx context.Context) ([]mbox.Name, error) {
 	v, found := w.host.State(), map[mbox.Name]bool{}
 	for external := range listed {
 		for _, name := range naming.Internal(external) {
-			if e, _ := v.Get(name); activeAt(e, w.From) && fsm.MoveRoot(name) == name && !cyrussync.IsProbe(name) && !onceHeld(v, name, w.To) {
+			e, _ := v.Get(name)
+			isSourceRoot := activeAt(e, w.From) && fsm.MoveRoot(name) == name && !cyrussync.IsProbe(name)
+			if isSourceRoot && lineage.NeverHeld(v, name, w.To).Possibly() {
 				found[name] = true
 			}
 		}
@@ -100,14 +103,6 @@ func (w *worker) unexplainedCopies(ctx context.Context) ([]mbox.Name, error) {
 
 func knownPair(v *fsm.View, a, b mbox.Server) bool {
 	return slices.Contains(slices.Concat(backends.FormerPrimaries(v, a)), b) || slices.Contains(slices.Concat(backends.FormerPrimaries(v, b)), a)
-}
-
-func onceHeld(v *fsm.View, name mbox.Name, server mbox.Server) (held bool) {
-	v.History(name, func(e fsm.Event) bool {
-		held = v.Serving(v.CurrentName(e.Old.Server())) == server
-		return !held
-	})
-	return held
 }
 
 // newRouteNotes tells a plan's reader about the case that leaves no sign: a replica that was erased, or never filled.

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
+	"murder/cluster/lineage"
 	"murder/cluster/names"
 	"murder/cluster/outcome"
-	"murder/fsm"
 	"murder/internal/brake"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -104,18 +104,7 @@ func (t *target) rename(ctx context.Context) error {
 
 // undoesPartialRename reports whether a user returns to the folders that their last rename has left behind.
 func (d directory) undoesPartialRename(root mbox.Entry, to mbox.Name) bool {
-	var session string // Cyrus sends a rename's DELETE and RESERVE on a connection of its own (mboxlist.c, mboxlist_renamemailbox)
-	sameUser := false
-	d.Events(0, func(e fsm.Event) bool {
-		switch {
-		case e.Name == to && (e.Kind == fsm.EventDeleted || e.Kind == fsm.EventUnbound):
-			session, sameUser = e.Session, false
-		case e.Name == root.Name && e.Kind == fsm.EventReserved:
-			sameUser = session != "" && e.Session == session
-		}
-		return true
-	})
-
+	sameUser := lineage.CameFrom(d.View, root.Name, to) == lineage.Yes
 	left, err := d.tree(mbox.Entry{Name: to, Location: root.Location})
 	return sameUser && err == nil && len(left) > 0
 }

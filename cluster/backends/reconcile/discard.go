@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
+	"murder/cluster/lineage"
 	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -205,12 +206,8 @@ func (d *discarding) tree(ctx context.Context, root mbox.Name) (names []mbox.Nam
 // rememberOrigin keeps what may be the only sign of undeclared replication: a copy of the very user, on a backend that the user
 // has never left. After a move there, a sync_client that starts later would delete the user (Cyrus: sync_support.c, do_unuser).
 func (d *discarding) rememberOrigin(ctx context.Context, deletion cyrussync.Deletion) error {
-	held := false
-	d.view.History(deletion.Root, func(e fsm.Event) bool {
-		held = e.Old.Server() == d.server
-		return !held
-	})
-	if held || !deletion.Root.IsInbox() || d.view.Standby(d.server) || !d.replicated(ctx, deletion) {
+	unexplained := lineage.NeverHeld(d.view, deletion.Root, d.server).Possibly()
+	if !unexplained || !deletion.Root.IsInbox() || d.view.Standby(d.server) || !d.replicated(ctx, deletion) {
 		return nil
 	}
 	return d.admin.RememberReplication(ctx, deletion.InUse.Conn().Server, d.server)

@@ -153,9 +153,9 @@ func (l *leader) store(old fsm.Setting, value string) error {
 
 // mapIsNew reports whether the map has never had a record, and can be compared with the backends, which may have users.
 func (s *Service) mapIsNew() bool {
-	v, used := s.host.State(), false
-	v.Events(0, func(fsm.Event) bool { used = true; return false })
-	return !used && v.Len() == 0 && !v.Incomplete() && !v.Reconciled() && s.unable() == nil && s.cfg.Every() > 0
+	v := s.host.State()
+	neverUsed := v.EventCount() == 0
+	return neverUsed && v.Len() == 0 && !v.Incomplete() && !v.Reconciled() && s.unable() == nil && s.cfg.Every() > 0
 }
 
 // holdIfNew marks a map that was new when the term began as incomplete. A cluster's first term begins at cluster version 1, so this

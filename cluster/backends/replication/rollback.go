@@ -6,6 +6,7 @@ import (
 
 	"murder/cluster/backends"
 	"murder/cluster/backends/relay"
+	"murder/cluster/lineage"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -48,12 +49,6 @@ func (p Point) limitTo(v *fsm.View, counter int64) Point {
 	}
 
 	p.Time = time.Unix(counter, 0).Add(-rollbackMargin)
-	v.Events(0, func(e fsm.Event) bool {
-		if e.At >= p.Time.Unix() {
-			return false
-		}
-		p.Index = min(e.Index, recorded)
-		return true
-	})
+	p.Index = min(lineage.IndexBefore(v, p.Time), recorded)
 	return p
 }

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"murder/cluster/admin"
+	"murder/cluster/lineage"
 	"murder/cluster/names"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -41,35 +43,24 @@ func errEarlierOwner(name mbox.Name, why string) error {
 		Hint: "only if both are the same person, name the place with --to, such as --to " + admin.ShellWord(freeName(name))}
 }
 
-// fullHistory is the number of events from which on the map's history may have dropped some.
-const fullHistory = 1 << 14
-
 // checkHistory refuses a folder if another mailbox has taken the name of its inbox since its deletion.
 func checkHistory(v *fsm.View, ns mbox.Namespace, root mbox.Name, folders []Folder) error {
-	follows := func(e fsm.Event, f Folder) bool {
+	deletion := func(f Folder) lineage.Moment {
 		kept, _ := v.Get(f.Copy)
-		return e.At > f.Deleted.Unix() || e.Index > kept.Index
+		return lineage.Moment{Index: kept.Index, Time: f.Deleted}
 	}
-	var oldest, taken fsm.Event
-	total, undeleting := 0, map[string]bool{} // by session: a rename is a DELETE and a RESERVE (mboxlist.c, mboxlist_renamemailbox)
-	v.Events(0, func(e fsm.Event) bool {
-		if total++; total == 1 {
-			oldest = e
-		}
-		if c, ok := names.AsCopy(ns, e.Name); ok && c.Original == root && e.Location == "" {
-			undeleting[e.Session] = true
-		}
-		if e.Name == root && e.Kind == fsm.EventReserved && !undeleting[e.Session] && (folders[0].Name != root || !follows(e, folders[0])) {
-			taken = e
-		}
-		return true
+
+	// Neither an undeleted inbox counts, nor one that came after the inbox that is being restored.
+	arrivals := slices.DeleteFunc(lineage.Arrivals(v, root), func(a lineage.Arrival) bool {
+		c, isCopy := names.AsCopy(ns, a.From)
+		return isCopy && c.Original == root || folders[0].Name == root && a.After(deletion(folders[0]))
 	})
-	inbox, _ := v.Get(root)
+
 	for _, f := range folders {
-		switch kept, _ := v.Get(f.Copy); {
-		case follows(taken, f):
+		switch lineage.TakenSince(v, root, arrivals, deletion(f)) {
+		case lineage.Yes:
 			return errEarlierOwner(f.Name, "the inbox was created after the deletion")
-		case total >= fullHistory && follows(oldest, f) && inbox.Index > kept.Index:
+		case lineage.Unknown:
 			return errEarlierOwner(f.Name, "the inbox has changed since the deletion, and the history is too short to rule this out")
 		}
 	}

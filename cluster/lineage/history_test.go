@@ -1,4 +1,4 @@
-package failover
+package lineage
 
 import (
 	"fmt"
@@ -55,7 +55,7 @@ func TestHistoryNeverMistakesAMailbox(t *testing.T) {
 			names = append(names, name)
 		}
 		slices.Sort(names)
-		found := readHistory(slices.Values(events), since).identify(names)
+		found := readHistory(slices.Values(events), since).Identify(names)
 		for name, id := range replica {
 			var now mbox.Name
 			for n, other := range backend {
@@ -64,7 +64,7 @@ func TestHistoryNeverMistakesAMailbox(t *testing.T) {
 				}
 			}
 			lives := found[name]
-			if len(lives) == 0 && now != name || len(lives) > 0 && !slices.ContainsFunc(lives, func(l *life) bool { return l.name == now }) {
+			if len(lives) == 0 && now != name || len(lives) > 0 && !slices.ContainsFunc(lives, func(l *Life) bool { return l.Name == now }) {
 				t.Fatalf("seed %d: the replica's %s is now %q, which is not among its %d candidates", seed, name, now, len(lives))
 			}
 			if len(lives) == 1 {
@@ -83,13 +83,13 @@ func TestHistoryKnowsItsGaps(t *testing.T) {
 		events = append(events, fsm.Event{Index: 10 + i, Kind: fsm.EventUpdated, Name: "busy", Location: "be1!p"})
 	}
 	busy, quiet := mbox.Entry{Name: "busy", Index: 41}, mbox.Entry{Name: "quiet", Index: 41}
-	if h := readHistory(slices.Values(events), 5); !h.incomplete(busy) || h.incomplete(quiet) {
-		t.Errorf("only the name with a full history is in doubt: %v", h.cut)
+	if h := readHistory(slices.Values(events), 5); !h.Incomplete(busy) || h.Incomplete(quiet) {
+		t.Errorf("only the name with a full history is in doubt: %v", h.Cut)
 	}
-	if readHistory(slices.Values(events), 10).incomplete(busy) {
+	if readHistory(slices.Values(events), 10).Incomplete(busy) {
 		t.Error("a history that reaches back far enough is in doubt")
 	}
-	if h := readHistory(slices.Values(slices.Repeat(events, fsm.TruncatedEvents/fsm.TruncatedNameEvents+1)), 5); !h.incomplete(quiet) || h.incomplete(mbox.Entry{Name: "old", Index: 5}) {
+	if h := readHistory(slices.Values(slices.Repeat(events, fsm.TruncatedEvents/fsm.TruncatedNameEvents+1)), 5); !h.Incomplete(quiet) || h.Incomplete(mbox.Entry{Name: "old", Index: 5}) {
 		t.Error("with a full history, exactly the records that have changed since are in doubt")
 	}
 }
@@ -97,19 +97,10 @@ func TestHistoryKnowsItsGaps(t *testing.T) {
 func TestFullHistoryNeedsAKnownLag(t *testing.T) {
 	events := slices.Repeat([]fsm.Event{{Index: 10, At: 1000, Kind: fsm.EventUpdated, Name: "busy", Location: "be1!p"}}, fsm.TruncatedEvents)
 	full := readHistory(slices.Values(events), 0)
-	if full.covers(nil) || full.covers(&Lag{}) || full.covers(&Lag{Reached: time.Unix(999, 0)}) {
+	if full.Covers(time.Time{}) || full.Covers(time.Unix(999, 0)) {
 		t.Error("a replica that may be older than the history is accepted")
 	}
-	if !full.covers(&Lag{Reached: time.Unix(1001, 0)}) || !readHistory(slices.Values(events), 5).covers(nil) || !readHistory(slices.Values(events[:9]), 0).covers(nil) {
+	if !full.Covers(time.Unix(1001, 0)) || !readHistory(slices.Values(events), 5).Covers(time.Time{}) || !readHistory(slices.Values(events[:9]), 0).Covers(time.Time{}) {
 		t.Error("a known lag, a stored marker or a complete history is not enough")
-	}
-}
-
-func TestOnlyWitnessedDeletionsAreRepeated(t *testing.T) {
-	for session, want := range map[string]bool{"push/c1-7": true, "reconcile/c1": true, "restore": true, "imap-reconciler": true,
-		"c1-7": false, "imap-4f2a": false, "repair/c1": false} {
-		if got := mbox.Unwitnessed(session); got != want {
-			t.Errorf("a removal by %s: unwitnessed is %v", session, got)
-		}
 	}
 }
