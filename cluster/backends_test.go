@@ -68,6 +68,9 @@ func TestBackendSources(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", what, got, names)
 		}
 	}
+	want("only learners name the others", set.All(), "configured")
+	r.nodes["c1"].Backends().SetAdmin(backends.AdminSettings{Named: []mbox.Server{"b1", "empty", "new"}})
+	r.eventually("the coordinator's file reaches f1", func() bool { return !set.Settings("b1").Unknown })
 	want("declared", set.Servers(), "configured", "empty")
 	want("in use", set.All(), "b1", "configured", "empty")
 	want("migration", f1.Names(backends.Authorized|backends.EverLoggedIn), "authorized", "empty")

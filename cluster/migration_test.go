@@ -137,6 +137,9 @@ func TestMigration(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustHave(t, f1, "user.direct")
+	if v := f1.State(); !v.Approved("b1") || v.Approved("b2") {
+		t.Errorf("only the servers of the import are inherited, not %v", v.Inherited())
+	}
 	if v := write(t, f1, mbox.Write{Kind: mbox.Reserve, Name: "user.new", Location: "b2!default"}); v[0].Outcome != mbox.Exists {
 		t.Errorf("the master's refusal became %+v", v)
 	}

@@ -190,6 +190,7 @@ func (m *Machine) putBackend(b Backend) Result {
 		}
 		b.Index = m.index
 		m.setBackend(b)
+		m.disinherit(b.Name)
 	}
 	return r
 }
@@ -204,6 +205,7 @@ func (m *Machine) removeBackend(c RemoveBackend) Result {
 	}
 	failedOver := serving(c.Name, m.backends.rows.Get) != c.Name
 	m.dropBackend(c.Name)
+	m.disinherit(c.Name)
 	m.settings.delete(SettingBackend + string(c.Name))
 	if failedOver && m.clusterVersion >= Version5 {
 		m.keepFence(b)

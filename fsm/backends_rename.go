@@ -25,6 +25,8 @@ func (m *Machine) renameBackend(c RenameBackend) Result {
 	c.Backend.Index = m.index
 	m.dropBackend(from)
 	m.setBackend(c.Backend)
+	m.disinherit(from)
+	m.disinherit(to)
 	if login, ok := m.settings.delete(SettingBackend + string(from)); ok {
 		login.Key, login.Index = SettingBackend+string(to), m.index
 		m.settings.set(login.Key, login)

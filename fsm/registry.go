@@ -104,6 +104,9 @@ func (m *Machine) setClusterVersion(to uint32) Result {
 	if blocked != "" {
 		return Result{Refusal: RefusedVersion, Detail: blocked}
 	}
+	if m.clusterVersion < Version7 && to >= Version7 {
+		m.inheritServers()
+	}
 	m.clusterVersion = to
 	return Result{}
 }

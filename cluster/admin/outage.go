@@ -204,6 +204,13 @@ func (b Backend) explain(h *BackendHealth) {
 	if failure.Spool != "" {
 		b.explainSpool(h, users)
 	}
+	if h.UnknownServer() {
+		h.What, h.Cause = "is an unknown server", "it is neither registered nor configured, so it gets no password"
+		h.Advice = UnknownServerAdvice(b.Server)
+		if !worst.Out() {
+			h.What += " to " + Few(worst.Failing)
+		}
+	}
 	if advice := FilesAdvice(failure.LastError); advice != "" {
 		h.What, h.Advice = "cannot be reached from "+failure.Node+", which is out of file descriptors", advice
 	}

@@ -59,6 +59,11 @@ type Backend struct {
 	Fenced      bool             `json:"fenced,omitempty"` // by a failover
 	FormerNames []string         `json:"former_names,omitempty"`
 	Settings    []BackendSetting `json:"settings,omitempty"`
+
+	// Unknown means that neither the registry nor the file of a coordinator or of the queried node names it.
+	Unknown bool `json:"unknown,omitempty"`
+	// Inherited is set instead if it stays in use from before an upgrade, a migration or a restore.
+	Inherited bool `json:"inherited,omitempty"`
 }
 
 // BackendStatus is one service of a server as one frontend sees it.

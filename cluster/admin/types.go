@@ -78,6 +78,8 @@ type Status struct {
 	VersionPossible  uint32    `json:"cluster_version_possible,omitempty"`
 	VersionBlockedBy []string  `json:"cluster_version_blocked_by,omitempty"`
 	VersionRaisedAt  time.Time `json:"cluster_version_raised_at,omitzero"`
+	// VersionInherits are the unregistered servers that stay in use when the version is raised.
+	VersionInherits []string `json:"cluster_version_inherits,omitempty"`
 
 	Leader string `json:"leader,omitempty"`
 	Voters int    `json:"voters"`
@@ -286,6 +288,8 @@ type RestoreReport struct {
 	LeftAlone []string `json:"left_alone,omitempty"`
 	// Backends are registered again, with the settings and passwords that they had.
 	Backends []string `json:"backends,omitempty"`
+	// Inherited are the unregistered servers at which frontends log in again.
+	Inherited []string `json:"inherited,omitempty"`
 	// Locks are the users who are locked again, as in a lost cluster.
 	Locks []string `json:"locks,omitempty"`
 	// Fingerprint is a digest of the names and locations that change.

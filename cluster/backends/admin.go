@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
@@ -93,7 +94,7 @@ func (a Admin) Settings(server mbox.Server) (backend.Settings, error) {
 	current := v.CurrentName(server)
 	switch {
 	case !slices.Contains(a.Named(), current):
-		return backend.Settings{}, fmt.Errorf("%s: %w; see murderctl backend add", server, ErrNotNamed)
+		return backend.Settings{}, fmt.Errorf("%s: %w; %s", server, ErrNotNamed, admin.UnknownServerAdvice(string(server)))
 	case s.Authname == "":
 		return backend.Settings{}, cyrusadmin.ErrNoIdentity
 	}

@@ -32,7 +32,7 @@ const (
 
 	// Declared backends are expected to be there even while they hold no mailbox.
 	Declared = Configured | LoggedIn | Admitted
-	// InUse are all backends that a frontend may have to connect to.
+	// InUse are all backends that a frontend may have to connect to, and the unknown servers, which it refuses.
 	InUse = Declared | HoldsMailboxes
 )
 
@@ -70,7 +70,9 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 			service.Handle(callProbe, service.Coordinators, r.probe).NotToAgents(),
 			service.Handle(callCertificate, service.Coordinators, r.fetchForCoordinator).NotToAgents(),
 		},
-		Lead: r.admitPending,
+		Lead:     r.admitPending,
+		Run:      r.announceConfigured,
+		Findings: r.inheritedFindings,
 	})
 	r.Health = health.New(h, r.healthConfig())
 	h.Register(service.Service{Name: "fence", Run: r.disconnectFenced, Lead: r.recordPairs})

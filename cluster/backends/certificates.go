@@ -119,7 +119,7 @@ func (r *Registry) fetch(ctx context.Context, name mbox.Server) presented {
 		p.Error = "it connects without TLS; change that with murderctl backend set " + admin.ShellWord(name) + " --tls starttls"
 		return p
 	}
-	set.Fenced = false // a rebuilt backend must be trusted before it can return
+	set.Fenced, set.Unknown = false, false // a rebuilt or new backend must be trusted before it can be used
 	if chain, err := set.Presented(ctx, name, backend.IMAP); err != nil {
 		p.Error = err.Error()
 	} else {

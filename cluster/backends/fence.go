@@ -11,7 +11,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// disconnectFenced ends this frontend's connections to fenced backends. New ones are refused by their settings.
+// disconnectFenced ends this frontend's connections to fenced and withdrawn backends. Their settings refuse new ones.
 func (r *Registry) disconnectFenced(ctx context.Context) {
 	for tick := time.Tick(time.Second); ; {
 		select {
@@ -21,9 +21,9 @@ func (r *Registry) disconnectFenced(ctx context.Context) {
 		}
 		if set := r.openSet(); set != nil {
 			v := r.host.State()
-			for b := range v.RegisteredBackends {
-				if v.Fenced(b.Name) {
-					set.Disconnect(b.Name)
+			for _, name := range set.Used() {
+				if v.Fenced(name) || r.unknown(v, name) {
+					set.Disconnect(name)
 				}
 			}
 		}
@@ -32,7 +32,7 @@ func (r *Registry) disconnectFenced(ctx context.Context) {
 
 // unfenced is Names without the backends that frontends must not connect to.
 func (r *Registry) unfenced(from Source) []mbox.Server {
-	return slices.DeleteFunc(r.Names(from), r.host.State().Fenced)
+	return slices.DeleteFunc(r.approved(from), r.host.State().Fenced)
 }
 
 // checkUnpaired refuses to rename a backend that a replica or a fence refers to.

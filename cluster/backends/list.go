@@ -58,9 +58,11 @@ func (r *Registry) list(ctx context.Context, q health.Query) (admin.BackendList,
 		}
 	}
 	v := r.host.State()
+	inherited := r.onlyInherited(v)
 	for i := range list.Backends {
 		b := &list.Backends[i]
 		summarize(b, v, views[mbox.Server(b.Server)])
+		b.Unknown, b.Inherited = r.unknown(v, mbox.Server(b.Server)), slices.Contains(inherited, mbox.Server(b.Server))
 		h := b.Health()
 		b.State, b.Verdict = h.State, h.Verdict
 	}

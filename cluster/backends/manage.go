@@ -52,7 +52,9 @@ func (r *Registry) current(ctx context.Context) (*fsm.View, error) {
 
 // spelling returns a typed servername as the cluster has it: locations are case-sensitive, host names are not.
 func (r *Registry) spelling(typed string) (name mbox.Server, known bool) {
-	if name, known = names.Same(r.Names(InUse|Registered|Authorized|EverLoggedIn), typed); !known {
+	all := append(r.Names(InUse|Registered|Authorized|EverLoggedIn), r.host.State().Inherited()...)
+	slices.Sort(all)
+	if name, known = names.Same(slices.Compact(all), typed); !known {
 		name = mbox.Server(strings.TrimSpace(typed))
 	}
 	return name, known
@@ -133,6 +135,10 @@ func (r *Registry) update(ctx context.Context, typed string, change func(*fsm.Vi
 			return err
 		}
 		if err := change(v, &b); err != nil {
+			return err
+		}
+		identified := b.Host != "" || len(b.Certificates) > 0 // by the operator
+		if err := r.checkApproved(v, b.Name); err != nil && !identified {
 			return err
 		}
 		return r.host.Propose(ctx, fsm.PutBackend{Backend: b})
@@ -292,8 +298,13 @@ func (r *Registry) remove(ctx context.Context, req admin.BackendRemoval) (report
 			return err
 		}
 		if n := records(v, b.Name); n > 0 {
-			return &admin.Error{Code: http.StatusConflict, Message: fmt.Sprintf("%s still holds %s", b.Name, admin.Count(n, "mailbox")),
-				Hint: fmt.Sprintf("stop new users with murderctl backend cordon %s, then move or delete what murderctl mailbox list --server %[1]s shows", admin.ShellWord(b.Name))}
+			hint := fmt.Sprintf("stop new users with murderctl backend cordon %s, then move or delete what "+
+				"murderctl mailbox list --server %[1]s shows", admin.ShellWord(b.Name))
+			if slices.Contains(r.onlyInherited(v), b.Name) { // cordon would register it
+				hint = "if you do not run this server: " + admin.Suggest("backend withdraw", b.Name) + "; otherwise " + hint
+			}
+			return &admin.Error{Code: http.StatusConflict, Hint: hint,
+				Message: fmt.Sprintf("%s still holds %s", b.Name, admin.Count(n, "mailbox"))}
 		}
 		if err := CheckNoMoves(v, b.Name); err != nil {
 			return err

@@ -34,6 +34,10 @@ func (r *Registry) rename(ctx context.Context, req admin.BackendRename) (report 
 		if err != nil {
 			return err
 		}
+		keepsAddress := b.Index == 0 && req.Host == ""
+		if err := r.checkApproved(v, old.Name); err != nil && keepsAddress {
+			return err
+		}
 		report = admin.BackendReport{Server: string(b.Name), Mailboxes: records(v, old.Name)}
 		report.Plan = fmt.Sprintf("The location of %s changes from %s to %s. No mail is moved or deleted. Frontends connect to %s, "+
 			"unless their files name another host", admin.Count(report.Mailboxes, "mailbox"), old.Name, b.Name, backend.Settings{Host: b.Host}.For(b.Name).Host)

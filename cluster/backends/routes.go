@@ -16,6 +16,7 @@ const (
 	PathPassword    = "/v1/backends/password"
 	PathRename      = "/v1/backends/rename"
 	PathRemove      = "/v1/backends/remove"
+	PathWithdraw    = "/v1/backends/withdraw"
 )
 
 // Routes returns the admin routes that change the registry.
@@ -55,6 +56,11 @@ func Routes(r *Registry) []admin.Route {
 			func(ctx context.Context, _ *http.Request, req admin.BackendRemoval) (admin.BackendReport, error) {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return r.remove(ctx, req)
+			}),
+		admin.JSON(post(PathWithdraw, "withdrawn", "Plan or apply the end of logins at a server that was never registered."),
+			func(ctx context.Context, _ *http.Request, req admin.BackendRemoval) (admin.BackendReport, error) {
+				req.By = admin.CallerOf(ctx).Operator(req.By)
+				return r.withdraw(ctx, req)
 			}),
 	}
 }

@@ -45,12 +45,17 @@ func portOf(p *fsm.BackendPorts, svc backend.Service) *uint32 {
 // lookup returns a backend's effective settings. It reads the replica for each connection, so a frontend never sees a
 // location before it knows how to reach it.
 func (r *Registry) lookup(name mbox.Server) backend.Settings {
-	return r.local.Load().Resolve(r.host.State(), name)
+	v := r.host.State()
+	set := r.local.Load().Resolve(v, name)
+	if r.unknown(v, name) {
+		set.Unknown, set.Drain = true, true
+	}
+	return set
 }
 
 // Resolve returns a backend's effective settings: those of s, completed by the registry.
 func (s *Settings) Resolve(v *fsm.View, name mbox.Server) backend.Settings {
-	return merge(s, v, name, func(string, string) {}).For(name)
+	return merge(s, v, name, func(string, string) {}).For(v.CurrentName(name))
 }
 
 // merge combines the file and the registry, and reports the source of each key.

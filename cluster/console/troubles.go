@@ -49,6 +49,8 @@ var kinds = map[string]struct{ one, many, impact string }{
 	"version":     {"Node %s runs an incompatible version", "%s nodes run an incompatible version", ""},
 	"zone":        {"Zone %s is a single point of failure", "The layout of the zones has %s weaknesses", ""},
 	"zone-down":   {"Zone %s does not respond", "%s zones do not respond", ""},
+
+	"unregistered": {"Server %s was never registered", "%s servers were never registered", ""},
 }
 
 var (

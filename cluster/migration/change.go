@@ -177,6 +177,10 @@ func (g *Gate) planFollow(ctx context.Context, p *plan, req admin.MigrationReque
 	p.next.Master = master
 	p.say("old master %s (%s), authenticated with %s", master, software, mechanism)
 	p.say("its map is imported and it stays authoritative; this cluster forwards backends' writes to it")
+	if v.ClusterVersion() >= fsm.Version7 {
+		p.next.Inherit = true
+		p.say("frontends will log in at the servers in that map; murderctl doctor then lists those that are not registered")
+	}
 	if n := v.Len(); n > 0 {
 		p.say("the %d records in this cluster are replaced by the old master's", n)
 	}

@@ -23,6 +23,8 @@ type Phase struct {
 	By     string `json:"by,omitempty"`
 	// Whole says that our map has been like the master's since the phase began: a dump was taken over.
 	Whole bool `json:"whole,omitempty"`
+	// Inherit is set until the first import has approved its servers. Later dumps include what learners have written.
+	Inherit bool `json:"inherit,omitempty"`
 
 	Index uint64 `json:"-"` // log index of the last change
 }

@@ -98,9 +98,14 @@ func (g *Gate) adoptDump(ctx context.Context, phase Phase, d *dump) error {
 		changed += len(part)
 		d.rows[i] = nil // our map has them
 	}
+	if phase.Inherit {
+		if err := g.inheritServers(ctx); err != nil {
+			return err
+		}
+	}
 	if !phase.Whole {
 		next := phase
-		next.Whole = true
+		next.Whole, next.Inherit = true, false
 		if err := g.change(ctx, phase, next); err != nil {
 			return err
 		}
@@ -108,6 +113,21 @@ func (g *Gate) adoptDump(ctx context.Context, phase Phase, d *dump) error {
 	g.following()
 	g.Log.Info("the map matches the old master's", "rows", d.size, "changed", changed)
 	return nil
+}
+
+// inheritServers lets frontends use the servers of the imported map.
+func (g *Gate) inheritServers(ctx context.Context) error {
+	v := g.Copy.View()
+	var servers []mbox.Server
+	for c := range v.Servers {
+		if !v.Approved(c.Server) {
+			servers = append(servers, c.Server)
+		}
+	}
+	if len(servers) == 0 {
+		return nil
+	}
+	return g.set(ctx, v.SetInherited(append(v.Inherited(), servers...)))
 }
 
 // following notes that the stream is complete.

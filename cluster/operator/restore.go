@@ -54,6 +54,9 @@ func (o *Operator) RestoreAsOf(ctx context.Context, backup io.Reader, apply bool
 	if report.Backends, err = o.restoreBackends(ctx, now, old, apply); err != nil {
 		return report, err
 	}
+	if report.Inherited, err = o.restoreInherited(ctx, now, old, apply); err != nil {
+		return report, err
+	}
 	if report.Locks, err = o.restoreLocks(ctx, now, old, apply); err != nil {
 		return report, err
 	}
@@ -188,6 +191,10 @@ func RestoreChanges(r admin.RestoreReport) admin.Plan {
 	for _, name := range r.Backends {
 		p.Changes = append(p.Changes, admin.Change{Action: "register", Name: name})
 		p.Summary += fmt.Sprintf("\nbackend %s will be registered again, with the password that it had", name)
+	}
+	for _, name := range r.Inherited {
+		p.Changes = append(p.Changes, admin.Change{Action: "inherit", Name: name})
+		p.Summary += "\n" + name + " is not registered, and will get the frontends' password again"
 	}
 	if n := len(r.Locks); n > 0 {
 		p.Changes = append(p.Changes, admin.Change{Action: "lock", Count: n})

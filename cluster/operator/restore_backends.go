@@ -41,6 +41,27 @@ func (o *Operator) restoreBackends(ctx context.Context, now, old *fsm.View, appl
 	return names, nil
 }
 
+// restoreInherited approves the unregistered servers that a lost cluster used, and returns their names. In the backup's
+// own cluster it approves none, because an operator may have withdrawn them. Only a coordinator may approve servers.
+func (o *Operator) restoreInherited(ctx context.Context, now, old *fsm.View, apply bool) (names []string, err error) {
+	if self, _ := now.Node(o.id); self.Role != fsm.RoleCoordinator || sameHistory(now, old) {
+		return nil, nil
+	}
+	servers := slices.DeleteFunc(old.Inherited(), func(name mbox.Server) bool { return now.Approved(now.CurrentName(name)) })
+	for _, name := range servers {
+		names = append(names, string(name))
+	}
+	if !apply || len(servers) == 0 {
+		return names, nil
+	}
+
+	latest := o.node.State() // restoreBackends may have changed the list
+	if err := o.propose(ctx, latest.SetInherited(append(latest.Inherited(), servers...))); err != nil {
+		return nil, fmt.Errorf("restoring the unregistered servers: %w", err)
+	}
+	return names, nil
+}
+
 // removedSince reports whether an operator has removed a backend that a backup of the same history has. Registering it again
 // would revive its password.
 func removedSince(now, old *fsm.View, name mbox.Server) bool {

@@ -101,6 +101,11 @@ func MayWipeCopies(s admin.Status) (nodes []string) {
 
 // FinalizePlan is the plan of raising the cluster version.
 func FinalizePlan(s admin.Status) admin.Plan {
-	return admin.Plan{Changes: []admin.Change{{Action: "raise-cluster-version", From: fmt.Sprint(s.Version), To: fmt.Sprint(s.VersionPossible)}},
+	plan := admin.Plan{Changes: []admin.Change{{Action: "raise-cluster-version", From: fmt.Sprint(s.Version), To: fmt.Sprint(s.VersionPossible)}},
 		Summary: fmt.Sprintf("the cluster version will rise from %d to %d: after that, no node can be downgraded", s.Version, s.VersionPossible)}
+	for _, server := range s.VersionInherits {
+		plan.Changes = append(plan.Changes, admin.Change{Action: "inherit", Name: server})
+		plan.Summary += "\n" + server + " is not registered, and will keep getting the frontends' password"
+	}
+	return plan
 }

@@ -41,6 +41,11 @@ func Of(ctx context.Context, s admin.Status, from Source) admin.Status {
 	s.Nodes = from.askEverybody(ctx, s.Node)
 	o := membership.OutlookOf(from.Map)
 	s.VersionPossible, s.VersionBlockedBy, s.VersionRaisedAt = o.Possible, o.Blockers(), o.RaisedAt(from.Map, from.Rules.FinalizeAfter)
+	if o.Version < fsm.Version7 && o.Possible >= fsm.Version7 {
+		for _, server := range from.Map.Inherited() {
+			s.VersionInherits = append(s.VersionInherits, string(server))
+		}
+	}
 	count(&s)
 	s.Zones, s.Unzoned = zonesOf(s, placedBackends(from.Map))
 	if s.Problem == "" {

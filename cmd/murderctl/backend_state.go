@@ -16,7 +16,7 @@ import (
 func backendVerdict(b admin.Backend) string {
 	h := b.Health()
 	state := backendState(b)
-	if h.Failing() && (b.Pending == "" || b.ReplicaOf != "") {
+	if h.Failing() && state != admin.BackendUnknown && (b.Pending == "" || b.ReplicaOf != "") {
 		state = failingServices(h, admin.ServiceHealth.Verdict)
 		if b.ReplicaOf != "" {
 			state = "replica of " + b.ReplicaOf + ", " + state
@@ -41,11 +41,13 @@ func backendState(b admin.Backend) string {
 		return "replica of " + b.ReplicaOf
 	case b.Pending != "" && b.ReplicaOf == "":
 		return "pending"
+	case h.UnknownServer() && h.Out():
+		return admin.BackendUnknown
 	case h.Failing():
 		return failingServices(h, func(s admin.ServiceHealth) string { return s.Failure.State })
 	}
 	state := h.State
-	if state == admin.BackendUnknown {
+	if state == admin.BackendUnknown && !b.Unknown {
 		state = "not used yet"
 	}
 	if b.Drained() {
@@ -77,6 +79,10 @@ func backendNote(b admin.Backend) string {
 		return pendingNote(b)
 	case h.Failing():
 		return b.Server + " " + h.What + ": " + strings.TrimSuffix(h.Cause, ".") + ". " + h.Impact
+	case b.Unknown && h.State == admin.BackendUnknown: // otherwise a frontend's own file names it
+		return b.Server + " is an unknown server: it is neither registered nor configured"
+	case b.Inherited:
+		return b.Server + " is in use, but was never registered: see murderctl doctor"
 	}
 	return ""
 }

@@ -55,7 +55,7 @@ func newMigrateCheck(c *ctl) *cobra.Command {
 				found = append(found, cutover.CheckDifferences(d)...)
 			}
 			if *line != "" {
-				backends, err = backendNames(ctx, client)
+				backends, err = backendNames(ctx, cmd, client)
 			}
 			if len(backends) > 1 && !strings.Contains(*line, "{server}") {
 				return usageError{fmt.Errorf("--exec would query the same host for all %d backends: put {server} where the backend's name belongs", len(backends))}

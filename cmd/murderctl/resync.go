@@ -40,7 +40,7 @@ func newResync(c *ctl) *cobra.Command {
 			"  murderctl backend resync be1.example.org --exec 'ssh cyrus@{server} /usr/lib/cyrus/bin/ctl_mboxlist -m' --yes",
 	}
 	f := cmd.Flags()
-	all := f.Bool("all", false, "all backends known to the map or a frontend")
+	all := f.Bool("all", false, "all backends, except unknown servers that only the map names")
 	line := f.String("exec", defaultResync, "shell `command` to run for each backend; {server} is replaced by its name")
 	limit := f.Duration("server-timeout", time.Hour, "timeout for each backend")
 	yes := yesFlag(cmd)
@@ -54,7 +54,7 @@ func newResync(c *ctl) *cobra.Command {
 		servers := args
 		if *all {
 			if err := c.ask(cmd, func(ctx context.Context, client *admin.Client) (err error) {
-				servers, err = backendNames(ctx, client)
+				servers, err = backendNames(ctx, cmd, client)
 				return err
 			}); err != nil {
 				return err
@@ -110,17 +110,22 @@ func newResync(c *ctl) *cobra.Command {
 	return cmd
 }
 
-func backendNames(ctx context.Context, client *admin.Client) ([]string, error) {
+// backendNames returns the servers on which a command may log in, and warns of the others.
+func backendNames(ctx context.Context, cmd *cobra.Command, client *admin.Client) ([]string, error) {
 	list, err := client.Backends(ctx)
 	if err != nil {
 		return nil, err
 	}
 	var names []string
 	for _, b := range list.Backends {
+		if b.Unknown {
+			cmd.PrintErrf("warning: skipping the unknown server %q: %s\n", b.Server, admin.UnknownServerAdvice(b.Server))
+			continue
+		}
 		names = append(names, b.Server)
 	}
 	if len(names) == 0 {
-		return nil, &admin.Error{Message: "the map has no backends", Hint: "specify them: murderctl backend resync BACKEND..."}
+		return nil, &admin.Error{Message: "the map has no backends that are registered or configured", Hint: "specify them: murderctl backend resync BACKEND..."}
 	}
 	slices.Sort(names)
 	return names, nil

@@ -93,6 +93,7 @@ func newBackend(c *ctl) *cobra.Command {
 	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendToken(c), newBackendJoin(c), newBackendAdd(c),
 		newBackendSet(c),
 		newBackendReconcile(c), newBackendCordon(c), newBackendUncordon(c), newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c),
+		newBackendWithdraw(c),
 		newBackendDrain(c), newBackendRebalance(c), newBackendFill(c),
 		newBackendReplica(c), newBackendSwitchOver(c), newBackendFailOver(c), newBackendReturn(c), newBackendTestFence(c))
 }

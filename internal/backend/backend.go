@@ -101,10 +101,11 @@ type Settings struct {
 	MaxConns int    // connections at a time over all services, 0 for no limit
 	Drain    bool   // takes no new users
 	Fenced   bool   // must not be connected to
+	Unknown  bool   // must not be connected to either: no operator has named it
 	Public   string // name that clients may be referred to, "" for none
 	Weight   int    // share of new users
 
-	Revision uint64 // changes whenever the result of Config.Lookup does
+	Revision uint64 // changes whenever the result of Config.Lookup does, except for Unknown
 }
 
 // Config describes all servers.
@@ -252,6 +253,10 @@ type terms struct {
 	tlsErr error
 }
 
+func (t *terms) outdatedBy(now Settings) bool {
+	return now.Revision != t.Revision || now.Unknown != t.Unknown
+}
+
 // use returns the terms of a server and what is known about it.
 func (s *Set) use(name mbox.Server) (*terms, *server) {
 	s.mu.Lock()
@@ -266,7 +271,7 @@ func (s *Set) use(name mbox.Server) (*terms, *server) {
 		}
 		s.servers[name] = srv
 	}
-	if srv.current != nil && s.cfg.Lookup != nil && s.cfg.Lookup(name).Revision != srv.current.Revision {
+	if srv.current != nil && s.cfg.Lookup != nil && srv.current.outdatedBy(s.cfg.Lookup(name)) {
 		srv.current = nil
 		for svc := range srv.breakers {
 			srv.breakers[svc].expire(time.Now()) // the change may have corrected the address

@@ -78,6 +78,9 @@ func (s *Set) dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, e
 	if terms.Fenced {
 		return nil, ErrFenced
 	}
+	if terms.Unknown {
+		return nil, ErrUnknown
+	}
 	if n := srv.conns.Add(1); terms.MaxConns > 0 && n > int64(terms.MaxConns) {
 		srv.conns.Add(-1)
 		return nil, ErrBusy

@@ -9,6 +9,9 @@ import (
 // ErrFenced is Dial's error for a server with Settings.Fenced.
 var ErrFenced = kindOf(ErrDown, "fenced after a failover")
 
+// ErrUnknown is Dial's error for a server with Settings.Unknown. Other nodes recognize its first two words.
+var ErrUnknown = kindOf(ErrDown, "unknown server, neither registered nor configured")
+
 // openConns are the established connections to one server.
 type openConns struct {
 	mu  sync.Mutex

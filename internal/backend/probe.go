@@ -223,6 +223,9 @@ func (b *breaker) probed(now time.Time) {
 // greeting, it first sends a request.
 func (s *Set) aside(ctx context.Context, name mbox.Server, svc Service, talk func(net.Conn) error) error {
 	terms, srv := s.use(name)
+	if terms.Unknown { // the failed probe is what doctor and the alerts report
+		return ErrUnknown
+	}
 	c := &Conn{set: s, terms: terms, srv: srv, svc: svc, prober: &srv.monitors[svc]}
 	err := c.open(ctx)
 	if c.raw == nil {

@@ -84,6 +84,9 @@ func (t Target) unreachable(a *attempt, address string, port int) Result {
 	switch {
 	case openfiles.Exhausted(a.err): // not the backend's fault
 		return r
+	case errors.Is(a.err, backend.ErrUnknown): // an entry in murderd.toml would give it the password
+		r.Detail += "; see murderctl doctor"
+		return r
 	case errors.Is(a.err, backend.ErrLoop):
 		return r.fix(MurderdTOML, "the backend's own address and port", t.table(), `host = "ADDRESS"`)
 	case errors.As(a.err, new(*net.DNSError)):

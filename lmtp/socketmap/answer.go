@@ -133,6 +133,9 @@ func (s *Server) value(ctx context.Context, table, key string, address lmtp.Addr
 		if route.Server == "" {
 			return answer{temporary, "mailbox has no server"}
 		}
+		if s.cfg.unknownServer(route.Server) {
+			return answer{temporary, "mailbox is on an unknown server"}
+		}
 		if s.cfg.Synchronous != nil && s.cfg.Synchronous(route.Server) {
 			return s.viaFrontend("backend replicates synchronously")
 		}
@@ -144,9 +147,17 @@ func (s *Server) value(ctx context.Context, table, key string, address lmtp.Addr
 		if route.Server == "" {
 			return answer{temporary, "mailbox has no server"}
 		}
+		if s.cfg.unknownServer(route.Server) {
+			return answer{temporary, "mailbox is on an unknown server"}
+		}
 		return answer{found, string(route.Server)}
 	}
 	return answer{found, key}
+}
+
+// unknownServer reports whether the MTA must not send a server its mail, and perhaps its LMTP password.
+func (c *Config) unknownServer(server mbox.Server) bool {
+	return c.Backends != nil && c.Backends.Settings(server).Unknown
 }
 
 // lmtpAddress is where a server takes mail.

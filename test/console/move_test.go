@@ -60,5 +60,7 @@ func TestMovingUsersAndHungBackend(t *testing.T) {
 	defer writer.Close()
 	_, err = writer.Do("ACTIVATE", "user.u3", host+"!default", "u3\tlrs\t")
 	check(t, err)
+	_, err = c.Murderctl(t.Context(), "c1", "backend", "add", host)
+	check(t, err)
 	f1.await("/user?name=u3", "u3 cannot read mail right now: backend "+host+" did not respond in time.")
 }

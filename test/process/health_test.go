@@ -96,8 +96,8 @@ func TestWhatOperatorsAreTold(t *testing.T) {
 			return ok || err != nil
 		}
 		write(t, "ACTIVATE", "user.u2", typo+"!default", "u2\tlrs\t")
-		says(t, "c1", "doctor", false, "problem backend "+typo+": is down", "1 user cannot read mail")
-		says(t, "c1", "user status u2", false, "u2 cannot read mail right now", "IMAP: connection refused.")
+		says(t, "c1", "doctor", false, "problem backend "+typo+": is an unknown server", "1 user cannot read mail")
+		says(t, "c1", "user status u2", false, "u2 cannot read mail right now", "unknown server")
 		if !exported() {
 			t.Error("no " + series)
 		}

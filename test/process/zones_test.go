@@ -11,6 +11,7 @@ import (
 func TestZonesAndTieBreaker(t *testing.T) {
 	t.Parallel()
 	c := harness.Start(t, harness.Options{Args: []string{"--demo-backends", "1", "--set", "c2/cluster.tie_breaker=true",
+		"--mupdate-backend", "b1:labpass=b1",
 		"--set", "c1/node.zone=north", "--set", "c2/node.zone=far", "--set", "c3/node.zone=North", "--set", "f1/node.zone=south"}})
 	const backend = "b1"
 	writer, err := mupdateline.Login(c.Addr("c1", "mupdate"), "cyrus", "labpass")

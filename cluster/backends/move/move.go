@@ -21,6 +21,7 @@ import (
 	"sync"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/mtawait"
 	"murder/cluster/backends/replication"
@@ -89,7 +90,8 @@ func (s *Service) dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Cli
 	c, err := s.admin.Dial(ctx, server)
 	switch {
 	case errors.Is(err, backends.ErrNotNamed):
-		return nil, configError{fmt.Errorf("%s is neither registered nor in the configuration of %s: see murderctl backend add", server, s.host.ID)}
+		return nil, configError{fmt.Errorf("%s is neither registered nor in the configuration of %s: %s",
+			server, s.host.ID, admin.UnknownServerAdvice(string(server)))}
 	case errors.Is(err, backend.ErrFenced):
 		return nil, configError{backend.ErrFenced}
 	case errors.Is(err, cyrusadmin.ErrNoIdentity):

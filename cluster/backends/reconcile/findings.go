@@ -66,7 +66,7 @@ func (l *leader) findings() (list []admin.Finding) {
 			add(records > 0, "servername", name, "correct its address or servername; if it was renamed: murderctl backend rename "+word+" "+admin.ShellWord(string(r.Servername)),
 				"is not reconciled: %s", r.Error)
 		case r.Error == backends.ErrNotNamed.Error():
-			add(false, "reconcile", name, "murderctl backend add "+word, "is not reconciled: %s", r.Error)
+			add(false, "reconcile", name, admin.UnknownServerAdvice(name), "is not reconciled: %s", r.Error)
 		case r.Error != "" && l.automatic:
 			lasting := r.Permanent || now.Sub(b.failing) > grace
 			add(records > 0 && lasting, "reconcile", name, check, "is not reconciled: %s", r.Error)
