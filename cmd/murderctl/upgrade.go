@@ -19,6 +19,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
+	"murder/fsm"
 )
 
 // gateLimit is how long the cluster may take to be fit for the next step.
@@ -96,6 +97,9 @@ func (u *upgrade) show(ctx context.Context) error {
 	case len(p.Waves) == 0:
 		t.Foot = fmt.Sprintf("every node runs version %s; %s", u.to, u.next(s))
 	default:
+		if s.Version < fsm.Version7 {
+			t.Foot += "\n" + certificateReminder
+		}
 		if err := u.mayGoDown(ctx, p.Waves[0]); err != nil {
 			p.Problem = err.Error()
 			t.Foot += "\nthe first step is blocked: " + p.Problem
@@ -194,7 +198,10 @@ func (u *upgrade) mayGoDown(ctx context.Context, w status.Wave) error {
 	if err != nil {
 		return err
 	}
-	return status.MayRestart(s, d, w)
+	if err := status.MayRestart(s, d, w); err != nil {
+		return err
+	}
+	return u.checkCertificates(ctx, s)
 }
 
 func (u *upgrade) restart(ctx context.Context, id string) error {

@@ -26,12 +26,14 @@ func newConfigCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "check", Short: "Report every error in the configuration file", Args: cobra.NoArgs,
 		Long: "When run as root, it checks file permissions for the user that murderd runs as: the one in its\n" +
-			"systemd unit, or --user.",
+			"systemd unit, or --user.\n\n" +
+			"During an upgrade from 0.5.0 or earlier, it also gets the backends from the running murderd, and\n" +
+			"names those whose certificates this release would refuse. It sends them no password.",
 		Example: "  murderd config check\n" +
 			"  murderd config check --config new.toml --ask",
 	}
 	file := configFlag(cmd)
-	ask := cmd.Flags().Bool("ask", false, "also query each LDAP directory, SQL database and OIDC issuer")
+	ask := cmd.Flags().Bool("ask", false, "also query each LDAP directory, SQL database and OIDC issuer, and check the backends' certificates")
 	other := cmd.Flags().String("for", "", "report the keys that this older `version` does not support, before a downgrade")
 	as := cmd.Flags().String("user", "", "`user` that murderd runs as; by default the one in "+unitName)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -77,6 +79,11 @@ func newConfigCheck() *cobra.Command {
 		}
 		if err := checkFiles(c); err != nil {
 			return fmt.Errorf("the configuration cannot be used: %w", err)
+		}
+		if *other == "" {
+			if err := checkBackends(cmd.Context(), c, *ask, cmd.ErrOrStderr()); err != nil {
+				return err
+			}
 		}
 		verdict := "good"
 		if len(advice.CertificateNotes(c)) > 0 {
