@@ -13,9 +13,12 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/identity"
 	"murder/cluster/jointoken"
 	"murder/cluster/membership"
+	"murder/cluster/removal"
+	"murder/cluster/service"
 	"murder/cluster/transport"
 	"murder/fsm"
 )
@@ -316,6 +319,22 @@ func TestPinRequestsAreChecked(t *testing.T) {
 	if now, _ := c1.State().Node("f1"); now.Index != rec.Index {
 		t.Errorf("the record has changed: %+v", now)
 	}
+}
+
+// Such a node no longer receives locks.
+func TestNodeWithoutItsPinStopsServing(t *testing.T) {
+	t.Parallel()
+	r := startRig(t, 1, 0)
+	c1, cfg := r.nodes["c1"], r.config("f1", identity.Frontend)
+	var watcher removal.Service
+	cfg.Register = func(h *service.Host, _ *backends.Registry) { watcher.Register(h, cfg.DataDir) }
+	r.mustJoin(cfg, r.token(identity.Frontend))
+
+	r.eventually("another key is pinned", func() bool {
+		rec, _ := c1.State().Node("f1")
+		return c1.propose(testContext(t), fsm.RegisterNode{Node: membership.WithKeys(rec, "another")}) == nil
+	})
+	r.eventually("f1 refuses logins", func() bool { return watcher.Err() != nil })
 }
 
 // This is what a frontend has after all coordinators were restored from older disk images.
