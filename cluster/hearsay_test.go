@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,7 +12,7 @@ import (
 	"murder/cluster/transport"
 )
 
-// laterTerm makes f1's responses report the next term but 100, once it is switched on.
+// laterTerm makes f1's responses report a much later term, once it is switched on.
 type laterTerm struct {
 	raftTransport
 	on   *atomic.Bool
@@ -89,5 +90,15 @@ func TestLearnersAloneCannotSetTheTime(t *testing.T) {
 	}}
 	if got := commonNow(s, own); !got.Equal(own) {
 		t.Errorf("the time has moved by %v", got.Sub(own))
+	}
+}
+
+func TestLearnerAtAFormerCoordinatorsAddress(t *testing.T) {
+	t.Parallel()
+	r := startRig(t, 1, 1)
+	addr := r.nodes["f1"].Address()
+	_, err := r.nodes["c1"].links.Get(testContext(t), addr, addr)
+	if err == nil || !strings.Contains(err.Error(), "no coordinator") {
+		t.Errorf("a frontend was accepted in the search for the leader: %v", err)
 	}
 }

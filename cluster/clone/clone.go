@@ -73,6 +73,9 @@ func FindOriginal(ctx context.Context, port *transport.Port, node string, addrs 
 // ask makes this process's claim at one address. Errors mean that there is no verdict.
 func ask(ctx context.Context, port *transport.Port, node, addr string) (v verdict) {
 	_ = port.Probe(ctx, addr, func(l *transport.Link, peer string) {
+		if peer != node && !l.Coordinator { // a learner that has got this address must not stop the node
+			return
+		}
 		_ = l.Call(ctx, claimCall, claim{port.Advertise, port.Instance}, &v)
 		if peer == node && l.Instance != port.Instance { // an older release does not know the call
 			v.Original = addr

@@ -33,6 +33,7 @@ type Link struct {
 
 	Epoch, RecoveredAt uint64 // what the server said of itself
 	Instance           string
+	Coordinator        bool // by its certificate; only Probe sets it
 
 	mu      sync.Mutex
 	pending map[uint64]answer

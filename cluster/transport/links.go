@@ -27,7 +27,7 @@ func NewLinkSet(p *Port, self Self) *LinkSet {
 
 func (s *LinkSet) open(ctx context.Context, node, addr string) (*Link, error) {
 	want := node
-	if node == addr { // a hint: any member will do
+	if node == addr { // a hint: any coordinator will do
 		want = ""
 	}
 	conn, err := s.port.dial(ctx, addr, identity.ProtocolRPC, want)
@@ -35,6 +35,9 @@ func (s *LinkSet) open(ctx context.Context, node, addr string) (*Link, error) {
 		return nil, err
 	}
 	peer, err := s.port.Keys.Load().Verify(conn.ConnectionState().PeerCertificates)
+	if err == nil && want == "" && peer.Role != identity.Coordinator { // it could claim to lead
+		err = outcome.NotProposed("the %s %s responds at %s, and no coordinator", peer.Role, peer.Node, addr)
+	}
 	if err != nil {
 		conn.Close()
 		return nil, err

@@ -31,6 +31,7 @@ func (p *Port) Probe(ctx context.Context, addr string, use func(l *Link, node st
 	defer l.close()
 	peer, err := p.Keys.Load().Verify(conn.ConnectionState().PeerCertificates)
 	if err == nil {
+		l.Coordinator = peer.Role == identity.Coordinator
 		use(l, peer.Node)
 	}
 	return err
