@@ -142,3 +142,23 @@ func TestComparisonFindsUsersOfOtherBackends(t *testing.T) {
 		t.Errorf("on the user's server: %+v", c)
 	}
 }
+
+// Every node and every backup has what is proposed.
+func TestNoSecretIsReplicated(t *testing.T) {
+	r := newRig(t, "murder")
+	var log string
+	r.hook = func(c fsm.Command) { log += string(fsm.AppendBatch(nil, 0, []fsm.Envelope{{Command: c}})) }
+	req := r.token("be1")
+	agent := r.requestWith(r.mustRegister(req).AgentToken).Proof
+
+	if !strings.Contains(log, agent.ID) {
+		t.Fatal("the log cannot be searched for text")
+	}
+	for _, secret := range []string{
+		proxyPassword, adminPassword, req.Registration.Password, req.Proof.Secret, req.Proof.Nonce, agent.Secret,
+	} {
+		if strings.Contains(log, secret) {
+			t.Errorf("the log has %q", secret)
+		}
+	}
+}

@@ -1,0 +1,35 @@
+package cluster
+
+import (
+	"testing"
+
+	"murder/cluster/admin"
+	"murder/cluster/identity"
+	"murder/cluster/membership"
+	"murder/cluster/rollback"
+)
+
+func TestLearnersCannotManageTheCluster(t *testing.T) {
+	t.Parallel()
+	r, ctx := startRig(t, 1, 1), testContext(t)
+	if err := r.open(r.config("a1", identity.Agent)).Join(ctx, r.token(identity.Agent)); err != nil {
+		t.Fatal(err)
+	}
+	r.equalDigests()
+
+	for id, other := range map[string]string{"f1": "a1", "a1": "f1"} {
+		n := r.nodes[id]
+		refused := func(call string, req membership.Request) {
+			err := n.host.Call(ctx, "c1", r.nodes["c1"].Address(), call, req, nil)
+			wantRefusal(t, id+" "+call+" "+req.Do, err, "only coordinators")
+		}
+		for _, call := range []string{"authority", "join", "finalize", "transfer", "drain", rollback.Call} {
+			refused(call, membership.Request{})
+		}
+		refused("member", membership.Request{Do: "remove", Node: other})
+		refused("member", membership.Request{Do: "promote", Node: id})
+
+		_, err := n.CreateToken(ctx, admin.TokenRequest{Role: "agent"})
+		wantRefusal(t, id+" creates a token", err, "on a coordinator")
+	}
+}
