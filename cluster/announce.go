@@ -80,6 +80,10 @@ func updateRecord(ctx context.Context, n *Node, have, want fsm.Node) error {
 	if n.State().ClusterVersion() >= fsm.Version6 {
 		want = want.InZone(n.cfg.Zone).WithAddressing(n.cfg.Addressing)
 	}
+	// Until version 7 an agent may write anything, so its word counts. This record also allows the finalization.
+	if n.State().ClusterVersion() < fsm.Version7 {
+		want = want.WithBackends(n.cfg.Backends)
+	}
 
 	if have.Role == want.Role && have.State == want.State && have.Address == want.Address && maps.Equal(have.Attributes, want.Attributes) &&
 		maps.Equal(have.Services, want.Services) && have.DurableLog == want.DurableLog &&

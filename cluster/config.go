@@ -44,6 +44,8 @@ type Config struct {
 	Zone string
 	// Addressing is how the node maps mail addresses to mailboxes (settings.Publish); empty if it does not.
 	Addressing string
+	// Backends are the servers for which an agent's own identities write. It keeps them in an upgrade to version 7.
+	Backends []mbox.Server
 	// TieBreaker makes a coordinator hand leadership to any other voter that can take it.
 	TieBreaker bool
 	// Voters is how many coordinators shall vote: 1, 3 (default) or 5.

@@ -8,6 +8,7 @@ import (
 
 	"murder/cluster/commit"
 	"murder/cluster/identity"
+	"murder/cluster/membership"
 	"murder/cluster/outcome"
 	"murder/cluster/transport"
 	"murder/fsm"
@@ -57,24 +58,31 @@ func appendUnit(dst []byte, u *commit.Unit) []byte {
 
 // decodeUnit reads a forwarded unit and checks that the peer may ask for what is in it. An entry that
 // does not decode would stop every node, so nothing unchecked enters the log.
-func decodeUnit(payload []byte, peer identity.Member) (*commit.Unit, error) {
+func decodeUnit(payload []byte, peer identity.Member, v *fsm.View) (*commit.Unit, error) {
 	d := transport.Decoder{Buf: payload}
-	u := &commit.Unit{Flow: peer.Node + "/" + string(d.Bytes()), From: peer.Node}
+	u := &commit.Unit{Flow: peer.Node + "/" + string(d.Bytes()), From: peer.Node, Learner: peer.Role != identity.Coordinator}
 	if d.Err != nil {
 		return nil, outcome.Refuse("%v", d.Err)
 	}
-	for rest := d.Buf; len(rest) > 0; {
+
+	var sender fsm.Sender
+	if v.ClusterVersion() >= fsm.Version7 {
+		sender = fsm.Sender{Node: peer.Node, Admission: peer.Admission}
+	}
+
+	for rest := d.Buf; len(rest) > 0 && len(u.Cmds) <= commit.MaxUnit; {
 		e, after, err := fsm.DecodeEnvelope(rest)
 		if err != nil {
 			return nil, outcome.Refuse("forwarded command: %v", err)
 		}
-		if err := mayPropose(peer, e.Command); err != nil {
+		if err := mayPropose(peer, e.Command, v); err != nil {
 			return nil, err
 		}
 		if c, ok := e.Command.(fsm.RegisterNode); ok {
 			u.Address = c.Node.Address
 		}
-		c := rest[:len(rest)-len(after)]
+		e.Sender = sender // whatever the peer has put there
+		c := fsm.AppendEnvelope(nil, e)
 		u.Cmds = append(u.Cmds, c)
 		u.Size += len(c)
 		rest = after
@@ -83,6 +91,17 @@ func decodeUnit(payload []byte, peer identity.Member) (*commit.Unit, error) {
 		return nil, outcome.Refuse("batch of %d commands in %d bytes", len(u.Cmds), u.Size)
 	}
 	return u, nil
+}
+
+func mayPropose(peer identity.Member, c fsm.Command, v *fsm.View) error {
+	switch {
+	case !fsm.MaySend(peer.Node, membership.RoleInMap(peer.Role), c):
+		return outcome.Refuse("node %s has the role %s and is not permitted to do this: run the command on a coordinator",
+			peer.Node, peer.Role)
+	case peer.Role != identity.Coordinator && !v.Enabled(c): // a node of an older release would stop at it
+		return outcome.Refuse("this needs a higher cluster version: upgrade all nodes, then run murderctl cluster finalize")
+	}
+	return nil
 }
 
 // attempt hands a unit to the leader once: this node itself, or over the link to it.

@@ -22,7 +22,7 @@ func FuzzFrames(f *testing.F) {
 		if err != nil {
 			return
 		}
-		decodeUnit(fr.Payload, identity.Member{Node: "n", Role: identity.Frontend})
+		decodeUnit(fr.Payload, identity.Member{Node: "n", Role: identity.Frontend}, fsm.New().View())
 		index, results, err := decodeResults(fr.Payload)
 		if err != nil {
 			return

@@ -478,7 +478,7 @@ func TestJoinInEveryRole(t *testing.T) {
 		if err := n.Join(ctx, r.token(role)); err != nil {
 			t.Fatalf("%s: %v", role, err)
 		}
-		write(t, n, activate("user."+id))
+		r.writeAsBackend(n, "user."+id)
 		rec, ok := r.waitLeader().State().Node(id)
 		if !ok || membership.RoleOf(rec.Role) != role || rec.DurableLog != (role == identity.Coordinator) {
 			t.Errorf("%s is registered as %+v", id, rec)

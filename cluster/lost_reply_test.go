@@ -147,7 +147,7 @@ func TestRecentMapAfterCrash(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, name := range []string{"user.first", "user.second"} {
-				write(t, n, activate(name))
+				r.writeAsBackend(n, name)
 				index := n.State().Index()
 				r.eventually("the map is written", func() bool { return n.engine.Load().stores.SnapshotIndex() >= index })
 			}

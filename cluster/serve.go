@@ -99,7 +99,7 @@ func (s *server) propose(ctx context.Context, f transport.Frame) {
 		s.Fail(f.ID, s.node.notLeading())
 		return
 	}
-	u, err := decodeUnit(f.Payload, s.peer)
+	u, err := decodeUnit(f.Payload, s.peer, s.node.State())
 	if err == nil {
 		err = s.node.admit(s.peer) // it may have been removed since it connected
 	}
@@ -153,7 +153,8 @@ func (s *server) readIndex(f transport.Frame) {
 			return
 		}
 	}
-	err := r.Read(commit.PendingRead{From: s.peer.Node, Done: func(index uint64, err error) {
+	learner := s.peer.Role != identity.Coordinator
+	err := r.Read(commit.PendingRead{From: s.peer.Node, Learner: learner, Done: func(index uint64, err error) {
 		if err != nil {
 			s.Fail(f.ID, err)
 			return

@@ -21,10 +21,10 @@ func TestAgentCutOffFromLeader(t *testing.T) {
 	if err := agent.Join(testContext(t), token.Token); err != nil {
 		t.Fatal(err)
 	}
-	write(t, agent, activate("user.before"))
+	r.writeAsBackend(agent, "user.before")
 
 	r.separate("a1", false, leader.cfg.NodeID)
-	write(t, agent, activate("user.during"))
+	r.writeAsBackend(agent, "user.during")
 	mustHave(t, agent, "user.during")
 	mustHave(t, leader, "user.during")
 

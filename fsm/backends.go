@@ -204,6 +204,7 @@ func (m *Machine) removeBackend(c RemoveBackend) Result {
 		return Result{Refusal: RefusedChanged, Detail: string(c.Name) + " holds mailboxes"}
 	}
 	failedOver := serving(c.Name, m.backends.rows.Get) != c.Name
+	m.revokeAgents(c.Name)
 	m.dropBackend(c.Name)
 	m.disinherit(c.Name)
 	m.settings.delete(SettingBackend + string(c.Name))

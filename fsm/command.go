@@ -219,12 +219,13 @@ const (
 	RefusedFull              // a table is at its limit
 	RefusedNotYet            // the command needs a higher cluster version
 	RefusedDuplicate         // a token with this id exists
+	RefusedSender            // the node that sent the command may not do this
 )
 
 func (r Refusal) String() string {
 	names := [...]string{"", "cluster version not supported by node", "cluster version cannot be lowered",
 		"changed meanwhile", "unknown", "wrong secret", "expired", "used up", "other role", "table full",
-		"needs a higher cluster version", "exists already"}
+		"needs a higher cluster version", "exists already", "not permitted"}
 	if int(r) < len(names) {
 		return names[r]
 	}

@@ -26,12 +26,13 @@ const (
 //	low-water | body length | body | CRC32C of all before
 //
 // with one octet for magic, version and flags, four (little-endian) for a CRC, and unsigned varints
-// for the rest.
+// for the rest. An envelope of version 2 has its sender's ID and admission number after the flags.
 const (
 	batchMagic      = 0xB7
 	batchVersion    = 1
 	envelopeMagic   = 0xE5
 	envelopeVersion = 1
+	stampedVersion  = 2 // of an envelope with a Sender
 
 	// minEnvelope is the size of the smallest one: seven numbers, no body.
 	minEnvelope = 3 + 7 + 4
@@ -53,6 +54,7 @@ type Envelope struct {
 	Sequence    uint64
 	LowWater    uint64
 	Command     Command
+	Sender      Sender
 }
 
 // AppendEnvelope appends the encoded form, which a node forwards and a batch contains.
@@ -66,8 +68,12 @@ func AppendEnvelope(dst []byte, e Envelope) []byte {
 	}
 	var room [512]byte
 	body := appendBody(room[:0], e.Command)
-	dst = slices.Grow(dst, len(body)+minEnvelope+16) // most numbers are small
+	dst = slices.Grow(dst, len(body)+len(e.Sender.Node)+minEnvelope+16) // most numbers are small
 	dst = append(dst, envelopeMagic, envelopeVersion, flags)
+	if e.Sender.Node != "" {
+		dst[start+1] = stampedVersion
+		dst = appendUint(appendString(dst, e.Sender.Node), e.Sender.Admission)
+	}
 	for _, v := range [...]uint64{uint64(k), info.version, e.Proposer, e.Incarnation, e.Sequence, e.LowWater, uint64(len(body))} {
 		dst = binary.AppendUvarint(dst, v)
 	}
@@ -188,7 +194,9 @@ func decodeEnvelope(b []byte, near *mbox.Session) (e decoded, rest []byte, err e
 	if r.failed || magic != envelopeMagic {
 		return e, nil, corrupt("no envelope")
 	}
-	if version != envelopeVersion {
+	if version == stampedVersion && MaxVersion >= Version7 {
+		e.Sender = Sender{r.string(), r.uint()}
+	} else if version != envelopeVersion {
 		return e, nil, &UnknownCommandError{Type: 0, Version: uint64(version)}
 	}
 	k, commandVersion := kind(r.uint()), r.uint()

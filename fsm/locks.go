@@ -4,6 +4,7 @@ import "strings"
 
 const (
 	maxUserLocks  = 100_000
+	reservedLocks = 50_000 // further ones, for coordinators
 	maxLockedName = 512
 )
 
@@ -32,12 +33,20 @@ func (UnlockUser) kind() kind { return kindUnlockUser }
 // lockName gives one lock to the names that have one inbox: the map writes the user jane.doe as jane^doe.
 func lockName(user string) string { return strings.ReplaceAll(user, "^", ".") }
 
-func (m *Machine) lockUser(l UserLock) Result {
+// lockLimit is how many locks a coordinator's command may leave. Frontends and renames cannot use up its reserve.
+func (m *Machine) lockLimit() int {
+	if m.clusterVersion < Version7 {
+		return maxUserLocks
+	}
+	return maxUserLocks + reservedLocks
+}
+
+func (m *Machine) lockUser(l UserLock, limit int) Result {
 	l.User = lockName(l.User)
 	if l.User == "" || len(l.User) > maxLockedName {
 		return Result{Refusal: RefusedUnknown, Detail: "not a user name"}
 	}
-	if _, known := m.locks.get(l.User); !known && m.locks.len() >= maxUserLocks {
+	if _, known := m.locks.get(l.User); !known && m.locks.len() >= limit {
 		return Result{Refusal: RefusedFull, Detail: "too many locked users"}
 	}
 	l.Reason, l.By = clip(l.Reason, maxAuditField), clip(l.By, maxAuditField)

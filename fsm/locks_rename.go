@@ -15,7 +15,7 @@ func (m *Machine) followRename(w MailboxWrite, cur mbox.Entry) {
 	lock, locked := m.locks.get(inboxOwner(m.renamedFrom(w, cur)))
 	lock.User = inboxOwner(w.Name)
 	if _, already := m.locks.get(lock.User); locked && !already {
-		m.lockUser(lock)
+		m.lockUser(lock, maxUserLocks)
 	}
 }
 

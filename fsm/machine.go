@@ -255,7 +255,7 @@ func (m *Machine) do(c Command) Result {
 	case RecordAudit:
 		return m.recordAudit(c.Record)
 	case LockUser:
-		return m.lockUser(c.Lock)
+		return m.lockUser(c.Lock, m.lockLimit())
 	case UnlockUser:
 		return m.unlockUser(c.User)
 	case UpdateReuses:

@@ -348,7 +348,7 @@ func TestModel(t *testing.T) {
 					w := drawWrite(t)
 					sequence++
 					lowWater = max(lowWater, rapid.Uint64Range(lowWater, sequence).Draw(t, "low-water"))
-					e := Envelope{p.Proposer, p.Incarnation, sequence, lowWater, MailboxWrite{Write: w, At: int64(clock)}}
+					e := Envelope{p.Proposer, p.Incarnation, sequence, lowWater, MailboxWrite{Write: w, At: int64(clock)}, Sender{}}
 					sent[sequence], outcomes[sequence] = e, want.write(w)
 					envelopes, expect = append(envelopes, e), append(expect, outcomes[sequence])
 				}

@@ -1,12 +1,25 @@
 package fsm
 
-import "maps"
+import (
+	"cmp"
+	"maps"
+	"strconv"
+)
 
 // Attributes that a node registers about itself, from Version6 on.
 const (
 	attributeZone       = "zone"
 	attributeAddressing = "addressing"
 )
+
+// AttributeAdmission is the log index at which a node has joined, from Version6 on.
+const AttributeAdmission = "admission"
+
+// Admission returns the lowest admission number that a certificate for this node's ID must have.
+func (n Node) Admission() uint64 {
+	number, _ := strconv.ParseUint(cmp.Or(n.Attributes[AttributeAdmission], "0"), 10, 64)
+	return number
+}
 
 // Zone returns the failure domain that a node last registered, or "".
 func (n Node) Zone() string { return n.Attributes[attributeZone] }

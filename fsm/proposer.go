@@ -115,12 +115,21 @@ func (m *Machine) applyOnce(e decoded) Result {
 	if e.Command == nil {
 		return Result{} // skipped; see flagIgnorable
 	}
+
+	var sender *Node
+	if e.Sender.Node != "" {
+		var isMember bool
+		if sender, isMember = m.member(e.Sender); !isMember {
+			return notPermitted("node " + e.Sender.Node + " has been removed")
+		}
+	}
+
 	if k := e.Command.kind(); e.Proposer == 0 || k == kindRegisterProposer || commands[k].ignorable {
-		return m.do(e.Command)
+		return m.doFor(sender, e.Command)
 	}
 	key := &incarnation{proposer: e.Proposer, incarnation: e.Incarnation}
 	inc, ok := m.proposers.rows.Get(key)
-	if !ok {
+	if !ok || sender != nil && inc.node != sender.ID { // or it could use up another node's sequence numbers
 		return Result{Verdict: mbox.Verdict{Outcome: mbox.NotProcessed}}
 	}
 	m.proposers.heard(inc, m.clock, e.LowWater)
@@ -131,7 +140,7 @@ func (m *Machine) applyOnce(e decoded) Result {
 		r := inc.results[at]
 		return Result{Verdict: r.verdict, Refusal: r.refusal, Detail: r.detail, Repeat: true}
 	}
-	result := m.do(e.Command)
+	result := m.doFor(sender, e.Command)
 	// The command may have removed the node that proposed it.
 	if inc, ok = m.proposers.rows.Get(key); ok {
 		kept := remembered{sequence: e.Sequence, verdict: result.Verdict, refusal: result.Refusal, detail: result.Detail}

@@ -16,7 +16,7 @@ func TestRepeatedWrite(t *testing.T) {
 	r := newRig(t)
 	p := r.register("f1", "nonce")
 	send := func(sequence, lowWater uint64, w mbox.Write) Result {
-		return r.batch(Envelope{p.Proposer, p.Incarnation, sequence, lowWater, MailboxWrite{Write: w}})[0]
+		return r.batch(Envelope{p.Proposer, p.Incarnation, sequence, lowWater, MailboxWrite{Write: w}, Sender{}})[0]
 	}
 	first := send(1, 1, reserve("x", "a.example!p", by("1", srvA)))
 	refused := send(2, 1, activate("x", "b.example!p", acl, by("2", srvB)))
@@ -54,7 +54,7 @@ func TestRepeatedWrite(t *testing.T) {
 func TestRepeatWithinBatch(t *testing.T) {
 	r := newRig(t)
 	p := r.register("f1", "nonce")
-	e := Envelope{p.Proposer, p.Incarnation, 1, 1, MailboxWrite{Write: remove("x", by("1", srvA, mbox.DenyUnknownDelete))}}
+	e := Envelope{p.Proposer, p.Incarnation, 1, 1, MailboxWrite{Write: remove("x", by("1", srvA, mbox.DenyUnknownDelete))}, Sender{}}
 	got := r.batch(e, e)
 	if got[0].Repeat || !got[1].Repeat || got[1].Outcome != mbox.NotExist {
 		t.Errorf("results: %+v", got)
@@ -74,7 +74,7 @@ func TestIncarnations(t *testing.T) {
 	}
 	r.pass(silentTime / 2)
 	send := func(p Result, sequence uint64) mbox.Outcome {
-		return r.batch(Envelope{p.Proposer, p.Incarnation, sequence, 1, MailboxWrite{Write: remove("x", by("1", srvA))}})[0].Outcome
+		return r.batch(Envelope{p.Proposer, p.Incarnation, sequence, 1, MailboxWrite{Write: remove("x", by("1", srvA))}, Sender{}})[0].Outcome
 	}
 	send(b, 1)
 	r.pass(silentTime / 2)
@@ -90,7 +90,7 @@ func TestIncarnations(t *testing.T) {
 	}
 	r.refused(RegisterNode{node("f1", 1)}, NotRefused)
 	// A node may remove itself.
-	if got := r.batch(Envelope{b.Proposer, b.Incarnation, 3, 1, RemoveNode{"f1"}})[0]; got.Refusal != NotRefused {
+	if got := r.batch(Envelope{b.Proposer, b.Incarnation, 3, 1, RemoveNode{"f1"}, Sender{}})[0]; got.Refusal != NotRefused {
 		t.Errorf("remove: %+v", got)
 	}
 	if got := send(b, 4); got != mbox.NotProcessed {
@@ -120,7 +120,7 @@ func TestIncarnationsOfNode(t *testing.T) {
 		t.Errorf("first %+v, last %+v", first, last)
 	}
 	send := func(p Result) mbox.Outcome {
-		return r.batch(Envelope{p.Proposer, p.Incarnation, 1, 1, MailboxWrite{Write: remove("x", by("1", srvA))}})[0].Outcome
+		return r.batch(Envelope{p.Proposer, p.Incarnation, 1, 1, MailboxWrite{Write: remove("x", by("1", srvA))}, Sender{}})[0].Outcome
 	}
 	for _, tt := range []struct {
 		p    Result
@@ -137,7 +137,7 @@ func TestResultsAreBounded(t *testing.T) {
 	r := newRig(t)
 	p := r.register("f1", "nonce")
 	for i := range uint64(maxResults + 10) {
-		r.batch(Envelope{p.Proposer, p.Incarnation, i + 1, 1, MailboxWrite{Write: remove("x", by("1", srvA))}})
+		r.batch(Envelope{p.Proposer, p.Incarnation, i + 1, 1, MailboxWrite{Write: remove("x", by("1", srvA))}, Sender{}})
 	}
 	if inc, _ := r.m.proposers.rows.Min(); len(inc.results) != maxResults || inc.lowWater != 11 {
 		t.Errorf("%d results, low-water %d", len(inc.results), inc.lowWater)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 )
 
 func (m *Machine) registerNode(n Node) Result {
@@ -81,11 +82,26 @@ func (m *Machine) setSetting(c SetSetting) Result {
 	case c.Value == "":
 		m.settings.delete(c.Key)
 		return Result{}
-	case !known && m.settings.len() >= maxSettings:
+	case !known && m.settingsFull(c.Key):
 		return Result{Refusal: RefusedFull, Detail: "too many settings"}
 	}
 	m.settings.set(c.Key, Setting{Key: c.Key, Value: c.Value, Index: m.index})
 	return Result{}
+}
+
+// settingsFull reports whether there is no room for a new key. From Version7 on, the notes of backends' logins have
+// their own limit, because learners write them.
+func (m *Machine) settingsFull(key string) bool {
+	count := m.settings.len()
+	if m.clusterVersion >= Version7 && count >= maxSettings {
+		m.settings.rows.Scan(func(other string, _ *Setting) bool {
+			if strings.HasPrefix(other, SettingBackend) != strings.HasPrefix(key, SettingBackend) {
+				count--
+			}
+			return true
+		})
+	}
+	return count >= maxSettings
 }
 
 // setClusterVersion raises the version that opens the gates of commands. Nodes that cannot be

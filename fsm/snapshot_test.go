@@ -40,7 +40,7 @@ func everything(t testing.TB) *rig {
 	r.write(deactivate("user.u2.box^7", "a.example!p", by("3", srvA)))
 	r.write(activate("user.u2.box^7", "b.example!p", acl, by("4", srvB)))
 	r.write(reserve("new", "a.example!p", by("3", srvA)))
-	r.batch(Envelope{p.Proposer, p.Incarnation, 3, 2, MailboxWrite{Write: reserve("new", "b.example!p", by("4", srvB))}})
+	r.batch(Envelope{p.Proposer, p.Incarnation, 3, 2, MailboxWrite{Write: reserve("new", "b.example!p", by("4", srvB))}, Sender{}})
 	return r
 }
 

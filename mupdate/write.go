@@ -163,6 +163,8 @@ func render(w *mbox.Write, v mbox.Verdict) (word, text string) {
 		return "NO", inTransfer
 	case mbox.Outdated:
 		return "NO", string(w.Name) + " was deleted from " + string(v.Holder.Server())
+	case mbox.NotPermitted:
+		return "NO", "not permitted: this node may not write for that server; run murderctl doctor"
 	case mbox.Unbound:
 		return "NO", "not permitted: this session's server is not known"
 	}

@@ -30,7 +30,8 @@ func (r *Registry) RecordLogin(server mbox.Server) {
 	}
 	notes := []fsm.SetSetting{{Key: fsm.SettingBackend + string(server), Value: strconv.FormatInt(now.Unix(), 10)}}
 	for s := range v.Settings {
-		if name, ok := strings.CutPrefix(s.Key, fsm.SettingBackend); ok && name != string(server) && !slices.Contains(known, mbox.Server(name)) {
+		if name, ok := strings.CutPrefix(s.Key, fsm.SettingBackend); ok && name != string(server) && !slices.Contains(known, mbox.Server(name)) &&
+			v.WritesFor(r.host.ID, mbox.Server(name)) {
 			notes = append(notes, fsm.SetSetting{Key: s.Key, IfIndex: s.Index}) // it has not been there for long
 		}
 	}

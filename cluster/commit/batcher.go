@@ -29,6 +29,8 @@ type Unit struct {
 	Cmds [][]byte // encoded envelopes
 	Size int      // octets of all
 	From string   // another node, which waits for its own copy to follow
+	// Learner is set if that node is a frontend or an agent.
+	Learner bool
 	// Address is what that node registers as its own in this unit, if anything.
 	Address string
 	came    time.Time
@@ -47,8 +49,9 @@ func NewUnit(flow string, envelopes ...fsm.Envelope) *Unit {
 
 // PendingRead waits for any entry that is proposed after it came.
 type PendingRead struct {
-	From string // another node, which waits for its own copy
-	Done func(index uint64, err error)
+	From    string // another node, which waits for its own copy
+	Learner bool   // as in Unit
+	Done    func(index uint64, err error)
 	// alone is set by who will do a round himself if nobody does one.
 	alone bool
 }
@@ -146,7 +149,7 @@ func (b *Batcher) queue(u *Unit) error {
 	if b.stopped != nil {
 		return b.stopped
 	}
-	if b.commands+len(u.Cmds) > maxQueue || b.octets+u.Size > maxQueueBytes {
+	if b.commands+len(u.Cmds) > share(maxQueue, u.Learner) || b.octets+u.Size > share(maxQueueBytes, u.Learner) {
 		return &outcome.Failure{Class: outcome.ClassBusy, Text: "the leader's queue is full"}
 	}
 	b.commands += len(u.Cmds)
@@ -177,7 +180,7 @@ func (b *Batcher) queueRead(r PendingRead) error {
 	if b.stopped != nil {
 		return b.stopped
 	}
-	if len(b.reads) >= maxQueue {
+	if len(b.reads) >= share(maxQueue, r.Learner) {
 		return &outcome.Failure{Class: outcome.ClassBusy, Text: "too many reads are waiting"}
 	}
 	b.reads = append(b.reads, r)

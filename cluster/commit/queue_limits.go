@@ -10,6 +10,14 @@ import (
 	"murder/internal/mbox"
 )
 
+// share is how much of one of the leader's queues a request may fill. Learners leave room for their own removal.
+func share(limit int, learner bool) int {
+	if learner {
+		return limit - limit/8
+	}
+	return limit
+}
+
 // admission bounds what waits on this node.
 type admission struct {
 	mu       sync.Mutex

@@ -88,7 +88,7 @@ func (d *Reader) Read(p PendingRead) error {
 	if d.stopped != nil {
 		return d.stopped
 	}
-	if len(d.waiting) >= maxQueue {
+	if len(d.waiting) >= share(maxQueue, p.Learner) {
 		return &outcome.Failure{Class: outcome.ClassBusy, Text: "too many reads are waiting"}
 	}
 	d.waiting = append(d.waiting, p)

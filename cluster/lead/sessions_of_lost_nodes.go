@@ -2,7 +2,6 @@ package lead
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"murder/fsm"
@@ -33,7 +32,7 @@ func (t *Term) goneSessions(v *fsm.View) []string {
 	var sessions []string
 	seen := make(map[string]bool)
 	note := func(session string) bool {
-		if !seen[session] && t.gone(nodeOf(session)) {
+		if !seen[session] && t.gone(mbox.SessionNode(session)) {
 			sessions = append(sessions, session)
 		}
 		seen[session] = true
@@ -42,16 +41,6 @@ func (t *Term) goneSessions(v *fsm.View) []string {
 	v.AllLeases(func(l fsm.Lease) bool { return l.Ended || note(l.Session) })
 	v.Holds(func(h fsm.Hold) bool { return !h.Transfer || h.SessionGone || note(h.Session) })
 	return sessions
-}
-
-// nodeOf is the node that a session is at, "" if its id does not say: NODE-PROCESS-NUMBER.
-func nodeOf(session string) string {
-	at := strings.LastIndexByte(session, '-')
-	if at < 0 {
-		return ""
-	}
-	at = strings.LastIndexByte(session[:at], '-')
-	return session[:max(at, 0)]
 }
 
 func (t *Term) gone(node string) bool {

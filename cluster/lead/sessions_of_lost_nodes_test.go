@@ -46,7 +46,7 @@ func TestSessionsOfLostNode(t *testing.T) {
 func TestNodeOf(t *testing.T) {
 	t.Parallel()
 	for session, want := range map[string]string{"c1-9f-3": "c1", "c1-b-9f-3": "c1-b", "restore": "", "a-b": "", "-9f-3": ""} {
-		if got := nodeOf(session); got != want {
+		if got := mbox.SessionNode(session); got != want {
 			t.Errorf("%q: %q", session, got)
 		}
 	}

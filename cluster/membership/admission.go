@@ -17,15 +17,14 @@ import (
 // Attributes of a node's record that describe its latest join. They need cluster version 6, because an older coordinator would
 // renew a certificate without its admission number.
 const (
-	attrAdmission = "admission" // see identity.Member
-	attrJoin      = "join"      // see JoinRequest.fingerprint
+	attrAdmission = fsm.AttributeAdmission // see identity.Member
+	attrJoin      = "join"                 // see JoinRequest.fingerprint
 )
 
 // Admission returns the lowest admission number that a certificate for this node ID must have.
 func Admission(v *fsm.View, node string) uint64 {
 	rec, _ := v.Node(node)
-	number, _ := strconv.ParseUint(rec.Attributes[attrAdmission], 10, 64) // 0 without the attribute
-	return number
+	return rec.Admission()
 }
 
 // fingerprint identifies one host's use of one token. Every node can read it, so it is a hash.

@@ -3,6 +3,7 @@ package migration
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -146,6 +147,8 @@ func (g *Gate) start(u *commit.Unit) error {
 	switch {
 	case len(writes) == 0:
 		err = g.Host.Submit(u)
+	case g.phase.Name == admin.PhaseFollow && !mayPass(g.Copy.View(), u, writes):
+		err = outcome.Refuse("agent %s writes only for its own backend: run murderctl doctor", u.From)
 	case g.phase.Name == admin.PhaseFollow:
 		g.pass(u, writes)
 	default:
@@ -156,6 +159,11 @@ func (g *Gate) start(u *commit.Unit) error {
 		g.endedLocked()
 	}
 	return err
+}
+
+// mayPass checks a learner's writes that the old master decides, because the state machine will not see their sender.
+func mayPass(v *fsm.View, u *commit.Unit, writes []mbox.Write) bool {
+	return !u.Learner || !slices.ContainsFunc(writes, func(w mbox.Write) bool { return !v.MayPassOn(u.From, w) })
 }
 
 func (g *Gate) ended() {

@@ -309,6 +309,8 @@ func (o *Operator) carryOut(ctx context.Context, r *repair) error {
 		switch {
 		case err != nil:
 			return err
+		case verdicts[0].Outcome == mbox.NotPermitted:
+			return outcome.Refuse("node %s may not change %s: run the command on a coordinator", o.id, r.name)
 		case verdicts[0].Outcome != mbox.Done:
 			return outcome.Refuse("%s was skipped: it has changed in the meantime (%s)", r.name, verdicts[0].Outcome)
 		}

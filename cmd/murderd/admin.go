@@ -19,6 +19,7 @@ import (
 	"murder/cluster/backends/drain"
 	"murder/cluster/backends/enroll"
 	"murder/cluster/backends/failover"
+	"murder/cluster/backends/grants"
 	"murder/cluster/backends/move"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/backends/switchover"
@@ -53,6 +54,7 @@ func (d *daemon) routes() []admin.Route {
 		reconcile.Routes(&d.reconciler),
 		move.Routes(&d.mover),
 		drain.Routes(&d.planner),
+		grants.Routes(&d.identities.grants),
 		enroll.Routes(&d.enroll),
 		failover.Routes(&d.failover),
 		switchover.Routes(&d.switchover),

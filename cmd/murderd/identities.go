@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 
 	"murder/cluster/backends"
+	"murder/cluster/backends/grants"
 	"murder/fsm"
 	"murder/internal/auth"
 	"murder/internal/auth/pwhash"
@@ -27,6 +28,7 @@ type identities struct {
 	file      atomic.Pointer[fileIdentities]
 	state     func() *fsm.View
 	registry  *backends.Registry
+	grants    grants.Service
 	proxy     bool         // mupdate.allow_proxy
 	suspended func() error // while it fails, no identity has a role; may be nil
 }
@@ -52,6 +54,8 @@ func (d *daemon) loadIdentities(cfg *config.Config) error {
 		if err := d.identities.load(c); err != nil {
 			return err
 		}
+	} else {
+		d.identities.file.Store(&fileIdentities{}) // as the leader, it still verifies the registry's logins for agents
 	}
 	logins := map[string][]mbox.Server{}
 	for name, id := range c.Identities {
@@ -109,11 +113,17 @@ func (f *fileIdentities) add(name string, id config.Identity, proxy bool) error 
 		f.mechs = slices.DeleteFunc(f.mechs, func(mech string) bool { return !keyed || !keys.Has(mech) })
 	}
 	f.folded[strings.ToLower(name)], f.accounts[name] = name, account
-	f.roles[name] = mupdate.Identity{
-		Role:    map[string]mupdate.Role{"": mupdate.Reader, "reader": mupdate.Reader, "backend": mupdate.Backend, "admin": mupdate.Admin}[id.Role],
-		Servers: servers(id.Servers), Takeover: id.Takeover, Permissive: id.Permissive, Unified: id.Unified, Order: order,
-	}
+	rights := identityRights(id)
+	rights.Order = order
+	f.roles[name] = rights
 	return nil
+}
+
+func identityRights(id config.Identity) mupdate.Identity {
+	return mupdate.Identity{
+		Role:    map[string]mupdate.Role{"": mupdate.Reader, "reader": mupdate.Reader, "backend": mupdate.Backend, "admin": mupdate.Admin}[id.Role],
+		Servers: servers(id.Servers), Takeover: id.Takeover, Permissive: id.Permissive, Unified: id.Unified,
+	}
 }
 
 // storedPassword reads a password or a hash.
@@ -172,6 +182,9 @@ func (ids *identities) KeyMechs() []string            { return ids.file.Load().m
 func (ids *identities) PeerRules() []mupdate.PeerRule { return ids.file.Load().peers }
 
 func (ids *identities) LoggedIn(ctx context.Context, r auth.Result) {
+	if r.Secret != nil {
+		ids.claimBackends(ctx, r.Authc, *r.Secret)
+	}
 	if r.Label != "" {
 		ids.registry.RecordPassword(ctx, r.Authc, r.Label)
 	}
@@ -182,7 +195,7 @@ func (d *daemon) mupdateMechanisms(failures *limit.Failures) *auth.Mechanisms {
 	return auth.NewMechanisms(auth.Config{
 		Source: auth.Services{ServiceDirectory: &d.identities}, Canonical: d.identities.canonical,
 		Mechs: orNil(upper(d.cfg.MUPDATE.Mechs)), AllowPlaintext: d.cfg.MUPDATE.AllowPlaintext, Pause: pause(d.cfg.Users.Pause),
-		Suspended: d.removal.Err, Failures: failures, Logger: d.log, Metrics: d.reg,
+		Suspended: d.removal.Err, Failures: failures, Logger: d.log, Metrics: d.reg, KeepSecrets: d.isAgent(),
 	})
 }
 

@@ -97,6 +97,7 @@ func (d *daemon) registerServices(h *clusterservice.Host, registry *backends.Reg
 	d.registerRevocation(h)
 	d.registerDebug(h)
 	d.registerLocks(h)
+	d.identities.grants.Register(h, d.identities.verifyClaim)
 	d.registerUserStatus(h)
 	d.registerBackendServices(h, registry)
 }

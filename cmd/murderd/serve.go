@@ -283,6 +283,7 @@ func (d *daemon) openNode() error {
 		Timing:             c.Timing,
 		Zone:               strings.ToLower(d.cfg.Node.Zone),
 		Addressing:         d.publishedSettings(),
+		Backends:           configuredBackends(d.cfg),
 		TieBreaker:         c.TieBreaker,
 		Voters:             c.Voters,
 		PromoteAfter:       c.PromoteAfter.Duration,

@@ -29,7 +29,7 @@ func (d *daemon) openMUPDATE() (*service, error) {
 		upstream = ""
 	}
 	srv := mupdate.New(mupdate.Config{
-		Directory: d.node, Auth: d.mupdateMechanisms(d.users.failures), NodeID: d.cfg.Node.ID, ServerName: hostname(c.ServerName), Version: version,
+		Directory: d.mupdateDirectory(), Auth: d.mupdateMechanisms(d.users.failures), NodeID: d.cfg.Node.ID, ServerName: hostname(c.ServerName), Version: version,
 		Upstream: upstream, Roles: &d.identities, SignedOn: d.node.Backends().RecordLogin, AllowProxy: c.AllowProxy, TLS: d.tlsFor(),
 		ReadOnly: c.ReadOnly, StrictRFC: c.StrictRFC, DenyUnknownDelete: c.DenyUnknownDelete,
 		DenyUnboundDelete: c.DenyUnboundDelete, NoopStrict: c.NoopStrict, CompleteTransfer: c.CompleteTransfer, DefaultDomain: d.cfg.Namespace.DefaultDomain,

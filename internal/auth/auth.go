@@ -189,6 +189,8 @@ type StoredKeys struct {
 type Result struct {
 	Authc string // who proved to be there: the basis of roles
 	Authz string // whom the session acts as; equal to Authc unless Authc may act for others
+	// Secret is nil without Config.KeepSecrets, and empty after a login without a password.
+	Secret *Secret
 	// Account is that of Authz.
 	Account
 }

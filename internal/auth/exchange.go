@@ -22,7 +22,8 @@ type Exchange struct {
 	user   string // as given, for the log
 	as     string // whom the client wants to act for, for the log
 	result Result
-	rights uint64 // RightsVersion at the start
+	secret *Secret // nil without Config.KeepSecrets
+	rights uint64  // RightsVersion at the start
 	begun  bool
 	over   bool
 }
@@ -37,6 +38,9 @@ func (m *Mechanisms) Start(ctx context.Context, mech string, c Conn) (*Exchange,
 		return nil, err
 	}
 	x := &Exchange{m: m, ctx: ctx, conn: c, mech: mech, rights: m.RightsVersion()}
+	if m.cfg.KeepSecrets {
+		x.secret = new(Secret)
+	}
 	switch mech {
 	case Plain:
 		x.server = sasl.NewPlainServer(x.password)
@@ -82,7 +86,7 @@ func (x *Exchange) Next(response []byte) (challenge []byte, done bool, err error
 		err = x.recheck()
 	}
 	x.over = true
-	x.result.Mech = x.mech
+	x.result.Mech, x.result.Secret = x.mech, x.secret
 	return nil, err == nil, x.m.settle(x.ctx, began, x.conn, attempt{x.mech, x.user, x.as}, err)
 }
 
@@ -137,6 +141,9 @@ func (x *Exchange) password(authz, user, password string) error {
 	account, err := x.m.verify(x.ctx, user, password, x.conn)
 	if err != nil {
 		return sourceErr(err)
+	}
+	if x.secret != nil {
+		x.secret.Password = password
 	}
 	x.result, err = x.m.authorize(x.ctx, account, cmp.Or(authz, target), x.conn)
 	return sourceErr(err)

@@ -57,6 +57,8 @@ type Config struct {
 	Mechs []string
 	// AllowPlaintext offers PLAIN and LOGIN in clear to any peer, not only on loopback.
 	AllowPlaintext bool
+	// KeepSecrets sets Result.Secret.
+	KeepSecrets bool
 	// Rights apply until SetRights.
 	Rights Rights
 	// SharedNames says that accounts with the same name in several sources are one person.

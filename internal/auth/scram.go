@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/tls"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"strings"
@@ -20,13 +21,14 @@ const plusSuffix = "-PLUS"
 
 // scramServer adapts xdg-go's conversation to sasl.Server.
 type scramServer struct {
-	x       *Exchange
-	conv    *scram.ServerConversation
-	nonce   string
-	first   string     // the client's first message
-	stored  StoredKeys // that conv checks
-	sent    bool       // the final message
-	refusal error      // why no password fits; nil if one does
+	x         *Exchange
+	conv      *scram.ServerConversation
+	nonce     string
+	first     string     // the client's first message
+	challenge string     // the response to it
+	stored    StoredKeys // that conv checks
+	sent      bool       // the final message
+	refusal   error      // why no password fits; nil if one does
 }
 
 func newScramServer(x *Exchange) (s *scramServer, err error) {
@@ -142,6 +144,7 @@ func (s *scramServer) Next(response []byte) (challenge []byte, done bool, err er
 	case err != nil:
 		return nil, false, err
 	case !s.conv.Valid():
+		s.challenge = answer
 		return []byte(answer), false, nil
 	}
 	account, err := s.x.m.resolve(s.x.ctx, s.stored.Account, s.x.user, s.x.conn)
@@ -151,8 +154,21 @@ func (s *scramServer) Next(response []byte) (challenge []byte, done bool, err er
 	if s.x.result, err = s.x.m.authorize(s.x.ctx, account, s.conv.AuthzID(), s.x.conn); err != nil {
 		return nil, false, sourceErr(err)
 	}
+	if s.x.secret != nil {
+		*s.x.secret = s.secret(string(response))
+	}
 	s.sent = true
 	return []byte(answer), false, nil
+}
+
+// secret takes the client's key from its final message. The conversation has validated both of the client's messages.
+func (s *scramServer) secret(final string) Secret {
+	bare := strings.SplitN(s.first, ",", 3)[2] // without the GS2 header (RFC 5802 section 7)
+	signed, encoded, _ := strings.Cut(final, ",p=")
+	proof, _ := base64.StdEncoding.DecodeString(encoded)
+
+	mech := strings.TrimSuffix(s.x.mech, plusSuffix)
+	return Secret{Mech: mech, ClientKey: s.stored.ClientKey(mech, bare+","+s.challenge+","+signed, proof)}
 }
 
 func randomBytes(n int) []byte {

@@ -32,7 +32,7 @@ func TestTwoPasswords(t *testing.T) {
 		}
 		passwords = append(passwords, Password{hash, password})
 	}
-	m := NewMechanisms(Config{Source: Services{passwords}, Pause: -1})
+	m := NewMechanisms(Config{Source: Services{passwords}, Pause: -1, KeepSecrets: true})
 	for _, mech := range []string{ScramSHA256, ScramSHA1, Plain, Login} {
 		for password, want := range map[string]string{"old": "old", "new": "new", "wrong": ""} {
 			client, err := NewScramClient(mech, "be1", password, "")
@@ -57,6 +57,15 @@ func TestTwoPasswords(t *testing.T) {
 			}
 			if got := x.Result().Label; got != want || (err == nil) != (want != "") {
 				t.Errorf("%s with password %q: logged in with %q, %v", mech, password, got, err)
+			}
+
+			account, _ := passwords.Service("be1")
+			if account.Accepts(t.Context(), *x.Result().Secret) != (want != "") {
+				t.Errorf("%s with password %q: another server judges its secret differently", mech, password)
+			}
+			stored := passwords[0].Hash.(pwhash.Keyed).ScramKeys(ScramSHA256)
+			if account.Accepts(t.Context(), Secret{Mech: ScramSHA256, ClientKey: stored.StoredKey}) {
+				t.Error("the stored key is accepted as a secret")
 			}
 		}
 	}

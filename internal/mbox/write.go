@@ -77,6 +77,14 @@ type Session struct {
 	Flags   SessionFlags
 }
 
+// SessionNode returns the node that serves a session, or "" if the ID does not have the form NODE-PROCESS-NUMBER.
+func SessionNode(id string) string {
+	for range 2 {
+		id = id[:max(strings.LastIndexByte(id, '-'), 0)]
+	}
+	return id
+}
+
 // PushSession begins the Session.ID of the removals and marks that are made at the end of a push (ctl_mboxlist -m).
 // The history also has it for the ACLs that a push has changed.
 const PushSession = "push/"
@@ -135,10 +143,12 @@ const (
 	NotProcessed         // too old to be remembered: the outcome cannot be told any more
 	Outdated             // another server, named in Verdict.Holder, has deleted what a unified one claims by an old list
 	Unsupported          // the cluster version is too low for this kind of write
+	NotPermitted         // the node that sent it may not write for that server
 )
 
 func (o Outcome) String() string {
-	names := [...]string{"done", "exists", "not-exist", "not-active", "conflict", "in-transfer", "unbound", "changed", "not-processed", "outdated", "unsupported"}
+	names := [...]string{"done", "exists", "not-exist", "not-active", "conflict", "in-transfer", "unbound", "changed", "not-processed", "outdated", "unsupported",
+		"not-permitted"}
 	if int(o) < len(names) {
 		return names[o]
 	}

@@ -32,6 +32,7 @@ var doors = map[string]int{
 	"cluster/compare":             7,
 	"cluster/debug":               4,
 	"cluster/cutover":             11,
+	"cluster/backends/grants":     7,
 	"cluster/backends/health":     20,
 	"cluster/backends/drain":      12,
 	"cluster/backends/enroll":     14,

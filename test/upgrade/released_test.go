@@ -47,7 +47,8 @@ func fromRelease(t *testing.T, r harness.Release, p programs) {
 	defer cancel()
 	host := strings.TrimSuffix(c.Addr("f1", "mupdate"), ":3905")
 	host = host[:strings.LastIndexByte(host, '.')+1] + "99"
-	if err := c.Join(ctx, "a1", "agent", host, fmt.Sprintf("[mupdate]\nlisten = [%q]\n", host+":3905")); err != nil {
+	const ownIdentity = "[mupdate.identities.local]\nrole = \"backend\"\nservers = [\"b1\"]\npassword = \"only-here\"\n"
+	if err := c.Join(ctx, "a1", "agent", host, fmt.Sprintf("[mupdate]\nlisten = [%q]\n", host+":3905")+ownIdentity); err != nil {
 		t.Fatal(err)
 	}
 	l := paced(c)
@@ -79,6 +80,9 @@ func fromRelease(t *testing.T, r harness.Release, p programs) {
 	goOn(t, l, 40)
 	if s := status(t, c); s.Version != fsm.MaxVersion {
 		t.Fatalf("cluster version %d after finalization, want %d", s.Version, fsm.MaxVersion)
+	}
+	if got := murderctl(t, p, c, "node", "backends", "a1", "-o", "plain"); strings.TrimSpace(string(got)) != "b1" {
+		t.Errorf("the agent may write for %q, want the server of its own identity", got)
 	}
 	if r.ClusterVersion < fsm.MaxVersion {
 		c.AwaitEqual(t) // f1 has stored the new cluster version

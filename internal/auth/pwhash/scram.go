@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/sha1"
 	"crypto/sha256"
+	"crypto/subtle"
 	"fmt"
 	"hash"
 
@@ -73,4 +74,27 @@ func randomBytes(n int) []byte {
 	b := make([]byte, n)
 	rand.Read(b) // never fails
 	return b
+}
+
+// ClientKey recovers the client's key from its proof of an AuthMessage (RFC 5802 section 3).
+func (k Keys) ClientKey(mech, authMessage string, proof []byte) []byte {
+	mac := hmac.New(scramHash(mech), k.StoredKey)
+	mac.Write([]byte(authMessage))
+
+	key := mac.Sum(nil)
+	subtle.XORBytes(key, key, proof)
+	return key
+}
+
+// HasClientKey reports whether a client's key was derived from the password.
+func (k Keys) HasClientKey(mech string, key []byte) bool {
+	h := scramHash(mech)()
+	h.Write(key)
+	return hmac.Equal(h.Sum(nil), k.StoredKey)
+}
+
+// ClearText returns a password that is stored readably.
+func ClearText(h Hash) (string, bool) {
+	p, ok := h.(plainPassword)
+	return p.password, ok
 }
