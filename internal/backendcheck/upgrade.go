@@ -43,7 +43,7 @@ func (t Target) judgeUpgrade(chain []*x509.Certificate, word string) Result {
 
 	switch {
 	case err == nil && issued && fallbackWorked:
-		r := result("tls", Notice, "only its registered certificate is accepted, not a renewed one.\n")
+		r := withLines(Notice, "only its registered certificate is accepted, not a renewed one.\n")
 		if fallbackErr != nil {
 			r.Detail += "  To trust its CA: " + t.nameFix(leaf) + "\n"
 		}
@@ -53,10 +53,10 @@ func (t Target) judgeUpgrade(chain []*x509.Certificate, word string) Result {
 	case err == nil:
 		return result("tls", OK, "its certificate is accepted")
 	case nameIsNew(err):
-		return result("tls", Problem, "would be refused: the system's CAs count only with the name: %q.\n  To fix it: %s",
+		return withLines(Problem, "would be refused: the system's CAs count only with the name: %q.\n  To fix it: %s",
 			err, t.nameFix(leaf))
 	case fallbackWorked:
-		return result("tls", Problem, "would be refused: its certificate is not a registered one.\n"+
+		return withLines(Problem, "would be refused: its certificate is not a registered one.\n"+
 			"  To fix it: only if the file on the backend has this fingerprint, run on a coordinator:\n"+
 			"    murderctl backend set %s --fetch-certificate --fingerprint %X\n"+
 			"  If IMAP uses another file, give --certificate FILE instead of fetching. Then repeat this check.",
@@ -64,6 +64,11 @@ func (t Target) judgeUpgrade(chain []*x509.Certificate, word string) Result {
 	}
 	return result("tls", Notice, "its certificate is refused, also by earlier releases: %q; run murderctl backend check %s",
 		err, word)
+}
+
+// withLines is a result that keeps its line breaks. Whatever comes from the backend must be quoted.
+func withLines(status Status, format string, args ...any) Result {
+	return Result{Check: "tls", Status: status, Detail: fmt.Sprintf(format, args...)}
 }
 
 func (t Target) distrustCommand(word string) string {
