@@ -22,6 +22,7 @@ import (
 	"murder/cluster/migration"
 	"murder/cluster/outcome"
 	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
@@ -82,12 +83,12 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 				}
 				return l.roundNow(ctx, server)
 			}),
-			service.Handle(callNotify, service.AnyMember, func(ctx context.Context, _ identity.Member, n notification) (bool, error) {
+			service.Handle(callNotify, service.AnyMember, func(ctx context.Context, peer identity.Member, n notification) (bool, error) {
 				l, err := s.leading()
 				if err != nil {
 					return false, err
 				}
-				return l.notified(ctx, n), nil
+				return l.notified(ctx, n.from(h.State(), peer.Node)), nil
 			}),
 		},
 	})
@@ -137,6 +138,15 @@ type notification struct {
 	// Listed is the log index of the map that a complete push has compared itself with.
 	Listed uint64 `json:"listed,omitempty"`
 	Wait   bool   `json:"wait,omitempty"` // respond when the round is over
+}
+
+// from drops an agent's claim that another backend has pushed its mailboxes. After a restore, that would end the wait
+// for the backend, and mail for its users would bounce.
+func (n notification) from(v *fsm.View, node string) notification {
+	if v.ClusterVersion() >= fsm.Version7 && !v.WritesFor(node, n.Server) {
+		n.Listed = 0
+	}
+	return n
 }
 
 // Suspect reports that a backend has denied a mailbox of the map. It does not wait.
