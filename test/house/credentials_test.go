@@ -1,0 +1,61 @@
+package house
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestEachLimitOfACredentialNamesATest(t *testing.T) {
+	for _, row := range tableRows(t, "security.md", "| Credential | Can | Cannot |") {
+		cannot := strings.TrimSpace(strings.Split(row, "|")[3])
+		if cannot == "" {
+			continue
+		}
+		for limit := range strings.SplitSeq(cannot, "<br>") {
+			checkNamesATest(t, limit)
+		}
+	}
+}
+
+// learnerCalls are the requests that a frontend or agent may send, by access level. Before you add one, consider what a
+// compromised node could do with it, and update docs/reference/security.md.
+var learnerCalls = map[string]string{
+	"AnyMember": `checkup.callCheck clone.claimCall cluster.digest cluster.member cluster.record cluster.status
+		enroll.callSite failover.callStatus grants.callClaim migration.callName pki.gossip-key pki.pinCall pki.renew
+		reconcile.callNotify reconcile.callRound relay.callBarrier service.callRelay
+		settings.callFindings userstatus.callStatus`,
+	"Frontends": `delegate.callCreate delegate.callLookup health.callTestSpool`,
+	"Relayed": `backends.callDescribe checkup.callAgain events.callList health.CallStatus health.callRecheck
+		privileged.callPrivileges sessions.callFind sessions.callKick sessions.callList userlock.callAccount
+		userlock.callEnforce userstatus.callTrace`,
+}
+
+func TestCallsOpenToLearners(t *testing.T) {
+	declaration := regexp.MustCompile(`Handle\("?([\w.-]+)"?,\s+(?:service\.)?(\w+),`)
+	found := map[string][]string{}
+	err := filepath.WalkDir("../../cluster", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		source, err := os.ReadFile(path)
+		for _, m := range declaration.FindAllStringSubmatch(string(source), -1) {
+			found[m[2]] = append(found[m[2]], filepath.Base(filepath.Dir(path))+"."+m[1])
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for access, list := range learnerCalls {
+		got, want := slices.Sorted(slices.Values(found[access])), slices.Sorted(strings.FieldsSeq(list))
+		if !slices.Equal(got, want) {
+			t.Errorf("the calls for %s are\n%v, and learnerCalls has\n%v", access, got, want)
+		}
+	}
+}
