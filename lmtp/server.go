@@ -9,7 +9,6 @@ import (
 	"net/netip"
 	"time"
 
-	"murder/internal/limit"
 	"murder/internal/listen"
 	"murder/internal/socket"
 )
@@ -34,7 +33,9 @@ func New(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, metrics: newMetrics(cfg.Metrics)}
-	s.gate.Limit = limit.NewConns(cfg.Limits.Connections, cfg.Limits.PerSource)
+	s.gate.Limit = listen.NewSlots(listen.Limits{
+		Total: cfg.Limits.Connections, PerAddress: cfg.Limits.PerSource, Grace: listen.LoginGrace,
+	}, cfg.Logger.With("protocol", "lmtp"))
 	s.gate.Log = cfg.Logger
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.pools = newPools(s.ctx, &s.cfg, s.metrics)
@@ -86,17 +87,22 @@ func (s *Server) Serve(ln net.Listener, opt ListenOptions) error {
 // serve is the life of one connection.
 func (s *Server) serve(conn net.Conn, opt ListenOptions) {
 	defer conn.Close()
-	peer, local, err := listen.Named(conn, s.cfg.Proxies)
+	peer, local, _, err := s.gate.Limit.Named(conn, s.cfg.Proxies)
 	if err != nil {
 		listen.LogBadHeader(s.cfg.Logger, err)
 		return
 	}
 	ss := newSession(s, socket.New(conn), peer, local, opt)
-	leave, err := s.gate.Enter(peer.Addr(), ss)
+	evict := ss.Cut
+	if ss.trusted { // it needs no login
+		evict = nil
+	}
+	slot, leave, err := s.gate.Enter(peer.Addr(), ss, evict)
 	if err != nil {
 		s.turnAway(ss, opt, err)
 		return
 	}
+	ss.slot = slot
 	defer leave()
 	s.metrics.sessions.Inc()
 	defer s.metrics.sessions.Dec()

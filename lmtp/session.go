@@ -27,6 +27,7 @@ type session struct {
 	log  *slog.Logger
 	sock net.Conn // what was accepted
 	conn net.Conn // sock, or TLS on it
+	slot *listen.Slot
 	in   *bufio.Reader
 	out  []byte // replies not written yet
 	line []byte

@@ -222,6 +222,10 @@ func (ss *session) authenticated(res auth.Result) {
 		ss.wrong(replyAuthFailed)
 		return
 	}
+	if err := ss.slot.Protect(); err != nil {
+		ss.over = true
+		return
+	}
 	if res.Authc == res.Authz {
 		ss.cfg.Auth.WatchRights(res.Account, ss.authConn())
 	}

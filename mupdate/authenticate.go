@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
-	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -18,11 +17,7 @@ import (
 const maxLoginLiteral = 24 << 10
 
 func (c *conn) authConn() auth.Conn {
-	a := auth.Conn{Protocol: "mupdate", Peer: c.peer, TLS: c.tls, SessionID: c.session.ID}
-	if l, ok := c.base.LocalAddr().(*net.TCPAddr); ok {
-		a.Local = l.AddrPort()
-	}
-	return a
+	return auth.Conn{Protocol: "mupdate", Peer: c.peer, Local: c.local, TLS: c.tls, SessionID: c.session.ID}
 }
 
 func (c *conn) mechanisms() []string { return c.srv.cfg.Auth.Names(c.authConn()) }
@@ -44,13 +39,12 @@ func (c *conn) authenticate(f *frame, _ []string) error {
 	ctx, cancel := context.WithDeadline(c.srv.ctx, c.started.Add(c.srv.cfg.LoginTimeout))
 	defer cancel()
 	result, err := c.exchange(ctx, mech, initial)
-	switch {
-	case err == nil:
+	if err == nil {
 		err = c.login(result)
-	case errors.As(err, new(*ioError)):
-		return errors.Unwrap(err)
 	}
 	switch {
+	case errors.As(err, new(*ioError)):
+		return errors.Unwrap(err)
 	case err == nil:
 		c.srv.signs.good(c, mech)
 		c.srv.logins.record(c, result.Authc, nil)
@@ -209,10 +203,10 @@ func (c *conn) login(r auth.Result) error {
 			return err
 		}
 	}
+	if err := c.slot.Protect(); err != nil {
+		return &ioError{err}
+	}
 	c.loggedIn, c.named = true, ok
-	c.srv.mu.Lock()
-	delete(c.srv.strangers, c)
-	c.srv.mu.Unlock()
 	c.in.p.literal = maxLiteral
 	c.session.Identity = r.Authc
 	c.role = id.Role

@@ -104,6 +104,8 @@ type Config struct {
 	DefaultDomain     string // stripped from names that carry it
 	Replay            ReplayMode
 	GuardFile         string // keeps the size of the last dump across restarts; "" forgets it
+	// Proxies are the load balancers, whose connections must begin with a PROXY header.
+	Proxies []netip.Prefix
 	// ConflictBrake is how many names of one server, which may be its own former self, a sync session is told
 	// of in permissive mode before NO. In any mode more of them raise an alarm. Default 20, negative never.
 	ConflictBrake    int

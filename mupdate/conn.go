@@ -38,7 +38,9 @@ type conn struct {
 	nc   net.Conn // base, or TLS on it
 	in   input
 	out  output
-	peer netip.AddrPort
+	slot *listen.Slot
+
+	peer, local netip.AddrPort
 
 	tls      *tls.ConnectionState
 	deflate  bool
@@ -89,12 +91,12 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return c
 }
 
-// identify finds out who has connected. Behind a proxy that waits for the proxy's word, so it is for
-// the session's own goroutine.
-func (c *conn) identify() {
-	addr := c.base.RemoteAddr()
-	c.peer = listen.AddrPort(addr)
-	c.session.Peer = addr.String()
+// identify records the client's address and the one that it has called. On a unix socket, both are invalid.
+func (c *conn) identify(peer, local netip.AddrPort) {
+	c.peer, c.local, c.session.Peer = peer, local, peer.String()
+	if !peer.IsValid() {
+		c.session.Peer = c.base.RemoteAddr().String()
+	}
 	c.log = c.log.With("peer", c.session.Peer)
 }
 
@@ -113,7 +115,7 @@ func (c *conn) serve() {
 	if !isClosed(err) {
 		c.flush()
 	}
-	if last != "" {
+	if last != "" && !c.evicted.Load() {
 		c.linger()
 	}
 	c.nc.Close()
@@ -131,7 +133,6 @@ func (c *conn) awaitsDump() bool {
 }
 
 func (c *conn) greetAndConverse() error {
-	c.identify()
 	if tc, ok := c.base.(*tls.Conn); ok {
 		if err := c.handshake(tc); err != nil {
 			return err

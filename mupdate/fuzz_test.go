@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"murder/internal/listen"
 	"murder/internal/mbox"
 )
 
@@ -104,6 +105,7 @@ func FuzzSession(f *testing.F) {
 		login := expand(`A01 AUTHENTICATE "PLAIN" "${plain any}"` + "\r\n")
 		c := newConn(s, &script{in: io.MultiReader(strings.NewReader(login), bytes.NewReader(b))})
 		out := c.base.(*script)
+		c.identify(listen.AddrPort(out.RemoteAddr()), listen.AddrPort(out.LocalAddr()))
 		s.wg.Add(1)
 		s.metrics.open.Inc()
 		s.run(c)

@@ -39,12 +39,11 @@ type Server struct {
 	logins  logins
 
 	listeners listen.Listeners
+	slots     *listen.Slots
 
-	mu        sync.Mutex
-	conns     map[*conn]struct{}
-	strangers map[*conn]struct{} // of conns, those that have not logged in
-	grace     time.Duration      // in which a stranger is not turned out
-	settle    time.Duration      // for which who may write must be silent before Shutdown ends his session
+	mu     sync.Mutex
+	conns  map[*conn]struct{}
+	settle time.Duration // for which who may write must be silent before Shutdown ends his session
 }
 
 // New returns a server that is not serving yet. It panics without a Directory or without Auth.
@@ -64,69 +63,73 @@ func New(cfg Config) *Server {
 		ctx:     ctx,
 		cancel:  cancel,
 		conns:   make(map[*conn]struct{}),
-
-		strangers: make(map[*conn]struct{}),
-		grace:     5 * time.Second,
-		settle:    2 * time.Second,
+		settle:  2 * time.Second,
 	}
+	s.slots = listen.NewSlots(listen.Limits{
+		Total: cfg.MaxConnections, Grace: listen.LoginGrace,
+	}, s.log.With("protocol", "mupdate"))
 	s.guard.open(cfg.GuardFile, s.log)
 	return s
 }
 
 // Serve accepts connections until Shutdown, when it returns nil, or a fatal error of the listener,
-// which it closes. A listener whose connections are *tls.Conn serves implicit TLS.
-func (s *Server) Serve(ln net.Listener) error {
-	return s.listeners.Serve(ln, s.log, s.admit)
+// which it closes.
+func (s *Server) Serve(ln net.Listener) error { return s.ServeTLS(ln, nil) }
+
+// ServeTLS is Serve with implicit TLS, unless implicit is nil.
+func (s *Server) ServeTLS(ln net.Listener, implicit *tls.Config) error {
+	s.slots.ShareFiles(ln)
+	return s.listeners.Serve(ln, s.log, func(sock net.Conn) { go s.admit(sock, implicit) })
 }
 
-func (s *Server) admit(nc net.Conn) {
-	c := newConn(s, nc)
-	s.mu.Lock()
-	switch {
-	case s.closing.Load():
-		s.mu.Unlock()
-		nc.Close()
+// admit runs the session of a new connection, if the limit allows.
+func (s *Server) admit(sock net.Conn, implicit *tls.Config) {
+	defer sock.Close()
+	peer, local, _, err := s.slots.Named(sock, s.cfg.Proxies)
+	if err != nil {
+		listen.LogBadHeader(s.log, err)
 		return
-	case len(s.conns) >= s.cfg.MaxConnections && !s.makeRoom():
-		s.mu.Unlock()
+	}
+	nc := sock
+	if implicit != nil {
+		nc = tls.Server(sock, implicit)
+	}
+	c := newConn(s, nc)
+	c.identify(peer, local)
+
+	c.slot, err = s.slots.Acquire(peer.Addr(), func() { s.evict(c, sock) })
+	if err != nil {
 		s.metrics.connections.WithLabelValues("refused").Inc()
 		if _, encrypted := nc.(*tls.Conn); !encrypted {
-			nc.SetDeadline(time.Now().Add(100 * time.Millisecond)) // reading too: a proxy has to name the client before anything
-			nc.Write([]byte("* BYE \"Server Unable\"\r\n"))
+			nc.SetDeadline(time.Now().Add(byeLimit))
+			_, _ = nc.Write([]byte("* BYE \"Server Unable\"\r\n")) // the connection is closed either way
 		}
-		nc.Close()
 		return
 	}
-	s.conns[c], s.strangers[c] = struct{}{}, struct{}{}
+
+	s.mu.Lock()
+	if s.closing.Load() {
+		s.mu.Unlock()
+		c.slot.Release()
+		return
+	}
+	s.conns[c] = struct{}{}
 	s.wg.Add(1)
 	s.mu.Unlock()
+
 	s.metrics.connections.WithLabelValues("accepted").Inc()
 	s.metrics.open.Inc()
-	go s.run(c)
+	s.run(c)
 }
 
-// makeRoom turns out who has waited longest with the login: connections that do nothing must not keep backends
-// away, which need a new one for every mailbox.
-func (s *Server) makeRoom() bool {
-	var first *conn
-	for c := range s.strangers {
-		if first == nil || c.started.Before(first.started) {
-			first = c
-		}
-	}
-	if first == nil || time.Since(first.started) < s.grace {
-		return false
-	}
-	s.remove(first)
+// byeLimit is how long a connection without a slot stays open for its BYE.
+const byeLimit = 250 * time.Millisecond
+
+func (s *Server) evict(c *conn, sock net.Conn) {
 	s.metrics.connections.WithLabelValues("evicted").Inc()
-	first.evicted.Store(true)
-	first.interrupt()
-	return true
-}
-
-func (s *Server) remove(c *conn) {
-	delete(s.conns, c)
-	delete(s.strangers, c)
+	c.evicted.Store(true)
+	c.interrupt()
+	time.AfterFunc(byeLimit, func() { sock.Close() })
 }
 
 // run is the life of one connection. A panic ends this one only.
@@ -141,8 +144,9 @@ func (s *Server) run(c *conn) {
 				<-c.stream.done
 			}
 		}
+		c.slot.Release()
 		s.mu.Lock()
-		s.remove(c)
+		delete(s.conns, c)
 		s.mu.Unlock()
 		s.metrics.open.Dec()
 		c.endSession()

@@ -256,15 +256,16 @@ func TestExpansionIsBounded(t *testing.T) {
 // Connections that say nothing keep nobody out, and nobody who has logged in is turned out for another.
 func TestSilenceMakesRoom(t *testing.T) {
 	cfg := testConfig(t, newMemory())
-	cfg.MaxConnections = 3
-	s := startServer(t, cfg, func(s *Server) { s.grace = 0 })
-	first, silent, second := loggedIn(t, s, "be-a"), dialServer(t, s), dialServer(t, s)
-	for _, d := range []*dialogue{silent, second} {
+	s := startServer(t, cfg, func(s *Server) { s.slots = listen.NewSlots(listen.Limits{Total: 3}, s.log) })
+	greeted := func() *dialogue {
+		d := dialServer(t, s)
 		d.nc.SetDeadline(time.Now().Add(patience))
 		if err := d.until("* OK MUPDATE"); err != nil {
 			t.Fatal(err)
 		}
+		return d
 	}
+	first, silent, second := loggedIn(t, s, "be-a"), greeted(), greeted()
 	third := loggedIn(t, s, "be-b")
 	if got, err := silent.line(); err != nil || got != `* BYE "Server Unable"` {
 		t.Errorf("the silent one: %q, %v", got, err)
@@ -292,7 +293,8 @@ func TestFullBehindAProxy(t *testing.T) {
 	}
 	cfg := testConfig(t, newMemory())
 	cfg.MaxConnections = 1
-	s := startServerOn(t, listen.Proxied(ln, []netip.Prefix{mustPrefix("127.0.0.0/8")}, slog.New(slog.DiscardHandler)), cfg)
+	cfg.Proxies = []netip.Prefix{mustPrefix("127.0.0.0/8")}
+	s := startServerOn(t, ln, cfg)
 	const header = "PROXY TCP4 192.0.2.1 192.0.2.2 4000 3905\r\n"
 	first := dialServer(t, s)
 	first.send(header)

@@ -125,7 +125,7 @@ func follow(t *testing.T, dir *memory, order mbox.Order, unified bool) (dump, ro
 	defer s.Shutdown(t.Context())
 	near, far := net.Pipe()
 	defer near.Close()
-	s.admit(far)
+	go s.admit(far, nil)
 	d := &dialogue{nc: near, r: bufio.NewReader(near)}
 	if err := d.login("be-a"); err != nil {
 		t.Fatal(err)

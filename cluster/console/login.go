@@ -13,6 +13,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/internal/auth"
+	"murder/internal/listen"
 )
 
 const (
@@ -184,6 +185,10 @@ func (c *Console) authenticated(next http.Handler) http.Handler {
 		}
 		if !ok {
 			c.loginPage(w, r, http.StatusUnauthorized, "")
+			return
+		}
+		if err := listen.Protect(r.Context()); err != nil {
+			http.Error(w, "Too many connections.", http.StatusServiceUnavailable)
 			return
 		}
 		g.caller.Access, g.caller.Guard = min(g.caller.Access, gate{&c.cfg}.maxAccess()), c.cfg.Guard

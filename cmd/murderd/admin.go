@@ -167,9 +167,9 @@ func (d *daemon) serveHTTP(ln net.Listener, h http.Handler, identify func(net.Co
 	}
 	srv := &http.Server{
 		Handler: h, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
-		ConnState:   listening.LimitHTTP(limit),
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context { return admin.WithCaller(ctx, identify(conn)) },
 	}
+	listening.LimitHTTP(srv, limit, d.log.With("protocol", "admin"))
 	d.admin = append(d.admin, srv)
 	go func() {
 		if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {

@@ -12,8 +12,6 @@ import (
 	"time"
 	_ "time/tzdata" // the console shows local times, also in a container without zone files
 
-	"golang.org/x/net/netutil"
-
 	"murder/cluster/admin"
 	"murder/cluster/console"
 	"murder/cluster/events"
@@ -110,13 +108,15 @@ func (d *daemon) openConsole(api http.Handler) error {
 			d.console.addr, _ = ln.Addr().(*net.TCPAddr)
 			d.console.tls = !config.Loopback(addr)
 		}
-		if ln = netutil.LimitListener(ln, fitConnections(maxConsoleConnections)); !config.Loopback(addr) {
+		if !config.Loopback(addr) {
 			ln = tls.NewListener(ln, d.tlsFor("http/1.1"))
 		}
 		srv := &http.Server{
 			Handler: d.console, ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 30 * time.Second, MaxHeaderBytes: 32 << 10,
 		}
-		listening.LogHTTPErrors(srv, d.log.With("protocol", "console"))
+		log := d.log.With("protocol", "console")
+		listening.LogHTTPErrors(srv, log)
+		listening.LimitHTTP(srv, fitConnections(maxConsoleConnections), log)
 		d.admin = append(d.admin, srv)
 		go func() {
 			if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {

@@ -11,7 +11,6 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/config"
-	listening "murder/internal/listen"
 	"murder/internal/mbox"
 	"murder/internal/placement"
 	"murder/mupdate"
@@ -28,6 +27,10 @@ func (d *daemon) openMUPDATE() (*service, error) {
 	if d.cfg.Votes() {
 		upstream = ""
 	}
+	proxies, err := prefixes(c.Proxies)
+	if err != nil {
+		return nil, err
+	}
 	srv := mupdate.New(mupdate.Config{
 		Directory: d.mupdateDirectory(), Auth: d.mupdateMechanisms(d.users.failures), NodeID: d.cfg.Node.ID, ServerName: hostname(c.ServerName), Version: version,
 		Upstream: upstream, Roles: &d.identities, SignedOn: d.node.Backends().RecordLogin, AllowProxy: c.AllowProxy, TLS: d.tlsFor(),
@@ -38,22 +41,12 @@ func (d *daemon) openMUPDATE() (*service, error) {
 		Pushed:        d.reconciler.Pushed,
 		GuardFile:     filepath.Join(d.cfg.Node.DataDir, "mupdate-shown"),
 		ConflictBrake: c.ConflictBrake, MaxConnections: c.MaxConnections, LoginTimeout: c.LoginTimeout.Duration,
-		IdleTimeout: c.IdleTimeout.Duration, CommandTimeout: c.CommandTimeout.Duration,
+		IdleTimeout: c.IdleTimeout.Duration, CommandTimeout: c.CommandTimeout.Duration, Proxies: proxies,
 		Logger: d.log, Metrics: d.scope,
 	})
 	d.operations.addMUPDATE(srv)
-	proxies, err := prefixes(c.Proxies)
-	if err != nil {
-		return nil, err
-	}
-	serve := func(ln net.Listener, implicit *tls.Config) error {
-		ln = listening.Proxied(ln, proxies, d.log)
-		if implicit != nil {
-			ln = tls.NewListener(ln, implicit)
-		}
-		return srv.Serve(ln)
-	}
-	s := &service{listeners: d.listeners("mupdate", d.tlsFor(), serve), stop: srv.Shutdown, commits: true, listening: d.isolation.Connected}
+	s := &service{listeners: d.listeners("mupdate", d.tlsFor(), srv.ServeTLS), stop: srv.Shutdown, commits: true,
+		listening: d.isolation.Connected}
 	if d.isAgent() { // elsewhere, a dismissed Cyrus frontend would reconnect and fetch the whole map twice
 		s.dismiss = srv.Dismiss
 	}

@@ -229,7 +229,7 @@ type MUPDATE struct {
 	NoopStrict        bool                    `toml:"noop_strict" doc:"Close an UPDATE stream if its NOOP finds no leader, instead of continuing from the local map."`
 	Replay            string                  `toml:"replay" doc:"Which records a stream sends again after its dump, because a Cyrus frontend may have dropped them: suspect, all or off. Use all for a frontend that may have been offline for more than a week."`
 	ConflictBrake     int                     `toml:"conflict_brake" doc:"How many names of one other backend a push may ask for before an alarm is raised and, in permissive mode, the push is refused. This detects a renamed backend. -1 disables it."`
-	MaxConnections    int                     `toml:"max_connections" doc:"Maximum concurrent connections. At the limit, a new one replaces one that has not logged in within five seconds, or is refused."`
+	MaxConnections    int                     `toml:"max_connections" doc:"Maximum concurrent connections. At the limit, a new one replaces one that has not logged in, or is refused."`
 	LoginTimeout      Duration                `toml:"login_timeout" doc:"Time allowed between connecting and logging in."`
 	IdleTimeout       Duration                `toml:"idle_timeout" doc:"Idle timeout; at least 15m."`
 	CommandTimeout    Duration                `toml:"command_timeout" doc:"Time limit for a command."`

@@ -1,63 +1,11 @@
 package limit
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"testing"
 	"time"
 )
-
-func TestConns(t *testing.T) {
-	c := NewConns(4, 2)
-	var admitted []netip.Addr
-	for i, step := range []struct {
-		addr string
-		want error
-	}{
-		{"192.0.2.1", nil},
-		{"::ffff:192.0.2.1", nil},
-		{"192.0.2.1", ErrAddress},
-		{"2001:db8::1", nil},
-		{"2001:db8::2", nil},
-		{"2001:db8:0:1::1", ErrTotal},
-	} {
-		addr := netip.MustParseAddr(step.addr)
-		err := c.Acquire(addr)
-		if !errors.Is(err, step.want) || (err == nil) != (step.want == nil) {
-			t.Errorf("step %d: %v, want %v", i, err, step.want)
-		}
-		if err == nil {
-			admitted = append(admitted, addr)
-		}
-	}
-	c.Release(admitted[3])
-	if err := c.Acquire(netip.MustParseAddr("2001:db8::9")); err != nil || c.Len() != 4 {
-		t.Errorf("after a release: %v, %d", err, c.Len())
-	}
-	for _, addr := range admitted[:3] {
-		c.Release(addr)
-	}
-	if c.Len() != 1 || len(c.counts) != 1 {
-		t.Errorf("left over: %d %v", c.Len(), c.counts)
-	}
-}
-
-func TestConnsFromLoopbackAreNotCounted(t *testing.T) {
-	c := NewConns(0, 1)
-	for _, addr := range []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("::1"), {}} {
-		for range 3 {
-			if err := c.Acquire(addr); err != nil {
-				t.Errorf("%v: %v", addr, err)
-			}
-		}
-	}
-	var none *Conns
-	if err := none.Acquire(netip.Addr{}); err != nil || none.Len() != 0 {
-		t.Error(err)
-	}
-	none.Release(netip.Addr{})
-}
 
 func TestFailures(t *testing.T) {
 	now := time.Unix(0, 0)

@@ -8,8 +8,6 @@ import (
 	"net/netip"
 	"sync"
 	"time"
-
-	"murder/internal/limit"
 )
 
 // ErrClosing means that a server is shutting down and takes nobody in any more.
@@ -28,10 +26,9 @@ type Session interface {
 }
 
 // Gate lets clients into a server: it accepts them, bounds their number, knows who is inside, and sees
-// them out when the server shuts down. Its methods may be called from any goroutine; the zero value is
-// ready.
+// them out when the server shuts down. Its methods may be called from any goroutine.
 type Gate[S Session] struct {
-	Limit *limit.Conns // nil admits everybody
+	Limit *Slots
 	Log   *slog.Logger
 
 	listeners Listeners
@@ -45,6 +42,7 @@ type Gate[S Session] struct {
 // Serve runs serve in a goroutine of its own for every connection that ln accepts, until Shutdown, which
 // makes it return nil, or until ln fails. serve closes the connection. Serve closes ln.
 func (g *Gate[S]) Serve(ln net.Listener, serve func(net.Conn)) error {
+	g.Limit.ShareFiles(ln)
 	return g.listeners.Serve(ln, g.Log, func(conn net.Conn) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -56,27 +54,28 @@ func (g *Gate[S]) Serve(ln net.Listener, serve func(net.Conn)) error {
 	})
 }
 
-// Enter lets a session in, and returns how it leaves. The error is ErrClosing, or says which limit has
-// been reached.
-func (g *Gate[S]) Enter(from netip.Addr, s S) (leave func(), err error) {
-	if err := g.Limit.Acquire(from); err != nil {
-		return nil, err
+// Enter lets a session in, and returns its slot and how it leaves. evict is as for Slots.Acquire. The error is
+// ErrClosing, or says which limit has been reached.
+func (g *Gate[S]) Enter(from netip.Addr, s S, evict func()) (_ *Slot, leave func(), err error) {
+	slot, err := g.Limit.Acquire(from, evict)
+	if err != nil {
+		return nil, nil, err
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.closing {
-		g.Limit.Release(from)
-		return nil, ErrClosing
+		slot.Release()
+		return nil, nil, ErrClosing
 	}
 	if g.inside == nil {
 		g.inside = make(map[S]struct{})
 	}
 	g.inside[s] = struct{}{}
-	return func() {
+	return slot, func() {
 		g.mu.Lock()
 		delete(g.inside, s)
 		g.mu.Unlock()
-		g.Limit.Release(from)
+		slot.Release()
 	}, nil
 }
 

@@ -6,8 +6,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-
-	"murder/internal/limit"
 )
 
 // guest is a session that notes what it is told.
@@ -35,13 +33,13 @@ func (g *guest) Cut() { g.once.Do(func() { close(g.left) }) }
 func TestGate(t *testing.T) {
 	for _, polite := range []bool{true, false} {
 		ln := listener(t)
-		gate := Gate[*guest]{Limit: limit.NewConns(2, 0), Log: quiet}
+		gate := Gate[*guest]{Limit: NewSlots(Limits{Total: 2}, quiet), Log: quiet}
 		inside, refused, served := make(chan *guest), make(chan error, 1), make(chan error)
 		go func() {
 			served <- gate.Serve(ln, func(conn net.Conn) {
 				defer conn.Close()
 				g := &guest{conn: conn, polite: polite, left: make(chan struct{}), drained: make(chan struct{})}
-				leave, err := gate.Enter(AddrPort(conn.RemoteAddr()).Addr(), g)
+				_, leave, err := gate.Enter(AddrPort(conn.RemoteAddr()).Addr(), g, nil)
 				if err != nil {
 					refused <- err
 					return
@@ -63,7 +61,7 @@ func TestGate(t *testing.T) {
 		dial()
 		two := <-inside
 		dial()
-		if err := <-refused; !errors.Is(err, limit.ErrTotal) {
+		if err := <-refused; !errors.Is(err, ErrTotal) {
 			t.Errorf("a third: %v", err)
 		}
 		if n := len(gate.Inside()); n != 2 {
@@ -84,7 +82,7 @@ func TestGate(t *testing.T) {
 		if err := <-served; err != nil {
 			t.Error(err)
 		}
-		if _, err := gate.Enter(AddrPort(ln.Addr()).Addr(), one); !errors.Is(err, ErrClosing) {
+		if _, _, err := gate.Enter(AddrPort(ln.Addr()).Addr(), one, nil); !errors.Is(err, ErrClosing) {
 			t.Errorf("after the end: %v", err)
 		}
 		if n := len(gate.Inside()); n != 0 {

@@ -1,39 +1,59 @@
 package listen
 
 import (
-	"container/list"
+	"context"
+	"crypto/tls"
+	"log/slog"
 	"net"
 	"net/http"
 	"sync"
 )
 
-// LimitHTTP returns a ConnState hook that keeps a server at limit connections. It closes the one that has waited longest
-// for a request, so that idle clients cannot lock out health checks. If all others are busy, that is the new one.
-func LimitHTTP(limit int) func(net.Conn, http.ConnState) {
-	var (
-		mu      sync.Mutex
-		waiting list.List
-		all     = make(map[net.Conn]*list.Element) // nil while it serves a request
-	)
-	return func(conn net.Conn, state http.ConnState) {
-		mu.Lock()
-		defer mu.Unlock()
-		place, known := all[conn]
-		if place != nil {
-			waiting.Remove(place)
+// LimitHTTP keeps a server at total connections, by adding to its ConnContext and ConnState. A connection can be evicted
+// except during an authenticated request: one on a unix socket, or one for whose context Protect was called. There is no
+// grace, because idle clients on the same host must not fail a health check.
+func LimitHTTP(srv *http.Server, total int, log *slog.Logger) {
+	slots := NewSlots(Limits{Total: total}, log)
+	var byConn sync.Map // of *Slot
+	connContext, connState := srv.ConnContext, srv.ConnState
+
+	srv.ConnContext = func(ctx context.Context, conn net.Conn) context.Context {
+		if connContext != nil {
+			ctx = connContext(ctx, conn)
 		}
+		slot, err := slots.Acquire(AddrPort(conn.RemoteAddr()).Addr(), func() { closeSocket(conn) })
+		if err != nil {
+			closeSocket(conn)
+			return ctx
+		}
+		byConn.Store(conn, slot)
+		return WithSlot(ctx, slot)
+	}
+
+	srv.ConnState = func(conn net.Conn, state http.ConnState) {
+		value, _ := byConn.Load(conn)
+		slot, _ := value.(*Slot)
+		_, unix := conn.(*net.UnixConn)
 		switch {
-		case state == http.StateNew, state == http.StateIdle && known:
-			all[conn] = waiting.PushBack(conn)
-		case state == http.StateActive && known:
-			all[conn] = nil
-		default:
-			delete(all, conn)
+		case state == http.StateActive && unix:
+			_ = slot.Protect() // if it is too late, the request's context is canceled
+		case state == http.StateActive, state == http.StateIdle:
+			slot.Reset()
+		case state == http.StateClosed, state == http.StateHijacked:
+			byConn.Delete(conn)
+			slot.Release()
 		}
-		if len(all) > limit {
-			oldest := waiting.Remove(waiting.Front()).(net.Conn)
-			delete(all, oldest)
-			oldest.Close()
+
+		if connState != nil {
+			connState(conn, state)
 		}
 	}
+}
+
+// closeSocket skips TLS's closing alert, which would wait for a client that does not read.
+func closeSocket(conn net.Conn) {
+	if secured, ok := conn.(*tls.Conn); ok {
+		conn = secured.NetConn()
+	}
+	conn.Close()
 }

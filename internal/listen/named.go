@@ -28,18 +28,14 @@ func Trusts(trusted []netip.Prefix, from netip.Addr) bool {
 	return false
 }
 
-// Named returns who is at the other end of a connection that has just been accepted, and whom the client
+// named returns who is at the other end of a connection that has just been accepted, and whom the client
 // has called: the addresses of the socket, or, if it comes from a trusted proxy, those in the header of
 // the PROXY protocol that must then come first. It reads that header and no octet more, so conn is good
 // for everything that a socket is good for.
-func Named(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort, err error) {
-	peer, local, _, err = NamedTLS(conn, trusted)
-	return peer, local, err
-}
-
-// NamedTLS is Named, and also reports whether the header says that the client reached the proxy with TLS (HAProxy:
+//
+// It also reports whether the header says that the client reached the proxy with TLS (HAProxy:
 // proxy-protocol.txt, section 2.2.6, PP2_CLIENT_SSL).
-func NamedTLS(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort, tls bool, err error) {
+func named(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort, tls bool, err error) {
 	peer, local = AddrPort(conn.RemoteAddr()), AddrPort(conn.LocalAddr())
 	if !Trusts(trusted, peer.Addr()) {
 		return peer, local, false, nil
@@ -65,9 +61,9 @@ func NamedTLS(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort
 	return AddrPort(source), AddrPort(destination), ssl.ClientSSL(), nil
 }
 
-// LogBadHeader logs an error of Named, unless the connection was only a TCP health check.
+// LogBadHeader logs an error of Slots.Named, unless the connection was only a TCP health check, or was evicted.
 func LogBadHeader(log *slog.Logger, err error) {
-	if !errors.Is(err, errHealthCheck) {
+	if !errors.Is(err, errHealthCheck) && !errors.Is(err, ErrEvicted) {
 		log.Warn("cannot determine the client's address", "err", err)
 	}
 }

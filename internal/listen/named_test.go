@@ -55,7 +55,7 @@ func TestNamed(t *testing.T) {
 			defer in.Close()
 			io.WriteString(out, c.sends)
 			out.(*net.TCPConn).CloseWrite()
-			peer, local, err := Named(in, c.trusted)
+			peer, local, _, err := named(in, c.trusted)
 			if c.fails {
 				if err == nil {
 					t.Fatalf("accepted as %s", peer)
@@ -103,7 +103,7 @@ func TestHeaderTooLate(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		defer far.Close()
-		_, _, err := Named(trustedConn{near}, []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")})
+		_, _, _, err := named(trustedConn{near}, []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")})
 		if err == nil || !strings.Contains(err.Error(), "header_placement = on_first_ack") {
 			t.Errorf("got %v", err)
 		}

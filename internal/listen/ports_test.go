@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -92,27 +91,5 @@ func TestDismissTakesTimeByNumber(t *testing.T) {
 				t.Errorf("%d sessions took %v, want %v: %v", count, took, want, err)
 			}
 		})
-	}
-}
-
-type closeRecorder struct {
-	net.Conn
-	closed bool
-}
-
-func (c *closeRecorder) Close() error { c.closed = true; return nil }
-
-func TestLimitHTTP(t *testing.T) {
-	var busy, idle, third, fourth closeRecorder
-	state := LimitHTTP(2)
-	state(&busy, http.StateNew)
-	state(&busy, http.StateActive)
-	state(&idle, http.StateNew)
-	state(&third, http.StateNew)
-	state(&idle, http.StateClosed)
-	state(&third, http.StateActive)
-	state(&fourth, http.StateNew)
-	if busy.closed || !idle.closed || third.closed || !fourth.closed {
-		t.Errorf("closed: busy %v, idle %v, third %v, fourth %v", busy.closed, idle.closed, third.closed, fourth.closed)
 	}
 }

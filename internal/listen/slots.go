@@ -182,8 +182,8 @@ func (s *Slots) evictFor(from netip.Addr) bool {
 	return victim != nil
 }
 
-// Named is NamedTLS with a limit on the connections that wait for a PROXY header. They have slots of their own: until
-// the header names the client, it is unknown whom that client may evict.
+// Named returns the addresses of a new connection, from the PROXY header if it comes from a trusted proxy (see named).
+// Connections that wait for a header have slots of their own: it is not yet known whom their client may evict.
 func (s *Slots) Named(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort, tls bool, err error) {
 	var slot *Slot
 	if proxy := AddrPort(conn.RemoteAddr()).Addr(); Trusts(trusted, proxy) {
@@ -194,7 +194,7 @@ func (s *Slots) Named(conn net.Conn, trusted []netip.Prefix) (peer, local netip.
 		defer slot.Release()
 	}
 
-	peer, local, tls, err = NamedTLS(conn, trusted)
+	peer, local, tls, err = named(conn, trusted)
 	if evicted := slot.Protect(); evicted != nil {
 		err = evicted
 	}

@@ -3,6 +3,7 @@
 package openfiles
 
 import (
+	"net"
 	"slices"
 	"sync"
 	"syscall"
@@ -53,6 +54,7 @@ type share struct {
 	// clients includes those that have left since the latest count. A wrapper could report Close, but would hide the type
 	// of the socket from the servers' fast paths.
 	clients []syscall.RawConn
+	evict   func(newcomer net.Addr) bool // nil until its server runs
 }
 
 func (b *budget) admit(s *share, client syscall.RawConn) bool {
@@ -69,14 +71,21 @@ func (b *budget) admit(s *share, client syscall.RawConn) bool {
 	return true
 }
 
+func (b *budget) reserve() int { return min(max(b.limit/4, minReserve), maxReserve, b.limit/2) }
+
+// guarantee returns how many clients an essential protocol can always have.
+func (b *budget) guarantee(s *share) int {
+	return min(s.Clients, (b.limit-b.reserve())/filesPerGuarantee)
+}
+
 // fits reports whether there are descriptors for one more client of s.
 func (b *budget) fits(s *share) bool {
-	reserve := min(max(b.limit/4, minReserve), maxReserve, b.limit/2)
+	reserve := b.reserve()
 	pool := b.limit - reserve
 	charged, held := 0, 0
 	for _, other := range b.shares {
 		charged += len(other.clients) * other.Files
-		if unused := min(other.Clients, pool/filesPerGuarantee) - len(other.clients); other.Essential && unused > 0 {
+		if unused := b.guarantee(other) - len(other.clients); other.Essential && unused > 0 {
 			if other == s {
 				return b.open+s.Files <= b.limit-reserve/4
 			}

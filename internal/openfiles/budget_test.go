@@ -58,6 +58,38 @@ func TestShares(t *testing.T) {
 	}
 }
 
+func TestEvictionsPayForAClient(t *testing.T) {
+	b := newBudget(30, 256)
+	fill(b, new(fakeClient))
+	idle := [3]int{3, 1, 0}
+	for i, s := range b.shares {
+		s.evict = func(net.Addr) bool {
+			if idle[i] == 0 {
+				return false
+			}
+			idle[i]--
+			return true
+		}
+	}
+
+	const imap, mupdate, lmtp = 0, 1, 2
+	for i, step := range []struct {
+		share    int
+		admitted bool
+		idle     [3]int
+	}{
+		{lmtp, true, [3]int{1, 1, 0}}, // it needs three descriptors
+		{imap, true, [3]int{0, 1, 0}},
+		{imap, false, [3]int{0, 1, 0}}, // MUPDATE has only its guarantee
+		{mupdate, true, [3]int{}},
+	} {
+		admitted := b.replace(b.shares[step.share], new(fakeClient), nil)
+		if admitted != step.admitted || idle != step.idle {
+			t.Errorf("step %d: admitted %v, idle %v", i, admitted, idle)
+		}
+	}
+}
+
 func TestClosedClientsAreForgotten(t *testing.T) {
 	b := newBudget(30, Unlimited)
 	for range 20 {

@@ -59,11 +59,20 @@ func (l *listener) Accept() (net.Conn, error) {
 		if err != nil || !ok {
 			return conn, err
 		}
-		if raw, err := socket.SyscallConn(); err == nil && l.guard.budget.admit(l.share, raw) {
+		admitted := l.admit(socket, conn.RemoteAddr())
+		if admitted {
 			return conn, nil
 		}
 		l.refuse(conn)
 	}
+}
+
+func (l *listener) admit(socket syscall.Conn, from net.Addr) bool {
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return false
+	}
+	return l.guard.budget.admit(l.share, raw) || l.guard.budget.replace(l.share, raw, from)
 }
 
 // refuse does not wait for the client, so refused clients hold at most one descriptor per listener.

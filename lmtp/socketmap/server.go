@@ -9,13 +9,11 @@ import (
 	"net"
 	"os"
 	"runtime/debug"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/internal/backend"
-	"murder/internal/limit"
 	"murder/internal/listen"
 	"murder/internal/mbox"
 	"murder/internal/recent"
@@ -49,8 +47,8 @@ type Config struct {
 	// DeferUnknown answers temporarily for recipients that are not there, for the time of a migration, as
 	// lmtp.Config has it: an MTA that asks here first would bounce what LMTP defers.
 	DeferUnknown bool
-	// Connections at a time; 0 means 1000. They stay open while nothing is asked. When there are more, those go that
-	// have been silent for the longest time.
+	// Connections at a time; 0 means 1000. They stay open while nothing is asked. When there are more, the busiest
+	// address loses the one that has been idle longest.
 	//
 	// Postfix: it keeps connections of tcp_table for ever, and waits a second with mail at hand when it finds one closed.
 	Connections int
@@ -89,7 +87,9 @@ func New(cfg Config) (*Server, error) {
 			Help: "Lookups by MTAs, by protocol (socketmap, tcp_table) and result (ok, notfound, temp, bad).",
 		}, []string{"protocol", "result"}),
 	}
-	s.gate.Limit, s.gate.Log = limit.NewConns(2*cfg.Connections, 0), cfg.Logger
+	// There is no login, so no connection is protected.
+	s.gate.Limit = listen.NewSlots(listen.Limits{Total: cfg.Connections}, cfg.Logger.With("protocol", "socketmap"))
+	s.gate.Log = cfg.Logger
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	if cfg.Metrics != nil {
 		var already prometheus.AlreadyRegisteredError
@@ -124,7 +124,7 @@ type conn struct {
 	out []byte
 	buf []byte
 
-	silent atomic.Int64 // since when, in unix nanoseconds; 0 while there is something to answer
+	slot *listen.Slot
 }
 
 // Drain implements listen.Session. MTAs connect again elsewhere.
@@ -137,16 +137,13 @@ func (s *Server) serve(ln net.Listener, request func(context.Context, *conn) err
 	return s.gate.Serve(ln, func(nc net.Conn) {
 		c := &conn{Conn: nc, in: bufio.NewReaderSize(nc, maxTableLine)}
 		defer nc.Close()
-		leave, err := s.gate.Enter(listen.AddrPort(nc.RemoteAddr()).Addr(), c)
+		slot, leave, err := s.gate.Enter(listen.AddrPort(nc.RemoteAddr()).Addr(), c, c.Cut)
 		if err != nil {
 			s.cfg.Logger.Warn("lookup connection refused", "peer", nc.RemoteAddr().String(), "err", err)
 			return
 		}
 		defer leave()
-		if !s.makeRoom(c) {
-			s.cfg.Logger.Warn("lookup connection refused", "peer", nc.RemoteAddr().String(), "err", "too many connections, and all are busy")
-			return
-		}
+		c.slot = slot
 		defer func() {
 			if p := recover(); p != nil {
 				s.cfg.Logger.Error("look-up panicked", "panic", p, "stack", string(debug.Stack()))
@@ -159,30 +156,6 @@ func (s *Server) serve(ln net.Listener, request func(context.Context, *conn) err
 	})
 }
 
-// makeRoom closes the connection that has been silent for the longest time if there are too many with the new one. It
-// returns false if all others are busy.
-func (s *Server) makeRoom(newcomer *conn) bool {
-	all := s.gate.Inside()
-	if len(all) <= s.cfg.Connections {
-		return true
-	}
-	var longest *conn
-	var since int64
-	for _, c := range all {
-		if at := c.silent.Load(); c != newcomer && at != 0 && (longest == nil || at < since) {
-			longest, since = c, at
-		}
-	}
-	if longest == nil {
-		return false
-	}
-	if !longest.silent.CompareAndSwap(since, 0) { // it has become busy, or another newcomer has taken its place
-		return s.makeRoom(newcomer)
-	}
-	longest.Close()
-	return true
-}
-
 // run answers requests in order. Replies to requests that came together leave together.
 func (s *Server) run(c *conn, request func(context.Context, *conn) error) error {
 	for {
@@ -193,11 +166,10 @@ func (s *Server) run(c *conn, request func(context.Context, *conn) error) error 
 		}
 		if c.in.Buffered() == 0 {
 			c.SetReadDeadline(time.Time{})
-			c.silent.Store(time.Now().UnixNano())
 			if _, err := c.in.Peek(1); err != nil {
 				return err
 			}
-			c.silent.Store(0)
+			c.slot.Reset()
 			c.SetReadDeadline(time.Now().Add(requestLimit))
 		}
 		if err := request(s.ctx, c); err != nil {

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"murder/internal/backend"
+	"murder/internal/listen"
 	"murder/internal/mbox"
 	"murder/lmtp"
 	"murder/test/kit/safety"
@@ -223,7 +224,7 @@ func TestSocketmap(t *testing.T) {
 // the longest time.
 func TestSilentConnectionsStay(t *testing.T) {
 	s, _ := fixture(t)
-	s.cfg.Connections = 2
+	s.gate.Limit = listen.NewSlots(listen.Limits{Total: 2}, s.cfg.Logger)
 	first := serve(t, s, s.Serve)
 	ask := func(conn net.Conn) error {
 		io.WriteString(conn, "13:mailbox alice,")
@@ -245,21 +246,9 @@ func TestSilentConnectionsStay(t *testing.T) {
 		t.Fatal(err)
 	}
 	second := dial()
-	silent := func(n int) { // as the server sees them
-		for count := -1; count != n; {
-			count = 0
-			for _, c := range s.gate.Inside() {
-				if c.silent.Load() != 0 {
-					count++
-				}
-			}
-		}
-	}
-	silent(2)
 	if err := ask(first); err != nil {
 		t.Fatal(err)
 	}
-	silent(2)
 	third := dial()
 	if _, err := second.Read(make([]byte, 1)); err == nil {
 		t.Error("the second connection, which has been silent for the longest time, is open")

@@ -58,6 +58,10 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		if user, ok = s.authenticate(w, r, c); !ok {
 			return
 		}
+		if err := c.slot.Protect(); err != nil {
+			s.respond(w, http.StatusServiceUnavailable, "Too many connections.")
+			return
+		}
 		client = user
 	}
 	if !s.requests.Acquire(client) {

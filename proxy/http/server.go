@@ -58,7 +58,10 @@ func New(cfg login.Config) (*Server, error) {
 	barrier := cmp.Or(cfg.Limits.Barrier, 2*time.Second)
 
 	s := &Server{cfg: cfg, metrics: newMetrics(cfg.Metrics), requests: limit.NewUsers(cfg.Limits.PerUser)}
-	s.gate.Limit, s.gate.Log = limit.NewConns(cmp.Or(cfg.Limits.Connections, 10000), cfg.Limits.PerAddress), cfg.Logger
+	s.gate.Log = cfg.Logger
+	s.gate.Limit = listen.NewSlots(listen.Limits{
+		Total: cmp.Or(cfg.Limits.Connections, 10000), PerAddress: cfg.Limits.PerAddress, Grace: listen.LoginGrace,
+	}, cfg.Logger)
 	s.locator = locate.Locator{
 		Directory: cfg.Directory, Timeout: barrier, Limiter: locate.NewLimiter(cfg.Directory, barrier, func(time.Duration, error) {}),
 		Changed: nextPoll, MoveWait: moveWait,
@@ -96,7 +99,7 @@ const tooManyConnections = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: " +
 // serve admits one connection, hands it to net/http, and returns when that has closed it.
 func (s *Server) serve(sock net.Conn, implicit *tls.Config) {
 	defer sock.Close()
-	peer, local, proxyTLS, err := listen.NamedTLS(sock, s.cfg.Proxies)
+	peer, local, proxyTLS, err := s.gate.Limit.Named(sock, s.cfg.Proxies)
 	if err != nil {
 		listen.LogBadHeader(s.cfg.Logger, err)
 		return
@@ -106,7 +109,7 @@ func (s *Server) serve(sock net.Conn, implicit *tls.Config) {
 	if proxyTLS && s.cfg.ProxiesEndTLS {
 		c.secure, c.client.ProxyTLS = true, true
 	}
-	leave, err := s.gate.Enter(peer.Addr(), c)
+	slot, leave, err := s.gate.Enter(peer.Addr(), c, c.Cut)
 	if err != nil {
 		s.metrics.refused.Inc()
 		if implicit == nil {
@@ -114,6 +117,7 @@ func (s *Server) serve(sock net.Conn, implicit *tls.Config) {
 		}
 		return
 	}
+	c.slot = slot
 	defer leave()
 	s.metrics.sessions.Inc()
 	defer s.metrics.sessions.Dec()

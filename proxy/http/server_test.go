@@ -3,6 +3,7 @@ package http
 import (
 	"context"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -132,6 +133,21 @@ func TestLimits(t *testing.T) {
 	first.want(200)
 	first.ask(200, "GET /dav/", alice)
 	first.ask(431, "GET /dav/", alice, "X-Long: "+strings.Repeat("x", maxHeader+8192))
+}
+
+func TestOnlyConnectionsWithoutLoginAreEvicted(t *testing.T) {
+	handler, _, _ := slow()
+	s := newSite(t, handler, func(cfg *login.Config) { cfg.Limits.Connections = 3 })
+	user, idle := s.dial(), s.dial()
+	user.ask(200, "GET /dav/", alice)
+	idle.ask(401, "GET /dav/")
+	s.dial().ask(401, "GET /dav/")
+
+	if _, err := s.gate.Limit.Acquire(netip.MustParseAddr("192.0.2.1"), nil); err != nil {
+		t.Fatal(err)
+	}
+	idle.wantClosed()
+	user.ask(200, "GET /dav/", alice)
 }
 
 func TestKick(t *testing.T) {

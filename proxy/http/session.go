@@ -22,6 +22,7 @@ import (
 type session struct {
 	net.Conn          // what net/http reads and writes
 	sock     net.Conn // below TLS
+	slot     *listen.Slot
 	id       string
 	client   auth.Conn
 	secure   bool

@@ -155,12 +155,17 @@ func (s *session) loginFailed(c *command, err error) error {
 
 // loggedIn makes the session that of account.
 func (s *session) loggedIn(c *command, account auth.Account, kept *keeper) error {
+	if err := s.slot.Protect(); err != nil {
+		return fmt.Errorf("%w: %w", errClient, err)
+	}
 	if err := s.srv.acquaint(s.ctx, mbox.UserID(account.Name)); err != nil {
+		s.slot.Reset()
 		s.log().Warn("login refused", "user", account.Name, "err", err)
 		s.cfg.Auth.SessionRefused(s.authConn(), "backend unavailable")
 		return err
 	}
 	if !account.Admin && !s.srv.users.Acquire(account.Name) {
+		s.slot.Reset()
 		s.srv.metrics.logins.WithLabelValues("limit").Inc()
 		s.log().Info("login refused", "user", account.Name, "err", errTooMany)
 		s.cfg.Auth.SessionRefused(s.authConn(), "user has too many connections")
@@ -293,6 +298,7 @@ func (s *session) unauthenticate(c *command) error {
 	s.enabled, s.special, s.unsynced, s.refer.wanted = 0, specialUse{}, false, false
 	s.phase, s.plus, s.reachedHome = fresh, magicPlus{}, false
 	s.reported.Store(nil)
+	s.slot.Reset()
 	s.allow(s.cfg.Limits.PreAuth)
 	return okCode("CAPABILITY "+s.capabilities(), "Unauthenticated")
 }

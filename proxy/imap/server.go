@@ -45,7 +45,7 @@ type Server struct {
 	refresh  backend.Refresh // of caps
 	// sights are questions whether a server has a mailbox (see vanish.go).
 	sights singleflight.Group
-	conns  *limit.Conns
+	slots  *listen.Slots
 	users  *limit.Users
 	ghosts chan mbox.Entry
 	// unconfirmed: the last wait for the map came to nothing.
@@ -76,7 +76,9 @@ func New(cfg Config) (*Server, error) {
 	s.warm = newWarmPool(cfg.WarmFor, cfg.Logger, s.metrics)
 	s.follow = newFollower(cfg.Directory, cfg.Namespace, s.warm)
 	s.mapChange = s.follow.next
-	s.conns = limit.NewConns(cfg.Limits.Connections, cfg.Limits.PerAddress)
+	s.slots = listen.NewSlots(listen.Limits{
+		Total: cfg.Limits.Connections, PerAddress: cfg.Limits.PerAddress, Grace: listen.LoginGrace,
+	}, cfg.Logger.With("protocol", "imap"))
 	s.users = limit.NewUsers(cfg.Limits.PerUser)
 	if s.lot = newLot(&s.work); s.lot != nil {
 		s.hot = hotFor
@@ -99,6 +101,7 @@ func (s *Server) KeepWarm(d time.Duration) { s.warm.keepFor(d) }
 // and STARTTLS is offered if Config.TLS is set.
 func (s *Server) Serve(ln net.Listener, implicit *tls.Config) error {
 	refer := referrals{offered: s.cfg.Referrals.At != nil && s.cfg.Referrals.At(ln.Addr())}
+	s.slots.ShareFiles(ln)
 	return s.listeners.Serve(ln, s.cfg.Logger, func(conn net.Conn) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -112,7 +115,7 @@ func (s *Server) Serve(ln net.Listener, implicit *tls.Config) error {
 
 // serve is the life of one connection.
 func (s *Server) serve(conn net.Conn, implicit *tls.Config, refer referrals) {
-	peer, local, proxyTLS, err := listen.NamedTLS(conn, s.cfg.Proxies)
+	peer, local, proxyTLS, err := s.slots.Named(conn, s.cfg.Proxies)
 	if err != nil {
 		listen.LogBadHeader(s.cfg.Logger, err)
 		conn.Close()
@@ -144,13 +147,16 @@ var errClosing = errors.New("server is shutting down")
 
 // admit counts a session until it is forgotten, unless there are enough.
 func (s *Server) admit(ss *session) error {
-	if err := s.conns.Acquire(ss.peer.Addr()); err != nil {
+	slot, err := s.slots.Acquire(ss.peer.Addr(), ss.sever)
+	if err != nil {
 		return err
 	}
+	ss.slot = slot
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closing {
-		s.conns.Release(ss.peer.Addr())
+		ss.slot.Release()
 		return errClosing
 	}
 	s.work.Add(1)
@@ -184,7 +190,7 @@ func (s *Server) forget(ss *session) {
 	delete(s.sessions, ss.id)
 	s.mu.Unlock()
 	s.metrics.sessions.Dec()
-	s.conns.Release(ss.peer.Addr())
+	ss.slot.Release()
 	s.work.Done()
 }
 

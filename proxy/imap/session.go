@@ -44,6 +44,7 @@ type session struct {
 	sock        net.Conn // the client's socket
 	conn        net.Conn // sock, or TLS over it; by mu
 	clear       net.Conn // takes the read deadline: sock, or where decompressed text comes from; by mu
+	slot        *listen.Slot
 	peer, local netip.AddrPort
 	proxyTLS    bool // see auth.Conn
 	in          *imapwire.Reader

@@ -132,8 +132,8 @@ type SignOn func(ctx context.Context, b *Backend, authz string) error
 // Connect signs on to the backend of a mailbox as authz, and makes the session that of account. When
 // that fails and the map turns out to have changed, it tries the new place.
 func (c *Session) Connect(account auth.Account, authz string, name mbox.Name, signOn SignOn) (*Backend, error) {
-	if !c.srv.users.Acquire(account.Name) {
-		return nil, fmt.Errorf("admitting %s: %w", account.Name, ErrTooMany)
+	if err := c.admit(account); err != nil {
+		return nil, err
 	}
 	b, err := c.reach(authz, name, signOn)
 	c.mu.Lock()
@@ -148,6 +148,7 @@ func (c *Session) Connect(account auth.Account, authz string, name mbox.Name, si
 	}
 	if err != nil {
 		c.srv.users.Release(account.Name)
+		c.slot.Reset()
 		return nil, err
 	}
 	c.user, c.by, c.admin, c.backend, c.mailbox = account.Name, account.By, account.Admin, b, name

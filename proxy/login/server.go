@@ -44,7 +44,9 @@ func NewServer(cfg Config, proto Protocol) (*Server, error) {
 		return nil, fmt.Errorf("%s: %w", proto.Name, err)
 	}
 	s := &Server{cfg: cfg, proto: proto, metrics: newMetrics(cfg.Metrics, proto.Name), users: limit.NewUsers(cfg.Limits.PerUser)}
-	s.gate.Limit = limit.NewConns(cfg.Limits.Connections, cfg.Limits.PerAddress)
+	s.gate.Limit = listen.NewSlots(listen.Limits{
+		Total: cfg.Limits.Connections, PerAddress: cfg.Limits.PerAddress, Grace: listen.LoginGrace,
+	}, cfg.Logger.With("protocol", proto.Name))
 	s.gate.Log = cfg.Logger
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
@@ -62,7 +64,7 @@ func (s *Server) Serve(ln net.Listener, implicit *tls.Config) error {
 
 // serve is the life of one connection.
 func (s *Server) serve(sock net.Conn, at net.Addr, implicit *tls.Config) {
-	peer, local, proxyTLS, err := listen.NamedTLS(sock, s.cfg.Proxies)
+	peer, local, proxyTLS, err := s.gate.Limit.Named(sock, s.cfg.Proxies)
 	if err != nil {
 		listen.LogBadHeader(s.cfg.Logger.With("protocol", s.proto.Name), err)
 		sock.Close()
@@ -71,7 +73,7 @@ func (s *Server) serve(sock net.Conn, at net.Addr, implicit *tls.Config) {
 	c := s.newSession(sock, peer, local)
 	c.Listener, c.proxyTLS = at, proxyTLS && s.cfg.ProxiesEndTLS
 	defer c.close()
-	leave, err := s.gate.Enter(peer.Addr(), c)
+	slot, leave, err := s.gate.Enter(peer.Addr(), c, c.evict)
 	if err != nil {
 		s.metrics.refused.Inc()
 		if implicit == nil {
@@ -80,6 +82,7 @@ func (s *Server) serve(sock net.Conn, at net.Addr, implicit *tls.Config) {
 		}
 		return
 	}
+	c.slot = slot
 	defer leave()
 	defer c.release()
 	s.metrics.sessions.Inc()

@@ -40,6 +40,7 @@ type Session struct {
 	srv      *Server
 	cfg      *Config
 	sock     net.Conn // below TLS
+	slot     *listen.Slot
 	client   leg
 	tls      *tls.ConnectionState
 	proxyTLS bool // see auth.Conn
@@ -147,8 +148,8 @@ func (c *Session) Authenticate(mech string, initial []byte, ask func(challenge [
 
 // Enter makes the session that of an account. It is for protocols that speak with several backends; others have Connect.
 func (c *Session) Enter(account auth.Account) error {
-	if !c.srv.users.Acquire(account.Name) {
-		return fmt.Errorf("admitting %s: %w", account.Name, ErrTooMany)
+	if err := c.admit(account); err != nil {
+		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,6 +158,24 @@ func (c *Session) Enter(account auth.Account) error {
 	c.Log = c.Log.With("user", account.Name)
 	c.Log.Info("login", "tls", c.TLS())
 	return nil
+}
+
+// admit counts the session for an account that has authenticated, and protects it from eviction.
+func (c *Session) admit(account auth.Account) error {
+	if !c.srv.users.Acquire(account.Name) {
+		return fmt.Errorf("admitting %s: %w", account.Name, ErrTooMany)
+	}
+	if err := c.slot.Protect(); err != nil {
+		c.srv.users.Release(account.Name)
+		return fmt.Errorf("admitting %s: %w", account.Name, err)
+	}
+	return nil
+}
+
+// evict ends a session that has not logged in. It may be called from any goroutine.
+func (c *Session) evict() {
+	c.sock.Close()
+	c.cancel()
 }
 
 // Await makes the client's next line due within the idle time. It fails if the session must end.

@@ -560,6 +560,34 @@ func TestImplicitTLSAndLimits(t *testing.T) {
 	p.Want("<EOF>$")
 }
 
+// The session is the oldest connection of the busiest address, so only its login saves it.
+func TestIdleConnectionsKeepNoUserOut(t *testing.T) {
+	m, ports := alices(t, maildrop("alice", echo))
+	_, dial := start(t, m, ports, func(c *Config) {
+		c.Proxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+		c.Limits.Connections = 3
+	})
+	from := func(addr string) *peer {
+		p := dial()
+		p.Send("PROXY TCP6 " + addr + " 2001:db8::1 1234 110\r\n")
+		p.Want("+OK")
+		return p
+	}
+	logIn := func(p *peer) {
+		p.Ask("STLS", "+OK")
+		p.StartTLS()
+		p.Ask("USER alice", "+OK")
+		p.Ask("PASS secret", "+OK")
+	}
+	session, idle := from("2001:db8:1::1"), from("2001:db8:1::2")
+	logIn(session)
+	from("2001:db8:1::3")
+
+	logIn(from("2001:db8:2::1"))
+	idle.Want("<EOF>$")
+	session.Ask("QUIT", "+OK", "<EOF>$")
+}
+
 // One user's sessions are bounded; behind a load balancer it is the client's address that counts.
 func TestLimitsBehindAProxy(t *testing.T) {
 	m, ports := alices(t, maildrop("alice", echo))

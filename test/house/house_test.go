@@ -86,7 +86,7 @@ var rules = []struct {
 		allow: []string{"murder/cluster/admin", "murder/cluster/commit", "murder/cluster/identity", "murder/cluster/lead", "murder/cluster/outcome", "murder/cluster/service", "murder/fsm"},
 		why:   "the job runner does not know what its jobs do"},
 	{room: "murder/cluster/console", forbid: []string{"murder/"}, allow: []string{"murder/cluster/admin", "murder/cluster/backends/move", "murder/cluster/backends/failover",
-		"murder/cluster/backends/provision", "murder/cluster/backends/undelete", "murder/internal/auth", "murder/internal/mbox"},
+		"murder/cluster/backends/provision", "murder/cluster/backends/undelete", "murder/internal/auth", "murder/internal/listen", "murder/internal/mbox"},
 		why: "the console shows only what the admin API returns"},
 	{room: "murder", forbid: []string{"github.com/hashicorp/"}, except: []string{"murder/cluster", "murder/fsm", "murder/test"},
 		why: "only cluster, and one thin file of fsm, know hashicorp"},

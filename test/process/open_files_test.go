@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"fmt"
 	"net"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,12 +15,7 @@ import (
 func TestLowLimitOnOpenFiles(t *testing.T) {
 	t.Parallel()
 	ctx, c := smallSite(t)
-	succeed(t, c.Stop("f1"))
-	c.Spawn = func(_ string, cmd *exec.Cmd) error {
-		cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", "-c", `ulimit -n 256 && exec "$@"`, "sh"}, cmd.Args...)
-		return cmd.Start()
-	}
-	succeed(t, c.Start("f1"))
+	restartWithFewFiles(t, c)
 
 	var clients []net.Conn
 	leave := func() {

@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,6 @@ import (
 	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/csync"
-	"murder/internal/limit"
 	"murder/internal/listen"
 )
 
@@ -64,7 +64,7 @@ func (c *forwarded) Drain() { c.cancel() }
 
 // NewForwarder returns an agent's server for at most maxConnections at a time.
 func (s *Service) NewForwarder(maxConnections int) *Forwarder {
-	return &Forwarder{Service: s, gate: listen.Gate[*forwarded]{Limit: limit.NewConns(maxConnections, 0), Log: s.host.Log}}
+	return &Forwarder{Service: s, gate: listen.Gate[*forwarded]{Limit: s.newSlots(maxConnections), Log: s.host.Log}}
 }
 
 // Serve accepts connections until Shutdown.
@@ -77,13 +77,16 @@ func (f *Forwarder) forward(cyrus net.Conn) {
 	defer cyrus.Close()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	leave, err := f.gate.Enter(listen.AddrPort(cyrus.RemoteAddr()).Addr(), &forwarded{cancel})
+	slot, leave, err := f.gate.Enter(listen.AddrPort(cyrus.RemoteAddr()).Addr(), &forwarded{cancel}, cancel)
 	if err != nil {
 		return
 	}
 	defer leave()
 
 	chosen := f.choose(ctx)
+	if chosen.err != nil && ctx.Err() != nil { // closed here, which says nothing about the relays
+		return
+	}
 	f.recordChoice(chosen)
 	if chosen.err != nil {
 		return
@@ -97,7 +100,17 @@ func (f *Forwarder) forward(cyrus net.Conn) {
 		_, _ = io.Copy(to, from) // both ends log why a connection has ended
 		cancel()
 	}
-	copies.Go(func() { pass(chosen.relay.TCPConn, cyrus) })
+	copies.Go(func() {
+		defer cancel()
+		// TLS hides the login from the agent, so any input protects the connection. The relay ends it if no login follows.
+		in := bufio.NewReader(cyrus)
+		if _, err := in.Peek(1); err != nil {
+			return
+		}
+		if err := slot.Protect(); err == nil {
+			pass(chosen.relay.TCPConn, in)
+		}
+	})
 	copies.Go(func() { pass(cyrus, io.MultiReader(strings.NewReader(chosen.relay.Greeting), chosen.relay.TCPConn)) })
 
 	<-ctx.Done()

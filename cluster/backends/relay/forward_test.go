@@ -16,6 +16,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/csync"
+	"murder/internal/listen"
 )
 
 func noError(t *testing.T, err error) {
@@ -110,6 +111,34 @@ func TestAgentChoosesARelayThatWorks(t *testing.T) {
 	c2.Close()
 	connect("")
 	noError(t, f.Shutdown(t.Context()))
+}
+
+func TestIdleConnectionsAreEvicted(t *testing.T) {
+	s := newService(t, startGreeter(t, "c1").Addr().String())
+	agent, relay := s.NewForwarder(1), s.NewServer(csync.Server{Name: "c1"}, 1)
+	noGrace := listen.Limits{Total: 1}
+	agent.gate.Limit, relay.gate.Limit = listen.NewSlots(noGrace, s.host.Log), listen.NewSlots(noGrace, s.host.Log)
+
+	for _, serve := range []func(net.Listener) error{agent.Serve, relay.Serve} {
+		ln := listenOnLoopback(t)
+		go serve(ln)
+		greeted := func() net.Conn {
+			conn, err := net.Dial("tcp", ln.Addr().String())
+			noError(t, err)
+			t.Cleanup(func() { conn.Close() })
+			noError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+			for in, line := bufio.NewReader(conn), ""; !strings.HasPrefix(line, "* OK"); {
+				line, err = in.ReadString('\n')
+				noError(t, err)
+			}
+			return conn
+		}
+
+		idle := greeted()
+		greeted()
+		_, err := io.ReadAll(idle)
+		noError(t, err)
+	}
 }
 
 // A coordinator that wakes up must not pass on what it received before it hung, although it gets a new lease at once.

@@ -23,15 +23,12 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/csync"
-	"murder/internal/limit"
 	"murder/internal/listen"
 	"murder/internal/mbox"
 )
 
 const (
 	loginLimit = 20 * time.Second
-	// maxStrangers limits the connections from one address that have not logged in yet.
-	maxStrangers = 256
 	// logEvery spaces out the log lines about one backend.
 	logEvery = time.Minute
 )
@@ -123,18 +120,21 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 // Server accepts backends' connections.
 type Server struct {
 	*Service
-	login     csync.Server
-	gate      listen.Gate[*session]
-	strangers *limit.Conns
-	tlsLog    listen.TLSFailures
+	login  csync.Server
+	gate   listen.Gate[*session]
+	tlsLog listen.TLSFailures
 }
 
 // NewServer returns a server for at most maxConnections at a time. A node that returns from a drain needs a new one.
 func (s *Service) NewServer(login csync.Server, maxConnections int) *Server {
 	login.Degraded = s.degraded
 	s.serving.Store(true)
-	return &Server{Service: s, login: login, strangers: limit.NewConns(0, maxStrangers),
-		gate: listen.Gate[*session]{Limit: limit.NewConns(maxConnections, 0), Log: s.host.Log}}
+	slots := s.newSlots(maxConnections)
+	return &Server{Service: s, login: login, gate: listen.Gate[*session]{Limit: slots, Log: s.host.Log}}
+}
+
+func (s *Service) newSlots(total int) *listen.Slots {
+	return listen.NewSlots(listen.Limits{Total: total, Grace: listen.LoginGrace}, s.host.Log.With("protocol", "csync"))
 }
 
 // Serve accepts connections until Shutdown.
@@ -151,21 +151,17 @@ func (s *Server) serve(conn net.Conn) {
 	defer close(c.done)
 	defer c.cut(io.EOF)
 	peer := listen.AddrPort(conn.RemoteAddr()).Addr()
-	leave, err := s.gate.Enter(peer, c)
-	if err == nil {
-		defer leave()
-		err = s.strangers.Acquire(peer)
-	}
+	slot, leave, err := s.gate.Enter(peer, c, func() { c.cut(listen.ErrEvicted) })
 	if err != nil {
 		s.metrics.logins.WithLabelValues(resultLimit).Inc()
 		_, _ = io.WriteString(conn, csync.Busy) // so that an agent keeps its other connections
 		return
 	}
+	defer leave()
 	ctx, cancel := context.WithTimeout(c.ctx, loginLimit)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { c.cutUnlessAdmitted(ctx.Err()) })()
 	login, err := s.login.Accept(ctx, conn)
-	s.strangers.Release(peer)
 	if errors.Is(err, csync.ErrHandshake) {
 		s.tlsLog.Log(s.host.Log.With("protocol", "csync", "peer", conn.RemoteAddr().String()), peer, nil, err)
 	}
@@ -180,6 +176,9 @@ func (s *Server) serve(conn net.Conn) {
 		const text = "sync_authname must be a MUPDATE identity of this backend alone: see murderctl backend add"
 		s.refuseLogin(conn, login.Authc, errors.New(text))
 		login.Refuse(text)
+		return
+	}
+	if err := slot.Protect(); err != nil {
 		return
 	}
 	c.backend = s.host.State().CurrentName(backend)
