@@ -71,11 +71,13 @@ type MessageCopy struct {
 type SieveScript struct {
 	Name    string        `json:"name"`
 	Actions []SieveAction `json:"actions"` // those that can keep mail out of the inbox, or forward it
+	// Incomplete says why the script may have more actions than these.
+	Incomplete string `json:"incomplete,omitempty"`
 }
 
 // SieveAction is one command of a script.
 type SieveAction struct {
-	Command string `json:"command"`          // discard, reject, redirect, fileinto, or include if that script could not be read
+	Command string `json:"command"`          // discard, reject, redirect, notify, fileinto, or include of an unread script
 	Target  string `json:"target,omitempty"` // the address, folder or script
 	Script  string `json:"script"`           // the active script, or one that it includes
 	Line    int    `json:"line"`

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
@@ -53,20 +54,23 @@ func readScript(ctx context.Context, c *cyrusadmin.Client, inbox mbox.Name) (*ad
 		return nil, err
 	}
 
-	actions := sievescan.Actions(meta.ActiveScript, func(name string) (string, bool) {
+	actions, incomplete := sievescan.Actions(meta.ActiveScript, func(name string) (string, bool) {
 		if !slices.Contains(meta.Scripts, name) {
 			return "", false
 		}
 		text, readErr := c.ScriptText(ctx, inbox, meta, name)
 		err = cmp.Or(err, readErr)
-		return text, readErr == nil
+		return text, readErr == nil && text != "" // it is also empty if Cyrus refuses to send it
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	script := &admin.SieveScript{Name: meta.ActiveScript, Actions: []admin.SieveAction{}}
+	script := &admin.SieveScript{Name: meta.ActiveScript, Actions: []admin.SieveAction{}, Incomplete: incomplete}
 	for _, a := range actions {
+		if utf8.RuneCountInString(a.Target) > maxName {
+			script.Incomplete = cmp.Or(script.Incomplete, fmt.Sprintf("the target in line %d is too long", a.Line))
+		}
 		a.Target = fmt.Sprintf("%.*s", maxName, a.Target)
 		script.Actions = append(script.Actions, admin.SieveAction(a))
 	}
@@ -97,9 +101,17 @@ func scriptEffects(script *admin.SieveScript, commands ...string) string {
 			places[wording] = append(places[wording], placeOf(script, a))
 		}
 
-		for _, wording := range wordings {
-			clauses = append(clauses, wording+" "+abridge(places[wording]))
+		list := abridge
+		if command == sievescan.Redirect || command == sievescan.Notify {
+			list = enumerate // any of them may be an intruder's
 		}
+		for _, wording := range wordings {
+			clauses = append(clauses, wording+" "+list(places[wording]))
+		}
+	}
+
+	if script != nil && script.Incomplete != "" {
+		clauses = append(clauses, "was not checked completely, because "+script.Incomplete)
 	}
 	return strings.Join(clauses, "; it ")
 }
@@ -116,6 +128,8 @@ func effectOf(a admin.SieveAction) string {
 	switch a.Command {
 	case sievescan.Redirect:
 		return "forwards " + mail + " to"
+	case sievescan.Notify:
+		return "sends a notification about " + mail + " to"
 	case sievescan.FileInto:
 		return "files " + mail + " into"
 	case sievescan.Include:
@@ -153,7 +167,8 @@ func (f *facts) withScript(v verdict) verdict {
 		return v
 	}
 
-	effects := scriptEffects(script, sievescan.Discard, sievescan.Reject, sievescan.Redirect, sievescan.FileInto, sievescan.Include)
+	effects := scriptEffects(script, sievescan.Discard, sievescan.Reject, sievescan.Redirect, sievescan.Notify,
+		sievescan.FileInto, sievescan.Include)
 	clause := fmt.Sprintf("active Sieve script %q %s", script.Name, cmp.Or(effects, "does not discard, forward or file mail"))
 	if v.verdict == admin.VerdictYes && slices.ContainsFunc(actionsOf(script, sievescan.Discard, sievescan.Reject), appliesAlways) {
 		return no("filtered", "the "+clause, "").and("Have the user correct their filters. Discarded mail is listed as delivered.")

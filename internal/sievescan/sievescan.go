@@ -3,13 +3,15 @@
 package sievescan
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 )
 
 const (
-	maxScripts = 32 // with those that are included
-	maxActions = 500
+	maxScripts = 32  // with those that are included
+	maxActions = 500 // of each command, so that no other can displace a redirect
 	maxDepth   = 100
 )
 
@@ -18,6 +20,7 @@ const (
 	Discard  = "discard"
 	Reject   = "reject" // also ereject
 	Redirect = "redirect"
+	Notify   = "notify" // RFC 5435; with variables, it can send the text of a message
 	FileInto = "fileinto"
 	Include  = "include" // only of a script that was not read
 )
@@ -48,6 +51,9 @@ type scanner struct {
 	actions []Action
 	running reach // not ended by stop
 	saves   bool  // some command stores or forwards mail
+
+	counts     map[string]int // of the actions, by command
+	incomplete string
 }
 
 // script is the state within one script.
@@ -58,17 +64,24 @@ type script struct {
 }
 
 // Actions returns those of a script and of the personal scripts that it includes. read returns their texts.
-func Actions(name string, read func(name string) (text string, ok bool)) []Action {
-	s := scanner{read: read, running: always}
+// If there may be more actions, incomplete says why.
+func Actions(name string, read func(name string) (text string, ok bool)) (actions []Action, incomplete string) {
+	s := scanner{read: read, running: always, counts: map[string]int{}}
 	if !s.scan(name, always) {
-		return nil
+		return nil, "it is empty or could not be read"
 	}
 
 	// RFC 5228 section 4.4: discard cancels only the implicit keep.
 	for i, a := range s.actions {
 		s.actions[i].Always = a.Always && (a.Command != Discard || !s.saves)
 	}
-	return s.actions
+	return s.actions, s.incomplete
+}
+
+// skip records that a part of the script was not checked. That part may do anything.
+func (s *scanner) skip(why string) {
+	s.saves, s.running = true, min(s.running, sometimes)
+	s.incomplete = cmp.Or(s.incomplete, why)
 }
 
 func (s *scanner) scan(name string, r reach) (ok bool) {
@@ -76,18 +89,29 @@ func (s *scanner) scan(name string, r reach) (ok bool) {
 		return true
 	}
 	if len(s.scripts) == maxScripts {
+		s.skip(fmt.Sprintf("it includes more than %d scripts", maxScripts-1))
 		return false
 	}
 
 	s.scripts = append(s.scripts, name)
 	text, ok := s.read(name)
-	s.block(&script{lexer: lexer{rest: text, line: 1}, name: name, running: always}, r, 0)
+	sc := &script{lexer: lexer{rest: text, line: 1}, name: name, running: always}
+	s.block(sc, r, 0)
+	if sc.doubtful > 0 || sc.rest != "" {
+		s.skip(fmt.Sprintf("line %d of %q has unusual syntax", cmp.Or(sc.doubtful, sc.line), name))
+	}
 	return ok
 }
 
 func (s *scanner) block(sc *script, outer reach, depth int) {
+	if depth > maxDepth {
+		s.skip(fmt.Sprintf("it has more than %d nested blocks", maxDepth))
+		sc.rest = ""
+		return
+	}
+
 	untaken := always // by the earlier branches of an if
-	for depth < maxDepth {
+	for {
 		c := sc.command()
 		r := min(outer, s.running, sc.running)
 
@@ -124,10 +148,13 @@ func (s *scanner) execute(sc *script, c command, r reach) {
 		return
 	}
 	report := func(command, target string) {
-		if len(s.actions) < maxActions {
-			s.actions = append(s.actions, Action{Command: command, Target: target, Script: sc.name, Line: c.line,
-				Always: r == always, Copy: slices.Contains(c.words, ":copy")})
+		s.counts[command]++
+		if s.counts[command] > maxActions {
+			s.skip(fmt.Sprintf("it has more than %d %s commands", maxActions, command))
+			return
 		}
+		s.actions = append(s.actions, Action{Command: command, Target: target, Script: sc.name, Line: c.line,
+			Always: r == always, Copy: slices.Contains(c.words, ":copy")})
 	}
 
 	switch c.name {
@@ -144,6 +171,8 @@ func (s *scanner) execute(sc *script, c command, r reach) {
 	case Redirect, FileInto:
 		s.saves = true
 		report(c.name, c.text)
+	case Notify:
+		report(Notify, strings.Join(c.recipients, " "))
 	case Include:
 		scanned := !slices.Contains(c.words, ":global") && s.scan(c.text, r)
 		if !scanned {

@@ -11,7 +11,8 @@ import (
 func summary(main string) string {
 	scripts := map[string]string{"main": main, "other": "\nif x { return; } redirect \"o\"; include \"main\";"}
 	var words []string
-	for _, a := range Actions("main", func(name string) (string, bool) { text, ok := scripts[name]; return text, ok }) {
+	actions, _ := Actions("main", func(name string) (string, bool) { text, ok := scripts[name]; return text, ok })
+	for _, a := range actions {
 		words = append(words, fmt.Sprintf("%d:%s(%s)%s%s", a.Line, a.Command, a.Target,
 			map[bool]string{true: "copy"}[a.Copy], map[bool]string{true: "!"}[a.Always]))
 	}

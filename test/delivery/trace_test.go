@@ -150,6 +150,8 @@ func TestUserStatusExplains(t *testing.T) {
 		w.cluster.AwaitOutput(t, "f1", "user status bob", `bob cannot receive mail: the active Sieve script "rules" discards all mail in line 1.`)
 		w.activate(t, "bob", `redirect "bob@elsewhere.example";`)
 		w.cluster.AwaitOutput(t, "c1", "user status bob", `change folders. The active Sieve script "rules" forwards all mail to "bob@elsewhere.example" (line 1).`)
+		w.activate(t, "bob", `require "enotify"; notify :message "private" "mailto:eve@elsewhere.example";`)
+		w.cluster.AwaitOutput(t, "c1", "user status bob", `a notification about all mail to "mailto:eve@elsewhere.example"`)
 	})
 
 	t.Run("deleted", func(t *testing.T) {
