@@ -12,13 +12,11 @@ func (ss *session) loginRevoked() bool {
 	if ss.trusted || ss.authc == "" {
 		return false
 	}
-	if ss.cfg.Auth.CheckSuspended() != nil {
-		return true
-	}
 	if ss.rights == ss.cfg.Auth.RightsVersion() {
-		return false
+		return ss.cfg.Auth.CheckDeliveryLock(ss.login) != nil
 	}
 
 	account := ss.cfg.Auth.CurrentRights(ss.srv.ctx, ss.authc, ss.authConn())
-	return !account.Admin && !account.StandsIn(ss.admins())
+	mayDeliver := account.Admin || account.StandsIn(ss.admins())
+	return !mayDeliver || ss.cfg.Auth.CheckDeliveryLock(account) != nil
 }

@@ -37,9 +37,10 @@ type session struct {
 	local   netip.AddrPort
 	tls     *tls.ConnectionState
 	trusted bool
-	authc   string // who has authenticated
-	rights  uint64 // auth.Mechanisms.RightsVersion at that time
-	lhlo    string // what the client calls itself; "" before LHLO
+	authc   string       // who has authenticated
+	login   auth.Account // as it was at that time
+	rights  uint64       // auth.Mechanisms.RightsVersion at that time
+	lhlo    string       // what the client calls itself; "" before LHLO
 	tx      *transaction
 	swift   bool // the last message came at once
 	bad     int  // wrong commands in a row

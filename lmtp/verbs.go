@@ -229,7 +229,7 @@ func (ss *session) authenticated(res auth.Result) {
 	if res.Authc == res.Authz {
 		ss.cfg.Auth.WatchRights(res.Account, ss.authConn())
 	}
-	ss.authc = res.Authc
+	ss.authc, ss.login = res.Authc, res.Account
 	ss.say(replyAuthOK)
 }
 

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,10 +30,19 @@ func (m *Mechanisms) CheckSuspended() error {
 	return nil
 }
 
-// checkLockOn is CheckLock for a login on c. A lock does not stop delivery.
+// CheckDeliveryLock is CheckLock for LMTP. It exempts an account that is neither an administrator nor a proxy: if that
+// may deliver at all, it is an MTA's, and its lock would stop everyone's mail.
+func (m *Mechanisms) CheckDeliveryLock(a Account) error {
+	if a.Admin || a.Proxy || a.By != "" {
+		return m.CheckLock(Account{Name: cmp.Or(a.By, a.Name)})
+	}
+	return m.CheckSuspended()
+}
+
+// checkLockOn is CheckLock for a login on c.
 func (m *Mechanisms) checkLockOn(c Conn, a Account) error {
 	if c.Protocol == "lmtp" {
-		return m.CheckSuspended()
+		return m.CheckDeliveryLock(a)
 	}
 	return m.CheckLock(a)
 }
