@@ -2,13 +2,13 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
 	"time"
 
 	"murder/internal/mbox"
+	"murder/internal/safejson"
 )
 
 // Node is what the handler needs of a node.
@@ -110,7 +110,7 @@ func (w *startedWriter) Write(p []byte) (int, error) {
 func writeJSON(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	json.NewEncoder(w).Encode(v)
+	safejson.NewEncoder(w).Encode(v)
 }
 
 // writeError sorts errors by what the operator can do about them.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/internal/safejson"
 )
 
 // Answers that are streams: JSON lines, until the client goes or, for a list, until it is complete.
@@ -57,7 +58,7 @@ type stream struct {
 func newStream(w http.ResponseWriter) *stream {
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	s := &stream{w: w, ctrl: http.NewResponseController(w)}
-	s.enc = json.NewEncoder(&s.buf)
+	s.enc = safejson.NewEncoder(&s.buf)
 	return s
 }
 

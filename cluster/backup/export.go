@@ -1,13 +1,13 @@
 package backup
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 
 	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/safejson"
 )
 
 // Cyrus: mbtype in the text of ctl_mboxlist, a sum of bits.
@@ -31,7 +31,7 @@ func ExportMboxlist(v *fsm.View, w io.Writer) (err error) {
 
 // ExportJSON writes one admin.Mailbox per line.
 func ExportJSON(v *fsm.View, w io.Writer) (err error) {
-	enc := json.NewEncoder(w)
+	enc := safejson.NewEncoder(w)
 	v.Ascend("", func(e mbox.Entry) bool {
 		err = enc.Encode(admin.MailboxOf(e))
 		return err == nil

@@ -2,11 +2,13 @@ package main
 
 import (
 	"archive/tar"
+	"bytes"
 	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"path"
 	"slices"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cmd/murderctl/output"
 	"murder/internal/atomicfile"
+	"murder/internal/safejson"
 )
 
 // debugResult is the output of murderctl debug.
@@ -83,12 +86,27 @@ func writeArchive(w io.Writer, files map[string][]byte) error {
 	now := time.Now().Truncate(time.Second)
 
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		if err := archive.WriteHeader(&tar.Header{Name: "murder-debug/" + name, Mode: 0o600, Size: int64(len(files[name])), ModTime: now}); err != nil {
+		data := printableFile(name, files[name])
+		if err := archive.WriteHeader(&tar.Header{Name: "murder-debug/" + name, Mode: 0o600, Size: int64(len(data)), ModTime: now}); err != nil {
 			return err
 		}
-		if _, err := archive.Write(files[name]); err != nil {
+		if _, err := archive.Write(data); err != nil {
 			return err
 		}
 	}
 	return errors.Join(archive.Close(), compressed.Close())
+}
+
+// printableFile escapes control characters, because the recipient of an archive reads it on a terminal.
+func printableFile(name string, data []byte) []byte {
+	switch path.Ext(name) {
+	case ".pprof":
+		return data
+	case ".json":
+		return safejson.Escape(data)
+	}
+
+	var text bytes.Buffer
+	_, _ = output.Escaped(&text).Write(data) // a buffer does not fail
+	return text.Bytes()
 }

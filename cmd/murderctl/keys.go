@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
+	"murder/internal/safejson"
 )
 
 func newRotateKeys(c *ctl) *cobra.Command {
@@ -101,7 +101,7 @@ func (c *ctl) rotate(cmd *cobra.Command, client *admin.Client, begin bool) error
 func (c *ctl) sayKeys(cmd *cobra.Command, k admin.Keys) error {
 	switch {
 	case c.format == string(output.JSONFormat):
-		return json.NewEncoder(cmd.OutOrStdout()).Encode(k)
+		return safejson.NewEncoder(cmd.OutOrStdout()).Encode(k)
 	case !output.Format(c.format).ForPeople():
 		return nil
 	}
@@ -121,7 +121,7 @@ func (c *ctl) sayKeys(cmd *cobra.Command, k admin.Keys) error {
 
 func (c *ctl) rotated(cmd *cobra.Command, k admin.Keys) error {
 	if c.format == string(output.JSONFormat) {
-		return json.NewEncoder(cmd.OutOrStdout()).Encode(k)
+		return safejson.NewEncoder(cmd.OutOrStdout()).Encode(k)
 	}
 	t := output.Table{Head: []string{"AUTHORITY", "EXPIRES"}, Foot: "the cluster has new keys; the old ones are no longer valid"}
 	t.Row(k.Authority, k.Expires.Local().Format(time.DateTime))

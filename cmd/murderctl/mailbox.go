@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -17,6 +16,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cmd/murderctl/output"
+	"murder/internal/safejson"
 )
 
 func newMailbox(c *ctl) *cobra.Command {
@@ -50,7 +50,7 @@ func newMailboxList(c *ctl) *cobra.Command {
 // lined up.
 func (c *ctl) list(cmd *cobra.Command, q admin.MailboxQuery) error {
 	const screen = 1000
-	enc := json.NewEncoder(cmd.OutOrStdout())
+	enc := safejson.NewEncoder(cmd.OutOrStdout())
 	t := output.Table{Head: []string{"NAME", "STATE", "SERVER", "LOCATION"}}
 	found := false
 	err := c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, arrived func()) error {

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/cutover"
 	"murder/cmd/murderctl/output"
+	"murder/internal/safejson"
 )
 
 func newMigrateStatus(c *ctl) *cobra.Command {
@@ -33,7 +33,7 @@ func newMigrateStatus(c *ctl) *cobra.Command {
 				return err
 			}
 			if *watch && c.format == string(output.JSONFormat) {
-				return json.NewEncoder(cmd.OutOrStdout()).Encode(s)
+				return safejson.NewEncoder(cmd.OutOrStdout()).Encode(s)
 			}
 			if output.Format(c.format).ForPeople() {
 				fmt.Fprintln(cmd.OutOrStdout(), migrationHead(s))

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
@@ -10,6 +9,7 @@ import (
 
 	"murder/cluster/logfile"
 	"murder/cmd/murderctl/output"
+	"murder/internal/safejson"
 )
 
 // What can be done with the log of a coordinator that is stopped.
@@ -37,7 +37,7 @@ func newLogShow(c *ctl) *cobra.Command {
 		if start == 0 && *limit > 0 && f.Last >= uint64(*limit) {
 			start = f.Last - uint64(*limit) + 1
 		}
-		enc := json.NewEncoder(cmd.OutOrStdout())
+		enc := safejson.NewEncoder(cmd.OutOrStdout())
 		t := output.Table{Head: []string{"INDEX", "TERM", "KIND", "AT", "BYTES", "WHAT"}}
 		shown := 0
 		f.Each(start, func(e logfile.Entry) bool {

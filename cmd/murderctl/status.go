@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -14,6 +13,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cmd/murderctl/output"
+	"murder/internal/safejson"
 )
 
 func newStatus(c *ctl) *cobra.Command {
@@ -32,7 +32,7 @@ func newStatus(c *ctl) *cobra.Command {
 				return err
 			}
 			if *watch && c.format == string(output.JSONFormat) {
-				return json.NewEncoder(cmd.OutOrStdout()).Encode(s)
+				return safejson.NewEncoder(cmd.OutOrStdout()).Encode(s)
 			}
 			return c.show(cmd, s, statusTable(s, c.format == string(output.WideFormat)))
 		}

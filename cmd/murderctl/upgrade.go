@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -20,6 +19,7 @@ import (
 	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
 	"murder/fsm"
+	"murder/internal/safejson"
 )
 
 // gateLimit is how long the cluster may take to be fit for the next step.
@@ -316,7 +316,7 @@ func (u *upgrade) say(node, step, detail string) {
 	defer saying.Unlock()
 	out := u.cmd.OutOrStdout()
 	if u.ctl.format == string(output.JSONFormat) {
-		json.NewEncoder(out).Encode(struct {
+		safejson.NewEncoder(out).Encode(struct {
 			Time   time.Time `json:"time"`
 			Node   string    `json:"node,omitempty"`
 			Step   string    `json:"step"`

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cmd/murderctl/output"
+	"murder/internal/safejson"
 )
 
 // silenceLimit is how long a watch waits for a sign of life, of which there is one every ten seconds.
@@ -26,7 +26,7 @@ func newWatch(c *ctl) *cobra.Command {
 			"  murderctl watch -o json --from 123456",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q.Pattern = internalPattern(strings.Join(args, ""))
-			enc := json.NewEncoder(cmd.OutOrStdout())
+			enc := safejson.NewEncoder(cmd.OutOrStdout())
 			err := c.stream(cmd, silenceLimit, func(ctx context.Context, client *admin.Client, arrived func()) error {
 				return client.Watch(ctx, q, func(change admin.MailboxChange) error {
 					arrived()

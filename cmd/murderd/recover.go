@@ -13,6 +13,7 @@ import (
 
 	"murder/cluster"
 	"murder/internal/atomicfile"
+	"murder/internal/safejson"
 )
 
 // newRecover is the way back from a quorum that is lost for good. It works on the data directory of a
@@ -58,7 +59,7 @@ func newRecover() *cobra.Command {
 		}
 		out := cmd.OutOrStdout()
 		if *asJSON {
-			return json.NewEncoder(out).Encode(here)
+			return safejson.NewEncoder(out).Encode(here)
 		}
 		others, err := survivors(args, here)
 		if err != nil {
@@ -67,7 +68,7 @@ func newRecover() *cobra.Command {
 		plan := cluster.PlanRecovery(here, others)
 		if *format == "json" {
 			stdout := out
-			defer func() { err = errors.Join(err, json.NewEncoder(stdout).Encode(plan)) }()
+			defer func() { err = errors.Join(err, safejson.NewEncoder(stdout).Encode(plan)) }()
 			out = cmd.ErrOrStderr()
 		}
 		printRecovery(out, plan)

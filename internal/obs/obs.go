@@ -13,6 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"murder/internal/safejson"
 )
 
 // NewLogger returns a logger that writes to w in a format, text or json. The level may be changed
@@ -27,7 +29,7 @@ func NewLogger(w io.Writer, level, format string) (*slog.Logger, *slog.LevelVar,
 	case "text":
 		return slog.New(slog.NewTextHandler(w, options)), &lv, nil
 	case "json":
-		return slog.New(slog.NewJSONHandler(w, options)), &lv, nil
+		return slog.New(slog.NewJSONHandler(safejson.Writer(w), options)), &lv, nil
 	}
 	return nil, nil, fmt.Errorf("unknown log format %q: want text or json", format)
 }

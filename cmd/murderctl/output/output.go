@@ -3,13 +3,13 @@
 package output
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
 	"text/tabwriter"
 
 	"murder/cluster/admin"
+	"murder/internal/safejson"
 )
 
 // Format is how to print.
@@ -87,7 +87,7 @@ func (e escaper) Write(p []byte) (int, error) {
 // Print writes value as JSON, or its table. Users choose the names in a table, so it is escaped.
 func Print(w io.Writer, f Format, value any, t Table) error {
 	if f == JSONFormat {
-		enc := json.NewEncoder(w)
+		enc := safejson.NewEncoder(w)
 		enc.SetIndent("", "  ")
 		return enc.Encode(value)
 	}
