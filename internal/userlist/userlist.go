@@ -20,6 +20,9 @@ const (
 	// MaxRows is how many names a list may have.
 	MaxRows = 50_000
 	maxSize = 16 << 20
+	// A cell takes up to a hundred bytes of memory while its row is parsed, and 16 afterwards, even if it is empty.
+	maxRowSize = 256 << 10
+	maxCells   = 200 * MaxRows
 )
 
 // Row is one name, with the values of its optional columns.
@@ -125,9 +128,15 @@ func split(text string) (records []record, err error) {
 	if declared := separatorLine.FindStringSubmatch(text); declared != nil {
 		comma, text = rune(declared[1][0]), "#"+text // as a comment, it keeps the line numbers
 	}
+	if err := checkRowSizes(text); err != nil {
+		return nil, err
+	}
+
 	r := csv.NewReader(strings.NewReader(text))
 	r.Comma, r.Comment, r.FieldsPerRecord, r.TrimLeadingSpace = comma, '#', -1, comma != '\t'
+	r.ReuseRecord = true
 
+	kept := 0
 	for len(records) <= 2*MaxRows { // Read has the exact limit, which headers do not count towards
 		cells, err := r.Read()
 		if errors.Is(err, io.EOF) {
@@ -145,10 +154,36 @@ func split(text string) (records []record, err error) {
 		}
 		if len(cells) > 0 && !strings.HasPrefix(cells[0], "#") {
 			line, _ := r.FieldPos(0)
-			records = append(records, record{line, cells})
+			records = append(records, record{line, slices.Clone(cells)})
+			kept += len(cells)
+		}
+		if kept > maxCells {
+			return nil, fmt.Errorf("the list has more than %d cells: remove the unused columns", maxCells)
 		}
 	}
 	return nil, errTooMany
+}
+
+// checkRowSizes allows for quoted cells, which continue a row on the next line.
+func checkRowSizes(text string) error {
+	var number, first, size, quotes int
+	for line := range strings.Lines(text) {
+		number++
+		if quotes%2 == 0 {
+			first, size = number, 0
+		}
+		if size == 0 && line[0] == '#' {
+			continue
+		}
+
+		size += len(line)
+		quotes += strings.Count(line, `"`)
+		if size > maxRowSize {
+			return fmt.Errorf("line %d: the row is longer than %d KiB: put each name on its own line, "+
+				"and check the quotation marks", first, maxRowSize>>10)
+		}
+	}
+	return nil
 }
 
 // isInvisible includes the zero-width characters that come with text pasted from web pages.
