@@ -60,7 +60,7 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 EXIM = bin/exim/usr/sbin/exim4
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -198,7 +198,8 @@ fuzz: ## every fuzz target for FUZZTIME
 		echo "$$p $$t"; go test -run '^$$' -fuzz "^$$t$$" -fuzztime $(FUZZTIME) $$p || exit 1; done; done
 
 GOLANGCI = bin/tools/golangci-lint
-$(GOLANGCI): deploy/tools/golangci-lint/go.mod
+GOVULNCHECK = bin/tools/govulncheck
+$(GOLANGCI) $(GOVULNCHECK): bin/tools/%: deploy/tools/%/go.mod
 	go build -C $(<D) -o $(CURDIR)/bin/tools/ tool
 
 lint: $(GOLANGCI) ## gofmt, vet of every variant, go.mod tidy; golangci-lint on what is new (.golangci.yml)
@@ -208,6 +209,10 @@ lint: $(GOLANGCI) ## gofmt, vet of every variant, go.mod tidy; golangci-lint on 
 	@base=$$(sed -n 's/^ *new-from-rev: //p' .golangci.yml); if git cat-file -e $$base; then $(GOLANGCI) run; \
 	elif [ "$$(git rev-parse --is-shallow-repository)" = false ]; then echo "correct new-from-rev in .golangci.yml: no commit $$base"; exit 1; \
 	else echo "SKIPPED golangci-lint: it needs the Git history (git fetch --unshallow)" | tee -a $${MURDER_SUMMARY:-/dev/null}; fi
+
+# Not in CI: it needs the network, and its result changes without a commit.
+vulncheck: $(GOVULNCHECK) ## known vulnerabilities in Go and the modules that PACKAGES (./cmd/...) call; needs the network, or VULNDB=file:///DIR
+	$(GOVULNCHECK) -tags hashicorpmetrics $(if $(VULNDB),-db '$(VULNDB)') $(or $(PACKAGES),./cmd/...)
 
 docs: man ## the generated pages of docs/reference and docs/runbooks; man pages and shell completion in docs/generated
 	bin/murderd config reference --brief >docs/reference/config.md
