@@ -89,6 +89,8 @@ type outage struct {
 	replicaContacts         []health.Contact
 	point                   replication.Point
 	last                    attempts
+	// unprotected is why a synchronous replica may lack acknowledged mail, however small its lag.
+	unprotected error
 	// closedSince is set if it responds, but has opened no mailbox since then. Its own replies show that, so no node votes.
 	closedSince time.Time
 	// replicaClosed is when the replica last had the same fault meanwhile. Shared storage may return for one server after the other.
@@ -138,6 +140,8 @@ func (o outage) obstacle() error {
 		return errors.New("its replica lacks changes that were not in the sync log")
 	case !p.Relayed:
 		return errors.New("it does not replicate through the cluster, so it could overwrite its replica when it starts")
+	case o.unprotected != nil:
+		return o.unprotected
 	case o.lag() > maxAutoLag:
 		return fmt.Errorf("its replica was up to %v behind", o.lag().Round(time.Second))
 	case o.now.Sub(o.replicaClosed) < o.wait:

@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +26,7 @@ func TestWhenFailoverIsAutomatic(t *testing.T) {
 		"not known":           func(o *outage) { o.point = replication.Point{} },
 		"through the cluster": func(o *outage) { o.point.Relayed = false },
 		"up to 1m2s behind":   func(o *outage) { o.point.Time = o.point.Time.Add(-time.Minute) },
+		"not protected":       func(o *outage) { o.unprotected = errors.New("not protected") },
 		"lacks changes":       func(o *outage) { o.point.Diverged = true },
 		"an hour ago":         func(o *outage) { o.last.tried = o.now.Add(-59 * time.Minute) },
 		"how far its replica": func(o *outage) { // the coordinators lost it an hour before the frontends

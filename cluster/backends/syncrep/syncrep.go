@@ -1,7 +1,8 @@
 // Package syncrep makes replication synchronous: a frontend acknowledges mail only after a barrier (package relay) has shown
 // that the replica has it.
 //
-// This file has what a frontend does in each fsm.SyncMode. The leader reports whether each pair is protected (watch.go).
+// This file has what a frontend does in each fsm.SyncMode. The leader reports whether each pair is protected (watch.go),
+// and whether it was when its backend failed (protected.go).
 package syncrep
 
 import (
@@ -43,20 +44,25 @@ type Service struct {
 	cfg     Config
 	metrics metrics
 	probes  singleflight.Group
+	started time.Time
 
 	mu sync.Mutex
 	// suspended has the backends whose last barrier has failed. Clients do not wait for those until one passes in the background.
 	suspended map[mbox.Server]error
 	watched   *watched // nil unless this node leads
+	// unprotected is when mail for each backend was last acknowledged without its replica.
+	unprotected map[mbox.Server]time.Time
 }
 
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.metrics, s.suspended = h, cfg, newMetrics(), map[mbox.Server]error{}
+	s.started, s.unprotected = time.Now(), map[mbox.Server]time.Time{}
 	h.Register(service.Service{Name: "synchronous-replication", Lead: s.lead, Metrics: s.metrics, Findings: s.findings,
 		Calls: []service.Call{
 			service.Handle(callSuspended, service.Coordinators, s.listSuspended).NotToAgents(),
 			service.Handle(callUnrouted, service.Coordinators, s.listUnrouted).NotToAgents(),
+			service.Handle(callUnprotected, service.Coordinators, s.ownHistory).NotToAgents(),
 		}})
 }
 
@@ -104,6 +110,9 @@ func (s *Service) Confirm(ctx context.Context, server mbox.Server) error {
 
 	result := judge(s.mode(server), err) // the mode may have been relaxed meanwhile
 	s.metrics.writes.WithLabelValues(string(server), result).Inc()
+	if result == resultUnprotected {
+		s.locked(func() { s.unprotected[server] = time.Now() })
+	}
 	if result == resultUnconfirmed {
 		return fmt.Errorf("replication from %s is not confirmed: %w", server, err)
 	}

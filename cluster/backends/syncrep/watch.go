@@ -36,6 +36,7 @@ type suspension struct {
 type watched struct {
 	tests       map[mbox.Server]error // the result of the last barrier
 	suspensions []suspension
+	stopped     map[string]time.Time // since when each frontend is known not to run
 }
 
 // Check returns nil if barriers pass for a backend, and no frontend has suspended it. Only the leader knows that.
@@ -70,12 +71,15 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 	for pause := time.Duration(0); sleep(ctx, pause); pause = gatherEvery {
 		backends := synchronousBackends(s.host.State())
 		if len(backends) == 0 {
+			s.locked(func() { w.stopped = nil })
 			continue
 		}
-		suspensions, _, _ := service.Gather[suspension](ctx, s.host, callSuspended, nil) // doctor reports a node that does not respond
+		// Doctor reports a node that does not respond.
+		suspensions, missing, _ := service.Gather[suspension](ctx, s.host, callSuspended, nil)
+		stopped := stoppedFrontends(s.host.State(), missing, w.stopped)
 
 		s.mu.Lock()
-		w.suspensions = suspensions
+		w.suspensions, w.stopped = suspensions, stopped
 		for _, backend := range backends {
 			if _, running := w.tests[backend]; !running {
 				w.tests[backend] = ErrUntested
