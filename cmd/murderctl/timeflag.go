@@ -44,10 +44,11 @@ func parseTimeOrAge(text string, now time.Time) (time.Time, error) {
 		return at, nil
 	}
 
-	layout := time.DateTime[:min(len(text), len(time.DateTime))]
-	at, err := time.ParseInLocation(layout, strings.Replace(text, "T", " ", 1), now.Location())
-	if err != nil || len(text) < len("2006") {
-		return time.Time{}, errors.New("want a time such as 2026-03-01 14:30:00, or an age such as 2h or 7d")
+	text = strings.TrimRight(strings.Replace(text, "T", " ", 1), "-: ")
+	for _, layout := range []string{time.DateTime, "2006-01-02 15:04", "2006-01-02 15", time.DateOnly, "2006-01", "2006"} {
+		if at, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
+			return at, nil
+		}
 	}
-	return at, nil
+	return time.Time{}, errors.New("want a time such as 2026-03-01 14:30:00, or an age such as 2h or 7d")
 }
