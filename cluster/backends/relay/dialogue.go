@@ -26,6 +26,7 @@ type dialogue struct {
 	commands, responses csync.Scanner
 
 	request  csync.Request // the latest
+	complete csync.Request // the latest whose line has ended
 	waiting  time.Time     // the last byte of a command or of its unfinished response; zero between commands
 	progress time.Time     // when the replica last accepted a command that is no marker
 	bulk     bool          // a large folder has been seen
@@ -45,6 +46,7 @@ func (d *dialogue) sent(data []byte, now time.Time) (requests []csync.Request) {
 	d.waiting = now
 	for _, line := range d.commands.Scan(data) {
 		d.begin(line)
+		d.complete = d.request
 		requests = append(requests, d.request)
 	}
 	if line, ok := d.commands.Unfinished(); ok {
@@ -56,8 +58,8 @@ func (d *dialogue) sent(data []byte, now time.Time) (requests []csync.Request) {
 func (d *dialogue) begin(line csync.Line) {
 	r := line.Request()
 	// An upload serves the mailbox or user that was last named. With sync_cache_db_path, RESERVE can be the first to name one.
-	if uploads(r) && (r.Mailbox == "" || carriesMail(d.request)) {
-		r.Mailbox, r.User = d.request.Mailbox, d.request.User
+	if uploads(r) && (r.Mailbox == "" || carriesMail(d.complete)) {
+		r.Mailbox, r.User = d.complete.Mailbox, d.complete.User
 	}
 	d.request = r
 	d.bulk = d.bulk || line.Size > bulkSize
