@@ -39,6 +39,9 @@ func parseTraceQuery(v url.Values) (q admin.TraceQuery, err error) {
 			continue
 		}
 		*field, err = time.Parse(time.RFC3339, term(name))
+		if err == nil {
+			_, err = field.MarshalJSON() // Parse accepts the offset +24:00, which cannot be sent to other nodes
+		}
 		if err != nil {
 			return q, badTrace("%s must be a time such as 2026-03-01T14:30:00Z", name)
 		}
