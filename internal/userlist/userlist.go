@@ -152,7 +152,7 @@ func split(text string) (records []record, err error) {
 		for len(cells) > 0 && cells[len(cells)-1] == "" {
 			cells = cells[:len(cells)-1]
 		}
-		if len(cells) > 0 && !strings.HasPrefix(cells[0], "#") {
+		if len(cells) > 0 && !isComment(cells[0]) {
 			line, _ := r.FieldPos(0)
 			records = append(records, record{line, slices.Clone(cells)})
 			kept += len(cells)
@@ -184,6 +184,11 @@ func checkRowSizes(text string) error {
 		}
 	}
 	return nil
+}
+
+// isComment includes the Markdown fences around a list that was pasted from a ticket.
+func isComment(cell string) bool {
+	return strings.HasPrefix(cell, "#") || strings.HasPrefix(cell, "```")
 }
 
 // isInvisible includes the zero-width characters that come with text pasted from web pages.

@@ -81,3 +81,10 @@ func TestProblemsAreLimited(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestMarkdownFenceIsNoName(t *testing.T) {
+	list, err := Read(strings.NewReader("```csv\nann\n```\n"))
+	if err != nil || len(list.Rows) != 1 || list.Rows[0] != (Row{Line: 2, Name: "ann"}) {
+		t.Errorf("got %v, %v", list, err)
+	}
+}
