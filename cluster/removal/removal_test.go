@@ -29,7 +29,8 @@ func TestIsRemoved(t *testing.T) {
 }
 
 func TestStaleCoordinatorRemovesNobody(t *testing.T) {
-	h := &service.Host{State: fsm.New().View, Barrier: func(context.Context) (uint64, error) { return 0, errors.New("no quorum") }}
+	h := &service.Host{State: fsm.New().View, Port: newClusterPort(t),
+		Barrier: func(context.Context) (uint64, error) { return 0, errors.New("no quorum") }}
 	for _, req := range []request{{}, {Registered: 7}} {
 		if got := decide(t.Context(), h, identity.Member{Node: "f1", Role: identity.Frontend}, req); got != undecided {
 			t.Errorf("%+v: %s", req, got)
