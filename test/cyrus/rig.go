@@ -76,6 +76,8 @@ type Options struct {
 
 	// Domain ends the names of nodes, be1.<Domain>; default "rig.test".
 	Domain string
+	// NamedByAddress makes each node's address its servername, so that a cluster reaches it without settings or DNS.
+	NamedByAddress bool
 	// Hosts are further names for the nodes' view, with their addresses. Turn changes them.
 	Hosts map[string][]string
 	// Place may change the commands that a node runs before they start: to put them on a network of its own, say.
@@ -149,6 +151,9 @@ func New(o Options) (_ *Rig, err error) {
 	add := func(k kind, name string, last int) {
 		n := &Node{Name: name, Server: name + "." + o.Domain, Host: r.net.Host(last), kind: k, rig: r,
 			dir: filepath.Join(r.Dir, name)}
+		if o.NamedByAddress {
+			n.Server = n.Host
+		}
 		r.nodes = append(r.nodes, n)
 	}
 	if o.Master {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"murder/fsm"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"
@@ -17,19 +18,28 @@ import (
 
 // A pair replicates through release 0.4.0. Under load it is upgraded, made synchronous and switched over.
 // test/install does that with packages and agents, but needs Docker.
-func TestRollingUpgradeOfAPair(t *testing.T) {
+func TestRollingUpgradeOfAPair(t *testing.T) { upgradePair(t, harness.Releases[3]) }
+
+// The same from the latest release, where the pair is synchronous during the upgrade too.
+func TestRollingUpgradeOfASynchronousPair(t *testing.T) { upgradePair(t, harness.Latest()) }
+
+func upgradePair(t *testing.T, from harness.Release) {
 	t.Parallel()
 	requireBarriers(t)
 	programs := must[string](t)(harness.Binaries())
-	s := upgradingSite{modeSite{startRelaySite(t, harness.Options{Bin: harness.Releases[3].Programs(t), Frontends: 2},
+	s := upgradingSite{modeSite{startRelaySite(t, harness.Options{Bin: from.Programs(t), Frontends: 2},
 		cyrus.Options{NoPush: true, Users: []string{"jane"}})}, programs}
 	u, before := s.create(t, "jane")
+	if from.ClusterVersion >= fsm.Version6 {
+		s.awaitReplicated(t)
+		s.ctl(t, "backend", "replica", "sync", s.be1.Server, "prefer")
+		s.awaitSync(t, s.be1, "protected")
+	}
 	load := u.Start(t, mailuser.Traffic{IMAP: s.Addr("f1", "imap"), LMTP: s.Addr("f2", "lmtp")})
 	load.Await(t)
 
 	s.run(t, "cluster", "upgrade", "--plan")
-	s.upgrade(t)
-	load.Await(t)
+	s.upgrade(t, func() { load.Await(t) })
 	s.run(t, "cluster", "status")
 
 	s.run(t, "cluster", "finalize", "--plan")
@@ -67,8 +77,8 @@ func (s upgradingSite) run(t *testing.T, args ...string) {
 	noError(t, err)
 }
 
-// upgrade runs "cluster upgrade", and restarts the nodes that it names in a pipe.
-func (s upgradingSite) upgrade(t *testing.T) {
+// upgrade runs "cluster upgrade", and restarts the nodes that it names in a pipe. It calls check after each.
+func (s upgradingSite) upgrade(t *testing.T, check func()) {
 	names, w, err := os.Pipe()
 	noError(t, err)
 	defer names.Close()
@@ -85,6 +95,7 @@ func (s upgradingSite) upgrade(t *testing.T) {
 		noError(t, s.Stop(id))
 		s.Use(id, s.programs)
 		noError(t, s.Launch(id))
+		check()
 	}
 
 	err = cmd.Wait()
