@@ -87,6 +87,11 @@ func (s agentScope) has(server mbox.Server) bool {
 	return false
 }
 
+// hasAll is false for an empty list, because a session without servers may write for any.
+func (s agentScope) hasAll(servers []mbox.Server) bool {
+	return len(servers) > 0 && !slices.ContainsFunc(servers, func(server mbox.Server) bool { return !s.has(server) })
+}
+
 func (s agentScope) foreign(cur mbox.Entry) bool {
 	return cur.State != mbox.Absent && !s.has(cur.Location.Server())
 }
@@ -106,8 +111,7 @@ func (s agentScope) permits(w mbox.Write, cur mbox.Entry) bool {
 		return s.has(w.Location.Server()) && w.Name.Validate() == nil && w.Location.Validate() == nil
 	case mbox.Delete:
 		// A replica deletes its copies of its backend's mailboxes, and must get the usual response.
-		isOther := func(server mbox.Server) bool { return !s.has(server) }
-		if len(w.By.Servers) > 0 && !slices.ContainsFunc(w.By.Servers, isOther) {
+		if s.hasAll(w.By.Servers) {
 			return true
 		}
 	}
@@ -141,6 +145,12 @@ func (m *Machine) confineWrite(scope agentScope, w MailboxWrite) (MailboxWrite, 
 	if scope.foreign(cur) {
 		w.By.Flags &^= mbox.Permissive | mbox.Takeover
 
+		// A replica's DELETE of its copy must get OK, also if its identity names other servers or none. After NO,
+		// Cyrus keeps the copy and reports an error (mboxlist.c, mboxlist_deletemailbox).
+		if w.Kind == mbox.Delete && !scope.hasAll(w.By.Servers) {
+			w.By.Servers = scope.agent.Backends()
+		}
+
 		// The target of a transfer takes the record over. Only a move says which server that is: after an XFER by
 		// hand, Cyrus's DEACTIVATE names just the source (imapd.c, xfer_deactivate).
 		move, open := m.jobIndexes.move(w.Name, m.currentName)
@@ -168,6 +178,23 @@ func (m *Machine) revokeAgents(server mbox.Server) {
 		for _, granted := range agent.Backends() {
 			if m.currentName(granted) == server {
 				m.setNodeAttribute(RevokeBackend(agent.ID, granted))
+			}
+		}
+	}
+}
+
+// renameGrants moves grants to a backend's current name, before its record drops a former one. Otherwise its agent
+// would lose it, and write for the next backend of that name.
+func (m *Machine) renameGrants(server mbox.Server) {
+	if m.clusterVersion < Version7 {
+		return
+	}
+
+	for _, agent := range rowsWhere(&m.nodes.rows, func(n *Node) bool { return n.Role == RoleAgent }) {
+		for _, granted := range agent.Backends() {
+			if granted != server && m.currentName(granted) == server {
+				m.setNodeAttribute(RevokeBackend(agent.ID, granted))
+				m.setNodeAttribute(GrantBackend(agent.ID, server))
 			}
 		}
 	}

@@ -189,6 +189,7 @@ func (m *Machine) putBackend(b Backend) Result {
 			b.Fence, b.FencedAt, b.Successor, b.ReplicaOf = Fenced, old.FencedAt, m.currentName(old.Successor), ""
 		}
 		b.Index = m.index
+		m.renameGrants(b.Name)
 		m.setBackend(b)
 		m.disinherit(b.Name)
 	}

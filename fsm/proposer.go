@@ -217,7 +217,10 @@ func (m *Machine) registerProposer(c RegisterProposer) Result {
 				return inc.node == c.NodeID && inc.incarnation+maxIncarnationsOfNode <= last.incarnation+1
 			})
 		}
-		if m.proposers.rows.Len() >= maxIncarnations {
+		// Many learners can fill the table, and a coordinator needs a row to remove them.
+		node, _ := m.nodes.get(c.NodeID)
+		exempt := m.clusterVersion >= Version7 && node.Role == RoleCoordinator
+		if m.proposers.rows.Len() >= maxIncarnations && !exempt {
 			return Result{Refusal: RefusedFull, Detail: "too many incarnations"}
 		}
 		same = &incarnation{node: c.NodeID, nonce: c.Nonce, alive: m.clock, lowWater: 1}

@@ -204,3 +204,47 @@ func TestGrantFollowsItsBackend(t *testing.T) {
 		t.Errorf("after the removal, the agent has %v", agent.Backends())
 	}
 }
+
+func TestGrantOutlastsAFormerName(t *testing.T) {
+	r := joinMembers(newRig(t))
+	r.do(RenameBackend{Old: srvA, Backend: Backend{Name: "renamed", FormerNames: []mbox.Server{srvA}}})
+	r.do(PutBackend{Backend{Name: "renamed", Index: r.index}})
+
+	v := r.m.View()
+	if !v.WritesFor("a1", "renamed") {
+		t.Error("the agent has lost its backend")
+	}
+	if v.WritesFor("a1", srvA) {
+		t.Error(safety.Violation + "the agent may write for the next backend of the former name")
+	}
+}
+
+func TestReplicaDeletesItsCopyThroughItsAgent(t *testing.T) {
+	r := joinMembers(newRig(t))
+	r.do(PutBackend{Backend{Name: srvA, ReplicaOf: srvB}})
+	r.write(activate("user.bob", mbox.At(srvB, "p"), acl, by("c2-p-1", srvB)))
+
+	for _, servers := range [][]mbox.Server{{srvA}, {srvB, srvA}, nil} {
+		got := r.from("a1", MailboxWrite{Write: remove("user.bob", mbox.Session{ID: "a1-p-1", Servers: servers})})
+		if got.Outcome != mbox.Done || len(r.last.Changes) > 0 {
+			t.Errorf("an identity for %v: %v, with the changes %v", servers, got.Outcome, r.last.Changes)
+		}
+	}
+}
+
+func TestLearnersCannotUseUpTheProposers(t *testing.T) {
+	r := joinMembers(newRig(t))
+	for i := range maxIncarnations {
+		id := fmt.Sprint("learner", i/maxIncarnationsOfNode)
+		r.do(RegisterNode{Node{ID: id, Role: RoleFrontend, MaxCluster: MaxVersion}})
+		r.from(id, RegisterProposer{id, fmt.Sprint(i)})
+	}
+
+	if got := r.from("f1", RegisterProposer{NodeID: "f1"}); got.Refusal != RefusedFull {
+		t.Errorf("one more of a frontend: %+v", got)
+	}
+	if got := r.from("c2", RegisterProposer{NodeID: "c2"}); got.Refusal != NotRefused {
+		t.Errorf("one of a coordinator: %+v", got)
+	}
+	restored(t, r.m)
+}
