@@ -158,6 +158,9 @@ func write(ctx context.Context, dir Directory, kind mbox.Kind, records []mbox.En
 		for _, v := range verdicts {
 			outcomes[v.Outcome]++
 		}
+		if outcomes[mbox.NotPermitted] > 0 {
+			return outcomes, fmt.Errorf("this node may not write for %s: use a coordinator", batch[0].Location.Server())
+		}
 	}
 	return outcomes, nil
 }

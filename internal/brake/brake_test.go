@@ -155,3 +155,18 @@ func TestWithoutMarks(t *testing.T) {
 		t.Errorf("%d records, missing: %v", v.Len(), brake.Missing(v))
 	}
 }
+
+// otherAgent is the map at the agent of another backend.
+type otherAgent struct{ directory }
+
+func (otherAgent) Write(_ context.Context, writes []mbox.Write) ([]mbox.Verdict, error) {
+	return slices.Repeat([]mbox.Verdict{{Outcome: mbox.NotPermitted}}, len(writes)), nil
+}
+
+func TestWriteWithoutPermissionFails(t *testing.T) {
+	d := newDirectory(t, fsm.MaxVersion, "user.ann")
+	removed, err := brake.Forget(t.Context(), otherAgent{d}, d.report("user.ann").Lacking, mbox.Session{})
+	if removed != 0 || err == nil {
+		t.Errorf("%d removed, with the error %v", removed, err)
+	}
+}
