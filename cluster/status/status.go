@@ -3,6 +3,7 @@ package status
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sort"
 	"sync"
@@ -159,8 +160,11 @@ func (from Source) ask(ctx context.Context, self string, m *admin.NodeStatus) {
 		if asked = time.Now(); err == nil {
 			err = l.Call(ctx, "status", struct{}{}, &own)
 		}
+		if err == nil && m.Role != "coordinator" {
+			err = checkReport(own)
+		}
 		if err != nil {
-			m.Error = err.Error()
+			m.Error = fmt.Sprintf("%.2000s", err) // the member may have chosen the text
 			if errors.Is(err, identity.ErrStranger) {
 				m.Refused = m.Error
 			}
