@@ -146,6 +146,9 @@ func (s *Service) replace(ctx context.Context, _ *http.Request, want Grant) (Gra
 		return Grant{}, err
 	}
 	admin.Describe(ctx, want.Node, fmt.Sprint(want.Backends))
+	if err := checkReplacement(s.host.State(), have.Backends, want.Backends); err != nil {
+		return Grant{}, err
+	}
 
 	// Granting first keeps the agent writing while "*" is replaced by its backend.
 	var changes []fsm.SetNodeAttribute
@@ -164,6 +167,23 @@ func (s *Service) replace(ctx context.Context, _ *http.Request, want Grant) (Gra
 		}
 	}
 	return s.show(want.Node)
+}
+
+// checkReplacement keeps a mistyped name from replacing a grant that Cyrus needs. Adding an unknown server is allowed,
+// because a new one has no records until its agent may write.
+func checkReplacement(v *fsm.View, have, want []mbox.Server) error {
+	revokes := slices.ContainsFunc(have, func(server mbox.Server) bool { return !slices.Contains(want, server) })
+	for _, server := range want {
+		current := v.CurrentName(server)
+		records, _ := v.Count(current)
+		known := server == fsm.AllBackends || slices.Contains(have, server) || v.Approved(current) || records > 0
+		if revokes && !known {
+			return &admin.Error{Code: http.StatusNotFound,
+				Message: fmt.Sprintf("nothing was changed, because %q is not a known backend", server),
+				Hint:    "use the name that murderctl backend list shows, or register it with murderctl backend add"}
+		}
+	}
+	return nil
 }
 
 // Routes is the service's part of the admin API.
