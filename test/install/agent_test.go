@@ -23,6 +23,8 @@ func addAgent(g *guide, coordinator, backend *machine, release string) {
 	coordinator.run(g.take("guides/agents.md", "Register its login"))
 	backend.run(g.take("guides/agents.md", "Register its login"))
 	backend.run(g.take("guides/agents.md", "Point Cyrus at the agent"))
+	coordinator.run(g.take("guides/agents.md", "If an agent may not write"))
+	coordinator.run(g.take("guides/agents.md", "If an agent may write for all backends"))
 	g.done("guides/agents.md")
 
 	backend.until("", asMover+"'CREATE user.jane.agent'")
