@@ -52,7 +52,7 @@ func newUpgrade(c *ctl) *cobra.Command {
 			"the new version. Nodes can be downgraded until the cluster version is raised (--finalize, \"cluster\n" +
 			"finalize\" or cluster.auto_finalize).",
 		Example: "  murderctl cluster upgrade --plan\n" +
-			"  murderctl cluster upgrade --exec 'ssh {host} \"apt-get install -y murder && systemctl restart murderd\"' --finalize",
+			"  murderctl cluster upgrade --exec 'ssh {host} systemctl restart murderd' --finalize",
 	}
 	f := cmd.Flags()
 	f.StringVar(&u.to, "to", version, "target `version` of murderd; by default the version of murderctl")
@@ -291,8 +291,8 @@ func (u *upgrade) awaitHealthy(ctx context.Context, id string) error {
 func (u *upgrade) retry(ctx context.Context, f func() error) error {
 	for {
 		err := f()
-		if err == nil {
-			return nil
+		if err == nil || errors.Is(err, errRefusesCertificate) {
+			return err
 		}
 		select {
 		case <-time.After(pollInterval):
@@ -316,7 +316,7 @@ func (u *upgrade) say(node, step, detail string) {
 	defer saying.Unlock()
 	out := u.cmd.OutOrStdout()
 	if u.ctl.format == string(output.JSONFormat) {
-		safejson.NewEncoder(out).Encode(struct {
+		_ = safejson.NewEncoder(out).Encode(struct { // lost output must not interrupt an upgrade
 			Time   time.Time `json:"time"`
 			Node   string    `json:"node,omitempty"`
 			Step   string    `json:"step"`

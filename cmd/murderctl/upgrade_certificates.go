@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,12 +11,18 @@ import (
 )
 
 // certificateReminder is part of the plan, because only each node knows its own CAs and [backends] settings.
-const certificateReminder = "first run the new \"murderd config check\" on each frontend and coordinator: " +
+const certificateReminder = "first run the new \"murderd config check --ask\" on each frontend and coordinator: " +
 	"it names the backends whose certificates would be refused"
+
+// errRefusesCertificate is not retried: it needs an operator, and users are affected meanwhile.
+var errRefusesCertificate = errors.New("refuses the certificate")
 
 // checkCertificates stops an upgrade while there are still frontends that can use all backends.
 func (u *upgrade) checkCertificates(ctx context.Context, s admin.Status) error {
-	list, _ := u.client.Backends(ctx) // the other checks decide whether the cluster responds
+	list, err := u.client.Backends(ctx)
+	if err != nil {
+		return fmt.Errorf("listing the backends: %w", err)
+	}
 	return newlyRefused(list, func(id string) bool {
 		n, _ := s.Member(id)
 		return n.Version == u.to
@@ -31,8 +38,8 @@ func newlyRefused(list admin.BackendList, upgraded func(node string) bool) error
 				return !upgraded(other.Node) && other.Service == s.Service && other.State == admin.BackendUp
 			}
 			if refuses && slices.ContainsFunc(b.Services, worksBefore) {
-				return fmt.Errorf("since its upgrade, %s refuses the certificate of %s: "+
-					"run murderd config check there, which prints the fix", s.Node, b.Server)
+				return fmt.Errorf("since its upgrade, %s %w of %s: "+
+					"run murderd config check --ask there, apply its fix, and reload", s.Node, errRefusesCertificate, b.Server)
 			}
 		}
 	}

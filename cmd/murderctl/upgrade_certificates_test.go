@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"testing"
 
 	"murder/cluster/admin"
@@ -20,8 +21,27 @@ func TestUpgradeStopsAtANewlyRefusedCertificate(t *testing.T) {
 			{Node: "new", Service: "imap", State: admin.BackendMisconfigured, LastError: c.newError},
 			{Node: "old", Service: "imap", State: c.oldState},
 		}}}}
-		if err := newlyRefused(list, func(node string) bool { return node == "new" }); (err != nil) != c.stops {
+		tried := false
+		err := new(upgrade).retry(t.Context(), func() error {
+			if tried {
+				t.Fatal("a refusal is retried")
+			}
+			tried = true
+			return newlyRefused(list, func(node string) bool { return node == "new" })
+		})
+		if errors.Is(err, errRefusesCertificate) != c.stops {
 			t.Errorf("%+v: %v", c, err)
 		}
+	}
+}
+
+func TestUpgradeWaitsWithoutTheListOfBackends(t *testing.T) {
+	client, err := admin.NewClient("unix:"+t.TempDir()+"/missing", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	u := upgrade{client: client}
+	if u.checkCertificates(t.Context(), admin.Status{}) == nil {
+		t.Error("a failed query lets the next frontend restart")
 	}
 }
