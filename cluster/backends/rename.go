@@ -46,6 +46,7 @@ func (r *Registry) rename(ctx context.Context, req admin.BackendRename) (report 
 		}
 		report.Notes = []string{fmt.Sprintf("Set \"servername: %s\" in its imapd.conf at any time: the cluster accepts both names. "+
 			"With sasldb, first create its accounts in the realm %[1]s.", b.Name)}
+		report.Notes = append(report.Notes, certificateNotes(old.Name, b)...)
 		if !req.Apply {
 			return nil
 		}
@@ -56,6 +57,16 @@ func (r *Registry) rename(ctx context.Context, req admin.BackendRename) (report 
 		report.Applied, report.Missing = true, r.awaitNodes(ctx, mbox.Server(report.Server))
 	}
 	return report, err
+}
+
+// certificateNotes warns if a rename removes the old name from those that a public certificate may have.
+func certificateNotes(old mbox.Server, b fsm.Backend) []string {
+	name := backend.Settings{}.For(old).Host
+	if strings.EqualFold(b.Host, name) || len(b.Certificates) > 0 || b.TLS == "none" {
+		return nil
+	}
+	return []string{fmt.Sprintf("A certificate from a public CA that is only for %s is refused under the new name, which "+
+		"stops the backend's mail service. See docs/guides/backend-registry.md#rename-a-backend.", name)}
 }
 
 // renamed returns the record that replaces old.

@@ -29,20 +29,21 @@ const (
 )
 
 // checkBackends names the backends whose certificates an earlier release accepts and this one refuses. Unless asked, it
-// connects to them only until the upgrade is finalized.
-func checkBackends(ctx context.Context, c *config.Config, asked bool, w io.Writer) error {
+// connects to them only until the upgrade is finalized. warned means that it has printed a warning.
+func checkBackends(ctx context.Context, c *config.Config, asked bool, w io.Writer) (warned bool, err error) {
 	if !c.Serves() && (!c.Votes() || c.Move.Authname == "") {
-		return nil
+		return false, nil
 	}
 	names, registry, err := runningBackends(ctx, c.Admin.Socket, asked)
 	stopped := errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)
 	if err != nil && (asked || !stopped) {
 		fmt.Fprintf(w, "the backends' certificates were not checked, because that needs a running murderd: %v\n", err)
+		warned = true
 	}
 
 	targets, err := backendTargets(c, names, registry)
 	if err != nil {
-		return err
+		return false, err
 	}
 	results := make([][]backendcheck.Result, len(targets))
 	var wg sync.WaitGroup
@@ -61,16 +62,17 @@ func checkBackends(ctx context.Context, c *config.Config, asked bool, w io.Write
 		name := admin.ShellWord(targets[i].Server)
 		for _, r := range list {
 			fmt.Fprintf(w, "backend %s: %s\n", name, r.Detail)
+			warned = true
 			if r.Status == backendcheck.Problem {
 				refused[name] = true
 			}
 		}
 	}
 	if len(refused) > 0 {
-		return fmt.Errorf("this release refuses the certificates of %s: fix that before you restart murderd",
+		return true, fmt.Errorf("this release refuses the certificates of %s: fix that before you restart murderd",
 			strings.Join(slices.Sorted(maps.Keys(refused)), ", "))
 	}
-	return nil
+	return warned, nil
 }
 
 // runningBackends queries this host's murderd, which may be of any release. It returns no names if no check is due.

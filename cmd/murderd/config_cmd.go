@@ -80,12 +80,16 @@ func newConfigCheck() *cobra.Command {
 		if err := checkFiles(c); err != nil {
 			return fmt.Errorf("the configuration cannot be used: %w", err)
 		}
+		verdict := "good"
 		if *other == "" {
-			if err := checkBackends(cmd.Context(), c, *ask, cmd.ErrOrStderr()); err != nil {
+			warned, err := checkBackends(cmd.Context(), c, *ask, cmd.ErrOrStderr())
+			if err != nil {
 				return err
 			}
+			if warned {
+				verdict = "valid, but read the warnings about backends"
+			}
 		}
-		verdict := "good"
 		if len(advice.CertificateNotes(c)) > 0 {
 			verdict = "valid, but a certificate needs renewal"
 		}

@@ -153,6 +153,7 @@ func backendSettings(c *config.Backends, files *tlsconf.Inventory) (s backends.S
 		if err != nil {
 			return s, fmt.Errorf("backends.servers.%s: %w", name, err)
 		}
+		set.Entry = mbox.Server(name)
 		s.Servers[mbox.Server(name)], s.Own[mbox.Server(name)] = set, ownKeys(&b)
 	}
 	return s, nil

@@ -105,6 +105,9 @@ type Settings struct {
 	Public   string // name that clients may be referred to, "" for none
 	Weight   int    // share of new users
 
+	// Entry names its table in the configuration file, if it has one. After a rename, that can be a former name.
+	Entry mbox.Server
+
 	Revision uint64 // changes whenever the result of Config.Lookup does, except for Unknown
 }
 

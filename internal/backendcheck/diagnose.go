@@ -1,6 +1,7 @@
 package backendcheck
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -76,7 +77,10 @@ func slow(check, what string) Result {
 }
 
 // table is the header of the backend's own settings in murderd.toml.
-func (t Target) table() string { return fmt.Sprintf("[backends.servers.%q]", t.Server) }
+// table is the heading for a fix. A new table would hide that of a renamed backend, with its address and login.
+func (t Target) table() string {
+	return fmt.Sprintf("[backends.servers.%q]", cmp.Or(t.Settings.Entry, t.Server))
+}
 
 func (t Target) unreachable(a *attempt, address string, port int) Result {
 	check := a.service.String()

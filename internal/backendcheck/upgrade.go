@@ -43,7 +43,8 @@ func (t Target) judgeUpgrade(chain []*x509.Certificate, word string) Result {
 
 	switch {
 	case err == nil && issued && fallbackWorked:
-		r := withLines(Notice, "only its registered certificate is accepted, not a renewed one.\n")
+		r := withLines(Notice, "would be refused after its next renewal: "+
+			"only its registered certificate is accepted, not a renewed one.\n")
 		if fallbackErr != nil {
 			r.Detail += "  To trust its CA: " + t.nameFix(leaf) + "\n"
 		}
@@ -81,7 +82,7 @@ func (t Target) distrustCommand(word string) string {
 
 // nameFix returns the lines that accept a certificate for another name. Earlier releases understand them too.
 func (t Target) nameFix(leaf *x509.Certificate) string {
-	const add = "add this to murderd.toml on every frontend and coordinator:\n    "
+	const add = "set this in murderd.toml on every frontend and coordinator (add the heading only if it is missing):\n    "
 	if len(leaf.DNSNames) == 0 {
 		return fmt.Sprintf("only if this is the backend's key, %s%s\n    verify = \"pin\"\n    pins = [%q]",
 			add, t.table(), tlsconf.Pin(leaf))

@@ -120,8 +120,21 @@ func TestConfigCheckPrintsFixesForRefusedBackends(t *testing.T) {
 	if out, err = check(); err != nil || !strings.Contains(out, "not a renewed one") {
 		t.Fatalf("no warning of the next renewal: %v", err)
 	}
+	if strings.Contains(out, ": good (") {
+		t.Error("the last line hides the warning")
+	}
 	s.ctl(strings.Fields(command.FindString(out))...)
 	if out, err = check(); err != nil || regexp.MustCompile(`(?m)^backend `).MatchString(out) {
 		t.Errorf("the fixes do not work: %v", err)
+	}
+
+	s.reload("f1", "\n[backends.servers.good]\nweight = 2\n")
+	plan, err := s.Murderctl(t.Context(), "c1", "backend", "rename", "good", "renamed")
+	if !strings.Contains(fmt.Sprint(string(plan), err), "only for good is refused") {
+		t.Errorf("the rename does not warn: %s, %v", plan, err)
+	}
+	s.ctl("backend", "rename", "good", "renamed", "--yes")
+	if out, _ = check(); !strings.Contains(out, `[backends.servers."good"]`) {
+		t.Error("the fix hides the entry that the renamed backend uses")
 	}
 }

@@ -216,7 +216,8 @@ func (j *Join) notes() []string {
 	}
 
 	if own := j.conf.Option("tls_server_cert"); own != "" && own != cyrusconf.CertPath {
-		notes = append(notes, "The cluster will trust "+own+" as it is now. Before it is renewed, see docs/guides/certificates.md#renew-a-backends-certificate.")
+		notes = append(notes, "The cluster will trust "+own+" as it is now, and refuse a renewed one, even from a "+
+			"trusted CA. If it is renewed automatically, act now: see docs/guides/certificates.md#renew-a-backends-certificate.")
 	}
 	if j.host.HasMail && j.Site.Mailboxes == 0 && j.Site.Primary == "" {
 		notes = append(notes, "Frontends check users' passwords themselves, so this server's users need accounts there: see docs/guides/authentication.md.")
