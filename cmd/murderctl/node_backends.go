@@ -15,7 +15,7 @@ import (
 
 func newNodeBackends(c *ctl) *cobra.Command {
 	return &cobra.Command{
-		Use: "backends AGENT [SERVER...]", Short: "Show or set the backends for which an agent may write",
+		Use: "backends AGENT [BACKEND...]", Short: "Show or set the backends for which an agent may write",
 		Args: cobra.MinimumNArgs(1),
 		Long: "An agent gets its backend automatically when Cyrus logs in there with a MUPDATE password that the\n" +
 			"coordinators know. For any other login, name the servers on a coordinator. They replace the list,\n" +
