@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends/health"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -72,7 +73,7 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 		},
 		Lead:     r.admitPending,
 		Run:      r.announceConfigured,
-		Findings: r.inheritedFindings,
+		Findings: func() []admin.Finding { return append(r.inheritedFindings(), r.renewalFindings()...) },
 	})
 	r.Health = health.New(h, r.healthConfig())
 	h.Register(service.Service{Name: "fence", Run: r.disconnectFenced, Lead: r.recordPairs})
