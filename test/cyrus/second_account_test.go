@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"murder/test/kit/imapline"
 )
 
 // docs/guides/passwords.md: the frontends change to a second account, after which the backends can drop the first.
@@ -20,7 +22,13 @@ func TestFrontendsChangeAccount(t *testing.T) {
 		setOptions(t, be, "proxyservers: "+accounts, "lmtp_admins: "+accounts)
 		restartBackend(t, be)
 		eventuallyWithin(t, time.Minute, func() error {
-			_, err := m.login(t, "u1").OK("SELECT INBOX")
+			user, err := imapline.Login(m.imap, "u1", m.Password())
+			if err != nil { // the frontend has not seen the backend's return yet
+				return err
+			}
+			defer user.Close()
+
+			_, err = user.OK("SELECT INBOX")
 			reply := m.deliver(t, "u1", accounts)
 			return errors.Join(err, unless(reply.Code == 250, reply.String()))
 		})
