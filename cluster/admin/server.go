@@ -110,7 +110,7 @@ func (w *startedWriter) Write(p []byte) (int, error) {
 func writeJSON(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
-	safejson.NewEncoder(w).Encode(v)
+	_ = safejson.NewEncoder(w).Encode(v) // the client has gone
 }
 
 // writeError sorts errors by what the operator can do about them.
