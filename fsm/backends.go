@@ -192,6 +192,7 @@ func (m *Machine) putBackend(b Backend) Result {
 		m.renameGrants(b.Name)
 		m.setBackend(b)
 		m.disinherit(b.Name)
+		m.alignProtections()
 	}
 	return r
 }
@@ -212,6 +213,7 @@ func (m *Machine) removeBackend(c RemoveBackend) Result {
 	if failedOver && m.clusterVersion >= Version5 {
 		m.keepFence(b)
 	}
+	m.alignProtections()
 	return Result{}
 }
 

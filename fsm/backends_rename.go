@@ -33,6 +33,7 @@ func (m *Machine) renameBackend(c RenameBackend) Result {
 	}
 	m.relocateMailboxes(from, to)
 	m.relocateRegisters(from, to)
+	m.alignProtections()
 	return Result{}
 }
 

@@ -110,6 +110,8 @@ var commands = map[kind]commandInfo{
 	kindUnlockUser:  {1, Version5, false},
 
 	kindUpdateReuses: {1, Version6, false},
+
+	kindChangeProtection: {1, Version7, false},
 }
 
 // appendBody writes the fields of a command. Fields are only ever added at the end.
@@ -178,6 +180,8 @@ func appendBody(dst []byte, c Command) []byte {
 		for _, row := range c.Rows {
 			dst = appendReuse(dst, row)
 		}
+	case ChangeProtection:
+		dst = appendChangeProtection(dst, c)
 	case CreateJob:
 		dst = appendJobSpec(appendUints(dst, c.ID), c.Spec)
 	case AddJobItems:
@@ -260,6 +264,8 @@ func readBody(k kind, body []byte, near *mbox.Session) (Command, bool) {
 			rows[i] = readReuse(r)
 		}
 		c = UpdateReuses{rows}
+	case kindChangeProtection:
+		c = readChangeProtection(r)
 	case kindCreateJob:
 		c = CreateJob{r.uint32(), readJobSpec(r)}
 	case kindAddJobItems:

@@ -47,6 +47,7 @@ var samples = map[string]Command{
 	"lock-user":           LockUser{UserLock{"u", "phished", "op", 1700000000}},
 	"unlock-user":         UnlockUser{"u"},
 	"update-reuses":       UpdateReuses{[]Reuse{{"user.u", ReuseVerified, InboxID{"f3a1", 1700000000}, 17, 5000}}},
+	"change-protection":   ChangeProtection{"a.example", ProtectionJoin, 1700000000123, "late", 9, "c1", 1700000000, "b.example", "a2", true, 8},
 	"create-job":          CreateJob{17, JobSpec{Kind: "move", Title: "drain be1", By: "op", Params: "{}", Created: 1700000000, Limits: JobLimits{8, 2, 3, 900000, 1000, 20 << 20, 1320, 360}}},
 	"add-job-items":       AddJobItems{17, []ItemSpec{{Name: "user.u", Params: "be2", Resources: []string{"from:be1", "to:be2"}, Size: 4096}, {Name: "user.v"}}},
 	"control-job":         ControlJob{Job: 17, Action: RetryItems, From: 5, Count: 9},

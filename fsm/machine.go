@@ -41,6 +41,8 @@ type Machine struct {
 	reuses     table[mbox.Name, Reuse]
 	proposers  proposers
 
+	protections table[mbox.Server, Protection]
+
 	sessionHolds *index                 // session, name
 	deadlines    *index                 // deadline, session
 	tombAge      *index                 // index, name
@@ -97,6 +99,7 @@ func New() *Machine {
 		audit:          newTable[string](d, sectionAudit, appendAudit),
 		locks:          newTable[string](d, sectionLocks, appendUserLock),
 		reuses:         newTable[mbox.Name](d, sectionReuses, appendReuse),
+		protections:    newTable[mbox.Server](d, sectionProtections, appendProtection),
 		reuseStates:    newIndex(),
 		auditWriters:   newIndex(),
 		proposers:      newProposers(d),
@@ -197,6 +200,7 @@ func (m *Machine) View() *View {
 			locks:        m.locks.rows.Copy(),
 			reuses:       m.reuses.rows.Copy(),
 			reuseStates:  m.reuseStates.Copy(),
+			protections:  m.protections.rows.Copy(),
 			sessionHolds: m.sessionHolds.Copy(),
 		}
 	}
@@ -260,6 +264,8 @@ func (m *Machine) do(c Command) Result {
 		return m.unlockUser(c.User)
 	case UpdateReuses:
 		m.updateReuses(c)
+	case ChangeProtection:
+		return m.changeProtection(c)
 	case CreateJob:
 		return m.createJob(c)
 	case AddJobItems:

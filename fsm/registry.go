@@ -86,6 +86,9 @@ func (m *Machine) setSetting(c SetSetting) Result {
 		return Result{Refusal: RefusedFull, Detail: "too many settings"}
 	}
 	m.settings.set(c.Key, Setting{Key: c.Key, Value: c.Value, Index: m.index})
+	if c.Key == SettingEpoch && c.Value != old.Value {
+		m.restartProtections()
+	}
 	return Result{}
 }
 
@@ -124,6 +127,7 @@ func (m *Machine) setClusterVersion(to uint32) Result {
 		m.inheritServers()
 	}
 	m.clusterVersion = to
+	m.alignProtections()
 	return Result{}
 }
 

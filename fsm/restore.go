@@ -233,6 +233,9 @@ func (l *loader) add(t section, r *reader) bool {
 		m.locks.set(l.User, l)
 	case sectionReuses:
 		m.setReuse(readReuse(r))
+	case sectionProtections:
+		p := readProtection(r)
+		m.protections.set(p.Backend, p)
 	case sectionProposers:
 		inc := readIncarnation(r)
 		if _, twice := m.proposers.rows.Set(inc); twice {

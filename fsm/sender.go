@@ -41,6 +41,8 @@ func MaySend(node string, role Role, c Command) bool {
 		return coordinator || isLoginNote(c) || isRestoreNote(c)
 	case RecordAudit: // a coordinator also restores the log of a lost cluster
 		return coordinator || c.Record.Node == node
+	case ChangeProtection:
+		return coordinator || role == RoleFrontend && c.Step == ProtectionDoubt
 	case LockUser, UnlockUser:
 		return role != RoleAgent
 	case NewTerm, Tick, Checkpoint, UseToken: // only the leader

@@ -64,11 +64,25 @@ const (
 	sectionBackends
 	sectionAudit // from Version5 on
 	sectionLocks
-	sectionReuses // from Version6 on
-	lastSection   = sectionReuses
+	sectionReuses      // from Version6 on
+	sectionProtections // from Version7 on
+	lastSection        = sectionProtections
 )
 
 const sectionOptional = 1
+
+// since returns the cluster version from which the trailer counts a section's rows.
+func (t section) since() uint32 {
+	switch {
+	case t >= sectionProtections:
+		return Version7
+	case t >= sectionReuses:
+		return Version6
+	case t >= sectionAudit:
+		return Version5
+	}
+	return 0
+}
 
 // SnapshotHeader is what a snapshot says of itself.
 type SnapshotHeader struct {
@@ -164,12 +178,13 @@ func (s *Snapshot) writeSections(b *blockWriter) {
 	writeRows(b, sectionAudit, v.audit, appendAudit)
 	writeRows(b, sectionLocks, v.locks, appendUserLock)
 	writeRows(b, sectionReuses, v.reuses, appendReuse)
+	writeRows(b, sectionProtections, v.protections, appendProtection)
 	s.writeProposers(b)
 	rows := b.rows // of the sections before the trailer
 	b.begin(sectionTrailer)
 	buf := append(b.rowBuf(), v.digest[:]...)
 	for t := sectionHeader; t <= lastSection; t++ {
-		if t != sectionTrailer && (t < sectionAudit || v.clusterVersion >= Version5) && (t < sectionReuses || v.clusterVersion >= Version6) {
+		if t != sectionTrailer && v.clusterVersion >= t.since() {
 			buf = appendUint(buf, rows[t])
 		}
 	}

@@ -170,6 +170,7 @@ func (m *Machine) switchOver(c SwitchOver) Result {
 	to.Sync = from.Sync
 	m.setBackend(from)
 	m.setBackend(to)
+	m.alignProtections()
 	m.relocateMailboxes(s.From, s.To)
 	m.relocateRegisters(s.From, s.To)
 	return Result{}

@@ -41,6 +41,7 @@ type View struct {
 	locks        *btree.Map[string, *UserLock]
 	reuses       *btree.Map[mbox.Name, *Reuse]
 	reuseStates  *index
+	protections  *btree.Map[mbox.Server, *Protection]
 	sessionHolds *index
 }
 

@@ -18,7 +18,8 @@ func (ss *session) recordOf(from string, rc *recipient, rep reply) recent.Delive
 		text, session = "5.7.1 Refused by a filter or an ACL", "" // a Sieve script's own text can quote the message (RFC 5429)
 	}
 	return recent.Delivery{At: time.Now(), Code: rep.code, Text: text, Session: session, Backend: string(rc.route.Server),
-		Peer: ss.peer.Addr(), From: cmp.Or(from, "<>"), To: rc.address.Path, Unknown: rc.route.Status == Unknown}
+		Peer: ss.peer.Addr(), From: cmp.Or(from, "<>"), To: rc.address.Path, Unknown: rc.route.Status == Unknown,
+		Unprotected: rc.unprotected}
 }
 
 // recordRefusal records a reply that came before the message.

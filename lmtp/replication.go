@@ -15,17 +15,20 @@ type Replication interface {
 	Admit(server mbox.Server) error
 	// WouldAdmit is Admit for a probe, which does not count as a write.
 	WouldAdmit(server mbox.Server) error
-	// Confirm returns nil when what the server has stored so far may be acknowledged.
-	Confirm(ctx context.Context, server mbox.Server) error
+	// Confirm succeeds when mail that the server has stored may be acknowledged. It reports whether that has only one copy.
+	Confirm(ctx context.Context, server mbox.Server, stored []mbox.Stored) (unprotected bool, err error)
 }
 
 // asynchronous is the Replication that never waits.
 type asynchronous struct{}
 
-func (asynchronous) Synchronous(mbox.Server) bool               { return false }
-func (asynchronous) Admit(mbox.Server) error                    { return nil }
-func (asynchronous) WouldAdmit(mbox.Server) error               { return nil }
-func (asynchronous) Confirm(context.Context, mbox.Server) error { return nil }
+func (asynchronous) Synchronous(mbox.Server) bool { return false }
+func (asynchronous) Admit(mbox.Server) error      { return nil }
+func (asynchronous) WouldAdmit(mbox.Server) error { return nil }
+
+func (asynchronous) Confirm(context.Context, mbox.Server, []mbox.Stored) (bool, error) {
+	return false, nil
+}
 
 // admits reports whether mail may be sent to a backend now, and logs why not.
 func (s *Server) admits(log *slog.Logger, server mbox.Server) bool {
@@ -44,7 +47,12 @@ func (d *delivery) awaitReplica(server mbox.Server, stored []result) {
 	}
 	d.tell()
 
-	err := d.cfg.Replication.Confirm(d.ctx, server)
+	places := make([]mbox.Stored, len(stored))
+	for i, res := range stored {
+		_, session := res.reply.textAndSession()
+		places[i] = mbox.Stored{Mailbox: res.rcpt.route.Name, Delivered: true, Session: session}
+	}
+	unprotected, err := d.cfg.Replication.Confirm(d.ctx, server, places)
 	if err != nil {
 		d.srv.metrics.uncertain.Add(float64(len(stored)))
 		d.log.Warn("message stored, but not confirmed on the replica; the MTA will send it again",
@@ -55,6 +63,7 @@ func (d *delivery) awaitReplica(server mbox.Server, stored []result) {
 		if err != nil {
 			res.reply = replyUnconfirmed
 		}
+		res.rcpt.unprotected = unprotected
 		d.note(res.rcpt, res.reply)
 	}
 }

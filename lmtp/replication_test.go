@@ -36,14 +36,14 @@ func (r *replicas) WouldAdmit(mbox.Server) error {
 	return nil
 }
 
-func (r *replicas) Confirm(ctx context.Context, server mbox.Server) error {
+func (r *replicas) Confirm(ctx context.Context, server mbox.Server, _ []mbox.Stored) (bool, error) {
 	result := make(chan error)
 	r.waiting[server] <- result
 	select {
 	case err := <-result:
-		return err
+		return false, err
 	case <-ctx.Done():
-		return ctx.Err()
+		return false, ctx.Err()
 	}
 }
 

@@ -37,6 +37,7 @@ type recipient struct {
 	ignoreQuota bool
 	moved       bool // has been sent to a second backend already
 	settled     bool // has got its final reply
+	unprotected bool // is acknowledged without a synchronous replica
 }
 
 // command serves one command line.

@@ -18,6 +18,8 @@ type TraceQuery struct {
 	Since     time.Time `json:"since,omitzero"`
 	Until     time.Time `json:"until,omitzero"`
 	Limit     int       `json:"limit,omitempty"` // 0 for 100; at most 250
+	// Unprotected names a backend. It selects the mail that was acknowledged with one copy since its pair was last protected.
+	Unprotected string `json:"unprotected,omitempty"`
 }
 
 // Trace is what the frontends have recorded of some deliveries.
@@ -93,6 +95,9 @@ func (c *Client) Trace(ctx context.Context, q TraceQuery) (Trace, error) {
 	}
 	if !q.Until.IsZero() {
 		v.Set("until", q.Until.Format(time.RFC3339Nano))
+	}
+	if q.Unprotected != "" {
+		v.Set("unprotected", q.Unprotected)
 	}
 	if q.Limit != 0 {
 		v.Set("limit", strconv.Itoa(q.Limit))

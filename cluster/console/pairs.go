@@ -15,6 +15,9 @@ type pairView struct {
 	Replication string
 	Automatic   string
 	Serving     failover.Status // of the server with the users
+	// Verdict says whether acknowledged mail is missing, after a failure. Lost is true unless none is.
+	Verdict string
+	Lost    bool
 	// Unprotected is whether the users' server has no replica that could take over with their recent mail.
 	Unprotected bool
 }
@@ -73,6 +76,9 @@ func (c *Console) viewPairs(statuses []failover.Status, backends []backendView) 
 		}
 
 		v.Serving = statusOf[v.Servers[0].Name]
+		if s.Acknowledged != nil {
+			v.Verdict, v.Lost = s.DescribeSync(), !s.Acknowledged.Safe
+		}
 		if v.Unprotected {
 			unprotected = append(unprotected, v)
 		} else {

@@ -12,6 +12,8 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/mbox"
 	"murder/internal/recent"
 )
 
@@ -33,6 +35,7 @@ func (s *Service) traceRoute() admin.Route {
 			{Name: "queue_id", Summary: "the MTA's"},
 			{Name: "from", Summary: "an envelope sender, or @DOMAIN"},
 			{Name: "to", Summary: "an address, a user name, or @DOMAIN"},
+			{Name: "unprotected", Summary: "a backend: its mail that was acknowledged with one copy since the pair was last protected"},
 			{Name: "since", Summary: "an RFC 3339 time"},
 			{Name: "until", Summary: "an RFC 3339 time"},
 			{Name: "limit", Summary: "100 by default, at most 250"},
@@ -55,11 +58,36 @@ func (s *Service) trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, e
 			Hint: "run the command on a coordinator or a frontend"}
 	}
 
+	if q.Unprotected != "" {
+		var err error
+		if q.Unprotected, err = s.findBackend(q.Unprotected); err != nil {
+			return admin.Trace{}, err
+		}
+	}
+
 	survey, err := service.Survey[traceReport](ctx, s.host, callTrace, q)
 	if err != nil {
 		return admin.Trace{}, err
 	}
 	return mergeTrace(q, survey), nil
+}
+
+// findBackend returns the name that records have. An empty list for a mistyped one would say that no mail is missing.
+func (s *Service) findBackend(typed string) (string, error) {
+	v := s.host.State()
+	if v.ClusterVersion() < fsm.Version7 { // an older frontend would ignore the term
+		return "", badTrace("mail with one copy is listed from cluster version 7 on: upgrade all nodes, then run murderctl cluster finalize")
+	}
+
+	for b := range v.RegisteredBackends {
+		if strings.EqualFold(string(b.Name), typed) {
+			return string(b.Name), nil
+		}
+	}
+	if from := s.cfg.UnprotectedFrom(v, mbox.Server(typed)); !from.IsZero() { // it has been removed since its failover
+		return typed, nil
+	}
+	return "", badTrace("%q is not a registered backend: see murderctl backend replica list", typed)
 }
 
 // seesMail reports whether a node may learn who writes to whom. Those that may can log in as any user anyway.
@@ -74,6 +102,9 @@ func (s *Service) searchRecords(_ context.Context, _ identity.Member, q admin.Tr
 	}
 
 	m := newMatcher(q, s.cfg.Recipient)
+	if q.Unprotected != "" && q.Since.IsZero() {
+		m.unprotectedFrom = s.cfg.UnprotectedFrom(s.host.State(), mbox.Server(q.Unprotected))
+	}
 	r := traceReport{
 		Deliveries: s.describe(s.Recent.Search(q.Limit+1, m.matches)),
 		Similar:    s.describe(s.Recent.Search(maxSimilar, m.resembles)),
@@ -90,12 +121,14 @@ func (s *Service) describe(records []recent.Delivery) (list []admin.Delivery) {
 		via, reply := "lmtp", replyText(d.Code, d.Text)
 		if d.Lookup {
 			via, reply = "socketmap", "socketmap: "+d.Text
+		} else if d.IMAP {
+			via, reply = "imap", "OK, to an IMAP command that saved, copied or moved messages"
 		}
 
 		queueID, _, _ := strings.Cut(d.QueueIDs, " ")
 		list = append(list, admin.Delivery{At: d.At, Node: s.host.ID, Result: resultOf(d.Code), Reply: reply, Size: d.Size,
 			Backend: d.Backend, Peer: peerText(d.Peer), Via: via, From: d.From, To: d.To, User: d.User,
-			MessageID: d.MessageID, QueueID: queueID, Session: d.Session})
+			MessageID: d.MessageID, QueueID: queueID, Session: d.Session, Unprotected: d.Unprotected})
 	}
 	return list
 }
@@ -111,7 +144,7 @@ func mergeTrace(q admin.TraceQuery, survey service.Surveyed[traceReport]) admin.
 	t.More = len(t.Deliveries) > q.Limit
 	t.Deliveries, t.Similar = newest(t.Deliveries, q.Limit), newest(t.Similar, maxSimilar)
 	t.Notes = coverage(t.Frontends)
-	if len(t.Deliveries)+len(t.Similar) == 0 && q.To == "" {
+	if len(t.Deliveries)+len(t.Similar) == 0 && q.To == "" && q.Unprotected == "" {
 		t.Notes = append(t.Notes, "A refused recipient is recorded without IDs, and by the socketmap without a sender: search by recipient too.")
 	}
 	return t

@@ -27,7 +27,8 @@ func badTrace(format string, args ...any) error {
 
 func parseTraceQuery(v url.Values) (q admin.TraceQuery, err error) {
 	term := func(name string) string { return strings.TrimSpace(v.Get(name)) }
-	q = admin.TraceQuery{Any: term("any"), MessageID: term("message_id"), QueueID: term("queue_id"), From: term("from"), To: term("to")}
+	q = admin.TraceQuery{Any: term("any"), MessageID: term("message_id"), QueueID: term("queue_id"), From: term("from"), To: term("to"),
+		Unprotected: term("unprotected")}
 
 	q.Limit, err = strconv.Atoi(cmp.Or(term("limit"), "100"))
 	if err != nil {
@@ -50,7 +51,7 @@ func parseTraceQuery(v url.Values) (q admin.TraceQuery, err error) {
 }
 
 func checkTraceQuery(q admin.TraceQuery) error {
-	switch longest := max(len(q.Any), len(q.MessageID), len(q.QueueID), len(q.From), len(q.To)); {
+	switch longest := max(len(q.Any), len(q.MessageID), len(q.QueueID), len(q.From), len(q.To), len(q.Unprotected)); {
 	case longest == 0:
 		return badTrace("give a Message-ID, a queue ID, a sender or a recipient")
 	case longest > maxTerm:
@@ -73,6 +74,8 @@ type term struct {
 type matcher struct {
 	anyField, messageID, queueID, from, to term
 	since, until                           time.Time
+	unprotected                            string // a backend
+	unprotectedFrom                        time.Time
 }
 
 func newMatcher(q admin.TraceQuery, recipient func(string) (mbox.UserID, bool)) *matcher {
@@ -83,7 +86,7 @@ func newMatcher(q admin.TraceQuery, recipient func(string) (mbox.UserID, bool)) 
 		return term{text, string(user)}
 	}
 	m := &matcher{anyField: read(q.Any), messageID: read(q.MessageID), queueID: read(q.QueueID), from: read(q.From), to: read(q.To),
-		since: q.Since, until: q.Until}
+		since: q.Since, until: q.Until, unprotected: q.Unprotected}
 
 	// Without virtual domains, the sender jane@partner.example would also name the local user jane.
 	if strings.Contains(m.anyField.text, "@") {
@@ -93,6 +96,10 @@ func newMatcher(q admin.TraceQuery, recipient func(string) (mbox.UserID, bool)) 
 }
 
 func (m *matcher) matches(d *recent.Delivery) bool {
+	if d.IMAP && m.unprotected == "" || m.unprotected != "" && !d.IsUnprotected(m.unprotected, m.unprotectedFrom) {
+		return false
+	}
+
 	t := m.anyField
 	return m.inPeriod(d) && m.messageID.isMessageID(d) && m.queueID.isQueueID(d) && m.from.isSender(d) && m.to.isRecipient(d) &&
 		(t.isMessageID(d) || t.isQueueID(d) || t.isSender(d) || t.isRecipient(d))

@@ -59,6 +59,8 @@ type Config struct {
 	Recipient func(address string) (mbox.UserID, bool)
 	// Bypassed reports whether this node's socketmap has routed mail directly to a backend.
 	Bypassed func() bool
+	// UnprotectedFrom returns the time from which a backend's mail with one copy may not have reached its replica.
+	UnprotectedFrom func(*fsm.View, mbox.Server) time.Time
 }
 
 // Service checks users. Call Register before the node starts.

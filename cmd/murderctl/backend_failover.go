@@ -18,7 +18,8 @@ import (
 )
 
 func newBackendReplica(c *ctl) *cobra.Command {
-	return group("replica", "Manage the replicas that backends can fail over to", newReplicaList(c), newReplicaSet(c), newReplicaRemove(c), newReplicaAuto(c), newReplicaSync(c))
+	return group("replica", "Manage the replicas that backends can fail over to", newReplicaList(c), newReplicaSet(c), newReplicaRemove(c), newReplicaAuto(c), newReplicaSync(c),
+		newReplicaDismiss(c))
 }
 
 func (c *ctl) replicas(cmd *cobra.Command) (list []failover.Status, err error) {
@@ -122,6 +123,25 @@ func newReplicaRemove(c *ctl) *cobra.Command {
 			return err
 		}
 		return c.show(cmd, report, output.Table{Foot: describeReplicaRemoval(report.Status)})
+	}
+	return cmd
+}
+
+func newReplicaDismiss(c *ctl) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "dismiss BACKEND", Short: "Stop reporting the mail that a failover may have lost", Args: cobra.ExactArgs(1),
+		Long: "If a synchronous pair was not protected when BACKEND failed over, status and doctor report that until you\n" +
+			"dismiss it. Do so once the mail has been recovered, or its senders have been told. This recovers nothing.",
+		Example: "  murderctl trace --unprotected be1.example.org\n" +
+			"  murderctl backend replica dismiss be1.example.org --yes",
+	}
+	yes := yesFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		report, err := c.applyFailover(cmd, *yes, failover.PathDismiss, failover.Request{Backend: args[0]})
+		if err != nil {
+			return err
+		}
+		return c.show(cmd, report, output.Table{Foot: "the lost mail of " + report.Backend + " is no longer reported"})
 	}
 	return cmd
 }

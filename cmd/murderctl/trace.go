@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -34,13 +35,15 @@ func newTrace(c *ctl) *cobra.Command {
 			"recorded in the audit log. With --to and --message-id, it also finds mail that is older than the records.",
 		Example: "  murderctl trace jane@example.org\n" +
 			"  murderctl trace --from @partner.example --to jane --since 2h\n" +
-			"  murderctl trace 4F2A1C0E7B --locate",
+			"  murderctl trace 4F2A1C0E7B --locate\n" +
+			"  murderctl trace --unprotected be1.example.org -o plain",
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&q.MessageID, "message-id", "", "only the message with this `ID`, with or without angle brackets")
 	flags.StringVar(&q.QueueID, "queue-id", "", "only the message with this `ID` in the MTA's log")
 	flags.StringVar(&q.From, "from", "", "only this envelope sender: an `address`, @DOMAIN, or \"<>\" for bounces")
 	flags.StringVar(&q.To, "to", "", "only this recipient: an `address`, a user name, or @DOMAIN")
+	flags.StringVar(&q.Unprotected, "unprotected", "", "all mail that this `backend` has acknowledged with one copy since its pair was last protected")
 	flags.Var(timeFlag{&q.Since}, "since", "only from this `time` on: 2h, 2026-03-01 or \"2026-03-01 14:30\"")
 	flags.Var(timeFlag{&q.Until}, "until", "only up to this `time`")
 	flags.IntVar(&q.Limit, "limit", 20, "`number` of records, at most 250")
@@ -48,8 +51,11 @@ func newTrace(c *ctl) *cobra.Command {
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q.Any = strings.Join(args, "")
-		if cmp.Or(q.Any, q.MessageID, q.QueueID, q.From, q.To) == "" {
+		if cmp.Or(q.Any, q.MessageID, q.QueueID, q.From, q.To, q.Unprotected) == "" {
 			return usageError{errors.New("give a Message-ID, a queue ID, a sender or a recipient, as in: murderctl trace jane@example.org")}
+		}
+		if q.Unprotected != "" && !flags.Changed("limit") {
+			q.Limit = allRecords
 		}
 		return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) error {
 			return c.trace(ctx, cmd, client, q, locate)
@@ -60,7 +66,7 @@ func newTrace(c *ctl) *cobra.Command {
 
 func (c *ctl) trace(ctx context.Context, cmd *cobra.Command, client *admin.Client, q admin.TraceQuery, locate bool) (err error) {
 	var t traced
-	t.Trace, err = client.Trace(ctx, q)
+	t.Trace, err = fetchTrace(ctx, client, q)
 	if err != nil {
 		return err
 	}
@@ -87,6 +93,34 @@ func (c *ctl) trace(ctx context.Context, cmd *cobra.Command, client *admin.Clien
 		return err
 	}
 	return exitMayNot
+}
+
+// allRecords is the limit of a query that is repeated until it has all records.
+const allRecords = math.MinInt
+
+func fetchTrace(ctx context.Context, client *admin.Client, q admin.TraceQuery) (admin.Trace, error) {
+	if q.Limit != allRecords {
+		return client.Trace(ctx, q)
+	}
+
+	q.Limit = 250
+	all, err := client.Trace(ctx, q)
+	for err == nil && all.More {
+		// The next page begins with the records of this one's last instant, of which it may have only some.
+		q.Until = all.Deliveries[len(all.Deliveries)-1].At
+		complete := slices.IndexFunc(all.Deliveries, func(d admin.Delivery) bool { return d.At.Equal(q.Until) })
+		if len(all.Deliveries)-complete >= q.Limit {
+			break
+		}
+
+		var page admin.Trace
+		page, err = client.Trace(ctx, q)
+		all.Deliveries, all.More = append(all.Deliveries[:complete], page.Deliveries...), page.More
+		if len(page.Missing) > 0 {
+			all.Missing = page.Missing
+		}
+	}
+	return all, err
 }
 
 func (c *ctl) locateMessage(ctx context.Context, cmd *cobra.Command, client *admin.Client, q admin.TraceQuery, t admin.Trace) (*admin.Located, error) {
@@ -169,6 +203,9 @@ func deliveryLines(deliveries []admin.Delivery) (lines []string) {
 		route := d.Node
 		if d.Backend != "" {
 			route += " -> " + d.Backend
+		}
+		if d.Unprotected {
+			route += ", without its replica"
 		}
 		for _, field := range [][2]string{{"From", d.From}, {"Message-ID", d.MessageID}, {"Queue ID", d.QueueID},
 			{"Route", route}, {"Reply", d.Reply}, {"Session", d.Session}} {

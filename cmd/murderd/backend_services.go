@@ -36,7 +36,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.reconciler.Register(h, reconcile.Config{Backends: registry, Migrating: d.cfg.Migration.Master != "",
 		Every: func() time.Duration { return d.reloaded.Load().Reconcile.Every.Duration }})
 	d.relay.Register(h, d.relayConfig(registry))
-	d.syncrep.Register(h, syncrep.Config{Barrier: d.relay.Barrier, Responds: registry.Responds, Unrouted: d.lacksProxyTransport})
+	d.syncrep.Register(h, d.syncrepConfig(registry))
 	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
 		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
 	d.enroll.Register(h, d.enrollConfig(registry))
@@ -46,6 +46,15 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.switchover.Register(h, switchover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Occupants: d.services.occupants,
 		Socketmap: d.cfg.Serves() && d.cfg.Listens("socketmap"), MTAWait: mtaWait})
 	d.planner.Register(h, drain.Config{Mover: &d.mover, Backends: registry, Placement: d.servedPlacement})
+}
+
+func (d *daemon) syncrepConfig(registry *backends.Registry) syncrep.Config {
+	cfg := syncrep.Config{Barrier: d.relay.Barrier, Responds: registry.Responds, Unrouted: d.lacksProxyTransport,
+		Pairs: &d.failover, DataDir: d.cfg.Node.DataDir}
+	if d.cfg.Serves() {
+		cfg.Recent = &d.userStatus.Recent
+	}
+	return cfg
 }
 
 func (d *daemon) moveSettle() (wait time.Duration, explicit bool) {

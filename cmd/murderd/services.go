@@ -69,7 +69,7 @@ func (d *daemon) openIMAP(f frontend) (*service, error) {
 		Suspect:  d.reconciler.Suspect,
 		Suppress: c.Suppress, HideOrigin: c.HideOrigin, WarmFor: c.WarmFor.Duration, SpecialUse: c.SpecialUse,
 		ProbeInterval: max(c.ProbeInterval.Duration, 0), ProbeOnce: c.ProbeInterval.Never(),
-		ResumeFor: c.ResumeFor.Duration, LastFence: d.lastFence, Replication: &d.syncrep,
+		ResumeFor: c.ResumeFor.Duration, LastFence: d.lastFence, Replication: &d.syncrep, Recent: &d.userStatus.Recent,
 		Referrals: imap.Referrals{At: refers(c.Referrals, c.ReferralsOn), Status: c.ReferralStatus},
 		Logger:    d.log, Metrics: d.scope,
 	})

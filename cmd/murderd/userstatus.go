@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"murder/cluster/backends"
+	"murder/cluster/backends/syncrep"
 	clusterservice "murder/cluster/service"
 	"murder/cluster/userstatus"
 	"murder/internal/cyrusadmin"
@@ -16,7 +17,8 @@ func (d *daemon) registerUserStatus(h *clusterservice.Host) {
 		DialAdmin: func(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error) {
 			return d.node.Backends().Admin(backends.ReachInService).Dial(ctx, server)
 		},
-		Bypassed: func() bool { return !d.domains.LastBackendLookup().IsZero() },
+		Bypassed:        func() bool { return !d.domains.LastBackendLookup().IsZero() },
+		UnprotectedFrom: syncrep.UnprotectedFrom,
 	}
 	if d.cfg.Serves() {
 		cfg.Recipient = d.mapping().Recipient

@@ -19,6 +19,8 @@ type Delivery struct {
 	Peer netip.Addr
 	// Lookup marks a reply of the socketmap, and Unknown an address that names no mailbox.
 	Lookup, Unknown bool
+	// Unprotected marks mail that was acknowledged without its synchronous replica. Only such mail is recorded for IMAP.
+	Unprotected, IMAP bool
 
 	Text      string
 	Session   string // the backend's
@@ -27,6 +29,11 @@ type Delivery struct {
 	From, To  string
 	MessageID string // as CleanMessageID returns it
 	QueueIDs  string // of the last hops, newest first, separated by spaces
+}
+
+// IsUnprotected reports whether the mail was acknowledged without a backend's replica, at or after a time.
+func (d *Delivery) IsUnprotected(backend string, from time.Time) bool {
+	return d.Unprotected && d.Backend == backend && !d.At.Before(from)
 }
 
 const textFields = 8
@@ -38,17 +45,19 @@ func (d *Delivery) texts() [textFields]*string {
 // stored is a Delivery in a ring. Its texts share one buffer, which the next record in its place reuses. So recording
 // allocates nothing, and the garbage collector has one object to mark for each record.
 type stored struct {
-	at              time.Time
-	peer            netip.Addr
-	size            int64
-	code            int
-	lookup, unknown bool
-	lengths         [textFields]uint8
-	text            []byte
+	at                time.Time
+	peer              netip.Addr
+	size              int64
+	code              int
+	lookup, unknown   bool
+	unprotected, imap bool
+	lengths           [textFields]uint8
+	text              []byte
 }
 
 func (s *stored) pack(d *Delivery) {
 	s.at, s.peer, s.size, s.code, s.lookup, s.unknown = d.At, d.Peer, d.Size, d.Code, d.Lookup, d.Unknown
+	s.unprotected, s.imap = d.Unprotected, d.IMAP
 
 	texts, total := d.texts(), 0
 	for i, text := range texts {
@@ -66,7 +75,8 @@ func (s *stored) pack(d *Delivery) {
 }
 
 func (s *stored) unpack() Delivery {
-	d := Delivery{At: s.at, Peer: s.peer, Size: s.size, Code: s.code, Lookup: s.lookup, Unknown: s.unknown}
+	d := Delivery{At: s.at, Peer: s.peer, Size: s.size, Code: s.code, Lookup: s.lookup, Unknown: s.unknown,
+		Unprotected: s.unprotected, IMAP: s.imap}
 	rest := string(s.text)
 	for i, text := range d.texts() {
 		*text, rest = rest[:s.lengths[i]], rest[s.lengths[i]:]

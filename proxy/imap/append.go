@@ -31,7 +31,7 @@ func (s *session) appendMessage(c *command) error {
 	if err := s.elsewhere(e.Location.Server(), ext); err != nil {
 		return err
 	}
-	x, err := s.appendAt(e.Location.Server(), c, head, c.args)
+	x, err := s.appendAt(e.Location.Server(), e.Name, c, head, c.args)
 	if err != nil {
 		return err
 	}
@@ -42,14 +42,14 @@ func (s *session) appendMessage(c *command) error {
 }
 
 // appendAt sends an APPEND or REPLACE to server, and waits for its replica. The mailbox argument starts at head[args].
-func (s *session) appendAt(server mbox.Server, c *command, head []byte, args int) (*exchange, error) {
+func (s *session) appendAt(server mbox.Server, to mbox.Name, c *command, head []byte, args int) (*exchange, error) {
 	if err := s.admitWrite(server); err != nil {
 		return nil, s.refuseLiteral(c, err)
 	}
 	if at, ok := catenateAt(head, args); ok {
-		return s.catenateTo(server, c, head, at)
+		return s.catenateTo(server, to, c, head, at)
 	}
-	return s.streamTo(server, c, head)
+	return s.streamTo(server, to, c, head)
 }
 
 // whyMissing explains the answer of a backend that does not know a mailbox of the map: it has been
@@ -82,7 +82,7 @@ func (s *session) tryCreate(err error) error {
 
 // streamTo sends a command to server as it arrives and waits for the answer. A reused connection
 // that fails before anything was taken from the client is replaced first.
-func (s *session) streamTo(server mbox.Server, c *command, head []byte) (*exchange, error) {
+func (s *session) streamTo(server mbox.Server, to mbox.Name, c *command, head []byte) (*exchange, error) {
 	if s.tooBig(c) {
 		return nil, s.refuseLiteral(c, errTooBig)
 	}
@@ -93,7 +93,7 @@ func (s *session) streamTo(server mbox.Server, c *command, head []byte) (*exchan
 	if err != nil {
 		return nil, s.refuseLiteral(c, err)
 	}
-	x := &exchange{tag: c.tag, hold: true, more: make(chan struct{}, 1), all: b == s.sel.at, removes: c.removes()}
+	x := &exchange{tag: c.tag, hold: true, more: make(chan struct{}, 1), all: b == s.sel.at, removes: c.removes(), stores: to}
 	if err := b.begin(x); err != nil {
 		return nil, s.refuseLiteral(c, err)
 	}

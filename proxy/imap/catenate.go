@@ -64,12 +64,12 @@ func catenateAt(head []byte, pos int) (int, bool) {
 }
 
 // catenateTo streams the command to server; head is what has been read of it, with the parts from at on.
-func (s *session) catenateTo(server mbox.Server, c *command, head []byte, at int) (*exchange, error) {
+func (s *session) catenateTo(server mbox.Server, to mbox.Name, c *command, head []byte, at int) (*exchange, error) {
 	b, err := s.to(server)
 	if err != nil {
 		return nil, s.refuseLiteral(c, err)
 	}
-	x := &exchange{tag: c.tag, hold: true, more: make(chan struct{}, 1), all: b == s.sel.at, removes: c.removes()}
+	x := &exchange{tag: c.tag, hold: true, more: make(chan struct{}, 1), all: b == s.sel.at, removes: c.removes(), stores: to}
 	k := &catenate{s: s, c: c, dst: b, x: x, open: make(map[mbox.Server]*backendConn)}
 	defer func() {
 		for _, so := range k.open {

@@ -19,6 +19,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/mbox"
 	"murder/internal/placement"
+	"murder/internal/recent"
 )
 
 // Directory is the mailbox map as the frontend asks for it. *cluster.Node satisfies it.
@@ -98,6 +99,8 @@ type Config struct {
 	Delegate Delegate
 	// Replication delays or refuses acknowledgements; nil never does.
 	Replication Replication
+	// Recent records the commands that were acknowledged without the replica; nil records nothing.
+	Recent *recent.Log
 	// Suspect, if set, is told of a record whose backend has denied the mailbox. It must not block.
 	Suspect func(mbox.Entry)
 	// Audit, if set, records an administrator's change. It must not block.

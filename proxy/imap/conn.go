@@ -105,6 +105,8 @@ type exchange struct {
 	brief bool
 	// rests is set for IDLE, during which the pump may be parked: its end is the driver's to watch.
 	rests bool
+	// stores is the mailbox into which the command puts messages.
+	stores mbox.Name
 	// opens is the mailbox that the command's OK selects, nil for none.
 	opens *mbox.Entry
 	// state is what the response to such a command reports of it.

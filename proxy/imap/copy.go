@@ -43,7 +43,7 @@ func (s *session) copyMessages(c *command) error {
 	if c.removes() && s.cfg.Replication.Synchronous(s.sel.at.server) {
 		return s.moveWithin(c, e)
 	}
-	x := &exchange{tag: c.tag, all: true, removes: c.removes()}
+	x := &exchange{tag: c.tag, all: true, removes: c.removes(), stores: e.Name}
 	if err := s.sel.at.store(x, c.line); err != nil {
 		return err
 	}

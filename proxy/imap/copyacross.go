@@ -30,6 +30,7 @@ type transfer struct {
 	s        *session
 	src, dst *conn
 	to       string // destination, as the client named it
+	toName   mbox.Name
 	list     []message
 	pending  map[uint32]message // of the current FETCH, not copied yet
 	copied   []uint32           // in the order of the APPEND
@@ -49,7 +50,7 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 	if move { // a switchover between the copy and the expunge would leave both
 		defer s.sel.at.postponeDrain()()
 	}
-	t := &transfer{s: s, src: s.sel.at, to: ext}
+	t := &transfer{s: s, src: s.sel.at, to: ext, toName: to.Name}
 	verb := "FETCH "
 	if byUID {
 		verb = "UID FETCH "
@@ -155,7 +156,7 @@ func parseSurvey(line []byte) (m message, ok bool) {
 
 // copy streams the messages over and returns "uidvalidity uids" of the copies, "" if unknown.
 func (t *transfer) copy() (string, error) {
-	t.x = &exchange{hold: true, more: make(chan struct{}, 1)}
+	t.x = &exchange{hold: true, more: make(chan struct{}, 1), stores: t.toName}
 	if err := t.dst.begin(t.x); err != nil {
 		return "", err
 	}

@@ -18,11 +18,11 @@ func (s *session) moveWithin(c *command, to mbox.Entry) error {
 	b := s.sel.at
 	defer b.postponeDrain()() // as in copyAcross
 	if !s.canMoveInSteps(to) {
-		return s.moveInOneStep(c)
+		return s.moveInOneStep(c, to.Name)
 	}
 
 	verb := strings.TrimSuffix(c.name, "MOVE") + "COPY"
-	x := &exchange{tag: c.tag, all: true}
+	x := &exchange{tag: c.tag, all: true, stores: to.Name}
 	err := b.store(x, fmt.Appendf(nil, "%s %s%s", c.tag, verb, c.line[c.args:]))
 	if err != nil {
 		return err
@@ -35,7 +35,7 @@ func (s *session) moveWithin(c *command, to mbox.Entry) error {
 		// A user without free space must still be able to move mail to the trash.
 		//
 		// Cyrus: MOVE within a quota root needs no space (index_copy), and COPY has not renumbered the messages (imapd.c, cmd_copy).
-		return s.moveInOneStep(c)
+		return s.moveInOneStep(c, to.Name)
 	case !x.succeeded(), len(words) != 4 || words[0] != "COPYUID": // nothing was copied
 		return s.tagged(c, x)
 	}
@@ -53,8 +53,8 @@ func (s *session) canMoveInSteps(to mbox.Entry) bool {
 }
 
 // moveInOneStep relays the MOVE. Its untagged COPYUID and EXPUNGE responses acknowledge it, so they wait for the replica too.
-func (s *session) moveInOneStep(c *command) error {
-	x := &exchange{tag: c.tag, all: true, removes: true}
+func (s *session) moveInOneStep(c *command, to mbox.Name) error {
+	x := &exchange{tag: c.tag, all: true, removes: true, stores: to}
 	source, stop := s.sel.name, s.out.withhold()
 	err := s.sel.at.store(x, c.line)
 	responses := stop()

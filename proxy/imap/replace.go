@@ -26,7 +26,7 @@ func (s *session) replace(c *command) error {
 		return err
 	}
 	if s.srv.same(to.Location.Server(), s.sel.at.server) && s.sel.at.caps.Has("REPLACE") && !s.cfg.Replication.Synchronous(s.sel.at.server) {
-		x, err := s.appendAt(s.sel.at.server, c, head, c.args)
+		x, err := s.appendAt(s.sel.at.server, to.Name, c, head, c.args)
 		if err != nil {
 			return err
 		}
@@ -44,7 +44,7 @@ func (s *session) replace(c *command) error {
 		return s.refuseLiteral(c, err)
 	}
 	start := c.tag + " APPEND"
-	x, err := s.appendAt(to.Location.Server(), c, append([]byte(start), head[c.args:]...), len(start))
+	x, err := s.appendAt(to.Location.Server(), to.Name, c, append([]byte(start), head[c.args:]...), len(start))
 	if err != nil {
 		return err
 	}

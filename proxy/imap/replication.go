@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
+	"murder/internal/recent"
 )
 
 // Replication decides when a command that stores messages may be acknowledged. *syncrep.Service satisfies it. It is asked for
@@ -16,16 +18,19 @@ type Replication interface {
 	Synchronous(server mbox.Server) bool
 	// Admit fails if nothing may be stored on the server now. It does not block.
 	Admit(server mbox.Server) error
-	// Confirm returns nil when what the server has stored so far may be acknowledged.
-	Confirm(ctx context.Context, server mbox.Server) error
+	// Confirm succeeds when mail that the server has stored may be acknowledged. It reports whether that has only one copy.
+	Confirm(ctx context.Context, server mbox.Server, stored []mbox.Stored) (unprotected bool, err error)
 }
 
 // asynchronous is the Replication that never waits.
 type asynchronous struct{}
 
-func (asynchronous) Synchronous(mbox.Server) bool               { return false }
-func (asynchronous) Admit(mbox.Server) error                    { return nil }
-func (asynchronous) Confirm(context.Context, mbox.Server) error { return nil }
+func (asynchronous) Synchronous(mbox.Server) bool { return false }
+func (asynchronous) Admit(mbox.Server) error      { return nil }
+
+func (asynchronous) Confirm(context.Context, mbox.Server, []mbox.Stored) (bool, error) {
+	return false, nil
+}
 
 var (
 	errNoReplica = no("UNAVAILABLE", "The server of this mailbox has no working replica, try again later")
@@ -50,8 +55,14 @@ func (c *conn) awaitReplica(x *exchange) error {
 	}
 
 	defer c.postponeDrain()() // a switchover would fail the confirmation
-	if err := replication.Confirm(c.s.ctx, c.server); err != nil {
+	unprotected, err := replication.Confirm(c.s.ctx, c.server, []mbox.Stored{{Mailbox: x.stores}})
+	if err != nil {
 		return fmt.Errorf("%w: %w", errUnreplicated, err)
+	}
+
+	if unprotected { // under no user, because it is no delivery
+		c.s.cfg.Recent.AddDelivery("", recent.Delivery{At: time.Now(), Code: 250, Unprotected: true, IMAP: true,
+			Backend: string(c.server), From: string(c.s.user), To: string(x.stores)})
 	}
 	return nil
 }

@@ -35,12 +35,15 @@ func (p *replica) Admit(server mbox.Server) error {
 	return p.admit
 }
 
-func (p *replica) Confirm(context.Context, mbox.Server) error {
+func (p *replica) Confirm(_ context.Context, _ mbox.Server, stored []mbox.Stored) (bool, error) {
+	if len(stored) != 1 || stored[0].Mailbox == "" {
+		return false, fmt.Errorf("the command names no mailbox: %v", stored)
+	}
 	p.confirmations.Add(1)
 	if p.duringTheBarrier != nil {
 		p.duringTheBarrier()
 	}
-	return p.confirm
+	return false, p.confirm
 }
 
 // write is a command that stores messages on a backend, with the responses to its success.

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// maxAutoLag is how far the replica may have been behind when its backend last responded.
+	// maxAutoLag is how far a replica without a record may have been behind when its backend last responded.
 	maxAutoLag = 15 * time.Second
 	// maxUnobserved is how long before the outage that response may have been. The leader stores it every ten seconds.
 	maxUnobserved = replication.MaxUnobserved
@@ -91,6 +91,8 @@ type outage struct {
 	last                    attempts
 	// unprotected is why a synchronous replica may lack acknowledged mail, however small its lag.
 	unprotected error
+	// recorded is set for a synchronous pair with a record. That decides, and its lag does not matter.
+	recorded bool
 	// closedSince is set if it responds, but has opened no mailbox since then. Its own replies show that, so no node votes.
 	closedSince time.Time
 	// replicaClosed is when the replica last had the same fault meanwhile. Shared storage may return for one server after the other.
@@ -134,15 +136,17 @@ func (o outage) obstacle() error {
 	switch p := o.point; {
 	case err != nil:
 		return err
-	case p.Time.IsZero() || o.now.Sub(p.Seen) > dead+maxUnobserved:
+	case o.recorded && o.unprotected != nil:
+		return o.unprotected
+	case !o.recorded && (p.Time.IsZero() || o.now.Sub(p.Seen) > dead+maxUnobserved):
 		return errors.New("it is not known how far its replica was behind")
-	case p.Diverged:
+	case !o.recorded && p.Diverged:
 		return errors.New("its replica lacks changes that were not in the sync log")
 	case !p.Relayed:
 		return errors.New("it does not replicate through the cluster, so it could overwrite its replica when it starts")
 	case o.unprotected != nil:
 		return o.unprotected
-	case o.lag() > maxAutoLag:
+	case !o.recorded && o.lag() > maxAutoLag:
 		return fmt.Errorf("its replica was up to %v behind", o.lag().Round(time.Second))
 	case o.now.Sub(o.replicaClosed) < o.wait:
 		return fmt.Errorf("its replica's spool has failed too in the last %v, so they may have a common fault", o.wait)

@@ -8,6 +8,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/relay"
+	"murder/cluster/backends/syncrep"
 	"murder/cluster/jobs"
 	"murder/cluster/lineage"
 	"murder/cluster/outcome"
@@ -62,6 +63,12 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	if r.Lag == nil || aligned.point.RolledBack { // nil if the leader is new, or the failover is being repeated
 		r.Lag = aligned.point.Lag()
 	}
+	if r.Acknowledged, err = s.cfg.Sync.Judge(ctx, b.Name); err != nil {
+		return Report{}, err
+	}
+	if r.Acknowledged != nil && r.Acknowledged.Safe && aligned.point.RolledBack {
+		r.Acknowledged = &syncrep.Verdict{Cause: describeRollback(replica)}
+	}
 	r.Missing, r.MissingNames = len(records.lacking), firstNames(records.lacking)
 	for _, e := range records.present {
 		if e.Name.IsInbox() {
@@ -72,7 +79,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	fenceExec := s.cfg.FenceExec()
 	facts := failoverFacts{backend: b.Name, replica: replica, repeated: v.Pair(b.Name).Replaced(), canPowerOff: len(fenceExec) > 0,
 		fenced: v.Fenced(b.Name), alive: alive, ready: ready, records: records, doubted: len(aligned.doubted()), restored: r.Lag != nil && r.Lag.Restored,
-		rolledBack: aligned.point.RolledBack}
+		rolledBack: aligned.point.RolledBack, unprotected: objectionOf(r.Acknowledged)}
 	if req.spoolClosed && facts.alive.greets() {
 		facts.opensNothing = s.opensNothing(ctx, b.Name)
 	}
@@ -113,11 +120,19 @@ func describeFailover(v *fsm.View, h lineage.History, r Report, aligned alignmen
 	}
 	line("%s with %s will switch to %s.", admin.Count(r.Users, "user"), admin.Count(r.Mailboxes, "mailbox"), r.Replica)
 	mode := v.SyncMode(mbox.Server(r.Backend))
+	if r.Acknowledged != nil { // which says more
+		mode = fsm.SyncOff
+	}
 	if aligned.point.RolledBack {
 		line("WARNING: %s.", describeRollback(mbox.Server(r.Replica)))
 		mode = fsm.SyncOff // acknowledged mail is lost too
 	}
-	line("%s", describeLoss(r.Backend, r.Lag, mode))
+	if r.Acknowledged != nil {
+		line("%s", describeVerdict(r.Backend, *r.Acknowledged, r.Missing))
+	}
+	if r.Acknowledged == nil || !r.Acknowledged.Safe {
+		line("%s", describeLoss(r.Backend, r.Lag, mode))
+	}
 	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
 	line("Cyrus does not replicate cyr_deny entries or global Sieve scripts. If you use calalarmd, start it on %s afterwards.", r.Replica)
 	if h.Blind() {
@@ -151,8 +166,8 @@ func describeRollback(replica mbox.Server) string {
 	return fmt.Sprintf("the replica %s has older data than it had before, as after a restore from a backup", replica)
 }
 
-// describeLoss says which mail the replica can lack. It never rules out a loss, because nothing records whether the pair was
-// protected until its backend failed.
+// describeLoss says which mail the replica can lack, by its lag. mode is set before cluster version 7, when nothing records
+// whether the pair was protected.
 func describeLoss(backend string, lag *Lag, mode fsm.SyncMode) (text string) {
 	const layout = time.DateTime + " MST"
 	if lag != nil && !lag.Measured.IsZero() {
@@ -198,7 +213,7 @@ func (s *Service) failOver(ctx context.Context, t *jobs.Task, p params) error {
 	if err != nil {
 		return jobs.Postpone(retryDelay, err)
 	}
-	s.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(p.Backend), Text: "failed over to " + string(p.Replica), By: t.Job.By})
+	s.auditFailover(p, t.Job.By)
 	s.host.Log.Warn("backend failed over", "backend", p.Backend, "replica", p.Replica, "mailboxes", switched, "missing", missing)
 	return nil
 }
@@ -227,6 +242,10 @@ func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 		}
 	} else if err := s.setFence(ctx, p.Backend, p.Replica); err != nil {
 		return jobs.Postpone(retryDelay, err)
+	}
+
+	if err := s.seal(ctx, p); err != nil {
+		return err
 	}
 
 	stopped := make(chan error, 1) // a dead coordinator's lease expires while the backend is powered off

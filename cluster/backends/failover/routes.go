@@ -18,6 +18,7 @@ const (
 	PathReturn        = "/v1/backends/return"
 	PathAuto          = "/v1/backends/replicas/auto"
 	PathSync          = "/v1/backends/replicas/sync"
+	PathDismiss       = "/v1/backends/replicas/dismiss"
 	PathTestFence     = "/v1/backends/test-fence"
 )
 
@@ -62,7 +63,8 @@ type Report struct {
 func Routes(s *Service) []admin.Route {
 	events := map[string]string{PathReplicas: "given a replica", PathRemoveReplica: "separated from its replica",
 		PathFailOver: "ordered to fail over", PathReturn: "ordered to return its mail",
-		PathAuto: "given a rule for automatic failover", PathSync: "given a mode of replication", PathTestFence: "powered off as a test"}
+		PathAuto: "given a rule for automatic failover", PathSync: "given a mode of replication", PathTestFence: "powered off as a test",
+		PathDismiss: "cleared of its report of lost mail"}
 	post := func(path, summary string, do func(context.Context, Request) (Report, error)) admin.Route {
 		return admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessAdmin, Timeout: 5 * time.Minute, Summary: summary + " On a coordinator.", Event: events[path],
 			Immediate: path == PathReplicas || path == PathAuto || path == PathSync},
@@ -85,6 +87,7 @@ func Routes(s *Service) []admin.Route {
 		post(PathReturn, "Plan or start the recovery of mail from a backend that has failed over.", s.planReturn),
 		post(PathAuto, "Turn automatic failover on or off for a backend.", s.setAuto),
 		post(PathSync, "Set whether mail is acknowledged only once the replica has it.", s.setSync),
+		post(PathDismiss, "Plan or apply the dismissal of mail that a failover may have lost.", s.dismiss),
 		post(PathTestFence, "Plan or run failover.fence_exec for a server without users.", s.testFence),
 	}
 }

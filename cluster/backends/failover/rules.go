@@ -98,8 +98,9 @@ type failoverFacts struct {
 	historyGap time.Time
 	// opensNothing means that the backend has opened no mailbox for the whole wait, and still does not.
 	opensNothing bool
-	restored     bool // the replica is newer, so what it lacks was deleted or moved
-	rolledBack   bool // the replica has lost changes that it had received
+	restored     bool  // the replica is newer, so what it lacks was deleted or moved
+	rolledBack   bool  // the replica has lost changes that it had received
+	unprotected  error // why a synchronous replica may lack acknowledged mail
 }
 
 // isOff reports whether the backend need not be powered off.
@@ -122,6 +123,8 @@ func (f failoverFacts) obstacle(req Request) string {
 		return f.alive.String()
 	case f.rolledBack && req.automatic:
 		return describeRollback(f.replica)
+	case f.unprotected != nil && req.automatic:
+		return f.unprotected.Error()
 	case f.ready.readOnly:
 		return fmt.Sprintf("users could change nothing on %s: %s", f.replica, backends.ReadOnlyAdvice)
 	case req.IsOff && f.alive.contradictsOff(req.Force) != "":

@@ -15,6 +15,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/replication"
+	"murder/cluster/backends/syncrep"
 	"murder/cluster/names"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -51,6 +52,10 @@ type Status struct {
 	UnprotectedReason string       `json:"unprotected_reason,omitempty"`
 	Deferring         bool         `json:"deferring,omitempty"`
 	syncFails         bool         // no barrier passes
+	// Protection is the recorded status of a synchronous pair. Acknowledged says whether its replica has all acknowledged mail;
+	// it is set in a failover's plan, and for a backend that does not respond or has failed over.
+	Protection   *syncrep.Protection `json:"protection,omitempty"`
+	Acknowledged *syncrep.Verdict    `json:"acknowledged,omitempty"`
 	// Missing counts the mailboxes that are still on a fenced backend; MissingNames are the first 20.
 	Missing      int      `json:"missing"`
 	MissingNames []string `json:"missing_names,omitempty"`
@@ -186,6 +191,7 @@ func (s *Service) statuses() []Status {
 		status.Lag = s.monitor.Lag(name)
 		status.PowersOff = s.monitor.Leads() && len(s.cfg.FenceExec()) > 0
 		status.judge(v, predecessors[name], jobs)
+		status.Protection, status.Acknowledged = s.cfg.Sync.Describe(name)
 		if status.Sync != fsm.SyncOff {
 			status.judgeProtection(s.cfg.Sync.Check(name))
 		}

@@ -157,15 +157,22 @@ func deferralWarning(v *fsm.View, backend, survivor mbox.Server) string {
 
 // judgeProtection adds whether acknowledged mail is on both servers. It follows judge, and barrier is from syncrep.Service.Check.
 func (s *Status) judgeProtection(barrier error) {
+	const comparing = "its mailboxes are still being compared with the replica's"
 	s.syncFails = barrier != nil && !errors.Is(barrier, syncrep.ErrUntested)
 	switch {
 	case s.Redundancy == replication.RedundancyLost:
 		s.UnprotectedReason = s.RedundancyReason
-	case barrier != nil:
+	case s.syncFails, barrier != nil && s.Protection == nil:
 		s.UnprotectedReason = barrier.Error()
-	case s.Redundancy != replication.RedundancyOK || !s.Lag.Complete:
-		s.UnprotectedReason = "its mailboxes are still being compared with the replica's"
-	case s.Lag.BackendError != "":
+	case s.Protection == nil && (s.Redundancy != replication.RedundancyOK || !s.Lag.Complete): // before cluster version 7
+		s.UnprotectedReason = comparing
+	case s.Protection != nil && s.Protection.Delay != "":
+		s.UnprotectedReason = s.Protection.Delay
+	case s.Protection != nil && s.Protection.Status == "out":
+		s.UnprotectedReason = s.Protection.Cause
+	case s.Protection != nil && s.Protection.Status != "in":
+		s.UnprotectedReason = comparing
+	case s.Lag != nil && s.Lag.BackendError != "":
 		s.UnprotectedReason = "it does not respond"
 	default:
 		s.Protected = true
@@ -173,9 +180,14 @@ func (s *Status) judgeProtection(barrier error) {
 	s.Deferring = s.syncFails && s.Sync == fsm.SyncRequire
 }
 
-// DescribeSync is the mode and the protection for people, or "" if replication is not synchronous.
+// DescribeSync is the mode and the protection for people, or "" if replication is not synchronous. After a failure it is the
+// verdict on the acknowledged mail.
 func (s Status) DescribeSync() string {
-	switch {
+	switch verdict := s.Acknowledged; {
+	case verdict != nil && verdict.Safe && s.Missing > 0: // a finding names the mailboxes that users cannot reach
+		return ""
+	case verdict != nil:
+		return verdict.Summary()
 	case s.Sync == fsm.SyncOff:
 		return ""
 	case s.Protected:
@@ -189,6 +201,13 @@ func (s Status) DescribeSync() string {
 // syncFindings omits what other findings say: that a backend is down, or that its mail has no second copy.
 func (s Status) syncFindings(v *fsm.View) []admin.Finding {
 	down := s.Lag != nil && s.Lag.BackendError != ""
+	delayed := s.Protection != nil && s.Protection.Delay != "" && s.Sync != fsm.SyncOff
+	if !s.syncFails && delayed && !down && !s.LacksReplica() {
+		return []admin.Finding{{Level: admin.LevelProblem, Kind: "sync", Subject: s.Backend, Since: s.Protection.Since,
+			Detail: fmt.Sprintf("%s is not protected: %s", s.Backend, s.Protection.Delay),
+			Impact: fmt.Sprintf("A lost disk on %s can lose acknowledged mail, and it does not fail over automatically.", s.Backend),
+			Next:   "remove that cause, and the pair recovers by itself; see docs/guides/synchronous.md#if-the-replica-is-running"}}
+	}
 	if !s.syncFails || down && !s.LacksReplica() || s.LacksReplica() && !s.Deferring {
 		return nil
 	}

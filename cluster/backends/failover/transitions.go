@@ -32,6 +32,9 @@ func (s *Service) setFence(ctx context.Context, backend, replica mbox.Server) er
 
 // liftFence takes a backend from failing over back to active.
 func (s *Service) liftFence(ctx context.Context, backend mbox.Server) error {
+	if err := s.cfg.Sync.Forget(ctx, backend); err != nil {
+		return err
+	}
 	return s.update(ctx, backend, s.unfence)
 }
 

@@ -88,8 +88,9 @@ func (l *barrierLog) recordResult(err error) {
 	}
 }
 
-// begin takes the first entry of a barrier.
-func (l *barrierLog) begin(r *barrierReader, name string) {
+// begin takes the first entry of a barrier. It reports whether the one before is missing, although the backend has confirmed
+// it. Cyrus could then not write to its log, because sync_client keeps the order of these entries.
+func (l *barrierLog) begin(r *barrierReader, name string) (gap bool) {
 	if !r.seen {
 		r.seen, l.silentAt = true, time.Time{}
 	}
@@ -97,10 +98,13 @@ func (l *barrierLog) begin(r *barrierReader, name string) {
 	digits, ours := strings.CutPrefix(name, l.prefix)
 	n, err := strconv.ParseUint(digits, 10, 64)
 	if !ours || err != nil || n > l.issued {
-		return
+		return false
 	}
+
+	gap = r.rolling && n > r.begun+1 && n-1 > l.failed
 	r.rolling = r.rolling || l.failed < n && n <= l.answered
 	r.begun = max(r.begun, n)
+	return gap
 }
 
 // end takes the second entry. sync_client sends it once for all barriers of a log file.

@@ -16,9 +16,9 @@ const askOthersAfter = time.Second
 
 var errLate = fmt.Errorf("the replica has not received the latest changes within %v", BarrierLimit)
 
-// Barrier returns nil when the replica has all mail that the backend had stored before the call. It runs on a frontend or a
-// coordinator, takes at most BarrierLimit, and follows the backend to another relay.
-func (s *Service) Barrier(ctx context.Context, backend mbox.Server) error {
+// Barrier returns nil when the replica has all that the backend had logged before the call, and the stored mail even if that
+// was not logged. It runs on a frontend or a coordinator, takes at most BarrierLimit, and follows the backend to another relay.
+func (s *Service) Barrier(ctx context.Context, backend mbox.Server, stored []mbox.Stored) error {
 	s.mu.Lock()
 	last := s.historyOf(backend).barrierRelay
 	s.mu.Unlock()
@@ -34,16 +34,16 @@ func (s *Service) Barrier(ctx context.Context, backend mbox.Server) error {
 			if last != "" && node.ID != last {
 				<-ahead.Done()
 			}
-			results <- s.barrierAt(ctx, node, backend, askOthers)
+			results <- s.barrierAt(ctx, node, confirmRequest{backend, stored}, askOthers)
 		}()
 	}
 
 	cause := errNotRelayed
 	for range nodes {
 		err := <-results
-		if err == nil {
+		if err == nil || errors.Is(err, ErrLacking) {
 			cancel() // before askOthers, so that they send nothing
-			return nil
+			return err
 		}
 		if !errors.Is(err, errNotRelayed) {
 			cause = err
@@ -53,14 +53,17 @@ func (s *Service) Barrier(ctx context.Context, backend mbox.Server) error {
 }
 
 // barrierAt retries one relay until ctx ends. It calls failed after each attempt that fails.
-func (s *Service) barrierAt(ctx context.Context, node fsm.Node, backend mbox.Server, failed func()) error {
+func (s *Service) barrierAt(ctx context.Context, node fsm.Node, req confirmRequest, failed func()) error {
 	cause := errNotRelayed
 	for retry := ctx.Err() == nil; retry; retry = sleep(ctx, repeatAfter) {
-		began, passed := time.Now(), false
-		err := s.host.Call(ctx, node.ID, node.Address, callBarrier, backend, &passed)
-		if err == nil && passed {
+		began := time.Now()
+		c, err := s.askRelay(ctx, node, req)
+		if err == nil && c.Lacking != "" {
+			return fmt.Errorf("%w: %s", ErrLacking, c.Lacking)
+		}
+		if err == nil && c.Passed {
 			s.mu.Lock()
-			s.historyOf(backend).barrierRelay = node.ID
+			s.historyOf(req.Backend).barrierRelay = node.ID
 			s.mu.Unlock()
 			return nil
 		}
@@ -75,4 +78,13 @@ func (s *Service) barrierAt(ctx context.Context, node fsm.Node, backend mbox.Ser
 		}
 	}
 	return cause
+}
+
+func (s *Service) askRelay(ctx context.Context, node fsm.Node, req confirmRequest) (c confirmation, err error) {
+	if s.host.State().ClusterVersion() < fsm.Version7 {
+		err = s.host.Call(ctx, node.ID, node.Address, callBarrier, req.Backend, &c.Passed)
+	} else {
+		err = s.host.Call(ctx, node.ID, node.Address, callConfirm, req, &c)
+	}
+	return c, err
 }

@@ -23,7 +23,12 @@ func isBarrier(r csync.Request) bool {
 func (c *session) readBarrier(r csync.Request) {
 	b := c.barriersOf(c.backend)
 	if beginsBarrier(r) {
-		b.update(func() { b.log.begin(&c.barrier, r.Mailbox) })
+		b.update(func() {
+			gap := b.log.begin(&c.barrier, r.Mailbox)
+			if gap && c.verifies(c.backend) {
+				b.suspected.lost++
+			}
+		})
 		return
 	}
 	if !c.barrier.rolling {

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	callBarrier = "replication-barrier"
+	callBarrier = "replication-barrier" // until cluster version 7
+	callConfirm = "replication-confirm"
 	// BarrierLimit is how long a barrier may take.
 	BarrierLimit = 10 * time.Second
 	// writerIdle is when the connection for a backend's barriers is closed.
@@ -27,7 +28,8 @@ var errNotRelayed = errors.New("no coordinator connects the backend to its repli
 
 // barriers serves the callers who wait for one backend.
 type barriers struct {
-	wake chan struct{} // for the writer
+	wake    chan struct{} // for the writer
+	reading chan struct{} // held by the caller who compares mailboxes
 
 	mu       sync.Mutex
 	log      barrierLog
@@ -35,6 +37,9 @@ type barriers struct {
 	writing  bool          // writeBarriers runs
 	failure  error         // of the last attempt to write one
 	advanced chan struct{} // closed by each update
+
+	uploaded  uploadLog
+	suspected suspicions
 }
 
 func (s *Service) barriersOf(backend mbox.Server) *barriers {
@@ -42,7 +47,8 @@ func (s *Service) barriersOf(backend mbox.Server) *barriers {
 	defer s.mu.Unlock()
 	h := s.historyOf(backend)
 	if h.barriers == nil {
-		h.barriers = &barriers{log: newBarrierLog(), wake: make(chan struct{}, 1), advanced: make(chan struct{})}
+		h.barriers = &barriers{log: newBarrierLog(), advanced: make(chan struct{}),
+			wake: make(chan struct{}, 1), reading: make(chan struct{}, 1)}
 	}
 	return h.barriers
 }
@@ -54,29 +60,57 @@ func notify(ch chan<- struct{}) {
 	}
 }
 
-// serveBarrier reports true when a barrier has passed, and false at once unless this node relays for the backend.
+type confirmRequest struct {
+	Backend mbox.Server   `json:"backend"`
+	Stored  []mbox.Stored `json:"stored,omitempty"`
+}
+
+// confirmation is zero if the node does not relay for the backend.
+type confirmation struct {
+	Passed  bool   `json:"passed,omitempty"`
+	Lacking string `json:"lacking,omitempty"` // why the replica may lack mail all the same
+}
+
 func (s *Service) serveBarrier(ctx context.Context, peer identity.Member, backend mbox.Server) (bool, error) {
+	c, err := s.serveConfirm(ctx, peer, confirmRequest{Backend: backend})
+	return c.Passed && c.Lacking == "", err
+}
+
+// serveConfirm responds when a barrier has passed, or at once unless this node relays for the backend.
+func (s *Service) serveConfirm(ctx context.Context, peer identity.Member, req confirmRequest) (confirmation, error) {
 	if peer.Role == identity.Agent {
-		return false, service.RequireCoordinator(peer, callBarrier)
+		return confirmation{}, service.RequireCoordinator(peer, callBarrier)
 	}
+	backend := req.Backend
 	if s.host.State().ClusterVersion() < fsm.Version6 || !s.relaysFor(backend) {
-		return false, nil
+		return confirmation{}, nil
 	}
 	if s.host.State().SyncMode(backend) == fsm.SyncRequire && slices.Contains(s.caching(), backend) {
-		return false, errCaches
+		return confirmation{}, errCaches
 	}
 
+	ctx, cancel := context.WithTimeout(ctx, BarrierLimit)
+	defer cancel()
 	b := s.barriersOf(backend)
+	if err := s.pass(ctx, backend, b); err != nil {
+		return confirmation{}, err
+	}
+	if s.host.State().ClusterVersion() < fsm.Version7 {
+		return confirmation{Passed: true}, nil
+	}
+
+	lacking, err := s.verify(ctx, backend, b, req.Stored)
+	return confirmation{Passed: err == nil, Lacking: lacking}, err
+}
+
+// pass returns nil when sync_client has processed all that the backend had logged before the call.
+func (s *Service) pass(ctx context.Context, backend mbox.Server, b *barriers) error {
 	n, start := b.join()
 	defer b.leave()
 	if start {
 		s.host.Go(func(ctx context.Context) { s.writeBarriers(ctx, backend, b) })
 	}
-
-	ctx, cancel := context.WithTimeout(ctx, BarrierLimit)
-	defer cancel()
-	err := b.await(ctx, n)
-	return err == nil, err
+	return b.await(ctx, n)
 }
 
 func (s *Service) relaysFor(backend mbox.Server) bool {

@@ -31,6 +31,7 @@ type dialogue struct {
 	progress time.Time     // when the replica last accepted a command that is no marker
 	bulk     bool          // a large folder has been seen
 	failure  *failure      // the last refused command, unless a retry has succeeded
+	refusals int           // how many there have been
 }
 
 // failure is a command that the replica has not carried out.
@@ -88,6 +89,13 @@ func (d *dialogue) received(data []byte, now time.Time) (accepted, refused csync
 	return accepted, refused
 }
 
+// current returns the latest command, and how many the replica has refused.
+func (d *dialogue) current() (r csync.Request, refusals int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.request, d.refusals
+}
+
 // answered ends a command to which the relay itself responds.
 func (d *dialogue) answered() {
 	d.mu.Lock()
@@ -111,6 +119,7 @@ func (d *dialogue) fail(reply string) {
 	absent := strings.HasPrefix(d.request.Kind, "GET ") && strings.Contains(reply, "IMAP_MAILBOX_NONEXISTENT")
 	if d.request.Kind != "APPLY CAPABILITIES" && !absent {
 		d.failure = &failure{d.request, reply}
+		d.refusals++
 	}
 }
 

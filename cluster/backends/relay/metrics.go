@@ -14,8 +14,8 @@ const (
 var cutReasons = map[error]string{errForbidden: "fenced", errNoLease: "no_leader", errSilent: "silent", errSlow: "timeout"}
 
 type metrics struct {
-	connections         *prometheus.GaugeVec
-	bytes, logins, cuts *prometheus.CounterVec
+	connections                      *prometheus.GaugeVec
+	bytes, logins, cuts, comparisons *prometheus.CounterVec
 }
 
 func newMetrics() metrics {
@@ -29,17 +29,19 @@ func newMetrics() metrics {
 		logins: counter("murder_replication_logins_total", "Connections to the replication relay: ok, denied (credentials), inactive "+
 			"(normal for a replica's own sync_client), unavailable (no replica or no leader in reach), or limit.", "result"),
 		cuts: counter("murder_replication_cuts_total", "Connections that the relay has closed: fenced, no_leader, silent or timeout.", "reason"),
+		comparisons: counter("murder_replication_comparisons_total", "Synchronous writes for which the relay has compared mailboxes on both "+
+			"servers: IMAP writes, and deliveries that it has not seen pass, such as duplicates.", "backend"),
 	}
 }
 
 func (m metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, c := range []prometheus.Collector{m.connections, m.bytes, m.logins, m.cuts} {
+	for _, c := range []prometheus.Collector{m.connections, m.bytes, m.logins, m.cuts, m.comparisons} {
 		c.Describe(ch)
 	}
 }
 
 func (m metrics) Collect(ch chan<- prometheus.Metric) {
-	for _, c := range []prometheus.Collector{m.connections, m.bytes, m.logins, m.cuts} {
+	for _, c := range []prometheus.Collector{m.connections, m.bytes, m.logins, m.cuts, m.comparisons} {
 		c.Collect(ch)
 	}
 }

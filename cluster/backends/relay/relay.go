@@ -51,6 +51,8 @@ type Config struct {
 	Port func(mbox.Server) int
 	// Timeout returns how long a replica that still accepts logins may take for one command.
 	Timeout func() time.Duration
+	// Doubt records that a synchronous backend's replica may lack mail.
+	Doubt func(ctx context.Context, backend mbox.Server, cause string) error
 }
 
 // Service is one node's relay.
@@ -114,6 +116,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 		service.Handle(callObserve, service.Coordinators, s.observe),
 		service.Handle(callCaching, service.Coordinators, s.listCaching).NotToAgents(),
 		service.Handle(callBarrier, service.AnyMember, s.serveBarrier).Waiting(),
+		service.Handle(callConfirm, service.Frontends, s.serveConfirm).Waiting(),
 	}})
 }
 

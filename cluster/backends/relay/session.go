@@ -34,6 +34,7 @@ type session struct {
 	dialogue         dialogue
 	barrier          barrierReader
 	batch            batch
+	uploads          pendingUploads
 	mapIndex         uint64 // up to which mayHaveRenamed has read
 	onlyPersonal     bool   // no shared mailbox has been named since awaitSharedRenames
 	lookedUp         bool   // it has sent a GET since the last RESTART
@@ -127,6 +128,7 @@ func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 				return err
 			}
 		}
+		c.followUploads(buf[:n])
 
 		// A barrier's command that arrives in pieces is forwarded. It changes nothing on the replica either.
 		if fresh && len(requests) == 1 && isBarrier(requests[0]) {
@@ -179,7 +181,9 @@ func (c *session) receive(client io.Writer, replica io.Reader) error {
 			return err
 		}
 
-		c.recordResult(c.dialogue.received(buf[:n], time.Now()))
+		accepted, refused := c.dialogue.received(buf[:n], time.Now())
+		c.recordResult(accepted, refused)
+		c.suspectRefused(refused)
 		if _, err := client.Write(buf[:n]); err != nil {
 			return err
 		}

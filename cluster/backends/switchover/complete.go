@@ -27,7 +27,7 @@ func (w *worker) complete(ctx context.Context, p pair) error {
 		if err := w.task.Continue(); err != nil {
 			return err
 		}
-		if err := p.replicateQuota(ctx, root); err != nil {
+		if err := cyrusadmin.ReplicateQuota(ctx, p.backend, p.replica, root); err != nil {
 			return fmt.Errorf("copying the quota of %s: %w", root, err)
 		}
 	}
@@ -37,7 +37,7 @@ func (w *worker) complete(ctx context.Context, p pair) error {
 			if err := w.task.Continue(); err != nil {
 				return err
 			}
-			if err := p.copySubscriptions(ctx, user); err != nil {
+			if err := cyrusadmin.CopySubscriptions(ctx, p.backend, p.replica, user); err != nil {
 				return fmt.Errorf("copying the subscriptions of %s: %w", user, err)
 			}
 		}
@@ -51,35 +51,6 @@ func (w *worker) complete(ctx context.Context, p pair) error {
 		}
 	}
 	return w.relinkScripts(ctx, p.replica, names)
-}
-
-// replicateQuota sets the backend's limits again if the replica has others. Cyrus logs them for replication even if they stay
-// the same (mboxlist.c, mboxlist_setquotas).
-func (p pair) replicateQuota(ctx context.Context, root mbox.Name) error {
-	have, err := p.replica.QuotaLimits(ctx, root)
-	if err != nil {
-		return err
-	}
-	want, err := p.backend.QuotaLimits(ctx, root)
-	if err != nil || want == have || want.Root == "" {
-		return err
-	}
-	return p.backend.SetQuotaLimits(ctx, want)
-}
-
-func (p pair) copySubscriptions(ctx context.Context, user mbox.UserID) error {
-	have, err := p.replica.Subscriptions(ctx, user)
-	if err != nil {
-		return err
-	}
-	slices.Sort(have)
-	want, err := p.backend.Subscriptions(ctx, user)
-	for _, name := range want {
-		if _, found := slices.BinarySearch(have, name); !found && err == nil {
-			err = p.replica.Subscribe(ctx, user, name, true)
-		}
-	}
-	return err
 }
 
 // readers returns the users who may have a seen state for one of the mailboxes.

@@ -1,6 +1,10 @@
 package syncrep
 
-import "github.com/prometheus/client_golang/prometheus"
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"murder/internal/mbox"
+)
 
 // The results of a write.
 const (
@@ -11,18 +15,20 @@ const (
 )
 
 type metrics struct {
-	writes    *prometheus.CounterVec
-	suspended *prometheus.GaugeVec
-	wait      prometheus.Histogram
+	writes     *prometheus.CounterVec
+	suspended  *prometheus.Desc
+	notWaiting func() map[mbox.Server]bool
+	wait       prometheus.Histogram
 }
 
-func newMetrics() metrics {
+func newMetrics(notWaiting func() map[mbox.Server]bool) metrics {
 	return metrics{
+		notWaiting: notWaiting,
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "murder_sync_writes_total",
 			Help: "Deliveries and IMAP writes with synchronous replication: replicated, unprotected (acknowledged without the replica), " +
 				"unconfirmed (stored, but not acknowledged) or refused (not stored)."}, []string{"backend", "result"}),
-		suspended: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "murder_sync_suspended",
-			Help: "1 from when a frontend's wait for a backend's replica fails until replication works again, else 0."}, []string{"backend"}),
+		suspended: prometheus.NewDesc("murder_sync_suspended",
+			"1 from when a frontend's wait for a backend's replica fails until replication works again, else 0.", []string{"backend"}, nil),
 		wait: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "murder_sync_wait_seconds",
 			Help: "Time for which a replicated write has waited for the replica.", Buckets: prometheus.DefBuckets}),
 	}
@@ -30,12 +36,15 @@ func newMetrics() metrics {
 
 func (m metrics) Describe(ch chan<- *prometheus.Desc) {
 	m.writes.Describe(ch)
-	m.suspended.Describe(ch)
+	ch <- m.suspended
 	m.wait.Describe(ch)
 }
 
 func (m metrics) Collect(ch chan<- prometheus.Metric) {
 	m.writes.Collect(ch)
-	m.suspended.Collect(ch)
+	one := map[bool]float64{true: 1}
+	for backend, suspended := range m.notWaiting() {
+		ch <- prometheus.MustNewConstMetric(m.suspended, prometheus.GaugeValue, one[suspended], string(backend))
+	}
 	m.wait.Collect(ch)
 }

@@ -23,7 +23,7 @@ func (s *Service) Try(ctx context.Context, backend mbox.Server) error {
 			"set socketmap.proxy_transport there, and restart murderd", admin.Few(nodes))
 	}
 
-	if err := s.cfg.Barrier(ctx, backend); err != nil {
+	if err := s.cfg.Barrier(ctx, backend, nil); err != nil {
 		return fmt.Errorf("%w. The replica must be current, and replication must use the relay: run murderctl backend check %s", err, admin.ShellWord(backend))
 	}
 	return nil

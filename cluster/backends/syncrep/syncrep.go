@@ -1,8 +1,9 @@
 // Package syncrep makes replication synchronous: a frontend acknowledges mail only after a barrier (package relay) has shown
-// that the replica has it.
+// that the replica has it, or after it has been recorded that the pair is not protected.
 //
-// This file has what a frontend does in each fsm.SyncMode. The leader reports whether each pair is protected (watch.go),
-// and whether it was when its backend failed (protected.go).
+// That record is an fsm.Protection, which Raft (places.go) and the replica's agent (witness.go) both keep. rules.go has the
+// protocol. This file, suspend.go and isolated.go have the frontend's part, and watch.go and leader.go the leader's.
+// verdict.go tells a failover whether mail is missing, and losses.go remembers that.
 package syncrep
 
 import (
@@ -10,16 +11,19 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
 
+	"murder/cluster/backends/relay"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/recent"
 )
 
-// retryEvery spaces out the barriers for a suspended backend that fail at once.
+// retryEvery spaces out attempts that fail at once.
 const retryEvery = 250 * time.Millisecond
 
 var (
@@ -31,11 +35,16 @@ var (
 // Config connects the service to its node.
 type Config struct {
 	// Barrier returns nil when the replica has what the backend had stored before the call. It has a time limit of its own.
-	Barrier func(context.Context, mbox.Server) error
+	Barrier func(context.Context, mbox.Server, []mbox.Stored) error
 	// Responds tests whether a backend is running now.
 	Responds func(context.Context, mbox.Server) bool
 	// Unrouted reports whether an MTA asks this node for routes, and cannot be given one through a frontend.
 	Unrouted func() bool
+	// Pairs is used by the leader.
+	Pairs Pairs
+	// Recent has this node's deliveries. It is nil unless the node is a frontend.
+	Recent  *recent.Log
+	DataDir string
 }
 
 // Service is one node's part in synchronous replication.
@@ -45,29 +54,50 @@ type Service struct {
 	metrics metrics
 	probes  singleflight.Group
 	started time.Time
+	witness witness
+	agreed  atomic.Pointer[map[mbox.Server]uint64] // notes.Agreed at the start, until a leader has been reached
 
-	mu sync.Mutex
-	// suspended has the backends whose last barrier has failed. Clients do not wait for those until one passes in the background.
-	suspended map[mbox.Server]error
-	watched   *watched // nil unless this node leads
-	// unprotected is when mail for each backend was last acknowledged without its replica.
+	mu          sync.Mutex
+	suspended   map[mbox.Server]error // see suspend.go
+	isolated    map[mbox.Server]isolation
+	reporting   map[mbox.Server]bool // report is being repeated
+	notes       notes
+	notesLost   bool
+	unreachable []string // witnesses
+	watched     *watched // nil unless this node leads
+	// unprotected is when mail for each backend was last acknowledged without its replica, before cluster version 7.
 	unprotected map[mbox.Server]time.Time
 }
 
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
-	s.host, s.cfg, s.metrics, s.suspended = h, cfg, newMetrics(), map[mbox.Server]error{}
-	s.started, s.unprotected = time.Now(), map[mbox.Server]time.Time{}
-	h.Register(service.Service{Name: "synchronous-replication", Lead: s.lead, Metrics: s.metrics, Findings: s.findings,
+	s.host, s.cfg, s.metrics, s.started = h, cfg, newMetrics(s.notWaiting), time.Now()
+	s.suspended, s.unprotected = map[mbox.Server]error{}, map[mbox.Server]time.Time{}
+	s.isolated, s.reporting = map[mbox.Server]isolation{}, map[mbox.Server]bool{}
+	s.loadNotes()
+
+	h.Register(service.Service{Name: "synchronous-replication", Run: s.run, Lead: s.lead, Metrics: s.metrics, Findings: s.findings,
 		Calls: []service.Call{
 			service.Handle(callSuspended, service.Coordinators, s.listSuspended).NotToAgents(),
 			service.Handle(callUnrouted, service.Coordinators, s.listUnrouted).NotToAgents(),
 			service.Handle(callUnprotected, service.Coordinators, s.ownHistory).NotToAgents(),
+			service.Handle(callAccount, service.Coordinators, s.ownAccount).NotToAgents(),
+			service.Handle(callJudge, service.Coordinators, s.serveJudge).NotToAgents().Waiting(),
+			service.Handle(callWitness, service.Frontends, s.serveWitness),
 		}})
 }
 
+func (s *Service) run(ctx context.Context) {
+	if s.cfg.Recent != nil {
+		s.recover(ctx)
+		s.watchWitnesses(ctx)
+	}
+}
+
 // Synchronous reports whether writes to a server must go through Admit and Confirm.
-func (s *Service) Synchronous(server mbox.Server) bool { return s.mode(server) != fsm.SyncOff }
+func (s *Service) Synchronous(server mbox.Server) bool {
+	return s.mode(server) != fsm.SyncOff || s.outdated(server)
+}
 
 func (s *Service) mode(server mbox.Server) fsm.SyncMode {
 	v := s.host.State()
@@ -85,49 +115,55 @@ func (s *Service) Admit(server mbox.Server) error {
 
 // WouldAdmit is Admit for a probe, which does not count as a write.
 func (s *Service) WouldAdmit(server mbox.Server) error {
-	if s.mode(server) != fsm.SyncRequire {
-		return nil
+	if s.outdated(server) {
+		return errOutdated
 	}
 
-	err := s.obstacle(s.host.State().CurrentName(server))
-	if err == nil || errors.Is(err, errReplaced) { // the caller's own lookup deals with that
-		return nil
-	}
-	return fmt.Errorf("%s requires synchronous replication: %w", server, err)
-}
-
-// Confirm returns nil when mail that a server has just stored may be acknowledged.
-func (s *Service) Confirm(ctx context.Context, server mbox.Server) error {
-	if !s.Synchronous(server) {
-		return nil
-	}
-
-	server = s.host.State().CurrentName(server)
-	err := s.obstacle(server)
-	if err == nil {
-		err = s.await(ctx, server)
-	}
-
-	result := judge(s.mode(server), err) // the mode may have been relaxed meanwhile
-	s.metrics.writes.WithLabelValues(string(server), result).Inc()
-	if result == resultUnprotected {
-		s.locked(func() { s.unprotected[server] = time.Now() })
-	}
-	if result == resultUnconfirmed {
-		return fmt.Errorf("replication from %s is not confirmed: %w", server, err)
+	v := s.host.State()
+	server = v.CurrentName(server)
+	switch v.SyncMode(server) {
+	case fsm.SyncPrefer:
+		if state, _ := s.isolationOf(server); state.noWitness && recordOf(v, server).Strict {
+			return fmt.Errorf("%s may be failing over: %w", server, errUnrecorded)
+		}
+	case fsm.SyncRequire:
+		// The caller's own lookup deals with a server that has been replaced.
+		if err := s.obstacle(server); err != nil && !errors.Is(err, errReplaced) {
+			return fmt.Errorf("%s requires synchronous replication: %w", server, err)
+		}
 	}
 	return nil
 }
 
-// judge decides about stored mail. If its backend is gone, only the client's retry can save it, so no mode acknowledges it.
-func judge(mode fsm.SyncMode, err error) (result string) {
-	switch {
-	case err == nil:
-		return resultReplicated
-	case mode == fsm.SyncRequire, errors.Is(err, errReplaced), errors.Is(err, errDown), errors.Is(err, context.Canceled):
-		return resultUnconfirmed
+// Confirm succeeds when mail that a server has just stored may be acknowledged. It reports whether that has only one copy.
+func (s *Service) Confirm(ctx context.Context, server mbox.Server, stored []mbox.Stored) (unprotected bool, err error) {
+	if !s.Synchronous(server) {
+		return false, nil
 	}
-	return resultUnprotected
+
+	v := s.host.State()
+	switch current := v.CurrentName(server); {
+	case s.outdated(server):
+		err = errOutdated
+	case errors.Is(roleObstacle(v, current), errReplaced):
+		err = errReplaced
+	case recording(v) && v.SyncMode(current) == fsm.SyncPrefer:
+		unprotected, err = s.acknowledge(ctx, current, stored)
+	default:
+		unprotected, err = s.confirmOrSuspend(ctx, current, stored)
+	}
+
+	count := func(result string) { s.metrics.writes.WithLabelValues(string(v.CurrentName(server)), result).Inc() }
+	switch {
+	case err != nil:
+		count(resultUnconfirmed)
+		return false, fmt.Errorf("replication from %s is not confirmed: %w", server, err)
+	case unprotected:
+		count(resultUnprotected)
+	default:
+		count(resultReplicated)
+	}
+	return unprotected, nil
 }
 
 // roleObstacle returns why a server's role allows no barrier, or nil.
@@ -141,37 +177,29 @@ func roleObstacle(v *fsm.View, server mbox.Server) error {
 	return errReplaced
 }
 
-// obstacle returns why a client should not wait for a barrier, or nil.
-func (s *Service) obstacle(server mbox.Server) error {
-	if err := roleObstacle(s.host.State(), server); err != nil {
-		return err
+// await waits for a barrier, and returns the cause if that fails. It returns an error instead if the backend is gone: only
+// the client's retry can then save the mail, so no mode acknowledges it.
+func (s *Service) await(ctx context.Context, server mbox.Server, stored []mbox.Stored) (cause, err error) {
+	if cause = roleObstacle(s.host.State(), server); cause == nil {
+		began := time.Now()
+		if cause = s.cfg.Barrier(ctx, server, stored); cause == nil {
+			s.metrics.wait.Observe(time.Since(began).Seconds())
+			return nil, nil
+		}
+		if ctx.Err() == nil && !errors.Is(cause, relay.ErrLacking) && !s.responds(ctx, server) {
+			err = errDown
+		}
 	}
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.suspended[server]
-}
-
-// await waits for a barrier. If it fails although the backend runs, the backend is suspended.
-func (s *Service) await(ctx context.Context, server mbox.Server) error {
-	began := time.Now()
-	err := s.cfg.Barrier(ctx, server)
-	if err == nil {
-		s.metrics.wait.Observe(time.Since(began).Seconds())
-		return nil
-	}
-
-	running := ctx.Err() == nil && s.responds(ctx, server)
-	switch role := roleObstacle(s.host.State(), server); {
+	switch {
 	case ctx.Err() != nil:
-		return context.Canceled
-	case !running:
-		return errDown
-	case role != nil:
-		return role
+		return nil, context.Canceled
+	case err != nil:
+		return nil, err
+	case errors.Is(roleObstacle(s.host.State(), server), errReplaced):
+		return nil, errReplaced
 	}
-	s.suspend(server, err)
-	return err
+	return cause, nil
 }
 
 func (s *Service) responds(ctx context.Context, server mbox.Server) bool {
@@ -186,37 +214,10 @@ func (s *Service) responds(ctx context.Context, server mbox.Server) bool {
 	}
 }
 
-func (s *Service) suspend(server mbox.Server, cause error) {
+func (s *Service) locked(do func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.suspended[server] != nil {
-		return
-	}
-
-	s.suspended[server] = cause
-	s.metrics.suspended.WithLabelValues(string(server)).Set(1)
-	s.host.Log.Warn("synchronous replication has failed", "backend", server, "mode", s.mode(server), "err", cause)
-	s.host.Go(func(ctx context.Context) { s.resume(ctx, server) })
-}
-
-// resume ends a suspension when a barrier passes, or the backend needs none any more.
-func (s *Service) resume(ctx context.Context, server mbox.Server) {
-	for retry := true; retry && needsBarriers(s.host.State(), server); retry = sleep(ctx, retryEvery) {
-		err := s.cfg.Barrier(ctx, server)
-		if err == nil {
-			s.host.Log.Info("synchronous replication works again", "backend", server)
-			break
-		}
-	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.suspended, server)
-	s.metrics.suspended.WithLabelValues(string(server)).Set(0)
-}
-
-func needsBarriers(v *fsm.View, server mbox.Server) bool {
-	return v.SyncMode(server) != fsm.SyncOff && roleObstacle(v, server) == nil
+	do()
 }
 
 // sleep returns false if ctx ends first.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/backends/relay"
 	"murder/cluster/lead"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -16,8 +16,7 @@ import (
 )
 
 const (
-	callSuspended = "sync-suspended"
-	gatherEvery   = time.Second
+	gatherEvery = time.Second
 	// testEvery is the time between the leader's own barriers, which find a fault before a client does.
 	testEvery = 5 * time.Second
 )
@@ -25,18 +24,11 @@ const (
 // ErrUntested is the result of Check before the leader's first barrier has ended.
 var ErrUntested = errors.New("it has not been tested yet")
 
-// suspension is a backend for whose replica a frontend no longer waits.
-type suspension struct {
-	Node    string      `json:"node"`
-	Backend mbox.Server `json:"backend"`
-	Cause   string      `json:"cause"`
-}
-
 // watched is what a leader knows. Service.mu guards it.
 type watched struct {
-	tests       map[mbox.Server]error // the result of the last barrier
+	pairs       map[mbox.Server]*pairWatch
 	suspensions []suspension
-	stopped     map[string]time.Time // since when each frontend is known not to run
+	stopped     map[string]time.Time // see unfinalized.go
 }
 
 // Check returns nil if barriers pass for a backend, and no frontend has suspended it. Only the leader knows that.
@@ -55,91 +47,124 @@ func (s *Service) Check(backend mbox.Server) error {
 			return fmt.Errorf("%s reports that %s", x.Node, x.Cause)
 		}
 	}
-	if err, known := s.watched.tests[backend]; known {
-		return err
+	if w := s.watched.pairs[backend]; w != nil {
+		return w.tested
 	}
 	return ErrUntested
 }
 
 func (s *Service) lead(ctx context.Context, _ *lead.Term) {
-	var tests sync.WaitGroup
-	defer tests.Wait()
-	w := &watched{tests: map[mbox.Server]error{}}
-	s.locked(func() { s.watched = w })
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	all := &watched{pairs: map[mbox.Server]*pairWatch{}}
+	s.locked(func() { s.watched = all })
 	defer s.locked(func() { s.watched = nil })
+	tasks.Go(func() { s.gather(ctx, all) })
 
-	for pause := time.Duration(0); sleep(ctx, pause); pause = gatherEvery {
-		backends := synchronousBackends(s.host.State())
-		if len(backends) == 0 {
-			s.locked(func() { w.stopped = nil })
-			continue
-		}
-		// Doctor reports a node that does not respond.
-		suspensions, missing, _ := service.Gather[suspension](ctx, s.host, callSuspended, nil)
-		stopped := stoppedFrontends(s.host.State(), missing, w.stopped)
-
+	for pause := time.Duration(0); sleep(ctx, pause); pause = retryEvery {
+		replicas := synchronousPairs(s.host.State())
 		s.mu.Lock()
-		w.suspensions, w.stopped = suspensions, stopped
-		for _, backend := range backends {
-			if _, running := w.tests[backend]; !running {
-				w.tests[backend] = ErrUntested
-				tests.Go(func() { s.test(ctx, w, backend) })
+		for backend, w := range all.pairs {
+			if replica, exists := replicas[backend]; !exists || replica != w.replica {
+				w.stop()
+				delete(all.pairs, backend)
+			}
+		}
+		for backend, replica := range replicas {
+			if all.pairs[backend] == nil {
+				all.pairs[backend] = s.watch(ctx, &tasks, backend, replica)
 			}
 		}
 		s.mu.Unlock()
 	}
 }
 
-func synchronousBackends(v *fsm.View) (list []mbox.Server) {
-	for backend := range v.Replicas {
-		if needsBarriers(v, backend) {
-			list = append(list, backend)
+// synchronousPairs returns the replica of each synchronous backend that has not been replaced, or "".
+func synchronousPairs(v *fsm.View) map[mbox.Server]mbox.Server {
+	replicas := map[mbox.Server]mbox.Server{}
+	for b := range v.RegisteredBackends {
+		if b.Sync == fsm.SyncOff || b.ReplicaOf != "" {
+			continue
+		}
+		if pair := v.Pair(b.Name); !pair.Replaced() {
+			replicas[b.Name] = pair.Replica()
 		}
 	}
-	return list
+	return replicas
 }
 
-func (s *Service) test(ctx context.Context, w *watched, backend mbox.Server) {
-	defer s.locked(func() { delete(w.tests, backend) })
-	for more := true; more && needsBarriers(s.host.State(), backend); {
-		err := s.cfg.Barrier(ctx, backend)
-		s.locked(func() { w.tests[backend] = err })
-
-		pause := testEvery
-		if err != nil {
-			pause = retryEvery
+// gather collects the frontends' suspensions, while any pair can have one.
+func (s *Service) gather(ctx context.Context, all *watched) {
+	for pause := time.Duration(0); sleep(ctx, pause); pause = gatherEvery {
+		v, needed := s.host.State(), false
+		for backend := range synchronousPairs(v) {
+			needed = needed || !recording(v) || v.SyncMode(backend) == fsm.SyncRequire
 		}
-		more = sleep(ctx, pause)
+
+		var suspensions []suspension
+		var missing map[string]string
+		if needed { // doctor reports a node that does not respond
+			suspensions, missing, _ = service.Gather[suspension](ctx, s.host, callSuspended, nil)
+		}
+		stopped := stoppedFrontends(v, missing, all.stopped)
+		s.locked(func() { all.suspensions, all.stopped = suspensions, stopped })
 	}
 }
 
-func (s *Service) locked(do func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	do()
-}
+// test issues barriers, so that the status shows a fault before a client meets it.
+func (w *pairWatch) test(ctx context.Context) {
+	for pause := time.Duration(0); sleep(ctx, pause); {
+		pause = retryEvery
+		if !needsBarriers(w.host.State(), w.backend) {
+			continue
+		}
 
-func (s *Service) listSuspended(context.Context, identity.Member, service.None) (list []suspension, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for backend, cause := range s.suspended {
-		list = append(list, suspension{s.host.ID, backend, cause.Error()})
+		err := w.barrier(ctx)
+		if err == nil {
+			pause = testEvery
+		}
 	}
-	return list, nil
 }
 
-// findings stand in for the leader's while there is none. No relay works then.
+// barrier records its result for Check. Lacking mail is the record's matter: later barriers pass.
+func (w *pairWatch) barrier(ctx context.Context) error {
+	err := w.cfg.Barrier(ctx, w.backend, nil)
+	if ctx.Err() == nil && !errors.Is(err, relay.ErrLacking) {
+		w.locked(func() { w.tested = err })
+	}
+	return err
+}
+
+// findings has the losses on the leader. A frontend reports its own trouble while no leader can.
 func (s *Service) findings() (list []admin.Finding) {
-	if s.host.Leader() != "" {
-		return nil
-	}
-
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for backend := range s.suspended {
-		f := Finding(backend, s.mode(backend), s.host.ID+" has no contact with a leader, and replication needs one")
+	if s.watched != nil {
+		list = lossFindings(s.host.State())
+	}
+	if len(s.unreachable) > 0 {
+		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "sync", Subject: s.host.ID,
+			Detail: "cannot reach " + admin.Few(s.unreachable) + ", so it would defer mail for those pairs while there is no quorum",
+			Next:   "allow connections from the frontends to the cluster port of the agents"})
+	}
+	if s.host.Leader() != "" {
+		return list
+	}
+
+	add := func(backend mbox.Server, mode fsm.SyncMode) {
+		f := Finding(backend, mode, s.host.ID+" has no contact with a leader, and replication needs one")
 		f.Next = "restore the quorum, or the network of " + s.host.ID + "; the mode cannot be changed without a leader"
 		list = append(list, f)
+	}
+	for backend := range s.suspended {
+		add(backend, s.mode(backend))
+	}
+	for backend, state := range s.isolated {
+		if state.noWitness && recordOf(s.host.State(), backend).Strict {
+			add(backend, fsm.SyncRequire) // it has the same effect
+		} else {
+			add(backend, fsm.SyncPrefer)
+		}
 	}
 	return list
 }

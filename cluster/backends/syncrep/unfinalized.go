@@ -13,10 +13,9 @@ import (
 	"murder/internal/mbox"
 )
 
-const (
-	callUnprotected = "sync-unprotected"
-	askLimit        = 2 * time.Second
-)
+// Until an upgrade to cluster version 7 is finalized, there is no record. An automatic failover then asks each frontend.
+
+const callUnprotected = "sync-unprotected"
 
 // history is one frontend's knowledge about a backend. It has ages, because the nodes' clocks may differ.
 type history struct {
@@ -109,7 +108,7 @@ func (s *Service) stoppedFor(node string) time.Duration {
 func stoppedFrontends(v *fsm.View, missing map[string]string, before map[string]time.Time) map[string]time.Time {
 	stopped := map[string]time.Time{}
 	for n := range v.Nodes {
-		if _, isMissing := missing[n.ID]; !isMissing || !backends.ServesClients(n) {
+		if _, isMissing := missing[n.ID]; !isMissing || recording(v) || !backends.ServesClients(n) {
 			continue
 		}
 		if n.State == fsm.NodeDraining || backends.Exited(n) {

@@ -36,8 +36,8 @@ func TestDoubtAboutAFrontend(t *testing.T) {
 // The barrier that ends a suspension does not cover what was acknowledged while it ran.
 func TestUnprotectedMailOutlastsTheSuspension(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSite(t, fsm.SyncPrefer)
-		s.host.ID, s.host.Role, s.host.Now = "c1", identity.Coordinator, time.Now
+		s := newSite(t, fsm.Version6, fsm.SyncPrefer)
+		s.host.ID, s.host.Role = "c1", identity.Coordinator
 		s.host.Member = func() bool { return true }
 		s.apply(fsm.RegisterNode{Node: fsm.Node{ID: "c1", Role: fsm.RoleCoordinator, Address: "127.0.0.1:1",
 			MinCluster: 1, MaxCluster: fsm.Version6, Services: map[string]string{"lmtp": "127.0.0.1:2"}}})

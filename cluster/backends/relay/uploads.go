@@ -1,0 +1,112 @@
+package relay
+
+import (
+	"bytes"
+
+	"murder/fsm"
+	"murder/internal/csync"
+	"murder/internal/mbox"
+)
+
+// lmtpd names each transaction in its replies, and in a header of the stored message (lmtpengine.c, savemsg; 3.4 to 3.12).
+// sync_client uploads a message once for each user, and ends that user's batch with RESTART (sync_support.c,
+// split_user_mailboxes). So the relay can tell which deliveries have reached the replica, without a query. One that it
+// misses only costs the comparison in verify.go.
+
+const (
+	sessionHeader = "\r\nX-Cyrus-Session-Id: "
+	// maxSession is above the length of Cyrus's IDs with a long syslog_prefix.
+	maxSession = 200
+	// maxUploads is how many uploads a generation of the uploadLog holds, and a batch.
+	maxUploads = 4096
+)
+
+// upload is one delivery to a user or a shared mailbox.
+type upload struct {
+	root    mbox.Name
+	session string
+}
+
+// uploadLog has the latest deliveries that a replica has accepted.
+type uploadLog struct{ newer, older map[upload]bool }
+
+func (l *uploadLog) add(u upload) {
+	if l.newer == nil || len(l.newer) == maxUploads {
+		l.older, l.newer = l.newer, map[upload]bool{}
+	}
+	l.newer[u] = true
+}
+
+func (l *uploadLog) has(mail mbox.Stored) bool {
+	u := upload{fsm.MoveRoot(mail.Mailbox), mail.Session}
+	return l.newer[u] || l.older[u]
+}
+
+// pendingUploads are those of a session since its last RESTART.
+type pendingUploads struct {
+	list     []upload
+	refusals int // the dialogue's at that RESTART
+}
+
+// scan takes bytes of the command r.
+func (p *pendingUploads) scan(data []byte, r csync.Request) {
+	for r.Kind == "APPLY MESSAGE" && len(p.list) < maxUploads {
+		_, data, _ = bytes.Cut(data, []byte(sessionHeader))
+		if len(data) == 0 {
+			return
+		}
+		session, _, complete := bytes.Cut(data[:min(len(data), maxSession)], []byte("\r\n"))
+		if complete && len(session) > 0 {
+			p.list = append(p.list, upload{fsm.MoveRoot(mbox.Name(r.Mailbox)), string(session)})
+		}
+	}
+}
+
+// endBatch returns the uploads of a batch, or none if the replica has refused any of its commands.
+func (p *pendingUploads) endBatch(refusals int) []upload {
+	ended := *p
+	*p = pendingUploads{refusals: refusals}
+	if refusals != ended.refusals {
+		return nil
+	}
+	return ended.list
+}
+
+// verifies reports whether the backend's barriers are verified.
+func (s *Service) verifies(backend mbox.Server) bool {
+	_, recorded := s.host.State().Protection(backend)
+	return recorded
+}
+
+// followUploads takes bytes that the dialogue has just seen.
+func (c *session) followUploads(data []byte) {
+	if !c.verifies(c.backend) {
+		c.uploads.list = nil
+		return
+	}
+
+	request, refusals := c.dialogue.current()
+	if request.Kind != "RESTART" {
+		c.uploads.scan(data, request)
+		return
+	}
+
+	b := c.barriersOf(c.backend)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, u := range c.uploads.endBatch(refusals) {
+		b.uploaded.add(u)
+	}
+}
+
+// suspectRefused has the next barrier check that Cyrus has retried a refused command.
+func (c *session) suspectRefused(r csync.Request) {
+	if r.Mailbox == "" || r.User == MarkerUser || !c.verifies(c.backend) {
+		return
+	}
+
+	b := c.barriersOf(c.backend)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.suspected.addRefused(mbox.Name(r.Mailbox))
+}

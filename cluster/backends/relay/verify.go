@@ -1,0 +1,196 @@
+package relay
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"murder/cluster/admin"
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
+	"murder/internal/mbox"
+)
+
+// A barrier shows that sync_client has processed its log, but not that a message was in it. Cyrus only writes to syslog if it
+// cannot add an entry (sync_log.c, sync_log_base), logs nothing for a duplicate (lmtpd.c, deliver_mailbox), and drops some
+// changes that the replica has refused (sync_support.c, split_user_mailboxes and sync_do_user).
+//
+// So each caller says where its mail is. The relay has normally seen that mail pass (uploads.go). Otherwise it compares those
+// mailboxes on both servers, together with any that the replica has refused.
+
+// ErrLacking means that a barrier has passed, but the replica may lack mail. The pair has been recorded as out.
+var ErrLacking = errors.New("Cyrus has not replicated all changes")
+
+// suspicions are reasons to doubt the next barrier, whoever waits for it. barriers.mu guards them.
+type suspicions struct {
+	refused map[mbox.Name]int // how often; at most maxRefused names
+	lost    int               // counts the signs of lost entries that name no mailbox
+}
+
+func (s *suspicions) addRefused(name mbox.Name) {
+	switch {
+	case len(s.refused) >= maxRefused && s.refused[name] == 0:
+		s.lost++
+	case s.refused == nil:
+		s.refused = map[mbox.Name]int{name: 1}
+	default:
+		s.refused[name]++
+	}
+}
+
+// clear removes those that have been dealt with, unless they have arisen again.
+func (s *suspicions) clear(handled suspicions) {
+	maps.DeleteFunc(s.refused, func(name mbox.Name, n int) bool { return handled.refused[name] == n })
+	if s.lost == handled.lost {
+		s.lost = 0
+	}
+}
+
+// verify follows a barrier. It returns why the replica may lack mail, once the pair is recorded as out, or "".
+func (s *Service) verify(ctx context.Context, backend mbox.Server, b *barriers, stored []mbox.Stored) (cause string, err error) {
+	b.mu.Lock()
+	suspected := suspicions{maps.Clone(b.suspected.refused), b.suspected.lost}
+	unseen := slices.DeleteFunc(stored, b.uploaded.has)
+	b.mu.Unlock()
+
+	switch {
+	case suspected.lost > 0:
+		cause = "changes were lost on the way to its replica; check that its configdirectory is writable and not full"
+	case len(unseen)+len(suspected.refused) > 0:
+		cause, err = s.compareSuspects(ctx, backend, b, unseen, suspected)
+	}
+	if err == nil && cause != "" {
+		err = s.cfg.Doubt(ctx, backend, cause)
+	}
+	if err != nil {
+		return "", err
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.suspected.clear(suspected)
+	return cause, nil
+}
+
+func (s *Service) compareSuspects(ctx context.Context, backend mbox.Server, b *barriers, unseen []mbox.Stored, suspected suspicions) (cause string, _ error) {
+	s.metrics.comparisons.WithLabelValues(string(backend)).Inc()
+	if _, err := s.host.Barrier(ctx); err != nil { // Sieve may just have created a folder
+		return "", err
+	}
+	names := suspectNames(s.host.State(), backend, unseen, suspected)
+
+	lacking, err := s.lacking(ctx, backend, b, names)
+	if refusal, refused := errors.AsType[*imapclient.StatusError](err); refused {
+		return fmt.Sprintf("%s cannot be compared: %v", admin.Few(texts(names)), refusal), nil
+	}
+	if err != nil || len(lacking) == 0 {
+		return "", err
+	}
+
+	if slices.ContainsFunc(lacking, func(name mbox.Name) bool { return suspected.refused[name] > 0 }) {
+		return fmt.Sprintf("its replica has refused mail in %s, and Cyrus has not retried that", admin.Few(texts(lacking))), nil
+	}
+	return fmt.Sprintf("mail in %s was not in its sync log; check that lmtpd and imapd both have sync_log, and that "+
+		"configdirectory is writable and not full", admin.Few(texts(lacking))), nil
+}
+
+func texts(names []mbox.Name) (list []string) {
+	for _, name := range names {
+		list = append(list, string(name))
+	}
+	return list
+}
+
+func suspectNames(v *fsm.View, backend mbox.Server, unseen []mbox.Stored, suspected suspicions) (names []mbox.Name) {
+	for name := range suspected.refused {
+		if e, _ := v.Get(name); e.Location.Server() == backend && !v.InDeletedTree(name) {
+			names = append(names, name)
+		}
+	}
+	for _, mail := range unseen {
+		names = append(names, mail.Mailbox)
+		if mail.Delivered && mail.Mailbox.IsInbox() {
+			mbox.Subtree(v, mail.Mailbox, func(e mbox.Entry) bool {
+				names = append(names, e.Name)
+				return true
+			})
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// lacking returns the mailboxes in which the backend has mail that replication does not bring to the replica.
+func (s *Service) lacking(ctx context.Context, backend mbox.Server, b *barriers, names []mbox.Name) ([]mbox.Name, error) {
+	first, err := s.readBoth(ctx, backend, b, names)
+	if err != nil {
+		return nil, err
+	}
+	behind := first.behind(first)
+	if len(behind) == 0 {
+		return nil, nil
+	}
+
+	// Newer mail explains a difference until the next barrier.
+	if err := s.pass(ctx, backend, b); err != nil {
+		return nil, err
+	}
+	second, err := s.readBoth(ctx, backend, b, behind)
+	return second.behind(first), err
+}
+
+// copies are some mailboxes on both servers.
+type copies struct {
+	backend, replica map[mbox.Name]cyrusadmin.Folder
+}
+
+// behind returns the mailboxes that the backend still has, and in which the replica lacks mail that it had earlier.
+func (c copies) behind(earlier copies) (names []mbox.Name) {
+	for name, f := range c.backend {
+		want, have := earlier.backend[name], c.replica[name]
+		replicated := have.UniqueID == want.UniqueID && have.LastUID >= want.LastUID
+		if f.UniqueID == want.UniqueID && want.LastUID > 0 && !replicated {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// readBoth reads the backend first. Callers take turns, so that they share one connection to each server.
+func (s *Service) readBoth(ctx context.Context, backend mbox.Server, b *barriers, names []mbox.Name) (c copies, err error) {
+	select {
+	case b.reading <- struct{}{}:
+		defer func() { <-b.reading }()
+	case <-ctx.Done():
+		return c, errLate
+	}
+
+	replica, active := Target(s.host.State(), backend)
+	if !active {
+		return c, errInactive
+	}
+	if c.backend, err = s.readFolders(ctx, backend, names); err != nil {
+		return c, err
+	}
+	c.replica, err = s.readFolders(ctx, replica, names)
+	return c, err
+}
+
+func (s *Service) readFolders(ctx context.Context, server mbox.Server, names []mbox.Name) (map[mbox.Name]cyrusadmin.Folder, error) {
+	found := map[mbox.Name]cyrusadmin.Folder{}
+	err := s.query(ctx, server, func(ctx context.Context, client *cyrusadmin.Client) error {
+		folders, err := client.States(ctx, names)
+		for _, f := range folders {
+			found[f.Name] = f
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading %s: %w", server, err)
+	}
+	return found, nil
+}

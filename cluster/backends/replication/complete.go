@@ -1,0 +1,202 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+// copyBatch is how many mailboxes are copied between two barriers. Deliveries wait behind them.
+const copyBatch = 10
+
+// completion is one run of Complete.
+type completion struct {
+	*comparer
+	barrier func(context.Context) error
+	left    []string // the mailboxes that could not be copied
+	orphans []string // those of them whose user's inbox is elsewhere
+}
+
+// Complete returns nil when the replica has all that the backend had stored before the call, whether or not that was in the
+// sync log. It compares all mailboxes, and has Cyrus replicate those that are behind. barrier waits for the sync log.
+func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) error) error {
+	if err := i.reconnect(ctx); err != nil {
+		return err
+	}
+	c := completion{comparer: newComparer(&watcher{Monitor: i.monitor, backend: i.backend, replica: i.replica}), barrier: barrier}
+	defer c.close()
+
+	for more := true; more; more = c.cursor != "" {
+		var names []mbox.Name
+		names, c.cursor = c.sweep(c.host.State())
+		if err := c.complete(ctx, names); err != nil {
+			return err
+		}
+	}
+
+	switch {
+	case len(c.orphans) > 0:
+		return fmt.Errorf("Cyrus replicates no folder whose user has the inbox on another server: %s; "+
+			"see docs/guides/synchronous.md#if-a-folder-is-not-with-its-inbox", namesOf(c.orphans).First)
+	case len(c.left) > 0:
+		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s", namesOf(c.left).First)
+	}
+	if err := barrier(ctx); err != nil { // a mailbox that was renamed meanwhile comes with its rename
+		return err
+	}
+	return i.awaitMeasurement(ctx)
+}
+
+// shortfall is a mailbox in which the replica is behind.
+type shortfall struct{ want, have Position }
+
+func (c *completion) complete(ctx context.Context, names []mbox.Name) error {
+	behind, err := c.findBehind(ctx, names, nil)
+	if err == nil && len(behind) > 0 { // most changes are only on their way
+		behind, err = c.stillBehind(ctx, behind, slices.Collect(maps.Keys(behind)))
+	}
+	if err != nil || len(behind) == 0 {
+		return err
+	}
+
+	copyable, err := c.copyable(ctx, behind)
+	if err != nil {
+		return err
+	}
+	for batch := range slices.Chunk(copyable, copyBatch) {
+		if err := c.copy(ctx, behind, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findBehind compares the replica with the backend's present state or, if there is one, with its earlier state.
+func (c *completion) findBehind(ctx context.Context, names []mbox.Name, earlier map[mbox.Name]shortfall) (map[mbox.Name]shortfall, error) {
+	atBackend, err := c.positions(ctx, c.backend, names)
+	if err != nil {
+		return nil, &serverError{c.backend, err}
+	}
+	atReplica, err := c.positions(ctx, c.replica, names)
+	if err != nil {
+		return nil, &serverError{c.replica, err}
+	}
+	if err := c.checkOmitted(ctx, names, atBackend, atReplica); err != nil {
+		return nil, err
+	}
+
+	behind := map[mbox.Name]shortfall{}
+	for name, want := range atBackend {
+		if before, known := earlier[name]; known && before.want.identity == want.identity {
+			want = before.want
+		}
+		if s := (shortfall{want, atReplica[name]}); s.exists() {
+			behind[name] = s
+		}
+	}
+	return behind, nil
+}
+
+// exists is false for a replica with more mail in the same mailbox. That is the backend's loss, and copying could spread it.
+func (s shortfall) exists() bool {
+	ahead := s.have.identity == s.want.identity && s.have.hasMailBeyond(s.want)
+	return !ahead && !s.have.reached(s.want)
+}
+
+func (c *completion) stillBehind(ctx context.Context, behind map[mbox.Name]shortfall, names []mbox.Name) (map[mbox.Name]shortfall, error) {
+	if err := c.barrier(ctx); err != nil {
+		return nil, err
+	}
+	return c.findBehind(ctx, names, behind)
+}
+
+// copyable returns the mailboxes that Cyrus can copy, parents first, and notes the others. Its attempt at one of those could
+// delete the replica's mailbox of that name, or stop all replication (see Position.precedes and strayCopies).
+func (c *completion) copyable(ctx context.Context, behind map[mbox.Name]shortfall) (names []mbox.Name, _ error) {
+	v := c.host.State()
+	deleted, err := c.deletedOnReplica(ctx, behind)
+	if err != nil {
+		return nil, err
+	}
+
+	for name, s := range behind {
+		root, _ := v.Get(fsm.MoveRoot(name))
+		absent := s.have.identity == ""
+		namesake := !absent && s.have.identity != s.want.identity
+		switch {
+		case absent && root.Location.Server() != c.backend:
+			c.orphans = append(c.orphans, string(name))
+		case namesake && s.have.lastUID > 0, deleted[s.want.uniqueID]:
+			c.left = append(c.left, string(name))
+		default:
+			names = append(names, name)
+		}
+	}
+	slices.SortFunc(names, mbox.OrderDB.Compare)
+	return names, nil
+}
+
+// deletedOnReplica returns the unique IDs of those absent mailboxes that the replica has as deleted ones.
+func (c *completion) deletedOnReplica(ctx context.Context, behind map[mbox.Name]shortfall) (map[string]bool, error) {
+	var ids []string
+	for _, s := range behind {
+		if s.have.identity != s.want.identity {
+			ids = append(ids, s.want.uniqueID)
+		}
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, roundLimit)
+	defer cancel()
+	folders, err := c.clients[c.replica].FoldersByID(ctx, ids)
+	deleted := map[string]bool{}
+	for _, f := range folders {
+		deleted[f.UniqueID] = c.host.State().InDeletedTree(f.Name)
+	}
+	return deleted, err
+}
+
+func (c *completion) copy(ctx context.Context, behind map[mbox.Name]shortfall, names []mbox.Name) error {
+	c.host.Log.Info("copying mailboxes that the replica lacks", "backend", c.backend, "first", names[0], "count", len(names))
+	if err := c.clients[c.backend].Touch(ctx, names); err != nil {
+		return &serverError{c.backend, err}
+	}
+	left, err := c.stillBehind(ctx, behind, names)
+	if err != nil {
+		return err
+	}
+
+	for _, name := range names {
+		_, failed := left[name]
+		if failed {
+			c.left = append(c.left, string(name))
+		} else if s := behind[name]; s.have.identity == "" {
+			err = errors.Join(err, c.copySettings(ctx, name, s.want.QuotaRoot))
+		}
+	}
+	return err
+}
+
+// copySettings adds what does not come with a new mailbox.
+func (c *completion) copySettings(ctx context.Context, name, quotaRoot mbox.Name) error {
+	ctx, cancel := context.WithTimeout(ctx, roundLimit)
+	defer cancel()
+	backend, replica := c.clients[c.backend], c.clients[c.replica]
+
+	if quotaRoot == name {
+		if err := cyrusadmin.ReplicateQuota(ctx, backend, replica, name); err != nil {
+			return fmt.Errorf("copying the quota of %s: %w", name, err)
+		}
+	}
+	if user, _ := backend.Namespace().Owner(name); name.IsInbox() {
+		if err := cyrusadmin.CopySubscriptions(ctx, backend, replica, user); err != nil {
+			return fmt.Errorf("copying the subscriptions of %s: %w", user, err)
+		}
+	}
+	return nil
+}
