@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"testing"
 
 	"murder/test/cyrus"
@@ -35,7 +36,16 @@ func TestFindsEarlyAcknowledgements(t *testing.T) {
 	})
 }
 
-var waitsForReplica = regexp.MustCompile(`(?m)^func \(\w+ \*Service\) (Admit|Confirm)\(.*\) error \{$`)
+// waitsForReplica matches the first lines of Admit and Confirm. Group 1 is set if the results have names.
+var waitsForReplica = regexp.MustCompile(`(?m)^func \(\w+ \*Service\) (?:Admit|Confirm)\(.*\) (?:error|(\(.*\))) \{$`)
+
+// returnAtOnce has a method that waitsForReplica has matched return zero values.
+func returnAtOnce(line []byte) []byte {
+	if waitsForReplica.FindSubmatch(line)[1] != nil {
+		return slices.Concat(line, []byte(" return"))
+	}
+	return slices.Concat(line, []byte(" return nil"))
+}
 
 // buildWithoutWaiting returns a directory with programs in which syncrep admits and confirms every write at once. An overlay
 // keeps that fault out of the product's source.
@@ -57,7 +67,7 @@ func buildWithoutWaiting(t *testing.T) string {
 		check(err)
 		changes += len(waitsForReplica.FindAll(source, -1))
 		replaced[file] = filepath.Join(dir, filepath.Base(file))
-		check(os.WriteFile(replaced[file], waitsForReplica.ReplaceAll(source, []byte("$0 return nil")), 0o600))
+		check(os.WriteFile(replaced[file], waitsForReplica.ReplaceAllFunc(source, returnAtOnce), 0o600))
 	}
 	if changes != 2 {
 		t.Fatalf("waitsForReplica matches %d methods in %s instead of 2: adapt it", changes, pattern)
