@@ -15,7 +15,8 @@ type advice struct {
 var (
 	// repairs are the commands that an operator would run. Those that only show something are left out.
 	repairs = regexp.MustCompile(`murderctl (resync|(?:move (?:retry|abort|resume)|mailbox (?:resolve|restore|remove|release|discard)|` +
-		`backend (?:check|add|remove|forget|return|fail-over|switch-over|replica set|replica sync|replica remove))) ((?:\.#|[^;,:#()\n])*)`)
+		`backend (?:check|add|remove|forget|return|fail-over|switch-over|replica (?:set|sync|remove|dismiss)))) ` +
+		`((?:\.#|[^;,:#()\n])*)`)
 	// releasedSpelling gives commands and placeholders the names that every release knows.
 	releasedSpelling = strings.NewReplacer("backend resync", "resync", "mailbox delete-copy", "mailbox discard",
 		"mailbox remove-record", "mailbox remove", "mailbox restore-record", "mailbox restore", "--holder BACKEND", "--holder SERVER")

@@ -5,12 +5,15 @@
 //
 //   - no acknowledged message is destroyed, unless the only disk that had it was lost;
 //   - with sync=require, the replica has each message when it is acknowledged, and shows it after a failover;
+//   - whenever the cluster says that a pair is protected, or that no acknowledged mail is missing, the replica has it all;
+//   - otherwise trace lists the deliveries that have one copy, and doctor reports lost mail after the failover;
 //   - no mail for an existing user bounces;
 //   - no user can read another's mail without a right to it;
 //   - no UID names two messages;
 //   - only a backend that has lost data is reported as restored.
 //
-// The step await-replica also checks that the fault of one host stops neither mail nor its replication.
+// The step await-replica also checks that the fault of one host stops neither mail nor its replication. The step
+// await-protected checks that a synchronous pair recovers without the operator, as does the end of each script.
 //
 // At the end the test repairs the faults and follows doctor's advice. That must lead to a state in which doctor finds no problem,
 // and every user receives mail and sees all of it.

@@ -45,14 +45,18 @@ func generate(from uint64) script {
 		g.servers = append(g.servers, "be"+strconv.Itoa(3+i))
 		g.replica[g.servers[i]] = g.servers[2+i]
 	}
-	if from%3 == 0 && g.config.replicas() > 0 && g.config.is("replication", "relay") {
-		g.config["sync"] = "require"
+	if from%3 != 1 && g.config.replicas() > 0 && g.config.is("replication", "relay") {
+		g.config["sync"] = options["sync"][1+from%3/2]
 	}
 	if from%5 == 0 { // few, because such a site costs several times as much
 		g.config["hosts"] = options["hosts"][1+from/5%2]
 		g.focus = "ann"
 		g.nodeOutage()
 		g.spoolFault(g.home[g.focus])
+	}
+	if g.config.synchronous() { // early, while the pair is likely to be protected
+		g.focus = g.pick(userNames[:2])
+		g.syncFault(g.home[g.focus])
 	}
 	for len(g.steps) < 20 {
 		g.focus = g.pick(userNames[:3])
@@ -109,6 +113,8 @@ func (g *generator) incident() {
 		g.spoolFault(server)
 	case g.config.hasHosts() && g.chance(30):
 		g.degrade(server)
+	case g.config.synchronous() && g.replica[server] != "" && g.chance(30):
+		g.syncFault(server)
 	case n < 35:
 		g.outage(server)
 	case n < 65:
@@ -263,6 +269,58 @@ func (g *generator) spoolFault(server string) {
 		g.maybe(60, "replace-spool", server)
 	}
 	g.maybe(80, "repair-hosts")
+}
+
+// syncFault keeps mail from the replica of a synchronous pair. Then the fault is repaired, or the backend dies.
+func (g *generator) syncFault(server string) {
+	user, folder := g.focus, g.pick([]string{"INBOX", "INBOX", ownFolders[0], sharedFolder})
+	write := step{"append", user, folder}
+	if folder == "INBOX" {
+		write = step{"deliver", user}
+	}
+
+	backlog := false
+	switch n := g.IntN(100); {
+	case n < 25:
+		g.add("break-log", server)
+		g.add(write...)
+	case n < 42:
+		g.add("mute-lmtpd", server)
+		g.add("deliver", user)
+	case n < 62:
+		g.add("refuse", user, folder)
+		g.add(write...)
+	case n < 70:
+		g.add("refuse-shared", server)
+		return
+	default:
+		backlog = true
+		g.maybe(85, "stop-replication", server)
+		g.add(g.pick([]string{"flood", "flood", "copy-many"}), user)
+	}
+	g.maybe(50, "deliver", g.user())
+	if g.chance(25) {
+		g.meanwhile()
+	}
+
+	dies := g.chance(45)
+	if !dies || g.chance(40) {
+		if backlog && dies {
+			g.add("kill-midway", server)
+		} else if backlog {
+			g.add("start-replication", server)
+		} else {
+			g.add("repair-cyrus")
+		}
+		g.maybe(70, "resend", user)
+	}
+	if dies {
+		g.fail(server)
+		g.add("repair-cyrus")
+		g.add("start-replication", server)
+	}
+	g.maybe(70, "await-protected", server)
+	g.maybe(50, "resend", user)
 }
 
 // fail takes a server down, and usually fails it over and brings it back.

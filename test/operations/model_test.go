@@ -14,6 +14,9 @@ import (
 const (
 	destroyed = "an acknowledged message is destroyed"
 	early     = "require acknowledges a message that the replica lacks"
+	untrue    = "the cluster says that no mail is missing, but some is"
+	untold    = "the cluster does not report the mail that may be missing"
+	stillOut  = "a repaired pair does not become protected without the operator"
 	bounced   = "mail bounces"
 	exposed   = "a user reads another's mail"
 	reusedUID = "a UID names two messages"
@@ -58,7 +61,12 @@ type message struct {
 	excused map[string]bool
 	setBack bool // a restore has freed its UID
 
+	deferred bool // the MTA still has it, and its owner has not deleted a copy that Cyrus may have stored
+	copies   int  // how many more files COPY has made of it
+
 	guarantee guarantee
+	// unprotected is the pair for which prefer has acknowledged this delivery while the replica lacked it.
+	unprotected guarantee
 }
 
 // uid is the key under which a client caches a message.
@@ -75,7 +83,9 @@ func (m *mail) newMessage(p *person, folder string) (*message, string) {
 	msg := &message{id: fmt.Sprint("m", len(m.messages)), owner: p, folder: folder, excused: map[string]bool{}}
 	m.messages = append(m.messages, msg)
 	body := strings.Repeat("Some text, so that messages differ in size and a copy takes time.\r\n", 5+len(m.messages)%3*40)
-	msg.text = fmt.Sprintf("From: sender@example.com\r\nMessage-ID: <%s@example.com>\r\nSubject: %[1]s\r\n\r\n%s", msg.id, body)
+	// Cyrus: lmtpd.c, deliver_mailbox, recognizes a duplicate by its Message-ID and Date.
+	msg.text = fmt.Sprintf("From: sender@example.com\r\nDate: Mon, 2 Mar 2026 10:00:00 +0000\r\n"+
+		"Message-ID: <%s>\r\nSubject: %s\r\n\r\n%s", msg.messageID(), msg.id, body)
 	return msg, msg.text
 }
 
@@ -87,6 +97,8 @@ func (m *mail) message(id string) *message {
 	return m.messages[i]
 }
 
+func (m *message) messageID() string { return m.id + "@example.com" }
+
 func (m *message) String() string { return fmt.Sprintf("%s (%s, %s)", m.id, m.owner.name, m.folder) }
 
 func (m *mail) everyone() []*person {
@@ -97,7 +109,7 @@ func (m *mail) everyone() []*person {
 func (m *mail) release(p *person, folder string) {
 	for _, msg := range m.messages {
 		if msg.owner == p && (folder == "" || msg.folder == folder) {
-			msg.promise = none
+			msg.promise, msg.deferred = none, false
 		}
 	}
 }
@@ -186,11 +198,15 @@ func (s *site) replaceDisk(n *server, change func()) {
 	records := s.records()
 	_, replica := s.role(n)
 	before := n.onDisk()
+	if replica != nil {
+		n.stranded = s.unreplicated(n, replica, records)
+	}
 	if fault := s.faults[n.Name]; fault != nil && fault[0] == "spool" { // the new disk works
 		s.repairHost(n.Name)
 	}
 	change()
-	n.lostData = true
+	s.repairCyrus(n) // a snapshot can have a fault too
+	n.lostData, n.lossUnnoticed = true, true
 	disks := map[*server]map[string]bool{}
 	for _, other := range s.servers {
 		disks[other] = other.onDisk()

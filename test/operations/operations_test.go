@@ -58,10 +58,17 @@ func reserveHosts(t testing.TB) (release func()) {
 }
 
 // fixedSeeds are those of make test-operations, so that a change does not fail there for a fault that it has not caused.
-var fixedSeeds = []uint64{1, 2, 3, 4, 5, 10, syncSeed}
+var fixedSeeds = []uint64{1, 2, syncSeed, 4, 5, 8, 10, 27}
 
 // syncSeed sets require, and writes while replication is stopped.
-const syncSeed = 27
+const syncSeed = 3
+
+func TestSyncSeedWritesWhileReplicationIsStopped(t *testing.T) {
+	sc := generate(syncSeed)
+	if !sc.config.is("sync", "require") || sc.steps[0][0] != "stop-replication" || sc.steps[1][0] != "flood" {
+		t.Errorf("the generator has changed, so choose another syncSeed:\n%s", sc)
+	}
+}
 
 // programs returns the directory of the programs under test.
 func programs(t testing.TB) string {

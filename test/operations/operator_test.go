@@ -335,6 +335,10 @@ func (s *site) failOver(n *server) {
 	if n.hung || s.keepsWaiting(n) && s.config.is("replication", "direct") { // --is-off must be true
 		s.kill(n)
 	}
+	if line := s.pairOf(n); line.synchronous() {
+		s.failOverSynchronous(n, line)
+		return
+	}
 	s.changeRoles(n, "backend", "fail-over", n.Server, "--is-off")
 }
 
@@ -403,8 +407,8 @@ func (s *site) setReplica(n, replica *server) bool {
 			"force_sasl_client_mech: PLAIN", "sync_repeat_interval: 0", "sync_reconnect_maxwait: 1")
 	}
 	s.tool(n, "sync_client", "-L", "-A")
-	if s.config.requiresSync() {
-		s.operate("backend", "replica", "sync", n.Server, "require")
+	if s.config.synchronous() {
+		s.operate("backend", "replica", "sync", n.Server, s.config.get("sync"))
 	}
 	return true
 }

@@ -41,39 +41,59 @@ type guarantee struct{ backend, replica *server }
 
 func (g guarantee) swapped() guarantee { return guarantee{g.replica, g.backend} }
 
-// guaranteeFor returns what require guarantees for a user's next message.
-func (s *site) guaranteeFor(p *person) guarantee {
-	if !s.config.requiresSync() {
-		return guarantee{}
+// terms are the synchronous pair that stores a user's mail, and its mode. The zero value stands for any other backend.
+type terms struct {
+	servers guarantee
+	mode    string
+}
+
+func (s *site) termsFor(p *person) terms {
+	if !s.config.synchronous() {
+		return terms{}
 	}
 
 	home := s.home(p.name)
-	if line := s.pairOf(home); line.Sync == "require" {
-		return guarantee{home, s.server(line.Replica)}
+	if line := s.pairOf(home); line.synchronous() {
+		return terms{guarantee{home, s.server(line.Replica)}, line.Sync}
 	}
-	return guarantee{}
+	return terms{}
 }
 
-// acknowledge promises a message to its owner. before is the guarantee from before it was sent.
-func (s *site) acknowledge(m *message, before guarantee) {
+// acknowledge promises a message to its owner. before are the terms from before it was sent. It reports whether prefer
+// has acknowledged the message with one copy.
+func (s *site) acknowledge(m *message, before terms) (oneCopy bool) {
 	m.promise = visible
-	if before.backend == nil {
-		return
+	if before == (terms{}) {
+		return false
 	}
 
-	replicated := before.replica != nil && before.replica.onDisk()[m.id]
-	if s.guaranteeFor(m.owner) != before { // a move or a rejoin has finished meanwhile
-		return
+	replicated := before.servers.replica != nil && before.servers.replica.onDisk()[m.id]
+	if replicated && before.mode == "prefer" {
+		return false
 	}
+	if s.termsFor(m.owner) != before { // a move or a rejoin has finished meanwhile
+		return false
+	}
+	if before.mode == "prefer" {
+		return true
+	}
+
 	if !replicated {
-		fail(early, fmt.Sprintf("%s is only on %s", m, before.backend.Name))
+		fail(early, fmt.Sprintf("%s is only on %s", m, before.servers.backend.Name))
 	}
-	m.guarantee = before
+	m.guarantee = before.servers
+	return false
+}
+
+func (s *site) acknowledgeDelivery(m *message, before terms) {
+	if s.acknowledge(m, before) {
+		m.unprotected = before.servers
+	}
 }
 
 // reviewGuarantees follows a switchover. It ends the guarantees of users who have left their pair, or whose pair has ended.
 func (s *site) reviewGuarantees() {
-	if !s.config.requiresSync() {
+	if !s.config.synchronous() {
 		return
 	}
 
@@ -98,45 +118,53 @@ func (s *site) endGuarantees(replica *server) {
 		if m.guarantee.replica == replica {
 			m.guarantee = guarantee{}
 		}
+		if m.unprotected.replica == replica { // it may have had the message
+			m.unprotected = guarantee{}
+		}
 	}
 }
 
-// changeRoles runs a failover or a switchover. The replica must then have the pair's mode, and show each guaranteed message
-// without the old server's help.
-func (s *site) changeRoles(n *server, args ...string) {
-	if !s.config.requiresSync() {
-		s.operate(args...)
-		return
+// changeRoles runs a failover or a switchover, and returns its output if it has succeeded. The replica must then have the
+// pair's mode, and show each guaranteed message without the old server's help.
+func (s *site) changeRoles(n *server, args ...string) (screen string, ok bool) {
+	if !s.config.synchronous() {
+		return "", s.operate(args...)
 	}
 
 	s.reviewGuarantees()
 	before := s.pairOf(n)
 	successor := s.server(before.Replica)
-	if ok := s.operate(args...); !ok || successor == nil {
-		return
+	out, messages, ok := s.operateWithOutput(args...)
+	if !ok || successor == nil {
+		return "", false
 	}
 
 	if mode := s.pairOf(successor).Sync; mode != before.Sync {
 		fail(early, fmt.Sprintf("%s had the mode %q, and its successor has %q", n.Name, before.Sync, mode))
 	}
+	s.awaitShown(early, n, successor, func(m *message) bool { return m.guarantee == guarantee{n, successor} })
+	return messages + out, true
+}
+
+// awaitShown fails with an invariant unless the users of a server's successor see the messages that are due.
+func (s *site) awaitShown(invariant string, n, successor *server, due func(*message) bool) {
 	// After a restore, the map can lack folders until the operator has repaired it.
 	if s.mapRestored || n.servedOldData || len(s.blocked()) > 0 || s.faults[successor.Name] != nil {
 		return
 	}
-	for _, p := range s.everyone() {
-		if !s.locked[p.name] && s.home(p.name) == successor {
-			s.awaitGuaranteed(p, guarantee{n, successor})
-		}
-	}
-}
 
-func (s *site) awaitGuaranteed(p *person, g guarantee) {
-	var missing []*message
-	complete := await(resumeLimit, func() bool {
-		missing = slices.DeleteFunc(s.misses(p), func(m *message) bool { return m.guarantee != g })
-		return len(missing) == 0 || s.home(p.name) != g.replica
-	})
-	if !complete {
-		fail(early, fmt.Sprintf("%s does not see %s on %s", p.name, missing, g.replica.Name))
+	for _, p := range s.everyone() {
+		if s.locked[p.name] || s.home(p.name) != successor {
+			continue
+		}
+
+		var missing []*message
+		complete := await(resumeLimit, func() bool {
+			missing = slices.DeleteFunc(s.misses(p), func(m *message) bool { return !due(m) })
+			return len(missing) == 0 || s.home(p.name) != successor
+		})
+		if !complete {
+			fail(invariant, fmt.Sprintf("%s does not see %s on %s", p.name, missing, successor.Name))
+		}
 	}
 }

@@ -77,6 +77,7 @@ func withSite(bin string, c config, use func(*site)) (o outcome) {
 
 // check tests the invariants that hold at all times.
 func (s *site) check() {
+	s.checkClaims() // first, before the replica can catch up
 	s.checkDisks()
 	s.checkRestoreCounters()
 	s.reviewGuarantees()
@@ -90,6 +91,7 @@ func (s *site) check() {
 
 // do runs a step, unless it names a user or server that does not exist.
 func (s *site) do(st step) {
+	s.reviewRecovery(st)
 	if verbs[st[0]] == 0 {
 		s.doGlobal(st[0])
 	} else if slices.Contains(hostFaults, st[0]) {
@@ -119,6 +121,10 @@ func (s *site) doGlobal(verb string) {
 		s.restartCoordinator()
 	case "repair-hosts":
 		s.repairHosts()
+	case "repair-cyrus":
+		for _, n := range s.servers {
+			s.repairCyrus(n)
+		}
 	case "wait":
 		limit := stepLimit
 		if slices.ContainsFunc(s.servers, func(n *server) bool { return !n.up() || n.stalled }) { // the work may wait for it
@@ -164,7 +170,18 @@ func (s *site) doOnServer(st step, n *server) {
 		s.hang(n)
 	case "boot":
 		s.boot(n)
+	case "break-log":
+		s.breakLog(n)
+	case "mute-lmtpd":
+		s.muteLMTP(n)
+	case "refuse-shared":
+		s.refuseShared(n)
+	case "kill-midway":
+		s.killMidway(n)
+	case "await-protected":
+		s.awaitRecovery(n)
 	case "stop-replication":
+		s.expectRecovery(n)
 		s.catchUp(n, catchUpLimit)
 		n.endSync()
 		n.stalled = n.replicates
@@ -188,11 +205,20 @@ func (s *site) doOnServer(st step, n *server) {
 func (s *site) doOnUser(st step, p *person) {
 	last, blocked := st[len(st)-1], s.blocked()[p.name]
 	inSession := func(do func(session, *person, string)) { s.as(p, func(c session) { do(c, p, last) }) }
+	patience := stepLimit
+	if blocked {
+		patience = time.Second
+	}
+
 	switch verb := st[0]; {
-	case verb == "deliver" && blocked:
-		s.deliver(p, time.Second)
 	case verb == "deliver":
-		s.deliver(p, stepLimit)
+		s.deliver(p, patience)
+	case verb == "resend":
+		s.resend(p, patience)
+	case verb == "flood":
+		s.flood(p, patience)
+	case verb == "refuse":
+		s.refuse(p, last)
 	case verb == "move":
 		s.operate("move", "user", s.address(p.name), "--to", last+".rig.test", "--detach")
 	case verb == "move-slowly":
@@ -210,6 +236,8 @@ func (s *site) doOnUser(st step, p *person) {
 	case blocked:
 	case verb == "append":
 		inSession(func(c session, p *person, folder string) { s.appendTo(c, p, folder) })
+	case verb == "copy-many":
+		inSession(s.copyMany)
 	case verb == "expunge":
 		inSession(s.expunge)
 	case verb == "rename-folder":
@@ -232,12 +260,19 @@ func (s *site) finish() {
 	for name := range s.locked {
 		s.lock(name, "unlock")
 	}
+	s.recoverUnaided()
+
+	patience := stuckLimit
+	if s.config.synchronous() { // the leader backs off
+		patience = recoveryLimit
+	}
 	var last failure
 	began := time.Now()
-	for before, changed, round := "", began, 0; round < 4 || time.Since(changed) < stuckLimit && time.Since(began) < finalLimit; round++ {
+	for before, changed, round := "", began, 0; round < 4 || time.Since(changed) < patience && time.Since(began) < finalLimit; round++ {
 		time.Sleep(time.Duration(min(round, 3)) * time.Second)
 		s.repair()
 		await(stepLimit/3, s.idle)
+		s.checkClaims()
 		s.checkRestoreCounters()
 		problems := s.doctor()
 		s.undeleteMissed()
@@ -248,8 +283,11 @@ func (s *site) finish() {
 			last = failure{unhealthy, "a move or failover does not finish"}
 		} else if last.kind == "" && slices.ContainsFunc(s.servers, s.lags) {
 			last = failure{unhealthy, "replication does not catch up"}
+		} else if last.kind == "" && slices.ContainsFunc(s.pairs(), pair.awaitsProtection) {
+			last = failure{unhealthy, "a synchronous pair is not protected, and doctor finds no problem"}
 		} else if last.kind == "" {
 			await(2*keep+time.Second, s.cleanedUp)
+			s.checkClaims()
 			s.checkDisks()
 			return
 		}

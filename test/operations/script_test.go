@@ -24,14 +24,15 @@ var options = map[string][]string{
 	// one: a coordinator, a frontend and the Cyrus servers share loopback. separate: c1 to c3, f1, f2 and each Cyrus server
 	// have their own host, and use TLS. agents: each Cyrus host also has an agent.
 	"hosts": {"one", "separate", "agents"},
-	// require: the operator sets that mode on each new pair that uses the relay, and relaxes it when advised to.
-	"sync": {"off", "require"},
+	// The operator sets this mode on each new pair that uses the relay, and relaxes it when advised to.
+	"sync": {"off", "require", "prefer"},
 }
 
 // verbs are the kinds of steps, with the number of their arguments.
 var verbs = map[string]int{
 	// Users.
 	"deliver": 1, "append": 2, "expunge": 2, "rename-folder": 2, "delete-folder": 2, "grant": 2, "revoke": 2,
+	"resend": 1, "flood": 1, "copy-many": 1,
 	// Administrators of Cyrus.
 	"create-user": 2, "delete-user": 1, "rename-user": 2, "expire": 1, "sync-all": 1,
 	// The operator.
@@ -41,6 +42,9 @@ var verbs = map[string]int{
 	// Faults, and their repair.
 	"kill": 1, "hang": 1, "boot": 1, "stop-replication": 1, "start-replication": 1, "snapshot": 1, "restore-disk": 1, "lose-disk": 1,
 	"restart-coordinator": 0, "replace-spool": 1,
+	// Faults of a synchronous pair, their repair, and the check that the pair recovers without the operator.
+	"break-log": 1, "mute-lmtpd": 1, "refuse": 2, "refuse-shared": 1, "kill-midway": 1,
+	"repair-cyrus": 0, "await-protected": 1,
 	// Faults of hosts, their repair, and the check that mail is delivered and replicated despite them.
 	"power-off": 1, "freeze": 1, "cut": 2, "slow": 1, "spool": 2, "repair-hosts": 0, "await-replica": 1,
 }
@@ -71,7 +75,7 @@ func (c config) is(option, value string) bool { return c.get(option) == value }
 func (c config) hasHosts() bool  { return !c.is("hosts", "one") }
 func (c config) hasAgents() bool { return c.is("hosts", "agents") }
 
-func (c config) requiresSync() bool { return c.is("sync", "require") && c.is("replication", "relay") }
+func (c config) synchronous() bool { return !c.is("sync", "off") && c.is("replication", "relay") }
 
 func (c config) replicas() int { return slices.Index(options["replicas"], c.get("replicas")) }
 

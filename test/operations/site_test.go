@@ -73,6 +73,11 @@ type server struct {
 	snapshot   *snapshot
 
 	servedOldData bool // it has run since lostData was set
+	lossUnnoticed bool // its disk has just been replaced, which the cluster cannot know at once
+	muted         bool // by mute-lmtpd
+	mustRecover   bool // its pair was protected, and has since had only faults that need no operator
+	// stranded is the acknowledged mail that its replica lacked when it lost its disk or failed over.
+	stranded []*message
 }
 
 func (n *server) up() bool { return n.Running() && !n.hung }
@@ -168,7 +173,7 @@ func (s *site) start() {
 			fail(brokenTest, "the replica was refused")
 		}
 	}
-	if s.config.requiresSync() {
+	if s.config.synchronous() {
 		s.awaitProtected(s.servers[:s.config.replicas()]...)
 	}
 	s.populate()
@@ -212,7 +217,11 @@ func (s *site) imapdConf(n *cyrus.Node) []string {
 func (s *site) configure(n *server) {
 	legacy := fmt.Sprint("mailbox_legacy_dirs: ", s.legacy)
 	syncConf := strings.NewReplacer("MUPDATE_AUTHNAME", n.authname, "MUPDATE_PASSWORD", n.password).Replace(strings.Join(n.syncConf, "\n"))
-	must(n.Configure(append(slices.Clone(n.conf), syncConf, legacy)...))
+	lines := append(slices.Clone(n.conf), syncConf, legacy)
+	if n.muted {
+		lines = append(lines, "lmtp_sync_log: no") // the prefix is the service's name in cyrus.conf
+	}
+	must(n.Configure(lines...))
 	if n.up() {
 		reloads := func() int { return strings.Count(strings.Join(n.Log(), "\n"), "Services reconfigured") }
 		before := reloads()
@@ -301,7 +310,11 @@ type pair struct {
 	Sync                    string
 	Protected               bool
 	UnprotectedReason       string `json:"unprotected_reason"`
+	Protection              struct{ Status, Cause string }
+	Acknowledged            *verdict
 }
+
+func (p pair) synchronous() bool { return p.Sync == "prefer" || p.Sync == "require" }
 
 func (s *site) pairs() (all []pair) {
 	var err error
@@ -328,13 +341,22 @@ var messageFile = regexp.MustCompile(`/\d+\.$`)
 // onDisk returns the messages of which a server has a file. It works whether Cyrus runs or not, and includes expunged ones.
 func (n *server) onDisk() map[string]bool {
 	found := map[string]bool{}
+	for id := range n.files() {
+		found[id] = true
+	}
+	return found
+}
+
+// files returns the paths of each message's files.
+func (n *server) files() map[string][]string {
+	found := map[string][]string{}
 	for _, partition := range []string{"spool", "archive"} {
 		must(filepath.WalkDir(filepath.Join(n.Dir(), partition), func(path string, _ fs.DirEntry, err error) error {
 			if err == nil && messageFile.MatchString(path) {
 				var text []byte
 				text, err = os.ReadFile(path)
 				if id := subject.FindSubmatch(text); id != nil {
-					found[string(id[1])] = true
+					found[string(id[1])] = append(found[string(id[1])], path)
 				}
 			}
 			if errors.Is(err, fs.ErrNotExist) { // Cyrus is at work

@@ -51,6 +51,16 @@ func TestSeedsBreakSpoolsOfBackendsAndReplicas(t *testing.T) {
 	}
 }
 
+func TestAThirdOfTheSeedsIsSynchronous(t *testing.T) {
+	modes := map[string]int{}
+	for from := range uint64(300) {
+		modes[generate(from).config.get("sync")]++
+	}
+	if modes["prefer"] < 50 || modes["require"] < 50 {
+		t.Errorf("the modes of 300 seeds: %v", modes)
+	}
+}
+
 func TestShrinkKeepsOnlyWhatTheFailureNeeds(t *testing.T) {
 	for from := range uint64(50) {
 		s := generate(from)
@@ -87,6 +97,7 @@ func TestRecommendedCommands(t *testing.T) {
 		"murderctl mailbox resolve 'user.ann.#sieve' --holder BACKEND # a comment":                              "mailbox resolve user.ann.#sieve --holder SERVER",
 		"murderctl mailbox resolve the inbox if it is contested; else murderctl resync be1.rig.test":            "resync be1.rig.test",
 		"to accept mail: murderctl backend replica sync be3.rig.test prefer":                                    "backend replica sync be3.rig.test prefer",
+		"ask the senders, then run murderctl backend replica dismiss be1.rig.test --yes":                        "backend replica dismiss be1.rig.test --yes",
 		"see murderctl backend replica list, or use murderctl mailbox discard --force; murderctl move show 3.1": "",
 	} {
 		var got []string

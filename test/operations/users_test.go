@@ -166,34 +166,78 @@ func (s *site) populate() {
 	}
 }
 
-// deliver reports whether a message has been acknowledged in time.
+// deliver reports whether a new message has been acknowledged in time.
 func (s *site) deliver(p *person, limit time.Duration) bool {
-	m, text := s.newMessage(p, "INBOX")
-	guaranteed := s.guaranteeFor(p)
-	addr, to, result := s.frontend("lmtp"), s.address(p.name), make(chan lmtpline.Reply, 1)
-	go func() {
-		reply := lmtpline.Reply{Text: "no reply"}
-		if c, err := lmtpline.Dial(addr); err == nil {
-			if replies, err := c.Deliver(text, to); err == nil {
-				reply = replies[0]
-			}
-			c.Close()
-		}
-		result <- reply
-	}()
-	select {
-	case reply := <-result:
-		s.note(fmt.Sprint(m, ": ", reply))
-		if reply.Code >= 500 {
-			fail(bounced, fmt.Sprint(to, ": ", reply))
-		} else if reply.Code == 250 {
-			s.acknowledge(m, guaranteed)
-		}
-	case <-time.After(limit):
-		s.note(fmt.Sprint(m, ": no reply yet"))
-		m.excused[p.name] = true // it can arrive when the name has another owner
-	}
+	m, _ := s.newMessage(p, "INBOX")
+	s.send(p, limit, m)
 	return m.promise == visible
+}
+
+// resend retries a user's deferred messages, as the MTA does. Cyrus drops those that it has stored already.
+func (s *site) resend(p *person, limit time.Duration) {
+	queue := slices.DeleteFunc(slices.Clone(s.messages), func(m *message) bool { return m.owner != p || !m.deferred })
+	s.send(p, limit, queue[max(len(queue)-floodSize, 0):]...)
+}
+
+// floodSize is the number of sessions that Postfix opens to one destination.
+const floodSize = 20
+
+// flood delivers many messages at once.
+func (s *site) flood(p *person, limit time.Duration) {
+	list := make([]*message, floodSize)
+	for i := range list {
+		list[i], _ = s.newMessage(p, "INBOX")
+	}
+	s.send(p, limit, list...)
+}
+
+// send delivers each message in a session of its own, and waits for the replies.
+func (s *site) send(p *person, limit time.Duration, list ...*message) {
+	type result struct {
+		message *message
+		reply   lmtpline.Reply
+	}
+	before := s.termsFor(p)
+	addr, to, results := s.frontend("lmtp"), s.address(p.name), make(chan result, len(list))
+	for _, m := range list {
+		m.deferred = false
+		go func() { results <- result{m, submit(addr, to, m.text)} }()
+	}
+
+	timeout := time.After(limit)
+	for waiting := slices.Clone(list); len(waiting) > 0; {
+		select {
+		case r := <-results:
+			waiting = slices.DeleteFunc(waiting, func(m *message) bool { return m == r.message })
+			s.note(fmt.Sprint(r.message, ": ", r.reply))
+			if r.reply.Code >= 500 {
+				fail(bounced, fmt.Sprint(to, ": ", r.reply))
+			}
+			if r.message.deferred = r.reply.Code != 250; !r.message.deferred {
+				s.acknowledgeDelivery(r.message, before)
+			}
+		case <-timeout:
+			for _, m := range waiting {
+				s.note(fmt.Sprint(m, ": no reply yet"))
+				m.excused[p.name] = true // it can arrive when the name has another owner
+			}
+			return
+		}
+	}
+}
+
+func submit(addr, to, text string) lmtpline.Reply {
+	c, err := lmtpline.Dial(addr)
+	if err != nil {
+		return lmtpline.Reply{Text: "no reply"}
+	}
+	defer c.Close()
+
+	replies, err := c.Deliver(text, to)
+	if err != nil {
+		return lmtpline.Reply{Text: "no reply"}
+	}
+	return replies[0]
 }
 
 // names returns the two names between which rename-folder changes a folder, the one that exists first.
@@ -212,12 +256,34 @@ func (s *site) appendTo(c session, p *person, folder string) bool {
 		p.versions[name]++
 	}
 	m, text := s.newMessage(p, folder)
-	guaranteed := s.guaranteeFor(p)
+	before := s.termsFor(p)
 	if c.change(fmt.Sprintf("APPEND %s {%d+}\r\n%s", name, len(text), text)) {
 		s.note(m.String())
-		s.acknowledge(m, guaranteed)
+		s.acknowledge(m, before)
 	}
 	return m.promise == visible
+}
+
+// bulkFolder is changed only by copy-many, which doubles one message until it has bulkSize files.
+const bulkFolder, bulkSize = "Bulk", 512
+
+// copyMany gives the replica much work with few commands. It runs once for each user.
+func (s *site) copyMany(c session, p *person, _ string) {
+	if slices.ContainsFunc(s.messages, func(m *message) bool { return m.owner == p && m.folder == bulkFolder }) {
+		return
+	}
+	name := s.account(p.name).Folder(bulkFolder)
+	if !s.appendTo(c, p, bulkFolder) || !c.change("SELECT "+name) {
+		return
+	}
+
+	m := s.messages[len(s.messages)-1]
+	for 1+m.copies < bulkSize && c.change("COPY 1:* "+name) {
+		m.copies += 1 + m.copies
+		s.checkClaims()
+		c.try("NOOP") // for the new messages
+	}
+	s.note(fmt.Sprint(m, ": ", m.copies, " copies"))
 }
 
 // expunge removes one message.
@@ -226,7 +292,8 @@ func (s *site) expunge(c session, p *person, folder string) {
 	f, _ := c.read("SELECT", name)
 	if s.saw(p, f); len(f.messages) > 0 {
 		first := slices.Min(slices.Collect(maps.Keys(f.messages)))
-		s.message(f.messages[first]).promise = none
+		m := s.message(f.messages[first])
+		m.promise, m.deferred = none, false
 		_ = c.change("UID STORE "+first+` +FLAGS.SILENT \Deleted`) && c.change("UID EXPUNGE "+first)
 	}
 }
