@@ -26,6 +26,7 @@ type client struct {
 	uses   int  // transactions
 	clean  bool // the last was carried through: nothing of it is left there
 	reset  bool // the present one began with RSET
+	ownID  bool // its session ID is no earlier one's. Cyrus: only LHLO and RSET begin another (lmtpengine.c, lmtpmode)
 	born   time.Time
 	expiry *time.Timer // while it is unused
 
@@ -137,7 +138,7 @@ func (c *client) envelope(env *envelope, size int64, rcpts []*recipient) []strin
 	if c.reset = c.uses > 0 && !c.clean; c.reset {
 		commands = append(commands, "RSET")
 	}
-	c.clean = false
+	c.clean, c.ownID = false, c.uses == 0 || c.reset
 	commands = append(commands, c.mail(env, size))
 	for _, rc := range rcpts {
 		commands = append(commands, c.rcpt(rc))

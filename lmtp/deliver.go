@@ -202,7 +202,7 @@ func (d *delivery) attempt(p *pool, g *group, fresh bool) *failure {
 	}
 
 	f := t.runAndRelease(p, g)
-	d.awaitReplica(g.server, t.stored)
+	t.awaitReplica(g.server)
 	return f
 }
 
@@ -263,8 +263,9 @@ type transfer struct {
 
 	spoolFailed bool // a storage error has been reported
 
-	synchronous bool     // the backend was when the transfer began
-	stored      []result // successes that wait for the replica
+	synchronous bool          // the backend was when the transfer began
+	stored      []result      // successes that wait for the replica
+	places      []mbox.Stored // where those are
 }
 
 // run sends the envelope, unless the backend has it already, and the message. The recipients that it
@@ -460,8 +461,7 @@ func (t *transfer) judge(rc *recipient, rep reply) {
 		return
 	}
 	if rep.is2xx() && (t.synchronous || t.cfg.Replication.Synchronous(t.c.server)) {
-		rc.settled = true // awaitReplica has the last word
-		t.stored = append(t.stored, result{rc, rep.passedOn()})
+		t.holdForReplica(rc, rep)
 		return
 	}
 	t.settle(rc, rep.passedOn())
@@ -514,7 +514,7 @@ func (t *transfer) replies(rcpts []*recipient) *failure {
 		t.doubt(heard, judged, err)
 	}
 	judge()
-	t.c.clean = taken
+	t.c.clean = taken && len(t.stored) == 0 // the relay knows a synchronous delivery by its session ID
 	return nil
 }
 

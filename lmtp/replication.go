@@ -39,20 +39,26 @@ func (s *Server) admits(log *slog.Logger, server mbox.Server) bool {
 	return err == nil
 }
 
+// holdForReplica takes a success, on which awaitReplica has the last word.
+func (t *transfer) holdForReplica(rc *recipient, rep reply) {
+	place := mbox.Stored{Mailbox: rc.route.Name, Delivered: true}
+	if t.c.ownID {
+		_, place.Session = rep.textAndSession()
+	}
+	rc.settled = true
+	t.stored, t.places = append(t.stored, result{rc, rep.passedOn()}), append(t.places, place)
+}
+
 // awaitReplica settles the recipients for whom a synchronous backend has stored the message. After a failure only the MTA
 // sends it again: a second attempt here would store another copy.
-func (d *delivery) awaitReplica(server mbox.Server, stored []result) {
+func (t *transfer) awaitReplica(server mbox.Server) {
+	d, stored := t.delivery, t.stored
 	if len(stored) == 0 {
 		return
 	}
 	d.tell()
 
-	places := make([]mbox.Stored, len(stored))
-	for i, res := range stored {
-		_, session := res.reply.textAndSession()
-		places[i] = mbox.Stored{Mailbox: res.rcpt.route.Name, Delivered: true, Session: session}
-	}
-	unprotected, err := d.cfg.Replication.Confirm(d.ctx, server, places)
+	unprotected, err := d.cfg.Replication.Confirm(d.ctx, server, t.places)
 	if err != nil {
 		d.srv.metrics.uncertain.Add(float64(len(stored)))
 		d.log.Warn("message stored, but not confirmed on the replica; the MTA will send it again",

@@ -5,6 +5,6 @@ type Stored struct {
 	Mailbox Name `json:"mailbox"`
 	// Delivered marks an LMTP delivery. Sieve may then have chosen any folder of the user whose inbox Mailbox is.
 	Delivered bool `json:"delivered,omitempty"`
-	// Session is Cyrus's ID of that LMTP transaction, if its reply had one.
+	// Session is Cyrus's session ID, if no other message has it.
 	Session string `json:"session,omitempty"`
 }

@@ -8,10 +8,12 @@ import (
 	"murder/internal/mbox"
 )
 
-// lmtpd names each transaction in its replies, and in a header of the stored message (lmtpengine.c, savemsg; 3.4 to 3.12).
-// sync_client uploads a message once for each user, and ends that user's batch with RESTART (sync_support.c,
-// split_user_mailboxes). So the relay can tell which deliveries have reached the replica, without a query. One that it
-// misses only costs the comparison in verify.go.
+// lmtpd has its session ID in its replies, and in a header of the stored message (lmtpengine.c, savemsg; 3.4 to 3.12). A frontend
+// begins a new session for each message. sync_client uploads that once for each user, and ends the user's batch with RESTART
+// (sync_support.c, split_user_mailboxes).
+//
+// So the relay can tell which deliveries have reached the replica, without a query. One that it misses only costs the
+// comparison in verify.go.
 
 const (
 	sessionHeader = "\r\nX-Cyrus-Session-Id: "
