@@ -3,34 +3,119 @@
 package moves
 
 import (
+	"fmt"
+	"strings"
+	"syscall"
 	"testing"
 
+	"murder/cluster/backends/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
+	"murder/test/kit/mailuser"
+	"murder/test/kit/safety"
 )
 
-// The backend dies just after the frontend has stopped waiting for the replica, when the lag is still acceptable.
-func TestAutomaticFailoverNeedsProtection(t *testing.T) {
-	t.Parallel()
+const nothingMissing = "No acknowledged mail is missing"
+
+func startAutoPair(t *testing.T, mode string) (autoSite, modeSite) {
+	t.Helper()
 	requireBarriers(t)
 	s := startAutoSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"kim"}})
-	pair, stopReplication := modeSite{s.relaySite}, s.detachReplication(t)
 	s.as(t, s.be1, "cyrus", "CREATE user.kim")
 	s.awaitReplicated(t)
-	s.ctl(t, "backend", "replica", "sync", s.be1.Server, "prefer")
-	pair.wantProtected(t, "first")
+	s.ctl(t, "backend", "replica", "sync", s.be1.Server, mode)
 
-	stopReplication()
+	pair := modeSite{s.relaySite}
+	pair.wantProtected(t, "first")
+	return s, pair
+}
+
+func (s autoSite) awaitStatusText(t *testing.T, text string) {
+	t.Helper()
+	pairAwait(t, "status says "+text, func() error {
+		out, _ := s.Murderctl(t.Context(), s.at, "status") // it exits with 1 if it finds a problem
+		return pairCheck(strings.Contains(string(out), text), string(out))
+	})
+}
+
+// The backend dies just after the frontend has stopped waiting for the replica, when the lag is still small.
+func TestAutomaticFailoverNeedsProtection(t *testing.T) {
+	t.Parallel()
+	s, pair := startAutoPair(t, "prefer")
+	s.signalSyncClient(t, syscall.SIGSTOP)
 	s.awaitDelivery(t, "kim", "unprotected")
 	s.be1.Kill()
 	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
-	s.awaitDoctor(t, "it was not protected: frontend f1 has acknowledged mail that its replica may lack")
+	s.awaitDoctor(t, "does not fail over automatically: the pair was not protected since")
 	s.wantUntouched(t)
 
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--off")
 	noError(t, s.be1.Start())
-	s.awaitReplicated(t)
 	pair.wantProtected(t, "protected")
 	s.be1.Kill()
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
 	s.awaitDelivery(t, "kim", "after")
 	s.wantMail(t, "kim", "INBOX", "first", "unprotected", "protected", "after")
+	s.awaitStatusText(t, nothingMissing)
+}
+
+func TestProtectedPairFailsOverWhateverItsLag(t *testing.T) {
+	t.Parallel()
+	s, pair := startAutoPair(t, "require")
+	s.signalSyncClient(t, syscall.SIGSTOP)
+	pair.wantUnconfirmed(t, "kim", "deferred")
+	s.awaitLag(t, "the lag is more than an asynchronous pair may have", func(lag failover.Lag) bool { return lag.Seconds > 16 })
+
+	s.be1.Kill()
+	s.awaitStatusText(t, nothingMissing)
+	s.refused(t, nothingMissing, "backend", "fail-over", s.be1.Server, "--is-off")
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
+	s.status(t, s.be1, "it has failed over", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	s.wantMail(t, "kim", "INBOX", "first")
+}
+
+func TestLostMailIsReportedUntilItIsDismissed(t *testing.T) {
+	t.Parallel()
+	const messages = 260 // more than one response to a trace has
+	s, pair := startAutoPair(t, "prefer")
+	s.signalSyncClient(t, syscall.SIGSTOP)
+	for i := range messages {
+		s.deliver(t, "kim", fmt.Sprint("lost", i), 250)
+	}
+	c := must[*imapline.Conn](t)(imapline.Login(s.Addr("f1", "imap"), "kim", "labpass"))
+	defer c.Close()
+	noError(t, mailuser.Fill(c, "INBOX", "saved", 1, 300))
+
+	s.be1.Kill()
+	noError(t, s.be1.Erase(cyrus.AllData))
+	count := fmt.Sprintf("%d messages and 1 IMAP write were acknowledged with one copy", messages)
+	s.awaitStatusText(t, count)
+	s.refused(t, count, "backend", "fail-over", s.be1.Server, "--is-off")
+	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+
+	s.ctl(t, "backend", "return", s.be1.Server, "--rejoin", "--yes", "--detach")
+	s.status(t, s.be1, "it may start", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	noError(t, s.be1.Start())
+	pair.awaitSync(t, s.be2, "protected")
+	dismiss := "backend replica dismiss " + s.be1.Server + " --yes"
+	s.wantDoctor(t, count, dismiss)
+	pair.wantEvent(t, "may have lost acknowledged mail")
+
+	listed := s.ctl(t, "trace", "--unprotected", strings.ToUpper(s.be1.Server), "-o", "plain")
+	for i := range messages {
+		if n := strings.Count(listed, fmt.Sprintf("\tlost%d@", i)); n != 1 {
+			t.Fatalf(safety.Violation+"message %d is listed %d times:\n%s", i, n, listed)
+		}
+	}
+	if lines := strings.Count(listed, "\n"); lines != messages+1 {
+		t.Errorf("%d records are listed:\n%s", lines, listed)
+	}
+	s.refused(t, "not a registered backend", "trace", "--unprotected", "typo")
+
+	s.ctl(t, strings.Fields(dismiss)...)
+	pairAwait(t, "the problem has ended", func() error {
+		out, _ := s.Murderctl(t.Context(), s.at, "doctor", "-o", "json") // the rig has other problems
+		return pairCheck(!strings.Contains(string(out), "lost-mail"), string(out))
+	})
 }

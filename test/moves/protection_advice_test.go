@@ -18,14 +18,13 @@ func TestAdviceAfterAProtectedBackendFails(t *testing.T) {
 	s.be1.Kill()
 
 	// After the failover, the leader has no measurement, like one that has just been elected.
-	const bounded = "unless a frontend acknowledged it while the pair was protected (require)"
-	s.refused(t, bounded, "backend", "fail-over", s.be1.Server, "--is-off")
+	s.refused(t, nothingMissing, "backend", "fail-over", s.be1.Server, "--is-off")
 	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	pairAwait(t, "be1 is no longer measured", func() error {
 		list, _ := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)
 		return pairCheck(len(list) > 0 && list[0].Lag == nil, list)
 	})
-	s.refused(t, bounded, "backend", "fail-over", s.be1.Server, "--is-off")
+	s.refused(t, nothingMissing, "backend", "fail-over", s.be1.Server, "--is-off")
 
 	off, remove := "backend replica sync "+s.be2.Server+" off", "backend replica remove "+s.be2.Server
 	s.wantDoctor(t, off+", then murderctl "+remove)
