@@ -81,6 +81,10 @@ func (s *session) promise() offer {
 		return o
 	}
 	view := s.cfg.Directory.View()
+	if !s.srv.awaitTables(view) { // the user may have folders on any backend
+		return o
+	}
+
 	limit := ""
 	same := func(e mbox.Entry) bool {
 		server := e.Location.Server()

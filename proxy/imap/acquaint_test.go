@@ -29,33 +29,42 @@ func TestFirstCapabilities(t *testing.T) {
 	})
 }
 
-// APPENDLIMIT is that of the user's own backends, or there is none; that of others does not matter to him.
-func TestAppendLimitOfAUser(t *testing.T) {
-	r := rigOptions{stubs: func(b *stub) {
-		if b.name == "b2" {
-			b.caps = strings.Replace(b.caps, "APPENDLIMIT=1000000", "APPENDLIMIT=500", 1)
-		}
-	}}.make(t)
-	limit := func(user string) string {
-		d := r.login(user, user)
-		d.send("c CAPABILITY")
-		_, limit, _ := strings.Cut(d.until("c")[0]+" ", " APPENDLIMIT=")
-		limit, _, _ = strings.Cut(limit, " ")
-		return limit
+func lowerLimitOnB2(b *stub) {
+	if b.name == "b2" {
+		b.caps = strings.Replace(b.caps, "APPENDLIMIT=1000000", "APPENDLIMIT=500", 1)
 	}
-	for _, user := range []string{"alice", "bob"} { // who are the first to meet their backends
+}
+
+// meetBackends lets the server learn the capabilities of both backends.
+func (r *rig) meetBackends() {
+	for _, user := range []string{"alice", "bob"} {
 		d := r.login(user, user)
 		d.send("s STATUS INBOX (MESSAGES)")
 		d.until("s")
 	}
-	if got := limit("bob"); got != "500" {
+}
+
+// appendLimit returns the APPENDLIMIT of a new session, or "".
+func (r *rig) appendLimit(user string) string {
+	d := r.login(user, user)
+	d.send("c CAPABILITY")
+	_, limit, _ := strings.Cut(d.until("c")[0]+" ", " APPENDLIMIT=")
+	limit, _, _ = strings.Cut(limit, " ")
+	return limit
+}
+
+// APPENDLIMIT is that of the user's own backends, or there is none; that of others does not matter to him.
+func TestAppendLimitOfAUser(t *testing.T) {
+	r := rigOptions{stubs: lowerLimitOnB2}.make(t)
+	r.meetBackends()
+	if got := r.appendLimit("bob"); got != "500" {
 		t.Errorf("bob is promised %q", got)
 	}
-	if got := limit("alice"); got != "" { // who may write to folders on both
+	if got := r.appendLimit("alice"); got != "" { // who may write to folders on both
 		t.Errorf("alice is promised %q", got)
 	}
 	for _, name := range []string{"shared", "shared.deny", "user.bob.proj"} {
 		r.dir.set(mbox.Name(name), "b1!default", "anyone\tl\t")
 	}
-	eventually(t, "nothing of hers is on the other backend", func() bool { return limit("alice") == "1000000" })
+	eventually(t, "nothing of hers is on the other backend", func() bool { return r.appendLimit("alice") == "1000000" })
 }

@@ -161,6 +161,8 @@ func (s *session) location(word string) (mbox.Location, error) {
 		return mbox.At(mbox.Server(server), partition), nil
 	case both:
 		return "", no("NONEXISTENT", "No such server")
+	case !s.srv.awaitTables(s.cfg.Directory.View()):
+		return "", no("UNAVAILABLE", "The list of partitions is not ready yet, try again")
 	case s.srv.hasPartition(word):
 		return mbox.At("", word), nil
 	}

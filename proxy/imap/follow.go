@@ -184,6 +184,13 @@ func (f *follower) reach(ctx context.Context, index uint64) bool {
 	}
 }
 
+// awaitTables reports whether the tables reflect a view, after a short wait. They are empty at the start.
+func (srv *Server) awaitTables(view mbox.View) bool {
+	ctx, cancel := context.WithTimeout(srv.ctx, srv.cfg.Limits.Barrier)
+	defer cancel()
+	return srv.follow.reach(ctx, view.Index())
+}
+
 // next returns a channel that is closed at the next step.
 func (f *follower) next() <-chan struct{} {
 	f.mu.Lock()

@@ -2,10 +2,13 @@ package imap
 
 import (
 	"context"
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"murder/internal/mbox"
+	"murder/internal/placement"
 )
 
 // slowMap is a map whose walk takes as long as a test wants.
@@ -94,5 +97,66 @@ func TestListWaitsForGrants(t *testing.T) {
 			d.expect(`* LIST (\HasNoChildren) "/" "Shared Folders/new"`)
 			d.expect("z OK ...")
 		})
+	})
+}
+
+// lateTables runs a test in which the tables stop following the map until release is called.
+func lateTables(t *testing.T, o rigOptions, test func(t *testing.T, r *rig, release func())) {
+	var held chan struct{}
+	o.config = append(o.config, func(cfg *Config) {
+		held = make(chan struct{})
+		cfg.Directory = heldMap{cfg.Directory.(*memory), held}
+	})
+	inVirtualTime(t, o, func(t *testing.T, r *rig) {
+		synctest.Wait()
+		test(t, r, func() { close(held) })
+	})
+}
+
+func TestAppendLimitWaitsForGrants(t *testing.T) {
+	t.Parallel()
+	lateTables(t, rigOptions{stubs: lowerLimitOnB2}, func(t *testing.T, r *rig, release func()) {
+		r.meetBackends()
+		r.dir.set("new", "b1!default", "bob\tlri\t")
+		if got := r.appendLimit("carol"); got != "" {
+			t.Errorf("carol is promised %q, although her shared folders are unknown", got)
+		}
+
+		time.AfterFunc(time.Second, release)
+		if got := r.appendLimit("carol"); got != "500" {
+			t.Errorf("carol is promised %q", got)
+		}
+		if got := r.appendLimit("bob"); got != "" {
+			t.Errorf("bob is promised %q", got)
+		}
+	})
+}
+
+func TestPartitionNameWaitsForCounts(t *testing.T) {
+	t.Parallel()
+	lateTables(t, rigOptions{}, func(t *testing.T, r *rig, release func()) {
+		d := r.login("A", "cyrus")
+		r.dir.set("archive", "b1!slow", "")
+		d.send("x CREATE user/alice/Old slow")
+		d.expect("x NO [UNAVAILABLE] ...")
+
+		time.AfterFunc(time.Second, release)
+		d.send("x CREATE user/alice/Old slow")
+		d.expect("x OK ...")
+	})
+}
+
+func TestPlacementWaitsForCounts(t *testing.T) {
+	t.Parallel()
+	fewest := func(cfg *Config) { cfg.Placement.Policy = placement.LeastMailboxes }
+	lateTables(t, rigOptions{config: []func(*Config){fewest}}, func(t *testing.T, r *rig, release func()) {
+		for i := range 10 {
+			r.dir.set(mbox.Name(fmt.Sprint("new", i)), "b1!default", "")
+		}
+
+		time.AfterFunc(time.Second, release)
+		if got := r.srv.place.order(r.srv, "user.dave"); got[0] != "b2" {
+			t.Errorf("the order is %v", got)
+		}
 	})
 }

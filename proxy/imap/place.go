@@ -34,6 +34,7 @@ func (p *placer) order(srv *Server, name mbox.Name) []mbox.Server {
 		p.readStale(srv, candidates)
 	}
 
+	srv.awaitTables(srv.cfg.Directory.View()) // old counts only make the choice less even
 	count := srv.follow.population()
 	for i, c := range candidates {
 		candidates[i].Mailboxes, candidates[i].Space = count[c.Server], p.of(c.Server)
