@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"murder/cluster/backends/failover"
 	"murder/test/cyrus"
@@ -47,15 +46,13 @@ func TestAutomaticFailoverOfSeveralBackends(t *testing.T) {
 	for user, n := range map[string]*cyrus.Node{"kim": s.be1, "lee": be3} {
 		s.as(t, n, "cyrus", "CREATE user."+user)
 		s.awaitDelivery(t, user, "before")
-		now := time.Now()
-		s.status(t, n, "the replica has everything", func(st failover.Status) bool { return st.Lag != nil && st.Lag.Reached.After(now) })
+		s.awaitReplicaOf(t, n)
 	}
 	release := s.delayFence(t, s.be1)
 
 	// For all that the leader knows, f2 is cut off together with both backends.
 	noError(t, s.Pause("f2"))
-	s.be1.Kill()
-	be3.Kill()
+	s.killForFailover(t, s.be1, be3)
 	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
 	s.awaitDoctor(t, "f2 does not respond, and may still reach it")
 	s.wantUntouched(t)
@@ -81,7 +78,7 @@ func TestResumedAutomaticFailoverLooksAgain(t *testing.T) {
 	s.awaitReplicated(t)
 	release := s.delayFence(t, s.be1)
 	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
-	s.be1.Kill()
+	s.killForFailover(t, s.be1)
 	s.awaitFenceRuns(t, s.be1.Server)
 
 	noError(t, s.Kill("c1"))

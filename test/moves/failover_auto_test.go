@@ -3,6 +3,7 @@
 package moves
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -28,7 +29,21 @@ func startAutoSite(t *testing.T, h harness.Options, o cyrus.Options) autoSite {
 	program := filepath.Join(dir, "fence")
 	noError(t, os.WriteFile(program, fmt.Appendf(nil, "#!/bin/sh\ncd %s; test ! -e broken || { echo no power switch; exit 3; }; echo \"$1\" >>fenced\n", dir), 0o700))
 	h.Args = append(h.Args, "--set", fmt.Sprintf("failover.fence_exec=[%q]", program))
-	return autoSite{startRelaySite(t, h, o), dir}
+	s := autoSite{startRelaySite(t, h, o), dir}
+	t.Cleanup(func() {
+		if t.Failed() {
+			s.logDoctor(t)
+		}
+	})
+	return s
+}
+
+// logDoctor shows why a failover was refused, which no log says.
+func (s autoSite) logDoctor(t *testing.T) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	out, _ := s.Murderctl(ctx, s.at, "doctor") // it exits with 1 if it finds a problem
+	t.Logf("doctor:\n%s", out)
 }
 
 func (s autoSite) status(t *testing.T, backend *cyrus.Node, what string, wanted func(failover.Status) bool) (found failover.Status) {
@@ -43,6 +58,41 @@ func (s autoSite) status(t *testing.T, backend *cyrus.Node, what string, wanted 
 		return fmt.Errorf("%+v: %w", list, err)
 	})
 	return found
+}
+
+func (s autoSite) awaitReplicaOf(t *testing.T, backend *cyrus.Node) {
+	t.Helper()
+	now := time.Now()
+	s.status(t, backend, "the replica has everything", func(st failover.Status) bool { return st.Lag != nil && st.Lag.Reached.After(now) })
+}
+
+// maxAutoLag is the lag in seconds up to which a backend fails over automatically.
+const maxAutoLag = 15
+
+// killForFailover kills backends at a lag that allows an automatic failover. On a busy host the markers alone can take longer than
+// that, and the lag of a dead backend never shrinks. Such a backend is started and killed again.
+func (s autoSite) killForFailover(t *testing.T, backends ...*cyrus.Node) {
+	t.Helper()
+	for _, n := range backends {
+		n.Kill()
+	}
+
+	for _, n := range backends {
+		pairAwait(t, n.Server+" dies with little lag", func() error {
+			st := s.status(t, n, "the leader misses it", func(st failover.Status) bool {
+				return st.State != failover.StateActive || st.Lag != nil && st.Lag.BackendError != ""
+			})
+			if st.State != failover.StateActive || st.Lag.Seconds <= maxAutoLag {
+				return nil
+			}
+
+			t.Logf("%s died with a lag of %d s, and starts again", n.Server, st.Lag.Seconds)
+			noError(t, n.Start())
+			s.awaitReplicaOf(t, n)
+			n.Kill()
+			return fmt.Errorf("its lag was %d s", st.Lag.Seconds)
+		})
+	}
 }
 
 func (s autoSite) wantUntouched(t *testing.T) {
@@ -268,7 +318,7 @@ func TestAutomaticFailoverNeedsAUsableReplica(t *testing.T) {
 	s.ctl(t, "backend", "switch-over", s.be1.Server, "--yes", "--detach")
 	s.awaitDoctor(t, "is waiting to start")
 	s.refused(t, "--cancel", "backend", "switch-over", s.be1.Server, "--yes", "--now")
-	s.be1.Kill()
+	s.killForFailover(t, s.be1)
 	s.be2.Kill()
 	spool, err := s.be2.Snapshot(cyrus.Spool)
 	noError(t, err)
