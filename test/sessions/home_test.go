@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"murder/test/kit/imapline"
 )
@@ -84,20 +85,46 @@ func TestCommandsWaitForRestart(t *testing.T) {
 	s.awaitSnapshots(t, f)
 	check(t, s.nodes[s.at].Stop())
 	s.awaitDetached(t, f)
-	for i, c := range clients {
-		c.send(commands[i])
-	}
+	s.cut(t) // the relay may not have closed the connections without a mailbox yet
 	want(t, s.login(t, owner).do("%s", store), "NO [UNAVAILABLE]")
 	impatient.send(store)
 	impatient.wantClosed("[UNAVAILABLE]") // imap.resume_for
 
+	// A command waits for 30 s at most, so nothing but the restart may take time from here on.
+	began := time.Now()
+	for i, c := range clients {
+		c.send(commands[i])
+	}
+	s.awaitCommands(t, len(clients))
 	s.start(t)
+	t.Logf("Cyrus greets after %v", time.Since(began))
 	for i, c := range clients {
 		if got := c.result(); !strings.HasPrefix(got, "OK") || strings.Contains(strings.Join(c.seen, "\n"), "UNAVAILABLE") {
-			t.Errorf("%s: %s, after %q", commands[i], got, c.seen)
+			t.Errorf("%s: %s within %v, after %q", commands[i], got, time.Since(began), c.seen)
 		}
 	}
 	if got := sent.truth(t); len(got) != 2 {
 		t.Errorf("stored %v, want two messages", got)
 	}
+}
+
+// awaitCommands waits until so many sessions of f1 are executing a command at once.
+func (s *site) awaitCommands(t *testing.T, count int) {
+	t.Helper()
+	conn, err := s.Admin("f1")
+	check(t, err)
+	defer conn.Close()
+
+	until(t, "all commands wait", func() bool {
+		list, err := conn.Sessions(t.Context(), "")
+		check(t, err)
+
+		waiting := 0
+		for _, session := range list.Sessions {
+			if session.Command != "" {
+				waiting++
+			}
+		}
+		return waiting == count
+	})
 }
