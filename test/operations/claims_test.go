@@ -81,7 +81,8 @@ func (s *site) falseClaim() (string, *server) {
 		case active:
 			missing := s.unreplicated(n, replica, records)
 			if len(missing) > 0 && s.pairOf(n).Replica == line.Replica { // not if a switchover has finished meanwhile
-				return fmt.Sprintf("%s of %s, but %s lacks %s", line.claim(), n.Name, replica.Name, missing), replica
+				const format = "%s of %s, but %s lacks %s\nthe line: %+v\nand now:  %+v"
+				return fmt.Sprintf(format, line.claim(), n.Name, replica.Name, missing, line, s.pairOf(n)), replica
 			}
 		case len(n.stranded) > 0:
 			return fmt.Sprintf("%s of %s, but %s never got %s", line.claim(), n.Name, replica.Name, n.stranded), replica
