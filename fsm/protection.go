@@ -83,6 +83,9 @@ type ChangeProtection struct {
 // AllowsOneCopy reports whether mail that was stored before the record was read may be acknowledged without the replica.
 func (p Protection) AllowsOneCopy() bool { return p.Status == ProtectionOut && p.Seal == 0 }
 
+// MayHaveNotes reports whether a frontend can have acknowledged mail with one copy although neither place says so.
+func (p Protection) MayHaveNotes() bool { return !p.Strict || p.Announced != 0 }
+
 // After returns the record after a step, which leaves it unchanged if it does not apply. index is that of the log entry.
 func (p Protection) After(c ChangeProtection, index uint64) Protection {
 	switch {

@@ -89,6 +89,20 @@ func (m *Machine) restartProtections() {
 	}
 }
 
+// ServiceFrontend is the key in Node.Services of a coordinator that is a frontend too.
+const ServiceFrontend = "frontend"
+
+// loseNotes follows the removal or replacement of a node. Only a frontend itself knows whether it has accepted mail while it
+// was cut off.
+func (m *Machine) loseNotes(n Node) {
+	if n.Role != RoleFrontend && (n.Role != RoleCoordinator || n.Services[ServiceFrontend] == "") {
+		return
+	}
+	for _, p := range rowsWhere(&m.protections.rows, (*Protection).MayHaveNotes) {
+		m.protections.set(p.Backend, p.restarted("frontend "+n.ID+" was removed or replaced, and may have accepted mail while it was cut off", m.index))
+	}
+}
+
 func appendProtection(dst []byte, p Protection) []byte {
 	dst = appendInt(appendString(appendUint(append(appendString(dst, p.Backend), byte(p.Status)), p.Round), p.Leader), p.Seal)
 	dst = appendInt(appendString(appendInt(dst, p.Since), p.Cause), p.Entered)

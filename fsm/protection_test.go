@@ -103,3 +103,21 @@ func TestFrontendsCanOnlyEndTheProtection(t *testing.T) {
 		t.Errorf("got %+v", p)
 	}
 }
+
+func TestRemovedFrontendMayHaveHadNotes(t *testing.T) {
+	replace := RegisterNode{Node{ID: "f1", Role: RoleFrontend, MaxCluster: MaxVersion, Attributes: map[string]string{AttributeAdmission: "99"}}}
+	for _, c := range []struct {
+		command      Command
+		strict, ends bool
+	}{{RemoveNode{"f1"}, false, true}, {replace, false, true}, {RemoveNode{"f1"}, true, false}, {RemoveNode{"c2"}, false, false}} {
+		r := joinMembers(protectedPair(t))
+		if !c.strict {
+			r.do(ChangeProtection{Backend: "a", Step: ProtectionSetRules, Replica: "b", Witness: "agent"})
+		}
+
+		r.do(c.command)
+		if p := r.protection("a"); (p.Status != ProtectionIn) != c.ends {
+			t.Errorf(safety.Violation+"%+v: got %+v", c, p)
+		}
+	}
+}

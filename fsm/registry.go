@@ -25,6 +25,9 @@ func (m *Machine) registerNode(n Node) Result {
 	}
 	n.Index = m.index
 	m.nodes.set(n.ID, n)
+	if known && n.Admission() != old.Admission() {
+		m.loseNotes(old)
+	}
 	return Result{}
 }
 
@@ -61,13 +64,18 @@ func (m *Machine) setNodeAttribute(c SetNodeAttribute) Result {
 	}
 	n.Attributes, n.Index = attributes, m.index
 	m.nodes.set(n.ID, n)
+	if c.Key == AttributeAdmission {
+		m.loseNotes(n)
+	}
 	return Result{}
 }
 
 func (m *Machine) removeNode(id string) Result {
-	if _, ok := m.nodes.delete(id); !ok {
+	n, ok := m.nodes.delete(id)
+	if !ok {
 		return Result{Refusal: RefusedUnknown, Detail: id}
 	}
+	m.loseNotes(n)
 	m.dropIncarnations(func(inc *incarnation) bool { return inc.node == id })
 	return Result{}
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // FrontendService is what a coordinator advertises if it is also a frontend.
-const FrontendService = "frontend"
+const FrontendService = fsm.ServiceFrontend
 
 // ServesClients reports whether a node is a frontend. It can only guess for a coordinator of an earlier release.
 func ServesClients(n fsm.Node) bool {

@@ -41,7 +41,7 @@ var doors = map[string]int{
 	"cluster/events":              4,
 	"cluster/search":              4,
 	"cluster/timeline":            2,
-	"cluster/backends/failover":   21,
+	"cluster/backends/failover":   24,
 	"cluster/gossip":              15,
 	"cluster/handover":            5,
 	"cluster/identity":            68,
@@ -77,10 +77,10 @@ var doors = map[string]int{
 	"cluster/backends/undelete":   6,
 	"cluster/backends/provision":  17,
 	"cluster/backends/mtawait":    6,
-	"cluster/backends/syncrep":    12,
+	"cluster/backends/syncrep":    26,
 	"cluster/userstatus":          9,
 
-	"cluster/backends/replication": 36,
+	"cluster/backends/replication": 42,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is

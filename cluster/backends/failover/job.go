@@ -8,7 +8,6 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/relay"
-	"murder/cluster/backends/syncrep"
 	"murder/cluster/jobs"
 	"murder/cluster/lineage"
 	"murder/cluster/outcome"
@@ -66,9 +65,6 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	if r.Acknowledged, err = s.cfg.Sync.Judge(ctx, b.Name); err != nil {
 		return Report{}, err
 	}
-	if r.Acknowledged != nil && r.Acknowledged.Safe && aligned.point.RolledBack {
-		r.Acknowledged = &syncrep.Verdict{Cause: describeRollback(replica)}
-	}
 	r.Missing, r.MissingNames = len(records.lacking), firstNames(records.lacking)
 	for _, e := range records.present {
 		if e.Name.IsInbox() {
@@ -120,20 +116,18 @@ func describeFailover(v *fsm.View, h lineage.History, r Report, aligned alignmen
 	}
 	line("%s with %s will switch to %s.", admin.Count(r.Users, "user"), admin.Count(r.Mailboxes, "mailbox"), r.Replica)
 	mode := v.SyncMode(mbox.Server(r.Backend))
-	if r.Acknowledged != nil { // which says more
-		mode = fsm.SyncOff
-	}
 	if aligned.point.RolledBack {
 		line("WARNING: %s.", describeRollback(mbox.Server(r.Replica)))
 		mode = fsm.SyncOff // acknowledged mail is lost too
 	}
 	if r.Acknowledged != nil {
 		line("%s", describeVerdict(r.Backend, *r.Acknowledged, r.Missing))
-	}
-	if r.Acknowledged == nil || !r.Acknowledged.Safe {
+	} else {
 		line("%s", describeLoss(r.Backend, r.Lag, mode))
 	}
-	line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
+	if r.Acknowledged == nil || !r.Acknowledged.Safe {
+		line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
+	}
 	line("Cyrus does not replicate cyr_deny entries or global Sieve scripts. If you use calalarmd, start it on %s afterwards.", r.Replica)
 	if h.Blind() {
 		line("No marker is stored for the replica, so access rights that it lacks are dropped.")
@@ -244,7 +238,7 @@ func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 		return jobs.Postpone(retryDelay, err)
 	}
 
-	if err := s.seal(ctx, p); err != nil {
+	if err := s.seal(ctx, t, p); err != nil {
 		return err
 	}
 

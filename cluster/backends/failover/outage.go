@@ -100,8 +100,14 @@ func offerFor(pair Status) admin.Offer {
 	if pair.Lag != nil {
 		lag = *pair.Lag
 	}
+	loss := lag.String()
+	if verdict := pair.Acknowledged; verdict != nil && verdict.Safe {
+		loss = "it has all acknowledged mail"
+	} else if verdict != nil {
+		loss = "it may lack acknowledged mail"
+	}
 
-	offer := admin.Offer{Advice: fmt.Sprintf("to fail over to %s (%s), ", pair.Replica, lag), Command: "murderctl backend fail-over " + admin.ShellWord(pair.Backend)}
+	offer := admin.Offer{Advice: fmt.Sprintf("to fail over to %s (%s), ", pair.Replica, loss), Command: "murderctl backend fail-over " + admin.ShellWord(pair.Backend)}
 	if !pair.PowersOff {
 		offer.Advice += "first power " + pair.Backend + " off, then "
 		offer.Command += " --is-off"

@@ -258,8 +258,12 @@ func (s *Service) findings() (list []admin.Finding) {
 			add(admin.LevelProblem, "fence", resume, "it is fenced, and still has %s that users cannot reach: %s%s",
 				admin.Count(st.Missing, "mailbox"), ellipsis(st.MissingNames, st.Missing), why)
 		case st.State == StateFenced:
+			kept := "was never replicated"
+			if st.Acknowledged != nil && st.Acknowledged.Safe {
+				kept = "has bypassed the frontends"
+			}
 			add(admin.LevelNotice, "fence", "murderctl backend return "+word+rejoinFlag(v, st)+"; if its disks are lost: murderctl backend remove "+word,
-				"it has failed over to %s, and may have mail that was never replicated", st.Replica)
+				"it has failed over to %s, and may have mail that %s", st.Replica, kept)
 		case st.State == StateReturned && job != nil && job.State != "done":
 			add(admin.LevelProblem, "fence", resume, "its return has not completed, so it may have mail that exists nowhere else: %s", cmp.Or(job.Error, job.State))
 		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Lost > 0:

@@ -186,6 +186,8 @@ func (s Status) DescribeSync() string {
 	switch verdict := s.Acknowledged; {
 	case verdict != nil && verdict.Safe && s.Missing > 0: // a finding names the mailboxes that users cannot reach
 		return ""
+	case verdict != nil && verdict.Dismissed:
+		return "the report of lost mail was dismissed"
 	case verdict != nil:
 		return verdict.Summary()
 	case s.Sync == fsm.SyncOff:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
@@ -49,17 +50,21 @@ func objectionOf(verdict *syncrep.Verdict) error {
 }
 
 // seal follows the fence. An automatic failover ends here unless the replica has all acknowledged mail.
-func (s *Service) seal(ctx context.Context, p params) error {
+func (s *Service) seal(ctx context.Context, t *jobs.Task, p params) error {
 	verdict, err := s.cfg.Sync.Seal(ctx, p.Backend)
 	if err != nil {
 		return jobs.Postpone(retryDelay, err)
 	}
 
-	if why := objectionOf(verdict); why != nil && p.Automatic {
-		s.host.Log.Warn("automatic failover canceled", "backend", p.Backend, "err", why)
-		return s.giveUp(ctx, p, jobs.Aborted(why.Error()))
+	why := objectionOf(verdict)
+	switch {
+	case why == nil || !p.Automatic:
+		return nil
+	case verdict.Unknown && s.host.Now().Sub(time.Unix(t.Job.Created, 0)) < decisionLife: // a node may only be slow
+		return jobs.Postpone(retryDelay, why)
 	}
-	return nil
+	s.host.Log.Warn("automatic failover canceled", "backend", p.Backend, "err", why)
+	return s.giveUp(ctx, p, jobs.Aborted(why.Error()))
 }
 
 // describeVerdict is the part of a plan about a pair with a record. unreachable counts the mailboxes that will not switch.
@@ -68,7 +73,8 @@ func describeVerdict(backend string, verdict syncrep.Verdict, unreachable int) s
 	case verdict.Safe && unreachable > 0:
 		return "The pair was protected, but users will not reach the mailboxes that are named below."
 	case verdict.Safe:
-		return verdict.Summary() + ": the pair was protected."
+		return verdict.Summary() + ": the pair was protected.\nMail that has bypassed the frontends stays on " + backend +
+			" until murderctl backend return recovers it."
 	}
 	return fmt.Sprintf("WARNING: %s.\nTo list that mail: %s", verdict.Summary(), syncrep.TraceCommand(backend))
 }
@@ -84,7 +90,7 @@ func (s *Service) dismiss(ctx context.Context, req Request) (Report, error) {
 	}
 	losses := syncrep.Losses(v, name)
 	if len(losses) == 0 || v.Pair(name).State == fsm.PairFailingOver {
-		return Report{}, outcome.Refuse("no lost mail is reported for %s: name the server that has failed, as murderctl doctor does", name)
+		return Report{}, outcome.Refuse("there is nothing to dismiss: murderctl doctor reports no lost mail for %s", name)
 	}
 
 	r := Report{Status: Status{Backend: string(name)}, Applied: req.Apply}
@@ -104,8 +110,13 @@ func (s *Service) auditFailover(p params, by string) {
 	e := admin.SiteEvent{Kind: admin.EventBackend, Subject: string(p.Backend), Text: "failed over to " + string(p.Replica), By: by}
 	s.host.Audit(e)
 
-	if _, verdict := s.cfg.Sync.Describe(p.Backend); verdict != nil && !verdict.Safe {
+	switch _, verdict := s.cfg.Sync.Describe(p.Backend); {
+	case verdict == nil:
+		return
+	case verdict.Safe:
+		e.Text = "was protected until it failed: its replica has all acknowledged mail"
+	default:
 		e.Text, e.Bad = "may have lost acknowledged mail. "+verdict.Summary(), true
-		s.host.Audit(e)
 	}
+	s.host.Audit(e)
 }

@@ -24,6 +24,9 @@ import (
 // ErrLacking means that a barrier has passed, but the replica may lack mail. The pair has been recorded as out.
 var ErrLacking = errors.New("Cyrus has not replicated all changes")
 
+// readBatch is how many mailboxes a caller reads in one turn. Callers share one connection to each server.
+const readBatch = 50
+
 // suspicions are reasons to doubt the next barrier, whoever waits for it. barriers.mu guards them.
 type suspicions struct {
 	refused map[mbox.Name]int // how often; at most maxRefused names
@@ -160,28 +163,34 @@ func (c copies) behind(earlier copies) (names []mbox.Name) {
 	return names
 }
 
-// readBoth reads the backend first. Callers take turns, so that they share one connection to each server.
-func (s *Service) readBoth(ctx context.Context, backend mbox.Server, b *barriers, names []mbox.Name) (c copies, err error) {
-	select {
-	case b.reading <- struct{}{}:
-		defer func() { <-b.reading }()
-	case <-ctx.Done():
-		return c, errLate
-	}
-
+// readBoth reads each mailbox on the backend first.
+func (s *Service) readBoth(ctx context.Context, backend mbox.Server, b *barriers, names []mbox.Name) (copies, error) {
+	c := copies{map[mbox.Name]cyrusadmin.Folder{}, map[mbox.Name]cyrusadmin.Folder{}}
 	replica, active := Target(s.host.State(), backend)
 	if !active {
 		return c, errInactive
 	}
-	if c.backend, err = s.readFolders(ctx, backend, names); err != nil {
-		return c, err
+
+	for batch := range slices.Chunk(names, readBatch) {
+		select {
+		case b.reading <- struct{}{}:
+		case <-ctx.Done():
+			return c, errLate
+		}
+		err := s.readFolders(ctx, backend, batch, c.backend)
+		if err == nil {
+			err = s.readFolders(ctx, replica, batch, c.replica)
+		}
+		<-b.reading
+
+		if err != nil {
+			return c, err
+		}
 	}
-	c.replica, err = s.readFolders(ctx, replica, names)
-	return c, err
+	return c, nil
 }
 
-func (s *Service) readFolders(ctx context.Context, server mbox.Server, names []mbox.Name) (map[mbox.Name]cyrusadmin.Folder, error) {
-	found := map[mbox.Name]cyrusadmin.Folder{}
+func (s *Service) readFolders(ctx context.Context, server mbox.Server, names []mbox.Name, found map[mbox.Name]cyrusadmin.Folder) error {
 	err := s.query(ctx, server, func(ctx context.Context, client *cyrusadmin.Client) error {
 		folders, err := client.States(ctx, names)
 		for _, f := range folders {
@@ -190,7 +199,7 @@ func (s *Service) readFolders(ctx context.Context, server mbox.Server, names []m
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("reading %s: %w", server, err)
+		return fmt.Errorf("reading %s: %w", server, err)
 	}
-	return found, nil
+	return nil
 }

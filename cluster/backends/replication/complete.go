@@ -2,10 +2,10 @@ package replication
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -18,9 +18,10 @@ const copyBatch = 10
 // completion is one run of Complete.
 type completion struct {
 	*comparer
-	barrier func(context.Context) error
-	left    []string // the mailboxes that could not be copied
-	orphans []string // those of them whose user's inbox is elsewhere
+	barrier   func(context.Context) error
+	unsettled map[mbox.Name]mbox.Name // see Inspector
+	// The mailboxes that could not be copied: those whose user's inbox is elsewhere, and the others.
+	orphans, left []mbox.Name
 }
 
 // Complete returns nil when the replica has all that the backend had stored before the call, whether or not that was in the
@@ -29,28 +30,56 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 	if err := i.reconnect(ctx); err != nil {
 		return err
 	}
-	c := completion{comparer: newComparer(&watcher{Monitor: i.monitor, backend: i.backend, replica: i.replica}), barrier: barrier}
+	c := completion{comparer: newComparer(&watcher{Monitor: i.monitor, backend: i.backend, replica: i.replica}),
+		barrier: barrier, unsettled: i.unsettled}
 	defer c.close()
+	markersSince := i.lostMarkers(ctx)
 
-	for more := true; more; more = c.cursor != "" {
+	// While one of these remains, the comparison of all others is of no use.
+	err := c.complete(ctx, i.blocked)
+	for more := len(c.orphans)+len(c.left) == 0; err == nil && more; more = c.cursor != "" {
 		var names []mbox.Name
 		names, c.cursor = c.sweep(c.host.State())
-		if err := c.complete(ctx, names); err != nil {
-			return err
-		}
+		err = c.complete(ctx, names)
+	}
+	if err != nil {
+		return err
 	}
 
+	blocked := slices.Concat(c.orphans, c.left)
+	i.blocked = blocked[:min(len(blocked), perRound)]
 	switch {
 	case len(c.orphans) > 0:
 		return fmt.Errorf("Cyrus replicates no folder whose user has the inbox on another server: %s; "+
-			"see docs/guides/synchronous.md#if-a-folder-is-not-with-its-inbox", namesOf(c.orphans).First)
+			"see docs/guides/synchronous.md#if-a-folder-is-not-with-its-inbox", firstOf(c.orphans))
 	case len(c.left) > 0:
-		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s", namesOf(c.left).First)
+		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s", firstOf(c.left))
 	}
 	if err := barrier(ctx); err != nil { // a mailbox that was renamed meanwhile comes with its rename
 		return err
 	}
-	return i.awaitMeasurement(ctx)
+	return i.awaitMeasurement(ctx, markersSince)
+}
+
+// lostMarkers returns the present time if the replica has lost its restore counter, and otherwise zero. CheckCounter would
+// report that until new markers have arrived.
+func (i *Inspector) lostMarkers(ctx context.Context) time.Time {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, commandLimit)
+	defer cancel()
+	if i.fault != nil || i.readCounter(ctx) == nil {
+		return time.Time{}
+	}
+	return i.monitor.host.Now()
+}
+
+func firstOf(names []mbox.Name) string {
+	var list []string
+	for _, name := range names {
+		list = append(list, string(name))
+	}
+	return namesOf(list).First
 }
 
 // shortfall is a mailbox in which the replica is behind.
@@ -61,7 +90,7 @@ func (c *completion) complete(ctx context.Context, names []mbox.Name) error {
 	if err == nil && len(behind) > 0 { // most changes are only on their way
 		behind, err = c.stillBehind(ctx, behind, slices.Collect(maps.Keys(behind)))
 	}
-	if err != nil || len(behind) == 0 {
+	if err != nil {
 		return err
 	}
 
@@ -72,6 +101,15 @@ func (c *completion) complete(ctx context.Context, names []mbox.Name) error {
 	for batch := range slices.Chunk(copyable, copyBatch) {
 		if err := c.copy(ctx, behind, batch); err != nil {
 			return err
+		}
+	}
+
+	for _, name := range names {
+		if quotaRoot, isNew := c.unsettled[name]; isNew && !slices.Contains(c.left, name) {
+			if err := c.copySettings(ctx, name, quotaRoot); err != nil {
+				return err
+			}
+			delete(c.unsettled, name)
 		}
 	}
 	return nil
@@ -131,9 +169,9 @@ func (c *completion) copyable(ctx context.Context, behind map[mbox.Name]shortfal
 		namesake := !absent && s.have.identity != s.want.identity
 		switch {
 		case absent && root.Location.Server() != c.backend:
-			c.orphans = append(c.orphans, string(name))
+			c.orphans = append(c.orphans, name)
 		case namesake && s.have.lastUID > 0, deleted[s.want.uniqueID]:
-			c.left = append(c.left, string(name))
+			c.left = append(c.left, name)
 		default:
 			names = append(names, name)
 		}
@@ -163,22 +201,17 @@ func (c *completion) deletedOnReplica(ctx context.Context, behind map[mbox.Name]
 
 func (c *completion) copy(ctx context.Context, behind map[mbox.Name]shortfall, names []mbox.Name) error {
 	c.host.Log.Info("copying mailboxes that the replica lacks", "backend", c.backend, "first", names[0], "count", len(names))
+	for _, name := range names {
+		if s := behind[name]; s.have.identity == "" {
+			c.unsettled[name] = s.want.QuotaRoot
+		}
+	}
+
 	if err := c.clients[c.backend].Touch(ctx, names); err != nil {
 		return &serverError{c.backend, err}
 	}
 	left, err := c.stillBehind(ctx, behind, names)
-	if err != nil {
-		return err
-	}
-
-	for _, name := range names {
-		_, failed := left[name]
-		if failed {
-			c.left = append(c.left, string(name))
-		} else if s := behind[name]; s.have.identity == "" {
-			err = errors.Join(err, c.copySettings(ctx, name, s.want.QuotaRoot))
-		}
-	}
+	c.left = slices.AppendSeq(c.left, maps.Keys(left))
 	return err
 }
 

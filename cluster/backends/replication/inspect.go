@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/relay"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
-// Inspector tells the leader whether a replica can be relied on to have what it has received. It is safe for concurrent use.
+// Inspector tells the leader whether a replica can be relied on to have what it has received. Only one Complete may run at a time.
 //
 // It stays connected to the replica. A restore or a new disk ends that connection, however quickly the server is back.
 type Inspector struct {
@@ -23,11 +24,15 @@ type Inspector struct {
 	mu     sync.Mutex
 	client *cyrusadmin.Client
 	fault  error // lasts until the next Complete
+
+	// Complete keeps these from one call to the next.
+	blocked   []mbox.Name             // it could not copy them
+	unsettled map[mbox.Name]mbox.Name // copied without their settings, with their quota roots
 }
 
 // Inspect returns an Inspector, which the caller must close.
 func (m *Monitor) Inspect(backend, replica mbox.Server) *Inspector {
-	return &Inspector{monitor: m, backend: backend, replica: replica}
+	return &Inspector{monitor: m, backend: backend, replica: replica, unsettled: map[mbox.Name]mbox.Name{}}
 }
 
 // Fault returns why the replica may have lost mail since the last Complete began, or nil.
@@ -72,24 +77,40 @@ func (i *Inspector) checkConnection(ctx context.Context) error {
 }
 
 // resume continues the work of the previous leader. The restore counter covers the time in between.
-func (i *Inspector) resume(ctx context.Context) error {
-	m := i.monitor
+func (i *Inspector) resume(ctx context.Context) (err error) {
 	for {
-		point, err := Verified(ctx, m.host.State(), &m.admin, i.backend, i.replica)
-		if err == nil && point.RolledBack {
-			return fmt.Errorf("its replica %s has older data than it had before, as after a restore from a backup", i.replica)
-		}
-		if err == nil {
-			i.client, err = m.admin.Dial(ctx, i.replica)
-		}
-
-		if err == nil {
-			return nil
+		if i.client, err = i.monitor.admin.Dial(ctx, i.replica); err == nil {
+			return i.readCounter(ctx)
 		}
 		if !sleep(ctx, roundEvery/2) {
 			return i.away(err)
 		}
 	}
+}
+
+// CheckCounter returns an error if the replica has lost changes, as when files are restored while Cyrus runs. It follows Fault.
+func (i *Inspector) CheckCounter(ctx context.Context) error {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.fault == nil && i.client != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandLimit)
+		defer cancel()
+		i.fault = i.readCounter(ctx)
+	}
+	return i.fault
+}
+
+func (i *Inspector) readCounter(ctx context.Context) error {
+	v := i.monitor.host.State()
+	point := Last(v, i.backend, i.replica)
+	markers, err := i.client.Subscriptions(ctx, relay.MarkerUser)
+	switch {
+	case err != nil:
+		return i.away(err)
+	case !point.Time.IsZero() && point.limitTo(v, relay.Counter(i.backend, markers...)).RolledBack:
+		return fmt.Errorf("its replica %s has older data than it had before, as after a restore from a backup", i.replica)
+	}
+	return nil
 }
 
 func (i *Inspector) away(err error) error {
@@ -125,10 +146,11 @@ func (i *Inspector) replace(client *cyrusadmin.Client, fault error) error {
 
 // awaitMeasurement waits until the monitor knows how far the replica has come, which a failover needs to tell a mailbox from
 // an earlier one of its name. Its comparison is slower than Complete's, and takes a round to notice a repair.
-func (i *Inspector) awaitMeasurement(ctx context.Context) error {
+// Markers that were written after a time must have arrived.
+func (i *Inspector) awaitMeasurement(ctx context.Context, after time.Time) error {
 	for patience := time.Now().Add(measuringGrace); ; {
 		lag := i.monitor.Lag(i.backend)
-		if lag != nil && lag.Known() && lag.SpoolError == "" {
+		if lag != nil && lag.Known() && lag.SpoolError == "" && !lag.Reached.Before(after) {
 			return i.Fault(ctx)
 		}
 		if err := i.Fault(ctx); err != nil && time.Now().After(patience) {

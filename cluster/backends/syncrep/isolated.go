@@ -201,7 +201,7 @@ func (s *Service) report(ctx context.Context, server mbox.Server) (done bool) {
 		return false
 	case isolated, noted && c.Step != fsm.ProtectionDoubt:
 		return false
-	case noted && record.Seal != 0 && s.host.State().Pair(server).State == fsm.PairFailingOver: // the failover asks for the note
+	case noted && record.Seal != 0 && s.host.State().Pair(server).Replica() != "": // the failover asks for it, or is given up
 		return false
 	case noted:
 		delete(s.notes.Unreported, server)

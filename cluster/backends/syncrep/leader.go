@@ -8,16 +8,21 @@ import (
 	"sync"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
 
 const (
-	guardEvery = 500 * time.Millisecond
+	guardEvery = time.Second
 	// shortBacklog is how quickly a barrier must pass before frontends wait for barriers again.
 	shortBacklog = 3 * time.Second
 	// A pair that falls out within steadyAfter of an attempt waits longer each time, up to maxBackoff.
 	steadyAfter, maxBackoff = time.Minute, 30 * time.Second
+	// unsteadyAfter is how many such rejoins in a row are a problem.
+	unsteadyAfter = 3
+	// maxVerdictAge limits how long the status repeats a verdict. Each has all frontends search their records.
+	maxVerdictAge = 10 * time.Second
 )
 
 // Pairs is what the leader needs to know about the servers. *failover.Service satisfies it.
@@ -33,6 +38,8 @@ type Pairs interface {
 type Inspector interface {
 	// Fault returns why the replica may have lost mail since the last Complete began, or nil.
 	Fault(context.Context) error
+	// CheckCounter is a more costly test for a replica that has been restored.
+	CheckCounter(context.Context) error
 	// Complete returns nil when the replica has all that the backend had stored before the call.
 	Complete(ctx context.Context, barrier func(context.Context) error) error
 	Close()
@@ -44,12 +51,17 @@ type pairWatch struct {
 	backend, replica mbox.Server
 	inspector        Inspector // nil without a replica
 	stop             context.CancelFunc
+	unsealed         bool // the witness has had no seal since the backend was last fenced; only guard uses it
 
 	// Service.mu guards the rest.
 	tested    error  // the result of the last barrier
 	delay     error  // why the last attempt to rejoin has failed
 	vouched   uint64 // the last round in which the witness has agreed with ProtectionIn
 	noWitness error
+	witnessed time.Time // when it last responded
+	rejoins   int       // in a row, without a steady time in between
+	rejoined  time.Time
+	lastCause string   // of the last of them
 	verdict   *Verdict // while the backend does not respond
 }
 
@@ -77,11 +89,14 @@ func (w *pairWatch) record() (fsm.Protection, bool) {
 
 // guard keeps the record true. Whatever fails is tried again in the next round.
 func (w *pairWatch) guard(ctx context.Context) {
+	var judged fsm.Protection // the record of the present verdict
+	var failed, due time.Time
 	for pause := time.Duration(0); sleep(ctx, pause); pause = guardEvery {
 		record, known := w.record()
 		if !known {
 			continue
 		}
+		w.unsealed = w.unsealed && record.Seal == 0 && record.Status == fsm.ProtectionIn
 		if record.Seal == 0 {
 			w.updateRules(ctx, record)
 		}
@@ -89,15 +104,27 @@ func (w *pairWatch) guard(ctx context.Context) {
 			continue
 		}
 
-		var verdict *Verdict
-		if record.Seal != 0 || w.cfg.Pairs.Unresponsive(w.backend) {
-			if v, err := w.judge(ctx); err == nil {
-				verdict = &v
-			}
-		} else if record.Status == fsm.ProtectionIn {
+		if record.Status == fsm.ProtectionIn && record.Seal == 0 {
 			_, _ = w.review(ctx, record) // it has noted the error
 		}
-		w.locked(func() { w.verdict = verdict })
+		switch now := time.Now(); {
+		case record.Seal == 0 && !w.cfg.Pairs.Unresponsive(w.backend):
+			failed, due = now, now
+			w.locked(func() { w.verdict = nil })
+		case record != judged || now.After(due):
+			failed = cmp.Or(failed, now)
+			judged, due = record, now.Add(min(now.Sub(failed)/4, maxVerdictAge))
+			w.updateVerdict(ctx)
+		}
+	}
+}
+
+func (w *pairWatch) updateVerdict(ctx context.Context) {
+	verdict, err := w.judge(ctx)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.verdict = &verdict; err != nil {
+		w.verdict = nil
 	}
 }
 
@@ -107,8 +134,8 @@ func (w *pairWatch) updateRules(ctx context.Context, record fsm.Protection) {
 	if rules := w.wantedRules(record); rules.Witness != record.Witness || rules.Strict != record.Strict {
 		record, _ = p.raft(ctx, rules)
 	}
-	if record.Witness != "" {
-		_ = p.unseal(ctx, record.Witness) // review reports a witness that does not respond
+	if record.Witness != "" && !w.unsealed { // review reports a witness that does not respond
+		w.unsealed = p.unseal(ctx, record.Witness) == nil
 	}
 	if record.Announced == 0 {
 		return
@@ -151,7 +178,9 @@ func (w *pairWatch) review(ctx context.Context, inRaft fsm.Protection) (fsm.Prot
 	}
 
 	w.locked(func() {
-		w.noWitness = noWitness
+		if w.noWitness = noWitness; noWitness == nil {
+			w.witnessed = time.Now()
+		}
 		if record.Status != fsm.ProtectionIn {
 			w.vouched = 0
 		} else if noWitness == nil {
@@ -233,9 +262,38 @@ func (w *pairWatch) rejoin(ctx context.Context, record fsm.Protection) error {
 		return cmp.Or(context.Cause(ctx), err)
 	})
 	if err == nil {
-		w.locked(func() { w.vouched = joined })
+		w.recordRejoin(joined, record.Cause)
 	}
 	return err
+}
+
+func (w *pairWatch) recordRejoin(round uint64, cause string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if time.Since(w.rejoined) > steadyAfter {
+		w.rejoins = 0
+	} else {
+		w.rejoins++
+	}
+	w.vouched, w.noWitness, w.witnessed = round, nil, time.Now()
+	w.rejoined, w.lastCause = time.Now(), cause
+}
+
+// findings reports a fault that the cluster keeps repairing, such as an lmtpd that does not log. It needs Service.mu.
+func (w *pairWatch) findings() []admin.Finding {
+	record, _ := w.record()
+	lately := time.Since(w.rejoined) < maxBackoff/2 || record.Status != fsm.ProtectionIn && time.Since(w.rejoined) < steadyAfter
+	if w.rejoins < unsteadyAfter || !lately {
+		return nil
+	}
+
+	f := Finding(w.backend, fsm.SyncPrefer, "")
+	f.Detail = fmt.Sprintf("%s has lost its protection %d times in a row, last because %s", w.backend, w.rejoins, w.lastCause)
+	f.Next = "remove that cause: see docs/guides/synchronous.md#if-the-replica-is-running"
+	if w.mode(w.backend) == fsm.SyncRequire {
+		f.Urgency, f.Impact = admin.UrgencyNow, fmt.Sprintf("Mail for %s may be deferred until the cluster has copied it.", w.backend)
+	}
+	return []admin.Finding{f}
 }
 
 func (w *pairWatch) cancelWhenOvertaken(ctx context.Context, round uint64, cancel context.CancelCauseFunc) {

@@ -28,7 +28,7 @@ func newMetrics(notWaiting func() map[mbox.Server]bool) metrics {
 			Help: "Deliveries and IMAP writes with synchronous replication: replicated, unprotected (acknowledged without the replica), " +
 				"unconfirmed (stored, but not acknowledged) or refused (not stored)."}, []string{"backend", "result"}),
 		suspended: prometheus.NewDesc("murder_sync_suspended",
-			"1 from when a frontend's wait for a backend's replica fails until replication works again, else 0.", []string{"backend"}, nil),
+			"1 from when a frontend stops waiting for a backend's replica, which has failed, until replication works again, else 0.", []string{"backend"}, nil),
 		wait: prometheus.NewHistogram(prometheus.HistogramOpts{Name: "murder_sync_wait_seconds",
 			Help: "Time for which a replicated write has waited for the replica.", Buckets: prometheus.DefBuckets}),
 	}

@@ -66,7 +66,7 @@ func recordOf(v *fsm.View, server mbox.Server) fsm.Protection {
 func (s *Service) announce(before, after fsm.Protection) {
 	e := admin.SiteEvent{Kind: admin.EventBackend, Subject: string(after.Backend)}
 	switch {
-	case before.Status == after.Status:
+	case before.Status == after.Status && before.Since == after.Since: // the machine's own changes get their time at the next step
 		return
 	case after.Status == fsm.ProtectionIn:
 		e.Text = fmt.Sprintf("is protected: %s has all acknowledged mail", after.Replica)

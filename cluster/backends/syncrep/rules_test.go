@@ -40,6 +40,7 @@ type request struct {
 	action  action
 	change  fsm.ChangeProtection
 	message int
+	brief   bool // the actor reads only the status and the seal, so other responses need not be told apart
 }
 
 type response struct {
@@ -71,7 +72,11 @@ func (w world) outcomes(r request, yield func(world, response)) {
 		record.Cause = ""
 		yield(w, failure)
 		yield(next, failure)
-		yield(next, response{record: *record})
+		if r.brief {
+			yield(next, response{record: fsm.Protection{Status: record.Status, Seal: record.Seal}})
+		} else {
+			yield(next, response{record: *record})
+		}
 		return
 	case wait, complete:
 		yield(w, failure)
@@ -165,7 +170,11 @@ func (m mistake) pair(do func(request) response) pair {
 
 // frontend has a map that says local, whatever has happened since.
 func (m mistake) frontend(message int, local fsm.ProtectionStatus) actor {
-	return func(do func(request) response) {
+	return func(send func(request) response) {
+		do := func(r request) response {
+			r.brief = true
+			return send(r)
+		}
 		p, own := m.pair(do), fsm.Protection{Status: local, Witness: "agent"}
 		raft, early := p.raft, response{failed: true}
 		if m.readBeforeStore {
@@ -233,6 +242,9 @@ func (m mistake) failover(do func(request) response) {
 	}
 }
 
+// failover is the index of that actor.
+const failover = 4
+
 // search is a depth-first search of all states.
 type search struct {
 	seen      map[state]bool
@@ -267,20 +279,28 @@ func (s *search) findLoss(w world, actors [6]*position) (steps []string) {
 	if w.lostMail() {
 		return []string{"mail is lost"}
 	}
-	if w.takenOver && w.acknowledged[0] && w.acknowledged[1] {
+	if w.takenOver && w.acknowledged[0] {
 		s.takeovers++
 	}
 
+	noTakeover := actors[failover] == finished && !w.takenOver
+	if noTakeover || w.replicated == [2]bool{true, true} {
+		return nil
+	}
+
+	// Nothing is gained by delaying an acknowledgment.
+	urgent := slices.IndexFunc(actors[:], func(p *position) bool { return p.request.action == acknowledge })
 	for i, p := range actors {
-		if p == finished {
+		if p == finished || urgent >= 0 && i != urgent {
 			continue
 		}
 		w.outcomes(p.request, func(next world, r response) {
-			if steps != nil {
-				return
-			}
 			moved := actors
 			moved[i] = p.after(r)
+			// An actor that fails and ends is like one that is never scheduled again.
+			if steps != nil || r.failed && moved[i] == finished {
+				return
+			}
 			if steps = s.findLoss(next, moved); steps != nil {
 				steps = append(steps, fmt.Sprintf("actor %d: %s, step %d, round %d; failed: %v",
 					i, actionNames[p.request.action], p.request.change.Step, p.request.change.Round, r.failed))

@@ -24,7 +24,9 @@ const (
 
 	judgeLimit = 20 * time.Second
 	askLimit   = 2 * time.Second
-	timeLayout = time.DateTime + " MST"
+	// witnessGrace lets an agent restart without a change of the status.
+	witnessGrace = 10 * time.Second
+	timeLayout   = time.DateTime + " MST"
 )
 
 // Protection is a pair's recorded status.
@@ -114,6 +116,8 @@ func (s *Service) Describe(backend mbox.Server) (*Protection, *Verdict) {
 		if w.noWitness != nil {
 			p.Delay = w.noWitness.Error()
 		}
+	case record.Status == fsm.ProtectionIn && w.noWitness != nil && time.Since(w.witnessed) > witnessGrace:
+		p.Status, p.Cause, p.Delay = "joining", "the leader cannot check its record", w.noWitness.Error()
 	}
 	if w.verdict != nil && w.verdict.Safe && p.Status != "in" {
 		return p, nil
@@ -176,8 +180,7 @@ func (w *pairWatch) judge(ctx context.Context) (Verdict, error) {
 
 	// Frontends are asked first, because one drops its note when a place has it.
 	var notes error
-	mayHaveNotes := !record.Strict || record.Announced != 0
-	if record.Status == fsm.ProtectionIn && mayHaveNotes {
+	if record.Status == fsm.ProtectionIn && record.MayHaveNotes() {
 		notes = w.askAccounts(ctx, accountRequest{Backend: w.backend, Index: w.host.State().Index()}).objection()
 		sealed := record.Seal
 		if record, err = p.read(ctx, p.raft); err != nil {
@@ -189,6 +192,11 @@ func (w *pairWatch) judge(ctx context.Context) (Verdict, error) {
 	}
 
 	record, noWitness := w.review(ctx, record)
+	if record.Status == fsm.ProtectionIn {
+		if restored := w.inspector.CheckCounter(ctx); restored != nil {
+			record.Status, record.Cause = fsm.ProtectionOut, restored.Error()
+		}
+	}
 	if err := ctx.Err(); err != nil {
 		return Verdict{}, err
 	}

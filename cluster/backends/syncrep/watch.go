@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -81,13 +82,10 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 
 // synchronousPairs returns the replica of each synchronous backend that has not been replaced, or "".
 func synchronousPairs(v *fsm.View) map[mbox.Server]mbox.Server {
-	replicas := map[mbox.Server]mbox.Server{}
+	all, replicas := maps.Collect(v.Replicas), map[mbox.Server]mbox.Server{}
 	for b := range v.RegisteredBackends {
-		if b.Sync == fsm.SyncOff || b.ReplicaOf != "" {
-			continue
-		}
-		if pair := v.Pair(b.Name); !pair.Replaced() {
-			replicas[b.Name] = pair.Replica()
+		if b.Sync != fsm.SyncOff && (!b.Standby() || all[b.Name] != "") {
+			replicas[b.Name] = all[b.Name]
 		}
 	}
 	return replicas
@@ -141,6 +139,9 @@ func (s *Service) findings() (list []admin.Finding) {
 	defer s.mu.Unlock()
 	if s.watched != nil {
 		list = lossFindings(s.host.State())
+		for _, w := range s.watched.pairs {
+			list = append(list, w.findings()...)
+		}
 	}
 	if len(s.unreachable) > 0 {
 		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "sync", Subject: s.host.ID,

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 
 	"murder/cluster/identity"
@@ -32,17 +31,20 @@ type witness struct {
 }
 
 // chooseWitness returns the agent of a backend's replica, or "". One that serves both servers could die with the backend.
-func chooseWitness(v *fsm.View, record fsm.Protection) (chosen string) {
+func chooseWitness(v *fsm.View, record fsm.Protection) string {
+	qualifies := func(n fsm.Node) bool {
+		return n.Limited() && v.WritesFor(n.ID, record.Replica) && !v.WritesFor(n.ID, record.Backend)
+	}
+	if current, _ := v.Node(record.Witness); qualifies(current) {
+		return current.ID
+	}
+
 	for n := range v.Nodes {
-		serves := func(server mbox.Server) bool {
-			return slices.ContainsFunc(n.Backends(), func(own mbox.Server) bool { return v.CurrentName(own) == server })
-		}
-		qualifies := n.Role == fsm.RoleAgent && serves(record.Replica) && !serves(record.Backend)
-		if qualifies && (chosen == "" || n.ID == record.Witness) {
-			chosen = n.ID
+		if qualifies(n) {
+			return n.ID
 		}
 	}
-	return chosen
+	return ""
 }
 
 // serveWitness takes a step, and responds once that is on disk.
