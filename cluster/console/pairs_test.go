@@ -1,6 +1,7 @@
 package console
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -90,4 +91,16 @@ func TestProtectionOfPairs(t *testing.T) {
 		{Backend: "cr", State: failover.StateActive, Redundancy: "lost", Sync: "require", Deferring: true},
 	}
 	wantAll(t, s.text("/backends"), "protected (require)", "not protected (prefer)", "deferring mail (require)")
+}
+
+func TestMissingMailOfPairs(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	s.backends = []admin.Backend{{Server: "a"}, {Server: "c", Fenced: true}, {Server: "cr"}}
+	const pairs = `[{"backend": "a", "replica": "ar", "state": "active", "sync": "prefer", "acknowledged": {"safe": true}},
+		{"backend": "c", "replica": "cr", "state": "fenced", "acknowledged": {"cause": "<b>late</b>", "messages": 218}}]`
+	if err := json.Unmarshal([]byte(pairs), &s.pairs); err != nil {
+		t.Fatal(err)
+	}
+	wantAll(t, s.text("/backends"), "No acknowledged mail is missing", "<b>late</b>. 218 messages were acknowledged with one copy")
 }
