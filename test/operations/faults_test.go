@@ -221,7 +221,13 @@ func (s *site) dropTraceless(before map[string]record) {
 	}
 }
 
+// restartCoordinator does not apply while one is slow. If that leads, no new connection to it succeeds, so the restarted one
+// would not become ready.
 func (s *site) restartCoordinator() {
+	if slices.ContainsFunc(coordinators, func(id string) bool { return s.faults[id] != nil && s.faults[id][0] == "slow" }) {
+		return
+	}
+
 	id := s.working(coordinators)
 	must(s.cluster.Kill(id))
 	must(s.cluster.Start(id))
