@@ -112,6 +112,13 @@ func TestSyncOfAFolderWithoutItsInbox(t *testing.T) {
 	s.awaitSync(t, s.be1, "not protected")
 	s.resend(t, "kim", "others")
 	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "others")
+
+	// The guide's repair.
+	s.wantDoctor(t, "if-a-folder-is-not-with-its-inbox")
+	must[string](t)(s.viaFrontend(t, "lee", "CREATE INBOX.new", "EXAMINE INBOX.lists", "COPY 1:* INBOX.new", "CLOSE",
+		"DELETE INBOX.lists", "RENAME INBOX.new INBOX.lists"))
+	s.wantCopies(t, s.rig.Node("be3"), "lee", "INBOX.lists", 1, "orphan.0")
+	s.wantProtected(t, "repaired")
 }
 
 // Cyrus means to split a mailbox's changes at sync_batchsize, and a barrier would then overtake the rest. The releases so far

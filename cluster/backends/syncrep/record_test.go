@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"murder/cluster/identity"
+	"murder/cluster/service"
 	"murder/fsm"
 	"murder/test/kit/safety"
 )
@@ -30,9 +31,8 @@ func (s *site) wantStatus(want fsm.ProtectionStatus) {
 
 // restarted returns another process with the same disk, and the map that it has now.
 func (s *site) restarted(v *fsm.View) *Service {
-	h := *s.host
-	h.State = func() *fsm.View { return v }
-	next := &Service{host: &h, cfg: s.cfg}
+	h := &service.Host{ID: s.host.ID, Log: s.host.Log, Changed: s.host.Changed, State: func() *fsm.View { return v }}
+	next := &Service{host: h, cfg: s.cfg}
 	next.loadNotes()
 	return next
 }
