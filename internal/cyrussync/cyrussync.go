@@ -122,7 +122,7 @@ func at(c *cyrusadmin.Client, err error) error {
 // written explains the failure of a write at the target. Cyrus logs the cause but does not send it.
 func (p *Pair) written(err error) error {
 	if duplicate, ok := errors.AsType[*cyrusadmin.DuplicateIDError](err); ok {
-		return fmt.Errorf("%w: %s", ErrRefused, duplicate.Error())
+		return &DuplicateError{Name: duplicate.Name, Other: duplicate.Other, text: duplicate.Error()}
 	}
 	if refusal, ok := errors.AsType[*imapclient.StatusError](err); ok {
 		return fmt.Errorf("%w (%.200q): check that %s has the partition, has disk space and can write there; its log has the cause",
@@ -181,3 +181,12 @@ func byName(folders []cyrusadmin.Folder) map[mbox.Name]cyrusadmin.Folder {
 	}
 	return index
 }
+
+// DuplicateError is the ErrRefused of a target whose mailbox Other has the unique ID of Name.
+type DuplicateError struct {
+	Name, Other mbox.Name
+	text        string
+}
+
+func (e *DuplicateError) Error() string { return ErrRefused.Error() + ": " + e.text }
+func (e *DuplicateError) Unwrap() error { return ErrRefused }

@@ -23,6 +23,21 @@ func (p *Pair) Superseded(ctx context.Context, fo Failover, folders []cyrusadmin
 	return err == nil && !slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return !had.covers(f) }), err
 }
 
+// HasAllMail reports whether the target's root has every message of the source's folders, if only as expunged or in a deleted
+// folder. It trusts no UID, so a message that the user has purged counts as lacking. It also fails with ErrLost or ErrReplicaBehind.
+func (p *Pair) HasAllMail(ctx context.Context, root mbox.Name, folders []cyrusadmin.Folder) (bool, error) {
+	d := Deletion{Site: p.Site, Copy: p.Source, InUse: p.Target, Root: root, Folders: folders, TempDir: p.TempDir,
+		Had: func(_, _ cyrusadmin.Folder) uint32 { return 0 }}
+	if err := d.checkNotLost(ctx); err != nil {
+		return false, err
+	}
+	found, err := d.compare(ctx)
+	if err == nil && found.onlyReplica {
+		err = found.Err()
+	}
+	return err == nil && len(found.Doubts) == 0, err
+}
+
 // Mirror follows a complete Rescue. It gives the source, the old server, the state that the target has of a root, so that it can be
 // the target's replica. Otherwise Cyrus would take the old server's late changes for the newer ones, and copy them back
 // (sync_support.c, mailbox_full_update).

@@ -85,9 +85,11 @@ func (w *worker) superseded(ctx context.Context, folders []cyrusadmin.Folder) (b
 
 // mirror makes the old backend's copy of a user equal to the successor's. recovered are its folders as they were before the recovery.
 func (w *worker) mirror(ctx context.Context, p *cyrussync.Pair, root mbox.Name, recovered []cyrusadmin.Folder) error {
+	w.mirroring.RLock()
+	defer w.mirroring.RUnlock()
 	sent, err := p.Mirror(ctx, w.failover, root, recovered, w.served[root])
 	w.copied.Add(int64(sent.Messages))
-	return err
+	return blameEarlierName(ctx, p, err)
 }
 
 func (r *recovery) finishRejoin(ctx context.Context) error {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -120,6 +121,12 @@ type recovery struct {
 	setAside map[string]cyrusadmin.Folder
 	// absent reports whether a backend is known to have had nothing of a user when the recovery began.
 	absent func(root mbox.Name, at mbox.Server) bool
+	// blocked are those of Left who only wait for another mailbox to go. If all are, a secondPass follows.
+	blocked     int
+	secondPass  bool
+	unreachable sync.Map // the backends that presentName has given up on
+	// mirroring keeps a deletion apart from the copying of the same unique IDs, which name the directories from Cyrus 3.6 on.
+	mirroring sync.RWMutex
 	// What the workers have recovered since the last save.
 	messages, mailboxes, copied, resent atomic.Int64
 }
@@ -214,6 +221,11 @@ func (r *recovery) run(ctx context.Context) error {
 	}
 	if err := r.users(ctx, roots); err != nil {
 		return cmp.Or(r.save(stepRecovering), err)
+	}
+	if r.blocked > 0 && r.blocked == r.Left && !r.secondPass {
+		r.secondPass, r.probes = true, nil
+		r.After, r.Checked, r.Left, r.FirstLeft, r.blocked = "", 0, 0, "", 0
+		return r.run(ctx)
 	}
 	if r.Discard && r.Left == 0 {
 		err = r.checkEmpty(ctx)

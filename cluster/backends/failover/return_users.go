@@ -76,8 +76,19 @@ func (r *recovery) users(ctx context.Context, roots map[string]mbox.Name) error 
 	return nil
 }
 
-// leave records that a user's data stays on the old backend.
+// leave records that a user's data stays on the old backend. A user who is only blocked is not the one that FirstLeft names,
+// if another has a reason of its own.
 func (r *recovery) leave(root mbox.Name, why error) {
+	obstacle, blocked := errors.AsType[inTheWay](why)
+	if blocked {
+		root = obstacle.copied
+	}
+	if blocked || errors.Is(why, errNameFreed) {
+		r.blocked++
+	} else if r.blocked == r.Left {
+		r.FirstLeft = ""
+	}
+
 	r.host.Log.Warn("data stays on the returned backend", "backend", r.Backend, "mailbox", root, "err", why)
 	if errors.Is(why, errLost) {
 		r.Lost++
@@ -218,7 +229,10 @@ func (w *worker) user(ctx context.Context, root mbox.Name) error {
 	case hasRoot && len(copies) > 0 && copies[0].Name == root:
 		if err := w.checkSameMailbox(folders[0], copies[0]); err != nil {
 			// Its remaining records are the other mailbox's folders. They would keep the present owner from using those names.
-			return cmp.Or(w.write(ctx, mbox.Remove, w.ofOtherOwner(root, home)), err)
+			if err := w.write(ctx, mbox.Remove, w.ofOtherOwner(root, home)); err != nil {
+				return err
+			}
+			return w.dropEarlierOwner(ctx, p, root, folders, err)
 		}
 	case !hasRoot && len(w.missing[root]) > 0 && (len(folders) > 0 || slices.Contains(w.listed[root], root)):
 		return w.cannotOpen(root) // nothing shows whose folders these are
@@ -314,11 +328,17 @@ func (w *worker) unmapped(ctx context.Context, root mbox.Name) error {
 		return err
 	}
 	live := slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return !c.Namespace().IsDeleted(f.Name) })
+	compared := false
 	if live {
 		ok, err := w.superseded(ctx, folders)
 		if !ok && err == nil {
 			if err = errUnmapped; folders[0].Name == root {
 				err = w.rescueRenamed(ctx, folders[0])
+			}
+		}
+		if errors.Is(err, errUnmapped) {
+			if compared, err = w.keptUnderNewName(ctx, root, folders); !compared && err == nil {
+				err = errUnmapped
 			}
 		}
 		if err != nil {
@@ -329,7 +349,7 @@ func (w *worker) unmapped(ctx context.Context, root mbox.Name) error {
 	if err := w.checkReadable(root, folders); err != nil || !w.Discard && (!w.Rejoin || !live) || len(folders) == 0 {
 		return err
 	}
-	if live {
+	if live && !compared {
 		p, err := w.pair(ctx, w.host.State().Pair(w.Backend).Replacement())
 		if err == nil {
 			err = p.AwaitRenamed(ctx, folders)
