@@ -84,7 +84,8 @@ func (w *worker) presentName(ctx context.Context, root cyrusadmin.Folder) (*cyru
 // Unlike superseded, it needs no note of the failover. A user who was on another backend then has none, but the old backend
 // can have a copy from a move.
 func (w *worker) keptUnderNewName(ctx context.Context, root mbox.Name, folders []cyrusadmin.Folder) (bool, error) {
-	if len(folders) == 0 || folders[0].Name != root || w.checkReadable(root, folders) != nil {
+	readable := len(folders) > 0 && folders[0].Name == root && w.checkReadable(root, folders) == nil
+	if !readable {
 		return false, nil
 	}
 	p, name, err := w.presentName(ctx, folders[0])
