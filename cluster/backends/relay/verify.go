@@ -27,7 +27,7 @@ var ErrLacking = errors.New("Cyrus has not replicated all changes")
 // readBatch is how many mailboxes a caller reads in one turn. Callers share one connection to each server.
 const readBatch = 50
 
-// suspicions are reasons to doubt the next barrier, whoever waits for it. barriers.mu guards them.
+// suspicions are reasons to doubt the next barrier, for all its callers. barriers.mu guards them.
 type suspicions struct {
 	refused map[mbox.Name]int // how often; at most maxRefused names
 	lost    int               // counts the signs of lost entries that name no mailbox
