@@ -108,6 +108,7 @@ func (d drill) returnNorth() {
 	d.book.run(rejoin)
 	d.book.run(rejoin)
 	d.book.await(rejoin, protected, 2)
+	d.book.run(rejoin) // f1 was lost too, and could not confirm that the pairs were protected
 
 	atNorth := d.startTraffic("f1", d.north)
 	defer atNorth.abort()

@@ -19,7 +19,8 @@ type runbook struct {
 func (s *site) openRunbook(name string) runbook {
 	page, err := manual.Read("../../docs/runbooks/" + name)
 	must(err)
-	return runbook{s, page, strings.NewReplacer("be1r", s.servers[2].Server, "be2r", s.servers[3].Server)}
+	return runbook{s, page, strings.NewReplacer("be1r", s.servers[2].Server, "be2r", s.servers[3].Server,
+		"be1", s.servers[0].Server, "be2", s.servers[1].Server)}
 }
 
 // next returns the next block of commands below a heading.
