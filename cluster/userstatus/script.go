@@ -46,28 +46,14 @@ func (s *Service) checkScript(ctx context.Context, f *facts) (script *admin.Siev
 	return script, ""
 }
 
-// readScript uses replication commands, because a ManageSieve login creates a #sieve mailbox from Cyrus 3.6 on
-// (timsieved/actions.c, actions_setuser).
 func readScript(ctx context.Context, c *cyrusadmin.Client, inbox mbox.Name) (*admin.SieveScript, error) {
-	meta, err := c.Meta(ctx, inbox)
-	if err != nil || meta.ActiveScript == "" {
+	active, err := c.ActiveScript(ctx, inbox)
+	if err != nil || active.Name == "" {
 		return nil, err
 	}
 
-	actions, incomplete := sievescan.Actions(meta.ActiveScript, func(name string) (string, bool) {
-		if !slices.Contains(meta.Scripts, name) {
-			return "", false
-		}
-		text, readErr := c.ScriptText(ctx, inbox, meta, name)
-		err = cmp.Or(err, readErr)
-		return text, readErr == nil && text != "" // it is also empty if Cyrus refuses to send it
-	})
-	if err != nil {
-		return nil, err
-	}
-
-	script := &admin.SieveScript{Name: meta.ActiveScript, Actions: []admin.SieveAction{}, Incomplete: incomplete}
-	for _, a := range actions {
+	script := &admin.SieveScript{Name: active.Name, Actions: []admin.SieveAction{}, Incomplete: active.Incomplete}
+	for _, a := range active.Actions {
 		if utf8.RuneCountInString(a.Target) > maxName {
 			script.Incomplete = cmp.Or(script.Incomplete, fmt.Sprintf("the target in line %d is too long", a.Line))
 		}

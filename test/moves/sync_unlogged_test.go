@@ -88,6 +88,38 @@ func TestSyncWhenLMTPDoesNotLog(t *testing.T) {
 	}
 }
 
+func TestSyncOfMailThatSieveFilesElsewhere(t *testing.T) {
+	t.Parallel()
+	s := startModeSite(t, 1, "require")
+	s.as(t, s.be1, "cyrus", "CREATE team", "SETACL team kim p", "SETACL team cyrus lr",
+		"CREATE user.lee", "SETACL user.lee anyone p", "SETACL user.lee cyrus lr")
+	s.awaitReplicated(t)
+	noError(t, s.be1.Extend(s.imapdConf+"lmtp_sync_log: no\n", s.cyrusConf))
+	noError(t, s.be1.Restart())
+	s.awaitReplicated(t)
+	activate := func(commands string) {
+		t.Helper()
+		script := `require ["fileinto", "variables"]; ` + commands + "\r\n"
+		manageSieve(t, s.be1, "kim", fmt.Sprintf("PUTSCRIPT \"main\" {%d+}\r\n%s", len(script), script), `SETACTIVE "main"`)
+		s.awaitReplicated(t)
+		s.awaitSync(t, s.be1, "protected")
+	}
+
+	activate(`if exists "X-None" { fileinto "${x}"; } else { discard; }`)
+	s.resend(t, "kim", "discarded")
+
+	for _, c := range []struct{ id, commands, mailbox string }{
+		{"named", `fileinto "team";`, "team"},
+		{"computed", `set "to" "lee"; fileinto "user.${to}";`, "user.lee"},
+	} {
+		activate(c.commands)
+		s.wantUnconfirmed(t, "kim", c.id)
+		s.resend(t, "kim", c.id)
+		s.wantEvent(t, "mail in "+c.mailbox+" was not in its sync log")
+		s.wantCopies(t, s.be2, "cyrus", c.mailbox, 1, c.id)
+	}
+}
+
 // The replica refuses such a folder, and Cyrus's retry of the whole user then reports success.
 func TestSyncOfAFolderWithoutItsInbox(t *testing.T) {
 	t.Parallel()

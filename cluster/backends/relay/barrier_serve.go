@@ -31,6 +31,8 @@ type barriers struct {
 	wake    chan struct{} // for the writer
 	reading chan struct{} // held by the caller who compares mailboxes
 
+	postable postableCheck
+
 	mu       sync.Mutex
 	log      barrierLog
 	waiters  int
@@ -48,7 +50,8 @@ func (s *Service) barriersOf(backend mbox.Server) *barriers {
 	h := s.historyOf(backend)
 	if h.barriers == nil {
 		h.barriers = &barriers{log: newBarrierLog(), advanced: make(chan struct{}),
-			wake: make(chan struct{}, 1), reading: make(chan struct{}, 1)}
+			wake: make(chan struct{}, 1), reading: make(chan struct{}, 1),
+			postable: postableCheck{turn: make(chan struct{}, 1)}}
 	}
 	return h.barriers
 }

@@ -83,9 +83,17 @@ func (s *Service) compareSuspects(ctx context.Context, backend mbox.Server, b *b
 	if _, err := s.host.Barrier(ctx); err != nil { // Sieve may just have created a folder
 		return "", err
 	}
-	names := suspectNames(s.host.State(), backend, unseen, suspected)
+	filed, err := s.readFiling(ctx, backend, b, unseen)
+	if err != nil {
+		return "", fmt.Errorf("reading a Sieve script on %s: %w", backend, err)
+	}
+	others := slices.AppendSeq(filed.names, maps.Keys(suspected.refused))
+	names := suspectNames(s.host.State(), backend, unseen, others)
 
 	lacking, err := s.lacking(ctx, backend, b, names)
+	if err == nil && len(lacking) == 0 && filed.anywhere {
+		lacking, err = s.lackingInPostable(ctx, backend, b)
+	}
 	if refusal, refused := errors.AsType[*imapclient.StatusError](err); refused {
 		return fmt.Sprintf("%s cannot be compared: %v", admin.Few(texts(names)), refusal), nil
 	}
@@ -107,16 +115,16 @@ func texts(names []mbox.Name) (list []string) {
 	return list
 }
 
-func suspectNames(v *fsm.View, backend mbox.Server, unseen []mbox.Stored, suspected suspicions) (names []mbox.Name) {
-	for name := range suspected.refused {
+func suspectNames(v *fsm.View, backend mbox.Server, unseen []mbox.Stored, others []mbox.Name) (names []mbox.Name) {
+	for _, name := range others {
 		if e, _ := v.Get(name); e.Location.Server() == backend && !v.InDeletedTree(name) {
 			names = append(names, name)
 		}
 	}
 	for _, mail := range unseen {
 		names = append(names, mail.Mailbox)
-		if mail.Delivered && mail.Mailbox.IsInbox() {
-			mbox.Subtree(v, mail.Mailbox, func(e mbox.Entry) bool {
+		if root := fsm.MoveRoot(mail.Mailbox); mail.Delivered && root.IsInbox() {
+			mbox.Subtree(v, root, func(e mbox.Entry) bool {
 				names = append(names, e.Name)
 				return true
 			})
@@ -172,22 +180,28 @@ func (s *Service) readBoth(ctx context.Context, backend mbox.Server, b *barriers
 	}
 
 	for batch := range slices.Chunk(names, readBatch) {
-		select {
-		case b.reading <- struct{}{}:
-		case <-ctx.Done():
-			return c, errLate
-		}
-		err := s.readFolders(ctx, backend, batch, c.backend)
-		if err == nil {
-			err = s.readFolders(ctx, replica, batch, c.replica)
-		}
-		<-b.reading
-
+		err := inTurn(ctx, b.reading, func() error {
+			if err := s.readFolders(ctx, backend, batch, c.backend); err != nil {
+				return err
+			}
+			return s.readFolders(ctx, replica, batch, c.replica)
+		})
 		if err != nil {
 			return c, err
 		}
 	}
 	return c, nil
+}
+
+// inTurn runs work while it holds the only place in turn.
+func inTurn(ctx context.Context, turn chan struct{}, work func() error) error {
+	select {
+	case turn <- struct{}{}:
+	case <-ctx.Done():
+		return errLate
+	}
+	defer func() { <-turn }()
+	return work()
 }
 
 func (s *Service) readFolders(ctx context.Context, server mbox.Server, names []mbox.Name, found map[mbox.Name]cyrusadmin.Folder) error {
