@@ -47,7 +47,7 @@ func refuseRecoveryOfClone(cfg Config, id *identity.Identity, addr string) error
 		return err
 	}
 	keys.Known = func(string) bool { return true } // an expired certificate still shows that the node runs
-	if original := clone.FindOriginal(context.Background(), transport.Outbound(keys, addr, cfg.hooks.dial), id.NodeID, id.Peers); original != "" {
+	if original := clone.FindOriginal(context.Background(), transport.Outbound(keys, addr, cfg.Network), id.NodeID, id.Peers); original != "" {
 		return fmt.Errorf("node id %s is in use by a live node at %s, and %s is a copy of its data directory: "+
 			"recover that node instead, or try the recovery on a network that cannot reach the cluster", id.NodeID, original, cfg.DataDir)
 	}

@@ -13,6 +13,7 @@ import (
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
 	"murder/fsm"
+	"murder/internal/network"
 )
 
 // copyOf stops a node, copies its data directory and starts the node again. It returns the configuration for the copy.
@@ -113,7 +114,9 @@ func TestCloneStartedBehindPartition(t *testing.T) {
 	cfg := r.copyOf("c3")
 	exits := make(chan string, 1)
 	cfg.hooks.exit = func(_ int, reason string) { exits <- reason }
-	cfg.hooks.dial = func(ctx context.Context, addr string) (net.Conn, error) { return r.net.dial(ctx, "copy", addr) }
+	cfg.Network = &network.Network{DialFunc: func(ctx context.Context, addr string) (net.Conn, error) {
+		return r.net.dial(ctx, "copy", addr)
+	}}
 	r.separate("copy", true, "c1", "c2", "c3")
 	n, err := Open(cfg)
 	if err != nil {

@@ -22,6 +22,7 @@ import (
 	"murder/cluster/storage"
 	"murder/cluster/transport"
 	"murder/internal/mbox"
+	"murder/internal/network"
 )
 
 // Config is what Open needs. Only NodeID, DataDir, Role and Listen are required.
@@ -79,8 +80,10 @@ type Config struct {
 	Answers map[string]Answerer
 	// Register adds services to the node (package service). Open calls it once, before the node starts.
 	Register func(*service.Host, *backends.Registry)
-	// BeforeExit runs before the node ends the process after a fatal error. It is optional.
-	BeforeExit func()
+	// Exit ends the process after a fatal error; nil means os.Exit.
+	Exit func(code int)
+	// Network carries all connections except gossip's.
+	Network *network.Network
 	// AuthorizedBackends are the backends that this node's MUPDATE identities and peer rules name.
 	AuthorizedBackends []mbox.Server
 	// Migration is how a coordinator reaches the MUPDATE master that the site had before; nil without one.
@@ -93,7 +96,6 @@ type Config struct {
 // hooks are for tests of this package.
 type hooks struct {
 	exit func(code int, reason string)
-	dial transport.Dialer // instead of a plain TCP connection
 	wrap func(storage.LogAndStable) storage.LogAndStable
 	// transport and submit are put between raft, and the proposer, and what carries their messages.
 	transport func(raftTransport) raftTransport
@@ -179,13 +181,11 @@ func (c *Config) complete() error {
 	if c.hooks.tryWrite == nil {
 		c.hooks.tryWrite = tryWrite
 	}
+	if c.Exit == nil {
+		c.Exit = os.Exit
+	}
 	if c.hooks.exit == nil {
-		c.hooks.exit = func(code int, _ string) {
-			if c.BeforeExit != nil {
-				c.BeforeExit()
-			}
-			os.Exit(code)
-		}
+		c.hooks.exit = func(code int, _ string) { c.Exit(code) }
 	}
 	return nil
 }

@@ -22,6 +22,7 @@ import (
 	"murder/cluster/outcome"
 	"murder/cluster/storage"
 	"murder/internal/mbox"
+	"murder/internal/network"
 	"murder/test/kit/loopback"
 	"murder/test/kit/safety"
 )
@@ -31,7 +32,7 @@ type rig struct {
 	t     testing.TB
 	nodes map[string]*Node
 	cfgs  map[string]Config
-	net   *network
+	net   *faultyNetwork
 	// listen is any port at an address that no other test uses, so that the port of a stopped node stays free.
 	listen string
 
@@ -126,7 +127,9 @@ func (r *rig) open(cfg Config) *Node {
 	if cfg.hooks.wrap == nil {
 		cfg.hooks.wrap = func(s storage.LogAndStable) storage.LogAndStable { return &diskStore{s, r.disk(id)} }
 	}
-	cfg.hooks.dial = func(ctx context.Context, addr string) (net.Conn, error) { return r.net.dial(ctx, id, addr) }
+	cfg.Network = &network.Network{DialFunc: func(ctx context.Context, addr string) (net.Conn, error) {
+		return r.net.dial(ctx, id, addr)
+	}}
 	if cfg.hooks.transport == nil {
 		cfg.hooks.transport = func(t raftTransport) raftTransport { return &courier{t, r.net, id} }
 	}

@@ -19,8 +19,8 @@ import (
 	"murder/fsm"
 )
 
-// network is what lies between the nodes of a rig, and what is wrong with it.
-type network struct {
+// faultyNetwork is what lies between the nodes of a rig, and what is wrong with it.
+type faultyNetwork struct {
 	noHandOver atomic.Bool // nobody hears that it shall lead
 	beatsOnly  atomic.Bool // leaders are heard, and send no entries
 
@@ -57,18 +57,18 @@ type fate struct {
 	echoAfter                     time.Duration
 }
 
-func newNetwork() *network {
-	return &network{addr: make(map[string]string), cut: make(map[string]bool), way: make(map[[2]string]bool),
+func newNetwork() *faultyNetwork {
+	return &faultyNetwork{addr: make(map[string]string), cut: make(map[string]bool), way: make(map[[2]string]bool),
 		no: make(map[[2]string]bool), odd: make(map[[2]string]mood), rnd: rand.New(rand.NewPCG(1, 2)), filled: make(map[string]int)}
 }
 
-func (w *network) reseed(seed uint64) {
+func (w *faultyNetwork) reseed(seed uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.rnd = rand.New(rand.NewPCG(seed, 0))
 }
 
-func (w *network) fate(from, to string) fate {
+func (w *faultyNetwork) fate(from, to string) fate {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	m, ok := w.odd[[2]string{from, to}]
@@ -80,7 +80,7 @@ func (w *network) fate(from, to string) fate {
 }
 
 // lateness is how long something takes at the moment.
-func (w *network) lateness() time.Duration {
+func (w *faultyNetwork) lateness() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.mood.delay == 0 {
@@ -89,52 +89,52 @@ func (w *network) lateness() time.Duration {
 	return time.Duration(w.rnd.Int64N(int64(w.mood.delay)))
 }
 
-func (w *network) setMood(m mood) {
+func (w *faultyNetwork) setMood(m mood) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mood = m
 }
 
 // closed reports whether one node cannot reach another.
-func (w *network) closed(from, to string) bool {
+func (w *faultyNetwork) closed(from, to string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.cut[from] || w.cut[to] || w.way[[2]string{from, to}]
 }
 
 // reopen ends what separate has done from one node to another.
-func (w *network) reopen(from, to string) {
+func (w *faultyNetwork) reopen(from, to string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.way, [2]string{from, to})
 }
 
 // refused reports whether something between two nodes refuses connections.
-func (w *network) refused(from, to string) bool {
+func (w *faultyNetwork) refused(from, to string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.no[[2]string{from, to}]
 }
 
-func (w *network) alone(node string) bool {
+func (w *faultyNetwork) alone(node string) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.cut[node]
 }
 
-func (w *network) filledTo(node string) int {
+func (w *faultyNetwork) filledTo(node string) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.filled[node]
 }
 
-func (w *network) nodeAt(addr string) string {
+func (w *faultyNetwork) nodeAt(addr string) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.addr[addr]
 }
 
-func (w *network) heal() {
+func (w *faultyNetwork) heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	clear(w.cut)
@@ -144,7 +144,7 @@ func (w *network) heal() {
 	w.mood = mood{}
 }
 
-func (w *network) dial(ctx context.Context, from, addr string) (net.Conn, error) {
+func (w *faultyNetwork) dial(ctx context.Context, from, addr string) (net.Conn, error) {
 	to := w.nodeAt(addr)
 	switch {
 	case w.closed(from, to):
@@ -163,7 +163,7 @@ func (w *network) dial(ctx context.Context, from, addr string) (net.Conn, error)
 // wire is a connection that ends when it is used after a cut: sever may come while it is being made.
 type wire struct {
 	net.Conn
-	net      *network
+	net      *faultyNetwork
 	from, to string
 }
 
@@ -191,7 +191,7 @@ func (w *wire) Write(p []byte) (int, error) {
 }
 
 // carry sends a message, as far as the network lets it. again sends it once more, whatever the answer.
-func (w *network) carry(from, to string, lost error, send func() error, again func()) error {
+func (w *faultyNetwork) carry(from, to string, lost error, send func() error, again func()) error {
 	f := w.fate(from, to)
 	if f.lost {
 		return lost
@@ -215,7 +215,7 @@ func (w *network) carry(from, to string, lost error, send func() error, again fu
 // courier carries the messages of one node's raft.
 type courier struct {
 	raftTransport
-	net  *network
+	net  *faultyNetwork
 	from string
 }
 
@@ -262,7 +262,7 @@ func (c *courier) InstallSnapshot(id raft.ServerID, addr raft.ServerAddress, req
 }
 
 // proposals carries what a node proposes.
-func (w *network) proposals(from string, next commit.Submitter) commit.Submitter {
+func (w *faultyNetwork) proposals(from string, next commit.Submitter) commit.Submitter {
 	return func(ctx context.Context, u *commit.Unit) (results []fsm.Result, index uint64, err error) {
 		copied := *u
 		err = w.carry(from, "", outcome.Unknown("answer lost by a test"),

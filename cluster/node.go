@@ -142,7 +142,7 @@ func Open(cfg Config) (*Node, error) {
 			}
 		}
 	}
-	p, err := transport.Listen(cfg.Listen, cfg.Advertise, newOnce(cfg.Logger), cfg.hooks.dial)
+	p, err := transport.Listen(cfg.Listen, cfg.Advertise, newOnce(cfg.Logger), cfg.Network)
 	if err != nil {
 		return nil, err
 	}

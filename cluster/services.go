@@ -3,8 +3,6 @@ package cluster
 import (
 	"context"
 	"encoding/json"
-	"net"
-	"net/netip"
 	"path/filepath"
 	"time"
 
@@ -32,7 +30,7 @@ func (n *Node) registerServices() {
 	h := &service.Host{
 		ID: n.cfg.NodeID, Role: n.cfg.Role.Member(), Log: n.log, Now: n.now,
 		State: n.State, Barrier: n.Barrier, Propose: n.propose, Status: n.Status, Pause: n.pause,
-		Write: n.Write, Changes: n.Changes, Links: n.links, LeaderLink: n.leaderLink, Port: n.port,
+		Write: n.Write, Changes: n.Changes, Links: n.links, LeaderLink: n.leaderLink, Port: n.port, Network: n.cfg.Network,
 		Coordinators: func() []string { return n.peerAddresses(n.engine.Load()) },
 		Changed: func() <-chan struct{} {
 			_, moved := n.replica.Applied()
@@ -89,9 +87,7 @@ func (n *Node) registerServices() {
 	n.handover = handover.New(h, handover.Node{TieBreaker: n.cfg.TieBreaker, LogDir: filepath.Join(n.cfg.DataDir, storage.RaftDir), Transfer: n.transferTo})
 	n.backends = backends.New(h, n.cfg.AuthorizedBackends, func(v *fsm.View) bool { return migration.PhaseOf(v).Decides() })
 	n.Operator.Outages = n.backends.Outages
-	n.migration = migration.NewService(h, n.backends, n.cfg.Migration, n.timing.lease, func(ctx context.Context, host string) ([]netip.Addr, error) {
-		return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	})
+	n.migration = migration.NewService(h, n.backends, n.cfg.Migration, n.timing.lease, n.cfg.Network.Lookup)
 	n.pki = pki.New(h, pki.Node{DataDir: n.cfg.DataDir, Keys: keys, Gossips: n.cfg.GossipListen != "", Gossip: n.gossip.Load})
 	n.Rotator = n.pki
 

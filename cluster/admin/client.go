@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"murder/internal/network"
 )
 
 const maxAnswer = 64 << 20 // octets of one answer
@@ -43,15 +45,18 @@ type Client struct {
 // NewClient makes a client for an address: the path of a unix socket ("/run/murder/admin.sock" or
 // "unix:..."), or "http://...", "https://...", or host:port for plain HTTP. conf is for https only.
 func NewClient(address string, conf *tls.Config) (*Client, error) {
+	return NewClientOn(nil, address, conf)
+}
+
+// NewClientOn is NewClient on a network.
+func NewClientOn(on *network.Network, address string, conf *tls.Config) (*Client, error) {
 	t := &http.Transport{TLSClientConfig: conf, MaxIdleConns: 4, IdleConnTimeout: 30 * time.Second}
+	t.DialContext = func(ctx context.Context, _, at string) (net.Conn, error) { return on.Dial(ctx, net.Dialer{}, at) }
 	c := &Client{http: &http.Client{Transport: t}}
 	path, unix := strings.CutPrefix(address, "unix:")
 	switch {
 	case unix || strings.Contains(address, "/") && !strings.Contains(address, "://"):
-		t.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
-			var d net.Dialer
-			return d.DialContext(ctx, "unix", path)
-		}
+		t.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) { return on.DialUnix(ctx, path) }
 		c.base = "http://node"
 	case strings.HasPrefix(address, "http://"), strings.HasPrefix(address, "https://"):
 		c.base = strings.TrimSuffix(address, "/")

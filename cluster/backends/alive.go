@@ -155,5 +155,6 @@ func (r *Registry) knockTarget(req knockRequest) (backend.Settings, []backend.Se
 	if req.Host == "" {
 		return backend.Settings{}, nil
 	}
-	return backend.Settings{Host: req.Host, Ports: map[backend.Service]int{backend.IMAP: req.Port}}, ports
+	return backend.Settings{Network: r.host.Network, Host: req.Host,
+		Ports: map[backend.Service]int{backend.IMAP: req.Port}}, ports
 }

@@ -10,6 +10,7 @@ import (
 	"murder/fsm"
 	"murder/internal/backendcheck"
 	"murder/internal/mbox"
+	"murder/internal/network"
 )
 
 // FrontendService is what a coordinator advertises if it is also a frontend.
@@ -27,8 +28,8 @@ func ServesClients(n fsm.Node) bool {
 
 // Exited reports whether a node's host refuses connections to it. Its sessions have then ended with its process. After a
 // restart without a leader, it serves its saved map.
-func Exited(n fsm.Node) bool {
-	conn, err := net.DialTimeout("tcp", n.Address, 100*time.Millisecond)
+func Exited(on *network.Network, n fsm.Node) bool {
+	conn, err := on.Dial(context.Background(), net.Dialer{Timeout: 100 * time.Millisecond}, n.Address)
 	if err == nil {
 		conn.Close()
 	}

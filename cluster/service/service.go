@@ -18,6 +18,7 @@ import (
 	"murder/cluster/transport"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/network"
 )
 
 // Service is what one feature adds to a node. Every field but Name is optional.
@@ -87,6 +88,7 @@ type Host struct {
 	// Coordinators returns the addresses of the other coordinators, as far as this node knows them. The node must be a member.
 	Coordinators func() []string
 
+	Network    *network.Network
 	Port       *transport.Port
 	Links      *transport.LinkSet
 	LeaderLink func(context.Context) (*transport.Link, error)

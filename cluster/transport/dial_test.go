@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"murder/cluster/identity"
+	"murder/internal/network"
 )
 
 // Gossip may have heard of a copy of a node. The registered address wins as long as it answers, even if it is slower.
@@ -30,7 +31,7 @@ func TestDialPrefersRegisteredAddress(t *testing.T) {
 			t.Fatal(err)
 		}
 		for delay, want := range map[time.Duration]string{100 * time.Millisecond: "registered", time.Hour: "heard"} {
-			p := &Port{dialer: func(ctx context.Context, addr string) (net.Conn, error) {
+			p := &Port{network: &network.Network{DialFunc: func(ctx context.Context, addr string) (net.Conn, error) {
 				if addr == "registered" {
 					select {
 					case <-time.After(delay):
@@ -44,7 +45,7 @@ func TestDialPrefersRegisteredAddress(t *testing.T) {
 					_ = errors.Join(tls.Server(far, config).Handshake(), far.Close())
 				}()
 				return near, nil
-			}}
+			}}}
 			conn, err := p.dialBoth(t.Context(), "registered", "heard", &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"registered", "heard"}})
 			if err != nil {
 				t.Fatal(err)

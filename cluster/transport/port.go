@@ -15,6 +15,7 @@ import (
 
 	"murder/cluster/identity"
 	"murder/internal/listen"
+	"murder/internal/network"
 )
 
 const handshakeTimeout = 3 * time.Second
@@ -25,7 +26,7 @@ type Port struct {
 	Advertise string
 	Instance  string // random: tells this process from a copy of the same node
 	log       *slog.Logger
-	dialer    Dialer // instead of a plain TCP connection; nil for that
+	network   *network.Network
 
 	Opened  time.Time
 	Foreign atomic.Pointer[Contact] // the latest; nil if there was none
@@ -61,12 +62,9 @@ type Port struct {
 	wg        sync.WaitGroup
 }
 
-// Dialer opens a TCP connection.
-type Dialer func(ctx context.Context, addr string) (net.Conn, error)
-
 // Listen opens the port at an address; advertise is where others reach it, "" for the same.
-func Listen(addr, advertise string, log *slog.Logger, d Dialer) (*Port, error) {
-	ln, err := net.Listen("tcp", addr)
+func Listen(addr, advertise string, log *slog.Logger, on *network.Network) (*Port, error) {
+	ln, err := on.Listen(addr)
 	if err != nil {
 		return nil, fmt.Errorf("opening the cluster port: %w", err)
 	}
@@ -77,7 +75,7 @@ func Listen(addr, advertise string, log *slog.Logger, d Dialer) (*Port, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	return &Port{
-		Ln: ln, Advertise: adv, Instance: rand.Text(), log: log, dialer: d, Opened: time.Now(),
+		Ln: ln, Advertise: adv, Instance: rand.Text(), log: log, network: on, Opened: time.Now(),
 		conns: make(map[*tls.Conn]string), raftConns: make(chan net.Conn), ctx: ctx, cancel: cancel,
 	}, nil
 }
@@ -270,11 +268,7 @@ func (p *Port) dialNode(ctx context.Context, node, addr string, c *tls.Config) (
 }
 
 func (p *Port) dialTCP(ctx context.Context, addr string) (net.Conn, error) {
-	if p.dialer != nil {
-		return p.dialer(ctx, addr)
-	}
-	var d net.Dialer
-	return d.DialContext(ctx, "tcp", addr)
+	return p.network.Dial(ctx, net.Dialer{}, addr)
 }
 
 // advertisedAddr is a host and port that need not be resolved.

@@ -7,11 +7,12 @@ import (
 
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
+	"murder/internal/network"
 )
 
 // Outbound returns a port that does not listen, for a command that runs on a stopped node and only calls Probe.
-func Outbound(keys *identity.Keys, advertise string, d Dialer) *Port {
-	p := &Port{Advertise: advertise, Instance: rand.Text(), dialer: d}
+func Outbound(keys *identity.Keys, advertise string, on *network.Network) *Port {
+	p := &Port{Advertise: advertise, Instance: rand.Text(), network: on}
 	p.Keys.Store(keys)
 	return p
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/internal/mbox"
+	"murder/internal/network"
 )
 
 // Service is a protocol that a backend speaks.
@@ -79,6 +80,8 @@ const (
 
 // Settings describe one server.
 type Settings struct {
+	Network *network.Network
+
 	Host  string          // to dial; "" means the server's name in the map
 	Ports map[Service]int // missing ones: 143 (993 with Implicit), 2003, 110 (995), 4190
 	Bind  netip.Addr      // local address to dial from; zero lets the system choose

@@ -159,7 +159,7 @@ func (c *Conn) open(ctx context.Context) error {
 	handshake := ctx
 	ctx, cancel := context.WithTimeout(ctx, dialAll)
 	defer cancel()
-	addrs, err := c.srv.address.of(ctx, c.terms.Host)
+	addrs, err := c.srv.address.of(ctx, c.terms.Network, c.terms.Host)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
@@ -171,7 +171,7 @@ func (c *Conn) open(ctx context.Context) error {
 	dial := c.set.cfg.Dial
 	if dial == nil {
 		dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return dialer.DialContext(ctx, "tcp", address)
+			return c.terms.Network.Dial(ctx, dialer, address)
 		}
 	}
 	var errs []error

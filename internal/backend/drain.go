@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"murder/internal/mbox"
+	"murder/internal/socket"
 )
 
 const (
@@ -81,11 +82,18 @@ func (c *Conn) control(f func(fd int)) {
 }
 
 func (c *Conn) shutDown(how int) {
+	if conn, ok := c.raw.(socket.Virtual); ok {
+		conn.Shutdown(how == unix.SHUT_RDWR)
+		return
+	}
 	c.control(func(fd int) { _ = unix.Shutdown(fd, how) }) // it fails only if the connection has ended
 }
 
 // peerState reports, without reading, whether the server has closed its side and whether a response waits to be read.
 func (c *Conn) peerState() (ended, unread bool) {
+	if conn, ok := c.raw.(socket.Virtual); ok {
+		return conn.PeerState()
+	}
 	ended = true
 	c.control(func(fd int) {
 		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}

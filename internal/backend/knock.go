@@ -60,7 +60,7 @@ func (s Settings) Knock(ctx context.Context, svc Service, wait time.Duration) (s
 
 // connectAny returns nil if no address accepts a connection. A slow name lookup does not count against KnockLimit.
 func (s Settings) connectAny(ctx context.Context, svc Service) net.Conn {
-	addrs, err := resolve(ctx, s.Host)
+	addrs, err := s.Network.Lookup(ctx, s.Host)
 	if err != nil {
 		return nil
 	}
@@ -74,7 +74,8 @@ func (s Settings) connectAny(ctx context.Context, svc Service) net.Conn {
 	defer cancel()
 	for _, addr := range addrs {
 		go func() {
-			conn, _ := dialer.DialContext(ctx, "tcp", net.JoinHostPort(addr.Unmap().String(), strconv.Itoa(s.Port(svc)))) // nil on failure
+			address := net.JoinHostPort(addr.Unmap().String(), strconv.Itoa(s.Port(svc)))
+			conn, _ := s.Network.Dial(ctx, dialer, address) // nil on failure
 			conns <- conn
 		}()
 	}

@@ -2,10 +2,11 @@ package backend
 
 import (
 	"context"
-	"net"
 	"net/netip"
 	"sync"
 	"time"
+
+	"murder/internal/network"
 )
 
 // resolvedFor is how long the addresses of a server are believed. To ask for them costs more than to connect.
@@ -20,14 +21,14 @@ type addresses struct {
 }
 
 // of returns the addresses of a host in the order in which the resolver prefers them. The list is not to be changed.
-func (a *addresses) of(ctx context.Context, host string) ([]netip.Addr, error) {
+func (a *addresses) of(ctx context.Context, on *network.Network, host string) ([]netip.Addr, error) {
 	a.mu.Lock()
 	list, known := a.list, a.host == host && time.Since(a.at) < resolvedFor
 	a.mu.Unlock()
 	if known {
 		return list, nil
 	}
-	list, err := resolve(ctx, host)
+	list, err := on.Lookup(ctx, host)
 	if err != nil {
 		return nil, err
 	}
@@ -42,8 +43,4 @@ func (a *addresses) forget() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.at = time.Time{}
-}
-
-var resolve = func(ctx context.Context, host string) ([]netip.Addr, error) {
-	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"strings"
+
+	"murder/internal/network"
 )
 
 // An agent names itself before it passes a connection on to Cyrus. It uses NOOP, which relays of every release accept.
@@ -24,19 +26,18 @@ const Busy = "* BYE Too many connections\r\n"
 
 // Relay is an agent's connection to a relay, ready for Cyrus's first command.
 type Relay struct {
-	*net.TCPConn
+	net.Conn
 	Greeting string // for Cyrus
 	Degraded bool   // it has recently failed to reach the replica for this agent
 }
 
 // DialRelay connects to a relay on behalf of an agent.
-func DialRelay(ctx context.Context, address, agent string) (*Relay, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+func DialRelay(ctx context.Context, on *network.Network, address, agent string) (*Relay, error) {
+	conn, err := on.Dial(ctx, net.Dialer{}, address)
 	if err != nil {
 		return nil, err
 	}
-	r := &Relay{}
-	r.TCPConn, _ = conn.(*net.TCPConn)
+	r := &Relay{Conn: conn}
 
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	err = r.introduce(newConn(conn), agent)

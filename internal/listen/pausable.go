@@ -4,6 +4,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"murder/internal/network"
 )
 
 // pausePoll is how often a pausable listener tests its condition.
@@ -11,13 +13,14 @@ const pausePoll = 100 * time.Millisecond
 
 // While returns a TCP listener whose port is closed while wanted returns false. It is for clients that try a server's other
 // addresses only if the connection is refused. Accepted connections stay open.
-func While(ln net.Listener, wanted func() bool) net.Listener {
-	p := &pausable{addr: ln.Addr(), wanted: wanted, socket: ln, closed: make(chan struct{})}
+func While(on *network.Network, ln net.Listener, wanted func() bool) net.Listener {
+	p := &pausable{network: on, addr: ln.Addr(), wanted: wanted, socket: ln, closed: make(chan struct{})}
 	go p.watch()
 	return p
 }
 
 type pausable struct {
+	network   *network.Network
 	addr      net.Addr
 	wanted    func() bool
 	closed    chan struct{}
@@ -97,7 +100,8 @@ func (p *pausable) resume() (_ net.Listener, err error) {
 	}
 
 	if p.socket == nil && p.wanted() {
-		p.socket, err = TCP(p.addr.String())
+		addr := p.addr.String()
+		p.socket, err = p.network.ListenWith(addr, func() (net.Listener, error) { return TCP(addr) })
 	}
 	return p.socket, err
 }

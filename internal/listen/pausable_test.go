@@ -14,7 +14,7 @@ func TestWhile(t *testing.T) {
 		t.Fatal(err)
 	}
 	var paused atomic.Bool
-	ln := While(socket, func() bool { return !paused.Load() })
+	ln := While(nil, socket, func() bool { return !paused.Load() })
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)

@@ -9,11 +9,15 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"murder/internal/network"
 )
 
 // Ports are all listening sockets of a process, by configured address. They can come from the previous process and go
 // to the next one, so that a restart refuses no connection. The zero value is ready.
 type Ports struct {
+	Network *network.Network
+
 	lastAccept atomic.Pointer[time.Time]
 
 	mu        sync.Mutex
@@ -78,7 +82,8 @@ func (p *Ports) listen(addr string, keepalive net.KeepAliveConfig, bind func() (
 	inherited := ln != nil
 	if !inherited {
 		var err error
-		if ln, err = bind(); errors.Is(err, syscall.EADDRINUSE) && p.releaseSamePort(addr) {
+		ln, err = p.Network.ListenWith(addr, bind)
+		if errors.Is(err, syscall.EADDRINUSE) && p.releaseSamePort(addr) {
 			ln, err = bind()
 		}
 		if err != nil {

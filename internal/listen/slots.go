@@ -59,7 +59,7 @@ type Slot struct {
 
 	// Guarded by of.mu.
 	released         bool
-	address          *network // nil unless it can be evicted
+	address          *waitingPrefix // nil unless it can be evicted
 	since            time.Time
 	inAll, inAddress *list.Element
 }

@@ -30,17 +30,17 @@ func prefixOf(addr netip.Addr, bits int) netip.Prefix { return netip.PrefixFrom(
 // waiting holds the connections that can be evicted, by age and in a tree of networks. The zero value is ready.
 type waiting struct {
 	all      list.List // of *Slot, oldest first
-	root     network
-	networks map[netip.Prefix]*network
+	root     waitingPrefix
+	networks map[netip.Prefix]*waitingPrefix
 	created  uint64 // networks so far
 }
 
-// network is a prefix with at least one waiting connection.
-type network struct {
+// waitingPrefix is a prefix with at least one waiting connection.
+type waitingPrefix struct {
 	prefix   netip.Prefix
 	count    int
 	serial   uint64 // of equal networks, the oldest loses a connection
-	parent   *network
+	parent   *waitingPrefix
 	index    int // in parent.children
 	children byCount
 	slots    list.List // of *Slot, oldest first; only at the last level
@@ -99,7 +99,7 @@ func overdue(slots *list.List, cutoff time.Time) *Slot {
 }
 
 // busiest follows the largest count at each level down to an address.
-func (n *network) busiest() *network {
+func (n *waitingPrefix) busiest() *waitingPrefix {
 	for len(n.children) > 0 {
 		n = n.children[0]
 	}
@@ -124,16 +124,16 @@ func (w *waiting) add(slot *Slot, now time.Time) {
 	slot.address, slot.inAll, slot.inAddress = n, w.all.PushBack(slot), n.slots.PushBack(slot)
 }
 
-func (w *waiting) child(parent *network, prefix netip.Prefix) *network {
+func (w *waiting) child(parent *waitingPrefix, prefix netip.Prefix) *waitingPrefix {
 	if n := w.networks[prefix]; n != nil {
 		return n
 	}
 	if w.networks == nil {
-		w.networks = make(map[netip.Prefix]*network)
+		w.networks = make(map[netip.Prefix]*waitingPrefix)
 	}
 
 	w.created++
-	n := &network{prefix: prefix, serial: w.created, parent: parent}
+	n := &waitingPrefix{prefix: prefix, serial: w.created, parent: parent}
 	w.networks[prefix] = n
 	heap.Push(&parent.children, n)
 	return n
@@ -160,7 +160,7 @@ func (w *waiting) remove(slot *Slot) {
 }
 
 // byCount is a heap.Interface with the largest count first.
-type byCount []*network
+type byCount []*waitingPrefix
 
 func (h byCount) Len() int { return len(h) }
 
@@ -177,7 +177,7 @@ func (h byCount) Swap(i, j int) {
 }
 
 func (h *byCount) Push(x any) {
-	n := x.(*network)
+	n := x.(*waitingPrefix)
 	n.index = len(*h)
 	*h = append(*h, n)
 }

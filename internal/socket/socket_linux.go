@@ -87,11 +87,11 @@ func (c *call) readOnce(fd uintptr) bool {
 }
 
 // Poll reads what is there, whatever the deadline. It fails with syscall.EAGAIN if that is nothing, and always
-// where New has not returned a *Conn.
+// where New has returned neither a *Conn nor a Virtual.
 func Poll(conn net.Conn, p []byte) (int, error) {
 	c, ok := conn.(*Conn)
 	if !ok {
-		return 0, syscall.EAGAIN
+		return pollVirtual(conn, p)
 	}
 	call := begin(p)
 	n, err := call.end(c.raw.Control(call.poll))

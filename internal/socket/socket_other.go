@@ -16,8 +16,8 @@ func New(conn net.Conn) net.Conn { return conn }
 // ReadNow reads what is there. It fails with syscall.EAGAIN if that is nothing.
 func ReadNow(fd uintptr, p []byte) (int, error) { return syscall.Read(int(fd), p) }
 
-// Poll finds nothing here.
-func Poll(net.Conn, []byte) (int, error) { return 0, syscall.EAGAIN }
+// Poll finds nothing here, except on a Virtual.
+func Poll(conn net.Conn, p []byte) (int, error) { return pollVirtual(conn, p) }
 
 // Unacknowledged is not known here.
 func Unacknowledged(net.Conn) int { return 0 }

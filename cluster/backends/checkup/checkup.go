@@ -248,7 +248,8 @@ func (s *Service) coordinate(ctx context.Context, req CheckRequest) (CheckReport
 		} else if inv.Frontend {
 			frontends = append(frontends, r.Node)
 		}
-		names, logins = append(names, inv.Names...), append(logins, locateLogins(ctx, node, inv.Logins)...)
+		names = append(names, inv.Names...)
+		logins = append(logins, locateLogins(ctx, s.host.Network, node, inv.Logins)...)
 	}
 	slices.Sort(names)
 	names = slices.DeleteFunc(slices.Compact(names), func(name mbox.Server) bool { return req.Server != "" && string(name) != req.Server })

@@ -15,6 +15,7 @@ import (
 	"murder/fsm"
 	"murder/internal/backendcheck"
 	"murder/internal/mbox"
+	"murder/internal/network"
 )
 
 const (
@@ -45,14 +46,14 @@ func markAgentLogins(node fsm.Node, logins []Login) []Login {
 
 // locateLogins returns a node's logins. One at an agent that belongs to no backend gets the addresses of the agent's host
 // instead of loopback, so that judgeLogins finds the backend.
-func locateLogins(ctx context.Context, node fsm.Node, logins []Login) (located []Login) {
+func locateLogins(ctx context.Context, on *network.Network, node fsm.Node, logins []Login) (located []Login) {
 	host, _, _ := net.SplitHostPort(node.Address)
 	for _, l := range markAgentLogins(node, logins) {
 		if !l.atAgent || len(l.Servers) > 0 {
 			located = append(located, l)
 			continue
 		}
-		addrs, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host) // without any, doctor still reports the login
+		addrs, _ := on.Lookup(ctx, host) // without any, doctor still reports the login
 		for _, addr := range addrs {
 			l.Peer = addr.Unmap()
 			located = append(located, l)

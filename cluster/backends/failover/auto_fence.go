@@ -22,7 +22,7 @@ func (s *Service) askWitnesses(ctx context.Context, backend mbox.Server) (witnes
 	w := witnesses{contacts: contacts}
 	for n := range s.host.State().Nodes {
 		_, isSilent := silent[n.ID]
-		if isSilent && backends.ServesClients(n) && n.State != fsm.NodeDraining && !backends.Exited(n) {
+		if isSilent && backends.ServesClients(n) && n.State != fsm.NodeDraining && !backends.Exited(s.host.Network, n) {
 			w.unheard = append(w.unheard, n.ID)
 		}
 	}

@@ -28,7 +28,7 @@ func (s *Service) stalledBy(ctx context.Context, server mbox.Server) string {
 		}
 		wg.Go(func() {
 			err := s.host.Call(ctx, n.ID, n.Address, callStatus, nil, nil)
-			if err != nil && !backends.Exited(n) {
+			if err != nil && !backends.Exited(s.host.Network, n) {
 				mu.Lock()
 				defer mu.Unlock()
 				names = append(names, n.ID)

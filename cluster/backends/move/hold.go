@@ -54,7 +54,7 @@ func confirmHold(ctx context.Context, h *service.Host, root mbox.Name, source mb
 		}
 		wg.Go(func() {
 			err := h.Call(ctx, node.ID, node.Address, callConfirm, v.Index(), nil)
-			if err != nil && node.State != fsm.NodeDraining && !backends.Exited(node) {
+			if err != nil && node.State != fsm.NodeDraining && !backends.Exited(h.Network, node) {
 				mu.Lock()
 				defer mu.Unlock()
 				failures = append(failures, fmt.Errorf("%s did not confirm the hold (%w); repair or stop it, or run murderctl node remove %[1]s", node.ID, err))

@@ -108,13 +108,13 @@ func (f *Forwarder) forward(cyrus net.Conn) {
 			return
 		}
 		if err := slot.Protect(); err == nil {
-			pass(chosen.relay.TCPConn, in)
+			pass(chosen.relay.Conn, in)
 		}
 	})
-	copies.Go(func() { pass(cyrus, io.MultiReader(strings.NewReader(chosen.relay.Greeting), chosen.relay.TCPConn)) })
+	copies.Go(func() { pass(cyrus, io.MultiReader(strings.NewReader(chosen.relay.Greeting), chosen.relay.Conn)) })
 
 	<-ctx.Done()
-	abort(chosen.relay.TCPConn)
+	abort(chosen.relay.Conn)
 	cyrus.Close()
 	copies.Wait()
 }
@@ -145,7 +145,7 @@ func (f *Forwarder) choose(ctx context.Context) attempt {
 			if current != "" && address != current {
 				<-ahead.Done()
 			}
-			relay, err := csync.DialRelay(ctx, address, f.host.ID)
+			relay, err := csync.DialRelay(ctx, f.host.Network, address, f.host.ID)
 			attempts <- attempt{address, relay, err}
 		}()
 	}
@@ -247,7 +247,7 @@ func (f *Forwarder) awaitGreeting(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, abandonAfter)
 	defer cancel()
 	for {
-		relay, err := csync.DialRelay(ctx, address, f.host.ID)
+		relay, err := csync.DialRelay(ctx, f.host.Network, address, f.host.ID)
 		switch {
 		case err == nil:
 			relay.Close()

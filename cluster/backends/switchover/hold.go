@@ -49,7 +49,7 @@ func askFrontends[T bool | []mbox.Name](ctx context.Context, h *service.Host, na
 		wg.Go(func() {
 			var response T
 			failure := h.Call(ctx, node.ID, node.Address, name, c, &response)
-			if failure != nil && backends.Exited(node) {
+			if failure != nil && backends.Exited(h.Network, node) {
 				if node.Role != fsm.RoleFrontend {
 					return
 				}

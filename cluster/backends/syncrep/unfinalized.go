@@ -11,6 +11,7 @@ import (
 	"murder/cluster/identity"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/network"
 )
 
 // Until an upgrade to cluster version 7 is finalized, there is no record. An automatic failover then asks each frontend.
@@ -105,13 +106,13 @@ func (s *Service) stoppedFor(node string) time.Duration {
 }
 
 // stoppedFrontends returns the next value of watched.stopped. A frontend that is only unreachable may still be running.
-func stoppedFrontends(v *fsm.View, missing map[string]string, before map[string]time.Time) map[string]time.Time {
+func stoppedFrontends(on *network.Network, v *fsm.View, missing map[string]string, before map[string]time.Time) map[string]time.Time {
 	stopped := map[string]time.Time{}
 	for n := range v.Nodes {
 		if _, isMissing := missing[n.ID]; !isMissing || recording(v) || !backends.ServesClients(n) {
 			continue
 		}
-		if n.State == fsm.NodeDraining || backends.Exited(n) {
+		if n.State == fsm.NodeDraining || backends.Exited(on, n) {
 			stopped[n.ID] = cmp.Or(before[n.ID], time.Now())
 		}
 	}

@@ -104,7 +104,7 @@ func (s *Service) gather(ctx context.Context, all *watched) {
 		if needed { // doctor reports a node that does not respond
 			suspensions, missing, _ = service.Gather[suspension](ctx, s.host, callSuspended, nil)
 		}
-		stopped := stoppedFrontends(v, missing, all.stopped)
+		stopped := stoppedFrontends(s.host.Network, v, missing, all.stopped)
 		s.locked(func() { all.suspensions, all.stopped = suspensions, stopped })
 	}
 }

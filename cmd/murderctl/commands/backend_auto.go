@@ -1,0 +1,60 @@
+package commands
+
+import (
+	"errors"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"murder/cluster/backends/failover"
+	"murder/cmd/murderctl/output"
+)
+
+func newReplicaAuto(c *ctl) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "auto BACKEND {--after DURATION | --off}", Short: "Turn automatic failover on or off for a backend", Args: cobra.ExactArgs(1),
+		Long: "A backend that no node has reached for the given time is powered off with failover.fence_exec, and\n" +
+			"its users switch to its replica. When it responds again, its late mail is recovered and it becomes\n" +
+			"the replica. Choose a time that is longer than a reboot takes. Run it on a coordinator.",
+		Example: "  murderctl backend replica auto be1.example.org --after 5m\n" +
+			"  murderctl backend replica auto be1.example.org --off",
+	}
+	after := cmd.Flags().Duration("after", 0, "for how long the backend must be dead")
+	off := cmd.Flags().Bool("off", false, "fail over only on an operator's command")
+	cmd.MarkFlagsOneRequired("after", "off")
+	cmd.MarkFlagsMutuallyExclusive("after", "off")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !*off && *after < time.Second {
+			return codedError{errors.New("--after must be at least 1s"), 2}
+		}
+		req := failover.Request{Backend: args[0], AutoSeconds: int(after.Seconds()), By: operatorName()}
+		report, err := postBackend[failover.Report](c, cmd, failover.PathAuto, req)
+		if err != nil {
+			return err
+		}
+		return c.show(cmd, report, output.Table{Foot: report.Plan})
+	}
+	return cmd
+}
+
+func newBackendTestFence(c *ctl) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "test-fence REPLICA", Short: "Try failover.fence_exec on a server that has no users", Args: cobra.ExactArgs(1),
+		Long: "The coordinator runs the program exactly as in a failover, and checks that the server no longer\n" +
+			"responds. The server is really powered off, so it must be a replica or have no mailboxes. Run it\n" +
+			"on each coordinator.",
+		Example: "  murderctl backend test-fence be1r.example.org --yes",
+	}
+	yes := yesFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !cmd.Flags().Changed("timeout") {
+			c.timeout = 3 * time.Minute // the program may take two
+		}
+		report, err := c.applyFailover(cmd, *yes, failover.PathTestFence, failover.Request{Backend: args[0]})
+		if err != nil {
+			return err
+		}
+		return c.show(cmd, report, output.Table{Foot: report.Plan})
+	}
+	return cmd
+}

@@ -1,0 +1,32 @@
+package commands
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"murder/cluster/backends/failover"
+	"murder/cmd/murderctl/output"
+)
+
+func newReplicaSync(c *ctl) *cobra.Command {
+	return &cobra.Command{
+		Use: "sync BACKEND off|prefer|require", Short: "Acknowledge mail only once the replica has it", Args: cobra.ExactArgs(2),
+		Long: "With prefer or require, frontends wait for the replica before they acknowledge a delivery, APPEND,\n" +
+			"COPY or MOVE. Without a working replica, prefer still accepts mail, and require defers it. The mode\n" +
+			"follows the pair through switchovers and failovers. Run it on a coordinator.",
+		Example: "  murderctl backend replica sync be1.example.org prefer",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if !cmd.Flags().Changed("timeout") {
+				c.timeout = time.Minute // it tests the replication
+			}
+
+			req := failover.Request{Backend: args[0], Sync: args[1], By: operatorName()}
+			report, err := postBackend[failover.Report](c, cmd, failover.PathSync, req)
+			if err != nil {
+				return err
+			}
+			return c.show(cmd, report, output.Table{Foot: report.Plan})
+		},
+	}
+}

@@ -1,0 +1,110 @@
+package commands
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/internal/redact"
+)
+
+const missingFile = "missing.txt"
+
+// clusterFiles come from routes that older nodes have too.
+var clusterFiles = map[string]string{
+	"status.json":   "/v1/status",
+	"findings.json": "/v1/findings",
+	"backends.json": "/v1/backends",
+	"events.json":   "/v1/events?limit=1000",
+	// Changes of mailboxes soon push everything else out of the first list.
+	"events-node.json":    "/v1/events?limit=1000&kind=node",
+	"events-backend.json": "/v1/events?limit=1000&kind=backend",
+	"events-admin.json":   "/v1/events?limit=1000&kind=admin",
+}
+
+// diagnostics collects the files of murderctl debug.
+type diagnostics struct {
+	client     *admin.Client
+	timeout    time.Duration // of each request
+	cpuSeconds int
+
+	mu      sync.Mutex
+	files   map[string][]byte
+	missing map[string]string // reasons, by file or directory
+}
+
+// collect fails only if it is interrupted, or gets nothing at all.
+func (d *diagnostics) collect(ctx context.Context) error {
+	var wg sync.WaitGroup
+	for name, path := range clusterFiles {
+		wg.Go(func() {
+			data, err := getWithin[json.RawMessage](ctx, d.client, path, d.timeout)
+			d.add(name, redact.Text(data), err)
+		})
+	}
+
+	index, err := getWithin[admin.DebugIndex](ctx, d.client, admin.PathDebug, d.timeout)
+	if err != nil {
+		d.add("nodes", nil, fmt.Errorf("%w; this needs the admin socket of a node newer than 0.4.0", err))
+	}
+	for node, why := range index.Missing {
+		d.add("nodes/"+node, nil, errors.New(why))
+	}
+	for _, node := range index.Nodes {
+		wg.Go(func() { d.collectNode(ctx, node, index.Files) })
+	}
+	wg.Wait()
+
+	if len(d.files) == 0 && err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.missing)) {
+		d.files[missingFile] = fmt.Appendf(d.files[missingFile], "skipped %s: %s\n", name, d.missing[name])
+	}
+	return ctx.Err()
+}
+
+// collectNode stops at the first request that fails, so a hung node costs only one timeout.
+func (d *diagnostics) collectNode(ctx context.Context, node string, names []string) {
+	for _, name := range names {
+		path := url.PathEscape(node) + "/" + url.PathEscape(name)
+		file, err := getWithin[admin.DebugFile](ctx, d.client, fmt.Sprintf("%s/%s?seconds=%d", admin.PathDebug, path, d.cpuSeconds),
+			d.timeout+time.Duration(d.cpuSeconds)*time.Second)
+		if err != nil {
+			d.add("nodes/"+node, nil, err)
+			return
+		}
+
+		if file.Error != "" {
+			err = errors.New(file.Error)
+		}
+		d.add("nodes/"+path, file.Data, err)
+	}
+}
+
+func (d *diagnostics) add(name string, data []byte, err error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		d.missing[name] = "no response within --timeout"
+	case err != nil:
+		d.missing[name] = string(redact.Text([]byte(err.Error())))
+	default:
+		d.files[name] = data
+	}
+}
+
+func getWithin[T any](ctx context.Context, client *admin.Client, path string, limit time.Duration) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return admin.Call[T](ctx, client, http.MethodGet, path, nil)
+}

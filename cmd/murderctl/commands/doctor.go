@@ -1,0 +1,79 @@
+package commands
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"murder/cluster/admin"
+	"murder/cmd/murderctl/output"
+)
+
+func newDoctor(c *ctl) *cobra.Command {
+	return &cobra.Command{
+		Use: "doctor", Short: "List problems, each with the command to run next", Args: cobra.NoArgs,
+		Long: "Checks for mailbox conflicts, interrupted renames, stuck moves and unconfirmed creations; nodes that\n" +
+			"are unreachable, lagging or diverged; backends that are down or refuse the nodes' logins; and\n" +
+			"certificates, clocks and backups. Exits with 1 if there is a problem.",
+		Example: "  murderctl doctor\n" +
+			"  murderctl doctor -o json",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
+				found, err := client.Findings(ctx)
+				if err != nil {
+					return err
+				}
+				if output.Format(c.format).ForPeople() {
+					found = admin.WithoutRepeats(found)
+				}
+				t := output.Table{Head: []string{"LEVEL", "KIND", "SUBJECT", "DETAIL", "NEXT"}}
+				problems := 0
+				for _, f := range found {
+					t.Row(f.Level, f.Kind, f.Subject, f.Detail, f.Next)
+					if f.Level == admin.LevelProblem {
+						problems++
+					}
+				}
+				t.Foot = "no problems found"
+				if problems > 0 {
+					t.Foot = fmt.Sprintf("%d to check", problems)
+				}
+				if output.Format(c.format).ForPeople() {
+					printFindings(cmd.OutOrStdout(), found)
+					t = output.Table{Foot: t.Foot}
+				}
+				if err := c.show(cmd, found, t); err != nil {
+					return err
+				}
+				if problems > 0 {
+					return exitCode(1)
+				}
+				return nil
+			})
+		},
+	}
+}
+
+// printFindings is for people: sentences are too long for columns.
+func printFindings(w io.Writer, found []admin.Finding) {
+	w = output.Escaped(w)
+	for _, f := range found {
+		fmt.Fprintf(w, "%s: %s\n", strings.TrimSpace(f.Level+" "+f.Kind+" "+f.Subject), f.Detail)
+		impact := f.Impact
+		if impact == "" && f.Urgency == admin.UrgencyNow && f.Mailboxes > 0 {
+			impact = "This affects " + admin.Count(f.Mailboxes, "mailbox") + "."
+		}
+		if f.Urgency == admin.UrgencyNow && !f.Since.IsZero() {
+			impact = strings.TrimSpace("Since " + localTime(f.Since) + ". " + impact)
+		}
+		if impact != "" {
+			fmt.Fprintf(w, "    %s\n", impact)
+		}
+		for _, choice := range f.Choices() {
+			fmt.Fprintf(w, "    -> %s\n", choice)
+		}
+	}
+}

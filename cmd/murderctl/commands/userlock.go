@@ -1,0 +1,88 @@
+package commands
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/spf13/cobra"
+
+	"murder/cluster/admin"
+	"murder/cmd/murderctl/output"
+)
+
+func newUserLock(c *ctl) *cobra.Command {
+	var req admin.LockRequest
+	cmd := &cobra.Command{
+		Use: "lock USER --reason TEXT", Short: "Refuse a user's logins and close their sessions", Args: cobra.ExactArgs(1),
+		Long: "The lock holds on all frontends, for every protocol and credential, and for proxies and administrators\n" +
+			"who act as the user. Mail is still delivered, and the user's Sieve scripts still run. USER may be any\n" +
+			"login name or address of the user. Only administrators see the reason.",
+		Example: "  murderctl user lock jane --reason 'password phished, ticket 4711'",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req.User = args[0]
+			return c.changeLock(cmd, admin.PathLock, req, func(r admin.LockReport) string {
+				return fmt.Sprintf("%s is locked; sessions closed: %d", r.User, r.Disconnected)
+			})
+		},
+	}
+	cmd.Flags().StringVar(&req.Reason, "reason", "", "`text` for user status and the audit log")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "even if the name has neither an account nor a mailbox")
+	_ = cmd.MarkFlagRequired("reason") // the flag exists
+	return cmd
+}
+
+func newUserUnlock(c *ctl) *cobra.Command {
+	var req admin.LockRequest
+	cmd := &cobra.Command{
+		Use: "unlock USER", Short: "Let a locked user log in again", Args: cobra.ExactArgs(1),
+		Long:    "Also clears the user's cached logins, so that a password that was changed meanwhile stops working.",
+		Example: "  murderctl user unlock jane --reason 'new password set'",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req.User = args[0]
+			return c.changeLock(cmd, admin.PathUnlock, req, func(r admin.LockReport) string { return r.User + " is unlocked" })
+		},
+	}
+	cmd.Flags().StringVar(&req.Reason, "reason", "", "`text` for the audit log")
+	return cmd
+}
+
+func (c *ctl) changeLock(cmd *cobra.Command, path string, req admin.LockRequest, result func(admin.LockReport) string) error {
+	return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
+		report, err := admin.Call[admin.LockReport](ctx, client, http.MethodPost, path, req)
+		if err != nil {
+			return err
+		}
+		if report.Only != "" {
+			cmd.PrintErrf("warning: only node %s has confirmed the change; the others get it when they catch up\n", report.Only)
+		}
+		printNotes(cmd, nil, report.Missing)
+		if path == admin.PathLock {
+			warnNotLocked(cmd, report)
+		}
+		return c.show(cmd, report, output.Table{Foot: result(report)})
+	})
+}
+
+func newUserLocks(c *ctl) *cobra.Command {
+	return &cobra.Command{
+		Use: "locks", Short: "List the locked users", Args: cobra.NoArgs,
+		Example: "  murderctl user locks",
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
+				locks, err := admin.Call[[]admin.UserLock](ctx, client, http.MethodGet, admin.PathLocks, nil)
+				if err != nil {
+					return err
+				}
+				t := output.Table{Head: []string{"USER", "SINCE", "BY", "REASON"}}
+				for _, l := range locks {
+					t.Row(l.User, localTime(l.Since), l.By, l.Reason)
+				}
+				if len(locks) == 0 {
+					t.Foot = "no user is locked"
+				}
+				return c.show(cmd, locks, t)
+			})
+		},
+	}
+}

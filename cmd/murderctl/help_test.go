@@ -1,9 +1,0 @@
-package main
-
-import (
-	"testing"
-
-	"murder/test/kit/helptext"
-)
-
-func TestHelp(t *testing.T) { helptext.Check(t, newRoot) }

@@ -1,0 +1,187 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"murder/cluster"
+	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/backends/checkup"
+	"murder/cluster/backends/drain"
+	"murder/cluster/backends/enroll"
+	"murder/cluster/backends/failover"
+	"murder/cluster/backends/grants"
+	"murder/cluster/backends/move"
+	"murder/cluster/backends/reconcile"
+	"murder/cluster/backends/switchover"
+	"murder/cluster/backends/zone"
+	"murder/cluster/debug"
+	"murder/cluster/operator"
+	"murder/cluster/plans"
+	"murder/cluster/removal"
+	"murder/cluster/sessions"
+	"murder/cluster/userstatus"
+	"murder/internal/config"
+	listening "murder/internal/listen"
+	"murder/internal/obs"
+	"murder/lmtp/socketmap"
+)
+
+// routes is the table of the admin API: the socket, the TCP port and docs/reference/admin-api.md all come from it.
+// The docs call it on an empty daemon, so nothing here may use a service before a request arrives.
+func (d *daemon) routes() []admin.Route {
+	return slices.Concat(
+		admin.NodeRoutes(host{d.node, d}),
+		admin.ProcessRoutes(d),
+		admin.MigrationRoutes(cluster.Migrator(d.node)),
+		operator.ForgetRoutes(d.node.Operator, &d.failover),
+		backends.Routes(d.node.Backends()),
+		removal.Routes(&d.removal),
+		sessions.Routes(&d.sessions),
+		userstatus.Routes(&d.userStatus),
+		d.consoleRoutes(),
+		d.helpDeskRoutes(),
+		checkup.Routes(&d.checkup),
+		reconcile.Routes(&d.reconciler),
+		move.Routes(&d.mover),
+		drain.Routes(&d.planner),
+		grants.Routes(&d.identities.grants),
+		enroll.Routes(&d.enroll),
+		failover.Routes(&d.failover),
+		switchover.Routes(&d.switchover),
+		zone.Routes(d.node.Backends()),
+		admin.RoleChangeRoutes(d.failover.RoleChanges, d.switchover.RoleChanges),
+		plans.Routes(new(plans.Cache)),
+		debug.Routes(&d.debug),
+		d.ownRoutes(),
+	)
+}
+
+// ownRoutes have handlers in packages that do not import the cluster.
+func (d *daemon) ownRoutes() []admin.Route {
+	return []admin.Route{
+		admin.Raw(admin.Route{Method: "GET", Path: "/metrics", Access: admin.AccessPublic, Summary: "Export the [metrics](metrics.md).",
+			Response: admin.Body{Format: "Prometheus text format"}},
+			obs.MetricsHandler(d.reg).ServeHTTP),
+		admin.Raw(admin.Route{Method: "GET", Path: "/v1/recipients/{addr}", Access: admin.AccessLocal,
+			Summary:  "Check whether mail for an address can be delivered, on a node that delivers mail.",
+			Query:    []admin.Param{{Name: "stale", Summary: "`ok` accepts \"not found\" from the local map without a consistent read"}},
+			Response: admin.BodyOf[socketmap.Recipient]("with status 200, 404 or 503")},
+			d.recipient),
+	}
+}
+
+// allRoutes is the table without a running node. Its handlers must not be called.
+func allRoutes() []admin.Route { return (&daemon{node: new(cluster.Node)}).routes() }
+
+func newAdminReference() *cobra.Command {
+	return &cobra.Command{
+		Use: "admin-api", Short: "Write docs/reference/admin-api.md", Args: cobra.NoArgs, Hidden: true,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return admin.WriteReference(cmd.OutOrStdout(), allRoutes())
+		},
+	}
+}
+
+// openAdmin serves the admin API on its socket, and the unauthenticated part of it on a TCP port.
+func (d *daemon) openAdmin() error {
+	api := admin.NewAuditedHandler(d.routes(), &d.events)
+	if err := d.openConsole(api); err != nil {
+		return err
+	}
+	if path := d.cfg.Admin.Socket; path != "" {
+		ln, err := d.network.ListenWith(path, func() (net.Listener, error) { return listenUnix(path, 0o660) })
+		if err != nil {
+			return fmt.Errorf("listening for the admin API: %w", err)
+		}
+		d.serveHTTP(ln, api, socketCaller)
+	}
+	if addr := d.cfg.Admin.Listen; addr != "" {
+		ln, err := d.network.Listen(addr)
+		if err != nil {
+			return fmt.Errorf("listening for health checks and metrics: %w", err)
+		}
+		anonymous, handler := admin.Caller{Access: admin.AccessPublic}, api
+		if config.Loopback(addr) {
+			anonymous.Access, handler = admin.AccessLocal, admin.RequireOwnHost("/v1/", d.cfg.Console.Hostnames, api)
+		}
+		d.serveHTTP(ln, handler, func(net.Conn) admin.Caller { return anonymous })
+	}
+	return nil
+}
+
+// socketCaller identifies a client of the admin socket, whose file mode has already authorized it.
+func socketCaller(conn net.Conn) admin.Caller {
+	name := listening.PeerUser(conn)
+	if _, err := strconv.Atoi(name); err == nil { // no account has this ID, as is usual in a container
+		name = "uid " + name
+	}
+	return admin.Caller{Name: name, From: "admin socket as " + name, Access: admin.AccessAdmin, Delegate: true}
+}
+
+// host is a node in its process, which can serve only with what it has on this machine.
+type host struct {
+	*cluster.Node
+	daemon *daemon
+}
+
+// Live implements admin.Node.
+func (h host) Live() admin.Health { return h.daemon.live() }
+
+// Ready implements admin.Node. A node is ready only while its listeners are there: from the moment they are bound
+// to the moment it is told to stop.
+func (h host) Ready(ctx context.Context, q admin.ReadyQuery) admin.Health {
+	if !h.daemon.serving.Load() {
+		return admin.Health{Checks: []admin.Check{{Name: "listeners", Detail: "starting, stopping, or drained"}}}
+	}
+	health := h.Node.Ready(ctx, q)
+	h.daemon.services.checkReady(&health)
+	return health
+}
+
+// recipient answers whether mail for an address can be delivered, and where.
+func (d *daemon) recipient(w http.ResponseWriter, r *http.Request) {
+	if h := d.recipients.Load(); h != nil {
+		(*h).ServeHTTP(w, r)
+		return
+	}
+	http.Error(w, "this node delivers no mail", http.StatusNotFound)
+}
+
+// maxAdminConns limits the connections to each listener of the admin API.
+const maxAdminConns = 512
+
+func (d *daemon) serveHTTP(ln net.Listener, h http.Handler, identify func(net.Conn) admin.Caller) {
+	limit := maxAdminConns
+	if ln.Addr().Network() == "tcp" {
+		limit = fitConnections(limit)
+	}
+	srv := &http.Server{
+		Handler: h, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
+		ConnContext: func(ctx context.Context, conn net.Conn) context.Context { return admin.WithCaller(ctx, identify(conn)) },
+	}
+	listening.LimitHTTP(srv, limit, d.log.With("protocol", "admin"))
+	d.admin = append(d.admin, srv)
+	go func() {
+		if err := srv.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
+			d.fail(fmt.Errorf("serving the admin API on %s: %w", ln.Addr(), err))
+		}
+	}()
+}
+
+// fail reports the first part that broke.
+func (d *daemon) fail(err error) {
+	select {
+	case d.failed <- err:
+	default:
+	}
+}

@@ -1,0 +1,108 @@
+package daemon
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"murder/cluster/backends"
+	"murder/cluster/backends/checkup"
+	"murder/cluster/backends/drain"
+	"murder/cluster/backends/failover"
+	"murder/cluster/backends/move"
+	"murder/cluster/backends/mtawait"
+	"murder/cluster/backends/provision"
+	"murder/cluster/backends/reconcile"
+	"murder/cluster/backends/switchover"
+	"murder/cluster/backends/syncrep"
+	"murder/cluster/jobs"
+	clusterservice "murder/cluster/service"
+	"murder/internal/backend"
+	"murder/internal/placement"
+)
+
+// registerBackendServices adds the features that work on backends.
+func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backends.Registry) {
+	registry.SetAdmin(adminSettings(d.cfg, d.network))
+	if d.cfg.IMAP.ProbeInterval.Never() {
+		registry.Health.StopRoutineProbes()
+	}
+	runner := jobs.New(h, jobs.Config{})
+	d.delegate.Register(h, registry)
+	d.provision.Register(h, provision.Config{Backends: registry, Placement: d.servedPlacement, Account: d.newUserAccount})
+	d.undeleter.Register(h, registry)
+	d.checkup.Register(h, checkup.Config{Backends: registry, Frontend: d.checkedFrontend, Logins: d.operations.logins,
+		Replication: d.failover.CheckReplication})
+	d.reconciler.Register(h, reconcile.Config{Backends: registry, Migrating: d.cfg.Migration.Master != "",
+		Every: func() time.Duration { return d.reloaded.Load().Reconcile.Every.Duration }})
+	d.relay.Register(h, d.relayConfig(registry))
+	d.syncrep.Register(h, d.syncrepConfig(registry))
+	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
+		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
+	d.enroll.Register(h, d.enrollConfig(registry))
+	mtaWait := mtawait.Register(h, mtawait.Config{Settle: d.moveSettle, LastLookup: d.domains.LastBackendLookup})
+	d.mover.Register(h, move.Config{Backends: registry, Jobs: runner, Settings: d.moveSettings, TempDir: d.cfg.Node.DataDir,
+		Occupants: d.services.occupants, MTAWait: mtaWait})
+	d.switchover.Register(h, switchover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Occupants: d.services.occupants,
+		Socketmap: d.cfg.Serves() && d.cfg.Listens("socketmap"), MTAWait: mtaWait})
+	d.planner.Register(h, drain.Config{Mover: &d.mover, Backends: registry, Placement: d.servedPlacement})
+}
+
+func (d *daemon) syncrepConfig(registry *backends.Registry) syncrep.Config {
+	cfg := syncrep.Config{Barrier: d.relay.Barrier, Responds: registry.Responds, Unrouted: d.lacksProxyTransport,
+		Pairs: &d.failover, DataDir: d.cfg.Node.DataDir}
+	if d.cfg.Serves() {
+		cfg.Recent = &d.userStatus.Recent
+	}
+	return cfg
+}
+
+func (d *daemon) moveSettle() (wait time.Duration, explicit bool) {
+	settle := d.reloaded.Load().Move.Settle
+	return settle.Duration, settle.Explicit
+}
+
+func (d *daemon) moveSettings() move.Settings {
+	m := d.reloaded.Load().Move
+	return move.Settings{Keep: m.Keep.Duration, RetryDelay: m.RetryDelay.Duration,
+		Timeout: m.Timeout.Duration, Rate: uint64(m.Rate)}
+}
+
+// servedPlacement returns where this node places new users, or nil unless it is serving as a frontend.
+func (d *daemon) servedPlacement() *placement.Config {
+	if !d.serving.Load() || !d.cfg.Serves() {
+		return nil
+	}
+	return new(d.placement())
+}
+
+// checkedFrontend returns what the checks need of a frontend, or nil unless this node is serving as one.
+func (d *daemon) checkedFrontend() *checkup.Frontend {
+	if !d.serving.Load() || !d.cfg.Serves() {
+		return nil
+	}
+	f := &checkup.Frontend{Backends: d.backends, Namespace: namespace(&d.cfg.Namespace), Own: d.own.listens,
+		Watch: !d.cfg.IMAP.ProbeInterval.Never()}
+	for _, svc := range []backend.Service{backend.IMAP, backend.LMTP, backend.Sieve, backend.POP3} {
+		if d.cfg.Listens(svc.String()) {
+			f.Services = append(f.Services, svc)
+		}
+	}
+	// No name is guessed, not even "cyrus": a backend with autocreate_quota would give a wrong guess an inbox.
+	f.Admins = slices.DeleteFunc(d.sameNames(d.current().Users.Admins), func(name string) bool { return strings.HasPrefix(name, "group:") })
+	return f
+}
+
+// logins are the last logins of backends at this node's MUPDATE server.
+func (o *operations) logins() (list []checkup.Login) {
+	o.mu.Lock()
+	srv := o.mupdate
+	o.mu.Unlock()
+	if srv == nil {
+		return nil
+	}
+	for _, l := range srv.Logins() {
+		list = append(list, checkup.Login{Peer: l.Peer, Identity: l.Identity, Known: l.Known, Servers: l.Servers, Refusal: l.Refusal, Age: time.Since(l.At)})
+	}
+	return list
+}

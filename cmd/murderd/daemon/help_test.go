@@ -1,0 +1,9 @@
+package daemon
+
+import (
+	"testing"
+
+	"murder/test/kit/helptext"
+)
+
+func TestHelp(t *testing.T) { helptext.Check(t, newRoot) }

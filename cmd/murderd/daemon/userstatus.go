@@ -1,0 +1,47 @@
+package daemon
+
+import (
+	"context"
+
+	"murder/cluster/backends"
+	"murder/cluster/backends/syncrep"
+	clusterservice "murder/cluster/service"
+	"murder/cluster/userstatus"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+func (d *daemon) registerUserStatus(h *clusterservice.Host) {
+	cfg := userstatus.Config{Frontend: d.probedFrontend, Tester: d.loginTester,
+		Namespace: namespace(&d.cfg.Namespace), Lookup: d.delegate.Lookup, LookupLeaderless: d.delegate.LookupLeaderless,
+		DialAdmin: func(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error) {
+			return d.node.Backends().Admin(backends.ReachInService).Dial(ctx, server)
+		},
+		Bypassed:        func() bool { return !d.domains.LastBackendLookup().IsZero() },
+		UnprotectedFrom: syncrep.UnprotectedFrom,
+	}
+	if d.cfg.Serves() {
+		cfg.Recipient = d.mapping().Recipient
+	}
+	d.userStatus.Register(h, cfg)
+}
+
+// probedFrontend returns what a user's checks need of a frontend, or nil unless this node is serving as one.
+func (d *daemon) probedFrontend() *userstatus.Frontend {
+	if !d.serving.Load() || !d.cfg.Serves() {
+		return nil
+	}
+	f := &userstatus.Frontend{Namespace: namespace(&d.cfg.Namespace), Backends: d.backends, Login: d.users.login.Load(),
+		Autocreate: d.cfg.IMAP.Autocreate, Sieve: d.cfg.Listens("sieve"), Recipient: d.mapping().Recipient}
+	for _, protocol := range []string{"pop3", "imap"} {
+		if d.cfg.Listens(protocol) {
+			f.Protocol = protocol
+		}
+	}
+	d.operations.mu.Lock()
+	defer d.operations.mu.Unlock()
+	if srv := d.operations.lmtp; srv != nil {
+		f.ProbeRecipient, f.ProbeLMTP = srv.ProbeRecipient, srv.Probe
+	}
+	return f
+}
