@@ -64,9 +64,13 @@ func (t *Task) step(step, data string, exclusive, pinned bool) error {
 	if max(len(step), len(data)) > fsm.MaxJobText {
 		return Permanent(fmt.Errorf("a step and its data have at most %d bytes each", fsm.MaxJobText))
 	}
-	return t.update(fsm.RenewItem, t.runner.cfg.Lease, func(p *fsm.ItemReport) {
+	err := t.update(fsm.RenewItem, t.runner.cfg.Lease, func(p *fsm.ItemReport) {
 		p.Step, p.Data, p.Exclusive, p.Pinned = step, data, exclusive || pinned && p.Exclusive, pinned
 	})
+	if err == nil {
+		t.runner.host.Log.Debug("job step", "job", t.Job.ID, "item", t.Item.Name, "step", step)
+	}
+	return err
 }
 
 // SetProgress sets how much of Item.Size is done. It is stored with the next renewal of the lease.

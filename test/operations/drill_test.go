@@ -49,7 +49,7 @@ func TestDurableZoneLoss(t *testing.T) {
 		s.protect("prefer", s.servers[:2]...)
 
 		d.loseNorth(t)
-		t.Logf("Cyrus %s, after the failover: %s", s.servers[0].Release(), d.checkMail())
+		t.Logf("Cyrus %s, after the failover: %s", s.servers[0].node().Release(), d.checkMail())
 
 		d.returnNorth()
 		t.Logf("after the return: %s", d.checkMail())
@@ -73,7 +73,7 @@ func (d drill) loseNorth(t *testing.T) {
 	d.awaitProtected(d.servers[:2]...)
 	lost := time.Now()
 	d.powerOffZone("north")
-	must(d.server("be1").Erase(cyrus.AllData))
+	d.server("be1").erase()
 	atNorth.abort()
 	if !await(resumeLimit, func() bool { return d.leader() == "c2" }) {
 		fail(stopped, "c2 does not become the leader")
@@ -144,7 +144,7 @@ func (d drill) checkPairs() {
 	d.awaitProtected(d.servers[:2]...)
 	replicas := map[string]string{}
 	for _, user := range userNames {
-		replicas[user] = d.server(d.pairOf(d.home(user)).Replica).Addr(cyrus.IMAPPort)
+		replicas[user] = d.server(d.pairOf(d.home(user)).Replica).addr(cyrus.IMAPPort)
 	}
 	d.checkLedger(d.ledger, replicas)
 }
@@ -190,7 +190,7 @@ func (s *site) serversAmong(hosts []string) []*server {
 
 // restartWith adds a line to a section of a node's configuration.
 func (s *site) restartWith(id, section, line string) {
-	file, header := s.cluster.Env(strings.ToUpper(id)+"_CONFIG"), "["+section+"]\n"
+	file, header := s.real().cluster.Env(strings.ToUpper(id)+"_CONFIG"), "["+section+"]\n"
 	text, err := os.ReadFile(file)
 	must(err)
 	before, after, found := strings.Cut(string(text), header)

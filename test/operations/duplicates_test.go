@@ -1,4 +1,4 @@
-//go:build cyrus
+//go:build cyrus || sim
 
 package operations
 
@@ -38,7 +38,7 @@ func (s *site) separate(finding string) {
 	s.doOnServer(step{"expire"}, n) // the nightly job comes before the operator
 	s.checkDisks()
 	commands = append(commands, "LOCALDELETE "+old, "LOCALDELETE "+quoted(match[1]), "RENAME "+copied+" "+old)
-	s.with(n.Addr(cyrus.IMAPPort), "cyrus", func(c session) {
+	s.with(n.addr(cyrus.IMAPPort), "cyrus", func(c session) {
 		for _, command := range commands {
 			if s.note(command); !c.change(command) {
 				return

@@ -1,16 +1,13 @@
-//go:build cyrus
+//go:build cyrus || sim
 
 package operations
 
 import (
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
-
-	"murder/test/cyrus"
 )
 
 // past is what a backup can bring back.
@@ -22,7 +19,8 @@ type past struct {
 
 type snapshot struct {
 	past
-	volume cyrus.Volume
+	restore func()
+	taken   time.Time
 }
 
 type savedMap struct {
@@ -52,7 +50,7 @@ func (p past) excuse() {
 
 func (n *server) startSync() {
 	if n.replicates && !n.stalled && n.up() && n.stopSync == nil {
-		n.stopSync = n.Daemon("sync_client", "-R", "-L")
+		n.stopSync = n.startSyncClient()
 	}
 }
 
@@ -72,10 +70,7 @@ func (s *site) catchUp(n *server, limit time.Duration) bool {
 	if _, replica := s.role(n); replica == nil && n.relayed { // the relay refuses its sync_client, so its log stays
 		return true
 	}
-	return await(limit, func() bool {
-		logs, err := filepath.Glob(n.Dir() + "/conf/sync/log*")
-		return err == nil && len(logs) == 0
-	})
+	return await(limit, func() bool { return !n.hasSyncLog() })
 }
 
 // lags reports whether a backend's replication is stuck. doctor would take five minutes to say so.
@@ -132,7 +127,7 @@ func (s *site) push(n *server) {
 
 // tool runs one of Cyrus's programs, and kills it if it takes too long.
 func (s *site) tool(n *server, name string, args ...string) bool {
-	_, err := n.ExecWithin(stepLimit/3, name, args...)
+	err := n.exec(stepLimit/3, name, args...)
 	if err != nil {
 		s.note(fmt.Sprintf("%s: %.300s", n.Name, err))
 	}
@@ -144,7 +139,7 @@ func (s *site) endReplication(n *server) {
 	n.endSync()
 	n.replicates, n.relayed, n.syncConf = false, false, nil
 	s.configure(n)
-	must(os.RemoveAll(n.Dir() + "/conf/sync"))
+	n.removeSyncLog()
 }
 
 func (s *site) takeSnapshot(n *server) {
@@ -156,17 +151,21 @@ func (s *site) takeSnapshot(n *server) {
 			n.startSync()
 		}()
 	}
-	volume, err := n.Snapshot(cyrus.AllData)
-	must(err)
-	n.snapshot = &snapshot{s.now(), volume}
+	restore := n.saveDisk()
+	n.snapshot = &snapshot{s.now(), restore, time.Now()}
 }
+
+// backupAge lets the leader raise the restore counter, which it does at least every eight seconds. It cannot notice a restore to
+// a later state.
+const backupAge = 9 * time.Second
 
 func (s *site) restoreDisk(n *server) {
 	if n.snapshot == nil {
 		return
 	}
+	time.Sleep(time.Until(n.snapshot.taken.Add(backupAge)))
 	s.kill(n)
-	s.replaceDisk(n, func() { must(n.Mount(n.snapshot.volume)) })
+	s.replaceDisk(n, n.snapshot.restore)
 	n.snapshot.excuse()
 	// The disk may now have the name under an earlier owner, or the owner under an earlier name. Only a person can sort that out.
 	records := s.records()
@@ -181,7 +180,7 @@ func (s *site) restoreDisk(n *server) {
 
 func (s *site) loseDisk(n *server) {
 	s.kill(n)
-	s.replaceDisk(n, func() { must(n.Erase(cyrus.AllData)) })
+	s.replaceDisk(n, n.erase)
 	// A user who is newer than a restored map may have existed only on this disk.
 	records := s.records()
 	for name, p := range s.people {
@@ -193,7 +192,7 @@ func (s *site) loseDisk(n *server) {
 }
 
 func (s *site) saveMap() {
-	file := filepath.Join(s.cluster.Dir, time.Now().Format("map-150405.000"))
+	file := filepath.Join(s.platform.dir(), time.Now().Format("map-150405.000"))
 	if s.operate("backup", "save", file) {
 		s.savedMap = &savedMap{s.now(), file}
 	}

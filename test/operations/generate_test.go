@@ -29,12 +29,39 @@ type generator struct {
 	depth   int
 }
 
-// generate returns the script of a seed.
-func generate(from uint64) script {
+// generate returns the script of a seed. Few have separate hosts, because such a site costs several times as much.
+func generate(from uint64) script { return draw(from, from%5 == 0).script }
+
+// generateForSimulation returns a script with faults that take a real site too long to search. It runs there too.
+func generateForSimulation(from uint64) script {
+	g := draw(from, from%5 != 0)
+	for _, option := range unmodelledOptions {
+		delete(g.config, option)
+	}
+
+	drawn := g.steps
+	g.steps = nil
+	for _, st := range drawn {
+		switch {
+		case st[0] == "cut" && g.chance(50):
+			st[0] = g.pick([]string{"drop-from", "drop-to"})
+		case slices.Contains(jobVerbs, st[0]) && g.chance(30):
+			g.config["log"] = "debug"
+			g.add("crash-at", strconv.Itoa(1+g.IntN(maxJobSteps)))
+		}
+		g.add(st...)
+	}
+	return g.script
+}
+
+// maxJobSteps is how many steps the longest job, a move, commits.
+const maxJobSteps = 8
+
+func draw(from uint64, separateHosts bool) *generator {
 	g := &generator{Rand: seed.From(from), script: script{config: config{}}, servers: []string{"be1", "be2"},
 		replica: map[string]string{}, home: map[string]string{"ann": "be1", "bob": "be1", "cat": "be2"}}
 	for _, option := range slices.Sorted(maps.Keys(options)) {
-		if option == "hosts" || option == "sync" { // these depend on the seed's number
+		if option == "hosts" || option == "sync" || option == "log" { // these depend on the seed's number, or on the steps
 			continue
 		}
 		if values := options[option]; g.chance(map[string]int{"replicas": 50, "replication": -15}[option] + 35) {
@@ -48,7 +75,7 @@ func generate(from uint64) script {
 	if from%3 != 1 && g.config.replicas() > 0 && g.config.is("replication", "relay") {
 		g.config["sync"] = options["sync"][1+from%3/2]
 	}
-	if from%5 == 0 { // few, because such a site costs several times as much
+	if separateHosts {
 		g.config["hosts"] = options["hosts"][1+from/5%2]
 		g.focus = "ann"
 		g.nodeOutage()
@@ -62,7 +89,7 @@ func generate(from uint64) script {
 		g.focus = g.pick(userNames[:3])
 		g.incident()
 	}
-	return g.script
+	return g
 }
 
 func (g *generator) chance(percent int) bool    { return g.IntN(100) < percent }

@@ -1,4 +1,4 @@
-//go:build cyrus
+//go:build cyrus || sim
 
 package operations
 
@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/test/cyrus"
 )
 
@@ -24,9 +25,7 @@ func (s *site) frontend(service string) string { return s.cluster.Addr(s.working
 // leader returns the coordinator that leads.
 func (s *site) leader() (id string) {
 	elected := await(finalLimit, func() bool {
-		ctx, cancel := context.WithTimeout(context.Background(), stepLimit)
-		defer cancel()
-		status, _ := s.cluster.Status(ctx, s.working(coordinators)) // it names no leader after an error
+		status, _ := query[admin.Status](s, "cluster", "status") // it names no leader after an error
 		id = status.Leader
 		return id != ""
 	})
@@ -86,10 +85,16 @@ func (s *site) inject(st step) {
 		}
 	case "cut":
 		s.network.Cut(host, s.peers(st[2])...)
+	case "drop-from":
+		s.network.CutOneWay(host, s.peers(st[2])...)
+	case "drop-to":
+		for _, peer := range s.peers(st[2]) {
+			s.network.CutOneWay(peer, host)
+		}
 	case "slow":
 		s.network.DelayGreetings(host, greetingDelay)
 	case "spool":
-		must(n.SetSpool(cyrus.SpoolState(st[2])))
+		n.setSpool(cyrus.SpoolState(st[2]))
 	}
 	s.faults[host] = st
 }
@@ -127,12 +132,12 @@ func (s *site) repairHost(host string) {
 		if s.runsNode(host) {
 			must(s.cluster.Resume(host))
 		}
-	case "cut":
+	case "cut", "drop-from", "drop-to":
 		s.network.Reconnect(host)
 	case "slow":
 		s.network.DelayGreetings(host, 0)
 	case "spool":
-		must(s.server(host).SetSpool(cyrus.SpoolWorking))
+		s.server(host).setSpool(cyrus.SpoolWorking)
 	}
 
 	if s.runsNode(host) {

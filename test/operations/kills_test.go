@@ -28,7 +28,7 @@ func TestDurableKills(t *testing.T) {
 			t.Parallel()
 			rnd := seed.From(seed.Take(t))
 			withSite(bin, config{"replicas": "2"}, func(s *site) {
-				t.Logf("Cyrus %s, %s, %d kills: %s", s.servers[0].Release(), mode, each, s.killRepeatedly(mode, each, rnd))
+				t.Logf("Cyrus %s, %s, %d kills: %s", s.servers[0].node().Release(), mode, each, s.killRepeatedly(mode, each, rnd))
 			}).report(t)
 		})
 	}
@@ -58,13 +58,13 @@ func (s *site) killRepeatedly(mode string, kills int, rnd *rand.Rand) audit {
 		}
 		s.killUnderLoad(victim, writers, patience, rnd)
 		a := s.checkLedger(l, map[string]string{
-			users[dead]:  replicas[dead].Addr(cyrus.IMAPPort),
-			users[alive]: backends[alive].Addr(cyrus.IMAPPort),
+			users[dead]:  replicas[dead].addr(cyrus.IMAPPort),
+			users[alive]: backends[alive].addr(cyrus.IMAPPort),
 		})
 		s.note(fmt.Sprintf("after kill %d: %s", round+1, a))
 	}
 
-	must(victim.Erase(cyrus.AllData))
+	victim.erase()
 	s.mustFailOver(victim)
 	s.doctor() // with require, it says how to accept mail without a replica
 	return s.resumeAndCheck(l, writers)

@@ -1,4 +1,4 @@
-//go:build cyrus
+//go:build cyrus || sim
 
 package operations
 
@@ -21,6 +21,7 @@ const (
 	exposed   = "a user reads another's mail"
 	reusedUID = "a UID names two messages"
 	hidden    = "a user does not see all their mail at the end"
+	crashed   = "a node panics, or exits by itself"
 	stopped   = "one host stops mail or its replication"
 	misjudged = "a backend that has lost no data counts as restored"
 	unhealthy = "doctor's advice does not lead to a clean state"

@@ -3,22 +3,15 @@
 package operations
 
 import (
-	"cmp"
 	"fmt"
 	"os"
-	"path/filepath"
 	"runtime"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/hosts"
 	"murder/test/kit/parallel"
-	"murder/test/kit/seed"
 )
 
 func TestMain(m *testing.M) {
@@ -80,113 +73,42 @@ func programs(t testing.TB) string {
 	return bin
 }
 
-func duration(t *testing.T, variable string, otherwise time.Duration) time.Duration {
-	d, err := time.ParseDuration(cmp.Or(os.Getenv(variable), otherwise.String()))
-	if err != nil {
-		t.Fatalf("%s: %v", variable, err)
+// checkModel is set if the simulation is built too.
+var checkModel func(t *testing.T, sc script, real outcome)
+
+// playKept plays a kept script, which must end in the same way in the simulation.
+func playKept(t *testing.T, bin string, sc script) {
+	if o := play(t, bin, sc); o.failure == nil && checkModel != nil {
+		checkModel(t, sc, o)
 	}
-	return d
 }
 
-// play runs a script, and shrinks it for at most MURDER_SHRINK if it fails.
-func play(t *testing.T, bin string, sc script) {
+func play(t *testing.T, bin string, sc script) outcome {
 	if sc.config.hasHosts() {
 		defer reserveHosts(t)()
 	}
 	t.Logf("the script:\n%s", sc)
-	o := run(bin, sc)
-	if o.failure == nil {
-		if os.Getenv("MURDER_KEEP") != "" {
-			t.Log(o.account)
-		}
-		return
-	}
-	sc.steps = sc.steps[:o.ran]
-	if o.failure.kind != brokenTest {
-		end := time.Now().Add(duration(t, "MURDER_SHRINK", 2*time.Minute))
-		sc = shrink(sc, func(trial script) (int, bool) {
-			if time.Now().After(end) {
-				return 0, false
-			}
-			again := run(bin, trial)
-			same := again.failure != nil && again.failure.kind == o.failure.kind
-			if same {
-				o = again
-			}
-			return again.ran, same
-		})
-	}
-	t.Errorf("what happened:\n%s\n%v\n\nTo repeat it, save this and set MURDER_SCRIPT to the file:\n\n# %s\n%s", o.account, o.failure, o.failure.kind, sc)
+	return playWith(t, func(sc script) outcome { return run(bin, sc) }, sc)
 }
 
 // TestSeeds plays the scripts of fixedSeeds, or that of MURDER_SEED. With MURDER_SOAK it plays one seed after the other for so long.
 func TestSeeds(t *testing.T) {
 	t.Parallel()
 	bin := programs(t)
-	playSeed := func(t *testing.T, from uint64) {
-		t.Logf("MURDER_SEED=%d does the same again", from)
-		play(t, bin, generate(from))
-	}
-	if soak := duration(t, "MURDER_SOAK", 0); soak > 0 {
-		var next atomic.Uint64
-		next.Store(seed.Take(t))
-		var workers sync.WaitGroup
-		end := time.Now().Add(soak)
-		for range 3 {
-			workers.Go(func() {
-				for time.Now().Before(end) {
-					from := next.Add(1) - 1
-					t.Run(fmt.Sprint(from), func(t *testing.T) { playSeed(t, from) })
-				}
-			})
-		}
-		workers.Wait()
-		return
-	}
-	seeds := fixedSeeds
 	if os.Getenv("MURDER_SCRIPT") != "" {
 		t.Skip("only MURDER_SCRIPT is played")
 	}
-	if os.Getenv("MURDER_SEED") != "" {
-		seeds = []uint64{seed.Take(t)}
-	}
-	for _, from := range seeds {
-		t.Run(fmt.Sprint(from), func(t *testing.T) {
-			t.Parallel()
-			playSeed(t, from)
-		})
-	}
-}
-
-// eachScript runs a subtest for each script in dir, or for those that MURDER_SCRIPT matches. The first line of such a
-// file names the invariant that it once broke.
-func eachScript(t *testing.T, dir string, test func(t *testing.T, sc script, invariant string)) {
-	files, err := filepath.Glob(cmp.Or(os.Getenv("MURDER_SCRIPT"), dir+"/*.txt"))
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no scripts found; MURDER_SCRIPT needs an absolute path: %v", err)
-	}
-	for _, file := range files {
-		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			t.Parallel()
-			text, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			sc, err := parseScript(string(text))
-			if err != nil {
-				t.Fatal(err)
-			}
-			first, _, _ := strings.Cut(string(text), "\n")
-			test(t, sc, strings.TrimPrefix(first, "# "))
-		})
-	}
+	eachSeed(t, fixedSeeds, 3, func(t *testing.T, from uint64) {
+		t.Logf("MURDER_SEED=%d does the same again", from)
+		play(t, bin, generate(from))
+	})
 }
 
 // TestScripts plays the scripts that have failed before.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	bin := programs(t)
-	eachScript(t, "testdata", func(t *testing.T, sc script, _ string) { play(t, bin, sc) })
+	eachScript(t, "testdata", func(t *testing.T, sc script, _ string) { playKept(t, bin, sc) })
 }
 
 // TestHostScripts plays a script for each fault of a host.
@@ -195,7 +117,7 @@ func TestHostScripts(t *testing.T) {
 		t.Skip("TestScripts plays MURDER_SCRIPT")
 	}
 	bin := programs(t)
-	eachScript(t, "testdata/hosts", func(t *testing.T, sc script, _ string) { play(t, bin, sc) })
+	eachScript(t, "testdata/hosts", func(t *testing.T, sc script, _ string) { playKept(t, bin, sc) })
 }
 
 // TestSyncScripts plays the scripts for synchronous replication.
@@ -205,7 +127,7 @@ func TestSyncScripts(t *testing.T) {
 	}
 	t.Parallel()
 	bin := programs(t)
-	eachScript(t, "testdata/sync", func(t *testing.T, sc script, _ string) { play(t, bin, sc) })
+	eachScript(t, "testdata/sync", func(t *testing.T, sc script, _ string) { playKept(t, bin, sc) })
 }
 
 // TestSoakFindings plays the scripts that have failed in long runs.
@@ -213,7 +135,7 @@ func TestSoakFindings(t *testing.T) {
 	harness.Long(t)
 	t.Parallel()
 	bin := programs(t)
-	eachScript(t, "testdata/soak", func(t *testing.T, sc script, _ string) { play(t, bin, sc) })
+	eachScript(t, "testdata/soak", func(t *testing.T, sc script, _ string) { playKept(t, bin, sc) })
 }
 
 // TestFindsKnownFaults shows that the checks work: with the last release that had these faults, each script breaks its invariant.

@@ -112,10 +112,10 @@ func underLoad(t testing.TB, hosts string, faults func(*site)) {
 		}
 
 		s.inject(poweredOff.of(backend.Name))
-		must(backend.Erase(cyrus.AllData)) // not loseDisk, which excuses mail that the replica lacks
+		backend.erase() // not loseDisk, which excuses mail that the replica lacks
 		s.mustFailOver(backend)
 
-		counts, err := load.Count(replica.Addr(cyrus.IMAPPort))
+		counts, err := load.Count(replica.addr(cyrus.IMAPPort))
 		must(err)
 		if harm := slices.Concat(counts.Lost, counts.Bounced, counts.Gone); len(harm) > 0 {
 			fail(destroyed, fmt.Sprintf("%d faults: %.1000s", len(harm), strings.Join(harm, "\n")))
@@ -183,11 +183,11 @@ func (s *site) eachCoordinator(t testing.TB, o outage) (all []pauses) {
 func (s *site) makeLeader(id string) {
 	ctx, cancel := context.WithTimeout(context.Background(), finalLimit)
 	defer cancel()
-	must(s.cluster.AwaitWhole(ctx))
+	must(s.real().cluster.AwaitWhole(ctx))
 	if !await(finalLimit, func() bool { return s.leader() == id || s.operate("cluster", "transfer", id) }) {
 		fail(brokenTest, id+" does not become the leader")
 	}
-	must(s.cluster.AwaitWhole(ctx))
+	must(s.real().cluster.AwaitWhole(ctx))
 }
 
 // tcpInfo matches a connection in the output of ss: the last byte of the peer's address, the bytes received, and the idle time.
@@ -199,7 +199,7 @@ func (s *site) relayInUse() (id string) {
 
 	found := await(resumeLimit, func() bool {
 		least := maxIdleMillis
-		connections := s.onHost("be3", "ss", "-Htin", "state", "established", fmt.Sprint("sport = :", cyrus.SyncPort))
+		connections := s.real().onHost("be3", "ss", "-Htin", "state", "established", fmt.Sprint("sport = :", cyrus.SyncPort))
 		for _, match := range tcpInfo.FindAllStringSubmatch(connections, -1) {
 			received, _ := strconv.Atoi(match[2])
 			idle, _ := strconv.Atoi(match[3]) // ss omits 0

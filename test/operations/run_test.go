@@ -1,4 +1,4 @@
-//go:build cyrus
+//go:build cyrus || sim
 
 package operations
 
@@ -7,10 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"testing"
 	"time"
-
-	"murder/test/kit/safety"
 )
 
 // finalLimit is how long the site may take to recover at the end, and stuckLimit how long it may make no progress.
@@ -18,42 +15,45 @@ const finalLimit, stuckLimit = 3 * time.Minute, 30 * time.Second
 
 // outcome is the result of a script.
 type outcome struct {
-	failure *failure // nil if all invariants held
-	ran     int      // steps
-	account string
+	failure  *failure // nil if all invariants held
+	ran      int      // steps
+	account  string
+	finalMap []string // of a script that has passed
 }
 
-// report fails a test that has no script to shrink.
-func (o outcome) report(t testing.TB) {
-	t.Helper()
-	if f := o.failure; f != nil {
-		t.Fatalf("what happened:\n%s\n%s%v", o.account, safety.If(!slices.Contains([]string{brokenTest, stopped, unhealthy}, f.kind)), f)
-	}
-	if os.Getenv("MURDER_KEEP") != "" {
-		t.Log(o.account)
-	}
-}
-
-// run plays a script on a new site with the programs in bin.
-func run(bin string, sc script) outcome {
+// runOn plays a script on a new site.
+func runOn(p platform, sc script) outcome {
 	ran := 0
-	o := withSite(bin, sc.config, func(s *site) {
+	var finalMap []string
+	o := withSiteOn(p, sc.config, func(s *site) {
 		s.check()
 		for _, st := range sc.steps {
 			ran++
 			fmt.Fprintf(&s.log, "%6.1f %s\n", time.Since(s.began).Seconds(), st)
-			s.do(st)
+			s.doWithCrash(st)
 			s.check()
 		}
 		s.finish()
+		finalMap = s.usersFolders()
 	})
-	o.ran = ran
+	o.ran, o.finalMap = ran, finalMap
 	return o
 }
 
-// withSite starts a site, and removes it when use has returned or failed.
-func withSite(bin string, c config, use func(*site)) (o outcome) {
-	s := &site{config: c, bin: bin, began: time.Now(), retries: map[string]int{}, locked: map[string]bool{},
+// usersFolders returns the map's records, apart from those of deleted folders and of Sieve scripts.
+func (s *site) usersFolders() (lines []string) {
+	for name, r := range s.records() {
+		if !strings.Contains(name, "DELETED.") && !strings.HasSuffix(name, ".#sieve") {
+			lines = append(lines, fmt.Sprint(name, " ", r.state, " ", r.server))
+		}
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+// withSiteOn starts a site, and removes it when use has returned or failed.
+func withSiteOn(p platform, c config, use func(*site)) (o outcome) {
+	s := &site{config: c, platform: p, began: time.Now(), retries: map[string]int{}, locked: map[string]bool{},
 		faults: map[string]step{}, commandLimit: stepLimit, mail: mail{people: map[string]*person{}, uids: map[uid]*message{}}}
 	defer s.close()
 	defer func() {
@@ -62,10 +62,10 @@ func withSite(bin string, c config, use func(*site)) (o outcome) {
 			if o.failure, ok = r.(*failure); !ok {
 				panic(r)
 			}
-			if os.Getenv("MURDER_KEEP") != "" && s.rig != nil {
-				s.note(s.rig.Logs(3000) + s.cluster.Logs(300))
-			} else if (o.failure.kind == brokenTest || o.failure.kind == stopped) && s.rig != nil {
-				s.note(s.rig.Logs(15) + s.cluster.Logs(15))
+			if os.Getenv("MURDER_KEEP") != "" {
+				s.note(p.logs(3000))
+			} else if o.failure.kind == brokenTest || o.failure.kind == stopped {
+				s.note(p.logs(15))
 			}
 		}
 		o.account = s.log.String()
@@ -96,6 +96,8 @@ func (s *site) do(st step) {
 		s.doGlobal(st[0])
 	} else if slices.Contains(hostFaults, st[0]) {
 		s.inject(st)
+	} else if st[0] == "crash-at" {
+		s.crashAt(st[1])
 	} else if st[0] == "create-user" {
 		s.createUser(st[1], s.server(st[2]))
 	} else if n := s.server(st[1]); n != nil {

@@ -26,6 +26,7 @@ var options = map[string][]string{
 	"hosts": {"one", "separate", "agents"},
 	// The operator sets this mode on each new pair that uses the relay, and relaxes it when advised to.
 	"sync": {"off", "require", "prefer"},
+	"log":  {"info", "debug"}, // crash-at needs debug
 }
 
 // verbs are the kinds of steps, with the number of their arguments.
@@ -41,16 +42,20 @@ var verbs = map[string]int{
 	"save-map": 0, "restore-map": 0, "lock": 1, "unlock": 1, "undelete": 2, "wait": 0, "wait-cleanup": 0,
 	// Faults, and their repair.
 	"kill": 1, "hang": 1, "boot": 1, "stop-replication": 1, "start-replication": 1, "snapshot": 1, "restore-disk": 1, "lose-disk": 1,
-	"restart-coordinator": 0, "replace-spool": 1,
+	"restart-coordinator": 0, "crash-at": 1, "replace-spool": 1,
 	// Faults of a synchronous pair, their repair, and the check that the pair recovers without the operator.
 	"break-log": 1, "mute-lmtpd": 1, "refuse": 2, "refuse-shared": 1, "kill-midway": 1,
 	"repair-cyrus": 0, "await-protected": 1,
 	// Faults of hosts, their repair, and the check that mail is delivered and replicated despite them.
-	"power-off": 1, "freeze": 1, "cut": 2, "slow": 1, "spool": 2, "repair-hosts": 0, "await-replica": 1,
+	"power-off": 1, "freeze": 1, "cut": 2, "drop-from": 2, "drop-to": 2,
+	"slow": 1, "spool": 2, "repair-hosts": 0, "await-replica": 1,
 }
 
 // hostFaults are the verbs that need separate hosts. Their first argument is a host, or "leader".
-var hostFaults = []string{"power-off", "freeze", "cut", "slow", "spool"}
+var hostFaults = []string{"power-off", "freeze", "cut", "drop-from", "drop-to", "slow", "spool"}
+
+// jobVerbs are the verbs that can start a job.
+var jobVerbs = []string{"move", "move-slowly", "undo", "drain", "fail-over", "switch-over", "return", "return-discard"}
 
 // spoolStates are the values for the last argument of spool.
 var spoolStates = []string{"full", "read-only", "gone"}
@@ -76,6 +81,9 @@ func (c config) hasHosts() bool  { return !c.is("hosts", "one") }
 func (c config) hasAgents() bool { return c.is("hosts", "agents") }
 
 func (c config) synchronous() bool { return !c.is("sync", "off") && c.is("replication", "relay") }
+
+// unmodelledOptions have no effect in the simulation.
+var unmodelledOptions = []string{"conversations", "archive", "metadata", "layout"}
 
 func (c config) replicas() int { return slices.Index(options["replicas"], c.get("replicas")) }
 

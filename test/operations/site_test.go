@@ -1,26 +1,16 @@
-//go:build cyrus
+//go:build cyrus || sim
 
 package operations
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"regexp"
+	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
-
-	"murder/test/cyrus"
-	"murder/test/kit/harness"
-	"murder/test/kit/hosts"
-	"murder/test/kit/loopback"
 )
 
 const (
@@ -32,17 +22,15 @@ const (
 
 // site is a cluster before two to four Cyrus servers. The option hosts decides its size.
 type site struct {
-	config  config
-	bin     string
-	net     *loopback.Net
-	cluster *harness.Cluster
-	rig     *cyrus.Rig
-	servers []*server
-	network *hosts.Network  // nil with hosts=one
-	faults  map[string]step // by host
-	began   time.Time
-	log     strings.Builder
-	legacy  bool // mailbox_legacy_dirs
+	config   config
+	platform platform
+	cluster  nodes
+	servers  []*server
+	network  links           // nil with hosts=one
+	faults   map[string]step // by host
+	began    time.Time
+	log      strings.Builder
+	legacy   bool // mailbox_legacy_dirs
 	mail
 	savedMap    *savedMap
 	mapRestored bool
@@ -50,13 +38,18 @@ type site struct {
 	advice      []advice       // of the last command, if it has failed
 	retries     map[string]int // by move
 	locked      map[string]bool
+	crashAfter  int // see crashAt
 
 	commandLimit time.Duration // for murderctl
 }
 
 // server is a machine with Cyrus.
 type server struct {
-	*cyrus.Node
+	machine
+	Name   string // be1
+	Server string // its servername
+	Host   string // its address
+
 	conf       []string // imapd.conf, apart from replication
 	syncConf   []string
 	printed    string // by backend replica set
@@ -79,6 +72,8 @@ type server struct {
 	// stranded is the acknowledged mail that its replica lacked when it lost its disk or failed over.
 	stranded []*message
 }
+
+func (n *server) addr(port int) string { return net.JoinHostPort(n.Host, strconv.Itoa(port)) }
 
 func (n *server) up() bool { return n.Running() && !n.hung }
 
@@ -116,53 +111,17 @@ func await(limit time.Duration, done func() bool) bool {
 }
 
 func (s *site) start() {
-	var err error
-	if s.config.hasHosts() {
-		s.net, err = hosts.Subnet()
-	} else {
-		s.net, err = loopback.Claim()
-	}
-	must(err)
-	o := cyrus.Options{Net: s.net, Backends: 2 + s.config.replicas(), Unix: s.config.is("separator", "slash"), NoPush: true}
-	for _, name := range userNames {
-		o.Users = append(o.Users, s.address(name))
-	}
-	args, err := cyrus.ClusterArgs(o)
-	must(err)
-	settings := []string{"reconcile.every=1h", "move.keep=" + keep.String(), "move.retry_delay=200ms"}
-	cluster := harness.Options{Bin: s.bin, Net: s.net, Coordinators: 1}
-	if s.config.hasHosts() {
-		cluster.Coordinators, cluster.Frontends = len(coordinators), len(frontends)
-		settings = append(settings, s.secure(&o)...)
-	} else {
-		args = append(args, configuredLogins(&o)...)
-		settings = append(settings, "cluster.timing=wan")
-	}
-	if s.config.is("domains", "yes") {
-		settings = append(settings, "namespace.virtdomains=true", "namespace.defaultdomain=rig.test")
-	}
-	for _, setting := range settings {
-		args = append(args, "--set", setting)
-	}
-	cluster.Args = args
-	s.cluster, err = harness.New(cluster)
-	must(err)
-	o.Mupdate, o.Users = s.cluster.Addr("c1", "mupdate"), []string{}
-	if s.config.hasHosts() {
-		s.moveToHosts(&o)
-	}
-	s.rig, err = cyrus.New(o)
-	must(err)
+	s.platform.create(s)
 	s.legacy = !s.config.is("layout", "current")
-	for _, node := range s.rig.Backends() {
-		n := &server{Node: node, conf: s.imapdConf(node), authname: node.Name, password: password}
-		s.servers = append(s.servers, n)
+	for _, n := range s.servers {
+		n.conf, n.authname, n.password = append(n.conf, s.imapdConf()...), n.Name, password
 		if s.config.hasHosts() {
-			s.install(n)
+			s.platform.install(s, n)
+			must(s.register(n))
 		}
 		s.configure(n)
 	}
-	must(s.rig.StartAll())
+	s.platform.startServers()
 	if s.config.hasHosts() {
 		for _, n := range s.servers {
 			s.push(n) // a registered backend gets users after its first login
@@ -185,35 +144,16 @@ func (s *site) start() {
 	}
 }
 
-// configuredLogins gives each backend a login in the nodes' files, and returns the arguments of murderd dev for that.
-func configuredLogins(o *cyrus.Options) (args []string) {
-	o.LoginOf = map[string]string{}
-	for i := range o.Backends { // the relay knows a backend by its own login
-		name := fmt.Sprint("be", i+1)
-		order, err := cyrus.OrderArgs(name)
-		must(err)
-		o.LoginOf[name], args = name, slices.Concat(args, order, []string{"--mupdate-backend", name + ":" + password + "=" + name + ".rig.test"})
-	}
-	return args
-}
-
-func (s *site) imapdConf(n *cyrus.Node) []string {
+func (s *site) imapdConf() []string {
 	lines := []string{"delete_mode: " + s.config.get("delete"), "expunge_mode: " + s.config.get("expunge"),
 		"conversations: " + s.config.get("conversations")}
 	if s.config.is("domains", "yes") {
 		lines = append(lines, "virtdomains: userid", "defaultdomain: rig.test")
 	}
-	if s.config.is("archive", "yes") { // all but the smallest messages are archived at once
-		lines = append(lines, "archive_enabled: yes", "archivepartition-default: "+n.Dir()+"/archive", "archive_maxsize: 2")
-	}
-	if s.config.is("metadata", "yes") {
-		lines = append(lines, "metapartition-default: "+n.Dir()+"/meta", "metapartition_files: header index cache expunge squat annotations")
-	}
 	return lines
 }
 
-// configure writes a server's imapd.conf, and waits until Cyrus has reloaded. Its master passes SIGHUP on to every process,
-// and one that is waiting for the MUPDATE server then fails its command.
+// configure writes a server's imapd.conf.
 func (s *site) configure(n *server) {
 	legacy := fmt.Sprint("mailbox_legacy_dirs: ", s.legacy)
 	syncConf := strings.NewReplacer("MUPDATE_AUTHNAME", n.authname, "MUPDATE_PASSWORD", n.password).Replace(strings.Join(n.syncConf, "\n"))
@@ -221,34 +161,14 @@ func (s *site) configure(n *server) {
 	if n.muted {
 		lines = append(lines, "lmtp_sync_log: no") // the prefix is the service's name in cyrus.conf
 	}
-	must(n.Configure(lines...))
-	if n.up() {
-		reloads := func() int { return strings.Count(strings.Join(n.Log(), "\n"), "Services reconfigured") }
-		before := reloads()
-		must(n.Reload())
-		await(stepLimit, func() bool { return reloads() > before })
-	}
+	n.setConf(lines, n.up())
 }
 
 func (s *site) close() {
 	for _, n := range s.servers {
 		n.endSync()
 	}
-	if s.rig != nil {
-		s.rig.Close()
-	}
-	if s.cluster != nil {
-		for _, id := range s.cluster.Nodes() {
-			_ = s.cluster.Kill(id) // an orderly stop would wait for jobs
-		}
-		_ = s.cluster.Close()
-	}
-	if s.network != nil {
-		s.network.Close()
-	}
-	if s.net != nil {
-		_ = s.net.Release()
-	}
+	s.platform.close()
 }
 
 // server returns a server by its short name or servername, or nil if the site has none.
@@ -265,11 +185,7 @@ func (s *site) server(name string) *server {
 func (s *site) murderctl(args ...string) (out, messages string, ok bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.commandLimit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, filepath.Join(s.bin, "murderctl"), append([]string{"--addr", s.cluster.Addr(s.working(coordinators), "admin")}, args...)...)
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err := cmd.Run()
-	return stdout.String(), stderr.String(), err == nil
+	return s.platform.murderctl(ctx, s.working(coordinators), args)
 }
 
 // query decodes a command's JSON. The exit code is ignored, because some commands use it to report problems.
@@ -336,8 +252,6 @@ func (s *site) role(n *server) (failedOver bool, replica *server) {
 	return false, nil
 }
 
-var messageFile = regexp.MustCompile(`/\d+\.$`)
-
 // onDisk returns the messages of which a server has a file. It works whether Cyrus runs or not, and includes expunged ones.
 func (n *server) onDisk() map[string]bool {
 	found := map[string]bool{}
@@ -347,23 +261,5 @@ func (n *server) onDisk() map[string]bool {
 	return found
 }
 
-// files returns the paths of each message's files.
-func (n *server) files() map[string][]string {
-	found := map[string][]string{}
-	for _, partition := range []string{"spool", "archive"} {
-		must(filepath.WalkDir(filepath.Join(n.Dir(), partition), func(path string, _ fs.DirEntry, err error) error {
-			if err == nil && messageFile.MatchString(path) {
-				var text []byte
-				text, err = os.ReadFile(path)
-				if id := subject.FindSubmatch(text); id != nil {
-					found[string(id[1])] = append(found[string(id[1])], path)
-				}
-			}
-			if errors.Is(err, fs.ErrNotExist) { // Cyrus is at work
-				return nil
-			}
-			return err
-		}))
-	}
-	return found
-}
+// home returns the server that the map has for a user, or nil.
+func (s *site) home(user string) *server { return s.server(s.records()[s.internalName(user)].server) }

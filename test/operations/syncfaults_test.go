@@ -1,15 +1,10 @@
-//go:build cyrus
+//go:build cyrus || sim
 
 package operations
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 )
 
@@ -56,7 +51,7 @@ func (s *site) awaitRecovery(n *server) {
 	if replica == nil || n.stopSync == nil || n.muted || len(s.faults) > 0 {
 		return
 	}
-	if !n.up() || !replica.up() || len(n.unwritable())+len(replica.unwritable()) > 0 {
+	if !n.up() || !replica.up() || n.locked() || replica.locked() {
 		return
 	}
 
@@ -89,8 +84,7 @@ func (s *site) breakLog(n *server) {
 	}
 
 	s.catchUp(n, catchUpLimit)
-	setMode(n.Dir()+"/conf/sync", 0o555)
-	setMode(n.Dir()+"/conf/sync/log", 0o440)
+	n.lockSyncLog()
 }
 
 // muteLMTP has a backend's lmtpd deliver without writing the sync log.
@@ -104,20 +98,9 @@ func (s *site) muteLMTP(n *server) {
 func (s *site) setMuted(n *server, muted bool) {
 	n.muted = muted
 	s.configure(n)
-	if !n.Running() {
-		return
+	if n.Running() {
+		n.endLMTP(n.hung)
 	}
-
-	old, err := n.Servers("lmtpd")
-	must(err)
-	for _, pid := range old {
-		_ = syscall.Kill(pid, syscall.SIGTERM) // it may have exited
-	}
-	await(stepLimit/3, func() bool {
-		running, err := n.Servers("lmtpd")
-		must(err)
-		return n.hung || !slices.ContainsFunc(running, func(pid int) bool { return slices.Contains(old, pid) })
-	})
 }
 
 // refuse has the replica refuse new mail in a user's folder, unless that is empty.
@@ -132,14 +115,14 @@ func (s *site) refuse(p *person, folder string) {
 	files := replica.files()
 	for _, m := range s.messages {
 		if m.owner == p && m.folder == folder {
-			lockDirectories(files[m.id])
+			replica.lockDirectories(files[m.id])
 		}
 	}
 }
 
-func lockDirectories(files []string) {
-	for _, file := range files {
-		setMode(filepath.Dir(file), 0o500)
+func (n *server) lockDirectories(dirs []string) {
+	for _, dir := range dirs {
+		n.lockDirectory(dir)
 	}
 }
 
@@ -165,7 +148,7 @@ func (s *site) refuseShared(n *server) {
 	var acknowledged []*message
 	for range 2 { // the first message shows which directory to lock
 		for _, m := range acknowledged {
-			lockDirectories(replica.files()[m.id])
+			replica.lockDirectories(replica.files()[m.id])
 		}
 
 		m, text := s.newMessage(&person{name: name}, name)
@@ -217,39 +200,8 @@ func (s *site) killMidway(n *server) {
 
 // repairCyrus ends the faults of break-log, mute-lmtpd and refuse on a server. It copies nothing.
 func (s *site) repairCyrus(n *server) {
-	for _, dir := range n.unwritable() {
-		setMode(dir, 0o755)
-	}
-	for _, log := range []string{"log", "log-run"} {
-		setMode(n.Dir()+"/conf/sync/"+log, 0o640)
-	}
+	n.unlock()
 	if n.muted {
 		s.setMuted(n, false)
-	}
-}
-
-// unwritable returns the directories that a fault has locked. It searches, because a restore can bring them back.
-func (n *server) unwritable() (dirs []string) {
-	for _, root := range []string{"conf/sync", "spool", "archive"} {
-		must(filepath.WalkDir(filepath.Join(n.Dir(), root), func(path string, entry fs.DirEntry, err error) error {
-			if err == nil && entry.IsDir() {
-				var info fs.FileInfo
-				if info, err = entry.Info(); err == nil && info.Mode()&0o200 == 0 {
-					dirs = append(dirs, path)
-				}
-			}
-			if errors.Is(err, fs.ErrNotExist) { // Cyrus is at work
-				return nil
-			}
-			return err
-		}))
-	}
-	return dirs
-}
-
-// setMode changes the permissions of a file, if it exists.
-func setMode(path string, mode fs.FileMode) {
-	if err := os.Chmod(path, mode); !errors.Is(err, fs.ErrNotExist) {
-		must(err)
 	}
 }

@@ -12,8 +12,9 @@ func TestSeedsCoverAllStepsAndOptions(t *testing.T) {
 	unused := maps.Clone(verbs)
 	settings := map[string]bool{}
 	for from := range uint64(300) {
-		s := generate(from)
-		if again, err := parseScript(generate(from).String()); err != nil || !reflect.DeepEqual(again, s) {
+		generator := []func(uint64) script{generate, generateForSimulation}[from%2]
+		s := generator(from / 2)
+		if again, err := parseScript(generator(from / 2).String()); err != nil || !reflect.DeepEqual(again, s) {
 			t.Fatalf("seed %d gives\n%s\nand then\n%s\n%v", from, s, again, err)
 		}
 		for _, st := range s.steps {

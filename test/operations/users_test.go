@@ -1,4 +1,4 @@
-//go:build cyrus
+//go:build cyrus || sim
 
 package operations
 
@@ -38,12 +38,20 @@ type session struct {
 
 // with runs do in a session, which is closed if it takes too long.
 func (s *site) with(addr, login string, do func(session)) {
-	conn, err := imapline.Login(addr, login, password)
+	conn, err := s.login(addr, login)
 	if err == nil {
 		defer conn.Close()
 		defer time.AfterFunc(finalLimit, func() { conn.Close() }).Stop()
 	}
 	do(session{s, conn})
+}
+
+func (s *site) login(addr, user string) (*imapline.Conn, error) {
+	socket, err := s.platform.dial(addr)
+	if err != nil {
+		return nil, err
+	}
+	return imapline.LoginOn(socket, user, password)
 }
 
 // as runs do at the frontend.
@@ -201,7 +209,7 @@ func (s *site) send(p *person, limit time.Duration, list ...*message) {
 	addr, to, results := s.frontend("lmtp"), s.address(p.name), make(chan result, len(list))
 	for _, m := range list {
 		m.deferred = false
-		go func() { results <- result{m, submit(addr, to, m.text)} }()
+		go func() { results <- result{m, s.submit(addr, to, m.text)} }()
 	}
 
 	timeout := time.After(limit)
@@ -226,8 +234,12 @@ func (s *site) send(p *person, limit time.Duration, list ...*message) {
 	}
 }
 
-func submit(addr, to, text string) lmtpline.Reply {
-	c, err := lmtpline.Dial(addr)
+func (s *site) submit(addr, to, text string) lmtpline.Reply {
+	var c *lmtpline.Conn
+	socket, err := s.platform.dial(addr)
+	if err == nil {
+		c, err = lmtpline.Open(socket)
+	}
 	if err != nil {
 		return lmtpline.Reply{Text: "no reply"}
 	}
@@ -387,7 +399,7 @@ func (s *site) holds(n *server, mailbox string) (count int) {
 		return -1
 	}
 	found := false
-	s.with(n.Addr(cyrus.IMAPPort), "cyrus", func(c session) {
+	s.with(n.addr(cyrus.IMAPPort), "cyrus", func(c session) {
 		_, found = c.try("GETACL " + imapline.Quote(s.externalName(mailbox)))
 	})
 	if !found {

@@ -75,12 +75,9 @@ func (s *site) prepareFolders(user, peer string) {
 	})
 
 	put := fmt.Sprintf("PUTSCRIPT \"file\" {%d+}\r\n%s", len(filingScript), filingScript)
-	_, err := s.account(user).Sieve(s.home(user).Addr(cyrus.SievePort), put, `SETACTIVE "file"`)
+	_, err := s.account(user).Sieve(s.home(user).addr(cyrus.SievePort), put, `SETACTIVE "file"`)
 	must(err)
 }
-
-// home returns the server that the map names for a user, or nil.
-func (s *site) home(user string) *server { return s.server(s.records()[s.internalName(user)].server) }
 
 // traffic is writers that run at one frontend.
 type traffic struct {

@@ -57,6 +57,11 @@ func DialTLS(addr string, cfg *tls.Config) (*Conn, error) {
 	if cfg != nil {
 		nc = tls.Client(nc, cfg)
 	}
+	return greet(nc)
+}
+
+func greet(nc net.Conn) (_ *Conn, err error) {
+	addr := nc.RemoteAddr()
 	c := &Conn{conn: nc, r: bufio.NewReaderSize(nc, 64<<10)}
 	nc.SetDeadline(time.Now().Add(Timeout))
 	if c.Greeting, err = c.line(); err != nil {
@@ -72,7 +77,16 @@ func DialTLS(addr string, cfg *tls.Config) (*Conn, error) {
 
 // Login connects and signs on.
 func Login(addr, user, password string) (*Conn, error) {
-	c, err := Dial(addr)
+	nc, err := net.DialTimeout("tcp", addr, Timeout)
+	if err != nil {
+		return nil, err
+	}
+	return LoginOn(nc, user, password)
+}
+
+// LoginOn is Login on a new connection.
+func LoginOn(nc net.Conn, user, password string) (*Conn, error) {
+	c, err := greet(nc)
 	if err != nil {
 		return nil, err
 	}

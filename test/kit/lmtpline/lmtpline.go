@@ -39,6 +39,11 @@ func Dial(addr string) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	return Open(nc)
+}
+
+// Open is Dial on a new connection.
+func Open(nc net.Conn) (_ *Conn, err error) {
 	c := &Conn{textproto.NewConn(nc), nc}
 	nc.SetDeadline(time.Now().Add(Timeout))
 	if _, _, err = c.text.ReadResponse(220); err == nil {

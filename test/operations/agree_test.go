@@ -1,0 +1,22 @@
+//go:build cyrus && sim
+
+package operations
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func init() { checkModel = wantSameMap }
+
+// wantSameMap plays a script in the simulation. A map that differs from the real site's is a fault of the model.
+func wantSameMap(t *testing.T, sc script, real outcome) {
+	switch o := simulate(sc); {
+	case o.failure != nil:
+		t.Errorf("it fails only in the simulation:\n%s\n%v", o.account, o.failure)
+	case !slices.Equal(o.finalMap, real.finalMap):
+		t.Errorf("the real site ends with\n%s\nafter\n%s\nbut the simulation with\n%s\nafter\n%s",
+			strings.Join(real.finalMap, "\n"), real.account, strings.Join(o.finalMap, "\n"), o.account)
+	}
+}

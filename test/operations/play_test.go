@@ -1,0 +1,108 @@
+//go:build cyrus || sim
+
+package operations
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"murder/test/kit/seed"
+)
+
+func duration(t *testing.T, variable string, otherwise time.Duration) time.Duration {
+	d, err := time.ParseDuration(cmp.Or(os.Getenv(variable), otherwise.String()))
+	if err != nil {
+		t.Fatalf("%s: %v", variable, err)
+	}
+	return d
+}
+
+// playWith runs a script, and shrinks it for at most MURDER_SHRINK if it fails.
+func playWith(t *testing.T, run func(script) outcome, sc script) outcome {
+	o := run(sc)
+	if o.failure == nil {
+		if os.Getenv("MURDER_KEEP") != "" {
+			t.Log(o.account)
+		}
+		return o
+	}
+	sc.steps = sc.steps[:o.ran]
+	if o.failure.kind != brokenTest {
+		end := time.Now().Add(duration(t, "MURDER_SHRINK", 2*time.Minute))
+		sc = shrink(sc, func(trial script) (int, bool) {
+			if time.Now().After(end) {
+				return 0, false
+			}
+			again := run(trial)
+			same := again.failure != nil && again.failure.kind == o.failure.kind
+			if same {
+				o = again
+			}
+			return again.ran, same
+		})
+	}
+	t.Errorf("what happened:\n%s\n%v\n\nTo repeat it, save this and set MURDER_SCRIPT to the file:\n\n# %s\n%s", o.account, o.failure, o.failure.kind, sc)
+	return o
+}
+
+// eachSeed runs a subtest for each of the fixed seeds, or for MURDER_SEED. With MURDER_SOAK, some workers take one new seed after
+// the other for so long.
+func eachSeed(t *testing.T, fixed []uint64, workers int, test func(t *testing.T, from uint64)) {
+	if soak := duration(t, "MURDER_SOAK", 0); soak > 0 {
+		var next atomic.Uint64
+		next.Store(seed.Take(t))
+		var running sync.WaitGroup
+		end := time.Now().Add(soak)
+		for range workers {
+			running.Go(func() {
+				for time.Now().Before(end) {
+					from := next.Add(1) - 1
+					t.Run(fmt.Sprint(from), func(t *testing.T) { test(t, from) })
+				}
+			})
+		}
+		running.Wait()
+		return
+	}
+
+	if os.Getenv("MURDER_SEED") != "" {
+		fixed = []uint64{seed.Take(t)}
+	}
+	for _, from := range fixed {
+		t.Run(fmt.Sprint(from), func(t *testing.T) {
+			t.Parallel()
+			test(t, from)
+		})
+	}
+}
+
+// eachScript runs a subtest for each script in dir, or for those that MURDER_SCRIPT matches. The first line of such a
+// file names the invariant that it once broke.
+func eachScript(t *testing.T, dir string, test func(t *testing.T, sc script, invariant string)) {
+	files, err := filepath.Glob(cmp.Or(os.Getenv("MURDER_SCRIPT"), dir+"/*.txt"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no scripts found; MURDER_SCRIPT needs an absolute path: %v", err)
+	}
+	for _, file := range files {
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			t.Parallel()
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			sc, err := parseScript(string(text))
+			if err != nil {
+				t.Fatal(err)
+			}
+			first, _, _ := strings.Cut(string(text), "\n")
+			test(t, sc, strings.TrimPrefix(first, "# "))
+		})
+	}
+}
