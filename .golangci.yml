@@ -8,7 +8,7 @@ issues:
   max-same-issues: 0
 
 run:
-  build-tags: [hashicorpmetrics, cyrus]
+  build-tags: [hashicorpmetrics, cyrus, sim]
   timeout: 10m
 
 linters:

@@ -24,6 +24,8 @@ CONTAINER_TOOL ?= podman
 # test/ci runs go test and summarizes its failures.
 TEST = go run ./test/ci -vet=off -count=1
 TEST_CYRUS = $(TEST) -tags 'hashicorpmetrics cyrus'
+# test/kit/simnet/locks.go needs this flag of the linker.
+SIM_FLAGS = -ldflags=-checklinkname=0
 
 # The race detector costs about ten times the CPU time. It skips the packages that start whole clusters, and those tests of
 # fsm that do not have Concurrent in their names.
@@ -34,6 +36,8 @@ NO_RACE = $(filter-out murder/test/ci,$(shell go list ./cluster/... ./cmd/... ./
 listed = $(shell sed -n '/^Test/{s|/|$$/^|g;s/.*/^&$$/p;}' $(1) | paste -sd '|' -)
 SLOW_SUITES = ./cluster/ ./test/moves/ ./test/process/ ./test/upgrade/
 SLOW_TESTS = $(call listed,test/ci/slow.txt)
+UPGRADE_SUITES = ./test/process/ ./test/upgrade/
+UPGRADE_TESTS = $(call listed,test/ci/upgrade.txt)
 SHORT_SUITES = ./test/moves/ ./test/delivery/ ./test/cyrus/ ./test/differential/ ./test/operations/
 SHORT_TESTS = $(call listed,test/ci/cyrus.txt)
 
@@ -60,7 +64,7 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 EXIM = bin/exim/usr/sbin/exim4
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -89,15 +93,25 @@ site-images:
 mail-image:
 	@deploy/compose/mail-image
 
-test: ## the tests that need only Go, except test-slow; with the race detector if there is a C compiler
+test: ## the quick tests, which need only Go; with the race detector if there is a C compiler
 	@if CGO_ENABLED=1 go build -race runtime/race 2>/dev/null; then cgo=1 race=-race; else cgo=0 race=; \
 		echo "Skipping the race detector: it needs a C compiler and a 64-bit system. All tests still run."; fi; \
-	status=0; \
+	status=0; export MURDER_THIS_TREE_ONLY=1; \
 	CGO_ENABLED=$$cgo $(TEST) $$race -timeout 5m -p 4 $(RACE) || status=1; \
 	CGO_ENABLED=$$cgo $(TEST) $$race -timeout 5m -run Concurrent ./fsm/ || status=1; \
 	$(TEST) -timeout 10m -run '^TestProgramsBuild$$' ./test/upgrade/ || status=1; \
-	$(TEST) -timeout 8m -p 3 -skip '^TestProgramsBuild$$|$(SLOW_TESTS)' $(NO_RACE) || status=1; \
+	$(TEST) -timeout 8m -p 3 -skip '^Test(Programs|Releases)Build$$|$(UPGRADE_TESTS)|$(SLOW_TESTS)' $(NO_RACE) || status=1; \
 	exit $$status
+
+test-upgrade: ## upgrades from earlier releases, which it builds; needs the Git history
+	@status=0; \
+	$(TEST) -timeout 20m -run '^TestReleasesBuild$$' ./test/upgrade/ || status=1; \
+	$(TEST) -timeout 5m -run '$(UPGRADE_TESTS)' -skip '$(SLOW_TESTS)' $(UPGRADE_SUITES) || status=1; \
+	exit $$status
+
+test-sim: ## the random operations in simulated time, on a model of Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed
+	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics sim' $(SIM_FLAGS) -timeout 0 \
+		$(if $(SOAK)$(SEED),-v -run '^TestSimulatedSeeds$$',-run '^TestSimulated') ./test/operations/
 
 test-slow: ## the slow matrices that need only Go: upgrades in every order, downgrades, drains, slow links
 	$(TEST) -timeout 20m -p 2 -run '$(SLOW_TESTS)' $(SLOW_SUITES)
@@ -147,7 +161,8 @@ test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, installation 
 	[ -z "$$failed" ] || { echo "FAILED:$$failed"; exit 1; }
 
 test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed; needs root and test-deps
-	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST_CYRUS) -timeout 0 $(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$|^TestDurable' ./test/operations/
+	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics cyrus sim' $(SIM_FLAGS) -timeout 0 \
+		$(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$|^TestDurable|^TestSimulated' ./test/operations/
 
 test-outages: ## each coordinator off, hung and cut off under load, on Cyrus 3.6 and 3.10; needs root and test-deps
 	@status=0; for release in 3.6 3.10; do echo "Cyrus $$release"; \
@@ -243,7 +258,7 @@ image: build ## container image murder:VERSION, and a file in DIST for docker lo
 check: ## exactly what CI runs; PARTS='lint test' runs only those
 	@.ci/run $(PARTS)
 
-check-full: ## check, and the suites with Cyrus 3.10, containers, packages and faults; takes PARTS; needs root and Docker
+check-full: ## check, and the suites with Cyrus 3.10, containers, packages and faults; skips what has passed; takes PARTS; needs root and Docker
 	@.ci/run --full $(PARTS)
 
 clean: ## remove what was built

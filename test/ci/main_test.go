@@ -126,6 +126,31 @@ func TestRetryRules(t *testing.T) {
 	}
 }
 
+func TestMailLossSuitesAreRetriedOnlyAtTheStart(t *testing.T) {
+	const start = `t.Fatal("` + safety.NotStarted + `too slow")`
+	for name, c := range map[string]struct {
+		statement string
+		runs      int
+	}{
+		"the start":              {start, 2},
+		"the start of a subtest": {`t.Run("a", func(t *testing.T) { ` + start + ` })`, 2},
+		"an assertion":           {`t.Error("too slow")`, 1},
+		"both":                   {`t.Run("a", func(t *testing.T) { ` + start + ` }); t.Error("lost")`, 1},
+		"an exit":                {`os.Exit(3)`, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			addPackage(t, dir, "test/moves", 1, c.statement)
+			summary, passed := runner{dir: dir, out: io.Discard, retry: true}.run(t.Context(), []string{"-vet=off", "-count=1", "./..."})
+			if passed != (c.runs == 2) {
+				t.Errorf("passed: %v, summary: %q", passed, summary)
+			}
+			wantRuns(t, dir, "test/moves", c.runs)
+		})
+	}
+}
+
 func TestPackagesAreJudgedSeparately(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -20,6 +20,7 @@ const (
 type event struct {
 	Action, Package, Test, Output string
 	ImportPath, FailedBuild       string
+	Elapsed                       float64
 }
 
 // result is one run of a package.
@@ -34,6 +35,9 @@ type result struct {
 // readEvents prints about what go test prints without -json, and returns the packages that failed.
 func readEvents(in io.Reader, out io.Writer, verbose bool) (failures []*result, err error) {
 	running, builds := map[string]*result{}, map[string]string{}
+	var timings []timing
+	defer func() { fmt.Fprint(out, slowest(timings)) }()
+
 	for decoder := json.NewDecoder(in); ; {
 		var e event
 		if err := decoder.Decode(&e); errors.Is(err, io.EOF) {
@@ -61,6 +65,9 @@ func readEvents(in io.Reader, out io.Writer, verbose bool) (failures []*result, 
 			r.output = append(r.output, e)
 		case e.Test != "":
 			r.record(e)
+			if e.Action == "pass" && !strings.Contains(e.Test, "/") {
+				timings = append(timings, timing{strings.TrimPrefix(e.Package, module) + " " + e.Test, e.Elapsed})
+			}
 		case e.Action == "pass":
 			delete(running, e.Package)
 		case e.Action == "fail":

@@ -2,6 +2,7 @@ package main
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 
 	"murder/test/kit/safety"
@@ -38,7 +39,28 @@ func noRetry(r *result) string {
 			return "in the product, " + line
 		}
 	}
+
+	if slices.Contains(mailLossSuites, r.name) && !failedToStart(r) {
+		return "this suite checks for lost mail"
+	}
 	return ""
+}
+
+// mailLossSuites are retried only if a site did not start. A second run, alone, would lack the load that has shown a race, and
+// a timeout is what a deadlock or stopped replication looks like.
+var mailLossSuites = []string{module + "test/moves", module + "test/operations", module + "test/delivery"}
+
+// failedToStart reports whether every test that has failed did so while its site was starting.
+func failedToStart(r *result) bool {
+	failed := slices.DeleteFunc(slices.Clone(r.tests), func(test string) bool { return !r.failed(test) })
+	for _, test := range failed {
+		hasFailedSubtest := slices.ContainsFunc(failed, func(other string) bool { return strings.HasPrefix(other, test+"/") })
+		explained := strings.Contains(r.of(test), safety.NotStarted) || hasFailedSubtest && r.of(test) == ""
+		if r.state[test] != "fail" || !explained {
+			return false
+		}
+	}
+	return len(failed) > 0
 }
 
 // inTestCode reports whether the innermost frame of this module belongs to a test. A trace without one, such as that of a

@@ -11,7 +11,11 @@ import (
 // runScript runs parts of .ci/run in a project with this Makefile, and returns the output from the table of times on.
 func runScript(t *testing.T, makefile string, args ...string) (end string, passed bool) {
 	t.Helper()
-	dir := t.TempDir()
+	return runScriptIn(t, t.TempDir(), makefile, args...)
+}
+
+func runScriptIn(t *testing.T, dir, makefile string, args ...string) (end string, passed bool) {
+	t.Helper()
 	writeFile(t, filepath.Join(dir, ".ci/run"), readFile(t, "../../.ci/run"))
 	writeFile(t, filepath.Join(dir, "Makefile"), makefile)
 	addPackage(t, dir, "once", 1, `t.Error("first failure")`)
@@ -67,5 +71,30 @@ func TestScript(t *testing.T) {
 			}
 			wantText(t, end, c.want...)
 		})
+	}
+}
+
+func TestFullCheckResumes(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	// Each part notes its runs outside the tree. test-slow reads the docs, and test-chaos does not.
+	notes := filepath.Join(t.TempDir(), "runs")
+	makefile := "test-slow:; @echo slow >>" + notes + "\ntest-chaos:; @echo chaos >>" + notes + "; test -e repaired"
+	for _, step := range []struct{ change, want string }{
+		{"", "slow chaos"},
+		{"", "chaos"},
+		{"repaired", "slow chaos"},
+		{"", ""},
+		{"docs/page.md", "slow"},
+		{"main.go", "slow chaos"},
+	} {
+		if step.change != "" {
+			writeFile(t, filepath.Join(dir, step.change), "text")
+		}
+		writeFile(t, notes, "")
+		end, _ := runScriptIn(t, dir, makefile, "--full", "test-slow", "test-chaos")
+		if got := strings.Join(strings.Fields(readFile(t, notes)), " "); got != step.want {
+			t.Fatalf("after a change of %q, it ran %q, want %q: %s", step.change, got, step.want, end)
+		}
 	}
 }

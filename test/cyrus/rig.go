@@ -13,6 +13,7 @@ import (
 
 	"murder/test/kit/loopback"
 	"murder/test/kit/parallel"
+	"murder/test/kit/safety"
 )
 
 // Ports of every node, on its own address.
@@ -113,7 +114,7 @@ func Start(t testing.TB, o Options) *Rig {
 		r.Close()
 	})
 	if err := r.StartAll(); err != nil {
-		t.Fatal(err)
+		t.Fatal(safety.NotStarted, err)
 	}
 	return r
 }

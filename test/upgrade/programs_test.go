@@ -11,21 +11,26 @@ import (
 
 // make test runs this first and alone, so that the compiler does not make the nodes of other tests miss their timeouts.
 func TestProgramsBuild(t *testing.T) {
-	wantVersion := func(dir, version string) {
-		t.Helper()
-		out, err := exec.Command(filepath.Join(dir, "murderd"), "version").CombinedOutput()
-		if err != nil || !strings.Contains(string(out), version) {
-			t.Errorf("want version %s, got %q, %v", version, out, err)
-		}
-	}
 	if _, err := harness.Binaries(); err != nil {
 		t.Fatal(err)
 	}
 	p := build(t)
-	wantVersion(p.older, older)
-	wantVersion(p.newer, newer)
-	wantVersion(harness.Build(t, newer, "skew"), newer)
+	wantVersion(t, p.older, older)
+	wantVersion(t, p.newer, newer)
+	wantVersion(t, harness.Build(t, newer, "skew"), newer)
+}
+
+// TestReleasesBuild does the same for make test-upgrade.
+func TestReleasesBuild(t *testing.T) {
 	for _, r := range []harness.Release{harness.Releases[0], harness.Releases[1], harness.Latest()} { // only make test-slow runs the others
-		wantVersion(r.Programs(t), r.Commit)
+		wantVersion(t, r.Programs(t), r.Commit)
+	}
+}
+
+func wantVersion(t *testing.T, dir, version string) {
+	t.Helper()
+	out, err := exec.Command(filepath.Join(dir, "murderd"), "version").CombinedOutput()
+	if err != nil || !strings.Contains(string(out), version) {
+		t.Errorf("want version %s, got %q, %v", version, out, err)
 	}
 }

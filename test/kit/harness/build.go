@@ -74,6 +74,9 @@ func Build(t testing.TB, version string, tags ...string) string {
 // (cluster/clock_skew.go).
 func (r Release) Programs(t testing.TB) string {
 	t.Helper()
+	if os.Getenv("MURDER_THIS_TREE_ONLY") != "" {
+		t.Fatal("make test builds no earlier release: add this test to test/ci/upgrade.txt or slow.txt")
+	}
 	top := r.Require(t)
 	dir, err := buildOnce(r.Commit, func(dir string) error {
 		complete := filepath.Join(dir, "complete")

@@ -19,6 +19,7 @@ import (
 
 	"murder/test/kit/loopback"
 	"murder/test/kit/parallel"
+	"murder/test/kit/safety"
 )
 
 const (
@@ -91,7 +92,7 @@ func New(o Options) (_ *Cluster, err error) {
 	c := &Cluster{bin: bin, environ: o.Env, bins: map[string]string{}, nodes: map[string]*process{}, release: func() {}}
 	defer func() {
 		if err != nil {
-			err = fmt.Errorf("%w\n%s", err, c.Logs(30))
+			err = fmt.Errorf(safety.NotStarted+"%w\n%s", err, c.Logs(30))
 			c.Close()
 		}
 	}()
