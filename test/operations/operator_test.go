@@ -243,6 +243,7 @@ func (s *site) doctor() (problems []string) {
 		return []string{err.Error()}
 	}
 	var list []advice
+	var open []admin.Finding
 	for _, f := range findings {
 		if f.Kind == "quorum" && !s.config.hasHosts() || f.Kind == "backup" { // one coordinator, and no scheduled backups
 			continue
@@ -284,9 +285,10 @@ func (s *site) doctor() (problems []string) {
 			}
 		}
 		if f.Level == admin.LevelProblem {
-			problems = append(problems, text)
+			problems, open = append(problems, text), append(open, f)
 		}
 	}
+	s.repairInboxes(open)
 	s.follow(append(list, s.adviceOnMoves()...))
 	return problems
 }

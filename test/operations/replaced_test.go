@@ -1,0 +1,38 @@
+//go:build cyrus || sim
+
+package operations
+
+import (
+	"fmt"
+	"slices"
+
+	"murder/cluster/admin"
+)
+
+// repairInboxes follows "An inbox was replaced" in docs/runbooks/restore-mail.md, once the rest of the restore is done. The
+// operator knows whether a name has had another owner.
+func (s *site) repairInboxes(problems []admin.Finding) {
+	if slices.ContainsFunc(problems, func(f admin.Finding) bool { return f.Kind != "replaced" }) {
+		return
+	}
+
+	for _, f := range problems {
+		for name, p := range s.people {
+			if s.internalName(name) == f.Subject {
+				s.repairInbox(p)
+			}
+		}
+	}
+}
+
+func (s *site) repairInbox(p *person) {
+	if inbox := s.internalName(p.name); !p.mixedUp {
+		s.operate("backend", "reconcile", s.records()[inbox].server, "--accept", inbox)
+		return
+	}
+
+	unused := fmt.Sprint(p.name, "-earlier", len(s.messages))
+	if s.operate("mailbox", "rename", s.address(p.name), s.address(unused)) {
+		s.mustOperate("mailbox", "create", s.address(p.name), "--reuse-name")
+	}
+}
