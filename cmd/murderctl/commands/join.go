@@ -27,6 +27,10 @@ func newInit(c *ctl) *cobra.Command {
 	anyCluster := cmd.Flags().Bool("if-not-exists", false, "without --id, succeed if this node is already a member of a cluster")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if !cmd.Flags().Changed("timeout") {
+			c.timeout = time.Minute // with cluster.timing = "wan", listening for another cluster and the election take ten seconds
+		}
+
 		return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 			show := func(id, foot string) error {
 				return c.show(cmd, admin.InitAnswer{ClusterID: id}, output.Table{Rows: [][]string{{id}}, Head: []string{"CLUSTER"}, Foot: foot})
