@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
@@ -26,6 +27,18 @@ func ResetCounter(ctx context.Context, h *service.Host, a *backends.Admin, backe
 		return fmt.Errorf("resetting the restore counter: %w", err)
 	}
 	return nil
+}
+
+// IsRestored reports whether a backend has older data than its replica, which the leader may not have noticed yet. It is
+// false if a server does not respond in time.
+func IsRestored(ctx context.Context, h *service.Host, a *backends.Admin, backend, replica mbox.Server, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	p := Pair{Host: h, Admin: *a, Backend: backend, Replica: replica}
+	defer p.Close()
+
+	_, restored, err := p.readCounters(ctx)
+	return err == nil && restored
 }
 
 func (p *Pair) resetCounter(ctx context.Context) error {
