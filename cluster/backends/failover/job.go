@@ -223,8 +223,11 @@ func advance(t *jobs.Task, step string) error {
 // fence returns nil once nothing on the backend can reach users or the replica.
 func (s *Service) fence(ctx context.Context, t *jobs.Task, p params) error {
 	if !s.host.State().Fenced(p.Backend) {
-		if err := s.checkWritable(ctx, p.Replica); err != nil {
-			return jobs.Permanent(err)
+		switch err := s.checkWritable(ctx, p.Replica); {
+		case err != nil && p.Automatic: // doctor reports it, because nobody has seen it
+			return jobs.Permanent(fmt.Errorf("%w. After that, murderctl backend replica auto clears this error", err))
+		case err != nil:
+			return jobs.Aborted(fmt.Sprintf("nothing was changed: %v", err))
 		}
 	}
 	if err := t.Step(stepFencing, ""); err != nil {
