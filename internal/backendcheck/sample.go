@@ -42,5 +42,10 @@ func NewSample(ns mbox.Namespace, server mbox.Server, mailboxes iter.Seq[mbox.En
 			sample[partition] = names[:min(len(names), sampleSize)]
 		}
 	}
+
+	// RENAME stores a location without a partition (Cyrus: mboxlist.c, mboxlist_renamemailbox). Such mailboxes are no partition.
+	if len(sample) > 1 {
+		delete(sample, "")
+	}
 	return sample
 }

@@ -27,6 +27,16 @@ func TestOneUserCannotFillTheSample(t *testing.T) {
 	}
 }
 
+func TestRenamedMailboxesAreNoPartition(t *testing.T) {
+	all := []mbox.Entry{{Name: "user.ann", Location: "be1!", State: mbox.Active}, {Name: "user.bob", Location: "be1!default", State: mbox.Active}}
+	if sample := NewSample(mbox.Namespace{}, "be1", slices.Values(all)); len(sample) != 1 || len(sample["default"]) != 1 {
+		t.Errorf("got %v, want only the partition default", sample)
+	}
+	if sample := NewSample(mbox.Namespace{}, "be1", slices.Values(all[:1])); len(sample) != 1 {
+		t.Errorf("got %v, want the server's only mailbox", sample)
+	}
+}
+
 func TestProbeNamesMailboxesInEveryDomain(t *testing.T) {
 	for _, c := range []struct {
 		ns   mbox.Namespace
