@@ -35,6 +35,10 @@ func (p *process) applyMailbox(f folder, local bool) error {
 	if err := p.replicateACL(f.name, f.acl, cmp.Or(f.modseq, f.highestModseq)); err != nil {
 		return err
 	}
+	if i := slices.IndexFunc(f.records, func(r record) bool { return p.cannotApply(m, r) }); i >= 0 {
+		p.logf("abort: cannot store " + f.records[i].guid) // before the index is written
+		p.exit()
+	}
 	m.annotations = f.annotations
 	for _, r := range f.records {
 		p.applyRecord(m, r)
@@ -47,7 +51,7 @@ func (p *process) applyMailbox(f folder, local bool) error {
 	return nil
 }
 
-// openOrReplace creates the mailbox if it is missing, or if one that never had a message has its name.
+// openOrReplace creates the mailbox if it is missing, or if one that never had a message has its name (sync_apply_mailbox).
 func (p *process) openOrReplace(f folder, local bool) (*mailbox, error) {
 	e, m, err := p.open(f.name, true)
 	holder := p.disk.ids[f.id]
@@ -84,7 +88,11 @@ func (m *mailbox) contradicts(theirs record) bool {
 	return ours.guid != theirs.guid || ours.modseq > theirs.modseq || ours.expunged
 }
 
-// applyRecord is its second pass. If that fails, the process aborts.
+func (p *process) cannotApply(m *mailbox, r record) bool {
+	return r.uid > m.lastUID && !r.expunged && (p.staged[r.guid] == "" || !p.canStore(m))
+}
+
+// applyRecord is the second pass of sync_mailbox_compare_update.
 func (p *process) applyRecord(m *mailbox, r record) {
 	switch ours, text := m.find(r.uid), p.staged[r.guid]; {
 	case ours != nil && !ours.expunged:
@@ -92,11 +100,8 @@ func (p *process) applyRecord(m *mailbox, r record) {
 	case r.uid <= m.lastUID:
 	case text != "" && p.canStore(m):
 		m.store(r, text)
-	case r.expunged: // sync_append_copyfile marks it as unlinked
+	default: // sync_append_copyfile marks an expunged message as unlinked
 		m.store(r, "")
-	default:
-		p.logf("abort: cannot store " + r.guid)
-		p.exit()
 	}
 }
 

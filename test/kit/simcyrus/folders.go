@@ -10,7 +10,8 @@ import (
 // createMailbox follows imapd.c, cmd_create.
 func (s *session) createMailbox(words value) error {
 	name, local := s.internal(words.at(1)), words.at(0).upper() == "LOCALCREATE"
-	if !s.isAdmin() && !s.viewer.Owns(name) {
+	parent, _ := s.parent(name) // mboxlist.c, mboxlist_create_namecheck
+	if !s.isAdmin() && !s.viewer.Owns(name) && s.require(parent, mbox.CreateMbox) != nil {
 		return errDenied
 	}
 

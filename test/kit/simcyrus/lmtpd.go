@@ -70,20 +70,27 @@ func lmtpReply(err error, session string) string {
 	return "451 4.3.0 " + err.Error()
 }
 
-// verifyRecipient follows lmtpd.c, verify_user.
+// verifyRecipient follows lmtpd.c, verify_user, and lmtpengine.c, process_recipient, with an empty postuser.
 func (p *process) verifyRecipient(args string) (mbox.Name, error) {
 	_, address, _ := strings.Cut(args, "<")
 	address, _, _ = strings.Cut(address, ">")
 	if !p.cfg.Namespace.Virtual {
 		address, _, _ = strings.Cut(address, "@")
 	}
+	address, shared := strings.CutPrefix(address, "+")
 	user, err := p.cfg.Namespace.Canonical(address)
 	if err != nil {
 		return "", errNonexistent
 	}
 
 	inbox := p.cfg.Namespace.Inbox(user)
-	_, _, err = p.open(inbox, false)
+	if shared {
+		inbox = mbox.Name(strings.Replace(string(inbox), "user.", "", 1))
+	}
+	e, _, err := p.open(inbox, false)
+	if err == nil && shared && !e.acl.RightsOf("postman", nil).Has(mbox.Post) {
+		return "", errNonexistent
+	}
 	return inbox, err
 }
 

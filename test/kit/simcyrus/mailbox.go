@@ -117,7 +117,7 @@ func (m *mailbox) purge() {
 	m.records = m.live()
 }
 
-// commit ends a change. With expunge_mode: immediate, closing a mailbox repacks it (mailbox.c, mailbox_close).
+// commit ends a change. With expunge_mode: immediate, a repack follows (mailbox.c, mailbox_close and _delayed_cleanup).
 func (p *process) commit(name mbox.Name, m *mailbox) {
 	if p.option("expunge_mode", "delayed") == "immediate" {
 		m.purge()

@@ -44,6 +44,7 @@ type idRecord struct {
 	history []mbox.Name
 }
 
+// lookup follows mboxlist_lookup.
 func (p *process) lookup(name mbox.Name) (entry, error) {
 	if e := p.disk.entries[name]; e.kind == present {
 		return e, nil
@@ -151,6 +152,9 @@ func (p *process) create(e entry, modseq uint64, how change) (*mailbox, error) {
 	if p.spool != SpoolWorking {
 		return nil, errIO
 	}
+	if above, _ := e.name.Parent(); p.owner(above) != "" && !above.IsInbox() && !p.isDeleted(above) && p.disk.entries[above].kind != present {
+		return nil, p.notModelled("the parent that mboxlist_update_intermediaries creates for " + string(e.name))
+	}
 
 	old := p.disk.entries[e.name]
 	if !how.replicated && old.kind == tombstone {
@@ -207,7 +211,12 @@ func (p *process) remove(name mbox.Name, how change) error {
 
 	_, m, err := p.open(name, true)
 	if !how.local && (err == nil || how.force) {
-		err = p.tellMaster(deleteRecord(name))
+		master, unreachable := p.connectMaster()
+		if unreachable != nil { // even with force
+			return unreachable
+		}
+		_, err = master.run(deleteRecord(name))
+		master.logout()
 	}
 	if err != nil && !how.force {
 		return err
@@ -227,6 +236,7 @@ func (p *process) remove(name mbox.Name, how change) error {
 	}
 
 	if m != nil {
+		p.logMailbox(name) // mailbox.c, mailbox_delete_internal
 		p.logChange(logEntry{kind: "UNMAILBOX", name: name})
 		delete(p.disk.directories, e.id)
 	}
@@ -327,6 +337,9 @@ func (p *process) replicateACL(name mbox.Name, acl mbox.ACL, modseq uint64) erro
 	e := p.disk.entries[name]
 	if e.acl == acl && e.modseq >= modseq {
 		return nil
+	}
+	if e.moving {
+		return errNotSupported
 	}
 	e.acl, e.modseq = acl, max(e.modseq, modseq)
 	p.update(e)

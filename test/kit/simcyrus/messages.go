@@ -28,6 +28,7 @@ func (s *session) selectMailbox(words value) error {
 		return err
 	}
 
+	e.validity = m.validity
 	s.selected = &selection{entry: e}
 	for _, r := range m.live() {
 		s.selected.uids = append(s.selected.uids, r.uid)
@@ -46,13 +47,13 @@ func (s *session) unselect(value) error {
 	return nil
 }
 
-// reopen fails once the name belongs to another mailbox (index.c, index_relock).
+// reopen fails once the name belongs to a mailbox with another UIDVALIDITY (index.c, index_lock).
 func (s *session) reopen(write bool) (*mailbox, error) {
 	if s.selected == nil {
 		return nil, errNotSelected
 	}
-	e, m, err := s.open(s.selected.name, write)
-	if err == nil && e.id != s.selected.id {
+	_, m, err := s.open(s.selected.name, write)
+	if err == nil && m.validity != s.selected.validity {
 		return nil, errNonexistent
 	}
 	return m, err

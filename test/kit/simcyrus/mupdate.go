@@ -1,7 +1,6 @@
 package simcyrus
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -126,10 +125,10 @@ func (p *process) push() error {
 		return err
 	}
 
-	agreed := map[mbox.Name]mbox.Entry{}
+	var agreed []mbox.Entry
 	for _, r := range slices.Backward(listed) {
 		if p.disk.entries[r.Name].kind == present {
-			agreed[r.Name] = r
+			agreed = slices.Insert(agreed, 0, r)
 			continue
 		}
 		if _, err := m.run(deleteRecord(r.Name)); err != nil {
@@ -139,7 +138,12 @@ func (p *process) push() error {
 
 	var unflag, wipe []mbox.Name
 	for _, e := range p.entries(func(e entry) bool { return e.kind == present }) {
-		elsewhere, err := p.pushEntry(m, e, agreed[e.name])
+		var head mbox.Entry // only the next record counts, so LIST must have the order of the database
+		if len(agreed) > 0 && agreed[0].Name == e.name {
+			head, agreed = agreed[0], agreed[1:]
+		}
+
+		elsewhere, err := p.pushEntry(m, e, head)
 		switch {
 		case err != nil:
 			return err
@@ -160,11 +164,14 @@ func (p *process) push() error {
 	}
 	for _, name := range slices.Backward(wipe) {
 		unlock := p.lockOwner(name)
-		err = cmp.Or(err, p.removeAsConfigured(name, change{local: true, force: true}))
+		err := p.removeAsConfigured(name, change{local: true, force: true})
 		unlock()
+		if err != nil {
+			return err
+		}
 	}
 	m.logout()
-	return err
+	return nil
 }
 
 // pushEntry follows pop_mupdate_cb. It ignores a refusal of ACTIVATE, and takes any failure of FIND for "not found".

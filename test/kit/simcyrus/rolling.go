@@ -160,10 +160,11 @@ func (r *replica) processLog(w work) error {
 func (r *replica) processRemovals(w work) error {
 	p := r.p
 	for _, name := range w.unmailboxes { // do_unmailbox needs a tombstone
-		if p.disk.entries[name].kind != tombstone {
-			continue
+		_, _, err := p.open(name, false)
+		if err = ignoreMissing(err); err == nil && p.disk.entries[name].kind == tombstone {
+			err = r.deleteFolder(name)
 		}
-		if err := r.deleteFolder(name); err != nil {
+		if err != nil {
 			return err
 		}
 	}
@@ -177,10 +178,10 @@ func (r *replica) processRemovals(w work) error {
 		}
 	}
 
-	for _, user := range w.unusers { // do_unuser
+	for _, user := range w.unusers { // do_unuser, which ignores -L
 		_, _, err := p.open(p.cfg.Namespace.Inbox(user), false)
 		if errors.Is(err, errNonexistent) {
-			err = ignoreMissing(r.apply("LOCAL_UNUSER " + r.quote(string(user))))
+			err = ignoreMissing(r.apply("UNUSER " + r.quote(string(user))))
 		}
 		if err != nil {
 			return err

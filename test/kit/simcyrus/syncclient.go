@@ -9,7 +9,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// This file and update.go follow the client's half of sync_support.c, with SYNC_FLAG_LOCALONLY.
+// This file and update.go follow the client's half of sync_support.c, as with the option -L.
 
 // replica is a connection to a sync_server, or to the imapd of an XFER's target.
 type replica struct {
@@ -155,6 +155,11 @@ func namesOf(entries []entry) (names []mbox.Name) {
 func (r *replica) syncFolders(names []mbox.Name, remote remoteState, mayDelete bool) error {
 	var local []entry
 	for _, name := range names {
+		if e := r.p.disk.entries[name]; e.kind == intermediate { // find_reserve_all
+			local = append(local, e)
+			continue
+		}
+
 		e, _, err := r.p.open(name, false)
 		if ignoreMissing(err) != nil {
 			return err

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"murder/internal/mbox"
 )
 
 var tools = map[string]func(*process) error{
@@ -51,11 +53,17 @@ func (s *Server) Replicate() (stop func()) {
 	return func() { s.onDisk(func(*disk) { p.kill() }) }
 }
 
-// syncAll follows sync_client.c, cb_allusers. It stops at the first failure.
+// syncAll follows sync_client.c, cb_allmbox. It stops at the first failure.
 func (p *process) syncAll() error {
 	r := p.connectReplica()
-	for _, e := range p.entries(func(e entry) bool { return e.kind == present && e.name.IsInbox() }) {
-		if err := r.syncUser(p.owner(e.name)); err != nil {
+	for _, e := range p.entries(func(e entry) bool { return e.kind == present }) {
+		var err error
+		if p.owner(e.name) == "" {
+			err = r.syncMailboxes("", []mbox.Name{e.name})
+		} else if e.name.IsInbox() {
+			err = r.syncUser(p.owner(e.name))
+		}
+		if err != nil {
 			return err
 		}
 	}

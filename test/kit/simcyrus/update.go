@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -12,6 +13,11 @@ import (
 
 // updateMailbox follows sync_do_update_mailbox. theirs is nil if the server lacks the folder.
 func (r *replica) updateMailbox(e entry, theirs *folder) error {
+	if e.kind == intermediate { // without LOCAL_, and Cyrus ignores the result
+		_ = r.apply("MAILBOX " + r.formatFolder(folder{entry: e, highestModseq: e.modseq}, false))
+		return nil
+	}
+
 	err := r.updateOnce(e, theirs, false)
 	if errors.Is(err, errChecksum) {
 		err = r.updateAgain(e)
@@ -26,6 +32,7 @@ func (r *replica) updateMailbox(e entry, theirs *folder) error {
 	return r.updateAgain(e)
 }
 
+// updateAgain is the attempt with SYNC_FLAG_ISREPEAT.
 func (r *replica) updateAgain(e entry) error {
 	remote, err := r.get("MAILBOXES " + r.quoteAll([]mbox.Name{e.name}))
 	if err != nil {
@@ -132,6 +139,9 @@ func (r *replica) reconcile(name mbox.Name) error {
 	if err := p.replicateACL(name, e.acl, theirs.modseq); err != nil {
 		return err
 	}
+	if m.storesToMerge(theirs, files) && !p.canStore(m) { // sync_append_copyfile or copy_local fails
+		return errIO
+	}
 	stale := m.merge(theirs, files)
 	p.commit(name, m)
 	unlock()
@@ -142,6 +152,14 @@ func (r *replica) reconcile(name mbox.Name) error {
 	return nil
 }
 
+func (m *mailbox) storesToMerge(theirs folder, files map[uint32]string) bool {
+	trial := *m
+	trial.records, trial.files = slices.Clone(m.records), maps.Clone(m.files)
+	trial.merge(theirs, files)
+	return len(trial.records) > len(m.records)
+}
+
+// mergeAnnotations follows apply_annotations.
 func mergeAnnotations(losing, winning []annotation) []annotation {
 	for _, a := range winning {
 		losing = setAnnotation(losing, a)

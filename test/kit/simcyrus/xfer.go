@@ -36,7 +36,7 @@ func (s *session) xfer(words value) error {
 	if t.master, err = s.connectMaster(); err != nil {
 		return err
 	}
-	defer t.master.logout()
+	defer func() { t.master.logout() }()
 
 	what := fmt.Sprintf("MAILBOX %q", words.at(1).text)
 	if t.user != "" {
@@ -45,13 +45,37 @@ func (s *session) xfer(words value) error {
 	}
 	if err := t.run(); err != nil {
 		s.out.send(fmt.Sprintf("* NO %s (%v)", what, err))
-		return t.target.restart() // its result replaces the failure
+		return t.end(err)
 	}
 	if t.user != "" {
 		s.deleteUserData(t.user)
 	}
 	s.out.send("* OK " + what)
+	return t.end(nil)
+}
+
+// end returns the status of XFER. After a user, the result of a RESTART replaces any failure.
+func (t *transfer) end(err error) error {
+	if t.user == "" {
+		return err
+	}
 	return t.target.restart()
+}
+
+// announce follows xfer_mupdate, which retries once on a new connection.
+func (t *transfer) announce(command string) error {
+	if _, err := t.master.run(command); err == nil {
+		return nil
+	}
+
+	t.master.logout()
+	master, err := t.connectMaster()
+	if err != nil {
+		return err
+	}
+	t.master = master
+	_, err = master.run(command)
+	return err
 }
 
 func (p *process) loginAtTarget(server string) (*replica, error) {
@@ -76,7 +100,7 @@ func (t *transfer) run() error {
 	}
 
 	for i, e := range t.items {
-		if _, err := t.master.run(deactivate(e.name, t.location())); err != nil {
+		if err := t.announce(deactivate(e.name, t.location())); err != nil {
 			t.recover(t.items[:i])
 			return err
 		}
@@ -146,7 +170,9 @@ func (t *transfer) copyMailbox(name mbox.Name, remote remoteState) error {
 		return err
 	}
 	e.moving = true
-	t.update(e)
+	stored := e
+	stored.modseq = 0 // xfer_finalsync does not copy it, so a reconciliation fails in replicateACL
+	t.update(stored)
 
 	theirs := remote.withID(e.id)
 	if theirs != nil && theirs.name != name {
@@ -162,6 +188,6 @@ func (t *transfer) copyMailbox(name mbox.Name, remote remoteState) error {
 func (t *transfer) recover(items []entry) {
 	for _, e := range items {
 		t.update(e)
-		_, _ = t.master.run(activate(e.name, t.location(), e.acl)) // Cyrus only logs a failure
+		_ = t.announce(activate(e.name, t.location(), e.acl)) // Cyrus only logs a failure
 	}
 }
