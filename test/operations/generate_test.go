@@ -11,11 +11,13 @@ import (
 
 var (
 	userNames = []string{"ann", "bob", "cat", "dan"}
+	// ownerNames are the logins. See shared_test.go.
+	ownerNames = append(slices.Clone(userNames), sharedRoot)
 	// ownFolders are renamed and deleted. Rights are given only on sharedFolder, which is neither.
 	ownFolders = []string{"Work", "Lists"}
 )
 
-const sharedFolder = "Shared"
+const sharedFolder, sharedRoot = "Shared", "sales"
 
 // generator draws steps. Independent steps would rarely get far enough to matter, so it draws incidents: an outage, a move
 // or a restore, with the operator's reaction, in which any part can be missing and another incident can begin.
@@ -41,7 +43,18 @@ func generateForSimulation(from uint64) script {
 
 	drawn := g.steps
 	g.steps = nil
-	for _, st := range drawn {
+	if g.chance(20) {
+		g.useSharedMailbox(drawn)
+	}
+
+	overflowAt := -1
+	if g.chance(fullHistories) {
+		overflowAt = g.IntN(len(drawn))
+	}
+	for i, st := range drawn {
+		if i == overflowAt {
+			g.add("fill-history")
+		}
 		switch {
 		case st[0] == "cut" && g.chance(50):
 			st[0] = g.pick([]string{"drop-from", "drop-to"})
@@ -53,6 +66,25 @@ func generateForSimulation(from uint64) script {
 	}
 	return g.script
 }
+
+// useSharedMailbox gives bob's part in some steps to a shared mailbox, which starts as he does.
+func (g *generator) useSharedMailbox(steps []step) {
+	g.add("create-user", sharedRoot, "be1")
+	g.add("deliver", sharedRoot)
+	for _, folder := range append([]string{sharedFolder}, ownFolders...) {
+		g.add("append", sharedRoot, folder)
+	}
+	g.add("grant", sharedRoot, firstReader(sharedRoot))
+
+	for _, st := range steps {
+		if len(st) > 1 && st[1] == "bob" && !slices.Contains(userOnlyVerbs, st[0]) {
+			st[1] = sharedRoot
+		}
+	}
+}
+
+// fullHistories is the percentage of scripts that overflow the history, which costs as much as several other scripts.
+const fullHistories = 3
 
 // maxJobSteps is how many steps the longest job, a move, commits.
 const maxJobSteps = 8

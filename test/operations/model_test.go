@@ -43,6 +43,9 @@ type person struct {
 	mixedUp bool
 }
 
+// reuse notes that a folder's name, which may be quoted, is given to another folder.
+func (p *person) reuse(name string) { p.versions[strings.Trim(name, `"`)]++ }
+
 // promise is what may be expected of a message.
 type promise int
 

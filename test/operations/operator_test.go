@@ -161,7 +161,7 @@ func (s *site) allUp() bool {
 func (s *site) bestHolder(mailbox string) (best *server) {
 	most, records := -1, s.records()
 	home := records[mailbox].server
-	for _, name := range userNames {
+	for _, name := range ownerNames {
 		if root := s.internalName(name); strings.HasPrefix(mailbox, root+".") {
 			home = records[root].server
 		}
@@ -328,7 +328,8 @@ func (s *site) idle() bool {
 }
 
 func (s *site) abort(p *person) {
-	if m, err := query[move.Status](s, "move", "show", s.address(p.name)); err == nil && m.ID != "" {
+	_, name := s.moveTarget(p)
+	if m, err := query[move.Status](s, "move", "show", name); err == nil && m.ID != "" {
 		s.operate("move", "abort", m.ID)
 	}
 }
@@ -373,7 +374,7 @@ func (s *site) withoutConversations(run func()) {
 	set("no", "yes")
 	records := s.records()
 	for name := range s.people {
-		if home := s.server(records[s.internalName(name)].server); home != nil {
+		if home := s.server(records[s.internalName(name)].server); home != nil && name != sharedRoot {
 			s.tool(home, "ctl_conversationsdb", "-R", s.address(name))
 		}
 	}
@@ -493,8 +494,8 @@ func (s *site) onlyOn(n *server) (list []*message) {
 }
 
 var (
-	inboxName   = regexp.MustCompile(`(\S+!)?user\.[a-z]+`)
-	deletedTree = regexp.MustCompile(`(\S+!)?DELETED\.user\.[a-z]+`)
+	inboxName   = regexp.MustCompile(`(\S+!)?(user\.[a-z]+|` + sharedRoot + `)`)
+	deletedTree = regexp.MustCompile(`(\S+!)?DELETED\.(user\.[a-z]+|` + sharedRoot + `)`)
 )
 
 // checkAndDiscard follows the advice to look at what a return has left, and then to discard it with --force. The operator

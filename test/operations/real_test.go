@@ -55,7 +55,7 @@ func (p *realPlatform) create(s *site) {
 	}
 	must(err)
 	o := cyrus.Options{Net: p.net, Backends: 2 + s.config.replicas(), Unix: s.config.is("separator", "slash"), NoPush: true}
-	for _, name := range userNames {
+	for _, name := range ownerNames {
 		o.Users = append(o.Users, s.address(name))
 	}
 

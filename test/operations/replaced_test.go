@@ -16,6 +16,13 @@ func (s *site) repairInboxes(problems []admin.Finding) {
 		return
 	}
 
+	if len(problems) > 0 {
+		s.operate("backend", "check")
+	}
+	if slices.ContainsFunc(s.pairs(), func(p pair) bool { return p.Lag.Restored || p.Lag.BackendError != "" }) {
+		return
+	}
+
 	for _, f := range problems {
 		for name, p := range s.people {
 			if s.internalName(name) == f.Subject {

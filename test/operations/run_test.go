@@ -115,6 +115,8 @@ func (s *site) doGlobal(verb string) {
 		s.doctor()
 	case "advice": // of the last command, and of failed moves
 		s.follow(append(s.advice, s.adviceOnMoves()...))
+	case "fill-history":
+		s.fillHistory()
 	case "save-map":
 		s.saveMap()
 	case "restore-map":
@@ -207,6 +209,7 @@ func (s *site) doOnServer(st step, n *server) {
 func (s *site) doOnUser(st step, p *person) {
 	last, blocked := st[len(st)-1], s.blocked()[p.name]
 	inSession := func(do func(session, *person, string)) { s.as(p, func(c session) { do(c, p, last) }) }
+	kind, name := s.moveTarget(p)
 	patience := stepLimit
 	if blocked {
 		patience = time.Second
@@ -222,11 +225,11 @@ func (s *site) doOnUser(st step, p *person) {
 	case verb == "refuse":
 		s.refuse(p, last)
 	case verb == "move":
-		s.operate("move", "user", s.address(p.name), "--to", last+".rig.test", "--detach")
+		s.operate("move", kind, name, "--to", last+".rig.test", "--detach")
 	case verb == "move-slowly":
-		s.operate("move", "user", s.address(p.name), "--to", last+".rig.test", "--detach", "--rate", "10kB/s")
+		s.operate("move", kind, name, "--to", last+".rig.test", "--detach", "--rate", "10kB/s")
 	case verb == "undo":
-		s.operate("move", "undo", s.address(p.name), "--detach")
+		s.operate("move", "undo", name, "--detach")
 	case verb == "abort":
 		s.abort(p)
 	case verb == "discard":

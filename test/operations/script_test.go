@@ -33,7 +33,7 @@ var options = map[string][]string{
 var verbs = map[string]int{
 	// Users.
 	"deliver": 1, "append": 2, "expunge": 2, "rename-folder": 2, "delete-folder": 2, "grant": 2, "revoke": 2,
-	"resend": 1, "flood": 1, "copy-many": 1,
+	"resend": 1, "flood": 1, "copy-many": 1, "fill-history": 0,
 	// Administrators of Cyrus.
 	"create-user": 2, "delete-user": 1, "rename-user": 2, "expire": 1, "sync-all": 1,
 	// The operator.
@@ -53,6 +53,9 @@ var verbs = map[string]int{
 
 // hostFaults are the verbs that need separate hosts. Their first argument is a host, or "leader".
 var hostFaults = []string{"power-off", "freeze", "cut", "drop-from", "drop-to", "slow", "spool"}
+
+// userOnlyVerbs do not apply to sharedRoot.
+var userOnlyVerbs = []string{"delete-user", "rename-user", "lock", "unlock"}
 
 // jobVerbs are the verbs that can start a job.
 var jobVerbs = []string{"move", "move-slowly", "undo", "drain", "fail-over", "switch-over", "return", "return-discard"}

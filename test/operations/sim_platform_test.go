@@ -58,7 +58,7 @@ func (p *simPlatform) create(s *site) {
 	}
 
 	users := simcyrus.Admin + ":{PLAIN}" + password + ":@admin\n"
-	for _, name := range userNames {
+	for _, name := range ownerNames {
 		users += s.address(name) + ":{PLAIN}" + password + "\n"
 	}
 	must(os.WriteFile(p.usersFile(), []byte(users), 0o600))

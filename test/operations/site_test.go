@@ -222,12 +222,17 @@ func (s *site) records() map[string]record {
 type pair struct {
 	Backend, Replica, State string
 	Job                     *struct{ Finished bool }
-	Lag                     struct{ Restored bool }
+	Lag                     lag
 	Sync                    string
 	Protected               bool
 	UnprotectedReason       string `json:"unprotected_reason"`
 	Protection              struct{ Status, Cause string }
 	Acknowledged            *verdict
+}
+
+type lag struct {
+	Restored     bool
+	BackendError string `json:"backend_error"`
 }
 
 func (p pair) synchronous() bool { return p.Sync == "prefer" || p.Sync == "require" }

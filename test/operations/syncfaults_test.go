@@ -126,8 +126,8 @@ func (n *server) lockDirectories(dirs []string) {
 	}
 }
 
-// refuseShared has the replica refuse a message in a mailbox of no user, which sync_client retries in another way. The model
-// knows only users, so this step is a whole incident: it repairs the fault, and deletes the mailbox.
+// refuseShared has the replica refuse a message in a mailbox of no user, which sync_client retries in another way. This
+// step is a whole incident: it repairs the fault, and deletes the mailbox.
 func (s *site) refuseShared(n *server) {
 	replica := s.expectRecovery(n)
 	if replica == nil || !s.pairOf(n).Protected || !n.mustRecover || n.stopSync == nil || len(s.faults) > 0 {
@@ -152,7 +152,7 @@ func (s *site) refuseShared(n *server) {
 		}
 
 		m, text := s.newMessage(&person{name: name}, name)
-		for _, reader := range userNames { // in case the mailbox cannot be deleted
+		for _, reader := range ownerNames { // in case the mailbox cannot be deleted
 			m.excused[reader] = true
 		}
 		if change(fmt.Sprintf("APPEND %s {%d+}\r\n%s", name, len(text), text)) {

@@ -13,7 +13,6 @@ import (
 	"murder/test/cyrus"
 	"murder/test/kit/imapline"
 	"murder/test/kit/lmtpline"
-	"murder/test/kit/mailuser"
 )
 
 // address is a user's login and recipient.
@@ -23,12 +22,6 @@ func (s *site) address(name string) string {
 	}
 	return name
 }
-
-func (s *site) account(name string) mailuser.User {
-	return mailuser.User{Name: s.address(name), Unix: s.config.is("separator", "slash"), Virtual: s.config.is("domains", "yes")}
-}
-
-func (s *site) internalName(name string) string { return s.account(name).Root() }
 
 // session is an IMAP session in which any command may fail. Without a connection all do.
 type session struct {
@@ -122,7 +115,9 @@ func (s *site) look(p *person, onlyOwn bool) (seen map[string]bool) {
 		}
 		names, _ := c.conn.List("*") // what cannot be listed is not seen
 		for _, name := range names {
-			if onlyOwn && (strings.HasPrefix(name, "user.") || strings.HasPrefix(name, "Other Users")) {
+			others := strings.HasPrefix(name, "user.") || strings.HasPrefix(name, "Other Users") ||
+				strings.Contains(name, sharedRoot) && p.name != sharedRoot
+			if onlyOwn && others {
 				continue
 			}
 			f, _ := c.read("EXAMINE", name)
@@ -141,7 +136,7 @@ func (s *site) blocked() map[string]bool {
 		return nil
 	}
 	names, records := map[string]bool{}, s.records()
-	for _, name := range userNames {
+	for _, name := range ownerNames {
 		if n := s.server(records[s.internalName(name)].server); n != nil && s.keepsWaiting(n) {
 			names[name] = true
 		}
@@ -206,7 +201,7 @@ func (s *site) send(p *person, limit time.Duration, list ...*message) {
 		reply   lmtpline.Reply
 	}
 	before := s.termsFor(p)
-	addr, to, results := s.frontend("lmtp"), s.address(p.name), make(chan result, len(list))
+	addr, to, results := s.frontend("lmtp"), s.recipient(p), make(chan result, len(list))
 	for _, m := range list {
 		m.deferred = false
 		go func() { results <- result{m, s.submit(addr, to, m.text)} }()
@@ -254,7 +249,7 @@ func (s *site) submit(addr, to, text string) lmtpline.Reply {
 
 // names returns the two names between which rename-folder changes a folder, the one that exists first.
 func (s *site) names(c session, p *person, folder string) (present, other string) {
-	present, other = s.account(p.name).Folder(folder), s.account(p.name).Folder(folder+"2")
+	present, other = s.folderOf(p, folder), s.folderOf(p, folder+"2")
 	if _, ok := c.try("STATUS " + other + " (MESSAGES)"); ok {
 		return other, present
 	}
@@ -265,7 +260,7 @@ func (s *site) names(c session, p *person, folder string) (present, other string
 func (s *site) appendTo(c session, p *person, folder string) bool {
 	name, _ := s.names(c, p, folder)
 	if _, created := c.try("CREATE " + name); created {
-		p.versions[name]++
+		p.reuse(name)
 	}
 	m, text := s.newMessage(p, folder)
 	before := s.termsFor(p)
@@ -284,7 +279,7 @@ func (s *site) copyMany(c session, p *person, _ string) {
 	if slices.ContainsFunc(s.messages, func(m *message) bool { return m.owner == p && m.folder == bulkFolder }) {
 		return
 	}
-	name := s.account(p.name).Folder(bulkFolder)
+	name := s.folderOf(p, bulkFolder)
 	if !s.appendTo(c, p, bulkFolder) || !c.change("SELECT "+name) {
 		return
 	}
@@ -301,7 +296,7 @@ func (s *site) copyMany(c session, p *person, _ string) {
 // expunge removes one message.
 func (s *site) expunge(c session, p *person, folder string) {
 	name, _ := s.names(c, p, folder)
-	f, _ := c.read("SELECT", name)
+	f, _ := c.read("SELECT", strings.Trim(name, `"`))
 	if s.saw(p, f); len(f.messages) > 0 {
 		first := slices.Min(slices.Collect(maps.Keys(f.messages)))
 		m := s.message(f.messages[first])
@@ -312,7 +307,7 @@ func (s *site) expunge(c session, p *person, folder string) {
 
 func (s *site) renameFolder(c session, p *person, folder string) {
 	from, to := s.names(c, p, folder)
-	p.versions[to]++
+	p.reuse(to)
 	c.change("RENAME " + from + " " + to)
 }
 
@@ -320,13 +315,13 @@ func (s *site) deleteFolder(c session, p *person, folder string) {
 	name, _ := s.names(c, p, folder)
 	if _, exists := c.try("STATUS " + name + " (MESSAGES)"); exists {
 		s.release(p, folder)
-		p.versions[name]++
+		p.reuse(name)
 		c.change("DELETE " + name)
 	}
 }
 
 func (s *site) setRight(c session, p *person, reader string, granted bool) bool {
-	target := s.account(p.name).Folder(sharedFolder) + " " + s.address(reader)
+	target := s.folderOf(p, sharedFolder) + " " + s.address(reader)
 	if granted {
 		p.readers[reader] = true
 		return c.change("SETACL " + target + " lr")
@@ -350,7 +345,8 @@ func (s *site) createUser(name string, n *server) (created bool) {
 		return false
 	}
 	s.with(s.frontend("imap"), "cyrus", func(c session) {
-		created = c.change("CREATE " + s.account(name).Inbox() + " " + n.Server + "!default")
+		created = c.change("CREATE " + s.rootOf(name) + " " + n.Server + "!default")
+		created = created && (name != sharedRoot || s.restrictShared(c))
 	})
 	if created {
 		s.people[name] = &person{name: name, readers: map[string]bool{}, versions: map[string]int{}}
@@ -376,6 +372,7 @@ func (s *site) administer(p *person, command string, begin func()) (done bool) {
 }
 
 func (s *site) deleteUser(p *person) {
+	time.Sleep(time.Second) // Cyrus keeps a folder whose namesake was deleted in the same second (mboxname.c, mboxname_todeleted)
 	s.administer(p, "DELETE "+s.account(p.name).Inbox(), func() { s.release(p, "") })
 }
 
