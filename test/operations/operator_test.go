@@ -253,7 +253,8 @@ func (s *site) doctor() (problems []string) {
 		s.separate(f.Detail)
 		s.repairSpool(f)
 		if _, stale, ok := strings.Cut(f.Detail, "on other backends now: "); ok {
-			f.Next = strings.Replace(f.Next, "NAME", stale, 1)
+			first, _, _ := strings.Cut(stale, ", ")
+			f.Next = strings.Replace(f.Next, "NAME", first, 1)
 		}
 		if rejoin, _, ok := strings.Cut(f.Next, "; if that server is lost: "); ok { // here it always returns
 			f.Next = rejoin
