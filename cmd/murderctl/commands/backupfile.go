@@ -101,6 +101,6 @@ func newBackupExport() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&format, "format", "", "`format`: ctl_mboxlist or jsonl")
 	cmd.Flags().StringVar(&to, "to", "", "`file` to write instead of standard output")
-	cmd.MarkFlagRequired("format")
+	_ = cmd.MarkFlagRequired("format") // the flag exists
 	return cmd
 }

@@ -124,7 +124,7 @@ func newRoot(on *network.Network) *cobra.Command {
 	}
 	flags.StringVar(&c.addr, "addr", addr, "admin API: `path` of a socket, or host:port (environment: MURDER_ADMIN)")
 	flags.StringVar(&c.addr, "admin", addr, "the same as --addr")
-	flags.MarkHidden("admin")
+	_ = flags.MarkHidden("admin") // the flag exists
 	flags.StringVarP(&c.format, "output", "o", "table", "output `format`: table, wide, plain or json")
 	flags.DurationVar(&c.timeout, "timeout", 10*time.Second, "`time` to wait for the node; long operations time out only after this long without progress")
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {

@@ -112,6 +112,6 @@ func newVersion() *cobra.Command {
 // configFlag is the flag of every command that reads the file.
 func configFlag(cmd *cobra.Command) *string {
 	file := cmd.Flags().StringP("config", "c", config.DefaultFile, "configuration `file`")
-	cmd.MarkFlagFilename("config", "toml")
+	_ = cmd.MarkFlagFilename("config", "toml") // the flag exists
 	return file
 }

@@ -67,7 +67,7 @@ func newServe() *cobra.Command {
 	}
 	file := configFlag(cmd)
 	withParent := cmd.Flags().Bool("with-parent", false, "end when standard input closes")
-	cmd.Flags().MarkHidden("with-parent")
+	_ = cmd.Flags().MarkHidden("with-parent") // the flag exists
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		hup := signals.Keep()
 		stderr := obs.NewLogWriter(os.Stderr)
@@ -78,7 +78,7 @@ func newServe() *cobra.Command {
 			var orphaned context.CancelFunc
 			ctx, orphaned = context.WithCancel(ctx)
 			go func() {
-				io.Copy(io.Discard, os.Stdin)
+				_, _ = io.Copy(io.Discard, os.Stdin)
 				orphaned()
 			}()
 		}
@@ -445,5 +445,5 @@ func (d *daemon) tellReady(status string) {
 			d.log.Warn("cannot notify the service manager", "err", err)
 		}
 	})
-	lifecycle.Notify("STATUS=" + status)
+	_ = lifecycle.Notify("STATUS=" + status) // the log has it too
 }
