@@ -37,7 +37,9 @@ type simReport struct {
 }
 
 // simulate plays a script on a new simulated site.
-func simulate(sc script) outcome {
+func simulate(sc script) outcome { return simulateWith(os.Args[0], sc) }
+
+func simulateWith(program string, sc script) outcome {
 	broken := func(kind, detail string) outcome { return outcome{failure: &failure{kind, detail}, ran: len(sc.steps)} }
 	root, err := os.MkdirTemp(fastDisk(), "murder-sim")
 	if err != nil {
@@ -46,7 +48,7 @@ func simulate(sc script) outcome {
 	defer os.RemoveAll(root)
 
 	// One thread needs no locks between CPUs, and the heap of a run is small.
-	cmd := exec.Command(os.Args[0], "-test.run=^TestSimulatedProcess$")
+	cmd := exec.Command(program, "-test.run=^TestSimulatedProcess$")
 	cmd.Env = append(os.Environ(), simRoot+"="+root, "GOMAXPROCS=1", "GOGC=800")
 	var stdout, stderr bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(sc.String()), &stdout, &stderr
