@@ -64,7 +64,7 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 EXIM = bin/exim/usr/sbin/exim4
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -112,6 +112,9 @@ test-upgrade: ## upgrades from earlier releases, which it builds; needs the Git 
 test-sim: ## the random operations in simulated time, on a model of Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed
 	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics sim' $(SIM_FLAGS) -timeout 0 \
 		$(if $(SOAK)$(SEED),-v -run '^TestSimulatedSeeds$$',-run '^TestSimulated') ./test/operations/
+
+test-planted: ## how soon new simulated seeds find ten planted faults; RUN=NAME: only one
+	MURDER_LONG=1 $(TEST) -tags 'hashicorpmetrics sim' $(SIM_FLAGS) -timeout 0 -v -run '^TestFindsPlantedFaults$$/$(RUN)' ./test/operations/
 
 test-slow: ## the slow matrices that need only Go: upgrades in every order, downgrades, drains, slow links
 	$(TEST) -timeout 20m -p 2 -run '$(SLOW_TESTS)' $(SLOW_SUITES)
@@ -162,7 +165,7 @@ test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, installation 
 
 test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed; needs root and test-deps
 	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics cyrus sim' $(SIM_FLAGS) -timeout 0 \
-		$(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$|^TestDurable|^TestSimulated' ./test/operations/
+		$(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$|^TestDurable|^TestSimulated|^TestFindsPlanted' ./test/operations/
 
 test-outages: ## each coordinator off, hung and cut off under load, on Cyrus 3.6 and 3.10; needs root and test-deps
 	@status=0; for release in 3.6 3.10; do echo "Cyrus $$release"; \

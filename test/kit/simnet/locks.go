@@ -18,7 +18,7 @@ var isIdle [32]bool
 
 // LetTimePassDuringLocks changes synctest for the rest of this process: a goroutine that waits for a mutex counts as blocked.
 //
-// Otherwise time stops for good when the holder waits for the network, as crypto/tls and jobs.Task do. synctest is strict about
+// Otherwise time stops permanently when the holder waits for the network, as crypto/tls and jobs.Task do. synctest is strict about
 // that because a goroutine outside the bubble might unlock the mutex, so a process must have only one bubble and little else.
 func LetTimePassDuringLocks() error {
 	found := 0
