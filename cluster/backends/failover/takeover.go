@@ -119,14 +119,27 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params) (sw
 	if err != nil {
 		return 0, 0, err
 	}
+
+	// A deleted folder is never missing. Its inbox may be on another backend by now, and no return could then copy it.
+	lacking, deleted := records.lacking, []mbox.Entry(nil)
+	for _, e := range unusable {
+		if v.InDeletedTree(e.Name) {
+			deleted = append(deleted, e)
+		} else {
+			lacking = append(lacking, e)
+		}
+	}
+	if err := s.write(ctx, mbox.Remove, deleted); err != nil {
+		return 0, 0, err
+	}
 	// The mark raises the alert for missing mailboxes, and lets murderctl backend forget remove them.
-	if err := s.write(ctx, mbox.MarkMissing, append(records.lacking, unusable...)); err != nil {
+	if err := s.write(ctx, mbox.MarkMissing, lacking); err != nil {
 		return 0, 0, err
 	}
 	if err := s.promote(ctx, p.Replica); err != nil {
 		return 0, 0, err
 	}
-	return len(records.present) - len(unusable), len(records.lacking) + len(unusable), s.inheritLeftovers(ctx, p.Backend, p.Replica, has)
+	return len(records.present) - len(unusable), len(lacking), s.inheritLeftovers(ctx, p.Backend, p.Replica, has)
 }
 
 // takeOver prepares each user's folders on the replica, and then points their records there. It returns those that Cyrus refuses.
