@@ -58,7 +58,9 @@ type Site struct {
 	ReturnedIDs IDCheck
 	// Flush waits, for a few seconds at most, until a backend's replica has all its changes.
 	Flush func(ctx context.Context, backend mbox.Server)
-	Probe *Probe
+	// IsRestored reports whether a backend has older data than its replica. It is false if one of them does not respond.
+	IsRestored func(ctx context.Context, backend mbox.Server) bool
+	Probe      *Probe
 	// ProbeSince makes the Probe ignore its earlier results.
 	ProbeSince time.Time
 	// Index saves listings. Leave it nil if something else may just have written the same user behind the map's back.

@@ -203,13 +203,9 @@ func (w *worker) replicateLatest(ctx context.Context) error {
 	return w.postponeForReplica(w.pair.ReplicateLatest(ctx, w.Name, w.snapshot))
 }
 
-// restoreTestLimit is short, because a backend whose replica hangs must still be drained.
-const restoreTestLimit = 3 * time.Second
-
 // checkSourceIsCurrent postpones a move from a restored backend. It would leave the user's newer mail behind on the replica.
 func (w *worker) checkSourceIsCurrent(ctx context.Context) error {
-	replica := w.host.State().Pair(w.From).Replica()
-	if replica == "" || !replication.IsRestored(ctx, w.host, &w.admin, w.From, replica, restoreTestLimit) {
+	if !w.site.IsRestored(ctx, w.From) {
 		return nil
 	}
 	return jobs.Postpone(w.settings.RetryDelay, fmt.Errorf("%s: %w; see murderctl doctor", w.From, relay.ErrRestored))

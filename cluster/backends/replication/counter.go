@@ -29,13 +29,13 @@ func ResetCounter(ctx context.Context, h *service.Host, a *backends.Admin, backe
 	return nil
 }
 
-// IsRestored reports whether a backend has older data than its replica, which the leader may not have noticed yet. It is
-// false if a server does not respond in time.
-func IsRestored(ctx context.Context, h *service.Host, a *backends.Admin, backend, replica mbox.Server, limit time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// restoreTestLimit is short, because a backend whose replica hangs must still be drained.
+const restoreTestLimit = 3 * time.Second
+
+// isRestored compares the counters now, because the leader may not have noticed a restore yet.
+func (p *Pair) isRestored(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, restoreTestLimit)
 	defer cancel()
-	p := Pair{Host: h, Admin: *a, Backend: backend, Replica: replica}
-	defer p.Close()
 
 	_, restored, err := p.readCounters(ctx)
 	return err == nil && restored

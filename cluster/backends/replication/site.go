@@ -18,5 +18,10 @@ func Site(h *service.Host, a backends.Admin) cyrussync.Site {
 	site.Flush = func(ctx context.Context, backend mbox.Server) {
 		_, _ = Sync(ctx, h, &a, backend, site.Peers(backend).Replica, flushLimit) // it fails if nothing replicates, and then nothing is in flight
 	}
+	site.IsRestored = func(ctx context.Context, backend mbox.Server) bool {
+		p := Pair{Host: h, Admin: a, Backend: backend, Replica: site.Peers(backend).Replica}
+		defer p.Close()
+		return p.Replica != "" && p.isRestored(ctx)
+	}
 	return site
 }
