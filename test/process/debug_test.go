@@ -76,7 +76,7 @@ func (s registrySite) wantNodesInArchive(files map[string][]byte, nodes ...strin
 	for _, node := range nodes {
 		s.wantInArchive(files, "status.json", node)
 		s.wantInArchive(files, "events.json", node)
-		for name, text := range map[string]string{"stacks.txt": "main.serve", "settings.toml": `id = "` + node, "metrics.txt": "murder_",
+		for name, text := range map[string]string{"stacks.txt": "daemon.Serve", "settings.toml": `id = "` + node, "metrics.txt": "murder_",
 			"heap.pprof": "inuse_space", "cpu.pprof": "nanoseconds"} {
 			s.wantInArchive(files, "nodes/"+node+"/"+name, text)
 		}
