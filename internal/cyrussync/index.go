@@ -29,6 +29,8 @@ type Map interface {
 	Names(root mbox.Name) []mbox.Name
 	// Place returns the root under which a name moves, and the backend that has it, if any.
 	Place(mbox.Name) (root mbox.Name, at mbox.Server)
+	// Active returns the backend of a replica, and any other server itself.
+	Active(mbox.Server) mbox.Server
 	// Applied returns the map's log index.
 	Applied() uint64
 	// Written returns a backend's records that have been written after a log index, except those in a switch.
@@ -79,7 +81,7 @@ func compareID(h hashedID, id uint64) int { return cmp.Compare(h.id, id) }
 
 // recent returns a listing that began after since, or nil if the backend should be listed for each user. x may be nil.
 func (x *Index) recent(ctx context.Context, c *cyrusadmin.Client, since time.Time) (*listing, error) {
-	if x == nil || !c.HasIDs() || !x.Map.Large(server(c)) {
+	if x == nil || !c.HasIDs() || !x.Map.Large(x.Map.Active(server(c))) {
 		return nil, nil
 	}
 	b := x.backend(server(c))
@@ -185,11 +187,11 @@ func (x *Index) list(ctx context.Context, c *cyrusadmin.Client) (*listing, error
 	}
 	l := &listing{taken: time.Now(), applied: x.Map.Applied(), address: address(c), unmapped: map[mbox.Name][]mbox.Name{}, seed: maphash.MakeSeed(),
 		written: map[mbox.Entry]string{}}
-	unmapped := 0
+	unmapped, active := 0, x.Map.Active(server(c))
 	err = c.IDsAndValidity(ctx, func(ext mbox.Extern, id string, validity uint32) {
 		l.ids = append(l.ids, hashedID{maphash.String(l.seed, id), maphash.String(l.seed, string(ext)), validity})
 		names := naming.Internal(ext)
-		if slices.ContainsFunc(names, func(n mbox.Name) bool { _, at := x.Map.Place(n); return at == server(c) }) {
+		if slices.ContainsFunc(names, func(n mbox.Name) bool { _, at := x.Map.Place(n); return at == active }) {
 			return
 		}
 		if unmapped++; unmapped > maxUnmapped {

@@ -43,6 +43,8 @@ func (m fixedMap) Place(name mbox.Name) (mbox.Name, mbox.Server) {
 	return fsm.MoveRoot(name), ""
 }
 
+func (fixedMap) Active(server mbox.Server) mbox.Server { return server }
+
 func (fixedMap) Applied() uint64 { return 1 }
 
 // Written returns the names with "new" in them.

@@ -159,11 +159,11 @@ func (s *site) takeSnapshot(n *server) {
 // a later state.
 const backupAge = 9 * time.Second
 
-func (s *site) restoreDisk(n *server) {
+func (s *site) restoreDisk(n *server, minAge time.Duration) {
 	if n.snapshot == nil {
 		return
 	}
-	time.Sleep(time.Until(n.snapshot.taken.Add(backupAge)))
+	time.Sleep(time.Until(n.snapshot.taken.Add(minAge)))
 	s.kill(n)
 	s.replaceDisk(n, n.snapshot.restore)
 	n.snapshot.excuse()

@@ -58,11 +58,14 @@ func generateForSimulation(from uint64) script {
 		switch {
 		case st[0] == "cut" && g.chance(50):
 			st[0] = g.pick([]string{"drop-from", "drop-to"})
+		case st[0] == "restore-disk" && g.chance(30):
+			st[0] = "restore-at-once"
 		case slices.Contains(jobVerbs, st[0]) && g.chance(30):
 			g.config["log"] = "debug"
 			g.add("crash-at", strconv.Itoa(1+g.IntN(maxJobSteps)))
 		}
 		g.add(st...)
+		g.maybe(3, "pause")
 	}
 	return g.script
 }

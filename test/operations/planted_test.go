@@ -24,7 +24,7 @@ var plantedFaults = map[string][]string{
 	"earlier-owner-on-replica":   {"cluster/backends/failover/align.go:align"},
 	"replica-keeps-its-state":    {"internal/cyrussync/takeover.go:Prepare"},
 	"move-outruns-replica":       {"cluster/backends/move/replicas.go:awaitReplica"},
-	"move-from-restored-backend": {"cluster/backends/move/replicas.go:checkSourceIsCurrent"},
+	"move-from-restored-backend": {"cluster/backends/move/restored.go:checkSourceIsCurrent"},
 	"move-to-former-replica":     {"cluster/backends/move/replicas.go:checkPair", "cluster/backends/move/replicas.go:checkLinks"},
 	"replica-deletes-records":    {"fsm/departure.go:mayBeReplicasDelete"},
 	"leftover-enters-the-map":    {"fsm/departure.go:departed"},

@@ -135,6 +135,8 @@ func (s *site) doGlobal(verb string) {
 			limit /= 3
 		}
 		await(limit, s.idle)
+	case "pause": // the leader's periodic tasks see this state
+		time.Sleep(stepLimit)
 	case "wait-cleanup":
 		await(2*keep+time.Second, s.cleanedUp)
 	}
@@ -198,7 +200,9 @@ func (s *site) doOnServer(st step, n *server) {
 	case "snapshot":
 		s.takeSnapshot(n)
 	case "restore-disk":
-		s.restoreDisk(n)
+		s.restoreDisk(n, backupAge)
+	case "restore-at-once":
+		s.restoreDisk(n, 0)
 	case "replace-spool":
 		s.replaceSpool(n)
 	case "lose-disk":

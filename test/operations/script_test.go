@@ -40,9 +40,10 @@ var verbs = map[string]int{
 	"move": 2, "move-slowly": 2, "undo": 1, "abort": 1, "drain": 1, "discard": 2, "check": 0, "doctor": 0, "advice": 0,
 	"fail-over": 1, "switch-over": 1, "return": 1, "return-discard": 1, "replica-set": 2, "replica-remove": 1, "remove-and-add": 1,
 	"save-map": 0, "restore-map": 0, "lock": 1, "unlock": 1, "undelete": 2, "wait": 0, "wait-cleanup": 0,
+	"pause": 0,
 	// Faults, and their repair.
 	"kill": 1, "hang": 1, "boot": 1, "stop-replication": 1, "start-replication": 1, "snapshot": 1, "restore-disk": 1, "lose-disk": 1,
-	"restart-coordinator": 0, "crash-at": 1, "replace-spool": 1,
+	"restart-coordinator": 0, "crash-at": 1, "replace-spool": 1, "restore-at-once": 1,
 	// Faults of a synchronous pair, their repair, and the check that the pair recovers without the operator.
 	"break-log": 1, "mute-lmtpd": 1, "refuse": 2, "refuse-shared": 1, "kill-midway": 1,
 	"repair-cyrus": 0, "await-protected": 1,

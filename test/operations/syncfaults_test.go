@@ -17,7 +17,7 @@ const recoveryLimit = 90 * time.Second
 var harmless = []string{
 	"deliver", "resend", "flood", "append", "copy-many", "expunge", "rename-folder", "grant", "revoke",
 	"break-log", "mute-lmtpd", "refuse", "refuse-shared", "stop-replication", "kill", "kill-midway", "hang",
-	"repair-cyrus", "start-replication", "boot", "restart-coordinator", "await-protected", "wait", "wait-cleanup",
+	"repair-cyrus", "start-replication", "boot", "restart-coordinator", "await-protected", "wait", "wait-cleanup", "pause",
 }
 
 // reviewRecovery ends the expectations of expectRecovery at any other step.

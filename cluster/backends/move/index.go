@@ -26,6 +26,8 @@ func (m indexMap) Place(name mbox.Name) (root mbox.Name, at mbox.Server) {
 	return fsm.MoveRoot(name), e.Location.Server()
 }
 
+func (m indexMap) Active(server mbox.Server) mbox.Server { return m.s.host.State().Active(server) }
+
 func (m indexMap) Applied() uint64 { return m.s.host.State().Index() }
 
 func (m indexMap) Written(ctx context.Context, at mbox.Server, after uint64) (written []mbox.Entry, err error) {

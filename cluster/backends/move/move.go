@@ -64,6 +64,8 @@ type Service struct {
 	index   cyrussync.Index
 	metrics metrics
 	probed  sync.Map // of route to the time.Time of its last successful probe
+	// unreachable has the replicas at which the last login has failed.
+	unreachable sync.Map
 }
 
 // Register adds the service to a node that is being opened.

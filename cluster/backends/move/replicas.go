@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"murder/cluster/backends"
-	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/cluster/lead"
@@ -201,14 +200,6 @@ func (w *worker) replicateLatest(ctx context.Context) error {
 		return err
 	}
 	return w.postponeForReplica(w.pair.ReplicateLatest(ctx, w.Name, w.snapshot))
-}
-
-// checkSourceIsCurrent postpones a move from a restored backend. It would leave the user's newer mail behind on the replica.
-func (w *worker) checkSourceIsCurrent(ctx context.Context) error {
-	if !w.site.IsRestored(ctx, w.From) {
-		return nil
-	}
-	return jobs.Postpone(w.settings.RetryDelay, fmt.Errorf("%s: %w; see murderctl doctor", w.From, relay.ErrRestored))
 }
 
 // checkRequiredReplica postpones a move to a backend that would defer the user's mail.

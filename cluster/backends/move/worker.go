@@ -244,11 +244,11 @@ func (w *worker) prepare(ctx context.Context) error {
 	if err := w.connect(ctx); err != nil {
 		return err
 	}
-	if err := w.checkSourceIsCurrent(ctx); err != nil { // a later restore breaks the connection
-		return err
-	}
 	if w.Name.IsInbox() {
 		defer w.pair.ListAhead(ctx)()
+	}
+	if err := w.checkSourceIsCurrent(ctx); err != nil { // a later restore breaks the connection
+		return err
 	}
 	if err := w.probe(ctx); err != nil {
 		return err
