@@ -101,6 +101,9 @@ func (s *Service) findDuplicates(ctx context.Context, known []duplicate) []dupli
 	seed, v := maphash.MakeSeed(), s.host.State()
 	search := func(each func(name mbox.Name, hash uint64)) {
 		for server := range v.Servers {
+			if v.Fenced(server.Server) { // its successor can have a copy under another name, which the return renames
+				continue
+			}
 			err := s.eachID(ctx, server.Server, func(name mbox.Name, id string) { each(name, maphash.String(seed, id)) })
 			if err != nil && ctx.Err() == nil { // rounds report such a backend
 				s.host.Log.Debug("a backend's unique IDs were not read", "backend", server.Server, "err", err)
