@@ -14,6 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	metrics "github.com/hashicorp/go-metrics"
+
 	"murder/cluster/admin"
 	"murder/cmd/murderctl/commands"
 	"murder/cmd/murderd/daemon"
@@ -177,7 +179,13 @@ func (c *simCluster) Launch(id string) error {
 			select {}
 		}}
 	go func() { ended(fmt.Sprint(daemon.Serve(alive, file, process))) }()
+	time.AfterFunc(time.Second, discardRaftMetrics)
 	return nil
+}
+
+// discardRaftMetrics saves a fifth of a run. The library has one sink for the process, so each node would count all nodes' events.
+func discardRaftMetrics() {
+	_, _ = metrics.NewGlobal(&metrics.Config{}, &metrics.BlackholeSink{}) // it cannot fail
 }
 
 // Kill keeps the node's files as they are at this instant. Its goroutines cannot be killed, so they stop in their own time,

@@ -47,9 +47,9 @@ func simulateWith(program string, sc script) outcome {
 	}
 	defer os.RemoveAll(root)
 
-	// One thread needs no locks between CPUs, and the heap of a run is small.
+	// One thread needs no locks between CPUs, and a larger heap costs more in page faults than it saves.
 	cmd := exec.Command(program, "-test.run=^TestSimulatedProcess$")
-	cmd.Env = append(os.Environ(), simRoot+"="+root, "GOMAXPROCS=1", "GOGC=800")
+	cmd.Env = append(os.Environ(), simRoot+"="+root, "GOMAXPROCS=1", "GOGC=200")
 	var stdout, stderr bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(sc.String()), &stdout, &stderr
 	err = cmd.Run()
@@ -133,9 +133,14 @@ func exitWith(o outcome) {
 
 // watchTime runs outside the bubble. Simulated time stops while a goroutine spins, or waits for something outside.
 func watchTime(beats *atomic.Int64) {
-	const patience = 30 * time.Second
-	for last := int64(-1); beats.Load() != last; time.Sleep(patience) {
-		last = beats.Load()
+	// Short sleeps do not count the time in which this process gets no CPU.
+	const patience, pause = 30 * time.Second, 100 * time.Millisecond
+	var last int64
+	for waited := time.Duration(0); waited < patience; waited += pause {
+		time.Sleep(pause)
+		if now := beats.Load(); now != last {
+			last, waited = now, 0
+		}
 	}
 
 	stacks := make([]byte, 16<<20)
