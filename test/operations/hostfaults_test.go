@@ -84,11 +84,11 @@ func (s *site) inject(st step) {
 			must(s.cluster.Pause(host))
 		}
 	case "cut":
-		s.network.Cut(host, s.peers(st[2])...)
+		s.network.Cut(host, s.peers(host, st[2])...)
 	case "drop-from":
-		s.network.CutOneWay(host, s.peers(st[2])...)
+		s.network.CutOneWay(host, s.peers(host, st[2])...)
 	case "drop-to":
-		for _, peer := range s.peers(st[2]) {
+		for _, peer := range s.peers(host, st[2]) {
 			s.network.CutOneWay(peer, host)
 		}
 	case "slow":
@@ -100,7 +100,7 @@ func (s *site) inject(st step) {
 }
 
 // peers returns the hosts that the last argument of cut stands for.
-func (s *site) peers(name string) []string {
+func (s *site) peers(host, name string) []string {
 	switch name {
 	case "coordinators":
 		return coordinators
@@ -108,6 +108,12 @@ func (s *site) peers(name string) []string {
 		return frontends
 	case "nodes": // without the agents, so that Cyrus still reaches a coordinator that is cut off
 		return slices.Concat(coordinators, frontends)
+	case "all":
+		all := slices.Concat(coordinators, frontends)
+		for _, n := range s.servers {
+			all = append(all, n.Name)
+		}
+		return slices.DeleteFunc(all, func(other string) bool { return other == host })
 	}
 	return []string{name}
 }

@@ -93,7 +93,7 @@ func (s *site) followOne(a advice) {
 		}
 	case a.is("mailbox", "discard") && n != nil:
 		if _, messages, _ := s.operateWithOutput(a.args...); strings.Contains(messages, "were found only at") {
-			s.copyByHand(n, inboxName.FindString(a.args[2]))
+			s.settleKeptCopy(n, inboxName.FindString(a.args[2]))
 		}
 	case a.is("mailbox", "restore"):
 		if s.bestHolder(a.args[2]) != nil {
@@ -115,11 +115,25 @@ func (s *site) followOne(a advice) {
 	}
 }
 
-// copyByHand follows the manual's advice for a copy that is kept because the backend in use has lost some of its messages.
-func (s *site) copyByHand(n *server, inbox string) {
-	if home := s.server(s.records()[inbox].server); home == nil || !home.lostData {
+// settleKeptCopy follows "Messages were found only in the copy" in docs/runbooks/conflicts.md. Only a loss of data excuses work
+// by hand. A replica's copy is discarded if its users miss nothing.
+func (s *site) settleKeptCopy(n *server, inbox string) {
+	home := s.server(s.records()[inbox].server)
+	if home == nil {
 		return
 	}
+
+	isFormerReplica := func(p pair) bool { return p.State == "active" && p.Replica == n.Server && p.Backend != home.Server }
+	stale := slices.ContainsFunc(s.pairs(), isFormerReplica)
+	if home.lostData {
+		s.copyByHand(n, inbox)
+	}
+	if stale {
+		s.checkAndDiscard(n, inbox)
+	}
+}
+
+func (s *site) copyByHand(n *server, inbox string) {
 	for _, m := range s.onlyOn(n) {
 		if m.promise == visible && s.internalName(m.owner.name) == inbox {
 			s.as(m.owner, func(c session) { c.change(fmt.Sprintf("APPEND INBOX {%d+}\r\n%s", len(m.text), m.text)) })
@@ -174,12 +188,29 @@ func (s *site) bestHolder(mailbox string) (best *server) {
 	return best
 }
 
-// forget gives up the missing mailboxes after a loss of data or a restore of the map, unless another server still has some of them.
+// onlyDeletedAreMissing reports whether all missing mailboxes of a server are those of deleted users. With delete_mode: immediate,
+// Cyrus leaves an inbox's record, and the cluster removes it only if it can ask the backend at that time.
+func (s *site) onlyDeletedAreMissing(n *server, records map[string]record) (some bool) {
+	for name, r := range records {
+		if r != (record{"missing", n.Server}) {
+			continue
+		}
+		isOwner := func(p *person) bool { return s.internalName(p.name) == inboxName.FindString(name) }
+		if slices.ContainsFunc(s.everyone(), isOwner) {
+			return false
+		}
+		some = true
+	}
+	return some && s.config.is("delete", "immediate")
+}
+
+// forget gives up the missing mailboxes if the operator knows why they are gone, unless another server still has some of them.
 func (s *site) forget(n *server, args []string) {
-	if failedOver, replica := s.role(n); !s.anyLostData() && !s.mapRestored || !n.up() || !failedOver && replica != nil && s.hasMore(replica, n) {
+	before := s.records()
+	explained := s.anyLostData() || s.mapRestored || s.onlyDeletedAreMissing(n, before)
+	if failedOver, replica := s.role(n); !explained || !n.up() || !failedOver && replica != nil && s.hasMore(replica, n) {
 		return
 	}
-	before := s.records()
 	for name, r := range before {
 		if r.state == "missing" && r.server == n.Server && (!s.allUp() || s.bestHolder(name) != nil) {
 			return
