@@ -156,6 +156,9 @@ func (d *discarding) plan(ctx context.Context, root mbox.Name) (report DiscardRe
 	if d.replicated(ctx, deletions[0]) {
 		report.Plan += "; it has the unique ID of the mailbox in use, so it comes from a move, a backup or replication"
 	}
+	if backend := d.protectedBy(deletions[0]); backend != "" && deletions[0].InUse != nil {
+		report.Plan += fmt.Sprintf("; %s is the replica of %s, whose mail then has no second copy until it is replicated again", d.server, backend)
+	}
 	return report, deletions, nil
 }
 
@@ -218,7 +221,7 @@ func (d *discarding) delete(ctx context.Context, deletion cyrussync.Deletion, by
 	if err := d.rememberOrigin(ctx, deletion); err != nil {
 		return err
 	}
-	if err := cyrussync.Delete(ctx, deletion); err != nil {
+	if err := d.deleteCopy(ctx, deletion); err != nil {
 		return err
 	}
 	for _, f := range deletion.Folders {

@@ -50,6 +50,8 @@ type Config struct {
 	Every func() time.Duration
 	// Migrating says that an old MUPDATE master is configured.
 	Migrating bool
+	// Doubt records that the replica of a synchronous backend may lack mail.
+	Doubt func(ctx context.Context, backend mbox.Server, cause string) error
 }
 
 // Service is one node's part in reconciliation.

@@ -33,7 +33,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.undeleter.Register(h, registry)
 	d.checkup.Register(h, checkup.Config{Backends: registry, Frontend: d.checkedFrontend, Logins: d.operations.logins,
 		Replication: d.failover.CheckReplication})
-	d.reconciler.Register(h, reconcile.Config{Backends: registry, Migrating: d.cfg.Migration.Master != "",
+	d.reconciler.Register(h, reconcile.Config{Backends: registry, Migrating: d.cfg.Migration.Master != "", Doubt: d.syncrep.Doubt,
 		Every: func() time.Duration { return d.reloaded.Load().Reconcile.Every.Duration }})
 	d.relay.Register(h, d.relayConfig(registry))
 	d.syncrep.Register(h, d.syncrepConfig(registry))
