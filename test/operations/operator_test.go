@@ -216,7 +216,11 @@ func (s *site) forget(n *server, args []string) {
 			return
 		}
 	}
-	s.operate(args...)
+	s.giveUp(n, args, before)
+}
+
+func (s *site) giveUp(n *server, forget []string, before map[string]record) {
+	s.operate(forget...)
 	s.undeleteSetAside(n, before, s.records())
 	after := s.records()
 	for name, p := range s.people {
@@ -283,6 +287,7 @@ func (s *site) doctor() (problems []string) {
 		s.note("doctor: " + text)
 		s.separate(f.Detail)
 		s.repairSpool(f)
+		s.replaceEmptied(f)
 		if _, stale, ok := strings.Cut(f.Detail, "on other backends now: "); ok {
 			first, _, _ := strings.Cut(stale, ", ")
 			f.Next = strings.Replace(f.Next, "NAME", first, 1)
@@ -299,7 +304,7 @@ func (s *site) doctor() (problems []string) {
 			s.checkAndDiscard(n, cmp.Or(deletedTree.FindString(f.Detail), name))
 		}
 		if n := s.server(f.Subject); n != nil && !n.lostData && strings.Contains(f.Next, "renamed on purpose") {
-			if _, replica := s.role(n); replica != nil && replica.lostData {
+			if _, replica := s.role(n); replica != nil {
 				s.checkAndDiscard(replica, inboxName.FindString(f.Detail))
 			}
 		}

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"murder/cluster/admin"
 )
 
 var setAsideAdvice = regexp.MustCompile(`restore it with murderctl mailbox undelete: (.*)`)
@@ -37,4 +39,16 @@ func (s *site) undeleteMissed() {
 			}
 		}
 	}
+}
+
+var emptiedMailbox = regexp.MustCompile(`(\S+) is empty, so \S+ on \S+ may be its only copy`)
+
+// replaceEmptied follows docs/runbooks/failover.md for an emptied mailbox whose copy on the new server was set aside.
+func (s *site) replaceEmptied(f admin.Finding) {
+	n, match := s.server(f.Subject), emptiedMailbox.FindStringSubmatch(f.Detail)
+	if n == nil || match == nil || s.records()[match[1]].server != n.Server {
+		return
+	}
+
+	s.giveUp(n, []string{"mailbox", "remove", match[1]}, s.records())
 }
