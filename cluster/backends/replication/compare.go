@@ -135,6 +135,11 @@ type comparer struct {
 	cursor  mbox.Name   // of the sweep
 	due     time.Time   // of the next sweep
 	swept   time.Time   // when the first sweep since the replica was last away ended
+
+	// See queueAdopted.
+	adopted    []mbox.Name
+	followed   uint64 // a log index
+	sweepAgain bool
 }
 
 func newComparer(w *watcher) *comparer {
@@ -150,6 +155,7 @@ func (c *comparer) close() {
 func (w *watcher) compare(ctx context.Context) {
 	c := newComparer(w)
 	defer c.close()
+	c.followed = w.host.State().Index()
 	for pause := time.Duration(0); sleep(ctx, pause); {
 		began := time.Now()
 		if !w.paused() {
@@ -164,6 +170,7 @@ func (c *comparer) round(ctx context.Context) {
 	if c.spoolBack.Swap(false) {
 		c.cursor, c.due = "", time.Time{}
 	}
+	c.queueAdopted(ctx, c.host.State())
 
 	v, sweeping := c.host.State(), c.cursor != "" || c.stalled() || c.host.Now().After(c.due)
 	var names []mbox.Name
@@ -180,8 +187,8 @@ func (c *comparer) round(ctx context.Context) {
 			names = append(names, name)
 		}
 	}
-	queued := min(len(c.queue), perRound)
-	names = slices.Concat(names, c.queue[:queued], take(maps.Keys(c.diffs), perRound))
+	queued, adopted := min(len(c.queue), perRound), min(len(c.adopted), perRound)
+	names = slices.Concat(names, c.queue[:queued], c.adopted[:adopted], take(maps.Keys(c.diffs), perRound))
 	slices.Sort(names)
 	names = slices.Compact(names)
 
@@ -217,7 +224,7 @@ func (c *comparer) round(ctx context.Context) {
 	if backendErr == nil && replicaErr == nil {
 		c.recordRound(advanced, now)
 		c.countMessages(ctx, names)
-		c.queue = c.queue[queued:]
+		c.queue, c.adopted = c.queue[queued:], c.adopted[adopted:]
 		if c.cursor = next; sweeping && next == "" && c.queueUnmapped(ctx) == nil {
 			if c.due = now.Add(sweepEvery); c.swept.IsZero() {
 				c.swept = now

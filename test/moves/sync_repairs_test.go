@@ -1,0 +1,32 @@
+//go:build cyrus
+
+package moves
+
+import "testing"
+
+// No sync log has these changes of an operator.
+
+func TestSyncAfterDeleteCopyOnTheReplica(t *testing.T) {
+	t.Parallel()
+	s := startModeSite(t, 1, "require")
+	s.wantProtected(t, "before")
+
+	s.ctl(t, "mailbox", "delete-copy", "user.kim", "--at", s.be2.Server, "--yes")
+	s.wantEvent(t, "is not protected: an operator has deleted user.kim on its replica")
+	s.awaitSync(t, s.be1, "protected")
+	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "before")
+}
+
+func TestSyncOfAMailboxThatEntersTheMap(t *testing.T) {
+	t.Parallel()
+	s := startModeSite(t, 1, "require")
+	s.as(t, s.be1, "cyrus", "CREATE team", "SETACL team anyone lrp", "SETACL team cyrus lrx")
+	s.resend(t, "+team", "old")
+	s.ctl(t, "mailbox", "remove-record", "team", "--yes")
+	s.as(t, s.be2, "cyrus", "LOCALDELETE team")
+
+	s.ctl(t, "mailbox", "restore-record", "team", "--yes")
+	s.wantEvent(t, "is not protected: its replica is behind in 1 mailbox")
+	s.awaitSync(t, s.be1, "protected")
+	s.wantCopies(t, s.be2, "kim", "team", 1, "old")
+}
