@@ -158,12 +158,17 @@ type copies struct {
 	backend, replica map[mbox.Name]cyrusadmin.Folder
 }
 
+func (c copies) of(name mbox.Name) cyrusadmin.Copies {
+	return cyrusadmin.Copies{Backend: c.backend[name], Replica: c.replica[name]}
+}
+
 // behind returns the mailboxes that the backend still has, and in which the replica lacks mail that it had earlier.
 func (c copies) behind(earlier copies) (names []mbox.Name) {
 	for name, f := range c.backend {
 		want, have := earlier.backend[name], c.replica[name]
 		replicated := have.UniqueID == want.UniqueID && have.LastUID >= want.LastUID
-		if f.UniqueID == want.UniqueID && want.LastUID > 0 && !replicated {
+		forked := c.of(name).Forked(earlier.of(name))
+		if f.UniqueID == want.UniqueID && want.LastUID > 0 && (!replicated || forked) {
 			names = append(names, name)
 		}
 	}

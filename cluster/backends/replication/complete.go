@@ -82,8 +82,11 @@ func firstOf(names []mbox.Name) string {
 	return namesOf(list).First
 }
 
-// shortfall is a mailbox in which the replica is behind.
-type shortfall struct{ want, have Position }
+// shortfall is a mailbox in which the replica lacks something.
+type shortfall struct {
+	want, latest Position // the backend's, when it was first and last read
+	have         Position
+}
 
 func (c *completion) complete(ctx context.Context, names []mbox.Name) error {
 	behind, err := c.findBehind(ctx, names, nil)
@@ -130,21 +133,29 @@ func (c *completion) findBehind(ctx context.Context, names []mbox.Name, earlier 
 	}
 
 	behind := map[mbox.Name]shortfall{}
-	for name, want := range atBackend {
-		if before, known := earlier[name]; known && before.want.identity == want.identity {
-			want = before.want
+	for name, latest := range atBackend {
+		s := shortfall{want: latest, latest: latest, have: atReplica[name]}
+		before, known := earlier[name]
+		if !known || before.want.identity != latest.identity {
+			before = s
 		}
-		if s := (shortfall{want, atReplica[name]}); s.exists() {
+
+		s.want = before.want
+		if s.exists() || s.copies().Forked(before.copies()) {
 			behind[name] = s
 		}
 	}
 	return behind, nil
 }
 
-// exists is false for a replica with more mail in the same mailbox. That is the backend's loss, and copying could spread it.
-func (s shortfall) exists() bool {
-	ahead := s.have.identity == s.want.identity && s.have.hasMailBeyond(s.want)
-	return !ahead && !s.have.reached(s.want)
+func (s shortfall) exists() bool { return !s.isAheadOf(s.want) && !s.have.reached(s.want) }
+
+func (s shortfall) isAheadOf(p Position) bool {
+	return s.have.identity == p.identity && s.have.hasMailBeyond(p)
+}
+
+func (s shortfall) copies() cyrusadmin.Copies {
+	return cyrusadmin.Copies{Backend: s.latest.messages(), Replica: s.have.messages()}
 }
 
 func (c *completion) stillBehind(ctx context.Context, behind map[mbox.Name]shortfall, names []mbox.Name) (map[mbox.Name]shortfall, error) {
@@ -171,6 +182,8 @@ func (c *completion) copyable(ctx context.Context, behind map[mbox.Name]shortfal
 		case absent && root.Location.Server() != c.backend:
 			c.orphans = append(c.orphans, name)
 		case namesake && s.have.lastUID > 0, deleted[s.want.uniqueID]:
+			c.left = append(c.left, name)
+		case s.isAheadOf(s.latest): // that is the backend's loss, and copying could spread it
 			c.left = append(c.left, name)
 		default:
 			names = append(names, name)
