@@ -37,6 +37,20 @@ type Backend struct {
 // BackendPorts are the ports of a backend's services.
 type BackendPorts struct{ IMAP, LMTP, POP3, Sieve, NNTP, HTTP uint32 }
 
+// Endpoint is where the registry has a server's IMAP service. Another one can be another machine.
+type Endpoint struct {
+	Host string
+	Port uint32
+}
+
+func (b Backend) endpoint() Endpoint { return Endpoint{b.Host, b.Ports.IMAP} }
+
+// Endpoint is zero for a server without a registered address.
+func (v *View) Endpoint(server mbox.Server) Endpoint {
+	b, _ := v.Backend(server)
+	return b.endpoint()
+}
+
 // BackendLogin is a backend's MUPDATE identity. Verifiers are opaque here, and never contain the password.
 type BackendLogin struct {
 	Authname string // empty if the backend has no identity in the registry
@@ -190,6 +204,7 @@ func (m *Machine) putBackend(b Backend) Result {
 		}
 		b.Index = m.index
 		m.renameGrants(b.Name)
+		m.readdressReplica(b)
 		m.setBackend(b)
 		m.disinherit(b.Name)
 		m.alignProtections()

@@ -82,6 +82,14 @@ func (m *Machine) alignProtection(b Backend, replica mbox.Server, predecessor Pr
 	m.protections.set(b.Name, p)
 }
 
+// readdressReplica precedes a change of a server's record.
+func (m *Machine) readdressReplica(b Backend) {
+	old, _ := m.backends.get(b.Name)
+	if p, known := m.protections.get(old.ReplicaOf); known && old.endpoint() != b.endpoint() {
+		m.protections.set(p.Backend, p.restarted("its replica has another address", m.index))
+	}
+}
+
 // restartProtections follows the recovery from a lost quorum, which may have dropped a committed ProtectionDoubt.
 func (m *Machine) restartProtections() {
 	for _, p := range rowsWhere(&m.protections.rows, func(*Protection) bool { return true }) {

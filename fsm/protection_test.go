@@ -52,14 +52,16 @@ func TestProtectionEndsWithWhatItWasAbout(t *testing.T) {
 		"another witness": func(r *rig) {
 			r.do(ChangeProtection{Backend: "a", Step: ProtectionSetRules, Replica: "b", Witness: "other", Strict: true})
 		},
-		"a lost quorum": func(r *rig) { r.do(SetSetting{Key: SettingEpoch, Value: "1"}) },
+		"another address": func(r *rig) { r.changeBackend("b", func(b *Backend) { b.Host = "clone" }) },
+		"a lost quorum":   func(r *rig) { r.do(SetSetting{Key: SettingEpoch, Value: "1"}) },
 	} {
 		r := protectedPair(t)
 		before := r.protection("a")
 		change(r)
 
 		r.refused(ChangeProtection{Backend: "a", Step: ProtectionEnter, Round: before.Round}, RefusedChanged)
-		if p := r.protection("a"); p.Status == ProtectionIn || p.Announced == 0 && name != "a lost quorum" {
+		sameRules := name == "a lost quorum" || name == "another address"
+		if p := r.protection("a"); p.Status == ProtectionIn || p.Announced == 0 && !sameRules {
 			t.Errorf(safety.Violation+"%s: got %+v", name, p)
 		}
 	}

@@ -2,7 +2,12 @@
 
 package moves
 
-import "testing"
+import (
+	"strconv"
+	"testing"
+
+	"murder/test/cyrus"
+)
 
 // No sync log has these changes of an operator.
 
@@ -29,4 +34,14 @@ func TestSyncOfAMailboxThatEntersTheMap(t *testing.T) {
 	s.wantEvent(t, "is not protected: its replica is behind in 1 mailbox")
 	s.awaitSync(t, s.be1, "protected")
 	s.wantCopies(t, s.be2, "kim", "team", 1, "old")
+}
+
+func TestSyncAfterANewAddressOfTheReplica(t *testing.T) {
+	t.Parallel()
+	s := startModeSite(t, 1, "require")
+	s.wantProtected(t, "before")
+
+	s.ctl(t, "backend", "set", s.be2.Server, "--imap", strconv.Itoa(cyrus.IMAPPort))
+	s.wantEvent(t, "because its replica has another address")
+	s.wantProtected(t, "after")
 }

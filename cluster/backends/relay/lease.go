@@ -110,7 +110,7 @@ func (s *Service) cutForbidden() (list []*session) {
 		if _, known := targets[c.backend]; !known {
 			targets[c.backend], _ = Target(v, c.backend)
 		}
-		if targets[c.backend] != c.replica {
+		if targets[c.backend] != c.replica || v.Endpoint(c.replica) != c.endpoint {
 			c.cut(errForbidden)
 			list = append(list, c)
 		}

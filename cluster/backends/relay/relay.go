@@ -278,6 +278,7 @@ func (s *Service) enter(c *session, agent string) error {
 		return errors.New("this coordinator is still starting")
 	}
 	c.replica, _ = Target(v, c.backend)
+	c.endpoint = v.Endpoint(c.replica)
 	s.sessions[c] = struct{}{}
 
 	node, _ := v.Node(agent)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"murder/fsm"
 	"murder/internal/csync"
 	"murder/internal/listen"
 	"murder/internal/mbox"
@@ -30,7 +31,8 @@ type session struct {
 	done   chan struct{} // closed when the replica can no longer act on it
 
 	began            time.Time
-	backend, replica mbox.Server // fixed before it is in Service.sessions; no replica if the backend is inactive
+	backend, replica mbox.Server  // fixed before it is in Service.sessions; no replica if the backend is inactive
+	endpoint         fsm.Endpoint // of the replica, likewise
 	dialogue         dialogue
 	barrier          barrierReader
 	batch            batch
