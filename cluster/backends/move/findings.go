@@ -68,7 +68,11 @@ func (s *Service) findingsOf(v *fsm.View, j fsm.Job) (list []admin.Finding) {
 		return true
 	})
 	if waiting.count > 0 {
-		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "move", Subject: string(waiting.first.To), Next: "murderctl backend replica list",
+		backend := waiting.first.To
+		if strings.HasPrefix(waiting.first.Error, waitingForSource) {
+			backend = waiting.first.From
+		}
+		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "move", Subject: string(backend), Next: "murderctl backend replica list",
 			Detail: fmt.Sprintf("%d moves of plan %d are %s", waiting.count, j.ID, waiting.first.Error)})
 	}
 	for _, source := range sources {

@@ -1,11 +1,13 @@
 package move
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
 	"murder/cluster/backends/relay"
+	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -13,6 +15,9 @@ import (
 
 // A slow replica gets time for its login. But a backend whose replica hangs must still be drained, so later moves wait less.
 const replicaLoginLimit, replicaRetryLimit = 10 * time.Second, 3 * time.Second
+
+// waitingForSource is a kind of waitingForReplica.
+const waitingForSource = waitingForReplica + "the source's replica "
 
 // checkSourceIsCurrent postpones a move from a backend that has lost data, as in a restore. The move would leave the user's newer
 // mail behind on the replica, or delete it there.
@@ -23,8 +28,8 @@ func (w *worker) checkSourceIsCurrent(ctx context.Context) error {
 	}
 	replica, err := w.dialReplica(ctx, name)
 	if err != nil {
-		w.host.Log.Info("a move cannot compare its source with the replica", "move", formatID(w.ID), "replica", name, "err", err)
-		return ctx.Err()
+		w.uncompared = true
+		return cmp.Or(ctx.Err(), w.checkUncompared())
 	}
 	defer replica.Close()
 
@@ -33,12 +38,22 @@ func (w *worker) checkSourceIsCurrent(ctx context.Context) error {
 	}
 
 	// The restore counter misses a restore of single mailboxes, and one from a snapshot of the last seconds.
-	mail, err := w.pair.OnlyOnReplica(ctx, replica, w.Name)
+	mail, err := w.pair.OnlyOnReplica(ctx, &w.index, replica, w.Name)
 	if mail == "" {
 		return err
 	}
 	return jobs.Postpone(w.settings.RetryDelay, fmt.Errorf("%s%s has %s, which %s lacks; "+
-		"unless replication is behind, see docs/runbooks/failover.md#if-the-replica-is-ahead", waitingForReplica, name, mail, w.From))
+		"unless replication is behind, see docs/runbooks/failover.md#if-the-replica-is-ahead", waitingForSource, name, mail, w.From))
+}
+
+// checkUncompared lets a move proceed without the source's replica, unless the source can have been restored.
+func (w *worker) checkUncompared() error {
+	replica := w.site.Peers(w.From).Replica
+	if !w.uncompared || replica == "" || !replication.Last(w.host.State(), w.From, replica).Interrupted {
+		return nil
+	}
+	return jobs.Postpone(w.settings.RetryDelay, fmt.Errorf("%s%s does not respond, and has newer mail if %s was restored in its last outage; "+
+		"start it, or see docs/guides/moving.md#if-a-move-waits-for-the-sources-replica", waitingForSource, replica, w.From))
 }
 
 func (s *Service) dialReplica(ctx context.Context, name mbox.Server) (*cyrusadmin.Client, error) {

@@ -47,6 +47,8 @@ type worker struct {
 	snapshot cyrussync.Snapshot
 	readers  []mbox.UserID // with a seen state, of those whom "anyone" or a group stands for
 	copied   uint64
+
+	uncompared bool // the source's replica has not responded
 }
 
 // handle makes a job handler of one of the worker's entry points.
@@ -118,7 +120,7 @@ func (w *worker) run(ctx context.Context) error {
 	if err := w.awaitReplica(ctx); err != nil {
 		return err
 	}
-	if err := cmp.Or(w.pair.CheckUnshared(ctx), w.checkPair(), w.checkRequiredReplica()); err != nil {
+	if err := cmp.Or(w.pair.CheckUnshared(ctx), w.checkPair(), w.checkRequiredReplica(), w.checkUncompared()); err != nil {
 		return err
 	}
 	if err := w.hold(ctx); err != nil {

@@ -311,6 +311,23 @@ func (c *comparer) publish(v *fsm.View, reused Names) {
 		c.point.Diverged = diverged
 		c.storeSoon()
 	}
+	if c.point.Interrupted && c.rulesOutRestore() {
+		c.point.Interrupted = false
+		c.storeSoon()
+	}
+}
+
+// rulesOutRestore reports whether a sweep since the backend's last outage has found no mail that only the replica has. Markers
+// must have arrived since, because they bring the changes that show a reused UID. The caller holds the lock.
+func (c *comparer) rulesOutRestore() bool {
+	ahead := 0
+	for _, diff := range c.diffs {
+		if diff.ahead {
+			ahead++
+		}
+	}
+	swept := !c.due.IsZero() && !c.spoolBack.Load() && len(c.queue) == 0
+	return swept && ahead == c.found.stale.Count && c.marked.After(c.due.Add(-sweepEvery))
 }
 
 func take(names iter.Seq[mbox.Name], most int) (list []mbox.Name) {

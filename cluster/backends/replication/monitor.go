@@ -17,6 +17,7 @@ import (
 	"murder/cluster/backends/relay"
 	"murder/cluster/lead"
 	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/mbox"
 )
 
@@ -72,6 +73,7 @@ type term struct {
 type watcher struct {
 	*Monitor
 	backend, replica mbox.Server
+	endpoint         fsm.Endpoint // of the replica
 	stop             context.CancelFunc
 	urgent           chan<- struct{}
 	spoolBack        atomic.Bool // since the last comparison began; it may have been restored from a backup
@@ -99,7 +101,7 @@ func (m *Monitor) lead(ctx context.Context, _ *lead.Term) {
 		v := m.host.State()
 		t.mu.Lock()
 		for backend, w := range t.watchers {
-			if v.Pair(w.replica).Primary() != backend {
+			if v.Pair(w.replica).Primary() != backend || v.Endpoint(w.replica) != w.endpoint {
 				w.stop()
 				delete(t.watchers, backend)
 			}
@@ -116,7 +118,7 @@ func (m *Monitor) lead(ctx context.Context, _ *lead.Term) {
 func (m *Monitor) watch(ctx context.Context, wg *sync.WaitGroup, t *term, backend, replica mbox.Server) *watcher {
 	ctx, stop := context.WithCancel(ctx)
 	point, now := Last(m.host.State(), backend, replica), m.host.Now()
-	w := &watcher{Monitor: m, backend: backend, replica: replica, stop: stop, urgent: t.urgent,
+	w := &watcher{Monitor: m, backend: backend, replica: replica, stop: stop, urgent: t.urgent, endpoint: m.host.State().Endpoint(replica),
 		point: point, marked: now, graceFrom: now, progress: newProgress(point, now), closure: closure{point.Closed, point.Seen}}
 
 	for _, task := range []func(context.Context){w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress, w.watchSpools} {
@@ -318,7 +320,8 @@ func (w *watcher) responded(err error) {
 	case err != nil && !failed && !errors.Is(err, relay.ErrRestored):
 		return
 	case failed && failure.Server == w.backend:
-		w.lag.BackendError = failure.Err.Error()
+		w.lag.BackendError, w.point.Interrupted = failure.Err.Error(), true
+		w.spoolBack.Store(true)
 	case failed:
 		w.lag.BackendError, w.lag.ReplicaError = "", failure.Err.Error()
 	default:

@@ -30,6 +30,8 @@ type Point struct {
 	Relayed bool
 	// Diverged is true from when a comparison contradicts the markers until a full one agrees with them. Time is then no bound.
 	Diverged bool
+	// Interrupted is true from when the backend stops responding until a full comparison shows that it was not restored meanwhile.
+	Interrupted bool
 	// RolledBack is true if Verified has moved Index and Time back. It is not stored.
 	RolledBack bool
 }
@@ -55,6 +57,7 @@ type stored [7]int64
 const (
 	flagRelayed = 1 << iota
 	flagDiverged
+	flagInterrupted // from cluster version 7 on
 )
 
 func (p Point) flags() (flags int64) {
@@ -63,6 +66,9 @@ func (p Point) flags() (flags int64) {
 	}
 	if p.Diverged {
 		flags |= flagDiverged
+	}
+	if p.Interrupted {
+		flags |= flagInterrupted
 	}
 	return flags
 }
@@ -91,6 +97,7 @@ func Last(v *fsm.View, backend, replica mbox.Server) (p Point) {
 		p.Closed = time.UnixMilli(s[6])
 	}
 	p.Users, p.Messages, p.Relayed, p.Diverged = int(s[3]), int(s[4]), s[5]&flagRelayed != 0, s[5]&flagDiverged != 0
+	p.Interrupted = s[5]&flagInterrupted != 0
 	return p
 }
 
@@ -121,6 +128,7 @@ func Store(ctx context.Context, h *service.Host, latest func(backend, replica mb
 			if v.ClusterVersion() < fsm.Version6 {
 				p.Closed = time.Time{}
 			}
+			p.Interrupted = p.Interrupted && v.ClusterVersion() >= fsm.Version7
 			points[k] = stored{int64(p.Index), millis(p.Time), millis(p.Seen), int64(p.Users), int64(p.Messages), p.flags(), millis(p.Closed)}
 		} else if s, ok := old[k]; ok {
 			points[k] = s
