@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 
+	"murder/cluster/backends/replication"
+	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
@@ -108,4 +110,17 @@ func (r *recovery) checkEmpty(ctx context.Context) error {
 		r.leave(root, errReceiving)
 	}
 	return nil
+}
+
+// supersedeCounter lets the emptied server become its successor's replica later. It keeps the restore counter from when it had that
+// role, and the successor may have had a new disk since. A reset would hide a restore from the successor's present replica.
+func (r *recovery) supersedeCounter(ctx context.Context) {
+	v := r.host.State()
+	successor := v.Pair(r.Backend).Partner
+	if v.Pair(successor).State != fsm.PairSingle {
+		return
+	}
+	if err := replication.ResetCounter(ctx, r.host, &r.admin, successor, r.Backend); err != nil {
+		r.host.Log.Warn("making the emptied server a replica may need backend replica set --force", "backend", r.Backend, "err", err)
+	}
 }

@@ -244,5 +244,6 @@ func (r *recovery) run(ctx context.Context) error {
 	if r.Rejoin {
 		return r.finishRejoin(ctx)
 	}
+	r.supersedeCounter(ctx)
 	return r.markEmptied(ctx, r.Backend)
 }
