@@ -76,7 +76,7 @@ func (s *site) falseClaim() (string, *server) {
 
 		switch active := line.State == "active"; {
 		case line.claim() == "" && active && line.Acknowledged.counted():
-			s.checkTrace(n, replica, line.Acknowledged, s.unreplicated(n, replica, records))
+			s.checkListedCount(n, replica, line.Acknowledged)
 		case line.claim() == "":
 		case active:
 			missing := s.unreplicated(n, replica, records)
@@ -84,6 +84,7 @@ func (s *site) falseClaim() (string, *server) {
 				const format = "%s of %s, but %s lacks %s\nthe line: %+v\nand now:  %+v"
 				return fmt.Sprintf(format, line.claim(), n.Name, replica.Name, missing, line, s.pairOf(n)), replica
 			}
+			s.endUnprotected(guarantee{n, replica})
 		case len(n.stranded) > 0:
 			return fmt.Sprintf("%s of %s, but %s never got %s", line.claim(), n.Name, replica.Name, n.stranded), replica
 		}
@@ -150,11 +151,39 @@ func (s *site) unreplicated(n, replica *server, records map[string]record) []*me
 	return missing
 }
 
+// endUnprotected is for a pair that has caught up. The cluster no longer counts its earlier mail.
+func (s *site) endUnprotected(servers guarantee) {
+	for _, m := range s.messages {
+		if m.unprotected == servers {
+			m.unprotected = guarantee{}
+		}
+	}
+}
+
+// withOneCopy returns the deliveries that a pair has acknowledged without its replica.
+func withOneCopy(servers guarantee, list []*message) []*message {
+	return slices.DeleteFunc(slices.Clone(list), func(m *message) bool { return m.unprotected != servers })
+}
+
+// checkListedCount allows for the age of a line's verdict. A backend that only the leader cannot reach still gets mail.
+func (s *site) checkListedCount(n, replica *server, v *verdict) {
+	missing := s.unreplicated(n, replica, s.records())
+	due := len(withOneCopy(guarantee{n, replica}, missing))
+	await(stepLimit, func() bool {
+		if v.Messages < due {
+			v = s.verdictOf(n)
+		}
+		return !v.counted() || v.Messages >= due
+	})
+
+	if v.counted() {
+		s.checkTrace(n, replica, v, missing)
+	}
+}
+
 // checkTrace fails unless a verdict counts, and trace lists, each missing delivery that was acknowledged with one copy.
 func (s *site) checkTrace(n, replica *server, v *verdict, missing []*message) {
-	due := slices.DeleteFunc(slices.Clone(missing), func(m *message) bool {
-		return m.unprotected != guarantee{n, replica}
-	})
+	due := withOneCopy(guarantee{n, replica}, missing)
 	if len(due) == 0 {
 		return
 	}
@@ -210,6 +239,7 @@ func (s *site) failOverSynchronous(n *server, line pair) {
 		if len(n.stranded) > 0 {
 			fail(untrue, fmt.Sprintf("the failover of %s was safe, but %s lacks %s", n.Name, replica.Name, n.stranded))
 		}
+		s.endUnprotected(guarantee{n, replica})
 		s.awaitShown(untrue, n, replica, func(m *message) bool {
 			return slices.Contains(served, m) && !slices.Contains(elsewhere, m)
 		})
