@@ -50,7 +50,7 @@ UNTAGGED = $(shell grep -L '^//go:build' $(CYRUS:%=%*_test.go) | xargs sed -n 's
 RELEASE_SUITES = ./test/cyrus/ ./test/imapcyrus/ ./test/delivery/ ./test/moves/
 RELEASE_TESTS = $(call listed,test/releases/tests.txt)
 CYRUS_RELEASE ?= 3.10
-DURABLE_RELEASES ?= 3.6 3.10
+DURABLE_RELEASES ?= 3.10
 
 # What the tests with real Cyrus and real clients need from Debian.
 DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bin libsasl2-modules \
@@ -155,11 +155,12 @@ test-cyrus: missing-deps ## all tests against real Cyrus, MTAs, directories and 
 test-release: ## the core tests on CYRUS_RELEASE (3.10), which is unpacked at its first use; RUN=. for the whole suites; needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 30m -p 1 -run '$(or $(RUN),$(RELEASE_TESTS))' $(RELEASE_SUITES)
 
-test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, installation on Debian 12; needs root, test-deps and Docker
+test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, kills and outages on 3.6, installation on Debian 12; needs root, test-deps and Docker
 	@failed=; \
 	for release in 3.2 3.12; do MURDER_REQUIRE_CYRUS=1 $(MAKE) test-release CYRUS_RELEASE=$$release || failed="$$failed $$release"; done; \
 	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release $(CYRUS) || failed="$$failed mixed"; \
-	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-durable DURABLE_RELEASES=3.12 || failed="$$failed durable"; \
+	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-durable DURABLE_RELEASES='3.6 3.12' || failed="$$failed durable"; \
+	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-outages CYRUS_RELEASE=3.6 || failed="$$failed outages"; \
 	MURDER_DEBIAN=bookworm $(MAKE) test-install || failed="$$failed install"; \
 	[ -z "$$failed" ] || { echo "FAILED:$$failed"; exit 1; }
 
@@ -167,11 +168,10 @@ test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new se
 	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics cyrus sim' $(SIM_FLAGS) -timeout 0 \
 		$(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$|^TestDurable|^TestSimulated|^TestFindsPlanted' ./test/operations/
 
-test-outages: ## each coordinator off, hung and cut off under load, on Cyrus 3.6 and 3.10; needs root and test-deps
-	@status=0; for release in 3.6 3.10; do echo "Cyrus $$release"; \
-		MURDER_CYRUS=$$release $(TEST_CYRUS) -timeout 25m -v -run '^TestOutages$$' ./test/operations/ || status=1; done; exit $$status
+test-outages: ## each coordinator off, hung and cut off under load, on CYRUS_RELEASE (3.10); needs root and test-deps
+	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 25m -v -run '^TestOutages$$' ./test/operations/
 
-test-durable: ## synchronous replication loses no mail in KILLS (50) kills or with a whole zone, on Cyrus 3.6 and 3.10; needs root and test-deps
+test-durable: ## synchronous replication loses no mail in KILLS (50) kills or with a whole zone, on DURABLE_RELEASES (3.10); needs root and test-deps
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
 		MURDER_CYRUS=$$release MURDER_KILLS=$(KILLS) $(TEST_CYRUS) -timeout 20m -v -run '^TestDurable' ./test/operations/ || status=1; done; exit $$status
 
