@@ -74,8 +74,7 @@ func (s *site) followOne(a advice) {
 		}
 	case a.is("backend", "fail-over") && n != nil:
 		if !n.up() || n.lostData || s.spoolState(n) == cyrus.SpoolGone || !a.conditional {
-			s.kill(n)
-			s.failOver(n)
+			s.stopAndFailOver(n)
 		}
 	case slices.Contains(a.args, "--spool-lost") && n != nil && !n.newSpool:
 	case a.is("backend", "return") && n != nil:
@@ -100,7 +99,11 @@ func (s *site) followOne(a advice) {
 			s.operate(a.args...)
 		}
 	case slices.Contains(a.args, "SERVER"):
-		if holder := s.bestHolder(a.args[2]); holder != nil && s.allUp() {
+		holder := s.bestHolder(a.args[2])
+		if r := s.records()[a.args[2]]; holder == nil && r.state == "missing" { // the claimant has lost it too
+			holder = s.server(r.server)
+		}
+		if holder != nil && s.allUp() {
 			args := slices.Clone(a.args)
 			args[slices.Index(args, "SERVER")] = holder.Server
 			if _, messages, _ := s.operateWithOutput(args...); strings.Contains(messages, "may be an earlier owner's") {
@@ -368,6 +371,16 @@ func (s *site) abort(p *person) {
 	_, name := s.moveTarget(p)
 	if m, err := query[move.Status](s, "move", "show", name); err == nil && m.ID != "" {
 		s.operate("move", "abort", m.ID)
+	}
+}
+
+// stopAndFailOver starts the server again if the failover is refused.
+func (s *site) stopAndFailOver(n *server) {
+	wasUp := n.up()
+	s.kill(n)
+	s.failOver(n)
+	if failedOver, _ := s.role(n); wasUp && !failedOver {
+		s.boot(n)
 	}
 }
 
