@@ -21,7 +21,7 @@ var (
 	releasedSpelling = strings.NewReplacer("backend resync", "resync", "mailbox delete-copy", "mailbox discard",
 		"mailbox remove-record", "mailbox remove", "mailbox restore-record", "mailbox restore", "--holder BACKEND", "--holder SERVER")
 	// An argument is a flag, a server, a mailbox, the number of a plan or move, a weaker mode, or the placeholder of --holder.
-	argument = regexp.MustCompile(`^(--[a-z=-]+|be\d\.rig\.test|\S*(user\.|murder-)\S+|\S*` + sharedRoot + `\S*|` +
+	argument = regexp.MustCompile(`^(--[a-z=-]+|be\d\.rig\.test|\S*(user\.|murder-|board)\S+|\S*` + sharedRoot + `\S*|` +
 		`\d[\d./-]*|prefer|off|SERVER)$`)
 	condition = regexp.MustCompile(`(?i)(^|[;,] |\. )(if|once|unless) [^;\n]*$`)
 )
