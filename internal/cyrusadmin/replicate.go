@@ -303,7 +303,13 @@ func (c *Client) Apply(ctx context.Context, f Folder, records []Record) error {
 		err := c.sync(ctx, rawCommand(text), nil)
 		refusal, refused := errors.AsType[*imapclient.StatusError](err)
 		if refused && strings.Contains(refusal.Text, "IMAP_SYNC_CHECKSUM") {
-			return ErrChecksum
+			if f.convModSeq == 0 || f.convModSeq >= f.ModSeq {
+				return ErrChecksum
+			}
+			// An undeleted folder's XCONVMODSEQ is below the one that Cyrus gives a new copy. It is optional (sync_support.c,
+			// sync_apply_mailbox), and replication raises the original's later (mailbox_full_update).
+			f.convModSeq = 0
+			return c.Apply(ctx, f, records)
 		}
 		if refused && strings.Contains(refusal.Text, "IMAP_MAILBOX_MOVED") {
 			return c.explainMoved(ctx, f, err)
