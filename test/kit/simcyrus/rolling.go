@@ -26,12 +26,13 @@ func (p *process) connectReplica() *replica {
 }
 
 func (p *process) loginAtReplica() (*replica, error) {
-	s, err := p.connect(p.option("sync_host", ""), p.option("sync_port", "2005"))
+	host := p.option("sync_host", "")
+	s, err := p.connect(host, p.option("sync_port", "2005"))
 	if err != nil {
 		return nil, err
 	}
 
-	r := &replica{stream: s, uploaded: map[string]bool{}}
+	r := &replica{stream: s, host: host, uploaded: map[string]bool{}}
 	for line := ""; !strings.HasPrefix(line, "* OK") && err == nil; {
 		line, err = r.readLine()
 	}

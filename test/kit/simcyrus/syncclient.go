@@ -14,6 +14,7 @@ import (
 // replica is a connection to a sync_server, or to the imapd of an XFER's target.
 type replica struct {
 	*stream
+	host     string
 	overIMAP bool
 	tags     int
 	uploaded map[string]bool // the GUIDs that the server has staged
@@ -103,12 +104,17 @@ func (s remoteState) withID(id string) *folder {
 	return nil
 }
 
+// lockUser follows sync_lock. Each destination has its own lock (_synclock_name).
+func (r *replica) lockUser(user mbox.UserID) (unlock func()) {
+	return r.p.lock("sync " + r.host + " " + string(user))
+}
+
 // maxTries is how often the state is read again after a rename.
 const maxTries = 3
 
 // syncMailboxes follows sync_do_mailboxes.
 func (r *replica) syncMailboxes(user mbox.UserID, names []mbox.Name) error {
-	defer r.p.lock("sync " + string(user))()
+	defer r.lockUser(user)()
 	for range maxTries {
 		remote, err := r.get("MAILBOXES " + r.quoteAll(names))
 		if err == nil {
@@ -124,7 +130,7 @@ func (r *replica) syncMailboxes(user mbox.UserID, names []mbox.Name) error {
 // syncUser follows sync_do_user, which skips a user without an inbox.
 func (r *replica) syncUser(user mbox.UserID) error {
 	p := r.p
-	defer p.lock("sync " + string(user))()
+	defer r.lockUser(user)()
 	for range maxTries {
 		remote, err := r.get("USER " + r.quote(string(user)))
 		if err == nil {

@@ -84,7 +84,7 @@ func (p *process) loginAtTarget(server string) (*replica, error) {
 		return nil, err
 	}
 
-	r := &replica{stream: s, overIMAP: true, uploaded: map[string]bool{}}
+	r := &replica{stream: s, host: server, overIMAP: true, uploaded: map[string]bool{}}
 	if _, err := r.exchange("AUTHENTICATE PLAIN " + encodePlain(Admin, p.cfg.Password)); err != nil {
 		r.close()
 		return nil, err
