@@ -48,7 +48,10 @@ func playWith(t *testing.T, run func(script) outcome, sc script) outcome {
 			return again.ran, same
 		})
 	}
-	t.Errorf("what happened:\n%s\n%v\n\nTo repeat it, save this and set MURDER_SCRIPT to the file:\n\n# %s\n%s", o.account, o.failure, o.failure.kind, sc)
+
+	// The cause comes first, because CI's summary keeps only the first lines.
+	t.Errorf("%v\n\nwhat happened:\n%s\nTo repeat it, save this and set MURDER_SCRIPT to the file:\n\n# %s\n%s",
+		o.failure, o.account, o.failure.kind, sc)
 	return o
 }
 

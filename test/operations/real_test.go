@@ -259,7 +259,7 @@ func (s *site) usePrintedServices(n *server) {
 func (o outcome) report(t testing.TB) {
 	t.Helper()
 	if f := o.failure; f != nil {
-		t.Fatalf("what happened:\n%s\n%s%v", o.account, safety.If(!slices.Contains([]string{brokenTest, stopped, unhealthy}, f.kind)), f)
+		t.Fatalf("%s%v\n\nwhat happened:\n%s", safety.If(!slices.Contains([]string{brokenTest, stopped, unhealthy}, f.kind)), f, o.account)
 	}
 	if os.Getenv("MURDER_KEEP") != "" {
 		t.Log(o.account)

@@ -91,6 +91,6 @@ func TestIdleSiteReportsLostSpools(t *testing.T) {
 		}
 	})
 	if o.failure != nil {
-		t.Fatalf("what happened:\n%s\n%v", o.account, o.failure)
+		t.Fatalf("%v\n\nwhat happened:\n%s", o.failure, o.account)
 	}
 }
