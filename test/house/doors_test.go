@@ -77,7 +77,7 @@ var doors = map[string]int{
 	"cluster/backends/undelete":   6,
 	"cluster/backends/provision":  17,
 	"cluster/backends/mtawait":    6,
-	"cluster/backends/syncrep":    26,
+	"cluster/backends/syncrep":    27,
 	"cluster/userstatus":          9,
 
 	"cluster/backends/replication": 42,

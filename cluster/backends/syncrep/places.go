@@ -31,6 +31,23 @@ func (s *Service) Doubt(ctx context.Context, backend mbox.Server, cause string) 
 	return err
 }
 
+// Replicate waits until a synchronous backend's replica has some mailboxes, or else records a doubt. It is for mail that a
+// backend has gained without a frontend.
+func (s *Service) Replicate(ctx context.Context, backend mbox.Server, names []mbox.Name) error {
+	if !recording(s.host.State()) || s.mode(backend) == fsm.SyncOff {
+		return nil
+	}
+
+	var stored []mbox.Stored
+	for _, name := range names {
+		stored = append(stored, mbox.Stored{Mailbox: name})
+	}
+	if err := s.cfg.Barrier(ctx, backend, stored); err != nil {
+		return s.Doubt(ctx, backend, fmt.Sprintf("%s has not reached its replica: %v", names[0], err))
+	}
+	return nil
+}
+
 // inRaft is the place that needs a quorum. It reads first, so that only a real change is a write.
 func (s *Service) inRaft(ctx context.Context, c fsm.ChangeProtection) (fsm.Protection, error) {
 	ctx, cancel := context.WithTimeout(ctx, raftLimit)

@@ -11,6 +11,7 @@ import (
 	"murder/cluster/identity"
 	"murder/cluster/service"
 	"murder/fsm"
+	"murder/internal/mbox"
 	"murder/test/kit/safety"
 )
 
@@ -56,6 +57,23 @@ func TestOnlyMailWithOneCopyEndsTheProtection(t *testing.T) {
 				t.Errorf("events: %q", s.events)
 			}
 		})
+	}
+}
+
+func TestUnreplicatedMailboxEndsTheProtection(t *testing.T) {
+	for _, mode := range []fsm.SyncMode{fsm.SyncPrefer, fsm.SyncRequire} {
+		for stalled, want := range map[bool]fsm.ProtectionStatus{false: fsm.ProtectionIn, true: fsm.ProtectionOut} {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSite(t, fsm.Version7, mode)
+				s.rejoin()
+				s.stalled.Store(stalled)
+
+				if err := s.Replicate(t.Context(), "a", []mbox.Name{"user.ann.Work"}); err != nil {
+					t.Fatal(err)
+				}
+				s.wantStatus(want)
+			})
+		}
 	}
 }
 

@@ -3,6 +3,7 @@
 package undelete
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,15 +50,21 @@ type Folder struct {
 	Deleted time.Time   `json:"deleted"`
 }
 
+// replicator keeps a pair from counting as protected while its replica lacks some mailboxes.
+type replicator interface {
+	Replicate(ctx context.Context, backend mbox.Server, names []mbox.Name) error
+}
+
 // Service undeletes mailboxes. Call Register before the node starts.
 type Service struct {
 	host  *service.Host
 	admin backends.Admin
+	pairs replicator
 }
 
 // Register gives the service its node.
-func (s *Service) Register(h *service.Host, registry *backends.Registry) {
-	s.host, s.admin = h, registry.Admin(backends.ReachInService)
+func (s *Service) Register(h *service.Host, registry *backends.Registry, pairs replicator) {
+	s.host, s.admin, s.pairs = h, registry.Admin(backends.ReachInService), pairs
 }
 
 func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
@@ -83,7 +90,10 @@ func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
 	if req.Fingerprint != report.Fingerprint {
 		return Report{}, outcome.Refuse("the deleted copies of %s have changed since the plan was made: review the new plan", report.Name)
 	}
-	if err := s.rename(ctx, report.Folders); err != nil {
+
+	renameErr := s.rename(ctx, report.Folders)
+	replicateErr := s.replicate(context.WithoutCancel(ctx), report.Folders) // after a failure too, some folders are back
+	if err := cmp.Or(renameErr, replicateErr); err != nil {
 		return Report{}, err
 	}
 	report.Applied = true
@@ -139,6 +149,22 @@ func (s *Service) rename(ctx context.Context, folders []Folder) error {
 		return outcome.Refuse("Cyrus refused %d of %d folders, whose copies are still kept; its log says why. The first: %v", len(refused), len(folders), refused[0])
 	}
 	return nil
+}
+
+// replicate waits for synchronous replicas. One that was built after the deletion has no copy of the folders.
+func (s *Service) replicate(ctx context.Context, folders []Folder) error {
+	byServer := make(map[mbox.Server][]mbox.Name)
+	for _, f := range folders {
+		byServer[f.Server] = append(byServer[f.Server], f.Name)
+	}
+
+	var failures []error
+	for server, names := range byServer {
+		if err := s.pairs.Replicate(ctx, server, names); err != nil {
+			failures = append(failures, fmt.Errorf("the folders are back on %s, but its replica may lack them: %w", server, err))
+		}
+	}
+	return errors.Join(failures...)
 }
 
 // blockedByConversations recognizes the refusal of Cyrus's mailbox_rename_copy (mailbox.c), which no retry changes.
