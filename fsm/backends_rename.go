@@ -3,8 +3,6 @@ package fsm
 import (
 	"cmp"
 
-	"github.com/tidwall/btree"
-
 	"murder/internal/mbox"
 )
 
@@ -95,7 +93,7 @@ func (m *Machine) relocateRegisters(from, to mbox.Server) {
 	}
 }
 
-func rowsWhere[K cmp.Ordered, V any](rows *btree.Map[K, *V], match func(*V) bool) (list []V) {
+func rowsWhere[K cmp.Ordered, V any](rows rowReader[K, *V], match func(*V) bool) (list []V) {
 	rows.Scan(func(_ K, row *V) bool {
 		if match(row) {
 			list = append(list, *row)

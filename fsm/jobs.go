@@ -221,7 +221,7 @@ func (x jobIndexes) active(yield func(*JobItem) bool) {
 }
 
 // mayStart reports whether a waiting or retained item may be given to a worker at a time.
-func (x jobIndexes) mayStart(jobs *btree.Map[uint32, *Job], j Job, it *JobItem, now uint64) bool {
+func (x jobIndexes) mayStart(jobs rowReader[uint32, *Job], j Job, it *JobItem, now uint64) bool {
 	if it.Due > now {
 		return false
 	}

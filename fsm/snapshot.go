@@ -5,7 +5,6 @@ import (
 	"io"
 
 	"github.com/klauspost/compress/zstd"
-	"github.com/tidwall/btree"
 
 	"murder/internal/mbox"
 )
@@ -243,7 +242,7 @@ func (s *Snapshot) writeProposers(b *blockWriter) {
 	b.end()
 }
 
-func writeRows[K cmp.Ordered, V any](b *blockWriter, t section, rows *btree.Map[K, *V], appendRow func([]byte, V) []byte) {
+func writeRows[K cmp.Ordered, V any](b *blockWriter, t section, rows rowReader[K, *V], appendRow func([]byte, V) []byte) {
 	// Binaries of cluster version 3 refuse later sections. Those tables stay empty until version 4 is final.
 	if t > sectionDepartures && rows.Len() == 0 {
 		return

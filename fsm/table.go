@@ -34,6 +34,17 @@ type table[K cmp.Ordered, V any] struct {
 	digest *digester
 }
 
+// rowReader is what a View needs of a table. The compiler instantiates every method of a btree.Map again in each package that
+// uses a type with such a field, which takes seconds for each. A View keeps the concrete type only where each request scans a
+// table, because a scan through this interface allocates.
+type rowReader[K cmp.Ordered, V any] interface {
+	Len() int
+	Get(K) (V, bool)
+	Scan(func(K, V) bool)
+	Ascend(from K, yield func(K, V) bool)
+	Reverse(func(K, V) bool)
+}
+
 // digester is a digest with a buffer to encode into; all tables of a machine share one.
 type digester struct {
 	Digest
@@ -69,7 +80,7 @@ func (t *table[K, V]) delete(k K) (v V, ok bool) {
 	return v, ok
 }
 
-func getRow[K cmp.Ordered, V any](rows *btree.Map[K, *V], k K) (v V, ok bool) {
+func getRow[K cmp.Ordered, V any](rows rowReader[K, *V], k K) (v V, ok bool) {
 	row, ok := rows.Get(k)
 	if ok {
 		v = *row
@@ -77,7 +88,7 @@ func getRow[K cmp.Ordered, V any](rows *btree.Map[K, *V], k K) (v V, ok bool) {
 	return v, ok
 }
 
-func eachRow[K cmp.Ordered, V any](rows *btree.Map[K, *V], yield func(V) bool) {
+func eachRow[K cmp.Ordered, V any](rows rowReader[K, *V], yield func(V) bool) {
 	rows.Scan(func(_ K, row *V) bool { return yield(*row) })
 }
 

@@ -20,28 +20,28 @@ type View struct {
 
 	mailboxes  *btree.BTreeG[item]
 	servers    []ServerCount
-	holds      *btree.Map[mbox.Name, *Hold]
-	leases     *btree.Map[string, *Lease]
-	tombstones *btree.Map[mbox.Name, *Tombstone]
-	cuts       *btree.Map[mbox.Name, *CutRename]
+	holds      rowReader[mbox.Name, *Hold]
+	leases     rowReader[string, *Lease]
+	tombstones rowReader[mbox.Name, *Tombstone]
+	cuts       rowReader[mbox.Name, *CutRename]
 	conflicts  *btree.Map[string, *Conflict]
-	departures *btree.Map[string, *Departure]
-	events     *btree.Map[uint64, *Event]
+	departures rowReader[string, *Departure]
+	events     rowReader[uint64, *Event]
 	eventNames *index
-	nodes      *btree.Map[string, *Node]
-	settings   *btree.Map[string, *Setting]
-	tokens     *btree.Map[string, *Token]
-	jobs       *btree.Map[uint32, *Job]
-	jobItems   *btree.Map[uint64, *JobItem]
+	nodes      rowReader[string, *Node]
+	settings   rowReader[string, *Setting]
+	tokens     rowReader[string, *Token]
+	jobs       rowReader[uint32, *Job]
+	jobItems   rowReader[uint64, *JobItem]
 	jobIndexes jobIndexes
 
 	backends     *btree.Map[mbox.Server, *Backend]
-	backendNames *btree.Map[string, mbox.Server]
-	audit        *btree.Map[string, *AuditRecord]
-	locks        *btree.Map[string, *UserLock]
-	reuses       *btree.Map[mbox.Name, *Reuse]
+	backendNames rowReader[string, mbox.Server]
+	audit        rowReader[string, *AuditRecord]
+	locks        rowReader[string, *UserLock]
+	reuses       rowReader[mbox.Name, *Reuse]
 	reuseStates  *index
-	protections  *btree.Map[mbox.Server, *Protection]
+	protections  rowReader[mbox.Server, *Protection]
 	sessionHolds *index
 }
 

@@ -33,7 +33,7 @@ type Replica struct {
 	// persisted and restored hear how long a snapshot took to write and to read.
 	Persisted, Restored func(time.Duration)
 
-	machine *fsm.Machine // raft's goroutine only
+	machine machine      // raft's goroutine only
 	logged  atomic.Int64 // octets applied since the last snapshot
 	view    atomic.Pointer[fsm.View]
 	clock   atomic.Uint64 // lease clock, ms
@@ -153,7 +153,7 @@ func (r *Replica) stop(index uint64, err error) {
 }
 
 // checkVersion ends the process when the cluster has gone where this binary cannot follow.
-func (r *Replica) checkVersion(index uint64, m *fsm.Machine) {
+func (r *Replica) checkVersion(index uint64, m machine) {
 	if r.Admits == nil {
 		return
 	}
