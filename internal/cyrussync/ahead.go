@@ -86,7 +86,7 @@ func nameOnReplica(ctx context.Context, replica *cyrusadmin.Client, root cyrusad
 // onlyInCopy describes mail in a replica's folder that the original has never had. That is zero if the source did not show it.
 func (p *Pair) onlyInCopy(ctx context.Context, replica *cyrusadmin.Client, f, original cyrusadmin.Folder) (mail string, _ error) {
 	if original.Name == "" {
-		unreadable, err := firstUnreadable(ctx, p.Source, []mbox.Name{f.Name})
+		unreadable, err := FirstUnreadable(ctx, p.Source, []mbox.Name{f.Name})
 		if err != nil || unreadable != "" { // the move fails on that folder, with other advice
 			return "", at(p.Source, err)
 		}

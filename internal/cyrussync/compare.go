@@ -150,9 +150,9 @@ func (p *Pair) checkReplicaNamesake(ctx context.Context, root cyrusadmin.Folder)
 	return ctx.Err()
 }
 
-// firstUnreadable returns one of the names that a backend lists but cannot open, or "". Cyrus omits its state without an error
+// FirstUnreadable returns one of the names that a backend lists but cannot open, or "". Cyrus omits its state without an error
 // (sync_support.c, sync_mailbox_byentry), as it does for a folder that was deleted.
-func firstUnreadable(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) (mbox.Name, error) {
+func FirstUnreadable(ctx context.Context, c *cyrusadmin.Client, names []mbox.Name) (mbox.Name, error) {
 	folders, err := c.States(ctx, names)
 	if err != nil || len(folders) == len(names) {
 		return "", err

@@ -254,7 +254,7 @@ func (d Deletion) checkNotLost(ctx context.Context) error {
 		copied := byName(d.Folders)
 		served = slices.DeleteFunc(served, func(name mbox.Name) bool { return copied[name].Name == "" })
 	}
-	name, err := firstUnreadable(ctx, d.InUse, served)
+	name, err := FirstUnreadable(ctx, d.InUse, served)
 	if name != "" {
 		return keep(ErrLost, "%s cannot open %s, so this may be the only copy: restore it there", server(d.InUse), name)
 	}

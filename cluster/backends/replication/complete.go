@@ -20,9 +20,12 @@ type completion struct {
 	*comparer
 	barrier   func(context.Context) error
 	unsettled map[mbox.Name]mbox.Name // see Inspector
-	// The mailboxes that could not be copied: those whose user's inbox is elsewhere, and the others.
-	orphans, left []mbox.Name
+	// The mailboxes that could not be copied: those whose user's inbox is elsewhere, those that the backend cannot open,
+	// and the others.
+	orphans, unreadable, left []mbox.Name
 }
+
+func (c *completion) blocked() []mbox.Name { return slices.Concat(c.orphans, c.unreadable, c.left) }
 
 // Complete returns nil when the replica has all that the backend had stored before the call, whether or not that was in the
 // sync log. It compares all mailboxes, and has Cyrus replicate those that are behind. barrier waits for the sync log.
@@ -37,7 +40,7 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 
 	// While one of these remains, the comparison of all others is of no use.
 	err := c.complete(ctx, i.blocked)
-	for more := len(c.orphans)+len(c.left) == 0; err == nil && more; more = c.cursor != "" {
+	for more := len(c.blocked()) == 0; err == nil && more; more = c.cursor != "" {
 		var names []mbox.Name
 		names, c.cursor = c.sweep(c.host.State())
 		err = c.complete(ctx, names)
@@ -46,12 +49,15 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 		return err
 	}
 
-	blocked := slices.Concat(c.orphans, c.left)
+	blocked := c.blocked()
 	i.blocked = blocked[:min(len(blocked), perRound)]
 	switch {
 	case len(c.orphans) > 0:
 		return fmt.Errorf("Cyrus replicates no folder whose user has the inbox on another server: %s; "+
 			"see docs/guides/synchronous.md#if-a-folder-is-not-with-its-inbox", firstOf(c.orphans))
+	case len(c.unreadable) > 0:
+		return fmt.Errorf("it cannot open %s, so its replica may lack that mail; "+
+			"see docs/guides/synchronous.md#if-the-replica-is-running", c.unreadable[0])
 	case len(c.left) > 0:
 		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s", firstOf(c.left))
 	}
@@ -130,6 +136,9 @@ func (c *completion) findBehind(ctx context.Context, names []mbox.Name, earlier 
 	}
 	if err := c.checkOmitted(ctx, names, atBackend, atReplica); err != nil {
 		return nil, err
+	}
+	if err := c.noteUnreadable(ctx, names, atBackend); err != nil {
+		return nil, &serverError{c.backend, err}
 	}
 
 	behind := map[mbox.Name]shortfall{}

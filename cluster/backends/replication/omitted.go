@@ -3,7 +3,9 @@ package replication
 import (
 	"context"
 	"errors"
+	"slices"
 
+	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
 
@@ -29,4 +31,26 @@ func (c *comparer) checkOmitted(ctx context.Context, names []mbox.Name, atBacken
 		return err
 	}
 	return nil
+}
+
+// noteUnreadable finds a mailbox that the backend has omitted although it has not been deleted. Nothing shows that the replica
+// has its mail.
+func (c *completion) noteUnreadable(ctx context.Context, names []mbox.Name, atBackend map[mbox.Name]Position) error {
+	v := c.host.State()
+	omitted := slices.DeleteFunc(slices.Clone(names), func(name mbox.Name) bool {
+		_, opened := atBackend[name]
+		e, _ := v.Get(name)
+		return opened || !c.covers(v, e)
+	})
+	if len(omitted) == 0 {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, roundLimit)
+	defer cancel()
+	name, err := cyrussync.FirstUnreadable(ctx, c.clients[c.backend], omitted)
+	if name != "" {
+		c.unreadable = append(c.unreadable, name)
+	}
+	return err
 }
