@@ -24,22 +24,24 @@ func (s *site) repairInboxes(problems []admin.Finding) {
 	}
 
 	for _, f := range problems {
-		for name, p := range s.people {
+		for _, name := range ownerNames {
 			if s.internalName(name) == f.Subject {
-				s.repairInbox(p)
+				s.repairInbox(name)
 			}
 		}
 	}
 }
 
-func (s *site) repairInbox(p *person) {
-	if inbox := s.internalName(p.name); !p.mixedUp {
+func (s *site) repairInbox(name string) {
+	owner, inUse := s.people[name]
+	if inbox := s.internalName(name); inUse && !owner.mixedUp {
 		s.operate("backend", "reconcile", s.records()[inbox].server, "--accept", inbox)
 		return
 	}
 
-	unused := fmt.Sprint(p.name, "-earlier", len(s.messages))
-	if s.operate("mailbox", "rename", s.address(p.name), s.address(unused)) {
-		s.mustOperate("mailbox", "create", s.address(p.name), "--reuse-name")
+	unused := fmt.Sprint(name, "-earlier", len(s.messages))
+	renamed := s.operate("mailbox", "rename", s.address(name), s.address(unused))
+	if renamed && inUse {
+		s.mustOperate("mailbox", "create", s.address(name), "--reuse-name")
 	}
 }
