@@ -1,10 +1,15 @@
 package backends
 
 import (
+	"fmt"
+
 	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
+
+// MoveID names a move for operators: its plan, and its place there from 1.
+func MoveID(id fsm.ItemID) string { return fmt.Sprintf("%d.%d", id.Job, id.N+1) }
 
 // CheckNoMoves refuses a change to a backend that is the source or the target of a move that has not ended. The map shows
 // nothing on a target until the switch.

@@ -563,4 +563,7 @@ func (s *site) checkAndDiscard(n *server, inbox string) {
 		m.promise = none
 	}
 	s.operate("mailbox", "discard", inbox, "--at", n.Server, "--force")
+	if len(s.advice) == 1 && s.advice[0].is("move", "abort") {
+		s.operate(s.advice[0].args...)
+	}
 }

@@ -3,6 +3,7 @@ package move
 import (
 	"errors"
 
+	"murder/cluster/backends"
 	"murder/fsm"
 )
 
@@ -32,7 +33,7 @@ func (p progress) flagsAfter(err error) retryFlags {
 }
 
 func retryCommand(id fsm.ItemID, flags retryFlags) string {
-	command := "murderctl move retry " + formatID(id)
+	command := "murderctl move retry " + backends.MoveID(id)
 	if flags&flagDiscardCopy != 0 {
 		command += " --discard-copy"
 	}

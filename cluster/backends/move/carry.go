@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"murder/cluster/backends"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
 	"murder/internal/cyrusadmin"
@@ -234,7 +235,7 @@ func (w *worker) carryUserState(ctx context.Context) error {
 	} else if !errors.Is(err, cyrusadmin.ErrDenied) {
 		return fmt.Errorf("%s: %w", w.To, err)
 	}
-	switch retry := "murderctl move retry " + formatID(w.ID); {
+	switch retry := "murderctl move retry " + backends.MoveID(w.ID); {
 	case sourceErr != nil && err != nil: // neither shows the user's annotations
 		w.Caveats |= caveatDenied
 		return nil

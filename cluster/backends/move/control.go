@@ -6,6 +6,7 @@ import (
 	"errors"
 	"strconv"
 
+	"murder/cluster/backends"
 	"murder/cluster/commit"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -128,7 +129,7 @@ func (s *Service) controlPlan(ctx context.Context, v *fsm.View, j fsm.Job, c Con
 }
 
 func (s *Service) controlMove(ctx context.Context, it fsm.JobItem, c Control) error {
-	id, p, report := formatID(it.ID), decode[progress](it.Data), it.ItemReport
+	id, p, report := backends.MoveID(it.ID), decode[progress](it.Data), it.ItemReport
 	switch {
 	case c.Action == Pause || c.Action == Resume:
 		return outcome.Refuse("only a whole plan can be paused: murderctl move %s %d", c.Action, it.ID.Job)

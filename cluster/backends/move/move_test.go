@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/backends"
 	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/cyrussync"
@@ -17,8 +18,8 @@ import (
 
 func TestMoveNumbers(t *testing.T) {
 	id := fsm.ItemID{Job: 17, N: 2}
-	if got, ok := parseID(formatID(id)); !ok || got != id || formatID(id) != "17.3" {
-		t.Errorf("%v is written %s, and read as %v", id, formatID(id), got)
+	if got, ok := parseID(backends.MoveID(id)); !ok || got != id || backends.MoveID(id) != "17.3" {
+		t.Errorf("%v is written %s, and read as %v", id, backends.MoveID(id), got)
 	}
 	for _, text := range []string{"", "17", "17.0", "17.", "jane", "1.2.3", "-1.1", "1.4294967296"} {
 		if _, ok := parseID(text); ok {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"murder/cluster/backends"
 	"murder/cluster/backends/balance"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -194,7 +195,7 @@ func (s *Service) reversals(v *fsm.View, id string, p *Preview) (moves []Request
 		if err != nil {
 			return nil, err
 		}
-		p.Title, items = "undo move "+formatID(it.ID), append(items, it)
+		p.Title, items = "undo move "+backends.MoveID(it.ID), append(items, it)
 	}
 	for _, it := range items {
 		m := statusOf(v, it)

@@ -2,7 +2,6 @@ package move
 
 import (
 	"encoding/json"
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -67,8 +66,6 @@ func decode[T params | progress | Options](text string) (v T) {
 	_ = json.Unmarshal([]byte(text), &v) // the text is empty, or from encode
 	return v
 }
-
-func formatID(id fsm.ItemID) string { return fmt.Sprintf("%d.%d", id.Job, id.N+1) }
 
 // parseID reads the number of a move, such as 17.3.
 func parseID(text string) (fsm.ItemID, bool) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"murder/cluster/backends"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -56,7 +57,7 @@ func (w *worker) write(ctx context.Context, writes ...mbox.Write) error {
 		return nil
 	}
 	for i := range writes {
-		writes[i].By = mbox.Session{ID: mbox.RepairSession + "move/" + formatID(w.ID), Identity: "move " + formatID(w.ID), Peer: w.host.ID,
+		writes[i].By = mbox.Session{ID: mbox.RepairSession + "move/" + backends.MoveID(w.ID), Identity: "move " + backends.MoveID(w.ID), Peer: w.host.ID,
 			Servers: []mbox.Server{w.From, w.To}}
 	}
 	verdicts, err := w.host.Write(ctx, writes)

@@ -173,7 +173,7 @@ func (s *Service) retryFailed(ctx context.Context, v *fsm.View, server mbox.Serv
 		if decode[progress](it.Data).Abort {
 			c.Action = Abort
 		}
-		s.host.Log.Info("a failed move continues after a failover", "move", formatID(it.ID), "backend", server)
+		s.host.Log.Info("a failed move continues after a failover", "move", backends.MoveID(it.ID), "backend", server)
 		err = s.controlMove(ctx, it, c)
 	})
 	return err

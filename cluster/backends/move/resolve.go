@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"murder/cluster/backends"
 	"murder/cluster/jobs"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -163,7 +164,7 @@ func (w *worker) rollBack(ctx context.Context, v *fsm.View, entries []mbox.Entry
 	// The target has the only copy of what the source has dropped, and another XFER would delete it there too.
 	// Cyrus: sync_support.c, do_folders, deletes the replica's folders for which the master has a tombstone.
 	if w.Restoring {
-		w.host.Log.Warn("a source has lost folders in an interrupted transfer; copying them back", "move", formatID(w.ID), "mailbox", w.Name)
+		w.host.Log.Warn("a source has lost folders in an interrupted transfer; copying them back", "move", backends.MoveID(w.ID), "mailbox", w.Name)
 		if err := w.enter(fsm.MoveSwitching); err != nil {
 			return err
 		}

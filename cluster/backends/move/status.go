@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"murder/cluster/backends"
 	"murder/cluster/jobs"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -104,7 +105,7 @@ func statusOf(v *fsm.View, it fsm.JobItem) Status {
 	m, _ := it.Move()
 	spec, p := decode[params](it.Params), decode[progress](it.Data)
 	s := Status{
-		ID: formatID(it.ID), Name: spec.Name, Mailbox: m.Name, From: v.CurrentName(m.From), To: v.CurrentName(m.To),
+		ID: backends.MoveID(it.ID), Name: spec.Name, Mailbox: m.Name, From: v.CurrentName(m.From), To: v.CurrentName(m.To),
 		Partition: cmp.Or(p.Partition, spec.Partition), Step: it.Step, Attempts: int(it.Attempts),
 		Bytes: it.Size, BytesDone: it.Progress, HoldSeconds: float64(p.HeldFor) / 1000, Error: it.Error,
 	}

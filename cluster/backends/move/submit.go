@@ -124,7 +124,7 @@ func checkRequest(v *fsm.View, ns mbox.Namespace, r Request) error {
 	case fsm.MoveRoot(r.Name) != r.Name:
 		return fmt.Errorf("belongs to a user, and only whole users can be moved: %s", admin.Suggest("move user", displayName(ns, fsm.MoveRoot(r.Name))))
 	case inMove:
-		return fmt.Errorf("is in move %[1]s: see murderctl move show %[1]s", formatID(open.ID))
+		return fmt.Errorf("is in move %[1]s: see murderctl move show %[1]s", backends.MoveID(open.ID))
 	case ns.IsDeleted(r.Name):
 		return errors.New("is a deleted mailbox, which Cyrus cannot move")
 	case strings.ContainsAny(string(r.Name), "*%"): // Cyrus: imapd.c, cmd_xfer takes a pattern

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"murder/cluster/backends"
 	"murder/cluster/jobs"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -56,7 +57,7 @@ func (w *worker) replaceCopy(ctx context.Context, cause error, asked bool) error
 	case kept != nil || !asked && !left:
 		return w.adviseOnCopy(cause, kept)
 	}
-	w.host.Log.Warn("discarding any copy at the target of a move", "move", formatID(w.ID), "mailbox", w.Name, "backend", w.To, "force", origin == cyrussync.Forced)
+	w.host.Log.Warn("discarding any copy at the target of a move", "move", backends.MoveID(w.ID), "mailbox", w.Name, "backend", w.To, "force", origin == cyrussync.Forced)
 	if err := w.removeCopy(ctx, origin); err != nil {
 		return err
 	}

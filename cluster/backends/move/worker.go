@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"murder/cluster/backends"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/jobs"
 	"murder/fsm"
@@ -306,7 +307,7 @@ func (w *worker) copy(ctx context.Context) error {
 		if len(round.Postponed) > 0 {
 			return jobs.Postpone(untilNight(w.host.Now()), fmt.Errorf(
 				"%s has more than %d messages and is copied after %02d:00, because that delays its user by seconds; to copy it now: murderctl move retry %s --by-day",
-				round.Postponed[0], cyrussync.LargeFolder, nightStart, formatID(w.ID)))
+				round.Postponed[0], cyrussync.LargeFolder, nightStart, backends.MoveID(w.ID)))
 		}
 		if time.Since(start) < quickRound || n == maxRounds-1 {
 			if err := w.checkDamage(ctx, round); err != nil {
@@ -417,7 +418,7 @@ func (w *worker) finish(ctx context.Context) error {
 	}
 	err := w.enter(StepDone)
 	if err == nil {
-		w.host.Log.Info("moved", "move", formatID(w.ID), "mailbox", w.Name, "from", w.From, "to", w.To, "held", time.Duration(w.HeldFor)*time.Millisecond)
+		w.host.Log.Info("moved", "move", backends.MoveID(w.ID), "mailbox", w.Name, "from", w.From, "to", w.To, "held", time.Duration(w.HeldFor)*time.Millisecond)
 	}
 	return err
 }
@@ -480,7 +481,7 @@ func (w *worker) check(ctx context.Context) error {
 }
 
 func (w *worker) suspect(differences ...string) error {
-	w.host.Log.Error("a move is suspect", "move", formatID(w.ID), "mailbox", w.Name, "differences", differences)
+	w.host.Log.Error("a move is suspect", "move", backends.MoveID(w.ID), "mailbox", w.Name, "differences", differences)
 	w.Differences = summarize(differences)
 	return w.enter(StepSuspect)
 }

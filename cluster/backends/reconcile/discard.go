@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends"
 	"murder/cluster/lineage"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -113,6 +114,16 @@ func (s *Service) discard(ctx context.Context, req DiscardRequest) (report Disca
 	return report, nil
 }
 
+// refuseMoving explains why no copy is deleted during a move. One on the source's replica can keep that move waiting for ever.
+func (d *discarding) refuseMoving(name mbox.Name) error {
+	m, _ := d.view.MoveOf(name)
+	if root, _ := d.view.Get(m.Name); root.Location.Server() == m.From && d.view.Pair(d.server).Primary() == m.From {
+		return outcome.Refuse("%s is being moved. Cancel that first, and start it again afterwards: murderctl move abort %s",
+			name, backends.MoveID(m.ID))
+	}
+	return outcome.Refuse("%s is in a move of plan %d, which removes its own copy: see murderctl move status %[2]d", name, m.ID.Job)
+}
+
 func (d *discarding) plan(ctx context.Context, root mbox.Name) (report DiscardReport, deletions []cyrussync.Deletion, err error) {
 	names, err := d.tree(ctx, root)
 	if err != nil {
@@ -121,8 +132,7 @@ func (d *discarding) plan(ctx context.Context, root mbox.Name) (report DiscardRe
 	for _, name := range names {
 		switch e, exists := d.view.Get(name); {
 		case d.view.MoveTarget(name) != "":
-			m, _ := d.view.MoveOf(name)
-			return report, nil, outcome.Refuse("%s is in a move of plan %d, which removes its own copy: see murderctl move status %[2]d", name, m.ID.Job)
+			return report, nil, d.refuseMoving(name)
 		case d.busy(name):
 			return report, nil, outcome.Refuse("%s is being created or moved: wait, or see murderctl mailbox show %s", name, admin.ShellWord(string(name)))
 		case exists && e.Location.Server() == d.server:
