@@ -133,16 +133,33 @@ func exitWith(o outcome) {
 
 // watchTime runs outside the bubble. Simulated time stops while a goroutine spins, or waits for something outside.
 func watchTime(beats *atomic.Int64) {
-	// Short sleeps do not count the time in which this process gets no CPU.
-	const patience, pause = 30 * time.Second, 100 * time.Millisecond
+	const patience = 30 * time.Second
 	var last int64
-	for waited := time.Duration(0); waited < patience; waited += pause {
-		time.Sleep(pause)
+	var usedBefore time.Duration
+	for {
+		time.Sleep(patience)
 		if now := beats.Load(); now != last {
-			last, waited = now, 0
+			last, usedBefore = now, cpuTime()
+			continue
+		}
+
+		// On a busy host, a few seconds of work can take minutes.
+		stacks := busyStacks()
+		working := strings.Contains(stacks, " [runn")
+		if !working || cpuTime()-usedBefore > patience {
+			exitWith(outcome{failure: &failure{brokenTest, "simulated time has stopped:\n" + stacks}})
 		}
 	}
+}
 
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails only for wrong arguments
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+// busyStacks returns the goroutines that keep simulated time from passing.
+func busyStacks() string {
 	stacks := make([]byte, 16<<20)
 	var busy []string
 	for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
@@ -151,5 +168,5 @@ func watchTime(beats *atomic.Int64) {
 			busy = append(busy, stack)
 		}
 	}
-	exitWith(outcome{failure: &failure{brokenTest, "simulated time has stopped:\n" + strings.Join(busy, "\n\n")}})
+	return strings.Join(busy, "\n\n")
 }
