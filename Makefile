@@ -155,13 +155,14 @@ test-cyrus: missing-deps ## all tests against real Cyrus, MTAs, directories and 
 test-release: ## the core tests on CYRUS_RELEASE (3.10), which is unpacked at its first use; RUN=. for the whole suites; needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 30m -p 1 -run '$(or $(RUN),$(RELEASE_TESTS))' $(RELEASE_SUITES)
 
-test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, kills and outages on 3.6, installation on Debian 12; needs root, test-deps and Docker
+test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, kills and outages on 3.6, all kept scripts, all installations on Debian 12 and 13; needs root, test-deps and Docker
 	@failed=; \
 	for release in 3.2 3.12; do MURDER_REQUIRE_CYRUS=1 $(MAKE) test-release CYRUS_RELEASE=$$release || failed="$$failed $$release"; done; \
 	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release $(CYRUS) || failed="$$failed mixed"; \
 	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-durable DURABLE_RELEASES='3.6 3.12' || failed="$$failed durable"; \
 	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-outages CYRUS_RELEASE=3.6 || failed="$$failed outages"; \
-	MURDER_DEBIAN=bookworm $(MAKE) test-install || failed="$$failed install"; \
+	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(MAKE) test-operations || failed="$$failed operations"; \
+	for debian in trixie bookworm; do MURDER_DEBIAN=$$debian $(MAKE) test-install RUN=. || failed="$$failed $$debian"; done; \
 	[ -z "$$failed" ] || { echo "FAILED:$$failed"; exit 1; }
 
 test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed; needs root and test-deps
@@ -194,8 +195,8 @@ $(PROMTOOL):
 test-image: image ## mail through the container image, with nothing that it could write to but its volume; needs Docker
 	MURDER_IMAGE=murder:$(VERSION) $(TEST) ./test/image/
 
-test-install: ## installed as the pages say, on machines with systemd, through a power cut and an upgrade; needs root and Docker
-	$(TEST_CYRUS) -v -timeout 55m ./test/install/
+test-install: ## installed as the pages say, on machines with systemd; RUN=. adds a power cut and upgrades; needs root and Docker
+	$(TEST_CYRUS) -v -timeout 55m -run '$(or $(RUN),^TestJoin$$)' ./test/install/
 
 test-chaos: ## real processes under faults, their histories checked for linearizability: a fixed set; root for networks and full disks; SOAK=60m: one storm for so long
 	@[ "$$(id -u)" = 0 ] || echo "Not root: no network is cut, and no disk is filled."

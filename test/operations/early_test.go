@@ -15,6 +15,10 @@ func TestFindsEarlyAcknowledgements(t *testing.T) {
 	if os.Getenv("MURDER_SCRIPT") != "" {
 		t.Skip("only MURDER_SCRIPT is played")
 	}
+	if !beforeRelease() {
+		t.Skip("run by make test-releases")
+	}
+
 	cyrus.Require(t)
 	bin := t.TempDir()
 	buildWithout(t, waitsForReplica, []string{"build"},
@@ -26,7 +30,9 @@ func TestFindsEarlyAcknowledgements(t *testing.T) {
 		t.Logf("%.250s", o.failure)
 	}
 
-	eachScript(t, "testdata/sync", func(t *testing.T, sc script, invariant string) { expect(t, run(bin, sc), invariant) })
+	eachScript(t, scriptFiles(t, "testdata/sync"), func(t *testing.T, sc script, invariant string) {
+		expect(t, run(bin, sc), invariant)
+	})
 	t.Run("seed", func(t *testing.T) { expect(t, run(bin, generate(syncSeed)), early) })
 	t.Run("kills", func(t *testing.T) {
 		expect(t, withSite(bin, config{"replicas": "2"}, func(s *site) { s.killRepeatedly("require", 10, seed.From(1)) }), destroyed)

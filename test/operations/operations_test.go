@@ -4,7 +4,9 @@ package operations
 
 import (
 	"fmt"
+	"hash/crc32"
 	"os"
+	"os/exec"
 	"runtime"
 	"testing"
 
@@ -12,6 +14,7 @@ import (
 	"murder/test/kit/harness"
 	"murder/test/kit/hosts"
 	"murder/test/kit/parallel"
+	"murder/test/kit/seed"
 )
 
 func TestMain(m *testing.M) {
@@ -76,13 +79,6 @@ func programs(t testing.TB) string {
 // checkModel is set if the simulation is built too.
 var checkModel func(t *testing.T, sc script, real outcome)
 
-// playKept plays a kept script, which must end in the same way in the simulation.
-func playKept(t *testing.T, bin string, sc script) {
-	if o := play(t, bin, sc); o.failure == nil && checkModel != nil {
-		checkModel(t, sc, o)
-	}
-}
-
 func play(t *testing.T, bin string, sc script) outcome {
 	if sc.config.hasHosts() {
 		defer reserveHosts(t)()
@@ -104,38 +100,31 @@ func TestSeeds(t *testing.T) {
 	})
 }
 
-// TestScripts plays the scripts that have failed before.
+// TestScripts plays kept scripts, or those of MURDER_SCRIPT. Each must end in the same way in the simulation.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	bin := programs(t)
-	eachScript(t, "testdata", func(t *testing.T, sc script, _ string) { playKept(t, bin, sc) })
-}
-
-// TestHostScripts plays a script for each fault of a host.
-func TestHostScripts(t *testing.T) {
-	if os.Getenv("MURDER_SCRIPT") != "" {
-		t.Skip("TestScripts plays MURDER_SCRIPT")
+	files := scriptFiles(t, keptScripts...)
+	if os.Getenv("MURDER_SCRIPT") == "" && !beforeRelease() {
+		files = chosenByCommit(files, 10)
 	}
-	bin := programs(t)
-	eachScript(t, "testdata/hosts", func(t *testing.T, sc script, _ string) { playKept(t, bin, sc) })
+
+	eachScript(t, files, func(t *testing.T, sc script, _ string) {
+		if o := play(t, bin, sc); o.failure == nil && checkModel != nil {
+			checkModel(t, sc, o)
+		}
+	})
 }
 
-// TestSyncScripts plays the scripts for synchronous replication.
-func TestSyncScripts(t *testing.T) {
-	if os.Getenv("MURDER_SCRIPT") != "" {
-		t.Skip("TestScripts plays MURDER_SCRIPT")
-	}
-	t.Parallel()
-	bin := programs(t)
-	eachScript(t, "testdata/sync", func(t *testing.T, sc script, _ string) { playKept(t, bin, sc) })
-}
+// beforeRelease reports whether to repeat on real Cyrus all that the simulation plays for each change.
+func beforeRelease() bool { return harness.IsLong() || os.Getenv("MURDER_RELEASES") == "1" }
 
-// TestSoakFindings plays the scripts that have failed in long runs.
-func TestSoakFindings(t *testing.T) {
-	harness.Long(t)
-	t.Parallel()
-	bin := programs(t)
-	eachScript(t, "testdata/soak", func(t *testing.T, sc script, _ string) { playKept(t, bin, sc) })
+// chosenByCommit returns a sample that is the same in each run on one commit.
+func chosenByCommit(files []string, count int) []string {
+	commit, _ := exec.Command("git", "rev-parse", "HEAD").Output() // all source archives get the same sample
+	random := seed.From(uint64(crc32.ChecksumIEEE(commit)))
+	random.Shuffle(len(files), func(i, j int) { files[i], files[j] = files[j], files[i] })
+	return files[:count]
 }
 
 // TestFindsKnownFaults shows that the checks work: with the last release that had these faults, each script breaks its invariant.
@@ -144,7 +133,7 @@ func TestFindsKnownFaults(t *testing.T) {
 	t.Parallel()
 	cyrus.Require(t)
 	bin := harness.Release{Commit: "3d11829"}.Programs(t)
-	eachScript(t, "testdata", func(t *testing.T, sc script, invariant string) {
+	eachScript(t, scriptFiles(t, "testdata"), func(t *testing.T, sc script, invariant string) {
 		o := run(bin, sc)
 		if o.failure == nil || o.failure.kind != invariant {
 			t.Fatalf("got %v, want: %s\n%s", o.failure, invariant, o.account)

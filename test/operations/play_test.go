@@ -86,13 +86,30 @@ func eachSeed(t *testing.T, fixed []uint64, workers int, test func(t *testing.T,
 	}
 }
 
-// eachScript runs a subtest for each script in dir, or for those that MURDER_SCRIPT matches. The first line of such a
-// file names the invariant that it once broke.
-func eachScript(t *testing.T, dir string, test func(t *testing.T, sc script, invariant string)) {
-	files, err := filepath.Glob(cmp.Or(os.Getenv("MURDER_SCRIPT"), dir+"/*.txt"))
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no scripts found; MURDER_SCRIPT needs an absolute path: %v", err)
+// keptScripts are the directories with regression tests.
+var keptScripts = []string{"testdata", "testdata/hosts", "testdata/sync", "testdata/soak"}
+
+// scriptFiles returns the scripts in some directories, or those that MURDER_SCRIPT matches.
+func scriptFiles(t *testing.T, dirs ...string) (files []string) {
+	matching := func(pattern string) []string {
+		found, err := filepath.Glob(pattern)
+		if err != nil || len(found) == 0 {
+			t.Fatalf("no scripts found; MURDER_SCRIPT needs an absolute path: %v", err)
+		}
+		return found
 	}
+
+	if pattern := os.Getenv("MURDER_SCRIPT"); pattern != "" {
+		return matching(pattern)
+	}
+	for _, dir := range dirs {
+		files = append(files, matching(dir+"/*.txt")...)
+	}
+	return files
+}
+
+// eachScript runs a subtest for each file. Its first line names the invariant that the script once broke.
+func eachScript(t *testing.T, files []string, test func(t *testing.T, sc script, invariant string)) {
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			t.Parallel()

@@ -27,10 +27,5 @@ func TestSimulatedSeeds(t *testing.T) {
 
 // TestSimulatedScripts plays the kept scripts, or those of MURDER_SCRIPT.
 func TestSimulatedScripts(t *testing.T) {
-	for _, dir := range []string{"testdata", "testdata/hosts", "testdata/sync", "testdata/soak"} {
-		eachScript(t, dir, func(t *testing.T, sc script, _ string) { playWith(t, simulate, sc) })
-		if os.Getenv("MURDER_SCRIPT") != "" {
-			return
-		}
-	}
+	eachScript(t, scriptFiles(t, keptScripts...), func(t *testing.T, sc script, _ string) { playWith(t, simulate, sc) })
 }
