@@ -138,6 +138,23 @@ func hasRecordedInbox(ctx context.Context, v *fsm.View, replica *cyrusadmin.Clie
 	return len(folders) == 1 && r.ID.Matches(inboxID(folders[0])), err
 }
 
+// releaseUnread unblocks the inboxes whose backend failed before their IDs were read. The history has identified the replica's.
+func (s *Service) releaseUnread(ctx context.Context, records []mbox.Entry) error {
+	v := s.host.State()
+	var rows []fsm.Reuse
+	for _, e := range records {
+		if r, _ := v.Reuse(e.Name); r.State == fsm.ReuseUnverified && !r.ID.Known() {
+			r.State = fsm.ReuseNew
+			rows = append(rows, r)
+		}
+	}
+
+	if len(rows) == 0 {
+		return nil
+	}
+	return s.host.Propose(ctx, fsm.UpdateReuses{Rows: rows})
+}
+
 func inboxID(f cyrusadmin.Folder) fsm.InboxID {
 	return fsm.InboxID{UniqueID: f.UniqueID, UIDValidity: f.UIDValidity}
 }

@@ -240,7 +240,7 @@ func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h lineage.Histo
 			good = append(good, e)
 		}
 	}
-	return good, bad, nil
+	return good, bad, s.releaseUnread(ctx, good)
 }
 
 // limitACLs reduces some ACLs to what the replica grants too: those that may come from a backup, so that no revoked right returns,

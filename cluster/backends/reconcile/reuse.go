@@ -32,7 +32,7 @@ func pendingInboxes(v *fsm.View, server mbox.Server) []fsm.Reuse {
 func judgeReuse(r fsm.Reuse, found fsm.InboxID) fsm.Reuse {
 	switch {
 	case !found.Known():
-	case !r.ID.Known():
+	case r.State == fsm.ReuseNew:
 		r.State, r.ID = fsm.ReuseVerified, found
 	case r.ID.Matches(found):
 		r.State = fsm.ReuseVerified
@@ -89,8 +89,16 @@ func (s *Service) updateReuses(ctx context.Context, rows []fsm.Reuse) error {
 }
 
 // blockReused blocks the reused names of a backend that is down, so that nobody gets in between its start and their verification.
-func (l *leader) blockReused(ctx context.Context, server mbox.Server) error {
-	rows := l.host.State().ReusesAt(server, fsm.ReuseVerified)
+//
+// An inbox whose ID was not read in time can never be verified, and will need an operator. So those are blocked only if the
+// leader was logged in until the outage. Otherwise a wrong password would block all of them.
+func (l *leader) blockReused(ctx context.Context, server mbox.Server, wasLoggedIn bool) error {
+	states := []fsm.ReuseState{fsm.ReuseVerified}
+	if wasLoggedIn {
+		states = append(states, fsm.ReuseNew)
+	}
+
+	rows := l.host.State().ReusesAt(server, states...)
 	for i := range rows {
 		rows[i].State = fsm.ReuseUnverified
 	}
@@ -163,10 +171,13 @@ func (s *Service) accept(ctx context.Context, server mbox.Server, names []string
 
 func replacedFindings(v *fsm.View, server mbox.Server) (list []admin.Finding) {
 	for _, r := range v.ReusesAt(server, fsm.ReuseReplaced) {
+		cause := "has another inbox under this name than before, perhaps an earlier owner's from a backup"
+		if !r.ID.Known() {
+			cause = "went down just as this name was reused, and has an earlier owner's inbox if it was then restored"
+		}
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replaced", Subject: string(r.Name),
-			Detail: fmt.Sprintf("%s has another inbox under this name than before, perhaps an earlier owner's from a backup: "+
-				"the user cannot open it, and mail is deferred", server),
-			Next: "see docs/runbooks/restore-mail.md#an-inbox-was-replaced"})
+			Detail: fmt.Sprintf("%s %s: the user cannot open it, and mail is deferred", server, cause),
+			Next:   "see docs/runbooks/restore-mail.md#an-inbox-was-replaced"})
 	}
 	return list
 }
