@@ -37,6 +37,7 @@ type mail struct {
 // person is the owner of a name, from the creation of the inbox until its deletion.
 type person struct {
 	name     string
+	former   []string        // names
 	readers  map[string]bool // the names that may have a right on sharedFolder
 	versions map[string]int  // by folder, how often its name has been given to another folder
 	// mixedUp is set once a restored disk has the name under an earlier owner. Only a person can sort that mailbox's mail.

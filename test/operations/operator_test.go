@@ -252,7 +252,7 @@ func (s *site) undeleteSetAside(n *server, before, after map[string]record) {
 			case r.server != n.Server || after[name] != (record{}):
 			case name == inbox && slices.ContainsFunc(s.messages, func(m *message) bool { return m.owner == p && m.promise == visible }):
 				s.operate("backend", "check")
-				s.operate("mailbox", "undelete", name, "--all")
+				s.undeleteUser(p)
 			case after[inbox].state == "active" && strings.HasPrefix(name, inbox+".") && len(s.misses(p)) > 0:
 				s.operate("backend", "check")
 				s.operate("mailbox", "undelete", name)

@@ -41,6 +41,19 @@ func (s *site) undeleteMissed() {
 	}
 }
 
+// undeleteUser restores a set-aside inbox, which has an earlier name if the replica has missed a rename.
+func (s *site) undeleteUser(p *person) {
+	inbox := s.internalName(p.name)
+	restored := s.operate("mailbox", "undelete", inbox, "--all")
+	for _, name := range p.former {
+		old := s.internalName(name)
+		if _, taken := s.records()[old]; !restored && !taken && slices.Contains(s.setAside, old) {
+			s.operate("mailbox", "undelete", old, "--all")
+			restored = s.operate("mailbox", "rename", s.address(name), s.address(p.name), "--reuse-name")
+		}
+	}
+}
+
 var emptiedMailbox = regexp.MustCompile(`(\S+) is empty, so \S+ on \S+ may be its only copy`)
 
 // replaceEmptied follows docs/runbooks/failover.md for an emptied mailbox whose copy on the new server was set aside.

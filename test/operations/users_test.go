@@ -384,6 +384,7 @@ func (s *site) renameUser(p *person, to string) {
 		for _, m := range s.messages { // the earlier owner's mail that a restore has put there is renamed too
 			m.excused[to] = m.excused[to] || p.mixedUp && m.excused[p.name]
 		}
+		p.former = append(p.former, p.name)
 		p.name, s.people[to] = to, p
 	} else if s.people[p.name] == nil { // nobody knows which name has the mail
 		s.lower(p, stored)
