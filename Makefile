@@ -96,7 +96,7 @@ mail-image:
 test: ## the quick tests, which need only Go; with the race detector if there is a C compiler
 	@if CGO_ENABLED=1 go build -race runtime/race 2>/dev/null; then cgo=1 race=-race; else cgo=0 race=; \
 		echo "Skipping the race detector: it needs a C compiler and a 64-bit system. All tests still run."; fi; \
-	status=0; export MURDER_THIS_TREE_ONLY=1; \
+	status=0; export MURDER_THIS_TREE_ONLY=1 GORACE="atexit_sleep_ms=0 $$GORACE"; \
 	CGO_ENABLED=$$cgo $(TEST) $$race -timeout 5m -p 4 $(RACE) || status=1; \
 	CGO_ENABLED=$$cgo $(TEST) $$race -timeout 5m -run Concurrent ./fsm/ || status=1; \
 	$(TEST) -timeout 10m -run '^TestProgramsBuild$$' ./test/upgrade/ || status=1; \

@@ -43,7 +43,8 @@ var reservation = regexp.MustCompile(`(?m)^[^\t\n]+\t3 .*\n`)
 // of releases, this one needs no Git history.
 func TestFixtures(t *testing.T) {
 	t.Parallel()
-	today := harness.Build(t, newer)
+	today, err := harness.Binaries()
+	must(t, err)
 	for _, r := range harness.Releases {
 		t.Run(r.Commit, func(t *testing.T) {
 			path := filepath.Join("testdata", r.Commit+".zip")

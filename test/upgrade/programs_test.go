@@ -14,14 +14,15 @@ func TestProgramsBuild(t *testing.T) {
 	if _, err := harness.Binaries(); err != nil {
 		t.Fatal(err)
 	}
-	p := build(t)
-	wantVersion(t, p.older, older)
-	wantVersion(t, p.newer, newer)
-	wantVersion(t, harness.Build(t, newer, "skew"), newer)
 }
 
 // TestReleasesBuild does the same for make test-upgrade.
 func TestReleasesBuild(t *testing.T) {
+	p := build(t)
+	wantVersion(t, p.older, older)
+	wantVersion(t, p.newer, newer)
+	wantVersion(t, harness.Build(t, newer, "skew"), newer)
+
 	for _, r := range []harness.Release{harness.Releases[0], harness.Releases[1], harness.Latest()} { // only make test-slow runs the others
 		wantVersion(t, r.Programs(t), r.Commit)
 	}
