@@ -39,9 +39,14 @@ func (s *site) repairInbox(name string) {
 		return
 	}
 
-	unused := fmt.Sprint(name, "-earlier", len(s.messages))
+	unused := fmt.Sprint(name, "-earlier", s.earlierInboxes)
 	renamed := s.operate("mailbox", "rename", s.address(name), s.address(unused))
-	if renamed && inUse {
+	if !renamed {
+		return
+	}
+
+	s.earlierInboxes++
+	if inUse {
 		s.mustOperate("mailbox", "create", s.address(name), "--reuse-name")
 	}
 }

@@ -32,13 +32,14 @@ type site struct {
 	log      strings.Builder
 	legacy   bool // mailbox_legacy_dirs
 	mail
-	savedMap    *savedMap
-	mapRestored bool
-	setAside    []string       // see noteSetAside
-	advice      []advice       // of the last command, if it has failed
-	retries     map[string]int // by move
-	locked      map[string]bool
-	crashAfter  int // see crashAt
+	savedMap       *savedMap
+	mapRestored    bool
+	setAside       []string       // see noteSetAside
+	earlierInboxes int            // how many the operator has renamed
+	advice         []advice       // of the last command, if it has failed
+	retries        map[string]int // by move
+	locked         map[string]bool
+	crashAfter     int // see crashAt
 
 	commandLimit time.Duration // for murderctl
 }
