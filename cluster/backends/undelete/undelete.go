@@ -91,8 +91,8 @@ func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
 		return Report{}, outcome.Refuse("the deleted copies of %s have changed since the plan was made: review the new plan", report.Name)
 	}
 
-	renameErr := s.rename(ctx, report.Folders)
-	replicateErr := s.replicate(context.WithoutCancel(ctx), report.Folders) // after a failure too, some folders are back
+	back, renameErr := s.rename(ctx, report.Folders)
+	replicateErr := s.replicate(context.WithoutCancel(ctx), back)
 	if err := cmp.Or(renameErr, replicateErr); err != nil {
 		return Report{}, err
 	}
@@ -121,8 +121,9 @@ func (s *Service) authorize(ctx context.Context, req Request, plan Report) error
 	return nil
 }
 
-// rename continues after a folder that Cyrus refuses, so that one odd folder does not keep back a user's mail.
-func (s *Service) rename(ctx context.Context, folders []Folder) error {
+// rename continues after a folder that Cyrus refuses, so that one odd folder does not keep back a user's mail. It returns
+// the folders that may be back, also with an error.
+func (s *Service) rename(ctx context.Context, folders []Folder) (back []Folder, _ error) {
 	clients := make(map[mbox.Server]*cyrusadmin.Client)
 	var refused []error
 	for i, f := range folders {
@@ -130,25 +131,33 @@ func (s *Service) rename(ctx context.Context, folders []Folder) error {
 		if c == nil {
 			var err error
 			if c, err = s.admin.Dial(ctx, f.Server); err != nil {
-				return fmt.Errorf("logging in to %s: %w", f.Server, err)
+				return back, fmt.Errorf("logging in to %s: %w", f.Server, err)
 			}
 			defer c.Close()
 			clients[f.Server] = c
 		}
-		switch err := restore(ctx, c, f); {
+
+		err := restore(ctx, c, f)
+		_, isRefusal := errors.AsType[*imapclient.StatusError](err)
+		if !isRefusal {
+			back = append(back, f)
+		}
+		switch {
 		case (f.Name.IsInbox() || len(refused) == len(folders)-1) && blockedByConversations(c, err):
-			return outcome.Refuse("%s refuses to restore %s (%v), and keeps the copy. In the storage layout of Cyrus 3.4 or earlier, "+
+			return back, outcome.Refuse("%s refuses to restore %s (%v), and keeps the copy. In the storage layout of Cyrus 3.4 or earlier, "+
 				"this needs conversations: off; see docs/guides/mailboxes.md#if-an-undelete-needs-conversations-off", f.Server, f.Name, err)
-		case errors.As(err, new(*imapclient.StatusError)) && !f.Name.IsInbox():
+		case isRefusal && !f.Name.IsInbox():
 			refused = append(refused, fmt.Errorf("%s: %w", f.Name, err))
 		case err != nil:
-			return fmt.Errorf("renaming %s on %s, after %d of %d folders: %w; repeat the command to continue", f.Copy, f.Server, i, len(folders), err)
+			return back, fmt.Errorf("renaming %s on %s, after %d of %d folders: %w; repeat the command to continue",
+				f.Copy, f.Server, i, len(folders), err)
 		}
 	}
 	if len(refused) > 0 {
-		return outcome.Refuse("Cyrus refused %d of %d folders, whose copies are still kept; its log says why. The first: %v", len(refused), len(folders), refused[0])
+		return back, outcome.Refuse("Cyrus refused %d of %d folders, whose copies are still kept; its log says why. The first: %v",
+			len(refused), len(folders), refused[0])
 	}
-	return nil
+	return back, nil
 }
 
 // replicate waits for synchronous replicas. One that was built after the deletion has no copy of the folders.
