@@ -48,7 +48,7 @@ func (s *site) undeleteUser(p *person) {
 	for _, name := range p.former {
 		old := s.internalName(name)
 		if _, taken := s.records()[old]; !restored && !taken && slices.Contains(s.setAside, old) {
-			s.operate("mailbox", "undelete", old, "--all")
+			s.mustOperate("mailbox", "undelete", old, "--all")
 			restored = s.operate("mailbox", "rename", s.address(name), s.address(p.name), "--reuse-name")
 		}
 	}

@@ -90,11 +90,11 @@ func (s *Service) updateReuses(ctx context.Context, rows []fsm.Reuse) error {
 
 // blockReused blocks the reused names of a backend that is down, so that nobody gets in between its start and their verification.
 //
-// An inbox whose ID was not read in time can never be verified, and will need an operator. So those are blocked only if the
-// leader was logged in until the outage. Otherwise a wrong password would block all of them.
-func (l *leader) blockReused(ctx context.Context, server mbox.Server, wasLoggedIn bool) error {
+// An inbox whose ID was not read in time can never be verified, and will need an operator. Those are left alone if the backend
+// had been refusing the login: a wrong password would otherwise block all of them.
+func (l *leader) blockReused(ctx context.Context, server mbox.Server, refusedLogin bool) error {
 	states := []fsm.ReuseState{fsm.ReuseVerified}
-	if wasLoggedIn {
+	if !refusedLogin {
 		states = append(states, fsm.ReuseNew)
 	}
 
@@ -173,7 +173,7 @@ func replacedFindings(v *fsm.View, server mbox.Server) (list []admin.Finding) {
 	for _, r := range v.ReusesAt(server, fsm.ReuseReplaced) {
 		cause := "has another inbox under this name than before, perhaps an earlier owner's from a backup"
 		if !r.ID.Known() {
-			cause = "went down just as this name was reused, and has an earlier owner's inbox if it was then restored"
+			cause = "has an inbox that cannot be identified, because this name was reused just before an outage"
 		}
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replaced", Subject: string(r.Name),
 			Detail: fmt.Sprintf("%s %s: the user cannot open it, and mail is deferred", server, cause),

@@ -375,7 +375,7 @@ func (l *leader) looks(ctx context.Context, b *backend) {
 // a quick restart, which is when a backend may have lost its data.
 func (l *leader) watch(ctx context.Context, b *backend) {
 	const firstPause, maxPause, refusedPause = 100 * time.Millisecond, 2 * time.Second, time.Minute
-	lost, first, blocked, wasLoggedIn := true, true, false, false
+	lost, first, blocked, refused := true, true, false, false
 	for pause := firstPause; ctx.Err() == nil; pause, first = min(2*pause, maxPause), false {
 		client, err := l.dial(ctx, b.server)
 		if err == nil && lost || first { // the first, also without a connection, so that doctor has the error
@@ -383,13 +383,13 @@ func (l *leader) watch(ctx context.Context, b *backend) {
 		}
 		wasDown := !isPermanent(err) && (err != nil || lost && !first)
 		if wasDown && !blocked && ctx.Err() == nil { // once for each outage, because another coordinator may verify them
-			blocked = l.blockReused(ctx, b.server, wasLoggedIn) == nil
+			blocked = l.blockReused(ctx, b.server, refused) == nil
 		}
 		if err == nil {
-			blocked, wasLoggedIn = false, true
+			blocked, refused = false, false
 			signal(b.reconnected)
 		} else if isPermanent(err) {
-			wasLoggedIn = false
+			refused = true
 		}
 		if lost = true; err == nil {
 			conn, opened := client.Conn().Net, time.Now()
