@@ -175,6 +175,12 @@ func (h History) Covers(reached time.Time) bool {
 // Read follows all mailboxes through the history, for a replica that has reached the log index since.
 func Read(v *fsm.View, since uint64) History { return readHistory(allEvents(v), since) }
 
+// Reappeared reports whether a name that was left is in use again without a creation or a rename, as after a restore.
+func (h History) Reappeared(name mbox.Name) bool {
+	l := h.Current[name]
+	return l != nil && h.Last[name] != nil && l.CreatedIndex == 0 && l.EarlierName == ""
+}
+
 // AllLives returns every mailbox that has had a name. One can be listed twice.
 func (h History) AllLives(name mbox.Name) []*Life { return append(h.lives(name), h.earlier[name]...) }
 

@@ -113,6 +113,10 @@ func (p past) earlierName(name mbox.Name) (earlier mbox.Name, known bool) {
 	l := cmp.Or(p.Current[name], &lineage.Life{})
 	earlier = cmp.Or(l.EarlierName, name)
 	now, _ := p.v.Get(name)
+	if old, _ := p.v.Get(earlier); earlier != name && p.Reappeared(earlier) && old.Location.Server() == now.Location.Server() {
+		return earlier, false // a restore has undone the rename, so the mailbox is not lost
+	}
+
 	at := cmp.Or(lineage.LocationAt(p.v, earlier, p.Since), now.Location)
 	return earlier, l.CreatedIndex <= p.Since && !p.Lost && !p.Cut[name] && !p.Cut[earlier] && slices.Contains(p.chain, at.Server())
 }
