@@ -115,6 +115,9 @@ func (w *worker) dropFormerName(ctx context.Context, root mbox.Name) (dropped bo
 		return false, err
 	}
 	renamed, err := p.Renamed(ctx, w.failover, inbox[0])
+	if err == nil && !root.IsInbox() {
+		_, renamed, err = w.presentName(ctx, inbox[0])
+	}
 	if err != nil || renamed == "" {
 		return false, err
 	}
