@@ -125,7 +125,7 @@ func (n *server) lacks(list []*message) []*message {
 // servedBy returns the promised messages of the users whom the records place on a backend.
 func (s *site) servedBy(n *server, records map[string]record) []*message {
 	return slices.DeleteFunc(slices.Clone(s.messages), func(m *message) bool {
-		return m.promise != visible || records[s.internalName(m.owner.name)] != record{"active", n.Server}
+		return m.promise != visible || records[s.unitOf(records, m)] != record{"active", n.Server}
 	})
 }
 
@@ -136,7 +136,7 @@ func (s *site) unreplicated(n, replica *server, records map[string]record) []*me
 		// What the backend lacks too is still on the server of an earlier failover, whose verdict covers it.
 		elsewhere, now := n.lacks(missing), s.records()
 		missing = slices.DeleteFunc(missing, func(m *message) bool {
-			inbox := s.internalName(m.owner.name)
+			inbox := s.unitOf(records, m)
 			// The user may have moved meanwhile, or before the map was restored.
 			moved := now[inbox] != records[inbox] || s.mapRestored && n.up() && s.holds(n, inbox) < 0
 			return moved || slices.Contains(elsewhere, m)

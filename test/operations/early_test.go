@@ -21,7 +21,11 @@ func TestFindsEarlyAcknowledgements(t *testing.T) {
 
 	cyrus.Require(t)
 	bin := t.TempDir()
-	buildWithout(t, waitsForReplica, []string{"build"},
+	always := map[string]string{}
+	for _, function := range waitsForReplica {
+		always[function] = ""
+	}
+	buildWithout(t, always, []string{"build"},
 		"-buildvcs=false", "-tags", "hashicorpmetrics", "-ldflags", "-s -w", "-o", bin, "murder/cmd/murderd", "murder/cmd/murderctl")
 	expect := func(t *testing.T, o outcome, invariant string) {
 		if o.failure == nil || o.failure.kind != invariant {

@@ -29,70 +29,14 @@ type generator struct {
 	home    map[string]string // by user, as intended
 	focus   string            // the user whom most changes concern, so that they affect each other
 	depth   int
+	brief   bool // only users act within an incident
 }
 
 // generate returns the script of a seed. Few have separate hosts, because such a site costs several times as much.
 func generate(from uint64) script { return draw(from, from%5 == 0).script }
 
-// generateForSimulation returns a script with faults that take a real site too long to search. It runs there too.
-func generateForSimulation(from uint64) script {
-	g := draw(from, from%5 != 0)
-	for _, option := range unmodelledOptions {
-		delete(g.config, option)
-	}
-
-	drawn := g.steps
-	g.steps = nil
-	if g.chance(20) {
-		g.useSharedMailbox(drawn)
-	}
-
-	overflowAt := -1
-	if g.chance(fullHistories) {
-		overflowAt = g.IntN(len(drawn))
-	}
-	for i, st := range drawn {
-		if i == overflowAt {
-			g.add("fill-history")
-		}
-		switch {
-		case st[0] == "cut" && g.chance(50):
-			st[0] = g.pick([]string{"drop-from", "drop-to"})
-		case st[0] == "restore-disk" && g.chance(30):
-			st[0] = "restore-at-once"
-		case slices.Contains(jobVerbs, st[0]) && g.chance(30):
-			g.config["log"] = "debug"
-			g.add("crash-at", strconv.Itoa(1+g.IntN(maxJobSteps)))
-		}
-		g.add(st...)
-		g.maybe(3, "pause")
-	}
-	return g.script
-}
-
-// useSharedMailbox gives bob's part in some steps to a shared mailbox, which starts as he does.
-func (g *generator) useSharedMailbox(steps []step) {
-	g.add("create-user", sharedRoot, "be1")
-	g.add("deliver", sharedRoot)
-	for _, folder := range append([]string{sharedFolder}, ownFolders...) {
-		g.add("append", sharedRoot, folder)
-	}
-	g.add("grant", sharedRoot, firstReader(sharedRoot))
-
-	for _, st := range steps {
-		if len(st) > 1 && st[1] == "bob" && !slices.Contains(userOnlyVerbs, st[0]) {
-			st[1] = sharedRoot
-		}
-	}
-}
-
-// fullHistories is the percentage of scripts that overflow the history, which costs as much as several other scripts.
-const fullHistories = 3
-
-// maxJobSteps is how many steps the longest job, a move, commits.
-const maxJobSteps = 8
-
-func draw(from uint64, separateHosts bool) *generator {
+// newGenerator draws a configuration.
+func newGenerator(from uint64) *generator {
 	g := &generator{Rand: seed.From(from), script: script{config: config{}}, servers: []string{"be1", "be2"},
 		replica: map[string]string{}, home: map[string]string{"ann": "be1", "bob": "be1", "cat": "be2"}}
 	for _, option := range slices.Sorted(maps.Keys(options)) {
@@ -110,6 +54,11 @@ func draw(from uint64, separateHosts bool) *generator {
 	if from%3 != 1 && g.config.replicas() > 0 && g.config.is("replication", "relay") {
 		g.config["sync"] = options["sync"][1+from%3/2]
 	}
+	return g
+}
+
+func draw(from uint64, separateHosts bool) *generator {
+	g := newGenerator(from)
 	if separateHosts {
 		g.config["hosts"] = options["hosts"][1+from/5%2]
 		g.focus = "ann"
@@ -182,11 +131,7 @@ func (g *generator) incident() {
 	case n < 65:
 		g.move()
 	case n < 75:
-		g.add("snapshot", server)
-		g.meanwhile()
-		g.add("restore-disk", server)
-		g.maybe(80, "boot", server)
-		g.meanwhile()
+		g.restore(server)
 	case n < 82:
 		g.add("save-map")
 		g.meanwhile()
@@ -199,10 +144,21 @@ func (g *generator) incident() {
 	}
 }
 
+func (g *generator) restore(server string) {
+	g.add("snapshot", server)
+	g.meanwhile()
+	g.add("restore-disk", server)
+	g.maybe(80, "boot", server)
+	g.meanwhile()
+}
+
 // meanwhile is what happens between two steps of an incident.
 func (g *generator) meanwhile() {
 	for range 1 + g.IntN(3) {
 		g.change()
+	}
+	if g.brief {
+		return
 	}
 	if g.depth < 2 && g.chance(20) {
 		g.incident()

@@ -17,6 +17,7 @@ const (
 	untrue    = "the cluster says that no mail is missing, but some is"
 	untold    = "the cluster does not report the mail that may be missing"
 	stillOut  = "a repaired pair does not become protected without the operator"
+	outrun    = "a user is moved before the target's replica has their mail"
 	bounced   = "mail bounces"
 	exposed   = "a user reads another's mail"
 	reusedUID = "a UID names two messages"
@@ -220,7 +221,7 @@ func (s *site) replaceDisk(n *server, change func()) {
 		if !before[m.id] || disks[n][m.id] {
 			continue
 		}
-		inbox := records[s.internalName(m.owner.name)]
+		inbox := records[s.unitOf(records, m)]
 		home := s.server(inbox.server)
 		m.setBack = m.setBack || home == n || inbox.state != "active"
 		switch {

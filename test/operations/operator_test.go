@@ -84,6 +84,8 @@ func (s *site) followOne(a advice) {
 	case a.is("backend", "remove") && a.conditional: // "if its disks are lost": here they are replaced, and it returns
 	case a.is("backend", "add") && n != nil:
 		s.add(n)
+	case a.is("backend", "replica", "set") && n != nil && n.replicates && !n.relayed && n.lostData && s.pairOf(n).Replica != "":
+		// The advice is to change to the relay. This site stays direct, where a copy of all users would delete the newer mail.
 	case a.is("backend", "replica", "set") && n != nil && len(a.args) == 6 && s.server(a.args[5]) != nil:
 		s.setReplica(n, s.server(a.args[5]))
 	case a.is("mailbox", "remove"), a.is("mailbox", "resolve") && slices.Contains(a.args, "--deleted"):
@@ -270,7 +272,7 @@ func (s *site) hasMore(one, other *server) bool {
 	has, lacks := one.onDisk(), other.onDisk()
 	records := s.records()
 	return slices.ContainsFunc(s.messages, func(m *message) bool {
-		return m.promise == visible && has[m.id] && !lacks[m.id] && records[s.internalName(m.owner.name)].server == other.Server
+		return m.promise == visible && has[m.id] && !lacks[m.id] && records[s.unitOf(records, m)].server == other.Server
 	})
 }
 
@@ -291,6 +293,7 @@ func (s *site) doctor() (problems []string) {
 		s.separate(f.Detail)
 		s.repairSpool(f)
 		s.replaceEmptied(f)
+		s.dropMissedDeletion(f)
 		if _, stale, ok := strings.Cut(f.Detail, "on other backends now: "); ok {
 			first, _, _ := strings.Cut(stale, ", ")
 			f.Next = strings.Replace(f.Next, "NAME", first, 1)
@@ -473,16 +476,17 @@ func (s *site) replicate(n *server, imapdConf ...string) {
 	n.startSync()
 }
 
-func (s *site) removeReplica(n *server) {
-	if _, replica := s.role(n); replica != nil && s.operate("backend", "replica", "remove", n.Server) {
-		for _, m := range s.onlyOn(replica) { // the operator has given up the failover that would have shown them
-			m.promise = min(m.promise, stored)
-		}
-		if s.config.is("replication", "direct") {
-			s.endReplication(n)
-		}
-		s.operate("backend", "set", replica.Server, "--drain=false")
+func (s *site) removeReplica(n *server) (removed bool) {
+	_, replica := s.role(n)
+	if removed = replica != nil && s.operate("backend", "replica", "remove", n.Server); !removed {
+		return false
 	}
+
+	for _, m := range s.onlyOn(replica) { // the operator has given up the failover that would have shown them
+		m.promise = min(m.promise, stored)
+	}
+	s.operate("backend", "set", replica.Server, "--drain=false")
+	return true
 }
 
 // removeAndAdd keeps the data of a server that has failed over. A replica is erased in between, because the plan asks for that.
@@ -536,7 +540,7 @@ func (s *site) onlyOn(n *server) (list []*message) {
 		disks[other.Server] = other.onDisk()
 	}
 	for _, m := range s.messages {
-		if home := records[s.internalName(m.owner.name)].server; disks[n.Server][m.id] && (home == n.Server || !disks[home][m.id]) {
+		if home := records[s.unitOf(records, m)].server; disks[n.Server][m.id] && (home == n.Server || !disks[home][m.id]) {
 			list = append(list, m)
 		}
 	}
@@ -553,7 +557,7 @@ var (
 func (s *site) checkAndDiscard(n *server, inbox string) {
 	records := s.records()
 	only := slices.DeleteFunc(s.onlyOn(n), func(m *message) bool { // without the mail of others who are served there
-		name := s.internalName(m.owner.name)
+		name := s.unitOf(records, m)
 		return name != inbox && records[name].server == n.Server
 	})
 	if slices.ContainsFunc(only, func(m *message) bool { return m.promise == visible && !m.owner.mixedUp }) {

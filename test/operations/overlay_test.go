@@ -3,11 +3,13 @@
 package operations
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,12 +18,15 @@ import (
 	"testing"
 )
 
-// buildWithout runs the go command as if some functions returned zero values at once. Each is given as FILE:NAME. An overlay
-// keeps that fault out of the product's source.
-func buildWithout(t *testing.T, functions []string, command []string, args ...string) {
+// plantedVariable selects one of the faults in a program of buildWithout.
+const plantedVariable = "MURDER_PLANTED"
+
+// buildWithout runs the go command as if some functions returned zero values at once. Each is given as FILE:NAME, with the value
+// that plantedVariable must have for that. An overlay keeps these faults out of the product's source.
+func buildWithout(t *testing.T, functions map[string]string, command []string, args ...string) {
 	t.Helper()
 	dir, replaced := t.TempDir(), map[string]string{}
-	for i, function := range functions {
+	for i, function := range slices.Sorted(maps.Keys(functions)) {
 		path, name, _ := strings.Cut(function, ":")
 		file, err := filepath.Abs("../../" + path)
 		if err != nil {
@@ -33,7 +38,7 @@ func buildWithout(t *testing.T, functions []string, command []string, args ...st
 			current = earlier
 		}
 		replaced[file] = filepath.Join(dir, fmt.Sprint(i, ".go"))
-		if err := disable(current, replaced[file], name); err != nil {
+		if err := disable(current, replaced[file], name, functions[function]); err != nil {
 			t.Fatalf("%s: %v", function, err)
 		}
 	}
@@ -54,8 +59,9 @@ func buildWithout(t *testing.T, functions []string, command []string, args ...st
 	}
 }
 
-// disable copies a Go file, and has one function return zero values at once.
-func disable(from, to, name string) error {
+// disable copies a Go file, and has one function return at once. With NAME=RESULT it returns that, and not zero values.
+func disable(from, to, function, fault string) error {
+	name, results, _ := strings.Cut(function, "=")
 	source, err := os.ReadFile(from)
 	if err != nil {
 		return err
@@ -77,8 +83,13 @@ func disable(from, to, name string) error {
 			zero := fmt.Sprintf("*new(%s)", source[offset(result.Type.Pos()):offset(result.Type.End())])
 			zeros = append(zeros, slices.Repeat([]string{zero}, max(len(result.Names), 1))...)
 		}
-		early := " if true { return " + strings.Join(zeros, ", ") + " };"
-		return os.WriteFile(to, slices.Insert(source, offset(f.Body.Lbrace)+1, []byte(early)...), 0o600)
+		results = cmp.Or(results, strings.Join(zeros, ", "))
+
+		alias := "osFor" + name // unlike any other import of the file
+		early := fmt.Appendf(nil, " if %s.Getenv(%q) == %q { return %s };", alias, plantedVariable, fault, results)
+		source = slices.Insert(source, offset(f.Body.Lbrace)+1, early...)
+		source = slices.Insert(source, offset(file.Name.End()), fmt.Appendf(nil, `; import %s "os"`, alias)...)
+		return os.WriteFile(to, source, 0o600)
 	}
 	return fmt.Errorf("the file has no function %s with results: adapt the test", name)
 }

@@ -25,22 +25,31 @@ var plantedFaults = map[string][]string{
 	"replica-keeps-its-state":    {"internal/cyrussync/takeover.go:Prepare"},
 	"move-outruns-replica":       {"cluster/backends/move/replicas.go:awaitReplica"},
 	"move-from-restored-backend": {"cluster/backends/move/restored.go:checkSourceIsCurrent"},
-	"move-to-former-replica":     {"cluster/backends/move/replicas.go:checkPair", "cluster/backends/move/replicas.go:checkLinks"},
-	"replica-deletes-records":    {"fsm/departure.go:mayBeReplicasDelete"},
-	"leftover-enters-the-map":    {"fsm/departure.go:departed"},
+	"move-to-former-replica": {
+		"cluster/backends/move/replicas.go:checkLinks", "cluster/backends/move/replicas.go:logCleared=true"},
+	"undelete-for-next-owner": {
+		"cluster/backends/undelete/owner.go:checkHistory", "cluster/backends/undelete/owner.go:checkSameOwner",
+		"cluster/backends/undelete/plan.go:of"},
+	"leftover-enters-the-map": {"fsm/departure.go:DeletedElsewhere"},
 }
 
 // TestFindsPlantedFaults measures how soon new seeds find each planted fault. It gives up after MURDER_SOAK, or ten minutes.
 func TestFindsPlantedFaults(t *testing.T) {
 	harness.Long(t)
+	faultOf := map[string]string{}
+	for name, functions := range plantedFaults {
+		for _, function := range functions {
+			faultOf[function] = name
+		}
+	}
+	program := filepath.Join(t.TempDir(), "planted.test")
+	buildWithout(t, faultOf, []string{"test", "-c"},
+		"-vet=off", "-tags", "hashicorpmetrics sim", "-ldflags=-checklinkname=0", "-o", program, ".")
+
 	for _, name := range slices.Sorted(maps.Keys(plantedFaults)) {
 		t.Run(name, func(t *testing.T) {
-			program := filepath.Join(t.TempDir(), "planted.test")
-			buildWithout(t, plantedFaults[name], []string{"test", "-c"},
-				"-vet=off", "-tags", "hashicorpmetrics sim", "-ldflags=-checklinkname=0", "-o", program, ".")
-
 			began := time.Now()
-			played, found := search(program, seed.Take(t), began.Add(duration(t, "MURDER_SOAK", 10*time.Minute)))
+			played, found := search(t, program, name)
 			if found == nil {
 				t.Fatalf("not found in %d seeds", played)
 			}
@@ -49,8 +58,9 @@ func TestFindsPlantedFaults(t *testing.T) {
 	}
 }
 
-// search returns the first failure of a program that this one does not have.
-func search(program string, first uint64, end time.Time) (played uint64, _ *failure) {
+// search returns the first failure that occurs twice with a fault, and not without it.
+func search(t *testing.T, program, fault string) (played uint64, _ *failure) {
+	first, end := seed.Take(t), time.Now().Add(duration(t, "MURDER_SOAK", 10*time.Minute))
 	var count atomic.Uint64
 	var found atomic.Pointer[failure]
 	var running sync.WaitGroup
@@ -58,8 +68,11 @@ func search(program string, first uint64, end time.Time) (played uint64, _ *fail
 		running.Go(func() {
 			for found.Load() == nil && time.Now().Before(end) {
 				sc := generateForSimulation(first + count.Add(1))
-				if o := simulateWith(program, sc); o.failure != nil && simulate(sc).failure == nil {
-					found.CompareAndSwap(nil, o.failure)
+				if o := simulateWith(program, fault, sc); o.failure == nil {
+					continue
+				}
+				if o := playWith(t, simulate, sc); o.failure == nil {
+					found.CompareAndSwap(nil, simulateWith(program, fault, sc).failure)
 				}
 			}
 		})

@@ -47,12 +47,13 @@ type terms struct {
 	mode    string
 }
 
-func (s *site) termsFor(p *person) terms {
+func (s *site) termsFor(m *message) terms {
 	if !s.config.synchronous() {
 		return terms{}
 	}
 
-	home := s.home(p.name)
+	records := s.records()
+	home := s.server(records[s.unitOf(records, m)].server)
 	if line := s.pairOf(home); line.synchronous() {
 		return terms{guarantee{home, s.server(line.Replica)}, line.Sync}
 	}
@@ -71,7 +72,7 @@ func (s *site) acknowledge(m *message, before terms) (oneCopy bool) {
 	if replicated && before.mode == "prefer" {
 		return false
 	}
-	if s.termsFor(m.owner) != before { // a move or a rejoin has finished meanwhile
+	if s.termsFor(m) != before { // a move or a rejoin has finished meanwhile
 		return false
 	}
 	if before.mode == "prefer" {
@@ -101,7 +102,7 @@ func (s *site) reviewGuarantees() {
 	for _, m := range s.messages {
 		var now guarantee
 		for _, p := range pairs {
-			if p.State == "active" && p.Backend == records[s.internalName(m.owner.name)].server {
+			if p.State == "active" && p.Backend == records[s.unitOf(records, m)].server {
 				now = guarantee{s.server(p.Backend), s.server(p.Replica)}
 			}
 		}

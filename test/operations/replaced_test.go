@@ -5,6 +5,7 @@ package operations
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"murder/cluster/admin"
 )
@@ -47,6 +48,21 @@ func (s *site) repairInbox(name string) {
 
 	s.earlierInboxes++
 	if inUse {
-		s.mustOperate("mailbox", "create", s.address(name), "--reuse-name")
+		s.createAgain(name)
 	}
+}
+
+// createAgain gives a user an empty inbox. If a stale copy prevents that, the operator deletes it as doctor advises.
+func (s *site) createAgain(name string) {
+	create := []string{"mailbox", "create", s.address(name), "--reuse-name"}
+	for _, n := range s.servers {
+		_, refusal, created := s.operateWithOutput(create...)
+		if created {
+			return
+		}
+		if strings.Contains(refusal, n.Server+" already has") {
+			s.checkAndDiscard(n, s.internalName(name))
+		}
+	}
+	s.mustOperate(create...)
 }

@@ -78,6 +78,7 @@ func withSiteOn(p platform, c config, use func(*site)) (o outcome) {
 // check tests the invariants that hold at all times.
 func (s *site) check() {
 	s.checkClaims() // first, before the replica can catch up
+	s.checkMove()
 	s.checkDisks()
 	s.checkRestoreCounters()
 	s.reviewGuarantees()
@@ -167,7 +168,15 @@ func (s *site) doOnServer(st step, n *server) {
 			s.setReplica(n, replica)
 		}
 	case "replica-remove":
+		if removed := s.removeReplica(n); removed && s.config.is("replication", "direct") {
+			s.endReplication(n)
+		}
+	case "replica-release":
 		s.removeReplica(n)
+	case "end-replication":
+		if _, replica := s.role(n); replica == nil {
+			s.endReplication(n)
+		}
 	case "remove-and-add":
 		s.removeAndAdd(n)
 	case "kill":
@@ -229,8 +238,10 @@ func (s *site) doOnUser(st step, p *person) {
 	case verb == "refuse":
 		s.refuse(p, last)
 	case verb == "move":
+		s.watchMove(p, s.server(last))
 		s.operate("move", kind, name, "--to", last+".rig.test", "--detach")
 	case verb == "move-slowly":
+		s.watchMove(p, s.server(last))
 		s.operate("move", kind, name, "--to", last+".rig.test", "--detach", "--rate", "10kB/s")
 	case verb == "undo":
 		s.operate("move", "undo", name, "--detach")

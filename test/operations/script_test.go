@@ -40,7 +40,7 @@ var verbs = map[string]int{
 	"move": 2, "move-slowly": 2, "undo": 1, "abort": 1, "drain": 1, "discard": 2, "check": 0, "doctor": 0, "advice": 0,
 	"fail-over": 1, "switch-over": 1, "return": 1, "return-discard": 1, "replica-set": 2, "replica-remove": 1, "remove-and-add": 1,
 	"save-map": 0, "restore-map": 0, "lock": 1, "unlock": 1, "undelete": 2, "wait": 0, "wait-cleanup": 0,
-	"pause": 0,
+	"pause": 0, "replica-release": 1, "end-replication": 1,
 	// Faults, and their repair.
 	"kill": 1, "hang": 1, "boot": 1, "stop-replication": 1, "start-replication": 1, "snapshot": 1, "restore-disk": 1, "lose-disk": 1,
 	"restart-coordinator": 0, "crash-at": 1, "replace-spool": 1, "restore-at-once": 1,

@@ -65,3 +65,18 @@ func (s *site) replaceEmptied(f admin.Finding) {
 
 	s.giveUp(n, []string{"mailbox", "remove", match[1]}, s.records())
 }
+
+var onlyOnReplica = regexp.MustCompile(`the source's replica (\S+) has (\S+), which (\S+) lacks`)
+
+// dropMissedDeletion follows "If the replica is ahead" in docs/runbooks/failover.md, for a deleted folder that stops a move.
+func (s *site) dropMissedDeletion(f admin.Finding) {
+	match := onlyOnReplica.FindStringSubmatch(f.Detail)
+	if match == nil || s.records()[match[2]] != (record{}) {
+		return
+	}
+
+	replica, backend := s.server(match[1]), s.server(match[3])
+	if backend.up() && !backend.stalled && !s.lags(backend) {
+		s.checkAndDiscard(replica, inboxName.FindString(match[2]))
+	}
+}

@@ -22,6 +22,19 @@ func (s *site) internalName(name string) string {
 	return root
 }
 
+// unitOf returns the mailbox with which a message moves: its owner's inbox, or its own shared mailbox.
+func (s *site) unitOf(records map[string]record, m *message) string {
+	root := s.internalName(m.owner.name)
+	if m.owner.name == sharedRoot {
+		for _, name := range []string{root + "." + m.folder + "2", root + "." + m.folder} { // see names
+			if records[name] != (record{}) {
+				return name
+			}
+		}
+	}
+	return root
+}
+
 // folderOf returns the name under which a person opens one of their folders, ready for a command.
 func (s *site) folderOf(p *person, folder string) string {
 	if p.name != sharedRoot {

@@ -37,9 +37,9 @@ type simReport struct {
 }
 
 // simulate plays a script on a new simulated site.
-func simulate(sc script) outcome { return simulateWith(os.Args[0], sc) }
+func simulate(sc script) outcome { return simulateWith(os.Args[0], "", sc) }
 
-func simulateWith(program string, sc script) outcome {
+func simulateWith(program, plantedFault string, sc script) outcome {
 	broken := func(kind, detail string) outcome { return outcome{failure: &failure{kind, detail}, ran: len(sc.steps)} }
 	root, err := os.MkdirTemp(fastDisk(), "murder-sim")
 	if err != nil {
@@ -49,7 +49,7 @@ func simulateWith(program string, sc script) outcome {
 
 	// One thread needs no locks between CPUs, and a larger heap costs more in page faults than it saves.
 	cmd := exec.Command(program, "-test.run=^TestSimulatedProcess$")
-	cmd.Env = append(os.Environ(), simRoot+"="+root, "GOMAXPROCS=1", "GOGC=200")
+	cmd.Env = append(os.Environ(), simRoot+"="+root, plantedVariable+"="+plantedFault, "GOMAXPROCS=1", "GOGC=200")
 	var stdout, stderr bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(sc.String()), &stdout, &stderr
 	err = cmd.Run()

@@ -39,6 +39,7 @@ type site struct {
 	advice         []advice       // of the last command, if it has failed
 	retries        map[string]int // by move
 	locked         map[string]bool
+	watched        *watchedMove
 	crashAfter     int // see crashAt
 
 	commandLimit time.Duration // for murderctl

@@ -200,7 +200,7 @@ func (s *site) send(p *person, limit time.Duration, list ...*message) {
 		message *message
 		reply   lmtpline.Reply
 	}
-	before := s.termsFor(p)
+	before := s.termsFor(&message{owner: p, folder: "INBOX"})
 	addr, to, results := s.frontend("lmtp"), s.recipient(p), make(chan result, len(list))
 	for _, m := range list {
 		m.deferred = false
@@ -263,7 +263,7 @@ func (s *site) appendTo(c session, p *person, folder string) bool {
 		p.reuse(name)
 	}
 	m, text := s.newMessage(p, folder)
-	before := s.termsFor(p)
+	before := s.termsFor(m)
 	if c.change(fmt.Sprintf("APPEND %s {%d+}\r\n%s", name, len(text), text)) {
 		s.note(m.String())
 		s.acknowledge(m, before)
