@@ -117,7 +117,8 @@ func (s *Service) discard(ctx context.Context, req DiscardRequest) (report Disca
 // refuseMoving explains why no copy is deleted during a move. One on the source's replica can keep that move waiting for ever.
 func (d *discarding) refuseMoving(name mbox.Name) error {
 	m, _ := d.view.MoveOf(name)
-	if root, _ := d.view.Get(m.Name); root.Location.Server() == m.From && d.view.Pair(d.server).Primary() == m.From {
+	source := d.view.MoveEnd(m.From) // it may have failed over
+	if root, _ := d.view.Get(m.Name); root.Location.Server() == source && d.view.Pair(d.server).Primary() == source {
 		return outcome.Refuse("%s is being moved. Cancel that first, and start it again afterwards: murderctl move abort %s",
 			name, backends.MoveID(m.ID))
 	}
