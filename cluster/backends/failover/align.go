@@ -113,6 +113,8 @@ func (a alignment) decide(v *fsm.View, backend mbox.Server, since uint64, names 
 			a.aside[name] = time.Time{}
 		case only.Name != "" && only.Name != name && successor.Location.Server() == backend && successor.State == mbox.Active:
 			a.renames[name] = only.Name
+		case !mapped && isOrphan(v, h, name):
+			a.aside[name] = time.Time{}
 		case !mapped:
 			if at, gone := deletion(v, name, backend, h.Since); gone && len(lives) == 0 && !interrupted[name] { // it may be a lost rename
 				a.aside[name] = time.Time{}
@@ -128,6 +130,22 @@ func (a alignment) decide(v *fsm.View, backend mbox.Server, since uint64, names 
 		}
 	}
 	return created
+}
+
+// isOrphan reports whether a backend has lost a folder, as in a restore, before its owner left the name. Replication then leaves
+// the replica's copy under that name, where its next owner would get it.
+func isOrphan(v *fsm.View, h lineage.History, name mbox.Name) bool {
+	root := fsm.MoveRoot(name)
+	dropped, _ := v.Tombstone(name)
+	if root == name || v.InDeletedTree(name) || !mbox.Unwitnessed(dropped.Session) {
+		return false
+	}
+
+	if owner := h.Current[root]; owner != nil {
+		return owner.CreatedIndex > dropped.Deleted
+	}
+	left, _ := v.Tombstone(root)
+	return left.Deleted > dropped.Deleted && !mbox.Unwitnessed(left.Session)
 }
 
 // confirmNew sets aside those of the recently created mailboxes of which the replica has an older namesake, such as the leftover
