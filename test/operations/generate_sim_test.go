@@ -52,10 +52,10 @@ func drawChain(from uint64) *generator {
 
 	for range 3 {
 		switch server, n := g.home[g.focus], g.IntN(100); {
+		case g.replica[server] != "" && g.config.is("replication", "direct") && g.chance(35):
+			g.releaseReplica(server)
 		case n < 20 && g.replica[server] != "":
 			g.changeReplica(server)
-		case n < 35 && g.replica[server] != "" && g.config.is("replication", "direct"):
-			g.releaseReplica(server)
 		case n < 45:
 			g.outage(server)
 		case n < 70:

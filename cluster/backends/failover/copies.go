@@ -52,6 +52,7 @@ func (s *Service) copiesOn(ctx context.Context, v *fsm.View, b fsm.Backend, name
 	}
 	if v.Fenced(b.Name) {
 		past := sinceFailover(v, b)
+		maps.DeleteFunc(standsFor, func(name mbox.Name, _ []mbox.Name) bool { return past.isNamesake(name) })
 		for _, name := range names {
 			if earlier, known := past.earlierName(name); known && earlier != name {
 				standsFor[earlier] = append(standsFor[earlier], name)

@@ -30,6 +30,9 @@ func (r *recovery) findLost(listed listing) map[mbox.Name]error {
 		for _, e := range records {
 			earlier, _ := past.earlierName(e.Name)
 			for _, name := range []mbox.Name{e.Name, earlier} {
+				if name == e.Name && past.isNamesake(name) {
+					continue
+				}
 				// A record on the old backend is copied, unless the copy still has the user's earlier name.
 				if has[name] && !v.InDeletedTree(e.Name) && (server != r.Backend || fsm.MoveRoot(name) != fsm.MoveRoot(e.Name)) {
 					why := errLost
@@ -119,6 +122,18 @@ func (p past) earlierName(name mbox.Name) (earlier mbox.Name, known bool) {
 
 	at := cmp.Or(lineage.LocationAt(p.v, earlier, p.Since), now.Location)
 	return earlier, l.CreatedIndex <= p.Since && !p.Lost && !p.Cut[name] && !p.Cut[earlier] && slices.Contains(p.chain, at.Server())
+}
+
+// isNamesake reports whether what the backend has under a name belongs to a user who has been renamed since.
+func (p past) isNamesake(name mbox.Name) bool {
+	root := fsm.MoveRoot(name)
+	if now, _ := p.v.Get(root); now.Location.Server() == p.chain[0] || len(p.Former[root]) == 0 || p.Reappeared(root) {
+		return false
+	}
+
+	present := p.Former[root][0].Name
+	earlier, known := p.earlierName(present)
+	return known && earlier == root && present != root && !p.v.InDeletedTree(present)
 }
 
 // copyOf returns the one of the backend's names that may replace a mailbox, or "". It must belong to the same user, and
