@@ -11,7 +11,7 @@
 //   - no mail for an existing user bounces;
 //   - no user can read another's mail without a right to it;
 //   - no UID names two messages;
-//   - only a backend that has lost data is reported as restored.
+//   - only a backend that has lost data is reported as restored, and the relay then passes none of its mail.
 //
 // The step await-replica also checks that the fault of one host stops neither mail nor its replication. The step
 // await-protected checks that a synchronous pair recovers without the operator, as does the end of each script.

@@ -12,20 +12,21 @@ import (
 
 // The invariants.
 const (
-	destroyed = "an acknowledged message is destroyed"
-	early     = "require acknowledges a message that the replica lacks"
-	untrue    = "the cluster says that no mail is missing, but some is"
-	untold    = "the cluster does not report the mail that may be missing"
-	stillOut  = "a repaired pair does not become protected without the operator"
-	outrun    = "a user is moved before the target's replica has their mail"
-	bounced   = "mail bounces"
-	exposed   = "a user reads another's mail"
-	reusedUID = "a UID names two messages"
-	hidden    = "a user does not see all their mail at the end"
-	crashed   = "a node panics, or exits by itself"
-	stopped   = "one host stops mail or its replication"
-	misjudged = "a backend that has lost no data counts as restored"
-	unhealthy = "doctor's advice does not lead to a clean state"
+	destroyed   = "an acknowledged message is destroyed"
+	early       = "require acknowledges a message that the replica lacks"
+	untrue      = "the cluster says that no mail is missing, but some is"
+	untold      = "the cluster does not report the mail that may be missing"
+	stillOut    = "a repaired pair does not become protected without the operator"
+	outrun      = "a user is moved before the target's replica has their mail"
+	bounced     = "mail bounces"
+	exposed     = "a user reads another's mail"
+	reusedUID   = "a UID names two messages"
+	hidden      = "a user does not see all their mail at the end"
+	crashed     = "a node panics, or exits by itself"
+	stopped     = "one host stops mail or its replication"
+	misjudged   = "a backend that has lost no data counts as restored"
+	overwritten = "a restored backend writes to its newer replica"
+	unhealthy   = "doctor's advice does not lead to a clean state"
 )
 
 // mail is what the users have been promised. Where an outcome is unknown it promises less, so that no run fails by chance.
@@ -181,10 +182,25 @@ func (s *site) checkDisks() {
 }
 
 // checkRestoreCounters fails after a false alarm. Its advice is a failover, which the operator would follow without a doubt.
+// After a true one, the relay must have refused the backend. The model would excuse most of what that prevents.
 func (s *site) checkRestoreCounters() {
 	for _, p := range s.pairs() {
-		if p.Lag.Restored && !s.server(p.Backend).lostData {
+		n, replica := s.server(p.Backend), s.server(p.Replica)
+		if !p.Lag.Restored {
+			continue
+		}
+		if !n.lostData {
 			fail(misjudged, p.Backend)
+		}
+		if !n.relayed || p.State != "active" || replica == nil {
+			continue
+		}
+
+		copied := replica.onDisk()
+		for _, m := range s.messages[n.messagesBeforeLoss:] {
+			if copied[m.id] && s.pairOf(n).Lag.Restored {
+				fail(overwritten, fmt.Sprintf("%s has sent %s to %s", n.Name, m, replica.Name))
+			}
 		}
 	}
 }
@@ -212,7 +228,7 @@ func (s *site) replaceDisk(n *server, change func()) {
 	}
 	change()
 	s.repairCyrus(n) // a snapshot can have a fault too
-	n.lostData, n.lossUnnoticed = true, true
+	n.lostData, n.lossUnnoticed, n.messagesBeforeLoss = true, true, len(s.messages)
 	disks := map[*server]map[string]bool{}
 	for _, other := range s.servers {
 		disks[other] = other.onDisk()

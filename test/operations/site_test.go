@@ -73,6 +73,8 @@ type server struct {
 	mustRecover   bool // its pair was protected, and has since had only faults that need no operator
 	// stranded is the acknowledged mail that its replica lacked when it lost its disk or failed over.
 	stranded []*message
+
+	messagesBeforeLoss int // how many the site had when lostData was last set
 }
 
 func (n *server) addr(port int) string { return net.JoinHostPort(n.Host, strconv.Itoa(port)) }
