@@ -10,7 +10,8 @@ import (
 const SettingPairs = "replication-pairs"
 
 // departFormerReplicas marks the copies of a deleted or renamed root on its backend's former replicas as leftovers. Those are
-// ordinary backends, so a push or a round would bring it back from there, with its old access rights.
+// ordinary backends, so a push or a round would bring it back from there, with its old access rights. From Version7 on, the
+// backends that had it earlier count too.
 func (m *Machine) departFormerReplicas(gone mbox.Entry, w MailboxWrite) {
 	if m.clusterVersion < Version6 || MoveRoot(gone.Name) != gone.Name {
 		return
@@ -25,9 +26,16 @@ func (m *Machine) departFormerReplicas(gone mbox.Entry, w MailboxWrite) {
 		return // there are none
 	}
 
+	holder := gone.Location.Server()
+	predecessors := map[mbox.Server]bool{} // the holder may have taken over their mailboxes
 	for _, p := range pairs {
+		predecessors[p.From] = predecessors[p.From] || p.To == holder
+	}
+
+	for _, p := range pairs {
+		heldEarlier := m.clusterVersion >= Version7 && p.To != holder && (predecessors[p.From] || m.departed(gone.Name, p.From))
 		former, _ := m.backends.get(p.To)
-		if p.From == gone.Location.Server() && former.ReplicaOf == "" && former.Fence == Unfenced {
+		if (p.From == holder || heldEarlier) && former.ReplicaOf == "" && former.Fence == Unfenced {
 			m.setDeparture(Departure{Name: gone.Name, Server: p.To, Index: m.index, Clock: m.clock, At: w.At})
 		}
 	}

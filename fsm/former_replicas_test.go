@@ -20,3 +20,22 @@ func TestFormerReplicaBringsNoUserBack(t *testing.T) {
 		restored(t, r.m)
 	}
 }
+
+// b.example has replaced a.example, whose earlier replica was c.example.
+func TestPredecessorsReplicaBringsNoUserBack(t *testing.T) {
+	for version := uint32(Version6); version <= MaxVersion; version++ {
+		r := newRig(t)
+		r.do(SetClusterVersion{version})
+		r.do(SetSetting{Key: SettingPairs, Value: `[{"from":"a.example","to":"c.example"},{"from":"a.example","to":"b.example"}]`})
+		r.write(activate("user.u", "b.example!p", acl, by("1", srvB)))
+		r.write(remove("user.u", by("2", srvB)))
+
+		v := r.m.View()
+		if got := v.DeletedElsewhere("user.u", "c.example"); got != (version >= Version7) {
+			t.Errorf("version %d: the former replica's copy is stale: %v", version, got)
+		}
+		if v.DeletedElsewhere("user.u", srvB) {
+			t.Errorf("version %d: the holder's own mailbox is stale", version)
+		}
+	}
+}
