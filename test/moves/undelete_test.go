@@ -46,6 +46,7 @@ func TestUndeleteKeepsARenamedUsersFolderPrivate(t *testing.T) {
 	s.as(t, s.be1, "cyrus", "CREATE user.jane")
 	s.refused(t, "earlier user of that name", "mailbox", "undelete", "jane", "--all", "--yes")
 	s.wantNoAccess(t, "jane", "INBOX.Pay")
+	s.refused(t, "WARNING: this copy may be from an earlier user", "mailbox", "undelete", "user.jane.Pay", "--to", "user.jane.Old")
 	s.ctl(t, "mailbox", "undelete", "user.jane.Pay", "--to", "user.boss.Pay", "--yes")
 	s.AwaitEqual(t)
 	s.wantMail(t, "boss", "INBOX.Pay", "private")

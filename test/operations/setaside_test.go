@@ -34,7 +34,13 @@ func (s *site) undeleteMissed() {
 			if records[name] != (record{}) { // as its refusal advises
 				command = append(command, "--to", name+"-restored")
 			}
-			if slices.ContainsFunc(s.misses(p), func(m *message) bool { return m.folder == folder }) {
+			if !slices.ContainsFunc(s.misses(p), func(m *message) bool { return m.folder == folder }) {
+				continue
+			}
+
+			// The plan dates a copy that was set aside to 2038. The warning then is about the earlier owner's inbox beside it.
+			out, messages, _ := s.murderctl(command...)
+			if plan := out + messages; !strings.Contains(plan, "WARNING") || strings.Contains(plan, "2038") {
 				s.operate(command...)
 			}
 		}

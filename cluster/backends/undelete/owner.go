@@ -106,6 +106,20 @@ func (s *Service) checkSameOwner(ctx context.Context, folders []Folder) error {
 	return nil
 }
 
+const earlierOwnerWarning = "WARNING: this copy may be from an earlier user of that name. Continue only if both are the same person."
+
+// mayChangeHands reports whether folders that stay under one login name may be another person's. --to overrides that refusal,
+// but is also the advice for a name that is merely taken.
+func (s *Service) mayChangeHands(ctx context.Context, v *fsm.View, folders []Folder) bool {
+	ns := s.admin.Namespace()
+	if former, next := folders[0].owners(ns); former != next {
+		return false
+	}
+
+	kept, _ := names.AsCopy(ns, folders[0].Copy)
+	return ownersOf(v, ns, kept.Original).of(kept) != "" || s.checkSameOwner(ctx, folders) != nil
+}
+
 // restore renames a copy. Cyrus keeps its ACL (mboxlist.c, mboxlist_renamemailbox), so one that changes its owner gets a new
 // ACL first: the former owner's name may be another person's by now.
 func restore(ctx context.Context, c *cyrusadmin.Client, f Folder) error {

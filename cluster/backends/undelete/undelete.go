@@ -82,6 +82,8 @@ func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
 	}
 	if err == nil && req.To == "" {
 		err = s.checkSameOwner(ctx, report.Folders)
+	} else if err == nil && s.mayChangeHands(ctx, v, report.Folders) {
+		report.Notes = append([]string{earlierOwnerWarning}, report.Notes...)
 	}
 	if err != nil || !req.Apply {
 		return report, err
