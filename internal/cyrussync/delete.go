@@ -378,6 +378,12 @@ func (d Deletion) removeOlder(ctx context.Context, replica mbox.Server, removed 
 	if d.Flush != nil { // or a sync_client that has just read the folders would create them again
 		d.Flush(ctx, server(d.Copy))
 	}
+	if d.InUse != nil { // if it has failed during that wait, this may be the last copy
+		if _, err := d.InUse.States(ctx, []mbox.Name{d.Root}); err != nil {
+			return at(d.InUse, err)
+		}
+	}
+
 	candidates := []mbox.Name{d.Root}
 	for _, f := range removed {
 		candidates = append(candidates, f.Name, c.HiddenName(f.Name))
