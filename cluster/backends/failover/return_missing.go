@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
@@ -78,10 +77,8 @@ func (r *recovery) survey(ctx context.Context) (err error) {
 	names := listed.internalNames(v)
 	_, roots := nameSets(names)
 	r.absent = func(root mbox.Name, at mbox.Server) bool { return at == successor && !roots[root] }
-	names = slices.DeleteFunc(names, func(name mbox.Name) bool {
-		_, hasOwner := v.Get(fsm.MoveRoot(name)) // a restored backend may have renamed the owner of a folder that the replica has as deleted
-		return !cyrussync.IsSetAside(r.admin.Namespace(), name) && (hasOwner || !v.InDeletedTree(name))
-	})
+	// A restored backend can have, under any name, what the replica has as deleted.
+	names = slices.DeleteFunc(names, func(name mbox.Name) bool { return !r.admin.Namespace().IsDeleted(name) })
 	folders, err := p.Target.States(ctx, names)
 	for _, f := range folders {
 		r.setAside[f.UniqueID] = f
