@@ -114,9 +114,23 @@ func (s *site) boot(n *server) {
 	} else {
 		must(n.Start())
 		n.servedOldData = n.lostData
+		s.exposeReplica(n)
 		s.push(n)
 	}
 	n.startSync()
+}
+
+// exposeReplica is for a restored backend that starts without the relay, against the advice of "Direct replication" in
+// docs/reference/replication-manual-setup.md. Cyrus then deletes the replica's newer folders if it has tombstones of their names.
+func (s *site) exposeReplica(n *server) {
+	if !n.lostData || !n.replicates || n.relayed {
+		return
+	}
+	if _, replica := s.role(n); replica != nil {
+		for _, m := range s.onlyOn(replica) {
+			m.unfenced = true
+		}
+	}
 }
 
 func (s *site) push(n *server) {

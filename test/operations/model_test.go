@@ -65,8 +65,9 @@ type message struct {
 	text    string
 	promise promise
 	// excused are names that may read it in any case: a restore has undone what took their access away.
-	excused map[string]bool
-	setBack bool // a restore has freed its UID
+	excused  map[string]bool
+	setBack  bool // a restore has freed its UID
+	unfenced bool // see exposeReplica
 
 	deferred bool // the MTA still has it, and its owner has not deleted a copy that Cyrus may have stored
 	copies   int  // how many more files COPY has made of it
@@ -177,7 +178,12 @@ func (s *site) checkDisks() {
 		}
 		return len(missing) == 0
 	}) {
-		fail(destroyed, fmt.Sprint("no disk has ", missing))
+		if slices.ContainsFunc(missing, func(m *message) bool { return !m.unfenced }) {
+			fail(destroyed, fmt.Sprint("no disk has ", missing))
+		}
+		for _, m := range missing {
+			m.promise = none
+		}
 	}
 }
 

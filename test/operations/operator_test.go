@@ -84,8 +84,6 @@ func (s *site) followOne(a advice) {
 	case a.is("backend", "remove") && a.conditional: // "if its disks are lost": here they are replaced, and it returns
 	case a.is("backend", "add") && n != nil:
 		s.add(n)
-	case a.is("backend", "replica", "set") && n != nil && n.replicates && !n.relayed && n.lostData && s.pairOf(n).Replica != "":
-		// The advice is to change to the relay. This site stays direct, where a copy of all users would delete the newer mail.
 	case a.is("backend", "replica", "set") && n != nil && len(a.args) == 6 && s.server(a.args[5]) != nil:
 		s.setReplica(n, s.server(a.args[5]))
 	case a.is("mailbox", "remove"), a.is("mailbox", "resolve") && slices.Contains(a.args, "--deleted"):
@@ -233,7 +231,11 @@ func (s *site) giveUp(n *server, forget []string, before map[string]record) {
 			s.note(name + " is given up")
 			delete(s.people, name)
 			for _, m := range s.messages {
-				if m.owner == p && m.promise == visible {
+				switch {
+				case m.owner != p:
+				case after[s.unitOf(before, m)] != record{}: // a shared mailbox on another backend stays
+					m.excused[name] = true
+				case m.promise == visible:
 					fail(hidden, fmt.Sprint("doctor had the operator give up ", m))
 				}
 			}
@@ -314,7 +316,8 @@ func (s *site) doctor() (problems []string) {
 				s.checkAndDiscard(replica, inboxName.FindString(f.Detail))
 			}
 		}
-		if n := s.server(f.Subject); n != nil && !n.stalled && strings.Contains(f.Detail, "can stop all replication") {
+		reused := strings.Contains(f.Detail, "can stop all replication") || strings.Contains(f.Next, "#if-a-name-was-reused")
+		if n := s.server(f.Subject); n != nil && !n.stalled && reused {
 			if _, replica := s.role(n); replica != nil {
 				s.checkAndDiscard(replica, cmp.Or(deletedTree.FindString(f.Detail), inboxName.FindString(f.Detail)))
 			}
@@ -548,8 +551,8 @@ func (s *site) onlyOn(n *server) (list []*message) {
 }
 
 var (
-	inboxName   = regexp.MustCompile(`(\S+!)?(user\.[a-z]+|` + sharedRoot + `)`)
-	deletedTree = regexp.MustCompile(`(\S+!)?DELETED\.(user\.[a-z]+|` + sharedRoot + `)`)
+	inboxName   = regexp.MustCompile(`([a-z.]+!)?(user\.[a-z]+|` + sharedRoot + `)`)
+	deletedTree = regexp.MustCompile(`([a-z.]+!)?DELETED\.(user\.[a-z]+|` + sharedRoot + `)`)
 )
 
 // checkAndDiscard follows the advice to look at what a return has left, and then to discard it with --force. The operator
