@@ -71,10 +71,46 @@ func (c *Client) ReplaysPurge(ctx context.Context) (bool, error) {
 // (sync_support.c, do_folders), so a release that may be as new is left alone.
 func (c *Client) releaseID(ctx context.Context, id string) error {
 	v, err := c.Version(ctx)
-	if err != nil || !v.OlderSeries(Version{3, 12}) || v.OlderSeries(Version{3, 6}) {
+	if err != nil || !keepsPurgedIDs(v) {
 		return err
 	}
 	return c.applyAll(ctx, c.addTombstone(id), fmt.Sprintf("SYNCAPPLY LOCAL_UNMAILBOX %s", quote(c.HiddenName(mbox.Name(id)))))
+}
+
+func keepsPurgedIDs(v Version) bool {
+	return v.OlderSeries(Version{3, 12}) && !v.OlderSeries(Version{3, 6})
+}
+
+// ReleasePurgedID is for a server that has refused a folder with IMAP_MAILBOX_MOVED. If cyr_expire has purged its deleted copy
+// there, the unique ID is still in use, as in releaseID. Nothing changes while a mailbox has that name or ID.
+func (c *Client) ReleasePurgedID(ctx context.Context, f Folder) (released bool, err error) {
+	v, err := c.Version(ctx)
+	if err != nil || !keepsPurgedIDs(v) {
+		return false, err
+	}
+	if taken, err := c.opensNameOrID(ctx, f); err != nil || taken {
+		return false, err
+	}
+
+	listed := false // unlike a state, also if the mailbox cannot be opened
+	err = c.IDsAndValidity(ctx, func(_ mbox.Extern, id string, _ uint32) { listed = listed || id == f.UniqueID })
+	if err != nil || listed {
+		return false, err
+	}
+	if taken, err := c.opensNameOrID(ctx, f); err != nil || taken { // the listing has taken a while
+		return false, err
+	}
+
+	err = c.releaseID(ctx, f.UniqueID)
+	return err == nil, err
+}
+
+func (c *Client) opensNameOrID(ctx context.Context, f Folder) (bool, error) {
+	found, err := c.States(ctx, []mbox.Name{f.Name})
+	if err == nil && len(found) == 0 {
+		found, err = c.FoldersByID(ctx, []string{f.UniqueID})
+	}
+	return len(found) > 0, err
 }
 
 // addTombstone returns the command that records a unique ID as deleted, under the ID's HiddenName.

@@ -312,6 +312,11 @@ func (c *Client) Apply(ctx context.Context, f Folder, records []Record) error {
 			return c.Apply(ctx, f, records)
 		}
 		if refused && strings.Contains(refusal.Text, "IMAP_MAILBOX_MOVED") {
+			if attempt == 1 {
+				if released, _ := c.ReleasePurgedID(ctx, f); released { // otherwise the refusal says more
+					continue
+				}
+			}
 			return c.explainMoved(ctx, f, err)
 		}
 		// Cyrus: mboxlist.c, mboxlist_sync_setacls, stores a changed ACL or folder mod-sequence, reports it to the map in spite

@@ -308,7 +308,7 @@ func (s *site) doctor() (problems []string) {
 		list = append(list, recommended(f.Next)...)
 		// That page recommends --force for what a return has left. Earlier releases say so themselves.
 		forceable := strings.Contains(f.Detail+f.Next, "failover.md#if-data-stays-on-the-old-server") || strings.Contains(f.Detail, "--force")
-		if n, name := s.server(f.Subject), inboxName.FindString(f.Detail); n != nil && name != "" && forceable {
+		if n, name := s.server(f.Subject), cmp.Or(frozenName.FindString(f.Detail), inboxName.FindString(f.Detail)); n != nil && name != "" && forceable {
 			s.checkAndDiscard(n, cmp.Or(deletedTree.FindString(f.Detail), name))
 		}
 		if n := s.server(f.Subject); n != nil && !n.lostData && strings.Contains(f.Next, "renamed on purpose") {
@@ -316,12 +316,7 @@ func (s *site) doctor() (problems []string) {
 				s.checkAndDiscard(replica, inboxName.FindString(f.Detail))
 			}
 		}
-		reused := strings.Contains(f.Detail, "can stop all replication") || strings.Contains(f.Next, "#if-a-name-was-reused")
-		if n := s.server(f.Subject); n != nil && !n.stalled && reused {
-			if _, replica := s.role(n); replica != nil {
-				s.checkAndDiscard(replica, cmp.Or(deletedTree.FindString(f.Detail), inboxName.FindString(f.Detail)))
-			}
-		}
+		s.dropEarlierMailbox(f)
 		if n := s.server(f.Subject); n != nil && n.up() && strings.Contains(f.Next, "sync_client -L -A") {
 			s.tool(n, "sync_client", "-L", "-A")
 		}
@@ -552,6 +547,7 @@ func (s *site) onlyOn(n *server) (list []*message) {
 
 var (
 	inboxName   = regexp.MustCompile(`([a-z.]+!)?(user\.[a-z]+|` + sharedRoot + `)`)
+	frozenName  = regexp.MustCompile(`([a-z.]+!)?murder-moving-\w+`)
 	deletedTree = regexp.MustCompile(`([a-z.]+!)?DELETED\.(user\.[a-z]+|` + sharedRoot + `)`)
 )
 

@@ -85,6 +85,8 @@ type history struct {
 
 	refused     []mbox.Name // the latest mailboxes that its replica has refused
 	lastRefused time.Time
+	released    mbox.Name // see claimRelease
+	lastRelease time.Time
 
 	barriers     *barriers
 	barrierRelay string // the coordinator that passed this node's last barrier

@@ -69,6 +69,9 @@ func (s stuck) cause(backend, replica mbox.Server) string {
 	return fmt.Sprintf("%s refuses %s: %.200q", replica, what, f.Kind+": "+f.reply)
 }
 
+// isTaken reports whether the replica has refused a mailbox for its name or unique ID.
+func (f *failure) isTaken() bool { return f != nil && strings.Contains(f.reply, "IMAP_MAILBOX_MOVED") }
+
 // repair never advises a deletion or sync_client: the replica's copy may be the only one.
 func (s stuck) repair(backend, replica mbox.Server) string {
 	f := s.failure
@@ -76,7 +79,7 @@ func (s stuck) repair(backend, replica mbox.Server) string {
 	case f == nil:
 		return fmt.Sprintf("read sync_client's errors in the mail log of %s, and check that its partitions are mounted; "+
 			`for "no tombstone", see docs/reference/replication-manual-setup.md#if-the-log-says-no-tombstone`, backend)
-	case strings.Contains(f.reply, "IMAP_MAILBOX_MOVED"):
+	case f.isTaken():
 		return fmt.Sprintf(`%s has another mailbox with that name or unique ID: see docs/runbooks/failover.md#if-a-name-was-reused`, replica)
 	case f.Partition != "":
 		return fmt.Sprintf("on %s, check that %q is in imapd.conf, mounted, writable and not full; its mail log has the cause. "+
@@ -91,6 +94,9 @@ func (c *session) backOff(f *failure) bool {
 	c.failing.Do(func() { // both directions can notice the failure
 		pause := c.recordFailure(f, time.Now())
 		c.delayed.Store(pause > 0)
+		if pause > 0 && f.isTaken() {
+			c.releasePurgedID(mbox.Name(f.Mailbox))
+		}
 		sleep(c.ctx, pause)
 	})
 	return c.delayed.Load()
