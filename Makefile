@@ -58,10 +58,12 @@ DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bi
 	postfix fetchmail mpop getmail6 sieve-connect cyrus-nntpd tin libgnutls-dane0 libidn12 \
 	slapd postgresql mariadb-server pgbouncer krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit \
 	iproute2 strace openssl procps mmdebstrap haproxy nftables cyrus-replication cyrus-caldav python3-caldav vdirsyncer chromium \
-	ipmitool openipmi libvirt-clients btrfs-progs
+	ipmitool openipmi libvirt-clients python3-pexpect python3-pycurl btrfs-progs
 
 # Debian lets Exim stand beside no other MTA, so it is unpacked, not installed.
 EXIM = bin/exim/usr/sbin/exim4
+# fence-agents depends on the SDKs of several clouds, so it is unpacked too. The tested agents need only pexpect and pycurl.
+FENCE_AGENTS = bin/fence-agents/usr/sbin/fence_dummy
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
 .PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
@@ -131,7 +133,7 @@ surface: ## add what is new to the list of what every later release keeps; for a
 
 test-deps: ## Debian packages for test-cyrus; needs root
 	apt-get install -y -qq --no-install-recommends $(DEBIAN)
-	@$(MAKE) $(EXIM)
+	@$(MAKE) $(EXIM) $(FENCE_AGENTS)
 
 # unpack PACKAGE DIRECTORY: of Debian, without installing it.
 unpack = @d=$$(mktemp -d) && chmod 755 $$d && (cd $$d && apt-get download -qq $(1)) && \
@@ -140,9 +142,12 @@ unpack = @d=$$(mktemp -d) && chmod 755 $$d && (cd $$d && apt-get download -qq $(
 $(EXIM):
 	$(call unpack,exim4-daemon-light,bin/exim)
 
+$(FENCE_AGENTS):
+	$(call unpack,fence-agents,bin/fence-agents)
+
 missing-deps:
 	@if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null && \
-		! { [ -e $(EXIM) ] && dpkg -s $(DEBIAN) >/dev/null 2>&1; }; then $(MAKE) test-deps; fi
+		! { [ -e $(EXIM) ] && [ -e $(FENCE_AGENTS) ] && dpkg -s $(DEBIAN) >/dev/null 2>&1; }; then $(MAKE) test-deps; fi
 
 test-cyrus-short: missing-deps ## CI's tests against real Cyrus, Postfix and Exim; needs root, which installs what is missing
 	MURDER_RELEASES=0 $(TEST_CYRUS) -timeout 6m -p 2 -run '$(SHORT_TESTS)' $(SHORT_SUITES)

@@ -1,6 +1,6 @@
 //go:build cyrus
 
-// Package fence tests the programs in deploy/fence with the real ipmitool and virsh, against simulators.
+// Package fence tests the programs in deploy/fence with the real ipmitool, virsh and fence-agents, against simulators.
 package fence
 
 import (
