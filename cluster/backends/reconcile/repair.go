@@ -259,11 +259,13 @@ func (c *comparison) place(now *fsm.View, copies []mbox.Entry, holderLacks map[m
 }
 
 // changed reports whether a name was written or deleted during the comparison. A missing mark that its holder's round has
-// set does not count.
+// set does not count. Nor does a new ACL: mailbox resolve needs the claim to see that a copy has revoked rights.
 func (c *comparison) changed(now *fsm.View, name mbox.Name) bool {
 	e, _ := now.Get(name)
 	before, _ := c.before.Get(name)
-	return lastChange(now, name) > c.before.Index() && (!e.Missing || e.Location != before.Location)
+	newACL := e.State == mbox.Active && before.State == mbox.Active && e.ACL != before.ACL
+	stayed := e.Location == before.Location && (e.Missing || newACL)
+	return lastChange(now, name) > c.before.Index() && !stayed
 }
 
 // restored reports whether a record is as a backup restore wrote it. A large restore overflows the history, so while the
