@@ -77,6 +77,7 @@ func (c *Client) releaseID(ctx context.Context, id string) error {
 	return c.applyAll(ctx, c.addTombstone(id), fmt.Sprintf("SYNCAPPLY LOCAL_UNMAILBOX %s", quote(c.HiddenName(mbox.Name(id)))))
 }
 
+// keepsPurgedIDs includes the releases after the fix in 3.6.2, because an upgraded server can still have such IDs.
 func keepsPurgedIDs(v Version) bool {
 	return v.OlderSeries(Version{3, 12}) && !v.OlderSeries(Version{3, 6})
 }

@@ -31,7 +31,7 @@ type Missing struct {
 	ACLs map[mbox.Name]mbox.ACL
 	// InUse reports whether the map has a folder on the target.
 	InUse func(mbox.Name) bool
-	// SetAside are the target's mailboxes for which IsSetAside holds, and its other deleted ones, by unique ID.
+	// SetAside are the target's mailboxes for which IsSetAside holds, and the deleted ones of no present user, by unique ID.
 	SetAside map[string]cyrusadmin.Folder
 	// Gap replaces UIDGap if it is larger.
 	Gap uint32

@@ -149,10 +149,10 @@ func TestDiscardKeepsTheOnlyCopy(t *testing.T) {
 	s.wantCopies(t, s.be1, "lee", "INBOX.work", 1, "early.INBOX.work", "after.INBOX.work", "late")
 }
 
-// Mail stays on the old server if the name of its mailbox has been given to someone else.
+// Mail stays on the old server if the name of its mailbox has been given to someone else, unless its owner was only renamed.
 func TestReturnKeepsMailOfEarlierOwners(t *testing.T) {
 	t.Parallel()
-	s := startReturnSite(t, "kim", "lee", "max", "ned", "oli")
+	s := startReturnSite(t, "kim", "lee", "lena", "max", "ned", "oli")
 	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.lee", "CREATE user.max", "CREATE user.ned", "CREATE user.oli", "CREATE user.oli.work",
 		"CREATE notices", "SETACL notices anyone lrswipx", "CREATE minutes", "SETACL minutes anyone lrswipx")
 	s.replay(t)
@@ -177,19 +177,20 @@ func TestReturnKeepsMailOfEarlierOwners(t *testing.T) {
 
 	s.refused(t, " is only on ", "backend", "return", s.be1.Server, "--discard", "--yes")
 	for _, m := range []struct{ user, mailbox, id string }{{"kim", "INBOX", "private.kim"}, {"kim", "INBOX.new", "private.4"},
-		{"kim", "notices", "private.5"}, {"lee", "INBOX", "private.lee"}} {
+		{"kim", "notices", "private.5"}} {
 		s.wantCopies(t, s.be1, m.user, m.mailbox, 1, m.id)
 	}
 	s.wantCopies(t, s.be2, "ned", "INBOX", 1, "late")
 	s.wantCopies(t, s.be2, "oli", "INBOX", 1, "late")
 	s.wantCopies(t, s.be2, "lee", "INBOX", 1, "private.max") // that is max's mailbox under its new name
 	s.wantCopies(t, s.be2, "lee", "INBOX", 0, "private.lee")
+	s.wantCopies(t, s.be2, "lena", "INBOX", 1, "private.lee")
 	status := s.as(t, s.be2, "cyrus", `LIST "" (user.* notices minutes) RETURN (STATUS (MESSAGES))`)
-	if strings.Count(status, "(MESSAGES 1)") != 3 || strings.Count(status, "(MESSAGES 0)") != 4 || strings.Count(status, "* LIST") != 7 {
-		t.Errorf(safety.Violation+"only ned, oli and the new lee should have one message each:\n%s", status)
+	if strings.Count(status, "(MESSAGES 1)") != 4 || strings.Count(status, "(MESSAGES 0)") != 3 || strings.Count(status, "* LIST") != 7 {
+		t.Errorf(safety.Violation+"only ned, oli, lena and the new lee should have one message each:\n%s", status)
 	}
 	log := s.Logs(1000)
-	for _, name := range []string{"user.kim", "user.lee", "user.oli", "notices"} {
+	for _, name := range []string{"user.kim", "user.oli", "notices"} {
 		if !strings.Contains(log, "mailbox="+name+" err=") {
 			t.Errorf("the log does not name %s:\n%s", name, log)
 		}

@@ -141,8 +141,8 @@ func isOrphan(v *fsm.View, h lineage.History, name mbox.Name) bool {
 		return false
 	}
 
-	if owner := h.Current[root]; owner != nil {
-		return owner.CreatedIndex > dropped.Deleted
+	if h.Current[root] != nil {
+		return slices.ContainsFunc(lineage.Arrivals(v, root), func(a lineage.Arrival) bool { return a.Index > dropped.Deleted })
 	}
 	left, _ := v.Tombstone(root)
 	return left.Deleted > dropped.Deleted && !mbox.Unwitnessed(left.Session)

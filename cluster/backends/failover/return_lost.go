@@ -30,9 +30,6 @@ func (r *recovery) findLost(listed listing) map[mbox.Name]error {
 		for _, e := range records {
 			earlier, _ := past.earlierName(e.Name)
 			for _, name := range []mbox.Name{e.Name, earlier} {
-				if name == e.Name && past.isNamesake(name) {
-					continue
-				}
 				// A record on the old backend is copied, unless the copy still has the user's earlier name.
 				if has[name] && !v.InDeletedTree(e.Name) && (server != r.Backend || fsm.MoveRoot(name) != fsm.MoveRoot(e.Name)) {
 					why := errLost

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
@@ -77,8 +78,12 @@ func (r *recovery) survey(ctx context.Context) (err error) {
 	names := listed.internalNames(v)
 	_, roots := nameSets(names)
 	r.absent = func(root mbox.Name, at mbox.Server) bool { return at == successor && !roots[root] }
-	// A restored backend can have, under any name, what the replica has as deleted.
-	names = slices.DeleteFunc(names, func(name mbox.Name) bool { return !r.admin.Namespace().IsDeleted(name) })
+	// A restored backend can have, under any name, what the replica has as deleted. But a user's folder may have that user's mail.
+	names = slices.DeleteFunc(names, func(name mbox.Name) bool {
+		root, exists := v.Get(fsm.MoveRoot(name))
+		hasOwner := exists && root.Name.IsInbox()
+		return !cyrussync.IsSetAside(r.admin.Namespace(), name) && (hasOwner || !v.InDeletedTree(name))
+	})
 	folders, err := p.Target.States(ctx, names)
 	for _, f := range folders {
 		r.setAside[f.UniqueID] = f

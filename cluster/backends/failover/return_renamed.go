@@ -97,9 +97,18 @@ func (w *worker) keptUnderNewName(ctx context.Context, root mbox.Name, folders [
 }
 
 // dropEarlierOwner deletes the old backend's folders of a name that now belongs to another mailbox on p's target, if their
-// owner still has all that mail. Otherwise it returns reused.
+// owner still has all that mail. Otherwise it returns reused. It first recovers the late mail of an owner who was renamed.
 func (w *worker) dropEarlierOwner(ctx context.Context, p *cyrussync.Pair, root mbox.Name, folders []cyrusadmin.Folder, reused error) error {
-	if !w.Discard && !w.Rejoin || len(w.missing[root]) > 0 {
+	deletes := w.Discard || w.Rejoin
+	switch err := w.rescueRenamed(ctx, folders[0]); {
+	case errors.Is(err, errUnmapped):
+	case err != nil:
+		return err
+	case !deletes && len(w.missing[root]) == 0:
+		return w.checkReadable(root, folders)
+	}
+
+	if !deletes || len(w.missing[root]) > 0 {
 		return reused
 	}
 	if kept, err := w.keptUnderNewName(ctx, root, folders); err != nil {

@@ -232,9 +232,6 @@ func (w *worker) user(ctx context.Context, root mbox.Name) error {
 			if err := w.write(ctx, mbox.Remove, w.ofOtherOwner(root, home)); err != nil {
 				return err
 			}
-			if err := w.rescueRenamed(ctx, folders[0]); err != nil && !errors.Is(err, errUnmapped) {
-				return err
-			}
 			return w.dropEarlierOwner(ctx, p, root, folders, err)
 		}
 	case !hasRoot && len(w.missing[root]) > 0 && (len(folders) > 0 || slices.Contains(w.listed[root], root)):
