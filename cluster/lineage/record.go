@@ -27,6 +27,11 @@ func LocationAt(v *fsm.View, name mbox.Name, index uint64) mbox.Location {
 	return ""
 }
 
+// MissingSince reports whether the history shows that a name's backend has lacked it after a log index.
+func MissingSince(v *fsm.View, name mbox.Name, index uint64) bool {
+	return slices.ContainsFunc(eventsOf(v, name), func(e fsm.Event) bool { return e.Kind == fsm.EventMissing && e.Index > index })
+}
+
 // Updated says whether a name's record has ever got another ACL or partition.
 func Updated(v *fsm.View, name mbox.Name) Answer {
 	if slices.ContainsFunc(eventsOf(v, name), func(e fsm.Event) bool { return e.Kind == fsm.EventUpdated }) {

@@ -16,7 +16,7 @@ type Origin uint8
 const (
 	// Ours was copied from the source, so a message that the source has dropped since was deleted by the user.
 	Ours Origin = iota
-	// Inherited was copied from a backend that the source has replaced, and may have mail that was never replicated.
+	// Inherited was copied from a backend that the source has replaced, or before the source lost data. It may have more mail.
 	Inherited
 	// Foreign was not made by a move, or has been written to.
 	Foreign

@@ -51,7 +51,7 @@ func TestProgressFits(t *testing.T) {
 	const now = 9_999_999_999_999
 	p := progress{Since: now, Partition: strings.Repeat("p", 64), Discard: true, ByDay: true, Abort: true, Probing: true, OurCopy: true,
 		Written: true, Restoring: true, Force: true, SyncLogCleared: true, Checked: true, Noted: true, Via: math.MaxUint32, Switched: now,
-		Unanswered: now, DownSince: now, HeldAt: now, HeldFor: now, CleanupAt: now, Needs: math.MaxUint8,
+		CopiedAt: now, Unanswered: now, DownSince: now, HeldAt: now, HeldFor: now, CleanupAt: now, Needs: math.MaxUint8,
 		Differences: summarize([]string{strings.Repeat("&", 1000), ""}),
 		Source: cyrussync.Summary{UniqueID: strings.Repeat("i", 36), Folders: math.MaxInt32, UIDs: math.MaxUint64,
 			Partitions: []string{strings.Repeat("p", 64), strings.Repeat("q", 64)}, ActiveScript: strings.Repeat("<", maxScriptName)}}

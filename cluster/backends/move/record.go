@@ -37,6 +37,7 @@ type progress struct {
 	Noted     bool `json:"n,omitempty"`  // the result of NoteLeftovers
 	// Via is the checksum of the backend that the copy is from, if that is a successor of the submitted source.
 	Via      uint32 `json:"v,omitempty"`
+	CopiedAt uint64 `json:"i,omitempty"`  // the log index at which the last attempt took over the copy
 	Switched int64  `json:"sw,omitempty"` // when the last switch began
 	// Unanswered is when an XFER was sent whose end no worker has seen.
 	Unanswered int64 `json:"x,omitempty"`

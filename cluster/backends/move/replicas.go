@@ -49,7 +49,7 @@ func (w *worker) via() uint32 {
 
 // origin says what is known about the move's own copy.
 func (w *worker) origin() cyrussync.Origin {
-	if w.Via != w.via() {
+	if w.Via != w.via() || w.sourceLostData() {
 		return cyrussync.Inherited
 	}
 	return cyrussync.Ours

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
+	"murder/cluster/lineage"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
@@ -54,6 +56,13 @@ func (w *worker) checkUncompared() error {
 	}
 	return jobs.Postpone(w.settings.RetryDelay, fmt.Errorf("%s%s does not respond, and has newer mail if %s was restored in its last outage; "+
 		"start it, or see docs/guides/moving.md#if-a-move-waits-for-the-sources-replica", waitingForSource, replica, w.From))
+}
+
+// sourceLostData reports whether the source has lacked one of the user's mailboxes since they were copied. What it has now may be
+// older than the copy, and a gap in its UIDs would make the difference look like mail that the user has deleted.
+func (w *worker) sourceLostData() bool {
+	v := w.host.State()
+	return slices.ContainsFunc(records(v, w.ns, w.Name), func(e mbox.Entry) bool { return lineage.MissingSince(v, e.Name, w.CopiedAt) })
 }
 
 func (s *Service) dialReplica(ctx context.Context, name mbox.Server) (*cyrusadmin.Client, error) {

@@ -15,11 +15,11 @@ import (
 
 // claimTarget makes sure that the target has nothing of the user but this move's copy.
 func (w *worker) claimTarget(ctx context.Context) error {
+	began := w.host.State().Index()
 	discard := w.Discard || w.options.DiscardCopy && !w.OurCopy && !w.Written
 	if w.OurCopy && w.origin() == cyrussync.Inherited && !discard {
 		if err := w.removeCopy(ctx, cyrussync.Inherited); errors.Is(err, cyrussync.ErrUnmatched) {
-			return jobs.Permanent(fmt.Errorf("the copy on %s is from before the failover to %s, and is kept: %w; "+
-				"recover that mail with murderctl backend return, then run %s", w.To, w.From, err, w.retryCommand()))
+			return jobs.Permanent(w.explainNewerCopy(err))
 		} else if err != nil {
 			return err
 		}
@@ -38,8 +38,18 @@ func (w *worker) claimTarget(ctx context.Context) error {
 			err = w.pair.Prepare(ctx, w.Name)
 		}
 	}
-	w.OurCopy, w.Via = err == nil, w.via()
+	w.OurCopy, w.Via, w.CopiedAt = err == nil, w.via(), began
 	return err
+}
+
+// explainNewerCopy is for an inherited copy with mail that the source lacks.
+func (w *worker) explainNewerCopy(err error) error {
+	if w.Via == w.via() {
+		return fmt.Errorf("the copy on %s is from before %s lost data, and is kept: %w; see docs/runbooks/conflicts.md#if-a-copy-is-kept",
+			w.To, w.From, err)
+	}
+	return fmt.Errorf("the copy on %s is from before the failover to %s, and is kept: %w; "+
+		"recover that mail with murderctl backend return, then run %s", w.To, w.From, err, w.retryCommand())
 }
 
 // replaceCopy deletes a copy that is in the way, if an operator has asked for that or an aborted move has left it.
