@@ -47,6 +47,7 @@ func TestUndeleteKeepsARenamedUsersFolderPrivate(t *testing.T) {
 	s.refused(t, "earlier user of that name", "mailbox", "undelete", "jane", "--all", "--yes")
 	s.wantNoAccess(t, "jane", "INBOX.Pay")
 	s.refused(t, "WARNING: this copy may be from an earlier user", "mailbox", "undelete", "user.jane.Pay", "--to", "user.jane.Old")
+	s.refused(t, "The former owner loses all rights", "mailbox", "undelete", "user.jane.Pay", "--to", "user.boss.Pay")
 	s.ctl(t, "mailbox", "undelete", "user.jane.Pay", "--to", "user.boss.Pay", "--yes")
 	s.AwaitEqual(t)
 	s.wantMail(t, "boss", "INBOX.Pay", "private")
