@@ -20,9 +20,10 @@ import (
 // ErrRestored means that a backend's restore counter is lower than its replica's.
 var ErrRestored = errors.New("the backend has older data than its replica, as after a restore from a backup")
 
-// CounterMarker returns a marker that carries a backend's restore counter. nonce has no "-".
+// CounterMarker returns a marker that carries a backend's restore counter, which is in milliseconds. 0.5.0 reads and writes
+// only the seconds. nonce has no "-".
 func CounterMarker(backend mbox.Server, counter int64, nonce string) string {
-	return fmt.Sprintf("m%d-%s%s", counter, nonce, counterSuffix(backend))
+	return fmt.Sprintf("m%d-%03d_%s%s", counter/1000, counter%1000, nonce, counterSuffix(backend))
 }
 
 func counterSuffix(backend mbox.Server) string {
@@ -33,9 +34,13 @@ func counterSuffix(backend mbox.Server) string {
 func Counter[S ~string](backend mbox.Server, markers ...S) (highest int64) {
 	suffix := counterSuffix(backend)
 	for _, marker := range markers {
-		digits, _, _ := strings.Cut(strings.TrimPrefix(string(marker), "m"), "-")
-		n, err := strconv.ParseInt(digits, 10, 64)
-		if err == nil && strings.HasSuffix(string(marker), suffix) {
+		text, own := strings.CutSuffix(string(marker), suffix)
+		seconds, rest, _ := strings.Cut(strings.TrimPrefix(text, "m"), "-")
+		milliseconds, _, precise := strings.Cut(rest, "_")
+		if !precise {
+			milliseconds = "000"
+		}
+		if n, err := strconv.ParseInt(seconds+milliseconds, 10, 64); err == nil && own {
 			highest = max(highest, n)
 		}
 	}

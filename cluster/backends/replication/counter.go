@@ -71,7 +71,7 @@ func (p *Pair) readCounters(ctx context.Context) (present []string, restored boo
 }
 
 func (p *Pair) nextCounter(present []string) string {
-	return relay.CounterMarker(p.Backend, max(p.Host.Now().Unix(), p.counter(present...)+1), nonce())
+	return relay.CounterMarker(p.Backend, max(p.Host.Now().UnixMilli(), p.counter(present...)+1), nonce())
 }
 
 // superseded returns the markers whose counter is below that of a marker that has reached the replica.

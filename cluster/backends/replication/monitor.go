@@ -76,6 +76,7 @@ type watcher struct {
 	endpoint         fsm.Endpoint // of the replica
 	stop             context.CancelFunc
 	urgent           chan<- struct{}
+	pace             pace
 	spoolBack        atomic.Bool // since the last comparison began; it may have been restored from a backup
 
 	mu      sync.Mutex
@@ -97,6 +98,7 @@ func (m *Monitor) lead(ctx context.Context, _ *lead.Term) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { m.storePoints(ctx, t) })
+	wg.Go(func() { m.watchNames(ctx, t) })
 	for sleep(ctx, roundEvery/4) {
 		v := m.host.State()
 		t.mu.Lock()
@@ -120,6 +122,7 @@ func (m *Monitor) watch(ctx context.Context, wg *sync.WaitGroup, t *term, backen
 	point, now := Last(m.host.State(), backend, replica), m.host.Now()
 	w := &watcher{Monitor: m, backend: backend, replica: replica, stop: stop, urgent: t.urgent, endpoint: m.host.State().Endpoint(replica),
 		point: point, marked: now, graceFrom: now, progress: newProgress(point, now), closure: closure{point.Closed, point.Seen}}
+	w.pace.namesChanged = make(chan struct{}, 1)
 
 	for _, task := range []func(context.Context){w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress, w.watchSpools} {
 		wg.Go(func() { task(ctx) })
@@ -204,12 +207,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 func (w *watcher) paused() bool { return w.host.State().Fenced(w.backend) }
 
 // storeSoon has the point stored without waiting for the next tick.
-func (w *watcher) storeSoon() {
-	select {
-	case w.urgent <- struct{}{}:
-	default:
-	}
-}
+func (w *watcher) storeSoon() { signal(w.urgent) }
 
 func (w *watcher) sendMarkers(ctx context.Context) {
 	pair := &Pair{Host: w.host, Admin: w.admin, Backend: w.backend, Replica: w.replica, repeats: true}
@@ -221,12 +219,12 @@ func (w *watcher) sendMarkers(ctx context.Context) {
 		w.recordRestored(pair.restored)
 		w.responded(nil)
 	}
-	for pause := time.Duration(0); sleep(ctx, pause); pause = roundEvery {
+	for prompt := false; ctx.Err() == nil; prompt = w.pace.await(ctx) {
 		if w.paused() {
 			w.storeSoon()
 			continue
 		}
-		if w.skipRound() {
+		if !prompt && w.skipRound() {
 			w.responded(pair.ping(ctx))
 			continue
 		}

@@ -35,10 +35,11 @@ func Verified(ctx context.Context, v *fsm.View, a *backends.Admin, backend, repl
 	return p.limitTo(v, relay.Counter(backend, markers...)), nil
 }
 
-// limitTo moves a point back to a replica's restore counter. The counter of a round is never below the Unix time of its point.
+// limitTo moves a point back to a replica's restore counter. The counter of a round is never below the time of its point.
 // Index is 0, as for a replica of unknown age, if there is no counter or the map's history begins later.
 func (p Point) limitTo(v *fsm.View, counter int64) Point {
-	if counter >= p.Time.Unix() {
+	wholeSeconds := counter == p.Time.Truncate(time.Second).UnixMilli() // as 0.5.0 counts
+	if counter >= p.Time.UnixMilli() || wholeSeconds {
 		return p
 	}
 
@@ -48,7 +49,7 @@ func (p Point) limitTo(v *fsm.View, counter int64) Point {
 		return p
 	}
 
-	p.Time = time.Unix(counter, 0).Add(-rollbackMargin)
+	p.Time = time.UnixMilli(counter).Add(-rollbackMargin)
 	p.Index = min(lineage.IndexBefore(v, p.Time), recorded)
 	return p
 }

@@ -22,11 +22,13 @@ func TestPointFollowsTheReplicasCounter(t *testing.T) {
 		counter int64
 		want    Point
 	}{
-		"the recorded marker":    {9000, recorded},
-		"a later marker":         {9006, recorded},
-		"the previous marker":    {8998, Point{RolledBack: true, Index: second, Time: time.Unix(8698, 0)}},
-		"shortly after a change": {2100, Point{RolledBack: true, Index: first, Time: time.Unix(1800, 0)}},
-		"before the history":     {900, Point{RolledBack: true, Time: time.Unix(600, 0)}},
+		"the recorded marker":    {9000_000, recorded},
+		"a later marker":         {9006_000, recorded},
+		"in milliseconds":        {9000_999, recorded},
+		"earlier in that second": {9000_500, Point{RolledBack: true, Index: second, Time: time.UnixMilli(8700_500)}},
+		"the previous marker":    {8998_000, Point{RolledBack: true, Index: second, Time: time.Unix(8698, 0)}},
+		"shortly after a change": {2100_000, Point{RolledBack: true, Index: first, Time: time.Unix(1800, 0)}},
+		"before the history":     {900_000, Point{RolledBack: true, Time: time.Unix(600, 0)}},
 		"no marker":              {0, Point{RolledBack: true}},
 	} {
 		if got := recorded.limitTo(h.State(), c.counter); got != c.want {
