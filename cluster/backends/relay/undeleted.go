@@ -8,12 +8,12 @@ import (
 	"murder/internal/mbox"
 )
 
-// releaseEvery spaces the attempts of releasePurgedID, each of which can list all mailboxes of the replica.
+// releaseEvery spaces the attempts of releaseID, each of which can list all mailboxes of the replica.
 const releaseEvery = 30 * time.Second
 
-// releasePurgedID lets a replica accept a folder that was undeleted after the replica's own cyr_expire had purged it. Cyrus would
-// refuse that for ever, and replicate nothing else.
-func (c *session) releasePurgedID(name mbox.Name) {
+// releaseID lets a replica accept a folder that it has under an earlier name, or that was undeleted after the replica's own
+// cyr_expire had purged it. Cyrus would refuse that for ever, and replicate nothing else.
+func (c *session) releaseID(name mbox.Name) {
 	if due := c.claimRelease(name, time.Now()); !due {
 		return
 	}
@@ -22,7 +22,7 @@ func (c *session) releasePurgedID(name mbox.Name) {
 	if err != nil {
 		c.host.Log.Info("cannot check why a replica refuses a mailbox", "backend", c.backend, "mailbox", name, "err", err)
 	} else if released {
-		c.host.Log.Info("freed the unique ID of a mailbox that the replica has purged", "backend", c.backend, "mailbox", name)
+		c.host.Log.Info("freed the unique ID of a mailbox that the replica has refused", "backend", c.backend, "mailbox", name)
 	}
 }
 
@@ -54,5 +54,31 @@ func (c *session) release(name mbox.Name) (bool, error) {
 		return false, err
 	}
 	defer replica.Close()
+
+	copies, err := replica.FoldersByID(c.ctx, []string{original.UniqueID})
+	if err != nil {
+		return false, err
+	}
+	if len(copies) == 1 && copies[0].Name != name {
+		return c.repeatRename(replica, copies[0], original)
+	}
 	return replica.ReleasePurgedID(c.ctx, original)
+}
+
+// repeatRename gives the replica's copy of a folder its present name. After an error, sync_client retries each user separately,
+// and so no longer sees a rename from one user to another (sync_support.c, sync_do_user).
+func (c *session) repeatRename(replica *cyrusadmin.Client, copied, original cyrusadmin.Folder) (bool, error) {
+	// A name that the map still has may be a duplicate's. One that left it unwitnessed may be newer than a restored backend.
+	v := c.host.State()
+	_, mapped := v.Get(copied.Name)
+	left, known := v.Tombstone(copied.Name)
+	if mapped || !known || mbox.Unwitnessed(left.Session) || original.Name.IsInbox() || copied.Name.IsInbox() {
+		return false, nil
+	}
+	if !c.lease.valid() {
+		return false, errNoLease
+	}
+
+	err := replica.LocalRename(c.ctx, copied, original.Name)
+	return err == nil, err
 }
