@@ -142,6 +142,9 @@ func (r *restorer) change(now, old *fsm.View, c mbox.Change) {
 	case c.State == mbox.Reserved || have.State == mbox.Reserved || r.changedSincePlan(now, c.Name):
 		r.leave(c.Name) // somebody is at work on it, now or then
 		return
+	case now.MoveTarget(c.Name) != "": // the backup may name the target, whose copy is incomplete
+		r.leave(c.Name)
+		return
 	case c.State == mbox.Active && c.Location != have.Location && outOfService(now, old, c.Location.Server(), exists):
 		r.leave(c.Name)
 		return
