@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"time"
 
 	"murder/cluster/backends"
 	"murder/cluster/commit"
@@ -91,7 +92,7 @@ func (s *Service) control(ctx context.Context, c Control) (PlanStatus, error) {
 	default:
 		var it fsm.JobItem
 		if it, err = s.find(v, c.ID); err == nil {
-			j.ID, err = it.ID.Job, s.controlMove(ctx, it, c)
+			j.ID, err = it.ID.Job, s.controlMove(ctx, s.awaitRetryPause(ctx, it), c)
 		}
 	}
 	if err != nil {
@@ -100,6 +101,28 @@ func (s *Service) control(ctx context.Context, c Control) (PlanStatus, error) {
 	s.host.Log.Info("an operator has changed a plan", "plan", j.ID, "action", c.Action, "subject", c.ID, "by", c.By)
 	p, _ := PlanOf(s.host.State(), j.ID, 0)
 	return p, nil
+}
+
+// attemptLimit exceeds an attempt's wait for a replica.
+const attemptLimit = 20 * time.Second
+
+// awaitRetryPause returns a move that keeps being retried, as it is between two attempts. Only then can it be changed.
+func (s *Service) awaitRetryPause(ctx context.Context, it fsm.JobItem) fsm.JobItem {
+	ctx, cancel := context.WithTimeout(ctx, attemptLimit)
+	defer cancel()
+
+	for it.State == fsm.ItemRunning && it.Error != "" && ctx.Err() == nil {
+		changed := s.host.Changed()
+		if now, _ := s.host.State().JobItem(it.ID); now.Version > it.Version {
+			it = now
+			continue
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+	return it
 }
 
 func (s *Service) controlPlan(ctx context.Context, v *fsm.View, j fsm.Job, c Control) (err error) {

@@ -114,11 +114,13 @@ func (s *Service) discard(ctx context.Context, req DiscardRequest) (report Disca
 	return report, nil
 }
 
-// refuseMoving explains why no copy is deleted during a move. One on the source's replica can keep that move waiting for ever.
+// refuseMoving explains why no copy is deleted during a move. One on a replica of either end can keep that move waiting for ever.
 func (d *discarding) refuseMoving(name mbox.Name) error {
 	m, _ := d.view.MoveOf(name)
 	source := d.view.MoveEnd(m.From) // it may have failed over
-	if root, _ := d.view.Get(m.Name); root.Location.Server() == source && d.view.Pair(d.server).Primary() == source {
+	primary := d.view.Pair(d.server).Primary()
+	onReplica := primary == source || primary == d.view.MoveEnd(m.To)
+	if root, _ := d.view.Get(m.Name); root.Location.Server() == source && onReplica {
 		return outcome.Refuse("%s is being moved. Cancel that first, and start it again afterwards: murderctl move abort %s",
 			name, backends.MoveID(m.ID))
 	}
