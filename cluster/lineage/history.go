@@ -43,6 +43,7 @@ func readHistory(events iter.Seq[fsm.Event], since uint64) History {
 	lines, total, first := map[mbox.Name]int{}, 0, uint64(0)
 	reaches := map[mbox.Name]bool{}
 	folders := map[mbox.Name][]mbox.Name{} // those that were reserved, by inbox
+	reservedAt, leftAt := map[mbox.Name]uint64{}, map[mbox.Name]uint64{}
 	for e := range events {
 		if total++; total == 1 {
 			first, h.Begins = e.Index, e.At
@@ -56,6 +57,7 @@ func readHistory(events iter.Seq[fsm.Event], since uint64) History {
 		}
 		switch e.Kind {
 		case fsm.EventReserved:
+			reservedAt[e.Name] = e.Index
 			if reserved[e.Name] = deletedBy[e.Session]; reserved[e.Name] == nil {
 				reserved[e.Name] = &Life{CreatedIndex: e.Index, CreatedAt: e.At}
 			}
@@ -81,11 +83,13 @@ func readHistory(events iter.Seq[fsm.Event], since uint64) History {
 		if delete(reserved, e.Name); ends && (l != nil || e.Kind == fsm.EventExpired) { // it was never created
 			continue
 		}
+		root := fsm.MoveRoot(e.Name)
+		newOwner := root != e.Name && leftAt[e.Name] > 0 && reservedAt[root] > leftAt[e.Name]
 		switch back := h.Last[e.Name]; {
 		case l != nil:
 		case h.Current[e.Name] != nil:
 			l = h.Current[e.Name]
-		case back != nil && back.Name == "": // without a reservation: the backend has had it all along
+		case back != nil && back.Name == "" && !newOwner: // without a reservation: the backend has had it all along
 			l = back
 		default:
 			l = &Life{}
@@ -93,6 +97,7 @@ func readHistory(events iter.Seq[fsm.Event], since uint64) History {
 		if l.Name, h.Current[e.Name] = e.Name, l; !ends {
 			continue
 		}
+		leftAt[e.Name] = e.Index
 		if h.leave(l, e.Name, e.Index); e.Kind != fsm.EventRemoved {
 			deletedBy[e.Session] = l
 		}

@@ -95,6 +95,10 @@ func (a alignment) decide(v *fsm.View, backend mbox.Server, since uint64, names 
 	for _, name := range names {
 		e, mapped := v.Get(name)
 		lives, isRoot := found[name], fsm.MoveRoot(name) == name && !v.InDeletedTree(name)
+		elsewhere := mapped && e.Location.Server() != backend
+		if elsewhere && a.lacksRenamed(v, backend, name, lives) {
+			elsewhere, lives = false, withoutNewcomer(v, backend, name, lives)
+		}
 		var only lineage.Life
 		if len(lives) == 1 {
 			only = *lives[0]
@@ -108,7 +112,7 @@ func (a alignment) decide(v *fsm.View, backend mbox.Server, since uint64, names 
 		}
 		successor, _ := v.Get(only.Name)
 		switch {
-		case mapped && e.Location.Server() != backend: // a stale copy, or a move's
+		case elsewhere: // a stale copy, or a move's
 		case len(lives) > 1, len(lives) == 1 && h.Changed[name] && h.Inherited(name, lives[0]):
 			a.aside[name] = time.Time{}
 		case only.Name != "" && only.Name != name && successor.Location.Server() == backend && successor.State == mbox.Active:

@@ -93,6 +93,22 @@ func (s *Service) confirmReused(ctx context.Context, replica mbox.Server, reuses
 	return nil
 }
 
+// lacksRenamed reports whether one of a name's mailboxes is now on the backend under another name, which the replica lacks.
+func (a alignment) lacksRenamed(v *fsm.View, backend mbox.Server, name mbox.Name, lives []*lineage.Life) bool {
+	return slices.ContainsFunc(lives, func(l *lineage.Life) bool {
+		e, _ := v.Get(l.Name)
+		return l.Name != name && e.Location.Server() == backend && !v.InDeletedTree(l.Name) && !a.has[l.Name]
+	})
+}
+
+// withoutNewcomer rules out a name's present mailbox, if the backend has never had it.
+func withoutNewcomer(v *fsm.View, backend mbox.Server, name mbox.Name, lives []*lineage.Life) []*lineage.Life {
+	if lineage.ReusedElsewhere(v, name, backend) != lineage.Yes || v.MoveTarget(name) != "" {
+		return lives
+	}
+	return slices.DeleteFunc(slices.Clone(lives), func(l *lineage.Life) bool { return l.Name == name })
+}
+
 // setAsideReplaced sets aside each inbox that would get a reused name, but lacks the unique ID that is recorded for it. That also
 // holds if the history is too short, or new markers hide a restore of the replica.
 func (s *Service) setAsideReplaced(ctx context.Context, v *fsm.View, backend, replica mbox.Server, a alignment) error {
