@@ -53,6 +53,8 @@ type Site struct {
 	Lost func(root mbox.Name, at mbox.Server) mbox.Name
 	// Served returns the mailboxes below a root that the map has on a backend. Lost requires it.
 	Served func(root mbox.Name, at mbox.Server) []mbox.Name
+	// Dropped reports whether a name has left the map although no user has deleted it. Rescue recovers all mail of such a folder.
+	Dropped func(mbox.Name) bool
 	// ReturnedIDs is the check of a server that returns after a failover. Mirror requires it. Rescue cannot tell whose mail is in
 	// a folder with a shared ID.
 	ReturnedIDs IDCheck

@@ -119,6 +119,9 @@ func (p *Pair) lowerToCommon(ctx context.Context, had received, folders []cyrusa
 	}
 	for _, f := range folders {
 		home, isThere := homes[f.UniqueID]
+		if !isThere && p.Dropped != nil && p.Dropped(f.Name) {
+			delete(had, f.UniqueID)
+		}
 		m := had[f.UniqueID]
 		// A replica has no time while it receives a folder in batches (sync_support.c, sync_prepare_dlists).
 		since := max(m.at, rescued)

@@ -132,3 +132,29 @@ func TestReturnOfARestoredBackendAfterAPurge(t *testing.T) {
 	s.wantMail(t, "kim", "INBOX.deleted", "restored2")
 	s.wantCopies(t, s.be1, "kim", "INBOX", 1, "restored0")
 }
+
+// The failover has noted that the successor had the folder. That must not make its loss look like the user's deletion.
+func TestReturnRecoversAFolderThatTheSuccessorHasLost(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "kim")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.lost", "CREATE user.kim.deleted")
+	s.put(t, s.be1, "kim", "INBOX.lost", "wanted")
+	s.put(t, s.be1, "kim", "INBOX.deleted", "unwanted")
+	s.replay(t)
+	s.failOver(t)
+
+	s.as(t, s.be2, "kim", "DELETE INBOX.deleted")
+	s.exec(t, s.be2, "cyr_expire", "-X", "0s", "-D", "0s")
+	s.as(t, s.be2, "cyrus", "SYNCAPPLY LOCAL_UNMAILBOX user.kim.lost")
+	records := func() string { return s.ctl(t, "mailbox", "list", "--consistent", "-o", "plain") }
+	until(t, "the map drops the lost folder", func() bool {
+		s.reconcile(t, s.be2)
+		return !strings.Contains(records(), "user.kim.lost")
+	})
+
+	s.ctl(t, "backend", "return", s.be1.Server, "--rejoin", "--yes")
+	s.wantMail(t, "kim", "INBOX.lost", "wanted")
+	if list := records(); strings.Contains(list, "\nuser.kim.deleted") {
+		t.Errorf("the deleted folder is back: %s", list)
+	}
+}

@@ -89,6 +89,7 @@ type transfer struct {
 	keeper   mbox.Server // of the journal
 	clients  map[mbox.Server]*cyrusadmin.Client
 	slow     bool
+	past     past
 }
 
 func journalKeeper(v *fsm.View, backend mbox.Server) mbox.Server {
@@ -119,6 +120,7 @@ func (s *Service) transferJournal(ctx context.Context, backend mbox.Server, stop
 		return nil, err
 	}
 
+	t.past = sinceFailover(v, recordOf(v, backend))
 	for _, e := range journal {
 		err := t.entry(ctx, e)
 		if err == nil {
@@ -155,15 +157,15 @@ func (t *transfer) entry(ctx context.Context, e cyrussync.JournalEntry) error {
 // locate finds a root that may have been moved, renamed or deleted since the failover. It returns no name for one that is purged.
 func (t *transfer) locate(ctx context.Context, e cyrussync.JournalEntry) (*cyrusadmin.Client, mbox.Name, error) {
 	v := t.host.State()
-	record, mapped := v.Get(e.Root)
+	record, mapped := v.Get(t.presentName(e.Root))
 	if home := record.Location.Server(); mapped && !v.Standby(home) {
 		c, err := t.client(ctx, home)
 		if err != nil {
 			return nil, "", err
 		}
-		f, err := c.Folder(ctx, e.Root)
+		f, err := c.Folder(ctx, record.Name)
 		if err != nil || f.UniqueID == e.UniqueID {
-			return c, e.Root, err
+			return c, record.Name, err
 		}
 	}
 
@@ -178,6 +180,14 @@ func (t *transfer) locate(ctx context.Context, e cyrussync.JournalEntry) (*cyrus
 		return nil, "", errOutOfService
 	}
 	return nil, "", nil
+}
+
+// presentName follows a root through its renames since the failover.
+func (t *transfer) presentName(root mbox.Name) mbox.Name {
+	if former := t.past.Former[root]; len(former) > 0 && former[0].Name != "" && !t.past.v.InDeletedTree(former[0].Name) {
+		return former[0].Name
+	}
+	return root
 }
 
 func (t *transfer) client(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error) {

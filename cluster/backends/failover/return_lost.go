@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"murder/cluster/lineage"
 	"murder/fsm"
@@ -42,6 +43,15 @@ func (r *recovery) findLost(listed listing) map[mbox.Name]error {
 		}
 	}
 	return lost
+}
+
+// droppedSinceFailover reports whether a name has left the map only because the backend in use lacked it.
+func (r *recovery) droppedSinceFailover(name mbox.Name) bool {
+	v := r.host.State()
+	_, mapped := v.Get(name)
+	t, _ := v.Tombstone(name)
+	lacked := strings.HasPrefix(t.Session, mbox.PushSession) || strings.HasPrefix(t.Session, mbox.ReconcileSession)
+	return !mapped && lacked && t.At >= r.failover.At && !v.InDeletedTree(name)
 }
 
 // nameSets returns names and their roots as sets.

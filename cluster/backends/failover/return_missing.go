@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"murder/cluster/lineage"
+	"murder/cluster/names"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -26,6 +28,7 @@ func (r *recovery) survey(ctx context.Context) (err error) {
 	successor := lastSuccessor(v, r.Backend)
 	r.failover, r.setAside = failoverOf(v, r.Backend), map[string]cyrusadmin.Folder{}
 	r.absent = func(mbox.Name, mbox.Server) bool { return false }
+	r.site.Dropped = r.droppedSinceFailover
 	if v.Fenced(successor) || !slices.Contains(r.admin.Named(), successor) { // it serves no user any more
 		return nil
 	}
@@ -79,16 +82,23 @@ func (r *recovery) survey(ctx context.Context) (err error) {
 	_, roots := nameSets(names)
 	r.absent = func(root mbox.Name, at mbox.Server) bool { return at == successor && !roots[root] }
 	// A restored backend can have, under any name, what the replica has as deleted. But a user's folder may have that user's mail.
+	history, ns := lineage.Read(v, 0), r.admin.Namespace()
 	names = slices.DeleteFunc(names, func(name mbox.Name) bool {
-		root, exists := v.Get(fsm.MoveRoot(name))
-		hasOwner := exists && root.Name.IsInbox()
-		return !cyrussync.IsSetAside(r.admin.Namespace(), name) && (hasOwner || !v.InDeletedTree(name))
+		return !cyrussync.IsSetAside(ns, name) && !isOwnerless(v, history, ns, name)
 	})
 	folders, err := p.Target.States(ctx, names)
 	for _, f := range folders {
 		r.setAside[f.UniqueID] = f
 	}
 	return err
+}
+
+// isOwnerless reports whether a mailbox is a deleted one, and no present user's.
+func isOwnerless(v *fsm.View, h lineage.History, ns mbox.Namespace, name mbox.Name) bool {
+	deleted, ok := names.AsCopy(ns, name)
+	root, exists := v.Get(fsm.MoveRoot(name))
+	owner := h.Current[root.Name]
+	return ok && (!exists || !root.Name.IsInbox() || owner != nil && owner.CreatedAt > deleted.At.Unix())
 }
 
 // dropFormerName removes the records of a user who has been deleted, or whom the successor serves under a later name. A backend

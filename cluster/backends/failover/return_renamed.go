@@ -1,6 +1,7 @@
 package failover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,6 +79,20 @@ func (w *worker) presentName(ctx context.Context, root cyrusadmin.Folder) (*cyru
 		}
 	}
 	return nil, "", nil
+}
+
+// awaitSecondCopy waits for the replica that must have a renamed or deleted user's folders. A rescued user may have left the successor.
+func (w *worker) awaitSecondCopy(ctx context.Context, folders []cyrusadmin.Folder, rescued bool) (err error) {
+	var p *cyrussync.Pair
+	if rescued {
+		p, _, err = w.presentName(ctx, folders[0])
+	} else {
+		p, err = w.pair(ctx, w.host.State().Pair(w.Backend).Replacement())
+	}
+	if p == nil {
+		return cmp.Or[error](err, errUnmapped)
+	}
+	return p.AwaitRenamed(ctx, folders)
 }
 
 // keptUnderNewName reports whether a root has been renamed, and its backend has every message of the old backend's folders.

@@ -277,22 +277,14 @@ func (r *recovery) rescue(ctx context.Context, p *cyrussync.Pair, root mbox.Name
 	return r.count(p.Rescue(ctx, r.failover, root, false))
 }
 
-// rescueRenamed recovers the late mail of a user who has been renamed on the successor. It fails with errUnmapped for any other.
+// rescueRenamed recovers the late mail of a user who has been renamed since the failover. It fails with errUnmapped for any other.
 func (w *worker) rescueRenamed(ctx context.Context, inbox cyrusadmin.Folder) error {
-	v := w.host.State()
-	successor := v.Pair(w.Backend).Replacement()
-	if v.Standby(successor) {
-		return errUnmapped
-	}
-	p, err := w.pair(ctx, successor)
-	if err != nil {
-		return err
+	p, _, err := w.presentName(ctx, inbox)
+	if p == nil {
+		return cmp.Or[error](err, errUnmapped)
 	}
 	renamed, err := p.Renamed(ctx, w.failover, inbox)
 	if err != nil || renamed == "" {
-		return cmp.Or[error](err, errUnmapped)
-	}
-	if home, err := w.home(renamed); err != nil || home != successor {
 		return cmp.Or[error](err, errUnmapped)
 	}
 	return w.count(p.RescueRenamed(ctx, w.failover, inbox.Name, renamed))
@@ -328,12 +320,12 @@ func (w *worker) unmapped(ctx context.Context, root mbox.Name) error {
 		return err
 	}
 	live := slices.ContainsFunc(folders, func(f cyrusadmin.Folder) bool { return !c.Namespace().IsDeleted(f.Name) })
-	compared := false
+	compared, rescued := false, false
 	if live {
 		ok, err := w.superseded(ctx, folders)
 		if !ok && err == nil {
 			if err = errUnmapped; folders[0].Name == root {
-				err = w.rescueRenamed(ctx, folders[0])
+				rescued, err = true, w.rescueRenamed(ctx, folders[0])
 			}
 		}
 		if errors.Is(err, errUnmapped) {
@@ -350,11 +342,7 @@ func (w *worker) unmapped(ctx context.Context, root mbox.Name) error {
 		return err
 	}
 	if live && !compared {
-		p, err := w.pair(ctx, w.host.State().Pair(w.Backend).Replacement())
-		if err == nil {
-			err = p.AwaitRenamed(ctx, folders)
-		}
-		if err != nil {
+		if err := w.awaitSecondCopy(ctx, folders, rescued); err != nil {
 			return asRefusal(err)
 		}
 	}
