@@ -239,6 +239,17 @@ func (s *site) replaceDisk(n *server, change func()) {
 	for _, other := range s.servers {
 		disks[other] = other.onDisk()
 	}
+	// The sync log of a move's source has the deletion of its replica's copy, even while that replication is stopped.
+	pendingFrom := map[*server]*server{}
+	for _, other := range s.servers {
+		if _, replica := s.role(other); other != n && replica != nil && other.hasSyncLog() {
+			pendingFrom[replica] = other
+		}
+	}
+	doomed := func(replica *server, m *message) bool {
+		source := pendingFrom[replica]
+		return source != nil && records[s.unitOf(records, m)].server != source.Server
+	}
 	for _, m := range s.messages {
 		if !before[m.id] || disks[n][m.id] {
 			continue
@@ -250,7 +261,7 @@ func (s *site) replaceDisk(n *server, change func()) {
 		case home == n && m.guarantee.backend == n && inbox.state == "active": // whatever the replica has
 		case home != n && disks[home][m.id] && inbox.state == "active":
 		case home == n && disks[replica][m.id] && inbox.state == "active":
-		case settled && slices.ContainsFunc(s.servers, func(other *server) bool { return disks[other][m.id] }):
+		case settled && slices.ContainsFunc(s.servers, func(other *server) bool { return disks[other][m.id] && !doomed(other, m) }):
 			m.promise = min(m.promise, stored)
 		default:
 			m.promise = none

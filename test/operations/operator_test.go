@@ -308,6 +308,9 @@ func (s *site) doctor() (problems []string) {
 		list = append(list, recommended(f.Next)...)
 		// That page recommends --force for what a return has left. Earlier releases say so themselves.
 		forceable := strings.Contains(f.Detail+f.Next, "failover.md#if-data-stays-on-the-old-server") || strings.Contains(f.Detail, "--force")
+		if _, left, ok := strings.Cut(f.Detail, "the last return has left "); ok && forceable {
+			f.Detail = left
+		}
 		if n, name := s.server(f.Subject), cmp.Or(frozenName.FindString(f.Detail), inboxName.FindString(f.Detail)); n != nil && name != "" && forceable {
 			s.checkAndDiscard(n, cmp.Or(deletedTree.FindString(f.Detail), name))
 		}
@@ -359,6 +362,15 @@ func (s *site) adviceOnMoves() (list []advice) {
 		}
 	}
 	return list
+}
+
+func (s *site) noteOpenMoves() {
+	plans, _ := query[[]move.PlanStatus](s, "move", "status") // only for the account
+	for _, p := range plans {
+		if !p.Finished() {
+			s.operate("move", "status", fmt.Sprint(p.ID))
+		}
+	}
 }
 
 // idle reports whether no move, failover or return is running.
@@ -565,7 +577,10 @@ func (s *site) checkAndDiscard(n *server, inbox string) {
 	for _, m := range only {
 		m.promise = none
 	}
+	limit := s.commandLimit
+	s.commandLimit = finalLimit // it waits for a replica and a probe
 	s.operate("mailbox", "discard", inbox, "--at", n.Server, "--force")
+	s.commandLimit = limit
 	if len(s.advice) == 1 && s.advice[0].is("move", "abort") {
 		s.operate(s.advice[0].args...)
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"murder/cluster/admin"
 )
 
 // finalLimit is how long the site may take to recover at the end, and stuckLimit how long it may make no progress.
@@ -291,6 +293,10 @@ func (s *site) finish() {
 	for before, changed, round := "", began, 0; round < 4 || time.Since(changed) < patience && time.Since(began) < finalLimit; round++ {
 		time.Sleep(time.Duration(min(round, 3)) * time.Second)
 		s.repair()
+		if round == 3 {
+			began = began.Add(s.awaitExpiry())
+			changed = time.Now()
+		}
 		await(stepLimit/3, s.idle)
 		s.checkClaims()
 		s.checkRestoreCounters()
@@ -316,7 +322,22 @@ func (s *site) finish() {
 			s.operate("backend", "check")
 		}
 	}
+	s.noteOpenMoves()
 	fail(last.kind, last.detail)
+}
+
+// awaitExpiry waits for the reservations of a coordinator that was restarted while Cyrus created a mailbox.
+func (s *site) awaitExpiry() (waited time.Duration) {
+	const leaseLimit = 4 * time.Minute
+	began := time.Now()
+	for time.Since(began) < leaseLimit {
+		list, _ := query[[]admin.Reservation](s, "mailbox", "reservations") // doctor reports a failure
+		if !slices.ContainsFunc(list, func(r admin.Reservation) bool { return !r.Transfer }) {
+			break
+		}
+		time.Sleep(stepLimit / 3)
+	}
+	return time.Since(began)
 }
 
 // repair boots all servers and resumes replication. A backend that has lost its disk waits for its replica to take over.
