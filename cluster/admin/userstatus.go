@@ -86,8 +86,8 @@ type Delivery struct {
 	MessageID string `json:"message_id,omitempty"` // without angle brackets
 	QueueID   string `json:"queue_id,omitempty"`   // the MTA's, from the first Received field
 	Session   string `json:"session,omitempty"`    // Cyrus's SESSIONID, as in the backend's log
-	// Unprotected marks mail that was acknowledged without its synchronous replica. For such mail, Via can also be imap: From
-	// is then the user, and To the mailbox.
+	// Unprotected marks mail that was acknowledged without its synchronous replica. For such mail, Via can also be imap, http
+	// or sieve: From is then the user, and To the mailbox or path.
 	Unprotected bool `json:"unprotected,omitempty"`
 }
 

@@ -119,10 +119,13 @@ func (s *Service) searchRecords(_ context.Context, _ identity.Member, q admin.Tr
 func (s *Service) describe(records []recent.Delivery) (list []admin.Delivery) {
 	for _, d := range records {
 		via, reply := "lmtp", replyText(d.Code, d.Text)
-		if d.Lookup {
+		switch {
+		case d.Lookup:
 			via, reply = "socketmap", "socketmap: "+d.Text
-		} else if d.IMAP {
+		case d.Protocol == "imap":
 			via, reply = "imap", "OK, to an IMAP command that saved, copied or moved messages"
+		case d.Protocol != "":
+			via, reply = d.Protocol, "OK, to an upload"
 		}
 
 		queueID, _, _ := strings.Cut(d.QueueIDs, " ")

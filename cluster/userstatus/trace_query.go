@@ -96,7 +96,7 @@ func newMatcher(q admin.TraceQuery, recipient func(string) (mbox.UserID, bool)) 
 }
 
 func (m *matcher) matches(d *recent.Delivery) bool {
-	if d.IMAP && m.unprotected == "" || m.unprotected != "" && !d.IsUnprotected(m.unprotected, m.unprotectedFrom) {
+	if d.Protocol != "" && m.unprotected == "" || m.unprotected != "" && !d.IsUnprotected(m.unprotected, m.unprotectedFrom) {
 		return false
 	}
 

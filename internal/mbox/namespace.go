@@ -156,11 +156,24 @@ func (ns *Namespace) IsMail(n Name) bool {
 		_, folder, _ = strings.Cut(rest, ".")
 	}
 	top, _, _ := strings.Cut(folder, ".")
-	names := ns.NonMail
-	if names == nil {
-		names = defaultNonMail
+	return top == "" || !slices.Contains(ns.nonMail(), strings.ReplaceAll(top, "^", "."))
+}
+
+// NonMailRoots returns the top folders for a user's calendars, contacts, scripts and other uploads. They need not exist.
+func (ns *Namespace) NonMailRoots(inbox Name) (roots []Name) {
+	for _, top := range ns.nonMail() {
+		if top != "" {
+			roots = append(roots, inbox+"."+Name(strings.ReplaceAll(top, ".", "^")))
+		}
 	}
-	return top == "" || !slices.Contains(names, strings.ReplaceAll(top, "^", "."))
+	return roots
+}
+
+func (ns *Namespace) nonMail() []string {
+	if ns.NonMail == nil {
+		return defaultNonMail
+	}
+	return ns.NonMail
 }
 
 func (ns Namespace) deleted() string      { return orElse(ns.Deleted, "DELETED") }

@@ -19,8 +19,10 @@ type Delivery struct {
 	Peer netip.Addr
 	// Lookup marks a reply of the socketmap, and Unknown an address that names no mailbox.
 	Lookup, Unknown bool
-	// Unprotected marks mail that was acknowledged without its synchronous replica. Only such mail is recorded for IMAP.
-	Unprotected, IMAP bool
+	// Unprotected marks mail that was acknowledged without its synchronous replica.
+	Unprotected bool
+	// Protocol is imap, http or sieve for what a user has stored, and empty for an MTA. Only unprotected writes of users are recorded.
+	Protocol string
 
 	Text      string
 	Session   string // the backend's
@@ -36,28 +38,28 @@ func (d *Delivery) IsUnprotected(backend string, from time.Time) bool {
 	return d.Unprotected && d.Backend == backend && !d.At.Before(from)
 }
 
-const textFields = 8
+const textFields = 9
 
 func (d *Delivery) texts() [textFields]*string {
-	return [...]*string{&d.Text, &d.Session, &d.Backend, &d.User, &d.From, &d.To, &d.MessageID, &d.QueueIDs}
+	return [...]*string{&d.Text, &d.Session, &d.Backend, &d.User, &d.From, &d.To, &d.MessageID, &d.QueueIDs, &d.Protocol}
 }
 
 // stored is a Delivery in a ring. Its texts share one buffer, which the next record in its place reuses. So recording
 // allocates nothing, and the garbage collector has one object to mark for each record.
 type stored struct {
-	at                time.Time
-	peer              netip.Addr
-	size              int64
-	code              int
-	lookup, unknown   bool
-	unprotected, imap bool
-	lengths           [textFields]uint8
-	text              []byte
+	at              time.Time
+	peer            netip.Addr
+	size            int64
+	code            int
+	lookup, unknown bool
+	unprotected     bool
+	lengths         [textFields]uint8
+	text            []byte
 }
 
 func (s *stored) pack(d *Delivery) {
 	s.at, s.peer, s.size, s.code, s.lookup, s.unknown = d.At, d.Peer, d.Size, d.Code, d.Lookup, d.Unknown
-	s.unprotected, s.imap = d.Unprotected, d.IMAP
+	s.unprotected = d.Unprotected
 
 	texts, total := d.texts(), 0
 	for i, text := range texts {
@@ -76,7 +78,7 @@ func (s *stored) pack(d *Delivery) {
 
 func (s *stored) unpack() Delivery {
 	d := Delivery{At: s.at, Peer: s.peer, Size: s.size, Code: s.code, Lookup: s.lookup, Unknown: s.unknown,
-		Unprotected: s.unprotected, IMAP: s.imap}
+		Unprotected: s.unprotected}
 	rest := string(s.text)
 	for i, text := range d.texts() {
 		*text, rest = rest[:s.lengths[i]], rest[s.lengths[i]:]

@@ -39,13 +39,13 @@ func (l *backendLogin) succeed(request uint64) {
 // roundTripLoggedIn sends a request, without its Authorization header if the connection is logged in.
 func roundTripLoggedIn(transport *http.Transport, r *http.Request) (*http.Response, error) {
 	credentials := r.Header["Authorization"]
-	var login *backendLogin
+	to := routeOf(r.Context())
 	var request uint64
 	// GotConn runs before the request is written, and again if the transport retries on another connection.
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
 		var loggedIn bool
-		login = &got.Conn.(*backendConn).login
-		if request, loggedIn = login.begin(credentials[0]); loggedIn {
+		to.conn = got.Conn.(*backendConn)
+		if request, loggedIn = to.conn.login.begin(credentials[0]); loggedIn {
 			delete(r.Header, "Authorization")
 		} else {
 			r.Header["Authorization"] = credentials
@@ -53,7 +53,7 @@ func roundTripLoggedIn(transport *http.Transport, r *http.Request) (*http.Respon
 	}}
 	res, err := transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
 	if err == nil && res.StatusCode/100 == 2 {
-		login.succeed(request)
+		to.conn.login.succeed(request)
 	}
 	return res, err
 }

@@ -76,9 +76,16 @@ func (s *Server) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 // backendConn fails when nothing has moved in either direction for too long. Cyrus sends 102 Processing during long
 // requests (httpkeepalive).
 type backendConn struct {
-	net.Conn
-	stall time.Duration
-	login backendLogin
+	*backend.Conn
+	stall     time.Duration
+	login     backendLogin
+	postponed backend.Postponements // the next request can begin while one waits for the replica
+}
+
+// postponeDrain makes a switchover wait until done is called.
+func (c *backendConn) postponeDrain() (done func()) {
+	c.postponed.Add(c.Conn)
+	return c.postponed.Done
 }
 
 func (c *backendConn) Read(p []byte) (int, error) {
@@ -171,6 +178,9 @@ func (s *Server) checkResponse(res *http.Response) error {
 	}
 	if !to.anonymous && res.StatusCode/100 == 2 {
 		s.cfg.Backends.LoginEnded(to.server, backend.HTTP, nil)
+	}
+	if err := s.awaitReplica(res, to); err != nil {
+		return err
 	}
 	if res.StatusCode == http.StatusServiceUnavailable && res.Header.Get("Retry-After") == "" { // Cyrus 3.12 in place of that 500
 		res.Header.Set("Retry-After", retryAfter)

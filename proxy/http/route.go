@@ -36,7 +36,9 @@ type route struct {
 	entry     mbox.Entry // of the inbox, when the request was routed
 	server    mbox.Server
 	settings  backend.Settings
-	upload    *upload // nil without a body
+	upload    *upload      // nil without a body
+	stores    bool         // its response waits for a synchronous replica
+	conn      *backendConn // that has carried it, unless it is anonymous
 }
 
 type routeKey struct{}
@@ -87,6 +89,11 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer c.request.Store(nil)
+
+	if err := s.admitUpload(r, to); err != nil {
+		s.fail(w, r, to, err)
+		return
+	}
 	s.proxy.ServeHTTP(w, r)
 }
 

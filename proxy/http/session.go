@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -59,7 +60,10 @@ func (s *Server) newSession(sock net.Conn, peer, local netip.AddrPort, implicit 
 	c.active = c.since
 	c.client = auth.Conn{Protocol: "http", Peer: peer, Local: local, SessionID: c.id}
 	c.log = s.cfg.Logger.With("conn", c.id, "peer", peer.String())
-	c.ctx, c.cancel = context.WithCancel(context.WithValue(context.Background(), sessionKey{}, c))
+
+	// Without this key, ReverseProxy ends a response that has failed midway as if it were complete.
+	ctx := context.WithValue(context.Background(), http.ServerContextKey, s.http)
+	c.ctx, c.cancel = context.WithCancel(context.WithValue(ctx, sessionKey{}, c))
 	return c
 }
 

@@ -61,7 +61,7 @@ func (c *conn) awaitReplica(x *exchange) error {
 	}
 
 	if unprotected { // under no user, because it is no delivery
-		c.s.cfg.Recent.AddDelivery("", recent.Delivery{At: time.Now(), Code: 250, Unprotected: true, IMAP: true,
+		c.s.cfg.Recent.AddDelivery("", recent.Delivery{At: time.Now(), Code: 250, Unprotected: true, Protocol: "imap",
 			Backend: string(c.server), From: string(c.s.user), To: string(x.stores)})
 	}
 	return nil

@@ -74,6 +74,7 @@ type Config struct {
 	// ProxiesEndTLS believes a proxy whose header says that the client has used TLS.
 	ProxiesEndTLS bool
 	Limits        Limits
+	Uploads       Uploads
 
 	Logger  *slog.Logger          // nil discards
 	Metrics prometheus.Registerer // nil for none

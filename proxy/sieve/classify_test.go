@@ -5,10 +5,10 @@ import "testing"
 // What a backend does not read as we do is not passed on: it would take a script for commands.
 func TestClassify(t *testing.T) {
 	for line, want := range map[string]kind{
-		`PUTSCRIPT "a" {3+}`:                 ordinary,
-		`PUTSCRIPT "a \"b\" \\" {3+}`:        ordinary,
-		`putscript "two  blanks" {3+}`:       ordinary,
-		`SETACTIVE ""`:                       ordinary,
+		`PUTSCRIPT "a" {3+}`:                 upload,
+		`PUTSCRIPT "a \"b\" \\" {3+}`:        upload,
+		`putscript "two  blanks" {3+}`:       upload,
+		`SETACTIVE ""`:                       upload,
 		`LISTSCRIPTS`:                        ordinary,
 		`LOGOUT`:                             logout,
 		"PUTSCRIPT \"M\u00e4rz\" {40+}":      refused,
@@ -17,12 +17,12 @@ func TestClassify(t *testing.T) {
 		`NOOP  UNAUTHENTICATE`:               refused,
 		"\tUNAUTHENTICATE":                   refused,
 		`unauthenticate`:                     refused,
-		"SETACTIVE \"M\u00e4rz\"":            ordinary, // which the backend refuses
+		"SETACTIVE \"M\u00e4rz\"":            upload, // which the backend refuses
 		`GETSCRIPT "x" AUTHENTICATE "PLAIN"`: refused,
 		`LISTSCRIPTS UNAUTHENTICATE`:         refused,
 		`;UNAUTHENTICATE`:                    refused,
 		`HAVESPACE "x" 1234`:                 ordinary,
-		"SETACTIVE \"a	b\"":                  ordinary,
+		"SETACTIVE \"a	b\"":                  upload,
 	} {
 		if got, _ := classify(line); got != want {
 			t.Errorf("%q: %v, want %v", line, got, want)

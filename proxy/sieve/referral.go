@@ -18,6 +18,9 @@ func (s *session) referral(inbox mbox.Name) (public string, err error) {
 	if err != nil {
 		return "", err
 	}
+	if s.Config().Uploads.Synchronous(server) { // only a frontend waits for the replica
+		return "", nil
+	}
 	return s.Config().Backends.Settings(server).Public, nil
 }
 

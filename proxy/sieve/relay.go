@@ -24,14 +24,20 @@ const (
 	ordinary   kind = iota
 	capability      // the backend's list, without what is ours
 	refused         // not sent to the backend: the answer is ours
+	upload          // an OK waits for a synchronous replica
+	deferred        // an upload that is refused, because there is no replica
 	logout
 )
+
+// forwarded reports whether the backend gets the command.
+func (k kind) forwarded() bool { return k != refused && k != deferred }
 
 // relay carries commands and answers after login. Commands that we answer ourselves are answered in
 // their turn.
 type relay struct {
-	s *login.Session
-	b *login.Backend
+	s    *login.Session
+	b    *login.Backend
+	user string
 
 	mu      sync.Mutex // also held while a line is written to the client
 	changed sync.Cond
@@ -41,8 +47,8 @@ type relay struct {
 	out     *bufio.Writer
 }
 
-func newRelay(s *login.Session, b *login.Backend) *relay {
-	r := &relay{s: s, b: b, out: bufio.NewWriter(s)}
+func newRelay(s *login.Session, b *login.Backend, user string) *relay {
+	r := &relay{s: s, b: b, user: user, out: bufio.NewWriter(s)}
 	r.changed.L = &r.mu
 	return r
 }
@@ -81,6 +87,9 @@ func (r *relay) commands(w *bufio.Writer) error {
 			continue // Cyrus: empty lines go unanswered
 		}
 		k, args := classify(string(line))
+		if k == upload {
+			k = r.admit()
+		}
 		if err := r.room(w); err != nil {
 			return err
 		}
@@ -93,7 +102,7 @@ func (r *relay) commands(w *bufio.Writer) error {
 				return err
 			}
 			var dst io.Writer = w
-			if k == refused {
+			if !k.forwarded() {
 				dst = io.Discard
 			}
 			dst.Write(append(line, '\r', '\n'))
@@ -106,13 +115,13 @@ func (r *relay) commands(w *bufio.Writer) error {
 			if line, err = imapwire.ReadLine(&r.s.Reader, nil, maxLine); err != nil {
 				return err
 			}
-			if k != refused {
+			if k.forwarded() {
 				if err := args.line(string(line)); err != nil {
 					return err
 				}
 			}
 		}
-		if k == refused {
+		if !k.forwarded() {
 			if err := w.Flush(); err != nil {
 				return err
 			}
@@ -135,6 +144,8 @@ func classify(line string) (kind, arguments) {
 		return capability, args
 	case verb == "LOGOUT":
 		return logout, args
+	case verb == "PUTSCRIPT", verb == "RENAMESCRIPT", verb == "SETACTIVE":
+		return upload, args
 	}
 	return ordinary, args
 }
@@ -190,9 +201,13 @@ func (r *relay) answer() error {
 }
 
 func (r *relay) answerLocked() error {
-	for len(r.pending) > 0 && r.pending[0] == refused && !r.within {
+	for len(r.pending) > 0 && !r.pending[0].forwarded() && !r.within {
+		response := no("", "Not possible on this connection")
+		if r.pending[0] == deferred {
+			response = no("TRYLATER", "The server of your scripts has no working replica")
+		}
 		r.pending = r.pending[1:]
-		r.out.WriteString(no("", "Not possible on this connection"))
+		_, _ = r.out.WriteString(response) // Flush has the error
 	}
 	return r.out.Flush()
 }
@@ -235,10 +250,16 @@ func (r *relay) line(line []byte) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	status, _, ends := final(string(line))
-	if !r.within && status != "BYE" && !slices.ContainsFunc(r.pending, func(k kind) bool { return k != refused }) {
+	if !r.within && status != "BYE" && !slices.ContainsFunc(r.pending, kind.forwarded) {
 		r.s.Log.Warn("unexpected data from the backend; closing the session", "said", string(line[:min(len(line), 80)]))
 		return errUnasked // the client would take it for the answer to his next command
 	}
+	if status == "OK" && len(r.pending) > 0 && r.pending[0] == upload {
+		if err := r.awaitReplica(); err != nil {
+			return err
+		}
+	}
+
 	dst := r.out
 	if len(r.pending) > 0 && r.pending[0] == capability && ours(string(line)) {
 		dst = bufio.NewWriter(io.Discard)

@@ -247,7 +247,7 @@ func (s *session) enter(account auth.Account) error {
 	if err := s.Say("OK\r\n"); err != nil {
 		return err
 	}
-	r := newRelay(s.Session, b)
+	r := newRelay(s.Session, b, account.Name)
 	s.Pipe(b, r.up, r.down, r.farewell)
 	return errLeave
 }

@@ -30,7 +30,7 @@ func newMetrics() metrics {
 			"(normal for a replica's own sync_client), unavailable (no replica or no leader in reach), or limit.", "result"),
 		cuts: counter("murder_replication_cuts_total", "Connections that the relay has closed: fenced, no_leader, silent or timeout.", "reason"),
 		comparisons: counter("murder_replication_comparisons_total", "Synchronous writes for which the relay has compared mailboxes on both "+
-			"servers: IMAP writes, and deliveries that it has not seen pass, such as duplicates.", "backend"),
+			"servers: IMAP writes, uploads, and deliveries that it has not seen pass, such as duplicates.", "backend"),
 	}
 }
 

@@ -104,7 +104,7 @@ func (s *Service) compareSuspects(ctx context.Context, backend mbox.Server, b *b
 	if slices.ContainsFunc(lacking, func(name mbox.Name) bool { return suspected.refused[name] > 0 }) {
 		return fmt.Sprintf("its replica has refused mail in %s, and Cyrus has not retried that", admin.Few(texts(lacking))), nil
 	}
-	return fmt.Sprintf("mail in %s was not in its sync log; check that lmtpd and imapd both have sync_log, and that "+
+	return fmt.Sprintf("mail in %s was not in its sync log; check that all Cyrus services have sync_log, and that "+
 		"configdirectory is writable and not full", admin.Few(texts(lacking))), nil
 }
 
@@ -121,13 +121,16 @@ func suspectNames(v *fsm.View, backend mbox.Server, unseen []mbox.Stored, others
 			names = append(names, name)
 		}
 	}
+	add := func(e mbox.Entry) bool {
+		names = append(names, e.Name)
+		return true
+	}
 	for _, mail := range unseen {
 		names = append(names, mail.Mailbox)
 		if root := fsm.MoveRoot(mail.Mailbox); mail.Delivered && root.IsInbox() {
-			mbox.Subtree(v, root, func(e mbox.Entry) bool {
-				names = append(names, e.Name)
-				return true
-			})
+			mbox.Subtree(v, root, add)
+		} else if mail.Subtree {
+			mbox.Subtree(v, mail.Mailbox, add)
 		}
 	}
 	slices.Sort(names)

@@ -25,7 +25,7 @@ func newMetrics(notWaiting func() map[mbox.Server]bool) metrics {
 	return metrics{
 		notWaiting: notWaiting,
 		writes: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "murder_sync_writes_total",
-			Help: "Deliveries and IMAP writes with synchronous replication: replicated, unprotected (acknowledged without the replica), " +
+			Help: "Deliveries, IMAP writes and uploads with synchronous replication: replicated, unprotected (acknowledged without the replica), " +
 				"unconfirmed (stored, but not acknowledged) or refused (not stored)."}, []string{"backend", "result"}),
 		suspended: prometheus.NewDesc("murder_sync_suspended",
 			"1 from when a frontend stops waiting for a backend's replica, which has failed, until replication works again, else 0.", []string{"backend"}, nil),

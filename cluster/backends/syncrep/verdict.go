@@ -45,9 +45,10 @@ type Verdict struct {
 	Unknown bool      `json:"unknown,omitempty"`
 	Since   time.Time `json:"since,omitzero"` // when the protection ended
 	Cause   string    `json:"cause,omitempty"`
-	// Messages, counted by recipient, and IMAPCommands were acknowledged with one copy.
+	// Messages, counted by recipient, IMAPCommands, and Uploads by HTTP or ManageSieve were acknowledged with one copy.
 	Messages     int `json:"messages"`
 	IMAPCommands int `json:"imap_commands"`
+	Uploads      int `json:"uploads,omitempty"`
 	// Uncounted says why there may have been more.
 	Uncounted string `json:"uncounted,omitempty"`
 	Dismissed bool   `json:"dismissed,omitempty"`
@@ -70,14 +71,18 @@ func (v Verdict) count() string {
 	what, verb := admin.Count(v.Messages, "message"), "were"
 	if v.IMAPCommands > 0 {
 		what += " and " + admin.Count(v.IMAPCommands, "IMAP write")
-	} else if v.Messages == 1 {
+	}
+	if v.Uploads > 0 {
+		what += " and " + admin.Count(v.Uploads, "upload")
+	}
+	if v.Messages == 1 && v.IMAPCommands+v.Uploads == 0 {
 		verb = "was"
 	}
 
 	switch {
 	case v.Uncounted != "":
 		return fmt.Sprintf("At least %s %s acknowledged with one copy, and can be missing (%s)", what, verb, v.Uncounted)
-	case v.Messages+v.IMAPCommands == 0:
+	case v.Messages+v.IMAPCommands+v.Uploads == 0:
 		return "No message was acknowledged with one copy since, but older mail can be missing"
 	}
 	return fmt.Sprintf("%s %s acknowledged with one copy, and can be missing", what, verb)
@@ -236,6 +241,7 @@ type account struct {
 	Unreported   time.Time `json:"unreported,omitzero"` // see notes
 	Messages     int       `json:"messages,omitempty"`
 	IMAPCommands int       `json:"imap_commands,omitempty"`
+	Uploads      int       `json:"uploads,omitempty"`
 	CountedSince time.Time `json:"counted_since,omitzero"`
 
 	node string
@@ -269,8 +275,10 @@ func (s *Service) count(backend mbox.Server, from time.Time) (a account) {
 	s.cfg.Recent.Search(1, func(d *recent.Delivery) bool {
 		switch {
 		case !d.IsUnprotected(string(backend), from):
-		case d.IMAP:
+		case d.Protocol == "imap":
 			a.IMAPCommands++
+		case d.Protocol != "":
+			a.Uploads++
 		default:
 			a.Messages++
 		}
@@ -330,6 +338,7 @@ func (list accounts) addTo(v *Verdict) {
 	var gaps []string
 	for _, a := range list {
 		v.Messages, v.IMAPCommands = v.Messages+max(a.Messages, 0), v.IMAPCommands+max(a.IMAPCommands, 0)
+		v.Uploads += max(a.Uploads, 0)
 		switch {
 		case a.err != nil:
 			gaps = append(gaps, a.node+" does not respond")

@@ -125,6 +125,7 @@ func (d *daemon) loginConfig(auth *auth.Mechanisms, limits login.Limits, cert *t
 		Hostname: hostname(""), Version: version, Directory: d.node, Backends: d.backends, Auth: auth,
 		Namespace: namespace(&d.cfg.Namespace), Self: mbox.Server(d.cfg.Backends.Self), TLS: cert, Proxies: trusted, Limits: limits,
 		ProxiesEndTLS: d.cfg.TLS.TrustProxies, Logger: d.log, Metrics: d.scope,
+		Uploads: login.Uploads{Replication: &d.syncrep, Recent: &d.userStatus.Recent},
 	}, err
 }
 

@@ -1,0 +1,120 @@
+package http
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"sync"
+
+	"murder/internal/mbox"
+	"murder/proxy/login"
+)
+
+// An upload to a synchronous pair is acknowledged only when the replica has it.
+//
+// Cyrus logs each stored resource before it reports it (append_commit in imap/append.c; 3.2 to 3.12). But a bulk import sends its
+// status first (dav_post_import in imap/http_dav.c), so the barrier must follow the end of the response.
+
+// maxHeld is how much of a response waits in memory. Of a longer one only the last byte waits.
+const maxHeld = 1 << 20
+
+// admitUpload notes whether a request stores content, and fails if that is not allowed now.
+func (s *Server) admitUpload(r *http.Request, to *route) (err error) {
+	// Also without synchronous replication, which may be turned on during the request.
+	to.stores = mayStore(r)
+	if !to.stores || !s.cfg.Uploads.Synchronous(to.server) {
+		return nil
+	}
+
+	if isJMAPCall(r.URL.Path) {
+		var body []byte
+		if body, r.Body, err = readAhead(r.Body, maxInspected); err != nil {
+			return err
+		}
+		if to.stores = jmapStores(body); !to.stores {
+			return nil
+		}
+	}
+	return s.cfg.Uploads.Admit(to.server)
+}
+
+// awaitReplica returns nil when the client may receive the beginning of a response.
+func (s *Server) awaitReplica(res *http.Response, to *route) (err error) {
+	ctx, path := res.Request.Context(), res.Request.URL.Path
+	upload := login.Upload{Server: to.server, Protocol: "http", User: to.user, Target: path}
+	if conn, ok := res.Body.(io.ReadWriteCloser); ok && res.StatusCode == http.StatusSwitchingProtocols {
+		res.Body = webSocket{conn, ctx, s.cfg.Uploads, upload}
+		return nil
+	}
+	if !to.stores || res.StatusCode/100 != 2 || !s.cfg.Uploads.Synchronous(to.server) {
+		return nil
+	}
+
+	upload.Trees = s.cfg.Namespace.NonMailRoots(to.inbox)
+	if isJMAPCall(path) {
+		upload.Trees = []mbox.Name{to.inbox}
+	}
+	confirm := sync.OnceValue(func() error { return s.cfg.Uploads.Confirm(ctx, upload) })
+
+	defer to.conn.postponeDrain()() // a switchover would fail the confirmation
+	_, res.Body, err = readAhead(confirmedBody{res.Body, bufio.NewReader(res.Body), confirm}, maxHeld)
+	return err
+}
+
+// readAhead returns the beginning of a body, and a replacement that yields all of it.
+func readAhead(body io.ReadCloser, limit int64) ([]byte, io.ReadCloser, error) {
+	type readCloser struct {
+		io.Reader
+		io.Closer
+	}
+	head, err := io.ReadAll(io.LimitReader(body, limit))
+	return head, readCloser{io.MultiReader(bytes.NewReader(head), body), body}, err
+}
+
+// confirmedBody yields its last byte and its end only after confirm has succeeded.
+type confirmedBody struct {
+	io.Closer
+	in      *bufio.Reader
+	confirm func() error
+}
+
+func (b confirmedBody) Read(p []byte) (int, error) {
+	_, err := b.in.Peek(2)
+	if err == nil {
+		p = p[:min(len(p), b.in.Buffered()-1)]
+	} else if err == io.EOF {
+		err = b.confirm()
+	}
+
+	if err != nil {
+		return 0, err
+	}
+	return b.in.Read(p)
+}
+
+// webSocket is the backend's side of JMAP over WebSocket (RFC 8887). Frames are not parsed, so each may be an upload.
+type webSocket struct {
+	io.ReadWriteCloser
+	ctx     context.Context
+	uploads login.Uploads
+	upload  login.Upload
+}
+
+func (w webSocket) Write(p []byte) (int, error) {
+	if err := w.uploads.Admit(w.upload.Server); err != nil {
+		return 0, err
+	}
+	return w.ReadWriteCloser.Write(p)
+}
+
+func (w webSocket) Read(p []byte) (int, error) {
+	n, err := w.ReadWriteCloser.Read(p)
+	if n > 0 {
+		if err := w.uploads.Confirm(w.ctx, w.upload); err != nil {
+			return 0, err
+		}
+	}
+	return n, err
+}

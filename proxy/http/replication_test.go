@@ -1,0 +1,114 @@
+package http
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"murder/proxy/login"
+	"murder/proxy/login/logintest"
+)
+
+func newSyncSite(t *testing.T, handler http.HandlerFunc) (*site, *logintest.Replica) {
+	replica := new(logintest.Replica)
+	return newSite(t, handler, func(c *login.Config) { c.Uploads.Replication = replica }), replica
+}
+
+func TestOnlyUploadsNeedTheReplica(t *testing.T) {
+	s, replica := newSyncSite(t, echo)
+	jmap := func(call string) string { return `{"methodCalls": [["Email/query", {}, "0"], [` + call + `, "1"]]}` }
+	for _, tc := range []struct {
+		request, body string
+		stores        bool
+	}{
+		{"PUT /dav/a.ics", "x", true},
+		{"MOVE /dav/a.ics", "", true},
+		{"POST /dav/calendars/user/alice/Default/", "events", true},
+		{"POST /dav/calendars/user/alice/Outbox/", "free/busy", false},
+		{"REPORT /dav/", "query", false},
+		{"DELETE /dav/a.ics", "", false},
+		{"POST /jmap/upload/alice/", jmap(`"Email/get", {}`), true},
+		{"POST /jmap/", jmap(`"Email/get", {}`), false},
+		{"POST /jmap/", jmap(`"Email/import", {}`), true},
+		{"POST /jmap/", jmap(`"Email/set", {"create": null, "update": {"a": {"keywords/$seen": true}}, "destroy": ["b"]}`), false},
+		{"POST /jmap/", jmap(`"Email/set", {"update": {"a": {"mailboxIds/b": true}}}`), true},
+		{"POST /jmap/", jmap(`"Email/set", {"create": {"a": {}}}`), true},
+		{"POST /jmap/", jmap(`"Email/set", {"#update": {"resultOf": "0"}}`), true},
+		{"POST /jmap/", jmap(`"Email/get", {}` + strings.Repeat(" ", maxInspected)), true},
+		{"POST /jmap/", "compressed", true},
+	} {
+		for _, state := range []logintest.ReplicaState{logintest.Confirming, logintest.Late, logintest.Absent} {
+			t.Logf("%s %.150s, in state %d", tc.request, tc.body, state)
+			replica.Set(state)
+			before, c := s.requests.Load(), s.dial()
+			c.send(tc.request, alice, fmt.Sprint("Content-Length: ", len(tc.body)))
+			c.write(tc.body)
+
+			if tc.stores && state != logintest.Confirming {
+				c.want(503)
+			} else if c.want(200).body != tc.body {
+				t.Fatal("the body has changed")
+			}
+			if refused := s.requests.Load() == before; refused != (tc.stores && state == logintest.Absent) {
+				t.Fatalf("refused before it reached the backend: %t", refused)
+			}
+			c.Close()
+		}
+	}
+}
+
+func TestFailedUploadDoesNotWait(t *testing.T) {
+	s, replica := newSyncSite(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusPreconditionFailed) })
+	replica.Set(logintest.Late)
+	s.dial().ask(412, "PUT /dav/a.ics", alice)
+}
+
+func TestLongResponseIsConfirmedAtItsEnd(t *testing.T) {
+	const size = 2 * maxHeld
+	finish := make(chan struct{}, 1)
+	s, replica := newSyncSite(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Write(make([]byte, size))
+		select {
+		case <-finish:
+		case <-r.Context().Done():
+		}
+	})
+
+	for _, state := range []logintest.ReplicaState{logintest.Confirming, logintest.Late} {
+		c := s.dial()
+		c.send("POST /dav/import", alice)
+		res, err := http.ReadResponse(c.in, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		replica.Set(state)
+		finish <- struct{}{}
+
+		n, err := io.Copy(io.Discard, res.Body)
+		res.Body.Close()
+		if confirmed := state == logintest.Confirming; confirmed != (n == size) || confirmed != (err == nil) {
+			t.Errorf("state %d: got %d of %d bytes: %v", state, n, size, err)
+		}
+	}
+}
+
+func TestWebSocketWaitsForTheReplica(t *testing.T) {
+	s, replica := newSyncSite(t, func(w http.ResponseWriter, _ *http.Request) {
+		conn, in, _ := http.NewResponseController(w).Hijack()
+		defer conn.Close()
+		io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
+		io.Copy(conn, in)
+	})
+	c := s.dial()
+	c.ask(101, "GET /jmap/ws/", alice, "Connection: Upgrade", "Upgrade: websocket")
+	c.write("first\n")
+	if line, err := c.in.ReadString('\n'); line != "first\n" {
+		t.Fatalf("got %q: %v", line, err)
+	}
+
+	replica.Set(logintest.Late)
+	c.write("second\n")
+	c.wantClosed()
+}

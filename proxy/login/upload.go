@@ -1,0 +1,69 @@
+package login
+
+import (
+	"context"
+	"time"
+
+	"murder/internal/mbox"
+	"murder/internal/recent"
+)
+
+// Replication decides when an upload may be acknowledged. *syncrep.Service satisfies it.
+type Replication interface {
+	// Synchronous reports whether Confirm may block or fail.
+	Synchronous(server mbox.Server) bool
+	// Admit fails if nothing may be stored on the server now. It does not block.
+	Admit(server mbox.Server) error
+	// Confirm succeeds when what the server has stored may be acknowledged. It reports whether that has only one copy.
+	Confirm(ctx context.Context, server mbox.Server, stored []mbox.Stored) (unprotected bool, err error)
+}
+
+// Uploads makes requests that store content wait for a synchronous replica. The zero value never waits.
+type Uploads struct {
+	Replication Replication
+	Recent      *recent.Log // gets those that are acknowledged with one copy
+}
+
+// Upload is a request that a backend has executed.
+type Upload struct {
+	Server mbox.Server
+	// Trees are the mailboxes in or below which it has stored content.
+	Trees []mbox.Name
+	// These are for murderctl trace.
+	Protocol, User, Target string
+}
+
+// Synchronous reports whether Admit may fail, and Confirm block or fail.
+func (u Uploads) Synchronous(server mbox.Server) bool {
+	return u.Replication != nil && u.Replication.Synchronous(server)
+}
+
+// Admit fails if no upload may be sent to the server now.
+func (u Uploads) Admit(server mbox.Server) error {
+	if !u.Synchronous(server) {
+		return nil
+	}
+	return u.Replication.Admit(server)
+}
+
+// Confirm returns nil when the client may learn that its upload has succeeded.
+func (u Uploads) Confirm(ctx context.Context, up Upload) error {
+	if !u.Synchronous(up.Server) {
+		return nil
+	}
+
+	var stored []mbox.Stored
+	for _, root := range up.Trees {
+		stored = append(stored, mbox.Stored{Mailbox: root, Subtree: true})
+	}
+	unprotected, err := u.Replication.Confirm(ctx, up.Server, stored)
+	if err != nil {
+		return err
+	}
+
+	if unprotected { // under no user, because it is no delivery
+		u.Recent.AddDelivery("", recent.Delivery{At: time.Now(), Code: 250, Unprotected: true, Protocol: up.Protocol,
+			Backend: string(up.Server), From: up.User, To: up.Target})
+	}
+	return nil
+}
