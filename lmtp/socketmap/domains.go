@@ -13,6 +13,9 @@ import (
 //
 // The zero value allows every domain. Its methods may be called from any goroutine.
 type Domains struct {
+	// OnBackendLookup, if set, is called when LastBackendLookup changes, before the response to that query.
+	OnBackendLookup func()
+
 	names  atomic.Pointer[map[string]bool] // nil for no limit
 	routed atomic.Bool                     // a routing map has been queried
 	direct atomic.Pointer[time.Time]       // see LastBackendLookup
@@ -48,6 +51,9 @@ func (d *Domains) note(table, key string) {
 	direct := table == "transport" || table == "backend" && strings.Contains(key, "@")
 	if direct && time.Since(d.LastBackendLookup()) > time.Second {
 		d.direct.Store(new(time.Now()))
+		if d.OnBackendLookup != nil {
+			d.OnBackendLookup()
+		}
 	}
 	if !d.routed.Load() && (direct || isTransport(table)) {
 		d.routed.Store(true)

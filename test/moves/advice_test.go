@@ -3,7 +3,9 @@
 package moves
 
 import (
+	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -80,9 +82,34 @@ func TestPlansSayWhyTheyWait(t *testing.T) {
 		}
 	}
 
+	restartFrontend := func() {
+		noError(t, s.Kill("f1"))
+		noError(t, s.Start("f1"))
+		s.AwaitEqual(t)
+	}
+
+	restartFrontend()
+	for _, command := range all {
+		out, err := s.Murderctl(t.Context(), "c1", command...)
+		if plan := fmt.Sprintf("%s%v", out, err); strings.Contains(plan, "move.settle") || !strings.Contains(plan, "repeat with --yes") {
+			t.Errorf("%q, without a transport map: %s", command, plan)
+		}
+	}
+
+	noError(t, os.Remove(filepath.Join(filepath.Dir(s.Env("F1_CONFIG")), "data", "transport-map.json"))) // as after an upgrade
+	restartFrontend()
 	wantReason("f1 has just started", all...)
 	must[string](t)(s.transport("kim"))
+	restartFrontend()
 	wantReason("the transport map of f1 was queried", all...)
+
+	wantIn(t, s.ctl(t, "backend", "switch-over", s.be1.Server, "--yes", "--detach"), "waiting for MTA queues until ")
+	s.AwaitEqual(t)
+	overview, _ := s.Murderctl(t.Context(), "f1", "status") // it fails for any problem
+	t.Logf("%s", overview)
+	wantIn(t, string(overview), s.be1.Server+": switch-over: waiting for MTA queues until ")
+	wantIn(t, s.ctl(t, "backend", "switch-over", s.be1.Server, "--yes", "--now"), "the users are on "+s.be2.Server)
+
 	noError(t, s.Kill("f1"))
 	wantReason("f1 is unreachable", moveKim)
 

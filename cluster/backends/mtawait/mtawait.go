@@ -25,9 +25,8 @@ const (
 // Config connects the service to its node.
 type Config struct {
 	// Settle returns move.settle, and whether the configuration sets it.
-	Settle func() (wait time.Duration, explicit bool)
-	// LastLookup returns when an MTA last asked this process for a recipient's backend, or the zero time.
-	LastLookup func() time.Time
+	Settle  func() (wait time.Duration, explicit bool)
+	DataDir string
 }
 
 // Service is one node's part in the decision.
@@ -35,6 +34,7 @@ type Service struct {
 	host    *service.Host
 	cfg     Config
 	started time.Time
+	lookups *lookups
 }
 
 // Wait is the time before an operation starts. The zero value starts it at once.
@@ -50,7 +50,7 @@ func (w Wait) Explain() string {
 
 // usage is a frontend's response.
 type usage struct {
-	Uptime   time.Duration `json:"uptime"`
+	Known    time.Duration `json:"uptime"`    // how far back it knows its lookups
 	LookedUp bool          `json:"looked_up"` // within inUseFor
 }
 
@@ -63,13 +63,20 @@ type frontend struct {
 
 // Register adds the service to a node that is being opened.
 func Register(h *service.Host, cfg Config) *Service {
-	s := &Service{host: h, cfg: cfg, started: time.Now()}
+	s := &Service{host: h, cfg: cfg, started: time.Now(), lookups: openLookups(cfg.DataDir, h.Log)}
 	h.Register(service.Service{Name: "mta-wait", Calls: []service.Call{service.Handle(callUsage, service.Coordinators, s.localUsage)}})
 	return s
 }
 
+// NoteLookup must be called before this node gives an MTA the address of a backend.
+func (s *Service) NoteLookup() { s.lookups.note(time.Now()) }
+
 func (s *Service) localUsage(context.Context, identity.Member, service.None) (usage, error) {
-	return usage{Uptime: time.Since(s.started), LookedUp: time.Since(s.cfg.LastLookup()) < inUseFor}, nil
+	h := s.lookups.read()
+	if s.host.State().ClusterVersion() < fsm.Version7 { // a release that ignores the file may have run in between
+		h.Since = s.started
+	}
+	return usage{Known: time.Since(h.Since), LookedUp: time.Since(h.LastLookup) < inUseFor}, nil
 }
 
 // Needed returns the wait for an operation that is submitted now. It runs on a coordinator.
@@ -118,7 +125,7 @@ func decide(settle time.Duration, frontends []frontend) Wait {
 		switch {
 		case !f.responded:
 			return Wait{settle, f.id + " is unreachable or runs an older release, and may have served a transport map"}
-		case f.Uptime < settle:
+		case f.Known < settle:
 			return Wait{settle, f.id + " has just started, and may have served a transport map before"}
 		}
 	}

@@ -1,6 +1,9 @@
 package mtawait
 
 import (
+	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -13,9 +16,9 @@ import (
 const settle = 15 * time.Minute
 
 func TestDecide(t *testing.T) {
-	idle := frontend{"f1", true, usage{Uptime: settle}}
-	restarted := frontend{"f2", true, usage{Uptime: settle - time.Second}}
-	queried := frontend{"f3", true, usage{Uptime: time.Hour, LookedUp: true}}
+	idle := frontend{"f1", true, usage{Known: settle}}
+	restarted := frontend{"f2", true, usage{Known: settle - time.Second}}
+	queried := frontend{"f3", true, usage{Known: time.Hour, LookedUp: true}}
 	for _, c := range []struct {
 		frontends []frontend
 		want      Wait
@@ -52,12 +55,40 @@ func TestNeeded(t *testing.T) {
 		"configured off":  {0, true, time.Now(), 0},
 	} {
 		s := Register(&service.Host{ID: "f1", Role: identity.Coordinator, State: m.View}, Config{
-			Settle:     func() (time.Duration, bool) { return c.settle, c.explicit },
-			LastLookup: func() time.Time { return c.lookup },
+			Settle:  func() (time.Duration, bool) { return c.settle, c.explicit },
+			DataDir: t.TempDir(),
 		})
+		s.lookups.note(c.lookup)
 		s.started = s.started.Add(-48 * time.Hour)
 		if got := s.Needed(t.Context()); got.For != c.want {
 			t.Errorf("%s: got %+v, want %v", name, got, c.want)
 		}
+	}
+}
+
+func TestHistorySurvivesARestart(t *testing.T) {
+	dir := t.TempDir()
+	start := func() *lookups { return openLookups(dir, slog.Default()) }
+	write := func(name, text string) {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	start()
+	write("identity.json", "{}")
+	if h := start().read(); h != (history{}) {
+		t.Errorf("without a lookup: %+v", h)
+	}
+
+	now := time.Now()
+	start().note(now)
+	if h := start().read(); !h.LastLookup.Equal(now) {
+		t.Errorf("after a lookup: %+v", h)
+	}
+
+	write(lookupsFile, "corrupt")
+	if since := start().read().Since; since.Before(now) || !start().read().Since.Equal(since) {
+		t.Errorf("after the loss of the file, the history begins at %v", since)
 	}
 }

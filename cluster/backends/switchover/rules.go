@@ -47,13 +47,16 @@ type openFacts struct {
 	switched bool
 }
 
+// replacedBy reports whether a request takes the place of this switchover, to start at once.
+func (f openFacts) replacedBy(named mbox.Server, req Request) bool {
+	return f.settling && named == f.From && req.Now && !req.Cancel
+}
+
 // check returns why a request that names one of its servers can neither follow nor cancel it.
 func (f openFacts) check(named mbox.Server, req Request) error {
 	switch {
 	case named != f.From:
 		return outcome.Refuse("the switchover from %s has not finished: follow it with murderctl backend switch-over %[1]s --yes", f.From)
-	case req.Now && !req.Cancel && f.settling:
-		return outcome.Refuse("a switchover of %s is waiting for move.settle: run murderctl backend switch-over %[1]s --cancel, then repeat this command", named)
 	case req.Cancel && f.switched:
 		return outcome.Refuse("the users are already on %s: to go back, run murderctl backend switch-over %[1]s", f.To)
 	}

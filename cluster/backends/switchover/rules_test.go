@@ -13,13 +13,17 @@ func TestRequestsDuringASwitchover(t *testing.T) {
 		facts openFacts
 		want  [len(requests)]string
 	}{
-		"settling":  {openFacts{settling: true}, [...]string{"", "a --cancel", "", ""}},
+		"settling":  {facts: openFacts{settling: true}},
 		"comparing": {},
 		"switched":  {openFacts{switched: true}, [...]string{"", "", "already on b", "already on b"}},
 	} {
 		c.facts.From, c.facts.To = "a", "b"
 		for i, req := range requests {
 			for named, want := range map[mbox.Server]string{"a": c.want[i], "b": "has not finished"} {
+				replaces := name == "settling" && named == "a" && req == Request{Now: true}
+				if c.facts.replacedBy(named, req) != replaces {
+					t.Errorf("%s, %+v for %s: want replacedBy to be %t", name, req, named, replaces)
+				}
 				err := c.facts.check(named, req)
 				if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 					t.Errorf("%s, %+v for %s: got %v, want %q", name, req, named, err, want)

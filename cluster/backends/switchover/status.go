@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"time"
 
 	"murder/cluster/admin"
 	"murder/fsm"
@@ -21,6 +22,8 @@ type Status struct {
 	Mailboxes int    `json:"mailboxes"`
 	Compared  int    `json:"compared"` // in this step
 	Finished  bool   `json:"finished"`
+	// StartsAt is when its wait for MTA queues ends. It is absent if there is none, or if the leader does not respond.
+	StartsAt time.Time `json:"starts_at,omitzero"`
 	// Error says why the last attempt failed.
 	Error string `json:"error,omitempty"`
 	Outcome
@@ -73,11 +76,17 @@ func (s *Service) findings() (list []admin.Finding) {
 		return nil
 	}
 	for _, st := range Latest(s.host.State()) {
-		if !st.Finished {
-			list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "replica", Subject: st.Backend,
-				Detail: "its switchover to " + st.Replica + " is " + cmp.Or(st.Step, "waiting to start"),
-				Next:   "wait, or stop it with murderctl backend switch-over " + admin.ShellWord(st.Backend) + " --cancel"})
+		if st.Finished {
+			continue
 		}
+
+		command := "murderctl backend switch-over " + admin.ShellWord(st.Backend)
+		step, next := cmp.Or(st.Step, "waiting to start"), "wait, or stop it with "+command+" --cancel"
+		if settling(s.host.State(), st.Job) {
+			step, next = "waiting for MTA queues to empty", next+"; if all mail arrives through frontends: "+command+" --now"
+		}
+		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "replica", Subject: st.Backend,
+			Detail: "its switchover to " + st.Replica + " is " + step, Next: next})
 	}
 	return list
 }

@@ -7,6 +7,7 @@
 package switchover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,6 +64,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	h.Register(service.Service{Name: "switchover", Findings: s.findings, Calls: []service.Call{
 		service.Handle(callReady, service.Coordinators, s.ready),
 		service.Handle(callHold, service.Coordinators, s.confirmHold),
+		service.Handle(callWait, service.AnyMember, s.remainingWait),
 	}})
 	cfg.Jobs.Handle(kind, jobs.Kind{Run: s.run, Abort: s.abort, Inspect: "murderctl backend replica list # job"})
 }
@@ -89,11 +91,15 @@ type Report struct {
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
 		admin.JSON(admin.Route{Method: "GET", Path: Path, Access: admin.AccessRead, Summary: "List the latest switchover of each backend."},
-			func(context.Context, *http.Request, admin.None) ([]Status, error) {
+			func(ctx context.Context, _ *http.Request, _ admin.None) ([]Status, error) {
 				if !s.host.Member() {
 					return nil, service.ErrNotMember
 				}
-				return Latest(s.host.State()), nil
+				list := Latest(s.host.State())
+				for i := range list {
+					list[i].StartsAt = s.startOf(ctx, list[i].Job)
+				}
+				return list, nil
 			}),
 		admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, Timeout: 2 * readyLimit, Event: "asked to switch over",
 			Summary: "Plan, start or cancel the swap of a backend with its replica. On a coordinator."},
@@ -109,8 +115,10 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	if open, ok := v.SwitchoverOf(from); ok {
-		return s.serveOpen(ctx, v, open, from, req)
+	open, isOpen := v.SwitchoverOf(from)
+	facts := openFacts{Switchover: open, settling: settling(v, open.ID.Job), switched: switched(v, open)}
+	if isOpen && !facts.replacedBy(from, req) {
+		return s.serveOpen(ctx, v, facts, from, req)
 	} else if req.Cancel {
 		return Report{}, outcome.Refuse("%s is not being switched over", from)
 	}
@@ -141,6 +149,13 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	if !req.Apply {
 		return r, nil
 	}
+
+	if isOpen {
+		req.Zone = cmp.Or(req.Zone, statusOf(v, open.ID.Job).Zone)
+		if err := s.withdraw(ctx, open); err != nil {
+			return Report{}, err
+		}
+	}
 	item := fsm.SwitchoverItem(from, to)
 	item.Size = uint64(r.Mailboxes)
 	spec := fsm.JobSpec{Kind: kind, Title: "backend switch-over " + string(from), By: req.By, Params: req.Zone,
@@ -150,15 +165,15 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 		return Report{}, err
 	}
 	r.Status, r.Applied = statusOf(s.host.State(), id), true
+	r.StartsAt = s.startOf(ctx, id)
 	return r, nil
 }
 
 // serveOpen responds for a server that is in a switchover already. Repeating the command follows that one.
-func (s *Service) serveOpen(ctx context.Context, v *fsm.View, open fsm.Switchover, named mbox.Server, req Request) (Report, error) {
+func (s *Service) serveOpen(ctx context.Context, v *fsm.View, open openFacts, named mbox.Server, req Request) (Report, error) {
 	r := Report{Status: statusOf(v, open.ID.Job), Plan: fmt.Sprintf("%s is already being switched over to %s.", open.From, open.To)}
-	job, _ := v.Job(open.ID.Job)
-	facts := openFacts{Switchover: open, settling: r.Step == "" && job.Limits.Delay > 0, switched: switched(v, open)}
-	if err := facts.check(named, req); err != nil || !req.Cancel {
+	r.StartsAt = s.startOf(ctx, r.Job)
+	if err := open.check(named, req); err != nil || !req.Cancel {
 		return r, err
 	}
 

@@ -32,7 +32,7 @@ func newBackendSwitchOver(c *ctl) *cobra.Command {
 	}
 	opts.yes = yesFlag(cmd)
 	cmd.Flags().BoolVar(&opts.detach, "detach", false, "exit once the work has started")
-	cmd.Flags().BoolVar(&req.Now, "now", false, "do not wait for move.settle; safe if all mail arrives through frontends")
+	cmd.Flags().BoolVar(&req.Now, "now", false, "skip or end the wait for move.settle; safe if all mail arrives through frontends")
 	cmd.Flags().BoolVar(&req.Cancel, "cancel", false, "stop a switchover that has not switched yet")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req.Backend, req.By = args[0], operatorName()
@@ -49,7 +49,7 @@ func newBackendSwitchOver(c *ctl) *cobra.Command {
 		}
 		if !opts.detach {
 			if report.Status, err = c.followSwitchover(cmd, report.Status); err != nil {
-				return fmt.Errorf("the work continues; to follow it, repeat the command: %w", err)
+				return fmt.Errorf("%w; the switchover continues: repeat the command to follow it, or add --cancel to stop it", err)
 			}
 		}
 		if err := c.show(cmd, report, output.Table{Foot: describeSwitchover(report.Status)}); err != nil || opts.detach {
@@ -89,6 +89,8 @@ func describeSwitchover(s switchover.Status) string {
 			text += fmt.Sprintf("; %d mailboxes were changed past the frontends, and have been merged", s.Merged)
 		}
 		return text
+	case !s.StartsAt.IsZero():
+		return "waiting for MTA queues until " + s.StartsAt.Local().Format(time.TimeOnly) + "; if all mail arrives through frontends, repeat it with --now"
 	case s.Step == "":
 		return "waiting to start"
 	case s.Switched:
@@ -113,7 +115,7 @@ func (c *ctl) followSwitchover(cmd *cobra.Command, s switchover.Status) (switcho
 		select {
 		case <-time.After(c.pollInterval()):
 		case <-cmd.Context().Done():
-			return s, cmd.Context().Err()
+			return s, errors.New("interrupted")
 		}
 		var list []switchover.Status
 		err := c.ask(cmd, func(ctx context.Context, client *admin.Client) (err error) {
@@ -127,6 +129,7 @@ func (c *ctl) followSwitchover(cmd *cobra.Command, s switchover.Status) (switcho
 		case i < 0 || list[i].Job < s.Job: // not applied there yet
 		case list[i].Job > s.Job:
 			return s, errors.New("another switchover has started since")
+		case !s.StartsAt.IsZero() && list[i].StartsAt.Sub(s.StartsAt).Abs() < time.Minute: // the estimate varies slightly
 		default:
 			s = list[i]
 		}

@@ -15,6 +15,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
+	"murder/cluster/backends/switchover"
 	"murder/cmd/murderctl/output"
 )
 
@@ -29,6 +30,8 @@ type overview struct {
 	Replicas []failover.Status `json:"replicas"`
 	Jobs     []move.PlanStatus `json:"jobs"` // that are not finished, or have failed moves
 	Findings []admin.Finding   `json:"findings"`
+	// Switchovers are those that are not finished.
+	Switchovers []switchover.Status `json:"switchovers,omitempty"`
 	// Unknown says why a part could not be read.
 	Unknown map[string]string `json:"unknown,omitempty"`
 }
@@ -81,6 +84,11 @@ func fetchOverview(ctx context.Context, client *admin.Client) (overview, error) 
 		replicas, replicasErr = admin.Call[[]failover.Status](ctx, client, "GET", failover.PathReplicas, nil)
 	})
 	all.Go(func() { plans, jobsErr = move.Client{Client: client}.Plans(ctx) })
+	all.Go(func() {
+		// An error is ignored: older nodes lack this route, and the findings name these switchovers too.
+		latest, _ := admin.Call[[]switchover.Status](ctx, client, "GET", switchover.Path, nil)
+		o.Switchovers = slices.DeleteFunc(latest, func(s switchover.Status) bool { return s.Finished })
+	})
 	all.Go(func() { // the findings first: they make the frontends probe
 		o.Findings, findingsErr = client.Findings(ctx)
 		backends, backendsErr = client.AllNodes().Backends(ctx)
@@ -246,6 +254,9 @@ func (o overview) jobs() (rows []string) {
 		if j := r.Job; j != nil && (!j.Finished || j.State == "failed") {
 			rows = append(rows, r.Backend+": "+describeJob(j))
 		}
+	}
+	for _, s := range o.Switchovers {
+		rows = append(rows, s.Backend+": switch-over: "+describeSwitchover(s))
 	}
 	for _, p := range o.Jobs {
 		row := fmt.Sprintf("%d (%s): %s, %d of %d moved", p.ID, p.Title, p.State, p.Done, p.Total)

@@ -40,7 +40,8 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
 		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
 	d.enroll.Register(h, d.enrollConfig(registry))
-	mtaWait := mtawait.Register(h, mtawait.Config{Settle: d.moveSettle, LastLookup: d.domains.LastBackendLookup})
+	mtaWait := mtawait.Register(h, mtawait.Config{Settle: d.moveSettle, DataDir: d.cfg.Node.DataDir})
+	d.domains.OnBackendLookup = mtaWait.NoteLookup
 	d.mover.Register(h, move.Config{Backends: registry, Jobs: runner, Settings: d.moveSettings, TempDir: d.cfg.Node.DataDir,
 		Occupants: d.services.occupants, MTAWait: mtaWait})
 	d.switchover.Register(h, switchover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Occupants: d.services.occupants,
