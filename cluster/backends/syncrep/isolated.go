@@ -31,7 +31,7 @@ type notes struct {
 // isolation keeps each delivery from waiting for places that do not respond.
 type isolation struct {
 	cause     string
-	noWitness bool
+	noWitness bool // or it is sealed: the backend may be a replica by now, and must store nothing
 }
 
 func (s *Service) notesPath() string { return filepath.Join(s.cfg.DataDir, notesFile) }
@@ -112,7 +112,7 @@ func (s *Service) acknowledge(ctx context.Context, server mbox.Server, stored []
 		return false, ctx.Err()
 	}
 	if isolated {
-		s.isolate(server, errors.Is(err, errUnrecorded))
+		s.isolate(server, errors.Is(err, errUnrecorded) || errors.Is(err, errReplaced) && local.Strict)
 	}
 	if errors.Is(err, errUnrecorded) {
 		return true, s.note(server)
@@ -214,16 +214,16 @@ func (s *Service) report(ctx context.Context, server mbox.Server) (done bool) {
 }
 
 func (s *Service) retryWitness(ctx context.Context, p pair, c fsm.ChangeProtection) {
-	node := recordOf(s.host.State(), p.backend).Witness
-	if node == "" {
+	local := recordOf(s.host.State(), p.backend)
+	if local.Witness == "" {
 		return
 	}
-	_, err := p.witness(node)(ctx, c)
+	record, err := p.witness(local.Witness)(ctx, c)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if state, isolated := s.isolated[p.backend]; isolated {
-		state.noWitness = err != nil
+		state.noWitness = err != nil || record.Seal != 0 && local.Strict
 		s.isolated[p.backend] = state
 	}
 }

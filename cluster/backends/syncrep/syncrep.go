@@ -152,6 +152,9 @@ func (s *Service) Confirm(ctx context.Context, server mbox.Server, stored []mbox
 	default:
 		unprotected, err = s.confirmOrSuspend(ctx, current, stored)
 	}
+	if err == nil && unprotected && lastFence(s.host.State(), server) != lastFence(v, server) {
+		err = errReplaced // during a long pause of this node; the server may be in use again, with a new disk
+	}
 
 	count := func(result string) { s.metrics.writes.WithLabelValues(string(v.CurrentName(server)), result).Inc() }
 	switch {
@@ -164,6 +167,11 @@ func (s *Service) Confirm(ctx context.Context, server mbox.Server, stored []mbox
 		count(resultReplicated)
 	}
 	return unprotected, nil
+}
+
+func lastFence(v *fsm.View, server mbox.Server) int64 {
+	b, _ := v.Backend(v.CurrentName(server))
+	return b.FencedAt
 }
 
 // roleObstacle returns why a server's role allows no barrier, or nil.
