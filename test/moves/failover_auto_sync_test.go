@@ -4,6 +4,8 @@ package moves
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -73,6 +75,28 @@ func TestProtectedPairFailsOverWhateverItsLag(t *testing.T) {
 	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
 	s.status(t, s.be1, "it has failed over", func(st failover.Status) bool { return st.State == failover.StateReturned })
 	s.wantMail(t, "kim", "INBOX", "first")
+}
+
+func TestProtectedPairWithABrokenFenceProgram(t *testing.T) {
+	t.Parallel()
+	s, pair := startAutoPair(t, "prefer")
+	noError(t, os.WriteFile(filepath.Join(s.dir, "broken"), nil, 0o600))
+	s.be1.Kill()
+	s.ctl(t, "backend", "replica", "auto", s.be1.Server, "--after", "2s")
+	s.awaitDelivery(t, "kim", "after")
+	s.wantMail(t, "kim", "INBOX", "first", "after")
+	pair.wantEvent(t, "the fence program failed")
+
+	s.status(t, s.be1, "it may start", func(st failover.Status) bool { return st.State == failover.StateReturned })
+	noError(t, s.be1.Start())
+	pair.awaitSync(t, s.be2, "protected")
+	s.ctl(t, "backend", "replica", "auto", s.be2.Server, "--after", "2s", "--fence", "required")
+	s.be2.Kill()
+	st := s.status(t, s.be2, "the failover fails", func(st failover.Status) bool { return st.Job != nil && st.Job.State == "failed" })
+	if st.State != failover.StateActive || !strings.Contains(st.Job.Error, "no power switch") {
+		t.Fatalf("after the fence program has failed: %+v, %+v", st, st.Job)
+	}
+	s.awaitDoctor(t, "less than an hour ago")
 }
 
 func TestLostMailIsReportedUntilItIsDismissed(t *testing.T) {

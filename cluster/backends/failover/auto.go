@@ -20,80 +20,11 @@ import (
 )
 
 const (
-	// settingAuto and a servername hold an autoSetting.
-	settingAuto = "auto-failover/"
-	byAuto      = admin.AutoFailover
-	autoEvery   = 250 * time.Millisecond
-	minAutoWait = time.Second
-	maxAutoWait = 24 * time.Hour
+	byAuto    = admin.AutoFailover
+	autoEvery = 250 * time.Millisecond
 	// maxAutoPause limits the time between two looks at a backend whose failover is refused.
 	maxAutoPause = 5 * time.Second
 )
-
-// autoSetting enables automatic failover for a backend and one replica, whichever of the two is in service.
-type autoSetting struct {
-	With    mbox.Server `json:"with"`
-	Seconds int         `json:"seconds"`
-}
-
-// autoWait returns for how long a backend must be dead before it fails over automatically, or 0.
-func autoWait(v *fsm.View, backend, replica mbox.Server) time.Duration {
-	for _, pair := range [][2]mbox.Server{{backend, replica}, {replica, backend}} {
-		var set autoSetting
-		if json.Unmarshal([]byte(v.Setting(settingAuto+string(pair[0]))), &set) == nil && set.With == pair[1] {
-			return time.Duration(set.Seconds) * time.Second
-		}
-	}
-	return 0
-}
-
-// setAuto enables automatic failover, or disables it if the request has no wait.
-func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
-	v, b, err := s.find(ctx, req.Backend)
-	if err != nil {
-		return Report{}, err
-	}
-	replica, wait := v.Pair(b.Name).Replica(), time.Duration(req.AutoSeconds)*time.Second
-	facts := autoFacts{node: s.host.ID, canPowerOff: len(s.cfg.FenceExec()) > 0}
-	if wait > 0 && facts.canPowerOff { // it queries the leader
-		facts.relayed = s.isRelayed(ctx, v, b.Name, replica)
-	}
-	if err := checkAuto(v, b.Name, req.AutoSeconds, facts); err != nil {
-		return Report{}, err
-	}
-
-	r, value := Report{Applied: true, Plan: fmt.Sprintf("%s fails over only on your command.", b.Name)}, []byte(nil)
-	if wait > 0 {
-		r.Plan = fmt.Sprintf("If %s is dead for %v, or opens no mailbox for so long, it is powered off and fails over to %s.", b.Name, wait, replica)
-		if until := lastAttempts(v, b.Name, replica).tried.Add(quietPeriod); until.After(s.host.Now()) {
-			r.Plan += " That applies from " + until.Format(time.DateTime+" MST") + ", an hour after this pair's last attempt."
-		}
-		if why := s.whyUnusable(ctx, replica); why != "" {
-			r.Plan += "\nWARNING: a failover may be refused: " + why + "."
-		}
-		if value, err = json.Marshal(autoSetting{replica, req.AutoSeconds}); err != nil {
-			return Report{}, err
-		}
-	}
-	err = s.storeAuto(ctx, b.Name, replica, string(value))
-	if it, open := v.OpenJobItem(itemName(b.Name)); err == nil && open && it.State == fsm.ItemFailed && !v.Fenced(b.Name) {
-		err = s.cfg.Jobs.Abort(ctx, it.ID.Job) // the operator has dealt with it
-	}
-	s.host.Log.Warn("automatic failover set", "backend", b.Name, "wait", wait, "by", req.By)
-	r.Status = statusOf(s.host.State(), b.Name, nil)
-	return r, err
-}
-
-// storeAuto replaces a pair's autoSetting, which may be under either name.
-func (s *Service) storeAuto(ctx context.Context, backend, replica mbox.Server, value string) error {
-	return errors.Join(s.host.Propose(ctx, fsm.SetSetting{Key: settingAuto + string(backend), Value: value}),
-		s.host.Propose(ctx, fsm.SetSetting{Key: settingAuto + string(replica)}))
-}
-
-func (s *Service) isRelayed(ctx context.Context, v *fsm.View, backend, replica mbox.Server) bool {
-	lag := s.lagOf(ctx, backend)
-	return replication.Last(v, backend, replica).Relayed || lag != nil && lag.Route == replication.RouteRelay
-}
 
 // autopilot is the leader's task that starts automatic failovers, and the returns that follow them.
 type autopilot struct {
@@ -202,7 +133,7 @@ func (a *autopilot) checkFenceExec() []admin.Finding {
 	}
 	v := a.host.State()
 	for backend, replica := range v.Replicas {
-		if autoWait(v, backend, replica) > 0 {
+		if autoFence(v, backend, replica) == fenceRequired {
 			return []admin.Finding{{Level: admin.LevelProblem, Kind: "replica", Subject: string(backend),
 				Detail: "its automatic failover can fail: failover.fence_exec is not set on " + a.host.ID,
 				Next:   "set it there, reload, and try it with murderctl backend test-fence"}}
@@ -214,21 +145,18 @@ func (a *autopilot) checkFenceExec() []admin.Finding {
 // consider starts a backend's failover if that is due, or returns what prevents it.
 func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) error {
 	v := a.host.State()
-	o := outage{now: a.host.Now(), wait: autoWait(v, backend, replica), replica: replica}
-	it, _ := v.OpenJobItem(itemName(backend))
-	if o.wait == 0 || v.Fenced(backend) || hasRunningJob(v, backend) {
+	o := outage{wait: autoWait(v, backend, replica), replica: replica, recorded: isRecorded(v, backend)}
+	if o.wait == 0 || isBeingReplaced(v, backend) || !a.observe(ctx, v, backend, &o) {
 		return nil
 	}
-	due, err := a.observe(ctx, v, backend, &o)
-	if !due {
+	if err := a.monitor.AwaitStored(ctx, backend); err != nil {
 		return err
 	}
 
+	v, o.now = a.host.State(), a.host.Now()
+	it, _ := v.OpenJobItem(itemName(backend))
 	o.point, o.last = replication.Last(v, backend, replica), lastAttempts(v, backend, replica)
-	o.replicaContacts, _, err = a.cfg.Backends.Health.Contacts(ctx, replica)
-	if err != nil {
-		return err
-	}
+	o.replicaContacts, _ = a.cfg.Backends.Health.Contacts(ctx, replica, a.absentNodes(&o)...)
 	verdict, err := a.cfg.Sync.Judge(ctx, backend)
 	if err != nil {
 		return err
@@ -246,39 +174,9 @@ func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) 
 	if planned, ok := v.SwitchoverOf(backend); ok { // it cannot succeed now, but may be waiting for move.settle
 		return cmp.Or(a.cfg.Jobs.Abort(ctx, planned.ID.Job), errors.New("its switchover is being canceled first"))
 	}
-	_, err = a.planFailover(ctx, Request{Backend: string(backend), Apply: true, By: byAuto, automatic: true, spoolClosed: !o.closedSince.IsZero()})
+	_, err = a.planFailover(ctx, Request{Backend: string(backend), Apply: true, By: byAuto, automatic: true, spoolClosed: !o.closedSince.IsZero(),
+		alive: o.alive, fenceOptional: autoFence(v, backend, replica) == fenceOptional})
 	return err
-}
-
-// observe adds the evidence to an outage, and reports whether the backend has failed the leader for the whole wait.
-func (a *autopilot) observe(ctx context.Context, v *fsm.View, backend mbox.Server, o *outage) (due bool, err error) {
-	if test, closed := a.closedSpool(ctx, backend); closed {
-		o.closedSince = a.host.Now().Add(-time.Since(test.ClosedSince))
-		o.replicaClosed = a.lastClosed(ctx, v.Pair(backend).Replica())
-		return test.ClosedFor() >= o.wait, nil
-	}
-	if lag := a.monitor.Lag(backend); lag == nil || o.now.Sub(lag.Measured) < o.wait {
-		return false, nil
-	}
-
-	o.witnesses, err = a.askWitnesses(ctx, backend)
-	if err != nil {
-		return false, err
-	}
-	for _, c := range o.contacts {
-		if c.Node == a.host.ID && c.Reached { // it is only slow
-			return false, nil
-		}
-	}
-	for n := range v.Nodes {
-		switch n.Role {
-		case fsm.RoleCoordinator:
-			o.coordinators++
-		case fsm.RoleFrontend:
-			o.frontends++
-		}
-	}
-	return true, nil
 }
 
 // startReturn follows an automatic failover at once, because a fenced Cyrus with ctl_mboxlist -m in START cannot start. The job

@@ -3,6 +3,7 @@ package failover
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,18 +16,23 @@ import (
 // staleTest is how long a test of a server is relied on. A job can wait much longer, as for a quorum.
 const staleTest = 3 * time.Second
 
-// askWitnesses queries every node. Of those that do not respond, only frontends count: a coordinator that is cut off has no use
-// for a backend, and an agent dies with its own.
-func (s *Service) askWitnesses(ctx context.Context, backend mbox.Server) (witnesses, error) {
-	contacts, silent, err := s.cfg.Backends.Health.Contacts(ctx, backend)
+// staleDecision is the same for the leader's decision about a synchronous pair, whose mail is safe even if the backend is back.
+const staleDecision = 10 * time.Second
+
+// askWitnesses queries every node that is not absent. Of those that do not respond, only frontends count: a coordinator that is
+// cut off has no use for a backend, and an agent dies with its own.
+func (s *Service) askWitnesses(ctx context.Context, backend mbox.Server, absent []string) witnesses {
+	contacts, silent := s.cfg.Backends.Health.Contacts(ctx, backend, absent...)
 	w := witnesses{contacts: contacts}
 	for n := range s.host.State().Nodes {
-		_, isSilent := silent[n.ID]
-		if isSilent && backends.ServesClients(n) && n.State != fsm.NodeDraining && !backends.Exited(s.host.Network, n) {
+		if !slices.Contains(silent, n.ID) || !backends.ServesClients(n) || n.State == fsm.NodeDraining {
+			continue
+		}
+		if slices.Contains(absent, n.ID) || !backends.Exited(s.host.Network, n) {
 			w.unheard = append(w.unheard, n.ID)
 		}
 	}
-	return w, err
+	return w
 }
 
 // fenceUnattended fences the backend of an automatic failover, and returns nil if it may be powered off now. The tests come
@@ -48,10 +54,7 @@ func (s *Service) fenceUnattended(ctx context.Context, t *jobs.Task, p params) e
 
 // recheck returns the job's result if the leader's decision no longer holds.
 func (s *Service) recheck(ctx context.Context, t *jobs.Task, p params) error {
-	look, err := s.takeLastLook(ctx, p, s.host.Now().Sub(time.Unix(t.Job.Created, 0)))
-	if err != nil {
-		return jobs.Postpone(retryDelay, err)
-	}
+	look := s.takeLastLook(ctx, p, s.host.Now().Sub(time.Unix(t.Job.Created, 0)))
 	if err := t.Continue(); err != nil {
 		return err
 	}
@@ -67,16 +70,18 @@ func (s *Service) recheck(ctx context.Context, t *jobs.Task, p params) error {
 	return nil
 }
 
-func (s *Service) takeLastLook(ctx context.Context, p params, age time.Duration) (look lastLook, err error) {
-	look.age = age
-	var wg sync.WaitGroup
-	wg.Go(func() { look.backend = s.liveness(ctx, p.Backend, age > staleTest) }) // otherwise the plan has just waited for a greeting
-	wg.Go(func() { look.witnesses, err = s.askWitnesses(ctx, p.Backend) })
-	wg.Wait()
+func (s *Service) takeLastLook(ctx context.Context, p params, age time.Duration) lastLook {
+	look := lastLook{age: age, backend: liveness{server: p.Backend}}
+	if !isRecorded(s.host.State(), p.Backend) || age > staleDecision {
+		var wg sync.WaitGroup
+		wg.Go(func() { look.backend = s.liveness(ctx, p.Backend, age > staleTest) }) // otherwise the leader has just waited for a greeting
+		wg.Go(func() { look.witnesses = s.askWitnesses(ctx, p.Backend, nil) })
+		wg.Wait()
+	}
 
 	if look.backend.greets() {
 		look.opensNothing = s.opensNothing(ctx, p.Backend)
 	}
 	look.replica = s.liveness(ctx, p.Replica, true) // last, because a working server responds at once
-	return look, err
+	return look
 }

@@ -21,8 +21,10 @@ const (
 	maxAutoLag = 15 * time.Second
 	// maxUnobserved is how long before the outage that response may have been. The leader stores it every ten seconds.
 	maxUnobserved = replication.MaxUnobserved
-	// quietPeriod follows each failover of a pair. A second one points to a cause that the other server does not cure.
+	// quietPeriod follows each failover of an asynchronous pair. A second one points to a cause that the other server does not cure.
 	quietPeriod = time.Hour
+	// maxFailovers is how often a synchronous pair fails over automatically within quietPeriod. It loses no mail, but ends sessions.
+	maxFailovers = 3
 	// decisionLife is how long the leader's decision holds. After that, the backend may have run again and left its replica behind.
 	// It is also the least time between two decisions about a pair.
 	decisionLife = time.Minute
@@ -36,14 +38,15 @@ type witnesses struct {
 	unheard []string
 }
 
-// objection returns why the backend may be in use, or nil. A node that reaches it outweighs all others.
-func (w witnesses) objection() error {
+// objection returns why the backend may be in use, or nil. A node that reaches it outweighs all others. With a record, an
+// unheard frontend does not matter, because it can acknowledge no mail after the failover.
+func (w witnesses) objection(recorded bool) error {
 	for _, c := range w.contacts {
 		if c.Reached {
 			return fmt.Errorf("%s still reaches it", c.Node)
 		}
 	}
-	if len(w.unheard) > 0 {
+	if len(w.unheard) > 0 && !recorded {
 		return fmt.Errorf("frontend %s does not respond, and may still reach it", strings.Join(w.unheard, ", "))
 	}
 	return nil
@@ -51,13 +54,28 @@ func (w witnesses) objection() error {
 
 // attempts are the times of the latest failovers from or to either server of a pair.
 type attempts struct {
-	tried    time.Time // with or without success, so that a fence program that fails is not run again and again
-	canceled time.Time // before the fence
+	tried     time.Time   // with or without success
+	failed    time.Time   // so that a fence program that fails is not run again and again
+	canceled  time.Time   // before the fence
+	automatic []time.Time // all that were not canceled, oldest first
+}
+
+// pause returns until when the pair does not fail over automatically, and why.
+func (a attempts) pause(recorded bool) (until time.Time, why string) {
+	last := a.tried
+	if recorded {
+		last = a.failed
+	}
+	if n := len(a.automatic); n >= maxFailovers && a.automatic[n-maxFailovers].After(last) {
+		return a.automatic[n-maxFailovers].Add(quietPeriod), fmt.Sprintf("this pair has failed over %d times in the last hour", maxFailovers)
+	}
+	return last.Add(quietPeriod), "a failover of this pair was attempted less than an hour ago, at " + last.Format(time.DateTime+" MST")
 }
 
 // lastAttempts reads only replicated state, so every leader gets the same result.
 func lastAttempts(v *fsm.View, pair ...mbox.Server) attempts {
-	var tried, canceled int64
+	var tried, failed, canceled int64
+	var automatic []time.Time
 	for _, server := range pair {
 		tried = max(tried, recordOf(v, server).FencedAt)
 	}
@@ -74,9 +92,15 @@ func lastAttempts(v *fsm.View, pair ...mbox.Server) attempts {
 			canceled = max(canceled, j.Created)
 		default:
 			tried = max(tried, j.Created)
+			if j.Items[fsm.ItemFailed] > 0 {
+				failed = max(failed, j.Created)
+			}
+			if p.Automatic {
+				automatic = append(automatic, time.Unix(j.Created, 0))
+			}
 		}
 	}
-	return attempts{time.Unix(tried, 0), time.Unix(canceled, 0)}
+	return attempts{time.Unix(tried, 0), time.Unix(failed, 0), time.Unix(canceled, 0), automatic}
 }
 
 // outage is what the leader knows about a backend that does not respond to it, or opens no mailbox.
@@ -89,6 +113,8 @@ type outage struct {
 	replicaContacts         []health.Contact
 	point                   replication.Point
 	last                    attempts
+	// alive is the result of the test during the wait, or nil if there was none.
+	alive *liveness
 	// unprotected is why a synchronous replica may lack acknowledged mail, however small its lag.
 	unprotected error
 	// recorded is set for a synchronous pair with a record. That decides, and its lag does not matter.
@@ -104,16 +130,21 @@ func (o outage) confirmed() (time.Duration, error) {
 	if !o.closedSince.IsZero() {
 		return o.now.Sub(o.closedSince), nil
 	}
-	if err := o.objection(); err != nil {
+	if err := o.objection(o.recorded); err != nil {
 		return 0, err
 	}
 
 	votes, longest := map[identity.Role]int{}, map[identity.Role]time.Duration{}
+	responding := map[identity.Role]int{}
 	for _, c := range o.contacts {
+		responding[c.Role]++
 		if c.For >= o.wait {
 			votes[c.Role]++
 			longest[c.Role] = max(longest[c.Role], c.For)
 		}
+	}
+	if o.recorded { // a lost zone may have had most of them
+		o.frontends = responding[identity.Frontend]
 	}
 	if 2*votes[identity.Coordinator] <= o.coordinators || 2*votes[identity.Frontend] < o.frontends {
 		return 0, fmt.Errorf("only %d of %d coordinators and %d of %d frontends have been without it for %v",
@@ -133,6 +164,7 @@ func (o outage) lag() time.Duration {
 // obstacle returns why the backend must not fail over without an operator, or nil.
 func (o outage) obstacle() error {
 	dead, err := o.confirmed()
+	pausedUntil, whyPaused := o.last.pause(o.recorded)
 	switch p := o.point; {
 	case err != nil:
 		return err
@@ -150,8 +182,8 @@ func (o outage) obstacle() error {
 		return fmt.Errorf("its replica was up to %v behind", o.lag().Round(time.Second))
 	case o.now.Sub(o.replicaClosed) < o.wait:
 		return fmt.Errorf("its replica's spool has failed too in the last %v, so they may have a common fault", o.wait)
-	case o.now.Sub(o.last.tried) < quietPeriod:
-		return fmt.Errorf("a failover of this pair was attempted less than an hour ago, at %s", o.last.tried.Format(time.DateTime+" MST"))
+	case o.now.Before(pausedUntil):
+		return errors.New(whyPaused)
 	case o.now.Sub(o.last.canceled) < decisionLife:
 		return errors.New("its last failover was canceled less than a minute ago")
 	case wasDown(o.replicaContacts, 0):
@@ -185,7 +217,7 @@ type lastLook struct {
 // because the backend is fenced, and an earlier worker may have powered it off.
 func (l lastLook) obstacle(v *fsm.View) (cancel bool, why error) {
 	backend, replica := l.backend.server, l.replica.server
-	fenced := v.Fenced(backend)
+	fenced, inUse := v.Fenced(backend), l.objection(isRecorded(v, backend))
 	switch {
 	case v.Pair(backend).Replica() != replica || v.Fenced(replica):
 		return true, fmt.Errorf("%s is no longer its replica", replica)
@@ -197,8 +229,8 @@ func (l lastLook) obstacle(v *fsm.View) (cancel bool, why error) {
 		return true, errors.New("it could not start within a minute, so the leader decides again")
 	case !l.replica.greets():
 		return !fenced, fmt.Errorf("its replica %s does not respond", replica)
-	case !l.opensNothing && l.objection() != nil:
-		return !fenced, l.objection()
+	case !l.opensNothing && inUse != nil:
+		return !fenced, inUse
 	}
 	return false, nil
 }

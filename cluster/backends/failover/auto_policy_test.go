@@ -2,6 +2,7 @@ package failover
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -47,6 +48,38 @@ func TestWhenFailoverIsAutomatic(t *testing.T) {
 		if err := o.obstacle(); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
+	}
+}
+
+func TestWhenSynchronousPairFailsOver(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	ago := func(minutes ...time.Duration) (times []time.Time) {
+		for _, m := range minutes {
+			times = append(times, now.Add(-m*time.Minute))
+		}
+		return times
+	}
+
+	for i, c := range []struct {
+		want   string
+		change func(*outage)
+	}{
+		{"", func(*outage) {}},
+		{"", func(o *outage) { o.contacts = o.contacts[:2] }},
+		{"", func(o *outage) { o.last.tried, o.last.automatic = now, ago(61, 2, 0) }},
+		{"3 times", func(o *outage) { o.last.automatic = ago(59, 2, 1) }},
+		{"an hour ago", func(o *outage) { o.last.failed = now }},
+		{"f3 still reaches", func(o *outage) { o.contacts[2].Reached = true }},
+		{"0 of 1 frontends", func(o *outage) { o.contacts[2].For = time.Second }},
+		{"1 of 3 coordinators", func(o *outage) { o.contacts = o.contacts[1:] }},
+		{"not protected", func(o *outage) { o.unprotected = errors.New("not protected") }},
+	} {
+		o := outage{now: now, wait: time.Minute, recorded: true, coordinators: 3, frontends: 3, point: replication.Point{Relayed: true}}
+		o.unheard = []string{"f1", "f2"}
+		o.contacts = []health.Contact{{Node: "c2", Role: identity.Coordinator, For: o.wait}, {Node: "c3", Role: identity.Coordinator, For: o.wait},
+			{Node: "f3", Role: identity.Frontend, For: o.wait}}
+		c.change(&o)
+		wantRefusal(t, fmt.Sprint("case ", i), o.obstacle(), c.want)
 	}
 }
 

@@ -42,8 +42,13 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	// Only these requests treat a hung server differently from a slow one.
 	patient := req.automatic || req.IsOff && req.Force && req.Apply
 	tested, stalled := make(chan liveness, 1), make(chan string, 1) // side by side, because each can wait for a dead node
-	go func() { stalled <- s.stalledBy(ctx, replica) }()
-	go func() { tested <- s.liveness(ctx, b.Name, patient) }()
+	if req.alive != nil {                                           // no operator reads this plan's warnings
+		stalled <- ""
+		tested <- *req.alive
+	} else {
+		go func() { stalled <- s.stalledBy(ctx, replica) }()
+		go func() { tested <- s.liveness(ctx, b.Name, patient) }()
+	}
 
 	aligned, err := s.compare(ctx, b.Name, replica)
 	var records sorted
@@ -268,6 +273,9 @@ func (s *Service) powerOffFenced(ctx context.Context, p params) error {
 		return s.giveUp(ctx, p, jobs.Permanent(fmt.Errorf("%s was not powered off, because %s is fenced too: see murderctl backend replica list", p.Backend, p.Replica)))
 	}
 
+	if s.mayStayOn(ctx, p) {
+		return s.tryPowerOff(ctx, p.Backend)
+	}
 	err := s.powerOff(ctx, p.Backend)
 	switch {
 	case err == nil:

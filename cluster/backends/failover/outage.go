@@ -57,6 +57,9 @@ func (o outageFacts) findings() []admin.Finding {
 			f.Impact += " Its replica " + pair.Replica + " does not work either: repair that before a failover."
 		case pair.Job != nil && !pair.Job.Finished: // it has its own finding
 		default:
+			if pair.AutoFence == fenceOptional && pair.Acknowledged != nil && pair.Acknowledged.Safe {
+				f.Impact += fmt.Sprintf(" It is set to fail over automatically after %v.", time.Duration(pair.AutoSeconds)*time.Second)
+			}
 			f.OfferFailover(offerFor(pair))
 		}
 	}

@@ -5,12 +5,18 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"time"
 
+	"murder/cluster/admin"
+	"murder/cluster/jobs"
 	"murder/cluster/outcome"
 	"murder/internal/backend"
 	"murder/internal/fence"
 	"murder/internal/mbox"
 )
+
+// optionalFenceLimit keeps a power switch that has died with its server from delaying a failover that does not need it.
+const optionalFenceLimit = 10 * time.Second
 
 // liveness is the strongest sign of life that any node gets from a server.
 type liveness struct {
@@ -49,8 +55,7 @@ func (l liveness) contradictsOff(force bool) string {
 	return why + ". If it is off, and a proxy or firewall accepts those connections, add --force"
 }
 
-// powerOff runs failover.fence_exec, and checks the result.
-func (s *Service) powerOff(ctx context.Context, server mbox.Server) error {
+func (s *Service) runFenceExec(ctx context.Context, server mbox.Server) error {
 	argv, socket := s.cfg.FenceExec(), os.Getenv(fence.SocketVariable)
 	if len(argv) == 0 {
 		return fmt.Errorf("failover.fence_exec is not set on %s", s.host.ID)
@@ -62,11 +67,48 @@ func (s *Service) powerOff(ctx context.Context, server mbox.Server) error {
 	case err != nil:
 		return fmt.Errorf("failover.fence_exec failed on %s: %w", s.host.ID, err)
 	}
+	return nil
+}
 
+// powerOff runs failover.fence_exec, and checks the result.
+func (s *Service) powerOff(ctx context.Context, server mbox.Server) error {
+	if err := s.runFenceExec(ctx, server); err != nil {
+		return err
+	}
 	if alive := s.liveness(ctx, server, true); !alive.off() {
 		return fmt.Errorf("failover.fence_exec succeeded, but %s", alive)
 	}
 	return ctx.Err()
+}
+
+// mayStayOn reports whether a fenced backend can be replaced while it runs. Once both places of a protected pair's record are
+// sealed, no frontend can acknowledge mail that only the backend has.
+func (s *Service) mayStayOn(ctx context.Context, p params) bool {
+	if !p.Automatic || autoFence(s.host.State(), p.Backend, p.Replica) != fenceOptional {
+		return false
+	}
+	verdict, err := s.cfg.Sync.Seal(ctx, p.Backend) // it returns the stored one
+	return err == nil && verdict != nil && verdict.Safe
+}
+
+// tryPowerOff runs a fence program, if there is one, for a failover that does not depend on it.
+func (s *Service) tryPowerOff(ctx context.Context, server mbox.Server) error {
+	if len(s.cfg.FenceExec()) == 0 {
+		return nil
+	}
+	limited, cancel := context.WithTimeout(ctx, optionalFenceLimit)
+	defer cancel()
+
+	err := s.runFenceExec(limited, server)
+	if ctx.Err() != nil {
+		return jobs.Postpone(retryDelay, ctx.Err())
+	}
+	if err != nil {
+		s.host.Log.Warn("the fence program failed; the failover continues because the pair was protected", "backend", server, "err", err)
+		s.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(server), Bad: true,
+			Text: "may still be running, because the fence program failed: see the log of " + s.host.ID})
+	}
+	return nil
 }
 
 // testFence really powers a server off. A program has no dry run that we could rely on.

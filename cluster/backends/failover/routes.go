@@ -36,14 +36,18 @@ type Request struct {
 	RestoreMissing bool `json:"restore_missing,omitempty"`
 	// SpoolLost confirms that the mail is gone from the copies that reconstruct has left empty.
 	SpoolLost bool `json:"spool_lost,omitempty"`
+	// AutoFence says whether the automatic failover of a synchronous pair depends on the fence program: required or optional.
+	AutoFence string `json:"auto_fence,omitempty"`
 	// AutoSeconds is for how long the backend must be dead to fail over automatically. 0 turns that off.
 	AutoSeconds int    `json:"auto_seconds,omitempty"`
 	Sync        string `json:"sync,omitempty"`  // the mode to set: off, prefer or require
 	Apply       bool   `json:"apply,omitempty"` // otherwise only the plan is returned; a declaration needs none
 	By          string `json:"by,omitempty"`
 
-	automatic   bool
-	spoolClosed bool // the reason of an automatic failover
+	automatic     bool
+	spoolClosed   bool      // the reason of an automatic failover
+	fenceOptional bool      // see autoSetting
+	alive         *liveness // the test of the backend, if the leader has run it
 }
 
 // Report is the plan of a request. Once it is applied, Status.Job is the job that was started.

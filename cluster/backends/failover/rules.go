@@ -131,7 +131,7 @@ func (f failoverFacts) obstacle(req Request) string {
 		return f.alive.contradictsOff(req.Force)
 	case req.IfDown && f.alive.greets() && !f.fenced:
 		return fmt.Sprintf("%s. If it works, run murderctl backend switch-over %s; otherwise fail it over by name", f.alive, f.backend)
-	case !f.isOff(req) && !f.canPowerOff:
+	case !f.isOff(req) && !f.canPowerOff && !req.fenceOptional:
 		return fmt.Sprintf("failover.fence_exec is not set, and %s may only be cut off from the coordinators. "+
 			"Power it off, then run: murderctl backend fail-over %[1]s --is-off --yes", f.backend)
 	case f.ready.unmounted != "" && !f.ready.opens:
@@ -200,8 +200,9 @@ func rejoinObstacle(v *fsm.View, successor mbox.Server) error {
 // autoFacts is what a coordinator knows when automatic failover is turned on.
 type autoFacts struct {
 	node        string
-	canPowerOff bool // failover.fence_exec is set there
-	relayed     bool // the backend replicates through the cluster
+	canPowerOff bool   // failover.fence_exec is set there
+	relayed     bool   // the backend replicates through the cluster
+	fence       string // Request.AutoFence
 }
 
 // checkAuto returns why the wait of a backend's automatic failover cannot be set. 0 seconds turn it off.
@@ -215,12 +216,28 @@ func checkAuto(v *fsm.View, backend mbox.Server, seconds int, f autoFacts) error
 		return nil
 	case seconds < int(minAutoWait.Seconds()) || seconds > int(maxAutoWait.Seconds()):
 		return outcome.Refuse("the wait must be between %v and %v", minAutoWait, maxAutoWait)
-	case !f.canPowerOff:
-		return outcome.Refuse("automatic failover needs failover.fence_exec on every coordinator, and %s has none", f.node)
+	case f.fence != "" && f.fence != fenceRequired && f.fence != fenceOptional:
+		return outcome.Refuse("%q is not a value of --fence: use required or optional", f.fence)
+	case f.fence == fenceOptional && !isRecorded(v, backend):
+		return outcome.Refuse("%s cannot fail over safely without a power-off: %s", backend, optionalFenceAdvice(v, backend))
+	case !f.canPowerOff && !(isRecorded(v, backend) && wantsOptionalFence(v, backend, f.fence)):
+		return outcome.Refuse("automatic failover needs failover.fence_exec on every coordinator, and %s has none. To do without it, %s",
+			f.node, optionalFenceAdvice(v, backend))
 	case !f.relayed:
 		return outcome.Refuse("%s is not known to replicate through the cluster: see murderctl backend check %[1]s", backend)
 	}
 	return nil
+}
+
+// optionalFenceAdvice is the next step toward automatic failover without a fence program.
+func optionalFenceAdvice(v *fsm.View, backend mbox.Server) string {
+	switch {
+	case v.ClusterVersion() < fsm.Version7:
+		return "first upgrade all nodes, and run murderctl cluster finalize"
+	case !isRecorded(v, backend):
+		return "first run murderctl backend replica sync " + admin.ShellWord(backend) + " prefer"
+	}
+	return "use --fence optional"
 }
 
 // checkTestFence returns why a server must not be powered off as a test.

@@ -62,6 +62,8 @@ type Status struct {
 	// AutoSeconds is for how long the backend must be dead to fail over automatically; 0 if it never does.
 	AutoSeconds int  `json:"auto_seconds,omitempty"`
 	Job         *Job `json:"job,omitempty"` // its latest failover or return
+	// AutoFence says whether an automatic failover depends on the fence program: required or optional.
+	AutoFence string `json:"auto_fence,omitempty"`
 	// PowersOff is whether the leader has a failover.fence_exec.
 	PowersOff bool `json:"powers_off,omitempty"`
 }
@@ -150,6 +152,7 @@ func statusOf(v *fsm.View, name mbox.Server, jobs map[mbox.Server]*Job) Status {
 			s.Job = j
 		}
 		s.AutoSeconds = int(autoWait(v, name, mbox.Server(s.Replica)).Seconds())
+		s.AutoFence = autoFence(v, name, mbox.Server(s.Replica))
 		if pair.State != fsm.PairReplica {
 			s.Sync = v.SyncMode(name)
 		}

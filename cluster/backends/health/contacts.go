@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"murder/cluster/admin"
@@ -15,22 +16,46 @@ import (
 // CallContact takes a server's name, and returns a node's Contact, if it has tried that server.
 const CallContact = "backend-contact"
 
+// noticeLimit is how long after a backend's last byte a node's probes have failed. Silence before that does not count: the node
+// may have been paused, or may not have probed.
+const noticeLimit = witnessEvery + 3*time.Second
+
 // Contact says whether one node reaches a backend. A backend that refuses the login or is misconfigured is reached.
 type Contact struct {
 	Node    string        `json:"node"`
 	Role    identity.Role `json:"role"`
 	Reached bool          `json:"reached"`
 	// For is how long that has been so, by the node's monotonic clock. If the backend is not reached, all of its services
-	// have failed for this long, and no byte has arrived from it on any connection.
+	// have failed, and no byte has arrived from it on any connection for this long.
 	For   time.Duration `json:"for"`
 	Cause string        `json:"cause,omitempty"`
 }
 
-// Contacts returns, on a coordinator, the contact of every node that has tried a backend, and why other nodes did not
-// respond. Frontends probe all backends that are not fenced. Coordinators with move.authname probe replicas and their
-// backends.
-func (m *Monitor) Contacts(ctx context.Context, server mbox.Server) (contacts []Contact, missing map[string]string, err error) {
-	return service.Gather[Contact](ctx, m.host, CallContact, server)
+// Contacts returns, on a coordinator, the contact of every node that has tried a backend, and the nodes that did not respond.
+// The absent ones are among those without being queried. Frontends probe all backends that are not fenced. Coordinators with
+// move.authname probe replicas and their backends.
+func (m *Monitor) Contacts(ctx context.Context, server mbox.Server, absent ...string) (contacts []Contact, silent []string) {
+	ctx, cancel := context.WithTimeout(ctx, 3*service.CallTimeout)
+	defer cancel()
+
+	nodes := slices.Collect(m.host.State().Nodes)
+	replies, responded := make([][]Contact, len(nodes)), make([]bool, len(nodes))
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		if !slices.Contains(absent, n.ID) {
+			wg.Go(func() { responded[i] = m.host.Call(ctx, n.ID, n.Address, CallContact, server, &replies[i]) == nil })
+		}
+	}
+	wg.Wait()
+
+	for i, n := range nodes {
+		if responded[i] {
+			contacts = append(contacts, replies[i]...)
+		} else {
+			silent = append(silent, n.ID)
+		}
+	}
+	return contacts, silent
 }
 
 func (m *Monitor) ownContact(ctx context.Context, _ identity.Member, server mbox.Server) ([]Contact, error) {
@@ -63,7 +88,12 @@ func (w *watched) contact(states []backend.State) (c Contact, tried bool) {
 		case c.Cause == "":
 			c.Cause = s.LastError
 		}
-		silentSince, tried = slices.MaxFunc([]time.Time{silentSince, s.DownSince, s.HeardAt}, time.Time.Compare), true
+
+		failedAt := s.DownSince
+		if !s.HeardAt.IsZero() {
+			failedAt = failedAt.Add(-noticeLimit)
+		}
+		silentSince, tried = slices.MaxFunc([]time.Time{silentSince, failedAt, s.HeardAt}, time.Time.Compare), true
 	}
 	if !c.Reached {
 		w.reachedSince, c.For = time.Time{}, time.Since(silentSince)

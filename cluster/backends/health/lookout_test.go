@@ -107,14 +107,18 @@ func TestContactNeedsSilenceOfAllServices(t *testing.T) {
 	down.DownSince = time.Now().Add(-time.Hour)
 	heard := down
 	heard.HeardAt = time.Now().Add(-time.Minute)
+	noticedLate, paused := heard, heard
+	noticedLate.DownSince, paused.DownSince = heard.HeardAt.Add(5*time.Second), time.Now()
 	for name, c := range map[string]struct {
 		states  []backend.State
 		reached bool
 		since   time.Duration
 	}{
-		"all are down":              {[]backend.State{down, down}, false, time.Hour},
-		"a session still got bytes": {[]backend.State{down, heard}, false, time.Minute},
-		"LMTP works":                {[]backend.State{down, {Service: backend.LMTP, HeardAt: time.Now()}}, true, 0},
+		"all are down":                 {[]backend.State{down, down}, false, time.Hour},
+		"a session still got bytes":    {[]backend.State{down, heard}, false, time.Minute},
+		"it counts from the last byte": {[]backend.State{noticedLate}, false, time.Minute},
+		"this node was paused":         {[]backend.State{paused}, false, 0},
+		"LMTP works":                   {[]backend.State{down, {Service: backend.LMTP, HeardAt: time.Now()}}, true, 0},
 	} {
 		if got, tried := w.contact(c.states); !tried || got.Reached != c.reached || got.For.Truncate(time.Minute) != c.since {
 			t.Errorf("%s: %+v", name, got)

@@ -151,6 +151,34 @@ func (m *Monitor) storePoints(ctx context.Context, t *term) {
 	}
 }
 
+// AwaitStored waits until Last has the leader's present measurement of a backend. An older point can hide that the replica
+// was restored.
+func (m *Monitor) AwaitStored(ctx context.Context, backend mbox.Server) error {
+	errUnstored := errors.New("the leader cannot store how far its replica has come")
+	var w *watcher
+	if t := m.term.Load(); t != nil {
+		w = t.watcher(backend)
+	}
+	if w == nil {
+		return errUnstored
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, storeEvery)
+	defer cancel()
+	for {
+		changed := m.host.Changed()
+		if Last(m.host.State(), backend, w.replica).Time.UnixMilli() == w.pointToStore().Time.UnixMilli() {
+			return nil
+		}
+		w.storeSoon()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return errUnstored
+		}
+	}
+}
+
 func (t *term) watcher(backend mbox.Server) *watcher {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -271,7 +299,7 @@ func (w *watcher) watchUnmeasured(ctx context.Context) {
 		w.mu.Unlock()
 		var contacts []health.Contact
 		if unmeasured && !w.paused() {
-			contacts, _, _ = w.cfg.Backends.Health.Contacts(ctx, w.backend) // the next round tries again
+			contacts, _ = w.cfg.Backends.Health.Contacts(ctx, w.backend)
 		}
 		i := slices.IndexFunc(contacts, func(c health.Contact) bool { return c.Reached })
 		w.mu.Lock()

@@ -84,7 +84,8 @@ func load(v *fsm.View) (points map[string]stored) {
 	return points
 }
 
-// Last returns what is stored about a pair. Time is zero if no point is known.
+// Last returns what is stored about a pair. Time is zero if no point is known. The leader stores it every ten seconds, and at
+// once when either server stops responding. It outlasts a failover.
 func Last(v *fsm.View, backend, replica mbox.Server) (p Point) {
 	s := load(v)[key(backend, replica)]
 	if s[1] != 0 && uint64(s[0]) <= v.Index() { // a later index is from before a restore
@@ -99,13 +100,6 @@ func Last(v *fsm.View, backend, replica mbox.Server) (p Point) {
 	p.Users, p.Messages, p.Relayed, p.Diverged = int(s[3]), int(s[4]), s[5]&flagRelayed != 0, s[5]&flagDiverged != 0
 	p.Interrupted = s[5]&flagInterrupted != 0
 	return p
-}
-
-// Reached returns the last stored point of a backend's replica. The leader stores it every ten seconds, and at once when either
-// server stops responding. It outlasts a failover.
-func Reached(v *fsm.View, backend, replica mbox.Server) (Point, bool) {
-	p := Last(v, backend, replica)
-	return p, !p.Time.IsZero()
 }
 
 // Store updates the points that latest returns, and drops those of pairs that have ended. It writes only if something has changed,

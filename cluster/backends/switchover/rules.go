@@ -15,7 +15,8 @@ import (
 // Target returns the server that a backend can be switched over to, or why the state forbids it.
 func Target(v *fsm.View, from mbox.Server) (mbox.Server, error) {
 	pair := v.Pair(from)
-	point, measured := replication.Reached(v, from, pair.Partner)
+	point := replication.Last(v, from, pair.Partner)
+	measured := !point.Time.IsZero()
 	switch {
 	case pair.State == fsm.PairFailingOver, v.Fenced(pair.Primary()):
 		return "", outcome.Refuse("the failover of %s is unfinished: see murderctl backend replica list", v.Active(from))

@@ -13,21 +13,27 @@ import (
 func newReplicaAuto(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "auto BACKEND {--after DURATION | --off}", Short: "Turn automatic failover on or off for a backend", Args: cobra.ExactArgs(1),
-		Long: "A backend that no node has reached for the given time is powered off with failover.fence_exec, and\n" +
-			"its users switch to its replica. When it responds again, its late mail is recovered and it becomes\n" +
-			"the replica. Choose a time that is longer than a reboot takes. Run it on a coordinator.",
-		Example: "  murderctl backend replica auto be1.example.org --after 5m\n" +
+		Long: "If no node has reached a backend for the given time, its users switch to its replica. When it\n" +
+			"responds again, its late mail is recovered and it becomes the replica. Run it on a coordinator.\n\n" +
+			"A synchronous pair fails over only while it is protected, and needs no fence program: use 20s.\n" +
+			"Any other backend must be powered off with failover.fence_exec: choose a time that is longer\n" +
+			"than a reboot takes.\n\n" +
+			"Without --fence, a pair keeps its setting. A synchronous pair starts with optional.",
+		Example: "  murderctl backend replica auto be1.example.org --after 20s\n" +
+			"  murderctl backend replica auto be1.example.org --after 5m --fence required\n" +
 			"  murderctl backend replica auto be1.example.org --off",
 	}
 	after := cmd.Flags().Duration("after", 0, "for how long the backend must be dead")
 	off := cmd.Flags().Bool("off", false, "fail over only on an operator's command")
+	fence := cmd.Flags().String("fence", "", "whether the fence program must succeed: required or optional")
+	cmd.MarkFlagsMutuallyExclusive("fence", "off")
 	cmd.MarkFlagsOneRequired("after", "off")
 	cmd.MarkFlagsMutuallyExclusive("after", "off")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !*off && *after < time.Second {
 			return codedError{errors.New("--after must be at least 1s"), 2}
 		}
-		req := failover.Request{Backend: args[0], AutoSeconds: int(after.Seconds()), By: operatorName()}
+		req := failover.Request{Backend: args[0], AutoSeconds: int(after.Seconds()), AutoFence: *fence, By: operatorName()}
 		report, err := postBackend[failover.Report](c, cmd, failover.PathAuto, req)
 		if err != nil {
 			return err

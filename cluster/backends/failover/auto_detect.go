@@ -1,0 +1,101 @@
+package failover
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"murder/cluster/backends/health"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+const (
+	// headStart is how long before the end of the wait the nodes test a backend. It covers the test of a hung one.
+	headStart = 15 * time.Second
+	// suspectAfter is longer than the time between two of the leader's measurements.
+	suspectAfter = 3 * time.Second
+	// confirmLimit is how long after the wait the leader keeps querying the nodes, before it reports that they disagree.
+	confirmLimit = 5 * time.Second
+	// absentAfter is when a node that sends the leader no heartbeat is no longer queried.
+	absentAfter = 3 * time.Second
+)
+
+// observe adds the evidence to an outage, and reports whether the backend has failed the leader for the whole wait. The slow
+// test runs once, during the wait. After it, the nodes' own probes would show a recovery.
+func (a *autopilot) observe(ctx context.Context, v *fsm.View, backend mbox.Server, o *outage) (due bool) {
+	if test, closed := a.closedSpool(ctx, backend); closed {
+		o.closedSince = a.host.Now().Add(-time.Since(test.ClosedSince))
+		o.replicaClosed = a.lastClosed(ctx, o.replica)
+		return test.ClosedFor() >= o.wait
+	}
+
+	lag := a.monitor.Lag(backend)
+	testAfter := max(o.wait-headStart, min(o.wait, suspectAfter))
+	if lag == nil || a.host.Now().Sub(lag.Measured) < testAfter {
+		return false
+	}
+	o.alive = new(a.liveness(ctx, backend, true))
+	if !a.awaitSilence(ctx, backend, o, lag.Measured) {
+		return false
+	}
+
+	o.countNodes(v)
+	for end := time.Now().Add(confirmLimit); ; {
+		o.witnesses = a.askWitnesses(ctx, backend, a.absentNodes(o))
+		_, doubt := o.confirmed()
+		if doubt == nil || o.alive.greets() || time.Now().After(end) || !sleep(ctx, autoEvery) {
+			break
+		}
+	}
+	onlySlow := slices.ContainsFunc(o.contacts, func(c health.Contact) bool { return c.Node == a.host.ID && c.Reached })
+	return !onlySlow && a.awaitSilence(ctx, backend, o, lag.Measured)
+}
+
+// awaitSilence returns at the end of the wait that began with a backend's last response. It returns false as soon as there is
+// a later response, or the pair's setting has changed.
+func (a *autopilot) awaitSilence(ctx context.Context, backend mbox.Server, o *outage, responded time.Time) bool {
+	for {
+		v, lag := a.host.State(), a.monitor.Lag(backend)
+		if lag == nil || lag.Measured.After(responded) || autoWait(v, backend, o.replica) != o.wait || isBeingReplaced(v, backend) {
+			return false
+		}
+
+		left := responded.Add(o.wait).Sub(a.host.Now())
+		if left <= 0 {
+			return true
+		}
+		if !sleep(ctx, min(left, autoEvery)) {
+			return false
+		}
+	}
+}
+
+func isBeingReplaced(v *fsm.View, backend mbox.Server) bool {
+	return v.Fenced(backend) || hasRunningJob(v, backend)
+}
+
+// absentNodes returns the nodes that a query should not wait for. A pair without a record needs every frontend's response.
+func (a *autopilot) absentNodes(o *outage) (absent []string) {
+	term, err := a.host.Leading()
+	if err != nil || !o.recorded {
+		return nil
+	}
+	for n := range a.host.State().Nodes {
+		if n.ID != a.host.ID && term.Silence(n.ID) > absentAfter {
+			absent = append(absent, n.ID)
+		}
+	}
+	return absent
+}
+
+func (o *outage) countNodes(v *fsm.View) {
+	for n := range v.Nodes {
+		switch n.Role {
+		case fsm.RoleCoordinator:
+			o.coordinators++
+		case fsm.RoleFrontend:
+			o.frontends++
+		}
+	}
+}
