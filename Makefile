@@ -66,7 +66,7 @@ EXIM = bin/exim/usr/sbin/exim4
 FENCE_AGENTS = bin/fence-agents/usr/sbin/fence_dummy
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-unattended test-partitions test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -165,6 +165,7 @@ test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, kills and out
 	for release in 3.2 3.12; do MURDER_REQUIRE_CYRUS=1 $(MAKE) test-release CYRUS_RELEASE=$$release || failed="$$failed $$release"; done; \
 	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release $(CYRUS) || failed="$$failed mixed"; \
 	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-durable DURABLE_RELEASES='3.6 3.12' || failed="$$failed durable"; \
+	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-unattended DURABLE_RELEASES='3.6 3.12' || failed="$$failed unattended"; \
 	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-outages CYRUS_RELEASE=3.6 || failed="$$failed outages"; \
 	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(MAKE) test-operations || failed="$$failed operations"; \
 	for debian in trixie bookworm; do MURDER_DEBIAN=$$debian $(MAKE) test-install RUN=. || failed="$$failed $$debian"; done; \
@@ -172,7 +173,7 @@ test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, kills and out
 
 test-operations: ## random operations and faults on real Cyrus; SOAK=60m: new seeds for so long, SEED=N: one seed; needs root and test-deps
 	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics cyrus sim' $(SIM_FLAGS) -timeout 0 \
-		$(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$|^TestDurable|^TestSimulated|^TestFindsPlanted' ./test/operations/
+		$(if $(SOAK)$(SEED),-v -run '^TestSeeds$$') -skip '^TestOutages$$|^TestDurable|^TestUnattended|^TestSimulated|^TestFindsPlanted' ./test/operations/
 
 test-outages: ## each coordinator off, hung and cut off under load, on CYRUS_RELEASE (3.10); needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 25m -v -run '^TestOutages$$' ./test/operations/
@@ -180,6 +181,14 @@ test-outages: ## each coordinator off, hung and cut off under load, on CYRUS_REL
 test-durable: ## synchronous replication loses no mail in KILLS (50) kills or with a whole zone, on DURABLE_RELEASES (3.10); needs root and test-deps
 	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
 		MURDER_CYRUS=$$release MURDER_KILLS=$(KILLS) $(TEST_CYRUS) -timeout 20m -v -run '^TestDurable' ./test/operations/ || status=1; done; exit $$status
+
+test-unattended: ## hosts and zones fail over and rejoin without an operator, on DURABLE_RELEASES (3.10); needs root and test-deps
+	@status=0; for release in $(DURABLE_RELEASES); do echo "Cyrus $$release"; \
+		MURDER_CYRUS=$$release $(TEST_CYRUS) -timeout 30m -v -run '^TestUnattended$$' ./test/operations/ || status=1; done; exit $$status
+
+test-partitions: ## the same in simulated time, and random partitions and bad links; SOAK=60m: new seeds of each for so long, SEED=N: one seed
+	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics sim' $(SIM_FLAGS) -timeout 0 -v \
+		-run '^TestUnattended$(or $(RUN),$(if $(SOAK)$(SEED),(Partitions|BadLinks)))' ./test/operations/
 
 # Samba's LDAP ports are fixed, so the test gets a network namespace with nothing but loopback. Go cannot download the
 # programs' modules there, so they are built first.

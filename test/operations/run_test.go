@@ -25,6 +25,10 @@ type outcome struct {
 
 // runOn plays a script on a new site.
 func runOn(p platform, sc script) outcome {
+	if sc.unattended() {
+		return runUnattended(p, sc)
+	}
+
 	ran := 0
 	var finalMap []string
 	o := withSiteOn(p, sc.config, func(s *site) {

@@ -132,6 +132,8 @@ func parseScript(text string) (script, error) {
 			}
 		} else if count, ok := verbs[words[0]]; ok && count == len(words)-1 {
 			s.steps = append(s.steps, words)
+		} else if count, ok := unattendedVerbs[words[0]]; ok && count == len(words)-1 {
+			s.steps = append(s.steps, words)
 		} else {
 			return s, fmt.Errorf("unknown step, or wrong number of arguments: %q", step(words))
 		}
