@@ -135,6 +135,7 @@ func TestAlerts(t *testing.T) {
 		}
 		return err
 	}
+	s.must("ctl", "backend", "replica", "auto", "be1", "--off") // a failover would end the outage before its alert
 	quiet := func() error { return pages(`ALERTS{severity="page"}`) }
 	for _, c := range []struct{ stop, alerts []string }{
 		{[]string{"be1"}, []string{"MurderBackendDown"}},
