@@ -34,8 +34,8 @@ type knockRequest struct {
 
 // Alive has every node connect to a server now, fenced or not. It returns the strongest sign of life, and a node that has seen it.
 // With patient, it waits until a slow server would have greeted; only a server that accepts connections costs that time.
-// It runs on a coordinator. Dead nodes delay it by at most 2.5 s.
-func (r *Registry) Alive(ctx context.Context, server mbox.Server, patient bool) (sign backend.Sign, node string) {
+// It runs on a coordinator. Dead nodes delay it by at most 2.5 s, unless they are excepted.
+func (r *Registry) Alive(ctx context.Context, server mbox.Server, patient bool, except ...string) (sign backend.Sign, node string) {
 	req := knockRequest{Server: server}
 	if s, err := r.Admin(ReachFenced).Settings(server); err == nil && !isLoopback(s.Host) {
 		req.Host, req.Port = s.Host, s.Port(backend.IMAP)
@@ -46,6 +46,9 @@ func (r *Registry) Alive(ctx context.Context, server mbox.Server, patient bool) 
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for n := range r.host.State().Nodes {
+		if slices.Contains(except, n.ID) {
+			continue
+		}
 		wg.Go(func() {
 			seen := r.askToKnock(ctx, n, req, quickGreeting)
 			if seen == backend.Accepts && patient {

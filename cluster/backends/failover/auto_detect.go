@@ -35,7 +35,7 @@ func (a *autopilot) observe(ctx context.Context, v *fsm.View, backend mbox.Serve
 	if lag == nil || a.host.Now().Sub(lag.Measured) < testAfter {
 		return false
 	}
-	o.alive = new(a.liveness(ctx, backend, true))
+	o.alive = new(a.liveness(ctx, backend, true, append(ignoredAgents(v, backend), a.absentNodes(o)...)...))
 	if !a.awaitSilence(ctx, backend, o, lag.Measured) {
 		return false
 	}
@@ -87,6 +87,16 @@ func (a *autopilot) absentNodes(o *outage) (absent []string) {
 		}
 	}
 	return absent
+}
+
+// ignoredAgents returns all agents if a backend has a record. One that only they reach serves no user, and its mail is safe.
+func ignoredAgents(v *fsm.View, backend mbox.Server) (agents []string) {
+	for n := range v.Nodes {
+		if n.Role == fsm.RoleAgent && isRecorded(v, backend) {
+			agents = append(agents, n.ID)
+		}
+	}
+	return agents
 }
 
 func (o *outage) countNodes(v *fsm.View) {

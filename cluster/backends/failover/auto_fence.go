@@ -72,9 +72,10 @@ func (s *Service) recheck(ctx context.Context, t *jobs.Task, p params) error {
 
 func (s *Service) takeLastLook(ctx context.Context, p params, age time.Duration) lastLook {
 	look := lastLook{age: age, backend: liveness{server: p.Backend}}
-	if !isRecorded(s.host.State(), p.Backend) || age > staleDecision {
+	if v := s.host.State(); !isRecorded(v, p.Backend) || age > staleDecision {
+		patient := age > staleTest // otherwise the leader has just waited for a greeting
 		var wg sync.WaitGroup
-		wg.Go(func() { look.backend = s.liveness(ctx, p.Backend, age > staleTest) }) // otherwise the leader has just waited for a greeting
+		wg.Go(func() { look.backend = s.liveness(ctx, p.Backend, patient, ignoredAgents(v, p.Backend)...) })
 		wg.Go(func() { look.witnesses = s.askWitnesses(ctx, p.Backend, nil) })
 		wg.Wait()
 	}

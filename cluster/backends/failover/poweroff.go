@@ -25,8 +25,8 @@ type liveness struct {
 	node   string
 }
 
-func (s *Service) liveness(ctx context.Context, server mbox.Server, patient bool) liveness {
-	sign, node := s.cfg.Backends.Alive(ctx, server, patient)
+func (s *Service) liveness(ctx context.Context, server mbox.Server, patient bool, except ...string) liveness {
+	sign, node := s.cfg.Backends.Alive(ctx, server, patient, except...)
 	return liveness{server, sign, node}
 }
 
