@@ -210,7 +210,7 @@ test-image: image ## mail through the container image, with nothing that it coul
 	MURDER_IMAGE=murder:$(VERSION) $(TEST) ./test/image/
 
 test-install: ## installed as the pages say, on machines with systemd; RUN=. adds a power cut and upgrades; needs root and Docker
-	$(TEST_CYRUS) -v -timeout 55m -run '$(or $(RUN),^TestJoin$$)' ./test/install/
+	$(TEST_CYRUS) -v -timeout 55m -run '$(or $(RUN),^TestJoin$$|^TestReplaceLostServer$$)' ./test/install/
 
 test-chaos: ## real processes under faults, their histories checked for linearizability: a fixed set; root for networks and full disks; SOAK=60m: one storm for so long
 	@[ "$$(id -u)" = 0 ] || echo "Not root: no network is cut, and no disk is filled."

@@ -222,9 +222,14 @@ func (b Backend) Finding() (f Finding, ok bool) {
 	if !h.Failing() {
 		return b.slowFinding(h)
 	}
+
+	next := strings.TrimPrefix(h.Advice+"; then "+h.Command, "; then ")
+	if b.ReplicaOf != "" && b.Mailboxes == 0 && h.State == BackendDown {
+		next += "; if that server is lost: " + SuggestNewReplica(b.Server, b.ReplicaOf)
+	}
 	return Finding{Level: LevelProblem, Kind: "backend", Subject: b.Server, Urgency: h.Urgency, Since: h.Since,
 		Detail: h.What + ": " + h.Cause, Impact: h.Impact, Users: b.Users, Mailboxes: b.Mailboxes, Outage: h.Out(),
-		Next: strings.TrimPrefix(h.Advice+"; then "+h.Command, "; then ")}, true
+		Next: next}, true
 }
 
 // Findings returns the Finding of each backend that has one.

@@ -197,7 +197,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} is fenced, and may have mail that was never replicated"
           runbook: "murderctl doctor"
-          description: "If the server replicates directly, disable that before Cyrus starts there, or it overwrites newer mail. Then run murderctl backend return with --rejoin. If its disks are lost, forget and remove it, and give its successor a new replica. See docs/runbooks/failover.md#when-the-server-is-back."
+          description: "If the server replicates directly, disable that before Cyrus starts there, or it overwrites newer mail. Then run murderctl backend return with --rejoin. If its disks are lost, replace it with murderctl backend token NAME --replica-of SUCCESSOR, and backend join on a new machine. See docs/runbooks/failover.md#when-the-server-is-back."
       - alert: MurderMoveStuck
         expr: murder_reservation_oldest_seconds{kind="move"} > 900
         labels: {severity: ticket}

@@ -30,13 +30,17 @@ type joinSite struct {
 	invite, packages, join string
 }
 
-// TestJoin gets from packages to a replicated backend and a switchover, adopts a standalone server, and patches the hosts.
-func TestJoin(t *testing.T) {
+func newJoinSite(t *testing.T) *joinSite {
 	s := &joinSite{site: newSite(t), g: newGuide(t, "../..")}
 	add := func() string { return strings.TrimSpace(s.g.take("guides/backends.md", "Add a backend")) }
 	s.invite, s.packages, s.join = add(), add(), add()
 	s.g.done("guides/backends.md")
+	return s
+}
 
+// TestJoin gets from packages to a replicated backend and a switchover, adopts a standalone server, and patches the hosts.
+func TestJoin(t *testing.T) {
+	s := newJoinSite(t)
 	s.step("coordinators and a frontend", s.startCluster)
 	backend, replica, standalone, managed := s.cyrusHost("backend1"), s.cyrusHost("replica1"), s.cyrusHost("old"), s.cyrusHost("managed")
 	s.step("a backend", func() { s.joinBackend(backend, replica) })

@@ -25,6 +25,8 @@ type Site struct {
 	Mailboxes int  `json:"mailboxes"` // that the map has on it
 	Pending   bool `json:"pending"`
 	Fenced    bool `json:"fenced"`
+	// Rejoining says that it is fenced, and that a job is making it the replica of Primary.
+	Rejoining bool `json:"rejoining,omitempty"`
 
 	Primary    mbox.Server `json:"primary,omitempty"`    // the backend whose replica it is
 	Declared   bool        `json:"declared,omitempty"`   // the registry already says so
@@ -32,6 +34,8 @@ type Site struct {
 	Replica    mbox.Server `json:"replica,omitempty"`
 	// ReplicaIndex changes when the replica is set up again.
 	ReplicaIndex uint64 `json:"replica_index,omitempty"`
+	// Synchronous says that Primary has that mode, in which the leader copies whatever the replica lacks.
+	Synchronous bool `json:"synchronous,omitempty"`
 }
 
 var joining = backends.Operation{Name: "backend tokens and joins", Version: fsm.Version6}
@@ -109,10 +113,14 @@ func placeIn(v *fsm.View, b fsm.Backend, replicaOf mbox.Server) Site {
 	site := Site{Pending: b.Pending, Fenced: pair.Fenced(), Declared: pair.State == fsm.PairReplica,
 		Primary: cmp.Or(replicaOf, pair.Primary()), Replica: replica.Name, ReplicaIndex: replica.Index}
 	site.Mailboxes, _ = v.Count(b.Name)
+	if failover.Rejoining(v, b.Name) {
+		site.Rejoining, site.Primary = true, pair.Partner
+	}
 	if site.Primary == "" {
 		return site
 	}
 
+	site.Synchronous = v.SyncMode(site.Primary) != fsm.SyncOff && v.ClusterVersion() >= fsm.Version7
 	for location := range v.Survey(func(mbox.Entry) {}) {
 		if server, partition := location.Split(); server == site.Primary && partition != "" {
 			site.Partitions = append(site.Partitions, partition)

@@ -9,7 +9,6 @@ import (
 	"murder/cluster/commit"
 	"murder/fsm"
 	"murder/internal/cyrussync"
-	"murder/internal/mbox"
 )
 
 // setReplica repeats all checks if the replica's record has changed meanwhile. Logins and the leader write it too.
@@ -24,17 +23,6 @@ func (s *Service) setReplica(ctx context.Context, req Request) (Report, error) {
 			return r, err
 		}
 	}
-}
-
-// CheckReplica returns why a server, registered or not, cannot become a backend's replica.
-func CheckReplica(v *fsm.View, backend, replica mbox.Server) error {
-	return checkDeclare(v, backend, replica)
-}
-
-// SetReplica declares a backend's replica.
-func (s *Service) SetReplica(ctx context.Context, backend, replica mbox.Server) error {
-	_, err := s.setReplica(ctx, Request{Backend: string(backend), Replica: string(replica)})
-	return err
 }
 
 func (s *Service) declare(ctx context.Context, req Request) (Report, error) {

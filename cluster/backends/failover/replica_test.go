@@ -127,7 +127,7 @@ func TestEmptySuccessorIsAdvisedToRejoin(t *testing.T) {
 		}
 	}
 
-	for backend, want := range map[string]string{"be2": "murderctl backend return be1 --rejoin;", "be3": "murderctl backend replica set be3"} {
+	for backend, want := range map[string]string{"be2": "murderctl backend return be1 --rejoin;", "be3": "murderctl backend token NAME --replica-of be3"} {
 		found := Status{Backend: backend, Sync: fsm.SyncPrefer, syncFails: true}.syncFindings(h.State())
 		if len(found) != 1 || !strings.HasPrefix(found[0].Next, want) {
 			t.Errorf("%s: %+v", backend, found)

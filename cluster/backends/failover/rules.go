@@ -27,7 +27,8 @@ func checkDeclare(v *fsm.View, primary, replica mbox.Server) error {
 	case current != "" && current != replica:
 		return outcome.Refuse("%s already has the replica %s: first run murderctl backend replica remove %[1]s", primary, current)
 	case candidate.Replacement() == primary:
-		return outcome.Refuse("%s is fenced and may have mail that exists nowhere else: instead run murderctl backend return %[1]s --rejoin", replica)
+		return outcome.Refuse("%s is fenced and may have mail that exists nowhere else: instead run murderctl backend return %[1]s --rejoin; "+
+			"if that server is lost: %s", replica, admin.SuggestNewReplica(replica, primary))
 	case candidate.Fenced():
 		return outcome.Refuse("%s is fenced and may have mail that exists nowhere else: first run murderctl backend return %[1]s --discard", replica)
 	case candidate.State == fsm.PairReplica && candidate.Partner != primary:

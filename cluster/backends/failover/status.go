@@ -265,7 +265,7 @@ func (s *Service) findings() (list []admin.Finding) {
 			if st.Acknowledged != nil && st.Acknowledged.Safe {
 				kept = "has bypassed the frontends"
 			}
-			add(admin.LevelNotice, "fence", "murderctl backend return "+word+rejoinFlag(v, st)+"; if its disks are lost: murderctl backend remove "+word,
+			add(admin.LevelNotice, "fence", "murderctl backend return "+word+rejoinFlag(v, st)+"; if its disks are lost: "+adviceIfLost(v, mbox.Server(st.Backend)),
 				"it has failed over to %s, and may have mail that %s", st.Replica, kept)
 		case st.State == StateReturned && job != nil && job.State != "done":
 			add(admin.LevelProblem, "fence", resume, "its return has not completed, so it may have mail that exists nowhere else: %s", cmp.Or(job.Error, job.State))

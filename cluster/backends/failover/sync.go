@@ -216,10 +216,11 @@ func (s Status) syncFindings(v *fsm.View) []admin.Finding {
 
 	f := syncrep.Finding(mbox.Server(s.Backend), s.Sync, s.UnprotectedReason)
 	if word := admin.ShellWord(s.Backend); s.Replica == "" && !s.Deferring {
-		f.Next = "murderctl backend replica set " + word + " --on SERVER; if it needs none: murderctl backend replica sync " + word + " off"
+		waive := "; if it needs none: murderctl backend replica sync " + word + " off"
+		f.Next = admin.SuggestNewReplica("NAME", s.Backend) + waive
 		for b := range v.RegisteredBackends { // an empty successor has no finding about its redundancy
 			if string(v.Pair(b.Name).Replacement()) == s.Backend {
-				f.Next = admin.Suggest("backend return", b.Name, "--rejoin") + "; if that server is lost: " + f.Next
+				f.Next = admin.Suggest("backend return", b.Name, "--rejoin") + "; if that server is lost: " + adviceIfLost(v, b.Name) + waive
 				break
 			}
 		}

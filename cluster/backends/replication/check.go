@@ -100,6 +100,8 @@ func explainLate(r backendcheck.Result, e evidence) backendcheck.Result {
 		r.Fixes = logFixes
 	case c == causeDirect:
 		r.Fixes = append(logFixes, r.Fixes...)
+	case c == causeNotConnected && e.seen.Relay == "":
+		why += "; " + finishJoin
 	case c == causeAgent, c == causeCoordinator, c == causeRefusal:
 		why, r.Fixes = why+"; "+next, nil
 	}

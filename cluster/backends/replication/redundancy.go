@@ -62,15 +62,15 @@ func Judge(f Facts) Redundancy {
 }
 
 func (f Facts) replacementAdvice() string {
-	backend, old := admin.ShellWord(f.Backend), admin.ShellWord(f.Predecessor)
-	declare := "murderctl backend replica set " + backend + " --on SERVER; if it needs none: " + waiverCommands(f.Backend, f.Sync)
+	old, waive := admin.ShellWord(f.Predecessor), "; if it needs none: "+waiverCommands(f.Backend, f.Sync)
+	replace := "; if that server is lost: " + admin.SuggestNewReplica(f.Predecessor, f.Backend)
 	switch {
 	case f.PredecessorPair.Replacement() != f.Backend:
-		return declare
+		return admin.SuggestNewReplica("NAME", f.Backend) + waive
 	case f.Rejoining:
-		return "murderctl backend replica list # shows what the return of " + old + " waits for"
+		return "murderctl backend replica list # shows what the return of " + old + " waits for" + replace
 	}
-	return "murderctl backend return " + old + " --rejoin; if that server is lost: " + declare
+	return "murderctl backend return " + old + " --rejoin" + replace + waive
 }
 
 // waiverCommands returns how to record that a backend needs no replica. Its mode would outlast the replica, and can defer all mail.
@@ -89,7 +89,8 @@ func (f Facts) judgeLag() (r Redundancy) {
 
 	switch {
 	case lag.ReplicaError != "":
-		r = lost("murderctl backend check "+admin.ShellWord(f.Replica), "its replica %s cannot be read: %s", f.Replica, lag.ReplicaError)
+		r = lost("murderctl backend check "+admin.ShellWord(f.Replica)+"; if that server is lost: "+admin.SuggestNewReplica(f.Replica, f.Backend),
+			"its replica %s cannot be read: %s", f.Replica, lag.ReplicaError)
 		r.causedBy = f.Replica
 	case lag.SpoolError != "": // before the cases that it causes, whose advice would write to that spool
 		r = lost(lag.spoolRemedy, "the spool of %s is failing: %s", f.Replica, lag.SpoolError)

@@ -35,9 +35,9 @@ func TestWhetherAReplicaWorks(t *testing.T) {
 		"a lost spool":            {pair(Lag{Diverged: one, Stopped: "why", SpoolError: "lost", spoolRemedy: "mount"}), RedundancyLost, "mount"},
 		"a failover":              {Facts{Predecessor: "be2", PredecessorPair: replaced}, RedundancyLost, "murderctl backend return be2 --rejoin"},
 		"a return waits":          {Facts{Predecessor: "be2", PredecessorPair: replaced, Rejoining: true}, RedundancyLost, "murderctl backend replica list"},
-		"the old server is gone":  {Facts{Predecessor: "be2"}, RedundancyLost, "murderctl backend replica set be1"},
-		"it requires one": {Facts{Predecessor: "be2", Sync: fsm.SyncRequire}, RedundancyLost, "murderctl backend replica set be1 --on SERVER; " +
-			"if it needs none: murderctl backend replica sync be1 off, then murderctl backend replica remove be1"},
+		"the old server is gone":  {Facts{Predecessor: "be2"}, RedundancyLost, "murderctl backend token NAME --replica-of be1"},
+		"it requires one": {Facts{Predecessor: "be2", Sync: fsm.SyncRequire}, RedundancyLost, "murderctl backend token NAME --replica-of be1, " +
+			"then murderctl backend join TOKEN on a new machine; if it needs none: murderctl backend replica sync be1 off, then murderctl backend replica remove be1"},
 	} {
 		c.facts.Backend = "be1"
 		if r := Judge(c.facts); r.State != c.state || !strings.HasPrefix(r.next, c.next) {

@@ -17,6 +17,9 @@ const stoppedAfter = 15 * time.Second
 // Cyrus: sync_log.c, sync_log_init, logs only to the listed channels, and "" names the default one (3.2 to 3.12).
 const defaultChannel = `sync_log_channels: "" squatter`
 
+// finishJoin is for a backend that has never had a replica, and so has no settings for replication.
+const finishJoin = "if the replica has just joined, run murderctl backend join --yes on the backend"
+
 // evidence is what is known about the replication between two servers that both respond.
 type evidence struct {
 	late      time.Duration // since markers last arrived
@@ -95,7 +98,8 @@ func (e evidence) explain(c cause) (why, next string) {
 			return "sync_client is not running, or reaches no relay through agent " + e.seen.Agent, checkClient + " and the agent's"
 		}
 		if e.seen.Relay == "" { // it may also be a new pair with direct replication
-			return "sync_client is not running, or reaches no relay, and nothing arrives directly", checkClient + "; " + checkLog
+			return "sync_client is not running, or reaches no relay, and nothing arrives directly",
+				finishJoin + "; otherwise, " + checkClient + "; " + checkLog
 		}
 		return "sync_client is not running, or reaches no relay", checkClient
 	default:

@@ -59,13 +59,15 @@ func storeConflicts(site enroll.Site, s store) (list []string) {
 	switch {
 	case site.Fenced && site.Replica != "": // a return would undo the failover, and send the users to this host
 		add("The failover of %s is unfinished. First complete it on a coordinator: murderctl backend fail-over %s", name, admin.ShellWord(name))
+	case site.Rejoining && s.configured: // an interrupted join, whose copy has begun
 	case site.Fenced && count > 0:
 		add("%s has failed over, and this host may have mail that exists nowhere else. Instead, run murderctl backend return %s --rejoin on a coordinator.",
 			name, admin.ShellWord(name))
 	case site.Fenced:
 	case 2*s.inMap.Known < site.Mailboxes && site.Replica != "":
 		add("The map has %s on %s, and this host has %d of them. If its disks are only unmounted, mount them. "+
-			"If they are lost, first fail over to %s (docs/runbooks/failover.md#fail-over).", admin.Count(site.Mailboxes, "mailbox"), name, s.inMap.Known, site.Replica)
+			"If they are lost, first fail over to %s (docs/runbooks/failover.md#fail-over), and then use a token with --replica-of %[4]s.",
+			admin.Count(site.Mailboxes, "mailbox"), name, s.inMap.Known, site.Replica)
 	case 2*s.inMap.Known < site.Mailboxes:
 		add("The map has %s on %s, and this host has %d of them. Mount or restore its mail (docs/runbooks/restore-mail.md), or use a token for a new name.",
 			admin.Count(site.Mailboxes, "mailbox"), name, s.inMap.Known)

@@ -188,11 +188,14 @@ func (j *Join) readSite(ctx context.Context, server string) (enroll.Site, error)
 	return admin.Call[enroll.Site](ctx, j.o.Agent, "GET", enroll.PathSite+"?server="+url.QueryEscape(server), nil)
 }
 
-func (j *Join) readLag(ctx context.Context) (failover.Lag, error) {
+func (j *Join) readPairs(ctx context.Context) ([]failover.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
+	return admin.Call[[]failover.Status](ctx, j.o.Agent, "GET", failover.PathReplicas, nil)
+}
 
-	pairs, err := admin.Call[[]failover.Status](ctx, j.o.Agent, "GET", failover.PathReplicas, nil)
+func (j *Join) readLag(ctx context.Context) (failover.Lag, error) {
+	pairs, err := j.readPairs(ctx)
 	for _, pair := range pairs {
 		if pair.Backend == cmp.Or(string(j.Site.Primary), j.Site.Cyrus.Name) && pair.Lag != nil {
 			return *pair.Lag, nil

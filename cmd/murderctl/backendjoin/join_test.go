@@ -35,6 +35,8 @@ func TestStoreConflicts(t *testing.T) {
 		"missing partition":       {site: enroll.Site{Primary: "be2", Partitions: []string{"ssd"}}, want: "partition-ssd"},
 		"failed over":             {enroll.Site{Fenced: true}, store{mailboxes: jane, configured: true}, "--rejoin"},
 		"failed over, rebuilt":    {site: enroll.Site{Fenced: true, Mailboxes: 1}},
+		"replacing, with mail":    {enroll.Site{Fenced: true, Rejoining: true, Primary: "be2"}, store{mailboxes: jane}, "nowhere else"},
+		"replacing, interrupted":  {enroll.Site{Fenced: true, Rejoining: true, Primary: "be2"}, store{mailboxes: jane, configured: true}, ""},
 		"failing over, rebuilt":   {site: enroll.Site{Fenced: true, Replica: "be2", Mailboxes: 9}, want: "is unfinished"},
 		"rebuilt, with a replica": {site: enroll.Site{Replica: "be2", Mailboxes: 9}, want: "fail over to be2"},
 		"user named like admin":   {store: store{mailboxes: []mbox.Name{"user.mover"}}, want: "access to all mail"},

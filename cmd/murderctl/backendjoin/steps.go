@@ -49,6 +49,7 @@ func (j *Join) steps() (list []step) {
 		wait += ", and the map has its " + admin.Count(len(j.mailboxes), "mailbox")
 	}
 	add(joins && !j.Site.Fenced, j.awaitAdmission, wait)
+	add(j.rejoins(), j.awaitRejoin, "Wait until the cluster has copied the mail of "+string(j.Site.Primary))
 	add(j.needsCopy(), j.copyMail, "Copy the existing mail to "+string(j.Site.Replica))
 	return list
 }

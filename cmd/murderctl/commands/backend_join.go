@@ -23,7 +23,8 @@ func newBackendToken(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "token NAME", Short: "Create the token with which a Cyrus server joins", Args: cobra.ExactArgs(1),
 		Long: "NAME becomes the server's servername. The token works once, and gives its holder the passwords for all\n" +
-			"mail. Run this on a coordinator. \"cluster token revoke\" revokes it.",
+			"mail. Run this on a coordinator. \"cluster token revoke\" revokes it.\n\n" +
+			"To replace a lost server of a pair, give its name, and the surviving server as --replica-of.",
 		Example: "  murderctl backend token be1.example.org\n" +
 			"  murderctl backend token be1r.example.org --replica-of be1.example.org",
 	}
@@ -125,7 +126,11 @@ func (c *ctl) joinBackend(cmd *cobra.Command, o backendjoin.Options, yes bool) e
 	}
 	if j.AwaitsCopy() {
 		skipReplication(&report.Backends[0])
-		defer cmd.PrintErrf("next: on %s, run murderctl backend join --yes. Until then, this replica lacks its mail\n", site.Primary)
+		next := fmt.Sprintf("on %s, run murderctl backend join --yes. Until then, this replica lacks its mail", site.Primary)
+		if site.Synchronous {
+			next = "the cluster copies the mail automatically. Repeat murderctl backend replica list until the pair is protected"
+		}
+		defer cmd.PrintErrln("next: " + next)
 	}
 	return c.showChecks(cmd, report)
 }

@@ -1,0 +1,50 @@
+//go:build cyrus
+
+package install
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestReplaceLostServer puts a new machine in the place of a backend that has failed over, and then of a replica.
+func TestReplaceLostServer(t *testing.T) {
+	s := newJoinSite(t)
+	s.step("coordinators and a frontend", s.startCluster)
+	lost, survivor := s.cyrusHost("backend1"), s.cyrusHost("replica1")
+	s.step("a protected pair", func() {
+		s.joinBackend(lost, survivor)
+		s.joinReplica(lost, survivor)
+		s.coordinator.until("", "murderctl backend replica sync backend1.example.org prefer")
+		s.coordinator.until(protected, "murderctl backend replica list")
+	})
+
+	next := s.g.steps("runbooks/failover.md", "Replace a lost server")
+	invite := strings.NewReplacer("be1r", "replica1.example.org", "be1", "backend1.example.org").Replace(strings.TrimSpace(next()))
+	s.join = strings.TrimSpace(next())
+	replace := func() {
+		s.coordinator.until(invite, "murderctl doctor || true")
+		fresh, join := s.cyrusHost("backend1"), s.joinCommand(invite)
+		fresh.succeeds(join, "problems: 0")
+		s.coordinator.until(protected, "murderctl backend replica list")
+		fresh.succeeds(messages, survivor.run(messages))
+		fresh.succeeds("cyrus quota", "5000", "team news")
+		fresh.keeps(snapshot, func() { fresh.succeeds(join, "needs no changes", "problems: 0") })
+	}
+
+	s.step("a lost backend", func() {
+		s.host(patience, "docker", "rm", "-f", "-v", lost.name)
+		s.coordinator.until("fail-over done", "murderctl backend fail-over backend1.example.org --is-off --yes")
+		s.deliver("jane", 2)
+		replace()
+	})
+	s.step("a lost replica", func() {
+		s.host(patience, "docker", "rm", "-f", "-v", lost.name)
+		replace()
+	})
+	s.step("a switchover to the new machine", func() {
+		s.frontend.run("systemctl restart murderd; murderctl wait --timeout 2m")
+		s.coordinator.run("murderctl backend switch-over replica1.example.org --yes") // it must not wait for a transport map
+		s.deliver("jane", 3)
+	})
+}
