@@ -13,6 +13,7 @@ import (
 // An operator writes a name as people do.
 func TestSessionsOfUser(t *testing.T) {
 	d := &daemon{cfg: &config.Config{}}
+	d.cfg.Node.DataDir = t.TempDir()
 	d.cfg.Namespace.VirtDomains, d.cfg.Namespace.DefaultDomain = true, "example.net"
 	d.cfg.Namespace.LowerUsers = true // the default
 	h := &clusterservice.Host{Member: func() bool { return false }}
