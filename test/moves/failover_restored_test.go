@@ -158,3 +158,20 @@ func TestReturnRecoversAFolderThatTheSuccessorHasLost(t *testing.T) {
 		t.Errorf("the deleted folder is back: %s", list)
 	}
 }
+
+// The copy is as a failover leaves it on a replica that has missed the revocation of lee's right.
+func TestUndeleteOfASetAsideCopyRevivesNoRight(t *testing.T) {
+	t.Parallel()
+	const aside = "DELETED.user.kim.work.7FFFF000"
+	s := startReturnSite(t, "kim", "lee", "max")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.work", "SETACL user.kim.work max lr",
+		"CREATE user.kim.old", "SETACL user.kim.old max lr", "SETACL user.kim.old lee lr")
+	s.put(t, s.be1, "kim", "INBOX.old", "early")
+	s.as(t, s.be1, "cyrus", "SYNCAPPLY LOCAL_RENAME %(OLDMBOXNAME user.kim.old NEWMBOXNAME "+aside+" PARTITION default)")
+	s.reconcile(t, s.be1)
+
+	s.ctl(t, "mailbox", "undelete", aside, "--to", "user.kim.restored", "--yes")
+	s.wantMail(t, "kim", "INBOX.restored", "early")
+	s.as(t, s.be1, "max", "EXAMINE user.kim.restored")
+	s.wantNoAccess(t, "lee", "user.kim.restored")
+}

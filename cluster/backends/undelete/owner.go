@@ -120,11 +120,22 @@ func (s *Service) mayChangeHands(ctx context.Context, v *fsm.View, folders []Fol
 	return ownersOf(v, ns, kept.Original).of(kept) != "" || s.checkSameOwner(ctx, folders) != nil
 }
 
+// lastMappedACL returns the ACL that the map has or last had under a copy's original name, or none.
+func lastMappedACL(v *fsm.View, ns mbox.Namespace, f Folder) mbox.ACL {
+	kept, _ := names.AsCopy(ns, f.Copy)
+	if e, mapped := v.Get(kept.Original); mapped {
+		return e.ACL
+	}
+	t, _ := v.Tombstone(kept.Original)
+	return t.ACL
+}
+
 // restore renames a copy. Cyrus keeps its ACL (mboxlist.c, mboxlist_renamemailbox), so one that changes its owner gets a new
 // ACL first: the former owner's name may be another person's by now.
-func restore(ctx context.Context, c *cyrusadmin.Client, f Folder) error {
+func restore(ctx context.Context, v *fsm.View, c *cyrusadmin.Client, f Folder) error {
 	former, next := f.owners(c.Namespace())
-	if former == next {
+	setAside := cyrussync.IsSetAside(c.Namespace(), f.Copy)
+	if former == next && !setAside {
 		return c.Rename(ctx, f.Copy, f.Name)
 	}
 	before, err := c.Folder(ctx, f.Copy)
@@ -133,7 +144,11 @@ func restore(ctx context.Context, c *cyrusadmin.Client, f Folder) error {
 	}
 	after := before
 	after.ACL = ""
-	for id, rights := range before.ACL.Entries {
+	granted := before.ACL
+	if setAside { // the replica may have missed a revocation
+		granted = granted.Common(lastMappedACL(v, c.Namespace(), f))
+	}
+	for id, rights := range granted.Entries {
 		if id != string(former) && id != string(next) {
 			after.ACL += mbox.ACL(id + "\t" + rights + "\t")
 		}

@@ -208,7 +208,8 @@ func checkPlace(v *fsm.View, ns mbox.Namespace, f Folder, planned map[mbox.Name]
 
 func notes(ns mbox.Namespace, folders []Folder, kept int) (list []string) {
 	if slices.ContainsFunc(folders, func(f Folder) bool { return cyrussync.IsSetAside(ns, f.Copy) }) {
-		list = append(list, "A date in 2038 marks a copy that a failover has set aside. It may be from an earlier user of the name: check that first.")
+		list = append(list, "A date in 2038 marks a copy that a failover has set aside. It may be from an earlier user of the name: check that first.",
+			"Others keep only those rights on it that the map last had under its name. Grant any further ones again.")
 	}
 	if former, next := folders[0].owners(ns); former != next {
 		list = append(list, "The former owner loses all rights, and the new owner, if any, gets them. Other users keep theirs.")

@@ -139,7 +139,7 @@ func (s *Service) rename(ctx context.Context, folders []Folder) (back []Folder, 
 			clients[f.Server] = c
 		}
 
-		err := restore(ctx, c, f)
+		err := restore(ctx, s.host.State(), c, f)
 		_, isRefusal := errors.AsType[*imapclient.StatusError](err)
 		if !isRefusal {
 			back = append(back, f)
