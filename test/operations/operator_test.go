@@ -391,6 +391,11 @@ func (s *site) abort(p *person) {
 func (s *site) stopAndFailOver(n *server) {
 	wasUp := n.up()
 	s.kill(n)
+	if _, refusal, _ := s.murderctl("backend", "fail-over", n.Server, "--is-off"); n.lostData && strings.Contains(refusal, "with empty directories") {
+		s.boot(n)
+		s.operate("backend", "reconcile", n.Server)
+		s.kill(n)
+	}
 	s.failOver(n)
 	if failedOver, _ := s.role(n); wasUp && !failedOver {
 		s.boot(n)

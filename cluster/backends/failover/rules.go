@@ -117,6 +117,10 @@ func (f failoverFacts) useless() bool {
 // obstacle returns why the failover cannot be applied, or "".
 func (f failoverFacts) obstacle(req Request) string {
 	switch {
+	case f.useless() && f.doubted > 0:
+		return fmt.Sprintf("the replica %s has none of the %d mailboxes for certain, so a failover would help no user yet. Repair %s. "+
+			"If its disks are lost, start Cyrus there with empty directories, run murderctl backend reconcile %[3]s, stop Cyrus, "+
+			"and repeat this; you can then undelete the copies that are set aside", f.replica, len(f.records.lacking), f.backend)
 	case f.useless():
 		return fmt.Sprintf("the replica %s has none of the %d mailboxes, so a failover would help no user. Repair %s, or restore the mailboxes on the replica",
 			f.replica, len(f.records.lacking), f.backend)
