@@ -42,14 +42,17 @@ func (p *Pair) Rescue(ctx context.Context, fo Failover, root mbox.Name, dryRun b
 	return p.rescueInto(ctx, fo, root, undeleted(p.Source.Namespace(), root), dryRun)
 }
 
-// Renamed returns the name that the target has given to a user's inbox since the failover, or "".
+// Renamed returns the name that the target has given to a user's inbox or a shared mailbox since the failover, or "".
 func (p *Pair) Renamed(ctx context.Context, fo Failover, inbox cyrusadmin.Folder) (mbox.Name, error) {
 	found, err := p.Target.FoldersByID(ctx, []string{inbox.UniqueID})
 	if IsRefusal(err) || p.ReturnedIDs.IsShared(inbox.UniqueID) {
 		return "", nil
 	}
 	now := byUniqueID(found)[inbox.UniqueID]
-	if _, takenOver := fo.received(now)[inbox.UniqueID]; !takenOver || !inbox.Name.IsInbox() || !now.Name.IsInbox() || now.Name == inbox.Name {
+	ns := p.Target.Namespace()
+	isShared := func(name mbox.Name) bool { _, personal := ns.Owner(name); return !personal && !ns.IsDeleted(name) }
+	sameKind := inbox.Name.IsInbox() && now.Name.IsInbox() || isShared(inbox.Name) && isShared(now.Name)
+	if _, takenOver := fo.received(now)[inbox.UniqueID]; !takenOver || !sameKind || now.Name == inbox.Name {
 		return "", at(p.Target, err)
 	}
 	// Before Cyrus 3.6, two users with one unique ID have their own files, and do not count as shared.

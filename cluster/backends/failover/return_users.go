@@ -279,11 +279,16 @@ func (r *recovery) rescue(ctx context.Context, p *cyrussync.Pair, root mbox.Name
 
 // rescueRenamed recovers the late mail of a user who has been renamed since the failover. It fails with errUnmapped for any other.
 func (w *worker) rescueRenamed(ctx context.Context, inbox cyrusadmin.Folder) error {
-	p, _, err := w.presentName(ctx, inbox)
+	p, present, err := w.presentName(ctx, inbox)
 	if p == nil {
 		return cmp.Or[error](err, errUnmapped)
 	}
 	renamed, err := p.Renamed(ctx, w.failover, inbox)
+	// The failover has noted nothing on a shared mailbox that a restored backend had removed from the map.
+	stillShared := !inbox.Name.IsInbox() && !fsm.MoveRoot(present).IsInbox()
+	if stillShared && p.Target.HasSieveFolders() && p.Target.Conn().Server == lastSuccessor(w.host.State(), w.Backend) {
+		renamed = present
+	}
 	if err != nil || renamed == "" {
 		return cmp.Or[error](err, errUnmapped)
 	}
