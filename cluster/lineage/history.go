@@ -18,6 +18,7 @@ type Life struct {
 	CreatedIndex uint64
 	CreatedAt    int64
 	EarlierName  mbox.Name // the first name that it has left after History.Since
+	LastLeft     mbox.Name // the latest name that it has left
 }
 
 // History says which mailboxes have had each name since a replica was last known to be up to date.
@@ -109,7 +110,7 @@ func readHistory(events iter.Seq[fsm.Event], since uint64) History {
 // leave records that a mailbox has left a name at a log index.
 func (h History) leave(l *Life, name mbox.Name, index uint64) {
 	delete(h.Current, name)
-	l.Name, h.Last[name] = "", l
+	l.Name, l.LastLeft, h.Last[name] = "", name, l
 	left := h.earlier
 	if index > h.Since {
 		left, h.Changed[name], l.EarlierName = h.Former, true, cmp.Or(l.EarlierName, name)

@@ -143,9 +143,9 @@ func TestReturnRecoversAFolderThatTheSuccessorHasLost(t *testing.T) {
 	s.replay(t)
 	s.failOver(t)
 
-	s.as(t, s.be2, "kim", "DELETE INBOX.deleted")
+	s.as(t, s.be2, "kim", "DELETE INBOX.deleted", "RENAME INBOX.lost INBOX.lost2")
 	s.exec(t, s.be2, "cyr_expire", "-X", "0s", "-D", "0s")
-	s.as(t, s.be2, "cyrus", "SYNCAPPLY LOCAL_UNMAILBOX user.kim.lost")
+	s.as(t, s.be2, "cyrus", "SYNCAPPLY LOCAL_UNMAILBOX user.kim.lost2")
 	records := func() string { return s.ctl(t, "mailbox", "list", "--consistent", "-o", "plain") }
 	until(t, "the map drops the lost folder", func() bool {
 		s.reconcile(t, s.be2)

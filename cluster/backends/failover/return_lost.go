@@ -45,13 +45,16 @@ func (r *recovery) findLost(listed listing) map[mbox.Name]error {
 	return lost
 }
 
-// droppedSinceFailover reports whether a name has left the map only because the backend in use lacked it.
-func (r *recovery) droppedSinceFailover(name mbox.Name) bool {
-	v := r.host.State()
-	_, mapped := v.Get(name)
-	t, _ := v.Tombstone(name)
+// isDropped reports whether the old backend's mailbox has since left the map, only because the backend in use lacked it.
+func (p past) isDropped(name mbox.Name) bool {
+	if former := p.Former[name]; len(former) > 0 && former[0].Name == "" {
+		name = former[0].LastLeft
+	}
+
+	_, mapped := p.v.Get(name)
+	t, _ := p.v.Tombstone(name)
 	lacked := strings.HasPrefix(t.Session, mbox.PushSession) || strings.HasPrefix(t.Session, mbox.ReconcileSession)
-	return !mapped && lacked && t.At >= r.failover.At && !v.InDeletedTree(name)
+	return !mapped && lacked && t.Deleted > p.Since && !p.v.InDeletedTree(name)
 }
 
 // nameSets returns names and their roots as sets.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"murder/cluster/lineage"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
@@ -68,11 +69,14 @@ func (c *session) release(name mbox.Name) (bool, error) {
 // repeatRename gives the replica's copy of a folder its present name. After an error, sync_client retries each user separately,
 // and so no longer sees a rename from one user to another (sync_support.c, sync_do_user).
 func (c *session) repeatRename(replica *cyrusadmin.Client, copied, original cyrusadmin.Folder) (bool, error) {
-	// A name that the map still has may be a duplicate's. One that left it unwitnessed may be newer than a restored backend.
+	// Two users' folders can have one unique ID, so the map must have seen this rename.
 	v := c.host.State()
 	_, mapped := v.Get(copied.Name)
-	left, known := v.Tombstone(copied.Name)
-	if mapped || !known || mbox.Unwitnessed(left.Session) || original.Name.IsInbox() || copied.Name.IsInbox() {
+	left := lineage.Read(v, 0).Last[copied.Name]
+	renamed := !mapped && left != nil && left.Name == original.Name && copied.Identity() == original.Identity()
+	tombstone, _ := v.Tombstone(copied.Name)
+	undone := mbox.Unwitnessed(tombstone.Session) // by a restore of the backend
+	if !renamed || undone || original.Name.IsInbox() || copied.Name.IsInbox() {
 		return false, nil
 	}
 	if !c.lease.valid() {
