@@ -45,6 +45,7 @@ func (s *Server) awaitReplica(res *http.Response, to *route) (err error) {
 	ctx, path := res.Request.Context(), res.Request.URL.Path
 	upload := login.Upload{Server: to.server, Protocol: "http", User: to.user, Target: path}
 	if conn, ok := res.Body.(io.ReadWriteCloser); ok && res.StatusCode == http.StatusSwitchingProtocols {
+		upload.Traced = new(bool)
 		res.Body = webSocket{conn, ctx, s.cfg.Uploads, upload}
 		return nil
 	}

@@ -31,6 +31,8 @@ type Upload struct {
 	Trees []mbox.Name
 	// These are for murderctl trace.
 	Protocol, User, Target string
+	// Traced, if set, belongs to a stream. That is traced once while it has one copy, so that its frames displace no deliveries.
+	Traced *bool
 }
 
 // Synchronous reports whether Admit may fail, and Confirm block or fail.
@@ -61,7 +63,11 @@ func (u Uploads) Confirm(ctx context.Context, up Upload) error {
 		return err
 	}
 
-	if unprotected { // under no user, because it is no delivery
+	repeated := up.Traced != nil && *up.Traced
+	if up.Traced != nil {
+		*up.Traced = unprotected
+	}
+	if unprotected && !repeated { // under no user, because it is no delivery
 		u.Recent.AddDelivery("", recent.Delivery{At: time.Now(), Code: 250, Unprotected: true, Protocol: up.Protocol,
 			Backend: string(up.Server), From: up.User, To: up.Target})
 	}
