@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"murder/cluster/backends"
 	"murder/cluster/backends/health"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -71,6 +72,12 @@ func (a *autopilot) awaitSilence(ctx context.Context, backend mbox.Server, o *ou
 	}
 }
 
+// respondedWithin runs on the leader. The plan for a large backend can take longer than its restart.
+func (s *Service) respondedWithin(backend mbox.Server, period time.Duration) bool {
+	lag := s.monitor.Lag(backend)
+	return lag != nil && s.host.Now().Sub(lag.Measured) < period
+}
+
 func isBeingReplaced(v *fsm.View, backend mbox.Server) bool {
 	return v.Fenced(backend) || hasRunningJob(v, backend)
 }
@@ -101,6 +108,9 @@ func ignoredAgents(v *fsm.View, backend mbox.Server) (agents []string) {
 
 func (o *outage) countNodes(v *fsm.View) {
 	for n := range v.Nodes {
+		if backends.ServesClients(n) {
+			o.serving = append(o.serving, n.ID)
+		}
 		switch n.Role {
 		case fsm.RoleCoordinator:
 			o.coordinators++

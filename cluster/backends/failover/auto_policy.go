@@ -113,6 +113,8 @@ type outage struct {
 	replicaContacts         []health.Contact
 	point                   replication.Point
 	last                    attempts
+	// serving are the nodes that serve clients, whatever their role.
+	serving []string
 	// alive is the result of the test during the wait, or nil if there was none.
 	alive *liveness
 	// unprotected is why a synchronous replica may lack acknowledged mail, however small its lag.
@@ -142,6 +144,10 @@ func (o outage) confirmed() (time.Duration, error) {
 			votes[c.Role]++
 			longest[c.Role] = max(longest[c.Role], c.For)
 		}
+	}
+	serves := func(c health.Contact) bool { return slices.Contains(o.serving, c.Node) }
+	if o.recorded && len(o.serving) > 0 && !slices.ContainsFunc(o.contacts, serves) {
+		return 0, errors.New("no frontend responds, so all users may still be using it")
 	}
 	if o.recorded { // a lost zone may have had most of them
 		o.frontends = responding[identity.Frontend]

@@ -108,3 +108,13 @@ func TestWhenLostSpoolFailsOver(t *testing.T) {
 		}
 	}
 }
+
+func TestRecordedOutageNeedsANodeThatServesClients(t *testing.T) {
+	for serving, want := range map[string]bool{"f1": false, "c1": true} {
+		o := outage{wait: time.Minute, recorded: true, coordinators: 1, frontends: 1, serving: []string{"f1", serving}}
+		o.contacts = []health.Contact{{Node: "c1", Role: identity.Coordinator, For: time.Minute}}
+		if _, err := o.confirmed(); (err == nil) != want {
+			t.Errorf("with %s serving: %v", serving, err)
+		}
+	}
+}

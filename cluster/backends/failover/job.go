@@ -105,6 +105,9 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 	if err := ctx.Err(); err != nil { // the test of the backend was interrupted
 		return r, err
 	}
+	if req.alive != nil && s.respondedWithin(b.Name, autoWait(v, b.Name, replica)) {
+		return r, outcome.Refuse("%s has responded again while its failover was planned", b.Name)
+	}
 	r.Status, err = s.submit(ctx, kindFailover, params{Backend: b.Name, Replica: replica, IsOff: isOff, Automatic: req.automatic,
 		Rejoin: v.Pair(b.Name).State == fsm.PairReturned}, req.By)
 	r.Applied = err == nil
