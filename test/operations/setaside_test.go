@@ -27,15 +27,21 @@ func (s *site) undeleteMissed() {
 		for _, p := range s.everyone() {
 			inbox := s.internalName(p.name)
 			folder, own := strings.CutPrefix(name, inbox+".")
-			if !own || records[inbox].state != "active" {
+			renamed := false
+			for _, former := range p.former {
+				if below, was := strings.CutPrefix(name, s.internalName(former)+"."); was && !own {
+					folder, renamed = below, true
+				}
+			}
+			if !own && !renamed || records[inbox].state != "active" {
 				continue
 			}
 
 			command := []string{"mailbox", "undelete", name}
-			if records[name] != (record{}) { // as its refusal advises
-				command = append(command, "--to", name+"-restored")
+			if renamed || records[name] != (record{}) { // as its refusal advises
+				command = append(command, "--to", inbox+"."+folder+"-restored")
 			}
-			if !slices.ContainsFunc(s.misses(p), func(m *message) bool { return m.folder == folder }) {
+			if !slices.ContainsFunc(s.misses(p), func(m *message) bool { return m.folder == strings.TrimSuffix(folder, "2") }) {
 				continue
 			}
 
