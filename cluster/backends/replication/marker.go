@@ -33,7 +33,8 @@ const (
 	minPoll, maxPoll = 10 * time.Millisecond, time.Second
 	// rewriteAfter doubles with each marker of one wait. It is above the 100 ms for which an idle sync_client sleeps.
 	rewriteAfter = 250 * time.Millisecond
-	maxRewrite   = time.Hour
+	// An overdue marker is followed by another after a quarter of the wait, so that a repaired sync log is soon noticed.
+	maxRewrite = 5 * time.Minute
 	// overdueAfter is when a marker may never arrive: the log was deleted, or the imapd that took it writes none.
 	overdueAfter = 8 * time.Second
 	// directAfter is how many markers in a row must arrive at once and past the relays to show direct, synchronous replication.
@@ -240,7 +241,7 @@ func (p *Pair) send(ctx context.Context, next string) ([]string, error) {
 	for began, due := time.Now(), time.Duration(0); ; {
 		fresh := ""
 		if waited := time.Since(began); waited >= due {
-			due = waited + min(max(due, rewriteAfter), maxRewrite)
+			due = waited + min(max(due, rewriteAfter), max(waited/4, overdueAfter), maxRewrite)
 			overdue := waited >= overdueAfter
 			if overdue {
 				p.reconnect(ctx)
