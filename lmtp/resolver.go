@@ -47,8 +47,9 @@ type Route struct {
 	// ByGroup means that the right to post depends on the sender's groups, so the backend decides.
 	ByGroup bool
 	// Held means that the status is Moving because a move is switching the mailbox to its target.
-	Held bool
-	acl  mbox.ACL // if ByGroup
+	Held   bool
+	acl    mbox.ACL // if ByGroup
+	fenced bool     // the status is Unsure because of a failover
 }
 
 // ResolverConfig says how addresses are looked up.
@@ -102,7 +103,7 @@ func (r *Resolver) Contradicted() bool { return r.cfg.Contradicted != nil && r.c
 
 // Resolve finds the backend of an address. poster is the user in whose name shared mailboxes are
 // posted to, "" for anyone. An active mailbox is answered from the local copy at once; every other
-// answer waits for one read barrier, for at most 2 s.
+// answer waits for one read barrier, for at most 2 s. During a failover it also waits for the mailbox to switch.
 func (r *Resolver) Resolve(ctx context.Context, a Address, poster mbox.UserID) Route {
 	return r.resolve(ctx, a, poster, false)
 }
@@ -136,6 +137,14 @@ func (r *Resolver) await(ctx context.Context, route Route, a Address, poster mbo
 }
 
 func (r *Resolver) resolve(ctx context.Context, a Address, poster mbox.UserID, fresh bool) Route {
+	route := r.lookUp(ctx, a, poster, fresh)
+	if route.fenced && r.locator.AwaitFailover(ctx, route.Name) {
+		return r.lookUp(ctx, a, poster, fresh)
+	}
+	return route
+}
+
+func (r *Resolver) lookUp(ctx context.Context, a Address, poster mbox.UserID, fresh bool) Route {
 	if status, unusable := r.unusable(); unusable {
 		return Route{Status: status, Path: a.Path}
 	}
@@ -184,7 +193,7 @@ func (r *Resolver) look(v mbox.View, a Address, t Target, ok bool, poster mbox.U
 	}
 	if ok && !t.Shared && r.cfg.UnknownUsers != "" {
 		route.Status, route.Server, route.Instead = Found, locate.Active(v, r.cfg.UnknownUsers), true
-		if locate.OffLimits(v, route.Server) {
+		if outOfService(v, route.Server) {
 			route.Status = Unsure
 		}
 	}
@@ -245,6 +254,7 @@ func groupsDecide(acl mbox.ACL, mayPost bool) bool {
 
 func (r *Resolver) settle(route *Route, found locate.Result) {
 	route.Server, route.State, route.Held = found.Server(), found.Entry.State, found.Held
+	route.fenced = found.Status == locate.Fenced
 	switch {
 	case found.Status == locate.Creating, found.Status == locate.Moving:
 		route.Status = Moving
@@ -265,7 +275,11 @@ func (r *Resolver) Folder(name mbox.Name) locate.Status {
 // InMove reports whether a mailbox is in a move that has not ended, from the moment that the move was submitted.
 func (r *Resolver) InMove(name mbox.Name) bool { return locate.InMove(r.cfg.Directory.View(), name) }
 
-// offLimits reports whether a switchover has overtaken the route to a server.
+// offLimits reports whether a switchover or a failover has overtaken the route to a server.
 func (r *Resolver) offLimits(server mbox.Server) bool {
-	return locate.OffLimits(r.cfg.Directory.View(), server)
+	return outOfService(r.cfg.Directory.View(), server)
+}
+
+func outOfService(v mbox.View, server mbox.Server) bool {
+	return locate.OffLimits(v, server) || locate.IsFenced(v, server)
 }

@@ -70,7 +70,8 @@ type fencedError struct{}
 func (fencedError) Error() string { return "the mailbox's backend is fenced" }
 func (fencedError) Unwrap() error { return mbox.ErrUnavailable }
 
-func fenced(v mbox.View, server mbox.Server) bool {
+// IsFenced reports whether a failover has taken a server out of service.
+func IsFenced(v mbox.View, server mbox.Server) bool {
 	f, ok := v.(fenceView)
 	return ok && f.Fenced(server)
 }
@@ -78,11 +79,16 @@ func fenced(v mbox.View, server mbox.Server) bool {
 // AwaitRelease waits up to limit for the hold on a mailbox to end, and reports whether it has.
 func (l Locator) AwaitRelease(ctx context.Context, name mbox.Name, limit time.Duration) bool {
 	for deadline := time.Now().Add(limit); Held(l.Directory.View(), name); {
-		if !time.Now().Before(deadline) || l.GiveUp != nil && l.GiveUp() || !pause(ctx) {
+		if !l.keepWaiting(ctx, deadline) {
 			return false
 		}
 	}
 	return true
+}
+
+// keepWaiting pauses before the next look at the map. It returns false if the wait must end.
+func (l Locator) keepWaiting(ctx context.Context, deadline time.Time) bool {
+	return time.Now().Before(deadline) && (l.GiveUp == nil || !l.GiveUp()) && pause(ctx)
 }
 
 func pause(ctx context.Context) bool {

@@ -50,7 +50,7 @@ func In(v mbox.View, name mbox.Name) Result {
 		return Result{Status: Moving, Entry: e, Held: true}
 	case !ok || e.State == mbox.Absent:
 		return Result{Status: NotFound}
-	case fenced(v, e.Location.Server()):
+	case IsFenced(v, e.Location.Server()):
 		return Result{Status: Fenced, Entry: e, Err: ErrFenced}
 	case e.Missing:
 		return Result{Status: Missing, Entry: e, Err: ErrMissing}
@@ -108,7 +108,7 @@ type Locator struct {
 	Changed  func() <-chan struct{}
 	MoveWait time.Duration
 
-	// GiveUp, if set, ends the wait for a held mailbox early by returning true.
+	// GiveUp, if set, ends the wait for a held or fenced mailbox early by returning true.
 	GiveUp func() bool
 }
 
@@ -120,7 +120,7 @@ func (l Locator) Confirm(ctx context.Context, name mbox.Name) Result { return l.
 
 func (l Locator) find(ctx context.Context, name mbox.Name, confirm bool) Result {
 	r := l.lookUp(ctx, name, confirm)
-	if r.Held && l.AwaitRelease(ctx, name, SessionWait) {
+	if r.Held && l.AwaitRelease(ctx, name, SessionWait) || r.Status == Fenced && l.AwaitFailover(ctx, name) {
 		r = l.lookUp(ctx, name, confirm)
 	}
 	return r

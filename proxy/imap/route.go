@@ -119,6 +119,12 @@ func (m sessionMap) View() mbox.View { return m.s.cfg.Directory.View() }
 
 func (m sessionMap) Barrier(context.Context) (uint64, error) { return 0, m.s.barrier() }
 
+// Expedite implements locate.Expediter.
+func (m sessionMap) Expedite(name mbox.Name) bool {
+	failover, ok := m.s.cfg.Directory.(locate.Expediter)
+	return ok && failover.Expedite(name)
+}
+
 // resolve translates a name of the client and finds its record.
 func (s *session) resolve(ext string) (mbox.Entry, error) {
 	name, err := s.view.Internal(mbox.Extern(ext))

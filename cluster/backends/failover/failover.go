@@ -2,7 +2,8 @@
 //
 // The site runs Cyrus's own replication. The leader measures how far each replica is behind (package replication). A failover
 // (job.go) fences the backend, makes sure that it is off, repeats on the replica the renames and deletions that it
-// has missed (align.go), and points the map there (takeover.go, journal.go). A return (return.go) lets
+// has missed (align.go), and points the map there (takeover.go, journal.go), beginning with the users who are waiting
+// (waiting.go, queue.go). A return (return.go) lets
 // the old backend start without serving anything, and recovers the mail that was never replicated. Both are jobs, so they
 // survive the loss of a coordinator. rules.go decides what the state of a pair allows, and transitions.go changes that state.
 // fsm/failover.go has the rules that hold on every node.
@@ -60,6 +61,9 @@ type Service struct {
 
 	// transferring has a *sync.Mutex for each server with journals. A late transfer would lower the positions that a return has advanced.
 	transferring sync.Map
+
+	queues  sync.Map // the *userQueue of each backend whose takeover runs here
+	waiters sync.Map // the *waiters of each backend
 }
 
 // Register adds the service to a node that is being opened.
@@ -70,6 +74,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 			return s.statuses(), nil
 		}),
 		service.Handle(callReady, service.Coordinators, s.tryReplica),
+		service.Handle(callWaiting, service.Frontends, s.serveWaiting),
 	}})
 	h.Register(service.Service{Name: "failover-journal", Lead: s.transferJournals})
 	s.monitor.Register(h, replication.Config{Backends: cfg.Backends, Relay: cfg.Relay, Ping: callStatus, LeaderLag: s.lagOf})

@@ -200,18 +200,22 @@ func (s *Service) failOver(ctx context.Context, t *jobs.Task, p params) error {
 			return err
 		}
 	}
+
+	var has map[mbox.Name]bool
+	var err error
 	if t.Item.Step != stepSwitching {
 		if err := advance(t, stepPreparing); err != nil {
 			return err
 		}
-		if err := s.prepare(ctx, p); err != nil {
+		if has, err = s.prepare(ctx, p); err != nil {
 			return jobs.Postpone(retryDelay, err)
 		}
 		if err := advance(t, stepSwitching); err != nil {
 			return err
 		}
 	}
-	switched, missing, err := s.switchRecords(ctx, t, p)
+
+	switched, missing, err := s.switchRecords(ctx, t, p, has)
 	if err != nil {
 		return jobs.Postpone(retryDelay, err)
 	}

@@ -23,7 +23,7 @@ const (
 	takeoverWorkers = 8
 	// A log entry is closed at the next user after switchBytes of names, and within a user after four times that.
 	switchBytes = 32 << 10
-	// switchFolders is after how many prepared folders their users are switched.
+	// switchFolders is after how many prepared folders their users are switched, unless one of them is waiting.
 	switchFolders = 100
 
 	writeProbe mbox.Name = cyrussync.ProbePrefix + "write"
@@ -81,36 +81,40 @@ func (s *Service) compare(ctx context.Context, backend, replica mbox.Server) (al
 	return s.planAlignment(ctx, s.host.State(), backend, replica, listed)
 }
 
-// prepare brings the replica's names up to date. No user may be there yet.
-func (s *Service) prepare(ctx context.Context, p params) error {
+// prepare brings the replica's names up to date. No user may be there yet. It returns those names if it has changed none, and
+// otherwise nil.
+func (s *Service) prepare(ctx context.Context, p params) (has map[mbox.Name]bool, _ error) {
 	a, err := s.compare(ctx, p.Backend, p.Replica)
 	if err != nil {
-		return fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 	}
 	if len(a.aside)+len(a.renames) == 0 {
-		return nil
+		return a.has, nil
 	}
+
 	c, err := s.admin.Dial(ctx, p.Replica)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer c.Close()
-	return s.align(ctx, c, a)
+	return nil, s.align(ctx, c, a)
 }
 
-// switchRecords gives the replica the mailboxes that it has, and returns how many it has got and how many it lacks.
-func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params) (switched, missing int, err error) {
-	listed, err := s.list(ctx, p.Replica)
-	if err != nil {
-		return 0, 0, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+// switchRecords gives the replica the mailboxes that it has, and returns how many it has got and how many it lacks. It lists
+// them if has is nil.
+func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params, has map[mbox.Name]bool) (switched, missing int, err error) {
+	if has == nil {
+		listed, err := s.list(ctx, p.Replica)
+		if err != nil {
+			return 0, 0, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+		}
+		has, _ = nameSets(listed.internalNames(s.host.State()))
 	}
 	if err := t.Continue(); err != nil {
 		return 0, 0, err
 	}
-	v, has := s.host.State(), map[mbox.Name]bool{}
-	for _, name := range listed.internalNames(v) {
-		has[name] = true
-	}
+
+	v := s.host.State()
 	records := sortRecords(v, p.Backend, has)
 	if err := s.write(ctx, mbox.Remove, records.dropped); err != nil {
 		return 0, 0, err
@@ -144,6 +148,10 @@ func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params) (sw
 
 // takeOver prepares each user's folders on the replica, and then points their records there. It returns those that Cyrus refuses.
 func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records []mbox.Entry) (unusable []mbox.Entry, err error) {
+	queue := newUserQueue(records)
+	s.queues.Store(p.Backend, queue)
+	defer s.queues.CompareAndDelete(p.Backend, queue)
+
 	attempt, err := s.beginTakeover(ctx, v, p)
 	if err != nil {
 		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
@@ -153,15 +161,10 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 	}
 
-	users, h := byRoot(records), lineage.Read(v, point.Index)
-	queue := make(chan []mbox.Entry, len(users))
-	for _, user := range users {
-		queue <- user
-	}
-	close(queue)
+	h := lineage.Read(v, point.Index)
 	var mu sync.Mutex
 	group, ctx := errgroup.WithContext(ctx)
-	for range min(takeoverWorkers, len(users)) {
+	for range min(takeoverWorkers, len(queue.users)) {
 		group.Go(func() error {
 			c, err := s.admin.Dial(ctx, p.Replica)
 			if err != nil {
@@ -169,7 +172,7 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 			}
 			defer c.Close()
 			var ready []mbox.Entry
-			for user := range queue {
+			for user := queue.next(); user != nil; user = queue.next() {
 				good, bad, err := s.takeOverUser(ctx, v, h, c, attempt, user)
 				if err != nil {
 					return fmt.Errorf("preparing %s on %s: %w", user[0].Name, p.Replica, err)
@@ -177,7 +180,7 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 				mu.Lock()
 				unusable = append(unusable, bad...)
 				mu.Unlock()
-				if ready = append(ready, good...); len(ready) >= switchFolders {
+				if ready = append(ready, good...); len(ready) >= switchFolders || queue.awaited(ready) {
 					if err := s.repoint(ctx, p.Backend, p.Replica, ready); err != nil {
 						return err
 					}
@@ -265,20 +268,6 @@ func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, h l
 		}
 	}
 	return err
-}
-
-// byRoot groups records by user or shared mailbox.
-func byRoot(records []mbox.Entry) (groups [][]mbox.Entry) {
-	index := map[mbox.Name]int{}
-	for _, e := range records {
-		i, ok := index[fsm.MoveRoot(e.Name)]
-		if !ok {
-			i, groups = len(groups), append(groups, nil)
-			index[fsm.MoveRoot(e.Name)] = i
-		}
-		groups[i] = append(groups[i], e)
-	}
-	return groups
 }
 
 // repoint changes the location of records, which are grouped by user. A user's folders change together.

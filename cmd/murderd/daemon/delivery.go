@@ -15,7 +15,7 @@ import (
 func (d *daemon) openResolver() (*lmtp.Resolver, error) {
 	c := &d.cfg.LMTP
 	resolver, err := lmtp.NewResolver(lmtp.ResolverConfig{
-		Directory: d.node, Suspended: d.removal.Err,
+		Directory: d.clientDirectory(), Suspended: d.removal.Err,
 		Mapping: d.mapping(), Contradicted: d.settings.Contradicted,
 		Self: d.self(), UnknownUsers: mbox.Server(c.UnknownBackend), Metrics: d.scope,
 	})

@@ -61,7 +61,7 @@ func (d *daemon) openIMAP(f frontend) (*service, error) {
 		return nil, err
 	}
 	srv, err := imap.New(imap.Config{
-		Hostname: hostname(c.Hostname), Version: version, Directory: d.node, Backends: d.backends, Auth: f.auth,
+		Hostname: hostname(c.Hostname), Version: version, Directory: d.clientDirectory(), Backends: d.backends, Auth: f.auth,
 		Namespace: namespace(&d.cfg.Namespace), TLS: cert, Proxies: proxies, ProxiesEndTLS: d.cfg.TLS.TrustProxies,
 		Limits: imap.Limits{Connections: c.MaxConnections, PreAuth: c.LoginTimeout.Duration, Idle: c.IdleTimeout.Duration,
 			PerAddress: c.MaxPerAddress, PerUser: c.MaxPerUser, Append: c.MaxMessage},
@@ -122,7 +122,7 @@ func (d *daemon) placement() placement.Config {
 func (d *daemon) loginConfig(auth *auth.Mechanisms, limits login.Limits, cert *tls.Config, proxies []string) (login.Config, error) {
 	trusted, err := prefixes(proxies)
 	return login.Config{
-		Hostname: hostname(""), Version: version, Directory: d.node, Backends: d.backends, Auth: auth,
+		Hostname: hostname(""), Version: version, Directory: d.clientDirectory(), Backends: d.backends, Auth: auth,
 		Namespace: namespace(&d.cfg.Namespace), Self: mbox.Server(d.cfg.Backends.Self), TLS: cert, Proxies: trusted, Limits: limits,
 		ProxiesEndTLS: d.cfg.TLS.TrustProxies, Logger: d.log, Metrics: d.scope,
 		Uploads: login.Uploads{Replication: &d.syncrep, Recent: &d.userStatus.Recent},

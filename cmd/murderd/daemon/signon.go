@@ -77,7 +77,7 @@ func (d *daemon) openSource(name string) (auth.Source, error) {
 	case "saslauthd":
 		return d.remember(name, &auth.Saslauthd{Path: c.Saslauthd}, 0, 0), nil
 	case "passthrough":
-		return d.remember(name, &imap.PassThrough{Directory: d.node, Backends: d.backends, Namespace: namespace(&d.cfg.Namespace)}, 0, 5*time.Second), nil
+		return d.remember(name, &imap.PassThrough{Directory: d.clientDirectory(), Backends: d.backends, Namespace: namespace(&d.cfg.Namespace)}, 0, 5*time.Second), nil
 	case "ldap":
 		return d.openRemote(name, c.LDAP[table].Timeout, func() (server, error) { return d.openLDAP(name, c.LDAP[table]) })
 	case "sql":

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"murder/cluster"
 	"murder/fsm"
 	"murder/internal/brake"
 	"murder/internal/locate"
@@ -25,3 +26,11 @@ var (
 	_ mupdate.TombstoneView = (*fsm.View)(nil)
 	_ mupdate.TransferView  = (*fsm.View)(nil)
 )
+
+// clientDirectory is the map as the protocols for users and MTAs see it.
+type clientDirectory struct {
+	*cluster.Node
+	locate.Expediter
+}
+
+func (d *daemon) clientDirectory() clientDirectory { return clientDirectory{d.node, &d.failover} }
