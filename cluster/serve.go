@@ -147,13 +147,17 @@ func (s *server) readIndex(f transport.Frame) {
 		s.Fail(f.ID, err)
 		return
 	}
+
+	learner := s.peer.Role != identity.Coordinator
+	if !learner {
+		r.RecordRead(s.peer.Node)
+	}
 	if d := (transport.Decoder{Buf: f.Payload}); len(d.Buf) > 0 {
 		if index, ok := r.Vouched(s.peer.Node, d.Uvarint()); ok {
 			_ = s.SendNow(transport.FrameIndex, f.ID, func(dst []byte) []byte { return binary.AppendUvarint(dst, index) })
 			return
 		}
 	}
-	learner := s.peer.Role != identity.Coordinator
 	err := r.Read(commit.PendingRead{From: s.peer.Node, Learner: learner, Done: func(index uint64, err error) {
 		if err != nil {
 			s.Fail(f.ID, err)

@@ -1,6 +1,7 @@
 package lead
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,6 +69,7 @@ type Term struct {
 
 	mu        sync.Mutex
 	positions map[string]Position
+	lastReads map[string]time.Time // by coordinator
 }
 
 // Gate takes what others want to write and to read before the log does.
@@ -119,6 +121,28 @@ func (t *Term) Vouched(by string, term uint64) (index uint64, ok bool) {
 		return 0, false
 	}
 	return t.Reader.Vouched(by, term)
+}
+
+// RecordRead must precede each read barrier that the leader serves to another coordinator.
+func (t *Term) RecordRead(node string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.lastReads == nil {
+		t.lastReads = map[string]time.Time{}
+	}
+	t.lastReads[node] = time.Now()
+}
+
+// SinceRead returns the least age of any read barrier that a coordinator has passed in this term or before. One that an earlier
+// leader has served began before this leader's election.
+func (t *Term) SinceRead(node string) time.Duration {
+	if node == t.ID {
+		return 0
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Since(cmp.Or(t.lastReads[node], t.begun))
 }
 
 // Begin takes up the term in which a node was elected: it applies all entries of earlier terms and writes the first of

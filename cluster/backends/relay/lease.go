@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,7 +15,8 @@ import (
 )
 
 const (
-	callStop = "replication-stop"
+	callStop    = "replication-stop"
+	callExpired = "replication-expired" // a coordinator to the leader
 
 	// leaseTime outlasts an election, so that a change of leader closes no connection.
 	leaseTime  = 3 * time.Second
@@ -135,8 +137,36 @@ func (s *Service) confirmStop(ctx context.Context, _ identity.Member, req stopRe
 	return nil, nil
 }
 
+// listExpired returns the relays that have no lease. Their next one begins with a barrier, and so with all that is committed now.
+func (s *Service) listExpired(ctx context.Context, _ identity.Member, _ service.None) (nodes []string, _ error) {
+	term, err := s.host.Leading()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := term.Index(ctx); err != nil { // a later leader could have renewed them
+		return nil, err
+	}
+
+	for _, node := range relays(s.host.State()) {
+		if term.SinceRead(node.ID) > leaseTime+leaseMargin {
+			nodes = append(nodes, node.ID)
+		}
+	}
+	return nodes, nil
+}
+
+// expiredRelays returns none if the leader does not respond, or has an older release.
+func expiredRelays(ctx context.Context, h *service.Host) (nodes []string) {
+	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
+	defer cancel()
+	if err := h.CallLeader(ctx, callExpired, nil, &nodes); err != nil {
+		return nil
+	}
+	return nodes
+}
+
 // AwaitStopped returns when no coordinator relays for a backend any more. Call it on a coordinator, after committing the change
-// that forbids it. A coordinator that does not respond delays it by a little over three seconds.
+// that forbids it. Only a coordinator that has just stopped responding delays it, by a little over three seconds.
 func AwaitStopped(ctx context.Context, h *service.Host, backend mbox.Server) error {
 	v := h.State()
 	if replica, ok := Target(v, backend); ok {
@@ -144,8 +174,13 @@ func AwaitStopped(ctx context.Context, h *service.Host, backend mbox.Server) err
 	}
 	leases, cancel := context.WithTimeout(ctx, leaseTime+leaseMargin)
 	defer cancel()
+
+	expired := expiredRelays(leases, h)
 	var wg sync.WaitGroup
 	for _, node := range relays(v) {
+		if slices.Contains(expired, node.ID) {
+			continue
+		}
 		wg.Go(func() {
 			if h.Call(leases, node.ID, node.Address, callStop, stopRequest{backend, v.Index()}, nil) != nil {
 				<-leases.Done() // even a refused connection proves nothing: a firewall can reject it

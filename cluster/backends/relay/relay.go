@@ -115,6 +115,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	}
 	h.Register(service.Service{Name: "replication", Run: s.run, Metrics: s.metrics, Findings: findings, Calls: []service.Call{
 		service.Handle(callStop, service.Coordinators, s.confirmStop),
+		service.Handle(callExpired, service.Coordinators, s.listExpired),
 		service.Handle(callObserve, service.Coordinators, s.observe),
 		service.Handle(callCaching, service.Coordinators, s.listCaching).NotToAgents(),
 		service.Handle(callBarrier, service.AnyMember, s.serveBarrier).Waiting(),
