@@ -50,13 +50,7 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 		go func() { tested <- s.liveness(ctx, b.Name, patient) }()
 	}
 
-	aligned, err := s.compare(ctx, b.Name, replica)
-	var records sorted
-	var ready readiness
-	if err == nil {
-		records = sortRecords(v, b.Name, aligned.has)
-		ready, err = s.testReplica(ctx, replica, records.present, aligned)
-	}
+	aligned, records, ready, err := s.examineReplica(ctx, v, b.Name, replica, req.automatic)
 	if err != nil {
 		return Report{}, outcome.Refuse("nothing was done: the replica %s cannot be read: %v", replica, err)
 	}

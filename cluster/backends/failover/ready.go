@@ -11,6 +11,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/backends/replication"
 	"murder/cluster/identity"
+	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -48,6 +49,28 @@ func (r readiness) fault(replica mbox.Server) string {
 		return fmt.Sprintf("frontends cannot use %s (%s): run murderctl backend check %[1]s", replica, r.refusal)
 	}
 	return ""
+}
+
+// examineReplica returns what a plan needs to know about the replica. A listing takes longer with each user, so the automatic
+// failover of a protected pair first assumes that the replica matches the map. The job lists it in any case.
+func (s *Service) examineReplica(ctx context.Context, v *fsm.View, server, replica mbox.Server, automatic bool) (a alignment, records sorted, r readiness, err error) {
+	if record, _ := v.Protection(server); automatic && record.Status == fsm.ProtectionIn {
+		if a.point, err = replication.Verified(ctx, v, &s.admin, server, replica); err != nil {
+			return a, records, r, err
+		}
+		records.present = recordsAt(v, server)
+		r, err = s.testReplica(ctx, replica, records.present, a)
+		if err != nil || r.opens && r.unmounted == "" {
+			return a, records, r, err
+		}
+	}
+
+	if a, err = s.compare(ctx, server, replica); err != nil {
+		return a, records, r, err
+	}
+	records = sortRecords(v, server, a.has)
+	r, err = s.testReplica(ctx, replica, records.present, a)
+	return a, records, r, err
 }
 
 // testReplica tries the replica as its users would. records are those that would switch to it.
