@@ -22,15 +22,26 @@ func (r *Runner) watch(ctx context.Context, round func()) {
 	for {
 		changed := r.host.Changed()
 		round()
-		if !pending(r.host.State()) {
-			changed = nil
+		r.awaitWork(ctx, changed)
+		if sleep(ctx, minInterval) != nil {
+			return
 		}
+	}
+}
+
+// awaitWork returns after a change that leaves a job pending, or after idleInterval. Users may be waiting for a new job.
+func (r *Runner) awaitWork(ctx context.Context, changed <-chan struct{}) {
+	ctx, cancel := context.WithTimeout(ctx, idleInterval)
+	defer cancel()
+	for busy := pending(r.host.State()); ; {
 		select {
 		case <-changed:
-		case <-time.After(idleInterval):
 		case <-ctx.Done():
+			return
 		}
-		if sleep(ctx, minInterval) != nil {
+
+		changed = r.host.Changed()
+		if busy || pending(r.host.State()) || sleep(ctx, idleInterval/10) != nil {
 			return
 		}
 	}
