@@ -156,12 +156,41 @@ func (w *watcher) compare(ctx context.Context) {
 	c := newComparer(w)
 	defer c.close()
 	c.followed = w.host.State().Index()
-	for pause := time.Duration(0); sleep(ctx, pause); {
+	for pause := time.Duration(0); c.rest(ctx, pause); {
 		began := time.Now()
 		if !w.paused() {
 			c.round(ctx)
 		}
 		pause = min(max(roundEvery, restFactor*time.Since(began)), roundLimit)
+	}
+}
+
+// rest returns false if ctx ends first.
+func (c *comparer) rest(ctx context.Context, pause time.Duration) bool {
+	var hurry <-chan struct{}
+	if c.swept.IsZero() && c.cursor != "" {
+		hurry = c.hurry
+	}
+
+	select {
+	case <-hurry:
+	case <-time.After(pause):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// hurrySweep lets a backend's first sweep skip a pause. Its pair is unprotected until that sweep ends.
+func (m *Monitor) hurrySweep(backend mbox.Server) {
+	t := m.term.Load()
+	if t == nil {
+		return
+	}
+	if w := t.watcher(backend); w != nil {
+		select {
+		case w.hurry <- struct{}{}:
+		default:
+		}
 	}
 }
 

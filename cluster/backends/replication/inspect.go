@@ -156,6 +156,8 @@ func (i *Inspector) awaitMeasurement(ctx context.Context, after time.Time) error
 		if err := i.Fault(ctx); err != nil && time.Now().After(patience) {
 			return err
 		}
+
+		i.monitor.hurrySweep(i.backend)
 		if !sleep(ctx, roundEvery/8) {
 			return ctx.Err()
 		}

@@ -77,7 +77,8 @@ type watcher struct {
 	stop             context.CancelFunc
 	urgent           chan<- struct{}
 	pace             pace
-	spoolBack        atomic.Bool // since the last comparison began; it may have been restored from a backup
+	hurry            chan struct{} // ends the pause between two rounds of the first sweep
+	spoolBack        atomic.Bool   // since the last comparison began; it may have been restored from a backup
 
 	mu      sync.Mutex
 	point   Point     // what is stored
@@ -123,6 +124,7 @@ func (m *Monitor) watch(ctx context.Context, wg *sync.WaitGroup, t *term, backen
 	w := &watcher{Monitor: m, backend: backend, replica: replica, stop: stop, urgent: t.urgent, endpoint: m.host.State().Endpoint(replica),
 		point: point, marked: now, graceFrom: now, progress: newProgress(point, now), closure: closure{point.Closed, point.Seen}}
 	w.pace.namesChanged = make(chan struct{}, 1)
+	w.hurry = make(chan struct{}, 1)
 
 	for _, task := range []func(context.Context){w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress, w.watchSpools} {
 		wg.Go(func() { task(ctx) })
