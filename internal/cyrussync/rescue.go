@@ -111,7 +111,10 @@ func (p *Pair) rescueInto(ctx context.Context, fo Failover, root, into mbox.Name
 }
 
 // covers reports whether the target has had every message of a folder at the source.
-func (r received) covers(f cyrusadmin.Folder) bool { return f.LastUID <= r[f.UniqueID].uid }
+func (r received) covers(f cyrusadmin.Folder) bool {
+	m, noted := r[f.UniqueID]
+	return f.LastUID <= m.uid || noted && m.describes(f) // MirrorUnchanged does not advance the mark
+}
 
 // lowerToCommon corrects had for a source that was restored from a backup. That has given new messages the UIDs of others that
 // the target has had, so the noted UID says nothing about them.

@@ -24,6 +24,8 @@ const (
 
 const errOutOfService refusal = "its backend is out of service"
 
+var errJournalInUse = errors.New("a job uses the journal")
+
 // blocksReturn reports whether a root whose entry has stayed in the journal for this reason must wait. Without its positions, a
 // return would bring back deleted mail. A root that no server in service has needs none.
 func blocksReturn(reason error) bool {
@@ -53,9 +55,8 @@ func (s *Service) transferJournals(ctx context.Context, _ *lead.Term) {
 	for sleep(ctx, retryDelay) {
 		v := s.host.State()
 		for b := range v.RegisteredBackends {
-			it, open := v.OpenJobItem(itemName(b.Name))
 			pair := v.Pair(b.Name)
-			if !pair.Replaced() || open && it.Step != stepWaiting {
+			if !pair.Replaced() || jobUsesJournal(v, b.Name) {
 				continue
 			}
 			fo, job := failoverOf(v, b.Name), lastFailoverJob(v) // a repeated failover adds entries
@@ -64,13 +65,23 @@ func (s *Service) transferJournals(ctx context.Context, _ *lead.Term) {
 				continue
 			}
 
-			left, err := s.transferJournal(ctx, b.Name, true)
+			t := s.newTransfer(b.Name)
+			t.background = true
+			left, err := t.run(ctx)
+			if errors.Is(err, errJournalInUse) {
+				continue
+			}
 			attempts[fo] = attempt{job, err == nil && len(left) == 0, time.Now()}
 			if err != nil && ctx.Err() == nil {
 				s.host.Log.Warn("cannot store the failover's positions with the mailboxes; retrying later", "backend", b.Name, "err", err)
 			}
 		}
 	}
+}
+
+func jobUsesJournal(v *fsm.View, backend mbox.Server) bool {
+	it, open := v.OpenJobItem(itemName(backend))
+	return open && it.Step != stepWaiting
 }
 
 func lastFailoverJob(v *fsm.View) (id uint32) {
@@ -90,23 +101,31 @@ type transfer struct {
 	clients  map[mbox.Server]*cyrusadmin.Client
 	slow     bool
 	past     past
+
+	background bool // it stops if it is slow, or a job begins
+	postpone   bool // it leaves the entries of findInPlace
+	postponed  map[mbox.Name]cyrussync.JournalEntry
 }
 
 func journalKeeper(v *fsm.View, backend mbox.Server) mbox.Server {
 	return v.Active(lastSuccessor(v, backend))
 }
 
-// transferJournal moves a failover's journal into the notes of the roots. It returns why entries have stayed.
-func (s *Service) transferJournal(ctx context.Context, backend mbox.Server, stopIfSlow bool) (left map[mbox.Name]error, err error) {
-	stored, _ := s.transferring.LoadOrStore(journalKeeper(s.host.State(), backend), new(sync.Mutex))
+func (s *Service) newTransfer(backend mbox.Server) *transfer {
+	v := s.host.State()
+	return &transfer{Service: s, failover: failoverOf(v, backend), keeper: journalKeeper(v, backend), clients: map[mbox.Server]*cyrusadmin.Client{},
+		past: sinceFailover(v, recordOf(v, backend))}
+}
+
+// run moves a failover's journal into the notes of the roots. It returns why entries have stayed.
+func (t *transfer) run(ctx context.Context) (left map[mbox.Name]error, err error) {
+	stored, _ := t.transferring.LoadOrStore(t.keeper, new(sync.Mutex))
 	mu := stored.(*sync.Mutex)
 	mu.Lock()
 	defer mu.Unlock()
 
-	v := s.host.State()
-	t := &transfer{Service: s, failover: failoverOf(v, backend), keeper: journalKeeper(v, backend), clients: map[mbox.Server]*cyrusadmin.Client{}}
 	left = map[mbox.Name]error{}
-	if v.Fenced(t.keeper) || !slices.Contains(s.admin.Named(), t.keeper) {
+	if t.host.State().Fenced(t.keeper) || !slices.Contains(t.admin.Named(), t.keeper) {
 		return left, nil
 	}
 	defer t.close()
@@ -116,26 +135,43 @@ func (s *Service) transferJournal(ctx context.Context, backend mbox.Server, stop
 		return nil, err
 	}
 	journal, err := t.failover.ReadJournal(ctx, c)
+	if err == nil && t.postpone {
+		t.postponed, err = t.findInPlace(ctx, c, journal)
+	}
 	if err != nil {
 		return nil, err
 	}
 
-	t.past = sinceFailover(v, recordOf(v, backend))
 	for _, e := range journal {
-		err := t.entry(ctx, e)
-		if err == nil {
-			err = e.Remove(ctx, c)
+		if t.background && jobUsesJournal(t.host.State(), t.failover.Backend) {
+			return nil, errJournalInUse
 		}
-		switch {
+		if later, ok := t.postponed[e.Root]; ok && later.UniqueID == e.UniqueID {
+			continue
+		}
+
+		switch err := t.move(ctx, e); {
 		case err != nil && !isRefusal(err):
 			return nil, err
-		case t.slow && stopIfSlow:
+		case t.slow && t.background:
 			return nil, errors.New("a change took seconds: check that each address of the backend's mupdate_server responds")
 		case err != nil:
 			left[e.Root] = err
 		}
 	}
 	return left, nil
+}
+
+// move transfers one entry, and removes it from the journal.
+func (t *transfer) move(ctx context.Context, e cyrussync.JournalEntry) error {
+	keeper, err := t.client(ctx, t.keeper)
+	if err != nil {
+		return err
+	}
+	if err := t.entry(ctx, e); err != nil {
+		return err
+	}
+	return e.Remove(ctx, keeper)
 }
 
 // entry returns nil when the journal no longer needs an entry.

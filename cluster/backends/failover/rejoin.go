@@ -101,6 +101,9 @@ func (r *recovery) finishRejoin(ctx context.Context) error {
 	if err := replication.ResetCounter(ctx, r.host, &r.admin, successor, r.Backend); err != nil {
 		return err
 	}
+	if err := r.dropPostponed(ctx, successor); err != nil {
+		return err
+	}
 	if err := r.markRejoined(ctx, r.Backend, successor); err != nil {
 		return err
 	}

@@ -117,8 +117,10 @@ type recovery struct {
 	listed  map[mbox.Name][]mbox.Name  // the old backend's mailboxes by user, the inbox first
 	served  map[mbox.Name][]mbox.Name  // for a rejoin, the successor's mailboxes by user
 	lost    map[mbox.Name]error        // see findLost
-	unnoted map[mbox.Name]error        // see transferJournal
+	unnoted map[mbox.Name]error        // see transfer.run
 	probes  []mbox.Name                // test mailboxes that the failure has left on the old backend
+	// postponed are the entries that a rejoin has left in the journal.
+	postponed map[mbox.Name]cyrussync.JournalEntry
 	// failover identifies the notes that say what the replica had. setAside are its doubtful mailboxes, by unique ID.
 	failover cyrussync.Failover
 	setAside map[string]cyrusadmin.Folder
@@ -204,7 +206,7 @@ func (r *recovery) run(ctx context.Context) error {
 			return cmp.Or(r.save(stepWaiting), fmt.Errorf("%s; then murderctl backend return %s --rejoin skips this wait", why, r.Backend))
 		}
 	}
-	if r.unnoted, err = r.transferJournal(ctx, r.Backend, false); err != nil {
+	if err := r.loadJournal(ctx); err != nil {
 		return cmp.Or(r.save(stepRecovering), err)
 	}
 	if r.Restore {

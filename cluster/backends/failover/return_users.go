@@ -26,7 +26,8 @@ const workers = 4
 // worker recovers one user after another.
 type worker struct {
 	*recovery
-	pairs map[mbox.Server]*cyrussync.Pair
+	pairs   map[mbox.Server]*cyrussync.Pair
+	journal *transfer // nil until it is needed
 }
 
 // users recovers the roots that follow the checkpoint. Results are counted in order, so that the checkpoint skips no user.
@@ -194,6 +195,10 @@ func lastSuccessor(v *fsm.View, server mbox.Server) mbox.Server {
 }
 
 func (w *worker) user(ctx context.Context, root mbox.Name) error {
+	if done, err := w.rejoinUnchanged(ctx, root); done || err != nil {
+		return err
+	}
+
 	inbox, exists := w.host.State().Get(root)
 	if err := w.lost[root]; err != nil && (len(w.missing[root]) == 0 || inbox.Missing && inbox.Location.Server() != w.Backend) {
 		return err // otherwise after the copy of what is missing here
@@ -374,4 +379,8 @@ func (w *worker) disconnect() {
 		p.Close()
 	}
 	clear(w.pairs)
+	if w.journal != nil {
+		w.journal.close()
+		w.journal = nil
+	}
 }

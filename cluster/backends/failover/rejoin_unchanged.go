@@ -1,0 +1,102 @@
+package failover
+
+import (
+	"context"
+	"slices"
+
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+// After a short outage most users have not changed. A rejoin leaves their entries in the journal, and removes those at its end,
+// because the transfer of an entry takes longer than all its other work for such a user.
+
+// loadJournal transfers the entries that the return is sure to need.
+func (r *recovery) loadJournal(ctx context.Context) (err error) {
+	if err := r.save(stepRecovering); err != nil { // this stops the leader's transfer
+		return err
+	}
+
+	t := r.newTransfer(r.Backend)
+	t.postpone = r.Rejoin && !r.Restore && t.keeper == r.host.State().Pair(r.Backend).Replacement()
+	r.unnoted, err = t.run(ctx)
+	r.postponed = t.postponed
+	return err
+}
+
+// findInPlace returns the entries of the roots that have not been moved, renamed or deleted since the failover.
+func (t *transfer) findInPlace(ctx context.Context, keeper *cyrusadmin.Client, journal cyrussync.Journal) (map[mbox.Name]cyrussync.JournalEntry, error) {
+	v := t.host.State()
+	entries := map[mbox.Name]cyrussync.JournalEntry{}
+	var roots []mbox.Name
+	for _, e := range journal {
+		if record, _ := v.Get(e.Root); record.Location.Server() == t.keeper {
+			entries[e.Root], roots = e, append(roots, e.Root)
+		}
+	}
+
+	folders, err := keeper.States(ctx, roots)
+	if err != nil && !isRefusal(err) {
+		return nil, err
+	}
+	inPlace := map[mbox.Name]cyrussync.JournalEntry{}
+	for _, f := range folders {
+		if e := entries[f.Name]; e.UniqueID == f.UniqueID {
+			inPlace[f.Name] = e
+		}
+	}
+	return inPlace, nil
+}
+
+// rejoinUnchanged reports whether it has finished a user. If not, it transfers the user's postponed entry, which a recovery needs.
+func (w *worker) rejoinUnchanged(ctx context.Context, root mbox.Name) (done bool, err error) {
+	done, err = w.mirrorUnchanged(ctx, root)
+	if done || err != nil && !isRefusal(err) {
+		return done, err
+	}
+	entry, postponed := w.postponed[root]
+	if !postponed {
+		return false, nil
+	}
+
+	if w.journal == nil {
+		w.journal = w.newTransfer(w.Backend)
+	}
+	if err := w.journal.move(ctx, entry); blocksReturn(err) {
+		return false, err
+	}
+	return false, nil
+}
+
+func (w *worker) mirrorUnchanged(ctx context.Context, root mbox.Name) (bool, error) {
+	home, err := w.home(root)
+	intact := w.lost[root] == nil && w.unnoted[root] == nil && len(w.missing[root]) == 0 && len(w.listed[root]) > 0
+	if err != nil || !w.Rejoin || !intact || home != w.host.State().Pair(w.Backend).Replacement() {
+		return false, err
+	}
+	p, err := w.pair(ctx, home)
+	if err != nil {
+		return false, err
+	}
+
+	w.mirroring.RLock()
+	defer w.mirroring.RUnlock()
+	return p.MirrorUnchanged(ctx, w.failover, w.postponed[root], root, slices.Concat(w.listed[root], w.served[root]))
+}
+
+// dropPostponed empties the journal when no user is left to recover.
+func (r *recovery) dropPostponed(ctx context.Context, successor mbox.Server) error {
+	c, err := r.admin.Dial(ctx, successor)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	for _, e := range r.postponed {
+		if err := e.Remove(ctx, c); err != nil && !isRefusal(err) {
+			return err
+		}
+	}
+	return nil
+}
