@@ -39,6 +39,14 @@ func EmptyFolder(name mbox.Name, uniqueID, partition string, acl mbox.ACL) Folde
 		rest: []byte(` RECENTUID 0 RECENTTIME 0 LAST_APPENDDATE 0 POP3_LAST_LOGIN 0 OPTIONS ""`)}
 }
 
+// Replacing returns a state that Apply stores only if the copy is still as it was read. From Cyrus 3.6 on, that is tested before
+// any change, unlike the checksums (sync_support.c, sync_apply_mailbox).
+func (f Folder) Replacing(old Folder) Folder {
+	f.Partition = old.Partition
+	f.rest = fmt.Appendf(slices.Clip(f.rest), " SINCE_MODSEQ %d", old.ModSeq)
+	return f
+}
+
 // Identity is equal for the copies of one mailbox, and for no other. The unique ID alone is not: Cyrus 3.2 deletes a mailbox
 // that has children, also an inbox, and gives its ID to the next mailbox of that name (mboxlist.c, mboxlist_deletemailbox and
 // mboxlist_createmailbox_opts). A rename keeps the UIDVALIDITY (mboxlist_renamemailbox).

@@ -69,6 +69,8 @@ type Pair struct {
 	sent      Traffic
 
 	noBacklog bool // Copy leaves no message to XFER
+
+	mirrors bool // the target is a returned server, where the UIDGap would hide a new delivery
 }
 
 // Traffic counts message files that were sent.

@@ -47,6 +47,9 @@ func (p *Pair) sendFolder(ctx context.Context, f, old cyrusadmin.Folder) (finish
 		if have, err = cyrusadmin.NewFolderReader(list.reader()); err != nil {
 			return nil, at(p.Target, err)
 		}
+		if p.mirrors && have.Folder.LastUID != old.LastUID {
+			return nil, errStillReceives(old.Name, p.Target)
+		}
 		old = have.Folder
 	}
 	list, err := p.dumpSource(ctx, f.Name)
@@ -69,8 +72,11 @@ func (p *Pair) sendFolder(ctx context.Context, f, old cyrusadmin.Folder) (finish
 	goal.Name, goal.Partition = old.Name, old.Partition
 
 	var b batch
-	lastUID := old.LastUID
+	lastUID, guarded := old.LastUID, p.mirrors && old.UniqueID != ""
 	send := func(state cyrusadmin.Folder) (apply func() error, err error) {
+		if guarded { // later batches follow our own changes
+			state, guarded = state.Replacing(old), false
+		}
 		records := b.take()
 		added := slices.DeleteFunc(slices.Clone(records), func(r cyrusadmin.Record) bool { return r.UID <= old.LastUID })
 		if err := p.stageAll(ctx, f, goal.Partition, added); err != nil {

@@ -45,7 +45,7 @@ func (p *Pair) HasAllMail(ctx context.Context, root mbox.Name, folders []cyrusad
 // rescued are the source's folders as they were before the Rescue, and served are the target's names. A folder is copied again only if
 // its late changes cannot be undone; of the others, only what is new at the target is sent.
 func (p *Pair) Mirror(ctx context.Context, fo Failover, root mbox.Name, rescued []cyrusadmin.Folder, served []mbox.Name) (Traffic, error) {
-	back := &Pair{Source: p.Target, Target: p.Source, Site: p.Site, TempDir: p.TempDir, staged: map[stagedFile]bool{}}
+	back := &Pair{Source: p.Target, Target: p.Source, Site: p.Site, TempDir: p.TempDir, staged: map[stagedFile]bool{}, mirrors: true}
 	folders, err := back.Source.FoldersAmong(ctx, root, slices.Concat(served, names(rescued)))
 	if err == nil {
 		err = back.record(root, folders)
@@ -60,7 +60,7 @@ func (p *Pair) Mirror(ctx context.Context, fo Failover, root mbox.Name, rescued 
 	before := byUniqueID(rescued)
 	for _, f := range found {
 		if f.LastUID != before[f.UniqueID].LastUID {
-			return Traffic{}, fmt.Errorf("%w: %s still receives mail on %s", ErrCopyChanged, f.Name, server(back.Target))
+			return Traffic{}, errStillReceives(f.Name, back.Target)
 		}
 	}
 	copies, err := back.mirrorNames(ctx, root, folders, found)
@@ -80,6 +80,10 @@ func (p *Pair) Mirror(ctx context.Context, fo Failover, root mbox.Name, rescued 
 	// A repeated Rescue must not take what was just copied for late mail.
 	_, err = fo.advance(ctx, back.Source, root, func(had received) { maps.Copy(had, reached) })
 	return back.sent, at(back.Source, err)
+}
+
+func errStillReceives(name mbox.Name, c *cyrusadmin.Client) error {
+	return fmt.Errorf("%w: %s still receives mail on %s; stop the MTA that delivers it, and repeat the command", ErrKept, name, server(c))
 }
 
 // hadAll is Deletion.Had after a complete Rescue.
@@ -120,13 +124,20 @@ func (p *Pair) mirrorNames(ctx context.Context, root mbox.Name, folders, found [
 
 func (p *Pair) mirrorFolder(ctx context.Context, root, f cyrusadmin.Folder, copies map[string]cyrusadmin.Folder) (err error) {
 	if old, exists := copies[f.UniqueID]; exists {
+		// An MTA may have delivered directly while the user's other folders were copied.
+		rescued := old.LastUID
+		if old, err = p.Target.Folder(ctx, old.Name); err != nil {
+			return at(p.Target, err)
+		}
+		if old.LastUID != rescued {
+			return errStillReceives(old.Name, p.Target)
+		}
+
 		switch {
 		case old.IsEmptied(f): // Cyrus never lowers a UIDVALIDITY (sync_support.c, sync_apply_mailbox)
 			err = ErrCopyChanged
 		case f.CRC != 0 && f.CRC == old.CRC && f.AnnotationCRC == old.AnnotationCRC: // no message list is needed
-			goal := f
-			goal.Partition = old.Partition
-			err = p.written(p.Target.Apply(ctx, goal, nil))
+			err = p.written(p.Target.Apply(ctx, f.Replacing(old), nil))
 		default:
 			err = p.copyFolder(ctx, f, old)
 		}

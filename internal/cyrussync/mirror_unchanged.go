@@ -13,6 +13,10 @@ import (
 //
 // names are the root's folders on either server. entry is zero unless the root's marks are still in the journal.
 func (p *Pair) MirrorUnchanged(ctx context.Context, fo Failover, entry JournalEntry, root mbox.Name, names []mbox.Name) (bool, error) {
+	if !p.Source.HasSieveFolders() { // see Folder.Replacing
+		return false, nil
+	}
+
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	folders, err := p.Target.FoldersAmong(ctx, root, names)
 	if err != nil {
@@ -34,8 +38,7 @@ func (p *Pair) MirrorUnchanged(ctx context.Context, fo Failover, entry JournalEn
 	}
 
 	for i, f := range folders {
-		f.Partition = copies[i].Partition
-		if err := p.Source.Apply(ctx, f, nil); err != nil {
+		if err := p.Source.Apply(ctx, f.Replacing(copies[i]), nil); err != nil { // the gap would hide a new delivery
 			return false, at(p.Source, err)
 		}
 	}

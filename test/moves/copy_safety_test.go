@@ -61,6 +61,34 @@ func (s *copySite) testFolderInCopy(t *testing.T) {
 	}
 }
 
+// A rejoin gives the old server's folder the successor's higher last UID, behind which no rescue would find a new message.
+func TestReplacingKeepsAFolderThatHasNewMail(t *testing.T) {
+	t.Parallel()
+	if !cyrus.AtLeast(t, 3, 6) {
+		t.Skip("this Cyrus may ignore SINCE_MODSEQ")
+	}
+	s := startCopySite(t, false)
+	root, c := s.small(t, "kim"), s.open(t, s.be1, s.be2).Source
+	for _, delivered := range []bool{true, false} {
+		old, err := c.Folder(t.Context(), root)
+		noError(t, err)
+		goal := old
+		goal.LastUID, goal.ModSeq = old.LastUID+cyrussync.UIDGap, old.ModSeq+cyrussync.UIDGap
+		want := goal.LastUID
+		if delivered {
+			s.fill(t, s.be1, "kim", "INBOX", "kim.late", 1)
+			want = old.LastUID + 1
+		}
+
+		refusal := c.Apply(t.Context(), goal.Replacing(old), nil)
+		now, err := c.Folder(t.Context(), root)
+		noError(t, err)
+		if now.LastUID != want || (refusal != nil) != delivered {
+			t.Errorf("the last UID is %d, want %d: %v", now.LastUID, want, refusal)
+		}
+	}
+}
+
 // smallDisk mounts a file system of that size. Only backends that start later see the mount.
 func smallDisk(t *testing.T, size string) string {
 	cyrus.Require(t)
