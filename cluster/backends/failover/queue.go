@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"murder/cluster/identity"
-	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -37,22 +36,26 @@ func newUserQueue(records []mbox.Entry) *userQueue {
 	return q
 }
 
-// serveWaiting only changes the order of a takeover, so it cannot bypass any of its checks.
-func (s *Service) serveWaiting(_ context.Context, _ identity.Member, report waitingReport) (service.None, error) {
+// serveWaiting only changes the order of a takeover, so it cannot bypass any of its checks. It returns the roots that the
+// replica lacks.
+func (s *Service) serveWaiting(_ context.Context, _ identity.Member, report waitingReport) ([]mbox.Name, error) {
 	if q, running := s.queues.Load(report.Backend); running {
-		q.(*userQueue).expedite(report.Roots)
+		return q.(*userQueue).expedite(report.Roots), nil
 	}
 	return nil, nil
 }
 
-func (q *userQueue) expedite(roots []mbox.Name) {
+func (q *userQueue) expedite(roots []mbox.Name) (absent []mbox.Name) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, root := range roots {
-		if u := q.users[root]; u != nil && !u.awaited {
+		if u := q.users[root]; u == nil {
+			absent = append(absent, root)
+		} else if !u.awaited {
 			u.awaited, q.urgent = true, append(q.urgent, u)
 		}
 	}
+	return absent
 }
 
 // next returns a user's records, or nil at the end.

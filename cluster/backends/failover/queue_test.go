@@ -16,7 +16,10 @@ func TestQueuePutsWaitingUsersFirst(t *testing.T) {
 		t.Fatalf("the first user: %v", ann)
 	}
 
-	q.expedite([]mbox.Name{"user.cat", "user.ann", "user.unknown", "user.cat"})
+	absent := q.expedite([]mbox.Name{"user.cat", "user.ann", "user.unknown", "user.cat"})
+	if len(absent) != 1 || absent[0] != "user.unknown" {
+		t.Errorf("%v will not switch", absent)
+	}
 	if !q.awaited(ann) {
 		t.Error("a prepared user would wait for a full batch")
 	}

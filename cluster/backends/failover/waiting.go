@@ -40,6 +40,7 @@ type waiters struct {
 	unreported map[mbox.Name]bool // nil unless reportWaiting runs
 	progress   progress
 	progressed time.Time
+	staying    sync.Map // by root, the job that will not switch it
 }
 
 // Expedite implements locate.Expediter.
@@ -54,6 +55,9 @@ func (s *Service) Expedite(name mbox.Name) (soon bool) {
 
 	stored, _ := s.waiters.LoadOrStore(backend, new(waiters))
 	w := stored.(*waiters)
+	if job, _ := w.staying.Load(fsm.MoveRoot(name)); job == item.ID.Job {
+		return false
+	}
 	if first := w.add(fsm.MoveRoot(name)); first {
 		s.host.Go(func(ctx context.Context) { s.reportWaiting(ctx, backend, w) })
 	}
@@ -67,8 +71,12 @@ func (s *Service) reportWaiting(ctx context.Context, backend mbox.Server, w *wai
 		item, _ := v.OpenJobItem(itemName(backend))
 		if worker, ok := v.Node(item.Worker); ok {
 			limited, cancel := context.WithTimeout(ctx, service.CallTimeout)
-			_ = s.host.Call(limited, worker.ID, worker.Address, callWaiting, waitingReport{backend, roots}, nil)
+			var staying []mbox.Name
+			_ = s.host.Call(limited, worker.ID, worker.Address, callWaiting, waitingReport{backend, roots}, &staying)
 			cancel()
+			for _, root := range staying {
+				w.staying.Store(root, item.ID.Job)
+			}
 		}
 
 		if !sleep(ctx, reportEvery) {
