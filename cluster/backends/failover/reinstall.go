@@ -38,10 +38,15 @@ func (s *Service) SetReplica(ctx context.Context, backend, replica mbox.Server) 
 	switch v := s.host.State(); {
 	case !failedOverTo(v, replica, backend):
 		_, err = s.setReplica(ctx, Request{Backend: string(backend), Replica: string(replica)})
-	case !Rejoining(v, replica):
+	case !Rejoining(v, replica), hasCheckedUsers(v, replica): // those were on the lost machine
 		_, err = s.submit(ctx, kindReturn, params{Backend: replica, Rejoin: true}, "backend join")
 	}
 	return err
+}
+
+func hasCheckedUsers(v *fsm.View, server mbox.Server) bool {
+	job := statusOf(v, server, latestJobs(v)).Job
+	return job != nil && job.Recovery != nil && job.Recovery.Checked > 0
 }
 
 // Rejoining reports whether a job is making a fenced server its successor's replica.
