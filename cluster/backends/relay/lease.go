@@ -148,7 +148,7 @@ func (s *Service) listExpired(ctx context.Context, _ identity.Member, _ service.
 	}
 
 	for _, node := range relays(s.host.State()) {
-		if term.SinceRead(node.ID) > leaseTime+leaseMargin {
+		if term.SinceRead(node.ID) > leaseTime+renewLimit+finishLimit+leaseMargin { // its sessions have drained too
 			nodes = append(nodes, node.ID)
 		}
 	}
