@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"sync"
@@ -85,7 +86,7 @@ func (b confirmedBody) Read(p []byte) (int, error) {
 	_, err := b.in.Peek(2)
 	if err == nil {
 		p = p[:min(len(p), b.in.Buffered()-1)]
-	} else if err == io.EOF {
+	} else if errors.Is(err, io.EOF) {
 		err = b.confirm()
 	}
 

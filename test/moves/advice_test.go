@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
@@ -23,6 +24,9 @@ func TestMoveToASuccessorWithAStaleCopy(t *testing.T) {
 	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.lee")
 	s.AwaitEqual(t)
 	s.deliver(t, "kim", "early", 250)
+	s.awaitReplicated(t)
+	s.awaitLag(t, "a comparison shows that the setup's restart was no restore", func(l failover.Lag) bool { return l.Complete })
+	s.awaitReplicated(t) // that needs later markers, and one more round
 	s.awaitReplicated(t)
 	s.be2.Kill()
 	s.ctl(t, "move", "user", "kim", "--to", be3.Server, "--yes")

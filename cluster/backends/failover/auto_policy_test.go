@@ -53,9 +53,9 @@ func TestWhenFailoverIsAutomatic(t *testing.T) {
 
 func TestWhenSynchronousPairFailsOver(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	ago := func(minutes ...time.Duration) (times []time.Time) {
+	ago := func(minutes ...int) (times []time.Time) {
 		for _, m := range minutes {
-			times = append(times, now.Add(-m*time.Minute))
+			times = append(times, now.Add(-time.Duration(m)*time.Minute))
 		}
 		return times
 	}
