@@ -88,7 +88,7 @@ func (n *Node) Rename(server string) error {
 // configure makes the directories, configuration and accounts.
 func (n *Node) configure() error {
 	for _, d := range []string{"conf/db", "conf/socket", "conf/proc", "conf/log", "conf/msg", "conf/quota",
-		"conf/user", "conf/sieve", "conf/ptclient", "spool", "spool2", "archive", "meta", "sieve", "run/proc", "run/lock", "run/socket"} {
+		"conf/user", "conf/sieve", "conf/ptclient", "spool", "spool/stage.", "spool2", "archive", "meta", "sieve", "run/proc", "run/lock", "run/socket"} {
 		if err := os.MkdirAll(filepath.Join(n.dir, d), 0o755); err != nil {
 			return err
 		}
