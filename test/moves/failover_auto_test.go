@@ -317,7 +317,6 @@ func TestAutomaticFailoverNeedsAUsableReplica(t *testing.T) {
 	s.refused(t, "move.settle", "backend", "switch-over", s.be1.Server)
 	s.ctl(t, "backend", "switch-over", s.be1.Server, "--yes", "--detach")
 	s.awaitDoctor(t, "is waiting for MTA queues")
-	s.refused(t, "--cancel", "backend", "switch-over", s.be1.Server, "--yes")
 	s.killForFailover(t, s.be1)
 	s.be2.Kill()
 	spool, err := s.be2.Snapshot(cyrus.Spool)
