@@ -17,6 +17,10 @@ import (
 // rescueBatch is how many messages are looked up in one pass over the target's hashes.
 const rescueBatch = 8192
 
+// recoveredFolder, below the inbox, gets a user's late events, contacts and scripts. They could conflict with newer ones in their
+// own folders. Cyrus stores each as a message (dav_util.c, dav_store_resource; sieve_db.c, store_script), so a mail client can open it.
+const recoveredFolder = "Recovered"
+
 // Rescued counts what only the source has.
 type Rescued struct {
 	// Messages were appended at the target, or would be.
@@ -24,7 +28,7 @@ type Rescued struct {
 	Bytes    int64
 	// Resent are messages that were not appended, because the MTA has delivered them to the target too.
 	Resent int
-	// Skipped are events, contacts and scripts, which cannot be merged, and messages whose file is missing or corrupt.
+	// Skipped are events and contacts that belong to no user, and messages whose file is missing or corrupt.
 	Skipped int
 	// Foreign are messages that may belong to an earlier owner of the name. ForeignFolder has some of them.
 	Foreign       int
@@ -313,7 +317,7 @@ func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candida
 		}
 		if delete(unknown, record.GUID); !r.isOwn(f) {
 			r.result.Foreign, r.result.ForeignFolder = r.result.Foreign+1, f.Name
-		} else if !f.IsMail() {
+		} else if !f.IsMail() && !r.root.Name.IsInbox() {
 			r.result.Skipped++
 		} else if b.add(record, true) {
 			if err := r.restore(ctx, f, b.take()); err != nil {
@@ -326,6 +330,10 @@ func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candida
 
 // destination returns the target's folder for the late mail of f. It has only a name if it must be created.
 func (r *rescue) destination(f cyrusadmin.Folder) cyrusadmin.Folder {
+	if !f.IsMail() {
+		return r.noMoreShared(r.root.Name+"."+recoveredFolder, "")
+	}
+
 	ns := r.Source.Namespace()
 	if home := r.homeByID[f.UniqueID]; home.Name != "" && !ns.IsDeleted(home.Name) {
 		return home
@@ -334,10 +342,15 @@ func (r *rescue) destination(f cyrusadmin.Folder) cyrusadmin.Folder {
 	if below, ok := strings.CutPrefix(string(name), string(r.rootHere)); ok {
 		name = r.root.Name + mbox.Name(below)
 	}
+	return r.noMoreShared(name, f.ACL)
+}
+
+// noMoreShared returns the target's folder of that name, or another if that gives other users rights beyond acl.
+func (r *rescue) noMoreShared(name mbox.Name, acl mbox.ACL) cyrusadmin.Folder {
 	user, _ := owner(r.root.Name)
-	for ; ; name += "-recovered" { // another folder of that name may be shared with users who could not read f
+	for ; ; name += "-recovered" {
 		home, exists := r.homeByName[name]
-		if !exists || name == r.root.Name || !slices.ContainsFunc(home.ACL.Beyond(f.ACL), func(id string) bool { return id != string(user) }) {
+		if !exists || name == r.root.Name || !slices.ContainsFunc(home.ACL.Beyond(acl), func(id string) bool { return id != string(user) }) {
 			home.Name = name
 			return home
 		}

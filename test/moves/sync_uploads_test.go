@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 
 	"murder/test/cyrus"
@@ -67,14 +68,14 @@ func calendarEndingWith(text string, events int) string {
 	return calendar + "END:VCALENDAR\r\n"
 }
 
-func startUploadSite(t *testing.T, mode string) uploadSite {
+func startUploadSite(t *testing.T, mode string, args ...string) uploadSite {
 	t.Helper()
 	requireBarriers(t)
 	if !cyrus.HasHTTP() {
 		cyrus.Lacking(t, "cyrus-caldav")
 	}
 
-	s := modeSite{startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true, HTTP: true, Users: []string{"kim"}})}
+	s := modeSite{startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: args}, cyrus.Options{NoPush: true, HTTP: true, Users: []string{"kim"}})}
 	s.as(t, s.be1, "cyrus", "CREATE user.kim")
 	s.ctl(t, "backend", "replica", "sync", s.be1.Server, mode)
 	s.wantProtected(t, "first")
@@ -167,6 +168,77 @@ func TestSyncUploadsSurviveAFailover(t *testing.T) {
 		if upload(s, t, "alone-"+kind) || hasUpload(s.be2, "alone-"+kind) {
 			t.Errorf("the %s was stored without a replica", kind)
 		}
+	}
+}
+
+func TestSyncUploadsDoNotStopARejoin(t *testing.T) {
+	t.Parallel()
+	s := startUploadSite(t, "prefer")
+	uploadAll := func(prefix string) {
+		for kind, upload := range uploadKinds {
+			if !upload(s, t, prefix+kind) {
+				t.Fatalf("%s%s was refused", prefix, kind)
+			}
+		}
+	}
+
+	uploadAll("early-")
+	s.be2.Kill()
+	uploadAll("late-")
+	s.be1.Kill()
+	noError(t, s.be2.Start())
+	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	uploadAll("newer-")
+	noError(t, s.be1.Start())
+	s.ctl(t, "backend", "return", s.be1.Server, "--rejoin", "--yes")
+
+	recovered := s.as(t, s.be2, "kim", "EXAMINE INBOX.Recovered", "FETCH 1:* BODY[]")
+	for _, kind := range []string{"event", "import", "contact", "script"} { // Cyrus stores a blob as expunged (http_jmap.c, jmap_upload)
+		wantText(t, recovered, "late-"+kind)
+	}
+	if strings.Contains(recovered, "early-") {
+		t.Errorf("replicated uploads were recovered: %s", recovered)
+	}
+
+	// The old server must have its successor's state.
+	s.ctl(t, "backend", "switch-over", s.be2.Server, "--yes")
+	calendar, _ := s.request(t, "GET", kimsCalendar, "", "")
+	if strings.Contains(calendar, "late-") || !strings.Contains(calendar, "early-event") || !strings.Contains(calendar, "newer-event") {
+		t.Errorf("the calendar is %s", calendar)
+	}
+	script, _ := s.sieve(t, `GETSCRIPT "filter"`)
+	wantText(t, script, "newer-script")
+	wantText(t, s.as(t, s.be1, "kim", "EXAMINE INBOX.Recovered", "FETCH 1:* BODY[]"), "late-event")
+	uploadAll("late-") // the clients' retries
+}
+
+// The clients arrive while the fence program runs.
+func TestSyncUploadClientsWaitForAFailover(t *testing.T) {
+	t.Parallel()
+	s := startUploadSite(t, "prefer", "--set", `failover.fence_exec=["/bin/sh","-c","sleep 2"]`)
+	s.be1.Kill()
+	s.ctl(t, "backend", "fail-over", s.be1.Server, "--yes", "--detach")
+	pairAwait(t, "be1 is fenced", func() error {
+		list := s.ctl(t, "backend", "replica", "list", "-o", "json")
+		return pairCheck(strings.Contains(list, `"fenced"`), list)
+	})
+	s.AwaitEqual(t)
+
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	for _, kind := range []string{"event", "script"} {
+		clients.Go(func() {
+			if !uploadKinds[kind](s, t, "waiting-"+kind) || !hasUpload(s.be2, "waiting-"+kind) {
+				t.Errorf("the %s was not stored", kind)
+			}
+		})
+	}
+
+	pop3, err := dialLines(s.Addr("f1", "pop3"))
+	noError(t, err)
+	defer pop3.Close()
+	if pop3.run(t, "", "USER kim", "PASS labpass") < 3 {
+		t.Error("the POP3 login was refused")
 	}
 }
 

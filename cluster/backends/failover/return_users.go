@@ -313,7 +313,7 @@ func (r *recovery) count(rescued cyrussync.Rescued, err error) error {
 	case rescued.Foreign > 0:
 		return refusal(fmt.Sprintf("%d messages may be an earlier owner's, see %s", rescued.Foreign, rescued.ForeignFolder))
 	case rescued.Skipped > 0:
-		return refusal(fmt.Sprintf("%d events, contacts, scripts or corrupt messages cannot be merged", rescued.Skipped))
+		return refusal(fmt.Sprintf("%d messages are corrupt, or are events or contacts that belong to no user", rescued.Skipped))
 	}
 	return nil
 }
