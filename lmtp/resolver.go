@@ -47,9 +47,11 @@ type Route struct {
 	// ByGroup means that the right to post depends on the sender's groups, so the backend decides.
 	ByGroup bool
 	// Held means that the status is Moving because a move is switching the mailbox to its target.
-	Held   bool
-	acl    mbox.ACL // if ByGroup
-	fenced bool     // the status is Unsure because of a failover
+	Held bool
+	// Switching means the same for a failover. Only ResolveForQueue sets it.
+	Switching bool
+	acl       mbox.ACL // if ByGroup
+	fenced    bool     // the status is Unsure because of a failover
 }
 
 // ResolverConfig says how addresses are looked up.
@@ -111,6 +113,22 @@ func (r *Resolver) Resolve(ctx context.Context, a Address, poster mbox.UserID) R
 // ResolveFresh is Resolve with the barrier first.
 func (r *Resolver) ResolveFresh(ctx context.Context, a Address, poster mbox.UserID) Route {
 	return r.resolve(ctx, a, poster, true)
+}
+
+// ResolveForQueue is Resolve for an MTA that delivers later. It does not wait for a running failover: a mailbox that is about to
+// switch is Moving and Switching.
+func (r *Resolver) ResolveForQueue(ctx context.Context, a Address) Route {
+	route := r.lookUp(ctx, a, "", false)
+	failover, ok := r.cfg.Directory.(locate.Expediter)
+	if !ok || !route.fenced {
+		return route
+	}
+
+	if route.Switching = failover.Expedite(route.Name); !route.Switching {
+		return r.lookUp(ctx, a, "", false) // it may just have switched
+	}
+	route.Status = Moving
+	return route
 }
 
 // Peek answers from the local copy alone, and says whether that is as good as Resolve's answer.

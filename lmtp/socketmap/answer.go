@@ -63,10 +63,19 @@ func (s *Server) ask(ctx context.Context, table, key string) answer {
 	if err != nil || s.cfg.Domains.excludes(table, address) {
 		return absent
 	}
-	route := s.cfg.Resolver.Resolve(ctx, address, "")
+	route := s.resolve(ctx, table, address)
 	a := s.answerFor(ctx, table, key, address, route)
 	s.record(table, address, &route, a)
 	return a
+}
+
+// resolve waits for a failover only if the answer depends on it. Postfix's queue manager resolves one recipient at a time
+// (qmgr_message.c, qmgr_message_resolve), so a slow transport query delays the mail of all backends.
+func (s *Server) resolve(ctx context.Context, table string, address lmtp.Address) lmtp.Route {
+	if table == "mailbox" || isTransport(table) {
+		return s.cfg.Resolver.ResolveForQueue(ctx, address)
+	}
+	return s.cfg.Resolver.Resolve(ctx, address, "")
 }
 
 // answerFor answers for an address of this site.
@@ -78,6 +87,9 @@ func (s *Server) answerFor(ctx context.Context, table, key string, address lmtp.
 	if table == "transport" && (route.Status == lmtp.Found || route.Status == lmtp.Moving) && s.cfg.Resolver.InMove(route.Name) {
 		// An MTA keeps the answer for queued mail, and after the move the source would reject that with 550.
 		return s.viaFrontend("mailbox is being moved")
+	}
+	if table == "transport" && route.Switching {
+		return s.viaFrontend("backend is failing over")
 	}
 	switch route.Status {
 	case lmtp.Found:
