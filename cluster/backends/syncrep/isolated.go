@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"murder/fsm"
@@ -225,6 +226,36 @@ func (s *Service) retryWitness(ctx context.Context, p pair, c fsm.ChangeProtecti
 	if state, isolated := s.isolated[p.backend]; isolated {
 		state.noWitness = err != nil || record.Seal != 0 && local.Strict
 		s.isolated[p.backend] = state
+	}
+}
+
+// watchLeader stops the mail of strict pairs before a delivery has to fail. Otherwise an idle frontend that has missed a failover
+// would store its next message on the old server, which may be the replica by then.
+func (s *Service) watchLeader(ctx context.Context) {
+	const every = 5 * time.Second // an election takes less
+	for leaderless := false; sleep(ctx, every); leaderless = s.host.Leader() == "" {
+		if !leaderless || s.host.Leader() != "" {
+			continue
+		}
+
+		var pairs sync.WaitGroup
+		for record := range s.host.State().Protections {
+			pairs.Go(func() { s.checkWithoutLeader(ctx, record) })
+		}
+		pairs.Wait()
+	}
+}
+
+func (s *Service) checkWithoutLeader(ctx context.Context, record fsm.Protection) {
+	v := s.host.State()
+	if _, isolated := s.isolationOf(record.Backend); isolated || !record.Strict || !needsBarriers(v, record.Backend) {
+		return
+	}
+
+	if v.SyncMode(record.Backend) == fsm.SyncRequire {
+		s.suspend(record.Backend, errors.New("no leader responds"))
+	} else if other, err := s.pair(record.Backend).read(ctx, s.atWitness(record.Witness)); err != nil || other.Seal != 0 {
+		s.isolate(record.Backend, true)
 	}
 }
 

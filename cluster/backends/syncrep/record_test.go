@@ -117,6 +117,29 @@ func TestIsolatedFrontendDefersMailOfAStrictPair(t *testing.T) {
 	})
 }
 
+func TestIdleFrontendWithoutALeaderStoresNothing(t *testing.T) {
+	for _, mode := range []fsm.SyncMode{fsm.SyncPrefer, fsm.SyncRequire} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, fsm.Version7, mode)
+			s.apply(fsm.ChangeProtection{Backend: "a", Step: fsm.ProtectionSetRules, Replica: "b", Strict: true})
+			s.rejoin()
+			s.host.Leader = func() string { return map[bool]string{false: "c1"}[s.leaderless.Load()] }
+			s.host.Go(s.watchLeader)
+
+			s.stalled.Store(true)
+			s.leaderless.Store(true)
+			time.Sleep(11 * time.Second)
+			s.wantDelivery("refused")
+
+			s.stalled.Store(false)
+			s.leaderless.Store(false)
+			time.Sleep(2 * barrierLimit)
+			s.wantStatus(fsm.ProtectionIn)
+			s.wantDelivery("ok")
+		})
+	}
+}
+
 func TestRestartWithAnOlderMapDefersMail(t *testing.T) {
 	s := newSite(t, fsm.Version7, fsm.SyncOff)
 	saved := s.view()

@@ -89,6 +89,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 
 func (s *Service) run(ctx context.Context) {
 	if s.cfg.Recent != nil {
+		s.host.Go(s.watchLeader)
 		s.recover(ctx)
 		s.watchWitnesses(ctx)
 	}
