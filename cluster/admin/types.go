@@ -34,6 +34,7 @@ type TokenAnswer struct {
 	Role    string    `json:"role"`
 	Uses    int       `json:"uses"`
 	Expires time.Time `json:"expires"`
+	Warning string    `json:"warning,omitempty"` // about using it
 }
 
 // TokenInfo describes a token without its secret.

@@ -36,6 +36,7 @@ func TestReplaceLostServer(t *testing.T) {
 		s.host(patience, "docker", "rm", "-f", "-v", lost.name)
 		s.coordinator.until("fail-over done", "murderctl backend fail-over backend1.example.org --is-off --yes")
 		s.deliver("jane", 2)
+		s.coordinator.succeeds(invite+" 2>&1 >/dev/null", "gives up any mail that only its disks have")
 		replace()
 	})
 	s.step("a lost replica", func() {

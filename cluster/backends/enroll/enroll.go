@@ -6,6 +6,7 @@ package enroll
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -178,7 +179,12 @@ func (s *Service) createToken(ctx context.Context, req TokenRequest) (token admi
 	if err != nil {
 		return token, err
 	}
-	return s.tokens.CreateBackendToken(ctx, string(grant), req.Lifetime)
+	token, err = s.tokens.CreateBackendToken(ctx, string(grant), req.Lifetime)
+	if site.Fenced {
+		token.Warning = fmt.Sprintf("%s has failed over, and a new machine gives up any mail that only its disks have: see murderctl status. "+
+			"If they can be mounted, start the old server instead (docs/runbooks/failover.md#when-the-server-is-back)", req.Server)
+	}
+	return token, err
 }
 
 // secrets takes the accounts from this coordinator's files.

@@ -41,6 +41,9 @@ func newBackendToken(c *ctl) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if token.Warning != "" {
+				cmd.PrintErrln("warning:", token.Warning)
+			}
 			if !output.Format(c.format).ForPeople() {
 				return c.show(cmd, token, output.Table{Rows: [][]string{{token.Token}}})
 			}
