@@ -92,12 +92,22 @@ type Meta struct {
 	Subscriptions []mbox.Name
 	Scripts       []string
 	ActiveScript  string
+	HasSeen       bool // SeenBy would find a state
 
 	texts map[string]string // of the scripts in #sieve
 }
 
 // Meta reads the subscriptions and the names of the scripts of an inbox's owner.
-func (c *Client) Meta(ctx context.Context, inbox mbox.Name) (m Meta, err error) {
+func (c *Client) Meta(ctx context.Context, inbox mbox.Name) (Meta, error) {
+	m, err := c.MetaOutsideFolders(ctx, inbox)
+	if err == nil && c.sieveFolders {
+		err = ignoreMissing(c.readScripts(ctx, inbox+".#sieve", &m))
+	}
+	return m, err
+}
+
+// MetaOutsideFolders is Meta without the scripts in #sieve.
+func (c *Client) MetaOutsideFolders(ctx context.Context, inbox mbox.Name) (m Meta, err error) {
 	// Cyrus omits the scripts from META once any earlier session of the process has enabled this (imapd.c,
 	// sync_sieve_mailbox_enabled), so they are always read from #sieve.
 	if err := c.enableSieveFolders(ctx); err != nil {
@@ -106,6 +116,8 @@ func (c *Client) Meta(ctx context.Context, inbox mbox.Name) (m Meta, err error) 
 	user, _ := c.ns.Owner(inbox)
 	err = c.sync(ctx, syncCommand("SYNCGET META %s", quote(user)), func(kind string, d *dlist) error {
 		switch kind {
+		case "SEEN":
+			m.HasSeen = true
 		case "LSUB":
 			return d.list(func() error {
 				name, err := d.text()
@@ -127,9 +139,6 @@ func (c *Client) Meta(ctx context.Context, inbox mbox.Name) (m Meta, err error) 
 		}
 		return nil
 	})
-	if err == nil && c.sieveFolders {
-		err = ignoreMissing(c.readScripts(ctx, inbox+".#sieve", &m))
-	}
 	return m, err
 }
 

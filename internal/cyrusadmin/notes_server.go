@@ -1,8 +1,11 @@
 package cyrusadmin
 
 import (
+	"cmp"
 	"context"
 	"strings"
+
+	"murder/internal/imapclient"
 )
 
 // A server note is text that belongs to no mailbox: the server's private /comment of a user who does not exist. Cyrus replicates
@@ -34,5 +37,28 @@ func (c *Client) ServerNotes(ctx context.Context, prefix string) (map[string]str
 
 // SetServerNote stores a server note under a key, which must be a lower-case atom. An empty text removes it.
 func (c *Client) SetServerNote(ctx context.Context, key, text string) error {
-	return c.sync(ctx, syncCommand(`SYNCAPPLY ANNOTATION %%(MBOXNAME "" ENTRY /comment USERID %s VALUE %s)`, quote(serverNoteUser+key), quote(text)), nil)
+	return c.sync(ctx, serverNoteCommand(key, text), nil)
+}
+
+// RemoveServerNotes needs no round trip for each key, and continues after a refusal.
+func (c *Client) RemoveServerNotes(ctx context.Context, keys []string) error {
+	var refused error
+	batch := imapclient.Batch{Window: 100, IdleTimeout: syncTimeout, Refused: func(_ int, refusal *imapclient.StatusError) error {
+		refused = refusal
+		return nil
+	}}
+
+	err := c.conn.StreamBatch(ctx, batch, func(send func(*imapclient.Command) error) error {
+		for _, key := range keys {
+			if err := send(serverNoteCommand(key, "")); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return cmp.Or(err, refused)
+}
+
+func serverNoteCommand(key, text string) *imapclient.Command {
+	return syncCommand(`SYNCAPPLY ANNOTATION %%(MBOXNAME "" ENTRY /comment USERID %s VALUE %s)`, quote(serverNoteUser+key), quote(text))
 }

@@ -104,12 +104,11 @@ func (fo Failover) Transfer(ctx context.Context, home *cyrusadmin.Client, root m
 	}))
 }
 
-// Remove deletes the entry from the server that has the journal.
-func (e JournalEntry) Remove(ctx context.Context, c *cyrusadmin.Client) error {
-	for _, key := range e.keys {
-		if err := c.SetServerNote(ctx, key, ""); err != nil {
-			return at(c, err)
-		}
+// RemoveEntries deletes entries from the server that has the journal.
+func RemoveEntries(ctx context.Context, c *cyrusadmin.Client, entries ...JournalEntry) error {
+	var keys []string
+	for _, e := range entries {
+		keys = append(keys, e.keys...)
 	}
-	return nil
+	return at(c, c.RemoveServerNotes(ctx, keys))
 }

@@ -194,20 +194,23 @@ func (p *Pair) copyMeta(ctx context.Context, root mbox.Name, folders []cyrusadmi
 	if !isUser {
 		return nil
 	}
-	want, err := p.Source.Meta(ctx, root)
+
+	read := p.Source.MetaOutsideFolders
+	if slices.ContainsFunc(folders, isScripts) {
+		read = p.Source.Meta
+	}
+	want, err := read(ctx, root)
 	if err != nil {
 		return at(p.Source, err)
 	}
+
 	names := byName(folders)
 	_, whole := names[root]
-	for _, name := range want.Subscriptions {
-		if _, ok := names[name]; ok || whole {
-			if err := p.Target.Subscribe(ctx, user, name, true); err != nil {
-				return at(p.Target, err)
-			}
-		}
+	subscriptions := slices.DeleteFunc(want.Subscriptions, func(name mbox.Name) bool { return !whole && names[name].Name == "" })
+	if err := p.addSubscriptions(ctx, user, root, subscriptions); err != nil {
+		return at(p.Target, err)
 	}
-	if whole {
+	if whole && want.HasSeen {
 		if _, err := carrySeen(ctx, p.Source, p.Target, []mbox.UserID{user}, func(string) bool { return true }); err != nil {
 			return err
 		}
@@ -220,4 +223,26 @@ func (p *Pair) copyMeta(ctx context.Context, root mbox.Name, folders []cyrusadmi
 		err = p.Target.ActivateScript(ctx, user, want.ActiveScript)
 	}
 	return at(p.Target, err)
+}
+
+// addSubscriptions reads before it writes, because in a rejoin the target has nearly all of them.
+func (p *Pair) addSubscriptions(ctx context.Context, user mbox.UserID, inbox mbox.Name, names []mbox.Name) error {
+	if len(names) == 0 {
+		return nil
+	}
+	got, err := p.Target.MetaOutsideFolders(ctx, inbox)
+	if err != nil {
+		return err
+	}
+
+	slices.Sort(got.Subscriptions)
+	for _, name := range names {
+		if _, subscribed := slices.BinarySearch(got.Subscriptions, name); subscribed {
+			continue
+		}
+		if err := p.Target.Subscribe(ctx, user, name, true); err != nil {
+			return err
+		}
+	}
+	return nil
 }

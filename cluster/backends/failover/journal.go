@@ -171,7 +171,7 @@ func (t *transfer) move(ctx context.Context, e cyrussync.JournalEntry) error {
 	if err := t.entry(ctx, e); err != nil {
 		return err
 	}
-	return e.Remove(ctx, keeper)
+	return cyrussync.RemoveEntries(ctx, keeper, e)
 }
 
 // entry returns nil when the journal no longer needs an entry.

@@ -2,6 +2,7 @@ package failover
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"murder/internal/cyrusadmin"
@@ -93,10 +94,8 @@ func (r *recovery) dropPostponed(ctx context.Context, successor mbox.Server) err
 	}
 	defer c.Close()
 
-	for _, e := range r.postponed {
-		if err := e.Remove(ctx, c); err != nil && !isRefusal(err) {
-			return err
-		}
+	if err := cyrussync.RemoveEntries(ctx, c, slices.Collect(maps.Values(r.postponed))...); !isRefusal(err) {
+		return err
 	}
 	return nil
 }
