@@ -196,7 +196,9 @@ func (f *finder) unreachable(m admin.NodeStatus, hasQuorum bool) {
 	}
 
 	next := "on that host: systemctl status murderd"
-	if hasQuorum {
+	if hasQuorum && m.Role == "agent" {
+		next += "; if a pair's machine is lost: docs/runbooks/failover.md#replace-a-lost-server; if none replaces it: murderctl node remove " + m.ID
+	} else if hasQuorum {
 		next += "; if it is permanently lost: murderctl node remove " + m.ID
 	}
 	f.problem("node", m.ID, next, "does not respond: %s", admin.BriefError(m.Error))
