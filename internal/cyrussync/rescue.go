@@ -17,15 +17,13 @@ import (
 // rescueBatch is how many messages are looked up in one pass over the target's hashes.
 const rescueBatch = 8192
 
-// recoveredFolder, below the inbox, gets a user's late events, contacts and scripts. They could conflict with newer ones in their
-// own folders. Cyrus stores each as a message (dav_util.c, dav_store_resource; sieve_db.c, store_script), so a mail client can open it.
-const recoveredFolder = "Recovered"
-
 // Rescued counts what only the source has.
 type Rescued struct {
 	// Messages were appended at the target, or would be.
 	Messages int
 	Bytes    int64
+	// NonMail are those of Messages that are events, contacts, files or scripts.
+	NonMail int
 	// Resent are messages that were not appended, because the MTA has delivered them to the target too.
 	Resent int
 	// Skipped are events and contacts that belong to no user, and messages whose file is missing or corrupt.
@@ -136,7 +134,7 @@ func (p *Pair) lowerToCommon(ctx context.Context, had received, folders []cyrusa
 		// A replica has no time while it receives a folder in batches (sync_support.c, sync_prepare_dlists).
 		since := max(m.at, rescued)
 		newer := m.at > 0 && f.LastAppend() > since
-		if !isThere && !newer || min(m.uid, f.LastUID) == 0 || !f.IsMail() || f.CRC != 0 && f.CRC == home.CRC || p.Source.Namespace().IsDeleted(f.Name) {
+		if !isThere && !newer || min(m.uid, f.LastUID) == 0 || f.CRC != 0 && f.CRC == home.CRC || p.Source.Namespace().IsDeleted(f.Name) {
 			continue
 		}
 		list, err := p.dump(ctx, p.Source, f.Name)
@@ -293,7 +291,7 @@ func (p *Pair) replicatedUpTo(ctx context.Context, list *spool, home cyrusadmin.
 }
 
 func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candidates []cyrusadmin.Record) error {
-	if len(candidates) == 0 {
+	if len(candidates) == 0 || isTransient(f) {
 		return nil
 	}
 	if err := r.learnFor(ctx, f); err != nil { // only now, because most users have no candidates
@@ -328,35 +326,6 @@ func (r *rescue) appendUnknown(ctx context.Context, f cyrusadmin.Folder, candida
 	return r.restore(ctx, f, b.take())
 }
 
-// destination returns the target's folder for the late mail of f. It has only a name if it must be created.
-func (r *rescue) destination(f cyrusadmin.Folder) cyrusadmin.Folder {
-	if !f.IsMail() {
-		return r.noMoreShared(r.root.Name+"."+recoveredFolder, "")
-	}
-
-	ns := r.Source.Namespace()
-	if home := r.homeByID[f.UniqueID]; home.Name != "" && !ns.IsDeleted(home.Name) {
-		return home
-	}
-	name := undeleted(ns, f.Name)
-	if below, ok := strings.CutPrefix(string(name), string(r.rootHere)); ok {
-		name = r.root.Name + mbox.Name(below)
-	}
-	return r.noMoreShared(name, f.ACL)
-}
-
-// noMoreShared returns the target's folder of that name, or another if that gives other users rights beyond acl.
-func (r *rescue) noMoreShared(name mbox.Name, acl mbox.ACL) cyrusadmin.Folder {
-	user, _ := owner(r.root.Name)
-	for ; ; name += "-recovered" {
-		home, exists := r.homeByName[name]
-		if !exists || name == r.root.Name || !slices.ContainsFunc(home.ACL.Beyond(acl), func(id string) bool { return id != string(user) }) {
-			home.Name = name
-			return home
-		}
-	}
-}
-
 func (r *rescue) restore(ctx context.Context, f cyrusadmin.Folder, records []cyrusadmin.Record) error {
 	records, err := r.withoutResent(ctx, f, records)
 	if err != nil {
@@ -371,9 +340,17 @@ func (r *rescue) restore(ctx context.Context, f cyrusadmin.Folder, records []cyr
 		}
 		records = slices.DeleteFunc(records, func(record cyrusadmin.Record) bool { return !r.isStaged(partition, record) })
 		r.result.Skipped += wanted - len(records)
+		if user, ok := owner(r.root.Name); ok && IsRescueFolder(home.Name) { // many clients show no other folders
+			if err := r.Target.Subscribe(ctx, user, home.Name, true); err != nil {
+				return at(r.Target, err)
+			}
+		}
 		if err := r.Target.Restore(ctx, home.Name, partition, ownersRights(r.root), records); err != nil {
 			return r.written(err)
 		}
+	}
+	if !f.IsMail() {
+		r.result.NonMail += len(records)
 	}
 	for _, record := range records {
 		r.result.Messages++
@@ -383,17 +360,6 @@ func (r *rescue) restore(ctx context.Context, f cyrusadmin.Folder, records []cyr
 		}
 	}
 	return nil
-}
-
-// ownersRights is the ACL of a folder that Rescue creates. Others may have lost their rights since the source had it.
-func ownersRights(root cyrusadmin.Folder) (acl mbox.ACL) {
-	user, _ := owner(root.Name)
-	for identifier, rights := range root.ACL.Entries {
-		if identifier == string(user) {
-			acl += mbox.ACL(identifier + "\t" + rights + "\t")
-		}
-	}
-	return acl
 }
 
 // undeleted returns the name that a deleted mailbox had, and any other name unchanged. Cyrus: mboxname_todeleted puts a

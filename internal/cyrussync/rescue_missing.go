@@ -207,7 +207,7 @@ func (p *Pair) copyMeta(ctx context.Context, root mbox.Name, folders []cyrusadmi
 	names := byName(folders)
 	_, whole := names[root]
 	subscriptions := slices.DeleteFunc(want.Subscriptions, func(name mbox.Name) bool { return !whole && names[name].Name == "" })
-	if err := p.addSubscriptions(ctx, user, root, subscriptions); err != nil {
+	if err := p.addSubscriptions(ctx, user, subscriptions); err != nil {
 		return at(p.Target, err)
 	}
 	if whole && want.HasSeen {
@@ -226,18 +226,18 @@ func (p *Pair) copyMeta(ctx context.Context, root mbox.Name, folders []cyrusadmi
 }
 
 // addSubscriptions reads before it writes, because in a rejoin the target has nearly all of them.
-func (p *Pair) addSubscriptions(ctx context.Context, user mbox.UserID, inbox mbox.Name, names []mbox.Name) error {
+func (p *Pair) addSubscriptions(ctx context.Context, user mbox.UserID, names []mbox.Name) error {
 	if len(names) == 0 {
 		return nil
 	}
-	got, err := p.Target.MetaOutsideFolders(ctx, inbox)
+	got, err := p.Target.Subscriptions(ctx, user)
 	if err != nil {
 		return err
 	}
 
-	slices.Sort(got.Subscriptions)
+	slices.Sort(got)
 	for _, name := range names {
-		if _, subscribed := slices.BinarySearch(got.Subscriptions, name); subscribed {
+		if _, subscribed := slices.BinarySearch(got, name); subscribed {
 			continue
 		}
 		if err := p.Target.Subscribe(ctx, user, name, true); err != nil {

@@ -196,6 +196,7 @@ func TestSyncUploadsDoNotStopARejoin(t *testing.T) {
 	for _, kind := range []string{"event", "import", "contact", "script"} { // Cyrus stores a blob as expunged (http_jmap.c, jmap_upload)
 		wantText(t, recovered, "late-"+kind)
 	}
+	wantText(t, s.as(t, s.be2, "kim", `LSUB "" *`), "INBOX.Recovered")
 	if strings.Contains(recovered, "early-") {
 		t.Errorf("replicated uploads were recovered: %s", recovered)
 	}

@@ -59,6 +59,12 @@ func (w *worker) discard(ctx context.Context, p *cyrussync.Pair, root mbox.Name,
 	} else if err := w.checkSameMailbox(compared[0], current); err != nil && compared[0].Name == root {
 		return err
 	}
+
+	if len(rescueFolders(w.host.State(), root)) > 0 { // remove waits only for the folders that it compares
+		if err := p.AwaitReplica(ctx, root); err != nil {
+			return asRefusal(err)
+		}
+	}
 	return w.remove(ctx, p.Source, p.Target, root, compared)
 }
 

@@ -87,7 +87,7 @@ func (w *worker) superseded(ctx context.Context, folders []cyrusadmin.Folder) (b
 func (w *worker) mirror(ctx context.Context, p *cyrussync.Pair, root mbox.Name, recovered []cyrusadmin.Folder) error {
 	w.mirroring.RLock()
 	defer w.mirroring.RUnlock()
-	sent, err := p.Mirror(ctx, w.failover, root, recovered, w.served[root])
+	sent, err := p.Mirror(ctx, w.failover, root, recovered, append(rescueFolders(w.host.State(), root), w.served[root]...))
 	w.copied.Add(int64(sent.Messages))
 	return blameEarlierName(ctx, p, err)
 }

@@ -279,7 +279,25 @@ func (r *recovery) ofOtherOwner(root mbox.Name, home mbox.Server) []mbox.Entry {
 }
 
 func (r *recovery) rescue(ctx context.Context, p *cyrussync.Pair, root mbox.Name) error {
-	return r.count(p.Rescue(ctx, r.failover, root, false))
+	rescued, err := p.Rescue(ctx, r.failover, root, false)
+	if err == nil && rescued.Messages > 0 {
+		_, err = r.host.Barrier(ctx) // for rescueFolders
+	}
+	return r.count(root, rescued, err)
+}
+
+// rescueFolders returns a user's folders that may have recovered mail, although the old backend has none of that name.
+func rescueFolders(v *fsm.View, root mbox.Name) (names []mbox.Name) {
+	if !root.IsInbox() {
+		return nil
+	}
+	mbox.Subtree(v, root, func(e mbox.Entry) bool {
+		if cyrussync.IsRescueFolder(e.Name) {
+			names = append(names, e.Name)
+		}
+		return true
+	})
+	return names
 }
 
 // rescueRenamed recovers the late mail of a user who has been renamed since the failover. It fails with errUnmapped for any other.
@@ -297,11 +315,15 @@ func (w *worker) rescueRenamed(ctx context.Context, inbox cyrusadmin.Folder) err
 	if err != nil || renamed == "" {
 		return cmp.Or[error](err, errUnmapped)
 	}
-	return w.count(p.RescueRenamed(ctx, w.failover, inbox.Name, renamed))
+	rescued, err := p.RescueRenamed(ctx, w.failover, inbox.Name, renamed)
+	return w.count(renamed, rescued, err)
 }
 
 // count adds up what a rescue has appended, and returns a refusal for what it has left.
-func (r *recovery) count(rescued cyrussync.Rescued, err error) error {
+func (r *recovery) count(root mbox.Name, rescued cyrussync.Rescued, err error) error {
+	if rescued.NonMail > 0 {
+		r.host.Log.Warn("late events, contacts or scripts are in the user's folder Recovered, and not in effect", "mailbox", root, "count", rescued.NonMail)
+	}
 	r.messages.Add(int64(rescued.Messages))
 	if err == nil { // otherwise the next attempt finds them again
 		r.resent.Add(int64(rescued.Resent))
