@@ -25,7 +25,11 @@ func startReturnSite(t *testing.T, users ...string) returnSite {
 
 // startReturnSiteWith runs the programs in a directory, such as those of a release.
 func startReturnSiteWith(t *testing.T, programs string, users ...string) returnSite {
-	s := startPairSite(t, harness.Options{Bin: programs, Coordinators: 1, Frontends: 1}, cyrus.Options{Users: users, NoPush: true,
+	return startReturnSiteOn(t, harness.Options{Bin: programs, Coordinators: 1, Frontends: 1}, users...)
+}
+
+func startReturnSiteOn(t *testing.T, nodes harness.Options, users ...string) returnSite {
+	s := startPairSite(t, nodes, cyrus.Options{Users: users, NoPush: true,
 		Conf: map[string][]string{"": append([]string{"conversations: yes"}, replicateToBe2[2:]...), "be1": replicateToBe2[:2]}})
 	s.ctl(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
 	return returnSite{s}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"murder/test/cyrus"
+	"murder/test/kit/harness"
 )
 
 // A backend is restored from a backup, and takes mail before the operator fails over to its newer replica.
@@ -64,7 +65,7 @@ func TestReturnOfABackendRestoredToBeforeARename(t *testing.T) {
 	if !cyrus.AtLeast(t, 3, 6) {
 		t.Skip("this Cyrus has no index of unique IDs")
 	}
-	s := startReturnSite(t, "kim", "kira")
+	s := startReturnSiteOn(t, harness.Options{Coordinators: 3, Frontends: 1}, "kim", "kira")
 	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.work")
 	s.put(t, s.be1, "kim", "INBOX.work", "early")
 	s.replay(t)
@@ -81,10 +82,15 @@ func TestReturnOfABackendRestoredToBeforeARename(t *testing.T) {
 	s.exec(t, s.be1, "ctl_mboxlist", "-m")
 	s.put(t, s.be1, "kim", "INBOX.work", "restored")
 	s.reconcile(t, s.be1)
-	s.failOver(t)
+
+	noError(t, s.Pause("c3")) // so that the failover's positions are still in the journal
+	s.be1.Kill()
+	s.refused(t, "will stay unavailable", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	noError(t, s.be1.Start())
 	wantIn(t, s.ctl(t, "mailbox", "list", "--consistent", "-o", "plain", "--server", s.be1.Server), "user.kim.work")
 
 	s.ctl(t, "backend", "return", s.be1.Server, "--rejoin", "--yes")
+	noError(t, s.Resume("c3"))
 	s.reconcile(t, s.be2)
 	s.wantCopies(t, s.be1, "kira", "INBOX.work", 1, "early", "today", "restored")
 	s.wantMail(t, "kira", "INBOX.work", "early", "today", "restored")

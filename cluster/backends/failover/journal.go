@@ -136,7 +136,7 @@ func (t *transfer) run(ctx context.Context) (left map[mbox.Name]error, err error
 	}
 	journal, err := t.failover.ReadJournal(ctx, c)
 	if err == nil && t.postpone {
-		t.postponed, err = t.findInPlace(ctx, c, journal)
+		t.postponed, err = t.findInPlace(ctx, journal)
 	}
 	if err != nil {
 		return nil, err

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
@@ -26,28 +25,36 @@ func (r *recovery) loadJournal(ctx context.Context) (err error) {
 	return err
 }
 
-// findInPlace returns the entries of the roots that have not been moved, renamed or deleted since the failover.
-func (t *transfer) findInPlace(ctx context.Context, keeper *cyrusadmin.Client, journal cyrussync.Journal) (map[mbox.Name]cyrussync.JournalEntry, error) {
+// findInPlace returns the entries of the roots that both servers have under their names of the failover. A backend that was
+// restored from a backup can have an earlier name, and only the note shows that this is the same user.
+func (t *transfer) findInPlace(ctx context.Context, journal cyrussync.Journal) (map[mbox.Name]cyrussync.JournalEntry, error) {
 	v := t.host.State()
 	entries := map[mbox.Name]cyrussync.JournalEntry{}
-	var roots []mbox.Name
 	for _, e := range journal {
 		if record, _ := v.Get(e.Root); record.Location.Server() == t.keeper {
-			entries[e.Root], roots = e, append(roots, e.Root)
+			entries[e.Root] = e
 		}
 	}
 
-	folders, err := keeper.States(ctx, roots)
-	if err != nil && !isRefusal(err) {
-		return nil, err
-	}
-	inPlace := map[mbox.Name]cyrussync.JournalEntry{}
-	for _, f := range folders {
-		if e := entries[f.Name]; e.UniqueID == f.UniqueID {
-			inPlace[f.Name] = e
+	for _, server := range []mbox.Server{t.failover.Backend, t.keeper} {
+		c, err := t.client(ctx, server)
+		if err != nil {
+			return nil, err
 		}
+		folders, err := c.States(ctx, slices.Sorted(maps.Keys(entries)))
+		if err != nil && !isRefusal(err) {
+			return nil, err
+		}
+
+		inPlace := map[mbox.Name]cyrussync.JournalEntry{}
+		for _, f := range folders {
+			if e := entries[f.Name]; e.UniqueID == f.UniqueID {
+				inPlace[f.Name] = e
+			}
+		}
+		entries = inPlace
 	}
-	return inPlace, nil
+	return entries, nil
 }
 
 // rejoinUnchanged reports whether it has finished a user. If not, it transfers the user's postponed entry, which a recovery needs.
