@@ -93,6 +93,8 @@ func (s *site) followOne(a advice) {
 	case a.is("mailbox", "discard") && n != nil:
 		if _, messages, _ := s.operateWithOutput(a.args...); strings.Contains(messages, "were found only at") {
 			s.settleKeptCopy(n, inboxName.FindString(a.args[2]))
+		} else if strings.Contains(messages, "from an interrupted cleanup") && s.anyLostData() { // the move's target, meanwhile
+			s.checkAndDiscard(n, inboxName.FindString(a.args[2]))
 		}
 	case a.is("mailbox", "restore"):
 		if s.bestHolder(a.args[2]) != nil {

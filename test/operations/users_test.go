@@ -398,7 +398,8 @@ func (s *site) holds(n *server, mailbox string) (count int) {
 	}
 	found := false
 	s.with(n.addr(cyrus.IMAPPort), "cyrus", func(c session) {
-		_, found = c.try("GETACL " + imapline.Quote(s.externalName(mailbox)))
+		acl, exists := c.try("GETACL " + imapline.Quote(s.externalName(mailbox)))
+		found = exists && !strings.Contains(acl, "murder-wipe") // see mbox.WipeACL
 	})
 	if !found {
 		return -1
