@@ -40,6 +40,10 @@ func (s *site) repairInbox(name string) {
 		return
 	}
 
+	if inUse && !s.allUp() { // the new inbox could be placed on a backend that hangs
+		return
+	}
+
 	unused := fmt.Sprint(name, "-earlier", s.earlierInboxes)
 	renamed := s.operate("mailbox", "rename", s.address(name), s.address(unused))
 	if !renamed {
