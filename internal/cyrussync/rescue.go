@@ -131,6 +131,11 @@ func (p *Pair) lowerToCommon(ctx context.Context, had received, folders []cyrusa
 			delete(had, f.UniqueID)
 		}
 		m := had[f.UniqueID]
+		if setBack := isThere && home.LastUID < m.uid && !p.Target.Namespace().IsDeleted(home.Name); setBack {
+			// The target was restored from a backup, such as one with the incomplete copy of a move.
+			m = mark{uid: home.LastUID}
+			had[f.UniqueID] = m
+		}
 		// A replica has no time while it receives a folder in batches (sync_support.c, sync_prepare_dlists).
 		since := max(m.at, rescued)
 		newer := m.at > 0 && f.LastAppend() > since

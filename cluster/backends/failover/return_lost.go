@@ -46,15 +46,16 @@ func (r *recovery) findLost(listed listing) map[mbox.Name]error {
 }
 
 // isDropped reports whether the old backend's mailbox has since left the map, only because the backend in use lacked it.
-func (p past) isDropped(name mbox.Name) bool {
-	if former := p.Former[name]; len(former) > 0 && former[0].Name == "" {
-		name = former[0].LastLeft
+// now is the current map, because that can happen during a return.
+func (p past) isDropped(now *fsm.View, name mbox.Name) bool {
+	if former := p.Former[name]; len(former) > 0 {
+		name = cmp.Or(former[0].Name, former[0].LastLeft)
 	}
 
-	_, mapped := p.v.Get(name)
-	t, _ := p.v.Tombstone(name)
+	_, mapped := now.Get(name)
+	t, _ := now.Tombstone(name)
 	lacked := strings.HasPrefix(t.Session, mbox.PushSession) || strings.HasPrefix(t.Session, mbox.ReconcileSession)
-	return !mapped && lacked && t.Deleted > p.Since && !p.v.InDeletedTree(name)
+	return !mapped && lacked && t.Deleted > p.Since && !now.InDeletedTree(name)
 }
 
 // nameSets returns names and their roots as sets.

@@ -28,7 +28,8 @@ func (r *recovery) survey(ctx context.Context) (err error) {
 	successor := lastSuccessor(v, r.Backend)
 	r.failover, r.setAside = failoverOf(v, r.Backend), map[string]cyrusadmin.Folder{}
 	r.absent = func(mbox.Name, mbox.Server) bool { return false }
-	r.site.Dropped = sinceFailover(v, recordOf(v, r.Backend)).isDropped
+	past := sinceFailover(v, recordOf(v, r.Backend))
+	r.site.Dropped = func(name mbox.Name) bool { return past.isDropped(r.host.State(), name) }
 	if v.Fenced(successor) || !slices.Contains(r.admin.Named(), successor) { // it serves no user any more
 		return nil
 	}
