@@ -1,7 +1,6 @@
 package cyrusadmin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,10 +118,9 @@ func (c *Client) addTombstone(id string) string {
 	return fmt.Sprintf("SYNCAPPLY LOCAL_MAILBOX %%(UNIQUEID %s MBOXNAME %s MBOXTYPE d HIGHESTMODSEQ 1)", quote(id), quote(c.HiddenName(mbox.Name(id))))
 }
 
-// HiddenName is the name that RemoveUnreplicated gives a folder. It is like that of Cyrus's mboxname_todeleted.
+// HiddenName is the name that RemoveUnreplicated gives a folder.
 func (c *Client) HiddenName(name mbox.Name) mbox.Name {
-	_, local := name.Split()
-	return name[:len(name)-len(local)] + mbox.Name(cmp.Or(c.ns.Deleted, "DELETED")) + "." + local + "." + neverExpires
+	return safeDeletedName(c.ns, name, neverExpires)
 }
 
 // applyAll sends commands in one write, and returns the first refusal.

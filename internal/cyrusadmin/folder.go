@@ -238,6 +238,9 @@ func (r *Record) readField(d *dlist, key string) (err error) {
 	case "FLAGS":
 		return d.list(func() error {
 			flag, err := d.copy(nil)
+			if string(flag) == "NIL" { // Cyrus would crash on reading it back (sync_support.c, sync_getflags)
+				flag = []byte(`"NIL"`)
+			}
 			if r.Flags = append(r.Flags, string(flag)); len(r.Flags) > maxFlags {
 				return errDlist
 			}

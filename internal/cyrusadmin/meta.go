@@ -283,19 +283,24 @@ func (v Version) OlderSeries(other Version) bool {
 var versionText = regexp.MustCompile(`(?:Cyrus IMAP |"version" ")v?(\d{1,4})\.(\d{1,4})\.(\d{1,4})`)
 
 // Version returns the backend's release. Cyrus: imapd.c, cmd_id, names it after a login even if the greeting does not.
-func (c *Client) Version(ctx context.Context) (v Version, err error) {
-	m := versionText.FindStringSubmatch(c.conn.Greeting)
-	if m == nil {
-		lines, err := c.conn.RunContext(ctx, "ID NIL")
-		if _, refused := errors.AsType[*imapclient.StatusError](err); err != nil && !refused {
-			return v, err
-		}
-		m = versionText.FindStringSubmatch(strings.Join(lines, " "))
+func (c *Client) Version(ctx context.Context) (Version, error) {
+	if v := VersionIn(c.conn.Greeting); v != (Version{}) {
+		return v, nil
 	}
+	lines, err := c.conn.RunContext(ctx, "ID NIL")
+	if _, refused := errors.AsType[*imapclient.StatusError](err); err != nil && !refused {
+		return Version{}, err
+	}
+	return VersionIn(strings.Join(lines, " ")), nil
+}
+
+// VersionIn returns the release that a greeting or a response to ID names.
+func VersionIn(text string) (v Version) {
+	m := versionText.FindStringSubmatch(text)
 	for i := 1; i < len(m); i++ {
 		v[i-1], _ = strconv.Atoi(m[i]) // at most four digits
 	}
-	return v, nil
+	return v
 }
 
 // Namespace returns the naming rules that the client was given. After Dial, the separator is the backend's.

@@ -151,6 +151,10 @@ func (c *Client) Folder(ctx context.Context, name mbox.Name) (Folder, error) {
 }
 
 func (c *Client) folders(ctx context.Context, names []mbox.Name) ([]Folder, error) {
+	names, err := c.openable(ctx, names)
+	if err != nil {
+		return nil, err
+	}
 	return getFolders(ctx, c, "MAILBOXES", names)
 }
 
@@ -340,6 +344,5 @@ func (c *Client) Restore(ctx context.Context, name mbox.Name, partition string, 
 
 // LocalRename renames one mailbox, and none below it, without telling the map or changing its state.
 func (c *Client) LocalRename(ctx context.Context, f Folder, to mbox.Name) error {
-	return c.sync(ctx, syncCommand("SYNCAPPLY LOCAL_RENAME %%(OLDMBOXNAME %s NEWMBOXNAME %s PARTITION %s UIDVALIDITY %d)",
-		quote(f.Name), quote(to), quote(f.Partition), f.UIDValidity), nil)
+	return c.sync(ctx, syncCommand("%s", renameCommand(f, to)), nil)
 }

@@ -40,6 +40,11 @@ type Message struct {
 // it is gone. Cyrus: sync_support.c, sync_mailbox_byentry, silently omits #sieve, mailboxes that are being moved or are on
 // another server, and those that it cannot open.
 func (c *Client) Describe(ctx context.Context, names []mbox.Name) (map[mbox.Name]Mailbox, error) {
+	names, err := c.openable(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+
 	found := map[mbox.Name]Mailbox{}
 	for batch := range slices.Chunk(names, syncBatch) {
 		cmd := imapclient.NewCommand("SYNCGET MAILBOXES (")

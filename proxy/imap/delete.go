@@ -22,6 +22,10 @@ func (s *session) remove(c *command) error {
 	partly := false
 	x, err := s.atPlace(s.normalized(args[0]), func(e mbox.Entry) (*exchange, error) {
 		gone = s.deletedWith(e)
+		if err := s.checkDeletedNames(e.Location.Server(), gone); err != nil {
+			return nil, err
+		}
+
 		// Cyrus says nothing until everything is gone, but for what could not be deleted.
 		x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendStall, removes: c.removes(), take: func(line []byte) bool {
 			partly = partly || bytes.HasPrefix(line, []byte("* NO "))

@@ -50,6 +50,11 @@ func (s *Service) delete(ctx context.Context, req DeleteRequest) (ChangeReport, 
 
 	var untested error
 	r.Undoable, untested = s.delaysDeletion(ctx, r.Server, t.folders[0].Partition)
+	if r.Undoable || untested != nil {
+		if err := t.checkDeletedNames(ctx); err != nil {
+			return ChangeReport{}, err
+		}
+	}
 	r.Fingerprint = t.fingerprint()
 	if !req.Apply {
 		r.Notes = slices.Concat(t.undoNotes(untested), d.deleteNotes(*r, quota), d.grantNotes(root.Name))
@@ -82,6 +87,21 @@ func (t *target) checkIDs(ctx context.Context) (cyrussync.IDCheck, error) {
 		}
 	}
 	return ids, nil
+}
+
+// checkDeletedNames refuses mailboxes whose names a delayed deletion would make too long for their backend.
+func (t *target) checkDeletedNames(ctx context.Context) error {
+	v, err := t.client.Version(ctx)
+	if err != nil {
+		return backendError(t.report.Server, "reading the version", err)
+	}
+	for _, f := range t.folders {
+		if excess := cyrusadmin.DeletedLen(t.client.Namespace(), f.Name) - v.MaxNameLen(); excess > 0 {
+			return outcome.Refuse("Cyrus %s could neither restore nor purge a deleted folder with so long a name; first shorten it by %s or more: %s NEW-NAME",
+				v, admin.Count(excess, "byte"), admin.Suggest("mailbox rename", string(f.Name)))
+		}
+	}
+	return nil
 }
 
 func (t *target) undoNotes(untested error) []string {

@@ -222,6 +222,8 @@ func (s *Service) admit(c *session, login *csync.Login) {
 		return
 	}
 	defer replica.Close()
+	client.QuoteKeywords()
+	replica.QuoteKeywords()
 	c.relay(client, replica)
 }
 

@@ -36,6 +36,7 @@ type session struct {
 	dialogue         dialogue
 	barrier          barrierReader
 	batch            batch
+	lookup           lookup
 	uploads          pendingUploads
 	mapIndex         uint64 // up to which mayHaveRenamed has read
 	onlyPersonal     bool   // no shared mailbox has been named since awaitSharedRenames
@@ -154,6 +155,7 @@ func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 
 // inspect takes a command before it is forwarded. An error ends the session.
 func (c *session) inspect(r csync.Request) error {
+	c.repairBefore(r)
 	switch {
 	case isBarrier(r):
 		c.readBarrier(r)
@@ -186,6 +188,7 @@ func (c *session) receive(client io.Writer, replica io.Reader) error {
 		accepted, refused := c.dialogue.received(buf[:n], time.Now())
 		c.recordResult(accepted, refused)
 		c.suspectRefused(refused)
+		c.lookup.received(buf[:n])
 		if _, err := client.Write(buf[:n]); err != nil {
 			return err
 		}

@@ -95,6 +95,7 @@ func (c *session) backOff(f *failure) bool {
 		pause := c.recordFailure(f, time.Now())
 		c.delayed.Store(pause > 0)
 		if pause > 0 && f.isTaken() {
+			c.resolveCycles([]mbox.Name{mbox.Name(f.Mailbox)})
 			c.releaseID(mbox.Name(f.Mailbox))
 		}
 		sleep(c.ctx, pause)
