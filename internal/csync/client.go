@@ -20,6 +20,8 @@ type Replica struct {
 	*Conn
 	Servername mbox.Server // in its greeting
 	Socket     net.Conn    // below TLS
+	// SkipsFiles is set from Cyrus 3.6 on, which discards the later files of a failed command (sync_support.c, sync_eatline).
+	SkipsFiles bool
 }
 
 // Dial logs in to the sync_server on a port of a backend. It uses STARTTLS unless the backend has no TLS at all: sync_server has
@@ -108,6 +110,7 @@ func (r *Replica) readGreeting() (mechs []string, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("reading the greeting: %w", err)
 		}
+		r.SkipsFiles = r.SkipsFiles || line == "* SIEVE-MAILBOX" // new in the same release; the version can be hidden
 		if list, ok := strings.CutPrefix(line, "* SASL "); ok {
 			mechs = strings.Fields(list)
 		} else if text, ok := strings.CutPrefix(line, "* OK "); ok {

@@ -1,5 +1,5 @@
 // Package csync speaks Cyrus's replication protocol up to the end of the login, as a server and as a client. What follows
-// the login is left to the caller, which can follow it with a Scanner.
+// the login is left to the caller, which can follow it with a Scanner, and add to it with an Uploader.
 //
 // The protocol has no specification. Cyrus: sync_server.c, dobanner and cmdloop, and csync_protocol in sync_support.c.
 package csync

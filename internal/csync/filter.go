@@ -45,6 +45,13 @@ func (f *lineFilter) Read(p []byte) (int, error) {
 		}
 		f.add(data)
 	}
+
+	// Lines that have arrived together are passed on together.
+	buffered, _ := f.in.Peek(f.in.Buffered())
+	for line := range bytes.Lines(buffered) {
+		f.add(line)
+	}
+	_, _ = f.in.Discard(len(buffered))
 	return f.ready.Read(p)
 }
 

@@ -35,23 +35,17 @@ type Scanner struct {
 // Scan consumes the next bytes, and returns the lines that end in them.
 func (s *Scanner) Scan(data []byte) (lines []Line) {
 	for len(data) > 0 {
-		if s.skip > 0 {
-			n := min(s.skip, int64(len(data)))
-			s.keep(data[:n])
-			s.skip, data = s.skip-n, data[n:]
+		text, isLiteral := s.next(data)
+		data = data[len(text):]
+		s.keep(text)
+		if isLiteral {
+			s.skip -= int64(len(text))
 			continue
 		}
 
-		text := data
-		end := bytes.IndexByte(data, '\n')
-		if end >= 0 {
-			text = data[:end+1]
-		}
-		data = data[len(text):]
-		s.keep(text)
 		s.size += int64(len(text))
 		s.tail = append(s.tail[max(0, len(s.tail)-maxTail):], text[max(0, len(text)-maxTail):]...)
-		if end < 0 {
+		if text[len(text)-1] != '\n' {
 			break
 		}
 
@@ -63,6 +57,17 @@ func (s *Scanner) Scan(data []byte) (lines []Line) {
 		}
 	}
 	return lines
+}
+
+// next returns the start of data, up to the end of the current literal or to the first line feed.
+func (s *Scanner) next(data []byte) (piece []byte, isLiteral bool) {
+	if s.skip > 0 {
+		return data[:min(s.skip, int64(len(data)))], true
+	}
+	if end := bytes.IndexByte(data, '\n'); end >= 0 {
+		return data[:end+1], false
+	}
+	return data, false
 }
 
 // Unfinished returns the line that has begun, if any.

@@ -79,3 +79,14 @@ func TestXfer(t *testing.T) {
 		t.Error("a partition name with a space was sent")
 	}
 }
+
+func TestFreeOnEachPartition(t *testing.T) {
+	for emptiest, want := range map[string]int64{`"5;9"`: 5120, `"4;6"`: 0, "NIL": 0} {
+		c := client(t, `TAG GETMETADATA "" `+spaceEntry+"\r\n", `* METADATA "" (`+spaceEntry+" \"5;9\")\r\nTAG OK done\r\n",
+			`TAG GETMETADATA "" `+emptiestEntry+"\r\n", `* METADATA "" (`+emptiestEntry+" "+emptiest+")\r\nTAG OK done\r\n",
+			"TAG "+endProcess+"\r\n", "TAG BAD too large\r\n")
+		if got, err := c.FreeOnEachPartition(t.Context()); got != want || (err == nil) != (want > 0) {
+			t.Errorf("%s: got %d, %v", emptiest, got, err)
+		}
+	}
+}

@@ -27,7 +27,7 @@ import (
 const synchronous = `sync_rightnow_channel: ""`
 
 // sum adds up a metric of some nodes.
-func (s *relaySite) sum(t *testing.T, name string, nodes ...string) (total float64) {
+func (s *relaySite) sum(t testing.TB, name string, nodes ...string) (total float64) {
 	t.Helper()
 	for _, id := range nodes {
 		metrics, err := s.Metrics(t.Context(), id)

@@ -27,7 +27,7 @@ func startModeSite(t *testing.T, coordinators int, mode string, conf ...string) 
 	return s
 }
 
-func (s modeSite) awaitSync(t *testing.T, n *cyrus.Node, want string) {
+func (s modeSite) awaitSync(t testing.TB, n *cyrus.Node, want string) {
 	t.Helper()
 	pairAwait(t, n.Name+" is "+want, func() error {
 		list, _ := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)

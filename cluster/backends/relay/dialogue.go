@@ -84,6 +84,7 @@ func (d *dialogue) received(data []byte, now time.Time) (accepted, refused csync
 		case verb == "NO", verb == "BAD", strings.HasPrefix(line.Head, fatalError):
 			refused = d.request
 			d.fail(line.Head)
+			return accepted, refused // any further lines respond to the text of a message
 		}
 	}
 	return accepted, refused
@@ -101,6 +102,15 @@ func (d *dialogue) answered() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.waiting = time.Time{}
+}
+
+// extend restarts the wait for a response.
+func (d *dialogue) extend(now time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !d.waiting.IsZero() {
+		d.waiting = now
+	}
 }
 
 func (d *dialogue) succeed(now time.Time) {
@@ -126,6 +136,9 @@ func (d *dialogue) fail(reply string) {
 func (f *failure) repairedBy(r csync.Request) bool {
 	return f.Kind == r.Kind && f.Mailbox == r.Mailbox && f.User == r.User
 }
+
+// isMalformed reports whether sync_server could not parse the command, which includes writing its files.
+func (f *failure) isMalformed() bool { return f != nil && strings.HasPrefix(f.reply, "BAD") }
 
 func uploads(r csync.Request) bool { return r.Kind == "APPLY MESSAGE" || r.Kind == "APPLY RESERVE" }
 

@@ -59,8 +59,10 @@ func (c *session) respondHeld(command csync.Line, reason error) string {
 	default:
 		c.worked.Store(true)
 	}
-	return heldReply + csync.Text(reason.Error()) + "\r\n"
+	return heldResponse(reason)
 }
+
+func heldResponse(reason error) string { return heldReply + csync.Text(reason.Error()) + "\r\n" }
 
 // standby reports whether the session is a rolling sync_client that waits for its server to become active.
 func (c *session) standby() bool { return c.replica == "" && (c.parked.Load() || !c.worked.Load()) }

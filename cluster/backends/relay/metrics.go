@@ -25,7 +25,7 @@ func newMetrics() metrics {
 	return metrics{
 		connections: prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "murder_replication_connections",
 			Help: "Connections that this coordinator relays from a backend to its replica."}, []string{"backend"}),
-		bytes: counter("murder_replication_bytes_total", "Bytes relayed from a backend to its replica.", "backend"),
+		bytes: counter("murder_replication_bytes_total", "Bytes relayed from a backend to its replica, including test files.", "backend"),
 		logins: counter("murder_replication_logins_total", "Connections to the replication relay: ok, denied (credentials), inactive "+
 			"(normal for a replica's own sync_client), unavailable (no replica or no leader in reach), or limit.", "result"),
 		cuts: counter("murder_replication_cuts_total", "Connections that the relay has closed: fenced, no_leader, silent or timeout.", "reason"),

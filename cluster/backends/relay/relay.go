@@ -5,6 +5,7 @@
 // and then copies bytes (session.go). It does so only under a lease (lease.go), and cuts off a replica that hangs (silence.go).
 // It holds a backend that it cannot serve (hold.go), and delays one whose changes fail (stuck.go). On an agent, the service
 // only chooses a coordinator (forward.go). Synchronous replication waits for its barriers (barrier.go).
+// It adds hard links (links.go) and tests of the disk space (space.go) to uploads.
 package relay
 
 import (
@@ -64,6 +65,7 @@ type Service struct {
 	lease   lease
 	markers markerLog
 	routing routing
+	links   linkCache
 	clients clientCache
 	serving atomic.Bool // a Server is open, and needs the lease
 
@@ -87,6 +89,8 @@ type history struct {
 	lastRefused time.Time
 	released    mbox.Name // see claimRelease
 	lastRelease time.Time
+
+	space space // while it is a replica
 
 	barriers     *barriers
 	barrierRelay string // the coordinator that passed this node's last barrier

@@ -30,6 +30,8 @@ type session struct {
 	cancel context.CancelCauseFunc
 	done   chan struct{} // closed when the replica can no longer act on it
 
+	abandoned chan struct{} // closed when the replica has failed to store a file
+
 	began            time.Time
 	backend, replica mbox.Server  // fixed before it is in Service.sessions; no replica if the backend is inactive
 	endpoint         fsm.Endpoint // of the replica, likewise
@@ -38,6 +40,7 @@ type session struct {
 	batch            batch
 	lookup           lookup
 	uploads          pendingUploads
+	transfer         *transfer
 	mapIndex         uint64 // up to which mayHaveRenamed has read
 	onlyPersonal     bool   // no shared mailbox has been named since awaitSharedRenames
 	lookedUp         bool   // it has sent a GET since the last RESTART
@@ -52,7 +55,7 @@ type session struct {
 }
 
 func newSession(s *Service, socket net.Conn) *session {
-	c := &session{Service: s, socket: socket, began: time.Now(), done: make(chan struct{})}
+	c := &session{Service: s, socket: socket, began: time.Now(), done: make(chan struct{}), abandoned: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	return c
 }
@@ -93,10 +96,13 @@ func (c *session) relay(client *csync.Conn, replica *csync.Replica) {
 			abort(replica.Socket)
 		}
 	})
+
+	c.transfer = c.newTransfer(replica)
+	uploader := replica.NewUploader(c.transfer, c.transfer)
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		c.cut(c.send(client, replica))
+		c.cut(c.send(client, uploader))
 	}()
 	c.cut(c.receive(client, replica))
 	_, _ = io.Copy(io.Discard, replica) // until its EOF or the deadline
@@ -110,7 +116,7 @@ func (c *session) relay(client *csync.Conn, replica *csync.Replica) {
 }
 
 func (c *session) send(client io.ReadWriter, replica io.Writer) error {
-	buf, bytes := make([]byte, bufferSize), c.metrics.bytes.WithLabelValues(string(c.backend))
+	buf := make([]byte, bufferSize)
 	for {
 		n, err := client.Read(buf)
 		if n == 0 {
@@ -122,6 +128,9 @@ func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 		}
 		if err := c.ctx.Err(); err != nil {
 			return err
+		}
+		if c.isAbandoned() {
+			return c.refuseRest(client, buf[:n])
 		}
 
 		fresh := c.dialogue.idle()
@@ -146,10 +155,14 @@ func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 		}
 
 		if _, err := replica.Write(buf[:n]); err != nil {
-			<-c.ctx.Done() // receive fails too, and may delay the backend
-			return err
+			select {
+			case <-c.abandoned:
+				return c.refuseRest(client, nil)
+			case <-c.ctx.Done(): // receive fails too, and may delay the backend
+				return err
+			}
 		}
-		bytes.Add(float64(n))
+		c.transfer.forwarded(requests)
 	}
 }
 
@@ -174,7 +187,8 @@ func (c *session) inspect(r csync.Request) error {
 	return c.checkSkipped(r)
 }
 
-func (c *session) receive(client io.Writer, replica io.Reader) error {
+func (c *session) receive(client io.Writer, replica *csync.Replica) error {
+	var staged csync.Request
 	buf := make([]byte, bufferSize)
 	for {
 		n, err := replica.Read(buf)
@@ -186,9 +200,21 @@ func (c *session) receive(client io.Writer, replica io.Reader) error {
 		}
 
 		accepted, refused := c.dialogue.received(buf[:n], time.Now())
+		// An upload counts as repaired only with its mailbox. Of several, the first may succeed in each attempt.
+		switch accepted.Kind {
+		case "APPLY MESSAGE":
+			staged, accepted = accepted, csync.Request{}
+		case "APPLY MAILBOX":
+			c.recordResult(staged, csync.Request{})
+			staged = csync.Request{}
+		}
 		c.recordResult(accepted, refused)
 		c.suspectRefused(refused)
 		c.lookup.received(buf[:n])
+
+		if uploads(refused) && c.dialogue.refused().isMalformed() {
+			return c.abandon(client, replica)
+		}
 		if _, err := client.Write(buf[:n]); err != nil {
 			return err
 		}

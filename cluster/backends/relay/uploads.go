@@ -9,7 +9,7 @@ import (
 )
 
 // lmtpd has its session ID in its replies, and in a header of the stored message (lmtpengine.c, savemsg; 3.4 to 3.12). A frontend
-// begins a new session for each message. sync_client uploads that once for each user, and ends the user's batch with RESTART
+// begins a new session for each message. sync_client uploads or links that for each user, and ends the user's batch with RESTART
 // (sync_support.c, split_user_mailboxes).
 //
 // So the relay can tell which deliveries have reached the replica, without a query. One that it misses only costs the
@@ -30,18 +30,13 @@ type upload struct {
 }
 
 // uploadLog has the latest deliveries that a replica has accepted.
-type uploadLog struct{ newer, older map[upload]bool }
+type uploadLog struct{ recent[upload, struct{}] }
 
-func (l *uploadLog) add(u upload) {
-	if l.newer == nil || len(l.newer) == maxUploads {
-		l.older, l.newer = l.newer, map[upload]bool{}
-	}
-	l.newer[u] = true
-}
+func (l *uploadLog) add(u upload) { l.put(u, struct{}{}, maxUploads) }
 
 func (l *uploadLog) has(mail mbox.Stored) bool {
-	u := upload{fsm.MoveRoot(mail.Mailbox), mail.Session}
-	return l.newer[u] || l.older[u]
+	_, ok := l.get(upload{fsm.MoveRoot(mail.Mailbox), mail.Session})
+	return ok
 }
 
 // pendingUploads are those of a session since its last RESTART.
@@ -52,16 +47,27 @@ type pendingUploads struct {
 
 // scan takes bytes of the command r.
 func (p *pendingUploads) scan(data []byte, r csync.Request) {
-	for r.Kind == "APPLY MESSAGE" && len(p.list) < maxUploads {
-		_, data, _ = bytes.Cut(data, []byte(sessionHeader))
-		if len(data) == 0 {
-			return
-		}
-		session, _, complete := bytes.Cut(data[:min(len(data), maxSession)], []byte("\r\n"))
-		if complete && len(session) > 0 {
-			p.list = append(p.list, upload{fsm.MoveRoot(mbox.Name(r.Mailbox)), string(session)})
-		}
+	for r.Kind == "APPLY MESSAGE" && len(data) > 0 {
+		var session string
+		session, data = cutSession(data)
+		p.add(r, session)
 	}
+}
+
+func (p *pendingUploads) add(r csync.Request, session string) {
+	if session != "" && len(p.list) < maxUploads {
+		p.list = append(p.list, upload{fsm.MoveRoot(mbox.Name(r.Mailbox)), session})
+	}
+}
+
+// cutSession returns the first session ID in some bytes of mail, or "", and where to look for the next.
+func cutSession(data []byte) (session string, rest []byte) {
+	_, rest, _ = bytes.Cut(data, []byte(sessionHeader))
+	id, _, complete := bytes.Cut(rest[:min(len(rest), maxSession)], []byte("\r\n"))
+	if !complete {
+		return "", rest
+	}
+	return string(id), rest
 }
 
 // endBatch returns the uploads of a batch, or none if the replica has refused any of its commands.
@@ -88,6 +94,11 @@ func (c *session) followUploads(data []byte) {
 	}
 
 	request, refusals := c.dialogue.current()
+	if request.Kind == "APPLY MAILBOX" {
+		for _, session := range c.transfer.sessionsIn(data) {
+			c.uploads.add(request, session)
+		}
+	}
 	if request.Kind != "RESTART" {
 		c.uploads.scan(data, request)
 		return

@@ -239,7 +239,7 @@ func (s *session) getMetadata(words value) error {
 	switch {
 	case name.isList: // a user's entries of the server, of which there are none
 		return nil
-	case wanted == prefix+"freespace/total":
+	case wanted == prefix+"freespace/total", wanted == prefix+"freespace/percent/most":
 		s.out.send(`* METADATA "" (` + wanted + ` "90000000;100000000")`)
 		return nil
 	}

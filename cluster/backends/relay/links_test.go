@@ -1,0 +1,49 @@
+package relay
+
+import (
+	"crypto/sha1"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+
+	"murder/internal/csync"
+)
+
+// store uploads a file to user.kim on the partition p, and returns its GUID.
+func (l *linker) store(text []byte) []string {
+	guid := fmt.Sprintf("%x", sha1.Sum(text))
+	content := l.read(csync.File{Partition: "p", GUID: guid, Size: int64(len(text))})
+	for piece := range slices.Chunk(text, 7) {
+		content.Write(piece)
+	}
+	l.follow(csync.Request{Kind: "APPLY MESSAGE"})
+	l.follow(csync.Request{Kind: "APPLY MAILBOX", Mailbox: "user.kim"})
+	return []string{guid}
+}
+
+func TestLinksStayOnTheirPartition(t *testing.T) {
+	l := newLinker(&linkCache{}, "be2")
+	guids := l.store([]byte("Received: x" + sessionHeader + "s1\r\n\r\n"))
+	if l.Reserve("q", guids).GUIDs != nil || newLinker(l.cache, "be4").Reserve("p", guids).GUIDs != nil {
+		t.Error("the file is offered to another partition or replica")
+	}
+
+	r := l.Reserve("p", append(guids, "unknown"))
+	if !slices.Equal(r.GUIDs, guids) || !slices.Equal(r.Mailboxes, []string{"user.kim"}) {
+		t.Errorf("reserved %+v", r)
+	}
+	if got := l.sessionsIn([]byte("%(UID 1 GUID " + guids[0] + ") %(UID 2 GUID 12")); !slices.Equal(got, []string{"s1"}) {
+		t.Errorf("deliveries: %q", got)
+	}
+}
+
+// The file is one of the pair from Leurent and Peyrin, "SHA-1 is a Shambles", as in the test data of sha1cd.
+func TestCollidingFileIsNotLinked(t *testing.T) {
+	text, err := os.ReadFile("testdata/sha-mbles-1.bin")
+	noError(t, err)
+	l := newLinker(&linkCache{}, "be2")
+	if r := l.Reserve("p", l.store(append(text, "any common suffix"...))); r.GUIDs != nil {
+		t.Errorf("reserved %+v", r)
+	}
+}
