@@ -122,7 +122,7 @@ func (p *Pair) AwaitRenamed(ctx context.Context, folders []cyrusadmin.Folder) er
 		return at(p.Target, err)
 	}
 	if inbox := byUniqueID(now)[folders[0].UniqueID]; inbox.Name.IsInbox() {
-		if err := (Deletion{Site: p.Site, InUse: p.Target, Root: inbox.Name, Had: hadAll}).checkNotLost(ctx); err != nil {
+		if err := (Deletion{Site: p.Site, InUse: p.Target, Root: inbox.Name, Folders: folders, Had: hadAll}).checkNotLost(ctx); err != nil {
 			return err
 		}
 		return p.AwaitReplica(ctx, inbox.Name) // a rescue may have added folders

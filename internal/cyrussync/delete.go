@@ -55,6 +55,8 @@ type Site struct {
 	Served func(root mbox.Name, at mbox.Server) []mbox.Name
 	// Dropped reports whether a name has left the map although no user has deleted it. Rescue recovers all mail of such a folder.
 	Dropped func(mbox.Name) bool
+	// JustDropped is Dropped for the time since the recovery began. Rescue may have taken such a folder for a deleted one.
+	JustDropped func(mbox.Name) bool
 	// ReturnedIDs is the check of a server that returns after a failover. Mirror requires it. Rescue cannot tell whose mail is in
 	// a folder with a shared ID.
 	ReturnedIDs IDCheck
@@ -241,26 +243,6 @@ func (d Deletion) checkWithoutProbe(ctx context.Context) error {
 			"discard the whole user, %s", server(d.Copy), d.Root)
 	}
 	return nil
-}
-
-// checkNotLost precedes the comparisons that take an absent folder for one that the user has deleted.
-func (d Deletion) checkNotLost(ctx context.Context) error {
-	if d.Force || d.InUse == nil || d.Lost == nil || d.Had == nil && d.leftovers == nil {
-		return nil
-	}
-	if name := d.Lost(d.Root, server(d.InUse)); name != "" {
-		return keep(ErrLost, "%s has lost %s, so this may be the only copy: see murderctl doctor", server(d.InUse), name)
-	}
-	served := d.Served(d.Root, server(d.InUse))
-	if d.byMove { // other damage must not prevent an abort
-		copied := byName(d.Folders)
-		served = slices.DeleteFunc(served, func(name mbox.Name) bool { return copied[name].Name == "" })
-	}
-	name, err := FirstUnreadable(ctx, d.InUse, served)
-	if name != "" {
-		return keep(ErrLost, "%s cannot open %s, so this may be the only copy: restore it there", server(d.InUse), name)
-	}
-	return at(d.InUse, err)
 }
 
 // checkDeletedFolders keeps a copy with a deleted folder whose removal a sync_client would repeat on a backend in service.

@@ -60,6 +60,27 @@ func TestDiscardKeepsFoldersThatTheSuccessorHasLost(t *testing.T) {
 	s.wantMail(t, "kim", "INBOX.f0", "early")
 }
 
+// No reconciliation has run since the successor lost the folder, so the map still has it.
+func TestReturnKeepsAFolderWhoseLossIsUnnoticed(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "kim")
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE user.kim.work")
+	s.put(t, s.be1, "kim", "INBOX.work", "early")
+	s.replay(t)
+	s.failOver(t)
+	s.reconcile(t, s.be2)
+	s.as(t, s.be2, "cyrus", "SYNCAPPLY LOCAL_UNMAILBOX user.kim.work")
+
+	for _, flag := range []string{"--rejoin", "--discard"} {
+		s.refused(t, "has lost user.kim.work", "backend", "return", s.be1.Server, flag, "--yes")
+		s.wantCopies(t, s.be1, "kim", "INBOX.work", 1, "early")
+	}
+
+	s.reconcile(t, s.be2)
+	s.ctl(t, "backend", "return", s.be1.Server, "--discard", "--yes")
+	s.wantMail(t, "kim", "INBOX.work", "early")
+}
+
 func TestRejoinKeepsLostFoldersOfARenamedUser(t *testing.T) {
 	t.Parallel()
 	s := startReturnSite(t, "kim")

@@ -45,9 +45,9 @@ func (r *recovery) findLost(listed listing) map[mbox.Name]error {
 	return lost
 }
 
-// isDropped reports whether the old backend's mailbox has since left the map, only because the backend in use lacked it.
+// isDropped reports whether the old backend's mailbox has left the map after an index, only because the backend in use lacked it.
 // now is the current map, because that can happen during a return.
-func (p past) isDropped(now *fsm.View, name mbox.Name) bool {
+func (p past) isDropped(now *fsm.View, name mbox.Name, after uint64) bool {
 	if former := p.Former[name]; len(former) > 0 {
 		name = cmp.Or(former[0].Name, former[0].LastLeft)
 	}
@@ -55,7 +55,7 @@ func (p past) isDropped(now *fsm.View, name mbox.Name) bool {
 	_, mapped := now.Get(name)
 	t, _ := now.Tombstone(name)
 	lacked := strings.HasPrefix(t.Session, mbox.PushSession) || strings.HasPrefix(t.Session, mbox.ReconcileSession)
-	return !mapped && lacked && t.Deleted > p.Since && !now.InDeletedTree(name)
+	return !mapped && lacked && t.Deleted > after && !now.InDeletedTree(name)
 }
 
 // nameSets returns names and their roots as sets.

@@ -29,7 +29,8 @@ func (r *recovery) survey(ctx context.Context) (err error) {
 	r.failover, r.setAside = failoverOf(v, r.Backend), map[string]cyrusadmin.Folder{}
 	r.absent = func(mbox.Name, mbox.Server) bool { return false }
 	past := sinceFailover(v, recordOf(v, r.Backend))
-	r.site.Dropped = func(name mbox.Name) bool { return past.isDropped(r.host.State(), name) }
+	r.site.Dropped = func(name mbox.Name) bool { return past.isDropped(r.host.State(), name, past.Since) }
+	r.site.JustDropped = func(name mbox.Name) bool { return past.isDropped(r.host.State(), name, v.Index()) }
 	if v.Fenced(successor) || !slices.Contains(r.admin.Named(), successor) { // it serves no user any more
 		return nil
 	}
