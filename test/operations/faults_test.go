@@ -7,7 +7,11 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
+
+	"murder/test/cyrus"
+	"murder/test/kit/imapline"
 )
 
 // past is what a backup can bring back.
@@ -156,8 +160,25 @@ func (s *site) endReplication(n *server) {
 	n.removeSyncLog()
 }
 
+// addStaleReaders adds the rights that a server still has although they were revoked, as on the unfinished copy of a move.
+// After a restore it serves them, and doctor reports that.
+func (s *site) addStaleReaders(p past, n *server) {
+	s.with(n.addr(cyrus.IMAPPort), "cyrus", func(c session) {
+		for _, owner := range s.everyone() {
+			acl, _ := c.try("GETACL " + imapline.Quote(s.externalName(s.internalName(owner.name)+"."+sharedFolder)))
+			for _, reader := range userNames {
+				if strings.Contains(strings.ReplaceAll(acl, `"`, ""), " "+s.address(reader)+" lr") {
+					p.readers[owner][reader] = true
+				}
+			}
+		}
+	})
+}
+
 func (s *site) takeSnapshot(n *server) {
+	now := s.now()
 	if n.up() {
+		s.addStaleReaders(now, n)
 		s.hang(n)
 		defer func() {
 			must(n.Resume())
@@ -166,7 +187,7 @@ func (s *site) takeSnapshot(n *server) {
 		}()
 	}
 	restore := n.saveDisk()
-	n.snapshot = &snapshot{s.now(), restore, time.Now()}
+	n.snapshot = &snapshot{now, restore, time.Now()}
 }
 
 // backupAge lets the leader raise the restore counter, which it does at least every eight seconds. It cannot notice a restore to
