@@ -23,22 +23,25 @@ type Overlap struct {
 	Log  raft.LogStore
 	Loop chan<- raft.RPC // raft's main loop
 	Done <-chan struct{} // closed when raft has stopped
+
+	discarded uint64 // the last entry that discardConflicting has deleted; raft may have cached its term
 }
 
 // Deliver passes a request to raft, without the part that is already applied. Calls must not be concurrent.
-func (o Overlap) Deliver(rpc raft.RPC) {
+func (o *Overlap) Deliver(rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		rpc.Command = o.trim(req)
 	case *raft.InstallSnapshotRequest:
-		if o.skip(rpc, req) {
-			return
+		if !o.skip(rpc, req) {
+			o.install(rpc, req)
 		}
+		return
 	}
 	o.send(rpc)
 }
 
-func (o Overlap) send(rpc raft.RPC) {
+func (o *Overlap) send(rpc raft.RPC) {
 	select {
 	case o.Loop <- rpc:
 	case <-o.Done:
@@ -46,9 +49,10 @@ func (o Overlap) send(rpc raft.RPC) {
 }
 
 // trim removes applied entries from a request. Raft does not check the predecessor if PrevLogEntry is 0.
-func (o Overlap) trim(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+func (o *Overlap) trim(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
 	applied := o.Raft.AppliedIndex()
-	if req.PrevLogEntry > applied || req.PrevLogEntry == o.Raft.LastIndex() {
+	followsLog := req.PrevLogEntry == o.Raft.LastIndex() && req.PrevLogEntry != o.discarded
+	if req.PrevLogEntry > applied || followsLog {
 		return req
 	}
 	known := min(applied-req.PrevLogEntry, uint64(len(req.Entries)))
@@ -68,7 +72,7 @@ func (o Overlap) trim(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest
 }
 
 // skip acknowledges a snapshot that is older than the local map without installing it, and reports whether it did.
-func (o Overlap) skip(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool {
+func (o *Overlap) skip(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool {
 	// A heartbeat makes raft check the sender's term, and finish the requests that came before.
 	reply := make(chan raft.RPCResponse, 1)
 	o.send(raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}, RespChan: reply})
@@ -83,4 +87,36 @@ func (o Overlap) skip(rpc raft.RPC, req *raft.InstallSnapshotRequest) bool {
 	case <-o.Done:
 	}
 	return true
+}
+
+// install has raft install a snapshot, and cleans up the log before the leader gets the response.
+func (o *Overlap) install(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
+	reply := make(chan raft.RPCResponse, 1)
+	o.send(raft.RPC{Command: req, Reader: rpc.Reader, RespChan: reply})
+
+	select {
+	case r := <-reply:
+		if installed, ok := r.Response.(*raft.InstallSnapshotResponse); ok && installed.Success {
+			r.Error = o.discardConflicting(req)
+		}
+		rpc.Respond(r.Response, r.Error)
+	case <-o.Done:
+	}
+}
+
+// discardConflicting deletes the entries that an installed snapshot covers, if they end with a former leader's uncommitted ones.
+// Raft keeps them, rejects the entries after the snapshot, and gets the snapshot again (hashicorp/raft issue 697).
+func (o *Overlap) discardConflicting(snapshot *raft.InstallSnapshotRequest) error {
+	var own raft.Log
+	found := o.Log.GetLog(snapshot.LastLogIndex, &own) == nil
+	if !found || own.Term == snapshot.LastLogTerm {
+		return nil
+	}
+
+	first, err := o.Log.FirstIndex()
+	if err != nil {
+		return err
+	}
+	o.discarded = own.Index
+	return o.Log.DeleteRange(first, own.Index)
 }

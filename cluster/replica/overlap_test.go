@@ -39,7 +39,7 @@ func TestOverlapTrimsAppliedEntries(t *testing.T) {
 		for i := range tc.in.entries {
 			req.Entries = append(req.Entries, &raft.Log{Index: tc.in.prev + 1 + i, Term: tc.term})
 		}
-		out := Overlap{Raft: indexes{12, 14}, Log: log}.trim(req)
+		out := (&Overlap{Raft: indexes{12, 14}, Log: log}).trim(req)
 		if got := (request{out.PrevLogEntry, uint64(len(out.Entries)), out.LeaderCommitIndex}); got != tc.want {
 			t.Errorf("%s: got %+v, want %+v", tc.name, got, tc.want)
 		}
