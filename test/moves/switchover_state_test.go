@@ -5,6 +5,7 @@ package moves
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"murder/cluster/backends/switchover"
 	"murder/test/cyrus"
@@ -56,6 +57,39 @@ func TestSwitchoverKeepsWhatIsOutsideMailboxes(t *testing.T) {
 		wantText(t, s.as(t, s.active, "cyrus", "GETQUOTAROOT notices"), " 1234")
 		wantText(t, s.as(t, s.active, "jane", `LSUB "" *`), "INBOX.filed")
 	}
+}
+
+// Debian's cyrus.conf runs cyr_expire at each start, on a replica too.
+func TestSwitchoverAfterJobsOnTheReplica(t *testing.T) {
+	t.Parallel()
+	s := &switchSite{relaySite: startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"jane"}})}
+	s.active, s.standby = s.be1, s.be2
+	s.as(t, s.be1, "cyrus", "CREATE user.jane")
+	folders := []string{"INBOX.expired", "INBOX.purged"}
+	for _, folder := range folders {
+		s.as(t, s.be1, "jane", "CREATE "+folder)
+		for id, date := range map[string]time.Time{"old": time.Now().AddDate(-1, 0, 0), "new": time.Now()} {
+			m := fmt.Sprintf("Date: %s\r\nSubject: %s\r\n\r\nText\r\n", date.Format(time.RFC1123Z), id)
+			s.as(t, s.be1, "jane", fmt.Sprintf("APPEND %s %q {%d+}\r\n%s", folder, date.Format("02-Jan-2006 15:04:05 -0700"), len(m), m))
+		}
+	}
+	s.as(t, s.be1, "cyrus", `SETMETADATA user.jane.expired (/shared/vendor/cmu/cyrus-imapd/expire "30")`)
+	s.awaitReplicated(t)
+	wantOnlyNew := func(n *cyrus.Node) {
+		t.Helper()
+		for _, folder := range folders {
+			wantText(t, s.as(t, n, "jane", "STATUS "+folder+" (MESSAGES)"), "MESSAGES 1)")
+		}
+	}
+
+	s.exec(t, s.be2, "cyr_expire", "-E", "3")
+	s.exec(t, s.be2, "ipurge", "-f", "-d", "30", "user.jane.purged")
+	wantOnlyNew(s.be2)
+	if status := s.finish(t, s.start(t)); !status.Switched || status.Warning != "" {
+		t.Fatalf("%+v", status)
+	}
+	wantOnlyNew(s.be1)
+	wantOnlyNew(s.be2)
 }
 
 // A frontend that has missed a switchover and starts without a leader would deliver to the old server.

@@ -17,7 +17,9 @@ import (
 const (
 	// batch is how many mailboxes are read from both servers at a time.
 	batch = 500
-	// maxSuspects bounds the second look at differences. A replica with more is not nearly current.
+	// mergeBatch is how many are merged at a time. Deliveries wait for that.
+	mergeBatch = 25
+	// maxSuspects bounds the differences that remain after a merge. A replica with more is not nearly current.
 	maxSuspects = 20_000
 	maxNamed    = 3
 )
@@ -111,7 +113,7 @@ func mailboxesAt(v *fsm.View, server mbox.Server) (names []mbox.Name) {
 	return names
 }
 
-// scan applies find to all mailboxes of a server, with progress, until it has found too many.
+// scan applies find to all mailboxes of a server, with progress.
 func (w *worker) scan(ctx context.Context, server mbox.Server, find func(context.Context, []mbox.Name) ([]mbox.Name, error)) (found []mbox.Name, err error) {
 	done := 0
 	for names := range slices.Chunk(mailboxesAt(w.host.State(), server), batch) {
@@ -120,9 +122,7 @@ func (w *worker) scan(ctx context.Context, server mbox.Server, find func(context
 		if err = cmp.Or(err, w.task.Continue()); err != nil {
 			return nil, err
 		}
-		if found, done = append(found, more...), done+len(names); len(found) > maxSuspects {
-			break
-		}
+		found, done = append(found, more...), done+len(names)
 	}
 	return found, nil
 }
@@ -156,16 +156,65 @@ func (w *worker) compareAll(ctx context.Context, p pair) (busy []mbox.Name, err 
 	if err != nil {
 		return nil, err
 	}
-	if len(suspects) > maxSuspects {
-		return nil, &differenceError{suspects, w.From, w.To}
-	}
 	extra, err := p.onlyOnReplica(ctx, w.host.State())
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", w.To, err)
 	}
-	suspects = append(suspects, extra...)
 
-	// A mailbox that stays the same while a marker passes must be equal on the replica.
+	var different []mbox.Name
+	for names := range slices.Chunk(append(suspects, extra...), batch) {
+		changing, left, err := w.settle(ctx, p, names)
+		if err = cmp.Or(err, w.task.Continue()); err != nil {
+			return nil, err
+		}
+		busy, different = append(busy, changing...), append(different, left...)
+		if len(busy)+len(different) > maxSuspects {
+			return nil, &differenceError{append(different, busy...), w.From, w.To}
+		}
+	}
+	if len(different) > 0 {
+		return nil, &differenceError{different, w.From, w.To}
+	}
+	return busy, nil
+}
+
+// settle is recheck, but first has Cyrus merge the mailboxes that differ, as it would at their next change. A job such as
+// cyr_expire or ipurge changes the replica without an entry in the backend's sync log.
+func (w *worker) settle(ctx context.Context, p pair, suspects []mbox.Name) (busy, different []mbox.Name, err error) {
+	busy, different, err = w.recheck(ctx, p, suspects)
+	if err != nil {
+		return nil, nil, err
+	}
+	diverged, err := p.onBoth(ctx, different)
+	if err != nil || len(diverged) == 0 {
+		return busy, different, err
+	}
+
+	w.host.Log.Info("merging mailboxes that differ on the replica", "backend", w.From, "count", len(diverged), "examples", examples(diverged))
+	for names := range slices.Chunk(diverged, mergeBatch) {
+		if err := p.backend.Touch(ctx, names); err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", w.From, err)
+		}
+		if err := w.sync(ctx, syncLimit); err != nil {
+			return nil, nil, err
+		}
+	}
+	changing, different, err := w.recheck(ctx, p, different)
+	return append(busy, changing...), different, err
+}
+
+// onBoth returns the names that are the same mailbox on both servers. Replicating another could stop sync_client.
+func (p pair) onBoth(ctx context.Context, names []mbox.Name) ([]mbox.Name, error) {
+	copies, err := read(ctx, p.replica, names)
+	if err != nil {
+		return nil, err
+	}
+	originals, err := read(ctx, p.backend, names)
+	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return !originals[n].SameMailbox(copies[n]) }), err
+}
+
+// recheck compares mailboxes again. One that stays the same while a marker passes must be equal on the replica.
+func (w *worker) recheck(ctx context.Context, p pair, suspects []mbox.Name) (busy, different []mbox.Name, err error) {
 	before, err := read(ctx, p.backend, suspects)
 	if err == nil {
 		err = w.sync(ctx, syncLimit)
@@ -174,13 +223,13 @@ func (w *worker) compareAll(ctx context.Context, p pair) (busy []mbox.Name, err 
 		suspects, err = p.differing(ctx, suspects)
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	after, err := read(ctx, p.backend, suspects)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var different []mbox.Name
+
 	for _, name := range suspects {
 		if before[name] == after[name] {
 			different = append(different, name)
@@ -188,8 +237,5 @@ func (w *worker) compareAll(ctx context.Context, p pair) (busy []mbox.Name, err 
 			busy = append(busy, name)
 		}
 	}
-	if len(different) > 0 {
-		return nil, &differenceError{different, w.From, w.To}
-	}
-	return busy, nil
+	return busy, different, nil
 }
