@@ -50,7 +50,7 @@ func (s *site) plan() Preview {
 		p.Skipped = append(p.Skipped, Skipped{left.Name, left.Reason})
 	}
 	for _, e := range s.strays {
-		if _, moving := s.headedFor(e.Name); e.Location.Server() == s.source && !moving {
+		if _, moving := s.HeadedFor(e.Name); e.Location.Server() == s.source && !moving {
 			p.Skipped = append(p.Skipped, Skipped{e.Name, s.whyStray(e.Name)})
 		}
 	}
@@ -98,7 +98,7 @@ func (s *site) canApply(p Preview) bool {
 		listed[left.Name] = true
 	}
 	return len(p.Moves) == maxMoves || !slices.ContainsFunc(s.input.Items, func(it balance.Item) bool {
-		_, moving := s.headedFor(it.Name)
+		_, moving := s.HeadedFor(it.Name)
 		return it.Server == s.source && !listed[it.Name] && !moving
 	})
 }

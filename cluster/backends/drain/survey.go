@@ -17,7 +17,6 @@ import (
 	"murder/cluster/backends/move"
 	"murder/cluster/outcome"
 	"murder/cluster/service"
-	"murder/fsm"
 	"murder/internal/brake"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
@@ -242,7 +241,7 @@ func (s *site) markMoves() {
 		if err := s.Check(move.Request{Name: it.Name, From: it.Server}); err != nil {
 			it.Busy = err.Error()
 		}
-		if to, ok := s.headedFor(it.Name); ok && to != it.Server {
+		if to, ok := s.HeadedFor(it.Name); ok && to != it.Server {
 			it.Server = to
 			underway++
 			if j := slices.IndexFunc(s.input.Backends, func(b balance.Backend) bool { return b.Server == to }); j >= 0 {
@@ -253,11 +252,4 @@ func (s *site) markMoves() {
 	if underway > 0 {
 		s.note("moves of other plans that are counted as done: %d; see murderctl move status", underway)
 	}
-}
-
-// headedFor returns the target of a move that is waiting or running.
-func (s *site) headedFor(name mbox.Name) (mbox.Server, bool) {
-	m, open := s.View.MoveOf(name)
-	it, _ := s.View.JobItem(m.ID)
-	return m.To, open && it.State != fsm.ItemFailed
 }

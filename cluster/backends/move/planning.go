@@ -32,3 +32,17 @@ func (s *Service) Planning(ctx context.Context, o Options) (Planning, error) {
 	return Planning{View: v, Namespace: ns, Limits: limits, Backends: s.admin.Named(), Dial: s.dial, Inspect: s.inspect,
 		Check: func(r Request) error { return checkRequest(v, ns, r) }}, err
 }
+
+// HeadedFor returns the target of a move that is waiting or running, and is not being aborted.
+func (p Planning) HeadedFor(name mbox.Name) (mbox.Server, bool) {
+	m, open := p.View.MoveOf(name)
+	it, _ := p.View.JobItem(m.ID)
+	return m.To, open && it.State != fsm.ItemFailed && !isAborting(p.View, m.ID)
+}
+
+// isAborting reports whether an operator has aborted a move or its plan.
+func isAborting(v *fsm.View, id fsm.ItemID) bool {
+	job, _ := v.Job(id.Job)
+	it, _ := v.JobItem(id)
+	return job.State == fsm.JobAborted || decode[progress](it.Data).Abort
+}

@@ -123,6 +123,8 @@ func checkRequest(v *fsm.View, ns mbox.Namespace, r Request) error {
 		return errors.New("is not in the map")
 	case fsm.MoveRoot(r.Name) != r.Name:
 		return fmt.Errorf("belongs to a user, and only whole users can be moved: %s", admin.Suggest("move user", displayName(ns, fsm.MoveRoot(r.Name))))
+	case inMove && isAborting(v, open.ID):
+		return fmt.Errorf("is in move %[1]s, which is being aborted: repeat the command when murderctl move show %[1]s says aborted", backends.MoveID(open.ID))
 	case inMove:
 		return fmt.Errorf("is in move %[1]s: see murderctl move show %[1]s", backends.MoveID(open.ID))
 	case ns.IsDeleted(r.Name):
