@@ -37,7 +37,7 @@ type Report struct {
 	Stale      Names `json:"stale"`      // such copies that are known to be leftovers
 	Stray      Names `json:"stray"`      // folders without a record whose inbox is on another backend
 	Unreadable Names `json:"unreadable"` // mailboxes without a record that the backend cannot open
-	Postponed  int   `json:"postponed"`  // their records changed during the round, so another follows
+	Postponed  int   `json:"postponed"`  // their records changed during the round, or are in a move, so another follows
 
 	// Error says why the round is incomplete. Skipped says why there was none.
 	Error   string `json:"error,omitempty"`
