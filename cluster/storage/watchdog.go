@@ -156,9 +156,13 @@ func (g *watchdog) DeleteRange(first, last uint64) error {
 	if err != nil {
 		return err
 	}
+	newest, err := g.LastIndex()
+	if err != nil {
+		return err
+	}
 	for first <= last {
 		end := last
-		if first <= oldest {
+		if first <= oldest && last < newest {
 			end = min(last, first+deleteStep-1)
 			oldest = end + 1
 		}
