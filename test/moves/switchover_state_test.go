@@ -4,6 +4,8 @@ package moves
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -74,6 +76,7 @@ func TestSwitchoverAfterJobsOnTheReplica(t *testing.T) {
 		}
 	}
 	s.as(t, s.be1, "cyrus", `SETMETADATA user.jane.expired (/shared/vendor/cmu/cyrus-imapd/expire "30")`)
+	s.deliver(t, "jane", "kept", 250)
 	s.awaitReplicated(t)
 	wantOnlyNew := func(n *cyrus.Node) {
 		t.Helper()
@@ -85,11 +88,18 @@ func TestSwitchoverAfterJobsOnTheReplica(t *testing.T) {
 	s.exec(t, s.be2, "cyr_expire", "-E", "3")
 	s.exec(t, s.be2, "ipurge", "-f", "-d", "30", "user.jane.purged")
 	wantOnlyNew(s.be2)
+
+	// A file that the replica has lost is no reason to expunge the backend's.
+	noError(t, os.Remove(filepath.Join(s.exec(t, s.be2, "mbpath", "user.jane"), "1.")))
+	s.exec(t, s.be2, "reconstruct", "user.jane")
+	s.wantCopies(t, s.be2, "jane", "INBOX", 0, "kept")
+
 	if status := s.finish(t, s.start(t)); !status.Switched || status.Warning != "" {
 		t.Fatalf("%+v", status)
 	}
 	wantOnlyNew(s.be1)
 	wantOnlyNew(s.be2)
+	s.wantCopies(t, s.be2, "jane", "INBOX", 1, "kept")
 }
 
 // A frontend that has missed a switchover and starts without a leader would deliver to the old server.

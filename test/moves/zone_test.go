@@ -102,7 +102,7 @@ func (s *zoneSite) maintain(t *testing.T) {
 	_, err := s.transport("jane") // so that a switchover waits for the MTA
 	noError(t, err)
 	s.run(t, true, "switch-over --zone north --yes --detach")
-	wantText(t, s.run(t, true, "switch-over --zone north --cancel"), "be3.rig.test has changed nothing")
+	wantText(t, s.run(t, true, "switch-over --zone north --cancel"), "be3.rig.test has not swapped the servers")
 	s.wantActive(t, s.be1, s.be3)
 
 	for range 2 {

@@ -210,6 +210,7 @@ func (s *Service) checkReady(ctx context.Context, from, to mbox.Server) (socketm
 
 func describe(s Status, wait mtawait.Wait) string {
 	plan := fmt.Sprintf("%s will switch from %s to %s, after both servers have been compared.\n"+
+		"What cyr_expire or ipurge has expunged on either server is then expunged on both.\n"+
 		"Logins and deliveries wait for a few seconds. %[2]s then becomes the replica.\n", admin.Count(s.Mailboxes, "mailbox"), s.Backend, s.Replica)
 	if wait.For > 0 {
 		plan += "It starts " + wait.Explain() + ".\n"

@@ -22,7 +22,7 @@ func newBackendSwitchOver(c *ctl) *cobra.Command {
 		Use: "switch-over BACKEND", Aliases: []string{"switchover"}, Short: "Swap a running backend with its replica, for maintenance",
 		Long: "Compares both servers, makes the users wait for a few seconds, and points the map to the replica.\n" +
 			"No message is lost. The backend becomes the replica; to swap back, name the other server. If the\n" +
-			"switchover cannot finish, nothing changes. It continues if this command or a coordinator is lost;\n" +
+			"switchover cannot finish, the roles stay. It continues if this command or a coordinator is lost;\n" +
 			"repeat the command to follow it. Run it on a coordinator.\n\n" +
 			"With --zone, all backends of a zone switch over concurrently, after one plan. A blocked backend does\n" +
 			"not stop the others, but the exit code is 1. \"backend return --zone\" brings the users back.",
@@ -79,7 +79,7 @@ func switchoverVerdict(s switchover.Status, canceled bool) error {
 func describeSwitchover(s switchover.Status) string {
 	switch {
 	case s.Finished && !s.Switched:
-		return "the switchover of " + s.Backend + " has changed nothing"
+		return "the switchover of " + s.Backend + " has not swapped the servers"
 	case s.Finished:
 		text := fmt.Sprintf("the users are on %s, and %s is its replica", s.Replica, s.Backend)
 		if s.PauseSeconds > 0 {
