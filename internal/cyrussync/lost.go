@@ -70,6 +70,10 @@ func (d Deletion) checkServed(ctx context.Context) error {
 		return at(d.InUse, err)
 	case name != "":
 		return keep(ErrLost, "%s cannot open %s, so this may be the only copy: restore it there", server(d.InUse), name)
+	case d.leftovers != nil && slices.Contains(absent, d.Root): // wipe then keeps the files permanently
+		return nil
+	case d.byMove: // reconciliation skips a user in a move
+		return d.errLost(absent[0], "abort the move, which keeps this copy, and see murderctl doctor")
 	}
 	return d.errLost(absent[0], "run murderctl backend reconcile "+string(server(d.InUse))+", and then murderctl doctor")
 }

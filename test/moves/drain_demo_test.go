@@ -9,6 +9,7 @@ import (
 
 	"murder/cluster/backends/drain"
 	"murder/cluster/backends/move"
+	"murder/cluster/backends/reconcile"
 	"murder/internal/mbox"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"
@@ -16,12 +17,15 @@ import (
 
 func TestPlansOnDemoBackends(t *testing.T) {
 	t.Parallel()
-	testPlans(t, startDemoDrainSite)
+	testPlans(t, func(t *testing.T, logins []string) *drainSite {
+		t.Helper()
+		return startDemoDrainSite(t, logins)
+	})
 }
 
-func startDemoDrainSite(t *testing.T, logins []string) *drainSite {
+func startDemoDrainSite(t *testing.T, logins []string, args ...string) *drainSite {
 	t.Helper()
-	args := []string{"--demo-backends", "3"}
+	args = append(args, "--demo-backends", "3")
 	for _, name := range logins {
 		args = append(args, "--user", name+":labpass")
 	}
@@ -56,4 +60,24 @@ func TestDrainDoesNotCountAnAbortingMove(t *testing.T) {
 	if p := s.preview(args...); p.Users != 1 {
 		t.Errorf("after the abort: %+v", p)
 	}
+}
+
+func TestRoundIsRepeatedForALossDuringAMove(t *testing.T) {
+	t.Parallel()
+	s := startDemoDrainSite(t, drainUsers(1), "--set", "reconcile.every=1h")
+	u := s.addUser("b1", 1)
+	s.as(u.Name, "b1", "CREATE "+u.Folder("lost"))
+	s.fill(u.Name, "b1", "INBOX", 100, 10_000)
+	id := s.start("move", "user", u.Name, "--to", "b2", "--rate", "20000", "--by-day").ID
+	s.await(id, func(move.PlanStatus) bool { return s.metric(copiedBytes) > 0 })
+
+	lost := mbox.Name(u.Root() + ".lost")
+	s.as("cyrus", "b1", "SYNCAPPLY LOCAL_UNMAILBOX "+string(lost))
+	if round, err := reconcile.Run(t.Context(), s.client, "b1"); round.Postponed != 1 {
+		t.Fatalf("during the move: %+v, %v", round, err)
+	}
+
+	_, err := s.Murderctl(t.Context(), "c1", "move", "abort", fmt.Sprint(id))
+	s.must(err)
+	s.await(id, func(move.PlanStatus) bool { return s.locations()[lost] == "" })
 }

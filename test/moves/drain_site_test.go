@@ -40,7 +40,7 @@ type drainSiteFunc func(t *testing.T, logins []string) *drainSite
 func newDrainSite(t *testing.T, o harness.Options) *drainSite {
 	s := &drainSite{t: t, clock: filepath.Join(t.TempDir(), "skew"), backends: map[mbox.Server]mailuser.Backend{}, users: map[mbox.Name]mailuser.User{}}
 	o.Bin, o.Env, o.Coordinators = harness.Build(t, "chaos", "skew"), []string{"MURDER_SKEW=" + s.clock}, harness.Repeat(1, 3)
-	o.Args = append(o.Args, "--set", "reconcile.every=0s", "--set", "move.settle=0s", "--set", "move.keep=1s", "--set", "move.retry_delay=1s")
+	o.Args = append([]string{"--set", "reconcile.every=0s", "--set", "move.settle=0s", "--set", "move.keep=1s", "--set", "move.retry_delay=1s"}, o.Args...)
 	s.Cluster = harness.Start(t, o)
 	var err error
 	s.client, err = s.Admin("c1")

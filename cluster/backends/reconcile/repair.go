@@ -54,7 +54,7 @@ func (c *comparison) repair(ctx context.Context, items []item) error {
 			if mailbox, ok := c.identify(it, opened); ok {
 				copies = append(copies, mailbox)
 			}
-		case cyrussync.IsTemporary(e.Name):
+		case cyrussync.IsTemporary(e.Name), c.Names != nil && c.inMove(e.Name):
 		case c.inMove(e.Name):
 			c.report.Postponed++ // a loss must not wait for the next regular round
 		case it.answer.Presence == cyrusadmin.Absent && !opens:
