@@ -97,6 +97,8 @@ func findingTrouble(f admin.Finding, s admin.Status) trouble {
 	case f.Kind == "replica" && strings.Contains(f.Detail, f.Subject+" has no working replica: "):
 		t.Title = f.Subject + " has no working replica"
 		_, t.Detail, _ = strings.Cut(t.Detail, t.Title+": ")
+	case f.Kind == "replication-refused" && strings.HasPrefix(f.Detail, "sync_client"):
+		t.Title = f.Subject + " cannot replicate a change"
 	case f.Kind == "replication-refused":
 		t.Title = "The replica of " + f.Subject + " refuses a change"
 	case f.Kind == "zone" && f.Subject == "":

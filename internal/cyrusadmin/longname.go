@@ -64,3 +64,13 @@ func (c *Client) openable(ctx context.Context, names []mbox.Name) ([]mbox.Name, 
 	v, err := c.Version(ctx)
 	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return len(n) > v.MaxNameLen() }), err
 }
+
+// renameLongest renames a mailbox whose name leaves no space for children. Before 3.8, RENAME drops the last byte of such a name
+// (imapd.c, cmd_rename). This command also updates the map, and is replicated.
+func (c *Client) renameLongest(ctx context.Context, from, to mbox.Name) error {
+	f, err := c.Folder(ctx, from)
+	if err != nil {
+		return err
+	}
+	return c.sync(ctx, syncCommand("SYNCAPPLY RENAME %%(OLDMBOXNAME %s NEWMBOXNAME %s PARTITION %s)", quote(from), quote(to), quote(f.Partition)), nil)
+}

@@ -14,6 +14,10 @@ import (
 
 // Rename renames a mailbox as a client would, so the backend updates the map. Cyrus refuses a name that exists.
 func (c *Client) Rename(ctx context.Context, from, to mbox.Name) error {
+	if len(from) == SafeNameLen && !c.ns.IsDeleted(from) {
+		return c.renameLongest(ctx, from, to)
+	}
+
 	command := "RENAME"
 	for _, name := range []mbox.Name{from, to} {
 		ext, err := c.external(name)

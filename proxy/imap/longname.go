@@ -36,6 +36,8 @@ func (s *session) checkDeletedNames(server mbox.Server, gone []mbox.Entry) error
 		return nil
 	case len(gone) > 1:
 		return no("CANNOT", "A folder's name is too long for deletion: rename it first; murderctl mailbox delete shows which")
+	case len(gone[0].Name) == version.MaxNameLen(): // RENAME would truncate it (imapd.c, cmd_rename)
+		return no("CANNOT", "The name is too long for deletion: an administrator must first shorten it with murderctl mailbox rename")
 	}
 	return no("CANNOT", fmt.Sprintf("The name is too long for deletion: first rename the folder to a name that is %d or more characters shorter", excess))
 }

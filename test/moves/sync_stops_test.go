@@ -4,6 +4,7 @@ package moves
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -83,6 +84,8 @@ func TestNoUserStopsAPair(t *testing.T) {
 	s.runStops(t, "swap", stopSite.testSwaps)
 	s.runStops(t, "nil", stopSite.testKeywordNIL)
 	s.runStops(t, "long", stopSite.testLongNames)
+	s.runStops(t, "longest", stopSite.testLongestName)
+	s.runStops(t, "slots", stopSite.testKeywordSlots)
 }
 
 // rotation returns the commands that give each folder the name of the one before it.
@@ -150,4 +153,59 @@ func (s stopSite) testLongNames(t *testing.T) {
 			s.kim(t, "DELETE "+name)
 		}
 	})
+}
+
+func (s stopSite) testLongestName(t *testing.T) {
+	name := s.longName(490)
+	s.fill(t, name)
+	s.during(t, func() {
+		if s.be1.Release() == cyrus.Release36 {
+			_, err := s.viaFrontend(t, "kim", "DELETE "+name)
+			wantText(t, fmt.Sprint(err), "murderctl mailbox rename")
+			s.ctl(t, "mailbox", "rename", strings.Replace(name, "INBOX", "user.kim", 1), "user.kim."+s.prefix, "--yes")
+			name = "INBOX." + s.prefix
+		}
+		s.kim(t, "DELETE "+name)
+	})
+}
+
+// advice returns the part of doctor's output that matches a pattern.
+func (s stopSite) advice(t *testing.T, pattern string) (match string) {
+	t.Helper()
+	re := regexp.MustCompile(pattern)
+	pairAwait(t, "doctor says "+pattern, func() error {
+		out, _ := s.Murderctl(t.Context(), s.at, "doctor", "-o", "json")
+		match = re.FindString(string(out))
+		return pairCheck(match != "", string(out))
+	})
+	return match
+}
+
+func (s stopSite) testKeywordSlots(t *testing.T) {
+	keywords := func(prefix string) (list string) {
+		for i := range 98 {
+			list += fmt.Sprint(" ", prefix, i)
+		}
+		return "(kept" + list + ")"
+	}
+	folder := "INBOX." + s.prefix
+	s.fill(t, folder)
+	s.kim(t, "SELECT "+folder, "STORE 1 FLAGS "+keywords("old"))
+
+	s.during(t, func() {
+		s.kim(t, "SELECT "+folder, "STORE 1 FLAGS (kept)")
+		if !s.backlog {
+			s.awaitReplicated(t)
+		}
+		s.exec(t, s.be1, "cyr_expire", "-E", "3", "-t")
+		s.kim(t, "SELECT "+folder, "STORE 1 FLAGS "+keywords("new"))
+	})
+
+	s.wantDoctor(t, "user.kim."+s.prefix, "no free slot for another keyword")
+	command := strings.Fields(s.advice(t, `cyr_expire [^"]*`))
+	s.exec(t, s.be2, command[0], command[1:]...)
+	s.awaitReplicated(t)
+	for _, n := range []*cyrus.Node{s.be1, s.be2} {
+		wantText(t, s.as(t, n, "kim", "EXAMINE "+folder, "SEARCH KEYWORD kept KEYWORD new97 UNKEYWORD old0"), "SEARCH 1")
+	}
 }

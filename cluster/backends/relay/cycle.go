@@ -28,6 +28,7 @@ type lookup struct {
 	request   csync.Request
 	responses csync.Scanner
 	listed    []mbox.Name
+	last      csync.Request // the latest lookup, also if other commands have followed
 }
 
 func isLookup(r csync.Request) bool { return r.Kind == "GET MAILBOXES" || r.Kind == "GET USER" }
@@ -44,7 +45,16 @@ func (l *lookup) sent(r csync.Request) (repeated []mbox.Name) {
 		repeated = l.listed
 	}
 	l.request, l.listed = r, nil
+	if isLookup(r) {
+		l.last = r
+	}
 	return repeated
+}
+
+func (l *lookup) latest() csync.Request {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.last
 }
 
 func (l *lookup) received(data []byte) {

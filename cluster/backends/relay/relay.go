@@ -84,6 +84,7 @@ type history struct {
 	degraded time.Time // when its replica was last unavailable
 	logged   time.Time // when a refusal was last logged
 	stuck    stuck
+	crashes  crashes
 
 	refused     []mbox.Name // the latest mailboxes that its replica has refused
 	lastRefused time.Time

@@ -16,6 +16,7 @@ func (c *session) repairBefore(r csync.Request) {
 	if listed := c.lookup.sent(r); len(listed) > 1 {
 		c.resolveCycles(listed)
 	}
+	c.avoidCrash(r)
 }
 
 // withPair logs in to both servers as their administrator.

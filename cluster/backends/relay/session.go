@@ -39,6 +39,7 @@ type session struct {
 	barrier          barrierReader
 	batch            batch
 	lookup           lookup
+	guard            crashGuard
 	uploads          pendingUploads
 	transfer         *transfer
 	mapIndex         uint64 // up to which mayHaveRenamed has read
@@ -102,7 +103,9 @@ func (c *session) relay(client *csync.Conn, replica *csync.Replica) {
 	sent := make(chan struct{})
 	go func() {
 		defer close(sent)
-		c.cut(c.send(client, uploader))
+		err := c.send(client, uploader)
+		c.recordHangUp(replica)
+		c.cut(err)
 	}()
 	c.cut(c.receive(client, replica))
 	_, _ = io.Copy(io.Discard, replica) // until its EOF or the deadline
@@ -215,7 +218,7 @@ func (c *session) receive(client io.Writer, replica *csync.Replica) error {
 		if uploads(refused) && c.dialogue.refused().isMalformed() {
 			return c.abandon(client, replica)
 		}
-		if _, err := client.Write(buf[:n]); err != nil {
+		if _, err := client.Write(c.guard.filter(buf[:n], c.dialogue.idle())); err != nil {
 			return err
 		}
 	}

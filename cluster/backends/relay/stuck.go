@@ -27,6 +27,10 @@ type stuck struct {
 	count       int
 	first, last time.Time
 	took        time.Duration // how long the latest session ran
+
+	subject  csync.Request // what sync_client last worked on
+	crashed  bool
+	overlong mbox.Name // the cause of the crash, if known
 }
 
 // after returns the series with one more session, which ran from began until now.
@@ -51,43 +55,8 @@ func (s stuck) current(now time.Time) bool {
 	return s.count > 2 && now.Sub(s.last) < s.backoff()+2*s.took+stuckMargin
 }
 
-func (s stuck) cause(backend, replica mbox.Server) string {
-	f := s.failure
-	if f == nil {
-		return fmt.Sprintf("sync_client on %s fails repeatedly, although %s refuses nothing", backend, replica)
-	}
-
-	what := "a change"
-	switch {
-	case f.Mailbox != "" && (uploads(f.Request) || f.Kind == "GET MAILBOXES"):
-		what = fmt.Sprintf("mailbox %q, or a folder that changed with it", f.Mailbox)
-	case f.Mailbox != "":
-		what = fmt.Sprintf("mailbox %q", f.Mailbox)
-	case f.User != "":
-		what = fmt.Sprintf("a change of user %q", f.User)
-	}
-	return fmt.Sprintf("%s refuses %s: %.200q", replica, what, f.Kind+": "+f.reply)
-}
-
 // isTaken reports whether the replica has refused a mailbox for its name or unique ID.
 func (f *failure) isTaken() bool { return f != nil && strings.Contains(f.reply, "IMAP_MAILBOX_MOVED") }
-
-// repair never advises a deletion or sync_client: the replica's copy may be the only one.
-func (s stuck) repair(backend, replica mbox.Server) string {
-	f := s.failure
-	switch {
-	case f == nil:
-		return fmt.Sprintf("read sync_client's errors in the mail log of %s, and check that its partitions are mounted; "+
-			`for "no tombstone", see docs/reference/replication-manual-setup.md#if-the-log-says-no-tombstone`, backend)
-	case f.isTaken():
-		return fmt.Sprintf(`%s has another mailbox with that name or unique ID: see docs/runbooks/failover.md#if-a-name-was-reused`, replica)
-	case f.Partition != "":
-		return fmt.Sprintf("on %s, check that %q is in imapd.conf, mounted, writable and not full; its mail log has the cause. "+
-			"Replication resumes automatically", replica, "partition-"+f.Partition)
-	}
-	return fmt.Sprintf("on %s, check that the partitions of %s exist, and are mounted, writable and not full; its mail log has the cause. "+
-		"Replication resumes automatically", replica, backend)
-}
 
 // backOff records that a session ends in a failed change, and delays the next one. It reports whether it has waited.
 func (c *session) backOff(f *failure) bool {
@@ -97,6 +66,9 @@ func (c *session) backOff(f *failure) bool {
 		if pause > 0 && f.isTaken() {
 			c.resolveCycles([]mbox.Name{mbox.Name(f.Mailbox)})
 			c.releaseID(mbox.Name(f.Mailbox))
+		}
+		if pause > 0 && f.lacksKeywordSlot() {
+			c.removeOldKeywords(mbox.Name(f.Mailbox))
 		}
 		sleep(c.ctx, pause)
 	})
@@ -109,6 +81,7 @@ func (c *session) recordFailure(f *failure, now time.Time) (pause time.Duration)
 	b := c.historyOf(c.backend)
 	if !c.began.Before(b.stuck.last) { // otherwise it is no retry: a restart of the replica ends many sessions at once
 		b.stuck = b.stuck.after(f, c.began, now)
+		b.stuck.subject = c.lookup.latest()
 	}
 	if b.stuck.current(now) {
 		c.logRefusal(c.backend, b.stuck.cause(c.backend, c.replica))
@@ -142,7 +115,7 @@ func (s *Service) stuckFindings() (list []admin.Finding) {
 		}
 		if replica, ok := Target(s.host.State(), backend); ok {
 			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replication-refused", Subject: string(backend), CausedBy: string(replica),
-				Urgency: admin.UrgencyNow, Since: b.stuck.first, Detail: b.stuck.cause(backend, replica), Next: b.stuck.repair(backend, replica),
+				Urgency: admin.UrgencyNow, Since: b.stuck.first, Detail: b.stuck.cause(backend, replica), Next: b.stuck.repair(s.admin.Namespace(), backend, replica),
 				Impact: fmt.Sprintf("%s has no working replica: no later change is replicated, so new mail would be lost with its disks.", backend)})
 		}
 	}

@@ -74,6 +74,7 @@ func (e evidence) wrongPassword() bool { return strings.Contains(e.seen.Refusal,
 func (e evidence) explain(c cause) (why, next string) {
 	const (
 		checkClient = "on the backend, check that sync_client -R -L runs, and read its log"
+		reload      = `; if Cyrus has logged "too many failures", start sync_client with systemctl kill --kill-who=main -s HUP cyrus-imapd`
 		checkLog    = "its imapd.conf needs sync_log: yes, and, if it lists channels, the default one too, as in " + defaultChannel +
 			" (restart Cyrus after a change)"
 	)
@@ -92,16 +93,16 @@ func (e evidence) explain(c cause) (why, next string) {
 	case causeNothingSent:
 		return "Cyrus is connected to a relay, but sends nothing from its sync log", checkClient + "; " + checkLog
 	case causeDirect:
-		return "no changes are seen to arrive, and no relay is in use that could show why", checkClient + "; " + checkLog
+		return "no changes are seen to arrive, and no relay is in use that could show why", checkClient + reload + "; " + checkLog
 	case causeNotConnected:
 		if e.seen.Agent != "" {
-			return "sync_client is not running, or reaches no relay through agent " + e.seen.Agent, checkClient + " and the agent's"
+			return "sync_client is not running, or reaches no relay through agent " + e.seen.Agent, checkClient + " and the agent's" + reload
 		}
 		if e.seen.Relay == "" { // it may also be a new pair with direct replication
 			return "sync_client is not running, or reaches no relay, and nothing arrives directly",
-				finishJoin + "; otherwise, " + checkClient + "; " + checkLog
+				finishJoin + "; otherwise, " + checkClient + reload + "; " + checkLog
 		}
-		return "sync_client is not running, or reaches no relay", checkClient
+		return "sync_client is not running, or reaches no relay", checkClient + reload
 	default:
 		return "", ""
 	}

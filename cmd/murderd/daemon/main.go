@@ -90,7 +90,7 @@ func newRoot() *cobra.Command {
 		}
 		return serve.RunE(cmd, args)
 	}
-	root.AddCommand(serve, newConfig(), newRecover(), newFenceHelper(), newDev(), newDemoBackend(), newVersion(), newMetricsReference(), newVerbsReference(),
+	root.AddCommand(serve, newConfig(), newRecover(), newFenceHelper(), newSyncWatch(), newDev(), newDemoBackend(), newVersion(), newMetricsReference(), newVerbsReference(),
 		newAdminReference(), clidoc.Command(root, "8"))
 	return root
 }

@@ -1,0 +1,104 @@
+//go:build cyrus
+
+package moves
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"murder/internal/syncwatch"
+	"murder/test/cyrus"
+	"murder/test/kit/manual"
+)
+
+const disabledByMaster = "too many failures"
+
+func countInLog(n *cyrus.Node, text string) int {
+	return strings.Count(strings.Join(n.Log(), "\n"), text)
+}
+
+func TestSyncClientOutlastsARefusedQuota(t *testing.T) {
+	t.Parallel()
+	s := stopSite{modeSite: startStopSite(t), prefix: "quota"}
+	quotas := filepath.Join(s.be2.Dir(), "conf", "quota")
+	noError(t, os.RemoveAll(quotas))
+	noError(t, os.Mkdir(quotas, 0o555))
+
+	s.as(t, s.be1, "cyrus", "SETQUOTA user.kim (STORAGE 12345)")
+	s.wantDoctor(t, `refuses the quota of \"user.kim\"`, "quota database")
+	pairAwait(t, "sync_client has crashed five times", func() error {
+		crashes := countInLog(s.be1, "in READY state: terminated abnormally")
+		return pairCheck(crashes >= 5, crashes)
+	})
+
+	noError(t, os.Chmod(quotas, 0o777))
+	s.wantEqual(t)
+	wantText(t, s.as(t, s.be2, "cyrus", "GETQUOTA user.kim"), "12345")
+	if countInLog(s.be1, disabledByMaster) > 0 {
+		t.Error("the master has disabled sync_client")
+	}
+}
+
+// No frontend can refuse these deletions.
+func TestSyncClientPassesAnOverlongName(t *testing.T) {
+	t.Parallel()
+	site := startStopSite(t)
+	site.runStops(t, "own", func(s stopSite, t *testing.T) {
+		s.fill(t, s.longName(480))
+		s.during(t, func() {
+			s.file(t, s.be1, "kim", "INBOX", "before")
+			s.as(t, s.be1, "kim", "DELETE "+s.longName(480))
+		})
+	})
+
+	s := stopSite{site, true, "shared"}
+	name := "team." + strings.Repeat("x", 480)
+	s.fill(t, name)
+	s.during(t, func() {
+		s.as(t, s.be1, "kim", "DELETE "+name)
+		s.file(t, s.be1, "kim", "INBOX", "later")
+	})
+	if s.be1.Release() == cyrus.Release36 {
+		s.wantDoctor(t, "#if-a-deleted-name-is-too-long")
+		page := must[*manual.Page](t)(manual.Read("../../docs/runbooks/failover.md"))
+		runShell(t, s.be1, "NAME="+s.advice(t, `DELETED\.team\.x+\.\w+`)+"\n"+must[string](t)(page.Take("If a deleted name is too long")))
+		s.awaitReplicated(t)
+		s.ctl(t, "mailbox", "delete-copy", name, "--at", s.be2.Server, "--force", "--yes")
+	}
+	s.wantEqual(t)
+
+	noError(t, s.be2.Restart()) // the pair is then compared, with these names in the map
+	s.prefix = "compared"
+	s.wantEqual(t)
+}
+
+func TestSyncClientIsStartedAgain(t *testing.T) {
+	t.Parallel()
+	s := stopSite{modeSite: startStopSite(t), prefix: "restarted"}
+	clients := func() []int { return must[[]int](t)(s.be1.Servers("sync_client")) }
+	master := slices.Min(must[[]int](t)(s.be1.Servers("master")))
+	pairAwait(t, "the master disables sync_client", func() error {
+		for _, pid := range clients() {
+			syscall.Kill(pid, syscall.SIGKILL)
+		}
+		return pairCheck(countInLog(s.be1, disabledByMaster) > 0, "it has not")
+	})
+
+	ended := make(chan error)
+	go func() { ended <- syncwatch.Run(t.Context(), master, slog.New(slog.NewTextHandler(t.Output(), nil))) }()
+	t.Cleanup(func() { noError(t, <-ended) })
+	s.wantEqual(t)
+
+	noError(t, s.be1.Extend(regexp.MustCompile(`sync_port: \d+`).ReplaceAllString(s.imapdConf, "sync_port: 0")+"sync_client_sync_reconnect_maxwait: 0\n", s.cyrusConf))
+	s.signalSyncClient(t, syscall.SIGKILL)
+	must[string](t)(s.be1.WaitLog(t.Context(), "Connection refused"))
+	noError(t, s.be1.Extend(s.imapdConf, s.cyrusConf)) // only a new process reads this
+	s.prefix = "reconnected"
+	s.wantEqual(t)
+}
