@@ -31,6 +31,12 @@ func TestSyncClientOutlastsARefusedQuota(t *testing.T) {
 	noError(t, os.Mkdir(quotas, 0o555))
 
 	s.as(t, s.be1, "cyrus", "SETQUOTA user.kim (STORAGE 12345)")
+	if s.be1.Release() == cyrus.Release312 { // it skips the quota, and does not crash
+		pairAwait(t, "the replica refuses", func() error { return pairCheck(countInLog(s.be1, "Promoting: QUOTA") > 0, "it has not") })
+		s.wantEqual(t)
+		return
+	}
+
 	s.wantDoctor(t, `refuses the quota of \"user.kim\"`, "quota database")
 	pairAwait(t, "sync_client has crashed five times", func() error {
 		crashes := countInLog(s.be1, "in READY state: terminated abnormally")
@@ -97,7 +103,9 @@ func TestSyncClientIsStartedAgain(t *testing.T) {
 
 	noError(t, s.be1.Extend(regexp.MustCompile(`sync_port: \d+`).ReplaceAllString(s.imapdConf, "sync_port: 0")+"sync_client_sync_reconnect_maxwait: 0\n", s.cyrusConf))
 	s.signalSyncClient(t, syscall.SIGKILL)
-	must[string](t)(s.be1.WaitLog(t.Context(), "Connection refused"))
+	pairAwait(t, "sync_client cannot connect", func() error {
+		return pairCheck(slices.ContainsFunc(s.be1.Log(), regexp.MustCompile(`sync_client.*connect.*failed`).MatchString), "it has not tried")
+	})
 	noError(t, s.be1.Extend(s.imapdConf, s.cyrusConf)) // only a new process reads this
 	s.prefix = "reconnected"
 	s.wantEqual(t)

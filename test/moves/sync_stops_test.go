@@ -116,6 +116,11 @@ func (s stopSite) testSwaps(t *testing.T) {
 		s.kim(t, commands...)
 		s.file(t, s.be1, "kim", own+"a", "after")
 	})
+
+	// The folders now have earlier names in common.
+	for range 2 {
+		s.during(t, func() { s.kim(t, commands...) })
+	}
 }
 
 func (s stopSite) testKeywordNIL(t *testing.T) {

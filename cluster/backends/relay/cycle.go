@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"murder/fsm"
 	"murder/internal/csync"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -14,6 +15,9 @@ import (
 // sync_client does not replay renames. It compares names, and renames each of the replica's folders once its new name is free. If
 // folders have exchanged their names, none is: it then repeats its lookup twice, and gives up (sync_support.c, do_folders). So the
 // relay exchanges the names on the replica, before it forwards a repeated lookup.
+//
+// Cyrus 3.12 parks a folder under one of its earlier names instead. If two folders share that name, it renames the wrong one, and
+// can go round in circles. So the relay also completes the renames after any attempt that has needed a name in use.
 
 const (
 	// maxListed is how many names of a lookup are kept.
@@ -22,51 +26,65 @@ const (
 	maxHops = 20
 )
 
-// lookup is a session's latest command, if that has listed mailboxes.
+// lookup is a session's latest listing of mailboxes, with the renames that follow from it.
 type lookup struct {
 	mu        sync.Mutex
 	request   csync.Request
 	responses csync.Scanner
-	listed    []mbox.Name
-	last      csync.Request // the latest lookup, also if other commands have followed
+
+	names     map[mbox.Name]bool // listed or renamed to; nil once another command has followed
+	renamed   bool
+	contested bool // a rename was to one of the names, or has been refused
 }
 
 func isLookup(r csync.Request) bool { return r.Kind == "GET MAILBOXES" || r.Kind == "GET USER" }
 
-// sent takes a command. If that repeats the lookup, it returns what the replica has listed.
-func (l *lookup) sent(r csync.Request) (repeated []mbox.Name) {
-	if r.Kind == "APPLY RESERVE" { // part of each attempt
+// sent takes a command. If sync_client may have failed to order its renames, it returns the names concerned.
+func (l *lookup) sent(r csync.Request) (suspect []mbox.Name) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch name := mbox.Name(r.Mailbox); r.Kind {
+	case "APPLY RESERVE": // part of each attempt
+		return nil
+	case "APPLY RENAME":
+		l.renamed, l.contested = true, l.contested || l.names[name]
+		l.add(name)
 		return nil
 	}
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if r == l.request {
-		repeated = l.listed
+	if stalled := r == l.request && !l.renamed; stalled || l.contested {
+		suspect = slices.Sorted(maps.Keys(l.names))
 	}
-	l.request, l.listed = r, nil
+	l.names, l.renamed, l.contested = nil, false, false
 	if isLookup(r) {
-		l.last = r
+		l.request, l.names = r, map[mbox.Name]bool{}
 	}
-	return repeated
+	return suspect
+}
+
+func (l *lookup) add(name mbox.Name) {
+	if l.names != nil && len(l.names) < maxListed {
+		l.names[name] = true
+	}
 }
 
 func (l *lookup) latest() csync.Request {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.last
+	return l.request
 }
 
 func (l *lookup) received(data []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !isLookup(l.request) {
+	if l.names == nil {
 		return
 	}
 	for _, line := range l.responses.Scan(data) {
-		if r := line.Request(); r.Kind == "* MAILBOX" && len(l.listed) < maxListed {
-			l.listed = append(l.listed, mbox.Name(r.Mailbox))
+		if r := line.Request(); r.Kind == "* MAILBOX" {
+			l.add(mbox.Name(r.Mailbox))
 		}
+		l.contested = l.contested || l.renamed && line.Verb() == "NO"
 	}
 }
 
@@ -92,8 +110,35 @@ func cycles(pending map[mbox.Name]pendingRename) (list [][]cyrusadmin.Folder) {
 	return list
 }
 
-// resolveCycles renames the replica's folders that are in a cycle with one of the names. Cyrus does all other renames.
+// chains returns the allowed renames that are in no cycle, each after the one that frees its name.
+func chains(pending map[mbox.Name]pendingRename, allowed func(pendingRename) bool) (list []pendingRename) {
+	waitingFor := map[mbox.Name]pendingRename{}
+	for _, r := range pending {
+		if allowed(r) {
+			waitingFor[r.to] = r
+		}
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(waitingFor)) {
+		if _, taken := pending[name]; taken {
+			continue
+		}
+		for r, ok := waitingFor[name]; ok; r, ok = waitingFor[r.copied.Name] {
+			list = append(list, r)
+		}
+	}
+	return list
+}
+
+// resolveCycles renames the replica's folders that are in a cycle with one of the sorted names. It does other renames only among
+// those names and for one owner, because two users' folders can have one unique ID.
 func (c *session) resolveCycles(names []mbox.Name) {
+	allowed := func(r pendingRename) bool {
+		_, named := slices.BinarySearch(names, r.to)
+		shared := isShared(c.admin.Namespace(), string(r.to)) && isShared(c.admin.Namespace(), string(r.copied.Name))
+		return named && (shared || fsm.MoveRoot(r.to) == fsm.MoveRoot(r.copied.Name))
+	}
+
 	err := c.withPair(func(ctx context.Context, backend, replica *cyrusadmin.Client) error {
 		pending, err := pendingRenames(ctx, backend, replica, names)
 		if err != nil {
@@ -108,6 +153,15 @@ func (c *session) resolveCycles(names []mbox.Name) {
 				return err
 			}
 			c.host.Log.Info("exchanged the names of folders on the replica", "backend", c.backend, "mailbox", cycle[0].Name, "count", len(cycle))
+		}
+
+		for _, r := range chains(pending, allowed) {
+			if !c.lease.valid() {
+				return errNoLease
+			}
+			if err := replica.LocalRename(ctx, r.copied, r.to); err != nil {
+				return err
+			}
 		}
 		return nil
 	})

@@ -8,7 +8,7 @@ import (
 	"murder/internal/mbox"
 )
 
-func TestOnlyCyclesAreRenamed(t *testing.T) {
+func TestOrderOfRenames(t *testing.T) {
 	pending := map[mbox.Name]pendingRename{}
 	for _, r := range []mbox.Name{"ab", "bc", "cb", "de", "ef", "gi", "ih", "hg", "jg"} {
 		pending[r[:1]] = pendingRename{cyrusadmin.Folder{Name: r[:1]}, r[1:]}
@@ -21,7 +21,10 @@ func TestOnlyCyclesAreRenamed(t *testing.T) {
 		}
 		got += ";"
 	}
-	if got != "bc;gih;" {
+	for _, r := range chains(pending, func(pendingRename) bool { return true }) {
+		got += fmt.Sprint(r.copied.Name)
+	}
+	if got != "bc;gih;ed" {
 		t.Errorf("got %s", got)
 	}
 }
