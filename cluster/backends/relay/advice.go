@@ -31,6 +31,8 @@ func describe(r csync.Request) string {
 
 func (s stuck) cause(backend, replica mbox.Server) string {
 	switch f := s.failure; {
+	case f != nil && f.reply == tooManyKeywords:
+		return fmt.Sprintf("sync_client on %s cannot merge %s: %s", backend, describe(f.Request), f.reply)
 	case f.lacksKeywordSlot():
 		return fmt.Sprintf("%s refuses %s: its copy has no free slot for another keyword", replica, describe(f.Request))
 	case f != nil:

@@ -14,7 +14,7 @@ import (
 
 // lacksKeywordSlot relies on the one way in which a well-formed record fails to parse (sync_support.c, sync_mailbox_compare_update).
 func (f *failure) lacksKeywordSlot() bool {
-	return f != nil && f.Kind == "APPLY MAILBOX" && strings.HasPrefix(f.reply, "NO IMAP_PROTOCOL_ERROR")
+	return f != nil && f.Kind == "APPLY MAILBOX" && (strings.HasPrefix(f.reply, "NO IMAP_PROTOCOL_ERROR") || f.reply == tooManyKeywords)
 }
 
 func (c *session) removeOldKeywords(name mbox.Name) {

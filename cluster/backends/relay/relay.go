@@ -90,6 +90,7 @@ type history struct {
 	lastRefused time.Time
 	released    mbox.Name // see claimRelease
 	lastRelease time.Time
+	leftovers   []leftover
 
 	space space // while it is a replica
 

@@ -13,6 +13,9 @@ const repairLimit = 45 * time.Second
 
 // repairBefore takes a command before it is forwarded.
 func (c *session) repairBefore(r csync.Request) {
+	c.placeRefused()
+	c.followMerge(r)
+	c.followLeftovers(r)
 	if listed := c.lookup.sent(r); len(listed) > 1 {
 		c.resolveCycles(listed)
 	}

@@ -46,6 +46,8 @@ type session struct {
 	onlyPersonal     bool   // no shared mailbox has been named since awaitSharedRenames
 	lookedUp         bool   // it has sent a GET since the last RESTART
 	failing          sync.Once
+	placed           *failure // the last that placeRefused has seen
+	merging          string   // see followMerge
 
 	admitted atomic.Bool // its login is confirmed
 	relaying atomic.Bool // it has a connection to the replica
