@@ -51,6 +51,7 @@ RELEASE_SUITES = ./test/cyrus/ ./test/imapcyrus/ ./test/delivery/ ./test/moves/
 RELEASE_TESTS = $(call listed,test/releases/tests.txt)
 CYRUS_RELEASE ?= 3.10
 DURABLE_RELEASES ?= 3.10
+PAIR_RELEASES ?= 3.6 3.10
 
 # What the tests with real Cyrus and real clients need from Debian.
 DEBIAN = cyrus-imapd cyrus-murder cyrus-pop3d cyrus-clients cyrus-admin sasl2-bin libsasl2-modules \
@@ -66,7 +67,7 @@ EXIM = bin/exim/usr/sbin/exim4
 FENCE_AGENTS = bin/fence-agents/usr/sbin/fence_dummy
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-unattended test-partitions test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-unattended test-partitions test-pairs test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -155,7 +156,7 @@ test-cyrus-short: missing-deps ## CI's tests against real Cyrus, Postfix and Exi
 # test/cyrus runs alone: Cyrus's own frontend fails on an overloaded machine.
 test-cyrus: missing-deps ## all tests against real Cyrus, MTAs, directories and clients; needs root, which installs what is missing
 	$(TEST_CYRUS) -timeout 40m ./test/cyrus/; status=$$?; \
-	$(TEST_CYRUS) -timeout 60m -p 2 -skip '^($(UNTAGGED))$$' $(filter-out ./test/cyrus/,$(CYRUS)) && exit $$status
+	$(TEST_CYRUS) -timeout 60m -p 2 -skip '^($(UNTAGGED)|TestPairSeeds|TestPairScripts)$$' $(filter-out ./test/cyrus/,$(CYRUS)) && exit $$status
 
 test-release: ## the core tests on CYRUS_RELEASE (3.10), which is unpacked at its first use; RUN=. for the whole suites; needs root and test-deps
 	MURDER_CYRUS=$(CYRUS_RELEASE) $(TEST_CYRUS) -timeout 30m -p 1 -run '$(or $(RUN),$(RELEASE_TESTS))' $(RELEASE_SUITES)
@@ -166,6 +167,7 @@ test-releases: ## Cyrus 3.2 and 3.12, moves to each later release, kills and out
 	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(TEST_CYRUS) -timeout 30m -p 1 -run Release $(CYRUS) || failed="$$failed mixed"; \
 	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-durable DURABLE_RELEASES='3.6 3.12' || failed="$$failed durable"; \
 	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-unattended DURABLE_RELEASES='3.6 3.12' || failed="$$failed unattended"; \
+	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-pairs PAIR_RELEASES=3.12 || failed="$$failed pairs"; \
 	MURDER_REQUIRE_CYRUS=1 $(MAKE) test-outages CYRUS_RELEASE=3.6 || failed="$$failed outages"; \
 	MURDER_REQUIRE_CYRUS=1 MURDER_RELEASES=1 $(MAKE) test-operations || failed="$$failed operations"; \
 	for debian in trixie bookworm; do MURDER_DEBIAN=$$debian $(MAKE) test-install RUN=. || failed="$$failed $$debian"; done; \
@@ -189,6 +191,11 @@ test-unattended: ## hosts and zones fail over and rejoin without an operator, on
 test-partitions: ## the same in simulated time, and random partitions and bad links; SOAK=60m: new seeds of each for so long, SEED=N: one seed
 	MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST) -tags 'hashicorpmetrics sim' $(SIM_FLAGS) -timeout 0 -v \
 		-run '^TestUnattended$(or $(RUN),$(if $(SOAK)$(SEED),(Partitions|BadLinks)))' ./test/operations/
+
+test-pairs: ## random user commands do not stop a synchronous pair, on PAIR_RELEASES (3.6 3.10); SOAK=20m: new seeds for so long on each, SEED=N: one seed; needs root and test-deps
+	@status=0; for release in $(PAIR_RELEASES); do echo "Cyrus $$release"; \
+		MURDER_CYRUS=$$release MURDER_SOAK=$(SOAK) MURDER_SEED=$(SEED) $(TEST_CYRUS) -timeout 0 -v \
+		-run '^TestPair$(if $(SOAK)$(SEED),Seeds,$(if $(MURDER_SCRIPT),Scripts))' ./test/differential/ || status=1; done; exit $$status
 
 # Samba's LDAP ports are fixed, so the test gets a network namespace with nothing but loopback. Go cannot download the
 # programs' modules there, so they are built first.

@@ -62,6 +62,24 @@ func (l layout) adminName(user, folder string) string {
 	return l.name("user/"+local+folder) + domain
 }
 
+// settings returns the arguments of murderd dev, and the lines of imapd.conf.
+func (l layout) settings() (args, conf []string) {
+	set := func(format string, a ...any) { args = append(args, "--set", fmt.Sprintf(format, a...)) }
+	set("namespace.altnamespace=%t", l.unix)
+	set("namespace.unixhierarchysep=%t", l.unix)
+	set("users.groups_file=/etc/group")
+	if l.virtual {
+		conf = []string{"virtdomains: userid", "defaultdomain: rig.test"}
+		set("namespace.virtdomains=true")
+		set("namespace.defaultdomain=rig.test")
+	}
+	for key, value := range l.options {
+		conf = append(conf, key+": "+value)
+		set("namespace.%s=%s", key, value)
+	}
+	return args, conf
+}
+
 // side is one of the two systems.
 type side struct {
 	t          *testing.T
@@ -93,22 +111,9 @@ func newSite(t *testing.T, l layout) *site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	set := func(format string, a ...any) { args = append(args, "--set", fmt.Sprintf(format, a...)) }
-	set("namespace.altnamespace=%t", l.unix)
-	set("namespace.unixhierarchysep=%t", l.unix)
-	set("users.groups_file=/etc/group")
+	settings, conf := l.settings()
 	trusted := n.Host(21) + ":2004"
-	set("f1/lmtp.listen_trusted=[%q]", trusted)
-	var conf []string
-	if l.virtual {
-		conf = []string{"virtdomains: userid", "defaultdomain: rig.test"}
-		set("namespace.virtdomains=true")
-		set("namespace.defaultdomain=rig.test")
-	}
-	for key, value := range l.options {
-		conf = append(conf, key+": "+value)
-		set("namespace.%s=%s", key, value)
-	}
+	args = append(append(args, settings...), "--set", fmt.Sprintf("f1/lmtp.listen_trusted=[%q]", trusted))
 	args = append(args, "--demo-backends", "0")
 	for i := 1; i <= 2; i++ {
 		args = append(args, "--backend", fmt.Sprintf("be%d.rig.test=%s", i, n.Host(10+i)))
