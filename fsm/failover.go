@@ -39,6 +39,8 @@ func (m *Machine) failOver(c FailOver) Result {
 	if !back && (fenceOf(m.backends.rows.Get(c.From)) == Unfenced || fenceOf(m.backends.rows.Get(c.To)) != Unfenced) {
 		return Result{Refusal: RefusedChanged, Detail: string(c.From) + " must be fenced, and " + string(c.To) + " must not"}
 	}
+	// A return copies from the old server. Such a record need not be marked as missing: one that is in transfer cannot be.
+	byReturn := m.clusterVersion >= Version7 && fenceOf(m.backends.rows.Get(c.From)) == Returned
 	for _, name := range c.Names {
 		it, ok := m.mail.get(name)
 		if !ok || it.location.Server() != c.From || back && !it.missing {
@@ -53,7 +55,11 @@ func (m *Machine) failOver(c FailOver) Result {
 		}
 		next.Location = relocated(next.Location, next.Location.Server(), c.To)
 		m.put(cur, next)
-		m.inboxFailedOver(cur)
+		if byReturn {
+			m.verifyAgain(name)
+		} else {
+			m.inboxFailedOver(cur)
+		}
 	}
 	return Result{}
 }
