@@ -74,11 +74,14 @@ type linker struct {
 	replica mbox.Server
 
 	uploaded map[fileKey]string // the session IDs of files whose mailbox has not been named yet
-	reserved map[string]string  // the session IDs of the files that it has reserved since the last RESTART, by GUID
+	reserved map[string]string  // the session IDs of the files that it has reserved for the current user, by GUID
+
+	// reserving is set if the current user's batch has a RESERVE. A first copy has none, so hashing its files would gain nothing.
+	reserving bool
 }
 
 func newLinker(cache *linkCache, replica mbox.Server) *linker {
-	return &linker{cache, replica, map[fileKey]string{}, map[string]string{}}
+	return &linker{cache: cache, replica: replica, uploaded: map[fileKey]string{}, reserved: map[string]string{}}
 }
 
 // Reserve implements csync.UploadPolicy.
@@ -108,7 +111,10 @@ func (l *linker) follow(r csync.Request) {
 		for key, session := range l.uploaded {
 			l.cache.put(key, storedFile{r.Mailbox, session})
 		}
-	case r.Kind == "RESTART":
+	case r.Kind == "APPLY RESERVE":
+		l.reserving = true
+	case r.Kind == "RESTART", r.Kind == "GET USER":
+		l.reserving = false
 		clear(l.reserved)
 	}
 	clear(l.uploaded)
@@ -131,7 +137,7 @@ func (l *linker) sessionsIn(data []byte) (sessions []string) {
 
 // read returns a writer for the content of an upload.
 func (l *linker) read(f csync.File) io.Writer {
-	if len(l.uploaded) >= maxLinks {
+	if !l.reserving || len(l.uploaded) >= maxLinks {
 		return io.Discard
 	}
 	return &fileCheck{linker: l, key: fileKey{l.replica, f.Partition, f.GUID}, left: f.Size, hash: sha1cd.New()}

@@ -13,6 +13,7 @@ import (
 // store uploads a file to user.kim on the partition p, and returns its GUID.
 func (l *linker) store(text []byte) []string {
 	guid := fmt.Sprintf("%x", sha1.Sum(text))
+	l.follow(csync.Request{Kind: "APPLY RESERVE"})
 	content := l.read(csync.File{Partition: "p", GUID: guid, Size: int64(len(text))})
 	for piece := range slices.Chunk(text, 7) {
 		content.Write(piece)
