@@ -102,9 +102,11 @@ func TestSyncClientIsStartedAgain(t *testing.T) {
 	s.wantEqual(t)
 
 	noError(t, s.be1.Extend(regexp.MustCompile(`sync_port: \d+`).ReplaceAllString(s.imapdConf, "sync_port: 0")+"sync_client_sync_reconnect_maxwait: 0\n", s.cyrusConf))
+	seen := clients()
 	s.signalSyncClient(t, syscall.SIGKILL)
-	pairAwait(t, "sync_client cannot connect", func() error {
-		return pairCheck(slices.ContainsFunc(s.be1.Log(), regexp.MustCompile(`sync_client.*connect.*failed`).MatchString), "it has not tried")
+	pairAwait(t, "the next sync_client, which cannot connect, is replaced too", func() error {
+		seen = slices.Compact(append(seen, clients()...))
+		return pairCheck(len(seen) >= 3, seen)
 	})
 	noError(t, s.be1.Extend(s.imapdConf, s.cyrusConf)) // only a new process reads this
 	s.prefix = "reconnected"
