@@ -64,7 +64,7 @@ func restartAgent(t *testing.T, coordinator, backend *machine, release string) {
 	backend.until("", "! (exec 3<>/dev/tcp/127.0.0.1/3905)")
 	coordinator.run("murderctl node undrain backend1")
 	backend.until("serving", "systemctl show -p StatusText murderd")
-	backend.run(`pid=$(pidof murderd); kill -KILL $pid; tail -s 0.1 --pid $pid -f /dev/null
+	backend.run(`pid=$(systemctl show -P MainPID murderd | grep -vx 0); kill -KILL $pid; tail -s 0.1 --pid $pid -f /dev/null
 		(exec 3<>/dev/tcp/127.0.0.1/2006)
 		` + asMover + "'CREATE user.jane.crash'")
 	coordinator.run("murderctl mailbox show user.jane.crash")

@@ -62,7 +62,7 @@ func TestSite(t *testing.T) {
 	step("a backend set up manually", func() {
 		pids := func() (all string) {
 			for _, m := range nodes {
-				all += m.run("pidof murderd")
+				all += m.run("systemctl show -P MainPID murderd | grep -vx 0")
 			}
 			return all
 		}
@@ -107,10 +107,10 @@ func TestSite(t *testing.T) {
 
 	step("a reload just after a restart", func() {
 		for _, node := range nodes {
-			pid := node.run("systemctl restart murderd && systemctl reload murderd && pidof murderd")
+			pid := node.run("systemctl restart murderd && systemctl reload murderd && systemctl show -P MainPID murderd | grep -vx 0")
 			node.until("msg=reloaded", "journalctl _PID="+strings.TrimSpace(pid))
 			node.run("murderctl wait --for leader,ready --timeout 1m")
-			if now := node.run("pidof murderd"); now != pid {
+			if now := node.run("systemctl show -P MainPID murderd | grep -vx 0"); now != pid {
 				t.Errorf("murderd has exited: process %s is now %s", pid, now)
 			}
 		}

@@ -162,7 +162,7 @@ func (s *upgradeSite) upgrade() {
 	for _, m := range s.nodes() {
 		m.run("rm -rf *.deb dist")
 		m.copyTo(s.current)
-		m.keeps("pidof murderd", func() { m.run(install) })
+		m.keeps("systemctl show -P MainPID murderd | grep -vx 0", func() { m.run(install) })
 	}
 	s.frontend.run(s.take("Upgrade"))
 	s.c[0].run(s.take("Upgrade"))
