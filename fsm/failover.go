@@ -39,7 +39,7 @@ func (m *Machine) failOver(c FailOver) Result {
 	if !back && (fenceOf(m.backends.rows.Get(c.From)) == Unfenced || fenceOf(m.backends.rows.Get(c.To)) != Unfenced) {
 		return Result{Refusal: RefusedChanged, Detail: string(c.From) + " must be fenced, and " + string(c.To) + " must not"}
 	}
-	// A return copies from the old server. Such a record need not be marked as missing: one that is in transfer cannot be.
+	// A return copies from the old server. Its push may have cleared the record's missing mark by then.
 	byReturn := m.clusterVersion >= Version7 && fenceOf(m.backends.rows.Get(c.From)) == Returned
 	for _, name := range c.Names {
 		it, ok := m.mail.get(name)
