@@ -141,7 +141,10 @@ func (s *site) settleKeptCopy(n *server, inbox string) {
 func (s *site) copyByHand(n *server, inbox string) {
 	for _, m := range s.onlyOn(n) {
 		if m.promise == visible && s.internalName(m.owner.name) == inbox {
-			s.as(m.owner, func(c session) { c.change(fmt.Sprintf("APPEND INBOX {%d+}\r\n%s", len(m.text), m.text)) })
+			s.as(m.owner, func(c session) {
+				target, _ := s.names(c, m.owner, "INBOX")
+				c.change(fmt.Sprintf("APPEND %s {%d+}\r\n%s", target, len(m.text), m.text))
+			})
 		}
 	}
 }
@@ -314,6 +317,9 @@ func (s *site) doctor() (problems []string) {
 			f.Detail = left
 		}
 		if n, name := s.server(f.Subject), cmp.Or(frozenName.FindString(f.Detail), inboxName.FindString(f.Detail)); n != nil && name != "" && forceable {
+			if strings.Contains(f.Detail, "cannot confirm the owner") { // "For the same person, restore from these files"
+				s.copyByHand(n, name)
+			}
 			s.checkAndDiscard(n, cmp.Or(deletedTree.FindString(f.Detail), name))
 		}
 		if n := s.server(f.Subject); n != nil && !n.lostData && strings.Contains(f.Next, "renamed on purpose") {
