@@ -216,11 +216,15 @@ func (tx *transaction) expire() {
 // release gives the connections back on which nothing will be delivered.
 func (tx *transaction) release() {
 	for _, h := range tx.holds {
-		if h.ahead {
-			go h.giveBack()
-		} else {
-			h.pool.put(h.c)
-		}
+		h.release()
 	}
 	tx.holds = nil
+}
+
+func (h *hold) release() {
+	if h.ahead {
+		go h.giveBack()
+	} else {
+		h.pool.put(h.c)
+	}
 }

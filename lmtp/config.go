@@ -110,6 +110,8 @@ type Config struct {
 	// process there for as long as the client takes to send its message. Without it the map alone
 	// answers RCPT.
 	CheckAtBackend bool
+	// OnlyBackend reports whether no other server has mailboxes (admission.go); nil for never.
+	OnlyBackend func(mbox.Server) bool
 	// Rotate reports whether the connections to a backend take turns (rotation.go); nil for none.
 	Rotate func(mbox.Server) bool
 	// MaxMessage is the largest message in octets. 0 means no limit of our own. Each recipient is held to
@@ -145,6 +147,9 @@ func (c *Config) check() error {
 	}
 	if c.SpoolDir == "" {
 		c.SpoolDir = os.TempDir()
+	}
+	if c.OnlyBackend == nil {
+		c.OnlyBackend = func(mbox.Server) bool { return false }
 	}
 	if c.Replication == nil {
 		c.Replication = asynchronous{}

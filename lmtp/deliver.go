@@ -131,6 +131,27 @@ func (d *delivery) groups(rcpts []*recipient) (groups []*group) {
 func (d *delivery) deliver(g *group) {
 	defer d.rescue(g.rcpts)
 	p := d.srv.pools.of(g.server)
+	arrived := time.Now()
+	leave := d.admit(&p.admission, g)
+	if leave == nil {
+		d.log.Info("mail is deferred because the replica is slow", "backend", string(g.server))
+		g.releaseHold()
+		d.settleAll(g.rcpts, replySlowReplica)
+		d.tell()
+		return
+	}
+	defer leave()
+
+	if time.Since(arrived) >= recheckAfter && d.rerouted(g) {
+		g.releaseHold()
+		d.work.Go(func() { d.late(g.rcpts, mbox.UserID(d.tx.poster)) })
+		return
+	}
+	d.send(p, g)
+}
+
+// send is deliver for a group that has been admitted.
+func (d *delivery) send(p *pool, g *group) {
 	fresh, retried := false, false
 	for {
 		f := d.attempt(p, g, fresh)
@@ -202,7 +223,7 @@ func (d *delivery) attempt(p *pool, g *group, fresh bool) *failure {
 	}
 
 	f := t.runAndRelease(p, g)
-	t.awaitReplica(g.server)
+	t.awaitReplica(g.server, &p.admission)
 	return f
 }
 

@@ -36,7 +36,7 @@ func (ps *pools) of(server mbox.Server) *pool {
 	p := ps.m[server]
 	if p == nil {
 		p = &pool{ctx: ps.ctx, cfg: ps.cfg, server: server, closed: ps.closed, seconds: ps.metrics.deliveries.WithLabelValues(string(server)),
-			loops: ps.metrics.alerts.WithLabelValues("loop")}
+			loops: ps.metrics.alerts.WithLabelValues("loop"), admission: admission{turn: make(chan struct{}, 1)}}
 		ps.m[server] = p
 	}
 	return p
@@ -72,7 +72,8 @@ type pool struct {
 	seconds prometheus.Observer // from the client's final dot to the last reply
 	loops   prometheus.Counter  // times that it was a frontend
 
-	progress progress
+	progress  progress
+	admission admission
 
 	mu      sync.Mutex
 	closed  bool

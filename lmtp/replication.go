@@ -51,14 +51,16 @@ func (t *transfer) holdForReplica(rc *recipient, rep reply) {
 
 // awaitReplica settles the recipients for whom a synchronous backend has stored the message. After a failure only the MTA
 // sends it again: a second attempt here would store another copy.
-func (t *transfer) awaitReplica(server mbox.Server) {
+func (t *transfer) awaitReplica(server mbox.Server, a *admission) {
 	d, stored := t.delivery, t.stored
 	if len(stored) == 0 {
 		return
 	}
 	d.tell()
 
+	endWait := a.beginWait()
 	unprotected, err := d.cfg.Replication.Confirm(d.ctx, server, t.places)
+	endWait(err == nil && !unprotected)
 	if err != nil {
 		d.srv.metrics.uncertain.Add(float64(len(stored)))
 		d.log.Warn("message stored, but not confirmed on the replica; the MTA will send it again",

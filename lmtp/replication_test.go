@@ -48,9 +48,14 @@ func (r *replicas) Confirm(ctx context.Context, server mbox.Server, _ []mbox.Sto
 }
 
 // replicated has one connection to each backend.
-func replicated(t *testing.T) (h *host, be1 *stub, r *replicas) {
+func replicated(t *testing.T, options ...func(*hostConfig)) (h *host, be1 *stub, r *replicas) {
 	r = &replicas{waiting: map[mbox.Server]chan chan error{"be1": make(chan chan error, 9), "be2": make(chan chan error, 9)}}
-	h, be1, _ = two(t, func(c *hostConfig) { c.Replication, c.Limits.BackendConns = r, 1 })
+	h, be1, _ = two(t, func(c *hostConfig) {
+		c.Replication, c.Limits.BackendConns = r, 1
+		for _, option := range options {
+			option(c)
+		}
+	})
 	return h, be1, r
 }
 
@@ -123,7 +128,7 @@ func TestNothingIsStoredWithoutAReplica(t *testing.T) {
 }
 
 func TestHoldsWaitForTheReplica(t *testing.T) {
-	h, _, r := replicated(t)
+	h, _, r := replicated(t, asOnlyBackend)
 	slow := h.session(t).submit("alice")
 	result := <-r.waiting["be1"]
 

@@ -84,6 +84,7 @@ var (
 	replyBackendState = answer(451, "4.5.0 Mail server disagrees about the protocol, try again later")
 	replyNotAtBackend = answer(451, "4.2.0 Mailbox is not where the directory says, try again later")
 	replyNoReplica    = answer(451, "4.3.0 Mail server has no working replica, try again later")
+	replySlowReplica  = answer(451, "4.3.2 Mail server's replica is too slow, try again later")
 	replyUnconfirmed  = answer(451, "4.3.0 Message stored, but not confirmed on the replica, try again later")
 )
 

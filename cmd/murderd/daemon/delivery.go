@@ -61,6 +61,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 		TrustedNetworks: trusted, Proxies: proxies, SoftNoAuth: c.SoftNoAuth, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
 		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID, Recent: &d.userStatus.Recent, Rotate: d.rotatesLMTP,
+		OnlyBackend: d.isOnlyBackend,
 		Limits: lmtp.Limits{
 			Connections: c.MaxConnections, PerSource: c.MaxPerAddress, BackendConns: c.MaxBackend, Recipients: c.MaxRecipients, Spool: c.MaxSpool,
 			Idle: c.IdleTimeout.Duration, Data: c.DataTimeout.Duration, Handling: c.HandlingTimeout.Duration,
@@ -167,4 +168,14 @@ func (d *daemon) rotatesLMTP(server mbox.Server) bool {
 		}
 	}
 	return false
+}
+
+// isOnlyBackend reports whether no other server has mailboxes.
+func (d *daemon) isOnlyBackend(server mbox.Server) bool {
+	for other := range d.node.State().Servers {
+		if other.Server != server {
+			return false
+		}
+	}
+	return true
 }
