@@ -10,7 +10,7 @@ import (
 )
 
 // copyMessages executes COPY, MOVE and their UID forms. Within one server they are relayed (but see movewithin.go);
-// between two, messages go from one to the other through here (see copyacross.go).
+// between two, messages go from one to the other through here (see copyacross.go). bulkcopy.go splits large ones.
 func (s *session) copyMessages(c *command) error {
 	if !c.Accept(' ') {
 		return fmt.Errorf("%w: a set of messages is needed", imapwire.ErrSyntax)
@@ -37,6 +37,13 @@ func (s *session) copyMessages(c *command) error {
 		return err
 	}
 
+	large, err := s.planBulk(c, set, ext, e)
+	if err != nil {
+		return err
+	}
+	if large != nil {
+		return large.run()
+	}
 	if !s.srv.same(e.Location.Server(), s.sel.at.server) {
 		return s.copyAcross(c, set, ext, e)
 	}

@@ -35,6 +35,7 @@ type transfer struct {
 	pending  map[uint32]message // of the current FETCH, not copied yet
 	copied   []uint32           // in the order of the APPEND
 	x        *exchange          // the APPEND
+	stored   copyUID            // once it has succeeded; only from is set if it has not named the copies
 	err      error
 }
 
@@ -55,7 +56,7 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 	if byUID {
 		verb = "UID FETCH "
 	}
-	if err := t.survey(verb + set + " (UID FLAGS INTERNALDATE)"); err != nil {
+	if err := t.survey(verb + set); err != nil {
 		return err
 	}
 	if len(t.list) == 0 {
@@ -64,24 +65,15 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 		}
 		return no("", "No matching messages")
 	}
-	var err error
-	if t.dst, err = s.to(to.Location.Server()); err != nil {
-		return err
-	}
-	if len(t.list) > 1 && !t.dst.caps.Has("MULTIAPPEND") {
-		return no("CANNOT", "The destination server does not support MULTIAPPEND; copy one message at a time")
-	}
-	uids, err := t.copy()
-	if err != nil {
+	if err := t.copyTo(to.Location.Server()); err != nil {
 		return err
 	}
 	if len(t.copied) == 0 {
 		return ok("Nothing to copy") // all of them have vanished meanwhile
 	}
 	code := ""
-	if uids != "" && s.rights(to).Has(mbox.Read) {
-		validity, dest, _ := strings.Cut(uids, " ")
-		code = "COPYUID " + validity + " " + formatSet(t.copied) + " " + dest
+	if s.rights(to).Has(mbox.Read) {
+		code = joinCopyUIDs([]copyUID{t.stored})
 	}
 	if !move {
 		return okCode(code, "Completed")
@@ -93,7 +85,7 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 }
 
 // survey asks the source which messages there are, with what has to be kept of each.
-func (t *transfer) survey(cmd string) error {
+func (t *transfer) survey(fetch string) error {
 	tooMany := false
 	x := &exchange{all: true, take: func(line []byte) bool {
 		m, ok := parseSurvey(line)
@@ -105,7 +97,7 @@ func (t *transfer) survey(cmd string) error {
 		}
 		return true
 	}}
-	if err := t.src.do(x, func(tag string) []byte { return []byte(tag + " " + cmd + "\r\n") }); err != nil {
+	if err := t.src.run(x, fetch+" (UID FLAGS INTERNALDATE)"); err != nil {
 		return err
 	}
 	if st, _, _ := imapwire.ParseStatus(x.tagged); st != imapwire.OK {
@@ -154,13 +146,21 @@ func parseSurvey(line []byte) (m message, ok bool) {
 	return m, m.uid != 0 && m.flags != "" && m.date != ""
 }
 
-// copy streams the messages over and returns "uidvalidity uids" of the copies, "" if unknown.
-func (t *transfer) copy() (string, error) {
+// copyTo streams the messages to a server, and waits for its replica.
+func (t *transfer) copyTo(server mbox.Server) error {
+	var err error
+	if t.dst, err = t.s.to(server); err != nil {
+		return err
+	}
+	if len(t.list) > 1 && !t.dst.caps.Has("MULTIAPPEND") {
+		return no("CANNOT", "The destination server does not support MULTIAPPEND; copy one message at a time")
+	}
+
 	t.x = &exchange{hold: true, more: make(chan struct{}, 1), stores: t.toName}
 	if err := t.dst.begin(t.x); err != nil {
-		return "", err
+		return err
 	}
-	err := t.fetchBodies()
+	err = t.fetchBodies()
 	if err != nil || len(t.copied) == 0 {
 		// Without its last line the APPEND does not exist.
 		refused := t.refusal()
@@ -168,27 +168,24 @@ func (t *transfer) copy() (string, error) {
 		if refused != nil && !errors.Is(err, errHomeLost) {
 			err = refused
 		}
-		return "", err
+		return err
 	}
 	t.dst.write([]byte("\r\n"))
 	<-t.x.done
 	if t.x.err != nil {
-		return "", t.x.err // the outcome is unknown
+		return t.x.err // the outcome is unknown
 	}
 	st, code, _ := imapwire.ParseStatus(t.x.tagged)
 	t.s.srv.metrics.atBackend(t.dst.server, st)
 	if st != imapwire.OK {
-		return "", refusalOf(t.x.tagged)
+		return refusalOf(t.x.tagged)
 	}
-	if err := t.dst.awaitReplica(t.x); err != nil {
-		return "", err
+
+	t.stored.from = formatSet(t.copied)
+	if words := strings.Fields(code); len(words) == 3 && words[0] == "APPENDUID" && countSet(words[2]) == len(t.copied) {
+		t.stored.validity, t.stored.to = words[1], words[2]
 	}
-	if rest, ok := strings.CutPrefix(code, "APPENDUID "); ok {
-		if _, set, ok := strings.Cut(rest, " "); ok && countSet(set) == len(t.copied) {
-			return rest, nil
-		}
-	}
-	return "", nil
+	return t.dst.awaitReplica(t.x)
 }
 
 // fetchBodies feeds the APPEND, in batches whose UID sets Cyrus accepts.
@@ -369,16 +366,27 @@ const maxRanges = 5000
 
 // removeCopied ends a MOVE or REPLACE: a set of UIDs is expunged from the selected mailbox, and nothing else.
 func (c *conn) removeCopied(set string) error {
+	if err := c.expungeAll(set); err != nil {
+		return err
+	}
+	return ok("Completed")
+}
+
+func (c *conn) expungeAll(set string) error {
 	for ranges := range slices.Chunk(strings.Split(set, ","), maxRanges) {
 		if err := c.expunge(strings.Join(ranges, ",")); err != nil {
 			return err
 		}
 	}
-	return ok("Completed")
+	return nil
+}
+
+func expungeCommands(set string) []string {
+	return []string{"UID STORE " + set + ` +FLAGS.SILENT (\Deleted)`, "UID EXPUNGE " + set}
 }
 
 func (c *conn) expunge(set string) error {
-	for _, cmd := range []string{"UID STORE " + set + ` +FLAGS.SILENT (\Deleted)`, "UID EXPUNGE " + set} {
+	for _, cmd := range expungeCommands(set) {
 		x := &exchange{all: true, removes: true}
 		err := c.do(x, func(tag string) []byte { return []byte(tag + " " + cmd + "\r\n") })
 		if err != nil {

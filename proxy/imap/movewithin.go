@@ -58,18 +58,23 @@ func (s *session) moveInOneStep(c *command, to mbox.Name) error {
 	source, stop := s.sel.name, s.out.withhold()
 	err := s.sel.at.store(x, c.line)
 	responses := stop()
+	if err != nil {
+		return explainLostMove(err, source)
+	}
+
+	s.writeRaw(responses)
+	return s.tagged(c, x)
+}
+
+// explainLostMove takes the result of a MOVE in one step.
+func explainLostMove(err error, source mbox.Name) error {
 	if errors.Is(err, errLost) {
 		err = fmt.Errorf("%w: %w", errUnreplicated, err)
 	}
 	if errors.Is(err, errUnreplicated) {
 		return fmt.Errorf("%w; if the backend is lost now, the moved messages may need unexpunge in %q on its replica", err, source)
 	}
-	if err != nil {
-		return err
-	}
-
-	s.writeRaw(responses)
-	return s.tagged(c, x)
+	return err
 }
 
 // maxWithheld is enough for the responses to a MOVE of a million messages.

@@ -78,9 +78,13 @@ func (c *conn) postponeDrain() (done func()) {
 	return c.postponed.Done
 }
 
-// endUnreplicated reports errUnreplicated.
-func (s *session) endUnreplicated(c *command, err error) {
+// endWithoutResult reports errUnreplicated or errPartlyCopied.
+func (s *session) endWithoutResult(c *command, err error) {
 	s.log().Warn("session closed without a response to its command", "cmd", c.name, "err", err)
 	s.srv.metrics.command(c, "NO", "UNAVAILABLE")
+	if errors.Is(err, errPartlyCopied) {
+		s.sayBye("UNAVAILABLE", "The last command may have copied only some messages; reconnect and check its result")
+		return
+	}
 	s.sayBye("UNAVAILABLE", "The last command was not confirmed on the replica; reconnect and check its result")
 }

@@ -449,8 +449,8 @@ func (s *session) finish(c *command, err error) bool {
 		}
 		return false
 	}
-	if errors.Is(err, errUnreplicated) {
-		s.endUnreplicated(c, err)
+	if errors.Is(err, errUnreplicated) || errors.Is(err, errPartlyCopied) {
+		s.endWithoutResult(c, err)
 		return false
 	}
 	if c.open {

@@ -800,6 +800,9 @@ func (c *stubConn) fetch(cmd *command) {
 		if strings.Contains(items, "FLAGS") {
 			fmt.Fprintf(&out, " FLAGS (%s)", strings.Join(m.flags, " "))
 		}
+		if strings.Contains(items, "RFC822.SIZE") {
+			fmt.Fprintf(&out, " RFC822.SIZE %d", len(m.body))
+		}
 		if strings.Contains(items, "INTERNALDATE") {
 			fmt.Fprintf(&out, " INTERNALDATE %q", m.date)
 		}

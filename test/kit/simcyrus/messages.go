@@ -128,6 +128,12 @@ func (s *session) fetch(words value) error {
 	if err != nil {
 		return err
 	}
+	if slices.Equal(words.at(2).texts(), []string{"UID", "RFC822.SIZE"}) { // index.c, index_fetchreply
+		s.eachMessage(m, words.at(1).text, func(number int, r *record) {
+			s.out.send(fmt.Sprintf("* %d FETCH (UID %d RFC822.SIZE %d)", number, r.uid, len(m.files[r.uid])))
+		})
+		return nil
+	}
 	if words.at(2).text != "BODY.PEEK"+subject {
 		return s.notModelled(s.line)
 	}

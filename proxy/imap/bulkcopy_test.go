@@ -1,0 +1,134 @@
+package imap
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"murder/test/kit/safety"
+	seeds "murder/test/kit/seed"
+)
+
+func TestPartsNameEachMessageOnce(t *testing.T) {
+	random := seeds.From(seeds.Or(t, 1))
+	for range 200 {
+		var mailbox, chosen []uint32
+		var list originals
+		for seq, uid := uint32(1), uint32(0); seq <= 100; seq++ {
+			uid += 1 + uint32(random.IntN(4)/3)
+			if mailbox = append(mailbox, uid); random.IntN(4) > 0 {
+				list, chosen = append(list, original{seq, uid, uint32(random.IntN(50_000))}), append(chosen, uid)
+			}
+		}
+
+		var parts []copyUID
+		for done := 0; done < len(list); {
+			part := list[done:].part(1 + int64(random.IntN(500_000)))
+			set := part.uidSet()
+			named := slices.DeleteFunc(slices.Clone(mailbox), func(uid uint32) bool { return !inSet(set, uid) })
+			parts = append(parts, parseCopyUID(fmt.Appendf(nil, "x OK [COPYUID 7 %s %d:%d] done", formatSet(named), done+1, done+len(named))))
+			done += len(part)
+		}
+		if got, want := joinCopyUIDs(parts), fmt.Sprintf("COPYUID 7 %s 1:%d", formatSet(chosen), len(chosen)); got != want {
+			t.Fatalf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestPartFitsIntoACommand(t *testing.T) {
+	var list originals
+	for i := range uint32(2 * maxRanges) {
+		list = append(list, original{seq: 2 * i, uid: 2 * i})
+	}
+	if n := len(list.part(math.MaxInt64)); n != maxRanges {
+		t.Errorf("a part has %d ranges", n)
+	}
+}
+
+const bulkMessages = 1000
+
+// bulkRig copies alice's inbox to a shared mailbox on the synchronous b2.
+type bulkRig struct {
+	replica
+	source, target *stub
+}
+
+// startBulk calls fault while the second part waits for the replica.
+func startBulk(t *testing.T, verb string, fault func(*bulkRig)) (*bulkRig, *dialogue) {
+	b := &bulkRig{replica: replica{of: "b2"}}
+	b.on.Store(true)
+	b.duringTheBarrier = func() {
+		if b.confirmations.Load() == 2 {
+			fault(b)
+		}
+	}
+	r := rigOptions{config: []func(*Config){func(c *Config) { c.Replication = &b.replica }}}.make(t)
+	b.source, b.target = r.stubs["b1"], r.stubs["b2"]
+	b.target.add("bulk", "alice\tlrswite\t")
+
+	d := r.login("A", "alice")
+	d.send("a APPEND INBOX" + strings.Repeat(" {1+}\r\na", bulkMessages-b.source.count("user.alice")) + "\r\ns SELECT INBOX")
+	d.until("s")
+	d.send(fmt.Sprintf(`x %s 1:%d "Shared Folders/bulk"`, verb, bulkMessages))
+	return b, d
+}
+
+func (b *bulkRig) copies() int { return b.target.count("bulk") }
+
+func TestFailedBulkCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault    func(*bulkRig)
+		response string
+		kept     bool
+	}{
+		"refused":     {func(b *bulkRig) { b.admit = errors.New("no replica") }, "x " + errNoReplica.Error(), false},
+		"unconfirmed": {func(b *bulkRig) { b.confirm = context.DeadlineExceeded }, "* BYE [UNAVAILABLE] The last command was not confirmed ...", false},
+		"an original is gone": {func(b *bulkRig) {
+			b.source.fail("NOOP", "TAG OK done")
+			b.source.mu.Lock()
+			defer b.source.mu.Unlock()
+			inbox := b.source.boxes["user.alice"]
+			inbox.list, b.admit = inbox.list[1:], errors.New("no replica")
+		}, "* BYE [UNAVAILABLE] The last command may have copied ...", true},
+		"another mailbox has the name": {func(b *bulkRig) {
+			b.admit = errors.New("no replica")
+			b.target.fail("SELECT", `* OK [UIDVALIDITY 987654] Ok\nTAG OK done`)
+		}, "* BYE [UNAVAILABLE] The last command may have copied ...", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b, d := startBulk(t, "COPY", c.fault)
+			d.expect(c.response)
+			if n := b.copies(); (n > 0) != c.kept {
+				t.Errorf("%s%d copies are left", safety.If(c.kept), n)
+			}
+		})
+	}
+}
+
+func TestFailedBulkMoveReportsWhatItHasMoved(t *testing.T) {
+	b, d := startBulk(t, "MOVE", func(b *bulkRig) { b.admit = errors.New("no replica") })
+	d.expect("* OK [COPYUID ...")
+	for range b.copies() {
+		d.expect("* 1 EXPUNGE")
+	}
+	d.expect("x " + errNoReplica.Error())
+	if left := b.source.count("user.alice"); left+b.copies() != bulkMessages {
+		t.Errorf(safety.Violation+"%d originals and %d copies", left, b.copies())
+	}
+}
+
+func TestUnconfirmedPartKeepsItsOriginals(t *testing.T) {
+	left := make(chan int, 1)
+	b, d := startBulk(t, "MOVE", func(b *bulkRig) {
+		b.confirm = context.DeadlineExceeded
+		left <- b.source.count("user.alice")
+	})
+	d.expect("* BYE [UNAVAILABLE] ...")
+	if n := b.source.count("user.alice"); n != <-left || n+b.copies() <= bulkMessages {
+		t.Errorf(safety.Violation+"%d originals and %d copies", n, b.copies())
+	}
+}
