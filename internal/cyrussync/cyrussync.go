@@ -55,6 +55,8 @@ type Pair struct {
 	Partition string
 	// Throttle is called before message data is sent, with at most 64 KiB. It may sleep. Nil means no limit.
 	Throttle func(ctx context.Context, bytes int) error
+	// Pace is called after each part of a copy (package bulk), and waits for the target's replica. It may be nil.
+	Pace func(context.Context) error
 	// Progress is called with what has been sent since its last call. It may be nil.
 	Progress func(messages int, bytes int64)
 	// TempDir takes large messages, and the message lists of large folders. Empty means the system's directory.
@@ -67,6 +69,7 @@ type Pair struct {
 	named     map[mbox.Name]bool           // all names that they have had, and so all that were written at the target
 	unshared  map[string]cyrusadmin.Folder // those that have passed CheckUnshared, by unique ID
 	sent      Traffic
+	part      pacing
 
 	noBacklog bool // Copy leaves no message to XFER
 

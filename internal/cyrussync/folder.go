@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"murder/internal/bulk"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
@@ -71,28 +72,39 @@ func (p *Pair) sendFolder(ctx context.Context, f, old cyrusadmin.Folder) (finish
 	goal := f
 	goal.Name, goal.Partition = old.Name, old.Partition
 
+	var unsent unsentModSeqs
+	if p.Pace != nil {
+		if unsent, err = readUnsent(list, old.ModSeq); err != nil {
+			return nil, at(p.Source, err)
+		}
+	}
+
 	var b batch
+	var resent int
 	lastUID, guarded := old.LastUID, p.mirrors && old.UniqueID != ""
 	send := func(state cyrusadmin.Folder) (apply func() error, err error) {
 		if guarded { // later batches follow our own changes
 			state, guarded = state.Replacing(old), false
 		}
+		cost := b.cost
 		records := b.take()
 		added := slices.DeleteFunc(slices.Clone(records), func(r cyrusadmin.Record) bool { return r.UID <= old.LastUID })
 		if err := p.stageAll(ctx, f, goal.Partition, added); err != nil {
 			return nil, err
 		}
-		return func() error { return p.written(p.Target.Apply(ctx, state, records)) }, nil
+		return func() error { return p.applyPaced(ctx, state, records, cost) }, nil
 	}
 	err = merge(want, have, func(source, copied cyrusadmin.Record) error {
 		r, err := change(source, copied, old.LastUID)
 		if r.UID == 0 {
 			return err
 		}
-		if lastUID = max(lastUID, r.UID); !b.add(r, r.UID > old.LastUID) {
+		if lastUID = max(lastUID, r.UID); !b.add(r, r.UID > old.LastUID) && !p.completesPart(b, resent) {
 			return nil
 		}
-		apply, err := send(goal.Partial(lastUID, max(old.ModSeq, 1)))
+		var complete uint64
+		complete, resent = unsent.after(r.UID)
+		apply, err := send(goal.Partial(lastUID, max(complete, old.ModSeq, 1)))
 		if err != nil {
 			return err
 		}
@@ -169,6 +181,7 @@ type batch struct {
 	records []cyrusadmin.Record
 	bytes   int64
 	memory  int
+	cost    int64 // see package bulk
 }
 
 // add reports whether the batch is full.
@@ -176,6 +189,9 @@ func (b *batch) add(r cyrusadmin.Record, withFile bool) bool {
 	b.records, b.memory = append(b.records, r), b.memory+r.Memory()
 	if withFile {
 		b.bytes += int64(r.Size)
+		b.cost += bulk.Cost(int64(r.Size))
+	} else {
+		b.cost += bulk.Cost(0) / resendsPerMessage
 	}
 	return len(b.records) >= batchRecords || b.bytes >= batchBytes || b.memory >= batchMemory
 }

@@ -48,6 +48,8 @@ type Config struct {
 	Jobs     *jobs.Runner
 	MTAWait  *mtawait.Service
 	Settings func() Settings // follows reloads
+	// Barrier returns when a synchronous backend's replica has caught up.
+	Barrier func(context.Context, mbox.Server, []mbox.Stored) error
 	// TempDir takes the message lists of large folders.
 	TempDir string
 	// Occupants lists this node's sessions.

@@ -116,7 +116,7 @@ func (w *worker) run(ctx context.Context) error {
 		return err
 	}
 	if err := w.copy(ctx); err != nil {
-		return err
+		return w.postponeForReplica(err)
 	}
 	if err := w.awaitReplica(ctx); err != nil {
 		return err
@@ -288,6 +288,9 @@ func (w *worker) checkRecords(v *fsm.View) error {
 func (w *worker) copy(ctx context.Context) error {
 	begun := time.Now()
 	w.pair.Throttle = func(_ context.Context, bytes int) error { return w.task.Throttle(bytes) }
+	if v := w.host.State(); v.SyncMode(w.To) != fsm.SyncOff && v.Pair(w.To).State == fsm.PairActive {
+		w.pair.Pace = func(ctx context.Context) error { return w.cfg.Barrier(ctx, w.To, nil) }
+	}
 	w.pair.Progress = func(_ int, bytes int64) {
 		w.copied += uint64(bytes)
 		w.task.SetProgress(w.copied)
@@ -316,7 +319,7 @@ func (w *worker) copy(ctx context.Context) error {
 			break
 		}
 	}
-	w.pair.Throttle = nil // what is copied from here on keeps the user waiting
+	w.pair.Throttle, w.pair.Pace = nil, nil // what is copied from here on keeps the user waiting
 	if err := w.pair.CheckSpace(ctx, w.Name); err != nil {
 		return err
 	}

@@ -43,7 +43,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	mtaWait := mtawait.Register(h, mtawait.Config{Settle: d.moveSettle, DataDir: d.cfg.Node.DataDir})
 	d.domains.OnBackendLookup = mtaWait.NoteLookup
 	d.mover.Register(h, move.Config{Backends: registry, Jobs: runner, Settings: d.moveSettings, TempDir: d.cfg.Node.DataDir,
-		Occupants: d.services.occupants, MTAWait: mtaWait})
+		Occupants: d.services.occupants, MTAWait: mtaWait, Barrier: d.relay.Barrier})
 	d.switchover.Register(h, switchover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Occupants: d.services.occupants,
 		Socketmap: d.cfg.Serves() && d.cfg.Listens("socketmap"), MTAWait: mtaWait})
 	d.planner.Register(h, drain.Config{Mover: &d.mover, Backends: registry, Placement: d.servedPlacement})
