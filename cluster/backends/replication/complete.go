@@ -12,14 +12,19 @@ import (
 	"murder/internal/mbox"
 )
 
-// copyBatch is how many mailboxes are copied between two barriers. Deliveries wait behind them.
-const copyBatch = 10
+const (
+	// At most copyBatch mailboxes with copyMessages, or a single one, are copied between two barriers. Deliveries wait behind them.
+	copyBatch, copyMessages = 10, 500
+	// largeCopy is how many missing messages can delay deliveries by seconds.
+	largeCopy = 2000
+)
 
 // completion is one run of Complete.
 type completion struct {
 	*comparer
-	barrier   func(context.Context) error
-	unsettled map[mbox.Name]mbox.Name // see Inspector
+	barrier         func(context.Context) error
+	beforeLargeCopy func() error
+	unsettled       map[mbox.Name]mbox.Name // see Inspector
 	// The mailboxes that could not be copied: those whose user's inbox is elsewhere, those that the backend cannot open,
 	// and the others.
 	orphans, unreadable, left []mbox.Name
@@ -28,13 +33,14 @@ type completion struct {
 func (c *completion) blocked() []mbox.Name { return slices.Concat(c.orphans, c.unreadable, c.left) }
 
 // Complete returns nil when the replica has all that the backend had stored before the call, whether or not that was in the
-// sync log. It compares all mailboxes, and has Cyrus replicate those that are behind. barrier waits for the sync log.
-func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) error) error {
+// sync log. It compares all mailboxes, and has Cyrus replicate those that are behind. barrier waits for the sync log. An error
+// of beforeLargeCopy ends the run.
+func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) error, beforeLargeCopy func() error) error {
 	if err := i.reconnect(ctx); err != nil {
 		return err
 	}
 	c := completion{comparer: newComparer(&watcher{Monitor: i.monitor, backend: i.backend, replica: i.replica}),
-		barrier: barrier, unsettled: i.unsettled}
+		barrier: barrier, beforeLargeCopy: beforeLargeCopy, unsettled: i.unsettled}
 	defer c.close()
 	markersSince := i.lostMarkers(ctx)
 
@@ -107,7 +113,13 @@ func (c *completion) complete(ctx context.Context, names []mbox.Name) error {
 	if err != nil {
 		return err
 	}
-	for batch := range slices.Chunk(copyable, copyBatch) {
+	batches, messages := copyBatches(behind, copyable)
+	if messages > largeCopy {
+		if err := c.beforeLargeCopy(); err != nil {
+			return err
+		}
+	}
+	for _, batch := range batches {
 		if err := c.copy(ctx, behind, batch); err != nil {
 			return err
 		}
@@ -122,6 +134,20 @@ func (c *completion) complete(ctx context.Context, names []mbox.Name) error {
 		}
 	}
 	return nil
+}
+
+// copyBatches divides mailboxes in their order, and estimates from the UIDs how many messages the replica lacks.
+func copyBatches(behind map[mbox.Name]shortfall, names []mbox.Name) (batches [][]mbox.Name, total int64) {
+	var inBatch int64
+	for _, name := range names {
+		missing := max(0, int64(behind[name].latest.lastUID)-int64(behind[name].have.lastUID))
+		if n := len(batches); n == 0 || len(batches[n-1]) == copyBatch || inBatch+missing > copyMessages {
+			batches, inBatch = append(batches, nil), 0
+		}
+		batches[len(batches)-1] = append(batches[len(batches)-1], name)
+		inBatch, total = inBatch+missing, total+missing
+	}
+	return batches, total
 }
 
 // findBehind compares the replica with the backend's present state or, if there is one, with its earlier state.

@@ -18,12 +18,13 @@ const busyWindow = 10 * time.Second
 
 // progress is a watcher's record of the signs that replication works. stop.go judges them.
 type progress struct {
-	awaited   time.Time // since when markers are awaited from servers that both respond
-	active    time.Time // when a relay or the comparison last saw other changes arrive
-	compared  time.Time // when the comparison last read both servers
-	seen      relay.Observation
-	agentDown bool
-	lost      map[string]time.Time // since when each relay has not responded
+	awaited      time.Time // since when markers are awaited from servers that both respond
+	active       time.Time // when a relay or the comparison last saw other changes arrive
+	compared     time.Time // when the comparison last read both servers
+	seen         relay.Observation
+	agentDown    bool
+	replicaAgent string               // see evidence
+	lost         map[string]time.Time // since when each relay has not responded
 }
 
 // newProgress counts part of the delay that the previous leader has stored, so that an election hides a stop only briefly.
@@ -52,7 +53,7 @@ func (p *progress) record(seen relay.Observation, agentDown bool, now time.Time)
 }
 
 func (p *progress) evidence(direct bool, now time.Time) evidence {
-	e := evidence{late: now.Sub(p.awaited), seen: p.seen, agentDown: p.agentDown, direct: direct}
+	e := evidence{late: now.Sub(p.awaited), seen: p.seen, agentDown: p.agentDown, replicaAgent: p.replicaAgent, direct: direct}
 	if direct { // only the comparison sees its progress, and on a large backend the rounds are far apart
 		now = p.compared
 	}
@@ -70,10 +71,12 @@ func (w *watcher) watchProgress(ctx context.Context) {
 	for pause := time.Duration(0); sleep(ctx, pause); pause = roundEvery {
 		seen := w.observe(ctx, w.backend)
 		agentDown := w.stalled() && w.agentDown(ctx, seen.Agent)
+		replicaAgent := w.unresponsiveReplicaAgent(ctx, seen)
 
 		w.mu.Lock()
 		now := w.host.Now()
 		w.progress.record(seen, agentDown, now)
+		w.progress.replicaAgent = replicaAgent
 		if w.paused() || w.lag.BackendError != "" || w.lag.ReplicaError != "" { // Cyrus gets time to reconnect afterwards
 			w.progress.awaited = now
 		}
@@ -94,6 +97,21 @@ func (m *Monitor) agentDown(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, service.CallTimeout)
 	defer cancel()
 	return m.host.Call(ctx, agent.ID, agent.Address, m.cfg.Ping, nil, nil) != nil
+}
+
+// unresponsiveReplicaAgent returns the replica's agent if that can explain why a connected Cyrus makes no progress.
+func (w *watcher) unresponsiveReplicaAgent(ctx context.Context, seen relay.Observation) string {
+	if !w.stalled() || seen.Sessions == 0 {
+		return ""
+	}
+
+	v := w.host.State()
+	for n := range v.Nodes {
+		if n.Limited() && v.WritesFor(n.ID, w.replica) && !v.WritesFor(n.ID, w.backend) && w.agentDown(ctx, n.ID) {
+			return n.ID
+		}
+	}
+	return ""
 }
 
 // judgeProgress adds to a measurement whether replication has stopped. The caller holds the lock.

@@ -27,6 +27,8 @@ type evidence struct {
 	seen      relay.Observation
 	agentDown bool // seen.Agent does not respond
 	direct    bool // the last markers bypassed the relays
+	// replicaAgent is set if that agent does not respond. sync_server reports some changes to MUPDATE, and waits for it.
+	replicaAgent string
 }
 
 // cause is why replication has stopped.
@@ -37,6 +39,7 @@ const (
 	causeAgent
 	causeRefusal
 	causeCoordinator
+	causeReplicaAgent
 	causeNothingSent
 	causeDirect
 	causeNotConnected
@@ -61,6 +64,8 @@ func (e evidence) likelyCause() cause {
 	// Cyrus: backend.c, backend_connect, stays with the first address that accepts. An agent moves on.
 	case len(e.seen.Unreachable) > 0 && e.seen.Agent == "":
 		return causeCoordinator
+	case e.replicaAgent != "":
+		return causeReplicaAgent
 	case e.seen.Sessions > 0:
 		return causeNothingSent
 	}
@@ -90,6 +95,9 @@ func (e evidence) explain(c cause) (why, next string) {
 		nodes := admin.Few(e.seen.Unreachable)
 		return fmt.Sprintf("Cyrus is probably waiting for coordinator %s, which does not respond", nodes),
 			fmt.Sprintf("restart murderd on %s or repair its network, and check that sync_host has the addresses of all coordinators; otherwise, %s", nodes, checkClient)
+	case causeReplicaAgent:
+		return fmt.Sprintf("its replica is probably waiting for agent %s, which does not respond", e.replicaAgent),
+			"on that host, check the network and restart murderd"
 	case causeNothingSent:
 		return "Cyrus is connected to a relay, but sends nothing from its sync log", checkClient + "; " + checkLog
 	case causeDirect:

@@ -27,6 +27,7 @@ func TestWhetherReplicationHasStopped(t *testing.T) {
 		"a refused mailbox is retried":  {evidence{late: long, seen: seen{Stuck: true, Refusal: "user.kim"}}, "user.kim"},
 		"a hung coordinator":            {evidence{late: long, idle: long, seen: seen{Unreachable: c1, Relay: "c2"}}, "coordinator c1"},
 		"an agent avoids that":          {evidence{late: long, idle: long, seen: seen{Unreachable: c1, Agent: "a1"}}, "sync_client is not running"},
+		"the replica's agent hangs":     {evidence{late: long, idle: long, seen: seen{Sessions: 1}, replicaAgent: "a2"}, "waiting for agent a2"},
 		"a hung agent":                  {evidence{late: long, idle: long, seen: seen{Sessions: 1, Agent: "a1"}, agentDown: true}, "agent a1 does not respond"},
 		"no sync_client":                {evidence{late: long, idle: long}, "sync_client is not running"},
 		"an unknown route":              {evidence{late: long, idle: long}, "sync_log: yes"},

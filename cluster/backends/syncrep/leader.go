@@ -40,8 +40,9 @@ type Inspector interface {
 	Fault(context.Context) error
 	// CheckCounter is a more costly test for a replica that has been restored.
 	CheckCounter(context.Context) error
-	// Complete returns nil when the replica has all that the backend had stored before the call.
-	Complete(ctx context.Context, barrier func(context.Context) error) error
+	// Complete returns nil when the replica has all that the backend had stored before the call. It calls
+	// beforeLargeCopy if the replica lacks many messages, and returns its error.
+	Complete(ctx context.Context, barrier func(context.Context) error, beforeLargeCopy func() error) error
 	Close()
 }
 
@@ -51,9 +52,11 @@ type pairWatch struct {
 	backend, replica mbox.Server
 	inspector        Inspector // nil without a replica
 	stop             context.CancelFunc
-	unsealed         bool // the witness has had no seal since the backend was last fenced; only guard uses it
+	unsealed         bool      // the witness has had no seal since the backend was last fenced; only guard uses it
+	copyFailed       time.Time // when copyWhileOut last did; only keepRejoining uses it
 
 	// Service.mu guards the rest.
+	times     testTimes
 	tested    error  // the result of the last barrier
 	delay     error  // why the last attempt to rejoin has failed
 	vouched   uint64 // the last round in which the witness has agreed with ProtectionIn
@@ -218,6 +221,9 @@ func (w *pairWatch) keepRejoining(ctx context.Context) {
 		began := time.Now()
 		w.locked(func() { w.delay = nil })
 		err := w.rejoin(ctx, record)
+		if errors.Is(err, errLargeCopy) {
+			err = w.copyWhileOut(ctx)
+		}
 		if err != nil && ctx.Err() == nil && !errors.Is(err, errOvertaken) {
 			w.host.Log.Warn("a pair cannot become protected yet", "backend", w.backend, "err", err)
 			w.locked(func() { w.delay = err })
@@ -258,7 +264,7 @@ func (w *pairWatch) rejoin(ctx context.Context, record fsm.Protection) error {
 		defer cancel(nil)
 		go w.cancelWhenOvertaken(ctx, round, cancel)
 
-		err := w.inspector.Complete(ctx, w.barrier)
+		err := w.inspector.Complete(ctx, w.barrier, w.beforeLargeCopy)
 		return cmp.Or(context.Cause(ctx), err)
 	})
 	if err == nil {

@@ -117,7 +117,9 @@ func (w *pairWatch) test(ctx context.Context) {
 			continue
 		}
 
+		began := time.Now()
 		err := w.barrier(ctx)
+		w.locked(func() { w.times.add(time.Since(began), err) })
 		if err == nil {
 			pause = testEvery
 		}
@@ -141,6 +143,9 @@ func (s *Service) findings() (list []admin.Finding) {
 		list = lossFindings(s.host.State())
 		for _, w := range s.watched.pairs {
 			list = append(list, w.findings()...)
+			if needsBarriers(s.host.State(), w.backend) {
+				list = append(list, w.times.findings(w.backend, w.replica)...)
+			}
 		}
 	}
 	if len(s.unreachable) > 0 {
