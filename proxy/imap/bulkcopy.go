@@ -106,7 +106,7 @@ func (b *bulkCopy) eachPart(store func(set string) error) error {
 		sizer.Record(part.cost(), time.Since(began))
 
 		if time.Since(reported) >= progressEvery {
-			_ = b.s.say(fmt.Sprintf("* OK %d of %d messages done\r\n", b.begun, len(b.list))) // it finishes without its client too
+			_ = b.s.say(fmt.Sprintf("* OK %d of %d messages done\r\n", b.begun, len(b.list))) // a COPY finishes without its client too
 			reported = time.Now()
 		}
 	}
@@ -182,6 +182,9 @@ func (b *bulkCopy) movePart(set string) error {
 	}
 	stop := b.s.out.withhold()
 	defer func() { b.withheld = append(b.withheld, stop()...) }()
+	if err := b.s.say(""); err != nil { // an earlier write error would end the part between its COPY and its EXPUNGE
+		return err
+	}
 
 	if !b.across && !b.s.canMoveInSteps(b.to) {
 		return b.moveInOneStep(set)

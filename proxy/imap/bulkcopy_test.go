@@ -55,6 +55,7 @@ const bulkMessages = 1000
 type bulkRig struct {
 	replica
 	source, target *stub
+	rig            *rig
 }
 
 // startBulk calls fault while the second part waits for the replica.
@@ -67,7 +68,7 @@ func startBulk(t *testing.T, verb string, fault func(*bulkRig)) (*bulkRig, *dial
 		}
 	}
 	r := rigOptions{config: []func(*Config){func(c *Config) { c.Replication = &b.replica }}}.make(t)
-	b.source, b.target = r.stubs["b1"], r.stubs["b2"]
+	b.rig, b.source, b.target = r, r.stubs["b1"], r.stubs["b2"]
 	b.target.add("bulk", "alice\tlrswite\t")
 
 	d := r.login("A", "alice")
@@ -88,7 +89,7 @@ func TestFailedBulkCopy(t *testing.T) {
 		"refused":     {func(b *bulkRig) { b.admit = errors.New("no replica") }, "x " + errNoReplica.Error(), false},
 		"unconfirmed": {func(b *bulkRig) { b.confirm = context.DeadlineExceeded }, "* BYE [UNAVAILABLE] The last command was not confirmed ...", false},
 		"an original is gone": {func(b *bulkRig) {
-			b.source.fail("NOOP", "TAG OK done")
+			b.silenceNoops()
 			b.source.mu.Lock()
 			defer b.source.mu.Unlock()
 			inbox := b.source.boxes["user.alice"]
@@ -130,5 +131,66 @@ func TestUnconfirmedPartKeepsItsOriginals(t *testing.T) {
 	d.expect("* BYE [UNAVAILABLE] ...")
 	if n := b.source.count("user.alice"); n != <-left || n+b.copies() <= bulkMessages {
 		t.Errorf(safety.Violation+"%d originals and %d copies", n, b.copies())
+	}
+}
+
+func (b *bulkRig) refuseNextPart() { b.target.fail("APPEND", "TAG NO [OVERQUOTA] full") }
+
+func TestUndoKeepsOnlyCopiesOfDeletedOriginals(t *testing.T) {
+	b, d := startBulk(t, "COPY", func(b *bulkRig) {
+		b.admit = errors.New("no replica")
+		b.silenceNoops()
+		deleted := []string{`\Deleted`}
+		b.target.change(func(s *stub) { s.boxes["bulk"].list[2].flags = deleted }) // as if it had been copied with the flag
+		b.source.change(func(s *stub) {
+			inbox := s.boxes["user.alice"]
+			inbox.list[1].flags, inbox.list[2].flags = deleted, deleted
+			inbox.list = inbox.list[1:]
+		})
+	})
+	d.expect("* BYE [UNAVAILABLE] The last command may have copied ...")
+	b.target.change(func(s *stub) {
+		if left := s.boxes["bulk"].list; len(left) != 2 || left[1].uid != 2 {
+			t.Errorf("%s%d copies are left, want the first two", safety.If(len(left) <= 2), len(left))
+		}
+	})
+}
+
+func TestUndoWaitsForTheReplica(t *testing.T) {
+	b, d := startBulk(t, "COPY", (*bulkRig).refuseNextPart)
+	d.expect("x NO [OVERQUOTA] ...")
+	if n := b.confirmations.Load(); n != 3 || b.copies() != 0 {
+		t.Errorf("%d confirmations for two parts and the undo; %d copies are left", n, b.copies())
+	}
+}
+
+func (b *bulkRig) failClientWrites() {
+	out := &b.rig.connsAt("b1")[0].s.out
+	out.Lock()
+	defer out.Unlock()
+	out.err = errors.New("broken pipe")
+}
+
+func TestUndoNeedsNoClient(t *testing.T) {
+	b, _ := startBulk(t, "COPY", func(b *bulkRig) {
+		b.refuseNextPart()
+		b.source.fail("NOOP", `* 1 FETCH (FLAGS (\Seen))\nTAG OK done`)
+		b.failClientWrites()
+	})
+	eventually(t, "the COPY is undone", func() bool { return b.confirmations.Load() == 3 && b.copies() == 0 })
+}
+
+func TestMoveBeginsNoPartWithoutItsClient(t *testing.T) {
+	b := &bulkCopy{s: &session{}}
+	b.s.out.err = errors.New("broken pipe")
+	if err := b.movePart("1:10"); !errors.Is(err, errClient) {
+		t.Errorf("got %v", err)
+	}
+}
+
+// silenceNoops keeps the stub from reporting an expunged message with EXISTS.
+func (b *bulkRig) silenceNoops() {
+	for range bulkMessages / undoBatch {
+		b.source.fail("NOOP", "TAG OK done")
 	}
 }
