@@ -31,7 +31,8 @@ type admission struct {
 
 	mu        sync.Mutex
 	admitted  int         // deliveries under way, including those that wait for their turn
-	waiting   []time.Time // since when each of them has waited for the replica, oldest first
+	queued    int         // those that wait for their turn
+	waiting   []time.Time // since when each delivery has waited for the replica, oldest first
 	turnBegan time.Time   // zero while the turn is free
 	turnEnded time.Time
 	// The last wait counts for as long again, because one barrier can release all deliveries at once.
@@ -40,7 +41,8 @@ type admission struct {
 }
 
 // overloaded reports whether too many deliveries are under way for the replica's speed. It needs a.mu.
-func (a *admission) overloaded(now time.Time, limit int) bool {
+// A turn includes Cyrus's own delivery time, so its length and its queue count only against list mail.
+func (a *admission) overloaded(now time.Time, limit int, list bool) bool {
 	var delay time.Duration
 	if now.Sub(a.lastEnded) < a.lastWait {
 		delay = a.lastWait
@@ -48,7 +50,10 @@ func (a *admission) overloaded(now time.Time, limit int) bool {
 	if len(a.waiting) > 0 {
 		delay = max(delay, now.Sub(a.waiting[0]))
 	}
-	if !a.turnBegan.IsZero() {
+	competing := a.admitted
+	if !list {
+		competing -= a.queued
+	} else if !a.turnBegan.IsZero() {
 		delay = max(delay, now.Sub(a.turnBegan))
 	}
 
@@ -59,7 +64,7 @@ func (a *admission) overloaded(now time.Time, limit int) bool {
 	if delay > 2*tolerated { // the MTA may divide its sessions among several frontends
 		limit = (limit + 1) / 2
 	}
-	return delay > tolerated && a.admitted > limit
+	return delay > tolerated && competing > limit
 }
 
 func (a *admission) locked(do func()) {
@@ -72,10 +77,10 @@ func (a *admission) enter() { a.locked(func() { a.admitted++ }) }
 func (a *admission) leave() { a.locked(func() { a.admitted-- }) }
 
 // leaveIfOverloaded is for a delivery that has entered. It reports whether that has left.
-func (a *admission) leaveIfOverloaded(limit int) bool {
+func (a *admission) leaveIfOverloaded(limit int, list bool) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	overloaded := a.overloaded(time.Now(), limit)
+	overloaded := a.overloaded(time.Now(), limit, list)
 	if overloaded {
 		a.admitted--
 	}
@@ -116,24 +121,26 @@ func (d *delivery) admit(a *admission, g *group) (leave func()) {
 		return func() {}
 	}
 
-	if a.enter(); d.sheds(a, g.server) {
+	if a.enter(); d.sheds(a, g) {
 		time.Sleep(recheckAfter)
-		if a.enter(); d.sheds(a, g.server) {
+		if a.enter(); d.sheds(a, g) {
 			return nil
 		}
 	}
-	if len(g.rcpts) < listRecipients {
+	if !g.isList() {
 		return a.leave
 	}
 	return d.awaitTurn(a, g)
 }
 
 // sheds is leaveIfOverloaded, unless there is no other backend whose mail would gain from that.
-func (d *delivery) sheds(a *admission, server mbox.Server) bool {
-	return !d.cfg.OnlyBackend(server) && a.leaveIfOverloaded(d.cfg.Limits.BackendConns)
+func (d *delivery) sheds(a *admission, g *group) bool {
+	return !d.cfg.OnlyBackend(g.server) && a.leaveIfOverloaded(d.cfg.Limits.BackendConns, g.isList())
 }
 
 func (d *delivery) awaitTurn(a *admission, g *group) (leave func()) {
+	a.locked(func() { a.queued++ })
+	defer a.locked(func() { a.queued-- })
 	if len(a.turn) > 0 {
 		g.releaseHold()
 	}
@@ -147,13 +154,15 @@ func (d *delivery) awaitTurn(a *admission, g *group) (leave func()) {
 		}
 
 		g.releaseHold()
-		if d.sheds(a, g.server) {
+		if d.sheds(a, g) {
 			return nil
 		}
 	}
 	a.leave()
 	return nil
 }
+
+func (g *group) isList() bool { return len(g.rcpts) >= listRecipients }
 
 func (g *group) releaseHold() {
 	if g.hold != nil {

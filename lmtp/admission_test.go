@@ -25,7 +25,24 @@ func TestOverloaded(t *testing.T) {
 		"between two turns":      {&admission{admitted: 20, lastWait: 2 * time.Second, lastEnded: now, turnEnded: now}, false},
 		"list mail that's stuck": {&admission{admitted: 20, turnBegan: ago(3500)}, true},
 	} {
-		if got := c.overloaded(now, 10); got != c.want {
+		if got := c.overloaded(now, 10, true); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}
+
+func TestOnlyReplicaWaitsDeferOrdinaryMail(t *testing.T) {
+	now := time.Now()
+	began := now.Add(-4 * time.Second)
+	for name, c := range map[string]struct {
+		*admission
+		want bool
+	}{
+		"long turn":    {&admission{admitted: 20, turnBegan: began}, false},
+		"queued lists": {&admission{admitted: 20, queued: 18, waiting: []time.Time{began}, turnBegan: began}, false},
+		"slow replica": {&admission{admitted: 20, queued: 2, waiting: []time.Time{began}, turnBegan: began}, true},
+	} {
+		if got := c.overloaded(now, 10, false); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}
