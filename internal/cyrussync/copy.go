@@ -233,7 +233,7 @@ func (p *Pair) update(ctx context.Context, f, old cyrusadmin.Folder, allowLarge 
 		case err != nil:
 			return round.failed(f.Name, at(p.Source, err))
 		case count <= LargeFolder, p.noBacklog && old.LastUID < f.LastUID:
-		case old.ModSeq > 1 && old.ModSeq < f.ModSeq && old.LastUID <= f.LastUID && f.LastUID-old.LastUID <= smallBacklog:
+		case p.leavesToXfer(f, old):
 			return nil
 		case allowLarge != nil && !allowLarge():
 			round.Postponed = append(round.Postponed, f.Name)
@@ -245,6 +245,13 @@ func (p *Pair) update(ctx context.Context, f, old cyrusadmin.Folder, allowLarge 
 		p.previous = func() error { return round.failed(f.Name, finish()) }
 	}
 	return round.failed(f.Name, err)
+}
+
+// leavesToXfer reports whether a large folder has changed only a little since it was copied. An unfinished copy may have stopped
+// at a corrupt file, which XFER would not name.
+func (p *Pair) leavesToXfer(f, old cyrusadmin.Folder) bool {
+	finished := old.ModSeq > 1 && !p.partial[f.UniqueID]
+	return finished && old.ModSeq < f.ModSeq && old.LastUID <= f.LastUID && f.LastUID-old.LastUID <= smallBacklog
 }
 
 // failed records a folder that the next round may complete, and returns any other error with the folder's name.

@@ -68,6 +68,7 @@ type Pair struct {
 	sourceHad map[string]mbox.Name         // the root's folders that the source has ever listed, by unique ID
 	named     map[mbox.Name]bool           // all names that they have had, and so all that were written at the target
 	unshared  map[string]cyrusadmin.Folder // those that have passed CheckUnshared, by unique ID
+	partial   map[string]bool              // those whose copy has stopped between two batches, by unique ID
 	sent      Traffic
 	part      pacing
 
@@ -104,7 +105,7 @@ func Open(ctx context.Context, d Dialer, source, target mbox.Server) (*Pair, err
 // Continue makes the Pair know the folders that an earlier one has seen at the same source. That one may be nil.
 func (p *Pair) Continue(earlier *Pair) {
 	if earlier != nil {
-		p.root, p.sourceHad, p.named = earlier.root, earlier.sourceHad, earlier.named
+		p.root, p.sourceHad, p.named, p.partial = earlier.root, earlier.sourceHad, earlier.named, earlier.partial
 	}
 }
 

@@ -108,12 +108,23 @@ func (p *Pair) sendFolder(ctx context.Context, f, old cyrusadmin.Folder) (finish
 		if err != nil {
 			return err
 		}
+		p.markPartial(f)
 		return apply()
 	})
 	if err != nil {
 		return nil, err
 	}
-	return send(goal)
+	if finish, err = send(goal); err == nil {
+		delete(p.partial, f.UniqueID) // all files have been read
+	}
+	return finish, err
+}
+
+func (p *Pair) markPartial(f cyrusadmin.Folder) {
+	if p.partial == nil {
+		p.partial = map[string]bool{}
+	}
+	p.partial[f.UniqueID] = true
 }
 
 // stageAll leaves the target ready to add the records to a folder, or fails.

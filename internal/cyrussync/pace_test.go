@@ -1,6 +1,10 @@
 package cyrussync
 
-import "testing"
+import (
+	"testing"
+
+	"murder/internal/cyrusadmin"
+)
 
 // XFER sends only the records above the modseq that a copy claims.
 func TestUnfinishedCopyClaimsNoUnsentChange(t *testing.T) {
@@ -12,5 +16,19 @@ func TestUnfinishedCopyClaimsNoUnsentChange(t *testing.T) {
 		if complete, resent := unsent.after(uid); complete != want.complete || resent != want.blocks*modSeqBlock {
 			t.Errorf("after UID %d: got %d and %d, want %+v", uid, complete, resent, want)
 		}
+	}
+}
+
+func TestUnfinishedCopyIsNotLeftToXfer(t *testing.T) {
+	f := cyrusadmin.Folder{UniqueID: "a", LastUID: 6000, ModSeq: 6000}
+	old := f.Partial(5900, 5900)
+	var first, next Pair
+	if !first.leavesToXfer(f, old) {
+		t.Error("a small backlog is copied")
+	}
+
+	first.markPartial(f)
+	if next.Continue(&first); next.leavesToXfer(f, old) {
+		t.Error("an unfinished copy is skipped")
 	}
 }
