@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -18,7 +19,8 @@ import (
 // master is a running Cyrus master.
 type master struct {
 	*os.Process
-	client int // the process ID of its sync_client when that was last seen
+	client    int       // the process ID of its sync_client when that was last seen
+	lastStart time.Time // of the master or, if later, of a sync_client
 }
 
 func (m *master) observe() (state, error) {
@@ -37,6 +39,9 @@ func (m *master) observe() (state, error) {
 
 	if !m.isClient(m.client) {
 		m.client, err = m.findClient()
+		if started := startTime(m.client); started.After(m.lastStart) {
+			m.lastStart = started
+		}
 	}
 	switch {
 	case m.client == 0:
@@ -118,6 +123,24 @@ func mayBeConnected(pid int) bool {
 		_, err := unix.Getxattr(file, "system.sockprotoname", protocol)
 		return err != nil || bytes.Contains(protocol, []byte("TCP"))
 	})
+}
+
+// startTime is up to a second late, because Linux rounds the boot time down. It is zero if the process has exited.
+func startTime(pid int) time.Time {
+	const startField, tick = 19, 10 * time.Millisecond // counted from the state: proc_pid_stat(5)
+	stat := readProc(pid, "stat")
+	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
+	system, err := os.ReadFile("/proc/stat")
+	if err != nil || len(fields) <= startField {
+		return time.Time{}
+	}
+
+	var ticks, boot int64
+	_, btime, _ := strings.Cut(string(system), "\nbtime ")
+	if _, err := fmt.Sscan(fields[startField]+" "+btime, &ticks, &boot); err != nil {
+		return time.Time{}
+	}
+	return time.Unix(boot+1, 0).Add(time.Duration(ticks+1) * tick)
 }
 
 func commandLine(pid int) []string { return strings.Split(readProc(pid, "cmdline"), "\x00") }

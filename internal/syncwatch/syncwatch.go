@@ -42,17 +42,12 @@ const (
 
 // policy decides from a series of observations.
 type policy struct {
-	// loaded is false while the master may not have read the entry. A reload must not start replication before the operator does.
-	loaded    bool
 	state     state
 	since     time.Time
 	reloadGap time.Duration
 }
 
 func (p *policy) observe(s state, now time.Time) action {
-	if s != missing || p.since.IsZero() {
-		p.loaded = s != unwanted
-	}
 	if s != p.state || p.since.IsZero() {
 		p.state, p.since = s, now
 	}
@@ -64,7 +59,7 @@ func (p *policy) observe(s state, now time.Time) action {
 	case s == disconnected:
 		p.since = now
 		return stopClient
-	case s == missing && p.loaded && lasted >= p.reloadGap:
+	case s == missing && lasted >= p.reloadGap:
 		p.since, p.reloadGap = now, min(2*max(p.reloadGap, patience), maxReloadGap)
 		return reloadMaster
 	}
@@ -81,7 +76,7 @@ func Run(ctx context.Context, pid int, log *slog.Logger) error {
 		return err
 	}
 
-	m, p := &master{Process: process}, &policy{}
+	m, p := &master{Process: process, lastStart: startTime(pid)}, &policy{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -105,6 +100,10 @@ func Run(ctx context.Context, pid int, log *slog.Logger) error {
 func (m *master) perform(a action, log *slog.Logger) error {
 	switch a {
 	case reloadMaster:
+		if err := checkReload(commandLine(m.Pid), m.lastStart); err != nil {
+			log.Warn("sync_client is not running; check cyrus.conf, then reload Cyrus's master", "err", err)
+			return nil
+		}
 		log.Warn("sync_client is not running; reloading Cyrus's master, which starts it")
 		return m.Signal(syscall.SIGHUP)
 	case stopClient:

@@ -1,6 +1,7 @@
 package syncwatch
 
 import (
+	"errors"
 	"net"
 	"os"
 	"os/exec"
@@ -17,7 +18,7 @@ func TestPolicy(t *testing.T) {
 		{"reloads that do not help", "mmmmmmmm", ".R.R...R"},
 		{"a reload that has helped", "cmmccmm", "..R...R"},
 		{"no connection", "cdddc", "..SS."},
-		{"an entry that the master has not read", "uummmcmm", ".......R"},
+		{"no entry", "uuu", "..."},
 	} {
 		var p policy
 		got, now := "", time.Now()
@@ -75,5 +76,56 @@ func TestOnlyTCPCountsAsAConnection(t *testing.T) {
 		}
 		in.Close()
 		child.Wait()
+	}
+}
+
+func TestCheckReload(t *testing.T) {
+	dir := t.TempDir()
+	err := errors.Join(os.Mkdir(dir+"/libexec", 0o700), os.Mkdir(dir+"/sbin", 0o700), os.Symlink("libexec/master", dir+"/cyrmaster"))
+	for name, mode := range map[string]os.FileMode{"libexec/master": 0o700, "libexec/imapd": 0o700, "sbin/sync_client": 0o700, "sbin/text": 0o600} {
+		err = errors.Join(err, os.WriteFile(dir+"/"+name, nil, mode))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	conf := dir + "/cyrus.conf"
+	args := []string{dir + "/cyrmaster", "-M", conf}
+	for _, c := range []struct {
+		section, program string
+		safe             bool
+	}{
+		{"SERVICES", "imapd", true},
+		{"SERVICES", "nntpd", false},
+		{"DAEMON", "sync_client", true},
+		{"DAEMON", dir + "/sbin/sync_client", true},
+		{"DAEMON", dir + "/sync_client", false},
+		{"DAEMON", "text", false},
+		{"EVENTS", "missing", true},
+	} {
+		if err := os.WriteFile(conf, []byte(c.section+" {\ns cmd="+c.program+"\n}\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := checkReload(args, time.Now().Add(time.Hour)); (err == nil) != c.safe {
+			t.Errorf("%+v: got %v", c, err)
+		}
+		if err := checkReload(args, time.Now().Add(-time.Hour)); err == nil {
+			t.Errorf("%+v: a file that is newer than the master would be loaded", c)
+		}
+	}
+}
+
+func TestStartTime(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("needs /proc")
+	}
+	before, child := time.Now(), exec.Command("true")
+	if err := child.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer child.Wait()
+
+	if got := startTime(child.Process.Pid); got.Before(before) || time.Until(got) > 2*time.Second {
+		t.Errorf("got %v for a process started at %v", got, before)
 	}
 }
