@@ -22,6 +22,8 @@ var ErrNotAdmin = errors.New("the login is not an administrator there")
 type Client struct {
 	// SeenSkipped is where callers note the users for whom SetSeen has returned ErrTooLong.
 	SeenSkipped []mbox.UserID
+	// Guard, if set, runs directly before replication commands are sent. Its error prevents them.
+	Guard func() error
 
 	conn  *imapclient.Conn
 	ns    mbox.Namespace
@@ -36,6 +38,13 @@ type Client struct {
 
 // New returns a client for a connection that acts as no other user. The caller closes the connection.
 func New(conn *imapclient.Conn, ns mbox.Namespace) *Client { return &Client{conn: conn, ns: ns} }
+
+func (c *Client) checkGuard() error {
+	if c.Guard == nil {
+		return nil
+	}
+	return c.Guard()
+}
 
 // external returns a name as an administrator writes it.
 func (c *Client) external(name mbox.Name) (mbox.Extern, error) {

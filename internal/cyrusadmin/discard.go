@@ -125,6 +125,10 @@ func (c *Client) HiddenName(name mbox.Name) mbox.Name {
 
 // applyAll sends commands in one write, and returns the first refusal.
 func (c *Client) applyAll(ctx context.Context, commands ...string) error {
+	if err := c.checkGuard(); err != nil {
+		return err
+	}
+
 	return c.conn.Pipeline(ctx, slices.Values(commands), syncTimeout, func(_ int, _ []string, refusal *imapclient.StatusError) error {
 		if refusal != nil {
 			return refusal

@@ -2,7 +2,6 @@ package cyrusadmin
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"murder/internal/mbox"
@@ -30,11 +29,22 @@ func (c *Client) FolderLimit(ctx context.Context, name mbox.Name) (Quota, error)
 	return Quota{}, nil
 }
 
-// WithoutLimit lifts a quota of a replica during a change. Replication ignores all limits except that on folders, which Cyrus
-// checks for each new name (mboxlist.c, mboxlist_create_namecheck).
-func (c *Client) WithoutLimit(ctx context.Context, q Quota, change func() error) error {
+// RenameBeyondLimit is LocalRename in spite of a quota from FolderLimit.
+func (c *Client) RenameBeyondLimit(ctx context.Context, limit Quota, f Folder, to mbox.Name) error {
+	return c.withoutLimit(ctx, limit, []byte(renameCommand(f, to)))
+}
+
+// CreateBeyondLimit creates an empty copy of a folder in spite of a quota from FolderLimit.
+func (c *Client) CreateBeyondLimit(ctx context.Context, limit Quota, f Folder) error {
+	return c.applyFolder(ctx, limit, f.Partial(0, 1), nil)
+}
+
+// withoutLimit lifts a quota of a replica during a change. Replication ignores all limits except that on folders, which Cyrus
+// checks for each new name (mboxlist.c, mboxlist_create_namecheck). The command that restores the quota is sent with the others,
+// so a coordinator cannot fail between them.
+func (c *Client) withoutLimit(ctx context.Context, q Quota, change []byte) error {
 	if q.Root == "" {
-		return change()
+		return c.sync(ctx, rawCommand(change), nil)
 	}
 
 	words, others := strings.Fields(q.Limits), Quota{Root: q.Root}
@@ -43,8 +53,9 @@ func (c *Client) WithoutLimit(ctx context.Context, q Quota, change func() error)
 			others.Limits += " " + resource + " " + words[i]
 		}
 	}
-	if err := c.SetQuotaLimits(ctx, others); err != nil {
+
+	if err := c.checkGuard(); err != nil {
 		return err
 	}
-	return errors.Join(change(), c.SetQuotaLimits(ctx, q))
+	return c.conn.RunTogether(ctx, syncTimeout, quotaCommand(others), string(change), quotaCommand(q))
 }

@@ -267,7 +267,11 @@ func (c *Client) QuotaLimits(ctx context.Context, root mbox.Name) (q Quota, err 
 
 // SetQuotaLimits creates or changes a quota root.
 func (c *Client) SetQuotaLimits(ctx context.Context, q Quota) error {
-	return c.sync(ctx, syncCommand("SYNCAPPLY QUOTA %%(ROOT %s%s)", quote(q.Root), q.Limits), nil)
+	return c.sync(ctx, syncCommand("%s", quotaCommand(q)), nil)
+}
+
+func quotaCommand(q Quota) string {
+	return fmt.Sprintf("SYNCAPPLY QUOTA %%(ROOT %s%s)", quote(q.Root), q.Limits)
 }
 
 // Version is a Cyrus release: major, minor and patch. It is zero if the backend hides it (serverinfo).

@@ -39,6 +39,10 @@ func rawCommand(text []byte) *imapclient.Command {
 
 // sync runs a replication command and calls each, unless it is nil, with the name and value of every response.
 func (c *Client) sync(ctx context.Context, cmd *imapclient.Command, each func(kind string, d *dlist) error) error {
+	if err := c.checkGuard(); err != nil {
+		return err
+	}
+
 	var handle func(*imapclient.Response) error
 	if each != nil {
 		in := bufio.NewReader(nil)
@@ -299,12 +303,16 @@ var ErrChecksum = errors.New("the checksums differ")
 // Apply creates or updates a folder without telling the map. The files of new messages that are not expunged must have been
 // staged on the folder's partition: Cyrus aborts otherwise (sync_support.c, sync_apply_mailbox).
 func (c *Client) Apply(ctx context.Context, f Folder, records []Record) error {
+	return c.applyFolder(ctx, Quota{}, f, records)
+}
+
+func (c *Client) applyFolder(ctx context.Context, limit Quota, f Folder, records []Record) error {
 	if err := c.enableSieveFolders(ctx); err != nil {
 		return err
 	}
 	text := f.appendTo([]byte("SYNCAPPLY LOCAL_MAILBOX "), records)
 	for attempt := 1; ; attempt++ {
-		err := c.sync(ctx, rawCommand(text), nil)
+		err := c.withoutLimit(ctx, limit, text)
 		refusal, refused := errors.AsType[*imapclient.StatusError](err)
 		if refused && strings.Contains(refusal.Text, "IMAP_SYNC_CHECKSUM") {
 			if f.convModSeq == 0 || f.convModSeq >= f.ModSeq {
@@ -313,7 +321,7 @@ func (c *Client) Apply(ctx context.Context, f Folder, records []Record) error {
 			// An undeleted folder's XCONVMODSEQ is below the one that Cyrus gives a new copy. It is optional (sync_support.c,
 			// sync_apply_mailbox), and replication raises the original's later (mailbox_full_update).
 			f.convModSeq = 0
-			return c.Apply(ctx, f, records)
+			return c.applyFolder(ctx, limit, f, records)
 		}
 		if refused && strings.Contains(refusal.Text, "IMAP_MAILBOX_MOVED") {
 			if attempt == 1 {

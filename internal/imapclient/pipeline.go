@@ -3,8 +3,11 @@ package imapclient
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
+	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -19,6 +22,23 @@ const pipelineBytes = 16 << 10
 // order. refusal is nil after OK. Literals in commands must be non-synchronizing. timeout limits each batch. Any error,
 // also from handle, closes the connection.
 func (c *Conn) Pipeline(ctx context.Context, commands iter.Seq[string], timeout time.Duration,
+	handle func(i int, untagged []string, refusal *StatusError) error) error {
+	return c.pipeline(ctx, commands, pipelineBytes, timeout, handle)
+}
+
+// RunTogether sends a few commands of any size before it reads a response. It reads all responses, and returns the refusals.
+func (c *Conn) RunTogether(ctx context.Context, timeout time.Duration, commands ...string) error {
+	var refusals error
+	err := c.pipeline(ctx, slices.Values(commands), math.MaxInt, timeout, func(_ int, _ []string, refusal *StatusError) error {
+		if refusal != nil {
+			refusals = errors.Join(refusals, refusal)
+		}
+		return nil
+	})
+	return errors.Join(err, refusals)
+}
+
+func (c *Conn) pipeline(ctx context.Context, commands iter.Seq[string], batchBytes int, timeout time.Duration,
 	handle func(i int, untagged []string, refusal *StatusError) error) error {
 	defer c.Net.SetDeadline(time.Time{})
 	var batch []string
@@ -50,7 +70,7 @@ func (c *Conn) Pipeline(ctx context.Context, commands iter.Seq[string], timeout 
 				c.Net.Close()
 				return ErrMultipleCommands
 			}
-			if batch, size = append(batch, cmd), size+len(cmd); size >= pipelineBytes {
+			if batch, size = append(batch, cmd), size+len(cmd); size >= batchBytes {
 				if err := flush(); err != nil {
 					return err
 				}

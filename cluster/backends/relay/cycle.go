@@ -130,6 +130,17 @@ func chains(pending map[mbox.Name]pendingRename, allowed func(pendingRename) boo
 	return list
 }
 
+// skipRenamedUsers leaves an inbox to Cyrus, because a user has more than mailboxes. The user's folders stay with the inbox.
+func skipRenamedUsers(pending map[mbox.Name]pendingRename) {
+	inboxes := map[mbox.Name]bool{}
+	for from, r := range pending {
+		inboxes[from], inboxes[r.to] = from.IsInbox(), r.to.IsInbox()
+	}
+	maps.DeleteFunc(pending, func(from mbox.Name, r pendingRename) bool {
+		return inboxes[fsm.MoveRoot(from)] || inboxes[fsm.MoveRoot(r.to)]
+	})
+}
+
 // resolveCycles renames the replica's folders that are in a cycle with one of the sorted names. It does other renames only among
 // those names and for one owner, because two users' folders can have one unique ID.
 func (c *session) resolveCycles(names []mbox.Name) {
@@ -144,11 +155,9 @@ func (c *session) resolveCycles(names []mbox.Name) {
 		if err != nil {
 			return err
 		}
+		skipRenamedUsers(pending)
 
 		for _, cycle := range cycles(pending) {
-			if !c.lease.valid() {
-				return errNoLease
-			}
 			if err := replica.RotateNames(ctx, cycle); err != nil {
 				return err
 			}
@@ -156,9 +165,6 @@ func (c *session) resolveCycles(names []mbox.Name) {
 		}
 
 		for _, r := range chains(pending, allowed) {
-			if !c.lease.valid() {
-				return errNoLease
-			}
 			if err := replica.LocalRename(ctx, r.copied, r.to); err != nil {
 				return err
 			}

@@ -28,3 +28,15 @@ func TestOrderOfRenames(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestRenamedUsersAreSkipped(t *testing.T) {
+	pending := map[mbox.Name]pendingRename{}
+	for a, b := range map[mbox.Name]mbox.Name{"user.al": "user.bo", "user.al.x": "user.bo.x", "user.cy.x": "user.di.x"} {
+		pending[a], pending[b] = pendingRename{cyrusadmin.Folder{Name: a}, b}, pendingRename{cyrusadmin.Folder{Name: b}, a}
+	}
+
+	skipRenamedUsers(pending)
+	if len(pending) != 2 || pending["user.cy.x"].to != "user.di.x" {
+		t.Errorf("got %v", pending)
+	}
+}

@@ -165,3 +165,15 @@ func TestSessionsEndWithTheirLease(t *testing.T) {
 		}
 	}
 }
+
+func TestNoWriteWithoutALease(t *testing.T) {
+	s := newService(t)
+	socket, _ := net.Pipe()
+	out := transfer{session: newSession(s, socket)}
+	for _, left := range []time.Duration{0, time.Hour} { // a later lease does not cover the session
+		s.lease.until.Store(new(time.Now().Add(left)))
+		if _, err := out.Write([]byte("APPLY UNUSER kim\r\n")); !errors.Is(err, errNoLease) {
+			t.Errorf("with %v left: got %v", left, err)
+		}
+	}
+}

@@ -29,9 +29,6 @@ func (c *session) removeOldKeywords(name mbox.Name) {
 			return err
 		}
 
-		if !c.lease.valid() {
-			return errNoLease
-		}
 		return replica.Apply(ctx, copied, changed)
 	})
 	if err != nil {

@@ -51,6 +51,15 @@ func (l *lease) valid() bool {
 	return until != nil && now.Before(*until) && now.Round(0).Before(until.Round(0))
 }
 
+// checkLease must directly precede each write to the replica, because this process may have waited or been paused. The lease comes
+// first: a renewal cuts the sessions that it does not cover.
+func (c *session) checkLease() error {
+	if !c.lease.valid() {
+		c.cut(errNoLease)
+	}
+	return context.Cause(c.ctx)
+}
+
 func (s *Service) renew(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, renewLimit)
 	defer cancel()

@@ -186,7 +186,11 @@ func (p *placement) rename(ctx context.Context, r pendingRename) error {
 	if err != nil {
 		return err
 	}
-	return p.change(ctx, r.to, limit, func() error { return p.target.LocalRename(ctx, r.copied, r.to) })
+	if err := p.target.RenameBeyondLimit(ctx, limit, r.copied, r.to); err != nil {
+		return err
+	}
+	p.recordPlaced(r.to)
+	return nil
 }
 
 // createBeyondLimit leaves the messages to sync_client.
@@ -195,16 +199,14 @@ func (p *placement) createBeyondLimit(ctx context.Context, original cyrusadmin.F
 	if err != nil || limit.Root == "" {
 		return err
 	}
-	return p.change(ctx, original.Name, limit, func() error { return p.target.Apply(ctx, original.Partial(0, 1), nil) })
-}
-
-func (p *placement) change(ctx context.Context, name mbox.Name, limit cyrusadmin.Quota, apply func() error) error {
-	if !p.lease.valid() {
-		return errNoLease
-	}
-	if err := p.target.WithoutLimit(ctx, limit, apply); err != nil {
+	if err := p.target.CreateBeyondLimit(ctx, limit, original); err != nil {
 		return err
 	}
+	p.recordPlaced(original.Name)
+	return nil
+}
+
+func (p *placement) recordPlaced(name mbox.Name) {
 	p.host.Log.Info("gave a folder its name on the replica", "backend", p.backend, "mailbox", name)
 
 	// This is progress, so the pause before the next attempt must not grow.
@@ -212,5 +214,4 @@ func (p *placement) change(ctx context.Context, name mbox.Name, limit cyrusadmin
 	defer p.mu.Unlock()
 	b := p.historyOf(p.backend)
 	b.stuck.count = min(b.stuck.count, 1)
-	return nil
 }

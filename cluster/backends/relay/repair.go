@@ -33,10 +33,20 @@ func (c *session) withPair(do func(ctx context.Context, backend, replica *cyrusa
 	}
 	defer backend.Close()
 
-	replica, err := c.admin.Dial(ctx, c.replica)
+	replica, err := c.dialForRepair(ctx)
 	if err != nil {
 		return err
 	}
 	defer replica.Close()
 	return do(ctx, backend, replica)
+}
+
+// dialForRepair returns a client that changes the replica only while the session may.
+func (c *session) dialForRepair(ctx context.Context) (*cyrusadmin.Client, error) {
+	replica, err := c.admin.Dial(ctx, c.replica)
+	if err != nil {
+		return nil, err
+	}
+	replica.Guard = c.checkLease
+	return replica, nil
 }

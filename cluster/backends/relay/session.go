@@ -127,11 +127,7 @@ func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 		if n == 0 {
 			return err
 		}
-		// Checked for each write, because this process may have been paused since the last one.
-		if !c.lease.valid() {
-			return errNoLease
-		}
-		if err := c.ctx.Err(); err != nil {
+		if err := c.checkLease(); err != nil {
 			return err
 		}
 		if c.isAbandoned() {
@@ -144,6 +140,9 @@ func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 			if err := c.inspect(r); err != nil {
 				return err
 			}
+		}
+		if err := c.checkLease(); err != nil { // inspect can outlast a failover
+			return err
 		}
 		c.followUploads(buf[:n])
 

@@ -52,6 +52,10 @@ func (t *transfer) forwarded(requests []csync.Request) {
 }
 
 func (t *transfer) Write(data []byte) (int, error) {
+	if err := t.session.checkLease(); err != nil { // a test file can delay the rest of its command
+		return 0, err
+	}
+
 	t.session.dialogue.extend(time.Now()) // a large test file on a slow link is no silence
 	n, err := t.conn.Write(data)
 	t.bytes.Add(float64(n))

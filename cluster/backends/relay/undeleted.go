@@ -50,7 +50,7 @@ func (c *session) release(name mbox.Name) (bool, error) {
 		return false, err
 	}
 
-	replica, err := c.admin.Dial(c.ctx, c.replica) // a listing can exceed queryLimit
+	replica, err := c.dialForRepair(c.ctx) // a listing can exceed queryLimit
 	if err != nil {
 		return false, err
 	}
@@ -78,9 +78,6 @@ func (c *session) repeatRename(replica *cyrusadmin.Client, copied, original cyru
 	undone := mbox.Unwitnessed(tombstone.Session) // by a restore of the backend
 	if !renamed || undone || original.Name.IsInbox() || copied.Name.IsInbox() {
 		return false, nil
-	}
-	if !c.lease.valid() {
-		return false, errNoLease
 	}
 
 	err := replica.LocalRename(c.ctx, copied, original.Name)
