@@ -80,7 +80,7 @@ var doors = map[string]int{
 	"cluster/backends/syncrep":    27,
 	"cluster/userstatus":          9,
 
-	"cluster/backends/replication": 43,
+	"cluster/backends/replication": 42,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is

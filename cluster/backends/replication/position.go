@@ -53,11 +53,6 @@ func (p Position) Equal(other Position) bool {
 	return p.identity == other.identity && p.acl == other.acl && p.messages().SameMessages(other.messages())
 }
 
-// SameMailbox reports whether both copies exist, and agree in their unique ID and UIDVALIDITY.
-func (p Position) SameMailbox(other Position) bool {
-	return p.identity != "" && p.identity == other.identity && p.validity == other.validity
-}
-
 func (p Position) messages() cyrusadmin.Folder {
 	return cyrusadmin.Folder{UIDValidity: p.validity, LastUID: p.lastUID, ModSeq: p.modSeq, CRC: p.crc, AnnotationCRC: p.annotationCRC}
 }

@@ -185,7 +185,7 @@ func (w *worker) settle(ctx context.Context, p pair, suspects []mbox.Name) (busy
 	if err != nil {
 		return nil, nil, err
 	}
-	diverged, err := p.onBoth(ctx, different)
+	diverged, err := p.mergeable(ctx, different)
 	if err != nil || len(diverged) == 0 {
 		return busy, different, err
 	}
@@ -203,14 +203,19 @@ func (w *worker) settle(ctx context.Context, p pair, suspects []mbox.Name) (busy
 	return append(busy, changing...), different, err
 }
 
-// onBoth returns the names that are the same mailbox on both servers. Replicating another could stop sync_client.
-func (p pair) onBoth(ctx context.Context, names []mbox.Name) ([]mbox.Name, error) {
-	copies, err := read(ctx, p.replica, names)
+// mergeable returns the names whose copies differ only in their messages.
+func (p pair) mergeable(ctx context.Context, names []mbox.Name) (found []mbox.Name, err error) {
+	copies, err := p.replica.States(ctx, names)
 	if err != nil {
 		return nil, err
 	}
-	originals, err := read(ctx, p.backend, names)
-	return slices.DeleteFunc(slices.Clone(names), func(n mbox.Name) bool { return !originals[n].SameMailbox(copies[n]) }), err
+	originals, err := p.backend.States(ctx, names)
+	for _, f := range originals {
+		if slices.ContainsFunc(copies, f.CanMerge) {
+			found = append(found, f.Name)
+		}
+	}
+	return found, err
 }
 
 // recheck compares mailboxes again. One that stays the same while a marker passes must be equal on the replica.
