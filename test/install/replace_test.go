@@ -18,6 +18,12 @@ func TestReplaceLostServer(t *testing.T) {
 		s.coordinator.until("", "murderctl backend replica sync backend1.example.org prefer")
 		s.coordinator.until(protected, "murderctl backend replica list")
 	})
+	s.step("a sync_client that the master has disabled", func() {
+		lost.until("running", "systemctl show --property SubState murder-sync-watch")
+		lost.run("while kill -9 $(pidof sync_client); do sleep 1; done")
+		lost.until("", "pidof sync_client")
+		s.coordinator.until(protected, "murderctl backend replica list")
+	})
 
 	next := s.g.steps("runbooks/failover.md", "Replace a lost server")
 	invite := strings.NewReplacer("be1r", "replica1.example.org", "be1", "backend1.example.org").Replace(strings.TrimSpace(next()))
