@@ -10,7 +10,7 @@ import (
 
 func TestOverloaded(t *testing.T) {
 	now := time.Now()
-	ago := func(millis time.Duration) time.Time { return now.Add(-millis * time.Millisecond) }
+	ago := func(millis int) time.Time { return now.Add(-time.Duration(millis) * time.Millisecond) }
 	for name, c := range map[string]struct {
 		*admission
 		want bool
