@@ -5,6 +5,8 @@ package differential
 import (
 	"cmp"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,6 +32,7 @@ type pair struct {
 	sessions         map[string]*imapline.Conn
 	expired          bool // the replica has run a job that expunges
 	jobOutput        string
+	trace            []string      // the steps with their responses
 	patience         time.Duration // of a check
 }
 
@@ -139,4 +142,19 @@ func (p *pair) diagnosis() string {
 
 	report, _ := p.murderctl("doctor") // it fails if it finds a problem
 	return strings.Join(append(lines, "doctor:", report), "\n")
+}
+
+// saveEvidence keeps all logs of a failure, because the same script may pass with other timing.
+func (p *pair) saveEvidence(played script, failure error) {
+	if os.Getenv("MURDER_EVIDENCE") == "" {
+		return
+	}
+	dir := filepath.Join(os.Getenv("MURDER_EVIDENCE"), strings.Split(p.t.Name(), "/")[1])
+	must(p.t, os.MkdirAll(dir, 0o750))
+
+	files := map[string][]string{"failure": {failure.Error()}, "script": played, "responses": p.trace,
+		"backend": p.backend.Log(), "replica": p.replica.Log(), "cluster": {p.cluster.Logs(10_000)}}
+	for name, lines := range files {
+		must(p.t, os.WriteFile(filepath.Join(dir, name+".txt"), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
+	}
 }

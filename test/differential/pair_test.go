@@ -131,6 +131,7 @@ func play(t *testing.T, s script) (played script, err error) {
 		}
 		if err != nil {
 			err = fmt.Errorf("%w\n%s", err, p.diagnosis())
+			p.saveEvidence(played, err)
 		}
 	})
 	return played, err
@@ -147,9 +148,7 @@ func (p *pair) playStep(line string) error {
 	if err != nil {
 		response = err.Error()
 	}
-	if os.Getenv("MURDER_TRACE") != "" {
-		p.t.Logf("%s %s => %.100q", began.Format("04:05.0"), step, response)
-	}
+	p.trace = append(p.trace, fmt.Sprintf("%s %s => %.100q", began.Format("04:05.0"), step, response))
 
 	switch {
 	case !strings.HasPrefix(response, want):
