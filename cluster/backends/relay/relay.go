@@ -228,8 +228,8 @@ func (s *Service) admit(c *session, login *csync.Login) {
 		return
 	}
 	defer replica.Close()
-	client.QuoteKeywords()
-	replica.QuoteKeywords()
+	client.RepairNIL()
+	replica.RepairNIL()
 	c.relay(client, replica)
 }
 
