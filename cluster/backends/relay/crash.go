@@ -122,6 +122,7 @@ func (c *session) recordHangUp(replica io.Writer) {
 			c.recordCrash(refused.Request, refused)
 		case withinBatch:
 			c.recordCrash(last, nil)
+			c.raiseSharedModSeqs(append(c.lookup.listed(), mbox.Name(last.Mailbox)))
 		case refused != nil:
 			c.recordFailure(refused, time.Now())
 		}
