@@ -45,7 +45,7 @@ func (s *session) remove(c *command) error {
 		s.special.forget()
 		s.mapChanged()
 		if !partly { // else some of them are there
-			s.removeGhosts(gone)
+			s.removeGhosts(s.followRewrites(gone))
 		}
 	}
 	return s.tagged(c, x)
@@ -64,6 +64,30 @@ func (s *session) deletedWith(e mbox.Entry) []mbox.Entry {
 		return len(list) < 100_000
 	})
 	return list
+}
+
+// followRewrites returns the present records of deleted mailboxes, where the deletion itself has rewritten them. Cyrus 3.12
+// activates a mailbox while it removes its annotations (mboxlist.c, mboxlist_deletemailbox). That changes a record to which a
+// RENAME gave no partition. Only the backend can tell it from a new mailbox with that name.
+func (s *session) followRewrites(gone []mbox.Entry) []mbox.Entry {
+	view := s.cfg.Directory.View()
+	for i, was := range gone {
+		now, _ := view.Get(was.Name)
+		rewritten := now.State == mbox.Active && now.Index != was.Index && now.Location.Server() == was.Location.Server()
+		ext, named := s.view.External(was.Name)
+		if !rewritten || !named || now.ACL != was.ACL { // other rights could hide it
+			continue
+		}
+
+		x := &exchange{take: func(line []byte) bool { return bytes.HasPrefix(line, []byte("* MYRIGHTS ")) }}
+		err := s.ask(now.Location.Server(), true, x, func(tag string) []byte {
+			return append(appendName([]byte(tag+" MYRIGHTS"), string(ext)), "\r\n"...)
+		})
+		if err == nil && isMissing(x.tagged) {
+			gone[i] = now
+		}
+	}
+	return gone
 }
 
 // removeGhosts takes mailboxes off the map that their backend has deleted without telling, unless
