@@ -14,8 +14,12 @@ import (
 )
 
 // A large COPY or MOVE to a synchronous backend runs in parts, each of which waits for the replica (package bulk). The client gets
-// one COPYUID. A COPY that fails is undone (bulkundo.go). A MOVE that fails keeps what it has moved (RFC 6851 section 3.3), so
-// it never needs quota for more than one part.
+// one COPYUID. A MOVE that fails keeps what it has moved (RFC 6851 section 3.3), so it never needs quota for more than one part.
+//
+// A COPY is all or nothing (RFC 9051 section 6.4.7), but its copies are never removed: another client may have seen them, and may
+// delete the originals at any later time. So it begins only if no refusal is expected (bulkcheck.go), and then runs to its end.
+//
+// Cyrus: nothing shows that a message has not been seen. \Recent is kept for each user, and ignores EXAMINE (index.c, index_writeseen).
 
 // progressEvery keeps a client from timing out.
 const progressEvery = 10 * time.Second
@@ -23,18 +27,23 @@ const progressEvery = 10 * time.Second
 var (
 	errInterrupted   = no("UNAVAILABLE", "The command was interrupted for maintenance, try again")
 	errTargetChanged = no("UNAVAILABLE", "The destination mailbox was replaced during the command")
+	// errPartlyCopied ends the session without a tagged response, because NO would claim that nothing was copied.
+	errPartlyCopied = errors.New("a failed COPY may have left copies")
 )
 
 // bulkCopy is one such command.
 type bulkCopy struct {
 	s      *session
 	src    *conn
+	dst    *conn // of a COPY; src unless across is set
 	to     mbox.Entry
 	ext    string // the destination, as the client named it
 	across bool   // it is on another server
 	move   bool
 
 	list     originals
+	sizer    bulk.Sizer
+	reported time.Time // when the client was last sent the progress
 	begun    int       // how many of them have been part of a command
 	stored   []copyUID // one for each part that has stored messages
 	withheld []byte    // the responses to a MOVE, which must follow its COPYUID (RFC 6851 section 4.3)
@@ -46,7 +55,7 @@ func (s *session) planBulk(c *command, set, ext string, to mbox.Entry) (*bulkCop
 	if !s.cfg.Replication.Synchronous(server) || !src.mayBeMany(set) {
 		return nil, nil
 	}
-	if undoable := s.rights(to).Has(mbox.Read | mbox.DeleteMsg | mbox.Expunge); !undoable && !c.removes() {
+	if !c.removes() && s.srv.partial.has(to.Name) {
 		return nil, nil
 	}
 
@@ -54,25 +63,91 @@ func (s *session) planBulk(c *command, set, ext string, to mbox.Entry) (*bulkCop
 	if err != nil || list.cost() <= maxUnpaced {
 		return nil, err
 	}
-	return &bulkCopy{s: s, src: src, to: to, ext: ext, across: !s.srv.same(server, src.server), move: c.removes(), list: list}, nil
+
+	b := &bulkCopy{s: s, src: src, to: to, ext: ext, across: !s.srv.same(server, src.server), move: c.removes(), list: list, reported: time.Now()}
+	if b.across {
+		if err := s.mayCopy(to, b.move); err != nil {
+			return nil, err
+		}
+	}
+	if b.move {
+		return b, nil
+	}
+
+	if err := b.connect(); err != nil {
+		return nil, err
+	}
+	if fits, err := b.fitsQuota(); !fits {
+		return nil, err
+	}
+	return b, nil
+}
+
+func (b *bulkCopy) connect() (err error) {
+	if b.dst = b.src; b.across {
+		b.dst, err = b.s.to(b.to.Location.Server())
+	}
+	return err
 }
 
 func (b *bulkCopy) run() error {
+	defer b.src.postponeDrain()()
+	if b.move {
+		return b.runMove()
+	}
+	return b.runCopy()
+}
+
+func (b *bulkCopy) runCopy() error {
 	if b.across {
-		if err := b.s.mayCopy(b.to, b.move); err != nil {
+		if err := b.dryRun(); err != nil {
 			return err
 		}
-	}
-	defer b.src.postponeDrain()()
-
-	if !b.move {
-		if err := b.eachPart(b.copyPart); err != nil {
-			return b.undo(err)
+		if err := b.connect(); err != nil {
+			return err
 		}
-		return okCode(joinCopyUIDs(b.stored), "Completed")
+		defer b.dst.postponeDrain()() // a switchover allows no new connection
 	}
+	b.s.copying.Store(true)
+	defer b.s.copying.Store(false)
 
-	err := b.eachPart(b.movePart)
+	switch unconfirmed, err := b.copyAll(); {
+	case err != nil && (len(b.stored) > 0 || errors.Is(err, errLost)):
+		b.s.srv.partial.add(b.to.Name)
+		return fmt.Errorf("%w in %q: %w", errPartlyCopied, b.to.Name, err)
+	case err != nil:
+		return err
+	case unconfirmed != nil:
+		return unconfirmed
+	}
+	return okCode(joinCopyUIDs(b.stored), "Completed")
+}
+
+// copyAll stores the rest at once if the replica fails, or if maintenance waits. Like a single command, a COPY is admitted only
+// once, but it sends nothing more to a backend that has been fenced.
+func (b *bulkCopy) copyAll() (unconfirmed, err error) {
+	destination := b.s.srv.station(b.dst.server)
+	for b.begun < len(b.list) {
+		if b.s.srv.fencedSince(destination) {
+			return unconfirmed, locate.ErrFenced
+		}
+
+		limit := b.sizer.Limit()
+		if unconfirmed != nil || b.isAwaited() {
+			limit = math.MaxInt64
+			b.s.log().Info("the rest of a COPY is not paced", "done", b.begun, "messages", len(b.list), "to", b.to.Name)
+		}
+		if err := b.nextPart(limit, b.copyPart); errors.Is(err, errUnreplicated) {
+			unconfirmed = err
+		} else if err != nil {
+			return unconfirmed, err
+		}
+	}
+	return unconfirmed, nil
+}
+
+func (b *bulkCopy) runMove() error {
+	err := b.moveAll()
 	if errors.Is(err, errUnreplicated) {
 		return err
 	}
@@ -86,48 +161,47 @@ func (b *bulkCopy) run() error {
 	return ok("Completed")
 }
 
-// eachPart calls store with the UIDs of each part. store must wait for the replica.
-func (b *bulkCopy) eachPart(store func(set string) error) error {
-	var sizer bulk.Sizer
-	for reported := time.Now(); b.begun < len(b.list); {
-		limit, err := b.nextLimit(sizer.Limit())
-		if err != nil {
+func (b *bulkCopy) moveAll() error {
+	for b.begun < len(b.list) {
+		if err := b.s.admitWrite(b.to.Location.Server()); err != nil {
 			return err
 		}
-
-		part, began := b.list[b.begun:].part(limit), time.Now()
-		b.begun += len(part)
-		if err := store(part.uidSet()); err != nil {
+		if b.isAwaited() {
+			return errInterrupted
+		}
+		if err := b.nextPart(b.sizer.Limit(), b.movePart); err != nil {
 			return err
-		}
-		if n := len(b.stored); n > 1 && b.stored[n-1].validity != b.stored[0].validity {
-			return errTargetChanged
-		}
-		sizer.Record(part.cost(), time.Since(began))
-
-		if time.Since(reported) >= progressEvery {
-			_ = b.s.say(fmt.Sprintf("* OK %d of %d messages done\r\n", b.begun, len(b.list))) // a COPY finishes without its client too
-			reported = time.Now()
 		}
 	}
 	return nil
 }
 
-// nextLimit returns the size of the next part. A move, a switchover or a shutdown leaves only seconds, in which the destination
-// may accept no connection for an undo. So a COPY then sends all the rest, unless that needs a source that is about to go.
-func (b *bulkCopy) nextLimit(paced int64) (int64, error) {
-	if err := b.s.admitWrite(b.to.Location.Server()); err != nil {
-		return 0, err
+// nextPart calls store with the UIDs of a part. store must wait for the replica.
+func (b *bulkCopy) nextPart(limit int64, store func(set string) error) error {
+	part, began := b.list[b.begun:].part(limit), time.Now()
+	b.begun += len(part)
+	if err := store(part.uidSet()); err != nil {
+		return err
+	}
+	if n := len(b.stored); n > 1 && b.stored[n-1].validity != b.stored[0].validity {
+		return errTargetChanged
 	}
 
-	leaving := b.s.wish() != nil || b.s.mustLeave()
-	switch held := locate.Held(b.s.cfg.Directory.View(), b.to.Name); {
-	case !leaving && !held:
-		return paced, nil
-	case b.move, b.across && leaving:
-		return 0, errInterrupted
+	b.sizer.Record(part.cost(), time.Since(began))
+	b.reportProgress(b.begun, "done")
+	return nil
+}
+
+func (b *bulkCopy) reportProgress(count int, state string) {
+	if time.Since(b.reported) >= progressEvery {
+		_ = b.s.say(fmt.Sprintf("* OK %d of %d messages %s\r\n", count, len(b.list), state)) // a COPY finishes without its client too
+		b.reported = time.Now()
 	}
-	return math.MaxInt64, nil
+}
+
+// isAwaited reports whether a move, a switchover or a shutdown waits for the command.
+func (b *bulkCopy) isAwaited() bool {
+	return b.s.wish() != nil || b.s.mustLeave() || locate.Held(b.s.cfg.Directory.View(), b.to.Name)
 }
 
 // record notes a part's copies, even if the replica has not confirmed them.
@@ -142,7 +216,7 @@ func (b *bulkCopy) copyPart(set string) error {
 		return b.storeWithin("UID COPY "+set, &exchange{})
 	}
 
-	t := &transfer{s: b.s, src: b.src, to: b.ext, toName: b.to.Name}
+	t := &transfer{s: b.s, src: b.src, dst: b.dst, to: b.ext, toName: b.to.Name}
 	if err := t.survey("UID FETCH " + set); err != nil || len(t.list) == 0 {
 		return err
 	}

@@ -7,8 +7,10 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
+	"murder/internal/mbox"
 	"murder/test/kit/safety"
 	seeds "murder/test/kit/seed"
 )
@@ -56,6 +58,7 @@ type bulkRig struct {
 	replica
 	source, target *stub
 	rig            *rig
+	fenced         atomic.Bool
 }
 
 // startBulk calls fault while the second part waits for the replica.
@@ -67,7 +70,10 @@ func startBulk(t *testing.T, verb string, fault func(*bulkRig)) (*bulkRig, *dial
 			fault(b)
 		}
 	}
-	r := rigOptions{config: []func(*Config){func(c *Config) { c.Replication = &b.replica }}}.make(t)
+	r := rigOptions{config: []func(*Config){func(c *Config) {
+		c.Replication = &b.replica
+		c.LastFence = func(server mbox.Server) (int64, bool) { return 0, server == b.of && b.fenced.Load() }
+	}}}.make(t)
 	b.rig, b.source, b.target = r, r.stubs["b1"], r.stubs["b2"]
 	b.target.add("bulk", "alice\tlrswite\t")
 
@@ -80,33 +86,49 @@ func startBulk(t *testing.T, verb string, fault func(*bulkRig)) (*bulkRig, *dial
 
 func (b *bulkRig) copies() int { return b.target.count("bulk") }
 
-func TestFailedBulkCopy(t *testing.T) {
+func TestDisturbedBulkCopy(t *testing.T) {
+	const completed, partial = "x OK [COPYUID ...", "* BYE [UNAVAILABLE] The last command may have copied ..."
 	for name, c := range map[string]struct {
 		fault    func(*bulkRig)
 		response string
-		kept     bool
 	}{
-		"refused":     {func(b *bulkRig) { b.admit = errors.New("no replica") }, "x " + errNoReplica.Error(), false},
-		"unconfirmed": {func(b *bulkRig) { b.confirm = context.DeadlineExceeded }, "* BYE [UNAVAILABLE] The last command was not confirmed ...", false},
-		"an original is gone": {func(b *bulkRig) {
-			b.silenceNoops()
-			b.source.mu.Lock()
-			defer b.source.mu.Unlock()
-			inbox := b.source.boxes["user.alice"]
-			inbox.list, b.admit = inbox.list[1:], errors.New("no replica")
-		}, "* BYE [UNAVAILABLE] The last command may have copied ...", true},
-		"another mailbox has the name": {func(b *bulkRig) {
-			b.admit = errors.New("no replica")
-			b.target.fail("SELECT", `* OK [UIDVALIDITY 987654] Ok\nTAG OK done`)
-		}, "* BYE [UNAVAILABLE] The last command may have copied ...", true},
+		"new writes are refused":    {func(b *bulkRig) { b.admit = errors.New("no replica") }, completed},
+		"unconfirmed":               {func(b *bulkRig) { b.confirm = context.DeadlineExceeded }, "* BYE [UNAVAILABLE] The last command was not confirmed ..."},
+		"a move evicts the session": {func(b *bulkRig) { b.rig.connsAt("b1")[0].s.cutForMove() }, completed},
+		"fenced":                    {func(b *bulkRig) { b.fenced.Store(true) }, partial},
+		"a part is refused":         {func(b *bulkRig) { b.target.fail("APPEND", "TAG NO [OVERQUOTA] full") }, partial},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b, d := startBulk(t, "COPY", c.fault)
+			visible := make(chan int, 1)
+			b, d := startBulk(t, "COPY", func(b *bulkRig) {
+				visible <- b.copies()
+				c.fault(b)
+			})
 			d.expect(c.response)
-			if n := b.copies(); (n > 0) != c.kept {
-				t.Errorf("%s%d copies are left", safety.If(c.kept), n)
+
+			want := bulkMessages
+			if c.response == partial {
+				want = <-visible
+			}
+			if n := b.copies(); n != want {
+				t.Errorf("%s%d copies, want %d", safety.If(n < want), n, want)
 			}
 		})
+	}
+}
+
+func TestCopyFitsQuota(t *testing.T) {
+	list := slices.Repeat(originals{{size: 10 << 10}}, 100)
+	for response, want := range map[string]bool{
+		`"" ()`: true,
+		`"a (b)" (STORAGE 800 2000 MESSAGE 5 115 MAILBOX 9 3)`: true,
+		`INBOX (STORAGE 950 2000)`:                             false,
+		`INBOX (STORAGE 0 2000 MESSAGE 6 115)`:                 false,
+		`INBOX (STORAGE 0)`:                                    false,
+	} {
+		if got := list.fit("* QUOTA " + response + "\r\n"); got != want {
+			t.Errorf("%s: got %v", response, got)
+		}
 	}
 }
 
@@ -134,36 +156,6 @@ func TestUnconfirmedPartKeepsItsOriginals(t *testing.T) {
 	}
 }
 
-func (b *bulkRig) refuseNextPart() { b.target.fail("APPEND", "TAG NO [OVERQUOTA] full") }
-
-func TestUndoKeepsOnlyCopiesOfDeletedOriginals(t *testing.T) {
-	b, d := startBulk(t, "COPY", func(b *bulkRig) {
-		b.admit = errors.New("no replica")
-		b.silenceNoops()
-		deleted := []string{`\Deleted`}
-		b.target.change(func(s *stub) { s.boxes["bulk"].list[2].flags = deleted }) // as if it had been copied with the flag
-		b.source.change(func(s *stub) {
-			inbox := s.boxes["user.alice"]
-			inbox.list[1].flags, inbox.list[2].flags = deleted, deleted
-			inbox.list = inbox.list[1:]
-		})
-	})
-	d.expect("* BYE [UNAVAILABLE] The last command may have copied ...")
-	b.target.change(func(s *stub) {
-		if left := s.boxes["bulk"].list; len(left) != 2 || left[1].uid != 2 {
-			t.Errorf("%s%d copies are left, want the first two", safety.If(len(left) <= 2), len(left))
-		}
-	})
-}
-
-func TestUndoWaitsForTheReplica(t *testing.T) {
-	b, d := startBulk(t, "COPY", (*bulkRig).refuseNextPart)
-	d.expect("x NO [OVERQUOTA] ...")
-	if n := b.confirmations.Load(); n != 3 || b.copies() != 0 {
-		t.Errorf("%d confirmations for two parts and the undo; %d copies are left", n, b.copies())
-	}
-}
-
 func (b *bulkRig) failClientWrites() {
 	out := &b.rig.connsAt("b1")[0].s.out
 	out.Lock()
@@ -171,13 +163,9 @@ func (b *bulkRig) failClientWrites() {
 	out.err = errors.New("broken pipe")
 }
 
-func TestUndoNeedsNoClient(t *testing.T) {
-	b, _ := startBulk(t, "COPY", func(b *bulkRig) {
-		b.refuseNextPart()
-		b.source.fail("NOOP", `* 1 FETCH (FLAGS (\Seen))\nTAG OK done`)
-		b.failClientWrites()
-	})
-	eventually(t, "the COPY is undone", func() bool { return b.confirmations.Load() == 3 && b.copies() == 0 })
+func TestBulkCopyNeedsNoClient(t *testing.T) {
+	b, _ := startBulk(t, "COPY", (*bulkRig).failClientWrites)
+	eventually(t, "the COPY has finished", func() bool { return b.copies() == bulkMessages })
 }
 
 func TestMoveBeginsNoPartWithoutItsClient(t *testing.T) {
@@ -185,12 +173,5 @@ func TestMoveBeginsNoPartWithoutItsClient(t *testing.T) {
 	b.s.out.err = errors.New("broken pipe")
 	if err := b.movePart("1:10"); !errors.Is(err, errClient) {
 		t.Errorf("got %v", err)
-	}
-}
-
-// silenceNoops keeps the stub from reporting an expunged message with EXISTS.
-func (b *bulkRig) silenceNoops() {
-	for range bulkMessages / undoBatch {
-		b.source.fail("NOOP", "TAG OK done")
 	}
 }

@@ -37,7 +37,7 @@ func (list originals) part(limit int64) originals {
 		if list.beginsRange(i) {
 			ranges++
 		}
-		if limit <= 0 || ranges > maxRanges {
+		if limit <= 0 || ranges > maxRanges || i == maxCopy {
 			return list[:i]
 		}
 		limit -= bulk.Cost(int64(m.size))

@@ -31,6 +31,7 @@ type transfer struct {
 	src, dst *conn
 	to       string // destination, as the client named it
 	toName   mbox.Name
+	dryRun   bool // the APPEND is canceled after its last message
 	list     []message
 	pending  map[uint32]message // of the current FETCH, not copied yet
 	copied   []uint32           // in the order of the APPEND
@@ -149,8 +150,10 @@ func parseSurvey(line []byte) (m message, ok bool) {
 // copyTo streams the messages to a server, and waits for its replica.
 func (t *transfer) copyTo(server mbox.Server) error {
 	var err error
-	if t.dst, err = t.s.to(server); err != nil {
-		return err
+	if t.dst == nil {
+		if t.dst, err = t.s.to(server); err != nil {
+			return err
+		}
 	}
 	if len(t.list) > 1 && !t.dst.caps.Has("MULTIAPPEND") {
 		return no("CANNOT", "The destination server does not support MULTIAPPEND; copy one message at a time")
@@ -170,6 +173,9 @@ func (t *transfer) copyTo(server mbox.Server) error {
 		}
 		return err
 	}
+	if t.dryRun {
+		return t.cancel()
+	}
 	t.dst.write([]byte("\r\n"))
 	<-t.x.done
 	if t.x.err != nil {
@@ -188,6 +194,18 @@ func (t *transfer) copyTo(server mbox.Server) error {
 	return t.dst.awaitReplica(t.x)
 }
 
+// cancel ends the APPEND with an empty message (RFC 3502 section 6.3.11), and returns the refusal of an earlier one.
+//
+// Cyrus: it requests a literal only if the earlier messages are valid. 3.10 does not read the rest of the line after an empty one
+// (imapd.c, cmd_append), so the connection is closed.
+func (t *transfer) cancel() error {
+	defer t.s.drop(t.dst)
+	if t.dst.announce(t.x, []byte(" {0}"), false) {
+		return nil
+	}
+	return t.refusal()
+}
+
 // fetchBodies feeds the APPEND, in batches whose UID sets Cyrus accepts.
 func (t *transfer) fetchBodies() error {
 	items := "UID BODY.PEEK[]"
@@ -202,7 +220,7 @@ func (t *transfer) fetchBodies() error {
 			uids[i], t.pending[m.uid] = m.uid, m
 		}
 
-		fetch := &exchange{all: true, stream: t.body}
+		fetch := &exchange{all: true, stream: t.body, take: func([]byte) bool { return false }} // with take, it outlasts its client
 		err := t.src.do(fetch, func(tag string) []byte { return []byte(tag + " UID FETCH " + formatSet(uids) + " (" + items + ")\r\n") })
 		switch {
 		case err != nil:
@@ -381,12 +399,8 @@ func (c *conn) expungeAll(set string) error {
 	return nil
 }
 
-func expungeCommands(set string) []string {
-	return []string{"UID STORE " + set + ` +FLAGS.SILENT (\Deleted)`, "UID EXPUNGE " + set}
-}
-
 func (c *conn) expunge(set string) error {
-	for _, cmd := range expungeCommands(set) {
+	for _, cmd := range []string{"UID STORE " + set + ` +FLAGS.SILENT (\Deleted)`, "UID EXPUNGE " + set} {
 		x := &exchange{all: true, removes: true}
 		err := c.do(x, func(tag string) []byte { return []byte(tag + " " + cmd + "\r\n") })
 		if err != nil {

@@ -22,12 +22,19 @@ func (s *Server) Occupants(held func(mbox.Name) bool) (list []locate.Occupant) {
 		for ss := range watchers {
 			list = append(list, locate.Occupant{
 				Leave: ss.nudge,
-				Cut:   func() { ss.breakOff("its mailbox is being moved, and its command takes too long") },
+				Cut:   ss.cutForMove,
 				Gone:  func() bool { return !ss.occupies(held) },
 			})
 		}
 	}
 	return list
+}
+
+// cutForMove spares a COPY in parts, which would stay incomplete. If that outlasts the hold, the move is retried.
+func (s *session) cutForMove() {
+	if !s.copying.Load() {
+		s.breakOff("its mailbox is being moved, and its command takes too long")
+	}
 }
 
 // occupies reports whether the session has a held mailbox open at its backend. Any goroutine may call it.

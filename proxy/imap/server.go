@@ -38,6 +38,7 @@ type Server struct {
 	spaces   namespaces
 	warm     *warmPool
 	resuming resumeSlots
+	partial  partialCopies
 	// mapChange is follow.next, bound once so that lookups do not allocate.
 	mapChange func() <-chan struct{}
 	// meetings are the visits to backends that logins wait for.

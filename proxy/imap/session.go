@@ -117,6 +117,8 @@ type session struct {
 	dead    bool
 	severed bool
 	alerts  map[string]struct{} // texts of alerts the client has seen
+
+	copying atomic.Bool // a COPY in parts is running
 }
 
 // run serves the client until it leaves, or is parked for the first time.

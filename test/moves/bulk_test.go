@@ -26,7 +26,9 @@ func TestBulkWork(t *testing.T) {
 	for source, n := range map[string]*cyrus.Node{"INBOX.within": s.be1, "across": s.other} {
 		s.fill(t, n, "jane", source, bulkMessages)
 		s.as(t, n, "jane", "SELECT "+source, `STORE 3,90:110,400 +FLAGS (\Deleted)`, "CLOSE")
-		t.Run("over quota "+source, func(t *testing.T) { s.testCopyOverQuota(t, n, source) })
+		for _, quota := range []string{"STORAGE 2000", "MESSAGE 700"} {
+			t.Run("over quota "+quota+" "+source, func(t *testing.T) { s.testCopyOverQuota(t, n, source, quota) })
+		}
 		t.Run("COPY "+source, func(t *testing.T) { s.wantInParts(t, n, source, "COPY", "20:*,1:10") })
 		t.Run("MOVE "+source, func(t *testing.T) { s.wantInParts(t, n, source, "UID MOVE", "2:500,505:*") })
 	}
@@ -106,19 +108,29 @@ func (s bulkSite) wantMessages(t *testing.T, n *cyrus.Node, user, mailbox string
 	}
 }
 
-func (s bulkSite) testCopyOverQuota(t *testing.T, n *cyrus.Node, source string) {
-	target, total := s.newTarget(t), s.statusItem(t, n, "jane", source, "MESSAGES")
-	s.fill(t, s.be1, "jane", target, 1)
-	s.as(t, s.be1, "jane", "SELECT "+target, `STORE 1 +FLAGS (\Deleted)`) // the undo must not expunge it
-	s.as(t, s.be1, "cyrus", "SETQUOTA "+strings.Replace(target, "INBOX", "user.jane", 1)+" (STORAGE 2000)")
+func (s bulkSite) setQuota(t *testing.T, folder, quota string) {
+	s.as(t, s.be1, "cyrus", "SETQUOTA "+strings.Replace(folder, "INBOX", "user.jane", 1)+" ("+quota+")")
+}
 
-	c := s.selectAsJane(t, source)
-	_, result := longCommand(t, c, "COPY 1:* "+target)
-	wantText(t, result, "NO [OVERQUOTA]")
-	s.wantMessages(t, s.be1, "jane", target, 1)
+func (s bulkSite) testCopyOverQuota(t *testing.T, n *cyrus.Node, source, quota string) {
+	target, total := s.newTarget(t), s.statusItem(t, n, "jane", source, "MESSAGES")
+	s.setQuota(t, target, quota)
+	s.wantRefusedCopy(t, source, target, "NO [OVERQUOTA]")
 	s.wantMessages(t, n, "jane", source, total)
-	if s.statusItem(t, s.be1, "jane", target, "UIDNEXT") == 2 {
-		t.Error("there was nothing to undo")
+}
+
+// wantRefusedCopy checks that no copy was ever visible, and that the session still works.
+func (s bulkSite) wantRefusedCopy(t *testing.T, source, target, want string) {
+	before := s.statusItem(t, s.be1, "jane", target, "UIDNEXT")
+	c := s.selectAsJane(t, source)
+	lines, result := longCommand(t, c, "COPY 1:* "+target)
+	wantText(t, result, want)
+
+	if n := s.statusItem(t, s.be1, "jane", target, "UIDNEXT") - before; n != 0 {
+		t.Errorf("%d copies were visible", n)
+	}
+	if all := strings.Join(lines, "\n"); strings.Contains(all, "* QUOTA") {
+		t.Errorf("the client got %.300s", all)
 	}
 	must[imapline.Reply](t)(c.OK("COPY 1 %s", target))
 }
