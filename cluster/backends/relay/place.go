@@ -27,11 +27,12 @@ const maxDisplaced = 100
 var errUnexplained = errors.New("the map's history does not show that a user has renamed or deleted it")
 
 // concernsName reports whether the cause can be a name. Cyrus has no code for one that exists or exceeds a quota (sync_response).
+// A rename fails with yet other codes, as when 3.12 sends the two halves of one in the wrong order (do_folders).
 func (f *failure) concernsName() bool {
-	if f == nil || f.Kind != "APPLY MAILBOX" && f.Kind != "APPLY RENAME" {
+	if f == nil {
 		return false
 	}
-	return f.isTaken() || strings.Contains(f.reply, "Unknown error")
+	return f.Kind == "APPLY RENAME" || f.Kind == "APPLY MAILBOX" && (f.isTaken() || strings.Contains(f.reply, "Unknown error"))
 }
 
 // placeRefused runs before the command that follows a refusal. It does not wait for a second one, because Cyrus may drop the

@@ -30,6 +30,7 @@ func (c *session) hidePurged(replica *csync.Replica) {
 		purged := c.dialogue.listsMailboxes() && c.isPurged(mbox.Name(name), id)
 		if purged {
 			c.host.Log.Info("replication skips a shared mailbox that the backend has purged", "backend", c.backend, "mailbox", name)
+			c.addLeftover(mbox.Name(name))
 		}
 		return purged
 	})
