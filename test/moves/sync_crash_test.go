@@ -34,6 +34,12 @@ func TestSyncClientOutlastsARefusedQuota(t *testing.T) {
 	if s.be1.Release() == cyrus.Release312 { // it skips the quota, and does not crash
 		pairAwait(t, "the replica refuses", func() error { return pairCheck(countInLog(s.be1, "Promoting: QUOTA") > 0, "it has not") })
 		s.wantEqual(t)
+		s.wantDoctor(t, `has refused the quota of \"user.kim\"`, "quota database", "restart Cyrus; then set each quota again")
+
+		noError(t, os.Chmod(quotas, 0o777))
+		noError(t, s.be2.Restart())
+		s.as(t, s.be1, "cyrus", "SETQUOTA user.kim (STORAGE 12345)")
+		s.wantQuotaRepaired(t)
 		return
 	}
 
@@ -44,8 +50,18 @@ func TestSyncClientOutlastsARefusedQuota(t *testing.T) {
 	})
 
 	noError(t, os.Chmod(quotas, 0o777))
+	s.wantQuotaRepaired(t)
+}
+
+func (s stopSite) wantQuotaRepaired(t *testing.T) {
+	t.Helper()
+	s.prefix = "repaired"
 	s.wantEqual(t)
 	wantText(t, s.as(t, s.be2, "cyrus", "GETQUOTA user.kim"), "12345")
+	pairAwait(t, "doctor reports no quota", func() error {
+		out, _ := s.Murderctl(t.Context(), s.at, "doctor")
+		return pairCheck(!strings.Contains(string(out), "the quota of"), string(out))
+	})
 	if countInLog(s.be1, disabledByMaster) > 0 {
 		t.Error("the master has disabled sync_client")
 	}

@@ -12,6 +12,8 @@ import (
 const (
 	runbook = "docs/runbooks/failover.md"
 	resumes = "Replication resumes automatically"
+
+	quotasWritable = "Cyrus can write to its quota database, by default the directory quota in its configdirectory"
 )
 
 // describe names what a command changes.
@@ -75,7 +77,7 @@ func (f *failure) repair(ns mbox.Namespace, backend, replica mbox.Server) string
 		}
 		return fmt.Sprintf("on %s, free the slots of unused keywords, which deletes no mail: %s", replica, command)
 	case f.isQuota():
-		check = "Cyrus can write to its quota database, by default the directory quota in its configdirectory"
+		check = quotasWritable
 	case f.crashesClient():
 		check = "Cyrus can write to its annotations.db, and has the annotation options of " + string(backend)
 	case f.Kind == "APPLY RENAME":

@@ -85,6 +85,7 @@ type history struct {
 	logged   time.Time // when a refusal was last logged
 	stuck    stuck
 	crashes  crashes
+	quotas   refusedQuotas
 
 	refused     []mbox.Name // the latest mailboxes that its replica has refused
 	lastRefused time.Time
@@ -117,7 +118,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	s.sessions, s.silent = map[*session]struct{}{}, map[mbox.Server]*silence{}
 	s.loginTime, s.history, s.routing.routes = map[mbox.Server]time.Duration{}, map[mbox.Server]*history{}, map[string]*route{}
 	findings := func() []admin.Finding {
-		return slices.Concat(s.stuckFindings(), s.routing.findings(h.ID))
+		return slices.Concat(s.stuckFindings(), s.quotaFindings(), s.routing.findings(h.ID))
 	}
 	h.Register(service.Service{Name: "replication", Run: s.run, Metrics: s.metrics, Findings: findings, Calls: []service.Call{
 		service.Handle(callStop, service.Coordinators, s.confirmStop),

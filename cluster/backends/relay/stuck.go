@@ -99,6 +99,7 @@ func (c *session) recordResult(accepted, refused csync.Request) {
 	if b.stuck.failure != nil && b.stuck.failure.repairedBy(accepted) {
 		b.stuck = stuck{}
 	}
+	b.quotas.record(c.replica, accepted, refused)
 
 	if name := mbox.Name(refused.Mailbox); name != "" {
 		others := slices.DeleteFunc(b.refused, func(n mbox.Name) bool { return n == name })
