@@ -14,6 +14,7 @@ import (
 
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
+	"murder/test/kit/lmtpline"
 	"murder/test/kit/mailuser"
 	"murder/test/kit/safety"
 )
@@ -45,9 +46,12 @@ func (s *fullSite) fill(t *testing.T, free int64) {
 // send delivers 1 MB to all users.
 func (s *fullSite) send(t *testing.T) {
 	t.Helper()
+	noError(t, s.post(s.nextMessage(), s.users...))
+}
+
+func (s *fullSite) nextMessage() string {
 	s.sent++
-	text := mailuser.Message(fmt.Sprint("large", s.sent), 0) + strings.Repeat("Confidential words\r\n", 50_000)
-	noError(t, s.post(text, s.users...))
+	return mailuser.Message(fmt.Sprint("large", s.sent), 0) + strings.Repeat("Confidential words\r\n", 50_000)
 }
 
 func (s *fullSite) testOutage(t *testing.T, free int64) {
@@ -60,6 +64,33 @@ func (s *fullSite) testOutage(t *testing.T, free int64) {
 	}
 	logins := s.logins(t, "ok")
 	s.signalSyncClient(t, syscall.SIGCONT)
+	s.wantRecovery(t, logged, logins, messages)
+}
+
+// testSyncOutage expects that reply for each recipient of a message that does not fit.
+func (s *fullSite) testSyncOutage(t *testing.T, mode string, code int) {
+	pair := modeSite{s.relaySite}
+	s.ctl(t, "backend", "replica", "sync", s.be1.Server, mode)
+	pair.wantProtected(t, "before-"+mode)
+	logged, logins := len(s.be2.Log()), s.logins(t, "ok")
+	s.fill(t, 500_000)
+
+	c := must[*lmtpline.Conn](t)(lmtpline.Dial(s.Addr("f1", "lmtp")))
+	defer c.Close()
+	replies, err := c.Deliver(s.nextMessage(), s.users...)
+	noError(t, err)
+	for _, reply := range replies {
+		if reply.Code != code {
+			t.Errorf("%v, want %d", reply, code)
+		}
+	}
+
+	s.wantRecovery(t, logged, logins, 1)
+	pair.wantProtected(t, "after-"+mode)
+}
+
+// wantRecovery checks the replica's log and the retries since the given counts. It then frees space for the last messages.
+func (s *fullSite) wantRecovery(t *testing.T, logged int, logins float64, messages int) {
 	s.wantDoctor(t, "be2.rig.test", "APPLY MESSAGE: BAD")
 
 	log := strings.Join(s.be2.Log()[logged:], "\n")
@@ -106,4 +137,8 @@ func TestFullReplicaLogsNoMail(t *testing.T) {
 
 	t.Run("filled by another program", func(t *testing.T) { s.testOutage(t, 0) })
 	t.Run("fills during the second message", func(t *testing.T) { s.testOutage(t, 1_500_000) })
+
+	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	t.Run("prefer", func(t *testing.T) { s.testSyncOutage(t, "prefer", 250) })
+	t.Run("require", func(t *testing.T) { s.testSyncOutage(t, "require", 451) })
 }
