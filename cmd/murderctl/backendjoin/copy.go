@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/cluster/backends/failover"
+	"murder/fsm"
 	"murder/internal/cyrushost"
 	"murder/internal/mbox"
 )
@@ -18,6 +19,8 @@ const (
 	copyAttempts = 4
 	// maxFailuresInRow means that the fault is not in the mailboxes.
 	maxFailuresInRow = 3
+	// maxStalledSeconds is for how long in all the leader's copy may fail before this command copies the mail.
+	maxStalledSeconds = 60
 )
 
 func copied(lag failover.Lag) bool { return lag.Complete && lag.Known() }
@@ -73,7 +76,30 @@ func (j *Join) awaitReplica(ctx context.Context) error {
 	}
 }
 
+// awaitPacedCopy leaves the messages of a synchronous pair to the leader, which copies them in parts. sync_client -u locks a user
+// for the whole copy (sync_support.c, sync_do_user). Mail for that user stops rolling replication, and all deliveries wait for that.
+func awaitPacedCopy(ctx context.Context, read func(context.Context) (failover.Status, error), progress func(string, ...any)) error {
+	for stalled := 0; stalled < maxStalledSeconds; {
+		pair, err := read(ctx)
+		if err != nil || pair.Sync == fsm.SyncOff || pair.Protection == nil || pair.Protection.Status == "in" {
+			return err
+		}
+		if pair.Protection.Delay != "" || pair.Lag == nil {
+			stalled++
+		}
+
+		progress("waiting while the leader copies the messages")
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (j *Join) copyMail(ctx context.Context) error {
+	if err := awaitPacedCopy(ctx, j.readPair, j.progress); err != nil {
+		return err
+	}
 	if err := j.awaitReplica(ctx); err != nil {
 		return err
 	}

@@ -194,14 +194,23 @@ func (j *Join) readPairs(ctx context.Context) ([]failover.Status, error) {
 	return admin.Call[[]failover.Status](ctx, j.o.Agent, "GET", failover.PathReplicas, nil)
 }
 
-func (j *Join) readLag(ctx context.Context) (failover.Lag, error) {
+// readPair returns a zero status if this server is in no pair.
+func (j *Join) readPair(ctx context.Context) (failover.Status, error) {
 	pairs, err := j.readPairs(ctx)
 	for _, pair := range pairs {
-		if pair.Backend == cmp.Or(string(j.Site.Primary), j.Site.Cyrus.Name) && pair.Lag != nil {
-			return *pair.Lag, nil
+		if pair.Backend == cmp.Or(string(j.Site.Primary), j.Site.Cyrus.Name) {
+			return pair, nil
 		}
 	}
-	return failover.Lag{}, err
+	return failover.Status{}, err
+}
+
+func (j *Join) readLag(ctx context.Context) (failover.Lag, error) {
+	pair, err := j.readPair(ctx)
+	if pair.Lag == nil {
+		return failover.Lag{}, err
+	}
+	return *pair.Lag, nil
 }
 
 // Plan describes what Apply or Export would do. It has no changes if there is nothing to do.

@@ -8,9 +8,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"murder/cluster/backends/enroll"
 	"murder/cluster/backends/failover"
+	"murder/cluster/backends/syncrep"
+	"murder/fsm"
 	"murder/internal/config"
 	"murder/internal/cyrusconf"
 	"murder/internal/mbox"
@@ -98,6 +102,36 @@ func TestCopyResumesBeforeItsFirstFailure(t *testing.T) {
 		if c.done != test.done || len(c.failures) != test.failures || through != test.through || (err == nil) != (test.failures == 0) {
 			t.Errorf("%s: copied %d, saved %s: %v", name, c.done, through, err)
 		}
+	}
+}
+
+func TestCopyWaitsForTheLeader(t *testing.T) {
+	const copyTime = time.Hour
+	for name, c := range map[string]struct {
+		mode       fsm.SyncMode
+		protection *syncrep.Protection
+		want       time.Duration
+	}{
+		"asynchronous":  {fsm.SyncOff, &syncrep.Protection{Status: "out"}, 0},
+		"not finalized": {fsm.SyncPrefer, nil, 0},
+		"in parts":      {fsm.SyncRequire, &syncrep.Protection{Status: "joining"}, copyTime},
+		"large copy":    {fsm.SyncPrefer, &syncrep.Protection{Status: "out"}, copyTime},
+		"failing":       {fsm.SyncPrefer, &syncrep.Protection{Status: "joining", Delay: "it cannot open user.ann"}, time.Minute},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			read := func(context.Context) (failover.Status, error) {
+				if time.Since(began) >= copyTime {
+					c.protection.Status = "in"
+				}
+				return failover.Status{Sync: c.mode, Protection: c.protection, Lag: &failover.Lag{}}, nil
+			}
+
+			err := awaitPacedCopy(t.Context(), read, func(string, ...any) {})
+			if waited := time.Since(began); err != nil || waited != c.want {
+				t.Errorf("%s: waited %v, want %v: %v", name, waited, c.want, err)
+			}
+		})
 	}
 }
 
