@@ -49,6 +49,9 @@ const (
 	DirectTimeout = "7"
 	// agentTimeout covers the restart of an agent with a large map, while systemd holds its socket.
 	agentTimeout = "30"
+	// replicaTimeout is how long replication waits for the replica's agent. sync_server reports each ACL and annotation there,
+	// which changes nothing. It has stored an ACL by then, so a retry succeeds (mboxlist.c, mboxlist_sync_setacls).
+	replicaTimeout = "2"
 )
 
 // Options returns what the server needs in addition to a packaged imapd.conf, which has the directories and SASL settings.
@@ -195,9 +198,9 @@ func (s Server) ReplicationOptions() []Option {
 		{Name: "csync_sync_timeout", Value: bulkTimeout},
 	})
 	if r.Agentless {
-		options = append(options, deadHostOptions...)
+		return append(options, deadHostOptions...)
 	}
-	return options
+	return append(options, Option{Name: "csync_client_timeout", Value: replicaTimeout})
 }
 
 // Without an agent, only the kernel can tell a dead coordinator from a slow command. Cyrus's sync_timeout counts from the last
