@@ -16,13 +16,17 @@ func (p *pair) mergeExpired(backend, replica contents) {
 		same := func(field string) bool {
 			return backend[fact{f.subject, "", field}] == replica[fact{f.subject, "", field}]
 		}
-		original, _ := strconv.Atoi(value)
-		copied, _ := strconv.Atoi(replica[f])
-		if copied > original && same("UNIQUEID") && same("LAST_UID") {
+		if isHigher(replica[f], value) && same("UNIQUEID") && same("LAST_UID") {
 			_, err := p.backend.Exec("cyr_synclog", "-m", f.subject)
 			must(p.t, err)
 		}
 	}
+}
+
+func isHigher(a, b string) bool {
+	x, _ := strconv.Atoi(a) // an absent number counts as 0
+	y, _ := strconv.Atoi(b)
+	return x > y
 }
 
 // excused reports whether a difference between the servers is accepted. test/README.md lists these.
@@ -34,7 +38,9 @@ func (p *pair) excused(f fact, backend, replica contents) bool {
 		return true // quota -f has removed an unused root on one server, which Cyrus does not log
 	case f.field == "SYNC_CRC" && (backend[f] == "0" || replica[f] == "0"): // unknown (mailbox.c, mailbox_crceq)
 		return true
-	case strings.HasSuffix(f.field, " of NIL"): // the owner's private annotation, in a folder that has become a shared one
+	case f.field == "XCONVMODSEQ" && isHigher(replica[f], backend[f]): // replication never lowers it (mailbox.c, mailbox_update_xconvmodseq)
+		return true
+	case strings.HasSuffix(f.field, " of NIL") && backend[f] == "": // Cyrus cannot remove an annotation that has no user
 		return true
 	case f.field == "active script" && (backend[f] == "" || replica[f] == ""): // a failover or switchover corrects the link
 		return true
