@@ -271,6 +271,9 @@ func ignoreMissing(err error) error {
 // Each file is a command of its own, because Cyrus never removes the earlier files of a command that fails.
 func (c *Client) Stage(ctx context.Context, partition string, refused func(error) error,
 	produce func(put func(r Record, size int64, file io.Reader) error) error) error {
+	if partition == "" { // Cyrus would read the files as commands
+		return errors.New("an upload needs a partition")
+	}
 	if err := checkPartition(partition); err != nil {
 		return err
 	}

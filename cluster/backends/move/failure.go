@@ -71,6 +71,9 @@ func (w *worker) notAnOutage(ctx context.Context, lost error) error {
 	defer w.disconnect()
 	err := w.connect(ctx)
 	if err == nil {
+		err = w.findPartition(ctx)
+	}
+	if err == nil {
 		err = w.pair.CheckNotFull(ctx, cmp.Or(w.pair.Partition, w.params.FromPartition))
 	}
 	switch {

@@ -3,6 +3,7 @@ package move
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -27,8 +28,11 @@ func (w *worker) probe(ctx context.Context) error {
 	if err := w.removeProbe(ctx); err != nil {
 		return err
 	}
+	if err := w.findPartition(ctx); err != nil {
+		return err
+	}
 	r := route{w.From, w.To, cmp.Or(w.pair.Partition, w.params.FromPartition)}
-	if err := w.pair.CheckApart(ctx, cmp.Or(w.params.FromPartition, "default"), cmp.Or(r.partition, "default")); err != nil {
+	if err := w.pair.CheckApart(ctx, w.params.FromPartition, r.partition); err != nil {
 		return err
 	}
 	if last, ok := w.probed.Load(r); !w.Name.IsInbox() || ok && time.Since(last.(time.Time)) < probeValid {
@@ -53,9 +57,26 @@ func (w *worker) probe(ctx context.Context) error {
 	return nil
 }
 
+// findPartition queries the backends if the map names none, as after a rename (Cyrus: mboxlist.c, mboxlist_renamemailbox).
+func (w *worker) findPartition(ctx context.Context) error {
+	for _, c := range []*cyrusadmin.Client{w.pair.Source, w.pair.Target} {
+		if w.params.FromPartition != "" {
+			return nil
+		}
+		f, err := c.Folder(ctx, w.Name)
+		if err != nil && !errors.Is(err, cyrusadmin.ErrNoMailbox) {
+			return err
+		}
+		w.params.FromPartition = f.Partition
+	}
+
+	w.params.FromPartition = cmp.Or(w.params.FromPartition, "default") // the copy reports the missing mailbox
+	return nil
+}
+
 func (w *worker) moveProbe(ctx context.Context, partition string) error {
 	_, inbox := w.probeUser()
-	if err := w.pair.Source.CreateOn(ctx, inbox, cmp.Or(w.params.FromPartition, "default")); err != nil {
+	if err := w.pair.Source.CreateOn(ctx, inbox, w.params.FromPartition); err != nil {
 		return fmt.Errorf("%s: %w", w.From, err)
 	}
 	f, err := w.pair.Source.Folder(ctx, inbox)
