@@ -26,7 +26,7 @@ const (
 func copied(lag failover.Lag) bool { return lag.Complete && lag.Known() }
 
 func (j *Join) needsCopy() bool {
-	return j.Site.Replica != "" && !j.Site.Fenced && (j.state.Copy != copyPosition{} || !copied(j.lag))
+	return j.Site.Replica != "" && !j.Site.Fenced && (j.state.CopyDue || j.state.Copy != copyPosition{} || !copied(j.lag))
 }
 
 // AwaitsCopy reports whether this server is a new replica, whose backend has yet to send its mail.
@@ -97,6 +97,11 @@ func awaitPacedCopy(ctx context.Context, read func(context.Context) (failover.St
 }
 
 func (j *Join) copyMail(ctx context.Context) error {
+	j.state.CopyDue = true
+	if err := j.state.save(); err != nil {
+		return err
+	}
+
 	if err := awaitPacedCopy(ctx, j.readPair, j.progress); err != nil {
 		return err
 	}
@@ -131,7 +136,7 @@ func (j *Join) copyMail(ctx context.Context) error {
 	}
 
 	j.say("  copied %d of %[1]d users and shared mailboxes", total)
-	j.state.Copy = copyPosition{}
+	j.state.Copy, j.state.CopyDue = copyPosition{}, false
 	if err := j.state.save(); err != nil {
 		return err
 	}

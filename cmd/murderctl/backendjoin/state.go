@@ -29,6 +29,8 @@ type state struct {
 	UsedToken string `json:"used_token,omitempty"` // its ID
 
 	Copy copyPosition `json:"copy,omitzero"`
+	// CopyDue outlasts an interrupted wait for the leader's copy, which omits the seen state of shared folders.
+	CopyDue bool `json:"copy_due,omitempty"`
 }
 
 // copyPosition is how far an unfinished first copy has come.
