@@ -48,14 +48,23 @@ func (p *pair) check() error {
 	return nil
 }
 
-var keywordAdvice = regexp.MustCompile(`on be2\S+ free the slots .*: cyrus cyr_expire (.*)`)
+var (
+	keywordAdvice = regexp.MustCompile(`on be2\S+ free the slots .*: cyrus cyr_expire (.*)`)
+	inboxAdvice   = regexp.MustCompile(`refuses mailbox "(user\.\w+)".*\n.*\n.*#if-a-name-was-reused`)
+)
 
-// followAdvice makes the only repair for which a pair may need an operator.
+// followAdvice makes the repairs for which a pair may need an operator.
 func (p *pair) followAdvice() {
 	report, _ := p.murderctl("doctor") // it fails if it finds a problem
 	if m := keywordAdvice.FindStringSubmatch(report); m != nil {
 		p.t.Log("following doctor:", m[0])
 		_, err := p.replica.Exec("cyr_expire", strings.Fields(m[1])...)
+		must(p.t, err)
+	}
+
+	if m := inboxAdvice.FindStringSubmatch(report); m != nil && p.mayDeleteCopy {
+		p.mayDeleteCopy = false
+		_, err := p.murderctl("mailbox", "delete-copy", m[1], "--at", p.replica.Server, "--force", "--yes")
 		must(p.t, err)
 	}
 }

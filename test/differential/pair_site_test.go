@@ -31,6 +31,7 @@ type pair struct {
 	backend, replica *cyrus.Node
 	sessions         map[string]*imapline.Conn
 	expired          bool // the replica has run a job that expunges
+	mayDeleteCopy    bool // once, for an inbox that doctor names
 	jobOutput        string
 	trace            []string      // the steps with their responses
 	patience         time.Duration // of a check
@@ -51,7 +52,7 @@ func startPair(t *testing.T, config string) *pair {
 		key, value, _ := strings.Cut(word, "=")
 		settings[key] = value
 	}
-	p := &pair{t: t, layout: layouts[settings["layout"]], sessions: map[string]*imapline.Conn{}}
+	p := &pair{t: t, layout: layouts[settings["layout"]], sessions: map[string]*imapline.Conn{}, mayDeleteCopy: settings["delete-copy"] == "true"}
 	p.startServers(settings["dav"] == "true", cmp.Or(settings["delete"], "delayed"))
 
 	setup := []string{"CREATE board", "CREATE wall", "SETACL board cyrus lrswipkxtean", "SETACL wall cyrus lrswipkxtean"}

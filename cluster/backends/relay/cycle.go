@@ -155,9 +155,7 @@ func (c *session) resolveCycles(names []mbox.Name) {
 		if err != nil {
 			return err
 		}
-		if !replica.HasSieveFolders() { // before Cyrus 3.6, a user's other data does not follow the inbox
-			skipRenamedUsers(pending)
-		}
+		skipRenamedUsers(pending)
 
 		for _, cycle := range cycles(pending) {
 			if err := replica.RotateNames(ctx, cycle); err != nil {
@@ -166,7 +164,6 @@ func (c *session) resolveCycles(names []mbox.Name) {
 			c.host.Log.Info("exchanged the names of folders on the replica", "backend", c.backend, "mailbox", cycle[0].Name, "count", len(cycle))
 		}
 
-		skipRenamedUsers(pending)
 		for _, r := range chains(pending, allowed) {
 			if err := replica.LocalRename(ctx, r.copied, r.to); err != nil {
 				return err
