@@ -16,6 +16,8 @@ const (
 	bulkTimeout = 30 * time.Minute
 	// fatalError begins the last line of a sync_server that exits (sync_server.c, fatal).
 	fatalError = "* Fatal error"
+	// serverExited stands for the reply of one that has sent none.
+	serverExited = "sync_server closed the connection"
 	// busyFor is how long after its last progress a backend counts as replicating.
 	busyFor = 10 * time.Second
 )
@@ -163,7 +165,7 @@ func (d *dialogue) interrupted() *failure {
 	if d.waiting.IsZero() || !carriesMail(d.request) {
 		return nil
 	}
-	return &failure{d.request, "sync_server closed the connection"}
+	return &failure{d.request, serverExited}
 }
 
 // silence returns for how long the replica has owed a response, and whether that exceeds the session's limit.

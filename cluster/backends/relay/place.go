@@ -27,22 +27,30 @@ const maxDisplaced = 100
 var errUnexplained = errors.New("the map's history does not show that a user has renamed or deleted it")
 
 // concernsName reports whether the cause can be a name. Cyrus has no code for one that exists or exceeds a quota (sync_response).
-// A rename fails with yet other codes, as when 3.12 sends the two halves of one in the wrong order (do_folders).
+// A rename fails with yet other codes, as when 3.12 sends the two halves of one in the wrong order (do_folders). Cyrus 3.6 crashes if it
+// cannot create a user's #sieve (sync_apply_mailbox).
 func (f *failure) concernsName() bool {
 	if f == nil {
 		return false
 	}
-	return f.Kind == "APPLY RENAME" || f.Kind == "APPLY MAILBOX" && (f.isTaken() || strings.Contains(f.reply, "Unknown error"))
+	notCreated := f.isTaken() || f.reply == serverExited || strings.Contains(f.reply, "Unknown error")
+	return f.Kind == "APPLY RENAME" || f.Kind == "APPLY MAILBOX" && notCreated
 }
 
 // placeRefused runs before the command that follows a refusal. It does not wait for a second one, because Cyrus may drop the
 // change of a shared mailbox.
 func (c *session) placeRefused() {
 	f := c.dialogue.refused()
-	if f == c.placed || !f.concernsName() {
+	if f != c.placed {
+		c.placed = f
+		c.placeFailed(f)
+	}
+}
+
+func (c *session) placeFailed(f *failure) {
+	if !f.concernsName() {
 		return
 	}
-	c.placed = f
 
 	err := c.withPlacement(func(ctx context.Context, p *placement) error { return p.place(ctx, mbox.Name(f.Mailbox)) })
 	if err != nil {

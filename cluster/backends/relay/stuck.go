@@ -67,6 +67,9 @@ func (c *session) backOff(f *failure) bool {
 			c.resolveCycles([]mbox.Name{mbox.Name(f.Mailbox)})
 			c.releaseID(mbox.Name(f.Mailbox))
 		}
+		if pause > 0 && f != nil && f.reply == serverExited {
+			c.placeFailed(f)
+		}
 		if pause > 0 && f.lacksKeywordSlot() {
 			c.removeOldKeywords(mbox.Name(f.Mailbox))
 		}
