@@ -36,6 +36,21 @@ func TestFailoverKeepsAnOlderScriptActive(t *testing.T) {
 	s.wantMail(t, "jane", "INBOX.filed", "after")
 }
 
+func TestFailoverKeepsARenamedScriptActive(t *testing.T) {
+	t.Parallel()
+	s := startReturnSite(t, "jane")
+	s.as(t, s.be1, "cyrus", "CREATE user.jane", "CREATE user.jane.filed")
+	startVacation(t, s.be1, "jane")()
+	s.replay(t)
+	_, err := mailuser.User{Name: "jane"}.Sieve(s.be1.Addr(cyrus.SievePort), `RENAMESCRIPT "usual" "other"`)
+	noError(t, err)
+	s.replay(t)
+
+	s.failOver(t)
+	s.deliver(t, "jane", "after", 250)
+	s.wantMail(t, "jane", "INBOX.filed", "after")
+}
+
 func TestFailoverKeepsAReplacedScriptInactive(t *testing.T) {
 	t.Parallel()
 	s := startReturnSite(t, "jane")
