@@ -148,6 +148,8 @@ func (p *placement) destination(ctx context.Context, copied cyrusadmin.Folder) (
 		return originals[0].Name, nil
 	case len(originals) > 0 || copied.Name.IsInbox():
 		return "", errUnexplained
+	case copied.LastUID == 0: // it never had mail, like a parent that the replica has created (mboxlist.c, mboxlist_update_intermediaries)
+		return p.target.NameIfDeleted(copied.Name, time.Now()), nil
 	}
 
 	// Cyrus also omits a folder that it cannot open, so all that have had this name and still exist must be readable.
