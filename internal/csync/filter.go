@@ -4,27 +4,15 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
-	"strings"
-
-	"murder/internal/imapwire"
 )
 
 // OmitMailboxes makes Read skip the response lines about some mailboxes, as if the replica did not have those. Call it between
 // two responses. Cyrus: sync_support.c, sync_prepare_dlists, begins each such line with the unique ID and the name.
 func (r *Replica) OmitMailboxes(omit func(name, uniqueID string) bool) {
 	r.in = bufio.NewReader(&lineFilter{in: r.in, omit: func(l Line) bool {
-		name, id := l.mailbox()
-		return name != "" && id != "" && omit(name, id)
+		m := l.Request()
+		return m.Kind == "* MAILBOX" && m.Mailbox != "" && m.UniqueID != "" && omit(m.Mailbox, m.UniqueID)
 	}})
-}
-
-// mailbox returns what a MAILBOX response describes, or nothing for another line.
-func (l Line) mailbox() (name, uniqueID string) {
-	keys, ok := strings.CutPrefix(l.Head, "* MAILBOX %(UNIQUEID ")
-	if !ok {
-		return "", ""
-	}
-	return l.Request().Mailbox, firstString(&imapwire.Parser{Data: []byte(keys)})
 }
 
 // lineFilter omits whole lines with their literals. It holds a line back only until its head is complete.

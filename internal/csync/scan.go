@@ -99,6 +99,7 @@ func (l Line) Verb() string {
 type Request struct {
 	Kind      string // such as "APPLY MAILBOX", also for its LOCAL_ variant
 	Mailbox   string // the internal name; the first of several
+	UniqueID  string // of a mailbox
 	User      string
 	Partition string
 }
@@ -140,6 +141,8 @@ func (r *Request) readKeys(p *imapwire.Parser) {
 		switch key {
 		case "MBOXNAME", "NEWMBOXNAME", "ROOT":
 			r.Mailbox = value
+		case "UNIQUEID":
+			r.UniqueID = value
 		case "USERID":
 			r.User = value
 		case "PARTITION":

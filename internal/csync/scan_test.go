@@ -21,7 +21,7 @@ var requests = map[string]Request{
 	"APPLY MESSAGE (%{extra " + guid + " 6}\r\nNOOP\r\n)": {Kind: "APPLY MESSAGE", Partition: "extra"},
 
 	`APPLY LOCAL_MAILBOX %(UNIQUEID 1 MBOXNAME "a PARTITION b" PARTITION extra RECORD (%(USERID x)))`: {
-		Kind: "APPLY MAILBOX", Mailbox: "a PARTITION b", Partition: "extra"},
+		UniqueID: "1", Kind: "APPLY MAILBOX", Mailbox: "a PARTITION b", Partition: "extra"},
 }
 
 func TestRequest(t *testing.T) {

@@ -33,6 +33,7 @@ type lookup struct {
 	responses csync.Scanner
 
 	names     map[mbox.Name]bool // listed or renamed to; nil once another command has followed
+	ids       map[string]string  // by name, as listed since the last RESTART
 	renamed   bool
 	contested bool // a rename was to one of the names, or has been refused
 }
@@ -46,6 +47,8 @@ func (l *lookup) sent(r csync.Request) (suspect []mbox.Name) {
 	switch name := mbox.Name(r.Mailbox); r.Kind {
 	case "APPLY RESERVE": // part of each attempt
 		return nil
+	case "RESTART":
+		l.ids = nil
 	case "APPLY RENAME":
 		l.renamed, l.contested = true, l.contested || l.names[name]
 		l.add(name)
@@ -83,6 +86,7 @@ func (l *lookup) received(data []byte) {
 	for _, line := range l.responses.Scan(data) {
 		if r := line.Request(); r.Kind == "* MAILBOX" {
 			l.add(mbox.Name(r.Mailbox))
+			l.addID(r)
 		}
 		l.contested = l.contested || l.renamed && line.Verb() == "NO"
 	}

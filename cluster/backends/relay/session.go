@@ -173,6 +173,10 @@ func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 // inspect takes a command before it is forwarded. An error ends the session.
 func (c *session) inspect(r csync.Request) error {
 	c.repairBefore(r)
+	if err := c.preventDuplicateID(r); err != nil {
+		return err
+	}
+
 	switch {
 	case isBarrier(r):
 		c.readBarrier(r)
