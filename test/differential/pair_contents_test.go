@@ -105,8 +105,7 @@ func (c contents) add(n *cyrus.Node, subject, kind string, it item) {
 // addActiveScript follows the link that lmtpd uses. Only an inbox can have one.
 func (c contents) addActiveScript(mailbox, dir string) {
 	if target, err := os.Readlink(filepath.Join(dir, "defaultbc")); err == nil {
-		_, err := os.Stat(filepath.Join(dir, target))
-		c[fact{mailbox, "", "active script"}] = fmt.Sprintf("%s compiled=%t", target, err == nil)
+		c[fact{mailbox, "", "active script"}] = target
 	}
 }
 

@@ -29,15 +29,6 @@ func isHigher(a, b string) bool {
 	return x > y
 }
 
-func (c contents) hasFlagged(mailbox string) bool {
-	for f, flags := range c {
-		if f.subject == mailbox && f.field == "FLAGS" && strings.Contains(flags, `\flagged`) {
-			return true
-		}
-	}
-	return false
-}
-
 // excused reports whether a difference between the servers is accepted. test/README.md lists these.
 func (p *pair) excused(f fact, backend, replica contents) bool {
 	switch {
@@ -52,8 +43,6 @@ func (p *pair) excused(f fact, backend, replica contents) bool {
 	case strings.HasSuffix(f.field, " of NIL") && backend[f] == "": // Cyrus cannot remove an annotation that has no user
 		return true
 	case f.field == "active script" && (backend[f] == "" || replica[f] == ""): // a failover or switchover corrects the link
-		return true
-	case f.field == "active script" && !backend.hasFlagged(f.subject+".#sieve"): // the backend's own link is stale (sieve_db.c, store_script)
 		return true
 	}
 

@@ -4,6 +4,8 @@ package moves
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"murder/cluster/backends/move"
@@ -45,6 +47,15 @@ func TestFailoverKeepsARenamedScriptActive(t *testing.T) {
 	_, err := mailuser.User{Name: "jane"}.Sieve(s.be1.Addr(cyrus.SievePort), `RENAMESCRIPT "usual" "other"`)
 	noError(t, err)
 	s.replay(t)
+
+	// Replication can remove the bytecode, which lmtpd then compiles again (sieve_db.c, sieve_script_rebuild).
+	if cyrus.AtLeast(t, 3, 6) {
+		files, _ := filepath.Glob(s.be2.Dir() + "/sieve/uuid/*/*/*/other.bc")
+		if len(files) != 1 {
+			t.Fatalf("the replica has the bytecode %v", files)
+		}
+		noError(t, os.Remove(files[0]))
+	}
 
 	s.failOver(t)
 	s.deliver(t, "jane", "after", 250)
