@@ -201,6 +201,10 @@ func (s *site) checkRestoreCounters() {
 		if !n.relayed || p.State != "active" || replica == nil {
 			continue
 		}
+		// The relay admits the backend to a replica that is no longer newer, before the leader's next check ends the alarm.
+		if lostLater := replica.lostData && replica.messagesBeforeLoss >= n.messagesBeforeLoss; lostLater {
+			continue
+		}
 
 		copied := replica.onDisk()
 		for _, m := range s.messages[n.messagesBeforeLoss:] {
