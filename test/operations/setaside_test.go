@@ -39,7 +39,11 @@ func (s *site) undeleteMissed() {
 
 			command := []string{"mailbox", "undelete", name}
 			if renamed || records[name] != (record{}) { // as its refusal advises
-				command = append(command, "--to", inbox+"."+folder+"-restored")
+				to := inbox + "." + folder + "-restored"
+				if records[to] != (record{}) {
+					to += "-recovered"
+				}
+				command = append(command, "--to", to)
 			}
 			if !slices.ContainsFunc(s.misses(p), func(m *message) bool { return m.folder == strings.TrimSuffix(folder, "2") }) {
 				continue
