@@ -188,7 +188,14 @@ func (w *worker) awaitReplica(ctx context.Context) error {
 	if w.aborting() {
 		return nil
 	}
-	return w.postponeForReplica(w.pair.AwaitReplica(ctx, w.Name))
+
+	behind := w.pair.AwaitReplica(ctx, w.Name)
+	if errors.Is(behind, cyrussync.ErrReplicaBehind) && w.Step == fsm.MoveCopying { // later, the user can change the folders
+		if err := w.pair.Resend(ctx, w.Name); err != nil {
+			w.host.Log.Debug("cannot replicate a move's copy again", "mailbox", w.Name, "err", err)
+		}
+	}
+	return w.postponeForReplica(behind)
 }
 
 // replicateLatest keeps the promise of a synchronous target for the mail that has arrived since awaitReplica.
