@@ -176,6 +176,7 @@ func (j *Join) awaitAdmission(ctx context.Context) error {
 type Setup struct {
 	Files    []File   `json:"files"`
 	Commands []string `json:"commands"`
+	Changed  bool     `json:"changed"` // the server was registered
 }
 
 // File is the whole content of a file. An empty mode or group stays as it is.
@@ -211,7 +212,7 @@ func (j *Join) Export(ctx context.Context) (setup Setup, err error) {
 		add("", "murderctl", "backend", "join", "--yes", "--imapd-conf", j.o.ImapdConf, "--cyrus-conf", j.o.CyrusConf, "--unit", j.o.Unit)
 	}
 
-	setup.Commands = []string{}
+	setup.Commands, setup.Changed = []string{}, j.cluster != nil
 	for _, c := range commands {
 		setup.Commands = append(setup.Commands, c.String())
 	}

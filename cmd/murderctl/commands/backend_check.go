@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -80,6 +81,12 @@ func (c *ctl) runRound(cmd *cobra.Command, server string, accept ...string) back
 }
 
 func (c *ctl) showChecks(cmd *cobra.Command, report checkup.CheckReport) error {
+	t, verdict := c.formatChecks(cmd, report)
+	return cmp.Or(c.show(cmd, report, t), verdict)
+}
+
+// formatChecks prints the details for people, and returns the table that follows them, with the exit status.
+func (c *ctl) formatChecks(cmd *cobra.Command, report checkup.CheckReport) (output.Table, error) {
 	t := output.Table{Head: []string{"SERVER", "STATUS", "CHECK", "NODES", "DETAIL", "FIX"}}
 	problems := 0
 	for _, b := range report.Backends {
@@ -95,13 +102,10 @@ func (c *ctl) showChecks(cmd *cobra.Command, report checkup.CheckReport) error {
 		t = output.Table{Foot: fmt.Sprintf("backends checked: %d, problems: %d", len(report.Backends), problems)}
 		t.Foot = joinLines(t.Foot, partial(report.Only, report.Missing))
 	}
-	if err := c.show(cmd, report, t); err != nil {
-		return err
-	}
 	if problems > 0 {
-		return exitCode(1)
+		return t, exitCode(1)
 	}
-	return nil
+	return t, nil
 }
 
 // printChecks puts each line to change on a line of its own, ready to copy.

@@ -97,6 +97,13 @@ func newBackendJoin(c *ctl) *cobra.Command {
 	return cmd
 }
 
+// joinResult is the JSON output of a join that has run, or had nothing to do.
+type joinResult struct {
+	checkup.CheckReport
+	Changed bool           `json:"changed"`
+	Steps   []admin.Change `json:"steps"` // as in the plan
+}
+
 func (c *ctl) joinBackend(cmd *cobra.Command, o backendjoin.Options, yes bool) error {
 	j, err := backendjoin.Prepare(cmd.Context(), o)
 	if err != nil {
@@ -117,25 +124,28 @@ func (c *ctl) joinBackend(cmd *cobra.Command, o backendjoin.Options, yes bool) e
 	}
 
 	site := j.Site
+	result := joinResult{Changed: len(plan.Changes) > 0, Steps: append([]admin.Change{}, plan.Changes...)}
 	if site.Fenced {
 		cmd.PrintErrf("%s is set up, but stays fenced after its failover.\n"+
 			"next: on a coordinator, murderctl backend return %s --rejoin makes it its successor's replica, or --discard an empty backend\n",
 			site.Cyrus.Name, admin.ShellWord(site.Cyrus.Name))
-		return c.show(cmd, checkup.CheckReport{Backends: []checkup.CheckedBackend{}}, output.Table{})
+		result.Backends = []checkup.CheckedBackend{}
+		return c.show(cmd, result, output.Table{})
 	}
-	report, err := c.checkBackends(cmd, site.Cyrus.Name)
+	result.CheckReport, err = c.checkBackends(cmd, site.Cyrus.Name)
 	if err != nil {
 		return fmt.Errorf("the server has joined, but murderctl backend check failed: %w", err)
 	}
 	if j.AwaitsCopy() {
-		skipReplication(&report.Backends[0])
+		skipReplication(&result.Backends[0])
 		next := fmt.Sprintf("on %s, run murderctl backend join --yes. Until then, this replica lacks its mail", site.Primary)
 		if site.Synchronous {
 			next = "the cluster copies the mail automatically. Repeat murderctl backend replica list until the pair is protected"
 		}
 		defer cmd.PrintErrln("next: " + next)
 	}
-	return c.showChecks(cmd, report)
+	table, verdict := c.formatChecks(cmd, result.CheckReport)
+	return cmp.Or(c.show(cmd, result, table), verdict)
 }
 
 // skipReplication replaces the results that cannot be good before a new replica's backend has been set up too.
