@@ -93,6 +93,8 @@ type history struct {
 	lastRelease time.Time
 	leftovers   []leftover
 
+	removingHollow sync.Mutex
+
 	space space // while it is a replica
 
 	barriers     *barriers

@@ -61,6 +61,10 @@ func (f *failure) isTaken() bool { return f != nil && strings.Contains(f.reply, 
 // backOff records that a session ends in a failed change, and delays the next one. It reports whether it has waited.
 func (c *session) backOff(f *failure) bool {
 	c.failing.Do(func() { // both directions can notice the failure
+		if f == nil && c.removeHollow() {
+			return
+		}
+
 		pause := c.recordFailure(f, time.Now())
 		c.delayed.Store(pause > 0)
 		if pause > 0 && f.isTaken() {
