@@ -380,6 +380,7 @@ func (c *Config) validateFrontends(k *checker) {
 	k.prefixes("nntp.proxies", c.NNTP.Proxies)
 	k.prefixes("http.proxies", c.HTTP.Proxies)
 	k.addresses("socketmap.listen", c.Socketmap.Listen, true)
+	k.prefixes("socketmap.allowed_networks", c.Socketmap.Allowed)
 	k.mailDomains("socketmap.domains", c.Socketmap.Domains)
 	k.socket("socketmap.socket", &c.Socketmap.Socket)
 	for _, name := range slices.Sorted(maps.Keys(c.Socketmap.Tables)) {

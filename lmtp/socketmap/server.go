@@ -7,8 +7,10 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -35,6 +37,7 @@ type Backends interface {
 type Config struct {
 	Resolver *lmtp.Resolver // required
 	Domains  *Domains       // nil allows all
+	Allowed  []netip.Prefix // TCP clients that may connect; empty allows all
 	// Backends gives host and LMTP port of servers; nil means the server's own name and port 2003.
 	Backends Backends
 	// ProxyTransport is the value of the map transport-proxy, such as lmtp:unix:/run/murder/lmtp.sock;
@@ -64,6 +67,8 @@ type Server struct {
 	lookups *prometheus.CounterVec
 	ctx     context.Context
 	stop    context.CancelFunc
+
+	refusalLogged atomic.Int64 // Unix time in minutes
 }
 
 // New returns a server that listens on nothing yet. Shutdown must be called to release it.
@@ -133,10 +138,30 @@ func (c *conn) Drain() { c.Close() }
 // Cut implements listen.Session.
 func (c *conn) Cut() { c.Close() }
 
+// allows reports whether a client may connect. A Unix socket has its own permissions.
+func (s *Server) allows(peer net.Addr) bool {
+	_, unix := peer.(*net.UnixAddr)
+	return unix || len(s.cfg.Allowed) == 0 || listen.Trusts(s.cfg.Allowed, listen.AddrPort(peer).Addr())
+}
+
+// logRefusal logs one line per minute at most, so that refused clients cannot fill the log.
+func (s *Server) logRefusal(peer net.Addr) {
+	if minute := time.Now().Unix() / 60; s.refusalLogged.Swap(minute) != minute {
+		s.cfg.Logger.Warn("lookup connection refused", "peer", peer.String(),
+			"hint", "if this is your MTA, add it to socketmap.allowed_networks and restart murderd")
+	}
+}
+
 func (s *Server) serve(ln net.Listener, request func(context.Context, *conn) error) error {
 	return s.gate.Serve(ln, func(nc net.Conn) {
-		c := &conn{Conn: nc, in: bufio.NewReaderSize(nc, maxTableLine)}
 		defer nc.Close()
+		if !s.allows(nc.RemoteAddr()) {
+			// Postfix treats a closed connection as a temporary failure (dict_sockmap.c), so a wrong list bounces no mail.
+			s.logRefusal(nc.RemoteAddr())
+			return
+		}
+
+		c := &conn{Conn: nc, in: bufio.NewReaderSize(nc, maxTableLine)}
 		slot, leave, err := s.gate.Enter(listen.AddrPort(nc.RemoteAddr()).Addr(), c, c.Cut)
 		if err != nil {
 			s.cfg.Logger.Warn("lookup connection refused", "peer", nc.RemoteAddr().String(), "err", err)

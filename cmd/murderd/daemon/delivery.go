@@ -96,10 +96,15 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 
 func (d *daemon) openSocketmap(f frontend) (*service, error) {
 	c := &d.cfg.Socketmap
+	allowed, err := prefixes(c.Allowed)
+	if err != nil {
+		return nil, err
+	}
+
 	srv, err := socketmap.New(socketmap.Config{
 		Resolver: f.resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, OwnTransport: ownTransport(d.cfg.LMTP.ListenTrusted), DeferUnknown: d.cfg.LMTP.DeferUnknown,
 		Domains: &d.domains, Synchronous: d.syncrep.Synchronous, Connections: c.MaxConnections, Recent: &d.userStatus.Recent,
-		Logger: d.log, Metrics: d.scope,
+		Allowed: allowed, Logger: d.log, Metrics: d.scope,
 	})
 	if err != nil {
 		return nil, err
