@@ -67,6 +67,7 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 		Name: "backends",
 		Calls: []service.Call{
 			service.Handle(callKnock, service.Coordinators, r.knock),
+			service.Handle(callLeavePlan, service.AnyMember, r.serveLeavePlan),
 			service.Handle(callDescribe, service.Relayed, r.describe),
 			service.Handle(callProbe, service.Coordinators, r.probe).NotToAgents(),
 			service.Handle(callCertificate, service.Coordinators, r.fetchForCoordinator).NotToAgents(),

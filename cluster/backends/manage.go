@@ -299,7 +299,7 @@ func (r *Registry) remove(ctx context.Context, req admin.BackendRemoval) (report
 		}
 		if n := records(v, b.Name); n > 0 {
 			hint := fmt.Sprintf("stop new users with murderctl backend cordon %s, then move or delete what "+
-				"murderctl mailbox list --server %[1]s shows", admin.ShellWord(b.Name))
+				"murderctl mailbox list --server %[1]s shows; to keep them on the server, see murderctl backend leave --help", admin.ShellWord(b.Name))
 			if slices.Contains(r.onlyInherited(v), b.Name) { // cordon would register it
 				hint = "if you do not run this server: " + admin.Suggest("backend withdraw", b.Name) + "; otherwise " + hint
 			}

@@ -17,6 +17,7 @@ const (
 	PathRename      = "/v1/backends/rename"
 	PathRemove      = "/v1/backends/remove"
 	PathWithdraw    = "/v1/backends/withdraw"
+	PathLeave       = "/v1/backends/leave"
 )
 
 // Routes returns the admin routes that change the registry.
@@ -28,6 +29,8 @@ func Routes(r *Registry) []admin.Route {
 	rename.Timeout = 5 * time.Minute
 	certificate := post(PathCertificate, "", "Fetch the certificate that the backend `server` presents, without trusting it.")
 	certificate.Timeout = time.Minute
+	leave := post(PathLeave, "removed with its mailboxes' records", "Plan or apply the removal of a server that is standalone again, and of its records.")
+	leave.Timeout = time.Hour
 	return []admin.Route{
 		admin.JSON(post(PathAdd, "registered", "Register a backend and generate its MUPDATE password."),
 			func(ctx context.Context, _ *http.Request, req admin.BackendAddition) (admin.BackendCredentials, error) {
@@ -62,5 +65,15 @@ func Routes(r *Registry) []admin.Route {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return r.withdraw(ctx, req)
 			}),
+		admin.JSON(admin.Route{Method: "GET", Path: PathLeave, Access: admin.AccessAdmin,
+			Summary: "Describe what a backend would take with it if it left, and what prevents that.",
+			Query:   []admin.Param{{Name: "server", Summary: "its servername"}}},
+			func(ctx context.Context, req *http.Request, _ admin.None) (admin.LeaveReport, error) {
+				return r.requestLeavePlan(ctx, req.URL.Query().Get("server"))
+			}),
+		admin.JSON(leave, func(ctx context.Context, _ *http.Request, req admin.BackendRemoval) (admin.LeaveReport, error) {
+			req.By = admin.CallerOf(ctx).Operator(req.By)
+			return r.leave(ctx, req)
+		}),
 	}
 }

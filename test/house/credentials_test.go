@@ -25,7 +25,7 @@ func TestEachLimitOfACredentialNamesATest(t *testing.T) {
 // learnerCalls are the requests that a frontend or agent may send, by access level. Before you add one, consider what a
 // compromised node could do with it, and update docs/reference/security.md.
 var learnerCalls = map[string]string{
-	"AnyMember": `checkup.callCheck clone.claimCall cluster.digest cluster.member cluster.record cluster.status
+	"AnyMember": `backends.callLeavePlan checkup.callCheck clone.claimCall cluster.digest cluster.member cluster.record cluster.status
 		enroll.callSite failover.callStatus grants.callClaim migration.callName pki.gossip-key pki.pinCall pki.renew
 		reconcile.callNotify reconcile.callRound relay.callBarrier service.callRelay
 		settings.callFindings switchover.callWait userstatus.callStatus`,

@@ -166,7 +166,7 @@ func TestSite(t *testing.T) {
 	})
 	step("from a clone of the sources", func() { fromSources(s, g) })
 	g.done("guides/install.md")
-	g.done("guides/standalone.md")
+	g.done("guides/standalone.md", "Undo", "Undo", "Undo") // TestLeave runs these
 	g.done("guides/backend-registry.md")
 	g.done("reference/backend-manual-setup.md")
 	g.done("guides/upgrade.md", upgradeBlocks...)

@@ -1,5 +1,6 @@
 // Package backendjoin is the host's side of murderctl backend join. Prepare inspects the host and the site, and refuses
 // what conflicts (conflicts.go). Apply then runs steps that are each safe to repeat (steps.go).
+// PrepareLeave is the way back (leave.go).
 package backendjoin
 
 import (
@@ -79,7 +80,7 @@ type Join struct {
 // Prepare changes nothing, on the host or in the cluster. The caller must Close the result.
 func Prepare(ctx context.Context, o Options) (*Join, error) {
 	j := &Join{o: o, lastProgress: time.Now()}
-	for _, phase := range []func(context.Context) error{j.open, j.inspectHost, j.inspectSite, j.planFiles, j.refuseConflicts} {
+	for _, phase := range []func(context.Context) error{j.open, j.refuseWhileLeaving, j.inspectHost, j.inspectSite, j.planFiles, j.refuseConflicts} {
 		if err := phase(ctx); err != nil {
 			j.Close()
 			return nil, err
@@ -105,7 +106,7 @@ func (j *Join) open(context.Context) (err error) {
 		return err
 	}
 	if err := syscall.Flock(int(j.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return errors.New("another murderctl backend join is running on this host: wait until it has finished")
+		return errors.New("another murderctl backend join or leave is running on this host: wait until it has finished")
 	}
 	j.state, err = loadState()
 	if err != nil || j.o.Token == nil {

@@ -31,6 +31,8 @@ type state struct {
 	Copy copyPosition `json:"copy,omitzero"`
 	// CopyDue outlasts an interrupted wait for the leader's copy, which omits the seen state of shared folders.
 	CopyDue bool `json:"copy_due,omitempty"`
+
+	Leaving *leaveState `json:"leaving,omitempty"`
 }
 
 // copyPosition is how far an unfinished first copy has come.

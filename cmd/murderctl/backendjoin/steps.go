@@ -55,8 +55,9 @@ func (j *Join) steps() (list []step) {
 }
 
 // Apply carries out the plan.
-func (j *Join) Apply(ctx context.Context) error {
-	steps := j.steps()
+func (j *Join) Apply(ctx context.Context) error { return j.runSteps(ctx, j.steps()) }
+
+func (j *Join) runSteps(ctx context.Context, steps []step) error {
 	if len(steps) == 0 {
 		return nil
 	}

@@ -90,7 +90,7 @@ func joinLines(lines ...string) string {
 }
 
 func newBackend(c *ctl) *cobra.Command {
-	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendToken(c), newBackendJoin(c), newBackendAdd(c),
+	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendToken(c), newBackendJoin(c), newBackendLeave(c), newBackendAdd(c),
 		newBackendSet(c),
 		newBackendReconcile(c), newBackendCordon(c), newBackendUncordon(c), newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c),
 		newBackendWithdraw(c),
