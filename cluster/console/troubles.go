@@ -41,6 +41,7 @@ var kinds = map[string]struct{ one, many, impact string }{
 	"node":        {"Node %s needs attention", "%s nodes need attention", ""},
 	"replica":     {"The replication of %s needs attention", "The replication of %s backends needs attention", ""},
 	"sign-on":     {"The authentication server %s is unreachable", "%s authentication servers are unreachable", ""},
+	"options":     {"Cyrus's options need attention in the pair of %s", "Cyrus's options need attention in %s pairs", ""},
 	"slow-disk":   {"The disk of %s is slow", "%s coordinators have slow disks", ""},
 	"spool":       {"A frontend cannot write to its spool %s", "%s spool directories are not writable", "It defers all mail."},
 	"stalled":     {"The copy of the map on %s has stalled", "The copies of the map on %s nodes have stalled", "New and moved mailboxes are unknown there."},

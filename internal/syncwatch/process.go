@@ -52,12 +52,14 @@ func (m *master) observe() (state, error) {
 	return disconnected, nil
 }
 
-func confPath(args []string) string {
-	path := "/etc/cyrus.conf"
+func confPath(args []string) string { return flagValue(args, "-M", "/etc/cyrus.conf") }
+
+// flagValue returns the path that a flag names, or else the given one.
+func flagValue(args []string, flag, path string) string {
 	for i, arg := range args {
-		if arg == "-M" && i+1 < len(args) {
+		if arg == flag && i+1 < len(args) {
 			path = args[i+1]
-		} else if attached, ok := strings.CutPrefix(arg, "-M"); ok {
+		} else if attached, ok := strings.CutPrefix(arg, flag); ok {
 			path = attached
 		}
 	}

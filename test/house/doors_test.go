@@ -80,6 +80,7 @@ var doors = map[string]int{
 	"cluster/backends/syncrep":    27,
 	"cluster/userstatus":          9,
 
+	"cluster/backends/pairoptions": 3,
 	"cluster/backends/replication": 42,
 }
 

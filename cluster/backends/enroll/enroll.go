@@ -63,7 +63,7 @@ type Service struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.tokens = h, cfg, jointoken.NewIssuer(h)
 	h.Register(service.Service{Name: "enroll", Calls: []service.Call{
-		withToken(s, callPreview, service.TokenHolders, func(ctx context.Context, g Grant, _ request) (Site, error) { return s.site(ctx, g) }),
+		withToken(s, callPreview, service.TokenHolders, s.preview),
 		withToken(s, callCompare, service.TokenHolders, func(_ context.Context, g Grant, req request) (Comparison, error) {
 			return compare(h.State(), g.Server, req.Mailboxes), nil
 		}),

@@ -9,6 +9,7 @@ import (
 
 	"murder/cluster/backends"
 	"murder/cluster/backends/failover"
+	"murder/cluster/backends/pairoptions"
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -36,6 +37,8 @@ type Site struct {
 	ReplicaIndex uint64 `json:"replica_index,omitempty"`
 	// Synchronous says that Primary has that mode, in which the leader copies whatever the replica lacks.
 	Synchronous bool `json:"synchronous,omitempty"`
+	// PartnerSMTPHost is the MTA of the pair's other server, as its agent reports it. Only a token's holder gets it.
+	PartnerSMTPHost string `json:"partner_smtp_host,omitempty"`
 }
 
 var joining = backends.Operation{Name: "backend tokens and joins", Version: fsm.Version6}
@@ -45,6 +48,18 @@ func (s *Service) siteOfMember(ctx context.Context, _ identity.Member, server mb
 		return Site{}, outcome.Refuse("%.80q is not a registered backend: give a token from murderctl backend token", server)
 	}
 	return s.site(ctx, Grant{Server: server})
+}
+
+func (s *Service) preview(ctx context.Context, g Grant, _ request) (Site, error) {
+	site, err := s.site(ctx, g)
+	if err != nil {
+		return Site{}, err
+	}
+
+	if partner := cmp.Or(site.Primary, s.host.State().Pair(g.Server).Partner); partner != "" {
+		site.PartnerSMTPHost = pairoptions.SMTPHost(ctx, s.host, partner)
+	}
+	return site, nil
 }
 
 func (s *Service) site(ctx context.Context, g Grant) (Site, error) {

@@ -17,6 +17,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/mtawait"
+	"murder/cluster/backends/pairoptions"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
@@ -145,6 +146,9 @@ func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
 	// Only a warning, because a refused sync_client of Cyrus 3.2 waits for minutes.
 	if !replication.Standby(ctx, s.host, &s.admin, to) {
 		r.Plan += fmt.Sprintf("\nWARNING: no sync_client of %s has logged in lately, so its users may get no replica: run murderctl backend check %s.", to, from)
+	}
+	for _, f := range pairoptions.Compare(ctx, s.host, from, to) {
+		r.Plan += fmt.Sprintf("\nWARNING: %s: %s. See murderctl doctor.", from, f.Detail)
 	}
 	if !req.Apply {
 		return r, nil

@@ -27,7 +27,7 @@ const certificateYears = 10
 
 func (j *Join) planFiles(context.Context) error {
 	j.want = j.Site.Cyrus
-	j.want.Outgoing.SMTPHost = j.o.SMTPHost
+	j.want.Outgoing.SMTPHost = cmp.Or(j.o.SMTPHost, j.inheritedSMTPHost())
 	if j.tools.Dir != cyrushost.Dirs[0] { // the defaults are Debian's
 		j.want.Paths.Tools, j.want.Paths.Services = j.tools.Dir, cyrushost.Find("imapd")
 	}
@@ -203,7 +203,7 @@ func exists(path string) bool {
 
 func (j *Join) notes() []string {
 	notes := slices.Clone(j.merged.Notes)
-	if j.o.SMTPHost == "" && j.conf.Option("smtp_backend") != "host" {
+	if j.want.Outgoing.SMTPHost == "" && j.conf.Option("smtp_backend") != "host" {
 		switch sendmail := j.conf.Option("sendmail"); {
 		case !exists(sendmail):
 			notes = append(notes, "There is no "+sendmail+", so Sieve's redirect and vacation will fail. Add --smtp-host, or install an MTA.")

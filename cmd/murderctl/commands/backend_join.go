@@ -72,7 +72,7 @@ func newBackendJoin(c *ctl) *cobra.Command {
 	yes := flags.Bool("yes", false, "apply the changes; otherwise they are only shown")
 	tokenFile := flags.String("token-file", "", "read TOKEN from this `file`, or - for standard input, to keep it out of the process list")
 	flags.BoolVar(&o.Print, "print", false, "register the server, but print the files and commands, with their passwords, instead of applying them")
-	flags.StringVar(&o.SMTPHost, "smtp-host", "", "`host[:port]` of the MTA that sends Sieve's redirects and replies; default: this host's sendmail")
+	flags.StringVar(&o.SMTPHost, "smtp-host", "", "`host[:port]` of the MTA that sends Sieve's redirects and replies; default: a new replica uses its backend's, others their own sendmail")
 	flags.StringVar(&o.ImapdConf, "imapd-conf", "/etc/imapd.conf", "`path` of imapd.conf")
 	flags.StringVar(&o.CyrusConf, "cyrus-conf", "/etc/cyrus.conf", "`path` of cyrus.conf")
 	flags.StringVar(&o.Unit, "unit", "cyrus-imapd", "`name` of Cyrus's systemd unit")

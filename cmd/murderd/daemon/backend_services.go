@@ -11,6 +11,7 @@ import (
 	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
 	"murder/cluster/backends/mtawait"
+	"murder/cluster/backends/pairoptions"
 	"murder/cluster/backends/provision"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/backends/switchover"
@@ -39,6 +40,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.syncrep.Register(h, d.syncrepConfig(registry))
 	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
 		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
+	pairoptions.Register(h)
 	d.enroll.Register(h, d.enrollConfig(registry))
 	mtaWait := mtawait.Register(h, mtawait.Config{Settle: d.moveSettle, DataDir: d.cfg.Node.DataDir})
 	d.domains.OnBackendLookup = mtaWait.NoteLookup

@@ -20,7 +20,10 @@ func newSyncWatch() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("%q is not a process ID", args[0])
 			}
-			return syncwatch.Run(cmd.Context(), pid, slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil)))
+
+			log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
+			go syncwatch.PublishOptions(cmd.Context(), pid, log)
+			return syncwatch.Run(cmd.Context(), pid, log)
 		},
 	}
 }
