@@ -52,13 +52,15 @@ func (s *crashes) add(fatal csync.Request, now time.Time) {
 
 // response returns how to treat a command.
 func (s *crashes) response(r csync.Request, ns mbox.Namespace, now time.Time) (delay time.Duration, refuse bool) {
-	if !s.fatal[r] || now.Sub(s.last) > crashesKept {
+	if now.Sub(s.last) > crashesKept {
 		return 0, false
 	}
-	if s.count >= delayAfter {
+
+	lastChance := s.count > delayAfter && isLookup(r) // after a repair, it can crash on another mailbox
+	if lastChance || s.fatal[r] && s.count >= delayAfter {
 		delay = max(0, crashGap-now.Sub(s.last))
 	}
-	return delay, s.count >= refuseAfter && r.Kind == "GET MAILBOXES" && !isShared(ns, r.Mailbox)
+	return delay, s.fatal[r] && s.count >= refuseAfter && r.Kind == "GET MAILBOXES" && !isShared(ns, r.Mailbox)
 }
 
 // crashGuard is a session's part in that.
