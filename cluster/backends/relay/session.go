@@ -141,15 +141,18 @@ func (c *session) send(client io.ReadWriter, replica io.Writer) error {
 				return err
 			}
 		}
+		// A barrier's command that arrives in pieces is forwarded. It changes nothing on the replica either.
+		whole := fresh && len(requests) == 1
+		barrier := whole && isBarrier(requests[0])
+		keptQuota := whole && c.removesKeptQuota(requests[0])
 		if err := c.checkLease(); err != nil { // inspect can outlast a failover
 			return err
 		}
 		c.followUploads(buf[:n])
 
-		// A barrier's command that arrives in pieces is forwarded. It changes nothing on the replica either.
-		if fresh && len(requests) == 1 && isBarrier(requests[0]) {
+		if barrier || keptQuota {
 			c.dialogue.answered()
-			if c.barrier.rolling && !beginsBarrier(requests[0]) {
+			if barrier && c.barrier.rolling && !beginsBarrier(requests[0]) {
 				c.awaitNextBarrier()
 			}
 			if _, err := io.WriteString(client, "OK success\r\n"); err != nil {
