@@ -224,5 +224,5 @@ func (p *placement) recordPlaced(name mbox.Name) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	b := p.historyOf(p.backend)
-	b.stuck.count = min(b.stuck.count, 1)
+	b.stuck.count, b.sharedRetries.count = min(b.stuck.count, 1), 0
 }

@@ -95,6 +95,8 @@ type history struct {
 
 	removingHollow sync.Mutex
 
+	sharedRetries sharedRetries
+
 	space space // while it is a replica
 
 	barriers     *barriers

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"strings"
+	"time"
 
 	"murder/fsm"
 	"murder/internal/csync"
@@ -14,6 +15,30 @@ import (
 // mailboxes. If that one fails, the next user's success replaces the error, and the changes are dropped (sync_support.c,
 // split_user_mailboxes). A barrier would then confirm mail that the replica lacks. Sieve can file any delivery into a shared
 // mailbox, so with fsm.SyncRequire the relay closes the connection instead, and Cyrus repeats the log file.
+// With fsm.SyncPrefer it does so only a few times: a rename or a repair needs no more, and a corrupt mailbox must not hold up the others.
+
+const (
+	maxSharedRetries = 2
+	// sharedRetryPause follows retries that have not helped.
+	sharedRetryPause = time.Minute
+)
+
+// sharedRetries counts a backend's retries since the last complete log file or repair.
+type sharedRetries struct {
+	count  int
+	gaveUp time.Time
+}
+
+func (s *sharedRetries) take(now time.Time) bool {
+	if s.count >= maxSharedRetries {
+		*s = sharedRetries{gaveUp: now}
+	}
+	if now.Sub(s.gaveUp) < sharedRetryPause {
+		return false
+	}
+	s.count++
+	return true
+}
 
 var errSkipped = errors.New("sync_client has skipped a shared mailbox")
 
@@ -81,9 +106,14 @@ func isShared(ns mbox.Namespace, mailbox string) bool {
 
 // checkSkipped returns an error if the session must end before a command.
 func (c *session) checkSkipped(r csync.Request) error {
-	if c.host.State().SyncMode(c.backend) != fsm.SyncRequire {
+	mode := c.host.State().SyncMode(c.backend)
+	if mode == fsm.SyncOff {
 		c.batch = batch{}
 		return nil
+	}
+
+	if (isBarrier(r) || r.User == MarkerUser) && !c.batch.shared { // the end of a log file
+		c.resetSharedRetries()
 	}
 
 	refused := c.dialogue.refused()
@@ -91,7 +121,26 @@ func (c *session) checkSkipped(r csync.Request) error {
 	if !skipped {
 		return nil
 	}
+	if mode == fsm.SyncPrefer {
+		if retry := c.takeSharedRetry(); !retry {
+			c.batch = batch{known: refused}
+			return nil
+		}
+	}
+
 	c.dialogue.answered() // the replica owes no response
 	c.backOff(cmp.Or(c.batch.open, refused))
 	return errSkipped
+}
+
+func (c *session) takeSharedRetry() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.historyOf(c.backend).sharedRetries.take(time.Now())
+}
+
+func (c *session) resetSharedRetries() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.historyOf(c.backend).sharedRetries.count = 0
 }
