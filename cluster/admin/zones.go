@@ -47,5 +47,14 @@ func (z Zone) Cost() string {
 
 // ServesMail reports whether a node is a frontend, or a coordinator that is also one.
 func (n NodeStatus) ServesMail() bool {
-	return n.Role == "frontend" || n.Services["imap"] != "" || n.Services["lmtp"] != ""
+	advertised := n.Services["frontend"] != "" || n.Services["imap"] != "" || n.Services["lmtp"] != ""
+	return n.Role == "frontend" || advertised && n.Role != "agent"
+}
+
+// ConfiguredRole returns the node's node.role. Unlike Role, which scripts rely on, it can be "both".
+func (n NodeStatus) ConfiguredRole() string {
+	if n.Role == "coordinator" && n.ServesMail() {
+		return "both"
+	}
+	return n.Role
 }

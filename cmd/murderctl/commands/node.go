@@ -52,6 +52,7 @@ func newNodeStatus(c *ctl) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				c.showConfiguredRoles(s.Nodes)
 				n, err := nodeOf(s, args)
 				if err != nil {
 					return err

@@ -162,12 +162,12 @@ func (o overview) quorum() string {
 	return fmt.Sprintf("%s, %d can fail; the leader is %s", voters, s.VotersUp-s.Quorum, s.Leader)
 }
 
-// nodes has one row for each role, which names the nodes that are not in service.
+// nodes has one row for each role, which names the nodes that are not in service. The role "both" counts in two rows.
 func (o overview) nodes() (rows []string) {
 	for _, role := range []string{"coordinator", "frontend", "agent"} {
 		total, well, unwell := 0, 0, make(map[string][]string)
 		for _, n := range o.Cluster.Nodes {
-			if n.Role != role {
+			if hasRole := n.Role == role || role == "frontend" && n.ServesMail(); !hasRole {
 				continue
 			}
 			total++

@@ -19,7 +19,8 @@ import (
 func newStatus(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show the leader and the state and lag of every node", Args: cobra.NoArgs,
-		Long: "-o wide shows more columns. With --watch, -o json prints one object per line.",
+		Long: "-o wide shows more columns. With --watch, -o json prints one object per line.\n" +
+			"In JSON and plain output, a node with the role \"both\" is a coordinator.",
 		Example: "  murderctl node list\n" +
 			"  murderctl node list -o wide --watch",
 	}
@@ -34,6 +35,7 @@ func newStatus(c *ctl) *cobra.Command {
 			if *watch && c.format == string(output.JSONFormat) {
 				return safejson.NewEncoder(cmd.OutOrStdout()).Encode(s)
 			}
+			c.showConfiguredRoles(s.Nodes)
 			return c.show(cmd, s, statusTable(s, c.format == string(output.WideFormat)))
 		}
 		if !*watch {
@@ -42,6 +44,16 @@ func newStatus(c *ctl) *cobra.Command {
 		return c.again(cmd, *every, show)
 	}
 	return cmd
+}
+
+// showConfiguredRoles leaves JSON and plain output alone, because scripts select the coordinators by their role.
+func (c *ctl) showConfiguredRoles(nodes []admin.NodeStatus) {
+	if !output.Format(c.format).ForPeople() {
+		return
+	}
+	for i, n := range nodes {
+		nodes[i].Role = n.ConfiguredRole()
+	}
 }
 
 // again asks until it is interrupted. A node that does not answer at the moment is what is being watched for.
