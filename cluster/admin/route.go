@@ -148,7 +148,7 @@ func NewAuditedHandler(routes []Route, auditor Auditor) http.Handler {
 // refuse reports e to an authenticated caller. Others are not told which routes exist.
 func refuse(w http.ResponseWriter, r *http.Request, e *Error) {
 	if CallerOf(r.Context()).Access < AccessRead {
-		http.Error(w, "here are /livez, /readyz, /healthz/cluster and /metrics; changes go through the admin socket", http.StatusNotFound)
+		http.Error(w, "here are /livez, /readyz, /healthz/cluster, /v1/health and /metrics; changes go through the admin socket", http.StatusNotFound)
 		return
 	}
 	writeError(w, e)

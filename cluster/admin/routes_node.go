@@ -32,7 +32,7 @@ func (h handler) healthRoutes() []Route {
 			}},
 			health(h.ready)),
 		Raw(Route{Method: "GET", Path: "/healthz/cluster", Access: AccessPublic, Response: result,
-			Summary: "Check the whole cluster."},
+			Summary: "Check the quorum and the nodes' copies of the map, but not the backends."},
 			health(func(r *http.Request) (Health, error) { return h.node.Healthy(r.Context()), nil })),
 	}
 }

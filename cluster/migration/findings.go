@@ -32,6 +32,7 @@ func (g *Gate) Findings() (list []admin.Finding) {
 	add := func(level, subject, next, format string, args ...any) {
 		list = append(list, admin.Finding{Level: level, Kind: findingKind, Subject: subject, Next: next, Detail: fmt.Sprintf(format, args...)})
 	}
+	urgent := func() { list[len(list)-1].Urgency = admin.UrgencyNow }
 	away := !lost.IsZero() && time.Since(lost) > alarmAfter
 	for _, b := range s.Backends {
 		if b.SignOnProblem != "" && g.Phase().Decides() {
@@ -46,9 +47,11 @@ func (g *Gate) Findings() (list []admin.Finding) {
 		}
 		if err := g.lostMap(); err != nil {
 			add(admin.LevelProblem, s.Master, nextShrunk, "the old master is authoritative but has lost its map: mailboxes cannot be created, moved or shared (%v)", err)
+			urgent()
 		} else if away {
 			add(admin.LevelProblem, s.Master, "restart the old master; if it is permanently lost: murderctl migrate takeover --old-is-gone",
 				"the old master is authoritative but has not been followed for %s: mailboxes cannot be created, moved or shared (%s)", time.Since(lost).Round(time.Second), s.Problem)
+			urgent()
 		}
 		for _, b := range s.Backends {
 			if b.Refused.Count > 0 {
@@ -67,6 +70,7 @@ func (g *Gate) Findings() (list []admin.Finding) {
 		case names != "" && (owes || !lost.IsZero() && time.Since(lost) > frontendsAfter):
 			add(admin.LevelProblem, names, "start the old master, or switch the Cyrus frontends to this cluster: "+nextFrontend,
 				"still follows the old master, which is out of date: it bounces mail for new users (%s)", orElse(s.Problem, "it does not respond"))
+			urgent()
 		case all && (away || owes):
 			add(admin.LevelNotice, s.Master, "start the old master if you may need to roll back",
 				"the old master is out of date for %d names; all frontends follow this cluster (%s)", s.Owed, orElse(s.Problem, "it does not respond"))

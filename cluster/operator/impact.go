@@ -47,6 +47,9 @@ func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 			list[i].Impact, list[i].Urgency = secondClusterImpact, admin.UrgencyNow
 			continue
 		}
+		if f.Kind == "node" && m.ServesMail() && !s.hasFrontendInService() { // also if it is only drained
+			list[i].Level, list[i].Urgency, list[i].Impact = admin.LevelProblem, admin.UrgencyNow, noFrontendImpact
+		}
 		if f.Kind != "node" || m.Error == "" || m.Refused != "" {
 			continue
 		}
@@ -69,6 +72,14 @@ func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 	return append(s.lostZones(list), list...)
 }
 
+const noFrontendImpact = "The cluster has no frontend in service for its clients and mail."
+
+func (s site) hasFrontendInService() bool {
+	return slices.ContainsFunc(s.Nodes, func(m admin.NodeStatus) bool {
+		return m.ServesMail() && m.Error == "" && !m.Draining && m.State != "draining"
+	})
+}
+
 func affectsMail(f admin.Finding) bool {
 	return urgencyOf(f) == admin.UrgencyNow || f.Level == admin.LevelProblem && (f.Kind == "replica" || f.Kind == "fence")
 }
@@ -87,8 +98,10 @@ func (s site) impactOfLoss(m admin.NodeStatus, troubled bool) string {
 	}
 
 	var parts []string
-	if m.ServesMail() {
+	if m.ServesMail() && s.hasFrontendInService() {
 		parts = append(parts, "Its clients and mail must use another frontend.")
+	} else if m.ServesMail() {
+		parts = append(parts, noFrontendImpact)
 	}
 	refuses := strings.Contains(m.Error, "connection refused") // so Cyrus does not wait for it
 	if exposed := s.withoutAgent(); m.Role == "coordinator" && !refuses && len(exposed) > 0 {

@@ -79,3 +79,28 @@ func TestLostZone(t *testing.T) {
 		}
 	}
 }
+
+func TestLosingTheLastFrontendIsCritical(t *testing.T) {
+	t.Parallel()
+	up, down, drained := admin.NodeStatus{}, admin.NodeStatus{Error: "timeout"}, admin.NodeStatus{Draining: true}
+	for name, c := range map[string]struct {
+		nodes []admin.NodeStatus
+		want  string
+	}{
+		"one is drained":   {[]admin.NodeStatus{drained, up}, admin.SiteOK},
+		"one is down":      {[]admin.NodeStatus{down, up}, admin.SiteWarning},
+		"down and drained": {[]admin.NodeStatus{down, drained}, admin.SiteCritical},
+		"all are drained":  {[]admin.NodeStatus{drained, drained}, admin.SiteCritical},
+	} {
+		var s site
+		var f finder
+		for i, n := range c.nodes {
+			n.ID, n.Role, n.Synced = fmt.Sprint("f", i), "frontend", true
+			s.Nodes = append(s.Nodes, n)
+			f.member(n, s.Status)
+		}
+		if found := s.withImpacts(f.list); found[0].Severity() != c.want {
+			t.Errorf("%s: want %s: %+v", name, c.want, found)
+		}
+	}
+}

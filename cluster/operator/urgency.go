@@ -9,7 +9,7 @@ import (
 
 // usersNotice are the kinds of problems that always stop logins or mail. Any other problem can wait until working
 // hours, unless its source says otherwise.
-var usersNotice = []string{"backend", "missing", "spool", "transfer", "stalled"}
+var usersNotice = []string{"backend", "missing", "spool", "transfer", "stalled", "replaced", "unverified"}
 
 // rank gives every finding an urgency, and sorts the most urgent first.
 func rank(list []admin.Finding) {

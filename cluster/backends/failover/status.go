@@ -249,6 +249,9 @@ func (s *Service) findings() (list []admin.Finding) {
 		switch job := st.Job; {
 		case job != nil && !job.Finished:
 			add(admin.LevelProblem, "fence", "murderctl backend replica list", "its %s is unfinished: %s", job.Kind, cmp.Or(job.Error, job.Step, job.State))
+			if v.Pair(mbox.Server(st.Backend)).State == fsm.PairFailingOver { // its users wait, and a fenced backend has no outage finding
+				list[len(list)-1].Urgency = admin.UrgencyNow
+			}
 		case st.Missing > 0:
 			var why string
 			if job != nil && job.Recovery != nil && job.Recovery.Left > 0 {

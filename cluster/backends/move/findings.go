@@ -43,7 +43,7 @@ func (s *Service) findingsOf(v *fsm.View, j fsm.Job) (list []admin.Finding) {
 		if it.Error == "" || it.State == fsm.ItemAborted {
 			return true
 		}
-		m, verb := statusOf(v, it), ""
+		m, verb, urgency := statusOf(v, it), "", ""
 		switch {
 		case succeeded(it):
 			if kept[m.From] == nil {
@@ -55,7 +55,7 @@ func (s *Service) findingsOf(v *fsm.View, j fsm.Job) (list []admin.Finding) {
 		case it.State == fsm.ItemFailed:
 			verb = "has failed"
 		case it.Step == fsm.MoveSwitching && s.host.Now().Sub(m.Since) > stuckAfter:
-			verb = "is stuck in the switch, and the user has no access"
+			verb, urgency = "is stuck in the switch, and the user has no access", admin.UrgencyNow
 		case strings.HasPrefix(it.Error, waitingForReplica):
 			if waiting.count++; waiting.count == 1 {
 				waiting.first = m
@@ -63,7 +63,7 @@ func (s *Service) findingsOf(v *fsm.View, j fsm.Job) (list []admin.Finding) {
 		}
 		if verb != "" && len(list) < maxFindings {
 			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "move", Subject: m.Name, Next: "murderctl move show " + m.ID,
-				Detail: fmt.Sprintf("the move from %s to %s %s: %s", m.From, m.To, verb, m.Error)})
+				Urgency: urgency, Detail: fmt.Sprintf("the move from %s to %s %s: %s", m.From, m.To, verb, m.Error)})
 		}
 		return true
 	})

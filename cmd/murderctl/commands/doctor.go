@@ -17,10 +17,17 @@ func newDoctor(c *ctl) *cobra.Command {
 		Use: "doctor", Short: "List problems, each with the command to run next", Args: cobra.NoArgs,
 		Long: "Checks for mailbox conflicts, interrupted renames, stuck moves and unconfirmed creations; nodes that\n" +
 			"are unreachable, lagging or diverged; backends that are down or refuse the nodes' logins; and\n" +
-			"certificates, clocks and backups. Exits with 1 if there is a problem.",
+			"certificates, clocks and backups. Exits with 1 if there is a problem.\n\n" +
+			"With -o nagios it is a monitoring plugin, and exits with 0 (OK), 1 (WARNING), 2 (CRITICAL) or\n" +
+			"3 (UNKNOWN). That needs no root: without access to the socket, it connects to 127.0.0.1:7403.\n" +
+			"Its default timeout is 8s.",
 		Example: "  murderctl doctor\n" +
-			"  murderctl doctor -o json",
+			"  murderctl doctor -o json\n" +
+			"  murderctl doctor -o nagios",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if output.Format(c.format) == output.NagiosFormat {
+				return c.runPlugin(cmd)
+			}
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				found, err := client.Findings(ctx)
 				if err != nil {

@@ -47,10 +47,12 @@ func Run(ctx context.Context, on *network.Network, args []string, stdin io.Reade
 	var code exitCode
 	var usage usageError
 	switch {
-	case err == nil:
-		return 0
 	case errors.As(err, &code):
 		return int(code)
+	case wantsNagios(args):
+		return pluginNotRun(stdout, err)
+	case err == nil:
+		return 0
 	}
 	fmt.Fprintln(stderr, "murderctl: "+output.Text(errorText(cmd, err)))
 	if hint := hintFor(err); hint != "" {
@@ -128,7 +130,8 @@ func newRoot(on *network.Network) *cobra.Command {
 	flags.StringVarP(&c.format, "output", "o", "table", "output `format`: table, wide, plain or json")
 	flags.DurationVar(&c.timeout, "timeout", 10*time.Second, "`time` to wait for the node; long operations time out only after this long without progress")
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
-		if _, err := output.ParseFormat(c.format); err != nil {
+		isPlugin := cmd.Name() == "doctor" && output.Format(c.format) == output.NagiosFormat
+		if _, err := output.ParseFormat(c.format); err != nil && !isPlugin {
 			return usageError{err}
 		}
 		c.resolveNames(cmd, args)

@@ -32,6 +32,7 @@ import (
 	"murder/cluster/userstatus"
 	"murder/internal/config"
 	listening "murder/internal/listen"
+	"murder/internal/mbox"
 	"murder/internal/obs"
 	"murder/lmtp/socketmap"
 )
@@ -41,6 +42,7 @@ import (
 func (d *daemon) routes() []admin.Route {
 	return slices.Concat(
 		admin.NodeRoutes(host{d.node, d}),
+		admin.SiteHealthRoutes(host{d.node, d}),
 		admin.ProcessRoutes(d),
 		admin.MigrationRoutes(cluster.Migrator(d.node)),
 		operator.ForgetRoutes(d.node.Operator, &d.failover),
@@ -132,6 +134,13 @@ func socketCaller(conn net.Conn) admin.Caller {
 type host struct {
 	*cluster.Node
 	daemon *daemon
+}
+
+// IsBackend implements admin.Site.
+func (h host) IsBackend(name string) bool {
+	v, server := h.State(), mbox.Server(name)
+	_, registered := v.Backend(server)
+	return registered || v.Server(server).Active > 0
 }
 
 // Live implements admin.Node.

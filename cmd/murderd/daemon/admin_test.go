@@ -27,7 +27,7 @@ func TestAdminAPIPageIsCurrent(t *testing.T) {
 // Every local user can call these routes, so adding one must be a deliberate decision.
 func TestUnauthenticatedRoutes(t *testing.T) {
 	want := map[admin.Access][]string{
-		admin.AccessPublic: {"/healthz/cluster", "/livez", "/metrics", "/readyz"},
+		admin.AccessPublic: {"/healthz/cluster", "/livez", "/metrics", "/readyz", "/v1/health"},
 		admin.AccessLocal: {"/v1/backends", "/v1/changes", "/v1/details/{name...}", "/v1/digest", "/v1/findings", "/v1/list",
 			"/v1/mailboxes", "/v1/mailboxes/{name...}", "/v1/recipients/{addr}", "/v1/status"},
 		// So must a route for the help desk, which has to call admin.MayChange.

@@ -145,7 +145,7 @@ func (d *daemon) transportFindings() []admin.Finding {
 
 	for b := range d.node.State().RegisteredBackends {
 		if d.syncrep.Synchronous(b.Name) {
-			return []admin.Finding{{Level: admin.LevelProblem, Kind: "socketmap", Subject: d.cfg.Node.ID,
+			return []admin.Finding{{Level: admin.LevelProblem, Kind: "socketmap", Subject: d.cfg.Node.ID, Urgency: admin.UrgencyNow,
 				Detail: "synchronous replication needs delivery through a frontend, but socketmap.proxy_transport is not set",
 				Impact: "The transport map defers all mail for backends with synchronous replication.",
 				Next:   "set socketmap.proxy_transport to the MTA's transport for a frontend's LMTP port, and restart murderd"}}

@@ -153,6 +153,9 @@ func (d *daemon) findings() []admin.Finding {
 	for _, name := range slices.Sorted(maps.Keys(d.users.remotes)) {
 		for server, err := range d.users.remotes[name].Down() {
 			problem("sign-on", server, "murderctl user test NAME queries it again", "users.%s: %v", name, err)
+			if d.users.remotes[name].Unavailable() {
+				list[len(list)-1].Urgency = admin.UrgencyNow
+			}
 		}
 	}
 	list = slices.Concat(list, d.certificateFindings(), d.socketmapFindings(), d.fenceFindings())

@@ -29,6 +29,7 @@ const (
 // remote is what is asked over connections of its own.
 type remote interface {
 	Down() map[string]error // servers that do not answer
+	Unavailable() bool      // logins fail, because no server is left for them
 	Retry(context.Context)  // asks those again
 }
 

@@ -86,6 +86,9 @@ func (s *Issuers) Down() map[string]error {
 	return down
 }
 
+// Unavailable reports whether an issuer is down. No other one can check its tokens.
+func (s *Issuers) Unavailable() bool { return len(s.Down()) > 0 }
+
 // Greet opens a new connection to each issuer, and to the host of its keys or its token endpoint.
 func (s *Issuers) Greet() {
 	for _, i := range s.list {

@@ -300,3 +300,15 @@ func (l *List) Down() map[string]error {
 	}
 	return down
 }
+
+// AllDown reports whether no server responds.
+func (l *List) AllDown() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range l.servers {
+		if s.down == nil {
+			return false
+		}
+	}
+	return true
+}

@@ -42,7 +42,7 @@ func TestOperatorAsksAnew(t *testing.T) {
 // "doctor" hears of each server how it is now, of the second as well, which nobody asks while the first answers.
 func TestRetry(t *testing.T) {
 	l := New("ldap.campus", []string{"one", "two", "three"}, nil, slog.New(slog.DiscardHandler), nil)
-	if err := l.Ask(t.Context(), func(context.Context, int) error { return ErrDown }); err == nil || len(l.Down()) != 3 {
+	if err := l.Ask(t.Context(), func(context.Context, int) error { return ErrDown }); err == nil || len(l.Down()) != 3 || !l.AllDown() {
 		t.Fatal(err, l.Down())
 	}
 	l.Retry(t.Context(), func(_ context.Context, i int) error {
@@ -51,7 +51,7 @@ func TestRetry(t *testing.T) {
 		}
 		return nil
 	})
-	if down := l.Down(); len(down) != 1 || down["three"] == nil || down["three"].Error() != "no answer: still" {
+	if down := l.Down(); len(down) != 1 || l.AllDown() || down["three"] == nil || down["three"].Error() != "no answer: still" {
 		t.Error(down)
 	}
 	ctx, cancel := context.WithCancel(t.Context())

@@ -97,6 +97,9 @@ func (s *Source) Close() {
 // Down returns the servers that do not answer, and why.
 func (s *Source) Down() map[string]error { return s.servers.Down() }
 
+// Unavailable reports whether all servers are down.
+func (s *Source) Unavailable() bool { return s.servers.AllDown() }
+
 // Greet opens a new connection to each server.
 func (s *Source) Greet() { s.servers.Greet() }
 
