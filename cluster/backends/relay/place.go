@@ -99,6 +99,14 @@ func (p *placement) place(ctx context.Context, name mbox.Name) error {
 	if err := p.free(ctx, name, renames); err != nil || len(copies) > 0 {
 		return err
 	}
+
+	missing, err := highestMissing(ctx, p.target, name)
+	if err != nil {
+		return err
+	}
+	if missing != "" {
+		return p.createOrphan(ctx, original, missing)
+	}
 	return p.createBeyondLimit(ctx, original)
 }
 

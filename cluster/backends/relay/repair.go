@@ -20,6 +20,7 @@ func (c *session) repairBefore(r csync.Request) {
 		c.resolveCycles(listed)
 	}
 	c.avoidCrash(r)
+	c.placeOrphan(r)
 }
 
 // withPair logs in to both servers as their administrator.
