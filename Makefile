@@ -67,7 +67,7 @@ EXIM = bin/exim/usr/sbin/exim4
 FENCE_AGENTS = bin/fence-agents/usr/sbin/fence_dummy
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-unattended test-partitions test-pairs test-ad test-migration test-install test-image test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-unattended test-partitions test-pairs test-ad test-migration test-install test-image test-platforms test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -212,6 +212,14 @@ test-alerts: $(PROMTOOL) ## does each alert fire when it should, and only then? 
 
 $(PROMTOOL):
 	$(call unpack,prometheus,bin/prometheus)
+
+# qemu-user recommends a package that would register it for the whole host.
+test-platforms: ## the RPM in a scratch root, and the arm64 programs' tour under qemu-user; needs root, which installs both tools, and Linux 6.7
+	@{ command -v rpm && command -v qemu-aarch64; } >/dev/null || apt-get install -y -qq --no-install-recommends rpm qemu-user
+	rm -rf bin/platforms
+	$(MAKE) package DIST=bin/platforms
+	test/platforms/rpm bin/platforms
+	test/platforms/arm64 bin/platforms
 
 test-image: image ## mail through the container image, with nothing that it could write to but its volume; needs Docker
 	MURDER_IMAGE=murder:$(VERSION) $(TEST) ./test/image/
