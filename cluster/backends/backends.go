@@ -55,12 +55,13 @@ type Registry struct {
 	set         *backend.Set             // nil unless this node is a frontend and has started serving
 	mover       string
 	probeErrors map[mbox.Server]string
+	tooOld      map[mbox.Server]bool
 }
 
 // New registers the backends service. authorized is the source Authorized. migrating reports whether an old MUPDATE
 // master still takes part.
 func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bool) *Registry {
-	r := &Registry{host: h, authorized: authorized, migrating: migrating, probeErrors: map[mbox.Server]string{}}
+	r := &Registry{host: h, authorized: authorized, migrating: migrating, probeErrors: map[mbox.Server]string{}, tooOld: map[mbox.Server]bool{}}
 	r.local.Store(&Settings{})
 	r.admin.Store(&AdminSettings{})
 	h.Register(service.Service{

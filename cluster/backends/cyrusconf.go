@@ -38,6 +38,7 @@ func (r *Registry) cyrusServer(name mbox.Server, given string, views []descripti
 func (r *Registry) writeCyrusConf(out *admin.BackendCredentials, given string, views []description) {
 	s, notes := r.cyrusServer(mbox.Server(out.Server), given, views)
 	s.MUPDATE = cyrusconf.Login{Name: out.Authname, Password: out.Password}
+	notes = append(notes, protectFolderNames(&s, views))
 	s.PushOnce = true // scripts that use this output install no third file
 	entries := slices.DeleteFunc(s.Entries(), func(e cyrusconf.Entry) bool { return e.Stock })
 	out.ImapdConf, out.CyrusConf = cyrusconf.RenderOptions(s.Options()), cyrusconf.RenderEntries(entries)

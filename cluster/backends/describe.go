@@ -37,6 +37,7 @@ type description struct {
 	Authname   string         `json:"authname"`
 	Namespace  mbox.Namespace `json:"namespace"`
 	ProbeError string         `json:"probe_error"`
+	TooOld     bool           `json:"too_old,omitempty"`
 }
 
 func (d description) value(key string) string {
@@ -99,7 +100,7 @@ func (r *Registry) describe(ctx context.Context, _ identity.Member, q query) (li
 		d := description{Node: r.host.ID, Server: name, InFile: slices.Contains(inFile, name), Frontend: r.openSet() != nil}
 		if d.Frontend {
 			d.Settings, d.Authname = describeSettings(local, v, name), r.lookup(name).Authname
-			d.Namespace, d.ProbeError = local.Namespace, r.lastProbe(name)
+			d.Namespace, d.ProbeError, d.TooOld = local.Namespace, r.lastProbe(name), r.isTooOld(name)
 		}
 		d.Settings = append(d.Settings, r.describeLogins(v, name)...)
 		list = append(list, d)

@@ -2,6 +2,7 @@ package cutover
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -11,6 +12,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/internal/config/cyrusimport"
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrusconf/syntax"
 )
 
 // backendScript changes nothing. It prints "option NAME: VALUE", "version V", and then what ctl_mboxlist says.
@@ -79,10 +82,6 @@ func (b BackendCheck) Run(ctx context.Context) ([]admin.Obstacle, error) {
 	if a.exit != "0" {
 		found = append(found, stop("run it manually there", "ctl_mboxlist -mw failed with %s: %s", a.exit, strings.Join(a.other, "; ")))
 	}
-	if a.order != "" {
-		found = append(found, admin.Obstacle{Level: admin.ObstacleNote, Subject: server, Detail: "Cyrus " + a.version + " sorts differently",
-			Next: "order = \"" + a.order + "\" for its identity or address, under [mupdate]"})
-	}
 	err = b.Node(func(ctx context.Context, client *admin.Client, arrived func()) error {
 		if err := a.forgetPassing(ctx, client, server, began, arrived); err != nil {
 			return err
@@ -112,7 +111,27 @@ func (b BackendCheck) Run(ctx context.Context) ([]admin.Obstacle, error) {
 	if a.unplaced > 0 {
 		found = append(found, good(server, "%d mailboxes have no partition in the map; this is harmless, but their ACLs cannot be compared", a.unplaced))
 	}
-	return found, err
+	return append(found, a.releaseNotes(server)...), err
+}
+
+// releaseNotes says what an older Cyrus needs. Before 3.2, cyr_info prints no version (see cyrushost.Tools.CheckRelease).
+func (a answer) releaseNotes(server string) (notes []admin.Obstacle) {
+	if a.version == "" && a.exit != "0" { // Cyrus's programs may not be in the PATH
+		return nil
+	}
+
+	if cyrusadmin.ParseVersion(a.version).Check() != nil {
+		notes = append(notes, admin.Obstacle{Level: admin.ObstacleNote, Subject: server,
+			Detail: "Cyrus is older than 3.2: " + cyrusadmin.OldLimits, Next: "after the migration, " + cyrusadmin.OldAdvice})
+	}
+
+	version := cmp.Or(a.version, "3.0 or earlier")
+	improved, _ := syntax.Switch(a.options["improved_mboxlist_sort"])
+	if order := cyrusimport.Order(version, improved); order != "" {
+		notes = append(notes, admin.Obstacle{Level: admin.ObstacleNote, Subject: server, Detail: "Cyrus " + version + " sorts differently",
+			Next: "order = \"" + order + "\" for its identity or address, under [mupdate]"})
+	}
+	return notes
 }
 
 const (
@@ -171,12 +190,12 @@ func Merge(found []admin.Obstacle) []admin.Obstacle {
 
 // answer is what backendScript has found out.
 type answer struct {
-	options        map[string]string
-	version, order string
-	exit           string
-	push           [][2]string // what ctl_mboxlist would do, and to which mailbox
-	other          []string
-	unplaced       int // left out of push for want of a partition
+	options  map[string]string
+	version  string
+	exit     string
+	push     [][2]string // what ctl_mboxlist would do, and to which mailbox
+	other    []string
+	unplaced int // left out of push for want of a partition
 }
 
 func readAnswer(said string) answer {
@@ -194,7 +213,6 @@ func readAnswer(said string) answer {
 			a.options[name] = strings.TrimSpace(value)
 		case word == "version":
 			a.version = strings.TrimPrefix(strings.TrimSpace(rest), "version: ")
-			a.order = cyrusimport.Order(a.version, strings.HasPrefix(a.options["improved_mboxlist_sort"], "y"))
 		case word == "exit":
 			a.exit = rest
 		case len(a.other) < 5:

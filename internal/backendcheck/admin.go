@@ -52,6 +52,8 @@ func (t Target) Privileges(ctx context.Context, admins []string) (Privileges, Re
 		}
 	}
 	switch {
+	case errors.Is(err, cyrusadmin.ErrTooOld):
+		return "", result(check, Skipped, needsNewer+": see whether %q is in admins there", name)
 	case err != nil:
 		return "", result(check, Skipped, "needs a working proxy login")
 	case len(open) > 0:
@@ -75,6 +77,8 @@ func (t Target) AdminLogin(ctx context.Context) Result {
 		return r
 	}
 	switch is, err := t.isAdmin(ctx, ""); {
+	case errors.Is(err, cyrusadmin.ErrTooOld):
+		return result(check, Skipped, needsNewer+"; "+cyrusadmin.OldAdvice)
 	case err != nil:
 		return result(check, Problem, "as move.authname: %v", err)
 	case !is:

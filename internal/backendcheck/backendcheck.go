@@ -157,6 +157,8 @@ type Report struct {
 	Address netip.Addr // that accepted a connection
 	// Down means that the first service did not greet, so the backend is probably not running.
 	Down bool
+	// TooOld means that it runs Cyrus before 3.2.
+	TooOld bool
 	// Services has the verdict on each service that was tested: the problem that makes it unusable, or a zero Result.
 	Services map[backend.Service]Result
 }
@@ -197,6 +199,7 @@ func (t Target) Run(ctx context.Context, services []backend.Service) Report {
 			r.add(res)
 		}
 	}
+	r.TooOld = seen.tooOld
 	if !seen.foreign {
 		r.add(t.servername(attempts))
 	}

@@ -27,16 +27,16 @@ func (t Target) GlanceAsSelf(ctx context.Context) (ok, tested bool) {
 		return false, false
 	}
 
-	isAdmin := false
+	mayBeAdmin := false
 	err := t.connect(ctx, "", func(ctx context.Context, c *imapclient.Conn) error {
 		err := cyrusadmin.New(c, t.Namespace).CheckAdmin(ctx)
 		if errors.Is(err, cyrusadmin.ErrNotAdmin) {
 			return t.glanceAt(ctx, c)
 		}
-		isAdmin = err == nil
+		mayBeAdmin = err == nil || errors.Is(err, cyrusadmin.ErrTooOld)
 		return err
 	})
-	return err == nil && !isAdmin, !isAdmin
+	return err == nil && !mayBeAdmin, !mayBeAdmin
 }
 
 func (t Target) glanceAt(ctx context.Context, c *imapclient.Conn) error {

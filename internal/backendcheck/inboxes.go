@@ -55,6 +55,9 @@ func (t Target) withInboxes(ctx context.Context, n int, test func(context.Contex
 
 // untested is the result for an error of withInboxes.
 func untested(check string, err error) Result {
+	if errors.Is(err, cyrusadmin.ErrTooOld) {
+		return result(check, Skipped, needsNewer)
+	}
 	if errors.Is(err, cyrusadmin.ErrNotAdmin) {
 		return result(check, Skipped, "needs an administrator's login: set move.authname on the coordinators")
 	}

@@ -22,6 +22,7 @@ const probeUser = "anyone"
 type imapFacts struct {
 	greeted       bool // so the TLS policy, which all services share, is right
 	wrongPassword bool
+	tooOld        bool
 	mayProxy      bool
 	foreign       bool // not Cyrus, so its options do not apply
 }
@@ -61,6 +62,7 @@ func (t Target) options(ctx context.Context, login *attempt, seen *imapFacts) (r
 		if t.Namespace.Virtual {
 			results = append(results, t.virtualDomains(ctx, c))
 		}
+		results = t.noteOldRelease(ctx, c, results, seen)
 		t.glanceAtSpool(ctx, c)
 		return nil
 	})

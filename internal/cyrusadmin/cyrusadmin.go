@@ -55,7 +55,7 @@ func (c *Client) external(name mbox.Name) (mbox.Extern, error) {
 	return ext, nil
 }
 
-// CheckAdmin returns ErrNotAdmin unless the connection has administrator rights.
+// CheckAdmin returns ErrNotAdmin unless the connection has administrator rights, and ErrTooOld if Cyrus cannot tell.
 //
 // Cyrus: imapd.c, cmdloop answers SYNCGET with BAD, or from 3.12 on with NO, unless the user is an admin. NAMESPACE cannot
 // tell: everybody without an inbox lacks a personal namespace.
@@ -65,7 +65,7 @@ func (c *Client) CheckAdmin(ctx context.Context) error {
 	}
 	_, err := c.conn.RunContext(ctx, "SYNCGET MAILBOXES ()")
 	if errors.As(err, new(*imapclient.StatusError)) {
-		return ErrNotAdmin
+		return c.whyNoSyncGet(ctx)
 	}
 	c.admin = err == nil
 	return err

@@ -284,7 +284,8 @@ func (v Version) OlderSeries(other Version) bool {
 	return v != Version{} && (v[0] < other[0] || v[0] == other[0] && v[1] < other[1])
 }
 
-var versionText = regexp.MustCompile(`(?:Cyrus IMAP |"version" ")v?(\d{1,4})\.(\d{1,4})\.(\d{1,4})`)
+// Before 3.0, a backend adds "Murder" to its greeting (imapd.c, cmdloop).
+var versionText = regexp.MustCompile(`(?:Cyrus IMAP (?:Murder )?|"version" ")v?(\d{1,4})\.(\d{1,4})\.(\d{1,4})`)
 
 // Version returns the backend's release. Cyrus: imapd.c, cmd_id, names it after a login even if the greeting does not.
 func (c *Client) Version(ctx context.Context) (Version, error) {

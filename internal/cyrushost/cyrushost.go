@@ -13,7 +13,7 @@ import (
 
 // Dirs are where Debian, Fedora and a build from source put Cyrus's programs.
 var Dirs = []string{"/usr/lib/cyrus/bin", "/usr/libexec/cyrus-imapd", "/usr/sbin", "/usr/local/libexec", "/usr/local/sbin",
-	"/usr/cyrus/libexec", "/usr/cyrus/sbin"}
+	"/usr/cyrus/libexec", "/usr/cyrus/sbin", "/usr/lib/cyrus-imapd", "/usr/cyrus/bin"}
 
 // Find returns the directory of a program, or "".
 func Find(program string) string {

@@ -23,7 +23,7 @@ func (srv *Server) lookup(ctx context.Context, server mbox.Server, records ...mb
 			var err error
 			switch found[i], err = admin.Lookup(ctx, e.Name); {
 			case err == nil:
-			case !errors.Is(err, cyrusadmin.ErrNotAdmin):
+			case !errors.Is(err, cyrusadmin.ErrNotAdmin) && !errors.Is(err, cyrusadmin.ErrTooOld):
 				return err
 			case unseen == nil: // if the delegate fails too, later mailboxes may still be visible to us
 				failure := srv.delegateLookup(ctx, server, records[i:], found[i:])

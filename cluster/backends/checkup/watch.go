@@ -12,6 +12,7 @@ import (
 	"murder/cluster/service"
 	"murder/internal/backend"
 	"murder/internal/backendcheck"
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -31,6 +32,7 @@ type watched struct {
 	changedAt time.Time // at, if the test before had other problems
 	interval  time.Duration
 	down      bool // the latest attempt got no greeting; the rest is of the test before
+	tooOld    bool // Cyrus before 3.2
 	glance    bool // it is Cyrus, and this frontend serves IMAP
 	// asked means that an operator's check has shown the optional problems. Until then they are notices, because the
 	// site may have done without those features for years.
@@ -196,6 +198,9 @@ func (s *Service) run(ctx context.Context, f *Frontend, server mbox.Server, why 
 	if ctx.Err() != nil {
 		return target, report
 	}
+	if !report.Down {
+		s.cfg.Backends.SetTooOld(server, report.TooOld)
+	}
 	changed := s.record(f, server, report, why.asked)
 	if changed && why.announce {
 		s.host.Go(func(ctx context.Context) { _, _ = s.host.AskAll(ctx, callAgain, server) }) // who misses it tests later
@@ -218,7 +223,7 @@ func (s *Service) record(f *Frontend, server mbox.Server, report backendcheck.Re
 		return false
 	}
 	w := watched{at: time.Now(), interval: watchEvery, asked: asked || before.asked && len(before.problems) > 0,
-		verdicts: maps.Clone(report.Services), glance: f.Services[0] == backend.IMAP}
+		verdicts: maps.Clone(report.Services), glance: f.Services[0] == backend.IMAP, tooOld: report.TooOld}
 	for _, r := range report.Results {
 		if r.Check == "proxy-login" && r.Status == backendcheck.Skipped {
 			w.glance = false
@@ -287,6 +292,10 @@ func (s *Service) findings() []admin.Finding {
 	defer s.mu.Unlock()
 	for _, server := range slices.Sorted(maps.Keys(s.watched)) {
 		w := s.watched[server]
+		if w.tooOld {
+			list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "backend", Subject: string(server),
+				Detail: "version: Cyrus is older than 3.2: " + cyrusadmin.OldLimits, Next: cyrusadmin.OldAdvice})
+		}
 		for _, r := range w.problems {
 			// The verdicts are part of the finding about the outage.
 			if w.down || slices.ContainsFunc(slices.Collect(maps.Values(w.verdicts)), func(v backendcheck.Result) bool { return v.Detail == r.Detail }) {

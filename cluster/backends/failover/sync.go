@@ -103,6 +103,8 @@ func (s *Service) checkSyncReplica(ctx context.Context, v *fsm.View, backend, re
 	switch err := s.checkRelease(ctx, replica); {
 	case errors.Is(err, cyrusadmin.ErrNoBarriers):
 		return "", outcome.Refuse("nothing was changed: %v. Upgrade Cyrus there, or choose another server", err)
+	case errors.Is(err, cyrusadmin.ErrTooOld):
+		return "", outcome.Refuse("nothing was changed: %s: %v", replica, err)
 	case err != nil:
 		return fmt.Sprintf("WARNING: %v, and the version of %s cannot be read: %v. Repeat this command when it runs.\n", cyrusadmin.ErrNoBarriers, replica, err), nil
 	}

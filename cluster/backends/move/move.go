@@ -102,7 +102,7 @@ func (s *Service) dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Cli
 		return nil, configError{fmt.Errorf("move.authname is not set on %s: set it on every coordinator", s.host.ID)}
 	case errors.Is(err, cyrusadmin.ErrNotAdmin):
 		return nil, configError{fmt.Errorf("%s is not an administrator at %s: add it to admins there", s.admin.Authname(), server)}
-	case errors.As(err, new(*backends.MisnamedError)):
+	case errors.As(err, new(*backends.MisnamedError)), errors.Is(err, cyrusadmin.ErrTooOld):
 		return nil, configError{err}
 	}
 	return c, err

@@ -169,7 +169,7 @@ func checkPartition(name string) error {
 	return nil
 }
 
-// checkRoutes logs in to each backend of a plan once, and refuses a target that runs an older Cyrus than its source.
+// checkRoutes logs in to each backend of a plan once, and refuses Cyrus before 3.2, and a target that is older than its source.
 func (s *Service) checkRoutes(ctx context.Context, moves []Request) error {
 	versions := make(map[mbox.Server]cyrusadmin.Version)
 	for _, r := range moves {
@@ -180,6 +180,10 @@ func (s *Service) checkRoutes(ctx context.Context, moves []Request) error {
 			c, err := s.dial(ctx, server)
 			if err != nil {
 				return outcome.Refuse("connecting to %s: %v", server, err)
+			}
+			if err := c.CheckRelease(ctx); err != nil {
+				c.Close()
+				return outcome.Refuse("%s: %v", server, err)
 			}
 			versions[server], err = c.Version(ctx)
 			if c.Close(); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"murder/cluster/admin"
@@ -67,6 +68,9 @@ func (l *leader) findings() (list []admin.Finding) {
 				"is not reconciled: %s", r.Error)
 		case r.Error == backends.ErrNotNamed.Error():
 			add(false, "reconcile", name, admin.UnknownServerAdvice(name), "is not reconciled: %s", r.Error)
+		case strings.Contains(r.Error, cyrusadmin.ErrTooOld.Error()):
+			add(false, "reconcile", name, cyrusadmin.OldAdvice, "is not reconciled, which needs Cyrus 3.0 or later")
+			list = append(list, unverifiedFindings(v, server)...)
 		case r.Error != "" && l.automatic:
 			lasting := r.Permanent || now.Sub(b.failing) > grace
 			add(records > 0 && lasting, "reconcile", name, check, "is not reconciled: %s", r.Error)

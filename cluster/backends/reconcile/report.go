@@ -82,7 +82,7 @@ func (r *Report) fail(err error) {
 // isPermanent reports whether retrying soon is pointless.
 func isPermanent(err error) bool {
 	return errors.As(err, new(*backends.MisnamedError)) || errors.Is(err, backends.ErrNotNamed) ||
-		errors.Is(err, cyrusadmin.ErrNotAdmin) || errors.Is(err, imapclient.ErrCredentials)
+		errors.Is(err, cyrusadmin.ErrNotAdmin) || errors.Is(err, cyrusadmin.ErrTooOld) || errors.Is(err, imapclient.ErrCredentials)
 }
 
 // repairs returns the number of records written, by kind.

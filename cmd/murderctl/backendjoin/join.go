@@ -80,7 +80,7 @@ type Join struct {
 // Prepare changes nothing, on the host or in the cluster. The caller must Close the result.
 func Prepare(ctx context.Context, o Options) (*Join, error) {
 	j := &Join{o: o, lastProgress: time.Now()}
-	for _, phase := range []func(context.Context) error{j.open, j.refuseWhileLeaving, j.inspectHost, j.inspectSite, j.planFiles, j.refuseConflicts} {
+	for _, phase := range []func(context.Context) error{j.open, j.refuseWhileLeaving, j.inspectHost, j.refuseOldCyrus, j.inspectSite, j.planFiles, j.refuseConflicts} {
 		if err := phase(ctx); err != nil {
 			j.Close()
 			return nil, err
@@ -159,6 +159,14 @@ func (j *Join) inspectHost(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, agentTimeout)
 	defer cancel()
 	j.agent, _ = j.o.Agent.Status(ctx) // a new host has none
+	return nil
+}
+
+// refuseOldCyrus precedes the plan, which assumes the options and defaults of 3.2.
+func (j *Join) refuseOldCyrus(ctx context.Context) error {
+	if err := j.tools.CheckRelease(ctx); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
 	return nil
 }
 

@@ -240,6 +240,20 @@ func TestMigrateCheck(t *testing.T) {
 	if code != 1 {
 		t.Errorf("exit %d: %s%s", code, stdout, stderr)
 	}
+	if strings.Contains(stdout, "older than 3.2") {
+		t.Errorf("3.4 counts as too old: %s", stdout)
+	}
+
+	file("imapd.conf", "improved_mboxlist_sort: 1\n")
+	file("cyr_info", "#!/bin/sh\nexit 255\n")
+	file("ctl_mboxlist", "#!/bin/sh\n")
+	_, stdout, _ = m.run(t, "check", "--exec", line)
+	for _, want := range []string{"the map matches", "older than 3.2", `order = "mboxsort"`} {
+		if !strings.Contains(stdout, want) {
+			t.Errorf("before 3.2, no %q in %s", want, stdout)
+		}
+	}
+
 	if code, stdout, _ := m.run(t, "check", "--exec", "echo no route >&2; exit 255"); code != 1 || !strings.Contains(stdout, "no route") {
 		t.Errorf("exit %d: %s", code, stdout)
 	}

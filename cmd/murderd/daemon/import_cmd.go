@@ -31,12 +31,16 @@ func newConfigImport() *cobra.Command {
 			"  murderd config import --imapd-conf master.conf --cyrus-conf master-cyrus.conf --backend be1.conf --backend be2.conf=3.4",
 	}
 	f := cmd.Flags()
-	imapd := f.String("imapd-conf", "/etc/imapd.conf", "Cyrus's options `file`")
+	imapd := f.String("imapd-conf", hostImapdConf, "Cyrus's options `file`")
 	cyrus := f.String("cyrus-conf", "", "Cyrus's services `file`; without it, the usual services and ports are assumed")
+	version := f.String("cyrus-version", "", "`version` of the Cyrus that uses these files; needed before 3.0, which has other defaults")
 	to := f.String("write", "", "`file` to create instead of printing the configuration")
 	backends := f.StringArray("backend", nil, "a backend's imapd.conf `file`, optionally with its Cyrus version (FILE=3.4); repeatable")
 	secrets := f.String("secrets", "/etc/murder/secrets", "`directory` for password files")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *version != "" && !cyrusimport.IsVersion(*version) {
+			return usageError{fmt.Errorf("--cyrus-version: %q is not a version of Cyrus: write one such as 2.4", *version)}
+		}
 		options, err := cyrusimport.ReadIMAPDConf(*imapd)
 		if err != nil {
 			return err
@@ -62,16 +66,20 @@ func newConfigImport() *cobra.Command {
 		if none && len(*backends) > 0 {
 			services = append(services, cyrusimport.Service{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true})
 		}
-		in := cyrusimport.Translate(options, services, *secrets)
+		source := importSource{file: *imapd, options: options, version: *version}
+		in := cyrusimport.Translate(cyrusimport.WithDefaultsOf(*version, options), services, *secrets)
 		if len(*backends) > 0 {
 			if !in.Config.Votes() {
 				return usageError{fmt.Errorf("%s describes no MUPDATE master (its role is %s): use --backend only with a master's file", *imapd, in.Config.Node.Role)}
 			}
-			files, err := readBackends(*backends)
+			source.backends, err = readBackends(*backends)
 			if err != nil {
 				return err
 			}
-			in.AddBackends(files, *secrets, net.LookupHost)
+			in.AddBackends(source.backends, *secrets, net.LookupHost)
+		}
+		if err := source.checkRelease(cmd.Context(), &in); err != nil {
+			return err
 		}
 		in.Complete()
 		var text bytes.Buffer

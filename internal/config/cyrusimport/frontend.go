@@ -38,7 +38,7 @@ func (t *translation) frontend() {
 		t.note("imap.warm_for: cached connections count towards maxlogins_per_user on the backends: raise it there by two per frontend, or set warm_for = \"0s\"")
 	}
 	if c.Namespace.Alt || c.Namespace.UnixHierarchy {
-		t.note("namespace: altnamespace = %t and unixhierarchysep = %t must match the backends (both are on by default since Cyrus 3.0)", c.Namespace.Alt, c.Namespace.UnixHierarchy)
+		t.note("namespace: altnamespace = %t and unixhierarchysep = %t must match the backends (both are on by default since Cyrus 3.0; for an older file, use --cyrus-version)", c.Namespace.Alt, c.Namespace.UnixHierarchy)
 	}
 	t.note("cyr_deny: murderd has no deny list, so users denied on this host (cyr_deny -l) can log in again: lock their accounts, or run cyr_deny on their backends")
 	t.note("%s", hostRules)

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"murder/internal/config"
+	"murder/internal/cyrusadmin"
 )
 
 // master configures a coordinator, which keeps the map and nothing else.
@@ -105,14 +106,11 @@ type Backend struct {
 	Version string // of Cyrus there; "" if nobody has said it
 }
 
-var cyrusRelease = regexp.MustCompile(`\b([23])\.(\d+)`)
-
 // Order is the sort order of a Cyrus version, with or without improved_mboxlist_sort; "" for the default here, and
 // for text that names no version.
 func Order(version string, improved bool) string {
-	m := cyrusRelease.FindStringSubmatch(version)
 	switch {
-	case m == nil, m[1] == "3" && (len(m[2]) > 1 || m[2] >= "6"):
+	case !cyrusadmin.ParseVersion(version).OlderSeries(cyrusadmin.Version{3, 6}):
 		return ""
 	case improved:
 		return "mboxsort"
@@ -121,7 +119,7 @@ func Order(version string, improved bool) string {
 }
 
 // IsVersion reports whether a text names a version of Cyrus.
-func IsVersion(text string) bool { return cyrusRelease.MatchString(text) }
+func IsVersion(text string) bool { return cyrusadmin.ParseVersion(text) != cyrusadmin.Version{} }
 
 // ForcesMechs reports whether an option may say how a backend signs on at its master, which is "" if it is not known.
 // Cyrus: backend.c takes SHORTHOST_mechs of the master's name, else force_sasl_client_mech.
@@ -201,6 +199,9 @@ func (t *translation) backend(version string, logins map[string]*login) {
 	file := at.File
 	for _, o := range t.options {
 		file = cmp.Or(file, o.File)
+	}
+	if err := cyrusadmin.ParseVersion(version).Check(); version != "" && err != nil {
+		t.note("%s: %v", file, err)
 	}
 	if server == "" || name == "" || password == "" {
 		t.note("%s: skipped, so this backend cannot log in: the file must set servername, mupdate_authname and mupdate_password (Cyrus's default servername is the host name)", file)
