@@ -68,8 +68,12 @@ func UnknownTo(version, file string) (Problems, error) {
 			Message: "version " + version + " does not know this key and will not start with it"})
 	})
 
+	const key = "replication.listen"
+	if slices.Contains(keys, key) && !slices.Contains(versions, "0.6.0") && generatesRelayCertificate(data) {
+		problems = append(problems, Problem{File: file, Line: places[key].Line, Column: places[key].Column, Key: key,
+			Message: "version " + version + " needs a certificate for it; if the site has replicas, keep this key, and set tls.cert_file and tls.key_file"})
+	}
 	if versions[len(versions)-1] == "0.4.0" && forwardsReplication(tree) { // it knows the key, but only for coordinators
-		const key = "replication.listen"
 		problems = append(problems, Problem{File: file, Line: places[key].Line, Column: places[key].Column, Key: key,
 			Message: "an agent of version " + version + " will not start with this key; point Cyrus's sync_host and sync_port at the coordinators before you remove it"})
 	}

@@ -38,7 +38,7 @@ func newJoinSite(t *testing.T) *joinSite {
 	return s
 }
 
-// TestJoin gets from packages to a replicated backend and a switchover, adopts a standalone server, and patches the hosts.
+// TestJoin gets from packages to a replicated backend and a switchover, and adopts a standalone server.
 func TestJoin(t *testing.T) {
 	s := newJoinSite(t)
 	s.step("coordinators and a frontend", s.startCluster)
@@ -48,7 +48,6 @@ func TestJoin(t *testing.T) {
 	s.step("a switchover", func() { s.switchOver(backend, replica) })
 	s.step("a standalone server", func() { s.adopt(standalone) })
 	s.step("printed files", func() { s.joinPrinted(managed) })
-	s.step("every host is patched", func() { s.patchEveryHost(replica, backend) })
 }
 
 func (s *joinSite) install(name, command string, aliases ...string) *machine {
@@ -74,11 +73,6 @@ func (s *joinSite) startCluster() {
 	s.coordinator.fails(s.invite, "start a frontend first")
 	startFrontend(s.g, c[0], s.frontend)
 	s.frontend.run(s.g.take("guides/install.md", "Delivery") + `postconf mynetworks_style=subnet; postconf -X mynetworks; postfix reload`)
-
-	relay := s.g.take("guides/replicas.md", "Set up a replica")
-	for _, m := range c {
-		m.run("murderctl wait --for voter --timeout 2m\n" + relay)
-	}
 }
 
 // joinCommand returns the manual's command with a new token.

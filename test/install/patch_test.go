@@ -5,6 +5,7 @@ package install
 import (
 	"fmt"
 	"strings"
+	"testing"
 )
 
 // patching is a site whose hosts are rebooted while mail arrives through a load balancer.
@@ -12,6 +13,15 @@ type patching struct {
 	*joinSite
 	names *strings.Replacer // from the page's to the site's
 	mail  traffic
+}
+
+func TestPatchByHand(t *testing.T) {
+	s := newJoinSite(t)
+	s.startCluster()
+	backend, replica := s.cyrusHost("backend1"), s.cyrusHost("replica1")
+	s.joinBackend(backend, replica)
+	s.joinReplica(backend, replica)
+	s.patchEveryHost(backend, replica)
 }
 
 // patchEveryHost follows guides/patching.md.
@@ -89,13 +99,9 @@ func (s *joinSite) startBalancer(frontends []*machine) *machine {
 			fmt.Sprintf(behindBalancer, f.address(), m.address()))
 	}
 
-	// The machines have no package mirror, so this one gets the host's program with its libraries.
-	s.host(patience, "sh", "-ec", `program=$(command -v haproxy)
-		tar -ch --transform 's,.*/,,' "$program" $(ldd "$program" | grep -o '/[^ ]*') | docker cp - "$0":/opt`, m.name)
 	m.copyTo("../../deploy/haproxy/haproxy.cfg")
-	m.run(fmt.Sprintf(`useradd -r haproxy; mkdir /var/lib/haproxy /run/haproxy
-		sed -i '/:24 /s/# bind/bind/; s/192.0.2.10/%s/; s/192.0.2.21/%s/; s/192.0.2.22/%s/' haproxy.cfg
-		systemd-run /opt/ld-linux* --library-path /opt /opt/haproxy -db -n 200 -f /root/haproxy.cfg`,
+	m.run(fmt.Sprintf(`sed '/:24 /s/# bind/bind/; s/192.0.2.10/%s/; s/192.0.2.21/%s/; s/192.0.2.22/%s/' haproxy.cfg >/etc/haproxy/haproxy.cfg
+		systemctl start haproxy`,
 		m.address(), frontends[0].address(), frontends[1].address()))
 	awaitBalanced(m)
 	return m

@@ -11,6 +11,7 @@ import (
 	"murder/internal/csync"
 	"murder/internal/limit"
 	"murder/internal/mbox"
+	"murder/internal/tlsconf"
 	"murder/mupdate"
 )
 
@@ -40,10 +41,33 @@ func (d *daemon) openReplication() (*service, error) {
 		return &service{listeners: d.listeners("replication", nil, serve), stop: forwarder.Shutdown}, nil
 	}
 
+	serverTLS, err := d.relayTLS()
+	if err != nil {
+		return nil, err
+	}
+
 	// sync_client retries a wrong password every second, which must not lock its server out of MUPDATE.
 	failures := limit.NewFailures(d.cfg.Users.Failures, d.cfg.Users.FailureEvery.Duration, failureAddresses)
-	srv := d.relay.NewServer(csync.Server{Name: hostname(d.cfg.MUPDATE.ServerName), Auth: d.mupdateMechanisms(failures), TLS: d.tlsFor(),
+	srv := d.relay.NewServer(csync.Server{Name: hostname(d.cfg.MUPDATE.ServerName), Auth: d.mupdateMechanisms(failures), TLS: serverTLS,
 		AllowPlaintext: c.AllowPlaintext}, c.MaxConnections)
 	serve := func(ln net.Listener, _ *tls.Config) error { return srv.Serve(ln) }
 	return &service{listeners: d.listeners("replication", nil, serve), stop: srv.Shutdown, listening: d.relay.Listening}, nil
+}
+
+// relayTLS generates a certificate if the node has none. Cyrus accepts any (tls.c, tls_init_clientengine: SSL_VERIFY_NONE).
+func (d *daemon) relayTLS() (*tls.Config, error) {
+	if own := d.tlsFor(); own != nil || d.cfg.Replication.AllowPlaintext {
+		return own, nil
+	}
+
+	cert, key, err := tlsconf.SelfSignedFor(10, hostname(d.cfg.MUPDATE.ServerName))
+	if err != nil {
+		return nil, err
+	}
+	pair, err := tls.X509KeyPair(cert, key)
+	if err != nil {
+		return nil, err
+	}
+	oldest, err := tlsconf.ParseVersion(d.cfg.TLS.MinVersion)
+	return &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: oldest}, err
 }
