@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -337,4 +338,15 @@ func (r *Registry) remove(ctx context.Context, req admin.BackendRemoval) (report
 		report.Applied, report.Missing = true, r.awaitNodes(ctx, mbox.Server(report.Server))
 	}
 	return report, err
+}
+
+func (r *Registry) checkChange(ctx context.Context, req admin.BackendChange) (admin.ChangeCheck, error) {
+	v, b, err := r.find(ctx, req.Server)
+	if err != nil {
+		return admin.ChangeCheck{}, err
+	}
+
+	stored, _ := v.Backend(b.Name)
+	err = cmp.Or(applyChange(&b, req), changeZone(v, &b, req.Zone))
+	return admin.ChangeCheck{Changed: !reflect.DeepEqual(b, stored)}, err
 }

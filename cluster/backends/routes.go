@@ -12,6 +12,7 @@ import (
 const (
 	PathAdd         = "/v1/backends"
 	PathSet         = "/v1/backends/set"
+	PathCheckSet    = "/v1/backends/set/check"
 	PathCertificate = "/v1/backends/certificate"
 	PathPassword    = "/v1/backends/password"
 	PathRename      = "/v1/backends/rename"
@@ -41,6 +42,10 @@ func Routes(r *Registry) []admin.Route {
 			func(ctx context.Context, _ *http.Request, req admin.BackendChange) (admin.BackendList, error) {
 				req.By = admin.CallerOf(ctx).Operator(req.By)
 				return r.change(ctx, req)
+			}),
+		admin.JSON(post(PathCheckSet, "", "Report whether these settings differ from those in the registry."),
+			func(ctx context.Context, _ *http.Request, req admin.BackendChange) (admin.ChangeCheck, error) {
+				return r.checkChange(ctx, req)
 			}),
 		admin.JSON(certificate,
 			func(ctx context.Context, _ *http.Request, req admin.BackendChange) (admin.BackendCertificate, error) {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -165,8 +166,8 @@ func TestSite(t *testing.T) {
 		frontend.until("It works.", read, password)
 	})
 	step("from a clone of the sources", func() { fromSources(s, g) })
-	g.done("guides/install.md")
 	g.done("guides/standalone.md", "Undo", "Undo", "Undo") // TestLeave runs these
+	g.done("guides/install.md", slices.Repeat([]string{fiveHosts}, fiveHostsSteps)...)
 	g.done("guides/backend-registry.md")
 	g.done("reference/backend-manual-setup.md")
 	g.done("guides/upgrade.md", upgradeBlocks...)

@@ -4,6 +4,7 @@
 package enroll
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -82,6 +83,8 @@ type Grant struct {
 	Primary mbox.Server `json:"replica_of,omitempty"`
 	Host    string      `json:"host,omitempty"`
 	Zone    string      `json:"zone,omitempty"`
+	// Partner is the other server of its pair. It becomes Primary if it is in service when the token is created.
+	Partner mbox.Server `json:"partner,omitempty"`
 }
 
 func (g Grant) change() admin.BackendChange {
@@ -166,6 +169,14 @@ func withToken[Out any](s *Service, name string, access service.Access, handle f
 
 // createToken refuses now what would fail on the host later.
 func (s *Service) createToken(ctx context.Context, req TokenRequest) (token admin.TokenAnswer, err error) {
+	if req.Partner != "" {
+		v, err := s.cfg.Backends.Admin(backends.ReachInService).Begin(ctx, joining)
+		if err != nil {
+			return token, err
+		}
+		req.Primary = cmp.Or(req.Primary, primaryFor(v, req.Server, req.Partner))
+	}
+
 	site, err := s.site(ctx, req.Grant)
 	if err != nil {
 		return token, err

@@ -93,7 +93,7 @@ func (s *Service) site(ctx context.Context, g Grant) (Site, error) {
 	}
 
 	want.MUPDATE.Name, want.Admin.Name = b.Login.Authname, administrator.Authname()
-	if site.Primary != "" || v.Pair(b.Name).Partner != "" {
+	if site.Primary != "" || g.Partner != "" || v.Pair(b.Name).Partner != "" {
 		port, timeout := s.cfg.Replication(b.Name)
 		want.Listen.Sync, want.Replication = strconv.Itoa(port), &cyrusconf.Replication{TimeoutSeconds: int(2 * timeout.Seconds())}
 		if !hasRelay(v) {
@@ -105,6 +105,17 @@ func (s *Service) site(ctx context.Context, g Grant) (Site, error) {
 		return Site{}, outcome.Refuse("the configuration for %s is invalid: %v", b.Name, err)
 	}
 	return site, nil
+}
+
+// primaryFor returns the partner, unless that has yet to join, or the server itself has the pair's users.
+func primaryFor(v *fsm.View, server, partner mbox.Server) mbox.Server {
+	_, registered := v.Backend(partner)
+	records, _ := v.Count(partner)
+	pair := v.Pair(partner)
+	if !registered && records == 0 || pair.Primary() == server || pair.Replacement() == server {
+		return ""
+	}
+	return partner
 }
 
 func checkPair(v *fsm.View, known []mbox.Server, backend, replica mbox.Server) error {

@@ -81,6 +81,7 @@ func (s *Service) setAuto(ctx context.Context, req Request) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
+	b = recordOf(v, v.Active(b.Name)) // the setting is the pair's, and a script does not know the present roles
 	replica := v.Pair(b.Name).Replica()
 	facts := autoFacts{node: s.host.ID, canPowerOff: len(s.cfg.FenceExec()) > 0, fence: req.AutoFence}
 	if req.AutoSeconds > 0 && (facts.canPowerOff || isRecorded(v, b.Name)) { // it queries the leader

@@ -26,7 +26,7 @@ const (
 func copied(lag failover.Lag) bool { return lag.Complete && lag.Known() }
 
 func (j *Join) needsCopy() bool {
-	return j.Site.Replica != "" && !j.Site.Fenced && (j.state.CopyDue || j.state.Copy != copyPosition{} || !copied(j.lag))
+	return j.Site.Replica != "" && !j.Site.Fenced && (j.state.CopyDue || j.state.Copy != copyPosition{} || !j.protected && !copied(j.lag))
 }
 
 // AwaitsCopy reports whether this server is a new replica, whose backend has yet to send its mail.

@@ -33,6 +33,9 @@ const (
 	progressEvery = 5 * time.Second
 )
 
+// ErrNotJoined means that the command needs a token.
+var ErrNotJoined = errors.New("this server has not joined: give a new token from murderctl backend token NAME, or that of an interrupted run")
+
 // Options are the command's input.
 type Options struct {
 	Token                *string // nil on a server that has joined
@@ -65,6 +68,7 @@ type Join struct {
 	agent     admin.Status // zero unless it runs
 	running   bool         // Cyrus
 	lag       failover.Lag
+	protected bool // its pair; unlike the lag, that is still known after an election
 
 	// What it has planned.
 	want        cyrusconf.Server
@@ -175,7 +179,7 @@ func (j *Join) inspectSite(ctx context.Context) (err error) {
 	case j.cluster != nil:
 		j.Site, err = j.cluster.Preview(ctx)
 	case j.conf.Option("mupdate_password") == "":
-		return errors.New("this server has not joined: give a new token from murderctl backend token NAME, or that of an interrupted run")
+		return ErrNotJoined
 	default:
 		j.Site, err = j.readSite(ctx, cmp.Or(j.conf.Option("servername"), j.host.Hostname))
 	}
@@ -187,7 +191,8 @@ func (j *Join) inspectSite(ctx context.Context) (err error) {
 	if err != nil || j.agent.ClusterID == "" || j.Site.Cyrus.Replication == nil {
 		return err
 	}
-	j.lag, err = j.readLag(ctx)
+	pair, err := j.readPair(ctx)
+	j.lag, j.protected = *cmp.Or(pair.Lag, new(failover.Lag)), pair.Protected
 	return err
 }
 

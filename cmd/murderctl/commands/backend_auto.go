@@ -40,7 +40,10 @@ func newReplicaAuto(c *ctl) *cobra.Command {
 		}
 		return c.show(cmd, report, output.Table{Foot: report.Plan})
 	}
-	return cmd
+	return c.reportsChange(cmd, func(args []string) (bool, error) {
+		pair, err := c.activePair(cmd, args[0])
+		return pair.AutoSeconds != int(after.Seconds()) || *fence != "" && *fence != pair.AutoFence, err
+	})
 }
 
 func newBackendTestFence(c *ctl) *cobra.Command {

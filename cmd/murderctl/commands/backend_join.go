@@ -3,6 +3,7 @@ package commands
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -24,12 +25,16 @@ func newBackendToken(c *ctl) *cobra.Command {
 		Use: "token NAME", Short: "Create the token with which a Cyrus server joins", Args: cobra.ExactArgs(1),
 		Long: "NAME becomes the server's servername. The token works once, and gives its holder the passwords for all\n" +
 			"mail. Run this on a coordinator. \"cluster token revoke\" revokes it.\n\n" +
-			"To replace a lost server of a pair, give its name, and the surviving server as --replica-of.",
+			"To replace a lost server of a pair, give its name, and the surviving server as --replica-of.\n\n" +
+			"If the server in --partner is in service, that flag means --replica-of. Otherwise NAME becomes the\n" +
+			"backend, with replication turned on, so that Cyrus needs no restart when the partner joins.",
 		Example: "  murderctl backend token be1.example.org\n" +
 			"  murderctl backend token be1r.example.org --replica-of be1.example.org",
 	}
 	var req enroll.TokenRequest
 	cmd.Flags().StringVar((*string)(&req.Primary), "replica-of", "", "make the server the replica of this `BACKEND`")
+	cmd.Flags().StringVar((*string)(&req.Partner), "partner", "", "the other `BACKEND` of its pair, which need not have joined yet")
+	cmd.MarkFlagsMutuallyExclusive("replica-of", "partner")
 	cmd.Flags().StringVar(&req.Host, "host", "", "`address` at which other nodes reach it, if NAME does not resolve")
 	cmd.Flags().StringVar(&req.Zone, "zone", "", "`name` of its room or data centre")
 	cmd.Flags().DurationVar(&req.Lifetime, "lifetime", time.Hour, "time until the token expires")
@@ -70,6 +75,7 @@ func newBackendJoin(c *ctl) *cobra.Command {
 	var o backendjoin.Options
 	flags := cmd.Flags()
 	yes := flags.Bool("yes", false, "apply the changes; otherwise they are only shown")
+	check := flags.Bool("check", false, checkUsage)
 	tokenFile := flags.String("token-file", "", "read TOKEN from this `file`, or - for standard input, to keep it out of the process list")
 	flags.BoolVar(&o.Print, "print", false, "register the server, but print the files and commands, with their passwords, instead of applying them")
 	flags.StringVar(&o.SMTPHost, "smtp-host", "", "`host[:port]` of the MTA that sends Sieve's redirects and replies; default: a new replica uses its backend's, others their own sendmail")
@@ -92,9 +98,27 @@ func newBackendJoin(c *ctl) *cobra.Command {
 
 		o.Progress = cmd.ErrOrStderr()
 		o.AwaitAgent = func(ctx context.Context) error { return await(ctx, o.Agent, []string{"leader", "ready"}) }
+		if *check {
+			return c.checkJoin(cmd, o)
+		}
 		return c.joinBackend(cmd, o, *yes)
 	}
 	return cmd
+}
+
+func (c *ctl) checkJoin(cmd *cobra.Command, o backendjoin.Options) error {
+	j, err := backendjoin.Prepare(cmd.Context(), o)
+	if errors.Is(err, backendjoin.ErrNotJoined) {
+		return c.showChange(cmd, admin.ChangeCheck{Changed: true, NeedsToken: true})
+	}
+	if err != nil {
+		return err
+	}
+	defer j.Close()
+
+	plan := j.Plan()
+	cmd.PrintErrln(plan.Summary)
+	return c.showChange(cmd, admin.ChangeCheck{Changed: len(plan.Changes) > 0})
 }
 
 // joinResult is the JSON output of a join that has run, or had nothing to do.
@@ -139,6 +163,9 @@ func (c *ctl) joinBackend(cmd *cobra.Command, o backendjoin.Options, yes bool) e
 	if j.AwaitsCopy() {
 		skipReplication(&result.Backends[0])
 		next := fmt.Sprintf("on %s, run murderctl backend join --yes. Until then, this replica lacks its mail", site.Primary)
+		if len(site.Partitions) == 0 { // there is no mail to copy
+			next = fmt.Sprintf("unless %s has joined with --partner, run murderctl backend join --yes there, to turn on replication", site.Primary)
+		}
 		if site.Synchronous {
 			next = "the cluster copies the mail automatically. Repeat murderctl backend replica list until the pair is protected"
 		}

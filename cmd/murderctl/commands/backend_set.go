@@ -74,7 +74,15 @@ func newBackendSet(c *ctl) *cobra.Command {
 		printNotes(cmd, nil, list.Missing)
 		return c.show(cmd, b, t)
 	}
-	return cmd
+	return c.reportsChange(cmd, func(args []string) (bool, error) {
+		if *fetch || *file != "" {
+			return false, usageError{errors.New("--check compares no certificates: murderctl backend list -o wide shows the trusted ones")}
+		}
+		req := change(args[0])
+		req.Distrust, req.DropNames = *distrust, *dropNames
+		result, err := postBackend[admin.ChangeCheck](c, cmd, backends.PathCheckSet, req)
+		return result.Changed, err
+	})
 }
 
 // confirmCertificate shows the certificate in file, or the one that the backend presents, and returns it if the operator

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -58,7 +59,13 @@ func newBackendSwitchOver(c *ctl) *cobra.Command {
 		return switchoverVerdict(report.Status, req.Cancel)
 	}
 	c.acceptZone(cmd, &opts, "switch over all backends in this `zone`, instead of BACKEND")
-	return cmd
+	return c.reportsChange(cmd, func(args []string) (bool, error) {
+		if len(args) == 0 || req.Cancel {
+			return false, usageError{errors.New("--check works with neither --zone nor --cancel")}
+		}
+		pair, err := c.activePair(cmd, args[0])
+		return !strings.EqualFold(pair.Replica, args[0]), err
+	})
 }
 
 func switchoverPlan(report switchover.Report) admin.Plan {

@@ -1,6 +1,8 @@
 package commands
 
 import (
+	"cmp"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,7 +12,7 @@ import (
 )
 
 func newReplicaSync(c *ctl) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use: "sync BACKEND off|prefer|require", Short: "Acknowledge mail only once the replica has it", Args: cobra.ExactArgs(2),
 		Long: "With prefer or require, frontends wait for the replica before they acknowledge a delivery, APPEND,\n" +
 			"COPY or MOVE. Without a working replica, prefer still accepts mail, and require defers it. The mode\n" +
@@ -29,4 +31,8 @@ func newReplicaSync(c *ctl) *cobra.Command {
 			return c.show(cmd, report, output.Table{Foot: report.Plan})
 		},
 	}
+	return c.reportsChange(cmd, func(args []string) (bool, error) {
+		pair, err := c.activePair(cmd, args[0])
+		return !strings.EqualFold(cmp.Or(string(pair.Sync), "off"), args[1]), err
+	})
 }

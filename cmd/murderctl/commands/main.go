@@ -3,6 +3,7 @@ package commands
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -93,6 +94,7 @@ type ctl struct {
 
 	applying        *admin.Plan // confirmed, and possibly still in the node's cache
 	unknownBackends []string    // of those on the command line
+	changed         *bool       // for the JSON result; see reportsChange
 	following       int         // how many jobs are polled concurrently
 }
 
@@ -196,6 +198,16 @@ func (c *ctl) ask(cmd *cobra.Command, f func(context.Context, *admin.Client) err
 
 // show prints a result in the format wanted.
 func (c *ctl) show(cmd *cobra.Command, value any, t output.Table) error {
+	if c.changed != nil {
+		object, err := json.Marshal(value)
+		if err == nil {
+			value, err = withChanged(object, *c.changed)
+		}
+		if err != nil {
+			return err
+		}
+	}
+
 	if len(t.Head) > 0 && len(t.Rows) == 0 && t.Foot == "" && output.Format(c.format).ForPeople() {
 		cmd.PrintErrln("nothing to list") // scripts count the lines of standard output
 	}

@@ -13,7 +13,7 @@ import (
 
 func newNode(c *ctl) *cobra.Command {
 	return group("node", "List, drain, promote and remove nodes", newNodeStatus(c), newDrain(c), newUndrain(c), newLeave(c), newRemoved(c), newNodeLog(c), newFreeBallast(),
-		newNodeBackends(c))
+		newNodeBackends(c), newNodeSetup(c), newNodePending(c))
 }
 
 // newFreeBallast works without a node: it is for one that cannot start.

@@ -24,14 +24,14 @@ func newWait(c *ctl) *cobra.Command {
 		Example: "  murderctl wait --for leader,ready --timeout 1m",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			for _, name := range conditions {
-				if status.Condition(name) == nil {
-					return usageError{fmt.Errorf("unknown condition %q: want member, leader, ready, voter, voters or version=VERSION", name)}
+				if status.Condition(name) == nil && queriedConditions[name] == nil {
+					return usageError{fmt.Errorf("unknown condition %q: want member, leader, ready, voter, voters, protected, restartable or version=VERSION", name)}
 				}
 			}
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error { return await(ctx, client, conditions) })
 		},
 	}
-	cmd.Flags().StringSliceVar(&conditions, "for", []string{"leader", "ready"}, "`conditions`: member (the node has joined), leader (a leader is known), ready (the node is caught up and serving), voter (on a coordinator: it votes if it is due to, and the next one can be stopped), voters (all respond), version=VERSION (every node runs it)")
+	cmd.Flags().StringSliceVar(&conditions, "for", []string{"leader", "ready"}, "`conditions`: member (the node has joined), leader (a leader is known), ready (the node is caught up and serving), voter (on a coordinator: it votes if it is due to, and the next one can be stopped), voters (all respond), protected (every pair is), restartable (all nodes are healthy, and the quorum can spare this one), version=VERSION (every node runs it)")
 	return cmd
 }
 
@@ -45,13 +45,15 @@ func await(ctx context.Context, client *admin.Client, conditions []string) error
 		s, err := client.Status(ctx)
 		var missing []string
 		for _, name := range conditions {
-			if err != nil || !status.Condition(name)(s) {
+			if met := status.Condition(name); err != nil || met != nil && !met(s) {
 				missing = append(missing, name)
 			}
 		}
-		if len(missing) == 0 && slices.Contains(conditions, "ready") {
-			if err = serves(ctx, client); err != nil {
-				missing = []string{"ready"}
+		for _, name := range conditions {
+			if query := queriedConditions[name]; query != nil && len(missing) == 0 {
+				if err = query(ctx, client, s); err != nil {
+					missing = []string{name}
+				}
 			}
 		}
 		if len(missing) == 0 {

@@ -79,6 +79,12 @@ func (d *daemon) ownRoutes() []admin.Route {
 			Query:    []admin.Param{{Name: "stale", Summary: "`ok` accepts \"not found\" from the local map without a consistent read"}},
 			Response: admin.BodyOf[socketmap.Recipient]("with status 200, 404 or 503")},
 			d.recipient),
+		admin.JSON(admin.Route{Method: "GET", Path: admin.PathPendingConfig, Access: admin.AccessAdmin,
+			Summary: "List the keys in the node's file that wait for a reload or a restart."},
+			func(context.Context, *http.Request, admin.None) (admin.PendingConfig, error) {
+				_, changes, err := d.prepareReload()
+				return admin.PendingConfig{Reload: append([]string{}, changes.Applied...), Restart: append([]string{}, changes.NeedRestart...)}, err
+			}),
 	}
 }
 

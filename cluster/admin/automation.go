@@ -1,0 +1,16 @@
+package admin
+
+// PathPendingConfig returns a PendingConfig.
+const PathPendingConfig = "/v1/config/pending"
+
+// PendingConfig names the keys whose values in a node's file are not in use yet, by what applies them.
+type PendingConfig struct {
+	Reload  []string `json:"reload"`
+	Restart []string `json:"restart"`
+}
+
+// ChangeCheck says whether a command would change anything.
+type ChangeCheck struct {
+	Changed    bool `json:"changed"`
+	NeedsToken bool `json:"needs_token,omitempty"` // only from backend join
+}

@@ -1,0 +1,53 @@
+package commands
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends/failover"
+	"murder/cluster/status"
+	"murder/fsm"
+)
+
+// queriedConditions need more than the node's status. Each returns why it is not met.
+var queriedConditions = map[string]func(context.Context, *admin.Client, admin.Status) error{
+	"ready":       func(ctx context.Context, client *admin.Client, _ admin.Status) error { return serves(ctx, client) },
+	"protected":   queryProtected,
+	"restartable": queryRestartable,
+}
+
+func queryProtected(ctx context.Context, client *admin.Client, _ admin.Status) error {
+	pairs, err := admin.Call[[]failover.Status](ctx, client, "GET", failover.PathReplicas, nil)
+	return cmp.Or(err, checkProtected(pairs))
+}
+
+func checkProtected(pairs []failover.Status) error {
+	for _, p := range pairs {
+		switch {
+		case p.State != failover.StateActive && p.Job != nil && !p.Job.Finished:
+			return fmt.Errorf("the failover or return of %s has not finished: see murderctl status", p.Backend)
+		case p.State != failover.StateActive, p.Protected:
+		case p.Sync != fsm.SyncOff:
+			return fmt.Errorf("%s is not protected: %s", p.Backend, cmp.Or(p.UnprotectedReason, "see murderctl doctor"))
+		case p.Replica != "":
+			return fmt.Errorf("%s is not synchronous: run murderctl backend replica sync %s prefer", p.Backend, admin.ShellWord(p.Backend))
+		}
+	}
+	return nil
+}
+
+// queryRestartable applies the test that precedes each step of cluster upgrade.
+func queryRestartable(ctx context.Context, client *admin.Client, s admin.Status) error {
+	digests, err := client.Digest(ctx)
+	if err != nil {
+		return err
+	}
+
+	wave := status.Wave{Kind: "learners", Nodes: []string{s.Node}}
+	if own, _ := s.Member(s.Node); own.Suffrage == "voter" {
+		wave.Kind = "voter"
+	}
+	return status.MayRestart(s, digests, wave)
+}
