@@ -67,7 +67,7 @@ EXIM = bin/exim/usr/sbin/exim4
 FENCE_AGENTS = bin/fence-agents/usr/sbin/fence_dummy
 PROMTOOL = bin/prometheus/usr/bin/promtool
 
-.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-unattended test-partitions test-pairs test-ad test-migration test-install test-image test-platforms test-alerts test-chaos test-noloss bench bench-map fuzz lint vulncheck docs man install package image check check-full clean
+.PHONY: help build demo demo-once site site-check site-images mail-image test test-upgrade test-sim test-planted test-slow test-long surface test-deps missing-deps test-cyrus test-cyrus-short test-release test-releases test-operations test-outages test-durable test-unattended test-partitions test-pairs test-ad test-migration test-install test-image test-platforms test-alerts test-chaos test-noloss bench bench-map fuzz lint lint-ansible vulncheck docs man install package image check check-full clean
 
 build: ## bin/murderd and bin/murderctl, static, with the version in them
 	$(BUILD) -o bin/ ./cmd/...
@@ -224,8 +224,14 @@ test-platforms: ## the RPM in a scratch root, and the arm64 programs' tour under
 test-image: image ## mail through the container image, with nothing that it could write to but its volume; needs Docker
 	MURDER_IMAGE=murder:$(VERSION) $(TEST) ./test/image/
 
-test-install: ## installed as the pages say, on machines with systemd; RUN=. adds a power cut and upgrades; needs root and Docker
-	$(TEST_CYRUS) -v -timeout 55m -run '$(or $(RUN),^TestJoin$$|^TestReplaceLostServer$$)' ./test/install/
+# Ansible finds a collection only in a directory with its name.
+lint-ansible: ## ansible-lint on deploy/ansible; as root on Debian, it installs that
+	@command -v ansible-lint >/dev/null || apt-get install -y -qq --no-install-recommends ansible-lint
+	@d=$$(mktemp -d) && trap 'rm -rf "$$d"' EXIT && mkdir -p $$d/ansible_collections/murder && cd $$d/ansible_collections/murder && \
+	cp -r '$(CURDIR)/deploy/ansible' cluster && cd cluster && ANSIBLE_COLLECTIONS_PATH=$$d LC_ALL=C.UTF-8 ansible-lint --strict
+
+test-install: lint-ansible ## installed as the pages say, on machines with systemd; RUN=. adds two data centres, a power cut and upgrades; needs root and Docker
+	$(TEST_CYRUS) -v -timeout $(if $(RUN),150m,55m) -run '$(or $(RUN),^Test(Ansible|AnsibleFollows.*|FiveHostsByHand|Join.*|Leave)$$)' ./test/install/
 
 test-chaos: ## real processes under faults, their histories checked for linearizability: a fixed set; root for networks and full disks; SOAK=60m: one storm for so long
 	@[ "$$(id -u)" = 0 ] || echo "Not root: no network is cut, and no disk is filled."

@@ -1,7 +1,7 @@
 #!/bin/bash
-# traffic.sh HOST PASSWORD: stores mail for jane by LMTP and by IMAP, until the file "stop" exists.
-# A failure is retried, as an MTA or a mail client would. Each message prints: outcome, ID, attempts, seconds.
-host=$1 password=$2
+# traffic.sh 'HOST...' PASSWORD: stores mail for jane by LMTP and by IMAP, until the file "stop" exists.
+# A failure is retried at the next host, as an MTA or a mail client would. Each message prints: outcome, ID, attempts, seconds.
+hosts=($1) password=$2
 
 message() { printf 'Subject: %s\r\n\r\nBody of %s\r\n' "$1" "$1"; }
 
@@ -36,11 +36,13 @@ imap() {
 send() {
 	local began=$SECONDS attempt
 	for ((attempt = 1; ; attempt++)); do
+		host=${hosts[failures % ${#hosts[@]}]}
 		"$1" "$2"
 		case $? in
 		0) echo "acknowledged $2 $attempt $((SECONDS - began))"; return ;;
 		2) echo "bounced $2 $attempt $((SECONDS - began))"; return ;;
 		esac
+		failures=$((failures + 1))
 		sleep 1
 	done
 }

@@ -18,12 +18,12 @@ type traffic struct {
 	host   string
 }
 
-func startTraffic(client *machine, host string) traffic {
+func startTraffic(client *machine, hosts string) traffic {
 	client.copyTo("traffic.sh")
 	client.run(fmt.Sprintf(`rm -rf traffic; mkdir traffic; cd traffic; touch log
-		nohup bash ../traffic.sh %s '%s' >log 2>errors &`, host, password))
+		nohup bash ../traffic.sh '%s' '%s' >log 2>errors &`, hosts, password))
 
-	tr := traffic{client, host}
+	tr := traffic{client, strings.Fields(hosts)[0]}
 	tr.await()
 	return tr
 }

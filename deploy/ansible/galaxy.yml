@@ -1,0 +1,7 @@
+namespace: murder
+name: cluster
+version: 0.6.0
+description: Builds and patches a murder mail site with Cyrus backends
+readme: README.md
+authors: [the murder maintainers]
+tags: [infrastructure, linux]

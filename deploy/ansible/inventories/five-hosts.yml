@@ -1,0 +1,32 @@
+# One room: three nodes that are coordinator, frontend and MTA, and one pair of Cyrus servers.
+# The hosts must reach each other by these names. roles/murder/defaults/main.yml lists all variables.
+all:
+  vars:
+    ansible_user: root # or a user who may use sudo
+    murder_package: "{{ inventory_dir }}/murder.deb"
+    murder_users_file: "{{ inventory_dir }}/users"
+    murder_domains: [example.org]
+    murder_smtp_host: smtp.example.org
+    # murder_tls_cert: "{{ inventory_dir }}/fullchain.pem"
+    # murder_tls_key: "{{ inventory_dir }}/privkey.pem"
+
+murder_coordinators:
+  hosts:
+    node[1:3].example.org:
+
+murder_frontends:
+  hosts:
+    node[1:3].example.org:
+
+murder_mtas:
+  hosts:
+    node[1:3].example.org:
+
+murder_backends:
+  hosts:
+    store1.example.org:
+    store2.example.org: {murder_replica_of: store1.example.org}
+
+# Without a load balancer, give the clients' DNS name the addresses of all three nodes.
+murder_balancers:
+  hosts: {}

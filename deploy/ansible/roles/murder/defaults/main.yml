@@ -1,0 +1,52 @@
+# Paths are on the machine that runs Ansible. Ansible Vault may encrypt the files.
+
+# The .deb or .rpm file from "make package". Empty: install "murder" from the hosts' repositories.
+murder_package: ""
+
+# For each host: its room or data centre, and whether it is a distant coordinator that should not lead.
+murder_zone: ""
+murder_tie_breaker: false
+# A host's own IP address. Load balancers and separate MTAs need one, and the frontends then do too.
+murder_address: ""
+
+# More keys for murderd.toml (docs/reference/config.md), by section: for all nodes and agents, and for one role.
+# They replace the playbook's values. Example: {namespace: {virtdomains: userid, defaultdomain: example.org}}
+murder_config: {}
+murder_coordinator_config: {}
+murder_frontend_config: {}
+# Allows the playbook to replace a murderd.toml that it has not written.
+murder_replace_config: false
+
+# The frontends' certificate chain and key. Empty: a self-signed certificate, unless the host has one.
+murder_tls_cert: ""
+murder_tls_key: ""
+# The users file. Leave it empty if murder_frontend_config names a directory or a database.
+murder_users_file: ""
+# More files for /etc/murder/secrets on the frontends. Example: {ldap: "{{ vault_ldap_password }}"}
+murder_frontend_secrets: {}
+
+# For a replica: its backend. This decides the roles only when the pair is built, so leave it after a failover.
+murder_replica_of: ""
+# For each pair, from the replica's variables: prefer or require, and the wait before an automatic failover (empty: never).
+murder_sync: prefer
+murder_failover_after: 20s
+# The MTA that relays Sieve's redirects and replies, as host[:port]. Empty: each Cyrus server's sendmail.
+murder_smtp_host: ""
+# Your own options for imapd.conf. Removing one here does not remove it there. Example: {maxmessagesize: "50000000"}
+murder_imapd_options: {}
+
+# The domains that the MTAs accept mail for, and more settings for their main.cf.
+murder_domains: []
+murder_postfix_settings: {}
+# The address on which load balancers listen.
+murder_balancer_bind: "*"
+
+# How long to wait for a node, and for all pairs to be protected. A large backend takes long to compare.
+murder_timeout: 5m
+murder_protection_timeout: 1h
+
+# For the playbook patch: whether to update all packages, and to reboot. With neither, it only upgrades murder.
+murder_update_system: true
+murder_reboot: true
+# Also patch a host that no other can stand in for, or a pair with the mode require.
+murder_allow_downtime: false

@@ -1,0 +1,6 @@
+- name: Reload HAProxy
+  ansible.builtin.systemd: {name: haproxy, state: reloaded}
+
+- name: Reload Postfix
+  ansible.builtin.command: postfix reload
+  changed_when: true

@@ -1,0 +1,33 @@
+- name: Find out who has written murderd.toml
+  ansible.builtin.command:
+    argv: [grep, -qxF, "{{ murder_marker }}", /etc/murder/murderd.toml]
+  register: murder_written # 1: someone else; 2: there is no such file
+  check_mode: false
+  changed_when: false
+  failed_when: false
+
+- name: Keep a configuration that was written by hand
+  ansible.builtin.fail:
+    msg: >-
+      This playbook has not written /etc/murder/murderd.toml. Copy its settings to murder_config, compare the result with
+      "--check --diff -e murder_replace_config=true", and then run once with that variable.
+  when: murder_written.rc == 1 and not murder_replace_config | bool
+
+- name: Keep the ID and the role of a running node
+  when: murder_service.rc == 0
+  block:
+    - name: Read the node's settings
+      ansible.builtin.command: murderd config dump
+      register: murder_dump
+      check_mode: false
+      changed_when: false
+      failed_when: false # the new file may repair it
+      no_log: true
+
+    - name: Refuse another ID or role
+      ansible.builtin.fail:
+        msg: >-
+          The inventory would change node.{{ item }} of this host to {{ murder_settings.node[item] }}. If that is intended, remove the node
+          (docs/guides/nodes.md), stop murderd there, empty /var/lib/murder, and repeat the run.
+      loop: [id, role]
+      when: murder_dump.rc == 0 and item ~ ' = ' ~ murder_settings.node[item] | to_json not in murder_dump.stdout_lines

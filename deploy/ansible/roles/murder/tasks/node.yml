@@ -1,0 +1,65 @@
+- name: Copy the users file
+  ansible.builtin.copy:
+    src: "{{ murder_users_file }}"
+    dest: /etc/murder/users
+    group: murder
+    mode: "0640"
+    backup: true
+  when: murder_is_frontend and murder_users_file is truthy
+  diff: false
+
+# In one file, both are checked and replaced together.
+- name: Copy the certificate and its key, which must match
+  ansible.builtin.copy:
+    content: "{{ lookup('ansible.builtin.file', murder_tls_cert) }}\n{{ lookup('ansible.builtin.file', murder_tls_key) }}\n"
+    dest: /etc/murder/tls/site.pem
+    group: murder
+    mode: "0640"
+    validate: sh -c '[ "$(openssl x509 -noout -pubkey -in "$0")" = "$(openssl pkey -pubout -passin pass:none -in "$0" || echo invalid)" ]' %s
+  when: murder_is_frontend and murder_tls_cert is truthy
+  no_log: true
+  diff: false
+
+- name: Store the frontends' own secrets
+  ansible.builtin.copy:
+    content: "{{ murder_frontend_secrets[item] }}"
+    dest: /etc/murder/secrets/{{ item }}
+    group: murder
+    mode: "0640"
+  loop: "{{ murder_frontend_secrets | list }}"
+  register: murder_own_secrets
+  when: murder_is_frontend
+  no_log: true
+  diff: false
+
+- name: Generate a self-signed certificate
+  ansible.builtin.shell:
+    cmd: >-
+      openssl req -x509 -newkey rsa:2048 -nodes -days 365 -subj /CN={{ inventory_hostname }} -addext subjectAltName=DNS:{{ inventory_hostname }}
+      -keyout /etc/murder/tls/key.pem -out /etc/murder/tls/cert.pem && chmod 640 /etc/murder/tls/key.pem /etc/murder/tls/cert.pem
+    creates: /etc/murder/tls/cert.pem
+  when: murder_is_frontend and not murder_tls_cert
+
+- name: Write murderd.toml
+  ansible.builtin.template:
+    src: murderd.toml.j2
+    dest: /etc/murder/murderd.toml
+    group: murder
+    mode: "0640"
+    backup: true
+    validate: murderd config check --user root --config %s # the service's user cannot read Ansible's temporary file
+
+- name: Start or reload murderd
+  when: murder_can_query
+  block:
+    - name: Start murderd
+      ansible.builtin.systemd: {name: murderd, enabled: true, state: started}
+
+    # Unlike a handler, this also finds what an interrupted run has left undone.
+    - name: List the settings that are not in use yet
+      murder.cluster.murderctl: {argv: [node, pending], query: true}
+      register: murder_pending
+
+    - name: Reload murderd
+      ansible.builtin.systemd: {name: murderd, state: reloaded}
+      when: murder_pending.json.reload | length > 0 or murder_own_secrets is changed

@@ -1,0 +1,59 @@
+# Derived from the inventory.
+
+murder_is_coordinator: "{{ 'murder_coordinators' in group_names }}"
+murder_is_frontend: "{{ 'murder_frontends' in group_names }}"
+murder_is_backend: "{{ 'murder_backends' in group_names }}"
+murder_is_mta: "{{ 'murder_mtas' in group_names }}"
+murder_is_balancer: "{{ 'murder_balancers' in group_names }}"
+murder_is_node: "{{ murder_is_coordinator or murder_is_frontend or murder_is_backend }}"
+murder_runs_haproxy: "{{ murder_is_balancer or (murder_is_mta and not murder_is_frontend) }}"
+
+murder_node_hosts: "{{ (groups.murder_coordinators + groups.murder_frontends + groups.murder_backends) | unique }}"
+murder_balancer_hosts: "{{ groups.murder_balancers | default([]) }}"
+murder_separate_mta_hosts: "{{ groups.murder_mtas | default([]) | reject('in', groups.murder_frontends) | list }}"
+murder_haproxy_hosts: "{{ murder_balancer_hosts + murder_separate_mta_hosts }}"
+
+# Cluster commands run on a coordinator that this run has found running, because --limit may exclude a dead one.
+murder_running_coordinators: >-
+  {{ groups.murder_coordinators | map('extract', hostvars) | selectattr('murder_service', 'defined')
+     | selectattr('murder_service.rc', 'eq', 0) | map(attribute='inventory_hostname') | list }}
+murder_admin_host: "{{ (murder_running_coordinators + groups.murder_coordinators) | first }}"
+
+murder_replicas: >-
+  {{ groups.murder_backends | map('extract', hostvars) | selectattr('murder_replica_of', 'defined')
+     | selectattr('murder_replica_of', 'eq', inventory_hostname) | map(attribute='inventory_hostname') | list }}
+murder_partner: "{{ murder_replica_of or murder_replicas | first | default('') }}"
+
+# In check mode, nothing was installed or started that later tasks could query.
+murder_can_query: "{{ not ansible_check_mode or murder_service.rc == 0 }}"
+
+murder_marker: "# Written by the Ansible collection murder.cluster. Make changes in the inventory."
+
+murder_cyrus_packages:
+  apt: [cyrus-imapd, cyrus-pop3d, cyrus-replication, sasl2-bin, libsasl2-modules]
+  dnf: [cyrus-imapd, cyrus-imapd-utils, cyrus-sasl, cyrus-sasl-plain]
+murder_package_manager: "{{ 'apt' if ansible_facts.pkg_mgr == 'apt' else 'dnf' }}"
+
+murder_coordinator_secret_names: [murder, frontends, mover, coordinators]
+murder_secret_names: "{{ murder_coordinator_secret_names if murder_is_coordinator else ['murder', 'frontends'] if murder_is_frontend else ['frontends'] }}"
+
+murder_settings: >-
+  {{ lookup('ansible.builtin.template', 'murderd.yml.j2') | from_yaml
+     | combine(murder_config, murder_coordinator_config if murder_is_coordinator else {}, murder_frontend_config if murder_is_frontend else {},
+               recursive=true) }}
+
+murder_postfix_defaults:
+  virtual_mailbox_domains: "{{ murder_domains | join(', ') }}"
+  virtual_mailbox_maps: socketmap:inet:127.0.0.1:7404:mailbox
+  virtual_transport: murder:inet:[127.0.0.1]:24
+  murder_destination_recipient_limit: "50"
+  smtputf8_enable: "no"
+
+# Setting these would undo the join in each run, and so restart Cyrus.
+murder_managed_options: >-
+  (.*admins|.*proxyservers|servername|(mupdate|proxy)_.*|smtp_(host|backend)|.*sync_(log.*|host|port|authname|password))$
+murder_needs_token: "{{ 'needs_token' in murder_join_check.json }}"
+murder_join_command: [backend, join, --yes, "--smtp-host={{ murder_smtp_host }}"]
+
+# Updating a package of Cyrus restarts it. Upgrading murder alone does not.
+murder_interrupts: "{{ murder_update_system | bool or murder_reboot | bool }}"
