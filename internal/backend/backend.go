@@ -247,6 +247,7 @@ type server struct {
 	current  *terms // nil: not looked up yet
 	address  addresses
 	spool    spoolErrors
+	limited  atomic.Int64 // see SessionRefused
 	breakers [services]breaker
 	monitors [services]monitor
 	turns    [services]chan struct{} // held by connections that wait for the greeting

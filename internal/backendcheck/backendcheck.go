@@ -187,7 +187,7 @@ func (t Target) Run(ctx context.Context, services []backend.Service) Report {
 		case a.service == backend.IMAP && a.err == nil:
 			results = append(results, t.options(ctx, a, &seen)...)
 		case a.service == backend.IMAP:
-			seen.wrongPassword = a.stage == authenticating
+			seen.wrongPassword = a.stage == authenticating && backend.ReachedLimits(a.err) == nil
 		}
 		if results[0].Status != Skipped && !results[0].Optional {
 			r.Services[a.service] = Result{}

@@ -21,7 +21,10 @@ import (
 // programs are the commands of Cyrus's services in cyrus.conf.
 var programs = map[backend.Service]string{backend.IMAP: "imapd", backend.LMTP: "lmtpd", backend.POP3: "pop3d", backend.Sieve: "timsieved"}
 
-const keepOthers = "keep the names that the line already has"
+const (
+	keepOthers = "keep the names that the line already has"
+	debianOnly = `only Debian has the prefix "cyrus"`
+)
 
 // diagnose turns a login attempt into a result. seen is what IMAP has shown before.
 func (t Target) diagnose(ctx context.Context, a *attempt, seen imapFacts) Result {
@@ -41,6 +44,9 @@ func (t Target) diagnose(ctx context.Context, a *attempt, seen imapFacts) Result
 			"above the sum of the frontends' lmtp.max_backend_connections", address)
 	}
 	if r, ok := closed(a.err); ok {
+		return r
+	}
+	if r, ok := limited(a.err); ok {
 		return r
 	}
 	if a.timedOut && (a.stage > greeting || slices.Contains(t.Worked, a.service) || a.stage == greeting && seen.greeted) {
@@ -167,7 +173,9 @@ func (t Target) refusal(a *attempt, seen imapFacts) Result {
 		key = "move.password_file"
 	}
 	password := func(r Result) Result {
-		return r.fix(Shell, "on the backend, with the password in "+key+"; but if another node can log in, correct that file instead",
+		// Cyrus's reply does not tell these causes from a wrong password.
+		r.Detail += "; Cyrus must also be able to read sasldb and, with auth_mech: pts, find the name in the directory"
+		return r.fix(Shell, "on the backend, with the password in "+key+", and -f for any sasl_sasldb_path; but if another node can log in, correct that file instead",
 			fmt.Sprintf("saslpasswd2 -c -u %s %s", shellWord(string(t.Server)), shellWord(name)))
 	}
 	// Cyrus: mysasl_proxy_policy says this of a user in the deny database, unless that user is an administrator.
@@ -176,7 +184,7 @@ func (t Target) refusal(a *attempt, seen imapFacts) Result {
 	case denied && t.Coordinator:
 		return r.fix(ImapdConf, keepOthers, "admins: "+name)
 	case denied && (a.service == backend.IMAP || seen.wrongPassword):
-		return r.fix(Shell, "on the backend", "cyr_deny -a "+shellWord(name))
+		return r.fix(Shell, "on the backend; "+debianOnly, "cyrus cyr_deny -a "+shellWord(name))
 	case a.service == backend.IMAP:
 		r.Check = "login"
 		return password(r)

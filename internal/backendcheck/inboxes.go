@@ -61,5 +61,8 @@ func untested(check string, err error) Result {
 	if errors.Is(err, cyrusadmin.ErrNotAdmin) {
 		return result(check, Skipped, "needs an administrator's login: set move.authname on the coordinators")
 	}
+	if r, ok := limited(err); ok {
+		return r
+	}
 	return result(check, Skipped, "%v", err)
 }

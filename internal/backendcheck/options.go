@@ -66,6 +66,9 @@ func (t Target) options(ctx context.Context, login *attempt, seen *imapFacts) (r
 		t.glanceAtSpool(ctx, c)
 		return nil
 	})
+	if r, ok := limited(err); ok {
+		return []Result{r}
+	}
 	switch r, isClosed := closed(err); {
 	case isClosed:
 		return []Result{r}

@@ -162,7 +162,7 @@ func (l proxyLogin) end(h *handshake, st imapwire.Status, code, text string) err
 		// Cyrus: "authorization failure" without a code is about the user, not about us.
 		return ErrNotAuthorized
 	case tooManySessions(text):
-		return ErrTooManySessions
+		return fmt.Errorf("%w: %.400s", ErrTooManySessions, text)
 	}
 	return fmt.Errorf("%w: %.200s", ErrCredentials, text)
 }

@@ -49,6 +49,7 @@ type Backends interface {
 	Hung(server mbox.Server, svc backend.Service) bool
 	State(server mbox.Server) []backend.State
 	Suspect(server mbox.Server, svc backend.Service)
+	SessionRefused(server mbox.Server, err error)
 	Probing(ctx context.Context) context.Context
 	Servers() []mbox.Server
 	All() []mbox.Server

@@ -84,6 +84,7 @@ func (srv *Server) connect(ctx context.Context, server mbox.Server, authz, hello
 		srv.cfg.Backends.Suspect(server, backend.IMAP)
 		err = fmt.Errorf("logging in to %s: %w", server, errAuthz)
 	case errors.Is(err, imapclient.ErrTooManySessions):
+		srv.cfg.Backends.SessionRefused(server, err)
 		err = fmt.Errorf("logging in to %s: %w", server, errMany)
 	case !errors.Is(ctx.Err(), context.Canceled):
 		srv.cfg.Backends.LoginEnded(server, backend.IMAP, err)
