@@ -38,6 +38,8 @@ type description struct {
 	Namespace  mbox.Namespace `json:"namespace"`
 	ProbeError string         `json:"probe_error"`
 	TooOld     bool           `json:"too_old,omitempty"`
+	// Adopted is only in the description of a single backend.
+	Adopted map[string]string `json:"adopted,omitempty"`
 }
 
 func (d description) value(key string) string {
@@ -101,6 +103,9 @@ func (r *Registry) describe(ctx context.Context, _ identity.Member, q query) (li
 		if d.Frontend {
 			d.Settings, d.Authname = describeSettings(local, v, name), r.lookup(name).Authname
 			d.Namespace, d.ProbeError, d.TooOld = local.Namespace, r.lastProbe(name), r.isTooOld(name)
+		}
+		if d.Frontend && q.Server != "" {
+			d.Adopted = local.Adopted
 		}
 		d.Settings = append(d.Settings, r.describeLogins(v, name)...)
 		list = append(list, d)

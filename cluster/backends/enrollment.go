@@ -3,6 +3,7 @@ package backends
 import (
 	"cmp"
 	"context"
+	"maps"
 	"reflect"
 	"slices"
 
@@ -56,26 +57,32 @@ func (r *Registry) Enroll(ctx context.Context, change admin.BackendChange, passw
 }
 
 // Expected returns the namespace, ports, TLS mode and login with which the frontends use a backend, if they all agree. host is
-// where one of them connects to.
-func (r *Registry) Expected(ctx context.Context, name mbox.Server) (want cyrusconf.Server, host string, err error) {
+// where one of them connects to, and adopted has their distinct Settings.Adopted.
+func (r *Registry) Expected(ctx context.Context, name mbox.Server) (want cyrusconf.Server, host string, adopted []map[string]string, err error) {
 	views, _, err := r.describeAll(ctx, name)
 	if err != nil {
-		return want, "", err
+		return want, "", nil, err
 	}
 	views = slices.DeleteFunc(views, func(d description) bool { return !d.Frontend })
 	if len(views) == 0 {
-		return want, "", outcome.Refuse("no frontend responds, and a backend takes its namespace and ports from them: start a frontend first")
+		return want, "", nil, outcome.Refuse("no frontend responds, and a backend takes its namespace and ports from them: start a frontend first")
 	}
 
 	want = views[0].expected()
 	for _, other := range views[1:] {
 		if !reflect.DeepEqual(want, other.expected()) {
-			return want, "", outcome.Refuse("the frontends %s and %s differ in [namespace], or in the ports, TLS mode or login for %s: correct their configuration",
+			return want, "", nil, outcome.Refuse("the frontends %s and %s differ in [namespace], or in the ports, TLS mode or login for %s: correct their configuration",
 				views[0].Node, other.Node, name)
 		}
 	}
 	want.Name = string(name)
-	return want, views[0].value("host"), nil
+
+	for _, d := range views {
+		if !slices.ContainsFunc(adopted, func(seen map[string]string) bool { return maps.Equal(seen, d.Adopted) }) {
+			adopted = append(adopted, d.Adopted)
+		}
+	}
+	return want, views[0].value("host"), adopted, nil
 }
 
 func (d description) expected() cyrusconf.Server {

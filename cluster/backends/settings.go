@@ -20,6 +20,7 @@ type Settings struct {
 	Own map[mbox.Server][]string
 
 	Namespace mbox.Namespace
+	Adopted   map[string]string // see config.Adopted
 	// Services are those that the frontend serves, and therefore probes.
 	Services []backend.Service
 	// ProbeLMTP tests delivery to a backend without sending mail. It may be nil.

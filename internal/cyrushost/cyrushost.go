@@ -11,20 +11,6 @@ import (
 	"strings"
 )
 
-// Dirs are where Debian, Fedora and a build from source put Cyrus's programs.
-var Dirs = []string{"/usr/lib/cyrus/bin", "/usr/libexec/cyrus-imapd", "/usr/sbin", "/usr/local/libexec", "/usr/local/sbin",
-	"/usr/cyrus/libexec", "/usr/cyrus/sbin", "/usr/lib/cyrus-imapd", "/usr/cyrus/bin"}
-
-// Find returns the directory of a program, or "".
-func Find(program string) string {
-	for _, dir := range Dirs {
-		if _, err := exec.LookPath(filepath.Join(dir, program)); err == nil {
-			return dir
-		}
-	}
-	return ""
-}
-
 // Tools runs Cyrus's administrative programs. Started by root, they change to Cyrus's user (global.c, cyrus_init).
 type Tools struct {
 	Dir       string

@@ -22,6 +22,8 @@ type Site struct {
 	Cyrus cyrusconf.Server  `json:"cyrus"`
 	Host  string            `json:"host"`  // where frontends connect to
 	Agent map[string]string `json:"agent"` // keys of murderd.toml
+	// Frontends has their values of the keys that replace options of Cyrus, once for all frontends that agree.
+	Frontends []map[string]string `json:"frontends,omitempty"`
 
 	Mailboxes int  `json:"mailboxes"` // that the map has on it
 	Pending   bool `json:"pending"`
@@ -75,7 +77,7 @@ func (s *Service) site(ctx context.Context, g Grant) (Site, error) {
 	if err := checkPair(v, administrator.Named(), g.Primary, b.Name); err != nil {
 		return Site{}, err
 	}
-	want, host, err := s.cfg.Backends.Expected(ctx, b.Name)
+	want, host, frontends, err := s.cfg.Backends.Expected(ctx, b.Name)
 	if err != nil {
 		return Site{}, err
 	}
@@ -87,7 +89,7 @@ func (s *Service) site(ctx context.Context, g Grant) (Site, error) {
 	}
 
 	site := placeIn(v, b, g.Primary)
-	site.Host, site.Agent = cmp.Or(b.Host, host), s.cfg.Agent()
+	site.Host, site.Agent, site.Frontends = cmp.Or(b.Host, host), s.cfg.Agent(), frontends
 	if b.Zone != "" {
 		site.Agent["node.zone"] = strconv.Quote(b.Zone)
 	}

@@ -38,7 +38,7 @@ func (j *Join) refuseConflicts(ctx context.Context) (err error) {
 		return fmt.Errorf("mupdate_authname in %s is not the registered login %s: give a token from murderctl backend token", j.o.ImapdConf, j.want.MUPDATE.Name)
 	}
 
-	conflicts = slices.Concat(conflicts, j.serviceConflicts(ctx), storeConflicts(j.Site, s))
+	conflicts = slices.Concat(conflicts, j.serviceConflicts(ctx), j.hostProblems(ctx), storeConflicts(j.Site, s))
 	for _, c := range j.merged.Conflicts {
 		conflicts = append(conflicts, c.String())
 	}
@@ -104,7 +104,9 @@ func (j *Join) identityConflicts(ctx context.Context) (list []string) {
 
 	named := strings.HasPrefix(strings.ToLower(j.want.Name)+".", strings.ToLower(j.host.Hostname)+".")
 	if !named && !isLocal(ctx, j.Site.Host) {
-		list = append(list, fmt.Sprintf("The token is for %s, but this host is %s, and %s is not its address. If it is the right host, add \"servername: %[1]s\" to %[4]s.",
+		list = append(list, fmt.Sprintf("The token is for %s, but this host is %s, and %s is not its address. "+
+			"Run the command on that server, or use a token from murderctl backend token %[2]s. "+
+			"Only if this host should get the token's name, add \"servername: %[1]s\" to %[4]s.",
 			j.want.Name, j.host.Hostname, j.Site.Host, j.o.ImapdConf))
 	}
 	if realm := j.merged.SASL.OldRealm; realm != "" && j.host.HasMail {

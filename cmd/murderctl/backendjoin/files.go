@@ -18,22 +18,16 @@ import (
 	"murder/internal/config"
 	"murder/internal/cyrusconf"
 	"murder/internal/cyrusconf/merge"
-	"murder/internal/cyrushost"
 	"murder/internal/fileplan"
 	"murder/internal/tlsconf"
 )
 
 const certificateYears = 10
 
-func (j *Join) planFiles(context.Context) error {
+func (j *Join) planFiles(ctx context.Context) error {
 	j.want = j.Site.Cyrus
 	j.want.Outgoing.SMTPHost = cmp.Or(j.o.SMTPHost, j.inheritedSMTPHost())
-	if j.tools.Dir != cyrushost.Dirs[0] { // the defaults are Debian's
-		j.want.Paths.Tools, j.want.Paths.Services = j.tools.Dir, cyrushost.Find("imapd")
-	}
-	if j.o.ImapdConf != "/etc/imapd.conf" {
-		j.want.Paths.ImapdConf = j.o.ImapdConf
-	}
+	j.want.Paths = j.paths(ctx)
 
 	// Without a token, the passwords stay as they are: they may have been changed since the join.
 	j.want.MUPDATE.Password = j.conf.Option("mupdate_password")
@@ -44,6 +38,10 @@ func (j *Join) planFiles(context.Context) error {
 	if !j.host.HasAccounts {
 		const unknown = "not-known-yet" // the diff masks it
 		j.want.Proxy.Password, j.want.Admin.Password = unknown, unknown
+	}
+	j.sasldb = j.findSASLDB(ctx)
+	if j.sasldb.isNew {
+		j.host.NewSASLDB = j.sasldb.path
 	}
 
 	j.ownFiles = []fileplan.File{{Path: cyrusconf.PushPath, Content: []byte(j.want.PushScript()), Mode: 0o755}}
@@ -163,6 +161,10 @@ func (j *Join) planCertificate() (err error) {
 	} else {
 		pair, err = j.generateCertificate()
 	}
+	if errors.Is(err, fs.ErrNotExist) && own != "" && !j.running { // RHEL's cyrus-imapd-init.service
+		return fmt.Errorf("the certificate in %s is missing: %w. If Cyrus's package creates it, as on RHEL, start Cyrus once: systemctl start %s\n"+
+			"Otherwise correct tls_server_cert and tls_server_key, or remove both to get a new certificate", j.o.ImapdConf, err, j.o.Unit)
+	}
 	if err != nil {
 		return fmt.Errorf("tls_server_cert and tls_server_key in %s: %w; correct them, or remove both to get a new certificate", j.o.ImapdConf, err)
 	}
@@ -220,7 +222,8 @@ func (j *Join) notes() []string {
 			"trusted CA. If it is renewed automatically, act now: see docs/guides/certificates.md#renew-a-backends-certificate.")
 	}
 	if j.host.HasMail && j.Site.Mailboxes == 0 && j.Site.Primary == "" {
-		notes = append(notes, "Frontends check users' passwords themselves, so this server's users need accounts there: see docs/guides/authentication.md.")
+		notes = append(notes, "Frontends check users' passwords themselves, so this server's users need accounts there: see docs/guides/authentication.md. "+
+			"They have users.admins, users.proxies, lmtp.admins and users.allow_plaintext instead of admins, proxyservers, lmtp_admins and allowplaintext.")
 	}
 	return notes
 }

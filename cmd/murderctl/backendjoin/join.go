@@ -12,6 +12,7 @@ import (
 	"io"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -70,6 +71,11 @@ type Join struct {
 	lag       failover.Lag
 	protected bool // its pair; unlike the lag, that is still known after an election
 
+	// Where Cyrus is installed.
+	servicesDir, saslDir string
+	account              cyrushost.Account
+	sasldb               sasldb
+
 	// What it has planned.
 	want        cyrusconf.Server
 	certificate []byte // in DER
@@ -99,10 +105,6 @@ func (j *Join) Close() { j.lock.Close() }
 func (j *Join) open(context.Context) (err error) {
 	if os.Geteuid() != 0 {
 		return errors.New("this command reads and changes Cyrus's configuration: run it as root")
-	}
-	j.tools = cyrushost.Tools{Dir: cyrushost.Find("ctl_mboxlist"), ImapdConf: j.o.ImapdConf}
-	if j.tools.Dir == "" || cyrushost.Find("imapd") == "" || cyrushost.Find("saslpasswd2") == "" {
-		return errors.New("this host lacks Cyrus or saslpasswd2: on Debian, install cyrus-imapd, cyrus-pop3d, cyrus-replication, sasl2-bin and libsasl2-modules")
 	}
 
 	j.lock, err = os.OpenFile(lockPath, os.O_CREATE|os.O_RDWR, 0o600)
@@ -136,11 +138,14 @@ func (j *Join) useToken(line string) error {
 }
 
 func (j *Join) inspectHost(ctx context.Context) (err error) {
+	if !exists(j.o.ImapdConf) {
+		return fmt.Errorf("there is no %s: name Cyrus's file with --imapd-conf, or %w", j.o.ImapdConf, errNoCyrus)
+	}
 	j.conf, err = readConfiguration(j.o.ImapdConf, j.o.CyrusConf)
 	if err != nil {
 		return err
 	}
-	err = j.checkPaths(config.DefaultFile, stateDir, j.tools.Dir, cyrushost.Find("imapd"), cyrushost.Find("saslpasswd2"))
+	err = cmp.Or(j.findPrograms(ctx), j.checkPaths(config.DefaultFile, stateDir))
 	if err != nil {
 		return err
 	}
@@ -149,12 +154,18 @@ func (j *Join) inspectHost(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	j.host = merge.Host{HasMail: len(j.mailboxes) > 0, Installed: merge.InstalledIn(cyrushost.Dirs...)}
+	dirs := append([]string{j.servicesDir, j.tools.Dir}, cyrushost.Dirs...)
+	j.host = merge.Host{HasMail: len(j.mailboxes) > 0, Installed: merge.InstalledIn(dirs...)}
 	j.host.Hostname, err = os.Hostname()
 	if err != nil {
 		return err
 	}
 	j.host.Group, err = cyrusGroup(j.conf)
+	if err != nil {
+		return err
+	}
+	groups := append([]string{j.host.Group}, strings.Fields(unitProperty(ctx, j.o.Unit, "SupplementaryGroups"))...)
+	j.account, err = cyrushost.LookupAccount(ctx, j.conf.Option("cyrus_user"), groups...)
 	if err != nil {
 		return err
 	}
@@ -232,7 +243,7 @@ func (j *Join) Plan() admin.Plan {
 	plan := admin.Plan{Command: "backend join", Subject: j.want.Name}
 	var text strings.Builder
 	text.WriteString(j.agentPlan.Diff() + j.cyrusPlan.Diff())
-	for _, note := range j.notes() {
+	for _, note := range slices.Concat(j.notes(), j.hostNotes(), j.frontendNotes()) {
 		fmt.Fprintf(&text, "\nNote: %s", note)
 	}
 

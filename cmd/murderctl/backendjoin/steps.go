@@ -41,7 +41,7 @@ func (j *Join) steps() (list []step) {
 		return list
 	}
 	add(joins, j.startAgent, "Start the agent, and join it to the cluster")
-	add(!j.host.HasAccounts, j.createAccounts, "Set the passwords of "+strings.Join(strings.Fields(j.want.Proxy.Name+" "+j.want.Admin.Name), " and ")+" in sasldb")
+	add(!j.host.HasAccounts, j.createAccounts, "Set the passwords of "+strings.Join(j.clusterLogins(), " and ")+" in sasldb")
 	add(joins || changes || !j.running, j.configureCyrus, "Write Cyrus's files, and "+restart)
 
 	wait := "Wait until the frontends can use the server"
@@ -118,7 +118,7 @@ func (j *Join) saslCommand(program string, args ...string) []string {
 	if path := j.merged.SASL.Path; path != "" {
 		args = append([]string{"-f", path}, args...)
 	}
-	return append([]string{filepath.Join(cyrushost.Find(program), program)}, args...)
+	return append([]string{filepath.Join(j.saslDir, program)}, args...)
 }
 
 func (j *Join) accountCommands() []command {
@@ -147,7 +147,7 @@ func (j *Join) createAccounts(ctx context.Context) error {
 	return nil
 }
 
-// awaitAdmission gives up silently when nothing moves, because the check that follows names the cause.
+// awaitAdmission gives up silently when nothing moves, because the check and Verify then name the cause.
 func (j *Join) awaitAdmission(ctx context.Context) error {
 	const patience = 40 * time.Second // murder-push retries after 30
 	known := -1

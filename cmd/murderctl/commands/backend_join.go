@@ -171,8 +171,25 @@ func (c *ctl) joinBackend(cmd *cobra.Command, o backendjoin.Options, yes bool) e
 		}
 		defer cmd.PrintErrln("next: " + next)
 	}
+	if err := verifyJoin(cmd.Context(), j, &result.Backends[0]); err != nil {
+		return fmt.Errorf("the server has joined, but its state is unknown: %w", err)
+	}
 	table, verdict := c.formatChecks(cmd, result.CheckReport)
 	return cmp.Or(c.show(cmd, result, table), verdict)
+}
+
+// verifyJoin adds the host's problems to a check. It drops the optional hardening that every standard setup is offered.
+func verifyJoin(ctx context.Context, j *backendjoin.Join, b *checkup.CheckedBackend) error {
+	if b.Privileges == backendcheck.ProxyToAdmin {
+		b.Results = slices.DeleteFunc(b.Results, func(r backendcheck.Result) bool { return r.Check == "privileges" })
+	}
+
+	problems, err := j.Verify(ctx, b.Problems == 0)
+	for _, problem := range problems {
+		b.Results = append(b.Results, backendcheck.Result{Check: "join", Status: backendcheck.Problem, Detail: problem})
+	}
+	b.Problems += len(problems)
+	return err
 }
 
 // skipReplication replaces the results that cannot be good before a new replica's backend has been set up too.

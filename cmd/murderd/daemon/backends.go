@@ -18,6 +18,7 @@ func (d *daemon) frontendSettings(c *config.Backends) (backends.Settings, error)
 		s.Servers[name] = server
 	}
 	s.Namespace, s.ProbeLMTP = namespace(&d.cfg.Namespace), d.operations.probeLMTP
+	s.Adopted = d.cfg.AdoptedInUse()
 	for _, svc := range []backend.Service{backend.IMAP, backend.LMTP, backend.POP3, backend.Sieve, backend.NNTP, backend.HTTP} {
 		if d.cfg.Listens(svc.String()) {
 			s.Services = append(s.Services, svc)

@@ -122,3 +122,21 @@ func (s *Server) Partitions() map[string]string {
 	}
 	return dirs
 }
+
+// Values returns an option's value for each entry that runs a program, with the same defaults as Option.
+func (s *Server) Values(program, name string) (values []string) {
+	for _, e := range s.running(program) {
+		values = append(values, s.value(e.scope(), name))
+	}
+	return values
+}
+
+// Executables returns the commands by which cyrus.conf runs Cyrus's main programs, other than through Debian's wrapper.
+func (s *Server) Executables() (paths []string) {
+	for _, e := range slices.Concat(s.running("imapd"), s.running("lmtpd"), s.running("ctl_cyrusdb")) {
+		if filepath.Base(e.Executable) == e.Program {
+			paths = append(paths, e.Executable)
+		}
+	}
+	return paths
+}

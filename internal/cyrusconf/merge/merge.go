@@ -21,6 +21,8 @@ type Host struct {
 	Group    string // Cyrus's group, which may read files with passwords; by default cyrus_group, or "mail"
 	// HasAccounts means that the caller creates no accounts, so the way that passwords are checked must stay as it is.
 	HasAccounts bool
+	// NewSASLDB is where the caller will create a database, if the host has none.
+	NewSASLDB string
 	// Installed reports whether the first word of a cmd in cyrus.conf can be run. If it is nil, all can.
 	Installed func(program string) bool
 }
@@ -84,6 +86,7 @@ func (s *Server) Merge(want cyrusconf.Server, host Host) (*Result, error) {
 	m.checkTLS()
 	m.mergeSASL()
 	m.mergeOptions()
+	m.liftLoginLimits()
 	m.noteGrants()
 	m.checkDuplicates()
 	if len(m.result.Conflicts) > 0 {

@@ -138,6 +138,9 @@ func TestMerge(t *testing.T) {
 		"deprecated names": {site{imapd: "tls_cert_file: /c\ntls_key_file: /k\n"}, []string{"!tls_server"}},
 		"certificates of services": {site{imapd: "imap_tls_server_cert: /c\nimap_tls_server_key: /k\npop3_tls_cert_file: /p\npop3_tls_key_file: /q\n"},
 			[]string{"\ntls_server_cert: /c\ntls_server_key: /k\n", "pop3_tls_server_cert: /p\n", "pop3 has its own"}},
+		"login limits": {site{imapd: "maxlogins_per_host: 15\nweb_maxlogins_per_host: 9\n@include: DIR/other\n", other: "pop3_maxlogins_per_user: 2\n",
+			cyrus: services(`web cmd=imapd listen=1143`)},
+			[]string{"\nmaxlogins_per_host: 0\nweb_maxlogins_per_host: 9\n", "pop3_maxlogins_per_user: 0\n", "from 15 to 0"}},
 		"search channel": {site{imapd: "sync_log: 1\nsync_log_channels: squatter\n"}, []string{`channels: squatter ""` + "\n"}},
 	} {
 		t.Run(name, func(t *testing.T) {

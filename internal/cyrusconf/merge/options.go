@@ -169,13 +169,16 @@ func (m *merger) affectsNames(in scope, name string) bool {
 }
 
 func (m *merger) refuseNamespace(in scope, w cyrusconf.Option, have string) {
-	remedy := "Give the frontends this server's value if the cluster has no users yet. Otherwise copy the mail to another backend over IMAP: " +
-		"changing the option here would change the names that mail clients and Sieve scripts use"
+	const adapt = "Give the frontends this server's value if the cluster has no users yet. Otherwise "
+	remedy := adapt + "change it here, which changes the folder names that mail clients and Sieve scripts use: " +
+		"see docs/guides/standalone.md#this-server-conflicts-with-the-site"
 	switch on, _ := syntax.Switch(have); {
 	case sameValue(w, strings.ToLower(have)):
 		remedy = "Write the value in lower case"
 	case w.Name == "virtdomains" && w.Value == "userid" && on:
 		remedy = `Set it to "userid", once all users outside the default domain log in as user@domain`
+	case slices.Contains([]string{"virtdomains", "defaultdomain", "deletedprefix", "username_tolower"}, w.Name):
+		remedy = adapt + "copy the mail to another backend over IMAP: changing the option here can make mailboxes unreachable"
 	}
 	m.refuseOption(in, w.Name, fmt.Sprintf("this server has mail and uses %q, but the frontends use %q", have, w.Value), remedy)
 }

@@ -43,6 +43,14 @@ func (m *merger) mergeSASL() {
 		m.checkPasswordMethod(s.scope())
 	}
 
+	if sasl.Path == "" && m.host.NewSASLDB != "" {
+		sasl.Path = m.host.NewSASLDB
+		for _, in := range m.scopesOf("sasl_sasldb_path") {
+			m.set(in, "sasl_sasldb_path", sasl.Path)
+		}
+		m.note("This host has no sasldb, so it gets %s. Give saslpasswd2 and sasldblistusers2 that path with -f.", sasl.Path)
+	}
+
 	for _, s := range m.serving {
 		m.enableSASLDB(s.scope())
 	}
