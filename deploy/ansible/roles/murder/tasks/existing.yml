@@ -13,6 +13,16 @@
       "--check --diff -e murder_replace_config=true", and then run once with that variable.
   when: murder_written.rc == 1 and not murder_replace_config | bool
 
+- name: Find out whether the server has left the site
+  ansible.builtin.stat: {path: /etc/murder/murderd.toml.old}
+  register: murder_left
+  when: murder_is_backend and murder_written.rc == 2
+
+- name: Do not undo murderctl backend leave
+  ansible.builtin.fail:
+    msg: This server has left the site. Remove it from the inventory or, to join it again, delete /etc/murder/murderd.toml.old.
+  when: murder_left.stat.exists | default(false)
+
 - name: Keep the ID and the role of a running node
   when: murder_service.rc == 0
   block:
