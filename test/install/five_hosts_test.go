@@ -20,7 +20,11 @@ func TestFiveHostsByHand(t *testing.T) {
 		for _, m := range hosts {
 			for command := range strings.Lines(block) {
 				commands++
-				out = m.run(command, password)
+				typed := "y" // for apt-get
+				if strings.Contains(command, "user add") {
+					typed = password
+				}
+				out = m.run(command, typed)
 			}
 		}
 		return out
