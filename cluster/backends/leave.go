@@ -59,6 +59,7 @@ func (r *Registry) prepareLeave(ctx context.Context, typed string) (leavePlan, e
 	}
 
 	p := planLeave(v, v.CurrentName(name))
+	p.noteLocked(v, r.Admin(ReachInService).Namespace())
 	if len(p.Obstacles) == 0 && len(p.roots) > 0 {
 		r.searchCopies(ctx, v, &p)
 	}
@@ -80,7 +81,7 @@ func (r *Registry) searchCopies(ctx context.Context, v *fsm.View, p *leavePlan) 
 	wg.Wait()
 
 	for i, other := range others {
-		p.addCopy(other, found[i], errs[i])
+		p.addCopy(v, other, found[i], errs[i])
 	}
 }
 
@@ -109,8 +110,8 @@ func (r *Registry) leave(ctx context.Context, req admin.BackendRemoval) (admin.L
 	if err != nil || !p.InCluster {
 		return p.LeaveReport, err
 	}
-	if len(p.Obstacles) > 0 {
-		return admin.LeaveReport{}, outcome.Refuse("%s cannot leave yet:\n- %s", p.name, strings.Join(p.Obstacles, "\n- "))
+	if obstacles := slices.Concat(p.Obstacles, p.unsearched); len(obstacles) > 0 {
+		return admin.LeaveReport{}, outcome.Refuse("%s cannot leave yet:\n- %s", p.name, strings.Join(obstacles, "\n- "))
 	}
 	if err := r.checkStandalone(ctx, p); err != nil || !req.Apply {
 		return p.LeaveReport, err

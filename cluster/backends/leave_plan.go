@@ -1,11 +1,14 @@
 package backends
 
 import (
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"murder/cluster/admin"
 	"murder/fsm"
+	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
 )
@@ -16,6 +19,8 @@ type leavePlan struct {
 	name    mbox.Server
 	records []mbox.Entry
 	roots   []mbox.Name // inboxes and shared mailboxes
+	// unsearched are obstacles only to the removal of the records. Until then, no copy can enter the map.
+	unsearched []string
 }
 
 func (p *leavePlan) refuse(format string, args ...any) {
@@ -25,17 +30,12 @@ func (p *leavePlan) refuse(format string, args ...any) {
 func planLeave(v *fsm.View, name mbox.Server) leavePlan {
 	b, registered := v.Backend(name)
 	p := leavePlan{name: name}
-	p.Server, p.InCluster, p.Agents = string(name), registered || records(v, name) > 0, map[string]int{}
+	p.Server, p.InCluster, p.Agents = string(name), registered || records(v, name) > 0, agentsOf(v, name)
 	if !p.InCluster {
 		p.Plan = fmt.Sprintf("%s is not a backend of this cluster", name)
 		return p
 	}
 
-	for n := range v.Nodes {
-		if slices.ContainsFunc(n.Backends(), func(s mbox.Server) bool { return v.CurrentName(s) == name }) {
-			p.Agents[n.ID] = len(n.Backends())
-		}
-	}
 	if !b.Drain {
 		p.refuse("It can still get new users: %s", admin.Suggest("backend cordon", name))
 	}
@@ -46,6 +46,17 @@ func planLeave(v *fsm.View, name mbox.Server) leavePlan {
 	p.collectRecords(v)
 	p.noteMovedAway(v)
 	return p
+}
+
+// agentsOf returns a server's agents, and for how many backends each writes.
+func agentsOf(v *fsm.View, name mbox.Server) map[string]int {
+	agents := map[string]int{}
+	for n := range v.Nodes {
+		if slices.ContainsFunc(n.Backends(), func(s mbox.Server) bool { return v.CurrentName(s) == name }) {
+			agents[n.ID] = len(n.Backends())
+		}
+	}
+	return agents
 }
 
 // checkPair refuses both sides of a pair: a backend that left would be failed over, and its users would exist twice.
@@ -120,14 +131,40 @@ func (p *leavePlan) noteMovedAway(v *fsm.View) {
 	}
 }
 
+// noteLocked names the users whom only the frontends keep out. Without -s, cyr_deny would also refuse their mail
+// (Cyrus: lmtpd.c, verify_user).
+func (p *leavePlan) noteLocked(v *fsm.View, ns mbox.Namespace) {
+	var users []string
+	for lock := range v.UserLocks {
+		if inbox, exists := v.Get(ns.Inbox(mbox.UserID(lock.User))); exists && inbox.Location.Server() == p.name {
+			users = append(users, admin.ShellWord(lock.User))
+		}
+	}
+	if len(users) > 0 {
+		p.Notes = append(p.Notes, fmt.Sprintf("Locked users can log in to %s directly. To prevent that, run there, with the service names of its cyrus.conf: "+
+			`for user in %s; do cyrus cyr_deny -s 'imap*,pop*,sieve*,http*,nntp*' -- "$user"; done`, p.name, strings.Join(users, " ")))
+	}
+}
+
+// isLeaving reports whether a joined server with mailboxes has lost its agent after a cordon, as in the first step.
+// It then refuses the search, so two such servers would block each other permanently.
+func isLeaving(v *fsm.View, server mbox.Server) bool {
+	b, _ := v.Backend(server)
+	return b.Drain && b.Login.Authname != "" && records(v, server) > 0 && len(agentsOf(v, server)) == 0
+}
+
 // addCopy takes the result of the search on another backend.
-func (p *leavePlan) addCopy(server mbox.Server, found mbox.Name, err error) {
+func (p *leavePlan) addCopy(v *fsm.View, server mbox.Server, found mbox.Name, err error) {
 	switch {
 	case found != "":
 		p.refuse("%s has a copy of %s, which would get its mail afterwards. Let that server leave first, or delete each such copy: %s",
 			server, found, admin.Suggest("mailbox delete-copy", found, "--at", admin.ShellWord(server)))
 	case err != nil:
-		p.Notes = append(p.Notes, fmt.Sprintf("%s could not be searched (%v). If it has copies of these mailboxes, "+
-			"as a former replica does, they will get their mail: remove it first.", server, err))
+		text := fmt.Sprintf("%s could not be searched (%v). If it has copies of these mailboxes, as a former replica does, "+
+			"they would get their mail. Repair or remove it before %s leaves the map.", server, err, p.name)
+		p.Notes = append(p.Notes, text)
+		if !errors.Is(err, cyrusadmin.ErrNoIdentity) && !isLeaving(v, server) {
+			p.unsearched = append(p.unsearched, text)
+		}
 	}
 }

@@ -1,12 +1,14 @@
 package backends
 
 import (
+	"io"
 	"strings"
 	"testing"
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/fsm"
+	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
 
@@ -46,5 +48,30 @@ func TestAgentCannotRemoveABackend(t *testing.T) {
 	_, err := r.leave(t.Context(), admin.BackendRemoval{Server: "be1", Apply: true})
 	if err == nil || !strings.Contains(err.Error(), "on a coordinator") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestLeaveWithAnUnsearchedBackend(t *testing.T) {
+	v := newRegistry(t, fsm.Version7).host.State()
+	for err, want := range map[error]int{io.EOF: 1, cyrusadmin.ErrNoIdentity: 0} {
+		var p leavePlan
+		p.addCopy(v, "be2", "", err)
+		if len(p.unsearched) != want || len(p.Notes) != 1 || len(p.Obstacles) > 0 {
+			t.Errorf("%v: %+v", err, p)
+		}
+	}
+}
+
+func TestLeaveNamesLockedUsers(t *testing.T) {
+	r := newRegistry(t, fsm.Version7)
+	for _, user := range []string{"a", "elsewhere"} {
+		if err := r.host.Propose(t.Context(), fsm.LockUser{Lock: fsm.UserLock{User: user}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	p, err := r.prepareLeave(t.Context(), "be1")
+	if err != nil || !strings.Contains(admin.Printable(strings.Join(p.Notes, " ")), `for user in a; do cyrus cyr_deny -s 'imap*,`) {
+		t.Errorf("got %q, %v", p.Notes, err)
 	}
 }

@@ -26,6 +26,8 @@ type leaveState struct {
 	merge.Membership
 	Standalone   bool `json:"standalone"` // Cyrus runs with the restored files
 	AgentRemoved bool `json:"agent_removed"`
+	// Secrets are the agent's bootstrap secret files. They go after its configuration, which is invalid without them.
+	Secrets []string `json:"secrets,omitempty"`
 }
 
 // Leave is one run of murderctl backend leave on a server. It changes neither the map nor any mailbox. The agent can
@@ -36,6 +38,7 @@ type Leave struct {
 
 	state   *leaveState // nil if the host has nothing to undo
 	dataDir string      // the agent's; empty if its configuration is gone
+	secrets []string    // files that its configuration names
 	cluster admin.LeaveReport
 	notes   []string
 }
@@ -76,6 +79,7 @@ func (l *Leave) findAgent(context.Context) error {
 		return fmt.Errorf("this host runs a %s: run the command on the server that leaves or, after that, give its name", cfg.Node.Role)
 	}
 	l.dataDir = cfg.Node.DataDir
+	l.secrets = slices.DeleteFunc([]string{cfg.Cluster.BootstrapSecret, cfg.Cluster.FrontendSecret}, func(path string) bool { return path == "" })
 	return nil
 }
 
@@ -103,7 +107,7 @@ func (l *Leave) planFiles(context.Context) error {
 		return err
 	}
 	if l.state == nil {
-		l.state = &leaveState{}
+		l.state = &leaveState{Secrets: l.secrets}
 		if l.state.Membership, err = j.conf.Membership(j.host); err != nil {
 			return err
 		}

@@ -38,6 +38,9 @@ func (l *Leave) steps() (list []step) {
 	if l.dataDir != "" {
 		list = append(list, step{"Remove the agent from the cluster, disable it, and delete its keys and data", l.removeAgent})
 	}
+	if secrets := l.state.Secrets; len(secrets) > 0 {
+		list = append(list, step{"Delete the bootstrap secret in " + strings.Join(secrets, " and "), l.deleteSecrets})
+	}
 	return append(list, step{"Delete the files' backups that have the cluster's passwords, and rename the others to *" + retiredSuffix, l.cleanUp})
 }
 
@@ -163,6 +166,37 @@ func (l *Leave) endMembership(ctx context.Context) (err error) {
 		}
 	}
 	return sleep(ctx, confirmTime)
+}
+
+// deleteSecrets continues after a failure, because a secret can be on a read-only mount.
+func (l *Leave) deleteSecrets(context.Context) error {
+	for _, path := range l.state.Secrets {
+		if err := deleteSecret(path, config.DefaultFile+retiredSuffix); err != nil {
+			l.j.say("  kept %q, with which this host can join the cluster: delete it manually (%v)", path, err)
+		}
+	}
+	return nil
+}
+
+// deleteSecret refuses a path that the agent's user could have chosen, in the configuration or with a link.
+func deleteSecret(path, namedIn string) error {
+	info, err := os.Lstat(path)
+	switch {
+	case !filepath.IsAbs(path):
+		return errors.New("the path is relative")
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case !info.Mode().IsRegular():
+		return errors.New("it is not a regular file")
+	}
+
+	dir, _ := filepath.Split(path)
+	if err := checkWriters("cyrus", namedIn, dir); err != nil {
+		return err
+	}
+	return os.Remove(path)
 }
 
 // emptyDir follows no symbolic link in the directory.

@@ -22,10 +22,11 @@ import (
 
 // Membership is what the files say about the cluster. Half-restored files no longer do, so the caller saves it.
 type Membership struct {
-	Name     string   `json:"name"`             // also the realm of the accounts
-	Accounts []string `json:"accounts"`         // the cluster's
-	SASLDB   string   `json:"sasldb,omitempty"` // empty for libsasl's default
-	Relayed  bool     `json:"relayed"`          // the sync_ options are the cluster's
+	Name     string   `json:"name"`              // also the realm of the accounts
+	Accounts []string `json:"accounts"`          // the cluster's
+	Unclear  []string `json:"unclear,omitempty"` // logins that stay, because only a backup could show whose they are
+	SASLDB   string   `json:"sasldb,omitempty"`  // empty for libsasl's default
+	Relayed  bool     `json:"relayed"`           // the sync_ options are the cluster's
 }
 
 // undoer edits its own copy of the configuration.
@@ -97,15 +98,24 @@ func (s *Server) Membership(host Host) (Membership, error) {
 	for _, e := range u.running("lmtpd") {
 		proxies, admins := u.lookup(e.scope(), "proxyservers"), u.lookup(e.scope(), "admins")
 		for _, login := range wordsOf(proxies) {
-			sitesOwn := slices.Contains(u.Admins(), login) || u.hasOriginals() && slices.Contains(wordsOf(u.original(proxies)), login)
-			if slices.Contains(wordsOf(admins), login) && !sitesOwn {
+			sitesOwn := u.hasOriginals() && (u.wasAdmin(login) || slices.Contains(wordsOf(u.original(proxies)), login))
+			switch {
+			case sitesOwn, !slices.Contains(wordsOf(admins), login), slices.Contains(slices.Concat(m.Accounts, m.Unclear), login):
+			case !u.hasOriginals() && slices.Contains(u.Admins(), login):
+				m.Unclear = append(m.Unclear, login)
+			default:
 				m.Accounts = append(m.Accounts, login)
 			}
 		}
 	}
 	slices.Sort(m.Accounts)
-	m.Accounts = slices.Compact(m.Accounts)
 	return m, nil
+}
+
+// wasAdmin reports whether a login was an administrator of IMAP before the join.
+func (u *undoer) wasAdmin(login string) bool {
+	listed := func(in scope) bool { return slices.Contains(wordsOf(u.original(u.lookup(in, "admins"))), login) }
+	return listed(scope{conf: u.main}) || slices.ContainsFunc(u.running("imapd"), func(e *entry) bool { return listed(e.scope()) })
 }
 
 // Undo returns the changes that make the server standalone. It can be repeated after only some files were written.
@@ -123,6 +133,10 @@ func (s *Server) Undo(m Membership, host Host) (*Result, error) {
 	}
 	if !u.hasOriginals() {
 		u.note("%s has no backup from before the join, so only the cluster's own lines are removed.", u.main.path)
+	}
+	if len(m.Unclear) > 0 {
+		u.note("These logins keep their access to all mail: %s. If one is the cluster's, remove it from every admins and proxyservers "+
+			"option, and delete it with saslpasswd2 -d.", strings.Join(m.Unclear, ", "))
 	}
 
 	files := u.storeFiles()

@@ -119,3 +119,29 @@ func TestUndoOnRandomSites(t *testing.T) {
 		s.join(t, false)
 	}
 }
+
+func TestUndoWithTheFrontendsLoginInAdmins(t *testing.T) {
+	for backup, want := range map[bool]string{true: "mover murder", false: "mover"} {
+		s := site{imapd: "admins: own\n", cyrus: services("lmtp cmd=lmtpd listen=2003")}
+		s.write(t)
+		if backup {
+			s.backUp(t)
+		}
+		s.join(t, false)
+		edit := strings.NewReplacer("\nadmins: own", "\nadmins: own murder", "proxyservers: murder", "proxyservers: murder own")
+		must(t, os.WriteFile(s.dir+"/imapd.conf", []byte(edit.Replace(s.text(t, "imapd.conf"))), 0))
+
+		host := Host{Installed: func(string) bool { return true }}
+		server, err := s.read()
+		must(t, err)
+		m, err := server.Membership(host)
+		must(t, err)
+		r, err := server.Undo(m, host)
+		must(t, err)
+
+		named := strings.Contains(strings.Join(r.Notes, " "), "all mail: murder, own.")
+		if strings.Join(m.Accounts, " ") != want || named == backup {
+			t.Errorf("backup %v: accounts %q, notes %q", backup, m.Accounts, r.Notes)
+		}
+	}
+}
