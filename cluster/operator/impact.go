@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"time"
@@ -15,10 +16,11 @@ type site struct {
 	backends   []string // that hold mailboxes
 	replicated []string // backends that have a replica
 	fenced     []string
+	migrating  bool // Cyrus's own frontends may still serve all users
 }
 
 func siteOf(status admin.Status, v *fsm.View) site {
-	s := site{Status: status}
+	s := site{Status: status, migrating: isMigrating(v)}
 	for c := range v.Servers {
 		if !v.Standby(c.Server) {
 			s.backends = append(s.backends, string(c.Server))
@@ -35,6 +37,15 @@ func siteOf(status admin.Status, v *fsm.View) site {
 	return s
 }
 
+// isMigrating reads the setting of migration.Phase, whose package this one may not import.
+func isMigrating(v *fsm.View) bool {
+	var setting struct {
+		Phase string `json:"phase"`
+	}
+	err := json.Unmarshal([]byte(v.Setting(fsm.SettingMigration)), &setting)
+	return err == nil && (setting.Phase == admin.PhaseFollow || setting.Phase == admin.PhaseLead)
+}
+
 // withImpacts completes the findings with what lost nodes, lost zones and a lost quorum mean for mail.
 func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 	troubled := slices.ContainsFunc(list, affectsMail) ||
@@ -47,7 +58,7 @@ func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 			list[i].Impact, list[i].Urgency = secondClusterImpact, admin.UrgencyNow
 			continue
 		}
-		if f.Kind == "node" && m.ServesMail() && !s.hasFrontendInService() { // also if it is only drained
+		if f.Kind == "node" && m.ServesMail() && !s.hasFrontendInService() && !s.migrating { // also if it is only drained
 			list[i].Level, list[i].Urgency, list[i].Impact = admin.LevelProblem, admin.UrgencyNow, noFrontendImpact
 		}
 		if f.Kind != "node" || m.Error == "" || m.Refused != "" {

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -98,6 +99,10 @@ func TestLosingTheLastFrontendIsCritical(t *testing.T) {
 			n.ID, n.Role, n.Synced = fmt.Sprint("f", i), "frontend", true
 			s.Nodes = append(s.Nodes, n)
 			f.member(n, s.Status)
+		}
+		migrating := site{Status: s.Status, migrating: true}
+		if found := migrating.withImpacts(slices.Clone(f.list)); found[0].Severity() == admin.SiteCritical {
+			t.Errorf("%s: critical during a migration: %+v", name, found)
 		}
 		if found := s.withImpacts(f.list); found[0].Severity() != c.want {
 			t.Errorf("%s: want %s: %+v", name, c.want, found)

@@ -305,6 +305,8 @@ func (s *Service) findings() []admin.Finding {
 			f := finding(server, r)
 			if r.Optional && !w.asked {
 				f.Level = admin.LevelNotice
+			} else if r.Optional {
+				f.Urgency = admin.UrgencyToday
 			}
 			list = append(list, f)
 		}
@@ -316,8 +318,16 @@ func (s *Service) findings() []admin.Finding {
 		}
 		for _, r := range k.results {
 			if r.Status == backendcheck.Problem {
-				list = append(list, finding(server, r))
+				f := finding(server, r)
+				f.Urgency = admin.UrgencyToday // it concerns moves and administration, and may be a day old
+				list = append(list, f)
 			}
+		}
+	}
+
+	for i, f := range list {
+		if f.Level == admin.LevelProblem && s.host.State().Standby(mbox.Server(f.Subject)) { // it serves no users
+			list[i].Urgency = admin.UrgencyToday
 		}
 	}
 	return list

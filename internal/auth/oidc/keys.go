@@ -44,6 +44,13 @@ func (k *keys) expire() {
 	k.expired, k.tried, k.err = time.Now(), time.Time{}, nil
 }
 
+// usable reports whether any key can still be used without a fetch.
+func (k *keys) usable() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.set.Keys) > 0 && time.Since(k.fetched) <= keysInOutage
+}
+
 // get returns the keys with an id, all if it is "". It fetches them first, once for all who wait, if there is no such
 // key, if they are stale, or if the caller suspects that they are.
 func (k *keys) get(ctx context.Context, w *web, id string, suspect bool) ([]jose.JSONWebKey, error) {

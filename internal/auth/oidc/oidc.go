@@ -86,8 +86,15 @@ func (s *Issuers) Down() map[string]error {
 	return down
 }
 
-// Unavailable reports whether an issuer is down. No other one can check its tokens.
-func (s *Issuers) Unavailable() bool { return len(s.Down()) > 0 }
+// Unavailable reports whether an issuer is down whose tokens cannot be checked with cached keys.
+func (s *Issuers) Unavailable() bool {
+	for _, i := range s.list {
+		if len(i.web.servers.Down()) > 0 && (i.Check != CheckJWT || !i.keys.usable()) {
+			return true
+		}
+	}
+	return false
+}
 
 // Greet opens a new connection to each issuer, and to the host of its keys or its token endpoint.
 func (s *Issuers) Greet() {

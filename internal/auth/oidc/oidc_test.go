@@ -103,6 +103,17 @@ func TestKeys(t *testing.T) {
 	if _, err := s.Verify(t.Context(), fresh); err != nil {
 		t.Errorf("a known key while the issuer is down: %v", err)
 	}
+
+	k.expire()
+	if _, err := s.Verify(t.Context(), fresh); err != nil || len(s.Down()) != 1 || s.Unavailable() {
+		t.Errorf("cached keys after a failed fetch: %v, down: %v, unavailable: %v", err, s.Down(), s.Unavailable())
+	}
+	k.mu.Lock()
+	k.fetched = k.fetched.Add(-keysInOutage)
+	k.mu.Unlock()
+	if !s.Unavailable() {
+		t.Error("available with expired keys")
+	}
 }
 
 func TestAskedIssuers(t *testing.T) {
@@ -137,7 +148,7 @@ func TestAskedIssuers(t *testing.T) {
 		t.Errorf("withdrawn, a minute later: %v", err)
 	}
 	i.Down(true)
-	if _, err := asked.Verify(t.Context(), "another"); !errors.Is(err, auth.ErrUnavailable) {
+	if _, err := asked.Verify(t.Context(), "another"); !errors.Is(err, auth.ErrUnavailable) || !asked.Unavailable() {
 		t.Errorf("an issuer that is down: %v", err)
 	}
 }
