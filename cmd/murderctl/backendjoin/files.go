@@ -207,6 +207,9 @@ func (j *Join) notes() []string {
 	notes := slices.Clone(j.merged.Notes)
 	if j.want.Outgoing.SMTPHost == "" && j.conf.Option("smtp_backend") != "host" {
 		switch sendmail := j.conf.Option("sendmail"); {
+		case j.Site.PartnerSMTPHost != "" && !canInherit(j.Site.PartnerSMTPHost):
+			notes = append(notes, "The other server's smtp_host is on localhost or needs a login, so this server does not get it. For Sieve's "+
+				"redirect and vacation, add --smtp-host with an MTA that relays for this host, and copy any smtp_auth_ options to imapd.conf.")
 		case !exists(sendmail):
 			notes = append(notes, "There is no "+sendmail+", so Sieve's redirect and vacation will fail. Add --smtp-host, or install an MTA.")
 		case j.cluster != nil:

@@ -16,6 +16,9 @@ func TestInheritedSMTPHost(t *testing.T) {
 		option, partner, want string
 	}{
 		{token, "", "mta:25/tls", "mta:25/tls"},
+		{token, "", "localhost:587", ""},
+		{token, "", "127.0.0.1:25/tls", ""},
+		{token, "", "(set)", ""},
 		{nil, "", "mta:25", ""},
 		{token, "", "mta\nadmins: jane", ""},
 		{token, "smtp_backend: host", "mta:25", ""},

@@ -27,7 +27,7 @@ type Profile struct {
 	Server string `json:"server"`
 	// Options includes defaults. An option that is absent is not compared.
 	Options map[string]string `json:"options"`
-	// SMTPHost is the MTA for Sieve's mail, or empty for sendmail.
+	// SMTPHost is the MTA for Sieve's mail, or empty for sendmail. If it needs a login, it is hidden, so that no replica inherits it.
 	SMTPHost string `json:"smtp_host,omitempty"`
 	// ReadOnly means that users could change nothing, or get no mail.
 	ReadOnly bool `json:"read_only,omitempty"`
@@ -49,6 +49,9 @@ func Of(conf *merge.Server, hostname string) Profile {
 	}
 	if value(conf, "lmtpd", "smtp_backend") == "host" {
 		p.SMTPHost = value(conf, "lmtpd", "smtp_host")
+		if value(conf, "lmtpd", "smtp_auth_authname") != "" || value(conf, "lmtpd", "smtp_auth_password") != "" {
+			p.SMTPHost = hidden
+		}
 	} else {
 		p.Options["smtp_host"] = "" // it has no effect
 	}

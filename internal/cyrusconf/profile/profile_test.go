@@ -65,6 +65,9 @@ func TestProfileHasNoSecret(t *testing.T) {
 }
 
 func TestDeliverySettings(t *testing.T) {
+	if p := parse(t, "smtp_backend: host\nsmtp_host: mta:25\nsmtp_auth_password: x"); p.SMTPHost != hidden {
+		t.Errorf("an MTA that needs a login: got %q", p.SMTPHost)
+	}
 	if p := parse(t, "smtp_host: unused:25"); p.SMTPHost != "" || p.ReadOnly {
 		t.Errorf("got %+v", p)
 	}
