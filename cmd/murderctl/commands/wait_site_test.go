@@ -18,7 +18,7 @@ func TestWaitForProtected(t *testing.T) {
 		"asynchronous":           {failover.Status{State: active, Replica: "r"}, false},
 		"alone after a failover": {failover.Status{State: active, Sync: fsm.SyncPrefer}, false},
 		"rejoining":              {failover.Status{Replica: "r", Job: &failover.Job{}}, false},
-		"replaced for good":      {failover.Status{Replica: "r", Job: &failover.Job{Finished: true}}, true},
+		"replaced permanently":   {failover.Status{Replica: "r", Job: &failover.Job{Finished: true}}, true},
 	} {
 		if err := checkProtected([]failover.Status{c.pair}); (err == nil) != c.met {
 			t.Errorf("%s: got %v", name, err)
