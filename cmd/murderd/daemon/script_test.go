@@ -46,7 +46,7 @@ func TestExamples(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := config.Parse([]byte(strings.ReplaceAll(string(data), "/etc/murder", etc)), filepath.Base(file)); err != nil {
+		if _, err := config.Parse([]byte(strings.NewReplacer("/etc/murder", etc, "/var/backups/murder", etc).Replace(string(data))), filepath.Base(file)); err != nil {
 			t.Error(err)
 		}
 	}
