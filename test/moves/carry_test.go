@@ -299,11 +299,13 @@ func TestMoveCarries(t *testing.T) {
 				}
 			})
 		}
-		t.Run("keyword", func(t *testing.T) {
-			user := s.add(t, "keyword")
-			s.run(t, s.be1, user, "SELECT INBOX", "STORE 1 +FLAGS (NIL)", "UNSELECT")
-			wantText(t, s.move(t, user, move.StepFailed).Error, "user.keyword was copied")
-		})
+	})
+
+	t.Run("the keyword NIL", func(t *testing.T) {
+		user := s.add(t, "keyword")
+		s.run(t, s.be1, user, "SELECT INBOX", "STORE 1 +FLAGS (NIL)", "UNSELECT")
+		s.move(t, user, move.StepDone)
+		wantText(t, s.run(t, s.be2, user, "EXAMINE INBOX", "SEARCH KEYWORD NIL"), "* SEARCH 1")
 	})
 }
 
