@@ -7,6 +7,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"murder/internal/cyrustool"
 )
 
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9._@+/-]+$`)
@@ -40,6 +42,9 @@ func Suggest[S ~string](command string, name S, flags ...string) string {
 	}
 	return strings.Join(append(append(words, ShellWord(name)), flags...), " ")
 }
+
+// CyrusCommand returns a line that runs a tool of Cyrus as printed, for root on Debian and RHEL. args are shell words already.
+func CyrusCommand(tool string, args ...string) string { return cyrustool.Command(tool, args...) }
 
 // Printable escapes what a terminal would act on instead of showing it: control characters, those that reorder or hide
 // text, and invalid UTF-8.
