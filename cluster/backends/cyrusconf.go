@@ -61,7 +61,7 @@ func (r *Registry) MUPDATEHost() string {
 // chooseMUPDATEServer returns a new backend's mupdate_server, and what the operator must know about it. given is the value
 // of --mupdate-server, and stored the one given last.
 func chooseMUPDATEServer(given, stored, coordinator string, agents bool) (server, note string) {
-	const needsAgent = "These lines need an agent on the backend's host: see docs/guides/agents.md#install-an-agent. For a backend without one, set mupdate_server " +
+	const needsAgent = "These lines need an agent on the backend's host: see docs/reference/backend-manual-setup.md#install-an-agent. For a backend without one, set mupdate_server " +
 		"to a DNS name with the addresses of all coordinators, and client_timeout to " + cyrusconf.DirectTimeout + "."
 	server = cmp.Or(given, stored)
 	_, local := cyrusconf.MUPDATEHost(server)
@@ -73,7 +73,7 @@ func chooseMUPDATEServer(given, stored, coordinator string, agents bool) (server
 	case server != "":
 		return server, ""
 	}
-	return coordinator, "mupdate_server names a single coordinator. For failover, run an agent on the backend (docs/guides/agents.md#install-an-agent), or change it " +
+	return coordinator, "mupdate_server names a single coordinator. For failover, run an agent on the backend (docs/reference/backend-manual-setup.md#install-an-agent), or change it " +
 		"to a DNS name with the addresses of all coordinators; --mupdate-server stores that name for later backends."
 }
 

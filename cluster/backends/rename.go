@@ -66,7 +66,7 @@ func certificateNotes(old mbox.Server, b fsm.Backend) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("A certificate from a public CA that is only for %s is refused under the new name, which "+
-		"stops the backend's mail service. See docs/guides/backend-registry.md#rename-a-backend.", name)}
+		"stops the backend's mail service. See docs/guides/backends.md#rename-a-backend.", name)}
 }
 
 // renamed returns the record that replaces old.

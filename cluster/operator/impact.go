@@ -78,7 +78,7 @@ func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 	if exposed := s.withoutAgent(); len(lost) > 0 && len(exposed) > 0 && s.VotersUp >= s.Quorum {
 		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "agent",
 			Detail: "no agent is known for " + admin.Few(exposed) + ": folder changes there can stall or fail while mupdate_server leads to " + admin.Few(lost),
-			Next:   "for a long outage, take its address out of mupdate_server; an agent on each backend prevents this: see docs/guides/agents.md#add-agents-to-a-running-site"})
+			Next:   "for a long outage, take its address out of mupdate_server; an agent on each backend prevents this: see docs/reference/backend-manual-setup.md#add-agents-to-a-running-site"})
 	}
 	return append(s.lostZones(list), list...)
 }

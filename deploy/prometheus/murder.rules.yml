@@ -181,7 +181,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} should replicate synchronously, but its acknowledged mail may have no second copy"
           runbook: "murderctl doctor"
-          description: "The command names the cause. If it finds none, the mailboxes are still being compared. Protection resumes automatically. See docs/guides/synchronous.md#mail-is-deferred-or-not-protected."
+          description: "The command names the cause. If it finds none, the mailboxes are still being compared. Protection resumes automatically. See docs/guides/replicas.md#mail-is-deferred-or-not-protected."
       - alert: MurderSyncDefersMail
         expr: max by (backend) (murder_backend_sync_deferring) == 1
         for: 1m
@@ -189,7 +189,7 @@ groups:
         annotations:
           summary: "{{ $labels.backend }} requires a working replica and has none, so all its mail is deferred"
           runbook: "murderctl doctor"
-          description: "Repair the replica. To accept mail without a second copy meanwhile, run murderctl backend replica sync BACKEND prefer. See docs/guides/synchronous.md#mail-is-deferred-or-not-protected."
+          description: "Repair the replica. To accept mail without a second copy meanwhile, run murderctl backend replica sync BACKEND prefer. See docs/guides/replicas.md#mail-is-deferred-or-not-protected."
       - alert: MurderBackendFenced
         expr: max by (backend) (murder_backend_fenced) == 1
         for: 1h

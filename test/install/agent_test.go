@@ -8,9 +8,17 @@ import (
 	"testing"
 )
 
+const manualSetup = "reference/backend-manual-setup.md"
+
+// conversionBlocks has the heading of each block that only addAgent runs.
+var conversionBlocks = []string{
+	"Register its login", "Register its login", "Point Cyrus at the agent",
+	"If an agent may not write", "If an agent may write for all backends",
+}
+
 // agentInstaller returns a function that installs an agent on a Cyrus server as the manual says.
 func agentInstaller(g *guide, coordinator *machine, release string) func(*machine) {
-	invite, install := g.take("guides/agents.md", "Install an agent"), g.take("guides/agents.md", "Install an agent")
+	invite, install := g.take(manualSetup, "Install an agent"), g.take(manualSetup, "Install an agent")
 	return func(backend *machine) {
 		backend.copyTo(release)
 		backend.run(strings.ReplaceAll(install, "TOKEN", token.FindString(coordinator.run(invite))))
@@ -20,12 +28,11 @@ func agentInstaller(g *guide, coordinator *machine, release string) func(*machin
 // addAgent converts a backend whose identity is in the coordinators' files.
 func addAgent(g *guide, coordinator, backend *machine, release string) {
 	agentInstaller(g, coordinator, release)(backend)
-	coordinator.run(g.take("guides/agents.md", "Register its login"))
-	backend.run(g.take("guides/agents.md", "Register its login"))
-	backend.run(g.take("guides/agents.md", "Point Cyrus at the agent"))
-	coordinator.run(g.take("guides/agents.md", "If an agent may not write"))
-	coordinator.run(g.take("guides/agents.md", "If an agent may write for all backends"))
-	g.done("guides/agents.md")
+	coordinator.run(g.take(manualSetup, "Register its login"))
+	backend.run(g.take(manualSetup, "Register its login"))
+	backend.run(g.take(manualSetup, "Point Cyrus at the agent"))
+	coordinator.run(g.take(manualSetup, "If an agent may not write"))
+	coordinator.run(g.take(manualSetup, "If an agent may write for all backends"))
 
 	backend.until("", asMover+"'CREATE user.jane.agent'")
 	backend.run(`curl -sS localhost:7403/metrics | grep 'mupdate_commands_total.*RESERVE'`)

@@ -21,14 +21,13 @@ func joinFirstBackend(g *guide, coordinator, backend *machine, release string) {
 }
 
 func addManually(g *guide, coordinator, backend *machine, release string) {
-	const page = "reference/backend-manual-setup.md"
-	next := g.steps(page, "Add a backend")
+	next := g.steps(manualSetup, "Add a backend")
 	agentInstaller(g, coordinator, release)(backend)
 	coordinator.run(next())
 
 	backend.run(next() + next())
 	seen := fingerprint.FindString(backend.run(next()))
-	backend.run(next() + g.take(page, "cyrus.conf") + next())
+	backend.run(next() + g.take(manualSetup, "cyrus.conf") + next())
 
 	coordinator.until("unknown authority", "murderctl backend list")
 	coordinator.run(strings.ReplaceAll(next(), "FINGERPRINT", seen))
@@ -77,12 +76,12 @@ func renewBackend(g *guide, coordinator, backend *machine) {
 
 // changeBackend sets backend2's address, and gives it a new password.
 func changeBackend(g *guide, coordinator, backend *machine) {
-	next := g.steps("guides/backend-registry.md", "Change a backend")
+	next := g.steps("guides/backends.md", "Change a backend")
 	address := strings.TrimSpace(backend.run("hostname -i"))
 	coordinator.run(strings.ReplaceAll(next(), "192.0.2.12", address))
 	coordinator.succeeds(next(), address)
 
-	next = g.steps("guides/backend-registry.md", "Change a MUPDATE password")
+	next = g.steps("guides/backends.md", "Change a MUPDATE password")
 	line := passwordLine.FindString(coordinator.run(next()))
 	backend.run("sed -i /^mupdate_password:/d /etc/imapd.conf; cat >>/etc/imapd.conf", line)
 	backend.run(next())
@@ -90,7 +89,7 @@ func changeBackend(g *guide, coordinator, backend *machine) {
 }
 
 func renameBackend(g *guide, coordinator, backend *machine) {
-	next := g.steps("guides/backend-registry.md", "Rename a backend")
+	next := g.steps("guides/backends.md", "Rename a backend")
 	coordinator.run(next())
 	backend.run(next() + next())
 	coordinator.until("problems: 0", "murderctl backend check imap2.example.org")
@@ -102,7 +101,7 @@ func renameBackend(g *guide, coordinator, backend *machine) {
 
 // removeBackend retires the renamed backend.
 func removeBackend(g *guide, coordinator, backend *machine) {
-	next := g.steps("guides/backend-registry.md", "Remove a backend")
+	next := g.steps("guides/backends.md", "Remove a backend")
 	remove := strings.ReplaceAll(next(), "backend2", "imap2")
 	coordinator.fails(remove, "mailbox")
 	coordinator.run("murderctl backend drain imap2.example.org --now --yes")

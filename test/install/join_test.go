@@ -34,7 +34,6 @@ func newJoinSite(t *testing.T) *joinSite {
 	s := &joinSite{site: newSite(t), g: newGuide(t, "../..")}
 	add := func() string { return strings.TrimSpace(s.g.take("guides/backends.md", "Add a backend")) }
 	s.invite, s.packages, s.join = add(), add(), add()
-	s.g.done("guides/backends.md")
 	return s
 }
 

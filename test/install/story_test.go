@@ -168,8 +168,8 @@ func TestSite(t *testing.T) {
 	step("from a clone of the sources", func() { fromSources(s, g) })
 	g.done("guides/standalone.md", "Undo", "Undo", "Undo") // TestLeave runs these
 	g.done("guides/install.md", slices.Repeat([]string{fiveHosts}, fiveHostsSteps)...)
-	g.done("guides/backend-registry.md")
-	g.done("reference/backend-manual-setup.md")
+	g.done("guides/backends.md", slices.Repeat([]string{"Add a backend"}, 3)...) // TestJoin runs these
+	g.done(manualSetup, conversionBlocks...)
 	g.done("guides/upgrade.md", upgradeBlocks...)
 	g.done("guides/certificates.md")
 }

@@ -242,7 +242,7 @@ func (s *upgradeSite) addAgents() {
 	g := newGuide(s.t, "../..")
 	agentInstaller(g, s.c[0], s.current)(s.replica)
 	s.replica.run("sed -i 's/^sync_host:.*/sync_host: 127.0.0.1/; s/^sync_port:.*/sync_port: 2006/' /etc/imapd.conf")
-	s.replica.run(g.take("guides/agents.md", "Point Cyrus at the agent"))
+	s.replica.run(g.take(manualSetup, "Point Cyrus at the agent"))
 	addAgent(s.g, s.c[0], s.backend, s.current)
 
 	printed := s.c[0].succeeds(strings.ReplaceAll(s.take(fromRelease), "be1r.", "backend2."), "sync_host: 127.0.0.1")

@@ -210,7 +210,7 @@ func (s Status) syncFindings(v *fsm.View) []admin.Finding {
 		return []admin.Finding{{Level: admin.LevelProblem, Kind: "sync", Subject: s.Backend, Since: s.Protection.Since,
 			Detail: fmt.Sprintf("%s is not protected: %s", s.Backend, s.Protection.Delay),
 			Impact: fmt.Sprintf("A lost disk on %s can lose acknowledged mail, and it does not fail over automatically.", s.Backend),
-			Next:   "remove that cause, and the pair recovers by itself; see docs/guides/synchronous.md#if-the-replica-is-running"}}
+			Next:   "remove that cause, and the pair recovers by itself; see docs/guides/replicas.md#if-the-replica-is-running"}}
 	}
 	if !s.syncFails || down && !s.LacksReplica() || s.LacksReplica() && !s.Deferring {
 		return nil

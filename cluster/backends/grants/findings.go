@@ -51,7 +51,7 @@ func (s *Service) refusedServers() []mbox.Server {
 func unlimited(agent string) admin.Finding {
 	return admin.Finding{Level: admin.LevelNotice, Kind: "agent", Subject: agent,
 		Detail: "may change the records of every backend, and so may an intruder on its host",
-		Next:   "to limit it, see docs/guides/agents.md#limit-an-agent-to-its-backend"}
+		Next:   "to limit it, see docs/reference/backend-manual-setup.md#limit-an-agent-to-its-backend"}
 }
 
 func notGranted(agent fsm.Node, missing []mbox.Server) admin.Finding {

@@ -60,10 +60,10 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 	switch {
 	case len(c.orphans) > 0:
 		return fmt.Errorf("Cyrus replicates no folder whose user has the inbox on another server: %s; "+
-			"see docs/guides/synchronous.md#if-a-folder-is-not-with-its-inbox", firstOf(c.orphans))
+			"see docs/guides/replicas.md#if-a-folder-is-not-with-its-inbox", firstOf(c.orphans))
 	case len(c.unreadable) > 0:
 		return fmt.Errorf("it cannot open %s, so its replica may lack that mail; "+
-			"see docs/guides/synchronous.md#if-the-replica-is-running", c.unreadable[0])
+			"see docs/guides/replicas.md#if-the-replica-is-running", c.unreadable[0])
 	case len(c.left) > 0:
 		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s", firstOf(c.left))
 	}

@@ -60,7 +60,7 @@ func AgentFindings(v *fsm.View, agentless []string) (list []admin.Finding) {
 	if len(agentless) > 0 && len(coordinatorIDs(v)) > 1 {
 		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "agent",
 			Detail: "the replication of " + admin.Few(agentless) + " uses no agent, so one hung coordinator can stop it",
-			Next:   "run an agent on both servers of each pair, and point sync_host at it: see docs/guides/agents.md#add-agents-to-a-running-site"})
+			Next:   "run an agent on both servers of each pair, and point sync_host at it: see docs/reference/backend-manual-setup.md#add-agents-to-a-running-site"})
 	}
 	return list
 }

@@ -22,7 +22,7 @@ func (m *merger) checkMembership() {
 		}
 		if have := m.value(in, "mupdate_server"); have != "" && !sameAddress(have, mupdate) {
 			m.refuseOption(in, "mupdate_server", fmt.Sprintf("this server already belongs to the Murder at %q", have),
-				migrate+". If that address is this cluster, follow docs/guides/agents.md#add-agents-to-a-running-site")
+				migrate+". If that address is this cluster, follow docs/reference/backend-manual-setup.md#add-agents-to-a-running-site")
 		}
 		if have := m.value(in, "mupdate_config"); have != "" && have != "standard" {
 			m.refuseOption(in, "mupdate_config", fmt.Sprintf(`a joining backend must be "standard", not %q`, have),
