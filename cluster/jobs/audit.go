@@ -31,5 +31,13 @@ func (r *Runner) auditEnd(j fsm.Job, it fsm.JobItem, action fsm.ItemAction, reas
 		work = "the clean-up after " + work
 	}
 	details := strings.Join(append([]string{j.Title}, it.Resources...), ", ")
-	r.host.Audit(admin.SiteEvent{Subject: it.Name, Text: result + " " + work + " (" + details + ")", By: j.By, From: fmt.Sprint("job ", j.ID), Error: reason})
+	r.host.Audit(admin.SiteEvent{Subject: subjectOf(it.Name), Text: result + " " + work + " (" + details + ")", By: j.By, From: fmt.Sprint("job ", j.ID), Error: reason})
+}
+
+// subjectOf returns the mailbox or backend of an item. A backend's is named *KIND/BACKEND or BACKEND/*, unlike any mailbox.
+func subjectOf(item string) string {
+	if kind, backend, ok := strings.Cut(item, "/"); ok && strings.HasPrefix(kind, "*") {
+		return backend
+	}
+	return strings.TrimSuffix(item, "/*")
 }

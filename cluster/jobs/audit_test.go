@@ -34,3 +34,11 @@ func TestResultsAreAudited(t *testing.T) {
 		}
 	})
 }
+
+func TestEventsShowNoInternalKeys(t *testing.T) {
+	for item, want := range map[string]string{fsm.SwitchoverItem("a", "r").Name: "a", "a/*": "a", "user.kim.a/b": "user.kim.a/b"} {
+		if got := subjectOf(item); got != want {
+			t.Errorf("%s: %q, want %q", item, got, want)
+		}
+	}
+}
