@@ -40,6 +40,23 @@ type Missing struct {
 	OnlyAtSource []mbox.Name
 }
 
+// SetAsideError is an ErrKept: a copy that a failover has set aside cannot get its name back.
+type SetAsideError struct {
+	Name, Copy mbox.Name
+	Server     mbox.Server // that has Copy
+	Refusal    error       // of the rename; nil if none was tried, because the source's mailbox has been emptied
+}
+
+func (e *SetAsideError) Error() string {
+	const see = "; see docs/runbooks/failover.md#if-data-stays-on-the-old-server"
+	if e.Refusal != nil {
+		return fmt.Sprintf("its copy cannot be renamed back on %s: %v"+see, e.Server, e.Refusal)
+	}
+	return fmt.Sprintf("%s is empty, so %s on %s may be its only copy"+see, e.Name, e.Copy, e.Server)
+}
+
+func (*SetAsideError) Unwrap() error { return ErrKept }
+
 // CopyMissing gives the target the missing folders of a root, with their quotas, subscriptions and seen state, and prepares
 // them as TakeOver does. It adds the automatic folders that the target has never had. It deletes nothing and can be repeated.
 //
@@ -95,14 +112,14 @@ func (p *Pair) CopyMissing(ctx context.Context, fo Failover, root mbox.Name, m M
 		case inUse && other.UniqueID != f.UniqueID && (!automatic || other.LastUID > 0):
 			continue
 		case hidden && f.IsEmptied(old) && IsSetAside(p.Target.Namespace(), old.Name):
-			return nil, nil, keep(ErrKept, "%s is empty, so %s on %s may be its only copy; see docs/runbooks/failover.md#if-data-stays-on-the-old-server", f.Name, old.Name, server(p.Target))
+			return nil, nil, &SetAsideError{Name: f.Name, Copy: old.Name, Server: server(p.Target)}
 		case hidden && old.Identity() != f.Identity():
 			return nil, nil, fmt.Errorf("first delete %s on %s with cyradm: it was deleted before the failover, and %s has its unique ID, so %w",
 				old.Name, server(p.Target), f.Name, ErrRefused)
 		case hidden && old.Name != f.Name:
 			// Cyrus: mailbox.c, mailbox_rename_copy, refuses this with conversations in the old directory layout.
 			if err = p.Target.LocalRename(ctx, old, f.Name); IsRefusal(err) {
-				return nil, nil, fmt.Errorf("its copy cannot be renamed back; see docs/runbooks/failover.md#if-data-stays-on-the-old-server: %w", at(p.Target, err))
+				return nil, nil, &SetAsideError{Name: f.Name, Copy: old.Name, Server: server(p.Target), Refusal: err}
 			}
 			err = at(p.Target, err)
 		case exists && old.Name != f.Name:

@@ -88,10 +88,10 @@ func (m *murder) duplicates(t *testing.T, count int) (found []admin.Finding) {
 	return found
 }
 
-// separate follows the procedure of docs/runbooks/recovery.md. Each mailbox has the subfolder Sub.
+// separate follows the procedure of docs/reference/rare-repairs.md. Each mailbox has the subfolder Sub.
 func separate(t *testing.T, root *imapline.Conn, names ...string) {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/runbooks/recovery.md")
+	page, err := os.ReadFile("../../docs/reference/rare-repairs.md")
 	if err != nil {
 		t.Fatal(err)
 	}

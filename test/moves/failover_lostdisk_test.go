@@ -136,8 +136,9 @@ func TestReturnRestoresWhatTheSuccessorHasLost(t *testing.T) {
 	out, _ := s.Murderctl(t.Context(), s.at, "doctor") // it exits with 1
 	// lee is not one of them, because the name has a new owner.
 	wantIn(t, string(out), "older copies of 3 users", "if that is impossible: murderctl backend return "+s.be1.Server+" --restore-missing")
-	s.refused(t, "data of 1 user is only on "+s.be1.Server+", such as user.lee: its backend has lost it, and the history cannot confirm the owner",
-		"backend", "return", s.be1.Server, "--restore-missing", "--yes")
+	_, err := s.Murderctl(t.Context(), s.at, "backend", "return", s.be1.Server, "--restore-missing", "--yes")
+	wantIn(t, fmt.Sprint(err), "data of 1 user is only on "+s.be1.Server,
+		"user.lee stays on "+s.be1.Server+": its backend has lost it, and the history cannot confirm the owner")
 	s.AwaitEqual(t)
 	s.wantMail(t, "kim", "INBOX", "early", "late")
 	s.wantMail(t, "kim", "INBOX.secret", "plan")

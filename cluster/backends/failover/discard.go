@@ -21,7 +21,8 @@ func (r *recovery) checkReadable(root mbox.Name, folders []cyrusadmin.Folder) er
 	for _, f := range folders {
 		read[f.Name] = true
 		if r.site.ReturnedIDs.IsShared(f.UniqueID) {
-			return refusal(fmt.Sprintf("%s has the same unique ID and files as another mailbox", f.Name))
+			why := refusal(fmt.Sprintf("%s has the same unique ID and files as another mailbox", f.Name))
+			return folderRefusal{why, faultSharedFiles, f.Name}
 		}
 	}
 	for _, name := range r.listed[root] {
@@ -78,7 +79,8 @@ func (w *worker) checkSetAside(ctx context.Context, root mbox.Name, folders []cy
 	v := w.host.State()
 	successor := lastSuccessor(v, w.Backend)
 	if v.Fenced(successor) || !slices.Contains(w.admin.Named(), successor) {
-		return refusal(fmt.Sprintf("%s was set aside by a failover, and may be the only copy", aside[0].Name))
+		why := refusal(fmt.Sprintf("%s was set aside by a failover, and may be the only copy", aside[0].Name))
+		return folderRefusal{why, faultUnknownOwner, aside[0].Name}
 	}
 	p, err := w.pair(ctx, successor)
 	if err != nil {
@@ -86,7 +88,10 @@ func (w *worker) checkSetAside(ctx context.Context, root mbox.Name, folders []cy
 	}
 	found, err := cyrussync.Deletion{Site: w.site, Copy: p.Source, InUse: p.Target, Root: root, Folders: aside, IDs: w.site.ReturnedIDs,
 		Had: func(_, inUse cyrusadmin.Folder) uint32 { return inUse.LastUID }}.Check(ctx)
-	return asRefusal(cmp.Or(err, found.Err()))
+	if err = cmp.Or(err, found.Err()); errors.Is(err, cyrussync.ErrUnmatched) {
+		return folderRefusal{refusal(err.Error()), faultUnknownOwner, aside[0].Name}
+	}
+	return asRefusal(err)
 }
 
 // remove deletes folders from the old backend that the recovery has dealt with. home is nil for a user who was deleted.

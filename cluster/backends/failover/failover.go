@@ -64,6 +64,7 @@ type Service struct {
 
 	queues  sync.Map // the *userQueue of each backend whose takeover runs here
 	waiters sync.Map // the *waiters of each backend
+	kept    keptLists
 }
 
 // Register adds the service to a node that is being opened.
@@ -75,6 +76,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 		}),
 		service.Handle(callReady, service.Coordinators, s.tryReplica),
 		service.Handle(callWaiting, service.Frontends, s.serveWaiting),
+		service.Handle(callKept, service.Coordinators, s.kept.serve),
 	}})
 	h.Register(service.Service{Name: "failover-journal", Lead: s.transferJournals})
 	s.monitor.Register(h, replication.Config{Backends: cfg.Backends, Relay: cfg.Relay, Ping: callStatus, LeaderLag: s.lagOf})

@@ -52,7 +52,8 @@ func (s *Service) planFailover(ctx context.Context, req Request) (Report, error)
 
 	aligned, records, ready, err := s.examineReplica(ctx, v, b.Name, replica, req.automatic)
 	if err != nil {
-		return Report{}, outcome.Refuse("nothing was done: the replica %s cannot be read: %v", replica, err)
+		return Report{}, outcome.Refuse("nothing was done: the replica %s cannot be read: %v. Start Cyrus there, and mount its partitions; "+
+			"to test it: %s", replica, err, admin.Suggest("backend check", replica))
 	}
 
 	alive := <-tested
@@ -115,6 +116,7 @@ func describeFailover(v *fsm.View, h lineage.History, r Report, aligned alignmen
 	line("It will be fenced: frontends stop using it, and MUPDATE refuses it.")
 	if !isOff && len(fenceExec) > 0 {
 		line("Then this command must succeed: %s %s", strings.Join(fenceExec, " "), r.Backend)
+		line("If that hangs at the step fencing, power the server off, and repeat this command with --is-off.")
 	}
 	line("%s with %s will switch to %s.", admin.Count(r.Users, "user"), admin.Count(r.Mailboxes, "mailbox"), r.Replica)
 	mode := v.SyncMode(mbox.Server(r.Backend))
@@ -129,8 +131,14 @@ func describeFailover(v *fsm.View, h lineage.History, r Report, aligned alignmen
 	}
 	if r.Acknowledged == nil || !r.Acknowledged.Safe {
 		line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
+		line("If users cannot do without that mail, repair %s instead.", r.Backend)
 	}
-	line("Cyrus does not replicate cyr_deny entries or global Sieve scripts. If you use calalarmd, start it on %s afterwards.", r.Replica)
+	line("Cyrus does not replicate cyr_deny entries or global Sieve scripts. If you use calalarmd, start it on %s afterwards, and disable it on %s.",
+		r.Replica, r.Backend)
+	line("If your MTA delivers directly to backends, requeue its mail for %s before that starts again, or no user will see it.", r.Backend)
+	if !aligned.point.Relayed {
+		line("If %s replicates directly, without the relay, keep it off afterwards: it would overwrite %s.", r.Backend, r.Replica)
+	}
 	if h.Blind() {
 		line("No marker is stored for the replica, so access rights that it lacks are dropped.")
 	}

@@ -99,6 +99,7 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 		}
 	}
 	if !req.Apply {
+		r.Kept = s.lastKept(ctx, v, b.Name)
 		return r, nil
 	}
 	r.Status, err = s.submit(ctx, kindReturn, params{Backend: b.Name, Discard: req.Discard, Rejoin: req.Rejoin, Restore: req.RestoreMissing, SpoolLost: req.SpoolLost}, req.By)
@@ -119,6 +120,9 @@ type recovery struct {
 	lost    map[mbox.Name]error        // see findLost
 	unnoted map[mbox.Name]error        // see transfer.run
 	probes  []mbox.Name                // test mailboxes that the failure has left on the old backend
+	// These spell the names in the steps of a Kept.
+	naming    cyrusadmin.Naming
+	namespace mbox.Namespace
 	// postponed are the entries that a rejoin has left in the journal.
 	postponed map[mbox.Name]cyrussync.JournalEntry
 	// failover identifies the notes that say what the replica had. setAside are its doubtful mailboxes, by unique ID.
@@ -214,6 +218,7 @@ func (r *recovery) run(ctx context.Context) error {
 			return cmp.Or(r.save(stepRecovering), err)
 		}
 	}
+	r.naming, r.namespace = listed.Naming, r.admin.Namespace()
 	roots := r.roots(listed)
 	r.lost = r.findLost(listed)
 	if err := r.survey(ctx); err != nil {

@@ -18,7 +18,7 @@ import (
 
 const (
 	errLost     refusal = "its backend has lost it: restore that, or add --restore-missing"
-	errLostName refusal = "its backend has lost it, and the history cannot confirm the owner; see docs/runbooks/failover.md#if-data-stays-on-the-old-server"
+	errLostName refusal = "its backend has lost it, and the history cannot confirm the owner" + seeRunbook
 )
 
 // findLost returns the old backend's users who have a mailbox there that another backend has lost, each with its refusal.

@@ -186,7 +186,8 @@ func (r *recovery) copyMissing(ctx context.Context, p *cyrussync.Pair, root mbox
 	}
 	r.mailboxes.Add(int64(len(copied)))
 	if left := len(records) - len(copied) - len(renamed); left > 0 {
-		return added, refusal(fmt.Sprintf("%d of its mailboxes are on neither backend; see murderctl backend forget", left))
+		why := refusal(fmt.Sprintf("%d of its mailboxes are on neither backend; see murderctl backend forget", left))
+		return added, folderRefusal{why, faultNowhere, root}
 	}
 	return added, nil
 }

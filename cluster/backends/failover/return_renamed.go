@@ -22,8 +22,7 @@ const errNameFreed refusal = "an earlier owner's copy was in the way, and is del
 type inTheWay struct{ copied, wanted mbox.Name }
 
 func (e inTheWay) Error() string {
-	return fmt.Sprintf("it is an earlier copy of %s, and prevents a new one; repeat the command, and if it stays, "+
-		"see docs/runbooks/failover.md#if-data-stays-on-the-old-server", e.wanted)
+	return fmt.Sprintf("it is an earlier copy of %s, and prevents a new one; first try repeating the command"+seeRunbook, e.wanted)
 }
 
 func (inTheWay) Unwrap() error { return cyrussync.ErrRefused }

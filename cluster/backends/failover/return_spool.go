@@ -21,9 +21,10 @@ var (
 )
 
 // cannotOpen is the refusal for a mailbox that the old backend lists, but cannot open.
-func (r *recovery) cannotOpen(name mbox.Name) refusal {
-	return refusal(fmt.Sprintf("Cyrus cannot open %.150s: mount its partition read-write or, only if its files are lost or corrupt, run reconstruct there; then %s",
+func (r *recovery) cannotOpen(name mbox.Name) error {
+	why := refusal(fmt.Sprintf("Cyrus cannot open %.150s: mount its partition read-write or, only if its files are lost or corrupt, run reconstruct there; then %s",
 		name, r.returnCommand()))
+	return folderRefusal{why, faultUnreadable, name}
 }
 
 // checkSample stops the return from an emptied server before it changes any user. The mailboxes that the successor lacks could
@@ -68,7 +69,7 @@ func (r *recovery) checkSameMailbox(old, inUse cyrusadmin.Folder) error {
 	case old.Identity() == inUse.Identity(), r.SpoolLost && old.IsEmptied(inUse):
 		return nil
 	case old.MayBeRebuilt(inUse):
-		return "reconstruct has rebuilt its index, or " + errReused
+		return errRebuilt
 	}
 	return errReused
 }

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -94,6 +95,8 @@ func (r *recovery) leave(root mbox.Name, why error) {
 	if errors.Is(why, errLost) {
 		r.Lost++
 	}
+	reason := fmt.Sprintf("%.1000s", strings.TrimSuffix(why.Error(), seeRunbook))
+	r.kept.add(r.Backend, r.task.Job.ID, r.Left, Kept{Name: string(root), Reason: reason, Steps: r.stepsFor(root, why)})
 	r.Left, r.FirstLeft = r.Left+1, cmp.Or(r.FirstLeft, fitCheckpoint(fmt.Sprintf("%.100s: %.600s", root, why)))
 }
 
@@ -135,8 +138,9 @@ type refusal string
 func (r refusal) Error() string { return string(r) }
 
 const (
-	errUnmapped  refusal = "it was deleted or renamed; see docs/runbooks/failover.md#if-data-stays-on-the-old-server"
-	errReused    refusal = "the name now belongs to another mailbox; see docs/runbooks/failover.md#if-data-stays-on-the-old-server"
+	errUnmapped  refusal = "it was deleted or renamed" + seeRunbook
+	errReused    refusal = "the name now belongs to another mailbox" + seeRunbook
+	errRebuilt   refusal = "reconstruct has rebuilt its index, or " + errReused
 	errMoving    refusal = "it is being moved; repeat the command afterwards"
 	errReceiving refusal = "it still receives mail there; stop the MTA that delivers it, and repeat the command"
 )
@@ -333,9 +337,11 @@ func (r *recovery) count(root mbox.Name, rescued cyrussync.Rescued, err error) e
 	case err != nil:
 		return err
 	case rescued.Foreign > 0:
-		return refusal(fmt.Sprintf("%d messages may be an earlier owner's, see %s", rescued.Foreign, rescued.ForeignFolder))
+		why := refusal(fmt.Sprintf("%s may be an earlier owner's, see %s", admin.Count(rescued.Foreign, "message"), rescued.ForeignFolder))
+		return folderRefusal{why, faultUnknownOwner, rescued.ForeignFolder}
 	case rescued.Skipped > 0:
-		return refusal(fmt.Sprintf("%d messages are corrupt, or are events or contacts that belong to no user", rescued.Skipped))
+		why := refusal(fmt.Sprintf("%d messages are corrupt, or are events or contacts that belong to no user", rescued.Skipped))
+		return folderRefusal{why, faultCorrupt, root}
 	}
 	return nil
 }

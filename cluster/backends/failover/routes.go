@@ -59,6 +59,8 @@ type Report struct {
 	Plan      string `json:"plan"`
 	Blocked   string `json:"blocked,omitempty"` // why the plan cannot be applied
 	Applied   bool   `json:"applied"`
+	// Kept is, in the plan of a return, the first 100 users whose data the last return has left.
+	Kept []Kept `json:"kept,omitempty"`
 	// Lines are the Cyrus configuration of a replica that has been declared, and of its backend.
 	Lines *relay.Lines `json:"lines,omitempty"`
 }

@@ -105,6 +105,10 @@ func (s Status) DescribeLag() string {
 		return "unknown: " + lag.BackendError
 	case lag.BackendError != "":
 		return fmt.Sprintf("%s; the backend has not responded for %v", lag, time.Since(lag.Measured).Round(time.Second))
+	case s.Protected: // what the last comparison missed was still on its way, and not yet acknowledged
+		current := *lag
+		current.Users, current.Messages = 0, 0
+		return current.String()
 	}
 	return s.Lag.String()
 }

@@ -5,6 +5,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"time"
 
 	"murder/fsm"
 )
@@ -26,6 +27,16 @@ func TestReasonFitsTheCheckpoint(t *testing.T) {
 		c := checkpoint{Recovery{n, n, n, n, n, n, n, fitCheckpoint(strings.Repeat(char, 900)), n, true}, sortKey("user.ann")}
 		if data, err := json.Marshal(c); err != nil || len(data) > fsm.MaxJobText {
 			t.Errorf("%q: %d bytes, %v", char, len(data), err)
+		}
+	}
+}
+
+func TestProtectedPairShowsNoMissingMail(t *testing.T) {
+	lag := &Lag{Reached: time.Unix(1, 0), Measured: time.Unix(2, 0), Seconds: 1, Users: 1, Messages: 3}
+	for _, protected := range []bool{true, false} {
+		text := Status{State: StateActive, Replica: "r", Lag: lag, Protected: protected}.DescribeLag()
+		if strings.Contains(text, "lacking") == protected {
+			t.Errorf("protected %v: %s", protected, text)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (w *worker) checkSourceIsCurrent(ctx context.Context) error {
 		return err
 	}
 	return jobs.Postpone(w.settings.RetryDelay, fmt.Errorf("%s%s has %s, which %s lacks; "+
-		"unless replication is behind, see docs/runbooks/failover.md#if-the-replica-is-ahead", waitingForSource, name, mail, w.From))
+		"unless replication is behind, see docs/reference/rare-repairs.md#if-the-replica-is-ahead", waitingForSource, name, mail, w.From))
 }
 
 // checkUncompared lets a move proceed without the source's replica, unless the source can have been restored.

@@ -11,6 +11,7 @@ import (
 
 const (
 	runbook = "docs/runbooks/failover.md"
+	repairs = "docs/reference/rare-repairs.md"
 	resumes = "Replication resumes automatically"
 
 	quotasWritable = "Cyrus can write to its quota database, by default the directory quota in its configdirectory"
@@ -53,9 +54,9 @@ func (s stuck) repair(ns mbox.Namespace, backend, replica mbox.Server) string {
 	case s.failure != nil:
 		return s.failure.repair(ns, backend, replica)
 	case s.overlong != "":
-		return fmt.Sprintf("on %s, take that one name out of the sync log: see %s#if-a-deleted-name-is-too-long", backend, runbook)
+		return fmt.Sprintf("on %s, take that one name out of the sync log: see %s#if-a-deleted-name-is-too-long", backend, repairs)
 	case s.crashed:
-		return fmt.Sprintf("read sync_client's last error in the mail log of %s, and see %s#if-sync_client-crashes", backend, runbook)
+		return fmt.Sprintf("read sync_client's last error in the mail log of %s, and see %s#if-sync_client-crashes", backend, repairs)
 	}
 	return fmt.Sprintf("read sync_client's errors in the mail log of %s, and check that its partitions are mounted; "+
 		`for "no tombstone", see docs/reference/replication-manual-setup.md#if-the-log-says-no-tombstone`, backend)

@@ -50,7 +50,7 @@ func newReplicaList(c *ctl) *cobra.Command {
 				t.Row(s.Backend, state, s.Replica, s.DescribeLag(), describeJob(s.Job), describeAuto(s), s.DescribeSync())
 			}
 			if len(list) == 0 {
-				t.Foot = "no backend has a replica: see murderctl backend replica set"
+				t.Foot = "no backend has a replica: see murderctl backend token --help"
 			}
 			return c.show(cmd, list, t)
 		},
@@ -267,6 +267,7 @@ func (c *ctl) runFailoverJob(cmd *cobra.Command, path string, opts *pairOptions)
 			if report.Status, err = c.followJob(cmd, report.Status); err != nil {
 				return fmt.Errorf("the work continues, see murderctl backend replica list: %w", err)
 			}
+			c.explainKept(cmd, &report)
 		}
 		if err := c.show(cmd, report, output.Table{Foot: report.Backend + ": " + describeJob(report.Job)}); err != nil || opts.detach {
 			return err
@@ -281,10 +282,10 @@ func failoverVerdict(report failover.Report) error {
 	case job.State != "done":
 		return codedError{fmt.Errorf("the %s has not completed: %s", job.Kind, cmp.Or(job.Error, job.State)), 1}
 	case job.Recovery != nil && job.Recovery.Left > 0:
-		return codedError{fmt.Errorf("data of %s is only on %s, such as %s; the log of %s names all",
-			admin.Count(job.Recovery.Left, "user"), report.Backend, job.Recovery.FirstLeft, job.Worker), 1}
+		return codedError{keptVerdict(report), 1}
 	case report.Missing > 0:
-		return codedError{fmt.Errorf("%s will stay unavailable, with mail deferred: %s", admin.Count(report.Missing, "mailbox"), strings.Join(report.MissingNames, ", ")), 1}
+		return codedError{fmt.Errorf("%s will stay unavailable, with mail deferred: %s; see docs/runbooks/failover.md#if-mailboxes-are-missing",
+			admin.Count(report.Missing, "mailbox"), strings.Join(report.MissingNames, ", ")), 1}
 	}
 	return nil
 }

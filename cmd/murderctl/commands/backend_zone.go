@@ -175,6 +175,7 @@ func (c *ctl) applyFailoverStep(cmd *cobra.Command, s *zoneServer, opts pairOpti
 	if err != nil {
 		return fmt.Errorf("the work continues, see murderctl backend replica list: %w", err)
 	}
+	c.explainKept(cmd, &report)
 	return failoverVerdict(report)
 }
 

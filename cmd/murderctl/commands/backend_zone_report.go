@@ -90,6 +90,9 @@ func (r *zoneReport) consequences() (lines []string) {
 	if len(r.Unzoned) > 0 {
 		lines = append(lines, fmt.Sprintf("In no zone, and assumed to be outside %s: %s", r.Zone, strings.Join(r.Unzoned, ", ")))
 	}
+	for _, server := range r.Unzoned {
+		lines = append(lines, "  if it is inside: "+admin.Suggest("backend set", server, "--zone", admin.ShellWord(r.Zone)))
+	}
 	if len(r.LoseReplica) > 0 {
 		lines = append(lines, fmt.Sprintf("Without a replica while %s is off: %s", r.Zone, strings.Join(r.LoseReplica, ", ")))
 	}
