@@ -30,7 +30,7 @@ type backupSite struct {
 
 func startBackupSite(t *testing.T) *backupSite {
 	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1, Args: []string{"--set", "reconcile.every=1h"}},
-		cyrus.Options{Backends: 3, BackgroundPush: true, Users: []string{"jane", "anna", "kim", "lee", "max", "maxine", "pat", "pat-earlier", "sam"}})
+		cyrus.Options{Backends: 3, BackgroundPush: true, Users: []string{"jane", "janet", "anna", "kim", "lee", "max", "maxine", "pat", "pat-earlier", "sam"}})
 	return &backupSite{relaySite: s, lone: s.rig.Node("be3")}
 }
 
