@@ -123,7 +123,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} blocked a backend or Cyrus frontend from dropping mailboxes"
           runbook: "murderctl doctor"
-          description: "Do not run ctl_mboxlist -m anywhere until you know the cause, which the node's log names. Check for a changed servername or an unmounted volume. If the map really shrank by half, run murderctl node allow-shrink on that node."
+          description: "Do not run cyrus ctl_mboxlist -m anywhere until you know the cause, which the node's log names. Check for a changed servername or an unmounted volume. If the map really shrank by half, run murderctl node allow-shrink on that node."
       - alert: MurderMailboxesMissing
         expr: max by (backend) (murder_mailboxes_missing) > 0
         for: 2m
@@ -155,7 +155,7 @@ groups:
         annotations:
           summary: "the replica of {{ $labels.backend }} is more than 5 minutes behind, so a failover would lack that mail"
           runbook: "murderctl backend replica list"
-          description: "Check that sync_client runs on the backend, and read its log. Run sync_client -L -u USER for users whom it has skipped, unless murderctl doctor says that the replica is ahead: that would delete their mail. See docs/runbooks/failover.md#a-backend-has-no-working-replica."
+          description: "Check that sync_client runs on the backend, and read its log. Run cyrus sync_client -L -u USER for users whom it has skipped, unless murderctl doctor says that the replica is ahead: that would delete their mail. See docs/runbooks/failover.md#a-backend-has-no-working-replica."
       - alert: MurderReplicaDown
         expr: max by (backend) (murder_backend_replica_up) == 0
         for: 5m

@@ -13,7 +13,7 @@ import (
 // The manual and the example site have no Go program to call, so they hold copies. Each must be a whole block or file.
 func TestCopiesEqualTheSource(t *testing.T) {
 	manual := Server{
-		Name:    "backend2.example.org",
+		Name:    "be2.example.org",
 		MUPDATE: Login{Password: "MUPDATE_PASSWORD"},
 		Admin:   Login{Name: "mover", Password: "MOVER_PASSWORD"},
 	}

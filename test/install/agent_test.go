@@ -47,7 +47,7 @@ const asMover = `curl -sS -u "mover:$(cat /etc/cyrus/mover)" imap://localhost/ -
 func restartAgent(t *testing.T, coordinator, backend *machine, release string) {
 	t.Helper()
 	backend.run("systemctl show -p After cyrus-imapd | grep murderd.service")
-	backend.run("scp coordinator1.example.org:/etc/murder/secrets/mover /etc/cyrus/mover")
+	backend.run("scp c1.example.org:/etc/murder/secrets/mover /etc/cyrus/mover")
 	backend.copyTo("folders.pl")
 	backend.run("rm -f stop; touch folders.log; nohup perl folders.pl >folders.log 2>&1 &")
 	progress := func() {
@@ -67,9 +67,9 @@ func restartAgent(t *testing.T, coordinator, backend *machine, release string) {
 	t.Log(backend.run(`echo "$(grep -c ^ok folders.log) rounds of folder changes; the slowest: $(sort -k 2 -n folders.log | tail -n 1) s"`))
 
 	// A drained agent refuses Cyrus. Back in service, it keeps its ports through a crash.
-	coordinator.run("murderctl node drain backend1")
+	coordinator.run("murderctl node drain be1")
 	backend.until("", "! (exec 3<>/dev/tcp/127.0.0.1/3905)")
-	coordinator.run("murderctl node undrain backend1")
+	coordinator.run("murderctl node undrain be1")
 	backend.until("serving", "systemctl show -p StatusText murderd")
 	backend.run(`pid=$(systemctl show -P MainPID murderd | grep -vx 0); kill -KILL $pid; tail -s 0.1 --pid $pid -f /dev/null
 		(exec 3<>/dev/tcp/127.0.0.1/2006)

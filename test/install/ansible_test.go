@@ -10,9 +10,9 @@ import (
 
 // TestAnsible builds the five-host site, loses its backend under load, and restores and patches it with the playbooks.
 func TestAnsible(t *testing.T) {
-	const all = "node1 node2 node3 store1 store2"
+	const all = "be1 be1r c1 c2 c3"
 	s := newAnsibleSite(t, "five-hosts", strings.Fields(all)...)
-	node := s.hosts["node2"]
+	node := s.hosts["c2"]
 	s.setVariables(`murder_frontend_config: {lmtp: {listen: [":24"], trusted_networks: [127.0.0.1, ` + s.control.address() + `]}}`)
 
 	s.step("--check on new hosts", func() {
@@ -27,25 +27,25 @@ func TestAnsible(t *testing.T) {
 		node.until("", "ls /var/backups/murder/*")
 	})
 
-	mail := startTraffic(s.control, "node2.example.org")
+	mail := startTraffic(s.control, "c2.example.org")
 	s.step("the backend is destroyed, and fails over", func() {
-		s.destroy("store1")
-		node.until("store2.example.org!", "murderctl mailbox show user.jane")
+		s.destroy("be1")
+		node.until("be1r.example.org!", "murderctl mailbox show user.jane")
 		mail.await()
 	})
 	s.step("the backend and a node are rebuilt", func() {
-		s.destroy("node1")
-		s.freshMachine("store1").run("systemctl start cyrus-imapd") // as its package does
-		s.freshMachine("node1")
+		s.destroy("c1")
+		s.freshMachine("be1").run("systemctl start cyrus-imapd") // as its package does
+		s.freshMachine("c1")
 		s.play(s.build)
 		node.succeeds("murderctl backend replica list", protected, "after 20s")
-		mail.finish(s.hosts["store1"], s.hosts["store2"])
+		mail.finish(s.hosts["be1"], s.hosts["be1r"])
 	})
 	s.step("another run changes nothing", func() {
-		s.hosts["store2"].keeps(snapshot, func() { s.wantChanges("") })
+		s.hosts["be1r"].keeps(snapshot, func() { s.wantChanges("") })
 	})
 
-	s.step("every host is patched", func() { s.patchUnderLoad("node1.example.org node2.example.org node3.example.org") })
+	s.step("every host is patched", func() { s.patchUnderLoad("c1.example.org c2.example.org c3.example.org") })
 	node.until("No problems found", "murderctl status")
 	s.checkLogs()
 }
@@ -61,8 +61,8 @@ func (s *ansibleSite) patchUnderLoad(frontends string) {
 		dpkg-deb -Znone -b newer site/murder.deb`)
 
 	mail := startTraffic(s.control, frontends)
-	s.hosts["node2"].keeps("murderctl mailbox show user.jane | grep -o 'store.[.]'", func() { s.play(s.patch) })
-	if longest := mail.finish(s.hosts["store1"], s.hosts["store2"]); longest > longestPause {
+	s.hosts["c2"].keeps("murderctl mailbox show user.jane | grep -oE 'be1r?[.]'", func() { s.play(s.patch) })
+	if longest := mail.finish(s.hosts["be1"], s.hosts["be1r"]); longest > longestPause {
 		s.t.Errorf("a message took %v, want at most %v", longest, longestPause)
 	}
 

@@ -10,14 +10,14 @@ import (
 var passwordLine = regexp.MustCompile(`mupdate_password: \S+`)
 
 func joinFirstBackend(g *guide, coordinator, backend *machine, release string) {
-	next := g.steps("guides/install.md", "The backends")
+	next := g.steps("guides/backends.md", "Add a backend")
 	backend.copyTo(release)
 
 	invitation := coordinator.until("", next())
 	backend.run(next())
-	backend.succeeds(withToken(next(), invitation), "problems: 0")
+	backend.succeeds(withToken(strings.TrimSpace(next()), invitation)+" --yes", "problems: 0")
 	coordinator.until("", "! murderctl backend list | grep pending")
-	coordinator.succeeds(next(), "backend1.example.org")
+	coordinator.succeeds("murderctl backend list", backend.hostname())
 }
 
 func addManually(g *guide, coordinator, backend *machine, release string) {
@@ -74,7 +74,7 @@ func renewBackend(g *guide, coordinator, backend *machine) {
 	coordinator.until("problems: 0", check)
 }
 
-// changeBackend sets backend2's address, and gives it a new password.
+// changeBackend sets be2's address, and gives it a new password.
 func changeBackend(g *guide, coordinator, backend *machine) {
 	next := g.steps("guides/backends.md", "Change a backend")
 	address := strings.TrimSpace(backend.run("hostname -i"))
@@ -85,7 +85,7 @@ func changeBackend(g *guide, coordinator, backend *machine) {
 	line := passwordLine.FindString(coordinator.run(next()))
 	backend.run("sed -i /^mupdate_password:/d /etc/imapd.conf; cat >>/etc/imapd.conf", line)
 	backend.run(next())
-	coordinator.until("problems: 0", "murderctl backend check backend2.example.org")
+	coordinator.until("problems: 0", "murderctl backend check be2.example.org")
 }
 
 func renameBackend(g *guide, coordinator, backend *machine) {
@@ -102,12 +102,12 @@ func renameBackend(g *guide, coordinator, backend *machine) {
 // removeBackend retires the renamed backend.
 func removeBackend(g *guide, coordinator, backend *machine) {
 	next := g.steps("guides/backends.md", "Remove a backend")
-	remove := strings.ReplaceAll(next(), "backend2", "imap2")
+	remove := strings.ReplaceAll(next(), "be2", "imap2")
 	coordinator.fails(remove, "mailbox")
 	coordinator.run("murderctl backend drain imap2.example.org --now --yes")
 
 	coordinator.until("", remove)
 	backend.run(next())
 	coordinator.until("", next())
-	coordinator.until("", "! (murderctl backend list; murderctl node list) | grep -E 'imap2|backend2'")
+	coordinator.until("", "! (murderctl backend list; murderctl node list) | grep -wE 'imap2|be2'")
 }

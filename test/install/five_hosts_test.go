@@ -13,8 +13,8 @@ const fiveHosts, fiveHostsSteps = "Five hosts", 6
 // TestFiveHostsByHand types each of the manual's commands once, and counts them.
 func TestFiveHostsByHand(t *testing.T) {
 	s, g := newSite(t), newGuide(t, "../..")
-	nodes := []*machine{s.bootWithPackage("node1"), s.bootWithPackage("node2"), s.bootWithPackage("node3")}
-	stores := []*machine{s.bootWithPackage("store1"), s.bootWithPackage("store2")}
+	nodes := []*machine{s.bootWithPackage("c1"), s.bootWithPackage("c2"), s.bootWithPackage("c3")}
+	stores := []*machine{s.bootWithPackage("be1"), s.bootWithPackage("be1r")}
 	commands := 0
 	enter := func(block string, hosts ...*machine) (out string) {
 		for _, m := range hosts {

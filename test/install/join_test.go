@@ -41,7 +41,7 @@ func newJoinSite(t *testing.T) *joinSite {
 func TestJoin(t *testing.T) {
 	s := newJoinSite(t)
 	s.step("coordinators and a frontend", s.startCluster)
-	backend, replica, standalone, managed := s.cyrusHost("backend1"), s.cyrusHost("replica1"), s.cyrusHost("old"), s.cyrusHost("managed")
+	backend, replica, standalone, managed := s.cyrusHost("be1"), s.cyrusHost("be1r"), s.cyrusHost("old"), s.cyrusHost("managed")
 	s.step("a backend", func() { s.joinBackend(backend, replica) })
 	s.step("its replica", func() { s.joinReplica(backend, replica) })
 	s.step("a switchover", func() { s.switchOver(backend, replica) })
@@ -64,11 +64,11 @@ func (s *joinSite) startCluster() {
 	packages := s.g.take("guides/install.md", "Install the packages")
 	var c [3]*machine
 	for i := range c {
-		c[i] = s.install(fmt.Sprint("coordinator", i+1), packages)
+		c[i] = s.install(fmt.Sprint("c", i+1), packages)
 	}
 	startCoordinators(s.g, c)
 	s.coordinators = c
-	s.coordinator, s.frontend = c[1], s.install("frontend1", packages, "smtp")
+	s.coordinator, s.frontend = c[1], s.install("f1", packages, "smtp")
 	s.coordinator.fails(s.invite, "start a frontend first")
 	startFrontend(s.g, c[0], s.frontend)
 	s.frontend.run(s.g.take("guides/install.md", "Delivery") + `postconf mynetworks_style=subnet; postconf -X mynetworks; postfix reload`)
@@ -125,7 +125,7 @@ func curl(user, rest string) string {
 
 func (s *joinSite) joinBackend(backend, other *machine) {
 	join := s.joinCommand(s.invite)
-	other.keeps(snapshot, func() { other.fails(join+" --yes", "The token is for backend1.example.org, but this host is replica1") })
+	other.keeps(snapshot, func() { other.fails(join+" --yes", "The token is for be1.example.org, but this host is be1r") })
 	backend.keeps(snapshot, func() { s.t.Log(backend.fails(join, "+mupdate_server: 127.0.0.1:3905", "idled", "repeat with --yes")) })
 
 	out := backend.succeeds(join+" --yes", "problems: 0")
@@ -157,7 +157,7 @@ func (s *joinSite) deliver(user string, n int) {
 func (s *joinSite) joinReplica(backend, replica *machine) {
 	replica.run("systemctl start cyrus-imapd") // as the package does; it fails for lack of nntpd
 	join := s.joinCommand(s.g.take("guides/replicas.md", "Set up a replica"))
-	out := replica.succeeds(join+" --yes", "problems: 0", "next: on backend1.example.org")
+	out := replica.succeeds(join+" --yes", "problems: 0", "next: on be1.example.org")
 	s.t.Log(out[strings.Index(out, "[1/"):])
 
 	replicate := strings.TrimSpace(s.g.take("guides/replicas.md", "Set up a replica"))
@@ -169,8 +169,8 @@ func (s *joinSite) joinReplica(backend, replica *machine) {
 }
 
 func (s *joinSite) switchOver(backend, replica *machine) {
-	s.coordinator.run("murderctl backend switch-over backend1.example.org --now --yes")
-	s.coordinator.succeeds("murderctl mailbox show user.jane", "replica1.example.org!")
+	s.coordinator.run("murderctl backend switch-over be1.example.org --now --yes")
+	s.coordinator.succeeds("murderctl mailbox show user.jane", "be1r.example.org!")
 	s.frontend.succeeds(curl("jane", "'team%20news;MAILINDEX=1'"), "For the team.")
 	s.deliver("jane", 2)
 	backend.until(replica.run(messages), messages)
@@ -194,9 +194,9 @@ func (s *joinSite) adopt(old *machine) {
 		`for i in 1 2 3; do printf "Subject: old\r\n\r\nOld mail $i.\r\n" >message; ` +
 		curl("olga", "INBOX -T message") + curl("olga", "Sent -T message") + curl("jane", "INBOX -T message") + "done")
 
-	invite := strings.ReplaceAll(s.invite, "backend1", "old")
+	invite := strings.ReplaceAll(s.invite, "be1", "old")
 	join := s.joinCommand(invite) + " --yes"
-	old.keeps(snapshot, func() { s.t.Log(old.fails(join, "altnamespace", "user.jane exists on replica1.example.org")) })
+	old.keeps(snapshot, func() { s.t.Log(old.fails(join, "altnamespace", "user.jane exists on be1r.example.org")) })
 	old.run(curl("cyrus", " -X 'RENAME user.jane user.jane2'") + "sed -i 's/^altnamespace: yes/altnamespace: no/' /etc/imapd.conf")
 
 	old.keeps(messages, func() {
@@ -218,12 +218,12 @@ func (s *joinSite) adopt(old *machine) {
 	s.coordinator.succeeds("murderctl mailbox list --server old.example.org", "user.jane2", "archive")
 	s.deliver("olga", 4)
 
-	s.coordinator.run("murderctl move user olga --to replica1.example.org --now --yes")
+	s.coordinator.run("murderctl move user olga --to be1r.example.org --now --yes")
 	s.frontend.until("Old mail 1.", curl("olga", "'INBOX;MAILINDEX=1'"))
 }
 
 func (s *joinSite) joinPrinted(m *machine) {
-	join := s.joinCommand(strings.ReplaceAll(s.invite, "backend1", "managed"))
+	join := s.joinCommand(strings.ReplaceAll(s.invite, "be1", "managed"))
 	var setup backendjoin.Setup
 	m.keeps(snapshot, func() {
 		if err := json.Unmarshal([]byte(m.run(join+" --print --yes -o json 2>plan")), &setup); err != nil {

@@ -23,7 +23,7 @@ func TestLeave(t *testing.T) {
 	s.cordon, s.leaveHost, s.leaveMap = next(), next(), next()
 
 	s.step("coordinators and a frontend", s.startCluster)
-	s.old, s.other = s.cyrusHost("old"), s.cyrusHost("replica1")
+	s.old, s.other = s.cyrusHost("old"), s.cyrusHost("be1r")
 	s.step("an adopted server", s.adoptOld)
 	s.step("its replica leaves", s.replicaLeaves)
 	s.step("it leaves", s.oldLeaves)
@@ -55,18 +55,18 @@ func (s *leaveSite) adoptOld() {
 
 func (s *leaveSite) replicaLeaves() {
 	leave := s.leaveHost + " --yes"
-	s.joinAs(s.other, "replica1.example.org --replica-of old.example.org")
+	s.joinAs(s.other, "be1r.example.org --replica-of old.example.org")
 	s.old.run("murderctl backend join --yes")
 	s.other.keeps(snapshot, func() { s.other.fails(leave, "It is the replica of old.example.org") })
 	s.old.keeps(snapshot, func() {
 		s.old.fails(leave+" --offline", "It has the replica", s.cordon)
 		s.coordinator.run("murderctl backend replica remove old.example.org --yes\n" + s.cordon)
-		s.old.fails(leave, "replica1.example.org has a copy of user.olga")
+		s.old.fails(leave, "be1r.example.org has a copy of user.olga")
 	})
 
 	s.other.keeps(messages, func() {
 		s.other.succeeds(leave, "1 inbox (user.olga) that the cluster does not use here", "is standalone")
-		s.coordinator.run(strings.ReplaceAll(s.leaveMap, "old.", "replica1."))
+		s.coordinator.run(strings.ReplaceAll(s.leaveMap, "old.", "be1r."))
 	})
 }
 
@@ -117,7 +117,7 @@ func (s *leaveSite) removeFromMap() {
 	s.coordinator.succeeds(s.leaveMap+" -o json", `"changed": true`)
 	s.coordinator.succeeds(s.leaveMap+" -o json", `"changed": false`)
 	s.coordinator.until("", `{ for c in 'backend list' 'node list' 'node removed' 'mailbox list' doctor; do murderctl $c || :; done; } >seen 2>&1
-		cat seen; grep -q frontend1 seen; ! grep -E '\bold\b|replica1|olga' seen`)
+		cat seen; grep -qw f1 seen; ! grep -E '\bold\b|be1r|olga' seen`)
 }
 
 func (s *leaveSite) oldReturns() {

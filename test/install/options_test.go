@@ -16,7 +16,7 @@ func TestPairOptions(t *testing.T) {
 	)
 	s := newJoinSite(t)
 	s.step("coordinators and a frontend", s.startCluster)
-	backend, replica := s.cyrusHost("backend1"), s.cyrusHost("replica1")
+	backend, replica := s.cyrusHost("be1"), s.cyrusHost("be1r")
 	inherits := func(m *machine, invite string) {
 		m.succeeds(s.joinCommand("murderctl backend token "+invite), "problems: 0")
 		m.succeeds("cyrus cyr_info conf | grep ^smtp", "smtp_backend: host", "smtp_host: smtp.example.org:25")
@@ -26,7 +26,7 @@ func TestPairOptions(t *testing.T) {
 		backend.succeeds(s.joinCommand(s.invite)+" --yes", "problems: 0")
 		s.frontend.run(curl("cyrus", " -X 'CREATE user.jane'"))
 		s.join = "murderctl backend join TOKEN --yes"
-		inherits(replica, "replica1.example.org --replica-of backend1.example.org")
+		inherits(replica, "be1r.example.org --replica-of be1.example.org")
 		backend.succeeds("murderctl backend join --yes", "problems: 0")
 	})
 	s.step("the agent gets no secret", func() {
@@ -39,10 +39,10 @@ func TestPairOptions(t *testing.T) {
 		}
 	})
 	s.step("edits by hand", func() {
-		const only = `replica1.example.org: sieve_maxscripts is "9" instead of "5"`
+		const only = `be1r.example.org: sieve_maxscripts is "9" instead of "5"`
 		replica.run("echo 'sieve_maxscripts: 9' >/etc/imapd.local; echo '@include: /etc/imapd.local' >>/etc/imapd.conf")
 		s.coordinator.until(only+"\n", doctor)
-		s.coordinator.until(only+".", "murderctl backend switch-over backend1.example.org || true")
+		s.coordinator.until(only+".", "murderctl backend switch-over be1.example.org || true")
 
 		replica.run("echo 'readonly: yes' >>/etc/imapd.local")
 		s.coordinator.until("has readonly or replicaonly", doctor)
@@ -53,7 +53,7 @@ func TestPairOptions(t *testing.T) {
 	})
 	s.step("a new machine gets its successor's MTA", func() {
 		s.host(patience, "docker", "rm", "-f", "-v", backend.name)
-		s.coordinator.until("fail-over done", "murderctl backend fail-over backend1.example.org --is-off --yes")
-		inherits(s.cyrusHost("backend1"), "backend1.example.org --replica-of replica1.example.org")
+		s.coordinator.until("fail-over done", "murderctl backend fail-over be1.example.org --is-off --yes")
+		inherits(s.cyrusHost("be1"), "be1.example.org --replica-of be1r.example.org")
 	})
 }

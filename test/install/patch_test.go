@@ -11,14 +11,13 @@ import (
 // patching is a site whose hosts are rebooted while mail arrives through a load balancer.
 type patching struct {
 	*joinSite
-	names *strings.Replacer // from the page's to the site's
-	mail  traffic
+	mail traffic
 }
 
 func TestPatchByHand(t *testing.T) {
 	s := newJoinSite(t)
 	s.startCluster()
-	backend, replica := s.cyrusHost("backend1"), s.cyrusHost("replica1")
+	backend, replica := s.cyrusHost("be1"), s.cyrusHost("be1r")
 	s.joinBackend(backend, replica)
 	s.joinReplica(backend, replica)
 	s.patchEveryHost(backend, replica)
@@ -31,7 +30,6 @@ func (s *joinSite) patchEveryHost(active, replica *machine) {
 	s.coordinator.until("", "murderctl backend replica sync "+active.hostname()+" prefer")
 	p := patching{
 		joinSite: s,
-		names:    strings.NewReplacer("be1.example.org", active.hostname(), "be1r.example.org", replica.hostname()),
 		mail:     startTraffic(balancer, balancer.address()),
 	}
 
@@ -48,7 +46,7 @@ func (s *joinSite) patchEveryHost(active, replica *machine) {
 }
 
 func (p patching) take(heading string) string {
-	return p.names.Replace(p.g.take("guides/patching.md", heading))
+	return p.g.take("guides/patching.md", heading)
 }
 
 func (p patching) pair(active, replica *machine) {
@@ -83,8 +81,8 @@ func (p patching) reboot(m *machine, command string) {
 }
 
 func (s *joinSite) secondFrontend() *machine {
-	m := s.install("frontend2", "apt-get install ./murder_*.deb")
-	m.run(`scp -rp frontend1.example.org:/etc/murder/. /etc/murder/; chgrp -R murder /etc/murder
+	m := s.install("f2", "apt-get install ./murder_*.deb")
+	m.run(`scp -rp f1.example.org:/etc/murder/. /etc/murder/; chgrp -R murder /etc/murder
 		systemctl enable --now murderd
 		murderctl cluster join ` + token.FindString(s.coordinator.run("murderctl cluster token create --role frontend")))
 	return m

@@ -11,11 +11,11 @@ import (
 func TestReplaceLostServer(t *testing.T) {
 	s := newJoinSite(t)
 	s.step("coordinators and a frontend", s.startCluster)
-	lost, survivor := s.cyrusHost("backend1"), s.cyrusHost("replica1")
+	lost, survivor := s.cyrusHost("be1"), s.cyrusHost("be1r")
 	s.step("a protected pair", func() {
 		s.joinBackend(lost, survivor)
 		s.joinReplica(lost, survivor)
-		s.coordinator.until("", "murderctl backend replica sync backend1.example.org prefer")
+		s.coordinator.until("", "murderctl backend replica sync be1.example.org prefer")
 		s.coordinator.until(protected, "murderctl backend replica list")
 	})
 	s.step("a sync_client that the master has disabled", func() {
@@ -26,11 +26,11 @@ func TestReplaceLostServer(t *testing.T) {
 	})
 
 	next := s.g.steps("runbooks/failover.md", "Replace a lost server")
-	invite := strings.NewReplacer("be1r", "replica1.example.org", "be1", "backend1.example.org").Replace(strings.TrimSpace(next()))
+	invite := strings.NewReplacer("be1r", "be1r.example.org", "be1", "be1.example.org").Replace(strings.TrimSpace(next()))
 	s.join = strings.TrimSpace(next())
 	replace := func() {
 		s.coordinator.until(invite, "murderctl doctor || true")
-		fresh, join := s.cyrusHost("backend1"), s.joinCommand(invite)
+		fresh, join := s.cyrusHost("be1"), s.joinCommand(invite)
 		fresh.succeeds(join, "problems: 0")
 		s.coordinator.until(protected, "murderctl backend replica list")
 		fresh.succeeds(messages, survivor.run(messages))
@@ -40,7 +40,7 @@ func TestReplaceLostServer(t *testing.T) {
 
 	s.step("a lost backend", func() {
 		s.host(patience, "docker", "rm", "-f", "-v", lost.name)
-		s.coordinator.until("fail-over done", "murderctl backend fail-over backend1.example.org --is-off --yes")
+		s.coordinator.until("fail-over done", "murderctl backend fail-over be1.example.org --is-off --yes")
 		s.deliver("jane", 2)
 		s.coordinator.succeeds(invite+" 2>&1 >/dev/null", "gives up any mail that only its disks have")
 		replace()
@@ -51,7 +51,7 @@ func TestReplaceLostServer(t *testing.T) {
 	})
 	s.step("a switchover to the new machine", func() {
 		s.frontend.run("systemctl restart murderd; murderctl wait --timeout 2m")
-		s.coordinator.run("murderctl backend switch-over replica1.example.org --yes") // it must not wait for a transport map
+		s.coordinator.run("murderctl backend switch-over be1r.example.org --yes") // it must not wait for a transport map
 		s.deliver("jane", 3)
 	})
 }

@@ -33,9 +33,9 @@ func TestSite(t *testing.T) {
 
 	var c [3]*machine
 	for i := range c {
-		c[i] = s.boot(fmt.Sprintf("coordinator%d", i+1))
+		c[i] = s.boot(fmt.Sprintf("c%d", i+1))
 	}
-	backend, another, frontend := s.boot("backend1"), s.boot("backend2"), s.boot("frontend1")
+	backend, another, frontend := s.boot("be1"), s.boot("be2"), s.boot("f1")
 	nodes := append(c[:], frontend)
 	all := append(nodes, backend, another)
 	for _, m := range all {
@@ -58,7 +58,7 @@ func TestSite(t *testing.T) {
 	step("a frontend", func() { startFrontend(g, c[0], frontend) })
 	step("a backend", func() { joinFirstBackend(g, c[0], backend, release) })
 	var read string
-	step("the first mail", func() { read = firstMail(g, frontend) })
+	step("the first mail", func() { read = firstMail(g, c[0], frontend) })
 	step("a second frontend", func() { secondFrontend(s, g, c[0], read) })
 	step("a backend set up manually", func() {
 		pids := func() (all string) {
@@ -71,7 +71,7 @@ func TestSite(t *testing.T) {
 		addManually(g, c[0], another, release)
 		c[0].until("", "! murderctl backend list | grep pending")
 		frontend.run("curl -sS -u cyrus imap://localhost/ -X 'CREATE user.bert'", password) // on the emptier backend
-		c[0].until("backend2.example.org", "murderctl mailbox show user.bert")
+		c[0].until("be2.example.org", "murderctl mailbox show user.bert")
 		if after := pids(); after != before {
 			t.Errorf("murderd was restarted: processes %q are now %q", before, after)
 		}
@@ -83,7 +83,8 @@ func TestSite(t *testing.T) {
 	})
 	step("a user of saslauthd", func() {
 		frontend.run("useradd paul; echo paul:paul | chpasswd; echo START=yes >>/etc/default/saslauthd; systemctl start saslauthd")
-		frontend.run(g.take("guides/install.md", "Check passwords with saslauthd"))
+		frontend.run(g.take("guides/authentication.md", "PAM through saslauthd"))
+		frontend.run("sed -i 's/^# saslauthd = /saslauthd = /' /etc/murder/murderd.toml; systemctl restart murderd")
 		frontend.run("curl -sS -u cyrus imap://localhost/ -X 'CREATE user.paul'", password)
 		frontend.until("(MESSAGES 0)", "curl -sS -u paul imap://localhost/ -X 'STATUS INBOX (MESSAGES)'", "paul")
 	})
@@ -101,7 +102,7 @@ func TestSite(t *testing.T) {
 		s.power(nodes...)
 		s.power(another)
 		frontend.until("It works.", read, password)
-		c[0].until("backend1.example.org", "murderctl mailbox show user.jane.notes")
+		c[0].until("be1.example.org", "murderctl mailbox show user.jane.notes")
 		frontend.run("printf 'Subject: again\n\nStill works.\n' | sendmail jane@example.org")
 		frontend.until("Still works.", strings.ReplaceAll(read, "INDEX=1", "INDEX=2"), password)
 	})
@@ -118,10 +119,9 @@ func TestSite(t *testing.T) {
 	})
 
 	step("coordinators restart in turn", func() {
-		safe := g.take("guides/upgrade.md", "Restart coordinators with your own tools")
+		restart := strings.Join(g.all("guides/nodes.md", "Restart a node"), "")
 		for _, coordinator := range c {
-			coordinator.run("systemctl restart murderd")
-			coordinator.run(safe)
+			coordinator.run(restart)
 		}
 	})
 
@@ -168,7 +168,7 @@ func TestSite(t *testing.T) {
 	step("from a clone of the sources", func() { fromSources(s, g) })
 	g.done("guides/standalone.md", "Undo", "Undo", "Undo") // TestLeave runs these
 	g.done("guides/install.md", slices.Repeat([]string{fiveHosts}, fiveHostsSteps)...)
-	g.done("guides/backends.md", slices.Repeat([]string{"Add a backend"}, 3)...) // TestJoin runs these
+	g.done("guides/backends.md")
 	g.done(manualSetup, conversionBlocks...)
 	g.done("guides/upgrade.md", upgradeBlocks...)
 	g.done("guides/certificates.md")
@@ -179,40 +179,40 @@ func withToken(commands, output string) string {
 	return strings.ReplaceAll(commands, "TOKEN", token.FindString(output))
 }
 
+// startCoordinators and startFrontend also follow the last release's manual, which has more blocks.
 func startCoordinators(g *guide, c [3]*machine) {
-	next := g.steps("guides/install.md", "The first coordinator")
-	for range 4 {
-		c[0].run(next())
-	}
-	invitation := c[0].run(next())
+	invitation := c[0].run(strings.Join(g.all("guides/install.md", "The first coordinator"), ""))
 
-	next = g.steps("guides/install.md", "The other coordinators")
-	join := withToken(next()+next(), invitation)
+	blocks := g.all("guides/install.md", "The other coordinators")
+	last := len(blocks) - 1
+	join := withToken(strings.Join(blocks[:last], ""), invitation)
 	c[1].run(join)
 	c[2].run(join)
 	for _, m := range c {
 		m.run("murderctl wait --for voter --timeout 2m")
 	}
-	c[0].until("coordinator3", next())
+	c[0].until("3 of 3 voters respond", blocks[last])
 }
 
 func startFrontend(g *guide, coordinator, frontend *machine) {
-	next := g.steps("guides/install.md", "A frontend")
-	invitation := coordinator.run(next())
-	frontend.run(next() + next())
-	for command := range strings.Lines(next()) {
-		frontend.run(command, password)
+	blocks := g.all("guides/install.md", "A frontend")
+	invitation := coordinator.run(blocks[0])
+	for _, block := range blocks[1:] {
+		if !strings.Contains(block, "user add") {
+			frontend.run(withToken(block, invitation))
+			continue
+		}
+		for command := range strings.Lines(block) {
+			frontend.run(command, password)
+		}
 	}
-	frontend.run(withToken(next(), invitation))
 }
 
 // firstMail delivers a message to jane, and returns the command that reads it.
-func firstMail(g *guide, frontend *machine) string {
-	next := g.steps("guides/install.md", "The first mailbox")
-	frontend.run(next(), password)
-	frontend.succeeds(next(), "backend1.example.org")
+func firstMail(g *guide, coordinator, frontend *machine) string {
+	coordinator.until("user.jane", "murderctl mailbox create jane --quota 2G")
 
-	next = g.steps("guides/install.md", "Delivery")
+	next := g.steps("guides/install.md", "Delivery")
 	frontend.run(next() + next())
 	read := next()
 	frontend.until("It works.", read, password)
@@ -221,17 +221,16 @@ func firstMail(g *guide, frontend *machine) string {
 
 // secondFrontend reads jane's mail at another frontend. It then removes that, so that later steps have only one.
 func secondFrontend(s *site, g *guide, coordinator *machine, read string) {
-	m := s.bootWithPackage("frontend2")
-	m.run("apt-get install ./murder_*.deb")
-
-	next := g.steps("guides/install.md", "A second frontend")
+	m := s.bootWithPackage("f2")
+	next := g.steps("guides/nodes.md", "Add a node")
 	invitation := coordinator.run(next())
-	m.run(withToken(next()+next(), invitation))
+	m.run(next())
+	m.run(withToken(next(), invitation))
 	m.until("It works.", read, password)
 	coordinator.until("", g.take("guides/install.md", "Check the site"))
 
 	m.run("systemctl disable --now murderd")
-	coordinator.until("", "murderctl node remove frontend2 --yes")
+	coordinator.until("", "murderctl node remove f2 --yes")
 }
 
 func replaceCertificate(g *guide, frontend *machine) {
@@ -293,10 +292,11 @@ type guide struct {
 	t     *testing.T
 	tree  string // root of the sources
 	pages map[string]*manual.Page
+	names *strings.Replacer // from the pages' hosts to the site's
 }
 
 func newGuide(t *testing.T, tree string) *guide {
-	return &guide{t: t, tree: tree, pages: map[string]*manual.Page{}}
+	return &guide{t: t, tree: tree, pages: map[string]*manual.Page{}, names: strings.NewReplacer()}
 }
 
 func (g *guide) page(name string) *manual.Page {
@@ -318,7 +318,20 @@ func (g *guide) take(page, heading string) string {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	return block
+	return g.names.Replace(block)
+}
+
+// all takes the blocks below a heading, of which there must be at least one.
+func (g *guide) all(page, heading string) []string {
+	g.t.Helper()
+	blocks := []string{g.take(page, heading)}
+	for {
+		block, err := g.page(page).Take(heading)
+		if err != nil {
+			return blocks
+		}
+		blocks = append(blocks, g.names.Replace(block))
+	}
 }
 
 // steps returns a function that takes the next block below a heading.

@@ -12,7 +12,7 @@ import (
 // A site with agents and a synchronous pair is installed from the packages and the manual of the latest release.
 // Under load, it is upgraded as today's manual says, finalized, and switched over. Both servers must have all mail.
 func TestUpgradeFromRelease(t *testing.T) {
-	s := &upgradeSite{site: newSite(t), from: harness.Latest(), g: newGuide(t, "../..")}
+	s := &upgradeSite{site: newSite(t), from: harness.Latest(), g: guideForOldHosts(t)}
 	s.step("packages and machines", s.prepare)
 	s.step("installation of "+s.from.Commit, func() {
 		s.installWithAgent()
@@ -44,7 +44,7 @@ func (s *upgradeSite) installWithAgent() {
 	startCoordinators(s.old, [3]*machine(s.c))
 	startFrontend(s.old, s.c[0], s.frontend)
 	joinFirstBackend(s.old, s.c[0], s.backend, s.released)
-	s.read = firstMail(s.old, s.frontend)
+	s.read = firstMail(s.old, s.c[0], s.frontend)
 }
 
 func (s *upgradeSite) joinReplica() {
@@ -55,7 +55,7 @@ func (s *upgradeSite) joinReplica() {
 	}
 	invitation := s.c[0].until("", strings.ReplaceAll(next(), "replica1", "backend2"))
 
-	add := s.old.steps("guides/backends.md", "Add a backend")
+	add := newGuide(s.t, s.old.tree).steps("guides/backends.md", "Add a backend")
 	_, packages, join := add(), add(), strings.TrimSpace(add())
 	s.replica.copyTo(s.released)
 	s.replica.run(packages)

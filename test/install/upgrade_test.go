@@ -17,12 +17,13 @@ import (
 )
 
 const (
-	fromRelease = "After an upgrade from 0.4.0" // a heading of the upgrade guide
-	setReplica  = "murderctl backend replica set backend1.example.org --on backend2.example.org"
+	earlierReleases = "reference/earlier-releases.md"
+	fromRelease     = "After an upgrade from 0.4.0" // one of its headings
+	setReplica      = "murderctl backend replica set backend1.example.org --on backend2.example.org"
 )
 
 // upgradeBlocks has the heading of each block in the upgrade guide that TestUpgradeWithoutAgents runs.
-var upgradeBlocks = slices.Concat(slices.Repeat([]string{"Upgrade"}, 5), []string{"Finalize", "Finalize"}, slices.Repeat([]string{fromRelease}, 4))
+var upgradeBlocks = slices.Concat(slices.Repeat([]string{"Upgrade"}, 5), []string{"Finalize", "Finalize"})
 
 // syncOption matches the lines for imapd.conf in the output of setReplica.
 var syncOption = regexp.MustCompile(`(?m)^c?sync_\w+: .*`)
@@ -42,7 +43,7 @@ type upgradeSite struct {
 // A site is installed from the packages and the manual of 0.4.0. Under load, it is upgraded as today's manual
 // says, finalized, given agents and synchronous replication, and switched over. Both servers must have all mail.
 func TestUpgradeWithoutAgents(t *testing.T) {
-	s := &upgradeSite{site: newSite(t), from: harness.Releases[3], g: newGuide(t, "../..")}
+	s := &upgradeSite{site: newSite(t), from: harness.Releases[3], g: guideForOldHosts(t)}
 	s.step("packages and machines", s.prepare)
 	s.step("installation of "+s.from.Commit, func() {
 		s.installCoordinators()
@@ -81,10 +82,15 @@ func (s *upgradeSite) prepare() {
 
 func (s *upgradeSite) nodes() []*machine { return slices.Concat([]*machine{s.frontend}, s.c, s.agents) }
 
-// take returns the next block of today's upgrade guide, with this site's names.
-func (s *upgradeSite) take(heading string) string {
-	return strings.ReplaceAll(s.g.take("guides/upgrade.md", heading), "be1.example.org", "backend1.example.org")
+// guideForOldHosts is today's manual with the host names that earlier manuals and their example files have.
+func guideForOldHosts(t *testing.T) *guide {
+	g := newGuide(t, "../..")
+	g.names = strings.NewReplacer("be1r", "backend2", "be1", "backend1", "c1.", "coordinator1.")
+	return g
 }
+
+// take returns the next block of today's upgrade guide.
+func (s *upgradeSite) take(heading string) string { return s.g.take("guides/upgrade.md", heading) }
 
 func (s *upgradeSite) installCoordinators() {
 	packages := s.old.take("install.md", "Install the packages")
@@ -239,21 +245,21 @@ func (s *upgradeSite) finalize() {
 }
 
 func (s *upgradeSite) addAgents() {
-	g := newGuide(s.t, "../..")
+	g := guideForOldHosts(s.t)
 	agentInstaller(g, s.c[0], s.current)(s.replica)
 	s.replica.run("sed -i 's/^sync_host:.*/sync_host: 127.0.0.1/; s/^sync_port:.*/sync_port: 2006/' /etc/imapd.conf")
 	s.replica.run(g.take(manualSetup, "Point Cyrus at the agent"))
 	addAgent(s.g, s.c[0], s.backend, s.current)
 
-	printed := s.c[0].succeeds(strings.ReplaceAll(s.take(fromRelease), "be1r.", "backend2."), "sync_host: 127.0.0.1")
+	printed := s.c[0].succeeds(s.g.take(earlierReleases, fromRelease), "sync_host: 127.0.0.1")
 	applySyncOptions(s.replica, printed)
 	applySyncOptions(s.backend, printed)
-	s.c[0].until("problems: 0", s.take(fromRelease))
+	s.c[0].until("problems: 0", s.g.take(earlierReleases, fromRelease))
 }
 
 func (s *upgradeSite) makeSynchronous() {
-	s.c[0].run(s.take(fromRelease))
-	s.c[0].until(protected, s.take(fromRelease))
+	s.c[0].run(s.g.take(earlierReleases, fromRelease))
+	s.c[0].until(protected, s.g.take(earlierReleases, fromRelease))
 }
 
 func (s *upgradeSite) switchOver() {

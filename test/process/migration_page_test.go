@@ -38,10 +38,10 @@ func newReader(t *testing.T, old *oldmaster.Master) *reader {
 	r.openPage("migration.md")
 	r.paths = strings.NewReplacer("config import", "config import --secrets "+r.dir+"/murder/secrets", "config check", "config check --config "+r.dir+"/murder/murderd.toml", "/etc/murder", r.dir+"/murder", "192.0.2.10", old.Addr())
 	r.env = append(os.Environ(), "PATH="+r.dir+"/bin:"+bin+":"+os.Getenv("PATH"), "SITE="+r.dir)
-	login := "mupdate_authname: " + oldmaster.User + "\nmupdate_password: " + oldmaster.Password + "\nservername: backend1.example.org\n"
+	login := "mupdate_authname: " + oldmaster.User + "\nmupdate_password: " + oldmaster.Password + "\nservername: be1.example.org\n"
 	r.file("mupdate.example.org", "servername: mupdate.example.org\nadmins: cyrus murder\nquotawarn: 90\n")
-	r.file("backend1.example.org", login)
-	r.file("backend2.example.org", "mupdate_authname: backend2\nmupdate_password: x\nservername: backend2.example.org\n")
+	r.file("be1.example.org", login)
+	r.file("be2.example.org", "mupdate_authname: be2\nmupdate_password: x\nservername: be2.example.org\n")
 	r.file("murder/secrets/.keep", "")
 	r.file("bin/scp", "#!/bin/sh\ncp \"$SITE/${1%%:*}\" \"$2\"\n")
 	r.file("bin/ssh", "#!/bin/sh\n[ \"$2\" = sh ] || exec cat \"$SITE/dump\"\nIMAPD_CONF=\"$SITE/${1#root@}\" exec sh\n")
@@ -132,7 +132,7 @@ func TestMigrationPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer old.Close()
-	old.Set(mbox.Entry{Name: "user.old", Location: "backend1.example.org!default", State: mbox.Active, ACL: "old\tlrs\t"})
+	old.Set(mbox.Entry{Name: "user.old", Location: "be1.example.org!default", State: mbox.Active, ACL: "old\tlrs\t"})
 	r := newReader(t, old)
 
 	const first = "1. Create the cluster"
@@ -156,7 +156,7 @@ func TestMigrationPage(t *testing.T) {
 	if said := r.types("3. Point the backends at the cluster"); !strings.Contains(said, "redirect to :3906") {
 		t.Error(said)
 	}
-	backend := &oldmaster.Backend{Server: "backend1.example.org", Master: func() string { return c.Addr("c1", "mupdate") }}
+	backend := &oldmaster.Backend{Server: "be1.example.org", Master: func() string { return c.Addr("c1", "mupdate") }}
 	create := func(name mbox.Name) {
 		t.Helper()
 		if err := backend.Create(name, "a\tlrs\t"); err != nil {

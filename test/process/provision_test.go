@@ -163,7 +163,7 @@ func (f *fleet) provision(ctx context.Context, script string, hosts ...provision
 	for _, h := range hosts {
 		etc := f.prepareHost(h)
 		text := strings.NewReplacer("/etc/murder", etc, "/usr/share/doc/murder/deploy/examples", etc, "systemctl ", "echo systemctl ",
-			"coordinator1.example.org", f.at.Host(1), "coordinator2.example.org", f.at.Host(2), "coordinator3.example.org", f.at.Host(3),
+			"c1.example.org", f.at.Host(1), "c2.example.org", f.at.Host(2), "c3.example.org", f.at.Host(3),
 		).Replace(script)
 		cmd := exec.CommandContext(ctx, "sh", append([]string{"-c", text, "provision", h.role}, strings.Fields(h.backend)...)...)
 		cmd.Env = append(os.Environ(), "MURDER_ADMIN="+f.socket(h.id), "PATH="+filepath.Dir(binary(f.t))+":"+os.Getenv("PATH"))

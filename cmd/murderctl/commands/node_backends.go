@@ -20,8 +20,8 @@ func newNodeBackends(c *ctl) *cobra.Command {
 		Long: "An agent gets its backend automatically when Cyrus logs in there with a MUPDATE password that the\n" +
 			"coordinators know. For any other login, name the servers on a coordinator. They replace the list,\n" +
 			"and '*' means all.",
-		Example: "  murderctl node backends backend1\n" +
-			"  murderctl node backends backend1 backend1.example.org",
+		Example: "  murderctl node backends be1\n" +
+			"  murderctl node backends be1 be1.example.org",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				grant, err := agentBackends(ctx, client, args[0], args[1:])

@@ -12,20 +12,20 @@ all:
 
 murder_coordinators:
   hosts:
-    node[1:3].example.org:
+    c[1:3].example.org:
 
 murder_frontends:
   hosts:
-    node[1:3].example.org:
+    c[1:3].example.org:
 
 murder_mtas:
   hosts:
-    node[1:3].example.org:
+    c[1:3].example.org:
 
 murder_backends:
   hosts:
-    store1.example.org:
-    store2.example.org: {murder_replica_of: store1.example.org}
+    be1.example.org:
+    be1r.example.org: {murder_replica_of: be1.example.org}
 
 # Without a load balancer, give the clients' DNS name the addresses of all three nodes.
 murder_balancers:

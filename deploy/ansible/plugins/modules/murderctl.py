@@ -24,7 +24,7 @@ options:
 EXAMPLES = """
 - name: Give a backend more new users
   murder.cluster.murderctl:
-    argv: [backend, set, store1.example.org, --weight, "3"]
+    argv: [backend, set, be1.example.org, --weight, "3"]
 """
 
 RETURN = """
