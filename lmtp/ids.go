@@ -2,6 +2,7 @@ package lmtp
 
 import (
 	"bytes"
+	"hash/crc32"
 	"strings"
 
 	"murder/internal/recent"
@@ -18,6 +19,7 @@ const (
 type messageIDs struct {
 	message string
 	queues  string // see recent.Delivery
+	date    uint32 // likewise
 }
 
 // queue returns the ID that the last MTA has given the message.
@@ -41,7 +43,8 @@ func (s *idScanner) feed(p []byte) {
 		if !s.midLine && p[0] != ' ' && p[0] != '\t' {
 			s.endField()
 			initial := p[0] | 0x20
-			s.wanted = initial == 'm' && s.ids.message == "" || initial == 'r' && s.hops < tracedHops
+			s.wanted = initial == 'm' && s.ids.message == "" || initial == 'r' && s.hops < tracedHops ||
+				initial == 'd' && s.ids.date == 0
 			s.done = p[0] == '\r'
 		}
 
@@ -73,6 +76,8 @@ func (s *idScanner) endField() {
 	switch {
 	case bytes.EqualFold(name, []byte("Message-ID")):
 		s.ids.message = recent.CleanMessageID(string(value))
+	case bytes.EqualFold(name, []byte("Date")):
+		s.ids.date = max(crc32.ChecksumIEEE(bytes.TrimSpace(value)), 1)
 	case bytes.EqualFold(name, []byte("Received")):
 		separator := " "
 		if s.hops == 0 {

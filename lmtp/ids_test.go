@@ -27,6 +27,8 @@ func TestIDsAreFoundInPiecesOfAnySize(t *testing.T) {
 		{"Subject: x\r\n Message-ID: <subject>\r\n\r\nMessage-ID: <body>\r\n" + postfixReceived, "", ""},
 		{"Message-ID: <gr\xf6\xdfe@b>\r\n", "grXXe@b", ""},
 		{strings.Repeat("X: y\r\n", 20000) + "Message-ID: <" + strings.Repeat("x", 9000) + ">\r\n", strings.Repeat("x", recent.MaxField), ""},
+		{"Message-ID: (a (b)) bare@b (added by <postmaster@b>)\r\n", "bare@b", ""},
+		{"Message-ID: <<a(b)@c>>\r\n", "a(b)@c", ""},
 		{"", "", ""},
 	} {
 		for _, most := range []int{1, 3, 50, 1 << 20} {
@@ -35,7 +37,7 @@ func TestIDsAreFoundInPiecesOfAnySize(t *testing.T) {
 				s.feed(rest[:n])
 				rest = rest[n:]
 			}
-			if got := s.finish(); got != (messageIDs{c.message, c.queues}) {
+			if got := s.finish(); got != (messageIDs{message: c.message, queues: c.queues}) {
 				t.Errorf("%.80q in pieces up to %d: got %q", c.header, most, got)
 			}
 		}

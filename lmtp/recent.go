@@ -31,7 +31,7 @@ func (ss *session) recordRefusal(from string, rc *recipient, rep reply) {
 func (ss *session) recordResults(results []result, msg *message) (sessions []string) {
 	for _, res := range results {
 		d := ss.recordOf(ss.tx.from, res.rcpt, res.reply)
-		d.Size, d.MessageID, d.QueueIDs = msg.size, msg.ids.message, msg.ids.queues
+		d.Size, d.MessageID, d.QueueIDs, d.DateHash = msg.size, msg.ids.message, msg.ids.queues, msg.ids.date
 		ss.cfg.Recent.AddDelivery(string(res.rcpt.route.User), d)
 
 		if d.Session != "" && len(sessions) < logged && !slices.Contains(sessions, d.Session) {

@@ -34,6 +34,8 @@ type Trace struct {
 	Only      string            `json:"only,omitempty"`    // as in SessionList
 	// Notes are sentences on how far back the records go, and on what they cannot show.
 	Notes []string `json:"notes"`
+	// Warnings are sentences on records that are lost, were not searched in time, or are not being saved.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // TraceSource says how complete one frontend's records are.

@@ -89,6 +89,11 @@ type Delivery struct {
 	// Unprotected marks mail that was acknowledged without its synchronous replica. For such mail, Via can also be imap, http
 	// or sieve: From is then the user, and To the mailbox or path.
 	Unprotected bool `json:"unprotected,omitempty"`
+
+	DateHash uint32 `json:"date_hash,omitempty"` // a checksum of the Date field
+	// DuplicateOf is when the recipient already got this Message-ID and Date, so that Cyrus may have dropped this delivery.
+	// Only a trace sets it.
+	DuplicateOf time.Time `json:"duplicate_of,omitzero"`
 }
 
 // Login is one attempt to authenticate.

@@ -1,9 +1,11 @@
 package console
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"murder/cluster/admin"
 )
@@ -11,6 +13,8 @@ import (
 type tracePage struct {
 	frame
 	Filter         admin.TraceQuery
+	Since, Until   string   // as they were entered
+	Days           []string // suggestions for both
 	Found, Similar traceTable
 	Coverage       []string
 }
@@ -24,9 +28,21 @@ type traceTable struct {
 func (c *Console) trace(w http.ResponseWriter, r *http.Request) {
 	field := func(name string) string { return strings.TrimSpace(r.URL.Query().Get(name)) }
 	p := tracePage{frame: c.frame(w, r, "Trace"), Filter: admin.TraceQuery{Any: field("id"), From: field("from"), To: field("to")}}
+	p.Since, p.Until = field("since"), field("until")
+	for age := range 8 {
+		p.Days = append(p.Days, c.cfg.Now().Local().AddDate(0, 0, -age).Format(time.DateOnly))
+	}
 	if p.Filter == (admin.TraceQuery{}) {
-		p.Headline, p.Detail = "Trace a message.", "Search the recent deliveries of all frontends. One field is enough."
+		p.Headline, p.Detail = "Trace a message.", "Search the recent deliveries of all frontends. A recipient, a sender or an ID is enough."
 		c.render(w, http.StatusOK, "trace", p)
+		return
+	}
+
+	var err error
+	p.Filter.Since, p.Filter.Until, err = tracePeriod(p.Since, p.Until)
+	if err != nil {
+		p.Headline, p.Detail = "The search failed.", "Check the dates: "+err.Error()+"."
+		c.render(w, http.StatusBadRequest, "trace", p)
 		return
 	}
 
@@ -39,10 +55,37 @@ func (c *Console) trace(w http.ResponseWriter, r *http.Request) {
 
 	p.Headline, p.Detail = summarizeTrace(found)
 	p.partial(found.Only, found.Missing)
+	p.Notes = append(p.Notes, found.Warnings...)
 	p.Found = traceTable{ID: "found", Title: "Deliveries", Rows: found.Deliveries, MayLocate: p.MayAct && p.BackendAdmin}
 	p.Similar = traceTable{ID: "similar", Title: "Refused for similar addresses", Rows: found.Similar}
 	p.Coverage = found.Notes
 	c.render(w, http.StatusOK, "trace", p)
+}
+
+// tracePeriod reads days or times in the zone that the pages use. Either can be empty. The last day is included.
+func tracePeriod(first, last string) (since, until time.Time, err error) {
+	since, sinceOK := traceTime(first)
+	until, untilOK := traceTime(last)
+	if len(last) == len(time.DateOnly) {
+		until = until.AddDate(0, 0, 1).Add(-time.Nanosecond)
+	}
+
+	switch {
+	case !sinceOK || !untilOK:
+		err = errors.New("write them as 2026-03-01 or 2026-03-01 14:30")
+	case last != "" && until.Before(since):
+		err = errors.New("the period ends before it begins")
+	}
+	return since, until, err
+}
+
+func traceTime(text string) (_ time.Time, ok bool) {
+	for _, layout := range []string{time.DateOnly, "2006-01-02 15:04", time.DateTime} {
+		if at, err := time.ParseInLocation(layout, text, time.Local); err == nil {
+			return at, true
+		}
+	}
+	return time.Time{}, text == ""
 }
 
 func summarizeTrace(t admin.Trace) (headline, detail string) {

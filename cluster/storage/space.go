@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 
@@ -37,6 +38,15 @@ type Space struct{ Free, Size uint64 }
 
 func (s Space) Less(r room) bool {
 	return s.Size > 0 && s.Free < min(s.Size/100*r.percent, r.octets)
+}
+
+// Spare returns how many more bytes dispensable files may take, or how many they must release if it is negative. They leave
+// twice the space at which a node warns.
+func (s Space) Spare() int64 {
+	if s.Size == 0 {
+		return math.MaxInt64
+	}
+	return int64(min(s.Free, math.MaxInt64)) - 2*int64(min(s.Size/100*RoomToWarn.percent, RoomToWarn.octets))
 }
 
 func (s Space) String() string { return fmt.Sprintf("%d of %d MiB", s.Free>>20, s.Size>>20) }

@@ -78,7 +78,7 @@ type report struct {
 	Problems map[string]string `json:"problems"`
 }
 
-func (s *Service) report(name string) *report {
+func (s *Service) report(ctx context.Context, name string) *report {
 	f := s.cfg.Frontend()
 	if f == nil {
 		return nil
@@ -100,7 +100,9 @@ func (s *Service) report(name string) *report {
 	if addressed, ok := f.Recipient(name); ok && locate.In(v, r.Who.Inbox).Status == locate.NotFound {
 		recipient = addressed // refusals are recorded under this name
 	}
-	r.Deliveries = s.describe(s.Recent.Deliveries(string(recipient)))
+	ctx, cancel := context.WithTimeout(ctx, briefScan)
+	defer cancel()
+	r.Deliveries = s.describe(s.Recent.Deliveries(ctx, string(recipient)))
 	for _, l := range loginsOf(&s.Recent, r.Who) {
 		r.Logins = append(r.Logins, admin.Login{At: l.At, Node: r.Node, Protocol: l.Protocol, Mechanism: l.Mechanism,
 			Peer: peerText(l.Peer), OK: l.Failure == "", Reason: l.Failure, Name: l.Name})

@@ -35,7 +35,7 @@ func (s *Service) locateRoute() admin.Route {
 		Summary: "Search a user's folders for a Message-ID, without changing a flag. Only a coordinator does this.",
 		Subject: "mail of", Event: "searched"},
 		func(ctx context.Context, _ *http.Request, req admin.LocateRequest) (admin.Located, error) {
-			return s.locateMessage(ctx, strings.TrimSpace(req.User), recent.CleanMessageID(req.MessageID))
+			return s.locateMessage(ctx, strings.TrimSpace(req.User), strings.TrimSpace(req.MessageID))
 		})
 }
 
@@ -46,7 +46,7 @@ func (s *Service) locateMessage(ctx context.Context, name, id string) (l admin.L
 	if err := checkName(name); err != nil {
 		return l, err
 	}
-	if searchText(id) == "" {
+	if searchText(recent.CleanMessageID(id)) == "" {
 		return l, badTrace("give the Message-ID to search for")
 	}
 
@@ -63,6 +63,9 @@ func (s *Service) locateMessage(ctx context.Context, name, id string) (l admin.L
 
 	ctx, cancel := context.WithTimeout(ctx, searchLimit)
 	defer cancel()
+	// The folders are worth searching without the records.
+	records, _ := s.trace(ctx, admin.TraceQuery{To: string(who.User), MessageID: id, Limit: maxTraced})
+
 	l = admin.Located{User: string(who.User), Backend: string(inbox.Server()), Copies: []admin.MessageCopy{}}
 	if err := s.searchBackend(ctx, who, id, &l); err != nil {
 		return l, &admin.Error{Code: http.StatusBadGateway, Message: fmt.Sprintf("cannot search %s: %s", l.Backend, backend.Cause(err)),
@@ -70,7 +73,7 @@ func (s *Service) locateMessage(ctx context.Context, name, id string) (l admin.L
 	}
 
 	l.Skipped = append(l.Skipped, foldersElsewhere(s.host.State(), who.Inbox, inbox.Server())...)
-	l.Summary = whereabouts(l)
+	l.Summary = whereabouts(l, droppedDuplicate(records.Deliveries, len(l.Copies)))
 	return l, nil
 }
 
@@ -119,6 +122,9 @@ func searchFolders(ctx context.Context, user *cyrusadmin.UserSession, id string,
 		return err
 	}
 
+	wanted := readTerm(id)
+	munged := term{text: recent.Munge8Bit(wanted.text), literal: recent.Munge8Bit(wanted.literal)}
+
 	filing, connected := actionsOf(l.Script, sievescan.FileInto), true
 	for _, folder := range folders {
 		shown := folderText(folder)
@@ -130,7 +136,7 @@ func searchFolders(ctx context.Context, user *cyrusadmin.UserSession, id string,
 			continue
 		}
 
-		candidates, err := user.SearchMessageID(ctx, folder, searchText(id))
+		candidates, err := user.SearchMessageID(ctx, folder, searchText(wanted.text))
 		if err != nil {
 			l.Skipped = append(l.Skipped, shown)
 			connected = errors.As(err, new(*imapclient.StatusError))
@@ -139,7 +145,7 @@ func searchFolders(ctx context.Context, user *cyrusadmin.UserSession, id string,
 
 		l.Searched++
 		for _, c := range candidates {
-			if strings.EqualFold(recent.Munge8Bit(recent.CleanMessageID(c.MessageID)), recent.Munge8Bit(id)) {
+			if munged.is(recent.Munge8Bit(recent.CleanMessageID(c.MessageID))) {
 				l.Copies = append(l.Copies, admin.MessageCopy{Folder: shown, UID: c.UID, Arrived: c.Arrived, Deleted: c.Deleted})
 			}
 		}
@@ -175,13 +181,19 @@ func ruleFor(filing []admin.SieveAction, folder string) *admin.SieveAction {
 }
 
 // whereabouts words a result. Cyrus does not report which rule has fired, so it names only those that can explain the result.
-func whereabouts(l admin.Located) string {
+func whereabouts(l admin.Located, dropped string) string {
+	message := "the message"
+	if dropped != "" {
+		message = "a message with this ID"
+	}
+
 	skipped := ""
 	if len(l.Skipped) > 0 {
 		skipped = " Could not search " + abridge(l.Skipped) + "."
 	}
 	if len(l.Copies) == 0 {
-		return fmt.Sprintf("The message was not found in %s of %s.", admin.Count(l.Searched, "folder"), l.User) + skipped + whyAbsent(l)
+		return fmt.Sprintf("The message was not found in %s of %s.", admin.Count(l.Searched, "folder"), l.User) +
+			skipped + whyAbsent(l, dropped)
 	}
 
 	var folders []string
@@ -194,7 +206,7 @@ func whereabouts(l admin.Located) string {
 		}
 	}
 
-	text := fmt.Sprintf("%s has the message in %s.", l.User, abridge(folders))
+	text := fmt.Sprintf("%s has %s in %s.", l.User, message, abridge(folders))
 	if !slices.ContainsFunc(l.Copies, func(c admin.MessageCopy) bool { return !c.Deleted }) {
 		text += " It is marked as deleted, so most mail clients hide it."
 	}
@@ -202,13 +214,16 @@ func whereabouts(l admin.Located) string {
 		effects := scriptEffects(&admin.SieveScript{Name: l.Script.Name, Actions: rules}, sievescan.FileInto)
 		text += fmt.Sprintf(" The active Sieve script %q %s.", l.Script.Name, effects)
 	}
-	return text + skipped
+	return text + dropped + skipped
 }
 
-func whyAbsent(l admin.Located) string {
+func whyAbsent(l admin.Located, dropped string) string {
 	script := l.Script
 	if len(l.Skipped) > 0 {
-		return " It may be there." + scriptWarning(script)
+		return " It may be there." + scriptWarning(script) + dropped
+	}
+	if dropped != "" {
+		return dropped + " Cyrus drops a duplicate even if the first message has been deleted." + scriptWarning(script)
 	}
 
 	effects := scriptEffects(script, sievescan.Discard, sievescan.Redirect, sievescan.Include)

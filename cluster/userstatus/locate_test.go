@@ -8,7 +8,7 @@ import (
 )
 
 func TestIncompleteSearchDoesNotBlameAClient(t *testing.T) {
-	text := whereabouts(admin.Located{User: "jane", Skipped: []string{"INBOX"}})
+	text := whereabouts(admin.Located{User: "jane", Skipped: []string{"INBOX"}}, "")
 	if !strings.HasSuffix(text, "Could not search INBOX. It may be there.") {
 		t.Error(text)
 	}

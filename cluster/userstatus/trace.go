@@ -17,13 +17,23 @@ import (
 	"murder/internal/recent"
 )
 
-const maxSimilar = 10
+const (
+	maxSimilar = 10
+	maxGaps    = 3 // for each frontend
+
+	// How long a frontend reads its files: traceScan within the 3 s of a survey, and briefScan within askLimit.
+	traceScan = 2 * time.Second
+	briefScan = time.Second
+)
 
 // traceReport is one frontend's part of a trace.
 type traceReport struct {
 	Source     admin.TraceSource `json:"source"`
 	Deliveries []admin.Delivery  `json:"deliveries"` // one more than the limit, if there are more
 	Similar    []admin.Delivery  `json:"similar"`
+	TimedOut   time.Time         `json:"timed_out,omitzero"` // older records were not searched
+	Gaps       []gap             `json:"gaps,omitempty"`
+	Unsaved    string            `json:"unsaved,omitempty"`
 }
 
 func (s *Service) traceRoute() admin.Route {
@@ -69,7 +79,12 @@ func (s *Service) trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, e
 	if err != nil {
 		return admin.Trace{}, err
 	}
-	return mergeTrace(q, survey), nil
+
+	t := mergeTrace(q, survey)
+	if q.Unprotected == "" { // that list is fetched in many pages
+		s.markDuplicates(ctx, t.Deliveries)
+	}
+	return t, nil
 }
 
 // findBackend returns the name that records have. An empty list for a mistyped one would say that no mail is missing.
@@ -96,7 +111,7 @@ func seesMail(role identity.Role) bool {
 }
 
 // searchRecords returns this node's report, also while it is drained, or none if it is no frontend.
-func (s *Service) searchRecords(_ context.Context, _ identity.Member, q admin.TraceQuery) ([]traceReport, error) {
+func (s *Service) searchRecords(ctx context.Context, _ identity.Member, q admin.TraceQuery) ([]traceReport, error) {
 	if err := checkTraceQuery(q); err != nil || s.cfg.Recipient == nil {
 		return nil, err
 	}
@@ -105,15 +120,81 @@ func (s *Service) searchRecords(_ context.Context, _ identity.Member, q admin.Tr
 	if q.Unprotected != "" && q.Since.IsZero() {
 		m.unprotectedFrom = s.cfg.UnprotectedFrom(s.host.State(), mbox.Server(q.Unprotected))
 	}
-	r := traceReport{
-		Deliveries: s.describe(s.Recent.Search(q.Limit+1, m.matches)),
-		Similar:    s.describe(s.Recent.Search(maxSimilar, m.resembles)),
-	}
 
-	deliveries, refusals := s.Recent.Horizon()
-	r.Source = admin.TraceSource{Node: s.host.ID, Since: cmp.Or(deliveries, s.started), RefusedSince: cmp.Or(refusals, s.started),
-		Bypassed: s.cfg.Bypassed()}
+	refusals := s.scan(ctx, traceScan/4, recent.Refusals, m, q.Limit+1)
+	deliveries := s.scan(ctx, traceScan*3/4, recent.Deliveries, m, q.Limit+1)
+	r := traceReport{
+		Source: admin.TraceSource{Node: s.host.ID, Since: cmp.Or(deliveries.Since, s.started),
+			RefusedSince: cmp.Or(refusals.Since, s.started), Bypassed: s.cfg.Bypassed()},
+		Deliveries: newest(s.describe(slices.Concat(deliveries.matching, refusals.matching)), q.Limit+1),
+		Similar:    newest(s.describe(slices.Concat(deliveries.similar, refusals.similar)), maxSimilar),
+		Gaps:       mergeGaps(slices.Concat(deliveries.Gaps, refusals.Gaps)),
+		Unsaved:    s.Recent.Unsaved(),
+	}
+	for _, part := range []scanned{deliveries, refusals} {
+		if part.TimedOut && part.Since.After(r.TimedOut) {
+			r.TimedOut = part.Since
+		}
+	}
 	return []traceReport{r}, nil
+}
+
+// scanned is what a query has found in one kind of records.
+type scanned struct {
+	recent.Coverage
+	matching, similar []recent.Delivery
+}
+
+func (s *Service) scan(ctx context.Context, within time.Duration, kind recent.Kind, m *matcher, limit int) (found scanned) {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+
+	period := recent.Period{Since: cmp.Or(m.unprotectedFrom, m.since), Until: m.until}
+	found.Coverage = s.Recent.Scan(ctx, kind, period, func(d *recent.Delivery) bool {
+		switch {
+		case m.matches(d):
+			found.matching = append(found.matching, d.Clone())
+		case d.Unknown && len(found.similar) < maxSimilar && m.resembles(d):
+			found.similar = append(found.similar, d.Clone())
+		}
+		return len(found.matching) < limit
+	})
+	return found
+}
+
+// gap is a period whose records may be lost.
+type gap struct {
+	Since time.Time `json:"since"`
+	Until time.Time `json:"until"`
+}
+
+// mergeGaps joins periods that overlap, and the oldest ones beyond maxGaps. It returns the newest first.
+func mergeGaps(periods []recent.Period) (gaps []gap) {
+	slices.SortFunc(periods, func(a, b recent.Period) int { return b.Until.Compare(a.Until) })
+	for _, p := range periods {
+		switch n := len(gaps); {
+		case n == 0 || n < maxGaps && p.Until.Before(gaps[n-1].Since):
+			gaps = append(gaps, gap(p))
+		case p.Since.Before(gaps[n-1].Since):
+			gaps[n-1].Since = p.Since
+		}
+	}
+	return gaps
+}
+
+func (r *traceReport) warnings() (list []string) {
+	if !r.TimedOut.IsZero() {
+		list = append(list, fmt.Sprintf("The search on %s timed out, and reached back to %s. For older records, search until that time.",
+			r.Source.Node, timeText(r.TimedOut.Add(time.Second)))) // rounded up, so that the next search skips nothing
+	}
+	for _, g := range r.Gaps {
+		list = append(list, fmt.Sprintf("After a crash or a disk problem, %s may lack records from %s to %s.",
+			r.Source.Node, timeText(g.Since), timeText(g.Until)))
+	}
+	if r.Unsaved != "" {
+		list = append(list, fmt.Sprintf("%s cannot save its records, so a restart would lose the latest: %s.", r.Source.Node, r.Unsaved))
+	}
+	return list
 }
 
 func (s *Service) describe(records []recent.Delivery) (list []admin.Delivery) {
@@ -131,7 +212,7 @@ func (s *Service) describe(records []recent.Delivery) (list []admin.Delivery) {
 		queueID, _, _ := strings.Cut(d.QueueIDs, " ")
 		list = append(list, admin.Delivery{At: d.At, Node: s.host.ID, Result: resultOf(d.Code), Reply: reply, Size: d.Size,
 			Backend: d.Backend, Peer: peerText(d.Peer), Via: via, From: d.From, To: d.To, User: d.User,
-			MessageID: d.MessageID, QueueID: queueID, Session: d.Session, Unprotected: d.Unprotected})
+			MessageID: d.MessageID, QueueID: queueID, Session: d.Session, Unprotected: d.Unprotected, DateHash: d.DateHash})
 	}
 	return list
 }
@@ -142,11 +223,12 @@ func mergeTrace(q admin.TraceQuery, survey service.Surveyed[traceReport]) admin.
 		t.Frontends = append(t.Frontends, r.Source)
 		t.Deliveries = append(t.Deliveries, r.Deliveries...)
 		t.Similar = append(t.Similar, r.Similar...)
+		t.Warnings = append(t.Warnings, r.warnings()...)
 	}
 
 	t.More = len(t.Deliveries) > q.Limit
 	t.Deliveries, t.Similar = newest(t.Deliveries, q.Limit), newest(t.Similar, maxSimilar)
-	t.Notes = coverage(t.Frontends)
+	t.Notes = coverage(t.Frontends, slices.ContainsFunc(survey.Items, func(r traceReport) bool { return len(r.Gaps) > 0 }))
 	if len(t.Deliveries)+len(t.Similar) == 0 && q.To == "" && q.Unprotected == "" {
 		t.Notes = append(t.Notes, "A refused recipient is recorded without IDs, and by the socketmap without a sender: search by recipient too.")
 	}
@@ -159,16 +241,20 @@ func newest(list []admin.Delivery, limit int) []admin.Delivery {
 }
 
 // coverage says since when the records of all these frontends are complete.
-func coverage(sources []admin.TraceSource) []string {
+func coverage(sources []admin.TraceSource, gaps bool) []string {
 	if len(sources) == 0 {
 		return []string{"No frontend has responded."}
 	}
 
 	since := slices.MaxFunc(sources, func(a, b admin.TraceSource) int { return a.Since.Compare(b.Since) }).Since
-	notes := []string{fmt.Sprintf("The records of %s are complete since %s.", admin.Count(len(sources), "frontend"), timeText(since))}
+	complete := "complete"
+	if gaps {
+		complete = "otherwise complete"
+	}
+	notes := []string{fmt.Sprintf("The records of %s are %s since %s.", admin.Count(len(sources), "frontend"), complete, timeText(since))}
 
 	refusals := slices.MaxFunc(sources, func(a, b admin.TraceSource) int { return a.RefusedSince.Compare(b.RefusedSince) }).RefusedSince
-	if refusals.After(since) {
+	if refusals.Sub(since) > time.Second {
 		notes = append(notes, "Those of refused recipients are complete only since "+timeText(refusals)+".")
 	}
 	if slices.ContainsFunc(sources, func(s admin.TraceSource) bool { return s.Bypassed }) {

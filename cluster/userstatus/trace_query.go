@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -68,6 +69,24 @@ func checkTraceQuery(q admin.TraceQuery) error {
 type term struct {
 	text string
 	user string // whom it names as a recipient
+	// literal is the term as it was given, if that differs. A real ID can look like an excerpt from a log.
+	literal string
+}
+
+// logLabel matches what precedes an ID in a header, and in the logs of Postfix, Sendmail (msgid) and Exim (id).
+var logLabel = regexp.MustCompile(`(?i)^(?:[^<(]*\s)?(?:message-id[=:]|msgid=|id=|queued as )`)
+
+// readTerm accepts what people paste: "Jane <jane@example.org>" from a mail client, and "message-id=..." or "4F2A1C0:" from a log.
+func readTerm(given string) term {
+	text := recent.CleanMessageID(logLabel.ReplaceAllString(strings.TrimRight(given, ":,"), ""))
+	if bracketed := strings.Contains(given, "<"+text); !bracketed {
+		text = strings.Trim(text, "? ") // Postfix logs the line break of a folded field as "?"
+	}
+
+	if text == "" || text == given {
+		return term{text: given}
+	}
+	return term{text: text, literal: given}
 }
 
 // matcher applies a query to records.
@@ -79,11 +98,11 @@ type matcher struct {
 }
 
 func newMatcher(q admin.TraceQuery, recipient func(string) (mbox.UserID, bool)) *matcher {
-	// People paste "Jane <jane@example.org>" from a mail client, and "message-id=<...>" or "4F2A1C0:" from a log.
 	read := func(given string) term {
-		text := cmp.Or(recent.CleanMessageID(strings.TrimSuffix(given, ":")), given)
-		user, _ := recipient(text)
-		return term{text, string(user)}
+		t := readTerm(given)
+		user, _ := recipient(t.text)
+		t.user = string(user)
+		return t
 	}
 	m := &matcher{anyField: read(q.Any), messageID: read(q.MessageID), queueID: read(q.QueueID), from: read(q.From), to: read(q.To),
 		since: q.Since, until: q.Until, unprotected: q.Unprotected}
@@ -139,12 +158,17 @@ func (t term) isRecipient(d *recent.Delivery) bool {
 }
 
 // is reports whether the term equals a text. A term that was not given matches everything.
-func (t term) is(text string) bool { return t.text == "" || strings.EqualFold(t.text, text) }
+func (t term) is(text string) bool {
+	return t.text == "" || strings.EqualFold(t.text, text) || t.literal != "" && strings.EqualFold(t.literal, text)
+}
 
 // isAddress also matches @DOMAIN, and the address without its +DETAIL.
 func (t term) isAddress(address string) bool {
+	if t.is(address) {
+		return true
+	}
 	at, plus := strings.LastIndexByte(address, '@'), strings.IndexByte(address, '+')
-	return t.is(address) || at >= 0 && t.is(address[at:]) || 0 < plus && plus < at && t.is(address[:plus]+address[at:])
+	return at >= 0 && t.is(address[at:]) || 0 < plus && plus < at && t.is(address[:plus]+address[at:])
 }
 
 func splitAddress(address string) (local, domain string) {

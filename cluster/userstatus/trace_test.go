@@ -1,12 +1,15 @@
 package userstatus
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"net/url"
 	"strings"
 	"testing"
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/identity"
 	"murder/cluster/service"
 	"murder/internal/mbox"
 	"murder/internal/recent"
@@ -30,6 +33,14 @@ func TestTraceQueries(t *testing.T) {
 		"any=jnae@example.org":               "typo",
 		"any=jane@partner.example":           "",
 		"any=message-id=<A@b>":               "mail",
+		"any=4F2A1C0: message-id=a@b":        "mail",
+		"any=message-id=a@b? (by <c@d>)":     "mail",
+		"any=message-id=<<a@b>>":             "mail",
+		"any=Message-ID: a@b":                "mail",
+		"any=msgid=<a@b>,":                   "mail",
+		"any=id=a@b":                         "mail",
+		"any=id=":                            "",
+		"any=queued as Q1":                   "mail",
 		"queue_id=q2:":                       "mail",
 		"queue_id=Q":                         "",
 		"message_id=Q1":                      "",
@@ -72,5 +83,68 @@ func TestTraceIsCompleteSinceTheShortestRecords(t *testing.T) {
 	if !trace.More || len(trace.Deliveries) != 1 || !trace.Deliveries[0].At.Equal(late) ||
 		!strings.Contains(notes, timeText(late)) || !strings.Contains(notes, "transport map") {
 		t.Errorf("got %+v", trace)
+	}
+}
+
+func TestEveryPrintedIDFindsItsRecord(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	parts := []string{"<", ">", "(", ")", " ", "\\", "id=", "a@b", ":", ",", "?", "\xff"}
+	for range 5000 {
+		field := ""
+		for range random.IntN(8) {
+			field += parts[random.IntN(len(parts))]
+		}
+
+		id := recent.CleanMessageID(field)
+		if got := readTerm(id); !got.is(id) || !strings.Contains(id, searchText(got.text)) || id != "" && got.is("other") {
+			t.Fatalf("%q is recorded as %q, which is read as %q", field, id, got)
+		}
+	}
+}
+
+func TestTraceSaysWhatItHasNotSeen(t *testing.T) {
+	var periods []recent.Period
+	for _, p := range [][2]int64{{1, 2}, {8, 10}, {3, 4}, {5, 6}, {7, 9}} {
+		periods = append(periods, recent.Period{Since: time.Unix(p[0], 0), Until: time.Unix(p[1], 0)})
+	}
+	trace := mergeTrace(admin.TraceQuery{}, service.Surveyed[traceReport]{Items: []traceReport{
+		{Gaps: mergeGaps(periods), TimedOut: time.Unix(20, 5), Unsaved: "disk full"}}})
+
+	at := func(second int64) string { return timeText(time.Unix(second, 0)) }
+	got := fmt.Sprint(trace.Warnings, trace.Notes)
+	for _, want := range []string{at(7) + " to " + at(10), at(5) + " to " + at(6), at(1) + " to " + at(4),
+		"reached back to " + at(21), "disk full", "otherwise complete"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("no %q in %s", want, got)
+		}
+	}
+}
+
+func TestOnlyARepeatedDeliveryIsADuplicate(t *testing.T) {
+	now := time.Now()
+	for name, change := range map[string]func(*recent.Delivery){
+		"same":          func(*recent.Delivery) {},
+		"itself":        func(d *recent.Delivery) { d.At = now },
+		"expired":       func(d *recent.Delivery) { d.At = d.At.Add(-duplicateWindow) },
+		"deferred":      func(d *recent.Delivery) { d.Code = 452 },
+		"other date":    func(d *recent.Delivery) { d.DateHash++ },
+		"other user":    func(d *recent.Delivery) { d.User = "ben" },
+		"other backend": func(d *recent.Delivery) { d.Backend = "be2" },
+	} {
+		var s Service
+		first := recent.Delivery{At: now.Add(-time.Hour), Code: 250, User: "jane", Backend: "be1", MessageID: "a@b", DateHash: 1}
+		change(&first)
+		s.Recent.AddDelivery(first.User, first)
+
+		list := []admin.Delivery{{At: now, Result: delivered, User: "jane", Backend: "be1", MessageID: "a@b", DateHash: 1}}
+		second, _ := arrivalOf(list[0])
+		known, err := s.searchEarlier(t.Context(), identity.Member{}, []arrival{second})
+		markRepeats(list, known)
+		if err != nil || list[0].DuplicateOf.Equal(first.At) != (name == "same") {
+			t.Errorf("%s: duplicate of %v (%v)", name, list[0].DuplicateOf, err)
+		}
+		if text := droppedDuplicate(list, len(list)); text != "" {
+			t.Errorf("%s: each delivery has its copy, but:%s", name, text)
+		}
 	}
 }

@@ -29,11 +29,12 @@ import (
 
 // Names of the calls between nodes.
 const (
-	callStatus = "user-status"
-	callReport = "user-status-report"
-	callProbe  = "user-status-probe"
-	callTrial  = "user-test"
-	callTrace  = "trace"
+	callStatus  = "user-status"
+	callReport  = "user-status-report"
+	callProbe   = "user-status-probe"
+	callTrial   = "user-test"
+	callTrace   = "trace"
+	callEarlier = "trace-earlier"
 )
 
 const (
@@ -83,10 +84,11 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 			}
 			return s.gather(ctx, peer.Role, name, func() bool { return s.majority(ctx) })
 		}),
-		service.Handle(callReport, service.Coordinators, func(_ context.Context, _ identity.Member, name string) (*report, error) {
-			return s.report(name), nil
+		service.Handle(callReport, service.Coordinators, func(ctx context.Context, _ identity.Member, name string) (*report, error) {
+			return s.report(ctx, name), nil
 		}).NotToAgents(),
 		service.Handle(callTrace, service.Relayed, s.searchRecords).NotToAgents(),
+		service.Handle(callEarlier, service.Relayed, s.searchEarlier).NotToAgents(),
 		service.Handle(callTrial, service.Coordinators, s.tryForCoordinator).NotToAgents(),
 		service.Handle(callProbe, service.Coordinators, func(ctx context.Context, _ identity.Member, req probeRequest) (probeResult, error) {
 			return s.probe(ctx, req)
@@ -193,7 +195,7 @@ func (s *Service) gather(ctx context.Context, caller identity.Role, name string,
 func hideCorrespondents(deliveries []admin.Delivery) {
 	for i := range deliveries {
 		d := &deliveries[i]
-		d.From, d.To, d.MessageID = "", "", ""
+		d.From, d.To, d.MessageID, d.DateHash = "", "", "", 0
 	}
 }
 

@@ -54,6 +54,7 @@ type Config struct {
 	HTTP        HTTP        `toml:"http" doc:"The frontend for CalDAV, CardDAV and JMAP ([setup](../guides/calendars.md)). It is off until it has an address to listen on."`
 	LMTP        LMTP        `toml:"lmtp" doc:"Delivery from the MTA."`
 	Socketmap   Socketmap   `toml:"socketmap" doc:"Recipient and transport lookups for Postfix and Exim."`
+	Trace       Trace       `toml:"trace" doc:"A frontend's [records of deliveries](diagnostics.md#what-is-recorded), for murderctl trace."`
 }
 
 // Node is the identity of this process.
@@ -61,7 +62,7 @@ type Node struct {
 	ID           string   `toml:"id" doc:"Name of this node in the cluster. Default: the host name up to its first dot."`
 	Role         string   `toml:"role" doc:"coordinator (stores the map), frontend (serves mail clients), both, or agent (runs on a backend)."`
 	Zone         string   `toml:"zone" doc:"The room or data centre of this host, for the report of what each [zone's](../guides/zones.md) loss would cost."`
-	DataDir      string   `toml:"data_dir" doc:"Directory for this node's snapshots, Raft log and keys."`
+	DataDir      string   `toml:"data_dir" doc:"Directory for this node's snapshots, Raft log, keys and delivery records."`
 	DrainTimeout Duration `toml:"drain_timeout" doc:"How long sessions may continue when the node is stopped or drained."`
 	Development  bool     `toml:"development" doc:"Marks a test setup, in which this file may contain secrets."`
 }
@@ -425,6 +426,7 @@ func Default(role string) *Config {
 		LMTP: LMTP{TrustedNetworks: []string{"127.0.0.0/8", "::1"}, MaxConnections: 500, MaxPerAddress: 50, MaxBackend: 10, MaxRecipients: 1000, MaxSpool: 2 << 30, RcptCheck: "map", Downcase: true,
 			Socket: Socket{Mode: "0660"}, Trace: true, IdleTimeout: seconds(300), DataTimeout: seconds(180), HandlingTimeout: seconds(540),
 			EnvelopeTimeout: seconds(60), OutcomeTimeout: seconds(300)},
+		Trace:     Trace{Keep: seconds(7 * 24 * 3600), MaxSize: 1 << 30},
 		Socketmap: Socketmap{MaxConnections: 1000, Socket: Socket{Mode: "0660"}},
 	}
 	switch role {

@@ -26,6 +26,7 @@ var reloadable = []string{
 	"imap.warm_for",
 	"lmtp.admins",
 	"socketmap.domains",
+	"trace",
 }
 
 func isReloadable(key []string) bool {

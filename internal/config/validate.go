@@ -139,6 +139,7 @@ var nodeID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 func (c *Config) validate() Problems {
 	k := &checker{}
 	c.Keepalive.validate(k)
+	c.Trace.validate(k)
 	k.oneOf("node.role", c.Node.Role, Coordinator, Frontend, Both, Agent)
 	if !nodeID.MatchString(c.Node.ID) {
 		k.add("node.id", "", "%q is not valid: want 1 to 63 letters, digits, \".\", \"-\" and \"_\", starting with a letter or digit", c.Node.ID)

@@ -1,6 +1,7 @@
 package recent
 
 import (
+	"context"
 	"net/netip"
 	"slices"
 	"strings"
@@ -11,12 +12,33 @@ import (
 // MaxField is how many bytes are kept of each text. An address fits (RFC 5321 section 4.5.3.1.3).
 const MaxField = 255
 
+// Kind names one of the two lists of records.
+type Kind int
+
+const (
+	Deliveries Kind = iota // see AddDelivery
+	Refusals               // see AddRefusal
+)
+
+var kinds = [...]Kind{Deliveries, Refusals}
+
+func (k Kind) String() string { return [...]string{"deliveries", "refusals"}[k] }
+
+func (l *Log) ringOf(kind Kind) *ring[stored] {
+	if kind == Refusals {
+		return &l.refusals
+	}
+	return &l.deliveries
+}
+
 // Delivery is the reply that an MTA received for one recipient.
 type Delivery struct {
 	At   time.Time
 	Code int // for a lookup, an LMTP code of the same meaning
 	Size int64
 	Peer netip.Addr
+	// DateHash is a checksum of the Date field, or 0 without one.
+	DateHash uint32
 	// Lookup marks a reply of the socketmap, and Unknown an address that names no mailbox.
 	Lookup, Unknown bool
 	// Unprotected marks mail that was acknowledged without its synchronous replica.
@@ -44,6 +66,21 @@ func (d *Delivery) texts() [textFields]*string {
 	return [...]*string{&d.Text, &d.Session, &d.Backend, &d.User, &d.From, &d.To, &d.MessageID, &d.QueueIDs, &d.Protocol}
 }
 
+func (d *Delivery) setTexts(lengths []uint8, joined string) {
+	for i, text := range d.texts() {
+		*text, joined = joined[:lengths[i]], joined[lengths[i]:]
+	}
+}
+
+// Clone returns a copy that does not keep a whole file in memory.
+func (d *Delivery) Clone() Delivery {
+	clone := *d
+	for _, text := range clone.texts() {
+		*text = strings.Clone(*text)
+	}
+	return clone
+}
+
 // stored is a Delivery in a ring. Its texts share one buffer, which the next record in its place reuses. So recording
 // allocates nothing, and the garbage collector has one object to mark for each record.
 type stored struct {
@@ -51,6 +88,7 @@ type stored struct {
 	peer            netip.Addr
 	size            int64
 	code            int
+	dateHash        uint32
 	lookup, unknown bool
 	unprotected     bool
 	lengths         [textFields]uint8
@@ -59,7 +97,7 @@ type stored struct {
 
 func (s *stored) pack(d *Delivery) {
 	s.at, s.peer, s.size, s.code, s.lookup, s.unknown = d.At, d.Peer, d.Size, d.Code, d.Lookup, d.Unknown
-	s.unprotected = d.Unprotected
+	s.unprotected, s.dateHash = d.Unprotected, d.DateHash
 
 	texts, total := d.texts(), 0
 	for i, text := range texts {
@@ -78,11 +116,8 @@ func (s *stored) pack(d *Delivery) {
 
 func (s *stored) unpack() Delivery {
 	d := Delivery{At: s.at, Peer: s.peer, Size: s.size, Code: s.code, Lookup: s.lookup, Unknown: s.unknown,
-		Unprotected: s.unprotected}
-	rest := string(s.text)
-	for i, text := range d.texts() {
-		*text, rest = rest[:s.lengths[i]], rest[s.lengths[i]:]
-	}
+		Unprotected: s.unprotected, DateHash: s.dateHash}
+	d.setTexts(s.lengths[:], string(s.text))
 	return d
 }
 
@@ -90,7 +125,7 @@ func (s *stored) unpack() Delivery {
 func (l *Log) AddDelivery(user string, d Delivery) {
 	if l != nil {
 		d.User = user
-		l.deliveries.put(keyOf(user), keptDeliveries, func(s *stored) { s.pack(&d) })
+		l.deliveries.put(0, keptDeliveries, func(s *stored) { s.pack(&d) })
 	}
 }
 
@@ -98,43 +133,43 @@ func (l *Log) AddDelivery(user string, d Delivery) {
 func (l *Log) AddRefusal(user string, d Delivery) {
 	if l != nil {
 		d.User = user
-		l.refusals.put(keyOf(user), keptRefusals, func(s *stored) { s.pack(&d) })
+		l.refusals.put(0, keptRefusals, func(s *stored) { s.pack(&d) })
 	}
 }
 
 // Deliveries returns a user's deliveries and refusals, newest first.
-func (l *Log) Deliveries(user string) (list []Delivery) {
-	for _, r := range []*ring[stored]{&l.deliveries, &l.refusals} {
-		r.visit(user, func(s *stored) { list = append(list, s.unpack()) })
+func (l *Log) Deliveries(ctx context.Context, user string) (list []Delivery) {
+	for _, kind := range kinds {
+		full := len(list) + Limit
+		l.Scan(ctx, kind, Period{Since: time.Now().Add(-MaxAge)}, func(d *Delivery) bool {
+			if d.User == user {
+				list = append(list, d.Clone())
+			}
+			return len(list) < full
+		})
 	}
 	return Newest(list, func(d Delivery) time.Time { return d.At })
 }
 
-// Search returns the newest deliveries and refusals that match, whatever their age.
+// Search returns the newest deliveries and refusals in memory that match. It never waits for the disk.
 func (l *Log) Search(limit int, match func(*Delivery) bool) []Delivery {
 	list := append(search(&l.deliveries, limit, match), search(&l.refusals, limit, match)...)
 	slices.SortStableFunc(list, func(a, b Delivery) int { return b.At.Compare(a.At) })
 	return list[:min(len(list), limit)]
 }
 
-// search holds the lock only to copy one record at a time, so that deliveries do not wait for it.
 func search(r *ring[stored], limit int, match func(*Delivery) bool) (list []Delivery) {
-	var d Delivery
-	unpack := func(s *stored) { d = s.unpack() }
-
-	for n := r.count() - 1; len(list) < limit; n-- {
-		kept := r.read(n, unpack)
-		if !kept {
-			break
+	s := scan{each: func(d *Delivery) bool {
+		if match(d) {
+			list = append(list, *d)
 		}
-		if match(&d) {
-			list = append(list, d)
-		}
-	}
+		return len(list) < limit
+	}}
+	s.readRing(r)
 	return list
 }
 
-// Horizon returns the times of the oldest delivery and refusal. Each is zero until a record of its kind has been dropped.
+// Horizon returns the times of the oldest delivery and refusal in memory. Each is zero until a record of its kind has been dropped.
 func (l *Log) Horizon() (deliveries, refusals time.Time) {
 	return horizon(&l.deliveries), horizon(&l.refusals)
 }
@@ -151,16 +186,37 @@ func horizon(r *ring[stored]) time.Time {
 // CleanMessageID returns the ID in the value of a Message-ID field, as it is recorded: without brackets and comments
 // (RFC 5322 section 3.6.4), in valid UTF-8, and within MaxField.
 func CleanMessageID(value string) string {
-	if _, rest, bracketed := strings.Cut(value, "<"); bracketed {
-		value, _, _ = strings.Cut(rest, ">")
-	}
-
-	value = strings.TrimSpace(value)
+	value = strings.TrimSpace(bareID(value))
 	value = value[:min(len(value), MaxField)]
 	if !utf8.ValidString(value) {
 		return Munge8Bit(value)
 	}
 	return value
+}
+
+// bareID returns what is in angle brackets, or else the value without the comments around it.
+func bareID(value string) string {
+	start, end, depth := len(value), len(value), 0
+	for i := 0; i < len(value); i++ {
+		switch c := value[i]; {
+		case c == '(':
+			depth++
+		case depth > 0 && c == ')':
+			depth--
+		case depth > 0 && c == '\\':
+			i++
+		case depth == 0 && c == '<':
+			id, _, _ := strings.Cut(strings.TrimLeft(value[i:], "< \t"), ">")
+			return id
+		case depth == 0 && c > ' ':
+			start, end = min(start, i), i+1
+		}
+	}
+
+	if depth > 0 { // it was no comment
+		return value
+	}
+	return value[start:end]
 }
 
 // Munge8Bit returns header text as Cyrus stores it by default (imapd.conf(5), munge8bit).

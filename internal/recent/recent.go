@@ -1,12 +1,14 @@
-// Package recent keeps a frontend's latest deliveries and logins in memory, so that an operator can trace a message or check a user.
+// Package recent keeps a frontend's latest deliveries and logins, so that an operator can trace a message or check a user.
 //
 // Records are written on every delivery and read rarely, so they go into rings of fixed size and a query scans them. A
-// login's name is kept only as a hash: people sometimes type their password in its place.
+// login's name is kept only as a hash: people sometimes type their password in its place. Deliveries and refusals are
+// also copied from the rings to files, which reach further back and survive a restart.
 package recent
 
 import (
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -36,6 +38,8 @@ type Log struct {
 	deliveries, refusals ring[stored]
 	// A client that polls must not push out the failures.
 	successes, failures ring[Login]
+
+	disk atomic.Pointer[disk]
 }
 
 // AddLogin records a login of a user.

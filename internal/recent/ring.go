@@ -59,23 +59,17 @@ func (r *ring[T]) newestFirst(yield func(int) bool) {
 	}
 }
 
-// visit calls each for the last values that were added for a user, at most Limit.
-func (r *ring[T]) visit(user string, each func(*T)) {
-	key, left := keyOf(user), Limit
+// of returns the last values that were added for a user, at most Limit.
+func (r *ring[T]) of(user string) (list []T) {
+	key := keyOf(user)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.newestFirst {
-		if r.keys[i] == key && left > 0 {
-			each(&r.values[i])
-			left--
+		if r.keys[i] == key && len(list) < Limit {
+			list = append(list, r.values[i])
 		}
 	}
-}
-
-// of returns copies of the values that visit finds.
-func (r *ring[T]) of(user string) (list []T) {
-	r.visit(user, func(v *T) { list = append(list, *v) })
 	return list
 }
 
@@ -97,6 +91,12 @@ func (r *ring[T]) count() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.added
+}
+
+func (r *ring[T]) first() int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.oldest()
 }
 
 // read calls f for value number n, unless that has been overwritten.

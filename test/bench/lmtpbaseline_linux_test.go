@@ -1,7 +1,9 @@
 package bench
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -28,6 +30,41 @@ func BenchmarkLMTPBaseline(b *testing.B) {
 		b.Fatal(err)
 	}
 
+	compareDeliveries(b, w, "of-baseline")
+}
+
+// What is left of the delivery rate if the trace is kept on disk? One frontend keeps it, and one does not. Set MURDER_BENCH_MS
+// to 2000 or more, because the records are saved once a second.
+func BenchmarkLMTPTrace(b *testing.B) {
+	w := start(b)
+	file := w.cluster.Env("F3_CONFIG")
+	original, err := os.ReadFile(file)
+	if err != nil {
+		b.Fatal(err)
+	}
+	configure := func(text string) {
+		err := os.WriteFile(file, []byte(text), 0o600)
+		for _, id := range []string{"f1", "f3"} { // both, so that they are equally warm
+			err = errors.Join(err, w.cluster.Stop(id), w.cluster.Start(id))
+		}
+		if err != nil {
+			b.Fatal(err)
+		}
+	}
+
+	configure(string(original) + "\n[trace]\nkeep = \"0s\"\n")
+	defer configure(string(original))
+	compareDeliveries(b, w, "on/off")
+
+	for id, want := range map[string]bool{"f1": true, "f3": false} {
+		if files, _ := os.ReadDir(filepath.Join(w.cluster.Dir, id, "data", "trace")); len(files) > 0 != want {
+			b.Errorf("%s has %d trace files", id, len(files))
+		}
+	}
+}
+
+// compareDeliveries reports the rate through f1, divided by that through f3.
+func compareDeliveries(b *testing.B, w *world, unit string) {
 	const received = "Received: from a (a [192.0.2.1])\r\n\tby mx (Postfix) with ESMTP id 4F2A1C0E7B; Mon, 23 Nov 2026 10:00:00 +0000\r\n"
 	op := operation[*lmtpline.Conn]{conns: 8, open: lmtpline.Dial, do: func(conn *lmtpline.Conn, _ target) error {
 		return deliver(received+message(), "u1")(conn, 0)
@@ -48,7 +85,7 @@ func BenchmarkLMTPBaseline(b *testing.B) {
 	}
 
 	slices.Sort(ratios)
-	b.ReportMetric(ratios[len(ratios)/2], "of-baseline")
+	b.ReportMetric(ratios[len(ratios)/2], unit)
 	b.ReportMetric(ratios[len(ratios)/4], "lower-quartile")
 	b.ReportMetric(ratios[len(ratios)*3/4], "upper-quartile")
 }

@@ -5,6 +5,7 @@ package console
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestTraceInChromium(t *testing.T) {
@@ -21,6 +22,12 @@ func TestTraceInChromium(t *testing.T) {
 	s.inspect("trace-empty", s.base+"/trace")
 	s.submit("/trace", "to", " U1 ")
 	s.wantText("3 attempts: 2 delivered, 1 deferred.", "Over quota", "queue ID 4F2A81C0D3", "Cyrus session", `'&amp;long`)
+	s.open(s.base + "/trace?to=u1&until=2020-01-01")
+	s.wantText("No delivery was found.")
+	s.open(s.base + "/trace?to=u1&since=2020-01-01&until=" + time.Now().Format(time.DateOnly))
+	s.wantText("3 attempts")
+	s.open(s.base + "/trace?to=u1&since=2200-01-01")
+	s.wantText("No delivery was found.")
 	s.inspect("trace-similar", s.base+"/trace?to=jane@rig.test")
 	s.wantText("No delivery was found.", "jnae@rig.test")
 

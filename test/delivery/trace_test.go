@@ -4,10 +4,13 @@ package delivery
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"murder/cluster/admin"
@@ -99,6 +102,64 @@ if header :contains "subject" "unwanted" { ereject "private words"; }
 		}
 	})
 
+	t.Run("duplicate", func(t *testing.T) {
+		deliver := func(frontend, queueID, message string) {
+			dialMTA(t, "tcp", w.cluster.Addr(frontend, "lmtp")).transaction("<a@example.net>",
+				"Received: by mx id "+queueID+"; date\r\n"+message, []string{"<dave>"}, "250 ")
+		}
+		dave := signOn(t, w.be1, "dave")
+		run := func(command, want string) {
+			t.Helper()
+			if got, err := dave.OK(command); err != nil || !strings.Contains(strings.Join(got.Lines, " "), want) {
+				t.Fatalf("%s: got %v (%v), want %s", command, got, err, want)
+			}
+		}
+
+		deliver("f1", "FIRST", letter("twice", "one\r\n"))
+		deliver("f2", "SECOND", letter("twice", "two\r\n"))
+		run("STATUS INBOX (MESSAGES)", "MESSAGES 1)")
+		t.Log(w.cluster.AwaitOutput(t, "c1", "trace SECOND --locate", "a message with this ID", "(queue ID SECOND) as a duplicate"))
+		w.cluster.AwaitOutput(t, "f2", "trace SECOND", "Cyrus may have dropped it")
+
+		run("SELECT INBOX", "1 EXISTS")
+		run(`STORE 1 +FLAGS (\Deleted)`, "Deleted")
+		run("CLOSE", "")
+		deliver("f1", "THIRD", letter("twice", "three\r\n"))
+		w.cluster.AwaitOutput(t, "c1", "trace THIRD --locate", "not found", "(queue ID THIRD) as a duplicate")
+
+		deliver("f1", "REDATED", strings.Replace(letter("twice", "four\r\n"), "10:00:00", "10:00:01", 1))
+		run("STATUS INBOX (MESSAGES)", "MESSAGES 1)")
+		for _, stored := range []string{"FIRST", "REDATED"} {
+			if out := w.cluster.AwaitOutput(t, "c1", "trace "+stored, "delivered"); strings.Contains(out, "dropped") {
+				t.Errorf("got %s", out)
+			}
+		}
+	})
+
+	t.Run("IDs as Postfix logs them", func(t *testing.T) {
+		for name, form := range map[string]string{"bare": "%s", "comment": "%s (added)", "folded": "%s\r\n\t(added)", "double": "<<%s>>"} {
+			id := name + "@example.org"
+			p.send(strings.Replace(letter(name, "x\r\n"), "<"+id+">", fmt.Sprintf(form, id), 1), "alice@example.org")
+			out := w.cluster.AwaitOutput(t, "c1", "trace "+id, "delivered")
+			w.cluster.AwaitOutput(t, "c1", capture(t, suggested, out), `alice has the message in "INBOX"`)
+
+			eventually(t, func() error {
+				log, _ := os.ReadFile(p.dir + "/log")
+				logged := string(regexp.MustCompile("message-id=.*" + id + ".*").Find(log))
+				_, err := w.cluster.Murderctl(t.Context(), "c1", "trace", logged)
+				return err
+			})
+		}
+	})
+
+	t.Run("restart", func(t *testing.T) {
+		if err := errors.Join(w.cluster.Stop("f2"), w.cluster.Start("f2")); err != nil {
+			t.Fatal(err)
+		}
+		w.cluster.AwaitOutput(t, "c1", "trace SECOND", "f2 -> be1", "may have dropped it", "2 frontends are complete since")
+		w.cluster.AwaitOutput(t, "c1", "user status alice -o json", "filed@example.org")
+	})
+
 	t.Run("over quota", func(t *testing.T) {
 		if err := signOn(t, w.be2, "bob").Append("INBOX", letter("fill", strings.Repeat("full\r\n", 300))); err != nil {
 			t.Fatal(err)
@@ -133,6 +194,34 @@ if header :contains "subject" "unwanted" { ereject "private words"; }
 			t.Fatal(err)
 		}
 		w.cluster.AwaitOutput(t, "c1", "trace filed@example.org", "No recorded delivery", "without node f2")
+	})
+
+	t.Run("after the crash", func(t *testing.T) {
+		if err := w.cluster.Start("f2"); err != nil {
+			t.Fatal(err)
+		}
+		t.Log(w.cluster.AwaitOutput(t, "c1", "trace filed@example.org", "delivered", "f2 may lack records", "otherwise complete"))
+	})
+
+	t.Run("turned off", func(t *testing.T) {
+		pattern := filepath.Join(w.cluster.Dir, "f2", "data", "trace", "*")
+		if files, _ := filepath.Glob(pattern); len(files) == 0 {
+			t.Fatalf("no %s", pattern)
+		}
+
+		file := w.cluster.Env("F2_CONFIG")
+		text, err := os.ReadFile(file)
+		err = errors.Join(err, os.WriteFile(file, append(text, "\n[trace]\nkeep = \"0s\"\n"...), 0o600))
+		if err := errors.Join(err, w.cluster.Signal("f2", syscall.SIGHUP)); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, func() error {
+			if files, _ := filepath.Glob(pattern); len(files) > 0 {
+				return fmt.Errorf("left: %s", files)
+			}
+			return nil
+		})
+		w.cluster.AwaitOutput(t, "c1", "trace filed@example.org", "No recorded delivery")
 	})
 }
 

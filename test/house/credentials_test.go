@@ -32,7 +32,7 @@ var learnerCalls = map[string]string{
 	"Frontends": `delegate.callCreate delegate.callLookup failover.callWaiting health.callTestSpool relay.callConfirm syncrep.callWitness`,
 	"Relayed": `backends.callDescribe checkup.callAgain events.callList health.CallStatus health.callRecheck
 		privileged.callPrivileges sessions.callFind sessions.callKick sessions.callList userlock.callAccount
-		userlock.callEnforce userstatus.callTrace`,
+		userlock.callEnforce userstatus.callEarlier userstatus.callTrace`,
 }
 
 func TestCallsOpenToLearners(t *testing.T) {

@@ -69,7 +69,7 @@ var doors = map[string]int{
 	"cluster/settings":            5,
 	"cluster/sessions":            9,
 	"cluster/status":              15,
-	"cluster/storage":             25,
+	"cluster/storage":             26,
 	"cluster/transport":           47,
 	"cluster/names":               9,
 	"cluster/privileged":          4,

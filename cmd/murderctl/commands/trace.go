@@ -28,8 +28,9 @@ func newTrace(c *ctl) *cobra.Command {
 	var locate bool
 	cmd := &cobra.Command{
 		Use: "trace [TERM]", Short: "Find out what happened to a message", Args: cobra.MaximumNArgs(1),
-		Long: "Searches the recent deliveries and refusals of all frontends. TERM is a Message-ID, the MTA's queue ID,\n" +
-			"an envelope sender or a recipient. Flags narrow the search. Exits with 1 if nothing is found.\n\n" +
+		Long: "Searches the deliveries and refusals of all frontends, which keep them for a week by default. TERM is a\n" +
+			"Message-ID, the MTA's queue ID, an envelope sender or a recipient. Flags narrow the search.\n" +
+			"Exits with 1 if nothing is found.\n\n" +
 			"Cyrus also accepts mail that a Sieve script then files, forwards or discards. --locate shows which folder\n" +
 			"has one recipient's message now. It runs on a coordinator that has move.authname, changes no flag, and is\n" +
 			"recorded in the audit log. With --to and --message-id, it also finds mail that is older than the records.",
@@ -57,20 +58,21 @@ func newTrace(c *ctl) *cobra.Command {
 		if q.Unprotected != "" && !flags.Changed("limit") {
 			q.Limit = allRecords
 		}
-		return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, _ func()) error {
-			return c.trace(ctx, cmd, client, q, locate)
+		return c.stream(cmd, c.timeout, func(ctx context.Context, client *admin.Client, progress func()) error {
+			return c.trace(ctx, cmd, client, q, locate, progress)
 		})
 	}
 	return cmd
 }
 
-func (c *ctl) trace(ctx context.Context, cmd *cobra.Command, client *admin.Client, q admin.TraceQuery, locate bool) (err error) {
+func (c *ctl) trace(ctx context.Context, cmd *cobra.Command, client *admin.Client, q admin.TraceQuery, locate bool, progress func()) (err error) {
 	var t traced
-	t.Trace, err = fetchTrace(ctx, client, q)
+	t.Trace, err = fetchTrace(ctx, client, q, progress)
 	if err != nil {
 		return err
 	}
 
+	progress()
 	var locateErr error // the records are worth showing without the folders
 	if locate {
 		t.Located, locateErr = c.locateMessage(ctx, cmd, client, q, t.Trace)
@@ -80,6 +82,9 @@ func (c *ctl) trace(ctx context.Context, cmd *cobra.Command, client *admin.Clien
 		printTrace(cmd.OutOrStdout(), t, !locate)
 	} else {
 		err = c.show(cmd, t, traceRows(t))
+		for _, warning := range t.Warnings {
+			cmd.PrintErrln(admin.Printable(warning))
+		}
 	}
 	if missing := partial(t.Only, t.Missing); missing != "" {
 		cmd.PrintErrln(missing)
@@ -98,7 +103,7 @@ func (c *ctl) trace(ctx context.Context, cmd *cobra.Command, client *admin.Clien
 // allRecords is the limit of a query that is repeated until it has all records.
 const allRecords = math.MinInt
 
-func fetchTrace(ctx context.Context, client *admin.Client, q admin.TraceQuery) (admin.Trace, error) {
+func fetchTrace(ctx context.Context, client *admin.Client, q admin.TraceQuery, progress func()) (admin.Trace, error) {
 	if q.Limit != allRecords {
 		return client.Trace(ctx, q)
 	}
@@ -113,9 +118,15 @@ func fetchTrace(ctx context.Context, client *admin.Client, q admin.TraceQuery) (
 			break
 		}
 
+		progress()
 		var page admin.Trace
 		page, err = client.Trace(ctx, q)
 		all.Deliveries, all.More = append(all.Deliveries[:complete], page.Deliveries...), page.More
+		for _, warning := range page.Warnings {
+			if !slices.Contains(all.Warnings, warning) {
+				all.Warnings = append(all.Warnings, warning)
+			}
+		}
 		if len(page.Missing) > 0 {
 			all.Missing = page.Missing
 		}
@@ -186,7 +197,7 @@ func printTrace(w io.Writer, t traced, suggest bool) {
 	if t.Located != nil {
 		lines = append(lines, t.Located.Summary, "")
 	}
-	lines = append(lines, t.Notes...)
+	lines = slices.Concat(lines, t.Warnings, t.Notes)
 	if next := nextAfterTrace(t.Deliveries); suggest && next != "" {
 		lines = append(lines, "next: "+next)
 	}
@@ -207,8 +218,13 @@ func deliveryLines(deliveries []admin.Delivery) (lines []string) {
 		if d.Unprotected {
 			route += ", without its replica"
 		}
+		duplicate := ""
+		if !d.DuplicateOf.IsZero() {
+			duplicate = "Cyrus may have dropped it: the delivery of " + d.DuplicateOf.Local().Format(time.DateTime) +
+				" had the same Message-ID and Date"
+		}
 		for _, field := range [][2]string{{"From", d.From}, {"Message-ID", d.MessageID}, {"Queue ID", d.QueueID},
-			{"Route", route}, {"Reply", d.Reply}, {"Session", d.Session}} {
+			{"Route", route}, {"Reply", d.Reply}, {"Session", d.Session}, {"Duplicate", duplicate}} {
 			if field[1] != "" {
 				lines = append(lines, fmt.Sprintf("  %-10s  %s", field[0], field[1]))
 			}

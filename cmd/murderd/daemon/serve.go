@@ -219,6 +219,7 @@ func Serve(ctx context.Context, file string, p Process) error {
 	if err := cfg.Remember(); err != nil {
 		log.Warn("an older version may refuse this configuration after a downgrade", "err", err)
 	}
+	d.persistTrace()
 	if err := d.openAdmin(); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 const (
 	leadStop  = 8 * time.Second  // three attempts to hand over the lead, and a word in the registry
 	nodeStop  = 12 * time.Second // the same again if it has come back, and closing the stores
+	traceStop = time.Second
 	adminStop = 2 * time.Second
 )
 
@@ -20,7 +21,7 @@ const (
 //  2. the node hands over the lead, as when it is drained;
 //  3. the present sessions finish what they are doing, while new clients are still served;
 //  4. the node stops accepting, and the newer sessions get a moment; under systemd the sockets stay open;
-//  5. the node closes its log;
+//  5. the node saves its last delivery records, and closes its log;
 //  6. the admin API ends, so that an operator can watch until here.
 func (d *daemon) shutdown() {
 	lifecycle.Notify(lifecycle.Stopping)
@@ -30,6 +31,7 @@ func (d *daemon) shutdown() {
 	noticed := d.warnBalancers()
 	lead := lifecycle.Stage{Name: "lead", Limit: leadStop, Parts: []func(context.Context) error{d.node.StandDown}}
 	node := lifecycle.Stage{Name: "node", Limit: nodeStop, Parts: []func(context.Context) error{d.node.Shutdown}}
+	trace := lifecycle.Stage{Name: "trace", Limit: traceStop, Parts: []func(context.Context) error{d.userStatus.Recent.Close}}
 	api := lifecycle.Stage{Name: "admin", Limit: adminStop}
 	for _, srv := range d.admin {
 		api.Parts = append(api.Parts, stopHTTP(srv))
@@ -38,7 +40,7 @@ func (d *daemon) shutdown() {
 	time.Sleep(time.Until(noticed))
 	d.dismissSessions()
 	d.closeServices(d.queuesClients())
-	lifecycle.Stop(context.Background(), d.log, node, api)
+	lifecycle.Stop(context.Background(), d.log, trace, node, api)
 	d.log.Info("stopped")
 }
 

@@ -2,13 +2,17 @@ package daemon
 
 import (
 	"context"
+	"path/filepath"
+	"time"
 
 	"murder/cluster/backends"
 	"murder/cluster/backends/syncrep"
 	clusterservice "murder/cluster/service"
+	"murder/cluster/storage"
 	"murder/cluster/userstatus"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/internal/recent"
 )
 
 func (d *daemon) registerUserStatus(h *clusterservice.Host) {
@@ -24,6 +28,25 @@ func (d *daemon) registerUserStatus(h *clusterservice.Host) {
 		cfg.Recipient = d.mapping().Recipient
 	}
 	d.userStatus.Register(h, cfg)
+}
+
+// persistTrace keeps a frontend's delivery records on disk. Another node removes those of an earlier role.
+func (d *daemon) persistTrace() {
+	dir := filepath.Join(d.cfg.Node.DataDir, "trace")
+	if !d.cfg.Serves() {
+		if err := recent.RemoveFiles(dir); err != nil {
+			d.log.Warn("cannot remove old trace files", "dir", dir, "err", err)
+		}
+		return
+	}
+
+	disk := storage.DataDir{Path: d.cfg.Node.DataDir}
+	d.userStatus.Recent.Persist(recent.Storage{Dir: dir, Log: d.log,
+		Spare: func() int64 { return disk.Space().Spare() },
+		Limits: func() (time.Duration, int64) {
+			c := d.current().Trace
+			return c.Keep.Duration, c.MaxSize
+		}})
 }
 
 // probedFrontend returns what a user's checks need of a frontend, or nil unless this node is serving as one.
