@@ -127,7 +127,7 @@ func newSite(t *testing.T, actions bool) *site {
 		method, path, _ := strings.Cut(pattern, " ")
 		routes = append(routes, admin.JSON(admin.Route{Method: method, Path: path, Access: admin.AccessAdmin, Summary: "test"}, change))
 	}
-	for _, path := range []string{admin.PathLock, admin.PathUnlock, undelete.Path, provision.PathQuota, "/v1/trace/locate"} {
+	for _, path := range []string{admin.PathLock, admin.PathUnlock, undelete.Path, provision.PathUnexpunge, provision.PathQuota, "/v1/trace/locate"} {
 		routes = append(routes, admin.JSON(admin.Route{Method: "POST", Path: path, Access: admin.AccessHelpDesk, Summary: "test"}, change))
 	}
 	mechanisms := auth.NewMechanisms(auth.Config{Source: s.users, Pause: -1, Separator: "*", Failures: limit.NewFailures(5, time.Hour, 16)})

@@ -14,7 +14,7 @@ type Console struct {
 	Hostnames []string `toml:"hostnames" doc:"DNS names at which browsers reach the console. Requests for other names are refused, here and below /v1/ on admin.listen; localhost and the listener's IP address always work. The first name is used in login links."`
 	Actions   bool     `toml:"actions" doc:"Let administrators disconnect sessions, drain nodes, transfer leadership and do help-desk work in the console."`
 	Readers   []string `toml:"readers" doc:"Users, or group:NAME, who may view the whole site in the console without being administrators."`
-	HelpDesk  []string `toml:"helpdesk" doc:"Users, or group:NAME, who may view the whole site, lock and unlock ordinary users and, on a coordinator, undelete mailboxes and set quotas. It does not need actions."`
+	HelpDesk  []string `toml:"helpdesk" doc:"Users, or group:NAME, who may view the whole site, lock and unlock ordinary users and, on a coordinator, restore mailboxes and messages, and set quotas. It does not need actions."`
 }
 
 // Optional reports whether the node starts even if it cannot listen. Configurations from before the console have the

@@ -15,7 +15,7 @@ const maxChangedMemory = 64 << 20
 // Keywords returns the flags that a mailbox's messages have, in lower case.
 func (c *Client) Keywords(ctx context.Context, name mbox.Name) (Folder, map[string]bool, error) {
 	used := map[string]bool{}
-	f, err := c.eachRecord(ctx, name, func(r Record) {
+	f, err := c.EachRecord(ctx, name, func(r Record) {
 		for _, flag := range r.Flags {
 			if len(used) < maxFlags {
 				used[strings.ToLower(flag)] = true
@@ -30,7 +30,7 @@ func (c *Client) Keywords(ctx context.Context, name mbox.Name) (Folder, map[stri
 func (c *Client) WithOnlyKeywords(ctx context.Context, name mbox.Name, kept map[string]bool) (f Folder, changed []Record, err error) {
 	unwanted := func(flag string) bool { return !strings.HasPrefix(flag, `\`) && !kept[strings.ToLower(flag)] }
 	memory := 0
-	f, err = c.eachRecord(ctx, name, func(r Record) {
+	f, err = c.EachRecord(ctx, name, func(r Record) {
 		if !r.Expunged() && slices.ContainsFunc(r.Flags, unwanted) && memory < maxChangedMemory {
 			memory += r.Memory()
 			r.Flags = slices.DeleteFunc(r.Flags, unwanted)
@@ -41,7 +41,8 @@ func (c *Client) WithOnlyKeywords(ctx context.Context, name mbox.Name, kept map[
 	return f.Replacing(f), changed, err
 }
 
-func (c *Client) eachRecord(ctx context.Context, name mbox.Name, each func(Record)) (f Folder, _ error) {
+// EachRecord calls each for every message of a mailbox, also the expunged ones, and returns its state at that moment.
+func (c *Client) EachRecord(ctx context.Context, name mbox.Name, each func(Record)) (f Folder, _ error) {
 	err := c.conn.Stream(ctx, syncCommand("SYNCGET FULLMAILBOX %s", quote(name)), func(response *imapclient.Response) error {
 		if !strings.HasPrefix(response.Head(), "* MAILBOX ") {
 			return nil

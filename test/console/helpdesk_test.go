@@ -138,7 +138,7 @@ func formFor(action, name string) string {
 	return form + "<button>Send</button></form>"
 }
 
-var deskActions = []string{"/lock", "/unlock", "/undelete", "/quota"}
+var deskActions = []string{"/lock", "/unlock", "/undelete", "/unexpunge", "/quota"}
 
 func TestHelpDeskInChromium(t *testing.T) {
 	t.Parallel()
@@ -148,6 +148,7 @@ func TestHelpDeskInChromium(t *testing.T) {
 
 	s.lockAndUnlock()
 	s.restoreUser()
+	s.restoreMessages()
 	s.changeQuotas()
 	s.refuseOtherOrigins()
 	s.refuseReader()
@@ -184,6 +185,29 @@ func (s *deskSite) restoreUser() {
 	s.submit("/undelete")
 	s.wantText("Restored 2 folders of u1.")
 	wantParts(s.t, s.onBackend("u1", "STATUS INBOX (MESSAGES)"), "MESSAGES 1")
+}
+
+func (s *deskSite) restoreMessages() {
+	expunge := func() { s.onBackend("u1", "SELECT INBOX", `STORE 1 +FLAGS (\Deleted)`, "EXPUNGE") }
+	plan := func(want string) {
+		s.open(s.base + "/user?name=u1")
+		s.submit("/unexpunge")
+		s.wantText(want)
+	}
+	s.deliver("second@example.net", "u1", 250)
+	plan("u1 has no mail to restore")
+
+	expunge()
+	plan("Restore 1 message of u1?")
+	expunge()
+	s.submit("/unexpunge")
+	s.wantText("have changed since the plan was made")
+
+	plan("Restore 2 messages of u1?")
+	s.inspectCurrent("unexpunge")
+	s.submit("/unexpunge")
+	s.wantText("Restored 2 messages of u1.")
+	wantParts(s.t, s.onBackend("u1", "STATUS INBOX (MESSAGES)"), "MESSAGES 2")
 }
 
 func (s *deskSite) changeQuotas() {
@@ -266,7 +290,7 @@ func (s *deskSite) refusePrivilegedAccounts() {
 	s.onBackend("cyrus", "CREATE user.murder", "CREATE user.u3.Sent")
 
 	spellings := []string{"u3", "U3", " u3 ", "u3@RIG.test", "u3%rig.test", "u3@"}
-	for _, action := range []string{"/lock", "/undelete", "/quota"} {
+	for _, action := range []string{"/lock", "/undelete", "/unexpunge", "/quota"} {
 		refused(action, "u3 is an administrator", spellings...)
 	}
 	refused("/lock", "u3 is an administrator", "u3+x@rig.test")

@@ -75,7 +75,7 @@ var doors = map[string]int{
 	"cluster/privileged":          4,
 	"cluster/userlock":            4,
 	"cluster/backends/undelete":   6,
-	"cluster/backends/provision":  17,
+	"cluster/backends/provision":  20,
 	"cluster/backends/mtawait":    7,
 	"cluster/backends/syncrep":    27,
 	"cluster/userstatus":          9,

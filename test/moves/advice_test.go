@@ -47,7 +47,7 @@ func TestMoveToASuccessorWithAStaleCopy(t *testing.T) {
 	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "early", "later")
 }
 
-// It follows "Restore an expunged message" in docs/runbooks/restore-mail.md.
+// It follows "Use Cyrus's unexpunge" in docs/reference/restores.md.
 func TestUnexpunge(t *testing.T) {
 	t.Parallel()
 	s := startReturnSite(t, "kim")

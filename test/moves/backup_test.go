@@ -18,14 +18,14 @@ func TestManualRestoresAMessage(t *testing.T) {
 	s.file(t, s.be1, "jane", "INBOX", "two")
 	s.awaitReplicated(t)
 	s.copyStopped(t, s.be2)
-	expunge := func() {
+	expunge := func(t *testing.T) {
 		s.as(t, s.be1, "jane", "SELECT INBOX", `STORE 1:* +FLAGS (\Deleted)`, "EXPUNGE")
 		s.awaitReplicated(t)
 		s.wantCopies(t, s.be2, "jane", "INBOX", 0, "one", "two")
 	}
 
-	expunge()
-	p := s.follow(t, restorePage, "Restore an expunged message")
+	expunge(t)
+	p := s.follow(t, "../../docs/reference/restores.md", "Use Cyrus's unexpunge")
 	p.ctl(t, s.be1.Server)
 	wantIn(t, p.on(t, s.be1), "UID: 1", "UID: 2")
 	p.on(t, s.be1)
@@ -34,7 +34,17 @@ func TestManualRestoresAMessage(t *testing.T) {
 	s.awaitReplicated(t)
 	s.wantCopies(t, s.be2, "jane", "INBOX", 1, "one", "two")
 
-	expunge()
+	t.Run("murderctl", func(t *testing.T) {
+		s.requireUnexpunge(t, "jane")
+		expunge(t)
+		p := s.follow(t, restorePage, "Restore an expunged message")
+		p.ctl(t, "user.jane gets back 2 messages")
+		p.ctl(t)
+		s.awaitReplicated(t)
+		s.wantCopies(t, s.be2, "jane", "INBOX", 1, "one", "two")
+	})
+
+	expunge(t)
 	runShell(t, s.be1, "cyrus cyr_expire -X 0s")
 	s.restoreFirstMessage(t, s.be1, "jane")
 	s.wantMail(t, "jane", "INBOX.Restored", "one")

@@ -1,5 +1,6 @@
 // Package provision creates, renames and deletes users and shared mailboxes, and sets their quotas. A coordinator sends
-// ordinary IMAP commands to the backend, which updates the map and its replica as for any client.
+// ordinary IMAP commands to the backend, which updates the map and its replica as for any client. It also restores
+// their deleted messages.
 //
 // The operations are admin routes only. No other node can call them, so a frontend gains no power over backends.
 package provision
@@ -33,6 +34,8 @@ type Config struct {
 	Placement func() *placement.Config
 	// Account looks up a user in a frontend's sources. It fails only if they are unavailable.
 	Account func(context.Context, mbox.UserID) (Account, error)
+	// Replicate keeps a synchronous pair from counting as protected while its replica lacks changes to these mailboxes.
+	Replicate func(context.Context, mbox.Server, []mbox.Name) error
 }
 
 // Service changes mailboxes on their backends. Call Register before the node starts.
@@ -42,6 +45,8 @@ type Service struct {
 	admin backends.Admin
 	turn  atomic.Uint64 // of placements
 	modes deleteModes
+
+	unexpunges atomic.Int32 // in progress
 }
 
 // Register adds the service to a node.

@@ -16,6 +16,7 @@ const (
 	PathRename     = "/v1/mailboxes/rename"
 	PathDelete     = "/v1/mailboxes/delete"
 	PathQuota      = "/v1/quota"
+	PathUnexpunge  = "/v1/unexpunge"
 )
 
 // Routes is the service's part of the admin API.
@@ -40,6 +41,8 @@ func Routes(s *Service) []admin.Route {
 				}
 				return s.Quota(ctx, req)
 			}),
+		admin.JSON(admin.Route{Method: "POST", Path: PathUnexpunge, Access: admin.AccessHelpDesk, Timeout: changeTimeout, Event: "unexpunged",
+			Summary: "Plan or apply the restore of deleted messages that Cyrus has kept. On a coordinator."}, s.unexpunge),
 	}
 }
 

@@ -23,7 +23,8 @@ func newMailbox(c *ctl) *cobra.Command {
 	return group("mailbox", "Create, find, delete and undelete mailboxes, and repair the map",
 		newMailboxCreate(c), newMailboxRename(c), newMailboxDelete(c), newMailboxQuota(c),
 		newMailboxList(c), newMailboxSearch(c), newMailboxShow(c), newMailboxHistory(c), newMailboxConflicts(c), newMailboxReservations(c),
-		newMailboxUndelete(c), newMailboxResolve(c), newMailboxDiscard(c), newMailboxRelease(c), newMailboxRestore(c), newMailboxRemove(c))
+		newMailboxUndelete(c), newMailboxUnexpunge(c),
+		newMailboxResolve(c), newMailboxDiscard(c), newMailboxRelease(c), newMailboxRestore(c), newMailboxRemove(c))
 }
 
 func newMailboxList(c *ctl) *cobra.Command {
