@@ -44,6 +44,9 @@ func (p *Plan) restore(ctx context.Context, f *folder, mayWrite func(mbox.Name) 
 			return total, err
 		}
 
+		if err := p.readModSeq(ctx); err != nil {
+			return total, err
+		}
 		added, err := p.appendAbsent(ctx, f, staged)
 		if err != nil {
 			return total, err
@@ -54,6 +57,14 @@ func (p *Plan) restore(ctx context.Context, f *folder, mayWrite func(mbox.Name) 
 		}
 	}
 	return total, nil
+}
+
+func (p *Plan) readModSeq(ctx context.Context) error {
+	states, err := p.c.States(ctx, p.names)
+	for _, f := range states {
+		p.modSeq = max(p.modSeq, f.ModSeq)
+	}
+	return err
 }
 
 func (f *folder) batches(yield func([]*message) bool) {

@@ -28,7 +28,7 @@ var ErrTooMany = errors.New("over 200,000 messages, or 256 MiB of index records,
 
 // Query selects messages.
 type Query struct {
-	Folders      []mbox.Name          // all of one user, or one shared mailbox
+	Folders      []mbox.Name          // all of one user, or a shared mailbox and those below it
 	From         func(mbox.Name) bool // a message must have been in one of these
 	Since, Until time.Time            // of its last expunge; a zero time is no limit
 }
@@ -102,7 +102,7 @@ func isTrash(f cyrusadmin.Folder) bool {
 // It reads one folder after another, so a message that is being moved can appear deleted. Apply only a plan that has the
 // Fingerprint of an earlier one.
 func Find(ctx context.Context, c *cyrusadmin.Client, q Query) (*Plan, error) {
-	p := &Plan{c: c, messages: make(map[string]*message), Present: make(map[mbox.Name]int)}
+	p := &Plan{c: c, names: q.Folders, messages: make(map[string]*message), Present: make(map[mbox.Name]int)}
 	if err := p.readFolders(ctx, q.Folders); err != nil {
 		return nil, err
 	}
@@ -114,7 +114,10 @@ func Find(ctx context.Context, c *cyrusadmin.Client, q Query) (*Plan, error) {
 	}
 
 	p.choose(q)
-	return p, p.dropPurged(ctx)
+	if err := p.dropPurged(ctx); err != nil {
+		return nil, err
+	}
+	return p, p.findExpiring(ctx)
 }
 
 // readFolders leaves out calendars, address books and scripts: each edit there expunges the previous version.
@@ -126,7 +129,7 @@ func (p *Plan) readFolders(ctx context.Context, names []mbox.Name) error {
 
 	opened := make(map[mbox.Name]bool)
 	for _, f := range states {
-		opened[f.Name], p.modSeq = true, max(p.modSeq, f.ModSeq)
+		opened[f.Name] = true
 		if f.IsMail() {
 			p.folders = append(p.folders, &folder{Folder: f, trash: isTrash(f)})
 		}
@@ -204,6 +207,8 @@ func (p *Plan) choose(q Query) {
 			p.Present[m.presentIn.Name]++
 		case q.covers(m.last.at):
 			m.home.folder.messages = append(m.home.folder.messages, m)
+		default:
+			p.Later++
 		}
 	}
 
@@ -229,4 +234,26 @@ func (p *Plan) dropPurged(ctx context.Context) error {
 		f.messages = kept
 	}
 	return nil
+}
+
+// findExpiring also reads the parents, whose annotation a folder inherits (Cyrus: cyr_expire.c, get_annotation_value).
+func (p *Plan) findExpiring(ctx context.Context) error {
+	var names []mbox.Name
+	for _, t := range p.Totals() {
+		for name, ok := t.Name, true; ok; name, ok = name.Parent() {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+
+	expires := func(a cyrusadmin.Annotation) bool {
+		return a.Entry == "/vendor/cmu/cyrus-imapd/expire" && a.Value != "0"
+	}
+	states, err := p.c.States(ctx, slices.Compact(names))
+	for _, f := range states {
+		if slices.ContainsFunc(f.Annotations(), expires) {
+			p.Expiring = append(p.Expiring, f.Name)
+		}
+	}
+	return err
 }

@@ -15,7 +15,12 @@ type Plan struct {
 	Present map[mbox.Name]int
 	// Purged counts the messages that have no intact file.
 	Purged int
+	// Later counts the messages that left a folder in the period, and their last one after it.
+	Later int
+	// Expiring are the folders in and below which cyr_expire may delete restored messages again.
+	Expiring []mbox.Name
 
+	names    []mbox.Name
 	c        *cyrusadmin.Client
 	folders  []*folder
 	messages map[string]*message // by GUID

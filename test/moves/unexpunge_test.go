@@ -54,8 +54,8 @@ func (s unexpungeSite) restore(t *testing.T, want int, args ...string) string {
 	return strings.Join(report.Notes, "\n")
 }
 
-func (s unexpungeSite) find(t *testing.T, folder mbox.Name) *unexpunge.Plan {
-	q := unexpunge.Query{Folders: []mbox.Name{folder}, From: func(mbox.Name) bool { return true }}
+func (s unexpungeSite) find(t *testing.T, folders ...mbox.Name) *unexpunge.Plan {
+	q := unexpunge.Query{Folders: folders, From: func(mbox.Name) bool { return true }}
 	return must[*unexpunge.Plan](t)(unexpunge.Find(t.Context(), s.admin(t), q))
 }
 
@@ -63,7 +63,7 @@ func mayAlwaysWrite(mbox.Name) error { return nil }
 
 func TestMailboxUnexpunge(t *testing.T) {
 	t.Parallel()
-	users := []string{"jane", "kim", "lee", "max", "pat", "sam", "tom"}
+	users := []string{"jane", "kim", "lee", "max", "pat", "sam", "tom", "una"}
 	s := unexpungeSite{returnSite{startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: users, NoPush: true})}}
 	for _, user := range users {
 		s.as(t, s.be1, "cyrus", "CREATE user."+user)
@@ -76,6 +76,7 @@ func TestMailboxUnexpunge(t *testing.T) {
 	t.Run("interrupted and concurrent", s.testConcurrent)
 	t.Run("reused name and shared mailbox", s.testOwners)
 	t.Run("changed folder", s.testChangedFolder)
+	t.Run("later changes", s.testLaterChanges)
 	t.Run("move", s.testMove)
 }
 
@@ -208,9 +209,12 @@ func (s unexpungeSite) testOwners(t *testing.T) {
 
 	s.as(t, s.be1, "cyrus", "CREATE pat", "SETACL pat jane lrswite", "DELETEACL pat anyone")
 	s.put(t, s.be1, "jane", "pat", "shared")
+	s.put(t, s.be1, "jane", "pat", "filed")
+	s.as(t, s.be1, "cyrus", "CREATE pat.Done")
+	s.as(t, s.be1, "jane", "SELECT pat", "UID MOVE 2 pat.Done")
 	s.empty(t, "jane", "pat")
 	s.refused(t, "shared mailbox", "mailbox", "unexpunge", "pat", "--yes")
-	s.restore(t, 1, "pat", "--shared")
+	wantIn(t, s.restore(t, 1, "pat", "--shared"), "1 message that pat.Done has", "for all readers")
 	s.wantMail(t, "jane", "pat", "shared")
 }
 
@@ -237,6 +241,27 @@ func (s unexpungeSite) testChangedFolder(t *testing.T) {
 	err := appendAfter("DELETE INBOX.Box")
 	if _, gone := c.Folder(t.Context(), name); err == nil || !errors.Is(gone, cyrusadmin.ErrNoMailbox) {
 		t.Errorf("appending to a deleted folder: %v; reading it: %v", err, gone)
+	}
+}
+
+func (s unexpungeSite) testLaterChanges(t *testing.T) {
+	s.as(t, s.be1, "una", "CREATE INBOX.Work", "CREATE INBOX.Trash")
+	s.put(t, s.be1, "una", "INBOX.Work", "old")
+	s.as(t, s.be1, "una", "SELECT INBOX.Work", "MOVE 1 INBOX.Trash")
+	moved := time.Now()
+	pairAwait(t, "Cyrus's clock has advanced", func() error { return pairCheck(time.Now().Unix() > moved.Unix()+1, moved) })
+	s.empty(t, "una", "INBOX.Trash")
+	wantIn(t, s.restore(t, 0, "una", "--until", moved.Format(time.RFC3339)), "1 message moved in this period")
+
+	plan := s.find(t, "user.una", "user.una.Work")
+	s.as(t, s.be1, "cyrus", "SETACL user.una cyrus lrwa", `SETMETADATA user.una (/shared/vendor/cmu/cyrus-imapd/expire "30")`)
+	s.refused(t, "deletes old mail again in and below 1 folder (user.una)", "mailbox", "unexpunge", "user.una.Work")
+
+	s.put(t, s.be1, "una", "INBOX", "new")
+	known := s.statusItem(t, s.be1, "una", "INBOX", "HIGHESTMODSEQ")
+	must[[]unexpunge.Total](t)(plan.Apply(t.Context(), mayAlwaysWrite))
+	if got := s.statusItem(t, s.be1, "una", "INBOX.Work", "HIGHESTMODSEQ"); got <= known {
+		t.Errorf("restored with the mod-sequence %d, but the account had %d", got, known)
 	}
 }
 

@@ -94,12 +94,17 @@ func (s *Service) unexpungeQuery(ctx context.Context, req UnexpungeRequest) (roo
 		return root, q, err
 	}
 
-	q = unexpunge.Query{Folders: []mbox.Name{root.Name}, Since: req.Since, Until: req.Until}
+	q = unexpunge.Query{Since: req.Since, Until: req.Until}
 	q.From = func(name mbox.Name) bool {
 		return name == root.Name || !req.Only && strings.HasPrefix(string(name), string(root.Name)+".")
 	}
 	if personal {
 		q.Folders = d.subtree(fsm.MoveRoot(root.Name))
+	} else {
+		q.Folders = slices.DeleteFunc(d.subtree(root.Name), func(name mbox.Name) bool {
+			e, _ := d.Get(name)
+			return e.Location.Server() != root.Location.Server()
+		})
 	}
 	return root, q, d.checkInService(root.Location.Server(), q.Folders...)
 }
@@ -215,10 +220,22 @@ func (r *UnexpungeReport) describe(plan *unexpunge.Plan, folders []unexpunge.Tot
 		r.Notes = append(r.Notes, fmt.Sprintf("Skipped: further messages, which are in %s.", admin.Count(more, "other folder")))
 	}
 
+	if plan.Later > 0 {
+		r.Notes = append(r.Notes, fmt.Sprintf("Skipped: %s moved in this period, but deleted after it. Extend the period to include them.",
+			admin.Count(plan.Later, "message")))
+	}
+	if isShared(r.Name) && r.Messages > 0 {
+		r.Notes = append(r.Notes, fmt.Sprintf("WARNING: mail that was moved anywhere but to a subfolder on %s also returns, for all readers.", r.Server))
+	}
+	if len(plan.Expiring) > 0 {
+		r.Notes = append(r.Notes, fmt.Sprintf("WARNING: cyr_expire deletes old mail again in and below %s. Move it, or remove the expire annotation.",
+			admin.CountNames(plan.Expiring, "folder")))
+	}
+
 	if plan.Purged > 0 {
 		r.Notes = append(r.Notes, fmt.Sprintf("Only in a backup: %s that Cyrus has purged or cannot read.", admin.Count(plan.Purged, "message")))
 	}
-	if foundNothing := r.Messages == 0 && len(places) == 0; foundNothing || plan.Purged > 0 {
+	if foundNothing := r.Messages == 0 && len(places) == 0 && plan.Later == 0; foundNothing || plan.Purged > 0 {
 		r.Notes = append(r.Notes, "Cyrus keeps deleted mail only with expunge_mode: delayed, and until cyr_expire -X purges it.")
 	}
 }
