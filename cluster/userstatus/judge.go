@@ -375,8 +375,7 @@ func (f *facts) overQuota() verdict {
 		if q.Used >= q.Limit {
 			limit = q.Used + q.Used/5 + 1
 			full = append(full, admin.UserQuota{Resource: q.Resource, Limit: limit})
-			unit := map[string]string{"STORAGE": "KiB", "MESSAGE": "messages"}[q.Resource]
-			v = v.and("%d of %d %s are used.", q.Used, q.Limit, cmp.Or(unit, q.Resource))
+			v = v.and("%s are used.", q.Usage())
 		}
 		limits += fmt.Sprintf(" %s %d", q.Resource, limit)
 	}

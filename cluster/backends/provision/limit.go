@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"murder/cluster/admin"
 	"murder/cluster/outcome"
 	"murder/internal/cyrusadmin"
 )
@@ -46,9 +47,5 @@ func FormatKiB(kib int64) string {
 	if kib < 0 {
 		return "none"
 	}
-	size, unit := float64(kib), 0
-	for size >= 1024 && unit < len(units)-1 {
-		size, unit = size/1024, unit+1
-	}
-	return strconv.FormatFloat(math.Round(size*100)/100, 'f', -1, 64) + " " + units[unit:unit+1] + "iB"
+	return admin.KiB(kib)
 }
