@@ -125,6 +125,7 @@ type backendsPage struct {
 	frame
 	Backends []backendView
 	Pairs    []pairView
+	Charts   []chart
 	Troubles []trouble
 }
 
@@ -137,11 +138,13 @@ func (c *Console) backendList(w http.ResponseWriter, r *http.Request) {
 	var list admin.BackendList
 	var findings []admin.Finding
 	var pairs []failover.Status
-	var err, findingsErr, pairsErr error
+	var histories []admin.PairHistory
+	var err, findingsErr, pairsErr, historiesErr error
 	together(
 		func() { list, err = backends.get() },
 		func() { findings, findingsErr = c.findings.get() },
 		func() { pairs, pairsErr = c.pairs.get() },
+		func() { histories, historiesErr = c.lastDay.get() },
 	)
 	if err != nil {
 		c.refused(w, r, "The backends could not be listed.", err)
@@ -152,6 +155,11 @@ func (c *Console) backendList(w http.ResponseWriter, r *http.Request) {
 	p.partial(list.Only, list.Missing)
 	p.failed("The findings", findingsErr)
 	p.failed("The pairs", pairsErr)
+	if historiesErr == nil {
+		p.Charts = chartsOf(pairs, histories)
+	} else if len(pairs) > 0 {
+		p.failed("The history of the pairs", historiesErr)
+	}
 	p.Pairs = c.viewPairs(pairs, p.Backends)
 	p.Troubles = slices.DeleteFunc(c.troubles(findings, p.Backends, admin.Status{}), func(t trouble) bool {
 		hint := t.Urgency == admin.UrgencyNote && t.Since.IsZero() // unlike a slow service; the overview has those

@@ -66,6 +66,8 @@ type Console struct {
 	sessions shared[admin.SessionList]
 	plans    shared[[]plan]
 	pairs    shared[[]failover.Status]
+	lastDay  shared[[]admin.PairHistory]
+	quotas   shared[admin.NearQuota]
 }
 
 // New returns a console.
@@ -73,6 +75,7 @@ func New(cfg Config) *Console {
 	c := &Console{cfg: cfg}
 	c.status.fetch, c.findings.fetch, c.backends.fetch, c.plans.fetch = cfg.API.Status, cfg.API.Findings, cfg.API.PollBackends, c.fetchPlans
 	c.pairs.fetch, c.pinged.fetch = c.fetchPairs, cfg.API.PingBackends
+	c.lastDay.fetch, c.quotas.fetch = c.fetchHistories, c.fetchQuotas
 	c.recent.fetch = func(ctx context.Context) (admin.EventList, error) {
 		return cfg.API.Events(ctx, admin.EventQuery{Limit: 6})
 	}
@@ -82,6 +85,7 @@ func New(cfg Config) *Console {
 	private.HandleFunc("GET /{$}", c.overview)
 	private.HandleFunc("GET /mailboxes", c.search)
 	private.HandleFunc("GET /mailbox", c.mailbox)
+	private.HandleFunc("GET /quotas", c.quotaList)
 	private.HandleFunc("GET /user", c.user)
 	private.HandleFunc("GET /trace", c.trace)
 	private.HandleFunc("GET /backends", c.backendList)

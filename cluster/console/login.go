@@ -134,7 +134,14 @@ func (c *Console) login(w http.ResponseWriter, r *http.Request) {
 	c.logins.take(secretOf(r), c.cfg.Now())
 	setCookie(w, c.logins.add(g, c.cfg.Now()), 0)
 	c.cfg.Log.Info("console login", "user", g.caller.Name, "access", g.caller.Access.String(), "mech", method, "peer", r.RemoteAddr)
-	http.Redirect(w, r, "/", http.StatusSeeOther)
+	http.Redirect(w, r, startPage(g.caller.Access), http.StatusSeeOther)
+}
+
+func startPage(access admin.Access) string {
+	if access == admin.AccessHelpDesk {
+		return "/mailboxes"
+	}
+	return "/"
 }
 
 // authenticate checks a password or a client certificate, with the delays and rate limits of all other protocols.

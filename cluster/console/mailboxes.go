@@ -24,6 +24,7 @@ type searchPage struct {
 	Servers        []string
 	Users, Folders []hit
 	Next           string
+	Start          bool // nothing has been searched for yet
 }
 
 type hit struct {
@@ -45,12 +46,15 @@ func (c *Console) search(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, "/mailbox?"+url.Values{"name": {found.Hits[0].Mailbox.Name}}.Encode(), http.StatusSeeOther)
 		return
 	}
-	p := searchPage{frame: c.frame(w, r, "Mailboxes"), Filter: q}
+	p := searchPage{frame: c.frame(w, r, "Mailboxes"), Filter: q, Start: q == admin.SearchQuery{}}
 	backends, err := c.backends.within(backendsAge)
 	p.failed("The backends", err)
 	out := make(map[string]bool)
 	for _, b := range viewBackends(backends) {
 		p.Servers, out[b.Server] = append(p.Servers, b.Server), b.Verdict.Out()
+		if p.Start && b.Verdict.Out() && b.Users > 0 { // the help desk starts here, and gets those users' calls
+			p.Notes = append(p.Notes, b.Server+" "+b.Verdict.What+". "+b.Verdict.Impact)
+		}
 	}
 	slices.Sort(p.Servers)
 	for _, found := range found.Hits {
@@ -76,6 +80,9 @@ func (c *Console) search(w http.ResponseWriter, r *http.Request) {
 	if found.More {
 		p.Headline = strings.TrimSuffix(p.Headline, ".") + "; there are more."
 		p.Next = with(r, "offset", strconv.Itoa(q.Offset+len(found.Hits)))
+	}
+	if p.Start {
+		p.Headline, p.Detail = "Find a user or a shared folder.", "Enter an address, or any part of a name."
 	}
 	if found.Partial {
 		p.Notes = append(p.Notes, "The result may be incomplete. Refresh in a moment, or narrow the search.")

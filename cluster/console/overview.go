@@ -33,7 +33,8 @@ type share struct {
 }
 
 type clusterFacts struct {
-	Writes      string
+	Quorum      string
+	Margin      string // how many coordinators can fail, or why changes are not possible
 	Bad         bool
 	LeaderSince time.Time
 	Behind      []string // nodes whose replica is not current
@@ -141,15 +142,18 @@ func shareOf(backends []backendView) *share {
 }
 
 func factsOf(s admin.Status) (f clusterFacts) {
+	f.Quorum = fmt.Sprintf("%d of %s", s.VotersUp, count(s.Voters, "coordinator", "coordinators"))
 	switch spare := s.VotersUp - s.Quorum; {
 	case s.ClusterID == "":
-		f.Writes, f.Bad = "not possible: no cluster yet", true
+		f.Quorum, f.Bad = "no cluster yet", true
 	case spare < 0:
-		f.Writes, f.Bad = fmt.Sprintf("not possible: %d of %d voters respond, %d are needed", s.VotersUp, s.Voters, s.Quorum), true
+		f.Margin, f.Bad = fmt.Sprintf("lost: folder changes need %d", s.Quorum), true
 	case s.Leader == "":
-		f.Writes, f.Bad = "not possible: no leader", true
+		f.Margin, f.Bad = "folder changes need a leader", true
+	case spare == 0:
+		f.Margin = "none can fail"
 	default:
-		f.Writes = fmt.Sprintf("possible; %d of %s can fail", spare, count(s.Voters, "voter", "voters"))
+		f.Margin = fmt.Sprintf("%d can fail", spare)
 	}
 	for _, n := range s.Nodes {
 		f.Clients += n.Clients

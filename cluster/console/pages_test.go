@@ -173,7 +173,7 @@ func TestUserPage(t *testing.T) {
 		Deliveries: []admin.Delivery{{Result: "deferred", Reply: "452 4.2.2 Over quota", Size: 41000}},
 		Logins:     []admin.Login{{OK: true}, {Reason: "wrong password"}},
 	}
-	wantAll(t, s.text("/mailbox?name=user.jane"), s.user.Summary, "not yet", "cyradm> setquota x", "a.b/c", "ben lr", "1,000 of 2,000 KiB",
+	wantAll(t, s.text("/mailbox?name=user.jane"), s.user.Summary, "not yet", "cyradm> setquota x", "a.b/c", "ben lr", "1000 KiB of 1.95 MiB (50 %)",
 		"452 4.2.2 Over quota", "41 kB", "1 of the last 2 failed", "became active on b1")
 }
 

@@ -39,6 +39,8 @@ type site struct {
 	findings  []admin.Finding
 	backends  []admin.Backend
 	pairs     []failover.Status
+	days      []admin.PairHistory
+	near      admin.NearQuota
 	history   []admin.RoleChange
 	mailboxes []admin.Mailbox
 	sessions  []admin.Session
@@ -94,6 +96,8 @@ func newSite(t *testing.T, actions bool) *site {
 		get("/v1/findings", func(*http.Request) []admin.Finding { return s.findings }),
 		get("/v1/backends", func(*http.Request) admin.BackendList { return admin.BackendList{Backends: s.backends} }),
 		get(failover.PathReplicas, func(*http.Request) []failover.Status { return s.pairs }),
+		get(admin.PathPairHistory, func(*http.Request) []admin.PairHistory { return s.days }),
+		get(admin.PathNearQuota, func(*http.Request) admin.NearQuota { return s.near }),
 		get("/v1/sessions", func(*http.Request) admin.SessionList { return admin.SessionList{Sessions: s.sessions} }),
 		get("/v1/events", func(*http.Request) admin.EventList { return admin.EventList{Events: s.events} }),
 		get("/v1/moves", func(*http.Request) []move.PlanStatus { return []move.PlanStatus{s.plan} }),
@@ -209,6 +213,6 @@ func wantAll(t *testing.T, text string, parts ...string) {
 }
 
 var (
-	pagePaths   = []string{"/", "/mailboxes", "/mailbox?name=x", "/user?name=jane", "/trace?to=jane", "/backends", "/sessions", "/jobs", "/events"}
+	pagePaths   = []string{"/", "/mailboxes", "/quotas", "/mailbox?name=x", "/user?name=jane", "/trace?to=jane", "/backends", "/sessions", "/jobs", "/events"}
 	actionForms = map[string]url.Values{"/node": {"do": {"drain"}, "id": {"f1"}}, "/sessions/end": {"id": {"S"}}}
 )

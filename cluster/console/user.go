@@ -21,7 +21,6 @@ type userPage struct {
 	Record   record
 	Sessions sessionTable
 	Folders  []folder
-	Quota    []string
 	Failures int // of the logins
 	Command  string
 }
@@ -75,13 +74,6 @@ func (c *Console) showUser(w http.ResponseWriter, r *http.Request, name string) 
 			label = c.folderName(strings.TrimPrefix(m.Name, s.Inbox+"."))
 		}
 		p.Folders = append(p.Folders, folder{m, label})
-	}
-	for _, q := range s.Quota {
-		text := fmt.Sprintf("%s: %s of %s", strings.ToLower(q.Resource), num(int(q.Used)), num(int(q.Limit)))
-		if q.Resource == "STORAGE" {
-			text = fmt.Sprintf("%s of %s KiB", num(int(q.Used)), num(int(q.Limit))) // the unit of setquota
-		}
-		p.Quota = append(p.Quota, text)
 	}
 	for _, l := range s.Logins {
 		if !l.OK {

@@ -3,6 +3,7 @@ package cyrusadmin
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -42,6 +43,45 @@ func (c *Client) Storage(ctx context.Context, name mbox.Name) (Storage, error) {
 		}
 	}
 	return Storage{Limit: Unlimited}, nil
+}
+
+// OwnStorage returns the quotas of those mailboxes that are quota roots with a storage limit. If Cyrus cannot read some,
+// refused is about one of them.
+//
+// Cyrus: imapd.c, cmd_getquota reads the quota database, and opens no mailbox. With quota_use_conversations it also
+// opens the user's conversations database (quota_db.c, quota_read_withconversations).
+func (c *Client) OwnStorage(ctx context.Context, names []mbox.Name) (quotas map[mbox.Name]Storage, refused, err error) {
+	naming, err := c.Naming(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	commands := make([]string, len(names))
+	for i, name := range names {
+		commands[i] = string(imapwire.AppendString([]byte("GETQUOTA "), naming.External(name)))
+	}
+
+	quotas = make(map[mbox.Name]Storage)
+	err = c.conn.Pipeline(ctx, slices.Values(commands), idleTimeout, func(i int, lines []string, no *imapclient.StatusError) error {
+		if no != nil && !strings.Contains(no.Error(), "Quota root does not exist") { // imap_err.et
+			refused = fmt.Errorf("reading the quota of %s: %w", names[i], no)
+		}
+		for _, line := range lines {
+			rest, ok := strings.CutPrefix(line, "* QUOTA ")
+			if !ok {
+				continue
+			}
+			s, err := parseStorage(rest)
+			if err != nil {
+				return err
+			}
+			if s.Limit != Unlimited {
+				s.Own = true
+				quotas[names[i]] = s
+			}
+		}
+		return nil
+	})
+	return quotas, refused, err
 }
 
 // parseStorage reads the arguments of a QUOTA response (RFC 9208 section 4.2.1).

@@ -100,11 +100,12 @@ func TestInChromium(t *testing.T) {
 	if bottom := eval[float64](b, `document.querySelector(".todo .run").getBoundingClientRect().bottom`); bottom > 700 {
 		t.Errorf("on a phone the command ends at %v px", bottom)
 	}
+	logIn(t, c, "f1", nil).await("/quotas", "incomplete or outdated for "+down.Server)
 	headline("/user?name=u2", "u2", down.Server)
 
 	for name, path := range map[string]string{
 		"overview": "/", "mailboxes": "/mailboxes", "user": "/user?name=u1", "user-down": "/user?name=u2", "mailbox": "/mailbox?name=" + nasty[3],
-		"backends": "/backends", "sessions": "/sessions", "jobs": "/jobs", "events": "/events", "drain": "/node?do=drain&id=f2",
+		"quotas-down": "/quotas", "backends": "/backends", "sessions": "/sessions", "jobs": "/jobs", "events": "/events", "drain": "/node?do=drain&id=f2",
 	} {
 		b.inspect(name, base+path)
 	}
@@ -168,7 +169,7 @@ func (b *browser) inspectCurrent(name string) {
 func checkTabOrder(b *browser, page string) {
 	b.t.Helper()
 	controls := eval[int](b, `
-		window.controls = [...document.querySelectorAll("a, button, input, select")].filter(e => e.checkVisibility());
+		window.controls = [...document.querySelectorAll("a, button, input, select, summary")].filter(e => e.checkVisibility());
 		window.reached = [];
 		addEventListener("focusin", e => reached.push(controls.indexOf(e.target)));
 		controls.length`)

@@ -103,7 +103,12 @@ func lacks(text string, parts ...string) string {
 // eventually waits until there is no complaint.
 func eventually(t *testing.T, complaint func() string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
+	within(t, time.Minute, complaint)
+}
+
+func within(t *testing.T, limit time.Duration, complaint func() string) {
+	t.Helper()
+	for deadline := time.Now().Add(limit); ; time.Sleep(100 * time.Millisecond) {
 		text := complaint()
 		if text == "" {
 			return

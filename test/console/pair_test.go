@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
@@ -100,15 +101,18 @@ func TestPairInChromium(t *testing.T) {
 
 	check(t, be2.Stop())
 	f1.await("/", be2.Server+" is down. "+be1.Server+" has no working replica", be2.Server+" replica, down", "lag unknown: ")
+	awaitRecorded(t, c, "f1", be1.Server, admin.PairNoReplica)
 	inspect("dead-replica", "\n1 problem:", be1.Server+" has no working replica")
 
 	check(t, be2.Start())
 	awaitReplicated()
 	run("backend", "switch-over", be1.Server, "--yes")
 	awaitReplicated()
+	awaitRecorded(t, c, "f1", be2.Server, admin.PairNoReplica) // the history follows the users
 
 	check(t, be2.Stop())
 	f1.await("/", be2.Server+" is down. 1 user cannot read mail", "first power "+be2.Server+" off", "has not responded for")
+	awaitRecorded(t, c, "f1", be2.Server, admin.PairUnreachable)
 	inspect("dead-backend", "\n1 problem:", "deferred.\n    -> to fail over to "+be1.Server+" (at most ")
 	if text := eval[string](b, "document.body.textContent"); strings.Count(text, "backend fail-over") != 1 {
 		t.Errorf("the failover is not offered exactly once:\n%s", text)
@@ -117,6 +121,7 @@ func TestPairInChromium(t *testing.T) {
 	offered := strings.Fields(eval[string](b, `document.querySelector(".todo .run").textContent`))
 	run(append(offered[1:], "--yes")...)
 	f1.await("/", be1.Server+" has no working replica.", be2.Server+" fenced", "--rejoin")
+	awaitRecorded(t, c, "f1", be1.Server, admin.PairUnreachable)
 	inspect("failed-over", "\n1 problem:", "no working replica")
 	conn, err := imapline.Login(c.Addr("f1", "imap"), "u1", password)
 	check(t, err)

@@ -41,7 +41,7 @@ var doors = map[string]int{
 	"cluster/events":              4,
 	"cluster/search":              4,
 	"cluster/timeline":            2,
-	"cluster/backends/failover":   28,
+	"cluster/backends/failover":   29,
 	"cluster/gossip":              15,
 	"cluster/handover":            5,
 	"cluster/identity":            68,
@@ -80,6 +80,8 @@ var doors = map[string]int{
 	"cluster/backends/syncrep":    27,
 	"cluster/userstatus":          9,
 
+	"cluster/backends/nearquota":   3,
+	"cluster/backends/pairhistory": 4,
 	"cluster/backends/pairoptions": 3,
 	"cluster/backends/replication": 42,
 }

@@ -178,6 +178,9 @@ func statusOf(v *fsm.View, name mbox.Server, jobs map[mbox.Server]*Job) Status {
 	return s
 }
 
+// Statuses returns what this node knows about the pairs, without a call to the leader.
+func (s *Service) Statuses() []Status { return s.statuses() }
+
 // statuses has the lag only on the leader.
 func (s *Service) statuses() []Status {
 	v := s.host.State()

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
 	"murder/cluster/backends/mtawait"
+	"murder/cluster/backends/pairhistory"
 	"murder/cluster/backends/pairoptions"
 	"murder/cluster/backends/provision"
 	"murder/cluster/backends/reconcile"
@@ -42,6 +44,9 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
 		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
 	pairoptions.Register(h)
+	d.console.history.Register(h, pairhistory.Config{Statuses: d.failover.Statuses,
+		File: filepath.Join(d.cfg.Node.DataDir, "pair-history.json")})
+	d.console.quotas.Register(h, registry)
 	d.enroll.Register(h, d.enrollConfig(registry))
 	mtaWait := mtawait.Register(h, mtawait.Config{Settle: d.moveSettle, DataDir: d.cfg.Node.DataDir})
 	d.domains.OnBackendLookup = mtaWait.NoteLookup

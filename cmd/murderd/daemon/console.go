@@ -9,10 +9,13 @@ import (
 	"net"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"time"
 	_ "time/tzdata" // the console shows local times, also in a container without zone files
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/nearquota"
+	"murder/cluster/backends/pairhistory"
 	"murder/cluster/console"
 	"murder/cluster/events"
 	"murder/cluster/privileged"
@@ -30,7 +33,9 @@ const maxConsoleConnections = 256
 // webConsole is the console of this node, and where it listens.
 type webConsole struct {
 	*console.Console
-	guard privileged.Service
+	guard   privileged.Service
+	history pairhistory.Service
+	quotas  nearquota.Service
 
 	addr *net.TCPAddr // of the first listener; nil without one
 	tls  bool
@@ -54,7 +59,7 @@ func (d *daemon) consoleRoutes() []admin.Route {
 		Namespace: func() mbox.Namespace { return namespace(&d.cfg.Namespace) },
 		Recipient: d.recipientOf,
 	})
-	routes = append(routes, events.Routes(&d.events)...)
+	routes = slices.Concat(routes, events.Routes(&d.events), pairhistory.Routes(&d.console.history), nearquota.Routes(&d.console.quotas))
 	return append(routes, admin.JSON(admin.Route{Method: "POST", Path: "/v1/console/links", Subject: "a console link", Event: "created", Access: admin.AccessAdmin,
 		Summary: "Create a link that logs in one browser to this node's [console](../guides/console.md), within 60 seconds."},
 		func(ctx context.Context, _ *http.Request, req admin.ConsoleLinkRequest) (admin.ConsoleLink, error) {

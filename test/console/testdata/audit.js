@@ -12,7 +12,8 @@
   for (const e of shown("section, table")) if (!document.getElementById(e.getAttribute("aria-labelledby"))) fault("no label", e);
   for (const e of shown("table")) if (!e.querySelector("thead th[scope=col]") || e.querySelector("thead th:empty")) fault("no headers", e);
   for (const e of shown("input, select")) if (!e.labels.length && !e.ariaLabel) fault("no label", e);
-  for (const e of shown("a:not(.skip), button, input, select")) if (e.getBoundingClientRect().height < 24) fault("lower than 24 px", e);
+  for (const e of shown("svg")) if (!e.ariaHidden && !(e.role == "img" && e.ariaLabel)) fault("no label", e);
+  for (const e of shown("a:not(.skip), button, input, select, summary")) if (e.getBoundingClientRect().height < 24) fault("lower than 24 px", e);
 
   const rgba = color => color.match(/[\d.]+/g).map(Number);
   const luminance = color => {
