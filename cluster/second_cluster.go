@@ -111,6 +111,8 @@ func secondClusterFindings(n *Node) []admin.Finding {
 	}
 	return []admin.Finding{{
 		Level: admin.LevelProblem, Urgency: admin.UrgencyNow, Kind: admin.KindSecondCluster, Subject: n.cfg.NodeID, Detail: err.Error(),
-		Impact: "This cluster refuses folder changes and joins, and defers mail for users that it does not know.", Next: secondClusterAdvice,
+		Impact: "This cluster refuses folder changes and joins, and defers mail for users that it does not know.",
+		Diagnosis: admin.Diagnose("claimed", n.cfg.NodeID+" belongs to a second cluster",
+			admin.Do(secondClusterAdvice)),
 	}}
 }

@@ -65,7 +65,8 @@ func (n *Node) ownStatus() admin.NodeStatus {
 		s.Findings = n.cfg.Findings()
 	}
 	if text := n.crampedness(); text != "" {
-		s.Findings = append(s.Findings, admin.Finding{Level: admin.LevelProblem, Kind: "disk", Subject: n.cfg.DataDir, Detail: text, Next: "free space on that disk"})
+		s.Findings = append(s.Findings, admin.Finding{Level: admin.LevelProblem, Kind: "disk", Subject: n.cfg.DataDir, Detail: text,
+			Diagnosis: admin.Diagnose("full", "The disk of a node is short of space", admin.Do("free space on that disk"))})
 	}
 	for _, svc := range n.host.Services() {
 		if svc.Findings != nil {
@@ -85,7 +86,9 @@ func (n *Node) ownStatus() admin.NodeStatus {
 	damaged, _ := e.stores.DamagedSnapshots()
 	for _, path := range damaged {
 		s.Findings = append(s.Findings, admin.Finding{Level: admin.LevelProblem, Kind: "disk", Subject: path,
-			Detail: "this snapshot of the map cannot be read; a new one was created", Next: "check that disk; newer snapshots will replace this one"})
+			Detail: "this snapshot of the map cannot be read; a new one was created",
+			Diagnosis: admin.Diagnose("corrupt-snapshot", "A snapshot of the map is corrupt",
+				admin.Do("check that disk; newer snapshots will replace this one"))})
 	}
 	p := e.feed.place()
 	s.Raft, s.Term, s.LastIndex, s.CommitIndex = p.state, p.term, p.last, p.commit

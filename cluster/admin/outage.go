@@ -62,8 +62,8 @@ type BackendHealth struct {
 	What    string // continues the backend's name: "is down"
 	Cause   string
 	Impact  string // one sentence
-	Advice  string
-	Command string
+	Case    string // the finding's verdict
+	Steps   []Step
 	Urgency string
 }
 
@@ -140,15 +140,15 @@ func (b Backend) explain(h *BackendHealth) {
 	}
 	switch {
 	case !worst.Out():
-		h.What = fmt.Sprintf("fails for %s from %s", worst.Name, Few(worst.Failing))
+		h.Case, h.What = "partly-failing", fmt.Sprintf("fails for %s from %s", worst.Name, Few(worst.Failing))
 	case failure.State == BackendRefused:
-		h.What = "refuses the frontends' login for " + worst.Name
+		h.Case, h.What = "login-refused", "refuses the frontends' login for "+worst.Name
 	case failure.State != BackendDown:
-		h.What = "is " + failure.Verdict
+		h.Case, h.What = failure.Verdict, "is "+failure.Verdict
 	case imap.Out() && lmtp.Reached == 0:
-		h.What = "is down"
+		h.Case, h.What = VerdictDown, "is down"
 	default:
-		h.What = "is down for " + worst.Name
+		h.Case, h.What = "service-down", "is down for "+worst.Name
 	}
 
 	users := Number(b.Users) + " users"
@@ -174,46 +174,55 @@ func (b Backend) explain(h *BackendHealth) {
 		h.Impact = users + " " + worst.loss + "."
 	}
 
+	h.Steps = []Step{b.repairStep(h)}
+	if failure.Spool != "" {
+		b.explainSpool(h, users)
+	}
+	if h.UnknownServer() {
+		h.What, h.Cause = "is an unknown server", "it is neither registered nor configured, so it gets no password"
+		h.Case, h.Steps = "unknown-server", UnknownServerSteps(b.Server)
+		if !worst.Out() {
+			h.What += " to " + Few(worst.Failing)
+		}
+	}
+	if advice := FilesAdvice(failure.LastError); advice != "" {
+		h.What = "cannot be reached from " + failure.Node + ", which is out of file descriptors"
+		h.Case, h.Steps = "open-files", []Step{Do(advice).On(failure.Node)}
+	}
+
+	check := "backend check"
+	if failure.State == BackendDown {
+		check = "backend status"
+	}
+	h.Steps = append(h.Steps, Run(Suggest(check, b.Server)))
+}
+
+// repairStep is empty if only a check can tell what is wrong.
+func (b Backend) repairStep(h *BackendHealth) Step {
 	var hints []string
 	for _, s := range h.Services {
 		if hint := s.Failure.Hint; hint != "" && !slices.Contains(hints, hint) {
 			hints = append(hints, hint)
 		}
 	}
-	h.Command = "murderctl backend check " + ShellWord(b.Server)
-	usual := ""
-	switch failure.State {
-	case BackendDown:
-		h.Command = "murderctl backend status " + ShellWord(b.Server)
-		if usual = "on that host, check that Cyrus is running (systemctl status cyrus-imapd)"; !worst.Out() {
-			usual = "check the network between the backend and those frontends"
-		}
-		if h.Cause == "not responding" && b.failsAlone(failure) {
-			usual = "check whether " + worst.Name + " has reached its maxchild in the backend's cyrus.conf, and the network to the backend"
-		}
-	case BackendRefused:
-		usual = "check the password, and proxyservers and lmtp_admins in its imapd.conf"
+
+	switch worst, failure := h.Worst, h.Worst.Failure; {
+	case failure.Verdict == VerdictSlow:
+		return Do(slowAdvice).On(b.Server)
+	case !worst.Out() && failure.State != BackendDown: // changing the backend would lock the other frontends out
+		return Do("other frontends can use it: compare their [backends] settings and password with those of " + Few(worst.Failing))
+	case len(hints) > 0:
+		return Do(strings.Join(hints, "; also "))
+	case failure.State == BackendRefused:
+		return Do("check the password, and proxyservers and lmtp_admins in its imapd.conf")
+	case failure.State != BackendDown:
+		return Step{}
+	case h.Cause == "not responding" && b.failsAlone(failure):
+		return Do("check whether " + worst.Name + " has reached its maxchild in the backend's cyrus.conf, and the network to the backend")
+	case !worst.Out():
+		return Do("check the network between the backend and those frontends")
 	}
-	if !worst.Out() && failure.State != BackendDown { // changing the backend would lock the other frontends out
-		hints, usual = nil, "other frontends can use it: compare their [backends] settings and password with those of "+Few(worst.Failing)
-	}
-	if failure.Verdict == VerdictSlow {
-		hints, usual = nil, slowAdvice
-	}
-	h.Advice = cmp.Or(strings.Join(hints, "; also "), usual)
-	if failure.Spool != "" {
-		b.explainSpool(h, users)
-	}
-	if h.UnknownServer() {
-		h.What, h.Cause = "is an unknown server", "it is neither registered nor configured, so it gets no password"
-		h.Advice = UnknownServerAdvice(b.Server)
-		if !worst.Out() {
-			h.What += " to " + Few(worst.Failing)
-		}
-	}
-	if advice := FilesAdvice(failure.LastError); advice != "" {
-		h.What, h.Advice = "cannot be reached from "+failure.Node+", which is out of file descriptors", advice
-	}
+	return Do("check that Cyrus is running").On(b.Server).Run("systemctl status cyrus-imapd")
 }
 
 // Finding returns the one finding about a backend's outage, if it has one.
@@ -223,13 +232,12 @@ func (b Backend) Finding() (f Finding, ok bool) {
 		return b.slowFinding(h)
 	}
 
-	next := strings.TrimPrefix(h.Advice+"; then "+h.Command, "; then ")
 	if b.ReplicaOf != "" && b.Mailboxes == 0 && h.State == BackendDown {
-		next += "; if that server is lost: " + SuggestNewReplica(b.Server, b.ReplicaOf)
+		h.Steps = append(h.Steps, When(IfLost, NewReplicaSteps(b.Server, b.ReplicaOf))...)
 	}
 	return Finding{Level: LevelProblem, Kind: "backend", Subject: b.Server, Urgency: h.Urgency, Since: h.Since,
 		Detail: h.What + ": " + h.Cause, Impact: h.Impact, Users: b.Users, Mailboxes: b.Mailboxes, Outage: h.Out(),
-		Next: next}, true
+		Diagnosis: Diagnose(h.Case, b.Server+" "+h.What, h.Steps...)}, true
 }
 
 // Findings returns the Finding of each backend that has one.

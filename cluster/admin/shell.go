@@ -80,7 +80,13 @@ func Count[N int | uint32 | uint64](n N, noun string) string {
 	return fmt.Sprintf("%d %s", n, noun)
 }
 
-// SuggestNewReplica returns the commands that make an empty machine a backend's replica. name may be that of a lost server.
+// NewReplicaSteps make an empty machine a backend's replica. name may be that of a lost server.
+func NewReplicaSteps[S ~string](name, backend S) []Step {
+	return []Step{Run(Suggest("backend token", name, "--replica-of", ShellWord(backend))),
+		Run("murderctl backend join TOKEN").On("a new machine")}
+}
+
+// SuggestNewReplica returns NewReplicaSteps as a sentence.
 func SuggestNewReplica[S ~string](name, backend S) string {
-	return "murderctl backend token " + ShellWord(name) + " --replica-of " + ShellWord(backend) + ", then murderctl backend join TOKEN on a new machine"
+	return Sentence(NewReplicaSteps(name, backend))
 }

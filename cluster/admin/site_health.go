@@ -108,7 +108,7 @@ func (c *siteHealthCache) refresh() {
 	found := c.site.Findings(ctx)
 	wg.Wait()
 
-	c.full = judgeSite(status, found)
+	c.full = judgeSite(status, withoutConsequences(found))
 	c.public = c.full.redacted(func(name string) bool {
 		_, isNode := status.Member(name)
 		return isNode || c.site.IsBackend(name)

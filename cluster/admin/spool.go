@@ -11,7 +11,7 @@ const (
 // frontends have met it.
 func (b Backend) explainSpool(h *BackendHealth, users string) {
 	failure := h.Worst.Failure
-	h.What, h.Advice = "is "+VerdictFailing, failure.Hint
+	h.What, h.Case, h.Steps = "is "+VerdictFailing, "spool-"+failure.Spool, []Step{Do(failure.Hint)}
 
 	switch {
 	case b.Users == 0:

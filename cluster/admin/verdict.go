@@ -56,7 +56,7 @@ func (h BackendHealth) verdict() string {
 	return verdict
 }
 
-const slowAdvice = "on that host, check the load, reverse DNS lookups, and whether the service has reached its maxchild in cyrus.conf"
+const slowAdvice = "check the load, reverse DNS lookups, and whether the service has reached its maxchild in cyrus.conf"
 
 // failsAlone reports whether a service has kept failing while the same frontend reached IMAP or LMTP. When a whole server
 // stops or returns, its services differ only until the next probe.
@@ -76,7 +76,8 @@ func (b Backend) slowFinding(h BackendHealth) (f Finding, ok bool) {
 		}
 		return Finding{Level: LevelNotice, Kind: "backend", Subject: b.Server, Since: s.delay.Since,
 			Detail: "is slow for " + s.Name + ": " + BriefError(s.delay.LastError),
-			Next:   slowAdvice + "; then murderctl backend status " + ShellWord(b.Server)}, true
+			Diagnosis: Diagnose(VerdictSlow, b.Server+" is slow for "+s.Name, Do(slowAdvice).On(b.Server),
+				Run(Suggest("backend status", b.Server)))}, true
 	}
 	return f, false
 }

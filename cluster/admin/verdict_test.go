@@ -13,7 +13,7 @@ func TestMaxchildIsNotBlamedAfterAReturn(t *testing.T) {
 			{Node: "f1", Service: "imap", State: BackendUp, Since: now.Add(-imapUpFor)},
 			{Node: "f1", Service: "lmtp", State: BackendDown, Since: now.Add(-time.Hour), LastAt: now, LastError: "not responding"},
 		}}
-		if advice := b.Health().Advice; strings.Contains(advice, "maxchild") != want {
+		if advice := b.Health().Steps[0].Action; strings.Contains(advice, "maxchild") != want {
 			t.Errorf("IMAP up for %v: %s", imapUpFor, advice)
 		}
 	}

@@ -112,8 +112,9 @@ func inheritedFinding(name mbox.Server) admin.Finding {
 	return admin.Finding{Level: admin.LevelNotice, Kind: "unregistered", Subject: string(name),
 		Detail: "was never registered; it gets the frontends' password because it was in use before an upgrade, " +
 			"migration or restore",
-		Next: "if you do not run this server: " + admin.Suggest("backend withdraw", name) +
-			"; only if you do: " + admin.Suggest("backend add", name)}
+		Diagnosis: admin.Diagnose("inherited", "Server "+string(name)+" was never registered",
+			admin.Run(admin.Suggest("backend withdraw", name)).When("if you do not run this server"),
+			admin.Run(admin.Suggest("backend add", name)).When("only if you do"))}
 }
 
 // withdraw makes an inherited server unknown.

@@ -142,7 +142,8 @@ func (p *leavePlan) noteLocked(v *fsm.View, ns mbox.Namespace) {
 	}
 	if len(users) > 0 {
 		p.Notes = append(p.Notes, fmt.Sprintf("Locked users can log in to %s directly. To prevent that, run there, with the service names of its cyrus.conf: "+
-			`for user in %s; do cyrus cyr_deny -s 'imap*,pop*,sieve*,http*,nntp*' -- "$user"; done`, p.name, strings.Join(users, " ")))
+			"for user in %s; do %s; done", p.name, strings.Join(users, " "),
+			admin.CyrusCommand("cyr_deny", `-s 'imap*,pop*,sieve*,http*,nntp*' -- "$user"`)))
 	}
 }
 

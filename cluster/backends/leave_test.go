@@ -71,7 +71,7 @@ func TestLeaveNamesLockedUsers(t *testing.T) {
 	}
 
 	p, err := r.prepareLeave(t.Context(), "be1")
-	if err != nil || !strings.Contains(admin.Printable(strings.Join(p.Notes, " ")), `for user in a; do cyrus cyr_deny -s 'imap*,`) {
+	if err != nil || !strings.Contains(admin.Printable(strings.Join(p.Notes, " ")), "for user in a; do "+admin.CyrusCommand("cyr_deny", "-s 'imap*,")) {
 		t.Errorf("got %q, %v", p.Notes, err)
 	}
 }

@@ -23,8 +23,9 @@ func (r *Registry) renewalFindings() (list []admin.Finding) {
 			list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "certificate", Subject: string(b.Name),
 				Detail: "its registered certificate is short-lived, and a renewed one would be refused, " +
 					"which stops its mail service",
-				Next: "if it is renewed automatically, trust its CA instead: " +
-					"see docs/guides/certificates.md#renew-a-backends-certificate"})
+				Diagnosis: admin.Diagnose("short-lived", "A renewed certificate of "+string(b.Name)+" would be refused",
+					admin.Do("trust its CA instead").See("docs/guides/certificates.md#renew-a-backends-certificate").
+						When("if it is renewed automatically"))})
 		}
 	}
 	return list

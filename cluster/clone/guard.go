@@ -152,7 +152,8 @@ func (g *Guard) findings() (list []admin.Finding) {
 		f := admin.Finding{
 			Level: admin.LevelProblem, Kind: "clone", Subject: node,
 			Detail: fmt.Sprintf("node %s runs at %s; a copy of it at %s was refused %s ago", node, s.original, s.clone, time.Since(s.at).Round(time.Second)),
-			Next:   "on the copy: stop murderd and empty its data directory",
+			Diagnosis: admin.Diagnose("refused", "Node "+node+" was cloned",
+				admin.Do("stop murderd and empty its data directory").On("the copy")),
 		}
 		if time.Since(s.at) > problemFor {
 			f.Level = admin.LevelNotice

@@ -106,7 +106,9 @@ func viewBackends(list admin.BackendList) (views []backendView) {
 func (c *Console) backendTrouble(b backendView, findings []admin.Finding) trouble {
 	h := b.Verdict
 	t := trouble{Urgency: h.Urgency, Kind: "backend", Subject: b.Server, Count: 1, Since: h.Since, Users: b.Users,
-		Title: b.Server + " " + h.What, Impact: h.Impact, Advice: h.Advice, Command: h.Command}
+		Title: b.Server + " " + h.What, Impact: h.Impact}
+	own, _ := b.Finding()
+	t.Steps = own.Steps
 	t.Detail = fmt.Sprintf("%s fails from %d of %s", h.Worst.Name, len(h.Worst.Failing), count(h.Worst.Tried(), "frontend", "frontends"))
 	if !h.Since.IsZero() {
 		t.Detail += " since " + c.when(h.Since)
@@ -114,8 +116,13 @@ func (c *Console) backendTrouble(b backendView, findings []admin.Finding) troubl
 	t.Detail += ": " + sentence(h.Cause)
 
 	for _, f := range findings {
+		if f.PartOf == b.Server || f.Kind == "node" && f.CausedBy == b.Server {
+			t.Detail += " " + f.Title + ": " + sentence(f.Detail)
+		}
+	}
+	for _, f := range admin.WithoutRepeats(findings) {
 		if f.Outage && f.Subject == b.Server && h.Out() {
-			t.Impact, t.Failover = f.Impact, f.Failover
+			t.Urgency, t.Impact, t.Steps = f.Urgency, f.Impact, f.Steps
 		}
 	}
 	return t

@@ -43,7 +43,8 @@ func TestDeadCoordinatorIsTheHeadline(t *testing.T) {
 	s.status.VotersUp = 2
 	s.status.Nodes = append(s.status.Nodes, admin.NodeStatus{ID: "c2", Role: "coordinator", Suffrage: "voter", Error: "connection refused"})
 	s.findings = []admin.Finding{{Urgency: admin.UrgencyToday, Kind: "quorum"},
-		{Urgency: admin.UrgencyToday, Kind: "node", Subject: "c2", Impact: "Mail is not affected. One more failure stops folder changes."}}
+		{Urgency: admin.UrgencyToday, Kind: "node", Subject: "c2", Diagnosis: admin.Diagnose("down", "Coordinator c2 is down"),
+			Impact: "Mail is not affected. One more failure stops folder changes."}}
 	wantAll(t, s.page("/"), "<h1>Coordinator c2 is down. Mail is not affected. One more failure stops folder changes.</h1>", "<title>(1) ")
 }
 
@@ -115,14 +116,21 @@ func TestJoinedFindingsCountEachSubjectOnce(t *testing.T) {
 
 func TestOnlyWholeCommandsAreOfferedForCopying(t *testing.T) {
 	t.Parallel()
-	for next, want := range map[string]bool{
-		"murderctl mailbox resolve " + admin.ShellWord("user.o'neil and, co") + " --holder BACKEND": true,
-		"murderctl node remove c2, then empty its data directory":                                   false,
-		"murderctl user test NAME queries it again":                                                 false,
-		"on it: systemctl status murderd":                                                           false,
+	for _, c := range []struct {
+		d        admin.Diagnosis
+		text     string
+		commands int
+	}{
+		{admin.Diagnose("a", "A", admin.Run("df").On("c2"), admin.Do("wait"), admin.Run("du").When("if it is full")), "If it is full:", 2},
+		{admin.Diagnose("b", "B", admin.Do("set backup.dir")), "Next: set backup.dir", 0},
+		{admin.Diagnosis{Next: "murderctl node remove c2, then empty it"}, "Next: murderctl node remove c2, then", 0},
 	} {
-		if isCommand(next) != want {
-			t.Errorf("%q: got %v", next, !want)
+		s := newSite(t, false)
+		s.findings = []admin.Finding{{Urgency: admin.UrgencyNote, Kind: "disk", Subject: "c2", Diagnosis: c.d}}
+		_, list, _ := strings.Cut(s.page("/"), `<ul class="todo">`)
+		list, _, _ = strings.Cut(list, "</ul>")
+		if !strings.Contains(list, c.text) || strings.Count(list, `class="run"`) != c.commands {
+			t.Errorf("want %q and %d commands: %s", c.text, c.commands, list)
 		}
 	}
 }
@@ -135,7 +143,8 @@ func TestNamesStayText(t *testing.T) {
 	} {
 		s := newSite(t, true)
 		s.mailboxes = []admin.Mailbox{{Name: name, ACL: name + "\tlr\t"}, {Name: "other"}}
-		s.findings = []admin.Finding{{Urgency: admin.UrgencyNow, Kind: "transfer", Subject: name, Detail: name, Next: "murderctl x " + admin.ShellWord(name)}}
+		s.findings = []admin.Finding{{Urgency: admin.UrgencyNow, Kind: "transfer", Subject: name, Detail: name,
+			Diagnosis: admin.Diagnose("stuck", name, admin.Do(name).On(name).Run("murderctl x "+admin.ShellWord(name)))}}
 		s.sessions = []admin.Session{{ID: name, User: name, Mailbox: name, Command: name}}
 		s.events = []admin.SiteEvent{{Kind: admin.EventMailbox, Subject: name, By: name}}
 		s.plan = move.PlanStatus{Title: name, Running: 1, Moves: []move.Status{{Mailbox: mbox.Name(name), Error: name}}}

@@ -108,5 +108,7 @@ func (s *Service) findings() []admin.Finding {
 	return []admin.Finding{{Level: admin.LevelProblem, Kind: "slow-disk", Subject: s.host.ID,
 		Detail: fmt.Sprintf("the disk is slow: a flush in %s takes %s", s.node.LogDir, flush.Round(time.Millisecond)),
 		Impact: "Folder changes that need this coordinator are delayed.",
-		Next:   "on that host, check the kernel log and other I/O load; then murderctl node check-disk"}}
+		Diagnosis: admin.Diagnose(admin.VerdictSlow, "The disk of "+s.host.ID+" is slow",
+			admin.Do("check the kernel log and other I/O load").On(s.host.ID),
+			admin.Run("murderctl node check-disk").On(s.host.ID))}}
 }

@@ -274,15 +274,17 @@ func (r *Runner) findings() (list []admin.Finding) {
 		return nil
 	}
 	for j := range r.host.State().Jobs {
-		problem := func(format string, args ...any) {
+		problem := func(verdict, format string, args ...any) {
 			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "job", Subject: fmt.Sprint(j.ID),
-				Detail: j.Title + ": " + fmt.Sprintf(format, args...), Next: fmt.Sprint(r.kinds[j.Kind].Inspect, " ", j.ID)})
+				Detail: j.Title + ": " + fmt.Sprintf(format, args...),
+				Diagnosis: admin.Diagnose(verdict, fmt.Sprintf("Job %d has %s", j.ID, verdict),
+					admin.Run(fmt.Sprint(r.kinds[j.Kind].Inspect, " ", j.ID)))})
 		}
 		if failed := j.Items[fsm.ItemFailed]; failed > 0 && j.State != fsm.JobRemoved {
-			problem("%d of %d items have failed", failed, j.Len())
+			problem("failed", "%d of %d items have failed", failed, j.Len())
 		}
 		if j.State == fsm.JobRunning && j.Pending() > 0 && term.LeaseClock() > max(j.Updated, j.NextStart)+millis(stalledAfter) {
-			problem("no item has run for more than an hour")
+			problem("stalled", "no item has run for more than an hour")
 		}
 	}
 	return list

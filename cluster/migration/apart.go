@@ -14,7 +14,10 @@ import (
 // operator knows, so until he has said whose map counts the master is not corrected.
 const settingApart = fsm.SettingMigration + "-apart"
 
-const nextApart = "murderctl migrate rollback --accept-old keeps the old master's map; murderctl migrate takeover replaces it with this cluster's"
+var apartSteps = []admin.Step{
+	admin.Run("murderctl migrate rollback --accept-old").When("to keep the old master's map"),
+	admin.Run("murderctl migrate takeover").When("to replace it with this cluster's"),
+}
 
 // apart reports whether the old master has worked without this cluster since the phase began.
 func (p Phase) apart(v *fsm.View) bool {
@@ -88,6 +91,6 @@ func (g *Gate) differs() int {
 // undecided forbids what needs to know whose map counts.
 func (g *Gate) undecided(p *plan) {
 	if p.from.apart(g.Copy.View()) {
-		p.against(admin.ObstacleStop, p.from.Master, nextApart, "the old master ran without this cluster and changed %s", admin.Count(g.differs(), "mailbox"))
+		p.against(admin.ObstacleStop, p.from.Master, admin.Sentence(apartSteps), "the old master ran without this cluster and changed %s", admin.Count(g.differs(), "mailbox"))
 	}
 }

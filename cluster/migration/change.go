@@ -155,7 +155,7 @@ func (g *Gate) planFollow(ctx context.Context, p *plan, req admin.MigrationReque
 			p.say("the old master's map is accepted as it is, although %v", err)
 			p.carryOut = func(context.Context) error { return g.end(p) }
 		default:
-			return outcome.Refuse("this cluster already follows the old master, but %v: %s", err, nextShrunk)
+			return outcome.Refuse("this cluster already follows the old master, but %v: %s", err, admin.Sentence(shrunkSteps))
 		}
 		return nil
 	case admin.PhaseLead:

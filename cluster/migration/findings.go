@@ -29,14 +29,17 @@ func (g *Gate) Findings() (list []admin.Finding) {
 	g.mu.Lock()
 	lost := g.lost
 	g.mu.Unlock()
-	add := func(level, subject, next, format string, args ...any) {
-		list = append(list, admin.Finding{Level: level, Kind: findingKind, Subject: subject, Next: next, Detail: fmt.Sprintf(format, args...)})
+	add := func(level, subject string, d admin.Diagnosis, format string, args ...any) {
+		list = append(list, admin.Finding{Level: level, Kind: findingKind, Subject: subject, Diagnosis: d, Detail: fmt.Sprintf(format, args...)})
 	}
 	urgent := func() { list[len(list)-1].Urgency = admin.UrgencyNow }
 	away := !lost.IsZero() && time.Since(lost) > alarmAfter
 	for _, b := range s.Backends {
 		if b.SignOnProblem != "" && g.Phase().Decides() {
-			add(admin.LevelProblem, b.Server, nextSignOn, "it cannot authenticate to this cluster, so it could not create or move mailboxes after the switch (%s)", b.SignOnProblem)
+			add(admin.LevelProblem, b.Server,
+				admin.Diagnose("login-fails", b.Server+" cannot authenticate to this cluster",
+					admin.Do(nextSignOn)),
+				"it cannot authenticate to this cluster, so it could not create or move mailboxes after the switch (%s)", b.SignOnProblem)
 		}
 	}
 	switch s.Phase {
@@ -46,41 +49,59 @@ func (g *Gate) Findings() (list []admin.Finding) {
 			lost, away = time.Now().Add(-s.Late), true
 		}
 		if err := g.lostMap(); err != nil {
-			add(admin.LevelProblem, s.Master, nextShrunk, "the old master is authoritative but has lost its map: mailboxes cannot be created, moved or shared (%v)", err)
+			add(admin.LevelProblem, s.Master,
+				admin.Diagnose("map-lost", "The old master has lost its map", shrunkSteps...),
+				"the old master is authoritative but has lost its map: mailboxes cannot be created, moved or shared (%v)", err)
 			urgent()
 		} else if away {
-			add(admin.LevelProblem, s.Master, "restart the old master; if it is permanently lost: murderctl migrate takeover --old-is-gone",
+			add(admin.LevelProblem, s.Master,
+				admin.Diagnose("master-down", "The old master is down", admin.Do("restart the old master"),
+					admin.Run("murderctl migrate takeover --old-is-gone").When("if it is permanently lost")),
 				"the old master is authoritative but has not been followed for %s: mailboxes cannot be created, moved or shared (%s)", time.Since(lost).Round(time.Second), s.Problem)
 			urgent()
 		}
 		for _, b := range s.Backends {
 			if b.Refused.Count > 0 {
-				add(admin.LevelNotice, b.Server, "murderctl migrate status", "%d of its writes would be refused if this cluster were authoritative, most recently for %s", b.Refused.Count, b.Names[len(b.Names)-1])
+				add(admin.LevelNotice, b.Server,
+					admin.Diagnose("would-refuse", "Writes of "+b.Server+" would be refused",
+						admin.Run("murderctl migrate status")),
+					"%d of its writes would be refused if this cluster were authoritative, most recently for %s", b.Refused.Count, b.Names[len(b.Names)-1])
 			}
 		}
 	case admin.PhaseLead:
 		apart := g.Phase().apart(g.Copy.View())
 		if apart {
-			add(admin.LevelProblem, s.Master, nextApart, "the old master ran without this cluster and changed %s", admin.Count(g.differs(), "mailbox"))
+			add(admin.LevelProblem, s.Master,
+				admin.Diagnose("apart", "The old master has run without this cluster", apartSteps...),
+				"the old master ran without this cluster and changed %s", admin.Count(g.differs(), "mailbox"))
 		}
 		owes := s.Owed > 0 && time.Since(s.OwedSince) > alarmAfter && !apart
 		behind, all := g.behindFrontends()
 		names := strings.Join(behind, ", ")
 		switch {
 		case names != "" && (owes || !lost.IsZero() && time.Since(lost) > frontendsAfter):
-			add(admin.LevelProblem, names, "start the old master, or switch the Cyrus frontends to this cluster: "+nextFrontend,
+			add(admin.LevelProblem, names,
+				admin.Diagnose("frontends-behind", "The old master is out of date",
+					admin.Do("start the old master, or switch the Cyrus frontends to this cluster: "+nextFrontend)),
 				"still follows the old master, which is out of date: it bounces mail for new users (%s)", orElse(s.Problem, "it does not respond"))
 			urgent()
 		case all && (away || owes):
-			add(admin.LevelNotice, s.Master, "start the old master if you may need to roll back",
+			add(admin.LevelNotice, s.Master,
+				admin.Diagnose("master-unused", "The old master is out of date",
+					admin.Do("start the old master if you may need to roll back")),
 				"the old master is out of date for %d names; all frontends follow this cluster (%s)", s.Owed, orElse(s.Problem, "it does not respond"))
 		case away || owes:
-			add(admin.LevelProblem, s.Master, "start the old master, or switch Cyrus frontends to this cluster: set mupdate_server, then send SIGHUP",
+			add(admin.LevelProblem, s.Master,
+				admin.Diagnose("master-behind", "The old master is out of date",
+					admin.Do("start the old master, or switch Cyrus frontends to this cluster: set mupdate_server, then send SIGHUP")),
 				"the old master is out of date for %d names: Cyrus frontends that still follow it bounce mail for new users (%s)", s.Owed, orElse(s.Problem, "it does not respond"))
 		}
 		for _, b := range s.Backends {
 			if b.Direct.Count > 0 && time.Since(b.Direct.Last) < directLately {
-				add(admin.LevelNotice, b.Server, "switch its writes to this cluster: see murderctl migrate status", "it still writes directly to the old master, most recently %s ago", time.Since(b.Direct.Last).Round(time.Second))
+				add(admin.LevelNotice, b.Server,
+					admin.Diagnose("direct", b.Server+" still writes to the old master",
+						admin.Do("switch its writes to this cluster, as this shows").Run("murderctl migrate status")),
+					"it still writes directly to the old master, most recently %s ago", time.Since(b.Direct.Last).Round(time.Second))
 			}
 		}
 	}
@@ -101,7 +122,9 @@ func abandonedReservations(v *fsm.View) []admin.Finding {
 		e, _ := v.Get(h.Name)
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: findingKind, Subject: string(h.Name),
 			Detail: fmt.Sprintf("has been reserved at the old master for %s; its creation may have been interrupted", age.Round(time.Second)),
-			Next:   fmt.Sprintf("check on %s; if it is not there: %s", e.Location.Server(), admin.Suggest("mailbox release", h.Name))})
+			Diagnosis: admin.Diagnose("reserved", string(h.Name)+" stays reserved",
+				admin.Do("look for the mailbox").On(string(e.Location.Server())),
+				admin.Run(admin.Suggest("mailbox release", h.Name)).When("if it is not there"))})
 	}
 	return list
 }

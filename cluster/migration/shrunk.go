@@ -18,7 +18,12 @@ import (
 // again bit by bit: only when hardly anything is missing it is the map of before.
 const settingShrunk = fsm.SettingMigration + "-shrunk"
 
-const nextShrunk = "restore its mailboxes.db and restart it; or run murderctl migrate takeover --old-is-gone to make this cluster authoritative and send it this map; or run murderctl migrate follow --allow-shrink to accept its map as it is"
+var shrunkSteps = []admin.Step{
+	admin.Do("restore its mailboxes.db and restart it"),
+	admin.Run("murderctl migrate takeover --old-is-gone").
+		When("or to make this cluster authoritative and send it this map"),
+	admin.Run("murderctl migrate follow --allow-shrink").When("or to accept its map as it is"),
+}
 
 // mostly refuses a map that lacks more than a part of our records.
 func mostly(missing, part int, v *fsm.View) error {

@@ -101,10 +101,10 @@ func (g *Gate) Status() admin.MigrationStatus {
 		}
 	}
 	if g.phase.Name == admin.PhaseFollow && g.shrunk != nil {
-		s.Problem = fmt.Sprintf("%v: %s", g.shrunk, nextShrunk)
+		s.Problem = fmt.Sprintf("%v: %s", g.shrunk, admin.Sentence(shrunkSteps))
 	}
 	if s.Problem == "" && g.phase.apart(v) {
-		s.Problem = fmt.Sprintf("the old master ran without this cluster and changed %s: %s", admin.Count(g.differ, "mailbox"), nextApart)
+		s.Problem = fmt.Sprintf("the old master ran without this cluster and changed %s: %s", admin.Count(g.differ, "mailbox"), admin.Sentence(apartSteps))
 	}
 	for _, d := range g.debts {
 		if d.owed && (s.OwedSince.IsZero() || d.begun.Before(s.OwedSince)) {

@@ -10,7 +10,7 @@ import (
 // times that people read do.
 const clockAlarm = 5 * time.Second
 
-const setClock = "on that host, check timedatectl status and enable chrony or systemd-timesyncd, then run murderctl doctor"
+const setClock = "enable chrony or systemd-timesyncd, and check the result"
 
 // clocks finds those that differ from a majority's.
 func (f *finder) clocks(nodes []admin.NodeStatus) {
@@ -29,7 +29,10 @@ func (f *finder) clocks(nodes []admin.NodeStatus) {
 		}
 	}
 	if len(wrong) > 0 && agree <= len(wrong) {
-		f.problem("clock", "", "on each node: timedatectl status", "the nodes' clocks differ by up to %v, and there is no majority to determine which is correct", last-first)
+		f.problem("clock", "",
+			admin.Diagnose("differ", "The nodes' clocks differ",
+				admin.Run("timedatectl status").On("each node")),
+			"the nodes' clocks differ by up to %v, and there is no majority to determine which is correct", last-first)
 		return
 	}
 	for _, m := range wrong {
@@ -37,7 +40,10 @@ func (f *finder) clocks(nodes []admin.NodeStatus) {
 		if by < 0 {
 			way, by = "behind", -by
 		}
-		f.problem("clock", m.ID, setClock, "its clock is %v %s those of the other nodes: certificates and tokens may be refused, and times in the history are wrong", by, way)
+		f.problem("clock", m.ID,
+			admin.Diagnose("wrong", "The clock of "+m.ID+" is wrong",
+				admin.Do(setClock).On(m.ID).Run("timedatectl status")),
+			"its clock is %v %s those of the other nodes: certificates and tokens may be refused, and times in the history are wrong", by, way)
 	}
 }
 

@@ -16,11 +16,12 @@ type site struct {
 	backends   []string // that hold mailboxes
 	replicated []string // backends that have a replica
 	fenced     []string
-	migrating  bool // Cyrus's own frontends may still serve all users
+	agents     map[string][]string // the backends on each agent's host
+	migrating  bool                // Cyrus's own frontends may still serve all users
 }
 
 func siteOf(status admin.Status, v *fsm.View) site {
-	s := site{Status: status, migrating: isMigrating(v)}
+	s := site{Status: status, agents: backendsOfAgents(v), migrating: isMigrating(v)}
 	for c := range v.Servers {
 		if !v.Standby(c.Server) {
 			s.backends = append(s.backends, string(c.Server))
@@ -52,6 +53,7 @@ func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 		slices.ContainsFunc(s.Nodes, func(m admin.NodeStatus) bool { return m.Error != "" && (m.Role == "agent" || m.ServesMail()) })
 
 	var lost []string
+	noSpare := slices.IndexFunc(list, func(f admin.Finding) bool { return f.Verdict == noSpareVoter })
 	for i, f := range list {
 		m, _ := s.Member(f.Subject)
 		if f.Kind == "node" && inOtherCluster(m) {
@@ -68,17 +70,26 @@ func (s site) withImpacts(list []admin.Finding) []admin.Finding {
 		if m.Role == "coordinator" {
 			lost = append(lost, m.ID)
 		}
+		if noSpare >= 0 && m.Suffrage == "voter" { // the impact has said it
+			list[noSpare].CausedBy = m.ID
+		}
 	}
+	s.blameHosts(list)
 
 	if s.VotersUp < s.Quorum && s.Leader == "" && slices.ContainsFunc(s.Nodes, s.relays) {
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replica", Urgency: admin.UrgencyNow,
 			Detail: "replication through the coordinators has stopped, unless a majority of them works out of this node's reach: there is no quorum",
-			Impact: "New mail on " + admin.Few(s.replicated) + " is not replicated.", Next: "restore the quorum; replication then resumes automatically"})
+			Impact: "New mail on " + admin.Few(s.replicated) + " is not replicated.",
+			Diagnosis: admin.Diagnose("no-quorum", "Replication needs a quorum",
+				admin.Do("restore the quorum; replication then resumes automatically"))})
 	}
 	if exposed := s.withoutAgent(); len(lost) > 0 && len(exposed) > 0 && s.VotersUp >= s.Quorum {
 		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "agent",
 			Detail: "no agent is known for " + admin.Few(exposed) + ": folder changes there can stall or fail while mupdate_server leads to " + admin.Few(lost),
-			Next:   "for a long outage, take its address out of mupdate_server; an agent on each backend prevents this: see docs/reference/backend-manual-setup.md#add-agents-to-a-running-site"})
+			Diagnosis: admin.Diagnose("none", "Agents would protect backends from a failed coordinator",
+				admin.Do("take its address out of mupdate_server").When("for a long outage"),
+				admin.Do("run an agent on each backend").When("to prevent this").
+					See("docs/reference/backend-manual-setup.md#add-agents-to-a-running-site"))})
 	}
 	return append(s.lostZones(list), list...)
 }

@@ -23,14 +23,20 @@ func (f *finder) keys(k *admin.Keys) {
 		for _, w := range k.Waits {
 			who = append(who, fmt.Sprintf("%s (%s)", w.Node, w.Why))
 		}
-		f.problem("certificate", "", rotateKeys, "key rotation is in progress, at step %q%s", k.Step, waiting(who))
+		f.problem("certificate", "",
+			admin.Diagnose("rotating", "A key rotation is unfinished", admin.Run(rotateKeys)),
+			"key rotation is in progress, at step %q%s", k.Step, waiting(who))
 		return
 	}
 	switch left := k.Expires.Sub(f.now); {
 	case left < 0:
-		f.problem("certificate", "", rotateKeys, "the cluster CA expired on %s: nodes of old versions refuse each other", k.Expires.Format(time.DateOnly))
+		f.problem("certificate", "",
+			admin.Diagnose("ca-expired", "The cluster CA has expired", admin.Run(rotateKeys)),
+			"the cluster CA expired on %s: nodes of old versions refuse each other", k.Expires.Format(time.DateOnly))
 	case left < authorityAlarm:
-		f.problem("certificate", "", rotateKeys, "the cluster CA expires in %d days, on %s", int(left.Hours()/24), k.Expires.Format(time.DateOnly))
+		f.problem("certificate", "",
+			admin.Diagnose("ca-expiring", "The cluster CA expires soon", admin.Run(rotateKeys)),
+			"the cluster CA expires in %d days, on %s", int(left.Hours()/24), k.Expires.Format(time.DateOnly))
 	}
 }
 

@@ -53,18 +53,24 @@ func (f *finder) missing(v *fsm.View) {
 		if brake.Engaged(v, server) {
 			effect += ", and it gets no new users"
 		}
-		word, names := admin.ShellWord(server), someNames(namesOf(missing[server]))
+		forget, names := admin.Run(admin.Suggest("backend forget", server)), someNames(namesOf(missing[server]))
 		if v.Fenced(server) {
-			f.problem("missing", string(server), "murderctl backend return "+word+"; if its disks are lost: murderctl backend forget "+word,
+			f.problem("missing", string(server),
+				admin.Diagnose("not-replicated", string(server)+" lacks some of its mailboxes",
+					admin.Run(admin.Suggest("backend return", server)), forget.When("if its disks are lost")),
 				"has failed over, and its replica lacked %s (%s): their mail is deferred", admin.Count(len(missing[server]), "mailbox"), names)
 		} else {
 			f.problem("missing", string(server),
-				"mount or restore its data, then murderctl backend resync "+word+"; if the mailboxes are gone: murderctl backend forget "+word,
+				admin.Diagnose("absent", string(server)+" lacks some of its mailboxes",
+					admin.Do("mount or restore its data").See("docs/runbooks/conflicts.md#missing-mailboxes"),
+					resync(server), forget.When("if the mailboxes are gone")),
 				"lacks %d of its %s (%s): %s", len(missing[server]), admin.Count(records, "mailbox"), names, effect)
 		}
 		f.list[len(f.list)-1].Mailboxes = len(missing[server])
 	}
 }
+
+func resync(server mbox.Server) admin.Step { return admin.Run(admin.Suggest("backend resync", server)) }
 
 // namesByServer collects each name once for each server.
 type namesByServer map[mbox.Server]map[mbox.Name]bool
@@ -118,31 +124,42 @@ func (f *finder) losses(v *fsm.View) {
 			foreign.add(from, e.Name)
 		}
 	}
-	resync := func(server mbox.Server) string { return "murderctl backend resync " + admin.ShellWord(server) }
 	for server, names := range pushed.sorted {
-		f.notice("removed", string(server), "if it still has them: "+resync(server),
+		f.notice("removed", string(server),
+			admin.Diagnose("by-push", "A push has removed records of "+string(server),
+				resync(server).When("if it still has them")),
 			"a push lacked %s, now removed from the map (%s)", admin.Count(len(names), "mailbox"), someNames(names))
 	}
 	for server, names := range restored.sorted {
-		f.notice("removed", string(server), resync(server),
+		f.notice("removed", string(server),
+			admin.Diagnose("by-restore", "A restore has removed records of "+string(server), resync(server)),
 			"a backup restore removed %d of its records (%s): they are hidden and their mail bounces until it pushes", len(names), someNames(names))
 	}
 	for server, names := range foreign.sorted {
-		f.notice("clone", string(server), "if one of them is a clone, stop it, then "+resync(server),
+		f.notice("clone", string(server),
+			admin.Diagnose("suspected", string(server)+" may have a clone",
+				admin.Do("stop it").When("if one of them is a clone"), resync(server)),
 			"writes to the map from several addresses (%s) and deleted %d inboxes (%s): their mail bounces",
 			strings.Join(slices.Sorted(maps.Keys(writers()[server])), ", "), len(names), someNames(names))
 	}
 	for server, names := range rights.sorted {
-		f.notice("acl", string(server), "if it was restored from a backup, revoked rights are back: check them with listacl in cyradm",
+		f.notice("acl", string(server),
+			admin.Diagnose("changed", string(server)+" had other ACLs than the map",
+				admin.Do("revoked rights are back: check them with listacl in cyradm").
+					When("if it was restored from a backup")),
 			"had other ACLs than the map for %s (%s), and the map has taken them", admin.Count(len(names), "mailbox"), someNames(names))
 	}
 	for server, names := range last.sorted {
-		f.notice("leftover", string(server), "keep them; to use them: "+resync(server)+", then resolve the conflicts",
+		f.notice("leftover", string(server),
+			admin.Diagnose("last-copies", string(server)+" may have the only copies of mailboxes",
+				admin.Do("keep them"), resync(server).When("to use them"), admin.Do("resolve the conflicts")),
 			"may have the only copies of %s missing on other backends (%s)", admin.Count(len(names), "mailbox"), someNames(names))
 	}
 	for server, names := range stale.sorted {
 		f.notice("leftover", string(server),
-			"check its servername; to free the disk space: "+admin.Suggest("mailbox delete-copy", names[0], "--at", admin.ShellWord(server)),
+			admin.Diagnose("stale", string(server)+" keeps stale copies", admin.Do("check its servername"),
+				admin.Run(admin.Suggest("mailbox delete-copy", names[0], "--at", admin.ShellWord(server))).
+					When("to free the disk space")),
 			"keeps stale copies of %s that the map has on other backends (%s)", admin.Count(len(names), "mailbox"), someNames(names))
 	}
 }

@@ -15,7 +15,7 @@ func TestAdviceWhenOutOfFiles(t *testing.T) {
 		"Too many open files": "Cyrus", // its own shortage
 	} {
 		outage, _ := admin.Backend{Server: "be1", Services: []admin.BackendStatus{{Node: "f1", Service: "imap", State: admin.BackendDown, LastError: text}}}.Finding()
-		own := ofNodes([]admin.NodeStatus{{Findings: []admin.Finding{{Detail: text, Next: "check Cyrus"}}}}, nil)
+		own := ofNodes([]admin.NodeStatus{{Findings: []admin.Finding{{Detail: text, Diagnosis: admin.Diagnosis{Next: "check Cyrus"}}}}}, nil)
 		for _, f := range append(own, outage) {
 			if !strings.Contains(f.Next, want) || want != "Cyrus" && strings.Contains(f.Next, "Cyrus") {
 				t.Errorf("%s: %s", f.Detail, f.Next)

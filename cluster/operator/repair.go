@@ -131,7 +131,8 @@ func (r *repair) decideResolve() error {
 	case len(claims) == 0 && !moving && want == holder:
 		return outcome.Refuse("only %s claims %s: there is nothing to resolve", holder, r.name)
 	case len(claims) == 0 && !moving:
-		return outcome.Refuse("%s does not claim mailbox %s, which %s holds: run ctl_mboxlist -m there, or remove the record", want, r.name, holder)
+		return outcome.Refuse("%s does not claim mailbox %s, which %s holds: run %s there, or remove the record",
+			want, r.name, holder, admin.CyrusCommand("ctl_mboxlist", "-m"))
 	case want == holder && moving:
 		if hold.SourceDropped && !r.req.Force {
 			return outcome.Refuse("%s dropped its copy of %s during a move: specify the server that it moved to, or use --force", holder, r.name)
@@ -263,7 +264,8 @@ func (r *repair) decideRestore() error {
 	case r.cur.State != mbox.Absent:
 		return outcome.Refuse("%s exists at %s: nothing to restore", r.name, r.cur.Location)
 	case !ok:
-		return outcome.Refuse("there is no deleted record of %s: records can be restored for one week; if a backend has the mailbox, run ctl_mboxlist -m there, or change its ACL there if it is a stale copy", r.name)
+		return outcome.Refuse("there is no deleted record of %s: records can be restored for one week; if a backend has the mailbox, run %s there, or change its ACL there if it is a stale copy",
+			r.name, admin.CyrusCommand("ctl_mboxlist", "-m"))
 	case t.State != mbox.Active:
 		return outcome.Refuse("%s was never active: it had been reserved at %s", r.name, t.Location)
 	}

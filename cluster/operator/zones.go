@@ -2,7 +2,6 @@ package operator
 
 import (
 	"slices"
-	"strings"
 
 	"murder/cluster/admin"
 )
@@ -22,22 +21,41 @@ func (f *finder) zones(s admin.Status) {
 
 	for _, z := range s.Zones {
 		if voters[z.Name] > 0 && s.Voters-voters[z.Name] < s.Quorum {
-			f.notice("zone", z.Name, "spread the voters over three zones: see docs/guides/zones.md",
+			f.notice("zone", z.Name,
+				admin.Diagnose("holds-quorum", "Zone "+z.Name+" is a single point of failure",
+					admin.Do("spread the voters over three zones").See("docs/guides/zones.md")),
 				"holds %d of %d voters: its loss would cost the quorum", voters[z.Name], s.Voters)
 		}
 		if frontends[z.Name] > 0 && len(frontends) == 1 {
-			f.notice("zone", z.Name, "add a frontend in another zone", "holds all frontends: its loss would stop logins and deliveries")
+			f.notice("zone", z.Name,
+				admin.Diagnose("holds-frontends", "Zone "+z.Name+" is a single point of failure",
+					admin.Do("add a frontend in another zone")),
+				"holds all frontends: its loss would stop logins and deliveries")
 		}
 		if len(z.LosesPairs) > 0 {
-			f.notice("zone", z.Name, "keep each replica in another zone than its backend: see docs/guides/replicas.md",
+			f.notice("zone", z.Name,
+				admin.Diagnose("holds-pair", "Zone "+z.Name+" is a single point of failure",
+					admin.Do("keep each replica in another zone than its backend").See("docs/guides/replicas.md")),
 				"holds both servers of a pair: after its loss, %s could not fail over", admin.Few(z.LosesPairs))
 		}
 	}
 
 	if len(s.Unzoned) > 0 {
-		f.notice("zone", "", "set node.zone on a node and restart it; for a backend: murderctl backend set BACKEND --zone ZONE",
+		f.notice("zone", "",
+			admin.Diagnose("unset", "Some hosts have no zone", zoneSteps(s)...),
 			"no zone is known for %s: the loss of a zone may cost more than status shows", admin.Few(s.Unzoned))
 	}
+}
+
+func zoneSteps(s admin.Status) (steps []admin.Step) {
+	for _, host := range s.Unzoned[:min(len(s.Unzoned), 4)] { // the most that admin.Few names
+		step := admin.Run(admin.Suggest("backend set", host, "--zone ZONE"))
+		if m, isNode := s.Member(host); isNode && m.Zone == "" {
+			step = admin.Do("set node.zone, and restart murderd").On(host)
+		}
+		steps = append(steps, step)
+	}
+	return steps
 }
 
 // lostZones advises one failover for a zone in which nothing responds, if found offers one for any of its backends.
@@ -45,7 +63,7 @@ func (s site) lostZones(found []admin.Finding) (list []admin.Finding) {
 	down, offered := make(map[string]bool), make(map[string]bool)
 	for _, f := range found {
 		if f.Outage {
-			down[f.Subject], offered[f.Subject] = strings.HasPrefix(f.Detail, "is down:"), f.Failover.Command != ""
+			down[f.Subject], offered[f.Subject] = f.Verdict == admin.VerdictDown, f.Failover.Command != ""
 		}
 	}
 
@@ -58,8 +76,10 @@ func (s site) lostZones(found []admin.Finding) (list []admin.Finding) {
 		}
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "zone-down", Subject: z.Name, Urgency: admin.UrgencyNow,
 			Detail: "no node or backend in this zone responds: see docs/runbooks/data-centre.md",
-			Next: "the zone may only be disconnected, so first power its servers off; then run on a coordinator: " +
-				"murderctl backend fail-over --zone " + admin.ShellWord(z.Name) + " --is-off"})
+			Diagnosis: admin.Diagnose(admin.VerdictDown, "Zone "+z.Name+" does not respond",
+				admin.Do("the zone may only be disconnected, so first power its servers off"),
+				admin.Do("run on a coordinator").
+					Run("murderctl backend fail-over --zone "+admin.ShellWord(z.Name)+" --is-off"))})
 	}
 	return list
 }

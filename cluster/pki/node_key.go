@@ -136,7 +136,9 @@ func (m *Manager) unpinned() (found []admin.Finding) {
 		if len(membership.PinOf(rec).Keys) == 0 {
 			found = append(found, admin.Finding{Level: admin.LevelNotice, Kind: "certificate", Subject: rec.ID,
 				Detail: "its key is not pinned yet, so a host with the cluster CA's key could authenticate as this node",
-				Next:   "start the node or, if it is permanently gone, run murderctl node remove " + rec.ID})
+				Diagnosis: admin.Diagnose("unpinned", "The key of "+rec.ID+" is not pinned",
+					admin.Run("systemctl start murderd").On(rec.ID),
+					admin.See("docs/runbooks/dead-node.md").When("if it is permanently gone"))})
 		}
 	}
 	return found

@@ -94,5 +94,7 @@ func (m *Manager) findings() []admin.Finding {
 	if late == nil {
 		return nil
 	}
-	return []admin.Finding{{Level: admin.LevelProblem, Kind: "certificate", Subject: m.host.ID, Detail: late.text, Next: "correct the wrong clock: timedatectl"}}
+	return []admin.Finding{{Level: admin.LevelProblem, Kind: "certificate", Subject: m.host.ID, Detail: late.text,
+		Diagnosis: admin.Diagnose("wrong-clock", "Node "+m.host.ID+" cannot renew its certificate",
+			admin.Do("check the clock, and correct the wrong one").On(m.host.ID+" and the leader").Run("timedatectl"))}}
 }

@@ -61,9 +61,11 @@ func describe(list []variant) admin.Finding {
 
 	f := admin.Finding{Level: admin.LevelProblem, Kind: "settings", Subject: list[0].Key,
 		Detail: "differs between nodes: " + strings.Join(parts, "; "),
-		Next:   "correct it where it is wrong: see docs/guides/configuration.md#differs-between-nodes"}
+		Diagnosis: admin.Diagnose("differs", list[0].Key+" differs between nodes",
+			admin.Do("correct it where it is wrong").See("docs/guides/configuration.md#differs-between-nodes"))}
 	if list[0].Advisory {
-		f.Level, f.Next = admin.LevelNotice, "unless this is intended, "+f.Next
+		f.Level = admin.LevelNotice
+		f.Advise(admin.When("unless this is intended", f.Steps)...)
 	}
 	return f
 }

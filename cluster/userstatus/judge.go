@@ -285,7 +285,7 @@ func (f *facts) login() verdict {
 }
 
 func (f *facts) denied() verdict {
-	return no("locked", "backend "+f.status.Backend+" denies this user", "cyrus cyr_deny -l").and("Run the command on the backend.")
+	return no("locked", "backend "+f.status.Backend+" denies this user", admin.CyrusCommand("cyr_deny", "-l")).and("Run the command on the backend.")
 }
 
 // noInbox does not suggest creating an inbox that a backend may have already: it would hide the user's mail.

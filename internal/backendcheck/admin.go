@@ -7,6 +7,7 @@ import (
 
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrustool"
 	"murder/internal/imapclient"
 )
 
@@ -48,7 +49,7 @@ func (t Target) Privileges(ctx context.Context, admins []string) (Privileges, Re
 		}
 		// Cyrus: global.c, mysasl_proxy_policy, lets a proxy act as any user who is not in the deny database.
 		if is, err = t.isAdmin(ctx, admin); is {
-			open, deny = append(open, admin), append(deny, "cyrus cyr_deny "+shellWord(admin))
+			open, deny = append(open, admin), append(deny, cyrustool.Command("cyr_deny", shellWord(admin)))
 		}
 	}
 	switch {
@@ -59,7 +60,7 @@ func (t Target) Privileges(ctx context.Context, admins []string) (Privileges, Re
 	case len(open) > 0:
 		return ProxyToAdmin, result(check, Notice, "%s: %q is not in admins, but may act as %s, which gives the same rights",
 			ProxyToAdmin, name, strings.Join(open, ", ")).
-			fix(Shell, "optional, on the backend; "+debianOnly+"; it closes those administrators' sessions, and they can then log in directly, but no longer work through frontends", deny...)
+			fix(Shell, "optional, on the backend; it closes those administrators' sessions, and they can then log in directly, but no longer work through frontends", deny...)
 	case len(admins) == 0:
 		return "", result(check, Skipped, "%q is not in admins, and no administrator is known to try", name)
 	}

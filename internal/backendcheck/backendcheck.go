@@ -50,6 +50,14 @@ type Fix struct {
 	Note  string   `json:"note,omitempty"`
 }
 
+// Text returns the lines as one. Commands still run.
+func (f Fix) Text() string {
+	if f.File == Shell {
+		return strings.Join(f.Lines, "; ")
+	}
+	return strings.Join(f.Lines, " | ")
+}
+
 // Where says where the lines go.
 func (f Fix) Where() string {
 	where := "in the backend's " + f.File
@@ -92,7 +100,7 @@ func (r Result) Advice() string {
 	}
 	var ways []string
 	for _, f := range r.Fixes {
-		ways = append(ways, f.Where()+": "+strings.Join(f.Lines, " | "))
+		ways = append(ways, f.Where()+": "+f.Text())
 	}
 	return strings.Join(ways, "; or ")
 }

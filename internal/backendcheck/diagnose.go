@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"murder/internal/backend"
+	"murder/internal/cyrustool"
 	"murder/internal/openfiles"
 	"murder/internal/tlsconf"
 )
@@ -23,7 +24,6 @@ var programs = map[backend.Service]string{backend.IMAP: "imapd", backend.LMTP: "
 
 const (
 	keepOthers = "keep the names that the line already has"
-	debianOnly = `only Debian has the prefix "cyrus"`
 )
 
 // diagnose turns a login attempt into a result. seen is what IMAP has shown before.
@@ -184,7 +184,7 @@ func (t Target) refusal(a *attempt, seen imapFacts) Result {
 	case denied && t.Coordinator:
 		return r.fix(ImapdConf, keepOthers, "admins: "+name)
 	case denied && (a.service == backend.IMAP || seen.wrongPassword):
-		return r.fix(Shell, "on the backend; "+debianOnly, "cyrus cyr_deny -a "+shellWord(name))
+		return r.fix(Shell, "on the backend", cyrustool.Command("cyr_deny", "-a", shellWord(name)))
 	case a.service == backend.IMAP:
 		r.Check = "login"
 		return password(r)

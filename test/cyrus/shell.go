@@ -21,6 +21,7 @@ mkdir -p "$RIG/backups" "$RIG/srv"
 mount --bind "$RIG/backups" /var/backups
 mount --rbind "$RIG/srv" /srv
 cyrus() { unshare --mount sh -ec 'mount --bind "$RELEASE/usr" /usr; exec cyrus "$@"' sh "$@"; }
+env() { unshare --mount sh -ec 'mount --bind "$RELEASE/usr" /usr; exec env "$@"' sh "$@"; }
 `
 
 // Shell runs a script as root, as if the node were the only Cyrus of a Debian host, and stops at the first failure.

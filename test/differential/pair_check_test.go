@@ -49,7 +49,7 @@ func (p *pair) check() error {
 }
 
 var (
-	keywordAdvice = regexp.MustCompile(`on be2\S+ free the slots .*: cyrus cyr_expire (.*)`)
+	keywordAdvice = regexp.MustCompile(`on be2\S+ free the slots .*: env \S+ cyr_expire (.*)`)
 	inboxAdvice   = regexp.MustCompile(`refuses mailbox "(user\.\w+)".*\n.*\n.*#if-a-name-was-reused`)
 )
 

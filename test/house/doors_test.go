@@ -41,7 +41,7 @@ var doors = map[string]int{
 	"cluster/events":              4,
 	"cluster/search":              4,
 	"cluster/timeline":            2,
-	"cluster/backends/failover":   29,
+	"cluster/backends/failover":   28,
 	"cluster/gossip":              15,
 	"cluster/handover":            5,
 	"cluster/identity":            68,

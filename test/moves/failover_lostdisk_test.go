@@ -23,7 +23,7 @@ func TestForgetKeepsWhatAFencedBackendHas(t *testing.T) {
 	if err == nil {
 		t.Error("doctor finds no problem")
 	}
-	wantIn(t, string(out), "murderctl backend return "+s.be1.Server+"; if its disks are lost: murderctl backend forget")
+	wantIn(t, string(out), "murderctl backend return "+s.be1.Server+"\n    -> if its disks are lost: murderctl backend forget")
 	s.refused(t, "has user.lee; murderctl backend return "+s.be1.Server+" copies them", "backend", "forget", s.be1.Server, "--yes")
 	s.be1.Kill()
 	s.refused(t, "cannot ask "+s.be1.Server, "backend", "forget", s.be1.Server)

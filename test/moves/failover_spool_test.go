@@ -46,7 +46,7 @@ func TestReturnWithANewSpool(t *testing.T) {
 			t.Log(s.be1.Exec("reconstruct"))
 			s.refused(t, printed+" --spool-lost", command...)
 			out, _ := s.Murderctl(t.Context(), s.at, "doctor", "-o", "json") // it exits with 1
-			wantIn(t, string(out), "stop Cyrus there", printed+" --spool-lost")
+			wantIn(t, string(out), "on "+s.be1.Server+", stop Cyrus", printed+" --spool-lost")
 			s.ctl(t, append(command, "--spool-lost")...)
 
 			s.AwaitEqual(t)

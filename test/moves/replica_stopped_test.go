@@ -83,6 +83,7 @@ func TestAdviceOnSyncLogChannels(t *testing.T) {
 
 	restartWith("sync_log_channels: squatter")
 	s.as(t, s.be1, "cyrus", "CREATE user.kim")
+	s.as(t, s.be1, "cyrus", "CREATE notices")
 	s.wantDoctor(t, "has stopped", strings.ReplaceAll(advice, `"`, `\"`))
 	if text := s.checked(t, s.be1); !strings.Contains(text, advice) || strings.Contains(text, "sync_host") {
 		t.Errorf("want advice on the channels, and none on the connection:\n%s", text)
@@ -91,7 +92,11 @@ func TestAdviceOnSyncLogChannels(t *testing.T) {
 	restartWith(advice)
 	s.awaitLag(t, "markers arrive, and the unlogged change is missed", func(l failover.Lag) bool { return l.Stopped == "" && l.Diverged.Count > 0 })
 	s.wantDoctor(t, "sync_client -L -A")
-	must[string](t)(s.be1.Exec("sync_client", "-L", "-A"))
+	out, _ := s.Murderctl(t.Context(), s.at, "doctor") // it exits with 1
+	_, printed, _ := strings.Cut(string(out), "on "+s.be1.Server+", copy them: ")
+	printed, _, _ = strings.Cut(printed, "\n")
+	runShell(t, s.be1, printed)
+	wantIn(t, must[string](t)(s.be2.Exec("ctl_mboxlist", "-d")), "notices", "user.kim")
 	s.file(t, s.be1, "kim", "INBOX", "logged")
 	s.wantResumed(t)
 	s.wantCopies(t, s.be2, "kim", "INBOX", 1, "logged")

@@ -4,25 +4,27 @@ package operations
 
 import (
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
+	"murder/cluster/admin"
 	"murder/test/cyrus"
 	"murder/test/kit/imapline"
 )
 
+// separate follows "Duplicate unique IDs" in docs/runbooks/recovery.md, if a finding is about a mailbox and a deleted one.
 // A restored backend's sync_client causes such twins: when a replica replaces an empty mailbox, it does not check whether the
 // new ID is in use (Cyrus 3.6 to 3.12: sync_support.c, sync_apply_mailbox).
-var deletedTwin = regexp.MustCompile(`(\S*DELETED\.\S+) on (\S+) and (\S+) on (\S+) have the same unique ID`)
-
-// separate follows "Duplicate unique IDs" in docs/runbooks/recovery.md, if a finding is about a mailbox and a deleted one.
-func (s *site) separate(finding string) {
-	match := deletedTwin.FindStringSubmatch(finding)
-	if match == nil || match[2] != match[4] || !s.inUse(s.server(match[2])) {
+func (s *site) separate(f admin.Finding) {
+	if f.Verdict != "shared-files" {
 		return
 	}
-	n, name, records := s.server(match[2]), match[3], s.records()
+	deleted, name, records := f.Names[len(f.Names)-2], f.Names[len(f.Names)-1], s.records()
+	n := s.server(records[name].server)
+	if n == nil || !strings.Contains(deleted, "DELETED.") || records[deleted].server != n.Server || !s.inUse(n) {
+		return
+	}
+
 	quoted := func(name string) string { return imapline.Quote(s.externalName(name)) }
 	old, copied := quoted(name), quoted(name+"-new")
 	commands := []string{"CREATE " + copied, "SETACL " + copied + " cyrus lrswipkxtea", "SETACL " + old + " cyrus lrswipkxtea",
@@ -37,7 +39,7 @@ func (s *site) separate(finding string) {
 	}
 	s.doOnServer(step{"expire"}, n) // the nightly job comes before the operator
 	s.checkDisks()
-	commands = append(commands, "LOCALDELETE "+old, "LOCALDELETE "+quoted(match[1]), "RENAME "+copied+" "+old)
+	commands = append(commands, "LOCALDELETE "+old, "LOCALDELETE "+quoted(deleted), "RENAME "+copied+" "+old)
 	s.with(n.addr(cyrus.IMAPPort), "cyrus", func(c session) {
 		for _, command := range commands {
 			if s.note(command); !c.change(command) {

@@ -3,13 +3,11 @@
 package operations
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
-	"murder/cluster/admin"
 	"murder/cluster/backends/move"
 	"murder/test/cyrus"
 )
@@ -281,68 +279,6 @@ func (s *site) hasMore(one, other *server) bool {
 	return slices.ContainsFunc(s.messages, func(m *message) bool {
 		return m.promise == visible && has[m.id] && !lacks[m.id] && records[s.unitOf(records, m)].server == other.Server
 	})
-}
-
-// doctor follows the advice of all findings, and returns the problems among them.
-func (s *site) doctor() (problems []string) {
-	findings, err := query[[]admin.Finding](s, "doctor")
-	if err != nil {
-		return []string{err.Error()}
-	}
-	var list []advice
-	var open []admin.Finding
-	for _, f := range findings {
-		if f.Kind == "quorum" && !s.config.hasHosts() || f.Kind == "backup" { // one coordinator, and no scheduled backups
-			continue
-		}
-		text := fmt.Sprintf("%s %s %s: %s -> %s", f.Level, f.Kind, f.Subject, f.Detail, f.Next)
-		s.note("doctor: " + text)
-		s.separate(f.Detail)
-		s.repairSpool(f)
-		s.replaceEmptied(f)
-		s.dropMissedDeletion(f)
-		if _, stale, ok := strings.Cut(f.Detail, "on other backends now: "); ok {
-			first, _, _ := strings.Cut(stale, ", ")
-			f.Next = strings.Replace(f.Next, "NAME", first, 1)
-		}
-		if rejoin, _, ok := strings.Cut(f.Next, "; if that server is lost: "); ok { // here it always returns
-			f.Next = rejoin
-		} else if _, waive, ok := strings.Cut(f.Next, "; if it needs none: "); ok {
-			f.Next = waive
-		}
-		list = append(list, recommended(f.Next)...)
-		// That page recommends --force for what a return has left. Earlier releases say so themselves.
-		forceable := strings.Contains(f.Detail+f.Next, "failover.md#if-data-stays-on-the-old-server") || strings.Contains(f.Detail, "--force")
-		if _, left, ok := strings.Cut(f.Detail, "the last return has left "); ok && forceable {
-			f.Detail = left
-		}
-		if n, name := s.server(f.Subject), cmp.Or(frozenName.FindString(f.Detail), inboxName.FindString(f.Detail)); n != nil && name != "" && forceable {
-			if strings.Contains(f.Detail, "cannot confirm the owner") { // "For the same person, restore from these files"
-				s.copyByHand(n, name)
-			}
-			s.checkAndDiscard(n, cmp.Or(deletedTree.FindString(f.Detail), name))
-		}
-		if n := s.server(f.Subject); n != nil && !n.lostData && strings.Contains(f.Next, "renamed on purpose") {
-			if _, replica := s.role(n); replica != nil {
-				s.checkAndDiscard(replica, inboxName.FindString(f.Detail))
-			}
-		}
-		s.dropEarlierMailbox(f)
-		if n := s.server(f.Subject); n != nil && n.up() && strings.Contains(f.Next, "sync_client -L -A") {
-			s.tool(n, "sync_client", "-L", "-A")
-		}
-		if n := s.server(f.Subject); n != nil && !n.replicates && strings.Contains(f.Next, "check that sync_client -R -L runs") {
-			if _, replica := s.role(n); replica != nil { // a rejoin does not reverse direct replication
-				s.setReplica(n, replica)
-			}
-		}
-		if f.Level == admin.LevelProblem {
-			problems, open = append(problems, text), append(open, f)
-		}
-	}
-	s.repairInboxes(open)
-	s.follow(append(list, s.adviceOnMoves()...))
-	return problems
 }
 
 // adviceOnMoves returns what murderctl move show recommends for the moves that have failed.

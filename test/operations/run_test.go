@@ -210,6 +210,8 @@ func (s *site) doOnServer(st step, n *server) {
 		n.stalled = false
 		n.startSync()
 		s.catchUp(n, catchUpLimit)
+	case "await-one-problem":
+		s.awaitOneProblem(n)
 	case "await-replica":
 		s.awaitReplica(n)
 	case "snapshot":

@@ -49,7 +49,7 @@ var verbs = map[string]int{
 	"repair-cyrus": 0, "await-protected": 1,
 	// Faults of hosts, their repair, and the check that mail is delivered and replicated despite them.
 	"power-off": 1, "freeze": 1, "cut": 2, "drop-from": 2, "drop-to": 2,
-	"slow": 1, "spool": 2, "repair-hosts": 0, "await-replica": 1,
+	"slow": 1, "spool": 2, "repair-hosts": 0, "await-replica": 1, "await-one-problem": 1,
 }
 
 // hostFaults are the verbs that need separate hosts. Their first argument is a host, or "leader".

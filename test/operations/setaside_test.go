@@ -3,7 +3,6 @@
 package operations
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -95,17 +94,5 @@ func (s *site) dropMissedDeletion(f admin.Finding) {
 	replica, backend := s.server(match[1]), s.server(match[3])
 	if backend.up() && !backend.stalled && !s.lags(backend) {
 		s.checkAndDiscard(replica, inboxName.FindString(match[2]))
-	}
-}
-
-// dropEarlierMailbox follows "If a name was reused" in docs/runbooks/failover.md.
-func (s *site) dropEarlierMailbox(f admin.Finding) {
-	n := s.server(f.Subject)
-	refused := f.Kind == "replication-refused" && strings.Contains(f.Next, "#if-a-name-was-reused")
-	if n == nil || n.stalled || !refused && !strings.Contains(f.Detail, "can stop all replication") {
-		return
-	}
-	if _, replica := s.role(n); replica != nil {
-		s.checkAndDiscard(replica, cmp.Or(deletedTree.FindString(f.Detail), inboxName.FindString(f.Detail)))
 	}
 }

@@ -3,6 +3,7 @@
 package operations
 
 import (
+	"slices"
 	"strings"
 
 	"murder/cluster/admin"
@@ -30,7 +31,8 @@ func (s *site) repairSpool(f admin.Finding) {
 		return
 	}
 	state := s.spoolState(n)
-	if state == cyrus.SpoolWorking || state == cyrus.SpoolGone && strings.Contains(f.Next, "backend fail-over") {
+	failsOver := func(step admin.Step) bool { return strings.HasPrefix(step.Command, "murderctl backend fail-over") }
+	if state == cyrus.SpoolWorking || state == cyrus.SpoolGone && slices.ContainsFunc(f.Steps, failsOver) {
 		return
 	}
 	if strings.Contains(f.Next, spoolRepairs[state]) {

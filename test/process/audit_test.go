@@ -181,7 +181,7 @@ func TestNamesAsTypedAndAsText(t *testing.T) {
 	o.want(o.run("c1", 0, "cluster", "finalize", "--plan"), "nothing to do")
 
 	doctor := o.run("c1", 1, "doctor")
-	o.want(doctor, "murderctl mailbox resolve --holder BACKEND -- --force", "claimed 1 time by", `odd\u009b2J\u202e`)
+	o.want(doctor, "murderctl mailbox resolve --holder be2.example.org -- --force", "claimed 1 time by", `odd\u009b2J\u202e`)
 	for _, text := range []string{doctor, o.run("c1", 0, "mailbox", "list"), o.run("c1", 0, "mailbox", "list", "-o", "plain"), o.run("c1", 0, "mailbox", "show", odd),
 		o.run("c1", 0, "events"), o.run("c1", 0, "mailbox", "conflicts"), o.run("c1", 1, "mailbox", "remove-record", odd)} {
 		if strings.ContainsAny(text, "\x1b\u009b\u202e") {

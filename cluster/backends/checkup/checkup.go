@@ -132,7 +132,8 @@ func (b *CheckedBackend) addReplica(replica CheckedBackend) {
 	}
 	for _, r := range replica.Results {
 		if r.Check == "mupdate-login" && r.Status == backendcheck.Skipped { // a replica may not log in until it has users
-			r.Status, r.Detail = backendcheck.Notice, "its mupdate_password is untested: run ctl_mboxlist -m -w there, and repeat this check"
+			r.Status, r.Detail = backendcheck.Notice, "its mupdate_password is untested: run "+
+				admin.CyrusCommand("ctl_mboxlist", "-m -w")+" there, and repeat this check"
 		}
 		if r.Status != backendcheck.Problem && r.Status != backendcheck.Notice {
 			continue

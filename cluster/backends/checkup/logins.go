@@ -94,7 +94,8 @@ func judgeLogins(server mbox.Server, addresses []netip.Addr, logins []Login) bac
 	r := backendcheck.Result{Check: "mupdate-login"}
 	switch {
 	case !found:
-		r.Status, r.Detail = backendcheck.Skipped, "no login seen since the nodes started; ctl_mboxlist -m -w on the backend tries one"
+		r.Status, r.Detail = backendcheck.Skipped, "no login seen since the nodes started; to try one, run on the backend: "+
+			admin.CyrusCommand("ctl_mboxlist", "-m -w")
 	case last.Refusal == "":
 		r.Status, r.Detail = backendcheck.OK, fmt.Sprintf("%q logged in %s ago", last.Identity, last.Age.Round(time.Second))
 	case strings.Contains(last.Refusal, "fenced after a failover"): // its password was right, and the fence has its own finding
@@ -106,7 +107,7 @@ func judgeLogins(server mbox.Server, addresses []netip.Addr, logins []Login) bac
 }
 
 func refusal(l Login) backendcheck.Result {
-	const retry = "; ctl_mboxlist -m -w then logs in again"
+	retry := "; " + admin.CyrusCommand("ctl_mboxlist", "-m -w") + " then logs in again"
 	r := backendcheck.Result{Check: "mupdate-login", Status: backendcheck.Problem,
 		Detail: fmt.Sprintf("the MUPDATE login of %q from %s was refused %s ago (%s), so the backend cannot create, rename or delete mailboxes",
 			l.Identity, l.Peer, l.Age.Round(time.Second), l.Refusal)}
@@ -141,7 +142,9 @@ func loginFindings(logins []Login) (list []admin.Finding) {
 		if last, _ := latest(logins, func(other Login) bool { return other.Peer == l.Peer }); last.Refusal != "" {
 			r := refusal(l)
 			list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "backend", Subject: l.Peer.String(),
-				Detail: fmt.Sprintf("the MUPDATE login of %q was refused: %s", l.Identity, l.Refusal), Next: "if that is a backend, " + r.Advice()})
+				Detail: fmt.Sprintf("the MUPDATE login of %q was refused: %s", l.Identity, l.Refusal),
+				Diagnosis: admin.Diagnose("stranger", "A MUPDATE login from "+l.Peer.String()+" was refused",
+					admin.Do(r.Advice()).When("if that is a backend"))})
 			strangers++
 		}
 	}

@@ -295,7 +295,8 @@ func (s *Service) findings() []admin.Finding {
 		w := s.watched[server]
 		if w.tooOld {
 			list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "backend", Subject: string(server),
-				Detail: "version: Cyrus is older than 3.2: " + cyrusadmin.OldLimits, Next: cyrusadmin.OldAdvice})
+				Detail:    "version: Cyrus is older than 3.2: " + cyrusadmin.OldLimits,
+				Diagnosis: admin.Diagnose("too-old", "Cyrus on "+string(server)+" is too old", admin.Do(cyrusadmin.OldAdvice))})
 		}
 		for _, r := range w.problems {
 			// The verdicts are part of the finding about the outage.
@@ -334,9 +335,26 @@ func (s *Service) findings() []admin.Finding {
 }
 
 func finding(server mbox.Server, r backendcheck.Result) admin.Finding {
-	next := "murderctl backend check " + admin.ShellWord(server)
-	if advice := r.Advice(); advice != "" {
-		next = advice + "; then " + next
+	steps := append(fixSteps(server, r), admin.Run(admin.Suggest("backend check", server)))
+	return admin.Finding{Level: admin.LevelProblem, Kind: "backend", Subject: string(server), Detail: r.Check + ": " + r.Detail,
+		Diagnosis: admin.Diagnose("check-"+r.Check, string(server)+" fails the check "+r.Check, steps...)}
+}
+
+// fixSteps returns the fixes of a result as alternatives.
+func fixSteps(server mbox.Server, r backendcheck.Result) (steps []admin.Step) {
+	if r.Closed {
+		return []admin.Step{admin.Do(r.Advice())}
 	}
-	return admin.Finding{Level: admin.LevelProblem, Kind: "backend", Subject: string(server), Detail: r.Check + ": " + r.Detail, Next: next}
+
+	for i, fix := range r.Fixes {
+		step := admin.Do(fix.Where() + ": " + fix.Text())
+		if fix.File == backendcheck.Shell {
+			step = admin.Do(fix.Where()).On(string(server)).Run(fix.Text())
+		}
+		if i > 0 {
+			step.Condition = "or"
+		}
+		steps = append(steps, step)
+	}
+	return steps
 }

@@ -120,8 +120,10 @@ func (a *autopilot) explain() (list []admin.Finding) {
 			fault = "it opens no mailbox"
 		}
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replica", Subject: string(backend),
-			Detail: fault + ", and does not fail over automatically: " + why,
-			Next:   "repair it, or see the plan of murderctl backend fail-over " + admin.ShellWord(string(backend))})
+			Detail: fault + ", and does not fail over automatically: " + why, PartOf: string(backend),
+			Diagnosis: admin.Diagnose("failover-blocked", string(backend)+" does not fail over automatically",
+				admin.Do("repair it"),
+				admin.Run(admin.Suggest("backend fail-over", backend)).When("or see the plan of a failover"))})
 	}
 	return list
 }
@@ -136,7 +138,10 @@ func (a *autopilot) checkFenceExec() []admin.Finding {
 		if autoFence(v, backend, replica) == fenceRequired {
 			return []admin.Finding{{Level: admin.LevelProblem, Kind: "replica", Subject: string(backend),
 				Detail: "its automatic failover can fail: failover.fence_exec is not set on " + a.host.ID,
-				Next:   "set it there, reload, and try it with murderctl backend test-fence"}}
+				Diagnosis: admin.Diagnose("no-fence-program", "The automatic failover of "+string(backend)+" can fail",
+					admin.Do("set it, and reload").On(a.host.ID).Run("systemctl reload murderd"),
+					admin.Do("see the plan of a test, which powers the replica off").On(a.host.ID).
+						Run(admin.Suggest("backend test-fence", replica)))}}
 		}
 	}
 	return nil

@@ -57,7 +57,7 @@ func TestOutageOffersFailover(t *testing.T) {
 
 		f, offer := o.findings()[0], ""
 		if strings.Contains(f.Next, "fail-over") {
-			offer = f.Choices()[0]
+			offer = f.Lines()[0]
 		}
 		if offer != c.offer || !strings.Contains(f.Impact, c.impact) {
 			t.Errorf("%s: got %+v", name, f)

@@ -55,10 +55,10 @@ func Rejoining(v *fsm.View, server mbox.Server) bool {
 	return v.Fenced(server) && hasRunningJob(v, server) && job != nil && job.Kind == kindReturn && job.params.Rejoin
 }
 
-// adviceIfLost says what to do about a fenced server that has lost its disks, and has no missing mailboxes.
-func adviceIfLost(v *fsm.View, server mbox.Server) string {
+// stepsIfLost says what to do about a fenced server that has lost its disks, and has no missing mailboxes.
+func stepsIfLost(v *fsm.View, server mbox.Server) []admin.Step {
 	if successor := v.Pair(server).Replacement(); successor != "" && rejoinObstacle(v, successor) == nil {
-		return admin.SuggestNewReplica(server, successor)
+		return admin.NewReplicaSteps(server, successor)
 	}
-	return admin.Suggest("backend remove", server)
+	return []admin.Step{admin.Run(admin.Suggest("backend remove", server))}
 }

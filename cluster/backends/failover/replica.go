@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/commit"
 	"murder/fsm"
@@ -58,8 +59,9 @@ func (s *Service) declare(ctx context.Context, req Request) (Report, error) {
 	return Report{Applied: true, Status: statusOf(s.host.State(), primary.Name, nil), Lines: &lines,
 		Plan: warning + fmt.Sprintf("%s is the replica of %s. It gets no users, and its mailboxes count as copies.\n"+
 			"Next, run murderctl backend join on %[1]s, and then on %[2]s. Or set them up by hand:\n"+
-			"Add these lines on both servers, and restart Cyrus. On %[2]s, copy what exists already: sync_client -L -A, and\n"+
-			"sync_client -L -m NAME for each shared mailbox. Then run murderctl backend check %[2]s.\n\n%s", replica.Name, primary.Name, lines)}, nil
+			"Add these lines on both servers, and restart Cyrus. On %[2]s, copy what exists already: %[4]s\n"+
+			"Then run murderctl backend check %[2]s.\n\n%s", replica.Name, primary.Name, lines,
+			admin.CyrusCommand("sync_client", "-L -A"))}, nil
 }
 
 func (s *Service) removeReplica(ctx context.Context, req Request) (Report, error) {

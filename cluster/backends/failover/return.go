@@ -89,7 +89,7 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 			r.Plan += fmt.Sprintf("\nThen %s gets the state of %s, and becomes its replica. Its unreplicated flag changes are undone.", b.Name, pair.Partner)
 		}
 		if req.Rejoin && r.Missing == 0 {
-			r.Plan += "\nIf that server is lost or reinstalled, run this instead: " + adviceIfLost(v, b.Name) + "."
+			r.Plan += "\nIf that server is lost or reinstalled, run this instead: " + admin.Sentence(stepsIfLost(v, b.Name)) + "."
 		}
 		if req.Discard {
 			r.Plan += fmt.Sprintf("\nThen the recovered users are deleted from %s permanently. Once it is empty, it becomes a drained backend.", b.Name)

@@ -21,30 +21,37 @@ func (p params) returnCommand() string {
 	return command
 }
 
-// spoolAdvice includes another reconstruct, which puts the old UIDVALIDITY back into the mailbox list (Cyrus: reconstruct.c,
+// spoolSteps include another reconstruct, which puts the old UIDVALIDITY back into the mailbox list (Cyrus: reconstruct.c,
 // do_reconstruct).
-func (p params) spoolAdvice() string {
-	return "stop Cyrus there, mount the spool, start Cyrus, run reconstruct again, then " + p.returnCommand() + "; if it is lost permanently: " + p.returnCommand() + " --spool-lost"
+func (p params) spoolSteps() []admin.Step {
+	return []admin.Step{
+		admin.Do("stop Cyrus, mount the spool, start Cyrus, and run reconstruct again").On(string(p.Backend)),
+		admin.Run(p.returnCommand()),
+		admin.Run(p.returnCommand() + " --spool-lost").When("if it is lost permanently"),
+	}
 }
 
+func (p params) spoolAdvice() string { return admin.Sentence(p.spoolSteps()) }
+
 // nextForFenced says how to continue with a fenced backend: with the flags of its last job, and any that the job's error asks for.
-func nextForFenced(v *fsm.View, backend mbox.Server, last *Job) string {
+func nextForFenced(v *fsm.View, backend mbox.Server, last *Job) []admin.Step {
 	p := params{Backend: backend}
 	if v.Pair(backend).State == fsm.PairFailingOver {
-		return "power it off, and run murderctl backend fail-over " + admin.ShellWord(string(backend)) + " --is-off; " +
-			"if no user has switched, you can instead lift the fence: " + p.returnCommand()
+		return []admin.Step{admin.Do("power it off"), admin.Run(admin.Suggest("backend fail-over", backend, "--is-off")),
+			admin.Do("you can instead lift the fence").Run(p.returnCommand()).When("if no user has switched")}
 	}
 	if last == nil || last.Kind != kindReturn {
-		return p.returnCommand()
+		return []admin.Step{admin.Run(p.returnCommand())}
 	}
 
 	p = last.params
 	p.Rejoin = p.Rejoin && rejoinObstacle(v, v.Pair(backend).Partner) == nil
 	switch r := last.Recovery; {
 	case r != nil && r.Emptied:
-		return p.spoolAdvice()
+		return p.spoolSteps()
 	case r != nil && r.Lost > 0:
-		return "mount or restore the data that the other backend has lost, and repeat the return; if that is impossible: " + p.returnCommand() + " --restore-missing"
+		return []admin.Step{admin.Do("mount or restore the data that the other backend has lost, and repeat the return"),
+			admin.Run(p.returnCommand() + " --restore-missing").When("if that is impossible")}
 	}
-	return p.returnCommand()
+	return []admin.Step{admin.Run(p.returnCommand())}
 }

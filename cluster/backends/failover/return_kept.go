@@ -29,16 +29,9 @@ const (
 
 // Kept is a user or shared mailbox with data that a return has left on the old backend.
 type Kept struct {
-	Name   string     `json:"name"`
-	Reason string     `json:"reason"`
-	Steps  []KeptStep `json:"steps,omitempty"` // none if the reason says what to do
-}
-
-// KeptStep is something to do before the return is repeated.
-type KeptStep struct {
-	Action  string `json:"action"`
-	Host    string `json:"host,omitempty"` // where Command runs, unless on a coordinator
-	Command string `json:"command,omitempty"`
+	Name   string       `json:"name"`
+	Reason string       `json:"reason"`
+	Steps  []admin.Step `json:"steps,omitempty"` // none if the reason says what to do
 }
 
 // folderRefusal is a refusal that one folder has caused.
@@ -61,7 +54,7 @@ const (
 )
 
 // stepsFor prints neither --force nor --yes, so that no murderctl command loses mail when it is pasted.
-func (r *recovery) stepsFor(root mbox.Name, why error) []KeptStep {
+func (r *recovery) stepsFor(root mbox.Name, why error) []admin.Step {
 	if e, ok := errors.AsType[folderRefusal](why); ok {
 		return r.stepsForFolder(root, e)
 	}
@@ -72,46 +65,46 @@ func (r *recovery) stepsFor(root mbox.Name, why error) []KeptStep {
 	_, blocks := errors.AsType[inTheWay](why)
 	switch {
 	case errors.Is(why, errLost):
-		return []KeptStep{{Action: "If you cannot restore it, copy it back as it was at the failover",
+		return []admin.Step{{Action: "If you cannot restore it, copy it back as it was at the failover",
 			Command: r.returnCommand() + " --restore-missing"}}
 	case errors.Is(why, errLostName):
-		return []KeptStep{{Action: "If the name still belongs to the same person, first restore their mail from this copy's files"},
+		return []admin.Step{{Action: "If the name still belongs to the same person, first restore their mail from this copy's files"},
 			r.deleteCopy(root)}
 	case blocks, errors.Is(why, errUnmapped), errors.Is(why, errReused), errors.Is(why, errRebuilt):
-		return []KeptStep{r.deleteCopy(root)}
+		return []admin.Step{r.deleteCopy(root)}
 	}
 	return nil
 }
 
-func (r *recovery) stepsForFolder(root mbox.Name, e folderRefusal) []KeptStep {
+func (r *recovery) stepsForFolder(root mbox.Name, e folderRefusal) []admin.Step {
 	// Cyrus: reconstruct.c, main, reads names in the administrator's namespace.
-	reconstruct := KeptStep{Host: string(r.Backend),
+	reconstruct := admin.Step{Host: string(r.Backend),
 		Command: cyrustool.Command("reconstruct", "--", admin.ShellWord(r.naming.External(e.folder)))}
 
 	switch {
 	case e.fault == faultUnreadable:
 		reconstruct.Action = "Only if its partition is mounted, and its files are lost or corrupt, rebuild its index"
-		return []KeptStep{reconstruct}
+		return []admin.Step{reconstruct}
 	case e.fault == faultSharedFiles:
 		reconstruct.Action = "If you have deleted the other copy already, rebuild this one's index"
-		return []KeptStep{{Action: "Save both owners' mail first: deleting one copy deletes the files of both"},
+		return []admin.Step{{Action: "Save both owners' mail first: deleting one copy deletes the files of both"},
 			reconstruct, r.deleteCopy(root)}
 	case e.fault == faultNowhere:
-		return []KeptStep{{Action: "If no backup has them, give them up", Command: admin.Suggest("backend forget", r.Backend)}}
+		return []admin.Step{{Action: "If no backup has them, give them up", Command: admin.Suggest("backend forget", r.Backend)}}
 	case e.fault == faultUnknownOwner && r.namespace.IsDeleted(e.folder):
-		return []KeptStep{r.deleteCopy(deletedTree(root, e.folder))}
+		return []admin.Step{r.deleteCopy(deletedTree(root, e.folder))}
 	}
-	return []KeptStep{r.deleteCopy(root)}
+	return []admin.Step{r.deleteCopy(root)}
 }
 
-func (r *recovery) stepsForSetAside(e *cyrussync.SetAsideError) []KeptStep {
+func (r *recovery) stepsForSetAside(e *cyrussync.SetAsideError) []admin.Step {
 	if e.Refusal != nil {
-		steps := []KeptStep{
+		steps := []admin.Step{
 			{Action: fmt.Sprintf("Set \"conversations: no\" in imapd.conf on %s, restart Cyrus there, and repeat the return", e.Server),
 				Command: r.returnCommand()},
 			{Action: "Set the option back, and restart Cyrus again"}}
 		if owner, ok := r.namespace.Owner(e.Name); ok {
-			steps = append(steps, KeptStep{Action: "Rebuild the user's conversations", Host: string(e.Server),
+			steps = append(steps, admin.Step{Action: "Rebuild the user's conversations", Host: string(e.Server),
 				Command: cyrustool.Command("ctl_conversationsdb", "-R", "--", admin.ShellWord(owner))})
 		}
 		return steps
@@ -121,7 +114,7 @@ func (r *recovery) stepsForSetAside(e *cyrussync.SetAsideError) []KeptStep {
 	if e.Name.IsInbox() {
 		flags = []string{"--all"}
 	}
-	return []KeptStep{
+	return []admin.Step{
 		{Action: "Check that the set-aside copy belongs to the same owner. Pause the MTA's deliveries, which would bounce"},
 		{Action: "Remove the empty mailbox from the map", Command: admin.Suggest("mailbox remove-record", e.Name)},
 		{Action: "Add the set-aside copy to the map", Command: admin.Suggest("backend reconcile", e.Server)},
@@ -129,8 +122,8 @@ func (r *recovery) stepsForSetAside(e *cyrussync.SetAsideError) []KeptStep {
 		{Action: "Resume deliveries"}}
 }
 
-func (r *recovery) deleteCopy(name mbox.Name) KeptStep {
-	return KeptStep{Action: "Delete the copy. If it has mail that exists nowhere else, this only names the folders to save first",
+func (r *recovery) deleteCopy(name mbox.Name) admin.Step {
+	return admin.Step{Action: "Delete the copy. If it has mail that exists nowhere else, this only names the folders to save first",
 		Command: admin.Suggest("mailbox delete-copy", name, "--at", admin.ShellWord(r.Backend))}
 }
 

@@ -247,15 +247,18 @@ func (s *Service) findings() (list []admin.Finding) {
 	v := s.host.State()
 	var agentless []string
 	for _, st := range s.statuses() {
-		word := admin.ShellWord(st.Backend)
-		add := func(level, kind, next, format string, args ...any) {
-			list = append(list, admin.Finding{Level: level, Kind: kind, Subject: st.Backend, Detail: fmt.Sprintf(format, args...), Next: next})
+		back := admin.Suggest("backend return", st.Backend)
+		add := func(level, kind string, d admin.Diagnosis, format string, args ...any) {
+			list = append(list, admin.Finding{Level: level, Kind: kind, Subject: st.Backend, Detail: fmt.Sprintf(format, args...), Diagnosis: d})
 		}
 		list = append(list, st.syncFindings(v)...)
 		resume := nextForFenced(v, mbox.Server(st.Backend), st.Job)
 		switch job := st.Job; {
 		case job != nil && !job.Finished:
-			add(admin.LevelProblem, "fence", "murderctl backend replica list", "its %s is unfinished: %s", job.Kind, cmp.Or(job.Error, job.Step, job.State))
+			add(admin.LevelProblem, "fence",
+				admin.Diagnose("unfinished", "The "+job.Kind+" of "+st.Backend+" is unfinished",
+					admin.Run("murderctl backend replica list")),
+				"its %s is unfinished: %s", job.Kind, cmp.Or(job.Error, job.Step, job.State))
 			if v.Pair(mbox.Server(st.Backend)).State == fsm.PairFailingOver { // its users wait, and a fenced backend has no outage finding
 				list[len(list)-1].Urgency = admin.UrgencyNow
 			}
@@ -265,31 +268,47 @@ func (s *Service) findings() (list []admin.Finding) {
 				why = "; the last return has left " + job.Recovery.FirstLeft
 			}
 			if copied := s.expiringCopy(v, st); copied != "" {
-				add(admin.LevelProblem, "fence", "disable cyr_expire on "+st.Replica+" until that mailbox is back",
+				add(admin.LevelProblem, "fence",
+					admin.Diagnose("last-copy", "Mail from "+st.Backend+" could expire",
+						admin.Do("disable cyr_expire on "+st.Replica+" until that mailbox is back")),
 					"%s on %s may be the last copy of an unavailable mailbox", copied, st.Replica)
 			}
-			add(admin.LevelProblem, "fence", resume, "it is fenced, and still has %s that users cannot reach: %s%s",
+			add(admin.LevelProblem, "fence",
+				admin.Diagnose("unreachable-mail", st.Backend+" has mailboxes that users cannot reach", resume...),
+				"it is fenced, and still has %s that users cannot reach: %s%s",
 				admin.Count(st.Missing, "mailbox"), ellipsis(st.MissingNames, st.Missing), why)
 		case st.State == StateFenced:
 			kept := "was never replicated"
 			if st.Acknowledged != nil && st.Acknowledged.Safe {
 				kept = "has bypassed the frontends"
 			}
-			add(admin.LevelNotice, "fence", "murderctl backend return "+word+rejoinFlag(v, st)+"; if its disks are lost: "+adviceIfLost(v, mbox.Server(st.Backend)),
+			replace := admin.When("if its disks are lost", stepsIfLost(v, mbox.Server(st.Backend)))
+			add(admin.LevelNotice, "fence",
+				admin.Diagnose("failed-over", st.Backend+" has failed over",
+					slices.Insert(replace, 0, admin.Run(back+rejoinFlag(v, st)))...),
 				"it has failed over to %s, and may have mail that %s", st.Replica, kept)
 		case st.State == StateReturned && job != nil && job.State != "done":
-			add(admin.LevelProblem, "fence", resume, "its return has not completed, so it may have mail that exists nowhere else: %s", cmp.Or(job.Error, job.State))
+			add(admin.LevelProblem, "fence",
+				admin.Diagnose("return-failed", "The return of "+st.Backend+" has not completed", resume...),
+				"its return has not completed, so it may have mail that exists nowhere else: %s", cmp.Or(job.Error, job.State))
 		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Lost > 0:
-			add(admin.LevelProblem, "fence", resume,
+			add(admin.LevelProblem, "fence",
+				admin.Diagnose("older-copies", st.Backend+" has copies of lost users", resume...),
 				"it has older copies of %s that another backend has lost", admin.Count(job.Recovery.Lost, "user"))
 		case st.State == StateReturned && job != nil && job.Recovery != nil && job.Recovery.Left > 0:
-			add(admin.LevelProblem, "fence", "see docs/runbooks/failover.md#if-data-stays-on-the-old-server; then "+resume,
+			add(admin.LevelProblem, "fence",
+				admin.Diagnose("data-left", "Some data is only on "+st.Backend,
+					slices.Insert(resume, 0, admin.See("docs/runbooks/failover.md#if-data-stays-on-the-old-server"))...),
 				"data of %s is only there, such as %s", admin.Count(job.Recovery.Left, "user"), job.Recovery.FirstLeft)
 		case st.State == StateReturned && rejoinObstacle(v, mbox.Server(st.Replica)) == nil:
-			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --rejoin; or to empty it: murderctl backend return "+word+" --discard",
+			add(admin.LevelNotice, "fence",
+				admin.Diagnose("returned", st.Backend+" has returned", admin.Run(back+" --rejoin"),
+					admin.Run(back+" --discard").When("or to empty it")),
 				"it has returned, and has only stale copies; %s has no replica", st.Replica)
 		case st.State == StateReturned:
-			add(admin.LevelNotice, "fence", "murderctl backend return "+word+" --discard", "it has returned, and has only stale copies")
+			add(admin.LevelNotice, "fence",
+				admin.Diagnose("returned", st.Backend+" has returned", admin.Run(back+" --discard")),
+				"it has returned, and has only stale copies")
 		default:
 			list = append(list, replication.Findings(st.facts)...)
 			if st.Lag != nil && st.Lag.Agentless() {

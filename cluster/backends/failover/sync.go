@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"murder/cluster/admin"
@@ -210,22 +211,29 @@ func (s Status) syncFindings(v *fsm.View) []admin.Finding {
 		return []admin.Finding{{Level: admin.LevelProblem, Kind: "sync", Subject: s.Backend, Since: s.Protection.Since,
 			Detail: fmt.Sprintf("%s is not protected: %s", s.Backend, s.Protection.Delay),
 			Impact: fmt.Sprintf("A lost disk on %s can lose acknowledged mail, and it does not fail over automatically.", s.Backend),
-			Next:   "remove that cause, and the pair recovers by itself; see docs/guides/replicas.md#if-the-replica-is-running"}}
+			Diagnosis: admin.Diagnose("unprotected", s.Backend+" is not protected",
+				admin.Do("remove that cause, and the pair recovers by itself").
+					See("docs/guides/replicas.md#if-the-replica-is-running"))}}
 	}
 	if !s.syncFails || down && !s.LacksReplica() || s.LacksReplica() && !s.Deferring {
 		return nil
 	}
 
 	f := syncrep.Finding(mbox.Server(s.Backend), s.Sync, s.UnprotectedReason)
-	if word := admin.ShellWord(s.Backend); s.Replica == "" && !s.Deferring {
-		waive := "; if it needs none: murderctl backend replica sync " + word + " off"
-		f.Next = admin.SuggestNewReplica("NAME", s.Backend) + waive
+	if s.Lag != nil && (s.Lag.ReplicaError != "" || s.Lag.RelayError != "") {
+		f.PartOf = s.Replica
+	}
+	if s.Replica == "" && !s.Deferring {
+		steps := admin.NewReplicaSteps("NAME", s.Backend)
 		for b := range v.RegisteredBackends { // an empty successor has no finding about its redundancy
 			if string(v.Pair(b.Name).Replacement()) == s.Backend {
-				f.Next = admin.Suggest("backend return", b.Name, "--rejoin") + "; if that server is lost: " + adviceIfLost(v, b.Name) + waive
+				rejoin := admin.Run(admin.Suggest("backend return", b.Name, "--rejoin"))
+				steps = slices.Insert(admin.When(admin.IfLost, stepsIfLost(v, b.Name)), 0, rejoin)
 				break
 			}
 		}
+		waive := admin.Run(admin.Suggest("backend replica sync", s.Backend) + " off").When(admin.IfNeedsNoReplica)
+		f.Advise(append(steps, waive)...)
 	}
 	return []admin.Finding{f}
 }

@@ -51,15 +51,17 @@ func (s *Service) refusedServers() []mbox.Server {
 func unlimited(agent string) admin.Finding {
 	return admin.Finding{Level: admin.LevelNotice, Kind: "agent", Subject: agent,
 		Detail: "may change the records of every backend, and so may an intruder on its host",
-		Next:   "to limit it, see docs/reference/backend-manual-setup.md#limit-an-agent-to-its-backend"}
+		Diagnosis: admin.Diagnose("unlimited", "Agent "+agent+" may write for every backend",
+			admin.See("docs/reference/backend-manual-setup.md#limit-an-agent-to-its-backend").When("to limit it"))}
 }
 
 func notGranted(agent fsm.Node, missing []mbox.Server) admin.Finding {
 	return admin.Finding{Level: admin.LevelProblem, Kind: "agent", Subject: agent.ID,
 		Detail: "may not write for " + words(missing) + ", so folder changes fail there: " +
 			"the coordinators cannot verify the MUPDATE login that Cyrus uses at this agent",
-		Next: "if that Cyrus server runs on this agent's host: murderctl node backends " + admin.ShellWord(agent.ID) +
-			" " + words(append(agent.Backends(), missing...))}
+		Diagnosis: admin.Diagnose("not-granted", "Agent "+agent.ID+" may not write for a backend",
+			admin.Run(admin.Suggest("node backends", agent.ID)+" "+words(append(agent.Backends(), missing...))).
+				When("if that Cyrus server runs on this agent's host"))}
 }
 
 func words(servers []mbox.Server) string {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
@@ -242,7 +243,8 @@ func (w *worker) carryUserState(ctx context.Context) error {
 	case sourceErr != nil:
 		return jobs.Permanent(fmt.Errorf("%s stays on %s: %w there, and a move would lift that; run cyr_deny on %s too, then %s", user, w.From, sourceErr, w.To, retry))
 	case err != nil:
-		return jobs.Permanent(fmt.Errorf("%s stays on %s: %w on %s; run cyr_deny -a there, then %s", user, w.From, err, w.To, retry))
+		return jobs.Permanent(fmt.Errorf("%s stays on %s: %w on %s; run %s there, then %s", user, w.From, err, w.To,
+			admin.CyrusCommand("cyr_deny", "-a --", admin.ShellWord(user)), retry))
 	}
 	found, err := scriptCaveats(ctx, w.pair.Source, source, w.Name)
 	if err != nil {

@@ -43,7 +43,7 @@ func (s *Service) findingsOf(v *fsm.View, j fsm.Job) (list []admin.Finding) {
 		if it.Error == "" || it.State == fsm.ItemAborted {
 			return true
 		}
-		m, verb, urgency := statusOf(v, it), "", ""
+		m, verdict, verb, urgency := statusOf(v, it), "", "", ""
 		switch {
 		case succeeded(it):
 			if kept[m.From] == nil {
@@ -51,19 +51,20 @@ func (s *Service) findingsOf(v *fsm.View, j fsm.Job) (list []admin.Finding) {
 			}
 			kept[m.From].count++
 		case m.Step == StepSuspect:
-			verb = "is suspect"
+			verdict, verb = "suspect", "is suspect"
 		case it.State == fsm.ItemFailed:
-			verb = "has failed"
+			verdict, verb = "failed", "has failed"
 		case it.Step == fsm.MoveSwitching && s.host.Now().Sub(m.Since) > stuckAfter:
-			verb, urgency = "is stuck in the switch, and the user has no access", admin.UrgencyNow
+			verdict, verb, urgency = "stuck", "is stuck in the switch, and the user has no access", admin.UrgencyNow
 		case strings.HasPrefix(it.Error, waitingForReplica):
 			if waiting.count++; waiting.count == 1 {
 				waiting.first = m
 			}
 		}
 		if verb != "" && len(list) < maxFindings {
-			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "move", Subject: m.Name, Next: "murderctl move show " + m.ID,
-				Urgency: urgency, Detail: fmt.Sprintf("the move from %s to %s %s: %s", m.From, m.To, verb, m.Error)})
+			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "move", Subject: m.Name,
+				Diagnosis: admin.Diagnose(verdict, "The move of "+m.Name+" "+verb, admin.Run("murderctl move show "+m.ID)),
+				Urgency:   urgency, Detail: fmt.Sprintf("the move from %s to %s %s: %s", m.From, m.To, verb, m.Error)})
 		}
 		return true
 	})
@@ -72,14 +73,18 @@ func (s *Service) findingsOf(v *fsm.View, j fsm.Job) (list []admin.Finding) {
 		if strings.HasPrefix(waiting.first.Error, waitingForSource) {
 			backend = waiting.first.From
 		}
-		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "move", Subject: string(backend), Next: "murderctl backend replica list",
+		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "move", Subject: string(backend),
+			Diagnosis: admin.Diagnose("waiting", "Moves wait for the replica of "+string(backend),
+				admin.Run("murderctl backend replica list")),
 			Detail: fmt.Sprintf("%d moves of plan %d are %s", waiting.count, j.ID, waiting.first.Error)})
 	}
 	for _, source := range sources {
 		if g := kept[source]; slices.Contains(named, source) {
 			list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "leftover", Subject: string(source),
 				Detail: fmt.Sprintf("the cleanup of %d moves of plan %d is incomplete; for %s, %s", g.count, j.ID, g.first.Name, g.first.Error),
-				Next:   fmt.Sprintf("murderctl move status %d, and see docs/guides/moving.md#old-files", j.ID)})
+				Diagnosis: admin.Diagnose("old-files", "Moves have left files on "+string(source),
+					admin.Run(fmt.Sprint("murderctl move status ", j.ID)),
+					admin.See("docs/guides/moving.md#old-files"))})
 		}
 	}
 	return list

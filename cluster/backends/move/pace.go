@@ -156,7 +156,8 @@ func (p *pacer) findings() (list []admin.Finding) {
 			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "move", Subject: string(server),
 				Detail: fmt.Sprintf("copying is paused because logins there take %v instead of %v",
 					r.medians[len(r.medians)-1].took.Round(time.Millisecond), r.best.Round(time.Millisecond)),
-				Next: "check the backend's load; the moves continue when it recovers, or within an hour"})
+				Diagnosis: admin.Diagnose("paused", "Moves are paused because "+string(server)+" is slow",
+					admin.Do("check the backend's load; the moves continue when it recovers, or within an hour"))})
 		}
 	}
 	return list

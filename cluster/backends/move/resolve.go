@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/jobs"
 	"murder/fsm"
@@ -153,7 +154,7 @@ func (w *worker) rollBack(ctx context.Context, v *fsm.View, entries []mbox.Entry
 	for i, e := range entries {
 		switch answers[i].Presence {
 		case cyrusadmin.Unknown: // only a push clears the mark
-			return outage{fmt.Errorf("%s still has %s marked as moving: run ctl_mboxlist -m there", w.From, e.Name)}
+			return outage{fmt.Errorf("%s still has %s marked as moving: run %s there", w.From, e.Name, admin.CyrusCommand("ctl_mboxlist", "-m"))}
 		case cyrusadmin.Absent:
 			w.Restoring = true
 		}

@@ -13,20 +13,22 @@ import (
 const maxValues = 8
 
 func judge(backend, replica profile.Profile) (list []admin.Finding) {
-	add := func(level, detail, next string) {
-		list = append(list, admin.Finding{Level: level, Kind: "options", Subject: backend.Server, Detail: detail, Next: next})
+	add := func(level, detail string, d admin.Diagnosis) {
+		list = append(list, admin.Finding{Level: level, Kind: "options", Subject: backend.Server, Detail: detail, Diagnosis: d})
 	}
 	for _, p := range []profile.Profile{backend, replica} {
 		if p.Unreadable {
 			add(admin.LevelNotice, "Cyrus's configuration on "+p.Server+" is unreadable or invalid, so the pair's options are not compared",
-				"on "+p.Server+": journalctl -u murder-sync-watch")
+				admin.Diagnose("unreadable", "Cyrus's options on "+p.Server+" are unknown",
+					admin.Run("journalctl -u murder-sync-watch").On(p.Server)))
 		}
 	}
 
 	names := profile.Differences(backend, replica)
 	if replica.ReadOnly {
 		add(admin.LevelProblem, "its replica "+replica.Server+" has readonly or replicaonly, so it cannot take over",
-			"remove those options from imapd.conf on "+replica.Server+", and restart Cyrus there")
+			admin.Diagnose("read-only", "The replica of "+backend.Server+" is read-only",
+				admin.Do("remove those options from imapd.conf, and restart Cyrus").On(replica.Server)))
 		names = slices.DeleteFunc(names, func(name string) bool { return name == "readonly" || name == "replicaonly" })
 	}
 	if len(names) == 0 {
@@ -41,7 +43,9 @@ func judge(backend, replica profile.Profile) (list []admin.Finding) {
 		names[i] = fmt.Sprintf("%s is %s instead of %s", name, quote(replica.Options[name]), quote(backend.Options[name]))
 	}
 	add(level, "Cyrus's options differ on its replica "+replica.Server+": "+strings.Join(names, "; "),
-		"correct imapd.conf, or list intended differences in "+profile.MayDiffer+": see docs/guides/replicas.md#keep-the-options-alike")
+		admin.Diagnose("differ", "Cyrus's options differ in the pair of "+backend.Server,
+			admin.Do("correct imapd.conf, or list intended differences in "+profile.MayDiffer).
+				See("docs/guides/replicas.md#keep-the-options-alike")))
 	return list
 }
 

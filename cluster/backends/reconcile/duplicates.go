@@ -252,11 +252,16 @@ func duplicateFindings(v *fsm.View, list []duplicate) (findings []admin.Finding)
 	for _, d := range list {
 		text, shared := d.describe(v)
 		f := admin.Finding{Level: admin.LevelNotice, Kind: "duplicate-id", Subject: string(d[0]),
-			Detail: text + ", so neither can move to the other's backend", Next: "see " + duplicatesDoc}
+			Detail:    text + ", so neither can move to the other's backend",
+			Diagnosis: admin.Diagnose("apart", string(d[0])+" shares its unique ID", admin.See(duplicatesDoc))}
+		for _, name := range d {
+			f.Names = append(f.Names, string(name))
+		}
 		if shared {
+			f.Verdict = "shared-files"
 			f.Level, f.Detail = admin.LevelProblem, text+": from Cyrus 3.6 on they share their messages, and deleting one destroys both"
 			if slices.ContainsFunc(d, v.InDeletedTree) {
-				f.Next = "disable cyr_expire on that backend until they are separated; " + f.Next
+				f.Advise(admin.Do("disable cyr_expire on that backend until they are separated"), admin.See(duplicatesDoc))
 			}
 		}
 		findings = append(findings, f)

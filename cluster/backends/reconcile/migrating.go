@@ -129,15 +129,17 @@ func (b *backend) verificationFindings(v *fsm.View) []admin.Finding {
 		if now, _ := v.Get(e.Name); now == e && len(list) < maxExamples {
 			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "unconfirmed", Subject: string(e.Name),
 				Detail: fmt.Sprintf("is in the map, but %s does not have it; its creation may have been interrupted", b.server),
-				Next: fmt.Sprintf("check that the volumes of %s are mounted; if the mailbox never existed: %s", b.server,
-					admin.Suggest("mailbox remove-record", e.Name))})
+				Diagnosis: admin.Diagnose("absent", string(e.Name)+" may not exist on its backend",
+					admin.Do("check that the volumes are mounted").On(string(b.server)),
+					admin.Run(admin.Suggest("mailbox remove-record", e.Name)).When("if the mailbox never existed"))})
 		}
 	}
 
 	if b.unverified != nil {
 		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "reconcile", Subject: string(b.server),
 			Detail: "its new mailboxes cannot be verified: " + b.unverified.Error(),
-			Next:   "murderctl backend check " + admin.ShellWord(string(b.server))})
+			Diagnosis: admin.Diagnose("unverified", "New mailboxes on "+string(b.server)+" are not verified",
+				admin.Run(admin.Suggest("backend check", b.server)))})
 	}
 	return list
 }

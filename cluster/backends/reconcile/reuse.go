@@ -177,7 +177,8 @@ func replacedFindings(v *fsm.View, server mbox.Server) (list []admin.Finding) {
 		}
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replaced", Subject: string(r.Name),
 			Detail: fmt.Sprintf("%s %s: the user cannot open it, and mail is deferred", server, cause),
-			Next:   "see docs/runbooks/restore-mail.md#an-inbox-was-replaced"})
+			Diagnosis: admin.Diagnose("blocked", string(r.Name)+" may be an earlier owner's inbox",
+				admin.See("docs/runbooks/restore-mail.md#an-inbox-was-replaced"))})
 	}
 	return list
 }
@@ -192,7 +193,8 @@ func unverifiedFindings(v *fsm.View, server mbox.Server) []admin.Finding {
 		return nil
 	}
 
-	return []admin.Finding{{Level: admin.LevelProblem, Kind: "unverified", Subject: string(server),
+	return []admin.Finding{{Level: admin.LevelProblem, Kind: "unverified", Subject: string(server), PartOf: string(server),
 		Detail: fmt.Sprintf("until it is reconciled, users whose name has had another inbox are blocked, and their mail is deferred (%s)", blocked.examples()),
-		Next:   admin.Suggest("backend check", server)}}
+		Diagnosis: admin.Diagnose("blocked", "Some users of "+string(server)+" are blocked",
+			admin.Run(admin.Suggest("backend check", server)))}}
 }

@@ -48,21 +48,37 @@ func (s stuck) cause(backend, replica mbox.Server) string {
 	return fmt.Sprintf("sync_client on %s fails repeatedly, although %s refuses nothing; it last worked on %s", backend, replica, describe(s.subject))
 }
 
-// repair never advises a deletion or sync_client: the replica's copy may be the only one.
-func (s stuck) repair(ns mbox.Namespace, backend, replica mbox.Server) string {
-	switch {
-	case s.failure != nil:
-		return s.failure.repair(ns, backend, replica)
-	case s.overlong != "":
-		return fmt.Sprintf("on %s, take that one name out of the sync log: see %s#if-a-deleted-name-is-too-long", backend, repairs)
-	case s.crashed:
-		return fmt.Sprintf("read sync_client's last error in the mail log of %s, and see %s#if-sync_client-crashes", backend, repairs)
+func (s stuck) names() []string {
+	if s.failure == nil || s.failure.Mailbox == "" {
+		return nil
 	}
-	return fmt.Sprintf("read sync_client's errors in the mail log of %s, and check that its partitions are mounted; "+
-		`for "no tombstone", see docs/reference/replication-manual-setup.md#if-the-log-says-no-tombstone`, backend)
+	return []string{s.failure.Mailbox}
 }
 
-func (f *failure) repair(ns mbox.Namespace, backend, replica mbox.Server) string {
+// diagnose never advises a deletion or sync_client: the replica's copy may be the only one.
+func (s stuck) diagnose(ns mbox.Namespace, backend, replica mbox.Server) admin.Diagnosis {
+	host := string(backend)
+	title := host + " cannot replicate a change"
+	switch {
+	case s.failure != nil:
+		if s.failure.reply != tooManyKeywords {
+			title = "The replica of " + host + " refuses a change"
+		}
+		verdict, step := s.failure.repair(ns, backend, replica)
+		return admin.Diagnose(verdict, title, step)
+	case s.overlong != "":
+		return admin.Diagnose("name-too-long", title,
+			admin.Do("take that one name out of the sync log").On(host).See(repairs+"#if-a-deleted-name-is-too-long"))
+	case s.crashed:
+		return admin.Diagnose("client-crashes", title,
+			admin.Do("read sync_client's last error in the mail log").On(host).See(repairs+"#if-sync_client-crashes"))
+	}
+	return admin.Diagnose("client-fails", title,
+		admin.Do("read sync_client's errors in the mail log, and check that its partitions are mounted").On(host),
+		admin.See("docs/reference/replication-manual-setup.md#if-the-log-says-no-tombstone").When(`for "no tombstone"`))
+}
+
+func (f *failure) repair(ns mbox.Namespace, backend, replica mbox.Server) (verdict string, step admin.Step) {
 	check := fmt.Sprintf("the partitions of %s exist, and are mounted, writable and not full", backend)
 	if f.Partition != "" {
 		check = fmt.Sprintf("%q is in imapd.conf, mounted, writable and not full", "partition-"+f.Partition)
@@ -70,13 +86,15 @@ func (f *failure) repair(ns mbox.Namespace, backend, replica mbox.Server) string
 
 	switch {
 	case f.isTaken():
-		return fmt.Sprintf("%s has another mailbox with that name or unique ID: see %s#if-a-name-was-reused", replica, runbook)
+		return "name-reused", admin.Do(string(replica) + " has another mailbox with that name or unique ID").
+			See(runbook + "#if-a-name-was-reused")
 	case f.lacksKeywordSlot():
-		command := "cyrus cyr_expire -a -c -t"
+		command := admin.CyrusCommand("cyr_expire", "-a -c -t")
 		if owner, ok := ns.Owner(mbox.Name(f.Mailbox)); ok {
 			command += " -u " + admin.ShellWord(owner)
 		}
-		return fmt.Sprintf("on %s, free the slots of unused keywords, which deletes no mail: %s", replica, command)
+		return "keywords", admin.Do("free the slots of unused keywords, which deletes no mail").On(string(replica)).
+			Run(command)
 	case f.isQuota():
 		check = quotasWritable
 	case f.crashesClient():
@@ -84,8 +102,8 @@ func (f *failure) repair(ns mbox.Namespace, backend, replica mbox.Server) string
 	case f.Kind == "APPLY RENAME":
 		check = "no other mailbox has that name, and that " + check
 	case !strings.HasPrefix(f.reply, "NO") && !strings.HasPrefix(f.reply, "BAD"):
-		return fmt.Sprintf("sync_server on %s exits at this change, and its mail log has the cause. Check that its Cyrus is not older than that of %s, and that %s",
-			replica, backend, check)
+		return "server-exits", admin.Do(fmt.Sprintf("sync_server on %s exits at this change, and its mail log has the cause. Check that its Cyrus is not older than that of %s, and that %s",
+			replica, backend, check))
 	}
-	return fmt.Sprintf("on %s, check that %s; its mail log has the cause. %s", replica, check, resumes)
+	return "refused", admin.Do("check that " + check + "; its mail log has the cause. " + resumes).On(string(replica))
 }

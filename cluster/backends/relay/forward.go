@@ -272,5 +272,6 @@ func (r *routing) findings(agent string) []admin.Finding {
 	return []admin.Finding{{Level: admin.LevelProblem, Kind: "replication-agent", Subject: agent, Since: r.firstFailure,
 		Detail: fmt.Sprintf("agent %s reaches no replication relay: %v", agent, r.failure),
 		Impact: "The Cyrus server on its host cannot send changes to a replica.",
-		Next:   "check that the coordinators have a leader, and that this host can connect to their replication.listen"}}
+		Diagnosis: admin.Diagnose("no-relay", "Agent "+agent+" reaches no relay",
+			admin.Do("check that the coordinators have a leader, and that this host can connect to their replication.listen"))}}
 }

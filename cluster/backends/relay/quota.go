@@ -63,7 +63,9 @@ func (s *Service) quotaFindings() (list []admin.Finding) {
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replication-refused", Subject: string(backend),
 			Detail: fmt.Sprintf("%s has refused the quota of %s", replica, admin.Few(roots)),
 			Impact: "After a failover, the earlier limit would apply.",
-			Next:   fmt.Sprintf("on %s, check that %s, and restart Cyrus; then set each quota again", replica, quotasWritable)})
+			Diagnosis: admin.Diagnose("quota-skipped", "The replica of "+string(backend)+" refuses a change",
+				admin.Do("check that "+quotasWritable+", and restart Cyrus").On(string(replica)),
+				admin.Do("set each quota again"))})
 	}
 	return list
 }

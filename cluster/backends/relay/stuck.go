@@ -123,8 +123,9 @@ func (s *Service) stuckFindings() (list []admin.Finding) {
 		}
 		if replica, ok := Target(s.host.State(), backend); ok {
 			list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "replication-refused", Subject: string(backend), CausedBy: string(replica),
-				Urgency: admin.UrgencyNow, Since: b.stuck.first, Detail: b.stuck.cause(backend, replica), Next: b.stuck.repair(s.admin.Namespace(), backend, replica),
-				Impact: fmt.Sprintf("%s has no working replica: no later change is replicated, so new mail would be lost with its disks.", backend)})
+				Urgency: admin.UrgencyNow, Since: b.stuck.first, Detail: b.stuck.cause(backend, replica), Names: b.stuck.names(),
+				Diagnosis: b.stuck.diagnose(s.admin.Namespace(), backend, replica),
+				Impact:    fmt.Sprintf("%s has no working replica: no later change is replicated, so new mail would be lost with its disks.", backend)})
 		}
 	}
 	return list

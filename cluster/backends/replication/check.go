@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends/relay"
 	"murder/internal/backend"
 	"murder/internal/backendcheck"
@@ -91,7 +92,7 @@ func explainLate(r backendcheck.Result, e evidence) backendcheck.Result {
 		{File: backendcheck.ImapdConf, Lines: []string{"sync_log: yes"}, Note: "if it is missing; also check that sync_client -R -L runs"},
 	}
 	c := e.likelyCause()
-	why, next := e.explain(c)
+	why, next := e.explain(c, "the backend")
 
 	switch {
 	case e.seen.Busy:
@@ -101,9 +102,9 @@ func explainLate(r backendcheck.Result, e evidence) backendcheck.Result {
 	case c == causeDirect:
 		r.Fixes = append(logFixes, r.Fixes...)
 	case c == causeNotConnected && e.seen.Relay == "":
-		why += "; " + finishJoin
+		why += "; " + finishJoin("the backend").String()
 	case c == causeAgent, c == causeCoordinator, c == causeRefusal:
-		why, r.Fixes = why+"; "+next, nil
+		why, r.Fixes = why+"; "+admin.Sentence(next.steps), nil
 	}
 	r.Detail += ": " + why
 	return r
@@ -142,8 +143,8 @@ func (m *Monitor) checkCopy(ctx context.Context, active, replica mbox.Server) ba
 		r.Detail = fmt.Sprintf("%s has mail that %s lacks, in %s; see murderctl doctor", replica, active, lag.Ahead.First)
 	case lag.Diverged.Count > 0:
 		r.Detail = fmt.Sprintf("%s lacks mailboxes or changes that are not in the sync log: %s", replica, lag.Diverged.First)
-		r.Fixes = []backendcheck.Fix{{File: backendcheck.Shell, Lines: []string{"sync_client -L -A", "sync_client -L -m NAME"},
-			Note: fmt.Sprintf("on %s, unless it was restored from a backup; the second line for each shared mailbox", active)}}
+		r.Fixes = []backendcheck.Fix{{File: backendcheck.Shell, Lines: []string{copyAll},
+			Note: fmt.Sprintf("on %s, unless it was restored from a backup", active)}}
 	case lag.Complete && lag.Known():
 		r.Status, r.Detail = backendcheck.OK, fmt.Sprintf("the last comparison found all mailboxes of %s on %s", active, replica)
 	default:

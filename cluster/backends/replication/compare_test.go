@@ -63,7 +63,7 @@ func TestMeaningsOfAhead(t *testing.T) {
 
 func TestDifferences(t *testing.T) {
 	d, at := differences{}, func(second int) time.Time { return time.Unix(1700000000+int64(second), 0) }
-	jane := Names{1, "user.jane"}
+	jane := Names{1, "user.jane", "user.jane"}
 	for _, step := range []struct {
 		what             string
 		second, marked   int
@@ -130,10 +130,10 @@ func TestReusedNames(t *testing.T) {
 	d.observe("user.restored", earlier, later, at, at)
 	d.observe("user.unused", later, position("a", 0, 1, 1), at, at)
 	d.observe("user.recent", later, earlier, at.Add(time.Minute), at)
-	if got, want := d.reused(at.Add(time.Second)), (Names{2, "user.owner, user.reused"}); got != want {
+	if got, want := d.reused(at.Add(time.Second)), (Names{2, "user.owner, user.reused", "user.owner"}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
 	}
-	reused := Names{1, "user.reused"}
+	reused := Names{1, "user.reused", "user.reused"}
 	for _, lag := range []Lag{{Reused: reused}, {Reused: reused, BackendError: "refused"}, {Reused: reused, ReplicaError: "refused"}} {
 		list := Findings(Facts{Backend: "be1", Replica: "be2", Lag: &lag})
 		if advised := strings.Contains(list[len(list)-1].Detail, "user.reused"); advised != (lag.BackendError+lag.ReplicaError == "") {
@@ -143,8 +143,8 @@ func TestReusedNames(t *testing.T) {
 }
 
 func TestNoCopyIsAdvisedToAReplicaThatIsAhead(t *testing.T) {
-	ahead := Names{1, "user.ann.Work"}
-	for _, lag := range []Lag{{Ahead: ahead, Diverged: Names{1, "user.ann.Lists"}}, {Ahead: ahead, Seconds: 3600}} {
+	ahead := Names{1, "user.ann.Work", "user.ann.Work"}
+	for _, lag := range []Lag{{Ahead: ahead, Diverged: Names{1, "user.ann.Lists", "user.ann.Lists"}}, {Ahead: ahead, Seconds: 3600}} {
 		list := Findings(Facts{Backend: "be1", Replica: "be2", Lag: &lag})
 		if len(list) != 2 || !strings.Contains(list[1].Detail, "is ahead") || strings.Contains(list[0].Next, "sync_client") {
 			t.Errorf("%+v: %+v", lag, list)

@@ -85,10 +85,13 @@ func (p *Pair) superseded(markers []string, arrived string) (list []string) {
 }
 
 // restoredAdvice begins with the steps that lose nothing.
-func restoredAdvice(backend, replica mbox.Server) string {
-	return fmt.Sprintf("stop Cyrus on %s; if its configdirectory is only unmounted, mount it and start Cyrus; otherwise run "+
-		`murderctl backend fail-over %[1]s, which keeps the newer mail on %s; see docs/runbooks/restore-mail.md#a-backend-was-restored-from-a-backup`,
-		admin.ShellWord(backend), replica)
+func restoredAdvice(backend, replica mbox.Server) remedy {
+	return remedyOf("restored",
+		admin.Do("stop Cyrus").On(string(backend)).Run("systemctl stop cyrus-imapd"),
+		admin.Do("mount it and start Cyrus").When("if its configdirectory is only unmounted"),
+		admin.Do("keep the newer mail on "+string(replica)).Run(admin.Suggest("backend fail-over", backend)).
+			When("otherwise"),
+		admin.See("docs/runbooks/restore-mail.md#a-backend-was-restored-from-a-backup"))
 }
 
 func (w *watcher) recordRestored(restored bool) {

@@ -48,17 +48,19 @@ type Lag struct {
 	// Restored means that the backend has older data than its replica, as after a restore from a backup. The relay refuses it.
 	Restored bool `json:"restored,omitempty"`
 
-	remedy    string // for Stopped
-	stuck     bool   // Stopped is about a change that the replica refuses
-	agentless bool   // Cyrus connects to the relays itself
-	measuring bool   // see measuringGrace
-	reachedBy string // see watchUnmeasured
+	remedy    *remedy // for Stopped
+	stuck     bool    // Stopped is about a change that the replica refuses
+	agentless bool    // Cyrus connects to the relays itself
+	measuring bool    // see measuringGrace
+	reachedBy string  // see watchUnmeasured
 }
 
 // Names is a number of mailboxes, with the first few.
 type Names struct {
 	Count int    `json:"count"`
 	First string `json:"first"`
+
+	example string // the first name alone
 }
 
 // Known reports whether Seconds is an upper bound.
@@ -90,10 +92,14 @@ func secondsBetween(from, to time.Time) int {
 }
 
 func namesOf(list []string) Names {
+	if len(list) == 0 {
+		return Names{}
+	}
+
 	slices.Sort(list)
 	first := strings.Join(list[:min(len(list), maxNamed)], ", ")
 	if len(list) > maxNamed {
 		first += ", ..."
 	}
-	return Names{len(list), first}
+	return Names{len(list), first, list[0]}
 }

@@ -129,12 +129,13 @@ func (w *watcher) judgeProgress(l *Lag) {
 		return
 	}
 	l.RelayError, l.stuck = e.seen.Refusal, e.seen.Stuck
-	l.Stopped, l.remedy = e.explain(c)
+	why, next := e.explain(c, string(w.backend))
 	if l.backendSpool.reason != "" {
-		l.Stopped, l.remedy = l.backendSpool.reason, l.backendSpool.remedy
+		why, next = l.backendSpool.reason, remedyOf("backend-spool", admin.Do(l.backendSpool.remedy))
 	} else if l.SpoolError != "" {
-		l.Stopped, l.remedy = "the replica's spool is failing", l.spoolRemedy
+		why, next = "the replica's spool is failing", remedyOf("replica-spool", admin.Do(l.spoolRemedy))
 	}
+	l.Stopped, l.remedy = why, &next
 }
 
 func bypassesRelays(p Point) bool { return !p.Time.IsZero() && !p.Relayed }

@@ -1,7 +1,9 @@
 package replication
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"murder/cluster/admin"
@@ -39,12 +41,24 @@ type Redundancy struct {
 	State  string
 	Reason string // why it is lost
 
-	next     string
+	next     remedy
 	causedBy mbox.Server
 	urgency  string
 }
 
-func lost(next, format string, args ...any) Redundancy {
+// remedy is the verdict of a finding, with its steps.
+type remedy struct {
+	verdict string
+	steps   []admin.Step
+}
+
+func remedyOf(verdict string, steps ...admin.Step) remedy { return remedy{verdict, steps} }
+
+func (r remedy) and(steps ...admin.Step) remedy {
+	return remedy{r.verdict, slices.Concat(r.steps, steps)}
+}
+
+func lost(next remedy, format string, args ...any) Redundancy {
 	return Redundancy{State: RedundancyLost, Reason: fmt.Sprintf(format, args...), next: next}
 }
 
@@ -61,72 +75,79 @@ func Judge(f Facts) Redundancy {
 	return f.judgeLag()
 }
 
-func (f Facts) replacementAdvice() string {
-	old, waive := admin.ShellWord(f.Predecessor), "; if it needs none: "+waiverCommands(f.Backend, f.Sync)
-	replace := "; if that server is lost: " + admin.SuggestNewReplica(f.Predecessor, f.Backend)
+func (f Facts) replacementAdvice() remedy {
+	waive := admin.When(admin.IfNeedsNoReplica, waiverSteps(f.Backend, f.Sync))
+	replace := admin.When(admin.IfLost, admin.NewReplicaSteps(f.Predecessor, f.Backend))
 	switch {
 	case f.PredecessorPair.Replacement() != f.Backend:
-		return admin.SuggestNewReplica("NAME", f.Backend) + waive
+		return remedyOf("none", admin.NewReplicaSteps("NAME", f.Backend)...).and(waive...)
 	case f.Rejoining:
-		return "murderctl backend replica list # shows what the return of " + old + " waits for" + replace
+		watch := admin.Do("see what the return of " + string(f.Predecessor) + " waits for").
+			Run("murderctl backend replica list")
+		return remedyOf("rejoining", watch).and(replace...)
 	}
-	return "murderctl backend return " + old + " --rejoin" + replace + waive
+	return remedyOf("failed-over", admin.Run(admin.Suggest("backend return", f.Predecessor, "--rejoin"))).and(replace...).and(waive...)
 }
 
-// waiverCommands returns how to record that a backend needs no replica. Its mode would outlast the replica, and can defer all mail.
-func waiverCommands(backend mbox.Server, mode fsm.SyncMode) string {
-	word := admin.ShellWord(backend)
-	remove := "murderctl backend replica remove " + word
+// waiverSteps record that a backend needs no replica. Its mode would outlast the replica, and can defer all mail.
+func waiverSteps(backend mbox.Server, mode fsm.SyncMode) []admin.Step {
+	remove := admin.Run(admin.Suggest("backend replica remove", backend))
 	if mode == fsm.SyncOff {
-		return remove
+		return []admin.Step{remove}
 	}
-	return "murderctl backend replica sync " + word + " off, then " + remove
+	return []admin.Step{admin.Run(admin.Suggest("backend replica sync", backend) + " off"), remove}
 }
 
 func (f Facts) judgeLag() (r Redundancy) {
-	lag, check := f.Lag, "murderctl backend check "+admin.ShellWord(f.Backend)
+	lag, check := f.Lag, admin.Run(admin.Suggest("backend check", f.Backend))
+	unmeasured := remedyOf("unmeasured", check, admin.Do("check the network between the coordinators and the backend"))
 	current := lag.Known() && time.Duration(lag.Seconds)*time.Second < tolerableLag
 
 	switch {
 	case lag.ReplicaError != "":
-		r = lost("murderctl backend check "+admin.ShellWord(f.Replica)+"; if that server is lost: "+admin.SuggestNewReplica(f.Replica, f.Backend),
+		replace := admin.When(admin.IfLost, admin.NewReplicaSteps(f.Replica, f.Backend))
+		r = lost(remedyOf("unreadable", admin.Run(admin.Suggest("backend check", f.Replica))).and(replace...),
 			"its replica %s cannot be read: %s", f.Replica, lag.ReplicaError)
 		r.causedBy = f.Replica
 	case lag.SpoolError != "": // before the cases that it causes, whose advice would write to that spool
-		r = lost(lag.spoolRemedy, "the spool of %s is failing: %s", f.Replica, lag.SpoolError)
+		r = lost(remedyOf("replica-spool", admin.Do(lag.spoolRemedy)), "the spool of %s is failing: %s", f.Replica, lag.SpoolError)
 		r.urgency = admin.UrgencyNow // no causedBy: the replica's own finding lacks the reply that the relay has seen
 	case lag.Restored:
 		r = lost(restoredAdvice(f.Backend, f.Replica), "it has older data than its replica %s, as after a restore from a backup", f.Replica)
 		r.urgency = admin.UrgencyNow
 	case lag.BackendError != "" && lag.reachedBy != "":
-		r = lost(check, "%s still reaches it, but the leader cannot measure its replication: %s", lag.reachedBy, lag.BackendError)
+		r = lost(unmeasured, "%s still reaches it, but the leader cannot measure its replication: %s", lag.reachedBy, lag.BackendError)
 	case lag.BackendError != "" && !current && !lag.measuring:
-		r = lost(check, "its replica %s was %s, and the leader cannot read the backend: %s", f.Replica, lag, lag.BackendError)
+		r = lost(unmeasured, "its replica %s was %s, and the leader cannot read the backend: %s", f.Replica, lag, lag.BackendError)
 		r.causedBy = f.Backend
 	case lag.Stopped != "":
-		r = lost(lag.unlessAhead(lag.remedy+"; then "+check), "its replication to %s has stopped: %s", f.Replica, lag.Stopped)
+		next := cmp.Or(lag.remedy, &remedy{verdict: "stopped"}) // only the leader knows the remedy
+		r = lost(lag.unlessAhead(next.and(check.When("afterwards"))), "its replication to %s has stopped: %s", f.Replica, lag.Stopped)
 		r.urgency = admin.UrgencyNow
 		if lag.backendSpool.reason != "" {
 			r.causedBy = f.Backend
+		} else if next.verdict == "relay-refuses" { // a relay notices a silent replica before the leader does
+			r.causedBy = f.Replica
 		}
 	case lag.Diverged.Count > 0:
-		r = lost(lag.unlessAhead("copy them there with sync_client -L -A, and sync_client -L -m NAME for shared mailboxes"),
+		next := remedyOf("diverged", admin.Do("copy them").On(string(f.Backend)).Run(copyAll))
+		r = lost(lag.unlessAhead(next),
 			"its replica %s is behind in %s, although the sync log has been processed: %s", f.Replica, admin.Count(lag.Diverged.Count, "mailbox"), lag.Diverged.First)
 	case current:
 		r.State = RedundancyOK
 	case lag.measuring:
 		r.State = RedundancyMeasuring
 	case !lag.Known():
-		r = lost(check, "its replica %s is %s", f.Replica, lag)
+		r = lost(remedyOf("unknown-lag", check), "its replica %s is %s", f.Replica, lag)
 	default:
-		r = lost(lag.unlessAhead("check that sync_client -R -L runs there, and read its log"), "its replica %s is %s", f.Replica, lag)
+		r = lost(lag.unlessAhead(remedyOf("behind", checkClient(string(f.Backend)))), "its replica %s is %s", f.Replica, lag)
 	}
 	return r
 }
 
-func (l Lag) unlessAhead(next string) string {
+func (l Lag) unlessAhead(next remedy) remedy {
 	if l.Ahead.Count > 0 {
-		return "first resolve the mailboxes in which it is ahead: copying would delete their mail"
+		return remedyOf("also-ahead", admin.Do("first resolve the mailboxes in which it is ahead: copying would delete their mail"))
 	}
 	return next
 }

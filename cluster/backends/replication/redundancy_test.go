@@ -11,7 +11,7 @@ import (
 )
 
 func TestWhetherAReplicaWorks(t *testing.T) {
-	at, one := time.Unix(1e9, 0), Names{1, "user.kim"}
+	at, one := time.Unix(1e9, 0), Names{1, "user.kim", "user.kim"}
 	pair := func(lag Lag) Facts { return Facts{Replica: "be2", Lag: &lag} }
 	replaced := fsm.Pair{State: fsm.PairFailedOver, Partner: "be1"}
 
@@ -25,22 +25,22 @@ func TestWhetherAReplicaWorks(t *testing.T) {
 		"a new leader":            {Facts{Replica: "be2"}, RedundancyMeasuring, ""},
 		"a switchover":            {pair(Lag{measuring: true}), RedundancyMeasuring, ""},
 		"a start after an hour":   {pair(Lag{Reached: at, Seconds: 3600, measuring: true}), RedundancyMeasuring, ""},
-		"far behind":              {pair(Lag{Reached: at, Seconds: 300}), RedundancyLost, "check that sync_client"},
+		"far behind":              {pair(Lag{Reached: at, Seconds: 300}), RedundancyLost, "on be1, check that sync_client"},
 		"an unknown lag":          {pair(Lag{}), RedundancyLost, "murderctl backend check be1"},
 		"no admin login":          {pair(Lag{BackendError: "no move.authname"}), RedundancyLost, "murderctl backend check be1"},
 		"cut off from the leader": {pair(Lag{Reached: at, BackendError: "timeout", reachedBy: "f1"}), RedundancyLost, "murderctl backend check be1"},
 		"dead":                    {pair(Lag{Reached: at, ReplicaError: "refused", measuring: true}), RedundancyLost, "murderctl backend check be2"},
-		"stopped":                 {pair(Lag{Reached: at, Stopped: "why", remedy: "start it"}), RedundancyLost, "start it"},
-		"no first copy":           {pair(Lag{Diverged: one}), RedundancyLost, "copy them"},
+		"stopped":                 {pair(Lag{Reached: at, Stopped: "why", remedy: new(remedyOf("", admin.Do("start it")))}), RedundancyLost, "start it"},
+		"no first copy":           {pair(Lag{Diverged: one}), RedundancyLost, "on be1, copy them: " + admin.CyrusCommand("sync_client", "-L -A")},
 		"a lost spool":            {pair(Lag{Diverged: one, Stopped: "why", SpoolError: "lost", spoolRemedy: "mount"}), RedundancyLost, "mount"},
 		"a failover":              {Facts{Predecessor: "be2", PredecessorPair: replaced}, RedundancyLost, "murderctl backend return be2 --rejoin"},
-		"a return waits":          {Facts{Predecessor: "be2", PredecessorPair: replaced, Rejoining: true}, RedundancyLost, "murderctl backend replica list"},
+		"a return waits":          {Facts{Predecessor: "be2", PredecessorPair: replaced, Rejoining: true}, RedundancyLost, "see what the return of be2 waits for: murderctl backend replica list"},
 		"the old server is gone":  {Facts{Predecessor: "be2"}, RedundancyLost, "murderctl backend token NAME --replica-of be1"},
 		"it requires one": {Facts{Predecessor: "be2", Sync: fsm.SyncRequire}, RedundancyLost, "murderctl backend token NAME --replica-of be1, " +
-			"then murderctl backend join TOKEN on a new machine; if it needs none: murderctl backend replica sync be1 off, then murderctl backend replica remove be1"},
+			"then on a new machine: murderctl backend join TOKEN; if it needs none: murderctl backend replica sync be1 off, then murderctl backend replica remove be1"},
 	} {
 		c.facts.Backend = "be1"
-		if r := Judge(c.facts); r.State != c.state || !strings.HasPrefix(r.next, c.next) {
+		if r := Judge(c.facts); r.State != c.state || !strings.HasPrefix(admin.Sentence(r.next.steps), c.next) {
 			t.Errorf("%s: %+v, want %q and %q", name, r, c.state, c.next)
 		}
 
@@ -69,4 +69,16 @@ func TestAnOldPointIsExcusedAfterAnOutage(t *testing.T) {
 	after(time.Hour, &serverError{"be1", errors.New("refused")}, RedundancyOK)
 	after(time.Hour, nil, RedundancyMeasuring)
 	after(measuringGrace, nil, RedundancyLost)
+}
+
+func TestStepsNameTheMailbox(t *testing.T) {
+	found := otherFindings("be1", "be2", &Lag{Stale: namesOf([]string{"user.ann", "old, too"})})
+	if got := found[0].Next; got != "murderctl mailbox delete-copy 'old, too' --at be2" {
+		t.Errorf("got %s", got)
+	}
+
+	steps := otherFindings("be1", "be2", &Lag{Ahead: namesOf([]string{"user.ann"})})[0].Steps
+	if steps[0].Host != "be1" || steps[1].Host != "be1" || !strings.HasPrefix(steps[3].Condition, "if user.ann was") {
+		t.Errorf("for a replica that is ahead: %v", steps)
+	}
 }

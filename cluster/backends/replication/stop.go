@@ -18,7 +18,9 @@ const stoppedAfter = 15 * time.Second
 const defaultChannel = `sync_log_channels: "" squatter`
 
 // finishJoin is for a backend that has never had a replica, and so has no settings for replication.
-const finishJoin = "if the replica has just joined, run murderctl backend join --yes on the backend"
+func finishJoin(backend string) admin.Step {
+	return admin.Run("murderctl backend join --yes").On(backend).When("if the replica has just joined")
+}
 
 // evidence is what is known about the replication between two servers that both respond.
 type evidence struct {
@@ -75,43 +77,56 @@ func (e evidence) likelyCause() cause {
 // wrongPassword reads the text, because that is all that the relays of every release send.
 func (e evidence) wrongPassword() bool { return strings.Contains(e.seen.Refusal, "sync_password") }
 
-// explain words a cause, and the step that comes before murderctl backend check.
-func (e evidence) explain(c cause) (why, next string) {
-	const (
-		checkClient = "on the backend, check that sync_client -R -L runs, and read its log"
-		reload      = `; if Cyrus has logged "too many failures", start sync_client with systemctl kill --kill-who=main -s HUP cyrus-imapd`
-		checkLog    = "its imapd.conf needs sync_log: yes, and, if it lists channels, the default one too, as in " + defaultChannel +
-			" (restart Cyrus after a change)"
-	)
+func checkClient(backend string) admin.Step {
+	return admin.Do("check that sync_client -R -L runs, and read its log").On(backend)
+}
+
+// explain words a cause, and the steps that come before murderctl backend check.
+func (e evidence) explain(c cause, backend string) (why string, next remedy) {
+	client := checkClient(backend)
+	reload := admin.Do("start sync_client").On(backend).Run("systemctl kill --kill-who=main -s HUP cyrus-imapd").
+		When(`if Cyrus has logged "too many failures"`)
+	checkLog := admin.Do("its imapd.conf needs sync_log: yes, and, if it lists channels, the default one too, as in " +
+		defaultChannel + " (on both servers; restart Cyrus after a change)").When("if it runs")
+	checkRoute := admin.Do("check DAEMON in cyrus.conf, sync_host, sync_port and the firewall").When("otherwise")
+	restart := admin.Do("check the network and restart murderd").Run("systemctl restart murderd")
+
 	switch c {
 	case causeAgent:
-		return fmt.Sprintf("its agent %s does not respond", e.seen.Agent), "on that host, check the network and restart murderd"
+		return fmt.Sprintf("its agent %s does not respond", e.seen.Agent), remedyOf("agent-down", restart.On(e.seen.Agent))
 	case causeRefusal:
 		if e.wrongPassword() {
-			return e.seen.Refusal, "on the backend, set sync_password to its mupdate_password, and restart Cyrus"
+			return e.seen.Refusal, remedyOf("wrong-password",
+				admin.Do("set sync_password to its mupdate_password, and restart Cyrus").On(backend))
 		}
-		return e.seen.Refusal, "check that this coordinator reaches the leader and the replica's sync_server"
+		return e.seen.Refusal, remedyOf("relay-refuses", admin.Do("check that this coordinator reaches the leader, "+
+			"the replica's sync_server, and imapd on both servers, and that neither service has reached its maxchild"))
 	case causeCoordinator:
 		nodes := admin.Few(e.seen.Unreachable)
 		return fmt.Sprintf("Cyrus is probably waiting for coordinator %s, which does not respond", nodes),
-			fmt.Sprintf("restart murderd on %s or repair its network, and check that sync_host has the addresses of all coordinators; otherwise, %s", nodes, checkClient)
+			remedyOf("coordinator-down", restart.On(nodes),
+				admin.Do("check that sync_host has the addresses of all coordinators").
+					On(backend), client.When("otherwise"))
 	case causeReplicaAgent:
 		return fmt.Sprintf("its replica is probably waiting for agent %s, which does not respond", e.replicaAgent),
-			"on that host, check the network and restart murderd"
+			remedyOf("replica-agent-down", restart.On(e.replicaAgent))
 	case causeNothingSent:
-		return "Cyrus is connected to a relay, but sends nothing from its sync log", checkClient + "; " + checkLog
+		return "Cyrus is connected to a relay, but sends nothing from its sync log", remedyOf("nothing-sent", client, checkLog)
 	case causeDirect:
-		return "no changes are seen to arrive, and no relay is in use that could show why", checkClient + reload + "; " + checkLog
+		return "no changes are seen to arrive, and no relay is in use that could show why",
+			remedyOf("nothing-sent", client, reload, checkLog)
 	case causeNotConnected:
 		if e.seen.Agent != "" {
-			return "sync_client is not running, or reaches no relay through agent " + e.seen.Agent, checkClient + " and the agent's" + reload
+			client.Action += " and the agent's"
+			return "sync_client is not running, or reaches no relay through agent " + e.seen.Agent,
+				remedyOf("not-connected", client, reload, checkRoute)
 		}
 		if e.seen.Relay == "" { // it may also be a new pair with direct replication
 			return "sync_client is not running, or reaches no relay, and nothing arrives directly",
-				finishJoin + "; otherwise, " + checkClient + reload + "; " + checkLog
+				remedyOf("not-connected", finishJoin(backend), client.When("otherwise"), reload, checkLog)
 		}
-		return "sync_client is not running, or reaches no relay", checkClient + reload
+		return "sync_client is not running, or reaches no relay", remedyOf("not-connected", client, reload, checkRoute)
 	default:
-		return "", ""
+		return "", remedy{}
 	}
 }

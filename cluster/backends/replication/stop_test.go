@@ -34,7 +34,8 @@ func TestWhetherReplicationHasStopped(t *testing.T) {
 		"another channel":               {evidence{late: long, idle: long, seen: seen{Sessions: 1}}, `sync_log_channels: "" squatter`},
 		"direct":                        {evidence{late: long, idle: long, seen: seen{Unreachable: c1}, direct: true}, "no relay is in use"},
 	} {
-		why, next := c.evidence.explain(c.evidence.stopped())
+		why, advice := c.evidence.explain(c.evidence.stopped(), "be1")
+		next := admin.Sentence(advice.steps)
 		if (why == "") != (c.want == "") || !strings.Contains(why+next, c.want) {
 			t.Errorf("%s: %q -> %q, want %q", name, why, next, c.want)
 		}
@@ -76,7 +77,7 @@ func TestOnlyLaterMarkersShowThatALossIsHarmless(t *testing.T) {
 }
 
 func TestNoAdviceToResumeOverAReplicaThatIsAhead(t *testing.T) {
-	f := Findings(Facts{Replica: "be2", Lag: &Lag{Stopped: "why", remedy: "start sync_client", Ahead: Names{Count: 1}}})[0]
+	f := Findings(Facts{Replica: "be2", Lag: &Lag{Stopped: "why", remedy: new(remedyOf("", admin.Do("start sync_client"))), Ahead: Names{Count: 1}}})[0]
 	if f.Level != admin.LevelProblem || !strings.Contains(f.Detail, "has stopped") || strings.Contains(f.Next, "sync_client") {
 		t.Errorf("%+v", f)
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends/replication"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -134,8 +135,9 @@ type differenceError struct {
 }
 
 func (e *differenceError) Error() string {
-	return fmt.Sprintf("%d mailboxes differ between %s and %s (%s). On %[2]s, run sync_client -L -u USER or sync_client -L -m MAILBOX for them. "+
-		"If only %[3]s has one, see murderctl mailbox delete-copy", len(e.names), e.from, e.to, examples(e.names))
+	return fmt.Sprintf("%d mailboxes differ between %s and %s (%s). On %[2]s, run %[5]s -u USER, or with -m MAILBOX, for them. "+
+		"If only %[3]s has one, see murderctl mailbox delete-copy", len(e.names), e.from, e.to, examples(e.names),
+		admin.CyrusCommand("sync_client", "-L"))
 }
 
 func examples(names []mbox.Name) string {

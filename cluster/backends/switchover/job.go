@@ -225,8 +225,8 @@ func (w *worker) checkOldServer(ctx context.Context) (merged int, err error) {
 	case err != nil:
 		return 0, fmt.Errorf("the last comparison failed: %w", err)
 	case len(left) > 0:
-		return len(late) - len(left), fmt.Errorf("%d mailboxes have changes only on %s (%s): stop what connects to it directly, then run sync_client -L -m MAILBOX on %s",
-			len(left), w.From, examples(left), w.To)
+		return len(late) - len(left), fmt.Errorf("%d mailboxes have changes only on %s (%s): stop what connects to it directly, then run %s on %s",
+			len(left), w.From, examples(left), admin.CyrusCommand("sync_client", "-L -m MAILBOX"), w.To)
 	}
 	// A user may have activated another script between complete and the hold.
 	return len(late), w.relinkScripts(ctx, p.backend, mailboxesAt(w.host.State(), w.To))

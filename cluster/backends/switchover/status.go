@@ -81,12 +81,14 @@ func (s *Service) findings() (list []admin.Finding) {
 		}
 
 		command := "murderctl backend switch-over " + admin.ShellWord(st.Backend)
-		step, next := cmp.Or(st.Step, "waiting to start"), "wait, or stop it with "+command+" --cancel"
+		step, next := cmp.Or(st.Step, "waiting to start"), []admin.Step{admin.Do("wait"), admin.Run(command + " --cancel").When("to stop it")}
 		if settling(s.host.State(), st.Job) {
-			step, next = "waiting for MTA queues to empty", next+"; if all mail arrives through frontends: "+command+" --now"
+			step = "waiting for MTA queues to empty"
+			next = append(next, admin.Run(command+" --now").When("if all mail arrives through frontends"))
 		}
 		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "replica", Subject: st.Backend,
-			Detail: "its switchover to " + st.Replica + " is " + step, Next: next})
+			Detail:    "its switchover to " + st.Replica + " is " + step,
+			Diagnosis: admin.Diagnose("switching", st.Backend+" is switching over", next...)})
 	}
 	return list
 }

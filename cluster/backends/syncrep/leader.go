@@ -295,7 +295,8 @@ func (w *pairWatch) findings() []admin.Finding {
 
 	f := Finding(w.backend, fsm.SyncPrefer, "")
 	f.Detail = fmt.Sprintf("%s has lost its protection %d times in a row, last because %s", w.backend, w.rejoins, w.lastCause)
-	f.Next = "remove that cause: see docs/guides/replicas.md#if-the-replica-is-running"
+	f.Diagnosis = admin.Diagnose("unsteady", string(w.backend)+" keeps losing its protection",
+		admin.Do("remove that cause").See("docs/guides/replicas.md#if-the-replica-is-running"))
 	if w.mode(w.backend) == fsm.SyncRequire {
 		f.Urgency, f.Impact = admin.UrgencyNow, fmt.Sprintf("Mail for %s may be deferred until the cluster has copied it.", w.backend)
 	}

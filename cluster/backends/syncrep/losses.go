@@ -160,8 +160,10 @@ func lossFindings(v *fsm.View) (list []admin.Finding) {
 		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "lost-mail", Subject: string(t.Backend), Since: at,
 			Detail: fmt.Sprintf("its failover at %s may have lost acknowledged mail. %s", at.Format(timeLayout), t.Summary()),
 			Impact: "A return recovers that mail only if the old server still has its disks.",
-			Next: fmt.Sprintf("list it with %s; once it is recovered, or its senders have been told: %s",
-				TraceCommand(t.Backend), admin.Suggest("backend replica dismiss", t.Backend, "--yes"))})
+			Diagnosis: admin.Diagnose("possible", "The failover of "+string(t.Backend)+" may have lost mail",
+				admin.Do("list it").Run(TraceCommand(t.Backend)),
+				admin.Run(admin.Suggest("backend replica dismiss", t.Backend, "--yes")).
+					When("once it is recovered, or its senders have been told"))})
 	}
 	return list
 }

@@ -36,5 +36,7 @@ func (t testTimes) findings(backend, replica mbox.Server) []admin.Finding {
 	return []admin.Finding{{Level: admin.LevelProblem, Kind: "sync", Subject: string(backend),
 		Detail: fmt.Sprintf("replication from %s is slow: new mail takes up to %v to reach %s", backend, slices.Max(slow).Round(100*time.Millisecond), replica),
 		Impact: fmt.Sprintf("Mail for %s is delayed, and some of it may be deferred.", backend),
-		Next:   fmt.Sprintf("check the disk, CPU and network of %s: see docs/guides/replicas.md#replication-is-slow", replica)}}
+		Diagnosis: admin.Diagnose(admin.VerdictSlow, "Replication from "+string(backend)+" is slow",
+			admin.Do("check the disk, CPU and network").On(string(replica)).
+				See("docs/guides/replicas.md#replication-is-slow"))}}
 }

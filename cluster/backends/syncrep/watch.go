@@ -151,7 +151,8 @@ func (s *Service) findings() (list []admin.Finding) {
 	if len(s.unreachable) > 0 {
 		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "sync", Subject: s.host.ID,
 			Detail: "cannot reach " + admin.Few(s.unreachable) + ", so it would defer mail for those pairs while there is no quorum",
-			Next:   "allow connections from the frontends to the cluster port of the agents"})
+			Diagnosis: admin.Diagnose("agent-unreachable", s.host.ID+" cannot reach a replica's agent",
+				admin.Do("allow connections from the frontends to the cluster port of the agents"))})
 	}
 	if s.host.Leader() != "" {
 		return list
@@ -159,7 +160,8 @@ func (s *Service) findings() (list []admin.Finding) {
 
 	add := func(backend mbox.Server, mode fsm.SyncMode) {
 		f := Finding(backend, mode, s.host.ID+" has no contact with a leader, and replication needs one")
-		f.Next = "restore the quorum, or the network of " + s.host.ID + "; the mode cannot be changed without a leader"
+		f.Diagnosis = admin.Diagnose("no-leader", f.Title,
+			admin.Do("restore the quorum, or the network of "+s.host.ID+"; the mode cannot be changed without a leader"))
 		list = append(list, f)
 	}
 	for backend := range s.suspended {
@@ -180,10 +182,13 @@ func Finding(backend mbox.Server, mode fsm.SyncMode, cause string) admin.Finding
 	f := admin.Finding{Level: admin.LevelProblem, Kind: "sync", Subject: string(backend),
 		Detail: fmt.Sprintf("synchronous replication from %s does not work: %s", backend, cause),
 		Impact: fmt.Sprintf("New mail on %s is acknowledged before it has a second copy.", backend),
-		Next:   "murderctl backend check " + admin.ShellWord(backend)}
+		Diagnosis: admin.Diagnose("failing", string(backend)+" is not protected",
+			admin.Run(admin.Suggest("backend check", backend)))}
 	if mode == fsm.SyncRequire {
 		f.Urgency, f.Impact = admin.UrgencyNow, fmt.Sprintf("All mail for %s is deferred, and its users cannot save, copy or move messages.", backend)
-		f.Next = "restore its replication; or to accept mail without a second copy: " + RelaxCommand(backend)
+		f.Diagnosis = admin.Diagnose("deferring", "Mail for "+string(backend)+" waits for a replica",
+			admin.Do("restore its replication"),
+			admin.Run(RelaxCommand(backend)).When("or to accept mail without a second copy"))
 	}
 	return f
 }

@@ -79,8 +79,8 @@ func printFindings(w io.Writer, found []admin.Finding) {
 		if impact != "" {
 			fmt.Fprintf(w, "    %s\n", impact)
 		}
-		for _, choice := range f.Choices() {
-			fmt.Fprintf(w, "    -> %s\n", choice)
+		for _, step := range f.Lines() {
+			fmt.Fprintf(w, "    -> %s\n", step)
 		}
 	}
 }

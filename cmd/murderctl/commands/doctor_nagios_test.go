@@ -66,7 +66,8 @@ func wantPlugin(t *testing.T, addr, command string, want int, text string) strin
 func TestNagiosVerdictIsTheSameForAllCallers(t *testing.T) {
 	notice := admin.Finding{Level: admin.LevelNotice, Urgency: admin.UrgencyNote, Kind: "secret"}
 	conflict := admin.Finding{Level: admin.LevelProblem, Urgency: admin.UrgencyToday, Kind: "conflict",
-		Subject: "user.secret", Detail: "secret", Impact: "secret", Next: "secret"}
+		Subject: "user.secret", Detail: "secret", Impact: "secret", Names: []string{"secret"},
+		Diagnosis: admin.Diagnose("secret", "secret", admin.Run("secret"))}
 	outage := admin.Finding{Level: admin.LevelProblem, Urgency: admin.UrgencyNow, Kind: "backend", Subject: "be1", Detail: "secret", Outage: true, Users: 2}
 
 	for code, c := range []struct {

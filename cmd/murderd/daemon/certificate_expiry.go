@@ -53,19 +53,25 @@ func (d *daemon) certificateFindings() (findings []admin.Finding) {
 	list := d.siteCertificates()
 	for _, e := range list {
 		f := admin.Finding{Level: admin.LevelProblem, Kind: "certificate", Subject: e.Name, Detail: fmt.Sprintf("%s: %v", e.Use, e.Expiry),
-			Next: "renew it; it is reloaded when the file changes"}
+			Diagnosis: admin.Diagnose("expiring", "A certificate needs attention ("+e.Name+")",
+				admin.Do("renew it; it is reloaded when the file changes"))}
 		switch {
 		case e.Err != nil:
 			f.Detail = fmt.Sprintf("%s: the files on disk are invalid, so any earlier ones stay in use, and the next start may fail: %v", e.Use, e.Err)
-			f.Next = "correct the files, and make them readable for murderd's user; loading is retried automatically"
+			f.Diagnosis = admin.Diagnose("invalid", f.Title,
+				admin.Do("correct the files, and make them readable for murderd's user; loading is retried automatically"))
 		case !e.Soon(), slices.ContainsFunc(list, func(other tlsconf.Entry) bool { return covers(other, e) }):
 			continue
 		case e.Spare:
-			f.Level, f.Next = admin.LevelNotice, "no connection is known to need this CA; if one does, add its successor to the file"
+			f.Level = admin.LevelNotice
+			f.Diagnosis = admin.Diagnose("unused-ca", f.Title,
+				admin.Do("no connection is known to need this CA; if one does, add its successor to the file"))
 		case e.Use == useBackend:
-			f.Next = backendcheck.RenewalAdvice(mbox.Server(e.Name))
+			f.Diagnosis = admin.Diagnose("backend-expiring", f.Title,
+				admin.Do(backendcheck.RenewalAdvice(mbox.Server(e.Name))))
 		case e.Peer:
-			f.Next = "renew that server's certificate with its chain; if it gets a new CA, trust that on this node first"
+			f.Diagnosis = admin.Diagnose("peer-expiring", f.Title,
+				admin.Do("renew that server's certificate with its chain; if it gets a new CA, trust that on this node first"))
 		}
 		if e.Expired() {
 			f.Urgency = admin.UrgencyNow

@@ -148,7 +148,8 @@ func (d *daemon) transportFindings() []admin.Finding {
 			return []admin.Finding{{Level: admin.LevelProblem, Kind: "socketmap", Subject: d.cfg.Node.ID, Urgency: admin.UrgencyNow,
 				Detail: "synchronous replication needs delivery through a frontend, but socketmap.proxy_transport is not set",
 				Impact: "The transport map defers all mail for backends with synchronous replication.",
-				Next:   "set socketmap.proxy_transport to the MTA's transport for a frontend's LMTP port, and restart murderd"}}
+				Diagnosis: admin.Diagnose("no-transport", "The transport map of "+d.cfg.Node.ID+" defers mail",
+					admin.Do("set socketmap.proxy_transport to the MTA's transport for a frontend's LMTP port, and restart murderd").On(d.cfg.Node.ID))}}
 		}
 	}
 	return nil
@@ -161,7 +162,8 @@ func (d *daemon) domainFindings() []admin.Finding {
 	return []admin.Finding{{Level: admin.LevelProblem, Kind: "socketmap", Subject: d.cfg.Node.ID,
 		Detail: "an MTA looks up mail routes here, but socketmap.domains is not set",
 		Impact: "Outgoing mail can be delivered to a local user of the same name, or to the catchall.",
-		Next:   "list all of the site's mail domains in socketmap.domains on every frontend, and reload murderd; mail for an omitted domain can bounce"}}
+		Diagnosis: admin.Diagnose("no-domains", d.cfg.Node.ID+" does not know the site's domains",
+			admin.Do("list all of the site's mail domains in socketmap.domains on every frontend, and reload murderd; mail for an omitted domain can bounce"))}}
 }
 
 // rotatesLMTP reports whether a backend has a replica, and room for resting connections: under max_connections they could keep

@@ -117,11 +117,13 @@ func (d *daemon) openFilesFindings() []admin.Finding {
 		if low == nil {
 			low = fmt.Errorf("the limit of %d open files was nearly reached", limit)
 		}
-		f.Urgency, f.Detail, f.Next = admin.UrgencyNow, "clients were refused recently: "+low.Error(), admin.RaiseOpenFiles
+		f.Urgency, f.Detail = admin.UrgencyNow, "clients were refused recently: "+low.Error()
+		f.Diagnosis = admin.Diagnose("reached", "The limit on open files is too low", admin.Do(admin.RaiseOpenFiles))
 	case low == nil:
 		return nil
 	default:
-		f.Detail, f.Next = low.Error(), lowLimitAdvice
+		f.Detail = low.Error()
+		f.Diagnosis = admin.Diagnose("low", "The limit on open files is too low", admin.Do(lowLimitAdvice))
 		if limit >= fewFiles { // most sites never come near the default connection limits
 			f.Level = admin.LevelNotice
 		}

@@ -142,17 +142,22 @@ func (d *daemon) AllowShrink() error {
 // findings are what this process has to say to an operator.
 func (d *daemon) findings() []admin.Finding {
 	list := d.openFilesFindings()
-	problem := func(kind, subject, next, format string, args ...any) {
-		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: kind, Subject: subject, Next: next, Detail: fmt.Sprintf(format, args...)})
+	problem := func(kind, subject string, next admin.Diagnosis, format string, args ...any) {
+		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: kind, Subject: subject, Diagnosis: next, Detail: fmt.Sprintf(format, args...)})
 	}
 	if dir, trouble := d.operations.spool(); trouble != nil {
-		problem("spool", dir, "make it writable for murderd's user and free space on it, or set lmtp.spool_dir to another directory",
+		problem("spool", dir,
+			admin.Diagnose("unwritable", "A frontend cannot write to its spool "+dir,
+				admin.Do("make it writable for murderd's user and free space on it, or set lmtp.spool_dir to another directory")),
 			"cannot accept messages, so all mail is deferred: %v", trouble)
 	}
 	d.users.retry()
 	for _, name := range slices.Sorted(maps.Keys(d.users.remotes)) {
 		for server, err := range d.users.remotes[name].Down() {
-			problem("sign-on", server, "murderctl user test NAME queries it again", "users.%s: %v", name, err)
+			problem("sign-on", server,
+				admin.Diagnose(admin.VerdictDown, "The authentication server "+server+" is unreachable",
+					admin.Do("query it again, for any user").On(admin.Reporter).Run("murderctl user test NAME")),
+				"users.%s: %v", name, err)
 			if d.users.remotes[name].Unavailable() {
 				list[len(list)-1].Urgency = admin.UrgencyNow
 			}
@@ -160,7 +165,11 @@ func (d *daemon) findings() []admin.Finding {
 	}
 	list = slices.Concat(list, d.certificateFindings(), d.socketmapFindings(), d.fenceFindings())
 	if text := d.backups.Trouble(time.Now()); text != "" {
-		problem("backup", d.current().Backup.Dir, "run murderctl backup save FILE, and check the log", "%s", text)
+		problem("backup", d.current().Backup.Dir,
+			admin.Diagnose("failing", "Scheduled backups to "+d.current().Backup.Dir+" are failing",
+				admin.Do("save one by hand").Run("murderctl backup save map-$(date +%s).snapshot"),
+				admin.Do("find the cause").On(admin.Reporter).Run("journalctl -u murderd -g backup")),
+			"%s", text)
 	}
 	return list
 }

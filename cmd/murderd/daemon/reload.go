@@ -176,11 +176,14 @@ func (d *daemon) registerReload(h *clusterservice.Host) {
 }
 
 func (d *daemon) reloadFindings() (list []admin.Finding) {
-	add := func(detail, next string, since time.Time) {
-		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "configuration", Subject: d.file, Detail: detail, Next: next, Since: since})
+	add := func(detail string, next admin.Diagnosis, since time.Time) {
+		list = append(list, admin.Finding{Level: admin.LevelProblem, Kind: "configuration", Subject: d.file, Detail: detail, Diagnosis: next, Since: since})
 	}
 	for _, err := range d.users.fileErrors() {
-		add(fmt.Sprintf("logins use the earlier contents of a file: %v", err), "repair the file; it is reloaded automatically", time.Time{})
+		add(fmt.Sprintf("logins use the earlier contents of a file: %v", err),
+			admin.Diagnose("invalid-file", "The running settings differ from the files",
+				admin.Do("repair the file; it is reloaded automatically")),
+			time.Time{})
 	}
 	r := &d.reloaded
 	r.mu.Lock()
@@ -188,9 +191,16 @@ func (d *daemon) reloadFindings() (list []admin.Finding) {
 	switch {
 	case r.failure != nil: // a restart is no safe advice now
 		add("the last reload failed, so the old settings are in use, and the next start may fail: "+strings.Join(strings.Fields(r.failure.Error()), " "),
-			"run murderd config check on that node, correct the error, and reload", r.failedSince)
+			admin.Diagnose("reload-failed", "The running settings differ from the files",
+				admin.Run("murderd config check").On(admin.Reporter),
+				admin.Do("correct the error, and reload").On(admin.Reporter).Run("systemctl reload murderd")),
+			r.failedSince)
 	case len(r.needRestart) > 0:
-		add("changed keys need a restart: "+strings.Join(r.needRestart, ", "), "restart murderd on that node; restart coordinators one at a time", time.Time{})
+		add("changed keys need a restart: "+strings.Join(r.needRestart, ", "),
+			admin.Diagnose("needs-restart", "The running settings differ from the files",
+				admin.Do("restart murderd; restart coordinators one at a time").On(admin.Reporter).
+					Run("systemctl restart murderd")),
+			time.Time{})
 	}
 	return list
 }
