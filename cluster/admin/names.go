@@ -14,6 +14,8 @@ type TypedNames struct {
 	Backends  []string `json:"backends,omitempty"`
 	Mailboxes []string `json:"mailboxes,omitempty"`
 	Users     bool     `json:"users,omitempty"` // a user's name stands for their INBOX
+	// Ambiguous, in a response, explains each typed mailbox name that has two readings.
+	Ambiguous map[string]string `json:"ambiguous,omitempty"`
 }
 
 // Resolve converts names as people type them.

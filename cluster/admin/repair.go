@@ -58,6 +58,8 @@ type Detail struct {
 	CutRename bool         `json:"cut_rename,omitempty"`
 	// Deleted are the latest copies that Cyrus has kept of the mailbox and of those below it, newest first.
 	Deleted []DeletedCopy `json:"deleted_copies,omitempty"`
+	// Spelling is how to write the name in a command or request, if it is also a user's login name.
+	Spelling string `json:"spelling,omitempty"`
 	// The record last changed between these times, which are normally an hour apart. Either may be unknown.
 	ChangedAfter  time.Time `json:"changed_after,omitzero"`
 	ChangedBefore time.Time `json:"changed_before,omitzero"`

@@ -1,5 +1,5 @@
-// Package names resolves the names of backends and mailboxes as people type them. An exact name always wins, so no
-// mailbox or backend becomes unreachable, and an ambiguous one is unknown.
+// Package names resolves the names of backends and mailboxes as people type them. It never chooses between two
+// readings, and every mailbox and backend has a spelling with only one.
 package names
 
 import (
@@ -78,21 +78,18 @@ func Spellings(ns mbox.Namespace, typed string, users bool) []mbox.Name {
 				forms = append(forms, struct{ domain, local string }{text[at+1:], text[:at]})
 			}
 			for _, form := range forms {
-				for _, local := range []string{form.local, fromSlashes.Replace(form.local)} {
+				for _, local := range []string{form.local, fromPath(form.local)} {
 					add(qualify(ns, form.domain, local))
 					add(qualify(ns, form.domain, lowerUser(local)))
 				}
 			}
 		}
 	}
-	if user, err := ns.Canonical(typed); users && err == nil {
-		add(ns.Inbox(user))
+	if inbox := inboxOf(ns, typed); users && inbox != "" {
+		add(inbox)
 	}
 	return list
 }
-
-// fromSlashes converts a name as with unixhierarchysep.
-var fromSlashes = strings.NewReplacer(".", "^", "/", ".")
 
 func qualify(ns mbox.Namespace, domain, local string) mbox.Name {
 	if domain == "" || strings.EqualFold(domain, ns.DefaultDomain) {
@@ -109,17 +106,25 @@ func lowerUser(local string) string {
 	return strings.Join(parts, ".")
 }
 
-// Mailbox returns the first of the Spellings that the map has, or remembers.
-func Mailbox(v *fsm.View, ns mbox.Namespace, typed string, users bool) (mbox.Name, bool) {
-	for _, name := range Spellings(ns, typed, users) {
+// record returns the name of a record that the map has or remembers. Commands for records are printed and scripted with
+// internal names, so such a name is returned even if the error says that it is also a user's.
+func record(v *fsm.View, ns mbox.Namespace, typed string, users bool) (mbox.Name, error) {
+	found := readings(ns, typed, users, func(name mbox.Name) bool {
 		_, known := v.Get(name)
 		_, deleted := v.Tombstone(name)
 		v.History(name, func(fsm.Event) bool { known = true; return false })
-		if known || deleted || len(Deleted(v, ns, name)) > 0 {
-			return name, true
-		}
+		return known || deleted || len(Deleted(v, ns, name)) > 0
+	})
+
+	switch {
+	case len(found) == 0:
+		return "", nil
+	case len(found) == 1:
+		return found[0], nil
+	case string(found[0]) == typed:
+		return found[0], Ambiguous(ns, typed, found...)
 	}
-	return "", false
+	return "", Ambiguous(ns, typed, found...)
 }
 
 // Config is what the route needs of its node.
@@ -146,9 +151,13 @@ func Routes(cfg Config) []admin.Route {
 				name, _ := Backend(v, known, text)
 				out.Backends = append(out.Backends, string(name))
 			}
+			out.Ambiguous = make(map[string]string)
 			for _, text := range typed.Mailboxes {
-				name, _ := Mailbox(v, cfg.Namespace(), text[:min(len(text), mbox.MaxNameLen+1)], typed.Users)
+				name, err := record(v, cfg.Namespace(), text[:min(len(text), mbox.MaxNameLen+1)], typed.Users)
 				out.Mailboxes = append(out.Mailboxes, string(name))
+				if err != nil {
+					out.Ambiguous[text] = err.Error()
+				}
 			}
 			return out, nil
 		})}

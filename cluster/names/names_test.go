@@ -36,12 +36,12 @@ func TestMailbox(t *testing.T) {
 		"user/jane@example.org": "user.jane", "Jane@example.org": "user.jane", "bob": "bob", "user/jane/Old": "user.jane.Old",
 		"user.jane.entwürfe": "", "user": "", "": "",
 	} {
-		if got, _ := Mailbox(m.View(), ns, typed, true); got != want {
+		if got, _ := record(m.View(), ns, typed, true); got != want {
 			t.Errorf("%q: got %q, want %q", typed, got, want)
 		}
 	}
 	for _, typed := range []string{"jane", "user.Jane"} {
-		if got, ok := Mailbox(m.View(), ns, typed, false); ok {
+		if got, _ := record(m.View(), ns, typed, false); got != "" {
 			t.Errorf("for a change, %s was taken for %s", typed, got)
 		}
 	}

@@ -56,7 +56,8 @@ func identify(ns mbox.Namespace, recipient func(string) (mbox.UserID, bool), v *
 	user, err := ns.Canonical(name)
 	address := ""
 	if recipient != nil && (err != nil || !exists(user)) {
-		if addressed, ok := recipient(name); ok && addressed != user && (known(addressed) || err != nil && strings.Contains(name, "@")) {
+		onlyAddress := strings.Contains(name, "@") && (err != nil || !ns.Virtual && !known(user))
+		if addressed, ok := recipient(name); ok && addressed != user && (known(addressed) || onlyAddress) {
 			address, user, err = cmp.Or(string(user), name), addressed, nil
 		}
 	}

@@ -18,6 +18,7 @@ type facts struct {
 	status   *admin.UserStatus
 	external string // see who
 	address  string // likewise
+	spelling string // of the inbox: see names.Argument
 	majority bool
 	inbox    locate.Status
 	// unconfirmed is set if the map lacks the inbox, but a backend may have it.
@@ -187,6 +188,8 @@ func (f *facts) blocked() (v verdict, ok bool) {
 	return notYet("moving", "the mailbox is being moved from "+f.status.Backend, show), true
 }
 
+func (f *facts) inboxArgument() string { return cmp.Or(f.spelling, f.status.Inbox) }
+
 func (f *facts) moveCommand() string { return fmt.Sprintf("murderctl move status %d", f.move.ID.Job) }
 
 // withMove mentions a move that does not keep the user out at present.
@@ -296,7 +299,7 @@ func (f *facts) noInbox() verdict {
 	if f.unconfirmed {
 		return notYet("no_mailbox", "the map has no inbox for this user, and the backends have not confirmed that yet", "murderctl doctor")
 	}
-	return no("no_mailbox", "the user has no inbox", admin.Suggest("mailbox create", f.status.Inbox))
+	return no("no_mailbox", "the user has no inbox", admin.Suggest("mailbox create", f.inboxArgument()))
 }
 
 func (f *facts) withLogins(v verdict) verdict {
@@ -383,7 +386,7 @@ func (f *facts) overQuota() verdict {
 	switch {
 	case limits == "" || !strings.EqualFold(f.status.Quota[0].Root, "INBOX"):
 	case len(full) == 1 && full[0].Resource == "STORAGE": // the only limit that murderctl sets
-		v.command = fmt.Sprintf("%s %dM", admin.Suggest("mailbox quota", f.status.Inbox), (full[0].Limit+1023)/1024)
+		v.command = fmt.Sprintf("%s %dM", admin.Suggest("mailbox quota", f.inboxArgument()), (full[0].Limit+1023)/1024)
 	default:
 		v.command = "cyradm> setquota " + admin.ShellWord(f.external) + limits
 	}

@@ -49,7 +49,7 @@ func (f *facts) removed() verdict {
 	case r.newName != "":
 		return no("no_mailbox", "the user was renamed to "+string(r.newName)+when, admin.Suggest("user status", r.newName))
 	case r.kept:
-		return no("no_mailbox", "the user was deleted"+when, admin.Suggest("mailbox undelete", f.status.Inbox)).
+		return no("no_mailbox", "the user was deleted"+when, admin.Suggest("mailbox undelete", f.inboxArgument())).
 			and("Cyrus still has the mail.")
 	}
 	return no("no_mailbox", "the inbox was removed from the map"+when, admin.Suggest("mailbox history", f.status.Inbox)).

@@ -19,6 +19,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
+	"murder/cluster/names"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -170,6 +171,7 @@ func (s *Service) gather(ctx context.Context, caller identity.Role, name string,
 	}
 	status.Deliveries = recent.Newest(status.Deliveries, func(d admin.Delivery) time.Time { return d.At })
 	status.Logins = recent.Newest(status.Logins, func(l admin.Login) time.Time { return l.At })
+	f.spelling = names.Argument(s.host.State(), s.cfg.Namespace, who.Inbox)
 	f.readMap(s.host.State(), &s.cfg.Namespace, who.Inbox)
 	if lock, locked := s.host.State().UserLock(status.User); locked {
 		f.lock = &lock

@@ -162,6 +162,16 @@ func OpenAppPasswords(path string, canonical func(string) (string, error), logge
 	return f, nil
 }
 
+// Labels returns the labels of the app passwords of a canonical name.
+func (f *AppFile) Labels(user string) (labels []string) {
+	f.checked.Store(0) // the operator may have just revoked them
+	f.look()
+	for _, p := range (*f.users.Load())[user] {
+		labels = append(labels, p.Label)
+	}
+	return labels
+}
+
 // Verify implements Source. People type a password in groups, and their telephones begin it with a capital.
 func (f *AppFile) Verify(ctx context.Context, user, password string, c Conn) (Account, error) {
 	f.look()

@@ -22,17 +22,23 @@ func (c *Client) HasServerNotes() bool { return c.HasSieveFolders() }
 // ServerNotes returns the server notes whose keys have a prefix.
 func (c *Client) ServerNotes(ctx context.Context, prefix string) (map[string]string, error) {
 	notes := map[string]string{}
-	err := c.sync(ctx, syncCommand(`SYNCGET ANNOTATION ""`), func(kind string, d *dlist) error {
+	err := c.eachServerAnnotation(ctx, func(a Annotation) {
+		if strings.HasPrefix(a.UserID, serverNoteUser+prefix) {
+			notes[strings.TrimPrefix(a.UserID, serverNoteUser)] = a.Value
+		}
+	})
+	return notes, err
+}
+
+func (c *Client) eachServerAnnotation(ctx context.Context, each func(Annotation)) error {
+	return c.sync(ctx, syncCommand(`SYNCGET ANNOTATION ""`), func(kind string, d *dlist) error {
 		if kind != "ANNOTATION" {
 			return nil
 		}
 		a, err := readAnnotation(d)
-		if strings.HasPrefix(a.UserID, serverNoteUser+prefix) {
-			notes[strings.TrimPrefix(a.UserID, serverNoteUser)] = a.Value
-		}
+		each(a)
 		return err
 	})
-	return notes, err
 }
 
 // SetServerNote stores a server note under a key, which must be a lower-case atom. An empty text removes it.

@@ -28,6 +28,9 @@ var headings = map[Column][]string{
 	Backend: {"backend", "server", "mailhost"},
 }
 
+// mixedHeadings are those of a column that may have mailboxes as well as users.
+var mixedHeadings = []string{"user", "users", "mailbox", "mailboxes", "name"}
+
 // maxTitleRows is how many rows may precede the header.
 const maxTitleRows = 5
 
@@ -43,6 +46,8 @@ type layout struct {
 	header []string
 	unit   string // of quotas, from a heading such as "Quota (MB)"
 	notes  []string
+
+	onlyUsers bool
 }
 
 // heading drops a cell's case, spaces and punctuation, and splits off a unit.
@@ -115,6 +120,8 @@ func findLayout(records []record, optional []Column) (layout, []record, error) {
 			l.index[column], ignored[found[0]] = found[0], ""
 		}
 	}
+	word, _ := heading(header.cells[l.index[name]])
+	l.onlyUsers = !slices.Contains(mixedHeadings, word)
 	if i, ok := l.index[Quota]; ok {
 		_, l.unit = heading(header.cells[i])
 	}
@@ -150,6 +157,8 @@ func (l layout) row(rec record) (Row, error) {
 		return row, fmt.Errorf("it has %d columns, but the header has %d", len(rec.cells), l.width)
 	case row.Name == "":
 		return row, errors.New("the name is empty")
+	case l.onlyUsers && strings.Contains(row.Name, "/"):
+		return row, fmt.Errorf(`%.80q is not a user: for a list with mailboxes, call the column "mailbox"`, row.Name)
 	}
 	return row, nil
 }

@@ -35,6 +35,8 @@ type Row struct {
 type List struct {
 	Rows  []Row
 	Notes []string // on what was ignored or guessed
+	// OnlyUsers is set if the header says that the names are addresses or login names, so that none is a mailbox's.
+	OnlyUsers bool
 }
 
 // record is a row that is not empty. It ends with its last cell that has text.
@@ -58,7 +60,7 @@ func Read(r io.Reader, optional ...Column) (List, error) {
 		return List{}, err
 	}
 
-	list := List{Notes: layout.notes}
+	list := List{Notes: layout.notes, OnlyUsers: layout.onlyUsers}
 	if guessed {
 		list.Notes = append(list.Notes, "the file is not in UTF-8, and was read as Windows-1252")
 	}

@@ -24,6 +24,7 @@ func TestRead(t *testing.T) {
 
 		"user,quota\njane,1,5G\n,2G":   "line 2: it has 3 columns, but the header has 2\nline 3: the name is empty",
 		"Benutzer;Quota\njane;1G":      "line 1: the header has no column of names",
+		"email\njane/Sent":             `line 2: "jane/Sent" is not a user`,
 		"a,b,c,d":                      "line 1: it has 4 columns: add a header",
 		"jane\n\"bob\ncarl":            "line 2: a quotation mark",
 		"user,quota,Quota\njane,1G,2G": "line 1: two columns",

@@ -183,7 +183,7 @@ func TestManualRestoresAPairFromASnapshot(t *testing.T) {
 	s.recreateAnna(t, s.be1, s.be2)
 	s.wantNoAccess(t, "pat", "INBOX")
 	s.ctl(t, "backend", "forget", s.be1.Server, "user.pat", "--yes")
-	s.ctl(t, "mailbox", "create", "pat", "--reuse-name", "--backend", s.be2.Server)
+	s.ctl(t, "mailbox", "create", "pat", "--same-user", "--backend", s.be2.Server)
 
 	p.on(t, s.be1)
 	p.on(t, s.be1)

@@ -165,7 +165,7 @@ func (s provisionSite) testShared(t *testing.T) {
 	s.wantOutput(t, "mailbox quota team/Köln", "5 MiB")
 
 	s.ctl(t, "mailbox", "create", "team")
-	s.wantRefusal(t, "mailbox delete team --yes", "both a user and a shared mailbox")
+	s.wantRefusal(t, "mailbox delete team --yes", "/team for the shared mailbox, or user/team for the user")
 	s.wantOutput(t, "mailbox delete --shared team --yes", "team be1.rig.test 2")
 	s.wantOutput(t, "mailbox undelete team --yes", "team.K&APY-ln")
 	s.wantMail(t, "cyrus", "team", "a")

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 	"time"
 
 	"murder/cluster/backends"
 	"murder/cluster/commit"
+	"murder/cluster/names"
 	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -44,20 +46,24 @@ func (s *Service) find(v *fsm.View, id string) (found fsm.JobItem, err error) {
 			}
 		}
 	}
-	inbox, _ := inboxOf(s.namespace(), id)
-	eachMove(v, func(it fsm.JobItem) {
-		if it.Name == id || mbox.Name(it.Name) == inbox {
-			found = it
-		}
-	})
+
+	latest := make(map[mbox.Name]fsm.JobItem)
+	eachMove(v, func(it fsm.JobItem) { latest[mbox.Name(it.Name)] = it })
+	name, err := names.Resolve(s.namespace(), id, func(name mbox.Name) bool { return latest[name].Name != "" })
+	if err != nil {
+		return found, err
+	}
+
+	found = latest[name]
 	if found.Name == "" {
 		return found, outcome.Refuse("there is no move %q: murderctl move status lists the plans", id)
 	}
 	return found, nil
 }
 
+// inboxOf also accepts user/LOGIN, which a list for mailbox create may need.
 func inboxOf(ns mbox.Namespace, login string) (mbox.Name, error) {
-	user, err := ns.Canonical(login)
+	user, err := ns.Canonical(strings.TrimPrefix(login, "user/"))
 	if err != nil {
 		return "", outcome.Refuse("%q is not a user name: %v", login, err)
 	}

@@ -22,6 +22,7 @@ type ChangeReport struct {
 	Server      mbox.Server `json:"server"`
 	Folders     []mbox.Name `json:"folders"` // the mailbox and those below it
 	SizeKiB     int64       `json:"size_kib"`
+	Grants      []Grant     `json:"grants,omitempty"` // the user's rights elsewhere, which are renamed or removed
 	Undoable    bool        `json:"undoable"`
 	Notes       []string    `json:"notes,omitempty"`
 	Fingerprint string      `json:"fingerprint"`
@@ -96,6 +97,9 @@ func (t *target) fingerprint() string {
 	fmt.Fprintf(digest, "%q %q %t\n", t.report.Server, t.report.To, t.report.Undoable)
 	for _, f := range t.folders {
 		fmt.Fprintf(digest, "%q %q\n", f.Name, f.UniqueID)
+	}
+	for _, grant := range describeGrants(t.report.Grants) {
+		fmt.Fprintf(digest, "%q\n", grant)
 	}
 	return fmt.Sprintf("%x", digest.Sum(nil))
 }

@@ -3,9 +3,11 @@ package provision
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
+	"murder/cluster/names"
 	"murder/cluster/outcome"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -18,39 +20,62 @@ type CreateRequest struct {
 	Quota     string `json:"quota,omitempty"`      // see ParseLimit; empty for the backend's default
 	Backend   string `json:"backend,omitempty"`    // empty follows the placement rules
 	ReuseName bool   `json:"reuse_name,omitempty"` // even if a deleted user of that name could be restored
+	SameUser  bool   `json:"same_user,omitempty"`  // only the inbox is replaced: the name keeps its rights
 	Line      int    `json:"line,omitempty"`       // in the operator's file, for error messages
 }
 
-// create makes one mailbox, so that each has its own audit record.
-func (s *Service) create(ctx context.Context, req CreateRequest) (QuotaReport, error) {
-	plan, err := s.planCreate(ctx, CreateList{Mailboxes: []CreateRequest{req}})
+// create makes one mailbox, so that each has its own audit record. A request that is not from a plan may lack its parents.
+func (s *Service) create(ctx context.Context, req CreateRequest) (report QuotaReport, err error) {
+	d, err := s.latest(ctx)
 	if err != nil {
 		return QuotaReport{}, err
 	}
-	req = plan.Mailboxes[0]
+	plan, err := s.planCreate(ctx, d, CreateList{Mailboxes: []CreateRequest{req}, planned: true})
+	if err != nil {
+		return QuotaReport{}, err
+	}
+
+	for _, m := range plan.Mailboxes {
+		if report, err = s.createPlanned(ctx, d, m); err != nil {
+			return QuotaReport{}, err
+		}
+		plan.Notes = append(plan.Notes, report.Notes...)
+	}
+	report.Notes = plan.Notes
+	return report, nil
+}
+
+func (s *Service) createPlanned(ctx context.Context, d directory, req CreateRequest) (_ QuotaReport, err error) {
 	name, server := mbox.Name(req.Name), mbox.Server(req.Backend)
 	admin.Describe(ctx, req.Name, "on "+req.Backend)
 	if err := s.checkAbsent(ctx, name); err != nil {
 		return QuotaReport{}, err
 	}
+	var releases []release
+	if d.changesHands(req) { // which spares a long list a pass over the map for each name
+		if releases, _, err = s.planReuse(ctx, d, req); err != nil {
+			return QuotaReport{}, err
+		}
+	}
 
 	ctx, cancel := uninterrupted(ctx)
 	defer cancel()
-	if err := s.createOn(ctx, server, name); err != nil {
+	notes, err := s.createOn(ctx, d, server, name, releases)
+	if err != nil {
 		return QuotaReport{}, err
 	}
 
-	report, err := s.Quota(ctx, QuotaRequest{Name: req.Name, Shared: req.Shared, Limit: req.Quota})
+	report, err := s.Quota(ctx, QuotaRequest{Name: names.Argument(d.View, d.ns, name), Shared: req.Shared, Limit: req.Quota})
 	if err != nil {
-		return QuotaReport{}, outcome.Refuse("%s was created on %s, but check its quota with %s: %v", name, server, admin.Suggest("mailbox quota", req.Name), err)
+		return QuotaReport{}, outcome.Refuse("%s was created on %s, but check its quota with %s: %v", name, server, d.suggest("mailbox quota", name), err)
 	}
-	admin.Describe(ctx, req.Name, "on "+req.Backend, "quota "+FormatKiB(report.LimitKiB))
+	details := []string{"on " + req.Backend, "quota " + FormatKiB(report.LimitKiB)}
+	for _, r := range releases {
+		details = append(details, auditRemoved(r.grants)...)
+	}
+	admin.Describe(ctx, req.Name, details...)
 
-	report.Notes = append(report.Notes, plan.Notes...)
-	user, _ := s.admin.Namespace().Owner(name)
-	if _, locked := s.host.State().UserLock(string(user)); locked && name.IsInbox() {
-		report.Notes = append(report.Notes, fmt.Sprintf("The name %s is locked, so logins are refused: see murderctl user locks.", user))
-	}
+	report.Notes = slices.Concat(report.Notes, notes, d.lockNotes(name))
 	if e, _ := s.host.State().Get(name); e.ACL.RightsOf("anyone", nil).Has(mbox.Read) {
 		report.Notes = append(report.Notes, fmt.Sprintf("Every user can read %s. To change that, see docs/guides/mailboxes.md#create-a-shared-mailbox.", name))
 	}
@@ -90,16 +115,28 @@ func checkAbsentOn(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) er
 	return nil
 }
 
-func (s *Service) createOn(ctx context.Context, server mbox.Server, name mbox.Name) error {
+// createOn first removes what the mailbox would inherit.
+func (s *Service) createOn(ctx context.Context, d directory, server mbox.Server, name mbox.Name, releases []release) ([]string, error) {
 	c, err := s.dial(ctx, server)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer c.Close()
 	if err := checkAbsentOn(ctx, c, name); err != nil {
-		return err
+		return nil, err
 	}
 
+	notes, err := s.clearForReuse(ctx, releases)
+	if err != nil {
+		return nil, err
+	}
+	if err := removeUnusedQuota(ctx, d, c, name); err != nil {
+		return nil, backendError(server, "removing the earlier quota of "+string(name), err)
+	}
+	return notes, createMailbox(ctx, c, name)
+}
+
+func createMailbox(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
 	if name.IsInbox() {
 		created, err := autocreate(ctx, c, name)
 		if created || err != nil {
@@ -107,7 +144,7 @@ func (s *Service) createOn(ctx context.Context, server mbox.Server, name mbox.Na
 		}
 	}
 	if err := c.Create(ctx, name); err != nil {
-		return changeError(server, "creating", name, err)
+		return changeError(c.Conn().Server, "creating", name, err)
 	}
 	return nil
 }

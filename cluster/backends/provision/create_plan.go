@@ -19,6 +19,8 @@ import (
 type CreateList struct {
 	Mailboxes    []CreateRequest `json:"mailboxes"`
 	SkipExisting bool            `json:"skip_existing,omitempty"`
+
+	planned bool // an internal name comes from a plan, and has no other reading
 }
 
 // CreatePlan has a request for each mailbox, with its internal name and its backend, in the order in which to send them.
@@ -27,12 +29,24 @@ type CreatePlan struct {
 	Notes     []string        `json:"notes,omitempty"`
 }
 
-// planCreate checks every entry, and changes nothing.
-func (s *Service) planCreate(ctx context.Context, list CreateList) (CreatePlan, error) {
+// previewCreate checks every entry, and changes nothing.
+func (s *Service) previewCreate(ctx context.Context, list CreateList) (CreatePlan, error) {
 	d, err := s.latest(ctx)
 	if err != nil {
 		return CreatePlan{}, err
 	}
+	plan, err := s.planCreate(ctx, d, list)
+	if err != nil {
+		return CreatePlan{}, err
+	}
+
+	_, notes, err := s.planReuse(ctx, d, plan.Mailboxes...)
+	plan.Notes = append(plan.Notes, notes...)
+	return plan, err
+}
+
+// planCreate checks the names, and chooses their backends.
+func (s *Service) planCreate(ctx context.Context, d directory, list CreateList) (CreatePlan, error) {
 	plan, err := d.checkList(list, s.admin.Named(), s.admin.Authname())
 	if err != nil {
 		return CreatePlan{}, err
@@ -58,6 +72,11 @@ func (s *Service) planCreate(ctx context.Context, list CreateList) (CreatePlan, 
 		return CreatePlan{}, err
 	}
 	plan.Notes = append(plan.Notes, p.notes...)
+	withApps := slices.DeleteFunc(slices.Clone(users), func(user mbox.UserID) bool { return !accounts[user].HasAppPasswords })
+	if len(withApps) > 0 {
+		plan.Notes = append(plan.Notes, fmt.Sprintf("There are app passwords for %s already. Check on a frontend that they are "+
+			"not an earlier user's: murderctl user app-password list", some(withApps)))
+	}
 	unknown := slices.DeleteFunc(users, func(user mbox.UserID) bool { return !accounts[user].Unknown })
 	if len(unknown) > 0 {
 		plan.Notes = append(plan.Notes, fmt.Sprintf("No account yet for %s. If you have just added it, check it with murderctl user status. "+
@@ -77,6 +96,9 @@ func (d directory) checkList(list CreateList, known []mbox.Server, authname stri
 	listed := make(map[mbox.Name]bool)
 	for _, m := range list.Mailboxes {
 		name, err := d.newName(m.Name, m.Shared)
+		if exact := list.planned && m.Name == string(name); err == nil && !m.Shared && !exact {
+			err = d.checkOneReading(m.Name, name)
+		}
 		switch _, exists := d.Get(name); {
 		case err != nil:
 		case listed[name]:
@@ -93,11 +115,33 @@ func (d directory) checkList(list CreateList, known []mbox.Server, authname stri
 		problems.Add(m.Line, err)
 	}
 
+	if err := refuseList(problems); err != nil {
+		return plan, err
+	}
+
+	d.addParents(&plan, listed)
 	if len(skipped) > 0 {
 		plan.Notes = append(plan.Notes, fmt.Sprintf("Skipped %s: %s.", admin.Count(len(skipped), "existing name"), some(skipped)))
 	}
 	slices.SortStableFunc(plan.Mailboxes, func(a, b CreateRequest) int { return depth(a.Name) - depth(b.Name) })
-	return plan, refuseList(problems)
+	return plan, nil
+}
+
+// addParents adds the missingParents that are not listed.
+func (d directory) addParents(plan *CreatePlan, listed map[mbox.Name]bool) {
+	var added []mbox.Name
+	for _, m := range plan.Mailboxes {
+		for _, parent := range d.missingParents(mbox.Name(m.Name)) {
+			if !listed[parent] {
+				listed[parent], added = true, append(added, parent)
+				plan.Mailboxes = append(plan.Mailboxes, CreateRequest{Name: string(parent), Shared: true, Backend: m.Backend, Line: m.Line})
+			}
+		}
+	}
+
+	if len(added) > 0 {
+		plan.Notes = append(plan.Notes, fmt.Sprintf("Missing parents are created too: %s.", some(added)))
+	}
 }
 
 func depth(name string) int {
@@ -110,13 +154,8 @@ func (d directory) checkNew(m CreateRequest, name mbox.Name, known []mbox.Server
 	if _, err := ParseLimit(m.Quota); m.Quota != "" && err != nil {
 		return m, err
 	}
-	if asShared, err := d.newName(m.Name, true); err == nil && asShared != name {
-		if server, _ := d.parentServer(asShared); server != "" {
-			return m, fmt.Errorf("%q can be a user or a shared mailbox: write %s, or add --shared", m.Name, admin.ShellWord(name))
-		}
-	}
 	parent, err := d.parentServer(name)
-	if err := cmp.Or(err, d.checkFree(name, m.ReuseName)); err != nil {
+	if err := cmp.Or(err, d.checkReachable(name), d.checkFree(name, m.ReuseName || m.SameUser)); err != nil {
 		return m, err
 	}
 

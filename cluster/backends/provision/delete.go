@@ -17,6 +17,7 @@ type DeleteRequest struct {
 	Name      string `json:"name"`
 	Shared    bool   `json:"shared,omitempty"`    // the name is not a user's
 	Permanent bool   `json:"permanent,omitempty"` // also if the deletion cannot be undone
+	SameUser  bool   `json:"same_user,omitempty"` // only the inbox is replaced: the name keeps its rights
 	// Apply carries out the plan with this Fingerprint. Otherwise only the plan is returned.
 	Apply       bool   `json:"apply,omitempty"`
 	Fingerprint string `json:"fingerprint,omitempty"`
@@ -47,28 +48,36 @@ func (s *Service) delete(ctx context.Context, req DeleteRequest) (ChangeReport, 
 	if err != nil {
 		return ChangeReport{}, err
 	}
+	freed, err := s.planRelease(ctx, d, r, req.SameUser)
+	if err != nil {
+		return ChangeReport{}, err
+	}
 
 	var untested error
 	r.Undoable, untested = s.delaysDeletion(ctx, r.Server, t.folders[0].Partition)
 	if r.Undoable || untested != nil {
-		if err := t.checkDeletedNames(ctx); err != nil {
+		if err := t.checkDeletedNames(ctx, d); err != nil {
 			return ChangeReport{}, err
 		}
 	}
 	r.Fingerprint = t.fingerprint()
 	if !req.Apply {
-		r.Notes = slices.Concat(t.undoNotes(untested), d.deleteNotes(*r, quota), d.grantNotes(root.Name))
+		r.Notes = slices.Concat(t.undoNotes(d, untested), d.deleteNotes(*r, quota), s.releaseNotes(ctx, freed))
 		return *r, nil
 	}
 	if !r.Undoable && !req.Permanent {
 		return ChangeReport{}, outcome.Refuse("nothing was deleted: add --permanent to accept that this cannot be undone")
 	}
 
-	// The audit record is the only place that keeps the quota.
-	admin.Describe(ctx, string(root.Name), "on "+string(r.Server), admin.Count(len(r.Folders), "folder"), FormatKiB(r.SizeKiB), "quota "+FormatKiB(quota.Limit))
+	// The audit record is the only place that keeps the quota and the rights.
+	details := []string{"on " + string(r.Server), admin.Count(len(r.Folders), "folder"), FormatKiB(r.SizeKiB), "quota " + FormatKiB(quota.Limit)}
+	admin.Describe(ctx, string(root.Name), append(details, auditRemoved(r.Grants)...)...)
 	err = s.apply(ctx, t, req.Fingerprint, "deleting", func(ctx context.Context) error {
 		return cyrussync.DeleteInUse(ctx, t.client, t.folders, ids)
 	})
+	if err == nil {
+		r.Notes = append(r.Notes, s.finishRelease(ctx, freed)...)
+	}
 	r.Undoable = slices.ContainsFunc(names.Deleted(s.host.State(), d.ns, root.Name), func(c names.Copy) bool {
 		return c.Original == root.Name && c.Index > d.Index()
 	})
@@ -90,7 +99,7 @@ func (t *target) checkIDs(ctx context.Context) (cyrussync.IDCheck, error) {
 }
 
 // checkDeletedNames refuses mailboxes whose names a delayed deletion would make too long for their backend.
-func (t *target) checkDeletedNames(ctx context.Context) error {
+func (t *target) checkDeletedNames(ctx context.Context, d directory) error {
 	v, err := t.client.Version(ctx)
 	if err != nil {
 		return backendError(t.report.Server, "reading the version", err)
@@ -98,13 +107,13 @@ func (t *target) checkDeletedNames(ctx context.Context) error {
 	for _, f := range t.folders {
 		if excess := cyrusadmin.DeletedLen(t.client.Namespace(), f.Name) - v.MaxNameLen(); excess > 0 {
 			return outcome.Refuse("Cyrus %s could neither restore nor purge a deleted folder with so long a name; first shorten it by %s or more: %s NEW-NAME",
-				v, admin.Count(excess, "byte"), admin.Suggest("mailbox rename", string(f.Name)))
+				v, admin.Count(excess, "byte"), d.suggest("mailbox rename", f.Name))
 		}
 	}
 	return nil
 }
 
-func (t *target) undoNotes(untested error) []string {
+func (t *target) undoNotes(d directory, untested error) []string {
 	r := t.report
 	switch {
 	case untested != nil:
@@ -113,7 +122,7 @@ func (t *target) undoNotes(untested error) []string {
 		return []string{fmt.Sprintf("This CANNOT be undone: %s has delete_mode: immediate, or another deletedprefix than this node. It needs --permanent.", r.Server)}
 	}
 
-	undo := "until cyr_expire removes the copy: " + admin.Suggest("mailbox undelete", string(r.Name))
+	undo := "until cyr_expire removes the copy: " + d.suggest("mailbox undelete", r.Name)
 	switch { // Cyrus: mailbox.c, mailbox_rename_copy
 	case !t.client.HasConversations():
 		return []string{"This can be undone " + undo}
@@ -132,7 +141,7 @@ func (d directory) deleteNotes(r ChangeReport, quota cyrusadmin.Storage) (notes 
 		if quota.Own {
 			lost = fmt.Sprintf("quota (%s), subscriptions", FormatKiB(quota.Limit))
 		}
-		notes = append(notes, fmt.Sprintf("Even then, expect to lose the %s and all Sieve scripts.", lost))
+		notes = append(notes, fmt.Sprintf("Even then, expect to lose the %s, server annotations and all Sieve scripts.", lost))
 	}
 	user, _ := d.ns.Owner(r.Name)
 	return append(notes, fmt.Sprintf("The account is not deleted: disable %s first, or a login may create an empty inbox.", user))

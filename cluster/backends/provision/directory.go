@@ -3,7 +3,6 @@ package provision
 import (
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 
 	"murder/cluster/admin"
@@ -24,29 +23,32 @@ func isShared(name mbox.Name) bool {
 	return !personal
 }
 
-// find returns the existing mailbox that a typed name means. It does not choose between a user and a shared mailbox.
+// find returns the existing mailbox that a typed name means.
 func (d directory) find(typed string, shared bool) (mbox.Entry, error) {
 	if len(typed) > mbox.MaxNameLen {
 		return mbox.Entry{}, outcome.Refuse("the name is longer than %d bytes", mbox.MaxNameLen)
 	}
-	var found []mbox.Entry
-	for _, name := range names.Spellings(d.ns, typed, true) {
-		if e, ok := d.Get(name); ok && (!shared || isShared(name)) {
-			found = append(found, e)
-		}
-	}
+	name, err := names.Resolve(d.ns, typed, func(name mbox.Name) bool {
+		_, exists := d.Get(name)
+		return exists && (!shared || isShared(name))
+	})
 
-	user := slices.IndexFunc(found, func(e mbox.Entry) bool { return e.Name.IsInbox() })
+	e, exists := d.Get(name)
 	switch {
-	case len(found) == 0:
+	case err != nil:
+		return mbox.Entry{}, err
+	case !exists:
 		return mbox.Entry{}, &admin.Error{Code: http.StatusNotFound, Message: fmt.Sprintf("there is no user or mailbox %.200q", typed),
 			Hint: "to see whether it was deleted or renamed: " + admin.Suggest("mailbox show", strings.TrimSpace(typed))}
-	case d.ns.IsDeleted(found[0].Name):
-		return mbox.Entry{}, outcome.Refuse("%s is a deleted copy: murderctl mailbox undelete restores it, and cyr_expire removes it", found[0].Name)
-	case isShared(found[0].Name) && user > 0:
-		return mbox.Entry{}, outcome.Refuse("%q is both a user and a shared mailbox: write %s, or add --shared", typed, admin.ShellWord(found[user].Name))
+	case d.ns.IsDeleted(name):
+		return mbox.Entry{}, outcome.Refuse("%s is a deleted copy: murderctl mailbox undelete restores it, and cyr_expire removes it", name)
 	}
-	return found[0], nil
+	return e, nil
+}
+
+// suggest returns a command for a mailbox, in a spelling that is not refused as ambiguous.
+func (d directory) suggest(command string, name mbox.Name) string {
+	return admin.Suggest(command, names.Argument(d.View, d.ns, name))
 }
 
 // checkSettled refuses a mailbox for which a change could be lost, or reach the wrong copy.
@@ -86,26 +88,4 @@ func (d directory) subtree(root mbox.Name) (list []mbox.Name) {
 		return true
 	})
 	return list
-}
-
-// grantNotes warns of the rights that a user's name keeps on other mailboxes. The next user of the name would have them.
-func (d directory) grantNotes(inbox mbox.Name) []string {
-	if !inbox.IsInbox() {
-		return nil
-	}
-	user, _ := d.ns.Owner(inbox)
-	var granted []mbox.Name
-	d.Ascend("", func(e mbox.Entry) bool {
-		for id := range e.ACL.Entries {
-			if id == string(user) && fsm.MoveRoot(e.Name) != inbox && !d.ns.IsDeleted(e.Name) {
-				granted = append(granted, e.Name)
-			}
-		}
-		return true
-	})
-
-	if len(granted) == 0 {
-		return nil
-	}
-	return []string{fmt.Sprintf("The name %s keeps its rights on %s: change those ACLs before it is used again.", user, some(granted))}
 }

@@ -28,6 +28,8 @@ const (
 type Account struct {
 	Unknown bool   `json:"unknown,omitempty"` // they have no such account
 	Home    string `json:"home,omitempty"`    // the backend that it names
+
+	HasAppPasswords bool `json:"has_app_passwords,omitempty"`
 }
 
 // frontendPlacement is one frontend's settings.
@@ -54,6 +56,8 @@ func (s *Service) serveAccounts(ctx context.Context, _ identity.Member, users []
 		if err != nil {
 			return nil, err
 		}
+		_, labels := s.cfg.AppPasswords(user)
+		account.HasAppPasswords = len(labels) > 0
 		accounts[user] = account
 	}
 	return accounts, nil

@@ -8,7 +8,6 @@ import (
 
 	"golang.org/x/text/unicode/norm"
 
-	"murder/cluster/admin"
 	"murder/cluster/names"
 	"murder/cluster/outcome"
 	"murder/internal/cyrussync"
@@ -86,6 +85,8 @@ func (d directory) splitName(typed string, shared bool) (domain string, levels [
 	}
 
 	switch domain = strings.ToLower(domain); {
+	case strings.LastIndexByte(typed, '/') == 0:
+		return domain, []string{typed[1:]}
 	case strings.Contains(typed, "/"):
 		return domain, strings.Split(typed, "/")
 	case shared || strings.HasPrefix(strings.ToLower(typed), "user."):
@@ -122,7 +123,7 @@ func (d directory) checkFree(name mbox.Name, reuse bool) error {
 	}
 	if !reuse && d.hasDeletedCopy(name) {
 		return outcome.Refuse("%s was deleted, and can still be restored with %s; for a different person, add --reuse-name",
-			name, admin.Suggest("mailbox undelete", string(name)))
+			name, d.suggest("mailbox undelete", name))
 	}
 	return nil
 }
@@ -144,6 +145,18 @@ func (d directory) parentServer(name mbox.Name) (mbox.Server, error) {
 	return "", nil
 }
 
+// missingParents returns the levels above a shared mailbox, up to the nearest that exists. Cyrus would create them
+// silently, and without their domain (imapd.c, cmd_create).
+func (d directory) missingParents(name mbox.Name) (missing []mbox.Name) {
+	for parent, ok := name.Parent(); ok && isShared(name); parent, ok = parent.Parent() {
+		if _, exists := d.Get(parent); exists {
+			break
+		}
+		missing = append(missing, parent)
+	}
+	return missing
+}
+
 // checkNamespace refuses to name mailboxes in a way that no frontend would find. A coordinator works without [namespace].
 func (d directory) checkNamespace() error {
 	differs := false
@@ -152,9 +165,7 @@ func (d directory) checkNamespace() error {
 		if !published.Has("namespace.username_tolower") { // only nodes that serve users publish it
 			continue
 		}
-		has := func(key, value string) bool {
-			return strings.EqualFold(strings.Trim(published.Get("namespace."+key), `"'`), value)
-		}
+		has := func(key, value string) bool { return hasSetting(published, "namespace."+key, value) }
 		if has("virtdomains", strconv.FormatBool(d.ns.Virtual)) && has("username_tolower", strconv.FormatBool(!d.ns.KeepCase)) &&
 			(!d.ns.Virtual || has("defaultdomain", d.ns.DefaultDomain)) {
 			return nil

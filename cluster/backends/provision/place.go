@@ -85,13 +85,14 @@ func (p *placer) closed(server mbox.Server) string {
 }
 
 // place returns the backend for a mailbox without a parent: home, if its account names a usable one, or else the best that
-// the settings allow. A frontend decides in the same way.
+// the settings allow. A frontend decides in the same way, except that it does not prefer the formerHome.
 func (p *placer) place(name mbox.Name, home string) (mbox.Server, error) {
 	if server, ok := names.Backend(p.View, p.known, home); ok && p.closed(p.Active(server)) == "" {
 		return p.Active(server), nil
 	}
 
 	var reasons []string
+	former := p.formerHome(name)
 	candidates := p.config.Candidates(name, p.known)
 	for i := range candidates {
 		c := &candidates[i]
@@ -100,6 +101,9 @@ func (p *placer) place(name mbox.Name, home string) (mbox.Server, error) {
 		why := p.closed(c.Server)
 		repeated := slices.ContainsFunc(candidates[:i], func(other placement.Candidate) bool { return other.Server == c.Server })
 		c.Mailboxes, c.Weight, c.Closed = records+p.added[c.Server], p.config.Weight(c.Server), why != "" || repeated
+		if c.Server == former && !c.Closed && c.Weight > 0 && p.reach(former).err == nil {
+			return former, nil
+		}
 		if why != "" && !repeated {
 			reasons = append(reasons, string(c.Server)+" "+why)
 		}

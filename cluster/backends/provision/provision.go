@@ -36,6 +36,8 @@ type Config struct {
 	Account func(context.Context, mbox.UserID) (Account, error)
 	// Replicate keeps a synchronous pair from counting as protected while its replica lacks changes to these mailboxes.
 	Replicate func(context.Context, mbox.Server, []mbox.Name) error
+	// AppPasswords returns this node's file of app passwords, and the labels that a user has in it.
+	AppPasswords func(mbox.UserID) (file string, labels []string)
 }
 
 // Service changes mailboxes on their backends. Call Register before the node starts.
@@ -56,6 +58,7 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 	h.Register(service.Service{Name: "provision", Calls: []service.Call{
 		service.Handle(callPlacement, service.Coordinators, s.servePlacement).NotToAgents(),
 		service.Handle(callAccounts, service.Coordinators, s.serveAccounts).NotToAgents(),
+		service.Handle(callAppPasswords, service.Coordinators, s.serveAppPasswords).NotToAgents(),
 	}})
 }
 

@@ -83,14 +83,17 @@ func TestPlacement(t *testing.T) {
 		{"a b c", placement.Snapshot{Drained: []mbox.Server{"be3"}}, "be2 be2 be1"},
 		{"homed user/old/New sales/east", placement.Snapshot{}, "be3 be1 be1"},
 		{"homed", placement.Snapshot{Drained: []mbox.Server{"be3"}}, "be2"},
-		{"x/a x/b x/c x/d", placement.Snapshot{}, "be2 be2 be2 be2"},
+		{"x/a x/b x/c x/d", placement.Snapshot{}, "be2 be2 be2 be2 be2"},
 		{"a", placement.Snapshot{Policy: placement.FreeSpace}, "be3"},
 		{"a@other.test b", placement.Snapshot{Rules: []placement.Rule{{Domain: "other.test", Servers: known[:1]}}}, "be1 be2"},
 		{"a", placement.Snapshot{Servers: []mbox.Server{"elsewhere", "down"}}, "elsewhere is not registered; down cannot be reached"},
 		{"a", placement.Snapshot{Policy: placement.Explicit}, "choose one with --backend"},
 		{names: "gone", want: "--reuse-name"},
 		{names: "half", want: "left from an earlier user"},
-		{names: "sales.east", want: "a user or a shared mailbox"},
+		{names: "sales.east", want: "user/sales.east for the user sales.east, or sales/east for the shared mailbox"},
+		{names: "user.k@other.test", want: "or user/user.k@other.test for the user"},
+		{names: "user.old.doe@example.org", want: "user/old/doe for the folder of old"},
+		{names: "k@other.test.", want: "misplaced dot"},
 		{names: "user/nobody/Sent", want: "no such user"},
 		{names: "cyrus", want: "must not have an inbox"},
 	} {
@@ -153,9 +156,9 @@ func TestNoUserIsRenamedWhileManyMailboxesAreMissing(t *testing.T) {
 	}
 }
 
-func TestRightsOfADeletedNameAreReported(t *testing.T) {
-	d := directoryOf(t, "user.jane be1", "user.jane.A be1", "sales be2", "DELETED.old.00001000 be1")
-	if notes := fmt.Sprint(d.grantNotes("user.jane")); !strings.Contains(notes, "rights on sales:") {
-		t.Error(notes)
+func TestGrantsAreThoseOnOthersMailboxes(t *testing.T) {
+	d := directoryOf(t, "user.jane be1", "user.jane.A be1", "DELETED.user.jane.B.00001000 be1", "sales be2", "DELETED.old.00001000 be1")
+	if got := some(describeGrants(d.grantsOf("jane")["jane"])); got != "DELETED.old.00001000 (lr), sales (lr)" {
+		t.Error(got)
 	}
 }

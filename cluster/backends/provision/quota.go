@@ -82,6 +82,15 @@ func (s *Service) Quota(ctx context.Context, req QuotaRequest) (QuotaReport, err
 		PreviousKiB: before.Limit, Notes: quotaNotes(before, now)}, nil
 }
 
+// removeUnusedQuota removes the quota root that a folder or shared mailbox has left under a free name. Cyrus does that
+// only for a user (user.c, user_deletequotaroots).
+func removeUnusedQuota(ctx context.Context, d directory, c *cyrusadmin.Client, name mbox.Name) error {
+	if name.IsInbox() || len(d.subtree(name)) > 0 {
+		return nil
+	}
+	return c.RemoveQuota(ctx, name)
+}
+
 func usedKiB(ctx context.Context, c *cyrusadmin.Client, folders []mbox.Name) (int64, error) {
 	size, err := c.Size(ctx, folders)
 	return int64((size + 1023) / 1024), err

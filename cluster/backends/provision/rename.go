@@ -1,8 +1,10 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"murder/cluster/admin"
@@ -20,6 +22,7 @@ type RenameRequest struct {
 	To        string `json:"to"`
 	Shared    bool   `json:"shared,omitempty"`     // the name is not a user's
 	ReuseName bool   `json:"reuse_name,omitempty"` // even if a deleted user with the new name could be restored
+	SameUser  bool   `json:"same_user,omitempty"`  // only the inbox is replaced: the name keeps its rights
 	// Apply carries out the plan with this Fingerprint. Otherwise only the plan is returned.
 	Apply       bool   `json:"apply,omitempty"`
 	Fingerprint string `json:"fingerprint,omitempty"`
@@ -35,6 +38,9 @@ func (s *Service) rename(ctx context.Context, req RenameRequest) (ChangeReport, 
 		return ChangeReport{}, err
 	}
 	to, err := d.newName(req.To, isShared(root.Name))
+	if err == nil && root.Name.IsInbox() {
+		err = cmp.Or(d.checkOneReading(req.To, to), d.checkReachable(to))
+	}
 	if err != nil {
 		return ChangeReport{}, err
 	}
@@ -58,22 +64,47 @@ func (s *Service) rename(ctx context.Context, req RenameRequest) (ChangeReport, 
 	}
 	defer t.client.Close()
 	t.report.To, t.report.Undoable = to, true
-	t.report.Fingerprint = t.fingerprint()
-	if !req.Apply {
-		t.report.Notes = d.renameNotes(root.Name, to)
-		return t.report, nil
-	}
-
-	err = s.apply(ctx, t, req.Fingerprint, "renaming", t.rename)
-	if err != nil && root.Name.IsInbox() && strings.Contains(err.Error(), "not supported") {
-		err = outcome.Refuse("%v; set allowusermoves: yes in its imapd.conf", err)
-	}
-	t.report.Notes = append(t.report.Notes, directory{s.host.State(), d.ns}.grantNotes(root.Name)...)
-	return t.report, err
+	return s.renameTarget(ctx, d, t, req)
 }
 
-// rename also gives the new names their quotas. Cyrus does that only for a user (imapd.c, cmd_rename).
-func (t *target) rename(ctx context.Context) error {
+// renameTarget clears the new name before the rename, and the old one afterwards.
+func (s *Service) renameTarget(ctx context.Context, d directory, t *target, req RenameRequest) (ChangeReport, error) {
+	r := &t.report
+	returns := lineage.CameFrom(d.View, r.Name, r.To) == lineage.Yes
+	reused, reuseNotes, err := s.planReuse(ctx, d,
+		CreateRequest{Name: string(r.To), Backend: string(r.Server), ReuseName: req.ReuseName, SameUser: returns})
+	if err != nil {
+		return ChangeReport{}, err
+	}
+	freed, err := s.planRelease(ctx, d, r, req.SameUser)
+	if err != nil {
+		return ChangeReport{}, err
+	}
+
+	r.Fingerprint = t.fingerprint()
+	if !req.Apply {
+		r.Notes = slices.Concat(d.renameNotes(r.Name, r.To), reuseNotes, d.lockNotes(r.To), s.releaseNotes(ctx, freed))
+		return *r, nil
+	}
+
+	if len(reused) > 0 && req.Fingerprint == r.Fingerprint { // apply refuses another plan
+		admin.Describe(ctx, string(r.Name), append([]string{"to " + string(r.To)}, auditRemoved(reused[0].grants)...)...)
+		if r.Notes, err = s.clearForReuse(ctx, reused); err != nil {
+			return ChangeReport{}, err
+		}
+	}
+	err = s.apply(ctx, t, req.Fingerprint, "renaming", func(ctx context.Context) error { return t.rename(ctx, d) })
+	if err != nil && r.Name.IsInbox() && strings.Contains(err.Error(), "not supported") {
+		err = outcome.Refuse("%v; set allowusermoves: yes in its imapd.conf", err)
+	}
+	if err == nil {
+		r.Notes = append(r.Notes, s.finishRelease(ctx, freed)...)
+	}
+	return *r, err
+}
+
+// rename also moves the quotas to the new names. Cyrus does that only for a user (imapd.c, cmd_rename).
+func (t *target) rename(ctx context.Context, d directory) error {
 	from, to := t.report.Name, t.report.To
 	if from.IsInbox() {
 		return t.renameUser(ctx)
@@ -82,6 +113,9 @@ func (t *target) rename(ctx context.Context) error {
 	var quotas []cyrusadmin.Quota
 	for _, f := range t.folders {
 		q, err := t.client.QuotaLimits(ctx, f.Name)
+		if err == nil {
+			err = removeUnusedQuota(ctx, d, t.client, to+f.Name[len(from):])
+		}
 		if err != nil {
 			return err
 		}
@@ -97,6 +131,10 @@ func (t *target) rename(ctx context.Context) error {
 	for _, q := range quotas {
 		if err := t.client.SetQuotaLimits(ctx, q); err != nil {
 			t.report.Notes = append(t.report.Notes, fmt.Sprintf("%s has lost its quota (%s): %v", q.Root, strings.TrimSpace(q.Limits), err))
+		}
+		old := from + q.Root[len(to):]
+		if err := t.client.RemoveQuota(ctx, old); err != nil {
+			t.report.Notes = append(t.report.Notes, fmt.Sprintf("The name %s keeps its quota: %v", old, err))
 		}
 	}
 	return nil

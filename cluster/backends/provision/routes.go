@@ -23,7 +23,7 @@ const (
 func Routes(s *Service) []admin.Route {
 	return []admin.Route{
 		post(admin.Route{Path: PathCreatePlan, ReadOnly: true, MaxBody: 16 << 20,
-			Summary: "Check a list of new users or mailboxes, and choose their backends. On a coordinator."}, s.planCreate),
+			Summary: "Check a list of new users or mailboxes, and choose their backends. On a coordinator."}, s.previewCreate),
 		post(admin.Route{Path: PathCreate, Event: "created", Summary: "Create a user or mailbox, with an optional quota. On a coordinator."}, s.create),
 		post(admin.Route{Path: PathRename, Event: "renamed", Summary: "Plan or apply the rename of a user or mailbox. On a coordinator."}, s.rename),
 		post(admin.Route{Path: PathDelete, Event: "deleted", Summary: "Plan or apply the deletion of a user or mailbox. On a coordinator."}, s.delete),

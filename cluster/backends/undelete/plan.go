@@ -20,14 +20,17 @@ import (
 const sameDeletion = 2 * time.Minute
 
 func plan(v *fsm.View, ns mbox.Namespace, req Request) (Report, error) {
-	root, copies, anchor := find(v, ns, req.Name)
+	meant, err := resolve(v, ns, req.Name)
+	if err != nil {
+		return Report{}, err
+	}
+	root, copies, anchor := find(v, ns, meant)
 	if len(copies) == 0 {
 		return Report{}, &admin.Error{Code: http.StatusNotFound, Message: fmt.Sprintf("the map has no deleted copy of %.200q", req.Name),
 			Hint: "Cyrus keeps one only with delete_mode: delayed, and until cyr_expire -D removes it"}
 	}
 	target := root
 	if req.To != "" {
-		var err error
 		if target, err = newName(v, ns, req.To); err != nil {
 			return Report{}, err
 		}
@@ -83,26 +86,32 @@ func plan(v *fsm.View, ns mbox.Namespace, req Request) (Report, error) {
 	return report, nil
 }
 
-// find returns the mailbox that a typed name means, its kept copies and those below it, and the one to start from: the
-// one that was named, else the mailbox's own latest copy unless it exists and there is a later one below it.
-func find(v *fsm.View, ns mbox.Namespace, typed string) (root mbox.Name, copies []names.Copy, anchor int) {
-	for _, name := range names.Spellings(ns, typed, true) {
-		if c, ok := names.AsCopy(ns, name); ok {
-			copies = names.Deleted(v, ns, c.Original)
-			if anchor = slices.IndexFunc(copies, func(c names.Copy) bool { return c.Name == name }); anchor >= 0 {
-				return c.Original, copies, anchor
-			}
-		}
+// resolve returns the reading of a typed name that has something to bring back.
+func resolve(v *fsm.View, ns mbox.Namespace, typed string) (mbox.Name, error) {
+	return names.Resolve(ns, typed, func(name mbox.Name) bool {
+		_, copies, _ := find(v, ns, name)
 		_, exists := v.Get(name)
-		if copies = names.Deleted(v, ns, name); len(copies) > 0 || exists {
-			anchor = max(0, slices.IndexFunc(copies, func(c names.Copy) bool { return c.Original == name }))
-			if exists && anchor > 0 && !slices.ContainsFunc(together(copies, anchor), func(c names.Copy) bool { return c.Name == copies[0].Name }) {
-				anchor = 0
-			}
-			return name, copies, anchor
+		return len(copies) > 0 || exists && string(name) == typed // the map's own name never means only another mailbox
+	})
+}
+
+// find returns the mailbox that a name stands for, its kept copies and those below it, and the one to start from: the
+// one that was named, else the mailbox's own latest copy unless it exists and there is a later one below it.
+func find(v *fsm.View, ns mbox.Namespace, name mbox.Name) (root mbox.Name, copies []names.Copy, anchor int) {
+	if c, ok := names.AsCopy(ns, name); ok {
+		copies = names.Deleted(v, ns, c.Original)
+		if anchor = slices.IndexFunc(copies, func(c names.Copy) bool { return c.Name == name }); anchor >= 0 {
+			return c.Original, copies, anchor
 		}
 	}
-	return "", nil, 0
+
+	_, exists := v.Get(name)
+	copies = names.Deleted(v, ns, name)
+	anchor = max(0, slices.IndexFunc(copies, func(c names.Copy) bool { return c.Original == name }))
+	if exists && anchor > 0 && !slices.ContainsFunc(together(copies, anchor), func(c names.Copy) bool { return c.Name == copies[0].Name }) {
+		anchor = 0
+	}
+	return name, copies, anchor
 }
 
 // together returns the copies that were deleted in one go with the anchor, which comes first. copies are newest first.
@@ -219,7 +228,8 @@ func notes(ns mbox.Namespace, folders []Folder, kept int) (list []string) {
 	}
 	// Cyrus: user_deletedata (imap/user.c) and mailbox_delete_dav (imap/mailbox.c) are not delayed.
 	if folders[0].Name.IsInbox() {
-		list = append(list, "Cyrus does not keep a deleted user's quota, subscriptions or compiled Sieve scripts: set them again.")
+		list = append(list, "Cyrus does not keep a deleted user's quota, subscriptions or compiled Sieve scripts: set them again.",
+			"If murderctl mailbox delete removed rights on other mailboxes, murderctl events --kind admin shows them.")
 	} else {
 		list = append(list, "The user may have to subscribe to the folder again.")
 	}

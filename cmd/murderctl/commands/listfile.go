@@ -23,22 +23,22 @@ func listFlag(cmd *cobra.Command) *string {
 }
 
 // readList returns the rows of the file, if there is one, or else the arguments.
-func readList(cmd *cobra.Command, path string, args []string, optional ...userlist.Column) (rows []userlist.Row, err error) {
+func readList(cmd *cobra.Command, path string, args []string, optional ...userlist.Column) (list userlist.List, err error) {
 	if path == "" {
 		for _, name := range args {
-			rows = append(rows, userlist.Row{Name: name})
+			list.Rows = append(list.Rows, userlist.Row{Name: name})
 		}
-		return rows, nil
+		return list, nil
 	}
 
-	list, err := readInput(cmd, path, func(r io.Reader) (userlist.List, error) { return userlist.Read(r, optional...) })
+	list, err = readInput(cmd, path, func(r io.Reader) (userlist.List, error) { return userlist.Read(r, optional...) })
 	if err != nil {
-		return nil, listRefused(path, err)
+		return list, listRefused(path, err)
 	}
 	for _, note := range list.Notes {
 		cmd.PrintErrf("%s: %s\n", path, note)
 	}
-	return list.Rows, nil
+	return list, nil
 }
 
 // listRefused introduces the problems of a file.

@@ -22,6 +22,7 @@ func newMailboxRename(c *ctl) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&req.Shared, "shared", false, sharedHelp)
 	cmd.Flags().BoolVar(&req.ReuseName, "reuse-name", false, reuseNameHelp)
+	cmd.Flags().BoolVar(&req.SameUser, "same-user", false, sameUserHelp)
 	yes := yesFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -46,6 +47,7 @@ func newMailboxDelete(c *ctl) *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&req.Shared, "shared", false, sharedHelp)
 	cmd.Flags().BoolVar(&req.Permanent, "permanent", false, "delete even if the backend keeps no copy")
+	cmd.Flags().BoolVar(&req.SameUser, "same-user", false, sameUserHelp)
 	yes := yesFlag(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -20,7 +20,8 @@ import (
 const (
 	provisionHelp  = "Run this on a coordinator that has move.authname."
 	sharedHelp     = "NAME is a shared mailbox, not a user"
-	reuseNameHelp  = "use the name of a deleted user whose mail could still be restored"
+	reuseNameHelp  = "give an earlier user's name to another person, and remove the rights that it has left"
+	sameUserHelp   = "only the inbox is being replaced: NAME keeps its rights on other mailboxes"
 	maxNamesListed = 20
 )
 
@@ -42,6 +43,8 @@ func newMailboxCreate(c *ctl) *cobra.Command {
 	f.StringVar(&defaults.Backend, "backend", "", "create it on this `backend`, whatever the placement rules say")
 	f.BoolVar(&defaults.Shared, "shared", false, sharedHelp)
 	f.BoolVar(&defaults.ReuseName, "reuse-name", false, reuseNameHelp)
+	f.BoolVar(&defaults.SameUser, "same-user", false, sameUserHelp)
+	cmd.MarkFlagsMutuallyExclusive("reuse-name", "same-user")
 	f.BoolVar(&list.SkipExisting, "skip-existing", false, "leave existing names unchanged, and create the others")
 	file, yes := listFlag(cmd), yesFlag(cmd)
 
@@ -49,11 +52,14 @@ func newMailboxCreate(c *ctl) *cobra.Command {
 		if _, err := provision.ParseLimit(defaults.Quota); f.Changed("quota") && err != nil {
 			return usageError{err}
 		}
-		rows, err := readList(cmd, *file, args, userlist.Quota, userlist.Backend)
+		input, err := readList(cmd, *file, args, userlist.Quota, userlist.Backend)
 		if err != nil {
 			return err
 		}
-		for _, row := range rows {
+		for _, row := range input.Rows {
+			if input.OnlyUsers && !defaults.Shared {
+				row.Name = "user/" + row.Name
+			}
 			m := defaults
 			m.Name, m.Line, m.Quota, m.Backend = row.Name, row.Line, cmp.Or(row.Quota, m.Quota), cmp.Or(row.Backend, m.Backend)
 			list.Mailboxes = append(list.Mailboxes, m)

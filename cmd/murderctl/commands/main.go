@@ -136,8 +136,7 @@ func newRoot(on *network.Network) *cobra.Command {
 		if _, err := output.ParseFormat(c.format); err != nil && !isPlugin {
 			return usageError{err}
 		}
-		c.resolveNames(cmd, args)
-		return nil
+		return c.resolveNames(cmd, args)
 	}
 	root.PersistentPostRun = func(cmd *cobra.Command, _ []string) { c.planDone(cmd) }
 	spare := new(cobra.Command)

@@ -46,8 +46,8 @@ func newMoveUser(c *ctl) *cobra.Command {
 	cmd.Flags().BoolVar(&q.Family, "family", false, "also move the users who share folders with them")
 	file := listFlag(cmd)
 	return c.moveCommand(cmd, &q, func(args []string) error {
-		rows, err := readList(cmd, *file, args)
-		for _, row := range rows {
+		list, err := readList(cmd, *file, args)
+		for _, row := range list.Rows {
 			q.Users = append(q.Users, row.Name)
 			if row.Line > 0 {
 				q.Lines = append(q.Lines, row.Line)

@@ -2,6 +2,7 @@ package commands
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -26,15 +27,18 @@ type typedName struct {
 
 // resolveNames replaces the names of backends and mailboxes on the command line by those that the cluster uses. It runs
 // before every command. A name that the node does not know stays as it was typed, for the command to report; so do
-// all names if the node is older or unreachable.
-func (c *ctl) resolveNames(cmd *cobra.Command, args []string) {
+// all names if the node is older or unreachable. It fails only for a name with two readings.
+func (c *ctl) resolveNames(cmd *cobra.Command, args []string) (ambiguous error) {
+	// Such a command's route resolves the name, and must get it as it was typed.
+	takesUsers := strings.Contains(cmd.Use, "USER")
+
 	var backends, mailboxes []typedName
 	add := func(placeholder, text string, set func(string)) {
 		switch placeholder = strings.ToUpper(placeholder); {
 		case text == "":
 		case slices.Contains(backendPlaceholders, placeholder):
 			backends = append(backends, typedName{text, set})
-		case slices.Contains(mailboxPlaceholders, placeholder):
+		case slices.Contains(mailboxPlaceholders, placeholder) && !takesUsers:
 			mailboxes = append(mailboxes, typedName{text, set})
 		}
 	}
@@ -54,7 +58,7 @@ func (c *ctl) resolveNames(cmd *cobra.Command, args []string) {
 		}
 	})
 	if len(backends)+len(mailboxes) == 0 {
-		return
+		return nil
 	}
 	// A command that changes things must not take a mistyped shared folder for a user.
 	typed := admin.TypedNames{Backends: texts(backends), Mailboxes: texts(mailboxes), Users: cmd.Flags().Lookup("yes") == nil}
@@ -71,8 +75,17 @@ func (c *ctl) resolveNames(cmd *cobra.Command, args []string) {
 				c.unknownBackends = append(c.unknownBackends, all[i].text)
 			}
 		}
+
+		for i, name := range known.Mailboxes {
+			if why := known.Ambiguous[mailboxes[i].text]; why != "" && name == "" {
+				ambiguous = errors.Join(ambiguous, errors.New(why))
+			} else if why != "" {
+				cmd.PrintErrf("warning: %s; this shows the first\n", why)
+			}
+		}
 		return nil
 	})
+	return ambiguous
 }
 
 func texts(names []typedName) (list []string) {

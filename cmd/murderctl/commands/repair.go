@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -145,7 +146,7 @@ func detailFoot(name string, d admin.Detail) string {
 		lines = append(lines, kept.Original+" was deleted on "+localTime(kept.At)+"; "+kept.Server+" keeps it as "+kept.Name)
 	}
 	if len(d.Deleted) > 0 {
-		lines = append(lines, "to bring deleted mail back: "+admin.Suggest("mailbox undelete", name))
+		lines = append(lines, "to bring deleted mail back: "+admin.Suggest("mailbox undelete", cmp.Or(d.Spelling, name)))
 	}
 	return strings.Join(lines, "\n")
 }

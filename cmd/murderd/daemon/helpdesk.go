@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -48,7 +49,12 @@ const maxDeletedShown = 50
 // Detail implements admin.Node. Which names are deleted copies depends on the process's namespace.
 func (h host) Detail(name string) admin.Detail {
 	d := h.Node.Detail(name)
-	copies := names.Deleted(h.State(), namespace(&h.daemon.cfg.Namespace), mbox.Name(name))
+	v, ns := h.State(), namespace(&h.daemon.cfg.Namespace)
+	if spelling := names.Argument(v, ns, mbox.Name(name)); spelling != name {
+		d.Spelling = spelling
+	}
+
+	copies := names.Deleted(v, ns, mbox.Name(name))
 	for _, c := range copies[:min(len(copies), maxDeletedShown)] {
 		d.Deleted = append(d.Deleted, admin.DeletedCopy{Name: string(c.Name), Original: string(c.Original), Server: string(c.Location.Server()), At: c.At})
 	}
@@ -69,8 +75,8 @@ func (h host) Repair(ctx context.Context, req admin.RepairRequest) (admin.Repair
 	defer cancel()
 	found, err := h.daemon.delegate.Lookup(lookup, mbox.Server(plan.After.Server), []mbox.Name{mbox.Name(req.Name)})
 	advice := "it was renamed, or its mail is only in the backend's backups"
-	if len(h.Detail(req.Name).Deleted) > 0 {
-		advice = "Cyrus has kept a deleted copy: " + admin.Suggest("mailbox undelete", req.Name)
+	if d := h.Detail(req.Name); len(d.Deleted) > 0 {
+		advice = "Cyrus has kept a deleted copy: " + admin.Suggest("mailbox undelete", cmp.Or(d.Spelling, req.Name))
 	}
 	switch {
 	case err == nil && found[0] != cyrusadmin.Present:

@@ -25,6 +25,14 @@ func (d *daemon) newUserAccount(ctx context.Context, user mbox.UserID) (provisio
 	return provision.Account{Unknown: errors.Is(err, auth.ErrUnknownUser), Home: account.Home}, nil
 }
 
+// appPasswordsOf implements provision.Config.AppPasswords.
+func (d *daemon) appPasswordsOf(user mbox.UserID) (file string, labels []string) {
+	if apps := d.users.apps.Load(); apps != nil {
+		labels = apps.Labels(string(user))
+	}
+	return d.cfg.Users.AppPasswords, labels
+}
+
 // auditIMAP implements imap.Config.Audit.
 func (d *daemon) auditIMAP(c imap.AdminChange) {
 	text := "was " + c.Event
