@@ -36,6 +36,7 @@ type Trace struct {
 	Notes []string `json:"notes"`
 	// Warnings are sentences on records that are lost, were not searched in time, or are not being saved.
 	Warnings []string `json:"warnings,omitempty"`
+	TimedOut bool     `json:"timed_out,omitempty"` // a frontend has not searched the whole period
 }
 
 // TraceSource says how complete one frontend's records are.

@@ -104,6 +104,8 @@ func summarizeTrace(t admin.Trace) (headline, detail string) {
 		detail = "Mail for a similar address was refused: the sender may have misspelled it."
 	}
 	switch n, list := len(t.Deliveries), strings.Join(parts, ", "); {
+	case n == 0 && t.TimedOut:
+		return "The search is incomplete, and has found nothing so far.", detail
 	case n == 0:
 		return "No delivery was found.", detail
 	case t.More:

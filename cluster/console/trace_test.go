@@ -25,4 +25,7 @@ func TestTracePageWarns(t *testing.T) {
 	s := newSite(t, true)
 	s.traced = admin.Trace{Deliveries: []admin.Delivery{{Result: "delivered", DuplicateOf: time.Now()}}, Warnings: []string{"It timed out."}}
 	wantAll(t, s.text("/trace?to=jane"), "dropped it as a duplicate", "It timed out.")
+
+	s.traced = admin.Trace{TimedOut: true}
+	wantAll(t, s.text("/trace?to=jane"), "The search is incomplete")
 }

@@ -40,13 +40,17 @@ func (s Space) Less(r room) bool {
 	return s.Size > 0 && s.Free < min(s.Size/100*r.percent, r.octets)
 }
 
-// Spare returns how many more bytes dispensable files may take, or how many they must release if it is negative. They leave
-// twice the space at which a node warns.
+// Spare returns how many more bytes dispensable files may take, or how many they must release if it is negative. They stop
+// growing at twice the space at which a node warns, and shrink only below that space, so that a short peak removes nothing.
 func (s Space) Spare() int64 {
 	if s.Size == 0 {
 		return math.MaxInt64
 	}
-	return int64(min(s.Free, math.MaxInt64)) - 2*int64(min(s.Size/100*RoomToWarn.percent, RoomToWarn.octets))
+	free, warn := int64(min(s.Free, math.MaxInt64)), int64(min(s.Size/100*RoomToWarn.percent, RoomToWarn.octets))
+	if free < warn {
+		return free - warn
+	}
+	return max(free-2*warn, 0)
 }
 
 func (s Space) String() string { return fmt.Sprintf("%d of %d MiB", s.Free>>20, s.Size>>20) }

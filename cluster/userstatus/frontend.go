@@ -101,9 +101,7 @@ func (s *Service) report(ctx context.Context, name string) *report {
 	if addressed, ok := f.Recipient(name); ok && locate.In(v, r.Who.Inbox).Status == locate.NotFound {
 		recipient = addressed // refusals are recorded under this name
 	}
-	ctx, cancel := context.WithTimeout(ctx, briefScan)
-	defer cancel()
-	r.Deliveries = s.describe(s.Recent.Deliveries(ctx, string(recipient)))
+	r.Deliveries = s.describe(s.Recent.Deliveries(ctx, string(recipient), briefScan))
 	for _, l := range loginsOf(&s.Recent, r.Who) {
 		r.Logins = append(r.Logins, admin.Login{At: l.At, Node: r.Node, Protocol: l.Protocol, Mechanism: l.Mechanism,
 			Peer: peerText(l.Peer), OK: l.Failure == "", Reason: l.Failure, Name: l.Name})

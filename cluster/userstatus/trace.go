@@ -224,6 +224,7 @@ func mergeTrace(q admin.TraceQuery, survey service.Surveyed[traceReport]) admin.
 		t.Deliveries = append(t.Deliveries, r.Deliveries...)
 		t.Similar = append(t.Similar, r.Similar...)
 		t.Warnings = append(t.Warnings, r.warnings()...)
+		t.TimedOut = t.TimedOut || !r.TimedOut.IsZero()
 	}
 
 	t.More = len(t.Deliveries) > q.Limit

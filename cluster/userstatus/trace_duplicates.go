@@ -110,5 +110,6 @@ func droppedDuplicate(deliveries []admin.Delivery, copies int) string {
 		which += " (queue ID " + id + ")"
 	}
 	return fmt.Sprintf(" Cyrus has probably dropped the delivery of %s as a duplicate: that of %s had the same Message-ID and Date."+
-		" If the user needs it, ask the sender to send it as a new message.", which, timeText(accepted[i].DuplicateOf))
+		" It does so unless duplicatesuppression is off. If the user needs it, ask the sender to send it as a new message.",
+		which, timeText(accepted[i].DuplicateOf))
 }

@@ -110,6 +110,10 @@ func TestTraceSaysWhatItHasNotSeen(t *testing.T) {
 	trace := mergeTrace(admin.TraceQuery{}, service.Surveyed[traceReport]{Items: []traceReport{
 		{Gaps: mergeGaps(periods), TimedOut: time.Unix(20, 5), Unsaved: "disk full"}}})
 
+	if !trace.TimedOut {
+		t.Error("the timeout is not reported")
+	}
+
 	at := func(second int64) string { return timeText(time.Unix(second, 0)) }
 	got := fmt.Sprint(trace.Warnings, trace.Notes)
 	for _, want := range []string{at(7) + " to " + at(10), at(5) + " to " + at(6), at(1) + " to " + at(4),

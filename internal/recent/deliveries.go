@@ -137,9 +137,10 @@ func (l *Log) AddRefusal(user string, d Delivery) {
 	}
 }
 
-// Deliveries returns a user's deliveries and refusals, newest first.
-func (l *Log) Deliveries(ctx context.Context, user string) (list []Delivery) {
+// Deliveries returns a user's deliveries and refusals, newest first. Each kind gets half of the time.
+func (l *Log) Deliveries(ctx context.Context, user string, within time.Duration) (list []Delivery) {
 	for _, kind := range kinds {
+		ctx, cancel := context.WithTimeout(ctx, within/2)
 		full := len(list) + Limit
 		l.Scan(ctx, kind, Period{Since: time.Now().Add(-MaxAge)}, func(d *Delivery) bool {
 			if d.User == user {
@@ -147,6 +148,7 @@ func (l *Log) Deliveries(ctx context.Context, user string) (list []Delivery) {
 			}
 			return len(list) < full
 		})
+		cancel()
 	}
 	return Newest(list, func(d Delivery) time.Time { return d.At })
 }

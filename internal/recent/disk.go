@@ -19,7 +19,7 @@ type Storage struct {
 	Dir string
 	// Limits may change at any time. If keep is 0, the files are removed.
 	Limits func() (keep time.Duration, maxSize int64)
-	// Spare returns how many more bytes the file system can spare. If that is negative, files are removed.
+	// Spare returns how many more bytes the file system can spare. At 0, new records replace old ones. Below, files are removed.
 	Spare func() int64
 	Log   *slog.Logger
 }
@@ -119,11 +119,15 @@ func (d *disk) save() error {
 		return err
 	}
 	used := deliveries.space() + refusals.space()
-	limit := used + min(maxSize-used, d.Spare())
+	spare := d.Spare()
+	limit := maxSize
+	if spare != 0 {
+		limit = used + min(maxSize-used, spare)
+	}
 
 	now := time.Now()
-	expiry := now.Add(-keep)
-	return cmp.Or(deliveries.save(limit-limit/refusalShare, now, expiry), refusals.save(limit/refusalShare, now, expiry))
+	save := func(s *series, share int64) error { return s.save(s.hold(share, spare == 0), now, now.Add(-keep)) }
+	return cmp.Or(save(deliveries, limit-limit/refusalShare), save(refusals, limit/refusalShare))
 }
 
 func (d *disk) finish() error {

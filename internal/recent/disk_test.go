@@ -111,7 +111,7 @@ func TestRecordsSurviveRestartsAndCrashes(t *testing.T) {
 	paths, _ := f.files("deliveries-*")
 	f.must(os.Truncate(paths[1], 100)) // one of its 70 records is left
 	f.want(Period{}, 660-69, 2)
-	if got := f.Deliveries(t.Context(), "jane"); len(got) != Limit {
+	if got := f.Deliveries(t.Context(), "jane", time.Minute); len(got) != Limit {
 		t.Errorf("jane has %d deliveries", len(got))
 	}
 }
@@ -165,6 +165,13 @@ func TestFilesStayWithinTheirSpace(t *testing.T) {
 	f.start(diskBlock)
 	f.want(Period{}, 5, 0)
 	size := flood(Deliveries)
+
+	f.spare, f.maxSize = 0, 4*f.maxSize
+	held := flood(Deliveries)
+	if held < size || held > size+3*diskBlock {
+		t.Errorf("on a tight disk, %d bytes have become %d", size, held)
+	}
+	size = held
 
 	f.spare = -5 * diskBlock
 	f.save()
@@ -304,7 +311,7 @@ func BenchmarkFiles(b *testing.B) {
 	f.start(maxFile)
 
 	for b.Loop() {
-		f.Deliveries(b.Context(), "jane")
+		f.Deliveries(b.Context(), "jane", time.Minute)
 	}
 	_, size := f.files("*")
 	b.ReportMetric(float64(size)/records, "bytes/record")

@@ -23,6 +23,7 @@ type series struct {
 	number int64 // of the newest file so far
 	open   bool  // the last file ends just before record number saved, and can be continued
 	saved  int64
+	held   int64 // see hold
 
 	mu    sync.Mutex // never held during I/O
 	files []file     // oldest first
@@ -78,6 +79,18 @@ func (s *series) space() (total int64) {
 		total += f.space()
 	}
 	return total
+}
+
+// hold lowers a limit, while the disk is tight, to about what the files took when it became so.
+func (s *series) hold(limit int64, tight bool) int64 {
+	if !tight {
+		s.held = 0
+		return limit
+	}
+	if s.held == 0 {
+		s.held = s.space() + 3*s.fileSize
+	}
+	return min(limit, s.held)
 }
 
 // prune removes the files that have expired, and the oldest until the rest takes at most limit bytes.

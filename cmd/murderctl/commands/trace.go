@@ -90,6 +90,10 @@ func (c *ctl) trace(ctx context.Context, cmd *cobra.Command, client *admin.Clien
 		cmd.PrintErrln(missing)
 	}
 
+	if t.TimedOut && q.Unprotected != "" {
+		return errors.New("the list is incomplete, because the search timed out: get the rest with --until before you dismiss the report")
+	}
+
 	found := len(t.Deliveries) > 0
 	if t.Located != nil {
 		found = len(t.Located.Copies) > 0
@@ -122,6 +126,7 @@ func fetchTrace(ctx context.Context, client *admin.Client, q admin.TraceQuery, p
 		var page admin.Trace
 		page, err = client.Trace(ctx, q)
 		all.Deliveries, all.More = append(all.Deliveries[:complete], page.Deliveries...), page.More
+		all.TimedOut = all.TimedOut || page.TimedOut
 		for _, warning := range page.Warnings {
 			if !slices.Contains(all.Warnings, warning) {
 				all.Warnings = append(all.Warnings, warning)
@@ -183,6 +188,8 @@ func traceRows(t traced) (rows output.Table) {
 func printTrace(w io.Writer, t traced, suggest bool) {
 	var lines []string
 	switch {
+	case len(t.Deliveries) == 0 && t.TimedOut:
+		lines = append(lines, "The search is incomplete, and has found nothing so far.", "")
 	case len(t.Deliveries) == 0:
 		lines = append(lines, "No recorded delivery matches.", "")
 	case t.More:
