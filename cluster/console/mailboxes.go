@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -124,13 +125,16 @@ type record struct {
 	TakesQuota bool // it is an existing inbox or shared mailbox
 }
 
+// Argument is a spelling of the name that has only one reading, for forms and commands.
+func (r record) Argument() string { return cmp.Or(r.Spelling, r.Name) }
+
 func (c *Console) record(ctx context.Context, name string) (rec record, err error) {
 	rec.Name = name
 	if rec.Detail, err = c.cfg.API.Detail(ctx, name, false); err != nil {
 		return rec, err
 	}
 	if len(rec.Deleted) > 0 {
-		rec.Undelete = admin.Suggest("mailbox undelete", name)
+		rec.Undelete = admin.Suggest("mailbox undelete", rec.Argument())
 	}
 	rec.History, err = c.cfg.API.History(ctx, name)
 	if slices.Reverse(rec.History); err != nil || rec.Mailbox == nil {
