@@ -25,7 +25,7 @@ func newMailboxUnexpunge(c *ctl) *cobra.Command {
 			"coordinator that has move.authname. For a deleted folder, use \"mailbox undelete\".",
 		Example: "  murderctl mailbox unexpunge jane\n" +
 			"  murderctl mailbox unexpunge jane --only --since 2h --yes\n" +
-			"  murderctl mailbox unexpunge user.jane.Archive --since 2026-03-01 --until \"2026-03-01 14:30\"",
+			"  murderctl mailbox unexpunge user.jane.Archive --since 2026-03-01 --until 2026-03-02",
 	}
 	flags := cmd.Flags()
 	flags.Var(timeFlag{&req.Since}, "since", "deleted from this `time` on: 2h, 7d or \"2026-03-01 14:30\" (default 24h)")
