@@ -45,7 +45,7 @@ func (s *site) repairInbox(name string) {
 	}
 
 	unused := fmt.Sprint(name, "-earlier", s.earlierInboxes)
-	renamed := s.operate("mailbox", "rename", s.address(name), s.address(unused))
+	renamed := s.operate("mailbox", "rename", s.address(name), s.address(unused), "--same-user")
 	if !renamed {
 		return
 	}
@@ -58,7 +58,7 @@ func (s *site) repairInbox(name string) {
 
 // createAgain gives a user an empty inbox. If a stale copy prevents that, the operator deletes it as doctor advises.
 func (s *site) createAgain(name string) {
-	create := []string{"mailbox", "create", s.address(name), "--reuse-name"}
+	create := []string{"mailbox", "create", s.address(name), "--same-user"}
 	for _, n := range s.servers {
 		_, refusal, created := s.operateWithOutput(create...)
 		if created {
