@@ -21,14 +21,14 @@ func FuzzIDs(f *testing.F) {
 		s.feed([]byte(header))
 		want := s.finish()
 		if len(want.message) > recent.MaxField || len(want.queues) > tracedHops*(maxQueueID+1) {
-			t.Errorf("too long: %q", want)
+			t.Errorf("too long: %+v", want)
 		}
 
 		for piece := range slices.Chunk([]byte(header+"Message-ID: <body>\r\nReceived: id body\r\n"), 1+len(data)%7) {
 			s.feed(piece)
 		}
 		if got := s.finish(); got != want {
-			t.Errorf("in pieces and with a body: got %q, want %q", got, want)
+			t.Errorf("in pieces and with a body: got %+v, want %+v", got, want)
 		}
 	})
 }

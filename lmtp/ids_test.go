@@ -38,7 +38,7 @@ func TestIDsAreFoundInPiecesOfAnySize(t *testing.T) {
 				rest = rest[n:]
 			}
 			if got := s.finish(); got != (messageIDs{message: c.message, queues: c.queues}) {
-				t.Errorf("%.80q in pieces up to %d: got %q", c.header, most, got)
+				t.Errorf("%.80q in pieces up to %d: got %+v", c.header, most, got)
 			}
 		}
 	}
@@ -55,7 +55,7 @@ func TestIDsNeverQuoteSubjectOrBody(t *testing.T) {
 		}
 		s.feed([]byte(text + "\r\nSubject: secret\r\n id <secret>\r\n\r\nMessage-ID: <secret>\r\n"))
 		if ids := s.finish(); strings.Contains(ids.message+ids.queues, "secret") {
-			t.Fatalf("%q: got %q", text, ids)
+			t.Fatalf("%q: got %+v", text, ids)
 		}
 	}
 }

@@ -110,7 +110,7 @@ if header :contains "subject" "unwanted" { ereject "private words"; }
 		dave := signOn(t, w.be1, "dave")
 		run := func(command, want string) {
 			t.Helper()
-			if got, err := dave.OK(command); err != nil || !strings.Contains(strings.Join(got.Lines, " "), want) {
+			if got, err := dave.OK("%s", command); err != nil || !strings.Contains(strings.Join(got.Lines, " "), want) {
 				t.Fatalf("%s: got %v (%v), want %s", command, got, err, want)
 			}
 		}

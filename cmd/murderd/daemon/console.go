@@ -117,7 +117,7 @@ func (d *daemon) openConsole(api http.Handler) error {
 			ln = tls.NewListener(ln, d.tlsFor("http/1.1"))
 		}
 		srv := &http.Server{
-			Handler: d.console, ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 30 * time.Second, MaxHeaderBytes: 32 << 10,
+			Handler: &d.console, ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 30 * time.Second, MaxHeaderBytes: 32 << 10,
 		}
 		log := d.log.With("protocol", "console")
 		listening.LogHTTPErrors(srv, log)
