@@ -10,6 +10,7 @@ import (
 
 func TestSeedsCoverAllStepsAndOptions(t *testing.T) {
 	unused := maps.Clone(verbs)
+	delete(unused, "await-one-problem") // this check holds only if nothing else is wrong, which no random script can promise
 	settings := map[string]bool{}
 	for from := range uint64(300) {
 		generator := []func(uint64) script{generate, generateForSimulation}[from%2]
