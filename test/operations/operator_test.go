@@ -24,6 +24,10 @@ func (s *site) mustOperate(args ...string) {
 	}
 }
 
+// keptProcedure matches the steps that a return prints for one user. They work only as a whole, so they are no list of advice
+// to choose from. The operator carries them out when doctor reports that user: see replaceEmptied.
+var keptProcedure = regexp.MustCompile(`(?m)^(\S.* stays on .*\n)(  .*\n)+`)
+
 func (s *site) operateWithOutput(args ...string) (out, messages string, ok bool) {
 	out, messages, ok = s.murderctl(args...)
 	if !ok && strings.Contains(messages, "repeat with --yes") {
@@ -37,7 +41,7 @@ func (s *site) operateWithOutput(args ...string) (out, messages string, ok bool)
 	s.note(fmt.Sprintf("$ murderctl %s\n%.1500s", strings.Join(args, " "), shown))
 	s.noteSetAside(shown)
 	if s.advice = nil; !ok {
-		s.advice = recommended(messages)
+		s.advice = recommended(keptProcedure.ReplaceAllString(messages, "$1"))
 	}
 	return out, messages, ok
 }
