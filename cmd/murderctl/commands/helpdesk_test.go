@@ -3,6 +3,8 @@ package commands
 import (
 	"strings"
 	"testing"
+
+	"murder/cluster/admin"
 )
 
 func TestStandardErrorIsEscaped(t *testing.T) {
@@ -18,6 +20,14 @@ func TestSessionListShowsWhoActs(t *testing.T) {
 		if code, stdout, _ := ctlRun(t, "", "--addr", node, "session", "list", "-o", format); code != 0 || strings.Contains(stdout, "webmail") != want {
 			t.Errorf("%s: exit %d: %s", format, code, stdout)
 		}
+	}
+}
+
+func TestUserStatusHasReadableQuotas(t *testing.T) {
+	s := admin.UserStatus{Count: 1, Quota: []admin.UserQuota{{Resource: "STORAGE", Used: 512 << 10, Limit: 2 << 20},
+		{Resource: "MESSAGE", Used: 100, Limit: 1000}}}
+	if got := whereabouts(s); !strings.HasSuffix(got, " Quota: 512 MiB of 2 GiB (25 %). Quota: 100 of 1,000 messages (10 %).") {
+		t.Errorf("got %q", got)
 	}
 }
 

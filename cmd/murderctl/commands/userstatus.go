@@ -116,7 +116,7 @@ func whereabouts(s admin.UserStatus) string {
 	}
 	text := fmt.Sprintf("Mailbox %s, on %s. Folders: %d.", s.Inbox, strings.Join(servers, ", "), s.Count)
 	for _, q := range s.Quota {
-		text += fmt.Sprintf(" Quota %s: %d of %d%s.", q.Resource, q.Used, q.Limit, map[string]string{"STORAGE": " KiB"}[q.Resource])
+		text += fmt.Sprintf(" Quota: %s (%s %%).", q.Usage(), admin.Number(q.Percent()))
 	}
 	return text
 }
