@@ -30,7 +30,7 @@ func newTrace(c *ctl) *cobra.Command {
 		Use: "trace [TERM]", Short: "Find out what happened to a message", Args: cobra.MaximumNArgs(1),
 		Long: "Searches the deliveries and refusals of all frontends, which keep them for a week by default. TERM is a\n" +
 			"Message-ID, the MTA's queue ID, an envelope sender or a recipient. Flags narrow the search.\n" +
-			"Exits with 1 if nothing is found.\n\n" +
+			"Exits with 1 if nothing is found, or if --unprotected could not search all records.\n\n" +
 			"Cyrus also accepts mail that a Sieve script then files, forwards or discards. --locate shows which folder\n" +
 			"has one recipient's message now. It runs on a coordinator that has move.authname, changes no flag, and is\n" +
 			"recorded in the audit log. With --to and --message-id, it also finds mail that is older than the records.",
@@ -90,8 +90,12 @@ func (c *ctl) trace(ctx context.Context, cmd *cobra.Command, client *admin.Clien
 		cmd.PrintErrln(missing)
 	}
 
-	if t.TimedOut && q.Unprotected != "" {
+	switch {
+	case q.Unprotected == "":
+	case t.TimedOut:
 		return errors.New("the list is incomplete, because the search timed out: get the rest with --until before you dismiss the report")
+	case len(t.Missing) > 0 || t.Only != "":
+		return errors.New("the list may be incomplete, because not all nodes have responded: try again, or get the rest from the MTA's log")
 	}
 
 	found := len(t.Deliveries) > 0
@@ -126,7 +130,7 @@ func fetchTrace(ctx context.Context, client *admin.Client, q admin.TraceQuery, p
 		var page admin.Trace
 		page, err = client.Trace(ctx, q)
 		all.Deliveries, all.More = append(all.Deliveries[:complete], page.Deliveries...), page.More
-		all.TimedOut = all.TimedOut || page.TimedOut
+		all.TimedOut, all.Only = all.TimedOut || page.TimedOut, cmp.Or(all.Only, page.Only)
 		for _, warning := range page.Warnings {
 			if !slices.Contains(all.Warnings, warning) {
 				all.Warnings = append(all.Warnings, warning)
