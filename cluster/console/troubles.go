@@ -43,6 +43,7 @@ var kinds = map[string]struct{ many, impact string }{
 	"slow-disk":   {"%s coordinators have slow disks", ""},
 	"spool":       {"%s spool directories are not writable", "It defers all mail."},
 	"stalled":     {"The copies of the map on %s nodes have stalled", "New and moved mailboxes are unknown there."},
+	"trace":       {"%s frontends cannot save their trace records", ""},
 	"transfer":    {"%s moves are stuck", "Mail for it is deferred."},
 	"unconfirmed": {"%s changes were not confirmed to their backends", ""},
 	"version":     {"%s nodes run an incompatible version", ""},

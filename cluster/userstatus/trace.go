@@ -1,7 +1,6 @@
 package userstatus
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -21,23 +20,15 @@ const (
 	maxSimilar = 10
 	maxGaps    = 3 // for each frontend
 
-	// How long a frontend reads its files: traceScan within the 3 s of a survey, and briefScan within askLimit.
+	// traceLimit ends a search before the console's request, which has a minute, so that what it has found is reported.
+	traceLimit = 45 * time.Second
+	// How long a frontend reads its files in one call: traceScan within the 3 s of a survey, and briefScan within askLimit.
 	traceScan = 2 * time.Second
 	briefScan = time.Second
 )
 
-// traceReport is one frontend's part of a trace.
-type traceReport struct {
-	Source     admin.TraceSource `json:"source"`
-	Deliveries []admin.Delivery  `json:"deliveries"` // one more than the limit, if there are more
-	Similar    []admin.Delivery  `json:"similar"`
-	TimedOut   time.Time         `json:"timed_out,omitzero"` // older records were not searched
-	Gaps       []gap             `json:"gaps,omitempty"`
-	Unsaved    string            `json:"unsaved,omitempty"`
-}
-
 func (s *Service) traceRoute() admin.Route {
-	return admin.JSON(admin.Route{Method: "GET", Path: "/v1/trace", Access: admin.AccessRead,
+	return admin.JSON(admin.Route{Method: "GET", Path: "/v1/trace", Access: admin.AccessRead, Timeout: time.Minute,
 		Summary: "Search the recent deliveries and refusals of all frontends. All parameters that are given must match.",
 		Query: []admin.Param{
 			{Name: "any", Summary: "a Message-ID, queue ID, sender or recipient"},
@@ -75,7 +66,9 @@ func (s *Service) trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, e
 		}
 	}
 
-	survey, err := service.Survey[traceReport](ctx, s.host, callTrace, q)
+	survey, err := searchInRounds(ctx, q, func(ctx context.Context, req traceRequest) (service.Surveyed[traceReport], error) {
+		return service.Survey[traceReport](ctx, s.host, callTrace, req)
+	})
 	if err != nil {
 		return admin.Trace{}, err
 	}
@@ -108,58 +101,6 @@ func (s *Service) findBackend(typed string) (string, error) {
 // seesMail reports whether a node may learn who writes to whom. Those that may can log in as any user anyway.
 func seesMail(role identity.Role) bool {
 	return role == identity.Coordinator || role == identity.Frontend
-}
-
-// searchRecords returns this node's report, also while it is drained, or none if it is no frontend.
-func (s *Service) searchRecords(ctx context.Context, _ identity.Member, q admin.TraceQuery) ([]traceReport, error) {
-	if err := checkTraceQuery(q); err != nil || s.cfg.Recipient == nil {
-		return nil, err
-	}
-
-	m := newMatcher(q, s.cfg.Recipient)
-	if q.Unprotected != "" && q.Since.IsZero() {
-		m.unprotectedFrom = s.cfg.UnprotectedFrom(s.host.State(), mbox.Server(q.Unprotected))
-	}
-
-	refusals := s.scan(ctx, traceScan/4, recent.Refusals, m, q.Limit+1)
-	deliveries := s.scan(ctx, traceScan*3/4, recent.Deliveries, m, q.Limit+1)
-	r := traceReport{
-		Source: admin.TraceSource{Node: s.host.ID, Since: cmp.Or(deliveries.Since, s.started),
-			RefusedSince: cmp.Or(refusals.Since, s.started), Bypassed: s.cfg.Bypassed()},
-		Deliveries: newest(s.describe(slices.Concat(deliveries.matching, refusals.matching)), q.Limit+1),
-		Similar:    newest(s.describe(slices.Concat(deliveries.similar, refusals.similar)), maxSimilar),
-		Gaps:       mergeGaps(slices.Concat(deliveries.Gaps, refusals.Gaps)),
-		Unsaved:    s.Recent.Unsaved(),
-	}
-	for _, part := range []scanned{deliveries, refusals} {
-		if part.TimedOut && part.Since.After(r.TimedOut) {
-			r.TimedOut = part.Since
-		}
-	}
-	return []traceReport{r}, nil
-}
-
-// scanned is what a query has found in one kind of records.
-type scanned struct {
-	recent.Coverage
-	matching, similar []recent.Delivery
-}
-
-func (s *Service) scan(ctx context.Context, within time.Duration, kind recent.Kind, m *matcher, limit int) (found scanned) {
-	ctx, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-
-	period := recent.Period{Since: cmp.Or(m.unprotectedFrom, m.since), Until: m.until}
-	found.Coverage = s.Recent.Scan(ctx, kind, period, func(d *recent.Delivery) bool {
-		switch {
-		case m.matches(d):
-			found.matching = append(found.matching, d.Clone())
-		case d.Unknown && len(found.similar) < maxSimilar && m.resembles(d):
-			found.similar = append(found.similar, d.Clone())
-		}
-		return len(found.matching) < limit
-	})
-	return found
 }
 
 // gap is a period whose records may be lost.
@@ -195,6 +136,18 @@ func (r *traceReport) warnings() (list []string) {
 		list = append(list, fmt.Sprintf("%s cannot save its records, so a restart would lose the latest: %s.", r.Source.Node, r.Unsaved))
 	}
 	return list
+}
+
+func (s *Service) traceFindings() []admin.Finding {
+	why := s.Recent.Unsaved()
+	if why == "" {
+		return nil
+	}
+	return []admin.Finding{{Level: admin.LevelProblem, Kind: "trace", Subject: s.host.ID, Detail: why,
+		Impact: "Mail is not affected, but a restart would lose the latest records of deliveries.",
+		Diagnosis: admin.Diagnose("unsaved", s.host.ID+" cannot save its trace records",
+			admin.Do("free space on the disk of "+s.cfg.TraceDir).On(s.host.ID).When("if the disk is nearly full"),
+			admin.Do("make that directory and its files writable for murderd, which retries every second").On(s.host.ID).When("otherwise"))}}
 }
 
 func (s *Service) describe(records []recent.Delivery) (list []admin.Delivery) {

@@ -63,6 +63,8 @@ type Config struct {
 	Bypassed func() bool
 	// UnprotectedFrom returns the time from which a backend's mail with one copy may not have reached its replica.
 	UnprotectedFrom func(*fsm.View, mbox.Server) time.Time
+	// TraceDir is where Recent is saved.
+	TraceDir string
 }
 
 // Service checks users. Call Register before the node starts.
@@ -78,7 +80,7 @@ type Service struct {
 // Register adds the service to a node.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.started = h, cfg, time.Now()
-	h.Register(service.Service{Name: "user status", Calls: []service.Call{
+	h.Register(service.Service{Name: "user status", Findings: s.traceFindings, Calls: []service.Call{
 		service.Handle(callStatus, service.AnyMember, func(ctx context.Context, peer identity.Member, name string) (admin.UserStatus, error) {
 			if err := checkName(name); err != nil {
 				return admin.UserStatus{}, err

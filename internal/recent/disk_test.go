@@ -272,6 +272,41 @@ func TestScanEndsWhileAReadHangs(t *testing.T) {
 	f.want(Period{}, 3, 1)
 }
 
+func TestResumedScanHasEachRecordOnce(t *testing.T) {
+	f := newFrontend(t)
+	for range 2 {
+		f.stop()
+		f.start(diskBlock)
+		for range 3 {
+			f.add(Deliveries, smallRing)
+			f.save()
+		}
+	}
+
+	ctx, cancel := context.WithCancel(t.Context())
+	next, rounds := f.added, 0
+	each := func(d *Delivery) bool {
+		if d.Size != next {
+			t.Fatalf("got record %d, want %d", d.Size, next)
+		}
+		next--
+		cancel() // so each round reads one file
+		return true
+	}
+
+	c := f.Scan(ctx, Deliveries, Period{}, each)
+	for ; c.TimedOut && len(c.Gaps) == 0; rounds++ {
+		f.add(Deliveries, 7)
+		f.save()
+		ctx, cancel = context.WithCancel(t.Context())
+		c = f.Resume(ctx, Deliveries, Period{}, c.Rest, each)
+		cancel()
+	}
+	if next != 0 || rounds < 5 || len(c.Gaps) > 0 || !c.Since.Equal(f.want(Period{}, int(f.added), 0).Since) {
+		t.Errorf("%d records are left after %d rounds: %+v", next, rounds, c)
+	}
+}
+
 func TestTurningOffRemovesOnlyTheRecords(t *testing.T) {
 	f := newFrontend(t)
 	f.add(Deliveries, 5)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"time"
@@ -21,6 +22,14 @@ type Coverage struct {
 	Since    time.Time // how far back it could go; zero for the start of a Log without files
 	TimedOut bool      // there are older records than Since
 	Gaps     []Period  // records of these times may be lost
+	Rest     Position  // after a timeout, for Resume
+}
+
+// Position is where a scan has stopped. A time alone would skip or repeat records, because the files' periods overlap.
+type Position struct {
+	File     int64     `json:"file"` // the number of the next one to read
+	FromRing int64     `json:"from_ring"`
+	Reached  time.Time `json:"reached"`
 }
 
 // Scan calls each for the records of a period, newest first, until it returns false. It reads the files only until ctx ends,
@@ -32,7 +41,16 @@ func (l *Log) Scan(ctx context.Context, kind Kind, period Period, each func(*Del
 
 	if d := l.disk.Load(); d != nil {
 		s.Since = cmp.Or(s.Since, d.started)
-		s.readFiles(ctx, d, &d.series[kind])
+		s.readFiles(ctx, d, &d.series[kind], math.MaxInt64)
+	}
+	return s.Coverage
+}
+
+// Resume continues a scan that has timed out.
+func (l *Log) Resume(ctx context.Context, kind Kind, period Period, from Position, each func(*Delivery) bool) Coverage {
+	s := scan{Coverage: Coverage{Since: from.Reached}, period: period, each: each, fromRing: from.FromRing}
+	if d := l.disk.Load(); d != nil {
+		s.readFiles(ctx, d, &d.series[kind], from.File)
 	}
 	return s.Coverage
 }
@@ -64,7 +82,7 @@ func (s *scan) readRing(r *ring[stored]) {
 	}
 }
 
-func (s *scan) readFiles(ctx context.Context, d *disk, series *series) {
+func (s *scan) readFiles(ctx context.Context, d *disk, series *series, newest int64) {
 	keep, _ := d.Limits()
 	files := series.list()
 	if keep == 0 || len(files) == 0 {
@@ -76,13 +94,13 @@ func (s *scan) readFiles(ctx context.Context, d *disk, series *series) {
 	s.period.Since = later(s.period.Since, expiry)
 
 	for _, f := range slices.Backward(files) {
-		if inRing := f.own && f.first >= s.fromRing; inRing || s.done {
+		if inRing := f.own && f.first >= s.fromRing; inRing || f.number > newest || s.done {
 			continue
 		}
 		if s.period.overlaps(f.earliest(), later(f.latest(), reached)) {
 			err := d.read(ctx, series.path(f), f.size, func(c contents) { s.readFile(f, &c, reached) })
 			if err != nil {
-				s.Since, s.TimedOut = reached, true
+				s.Since, s.TimedOut, s.Rest = reached, true, Position{f.number, s.fromRing, reached}
 				return
 			}
 		}

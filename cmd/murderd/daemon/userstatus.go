@@ -23,6 +23,7 @@ func (d *daemon) registerUserStatus(h *clusterservice.Host) {
 		},
 		Bypassed:        func() bool { return !d.domains.LastBackendLookup().IsZero() },
 		UnprotectedFrom: syncrep.UnprotectedFrom,
+		TraceDir:        d.traceDir(),
 	}
 	if d.cfg.Serves() {
 		cfg.Recipient = d.mapping().Recipient
@@ -30,9 +31,11 @@ func (d *daemon) registerUserStatus(h *clusterservice.Host) {
 	d.userStatus.Register(h, cfg)
 }
 
+func (d *daemon) traceDir() string { return filepath.Join(d.cfg.Node.DataDir, "trace") }
+
 // persistTrace keeps a frontend's delivery records on disk. Another node removes those of an earlier role.
 func (d *daemon) persistTrace() {
-	dir := filepath.Join(d.cfg.Node.DataDir, "trace")
+	dir := d.traceDir()
 	if !d.cfg.Serves() {
 		if err := recent.RemoveFiles(dir); err != nil {
 			d.log.Warn("cannot remove old trace files", "dir", dir, "err", err)
