@@ -10,6 +10,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
+	"murder/cluster/names"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrussync"
@@ -54,12 +55,12 @@ const (
 )
 
 // stepsFor prints neither --force nor --yes, so that no murderctl command loses mail when it is pasted.
-func (r *recovery) stepsFor(root mbox.Name, why error) []admin.Step {
+func (r *recovery) stepsFor(v *fsm.View, root mbox.Name, why error) []admin.Step {
 	if e, ok := errors.AsType[folderRefusal](why); ok {
 		return r.stepsForFolder(root, e)
 	}
 	if e, ok := errors.AsType[*cyrussync.SetAsideError](why); ok {
-		return r.stepsForSetAside(e)
+		return r.stepsForSetAside(v, e)
 	}
 
 	_, blocks := errors.AsType[inTheWay](why)
@@ -97,7 +98,7 @@ func (r *recovery) stepsForFolder(root mbox.Name, e folderRefusal) []admin.Step 
 	return []admin.Step{r.deleteCopy(root)}
 }
 
-func (r *recovery) stepsForSetAside(e *cyrussync.SetAsideError) []admin.Step {
+func (r *recovery) stepsForSetAside(v *fsm.View, e *cyrussync.SetAsideError) []admin.Step {
 	if e.Refusal != nil {
 		steps := []admin.Step{
 			{Action: fmt.Sprintf("Set \"conversations: no\" in imapd.conf on %s, restart Cyrus there, and repeat the return", e.Server),
@@ -118,7 +119,8 @@ func (r *recovery) stepsForSetAside(e *cyrussync.SetAsideError) []admin.Step {
 		{Action: "Check that the set-aside copy belongs to the same owner. Pause the MTA's deliveries, which would bounce"},
 		{Action: "Remove the empty mailbox from the map", Command: admin.Suggest("mailbox remove-record", e.Name)},
 		{Action: "Add the set-aside copy to the map", Command: admin.Suggest("backend reconcile", e.Server)},
-		{Action: "Restore it; the plan must date it to 2038", Command: admin.Suggest("mailbox undelete", e.Name, flags...)},
+		{Action: "Restore it; the plan must date it to 2038",
+			Command: admin.Suggest("mailbox undelete", names.Argument(v, r.namespace, e.Name), flags...)},
 		{Action: "Resume deliveries"}}
 }
 

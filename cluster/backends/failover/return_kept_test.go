@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"murder/cluster/identity"
+	"murder/fsm"
 	"murder/internal/cyrussync"
 	"murder/internal/cyrustool"
 	"murder/internal/mbox"
@@ -14,6 +15,12 @@ import (
 
 func TestStepsForKeptData(t *testing.T) {
 	r := &recovery{params: params{Backend: "a", Rejoin: true}}
+	m := fsm.New()
+	namesake := mbox.Write{Kind: mbox.Activate, Name: "user.sales", Location: mbox.At("b", "p"), ACL: "sales\tlr\t", By: mbox.Session{ID: "s"}}
+	if _, err := m.Apply(1, fsm.AppendBatch(nil, 0, []fsm.Envelope{{Command: fsm.MailboxWrite{Write: namesake}}})); err != nil {
+		t.Fatal(err)
+	}
+
 	const deleteKim = "murderctl mailbox delete-copy user.kim --at a"
 	for _, c := range []struct {
 		root mbox.Name
@@ -32,11 +39,12 @@ func TestStepsForKeptData(t *testing.T) {
 		{"b.org!user.kim", folderRefusal{"", faultUnknownOwner, "b.org!DELETED.user.kim.work.7FFFF000"},
 			"murderctl mailbox delete-copy 'b.org!DELETED.user.kim' --at a"},
 		{"user.kim", &cyrussync.SetAsideError{Name: "user.kim"}, "murderctl mailbox undelete user.kim --all"},
+		{"sales", &cyrussync.SetAsideError{Name: "sales"}, "murderctl mailbox undelete /sales"},
 		{"user.kim", &cyrussync.SetAsideError{Name: "user.kim.work", Refusal: errors.New("NO")},
 			cyrustool.Command("ctl_conversationsdb", "-R -- kim")},
 	} {
 		var last string
-		for _, step := range r.stepsFor(c.root, fmt.Errorf("wrapped: %w", c.why)) {
+		for _, step := range r.stepsFor(m.View(), c.root, fmt.Errorf("wrapped: %w", c.why)) {
 			if step.Command != "" {
 				last = step.Command
 			}

@@ -96,7 +96,7 @@ func (r *recovery) leave(root mbox.Name, why error) {
 		r.Lost++
 	}
 	reason := fmt.Sprintf("%.1000s", strings.TrimSuffix(why.Error(), seeRunbook))
-	r.kept.add(r.Backend, r.task.Job.ID, r.Left, Kept{Name: string(root), Reason: reason, Steps: r.stepsFor(root, why)})
+	r.kept.add(r.Backend, r.task.Job.ID, r.Left, Kept{Name: string(root), Reason: reason, Steps: r.stepsFor(r.host.State(), root, why)})
 	r.Left, r.FirstLeft = r.Left+1, cmp.Or(r.FirstLeft, fitCheckpoint(fmt.Sprintf("%.100s: %.600s", root, why)))
 }
 
