@@ -13,6 +13,7 @@ import (
 	"murder/cluster/backends/provision"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrustool"
 	"murder/internal/mbox"
 	"murder/internal/unexpunge"
 	"murder/test/cyrus"
@@ -33,7 +34,7 @@ func (s unexpungeSite) admin(t *testing.T) *cyrusadmin.Client {
 // requireUnexpunge skips the rest of a test on an old Cyrus, for which the command must name Cyrus's own tool.
 func (s *pairSite) requireUnexpunge(t *testing.T, user string) {
 	if !strings.Contains(s.as(t, s.be1, "cyrus", "CAPABILITY"), "X-SIEVE-MAILBOX") {
-		s.refused(t, "cyrus unexpunge -l user."+user, "mailbox", "unexpunge", user)
+		s.refused(t, cyrustool.Command("unexpunge", "-l -- user."+user), "mailbox", "unexpunge", user)
 		t.Skip("needs Cyrus 3.6")
 	}
 }
@@ -305,4 +306,20 @@ func TestMailboxUnexpungeWithoutDelayedExpunge(t *testing.T) {
 	s.empty(t, "jane", "INBOX")
 
 	wantIn(t, s.restore(t, 0, "jane"), "Only in a backup: 1 message", "expunge_mode: delayed")
+}
+
+func TestMailboxUnexpungeFromAnArchivePartition(t *testing.T) {
+	t.Parallel()
+	archive := smallDisk(t, "8m")
+	s := unexpungeSite{startUndeleteSite(t, "archive_enabled: yes", "archive_maxsize: 1", "archivepartition-default: "+archive)}
+	s.as(t, s.be1, "cyrus", "CREATE user.jane")
+	s.requireUnexpunge(t, "jane")
+	text := mailuser.Message("large", 5000)
+	s.as(t, s.be1, "jane", fmt.Sprintf("APPEND INBOX {%d+}\r\n%s", len(text), text))
+	s.empty(t, "jane", "INBOX")
+
+	s.restore(t, 1, "jane")
+	wantIn(t, s.exec(t, s.be1, "find", archive, "-type", "f"), "/1.", "/2.")
+	s.exec(t, s.be1, "cyr_expire", "-X", "0s", "-u", "jane")
+	wantIn(t, s.as(t, s.be1, "jane", "EXAMINE INBOX", "FETCH 1 BODY[]"), text)
 }

@@ -14,6 +14,7 @@ import (
 	"murder/cluster/outcome"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
+	"murder/internal/cyrustool"
 	"murder/internal/mbox"
 	"murder/internal/unexpunge"
 )
@@ -132,8 +133,8 @@ func (d directory) checkInService(server mbox.Server, names ...mbox.Name) error 
 func (r *UnexpungeReport) plan(ctx context.Context, c *cyrusadmin.Client, q unexpunge.Query) (*unexpunge.Plan, error) {
 	ns := c.Namespace()
 	external, _ := ns.View("", true, false).External(r.Name) // an administrator has a name for each
-	byHand := fmt.Sprintf("on %s, list a folder's messages with \"cyrus unexpunge -l %s\"; see docs/reference/restores.md#use-cyruss-unexpunge",
-		r.Server, admin.ShellWord(external))
+	byHand := fmt.Sprintf("follow docs/reference/restores.md#use-cyruss-unexpunge, and list a folder's messages on %s: %s",
+		r.Server, cyrustool.Command("unexpunge", "-l", "--", admin.ShellWord(external)))
 	if !c.CanReappend() {
 		return nil, outcome.Refuse("before Cyrus 3.6, a remote restore could collide with a delivery: %s", byHand)
 	}
