@@ -67,8 +67,17 @@ func (c *Client) CanReappend() bool { return c.HasSieveFolders() }
 // folder's. If the folder is no longer in the state f, it adds none and returns ErrChanged. It ignores the ACL and the quota.
 // Read f directly before: Cyrus removes a never-used folder that has taken its name (sync_support.c, sync_apply_mailbox).
 //
-// Neither APPEND nor Restore has such a condition. In Cyrus 3.12, Restore also raises no mod-sequence (sync_restore_mailbox).
+// Neither APPEND nor SYNCRESTORE has such a condition.
 func (c *Client) Reappend(ctx context.Context, f Folder, records []Record, modSeq uint64, now time.Time) error {
+	records = slices.Clone(records)
+	for i, r := range records {
+		records[i].Flags = slices.DeleteFunc(slices.Clone(r.Flags), func(flag string) bool { return flag == flagExpunged || flag == `\Deleted` })
+	}
+	return c.appendIfUnchanged(ctx, f, records, modSeq, now)
+}
+
+// appendIfUnchanged is Reappend for messages that keep all their flags.
+func (c *Client) appendIfUnchanged(ctx context.Context, f Folder, records []Record, modSeq uint64, now time.Time) error {
 	if uint64(f.LastUID)+uint64(len(records)) >= math.MaxUint32 {
 		return fmt.Errorf("%s has no UIDs left", f.Name)
 	}
@@ -89,10 +98,9 @@ func (c *Client) Reappend(ctx context.Context, f Folder, records []Record, modSe
 	return err
 }
 
-// renewed returns the record of an expunged message as if it had just been appended. Cyrus: sync_support.c, decode_annotations.
+// renewed returns the record of a message as if it had just been appended. Cyrus: sync_support.c, decode_annotations.
 func (r Record) renewed(uid uint32, modSeq, seconds uint64) Record {
 	r.UID, r.ModSeq, r.rest = uid, modSeq, withNumber(r.rest, keyUpdated, seconds)
-	r.Flags = slices.DeleteFunc(slices.Clone(r.Flags), func(flag string) bool { return flag == flagExpunged || flag == `\Deleted` })
 
 	var list [][]byte
 	for _, a := range parseAnnotations(r.annotations) {

@@ -342,17 +342,6 @@ func (c *Client) applyFolder(ctx context.Context, limit Quota, f Folder, records
 	}
 }
 
-// Restore appends staged messages with their flags and dates, under new UIDs. It creates the mailbox, also in the map, if
-// there is none. Unlike APPEND it ignores the ACL and the quota.
-func (c *Client) Restore(ctx context.Context, name mbox.Name, partition string, acl mbox.ACL, records []Record) error {
-	records = slices.Clone(records)
-	for i := range records {
-		records[i].annotations = nil // they hold mod-sequences of the other mailbox
-	}
-	text := fmt.Appendf(nil, "SYNCRESTORE MAILBOX %%(MBOXNAME %s PARTITION %s ACL %s OPTIONS P", quote(name), quote(partition), quote(acl))
-	return c.sync(ctx, rawCommand(append(appendRecords(text, records), ')')), nil)
-}
-
 // LocalRename renames one mailbox, and none below it, without telling the map or changing its state.
 func (c *Client) LocalRename(ctx context.Context, f Folder, to mbox.Name) error {
 	return c.sync(ctx, syncCommand("%s", renameCommand(f, to)), nil)

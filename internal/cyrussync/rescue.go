@@ -350,7 +350,8 @@ func (r *rescue) restore(ctx context.Context, f cyrusadmin.Folder, records []cyr
 				return at(r.Target, err)
 			}
 		}
-		if err := r.Target.Restore(ctx, home.Name, partition, ownersRights(r.root), records); err != nil {
+		account := slices.Sorted(maps.Keys(r.homeByName))
+		if err := r.Target.Restore(ctx, home.Name, partition, ownersRights(r.root), records, account); err != nil {
 			return r.written(err)
 		}
 	}
