@@ -4,13 +4,16 @@ package moves
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"murder/internal/auth/authtest"
 	"murder/internal/cyrusadmin"
 	"murder/test/cyrus"
+	"murder/test/kit/imapline"
 	"murder/test/kit/mailuser"
 )
 
@@ -200,6 +203,50 @@ func (s reuseSite) testGrantDuringOutage(t *testing.T) {
 	s.ctl(t, "mailbox", "rename", "jane.doe", "aside", "--same-user", "--yes")
 	s.ctl(t, "mailbox", "create", "jane.doe", "--same-user")
 	wantPhrases(t, "GETACL", s.asAdmin(t, "GETACL near"), []string{" jane.doe w"})
+}
+
+func TestReusedNameWithAppPasswordsInSQL(t *testing.T) {
+	t.Parallel()
+	db := authtest.StartPostgres(t, "", "CREATE TABLE apps (login text, password text, protocol text)",
+		"INSERT INTO apps VALUES ('jane', '{PLAIN}phone', 'imap'), ('boss', '{PLAIN}laptop', 'pop3')")
+	secret := filepath.Join(t.TempDir(), "secret")
+	noError(t, os.WriteFile(secret, []byte(authtest.Secret), 0o600))
+	const key = "f1/users.sql.apps."
+	h, o := provisionOptions(true, key+"app_passwords=true", key+`urls=["`+db.URL()+`"]`, key+"password_file="+secret,
+		key+"query=SELECT password FROM apps WHERE login = '%u' AND protocol = '%s'")
+	o.Conf[""] = append(o.Conf[""], "delete_mode: immediate") // so that no deleted copy calls for --reuse-name
+	s := provisionSite{pairSite: startPairSite(t, h, o)}
+	loginByPhone := func() error {
+		c, err := imapline.Login(s.Addr("f1", "imap"), "jane", "phone")
+		if err == nil {
+			c.Close()
+		}
+		return err
+	}
+
+	// New names may have got theirs in advance.
+	list := listFile(t, "jane\nboss\ntemp\n")
+	s.wantRefusal(t, "mailbox create --file "+list, "There are app passwords for jane, boss already")
+	s.wantOutput(t, "mailbox create --yes --file "+list)
+	s.AwaitEqual(t)
+	noError(t, loginByPhone())
+
+	s.wantOutput(t, "mailbox delete jane --permanent --yes")
+	s.wantOutput(t, "mailbox rename boss former --yes")
+	for _, line := range []string{"create jane", "create jane --reuse-name", "rename temp jane --yes", "create boss"} {
+		s.wantRefusal(t, "mailbox "+line, "in the database of users.sql.apps", "--same-user")
+	}
+	s.wantOutput(t, "mailbox create boss --same-user")
+
+	db.Do("mail", "DELETE FROM apps WHERE login = 'jane'")
+	s.wantOutput(t, "mailbox create jane")
+	s.AwaitEqual(t)
+	wantText(t, fmt.Sprint(loginByPhone()), "AUTHENTICATIONFAILED") // although it was cached
+
+	db.Kill()
+	s.wantOutput(t, "mailbox delete temp --permanent --yes")
+	s.wantRefusal(t, "mailbox create temp", "cannot be checked", "users.sql.apps")
+	s.wantOutput(t, "mailbox create unused")
 }
 
 func TestRenameIntoAnotherDomainMovesRights(t *testing.T) {

@@ -74,8 +74,8 @@ func (s *Service) planCreate(ctx context.Context, d directory, list CreateList) 
 	plan.Notes = append(plan.Notes, p.notes...)
 	withApps := slices.DeleteFunc(slices.Clone(users), func(user mbox.UserID) bool { return !accounts[user].HasAppPasswords })
 	if len(withApps) > 0 {
-		plan.Notes = append(plan.Notes, fmt.Sprintf("There are app passwords for %s already. Check on a frontend that they are "+
-			"not an earlier user's: murderctl user app-password list", some(withApps)))
+		plan.Notes = append(plan.Notes, fmt.Sprintf("There are app passwords for %s already. Check that they are not an earlier "+
+			"user's, in your database or on a frontend: murderctl user app-password list", some(withApps)))
 	}
 	unknown := slices.DeleteFunc(users, func(user mbox.UserID) bool { return !accounts[user].Unknown })
 	if len(unknown) > 0 {

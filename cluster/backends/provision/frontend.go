@@ -51,13 +51,18 @@ func (s *Service) serveAccounts(ctx context.Context, _ identity.Member, users []
 		return nil, outcome.Refuse("%d users in one lookup; the limit is %d", len(users), maxAccounts)
 	}
 	accounts := make(map[mbox.UserID]Account)
+	var outage error // app passwords are only for a note here, so their database may be down
 	for _, user := range users {
 		account, err := s.cfg.Account(ctx, user)
 		if err != nil {
 			return nil, err
 		}
 		_, labels := s.cfg.AppPasswords(user)
-		account.HasAppPasswords = len(labels) > 0
+		var databases []string
+		if outage == nil {
+			databases, outage = s.cfg.AppDatabases(ctx, user)
+		}
+		account.HasAppPasswords = len(labels)+len(databases) > 0
 		accounts[user] = account
 	}
 	return accounts, nil

@@ -38,6 +38,10 @@ type Config struct {
 	Replicate func(context.Context, mbox.Server, []mbox.Name) error
 	// AppPasswords returns this node's file of app passwords, and the labels that a user has in it.
 	AppPasswords func(mbox.UserID) (file string, labels []string)
+	// AppDatabases returns this node's SQL sources in which a user has app passwords.
+	AppDatabases func(context.Context, mbox.UserID) ([]string, error)
+	// ForgetLogins drops this node's cached password checks of a user.
+	ForgetLogins func(mbox.UserID)
 }
 
 // Service changes mailboxes on their backends. Call Register before the node starts.

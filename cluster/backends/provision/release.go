@@ -151,7 +151,7 @@ func (s *Service) releaseNotes(ctx context.Context, r *release) (notes []string)
 			r.user, listGrants(r.grants)))
 	}
 
-	if revoke, _ := s.appPasswords(ctx, r.user); revoke != "" {
+	if revoke := s.appPasswords(ctx, appPasswordQuery{User: r.user}).revoke; revoke != "" {
 		notes = append(notes, fmt.Sprintf("The name %s keeps its app passwords. Revoke them %s", r.user, revoke))
 	}
 	return notes

@@ -3,6 +3,7 @@ package provision
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"murder/cluster/admin"
 	"murder/cluster/lineage"
@@ -10,6 +11,8 @@ import (
 	"murder/internal/mbox"
 	"murder/internal/userlist"
 )
+
+const sameUserAdvice = "If they are all meant for this person, mailbox create keeps them with --same-user."
 
 // renamedTo returns the inbox that a free name's last user has got instead, or "".
 func (d directory) renamedTo(inbox mbox.Name) mbox.Name {
@@ -36,8 +39,11 @@ func (d directory) changesHands(m CreateRequest) bool {
 	if !name.IsInbox() || m.SameUser {
 		return false
 	}
-	_, freed := d.Tombstone(name)
-	return m.ReuseName && (freed || d.hasDeletedCopy(name)) || d.renamedTo(name) != ""
+	t, freed := d.Tombstone(name)
+	_, used := d.Reuse(name) // remembered for much longer than a tombstone
+	// An operator removes the record of a lost inbox in order to create it again.
+	lost := strings.HasPrefix(t.Session, mbox.RepairSession)
+	return used && !lost || m.ReuseName && (freed || d.hasDeletedCopy(name)) || d.renamedTo(name) != ""
 }
 
 // planReuse checks that the names which change hands can be cleared. Their last users may have been renamed or deleted
@@ -71,18 +77,21 @@ func (s *Service) checkReuse(ctx context.Context, d directory, r release, m Crea
 	if rights := listGrants(r.grants); rights != "" {
 		if !m.ReuseName {
 			return nil, outcome.Refuse("an earlier user had the name %s, which still has rights on %s: "+
-				"to remove them, add --reuse-name", r.user, rights)
+				"to remove them, add --reuse-name\n%s", r.user, rights, sameUserAdvice)
 		}
 		notes = append(notes, fmt.Sprintf("The name %s loses its earlier rights on %s.", r.user, rights))
 	}
 
-	revoke, unchecked := s.appPasswords(ctx, r.user)
-	if revoke != "" {
-		return nil, outcome.Refuse("the app passwords of the earlier %s would open the new user's mail; first revoke them %s", r.user, revoke)
-	}
-	if len(unchecked) > 0 {
+	switch apps := s.appPasswords(ctx, appPasswordQuery{User: r.user, Forget: true}); {
+	case apps.revoke != "":
+		return nil, outcome.Refuse("the app passwords of the earlier %s would open the new user's mail; first revoke them %s\n%s",
+			r.user, apps.revoke, sameUserAdvice)
+	case apps.outage != "":
+		return nil, outcome.Refuse("the app passwords of the earlier %s cannot be checked (%s): try again when the database responds",
+			r.user, apps.outage)
+	case len(apps.unchecked) > 0:
 		notes = append(notes, fmt.Sprintf("Check on %s that the name has no old app passwords: %s",
-			some(unchecked), admin.Suggest("user app-password list", r.user)))
+			some(apps.unchecked), admin.Suggest("user app-password list", r.user)))
 	}
 
 	if home := d.formerHome(mbox.Name(m.Name)); home != "" && string(home) != m.Backend {

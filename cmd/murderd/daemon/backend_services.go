@@ -33,7 +33,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	runner := jobs.New(h, jobs.Config{})
 	d.delegate.Register(h, registry)
 	d.provision.Register(h, provision.Config{Backends: registry, Placement: d.servedPlacement, Account: d.newUserAccount,
-		Replicate: d.syncrep.Replicate, AppPasswords: d.appPasswordsOf})
+		Replicate: d.syncrep.Replicate, AppPasswords: d.appPasswordsOf, AppDatabases: d.appDatabasesOf, ForgetLogins: d.forgetLogins})
 	d.undeleter.Register(h, registry, &d.syncrep)
 	d.checkup.Register(h, checkup.Config{Backends: registry, Frontend: d.checkedFrontend, Logins: d.operations.logins,
 		Replication: d.failover.CheckReplication})

@@ -3,11 +3,13 @@ package daemon
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/provision"
 	"murder/internal/auth"
+	"murder/internal/auth/sql"
 	"murder/internal/mbox"
 	"murder/proxy/imap"
 )
@@ -31,6 +33,30 @@ func (d *daemon) appPasswordsOf(user mbox.UserID) (file string, labels []string)
 		labels = apps.Labels(string(user))
 	}
 	return d.cfg.Users.AppPasswords, labels
+}
+
+// appDatabasesOf implements provision.Config.AppDatabases.
+func (d *daemon) appDatabasesOf(ctx context.Context, user mbox.UserID) (sources []string, _ error) {
+	if d.users.login.Load() == nil { // the sources are not open
+		return nil, nil
+	}
+	for _, source := range d.cfg.Users.AppSources() {
+		found, err := d.users.remotes[source].(*sql.Source).HasPasswords(ctx, string(user))
+		if err != nil {
+			return sources, fmt.Errorf("users.%s: %w", source, err)
+		}
+		if found {
+			sources = append(sources, source)
+		}
+	}
+	return sources, nil
+}
+
+// forgetLogins implements provision.Config.ForgetLogins.
+func (d *daemon) forgetLogins(user mbox.UserID) {
+	if d.users.login.Load() != nil {
+		d.users.forget(string(user))
+	}
 }
 
 // auditIMAP implements imap.Config.Audit.

@@ -152,6 +152,21 @@ func (s *Source) Lookup(ctx context.Context, user string, c auth.Conn) (auth.Acc
 	return a, err
 }
 
+// HasPasswords reports whether a user has a password for any protocol of mail clients. A disabled row counts, because
+// its state may be that of the account.
+func (s *Source) HasPasswords(ctx context.Context, user string) (bool, error) {
+	for _, protocol := range []string{"imap", "pop3", "sieve", "http", "nntp"} {
+		found, _, err := s.find(ctx, user, auth.Conn{Protocol: protocol})
+		if err != nil && !errors.Is(err, auth.ErrUnknownUser) {
+			return false, err
+		}
+		if slices.ContainsFunc(found.rows, func(r row) bool { return r["password"] != "" }) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
 // nobody is a user whom no database has.
 const nobody = "murder-config-check"
 
