@@ -28,6 +28,9 @@ type traceTable struct {
 func (c *Console) trace(w http.ResponseWriter, r *http.Request) {
 	field := func(name string) string { return strings.TrimSpace(r.URL.Query().Get(name)) }
 	p := tracePage{frame: c.frame(w, r, "Trace"), Filter: admin.TraceQuery{Any: field("id"), From: field("from"), To: field("to")}}
+	w.Header().Del("Refresh") // a forgotten tab would read all records all day
+	p.Toggle = ""
+
 	p.Since, p.Until = field("since"), field("until")
 	for age := range 8 {
 		p.Days = append(p.Days, c.cfg.Now().Local().AddDate(0, 0, -age).Format(time.DateOnly))

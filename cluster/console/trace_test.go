@@ -1,6 +1,7 @@
 package console
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -28,4 +29,11 @@ func TestTracePageWarns(t *testing.T) {
 
 	s.traced = admin.Trace{TimedOut: true}
 	wantAll(t, s.text("/trace?to=jane"), "The search is incomplete")
+}
+
+func TestTracePageOffersNoAutomaticRefresh(t *testing.T) {
+	t.Parallel()
+	if text := newSite(t, true).text("/trace?to=jane"); !strings.Contains(text, "Refresh") || strings.Contains(text, "every 10") {
+		t.Errorf("got %s", text)
+	}
 }
