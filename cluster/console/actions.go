@@ -38,7 +38,7 @@ var nodeActions = map[string]struct {
 	verb, effect, command string
 	do                    func(api *admin.Client, ctx context.Context, node string) error
 }{
-	"drain": {"Drain", "It stops accepting clients, disconnects its sessions and gives up leadership. It keeps replicating, and keeps its vote.",
+	"drain": {"Drain", "It stops accepting clients, disconnects its sessions, and keeps replicating. A voter gives up leadership, but keeps its vote.",
 		"murderctl node drain ", (*admin.Client).Drain},
 	"undrain": {"Undrain", "It accepts clients again.", "murderctl node undrain ", (*admin.Client).Undrain},
 	"transfer": {"Transfer leadership to", "Changes of the map wait for a moment. Sessions are not affected.",

@@ -123,6 +123,7 @@ func TestOnlyWholeCommandsAreOfferedForCopying(t *testing.T) {
 	}{
 		{admin.Diagnose("a", "A", admin.Run("df").On("c2"), admin.Do("wait"), admin.Run("du").When("if it is full")), "If it is full:", 2},
 		{admin.Diagnose("b", "B", admin.Do("set backup.dir")), "Next: set backup.dir", 0},
+		{admin.Diagnose("c", "C", admin.Run("df")), "Next, run:", 1},
 		{admin.Diagnosis{Next: "murderctl node remove c2, then empty it"}, "Next: murderctl node remove c2, then", 0},
 	} {
 		s := newSite(t, false)

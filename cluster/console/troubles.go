@@ -84,8 +84,10 @@ func (t trouble) Next() (list []stepView) {
 	for i, s := range t.Steps {
 		text := s.Lead()
 		switch {
+		case i == 0 && text == "":
+			text = "Next, run"
 		case i == 0:
-			text = "Next: " + cmp.Or(text, "run")
+			text = "Next: " + text
 		case s.Condition == "":
 			text = "Then " + cmp.Or(text, "run")
 		default:
