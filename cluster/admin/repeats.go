@@ -31,7 +31,11 @@ func WithoutRepeats(found []Finding) []Finding {
 		return covered || lastVoter && f.Kind == "quorum" && f.Urgency == UrgencyToday
 	})
 
-	// A part may have made its outage urgent.
+	return mostUrgentFirst(found)
+}
+
+// mostUrgentFirst sorts again, because a part may have made its outage urgent.
+func mostUrgentFirst(found []Finding) []Finding {
 	later := map[string]int{UrgencyToday: 1, UrgencyNote: 2}
 	slices.SortStableFunc(found, func(a, b Finding) int { return later[a.Urgency] - later[b.Urgency] })
 	return found
@@ -50,11 +54,24 @@ func (f *Finding) absorb(part Finding) {
 	}
 }
 
-// withoutConsequences is for monitoring. It drops what an outage has caused, unless that is more severe.
+// withoutConsequences is for monitoring. An outage is one problem, as severe as the worst of its consequences.
 func withoutConsequences(found []Finding) []Finding {
-	return slices.DeleteFunc(slices.Clone(found), func(f Finding) bool {
-		return f.CausedBy != "" && slices.ContainsFunc(found, func(cause Finding) bool {
-			return cause.Outage && cause.Subject == f.CausedBy && (cause.Urgency == UrgencyNow || f.Urgency != UrgencyNow)
-		})
-	})
+	found = slices.Clone(found)
+	outages := make(map[string]*Finding)
+	for i, f := range found {
+		if f.Outage && f.Level == LevelProblem {
+			outages[f.Subject] = &found[i]
+		}
+	}
+
+	for _, f := range found {
+		switch whole, cause := outages[f.PartOf], outages[f.CausedBy]; {
+		case whole != nil:
+			whole.absorb(f)
+		case cause != nil && f.Severity() == SiteCritical && cause.Severity() != SiteCritical:
+			cause.absorb(f)
+		}
+	}
+	covered := func(f Finding) bool { return outages[f.PartOf] != nil || outages[f.CausedBy] != nil }
+	return mostUrgentFirst(slices.DeleteFunc(found, covered))
 }

@@ -38,9 +38,24 @@ func TestOutageAbsorbsItsParts(t *testing.T) {
 	if found[2].Next != "start it" || len(WithoutRepeats(found[:2])) != 2 {
 		t.Error("it has changed its argument, or dropped a part without its outage")
 	}
+}
 
-	found[0].CausedBy, found[1].CausedBy = "r", "r"
-	if got := withoutConsequences(found); len(got) != 2 || got[0].Kind != "sync" {
-		t.Errorf("monitoring gets %+v", got)
+func TestMonitoringCountsADeadReplicaOnce(t *testing.T) {
+	outage := Finding{Level: LevelProblem, Kind: "backend", Subject: "r", Outage: true, Urgency: UrgencyToday}
+	for _, c := range []struct {
+		consequence        Finding
+		critical, warnings int
+	}{
+		{Finding{PartOf: "r", Urgency: UrgencyNow}, 1, 0},
+		{Finding{PartOf: "r", Urgency: UrgencyToday}, 0, 1},
+		{Finding{CausedBy: "r", Urgency: UrgencyNow}, 1, 0},
+		{Finding{CausedBy: "r", Urgency: UrgencyToday}, 0, 1},
+		{Finding{PartOf: "other", Urgency: UrgencyNow}, 1, 1},
+	} {
+		c.consequence.Level = LevelProblem
+		got := judgeSite(Status{}, withoutConsequences([]Finding{c.consequence, outage}))
+		if got.Critical != c.critical || got.Warnings != c.warnings || got.BackendsDown != 1 {
+			t.Errorf("with %+v: %+v", c.consequence, got)
+		}
 	}
 }

@@ -46,7 +46,7 @@ func TestNagiosWithoutRoot(t *testing.T) {
 	_, err := s.Murderctl(t.Context(), "c1", "backend", "replica", "sync", s.be1.Server, "require")
 	noError(t, err)
 	noError(t, s.be2.Stop())
-	want("a stopped replica with require", 2, "[CRITICAL] sync be1.rig.test")
+	want("a stopped replica with require", 2, "[CRITICAL] backend be2.rig.test", "critical=1;")
 	_, err = s.Murderctl(t.Context(), "c1", "backend", "replica", "sync", s.be1.Server, "prefer")
 	noError(t, err)
 	want("a stopped replica with prefer", 1, "[WARNING] backend be2.rig.test", "users_without_mail=0;")
