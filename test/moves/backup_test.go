@@ -114,10 +114,11 @@ func TestManualRestoresALoneBackend(t *testing.T) {
 	s.throughArchive(t, s.lone)
 	s.afterBackup(t, s.lone, s.be1)
 
-	p := s.follow(t, restorePage, "Restore a backend without a replica")
+	p := s.follow(t, restorePage, "Replace a server's files")
 	p.on(t, s.lone)
 	moved := p.on(t, s.lone)
 	p.on(t, s.lone)
+	p = s.follow(t, restorePage, "Restore a backend without a replica")
 	p.on(t, s.lone)
 	p.on(t, s.lone)
 	p.ctl(t, "missing")
@@ -170,10 +171,11 @@ func TestManualRestoresAPairFromASnapshot(t *testing.T) {
 	s.as(t, s.be1, "cyrus", "CREATE user.pat") // for another person
 	s.afterBackup(t, s.be1, s.lone)
 
-	p := s.follow(t, restorePage, "Restore a pair")
+	p := s.follow(t, restorePage, "Replace a server's files")
 	p.on(t, s.be1, s.be2)
 	moved := p.on(t, s.be1, s.be2)
 	p.on(t, s.be2)
+	p = s.follow(t, restorePage, "Restore a pair")
 	p.on(t, s.be2)
 	p.ctl(t, "user.anna", "has older data than it had before")
 	p.ctl(t, "fail-over done", "user.anna")
@@ -185,6 +187,7 @@ func TestManualRestoresAPairFromASnapshot(t *testing.T) {
 	s.ctl(t, "backend", "forget", s.be1.Server, "user.pat", "--yes")
 	s.ctl(t, "mailbox", "create", "pat", "--same-user", "--backend", s.be2.Server)
 
+	p = s.follow(t, restorePage, "Make the empty server the replica")
 	p.on(t, s.be1)
 	p.on(t, s.be1)
 	p.ctl(t)
