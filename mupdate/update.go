@@ -35,7 +35,8 @@ func (c *conn) update(f *frame, args []string) error {
 		if last, ok := srv.guard.check(view); !ok {
 			srv.metrics.alarms.Inc()
 			c.log.Error("dump withheld: it is less than half the size of the last one; an operator must confirm",
-				"user", c.session.Identity, "records", view.Len(), "before", last)
+				"user", c.session.Identity, "records", view.Len(), "before", last,
+				"hint", "a Cyrus frontend deletes what its dump lacks; if the loss is intended, run murderctl node allow-shrink on this node")
 			return errNoReply
 		}
 	}

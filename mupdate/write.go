@@ -64,7 +64,8 @@ func (c *conn) mayWrite(w *mbox.Write) string {
 	}
 	if server := w.Location.Server(); len(c.bound) > 0 && !c.among(c.bound, server) {
 		c.log.Warn("write for another server refused", "user", c.session.Identity, "cmd", w.Kind.String(),
-			"mailbox", w.Name, "backend", server)
+			"mailbox", w.Name, "backend", server,
+			"hint", "compare the backend's servername with the servers of its identity")
 		return "not permitted: this identity may not write for " + string(server)
 	}
 	if w.Kind == mbox.Reserve && w.Name.IsInbox() {

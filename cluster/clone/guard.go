@@ -137,7 +137,8 @@ func (g *Guard) occupied(ctx context.Context, node, address string, c claim) (ot
 }
 
 func (g *Guard) report(node, original, clone string) {
-	g.host.Log.Warn("refused a copy of a live node", "peer", node, "address", original, "copy", clone)
+	g.host.Log.Warn("refused a copy of a live node", "peer", node, "address", original, "copy", clone,
+		"hint", "see docs/runbooks/recovery.md#a-node-was-cloned")
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.refused[node] = sighting{original, clone, time.Now()}

@@ -48,7 +48,8 @@ func (c *Copies) Judge(ctx context.Context) {
 	}
 	switch right, _ := c.Majority(ctx, d.Index); right {
 	case "":
-		c.Log.Error("this node's copy of the map differs from the leader's, and there is no majority to determine which is correct", "index", d.Index)
+		c.Log.Error("this node's copy of the map differs from the leader's, and there is no majority to determine which is correct", "index", d.Index,
+			"hint", "run murderctl cluster verify, and see docs/runbooks/recovery.md")
 	case d.Own.String():
 		c.Log.Error("the leader's copy of the map differs from that of a majority of the voters", "index", d.Index, "leader", d.Leader.String(), "right", right)
 		c.Own.Decide(d, false)

@@ -14,6 +14,7 @@ import (
 	"murder/internal/config/cyrusimport"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrusconf/syntax"
+	"murder/internal/cyrustool"
 )
 
 // backendScript changes nothing. It prints "option NAME: VALUE", "version V", and then what ctl_mboxlist says.
@@ -33,8 +34,9 @@ const (
 	removes     = "Remove Local Mailbox"
 	deletes     = "Remove from MUPDATE"
 	activates   = "Force Activate"
-	nextRemoved = "find out which copy has the mail before you run ctl_mboxlist -m"
-	nextPush    = "the map is wrong; the command will correct it"
+	nextRemoved = "find out which copy has the mail before you run ctl_mboxlist -m anywhere: " +
+		"see docs/guides/migration.md#the-check-reports-a-backend"
+	nextPush = "the map is wrong; to correct it, run on that backend: " + cyrustool.Prefix + "ctl_mboxlist -m"
 )
 
 // Cyrus: ctl_mboxlist.c, mupdate_list_cb and pop_mupdate_cb.

@@ -47,7 +47,7 @@ func (b BulkResolve) Plan(ctx context.Context) (admin.Plan, error) {
 		// A push is not always enough: the claim of a stale copy counts only after the holder has reported its loss.
 		return admin.Plan{}, &admin.Error{Code: 404, Message: fmt.Sprintf("%s and %s have no conflicting names", b.Holder, b.Against),
 			Hint: "murderctl mailbox conflicts; if some are not listed yet, run murderctl backend reconcile " + admin.ShellWord(b.Holder) +
-				", or ctl_mboxlist -m there once more, and try again"}
+				", or " + admin.CyrusCommand("ctl_mboxlist", "-m") + " there once more, and try again"}
 	}
 	// The subject has no direction, so that swapping the servers counts as a changed plan.
 	p := admin.Plan{Subject: min(b.Holder, b.Against) + " and " + max(b.Holder, b.Against)}

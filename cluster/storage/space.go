@@ -88,7 +88,8 @@ func (d *DataDir) makeRoom() error {
 		return nil
 	}
 	if err := layDown(path, ballastSize); err != nil {
-		d.Log.Warn("cannot create the disk space reserve (ballast)", "err", err)
+		d.Log.Warn("cannot create the disk space reserve (ballast)", "err", err,
+			"hint", "check the free space of the data directory")
 		os.Remove(path)
 	}
 	return nil

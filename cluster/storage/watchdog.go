@@ -83,7 +83,8 @@ func (g *watchdog) watch() {
 				return
 			case age > g.alarm && !g.alarmed:
 				g.alarmed = true
-				g.log.Error("log store is not responding", "cmd", what, "dur", age)
+				g.log.Error("log store is not responding", "cmd", what, "dur", age,
+					"hint", "check this host's load, and run murderctl node check-disk")
 			case age <= g.alarm:
 				g.alarmed = false
 			}

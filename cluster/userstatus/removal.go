@@ -50,7 +50,7 @@ func (f *facts) removed() verdict {
 		return no("no_mailbox", "the user was renamed to "+string(r.newName)+when, admin.Suggest("user status", r.newName))
 	case r.kept:
 		return no("no_mailbox", "the user was deleted"+when, admin.Suggest("mailbox undelete", f.inboxArgument())).
-			and("Cyrus still has the mail.")
+			and("Cyrus still has the mail. Do not create a new inbox: it would take the old one's name.")
 	}
 	return no("no_mailbox", "the inbox was removed from the map"+when, admin.Suggest("mailbox history", f.status.Inbox)).
 		and("There is no deleted copy. Unless it was renamed, restore it from the backend's backup.")

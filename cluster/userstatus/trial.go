@@ -152,7 +152,8 @@ func (tr *Tester) describe(t *admin.UserTrial, trial auth.Trial) {
 		t.Notes = append(t.Notes, "only from "+nets+" (allow_nets)")
 	}
 	if trial.Lost {
-		t.Notes = append(t.Notes, fmt.Sprintf("groups will be lost: the filter does not find %s", a.Name))
+		t.Notes = append(t.Notes, fmt.Sprintf("groups will be lost: the filter does not find %s; "+
+			"make it also match the attribute in name", a.Name))
 	}
 }
 

@@ -265,7 +265,8 @@ func (r *memory) ask(ctx context.Context, f func(context.Context) (Account, erro
 	if ctx.Err() == nil {
 		r.heard.Store(time.Now().UnixNano())
 	} else if errors.Is(context.Cause(ctx), errNoAnswer) && errors.Is(err, context.Canceled) {
-		err = fmt.Errorf("%w: %w for %v", ErrUnavailable, errNoAnswer, r.cfg.Timeout)
+		err = fmt.Errorf("%w: %w for %v: check whether it hangs, or all its workers are busy",
+			ErrUnavailable, errNoAnswer, r.cfg.Timeout)
 	}
 	r.took.WithLabelValues(r.cfg.Name).Observe(time.Since(began).Seconds())
 	switch {

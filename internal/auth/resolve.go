@@ -24,7 +24,8 @@ func (m *Mechanisms) resolve(ctx context.Context, a Account, typed string, c Con
 	}
 	name, err := m.canonical(a.Name)
 	if err != nil {
-		return refuse(fmt.Errorf("%w: the source returned the name %q, which is not a valid user name", ErrUnavailable, a.Name))
+		return refuse(fmt.Errorf("%w: the source returned the name %q, which is not a valid user name: "+
+			"make it return the mailbox's owner", ErrUnavailable, a.Name))
 	}
 	if a.Name = name; typed != name {
 		a.Typed = typed

@@ -420,6 +420,7 @@ func (s *Set) LoginFailed(name mbox.Server, svc Service, err error) {
 	_, srv := s.use(name)
 	s.metrics.logins.WithLabelValues(string(name), svc.String()).Inc()
 	if srv.breakers[svc].refused(time.Now(), err) {
-		s.log.Error("backend refuses the frontend's login", "backend", string(name), "service", svc.String(), "err", err)
+		s.log.Error("backend refuses the frontend's login", "backend", string(name), "service", svc.String(), "err", err,
+			"hint", "run murderctl backend check")
 	}
 }

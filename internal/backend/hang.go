@@ -185,7 +185,8 @@ func (m *monitor) check() {
 	m.asked.Store(true)
 	m.hung.Store(true)
 	m.breaker.down(time.Now(), time.Now(), ErrHung)
-	m.set.log.Warn("backend is not responding; requests for it fail until it does", "backend", string(m.name), "service", m.svc.String())
+	m.set.log.Warn("backend is not responding; requests for it fail until it does", "backend", string(m.name), "service", m.svc.String(),
+		"hint", "check its load, its disks and maxchild")
 	for w := range m.waiters {
 		w.interrupted = true
 		w.interrupt(ErrHung)

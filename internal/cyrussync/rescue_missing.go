@@ -190,7 +190,8 @@ func (p *Pair) copyWhole(ctx context.Context, f cyrusadmin.Folder, have map[stri
 	if err := p.copyFolder(ctx, f, old); !errors.Is(err, errUnfinished) {
 		return err
 	}
-	return fmt.Errorf("%w: run reconstruct on %s", errors.Join(ErrRefused, errUnfinished), server(p.Source))
+	return fmt.Errorf("%w: run reconstruct on %s (Debian: cyrus reconstruct)",
+		errors.Join(ErrRefused, errUnfinished), server(p.Source))
 }
 
 // copyMeta copies what replication sends apart from folders: their quotas, their readers' seen state and their owner's

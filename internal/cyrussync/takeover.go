@@ -145,7 +145,7 @@ func (t Takeover) Prepare(ctx context.Context, c *cyrusadmin.Client, root mbox.N
 	}
 	failed = make(map[mbox.Name]error, len(acls))
 	for name := range acls {
-		failed[name] = errors.New("it cannot be opened: run reconstruct")
+		failed[name] = errors.New("it cannot be opened: run reconstruct (Debian: cyrus reconstruct)")
 	}
 	hasRoot := len(folders) > 0 && folders[0].Name == root
 	_, rootIsNew := acls[root]

@@ -64,7 +64,8 @@ func named(conn net.Conn, trusted []netip.Prefix) (peer, local netip.AddrPort, t
 // LogBadHeader logs an error of Slots.Named, unless the connection was only a TCP health check, or was evicted.
 func LogBadHeader(log *slog.Logger, err error) {
 	if !errors.Is(err, errHealthCheck) && !errors.Is(err, ErrEvicted) {
-		log.Warn("cannot determine the client's address", "err", err)
+		log.Warn("cannot determine the client's address", "err", err,
+			"hint", "each address in proxies must send a valid PROXY header")
 	}
 }
 

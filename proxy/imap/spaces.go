@@ -59,7 +59,8 @@ func (s *session) checkNamespace(so *backendConn) error {
 		theirs := imapclient.ParseNamespace([]byte(line))
 		for i := range min(len(theirs), len(ours)) {
 			if theirs[i] != "" && ours[i] != "" && theirs[i] != ours[i] {
-				s.log().Error("backend and frontend disagree on the namespace", "backend", so.Server, "ours", s.namespaces(), "theirs", line)
+				s.log().Error("backend and frontend disagree on the namespace", "backend", so.Server, "ours", s.namespaces(), "theirs", line,
+					"hint", "make [namespace] match the backend's imapd.conf")
 				return errNamespace
 			}
 		}

@@ -249,7 +249,8 @@ func (s *session) failed(err error) error {
 		text = "[SYS/TEMP] " + refused.Text
 	case refused != nil && strings.HasPrefix(refused.Text, "[SYS/PERM]"):
 		// Cyrus: that is its word for a mailbox that it does not have. The map says that it has.
-		s.Log.Error("backend does not have a mailbox that is recorded there", "err", refused.Text, "hint", "run ctl_mboxlist -mw on that backend")
+		s.Log.Error("backend does not have a mailbox that is recorded there", "err", refused.Text,
+			"hint", "run murderctl backend reconcile for that backend")
 		text = "[SYS/TEMP] Mailbox is not available"
 	case refused != nil:
 		text = refused.Text

@@ -159,7 +159,7 @@ func TestMoveCarries(t *testing.T) {
 			return nil
 		}))
 		wantText(t, s.plan(t, "hugo"), "ctl_conversationsdb -b")
-		wantText(t, notes(s.move(t, "hugo", move.StepDone)), "ctl_conversationsdb -b")
+		wantText(t, notes(s.move(t, "hugo", move.StepDone)), "ctl_conversationsdb -b -- hugo")
 		s.wantPicture(t, u, s.be2, before)
 		wantText(t, s.run(t, s.be2, "hugo", `GETMETADATA "" /private/comment`), `"mine"`)
 	})
@@ -192,7 +192,7 @@ func TestMoveCarries(t *testing.T) {
 		user := s.add(t, "barred")
 		must[string](t)(s.be1.Exec("cyr_deny", "-m", "Suspended", user))
 		wantText(t, s.plan(t, user), "is denied on "+s.be1.Server)
-		wantText(t, s.move(t, user, move.StepFailed).Error, "run cyr_deny on "+s.be2.Server)
+		wantText(t, s.move(t, user, move.StepFailed).Error, "cyr_deny -- barred on "+s.be2.Server)
 		must[string](t)(s.be2.Exec("cyr_deny", "-m", "Suspended", user))
 		s.finish(t, user, move.StepDone, "retry", user)
 	})
@@ -265,7 +265,7 @@ func TestMoveCarries(t *testing.T) {
 					s.fill(t, s.be1, user, "work", "mail-of-"+user, 1)
 					noError(t, damage(s.messageFile(t, user)))
 					m := s.move(t, user, move.StepFailed, flags...)
-					for _, want := range []string{s.be1.Server + " cannot read", "user." + user + ".work", "reconstruct -G -R"} {
+					for _, want := range []string{s.be1.Server + " cannot read", "user." + user + ".work", "reconstruct -G -R -- user/" + user + "/work"} {
 						wantText(t, m.Error, want)
 					}
 					if m.HoldSeconds > 0 && flags == nil {

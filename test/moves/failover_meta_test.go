@@ -5,6 +5,7 @@ package moves
 import (
 	"testing"
 
+	"murder/internal/cyrustool"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )
@@ -52,7 +53,7 @@ func TestRejoinWithoutMessageFiles(t *testing.T) {
 	noError(t, s.be1.Erase(cyrus.Spool))
 	noError(t, s.be1.Start())
 	rejoin := []string{"backend", "return", s.be1.Server, "--rejoin", "--spool-lost", "--yes"}
-	s.refused(t, "run reconstruct there", rejoin...)
+	s.refused(t, cyrustool.Command("reconstruct")+" there", rejoin...)
 
 	t.Log(s.be1.Exec("reconstruct"))
 	s.ctl(t, rejoin...)

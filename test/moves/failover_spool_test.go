@@ -5,6 +5,7 @@ package moves
 import (
 	"testing"
 
+	"murder/internal/cyrustool"
 	"murder/test/cyrus"
 )
 
@@ -42,7 +43,7 @@ func TestReturnWithANewSpool(t *testing.T) {
 			s.failOverWithoutSpool(t)
 			command, printed := []string{"backend", "return", s.be1.Server, flag, "--yes"}, "murderctl backend return "+s.be1.Server+" "+flag
 
-			s.refused(t, "run reconstruct there; then "+printed, command...)
+			s.refused(t, cyrustool.Command("reconstruct")+" there; then "+printed, command...)
 			t.Log(s.be1.Exec("reconstruct"))
 			s.refused(t, printed+" --spool-lost", command...)
 			out, _ := s.Murderctl(t.Context(), s.at, "doctor", "-o", "json") // it exits with 1

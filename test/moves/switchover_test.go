@@ -141,7 +141,8 @@ func TestSwitchover(t *testing.T) {
 	s.refused(t, "is a replica", "backend", "switch-over", s.be2.Server, "--yes")
 	s.refused(t, "nothing was done", s.command()...)
 	s.as(t, s.be2, "cyrus", "LOCALCREATE user.gone")
-	s.refused(t, "1 mailboxes differ between be1.rig.test and be2.rig.test (user.gone)", s.command("--yes")...)
+	s.refused(t, "1 mailboxes differ between be1.rig.test and be2.rig.test (user.gone). Before you repeat the switchover, "+
+		"review the copy that is not in the map: murderctl mailbox delete-copy user.gone --at be2.rig.test", s.command("--yes")...)
 	s.wantOnlyActive(t)
 	s.as(t, s.be2, "cyrus", "LOCALDELETE user.gone")
 

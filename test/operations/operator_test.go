@@ -367,7 +367,7 @@ func (s *site) returnServer(n *server, flags ...string) {
 	}
 	args := append([]string{"backend", "return", n.Server}, flags...)
 	out, messages, _ := s.operateWithOutput(args...)
-	if n.newSpool && n.up() && strings.Contains(out+messages, "run reconstruct there") {
+	if n.newSpool && n.up() && strings.Contains(out+messages, " reconstruct there") {
 		s.tool(n, "reconstruct")
 	}
 	if strings.Contains(messages, "cannot be renamed back") && s.allUp() {

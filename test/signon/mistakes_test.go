@@ -39,7 +39,7 @@ func TestMistakes(t *testing.T) {
 		want  []string
 	}{
 		{"", []string{"alice@example.org"}, 0, []string{
-			"is known as alice", "groups will be lost: the filter does not find alice", "not queried at login: ldap.lost decides",
+			"is known as alice", "groups will be lost: the filter does not find alice; make it also match", "not queried at login: ldap.lost decides",
 			authtest.Service + " cannot bind (49): check bind_password_file; no user of this source can log in",
 			"127.0.0.1 presents a certificate from an unknown CA: set ca_file",
 			"filter finds alice@example.org twice (uid=alice," + authtest.People + " and uid=bob," + authtest.People + "): narrow base or filter",

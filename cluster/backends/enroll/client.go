@@ -73,7 +73,8 @@ func call[Out any](ctx context.Context, c *Client, name string, req request) (ou
 		}
 		failures = append(failures, fmt.Errorf("%s: %w", address, err))
 	}
-	return out, fmt.Errorf("no coordinator in the token has responded: check that this host can connect to their cluster ports\n%s", errors.Join(failures...).Error())
+	return out, fmt.Errorf("no coordinator in the token has responded: check that this host can connect to their cluster ports; "+
+		"after a key rotation, create a new token\n%s", errors.Join(failures...).Error())
 }
 
 func callOne[Out any](ctx context.Context, t jointoken.Token, address, name string, req request) (out Out, err error) {

@@ -208,7 +208,8 @@ func (s *Service) secrets(site Site) (Secrets, error) {
 		return Secrets{}, outcome.Refuse("coordinator %s: %v", s.host.ID, err)
 	case want.Proxy.Name != site.Cyrus.Proxy.Name || want.Proxy.Password == "":
 		return Secrets{}, outcome.Refuse("coordinator %s lacks the frontends' login %.40q, which a new backend needs: on every coordinator, "+
-			"set authname and password_file in [backends.default] as on the frontends, and reload murderd", s.host.ID, site.Cyrus.Proxy.Name)
+			"set authname and password_file in [backends.default] as on the frontends, and reload murderd. "+
+			"That login opens all mail, so check the frontends first if you do not know it", s.host.ID, site.Cyrus.Proxy.Name)
 	}
 	return Secrets{Proxy: want.Proxy, Admin: want.Admin}, want.Validate()
 }

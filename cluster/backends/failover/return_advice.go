@@ -25,7 +25,8 @@ func (p params) returnCommand() string {
 // do_reconstruct).
 func (p params) spoolSteps() []admin.Step {
 	return []admin.Step{
-		admin.Do("stop Cyrus, mount the spool, start Cyrus, and run reconstruct again").On(string(p.Backend)),
+		admin.Do("stop Cyrus, mount the spool, start Cyrus, and run " + admin.CyrusCommand("reconstruct") + " again").
+			On(string(p.Backend)),
 		admin.Run(p.returnCommand()),
 		admin.Run(p.returnCommand() + " --spool-lost").When("if it is lost permanently"),
 	}

@@ -7,6 +7,7 @@ import (
 
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
+	"murder/internal/cyrustool"
 	"murder/internal/mbox"
 )
 
@@ -22,8 +23,8 @@ var (
 
 // cannotOpen is the refusal for a mailbox that the old backend lists, but cannot open.
 func (r *recovery) cannotOpen(name mbox.Name) error {
-	why := refusal(fmt.Sprintf("Cyrus cannot open %.150s: mount its partition read-write or, only if its files are lost or corrupt, run reconstruct there; then %s",
-		name, r.returnCommand()))
+	why := refusal(fmt.Sprintf("Cyrus cannot open %.150s: mount its partition read-write or, only if its files are lost or corrupt, run %s there; then %s",
+		name, cyrustool.Command("reconstruct"), r.returnCommand()))
 	return folderRefusal{why, faultUnreadable, name}
 }
 

@@ -41,19 +41,23 @@ const (
 var caveatTexts = []string{
 	"has a Sieve script that includes a global script: unless TARGET has that one too, no rule runs",
 	"has a Sieve script that files mail outside their own folders: unless that folder is on TARGET too, the mail goes to their inbox",
-	"needs a conversations database on TARGET, or JMAP shows empty folders: after the move, run ctl_conversationsdb -b for the user there",
+	"needs a conversations database on TARGET, or JMAP shows empty folders: after the move, run there: " +
+		admin.CyrusCommand("ctl_conversationsdb", "-b -- USER"),
 	"loses JMAP, because TARGET has conversations: no",
 	"has private server annotations that TARGET did not get: compare annotation_definitions on both backends",
-	"is below a quota root that only TARGET has, and whose usage XFER resets: after the move, run quota -f there",
-	"is denied on SOURCE, and is moved only if TARGET denies them too: run cyr_deny there (private server annotations then stay behind), or use murderctl user lock instead",
+	"is below a quota root that only TARGET has, and whose usage XFER resets: after the move, run there: " +
+		admin.CyrusCommand("quota", "-f"),
+	"is denied on SOURCE, and is moved only if TARGET denies them too: run " + admin.CyrusCommand("cyr_deny", "-- USER") +
+		" there, with any -s that you used (private server annotations then stay behind), or use murderctl user lock instead",
 	"has read mail in shared folders on SOURCE, whose replica is behind: after a failover of SOURCE, that mail may be unread again",
 	"has a reader whose seen state is too long for Cyrus's replication: some mail is unread again",
 	"is filtered by a global Sieve script: unless TARGET has that one too, no rule runs",
 	"accepts posts from users on SOURCE: unless they are on TARGET too, their Sieve scripts can no longer file mail into it",
 }
 
-func (c caveats) describe(from, to mbox.Server) (texts []string) {
-	names := strings.NewReplacer("SOURCE", string(from), "TARGET", string(to))
+// describe writes user into the commands. A plan groups equal notes, so it passes a placeholder.
+func (c caveats) describe(user string, from, to mbox.Server) (texts []string) {
+	names := strings.NewReplacer("USER", admin.ShellWord(user), "SOURCE", string(from), "TARGET", string(to))
 	for i, text := range caveatTexts {
 		if c&(1<<i) != 0 {
 			texts = append(texts, names.Replace(text))
@@ -154,7 +158,7 @@ func (s *Service) inspect(ctx context.Context, moves []Request) (notes []string,
 			}
 			found |= own
 		}
-		for _, text := range found.describe(r.From, r.To) {
+		for _, text := range found.describe("USER", r.From, r.To) {
 			affected[text] = append(affected[text], r.Name)
 		}
 	}
@@ -241,7 +245,8 @@ func (w *worker) carryUserState(ctx context.Context) error {
 		w.Caveats |= caveatDenied
 		return nil
 	case sourceErr != nil:
-		return jobs.Permanent(fmt.Errorf("%s stays on %s: %w there, and a move would lift that; run cyr_deny on %s too, then %s", user, w.From, sourceErr, w.To, retry))
+		return jobs.Permanent(fmt.Errorf("%s stays on %s: %w there, and a move would lift that; run %s on %s too, with any -s that you used, then %s",
+			user, w.From, sourceErr, admin.CyrusCommand("cyr_deny", "--", admin.ShellWord(user)), w.To, retry))
 	case err != nil:
 		return jobs.Permanent(fmt.Errorf("%s stays on %s: %w on %s; run %s there, then %s", user, w.From, err, w.To,
 			admin.CyrusCommand("cyr_deny", "-a --", admin.ShellWord(user)), retry))

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"murder/cluster/admin"
 	"murder/cluster/jobs"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
@@ -18,9 +19,14 @@ import (
 // checkDamage fails if the source cannot read a folder or a message. round is the last one of the copy.
 func (w *worker) checkDamage(ctx context.Context, round cyrussync.Round) error {
 	damaged := func(name mbox.Name, what string) error {
+		naming, err := w.pair.Source.Naming(ctx)
+		if err != nil {
+			return err
+		}
 		// Cyrus: mailbox.c, mailbox_reconstruct_compare_update, only reports a changed file without -R, which gives it a new UID.
 		return fmt.Errorf("%s cannot read %s: restore the file from its replica or a backup; "+
-			"only if neither has it, run reconstruct -G -R for that folder there", w.From, what+string(name))
+			"only if neither has it, run there: %s", w.From, what+string(name),
+			admin.CyrusCommand("reconstruct", "-G -R --", admin.ShellWord(naming.External(name))))
 	}
 	if len(round.Unreadable) > 0 { // a message may only have been expunged meanwhile
 		again, err := w.pair.Copy(ctx, w.Name, w.mayCopyLarge)

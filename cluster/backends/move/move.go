@@ -30,6 +30,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
+	"murder/internal/imapclient"
 	"murder/internal/locate"
 	"murder/internal/mbox"
 )
@@ -102,6 +103,8 @@ func (s *Service) dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Cli
 		return nil, configError{fmt.Errorf("move.authname is not set on %s: set it on every coordinator", s.host.ID)}
 	case errors.Is(err, cyrusadmin.ErrNotAdmin):
 		return nil, configError{fmt.Errorf("%s is not an administrator at %s: add it to admins there", s.admin.Authname(), server)}
+	case errors.Is(err, imapclient.ErrCredentials):
+		return nil, fmt.Errorf("%w; make move.password_file on the coordinators match the password of %s there", err, s.admin.Authname())
 	case errors.As(err, new(*backends.MisnamedError)), errors.Is(err, cyrusadmin.ErrTooOld):
 		return nil, configError{err}
 	}

@@ -109,7 +109,7 @@ func statusOf(v *fsm.View, it fsm.JobItem) Status {
 		Partition: cmp.Or(p.Partition, spec.Partition), Step: it.Step, Attempts: int(it.Attempts),
 		Bytes: it.Size, BytesDone: it.Progress, HoldSeconds: float64(p.HeldFor) / 1000, Error: it.Error,
 	}
-	s.Notes = p.Caveats.describe(s.From, s.To)
+	s.Notes = p.Caveats.describe(s.Name, s.From, s.To)
 	if p.Since > 0 {
 		s.Since = time.UnixMilli(p.Since)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -33,7 +34,9 @@ func (d *discarding) deletions(ctx context.Context, names []mbox.Name) (list []c
 	site.Guard, site.ProbeSince = d.guard(site.Guard), time.Now()
 	for _, name := range names {
 		if opened[name].Name == "" {
-			return nil, outcome.Refuse("%s cannot open %s, and so cannot delete it safely: run reconstruct there, or ctl_mboxlist -m after an interrupted XFER", d.server, name)
+			return nil, outcome.Refuse("%s cannot open %s, and so cannot delete it safely: if its partition is mounted, run %s there, "+
+				"or %s after an interrupted XFER", d.server, name,
+				admin.CyrusCommand("reconstruct", "--", admin.ShellWord(d.naming.External(name))), admin.CyrusCommand("ctl_mboxlist", "-m"))
 		}
 		root := fsm.MoveRoot(name)
 		if _, known := index[root]; !known {
@@ -71,7 +74,8 @@ func (d *discarding) checkIDs(ctx context.Context, copies []cyrusadmin.Folder) (
 				return ids, outcome.Refuse("the copy of %s has the same unique ID as %s, which is in use on %s and would be destroyed too; see %s",
 					f.Name, others[i], d.server, duplicatesDoc)
 			}
-			d.doubts = append(d.doubts, fmt.Sprintf("%s has the same unique ID as %s, whose copy would be destroyed too", f.Name, ext))
+			d.doubts = append(d.doubts, fmt.Sprintf("%s has the same unique ID as %s, whose copy would be destroyed too: "+
+				"save both owners' mail first", f.Name, ext))
 		}
 		ids.Allow(f.UniqueID)
 	}
@@ -116,7 +120,7 @@ func (d *discarding) holder(ctx context.Context, names ...mbox.Name) (*cyrusadmi
 	if misnamed, ok := errors.AsType[*backends.MisnamedError](err); ok && d.view.CurrentName(misnamed.Got) == d.server {
 		return nil, outcome.Refuse("%s and %s are the same server, so this is the mailbox itself and not a copy: see murderctl backend rename", server, d.server)
 	} else if err != nil {
-		d.doubts = append(d.doubts, fmt.Sprintf("%s cannot be asked: %v", server, err))
+		d.doubts = append(d.doubts, fmt.Sprintf("%s cannot be asked (start or repair it first): %v", server, err))
 	}
 	return client, nil
 }

@@ -54,7 +54,7 @@ func (l *leader) findings() (list []admin.Finding) {
 		if slices.Contains(l.pending, server) {
 			next := check
 			if !l.automatic {
-				next = admin.Do("run ctl_mboxlist -m on every backend, twice").Run("murderctl backend resync --all")
+				next = admin.Do("have every backend report its mailboxes, twice").Run("murderctl backend resync --all")
 			}
 			add(now.Sub(l.since) > grace, "incomplete", name,
 				admin.Diagnose("not-compared", name+" has not been compared with the map", next),
@@ -97,7 +97,8 @@ func (l *leader) findings() (list []admin.Finding) {
 		if r.Unreadable.Count > 0 {
 			add(true, "reconcile", name,
 				admin.Diagnose("unreadable", name+" cannot open some mailboxes",
-					admin.Do("check that the spool is mounted, and only then run reconstruct for them").On(name),
+					admin.Do("check that the spool is mounted, and only then run "+
+						admin.CyrusCommand("reconstruct", "-- MAILBOX")+" for each").On(name),
 					check),
 				"lists %s that it cannot open and that the map lacks (%s)", admin.Count(r.Unreadable.Count, "mailbox"), r.Unreadable.examples())
 		}

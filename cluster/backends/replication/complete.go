@@ -65,7 +65,8 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 		return fmt.Errorf("it cannot open %s, so its replica may lack that mail; "+
 			"see docs/guides/replicas.md#if-the-replica-is-running", c.unreadable[0])
 	case len(c.left) > 0:
-		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s", firstOf(c.left))
+		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s; it may have others with their names or unique IDs: "+
+			"see docs/runbooks/failover.md#if-a-name-was-reused", firstOf(c.left))
 	}
 	if err := barrier(ctx); err != nil { // a mailbox that was renamed meanwhile comes with its rename
 		return err

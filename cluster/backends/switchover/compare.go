@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 
-	"murder/cluster/admin"
 	"murder/cluster/backends/replication"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -128,18 +127,6 @@ func (w *worker) scan(ctx context.Context, server mbox.Server, find func(context
 	return found, nil
 }
 
-// differenceError names mailboxes that replication has not made equal.
-type differenceError struct {
-	names    []mbox.Name
-	from, to mbox.Server
-}
-
-func (e *differenceError) Error() string {
-	return fmt.Sprintf("%d mailboxes differ between %s and %s (%s). On %[2]s, run %[5]s -u USER, or with -m MAILBOX, for them. "+
-		"If only %[3]s has one, see murderctl mailbox delete-copy", len(e.names), e.from, e.to, examples(e.names),
-		admin.CyrusCommand("sync_client", "-L"))
-}
-
 func examples(names []mbox.Name) string {
 	var list []string
 	for _, name := range names[:min(len(names), maxNamed)] {
@@ -171,11 +158,11 @@ func (w *worker) compareAll(ctx context.Context, p pair) (busy []mbox.Name, err 
 		}
 		busy, different = append(busy, changing...), append(different, left...)
 		if len(busy)+len(different) > maxSuspects {
-			return nil, &differenceError{append(different, busy...), w.From, w.To}
+			return nil, w.explainDifferences(ctx, p, append(different, busy...), extra)
 		}
 	}
 	if len(different) > 0 {
-		return nil, &differenceError{different, w.From, w.To}
+		return nil, w.explainDifferences(ctx, p, different, extra)
 	}
 	return busy, nil
 }

@@ -204,13 +204,17 @@ func (w *worker) checkOldServer(ctx context.Context) (merged int, err error) {
 	w.markers = replication.Pair{Host: w.host, Admin: w.admin, Backend: w.To, Replica: w.From}
 	defer w.markers.Close()
 	if err := w.sync(ctx, syncLimit); err != nil {
-		return 0, fmt.Errorf("replication to %s does not work yet: %w", w.From, err)
+		return 0, fmt.Errorf("replication to %s does not work yet: %w; the servers have swapped roles, so see murderctl doctor", w.From, err)
 	}
 	p, err := w.dial(ctx, w.To, w.From)
 	if err != nil {
 		return 0, fmt.Errorf("the last comparison failed: %w", err)
 	}
 	defer p.close()
+	naming, err := p.backend.Naming(ctx)
+	if err != nil {
+		return 0, fmt.Errorf("the last comparison failed: %w", err)
+	}
 	late, err := w.scan(ctx, w.To, p.aheadOnReplica)
 	left := late
 	if err == nil && len(late) > 0 {
@@ -225,8 +229,8 @@ func (w *worker) checkOldServer(ctx context.Context) (merged int, err error) {
 	case err != nil:
 		return 0, fmt.Errorf("the last comparison failed: %w", err)
 	case len(left) > 0:
-		return len(late) - len(left), fmt.Errorf("%d mailboxes have changes only on %s (%s): stop what connects to it directly, then run %s on %s",
-			len(left), w.From, examples(left), admin.CyrusCommand("sync_client", "-L -m MAILBOX"), w.To)
+		return len(late) - len(left), fmt.Errorf("%d mailboxes have changes only on %s, such as %.80s: "+
+			"stop what connects to it directly, then run on %s: %s", len(left), w.From, left[0], w.To, syncMailboxes(naming, left))
 	}
 	// A user may have activated another script between complete and the hold.
 	return len(late), w.relinkScripts(ctx, p.backend, mailboxesAt(w.host.State(), w.To))

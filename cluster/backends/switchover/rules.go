@@ -38,7 +38,8 @@ func Target(v *fsm.View, from mbox.Server) (mbox.Server, error) {
 
 // errDirect refuses a pair whose old server would go on writing to the new one.
 func errDirect(from mbox.Server) error {
-	return fmt.Errorf("%s replicates directly, so the cluster cannot reverse its replication: see docs/guides/replicas.md#set-up-a-replica", from)
+	return fmt.Errorf("%s replicates directly, so the cluster cannot reverse its replication: "+
+		"see docs/reference/replication-manual-setup.md#change-to-the-relay", from)
 }
 
 // openFacts describes a switchover that has not finished.

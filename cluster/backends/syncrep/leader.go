@@ -146,7 +146,9 @@ func (w *pairWatch) updateRules(ctx context.Context, record fsm.Protection) {
 
 	accounts := w.askAccounts(ctx, accountRequest{Backend: w.backend, Index: record.Announced, Agree: true})
 	if err := accounts.objection(); err != nil {
-		w.locked(func() { w.delay = fmt.Errorf("%w; every frontend must confirm the pair's settings once", err) })
+		err = fmt.Errorf("%w; every frontend must confirm the pair's settings once: "+
+			"start any that is down, or remove it from the cluster", err)
+		w.locked(func() { w.delay = err })
 		return
 	}
 	agree := p.step(fsm.ProtectionAgree)

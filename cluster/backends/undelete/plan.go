@@ -236,7 +236,9 @@ func notes(ns mbox.Namespace, folders []Folder, kept int) (list []string) {
 	if slices.ContainsFunc(folders, func(f Folder) bool {
 		return strings.Contains(string(f.Name), ".#calendars") || strings.Contains(string(f.Name), ".#addressbooks")
 	}) {
-		list = append(list, "Run dav_reconstruct USER on the backend afterwards, for the calendars and address books.")
+		owner, _ := ns.Owner(folders[0].Name)
+		list = append(list, fmt.Sprintf("For the calendars and address books, run on %s afterwards: %s",
+			folders[0].Server, admin.CyrusCommand("dav_reconstruct", "--", admin.ShellWord(owner))))
 	}
 	return list
 }

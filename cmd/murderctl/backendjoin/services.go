@@ -61,7 +61,8 @@ func (j *Join) startAgent(ctx context.Context) error {
 			return err
 		}
 		if err := j.o.Agent.JoinWithin(ctx, j.agentToken, time.Minute); err != nil {
-			return fmt.Errorf("the agent has not joined, so Cyrus was not changed: %w", err)
+			return fmt.Errorf("the agent has not joined, so Cyrus was not changed: %w; check that this host's cluster ports "+
+				"(7401 and 7402 by default) are open, and cluster.advertise and node.id in the agent's murderd.toml", err)
 		}
 	}
 	return j.o.AwaitAgent(ctx)
@@ -93,7 +94,8 @@ func (j *Join) configureCyrus(ctx context.Context) error {
 }
 
 func (j *Join) rollBack(ctx context.Context, cause error) error {
-	cause = fmt.Errorf("starting Cyrus with the new files failed: %w; see journalctl -u %s and the mail log", cause, j.o.Unit)
+	cause = fmt.Errorf("starting Cyrus with the new files failed: %w; see journalctl -u %s and the mail log, "+
+		"or raise --start-timeout if Cyrus is only slow", cause, j.o.Unit)
 	wasRunning := j.running || j.cyrusPlan.Interrupted() // the interrupted run may have stopped it
 	if err := j.cyrusPlan.Restore(); err != nil {
 		return fmt.Errorf("%w\nRestoring the old files FAILED too: %w", cause, err)

@@ -46,7 +46,8 @@ func checkKnownNames(want cyrusconf.Server, conf *merge.Server, hostname string)
 	} {
 		if !slices.Contains(syntax.Words(conf.Option(role.option)), role.login) {
 			return fmt.Errorf("the agent names the login %.40q, which is not in this server's %s and would get access "+
-				"to all mail: give a token from murderctl backend token", role.login, role.option)
+				"to all mail: give a token from murderctl backend token. If the coordinators' files lack that login, "+
+				"see docs/runbooks/compromise.md#a-node", role.login, role.option)
 		}
 	}
 	return nil

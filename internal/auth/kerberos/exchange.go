@@ -90,7 +90,8 @@ func (s *server) answer(token []byte) ([]byte, error) {
 		return nil, err
 	}
 	if len(s.request.APOptions.Bytes) == 0 || !types.IsFlagSet(&s.request.APOptions, 2) { // mutual-required: RFC 4120 section 5.5.1
-		return nil, refuse("the client did not request mutual authentication, so its login could be replayed")
+		return nil, refuse("the client did not request mutual authentication, so its login could be replayed: " +
+			"give it a password or token")
 	}
 	session := s.request.Ticket.DecryptedEncPart.Key
 	// Not GenerateEncryptionKey: gokrb5 gives aes256-cts-hmac-sha384-192 24 bytes, and RFC 8009 section 5 wants 32.

@@ -133,7 +133,7 @@ var unusable = map[int32]string{
 // checkKeyTypes explains a failure that is due to the type of the ticket's key or, once that is decrypted, of its
 // session key.
 func checkKeyTypes(t *messages.Ticket) error {
-	const advice = "give the service AES keys at the KDC"
+	const advice = "give the service AES keys at the KDC (Active Directory: msDS-SupportedEncryptionTypes)"
 	if _, err := crypto.GetEtype(t.EncPart.EType); err != nil {
 		return refuse("the ticket is encrypted with %s, which is not supported: %s", cmp.Or(unusable[t.EncPart.EType], fmt.Sprint("key type ", t.EncPart.EType)), advice)
 	}
@@ -190,7 +190,8 @@ func lacks(keys *keytab.Keytab, req *messages.APReq, file string) error {
 	if len(have) == 0 {
 		return refuse("no key for %s@%s in %s", t.SName.PrincipalNameString(), t.Realm, file)
 	}
-	return refuse("no key for %s, number %d, in %s: it has %s", t.SName.PrincipalNameString(), t.EncPart.KVNO, file, strings.Join(have, ", "))
+	return refuse("no key for %s, number %d, in %s: it has %s; add the new key to the keytab",
+		t.SName.PrincipalNameString(), t.EncPart.KVNO, file, strings.Join(have, ", "))
 }
 
 func refuse(format string, args ...any) error {
