@@ -126,6 +126,7 @@ func (s bulkSite) testCopyDuringSwitchover(t *testing.T) {
 	for _, c := range copies {
 		s.as(t, s.be1, "jane", "CREATE "+c.target)
 		c.client = s.selectAsJane(t, c.source)
+		c.client.Patience = bulkPatience // the response is read only after the switchover
 		c.tag = must[string](t)(c.client.Send("COPY 1:* %s", c.target))
 		until(t, "the first part is stored", func() bool { return s.statusItem(t, s.be1, "jane", c.target, "MESSAGES") > 0 })
 	}
