@@ -37,7 +37,7 @@ type Finding struct {
 	Names []string `json:"names,omitempty"`
 	// Outage is set if no frontend can read or deliver mail on the server in Subject.
 	Outage bool `json:"outage,omitempty"`
-	// Failover is set if a replica can take over. It is also the first step.
+	// Failover is set if a replica can take over. It is also a step.
 	Failover Offer `json:"failover,omitzero"`
 	// CausedBy is the server or voter whose failure has led to this finding. Output for people omits the finding if it lists that outage.
 	CausedBy string `json:"caused_by,omitempty"`

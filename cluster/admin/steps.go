@@ -55,7 +55,7 @@ type Step struct {
 // Conditions that several findings share.
 const (
 	IfLost           = "if that server is lost"
-	IfNeedsNoReplica = "if it needs none"
+	IfNeedsNoReplica = "if one copy of its mail is enough"
 )
 
 // Reporter is the Host for the node that has the finding. The list of all findings has the names instead.

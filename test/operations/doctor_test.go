@@ -154,7 +154,7 @@ func fromOlderRelease(f admin.Finding) admin.Finding {
 	}
 
 	next, _, _ := strings.Cut(f.Next, admin.IfLost)
-	if _, waive, ok := strings.Cut(next, admin.IfNeedsNoReplica); ok {
+	if _, waive, ok := strings.Cut(next, "if it needs none"); ok {
 		next = waive
 	}
 	if _, stale, ok := strings.Cut(f.Detail, "on other backends now: "); ok {

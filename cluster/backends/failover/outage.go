@@ -57,10 +57,11 @@ func (o outageFacts) findings() []admin.Finding {
 			f.Impact += " Its replica " + pair.Replica + " does not work either: repair that before a failover."
 		case pair.Job != nil && !pair.Job.Finished: // it has its own finding
 		default:
+			f.OfferFailover(offerFor(pair))
 			if pair.AutoFence == fenceOptional && pair.Acknowledged != nil && pair.Acknowledged.Safe {
 				f.Impact += fmt.Sprintf(" It is set to fail over automatically after %v.", time.Duration(pair.AutoSeconds)*time.Second)
+				f.Advise(slices.Insert(admin.When("failing that", f.Steps), 0, admin.Do("wait for the automatic failover"))...)
 			}
-			f.OfferFailover(offerFor(pair))
 		}
 	}
 	return list

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/syncrep"
 )
 
 func TestOutageOffersFailover(t *testing.T) {
@@ -46,6 +47,9 @@ func TestOutageOffersFailover(t *testing.T) {
 		"replica not read": {change: func(o *outageFacts) { o.pairs[0].Lag.ReplicaError = "login failed" }, impact: "does not work either"},
 		"no leader":        {change: func(o *outageFacts) { o.hasLeader = false }, impact: "needs a leader"},
 		"node cut off":     {change: func(o *outageFacts) { o.backends.Only = "f1" }, impact: "needs a leader"},
+		"automatic": {offer: "wait for the automatic failover", impact: "automatically after 20s", change: func(o *outageFacts) {
+			o.pairs[0].AutoFence, o.pairs[0].AutoSeconds, o.pairs[0].Acknowledged = fenceOptional, 20, &syncrep.Verdict{Safe: true}
+		}},
 		"another frontend reaches": {change: func(o *outageFacts) {
 			o.backends.Backends[0].Services = append(services("down", "down"), services("up", "up")...)
 		}},
@@ -62,5 +66,20 @@ func TestOutageOffersFailover(t *testing.T) {
 		if offer != c.offer || !strings.Contains(f.Impact, c.impact) {
 			t.Errorf("%s: got %+v", name, f)
 		}
+	}
+}
+
+func TestWaitingReturnSaysWhatHappened(t *testing.T) {
+	s := Status{Backend: "a", Replica: "r", FencedAt: time.Date(2026, 3, 1, 14, 30, 0, 0, time.UTC),
+		Acknowledged: &syncrep.Verdict{Safe: true}, Job: &Job{Step: stepWaiting}}
+	f := s.waitingFinding()
+	if f.Impact != "It failed over to r at 2026-03-01 14:30:00 UTC. No acknowledged mail is missing." ||
+		!strings.Contains(f.Lines()[0], "repair and start it") {
+		t.Errorf("got %+v", f)
+	}
+
+	s.Missing = 1
+	if f := s.waitingFinding(); f.Impact != "It failed over to r at 2026-03-01 14:30:00 UTC." {
+		t.Errorf("with a missing mailbox: got %+v", f)
 	}
 }

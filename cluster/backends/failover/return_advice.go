@@ -1,6 +1,9 @@
 package failover
 
 import (
+	"cmp"
+	"time"
+
 	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/mbox"
@@ -55,4 +58,19 @@ func nextForFenced(v *fsm.View, backend mbox.Server, last *Job) []admin.Step {
 			admin.Run(p.returnCommand() + " --restore-missing").When("if that is impossible")}
 	}
 	return []admin.Step{admin.Run(p.returnCommand())}
+}
+
+// waitingFinding describes a return that has not begun. After an automatic failover, it is the first thing that an operator reads.
+func (s Status) waitingFinding() admin.Finding {
+	impact := "It failed over to " + s.Replica + " at " + s.FencedAt.Format(time.DateTime+" MST") + "."
+	if s.Acknowledged != nil && s.Acknowledged.Safe && s.Missing == 0 { // lost mail has its own finding
+		impact += " " + s.Acknowledged.Summary() + "."
+	}
+
+	return admin.Finding{Level: admin.LevelProblem, Kind: "fence", Subject: s.Backend, Impact: impact,
+		Detail: "its return is unfinished: " + cmp.Or(s.Job.Error, s.Job.Step),
+		Diagnosis: admin.Diagnose("waiting", s.Backend+" has failed over, and has not returned",
+			admin.Do("repair and start it, and the return continues automatically").
+				When("if it is down, and has replicated through the relay as backend join sets it up"),
+			admin.See("docs/runbooks/failover.md#when-the-server-is-back").When("otherwise"))}
 }

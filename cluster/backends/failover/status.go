@@ -254,6 +254,8 @@ func (s *Service) findings() (list []admin.Finding) {
 		list = append(list, st.syncFindings(v)...)
 		resume := nextForFenced(v, mbox.Server(st.Backend), st.Job)
 		switch job := st.Job; {
+		case job != nil && !job.Finished && job.Step == stepWaiting:
+			list = append(list, st.waitingFinding())
 		case job != nil && !job.Finished:
 			add(admin.LevelProblem, "fence",
 				admin.Diagnose("unfinished", "The "+job.Kind+" of "+st.Backend+" is unfinished",

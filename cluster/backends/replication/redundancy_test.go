@@ -37,7 +37,7 @@ func TestWhetherAReplicaWorks(t *testing.T) {
 		"a return waits":          {Facts{Predecessor: "be2", PredecessorPair: replaced, Rejoining: true}, RedundancyLost, "see what the return of be2 waits for: murderctl backend replica list"},
 		"the old server is gone":  {Facts{Predecessor: "be2"}, RedundancyLost, "murderctl backend token NAME --replica-of be1"},
 		"it requires one": {Facts{Predecessor: "be2", Sync: fsm.SyncRequire}, RedundancyLost, "murderctl backend token NAME --replica-of be1, " +
-			"then on a new machine: murderctl backend join TOKEN; if it needs none: murderctl backend replica sync be1 off, then murderctl backend replica remove be1"},
+			"then on a new machine: murderctl backend join TOKEN; if one copy of its mail is enough: murderctl backend replica sync be1 off, then murderctl backend replica remove be1"},
 	} {
 		c.facts.Backend = "be1"
 		if r := Judge(c.facts); r.State != c.state || !strings.HasPrefix(admin.Sentence(r.next.steps), c.next) {

@@ -83,7 +83,8 @@ func describeJob(j *failover.Job) string {
 }
 
 func jobTrouble(j *failover.Job) string {
-	if j.Error == "" || j.State == "running" && j.Recovery != nil && j.Recovery.Users > 0 { // that of an earlier attempt
+	recovering := j.Step == "recovering" || j.Recovery != nil && j.Recovery.Users > 0
+	if j.Error == "" || j.State == "running" && recovering { // that of an earlier attempt
 		return ""
 	}
 	return " (" + j.Error + ")"
@@ -271,6 +272,9 @@ func (c *ctl) runFailoverJob(cmd *cobra.Command, path string, opts *pairOptions)
 		}
 		if err := c.show(cmd, report, output.Table{Foot: report.Backend + ": " + describeJob(report.Job)}); err != nil || opts.detach {
 			return err
+		}
+		if path == failover.PathFailOver && report.Job.State == "done" && output.Format(c.format).ForPeople() {
+			cmd.PrintErrln("Deferred mail arrives when the MTA retries. To retry now, run on the MTA: postqueue -f (Exim: exim -qf)")
 		}
 		return failoverVerdict(report)
 	}
