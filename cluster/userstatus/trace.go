@@ -1,6 +1,7 @@
 package userstatus
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -183,8 +184,10 @@ func mergeTrace(q admin.TraceQuery, survey service.Surveyed[traceReport]) admin.
 	t.More = len(t.Deliveries) > q.Limit
 	t.Deliveries, t.Similar = newest(t.Deliveries, q.Limit), newest(t.Similar, maxSimilar)
 	t.Notes = coverage(t.Frontends, slices.ContainsFunc(survey.Items, func(r traceReport) bool { return len(r.Gaps) > 0 }))
-	if len(t.Deliveries)+len(t.Similar) == 0 && q.To == "" && q.Unprotected == "" {
-		t.Notes = append(t.Notes, "A refused recipient is recorded without IDs, and by the socketmap without a sender: search by recipient too.")
+	byMessage := cmp.Or(q.Any, q.MessageID, q.QueueID, q.From) != ""
+	if len(t.Deliveries)+len(t.Similar) == 0 && byMessage && q.Unprotected == "" {
+		t.Notes = append(t.Notes, "The message may still be in the MTA's queue. A deferred or refused recipient is recorded without IDs, "+
+			"and by the socketmap without a sender: search by recipient alone too.")
 	}
 	return t
 }

@@ -103,3 +103,10 @@ func TestUnsavedRecordsAreAFinding(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+func TestUnrecordedMessageMayBeQueued(t *testing.T) {
+	got := mergeTrace(admin.TraceQuery{To: "jane", MessageID: "a@example.org"}, service.Surveyed[traceReport]{})
+	if !strings.Contains(strings.Join(got.Notes, " "), "may still be in the MTA's queue") {
+		t.Errorf("got %q", got.Notes)
+	}
+}

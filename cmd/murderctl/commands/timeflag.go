@@ -30,8 +30,13 @@ func (f timeFlag) Set(text string) (err error) {
 // parseTimeOrAge reads a time in the zone of now, unless it names another. An empty text is the zero time.
 func parseTimeOrAge(text string, now time.Time) (time.Time, error) {
 	text = strings.ToUpper(strings.TrimSpace(text))
-	if text == "" {
+	switch text {
+	case "":
 		return time.Time{}, nil
+	case "TODAY":
+		text = now.Format(time.DateOnly)
+	case "YESTERDAY":
+		text = now.AddDate(0, 0, -1).Format(time.DateOnly)
 	}
 
 	if age, err := time.ParseDuration(strings.ToLower(text)); err == nil {

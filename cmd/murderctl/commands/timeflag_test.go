@@ -11,6 +11,7 @@ func TestParseTimeOrAge(t *testing.T) {
 	for text, want := range map[string]string{
 		"90m": "03-10 10:30", "-2H": "03-10 10:00", "7d": "03-03 12:00", "2026-03": "03-01 00:00", "2026-03-02": "03-02 00:00",
 		" 2026-03-02 14:30": "03-02 14:30", "2026-03-02T14:30:00": "03-02 14:30", "2026-03-02t14:30:00z": "03-02 15:30",
+		"today": "03-10 00:00", "Yesterday": "03-09 00:00",
 	} {
 		got, err := parseTimeOrAge(text, now)
 		if err != nil || got.In(now.Location()).Format("2006-01-02 15:04") != "2026-"+want {

@@ -17,6 +17,8 @@ import (
 	"murder/cmd/murderctl/output"
 )
 
+const olderMatches = "Older records match too: raise --limit, or use --until."
+
 // traced is the result of the trace command.
 type traced struct {
 	admin.Trace
@@ -84,6 +86,9 @@ func (c *ctl) trace(ctx context.Context, cmd *cobra.Command, client *admin.Clien
 		err = c.show(cmd, t, traceRows(t))
 		for _, warning := range t.Warnings {
 			cmd.PrintErrln(admin.Printable(warning))
+		}
+		if t.More {
+			cmd.PrintErrln(olderMatches)
 		}
 	}
 	if missing := partial(t.Only, t.Missing); missing != "" {
@@ -197,7 +202,7 @@ func printTrace(w io.Writer, t traced, suggest bool) {
 	case len(t.Deliveries) == 0:
 		lines = append(lines, "No recorded delivery matches.", "")
 	case t.More:
-		lines = append(lines, "Older records match too: raise --limit, or use --until.", "")
+		lines = append(lines, olderMatches, "")
 	}
 	lines = append(lines, deliveryLines(t.Deliveries)...)
 

@@ -38,3 +38,11 @@ func TestPartialListOfUnprotectedMailFails(t *testing.T) {
 		node.Close()
 	}
 }
+
+func TestPlainTraceReportsItsLimit(t *testing.T) {
+	node := answers(t, map[string]string{"GET /v1/trace": `{"deliveries":[{"to":"jane"}],"more":true}`})
+	code, stdout, stderr := ctlRun(t, "", "--addr", node, "trace", "jane", "-o", "plain")
+	if code != 0 || strings.Count(stdout, "\n") != 1 || !strings.Contains(stderr, "raise --limit") {
+		t.Errorf("exit %d: %q, %q", code, stdout, stderr)
+	}
+}
