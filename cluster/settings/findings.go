@@ -59,10 +59,15 @@ func describe(list []variant) admin.Finding {
 		parts = append(parts, fmt.Sprintf("%.200s on %s", text, strings.Join(v.nodes, ", ")))
 	}
 
+	action := "correct it where it is wrong"
+	if list[0].Key == "users.file" {
+		action = "copy that file, usually /etc/murder/users, from the frontend that has the latest changes to the others"
+	}
+
 	f := admin.Finding{Level: admin.LevelProblem, Kind: "settings", Subject: list[0].Key,
 		Detail: "differs between nodes: " + strings.Join(parts, "; "),
 		Diagnosis: admin.Diagnose("differs", list[0].Key+" differs between nodes",
-			admin.Do("correct it where it is wrong").See("docs/guides/configuration.md#differs-between-nodes"))}
+			admin.Do(action).See("docs/guides/configuration.md#differs-between-nodes"))}
 	if list[0].Advisory {
 		f.Level = admin.LevelNotice
 		f.Advise(admin.When("unless this is intended", f.Steps)...)

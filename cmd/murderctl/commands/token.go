@@ -29,7 +29,11 @@ func newTokenCreate(c *ctl) *cobra.Command {
 					return err
 				}
 				if output.Format(c.format).ForPeople() {
-					cmd.PrintErrf("for %d %s(s) until %s; on each: murderctl cluster join TOKEN\n", a.Uses, a.Role, a.Expires.Local().Format(time.DateTime))
+					next := "murderctl cluster join TOKEN"
+					if a.Role != "agent" {
+						next = "murderctl node setup TOKEN, or if murderd is running: " + next
+					}
+					cmd.PrintErrf("for %d %s(s) until %s; on each: %s\n", a.Uses, a.Role, a.Expires.Local().Format(time.DateTime), next)
 					cmd.Println(a.Token)
 					return nil
 				}
