@@ -133,6 +133,10 @@ func (f *Folder) readField(d *dlist, key string) (err error) {
 	case "ANNOTATIONS":
 		f.annotations, err = d.copyPair(nil, key)
 		return err
+	case "USERFLAGS": // from Cyrus 3.12 on
+		flags, err := readFlags(d)
+		f.rest = fmt.Appendf(f.rest, " %s (%s)", key, strings.Join(flags, " "))
+		return err
 	case "LAST_APPENDDATE":
 		err = number(d, &f.lastAppend)
 		f.rest = fmt.Appendf(f.rest, " %s %d", key, f.lastAppend)
@@ -225,6 +229,22 @@ func (r Record) Memory() int { return 200 + 40*len(r.Flags) + len(r.rest) + len(
 // maxFlags is above Cyrus's MAX_USER_FLAGS and its system flags.
 const maxFlags = 1024
 
+// readFlags quotes the keyword NIL, because Cyrus would crash on reading it back (sync_support.c, sync_getflags and
+// sync_apply_mailbox).
+func readFlags(d *dlist) (flags []string, err error) {
+	err = d.list(func() error {
+		flag, err := d.copy(nil)
+		if string(flag) == "NIL" {
+			flag = []byte(`"NIL"`)
+		}
+		if flags = append(flags, string(flag)); len(flags) > maxFlags {
+			return errDlist
+		}
+		return err
+	})
+	return flags, err
+}
+
 func (r *Record) readField(d *dlist, key string) (err error) {
 	switch key {
 	case "UID":
@@ -236,16 +256,8 @@ func (r *Record) readField(d *dlist, key string) (err error) {
 	case "SIZE":
 		return number(d, &r.Size)
 	case "FLAGS":
-		return d.list(func() error {
-			flag, err := d.copy(nil)
-			if string(flag) == "NIL" { // Cyrus would crash on reading it back (sync_support.c, sync_getflags)
-				flag = []byte(`"NIL"`)
-			}
-			if r.Flags = append(r.Flags, string(flag)); len(r.Flags) > maxFlags {
-				return errDlist
-			}
-			return err
-		})
+		r.Flags, err = readFlags(d)
+		return err
 	case "ANNOTATIONS":
 		r.annotations, err = d.copyPair(nil, key)
 		return err
