@@ -33,7 +33,8 @@ type facts struct {
 	conflict, missing mbox.Name
 	reports           []report
 	probes            map[string]probeResult
-	scriptProblem     string // why the Sieve script was not read
+	accounts          map[string]probeResult // by frontend: see otherAccounts
+	scriptProblem     string                 // why the Sieve script was not read
 }
 
 // verdict is the result of a check. Without a cause it is a yes.
@@ -242,6 +243,9 @@ func (f *facts) login() verdict {
 	if l := f.lock; l != nil {
 		return no("locked", "an administrator has locked the user", admin.Suggest("user unlock", l.User)).
 			and("Locked by %s on %s: %s.", l.By, time.Unix(l.At, 0).UTC().Format("2006-01-02 15:04 MST"), l.Reason)
+	}
+	if v, ok := f.partlyKnown(); ok {
+		return v
 	}
 	p := f.probes[admin.CheckLogin]
 	switch p.Account {

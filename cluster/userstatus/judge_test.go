@@ -35,6 +35,15 @@ func TestVerdicts(t *testing.T) {
 		{"locked, script unread", func(f *facts) { f.lock, f.scriptProblem = &fsm.UserLock{}, "timeout" }, "no,yes,no,no", "they still run"},
 		{"locked, with a script", func(f *facts) { f.lock, f.status.Script = &fsm.UserLock{}, &admin.SieveScript{} }, "no,yes,no,no", "script still runs"},
 		{"one frontend is cut off", func(f *facts) { f.reports[0].Problems["mail"] = "timeout" }, "yes,yes,yes,yes", "1 of 2 frontends: f1"},
+		{"the second frontend lacks the account", func(f *facts) {
+			f.probes["login"], f.accounts = probeResult{}, map[string]probeResult{"f2": {Account: accountUnknown}}
+		}, "no,yes,no,no", "is missing on f2. It exists on f1."},
+		{"the first frontend lacks the account", func(f *facts) {
+			f.probes["login"], f.accounts = probeResult{Account: accountUnknown}, map[string]probeResult{"f2": {}}
+		}, "no,yes,no,no", "is missing on f1. It exists on f2."},
+		{"an unknown user and a silent frontend", func(f *facts) {
+			f.probes["login"], f.accounts = probeResult{Account: accountUnknown}, map[string]probeResult{"f2": {Untested: "timeout"}}
+		}, "no,yes,no,no", "no authentication source knows this user"},
 		{"source down", func(f *facts) { f.probes["login"] = probeResult{Account: accountUnavailable} },
 			"not yet,yes,not yet,not yet", "jane cannot log in right now: the authentication source is unavailable."},
 		{"saslauthd", func(f *facts) { f.probes["login"] = probeResult{Account: accountNeedsPassword} }, "unknown,yes,yes,yes", "user test jane --password"},

@@ -182,15 +182,16 @@ func (s *Service) gather(ctx context.Context, caller identity.Role, name string,
 		s.confirmInbox(ctx, &f)
 	}
 
-	var script sync.WaitGroup
+	var lookups sync.WaitGroup
+	lookups.Go(func() { f.accounts = s.otherAccounts(ctx, &f) })
 	if seesMail(caller) {
-		script.Go(func() { status.Script, f.scriptProblem = s.checkScript(ctx, &f) })
+		lookups.Go(func() { status.Script, f.scriptProblem = s.checkScript(ctx, &f) })
 	} else {
 		f.scriptProblem = "an agent may not read it"
 		hideCorrespondents(status.Deliveries)
 	}
 	f.probes = s.probes(ctx, &f)
-	script.Wait()
+	lookups.Wait()
 
 	f.judge()
 	return status, nil
@@ -275,8 +276,6 @@ var errNotServing = errors.New("it is starting, stopping or drained")
 
 // probes has each check tried by one frontend.
 func (s *Service) probes(ctx context.Context, f *facts) map[string]probeResult {
-	ctx, cancel := context.WithTimeout(ctx, probeLimit+time.Second)
-	defer cancel()
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	results := make(map[string]probeResult)
@@ -292,11 +291,7 @@ func (s *Service) probes(ctx context.Context, f *facts) map[string]probeResult {
 			continue
 		}
 		all.Go(func() {
-			var result probeResult
-			node, _ := s.host.State().Node(id)
-			if err := s.host.Call(ctx, id, node.Address, callProbe, req, &result); err != nil {
-				result = probeResult{Untested: id + " did not run the test: " + err.Error()}
-			}
+			result := s.probeAt(ctx, id, req)
 			mu.Lock()
 			defer mu.Unlock()
 			results[check] = result
@@ -304,6 +299,17 @@ func (s *Service) probes(ctx context.Context, f *facts) map[string]probeResult {
 	}
 	all.Wait()
 	return results
+}
+
+func (s *Service) probeAt(ctx context.Context, id string, req probeRequest) (result probeResult) {
+	ctx, cancel := context.WithTimeout(ctx, probeLimit+time.Second)
+	defer cancel()
+
+	node, _ := s.host.State().Node(id)
+	if err := s.host.Call(ctx, id, node.Address, callProbe, req, &result); err != nil {
+		return probeResult{Untested: id + " did not run the test: " + err.Error()}
+	}
+	return result
 }
 
 // prober returns a frontend that serves a check, if possible one that knows of no problem with the backend.

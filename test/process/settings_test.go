@@ -137,6 +137,10 @@ func TestDoctorComparesSettings(t *testing.T) {
 		"problem mupdate.identities version 1 on c1, c2; version 2 on c3",
 	}
 	s.awaitSettings("f1", append(coordinators, "problem users.file version 1 on f1; version 2 on f2")...)
+	s.await("user status names the frontend that lacks an account", func() bool {
+		out, _ := s.Murderctl(t.Context(), "c1", "user", "status", "u2")
+		return strings.Contains(string(out), "u2 cannot log in: the account is missing on f2")
+	})
 
 	original, err := os.ReadFile(filepath.Join(s.Dir, "users"))
 	s.must(err)
