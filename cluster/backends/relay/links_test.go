@@ -3,16 +3,20 @@ package relay
 import (
 	"crypto/sha1"
 	"fmt"
-	"os"
 	"slices"
 	"testing"
+
+	"github.com/pjbgf/sha1cd"
 
 	"murder/internal/csync"
 )
 
 // store uploads a file to user.kim on the partition p, and returns its GUID.
 func (l *linker) store(text []byte) []string {
-	guid := fmt.Sprintf("%x", sha1.Sum(text))
+	return l.storeAs(fmt.Sprintf("%x", sha1.Sum(text)), text)
+}
+
+func (l *linker) storeAs(guid string, text []byte) []string {
 	l.follow(csync.Request{Kind: "APPLY RESERVE"})
 	content := l.read(csync.File{Partition: "p", GUID: guid, Size: int64(len(text))})
 	for piece := range slices.Chunk(text, 7) {
@@ -39,12 +43,16 @@ func TestLinksStayOnTheirPartition(t *testing.T) {
 	}
 }
 
-// The file is one of the pair from Leurent and Peyrin, "SHA-1 is a Shambles", as in the test data of sha1cd.
-func TestCollidingFileIsNotLinked(t *testing.T) {
-	text, err := os.ReadFile("testdata/sha-mbles-1.bin")
-	noError(t, err)
+// For a colliding file, sha1cd returns a sum that is not the GUID. Its own tests show that with real collisions.
+func TestFileWithAnotherSumIsNotLinked(t *testing.T) {
 	l := newLinker(&linkCache{}, "be2")
-	if r := l.Reserve("p", l.store(append(text, "any common suffix"...))); r.GUIDs != nil {
+	guid := fmt.Sprintf("%x", sha1.Sum([]byte("one text")))
+	if r := l.Reserve("p", l.storeAs(guid, []byte("another text"))); r.GUIDs != nil {
 		t.Errorf("reserved %+v", r)
+	}
+
+	hash := l.read(csync.File{}).(*fileCheck).hash
+	if _, ok := hash.(sha1cd.CollisionResistantHash); !ok {
+		t.Errorf("%T does not detect collisions", hash)
 	}
 }
