@@ -306,8 +306,9 @@ func (s *site) finish() {
 		await(stepLimit/3, s.idle)
 		s.checkClaims()
 		s.checkRestoreCounters()
+		setAside := s.setAside // a failover in this round has had no return yet, and the map may still lack its copies
 		problems := s.doctor()
-		s.undeleteMissed()
+		s.undeleteMissed(setAside)
 		s.checkDisks()
 		if last = s.unseen(); len(problems) > 0 {
 			last = failure{unhealthy, strings.Join(problems, "\n")}

@@ -20,8 +20,8 @@ func (s *site) noteSetAside(output string) {
 }
 
 // undeleteMissed follows that plan's advice for the folders whose mail a user misses.
-func (s *site) undeleteMissed() {
-	for _, name := range s.setAside {
+func (s *site) undeleteMissed(setAside []string) {
+	for _, name := range setAside {
 		records := s.records()
 		for _, p := range s.everyone() {
 			inbox := s.internalName(p.name)
