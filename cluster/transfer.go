@@ -70,10 +70,10 @@ func (n *Node) transferTo(ctx context.Context, to string) (err error) {
 
 const transferLimit = 2 * time.Second
 
-// stuckInterval is the time between two transfers because of a voter that gets no entries.
+// stuckInterval is the time between two transfers by unstick.
 const stuckInterval = 10 * time.Minute
 
-// unstick hands the lead over because a voter gets no entries from this leader: once in a while, for it may not help.
+// unstick hands the lead over because voters are cut off from this leader: once in a while, for it may not help.
 func (n *Node) unstick(ctx context.Context) {
 	if !n.unstuck.pass(stuckInterval) {
 		return

@@ -41,7 +41,7 @@ type Host struct {
 	Unconfirmed func()
 
 	FirstIndex func() (uint64, error) // of the log
-	// Unstick hands the lead over because a voter gets no entries from this leader.
+	// Unstick hands the lead over because a voter gets no entries from this leader, or none can connect to it.
 	Unstick func(context.Context)
 
 	Heartbeat        time.Duration
