@@ -20,15 +20,19 @@ func write(kind mbox.Kind, name mbox.Name, server mbox.Server) mbox.Write {
 	return mbox.Write{Kind: kind, Name: name, Location: mbox.At(server, "default"), ACL: kimsACL, By: mbox.Session{ID: "c1-1", Servers: []mbox.Server{server}}}
 }
 
-// compareBe1 returns a round of be1 on a real map, which gets some writes before the round and some during it.
-func compareBe1(t *testing.T, before, during []mbox.Write) *comparison {
+// newMap returns an empty map, and a function that applies a command to it.
+func newMap(t *testing.T) (*fsm.Machine, func(fsm.Command)) {
 	m := fsm.New()
-	apply := func(c fsm.Command) {
+	return m, func(c fsm.Command) {
 		if _, err := m.Apply(m.Index()+1, fsm.AppendBatch(nil, 0, []fsm.Envelope{{Command: c}})); err != nil {
 			t.Fatal(err)
 		}
 	}
+}
 
+// compareBe1 returns a round of be1 on a real map, which gets some writes before the round and some during it.
+func compareBe1(t *testing.T, before, during []mbox.Write) *comparison {
+	m, apply := newMap(t)
 	apply(fsm.SetClusterVersion{Version: fsm.Version5})
 	for _, w := range before {
 		apply(fsm.CommandFor(w, 1))
