@@ -128,9 +128,15 @@ func (t *Term) MeetSilent(ctx context.Context) {
 // stuckAfter is how long a voter that lives may be without entries.
 const stuckAfter = 10 * time.Second
 
-// WatchVoters looks for a voter that is alive but gets no entries, which has happened to the library.
-// A new leader starts afresh with it.
+// WatchVoters transfers the leadership if voters are cut off from this leader, in either direction.
 func (t *Term) WatchVoters(ctx context.Context) {
+	t.handOverIfVoterIsStuck(ctx)
+	t.handOverIfUnreachable(ctx)
+}
+
+// handOverIfVoterIsStuck looks for a voter that is alive but gets no entries, which has happened to the library.
+// A new leader starts afresh with it.
+func (t *Term) handOverIfVoterIsStuck(ctx context.Context) {
 	last := t.Raft.LastIndex()
 	first, err := t.FirstIndex()
 	if err != nil {

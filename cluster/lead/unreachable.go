@@ -7,9 +7,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// HandOverIfUnreachable transfers the leadership if no other voter can connect to this node. Raft replicates over the
+// handOverIfUnreachable transfers the leadership if no other voter can connect to this node. Raft replicates over the
 // leader's outgoing connections, so it would keep a leader to which nobody can forward a write.
-func (t *Term) HandOverIfUnreachable(ctx context.Context) {
+func (t *Term) handOverIfUnreachable(ctx context.Context) {
 	voters := Voters(t.Raft)
 	isConnected := func(s raft.Server) bool { return string(s.ID) != t.ID && t.Silence(string(s.ID)) < stuckAfter }
 	if len(voters) < 2 || slices.ContainsFunc(voters, isConnected) {

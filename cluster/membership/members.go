@@ -100,7 +100,6 @@ func (m *Members) Round(ctx context.Context) {
 		m.GiveUp(replica.ErrDiverged)
 	}
 	m.WatchVoters(ctx)
-	m.HandOverIfUnreachable(ctx)
 	m.MeetSilent(ctx)
 	if m.node.Draining() && len(lead.Voters(m.Raft)) > 1 {
 		if err := m.node.HandOver(ctx); err != nil && ctx.Err() == nil {
