@@ -186,7 +186,8 @@ func (s *upgradeSite) upgrade() {
 	s.frontend.run("postqueue -f")
 	for _, m := range []*machine{s.backend, s.replica} {
 		m.until("", "grep -rhaE --include='[0-9]*.' '^Subject: load [0-9]+' /var/spool/cyrus/mail | sort -u | wc -l | grep -x "+sent)
-		m.until("", asMover+`'LIST "" user.jane.n*' | wc -l | grep -x `+created)
+		// One at a time: Debian 12's curl refuses a list of 175 with "Too large response headers".
+		m.until("", "for i in $(seq "+created+"); do "+asMover+`"LIST \"\" user.jane.n$i"; done | wc -l | grep -x `+created)
 	}
 
 	s.c[0].until("", "murderctl wait --for leader,ready,voters,version="+currentVersion)
