@@ -3,7 +3,11 @@
 package moves
 
 import (
+	"bufio"
+	"encoding/base64"
+	"io"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"murder/internal/syncwatch"
 	"murder/test/cyrus"
@@ -98,6 +103,49 @@ func TestSyncClientPassesAnOverlongName(t *testing.T) {
 	noError(t, s.be2.Restart()) // the pair is then compared, with these names in the map
 	s.prefix = "compared"
 	s.wantEqual(t)
+}
+
+// Two restarts of Cyrus under load look like crashes. Cyrus 3.12 looks up the inbox again when it retries the whole user.
+func TestSyncClientPassesTwoCrashesOnOneUser(t *testing.T) {
+	t.Parallel()
+	s := stopSite{startStopSite(t), true, "twice"}
+	s.fill(t, "INBOX.work")
+	s.during(t, func() {
+		s.crashAfterLookup(t, "user.kim.work")
+		s.crashAfterLookup(t, "user.kim")
+		s.file(t, s.be1, "kim", "INBOX.work", "later")
+	})
+	s.wantEqual(t)
+
+	if countInLog(s.be1, "has crashed on these mailboxes") == 0 {
+		t.Error("the relay has refused no lookup")
+	}
+	if failures := countInLog(s.be1, "user replication failed"); failures > 0 {
+		t.Errorf("the retry of the whole user has failed %d times", failures)
+	}
+}
+
+// crashAfterLookup hangs up as be1's sync_client would, and returns when the relay has noticed.
+func (s stopSite) crashAfterLookup(t *testing.T, mailbox string) {
+	t.Helper()
+	address := must[*net.TCPAddr](t)(net.ResolveTCPAddr("tcp", s.Addr("c1", "csync")))
+	conn := must[*net.TCPConn](t)(net.DialTCP("tcp", nil, address))
+	defer conn.Close()
+	noError(t, conn.SetDeadline(time.Now().Add(pairPatience)))
+
+	responses := bufio.NewReader(conn)
+	login := "AUTHENTICATE PLAIN " + base64.StdEncoding.EncodeToString([]byte("\x00be1\x00labpass"))
+	for _, command := range []string{login, "GET MAILBOXES (" + mailbox + ")"} {
+		must[int](t)(io.WriteString(conn, command+"\r\n"))
+		line := "*"
+		for strings.HasPrefix(line, "*") {
+			line = must[string](t)(responses.ReadString('\n'))
+		}
+		wantIn(t, line, "OK")
+	}
+
+	noError(t, conn.CloseWrite())
+	_, _ = io.Copy(io.Discard, responses) // the relay may reset the connection
 }
 
 func TestSyncClientIsStartedAgain(t *testing.T) {

@@ -67,6 +67,20 @@ func (s *crashes) response(r csync.Request, ns mbox.Namespace, now time.Time) (d
 type crashGuard struct {
 	treated  []csync.Request // each only once, because later log files have the same commands
 	refusing atomic.Bool     // the response to the present command is replaced
+	inUser   bool            // sync_client is replicating a whole user
+}
+
+// follow takes a command, and reports whether sync_client could retry it with the whole user. That retry has lookups too: of a
+// folder whose checksum differs, and in 3.12 of all folders. If one is refused, sync_client gives up. A RESTART follows each user
+// (sync_support.c, update_mailbox_once, do_user_main and sync_do_reader).
+func (g *crashGuard) follow(r csync.Request) (retriable bool) {
+	switch r.Kind {
+	case "GET USER":
+		g.inUser = true
+	case "RESTART":
+		g.inUser = false
+	}
+	return !g.inUser
 }
 
 // avoidCrash takes a command before it is forwarded.
@@ -74,6 +88,9 @@ func (c *session) avoidCrash(r csync.Request) {
 	c.mu.Lock()
 	delay, refuse := c.historyOf(c.backend).crashes.response(r, c.admin.Namespace(), time.Now())
 	c.mu.Unlock()
+
+	retriable := c.guard.follow(r)
+	refuse = refuse && retriable
 	if delay == 0 && !refuse || slices.Contains(c.guard.treated, r) {
 		return
 	}
