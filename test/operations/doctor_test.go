@@ -13,7 +13,7 @@ import (
 	"murder/internal/cyrustool"
 )
 
-// doctor follows the steps of all findings, and returns the problems among them.
+// doctor follows the steps of all findings, and returns those that show that the site is not clean yet.
 func (s *site) doctor() (problems []string) {
 	findings, err := query[[]admin.Finding](s, "doctor")
 	if err != nil {
@@ -39,6 +39,8 @@ func (s *site) doctor() (problems []string) {
 		list = append(list, s.followSteps(f)...)
 		if f.Level == admin.LevelProblem {
 			problems, open = append(problems, text), append(open, f)
+		} else if f.Kind == "incomplete" { // the comparison may still find one
+			problems = append(problems, text)
 		}
 	}
 	s.repairInboxes(open)
