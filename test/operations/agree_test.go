@@ -24,17 +24,44 @@ func wantSameMap(t *testing.T, sc script, real outcome) {
 	}
 }
 
-// predictable leaves out the folders of an owner whose slow move may still run at a snapshot of its target. Which of them
-// the snapshot has depends on timing.
+// predictable leaves out what depends on timing.
 func predictable(sc script, finalMap []string) []string {
-	for i, move := range sc.steps {
-		copiesTarget := func(st step) bool { return st[0] == "snapshot" && st[1] == move[2] }
-		if move[0] != "move-slowly" || !slices.ContainsFunc(sc.steps[i:], copiesTarget) {
-			continue
-		}
+	finalMap = slices.Clone(finalMap)
 
+	for i, move := range sc.steps {
 		isMoved := func(line string) bool { return strings.HasSuffix(inboxName.FindString(line), move[1]) }
-		finalMap = slices.DeleteFunc(slices.Clone(finalMap), isMoved)
+
+		switch {
+		case snapshotDuringMove(sc, i):
+			finalMap = slices.DeleteFunc(finalMap, isMoved)
+		case purgeDuringMove(sc, i):
+			for j, line := range finalMap {
+				if isMoved(line) {
+					finalMap[j] = line[:strings.LastIndexByte(line, ' ')] // without the backend
+				}
+			}
+		}
 	}
 	return finalMap
+}
+
+// snapshotDuringMove reports whether step i is a slow move that may still run at a snapshot of its target. Which folders the
+// snapshot has depends on timing.
+func snapshotDuringMove(sc script, i int) bool {
+	move := sc.steps[i]
+	copiesTarget := func(st step) bool { return st[0] == "snapshot" && st[1] == move[2] }
+	return move[0] == "move-slowly" && slices.ContainsFunc(sc.steps[i:], copiesTarget)
+}
+
+// purgeDuringMove reports whether step i is a move that waits for its target's replica while a copied folder is deleted without
+// trace. If that happens between two attempts, the move keeps the copy and fails: see cyrussync.Pair.isCopied.
+func purgeDuringMove(sc script, i int) bool {
+	move := sc.steps[i]
+	if move[0] != "move" || !sc.config.is("delete", "immediate") {
+		return false
+	}
+
+	stopsTarget := func(st step) bool { return st[0] == "stop-replication" && st[1] == move[2] }
+	deletesFolder := func(st step) bool { return st[0] == "delete-folder" && st[1] == move[1] }
+	return slices.ContainsFunc(sc.steps[:i], stopsTarget) && slices.ContainsFunc(sc.steps[i:], deletesFolder)
 }
