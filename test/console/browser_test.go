@@ -94,9 +94,10 @@ func TestInChromium(t *testing.T) {
 	check(t, down.Stop())
 	headline("/", down.Server+" is down. 1 user cannot read mail, and their new mail is deferred.")
 	b.show(390, "light")
-	if cause := eval[string](b, `document.querySelector(".todo li").innerText`); lacks(cause, "IMAP fails from", "murderctl backend status "+down.Server) != "" {
-		t.Errorf("the first line is %q", cause)
-	}
+	eventually(t, func() string { // the finding can be one refresh ahead of the list of backends, which names the frontends
+		b.open(base + "/")
+		return lacks(eval[string](b, `document.querySelector(".todo li").innerText`), "IMAP fails from", "murderctl backend status "+down.Server)
+	})
 	if bottom := eval[float64](b, `document.querySelector(".todo .run").getBoundingClientRect().bottom`); bottom > 700 {
 		t.Errorf("on a phone the command ends at %v px", bottom)
 	}
