@@ -416,7 +416,9 @@ func (s *site) setReplica(n, replica *server) bool {
 	}
 	if _, lines, relayed := strings.Cut(printed, "# imapd.conf\n"); relayed && s.config.is("replication", "relay") {
 		lines, _, _ = strings.Cut(lines, "# cyrus.conf")
-		for _, n := range []*server{n, replica} {
+		// The replica is first: its reload would close the connection of the backend's sync_client, which notices that only
+		// with its next log entry (sync_client.c, do_daemon_work).
+		for _, n := range []*server{replica, n} {
 			n.relayed, n.printed = true, printed
 			s.applySysctl(n)
 			s.replicate(n, lines)
