@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
@@ -25,9 +24,7 @@ func TestMoveToASuccessorWithAStaleCopy(t *testing.T) {
 	s.AwaitEqual(t)
 	s.deliver(t, "kim", "early", 250)
 	s.awaitReplicated(t)
-	s.awaitLag(t, "a comparison shows that the setup's restart was no restore", func(l failover.Lag) bool { return l.Complete })
-	s.awaitReplicated(t) // that needs later markers, and one more round
-	s.awaitReplicated(t)
+	s.awaitRestoreRuledOut(t)
 	s.be2.Kill()
 	s.ctl(t, "move", "user", "kim", "--to", be3.Server, "--yes")
 	s.be1.Kill()

@@ -3,6 +3,7 @@
 package moves
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,7 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"murder/cluster/admin"
 	"murder/cluster/backends/failover"
+	"murder/cluster/backends/replication"
+	"murder/cluster/backup"
+	"murder/fsm"
+	"murder/internal/mbox"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/loopback"
@@ -96,4 +102,20 @@ func (s *pairSite) awaitReplicated(t testing.TB) {
 	t.Helper()
 	now := time.Now()
 	s.awaitLag(t, "the replica has everything", func(l failover.Lag) bool { return l.Reached.After(now) })
+}
+
+// awaitRestoreRuledOut returns when users can leave be1 while its replica is down. The pair was declared before Cyrus started,
+// which counts as an outage until a comparison shows that be1 was not restored. Only the replicated state records that.
+func (s *relaySite) awaitRestoreRuledOut(t *testing.T) {
+	t.Helper()
+	client := must[*admin.Client](t)(s.Admin(s.at))
+
+	pairAwait(t, "a comparison shows that be1 was not restored", func() error {
+		var saved bytes.Buffer
+		if err := client.Backup(t.Context(), &saved); err != nil {
+			return err
+		}
+		point := replication.Last(must[*fsm.View](t)(backup.Read(&saved)), mbox.Server(s.be1.Server), mbox.Server(s.be2.Server))
+		return pairCheck(!point.Time.IsZero() && !point.Interrupted, point)
+	})
 }
