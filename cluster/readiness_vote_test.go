@@ -88,3 +88,32 @@ func TestAwaitsVoteTogether(t *testing.T) {
 	r.kill("c3")
 	r.eventually("alone again", func() bool { return c2.Ready(ctx, admin.ReadyQuery{Voter: true}).OK })
 }
+
+// A coordinator that rejoins at once with an empty disk gets no credit for the time that its predecessor kept up.
+func TestRejoinedCoordinatorWaitsForPromotion(t *testing.T) {
+	t.Parallel()
+	const promoteAfter = 2 * time.Second
+	r := newRig(t)
+	r.configure = func(c *Config) {
+		stableLeader(c) // a new leader would know nothing of the predecessor
+		c.PromoteAfter = promoteAfter
+	}
+	r.grow(3, 0)
+	id := r.followers(r.waitLeader().cfg.NodeID)[0].cfg.NodeID
+	token := r.token(identity.Coordinator)
+
+	r.kill(id)
+	if err := os.RemoveAll(r.cfgs[id].DataDir); err != nil {
+		t.Fatal(err)
+	}
+	began := time.Now()
+	n := r.open(r.cfgs[id])
+	if err := n.Join(testContext(t), token); err != nil {
+		t.Fatal(err)
+	}
+
+	r.eventually("it votes", func() bool { return n.Ready(testContext(t), admin.ReadyQuery{Voter: true}).OK })
+	if took := time.Since(began); took < promoteAfter {
+		t.Errorf("promoted after %s, want at least %s", took, promoteAfter)
+	}
+}

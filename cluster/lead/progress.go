@@ -81,6 +81,16 @@ func (t *Term) Position(node string) (Position, bool) {
 	return p, ok
 }
 
+// ResetCaughtUp forgets that a node has kept up. Another node that joins with its ID must catch up by itself.
+func (t *Term) ResetCaughtUp(node string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p, ok := t.positions[node]; ok {
+		p.caughtUp = time.Time{}
+		t.positions[node] = p
+	}
+}
+
 // StalledSeconds returns the members whose maps have stalled, and for how long. The leader also knows of nodes that it cannot
 // connect to, and of those whose release does not detect a stall.
 func (t *Term) StalledSeconds() map[string]int64 {

@@ -147,9 +147,11 @@ func checkToken(v *fsm.View, req JoinRequest, use fsm.UseToken) error {
 	return nil
 }
 
-// forgetServer takes a node out of raft's configuration, if it is there. What it has acknowledged is forgotten in any case.
+// forgetServer takes a node out of raft's configuration, if it is there. What it has acknowledged, and that it has kept
+// up, is forgotten in any case.
 func (m *Members) forgetServer(ctx context.Context, id string) error {
 	defer m.node.Dropped(raft.ServerID(id))
+	defer m.ResetCaughtUp(id)
 	for _, s := range lead.Servers(m.Raft) {
 		if string(s.ID) == id {
 			return lead.Await(ctx, m.Raft.RemoveServer(s.ID, 0, lead.CallLimit))
