@@ -161,7 +161,7 @@ func (from Source) ask(ctx context.Context, self string, m *admin.NodeStatus) {
 			err = l.Call(ctx, "status", struct{}{}, &own)
 		}
 		if err == nil && m.Role != "coordinator" {
-			err = checkReport(own)
+			own, err = fitReport(own)
 		}
 		if err != nil {
 			m.Error = fmt.Sprintf("%.2000s", err) // the member may have chosen the text
