@@ -133,7 +133,8 @@ func (n *Node) successor(ctx context.Context, e *engine, to string) (raft.Server
 			continue
 		}
 		rec, _ := v.Node(id)
-		list = append(list, candidate{s, [5]uint64{uint64(flag(p.Lately())),
+		responds := r != nil && r.HeardLately(id)
+		list = append(list, candidate{s, [5]uint64{uint64(flag(responds)),
 			uint64(flag(rec.State != fsm.NodeDraining)), handover.Preference(p.Fitness), uint64(rec.MaxCluster), p.Last}})
 	}
 	slices.SortStableFunc(list, func(a, b candidate) int { return slices.Compare(b.rank[:], a.rank[:]) })

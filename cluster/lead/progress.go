@@ -59,12 +59,12 @@ func (p *Position) hear(b transport.Beat, applied, last uint64, now time.Time) {
 	p.Beat, p.At = b, now
 }
 
-// Lately reports whether it was said in the last seconds.
-func (p Position) Lately() bool { return time.Since(p.At) < 3*transport.BeatInterval }
+// lately reports whether it was said in the last seconds.
+func (p Position) lately() bool { return time.Since(p.At) < 3*transport.BeatInterval }
 
 // KeepsUp reports whether the node is heard of, and has been close behind for so long.
 func (p Position) KeepsUp(d time.Duration) bool {
-	return !p.Diverged && p.Lately() && !p.caughtUp.IsZero() && time.Since(p.caughtUp) >= d
+	return !p.Diverged && p.lately() && !p.caughtUp.IsZero() && time.Since(p.caughtUp) >= d
 }
 
 // stuck reports whether a node that lives has long been without entries that the log here has, from first to last.
@@ -109,7 +109,7 @@ func (t *Term) HeardLately(node string) bool {
 		return true
 	}
 	p, _ := t.Position(node)
-	return p.Lately()
+	return p.lately()
 }
 
 // Silence is how long a node has not been heard of under this leader.
