@@ -2,4 +2,4 @@
 package release
 
 // Version is the number of the release that this tree is, or will become.
-const Version = "0.6.0"
+const Version = "0.7.0"

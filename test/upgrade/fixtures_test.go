@@ -89,6 +89,12 @@ func TestFixtures(t *testing.T) {
 					checkNodesAndReuses(t, name, v)
 				}
 			}
+			if r.ClusterVersion >= fsm.Version7 {
+				checkTrace(t, dir)
+				for _, name := range []string{"snapshot", "backup"} {
+					checkProtection(t, dir, name, readState(t, filepath.Join(dir, name)))
+				}
+			}
 		})
 	}
 }
@@ -159,6 +165,8 @@ func writeFixture(t *testing.T, r harness.Release, path string) {
 		"--set", "cluster.snapshot_interval=200ms", "--set", "cluster.snapshot_threshold=32"}})
 	recordZonesAndSync(t, c, active)
 	recordReuses(t, c, active)
+	recordTrace(t, c, dir)
+	recordProtection(t, c, dir)
 	recordState(t, c, dir)
 
 	for _, session := range [][][]string{

@@ -15,7 +15,7 @@ import (
 )
 
 // Releases are the released commits, oldest first. Every later version must open what they stored and keep what they offered.
-var Releases = []Release{{"a6fdcfc", 2}, {"88a2aeb", 3}, {"3d11829", 4}, {"94a61242", 5}, {"f9204268", 6}}
+var Releases = []Release{{"a6fdcfc", 2}, {"88a2aeb", 3}, {"3d11829", 4}, {"94a61242", 5}, {"f9204268", 6}, {"850c4fa9", 7}}
 
 // Release is a released commit and the newest cluster version that it supports.
 type Release struct {
