@@ -14,6 +14,7 @@ package fsm
 //	5  the rules and commands that name Version5 as their gate
 //	6  those that name Version6
 //	7  those that name Version7
+//	8  those that name Version8
 //
 // A binary speaks the newest and those before it that are in use, so that one can be upgraded to the next while both run.
 const MinVersion = 1
@@ -32,8 +33,11 @@ const Version5 = 5
 // It is released too.
 const Version6 = 6
 
-// Version7 is the gate of what release 0.6.0 adds.
+// Version7 is the gate of what release 0.6.0 added. It is released too.
 const Version7 = 7
+
+// Version8 is the gate of what release 0.7.0 adds.
+const Version8 = 8
 
 // What is no command of its own has its gate here.
 const (

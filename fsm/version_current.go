@@ -3,4 +3,4 @@
 package fsm
 
 // MaxVersion is the newest cluster version that this binary can take part in.
-const MaxVersion = 7
+const MaxVersion = 8
