@@ -3,7 +3,8 @@
 // Before 3.12, the master disables a daemon that has failed five times in a row, until SIGHUP (master.c, reap_child). Before 3.6,
 // sync_client doubles its pause after each failed connection, without a limit (sync_client.c, replica_connect).
 //
-// As the only part of murder that runs as Cyrus's user, it also publishes some of Cyrus's options for the agent (publish.go).
+// As the only part of murder that runs as Cyrus's user, it also publishes some of Cyrus's options for the agent (publish.go),
+// and handles its requests (requests.go).
 package syncwatch
 
 import (
