@@ -112,6 +112,8 @@ var commands = map[kind]commandInfo{
 	kindUpdateReuses: {1, Version6, false},
 
 	kindChangeProtection: {1, Version7, false},
+
+	kindPutCredentials: {1, Version8, false},
 }
 
 // appendBody writes the fields of a command. Fields are only ever added at the end.
@@ -175,6 +177,11 @@ func appendBody(dst []byte, c Command) []byte {
 		dst = appendUserLock(dst, c.Lock)
 	case UnlockUser:
 		dst = appendString(dst, c.User)
+	case PutCredentials:
+		dst = appendUint(dst, uint64(len(c.Rows)))
+		for _, row := range c.Rows {
+			dst = appendCredential(dst, row)
+		}
 	case UpdateReuses:
 		dst = appendUint(dst, uint64(len(c.Rows)))
 		for _, row := range c.Rows {
@@ -258,6 +265,12 @@ func readBody(k kind, body []byte, near *mbox.Session) (Command, bool) {
 		c = LockUser{readUserLock(r)}
 	case kindUnlockUser:
 		c = UnlockUser{r.string()}
+	case kindPutCredentials:
+		rows := make([]Credential, r.count())
+		for i := range rows {
+			rows[i] = readCredential(r)
+		}
+		c = PutCredentials{rows}
 	case kindUpdateReuses:
 		rows := make([]Reuse, r.count())
 		for i := range rows {

@@ -46,6 +46,7 @@ var samples = map[string]Command{
 	"record-audit":        RecordAudit{AuditRecord{1700000000123456789, "c1", "op", "console", "admin", "be1", "was not removed", AuditFailed, "it has mailboxes"}},
 	"lock-user":           LockUser{UserLock{"u", "phished", "op", 1700000000}},
 	"unlock-user":         UnlockUser{"u"},
+	"put-credentials":     PutCredentials{[]Credential{{"u", "3f9a", CredentialReplaced, 17}, {"v", "", CredentialCleared, 0}}},
 	"update-reuses":       UpdateReuses{[]Reuse{{"user.u", ReuseVerified, InboxID{"f3a1", 1700000000}, 17, 5000}}},
 	"change-protection":   ChangeProtection{"a.example", ProtectionJoin, 1700000000123, "late", 9, "c1", 1700000000, "b.example", "a2", true, 8},
 	"create-job":          CreateJob{17, JobSpec{Kind: "move", Title: "drain be1", By: "op", Params: "{}", Created: 1700000000, Limits: JobLimits{8, 2, 3, 900000, 1000, 20 << 20, 1320, 360}}},

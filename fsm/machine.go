@@ -42,6 +42,7 @@ type Machine struct {
 	proposers  proposers
 
 	protections table[mbox.Server, Protection]
+	credentials table[string, Credential]
 
 	sessionHolds *index                 // session, name
 	deadlines    *index                 // deadline, session
@@ -52,6 +53,8 @@ type Machine struct {
 	eventNames   *index                 // name, number
 	refusals     *index                 // number
 	marks        *index                 // number
+	subjects     *index                 // ID of a binding
+	revocations  *index                 // index, key
 	auditWriters *index                 // share, key
 	auditCounts  btree.Map[string, int] // by share
 	jobIndexes   jobIndexes
@@ -100,6 +103,9 @@ func New() *Machine {
 		locks:          newTable[string](d, sectionLocks, appendUserLock),
 		reuses:         newTable[mbox.Name](d, sectionReuses, appendReuse),
 		protections:    newTable[mbox.Server](d, sectionProtections, appendProtection),
+		credentials:    newTable[string](d, sectionCredentials, appendCredential),
+		subjects:       newIndex(),
+		revocations:    newIndex(),
 		reuseStates:    newIndex(),
 		auditWriters:   newIndex(),
 		proposers:      newProposers(d),
@@ -202,6 +208,8 @@ func (m *Machine) View() *View {
 			reuseStates:  m.reuseStates.Copy(),
 			protections:  m.protections.rows.Copy(),
 			sessionHolds: m.sessionHolds.Copy(),
+
+			credentials: m.credentials.rows.Copy(), subjects: m.subjects.Copy(), lastRevocation: m.lastRevocation(),
 		}
 	}
 	return m.view
@@ -262,6 +270,8 @@ func (m *Machine) do(c Command) Result {
 		return m.lockUser(c.Lock, m.lockLimit())
 	case UnlockUser:
 		return m.unlockUser(c.User)
+	case PutCredentials:
+		return m.putCredentials(c)
 	case UpdateReuses:
 		m.updateReuses(c)
 	case ChangeProtection:

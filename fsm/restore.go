@@ -236,6 +236,8 @@ func (l *loader) add(t section, r *reader) bool {
 	case sectionProtections:
 		p := readProtection(r)
 		m.protections.set(p.Backend, p)
+	case sectionCredentials:
+		m.setCredential(readCredential(r))
 	case sectionProposers:
 		inc := readIncarnation(r)
 		if _, twice := m.proposers.rows.Set(inc); twice {

@@ -43,7 +43,7 @@ func MaySend(node string, role Role, c Command) bool {
 		return coordinator || c.Record.Node == node
 	case ChangeProtection:
 		return coordinator || role == RoleFrontend && c.Step == ProtectionDoubt
-	case LockUser, UnlockUser:
+	case LockUser, UnlockUser, PutCredentials:
 		return role != RoleAgent
 	case NewTerm, Tick, Checkpoint, UseToken: // only the leader
 		return false

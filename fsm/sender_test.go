@@ -53,6 +53,7 @@ func arbitraryCommand(rnd *rand.Rand) Command {
 		Command(SetSetting{Key: key, Value: "1"}),
 		Command(LockUser{UserLock{User: "ann"}}),
 		Command(UnlockUser{"bob"}),
+		Command(put("ann", id, CredentialRemoved)),
 		Command(PutToken{Token: Token{ID: "stolen", ExpiresUnix: 1}}),
 		Command(PutBackend{Backend{Name: "elsewhere"}}),
 		Command(RecordAudit{AuditRecord{At: rnd.Int64(), Node: id}}))
@@ -131,7 +132,7 @@ func TestCommandsThatAnAgentCannotSend(t *testing.T) {
 	r := joinMembers(newRig(t))
 	huge := strings.Repeat("x", maxRow/2)
 	for i, c := range []Command{
-		LockUser{UserLock{User: "bob"}}, UnlockUser{"bob"}, GrantBackend("a1", srvB), UseBackendPassword{Name: srvB},
+		put("bob", "a", CredentialRemoved), LockUser{UserLock{User: "bob"}}, UnlockUser{"bob"}, GrantBackend("a1", srvB), UseBackendPassword{Name: srvB},
 		SetSetting{Key: SettingIncomplete, Value: IncompleteRestoring},
 		SetSetting{Key: SettingBackend + string(srvB), Value: "1"},
 		SetSetting{Key: SettingBackend + string(srvA), Value: "no time"},

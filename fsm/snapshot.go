@@ -65,7 +65,8 @@ const (
 	sectionLocks
 	sectionReuses      // from Version6 on
 	sectionProtections // from Version7 on
-	lastSection        = sectionProtections
+	sectionCredentials // from Version8 on
+	lastSection        = sectionCredentials
 )
 
 const sectionOptional = 1
@@ -73,6 +74,8 @@ const sectionOptional = 1
 // since returns the cluster version from which the trailer counts a section's rows.
 func (t section) since() uint32 {
 	switch {
+	case t >= sectionCredentials:
+		return Version8
 	case t >= sectionProtections:
 		return Version7
 	case t >= sectionReuses:
@@ -178,6 +181,7 @@ func (s *Snapshot) writeSections(b *blockWriter) {
 	writeRows(b, sectionLocks, v.locks, appendUserLock)
 	writeRows(b, sectionReuses, v.reuses, appendReuse)
 	writeRows(b, sectionProtections, v.protections, appendProtection)
+	writeRows(b, sectionCredentials, v.credentials, appendCredential)
 	s.writeProposers(b)
 	rows := b.rows // of the sections before the trailer
 	b.begin(sectionTrailer)

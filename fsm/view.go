@@ -43,6 +43,10 @@ type View struct {
 	reuseStates  *index
 	protections  rowReader[mbox.Server, *Protection]
 	sessionHolds *index
+
+	credentials    rowReader[string, *Credential]
+	subjects       *index
+	lastRevocation uint64
 }
 
 var _ mbox.View = (*View)(nil)

@@ -12,7 +12,7 @@ const saveShare = 10
 // saveCheckEvery is how soon a change of the users' locks is saved. An old map only delays mail, but old locks admit users.
 const saveCheckEvery = time.Second
 
-// Saver writes the map to disk whenever it has changed, at most once per interval unless locks have changed. A node that
+// Saver writes the map to disk whenever it has changed, at most once per interval unless locks or revocations have changed. A node that
 // restarts while no leader is reachable serves its last snapshot, and raft takes snapshots by the number of entries,
 // however long those take to come.
 type Saver struct {
@@ -28,6 +28,7 @@ func (s Saver) Run(ctx context.Context) {
 	var took time.Duration
 	var urgent bool // locks have changed since the last snapshot
 	last, seenAt, seen := time.Now(), s.Replica.changedAt(), slices.Collect(s.Replica.View().UserLocks)
+	seenRevocation := s.Replica.View().LastRevocation()
 	for {
 		select {
 		case <-time.After(max(min(s.Interval(), saveCheckEvery), saveShare*took)):
@@ -36,8 +37,9 @@ func (s Saver) Run(ctx context.Context) {
 		}
 		begun := time.Now()
 		if at := s.Replica.changedAt(); at != seenAt {
-			locks := slices.Collect(s.Replica.View().UserLocks)
-			urgent, seenAt, seen = urgent || !slices.Equal(locks, seen), at, locks
+			locks, revocation := slices.Collect(s.Replica.View().UserLocks), s.Replica.View().LastRevocation()
+			urgent = urgent || !slices.Equal(locks, seen) || revocation != seenRevocation
+			seenAt, seen, seenRevocation = at, locks, revocation
 		}
 		if (urgent || begun.Sub(last) >= s.Interval()) && s.Allowed() {
 			s.saveIfChanged(ctx)
