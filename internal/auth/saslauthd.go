@@ -22,13 +22,26 @@ import (
 type Saslauthd struct {
 	Path  string // of the socket; "" means /run/saslauthd/mux
 	Realm string // for names without one
+	// Virtual says that a name's domain selects the mailbox, so saslauthd must compare it.
+	Virtual bool
 
-	once sync.Once
-	turn chan struct{} // to connect
+	once    sync.Once
+	turn    chan struct{} // to connect
+	checked checkedNames
 }
 
 // Verify implements Source.
 func (s *Saslauthd) Verify(ctx context.Context, user, password string, c Conn) (Account, error) {
+	if err := s.ask(ctx, user, password, c); err != nil {
+		return Account{}, err
+	}
+	if err := s.checkDomain(ctx, user, password, c); err != nil {
+		return Account{}, err
+	}
+	return Account{Name: user}, nil
+}
+
+func (s *Saslauthd) ask(ctx context.Context, user, password string, c Conn) error {
 	// Cyrus: libsasl splits at the last "@".
 	login, realm := user, s.Realm
 	if i := strings.LastIndexByte(user, '@'); i >= 0 {
@@ -41,7 +54,7 @@ func (s *Saslauthd) Verify(ctx context.Context, user, password string, c Conn) (
 	var request []byte
 	for _, field := range []string{login, password, saslService(c.Protocol), realm} {
 		if len(field) > 1<<16-1 {
-			return Account{}, ErrRejected
+			return ErrRejected
 		}
 		request = binary.BigEndian.AppendUint16(request, uint16(len(field)))
 		request = append(request, field...)
@@ -49,13 +62,13 @@ func (s *Saslauthd) Verify(ctx context.Context, user, password string, c Conn) (
 	answer, err := s.exchange(ctx, path, request)
 	switch {
 	case err != nil:
-		return Account{}, fmt.Errorf("querying saslauthd: %w: %w", ErrUnavailable, err)
+		return fmt.Errorf("querying saslauthd: %w: %w", ErrUnavailable, err)
 	case strings.HasPrefix(answer, "OK"):
-		return Account{Name: user}, nil
+		return nil
 	case strings.HasPrefix(answer, "NO"):
-		return Account{}, ErrRejected
+		return ErrRejected
 	}
-	return Account{}, fmt.Errorf("querying saslauthd: %w: response %.20q", ErrUnavailable, answer)
+	return fmt.Errorf("querying saslauthd: %w: response %.20q", ErrUnavailable, answer)
 }
 
 func (s *Saslauthd) exchange(ctx context.Context, path string, request []byte) (string, error) {

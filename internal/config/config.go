@@ -130,7 +130,7 @@ type Users struct {
 	GroupsFile     string   `toml:"groups_file" doc:"Additional groups for ACLs (group:NAME), in the format of /etc/group. Reloaded when it changes. Cyrus: auth_mech: unix."`
 	PasswdFile     string   `toml:"passwd_file" doc:"Adds each user's primary group to those of groups_file. In the form of /etc/passwd; only the name and the group number are read. Default: /etc/passwd if groups_file is /etc/group."`
 	Admins         []string `toml:"admins" doc:"Administrators, who see all mailboxes and may act as any user. Write group:NAME for a group."`
-	AdminScope     string   `toml:"admin_scope" doc:"For whom an administrator whose name has a virtual domain may log in: all (any user, as in Cyrus) or domain (users of that domain only)."`
+	AdminScope     string   `toml:"admin_scope" doc:"For whom an administrator whose name has a virtual domain may log in: domain (users of that domain only) or all (any user, including global administrators, as in Cyrus)."`
 	Proxies        []string `toml:"proxies" doc:"Users, or group:NAME, who may act as any user except an administrator, such as a webmail application."`
 	Separator      string   `toml:"master_separator" doc:"If \"*\", an administrator or proxy can log in for a user as USER*ADMIN, with their own password. Empty: disabled. Dovecot: auth_master_user_separator."`
 	Certificate    []string `toml:"certificate_name" doc:"Fields of a client certificate that name its user: email, upn, uid, cn. The first one present is used."`
@@ -405,7 +405,7 @@ func Default(role string) *Config {
 		Backup:  Backup{Every: seconds(3600), Keep: 48},
 		Log:     Log{Level: "info", Format: "text"},
 		TLS:     TLS{MinVersion: "1.2"},
-		Users:   Users{AdminScope: "all", Kerberos: Kerberos{Name: "%n"}, Certificate: []string{"email", "cn"}, RememberOutage: seconds(3600), Pause: seconds(3), Failures: 20, FailureEvery: seconds(30)},
+		Users:   Users{AdminScope: "domain", Kerberos: Kerberos{Name: "%n"}, Certificate: []string{"email", "cn"}, RememberOutage: seconds(3600), Pause: seconds(3), Failures: 20, FailureEvery: seconds(30)},
 		Namespace: Namespace{UnixHierarchy: true, Alt: true, UserPrefix: "Other Users", SharedPrefix: "Shared Folders", AltPrefix: "Alt Folders", DeletedPrefix: "DELETED",
 			LowerUsers: true, CalendarPrefix: "#calendars", AddressbookPrefix: "#addressbooks", DrivePrefix: "#drive", NotificationsPrefix: "#notifications",
 			JMAPUpload: "#jmap", JMAPSubmission: "#jmapsubmission", JMAPPush: "#jmappushsubscription", JMAPNotification: "#jmapnotification", SieveFolder: "#sieve"},

@@ -76,7 +76,7 @@ func (d *daemon) openSource(name string) (auth.Source, error) {
 	case "file":
 		return d.users.file, nil
 	case "saslauthd":
-		return d.remember(name, &auth.Saslauthd{Path: c.Saslauthd}, 0, 0), nil
+		return d.remember(name, &auth.Saslauthd{Path: c.Saslauthd, Virtual: d.cfg.Namespace.VirtDomains}, 0, 0), nil
 	case "passthrough":
 		return d.remember(name, &imap.PassThrough{Directory: d.clientDirectory(), Backends: d.backends, Namespace: namespace(&d.cfg.Namespace)}, 0, 5*time.Second), nil
 	case "ldap":

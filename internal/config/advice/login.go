@@ -41,8 +41,8 @@ func loginNotes(c *config.Config, canonical func(string) (string, error), accoun
 	if domainAdmins := slices.DeleteFunc(slices.Clone(admins), func(name string) bool {
 		id, err := canonical(name)
 		return err != nil || !strings.Contains(id, "@")
-	}); len(domainAdmins) > 0 && c.Namespace.VirtDomains && u.AdminScope == "all" {
-		note("admin_scope", `these administrators can log in for users of every domain: %s; set it to "domain" to limit them to their own`, some(domainAdmins))
+	}); len(domainAdmins) > 0 && c.Namespace.VirtDomains && u.AdminScope == "domain" {
+		note("admin_scope", `these administrators can log in only for users of their own domain: %s; "all" admits them for every user`, some(domainAdmins))
 	}
 	for _, name := range slices.Sorted(maps.Keys(u.SQL)) {
 		for _, text := range sql.Notes(u.SQL[name].Query) {
@@ -83,7 +83,7 @@ func loginNotes(c *config.Config, canonical func(string) (string, error), accoun
 		}
 	}
 	if u.Saslauthd != "" && c.Namespace.VirtDomains {
-		note("saslauthd", "PAM and shadow ignore the domain unless saslauthd runs with -r: without it, a user can type any domain and gets a namesake's mailbox")
+		note("saslauthd", "with PAM or shadow, only users of namespace.defaultdomain can log in unless saslauthd runs with -r")
 	}
 	if remote && len(u.Sources()) > 1 && !u.SharedNames {
 		note("order", "a user cannot log in by an address that maps to a name in an earlier source: set allow_shared_names if such accounts are one person")

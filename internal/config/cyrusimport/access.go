@@ -60,7 +60,7 @@ func (t *translation) privileges(scope []Service) {
 	c.Users.Admins = words(t.pick(scope, common, "", "admins").Value)
 	c.Users.Proxies = words(t.pick(scope, common, "", "proxyservers").Value)
 	if c.Namespace.VirtDomains && slices.ContainsFunc(c.Users.Admins, func(name string) bool { return strings.Contains(name, "@") }) {
-		t.note("users.admin_scope: as in Cyrus, the administrator of one domain can log in for users of any domain; \"domain\" prevents that")
+		t.note("users.admin_scope: unlike in Cyrus, the administrator of one domain can log in only for its users; \"all\" lifts that limit")
 	}
 	lmtp := t.of("lmtp")
 	if logins := where(lmtp, Service.authenticates); len(logins) > 0 {
