@@ -29,6 +29,7 @@ type tables struct {
 	counts  map[mbox.Location]int
 	grants  map[grantee]*grant
 	granted map[mbox.Name][]string // the reverse, to take grants back
+	groups  bool                   // an ACL has named a group since the last rebuild
 }
 
 func newFollower(dir Directory, ns mbox.Namespace, warm *warmPool) *follower {

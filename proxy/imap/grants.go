@@ -32,6 +32,7 @@ func (t *tables) domainOf(name mbox.Name) string {
 func (t *tables) grant(e mbox.Entry) {
 	owner, owned := t.ns.Owner(e.Name)
 	e.ACL.Entries(func(id, rights string) bool {
+		t.groups = t.groups || strings.HasPrefix(strings.TrimPrefix(id, "-"), "group:")
 		if strings.HasPrefix(id, "-") || owned && id == string(owner) || !strings.Contains(rights, "l") {
 			return true
 		}
@@ -62,6 +63,12 @@ func (t *tables) revoke(name mbox.Name) {
 		}
 	}
 	delete(t.granted, name)
+}
+
+func (f *follower) usesGroups() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.groups
 }
 
 // grants is a snapshot of the mailboxes that some ACL entry lets a user look up. A negative entry may still deny it.

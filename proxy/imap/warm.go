@@ -24,6 +24,9 @@ const (
 	// the most. Cyrus: groups are read at the login only, and alerts are told at the login or once in a process.
 	warmLives = 15
 	warmMost  = 5 * time.Minute
+	// warmUnknownGroups replaces warmMost where only the backend knows the user's groups: a login after that time gets the
+	// present ones (Cyrus: auth_unix.c, mynewstate).
+	warmUnknownGroups = 10 * time.Second
 )
 
 // lastingVerbs change a connection in a way that no later session may inherit.
@@ -93,11 +96,11 @@ func (w *warmPool) off() bool {
 }
 
 // reserve gives a place to a connection that was logged in at a time; nil if there is none. Who gets one must fill it.
-func (w *warmPool) reserve(c claim, login time.Time) *place {
+func (w *warmPool) reserve(c claim, login time.Time, maxAge time.Duration) *place {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	now := time.Now()
-	end := login.Add(min(warmLives*w.keep, warmMost))
+	end := login.Add(min(warmLives*w.keep, maxAge))
 	why := ""
 	switch {
 	case w.closed || w.keep == 0:

@@ -86,7 +86,7 @@ func (w *warmth) signOn() *backendConn {
 // put keeps a connection whose login was some time ago, and reports whether there was a place for it.
 func (w *warmth) put(c claim, ago time.Duration) bool {
 	w.t.Helper()
-	p := w.reserve(c, time.Now().Add(-ago))
+	p := w.reserve(c, time.Now().Add(-ago), warmMost)
 	if p != nil {
 		w.fill(p, w.signOn())
 	}
@@ -237,7 +237,7 @@ func TestWarmPool(t *testing.T) {
 			w.left(counts{}, counts{"moved": 1})
 		},
 		"who comes while it is tidied waits for it": func(w *warmth) {
-			p := w.reserve(anna, time.Now())
+			p := w.reserve(anna, time.Now(), warmMost)
 			got := make(chan *backendConn)
 			go func() { got <- w.take(anna) }()
 			synctest.Wait()
@@ -250,7 +250,7 @@ func TestWarmPool(t *testing.T) {
 			w.left(counts{}, counts{})
 		},
 		"who comes while it is tidied in vain": func(w *warmth) {
-			p := w.reserve(anna, time.Now())
+			p := w.reserve(anna, time.Now(), warmMost)
 			got := make(chan *backendConn)
 			go func() { got <- w.take(anna) }()
 			synctest.Wait()
@@ -261,7 +261,7 @@ func TestWarmPool(t *testing.T) {
 			w.left(counts{}, counts{"lost": 1})
 		},
 		"a place is lost while it is tidied": func(w *warmth) {
-			p := w.reserve(anna, time.Now())
+			p := w.reserve(anna, time.Now(), warmMost)
 			w.shed("b1")
 			w.fill(p, w.signOn())
 			w.left(counts{}, counts{"crowded": 1})

@@ -53,7 +53,12 @@ func (s *session) reserve(c *conn) *place {
 		s.srv.metrics.cooled.WithLabelValues("full").Inc()
 		return nil
 	}
-	return s.srv.warm.reserve(claim{s.view.Inbox(), c.server, c.groups, c.shows}, c.login)
+
+	maxAge := warmMost
+	if c.groups == "" && s.srv.follow.usesGroups() {
+		maxAge = warmUnknownGroups
+	}
+	return s.srv.warm.reserve(claim{s.view.Inbox(), c.server, c.groups, c.shows}, c.login, maxAge)
 }
 
 // claim returns what the session needs of a warm connection to a server.

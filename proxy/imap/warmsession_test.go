@@ -237,6 +237,24 @@ func TestWarmConnectionsAreForThatUserOnly(t *testing.T) {
 	})
 }
 
+// Cyrus reads a user's groups at the login, so a cached connection would keep the rights of a group that the user has left.
+func TestWarmConnectionsKeepNoUnknownGroups(t *testing.T) {
+	for acl, reused := range map[mbox.ACL]int{"carol\tlrs\t": 2, "group:staff\trs\t": 1, "anyone\tlrs\t-group:guests\tr\t": 1} {
+		warmRig(t, rigOptions{}, func(t *testing.T, r *rig, reg *prometheus.Registry) {
+			r.stubs["b2"].add("minutes", acl)
+			for range 3 {
+				synctest.Wait()
+				r.call("bob", "SELECT INBOX")
+				time.Sleep(6 * time.Second)
+			}
+
+			if n := gathered(t, reg, "warm_reused_total")["b2"]; n != reused {
+				t.Errorf("%q: %v of the logins after 6 and 12 seconds have reused the connection, want %v", acl, n, reused)
+			}
+		})
+	}
+}
+
 // A backend that has no room for a new user gets it from those who may come back.
 func TestWarmConnectionsMakeRoom(t *testing.T) {
 	warmRig(t, rigOptions{}, func(t *testing.T, r *rig, reg *prometheus.Registry) {
