@@ -72,7 +72,7 @@ const (
 type Verification uint8
 
 const (
-	VerifyCA   Verification = iota // signed by RootCAs; the name matters only if the system trusts that CA
+	VerifyCA   Verification = iota // itself in RootCAs, or signed by them for Settings.TLSName, the host or the servername
 	VerifyName                     // signed by RootCAs, for Settings.TLSName or the host
 	VerifyPin                      // the key's SHA-256 is one of Settings.Pins
 	VerifyNone                     // any

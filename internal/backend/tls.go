@@ -76,7 +76,7 @@ func (set Settings) Verifies() bool { return set.Verify != VerifyNone || len(set
 // peer says which certificates are accepted, if the settings verify any.
 func (set Settings) peer(server mbox.Server) (tlsconf.Peer, error) {
 	p := tlsconf.Peer{Name: cmp.Or(set.TLSName, set.For(server).Host), CAs: set.RootCAs, AnyName: set.Verify != VerifyName}
-	if p.AnyName && set.TLSName == "" { // the host is often an address, which public certificates rarely have
+	if p.AnyName && set.TLSName == "" { // the host is often an address, which certificates rarely have
 		p.Alias = Settings{}.For(server).Host
 	}
 

@@ -13,7 +13,7 @@ import (
 	"murder/internal/tlsconf/certtest"
 )
 
-func TestSystemCAsNeedTheName(t *testing.T) {
+func TestCAsNeedTheName(t *testing.T) {
 	if os.Getenv("MURDER_TEST_OWN_PROCESS") == "" { // a process loads the system's CAs only once
 		t.Setenv("MURDER_TEST_OWN_PROCESS", "1")
 		if out, err := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$").CombinedOutput(); err != nil {
@@ -52,14 +52,16 @@ func TestSystemCAsNeedTheName(t *testing.T) {
 		"no pool":                      {unrelated, Settings{RootCAs: func() *x509.CertPool { return nil }}, false},
 		"public ca_file":               {unrelated, Settings{RootCAs: file(public)}, false},
 		"public ca_file, named":        {named, Settings{RootCAs: file(public)}, true},
-		"private ca_file":              {internal, Settings{RootCAs: file(private)}, true},
+		"private ca_file":              {internal, Settings{RootCAs: file(private)}, false},
+		"private ca_file, named":       {issue(private, "be1.test"), Settings{RootCAs: file(private)}, true},
 		"itself in ca_file":            {unrelated, Settings{RootCAs: file(unrelated)}, true},
 		"registered":                   {unrelated, Settings{Trusted: der(unrelated), Verify: VerifyName}, true},
 		"registered, not the system's": {named, Settings{Trusted: der(own)}, false},
 		"registered, not ca_file":      {internal, Settings{Trusted: der(own), RootCAs: file(private)}, false},
 		"registered, not pins":         {named, Settings{Trusted: der(own), Verify: VerifyPin, Pins: pins}, false},
 		"registered, not any":          {named, Settings{Trusted: der(own), Verify: VerifyNone}, false},
-		"registered private CA":        {internal, Settings{Trusted: der(private)}, true},
+		"registered private CA":        {internal, Settings{Trusted: der(private)}, false},
+		"registered private CA, named": {internal, Settings{Trusted: der(private), TLSName: "unrelated.test"}, true},
 		"registered public CA":         {bare, Settings{Trusted: der(middle)}, false},
 		"registered public CA, named":  {named, Settings{Trusted: der(middle)}, true},
 	} {

@@ -13,7 +13,7 @@ import (
 	"murder/internal/tlsconf"
 )
 
-// Upgrade tests whether a service's certificate relies on what only releases up to 0.5.0 accepted: a public CA without
+// Upgrade tests whether a service's certificate relies on what only earlier releases accepted: a CA without
 // the name, or other trust in addition to a registered certificate. That is a Problem, and the detail has the fix. It
 // sends no password. word is the backend's name, quoted for a shell.
 func (t Target) Upgrade(ctx context.Context, svc backend.Service, word string) Result {
@@ -54,7 +54,7 @@ func (t Target) judgeUpgrade(chain []*x509.Certificate, word string) Result {
 	case err == nil:
 		return result("tls", OK, "its certificate is accepted")
 	case nameIsNew(err):
-		return withLines(Problem, "would be refused: the system's CAs count only with the name: %q.\n  To fix it: %s",
+		return withLines(Problem, "would be refused: a CA counts only with the backend's name: %q.\n  To fix it: %s",
 			err, t.nameFix(leaf))
 	case fallbackWorked:
 		return withLines(Problem, "would be refused: its certificate is not a registered one.\n"+

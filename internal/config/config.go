@@ -195,7 +195,7 @@ type Backend struct {
 	CSync          int      `toml:"csync" doc:"Port of Cyrus's sync_server, which coordinators connect to on a replica. Default: 2005."`
 	Bind           string   `toml:"bind" doc:"Local address to connect from."`
 	TLS            string   `toml:"tls" doc:"starttls, implicit or none. Cyrus 3.8.6, 3.10.2, 3.12.1 and later offer STARTTLS only with allowstarttls: yes in imapd.conf."`
-	Verify         string   `toml:"verify" doc:"How the backend's certificate is verified: ca, name, pin or none. With ca, the name is checked only if the system trusts the CA. See [backend certificates](certificates.md#which-backend-certificates-are-accepted)."`
+	Verify         string   `toml:"verify" doc:"How the backend's certificate is verified: ca, name, pin or none. With ca, a certificate that a CA has issued must have the backend's name. See [backend certificates](certificates.md#which-backend-certificates-are-accepted)."`
 	CAFile         string   `toml:"ca_file" doc:"CA certificates for verify = ca or name. Default: the system's."`
 	TLSName        string   `toml:"tls_name" doc:"Name expected in the certificate. Default: the host; with verify = ca also the servername."`
 	Pins           []string `toml:"pins" doc:"SHA-256 of public keys (SPKI) in hexadecimal, for verify = pin."`

@@ -13,15 +13,15 @@ import (
 
 var errNoName = errors.New("the address has no host name to compare with the certificate")
 
-// Peer says which certificates a TLS client accepts from a server. No combination of its fields accepts a certificate
-// from the system's CAs without a name, because anyone can get one of those.
+// Peer says which certificates a TLS client accepts from a server. No combination of its fields accepts what a CA has
+// issued without a name: other hosts can get a certificate from the same CA, also from a private one.
 type Peer struct {
 	Name  string // expected in the certificate, and sent as SNI
 	Alias string // another name that is accepted, or ""
 
 	// CAs returns the trusted CAs. If it is nil or returns nil, they are the system's.
 	CAs func() *x509.CertPool
-	// AnyName accepts any name from those CAs that the system does not trust too.
+	// AnyName accepts any name in a certificate that is itself among the CAs.
 	AnyName bool
 
 	// Pins replace CAs, names and dates. See Pin.
@@ -78,7 +78,8 @@ func (p Peer) Verify(sent []*x509.Certificate) (Expiry, error) {
 		return Expiry{}, err
 	}
 
-	if err := p.checkName(leaf); err != nil && (roots == nil || p.needsName(sent, chains)) {
+	chosen := roots != nil && len(chains[0]) == 1 && (p.AnyName || len(p.Registered) > 0) // the operator has named this very certificate
+	if err := p.checkName(leaf); err != nil && !chosen {
 		return Expiry{}, err
 	}
 	return ofChains(chains, 0), nil
@@ -102,20 +103,6 @@ func (p Peer) checkName(leaf *x509.Certificate) error {
 		return nil
 	}
 	return leaf.VerifyHostname(p.Name)
-}
-
-// needsName reports whether chains to roots that an operator has chosen prove nothing without the name.
-func (p Peer) needsName(sent []*x509.Certificate, chains [][]*x509.Certificate) bool {
-	if len(chains[0]) == 1 { // the operator has chosen this very certificate
-		return !p.AnyName && len(p.Registered) == 0
-	}
-	if !p.AnyName {
-		return true
-	}
-
-	// The roots may be a copy of the system's bundle, or a public intermediate CA that the server has left out.
-	_, err := chainsTo(nil, slices.Concat(sent, slices.Concat(chains...)))
-	return err == nil
 }
 
 func (p Peer) checkPin(leaf *x509.Certificate) error {

@@ -25,7 +25,7 @@ func startReplicationSite(b *testing.B) *replicationSite {
 	net, err := loopback.Claim()
 	s.check(err)
 	b.Cleanup(func() { net.Release() })
-	papers := cyrus.Issue(b, "be2.rig.test", "nobody")
+	papers := cyrus.Issue(b, "*.rig.test", "nobody")
 	o := cyrus.Options{Net: net, Users: []string{}}
 	args, err := cyrus.ClusterArgs(o)
 	s.check(err)

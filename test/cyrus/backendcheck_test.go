@@ -23,7 +23,7 @@ import (
 // newDocumented starts a Murder whose backends have the imapd.conf lines and the deny entry of docs/reference/backend-manual-setup.md.
 func newDocumented(t *testing.T, backends int, flags ...string) *murder {
 	t.Helper()
-	p := Issue(t, "backend.rig.test", "nobody")
+	p := Issue(t, "*.rig.test", "nobody")
 	flags = append(flags, "--set", "backends.default.tls=starttls", "--set", "backends.default.verify=ca",
 		"--set", "backends.default.ca_file="+p.File("ca.pem"))
 	for i := 1; i <= 3; i++ {

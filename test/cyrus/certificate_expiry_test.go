@@ -29,6 +29,7 @@ func TestBackendCertificateExpires(t *testing.T) {
 	defaults(&o)
 	s := &site{murder: &murder{}, t: t}
 	s.startCluster(t, &o, []string{"--set", "backends.default.tls=starttls", "--set", "backends.default.verify=ca",
+		"--set", `backends.servers."be1.rig.test".tls_name=127.0.0.1`, // the one name that both certificates have
 		"--set", "backends.default.ca_file=" + certtest.Write(t, files.File("root"), root)})
 	s.Rig, err = New(o)
 	s.must(err)

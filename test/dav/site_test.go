@@ -52,7 +52,7 @@ func newSite(t *testing.T) *site {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.Release() })
-	certs := cyrus.Issue(t, "backend.rig.test", "unused")
+	certs := cyrus.Issue(t, "*.rig.test", "unused")
 	o := cyrus.Options{Net: n, HTTP: true, LeastRights: true, Users: append(append([]string{"nobox"}, homes["be1"]...), homes["be2"]...), Conf: map[string][]string{"": {
 		"tls_server_cert: " + certs.File("server.pem"), "tls_server_key: " + certs.File("server.key"), "calendar_user_address_set: rig.test",
 	}}}

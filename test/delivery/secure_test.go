@@ -23,7 +23,7 @@ import (
 func TestCertificates(t *testing.T) {
 	t.Parallel()
 	cyrus.Require(t)
-	p := cyrus.Issue(t, "frontend.example.org", "murder", "mta", "alice")
+	p := cyrus.Issue(t, "*.rig.test", "murder", "mta", "alice")
 	var papers []string
 	for _, id := range []string{"f1", "f2"} {
 		papers = append(papers, "--set", id+"/tls.cert_file="+p.File("server.pem"), "--set", id+"/tls.key_file="+p.File("server.key"),
@@ -48,7 +48,7 @@ func TestCertificates(t *testing.T) {
 		}
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM(ca)
-		c := &tls.Config{RootCAs: roots, ServerName: "frontend.example.org"}
+		c := &tls.Config{RootCAs: roots, ServerName: "frontend.rig.test"}
 		if name != "" {
 			cert, err := tls.LoadX509KeyPair(p.File(name+".pem"), p.File(name+".key"))
 			if err != nil {

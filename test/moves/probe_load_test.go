@@ -43,7 +43,7 @@ func TestIdlePairLoad(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			papers := cyrus.Issue(t, "backend.rig.test", "nobody")
+			papers := cyrus.Issue(t, "*.rig.test", "nobody")
 			s := startRelaySite(t,
 				harness.Options{Coordinators: 3, Frontends: c.frontends, Args: []string{"--set", "backends.default.tls=starttls",
 					"--set", "backends.default.verify=ca", "--set", "backends.default.ca_file=" + papers.File("ca.pem"),

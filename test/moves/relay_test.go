@@ -85,7 +85,7 @@ func TestRelay(t *testing.T) {
 	if !cyrus.AtLeast(t, 3, 4) {
 		t.Skip("sync_rightnow_channel needs Cyrus 3.4")
 	}
-	papers := cyrus.Issue(t, "be2.rig.test", "nobody")
+	papers := cyrus.Issue(t, "*.rig.test", "nobody")
 	var args []string
 	for _, set := range []string{"tls.cert_file=" + papers.File("server.pem"), "tls.key_file=" + papers.File("server.key"), "replication.allow_plaintext=false",
 		"backends.default.tls=starttls", "backends.default.verify=ca", "backends.default.ca_file=" + papers.File("ca.pem")} {

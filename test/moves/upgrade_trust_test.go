@@ -47,11 +47,19 @@ func TestUpgradeWithPublicCertificates(t *testing.T) {
 	s.upgradeUnderLoad(t)
 }
 
-// Before any restart, the check on each node names the backends, and the lines that it prints keep them in service.
 func TestUpgradeWithPublicCertificatesForAnotherName(t *testing.T) {
 	t.Parallel()
-	s := startTrustSite(t, trustSetup{known: inRegistry, public: true, certificateFor: "mail.example.test"})
+	startTrustSite(t, trustSetup{known: inRegistry, public: true, certificateFor: "mail.example.test"}).upgradeWithAnotherName(t)
+}
 
+// Release 0.6.0 still accepts any name from a private CA.
+func TestUpgradeWithPrivateCertificatesForAnotherName(t *testing.T) {
+	t.Parallel()
+	startTrustSite(t, trustSetup{known: inRegistry, private: true, certificateFor: "mail.example.test"}).upgradeWithAnotherName(t)
+}
+
+// Before any restart, the check on each node names the backends, and the lines that it prints keep them in service.
+func (s *trustSite) upgradeWithAnotherName(t *testing.T) {
 	for _, id := range s.Nodes() {
 		out, err := s.checkConfig(t, id)
 		if err == nil {
@@ -81,7 +89,7 @@ var indentedLine = regexp.MustCompile(`(?m)^    .*\n`)
 type backendSource int
 
 const (
-	inRegistry backendSource = iota // with their certificates, unless those are public
+	inRegistry backendSource = iota // with their certificates, unless their issuer is trusted
 	inFiles
 	inMapOnly
 )
@@ -89,6 +97,7 @@ const (
 type trustSetup struct {
 	known          backendSource
 	public         bool // the issuer is one of the system's CAs
+	private        bool // it is in ca_file, and the site runs 0.6.0
 	certificateFor string
 }
 
@@ -121,7 +130,11 @@ func startTrustSite(t *testing.T, setup trustSetup) *trustSite {
 		"": {"tls_server_cert: " + papers.File("server.pem"), "tls_server_key: " + papers.File("server.key")}}}
 	o.NamedByAddress = setup.known == inMapOnly
 
-	c := harness.Start(t, harness.Options{Bin: harness.Releases[4].Programs(t), Net: net, Frontends: 2, Env: s.env,
+	from := harness.Releases[4]
+	if setup.private {
+		from = harness.Releases[5]
+	}
+	c := harness.Start(t, harness.Options{Bin: from.Programs(t), Net: net, Frontends: 2, Env: s.env,
 		Args: setup.clusterArgs(t, o, papers)})
 	s.relaySite = &relaySite{pairSite: &pairSite{Cluster: c, at: "c1"}}
 	o.Mupdate = c.Addr("c1", "mupdate")
@@ -132,7 +145,7 @@ func startTrustSite(t *testing.T, setup trustSetup) *trustSite {
 		if setup.known == inRegistry {
 			s.ctl(t, "backend", "add", n.Server, "--host", n.Host)
 		}
-		if setup.known == inRegistry && !setup.public {
+		if setup.known == inRegistry && !setup.public && !setup.private {
 			s.ctl(t, "backend", "set", n.Server, "--certificate", papers.File("server.pem"), "--yes")
 		}
 		s.startUser(t, o.Users[i], n, fmt.Sprint("f", i+1))
@@ -150,8 +163,11 @@ func (setup trustSetup) clusterArgs(t *testing.T, o cyrus.Options, papers cyrus.
 
 	settings := []string{"backends.default.tls=starttls", "backends.default.verify=ca",
 		fmt.Sprint("backends.default.lmtp=", cyrus.LMTPPort)}
-	if setup.known != inRegistry && !setup.public {
+	if setup.known == inMapOnly || setup.private {
 		settings = append(settings, "backends.default.ca_file="+papers.File("ca.pem"))
+	}
+	if setup.known == inMapOnly {
+		settings = append(settings, "backends.default.tls_name="+setup.certificateFor)
 	}
 	for _, id := range []string{"c1", "c2", "c3"} {
 		settings = append(settings, id+"/move.authname=cyrus", id+"/move.password=labpass")

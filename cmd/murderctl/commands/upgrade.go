@@ -97,7 +97,7 @@ func (u *upgrade) show(ctx context.Context) error {
 	case len(p.Waves) == 0:
 		t.Foot = fmt.Sprintf("every node runs version %s; %s", u.to, u.next(s))
 	default:
-		if s.Version < fsm.Version7 {
+		if s.Version < fsm.Version8 {
 			t.Foot += "\n" + certificateReminder
 		}
 		if err := u.mayGoDown(ctx, p.Waves[0]); err != nil {
