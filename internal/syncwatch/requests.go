@@ -1,9 +1,14 @@
 package syncwatch
 
-import "murder/internal/hostcall"
+import (
+	"log/slog"
+
+	"murder/internal/hostcall"
+)
 
 // handlers lists all that the agent can request. The agent is less trusted than Cyrus's user: no request names a path or a program.
-func (c cyrus) handlers() hostcall.Handlers {
+func (c cyrus) handlers(log *slog.Logger) hostcall.Handlers {
 	h := hostcall.Handlers{}
+	c.handleServerData(h, log)
 	return h
 }

@@ -51,5 +51,5 @@ func Serve(ctx context.Context, pid int, socket, agent string, log *slog.Logger)
 	if err != nil {
 		return fmt.Errorf("creating the socket for the agent: %w", err)
 	}
-	return cyrus(pid).handlers().Serve(ctx, ln, log)
+	return cyrus(pid).handlers(log).Serve(ctx, ln, log)
 }

@@ -82,7 +82,7 @@ var doors = map[string]int{
 
 	"cluster/backends/nearquota":   3,
 	"cluster/backends/pairhistory": 4,
-	"cluster/backends/pairoptions": 3,
+	"cluster/backends/pairoptions": 5,
 	"cluster/backends/replication": 42,
 }
 

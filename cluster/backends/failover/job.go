@@ -133,8 +133,7 @@ func describeFailover(v *fsm.View, h lineage.History, r Report, aligned alignmen
 		line("Mail that was not replicated stays on %s until murderctl backend return recovers it.", r.Backend)
 		line("If users cannot do without that mail, repair %s instead.", r.Backend)
 	}
-	line("Cyrus does not replicate cyr_deny entries or global Sieve scripts. If you use calalarmd, start it on %s afterwards, and disable it on %s.",
-		r.Replica, r.Backend)
+	line("If you use calalarmd, start it on %s afterwards, and disable it on %s.", r.Replica, r.Backend)
 	line("If your MTA delivers directly to backends, requeue its mail for %s before that starts again, or no user will see it.", r.Backend)
 	if !aligned.point.Relayed {
 		line("If %s replicates directly, without the relay, keep it off afterwards: it would overwrite %s.", r.Backend, r.Replica)

@@ -77,19 +77,20 @@ func routeCaveats(source, target *cyrusadmin.Client) caveats {
 	return caveatGainsConversations
 }
 
-// scriptCaveats reads the user's active script, and those that it includes.
-func scriptCaveats(ctx context.Context, source *cyrusadmin.Client, session *cyrusadmin.UserSession, inbox mbox.Name) (c caveats, err error) {
+// scriptCaveats reads the user's active script, and those that it includes. It also returns the names of the global ones.
+func scriptCaveats(ctx context.Context, source *cyrusadmin.Client, session *cyrusadmin.UserSession, inbox mbox.Name) (c caveats, globals []string, err error) {
 	meta, err := source.Meta(ctx, inbox)
 	if err != nil || meta.ActiveScript == "" {
-		return 0, err
+		return 0, nil, err
 	}
 	for queue, i := []string{meta.ActiveScript}, 0; i < len(queue); i++ {
 		text, err := source.ScriptText(ctx, inbox, meta, queue[i])
 		if err != nil {
-			return 0, err
+			return 0, nil, err
 		}
 		needs := needsOf(text)
-		if needs.global {
+		globals = append(globals, needs.globals...)
+		if len(globals) > 0 {
 			c |= caveatGlobalScript
 		}
 		if slices.ContainsFunc(needs.folders, func(folder string) bool { return !session.Owns(folder) && !strings.Contains(folder, "${") }) {
@@ -101,15 +102,23 @@ func scriptCaveats(ctx context.Context, source *cyrusadmin.Client, session *cyru
 			}
 		}
 	}
-	return c, nil
+	return c, globals, nil
+}
+
+// mailboxScript returns the name of the global script that filters a shared mailbox, if any (lmtp_sieve.c, run_sieve).
+func mailboxScript(f cyrusadmin.Folder) (names []string) {
+	for _, a := range f.Annotations() {
+		if a.Entry == "/vendor/cmu/cyrus-imapd/sieve" && a.Value != "" {
+			names = append(names, a.Value)
+		}
+	}
+	return names
 }
 
 // sharedCaveats are those of a shared mailbox that leaves a backend.
 func (s *Service) sharedCaveats(f cyrusadmin.Folder, from mbox.Server) (c caveats) {
-	for _, a := range f.Annotations() {
-		if a.Entry == "/vendor/cmu/cyrus-imapd/sieve" && a.Value != "" { // Cyrus: lmtp_sieve.c, run_sieve
-			c |= caveatMailboxScript
-		}
+	if mailboxScript(f) != nil {
+		c |= caveatMailboxScript
 	}
 	v, ns := s.host.State(), s.namespace()
 	for who, rights := range f.ACL.Entries {
@@ -217,14 +226,15 @@ func (s *Service) inspectUser(ctx context.Context, source *cyrusadmin.Client, in
 		return 0, err
 	}
 	defer session.Close()
-	return scriptCaveats(ctx, source, session, inbox)
+	found, _, err := scriptCaveats(ctx, source, session, inbox)
+	return found, err
 }
 
 // carryUserState runs during the hold, when the target has the inbox's copy and the user can change nothing.
 func (w *worker) carryUserState(ctx context.Context) error {
 	if !w.Name.IsInbox() {
 		w.Caveats = w.sharedCaveats(w.snapshot.Detail[0], w.From)
-		return nil
+		return w.checkServerData(ctx, "", mailboxScript(w.snapshot.Detail[0]))
 	}
 	w.Caveats = w.Caveats&caveatQuotaUsage | routeCaveats(w.pair.Source, w.pair.Target)
 	user, _ := w.ns.Owner(w.Name)
@@ -251,11 +261,14 @@ func (w *worker) carryUserState(ctx context.Context) error {
 		return jobs.Permanent(fmt.Errorf("%s stays on %s: %w on %s; run %s there, then %s", user, w.From, err, w.To,
 			admin.CyrusCommand("cyr_deny", "-a --", admin.ShellWord(user)), retry))
 	}
-	found, err := scriptCaveats(ctx, w.pair.Source, source, w.Name)
+	found, globals, err := scriptCaveats(ctx, w.pair.Source, source, w.Name)
 	if err != nil {
 		return fmt.Errorf("%s: %w", w.From, err)
 	}
 	w.Caveats |= found
+	if err := w.checkServerData(ctx, string(user), globals); err != nil {
+		return err
+	}
 	return w.carryAnnotations(ctx, user, source, target)
 }
 

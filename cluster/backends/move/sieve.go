@@ -12,7 +12,7 @@ var sieveEscape = regexp.MustCompile(`(?s)\\(.)`)
 
 // scriptNeeds is what a Sieve script refers to outside itself.
 type scriptNeeds struct {
-	global   bool     // it includes a script of the server (RFC 6609)
+	globals  []string // the scripts of the server that it includes (RFC 6609)
 	includes []string // the user's other scripts
 	folders  []string // of fileinto
 }
@@ -29,7 +29,7 @@ func needsOf(script string) (n scriptNeeds) {
 			case command == "fileinto":
 				n.folders = append(n.folders, last)
 			case command == "include" && global:
-				n.global = true
+				n.globals = append(n.globals, last)
 			case command == "include":
 				n.includes = append(n.includes, last)
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
+	"murder/cluster/backends/pairoptions"
 	"murder/cluster/backends/relay"
 	"murder/cluster/backends/replication"
 	"murder/cluster/jobs"
@@ -136,6 +137,9 @@ func (w *worker) swap(ctx context.Context) (held time.Time, err error) {
 	}
 	if err == nil {
 		err = w.sync(ctx, syncLimit) // so that the users do not wait for what complete has logged
+	}
+	if err == nil {
+		err = pairoptions.MergeServerData(ctx, w.host, w.From, w.To)
 	}
 	if err == nil {
 		err = replication.ResetCounter(ctx, w.host, &w.admin, w.To, w.From) // To may have been restored while it was the replica
