@@ -194,7 +194,7 @@ func (k *Keys) CheckCurrent(m Member) error {
 // ServerConfig accepts any client certificate: the port verifies it after the handshake, so that a
 // refusal can be said in words where a TLS alert could not.
 func (k *Keys) ServerConfig(hello *tls.ClientHelloInfo, epoch uint64) *tls.Config {
-	protocols := []string{ProtocolRPC, ProtocolTunnel, ProtocolRemoval}
+	protocols := []string{ProtocolRPC, ProtocolTunnel, ProtocolReplication, ProtocolRemoval}
 	for _, p := range hello.SupportedProtos {
 		if theirs, ok := RaftEpoch(p); ok && theirs >= epoch {
 			protocols = append(protocols, p)

@@ -14,6 +14,9 @@ const (
 
 	ProtocolTunnel = "murder-tunnel/1"
 
+	// ProtocolReplication carries Cyrus's replication from an agent to a coordinator.
+	ProtocolReplication = "murder-replication/1"
+
 	// ProtocolRemoval lets a node ask whether it has been removed. Package removal verifies the certificates.
 	ProtocolRemoval = "murder-removal/1"
 )

@@ -90,6 +90,9 @@ func (p *Port) serveConn(raw net.Conn, stranger *listen.Slot, slots portSlots) e
 		p.serveTunnel(conn, raw, m)
 		return nil
 	}
+	if protocol == identity.ProtocolReplication {
+		return p.acceptStream(conn)
+	}
 	steady.trust()
 	p.dispatch(p.ctx, conn, m, nil)
 	return nil

@@ -51,6 +51,8 @@ type Port struct {
 	// Accept is called, each time on a goroutine of its own, for what is not raft. For a refused peer
 	// the reason is set, for Refuse.
 	Accept func(ctx context.Context, conn *tls.Conn, m identity.Member, refused error)
+	// AcceptStream is given each stream that an agent opens, and must close it. It is nil on a node without a relay.
+	AcceptStream atomic.Pointer[func(net.Conn)]
 
 	mu    sync.Mutex
 	conns map[*tls.Conn]string // accepted ones, and with their target's ID those that raft has dialled
@@ -122,7 +124,8 @@ func (p *Port) handshake(raw net.Conn) (conn *tls.Conn, m identity.Member, refus
 	case state.NegotiatedProtocol == identity.ProtocolJoin, state.NegotiatedProtocol == identity.ProtocolBoot,
 		state.NegotiatedProtocol == identity.ProtocolRemoval:
 		return conn, m, nil, nil
-	case isRaft, state.NegotiatedProtocol == identity.ProtocolRPC, state.NegotiatedProtocol == identity.ProtocolTunnel:
+	case isRaft, state.NegotiatedProtocol == identity.ProtocolRPC, state.NegotiatedProtocol == identity.ProtocolTunnel,
+		state.NegotiatedProtocol == identity.ProtocolReplication:
 	default:
 		return nil, m, nil, errors.New("peer uses no protocol that this port serves")
 	}

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"net"
 	"strings"
-
-	"murder/internal/network"
 )
 
 // An agent names itself before it passes a connection on to Cyrus. It uses NOOP, which relays of every release accept.
@@ -31,23 +29,19 @@ type Relay struct {
 	Degraded bool   // it has recently failed to reach the replica for this agent
 }
 
-// DialRelay connects to a relay on behalf of an agent.
-func DialRelay(ctx context.Context, on *network.Network, address, agent string) (*Relay, error) {
-	conn, err := on.Dial(ctx, net.Dialer{}, address)
-	if err != nil {
-		return nil, err
-	}
+// OpenRelay reads a relay's greeting, and names the agent. If that fails, it closes conn.
+func OpenRelay(ctx context.Context, conn net.Conn, agent string) (*Relay, error) {
 	r := &Relay{Conn: conn}
 
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	err = r.introduce(newConn(conn), agent)
+	err := r.introduce(newConn(conn), agent)
 	inTime := stop()
 	if !inTime {
 		err = errors.New("it accepts connections, but does not respond")
 	}
 	if err != nil {
 		conn.Close()
-		return nil, fmt.Errorf("%s: %w", address, err)
+		return nil, fmt.Errorf("%s: %w", conn.RemoteAddr(), err)
 	}
 	return r, nil
 }

@@ -43,15 +43,18 @@ type Gate[S Session] struct {
 // makes it return nil, or until ln fails. serve closes the connection. Serve closes ln.
 func (g *Gate[S]) Serve(ln net.Listener, serve func(net.Conn)) error {
 	g.Limit.ShareFiles(ln)
-	return g.listeners.Serve(ln, g.Log, func(conn net.Conn) {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if g.closing {
-			conn.Close()
-			return
-		}
-		g.work.Go(func() { serve(conn) })
-	})
+	return g.listeners.Serve(ln, g.Log, func(conn net.Conn) { g.Go(conn, serve) })
+}
+
+// Go is Serve for one connection that was accepted elsewhere.
+func (g *Gate[S]) Go(conn net.Conn, serve func(net.Conn)) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.closing {
+		conn.Close()
+		return
+	}
+	g.work.Go(func() { serve(conn) })
 }
 
 // Enter lets a session in, and returns its slot and how it leaves. evict is as for Slots.Acquire. The error is

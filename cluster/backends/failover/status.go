@@ -318,7 +318,7 @@ func (s *Service) findings() (list []admin.Finding) {
 			}
 		}
 	}
-	return append(list, replication.AgentFindings(v, agentless)...)
+	return append(list, replication.AgentFindings(agentless)...)
 }
 
 // expiringCopy returns a deleted copy on the successor of one of the missing mailboxes. align leaves such a copy where cyr_expire

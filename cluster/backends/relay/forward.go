@@ -19,7 +19,8 @@ import (
 )
 
 // Cyrus stays with the first address that accepts its connection (backend.c, backend_connect). So it connects to the agent on
-// its own host, which chooses the coordinator. The agent copies bytes: TLS, the login and fencing are the coordinator's.
+// its own host, which chooses the coordinator. The agent verifies it, and then copies bytes: the login and
+// fencing are the coordinator's.
 
 const (
 	// headStart is how long the relay in use has to greet before the others are tried too.
@@ -42,11 +43,17 @@ type Forwarder struct {
 // routing is an agent's knowledge of the relays.
 type routing struct {
 	mu      sync.Mutex
-	current string            // the address that was chosen last
-	routes  map[string]*route // those in use, by address
+	current relayAddress            // that was chosen last
+	routes  map[relayAddress]*route // those in use
 
 	failure                   error // of the last connection
 	firstFailure, lastFailure time.Time
+}
+
+// relayAddress is where an agent reaches a relay.
+type relayAddress struct {
+	addr string
+	node string // whose cluster port addr is; "" for the replication port of release 0.6.0
 }
 
 // route is a relay that is checked while connections use it.
@@ -120,7 +127,7 @@ func (f *Forwarder) forward(cyrus net.Conn) {
 }
 
 type attempt struct {
-	address string
+	address relayAddress
 	relay   *csync.Relay
 	err     error
 }
@@ -142,10 +149,10 @@ func (f *Forwarder) choose(ctx context.Context) attempt {
 	attempts := make(chan attempt, len(addresses))
 	for _, address := range addresses {
 		go func() {
-			if current != "" && address != current {
+			if current.addr != "" && address != current {
 				<-ahead.Done()
 			}
-			relay, err := csync.DialRelay(ctx, f.host.Network, address, f.host.ID)
+			relay, err := f.dialRelay(ctx, address)
 			attempts <- attempt{address, relay, err}
 		}()
 	}
@@ -178,18 +185,37 @@ func (f *Forwarder) choose(ctx context.Context) attempt {
 	return best
 }
 
-// relayAddresses includes the host of each cluster address: a relay that listens on all interfaces advertises its host name,
-// which an agent may be unable to resolve.
-func relayAddresses(v *fsm.View) (list []string) {
+// relayAddresses returns an unverified replication port only for a coordinator whose record shows an older release. A failed
+// connection must not lead there, because an impostor can cause one.
+func relayAddresses(v *fsm.View) (list []relayAddress) {
 	for _, n := range relays(v) {
-		list = append(list, n.Services["csync"])
+		if n.MaxCluster >= fsm.Version8 {
+			list = append(list, relayAddress{n.Address, n.ID})
+			continue
+		}
+
+		// A relay that listens on all interfaces advertises its host name, which an agent may be unable to resolve.
+		list = append(list, relayAddress{addr: n.Services["csync"]})
 		name, port, _ := net.SplitHostPort(n.Services["csync"])
 		host, _, err := net.SplitHostPort(n.Address)
 		if err == nil && host != name && net.ParseIP(name) == nil {
-			list = append(list, net.JoinHostPort(host, port))
+			list = append(list, relayAddress{addr: net.JoinHostPort(host, port)})
 		}
 	}
 	return list
+}
+
+func (f *Forwarder) dialRelay(ctx context.Context, address relayAddress) (_ *csync.Relay, err error) {
+	var conn net.Conn
+	if address.node == "" {
+		conn, err = f.host.Network.Dial(ctx, net.Dialer{}, address.addr)
+	} else {
+		conn, err = f.host.Port.DialStream(ctx, address.node, address.addr)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return csync.OpenRelay(ctx, conn, f.host.ID)
 }
 
 func (f *Forwarder) recordChoice(a attempt) {
@@ -208,7 +234,7 @@ func (f *Forwarder) recordChoice(a attempt) {
 	r.failure = a.err
 }
 
-func (f *Forwarder) use(address string) *route {
+func (f *Forwarder) use(address relayAddress) *route {
 	f.routing.mu.Lock()
 	defer f.routing.mu.Unlock()
 	r := f.routing.routes[address]
@@ -232,22 +258,22 @@ func (f *Forwarder) release(r *route) {
 }
 
 // watch ends a route when its relay no longer greets. Silence on a connection in use proves nothing: the command may be slow.
-func (f *Forwarder) watch(r *route, address string) {
+func (f *Forwarder) watch(r *route, address relayAddress) {
 	defer r.end()
 	for sleep(r.ctx, checkEvery) {
 		err := f.awaitGreeting(r.ctx, address)
 		if err != nil && r.ctx.Err() == nil {
-			f.host.Log.Warn("a relay has stopped responding; Cyrus reconnects to another", "relay", address, "err", err)
+			f.host.Log.Warn("a relay has stopped responding; Cyrus reconnects to another", "relay", address.addr, "err", err)
 			return
 		}
 	}
 }
 
-func (f *Forwarder) awaitGreeting(ctx context.Context, address string) error {
+func (f *Forwarder) awaitGreeting(ctx context.Context, address relayAddress) error {
 	ctx, cancel := context.WithTimeout(ctx, abandonAfter)
 	defer cancel()
 	for {
-		relay, err := csync.DialRelay(ctx, f.host.Network, address, f.host.ID)
+		relay, err := f.dialRelay(ctx, address)
 		switch {
 		case err == nil:
 			relay.Close()
@@ -273,5 +299,5 @@ func (r *routing) findings(agent string) []admin.Finding {
 		Detail: fmt.Sprintf("agent %s reaches no replication relay: %v", agent, r.failure),
 		Impact: "The Cyrus server on its host cannot send changes to a replica.",
 		Diagnosis: admin.Diagnose("no-relay", "Agent "+agent+" reaches no relay",
-			admin.Do("check that the coordinators have a leader, and that this host can connect to their replication.listen"))}}
+			admin.Do("check that the coordinators have a leader, and that this host can connect to their cluster port"))}}
 }

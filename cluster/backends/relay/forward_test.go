@@ -42,7 +42,7 @@ func newService(t *testing.T, addresses ...string) *Service {
 		_, err := m.Apply(m.Index()+1, fsm.AppendBatch(nil, 0, []fsm.Envelope{{Command: fsm.RegisterNode{Node: node}}}))
 		noError(t, err)
 	}
-	return &Service{sessions: map[*session]struct{}{}, routing: routing{routes: map[string]*route{}},
+	return &Service{sessions: map[*session]struct{}{}, routing: routing{routes: map[relayAddress]*route{}},
 		host: &service.Host{ID: "a1", Log: slog.New(slog.DiscardHandler), State: m.View, Go: func(task func(context.Context)) { go task(t.Context()) }}}
 }
 

@@ -120,7 +120,7 @@ func (s *Service) historyOf(backend mbox.Server) *history {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin, s.metrics = h, cfg, cfg.Backends.Admin(backends.ReachInService), newMetrics()
 	s.sessions, s.silent = map[*session]struct{}{}, map[mbox.Server]*silence{}
-	s.loginTime, s.history, s.routing.routes = map[mbox.Server]time.Duration{}, map[mbox.Server]*history{}, map[string]*route{}
+	s.loginTime, s.history, s.routing.routes = map[mbox.Server]time.Duration{}, map[mbox.Server]*history{}, map[relayAddress]*route{}
 	findings := func() []admin.Finding {
 		return slices.Concat(s.stuckFindings(), s.quotaFindings(), s.routing.findings(h.ID))
 	}
@@ -156,6 +156,17 @@ func (s *Service) newSlots(total int) *listen.Slots {
 
 // Serve accepts connections until Shutdown.
 func (s *Server) Serve(ln net.Listener) error { return s.gate.Serve(ln, s.serve) }
+
+// ServeAgents accepts the agents' connections on the cluster port, until Shutdown.
+func (s *Server) ServeAgents() {
+	s.host.Port.AcceptStream.Store(new(func(conn net.Conn) {
+		if s.Listening() {
+			s.gate.Go(conn, s.serve)
+		} else {
+			conn.Close()
+		}
+	}))
+}
 
 // Shutdown closes all connections. Cyrus keeps what it has not replicated in its sync log.
 func (s *Server) Shutdown(ctx context.Context) error {

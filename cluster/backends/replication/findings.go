@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"murder/cluster/admin"
-	"murder/fsm"
 )
 
 // Findings returns what is wrong with a backend's replica.
@@ -72,17 +71,18 @@ func otherFindings(active, standby string, lag *Lag) (list []admin.Finding) {
 				admin.Run("murderctl backend replica set "+backend+" --on "+replica),
 				admin.Do("change sync_host, the other sync_ options and cyrus.conf to the lines that it prints").
 					On("both servers")),
-			fmt.Sprintf("its replication is not fenced: it writes directly to %s, and would overwrite mail there if it ran after a failover", standby))
+			fmt.Sprintf("its replication is not fenced: it logs in to %s without verifying that host, and would overwrite mail there if it ran after a failover", standby))
 	}
 	return list
 }
 
 // AgentFindings advises agents for the backends whose Lag is Agentless.
-func AgentFindings(v *fsm.View, agentless []string) (list []admin.Finding) {
-	if len(agentless) > 0 && len(coordinatorIDs(v)) > 1 {
+func AgentFindings(agentless []string) (list []admin.Finding) {
+	if len(agentless) > 0 {
 		list = append(list, admin.Finding{Level: admin.LevelNotice, Kind: "agent",
-			Detail: "the replication of " + admin.Few(agentless) + " uses no agent, so one hung coordinator can stop it",
-			Diagnosis: admin.Diagnose("not-replicating", "Agents would protect backends from a failed coordinator",
+			Detail: "the replication of " + admin.Few(agentless) + " uses no agent, so Cyrus sends its password to any host " +
+				"that responds at a coordinator's address, and one hung coordinator can stop it",
+			Diagnosis: admin.Diagnose("not-replicating", "Replication without agents does not verify the coordinators",
 				admin.Do("run an agent on both servers of each pair, and point sync_host at it").
 					See("docs/reference/backend-manual-setup.md#add-agents-to-a-running-site"))})
 	}

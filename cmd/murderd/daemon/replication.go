@@ -50,6 +50,7 @@ func (d *daemon) openReplication() (*service, error) {
 	failures := limit.NewFailures(d.cfg.Users.Failures, d.cfg.Users.FailureEvery.Duration, failureAddresses)
 	srv := d.relay.NewServer(csync.Server{Name: hostname(d.cfg.MUPDATE.ServerName), Auth: d.mupdateMechanisms(failures), TLS: serverTLS,
 		AllowPlaintext: c.AllowPlaintext}, c.MaxConnections)
+	srv.ServeAgents()
 	serve := func(ln net.Listener, _ *tls.Config) error { return srv.Serve(ln) }
 	return &service{listeners: d.listeners("replication", nil, serve), stop: srv.Shutdown, listening: d.relay.Listening}, nil
 }
