@@ -173,6 +173,13 @@ func (s *session) xferOne(e mbox.Entry, want mbox.Location) (*exchange, error) {
 	if !ok {
 		return x, errBadName
 	}
+
+	// The source logs in at the target without verifying its certificate (Cyrus: tls.c, tls_init_clientengine), so we do first.
+	noop := func(tag string) []byte { return []byte(tag + " NOOP\r\n") }
+	if err := s.ask(want.Server(), true, &exchange{stall: s.cfg.Limits.BackendReply}, noop); err != nil {
+		return x, err
+	}
+
 	err := s.ask(e.Location.Server(), false, x, func(tag string) []byte {
 		return []byte(tag + " " + cyrusadmin.XferCommand(ext, want) + "\r\n")
 	})

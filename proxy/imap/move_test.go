@@ -70,3 +70,15 @@ func TestRefusedBecauseMoved(t *testing.T) {
 		d.expect("y NO ..." + words)
 	}
 }
+
+// The source would send its password to whatever is at the target's address.
+func TestMoveNeedsALoginAtTheTarget(t *testing.T) {
+	r := newRig(t)
+	d := r.login("C", "cyrus")
+	r.stubs["b1"].stop()
+	d.send("x XFER user/carol b1")
+	d.expect("x NO [UNAVAILABLE] ...")
+	if r.stubs["b2"].saw("XFER") {
+		t.Error("the source was told to log in at the target")
+	}
+}
