@@ -14,6 +14,7 @@ import (
 
 	"murder/internal/auth"
 	"murder/internal/backend"
+	"murder/internal/listen"
 	"murder/internal/mbox"
 	"murder/internal/recent"
 )
@@ -100,8 +101,8 @@ type Config struct {
 	TrustedNetworks []netip.Prefix
 	// Proxies are load balancers whose connections begin with a header of the PROXY protocol.
 	Proxies []netip.Prefix
-	// SoftNoAuth answers untrusted clients with a temporary failure. Cyrus: soft_noauth.
-	SoftNoAuth bool
+	// Accounts says which clients on this host may post as a user and ignore quotas without AUTH; nil for all.
+	Accounts *listen.Accounts
 	// TLS offers STARTTLS; nil does not.
 	TLS *tls.Config
 

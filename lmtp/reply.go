@@ -49,8 +49,8 @@ var (
 	replySequence       = answer(503, "5.5.1 Bad sequence of commands")
 	replyNoRecipients   = answer(503, "5.5.1 No valid recipients")
 
-	replyUntrusted     = answer(530, "5.7.0 Authentication required")
-	replyUntrustedSoft = answer(451, "4.7.0 Authentication required")
+	replyUntrusted     = answer(451, "4.7.0 Authentication required")
+	replyAccount       = answer(451, "4.7.0 AUTH= and IGNOREQUOTA need a local account in node.trusted_accounts")
 	replyAuthOK        = answer(235, "2.7.0 Authenticated")
 	replyAuthFailed    = answer(535, "5.7.8 Authentication failed")
 	replyAuthNeedsTLS  = answer(538, "5.7.11 Encryption required for this mechanism")

@@ -46,17 +46,17 @@ func TestAuth(t *testing.T) {
 	}
 	transcript(m, `
 		C: MAIL FROM:<>
-		S: 530 5.7.0
+		S: 451 4.7.0
 		C: RCPT TO:<alice>
 		S: 503
 		C: VRFY alice
-		S: 530 5.7.0
+		S: 451 4.7.0
 		C: AUTH PLAIN `+plain("mta", "wrong")+`
 		S: 535 5.7.8
 		C: AUTH PLAIN `+plain("alice", "hers")+`
 		S: 535 5.7.8
 		C: MAIL FROM:<>
-		S: 530 5.7.0
+		S: 451 4.7.0
 		C: AUTH NOSUCH
 		S: 504 5.5.4
 		C: AUTH
@@ -78,7 +78,7 @@ func TestAuth(t *testing.T) {
 	if n := h.dir.asked(); n != 0 {
 		t.Errorf("the map was asked %d times", n)
 	}
-	h, _, _ = two(t, func(c *hostConfig) { c.listen.Trusted, c.SoftNoAuth = false, true })
+	h, _, _ = two(t, func(c *hostConfig) { c.listen.Trusted = false })
 	m = h.session(t)
 	m.say("MAIL FROM:<>", "451 4.7.0")
 	m.say("AUTH PLAIN", "504")
@@ -90,7 +90,7 @@ func TestBehindAProxy(t *testing.T) {
 		c.listen.Trusted, c.TrustedNetworks = false, []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 		c.Proxies = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 	})
-	for from, want := range map[string]string{"192.0.2.7": "250", "198.51.100.7": "530 5.7.0"} {
+	for from, want := range map[string]string{"192.0.2.7": "250", "198.51.100.7": "451 4.7.0"} {
 		conn, err := net.Dial("tcp", h.addr)
 		if err != nil {
 			t.Fatal(err)
@@ -151,7 +151,7 @@ func TestSTARTTLS(t *testing.T) {
 	m.expect("220 2.0.0")
 	conn := tls.Client(m.conn, &tls.Config{InsecureSkipVerify: true})
 	m.conn, m.in = conn, bufio.NewReader(conn)
-	m.say("MAIL FROM:<>", "530") // not "503 nested": the injected one is gone
+	m.say("MAIL FROM:<>", "451") // not "503 nested": the injected one is gone
 	m.say("AUTH PLAIN", "503")   // LHLO is due again
 	m.send("LHLO x\r\n")
 	if rep := m.reply(); strings.Contains(rep, "STARTTLS") {
@@ -252,7 +252,7 @@ func TestAuthNeedsTLS(t *testing.T) {
 		t.Errorf("got %q", rep)
 	}
 	m.say("AUTH PLAIN "+plain("mta", "secret"), "538 5.7.11")
-	m.say("MAIL FROM:<>", "530 5.7.0")
+	m.say("MAIL FROM:<>", "451 4.7.0")
 	h, _, _ = two(t, func(c *hostConfig) { c.Auth, c.Admins = newAuth(t, true), onlyMTA })
 	m = h.away(t)
 	m.say("LHLO x", "250")
@@ -274,7 +274,7 @@ func TestAuthUnavailable(t *testing.T) {
 	})
 	m := h.session(t)
 	m.say("AUTH PLAIN "+plain("mta", "secret"), "454 4.7.0")
-	m.say("MAIL FROM:<>", "530 5.7.0")
+	m.say("MAIL FROM:<>", "451 4.7.0")
 }
 
 func onlyMTA() []string { return []string{"mta"} }

@@ -68,7 +68,7 @@ func (ss *session) command(line string) {
 		ss.say(replyOK)
 	case "VRFY":
 		if !ss.allowed() {
-			ss.refuseUntrusted()
+			ss.say(replyUntrusted)
 		} else {
 			ss.say(replyVrfy)
 		}
@@ -83,12 +83,9 @@ func (ss *session) command(line string) {
 	}
 }
 
-func (ss *session) refuseUntrusted() {
-	if ss.cfg.SoftNoAuth {
-		ss.say(replyUntrustedSoft)
-	} else {
-		ss.say(replyUntrusted)
-	}
+// privileged reports whether the client may post as a user, and ignore quotas.
+func (ss *session) privileged() bool {
+	return ss.authc != "" || ss.cfg.Accounts.Identify(ss.peer, ss.local).Allow("LMTP's AUTH= or IGNOREQUOTA, so its mail is deferred")
 }
 
 // hello answers LHLO, which also resets the session (RFC 5321 section 4.1.4).
@@ -252,7 +249,7 @@ func (ss *session) refuseAuth(err error) {
 func (ss *session) mail(args string) {
 	switch {
 	case !ss.allowed():
-		ss.refuseUntrusted()
+		ss.say(replyUntrusted)
 		return
 	case ss.loginRevoked():
 		ss.say(replyRevoked)
@@ -267,6 +264,8 @@ func (ss *session) mail(args string) {
 	switch limit := ss.cfg.MaxMessage; {
 	case refusal.code != 0:
 		ss.wrong(refusal)
+	case env.poster != "" && !ss.privileged():
+		ss.say(replyAccount)
 	case limit > 0 && env.size > limit && env.size-limit > sizeSlack:
 		ss.recordRefusal(env.from, &recipient{}, replyTooBig)
 		ss.say(replyTooBig)
@@ -287,6 +286,10 @@ func (ss *session) rcpt(args string) {
 		path, _, _ := parsePath(args, "TO")
 		ss.recordRefusal(ss.tx.from, &recipient{address: Address{Path: path}}, refusal)
 		ss.wrong(refusal)
+		return
+	}
+	if ignoreQuota && !ss.privileged() {
+		ss.say(replyAccount)
 		return
 	}
 	if len(ss.tx.rcpts) >= ss.cfg.Limits.Recipients {

@@ -12,6 +12,8 @@ type Caller struct {
 	Delegate bool
 	// Guard limits a caller with AccessHelpDesk, who can change nothing without one.
 	Guard Guard
+	// Refuse is set for a caller with AccessGuest, and says why it lacks AccessLocal.
+	Refuse func() *Error
 }
 
 type callerKey struct{}

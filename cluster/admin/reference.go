@@ -26,12 +26,13 @@ Each route has an access level. Each level includes the ones above it.
 | Level | Who has it |
 |---|---|
 | public | Anyone who can reach ~admin.listen~, without authentication. |
-| local | Any user of the host, without authentication, if ~admin.listen~ is a loopback address (the default). This level can read mailbox names and ACLs. On a shared host, set ~admin.listen = ""~ or use a non-loopback address. |
+| guest | Any account of the host, if ~admin.listen~ is a loopback address (the default). |
+| local | The [trusted ones](security.md#local-accounts) among them. This level can read mailbox names and ACLs. |
 | read | Users who may open ~admin.socket~: its owner, its group and root. |
 | helpdesk | The same users. The console also calls these routes for its [help desk](../guides/console.md#set-up-a-help-desk), on ordinary users only. |
 | admin | The users of ~admin.socket~. These routes change the cluster or handle secrets. |
 
-On ~admin.listen~, a route above the caller's level responds with 404.
+On ~admin.listen~, a route above the caller's level responds with 404, except that a guest gets 403 for the level local.
 
 ## Conventions
 

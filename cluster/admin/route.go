@@ -14,7 +14,8 @@ type Access int
 
 const (
 	AccessPublic   Access = iota + 1 // anyone who reaches admin.listen: health checks and metrics
-	AccessLocal                      // any user of the host, unauthenticated, if admin.listen is a loopback address
+	AccessGuest                      // any account of the host, if admin.listen is a loopback address
+	AccessLocal                      // the trusted ones among them: also mailbox names
 	AccessRead                       // authenticated: also who is logged in, and who changed what from where
 	AccessHelpDesk                   // authenticated: locks, undeletion and quotas, where MayChange allows it
 	AccessAdmin                      // authenticated: changes, secrets and backups
@@ -24,7 +25,7 @@ func (a Access) String() string {
 	if a < AccessPublic || a > AccessAdmin {
 		return "none"
 	}
-	return [...]string{AccessPublic: "public", AccessLocal: "local", AccessRead: "read", AccessHelpDesk: "helpdesk", AccessAdmin: "admin"}[a]
+	return [...]string{AccessPublic: "public", AccessGuest: "guest", AccessLocal: "local", AccessRead: "read", AccessHelpDesk: "helpdesk", AccessAdmin: "admin"}[a]
 }
 
 // Route is one row of the admin API's table. JSON and Raw attach its handler.
@@ -128,7 +129,12 @@ func NewAuditedHandler(routes []Route, auditor Auditor) http.Handler {
 			panic(fmt.Sprintf("admin route %q needs a method, an access level, a summary and a handler", pattern))
 		}
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			if CallerOf(r.Context()).Access < route.Access {
+			caller := CallerOf(r.Context())
+			if caller.Refuse != nil && route.Access == AccessLocal {
+				writeError(w, caller.Refuse())
+				return
+			}
+			if caller.Access < route.Access {
 				refuse(w, r, &Error{Code: http.StatusForbidden, Message: fmt.Sprintf("%s needs %s access", pattern, route.Access)})
 				return
 			}

@@ -16,13 +16,14 @@ func TestRoutesCheckAccess(t *testing.T) {
 			func(ctx context.Context, _ *http.Request, _ None) (string, error) { return CallerOf(ctx).Name, nil }))
 	}
 	api := NewHandler(routes)
-	for has, want := range map[Access][5]int{
-		0:              {404, 404, 404, 404, 404},
-		AccessPublic:   {200, 404, 404, 404, 404},
-		AccessLocal:    {200, 200, 404, 404, 404},
-		AccessRead:     {200, 200, 200, 403, 403},
-		AccessHelpDesk: {200, 200, 200, 200, 403},
-		AccessAdmin:    {200, 200, 200, 200, 200},
+	for has, want := range map[Access][6]int{
+		0:              {404, 404, 404, 404, 404, 404},
+		AccessPublic:   {200, 404, 404, 404, 404, 404},
+		AccessGuest:    {200, 200, 404, 404, 404, 404},
+		AccessLocal:    {200, 200, 200, 404, 404, 404},
+		AccessRead:     {200, 200, 200, 200, 403, 403},
+		AccessHelpDesk: {200, 200, 200, 200, 200, 403},
+		AccessAdmin:    {200, 200, 200, 200, 200, 200},
 	} {
 		for i, route := range routes {
 			w := httptest.NewRecorder()

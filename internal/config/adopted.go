@@ -15,7 +15,7 @@ const adoptedKeys = `namespace.imapmagicplus namespace.disable_user_namespace na
 	imap.autocreate imap.idle_timeout imap.max_message imap.suppress_capabilities imap.specialusealways
 	imap.max_per_user imap.max_per_address pop3.idle_timeout pop3.popsubfolders pop3.max_per_user pop3.max_per_address
 	nntp.idle_timeout nntp.newsprefix nntp.max_per_user nntp.max_per_address http.idle_timeout
-	lmtp.max_message lmtp.soft_noauth lmtp.downcase_rcpt lmtp.fuzzy_mailbox_match lmtp.postuser lmtp.catchall
+	lmtp.max_message lmtp.downcase_rcpt lmtp.fuzzy_mailbox_match lmtp.postuser lmtp.catchall
 	lmtp.unknown_user_backend`
 
 // Adopted has a frontend's values of adoptedKeys, in the form that Set takes. None is secret.

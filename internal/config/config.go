@@ -65,6 +65,8 @@ type Node struct {
 	DataDir      string   `toml:"data_dir" doc:"Directory for this node's snapshots, Raft log, keys and delivery records."`
 	DrainTimeout Duration `toml:"drain_timeout" doc:"How long sessions may continue when the node is stopped or drained."`
 	Development  bool     `toml:"development" doc:"Marks a test setup, in which this file may contain secrets."`
+
+	TrustedAccounts []string `toml:"trusted_accounts" doc:"Further [local accounts](security.md#local-accounts), by name or UID, that may read the map, deliver in a user's name and send PROXY headers. \"*\" for all."`
 }
 
 // Cluster is replication.
@@ -90,7 +92,7 @@ type Cluster struct {
 // Admin is the operator's side.
 type Admin struct {
 	Socket string `toml:"socket" doc:"Unix socket of the admin API. Anyone who can open it has full access."`
-	Listen string `toml:"listen" doc:"Address of health checks and metrics; no authentication. On loopback, any local user can also read the cluster status and the mailbox map there (access level local in admin-api.md). \"\" for none."`
+	Listen string `toml:"listen" doc:"Address of health checks and metrics; no authentication. On loopback, [trusted local accounts](security.md#local-accounts) can also read the cluster status and the mailbox map there. \"\" for none."`
 }
 
 // Backup is the schedule of backups.
@@ -339,7 +341,7 @@ type LMTP struct {
 	Hostname        string   `toml:"hostname" doc:"Name in the greeting and in Received. Default: the host name."`
 	TrustedNetworks []string `toml:"trusted_networks" doc:"Addresses or prefixes of MTAs that need not log in."`
 	Admins          []string `toml:"admins" doc:"Users, or group:NAME, who may deliver after logging in, in addition to users.admins. Cyrus: lmtp_admins."`
-	SoftNoAuth      bool     `toml:"soft_noauth" doc:"Give unauthenticated MTAs a temporary failure instead of a permanent one. Cyrus: soft_noauth."`
+	SoftNoAuth      bool     `toml:"soft_noauth" doc:"Obsolete, and ignored: unauthenticated MTAs always get a temporary failure."`
 	MaxConnections  int      `toml:"max_connections" doc:"Maximum concurrent connections."`
 	MaxPerAddress   int      `toml:"max_per_address" doc:"Maximum connections per address; loopback is not counted."`
 	MaxBackend      int      `toml:"max_backend_connections" doc:"Maximum connections to one backend. Divide the maxchild of its lmtpd among the frontends."`

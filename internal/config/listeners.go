@@ -43,6 +43,12 @@ func (c *Config) Listeners() []Listener {
 	}
 }
 
+// Proxies returns the addresses of the load balancers, by protocol.
+func (c *Config) Proxies() map[string][]string {
+	return map[string][]string{"mupdate": c.MUPDATE.Proxies, "imap": c.IMAP.Proxies, "pop3": c.POP3.Proxies, "sieve": c.Sieve.Proxies,
+		"nntp": c.NNTP.Proxies, "http": c.HTTP.Proxies, "lmtp": c.LMTP.Proxies}
+}
+
 // Listens reports whether a protocol is configured to listen anywhere.
 func (c *Config) Listens(protocol string) bool {
 	return protocol == "socketmap" && len(c.Socketmap.Tables) > 0 ||

@@ -10,6 +10,7 @@ import (
 // reloadable are the keys and tables that a running node applies on SIGHUP. Every other key needs a restart.
 // Reload and docs/reference/config.md both follow this list.
 var reloadable = []string{
+	"node.trusted_accounts",
 	"cluster.snapshot_interval", "cluster.snapshot_threshold", "cluster.trailing_logs",
 	"console.readers", "console.helpdesk",
 	"backup",

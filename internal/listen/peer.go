@@ -17,9 +17,15 @@ func PeerUser(conn net.Conn) string {
 	if err != nil {
 		return ""
 	}
-	id := strconv.FormatUint(uint64(uid), 10)
+	name, _ := accountName(uid)
+	return name
+}
+
+// accountName returns the ID also as the name of an account that has none.
+func accountName(uid uint32) (name, id string) {
+	id = strconv.FormatUint(uint64(uid), 10)
 	if u, err := user.LookupId(id); err == nil {
-		return u.Username
+		return u.Username, id
 	}
-	return id
+	return id, id
 }

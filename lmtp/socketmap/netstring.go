@@ -67,7 +67,7 @@ func (s *Server) socketmap(ctx context.Context, c *conn) error {
 	}
 	c.buf = request
 	table, key, _ := strings.Cut(string(request), " ")
-	a := s.ask(ctx, table, key)
+	a := s.askFor(ctx, c, table, key)
 	s.count("socketmap", a)
 	c.out = appendNetstring(c.out, a.socketmap())
 	return nil

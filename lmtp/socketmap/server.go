@@ -38,6 +38,8 @@ type Config struct {
 	Resolver *lmtp.Resolver // required
 	Domains  *Domains       // nil allows all
 	Allowed  []netip.Prefix // TCP clients that may connect; empty allows all
+	// Accounts says which clients on this host may look up folders; nil for all.
+	Accounts *listen.Accounts
 	// Backends gives host and LMTP port of servers; nil means the server's own name and port 2003.
 	Backends Backends
 	// ProxyTransport is the value of the map transport-proxy, such as lmtp:unix:/run/murder/lmtp.sock;
@@ -179,6 +181,15 @@ func (s *Server) serve(ln net.Listener, request func(context.Context, *conn) err
 			s.cfg.Logger.Debug("lookup connection closed", "peer", nc.RemoteAddr().String(), "err", err)
 		}
 	})
+}
+
+// askFor is ask for a client, which may learn only of recipients unless it is trusted.
+func (s *Server) askFor(ctx context.Context, c *conn, table, key string) answer {
+	peer, local := listen.AddrPort(c.RemoteAddr()), listen.AddrPort(c.LocalAddr())
+	if table == "mailbox-strict" && !s.cfg.Accounts.Identify(peer, local).Allow("the map mailbox-strict, so its mail is deferred") {
+		return answer{temporary, "this map needs a local account in node.trusted_accounts"}
+	}
+	return s.ask(ctx, table, key)
 }
 
 // run answers requests in order. Replies to requests that came together leave together.

@@ -29,7 +29,7 @@ func (s *Server) table(ctx context.Context, c *conn, name string) error {
 		return nil
 	case verb == "get" && key != "":
 		if key, ok := decode(key); ok {
-			a = s.ask(ctx, name, key)
+			a = s.askFor(ctx, c, name, key)
 		}
 	}
 	s.count("tcp_table", a)

@@ -91,7 +91,7 @@ func TestCertificates(t *testing.T) {
 		m := in(dial(t, clear, nil))
 		m.want("220 ")
 		hello(m, "250-STARTTLS", "not EXTERNAL")
-		m.say("MAIL FROM:<>", "530 5.7.0")
+		m.say("MAIL FROM:<>", "451 4.7.0")
 		m.say("STARTTLS", "220 ")
 		c := tls.Client(m.nc, config("mta"))
 		if err := c.Handshake(); err != nil {
@@ -102,7 +102,7 @@ func TestCertificates(t *testing.T) {
 				m.want("220 ")
 			}
 			hello(m, "not STARTTLS", "EXTERNAL", "PLAIN")
-			m.say("MAIL FROM:<>", "530 5.7.0")
+			m.say("MAIL FROM:<>", "451 4.7.0")
 			m.say("AUTH EXTERNAL =", "235 2.7.0")
 			id := fmt.Sprintf("secure-%d", i)
 			m.transaction("<a@example.org>", letter(id, "x\r\n"), []string{"<alice>", "<carol>"}, "250 2.1.5", "250 2.1.5")
@@ -120,7 +120,7 @@ func TestCertificates(t *testing.T) {
 			if got := m.reply(); got[0] != '5' {
 				t.Errorf("%q: %s", name, got)
 			}
-			m.say("MAIL FROM:<>", "530 5.7.0")
+			m.say("MAIL FROM:<>", "451 4.7.0")
 		}
 	})
 

@@ -39,7 +39,13 @@ func TestNagiosWithoutRoot(t *testing.T) {
 	want("a healthy site", 0, "MURDER OK", "voters_up=3;")
 
 	noError(t, s.be1.Stop())
-	want("a stopped backend", 2, "[CRITICAL] backend be1.rig.test: is down", "users_without_mail=1;")
+	want("a stopped backend", 2, "[CRITICAL] backend be1.rig.test", "users_without_mail=1;")
+	s.AwaitOutput(t, "c1", "doctor -o nagios", "[CRITICAL] backend be1.rig.test: is down")
+	asNobody := exec.CommandContext(t.Context(), program, "doctor", "--addr", s.Addr("c1", "http"))
+	asNobody.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+	if out, _ := asNobody.Output(); !strings.Contains(string(out), "problem backend be1.rig.test: use sudo") { // it exits with 1
+		t.Errorf("doctor as an untrusted account:\n%s", out)
+	}
 	noError(t, s.be1.Start())
 	s.wantProtected(t, "restarted")
 

@@ -2,8 +2,10 @@ package commands
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -29,7 +31,7 @@ func newDoctor(c *ctl) *cobra.Command {
 				return c.runPlugin(cmd)
 			}
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-				found, err := client.Findings(ctx)
+				found, err := findingsFor(ctx, client)
 				if err != nil {
 					return err
 				}
@@ -62,6 +64,20 @@ func newDoctor(c *ctl) *cobra.Command {
 			})
 		},
 	}
+}
+
+// findingsFor gives an untrusted local account the problems without their text, which can name mailboxes.
+func findingsFor(ctx context.Context, client *admin.Client) ([]admin.Finding, error) {
+	found, err := client.Findings(ctx)
+	if refusal, ok := errors.AsType[*admin.Error](err); !ok || refusal.Code != http.StatusForbidden {
+		return found, err
+	}
+
+	health, err := client.SiteHealth(ctx)
+	for i := range health.Findings {
+		health.Findings[i].Detail = "use sudo to see the details"
+	}
+	return health.Findings, err
 }
 
 // printFindings is for people: sentences are too long for columns.

@@ -74,7 +74,7 @@ func (d *daemon) ownRoutes() []admin.Route {
 		admin.Raw(admin.Route{Method: "GET", Path: "/metrics", Access: admin.AccessPublic, Summary: "Export the [metrics](metrics.md).",
 			Response: admin.Body{Format: "Prometheus text format"}},
 			obs.MetricsHandler(d.reg).ServeHTTP),
-		admin.Raw(admin.Route{Method: "GET", Path: "/v1/recipients/{addr}", Access: admin.AccessLocal,
+		admin.Raw(admin.Route{Method: "GET", Path: "/v1/recipients/{addr}", Access: admin.AccessGuest,
 			Summary:  "Check whether mail for an address can be delivered, on a node that delivers mail.",
 			Query:    []admin.Param{{Name: "stale", Summary: "`ok` accepts \"not found\" from the local map without a consistent read"}},
 			Response: admin.BodyOf[socketmap.Recipient]("with status 200, 404 or 503")},
@@ -118,11 +118,11 @@ func (d *daemon) openAdmin() error {
 		if err != nil {
 			return fmt.Errorf("listening for health checks and metrics: %w", err)
 		}
-		anonymous, handler := admin.Caller{Access: admin.AccessPublic}, api
+		identify, handler := func(net.Conn) admin.Caller { return admin.Caller{Access: admin.AccessPublic} }, api
 		if config.Loopback(addr) {
-			anonymous.Access, handler = admin.AccessLocal, admin.RequireOwnHost("/v1/", d.cfg.Console.Hostnames, api)
+			identify, handler = d.loopbackCaller, admin.RequireOwnHost("/v1/", d.cfg.Console.Hostnames, api)
 		}
-		d.serveHTTP(ln, handler, func(net.Conn) admin.Caller { return anonymous })
+		d.serveHTTP(ln, handler, identify)
 	}
 	return nil
 }

@@ -28,8 +28,9 @@ func TestAdminAPIPageIsCurrent(t *testing.T) {
 func TestUnauthenticatedRoutes(t *testing.T) {
 	want := map[admin.Access][]string{
 		admin.AccessPublic: {"/healthz/cluster", "/livez", "/metrics", "/readyz", "/v1/health"},
+		admin.AccessGuest:  {"/v1/recipients/{addr}"},
 		admin.AccessLocal: {"/v1/backends", "/v1/changes", "/v1/details/{name...}", "/v1/digest", "/v1/findings", "/v1/list",
-			"/v1/mailboxes", "/v1/mailboxes/{name...}", "/v1/recipients/{addr}", "/v1/status"},
+			"/v1/mailboxes", "/v1/mailboxes/{name...}", "/v1/status"},
 		// So must a route for the help desk, which has to call admin.MayChange.
 		admin.AccessHelpDesk: {"/v1/quota", "/v1/undelete", "/v1/unexpunge", "/v1/users/lock", "/v1/users/unlock"},
 	}

@@ -58,7 +58,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 	srv, err := lmtp.New(lmtp.Config{
 		Hostname: hostname(c.Hostname), Resolver: f.resolver, Backends: d.backends, Replication: &d.syncrep, Auth: f.auth,
 		Admins:          func() []string { return d.sameNames(d.current().LMTP.Admins) },
-		TrustedNetworks: trusted, Proxies: proxies, SoftNoAuth: c.SoftNoAuth, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
+		TrustedNetworks: trusted, Proxies: proxies, Accounts: d.accounts, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
 		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID, Recent: &d.userStatus.Recent, Rotate: d.rotatesLMTP,
 		OnlyBackend: d.isOnlyBackend,
@@ -104,7 +104,7 @@ func (d *daemon) openSocketmap(f frontend) (*service, error) {
 	srv, err := socketmap.New(socketmap.Config{
 		Resolver: f.resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, OwnTransport: ownTransport(d.cfg.LMTP.ListenTrusted), DeferUnknown: d.cfg.LMTP.DeferUnknown,
 		Domains: &d.domains, Synchronous: d.syncrep.Synchronous, Connections: c.MaxConnections, Recent: &d.userStatus.Recent,
-		Allowed: allowed, Logger: d.log, Metrics: d.scope,
+		Allowed: allowed, Accounts: d.accounts, Logger: d.log, Metrics: d.scope,
 	})
 	if err != nil {
 		return nil, err

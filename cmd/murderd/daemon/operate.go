@@ -163,7 +163,7 @@ func (d *daemon) findings() []admin.Finding {
 			}
 		}
 	}
-	list = slices.Concat(list, d.certificateFindings(), d.socketmapFindings(), d.fenceFindings())
+	list = slices.Concat(list, d.certificateFindings(), d.socketmapFindings(), d.fenceFindings(), d.accountFindings())
 	if text := d.backups.Trouble(time.Now()); text != "" {
 		problem("backup", d.current().Backup.Dir,
 			admin.Diagnose("failing", "Scheduled backups to "+d.current().Backup.Dir+" are failing",

@@ -4,6 +4,8 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+
+	listening "murder/internal/listen"
 )
 
 // ownAddresses are where this process listens: what is there is no backend. The zero value is ready.
@@ -35,18 +37,5 @@ func (o *ownAddresses) listens(at netip.AddrPort) bool {
 	all := o.all[netip.AddrPortFrom(netip.IPv6Unspecified(), at.Port())] ||
 		at.Addr().Is4() && o.all[netip.AddrPortFrom(netip.IPv4Unspecified(), at.Port())]
 	o.mu.Unlock()
-	return own || all && ofThisMachine(at.Addr())
-}
-
-func ofThisMachine(ip netip.Addr) bool {
-	if ip.IsLoopback() || ip.IsUnspecified() {
-		return true
-	}
-	addrs, _ := net.InterfaceAddrs()
-	for _, a := range addrs {
-		if prefix, err := netip.ParsePrefix(a.String()); err == nil && prefix.Addr().Unmap() == ip {
-			return true
-		}
-	}
-	return false
+	return own || all && listening.OfThisHost(at.Addr())
 }

@@ -192,6 +192,11 @@ func (d *daemon) listeners(protocol string, cert *tls.Config, serve func(net.Lis
 
 // bind listens on all addresses of l, or on none, and serves them.
 func (d *daemon) bind(protocol string, l listener, wanted func() bool) error {
+	proxies, err := prefixes(d.cfg.Proxies()[protocol])
+	if err != nil {
+		return err
+	}
+
 	var bound []net.Listener
 	for _, addr := range l.addrs {
 		if at, err := netip.ParseAddrPort(addr); err == nil {
@@ -207,6 +212,7 @@ func (d *daemon) bind(protocol string, l listener, wanted func() bool) error {
 		if wanted != nil {
 			ln = listening.While(d.network, ln, wanted)
 		}
+		ln = d.accounts.GuardProxies(ln, proxies)
 		bound = append(bound, d.files.Listener(ln, protocol, busyResponse(d.cfg, protocol, addr)))
 	}
 	for _, ln := range bound {

@@ -150,6 +150,7 @@ type daemon struct {
 	services serviceList
 	scope    *obs.Scope // metrics of the services
 	own      ownAddresses
+	accounts *listening.Accounts
 	ports    listening.Ports
 	files    *openfiles.Guard
 	serving  atomic.Bool
@@ -173,6 +174,7 @@ func Serve(ctx context.Context, file string, p Process) error {
 	}
 	d := &daemon{file: file, cfg: cfg, log: log, level: level, reg: obs.NewRegistry(version), failed: make(chan error, 1)}
 	d.network, d.ports.Network = p.Network, p.Network
+	d.accounts = d.localAccounts()
 	d.exit = func(code int) {
 		stderr.Flush()
 		p.Exit(code)

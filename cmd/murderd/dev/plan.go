@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -278,6 +279,9 @@ func (p *plan) configure(n *node) (*config.Config, error) {
 	second := func(n time.Duration) config.Duration { return config.Duration{Duration: n * time.Second} }
 	c := config.Default(n.role)
 	c.Node = config.Node{ID: n.id, Role: n.role, DataDir: p.file(n.id + "/data"), DrainTimeout: second(2), Development: true}
+	if runtime.GOOS != "linux" { // other systems do not report a client's account
+		c.Node.TrustedAccounts = []string{"*"}
+	}
 	c.Cluster.Listen, c.Cluster.Voters, c.Cluster.PromoteAfter = n.addr["cluster"], voters(o.Coordinators), second(1)
 	c.Gossip.Listen = n.addr["gossip"]
 	c.Admin = config.Admin{Socket: n.socket, Listen: n.addr["http"]}

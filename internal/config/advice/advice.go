@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os/user"
 	"slices"
 	"strings"
 
@@ -33,7 +34,7 @@ func Notes(c *config.Config, canonical func(string) (string, error)) (notes []er
 	} else if errors.Is(err, textfile.ErrTooLarge) {
 		notes = append(notes, fmt.Errorf("murderd will not start: %w", err))
 	}
-	return slices.Concat(notes, CertificateNotes(c), loginNotes(c, canonical, accounts), SecretNotes(c), BootstrapNotes(c), fenceNotes(c))
+	return slices.Concat(notes, CertificateNotes(c), loginNotes(c, canonical, accounts), SecretNotes(c), BootstrapNotes(c), fenceNotes(c), proxyNotes(c, user.Lookup))
 }
 
 // SecretNotes names files without a password, and passwords with a blank at an end: it counts, and is rarely meant.

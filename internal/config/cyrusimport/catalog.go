@@ -55,6 +55,7 @@ var unsupported = []struct{ names, same, consequence string }{
 	{"defaultserver", "", "new users are placed on any backend until you set imap.place_on"},
 	{"reject8bit", "no", "mail with 8-bit headers is accepted unless the backends have this option"},
 	{"lmtp_strict_quota lmtp_over_quota_perm_failure", "no", "the backends decide about mail for full mailboxes: set it there"},
+	{"soft_noauth", "yes", "mail from an unauthenticated MTA is deferred, not rejected"},
 	{"lmtptxn_timeout", "", "the timeouts in [lmtp] apply instead"},
 	{"httpallowedurls", "", "all DAV and JMAP URLs are forwarded unless the backends have this option"},
 	{"httpallowcors", "", "the backends decide about cross-origin requests: set it there"},

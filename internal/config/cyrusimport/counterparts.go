@@ -70,7 +70,6 @@ func rules(c *config.Config) []rule {
 
 		{"servername", "lmtp", "", firstSet, text(&c.LMTP.Hostname)},
 		{"maxmessagesize", "lmtp", "0", lowest, size(&c.LMTP.MaxMessage)},
-		{"soft_noauth", "lmtp", "yes", anyOn, truth(&c.LMTP.SoftNoAuth)},
 		{"lmtp_downcase_rcpt", "lmtp", "yes", firstSet, truth(&c.LMTP.Downcase)},
 		{"lmtp_fuzzy_mailbox_match", "lmtp", "no", firstSet, truth(&c.LMTP.Fuzzy)},
 		{"postuser", "lmtp", "", firstSet, text(&c.LMTP.PostUser)},
