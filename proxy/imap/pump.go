@@ -117,7 +117,7 @@ func (c *conn) one(head []byte, x *exchange, selected bool) bool {
 	}
 	switch {
 	case x != nil && x.take != nil:
-		line, err := c.in.ReadResponse(maxTaken)
+		line, err := c.in.ReadResponse(c.maxResponse())
 		if err != nil {
 			c.lost(err, true)
 			return false

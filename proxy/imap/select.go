@@ -64,6 +64,7 @@ func (s *session) selectAt(c *command, ext string, e mbox.Entry) (*exchange, err
 		s.leaveMailbox()
 	}
 	x := &exchange{tag: c.tag, all: true, opens: &e, stall: s.cfg.Limits.BackendReply}
+	finishResync := s.watchResync(x, c.Rest(), e)
 	err = s.ask(server, c.verb.idempotent, x, func(string) []byte {
 		return append(bytes.Clone(c.line), "\r\n"...)
 	})
@@ -77,6 +78,7 @@ func (s *session) selectAt(c *command, ext string, e mbox.Entry) (*exchange, err
 		if bytes.Contains(bytes.ToUpper(c.Rest()), []byte("VENDOR.")) { // Cyrus: VENDOR.CMU-INCLUDE-EXPUNGED shows other messages
 			s.sel.at.forbidResume(reasonUnsupported)
 		}
+		return x, finishResync()
 	case st == imapwire.Bad && here && s.at(server) == b:
 		s.opened(old) // Cyrus: what is not understood closes nothing
 	}

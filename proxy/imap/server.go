@@ -39,6 +39,7 @@ type Server struct {
 	warm     *warmPool
 	resuming resumeSlots
 	partial  partialCopies
+	tenures  tenures
 	// mapChange is follow.next, bound once so that lookups do not allocate.
 	mapChange func() <-chan struct{}
 	// meetings are the visits to backends that logins wait for.

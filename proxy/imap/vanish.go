@@ -70,7 +70,7 @@ func (c *conn) number(head []byte, x *exchange) (done, more bool) {
 
 // vanished passes on a VANISHED line (RFC 7162 section 3.2.10).
 func (c *conn) vanished(x *exchange) bool {
-	line, err := c.in.ReadResponse(maxTaken)
+	line, err := c.in.ReadResponse(c.maxResponse())
 	if err != nil {
 		c.lost(err, true)
 		return false
@@ -88,9 +88,16 @@ func (c *conn) vanished(x *exchange) bool {
 		if !c.confirmExpunge(c.census.messages > 0, next, x) {
 			return false
 		}
+	} else if x != nil && x.take != nil && x.take(line) {
+		return true
 	}
 	c.s.writeRaw(line)
 	return true
+}
+
+// maxResponse limits a response that can have a range of UIDs for each message.
+func (c *conn) maxResponse() int {
+	return maxTaken + max(c.census.messages, 0)*len("4294967295:4294967295,")
 }
 
 // members counts the numbers in a set.

@@ -87,7 +87,7 @@ func table() []verb {
 		{name: "SORT", phases: selected, route: routeRelay, run: (*session).relay},
 		{name: "THREAD", phases: selected, route: routeRelay, run: (*session).relay},
 		{name: "UID EXPUNGE", phases: selected, route: routeRelay, run: (*session).relay},
-		{name: "UID FETCH", phases: selected, route: routeRelay, run: (*session).relay},
+		{name: "UID FETCH", phases: selected, route: routeRelay, run: (*session).uidFetch},
 		{name: "UID STORE", phases: selected, route: routeRelay, run: (*session).relay},
 		{name: "UID SEARCH", phases: selected, route: routeRelay, run: (*session).relay},
 		{name: "UID SORT", phases: selected, route: routeRelay, run: (*session).relay},
