@@ -102,7 +102,7 @@ func (c *Client) appendIfUnchanged(ctx context.Context, f Folder, records []Reco
 func (r Record) renewed(uid uint32, modSeq, seconds uint64) Record {
 	r.UID, r.ModSeq, r.rest = uid, modSeq, withNumber(r.rest, keyUpdated, seconds)
 
-	var list [][]byte
+	var list []Annotation
 	for _, a := range parseAnnotations(r.annotations) {
 		switch a.Entry {
 		case vendorEntries + "snoozed": // its alarm would move the message
@@ -112,10 +112,9 @@ func (r Record) renewed(uid uint32, modSeq, seconds uint64) Record {
 		case vendorEntries + "createdmodseq":
 			a.Value = strconv.FormatUint(modSeq, 10)
 		}
-		list = append(list, fmt.Appendf(nil, "%%(ENTRY %s USERID %s MODSEQ %d VALUE %s)",
-			quote(a.Entry), quote(a.UserID), modSeq, quote(a.Value)))
+		list = append(list, a)
 	}
-	r.annotations = fmt.Appendf(nil, " ANNOTATIONS (%s)", bytes.Join(list, []byte(" ")))
+	r.annotations = formatAnnotations(list, modSeq)
 	return r
 }
 

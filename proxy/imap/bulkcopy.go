@@ -43,10 +43,11 @@ type bulkCopy struct {
 
 	list     originals
 	sizer    bulk.Sizer
-	reported time.Time // when the client was last sent the progress
-	begun    int       // how many of them have been part of a command
-	stored   []copyUID // one for each part that has stored messages
-	withheld []byte    // the responses to a MOVE, which must follow its COPYUID (RFC 6851 section 4.3)
+	reported time.Time     // when the client was last sent the progress
+	carrying time.Duration // of the last part; it depends on the mailbox, not on the size of the part
+	begun    int           // how many of them have been part of a command
+	stored   []copyUID     // one for each part that has stored messages
+	withheld []byte        // the responses to a MOVE, which must follow its COPYUID (RFC 6851 section 4.3)
 }
 
 // planBulk returns nil unless a COPY or MOVE is to run in parts.
@@ -187,7 +188,7 @@ func (b *bulkCopy) nextPart(limit int64, store func(set string) error) error {
 		return errTargetChanged
 	}
 
-	b.sizer.Record(part.cost(), time.Since(began))
+	b.sizer.Record(part.cost(), time.Since(began)-b.carrying)
 	b.reportProgress(b.begun, "done")
 	return nil
 }
@@ -216,12 +217,13 @@ func (b *bulkCopy) copyPart(set string) error {
 		return b.storeWithin("UID COPY "+set, &exchange{})
 	}
 
-	t := &transfer{s: b.s, src: b.src, dst: b.dst, to: b.ext, toName: b.to.Name}
+	t := &transfer{s: b.s, src: b.src, dst: b.dst, to: b.ext, toName: b.to.Name, move: b.move}
 	if err := t.survey("UID FETCH " + set); err != nil || len(t.list) == 0 {
 		return err
 	}
 	err := t.copyTo(b.to.Location.Server())
 	b.record(t.stored)
+	b.carrying = t.carrying
 	return err
 }
 

@@ -2,12 +2,14 @@ package imap
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"murder/internal/imapwire"
 	"murder/internal/mbox"
@@ -31,12 +33,14 @@ type transfer struct {
 	src, dst *conn
 	to       string // destination, as the client named it
 	toName   mbox.Name
+	move     bool
 	dryRun   bool // the APPEND is canceled after its last message
 	list     []message
 	pending  map[uint32]message // of the current FETCH, not copied yet
 	copied   []uint32           // in the order of the APPEND
 	x        *exchange          // the APPEND
 	stored   copyUID            // once it has succeeded; only from is set if it has not named the copies
+	carrying time.Duration      // how long carryAnnotations took
 	err      error
 }
 
@@ -52,7 +56,7 @@ func (s *session) copyAcross(c *command, set, ext string, to mbox.Entry) error {
 	if move { // a switchover between the copy and the expunge would leave both
 		defer s.sel.at.postponeDrain()()
 	}
-	t := &transfer{s: s, src: s.sel.at, to: ext, toName: to.Name}
+	t := &transfer{s: s, src: s.sel.at, to: ext, toName: to.Name, move: move}
 	verb := "FETCH "
 	if byUID {
 		verb = "UID FETCH "
@@ -149,7 +153,10 @@ func parseSurvey(line []byte) (m message, ok bool) {
 
 // copyTo streams the messages to a server, and waits for its replica.
 func (t *transfer) copyTo(server mbox.Server) error {
-	var err error
+	annotated, err := t.findAnnotations()
+	if err != nil {
+		return err
+	}
 	if t.dst == nil {
 		if t.dst, err = t.s.to(server); err != nil {
 			return err
@@ -191,7 +198,11 @@ func (t *transfer) copyTo(server mbox.Server) error {
 	if words := strings.Fields(code); len(words) == 3 && words[0] == "APPENDUID" && countSet(words[2]) == len(t.copied) {
 		t.stored.validity, t.stored.to = words[1], words[2]
 	}
-	return t.dst.awaitReplica(t.x)
+	if annotated {
+		defer t.dst.postponeDrain()() // as in awaitReplica
+		_, err = t.carryAnnotations(t.toName, t.copied, errNotCarried)
+	}
+	return cmp.Or(t.dst.awaitReplica(t.x), err)
 }
 
 // cancel ends the APPEND with an empty message (RFC 3502 section 6.3.11), and returns the refusal of an earlier one.

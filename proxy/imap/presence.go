@@ -13,6 +13,7 @@ type Delegate interface {
 	// Lookup returns what the backend has under each name.
 	Lookup(ctx context.Context, server mbox.Server, names []mbox.Name) ([]cyrusadmin.Presence, error)
 	CreateInbox(ctx context.Context, server mbox.Server, inbox mbox.Name) error
+	CarryAnnotations(ctx context.Context, from, to mbox.Name, uids []uint32) (found bool, err error)
 }
 
 // lookup asks a backend about the mailboxes of records. After an error some of the results are Unknown.

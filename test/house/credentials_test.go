@@ -29,7 +29,7 @@ var learnerCalls = map[string]string{
 		enroll.callSite failover.callStatus grants.callClaim migration.callName pki.gossip-key pki.pinCall pki.renew
 		reconcile.callNotify reconcile.callRound relay.callBarrier service.callRelay
 		settings.callFindings switchover.callWait userstatus.callStatus`,
-	"Frontends": `delegate.callCreate delegate.callLookup failover.callWaiting health.callTestSpool nearquota.callList
+	"Frontends": `delegate.callAnnotations delegate.callCreate delegate.callLookup failover.callWaiting health.callTestSpool nearquota.callList
 		pairhistory.callRead relay.callConfirm syncrep.callWitness`,
 	"Relayed": `backends.callDescribe checkup.callAgain events.callList health.CallStatus health.callRecheck
 		privileged.callPrivileges sessions.callFind sessions.callKick sessions.callList userlock.callAccount

@@ -26,7 +26,7 @@ var doors = map[string]int{
 	"cluster/backends/balance":    10,
 	"cluster/bootstrap":           8,
 	"cluster/backends/checkup":    9,
-	"cluster/backends/delegate":   5,
+	"cluster/backends/delegate":   6,
 	"cluster/clone":               8,
 	"cluster/commit":              39,
 	"cluster/compare":             7,

@@ -1,7 +1,7 @@
-// Package delegate lets a frontend work without an administrator's rights on the backends. The leader runs the two
-// commands that need them, as move.authname: it looks up mailboxes, and creates the inbox of a new user.
+// Package delegate lets a frontend work without an administrator's rights on the backends. The leader runs the
+// commands that need them, as move.authname: it looks up mailboxes, creates a new user's inbox, and copies annotations in a MOVE.
 //
-// Neither gives a compromised frontend much: it has the list of mailboxes already, and an inbox is created only if the map
+// None gives a compromised frontend much: it has the list of mailboxes already, and an inbox is created only if the map
 // has none of that name.
 package delegate
 
@@ -22,8 +22,9 @@ import (
 )
 
 const (
-	callLookup = "backend-lookup"
-	callCreate = "backend-create-inbox"
+	callLookup      = "backend-lookup"
+	callCreate      = "backend-create-inbox"
+	callAnnotations = "backend-carry-annotations"
 
 	maxNames = 500 // in one call
 	timeout  = 30 * time.Second
@@ -52,6 +53,7 @@ func (s *Service) Register(h *service.Host, registry *backends.Registry) {
 	h.Register(service.Service{Name: "delegate", Calls: []service.Call{
 		service.Handle(callLookup, service.Frontends, s.lookup),
 		service.Handle(callCreate, service.Frontends, s.create),
+		service.Handle(callAnnotations, service.Frontends, s.carryAnnotations),
 	}})
 }
 
@@ -59,7 +61,7 @@ func (s *Service) Register(h *service.Host, registry *backends.Registry) {
 func (s *Service) Lookup(ctx context.Context, server mbox.Server, names []mbox.Name) (all []cyrusadmin.Presence, err error) {
 	for batch := range slices.Chunk(names, maxNames) {
 		var found []cyrusadmin.Presence
-		if err := s.call(ctx, callLookup, server, batch, &found); err != nil {
+		if err := s.call(ctx, callLookup, s.request(server, batch), &found); err != nil {
 			return nil, err
 		}
 		if len(found) != len(batch) {
@@ -107,10 +109,10 @@ func (s *Service) request(server mbox.Server, names []mbox.Name) request {
 
 // CreateInbox creates a user's inbox on a backend.
 func (s *Service) CreateInbox(ctx context.Context, server mbox.Server, inbox mbox.Name) error {
-	return s.call(ctx, callCreate, server, []mbox.Name{inbox}, nil)
+	return s.call(ctx, callCreate, s.request(server, []mbox.Name{inbox}), nil)
 }
 
-func (s *Service) call(ctx context.Context, call string, server mbox.Server, names []mbox.Name, found *[]cyrusadmin.Presence) error {
+func (s *Service) call(ctx context.Context, call string, in, out any) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	select {
@@ -119,10 +121,7 @@ func (s *Service) call(ctx context.Context, call string, server mbox.Server, nam
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if found == nil {
-		found = new([]cyrusadmin.Presence)
-	}
-	if err := s.host.CallLeader(ctx, call, s.request(server, names), found); err != nil {
+	if err := s.host.CallLeader(ctx, call, in, out); err != nil {
 		return fmt.Errorf("through the leader: %w", err)
 	}
 	return nil
