@@ -178,6 +178,7 @@ func TestMTAs(t *testing.T) {
 	for _, be := range []string{"be1", "be2"} {
 		trusted = append(trusted, "--set", fmt.Sprintf(`f2/backends.servers."%s.rig.test".lmtp=%d`, be, cyrus.TrustedLMTPPort))
 	}
+	trusted = append(trusted, "--set", `f1/node.trusted_accounts=["4999"]`) // only Exim sees its account's name: see eximScript
 	w := newWorld(t, options{tables: true, flags: append(trusted, "--set", `f1/socketmap.domains=["example.org"]`)})
 	if err := signOn(t, w.be2, "bob").Append("INBOX", letter("fill", strings.Repeat("full\r\n", 300))); err != nil {
 		t.Fatal(err)
