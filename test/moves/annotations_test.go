@@ -78,26 +78,36 @@ func TestMoveCarriesPrivateAnnotations(t *testing.T) {
 // The frontends are no administrators here. Without a leader, only a MOVE that could lose annotations is refused, and it leaves no copy.
 func TestLeaderCarriesPrivateAnnotations(t *testing.T) {
 	t.Parallel()
-	s := startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{Users: []string{"pat"}, NoPush: true, LeastRights: true})
-	s.as(t, s.be1, "cyrus", "CREATE user.pat", "SETACL user.pat anyone p", "CREATE user.pat.team", "SETACL user.pat.team sam lrn", "CREATE user.sam")
+	const team, filed = `"Other Users/pat/team"`, `"Shared Folders/filed"`
+	s := startPairSite(t, harness.Options{Coordinators: 1, Frontends: 1},
+		cyrus.Options{Users: []string{"pat", "sam.doe"}, NoPush: true, LeastRights: true, Unix: true})
+	s.as(t, s.be1, "cyrus", "CREATE user/pat", "SETACL user/pat anyone p", "CREATE user/pat/team", "SETACL user/pat/team sam.doe lrnte", "CREATE user/sam.doe")
 	s.as(t, s.be2, "cyrus", "CREATE filed", "SETACL filed anyone lrswi")
 	s.fillAsPat(t, s.be1, "INBOX", 1)
-	s.fillAsPat(t, s.be1, "INBOX.team", 2)
-	s.as(t, s.be1, "sam", "SELECT user.pat.team", `UID STORE 1 ANNOTATION (/comment (value.priv "call back"))`)
+	s.fillAsPat(t, s.be1, "team", 3)
+	s.as(t, s.be1, "pat", "SELECT team", `STORE 1 ANNOTATION (/comment (value.priv "from the owner"))`)
+	s.as(t, s.be1, "sam.doe", "SELECT "+team, `STORE 2 ANNOTATION (/comment (value.priv "from a guest"))`)
 	noError(t, s.AwaitBackends(t.Context()))
 	s.AwaitEqual(t)
-	pat := must[*imapline.Conn](t)(imapline.Login(s.Addr("f1", "imap"), "pat", "labpass"))
-	defer pat.Close()
-	must[imapline.Reply](t)(pat.OK("SELECT INBOX.team"))
-	must[imapline.Reply](t)(pat.OK("MOVE 1 filed"))
-	wantText(t, s.as(t, s.be2, "sam", "EXAMINE filed", "FETCH 1 (ANNOTATION (/comment value.priv))"), "call back")
+
+	moveFirst := func(user, folder string) *imapline.Conn {
+		c := must[*imapline.Conn](t)(imapline.Login(s.Addr("f1", "imap"), user, "labpass"))
+		t.Cleanup(func() { c.Close() })
+		must[imapline.Reply](t)(c.OK("SELECT %s", folder))
+		must[imapline.Reply](t)(c.OK("MOVE 1 %s", filed))
+		return c
+	}
+	moveFirst("sam.doe", team)
+	pat := moveFirst("pat", "team")
+	wantText(t, s.as(t, s.be2, "pat", "EXAMINE "+filed, "FETCH 1 (ANNOTATION (/comment value.priv))"), "from the owner")
+	wantText(t, s.as(t, s.be2, "sam.doe", "EXAMINE "+filed, "FETCH 2 (ANNOTATION (/comment value.priv))"), "from a guest")
 
 	noError(t, s.Kill("c1"))
-	_, result := longCommand(t, pat, "MOVE 1 filed")
+	_, result := longCommand(t, pat, "MOVE 1 "+filed)
 	wantText(t, result, "NO [UNAVAILABLE] Other users' annotations")
-	wantText(t, s.as(t, s.be2, "pat", "STATUS filed (MESSAGES)"), "MESSAGES 1")
-	wantText(t, s.as(t, s.be1, "pat", "STATUS INBOX.team (MESSAGES)"), "MESSAGES 1")
+	wantText(t, s.as(t, s.be2, "pat", "STATUS "+filed+" (MESSAGES)"), "MESSAGES 2")
+	wantText(t, s.as(t, s.be1, "pat", "STATUS team (MESSAGES)"), "MESSAGES 1")
 
 	must[imapline.Reply](t)(pat.OK("SELECT INBOX"))
-	must[imapline.Reply](t)(pat.OK("MOVE 1 filed"))
+	must[imapline.Reply](t)(pat.OK("MOVE 1 %s", filed))
 }
