@@ -84,8 +84,7 @@ func (v *View) hasRow(server mbox.Server) bool {
 
 // SetInherited returns the command that replaces the inherited servers, unless they have changed since this view.
 func (v *View) SetInherited(servers []mbox.Server) SetSetting {
-	stored, _ := getRow(v.settings, settingInherited)
-	return SetSetting{Key: settingInherited, Value: JoinServers(servers), IfIndex: cmp.Or(stored.Index, IfAbsent)}
+	return v.ReplaceSetting(settingInherited, JoinServers(servers))
 }
 
 // inheritance lists the unregistered servers that frontends use before Version7. The largest are sure to fit.

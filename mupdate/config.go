@@ -92,6 +92,8 @@ type Config struct {
 	// Pushed, if set, is called at the end of a push. listed is the index of the map that the push saw, 0 if it was
 	// interrupted. If the backend lacked mailboxes, Pushed may wait, and returns true if others decide on their records.
 	Pushed func(ctx context.Context, server mbox.Server, listed uint64, lacked bool) (decided bool)
+	// Unverified, if set, reports whether a push may come from a backup. Its names and ACLs are then left to reconciliation.
+	Unverified func(mbox.Server) bool
 
 	TLS *tls.Config // offers STARTTLS
 

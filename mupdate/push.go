@@ -20,6 +20,8 @@ type push struct {
 	script bool
 	stale  int // writes dropped because the name changed after the LIST
 	left   int // leftovers that it claimed
+	// unverified is the result of Config.Unverified, once asked is set.
+	asked, unverified bool
 }
 
 type pushFlags uint8
@@ -66,12 +68,18 @@ func (c *conn) pushWrite(tag string, w *mbox.Write) (queue bool, err error) {
 	view := c.srv.cfg.Directory.View()
 	cur, exists := view.Get(w.Name)
 	deletions, known := view.(DeletionView)
+	unverified := w.Kind == mbox.Activate && w.ACL != mbox.WipeACL && c.isUnverified()
+	if unverified && cur.State == mbox.Active && cur.Location.Server() == c.syncing {
+		w.ACL = cur.ACL
+	}
 	switch {
 	case flags&written == 0 && lastChange(view, cur, w.Name) > c.listed:
 		p.stale++
 		return false, c.acknowledge(tag, w.Kind)
 	case w.Kind == mbox.Activate && (w.ACL == mbox.WipeACL || known && deletions.DeletedElsewhere(w.Name, c.current(w.Location.Server()))):
 		p.left++
+		return false, c.acknowledge(tag, w.Kind)
+	case unverified && !exists:
 		return false, c.acknowledge(tag, w.Kind)
 	case w.Kind == mbox.Delete && exists && !cur.Transfer && c.speaksFor(cur.Location.Server()):
 		p.lacking[w.Name] = cur
@@ -86,6 +94,15 @@ func (c *conn) pushWrite(tag string, w *mbox.Write) (queue bool, err error) {
 		p.names[w.Name] |= written
 	}
 	return true, nil
+}
+
+// isUnverified reports whether a push may come from a backup. It then changes no ACL, and neither adds nor removes a name.
+func (c *conn) isUnverified() bool {
+	p := c.push
+	if !p.asked && c.srv.cfg.Unverified != nil {
+		p.asked, p.unverified = true, c.srv.cfg.Unverified(c.syncing)
+	}
+	return p.unverified
 }
 
 // noPush stops filtering a session that has turned out to be another client, and applies the DELETEs that were held back.
@@ -165,6 +182,7 @@ func (c *conn) endPush(complete bool) {
 	if p == nil {
 		return
 	}
+	marksOnly := !complete || len(p.lacking) > 0 && c.isUnverified()
 	c.push = nil
 	log := c.log.With("user", c.session.Identity)
 	if p.stale > 0 {
@@ -172,6 +190,9 @@ func (c *conn) endPush(complete bool) {
 	}
 	if p.left > 0 {
 		log.Info("push: the backend keeps stale copies of mailboxes that are elsewhere now", "backend", c.syncing, "mailboxes", p.left)
+	}
+	if p.unverified {
+		log.Info("push: its names and rights are left to reconciliation, because the backend may have been restored from a backup", "backend", c.syncing)
 	}
 	if c.reportPush(p, complete) {
 		return
@@ -184,7 +205,7 @@ func (c *conn) endPush(complete bool) {
 		lacking[e.Location.Server()] = append(lacking[e.Location.Server()], e)
 	}
 	for server, entries := range lacking {
-		r, err := brake.Apply(c.srv.ctx, c.srv.cfg.Directory, brake.Report{Server: server, Lacking: entries, Partial: !complete, By: by})
+		r, err := brake.Apply(c.srv.ctx, c.srv.cfg.Directory, brake.Report{Server: server, Lacking: entries, Partial: marksOnly, By: by})
 		switch {
 		case err != nil:
 			log.Warn("push: the records of mailboxes that the backend lacks stay until its next push", "backend", server,

@@ -56,6 +56,8 @@ type Admin struct {
 	r     *Registry
 	reach Reach
 	ns    *mbox.Namespace // nil for this node's
+
+	verified bool
 }
 
 // Admin returns the administrator's login.
@@ -64,6 +66,12 @@ func (r *Registry) Admin(reach Reach) Admin { return Admin{r: r, reach: reach} }
 // In returns an Admin that writes mailbox names in another node's namespace.
 func (a Admin) In(ns mbox.Namespace) Admin {
 	a.ns = &ns
+	return a
+}
+
+// Verified returns an Admin that refuses a restored backend, whose old rights and UIDs would reach the map or another backend.
+func (a Admin) Verified() Admin {
+	a.verified = true
 	return a
 }
 
@@ -119,6 +127,12 @@ func (a Admin) Dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Client
 	if got := c.Servername(); got != "" && v.CurrentName(got) != v.CurrentName(server) { // a renamed backend may not know yet
 		c.Close()
 		return nil, &MisnamedError{server, got}
+	}
+	if a.verified && a.r.CheckRestored != nil {
+		if err := a.r.CheckRestored(ctx, server); err != nil {
+			c.Close()
+			return nil, fmt.Errorf("%s: %w", server, err)
+		}
 	}
 	return c, nil
 }

@@ -4,6 +4,7 @@
 package backends
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"strings"
@@ -41,6 +42,8 @@ const (
 type Registry struct {
 	// Health is what this node knows about how the backends work.
 	Health *health.Monitor
+	// CheckRestored, if it is set while the node is being opened, is the test of Admin.Verified.
+	CheckRestored func(context.Context, mbox.Server) error
 
 	host      *service.Host
 	migrating func(*fsm.View) bool

@@ -157,7 +157,7 @@ func (a Admin) peers(server mbox.Server) (peers cyrussync.Peers) {
 	v, named := a.r.host.State(), a.Named()
 	server = v.CurrentName(server)
 	self := v.Pair(server)
-	var failedOver int64
+	failedOver, _ := v.Repaired(server)
 	for _, p := range pairs(v) {
 		if p.From == server || p.To == server {
 			failedOver = max(failedOver, p.FailedOver)

@@ -55,11 +55,15 @@ type standbyFinder interface {
 	StandbyCopies(context.Context, mbox.Server, []mbox.Name) (has map[mbox.Server][]mbox.Name, unknown []mbox.Server)
 }
 
-// ForgetRoutes returns the route of Forget.
-func ForgetRoutes(o *Operator, standbys standbyFinder) []admin.Route {
+// ForgetRoutes returns the route of Forget. awaitsRepair reports a restored backend, which may have a missing mailbox under its
+// earlier name.
+func ForgetRoutes(o *Operator, standbys standbyFinder, awaitsRepair func(mbox.Server) bool) []admin.Route {
 	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: forgetPath, Event: "cleared of its missing mailboxes", Access: admin.AccessAdmin, Timeout: forgetLimit,
 		Summary: "Plan or apply the removal of the records of a backend's missing mailboxes."},
 		func(ctx context.Context, _ *http.Request, req ForgetRequest) (ForgetReport, error) {
+			if awaitsRepair(mbox.Server(req.Server)) {
+				return ForgetReport{}, outcome.Refuse("%s was restored from a backup, and its repair or failover may bring the mailboxes back: see murderctl doctor", req.Server)
+			}
 			req.By = admin.CallerOf(ctx).Operator(req.By)
 			return o.forget(ctx, standbys, req)
 		})}

@@ -127,6 +127,8 @@ type Config struct {
 	// Own reports whether this very process listens at an address, which then is no backend whatever the
 	// map or the settings say; nil if it listens nowhere.
 	Own func(netip.AddrPort) bool
+	// Verify, if it is set, returns ErrRestored for a server that users must not get, or another error if it cannot tell.
+	Verify func(mbox.Server) error
 	// Dial opens a connection to host:port; nil means TCP.
 	Dial    func(ctx context.Context, address string) (net.Conn, error)
 	Logger  *slog.Logger          // nil discards
@@ -251,6 +253,8 @@ type server struct {
 	breakers [services]breaker
 	monitors [services]monitor
 	turns    [services]chan struct{} // held by connections that wait for the greeting
+
+	verification verification
 }
 
 // terms are the settings of a server and what follows from them. Connections share them, and nobody changes them.

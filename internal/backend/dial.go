@@ -118,6 +118,10 @@ func (s *Set) dial(ctx context.Context, name mbox.Server, svc Service) (*Conn, e
 	}
 	if svc == HTTP { // there is no greeting to wait for
 		c.judge(nil, true)
+		if err := c.verify(); err != nil {
+			c.Close()
+			return nil, err
+		}
 	}
 	s.metrics.dials.WithLabelValues(string(name), svc.String(), "ok").Inc()
 	s.metrics.seconds.WithLabelValues(svc.String()).Observe(time.Since(c.began).Seconds())
@@ -236,7 +240,8 @@ type Conn struct {
 	probe  bool
 	secure bool
 
-	release atomic.Pointer[func() bool] // see Pooled
+	verified atomic.Bool                 // see verify
+	release  atomic.Pointer[func() bool] // see Pooled
 }
 
 // watch has the system find out when the server is gone, whether it owes an acknowledgement or nothing.
@@ -302,6 +307,11 @@ func (c *Conn) Read(p []byte) (int, error) {
 	if n > 0 {
 		c.srv.monitors[c.svc].hear()
 		c.judge(nil, true)
+		if !c.verified.Load() { // only now, so that a hung server is detected as usual
+			if err := c.verify(); err != nil {
+				return 0, err
+			}
+		}
 		if c.svc == HTTP { // it has no login, so a response is the dialogue
 			c.srv.breakers[HTTP].worked(time.Now())
 		}

@@ -77,7 +77,7 @@ type Peers struct {
 	Replica mbox.Server
 	// Former are the backends in service to which it has replicated, and for which it may still have a log.
 	Former []mbox.Server
-	// FailedOver is when it was last replaced by its replica, or replaced another backend.
+	// FailedOver is when it was last replaced by its replica, replaced another backend, or was repaired after a restore.
 	FailedOver time.Time
 }
 

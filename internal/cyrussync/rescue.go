@@ -150,6 +150,9 @@ func (p *Pair) lowerToCommon(ctx context.Context, had received, folders []cyrusa
 		if diverged {
 			m.uid = min(m.uid, common)
 		}
+		if restored := HadUpTo(f, home) < home.LastUID; restored && !p.Target.Namespace().IsDeleted(home.Name) {
+			m = mark{uid: min(m.uid, common)}
+		}
 		// If the user has purged the target's message, only the time shows the difference.
 		if err == nil && newer {
 			err = eachRecord(list, func(r cyrusadmin.Record) error {

@@ -124,6 +124,7 @@ type Takeover struct {
 	Failover
 	Earlier   Journal // of earlier attempts
 	ToJournal bool    // otherwise marks go straight into the root's note
+	Floor     *Floor  // if the replica was restored from a backup
 	gap       uint32  // if more than UIDGap
 }
 
@@ -188,6 +189,9 @@ func (t Takeover) Prepare(ctx context.Context, c *cyrusadmin.Client, root mbox.N
 		goal := f
 		goal.ACL = cmp.Or(acls[f.Name], f.ACL)
 		if f.LastUID < marks[f.UniqueID].uid+UIDGap && !c.Namespace().IsDeleted(f.Name) {
+			if t.Floor != nil {
+				gap = max(t.Floor.gap(f.LastUID), UIDGap)
+			}
 			goal.LastUID, goal.ModSeq = f.LastUID+gap, f.ModSeq+uint64(gap)
 		} else if goal.ACL == f.ACL && f.Name != root {
 			delete(failed, f.Name)

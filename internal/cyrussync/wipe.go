@@ -188,7 +188,7 @@ func (d Deletion) create(ctx context.Context, f cyrusadmin.Folder, legacy bool) 
 }
 
 func errFailedOver(holder mbox.Server) error {
-	return keep(ErrUnmatched, "%s has taken part in a failover since the move, and may lack mail", holder)
+	return keep(ErrUnmatched, "%s has taken part in a failover or was restored since the move, and may lack mail", holder)
 }
 
 // checkArrived is the second test of Delete for files that cannot be read. It returns the inbox as it is now, and the folders that

@@ -115,7 +115,7 @@ type Config struct {
 	WarmFor time.Duration
 	// ResumeFor is how long a session that has lost its backend tries to resume; 0: it is closed at once.
 	ResumeFor time.Duration
-	// LastFence, if set, returns a value that changes with each failover of a backend, and whether that is fenced now.
+	// LastFence, if set, returns a value that changes with each failover or restore of a backend, and whether that is fenced now.
 	LastFence func(mbox.Server) (last int64, fenced bool)
 	// ProbeInterval is the time between two looks at the capabilities of each backend; 0 means
 	// 60 s, negative never.

@@ -309,7 +309,7 @@ func TestResolveAndDiscard(t *testing.T) {
 	ok(t, u2, "SELECT INBOX.work")
 	ok(t, u2, `STORE 1 +FLAGS (\Deleted)`)
 	ok(t, u2, "EXPUNGE")
-	s.reboot(s.be1, func() error { return s.be1.Mount(old) })
+	s.reboot(s.be1, func() error { return s.be1.MountUnnoticed(old) })
 	if r := s.round(t, s.be1); r.Stale.Count != 4 || r.Conflicts != 0 {
 		t.Fatalf("%s, want 4 stale", r.Summary())
 	}

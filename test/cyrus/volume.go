@@ -1,6 +1,7 @@
 package cyrus
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -45,6 +46,27 @@ func (n *Node) Mount(v Volume) error {
 		return err
 	}
 	return copyParts(v.dir, n.dir, v.parts)
+}
+
+// MountUnnoticed is Mount for a restore that the cluster does not detect, such as one of single mailboxes. The node keeps the
+// file with its restore counters.
+func (n *Node) MountUnnoticed(v Volume) error {
+	path := filepath.Join(n.dir, "conf/user/m/murder-marker.sub")
+	counters, err := os.ReadFile(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return n.Mount(v)
+	}
+	if err == nil {
+		err = n.Mount(v)
+	}
+	if err != nil {
+		return err
+	}
+
+	const install = `install -d -o cyrus "${0%/*/*}" "${0%/*}" && install -o cyrus -m 600 /dev/stdin "$0"`
+	cmd := exec.Command("sh", "-c", install, path)
+	cmd.Stdin = bytes.NewReader(counters)
+	return cmd.Run()
 }
 
 func (n *Node) removeParts(parts []string) error {

@@ -28,7 +28,7 @@ var learnerCalls = map[string]string{
 	"AnyMember": `backends.callLeavePlan checkup.callCheck clone.claimCall cluster.digest cluster.member cluster.record cluster.status
 		enroll.callSite failover.callStatus grants.callClaim migration.callName pki.gossip-key pki.pinCall pki.renew
 		reconcile.callNotify reconcile.callRound relay.callBarrier service.callRelay
-		settings.callFindings switchover.callWait userstatus.callStatus`,
+		restored.callCheck settings.callFindings switchover.callWait userstatus.callStatus`,
 	"Frontends": `delegate.callAnnotations delegate.callCreate delegate.callLookup failover.callWaiting health.callTestSpool nearquota.callList
 		pairhistory.callRead relay.callConfirm syncrep.callWitness`,
 	"Relayed": `backends.callDescribe checkup.callAgain events.callList health.CallStatus health.callRecheck

@@ -21,7 +21,7 @@ const maxLines = 600
 // what operators' tools exchange with a node.
 var doors = map[string]int{
 	"cluster":                     42,
-	"cluster/backends":            57,
+	"cluster/backends":            58,
 	"cluster/backup":              19,
 	"cluster/backends/balance":    10,
 	"cluster/bootstrap":           8,
@@ -41,7 +41,7 @@ var doors = map[string]int{
 	"cluster/events":              4,
 	"cluster/search":              4,
 	"cluster/timeline":            2,
-	"cluster/backends/failover":   28,
+	"cluster/backends/failover":   29,
 	"cluster/gossip":              15,
 	"cluster/handover":            5,
 	"cluster/identity":            68,
@@ -53,7 +53,7 @@ var doors = map[string]int{
 	"cluster/logfile":             11,
 	"cluster/membership":          39,
 	"cluster/migration":           23,
-	"cluster/backends/relay":      26,
+	"cluster/backends/relay":      29,
 	"cluster/backends/switchover": 11,
 	"cluster/backends/zone":       10,
 	"cluster/backends/move":       30,
@@ -82,8 +82,9 @@ var doors = map[string]int{
 
 	"cluster/backends/nearquota":   3,
 	"cluster/backends/pairhistory": 4,
+	"cluster/backends/restored":    5,
 	"cluster/backends/pairoptions": 5,
-	"cluster/backends/replication": 42,
+	"cluster/backends/replication": 43,
 }
 
 // maxNodeMethods is how many methods, exported or not, cluster.Node and its wrappers may have together. A wrapper is

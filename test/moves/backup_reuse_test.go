@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -57,7 +58,7 @@ func TestRestoreBlocksAnEarlierOwnersInbox(t *testing.T) {
 	s.wantMail(t, "pat", "INBOX", "late", "restarted")
 
 	s.stopAndAwaitBlock(t, "pat")
-	noError(t, s.lone.Mount(image))
+	noError(t, s.lone.MountUnnoticed(image))
 	noError(t, s.lone.Start())
 	s.wantNoAccess(t, "pat", "INBOX")
 
@@ -84,6 +85,28 @@ func TestRestoreBlocksAnEarlierOwnersInbox(t *testing.T) {
 	s.wantNoAccess(t, "sam", "INBOX")
 	p.ctl(t, "compared with the map")
 	s.wantMail(t, "sam", "INBOX", "early")
+}
+
+func TestRepairSetsAnEarlierOwnersInboxAside(t *testing.T) {
+	t.Parallel()
+	s := startBackupSite(t)
+	image := s.reuseAfterBackup(t, s.lone, s.lone, "pat")
+	s.awaitCounter(t, s.lone)
+
+	s.restoreLone(t, image)
+	s.wantNoAccess(t, "pat", "INBOX")
+	s.awaitDelivery(t, "jane", "new")
+	s.deliver(t, "pat", "deferred", 451)
+	pairAwait(t, "the inbox is missing", func() error {
+		list := s.ctl(t, "mailbox", "list", "--state", "missing", "--consistent", "-o", "plain")
+		return pairCheck(slices.Contains(strings.Fields(list), "user.pat"), list)
+	})
+
+	s.ctl(t, "backend", "forget", s.lone.Server, "user.pat", "--yes")
+	s.ctl(t, "mailbox", "create", "pat", "--same-user", "--backend", s.lone.Server)
+	s.awaitDelivery(t, "pat", "deferred")
+	s.wantMail(t, "pat", "INBOX", "deferred")
+	s.wantNoAccess(t, "pat", "INBOX.Private")
 }
 
 // New markers reach the restored replica, so that only the unique ID reveals the earlier inbox.

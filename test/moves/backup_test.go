@@ -113,6 +113,7 @@ func TestManualRestoresALoneBackend(t *testing.T) {
 	s.copyStopped(t, s.lone)
 	s.throughArchive(t, s.lone)
 	s.afterBackup(t, s.lone, s.be1)
+	s.awaitCounter(t, s.lone)
 
 	p := s.follow(t, restorePage, "Replace a server's files")
 	p.on(t, s.lone)
@@ -120,21 +121,18 @@ func TestManualRestoresALoneBackend(t *testing.T) {
 	p.on(t, s.lone)
 	p = s.follow(t, restorePage, "Restore a backend without a replica")
 	p.on(t, s.lone)
-	p.on(t, s.lone)
+	s.awaitDelivery(t, "jane", "new")
 	p.ctl(t, "missing")
 
-	s.awaitDelivery(t, "jane", "new")
-	s.wantMail(t, "jane", "INBOX", "early", "Restored", "new")
+	s.wantMail(t, "jane", "INBOX", "early", "new")
+	s.wantNoAccess(t, "lee", "user.jane")
 	s.wantUIDGap(t, s.lone)
 	s.recreateAnna(t, s.lone, s.lone)
 	s.rescueAnna(t, s.lone, moved)
 
-	s.ctl(t, "backend", "forget", s.lone.Server, "user.maxine", "--yes")
-	s.ctl(t, "mailbox", "rename", "max", "maxine", "--yes")
-	s.AwaitEqual(t)
-	s.wantMail(t, "maxine", "INBOX", "early", "Restored")
+	s.wantMail(t, "maxine", "INBOX", "early")
 
-	s.ctl(t, "mailbox", "delete-copy", "user.kim", "--at", s.lone.Server, "--force", "--yes")
+	s.ctl(t, "mailbox", "delete-copy", "user.kim", "--at", s.lone.Server, "--yes")
 	s.wantMail(t, "kim", "INBOX", "early", "late")
 }
 
@@ -214,24 +212,26 @@ func TestManualKeepsTheNewerReplica(t *testing.T) {
 	s.awaitReplicated(t) // a CREATE that the push at the start overtakes would look like the reuse of a name
 	s.as(t, s.be1, "jane", "CREATE INBOX.newer")
 	s.afterBackup(t, s.be1, s.lone)
+	s.awaitCounter(t, s.be1)
 
 	s.be1.Kill()
 	noError(t, s.be1.Mount(image))
 	noError(t, s.be1.Start())
-	s.awaitDelivery(t, "jane", "new")
-	s.wantDoctor(t, olderData)
+	s.wantNoAccess(t, "lee", "user.jane")
+	s.wantDoctor(t, olderData, "its repair is waiting")
+	s.deliver(t, "jane", "deferred", 451)
+	s.file(t, s.be1, "jane", "INBOX", "new")
 
 	p := s.follow(t, restorePage, "A backend was restored from a backup")
 	p.on(t, s.be1)
-	p.ctl(t, "--yes")
 	p.ctl(t, "fail-over done")
-	p.ctl(t)
 	p.on(t, s.be1)
 	p.ctl(t)
 
 	s.awaitReplicated(t)
 	s.wantMail(t, "jane", "INBOX", "early", "late", "new")
 	s.wantMail(t, "jane", "INBOX.newer")
+	s.wantNoAccess(t, "lee", "user.jane")
 	s.wantMail(t, "anna", "INBOX", "late")
 	s.wantMail(t, "kim", "INBOX", "early", "late")
 	s.wantMail(t, "maxine", "INBOX", "early")

@@ -49,7 +49,7 @@ type Service struct {
 
 // Register adds the service to a node.
 func (s *Service) Register(h *service.Host, registry *backends.Registry) {
-	s.host, s.admin, s.turns = h, registry.Admin(backends.ReachReturned), make(chan struct{}, atOnce)
+	s.host, s.admin, s.turns = h, registry.Admin(backends.ReachReturned).Verified(), make(chan struct{}, atOnce)
 	h.Register(service.Service{Name: "delegate", Calls: []service.Call{
 		service.Handle(callLookup, service.Frontends, s.lookup),
 		service.Handle(callCreate, service.Frontends, s.create),

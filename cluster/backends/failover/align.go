@@ -58,12 +58,16 @@ func (s *Service) planAlignment(ctx context.Context, v *fsm.View, backend, repli
 
 	names := listed.internalNames(v)
 	a := newAlignment(names)
-	a.point = point
-	if !v.Standby(replica) {
-		return a, nil
+	if v.Standby(replica) {
+		a, err = s.alignSince(ctx, v, backend, replica, names, point.Index)
 	}
+	a.point = point
+	return a, err
+}
 
-	since := point.Index
+// alignSince plans for a server that has a backend's changes up to a log index. That can be the backend itself, after a restore.
+func (s *Service) alignSince(ctx context.Context, v *fsm.View, backend, replica mbox.Server, names []mbox.Name, since uint64) (alignment, error) {
+	a := newAlignment(names)
 	created := a.decide(v, backend, since, names)
 	if err := s.confirmReused(ctx, replica, a.reuses(v, lineage.Read(v, since)), a); err != nil {
 		return a, err

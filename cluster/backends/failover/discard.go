@@ -87,7 +87,7 @@ func (w *worker) checkSetAside(ctx context.Context, root mbox.Name, folders []cy
 		return err
 	}
 	found, err := cyrussync.Deletion{Site: w.site, Copy: p.Source, InUse: p.Target, Root: root, Folders: aside, IDs: w.site.ReturnedIDs,
-		Had: func(_, inUse cyrusadmin.Folder) uint32 { return inUse.LastUID }}.Check(ctx)
+		Had: cyrussync.HadUpTo}.Check(ctx)
 	if err = cmp.Or(err, found.Err()); errors.Is(err, cyrussync.ErrUnmatched) {
 		return folderRefusal{refusal(err.Error()), faultUnknownOwner, aside[0].Name}
 	}

@@ -42,7 +42,7 @@ func (s *Service) forceReplica(ctx context.Context, req Request) (Report, error)
 
 func overwritePlan(backend, replica mbox.Server, ahead replication.Names) string {
 	plan := fmt.Sprintf("%s will replicate to %s again, although it has older data.\n"+
-		"WARNING: that can permanently delete newer mail and folders on %[2]s, and brings revoked rights back.\n", backend, replica)
+		"WARNING: that can permanently delete newer mail and folders on %[2]s.\n", backend, replica)
 	if ahead.Count > 0 {
 		plan += fmt.Sprintf("Newer mail is in at least %s: %s.\n", admin.Count(ahead.Count, "mailbox"), ahead.First)
 	}

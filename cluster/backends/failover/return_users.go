@@ -394,7 +394,7 @@ func (w *worker) pair(ctx context.Context, home mbox.Server) (*cyrussync.Pair, e
 	if p := w.pairs[home]; p != nil {
 		return p, nil
 	}
-	p, err := cyrussync.Open(ctx, w.admin, w.Backend, home)
+	p, err := cyrussync.Open(ctx, w.admin.Verified(), w.Backend, home)
 	if err != nil {
 		return nil, err
 	}

@@ -161,8 +161,13 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
 	}
 
+	if point.RolledBack && v.ClusterVersion() >= fsm.Version8 {
+		attempt.Floor = storedFloor(v)
+	}
+
 	h := lineage.Read(v, point.Index)
 	var mu sync.Mutex
+	job := ctx
 	group, ctx := errgroup.WithContext(ctx)
 	for range min(takeoverWorkers, len(queue.users)) {
 		group.Go(func() error {
@@ -191,6 +196,9 @@ func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records [
 		})
 	}
 	err = group.Wait()
+	if attempt.Floor != nil { // also after a failure, because some users may have switched
+		err = cmp.Or(err, s.storeFloor(job, attempt.Floor))
+	}
 	return unusable, err
 }
 
@@ -218,15 +226,9 @@ func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h lineage.Histo
 		return nil, records, nil
 	}
 
-	acls := make(map[mbox.Name]mbox.ACL, len(records))
-	for _, e := range records {
-		if acls[e.Name] = e.ACL; e.Transfer {
-			hold, _ := v.Hold(e.Name)
-			acls[e.Name] = hold.ACL
-		}
-	}
 	var failed map[mbox.Name]error
-	if err = limitACLs(ctx, v, c, h, acls); err == nil {
+	acls, err := currentACLs(ctx, v, c, h, records)
+	if err == nil {
 		failed, err = attempt.Prepare(ctx, c, root, acls)
 	}
 	if cyrussync.IsRefusal(err) {
@@ -244,6 +246,18 @@ func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h lineage.Histo
 		}
 	}
 	return good, bad, s.releaseUnread(ctx, good)
+}
+
+// currentACLs returns the ACLs that a server's copies of some records must get.
+func currentACLs(ctx context.Context, v *fsm.View, c *cyrusadmin.Client, h lineage.History, records []mbox.Entry) (map[mbox.Name]mbox.ACL, error) {
+	acls := make(map[mbox.Name]mbox.ACL, len(records))
+	for _, e := range records {
+		if acls[e.Name] = e.ACL; e.Transfer {
+			hold, _ := v.Hold(e.Name)
+			acls[e.Name] = hold.ACL
+		}
+	}
+	return acls, limitACLs(ctx, v, c, h, acls)
 }
 
 // limitACLs reduces some ACLs to what the replica grants too: those that may come from a backup, so that no revoked right returns,

@@ -136,7 +136,7 @@ func (w *worker) wipe(ctx context.Context) error {
 	case root.State == mbox.Reserved:
 		return outage{fmt.Errorf("%s is being created or moved", w.Name)}
 	case w.Name.IsInbox() && w.site.Peers(w.To).FailedOver.After(w.leftovers().Moved):
-		return fmt.Errorf("%w, because %s has failed over since the move, and its replica may have lacked mail", cyrussync.ErrKept, w.To)
+		return fmt.Errorf("%w, because %s was restored or has failed over since the move, and may lack mail", cyrussync.ErrKept, w.To)
 	}
 	if w.pair, err = w.open(ctx, holder); err != nil {
 		return err

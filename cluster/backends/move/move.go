@@ -73,7 +73,7 @@ type Service struct {
 
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
-	s.host, s.cfg, s.admin, s.runner, s.metrics = h, cfg, cfg.Backends.Admin(backends.ReachInService), cfg.Jobs, newMetrics(h)
+	s.host, s.cfg, s.admin, s.runner, s.metrics = h, cfg, cfg.Backends.Admin(backends.ReachInService).Verified(), cfg.Jobs, newMetrics(h)
 	s.site, s.index.Map = replication.Site(h, s.admin), indexMap{s}
 	s.index.Dialer = dialer{s}
 	s.runner.Handle(jobKind, jobs.Kind{Run: s.handle((*worker).run), Abort: s.handle((*worker).abort), Cleanup: s.handle((*worker).cleanup),

@@ -58,10 +58,13 @@ func (w *worker) checkUncompared() error {
 		"start it, or see docs/guides/moving.md#if-a-move-waits-for-the-sources-replica", waitingForSource, replica, w.From))
 }
 
-// sourceLostData reports whether the source has lacked one of the user's mailboxes since they were copied. What it has now may be
-// older than the copy, and a gap in its UIDs would make the difference look like mail that the user has deleted.
+// sourceLostData reports whether the source was restored, or has lacked one of the user's mailboxes, since they were copied. What
+// it has now may be older than the copy, and a gap in its UIDs would make the difference look like mail that the user has deleted.
 func (w *worker) sourceLostData() bool {
 	v := w.host.State()
+	if _, repaired := v.Repaired(w.From); repaired > w.CopiedAt {
+		return true
+	}
 	return slices.ContainsFunc(records(v, w.ns, w.Name), func(e mbox.Entry) bool { return lineage.MissingSince(v, e.Name, w.CopiedAt) })
 }
 

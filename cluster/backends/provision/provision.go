@@ -57,7 +57,7 @@ type Service struct {
 
 // Register adds the service to a node.
 func (s *Service) Register(h *service.Host, cfg Config) {
-	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachInService)
+	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachInService).Verified()
 	s.modes.delayed = make(map[mbox.Server]time.Time)
 	h.Register(service.Service{Name: "provision", Calls: []service.Call{
 		service.Handle(callPlacement, service.Coordinators, s.servePlacement).NotToAgents(),

@@ -67,7 +67,7 @@ type Service struct {
 
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
-	s.host, s.cfg, s.admin, s.notifying = h, cfg, cfg.Backends.Admin(backends.ReachReturned), make(chan struct{}, maxNotifying)
+	s.host, s.cfg, s.admin, s.notifying = h, cfg, cfg.Backends.Admin(backends.ReachReturned).Verified(), make(chan struct{}, maxNotifying)
 	s.site, s.metrics = replication.Site(h, s.admin), newMetrics(h)
 	h.Register(service.Service{
 		Name: "reconcile", Lead: s.lead, Findings: s.findings, Metrics: s.metrics,

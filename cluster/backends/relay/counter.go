@@ -47,6 +47,29 @@ func Counter[S ~string](backend mbox.Server, markers ...S) (highest int64) {
 	return highest
 }
 
+// Stamp is the marker that Raft records (package restored): a counter in milliseconds, and the log index at that time. Unlike the
+// pair's counter, it also rises without a working replica. It names no server, because a backup can come from either one of a pair.
+type Stamp struct {
+	Counter int64
+	Index   uint64
+}
+
+const stampFormat = "r%d-%d"
+
+// Marker returns the subscription that stands for a stamp.
+func (s Stamp) Marker() mbox.Name { return mbox.Name(fmt.Sprintf(stampFormat, s.Counter, s.Index)) }
+
+// LatestStamp returns the highest stamp in some markers, or the zero Stamp.
+func LatestStamp[S ~string](markers ...S) (latest Stamp) {
+	for _, marker := range markers {
+		var s Stamp
+		if _, err := fmt.Sscanf(string(marker), stampFormat, &s.Counter, &s.Index); err == nil && s.Counter > latest.Counter {
+			latest = s
+		}
+	}
+	return latest
+}
+
 // checkCounter runs at every login, because a restore ends all connections. A backend that cannot be read is refused too:
 // sync_client also runs while Cyrus is stopped.
 func (c *session) checkCounter() error {

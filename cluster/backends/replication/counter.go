@@ -29,6 +29,24 @@ func ResetCounter(ctx context.Context, h *service.Host, a *backends.Admin, backe
 	return nil
 }
 
+// CheckNotOlder returns nil if a backend has no replica, or one that has no newer data.
+func CheckNotOlder(ctx context.Context, h *service.Host, a *backends.Admin, backend mbox.Server) error {
+	p := Pair{Host: h, Admin: *a, Backend: backend, Replica: h.State().Pair(backend).Replica()}
+	if p.Replica == "" {
+		return nil
+	}
+	defer p.Close()
+
+	_, restored, err := p.readCounters(ctx)
+	if err != nil {
+		return fmt.Errorf("its replica may be newer, and cannot be compared: %w", err)
+	}
+	if restored {
+		return relay.ErrRestored
+	}
+	return nil
+}
+
 // restoreTestLimit is short, because a backend whose replica hangs must still be drained.
 const restoreTestLimit = 3 * time.Second
 
@@ -56,10 +74,11 @@ func (p *Pair) counts() bool { return p.Host.State().ClusterVersion() >= fsm.Ver
 
 func (p *Pair) counter(markers ...string) int64 { return relay.Counter(p.Backend, markers...) }
 
-// readCounters returns the markers of both servers, and whether the backend's counter is the lower one. The next write uses the
+// readCounters returns the markers of both servers, and whether the replica may have newer data. The next write uses the
 // same connection, so no restore can come between the two.
 func (p *Pair) readCounters(ctx context.Context) (present []string, restored bool, err error) {
-	onReplica, err := p.markers(ctx, p.Replica) // first, because the counter may rise in between
+	recorded := p.Host.State().RestoreCounter(p.Backend) // in this order, because the counters may rise in between
+	onReplica, err := p.markers(ctx, p.Replica)
 	if err != nil {
 		return nil, false, err
 	}
@@ -67,7 +86,14 @@ func (p *Pair) readCounters(ctx context.Context) (present []string, restored boo
 	if err != nil {
 		return nil, false, err
 	}
-	return slices.Concat(onBackend, onReplica), p.counts() && p.counter(onBackend...) < p.counter(onReplica...), nil
+	return slices.Concat(onBackend, onReplica), p.counts() && p.isOlder(onBackend, onReplica, recorded), nil
+}
+
+// isOlder also covers a restore that only Raft's record reveals, unless the replica is known to be older still, or an operator
+// has reset the counter since. The repair's UID gap would make replication expunge what only the replica has.
+func (p *Pair) isOlder(onBackend, onReplica []string, recorded int64) bool {
+	counter, own, copied := p.counter(onBackend...), relay.LatestStamp(onBackend...).Counter, relay.LatestStamp(onReplica...).Counter
+	return counter < p.counter(onReplica...) || max(counter, own) < recorded && copied >= max(own, 1)
 }
 
 func (p *Pair) nextCounter(present []string) string {

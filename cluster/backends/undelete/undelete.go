@@ -64,7 +64,7 @@ type Service struct {
 
 // Register gives the service its node.
 func (s *Service) Register(h *service.Host, registry *backends.Registry, pairs replicator) {
-	s.host, s.admin, s.pairs = h, registry.Admin(backends.ReachInService), pairs
+	s.host, s.admin, s.pairs = h, registry.Admin(backends.ReachInService).Verified(), pairs
 }
 
 func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {

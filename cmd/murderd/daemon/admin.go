@@ -45,7 +45,7 @@ func (d *daemon) routes() []admin.Route {
 		admin.SiteHealthRoutes(host{d.node, d}),
 		admin.ProcessRoutes(d),
 		admin.MigrationRoutes(cluster.Migrator(d.node)),
-		operator.ForgetRoutes(d.node.Operator, &d.failover),
+		operator.ForgetRoutes(d.node.Operator, &d.failover, d.restored.AwaitsRepair),
 		backends.Routes(d.node.Backends()),
 		removal.Routes(&d.removal),
 		sessions.Routes(&d.sessions),

@@ -44,6 +44,7 @@ func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backe
 	d.failover.Register(h, failover.Config{Backends: registry, Jobs: runner, Relay: &d.relay, Sync: &d.syncrep,
 		FenceExec: func() []string { return d.reloaded.Load().Failover.FenceExec }})
 	pairoptions.Register(h, d.syncWatch())
+	d.restored.Register(h, registry, d.failover.RepairRestored)
 	d.console.history.Register(h, pairhistory.Config{Statuses: d.failover.Statuses,
 		File: filepath.Join(d.cfg.Node.DataDir, "pair-history.json")})
 	d.console.quotas.Register(h, registry)

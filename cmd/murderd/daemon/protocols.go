@@ -144,7 +144,7 @@ func (d *daemon) openFrontend() (f frontend, err error) {
 		return f, err
 	}
 	if d.backends == nil { // what is known of them outlives a drain
-		d.backends = d.node.Backends().Open(settings, backend.Config{Own: d.own.listens, Logger: d.log, Metrics: d.reg})
+		d.backends = d.node.Backends().Open(settings, backend.Config{Own: d.own.listens, Verify: d.restored.Verify, Logger: d.log, Metrics: d.reg})
 	}
 	if f.auth, err = d.mechanisms(); err != nil {
 		return f, err

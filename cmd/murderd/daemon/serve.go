@@ -32,6 +32,7 @@ import (
 	"murder/cluster/backends/provision"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/backends/relay"
+	"murder/cluster/backends/restored"
 	"murder/cluster/backends/switchover"
 	"murder/cluster/backends/syncrep"
 	"murder/cluster/backends/undelete"
@@ -120,6 +121,7 @@ type daemon struct {
 	reloaded reloadState // the latest configuration; cfg is the one from the start
 
 	reconciler reconcile.Service
+	restored   restored.Service
 	mover      move.Service
 	planner    drain.Service
 	failover   failover.Service

@@ -39,6 +39,7 @@ func (d *daemon) openMUPDATE() (*service, error) {
 		Replay: map[string]mupdate.ReplayMode{"suspect": mupdate.ReplaySuspect, "all": mupdate.ReplayAll,
 			"off": mupdate.ReplayOff}[c.Replay],
 		Pushed:        d.reconciler.Pushed,
+		Unverified:    d.restored.Unverified,
 		GuardFile:     filepath.Join(d.cfg.Node.DataDir, "mupdate-shown"),
 		ConflictBrake: c.ConflictBrake, MaxConnections: c.MaxConnections, LoginTimeout: c.LoginTimeout.Duration,
 		IdleTimeout: c.IdleTimeout.Duration, CommandTimeout: c.CommandTimeout.Duration, Proxies: proxies,

@@ -25,7 +25,8 @@ func imapSessions(s *imap.Server) sessions.Server {
 func (d *daemon) lastFence(server mbox.Server) (int64, bool) {
 	v := d.node.State()
 	b, _ := v.Backend(v.CurrentName(server))
-	return b.FencedAt, v.Fenced(b.Name)
+	_, repaired := v.Repaired(v.CurrentName(server))
+	return b.FencedAt + int64(repaired), v.Fenced(b.Name)
 }
 
 // loginServer is a protocol on top of package login.

@@ -1,0 +1,73 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"murder/internal/mbox"
+)
+
+// verifyingSet has servers that send one byte. Each verification takes its result from verdicts.
+func verifyingSet(verdicts <-chan error) *Set {
+	return New(Config{Default: Settings{TLS: NoTLS}, Verify: func(mbox.Server) error { return <-verdicts },
+		Dial: func(context.Context, string) (net.Conn, error) {
+			client, server := net.Pipe()
+			go io.WriteString(server, "*")
+			return client, nil
+		}})
+}
+
+// wantGreeting reads from a new connection, once the last verification has expired.
+func wantGreeting(t *testing.T, set *Set, want error, wantDelay time.Duration) *Conn {
+	t.Helper()
+	time.Sleep(witnessedFor)
+	began := time.Now()
+	c, err := set.Dial(t.Context(), "127.0.0.1", IMAP)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+
+	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, want) || time.Since(began) != wantDelay {
+		t.Fatalf("got %v after %v, want %v after %v", err, time.Since(began), want, wantDelay)
+	}
+	return c
+}
+
+func TestRestoredServerIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		verdicts, unknown := make(chan error, 1), errors.New("no coordinator responds")
+		set := verifyingSet(verdicts)
+		for _, step := range []struct{ verdict, want error }{{unknown, nil}, {ErrRestored, ErrRestored}, {unknown, ErrRestored}, {nil, nil}} {
+			verdicts <- step.verdict
+			wantGreeting(t, set, step.want, 0)
+		}
+
+		time.Sleep(witnessedFor)
+		verdicts <- ErrRestored
+		if _, err := set.Dial(t.Context(), "127.0.0.1", HTTP); !errors.Is(err, ErrRestored) {
+			t.Errorf("HTTP: %v", err)
+		}
+	})
+}
+
+func TestHungCoordinatorsDelayConnectionsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		verdicts := make(chan error)
+		set := verifyingSet(verdicts)
+		wantGreeting(t, set, nil, verifyWait)
+		wantGreeting(t, set, nil, 0)
+		verdicts <- errors.New("no coordinator responds")
+		passed := wantGreeting(t, set, nil, verifiedFor)
+
+		verdicts <- ErrRestored
+		if _, err := passed.Read(make([]byte, 1)); err == nil {
+			t.Error("a late verdict has not closed the connection")
+		}
+	})
+}
