@@ -9,6 +9,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -26,8 +27,8 @@ type Saslauthd struct {
 	Virtual bool
 
 	once    sync.Once
-	turn    chan struct{} // to connect
-	checked checkedNames
+	turn    chan struct{}             // to connect
+	checked atomic.Pointer[time.Time] // when saslauthd last refused a nonexistent domain
 }
 
 // Verify implements Source.

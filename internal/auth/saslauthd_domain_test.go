@@ -63,11 +63,11 @@ func TestSaslauthdMustCompareTheDomain(t *testing.T) {
 		{virtual, "anywhere", "secret", nil, 1},
 		{virtual, "anywhere@example.org", "secret", ErrRejected, 2},
 		{virtual, "jane@example.org", "wrong", ErrRejected, 1},
-		{virtual, "jane@example.org", "secret", nil, 2},
-		{virtual, "jane@example.org", "secret", nil, 1},
 		{virtual, "anywhere@example.org", "secret", ErrRejected, 2},
 		{virtual, "flaky@example.org", "secret", ErrUnavailable, 2},
 		{plain, "anywhere@example.org", "secret", nil, 1},
+		{virtual, "jane@example.org", "secret", nil, 2},
+		{virtual, "kim@example.org", "secret", nil, 1},
 	} {
 		_, err := c.source.Verify(t.Context(), c.user, c.password, Conn{Protocol: "imap"})
 		if got := requests.Swap(0); !errors.Is(err, c.want) || got != c.requests {
