@@ -46,7 +46,8 @@ func (c Credential) key() string {
 
 func credentialKey(user, id string) string { return lockName(user) + "\x00" + id }
 
-func (c Credential) valid() bool {
+// Valid reports whether the machine accepts a row.
+func (c Credential) Valid() bool {
 	return c.User != "" && len(c.User) <= maxLockedName && !strings.Contains(c.User, "\x00") && len(c.ID) <= maxCredentialID &&
 		c.State <= CredentialRemoved && (c.ID != "" || c.State == CredentialCleared)
 }
@@ -59,7 +60,7 @@ func (m *Machine) putCredentials(c PutCredentials) (result Result) {
 	for _, row := range c.Rows {
 		row.User, row.Index = lockName(row.User), m.index
 		switch {
-		case !row.valid():
+		case !row.Valid():
 			result = Result{Refusal: RefusedUnknown, Detail: "not a credential"}
 		case row.State == CredentialCleared:
 			m.dropCredential(row.key())

@@ -12,6 +12,9 @@ func (ss *session) loginRevoked() bool {
 	if ss.trusted || ss.authc == "" {
 		return false
 	}
+	if ss.login.Credential.Revoked() {
+		return true
+	}
 	if ss.rights == ss.cfg.Auth.RightsVersion() {
 		return ss.cfg.Auth.CheckDeliveryLock(ss.login) != nil
 	}

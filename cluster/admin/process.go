@@ -25,6 +25,9 @@ type Session struct {
 	Backends []string  `json:"backends,omitempty"` // connected to
 	In       int64     `json:"in,omitempty"`       // octets from the client
 	Out      int64     `json:"out,omitempty"`
+
+	// Credential is set only on the session's own node.
+	Credential interface{ Revoked() bool } `json:"-"`
 }
 
 // SessionList is the sessions of all nodes that could be asked.

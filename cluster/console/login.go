@@ -20,7 +20,7 @@ const (
 	// Browsers accept a __Host- cookie over HTTPS, and over HTTP from loopback.
 	cookieName = "__Host-murder"
 	// recheckEvery is how long a session can outlast its account's right to view. Actions always check.
-	recheckEvery = time.Minute
+	recheckEvery = 5 * time.Second
 
 	badLink = "This link has expired, has been used, or belongs to another node."
 )
@@ -212,7 +212,7 @@ func (c *Console) recheck(r *http.Request, g grant) (grant, bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), queryTimeout)
 	defer cancel()
 	account, err := c.cfg.Login().Recheck(ctx, g.caller.Name, c.conn(r))
-	if err == nil && g.passwordID != 0 && account.PasswordID != g.passwordID {
+	if err == nil && !account.Remembered && g.passwordID != 0 && account.PasswordID != g.passwordID {
 		err = errPasswordChanged
 	}
 	access, now := admin.AccessRead, c.cfg.Now()

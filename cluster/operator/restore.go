@@ -60,6 +60,9 @@ func (o *Operator) RestoreAsOf(ctx context.Context, backup io.Reader, apply bool
 	if report.Locks, err = o.restoreLocks(ctx, now, old, apply); err != nil {
 		return report, err
 	}
+	if err := o.restoreCredentials(ctx, now, old, apply); err != nil {
+		return report, fmt.Errorf("restoring revocations and token bindings: %w", err)
+	}
 	if err := o.restore(ctx, now, old, apply, index, &report); err != nil {
 		return report, fmt.Errorf("restoring: %w", err)
 	}

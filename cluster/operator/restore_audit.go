@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -34,6 +35,23 @@ func (o *Operator) restoreLocks(ctx context.Context, now, old *fsm.View, apply b
 		}
 	}
 	return users, nil
+}
+
+// restoreCredentials adds the revocations and token bindings of a lost cluster. A binding that was made since then stays.
+func (o *Operator) restoreCredentials(ctx context.Context, now, old *fsm.View, apply bool) error {
+	if sameHistory(now, old) || !apply {
+		return nil
+	}
+
+	rows := slices.DeleteFunc(slices.Collect(old.Credentials), func(c fsm.Credential) bool {
+		return c.State == fsm.CredentialBound && !now.MayBind(c.User, c.ID)
+	})
+	for part := range slices.Chunk(rows, fsm.MaxCredentialRows) {
+		if err := o.propose(ctx, fsm.PutCredentials{Rows: part}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // restoreAudit adds the audit records of a lost cluster. It removes none. The map matters more, so a failure is only logged.

@@ -1,5 +1,7 @@
 // Package userlock lets administrators lock users. A lock is replicated state. Each frontend checks its own replica at
 // every login, and closes the sessions of users who become locked. Delivery does not look at locks.
+//
+// It also records which lines of the frontends' files are revoked, and which token subject belongs to which user.
 package userlock
 
 import (
@@ -9,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"murder/cluster/admin"
@@ -45,12 +48,19 @@ type Config struct {
 	Disconnect func(match func(admin.Session) bool, reason string) int
 	// Forget clears this node's authentication cache for a user.
 	Forget func(user string)
+	// Line returns this node's users file and the digest of a user's line in it; with a label, those of an app password.
+	Line func(user, label string) (file, digest string)
+	// Outbox is the file for revocations that wait for a quorum.
+	Outbox string
 }
 
 // Service locks and unlocks users. Call Register before the node starts.
 type Service struct {
 	host *service.Host
 	cfg  Config
+
+	recent     recentLines
+	committing sync.Mutex // guards Config.Outbox
 }
 
 // account is one node's view of a typed name.
@@ -63,6 +73,7 @@ type account struct {
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg = h, cfg
 	h.Register(service.Service{Name: "userlock", Run: s.watch, Calls: []service.Call{
+		service.Handle(callLine, service.Relayed, s.ownLine).NotToAgents(),
 		service.Handle(callAccount, service.Relayed, func(ctx context.Context, _ identity.Member, typed string) ([]account, error) {
 			ctx, cancel := context.WithTimeout(ctx, 2*service.CallTimeout)
 			defer cancel()
@@ -162,6 +173,9 @@ func (s *Service) unlock(ctx context.Context, req admin.LockRequest) (report adm
 	if err != nil {
 		return report, err
 	}
+	if req.Reset != "" {
+		return s.reset(ctx, v, req)
+	}
 	lock, locked := v.UserLock(req.User) // as the list shows it, even if the sources have changed since
 	if !locked {
 		who, err := s.resolve(ctx, req.User)
@@ -221,6 +235,7 @@ func (s *Service) watch(ctx context.Context) {
 		if sum != 0 && time.Now().Before(until) {
 			s.disconnect()
 		}
+		_ = s.commit(ctx, nil) // the command has warned, and the next tick tries again
 	}
 }
 
@@ -240,7 +255,9 @@ func Routes(s *Service) []admin.Route {
 	}
 	return []admin.Route{
 		post(admin.PathLock, "locked", "Refuse a user's logins on all frontends, and close their sessions. Mail is still delivered.", s.lock),
-		post(admin.PathUnlock, "unlocked", "Remove a user's lock.", s.unlock),
+		post(admin.PathUnlock, "unlocked", "Remove a user's lock. With `reset`, remove the user's token `binding` or `revocations` instead.", s.unlock),
+		admin.JSON(admin.Route{Method: "POST", Path: admin.PathRevoke, Access: admin.AccessAdmin, Event: "checked for credentials to revoke",
+			Summary: "Make all frontends refuse a line that was removed or replaced in one frontend's file of users or app passwords."}, s.revoke),
 		admin.JSON(admin.Route{Method: "GET", Path: admin.PathLocks, Access: admin.AccessRead, Summary: "List the locked users."},
 			func(context.Context, *http.Request, admin.None) ([]admin.UserLock, error) {
 				list := []admin.UserLock{}

@@ -39,6 +39,9 @@ func NewAppPassword(user, label, protocol string) (password string, kept AppPass
 	return password, AppPassword{User: user, Label: label, Protocol: protocol, hash: "{SSHA256}" + base64.StdEncoding.EncodeToString(append(sum[:], salt...))}
 }
 
+// Digest returns the Digest of the line.
+func (p AppPassword) Digest() string { return Digest(p.User, p.hash) }
+
 // String writes the line.
 func (p AppPassword) String() string {
 	return strings.TrimSuffix(strings.Join([]string{p.User, p.hash, p.Label, p.Protocol}, ":"), ":")
@@ -129,8 +132,9 @@ func labelled(user, label string, canonical func(string) (string, error)) func(l
 // AppFile is a file of app passwords that is read again when it changes.
 type AppFile struct {
 	watched
-	canonical func(string) (string, error)
-	users     atomic.Pointer[map[string][]AppPassword]
+	Revocations Revocations // set it before the file is used
+	canonical   func(string) (string, error)
+	users       atomic.Pointer[map[string][]AppPassword]
 }
 
 // errNoApps means that a name has no app passwords. Another name of the same user may have some.
@@ -139,7 +143,7 @@ var errNoApps = fmt.Errorf("no app passwords: %w", ErrUnknownUser)
 // OpenAppPasswords reads a file of app passwords; canonical says who a name in it means. A file that does not exist
 // yet is empty. A nil logger discards.
 func OpenAppPasswords(path string, canonical func(string) (string, error), logger *slog.Logger) (*AppFile, error) {
-	f := &AppFile{canonical: canonical, watched: watched{path: path, what: "app passwords", log: cmp.Or(logger, slog.New(slog.DiscardHandler))}}
+	f := &AppFile{Revocations: noRevocations, canonical: canonical, watched: watched{path: path, what: "app passwords", log: cmp.Or(logger, slog.New(slog.DiscardHandler))}}
 	f.users.Store(&map[string][]AppPassword{})
 	f.load = func(text []byte, _ os.FileInfo) error {
 		list, complaints := appPasswords(text, path)
@@ -166,10 +170,30 @@ func OpenAppPasswords(path string, canonical func(string) (string, error), logge
 func (f *AppFile) Labels(user string) (labels []string) {
 	f.checked.Store(0) // the operator may have just revoked them
 	f.look()
-	for _, p := range (*f.users.Load())[user] {
+	for _, p := range f.of(user) {
 		labels = append(labels, p.Label)
 	}
 	return labels
+}
+
+// Digest returns the Digest of a user's app password, or "".
+func (f *AppFile) Digest(user, label string) string {
+	f.checked.Store(0)
+	f.look()
+	for _, p := range f.of(user) {
+		if p.Label == label {
+			return p.Digest()
+		}
+	}
+	return ""
+}
+
+// of returns a user's app passwords that the cluster has not revoked.
+func (f *AppFile) of(user string) []AppPassword {
+	return slices.DeleteFunc(slices.Clone((*f.users.Load())[user]), func(p AppPassword) bool {
+		revoked, _ := f.Revocations(user, p.Digest)
+		return revoked
+	})
 }
 
 // Verify implements Source. People type a password in groups, and their telephones begin it with a capital.
@@ -183,13 +207,13 @@ func (f *AppFile) Verify(ctx context.Context, user, password string, c Conn) (Ac
 	if err != nil {
 		return Account{}, ErrUnknownUser
 	}
-	list := (*f.users.Load())[name]
+	list := f.of(name)
 	if len(list) == 0 {
 		return Account{}, errNoApps
 	}
 	for _, p := range list {
 		if (p.Protocol == "" || p.Protocol == c.Protocol) && pwhash.Check(ctx, p.hash, password) == nil {
-			return Account{Name: name, Label: p.Label}, nil
+			return Account{Name: name, Label: p.Label, PasswordID: PasswordID(p.hash)}, nil
 		}
 	}
 	return Account{}, ErrUnknownUser

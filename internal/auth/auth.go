@@ -102,9 +102,10 @@ type Account struct {
 	// AllowNets are lists of networks, each like Dovecot's allow_nets. The client must be in every list.
 	AllowNets []string
 
-	// PasswordID changes with the stored password. It is 0 unless the source is a users file, and has meaning only
+	// PasswordID changes with the stored password. It is 0 if the source cannot tell, and has meaning only
 	// within this process.
 	PasswordID uint64
+	Credential Credential // of whoever logged in, even if they act for this account
 
 	Home       string // server on which a new user's mailbox shall be, "" for any
 	Source     string // that knows the account, as the configuration calls it: "file", "ldap.NAME"; "" if none does

@@ -62,7 +62,7 @@ func (ch chain) Verify(ctx context.Context, user, password string, c Conn) (Acco
 		case outage != nil && errors.Is(err, ErrRejected):
 			return Account{}, outage
 		default:
-			return source.sign(a, err)
+			return source.sign(source.verified(user, a), err)
 		}
 	}
 	return Account{}, cmp.Or(outage, ErrUnknownUser)
@@ -93,6 +93,7 @@ func (ch chain) confirm(ctx context.Context, source Named, app Account, c Conn) 
 		return source.sign(Account{}, err)
 	}
 	a.Source, a.Label, a.Remembered = source.Name, app.Label, app.Remembered
+	a.Credential.password = entry{source.Source, app.Name, app.PasswordID}
 	a.AllowNets = slices.Concat(a.AllowNets, app.AllowNets)
 	return a, nil
 }
@@ -124,7 +125,7 @@ func (ch chain) Lookup(ctx context.Context, user string, c Conn) (Account, error
 			continue
 		}
 		if a, err := known.Lookup(ctx, user, c); !errors.Is(err, ErrUnknownUser) {
-			a.rank = i
+			a.rank, a.Credential.account = i, entry{source: known, user: user}
 			return source.sign(a, err)
 		}
 	}
@@ -157,7 +158,7 @@ func (ch chain) Keys(ctx context.Context, user, mech string) (StoredKeys, error)
 			if errors.Is(err, ErrUnknownUser) {
 				continue
 			}
-			k.Account, err = source.sign(k.Account, err)
+			k.Account, err = source.sign(source.verified(user, k.Account), err)
 			return k, err
 		}
 	}

@@ -187,6 +187,9 @@ func (x *Exchange) proven(authz string, p Proof, err error) error {
 		return sourceErr(err)
 	}
 	x.result, err = x.m.authorize(x.ctx, account, authz, x.conn, p.Others...)
+	if err == nil && p.Subject != "" && x.m.cfg.Bindings != nil {
+		err = x.m.cfg.Bindings.Bind(x.ctx, account.Name, p.Subject)
+	}
 	return sourceErr(err)
 }
 

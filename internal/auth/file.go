@@ -20,7 +20,8 @@ import (
 // File is a users file that is read again when it changes.
 type File struct {
 	watched
-	users atomic.Pointer[Users]
+	Revocations Revocations // set it before the file is used
+	users       atomic.Pointer[Users]
 }
 
 var (
@@ -31,7 +32,7 @@ var (
 // OpenFile reads a users file; canonical says who a name in it means, as Config.Canonical does for a login. What is
 // wrong with single lines goes to the log, which names them. A nil logger discards.
 func OpenFile(path string, canonical func(string) (string, error), logger *slog.Logger) (*File, error) {
-	f := &File{watched: watched{path: path, what: "users", log: cmp.Or(logger, slog.New(slog.DiscardHandler))}}
+	f := &File{Revocations: noRevocations, watched: watched{path: path, what: "users", log: cmp.Or(logger, slog.New(slog.DiscardHandler))}}
 	f.load = func(text []byte, info os.FileInfo) error {
 		users, complaints := ReadUsers(text, path, canonical)
 		f.complain(complaints)
@@ -59,14 +60,42 @@ func (f *File) current() *Users {
 	return f.users.Load()
 }
 
+// usersFor returns a list that has a user's line as the cluster's revocations leave it.
+func (f *File) usersFor(user string) *Users {
+	users := f.current()
+	a, listed := users.accounts[user]
+	if !listed {
+		return users
+	}
+
+	switch revoked, removed := f.Revocations(user, a.digest); {
+	case removed:
+		return &Users{}
+	case revoked: // the name stays taken, but only the new line knows its rights
+		a.Hash, a.PasswordID, a.replaced = pwhash.None{}, 0, true
+		a.Admin, a.Proxy, a.Groups = false, false, nil
+		return &Users{accounts: map[string]stored{user: a}}
+	}
+	return users
+}
+
+// Digest returns the Digest of a user's line, or "".
+func (f *File) Digest(user string) string {
+	f.checked.Store(0) // the operator may have just edited it
+	if a, listed := f.current().accounts[user]; listed {
+		return a.digest()
+	}
+	return ""
+}
+
 // Verify implements Source.
 func (f *File) Verify(ctx context.Context, user, password string, c Conn) (Account, error) {
-	return f.current().Verify(ctx, user, password, c)
+	return f.usersFor(user).Verify(ctx, user, password, c)
 }
 
 // Lookup implements AccountSource.
 func (f *File) Lookup(ctx context.Context, user string, c Conn) (Account, error) {
-	return f.current().Lookup(ctx, user, c)
+	return f.usersFor(user).Lookup(ctx, user, c)
 }
 
 // KeyMechs implements KeySource.
@@ -74,7 +103,7 @@ func (f *File) KeyMechs() []string { return f.current().KeyMechs() }
 
 // Keys implements KeySource.
 func (f *File) Keys(ctx context.Context, user, mech string) (StoredKeys, error) {
-	return f.current().Keys(ctx, user, mech)
+	return f.usersFor(user).Keys(ctx, user, mech)
 }
 
 // ErrNoUser means that a users file has no such user.

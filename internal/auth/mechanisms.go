@@ -82,6 +82,9 @@ type Config struct {
 	// Locked reports whether an administrator has locked a user, by canonical name; nil for never. See CheckLock.
 	Locked func(user string) bool
 
+	// Bindings may be nil.
+	Bindings Bindings
+
 	// Suspended returns why the node accepts no logins at all, or nil. It may be nil itself.
 	Suspended func() error
 

@@ -89,7 +89,9 @@ type Proof struct {
 	Name   string   // for the sources, which decide whether the user may log in
 	Others []string // further names of the same person that have been verified, such as addresses
 	Source string   // of the proof, for the log: "oidc.NAME"; "" for a certificate
-	Groups []string // in addition to those that the sources know; they grant no administrator or proxy rights
+	// Subject identifies the person at the issuer, if they may be able to choose Name. See Bindings.
+	Subject string
+	Groups  []string // in addition to those that the sources know; they grant no administrator or proxy rights
 
 	// AcceptUnknown admits a user whom no source knows: one of UnknownDomains ("*" is any name), or, if there are
 	// none, one who has a mailbox.
@@ -98,6 +100,13 @@ type Proof struct {
 	// Unprivileged refuses administrators, and proxies that no directory or database knows. The issuer of a token
 	// has its own users, and one of them may have the name of a service account.
 	Unprivileged bool
+}
+
+// Bindings tie an account to the subject of its first token, and that subject to the account.
+type Bindings interface {
+	// MayBind reports whether the two are bound to each other, or both unbound.
+	MayBind(user, subject string) bool
+	Bind(ctx context.Context, user, subject string) error
 }
 
 // holder returns the account that a proof names.
@@ -140,6 +149,10 @@ func (m *Mechanisms) accept(ctx context.Context, p Proof, a Account, err error, 
 	}
 	if p.Unprivileged && (a.Admin || a.Proxy && a.Server == "") {
 		return refuse("%s is an administrator or proxy: set users.%s.allow_admins to accept tokens for such accounts", a.Name, p.Source)
+	}
+	if p.Subject != "" && m.cfg.Bindings != nil && !m.cfg.Bindings.MayBind(a.Name, p.Subject) {
+		return refuse("%s is bound to another token subject, or the subject to another user: if that is wrong, "+
+			"run murderctl user unlock USER --reset binding", a.Name)
 	}
 	a.Source = cmp.Or(p.Source, a.Source)
 	a.Groups, a.Shown = append(slices.Clip(a.Groups), p.Groups...), p.Groups
@@ -216,7 +229,7 @@ func (m *Mechanisms) actAs(ctx context.Context, authc Account, authz string, c C
 	case err != nil && !errors.Is(err, ErrUnknownUser): // whether an unknown name has a mailbox is for the map to say
 		return Result{}, fmt.Errorf("%w: %s", ErrNotAuthorized, reason(err))
 	}
-	target.By, target.ByAdmin = authc.Name, admin
+	target.By, target.ByAdmin, target.Credential = authc.Name, admin, authc.Credential
 	return Result{Authc: authc.Name, Authz: target.Name, Account: target}, nil
 }
 

@@ -63,6 +63,9 @@ func (x *Exchange) recheck() error {
 	if err := x.m.checkLockOn(x.conn, a); err != nil {
 		return err
 	}
+	if a.Credential.Revoked() {
+		return ErrRejected
+	}
 	if x.rights != x.m.RightsVersion() && x.m.Revoked(x.ctx)(Grant{Protocol: x.conn.Protocol, User: a.Name, By: a.By, Admin: a.Admin}) {
 		return ErrUnavailable // the next login gets the current rights
 	}

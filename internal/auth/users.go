@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"slices"
 	"strconv"
 	"strings"
@@ -159,6 +158,9 @@ type stored struct {
 	expires time.Time
 	written string // the name as it stands in the file
 	line    int
+
+	digest   func() string // the Digest of the line
+	replaced bool          // on another frontend
 }
 
 // NewUsers returns the list of users.
@@ -192,9 +194,6 @@ func ReadUsers(text []byte, name string, canonical func(string) (string, error))
 	return t.finish(), complaints
 }
 
-// passwordSeed keeps a PasswordID from revealing anything about a plaintext password.
-var passwordSeed = maphash.MakeSeed()
-
 func (t *Users) add(u User, line int, canonical func(string) (string, error)) error {
 	c, err := pwhash.ParseFor(u.Name, u.Password)
 	if err != nil {
@@ -203,8 +202,9 @@ func (t *Users) add(u User, line int, canonical func(string) (string, error)) er
 	if u.State == Active && pwhash.IsLocked(u.Password) {
 		u.State = Locked
 	}
-	u.PasswordID = maphash.String(passwordSeed, u.Password)
-	a := stored{u.Account, c, u.Expires, u.Name, line}
+	u.PasswordID = PasswordID(u.Password)
+	name, password := u.Name, u.Password
+	a := stored{Account: u.Account, Hash: c, expires: u.Expires, written: u.Name, line: line, digest: sync.OnceValue(func() string { return Digest(name, password) })}
 	if canonical != nil {
 		if a.Name, err = canonical(u.Name); err != nil {
 			return fmt.Errorf("user %s could never log in: %w", u.Name, err)
@@ -274,6 +274,9 @@ func (a stored) now() Account {
 func (a stored) mismatch() error {
 	if _, err := active(a.now(), nil); err != nil {
 		return err
+	}
+	if a.replaced {
+		return errRevoked
 	}
 	if _, none := a.Hash.(pwhash.None); none {
 		return fmt.Errorf("%w: the account is locked, or has no password", ErrRejected)

@@ -127,7 +127,7 @@ type Users struct {
 	Order          []string `toml:"order" doc:"Order in which sources are queried: file, ldap.NAME, sql.NAME, saslauthd, passthrough. The first that knows a user decides; an unreachable one is not skipped. Empty: this order, with LDAP and SQL sources sorted by name."`
 	SharedNames    bool     `toml:"allow_shared_names" doc:"Accounts with the same name in several sources are one person, who may also log in by an address that a later source maps to that name."`
 	AppPasswords   string   `toml:"app_passwords" doc:"File of app passwords, checked before all sources; murderctl user app-password writes it. Reloaded when it changes."`
-	Remember       string   `toml:"remember" doc:"How long a successful password check is cached; 0 for never. Default: 5m, and 0 for saslauthd and passthrough."`
+	Remember       string   `toml:"remember" doc:"How long a successful password check is cached; 0 for never. A changed password works for that long. Default: 5s, and 0 for saslauthd and passthrough."`
 	RememberOutage Duration `toml:"remember_outage" doc:"How long a cached password stays valid while its source is unreachable."`
 	GroupsFile     string   `toml:"groups_file" doc:"Additional groups for ACLs (group:NAME), in the format of /etc/group. Reloaded when it changes. Cyrus: auth_mech: unix."`
 	PasswdFile     string   `toml:"passwd_file" doc:"Adds each user's primary group to those of groups_file. In the form of /etc/passwd; only the name and the group number are read. Default: /etc/passwd if groups_file is /etc/group."`

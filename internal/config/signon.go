@@ -36,7 +36,7 @@ type OIDC struct {
 	ClientID      string   `toml:"client_id" doc:"Client ID for introspection."`
 	SecretFile    string   `toml:"client_secret_file" doc:"File that holds the secret of client_id."`
 	Scope         string   `toml:"scope" doc:"Scope that a token must have. Default: any."`
-	Name          string   `toml:"name" doc:"Claim with the user's name. email counts only if the issuer has verified it. Default: preferred_username."`
+	Name          string   `toml:"name" doc:"Claim with the user's name, which users must not be able to choose. email counts only if the issuer has verified it. Default: preferred_username, with each account bound to the sub of its first token."`
 	Groups        string   `toml:"groups" doc:"Claim with additional groups. They apply for the whole session."`
 	AcceptUnknown bool     `toml:"accept_unknown" doc:"Accept users who are in neither the users file nor LDAP nor SQL: those of unknown_domains or, without that key, those who have a mailbox."`
 

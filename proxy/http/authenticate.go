@@ -13,8 +13,9 @@ import (
 	"murder/internal/auth"
 )
 
-// verifiedFor is how long a connection's credentials are accepted without checking them again.
-const verifiedFor = time.Minute
+// verifiedFor is how long a connection's credentials are accepted without checking them again. Together with the cache of
+// a directory's responses, it must stay below 10 s.
+const verifiedFor = 4 * time.Second
 
 // realm is the same on every frontend, because clients store passwords by realm.
 const realm = `realm="mail"`
@@ -25,6 +26,7 @@ type credentials struct {
 	user    string
 	by      string
 	admin   bool
+	basis   auth.Credential
 	rights  uint64 // auth.Mechanisms.RightsVersion before the check
 	expires time.Time
 }
@@ -44,9 +46,12 @@ func (s *Server) authenticate(w http.ResponseWriter, r *http.Request, c *session
 	}
 	account, err := s.verify(r, c)
 	if err == nil {
-		c.verified = credentials{digest: digest, user: account.Name, by: account.By, admin: account.Admin, rights: rights, expires: time.Now().Add(verifiedFor)}
-		s.metrics.logins.WithLabelValues("ok").Inc()
-		c.log.Info("login", append([]any{"user", account.Name, "tls", c.secure}, account.Facts()...)...)
+		if digest != c.verified.digest {
+			s.metrics.logins.WithLabelValues("ok").Inc()
+			c.log.Info("login", append([]any{"user", account.Name, "tls", c.secure}, account.Facts()...)...)
+		}
+		c.verified = credentials{digest: digest, user: account.Name, by: account.By, admin: account.Admin, basis: account.Credential,
+			rights: rights, expires: time.Now().Add(verifiedFor)}
 		return account.Name, true
 	}
 	outcome := "unavailable"

@@ -42,12 +42,13 @@ type session struct {
 
 	verified credentials // only the running request uses it
 
-	mu      sync.Mutex
-	user    string
-	by      string // who logged in, if they act for user
-	admin   bool
-	backend mbox.Server
-	active  time.Time
+	mu         sync.Mutex
+	user       string
+	by         string // who logged in, if they act for user
+	admin      bool
+	credential auth.Credential
+	backend    mbox.Server
+	active     time.Time
 }
 
 type sessionKey struct{}
@@ -137,13 +138,14 @@ func (c *session) Cut() {
 func (c *session) record(user string, backend mbox.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.user, c.by, c.admin, c.backend, c.active = user, c.verified.by, c.verified.admin, backend, time.Now()
+	c.user, c.by, c.admin, c.credential, c.backend, c.active = user, c.verified.by, c.verified.admin, c.verified.basis, backend, time.Now()
 }
 
 func (c *session) info() login.Info {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return login.Info{ID: c.id, User: c.user, By: c.by, Admin: c.admin, Peer: c.client.Peer.String(), TLS: c.secure, Since: c.since, Active: c.active, Backend: string(c.backend)}
+	return login.Info{ID: c.id, User: c.user, By: c.by, Admin: c.admin, Peer: c.client.Peer.String(), TLS: c.secure, Since: c.since, Active: c.active, Backend: string(c.backend),
+		Credential: c.credential}
 }
 
 // expectBody gives the client the stall timeout for the next bytes of a request body.

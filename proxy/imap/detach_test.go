@@ -16,13 +16,19 @@ type changingAccounts struct {
 	auth.AccountSource
 	changed atomic.Bool
 	err     error
+	// newPassword makes lookups succeed instead, with another password.
+	newPassword bool
 }
 
 func (a *changingAccounts) Lookup(ctx context.Context, user string, c auth.Conn) (auth.Account, error) {
 	if a.changed.Load() && a.err != nil {
 		return auth.Account{}, a.err
 	}
-	return a.AccountSource.Lookup(ctx, user, c)
+	account, err := a.AccountSource.Lookup(ctx, user, c)
+	if a.changed.Load() && a.newPassword {
+		account.PasswordID++
+	}
+	return account, err
 }
 
 // What has changed during a restart decides whether the session resumes.
@@ -31,6 +37,7 @@ func TestResumeConditions(t *testing.T) {
 	for name, c := range map[string]struct {
 		lookup       error
 		locked       bool
+		newPassword  bool
 		lacks        string // a capability
 		enable, want string
 		command      string
@@ -41,12 +48,13 @@ func TestResumeConditions(t *testing.T) {
 		"disabled, SELECT":   {lookup: &auth.StateError{State: auth.Disabled}, command: "SELECT INBOX", want: gone},
 		"disabled, UNSELECT": {lookup: &auth.StateError{State: auth.Disabled}, command: "UNSELECT", want: gone},
 		"locked":             {locked: true, want: gone},
+		"new password":       {newPassword: true, want: "* BYE The password has changed..."},
 		"no CONDSTORE":       {lacks: " CONDSTORE", want: "* BYE [UNAVAILABLE] Mailbox server has changed..."},
 		"no ESEARCH":         {lacks: " ESEARCH", want: "* BYE [UNAVAILABLE] Mailbox server has changed..."},
 		"no QRESYNC":         {enable: "QRESYNC", want: "* BYE [UNAVAILABLE] " + errEnable.text},
 	} {
 		t.Run(name, func(t *testing.T) {
-			source := &changingAccounts{AccountSource: accounts(), err: c.lookup}
+			source := &changingAccounts{AccountSource: accounts(), err: c.lookup, newPassword: c.newPassword}
 			attached(t, func(cfg *Config) {
 				cfg.Auth = auth.NewMechanisms(auth.Config{Source: auth.Chain(auth.Named{Name: "test", Source: source}), Pause: -1,
 					Locked: func(string) bool { return c.locked && source.changed.Load() }})

@@ -171,7 +171,7 @@ func (s *session) loggedIn(c *command, account auth.Account, kept *keeper) error
 		s.cfg.Auth.SessionRefused(s.authConn(), "user has too many connections")
 		return errTooMany
 	}
-	s.setUser(mbox.UserID(account.Name), account.By, account.Admin)
+	s.setUser(account)
 	s.byAdmin = account.ByAdmin
 	s.groups, s.groupsAt = account.Groups, time.Now()
 	s.known, s.member = account.Source != "" && !account.Unlisted, nil
@@ -198,14 +198,14 @@ func (s *session) leave() {
 	if !s.admin {
 		s.srv.users.Release(string(s.user))
 	}
-	s.setUser("", "", false)
+	s.setUser(auth.Account{})
 	s.token = false
 }
 
-func (s *session) setUser(user mbox.UserID, by string, admin bool) {
+func (s *session) setUser(a auth.Account) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.user, s.by, s.admin = user, by, admin
+	s.user, s.by, s.admin, s.credential = mbox.UserID(a.Name), a.By, a.Admin, a.Credential
 }
 
 // starttls executes STARTTLS. What the client has sent behind it in clear is dropped, never

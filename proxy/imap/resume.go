@@ -256,6 +256,9 @@ func (s *session) checkAccount() error {
 	if locked || errors.Is(err, auth.ErrRejected) && s.known {
 		return &closure{reasonAccount, "", accountGone}
 	}
+	if s.credential.Changed(ctx, s.authConn()) {
+		return &closure{reasonAccount, "", "The password has changed, log in again"}
+	}
 	s.groupsAt, s.member = time.Now(), nil // an outstanding lookup is older
 	if err := s.become(membership{groups, err}); err != nil {
 		return fmt.Errorf("checking the account: %w", err)

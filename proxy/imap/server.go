@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
+	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/imapwire"
 	"murder/internal/limit"
@@ -281,6 +282,8 @@ type SessionInfo struct {
 	Detached bool      // from that backend, and waiting to resume
 	Backends []string  // all open connections
 	In, Out  int64     // octets from the client, up to the last command, and to it
+
+	Credential auth.Credential
 }
 
 // Sessions lists the sessions of this server, oldest first.
@@ -308,7 +311,7 @@ func (s *session) info() SessionInfo {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := SessionInfo{ID: s.id, User: string(s.user), By: s.by, Admin: s.admin, Peer: s.peer.String(), TLS: s.secure(), Since: s.since, Active: s.began,
-		Command: s.command, Mailbox: s.sel.ext, In: s.came, Out: s.out.total.Load()}
+		Command: s.command, Mailbox: s.sel.ext, In: s.came, Out: s.out.total.Load(), Credential: s.credential}
 	if s.sel.at != nil {
 		i.Backend, i.Detached = string(s.sel.at.server), s.sel.detached
 	}

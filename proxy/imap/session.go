@@ -100,13 +100,14 @@ type session struct {
 	mu sync.Mutex // shared from here
 
 	// What operators see. The driver writes it with the lock, and reads it without.
-	user    mbox.UserID // "" before login
-	by      string      // who logged in, if they act for user
-	byAdmin bool        // an administrator acts as the user
-	sel     selection
-	command string    // verb being executed, "" when idle
-	began   time.Time // when the last command began
-	came    int64     // octets up to that
+	user       mbox.UserID // "" before login
+	by         string      // who logged in, if they act for user
+	credential auth.Credential
+	byAdmin    bool // an administrator acts as the user
+	sel        selection
+	command    string    // verb being executed, "" when idle
+	began      time.Time // when the last command began
+	came       int64     // octets up to that
 
 	stop    context.CancelFunc // of ctx; nil while parked
 	ending  *farewell

@@ -151,7 +151,7 @@ func (c *Session) Connect(account auth.Account, authz string, name mbox.Name, si
 		c.slot.Reset()
 		return nil, err
 	}
-	c.user, c.by, c.admin, c.backend, c.mailbox = account.Name, account.By, account.Admin, b, name
+	c.user, c.by, c.admin, c.credential, c.backend, c.mailbox = account.Name, account.By, account.Admin, account.Credential, b, name
 	c.srv.metrics.logins.WithLabelValues("ok").Inc()
 	c.Log = c.Log.With("user", account.Name, "backend", string(b.Server()))
 	c.Log.Info("login", append([]any{"tls", c.TLS()}, account.Facts()...)...)

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/limit"
 	"murder/internal/listen"
@@ -135,6 +136,8 @@ type Info struct {
 	Since   time.Time
 	Active  time.Time // last octet of either side
 	Backend string    // "" before login
+
+	Credential auth.Credential
 }
 
 // Sessions lists the sessions, oldest first.

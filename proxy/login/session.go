@@ -54,16 +54,17 @@ type Session struct {
 	// Tried is the name in the last attempt to log in, for the log.
 	Tried string
 
-	mu        sync.Mutex
-	user      string
-	by        string // who logged in, if they act for user
-	admin     bool   // user was an administrator at the login
-	secured   bool
-	backend   *Backend
-	mailbox   mbox.Name // by which backend was found
-	farewell  func(reason string) bool
-	finishing func() bool
-	reason    string // why the session must end
+	mu         sync.Mutex
+	user       string
+	by         string // who logged in, if they act for user
+	admin      bool   // user was an administrator at the login
+	credential auth.Credential
+	secured    bool
+	backend    *Backend
+	mailbox    mbox.Name // by which backend was found
+	farewell   func(reason string) bool
+	finishing  func() bool
+	reason     string // why the session must end
 }
 
 // Config returns the server's configuration.
@@ -153,7 +154,7 @@ func (c *Session) Enter(account auth.Account) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.user, c.by, c.admin = account.Name, account.By, account.Admin
+	c.user, c.by, c.admin, c.credential = account.Name, account.By, account.Admin, account.Credential
 	c.srv.metrics.logins.WithLabelValues("ok").Inc()
 	c.Log = c.Log.With("user", account.Name)
 	c.Log.Info("login", "tls", c.TLS())
@@ -268,7 +269,8 @@ func (c *Session) close() {
 func (c *Session) info() Info {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	info := Info{ID: c.ID, User: c.user, By: c.by, Admin: c.admin, Peer: c.peer.String(), TLS: c.secured || c.proxyTLS, Since: c.since, Active: c.since}
+	info := Info{ID: c.ID, User: c.user, By: c.by, Admin: c.admin, Peer: c.peer.String(), TLS: c.secured || c.proxyTLS, Since: c.since, Active: c.since,
+		Credential: c.credential}
 	if last := c.last.Load(); last != 0 {
 		info.Active = time.Unix(0, last)
 	}

@@ -33,7 +33,7 @@ var learnerCalls = map[string]string{
 		pairhistory.callRead relay.callConfirm syncrep.callWitness`,
 	"Relayed": `backends.callDescribe checkup.callAgain events.callList health.CallStatus health.callRecheck
 		privileged.callPrivileges sessions.callFind sessions.callKick sessions.callList userlock.callAccount
-		userlock.callEnforce userstatus.callEarlier userstatus.callTrace`,
+		userlock.callEnforce userlock.callLine userstatus.callEarlier userstatus.callTrace`,
 }
 
 func TestCallsOpenToLearners(t *testing.T) {

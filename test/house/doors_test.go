@@ -73,7 +73,7 @@ var doors = map[string]int{
 	"cluster/transport":           47,
 	"cluster/names":               11,
 	"cluster/privileged":          4,
-	"cluster/userlock":            4,
+	"cluster/userlock":            6,
 	"cluster/backends/undelete":   6,
 	"cluster/backends/provision":  21,
 	"cluster/backends/mtawait":    7,

@@ -56,10 +56,10 @@ func TestDomain(t *testing.T) {
 	now := time.Now()
 	token := func(audience string) string {
 		return entra.Token("x5t", map[string]any{"aud": audience, "iss": entra.URL, "iat": now.Unix(), "nbf": now.Unix(), "exp": now.Add(time.Hour).Unix(), "ver": "2.0",
-			"azp": "client", "azpacr": "0", "name": "Alice Smith", "oid": "11111111-aaaa", "preferred_username": "alice@ad.example.org", "scp": "IMAP.AccessAsUser.All", "sub": "x", "tid": "TENANT-ID"})
+			"azp": "client", "azpacr": "0", "name": "Alice Smith", "oid": "11111111-aaaa", "preferred_username": "alice@ad.example.org", "upn": "alice@ad.example.org", "scp": "IMAP.AccessAsUser.All", "sub": "x", "tid": "TENANT-ID"})
 	}
 	for name, c := range map[string][2]string{
-		"Keycloak": {keycloak.Token("one", keycloak.Claims("alice", nil)), "OK"}, "Keycloak, for others": {keycloak.Token("one", keycloak.Claims("alice", map[string]any{"aud": "account"})), "refused"},
+		"Keycloak": {keycloak.Token("one", keycloak.Claims("alice", map[string]any{"email": "alice.smith@example.org"})), "OK"}, "Keycloak, for others": {keycloak.Token("one", keycloak.Claims("alice", map[string]any{"aud": "account"})), "refused"},
 		"Entra ID": {token("APPLICATION-ID"), "OK"}, "Entra ID, for others": {token("00000003-0000-0000-c000-000000000000"), "refused"},
 	} {
 		if got := r.sasl("imap", "XOAUTH2", xoauth2("alice", c[0]), true); got != c[1] {

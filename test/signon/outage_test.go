@@ -100,7 +100,7 @@ func TestOutage(t *testing.T) {
 
 // A new password counts at once, and the old one is out; an expired one is called that; groups may be nested elsewhere.
 func TestPasswordsChange(t *testing.T) {
-	r, slapd := campus(t)
+	r, slapd := campus(t, "users.remember=5m")
 	try := func(user, password, want string) {
 		t.Helper()
 		if got := r.login(user, password); got != want {
@@ -217,7 +217,7 @@ func TestIssuerOutage(t *testing.T) {
 	token := func(key string) string {
 		c := r.talk("imap")
 		defer c.conn.Close()
-		c.start("OAUTHBEARER", b64(bearer("u1", issuer.Token(key, issuer.Claims("u1", nil)))))
+		c.start("OAUTHBEARER", b64(bearer("u1", issuer.Token(key, issuer.Claims("u1", map[string]any{"email": "u1"})))))
 		line := c.until("a ", "+ ") // an error message would begin with "+"
 		return strings.Join(strings.Fields(line)[:min(3, len(strings.Fields(line)))], " ")
 	}

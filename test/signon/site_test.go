@@ -184,9 +184,14 @@ func (s *site) appPasswords(t *testing.T) {
 	if out, code := s.ctl(made["phone"]+"\n", "user", "test", "a.smith@example.org", "--password"); code != 0 || !strings.Contains(out, "yes (phone)") {
 		t.Errorf("exit %d: %s", code, out)
 	}
+	var sessions []*talk
+	for _, protocol := range protocols {
+		sessions = append(sessions, s.session(protocol, "", "alice", made["old"]))
+	}
 	if out, code := s.ctl("", "user", "app-password", "remove", "alice", "old", "--file", s.apps); code != 0 {
 		t.Fatal(out)
 	}
+	s.expectClosed(sessions...)
 	authtest.Await(t, "a removed password to be refused", func() bool { return s.password("imap", "alice", made["old"]) == "refused" })
 	s.check(t, "OK", s.password("imap", "alice", made["phone"]), "another password, after that")
 }

@@ -10,6 +10,7 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/lineage"
 	"murder/cluster/outcome"
+	"murder/fsm"
 	"murder/internal/mbox"
 )
 
@@ -58,6 +59,12 @@ func (s *Service) release(ctx context.Context, r release) (notes []string, err e
 	}
 	if _, taken := d.Get(d.ns.Inbox(r.user)); taken {
 		return nil, fmt.Errorf("%s has an inbox again", r.user)
+	}
+
+	if d.Bound(string(r.user)) {
+		if err := s.host.Propose(ctx, fsm.PutCredentials{Rows: []fsm.Credential{{User: string(r.user), State: fsm.CredentialCleared}}}); err != nil {
+			return nil, fmt.Errorf("removing the token binding of %s: %w", r.user, err)
+		}
 	}
 
 	history := lineage.Read(d.View, 0)

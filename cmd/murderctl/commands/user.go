@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"murder/cluster/admin"
 	"murder/cmd/murderctl/output"
 	"murder/internal/atomicfile"
 	"murder/internal/auth"
@@ -52,14 +53,19 @@ func newUserSet(c *ctl, file *string) *cobra.Command {
 			if len(old) > 0 && onTerminal(cmd) && !agrees(cmd, "User "+u.Name+" exists. Replace their password, groups and rights?") {
 				return errors.New("nothing was done: murderctl user passwd changes only the password")
 			}
-			if u.Password, err = newHash(cmd, u.Name, form); err != nil {
+			var password string
+			if password, u.Password, err = newHash(cmd, u.Name, form); err != nil {
 				return err
+			}
+			var revoke admin.RevokeRequest
+			if len(old) > 0 || form == pwhash.FormPlain { // which may repeat a revoked line
+				revoke = replacement(u.Name, old, u.Password, fmt.Sprintln(password, grantsOf(u)))
 			}
 			edit := fileEdit(*file, u.Name, "added to the users file", grantsOf(u)...)
 			if len(old) > 0 {
 				edit.Event = "replaced in the users file"
 			}
-			if err := c.audited(cmd, edit, func() error { return auth.SetUser(*file, canonical(*file), u) }); err != nil {
+			if err := c.revoking(cmd, *file, edit, revoke, func() error { return auth.SetUser(*file, canonical(*file), u) }); err != nil {
 				return noFolder(*file, err)
 			}
 			if len(old) > 0 {
@@ -98,23 +104,25 @@ func newUserPasswd(c *ctl, file *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "passwd NAME", Short: "Change a user's password, keeping groups and rights", Args: cobra.ExactArgs(1),
 		Long: "The password is prompted for, or read from the first line of standard input. Running nodes reload\n" +
-			"the file automatically.",
+			"the file automatically. All frontends refuse the old password and close its sessions. Copy the file to\n" +
+			"the other frontends, so that they accept the new one.",
 		Example: "  murderctl user passwd jane",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := canonical(*file)(args[0]); err != nil {
 				return usageError{err}
 			}
-			switch old, err := findUser(*file, args[0]); {
+			old, err := findUser(*file, args[0])
+			switch {
 			case err != nil:
 				return err
 			case len(old) == 0:
 				return fmt.Errorf("no user %s in %s: create it with murderctl user add", args[0], *file)
 			}
-			hash, err := newHash(cmd, args[0], form)
+			password, hash, err := newHash(cmd, args[0], form)
 			if err != nil {
 				return err
 			}
-			return c.audited(cmd, fileEdit(*file, args[0], "given a new password"), func() error {
+			return c.revoking(cmd, *file, fileEdit(*file, args[0], "given a new password"), replacement(args[0], old, hash, password), func() error {
 				return auth.SetPassword(*file, canonical(*file), args[0], hash)
 			})
 		},
@@ -170,16 +178,14 @@ func replaced(old []auth.User, u auth.User) string {
 }
 
 // newHash reads a password and hashes it.
-func newHash(cmd *cobra.Command, name, form string) (string, error) {
-	password, err := readPassword(cmd, name)
-	if err != nil {
-		return "", err
+func newHash(cmd *cobra.Command, name, form string) (password, hash string, err error) {
+	if password, err = readPassword(cmd, name); err != nil {
+		return "", "", err
 	}
-	hash, err := pwhash.New(form, password)
-	if err != nil {
-		return "", usageError{err}
+	if hash, err = pwhash.New(form, password); err != nil {
+		return "", "", usageError{err}
 	}
-	return hash, nil
+	return password, hash, nil
 }
 
 // noFolder says what helps if a file cannot be made because there is no folder for it.
@@ -247,13 +253,17 @@ func readPassword(cmd *cobra.Command, name string) (string, error) {
 func newUserRemove(c *ctl, file *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove a user from the users file", Args: cobra.ExactArgs(1),
-		Long:    "This takes effect immediately, without --yes. The user's mailboxes are not deleted.",
+		Long:    "All frontends refuse the user and close their sessions, without --yes. The user's mailboxes are not deleted.",
 		Example: "  murderctl user remove jane",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := atomicfile.Target(*file); err != nil {
 				return err
 			}
-			return c.audited(cmd, fileEdit(*file, args[0], "removed from the users file"), func() error {
+			revoke := admin.RevokeRequest{User: args[0]}
+			if old, _ := findUser(*file, args[0]); len(old) > 0 { // the edit reports an error
+				revoke.Old = auth.Digest(args[0], old[0].Password)
+			}
+			return c.revoking(cmd, *file, fileEdit(*file, args[0], "removed from the users file"), revoke, func() error {
 				return auth.RemoveUser(*file, canonical(*file), args[0])
 			})
 		},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"murder/cluster/admin"
 	"murder/cmd/murderctl/output"
 	"murder/internal/auth"
 	"murder/internal/clidoc"
@@ -95,11 +96,19 @@ func newUserAppList(c *ctl, file *string) *cobra.Command {
 
 func newUserAppRemove(c *ctl, file *string) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME LABEL", Short: "Revoke an app password", Args: cobra.ExactArgs(2),
+		Use: "remove NAME LABEL", Short: "Revoke an app password on all frontends", Args: cobra.ExactArgs(2),
 		Example: "  murderctl user app-password remove jane phone",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			edit := fileEdit(*file, "an app password of "+args[0], "revoked", "label "+args[1])
-			if err := c.audited(cmd, edit, func() error { return auth.RemoveAppPassword(*file, canonical(*file), args[0], args[1]) }); err != nil {
+			revoke := admin.RevokeRequest{User: args[0], Label: args[1]}
+			list, _ := auth.ReadAppPasswords(*file) // the edit reports an error
+			whose := canonical(*file)
+			for _, p := range list {
+				if p.Label == args[1] && sameUser(whose, p.User, args[0]) {
+					revoke.Old = p.Digest()
+				}
+			}
+			if err := c.revoking(cmd, *file, edit, revoke, func() error { return auth.RemoveAppPassword(*file, canonical(*file), args[0], args[1]) }); err != nil {
 				return err
 			}
 			c.done(cmd, "removed")

@@ -36,13 +36,21 @@ func newUserUnlock(c *ctl) *cobra.Command {
 	var req admin.LockRequest
 	cmd := &cobra.Command{
 		Use: "unlock USER", Short: "Let a locked user log in again", Args: cobra.ExactArgs(1),
-		Long:    "Also clears the user's cached logins, so that a password that was changed meanwhile stops working.",
-		Example: "  murderctl user unlock jane --reason 'new password set'",
+		Long: "Also clears the user's cached logins, so that a password that was changed meanwhile stops working.\n" +
+			"With --reset, a lock stays. \"binding\" binds the account to the subject of its next token.\n" +
+			"\"revocations\" lets removed and replaced passwords work again wherever a file still has them.",
+		Example: "  murderctl user unlock jane --reason 'new password set'\n  murderctl user unlock jane --reset binding",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.User = args[0]
-			return c.changeLock(cmd, admin.PathUnlock, req, func(r admin.LockReport) string { return r.User + " is unlocked" })
+			return c.changeLock(cmd, admin.PathUnlock, req, func(r admin.LockReport) string {
+				if req.Reset != "" {
+					return r.User + " has no " + req.Reset + " now"
+				}
+				return r.User + " is unlocked"
+			})
 		},
 	}
+	cmd.Flags().StringVar(&req.Reset, "reset", "", "remove `what` instead of a lock: binding or revocations")
 	cmd.Flags().StringVar(&req.Reason, "reason", "", "`text` for the audit log")
 	return cmd
 }

@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -23,6 +24,7 @@ import (
 func (d *daemon) registerLocks(h *clusterservice.Host) {
 	d.locks.Register(h, userlock.Config{
 		Namespace: namespace(&d.cfg.Namespace), Recipient: d.recipientOf, Disconnect: d.sessions.Disconnect, Forget: d.users.forget,
+		Line: d.credentialLine, Outbox: filepath.Join(d.cfg.Node.DataDir, "revocations.json"),
 		Account: func(ctx context.Context, typed string) (string, bool) {
 			login := d.users.login.Load()
 			if login == nil {

@@ -34,7 +34,7 @@ func (d *daemon) mechanisms() (*auth.Mechanisms, error) {
 			e, ok := d.node.View().Get(namespace(&d.cfg.Namespace).Inbox(mbox.UserID(user)))
 			return ok && (e.State == mbox.Active || e.Transfer)
 		},
-		Locked: d.userLocked, Suspended: d.removal.Err, Canonical: canonical(&d.cfg.Namespace), Recent: &d.userStatus.Recent,
+		Locked: d.userLocked, Bindings: &d.locks, Suspended: d.removal.Err, Canonical: canonical(&d.cfg.Namespace), Recent: &d.userStatus.Recent,
 		Logger: d.log, Metrics: d.reg,
 	})
 	d.users.login.Store(m)

@@ -48,7 +48,7 @@ func (d *daemon) openSecrets() error {
 		if err != nil {
 			return err
 		}
-		d.users.file = file
+		file.Revocations, d.users.file = d.revocations, file
 	}
 	if c.Users.GroupsFile != "" {
 		groups, err := auth.OpenGroups(c.Users.GroupsFile, canonical(&c.Namespace), d.log)

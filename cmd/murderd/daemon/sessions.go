@@ -15,7 +15,7 @@ func imapSessions(s *imap.Server) sessions.Server {
 	return sessions.Server{Kick: s.Kick, Count: s.SessionCount, List: func() (list []admin.Session) {
 		for _, i := range s.Sessions() {
 			list = append(list, admin.Session{ID: i.ID, Protocol: "imap", User: i.User, By: i.By, Admin: i.Admin, Peer: i.Peer, TLS: i.TLS, Since: i.Since,
-				Active: i.Active, Command: i.Command, Mailbox: i.Mailbox, Detached: i.Detached, Backends: i.Backends, In: i.In, Out: i.Out})
+				Active: i.Active, Command: i.Command, Mailbox: i.Mailbox, Detached: i.Detached, Backends: i.Backends, In: i.In, Out: i.Out, Credential: i.Credential})
 		}
 		return list
 	}}
@@ -39,7 +39,8 @@ type loginServer interface {
 func loginSessions(protocol string, s loginServer) sessions.Server {
 	return sessions.Server{Kick: s.Kick, Count: s.SessionCount, List: func() (list []admin.Session) {
 		for _, i := range s.Sessions() {
-			session := admin.Session{ID: i.ID, Protocol: protocol, User: i.User, By: i.By, Admin: i.Admin, Peer: i.Peer, TLS: i.TLS, Since: i.Since, Active: i.Active}
+			session := admin.Session{ID: i.ID, Protocol: protocol, User: i.User, By: i.By, Admin: i.Admin, Peer: i.Peer, TLS: i.TLS, Since: i.Since, Active: i.Active,
+				Credential: i.Credential}
 			if i.Backend != "" {
 				session.Backends = []string{i.Backend}
 			}

@@ -22,7 +22,7 @@ import (
 const (
 	sourceConnections = 4
 	sourceTimeout     = 2 * time.Second
-	sourceRemember    = 5 * time.Minute
+	sourceRemember    = 5 * time.Second
 	loginTimeout      = 5 * time.Second // how long a source may answer nobody; more if the operator gives one question more
 )
 
@@ -53,6 +53,7 @@ func (d *daemon) openSources() (auth.Source, error) {
 		if err != nil {
 			return nil, err
 		}
+		apps.Revocations = d.revocations
 		d.users.apps.Store(apps)
 		sources = append(sources, auth.Named{Name: "app_passwords", Source: apps, Apps: true})
 	}

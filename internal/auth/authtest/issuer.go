@@ -132,7 +132,7 @@ func (i *Issuer) Asked(path string) int {
 // Claims are those of a good token for the audience "imap"; more replace some, and nil removes one.
 func (i *Issuer) Claims(user string, more map[string]any) map[string]any {
 	c := map[string]any{"iss": i.URL, "aud": []string{"account", "imap"}, "exp": time.Now().Add(time.Hour).Unix(), "preferred_username": user,
-		"email": user + "@example.org", "email_verified": true}
+		"sub": "id-of-" + user, "email": user + "@example.org", "email_verified": true}
 	maps.Copy(c, more)
 	maps.DeleteFunc(c, func(_ string, v any) bool { return v == nil })
 	return c

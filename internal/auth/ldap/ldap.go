@@ -80,7 +80,7 @@ var _ auth.AccountSource = (*Source)(nil)
 // New returns the source. It connects to nothing.
 func New(cfg Config) (*Source, error) {
 	s := &Source{cfg: cfg, groupBase: parseDN(cfg.GroupBase), warned: map[string]time.Time{}}
-	s.attributes = slices.DeleteFunc(append(stateAttributes(), cfg.NameAttribute, cfg.HomeAttribute, cfg.GroupsAttribute), func(a string) bool {
+	s.attributes = slices.DeleteFunc(append(slices.Concat(stateAttributes(), passwordTimes, loginTimes), entryVersion, entryTime, cfg.NameAttribute, cfg.HomeAttribute, cfg.GroupsAttribute), func(a string) bool {
 		return a == "" || strings.EqualFold(a, tokenGroups)
 	})
 	s.servers = servers.New(cfg.Name, cfg.URLs, func(i int) error { return s.pools[i].greet() }, cfg.Logger, cfg.Metrics)
@@ -198,7 +198,7 @@ func (s *Source) values(ctx context.Context, user string, c auth.Conn) (template
 // account returns the account of an entry. bound means that the directory has accepted the user's password, which
 // proves that a lockout is over.
 func (s *Source) account(ctx context.Context, user, server string, entry *ldap.Entry, c auth.Conn, bound bool) (auth.Account, error) {
-	a := auth.Account{Source: s.cfg.Name, Server: server, Entry: entry.DN}
+	a := auth.Account{Source: s.cfg.Name, Server: server, Entry: entry.DN, PasswordID: passwordID(entry)}
 	if s.cfg.HomeAttribute != "" {
 		a.Home = entry.GetEqualFoldAttributeValue(s.cfg.HomeAttribute)
 	}

@@ -61,6 +61,8 @@ func TestVerify(t *testing.T) {
 	slapd := campus(t, authtest.Person("twin", "mailAlternateAddress: both@example.org"), authtest.Person("twin2", "mailAlternateAddress: both@example.org"))
 	s := open(t, settings(t, slapd))
 	want := auth.Account{Name: "alice", Groups: []string{"staff"}, DirectoryGroups: 1, Home: "backend2", Source: "ldap.campus", Server: slapd.Secure, Entry: "uid=alice," + authtest.People}
+	first, _ := s.Lookup(t.Context(), "alice", imap) // the loop reports an error
+	want.PasswordID = first.PasswordID
 	for _, name := range []string{"alice", "ALICE", "alice@example.org", "a.smith@example.org"} {
 		if a, err := s.Verify(t.Context(), name, "alice-pw", imap); err != nil || !reflect.DeepEqual(a, want) {
 			t.Errorf("%s: %+v %v", name, a, err)

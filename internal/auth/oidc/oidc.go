@@ -4,6 +4,7 @@ package oidc
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -40,7 +41,7 @@ type Config struct {
 	ClientID      string
 	ClientSecret  func() (string, error)
 	Scope         string // that a token must have; "" for any
-	NameClaim     string // "" is preferred_username
+	NameClaim     string // "" is preferred_username, bound to sub
 	GroupsClaim   string
 	AcceptUnknown bool
 
@@ -61,14 +62,17 @@ type issuer struct {
 	web  *web
 	keys keys
 	told answers
+
+	binds bool // the operator has not vouched for the claim with the name
 }
 
 // New returns the issuers. It connects to nothing.
 func New(configs ...Config) *Issuers {
 	s := &Issuers{}
 	for _, c := range configs {
+		binds := c.NameClaim == ""
 		c.Check, c.NameClaim = cmp.Or(c.Check, CheckJWT), cmp.Or(c.NameClaim, "preferred_username")
-		i := &issuer{Config: c, web: newWeb(c)}
+		i := &issuer{Config: c, web: newWeb(c), binds: binds}
 		i.told.known = map[[32]byte]told{}
 		s.list = append(s.list, i)
 	}
@@ -257,8 +261,13 @@ func (i *issuer) prove(c claims) (auth.Proof, error) {
 		return auth.Proof{}, refuse("the token has no %s, the claim that the name setting refers to", i.NameClaim)
 	case i.NameClaim == "email" && !verified:
 		return auth.Proof{}, refuse("the address %s is not verified", p.Name)
+	case i.binds && c.text("sub") == "":
+		return auth.Proof{}, refuse("the token has no sub: set name to a claim that users can neither choose nor change")
 	case verified && c.text("email") != "":
 		p.Others = []string{c.text("email")}
+	}
+	if i.binds { // OpenID Connect Core section 5.7: only iss and sub together identify a person
+		p.Subject = fmt.Sprintf("%.16x", sha256.Sum256([]byte(i.Issuer+"\x00"+c.text("sub"))))
 	}
 	return p, nil
 }

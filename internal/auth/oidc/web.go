@@ -21,7 +21,8 @@ import (
 const (
 	webTimeout  = 4 * time.Second
 	maxAnswer   = 1 << 20
-	toldFor     = time.Minute
+	toldFor     = 5 * time.Second
+	googleFor   = time.Minute // instead, because Google throttles tokeninfo
 	maxTold     = 10_000
 	maxAsked    = 64 // questions to an issuer at a time
 	discovery   = "/.well-known/openid-configuration"
@@ -189,7 +190,7 @@ func (w *web) address(ctx context.Context) (string, error) {
 	return found, nil
 }
 
-// answers are what an issuer has said of tokens, by their SHA-256, for a minute.
+// answers are what an issuer has said of tokens, by their SHA-256, for a short time.
 type answers struct {
 	mu    sync.Mutex
 	known map[[32]byte]told
@@ -236,6 +237,9 @@ func (i *issuer) ask(ctx context.Context, token string) (claims, error) {
 		return nil, fmt.Errorf("%w: %s returned no valid response for a token (%d)", auth.ErrUnavailable, i.Issuer, status)
 	}
 	until := now.Add(toldFor)
+	if i.Check == CheckTokeninfo {
+		until = now.Add(googleFor)
+	}
 	if expires, ok := c.time("exp"); ok && expires.Before(until) {
 		until = expires
 	}

@@ -130,7 +130,9 @@ func (s *Source) Verify(ctx context.Context, user, password string, c auth.Conn)
 		}
 		switch wrong := pwhash.Check(ctx, pwhash.WithScheme(s.cfg.DefaultScheme, r["password"]), password); {
 		case wrong == nil:
-			return s.activeAccount(user, server, answer{found.columns, []row{r}})
+			a, err := s.activeAccount(user, server, answer{found.columns, []row{r}})
+			a.PasswordID = found.passwordID()
+			return a, err
 		case errors.Is(wrong, pwhash.ErrMismatch):
 		case s.cfg.DefaultScheme == "" && ctx.Err() == nil && !strings.ContainsAny(r["password"][:1], "{$"):
 			err = fmt.Errorf("password of %s: %w: it names no scheme: set default_scheme", user, auth.ErrUnavailable)
@@ -148,8 +150,18 @@ func (s *Source) Lookup(ctx context.Context, user string, c auth.Conn) (auth.Acc
 		return auth.Account{}, auth.From(server, err)
 	}
 	a, err := s.activeAccount(user, server, found)
-	a.Label = ""
+	a.Label, a.PasswordID = "", found.passwordID()
 	return a, err
+}
+
+// passwordID changes with any of the passwords that allow a login, but not with the order of the rows.
+func (a answer) passwordID() (sum uint64) {
+	for _, r := range a.rows {
+		if state, _ := r.state(); state == auth.Active {
+			sum += auth.PasswordID(r["password"])
+		}
+	}
+	return sum
 }
 
 // HasPasswords reports whether a user has a password for any protocol of mail clients. A disabled row counts, because

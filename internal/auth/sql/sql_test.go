@@ -121,7 +121,11 @@ func TestColumns(t *testing.T) {
 	cfg.URLs = []string{db.URL()}
 	cfg.Query = `SELECT login AS "user", hash AS password, device AS label, 'staff, admins' AS groups, 'backend2' AS home, off AS nologin FROM pw WHERE login = '%n' AND protocol IN ('any', '%s');`
 	s := start(t, cfg)
-	want := auth.Account{Name: "alice", Source: "sql.mail", Server: db.URL()[:11] + db.URL()[18:], Label: "phone", Groups: []string{"staff", "admins"}, Home: "backend2"}
+	want := auth.Account{Name: "alice", Source: "sql.mail", Server: db.URL()[:11] + db.URL()[18:], Label: "phone", Groups: []string{"staff", "admins"}, Home: "backend2",
+		PasswordID: auth.PasswordID("{PLAIN}one") + auth.PasswordID("{PLAIN}two")}
+	if a, err := s.Lookup(t.Context(), "alice", imap); err != nil || a.PasswordID != want.PasswordID {
+		t.Errorf("a lookup has another PasswordID than a login: %+v %v", a, err)
+	}
 	if a, err := s.Verify(t.Context(), "alice@example.org", "one", imap); err != nil || !reflect.DeepEqual(a, want) {
 		t.Errorf("%+v %v\nwant %+v", a, err, want)
 	}

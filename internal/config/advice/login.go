@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"murder/internal/auth"
 	"murder/internal/auth/kerberos"
@@ -81,6 +82,9 @@ func loginNotes(c *config.Config, canonical func(string) (string, error), accoun
 		if q := u.SQL[name]; len(q.Domains) == 0 && mayIgnoreDomain(selectList.ReplaceAllString(q.Query, "")) {
 			note("sql."+name+".query", anyDomain)
 		}
+	}
+	if cached, _ := time.ParseDuration(u.Remember); cached > 5*time.Second { // validation reports an error
+		note("remember", "a changed password or disabled account works for up to %s: use \"5s\"", u.Remember)
 	}
 	if u.Saslauthd != "" && c.Namespace.VirtDomains {
 		note("saslauthd", "with PAM or shadow, only users of namespace.defaultdomain can log in unless saslauthd runs with -r")
