@@ -379,7 +379,7 @@ type Socketmap struct {
 	Listen         []string         `toml:"listen" doc:"Addresses and paths of Unix sockets. There is no authentication, so keep them private, or set allowed_networks."`
 	Allowed        []string         `toml:"allowed_networks" doc:"Addresses or prefixes that may connect over TCP, also to the tables. Empty allows all."`
 	Socket         Socket           `toml:"socket" doc:"The Unix sockets for lookups, also those of the tables."`
-	Domains        []string         `toml:"domains" doc:"All mail domains of the site. Lookups find no address in any other. Empty allows every domain, which is [unsafe with a transport map](../../deploy/postfix/README.md#route-mail-with-a-transport-map)."`
+	Domains        []string         `toml:"domains" doc:"All mail domains of the site. Lookups find no address in any other. If it is empty, recipient checks allow every domain, and [the transport map](../../deploy/postfix/README.md#route-mail-with-a-transport-map) routes only namespace.defaultdomain and mailboxes in virtual domains."`
 	ProxyTransport string           `toml:"proxy_transport" doc:"Value of the transport-proxy map: how the MTA reaches this node's LMTP server. The transport map also returns it for users who are being moved, and for backends with synchronous replication; if it is empty, the first address of lmtp.listen_trusted. Example: lmtp:unix:/run/murder/lmtp.sock."`
 	MaxConnections int              `toml:"max_connections" doc:"Maximum concurrent connections."`
 	Tables         map[string]Table `toml:"tables" doc:"One map in Postfix's tcp_table protocol: mailbox, mailbox-strict, transport, transport-proxy or backend."`

@@ -63,7 +63,14 @@ func (s *Server) ask(ctx context.Context, table, key string) answer {
 	if err != nil || s.cfg.Domains.excludes(table, address) {
 		return absent
 	}
+	unlisted := s.cfg.Domains.unlisted(table, address, s.cfg.Namespace.DefaultDomain)
+	if unlisted && address.Domain() != "" && !s.cfg.Namespace.Virtual {
+		return absent
+	}
 	route := s.resolve(ctx, table, address)
+	if unlisted && (route.Status == lmtp.Unknown && address.Domain() != "" || route.Instead && !route.Shared) {
+		return absent
+	}
 	a := s.answerFor(ctx, table, key, address, route)
 	s.record(table, address, &route, a)
 	return a

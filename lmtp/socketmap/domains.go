@@ -11,7 +11,8 @@ import (
 // Domains limits lookups to the site's mail domains. An MTA also queries its routing tables for outgoing mail, and the resolver
 // alone would match jane@partner.example to the local jane, or to a fallback recipient.
 //
-// The zero value allows every domain. Its methods may be called from any goroutine.
+// Without a list, recipient checks allow every domain, and routing is limited by unlisted.
+// The methods may be called from any goroutine.
 type Domains struct {
 	// OnBackendLookup, if set, is called when LastBackendLookup changes, before the response to that query.
 	OnBackendLookup func()
@@ -46,21 +47,33 @@ func (d *Domains) LastBackendLookup() time.Time {
 	return time.Time{}
 }
 
-// note records a query that may route mail. Scripts also query the backend map, but with user names.
+// note records a query that may route mail.
 func (d *Domains) note(table, key string) {
-	direct := table == "transport" || table == "backend" && strings.Contains(key, "@")
+	direct := routes(table, key) && table != "transport-proxy"
 	if direct && time.Since(d.LastBackendLookup()) > time.Second {
 		d.direct.Store(new(time.Now()))
 		if d.OnBackendLookup != nil {
 			d.OnBackendLookup()
 		}
 	}
-	if !d.routed.Load() && (direct || isTransport(table)) {
+	if !d.routed.Load() && routes(table, key) {
 		d.routed.Store(true)
 	}
 }
 
 func isTransport(table string) bool { return table == "transport" || table == "transport-proxy" }
+
+// routes reports whether an MTA may route mail by a query. Scripts also query the backend map, but with user names.
+func routes(table, key string) bool {
+	return isTransport(table) || table == "backend" && strings.Contains(key, "@")
+}
+
+// unlisted reports whether a routing query is for a domain that is not known to be the site's. It may then match only a mailbox
+// in that very domain. The MTA sends the site's other mail by its default route, which leads to a frontend.
+func (d *Domains) unlisted(table string, a lmtp.Address, defaultDomain string) bool {
+	isDefault := a.Domain() != "" && strings.EqualFold(a.Domain(), defaultDomain)
+	return d.names.Load() == nil && routes(table, a.Path) && !isDefault
+}
 
 // excludes reports whether a key is outside the site. It needs no mailbox map, so outgoing mail does not wait for a quorum.
 //

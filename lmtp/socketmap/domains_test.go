@@ -49,7 +49,21 @@ func TestOtherSitesAreNeverFound(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			s.cfg.Namespace = cfg.Mapping.Namespace
+			s.cfg.Namespace.DefaultDomain = "example.org"
 			wantKind(t, s, notFound, allMaps, "*", ".example")
+
+			routing := []string{"backend", "transport", "transport-proxy"}
+			wantKind(t, s, notFound, routing, foreign...)
+			wantKind(t, s, notFound, routing[1:], "partner.example", "localhost")
+			wantKind(t, s, found, allMaps, "alice@example.org", "Alice+Work@EXAMPLE.org", "+news@example.org")
+			if name == "virtdomains" {
+				dir.entries["other.example!user.eve"] = mbox.Entry{Name: "other.example!user.eve", Location: "be1!p", State: mbox.Active}
+				wantKind(t, s, found, routing, "eve@other.example")
+				wantKind(t, s, notFound, routing, "alice@other.example")
+			} else {
+				wantKind(t, s, found, []string{"mailbox", "mailbox-strict", "http"}, "alice@partner.example")
+			}
 
 			s.cfg.Domains.Set([]string{"example.org", "xn--bcher-kva.example"})
 			wantKind(t, s, notFound, allMaps, foreign...)

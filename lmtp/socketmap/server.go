@@ -36,10 +36,12 @@ type Backends interface {
 // Config says how a Server works.
 type Config struct {
 	Resolver *lmtp.Resolver // required
-	Domains  *Domains       // nil allows all
+	Domains  *Domains       // nil for no list
 	Allowed  []netip.Prefix // TCP clients that may connect; empty allows all
 	// Accounts says which clients on this host may look up folders; nil for all.
 	Accounts *listen.Accounts
+	// Namespace is the resolver's. Without Domains, it decides which addresses are routed.
+	Namespace mbox.Namespace
 	// Backends gives host and LMTP port of servers; nil means the server's own name and port 2003.
 	Backends Backends
 	// ProxyTransport is the value of the map transport-proxy, such as lmtp:unix:/run/murder/lmtp.sock;

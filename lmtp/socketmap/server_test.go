@@ -82,7 +82,7 @@ func fixture(t testing.TB) (*Server, *directory) {
 	set := backend.New(backend.Config{Servers: map[mbox.Server]backend.Settings{
 		"be1": {Host: "10.0.0.1", Ports: map[backend.Service]int{backend.LMTP: 24}},
 	}})
-	s, err := New(Config{Resolver: r, Backends: set, ProxyTransport: "lmtp:unix:/run/lmtp", Logger: safety.Logger(t, nil)})
+	s, err := New(Config{Resolver: r, Namespace: mbox.Namespace{DefaultDomain: "x"}, Backends: set, ProxyTransport: "lmtp:unix:/run/lmtp", Logger: safety.Logger(t, nil)})
 	if err != nil {
 		t.Fatal(err)
 	}

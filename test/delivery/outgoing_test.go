@@ -13,8 +13,8 @@ import (
 	"murder/test/kit/safety"
 )
 
-// outgoingMail follows doctor's advice for a Postfix that has f2 in transport_maps. Mail for another site then takes
-// default_transport, which discards it here, and does not reach a local namesake.
+// outgoingMail is for a Postfix that has f2 in transport_maps. Mail for another site takes default_transport, which discards it
+// here, and does not reach a local namesake. The site's own mail goes through a frontend until doctor's advice is followed.
 func outgoingMail(t *testing.T, w *world, p *postfix) {
 	awaitWarning := func(want bool) {
 		t.Helper()
@@ -26,6 +26,7 @@ func outgoingMail(t *testing.T, w *world, p *postfix) {
 			return nil
 		})
 	}
+	sendOutgoing(t, w, p, "mta.example.net["+w.socket("lmtp")+"]") // virtual_transport
 	awaitWarning(true)
 
 	file := w.cluster.Env("F2_CONFIG")
@@ -41,13 +42,16 @@ func outgoingMail(t *testing.T, w *world, p *postfix) {
 		t.Fatal(err)
 	}
 	awaitWarning(false)
+	sendOutgoing(t, w, p, w.be2.Host)
+}
 
+func sendOutgoing(t *testing.T, w *world, p *postfix, local string) {
 	p.send(letter("outgoing", "x\r\n"), "alice@partner.example", "Alice+Work@sub.example.org", "carol@EXAMPLE.org")
 	p.awaitEmpty()
 	if count(messages(t, w.be1, "alice", "INBOX"), "Subject: outgoing") != 0 {
 		t.Error(safety.Violation + "alice has mail for her namesake at another site")
 	}
-	for rcpt, relay := range map[string]string{"alice@partner.example": "none", "Alice+Work@sub.example.org": "none", "carol@EXAMPLE.org": w.be2.Host} {
+	for rcpt, relay := range map[string]string{"alice@partner.example": "none", "Alice+Work@sub.example.org": "none", "carol@EXAMPLE.org": local} {
 		sent := regexp.MustCompile(regexp.QuoteMeta("to=<"+rcpt+">, relay="+relay) + ".*status=sent")
 		eventually(t, func() error {
 			log, err := os.ReadFile(p.dir + "/log")

@@ -284,13 +284,13 @@ func postfixStory(t *testing.T, w *world) {
 		for _, user := range []string{"alice", "dave"} {
 			w.admin(t, w.be1, "SETACL user."+user+" "+w.rig.Admin()+" lrswipkxtecda")
 		}
+		outgoingMail(t, w, p)
 		to("direct", map[string]*cyrus.Node{"alice": w.be1, "dave": w.be1})
 		w.admin(t, w.be1, "XFER user.dave "+w.be2.Server)
 		if err := writer(t, w.cluster, "f2").Noop(t.Context()); err != nil { // f2 responds from its local map
 			t.Fatal(err)
 		}
 		to("direct-moved", map[string]*cyrus.Node{"alice": w.be1, "dave": w.be2})
-		outgoingMail(t, w, p)
 		must(t, "postconf", "-c", p.dir, "-e", "transport_maps=", "default_transport=smtp")
 		must(t, "postfix", "-c", p.dir, "reload")
 	})

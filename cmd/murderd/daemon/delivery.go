@@ -104,7 +104,7 @@ func (d *daemon) openSocketmap(f frontend) (*service, error) {
 	srv, err := socketmap.New(socketmap.Config{
 		Resolver: f.resolver, Backends: d.backends, ProxyTransport: c.ProxyTransport, OwnTransport: ownTransport(d.cfg.LMTP.ListenTrusted), DeferUnknown: d.cfg.LMTP.DeferUnknown,
 		Domains: &d.domains, Synchronous: d.syncrep.Synchronous, Connections: c.MaxConnections, Recent: &d.userStatus.Recent,
-		Allowed: allowed, Accounts: d.accounts, Logger: d.log, Metrics: d.scope,
+		Namespace: namespace(&d.cfg.Namespace), Allowed: allowed, Accounts: d.accounts, Logger: d.log, Metrics: d.scope,
 	})
 	if err != nil {
 		return nil, err
@@ -156,12 +156,12 @@ func (d *daemon) transportFindings() []admin.Finding {
 }
 
 func (d *daemon) domainFindings() []admin.Finding {
-	if !d.domains.Needed() {
+	if !d.domains.Needed() || d.cfg.Namespace.VirtDomains {
 		return nil
 	}
-	return []admin.Finding{{Level: admin.LevelProblem, Kind: "socketmap", Subject: d.cfg.Node.ID,
+	return []admin.Finding{{Level: admin.LevelNotice, Kind: "socketmap", Subject: d.cfg.Node.ID,
 		Detail: "an MTA looks up mail routes here, but socketmap.domains is not set",
-		Impact: "Outgoing mail can be delivered to a local user of the same name, or to the catchall.",
+		Impact: "Only addresses in namespace.defaultdomain are routed. Other mail takes the MTA's default route for its domain.",
 		Diagnosis: admin.Diagnose("no-domains", d.cfg.Node.ID+" does not know the site's domains",
 			admin.Do("list all of the site's mail domains in socketmap.domains on every frontend, and reload murderd; mail for an omitted domain can bounce"))}}
 }
