@@ -93,6 +93,8 @@ func (s Server) accessOptions() []Option {
 	}, password("proxy_password", admin), []Option{
 		{Name: "allowallsubscribe", Value: "yes"}, // users subscribe to mailboxes on other backends
 		{Name: "allowusermoves", Value: "yes"},
+		// A new shared mailbox gets an empty ACL: an identifier without rights is ignored (mboxlist.c, mboxlist_create_acl).
+		{Name: "defaultacl", Value: "none", Rule: Default},
 	})
 }
 

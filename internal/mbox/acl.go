@@ -83,6 +83,10 @@ func (r Rights) String() string {
 	return b.String()
 }
 
+// CyrusDefaultACL lets every user read. Unless defaultacl is set, Cyrus gives it to a new shared mailbox that has no parent
+// (mboxlist.c, mboxlist_create_acl).
+const CyrusDefaultACL ACL = "anyone\tlrs\t"
+
 // Entries calls yield with each identifier and its rights, in stored order. A list cut short in the
 // middle of a pair ends the walk, as in Cyrus.
 func (a ACL) Entries(yield func(identifier, rights string) bool) {

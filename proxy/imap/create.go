@@ -41,6 +41,7 @@ func (s *session) create(c *command) error {
 		raw = append(append(raw, ' '), part...)
 	}
 	raw = append(append(raw, params...), "\r\n"...)
+	before := s.cfg.Directory.View()
 	for i, server := range servers {
 		x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendReply}
 		err := s.ask(server, false, x, func(string) []byte { return raw })
@@ -51,9 +52,13 @@ func (s *session) create(c *command) error {
 			return err
 		}
 		s.special.forget()
+		public := s.closeNewShared(before, server, name) // also after NO, which can leave new parents
 		if mupdateFailed(x.tagged) {
 			s.rollBack(server, mbox.Entry{}, name)
 			return refusalOf(x.tagged)
+		}
+		if public != nil {
+			return public
 		}
 		if st, _, _ := imapwire.ParseStatus(x.tagged); st == imapwire.No && s.outgrown(name, server) {
 			return errMoving

@@ -2,6 +2,7 @@ package imap
 
 import (
 	"fmt"
+	"strings"
 
 	"murder/internal/auth"
 	"murder/internal/mbox"
@@ -61,6 +62,9 @@ func (s *session) rename(c *command) error {
 			old, made := s.stoppedAt(before, e, name, complaint)
 			s.rollBack(e.Location.Server(), old, made)
 			return nil, refusalOf(x.tagged)
+		}
+		if err == nil && strings.EqualFold(from, "INBOX") { // Cyrus creates the new name, and moves the messages
+			err = s.closeNewShared(before, e.Location.Server(), name)
 		}
 		return x, err
 	})

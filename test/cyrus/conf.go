@@ -101,6 +101,7 @@ func (n *Node) backendOptions() []string {
 	o := n.rig.options
 	options := slices.DeleteFunc(n.server().Options(), func(option cyrusconf.Option) bool {
 		return strings.HasPrefix(option.Name, "tls_server_") || // a test that uses TLS brings its certificate
+			option.Name == "defaultacl" || // as on a backend that was set up by hand, or by an earlier release
 			strings.HasPrefix(option.Name, "mupdate_") && n.mupdate() == ""
 	})
 

@@ -73,6 +73,7 @@ func (l layout) settings() (args, conf []string) {
 		set("namespace.virtdomains=true")
 		set("namespace.defaultdomain=rig.test")
 	}
+	conf = append(conf, "defaultacl: none") // a frontend removes Cyrus's default
 	for key, value := range l.options {
 		conf = append(conf, key+": "+value)
 		set("namespace.%s=%s", key, value)

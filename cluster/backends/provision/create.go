@@ -2,7 +2,6 @@ package provision
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"murder/cluster/admin"
@@ -76,9 +75,6 @@ func (s *Service) createPlanned(ctx context.Context, d directory, req CreateRequ
 	admin.Describe(ctx, req.Name, details...)
 
 	report.Notes = slices.Concat(report.Notes, notes, d.lockNotes(name))
-	if e, _ := s.host.State().Get(name); e.ACL.RightsOf("anyone", nil).Has(mbox.Read) {
-		report.Notes = append(report.Notes, fmt.Sprintf("Every user can read %s. To change that, see docs/guides/mailboxes.md#create-a-shared-mailbox.", name))
-	}
 	return report, nil
 }
 
@@ -133,7 +129,34 @@ func (s *Service) createOn(ctx context.Context, d directory, server mbox.Server,
 	if err := removeUnusedQuota(ctx, d, c, name); err != nil {
 		return nil, backendError(server, "removing the earlier quota of "+string(name), err)
 	}
-	return notes, createMailbox(ctx, c, name)
+	if err := createMailbox(ctx, c, name); err != nil {
+		return nil, err
+	}
+	if parent, _ := d.parentServer(name); parent != "" || !isShared(name) {
+		return notes, nil
+	}
+	if err := s.closeShared(ctx, server, name); err != nil {
+		return nil, outcome.Refuse("%s was created, but every user may be able to read it (%v): in cyradm, remove the rights of anyone", name, err)
+	}
+	return notes, nil
+}
+
+// closeShared removes Cyrus's default rights from a new shared mailbox. It logs in again, because Create can end the session.
+func (s *Service) closeShared(ctx context.Context, server mbox.Server, name mbox.Name) error {
+	d, err := s.latest(ctx)
+	if err != nil {
+		return err
+	}
+	if e, _ := d.Get(name); e.ACL != mbox.CyrusDefaultACL {
+		return nil
+	}
+
+	c, err := s.dial(ctx, server)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return c.SetRights(ctx, name, "anyone", "")
 }
 
 func createMailbox(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
