@@ -51,6 +51,31 @@ func reusesName(e fsm.Event, deleted bool) bool {
 	return e.Kind == fsm.EventReserved && (deleted || e.Old != "")
 }
 
+// ReusedInboxes returns the inboxes that were created after a log index, under a name that a DELETE or RENAME had freed. After
+// any other removal, or none, a repair or a restore may be bringing the same mailbox back.
+func ReusedInboxes(v *fsm.View, since uint64) (names []mbox.Name) {
+	for e := range v.LatestEvents {
+		if e.Index <= since {
+			break
+		}
+		if e.Kind != fsm.EventReserved || e.Old != "" || !e.Name.IsInbox() {
+			continue
+		}
+
+		_, tracked := v.Reuse(e.Name) // this outlasts the history
+		freed := tracked
+		for _, other := range eventsOf(v, e.Name) {
+			if removesRecord(other) {
+				freed = tracked && other.N < e.N && followsCommand(other)
+			}
+		}
+		if freed {
+			names = append(names, e.Name)
+		}
+	}
+	return names
+}
+
 // ReusedRoots returns the backend's inboxes and shared mailboxes that were created or moved there after a log index,
 // under a name that may have been in use before.
 func ReusedRoots(v *fsm.View, backend mbox.Server, since uint64) (names []mbox.Name) {

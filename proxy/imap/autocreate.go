@@ -49,6 +49,12 @@ func (srv *Server) createInbox(ctx context.Context, log *slog.Logger, user mbox.
 		log.Warn("INBOX not created yet: a backend that has not been reconciled may have it", "mailbox", inbox, "hint", "murderctl doctor")
 		return
 	}
+	if names := srv.cfg.UserNames; names != nil {
+		if err := names.ClearName(ctx, inbox, ""); err != nil {
+			log.Warn("INBOX not created yet: the name has had another user", "mailbox", inbox, "err", err)
+			return
+		}
+	}
 	for _, server := range srv.placesForInbox(log, inbox, home) {
 		reached, err := srv.createInboxAt(ctx, server, user)
 		if err != nil {

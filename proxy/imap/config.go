@@ -98,6 +98,8 @@ type Config struct {
 	Autocreate bool
 	// Delegate is used on backends where our identity is not an administrator; nil for none.
 	Delegate Delegate
+	// UserNames clears reused user names; nil clears none.
+	UserNames UserNames
 	// Replication delays or refuses acknowledgements; nil never does.
 	Replication Replication
 	// Recent records the commands that were acknowledged without the replica; nil records nothing.

@@ -29,8 +29,12 @@ func (s *session) create(c *command) error {
 	if err := s.vacant(name); err != nil {
 		return err
 	}
+	before := s.cfg.Directory.View()
 	servers, err := s.placesFor(name, want.Server())
 	if err == nil {
+		err = s.clearName(name, "")
+	}
+	if err == nil && len(mayGetDefaultACL(before, name)) == 0 { // after a referral, nothing would close it
 		err = s.elsewhere(servers[0], ext)
 	}
 	if err != nil {
@@ -41,7 +45,6 @@ func (s *session) create(c *command) error {
 		raw = append(append(raw, ' '), part...)
 	}
 	raw = append(append(raw, params...), "\r\n"...)
-	before := s.cfg.Directory.View()
 	for i, server := range servers {
 		x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendReply}
 		err := s.ask(server, false, x, func(string) []byte { return raw })

@@ -19,9 +19,10 @@ func (s *session) remove(c *command) error {
 		return err
 	}
 	var gone []mbox.Entry
+	var name mbox.Name
 	partly := false
 	x, err := s.atPlace(s.normalized(args[0]), func(e mbox.Entry) (*exchange, error) {
-		gone = s.deletedWith(e)
+		name, gone = e.Name, s.deletedWith(e)
 		if err := s.checkDeletedNames(e.Location.Server(), gone); err != nil {
 			return nil, err
 		}
@@ -46,6 +47,7 @@ func (s *session) remove(c *command) error {
 		s.mapChanged()
 		if !partly { // else some of them are there
 			s.removeGhosts(s.followRewrites(gone))
+			s.freeName(name)
 		}
 	}
 	return s.tagged(c, x)

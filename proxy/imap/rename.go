@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"murder/internal/auth"
+	"murder/internal/imapwire"
 	"murder/internal/mbox"
 )
 
@@ -36,6 +37,7 @@ func (s *session) rename(c *command) error {
 	if err := s.vacant(name); err != nil {
 		return err
 	}
+	var source mbox.Name
 	x, err := s.atPlace(s.normalized(from), func(e mbox.Entry) (*exchange, error) {
 		if s.inboxLocked(e.Name) && !s.inboxLocked(name) {
 			return nil, no("CANNOT", "The user is locked: first lock the new name too, with murderctl user lock --force")
@@ -47,6 +49,10 @@ func (s *session) rename(c *command) error {
 		if found && !s.srv.same(above.Location.Server(), e.Location.Server()) {
 			return nil, no("CANNOT", "The new place is on another server")
 		}
+		if err := s.clearName(name, e.Name); err != nil {
+			return nil, err
+		}
+		source = e.Name
 		before, complaint := s.cfg.Directory.View(), ""
 		x := &exchange{tag: c.tag, stall: s.cfg.Limits.BackendStall, removes: true, take: func(line []byte) bool {
 			if mupdateFailed(line) {
@@ -72,6 +78,9 @@ func (s *session) rename(c *command) error {
 		return err
 	}
 	s.special.forget()
+	if st, _, _ := imapwire.ParseStatus(x.tagged); st == imapwire.OK {
+		s.freeName(source)
+	}
 	return s.conclude(c, x)
 }
 

@@ -49,7 +49,7 @@ var doors = map[string]int{
 	"cluster/jobs":                25,
 	"cluster/jointoken":           14,
 	"cluster/lead":                32,
-	"cluster/lineage":             30,
+	"cluster/lineage":             31,
 	"cluster/logfile":             11,
 	"cluster/membership":          39,
 	"cluster/migration":           23,

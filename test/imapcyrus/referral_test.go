@@ -130,6 +130,12 @@ func TestReferrals(t *testing.T) {
 	t.Run("administrators", func(t *testing.T) {
 		c := dial(t, world.Refers[0], "cyrus")
 		c.ok(`RLIST "" ""`)
+		c.ok("CREATE unreferred be2.rig.test") // the frontend must remove Cyrus's default rights
+		hasNot(t, c.ok("GETACL unreferred"), "...anyone...")
+		be2 := direct(t, world.Be2, "cyrus")
+		be2.ok("SETACL unreferred cyrus x")
+		be2.ok("DELETE unreferred")
+
 		addr, there := c.refused("CREATE shared/referred")
 		d := dial(t, addr, "cyrus")
 		d.ok("CREATE %s", there)

@@ -32,7 +32,7 @@ func TestReusedNameInheritsNothing(t *testing.T) {
 			t.Parallel()
 			apps := filepath.Join(t.TempDir(), "apps")
 			h, o := provisionOptions(true, "f1/users.app_passwords="+apps)
-			o.Backends, o.Users = 3, append(o.Users, "kim", "kim2", "pat2", "bob")
+			o.Backends, o.Users = 3, append(o.Users, "kim", "kim2", "lee", "lee2", "pat2", "bob")
 			o.Conf[""] = append(o.Conf[""], "mailbox_legacy_dirs: "+legacy, "defaultacl: anyone lrsi")
 			pair := startRelaySite(t, h, o)
 			s := reuseSite{provisionSite{pair.pairSite, true}, pair.rig.Node("be3"), apps}
@@ -43,7 +43,8 @@ func TestReusedNameInheritsNothing(t *testing.T) {
 
 			t.Run("rename", s.testRename)
 			t.Run("deletion", s.testDeletion)
-			t.Run("rename over IMAP", s.testRenameOverIMAP)
+			t.Run("rename at the backend", s.testRenameAtBackend)
+			t.Run("rename at a frontend", s.testRenameAtFrontend)
 			t.Run("other people", s.testOthersKeepTheirs)
 			t.Run("shared quota", s.testSharedQuota)
 			t.Run("outage", s.testGrantDuringOutage)
@@ -153,9 +154,19 @@ func (s reuseSite) testDeletion(t *testing.T) {
 	s.wantFurnished(t, "boss", false)
 }
 
-func (s reuseSite) testRenameOverIMAP(t *testing.T) {
+func (s reuseSite) testRenameAtFrontend(t *testing.T) {
+	s.furnish(t, "lee")
+	s.asAdmin(t, "RENAME user/lee user/lee2")
+	s.awaitReplicated(t)
+	s.asAdmin(t, "CREATE user/lee "+s.be1.Server)
+
+	s.wantFurnished(t, "lee", false)
+	s.wantFurnished(t, "lee2", true)
+}
+
+func (s reuseSite) testRenameAtBackend(t *testing.T) {
 	s.furnish(t, "kim")
-	s.asAdmin(t, "RENAME user/kim user/kim2")
+	s.as(t, s.be1, "cyrus", "RENAME user/kim user/kim2")
 	s.ctl(t, "mailbox", "create", "temp", "--backend", "be1")
 	s.awaitReplicated(t)
 

@@ -71,7 +71,7 @@ func (s *site) moveTarget(p *person) (kind, name string) {
 	return "user", s.address(p.name)
 }
 
-// restrictShared replaces defaultacl, which lets everyone read, by the right to post.
+// restrictShared lets everyone post, and only the owner read.
 func (s *site) restrictShared(c session) bool {
 	root := s.rootOf(sharedRoot)
 	return c.change("SETACL "+root+" anyone p") && c.change("SETACL "+root+" "+s.address(sharedRoot)+" lrswipkxtecda")

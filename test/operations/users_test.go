@@ -380,7 +380,14 @@ func (s *site) renameUser(p *person, to string) {
 	if s.people[to] != nil {
 		return
 	}
-	if s.administer(p, "RENAME "+s.account(p.name).Inbox()+" "+s.account(to).Inbox(), func() {}) {
+	passRights := func() {
+		for _, owner := range s.people {
+			if owner.readers[p.name] {
+				owner.readers[to] = true
+			}
+		}
+	}
+	if s.administer(p, "RENAME "+s.account(p.name).Inbox()+" "+s.account(to).Inbox(), passRights) {
 		for _, m := range s.messages { // the earlier owner's mail that a restore has put there is renamed too
 			m.excused[to] = m.excused[to] || p.mixedUp && m.excused[p.name]
 		}

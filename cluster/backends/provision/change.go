@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -105,7 +106,7 @@ func (t *target) fingerprint() string {
 }
 
 // apply runs a change if the plan is the one that was shown, and then makes the map agree with the backend.
-func (s *Service) apply(ctx context.Context, t *target, shown, doing string, change func(context.Context) error) error {
+func (s *Service) apply(ctx context.Context, t *target, shown string, sameUser bool, doing string, change func(context.Context) error) error {
 	r := &t.report
 	if shown != r.Fingerprint {
 		return outcome.Refuse("%s has changed since the plan was made: review the new plan", r.Name)
@@ -115,6 +116,16 @@ func (s *Service) apply(ctx context.Context, t *target, shown, doing string, cha
 		return err
 	}
 	if _, err := d.tree(t.entries[0]); err != nil { // a move may have begun while the backend was read
+		return err
+	}
+
+	if _, used := d.Reuse(r.To); used {
+		err = s.exempt(ctx, r.To)
+	}
+	if sameUser && r.Name.IsInbox() { // beforehand, because a login can create the next inbox at once
+		err = cmp.Or(err, s.exempt(ctx, r.Name))
+	}
+	if err != nil {
 		return err
 	}
 

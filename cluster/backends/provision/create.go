@@ -126,6 +126,11 @@ func (s *Service) createOn(ctx context.Context, d directory, server mbox.Server,
 	if err != nil {
 		return nil, err
 	}
+	if _, used := d.Reuse(name); used {
+		if err := s.exempt(ctx, name); err != nil {
+			return nil, err
+		}
+	}
 	if err := removeUnusedQuota(ctx, d, c, name); err != nil {
 		return nil, backendError(server, "removing the earlier quota of "+string(name), err)
 	}

@@ -72,7 +72,7 @@ func (s *Service) delete(ctx context.Context, req DeleteRequest) (ChangeReport, 
 	// The audit record is the only place that keeps the quota and the rights.
 	details := []string{"on " + string(r.Server), admin.Count(len(r.Folders), "folder"), FormatKiB(r.SizeKiB), "quota " + FormatKiB(quota.Limit)}
 	admin.Describe(ctx, string(root.Name), append(details, auditRemoved(r.Grants)...)...)
-	err = s.apply(ctx, t, req.Fingerprint, "deleting", func(ctx context.Context) error {
+	err = s.apply(ctx, t, req.Fingerprint, req.SameUser, "deleting", func(ctx context.Context) error {
 		return cyrussync.DeleteInUse(ctx, t.client, t.folders, ids)
 	})
 	if err == nil {

@@ -2,7 +2,7 @@
 // ordinary IMAP commands to the backend, which updates the map and its replica as for any client. It also restores
 // their deleted messages.
 //
-// The operations are admin routes only. No other node can call them, so a frontend gains no power over backends.
+// The operations are admin routes only. A frontend can only have a user name cleared that has no inbox.
 package provision
 
 import (
@@ -52,14 +52,17 @@ type Service struct {
 	turn  atomic.Uint64 // of placements
 	modes deleteModes
 
-	unexpunges atomic.Int32 // in progress
+	unexpunges atomic.Int32  // in progress
+	releasing  chan struct{} // held while a frontend's request is served
 }
 
 // Register adds the service to a node.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.admin = h, cfg, cfg.Backends.Admin(backends.ReachInService).Verified()
 	s.modes.delayed = make(map[mbox.Server]time.Time)
-	h.Register(service.Service{Name: "provision", Calls: []service.Call{
+	s.releasing = make(chan struct{}, 1)
+	h.Register(service.Service{Name: "provision", Lead: s.followReuses, Findings: s.findings, Calls: []service.Call{
+		service.Handle(callRelease, service.Frontends, s.serveRelease),
 		service.Handle(callPlacement, service.Coordinators, s.servePlacement).NotToAgents(),
 		service.Handle(callAccounts, service.Coordinators, s.serveAccounts).NotToAgents(),
 		service.Handle(callAppPasswords, service.Coordinators, s.serveAppPasswords).NotToAgents(),
@@ -72,11 +75,15 @@ func (s *Service) latest(ctx context.Context) (directory, error) {
 	if err != nil {
 		return directory{}, err
 	}
-	if s.admin.Authname() == "" {
-		return directory{}, outcome.Refuse("%v: set it to an administrator of the backends", cyrusadmin.ErrNoIdentity)
-	}
 	d := directory{v, s.admin.Namespace()}
-	return d, d.checkNamespace()
+	return d, s.checkSetup(d)
+}
+
+func (s *Service) checkSetup(d directory) error {
+	if s.admin.Authname() == "" {
+		return outcome.Refuse("%v: set it to an administrator of the backends", cyrusadmin.ErrNoIdentity)
+	}
+	return d.checkNamespace()
 }
 
 func (s *Service) dial(ctx context.Context, server mbox.Server) (*cyrusadmin.Client, error) {

@@ -22,6 +22,7 @@ type release struct {
 	user   mbox.UserID
 	heir   mbox.UserID // who gets it after a rename; without one it is removed
 	grants []Grant
+	inUse  bool // the next user has the inbox already, so private data may be theirs, and stays
 }
 
 // checkRelease refuses a change after which a name would keep rights.
@@ -51,20 +52,23 @@ func (s *Service) checkLogin(ctx context.Context, server mbox.Server) error {
 // release visits every backend in service, and Cyrus replicates the changes. The error is about rights. Failures with
 // anything else are only notes, so that one backend's outage does not block the whole site.
 func (s *Service) release(ctx context.Context, r release) (notes []string, err error) {
-	ctx, cancel := uninterrupted(ctx)
-	defer cancel()
-	d, err := s.latest(ctx)
+	v, err := s.admin.Latest(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if _, taken := d.Get(d.ns.Inbox(r.user)); taken {
-		return nil, fmt.Errorf("%s has an inbox again", r.user)
-	}
-
-	if d.Bound(string(r.user)) {
-		if err := s.host.Propose(ctx, fsm.PutCredentials{Rows: []fsm.Credential{{User: string(r.user), State: fsm.CredentialCleared}}}); err != nil {
-			return nil, fmt.Errorf("removing the token binding of %s: %w", r.user, err)
+	d := directory{v, s.admin.Namespace()}
+	if !r.inUse {
+		if _, taken := d.Get(d.ns.Inbox(r.user)); taken {
+			return nil, fmt.Errorf("%s has an inbox again", r.user)
 		}
+		if err := s.unbind(ctx, d, r.user); err != nil {
+			return nil, err
+		}
+	}
+	if err := s.checkSetup(d); err != nil && len(r.grants) > 0 {
+		return nil, err
+	} else if err != nil {
+		return []string{fmt.Sprintf("The backends may keep private data of the name %s: %v.", r.user, err)}, nil
 	}
 
 	history := lineage.Read(d.View, 0)
@@ -83,7 +87,22 @@ func (s *Service) release(ctx context.Context, r release) (notes []string, err e
 				servers[i], r.user, err, reuseHelp))
 		}
 	}
+	for _, g := range r.grants {
+		if e, exists := d.Get(g.Mailbox); exists {
+			rights = append(rights, d.checkSettled(e))
+		}
+	}
 	return notes, errors.Join(rights...)
+}
+
+func (s *Service) unbind(ctx context.Context, d directory, user mbox.UserID) error {
+	if !d.Bound(string(user)) {
+		return nil
+	}
+	if err := s.host.Propose(ctx, fsm.PutCredentials{Rows: []fsm.Credential{{User: string(user), State: fsm.CredentialCleared}}}); err != nil {
+		return fmt.Errorf("removing the token binding of %s: %w", user, err)
+	}
+	return nil
 }
 
 // partOn returns one backend's part of a release.
@@ -112,6 +131,9 @@ func (d directory) partOn(server mbox.Server, r release, history lineage.History
 }
 
 func (s *Service) releaseOn(ctx context.Context, server mbox.Server, part localRelease) (rights, private error) {
+	if part.inUse && len(part.grants) == 0 {
+		return nil, nil
+	}
 	c, err := s.dial(ctx, server)
 	if err != nil && len(part.grants) > 0 {
 		return err, err
@@ -122,7 +144,20 @@ func (s *Service) releaseOn(ctx context.Context, server mbox.Server, part localR
 	defer c.Close()
 
 	part.client = c
+	if part.inUse {
+		return part.moveRights(ctx), nil
+	}
 	return part.moveRights(ctx), part.movePrivate(ctx)
+}
+
+// releaseOf returns the release of an inbox's name. to is the inbox's new name, or empty for a deletion.
+func (d directory) releaseOf(inbox, to mbox.Name) (r release) {
+	r.user, _ = d.ns.Owner(inbox)
+	r.heir, _ = d.ns.Owner(to)
+	r.grants = slices.DeleteFunc(d.grantsOf(r.user)[r.user], func(g Grant) bool {
+		return g.Denied && r.heir == "" // or a deletion and an undelete would give the user more rights
+	})
+	return r
 }
 
 // planRelease prepares for the name that a rename or deletion frees, and describes that in its report. It returns nil
@@ -131,12 +166,7 @@ func (s *Service) planRelease(ctx context.Context, d directory, report *ChangeRe
 	if !report.Name.IsInbox() || sameUser || d.OwnerInDoubt(report.Name) { // then the rights may be another person's
 		return nil, nil
 	}
-	r := &release{}
-	r.user, _ = d.ns.Owner(report.Name)
-	r.heir, _ = d.ns.Owner(report.To)
-	r.grants = slices.DeleteFunc(d.grantsOf(r.user)[r.user], func(g Grant) bool {
-		return g.Denied && r.heir == "" // or a deletion and an undelete would give the user more rights
-	})
+	r := new(d.releaseOf(report.Name, report.To))
 	if string(r.user) == s.admin.Authname() { // its inbox was a mistake, and the name stays in use
 		return nil, nil
 	}
@@ -169,6 +199,8 @@ func (s *Service) finishRelease(ctx context.Context, r *release) []string {
 	if r == nil {
 		return nil
 	}
+	ctx, cancel := uninterrupted(ctx)
+	defer cancel()
 	notes, err := s.release(ctx, *r)
 	if err != nil {
 		notes = append(notes, fmt.Sprintf("The name %s may keep its rights on other mailboxes (%.500v): see %s.", r.user, err, reuseHelp))

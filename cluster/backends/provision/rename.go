@@ -70,9 +70,8 @@ func (s *Service) rename(ctx context.Context, req RenameRequest) (ChangeReport, 
 // renameTarget clears the new name before the rename, and the old one afterwards.
 func (s *Service) renameTarget(ctx context.Context, d directory, t *target, req RenameRequest) (ChangeReport, error) {
 	r := &t.report
-	returns := lineage.CameFrom(d.View, r.Name, r.To) == lineage.Yes
 	reused, reuseNotes, err := s.planReuse(ctx, d,
-		CreateRequest{Name: string(r.To), Backend: string(r.Server), ReuseName: req.ReuseName, SameUser: returns})
+		CreateRequest{Name: string(r.To), Backend: string(r.Server), ReuseName: req.ReuseName, SameUser: d.returns(r.Name, r.To)})
 	if err != nil {
 		return ChangeReport{}, err
 	}
@@ -93,7 +92,7 @@ func (s *Service) renameTarget(ctx context.Context, d directory, t *target, req 
 			return ChangeReport{}, err
 		}
 	}
-	err = s.apply(ctx, t, req.Fingerprint, "renaming", func(ctx context.Context) error { return t.rename(ctx, d) })
+	err = s.apply(ctx, t, req.Fingerprint, req.SameUser, "renaming", func(ctx context.Context) error { return t.rename(ctx, d) })
 	if err != nil && r.Name.IsInbox() && strings.Contains(err.Error(), "not supported") {
 		err = outcome.Refuse("%v; set allowusermoves: yes in its imapd.conf", err)
 	}

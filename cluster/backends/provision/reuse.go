@@ -7,6 +7,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/lineage"
+	"murder/cluster/names"
 	"murder/cluster/outcome"
 	"murder/internal/mbox"
 	"murder/internal/userlist"
@@ -46,8 +47,14 @@ func (d directory) changesHands(m CreateRequest) bool {
 	return used && !lost || m.ReuseName && (freed || d.hasDeletedCopy(name)) || d.renamedTo(name) != ""
 }
 
+// returns reports whether a rename gives an inbox back the name that it last had.
+func (d directory) returns(from, to mbox.Name) bool {
+	deleted, _ := names.AsCopy(d.ns, from)
+	return deleted.Original == to || lineage.CameFrom(d.View, from, to) == lineage.Yes
+}
+
 // planReuse checks that the names which change hands can be cleared. Their last users may have been renamed or deleted
-// over IMAP, or during an outage. Other names keep their rights, which may have been granted in advance.
+// at a backend, or during an outage. Other names keep their rights, which may have been granted in advance.
 func (s *Service) planReuse(ctx context.Context, d directory, list ...CreateRequest) (releases []release, notes []string, _ error) {
 	var users []mbox.UserID
 	var requests []CreateRequest
@@ -103,6 +110,8 @@ func (s *Service) checkReuse(ctx context.Context, d directory, r release, m Crea
 
 // clearForReuse carries out the result of planReuse.
 func (s *Service) clearForReuse(ctx context.Context, releases []release) (notes []string, _ error) {
+	ctx, cancel := uninterrupted(ctx)
+	defer cancel()
 	for _, r := range releases {
 		more, err := s.release(ctx, r)
 		if err != nil {

@@ -66,7 +66,7 @@ func (d *daemon) openIMAP(f frontend) (*service, error) {
 		Namespace: namespace(&d.cfg.Namespace), TLS: cert, Proxies: proxies, ProxiesEndTLS: d.cfg.TLS.TrustProxies,
 		Limits: imap.Limits{Connections: c.MaxConnections, PreAuth: c.LoginTimeout.Duration, Idle: c.IdleTimeout.Duration,
 			PerAddress: c.MaxPerAddress, PerUser: c.MaxPerUser, Append: c.MaxMessage},
-		Placement: d.placement(), Autocreate: c.Autocreate, Delegate: &d.delegate, Audit: d.auditIMAP,
+		Placement: d.placement(), Autocreate: c.Autocreate, Delegate: &d.delegate, UserNames: &d.provision, Audit: d.auditIMAP,
 		Suspect:  d.reconciler.Suspect,
 		Suppress: c.Suppress, HideOrigin: c.HideOrigin, WarmFor: c.WarmFor.Duration, SpecialUse: c.SpecialUse,
 		ProbeInterval: max(c.ProbeInterval.Duration, 0), ProbeOnce: c.ProbeInterval.Never(),
