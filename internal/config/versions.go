@@ -38,6 +38,13 @@ func keysOf(version string) (keys []string, versions []string) {
 	return nil, versions
 }
 
+// Sets reports whether a valid file has a key, even with its default value.
+func Sets(file, key string) bool {
+	data, err := textfile.Read(file)
+	_, found := positions(data)[key]
+	return err == nil && found
+}
+
 // UnknownTo names the keys of a file, which this version can use, that another version does not know and would not start with.
 func UnknownTo(version, file string) (Problems, error) {
 	keys, versions := keysOf(version)

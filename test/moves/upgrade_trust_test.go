@@ -15,6 +15,7 @@ import (
 	"murder/fsm"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
+	"murder/test/kit/imapline"
 	"murder/test/kit/loopback"
 	"murder/test/kit/mailuser"
 	"murder/test/kit/wait"
@@ -56,6 +57,27 @@ func TestUpgradeWithPublicCertificatesForAnotherName(t *testing.T) {
 func TestUpgradeWithPrivateCertificatesForAnotherName(t *testing.T) {
 	t.Parallel()
 	startTrustSite(t, trustSetup{known: inRegistry, private: true, certificateFor: "mail.example.test"}).upgradeWithAnotherName(t)
+}
+
+// While every node still runs 0.6.0, the new programs name what the changed defaults affect.
+func TestUpgradeNamesChangedDefaults(t *testing.T) {
+	t.Parallel()
+	s := startTrustSite(t, trustSetup{known: inRegistry, private: true, certificateFor: "*.rig.test"})
+	admin := must[*imapline.Conn](t)(s.backends[0].IMAP("cyrus"))
+	defer admin.Close()
+	for _, command := range []string{"CREATE notices", "CREATE secret", "DELETEACL secret anyone"} {
+		must[imapline.Reply](t)(admin.OK("%s", command))
+	}
+	s.AwaitEqual(t)
+	plan := must[[]byte](t)(s.command(t, "cluster", "upgrade", "--plan").CombinedOutput())
+	wantText(t, string(plan), "in cyradm: notices\n")
+
+	must[string](t)(s.checkConfig(t, "f2"))
+	must[string](t)(s.transport("jane@partner.example"))
+	wait.Until(t, pairPatience, "the other frontend to ask for the domains", func() bool {
+		out, err := s.checkConfig(t, "f2")
+		return err != nil && strings.Contains(out, "socketmap.domains: an MTA")
+	})
 }
 
 // Before any restart, the check on each node names the backends, and the lines that it prints keep them in service.

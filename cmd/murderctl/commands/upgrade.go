@@ -18,7 +18,6 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
-	"murder/fsm"
 	"murder/internal/safejson"
 )
 
@@ -80,6 +79,7 @@ type upgradePlan struct {
 	To      string        `json:"to"`
 	Waves   []status.Wave `json:"waves"`
 	Problem string        `json:"problem,omitempty"` // in the way of the first wave
+	Notes   []string      `json:"notes,omitempty"`
 }
 
 func (u *upgrade) show(ctx context.Context) error {
@@ -97,9 +97,8 @@ func (u *upgrade) show(ctx context.Context) error {
 	case len(p.Waves) == 0:
 		t.Foot = fmt.Sprintf("every node runs version %s; %s", u.to, u.next(s))
 	default:
-		if s.Version < fsm.Version8 {
-			t.Foot += "\n" + certificateReminder
-		}
+		p.Notes = u.notes(ctx, s)
+		t.Foot = strings.Join(append([]string{t.Foot}, p.Notes...), "\n")
 		if err := u.mayGoDown(ctx, p.Waves[0]); err != nil {
 			p.Problem = err.Error()
 			t.Foot += "\nthe first step is blocked: " + p.Problem
@@ -113,6 +112,10 @@ func (u *upgrade) run(ctx context.Context, finalize bool) error {
 	if err != nil {
 		return err
 	}
+	for _, note := range u.notes(ctx, s) {
+		u.say("", "note", note)
+	}
+
 	for _, w := range u.order(ctx, s) {
 		u.total += len(w.Nodes)
 	}

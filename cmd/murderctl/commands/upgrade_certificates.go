@@ -10,10 +10,6 @@ import (
 	"murder/cluster/admin"
 )
 
-// certificateReminder is part of the plan, because only each node knows its own CAs and [backends] settings.
-const certificateReminder = "first run the new \"murderd config check --ask\" on each frontend and coordinator: " +
-	"it names the backends whose certificates would be refused"
-
 // errRefusesCertificate is not retried: it needs an operator, and users are affected meanwhile.
 var errRefusesCertificate = errors.New("refuses the certificate")
 

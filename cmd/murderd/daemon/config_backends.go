@@ -75,6 +75,17 @@ func checkBackends(ctx context.Context, c *config.Config, asked bool, w io.Write
 	return warned, nil
 }
 
+func localStatus(ctx context.Context, socket string) (admin.Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	client, err := admin.NewClient("unix:"+socket, nil)
+	if err != nil {
+		return admin.Status{}, err
+	}
+	defer client.Close()
+	return client.Status(ctx)
+}
+
 // runningBackends queries this host's murderd, which may be of any release. It returns no names if no check is due.
 func runningBackends(ctx context.Context, socket string, asked bool) (names []mbox.Server, registry *fsm.View, err error) {
 	ctx, cancel := context.WithTimeout(ctx, registryTimeout)
@@ -85,10 +96,8 @@ func runningBackends(ctx context.Context, socket string, asked bool) (names []mb
 	}
 	defer client.Close()
 
-	quick, cancelQuick := context.WithTimeout(ctx, 10*time.Second)
-	defer cancelQuick()
-	status, err := client.Status(quick)
-	if err != nil || status.ClusterID == "" || status.Version >= fsm.Version7 && !asked {
+	status, err := localStatus(ctx, socket)
+	if err != nil || status.ClusterID == "" || status.Version >= fsm.Version8 && !asked {
 		return nil, nil, err
 	}
 	list, err := client.Backends(ctx)

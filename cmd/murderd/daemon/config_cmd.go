@@ -27,8 +27,9 @@ func newConfigCheck() *cobra.Command {
 		Use: "check", Short: "Report every error in the configuration file", Args: cobra.NoArgs,
 		Long: "When run as root, it checks file permissions for the user that murderd runs as: the one in its\n" +
 			"systemd unit, or --user.\n\n" +
-			"During an upgrade from 0.5.0 or earlier, it also gets the backends from the running murderd, and\n" +
-			"names those whose certificates this release would refuse. It sends them no password.",
+			"Until an upgrade from 0.6.0 or earlier is finalized, it also queries the running murderd. It then names\n" +
+			"the keys that must be set because their defaults have changed, and the backends whose certificates\n" +
+			"this release would refuse. It sends them no password.",
 		Example: "  murderd config check\n" +
 			"  murderd config check --config new.toml --ask",
 	}
@@ -83,7 +84,7 @@ func newConfigCheck() *cobra.Command {
 		verdict := "good"
 		if *other == "" {
 			warned, err := checkBackends(cmd.Context(), c, *ask, cmd.ErrOrStderr())
-			if err != nil {
+			if err := errors.Join(err, checkNewDefaults(cmd.Context(), c, *file)); err != nil {
 				return err
 			}
 			if warned {

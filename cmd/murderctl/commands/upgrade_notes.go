@@ -1,0 +1,52 @@
+package commands
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"murder/cluster/admin"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// notes returns what the operator of an earlier release must know before the first restart.
+func (u *upgrade) notes(ctx context.Context, s admin.Status) []string {
+	if max(s.Version, s.VersionPossible) >= fsm.Version8 {
+		return nil
+	}
+
+	// Only each node knows its own configuration.
+	notes := []string{`first run the new "murderd config check --ask" on each frontend and coordinator: ` +
+		"it names the keys that you must set, and the backends whose certificates would be refused"}
+	switch public, err := u.publicMailboxes(ctx); {
+	case err != nil:
+		notes = append(notes, fmt.Sprintf("the shared mailboxes that every user can read could not be listed: %v", err))
+	case len(public) > 0:
+		notes = append(notes, `every user can read these shared mailboxes; to close one, run "deleteaclmailbox NAME anyone" in cyradm: `+strings.Join(public, ", "))
+	}
+	return notes
+}
+
+// publicMailboxes lists the shared mailboxes that have Cyrus's default ACL, which releases up to 0.6.0 left in place.
+func (u *upgrade) publicMailboxes(ctx context.Context) (names []string, _ error) {
+	for q := (admin.MailboxQuery{Limit: 10_000}); ; {
+		call, cancel := context.WithTimeout(ctx, u.ctl.timeout)
+		page, err := u.client.Mailboxes(call, q)
+		cancel()
+		if err != nil {
+			return nil, err
+		}
+
+		for _, m := range page.Mailboxes {
+			_, personal := mbox.Name(m.Name).User()
+			if !personal && mbox.ACL(m.ACL) == mbox.CyrusDefaultACL && !(mbox.Namespace{}).IsDeleted(mbox.Name(m.Name)) {
+				names = append(names, m.Name)
+			}
+		}
+		if page.Next == "" {
+			return names, nil
+		}
+		q.After = page.Next
+	}
+}
