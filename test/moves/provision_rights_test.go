@@ -53,7 +53,7 @@ func TestNewSharedMailboxIsClosed(t *testing.T) {
 	s.wantOutput(t, "move mailbox /lists --to be2 --yes")
 	s.wantOutput(t, "mailbox quota /lists", "be2.rig.test")
 	s.wantOutput(t, "mailbox rename /direct other --yes")
-	s.wantOutput(t, "mailbox delete /other --yes")
+	s.wantOutput(t, "mailbox delete /other --yes", "other be2.rig.test 2") // without the domain other.test
 }
 
 func TestReusedNameLosesRightsOnEveryRoute(t *testing.T) {
