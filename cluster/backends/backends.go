@@ -42,6 +42,7 @@ const (
 type Registry struct {
 	// Health is what this node knows about how the backends work.
 	Health *health.Monitor
+	Disks  *Disks
 	// CheckRestored, if it is set while the node is being opened, is the test of Admin.Verified.
 	CheckRestored func(context.Context, mbox.Server) error
 
@@ -80,7 +81,7 @@ func New(h *service.Host, authorized []mbox.Server, migrating func(*fsm.View) bo
 		Run:      r.announceConfigured,
 		Findings: func() []admin.Finding { return append(r.inheritedFindings(), r.renewalFindings()...) },
 	})
-	r.Health = health.New(h, r.healthConfig())
+	r.Health, r.Disks = health.New(h, r.healthConfig()), newDisks(h)
 	h.Register(service.Service{Name: "fence", Run: r.disconnectFenced, Lead: r.recordPairs})
 	return r
 }

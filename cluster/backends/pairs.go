@@ -116,7 +116,7 @@ func FormerPrimaries(v *fsm.View, server mbox.Server) (logging, cleared []mbox.S
 // Site returns what cyrussync.Delete must know about the cluster. Each has a Probe of its own, which reuses its results.
 func (a Admin) Site() cyrussync.Site {
 	h := a.r.host
-	return cyrussync.Site{Dialer: a, Guard: a.guard, Peers: a.peers, Lost: a.lost, Served: a.served, Log: h.Log,
+	return cyrussync.Site{Dialer: a, Guard: a.guard, Peers: a.peers, Lost: a.lost, Served: a.served, Log: h.Log, FlushDisks: a.r.Disks.Flush,
 		Probe: &cyrussync.Probe{Owner: fmt.Sprint(h.ID, " ", a.reach)}}
 }
 

@@ -76,8 +76,18 @@ func (c *Client) Reappend(ctx context.Context, f Folder, records []Record, modSe
 	return c.appendIfUnchanged(ctx, f, records, modSeq, now)
 }
 
-// appendIfUnchanged is Reappend for messages that keep all their flags.
-func (c *Client) appendIfUnchanged(ctx context.Context, f Folder, records []Record, modSeq uint64, now time.Time) error {
+// Renumber expunges messages and appends them again, from staged files, in one step. Otherwise it is like Reappend.
+func (c *Client) Renumber(ctx context.Context, f Folder, records []Record, modSeq uint64, now time.Time) error {
+	var expunged []Record
+	for _, r := range records {
+		r.ModSeq, r.rest = modSeq, withNumber(r.rest, keyUpdated, uint64(now.Unix()))
+		expunged = append(expunged, r.AsExpunged())
+	}
+	return c.appendIfUnchanged(ctx, f, records, modSeq, now, expunged...)
+}
+
+// appendIfUnchanged is Reappend for messages that keep all their flags. It also updates the changed records.
+func (c *Client) appendIfUnchanged(ctx context.Context, f Folder, records []Record, modSeq uint64, now time.Time, changed ...Record) error {
 	if uint64(f.LastUID)+uint64(len(records)) >= math.MaxUint32 {
 		return fmt.Errorf("%s has no UIDs left", f.Name)
 	}
@@ -91,7 +101,7 @@ func (c *Client) appendIfUnchanged(ctx context.Context, f Folder, records []Reco
 		added[i] = r.renewed(next.LastUID, modSeq, seconds)
 	}
 
-	err := c.sync(ctx, rawCommand(next.appendTo([]byte("SYNCAPPLY MAILBOX "), added)), nil)
+	err := c.sync(ctx, rawCommand(next.appendTo([]byte("SYNCAPPLY MAILBOX "), append(changed, added...))), nil)
 	if refusal, ok := errors.AsType[*imapclient.StatusError](err); ok && strings.Contains(refusal.Text, "IMAP_SYNC_CHANGED") {
 		return ErrChanged
 	}

@@ -62,6 +62,8 @@ type Site struct {
 	ReturnedIDs IDCheck
 	// Flush waits, for a few seconds at most, until a backend's replica has all its changes.
 	Flush func(ctx context.Context, backend mbox.Server)
+	// FlushDisks returns nil when all that some servers have stored is on stable storage.
+	FlushDisks func(context.Context, ...mbox.Server) error
 	// IsRestored reports whether a backend has older data than its replica. It is false if one of them does not respond.
 	IsRestored func(ctx context.Context, backend mbox.Server) bool
 	Probe      *Probe
@@ -86,6 +88,21 @@ func (s Site) peers(backend mbox.Server) Peers {
 		return Peers{}
 	}
 	return s.Peers(backend)
+}
+
+func (s Site) persist(ctx context.Context, servers ...mbox.Server) error {
+	if s.FlushDisks == nil {
+		return nil
+	}
+	return s.FlushDisks(ctx, servers...)
+}
+
+// persistInUse flushes the server in use and its replica. Until then, a power cut can lose the files of new messages.
+func (d Deletion) persistInUse(ctx context.Context) error {
+	if d.InUse == nil || d.byMove {
+		return nil
+	}
+	return d.persist(ctx, server(d.InUse), d.peers(server(d.InUse)).Replica)
 }
 
 func (s Site) guard(ctx context.Context, c *cyrusadmin.Client, name mbox.Name) error {
@@ -123,7 +140,7 @@ type Deletion struct {
 // established that:
 //
 //  1. the copy shares its files neither with the mailbox in use nor with another one (Deletion.IDs);
-//  2. the server in use, and its replica, have all mail of the copy (compare.go, and wipe.go for the files that a move has left);
+//  2. the server in use, and its replica, have all mail of the copy on disk (compare.go, and wipe.go for the files that a move has left);
 //  3. no sync_client, running or started later, can repeat the deletion on the server in use.
 //
 // Otherwise it fails with an ErrKept, or with the error of Site.Guard.
@@ -146,6 +163,9 @@ func Delete(ctx context.Context, d Deletion) error {
 	if !d.Force {
 		found, err := d.compare(ctx)
 		if err := cmp.Or(err, found.Err()); err != nil {
+			return err
+		}
+		if err := d.persistInUse(ctx); err != nil {
 			return err
 		}
 	}

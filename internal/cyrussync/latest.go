@@ -24,6 +24,14 @@ func (p *Pair) ReplicateLatest(ctx context.Context, root mbox.Name, s Snapshot) 
 }
 
 func (p *Pair) replicateLatest(ctx context.Context, root mbox.Name, s Snapshot) error {
+	if err := p.CopyLatest(ctx, root, s); err != nil {
+		return err
+	}
+	return p.awaitReplica(ctx, p.Target, s.Detail)
+}
+
+// CopyLatest copies the mail that has arrived since the last Copy, so that XFER has none to send.
+func (p *Pair) CopyLatest(ctx context.Context, root mbox.Name, s Snapshot) error {
 	copies, err := p.Target.States(ctx, names(s.Detail))
 	if err != nil {
 		return at(p.Target, err)
@@ -32,9 +40,7 @@ func (p *Pair) replicateLatest(ctx context.Context, root mbox.Name, s Snapshot) 
 	if firstBehind(s.Detail, copies) != "" {
 		p.noBacklog = true
 		defer func() { p.noBacklog = false }()
-		if _, err := p.Copy(ctx, root, nil); err != nil {
-			return err
-		}
+		_, err = p.Copy(ctx, root, nil)
 	}
-	return p.awaitReplica(ctx, p.Target, s.Detail)
+	return err
 }

@@ -82,7 +82,7 @@ func (p *Pair) rescueInto(ctx context.Context, fo Failover, root, into mbox.Name
 	if err != nil {
 		return Rescued{}, at(p.Target, err)
 	}
-	r := &rescue{Pair: p, dryRun: dryRun, known: &spool{dir: p.TempDir}, unread: homes, arrivals: newArrivals(),
+	r := &rescue{Pair: p, dryRun: dryRun, failedOver: fo.At, known: &spool{dir: p.TempDir}, unread: homes, arrivals: newArrivals(),
 		homeByID: byUniqueID(homes), homeByName: byName(homes), root: homes[0], rootHere: undeleted(ns, root),
 		had: fo.received(homes[0]), unreadHere: slices.Clone(folders), hereByID: byUniqueID(folders)}
 	defer r.known.close()
@@ -102,6 +102,11 @@ func (p *Pair) rescueInto(ctx context.Context, fo Failover, root, into mbox.Name
 		}
 		if r.result.Skipped+r.result.Foreign == left {
 			done[f.UniqueID] = markOf(f)
+		}
+	}
+	if r.result.Messages > 0 && !dryRun { // before the note says that the target has them
+		if err := p.persist(ctx, server(p.Target)); err != nil {
+			return r.result, err
 		}
 	}
 	if len(done) > 0 && !dryRun && r.sameOwner && fo != (Failover{}) {
@@ -205,6 +210,7 @@ func (p *Pair) Replicated(ctx context.Context, fo Failover, folders, copies []cy
 type rescue struct {
 	*Pair
 	dryRun     bool
+	failedOver int64 // in Unix seconds, or 0
 	homeByID   map[string]cyrusadmin.Folder
 	hereByID   map[string]cyrusadmin.Folder // the source's folders
 	homeByName map[mbox.Name]cyrusadmin.Folder

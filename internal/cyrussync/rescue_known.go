@@ -59,12 +59,19 @@ func (r *rescue) learn(ctx context.Context, c *cyrusadmin.Client, folders []cyru
 		if err != nil {
 			return nil, err
 		}
-		err = eachRecord(list, func(record cyrusadmin.Record) error {
-			if !counts(f, record) {
-				return nil
-			}
-			return r.remember(record)
+		// A power cut may have destroyed what an earlier Rescue has appended.
+		had, noted := r.had[f.UniqueID]
+		lost, err := fileless(ctx, c, list, func(record cyrusadmin.Record) bool {
+			return c == r.Target && !r.dryRun && r.failedOver > 0 && (!noted || record.UID > had.uid) && record.Updated().Unix() >= r.failedOver
 		})
+		if err == nil {
+			err = eachRecord(list, func(record cyrusadmin.Record) error {
+				if lost[record.UID] != "" || !counts(f, record) {
+					return nil
+				}
+				return r.remember(record)
+			})
+		}
 		if list.close(); err != nil {
 			return nil, err
 		}

@@ -136,6 +136,9 @@ func (p *Pair) CopyMissing(ctx context.Context, fo Failover, root mbox.Name, m M
 		default:
 			err = p.copyWhole(ctx, f, have, root, folders[0].UniqueID)
 		}
+		if err == nil && exists && !hidden { // a power cut may have interrupted the earlier attempt
+			err = p.repairCopy(ctx, f.Name)
+		}
 		if err != nil {
 			return nil, nil, fmt.Errorf("copying %s: %w", f.Name, err)
 		}
@@ -149,7 +152,7 @@ func (p *Pair) CopyMissing(ctx context.Context, fo Failover, root mbox.Name, m M
 	if len(copied) == 0 {
 		return nil, renamed, nil
 	}
-	if err := errors.Join(p.unstage(ctx), p.copyMeta(ctx, root, copied)); err != nil {
+	if err := errors.Join(p.unstage(ctx), p.copyMeta(ctx, root, copied), p.persist(ctx, server(p.Target))); err != nil {
 		return nil, nil, err
 	}
 	failed, err := Takeover{Failover: fo, gap: m.Gap}.Prepare(ctx, p.Target, root, acls)

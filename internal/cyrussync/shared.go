@@ -48,6 +48,9 @@ func (p *Pair) MoveShared(ctx context.Context, name mbox.Name, sw Switch) error 
 	if err != nil {
 		return err
 	}
+	if err := p.persist(ctx, server(p.Target)); err != nil {
+		return err
+	}
 	return sw.Commit(ctx, copied)
 }
 

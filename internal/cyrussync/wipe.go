@@ -112,6 +112,9 @@ func checkRenamed(ctx context.Context, site Site, holder mbox.Server, root mbox.
 
 func (d Deletion) wipe(ctx context.Context) error {
 	inbox, moved, err := d.checkArrived(ctx)
+	if err == nil {
+		err = d.persistInUse(ctx)
+	}
 	if err != nil {
 		return err
 	}

@@ -10,5 +10,6 @@ import (
 func (c cyrus) handlers(log *slog.Logger) hostcall.Handlers {
 	h := hostcall.Handlers{}
 	c.handleServerData(h, log)
+	hostcall.Disks.Handle(h, (&disks{cyrus: c}).serve)
 	return h
 }

@@ -21,7 +21,7 @@ const maxLines = 600
 // what operators' tools exchange with a node.
 var doors = map[string]int{
 	"cluster":                     42,
-	"cluster/backends":            58,
+	"cluster/backends":            62,
 	"cluster/backup":              19,
 	"cluster/backends/balance":    10,
 	"cluster/bootstrap":           8,

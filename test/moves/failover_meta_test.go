@@ -13,8 +13,12 @@ import (
 // addMetapartition lets the index files survive the spool, so that the mailboxes still open, and equal their copies.
 func addMetapartition(t *testing.T, n *cyrus.Node, imapdConf, cyrusConf string) {
 	t.Helper()
-	noError(t, n.Extend(imapdConf+"metapartition-default: "+n.Dir()+"/meta\nmetapartition_files: header index cache expunge squat annotations\n", cyrusConf))
+	noError(t, n.Extend(imapdConf+metapartitionOptions(n), cyrusConf))
 	noError(t, n.Restart())
+}
+
+func metapartitionOptions(n *cyrus.Node) string {
+	return "metapartition-default: " + n.Dir() + "/meta\nmetapartition_files: header index cache expunge squat annotations\n"
 }
 
 func TestReplicaWithoutMessageFiles(t *testing.T) {

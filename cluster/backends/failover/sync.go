@@ -177,6 +177,8 @@ func (s *Status) judgeProtection(barrier error) {
 		s.UnprotectedReason = comparing
 	case s.Lag != nil && s.Lag.BackendError != "":
 		s.UnprotectedReason = "it does not respond"
+	case s.Lag != nil && s.Lag.Unchecked != "":
+		s.UnprotectedReason = s.Lag.Unchecked
 	default:
 		s.Protected = true
 	}

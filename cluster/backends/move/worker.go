@@ -112,6 +112,10 @@ func (w *worker) run(ctx context.Context) error {
 	if err := reconcile.CheckDuplicates(w.host.State(), w.Name, w.From, w.To); err != nil {
 		return jobs.Permanent(err)
 	}
+	began, interrupted := w.host.Now(), w.OurCopy && (w.DownSince != 0 || w.task.Item.Failures > 0)
+	if w.OurCopy { // of an earlier attempt
+		began = time.Unix(w.task.Job.Created, 0)
+	}
 	if err := w.prepare(ctx); err != nil {
 		return err
 	}
@@ -119,6 +123,9 @@ func (w *worker) run(ctx context.Context) error {
 		return w.postponeForReplica(err)
 	}
 	if err := w.awaitReplica(ctx); err != nil {
+		return err
+	}
+	if err := w.persistCopy(ctx, began, interrupted); err != nil {
 		return err
 	}
 	if err := cmp.Or(w.pair.CheckUnshared(ctx), w.checkPair(), w.checkRequiredReplica(), w.checkUncompared()); err != nil {
@@ -371,6 +378,9 @@ func (w *worker) transfer(ctx context.Context) (err error) {
 	if err := w.carryUserState(ctx); err != nil {
 		return err
 	}
+	if err := w.persistLatest(ctx); err != nil {
+		return err
+	}
 	if err := cmp.Or(w.checkRecords(w.host.State()), w.task.Continue()); err != nil {
 		return err
 	}
@@ -389,6 +399,8 @@ func (w *worker) transfer(ctx context.Context) (err error) {
 	}
 	if refusalText(err) != "" {
 		_ = w.restoreQuotas(ctx) // the refusal is the error to report
+	} else if err == nil {
+		_ = w.flushHeld(ctx) // for mail that has bypassed the hold; the user has moved either way
 	}
 	return err
 }

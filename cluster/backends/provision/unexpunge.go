@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -193,6 +194,7 @@ func (s *Service) applyUnexpunge(ctx context.Context, plan *unexpunge.Plan, r *U
 		ctx, cancel := uninterrupted(ctx)
 		defer cancel()
 		replicaErr = s.cfg.Replicate(ctx, r.Server, slices.Compact(written))
+		err = cmp.Or(err, s.cfg.Backends.Disks.Flush(ctx, r.Server))
 	}
 
 	switch {

@@ -39,6 +39,7 @@ func (c *session) readBarrier(r csync.Request) {
 		return // the barrier is repeated
 	}
 	renamed := c.mayHaveRenamed()
+	b.flushes.changes.Add(1)
 	b.update(func() { b.log.end(&c.barrier, renamed) })
 }
 

@@ -32,6 +32,7 @@ type barriers struct {
 	reading chan struct{} // held by the caller who compares mailboxes
 
 	postable postableCheck
+	flushes  flushes
 
 	mu       sync.Mutex
 	log      barrierLog
@@ -51,7 +52,7 @@ func (s *Service) barriersOf(backend mbox.Server) *barriers {
 	if h.barriers == nil {
 		h.barriers = &barriers{log: newBarrierLog(), advanced: make(chan struct{}),
 			wake: make(chan struct{}, 1), reading: make(chan struct{}, 1),
-			postable: postableCheck{turn: make(chan struct{}, 1)}}
+			postable: postableCheck{turn: make(chan struct{}, 1)}, flushes: flushes{turn: make(chan struct{}, 1)}}
 	}
 	return h.barriers
 }
@@ -103,6 +104,10 @@ func (s *Service) serveConfirm(ctx context.Context, peer identity.Member, req co
 	}
 
 	lacking, err := s.verify(ctx, backend, b, req.Stored)
+	if err == nil && lacking == "" {
+		replica := s.host.State().Pair(backend).Partner
+		err = b.flushes.share(ctx, func() error { return s.cfg.Backends.Disks.Flush(ctx, backend, replica) })
+	}
 	return confirmation{Passed: err == nil, Lacking: lacking}, err
 }
 

@@ -64,6 +64,7 @@ func (s *Service) verify(ctx context.Context, backend mbox.Server, b *barriers, 
 		cause = "changes were lost on the way to its replica; check that its configdirectory is writable and not full"
 	case len(unseen)+len(suspected.refused) > 0:
 		cause, err = s.compareSuspects(ctx, backend, b, unseen, suspected)
+		b.flushes.changes.Add(1) // it may have found mail that came after the barrier
 	}
 	if err == nil && cause != "" {
 		err = s.cfg.Doubt(ctx, backend, cause)

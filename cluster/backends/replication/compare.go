@@ -182,15 +182,8 @@ func (c *comparer) rest(ctx context.Context, pause time.Duration) bool {
 
 // hurrySweep lets a backend's first sweep skip a pause. Its pair is unprotected until that sweep ends.
 func (m *Monitor) hurrySweep(backend mbox.Server) {
-	t := m.term.Load()
-	if t == nil {
-		return
-	}
-	if w := t.watcher(backend); w != nil {
-		select {
-		case w.hurry <- struct{}{}:
-		default:
-		}
+	if w := m.watcherOf(backend); w != nil {
+		signal(w.hurry)
 	}
 }
 

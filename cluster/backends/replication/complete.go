@@ -42,7 +42,7 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 	c := completion{comparer: newComparer(&watcher{Monitor: i.monitor, backend: i.backend, replica: i.replica}),
 		barrier: barrier, beforeLargeCopy: beforeLargeCopy, unsettled: i.unsettled}
 	defer c.close()
-	markersSince := i.lostMarkers(ctx)
+	began, markersSince := c.host.Now(), i.lostMarkers(ctx)
 
 	// While one of these remains, the comparison of all others is of no use.
 	err := c.complete(ctx, i.blocked)
@@ -68,7 +68,10 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s; it may have others with their names or unique IDs: "+
 			"see docs/runbooks/failover.md#if-a-name-was-reused", firstOf(c.left))
 	}
-	if err := barrier(ctx); err != nil { // a mailbox that was renamed meanwhile comes with its rename
+	if err := i.awaitFiles(ctx, began); err != nil {
+		return err
+	}
+	if err := barrier(ctx); err != nil { // for repaired messages; and a mailbox that was renamed meanwhile comes with its rename
 		return err
 	}
 	return i.awaitMeasurement(ctx, markersSince)
@@ -256,6 +259,9 @@ func (c *completion) copy(ctx context.Context, behind map[mbox.Name]shortfall, n
 		}
 	}
 
+	if w := c.watcherOf(c.backend); w != nil {
+		w.files.copied.Store(c.host.Now().Unix())
+	}
 	if err := c.clients[c.backend].Touch(ctx, names); err != nil {
 		return &serverError{c.backend, err}
 	}

@@ -33,6 +33,9 @@ type Lag struct {
 	// and its deleted mailboxes whose unique IDs the backend uses.
 	Reused Names `json:"reused,omitzero"`
 
+	// Unchecked says why message files may be missing after a restart.
+	Unchecked string `json:"unchecked,omitempty"`
+
 	// Errors of the last round.
 	BackendError string `json:"backend_error,omitempty"`
 	ReplicaError string `json:"replica_error,omitempty"`

@@ -5,6 +5,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -87,6 +88,7 @@ type watcher struct {
 	found   comparison
 	lag     Lag // only its errors, its route and Restored
 
+	files     fileCheck
 	closure   closure
 	progress  progress
 	graceFrom time.Time // see measuringGrace
@@ -121,12 +123,14 @@ func (m *Monitor) lead(ctx context.Context, _ *lead.Term) {
 func (m *Monitor) watch(ctx context.Context, wg *sync.WaitGroup, t *term, backend, replica mbox.Server) *watcher {
 	ctx, stop := context.WithCancel(ctx)
 	point, now := Last(m.host.State(), backend, replica), m.host.Now()
+	point.Settled = cmp.Or(point.Settled, cmp.Or(point.Time, now).Add(-settleTime))
+	point.Unchecked = point.Unchecked || now.Sub(point.Seen) > MaxUnobserved // long enough for a reboot
 	w := &watcher{Monitor: m, backend: backend, replica: replica, stop: stop, urgent: t.urgent, endpoint: m.host.State().Endpoint(replica),
 		point: point, marked: now, graceFrom: now, progress: newProgress(point, now), closure: closure{point.Closed, point.Seen}}
 	w.pace.namesChanged = make(chan struct{}, 1)
 	w.hurry = make(chan struct{}, 1)
 
-	for _, task := range []func(context.Context){w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress, w.watchSpools} {
+	for _, task := range []func(context.Context){w.sendMarkers, w.compare, w.watchUnmeasured, w.watchProgress, w.watchSpools, w.watchFiles} {
 		wg.Go(func() { task(ctx) })
 	}
 	return w
@@ -157,10 +161,7 @@ func (m *Monitor) storePoints(ctx context.Context, t *term) {
 // was restored.
 func (m *Monitor) AwaitStored(ctx context.Context, backend mbox.Server) error {
 	errUnstored := errors.New("the leader cannot store how far its replica has come")
-	var w *watcher
-	if t := m.term.Load(); t != nil {
-		w = t.watcher(backend)
-	}
+	w := m.watcherOf(backend)
 	if w == nil {
 		return errUnstored
 	}
@@ -181,6 +182,14 @@ func (m *Monitor) AwaitStored(ctx context.Context, backend mbox.Server) error {
 	}
 }
 
+// watcherOf returns nil unless this node leads and measures the backend.
+func (m *Monitor) watcherOf(backend mbox.Server) *watcher {
+	if t := m.term.Load(); t != nil {
+		return t.watcher(backend)
+	}
+	return nil
+}
+
 func (t *term) watcher(backend mbox.Server) *watcher {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -189,11 +198,7 @@ func (t *term) watcher(backend mbox.Server) *watcher {
 
 // Lag returns the last measurement of a backend's replica. It is nil if there is none, and on all nodes but the leader.
 func (m *Monitor) Lag(backend mbox.Server) *Lag {
-	t := m.term.Load()
-	if t == nil {
-		return nil
-	}
-	w := t.watcher(backend)
+	w := m.watcherOf(backend)
 	if w == nil {
 		return nil
 	}
@@ -214,7 +219,7 @@ func (w *watcher) measurement() *Lag {
 	}
 	l.Reached, l.Measured, l.Users, l.Messages = w.point.Time, w.point.Seen, w.point.Users, w.point.Messages
 	l.Complete, l.Diverged, l.Ahead, l.Stale = w.found.complete, w.found.diverged, w.found.ahead, w.found.stale
-	l.Reused = w.found.reused
+	l.Reused, l.Unchecked = w.found.reused, w.unchecked()
 	if w.point.Diverged && l.Diverged.Count == 0 { // the comparison may not have come to them yet
 		l.Reached = time.Time{}
 	}
@@ -355,6 +360,9 @@ func (w *watcher) responded(err error) {
 	default:
 		w.lag.BackendError, w.lag.ReplicaError = "", ""
 	}
+	if failed {
+		w.suspectRestart()
+	}
 	if w.lag.BackendError == "" && !w.paused() {
 		w.point.Seen = w.host.Now()
 	}
@@ -382,6 +390,7 @@ func (w *watcher) arrived(p Point, route string) {
 	if w.found.verified || !before.Time.IsZero() && !before.Diverged {
 		w.point.Index, w.point.Time = p.Index, p.Time
 	}
+	w.settle()
 	if before.Relayed != w.point.Relayed || w.point.Time.Sub(before.Time) > storeEvery { // the first point, or one after an outage
 		w.storeSoon()
 	}

@@ -32,6 +32,10 @@ type Point struct {
 	Diverged bool
 	// Interrupted is true from when the backend stops responding until a full comparison shows that it was not restored meanwhile.
 	Interrupted bool
+	// Settled is a time before which all mail is on the disks of both servers. Unchecked is true from when one of them may have
+	// restarted until the later mail has been read.
+	Settled   time.Time
+	Unchecked bool
 	// RolledBack is true if Verified has moved Index and Time back. It is not stored.
 	RolledBack bool
 }
@@ -50,14 +54,15 @@ func (p Point) Lag() *Lag {
 }
 
 // stored is a Point in few bytes: a setting must hold those of 512 pairs. Times are Unix milliseconds, 0 for none.
-// The last number is 0 before cluster version 6. Release 0.4.0 ignores and omits it.
-type stored [7]int64
+// The seventh number is 0 before cluster version 6, and the eighth before 8. A release ignores and omits those that it does not know.
+type stored [8]int64
 
 // The bits of the sixth number.
 const (
 	flagRelayed = 1 << iota
 	flagDiverged
 	flagInterrupted // from cluster version 7 on
+	flagUnchecked   // from 8 on
 )
 
 func (p Point) flags() (flags int64) {
@@ -69,6 +74,9 @@ func (p Point) flags() (flags int64) {
 	}
 	if p.Interrupted {
 		flags |= flagInterrupted
+	}
+	if p.Unchecked {
+		flags |= flagUnchecked
 	}
 	return flags
 }
@@ -98,7 +106,10 @@ func Last(v *fsm.View, backend, replica mbox.Server) (p Point) {
 		p.Closed = time.UnixMilli(s[6])
 	}
 	p.Users, p.Messages, p.Relayed, p.Diverged = int(s[3]), int(s[4]), s[5]&flagRelayed != 0, s[5]&flagDiverged != 0
-	p.Interrupted = s[5]&flagInterrupted != 0
+	if s[7] != 0 {
+		p.Settled = time.UnixMilli(s[7])
+	}
+	p.Interrupted, p.Unchecked = s[5]&flagInterrupted != 0, s[5]&flagUnchecked != 0
 	return p
 }
 
@@ -122,8 +133,11 @@ func Store(ctx context.Context, h *service.Host, latest func(backend, replica mb
 			if v.ClusterVersion() < fsm.Version6 {
 				p.Closed = time.Time{}
 			}
+			if v.ClusterVersion() < fsm.Version8 {
+				p.Settled, p.Unchecked = time.Time{}, false
+			}
 			p.Interrupted = p.Interrupted && v.ClusterVersion() >= fsm.Version7
-			points[k] = stored{int64(p.Index), millis(p.Time), millis(p.Seen), int64(p.Users), int64(p.Messages), p.flags(), millis(p.Closed)}
+			points[k] = stored{int64(p.Index), millis(p.Time), millis(p.Seen), int64(p.Users), int64(p.Messages), p.flags(), millis(p.Closed), millis(p.Settled)}
 		} else if s, ok := old[k]; ok {
 			points[k] = s
 		}

@@ -169,6 +169,9 @@ func (w *worker) commit(ctx context.Context, p pair, busy []mbox.Name) error {
 	if err == nil {
 		err = w.sync(ctx, holdLimit)
 	}
+	if err == nil {
+		err = w.cfg.Backends.Disks.Flush(ctx, w.To)
+	}
 	if err != nil {
 		return err
 	}

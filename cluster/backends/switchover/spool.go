@@ -36,5 +36,16 @@ func (s *Service) checkFiles(ctx context.Context, replica mbox.Server) error {
 	if fault := replication.MissingFiles(ctx, s.host.Log, s.cfg.Backends.Health, c); fault != "" {
 		return errors.New(fault)
 	}
-	return nil
+
+	for { // the new pair would not know of an earlier restart
+		changed, v := s.host.Changed(), s.host.State()
+		if !replication.Last(v, v.Pair(replica).Primary(), replica).Unchecked {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return errors.New("the message files are still being checked after a restart: see murderctl backend replica list")
+		}
+	}
 }

@@ -27,6 +27,7 @@ import (
 // registerBackendServices adds the features that work on backends.
 func (d *daemon) registerBackendServices(h *clusterservice.Host, registry *backends.Registry) {
 	registry.SetAdmin(adminSettings(d.cfg, d.network))
+	registry.Disks.SyncWatch = d.syncWatch()
 	if d.cfg.IMAP.ProbeInterval.Never() {
 		registry.Health.StopRoutineProbes()
 	}
