@@ -73,11 +73,11 @@ services:
     <<: *backend
     network_mode: service:be1-host
     environment: [REPLICATES=yes]
-    volumes: ["be1-db:/var/lib/cyrus", "be1-mail:/var/spool/cyrus", "be1-sieve:/var/spool/sieve", "backups:/var/backups", "etc-be1:/etc/cyrus:ro", "./mail:/site:ro"]
+    volumes: ["be1-db:/var/lib/cyrus", "be1-mail:/var/spool/cyrus", "be1-sieve:/var/spool/sieve", "be1-watch:/run/murder-sync-watch", "backups:/var/backups", "etc-be1:/etc/cyrus:ro", "./mail:/site:ro"]
   be1-agent:
     <<: *murder
     network_mode: service:be1-host
-    volumes: ["be1-agent:/var/lib/murder", "etc-agent:/etc/murder:ro", "./agent.toml:/etc/murder/murderd.toml:ro"]
+    volumes: ["be1-agent:/var/lib/murder", "be1-watch:/run/murder-sync-watch:ro", "etc-agent:/etc/murder:ro", "./agent.toml:/etc/murder/murderd.toml:ro"]
   be1-host:
     <<: *host
     hostname: be1
@@ -88,11 +88,11 @@ services:
     <<: *backend
     network_mode: service:be1r-host
     environment: [REPLICATES=yes]
-    volumes: ["be1r-db:/var/lib/cyrus", "be1r-mail:/var/spool/cyrus", "be1r-sieve:/var/spool/sieve", "backups:/var/backups", "etc-be1r:/etc/cyrus:ro", "./mail:/site:ro"]
+    volumes: ["be1r-db:/var/lib/cyrus", "be1r-mail:/var/spool/cyrus", "be1r-sieve:/var/spool/sieve", "be1r-watch:/run/murder-sync-watch", "backups:/var/backups", "etc-be1r:/etc/cyrus:ro", "./mail:/site:ro"]
   be1r-agent:
     <<: *murder
     network_mode: service:be1r-host
-    volumes: ["be1r-agent:/var/lib/murder", "etc-agent:/etc/murder:ro", "./agent.toml:/etc/murder/murderd.toml:ro"]
+    volumes: ["be1r-agent:/var/lib/murder", "be1r-watch:/run/murder-sync-watch:ro", "etc-agent:/etc/murder:ro", "./agent.toml:/etc/murder/murderd.toml:ro"]
   be1r-host:
     <<: *host
     hostname: be1r
@@ -102,11 +102,11 @@ services:
   be2:
     <<: *backend
     network_mode: service:be2-host
-    volumes: ["be2-db:/var/lib/cyrus", "be2-mail:/var/spool/cyrus", "be2-sieve:/var/spool/sieve", "backups:/var/backups", "etc-be2:/etc/cyrus:ro", "./mail:/site:ro"]
+    volumes: ["be2-db:/var/lib/cyrus", "be2-mail:/var/spool/cyrus", "be2-sieve:/var/spool/sieve", "be2-watch:/run/murder-sync-watch", "backups:/var/backups", "etc-be2:/etc/cyrus:ro", "./mail:/site:ro"]
   be2-agent:
     <<: *murder
     network_mode: service:be2-host
-    volumes: ["be2-agent:/var/lib/murder", "etc-agent:/etc/murder:ro", "./agent.toml:/etc/murder/murderd.toml:ro"]
+    volumes: ["be2-agent:/var/lib/murder", "be2-watch:/run/murder-sync-watch:ro", "etc-agent:/etc/murder:ro", "./agent.toml:/etc/murder/murderd.toml:ro"]
   be2-host:
     <<: *host
     hostname: be2
@@ -153,14 +153,17 @@ volumes:
   be1-db:
   be1-mail:
   be1-sieve:
+  be1-watch: # the socket of murderd sync-watch
   be1r-agent:
   be1r-db:
   be1r-mail:
   be1r-sieve:
+  be1r-watch:
   be2-agent:
   be2-db:
   be2-mail:
   be2-sieve:
+  be2-watch:
   mta-queue:
   etc-coordinator:
   etc-frontend:
