@@ -98,7 +98,7 @@ func (o *Operator) forget(ctx context.Context, standbys standbyFinder, req Forge
 func planForget(ctx context.Context, v *fsm.View, standbys standbyFinder, req ForgetRequest) (ForgetReport, []mbox.Entry, error) {
 	report, server := ForgetReport{Server: req.Server}, mbox.Server(req.Server)
 	missing := slices.DeleteFunc(brake.Missing(v)[server], func(e mbox.Entry) bool {
-		return req.Name != "" && string(e.Name) != req.Name && !strings.HasPrefix(string(e.Name), req.Name+".")
+		return req.Name != "" && string(e.Name) != req.Name && !e.Name.Below(mbox.Name(req.Name))
 	})
 	if len(missing) == 0 {
 		return report, nil, nothingMissing(v, req)

@@ -133,7 +133,7 @@ func (c *Client) listBelow(ctx context.Context, parent mbox.Name) (names []mbox.
 			return err
 		}
 		for _, name := range n.Internal(ext) {
-			if strings.HasPrefix(string(name), string(parent)+".") {
+			if name.Below(parent) {
 				names = append(names, name)
 			}
 		}

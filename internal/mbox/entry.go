@@ -68,6 +68,6 @@ func Subtree(v View, root Name, yield func(Entry) bool) {
 		if !ok || (rest != "" && rest[0] != '.') {
 			return false
 		}
-		return yield(e)
+		return rest != "" && !e.Name.Below(root) || yield(e)
 	})
 }

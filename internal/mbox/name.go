@@ -29,6 +29,13 @@ func (n Name) Split() (domain string, local Name) {
 	return "", n
 }
 
+// Below reports whether n is a descendant of parent. The names in the domain example.org are not below a shared mailbox
+// example, although they begin like its children. Cyrus allows "!" only after a domain (mboxname.c, mboxname_policycheck).
+func (n Name) Below(parent Name) bool {
+	rest, ok := strings.CutPrefix(string(n), string(parent))
+	return ok && strings.HasPrefix(rest, ".") && (!strings.Contains(rest, "!") || strings.Contains(string(parent), "!"))
+}
+
 // Parent returns the name one level up within the same domain, and false for a top-level name.
 func (n Name) Parent() (Name, bool) {
 	domain, local := n.Split()

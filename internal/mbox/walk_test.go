@@ -103,3 +103,21 @@ func TestPatternDepth(t *testing.T) {
 		}
 	}
 }
+
+func TestSubtreeStaysInItsDomain(t *testing.T) {
+	v := &sorted{names: []Name{"example", "example.a", "example.org!lists", "example.org!lists.a", "example.org!user.jane", "example.z", "examples"}}
+	slices.SortFunc(v.names, OrderDB.Compare)
+	for root, want := range map[Name][]Name{
+		"example":           {"example", "example.a", "example.z"},
+		"example.org!lists": {"example.org!lists", "example.org!lists.a"},
+	} {
+		var got []Name
+		Subtree(v, root, func(e Entry) bool {
+			got = append(got, e.Name)
+			return true
+		})
+		if !slices.Equal(got, want) {
+			t.Errorf("Subtree(%s) = %v, want %v", root, got, want)
+		}
+	}
+}

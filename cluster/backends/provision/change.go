@@ -161,7 +161,7 @@ func (s *Service) correctTree(ctx context.Context, t *target) error {
 
 	entries := slices.Clone(t.entries)
 	if r := t.report; r.To != "" {
-		d.walk(r.To, func(e mbox.Entry) bool {
+		mbox.Subtree(d, r.To, func(e mbox.Entry) bool {
 			_, planned := slices.BinarySearchFunc(r.Folders, r.Name+e.Name[len(r.To):], mbox.OrderDB.Compare)
 			if !planned && e.Location.Server() == r.Server {
 				entries = append(entries, e)

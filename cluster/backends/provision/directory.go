@@ -71,7 +71,7 @@ func (d directory) checkSettled(e mbox.Entry) error {
 
 // tree returns a mailbox and those below it, parents first, if all are settled and on one backend.
 func (d directory) tree(root mbox.Entry) (entries []mbox.Entry, err error) {
-	d.walk(root.Name, func(e mbox.Entry) bool {
+	mbox.Subtree(d, root.Name, func(e mbox.Entry) bool {
 		entries, err = append(entries, e), d.checkSettled(e)
 		if err == nil && e.Location.Server() != root.Location.Server() {
 			err = outcome.Refuse("%s is on %s, but %s is on %s: move them to one backend first", root.Name, root.Location.Server(), e.Name, e.Location.Server())
@@ -81,18 +81,9 @@ func (d directory) tree(root mbox.Entry) (entries []mbox.Entry, err error) {
 	return entries, err
 }
 
-// walk is mbox.Subtree without the mailboxes of the domain example.org, whose names begin like those below a shared mailbox example.
-func (d directory) walk(root mbox.Name, yield func(mbox.Entry) bool) {
-	domain, _ := root.Split()
-	mbox.Subtree(d, root, func(e mbox.Entry) bool {
-		other, _ := e.Name.Split()
-		return d.ns.Virtual && other != domain || yield(e)
-	})
-}
-
 // subtree returns the names at and below root, parents first.
 func (d directory) subtree(root mbox.Name) (list []mbox.Name) {
-	d.walk(root, func(e mbox.Entry) bool {
+	mbox.Subtree(d, root, func(e mbox.Entry) bool {
 		list = append(list, e.Name)
 		return true
 	})

@@ -156,7 +156,7 @@ func (d directory) checkRename(root mbox.Entry, to mbox.Name) error {
 	switch {
 	case from.IsInbox() != to.IsInbox() || !from.IsInbox() && owner != newOwner:
 		return outcome.Refuse("%s cannot become %s: a user stays a user, and a folder stays with its owner", from, to)
-	case strings.HasPrefix(string(to), string(from)+".") || strings.HasPrefix(string(from), string(to)+"."):
+	case to.Below(from) || from.Below(to):
 		return outcome.Refuse("%s cannot become %s, because one is inside the other", from, to)
 	case from.IsInbox() && brake.Engaged(d.View, root.Location.Server()): // MUPDATE would refuse the new name in mid-rename
 		return outcome.Refuse("%s takes no new user names while many of its mailboxes are missing: see murderctl doctor", root.Location.Server())

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"murder/cluster/admin"
@@ -98,7 +97,7 @@ func (s *Service) unexpungeQuery(ctx context.Context, req UnexpungeRequest) (roo
 
 	q = unexpunge.Query{Since: req.Since, Until: req.Until}
 	q.From = func(name mbox.Name) bool {
-		return name == root.Name || !req.Only && strings.HasPrefix(string(name), string(root.Name)+".")
+		return name == root.Name || !req.Only && name.Below(root.Name)
 	}
 	if personal {
 		q.Folders = d.subtree(fsm.MoveRoot(root.Name))

@@ -193,7 +193,7 @@ func (d *discarding) tree(ctx context.Context, root mbox.Name) (names []mbox.Nam
 	if err != nil {
 		return nil, err
 	}
-	inTree := func(name mbox.Name) bool { return name == root || strings.HasPrefix(string(name), string(root)+".") }
+	inTree := func(name mbox.Name) bool { return name == root || name.Below(root) }
 	for ext, presence := range listed {
 		candidates := d.naming.Internal(ext)
 		if presence != cyrusadmin.Present || !slices.ContainsFunc(candidates, inTree) {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
+	"murder/internal/mbox"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/operator"
 	"murder/cluster/status"
@@ -90,7 +90,7 @@ func contestedFolders(ctx context.Context, client *admin.Client, name string) st
 	conflicts, _ := client.Conflicts(ctx) // the plan is valid without the warning
 	var folders []string
 	for _, k := range conflicts {
-		if strings.HasPrefix(k.Name, name+".") {
+		if mbox.Name(k.Name).Below(mbox.Name(name)) {
 			folders = append(folders, k.Name)
 		}
 	}
