@@ -10,6 +10,9 @@ import (
 	"murder/internal/mbox"
 )
 
+// maxListed keeps the plan readable on a site with many newsgroups.
+const maxListed = 200
+
 // notes returns what the operator of an earlier release must know before the first restart.
 func (u *upgrade) notes(ctx context.Context, s admin.Status) []string {
 	if max(s.Version, s.VersionPossible) >= fsm.Version8 {
@@ -23,6 +26,9 @@ func (u *upgrade) notes(ctx context.Context, s admin.Status) []string {
 	case err != nil:
 		notes = append(notes, fmt.Sprintf("the shared mailboxes that every user can read could not be listed: %v", err))
 	case len(public) > 0:
+		if len(public) > maxListed {
+			public = append(public[:maxListed], "and "+admin.Number(len(public)-maxListed)+" more")
+		}
 		notes = append(notes, `every user can read these shared mailboxes; to close one, run "deleteaclmailbox NAME anyone" in cyradm: `+strings.Join(public, ", "))
 	}
 	return notes
