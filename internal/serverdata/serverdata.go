@@ -7,19 +7,18 @@ package serverdata
 
 import (
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"net/url"
-	"strings"
 
 	"murder/internal/hostcall"
 )
 
 // The requests to sync-watch. The leader's calls to an agent have the same names and types.
 const (
-	Read  hostcall.Request[Query, Snapshot]  = "read-server-data"
-	Write hostcall.Request[Update, struct{}] = "write-server-data"
+	Read  hostcall.Request[struct{}, Snapshot] = "read-server-data"
+	Write hostcall.Request[Update, struct{}]   = "write-server-data"
 )
 
 // Item is a deny entry or a script. Its JSON is part of the protocol between releases, and digests of it are stored.
@@ -55,45 +54,24 @@ func (items Items) Denied(user string) (Item, bool) {
 	return item, ok
 }
 
-func (items Items) digests() map[string]string {
-	digests := map[string]string{}
-	for key, item := range items {
-		digests[key] = digest(item)
-	}
-	return digests
-}
-
-func digest[T Item | map[string]string](value T) string {
+func digest[T Item | Items](value T) string {
 	data, _ := json.Marshal(value) // cannot fail for these types
-	sum := sha256.Sum256(data)
-	return base64.RawURLEncoding.EncodeToString(sum[:16])
+	return fmt.Sprintf("%.16x", sha256.Sum256(data))
 }
 
-// Agreement is what a server had when it last matched a partner. It distinguishes a removed item from one that was never there.
+// Agreement is what a server had after its last update for a partner. Each update has a higher generation.
 type Agreement struct {
-	Generation uint64            `json:"generation"`
-	Sum        string            `json:"sum"`
-	Digests    map[string]string `json:"digests,omitempty"`
-}
-
-// Query selects the large parts of a Snapshot. The zero value gets a summary.
-type Query struct {
-	Partner string `json:"partner,omitempty"` // all items, and the digests agreed with this partner
-	Scripts bool   `json:"scripts,omitempty"` // the scripts
-	User    string `json:"user,omitempty"`    // this user's deny entry
-}
-
-func (q Query) selects(itemKey string) bool {
-	return q.Partner != "" || q.Scripts && strings.HasPrefix(itemKey, "sieve/") || itemKey == key("deny", "", q.User)
+	Generation uint64 `json:"generation"`
+	Sum        string `json:"sum"`
 }
 
 // Snapshot is a server's data.
 type Snapshot struct {
 	Server string               `json:"server"`
-	Error  string               `json:"error,omitempty"` // why the rest is missing
-	Sum    string               `json:"sum"`             // of all items
+	Error  string               `json:"error,omitempty"` // why Items is missing
+	Sum    string               `json:"sum"`             // of Items, even if they are too large to send
 	Agreed map[string]Agreement `json:"agreed"`          // by partner
-	Items  Items                `json:"items,omitempty"`
+	Items  Items                `json:"items"`
 }
 
 // Update replaces a server's items, unless they have changed since the snapshot with that Sum.
@@ -102,26 +80,18 @@ type Update struct {
 	Items      Items  `json:"items"`
 	Partner    string `json:"partner"`
 	Generation uint64 `json:"generation"`
-	// Removed has the digests of items that the partner has yet to remove. They stay in the agreement, so that they do not return.
-	Removed map[string]string `json:"removed,omitempty"`
 }
 
-// Merge returns the active server's update, given what each last agreed with the other. That server wins, except
-// for items that it has never seen. What only the replica lacks is not removed, because it may have been lost.
-func Merge(active, replica Items, ofActive, ofReplica Agreement) Update {
-	have := active.digests()
-	u := Update{Sum: digest(have), Items: Items{}, Removed: map[string]string{}, Generation: max(ofActive.Generation, ofReplica.Generation) + 1}
-	maps.Copy(u.Items, active)
-
-	restored := ofActive.Generation < ofReplica.Generation // the active server is from a backup, or was reinstalled
-	for key, theirs := range replica.digests() {
-		unchanged := have[key] == ofActive.Digests[key] // also if it has never had the item
-		added := have[key] == "" && theirs != ofReplica.Digests[key]
-		if unchanged && (added || restored) {
-			u.Items[key] = replica[key]
-		} else if have[key] == "" {
-			u.Removed[key] = theirs
-		}
+// Merge returns the items for both servers of a pair, given what each last agreed with the other. Normally they are the active one's.
+func Merge(active, replica Snapshot, ofActive, ofReplica Agreement) Items {
+	switch {
+	case ofActive.Generation == 0: // a new pair, or a reinstalled server: what it lacks was never removed
+		both := Items{}
+		maps.Copy(both, replica.Items)
+		maps.Copy(both, active.Items)
+		return both
+	case ofActive.Generation < ofReplica.Generation && active.Sum == ofActive.Sum && replica.Sum == ofReplica.Sum:
+		return replica.Items // the active server is from a backup, and neither has been edited since
 	}
-	return u
+	return active.Items
 }

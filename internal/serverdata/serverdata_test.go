@@ -13,12 +13,13 @@ import (
 	"time"
 )
 
-// side is a server whose items are in memory. Each letter of a text is an item, and its case is the version.
+// side is a server whose items are in memory.
 type side struct {
 	items  Items
 	agreed Agreement
 }
 
+// itemsOf has an item for each letter. Its case is the version.
 func itemsOf(letters string) Items {
 	items := Items{}
 	for _, c := range letters {
@@ -28,12 +29,11 @@ func itemsOf(letters string) Items {
 }
 
 func sideOf(now, agreed string, generation uint64) side {
-	return side{itemsOf(now), Agreement{Generation: generation, Digests: itemsOf(agreed).digests()}}
+	return side{itemsOf(now), Agreement{generation, digest(itemsOf(agreed))}}
 }
 
-func (s *side) apply(u Update) {
-	s.items, s.agreed = maps.Clone(u.Items), Agreement{Generation: u.Generation, Digests: u.Items.digests()}
-	maps.Copy(s.agreed.Digests, u.Removed)
+func (s side) merge(replica side) Items {
+	return Merge(Snapshot{Items: s.items, Sum: digest(s.items)}, Snapshot{Items: replica.items, Sum: digest(replica.items)}, s.agreed, replica.agreed)
 }
 
 func TestMerge(t *testing.T) {
@@ -43,14 +43,15 @@ func TestMerge(t *testing.T) {
 	}{
 		"a new pair":                  {sideOf("ab", "", 0), sideOf("Bc", "", 0), "abc"},
 		"changes on the active one":   {sideOf("Bc", "ab", 1), sideOf("ab", "ab", 1), "Bc"},
-		"changes on the replica":      {sideOf("ab", "ab", 1), sideOf("Bc", "ab", 1), "abc"},
+		"changes on the replica":      {sideOf("ab", "ab", 1), sideOf("Bc", "ab", 1), "ab"},
 		"a reinstalled replica":       {sideOf("ab", "ab", 5), sideOf("B", "", 0), "ab"},
 		"a restored replica":          {sideOf("B", "B", 5), sideOf("ab", "ab", 2), "B"},
 		"a reinstalled active server": {sideOf("", "", 0), sideOf("ab", "ab", 5), "ab"},
 		"a restored active server":    {sideOf("a", "a", 2), sideOf("Ab", "Ab", 5), "Ab"},
+		"and a damaged replica":       {sideOf("a", "a", 2), sideOf("", "Ab", 5), "a"},
 		"edited after a restore":      {sideOf("A", "ab", 2), sideOf("ab", "ab", 5), "A"},
 	} {
-		if got := Merge(c.active.items, c.replica.items, c.active.agreed, c.replica.agreed).Items; !reflect.DeepEqual(got, itemsOf(c.want)) {
+		if got := c.active.merge(c.replica); !reflect.DeepEqual(got, itemsOf(c.want)) {
 			t.Errorf("%s: got %v, want %s", name, got, c.want)
 		}
 	}
@@ -67,16 +68,16 @@ func TestFailedCopiesNeverChangeTheActiveServer(t *testing.T) {
 			delete(active.items, strings.ToLower(letter))
 		}
 
-		u := Merge(active.items, replica.items, active.agreed, replica.agreed)
-		if !reflect.DeepEqual(u.Items, active.items) {
-			t.Fatalf("step %d: %v became %v", step, active.items, u.Items)
+		merged := active.merge(replica)
+		if !reflect.DeepEqual(merged, active.items) {
+			t.Fatalf("step %d: %v became %v", step, active.items, merged)
 		}
-		active.apply(u)
-		switch u.Removed = nil; r.IntN(4) {
+		active.agreed = Agreement{max(active.agreed.Generation, replica.agreed.Generation) + 1, digest(merged)}
+		switch r.IntN(4) {
 		case 0:
-			replica.items = maps.Clone(u.Items)
+			replica.items = maps.Clone(merged)
 		case 1:
-			replica.apply(u)
+			replica = side{maps.Clone(merged), active.agreed}
 			active, replica = replica, active // a switchover
 		}
 	}
@@ -110,7 +111,7 @@ func newStore(t *testing.T, fullHash string) (s Store, dir string) {
 }
 
 func replace(t *testing.T, s Store, items Items) error {
-	return s.Write(t.Context(), Update{Sum: s.Read(t.Context(), Query{}).Sum, Items: items, Partner: "be2"}, slog.New(slog.DiscardHandler))
+	return s.Write(t.Context(), Update{Sum: s.Read(t.Context()).Sum, Items: items, Partner: "be2"}, slog.New(slog.DiscardHandler))
 }
 
 func TestScriptsAreWrittenAsRead(t *testing.T) {
@@ -125,15 +126,15 @@ func TestScriptsAreWrittenAsRead(t *testing.T) {
 		if err := replace(t, s, want); err != nil {
 			t.Fatal(err)
 		}
-		if got := s.Read(t.Context(), Query{Scripts: true}); !reflect.DeepEqual(got.Items, want) || got.Sum != got.Agreed["be2"].Sum {
+		if got := s.Read(t.Context()); !reflect.DeepEqual(got.Items, want) || got.Sum != got.Agreed["be2"].Sum {
 			t.Errorf("got %+v", got)
 		}
 
-		if err := replace(t, s, nil); err != nil {
+		if err := replace(t, s, Items{}); err != nil {
 			t.Fatal(err)
 		}
 		kept, _ := filepath.Glob(dir + "/conf/murder/replaced/*/*")
-		if got := s.Read(t.Context(), Query{Scripts: true}); len(got.Items) > 0 || len(kept) != 6 {
+		if got := s.Read(t.Context()); len(got.Items) > 0 || len(kept) != 6 {
 			t.Errorf("after the removal: %+v, and the copies %v", got, kept)
 		}
 	}
@@ -157,13 +158,37 @@ func TestUpdateKeepsALaterEdit(t *testing.T) {
 	if err := replace(t, s, Items{"sieve//a": {Source: []byte("a"), Bytecode: []byte("b")}}); err != nil {
 		t.Fatal(err)
 	}
-	before := s.Read(t.Context(), Query{})
+	before := s.Read(t.Context())
 	if err := os.Chtimes(dir+"/sieve/global/a.script", time.Time{}, time.Now().Add(time.Hour)); err != nil {
 		t.Fatal(err)
 	}
 
 	err := s.Write(t.Context(), Update{Sum: before.Sum}, slog.New(slog.DiscardHandler))
-	if got := s.Read(t.Context(), Query{Scripts: true}); err == nil || !got.Items["sieve//a"].Stale {
+	if got := s.Read(t.Context()); err == nil || !got.Items["sieve//a"].Stale {
 		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
+func TestRepeatedUpdateSucceeds(t *testing.T) {
+	s, _ := newStore(t, "no")
+	u := Update{Sum: s.Read(t.Context()).Sum, Items: Items{"sieve//a": {Source: []byte("a")}}}
+	for range 2 {
+		if err := s.Write(t.Context(), u, slog.New(slog.DiscardHandler)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestLargeDataHasOnlyASum(t *testing.T) {
+	s, _ := newStore(t, "no")
+	items := Items{}
+	for _, name := range []string{"a", "b", "c"} {
+		items[key("sieve", "", name)] = Item{Source: make([]byte, 900<<10)}
+	}
+	if err := replace(t, s, items); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.Read(t.Context()); got.Items != nil || got.Sum != digest(items) || !strings.Contains(got.Error, "3 MiB") {
+		t.Errorf("got %d items, the sum %q and the error %q", len(got.Items), got.Sum, got.Error)
 	}
 }

@@ -32,82 +32,74 @@ type Store struct {
 // storeMu keeps a snapshot from seeing half an update.
 var storeMu sync.Mutex
 
-// Dirs returns the directories that an update writes to.
-func (s Store) Dirs() []string {
-	return []string{s.Option("configdirectory"), filepath.Dir(s.denyPath()), s.sieveDir()}
-}
-
 func (s Store) statePath(name string) string {
 	return filepath.Join(s.Option("configdirectory"), "murder", name)
 }
 
 // Read returns a snapshot.
-func (s Store) Read(ctx context.Context, q Query) Snapshot {
+func (s Store) Read(ctx context.Context) Snapshot {
 	storeMu.Lock()
 	defer storeMu.Unlock()
-	hostname, _ := os.Hostname() // only a default
-	server := cmp.Or(s.Option("servername"), hostname)
-	items, agreed, err := s.load(ctx)
-	if err != nil {
-		return Snapshot{Server: server, Error: err.Error()}
-	}
 
-	snapshot := Snapshot{Server: server, Sum: digest(items.digests()), Agreed: agreed, Items: items}
-	maps.DeleteFunc(items, func(key string, _ Item) bool { return !q.selects(key) })
-	for partner, a := range agreed {
-		if partner != q.Partner {
-			agreed[partner] = Agreement{Generation: a.Generation, Sum: a.Sum}
-		}
+	snapshot, err := s.load(ctx)
+	if err != nil {
+		return Snapshot{Server: snapshot.Server, Error: err.Error()}
 	}
 	if data, _ := json.Marshal(snapshot); len(data) > maxSnapshot {
-		return Snapshot{Server: server, Error: "they exceed 3 MiB, so make them equal by hand"}
+		snapshot.Items, snapshot.Error = nil, "they exceed 3 MiB, so make them equal by hand"
 	}
 	return snapshot
 }
 
-func (s Store) load(ctx context.Context) (Items, map[string]Agreement, error) {
-	items, agreed := Items{}, map[string]Agreement{}
+func (s Store) load(ctx context.Context) (Snapshot, error) {
+	hostname, _ := os.Hostname() // only a default
+	now := Snapshot{Server: cmp.Or(s.Option("servername"), hostname), Items: Items{}}
 	data, err := os.ReadFile(s.statePath("agreed.json"))
-	if json.Unmarshal(data, &agreed) != nil || agreed == nil {
-		agreed = map[string]Agreement{} // the next merge then removes nothing
+	if json.Unmarshal(data, &now.Agreed) != nil || now.Agreed == nil {
+		now.Agreed = map[string]Agreement{} // the next merge then removes nothing
 	}
-	return items, agreed, errors.Join(unlessMissing(err), s.readDenied(ctx, items), s.readScripts(items))
+
+	err = cmp.Or(unlessMissing(err), s.readDenied(ctx, now.Items), s.readScripts(now.Items))
+	now.Sum = digest(now.Items)
+	return now, err
 }
 
 // Write applies an update. If it is interrupted, the next merge completes it.
 func (s Store) Write(ctx context.Context, u Update, log *slog.Logger) error {
 	storeMu.Lock()
 	defer storeMu.Unlock()
-	items, agreed, err := s.load(ctx)
+
+	now, err := s.load(ctx)
 	if err != nil {
 		return err
 	}
-	have, want := items.digests(), u.Items.digests()
-	if digest(have) != u.Sum {
+	sum := digest(u.Items)
+	if now.Sum != u.Sum && now.Sum != sum { // a switchover and the leader's task can send the same update
 		return errors.New("they changed during the copy")
 	}
 
-	keys := maps.Clone(have)
-	maps.Copy(keys, want)
+	all := maps.Clone(now.Items)
+	maps.Copy(all, u.Items)
 	var failure error // the first one: an item that cannot be written must not hold up the others
-	for key := range keys {
-		if have[key] == want[key] || ctx.Err() != nil {
+	for key := range all {
+		old, had := now.Items[key]
+		item, wanted := u.Items[key]
+		if had == wanted && digest(old) == digest(item) || ctx.Err() != nil {
 			continue
 		}
-		// A routine edit needs no copy. But the partner may have lost a script, or never had this version.
-		keep := want[key] == "" || have[key] != agreed[u.Partner].Digests[key]
-		err := s.put(ctx, key, items[key], u.Items[key], want[key] == "", keep)
-		log.Info("copying a change of the pair", "partner", u.Partner, "item", key, "removed", want[key] == "",
-			"old_services", string(items[key].Services), "old_message", string(items[key].Message), "err", err)
+		// A routine edit needs no backup. But the partner may have lost a script, or never had this version.
+		keep := !wanted || now.Sum != now.Agreed[u.Partner].Sum
+		err := s.put(ctx, key, old, item, !wanted, keep)
+		log.Info("copying a change of the pair", "partner", u.Partner, "item", key, "removed", !wanted,
+			"old_services", string(old.Services), "old_message", string(old.Message), "err", err)
 		failure = cmp.Or(failure, err)
 	}
 	if err := cmp.Or(failure, ctx.Err()); err != nil {
 		return err
 	}
 
-	maps.Copy(want, u.Removed)
-	agreed[u.Partner] = Agreement{Generation: u.Generation, Sum: digest(want), Digests: want}
-	data, _ := json.Marshal(agreed) // cannot fail for this type
+	now.Agreed[u.Partner] = Agreement{Generation: u.Generation, Sum: sum}
+	data, _ := json.Marshal(now.Agreed) // cannot fail for this type
 	return writeFile(s.statePath("agreed.json"), data)
 }
 

@@ -2,10 +2,7 @@ package syncwatch
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"os"
-	"time"
 
 	"murder/internal/cyrushost"
 	"murder/internal/hostcall"
@@ -23,12 +20,12 @@ func (c cyrus) store() (serverdata.Store, error) {
 }
 
 func (c cyrus) handleServerData(h hostcall.Handlers, log *slog.Logger) {
-	serverdata.Read.Handle(h, func(ctx context.Context, q serverdata.Query) (serverdata.Snapshot, error) {
+	serverdata.Read.Handle(h, func(ctx context.Context, _ struct{}) (serverdata.Snapshot, error) {
 		s, err := c.store()
 		if err != nil {
 			return serverdata.Snapshot{}, err
 		}
-		return s.Read(ctx, q), nil
+		return s.Read(ctx), nil
 	})
 	serverdata.Write.Handle(h, func(ctx context.Context, u serverdata.Update) (struct{}, error) {
 		s, err := c.store()
@@ -37,24 +34,4 @@ func (c cyrus) handleServerData(h hostcall.Handlers, log *slog.Logger) {
 		}
 		return struct{}{}, err
 	})
-}
-
-// LinkDirs creates the links PREFIX0 to PREFIX2 to the directories that the service writes to. They depend on imapd.conf,
-// and the unit's ReadWritePaths, which cannot have variables, follows links.
-func LinkDirs(pid int, prefix string) error {
-	s, err := cyrus(pid).store()
-	for try := 0; err != nil && pid > 0 && try < 50; try++ { // systemd may not have executed the master yet
-		time.Sleep(200 * time.Millisecond)
-		s, err = cyrus(pid).store()
-	}
-	if err != nil {
-		return err
-	}
-
-	for i, dir := range s.Dirs() {
-		if err := os.Symlink(dir, fmt.Sprint(prefix, i)); err != nil {
-			return err
-		}
-	}
-	return nil
 }

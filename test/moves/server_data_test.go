@@ -13,7 +13,6 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/failover"
 	"murder/cluster/backends/move"
 	"murder/internal/hostcall"
 	"murder/internal/syncwatch"
@@ -82,9 +81,9 @@ func TestDenyListAndGlobalScriptsFollowTheUsers(t *testing.T) {
 	installGlobal(t, s.be2, "global/old", "keep;")
 	s.exec(t, s.be1, "cyr_deny", "-s", "pop3", "-m", "-No POP", "--", "-ann")
 	s.exec(t, s.be2, "cyr_deny", "-m", "Left", "bob")
-	watch1 := addDataAgent(t, s.Cluster, s.be1)
-	stop1 := watch1()
-	addDataAgent(t, s.Cluster, s.be2)()
+	addDataAgent(t, s.Cluster, s.be1)()
+	watch2 := addDataAgent(t, s.Cluster, s.be2)
+	stop2 := watch2()
 	for _, n := range []*cyrus.Node{s.be1, s.be2} {
 		awaitDenied(t, n, "-ann pop3 -No POP bob * Left")
 	}
@@ -93,11 +92,15 @@ func TestDenyListAndGlobalScriptsFollowTheUsers(t *testing.T) {
 		return len(kept) == 1 && string(must[[]byte](t)(os.ReadFile(kept[0]))) == "discard;"
 	})
 
-	// A switchover carries the latest changes.
+	// A switchover carries the latest changes, and is refused while it cannot.
+	until(t, "the end of the first merge", func() bool { _, err := os.Stat(s.be2.Dir() + "/conf/murder/agreed.json"); return err == nil })
+	stop2()
 	noError(t, os.Remove(s.be1.Dir()+"/sieve/global/old.script"))
 	noError(t, os.Remove(s.be1.Dir()+"/sieve/global/old.bc"))
 	s.exec(t, s.be1, "cyr_deny", "-a", "bob")
 	s.exec(t, s.be1, "cyr_deny", "-m", "Suspended", "kim")
+	s.refused(t, "murder-sync-watch.service does not respond", s.command("--yes")...)
+	watch2()
 	s.finish(t, s.start(t))
 	if _, err := s.viaFrontend(t, "kim", "SELECT INBOX"); err == nil {
 		t.Error("the switchover has lifted kim's entry")
@@ -110,7 +113,8 @@ func TestDenyListAndGlobalScriptsFollowTheUsers(t *testing.T) {
 	}
 	s.finish(t, s.start(t))
 
-	// Source without current bytecode reaches the replica. One entry comes too late for the failover.
+	// A failover finds a new entry, and source without current bytecode.
+	s.exec(t, s.be1, "cyr_deny", "-m", "Late", "lee")
 	noError(t, os.Remove(s.be1.Dir()+"/sieve/global/spam.bc"))
 	noError(t, os.WriteFile(s.be1.Dir()+"/sieve/global/spam.script", []byte(fileInto("second")), 0o644))
 	pairAwait(t, "the edited script", func() error {
@@ -119,25 +123,11 @@ func TestDenyListAndGlobalScriptsFollowTheUsers(t *testing.T) {
 		return pairCheck(err != nil && string(text) == fileInto("second"), string(text))
 	})
 	s.awaitReplicated(t)
-	stop1()
-	s.exec(t, s.be1, "cyr_deny", "-m", "Late", "lee")
+	awaitDenied(t, s.be2, "-ann pop3 -No POP kim * Suspended lee * Late")
 	s.be1.Kill()
 	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
 	s.deliver(t, "jane", "failed-over", 250)
 	s.wantMail(t, "jane", "INBOX.second", "failed-over")
-
-	// The old server brings that entry, and does not bring back one that was removed meanwhile.
-	s.exec(t, s.be2, "cyr_deny", "-a", "kim")
-	s.ctl(t, "backend", "return", s.be1.Server, "--yes", "--detach")
-	pairAwait(t, "the return", func() error {
-		list, err := pairGet[[]failover.Status](t, s.pairSite, failover.PathReplicas)
-		return pairCheck(slices.ContainsFunc(list, func(st failover.Status) bool { return st.State == failover.StateReturned }), err)
-	})
-	noError(t, s.be1.Start())
-	watch1()
-	for _, n := range []*cyrus.Node{s.be2, s.be1} {
-		awaitDenied(t, n, "-ann pop3 -No POP lee * Late")
-	}
 }
 
 func TestDomainScriptsAndFailedCopies(t *testing.T) {

@@ -9,27 +9,26 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/backends/pairoptions"
 	"murder/cluster/jobs"
-	"murder/internal/serverdata"
 )
 
 // checkServerData refuses a move to a backend that is known to lack the user's deny entry, or one of the global scripts in use.
 // Without that script, Cyrus would deliver with no rule at all. Copying it could change the filtering of the target's other users.
 func (w *worker) checkServerData(ctx context.Context, user string, scripts []string) error {
-	q := serverdata.Query{User: user, Scripts: len(scripts) > 0}
-	source, _ := pairoptions.ServerData(ctx, w.host, w.From, q)
-	if len(source) == 0 {
+	source := pairoptions.ServerData(ctx, w.host, w.From)
+	entry, denied := source.Denied(user)
+	if source == nil || !denied && len(scripts) == 0 {
 		return nil
 	}
-	target, known := pairoptions.ServerData(ctx, w.host, w.To, q)
-	if !known {
+	target := pairoptions.ServerData(ctx, w.host, w.To)
+	if target == nil {
 		return nil
 	}
+
 	refuse := func(lacking, action string) error {
 		return jobs.Permanent(fmt.Errorf("%s stays on %s: %s lacks %s; %s there, then murderctl move retry %s",
 			displayName(w.ns, w.Name), w.From, w.To, lacking, action, backends.MoveID(w.ID)))
 	}
 
-	entry, denied := source.Denied(user)
 	if _, present := target.Denied(user); denied && !present {
 		return refuse("the user's deny entry", "run "+admin.CyrusCommand("cyr_deny", "-s", admin.ShellWord(string(entry.Services)), "--", admin.ShellWord(user)))
 	}

@@ -47,14 +47,16 @@ func serveProfile(context.Context, identity.Member, service.None) (p profile.Pro
 	return p, nil
 }
 
-func (m *monitor) compareAll(ctx context.Context) (found []admin.Finding) {
-	v := m.host.State()
-	var servers []mbox.Server
+func pairedServers(v *fsm.View) (servers []mbox.Server) {
 	for backend, replica := range v.Replicas {
 		servers = append(servers, backend, replica)
 	}
+	return servers
+}
 
-	reports := collect(ctx, m.host, servers...)
+func (m *monitor) compareAll(ctx context.Context) (found []admin.Finding) {
+	v := m.host.State()
+	reports := collect(ctx, m.host, pairedServers(v)...)
 	for backend, replica := range v.Replicas {
 		found = append(found, judge(profileOf(reports, backend), profileOf(reports, replica))...)
 	}

@@ -1,16 +1,13 @@
 package pairoptions
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"murder/cluster/admin"
 	"murder/cluster/identity"
 	"murder/cluster/service"
-	"murder/fsm"
 	"murder/internal/hostcall"
 	"murder/internal/mbox"
 	"murder/internal/serverdata"
@@ -29,90 +26,73 @@ func forward[In, Out any](r hostcall.Request[In, Out], to hostcall.Client) servi
 	})
 }
 
-func snapshots(ctx context.Context, h *service.Host, q serverdata.Query, servers ...mbox.Server) []*report {
+func snapshots(ctx context.Context, h *service.Host, servers ...mbox.Server) []*report {
 	return query(ctx, h, servers, func(ctx context.Context, r *report) {
-		_ = h.Call(ctx, r.node.ID, r.node.Address, string(serverdata.Read), q, &r.data)
+		_ = h.Call(ctx, r.node.ID, r.node.Address, string(serverdata.Read), struct{}{}, &r.data)
 		r.profile.Server = r.data.Server
 	})
 }
 
-// ServerData returns some of a server's items, if its agent reports them. It runs on a coordinator.
-func ServerData(ctx context.Context, h *service.Host, server mbox.Server, q serverdata.Query) (items serverdata.Items, known bool) {
-	if r := reportOf(snapshots(ctx, h, q, server), server); r != nil {
-		return r.data.Items, r.data.Error == ""
+// ServerData returns a server's items, or nil if its agent does not report them. It runs on a coordinator.
+func ServerData(ctx context.Context, h *service.Host, server mbox.Server) serverdata.Items {
+	if r := reportOf(snapshots(ctx, h, server), server); r != nil {
+		return r.data.Items
 	}
-	return nil, false
+	return nil
 }
 
 // MergeServerData gives a pair the same deny list and global Sieve scripts, if both hosts run an agent and sync-watch.
 // It runs on a coordinator.
 func MergeServerData(ctx context.Context, h *service.Host, active, replica mbox.Server) error {
-	return merge(ctx, h, snapshots(ctx, h, serverdata.Query{}, active, replica), active, replica)
+	return merge(ctx, h, snapshots(ctx, h, active, replica), active, replica)
 }
 
-// mergeAll includes servers that have failed over, which may have a change from their last seconds.
 func (m *monitor) mergeAll(ctx context.Context) (found []admin.Finding) {
 	v := m.host.State()
-	var servers []mbox.Server // each active one, then its partner
-	for b := range v.RegisteredBackends {
-		if !b.Standby() {
-			continue
-		}
-		if p := v.Pair(b.Name); p.State == fsm.PairReplica || p.Replaced() && v.Serving(p.Partner) == p.Partner {
-			servers = append(servers, p.Partner, b.Name)
-		}
-	}
-
-	reports := snapshots(ctx, m.host, serverdata.Query{}, servers...)
-	for i := 0; i < len(servers); i += 2 {
-		if err := merge(ctx, m.host, reports, servers[i], servers[i+1]); err != nil {
-			found = append(found, admin.Finding{Level: admin.LevelProblem, Kind: "options", Subject: string(servers[i]), Detail: err.Error(),
-				Diagnosis: admin.Diagnose("not-copied", "The deny list and global Sieve scripts of "+string(servers[i])+" are not copied",
-					admin.Do("correct that, and restart murder-sync-watch.service").See("docs/reference/replication.md#deny-list-and-global-sieve-scripts"))})
+	reports := snapshots(ctx, m.host, pairedServers(v)...)
+	for active, replica := range v.Replicas {
+		if err := merge(ctx, m.host, reports, active, replica); err != nil {
+			found = append(found, admin.Finding{Level: admin.LevelProblem, Kind: "options", Subject: string(active), Detail: err.Error(),
+				Diagnosis: admin.Diagnose("not-copied", "The deny list and global Sieve scripts of "+string(active)+" are not copied",
+					admin.Do("correct that error").See("docs/reference/replication.md#deny-list-and-global-sieve-scripts"))})
 		}
 	}
 	return found
 }
 
 func merge(ctx context.Context, h *service.Host, reports []*report, active, replica mbox.Server) error {
+	const failed = "cannot copy the cyr_deny entries and global Sieve scripts: %s: %v"
 	a, r := reportOf(reports, active), reportOf(reports, replica)
-	if a == nil || r == nil {
+	if a == nil {
 		return nil
 	}
-	ofActive, ofReplica := a.data.Agreed[string(replica)], r.data.Agreed[string(active)]
-	equal := a.data.Error == "" && a.data.Sum == r.data.Sum
-	settled := equal && ofActive.Sum == a.data.Sum && ofReplica.Sum == r.data.Sum && ofActive.Generation == ofReplica.Generation
-	if settled || ofReplica.Generation == 0 && h.State().Pair(replica).Replaced() { // that one's data may be months old
+	ofActive := a.data.Agreed[string(replica)]
+	if r == nil && ofActive.Generation > 0 && ofActive.Sum != a.data.Sum {
+		return fmt.Errorf(failed, replica, "its agent or murder-sync-watch.service does not respond")
+	} else if r == nil {
+		return nil // the pair has never copied them, or nothing has changed since
+	}
+
+	ofReplica := r.data.Agreed[string(active)]
+	equal := a.data.Sum != "" && a.data.Sum == r.data.Sum
+	if equal && (a.data.Error != "" || ofActive == ofReplica && ofActive.Sum == a.data.Sum) { // too large to copy, or recorded
 		return nil
+	}
+	for _, on := range []*report{a, r} {
+		if on.data.Error != "" {
+			return fmt.Errorf(failed, on.data.Server, on.data.Error)
+		}
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, mergeLimit)
 	defer cancel()
-	call := func(on *report, name string, in any, out *serverdata.Snapshot) error {
-		err := h.Call(ctx, on.node.ID, on.node.Address, name, in, out)
-		if out.Error != "" {
-			err = errors.New(out.Error)
+	u := serverdata.Update{Items: serverdata.Merge(a.data, r.data, ofActive, ofReplica), Generation: max(ofActive.Generation, ofReplica.Generation) + 1}
+	partners := []mbox.Server{replica, active}
+	for i, on := range []*report{a, r} { // the active server first, because a higher generation on the replica means a restore
+		u.Sum, u.Partner = on.data.Sum, string(partners[i])
+		if err := h.Call(ctx, on.node.ID, on.node.Address, string(serverdata.Write), u, nil); err != nil {
+			return fmt.Errorf(failed, on.data.Server, err)
 		}
-		if err != nil {
-			return fmt.Errorf("cannot copy the cyr_deny entries and global Sieve scripts: %s: %w", on.profile.Server, err)
-		}
-		return nil
 	}
-	var ours, theirs serverdata.Snapshot
-	err := cmp.Or(call(a, string(serverdata.Read), serverdata.Query{Partner: string(replica)}, &ours),
-		call(r, string(serverdata.Read), serverdata.Query{Partner: string(active)}, &theirs))
-	if err != nil && equal {
-		return nil // too large to copy, but equal
-	} else if err != nil {
-		return err
-	}
-
-	// The active server comes first: it must have recorded an item before the replica gets it, or a removal could be undone.
-	u := serverdata.Merge(ours.Items, theirs.Items, ours.Agreed[string(replica)], theirs.Agreed[string(active)])
-	u.Partner = string(replica)
-	if err := call(a, string(serverdata.Write), u, &ours); err != nil {
-		return err
-	}
-	u.Sum, u.Partner, u.Removed = theirs.Sum, string(active), nil
-	return call(r, string(serverdata.Write), u, &theirs)
+	return nil
 }

@@ -12,7 +12,7 @@ import (
 )
 
 func newSyncWatch() *cobra.Command {
-	var agent, links string
+	var agent string
 	cmd := &cobra.Command{
 		Use: "sync-watch PID", Short: "Restart a sync_client that Cyrus has disabled or that stays disconnected", Args: cobra.ExactArgs(1), Hidden: true,
 		Long:    "murder-sync-watch.service runs this as Cyrus's user. PID is the process ID of Cyrus's master.",
@@ -21,9 +21,6 @@ func newSyncWatch() *cobra.Command {
 			pid, err := strconv.Atoi(args[0])
 			if err != nil {
 				return fmt.Errorf("%q is not a process ID", args[0])
-			}
-			if links != "" {
-				return syncwatch.LinkDirs(pid, links)
 			}
 
 			log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
@@ -37,7 +34,6 @@ func newSyncWatch() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&agent, "agent-user", "murder", "the `account` that runs the agent on this host, as a name or a number")
-	cmd.Flags().StringVar(&links, "link-dirs", "", "only create links with this `prefix` to the directories that the service writes to")
 	return cmd
 }
 
