@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/internal/mbox"
 	"murder/cluster/backends/reconcile"
 	"murder/cluster/operator"
 	"murder/cluster/status"
 	"murder/cmd/murderctl/output"
+	"murder/internal/mbox"
 )
 
 func newMailboxResolve(c *ctl) *cobra.Command {
