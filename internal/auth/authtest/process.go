@@ -52,6 +52,19 @@ func FreePort(t testing.TB) string {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+
+	// A connection in TIME_WAIT keeps the kernel from assigning the port to another test. SO_REUSEADDR lets the server bind it.
+	client, err := net.Dial("tcp", ln.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	server, err := ln.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	server.Close()
+
 	_, port, _ := net.SplitHostPort(ln.Addr().String())
 	return port
 }
