@@ -14,7 +14,6 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/backends/relay"
 	"murder/cluster/identity"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -255,10 +254,10 @@ func (s *Service) coordinate(ctx context.Context, req CheckRequest) (CheckReport
 	slices.Sort(names)
 	names = slices.DeleteFunc(slices.Compact(names), func(name mbox.Server) bool { return req.Server != "" && string(name) != req.Server })
 	report.Backends = append(report.Backends, make([]CheckedBackend, len(names))...)
-	if replica, ok := relay.Target(s.host.State(), mbox.Server(req.Server)); ok && len(names) == 1 {
+	if pair := s.host.State().Pair(mbox.Server(req.Server)); pair.State == fsm.PairActive && len(names) == 1 {
 		// In a check of all backends, the replica has its own entry.
 		checked := make(chan CheckedBackend)
-		go func() { checked <- s.checkOne(ctx, replica, true, frontends, logins) }()
+		go func() { checked <- s.checkOne(ctx, pair.Partner, true, frontends, logins) }()
 		report.Backends[0] = s.checkOne(ctx, names[0], false, frontends, logins)
 		report.Backends[0].addReplica(<-checked)
 		return report, ctx.Err()

@@ -13,7 +13,6 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/backends/failover"
 	"murder/cluster/identity"
 	"murder/cluster/jointoken"
 	"murder/cluster/outcome"
@@ -43,7 +42,7 @@ const (
 // Config connects the service to its process. Its functions follow reloads.
 type Config struct {
 	Backends *backends.Registry
-	Failover *failover.Service
+	Pairs    Pairs
 	// Logins returns the accounts of the frontends and of the administrator at a backend. If a password cannot be
 	// read, it still returns the names.
 	Logins func(mbox.Server) (proxy, admin cyrusconf.Login, err error)
@@ -51,6 +50,15 @@ type Config struct {
 	Agent func() map[string]string
 	// Replication returns the port of a server's sync_server, and replication.timeout.
 	Replication func(mbox.Server) (port int, timeout time.Duration)
+	// SMTPHost returns the MTA that a server's agent reports, or "".
+	SMTPHost func(context.Context, *service.Host, mbox.Server) string
+}
+
+// Pairs makes a joining server a replica.
+type Pairs interface {
+	CheckReplica(v *fsm.View, backend, replica mbox.Server) error
+	SetReplica(ctx context.Context, backend, replica mbox.Server) error
+	Rejoining(v *fsm.View, server mbox.Server) bool
 }
 
 // Service is one node's part.
@@ -249,7 +257,7 @@ func (s *Service) redeem(ctx context.Context, g Grant, req request) (Secrets, er
 		return Secrets{}, err
 	}
 	if g.Primary != "" && s.host.State().Pair(g.Server).State != fsm.PairReplica {
-		if err := s.cfg.Failover.SetReplica(ctx, g.Primary, g.Server); err != nil {
+		if err := s.cfg.Pairs.SetReplica(ctx, g.Primary, g.Server); err != nil {
 			return Secrets{}, err
 		}
 	}

@@ -8,8 +8,6 @@ import (
 	"strconv"
 
 	"murder/cluster/backends"
-	"murder/cluster/backends/failover"
-	"murder/cluster/backends/pairoptions"
 	"murder/cluster/identity"
 	"murder/cluster/outcome"
 	"murder/fsm"
@@ -59,7 +57,7 @@ func (s *Service) preview(ctx context.Context, g Grant, _ request) (Site, error)
 	}
 
 	if partner := cmp.Or(site.Primary, s.host.State().Pair(g.Server).Partner); partner != "" {
-		site.PartnerSMTPHost = pairoptions.SMTPHost(ctx, s.host, partner)
+		site.PartnerSMTPHost = s.cfg.SMTPHost(ctx, s.host, partner)
 	}
 	return site, nil
 }
@@ -74,7 +72,7 @@ func (s *Service) site(ctx context.Context, g Grant) (Site, error) {
 	if err != nil {
 		return Site{}, outcome.Refuse("%v", err)
 	}
-	if err := checkPair(v, administrator.Named(), g.Primary, b.Name); err != nil {
+	if err := s.checkPair(v, administrator.Named(), g.Primary, b.Name); err != nil {
 		return Site{}, err
 	}
 	want, host, frontends, err := s.cfg.Backends.Expected(ctx, b.Name)
@@ -88,7 +86,7 @@ func (s *Service) site(ctx context.Context, g Grant) (Site, error) {
 			"and reload murderd", s.host.ID, want.Proxy.Name, proxy.Name)
 	}
 
-	site := placeIn(v, b, g.Primary)
+	site := s.placeIn(v, b, g.Primary)
 	site.Host, site.Agent, site.Frontends = cmp.Or(b.Host, host), s.cfg.Agent(), frontends
 	if b.Zone != "" {
 		site.Agent["node.zone"] = strconv.Quote(b.Zone)
@@ -120,14 +118,14 @@ func primaryFor(v *fsm.View, server, partner mbox.Server) mbox.Server {
 	return partner
 }
 
-func checkPair(v *fsm.View, known []mbox.Server, backend, replica mbox.Server) error {
+func (s *Service) checkPair(v *fsm.View, known []mbox.Server, backend, replica mbox.Server) error {
 	switch {
 	case backend == "":
 		return nil
 	case !slices.Contains(known, backend):
 		return outcome.Refuse("there is no backend %.80q: join it first, or see murderctl backend list", backend)
 	}
-	return failover.CheckReplica(v, backend, replica)
+	return s.cfg.Pairs.CheckReplica(v, backend, replica)
 }
 
 func hasRelay(v *fsm.View) bool {
@@ -135,13 +133,13 @@ func hasRelay(v *fsm.View) bool {
 }
 
 // placeIn returns the part of a Site that comes from the replicated state.
-func placeIn(v *fsm.View, b fsm.Backend, replicaOf mbox.Server) Site {
+func (s *Service) placeIn(v *fsm.View, b fsm.Backend, replicaOf mbox.Server) Site {
 	pair := v.Pair(b.Name)
 	replica, _ := v.Backend(pair.Replica())
 	site := Site{Pending: b.Pending, Fenced: pair.Fenced(), Declared: pair.State == fsm.PairReplica,
 		Primary: cmp.Or(replicaOf, pair.Primary()), Replica: replica.Name, ReplicaIndex: replica.Index}
 	site.Mailboxes, _ = v.Count(b.Name)
-	if failover.Rejoining(v, b.Name) {
+	if s.cfg.Pairs.Rejoining(v, b.Name) {
 		site.Rejoining, site.Primary = true, pair.Partner
 	}
 	if site.Primary == "" {

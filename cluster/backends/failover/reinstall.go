@@ -20,7 +20,7 @@ func failedOverTo(v *fsm.View, server, successor mbox.Server) bool {
 }
 
 // CheckReplica returns why a joining server, registered or not, cannot become a backend's replica.
-func CheckReplica(v *fsm.View, backend, replica mbox.Server) error {
+func (s *Service) CheckReplica(v *fsm.View, backend, replica mbox.Server) error {
 	if !failedOverTo(v, replica, backend) {
 		return checkDeclare(v, backend, replica)
 	}
@@ -38,7 +38,7 @@ func (s *Service) SetReplica(ctx context.Context, backend, replica mbox.Server) 
 	switch v := s.host.State(); {
 	case !failedOverTo(v, replica, backend):
 		_, err = s.setReplica(ctx, Request{Backend: string(backend), Replica: string(replica)})
-	case !Rejoining(v, replica), hasCheckedUsers(v, replica): // those were on the lost machine
+	case !s.Rejoining(v, replica), hasCheckedUsers(v, replica): // those were on the lost machine
 		_, err = s.submit(ctx, kindReturn, params{Backend: replica, Rejoin: true}, "backend join")
 	}
 	return err
@@ -50,7 +50,7 @@ func hasCheckedUsers(v *fsm.View, server mbox.Server) bool {
 }
 
 // Rejoining reports whether a job is making a fenced server its successor's replica.
-func Rejoining(v *fsm.View, server mbox.Server) bool {
+func (s *Service) Rejoining(v *fsm.View, server mbox.Server) bool {
 	job := statusOf(v, server, latestJobs(v)).Job
 	return v.Fenced(server) && hasRunningJob(v, server) && job != nil && job.Kind == kindReturn && job.params.Rejoin
 }

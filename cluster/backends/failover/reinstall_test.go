@@ -19,6 +19,6 @@ func TestTokenForTheNameOfALostServer(t *testing.T) {
 		"returned":             {returned, ""},
 		"rejoined":             {rejoined, ""},
 	} {
-		wantRefusal(t, name, CheckReplica(c.changes.apply(t, fsm.Version6).State(), "b", "a"), c.refusal)
+		wantRefusal(t, name, new(Service).CheckReplica(c.changes.apply(t, fsm.Version6).State(), "b", "a"), c.refusal)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"murder/cluster/backends"
 	"murder/cluster/backends/enroll"
+	"murder/cluster/backends/pairoptions"
 	"murder/internal/cyrusconf"
 	"murder/internal/mbox"
 )
@@ -13,7 +14,7 @@ import (
 func (d *daemon) enrollConfig(registry *backends.Registry) enroll.Config {
 	relay := d.relayConfig(registry)
 	return enroll.Config{
-		Backends: registry, Failover: &d.failover, Logins: d.backendLogins,
+		Backends: registry, Pairs: &d.failover, Logins: d.backendLogins, SMTPHost: pairoptions.SMTPHost,
 		Agent:       func() map[string]string { return d.reloaded.Load().SharedWithAgents() },
 		Replication: func(server mbox.Server) (int, time.Duration) { return relay.Port(server), relay.Timeout() },
 	}
