@@ -1,9 +1,9 @@
 package cluster
 
 import (
-	"murder/cluster/identity"
-	"murder/cluster/membership"
-	"murder/cluster/outcome"
+	"murder/cluster/members/membership"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 )
 
 // admit refuses a peer that is not a member. It also runs for each request, because a connection can be older than

@@ -1,9 +1,9 @@
 package cluster
 
 import (
-	"murder/cluster/bootstrap"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/members/bootstrap"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 )
 

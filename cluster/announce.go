@@ -5,10 +5,10 @@ import (
 	"errors"
 	"maps"
 
-	"murder/cluster/commit"
-	"murder/cluster/identity"
-	"murder/cluster/membership"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/members/membership"
 	"murder/cluster/migration"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/lead"
+	"murder/cluster/consensus/lead"
 )
 
 // Raft takes no snapshot between the commit of a membership change and its application.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"murder/cluster/commit"
+	"murder/cluster/consensus/commit"
 	"murder/internal/mbox"
 )
 

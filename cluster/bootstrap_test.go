@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/test/kit/loopback"
 )
 

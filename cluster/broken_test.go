@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/lead"
+	"murder/cluster/consensus/lead"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/test/kit/history"

@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"murder/cluster/admin"
-	"murder/cluster/compare"
-	"murder/cluster/identity"
-	"murder/cluster/membership"
-	"murder/cluster/outcome"
-	"murder/cluster/rollback"
+	"murder/cluster/consensus/compare"
+	"murder/cluster/members/membership"
+	"murder/cluster/members/rollback"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 )
 
 // A node whose clock is wrong is named by every node, itself too, until it is right again; of two nobody knows which.

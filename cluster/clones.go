@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"murder/cluster/clone"
-	"murder/cluster/identity"
-	"murder/cluster/transport"
+	"murder/cluster/members/clone"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/transport"
 )
 
 // newCloneGuard connects package clone to a node.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/network"
 )

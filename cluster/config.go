@@ -14,13 +14,13 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/commit"
-	"murder/cluster/identity"
-	"murder/cluster/membership"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/members/membership"
 	"murder/cluster/migration"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/transport"
 	"murder/cluster/service"
-	"murder/cluster/storage"
-	"murder/cluster/transport"
 	"murder/internal/mbox"
 	"murder/internal/network"
 )

@@ -13,8 +13,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/storage"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 	"murder/test/kit/safety"
 	"murder/test/kit/seed"

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/identity"
-	"murder/cluster/lead"
-	"murder/cluster/transport"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/transport"
 	"murder/fsm"
 )
 

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
-	"murder/cluster/storage"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/storage"
+	"murder/cluster/consensus/storage"
 	"murder/test/kit/safety"
 	"murder/test/kit/seed"
 )

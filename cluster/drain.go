@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/lead"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 

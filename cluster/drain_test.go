@@ -11,9 +11,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/lead"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 

@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/commit"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/test/kit/safety"

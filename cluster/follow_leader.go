@@ -5,9 +5,9 @@ import (
 	"errors"
 	"time"
 
-	"murder/cluster/commit"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 

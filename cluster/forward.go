@@ -6,11 +6,11 @@ import (
 	"errors"
 	"time"
 
-	"murder/cluster/commit"
-	"murder/cluster/identity"
-	"murder/cluster/membership"
-	"murder/cluster/outcome"
-	"murder/cluster/transport"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/members/membership"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
+	"murder/cluster/peer/transport"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"testing"
 
-	"murder/cluster/commit"
-	"murder/cluster/identity"
-	"murder/cluster/transport"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/transport"
 	"murder/fsm"
 )
 

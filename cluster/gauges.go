@@ -10,9 +10,9 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"murder/cluster/identity"
-	"murder/cluster/lead"
-	"murder/cluster/membership"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/members/membership"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 )
 

@@ -3,7 +3,7 @@ package cluster
 import (
 	"net"
 
-	"murder/cluster/gossip"
+	"murder/cluster/peer/gossip"
 	"murder/fsm"
 )
 

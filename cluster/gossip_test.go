@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"murder/cluster/gossip"
-	"murder/cluster/identity"
+	"murder/cluster/peer/gossip"
+	"murder/cluster/peer/identity"
 )
 
 func TestGossip(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/admin"
-	"murder/cluster/transport"
+	"murder/cluster/peer/transport"
 )
 
 // laterTerm makes f1's responses report a much later term, once it is switched on.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/replica"
-	"murder/cluster/transport"
+	"murder/cluster/consensus/replica"
+	"murder/cluster/peer/transport"
 )
 
 // silentAfter is how long a node may be silent before the leader says so: one that is restarted is back sooner.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"murder/cluster/backends"
-	"murder/cluster/jobs"
 	"murder/cluster/service"
+	"murder/cluster/service/jobs"
 	"murder/fsm"
 )
 

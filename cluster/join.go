@@ -16,14 +16,14 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/admin"
-	"murder/cluster/bootstrap"
-	"murder/cluster/gossip"
-	"murder/cluster/identity"
-	"murder/cluster/jointoken"
-	"murder/cluster/membership"
-	"murder/cluster/outcome"
-	"murder/cluster/storage"
-	"murder/cluster/transport"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/members/bootstrap"
+	"murder/cluster/members/jointoken"
+	"murder/cluster/members/membership"
+	"murder/cluster/peer/gossip"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
+	"murder/cluster/peer/transport"
 	"murder/fsm"
 )
 

@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 )
 
 const nonceFile = "join-nonce"

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"murder/cluster/outcome"
-	"murder/cluster/storage"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/peer/outcome"
 )
 
 const progressPoll = 100 * time.Millisecond

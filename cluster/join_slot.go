@@ -4,7 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 
-	"murder/cluster/membership"
+	"murder/cluster/members/membership"
 	"murder/fsm"
 	"murder/internal/listen"
 )

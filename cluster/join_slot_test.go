@@ -5,7 +5,7 @@ import (
 	"net"
 	"testing"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 )
 
 // The idle connections have an address of their own, and are far more than the port's handshake and join slots.

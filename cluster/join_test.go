@@ -13,12 +13,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/cluster/admin"
-	"murder/cluster/commit"
-	"murder/cluster/identity"
-	"murder/cluster/jointoken"
-	"murder/cluster/lead"
-	"murder/cluster/membership"
-	"murder/cluster/storage"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/members/jointoken"
+	"murder/cluster/members/membership"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 )
 

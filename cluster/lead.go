@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"murder/cluster/lead"
-	"murder/cluster/membership"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/members/membership"
 	"murder/cluster/service"
 )
 

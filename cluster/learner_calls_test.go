@@ -4,9 +4,9 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/membership"
-	"murder/cluster/rollback"
+	"murder/cluster/members/membership"
+	"murder/cluster/members/rollback"
+	"murder/cluster/peer/identity"
 )
 
 func TestLearnersCannotManageTheCluster(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/internal/mbox"
 	"murder/test/kit/history"
 	"murder/test/kit/seed"

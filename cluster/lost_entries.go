@@ -3,10 +3,10 @@ package cluster
 import (
 	"fmt"
 
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
-	"murder/cluster/rollback"
-	"murder/cluster/storage"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/members/rollback"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 )
 
 // lost ends this voter, on the word of its leader, for good.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/storage"
+	"murder/cluster/consensus/storage"
 )
 
 // A voter that comes back with an older data directory is refused, and so it is when it is started again; taken in

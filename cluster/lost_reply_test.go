@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/identity"
-	"murder/cluster/lead"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/peer/identity"
 	"murder/test/kit/safety"
 )
 

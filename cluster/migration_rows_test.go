@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/commit"
+	"murder/cluster/consensus/commit"
 )
 
 // dumped fills an old master, follows it twice, and returns what each time cost: entries of the log, and allocations.

@@ -14,12 +14,12 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/identity"
-	"murder/cluster/jointoken"
-	"murder/cluster/membership"
-	"murder/cluster/removal"
+	"murder/cluster/members/jointoken"
+	"murder/cluster/members/membership"
+	"murder/cluster/members/removal"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/transport"
 	"murder/cluster/service"
-	"murder/cluster/transport"
 	"murder/fsm"
 )
 

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/membership"
-	"murder/cluster/outcome"
+	"murder/cluster/members/membership"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 

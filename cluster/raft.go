@@ -10,11 +10,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/identity"
-	"murder/cluster/lead"
-	"murder/cluster/replica"
-	"murder/cluster/storage"
-	"murder/cluster/transport"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/consensus/replica"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/transport"
 )
 
 // feed brings what is committed to this node's copy, and knows where it comes from. What every member does

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/storage"
+	"murder/cluster/consensus/storage"
 	"murder/fsm"
 )
 

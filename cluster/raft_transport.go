@@ -8,8 +8,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/commit"
-	"murder/cluster/lead"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/consensus/lead"
 )
 
 // patientTransport is raft's transport, with two differences. What the library says once and does not repeat is

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/commit"
+	"murder/cluster/consensus/commit"
 	"murder/test/kit/safety"
 )
 

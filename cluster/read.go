@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"murder/cluster/commit"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
-	"murder/cluster/transport"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
+	"murder/cluster/peer/transport"
 	"murder/internal/mbox"
 )
 

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/status"
-	"murder/cluster/transport"
+	"murder/cluster/operator/status"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/transport"
 )
 
 var _ admin.Node = (*Node)(nil)

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 )
 
 // A learner says how far its copy is behind and whether anybody tells it of changes; it serves all the same, unless

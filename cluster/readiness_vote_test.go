@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 )
 
 // A coordinator with an empty disk serves soon, and votes later: who stops the next one must wait for that.

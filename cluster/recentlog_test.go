@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/storage"
+	"murder/cluster/consensus/storage"
 	"murder/internal/mbox"
 	"murder/test/kit/safety"
 )

@@ -9,10 +9,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/identity"
-	"murder/cluster/replica"
-	"murder/cluster/storage"
-	"murder/cluster/transport"
+	"murder/cluster/consensus/replica"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/transport"
 )
 
 // recoveredFile marks a data directory that Recover has changed, until the node has told the map.

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
-	"murder/cluster/transport"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
+	"murder/cluster/peer/transport"
 	"murder/fsm"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/test/kit/safety"
 )
 

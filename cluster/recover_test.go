@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/identity"
 	"murder/cluster/operator"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/test/kit/safety"

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"murder/cluster/identity"
-	"murder/cluster/membership"
-	"murder/cluster/outcome"
+	"murder/cluster/members/membership"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 )
 
 // A frontend or agent that was removed automatically discards its membership, and then joins with its bootstrap secret like a new

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/gossip"
-	"murder/cluster/identity"
+	"murder/cluster/peer/gossip"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 )
 

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/lead"
-	"murder/cluster/outcome"
-	"murder/cluster/transport"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
+	"murder/cluster/peer/transport"
 )
 
 // A reinstalled coordinator must not create a second cluster: backends would register mailboxes there that the frontends never see.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/transport"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/transport"
 	"murder/internal/mbox"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"murder/cluster/commit"
+	"murder/cluster/consensus/commit"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/test/kit/safety"

@@ -7,12 +7,12 @@ import (
 	"errors"
 	"sync"
 
-	"murder/cluster/commit"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
-	"murder/cluster/removal"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/members/removal"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
+	"murder/cluster/peer/transport"
 	"murder/cluster/service"
-	"murder/cluster/transport"
 	"murder/fsm"
 )
 

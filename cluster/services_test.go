@@ -9,8 +9,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/identity"
-	"murder/cluster/lead"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 )
 

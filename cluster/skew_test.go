@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/outcome"
-	"murder/cluster/transport"
+	"murder/cluster/peer/outcome"
+	"murder/cluster/peer/transport"
 )
 
 // Nodes that speak different versions of the frames speak the lower one to each other, and all works.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/internal/mbox"
 	"murder/test/kit/slowlink"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/internal/mbox"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/lead"
+	"murder/cluster/consensus/lead"
 )
 
 // standInPause is the least time between two early elections started by one node.

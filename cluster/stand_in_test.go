@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 )
 

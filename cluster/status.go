@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/status"
+	"murder/cluster/operator/status"
 )
 
 // Status asks every member how it is and returns what the cluster looks like from here. Members that

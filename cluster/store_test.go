@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/storage"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/peer/identity"
 )
 
 func TestDatabaseCutShort(t *testing.T) {

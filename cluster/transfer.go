@@ -9,10 +9,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/admin"
-	"murder/cluster/commit"
-	"murder/cluster/handover"
-	"murder/cluster/lead"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/members/handover"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 

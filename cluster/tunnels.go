@@ -1,7 +1,7 @@
 package cluster
 
 import (
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 )
 

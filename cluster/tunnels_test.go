@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 )
 
 func TestAgentCutOffFromLeader(t *testing.T) {

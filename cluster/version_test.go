@@ -12,9 +12,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
-	"murder/cluster/replica"
+	"murder/cluster/consensus/replica"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/outcome"
-	"murder/cluster/storage"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/test/kit/safety"

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/commit"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

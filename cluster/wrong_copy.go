@@ -7,11 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 
 	"murder/cluster/admin"
-	"murder/cluster/commit"
-	"murder/cluster/compare"
-	"murder/cluster/identity"
-	"murder/cluster/lead"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/consensus/compare"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 

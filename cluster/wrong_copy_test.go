@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/lead"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

@@ -10,7 +10,7 @@ import (
 
 // A job is long work made of independent items, such as moving the users of a backend. The machine enforces the rules
 // that must hold whoever leads: one worker per item, one open item per name, and the job's limits. What an item means
-// is opaque here; package cluster/jobs schedules and runs them. All times except Job.Created are milliseconds of the
+// is opaque here; package cluster/service/jobs schedules and runs them. All times except Job.Created are milliseconds of the
 // lease clock.
 
 // Limits of the job tables.

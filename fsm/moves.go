@@ -6,7 +6,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// A move is a job item that takes a user, or one shared mailbox, to another backend. Package cluster/backends/move runs it. This
+// A move is a job item that takes a user, or one shared mailbox, to another backend. Package cluster/moves/move runs it. This
 // file has what every node must know about it: which names it covers, and whether access to them is held.
 
 // The steps of a move, as stored in ItemReport.Step. A move that has not started has none.

@@ -8,7 +8,7 @@ import (
 
 // This file has the record of whether a synchronous pair's replica has all acknowledged mail, and all its transitions.
 // The record is kept twice, with the same transitions: in Raft (protection_table.go), and by the replica's agent, the
-// witness. Package cluster/backends/syncrep decides who takes which step.
+// witness. Package cluster/pairs/syncrep decides who takes which step.
 
 // ProtectionStatus is the status of a synchronous pair. The values are stored.
 type ProtectionStatus uint8

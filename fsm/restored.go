@@ -8,7 +8,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// What the cluster knows about restores of backends, from Version8 on: see package cluster/backends/restored.
+// What the cluster knows about restores of backends, from Version8 on: see package cluster/pairs/restored.
 const (
 	// SettingRestoreCounters has " SERVER=COUNTER" for each backend, so that one write stores them all.
 	SettingRestoreCounters = "restore-counters"

@@ -7,7 +7,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// A switchover is a job item that swaps a backend with its replica. Package cluster/backends/switchover runs it. This file
+// A switchover is a job item that swaps a backend with its replica. Package cluster/pairs/switchover runs it. This file
 // has what every node must know about it: when it holds the users, that it excludes moves, and the swap itself.
 
 // SwitchoverHolding is the step in which frontends keep clients and deliveries away from both servers. The hold ends with

@@ -7,7 +7,7 @@ import (
 	"murder/internal/mbox"
 )
 
-// When a name that the map lacks may exist on a backend all the same. Package cluster/backends/reconcile keeps these settings;
+// When a name that the map lacks may exist on a backend all the same. Package cluster/mailboxes/reconcile keeps these settings;
 // the machine stores them like any other.
 
 // VersionReconcile is when every node knows these settings.

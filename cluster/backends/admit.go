@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/lead"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"murder/cluster/backends/health"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"

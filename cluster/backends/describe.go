@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/hostcall"

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"murder/cluster/admin"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/auth/pwhash"
 	"murder/internal/cyrusconf"

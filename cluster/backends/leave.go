@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/brake"

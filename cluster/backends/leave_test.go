@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"

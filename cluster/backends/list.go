@@ -9,7 +9,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/health"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/internal/mbox"
 )

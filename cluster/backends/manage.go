@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/commit"
-	"murder/cluster/names"
+	"murder/cluster/admin/names"
+	"murder/cluster/consensus/commit"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/commit"
-	"murder/cluster/identity"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"

@@ -3,7 +3,7 @@ package backends
 import (
 	"fmt"
 
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

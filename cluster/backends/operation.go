@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"murder/cluster/identity"
-	"murder/cluster/names"
-	"murder/cluster/outcome"
+	"murder/cluster/admin/names"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/lead"
+	"murder/cluster/consensus/lead"
 	"murder/fsm"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/auth"
 	"murder/internal/auth/pwhash"

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/backend"
 	"murder/internal/mbox"

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 )
 

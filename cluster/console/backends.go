@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 )
 
 type backendView struct {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 )
 
 const (

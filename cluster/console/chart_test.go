@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 )
 
 func siteWithHistory(t *testing.T, h admin.PairHistory) *site {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/internal/auth"
 	"murder/internal/mbox"
 )

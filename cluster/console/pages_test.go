@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/internal/mbox"
 )
 

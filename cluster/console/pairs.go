@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 )
 
 // pairView is a backend with its replica, or the successor of a failover with the server that it has replaced.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 )
 
 func TestSlowSieveLeavesBackendsUp(t *testing.T) {

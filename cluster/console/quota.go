@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/provision"
+	"murder/cluster/mailboxes/provision"
 )
 
 func (c *Console) setQuota(w http.ResponseWriter, r *http.Request) {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/undelete"
+	"murder/cluster/mailboxes/undelete"
 )
 
 // maxPlanRows bounds the folders that a plan lists.

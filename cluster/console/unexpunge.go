@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/provision"
+	"murder/cluster/mailboxes/provision"
 )
 
 // minuteField is the format of the form's times.

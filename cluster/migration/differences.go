@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"murder/cluster/admin"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/internal/mbox"
 )
 

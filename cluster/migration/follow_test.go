@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/internal/mbox"
 )
 

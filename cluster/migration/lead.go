@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/commit"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

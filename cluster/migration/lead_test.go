@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/commit"
-	"murder/cluster/outcome"
-	"murder/cluster/replica"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/consensus/replica"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"murder/cluster/commit"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/peer/outcome"
 )
 
 // mandated returns nil if this node has led a moment ago, and so may write to the master. The log refuses a leader that was

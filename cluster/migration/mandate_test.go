@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"murder/cluster/commit"
-	"murder/cluster/outcome"
-	"murder/cluster/replica"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/consensus/replica"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

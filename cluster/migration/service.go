@@ -9,9 +9,9 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/identity"
-	"murder/cluster/lead"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/lead"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"

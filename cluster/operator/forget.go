@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/brake"
 	"murder/internal/mbox"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/lineage"
+	"murder/cluster/consensus/lineage"
 	"murder/fsm"
 	"murder/internal/brake"
 	"murder/internal/mbox"

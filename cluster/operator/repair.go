@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/commit"
-	"murder/cluster/lineage"
-	"murder/cluster/outcome"
-	"murder/cluster/timeline"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/consensus/lineage"
+	"murder/cluster/peer/outcome"
+	"murder/cluster/service/timeline"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

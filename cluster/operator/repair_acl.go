@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"murder/cluster/lineage"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/lineage"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

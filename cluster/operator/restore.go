@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/commit"
-	"murder/cluster/outcome"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 

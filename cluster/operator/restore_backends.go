@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

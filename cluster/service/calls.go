@@ -11,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
-	"murder/cluster/transport"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
+	"murder/cluster/peer/transport"
 	"murder/internal/mbox"
 )
 

@@ -1,6 +1,6 @@
 package service
 
-import "murder/cluster/outcome"
+import "murder/cluster/peer/outcome"
 
 // The calls that run at the same time on one connection.
 const maxCalls, maxWaitingCalls = 32, 16384

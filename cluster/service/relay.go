@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 )
 
 const callRelay = "relay"

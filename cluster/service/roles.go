@@ -1,8 +1,8 @@
 package service
 
 import (
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 

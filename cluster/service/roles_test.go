@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 )
 

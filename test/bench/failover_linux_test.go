@@ -8,7 +8,7 @@ import (
 	"time"
 
 	clusteradmin "murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/lmtpline"

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"

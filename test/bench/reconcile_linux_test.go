@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/reconcile"
+	"murder/cluster/mailboxes/reconcile"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/loopback"

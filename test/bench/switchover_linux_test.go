@@ -15,7 +15,7 @@ import (
 	"time"
 
 	adminapi "murder/cluster/admin"
-	"murder/cluster/backends/switchover"
+	"murder/cluster/pairs/switchover"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 	"murder/test/cyrus"

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/test/kit/harness"
 	"murder/test/kit/ledger"
 )

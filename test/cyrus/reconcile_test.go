@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/reconcile"
+	"murder/cluster/mailboxes/reconcile"
 	"murder/internal/mbox"
 	"murder/mupdate"
 	"murder/test/kit/harness"

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	connect "murder/internal/backend"
 	"murder/internal/backendcheck"
 	"murder/internal/cyrusadmin"

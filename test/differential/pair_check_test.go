@@ -12,7 +12,7 @@ import (
 	"time"
 
 	api "murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 )
 
 var (

@@ -14,14 +14,14 @@ import (
 
 // historyReaders use the map's history for something other than a mailbox's identity.
 var historyReaders = map[string]string{
-	"cluster/backends/reconcile/migrating.go": "picks recent records to verify",
-	"cluster/backends/reconcile/repair.go":    "asks whether a restore wrote a record, and allows for overflow",
-	"cluster/events/events.go":                "prints events",
-	"cluster/migration/direct.go":             "reports recent writes at the old master",
-	"cluster/migration/lead.go":               "skips changes that came from the old master",
-	"cluster/names/names.go":                  "chooses among spellings",
-	"cluster/operator/findings.go":            "reports recent events",
-	"cluster/operator/records.go":             "prints events",
+	"cluster/mailboxes/reconcile/migrating.go": "picks recent records to verify",
+	"cluster/mailboxes/reconcile/repair.go":    "asks whether a restore wrote a record, and allows for overflow",
+	"cluster/operator/events/events.go":        "prints events",
+	"cluster/migration/direct.go":              "reports recent writes at the old master",
+	"cluster/migration/lead.go":                "skips changes that came from the old master",
+	"cluster/admin/names/names.go":             "chooses among spellings",
+	"cluster/operator/findings.go":             "reports recent events",
+	"cluster/operator/records.go":              "prints events",
 }
 
 // The history drops old events, so a guard that reads it directly stops working on a large site.
@@ -31,7 +31,7 @@ func TestOneReaderOfTheHistory(t *testing.T) {
 
 	err := filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
 		name := strings.TrimPrefix(filepath.ToSlash(path), root)
-		if slices.Contains([]string{"bin", "fsm", "test", "cluster/lineage"}, name) {
+		if slices.Contains([]string{"bin", "fsm", "test", "cluster/consensus/lineage"}, name) {
 			return fs.SkipDir
 		}
 		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
@@ -49,7 +49,7 @@ func TestOneReaderOfTheHistory(t *testing.T) {
 			}
 			delete(unused, name)
 			if historyReaders[name] == "" {
-				t.Errorf("%s reads the map's history: use cluster/lineage", positions.Position(n.Pos()))
+				t.Errorf("%s reads the map's history: use cluster/consensus/lineage", positions.Position(n.Pos()))
 			}
 		}
 		return nil

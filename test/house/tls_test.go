@@ -12,7 +12,7 @@ import (
 // Go's standard check always compares the name. Only tlsconf.Peer may replace it, so that no client can trust the
 // system's CAs without one. The cluster's own connections trust no CA but the cluster's.
 func TestOneCertificateCheck(t *testing.T) {
-	exempt := []string{"internal/tlsconf/client.go", "cluster/identity", "cluster/bootstrap", "test"}
+	exempt := []string{"internal/tlsconf/client.go", "cluster/peer/identity", "cluster/members/bootstrap", "test"}
 	ownCheck := regexp.MustCompile(`InsecureSkipVerify|x509\.VerifyOptions|SystemCertPool`)
 	unverified := []string{"internal/backend/tls.go", "internal/backend/knock.go", "cmd/murderctl/backendjoin"}
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )

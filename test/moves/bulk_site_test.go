@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/failover"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
+	"murder/cluster/pairs/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"

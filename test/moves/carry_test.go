@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/internal/mbox"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"

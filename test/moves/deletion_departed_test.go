@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/fsm"
 	"murder/test/kit/safety"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/fsm"
 	"murder/test/cyrus"
 	"murder/test/kit/imapline"

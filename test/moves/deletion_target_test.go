@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/test/kit/safety"
 )
 

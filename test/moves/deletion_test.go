@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/drain"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/drain"
+	"murder/cluster/moves/move"
 	"murder/fsm"
 	"murder/test/cyrus"
 	"murder/test/kit/dialogue"

@@ -5,7 +5,7 @@ package moves
 import (
 	"testing"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 )
 
 // The user is newer than the last run of sync_client, so the replica has copies of other users only.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/drain"
-	"murder/cluster/backends/move"
-	"murder/cluster/backends/reconcile"
+	"murder/cluster/mailboxes/reconcile"
+	"murder/cluster/moves/drain"
+	"murder/cluster/moves/move"
 	"murder/internal/mbox"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"

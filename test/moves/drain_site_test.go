@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/drain"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/drain"
+	"murder/cluster/moves/move"
 	"murder/internal/mbox"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"

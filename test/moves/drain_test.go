@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/drain"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/drain"
+	"murder/cluster/moves/move"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/test/kit/harness"

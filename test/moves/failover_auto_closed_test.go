@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"

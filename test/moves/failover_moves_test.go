@@ -5,7 +5,7 @@ package moves
 import (
 	"testing"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/test/kit/lmtpline"
 	"murder/test/kit/mailuser"
 )

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/test/cyrus"
 	"murder/test/kit/dialogue"
 	"murder/test/kit/imapline"

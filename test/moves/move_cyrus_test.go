@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/fsm"
 	"murder/test/cyrus"
 	"murder/test/kit/dialogue"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/test/kit/dialogue"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"

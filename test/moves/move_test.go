@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/fsm"
 	"murder/test/kit/harness"
 	"murder/test/kit/imapline"

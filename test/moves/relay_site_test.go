@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
-	"murder/cluster/backends/replication"
 	"murder/cluster/backup"
+	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/replication"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/test/cyrus"

@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )

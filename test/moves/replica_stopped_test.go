@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/test/kit/imapline"
 	"murder/test/kit/mailuser"
 	"murder/test/kit/safety"

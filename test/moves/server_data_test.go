@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/internal/hostcall"
 	"murder/internal/syncwatch"
 	"murder/test/cyrus"

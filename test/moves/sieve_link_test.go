@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/fsm"
 	"murder/test/cyrus"
 	"murder/test/kit/mailuser"

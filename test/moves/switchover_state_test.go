@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/switchover"
+	"murder/cluster/pairs/switchover"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"

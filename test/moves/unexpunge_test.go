@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/provision"
+	"murder/cluster/mailboxes/provision"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrustool"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/test/cyrus"
 )
 

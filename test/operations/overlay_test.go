@@ -95,4 +95,4 @@ func disable(from, to, function, fault string) error {
 }
 
 // waitsForReplica are the functions without which frontends admit and confirm every write at once.
-var waitsForReplica = []string{"cluster/backends/syncrep/syncrep.go:Admit", "cluster/backends/syncrep/syncrep.go:Confirm"}
+var waitsForReplica = []string{"cluster/pairs/syncrep/syncrep.go:Admit", "cluster/pairs/syncrep/syncrep.go:Confirm"}

@@ -19,17 +19,17 @@ import (
 // plantedFaults bring back faults of earlier releases, by disabling the functions that prevent them.
 var plantedFaults = map[string][]string{
 	"early-acknowledgement":      waitsForReplica,
-	"unlogged-mail-is-confirmed": {"cluster/backends/relay/verify.go:verify"},
-	"restored-backend-is-copied": {"cluster/backends/relay/counter.go:checkCounter"},
-	"earlier-owner-on-replica":   {"cluster/backends/failover/align.go:align"},
+	"unlogged-mail-is-confirmed": {"cluster/pairs/relay/verify.go:verify"},
+	"restored-backend-is-copied": {"cluster/pairs/relay/counter.go:checkCounter"},
+	"earlier-owner-on-replica":   {"cluster/pairs/failover/align.go:align"},
 	"replica-keeps-its-state":    {"internal/cyrussync/takeover.go:Prepare"},
-	"move-outruns-replica":       {"cluster/backends/move/replicas.go:awaitReplica"},
-	"move-from-restored-backend": {"cluster/backends/move/restored.go:checkSourceIsCurrent"},
+	"move-outruns-replica":       {"cluster/moves/move/replicas.go:awaitReplica"},
+	"move-from-restored-backend": {"cluster/moves/move/restored.go:checkSourceIsCurrent"},
 	"move-to-former-replica": {
-		"cluster/backends/move/replicas.go:checkLinks", "cluster/backends/move/replicas.go:logCleared=true"},
+		"cluster/moves/move/replicas.go:checkLinks", "cluster/moves/move/replicas.go:logCleared=true"},
 	"undelete-for-next-owner": {
-		"cluster/backends/undelete/owner.go:checkHistory", "cluster/backends/undelete/owner.go:checkSameOwner",
-		"cluster/backends/undelete/plan.go:of"},
+		"cluster/mailboxes/undelete/owner.go:checkHistory", "cluster/mailboxes/undelete/owner.go:checkSameOwner",
+		"cluster/mailboxes/undelete/plan.go:of"},
 	"leftover-enters-the-map": {"fsm/departure.go:DeletedElsewhere"},
 }
 

@@ -11,8 +11,8 @@ import (
 
 	api "murder/cluster/admin"
 	"murder/cluster/backends/enroll"
-	"murder/cluster/identity"
-	"murder/cluster/jointoken"
+	"murder/cluster/members/jointoken"
+	"murder/cluster/peer/identity"
 	"murder/internal/mbox"
 	"murder/test/kit/harness"
 )

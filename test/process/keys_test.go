@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	adminapi "murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/test/kit/harness"
 	"murder/test/kit/ledger"
 )

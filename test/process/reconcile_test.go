@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/reconcile"
+	"murder/cluster/mailboxes/reconcile"
 	"murder/test/kit/harness"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/internal/csync"
 	"murder/internal/tlsconf"
 	"murder/test/kit/harness"

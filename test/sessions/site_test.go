@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/test/cyrus"
 	"murder/test/kit/dialogue"
 	"murder/test/kit/harness"

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/fsm"
 	"murder/test/kit/manual"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/membership"
+	"murder/cluster/members/membership"
 	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/internal/recent"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/switchover"
+	"murder/cluster/pairs/switchover"
 	"murder/fsm"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"

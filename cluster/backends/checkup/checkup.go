@@ -14,7 +14,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"

@@ -3,7 +3,7 @@ package delegate
 import (
 	"context"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"

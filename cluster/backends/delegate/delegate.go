@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"murder/cluster/backends"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"

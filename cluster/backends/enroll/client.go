@@ -9,9 +9,9 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/identity"
-	"murder/cluster/jointoken"
-	"murder/cluster/outcome"
+	"murder/cluster/members/jointoken"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/internal/mbox"
 )
 

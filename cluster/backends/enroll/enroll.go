@@ -13,9 +13,9 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends"
-	"murder/cluster/identity"
-	"murder/cluster/jointoken"
-	"murder/cluster/outcome"
+	"murder/cluster/members/jointoken"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrusconf"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/fsm"
 	"murder/internal/mbox"
 )

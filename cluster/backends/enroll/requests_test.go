@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/jointoken"
+	"murder/cluster/members/jointoken"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"

@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"murder/cluster/backends"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/cyrusconf"
 	"murder/internal/mbox"

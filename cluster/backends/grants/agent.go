@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/outcome"
+	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/auth"
 	"murder/internal/mbox"

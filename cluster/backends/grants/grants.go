@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
-	"murder/cluster/outcome"
+	"murder/cluster/peer/identity"
+	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/auth"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/internal/backend"
 	"murder/internal/mbox"

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/internal/backend"
 	"murder/internal/cyrusadmin"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/internal/backend"
 	"murder/internal/backendcheck"

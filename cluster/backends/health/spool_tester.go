@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/internal/backendcheck"
 	"murder/internal/mbox"
 )

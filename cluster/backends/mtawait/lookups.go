@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/internal/atomicfile"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"murder/cluster/backends"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
 )

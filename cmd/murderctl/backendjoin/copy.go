@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/fsm"
 	"murder/internal/cyrushost"
 	"murder/internal/mbox"

@@ -19,8 +19,8 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/enroll"
-	"murder/cluster/backends/failover"
-	"murder/cluster/jointoken"
+	"murder/cluster/members/jointoken"
+	"murder/cluster/pairs/failover"
 	"murder/internal/config"
 	"murder/internal/cyrusconf"
 	"murder/internal/cyrusconf/merge"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"murder/cluster/backends/enroll"
-	"murder/cluster/backends/failover"
-	"murder/cluster/backends/syncrep"
+	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/syncrep"
 	"murder/fsm"
 	"murder/internal/config"
 	"murder/internal/cyrusconf"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 )
 
 // rejoins reports whether this host replaces a server that has failed over. The cluster then copies the mail to it.

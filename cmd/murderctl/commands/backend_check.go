@@ -11,7 +11,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backends/checkup"
-	"murder/cluster/backends/reconcile"
+	"murder/cluster/mailboxes/reconcile"
 	"murder/cmd/murderctl/output"
 	"murder/internal/backendcheck"
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/drain"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/drain"
+	"murder/cluster/moves/move"
 	"murder/cmd/murderctl/output"
 )
 

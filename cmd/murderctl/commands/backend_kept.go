@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 )
 
 // explainKept prints what a finished return has left on the old backend, and adds it to the report.

@@ -3,7 +3,7 @@ package commands
 import (
 	"github.com/spf13/cobra"
 
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/cmd/murderctl/output"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/switchover"
+	"murder/cluster/pairs/switchover"
 	"murder/cmd/murderctl/output"
 )
 

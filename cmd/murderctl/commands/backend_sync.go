@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/cmd/murderctl/output"
 )
 

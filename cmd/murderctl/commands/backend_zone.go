@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
-	"murder/cluster/backends/switchover"
-	"murder/cluster/backends/zone"
+	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/switchover"
+	"murder/cluster/pairs/zone"
 )
 
 // pairOptions are the flags of backend fail-over, switch-over and return.

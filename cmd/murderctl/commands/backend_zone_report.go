@@ -6,10 +6,10 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
-	"murder/cluster/backends/switchover"
-	"murder/cluster/backends/syncrep"
-	"murder/cluster/backends/zone"
+	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/switchover"
+	"murder/cluster/pairs/syncrep"
+	"murder/cluster/pairs/zone"
 	"murder/cmd/murderctl/output"
 	"murder/internal/mbox"
 )

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"murder/cluster/backends/failover"
-	"murder/cluster/backends/zone"
+	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/zone"
 )
 
 func TestZoneCommandLines(t *testing.T) {

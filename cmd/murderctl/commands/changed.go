@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/cmd/murderctl/output"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/plans"
+	"murder/cluster/admin/plans"
 	"murder/cmd/murderctl/output"
 )
 

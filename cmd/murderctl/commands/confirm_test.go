@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"murder/cluster/admin"
-	"murder/cluster/plans"
+	"murder/cluster/admin/plans"
 )
 
 // planningNode has a real plan cache and fixed responses for everything else. It records requests that change something.

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/reconcile"
+	"murder/cluster/mailboxes/reconcile"
 	"murder/cmd/murderctl/output"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/status"
+	"murder/cluster/operator/status"
 )
 
 // drainWait is the limit of drain --wait: node.drain_timeout is half a minute unless it is set.

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"murder/cluster/admin"
-	"murder/cluster/status"
+	"murder/cluster/operator/status"
 	"murder/cmd/murderctl/output"
 )
 

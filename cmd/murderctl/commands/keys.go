@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/status"
+	"murder/cluster/operator/status"
 	"murder/cmd/murderctl/output"
 	"murder/internal/safejson"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/provision"
+	"murder/cluster/mailboxes/provision"
 	"murder/cmd/murderctl/output"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/cluster/backup"
-	"murder/cluster/cutover"
+	"murder/cluster/migration/cutover"
 	"murder/cmd/murderctl/output"
 )
 

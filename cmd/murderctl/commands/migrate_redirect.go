@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/cutover"
+	"murder/cluster/migration/cutover"
 	"murder/cmd/murderctl/output"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/cmd/murderctl/output"
 )
 

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/term"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 	"murder/cmd/murderctl/output"
 	"murder/internal/config"
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/jointoken"
+	"murder/cluster/members/jointoken"
 	"murder/cmd/murderctl/nodesetup"
 	"murder/cmd/murderctl/output"
 	"murder/internal/config"

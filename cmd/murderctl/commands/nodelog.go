@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"murder/cluster/logfile"
+	"murder/cluster/consensus/logfile"
 	"murder/cmd/murderctl/output"
 	"murder/internal/safejson"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"murder/cluster/jointoken"
+	"murder/cluster/members/jointoken"
 )
 
 func TestRevokeSendsOnlyTheTokensID(t *testing.T) {

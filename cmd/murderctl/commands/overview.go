@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
-	"murder/cluster/backends/move"
-	"murder/cluster/backends/switchover"
+	"murder/cluster/moves/move"
+	"murder/cluster/pairs/failover"
+	"murder/cluster/pairs/switchover"
 	"murder/cmd/murderctl/output"
 )
 

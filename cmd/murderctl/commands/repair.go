@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/reconcile"
+	"murder/cluster/mailboxes/reconcile"
 	"murder/cluster/operator"
 	"murder/cmd/murderctl/output"
 	"murder/internal/mbox"

@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/reconcile"
+	"murder/cluster/mailboxes/reconcile"
 	"murder/cluster/operator"
-	"murder/cluster/status"
+	"murder/cluster/operator/status"
 	"murder/cmd/murderctl/output"
 	"murder/internal/mbox"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/jointoken"
+	"murder/cluster/members/jointoken"
 	"murder/cmd/murderctl/output"
 )
 

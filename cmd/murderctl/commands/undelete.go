@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/undelete"
+	"murder/cluster/mailboxes/undelete"
 	"murder/cmd/murderctl/output"
 )
 

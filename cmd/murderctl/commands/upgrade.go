@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/status"
+	"murder/cluster/operator/status"
 	"murder/cmd/murderctl/output"
 	"murder/internal/safejson"
 )

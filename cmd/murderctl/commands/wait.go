@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
-	"murder/cluster/status"
+	"murder/cluster/operator/status"
 )
 
 const pollInterval = 200 * time.Millisecond

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/failover"
-	"murder/cluster/status"
+	"murder/cluster/operator/status"
+	"murder/cluster/pairs/failover"
 	"murder/fsm"
 )
 

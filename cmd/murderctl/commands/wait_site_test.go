@@ -3,7 +3,7 @@ package commands
 import (
 	"testing"
 
-	"murder/cluster/backends/failover"
+	"murder/cluster/pairs/failover"
 	"murder/fsm"
 )
 

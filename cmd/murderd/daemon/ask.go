@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"murder/cluster/userstatus"
+	"murder/cluster/users/userstatus"
 	"murder/internal/auth"
 	"murder/internal/auth/oidc"
 	"murder/internal/config"

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/cluster/admin"
-	"murder/cluster/identity"
+	"murder/cluster/peer/identity"
 	"murder/internal/backendcheck"
 	"murder/internal/mbox"
 	"murder/internal/tlsconf"

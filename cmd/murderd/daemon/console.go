@@ -14,13 +14,13 @@ import (
 	_ "time/tzdata" // the console shows local times, also in a container without zone files
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/nearquota"
-	"murder/cluster/backends/pairhistory"
 	"murder/cluster/console"
-	"murder/cluster/events"
-	"murder/cluster/privileged"
-	"murder/cluster/search"
+	"murder/cluster/mailboxes/nearquota"
+	"murder/cluster/mailboxes/search"
+	"murder/cluster/operator/events"
+	"murder/cluster/pairs/pairhistory"
 	clusterservice "murder/cluster/service"
+	"murder/cluster/users/privileged"
 	"murder/fsm"
 	"murder/internal/config"
 	listening "murder/internal/listen"

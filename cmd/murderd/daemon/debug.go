@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 
-	"murder/cluster/debug"
+	"murder/cluster/operator/debug"
 	clusterservice "murder/cluster/service"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"murder/cluster/backends"
 	"murder/cluster/backends/enroll"
-	"murder/cluster/backends/pairoptions"
+	"murder/cluster/pairs/pairoptions"
 	"murder/internal/cyrusconf"
 	"murder/internal/mbox"
 )

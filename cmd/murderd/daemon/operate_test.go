@@ -6,7 +6,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends"
 	clusterservice "murder/cluster/service"
-	"murder/cluster/sessions"
+	"murder/cluster/users/sessions"
 	"murder/internal/config"
 )
 

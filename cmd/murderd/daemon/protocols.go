@@ -13,7 +13,7 @@ import (
 	"syscall"
 
 	"murder/cluster/admin"
-	"murder/cluster/sessions"
+	"murder/cluster/users/sessions"
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/config"

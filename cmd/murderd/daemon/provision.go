@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/backends/provision"
+	"murder/cluster/mailboxes/provision"
 	"murder/internal/auth"
 	"murder/internal/auth/sql"
 	"murder/internal/mbox"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"murder/cluster/backends"
-	"murder/cluster/backends/relay"
+	"murder/cluster/pairs/relay"
 	"murder/internal/csync"
 	"murder/internal/limit"
 	"murder/internal/mbox"

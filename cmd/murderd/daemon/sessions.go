@@ -2,7 +2,7 @@ package daemon
 
 import (
 	"murder/cluster/admin"
-	"murder/cluster/sessions"
+	"murder/cluster/users/sessions"
 	"murder/internal/mbox"
 	"murder/proxy/imap"
 	"murder/proxy/login"

@@ -1,7 +1,7 @@
 package daemon
 
 import (
-	"murder/cluster/settings"
+	"murder/cluster/operator/settings"
 	"murder/internal/config"
 )
 

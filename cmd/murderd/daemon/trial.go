@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"murder/cluster/admin"
-	"murder/cluster/userstatus"
+	"murder/cluster/users/userstatus"
 	"murder/internal/auth/oidc"
 )
 

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"murder/cluster/backends"
-	"murder/cluster/backends/syncrep"
+	"murder/cluster/consensus/storage"
+	"murder/cluster/pairs/syncrep"
 	clusterservice "murder/cluster/service"
-	"murder/cluster/storage"
-	"murder/cluster/userstatus"
+	"murder/cluster/users/userstatus"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 	"murder/internal/recent"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/emersion/go-smtp"
 
-	"murder/cluster/backends/move"
+	"murder/cluster/moves/move"
 )
 
 // moveUnderLoad returns a step that moves the first user while one message after another is delivered to them, and then

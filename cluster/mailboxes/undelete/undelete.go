@@ -1,0 +1,192 @@
+// Package undelete brings back mailboxes that Cyrus's delayed deletion has kept. It renames them on their backend, which
+// then updates the map as for any other rename. Nothing is overwritten or deleted.
+package undelete
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/peer/outcome"
+	"murder/cluster/service"
+	"murder/internal/cyrusadmin"
+	"murder/internal/imapclient"
+	"murder/internal/mbox"
+)
+
+// Path is the route's path. It takes POST.
+const Path = "/v1/undelete"
+
+// Request names a deleted folder or user.
+type Request struct {
+	Name string `json:"name"`          // as typed: a mailbox, a user, or one kept copy
+	To   string `json:"to,omitempty"`  // another name to bring it back under
+	All  bool   `json:"all,omitempty"` // also the folders below it that were deleted at other times
+	// Apply carries out the plan with this Fingerprint. Otherwise only the plan is returned.
+	Apply       bool   `json:"apply,omitempty"`
+	Fingerprint string `json:"fingerprint,omitempty"`
+}
+
+// Report is the plan, or what came of it.
+type Report struct {
+	Name        string   `json:"name"`
+	Folders     []Folder `json:"folders"`
+	Notes       []string `json:"notes,omitempty"`
+	Fingerprint string   `json:"fingerprint"`
+	Applied     bool     `json:"applied"`
+}
+
+// Folder is one mailbox that comes back.
+type Folder struct {
+	Name    mbox.Name   `json:"name"`
+	Copy    mbox.Name   `json:"copy"`
+	Server  mbox.Server `json:"server"`
+	Deleted time.Time   `json:"deleted"`
+}
+
+// replicator keeps a pair from counting as protected while its replica lacks some mailboxes.
+type replicator interface {
+	Replicate(ctx context.Context, backend mbox.Server, names []mbox.Name) error
+}
+
+// Service undeletes mailboxes. Call Register before the node starts.
+type Service struct {
+	host  *service.Host
+	admin backends.Admin
+	pairs replicator
+}
+
+// Register gives the service its node.
+func (s *Service) Register(h *service.Host, registry *backends.Registry, pairs replicator) {
+	s.host, s.admin, s.pairs = h, registry.Admin(backends.ReachInService).Verified(), pairs
+}
+
+func (s *Service) undelete(ctx context.Context, req Request) (Report, error) {
+	v, err := s.admin.Latest(ctx)
+	if err != nil {
+		return Report{}, err
+	}
+	if s.admin.Authname() == "" {
+		return Report{}, outcome.Refuse("%v", cyrusadmin.ErrNoIdentity)
+	}
+
+	report, err := plan(v, s.admin.Namespace(), req)
+	if err == nil {
+		err = s.authorize(ctx, req, report)
+	}
+	if err == nil && req.To == "" {
+		err = s.checkSameOwner(ctx, report.Folders)
+	} else if err == nil && s.mayChangeHands(ctx, v, report.Folders) {
+		report.Notes = append([]string{earlierOwnerWarning}, report.Notes...)
+	}
+	if err != nil || !req.Apply {
+		return report, err
+	}
+	admin.Describe(ctx, report.Name, admin.Count(len(report.Folders), "folder")+" as "+string(report.Folders[0].Name))
+	if req.Fingerprint != report.Fingerprint {
+		return Report{}, outcome.Refuse("the deleted copies of %s have changed since the plan was made: review the new plan", report.Name)
+	}
+
+	back, renameErr := s.rename(ctx, report.Folders)
+	replicateErr := s.replicate(context.WithoutCancel(ctx), back)
+	if err := cmp.Or(renameErr, replicateErr); err != nil {
+		return Report{}, err
+	}
+	report.Applied = true
+	_, _ = s.host.Barrier(ctx) // so that the next command sees the new names; they are committed either way
+	return report, nil
+}
+
+// authorize lets the help desk return mail only to its former owner, who must be an ordinary user.
+func (s *Service) authorize(ctx context.Context, req Request, plan Report) error {
+	if req.To != "" {
+		return admin.RequireAdmin(ctx, "undelete under another name")
+	}
+
+	checked := make(map[mbox.UserID]bool)
+	for _, f := range plan.Folders {
+		owner, _ := s.admin.Namespace().Owner(f.Name)
+		if checked[owner] {
+			continue
+		}
+		if err := admin.MayChange(ctx, owner); err != nil {
+			return err
+		}
+		checked[owner] = true
+	}
+	return nil
+}
+
+// rename continues after a folder that Cyrus refuses, so that one odd folder does not keep back a user's mail. It returns
+// the folders that may be back, also with an error.
+func (s *Service) rename(ctx context.Context, folders []Folder) (back []Folder, _ error) {
+	clients := make(map[mbox.Server]*cyrusadmin.Client)
+	var refused []error
+	for i, f := range folders {
+		c := clients[f.Server]
+		if c == nil {
+			var err error
+			if c, err = s.admin.Dial(ctx, f.Server); err != nil {
+				return back, fmt.Errorf("logging in to %s: %w", f.Server, err)
+			}
+			defer c.Close()
+			clients[f.Server] = c
+		}
+
+		err := restore(ctx, s.host.State(), c, f)
+		_, isRefusal := errors.AsType[*imapclient.StatusError](err)
+		if !isRefusal {
+			back = append(back, f)
+		}
+		switch {
+		case (f.Name.IsInbox() || len(refused) == len(folders)-1) && blockedByConversations(c, err):
+			return back, outcome.Refuse("%s refuses to restore %s (%v), and keeps the copy. In the storage layout of Cyrus 3.4 or earlier, "+
+				"this needs conversations: off; see docs/guides/mailboxes.md#if-an-undelete-needs-conversations-off", f.Server, f.Name, err)
+		case isRefusal && !f.Name.IsInbox():
+			refused = append(refused, fmt.Errorf("%s: %w", f.Name, err))
+		case err != nil:
+			return back, fmt.Errorf("renaming %s on %s, after %d of %d folders: %w; repeat the command to continue",
+				f.Copy, f.Server, i, len(folders), err)
+		}
+	}
+	if len(refused) > 0 {
+		return back, outcome.Refuse("Cyrus refused %d of %d folders, whose copies are still kept; its log says why. The first: %v",
+			len(refused), len(folders), refused[0])
+	}
+	return back, nil
+}
+
+// replicate waits for synchronous replicas. One that was built after the deletion has no copy of the folders.
+func (s *Service) replicate(ctx context.Context, folders []Folder) error {
+	byServer := make(map[mbox.Server][]mbox.Name)
+	for _, f := range folders {
+		byServer[f.Server] = append(byServer[f.Server], f.Name)
+	}
+
+	var failures []error
+	for server, names := range byServer {
+		if err := s.pairs.Replicate(ctx, server, names); err != nil {
+			failures = append(failures, fmt.Errorf("the folders are back on %s, but its replica may lack them: %w", server, err))
+		}
+	}
+	return errors.Join(failures...)
+}
+
+// blockedByConversations recognizes the refusal of Cyrus's mailbox_rename_copy (mailbox.c), which no retry changes.
+func blockedByConversations(c *cyrusadmin.Client, err error) bool {
+	refusal, ok := errors.AsType[*imapclient.StatusError](err)
+	return ok && c.HasConversations() && strings.Contains(refusal.Text, "Invalid mailbox name")
+}
+
+// Routes is the service's part of the admin API.
+func Routes(s *Service) []admin.Route {
+	return []admin.Route{admin.JSON(admin.Route{Method: "POST", Path: Path, Access: admin.AccessHelpDesk, Timeout: time.Hour, Event: "undeleted",
+		Summary: "Plan or apply the return of a deleted folder or user that Cyrus has kept. On a coordinator."},
+		func(ctx context.Context, _ *http.Request, req Request) (Report, error) { return s.undelete(ctx, req) })}
+}

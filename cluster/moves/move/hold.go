@@ -1,0 +1,66 @@
+package move
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"murder/cluster/backends"
+	"murder/cluster/peer/identity"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/locate"
+	"murder/internal/mbox"
+)
+
+const (
+	callConfirm = "hold-confirm"
+	// confirmLimit bounds the time for which an unresponsive frontend keeps a user waiting. It exceeds the grace of locate.Evict.
+	confirmLimit = 5 * time.Second
+)
+
+// registerHolds adds the service that confirms holds. A hold is a step of the move in the replicated state; package locate
+// says what it means for clients. occupants lists this node's sessions.
+func registerHolds(h *service.Host, occupants locate.Occupants) {
+	confirm := func(ctx context.Context, _ identity.Member, index uint64) (service.None, error) {
+		ctx, cancel := context.WithTimeout(ctx, confirmLimit)
+		defer cancel()
+		if err := h.AwaitIndex(ctx, index, confirmLimit); err != nil {
+			return nil, err
+		}
+		v := h.State()
+		return nil, locate.Evict(ctx, occupants(func(name mbox.Name) bool { return locate.Held(v, name) }))
+	}
+	h.Register(service.Service{Name: "hold", Calls: []service.Call{service.Handle(callConfirm, service.Coordinators, confirm)}})
+}
+
+// confirmHold returns nil when every frontend knows of the hold on root and has ended its sessions there. The hold must be in
+// this coordinator's state. A frontend that is drained or has exited need not respond.
+func confirmHold(ctx context.Context, h *service.Host, root mbox.Name, source mbox.Server) error {
+	ctx, cancel := context.WithTimeout(ctx, confirmLimit)
+	defer cancel()
+	v := h.State()
+	if !locate.Held(v, root) {
+		return fmt.Errorf("%s is not held at %s", root, source)
+	}
+	var mu sync.Mutex
+	var failures []error
+	var wg sync.WaitGroup
+	for node := range v.Nodes {
+		if !backends.ServesClients(node) {
+			continue
+		}
+		wg.Go(func() {
+			err := h.Call(ctx, node.ID, node.Address, callConfirm, v.Index(), nil)
+			if err != nil && node.State != fsm.NodeDraining && !backends.Exited(h.Network, node) {
+				mu.Lock()
+				defer mu.Unlock()
+				failures = append(failures, fmt.Errorf("%s did not confirm the hold (%w); repair or stop it, or run murderctl node remove %[1]s", node.ID, err))
+			}
+		})
+	}
+	wg.Wait()
+	return errors.Join(failures...)
+}

@@ -1,0 +1,71 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"murder/cluster/backends"
+	"murder/cluster/pairs/relay"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+// stalledBy names the coordinators for which a server's connections to MUPDATE may wait, or returns "". Cyrus tries each address
+// for client_timeout, and stays with a hung one (backend.c, backend_connect). An agent avoids both, and a refusal costs no time.
+func (s *Service) stalledBy(ctx context.Context, server mbox.Server) string {
+	ctx, cancel := context.WithTimeout(ctx, 2*service.CallTimeout)
+	defer cancel()
+	var names []string
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for n := range s.host.State().Nodes {
+		if n.Role != fsm.RoleCoordinator {
+			continue
+		}
+		wg.Go(func() {
+			err := s.host.Call(ctx, n.ID, n.Address, callStatus, nil, nil)
+			if err != nil && !backends.Exited(s.host.Network, n) {
+				mu.Lock()
+				defer mu.Unlock()
+				names = append(names, n.ID)
+			}
+		})
+	}
+
+	viaAgent := func(o relay.Observation) bool { return o.Agent != "" }
+	if viaAgent(relay.Observe(ctx, s.host, server, viaAgent)) {
+		return ""
+	}
+	wg.Wait()
+	slices.Sort(names)
+	return strings.Join(names, ", ")
+}
+
+// stallAdvice explains a result of stalledBy. each is what makes the server connect to MUPDATE.
+func stallAdvice(coordinators string, server mbox.Server, each string) string {
+	return fmt.Sprintf("coordinator %s does not respond. Without an agent, %s can wait for it for each %s. "+
+		"Start that coordinator, or remove its address from the name in mupdate_server", coordinators, server, each)
+}
+
+// stalledReturn returns why a return would disturb the users of the successor, or "". Cyrus waits with mailboxes.db locked.
+func (s *Service) stalledReturn(ctx context.Context, successor mbox.Server) string {
+	if coordinators := s.stalledBy(ctx, successor); coordinators != "" {
+		return stallAdvice(coordinators, successor, "user, which blocks all its logins and deliveries")
+	}
+	return ""
+}
+
+// stallWarning is the line of a failover's plan for a result of stalledBy and one of journalObstacle.
+func stallWarning(coordinators string, replica mbox.Server, noJournal string) string {
+	switch {
+	case coordinators == "":
+		return ""
+	case noJournal != "":
+		return "\nWARNING: " + stallAdvice(coordinators, replica, "user that switches, because "+noJournal) + "."
+	}
+	return "\nNote: " + stallAdvice(coordinators, replica, "ACL that the failover corrects, and each later folder change") + "."
+}

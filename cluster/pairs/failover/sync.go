@@ -1,0 +1,241 @@
+package failover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"murder/cluster/admin"
+	"murder/cluster/backends"
+	"murder/cluster/pairs/relay"
+	"murder/cluster/pairs/replication"
+	"murder/cluster/pairs/syncrep"
+	"murder/cluster/peer/outcome"
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
+)
+
+var syncModes = map[string]fsm.SyncMode{"off": fsm.SyncOff, "prefer": fsm.SyncPrefer, "require": fsm.SyncRequire}
+
+// setSync changes the mode of the pair that a server belongs to. A stricter mode is tested first, so that it stops no mail.
+func (s *Service) setSync(ctx context.Context, req Request) (Report, error) {
+	mode, valid := syncModes[strings.ToLower(req.Sync)]
+	if !valid {
+		return Report{}, outcome.Refuse("%q is not a mode of replication: use off, prefer or require", req.Sync)
+	}
+	v, name, err := s.admin.Find(ctx, backends.Operation{Name: "synchronous replicas", Version: fsm.Version6}, req.Backend)
+	if err != nil {
+		return Report{}, err
+	}
+
+	backend := syncOwner(v, name)
+	if stricter(mode, v.SyncMode(backend)) {
+		if err := s.trySync(ctx, v, backend, mode); err != nil {
+			return Report{}, err
+		}
+	}
+
+	plan := describeMode(backend, mode) + unprotectedWarning(s.leaderStatus(ctx, backend), mode)
+	servers := []mbox.Server{backend}
+	if replica := v.Pair(backend).Replica(); replica != "" { // it may take over meanwhile
+		servers = append(servers, replica)
+	}
+	for _, server := range servers {
+		if err := s.update(ctx, server, func(b *fsm.Backend) { b.Sync = mode }); err != nil {
+			return Report{}, err
+		}
+	}
+	s.host.Log.Warn("synchronous replication set", "backend", backend, "mode", req.Sync, "by", req.By)
+	return Report{Status: statusOf(s.host.State(), backend, nil), Applied: true, Plan: plan}, nil
+}
+
+// syncOwner returns the server whose record has the mode for a server's users.
+func syncOwner(v *fsm.View, server mbox.Server) mbox.Server { return v.Active(v.Serving(server)) }
+
+func stricter(mode, than fsm.SyncMode) bool {
+	return mode != than && (than == fsm.SyncOff || mode == fsm.SyncRequire)
+}
+
+func (s *Service) trySync(ctx context.Context, v *fsm.View, backend mbox.Server, mode fsm.SyncMode) error {
+	replica, paired := relay.Target(v, backend)
+	if !paired {
+		return outcome.Refuse("%s is not an active backend with a replica: see murderctl backend replica list", backend)
+	}
+
+	for _, server := range []mbox.Server{backend, replica} { // the mode follows the users to the replica
+		switch err := s.checkRelease(ctx, server); {
+		case errors.Is(err, cyrusadmin.ErrNoBarriers):
+			return outcome.Refuse("nothing was changed: %v. Upgrade Cyrus there first", err)
+		case err != nil:
+			return outcome.Refuse("nothing was changed: %s cannot be read: %v; run murderctl backend check %s", server, err, admin.ShellWord(server))
+		}
+	}
+
+	err := s.cfg.Sync.Try(ctx, backend)
+	if err == nil && mode == fsm.SyncRequire {
+		err = s.cfg.Relay.CheckNoCache(ctx, backend)
+	}
+	if err != nil {
+		return outcome.Refuse("nothing was changed: %v", err)
+	}
+	return nil
+}
+
+func (s *Service) checkRelease(ctx context.Context, server mbox.Server) error {
+	c, err := s.admin.Dial(ctx, server)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	return c.CheckBarrierRelease(ctx)
+}
+
+// checkSyncReplica refuses a replica that is too old for its backend's mode. One that is down gets only a warning, because a
+// server with copies must be declared before it starts.
+func (s *Service) checkSyncReplica(ctx context.Context, v *fsm.View, backend, replica mbox.Server) (warning string, _ error) {
+	if v.SyncMode(backend) == fsm.SyncOff {
+		return "", nil
+	}
+
+	switch err := s.checkRelease(ctx, replica); {
+	case errors.Is(err, cyrusadmin.ErrNoBarriers):
+		return "", outcome.Refuse("nothing was changed: %v. Upgrade Cyrus there, or choose another server", err)
+	case errors.Is(err, cyrusadmin.ErrTooOld):
+		return "", outcome.Refuse("nothing was changed: %s: %v", replica, err)
+	case err != nil:
+		return fmt.Sprintf("WARNING: %v, and the version of %s cannot be read: %v. Repeat this command when it runs.\n", cyrusadmin.ErrNoBarriers, replica, err), nil
+	}
+	return "", nil
+}
+
+// releaseWarning blocks no failover: on an old replica, users can at least read their mail.
+func releaseWarning(mode fsm.SyncMode, ready readiness) string {
+	if mode == fsm.SyncOff || ready.noBarriers == nil {
+		return ""
+	}
+
+	effect := "its mail is not protected"
+	if mode == fsm.SyncRequire {
+		effect = "require defers all its mail"
+	}
+	return fmt.Sprintf("\nWARNING: %v. Until you upgrade it, %s, even with a new replica.", ready.noBarriers, effect)
+}
+
+func describeMode(backend mbox.Server, mode fsm.SyncMode) string {
+	switch mode {
+	case fsm.SyncRequire:
+		return fmt.Sprintf("Mail for %s is acknowledged once its replica has it.\nWithout a working replica, mail is deferred, also after a failover.", backend)
+	case fsm.SyncPrefer:
+		return fmt.Sprintf("Mail for %s is acknowledged once its replica has it.\nWithout a working replica, mail is still accepted, and doctor reports a problem.", backend)
+	default:
+		return fmt.Sprintf("Mail for %s is acknowledged before its replica has it. A lost disk can lose the latest messages.", backend)
+	}
+}
+
+// unprotectedWarning says why a mode that is being set does not protect the backend yet, or is empty.
+func unprotectedWarning(before Status, mode fsm.SyncMode) string {
+	reason := cmp.Or(before.RedundancyReason, before.UnprotectedReason)
+	switch {
+	case mode == fsm.SyncOff || reason == "":
+		return ""
+	case mode == fsm.SyncRequire && before.Deferring:
+		return fmt.Sprintf("\nWARNING: %s defers all mail now: %s. To accept mail without a second copy: %s",
+			before.Backend, reason, syncrep.RelaxCommand(mbox.Server(before.Backend)))
+	}
+	return fmt.Sprintf("\nWARNING: %s is not protected now: %s. A lost disk can lose acknowledged mail; see murderctl doctor.", before.Backend, reason)
+}
+
+// deferralWarning is the part of a plan that leaves a server of backend's pair without a replica.
+func deferralWarning(v *fsm.View, backend, survivor mbox.Server) string {
+	if v.SyncMode(syncOwner(v, backend)) != fsm.SyncRequire {
+		return ""
+	}
+	return fmt.Sprintf("\nWARNING: synchronous replication is required, so %s defers all mail while it has no working replica. To accept mail meanwhile: %s",
+		survivor, syncrep.RelaxCommand(survivor))
+}
+
+// judgeProtection adds whether acknowledged mail is on both servers. It follows judge, and barrier is from syncrep.Service.Check.
+func (s *Status) judgeProtection(barrier error) {
+	const comparing = "its mailboxes are still being compared with the replica's"
+	s.syncFails = barrier != nil && !errors.Is(barrier, syncrep.ErrUntested)
+	switch {
+	case s.Redundancy == replication.RedundancyLost:
+		s.UnprotectedReason = s.RedundancyReason
+	case s.syncFails, barrier != nil && s.Protection == nil:
+		s.UnprotectedReason = barrier.Error()
+	case s.Protection == nil && (s.Redundancy != replication.RedundancyOK || !s.Lag.Complete): // before cluster version 7
+		s.UnprotectedReason = comparing
+	case s.Protection != nil && s.Protection.Delay != "":
+		s.UnprotectedReason = s.Protection.Delay
+	case s.Protection != nil && s.Protection.Status == "out":
+		s.UnprotectedReason = s.Protection.Cause
+	case s.Protection != nil && s.Protection.Status != "in":
+		s.UnprotectedReason = comparing
+	case s.Lag != nil && s.Lag.BackendError != "":
+		s.UnprotectedReason = "it does not respond"
+	case s.Lag != nil && s.Lag.Unchecked != "":
+		s.UnprotectedReason = s.Lag.Unchecked
+	default:
+		s.Protected = true
+	}
+	s.Deferring = s.syncFails && s.Sync == fsm.SyncRequire
+}
+
+// DescribeSync is the mode and the protection for people, or "" if replication is not synchronous. After a failure it is the
+// verdict on the acknowledged mail.
+func (s Status) DescribeSync() string {
+	switch verdict := s.Acknowledged; {
+	case verdict != nil && verdict.Safe && s.Missing > 0: // a finding names the mailboxes that users cannot reach
+		return ""
+	case verdict != nil && verdict.Dismissed:
+		return "the report of lost mail was dismissed"
+	case verdict != nil:
+		return verdict.Summary()
+	case s.Sync == fsm.SyncOff:
+		return ""
+	case s.Protected:
+		return fmt.Sprintf("protected (%s)", s.Sync)
+	case s.Deferring:
+		return fmt.Sprintf("deferring mail (%s)", s.Sync)
+	}
+	return fmt.Sprintf("not protected (%s)", s.Sync)
+}
+
+// syncFindings omits what other findings say: that a backend is down, or that its mail has no second copy.
+func (s Status) syncFindings(v *fsm.View) []admin.Finding {
+	down := s.Lag != nil && s.Lag.BackendError != ""
+	delayed := s.Protection != nil && s.Protection.Delay != "" && s.Sync != fsm.SyncOff
+	if !s.syncFails && delayed && !down && !s.LacksReplica() {
+		return []admin.Finding{{Level: admin.LevelProblem, Kind: "sync", Subject: s.Backend, Since: s.Protection.Since,
+			Detail: fmt.Sprintf("%s is not protected: %s", s.Backend, s.Protection.Delay),
+			Impact: fmt.Sprintf("A lost disk on %s can lose acknowledged mail, and it does not fail over automatically.", s.Backend),
+			Diagnosis: admin.Diagnose("unprotected", s.Backend+" is not protected",
+				admin.Do("remove that cause, and the pair recovers by itself").
+					See("docs/guides/replicas.md#if-the-replica-is-running"))}}
+	}
+	if !s.syncFails || down && !s.LacksReplica() || s.LacksReplica() && !s.Deferring {
+		return nil
+	}
+
+	f := syncrep.Finding(mbox.Server(s.Backend), s.Sync, s.UnprotectedReason)
+	if s.Lag != nil && (s.Lag.ReplicaError != "" || s.Lag.RelayError != "") {
+		f.PartOf = s.Replica
+	}
+	if s.Replica == "" && !s.Deferring {
+		steps := admin.NewReplicaSteps("NAME", s.Backend)
+		for b := range v.RegisteredBackends { // an empty successor has no finding about its redundancy
+			if string(v.Pair(b.Name).Replacement()) == s.Backend {
+				rejoin := admin.Run(admin.Suggest("backend return", b.Name, "--rejoin"))
+				steps = slices.Insert(admin.When(admin.IfLost, stepsIfLost(v, b.Name)), 0, rejoin)
+				break
+			}
+		}
+		waive := admin.Run(admin.Suggest("backend replica sync", s.Backend) + " off").When(admin.IfNeedsNoReplica)
+		f.Advise(append(steps, waive)...)
+	}
+	return []admin.Finding{f}
+}

@@ -1,0 +1,303 @@
+package failover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"murder/cluster/backends"
+	"murder/cluster/consensus/lineage"
+	"murder/cluster/pairs/replication"
+	"murder/cluster/service/jobs"
+	"murder/fsm"
+	"murder/internal/cyrusadmin"
+	"murder/internal/cyrussync"
+	"murder/internal/mbox"
+)
+
+const (
+	// takeoverWorkers is how many users are prepared at a time. Each folder is a synchronous write on the replica.
+	takeoverWorkers = 8
+	// A log entry is closed at the next user after switchBytes of names, and within a user after four times that.
+	switchBytes = 32 << 10
+	// switchFolders is after how many prepared folders their users are switched, unless one of them is waiting.
+	switchFolders = 100
+
+	writeProbe mbox.Name = cyrussync.ProbePrefix + "write"
+)
+
+// sorted are a backend's records by what its replica has.
+type sorted struct {
+	present, lacking []mbox.Entry
+	// dropped are records that would only do harm: those of probes, and of lacking mailboxes that are deleted or created on first use.
+	dropped []mbox.Entry
+}
+
+func sortRecords(v *fsm.View, server mbox.Server, has map[mbox.Name]bool) (s sorted) {
+	for _, e := range recordsAt(v, server) {
+		top, automatic := cyrussync.IsAutomatic(e.Name)
+		switch {
+		case cyrussync.IsProbe(e.Name):
+			s.dropped = append(s.dropped, e)
+		case has[e.Name]:
+			s.present = append(s.present, e)
+		// While the map has a user's #sieve elsewhere, the replica cannot create one, and refuses the ManageSieve login.
+		case v.InDeletedTree(e.Name), automatic && !has[top] && has[fsm.MoveRoot(e.Name)]:
+			s.dropped = append(s.dropped, e)
+		default:
+			s.lacking = append(s.lacking, e)
+		}
+	}
+	return s
+}
+
+func failoverOf(v *fsm.View, backend mbox.Server) cyrussync.Failover {
+	return cyrussync.Failover{Backend: backend, At: recordOf(v, backend).FencedAt}
+}
+
+// checkWritable passes a replica that does not respond, because the job waits for it later.
+func (s *Service) checkWritable(ctx context.Context, replica mbox.Server) error {
+	c, err := s.admin.Dial(ctx, replica)
+	if err != nil {
+		return nil
+	}
+	defer c.Close()
+
+	if err := backends.CheckWritable(ctx, c, writeProbe); err != nil {
+		return fmt.Errorf("the replica %s: %w", replica, err)
+	}
+	return nil
+}
+
+// compare lists the replica and compares it with the map.
+func (s *Service) compare(ctx context.Context, backend, replica mbox.Server) (alignment, error) {
+	listed, err := s.list(ctx, replica)
+	if err != nil {
+		return alignment{}, err
+	}
+	return s.planAlignment(ctx, s.host.State(), backend, replica, listed)
+}
+
+// prepare brings the replica's names up to date. No user may be there yet. It returns those names if it has changed none, and
+// otherwise nil.
+func (s *Service) prepare(ctx context.Context, p params) (has map[mbox.Name]bool, _ error) {
+	a, err := s.compare(ctx, p.Backend, p.Replica)
+	if err != nil {
+		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+	}
+	if len(a.aside)+len(a.renames) == 0 {
+		return a.has, nil
+	}
+
+	c, err := s.admin.Dial(ctx, p.Replica)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return nil, s.align(ctx, c, a)
+}
+
+// switchRecords gives the replica the mailboxes that it has, and returns how many it has got and how many it lacks. It lists
+// them if has is nil.
+func (s *Service) switchRecords(ctx context.Context, t *jobs.Task, p params, has map[mbox.Name]bool) (switched, missing int, err error) {
+	if has == nil {
+		listed, err := s.list(ctx, p.Replica)
+		if err != nil {
+			return 0, 0, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+		}
+		has, _ = nameSets(listed.internalNames(s.host.State()))
+	}
+	if err := t.Continue(); err != nil {
+		return 0, 0, err
+	}
+
+	v := s.host.State()
+	records := sortRecords(v, p.Backend, has)
+	if err := s.write(ctx, mbox.Remove, records.dropped); err != nil {
+		return 0, 0, err
+	}
+	unusable, err := s.takeOver(ctx, v, p, records.present)
+	if err != nil {
+		return 0, 0, err
+	}
+
+	// A deleted folder is never missing. Its inbox may be on another backend by now, and no return could then copy it.
+	lacking, deleted := records.lacking, []mbox.Entry(nil)
+	for _, e := range unusable {
+		if v.InDeletedTree(e.Name) {
+			deleted = append(deleted, e)
+		} else {
+			lacking = append(lacking, e)
+		}
+	}
+	if err := s.write(ctx, mbox.Remove, deleted); err != nil {
+		return 0, 0, err
+	}
+	// The mark raises the alert for missing mailboxes, and lets murderctl backend forget remove them.
+	if err := s.write(ctx, mbox.MarkMissing, lacking); err != nil {
+		return 0, 0, err
+	}
+	if err := s.promote(ctx, p.Replica); err != nil {
+		return 0, 0, err
+	}
+	return len(records.present) - len(unusable), len(lacking), s.inheritLeftovers(ctx, p.Backend, p.Replica, has)
+}
+
+// takeOver prepares each user's folders on the replica, and then points their records there. It returns those that Cyrus refuses.
+func (s *Service) takeOver(ctx context.Context, v *fsm.View, p params, records []mbox.Entry) (unusable []mbox.Entry, err error) {
+	queue := newUserQueue(records)
+	s.queues.Store(p.Backend, queue)
+	defer s.queues.CompareAndDelete(p.Backend, queue)
+
+	attempt, err := s.beginTakeover(ctx, v, p)
+	if err != nil {
+		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+	}
+	point, err := replication.Verified(ctx, v, &s.admin, p.Backend, p.Replica)
+	if err != nil {
+		return nil, fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+	}
+
+	if point.RolledBack && v.ClusterVersion() >= fsm.Version8 {
+		attempt.Floor = storedFloor(v)
+	}
+
+	h := lineage.Read(v, point.Index)
+	var mu sync.Mutex
+	job := ctx
+	group, ctx := errgroup.WithContext(ctx)
+	for range min(takeoverWorkers, len(queue.users)) {
+		group.Go(func() error {
+			c, err := s.admin.Dial(ctx, p.Replica)
+			if err != nil {
+				return fmt.Errorf("waiting for the replica %s: %w", p.Replica, err)
+			}
+			defer c.Close()
+			var ready []mbox.Entry
+			for user := queue.next(); user != nil; user = queue.next() {
+				good, bad, err := s.takeOverUser(ctx, v, h, c, attempt, user)
+				if err != nil {
+					return fmt.Errorf("preparing %s on %s: %w", user[0].Name, p.Replica, err)
+				}
+				mu.Lock()
+				unusable = append(unusable, bad...)
+				mu.Unlock()
+				if ready = append(ready, good...); len(ready) >= switchFolders || queue.awaited(ready) {
+					if err := s.repoint(ctx, p.Backend, p.Replica, ready); err != nil {
+						return err
+					}
+					ready = nil
+				}
+			}
+			return s.repoint(ctx, p.Backend, p.Replica, ready)
+		})
+	}
+	err = group.Wait()
+	if attempt.Floor != nil { // also after a failure, because some users may have switched
+		err = cmp.Or(err, s.storeFloor(job, attempt.Floor))
+	}
+	return unusable, err
+}
+
+func (s *Service) beginTakeover(ctx context.Context, v *fsm.View, p params) (t cyrussync.Takeover, err error) {
+	c, err := s.admin.Dial(ctx, p.Replica)
+	if err != nil {
+		return t, err
+	}
+	defer c.Close()
+
+	t.Failover, t.ToJournal = failoverOf(v, p.Backend), journalObstacle(v, c.HasServerNotes()) == ""
+	t.Earlier, err = t.ReadJournal(ctx, c)
+	return t, err
+}
+
+func (s *Service) takeOverUser(ctx context.Context, v *fsm.View, h lineage.History, c *cyrusadmin.Client, attempt cyrussync.Takeover, records []mbox.Entry) (good, bad []mbox.Entry, err error) {
+	root := fsm.MoveRoot(records[0].Name)
+	verified, err := hasRecordedInbox(ctx, v, c, root)
+	if err != nil && !cyrussync.IsRefusal(err) {
+		return nil, nil, err
+	}
+	if !verified {
+		s.host.Log.Warn("a user cannot switch to the replica, whose inbox cannot be opened or may be an earlier owner's",
+			"replica", c.Conn().Server, "mailbox", root)
+		return nil, records, nil
+	}
+
+	var failed map[mbox.Name]error
+	acls, err := currentACLs(ctx, v, c, h, records)
+	if err == nil {
+		failed, err = attempt.Prepare(ctx, c, root, acls)
+	}
+	if cyrussync.IsRefusal(err) {
+		s.host.Log.Warn("a user cannot switch to the replica", "replica", c.Conn().Server, "mailbox", root, "err", err)
+		return nil, records, nil
+	} else if err != nil {
+		return nil, nil, err
+	}
+	for _, e := range records {
+		if why := failed[e.Name]; why != nil {
+			s.host.Log.Warn("a mailbox cannot switch to the replica", "replica", c.Conn().Server, "mailbox", e.Name, "err", why)
+			bad = append(bad, e)
+		} else {
+			good = append(good, e)
+		}
+	}
+	return good, bad, s.releaseUnread(ctx, good)
+}
+
+// currentACLs returns the ACLs that a server's copies of some records must get.
+func currentACLs(ctx context.Context, v *fsm.View, c *cyrusadmin.Client, h lineage.History, records []mbox.Entry) (map[mbox.Name]mbox.ACL, error) {
+	acls := make(map[mbox.Name]mbox.ACL, len(records))
+	for _, e := range records {
+		if acls[e.Name] = e.ACL; e.Transfer {
+			hold, _ := v.Hold(e.Name)
+			acls[e.Name] = hold.ACL
+		}
+	}
+	return acls, limitACLs(ctx, v, c, h, acls)
+}
+
+// limitACLs reduces some ACLs to what the replica grants too: those that may come from a backup, so that no revoked right returns,
+// and those of names that were reused before h.Since, or beyond the history. If that change was lost with the sync log, the replica
+// still has the earlier mailbox.
+func limitACLs(ctx context.Context, v *fsm.View, replica *cyrusadmin.Client, h lineage.History, acls map[mbox.Name]mbox.ACL) error {
+	var doubtful []mbox.Name
+	for name := range acls {
+		if h.ACLInDoubt(v, name).Possibly() {
+			doubtful = append(doubtful, name)
+		}
+	}
+	if len(doubtful) == 0 {
+		return nil
+	}
+	folders, err := replica.States(ctx, doubtful)
+	for _, f := range folders {
+		if l := h.Current[f.Name]; l != nil && l.EarlierName != "" && fsm.MoveRoot(l.EarlierName) != fsm.MoveRoot(f.Name) {
+			acls[f.Name] = cyrussync.CommonACL(f, acls[f.Name]) // the replica's ACL may have the owner's former name
+		} else {
+			acls[f.Name] = cmp.Or(acls[f.Name].Common(f.ACL), cyrussync.NoRights)
+		}
+	}
+	return err
+}
+
+// repoint changes the location of records, which are grouped by user. A user's folders change together.
+func (s *Service) repoint(ctx context.Context, from, to mbox.Server, records []mbox.Entry) error {
+	for len(records) > 0 {
+		c, size := fsm.FailOver{From: from, To: to}, 0
+		for i, e := range records {
+			if size > 4*switchBytes || size > switchBytes && fsm.MoveRoot(e.Name) != fsm.MoveRoot(records[i-1].Name) {
+				break
+			}
+			c.Names, size = append(c.Names, e.Name), size+len(e.Name)
+		}
+		if err := s.host.Propose(ctx, c); err != nil {
+			return err
+		}
+		records = records[len(c.Names):]
+	}
+	return nil
+}

@@ -1,0 +1,43 @@
+package replication
+
+import (
+	"context"
+
+	"murder/cluster/consensus/lineage"
+	"murder/internal/mbox"
+)
+
+// beforeLostReuse keeps a point's log index where it was while the replica has an earlier owner's mailbox under a name that has
+// been reused since. Markers also pass changes that were lost with the sync log, and a failover doubts only names that have
+// changed after the index.
+func (w *watcher) beforeLostReuse(ctx context.Context, p Point) Point {
+	w.mu.Lock()
+	since, stuck := w.point.Index, w.point.Diverged
+	w.mu.Unlock()
+	if since == 0 { // only a full comparison sets the first point
+		return p
+	}
+	if stuck { // the comparison may clear that before the caller stores the point
+		p.Index = since
+	} else if names := lineage.ReusedRoots(w.host.State(), w.backend, since); len(names) > 0 && !w.hasNoNamesakes(ctx, names) {
+		p.Index = since
+	}
+	return p
+}
+
+// hasNoNamesakes reports whether the replica is known to have no other mailbox than the backend under any of the names.
+func (w *watcher) hasNoNamesakes(ctx context.Context, names []mbox.Name) bool {
+	c := newComparer(w)
+	defer c.close()
+	atBackend, err := c.positions(ctx, w.backend, names)
+	if err != nil {
+		return false
+	}
+	atReplica, err := c.positions(ctx, w.replica, names)
+	for name, copied := range atReplica {
+		if copied.identity != atBackend[name].identity {
+			return false
+		}
+	}
+	return err == nil
+}

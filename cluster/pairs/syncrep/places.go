@@ -1,0 +1,116 @@
+package syncrep
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/consensus/commit"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+const (
+	// raftLimit outlasts an election.
+	raftLimit    = 3 * time.Second
+	witnessLimit = 2 * time.Second
+)
+
+// recording reports whether the cluster keeps records. Until then, unfinalized.go applies.
+func recording(v *fsm.View) bool { return v.ClusterVersion() >= fsm.Version7 }
+
+func (s *Service) pair(backend mbox.Server) pair {
+	return pair{backend: backend, self: s.host.ID, raft: s.inRaft, witness: s.atWitness, now: s.host.Now}
+}
+
+// Doubt records that a backend's replica may lack mail. It does nothing if the pair is out, sealed or not synchronous.
+func (s *Service) Doubt(ctx context.Context, backend mbox.Server, cause string) error {
+	_, err := s.pair(backend).doubt(ctx, s.inRaft, cause)
+	return err
+}
+
+// Replicate waits until a synchronous backend's replica has some mailboxes, or else records a doubt. It is for mail that a
+// backend has gained without a frontend.
+func (s *Service) Replicate(ctx context.Context, backend mbox.Server, names []mbox.Name) error {
+	if !recording(s.host.State()) || s.mode(backend) == fsm.SyncOff {
+		return nil
+	}
+
+	var stored []mbox.Stored
+	for _, name := range names {
+		stored = append(stored, mbox.Stored{Mailbox: name})
+	}
+	if err := s.cfg.Barrier(ctx, backend, stored); err != nil {
+		return s.Doubt(ctx, backend, fmt.Sprintf("%s has not reached its replica: %v", names[0], err))
+	}
+	return nil
+}
+
+// inRaft is the place that needs a quorum. It reads first, so that only a real change is a write.
+func (s *Service) inRaft(ctx context.Context, c fsm.ChangeProtection) (fsm.Protection, error) {
+	ctx, cancel := context.WithTimeout(ctx, raftLimit)
+	defer cancel()
+	if _, err := s.host.Barrier(ctx); err != nil {
+		return fsm.Protection{}, err
+	}
+	v := s.host.State()
+	before := recordOf(v, c.Backend)
+	if before.After(c, v.Index()) == before {
+		return before, nil
+	}
+
+	err := s.host.Propose(ctx, c)
+	if refused, ok := errors.AsType[*commit.RefusedError](err); ok && refused.Refusal == fsm.RefusedChanged {
+		_, err = s.host.Barrier(ctx)
+	} else if err == nil {
+		s.announce(before, before.After(c, v.Index()))
+	}
+	return recordOf(s.host.State(), c.Backend), err
+}
+
+// recordOf counts a server that has become a replica as sealed. It has no record any more.
+func recordOf(v *fsm.View, server mbox.Server) fsm.Protection {
+	record, known := v.Protection(server)
+	if !known && errors.Is(roleObstacle(v, server), errReplaced) {
+		record.Seal = 1
+	}
+	return record
+}
+
+// announce makes a change of the status an event.
+func (s *Service) announce(before, after fsm.Protection) {
+	e := admin.SiteEvent{Kind: admin.EventBackend, Subject: string(after.Backend)}
+	switch {
+	case before.Status == after.Status && before.Since == after.Since: // the machine's own changes get their time at the next step
+		return
+	case after.Status == fsm.ProtectionIn:
+		e.Text = fmt.Sprintf("is protected: %s has all acknowledged mail", after.Replica)
+	case after.Status == fsm.ProtectionJoining:
+		e.Text = fmt.Sprintf("is being compared with %s, because %s", after.Replica, after.Cause)
+	default:
+		e.Text, e.Bad = "is not protected: "+after.Cause, true
+	}
+	s.host.Audit(e)
+}
+
+func (s *Service) atWitness(node string) place {
+	return func(ctx context.Context, c fsm.ChangeProtection) (record fsm.Protection, err error) {
+		ctx, cancel := context.WithTimeout(ctx, witnessLimit)
+		defer cancel()
+		agent, member := s.host.State().Node(node)
+		if !member {
+			return record, fmt.Errorf("its replica's agent %s has been removed", node)
+		}
+
+		if err := s.host.Call(ctx, agent.ID, agent.Address, callWitness, c, &record); err != nil {
+			return record, fmt.Errorf("its replica's agent %s does not respond: %w", node, err)
+		}
+		record.Cause = admin.Printable(record.Cause[:min(len(record.Cause), maxQuoted)])
+		return record, nil
+	}
+}
+
+// maxQuoted limits a learner's text in a status.
+const maxQuoted = 400

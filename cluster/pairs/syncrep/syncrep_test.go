@@ -1,0 +1,183 @@
+package syncrep
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"murder/cluster/admin"
+	"murder/cluster/consensus/commit"
+	"murder/cluster/service"
+	"murder/fsm"
+	"murder/internal/mbox"
+)
+
+const barrierLimit = 10 * time.Second
+
+// site has the backend "a", and its replica "b".
+type site struct {
+	Service
+	t             *testing.T
+	machine       *fsm.Machine
+	stalled, dead atomic.Bool
+	leaderless    atomic.Bool
+	applying      sync.Mutex // for the machine
+	events        []string
+}
+
+func newSite(t *testing.T, version uint32, mode fsm.SyncMode) *site {
+	t.Helper()
+	s := &site{t: t, machine: fsm.New()}
+	s.apply(fsm.SetClusterVersion{Version: version})
+	s.put(fsm.Backend{Name: "b", ReplicaOf: "a"})
+	s.put(fsm.Backend{Name: "a", Sync: mode})
+
+	h := &service.Host{ID: "f1", Log: slog.New(slog.DiscardHandler), State: s.view, Now: time.Now, Barrier: s.read, Propose: s.propose,
+		Changed: func() <-chan struct{} { return nil },
+		Auditor: func(e admin.SiteEvent) { s.events = append(s.events, e.Text) },
+		Go:      func(task func(context.Context)) { go task(t.Context()) }}
+	s.Register(h, Config{Barrier: s.barrier, Responds: func(context.Context, mbox.Server) bool { return !s.dead.Load() },
+		DataDir: t.TempDir()})
+	return s
+}
+
+func (s *site) view() *fsm.View {
+	s.applying.Lock()
+	defer s.applying.Unlock()
+	return s.machine.View()
+}
+
+func (s *site) read(ctx context.Context) (uint64, error) {
+	if s.leaderless.Load() {
+		<-ctx.Done()
+		return 0, mbox.ErrUnavailable
+	}
+	return s.view().Index(), nil
+}
+
+func (s *site) propose(_ context.Context, c fsm.Command) error {
+	s.applying.Lock()
+	defer s.applying.Unlock()
+	applied, err := s.machine.Apply(s.machine.Index()+1, fsm.AppendBatch(nil, 0, []fsm.Envelope{{Command: c}}))
+	if err != nil {
+		return err
+	}
+	return commit.Refused(applied.Results[0])
+}
+
+func (s *site) record() fsm.Protection { return recordOf(s.view(), "a") }
+
+// rejoin does what the leader would.
+func (s *site) rejoin() {
+	if !recording(s.view()) || s.mode("a") == fsm.SyncOff {
+		return
+	}
+	if announced := s.record().Announced; announced != 0 {
+		s.apply(fsm.ChangeProtection{Backend: "a", Step: fsm.ProtectionAgree, Announced: announced})
+	}
+	if err := s.pair("a").rejoin(s.t.Context(), s.record(), func(uint64) error { return nil }); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *site) barrier(ctx context.Context, _ mbox.Server, _ []mbox.Stored) error {
+	if !s.stalled.Load() {
+		return nil
+	}
+	sleep(ctx, barrierLimit)
+	return errors.New("late")
+}
+
+func (s *site) apply(c fsm.Command) {
+	if err := s.propose(s.t.Context(), c); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *site) put(b fsm.Backend) {
+	old, _ := s.view().Backend(b.Name)
+	b.Index = old.Index
+	s.apply(fsm.PutBackend{Backend: b})
+}
+
+// deliver returns what a client sees.
+func (s *site) deliver(ctx context.Context, server mbox.Server) string {
+	if err := s.Admit(server); err != nil {
+		return "refused"
+	}
+
+	began, result := time.Now(), "ok"
+	if _, err := s.Confirm(ctx, server, nil); err != nil {
+		result = "deferred"
+	}
+	if time.Since(began) > 0 {
+		return "late " + result
+	}
+	return result
+}
+
+func TestModes(t *testing.T) {
+	t.Run("unfinalized", func(t *testing.T) { testModes(t, fsm.Version6) })
+	t.Run("recorded", func(t *testing.T) { testModes(t, fsm.Version7) })
+}
+
+func testModes(t *testing.T, version uint32) {
+	fence := func(s *site) { s.put(fsm.Backend{Name: "a", Fence: fsm.Fenced, Successor: "b", Sync: s.mode("a")}) }
+	steps := []struct {
+		name   string
+		change func(*site)
+		server mbox.Server
+		want   [3]string // with off, prefer and require
+	}{
+		{"working", func(*site) {}, "a", [...]string{"ok", "ok", "ok"}},
+		{"stored on the replica", func(*site) {}, "b", [...]string{"ok", "deferred", "deferred"}},
+		{"dead backend", func(s *site) { s.stalled.Store(true); s.dead.Store(true) }, "a", [...]string{"ok", "late deferred", "late deferred"}},
+		{"dead replica", func(s *site) { s.dead.Store(false) }, "a", [...]string{"ok", "late ok", "late deferred"}},
+		{"an hour later", func(s *site) { sleep(s.t.Context(), time.Hour) }, "a", [...]string{"ok", "ok", "refused"}},
+		{"repaired", func(s *site) { s.stalled.Store(false); sleep(s.t.Context(), 2*barrierLimit); s.rejoin() }, "a", [...]string{"ok", "ok", "ok"}},
+		{"dead again", func(s *site) { s.stalled.Store(true) }, "a", [...]string{"ok", "late ok", "late deferred"}},
+		{"fenced", fence, "a", [...]string{"ok", "deferred", "deferred"}},
+		{"taking over", func(*site) {}, "b", [...]string{"ok", "ok", "refused"}},
+	}
+	for i, mode := range []fsm.SyncMode{fsm.SyncOff, fsm.SyncPrefer, fsm.SyncRequire} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSite(t, version, mode)
+			for _, step := range steps {
+				synctest.Wait()
+				step.change(s)
+				if got := s.deliver(t.Context(), step.server); got != step.want[i] {
+					t.Errorf("mode %q, %s: got %s, want %s", mode, step.name, got, step.want[i])
+				}
+			}
+		})
+	}
+}
+
+func TestInterruptedWaitAcknowledgesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, fsm.Version7, fsm.SyncPrefer)
+		s.stalled.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+
+		if got := s.deliver(ctx, "a"); got != "late deferred" || s.record().Status == fsm.ProtectionOut {
+			t.Errorf("got %s, and the record %+v", got, s.record())
+		}
+	})
+}
+
+func TestTryRefusesAnUnroutedTransportMap(t *testing.T) {
+	s := newSite(t, fsm.Version7, fsm.SyncOff)
+	s.host.Member = func() bool { return true }
+	for _, unrouted := range []bool{false, true} {
+		s.cfg.Unrouted = func() bool { return unrouted }
+		if err := s.Try(t.Context(), "a"); (err != nil) != unrouted {
+			t.Errorf("unrouted is %v: %v", unrouted, err)
+		}
+	}
+}
