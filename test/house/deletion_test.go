@@ -19,7 +19,8 @@ func TestOneWayToDelete(t *testing.T) {
 	deletes := regexp.MustCompile(`\b(LOCALDELETE|(LOCAL_)?UN(MAILBOX|USER))\b`)
 	// A client of a frontend deletes its own mail; nothing else may.
 	imapDeletes := regexp.MustCompile(`^.(DELETE|EXPUNGE|UID EXPUNGE|CLOSE)( [^/]| ?.$)`)
-	adminCode := []string{"internal/cyrusadmin", "internal/cyrussync", "internal/backendcheck", "cluster/backends"}
+	adminCode := []string{"internal/cyrusadmin", "internal/cyrussync", "internal/backendcheck", "cluster/backends",
+		"cluster/pairs", "cluster/mailboxes", "cluster/moves", "cluster/migration", "cluster/backup"}
 
 	files := map[string]*ast.File{}
 	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {

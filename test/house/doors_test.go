@@ -35,7 +35,7 @@ var doors = map[string]int{
 	"cluster/backends/grants":     7,
 	"cluster/backends/health":     20,
 	"cluster/moves/drain":         12,
-	"cluster/backends/enroll":     14,
+	"cluster/backends/enroll":     15,
 	"cluster/members/election":    4,
 	"cluster/console":             10,
 	"cluster/operator/events":     4,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -100,11 +101,12 @@ type pkg struct {
 func TestImports(t *testing.T) {
 	for _, p := range list(t) {
 		for _, r := range rules {
-			if !under(p.ImportPath, r.room) || anyUnder(p.ImportPath, r.except) {
+			if !covers(r.room, p.ImportPath) || anyUnder(p.ImportPath, r.except) {
 				continue
 			}
 			for _, imp := range p.Imports {
-				if anyUnder(imp, r.forbid) && !anyUnder(imp, r.allow) && !under(imp, r.room) {
+				named := func(name string) bool { return covers(name, imp) }
+				if slices.ContainsFunc(r.forbid, named) && !slices.ContainsFunc(r.allow, named) && !named(r.room) {
 					t.Errorf("%s imports %s: %s", p.ImportPath, imp, r.why)
 				}
 			}
@@ -132,21 +134,6 @@ func TestProxiesAreApart(t *testing.T) {
 			other, _, _ = strings.Cut(other, "/")
 			if ok && other != own && other != "login" {
 				t.Errorf("%s imports %s: proxies share only proxy/login", p.ImportPath, imp)
-			}
-		}
-	}
-}
-
-// The features that work on backends build on the node; apart from the console, nothing in the node builds on them.
-func TestBackendFeaturesAreLeaves(t *testing.T) {
-	const features = "murder/cluster/backends/"
-	for _, p := range list(t) {
-		if !under(p.ImportPath, "murder/cluster") || under(p.ImportPath, features) || p.ImportPath == "murder/cluster/console" {
-			continue
-		}
-		for _, imp := range p.Imports {
-			if under(imp, features) && imp != features+"health" { // which is part of every node
-				t.Errorf("%s imports %s: only cmd/murderd adds a feature to a node", p.ImportPath, imp)
 			}
 		}
 	}

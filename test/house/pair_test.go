@@ -13,13 +13,14 @@ import (
 
 // A server's role is derived once, in fsm.View.Pair. Only the files that change or print a pair name the stored fields.
 func TestOneModelOfAPair(t *testing.T) {
-	const root = "../../cluster/backends/"
+	const root = "../../"
 	fields := []string{"ReplicaOf", "Fence", "Successor"}
-	allowed := []string{"failover/transitions.go", "describe.go", "list.go"}
+	allowed := []string{"cluster/pairs/failover/transitions.go", "cluster/backends/describe.go", "cluster/backends/list.go",
+		"cluster/admin", "cluster/console", "cluster/operator"} // these read the admin API's fields of the same names
 
-	err := filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
+	err := filepath.WalkDir(root+"cluster", func(path string, _ fs.DirEntry, err error) error {
 		name := strings.TrimPrefix(filepath.ToSlash(path), root)
-		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || slices.Contains(allowed, name) {
+		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || anyUnder(name, allowed) {
 			return err
 		}
 		positions := token.NewFileSet()
