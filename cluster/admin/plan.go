@@ -8,7 +8,7 @@ import (
 
 // Plan is what a command would change.
 type Plan struct {
-	Command string `json:"command"` // "mailbox remove"
+	Command string `json:"command"` // "mailbox remove-record"
 	// Subject is what the command is about, such as a mailbox or a node. Plans for different subjects are
 	// independent of each other.
 	Subject string   `json:"subject,omitempty"`

@@ -361,13 +361,13 @@ func processFaults() []fault {
 			if err != nil {
 				return err
 			}
-			if err := s.retry(func() error { return s.ctl("member", "demote", id, "--yes") }); err != nil {
+			if err := s.retry(func() error { return s.ctl("node", "demote", id, "--yes") }); err != nil {
 				return err
 			}
 			if err := s.goOn(20); err != nil {
 				return err
 			}
-			return s.retry(func() error { return s.ctl("member", "promote", id, "--yes") })
+			return s.retry(func() error { return s.ctl("node", "promote", id, "--yes") })
 		}},
 		{kind: "backup saved and checked", do: func(s *storm) error {
 			file := s.c.Dir + "/storm.snapshot"

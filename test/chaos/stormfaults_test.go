@@ -175,7 +175,7 @@ func removed(who func(*storm) (string, error)) func(*storm) error {
 	return func(s *storm) error {
 		id, err := who(s)
 		if err == nil {
-			err = s.retry(func() error { return s.ctl("member", "remove", id, "--yes") })
+			err = s.retry(func() error { return s.ctl("node", "remove", id, "--yes") })
 		}
 		if err == nil {
 			err = s.c.Kill(id)

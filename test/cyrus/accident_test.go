@@ -75,10 +75,10 @@ func TestAccidents(t *testing.T) {
 		{name: "folder created and renamed during a push", happen: (*site).renameDuringPush},
 		{name: "remove meets another record than was shown", happen: func(s *site) {
 			s.mupdate("ACTIVATE", "user.u5", s.be1.Server+"!default", "u5\tlrs\t")
-			s.murderctl(false, "mailbox", "remove", "user.u5")
+			s.murderctl(false, "mailbox", "remove-record", "user.u5")
 			s.mupdate("DELETE", "user.u5")
 			s.addUser("u5", s.be2)
-			s.murderctl(false, "mailbox", "remove", "user.u5", "--yes")
+			s.murderctl(false, "mailbox", "remove-record", "user.u5", "--yes")
 		}},
 		{name: "resolve meets more names than were shown", doctor: []string{"conflict user.u1.work", "conflict user.u2.work"}, happen: func(s *site) {
 			resolve := []string{"mailbox", "resolve", "--against", s.be1.Server, "--holder", s.be2.Server}

@@ -106,9 +106,7 @@ func (h helpDesk) undeleteFolder(t *testing.T) {
 	ok(t, c, "DELETE %s", child)
 	ok(t, c, "DELETE %s", parent)
 	h.expect(t, "f1", true, "mailbox show user.u2.Entwürfe", "keeps it as DELETED.user.u2.Entw&APw-rfe.", "murderctl mailbox undelete 'user.u2.Entw&APw-rfe'")
-	for _, spelling := range []string{"restore", "restore-record"} {
-		h.expect(t, "f1", false, "mailbox "+spelling+" user.u2.Entwürfe --yes", "does not have", "mailbox undelete")
-	}
+	h.expect(t, "f1", false, "mailbox restore-record user.u2.Entwürfe --yes", "does not have", "mailbox undelete")
 	h.expect(t, "c1", false, "mailbox undelete user/u2/Entwürfe", "user.u2.Entw&APw-rfe.2025 comes back")
 	h.gone(t, "user.u2.Entw&APw-rfe")
 	h.expect(t, "c1", true, "mailbox undelete user/u2/Entwürfe --yes")

@@ -163,7 +163,7 @@ func TestEmptiedMapIsRebuilt(t *testing.T) {
 				ok(t, admin, "%s", name(command))
 			}
 			var report reconcile.DiscardReport
-			if err := m.ctl(&report, "mailbox", "discard", "user.u2", "--at", be1.Server, "--yes"); err != nil || len(report.Copies) != 1 {
+			if err := m.ctl(&report, "mailbox", "delete-copy", "user.u2", "--at", be1.Server, "--yes"); err != nil || len(report.Copies) != 1 {
 				t.Errorf("discard: %+v, %v", report, err)
 			}
 			m.round(t, be1)
@@ -235,7 +235,7 @@ func TestRoundRepairs(t *testing.T) {
 	s := newSite(t, Options{NoPush: true}, false, true)
 	acl := s.lives(t, "user.u2", s.be1).ACL
 	s.mupdate("ACTIVATE", "user.u2", s.be1.Server+"!default", "anyone\tlrs\t")
-	s.murderctl(true, "mailbox", "remove", "user.u3.work", "--yes")
+	s.murderctl(true, "mailbox", "remove-record", "user.u3.work", "--yes")
 	// This comes last: a round that is under way and removes it must also see the others, because no further one follows.
 	s.mupdate("ACTIVATE", "user.u1.ghost", s.be1.Server+"!default", "u1\tlrs\t")
 	u1 := s.login(t, "u1")
@@ -252,7 +252,7 @@ func TestRoundRepairs(t *testing.T) {
 		}
 		return nil
 	})
-	s.murderctl(true, "mailbox", "remove", "user.u3.work", "--yes")
+	s.murderctl(true, "mailbox", "remove-record", "user.u3.work", "--yes")
 	out, _ := s.cluster.Murderctl(t.Context(), "f1", "backend", "check", s.be1.Server) // the rig's backends have other problems
 	if !strings.Contains(string(out), "6 mailboxes compared with the map: 1 added") {
 		t.Errorf("backend check:\n%s", out)
@@ -319,15 +319,15 @@ func TestResolveAndDiscard(t *testing.T) {
 	run(false, "user.u1 at "+s.be2.Server+": 4 messages, last arrival 2", "resolve", "user.u1", "--holder", s.be1.Server)
 	run(false, "user.u1 at "+s.be1.Server+": 3 messages, last arrival 2", "resolve", "--against", s.be1.Server, "--holder", s.be2.Server)
 
-	run(false, "the mailbox itself", "discard", "user.u1", "--at", s.be2.Server, "--force", "--yes")
-	run(false, "1 of the 3 messages in user.u2.work were found only at", "discard", "user.u2", "--at", s.be1.Server, "--yes")
-	run(false, "2 mailboxes with 6 messages", "discard", "user.u1", "--at", s.be1.Server)
+	run(false, "the mailbox itself", "delete-copy", "user.u1", "--at", s.be2.Server, "--force", "--yes")
+	run(false, "1 of the 3 messages in user.u2.work were found only at", "delete-copy", "user.u2", "--at", s.be1.Server, "--yes")
+	run(false, "2 mailboxes with 6 messages", "delete-copy", "user.u1", "--at", s.be1.Server)
 	holds(t, s.be1, "u1", 3)
-	run(true, "user.u1.work", "discard", "user.u1", "--at", s.be1.Server, "--yes")
+	run(true, "user.u1.work", "delete-copy", "user.u1", "--at", s.be1.Server, "--yes")
 	s.be2.Kill()
-	run(false, "cannot be asked", "discard", "user.u2", "--at", s.be1.Server, "--yes")
+	run(false, "cannot be asked", "delete-copy", "user.u2", "--at", s.be1.Server, "--yes")
 	s.must(s.be2.Start())
-	run(true, "user.u2.work", "discard", "user.u2", "--at", s.be1.Server, "--force", "--yes")
+	run(true, "user.u2.work", "delete-copy", "user.u2", "--at", s.be1.Server, "--force", "--yes")
 	s.diagnosis()
 	inStep(t, s.be1)
 	holds(t, s.be2, "u1", 4)
@@ -336,5 +336,5 @@ func TestResolveAndDiscard(t *testing.T) {
 	name := s.be1.Server
 	s.newServername()
 	s.reboot(s.be1, func() error { return s.be1.Rename(name) })
-	run(false, "are the same server", "discard", "user.u3", "--at", name, "--force", "--yes")
+	run(false, "are the same server", "delete-copy", "user.u3", "--at", name, "--force", "--yes")
 }

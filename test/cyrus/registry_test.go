@@ -79,7 +79,7 @@ func TestBackendRegistry(t *testing.T) {
 	busy()
 	s.lives(t, "user.u2", be2)
 
-	s.output("backend", "set", renamed, "--drain")
+	s.output("backend", "cordon", renamed)
 	u2.stop()
 	newUsers.rounds(2)
 	// Cyrus deletes in the map first and locally second, so a push in between has put the name back.

@@ -119,7 +119,7 @@ func TestChangesCutInHalf(t *testing.T) {
 		m.gone(t, "user.u1.kept")
 		m.history(t, "user.u1.kept", "cut-rename")
 		m.doctor(t, "user.u1.kept", "cut-rename")
-		m.repair(t, "restore", "user.u1.kept")
+		m.repair(t, "restore-record", "user.u1.kept")
 		m.lives(t, "user.u1.kept", be1)
 	})
 	m.push(t, be1)

@@ -76,7 +76,7 @@ func TestRenameCutInHalf(t *testing.T) {
 			m.history(t, name, cut.known)
 			m.doctor(t, name, cut.known)
 			if cut.known == "cut-rename" {
-				m.repair(t, "restore", from)
+				m.repair(t, "restore-record", from)
 				m.lives(t, from, be1)
 			}
 		})

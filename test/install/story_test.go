@@ -95,7 +95,7 @@ func TestSite(t *testing.T) {
 		frontend.run(transport)
 		// The map lacks a mailbox that the backend has; only the push after the start can tell of it.
 		frontend.run("curl -sS -u cyrus imap://localhost/ -X 'CREATE user.jane.notes'", password)
-		c[0].run("murderctl mailbox remove user.jane.notes --yes")
+		c[0].run("murderctl mailbox remove-record user.jane.notes --yes")
 		s.cut(all...)
 		s.power(backend)
 		backend.until("* OK", "exec 3<>/dev/tcp/localhost/143; head -n 1 <&3") // though there is no coordinator

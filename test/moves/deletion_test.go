@@ -165,7 +165,7 @@ func TestMoveFromAReplicatedBackend(t *testing.T) {
 	// The old server is removed, is still fenced when it is added again, and runs with its sync_client.
 	s.run(t, "backend", "remove", s.be1.Server, "--yes")
 	s.run(t, "backend", "add", s.be1.Server)
-	discard := []string{"mailbox", "discard", stays.Root(), "--at", s.be1.Server, "--yes"}
+	discard := []string{"mailbox", "delete-copy", stays.Root(), "--at", s.be1.Server, "--yes"}
 	s.refused(t, "fenced", discard...)
 	s.run(t, "backend", "return", s.be1.Server, "--yes", "--detach")
 	until(t, "the return", func() bool {
@@ -203,8 +203,8 @@ func TestMoveToAFormerReplica(t *testing.T) {
 
 	// They replicate to each other, so the copy looks like a conflict.
 	s.logFor(t, s.be2, s.be1)
-	discard := []string{"mailbox", "discard", u.Root(), "--at", s.be2.Server, "--yes"}
-	s.refused(t, "discard the whole user", "mailbox", "discard", u.Root()+".work", "--at", s.be2.Server, "--yes")
+	discard := []string{"mailbox", "delete-copy", u.Root(), "--at", s.be2.Server, "--yes"}
+	s.refused(t, "discard the whole user", "mailbox", "delete-copy", u.Root()+".work", "--at", s.be2.Server, "--yes")
 	stopFeed := s.feed(t, s.be2, s.be1)
 	s.refused(t, "still replicates", discard...)
 	stopFeed()
@@ -217,7 +217,7 @@ func TestMoveToAFormerReplica(t *testing.T) {
 	// Declared, the pair is remembered.
 	s.run(t, "backend", "replica", "set", s.be1.Server, "--on", s.be2.Server)
 	wantText(t, s.run(t, "backend", "replica", "remove", s.be1.Server, "--yes", "-o", "json"), "delete the sync directory")
-	s.run(t, "backend", "set", s.be2.Server, "--drain=false")
+	s.run(t, "backend", "uncordon", s.be2.Server)
 	s.refused(t, "has been the replica of", "move", "user", u.Name, "--to", "be2", "--yes")
 
 	// The operator's word is wrong, and sync_client runs.
@@ -426,7 +426,7 @@ func (s deletionSite) testOpposingDrains(t *testing.T) {
 	wantText(t, fmt.Sprint(err), s.be1.Server+" cannot receive users")
 	s.ctl(t, "abort", planID(first))
 	s.await(t, planID(first), move.PlanAborted)
-	s.run(t, "backend", "set", s.be1.Server, "--drain=false")
+	s.run(t, "backend", "uncordon", s.be1.Server)
 	must[drain.Preview](t)(drain.Plan(t.Context(), client, starts[0].Query)) // the refused drain has left be2 open
 }
 

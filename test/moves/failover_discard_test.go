@@ -89,7 +89,7 @@ func TestDiscardKeepsTheOnlyCopy(t *testing.T) {
 	s.replay(t)
 	s.failOver(t)
 	discardAll := []string{"backend", "return", s.be1.Server, "--discard", "--yes"}
-	discardMax := []string{"mailbox", "discard", "user.max", "--at", s.be1.Server, "--yes"}
+	discardMax := []string{"mailbox", "delete-copy", "user.max", "--at", s.be1.Server, "--yes"}
 	s.ctl(t, "backend", "return", s.be1.Server, "--yes")
 
 	// The operator has forgotten sync_client.
@@ -114,7 +114,7 @@ func TestDiscardKeepsTheOnlyCopy(t *testing.T) {
 		s.put(t, s.be2, m.user, m.mailbox, "after."+m.mailbox)
 	}
 	s.put(t, s.be1, "kim", "INBOX", "late") // the log has a change that conflicts with be2's
-	s.refused(t, "discard the whole user, user.max", "mailbox", "discard", "user.max.work", "--at", s.be1.Server, "--force", "--yes")
+	s.refused(t, "discard the whole user, user.max", "mailbox", "delete-copy", "user.max.work", "--at", s.be1.Server, "--force", "--yes")
 	s.ctl(t, discardMax...)
 
 	// The crash has cost a folder with unreplicated mail its index.

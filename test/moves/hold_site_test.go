@@ -62,7 +62,7 @@ func (s *pairSite) refused(t *testing.T, text string, args ...string) {
 
 // deletesMail reports whether these murderctl arguments delete a copy of a mailbox.
 func deletesMail(args []string) bool {
-	return slices.ContainsFunc(args, func(arg string) bool { return arg == "discard" || arg == "--discard" || arg == "delete-copy" })
+	return slices.Contains(args, "--discard") || slices.Contains(args, "delete-copy")
 }
 
 func pairGet[T any](t testing.TB, s *pairSite, path string) (T, error) {

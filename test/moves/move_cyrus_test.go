@@ -254,7 +254,7 @@ func (s cyrusMoveSite) testCopyWritten(t *testing.T) {
 		tr.await(t)
 		until(t, "the pause", func() bool { return s.plan(plan).Running == 0 })
 
-		out, err := s.cluster.Murderctl(t.Context(), "c1", "mailbox", "discard", u.Root(), "--at", s.servers[1], "--force", "--yes")
+		out, err := s.cluster.Murderctl(t.Context(), "c1", "mailbox", "delete-copy", u.Root(), "--at", s.servers[1], "--force", "--yes")
 		wantText(t, fmt.Sprint(string(out), err), "is in a move of plan "+plan)
 		s.cluster.Murderctl(t.Context(), "c1", "backend", "check", s.servers[1]) // runs a round
 		if out, _ := s.cluster.Murderctl(t.Context(), "c1", "mailbox", "conflicts", "-o", "plain"); len(out) > 0 {

@@ -45,7 +45,7 @@ func TestMoveWithinOneServer(t *testing.T) {
 		s.ctl(t, "abort", m.ID)
 		s.await(t, planID(s.plan("news")), move.PlanAborted)
 
-		out, err := s.cluster.Murderctl(t.Context(), "c1", "mailbox", "discard", "news", "--at", target, "--force", "--yes")
+		out, err := s.cluster.Murderctl(t.Context(), "c1", "mailbox", "delete-copy", "news", "--at", target, "--force", "--yes")
 		wantText(t, fmt.Sprint(string(out), err), "are the same server")
 		if left := s.names(t, 0, "news"); len(left) != 1 {
 			t.Fatalf("%sthe server has %q", safety.If(len(left) == 0), left)

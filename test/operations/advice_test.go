@@ -14,12 +14,9 @@ type advice struct {
 
 var (
 	// repairs are the commands that an operator would run. Those that only show something are left out.
-	repairs = regexp.MustCompile(`murderctl (resync|(?:move (?:retry|abort|resume)|mailbox (?:resolve|restore|remove|release|discard)|` +
-		`backend (?:check|add|remove|forget|return|fail-over|switch-over|replica (?:set|sync|remove|dismiss)))) ` +
+	repairs = regexp.MustCompile(`murderctl (move (?:retry|abort|resume)|mailbox (?:resolve|restore-record|remove-record|release|delete-copy)|` +
+		`backend (?:resync|check|add|remove|forget|return|fail-over|switch-over|replica (?:set|sync|remove|dismiss))) ` +
 		`((?:\.#|[^;,:#()\n])*)`)
-	// releasedSpelling gives commands and placeholders the names that every release knows.
-	releasedSpelling = strings.NewReplacer("backend resync", "resync", "mailbox delete-copy", "mailbox discard",
-		"mailbox remove-record", "mailbox remove", "mailbox restore-record", "mailbox restore", "--holder BACKEND", "--holder SERVER")
 	// An argument is a flag, a server, a mailbox, the number of a plan or move, a weaker mode, or the placeholder of --holder.
 	argument = regexp.MustCompile(`^(--[a-z=-]+|be\d\.rig\.test|\S*(user\.|murder-|board)\S+|\S*` + sharedRoot + `\S*|` +
 		`\d[\d./-]*|prefer|off|SERVER)$`)
@@ -29,7 +26,7 @@ var (
 // recommended finds the commands in a message. A command ends at the first word that is not an argument.
 func recommended(message string) []advice {
 	var all []advice
-	for line := range strings.Lines(releasedSpelling.Replace(message)) {
+	for line := range strings.Lines(strings.ReplaceAll(message, "--holder BACKEND", "--holder SERVER")) {
 		for from := 0; ; {
 			at := repairs.FindStringSubmatchIndex(line[from:])
 			if at == nil {

@@ -64,15 +64,14 @@ func (s *site) followSteps(f admin.Finding) (list []advice) {
 			continue
 		}
 
-		line := releasedSpelling.Replace(step.Command)
-		if !repairs.MatchString(line) || f.Kind == "zone-down" { // each backend has its own finding
+		if !repairs.MatchString(step.Command) || f.Kind == "zone-down" { // each backend has its own finding
 			continue
 		}
-		a := advice{args: shellWords(line)[1:], conditional: strings.HasPrefix(condition, "if ")}
+		a := advice{args: shellWords(step.Command)[1:], conditional: strings.HasPrefix(condition, "if ")}
 		if at := slices.Index(a.args, "--holder"); at >= 0 { // followOne judges which backend has the mail
 			a.args[at+1] = "SERVER"
 		}
-		if f.Verdict != "ahead" || !a.is("mailbox", "discard") { // repairReplica judges that
+		if f.Verdict != "ahead" || !a.is("mailbox", "delete-copy") { // repairReplica judges that
 			list = append(list, a)
 		}
 	}

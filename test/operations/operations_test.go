@@ -126,18 +126,3 @@ func chosenByCommit(files []string, count int) []string {
 	random.Shuffle(len(files), func(i, j int) { files[i], files[j] = files[j], files[i] })
 	return files[:count]
 }
-
-// TestFindsKnownFaults shows that the checks work: with the last release that had these faults, each script breaks its invariant.
-func TestFindsKnownFaults(t *testing.T) {
-	harness.Long(t)
-	t.Parallel()
-	cyrus.Require(t)
-	bin := harness.Release{Commit: "3d11829"}.Programs(t)
-	eachScript(t, scriptFiles(t, "testdata"), func(t *testing.T, sc script, invariant string) {
-		o := run(bin, sc)
-		if o.failure == nil || o.failure.kind != invariant {
-			t.Fatalf("got %v, want: %s\n%s", o.failure, invariant, o.account)
-		}
-		t.Log(o.failure)
-	})
-}

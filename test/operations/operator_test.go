@@ -68,9 +68,9 @@ func (s *site) followOne(a advice) {
 		n = s.server(a.args[i])
 	}
 	switch {
-	case a.is("resync") && n != nil: // it would use ssh
+	case a.is("backend", "resync") && n != nil: // it would use ssh
 		s.push(n)
-	case a.is("resync"):
+	case a.is("backend", "resync"):
 		for _, n := range s.servers {
 			s.push(n)
 		}
@@ -88,17 +88,17 @@ func (s *site) followOne(a advice) {
 		s.add(n)
 	case a.is("backend", "replica", "set") && n != nil && len(a.args) == 6 && s.server(a.args[5]) != nil:
 		s.setReplica(n, s.server(a.args[5]))
-	case a.is("mailbox", "remove"), a.is("mailbox", "resolve") && slices.Contains(a.args, "--deleted"):
+	case a.is("mailbox", "remove-record"), a.is("mailbox", "resolve") && slices.Contains(a.args, "--deleted"):
 		if s.allUp() && s.bestHolder(a.args[2]) == nil {
 			s.operate(a.args...)
 		}
-	case a.is("mailbox", "discard") && n != nil:
+	case a.is("mailbox", "delete-copy") && n != nil:
 		if _, messages, _ := s.operateWithOutput(a.args...); strings.Contains(messages, "were found only at") {
 			s.settleKeptCopy(n, inboxName.FindString(a.args[2]))
 		} else if strings.Contains(messages, "from an interrupted cleanup") && s.anyLostData() { // the move's target, meanwhile
 			s.checkAndDiscard(n, inboxName.FindString(a.args[2]))
 		}
-	case a.is("mailbox", "restore"):
+	case a.is("mailbox", "restore-record"):
 		if s.bestHolder(a.args[2]) != nil {
 			s.operate(a.args...)
 		}
@@ -450,7 +450,7 @@ func (s *site) removeReplica(n *server) (removed bool) {
 	for _, m := range s.onlyOn(replica) { // the operator has given up the failover that would have shown them
 		m.promise = min(m.promise, stored)
 	}
-	s.operate("backend", "set", replica.Server, "--drain=false")
+	s.operate("backend", "uncordon", replica.Server)
 	return true
 }
 
@@ -534,7 +534,7 @@ func (s *site) checkAndDiscard(n *server, inbox string) {
 	}
 	limit := s.commandLimit
 	s.commandLimit = finalLimit // it waits for a replica and a probe
-	s.operate("mailbox", "discard", inbox, "--at", n.Server, "--force")
+	s.operate("mailbox", "delete-copy", inbox, "--at", n.Server, "--force")
 	s.commandLimit = limit
 	if len(s.advice) == 1 && s.advice[0].is("move", "abort") {
 		s.operate(s.advice[0].args...)

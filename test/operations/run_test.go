@@ -256,7 +256,7 @@ func (s *site) doOnUser(st step, p *person) {
 	case verb == "abort":
 		s.abort(p)
 	case verb == "discard":
-		s.operate("mailbox", "discard", s.internalName(p.name), "--at", last+".rig.test")
+		s.operate("mailbox", "delete-copy", s.internalName(p.name), "--at", last+".rig.test")
 	case verb == "lock", verb == "unlock":
 		s.lock(p.name, verb)
 	case verb == "undelete":

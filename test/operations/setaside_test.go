@@ -79,7 +79,7 @@ func (s *site) replaceEmptied(f admin.Finding) {
 		return
 	}
 
-	s.giveUp(n, []string{"mailbox", "remove", match[1]}, s.records())
+	s.giveUp(n, []string{"mailbox", "remove-record", match[1]}, s.records())
 }
 
 var onlyOnReplica = regexp.MustCompile(`the source's replica (\S+) has (\S+), which (\S+) lacks`)

@@ -90,17 +90,17 @@ func TestShrinkKeepsOnlyWhatTheFailureNeeds(t *testing.T) {
 
 func TestRecommendedCommands(t *testing.T) {
 	for message, want := range map[string]string{
-		"murderctl backend return be1.rig.test; if its disks are lost: murderctl backend remove be1.rig.test":   "backend return be1.rig.test|if backend remove be1.rig.test",
-		"murderctl mailbox restore user.ann.Work, or murderctl mailbox resolve user.ann.Work --deleted":         "mailbox restore user.ann.Work|mailbox resolve user.ann.Work --deleted",
-		"to free the disk space: murderctl mailbox discard 'example.org!user.ann' --at be2.rig.test":            "mailbox discard example.org!user.ann --at be2.rig.test",
-		"run murderctl move retry 3.1 --discard-copy. be1.rig.test keeps the user":                              "move retry 3.1 --discard-copy",
-		"murderctl mailbox resolve user.ann --holder SERVER completes it":                                       "mailbox resolve user.ann --holder SERVER",
-		"murderctl mailbox resolve user.ann --holder BACKEND":                                                   "mailbox resolve user.ann --holder SERVER",
-		"murderctl mailbox resolve 'user.ann.#sieve' --holder BACKEND # a comment":                              "mailbox resolve user.ann.#sieve --holder SERVER",
-		"murderctl mailbox resolve the inbox if it is contested; else murderctl resync be1.rig.test":            "resync be1.rig.test",
-		"to accept mail: murderctl backend replica sync be3.rig.test prefer":                                    "backend replica sync be3.rig.test prefer",
-		"ask the senders, then run murderctl backend replica dismiss be1.rig.test --yes":                        "backend replica dismiss be1.rig.test --yes",
-		"see murderctl backend replica list, or use murderctl mailbox discard --force; murderctl move show 3.1": "",
+		"murderctl backend return be1.rig.test; if its disks are lost: murderctl backend remove be1.rig.test":       "backend return be1.rig.test|if backend remove be1.rig.test",
+		"murderctl mailbox restore-record user.ann.Work, or murderctl mailbox resolve user.ann.Work --deleted":      "mailbox restore-record user.ann.Work|mailbox resolve user.ann.Work --deleted",
+		"to free the disk space: murderctl mailbox delete-copy 'example.org!user.ann' --at be2.rig.test":            "mailbox delete-copy example.org!user.ann --at be2.rig.test",
+		"run murderctl move retry 3.1 --discard-copy. be1.rig.test keeps the user":                                  "move retry 3.1 --discard-copy",
+		"murderctl mailbox resolve user.ann --holder SERVER completes it":                                           "mailbox resolve user.ann --holder SERVER",
+		"murderctl mailbox resolve user.ann --holder BACKEND":                                                       "mailbox resolve user.ann --holder SERVER",
+		"murderctl mailbox resolve 'user.ann.#sieve' --holder BACKEND # a comment":                                  "mailbox resolve user.ann.#sieve --holder SERVER",
+		"murderctl mailbox resolve the inbox if it is contested; else murderctl backend resync be1.rig.test":        "backend resync be1.rig.test",
+		"to accept mail: murderctl backend replica sync be3.rig.test prefer":                                        "backend replica sync be3.rig.test prefer",
+		"ask the senders, then run murderctl backend replica dismiss be1.rig.test --yes":                            "backend replica dismiss be1.rig.test --yes",
+		"see murderctl backend replica list, or use murderctl mailbox delete-copy --force; murderctl move show 3.1": "",
 	} {
 		var got []string
 		for _, a := range recommended(message) {

@@ -213,7 +213,7 @@ func TestMembersByTool(t *testing.T) {
 	demote := func(id string) {
 		t.Helper()
 		await(t, ctx, "demoting "+id, func() error {
-			_, err := c.Murderctl(ctx, "c1", "member", "demote", id, "--yes")
+			_, err := c.Murderctl(ctx, "c1", "node", "demote", id, "--yes")
 			if err != nil { // it may have come to lead
 				_, transferErr := c.Murderctl(ctx, "c1", "cluster", "transfer", "c1")
 				err = errors.Join(err, transferErr)
@@ -221,7 +221,7 @@ func TestMembersByTool(t *testing.T) {
 			return err
 		})
 	}
-	if out := d.fails("member", "demote", "c3"); !strings.Contains(out, "--yes") || !strings.Contains(out, "3 of 3 voters respond") {
+	if out := d.fails("node", "demote", "c3"); !strings.Contains(out, "--yes") || !strings.Contains(out, "3 of 3 voters respond") {
 		t.Error(out)
 	}
 	demote("c3")
@@ -230,19 +230,19 @@ func TestMembersByTool(t *testing.T) {
 		t.Errorf("%d voters", s.Voters)
 	}
 	demote("c2")
-	if out := d.fails("member", "promote", "c3", "--yes"); !strings.Contains(out, "even number") {
+	if out := d.fails("node", "promote", "c3", "--yes"); !strings.Contains(out, "even number") {
 		t.Error(out)
 	}
-	d.retry("member", "promote", "c3", "--yes", "--force")
-	d.retry("member", "promote", "c2", "--yes")
-	if out := d.fails("member", "promote", "f1", "--yes"); !strings.Contains(out, "only coordinators can vote") {
+	d.retry("node", "promote", "c3", "--yes", "--force")
+	d.retry("node", "promote", "c2", "--yes")
+	if out := d.fails("node", "promote", "f1", "--yes"); !strings.Contains(out, "only coordinators can vote") {
 		t.Error(out)
 	}
-	if out := d.fails("member", "set-address", "c2", "0.0.0.0:1"); !strings.Contains(out, "other nodes can dial") {
+	if out := d.fails("node", "set-address", "c2", "0.0.0.0:1"); !strings.Contains(out, "other nodes can dial") {
 		t.Error(out)
 	}
-	d.run("member", "set-address", "c2", c.Addr("c2", "cluster"))
-	if out := d.fails("member", "remove", leaderOf(t, c), "--yes"); !strings.Contains(out, "cluster transfer") {
+	d.run("node", "set-address", "c2", c.Addr("c2", "cluster"))
+	if out := d.fails("node", "remove", leaderOf(t, c), "--yes"); !strings.Contains(out, "cluster transfer") {
 		t.Error(out)
 	}
 

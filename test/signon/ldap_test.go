@@ -72,7 +72,7 @@ func TestDirectory(t *testing.T) {
 		}
 	}()
 	slapd.Set("uid=alice,ou=people", "mailHost", "b1") // she has her mailbox already
-	r.ctl("", "user", "forget", "--all")
+	r.ctl("", "user", "flush-cache", "--all")
 	if got := r.login("alice", "alice-pw"); got != "OK" {
 		t.Error(got)
 	}

@@ -43,7 +43,7 @@ func TestOutage(t *testing.T) {
 			t.Fatalf("%s: %s", user, got)
 		}
 	}
-	if out, code := r.ctl("", "user", "forget", "--all"); code != 0 {
+	if out, code := r.ctl("", "user", "flush-cache", "--all"); code != 0 {
 		t.Fatal(out)
 	}
 	r.login("alice", "alice-pw")
@@ -113,7 +113,7 @@ func TestPasswordsChange(t *testing.T) {
 	try("alice", "alice-pw", "AUTHENTICATIONFAILED")
 	slapd.Set("uid=alice,ou=people", "userPassword", "fresher")
 	try("alice", "fresh", "OK") // remembered
-	if out, code := r.ctl("", "user", "forget", "Alice"); code != 0 {
+	if out, code := r.ctl("", "user", "flush-cache", "Alice"); code != 0 {
 		t.Error(out)
 	}
 	try("alice", "fresh", "AUTHENTICATIONFAILED")
@@ -126,7 +126,7 @@ func TestPasswordsChange(t *testing.T) {
 	slapd.Add("dn: cn=short\nobjectClass: device\nobjectClass: pwdPolicy\npwdAttribute: userPassword\npwdMaxAge: 1",
 		authtest.Person("old", "pwdPolicySubentry: cn=short,dc=example,dc=org"))
 	authtest.Await(t, "a password to expire", func() bool {
-		r.ctl("", "user", "forget", "old")
+		r.ctl("", "user", "flush-cache", "old")
 		return r.login("old", "old-pw") == "EXPIRED"
 	})
 	try("old", "x", "AUTHENTICATIONFAILED")

@@ -28,25 +28,14 @@ func commands(t *testing.T, bin string, promised []string) []string {
 	}
 	for _, line := range promised {
 		words := strings.Fields(line)
-		if len(words) < 3 || words[1] != "murderctl" || slices.Contains(lines, line) {
+		if len(words) < 3 || words[0] != "command" || words[1] != "murderctl" || slices.Contains(lines, line) {
 			continue
 		}
 		path := words[2:]
 		if end := slices.IndexFunc(path, func(word string) bool { return word[0] < 'a' || word[0] > 'z' }); end >= 0 {
 			path = path[:end]
 		}
-		switch words[0] {
-		case "command":
-			lines = append(lines, command(t, bin, "murderctl", path)...)
-		case "alias": // it may have become the name
-			if slices.Contains(lines, "command murderctl "+strings.Join(slices.Delete(slices.Clone(path), len(path)-2, len(path)-1), " ")+" ARG") {
-				lines = append(lines, line)
-			}
-		case "flag": // only one without a value: an unknown flag fails even with --help
-			if len(words) == len(path)+3 && run(t, bin, "murderctl", append(words[2:], "--help")...) != "" {
-				lines = append(lines, line)
-			}
-		}
+		lines = append(lines, command(t, bin, "murderctl", path)...)
 	}
 	for _, hidden := range []string{"admin-api", "config reference", "imap-verbs", "metrics-reference"} {
 		if run(t, bin, "murderd", strings.Fields(hidden)...) != "" {

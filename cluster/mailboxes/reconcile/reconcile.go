@@ -4,7 +4,7 @@
 // a coordinator that does not lead does the work (compare.go, repair.go). Both only read at the backend, at the address
 // that frontends use, so a clone of a backend has no say. Every write is conditional, so overlapping rounds are harmless.
 //
-// Only an operator's mailbox discard (discard.go) changes a backend.
+// Only an operator's mailbox delete-copy (discard.go) changes a backend.
 package reconcile
 
 import (

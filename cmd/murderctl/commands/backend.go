@@ -30,14 +30,13 @@ func backendFlags(cmd *cobra.Command) func(server string) admin.BackendChange {
 	http := f.Int("http", 0, "HTTP `port` (usually 443)")
 	tls := f.String("tls", "", "`mode` of the frontends' connections: starttls, implicit or none (default: the frontends' setting)")
 	weight := f.Int("weight", 0, "`share` of new users with imap.placement = weighted (default 1)")
-	drain := f.Bool("drain", false, "place no new users there; --drain=false ends that")
 	order := f.String("order", "", "sort `order` of its mailbox list, for Cyrus before 3.6: as the key order of mupdate.identities")
 	zone := f.String("zone", "", "`name` of its room or data centre, as in node.zone")
 	return func(server string) admin.BackendChange {
 		return admin.BackendChange{Server: server, By: operatorName(), Host: given(cmd, "host", host),
 			IMAP: given(cmd, "imap", imap), LMTP: given(cmd, "lmtp", lmtp), POP3: given(cmd, "pop3", pop3), Sieve: given(cmd, "sieve", sieve),
 			NNTP: given(cmd, "nntp", nntp), HTTP: given(cmd, "http", http), TLS: given(cmd, "tls", tls), Weight: given(cmd, "weight", weight),
-			Drain: given(cmd, "drain", drain), Order: given(cmd, "order", order), Zone: given(cmd, "zone", zone)}
+			Order: given(cmd, "order", order), Zone: given(cmd, "zone", zone)}
 	}
 }
 
@@ -84,6 +83,7 @@ func newBackendAdd(c *ctl) *cobra.Command {
 			"  murderctl backend add be3.example.org --host 192.0.2.13 --proxy-password-file /etc/murder/secrets/mover",
 	}
 	change := backendFlags(cmd)
+	drain := cmd.Flags().Bool("drain", false, "place no new users there; --drain=false ends that")
 	server := cmd.Flags().String("mupdate-server", "", "DNS `name` with the addresses of all coordinators (default: the local agent if the cluster has agents, else the name given last)")
 	proxyFile := cmd.Flags().String("proxy-password-file", "", "`file` with the password for the proxy_password line; it is not sent to the cluster")
 	var outgoing cyrusconf.Outgoing
@@ -99,7 +99,9 @@ func newBackendAdd(c *ctl) *cobra.Command {
 				return err
 			}
 		}
-		out, err := postBackend[admin.BackendCredentials](c, cmd, backends.PathAdd, admin.BackendAddition{BackendChange: change(args[0]), MUPDATEServer: *server})
+		req := admin.BackendAddition{BackendChange: change(args[0]), MUPDATEServer: *server}
+		req.Drain = given(cmd, "drain", drain)
+		out, err := postBackend[admin.BackendCredentials](c, cmd, backends.PathAdd, req)
 		if err != nil {
 			return err
 		}

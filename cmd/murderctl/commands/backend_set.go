@@ -28,7 +28,6 @@ func newBackendSet(c *ctl) *cobra.Command {
 			"  murderctl backend set be2.example.org --fetch-certificate",
 	}
 	change, yes, f := backendFlags(cmd), yesFlag(cmd), cmd.Flags()
-	f.Lookup("drain").Hidden = true // an older name of cordon and uncordon
 	fetch := f.Bool("fetch-certificate", false, "trust the certificate that the backend presents")
 	file := f.String("certificate", "", "trust the first certificate in this `file`: the backend's own, or its CA's")
 	expected := f.String("fingerprint", "", "trust the certificate without --yes if it has this `SHA-256` fingerprint")

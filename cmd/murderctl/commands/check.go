@@ -9,13 +9,9 @@ import (
 	"murder/internal/diskcheck"
 )
 
-func newCheck(c *ctl) *cobra.Command {
-	return group("check", "Check whether a host is suitable for a node", newCheckDisk(c))
-}
-
 func newCheckDisk(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "disk", Short: "Measure a disk's fsync latency", Args: cobra.NoArgs,
+		Use: "check-disk", Short: "Measure a disk's fsync latency", Args: cobra.NoArgs,
 		Long: "Every write to the map waits for an fsync on the coordinators. This command writes a temporary file\n" +
 			"in the same way. A node that uses the same disk slows down meanwhile, and affects the result. Exits\n" +
 			"with 1 if the disk is too slow for a coordinator.",

@@ -16,7 +16,7 @@ import (
 
 func newCluster(c *ctl) *cobra.Command {
 	return group("cluster", "Create, join, inspect and upgrade a cluster",
-		newInit(c), newToken(c), newJoin(c), newStatus(c), newHealth(c), newVerify(c), newTransfer(c), newUpgrade(c), newFinalize(c), newRotateKeys(c))
+		newInit(c), newToken(c), newJoin(c), newClusterStatus(c), newHealth(c), newVerify(c), newTransfer(c), newUpgrade(c), newFinalize(c), newRotateKeys(c))
 }
 
 func newHealth(c *ctl) *cobra.Command {

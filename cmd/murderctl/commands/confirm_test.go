@@ -108,18 +108,18 @@ const secondConflict = `,{"name":"user.b","holder":"b1","claimant":"b2"}]`
 func TestYesRefusesAChangedPlan(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ line, path, old, text string }{
-		{"mailbox remove user.a", "/v1/repair", "b1!p", "b2!p"},
-		{"mailbox remove user.a", "/v1/repair", `"index":9`, `"index":12`}, // deleted and created again
+		{"mailbox remove-record user.a", "/v1/repair", "b1!p", "b2!p"},
+		{"mailbox remove-record user.a", "/v1/repair", `"index":9`, `"index":12`}, // deleted and created again
 		{"mailbox release user.a", "/v1/repair", `"index":9`, `"index":12`},
-		{"mailbox restore user.a", "/v1/repair", `"index":9`, `"index":12`},
+		{"mailbox restore-record user.a", "/v1/repair", `"index":9`, `"index":12`},
 		{"mailbox resolve user.a --holder b1", "/v1/repair", `"index"`, `"claims":[{"claim":"b3!p"}],"index"`},
 		{"mailbox resolve --against b1 --holder b2", "/v1/conflicts", "]", secondConflict},
-		{"member remove c3", "/v1/status", `"c2","suffrage":"voter"`, `"c2","suffrage":"learner"`},
-		{"member demote c3", "/v1/status", `"c2","suffrage":"voter"`, `"c2","suffrage":"learner"`},
-		{"member promote c4", "/v1/status", `"c2","suffrage":"voter"`, `"c2","suffrage":"learner"`},
+		{"node remove c3", "/v1/status", `"c2","suffrage":"voter"`, `"c2","suffrage":"learner"`},
+		{"node demote c3", "/v1/status", `"c2","suffrage":"voter"`, `"c2","suffrage":"learner"`},
+		{"node promote c4", "/v1/status", `"c2","suffrage":"voter"`, `"c2","suffrage":"learner"`},
 		{"node leave c4", "/v1/status", "learner", "voter"},
 		{"cluster rotate-keys", "/v1/status", `"A"`, `"B"`},
-		{"resync --all --exec true", "/v1/backends", "]", `,{"server":"b2"}]`},
+		{"backend resync --all --exec true", "/v1/backends", "]", `,{"server":"b2"}]`},
 		{"backup restore " + emptyFile(t), "/v1/restore", `"A"`, `"B"`},
 		{"migrate finalize", "/v1/migration/finalize", "7", "8"},
 	} {
@@ -133,11 +133,11 @@ func TestYesRefusesAChangedPlan(t *testing.T) {
 func TestYesAppliesThePlanShownLast(t *testing.T) {
 	t.Parallel()
 	n := newPlanningNode(t)
-	n.refused(t, "mailbox remove user.a", false)
+	n.refused(t, "mailbox remove-record user.a", false)
 	n.replace("/v1/repair", "b1!p", "b2!p")
-	n.refused(t, "mailbox remove user.a --yes", true)
+	n.refused(t, "mailbox remove-record user.a --yes", true)
 	for range 2 { // an applied plan is dropped, so it does not stop the next command
-		if code, _, stderr := n.run(t, "mailbox remove user.a --yes"); code != 0 {
+		if code, _, stderr := n.run(t, "mailbox remove-record user.a --yes"); code != 0 {
 			t.Fatalf("exit %d: %s", code, stderr)
 		}
 		n.replace("/v1/repair", "b2!p", "b3!p")

@@ -12,10 +12,10 @@ import (
 	"murder/cmd/murderctl/output"
 )
 
-func newMailboxDiscard(c *ctl) *cobra.Command {
+func newMailboxDeleteCopy(c *ctl) *cobra.Command {
 	var req reconcile.DiscardRequest
 	cmd := &cobra.Command{
-		Use: "discard MAILBOX --at BACKEND", Short: "Delete a copy of a mailbox that the map does not use", Args: cobra.ExactArgs(1),
+		Use: "delete-copy MAILBOX --at BACKEND", Short: "Delete a copy of a mailbox that the map does not use", Args: cobra.ExactArgs(1),
 		Long: "Permanently deletes MAILBOX and all mailboxes below it on BACKEND, for example after a conflict or an\n" +
 			"interrupted move. It first checks that the map names another machine, that this machine and its\n" +
 			"replica have every message of the copy now, and that SERVER does not replicate to it.\n" +

@@ -83,7 +83,7 @@ func TestLeaveFromFrontend(t *testing.T) {
 	s.Nodes[0].Role, s.Nodes[1].Role, s.Nodes[2].Role = "coordinator", "frontend", "frontend"
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { json.NewEncoder(w).Encode(s) }))
 	t.Cleanup(node.Close)
-	for _, args := range [][]string{{"node", "leave", "f2", "--yes"}, {"member", "remove", "f2", "--yes"}} {
+	for _, args := range [][]string{{"node", "leave", "f2", "--yes"}, {"node", "remove", "f2", "--yes"}} {
 		code, out, stderr := ctlRun(t, "", append([]string{"--addr", node.URL}, args...)...)
 		if code != 1 || strings.Contains(out+stderr, "will") || !strings.Contains(stderr, "on a coordinator: c1") {
 			t.Errorf("%v: exit %d: %s%s", args, code, out, stderr)

@@ -24,7 +24,7 @@ func newMailbox(c *ctl) *cobra.Command {
 		newMailboxCreate(c), newMailboxRename(c), newMailboxDelete(c), newMailboxQuota(c),
 		newMailboxList(c), newMailboxSearch(c), newMailboxShow(c), newMailboxHistory(c), newMailboxConflicts(c), newMailboxReservations(c),
 		newMailboxUndelete(c), newMailboxUnexpunge(c),
-		newMailboxResolve(c), newMailboxDiscard(c), newMailboxRelease(c), newMailboxRestore(c), newMailboxRemove(c))
+		newMailboxResolve(c), newMailboxDeleteCopy(c), newMailboxRelease(c), newMailboxRestoreRecord(c), newMailboxRemoveRecord(c))
 }
 
 func newMailboxList(c *ctl) *cobra.Command {

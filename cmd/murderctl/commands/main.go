@@ -127,8 +127,6 @@ func newRoot(on *network.Network) *cobra.Command {
 		addr = config.DefaultSocket
 	}
 	flags.StringVar(&c.addr, "addr", addr, "admin API: `path` of a socket, or host:port (environment: MURDER_ADMIN)")
-	flags.StringVar(&c.addr, "admin", addr, "the same as --addr")
-	_ = flags.MarkHidden("admin") // the flag exists
 	flags.StringVarP(&c.format, "output", "o", "table", "output `format`: table, wide, plain or json")
 	flags.DurationVar(&c.timeout, "timeout", 10*time.Second, "`time` to wait for the node; long operations time out only after this long without progress")
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
@@ -139,10 +137,7 @@ func newRoot(on *network.Network) *cobra.Command {
 		return c.resolveNames(cmd, args)
 	}
 	root.PersistentPostRun = func(cmd *cobra.Command, _ []string) { c.planDone(cmd) }
-	spare := new(cobra.Command)
 	root.AddCommand(commands(&c)...)
-	spare.AddCommand(commands(&c)...)
-	respell(root, spare)
 	groupByTask(root)
 	explainArguments(root)
 	clidoc.SummaryFirst(root)
@@ -151,9 +146,8 @@ func newRoot(on *network.Network) *cobra.Command {
 }
 
 func commands(c *ctl) []*cobra.Command {
-	return []*cobra.Command{newCluster(c), newMember(c), newNode(c), newMailbox(c), newBackup(c), newUser(c), newWait(c),
-		newOverview(c), newDoctor(c), newSession(c), newBackend(c), newMUPDATE(c), newWatch(c), newCheck(c), newResync(c), newMigrate(c),
-		newMove(c),
+	return []*cobra.Command{newCluster(c), newNode(c), newMailbox(c), newBackup(c), newUser(c), newWait(c),
+		newOverview(c), newDoctor(c), newSession(c), newBackend(c), newWatch(c), newMigrate(c), newMove(c),
 		newConsole(c), newEvents(c), newTrace(c), newDebug(c)}
 }
 

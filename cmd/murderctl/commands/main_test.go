@@ -88,11 +88,11 @@ func TestDestructiveCommandsAskFirst(t *testing.T) {
 		w.Write([]byte(`{"voters":3,"voters_up":3}`))
 	}))
 	defer node.Close()
-	code, _, stderr := ctlRun(t, "", "--addr", node.URL, "member", "remove", "c3")
+	code, _, stderr := ctlRun(t, "", "--addr", node.URL, "node", "remove", "c3")
 	if code != 1 || len(removed) != 0 || !strings.Contains(stderr, "node c3 will be removed") || !strings.Contains(stderr, "--yes") {
 		t.Errorf("without --yes: exit %d, removed %q, said %q", code, removed, stderr)
 	}
-	if code, _, stderr := ctlRun(t, "", "--addr", node.URL, "member", "remove", "c3", "--yes"); code != 0 || len(removed) != 1 {
+	if code, _, stderr := ctlRun(t, "", "--addr", node.URL, "node", "remove", "c3", "--yes"); code != 0 || len(removed) != 1 {
 		t.Errorf("with --yes: exit %d, removed %q, said %q", code, removed, stderr)
 	}
 }
@@ -102,7 +102,7 @@ func TestUsers(t *testing.T) {
 	if code, _, stderr := ctlRun(t, "secret\n", "user", "add", "alice", "-f", file, "--groups", "staff"); code != 0 {
 		t.Fatal(stderr)
 	}
-	if code, _, stderr := ctlRun(t, "secret\n", "user", "set", "root", "-f", file, "--admin", "--form", "argon2id"); code != 0 {
+	if code, _, stderr := ctlRun(t, "secret\n", "user", "add", "root", "-f", file, "--admin", "--form", "argon2id"); code != 0 {
 		t.Fatal(stderr)
 	}
 	data, err := os.ReadFile(file)
@@ -115,7 +115,7 @@ func TestUsers(t *testing.T) {
 	if code, _, _ := ctlRun(t, "", "user", "remove", "nobody", "-f", file); code != 1 {
 		t.Errorf("removing nobody: exit %d, want 1", code)
 	}
-	if code, _, stderr := ctlRun(t, "", "user", "set", "bob", "-f", file); code != 1 || !strings.Contains(stderr, "no password") {
+	if code, _, stderr := ctlRun(t, "", "user", "add", "bob", "-f", file); code != 1 || !strings.Contains(stderr, "no password") {
 		t.Errorf("no password: exit %d, %q", code, stderr)
 	}
 }

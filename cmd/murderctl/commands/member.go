@@ -10,18 +10,22 @@ import (
 	"murder/cmd/murderctl/output"
 )
 
-func newMember(c *ctl) *cobra.Command {
-	demote := newMemberVote(c, "demote", "Turn a voter into a learner", (*admin.Client).Demote)
-	demote.Long = "The node keeps replicating, but does not vote until it is promoted manually. Run this on a coordinator."
-	remove := newMemberVote(c, "remove", "Remove a node from the cluster permanently", (*admin.Client).Remove)
-	remove.Long = "To bring the node back, empty its data directory and join it again. For a node that is still running,\n" +
-		"\"node leave\" drains it first. If the node does not confirm its removal, the command warns, and you\n" +
-		"must make sure that it is stopped. Run this on a coordinator."
-	c.repeatable(remove, "if-exists", "succeed if the node is not a member", "is not a member: see")
-	return group("member", "Change the members and voters of the cluster", newMemberPromote(c), demote, remove, newMemberAddress(c))
+func newNodeDemote(c *ctl) *cobra.Command {
+	cmd := newMemberVote(c, "demote", "Turn a voter into a learner", (*admin.Client).Demote)
+	cmd.Long = "The node keeps replicating, but does not vote until it is promoted manually. Run this on a coordinator."
+	return cmd
 }
 
-func newMemberPromote(c *ctl) *cobra.Command {
+func newNodeRemove(c *ctl) *cobra.Command {
+	cmd := newMemberVote(c, "remove", "Remove a node from the cluster permanently", (*admin.Client).Remove)
+	cmd.Long = "To bring the node back, empty its data directory and join it again. For a node that is still running,\n" +
+		"\"node leave\" drains it first. If the node does not confirm its removal, the command warns, and you\n" +
+		"must make sure that it is stopped. Run this on a coordinator."
+	c.repeatable(cmd, "if-exists", "succeed if the node is not a member", "is not a member: see")
+	return cmd
+}
+
+func newNodePromote(c *ctl) *cobra.Command {
 	var force bool
 	cmd := newMemberVote(c, "promote", "Make a coordinator a voter", func(client *admin.Client, ctx context.Context, node string, _ ...string) error {
 		return client.Promote(ctx, node, force)
@@ -69,7 +73,7 @@ type appliedPlan struct {
 	Applied bool `json:"applied"`
 }
 
-func newMemberAddress(c *ctl) *cobra.Command {
+func newNodeSetAddress(c *ctl) *cobra.Command {
 	return &cobra.Command{
 		Use: "set-address NODE HOST:PORT", Short: "Change the cluster address of a node", Args: cobra.ExactArgs(2),
 		Long: "This is rarely needed: a node that starts with a new address reports it automatically, if it can\n" +

@@ -13,7 +13,8 @@ import (
 
 func newNode(c *ctl) *cobra.Command {
 	return group("node", "List, drain, promote and remove nodes", newNodeStatus(c), newDrain(c), newUndrain(c), newLeave(c), newRemoved(c), newNodeLog(c), newFreeBallast(),
-		newNodeBackends(c), newNodeSetup(c), newNodePending(c))
+		newNodeBackends(c), newNodeSetup(c), newNodePending(c), newNodeList(c), newCheckDisk(c), newAllowShrink(c),
+		newNodePromote(c), newNodeDemote(c), newNodeRemove(c), newNodeSetAddress(c))
 }
 
 // newFreeBallast works without a node: it is for one that cannot start.

@@ -58,7 +58,7 @@ func TestOperate(t *testing.T) {
 		{[]string{"backend", "list"}, 0, "b1 7 0 imap down on f1 2"},
 		{[]string{"backend", "status", "b1"}, 0, "refused"},
 		{[]string{"backend", "status", "b9"}, 1, "no backend b9 (murderctl backend list)"},
-		{[]string{"mupdate", "allow-shrink"}, 0, "may be of any size"},
+		{[]string{"node", "allow-shrink"}, 0, "may be of any size"},
 		{[]string{"mailbox", "list"}, 0, "NAME STATE SERVER LOCATION user.a active b1 b1!p user.b moving b1 b1!p"},
 		{[]string{"mailbox", "list", "-o", "json"}, 0, `{"name":"user.a",`},
 		{[]string{"watch"}, 0, "5 active user.a b1!p -> b2!p"},
@@ -76,8 +76,8 @@ func TestOperate(t *testing.T) {
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2", "--yes"}, 0, "user.a active b2!p"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "an older node (c2) DELETES"},
 		{[]string{"mailbox", "release", "user.a", "--yes"}, 0, "user.a active"},
-		{[]string{"mailbox", "restore", "user.a"}, 1, "--yes"},
-		{[]string{"mailbox", "remove", "user.a"}, 1, "--yes"},
+		{[]string{"mailbox", "restore-record", "user.a"}, 1, "--yes"},
+		{[]string{"mailbox", "remove-record", "user.a"}, 1, "--yes"},
 		{[]string{"mailbox", "resolve", "user.a"}, 1, "holder"},
 	} {
 		code, stdout, stderr := ctlRun(t, "", append([]string{"--addr", node}, c.args...)...)

@@ -29,9 +29,9 @@ func newMailboxRelease(c *ctl) *cobra.Command {
 	return cmd
 }
 
-func newMailboxRestore(c *ctl) *cobra.Command {
+func newMailboxRestoreRecord(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "restore MAILBOX", Short: "Restore a record whose mailbox still exists on its backend", Args: cobra.ExactArgs(1),
+		Use: "restore-record MAILBOX", Short: "Restore a record whose mailbox still exists on its backend", Args: cobra.ExactArgs(1),
 		Long: "Use this after an interrupted rename; deleted records are kept for a week. The command is refused if\n" +
 			"the backend lacks the mailbox. To bring back a folder that was deleted, use \"mailbox undelete\".",
 		Example: "  murderctl mailbox restore-record user.jane.Archive\n" +
@@ -41,9 +41,9 @@ func newMailboxRestore(c *ctl) *cobra.Command {
 	return cmd
 }
 
-func newMailboxRemove(c *ctl) *cobra.Command {
+func newMailboxRemoveRecord(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "remove MAILBOX", Short: "Remove a record from the map", Args: cobra.ExactArgs(1),
+		Use: "remove-record MAILBOX", Short: "Remove a record from the map", Args: cobra.ExactArgs(1),
 		Long: "Use this for a record whose mailbox no longer exists. The backend is not contacted. If it still has\n" +
 			"the mailbox, the next reconciliation or \"ctl_mboxlist -m\" adds the record again.",
 		Example: "  murderctl mailbox remove-record user.jane.Old\n" +

@@ -12,7 +12,7 @@ func TestResync(t *testing.T) {
 	node := answers(t, map[string]string{"GET /v1/backends": `{"backends":[{"server":"b2"},{"server":"b1"}]}`, "GET /v1/migration": `{"phase":""}`, "POST /v1/events": `{}`})
 	done := filepath.Join(t.TempDir(), "done")
 	line := "echo {server} >>" + done + "; [ {server} != b1 ] || { echo no room >&2; exit 3; }"
-	base := []string{"--addr", node, "resync", "--exec", line}
+	base := []string{"--addr", node, "backend", "resync", "--exec", line}
 	if code, _, stderr := ctlRun(t, "", append(base, "--all")...); code != 1 || !strings.Contains(stderr, "on 2 backends (b1, b2)") || !strings.Contains(stderr, "--yes") {
 		t.Errorf("exit %d: %s", code, stderr)
 	}
@@ -48,7 +48,7 @@ func TestResyncDuringAMigration(t *testing.T) {
 		says string
 	}{"follow": {1, "may lag behind"}, "lead": {0, "warning: a Cyrus Murder"}, "final": {0, "on 1 backend ("}} {
 		node := answers(t, map[string]string{"GET /v1/migration": `{"phase":"` + phase + `"}`, "POST /v1/events": `{}`})
-		code, _, stderr := ctlRun(t, "", "--addr", node, "resync", "b1", "--exec", "true", "--yes")
+		code, _, stderr := ctlRun(t, "", "--addr", node, "backend", "resync", "b1", "--exec", "true", "--yes")
 		if code != want.code || !strings.Contains(stderr, want.says) {
 			t.Errorf("%s: exit %d: %s", phase, code, stderr)
 		}

@@ -92,7 +92,7 @@ func joinLines(lines ...string) string {
 func newBackend(c *ctl) *cobra.Command {
 	return group("backend", "Manage the Cyrus backends", newBackendList(c), newBackendStatus(c), newBackendCheck(c), newBackendToken(c), newBackendJoin(c), newBackendLeave(c), newBackendAdd(c),
 		newBackendSet(c),
-		newBackendReconcile(c), newBackendCordon(c), newBackendUncordon(c), newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c),
+		newBackendReconcile(c), newResync(c), newBackendCordon(c), newBackendUncordon(c), newBackendRotatePassword(c), newBackendRename(c), newBackendRemove(c), newBackendForget(c),
 		newBackendWithdraw(c),
 		newBackendDrain(c), newBackendRebalance(c), newBackendFill(c),
 		newBackendReplica(c), newBackendSwitchOver(c), newBackendFailOver(c), newBackendReturn(c), newBackendTestFence(c))
@@ -198,8 +198,8 @@ func newBackendStatus(c *ctl) *cobra.Command {
 	return scope.addTo(cmd)
 }
 
-func newMUPDATE(c *ctl) *cobra.Command {
-	return group("mupdate", "Manage this node's MUPDATE server", &cobra.Command{
+func newAllowShrink(c *ctl) *cobra.Command {
+	return &cobra.Command{
 		Use: "allow-shrink", Short: "Allow the next dump for Cyrus frontends to be much smaller", Args: cobra.NoArgs,
 		Long: "A node withholds a dump that has lost more than half of its records, because Cyrus frontends would\n" +
 			"delete them. If the change was intended, such as the removal of a backend, run this on each node\n" +
@@ -214,5 +214,5 @@ func newMUPDATE(c *ctl) *cobra.Command {
 				return nil
 			})
 		},
-	})
+	}
 }

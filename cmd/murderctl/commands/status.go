@@ -16,9 +16,17 @@ import (
 	"murder/internal/safejson"
 )
 
-func newStatus(c *ctl) *cobra.Command {
+// newClusterStatus is "node list" under the name that the manual of 0.6.0 uses.
+func newClusterStatus(c *ctl) *cobra.Command {
+	cmd := newNodeList(c)
+	cmd.Use, cmd.Hidden = "status", true
+	cmd.Long = "This is an older name of \"murderctl node list\".\n\n" + cmd.Long
+	return cmd
+}
+
+func newNodeList(c *ctl) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "status", Short: "Show the leader and the state and lag of every node", Args: cobra.NoArgs,
+		Use: "list", Short: "Show the leader and the state and lag of every node", Args: cobra.NoArgs,
 		Long: "-o wide shows more columns. With --watch, -o json prints one object per line.\n" +
 			"In JSON and plain output, a node with the role \"both\" is a coordinator.",
 		Example: "  murderctl node list\n" +

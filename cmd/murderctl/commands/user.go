@@ -29,17 +29,17 @@ const defaultUsersFile = "/etc/murder/users"
 func newUser(c *ctl) *cobra.Command {
 	cmd := group("user", "Check, lock and unlock users, and edit the users file")
 	file := cmd.PersistentFlags().StringP("file", "f", defaultUsersFile, "users `file`, as set by users.file in murderd.toml")
-	cmd.AddCommand(newUserSet(c, file), newUserPasswd(c, file), newUserRemove(c, file), newUserList(c, file),
-		newUserStatus(c), newUserLock(c), newUserUnlock(c), newUserLocks(c), newUserTest(c), newUserForget(c), newUserApp(c))
+	cmd.AddCommand(newUserAdd(c, file), newUserPasswd(c, file), newUserRemove(c, file), newUserList(c, file),
+		newUserStatus(c), newUserLock(c), newUserUnlock(c), newUserLocks(c), newUserTest(c), newUserFlushCache(c), newUserApp(c))
 	cmd.Example = "  murderctl user status jane\n  murderctl user lock jane --reason phished\n  murderctl user add jane --groups staff"
 	return cmd
 }
 
-func newUserSet(c *ctl, file *string) *cobra.Command {
+func newUserAdd(c *ctl, file *string) *cobra.Command {
 	var u auth.User
 	var form string
 	cmd := &cobra.Command{
-		Use: "set NAME", Aliases: []string{"add"}, Short: "Add a user, or replace an existing one", Args: cobra.ExactArgs(1),
+		Use: "add NAME", Short: "Add a user, or replace an existing one", Args: cobra.ExactArgs(1),
 		Long: "The password is prompted for, or read from the first line of standard input. Running nodes reload\n" +
 			"the file automatically. An existing user loses any groups and rights that you do not give again;\n" +
 			"\"user passwd\" keeps them. On a terminal, the command asks before it replaces a user.",

@@ -121,10 +121,10 @@ func verdict(t admin.UserTrial, password bool) string {
 	return text + ": " + strings.Join(facts, "; ")
 }
 
-func newUserForget(c *ctl) *cobra.Command {
+func newUserFlushCache(c *ctl) *cobra.Command {
 	var allNodes, allUsers bool
 	cmd := &cobra.Command{
-		Use: "forget [NAME]", Short: "Clear a user's cached logins", Args: cobra.MaximumNArgs(1),
+		Use: "flush-cache [NAME]", Short: "Clear a user's cached logins", Args: cobra.MaximumNArgs(1),
 		Long: "The next login of the user queries the authentication source again.",
 		Example: "  murderctl user flush-cache jane --all-nodes\n" +
 			"  murderctl user flush-cache --all",

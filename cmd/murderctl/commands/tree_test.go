@@ -8,20 +8,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func TestEachJobHasOneNameInTheHelp(t *testing.T) {
-	root := newRoot(nil)
-	for _, r := range respelled {
-		released, current := commandAt(root, r.released), commandAt(root, r.current)
-		if !released.Hidden || current.Hidden || released == current {
-			t.Errorf("%q must be a hidden twin of %q", r.released, r.current)
-		}
-		released.LocalFlags().VisitAll(func(f *pflag.Flag) {
-			if current.Flags().Lookup(f.Name) == nil {
-				t.Errorf("%q lacks --%s", r.current, f.Name)
-			}
-		})
-	}
-	for _, cmd := range root.Commands() {
+func TestEachCommandHasATask(t *testing.T) {
+	for _, cmd := range newRoot(nil).Commands() {
 		if !cmd.Hidden && cmd.GroupID == "" && cmd.Name() != "version" {
 			t.Errorf("%s belongs to no task in the help", cmd.Name())
 		}
