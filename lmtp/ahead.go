@@ -61,7 +61,7 @@ func (ss *session) tell(server mbox.Server, rcpts []*recipient, more ...string) 
 	var commands []string
 	if h == nil {
 		p := ss.srv.pools.of(server)
-		c := p.spare(false)
+		c := p.spare()
 		switch {
 		case c == nil:
 			return

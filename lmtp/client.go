@@ -33,9 +33,6 @@ type client struct {
 	progress *progress // of its pool
 	taken    time.Time // when it was last handed out
 
-	turn     time.Duration // 0 without rotation
-	turnEnds time.Time
-
 	postponed backend.Postponements // by its transfer, and by earlier ones that wait for the replica
 }
 
@@ -197,11 +194,6 @@ func dial(ctx context.Context, cfg *Config, server mbox.Server, p *progress) (*c
 	if err != nil {
 		conn.Close()
 		return nil, err
-	}
-
-	if cfg.Rotate != nil && cfg.Rotate(server) {
-		c.turn = max(minTurn, loginsPerTurn*time.Since(c.born))
-		c.startTurn()
 	}
 	return c, nil
 }

@@ -66,7 +66,7 @@ type Limits struct {
 	// BackendSilence ends that wait if no connection to the backend has received anything for so long, and for twice as
 	// long as its last transaction took [2.5s]. Waiters occupy connections that the MTA needs for other backends.
 	BackendSilence time.Duration
-	BackendIdle    time.Duration // an unused connection is closed [33s]; above Cyrus's 30 s (rotation.go), and below its 360 s
+	BackendIdle    time.Duration // an unused connection is closed [33s]; above the 30 s after which lmtpd drops its connection to a replica, and below Cyrus's 360 s
 	BackendAge     time.Duration // a connection is not used again [10m]
 	// BackendUses is how many transactions one connection serves [1000]. A new one, with a process, LHLO and AUTH, costs
 	// as much as four deliveries: after 100 that would show. What a process may take up BackendAge bounds.
@@ -113,8 +113,6 @@ type Config struct {
 	CheckAtBackend bool
 	// OnlyBackend reports whether no other server has mailboxes (admission.go); nil for never.
 	OnlyBackend func(mbox.Server) bool
-	// Rotate reports whether the connections to a backend take turns (rotation.go); nil for none.
-	Rotate func(mbox.Server) bool
 	// MaxMessage is the largest message in octets. 0 means no limit of our own. Each recipient is held to
 	// his backend's limit, too.
 	MaxMessage int64

@@ -3,7 +3,6 @@ package lmtp
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -100,7 +99,7 @@ func (p *pool) take(ctx context.Context, fresh, wait bool) (*client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c != nil && (fresh || c.expired(p.cfg) || c.resting()) {
+	if c != nil && (fresh || c.expired(p.cfg)) {
 		c.quit()
 		c = nil
 	}
@@ -134,10 +133,7 @@ func (p *pool) connect(ctx context.Context, fresh bool) (*client, error) {
 				return
 			case <-time.After(spareAfter):
 			}
-			if c := p.spare(true); c != nil {
-				if c.resting() {
-					c.startTurn() // or every delivery would wait like this one
-				}
+			if c := p.spare(); c != nil {
 				spare <- c
 				cancel()
 				return
@@ -158,11 +154,11 @@ func (p *pool) connect(ctx context.Context, fresh bool) (*client, error) {
 }
 
 // spare returns an unused connection if nobody waits for one, or nil.
-func (p *pool) spare(orResting bool) *client {
+func (p *pool) spare() *client {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n := len(p.idle)
-	if p.closed || n == 0 || p.idle[n-1].expired(p.cfg) || p.idle[n-1].resting() && !orResting {
+	if p.closed || n == 0 || p.idle[n-1].expired(p.cfg) {
 		return nil
 	}
 	c := p.idle[n-1]
@@ -176,13 +172,13 @@ func (p *pool) spare(orResting bool) *client {
 // slot returns an unused connection, or nil for the permission to open one.
 func (p *pool) slot(ctx context.Context, wait bool) (*client, error) {
 	p.mu.Lock()
-	switch i := p.nextIdle(); {
+	switch n := len(p.idle); {
 	case p.closed:
 		p.mu.Unlock()
 		return nil, errBusy
-	case i >= 0:
-		c := p.idle[i]
-		p.idle = slices.Delete(p.idle, i, i+1)
+	case n > 0:
+		c := p.idle[n-1]
+		p.idle = p.idle[:n-1]
 		c.expiry.Stop()
 		p.progress.note()
 		p.mu.Unlock()

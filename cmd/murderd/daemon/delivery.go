@@ -60,7 +60,7 @@ func (d *daemon) openLMTP(f frontend) (*service, error) {
 		Admins:          func() []string { return d.sameNames(d.current().LMTP.Admins) },
 		TrustedNetworks: trusted, Proxies: proxies, Accounts: d.accounts, TLS: d.tlsFor(), MaxMessage: c.MaxMessage, Fold: c.Fold,
 		CheckAtBackend: c.RcptCheck == "backend", DeferUnknown: c.DeferUnknown, SpoolDir: c.SpoolDir,
-		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID, Recent: &d.userStatus.Recent, Rotate: d.rotatesLMTP,
+		NoTrace: !c.Trace, SyntheticMessageID: c.SyntheticID, Recent: &d.userStatus.Recent,
 		OnlyBackend: d.isOnlyBackend,
 		Limits: lmtp.Limits{
 			Connections: c.MaxConnections, PerSource: c.MaxPerAddress, BackendConns: c.MaxBackend, Recipients: c.MaxRecipients, Spool: c.MaxSpool,
@@ -164,17 +164,6 @@ func (d *daemon) domainFindings() []admin.Finding {
 		Impact: "Only addresses in namespace.defaultdomain are routed. Other mail takes the MTA's default route for its domain.",
 		Diagnosis: admin.Diagnose("no-domains", d.cfg.Node.ID+" does not know the site's domains",
 			admin.Do("list all of the site's mail domains in socketmap.domains on every frontend, and reload murderd; mail for an omitted domain can bounce"))}}
-}
-
-// rotatesLMTP reports whether a backend has a replica, and room for resting connections: under max_connections they could keep
-// users out.
-func (d *daemon) rotatesLMTP(server mbox.Server) bool {
-	for b := range d.node.State().RegisteredBackends {
-		if b.ReplicaOf == server {
-			return d.backends.Settings(server).MaxConns == 0
-		}
-	}
-	return false
 }
 
 // isOnlyBackend reports whether no other server has mailboxes.
