@@ -85,7 +85,7 @@ func rights(acl mbox.ACL) map[string]string { return maps.Collect(acl.Entries) }
 func readDump(r io.Reader, yield func(mbox.Entry)) error {
 	in := bufio.NewReaderSize(r, 1<<20)
 	// An editor may have added a byte order mark, or saved it as UTF-16. Other dumps are not held in memory.
-	if head, _ := in.Peek(2); len(head) == 2 && (head[0] >= 0xef || head[0] == 0 || head[1] == 0) {
+	if head, _ := in.Peek(1); len(head) == 1 && head[0] >= 0xef {
 		text, err := textfile.From(in, "the dump")
 		if err != nil {
 			return err
@@ -151,6 +151,12 @@ func readTextDump(r io.Reader, yield func(mbox.Entry)) error {
 		line := strings.TrimRight(lines.Text(), " \t\r") // as an editor may have left it
 		if line == "" {
 			continue
+		}
+		if strings.IndexByte(line, 0) >= 0 {
+			return fmt.Errorf("line %d %w", n, textfile.ErrNUL)
+		}
+		if strings.IndexByte(line, '\r') >= 0 { // the lines after it would be read as an ACL
+			return fmt.Errorf("line %d ends with only a carriage return: save the file with LF line endings", n)
 		}
 		name, rest, _ := strings.Cut(line, "\t")
 		word, rest, _ := strings.Cut(rest, " ")

@@ -48,15 +48,18 @@ func (p AppPassword) String() string {
 }
 
 func parseAppPassword(line string) (AppPassword, error) {
-	line, _ = textfile.UTF8(line) // only the label may have letters beyond ASCII
 	fields := strings.Split(line, ":")
 	for i := range fields {
 		fields[i] = strings.TrimSpace(fields[i])
 	}
+	if err := textfile.Check(fields[0]); err != nil {
+		return AppPassword{}, err
+	}
 	if len(fields) < 3 || len(fields) > 4 || slices.Contains(fields[:3], "") {
 		return AppPassword{}, errors.New("want name:{SSHA256}...:label[:protocol]")
 	}
-	p := AppPassword{User: fields[0], hash: fields[1], Label: fields[2]}
+	// A label may be in any encoding, but must survive JSON and a terminal to be revoked.
+	p := AppPassword{User: fields[0], hash: fields[1], Label: strings.ToValidUTF8(fields[2], "\uFFFD")}
 	if len(fields) == 4 {
 		p.Protocol = strings.ToLower(fields[3])
 	}

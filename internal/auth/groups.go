@@ -44,20 +44,29 @@ func OpenGroups(path string, canonical func(string) (string, error), logger *slo
 
 // ReadGroups reads a group file into the groups of each user. The complaints look like "name:line: why".
 func ReadGroups(text []byte, name string, canonical func(string) (string, error)) (members map[string][]string, complaints []error) {
+	check := textfile.Check
+	if isSystemGroups(name) { // Cyrus compares its bytes, too
+		check = func(...string) error { return nil }
+	}
+
 	members = make(map[string][]string)
 	for n, line := range textfile.Lines(text) {
-		line, guessed := textfile.UTF8(line)
-		if guessed {
-			complaints = append(complaints, fmt.Errorf("%s:%d: the line is not UTF-8 and is read as Windows-1252 (Latin-1): save the file as UTF-8", name, n))
-		}
 		fields := strings.Split(line, ":")
 		group := strings.TrimSpace(fields[0])
+		if err := check(group); err != nil {
+			complaints = append(complaints, fmt.Errorf("%s:%d: %w", name, n, err))
+			continue
+		}
 		if len(fields) != 4 || group == "" {
 			complaints = append(complaints, fmt.Errorf("%s:%d: want name:password:number:user,user", name, n))
 			continue
 		}
 		for user := range strings.SplitSeq(fields[3], ",") {
 			if user = strings.TrimSpace(user); user == "" {
+				continue
+			}
+			if err := check(user); err != nil {
+				complaints = append(complaints, fmt.Errorf("%s:%d: user %q: %w", name, n, user, err))
 				continue
 			}
 			if canonical != nil {

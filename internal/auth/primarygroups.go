@@ -17,10 +17,12 @@ type primaryGroups struct {
 	numbers atomic.Pointer[map[string]string] // group number by user
 }
 
+func isSystemGroups(path string) bool { return filepath.Clean(path) == "/etc/group" }
+
 // AddPrimary adds the primary groups from a passwd file. An empty path means /etc/passwd for /etc/group, and no file
 // otherwise. Call it before g is used.
 func (g *GroupFile) AddPrimary(path string, canonical func(string) (string, error)) error {
-	if path == "" && filepath.Clean(g.path) == "/etc/group" {
+	if path == "" && isSystemGroups(g.path) {
 		path = "/etc/passwd"
 	}
 	if path == "" {
@@ -59,7 +61,6 @@ func (p *primaryGroups) of(user string) string {
 func groupNames(text []byte) *map[string]string {
 	names := make(map[string]string)
 	for _, line := range textfile.Lines(text) {
-		line, _ = textfile.UTF8(line)
 		if fields := strings.Split(line, ":"); len(fields) == 4 && fields[2] != "" && names[fields[2]] == "" {
 			names[fields[2]] = strings.TrimSpace(fields[0])
 		}

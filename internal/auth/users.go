@@ -60,11 +60,7 @@ func ParseUser(line string) (u User, doubt string, err error) {
 		return User{}, "", fmt.Errorf("the line has %d bytes: the limit is %d", len(line), maxUsersLine)
 	}
 	if strings.IndexByte(line, 0) >= 0 {
-		return User{}, "", errors.New("the line contains a NUL byte")
-	}
-	line, guessed := textfile.UTF8(line)
-	if guessed {
-		doubt = "the line is not UTF-8 and is read as Windows-1252 (Latin-1): save the file as UTF-8"
+		return User{}, "", fmt.Errorf("the line %w", textfile.ErrNUL)
 	}
 	fields := strings.Split(line, ":")
 	if len(fields) < 2 {
@@ -72,6 +68,10 @@ func ParseUser(line string) (u User, doubt string, err error) {
 	}
 	for i := range fields {
 		fields[i] = strings.TrimSpace(fields[i])
+	}
+	// Later fields are ignored, and may be in any encoding, such as the full name in a passwd file.
+	if err := textfile.Check(fields[:min(len(fields), 3)]...); err != nil {
+		return User{}, "", err
 	}
 	u = User{Account: Account{Name: fields[0]}, Password: fields[1]}
 	old := pwhash.IsDES(u.Password)
@@ -84,15 +84,15 @@ func ParseUser(line string) (u User, doubt string, err error) {
 	case u.Name[0] == '{' || u.Name[0] == '$': // which belongs into no log
 		return User{}, "", errors.New("the line starts with a password instead of a name: want name:password[:groups]")
 	case len(fields) == 2:
-		return u, cmp.Or(doubtful(u, old), doubt), nil
+		return u, doubtful(u, old), nil
 	case len(fields) >= 7 && strings.Trim(fields[2], "0123456789") == "":
 		if len(fields) == 9 && strings.Trim(strings.Join(fields[2:8], ""), "0123456789") == "" && fields[7] != "" { // shadow(5)
 			days, _ := strconv.Atoi(fields[7])
 			u.Expires = time.Unix(0, 0).AddDate(0, 0, min(days, 1e6))
-			return u, doubt, nil
+			return u, "", nil
 		}
 		u, extra := passwdFields(u, fields[7:])
-		return u, cmp.Or(extra, doubt), nil
+		return u, extra, nil
 	case strings.Join(fields[3:], "") != "":
 		doubt = "user " + u.Name + ": text after the third colon is ignored"
 	}

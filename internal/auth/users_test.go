@@ -144,10 +144,11 @@ func TestComplaints(t *testing.T) {
 		{"karla:{PLAIN}x:g:h", "users:2: user karla: text after the second colon", true},
 		{"karla:{SHA}EfatjsUqKYSvpNvzwOWP1nc/jP0=:g:h", "users:2: user karla: text after the third colon is ignored", false},
 		{"karla:{PLAIN}x:1000:1000::::allow_nets=192.0.2.0/24", "logs in only from 192.0.2.0/24", true},
-		{"karla:{PLAIN}x:\xfcbung", "users:2: user karla: text after", true},
-		{"karla:{SHA}EfatjsUqKYSvpNvzwOWP1nc/jP0=:\xfcbung", "users:2: the line is not UTF-8", false},
-		{"ka\x00rla:{PLAIN}x", "users:2: the line contains a NUL byte", false},
-		{"k\xe4rla:{PLAIN}x", "users:2: the line is not UTF-8", false},
+		{"karla:{PLAIN}x:\xfcbung", "users:2: not UTF-8: save the file as UTF-8", false},
+		{"karla:{SHA}EfatjsUqKYSvpNvzwOWP1nc/jP0=:\xfcbung", "users:2: not UTF-8", false},
+		{"karla:{PLAIN}\xfc", "users:2: not UTF-8", false},
+		{"ka\x00rla:{PLAIN}x", "users:2: the line contains a NUL byte, probably from UTF-16", false},
+		{"k\xe4rla:{PLAIN}x", "users:2: not UTF-8", false},
 		{"Emil:{PLAIN}x", "users:2: user Emil is listed twice: using line 1", false},
 	} {
 		u, complaints := ReadUsers([]byte("emil:{PLAIN}geheim\n"+c.line+"\nzoe:{PLAIN}geheim:@admin\n"), "users", lower)
@@ -256,8 +257,25 @@ func TestFileVariants(t *testing.T) {
 	}
 }
 
+func TestUnusedBytesMayBeInAnyEncoding(t *testing.T) {
+	users, complaints := ReadUsers([]byte("# M\xfcller\nkarla:{PLAIN}x:1000:1000:Karla M\xfcller:/home/karla:/bin/sh\n"), "users", lower)
+	if users.Len() != 1 || len(complaints) > 0 {
+		t.Errorf("%d users: %v", users.Len(), complaints)
+	}
+
+	members, complaints := ReadGroups([]byte("b\xfcro:x:12:uwe\n"), "/etc/group", lower)
+	if !reflect.DeepEqual(members["uwe"], []string{"b\xfcro"}) || len(complaints) > 0 {
+		t.Errorf("groups %q: %v", members, complaints)
+	}
+
+	_, kept := NewAppPassword("karla", "B\xfcro", "")
+	if p, err := parseAppPassword(kept.String()); err != nil || p.Label != "B\uFFFDro" || p.Digest() != kept.Digest() {
+		t.Errorf("app password %v: %v", p, err)
+	}
+}
+
 func TestGroupsFile(t *testing.T) {
-	const text = "\uFEFFstaff:x:10:Karla,uwe@example.net\r\nbroken:x\r\n\r\nch\xf6re:x:11:karla,x/y\r\n"
+	const text = "\uFEFFstaff:x:10:Karla,j\xf6rg,uwe@example.net\r\nbroken:x\r\n\r\nchöre:\xff:11:karla,x/y\r\nb\xfcro:x:12:uwe\r\n"
 	path := filepath.Join(t.TempDir(), "groups")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -270,7 +288,7 @@ func TestGroupsFile(t *testing.T) {
 	if k, u := g.of("karla"), g.of("uwe"); !reflect.DeepEqual(k, []string{"staff", "chöre"}) || !reflect.DeepEqual(u, []string{"staff"}) {
 		t.Errorf("%q %q", k, u)
 	}
-	for _, want := range []string{path + ":2: want name", path + ":4: the line is not UTF-8", path + ":4: user x/y could never log in"} {
+	for _, want := range []string{path + ":2: want name", path + ":1: user", path + ":5: not UTF-8", path + ":4: user x/y could never log in"} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("%s is missing in %s", want, log.String())
 		}

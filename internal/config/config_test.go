@@ -120,6 +120,9 @@ func TestEditors(t *testing.T) {
 	if _, err := Parse([]byte(strings.ReplaceAll(text, "ö", "\xf6")), "f"); err == nil || err.Error() != "f:2:14: byte 0xf6 is not valid UTF-8; save the file as UTF-8" {
 		t.Errorf("Latin-1: %v", err)
 	}
+	if _, err := Parse([]byte(utf16[2:]), "f"); err == nil || !strings.HasPrefix(err.Error(), "f:1:2: contains a NUL byte, probably from UTF-16") {
+		t.Errorf("UTF-16 without a byte order mark: %v", err)
+	}
 }
 
 // An unknown mechanism is named wherever one can stand, and keeps nobody from starting.

@@ -108,12 +108,15 @@ func examine(data []byte, name string) (*Config, Problems, error) {
 
 // notUTF8 finds the first octet that is no text.
 func notUTF8(data []byte) (Problem, bool) {
-	if utf8.Valid(data) {
+	if utf8.Valid(data) && bytes.IndexByte(data, 0) < 0 {
 		return Problem{}, false
 	}
 	for n, line := range bytes.Split(data, []byte("\n")) {
 		for i := 0; i < len(line); {
 			r, size := utf8.DecodeRune(line[i:])
+			if r == 0 {
+				return Problem{Line: n + 1, Column: i + 1, Message: textfile.ErrNUL.Error()}, true
+			}
 			if r == utf8.RuneError && size == 1 {
 				return Problem{Line: n + 1, Column: i + 1, Message: fmt.Sprintf("byte 0x%02x is not valid UTF-8", line[i]), Hint: "save the file as UTF-8"}, true
 			}

@@ -6,10 +6,9 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/rogpeppe/go-internal/diff"
-
-	"murder/internal/textfile"
 )
 
 // Diff describes the changes as a unified diff for a terminal, without passwords.
@@ -99,18 +98,17 @@ func cutSecret(line string) (before string, found bool) {
 	return line, false
 }
 
-// printable converts each line to UTF-8 and escapes control characters.
+// printable escapes control characters, and bytes that are not UTF-8.
 func printable(text string) string {
 	var b strings.Builder
-	for line := range strings.Lines(strings.ReplaceAll(text, "\r\n", "\n")) {
-		line, _ = textfile.UTF8(line)
-		for _, r := range line {
-			if r == '\n' || r == '\t' || unicode.IsGraphic(r) {
-				b.WriteRune(r)
-			} else {
-				b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
-			}
+	for rest := strings.ReplaceAll(text, "\r\n", "\n"); rest != ""; {
+		r, size := utf8.DecodeRuneInString(rest)
+		if r == '\n' || r == '\t' || r != utf8.RuneError && unicode.IsGraphic(r) {
+			b.WriteRune(r)
+		} else {
+			b.WriteString(strings.Trim(strconv.Quote(rest[:size]), `"`))
 		}
+		rest = rest[size:]
 	}
 	return b.String()
 }

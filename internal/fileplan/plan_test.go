@@ -170,7 +170,7 @@ func TestDiff(t *testing.T) {
 --- conf
 +++ conf
 @@ -1,5 +1,5 @@
- # Müller \x1b[2J
+ # M\xfcller \x1b[2J
  sasl_pwcheck_method: auxprop
  tls_server_key: /k.pem
 -proxy_password: ********

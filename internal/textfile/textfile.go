@@ -12,7 +12,6 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
@@ -28,6 +27,11 @@ const maxSmall = 16 << 20
 
 // ErrTooLarge means that a file exceeds the limit for its kind.
 var ErrTooLarge = errors.New("file is too large")
+
+// ErrNUL means that a text contains a NUL byte.
+var ErrNUL = errors.New("contains a NUL byte, probably from UTF-16 without a byte order mark: save the file as UTF-8")
+
+var errNotUTF8 = errors.New("not UTF-8: save the file as UTF-8")
 
 // readAll reads at most limit bytes. A file that is known to be larger is refused unread.
 func readAll(r io.Reader, limit int64) ([]byte, error) {
@@ -93,19 +97,10 @@ func From(r io.Reader, name string) ([]byte, error) {
 	return data, nil
 }
 
-// Decode returns a text without byte order marks, with "\n" at the end of lines. It knows UTF-16 by its mark,
-// as Windows saves it, and without one by its zeros. Octets that are no UTF-8 stay as they are: whether they matter
-// depends on where they stand.
+// Decode returns a text without byte order marks, with "\n" at the end of lines. It converts UTF-16 that has a mark,
+// as Windows saves it. Bytes that are not UTF-8 stay as they are: callers Check the values that they use.
 func Decode(data []byte) ([]byte, error) {
-	var unmarked transform.Transformer = transform.Nop
-	if 3*bytes.Count(data, []byte{0}) > len(data) { // every second octet, where letters are ASCII
-		order := unicode.LittleEndian
-		if data[0] == 0 {
-			order = unicode.BigEndian
-		}
-		unmarked = unicode.UTF16(order, unicode.IgnoreBOM).NewDecoder()
-	}
-	data, _, err := transform.Bytes(unicode.BOMOverride(unmarked), data)
+	data, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	if err != nil {
 		return nil, err
 	}
@@ -131,17 +126,17 @@ func Lines(text []byte) iter.Seq2[int, string] {
 	}
 }
 
-// UTF8 returns s in UTF-8. A text that is none is taken for Windows-1252, which most such files are in and
-// which has all of Latin-1; guessed tells that somebody should hear of it.
-func UTF8(s string) (text string, guessed bool) {
-	if utf8.ValidString(s) {
-		return s, false
+// Check returns an error if a value from a file is not text in UTF-8. The caller adds the file and line.
+func Check(values ...string) error {
+	for _, value := range values {
+		switch {
+		case strings.IndexByte(value, 0) >= 0:
+			return ErrNUL
+		case !utf8.ValidString(value):
+			return errNotUTF8
+		}
 	}
-	text, err := charmap.Windows1252.NewDecoder().String(s)
-	if err != nil {
-		return strings.ToValidUTF8(s, "\uFFFD"), true
-	}
-	return text, true
+	return nil
 }
 
 // Secret returns the first line of a file, which is a secret. Blanks around it belong to it.
@@ -155,7 +150,7 @@ func Secret(path string) (string, error) {
 	case line == "":
 		return "", fmt.Errorf("the first line of %s is empty", path)
 	case strings.IndexByte(line, 0) >= 0:
-		return "", fmt.Errorf("the first line of %s contains a NUL byte", path)
+		return "", fmt.Errorf("the first line of %s %w", path, ErrNUL)
 	}
 	return line, nil
 }

@@ -1,6 +1,7 @@
 package textfile
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -22,8 +23,8 @@ func TestDecode(t *testing.T) {
 	}
 	for name, data := range map[string]string{
 		"as it is": sample, "marked": mark + sample, "of Windows": strings.ReplaceAll(sample, "\n", "\r\n"), "of an old Macintosh": strings.ReplaceAll(sample, "\n", "\r"),
-		"UTF-16": utf16(unicode.LittleEndian), "UTF-16, big end first": utf16(unicode.BigEndian), "UTF-16 without a mark": utf16(unicode.LittleEndian)[2:],
-		"the same, big end first": utf16(unicode.BigEndian)[2:], "joined": strings.Replace(sample, "last", mark+"last", 1),
+		"UTF-16": utf16(unicode.LittleEndian), "UTF-16, big end first": utf16(unicode.BigEndian),
+		"joined": strings.Replace(sample, "last", mark+"last", 1),
 	} {
 		text, err := Decode([]byte(data))
 		if err != nil || string(text) != sample {
@@ -49,17 +50,17 @@ func TestLines(t *testing.T) {
 	}
 }
 
-func TestUTF8(t *testing.T) {
-	for in, want := range map[string]string{"Grün": "Grün", "Gr\xfcn": "Grün", "5 \x80": "5 €"} {
-		if got, guessed := UTF8(in); got != want || guessed != (in != want) {
-			t.Errorf("%q: %q %v", in, got, guessed)
+func TestCheck(t *testing.T) {
+	for value, want := range map[string]error{"Grün": nil, "Gr\xfcn": errNotUTF8, "G\x00r\x00\xfc\x00n\x00": ErrNUL} {
+		if err := Check("first", value); !errors.Is(err, want) {
+			t.Errorf("%q: got %v, want %v", value, err, want)
 		}
 	}
 }
 
 func TestSecret(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "password")
-	for text, want := range map[string]string{"geheim": "geheim", mark + "geheim\r\nnote\r\n": "geheim", " a b \n": " a b ", "g\x00eheim": "", "g\x00e\x00h\x00\n\x00": "geh", "\nx": "", "": ""} {
+	for text, want := range map[string]string{"geheim": "geheim", mark + "geheim\r\nnote\r\n": "geheim", " a b \n": " a b ", "g\x00eheim": "", "g\x00e\x00h\x00\n\x00": "", "\nx": "", "": ""} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

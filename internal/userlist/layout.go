@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"murder/internal/textfile"
 )
 
 // Column is a kind of value in a list.
@@ -50,10 +52,11 @@ type layout struct {
 	onlyUsers bool
 }
 
-// heading drops a cell's case, spaces and punctuation, and splits off a unit.
+// heading drops a cell's case, spaces and punctuation, and splits off a unit. It also drops bytes that are not UTF-8: a column
+// with a no-break space of another encoding in its heading must be reported, not ignored.
 func heading(cell string) (word, unit string) {
 	word = strings.Map(func(r rune) rune {
-		if unicode.IsSpace(r) || strings.ContainsRune("-_()[]:*", r) {
+		if unicode.IsSpace(r) || r == unicode.ReplacementChar || strings.ContainsRune("-_()[]:*", r) {
 			return -1
 		}
 		return unicode.ToLower(r)
@@ -117,6 +120,9 @@ func findLayout(records []record, optional []Column) (layout, []record, error) {
 		case len(found) > 1:
 			return l, nil, fmt.Errorf("line %d: two columns are called %.40q: remove one", header.line, header.cells[found[0]])
 		case len(found) == 1:
+			if err := textfile.Check(header.cells[found[0]]); err != nil {
+				return l, nil, fmt.Errorf("line %d: %w", header.line, err)
+			}
 			l.index[column], ignored[found[0]] = found[0], ""
 		}
 	}
@@ -160,5 +166,5 @@ func (l layout) row(rec record) (Row, error) {
 	case l.onlyUsers && strings.Contains(row.Name, "/"):
 		return row, fmt.Errorf(`%.80q is not a user: for a list with mailboxes, call the column "mailbox"`, row.Name)
 	}
-	return row, nil
+	return row, textfile.Check(row.Name, row.Quota, row.Backend)
 }

@@ -34,7 +34,7 @@ type Row struct {
 // List is the content of a file.
 type List struct {
 	Rows  []Row
-	Notes []string // on what was ignored or guessed
+	Notes []string // on what was ignored
 	// OnlyUsers is set if the header says that the names are addresses or login names, so that none is a mailbox's.
 	OnlyUsers bool
 }
@@ -47,7 +47,7 @@ type record struct {
 
 // Read reads a list. Without a header, its columns are the name and then the optional ones, in that order.
 func Read(r io.Reader, optional ...Column) (List, error) {
-	text, guessed, err := readText(r)
+	text, err := readText(r)
 	if err != nil {
 		return List{}, err
 	}
@@ -61,9 +61,6 @@ func Read(r io.Reader, optional ...Column) (List, error) {
 	}
 
 	list := List{Notes: layout.notes, OnlyUsers: layout.onlyUsers}
-	if guessed {
-		list.Notes = append(list.Notes, "the file is not in UTF-8, and was read as Windows-1252")
-	}
 	var problems Problems
 	for _, rec := range records {
 		if slices.Equal(rec.cells, layout.header) { // exports were joined
@@ -85,21 +82,20 @@ func Read(r io.Reader, optional ...Column) (List, error) {
 
 var errTooMany = fmt.Errorf("the list has more than %d names: split it", MaxRows)
 
-func readText(r io.Reader) (text string, guessed bool, err error) {
+func readText(r io.Reader) (string, error) {
 	data, err := io.ReadAll(io.LimitReader(r, maxSize+1))
 	if err != nil {
-		return "", false, err
+		return "", err
 	}
 	if len(data) > maxSize {
-		return "", false, fmt.Errorf("the list is larger than %d MiB: check that this is the right file", maxSize>>20)
+		return "", fmt.Errorf("the list is larger than %d MiB: check that this is the right file", maxSize>>20)
 	}
 
 	decoded, err := textfile.Decode(data)
 	if err != nil || bytes.HasPrefix(data, []byte("PK\x03\x04")) || bytes.IndexByte(decoded, 0) >= 0 {
-		return "", false, errors.New("this is not a text file: save the list as CSV")
+		return "", errors.New("this is not a text file, or is UTF-16 without a byte order mark: save the list as CSV in UTF-8")
 	}
-	text, guessed = textfile.UTF8(strings.TrimSuffix(string(decoded), "\x1a")) // Windows's copy command appends Ctrl-Z
-	return text, guessed, nil
+	return strings.TrimSuffix(string(decoded), "\x1a"), nil // Windows's copy command appends Ctrl-Z
 }
 
 var (

@@ -20,7 +20,7 @@ func TestRead(t *testing.T) {
 		"E-Mail\tRoom\njane@example.org\t1\nE-Mail\tRoom\nbob":      "[{2 jane@example.org  } {4 bob  }]",
 		"jane\nmail\nuser":                                          "[{1 jane  } {2 mail  } {3 user  }]",
 		"mail,1G":                                                   "[{1 mail 1G }]",
-		"sales/K\xf6ln":                                             "[{1 sales/Köln  }]",
+		"# B\xfcro\nLogin;Stra\xdfe\njane;K\xf6ln":                  "[{3 jane  }]",
 
 		"user,quota\njane,1,5G\n,2G":   "line 2: it has 3 columns, but the header has 2\nline 3: the name is empty",
 		"Benutzer;Quota\njane;1G":      "line 1: the header has no column of names",
@@ -28,6 +28,9 @@ func TestRead(t *testing.T) {
 		"a,b,c,d":                      "line 1: it has 4 columns: add a header",
 		"jane\n\"bob\ncarl":            "line 2: a quotation mark",
 		"user,quota,Quota\njane,1G,2G": "line 1: two columns",
+		"jane\nsales/K\xf6ln":          "line 2: not UTF-8: save the file as UTF-8",
+		"user;Quota\xa0(MB)\njane;50":  "line 1: not UTF-8",
+		"j\x00o\x00\n\x00":             "this is not a text file, or is UTF-16 without",
 		"user\n":                       "the list has no names",
 		"PK\x03\x04sheet":              "this is not a text file",
 

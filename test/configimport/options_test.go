@@ -58,7 +58,10 @@ func TestEveryOptionIsAccountedFor(t *testing.T) {
 			for _, key := range []string{name, "main_" + name} {
 				for _, value := range []string{"0", "1"} {
 					options := []cyrusimport.Option{{Key: key, Value: value}, {Key: "mupdate_server", Value: "m"}, {Key: "proxyservers", Value: "fe"}, {Key: "mupdate_config", Value: "standard"}}
-					in := cyrusimport.Translate(options, services, "/secrets")
+					in, err := cyrusimport.Translate(options, services, "/secrets")
+					if err != nil {
+						t.Fatal(err)
+					}
 					notes := strings.Join(in.Notes, "\n")
 					listed := slices.Contains(in.Translated, key) || slices.Contains(in.Irrelevant, key)
 					if in.Config.Node.Role != host.role || listed == strings.Contains(notes, ":0: "+key+": ") || strings.Contains(notes, "unknown to Cyrus") {

@@ -59,7 +59,7 @@ func TestBackupDiff(t *testing.T) {
 	if code, stdout, stderr := ctlRun(t, old, "backup", "diff", file, "-"); code != 0 || !strings.Contains(stdout+stderr, "servers cannot be compared for 5") {
 		t.Errorf("dump without servers: exit %d: %q %s", code, stdout, stderr)
 	}
-	for _, bad := range []string{"", "nonsense\n", dumpJSON[:300]} {
+	for _, bad := range []string{"", "nonsense\n", dumpJSON[:300], utf16[2:], strings.ReplaceAll(dumpText, "\n", "\r")} {
 		if code, _, stderr := ctlRun(t, bad, "backup", "diff", file, "-"); code != 1 || !strings.Contains(stderr, "reading -") {
 			t.Errorf("%.20q: exit %d: %s", bad, code, stderr)
 		}

@@ -67,7 +67,10 @@ func newConfigImport() *cobra.Command {
 			services = append(services, cyrusimport.Service{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true})
 		}
 		source := importSource{file: *imapd, options: options, version: *version}
-		in := cyrusimport.Translate(cyrusimport.WithDefaultsOf(*version, options), services, *secrets)
+		in, err := cyrusimport.Translate(cyrusimport.WithDefaultsOf(*version, options), services, *secrets)
+		if err != nil {
+			return err
+		}
 		if len(*backends) > 0 {
 			if !in.Config.Votes() {
 				return usageError{fmt.Errorf("%s describes no MUPDATE master (its role is %s): use --backend only with a master's file", *imapd, in.Config.Node.Role)}
@@ -76,7 +79,9 @@ func newConfigImport() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			in.AddBackends(source.backends, *secrets, net.LookupHost)
+			if err := in.AddBackends(source.backends, *secrets, net.LookupHost); err != nil {
+				return err
+			}
 		}
 		if err := source.checkRelease(cmd.Context(), &in); err != nil {
 			return err

@@ -114,8 +114,10 @@ func TestMoveIdentity(t *testing.T) {
 	}
 	const moves = "admins: cyrus mover\nallowusermoves: yes\n"
 	for second, want := range map[string]string{moves: "mover", "admins: cyrus\nallowusermoves: yes\n": "", "admins: mover\n": ""} {
-		in := Translate(nil, []Service{{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true}}, "/s")
-		in.AddBackends([]Backend{backend("be1", moves), backend("be2", second)}, "/s", nil)
+		in := translated(t, nil, []Service{{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true}}, "/s")
+		if err := in.AddBackends([]Backend{backend("be1", moves), backend("be2", second)}, "/s", nil); err != nil {
+			t.Fatal(err)
+		}
 		if m := in.Config.Move; m.Authname != want || (in.Secrets[m.PasswordFile] == "y") != (want != "") || strings.Count(strings.Join(in.Notes, "\n"), "move.authname:") != 1 {
 			t.Errorf("%q: %+v %q", second, m, in.Notes)
 		}
@@ -153,7 +155,7 @@ func TestNoMoreAccessWithoutANote(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		in := Translate(options, services, "/s")
+		in := translated(t, options, services, "/s")
 		report := strings.Join(in.Report(), "\n")
 		for key := range file {
 			if !strings.Contains(report, " "+key) {

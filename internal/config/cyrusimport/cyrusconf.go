@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -53,6 +54,9 @@ func ReadCyrusConf(r io.Reader) ([]Service, error) {
 	data, err := textfile.From(r, "cyrus.conf")
 	if err != nil {
 		return nil, err
+	}
+	if slices.Contains(data, 0) {
+		return nil, textfile.ErrNUL
 	}
 	sections, err := syntax.Sections(string(data))
 	if err != nil {

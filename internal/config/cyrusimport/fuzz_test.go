@@ -46,7 +46,10 @@ func FuzzImport(f *testing.F) {
 		if errors.Join(err, servicesErr) != nil {
 			return
 		}
-		in := Translate(options, services, "/secrets")
+		in, err := Translate(options, services, "/secrets")
+		if err != nil {
+			return
+		}
 		report := strings.Join(in.Report(), "\n")
 		for _, o := range options {
 			if !strings.Contains(report, o.Key) {

@@ -61,6 +61,9 @@ func readIMAPDConf(file string, depth int) ([]Option, error) {
 	if err != nil {
 		return nil, err
 	}
+	if slices.Contains(data, 0) {
+		return nil, fmt.Errorf("%s: %w", file, textfile.ErrNUL)
+	}
 	own, err := syntax.Options(file, trailingSpace.ReplaceAllString(string(data), ""))
 	if err != nil {
 		return nil, err
@@ -97,7 +100,7 @@ func newTranslation(options []Option, secretsDir string) *translation {
 	for _, o := range options {
 		t.options[o.Key] = o // of repeated options, the last counts
 	}
-	t.clean()
+	t.expandPaths()
 	return t
 }
 
@@ -109,7 +112,7 @@ func (t *translation) note(format string, args ...any) {
 
 // Translate builds a configuration from the options and the cyrus.conf entries of a Cyrus host. secretsDir is where
 // passwords will be stored.
-func Translate(options []Option, entries []Service, secretsDir string) Imported {
+func Translate(options []Option, entries []Service, secretsDir string) (Imported, error) {
 	t := newTranslation(options, secretsDir)
 	services := slices.DeleteFunc(slices.Clone(entries), func(s Service) bool { return s.Section != "" })
 	role := t.role(services)
@@ -128,7 +131,7 @@ func Translate(options []Option, entries []Service, secretsDir string) Imported 
 		t.frontend()
 		t.account(true)
 	}
-	return t.in
+	return t.in, t.checkEncoding()
 }
 
 // role goes by the services first: in a standard Murder only a frontend runs a mupdate slave or the proxies by their

@@ -56,7 +56,7 @@ func TestImportFrontend(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	in := Translate(options, services, "/etc/murder/secrets")
+	in := translated(t, options, services, "/etc/murder/secrets")
 	c := in.Config
 	var b strings.Builder
 	if err := c.Dump(&b, true, false); err != nil {
@@ -94,10 +94,10 @@ func TestImportMaster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if in := Translate(nil, services, "/s"); in.Config.Node.Role != config.Coordinator || in.Config.MUPDATE.Listen[0] != ":3905" {
+	if in := translated(t, nil, services, "/s"); in.Config.Node.Role != config.Coordinator || in.Config.MUPDATE.Listen[0] != ":3905" {
 		t.Errorf("%+v", in.Config.Node)
 	}
-	if n := Translate([]Option{{Key: "mupdate_connections_max", Value: "9000"}}, services, "/s").Config.MUPDATE.MaxConnections; n != 9000 {
+	if n := translated(t, []Option{{Key: "mupdate_connections_max", Value: "9000"}}, services, "/s").Config.MUPDATE.MaxConnections; n != 9000 {
 		t.Errorf("%d connections, where the master took 9000", n)
 	}
 	for _, bad := range []string{"SERVICES {\n imap listen=143\n}", "SERVICES {", "nonsense", "SERVICES {\n imap cmd=\"imapd\n}"} {
@@ -114,7 +114,7 @@ func TestImportGroups(t *testing.T) {
 		if mech != "" {
 			options = append(options, Option{Key: "auth_mech", Value: mech})
 		}
-		if got := Translate(options, nil, "/s").Config.Users.GroupsFile; got != want {
+		if got := translated(t, options, nil, "/s").Config.Users.GroupsFile; got != want {
 			t.Errorf("auth_mech %q: groups from %q, want %q", mech, got, want)
 		}
 	}

@@ -141,7 +141,7 @@ type backendLogin struct{ server, order string }
 
 // AddBackends lets backends in as they sign on already, each to write for itself only. Where several share a login they
 // are told apart by their addresses, which lookup finds.
-func (in *Imported) AddBackends(files []Backend, secretsDir string, lookup func(host string) ([]string, error)) {
+func (in *Imported) AddBackends(files []Backend, secretsDir string, lookup func(host string) ([]string, error)) error {
 	t := newTranslation(nil, secretsDir)
 	t.in.Secrets = in.Secrets
 	logins, movers := map[string]*login{}, map[config.Move]bool{}
@@ -149,6 +149,9 @@ func (in *Imported) AddBackends(files []Backend, secretsDir string, lookup func(
 		b := newTranslation(f.Options, secretsDir)
 		b.backend(f.Version, logins)
 		movers[b.mover()] = true
+		if err := b.checkEncoding(); err != nil {
+			return err
+		}
 		t.in.Notes = append(t.in.Notes, b.in.Notes...)
 	}
 	for mover := range movers {
@@ -174,6 +177,7 @@ func (in *Imported) AddBackends(files []Backend, secretsDir string, lookup func(
 	}
 	in.dropNotes("mupdate.identities:")
 	in.Notes = append(in.Notes, t.in.Notes...)
+	return nil
 }
 
 func (in *Imported) dropNotes(prefix string) {
@@ -187,6 +191,7 @@ func (t *translation) mover() config.Move {
 	if !on(t.options["allowusermoves"].Value) || password == "" || !slices.Contains(strings.Fields(admins), name) {
 		return config.Move{}
 	}
+	t.used["proxy_authname"] = true
 	return config.Move{Authname: name, Password: password}
 }
 

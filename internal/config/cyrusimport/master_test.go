@@ -28,7 +28,7 @@ func conf(t *testing.T, name, text string) []Option {
 func TestMasterImport(t *testing.T) {
 	options := conf(t, "imapd.conf", "servername: mupdate.example.org\nadmins: cyrus murder\nallowplaintext: yes\nsasl_mech_list: PLAIN DIGEST-MD5\n"+
 		"defaultdomain: example.org\nquotawarn: 90\naltnamespace: no\nproxy_password: sesame\nhttpmodules: caldav\nserverlist: be1\n")
-	in := Translate(options, []Service{{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true}}, "/s")
+	in := translated(t, options, []Service{{Name: "mupdate", Program: "mupdate", Listen: "3905", Master: true}}, "/s")
 	want := config.Default(config.Coordinator)
 	want.MUPDATE.ServerName, want.MUPDATE.AllowPlaintext, want.Namespace.DefaultDomain = "mupdate.example.org", true, "example.org"
 	var got, expected strings.Builder
@@ -51,8 +51,8 @@ func TestBackendImport(t *testing.T) {
 		}
 		return nil, errors.New("no such host")
 	}
-	in := Translate(nil, []Service{{Program: "mupdate", Listen: "3905", Master: true}}, secrets)
-	in.AddBackends([]Backend{
+	in := translated(t, nil, []Service{{Program: "mupdate", Listen: "3905", Master: true}}, secrets)
+	err := in.AddBackends([]Backend{
 		{backend("be1.example", "shared", "sesame", ""), "3.6.1"},
 		{backend("be2.example", "shared", "sesame", ""), "3.4"},
 		{backend("be3.example", "shared", "sesame", "force_sasl_client_mech: DIGEST-MD5\n"), "3.12.2"},
@@ -60,6 +60,9 @@ func TestBackendImport(t *testing.T) {
 		{backend("be5.example", "shared", "other", ""), "3.8"},
 		{conf(t, "x.conf", "admins: cyrus\n"), "3.8"},
 	}, secrets, lookup)
+	if err != nil {
+		t.Fatal(err)
+	}
 	m := in.Config.MUPDATE
 	if id := m.Identities["shared"]; id.Role != "backend" || len(id.Servers) > 0 || in.Secrets[id.PasswordFile] != "sesame" {
 		t.Errorf("%+v", id)

@@ -2,6 +2,8 @@ package cyrusimport
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"regexp"
@@ -12,23 +14,29 @@ import (
 	"murder/internal/textfile"
 )
 
-// clean converts the values to UTF-8 and expands {configdirectory}.
-func (t *translation) clean() {
+// expandPaths expands {configdirectory}.
+func (t *translation) expandPaths() {
 	for _, key := range slices.Sorted(maps.Keys(t.options)) {
 		o := t.options[key]
 		if secretName.MatchString(key) && !strings.Contains(key, "tls_") {
 			continue // Cyrus sends the bytes as they are
 		}
-		text, guessed := textfile.UTF8(o.Value)
-		if guessed {
-			t.note("%s:%d: %s: is not in UTF-8 and was read as Windows-1252 (Latin-1)", o.File, o.Line, o.Key)
+		if below, ok := strings.CutPrefix(o.Value, "{configdirectory}"); ok {
+			o.Value = t.options["configdirectory"].Value + below
+			t.options[key] = o
 		}
-		if below, ok := strings.CutPrefix(text, "{configdirectory}"); ok {
-			text = t.options["configdirectory"].Value + below
-		}
-		o.Value = text
-		t.options[key] = o
 	}
+}
+
+// checkEncoding returns an error for each translated option that is not UTF-8. Passwords are stored as they are.
+func (t *translation) checkEncoding() error {
+	var problems []error
+	for _, o := range t.sorted() {
+		if err := textfile.Check(o.Value); err != nil && t.used[o.Key] && !strings.HasSuffix(o.Key, "_password") {
+			problems = append(problems, fmt.Errorf("%s:%d: %s: %w", o.File, o.Line, o.Key, err))
+		}
+	}
+	return errors.Join(problems...)
 }
 
 func (t *translation) sorted() []Option {

@@ -32,7 +32,16 @@ func imported(t *testing.T, text, services string) (in Imported, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return Translate(options, list, dir), dir
+	return translated(t, options, list, dir), dir
+}
+
+func translated(t *testing.T, options []Option, services []Service, secretsDir string) Imported {
+	t.Helper()
+	in, err := Translate(options, services, secretsDir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return in
 }
 
 // usable checks that a configuration has no fault when it is written and read.
@@ -113,7 +122,7 @@ func TestImportedOptions(t *testing.T) {
 	const text = "admins: root \\\n\tpostmaster:x\n# a comment \\\nadmins: nobody\nsasl_saslauthd_path: /run/x/mux\nsasl_pwcheck_method: auxprop saslauthd\n" +
 		"tls_server_key: DIR/a.key,DIR/b.key\ntls_server_cert: DIR/a.pem,DIR/b.pem\ntimeout: 1d2h\nsharedprefix: Für alle\nsasl_mech_list: plain Digest-MD5 \\\nLOGIN\nvirtdomains: userid\n"
 	for name, variant := range map[string]string{"as it is": text, "marked": "\uFEFF" + text, "of Windows": strings.ReplaceAll(text, "\n", "\r\n"),
-		"Latin-1": strings.ReplaceAll(text, "ü", "\xfc"), "blanks": strings.ReplaceAll(text, "\n", "  \n")} {
+		"unused Latin-1": "# M\xfcller\npostmaster: M\xfcller\nproxy_password: gr\xfcn\n" + text, "blanks": strings.ReplaceAll(text, "\n", "  \n")} {
 		in, dir := imported(t, variant, "")
 		c := in.Config
 		if !slices.Equal(c.Users.Admins, []string{"root", "postmaster:x"}) || !slices.Equal(c.Users.Mechs, []string{"PLAIN", "LOGIN"}) || c.Users.Saslauthd != "/run/x/mux" ||
@@ -126,6 +135,19 @@ func TestImportedOptions(t *testing.T) {
 				t.Errorf("%s: %s is missing in\n%s", name, want, notes)
 			}
 		}
+	}
+}
+
+func TestImportRefusesOtherEncodings(t *testing.T) {
+	const want = "imapd.conf:3: sharedprefix: not UTF-8: save the file as UTF-8"
+	_, err := Translate([]Option{{File: "imapd.conf", Line: 3, Key: "sharedprefix", Value: "F\xfcr alle"}}, nil, "/secrets")
+	if err == nil || err.Error() != want {
+		t.Errorf("got %v, want %s", err, want)
+	}
+
+	backend := Backend{Options: []Option{{File: "be1.conf", Line: 1, Key: "servername", Value: "b\xfcro"}}}
+	if err := new(Imported).AddBackends([]Backend{backend}, "/secrets", nil); err == nil || !strings.HasPrefix(err.Error(), "be1.conf:1: servername: not UTF-8") {
+		t.Errorf("a backend's file: %v", err)
 	}
 }
 
