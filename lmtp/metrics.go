@@ -1,10 +1,11 @@
 package lmtp
 
 import (
-	"errors"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"murder/internal/obs"
 )
 
 type metrics struct {
@@ -19,30 +20,30 @@ type metrics struct {
 
 func newMetrics(r prometheus.Registerer) *metrics {
 	return &metrics{
-		sessions: register(r, prometheus.NewGauge(prometheus.GaugeOpts{
+		sessions: obs.Register(r, prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "murder_lmtp_sessions", Help: "Connected LMTP clients.",
 		})),
-		refused: register(r, prometheus.NewCounter(prometheus.CounterOpts{
+		refused: obs.Register(r, prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "murder_lmtp_refused_total", Help: "LMTP connections refused because there were too many.",
 		})),
-		recipients: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
+		recipients: obs.Register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lmtp_recipients_total",
 			Help: "Recipients by stage (rcpt, data) and result (ok, deferred, refused). At rcpt only those not accepted are counted.",
 		}, []string{"stage", "result"})),
-		deliveries: register(r, prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		deliveries: obs.Register(r, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "murder_lmtp_delivery_seconds",
 			Help:    "Time from the client's final dot to a backend's last reply, including any wait for its replica.",
 			Buckets: []float64{.001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10, 30, 60, 120, 300, 600},
 		}, []string{"backend"})),
-		uncertain: register(r, prometheus.NewCounter(prometheus.CounterOpts{
+		uncertain: obs.Register(r, prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "murder_lmtp_uncertain_total",
 			Help: "Recipients whose backend was lost after the final dot, or whose replica did not confirm the message: the MTA will send the message again.",
 		})),
-		alerts: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
+		alerts: obs.Register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lmtp_alerts_total",
 			Help: "Delivery problems that need an operator, by kind (loop, not_at_backend, identity, panic).",
 		}, []string{"kind"})),
-		spool: register(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		spool: obs.Register(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "murder_lmtp_spool_bytes", Help: "Bytes of messages in transit, by place (memory, file).",
 		}, []string{"place"})),
 	}
@@ -55,11 +56,11 @@ type barrierMetrics struct {
 
 func newBarrierMetrics(r prometheus.Registerer) barrierMetrics {
 	return barrierMetrics{
-		total: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
+		total: obs.Register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_lmtp_barriers_total",
 			Help: "Read barriers for delivery and MTA lookups, by result (ok, failed).",
 		}, []string{"result"})),
-		seconds: register(r, prometheus.NewHistogram(prometheus.HistogramOpts{
+		seconds: obs.Register(r, prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "murder_lmtp_barrier_seconds",
 			Help:    "Time that read barriers took.",
 			Buckets: []float64{.001, .002, .005, .01, .02, .05, .1, .2, .5, 1, 2},
@@ -74,18 +75,4 @@ func (m barrierMetrics) observe(took time.Duration, err error) {
 	}
 	m.total.WithLabelValues(result).Inc()
 	m.seconds.Observe(took.Seconds())
-}
-
-// register adds c to r, or returns what has been added under that name before.
-func register[C prometheus.Collector](r prometheus.Registerer, c C) C {
-	if r == nil {
-		return c
-	}
-	var already prometheus.AlreadyRegisteredError
-	if err := r.Register(c); errors.As(err, &already) {
-		if existing, ok := already.ExistingCollector.(C); ok {
-			return existing
-		}
-	}
-	return c
 }

@@ -19,6 +19,7 @@ import (
 
 	"murder/internal/auth/pwhash"
 	"murder/internal/limit"
+	"murder/internal/obs"
 	"murder/internal/recent"
 )
 
@@ -150,27 +151,13 @@ func NewMechanisms(cfg Config) *Mechanisms {
 		cfg:   cfg,
 		salts: randomBytes(32),
 		wrong: repeats{key: randomBytes(32), seen: make(map[mac]time.Time)},
-		logins: Register(cfg.Metrics, prometheus.NewCounterVec(prometheus.CounterOpts{
+		logins: obs.Register(cfg.Metrics, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_logins_total",
 			Help: "Attempts to log in, by protocol, mechanism and result (ok, rejected, unavailable, malformed, limited, gone).",
 		}, []string{"protocol", "mechanism", "result"})),
 	}
 	m.rights.Store(&cfg.Rights)
 	return m
-}
-
-// Register adds c to r, or returns what has been added before in its place. A nil r is none.
-func Register[C prometheus.Collector](r prometheus.Registerer, c C) C {
-	if r == nil {
-		return c
-	}
-	var already prometheus.AlreadyRegisteredError
-	if err := r.Register(c); errors.As(err, &already) {
-		if existing, ok := already.ExistingCollector.(C); ok {
-			return existing
-		}
-	}
-	return c
 }
 
 // Names returns the mechanisms usable on c now, the preferred first. Ask again after STARTTLS.

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"murder/internal/obs"
 )
 
 const (
@@ -52,11 +54,11 @@ func Remember(source Source, cfg RememberConfig) Source {
 	r := &memory{
 		Source: source, cfg: cfg, key: randomBytes(32), places: make(chan struct{}, questions), memos: newMemos(),
 		asked: make(map[asked]*question),
-		took: Register(cfg.Metrics, prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		took: obs.Register(cfg.Metrics, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "murder_sign_on_seconds", Help: "Time that a source needed to check a password or to find an account.",
 			Buckets: []float64{.001, .003, .01, .03, .1, .3, 1, 3, 10},
 		}, []string{"source"})),
-		results: Register(cfg.Metrics, prometheus.NewCounterVec(prometheus.CounterOpts{
+		results: obs.Register(cfg.Metrics, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_sign_on_total", Help: "Requests to an authentication source, by result (ok, rejected, unknown, unavailable, remembered).",
 		}, []string{"source", "result"})),
 	}

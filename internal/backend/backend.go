@@ -25,6 +25,7 @@ import (
 
 	"murder/internal/mbox"
 	"murder/internal/network"
+	"murder/internal/obs"
 )
 
 // Service is a protocol that a backend speaks.
@@ -151,7 +152,7 @@ func New(cfg Config) *Set {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Set{log: cfg.Logger, metrics: newMetrics(cfg.Metrics), cfg: cfg, servers: make(map[mbox.Server]*server)}
-	register(cfg.Metrics, &reached{}).set.Store(s)
+	obs.Register(cfg.Metrics, &reached{}).set.Store(s)
 	return s
 }
 

@@ -1,12 +1,12 @@
 package backend
 
 import (
-	"errors"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/internal/mbox"
+	"murder/internal/obs"
 )
 
 type metrics struct {
@@ -21,23 +21,23 @@ type metrics struct {
 func newMetrics(r prometheus.Registerer) metrics {
 	both := []string{"backend", "service"}
 	return metrics{
-		dials: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
+		dials: obs.Register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_backend_dials_total",
 			Help: "Attempts to connect to backends, by result (ok, unreachable, tls, busy, breaker, loop).",
 		}, []string{"backend", "service", "result"})),
-		logins: register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
+		logins: obs.Register(r, prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "murder_backend_login_failures_total",
 			Help: "Logins of this node that a backend refused.",
 		}, both)),
-		conns: register(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		conns: obs.Register(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "murder_backend_connections",
 			Help: "Open connections to backends.",
 		}, both)),
-		waiting: register(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		waiting: obs.Register(r, prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "murder_backend_waiting",
 			Help: "Connection attempts that are queued because the backend is slow to send its greeting.",
 		}, both)),
-		seconds: register(r, prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		seconds: obs.Register(r, prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "murder_backend_dial_seconds",
 			Help:    "Time to connect to a backend, including implicit TLS.",
 			Buckets: []float64{.0005, .001, .002, .005, .01, .02, .05, .1, .25, .5, 1, 2, 5},
@@ -80,17 +80,4 @@ func (r *reached) Collect(c chan<- prometheus.Metric) {
 		}
 		c <- prometheus.MustNewConstMetric(reachedDesc, prometheus.GaugeValue, value, string(server))
 	}
-}
-
-func register[C prometheus.Collector](r prometheus.Registerer, c C) C {
-	if r == nil {
-		return c
-	}
-	var already prometheus.AlreadyRegisteredError
-	if err := r.Register(c); errors.As(err, &already) {
-		if existing, ok := already.ExistingCollector.(C); ok {
-			return existing
-		}
-	}
-	return c
 }

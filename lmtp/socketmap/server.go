@@ -18,6 +18,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/listen"
 	"murder/internal/mbox"
+	"murder/internal/obs"
 	"murder/internal/recent"
 	"murder/lmtp"
 )
@@ -100,14 +101,7 @@ func New(cfg Config) (*Server, error) {
 	s.gate.Limit = listen.NewSlots(listen.Limits{Total: cfg.Connections}, cfg.Logger.With("protocol", "socketmap"))
 	s.gate.Log = cfg.Logger
 	s.ctx, s.stop = context.WithCancel(context.Background())
-	if cfg.Metrics != nil {
-		var already prometheus.AlreadyRegisteredError
-		if err := cfg.Metrics.Register(s.lookups); errors.As(err, &already) {
-			if existing, ok := already.ExistingCollector.(*prometheus.CounterVec); ok {
-				s.lookups = existing
-			}
-		}
-	}
+	s.lookups = obs.Register(cfg.Metrics, s.lookups)
 	return s, nil
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"murder/internal/auth"
+	"murder/internal/obs"
 )
 
 var (
@@ -89,7 +90,7 @@ type greeting struct {
 // answers on a new connection; it has a limit of its own, and is needed only where errors wrap ErrSlow.
 func New(source string, names []string, greet func(i int) error, log *slog.Logger, metrics prometheus.Registerer) *List {
 	l := &List{Hit: "its users, and those of later sources, cannot log in unless their login is cached",
-		source: source, log: log, now: time.Now, greet: greet, up: auth.Register(metrics, prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		source: source, log: log, now: time.Now, greet: greet, up: obs.Register(metrics, prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "murder_sign_on_up", Help: "1 if an authentication server responds, 0 while it is skipped after a failure.",
 		}, []string{"source", "server"}))}
 	if greet != nil {
