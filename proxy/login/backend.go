@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -84,6 +85,34 @@ func (b *Backend) Say(text string) error {
 		return fmt.Errorf("%w: %w", ErrProtocol, err)
 	}
 	return nil
+}
+
+// Ask sends a line and returns the first line of the response.
+func (b *Backend) Ask(line string) (string, error) {
+	if err := b.Say(line + "\r\n"); err != nil {
+		return "", err
+	}
+	return b.ReadLine()
+}
+
+// Capabilities sends POP3's or NNTP's command for them, and returns them with their arguments. A backend whose response
+// does not begin with success has none.
+func (b *Backend) Capabilities(command, success string) (map[string]string, error) {
+	caps := make(map[string]string)
+	line, err := b.Ask(command)
+	if err != nil || !strings.HasPrefix(line, success) {
+		return caps, err
+	}
+
+	for range 100 {
+		line, err := b.ReadLine()
+		if err != nil || line == "." {
+			return caps, err
+		}
+		name, args, _ := strings.Cut(line, " ")
+		caps[strings.ToUpper(name)] = args
+	}
+	return nil, fmt.Errorf("%w: endless capabilities", ErrProtocol)
 }
 
 // StartTLS performs the handshake and drops what came before it.

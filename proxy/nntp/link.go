@@ -156,7 +156,7 @@ func signOn(ctx context.Context, b *login.Backend, authz string) error {
 	if !strings.HasPrefix(greeting, "20") {
 		return fmt.Errorf("%w: %s", backend.ErrDown, greeting)
 	}
-	caps, err := capabilitiesOf(b)
+	caps, err := b.Capabilities("CAPABILITIES", "101")
 	if err != nil {
 		return err
 	}
@@ -164,13 +164,13 @@ func signOn(ctx context.Context, b *login.Backend, authz string) error {
 		if _, ok := caps["STARTTLS"]; !ok {
 			return fmt.Errorf("%w: STARTTLS is not offered", backend.ErrTLS)
 		}
-		if answer, err := sayTo(b, "STARTTLS"); err != nil || !strings.HasPrefix(answer, "382") {
+		if answer, err := b.Ask("STARTTLS"); err != nil || !strings.HasPrefix(answer, "382") {
 			return fmt.Errorf("%w: %s", errors.Join(backend.ErrTLS, err), answer)
 		}
 		if err := b.StartTLS(ctx); err != nil {
 			return err
 		}
-		if caps, err = capabilitiesOf(b); err != nil {
+		if caps, err = b.Capabilities("CAPABILITIES", "101"); err != nil {
 			return err
 		}
 	}
@@ -195,32 +195,8 @@ func signOn(ctx context.Context, b *login.Backend, authz string) error {
 		if initial != nil {
 			command += " " + encode(initial)
 		}
-		return result(sayTo(b, command))
+		return result(b.Ask(command))
 	}
-	more := func(response []byte) ([]byte, bool, error) { return result(sayTo(b, encode(response))) }
+	more := func(response []byte) ([]byte, bool, error) { return result(b.Ask(encode(response))) }
 	return b.SignOn(strings.Fields(caps["SASL"]), authz, start, more)
-}
-
-func sayTo(b *login.Backend, line string) (string, error) {
-	if err := b.Say(line + "\r\n"); err != nil {
-		return "", err
-	}
-	return b.ReadLine()
-}
-
-// capabilitiesOf returns what a backend can do, with the arguments.
-func capabilitiesOf(b *login.Backend) (map[string]string, error) {
-	caps := make(map[string]string)
-	line, err := sayTo(b, "CAPABILITIES")
-	if err != nil || !strings.HasPrefix(line, "101") {
-		return caps, err
-	}
-	for range 100 {
-		if line, err = b.ReadLine(); err != nil || line == "." {
-			return caps, err
-		}
-		name, args, _ := strings.Cut(line, " ")
-		caps[strings.ToUpper(name)] = args
-	}
-	return nil, fmt.Errorf("%w: endless capabilities", login.ErrProtocol)
 }

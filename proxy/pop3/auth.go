@@ -78,7 +78,7 @@ func signOn(ctx context.Context, b *login.Backend, authz string) (string, error)
 	if !strings.HasPrefix(greeting, "+OK") {
 		return "", refusal(greeting)
 	}
-	caps, err := capa(b)
+	caps, err := b.Capabilities("CAPA", "+OK")
 	if err != nil {
 		return "", err
 	}
@@ -86,7 +86,7 @@ func signOn(ctx context.Context, b *login.Backend, authz string) (string, error)
 		if _, ok := caps["STLS"]; !ok {
 			return "", fmt.Errorf("%w: STLS is not offered", backend.ErrTLS)
 		}
-		line, err := ask(b, "STLS")
+		line, err := b.Ask("STLS")
 		if err != nil {
 			return "", err
 		}
@@ -96,7 +96,7 @@ func signOn(ctx context.Context, b *login.Backend, authz string) (string, error)
 		if err := b.StartTLS(ctx); err != nil {
 			return "", err
 		}
-		if caps, err = capa(b); err != nil {
+		if caps, err = b.Capabilities("CAPA", "+OK"); err != nil {
 			return "", err
 		}
 	}
@@ -121,19 +121,19 @@ func signOn(ctx context.Context, b *login.Backend, authz string) (string, error)
 	start := func(mech string, initial []byte) ([]byte, bool, error) {
 		command := "AUTH " + mech
 		if initial == nil {
-			return reply(ask(b, command))
+			return reply(b.Ask(command))
 		}
 		text := encode(initial)
 		if len(command)+len(text) < 250 { // RFC 5034 section 4: 255 octets
-			return reply(ask(b, command+" "+text))
+			return reply(b.Ask(command + " " + text))
 		}
-		if challenge, done, err := reply(ask(b, command)); err != nil || done || len(challenge) > 0 {
+		if challenge, done, err := reply(b.Ask(command)); err != nil || done || len(challenge) > 0 {
 			return nil, false, errors.Join(login.ErrProtocol, err)
 		}
-		return reply(ask(b, text))
+		return reply(b.Ask(text))
 	}
 	more := func(response []byte) ([]byte, bool, error) {
-		return reply(ask(b, base64.StdEncoding.EncodeToString(response)))
+		return reply(b.Ask(base64.StdEncoding.EncodeToString(response)))
 	}
 	err = b.SignOn(strings.Fields(caps["SASL"]), authz, start, more)
 	return consent, err
@@ -145,31 +145,6 @@ func encode(initial []byte) string {
 		return "="
 	}
 	return base64.StdEncoding.EncodeToString(initial)
-}
-
-// ask sends a line and returns the first line of the answer.
-func ask(b *login.Backend, line string) (string, error) {
-	if err := b.Say(line + "\r\n"); err != nil {
-		return "", err
-	}
-	return b.ReadLine()
-}
-
-// capa returns the backend's capabilities with their arguments.
-func capa(b *login.Backend) (map[string]string, error) {
-	caps := make(map[string]string)
-	line, err := ask(b, "CAPA")
-	if err != nil || !strings.HasPrefix(line, "+OK") {
-		return caps, err
-	}
-	for range 100 {
-		if line, err = b.ReadLine(); err != nil || line == "." {
-			return caps, err
-		}
-		name, args, _ := strings.Cut(line, " ")
-		caps[strings.ToUpper(name)] = args
-	}
-	return nil, fmt.Errorf("%w: endless capabilities", login.ErrProtocol)
 }
 
 // refusal reads a backend's -ERR. With the code AUTH it is about us: the user has proved himself
