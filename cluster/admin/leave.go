@@ -2,7 +2,6 @@ package admin
 
 import (
 	"fmt"
-	"strings"
 )
 
 // LeaveReport is the plan or the result of a backend's leaving the cluster with its mail.
@@ -25,8 +24,5 @@ func CountNames[S ~string](names []S, noun string) string {
 	for _, name := range names[:min(len(names), shown)] {
 		list = append(list, Printable(string(name)))
 	}
-	if len(names) > shown {
-		list = append(list, "...")
-	}
-	return fmt.Sprintf("%s (%s)", Count(len(names), noun), strings.Join(list, ", "))
+	return fmt.Sprintf("%s (%s)", Count(len(names), noun), Examples(list, len(names)))
 }

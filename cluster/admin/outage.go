@@ -269,9 +269,21 @@ func Number(n int) string {
 }
 
 // Few lists the first names, and counts the rest.
-func Few(names []string) string {
+func Few[S ~string](names []S) string {
 	if len(names) > 4 {
-		return fmt.Sprintf("%s and %s more", strings.Join(names[:3], ", "), Number(len(names)-3))
+		return fmt.Sprintf("%s and %s more", Examples(names[:3], 3), Number(len(names)-3))
 	}
-	return strings.Join(names, ", ")
+	return Examples(names, len(names))
+}
+
+// Examples lists the first of total names, and ends with "..." if that is not all of them.
+func Examples[S ~string](first []S, total int) string {
+	var list []string
+	for _, name := range first {
+		list = append(list, string(name))
+	}
+	if total > len(first) {
+		list = append(list, "...")
+	}
+	return strings.Join(list, ", ")
 }

@@ -183,7 +183,7 @@ func (c *Console) when(t time.Time) string {
 	return t.Format(time.TimeOnly)
 }
 
-var num, few = admin.Number, admin.Few
+var num, few = admin.Number, admin.Few[string]
 
 // count writes a number with its noun.
 func count(n int, one, many string) string {

@@ -27,14 +27,7 @@ const (
 // someNames lists the first few of names.
 func someNames(names []mbox.Name) string {
 	const shown = 5
-	var list []string
-	for _, name := range names[:min(len(names), shown)] {
-		list = append(list, string(name))
-	}
-	if len(names) > shown {
-		list = append(list, "...")
-	}
-	return strings.Join(list, ", ")
+	return admin.Examples(names[:min(len(names), shown)], len(names))
 }
 
 func namesOf(entries []mbox.Entry) []mbox.Name {

@@ -60,16 +60,7 @@ func (n *Names) add(name mbox.Name) {
 	}
 }
 
-func (n Names) examples() string {
-	var list []string
-	for _, name := range n.First {
-		list = append(list, string(name))
-	}
-	if n.Count > len(list) {
-		list = append(list, "...")
-	}
-	return strings.Join(list, ", ")
-}
+func (n Names) examples() string { return admin.Examples(n.First, n.Count) }
 
 func (r *Report) fail(err error) {
 	r.Error = err.Error()

@@ -149,13 +149,13 @@ func describeFailover(v *fsm.View, h lineage.History, r Report, aligned alignmen
 		line("The replica has missed the renaming or deletion of %s, which is repeated there.", admin.Count(n, "mailbox"))
 	}
 	if n := len(doubted); n > 0 {
-		names := ellipsis(doubted[:min(n, maxNamed)], n)
+		names := admin.Examples(doubted[:min(n, maxNamed)], n)
 		line("%d of its mailboxes may be earlier ones of the same name. They are set aside, where no user reaches them: %s", n, names)
 		// A return brings back only those that the backend has too. One that was restored from a backup may not.
 		line("If a user still misses one's mail after the return, check whose it is, and restore it with murderctl mailbox undelete: %s", names)
 	}
 	if r.Missing > 0 {
-		line("The replica lacks %s, which will stay unavailable, with mail deferred: %s", admin.Count(r.Missing, "mailbox"), ellipsis(r.MissingNames, r.Missing))
+		line("The replica lacks %s, which will stay unavailable, with mail deferred: %s", admin.Count(r.Missing, "mailbox"), admin.Examples(r.MissingNames, r.Missing))
 	}
 	for m := range v.HeldMoves {
 		if v.MoveDependsOn(m, mbox.Server(r.Backend)) {
@@ -185,13 +185,6 @@ func describeLoss(backend string, lag *Lag, mode fsm.SyncMode) (text string) {
 		text += fmt.Sprintf(", unless a frontend acknowledged it while the pair was protected (%s)", mode)
 	}
 	return text + "."
-}
-
-func ellipsis(names []string, total int) string {
-	if total > len(names) {
-		return strings.Join(names, ", ") + ", ..."
-	}
-	return strings.Join(names, ", ")
 }
 
 // failOver is the job. Every step can be repeated.

@@ -75,7 +75,7 @@ func (s *Service) planReturn(ctx context.Context, req Request) (Report, error) {
 		}
 		r.Plan += fmt.Sprintf("%s must run for the return, but serves no user. Each message that only it has is appended where the user is now.", b.Name)
 		if r.Missing > 0 {
-			r.Plan += fmt.Sprintf("\nThe %s that the replica lacked will be copied: %s", admin.Count(r.Missing, "mailbox"), ellipsis(r.MissingNames, r.Missing))
+			r.Plan += fmt.Sprintf("\nThe %s that the replica lacked will be copied: %s", admin.Count(r.Missing, "mailbox"), admin.Examples(r.MissingNames, r.Missing))
 		}
 		if req.RestoreMissing {
 			r.Plan += fmt.Sprintf("\nMailboxes that other backends have lost are copied too, as %s had them at its failover: later mail is absent, "+

@@ -278,7 +278,7 @@ func (s *Service) findings() (list []admin.Finding) {
 			add(admin.LevelProblem, "fence",
 				admin.Diagnose("unreachable-mail", st.Backend+" has mailboxes that users cannot reach", resume...),
 				"it is fenced, and still has %s that users cannot reach: %s%s",
-				admin.Count(st.Missing, "mailbox"), ellipsis(st.MissingNames, st.Missing), why)
+				admin.Count(st.Missing, "mailbox"), admin.Examples(st.MissingNames, st.Missing), why)
 		case st.State == StateFenced:
 			kept := "was never replicated"
 			if st.Acknowledged != nil && st.Acknowledged.Safe {

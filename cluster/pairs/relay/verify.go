@@ -96,24 +96,17 @@ func (s *Service) compareSuspects(ctx context.Context, backend mbox.Server, b *b
 		lacking, err = s.lackingInPostable(ctx, backend, b)
 	}
 	if refusal, refused := errors.AsType[*imapclient.StatusError](err); refused {
-		return fmt.Sprintf("%s cannot be compared: %v", admin.Few(texts(names)), refusal), nil
+		return fmt.Sprintf("%s cannot be compared: %v", admin.Few(names), refusal), nil
 	}
 	if err != nil || len(lacking) == 0 {
 		return "", err
 	}
 
 	if slices.ContainsFunc(lacking, func(name mbox.Name) bool { return suspected.refused[name] > 0 }) {
-		return fmt.Sprintf("its replica has refused mail in %s, and Cyrus has not retried that", admin.Few(texts(lacking))), nil
+		return fmt.Sprintf("its replica has refused mail in %s, and Cyrus has not retried that", admin.Few(lacking)), nil
 	}
 	return fmt.Sprintf("mail in %s was not in its sync log; check that all Cyrus services have sync_log, and that "+
-		"configdirectory is writable and not full", admin.Few(texts(lacking))), nil
-}
-
-func texts(names []mbox.Name) (list []string) {
-	for _, name := range names {
-		list = append(list, string(name))
-	}
-	return list
+		"configdirectory is writable and not full", admin.Few(lacking)), nil
 }
 
 func suspectNames(v *fsm.View, backend mbox.Server, unseen []mbox.Stored, others []mbox.Name) (names []mbox.Name) {

@@ -60,13 +60,13 @@ func (i *Inspector) Complete(ctx context.Context, barrier func(context.Context) 
 	switch {
 	case len(c.orphans) > 0:
 		return fmt.Errorf("Cyrus replicates no folder whose user has the inbox on another server: %s; "+
-			"see docs/guides/replicas.md#if-a-folder-is-not-with-its-inbox", firstOf(c.orphans))
+			"see docs/guides/replicas.md#if-a-folder-is-not-with-its-inbox", namesOf(c.orphans).First)
 	case len(c.unreadable) > 0:
 		return fmt.Errorf("it cannot open %s, so its replica may lack that mail; "+
 			"see docs/guides/replicas.md#if-the-replica-is-running", c.unreadable[0])
 	case len(c.left) > 0:
 		return fmt.Errorf("these mailboxes cannot be copied to its replica: %s; it may have others with their names or unique IDs: "+
-			"see docs/runbooks/failover.md#if-a-name-was-reused", firstOf(c.left))
+			"see docs/runbooks/failover.md#if-a-name-was-reused", namesOf(c.left).First)
 	}
 	if err := i.awaitFiles(ctx, began); err != nil {
 		return err
@@ -88,14 +88,6 @@ func (i *Inspector) lostMarkers(ctx context.Context) time.Time {
 		return time.Time{}
 	}
 	return i.monitor.host.Now()
-}
-
-func firstOf(names []mbox.Name) string {
-	var list []string
-	for _, name := range names {
-		list = append(list, string(name))
-	}
-	return namesOf(list).First
 }
 
 // shortfall is a mailbox in which the replica lacks something.

@@ -3,7 +3,6 @@ package replication
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"murder/cluster/admin"
@@ -94,15 +93,11 @@ func secondsBetween(from, to time.Time) int {
 	return int((max(to.Sub(from), 0) + time.Second - 1) / time.Second)
 }
 
-func namesOf(list []string) Names {
+func namesOf[S ~string](list []S) Names {
 	if len(list) == 0 {
 		return Names{}
 	}
 
 	slices.Sort(list)
-	first := strings.Join(list[:min(len(list), maxNamed)], ", ")
-	if len(list) > maxNamed {
-		first += ", ..."
-	}
-	return Names{len(list), first, list[0]}
+	return Names{len(list), admin.Examples(list[:min(len(list), maxNamed)], len(list)), string(list[0])}
 }

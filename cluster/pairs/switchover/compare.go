@@ -5,9 +5,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
+	"murder/cluster/admin"
 	"murder/cluster/pairs/replication"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
@@ -132,10 +132,7 @@ func examples(names []mbox.Name) string {
 	for _, name := range names[:min(len(names), maxNamed)] {
 		list = append(list, fmt.Sprintf("%.80s", name))
 	}
-	if len(names) > maxNamed {
-		list = append(list, "...")
-	}
-	return strings.Join(list, ", ")
+	return admin.Examples(list, len(names))
 }
 
 // compareAll checks, while users work, that replication has left nothing out. It returns the mailboxes that change too often

@@ -8,7 +8,6 @@ import (
 	"io"
 	"math"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -119,10 +118,7 @@ func newBackupRestore(c *ctl) *cobra.Command {
 			t := output.Table{Head: []string{"ADDED", "CHANGED", "DELETED", "LEFT ALONE"}}
 			t.Row(report.Adds, report.Changes, report.Deletes, report.Skipped)
 			if n := report.Skipped; n > 0 && len(report.LeftAlone) > 0 {
-				t.Foot = "skipped because they are being changed, or the backup has them on a backend that is fenced, removed or a replica: " + strings.Join(report.LeftAlone, ", ")
-				if n > len(report.LeftAlone) {
-					t.Foot += ", ..."
-				}
+				t.Foot = "skipped because they are being changed, or the backup has them on a backend that is fenced, removed or a replica: " + admin.Examples(report.LeftAlone, n)
 			}
 			return c.show(cmd, report, t)
 		})
