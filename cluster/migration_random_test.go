@@ -12,6 +12,7 @@ import (
 
 	"murder/cluster/admin"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 	"murder/test/kit/safety"
 )
 
@@ -56,7 +57,7 @@ func (b *backendOf) work(ctx context.Context) {
 				b.old.write(w)
 				now.acl = next
 			}
-			pauseFor(ctx, 5*time.Millisecond)
+			sleep.For(ctx, 5*time.Millisecond)
 			continue
 		}
 		// Who gives up has been told nothing: the test ends only after an answer.
@@ -73,14 +74,7 @@ func (b *backendOf) work(ctx context.Context) {
 			now.acl, now.unsure = next, false
 			b.acked++
 		}
-		pauseFor(ctx, time.Millisecond)
-	}
-}
-
-func pauseFor(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
+		sleep.For(ctx, time.Millisecond)
 	}
 }
 
@@ -134,15 +128,15 @@ func migrateAtRandom(t *testing.T, seed uint64) {
 			id := m.waitLeader().cfg.NodeID
 			cfg := m.cfgs[id]
 			m.kill(id)
-			pauseFor(ctx, time.Duration(r.IntN(200))*time.Millisecond)
+			sleep.For(ctx, time.Duration(r.IntN(200))*time.Millisecond)
 			m.open(cfg)
 			m.waitVoters(3)
 		case 5:
 			m.old.die()
-			pauseFor(ctx, time.Duration(r.IntN(500))*time.Millisecond)
+			sleep.For(ctx, time.Duration(r.IntN(500))*time.Millisecond)
 			m.old.recover()
 		}
-		pauseFor(ctx, time.Duration(r.IntN(100))*time.Millisecond)
+		sleep.For(ctx, time.Duration(r.IntN(100))*time.Millisecond)
 		t.Logf("%d: %s", what, m.status().Phase)
 	}
 	stop()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // renameRefused asks for the old name of a refused rename.
@@ -77,7 +78,7 @@ func (e *ends) add(s *Server, writes []mbox.Write) {
 
 // repeat runs until all has been said, one session after the other, or the server has ended.
 func (e *ends) repeat(s *Server) {
-	pause(s.ctx, endsRetry)
+	sleep.For(s.ctx, endsRetry)
 	for s.ctx.Err() == nil {
 		one := e.take()
 		if len(one) == 0 {
@@ -90,7 +91,7 @@ func (e *ends) repeat(s *Server) {
 			e.mu.Lock()
 			e.waiting = append(one, e.waiting...)
 			e.mu.Unlock()
-			pause(s.ctx, endsRetry)
+			sleep.For(s.ctx, endsRetry)
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"murder/internal/sleep"
 )
 
 // outageWait is how long a learner's FIND waits for its barrier after another has waited in vain.
@@ -33,7 +35,7 @@ func (s *Server) watchOutage() {
 			if err == nil {
 				return
 			}
-			pause(s.ctx, outageWait)
+			sleep.For(s.ctx, outageWait)
 		}
 	})
 }

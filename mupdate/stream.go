@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // stream is the part of a session after UPDATE. Its goroutine owns the connection's output; the
@@ -150,7 +151,7 @@ func (s *stream) follow() error {
 		}
 		if len(s.waiting) == 0 {
 			s.c.out.quiet()
-			pause(wait, s.window()-time.Since(sent))
+			sleep.For(wait, s.window()-time.Since(sent))
 		}
 		changes, index, err := s.next(wait)
 		woken := wait.Err() != nil
@@ -238,18 +239,6 @@ func (s *stream) release() error {
 	s.c.srv.metrics.rows.Add(float64(len(s.held)))
 	s.held = nil
 	return s.c.flush()
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }
 
 // answer writes the posted answers whose rows are out. It leaves none unread behind, unless changes

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // A move holds a user's mailboxes while it switches them to the target. Lookups then wait, so that nothing new starts at
@@ -88,16 +89,7 @@ func (l Locator) AwaitRelease(ctx context.Context, name mbox.Name, limit time.Du
 
 // keepWaiting pauses before the next look at the map. It returns false if the wait must end.
 func (l Locator) keepWaiting(ctx context.Context, deadline time.Time) bool {
-	return time.Now().Before(deadline) && (l.GiveUp == nil || !l.GiveUp()) && pause(ctx)
-}
-
-func pause(ctx context.Context) bool {
-	select {
-	case <-time.After(holdPoll):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return time.Now().Before(deadline) && (l.GiveUp == nil || !l.GiveUp()) && sleep.For(ctx, holdPoll)
 }
 
 // Occupant is a session that has a held mailbox open.
@@ -125,7 +117,7 @@ func Evict(ctx context.Context, list []Occupant) error {
 				o.Cut()
 			}
 		}
-		if cut = overdue; !pause(ctx) {
+		if cut = overdue; !sleep.For(ctx, holdPoll) {
 			return fmt.Errorf("%d sessions have not ended: %w", len(list), ctx.Err())
 		}
 	}

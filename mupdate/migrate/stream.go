@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 	"murder/mupdate"
 )
 
@@ -67,7 +68,7 @@ func (m *Master) prompt(ctx context.Context, broken context.CancelCauseFunc, c *
 			}
 			cancel()
 		}
-		pause(ctx, promptness)
+		sleep.For(ctx, promptness)
 	}
 }
 
@@ -81,13 +82,4 @@ func (m *Master) Noop(ctx context.Context) error {
 		return mupdate.ErrNotStreaming
 	}
 	return c.CatchUp(ctx)
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-	case <-t.C:
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"murder/internal/brake"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // askBatch is how many answers are held in memory while the backend is compared.
@@ -122,7 +123,7 @@ func (c *comparison) confirmAndRepair(ctx context.Context, items []item) (err er
 	if len(items) == 0 {
 		return nil
 	}
-	if !sleep(ctx, settle) {
+	if !sleep.For(ctx, settle) {
 		return ctx.Err()
 	}
 	confirmed := items[:0]
@@ -246,15 +247,5 @@ func batches(items iter.Seq[item]) iter.Seq[[]item] {
 		if len(batch) > 0 {
 			yield(batch)
 		}
-	}
-}
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // If a node dies between committing ACTIVATE and replying, Cyrus removes the new mailbox and its record stays (mboxlist.c,
@@ -41,7 +42,7 @@ func (l *leader) verifyNewRecords(ctx context.Context, b *backend) {
 	var verified uint64 // a log index
 	var lacking []mbox.Entry
 
-	for pause := time.Duration(0); sleep(ctx, pause); pause = verifyEvery {
+	for pause := time.Duration(0); sleep.For(ctx, pause); pause = verifyEvery {
 		v := l.host.State()
 		found, err := l.lacks(ctx, b.server, recordsToVerify(v, b.server, verified, lacking))
 		if err == nil {
@@ -108,7 +109,7 @@ func (s *Service) lacks(ctx context.Context, server mbox.Server, records []mbox.
 		return nil, err
 	}
 
-	sleep(ctx, settle)
+	sleep.For(ctx, settle)
 	opened, err := c.describe(ctx, denied)
 	if err != nil {
 		return nil, err

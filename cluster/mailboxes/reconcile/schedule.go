@@ -17,6 +17,7 @@ import (
 	"murder/cluster/consensus/lead"
 	"murder/cluster/peer/outcome"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 const (
@@ -330,13 +331,13 @@ func (l *leader) rounds(ctx context.Context, b *backend) {
 		if finished, retry = time.Now(), min(2*retry, roundLimit); !r.report.unfinished() {
 			retry = retryAfter
 		}
-		sleep(ctx, time.Duration(restFactor*r.report.Seconds*float64(time.Second)))
+		sleep.For(ctx, time.Duration(restFactor*r.report.Seconds*float64(time.Second)))
 	}
 }
 
 // looks examines the names that are queued for a backend. If the map was wrong about one, a round follows.
 func (l *leader) looks(ctx context.Context, b *backend) {
-	for pause := time.Duration(0); sleep(ctx, pause); {
+	for pause := time.Duration(0); sleep.For(ctx, pause); {
 		select {
 		case <-ctx.Done():
 			return

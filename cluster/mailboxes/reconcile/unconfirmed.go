@@ -10,6 +10,7 @@ import (
 
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // The leader keeps the two settings by which frontends know when "no such user" is not certain: see fsm.View.Unconfirmed.
@@ -66,7 +67,7 @@ func (l *leader) followChanges() {
 			index = next
 			l.changed(changes, index)
 		}
-		sleep(l.ctx, 100*time.Millisecond) // the feed has moved on, or the term is over
+		sleep.For(l.ctx, 100*time.Millisecond) // the feed has moved on, or the term is over
 	}
 }
 

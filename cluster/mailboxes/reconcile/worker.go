@@ -7,6 +7,7 @@ import (
 
 	"murder/cluster/service"
 	"murder/fsm"
+	"murder/internal/sleep"
 )
 
 // assign runs a task on a coordinator that does not lead, or on this one if no other can.
@@ -41,7 +42,7 @@ func (l *leader) delegate(ctx context.Context, worker fsm.Node, t task) (r Repor
 		return r, err
 	}
 	go func() {
-		for sleep(ctx, service.CallTimeout) && ready(writeLimit) == nil {
+		for sleep.For(ctx, service.CallTimeout) && ready(writeLimit) == nil {
 		}
 		cancel()
 	}()

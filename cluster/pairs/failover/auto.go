@@ -17,6 +17,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 const (
@@ -47,7 +48,7 @@ func (a *autopilot) run(ctx context.Context, _ *lead.Term) {
 	defer wg.Wait()
 
 	var busy sync.Map // of mbox.Server
-	for sleep(ctx, autoEvery) {
+	for sleep.For(ctx, autoEvery) {
 		pairs := autoPairs(a.host.State())
 		a.forgetExcept(pairs)
 		for backend, pair := range pairs {
@@ -89,7 +90,7 @@ func (a *autopilot) attend(ctx context.Context, backend mbox.Server, pair fsm.Pa
 
 	refusals := a.setBlocked(backend, err)
 	if err != nil { // each refusal has cost a query of all nodes
-		sleep(ctx, min(autoEvery*time.Duration(refusals), maxAutoPause))
+		sleep.For(ctx, min(autoEvery*time.Duration(refusals), maxAutoPause))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"murder/cluster/backends/health"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 const (
@@ -45,7 +46,7 @@ func (a *autopilot) observe(ctx context.Context, v *fsm.View, backend mbox.Serve
 	for end := time.Now().Add(confirmLimit); ; {
 		o.witnesses = a.askWitnesses(ctx, backend, a.absentNodes(o))
 		_, doubt := o.confirmed()
-		if doubt == nil || o.alive.greets() || time.Now().After(end) || !sleep(ctx, autoEvery) {
+		if doubt == nil || o.alive.greets() || time.Now().After(end) || !sleep.For(ctx, autoEvery) {
 			break
 		}
 	}
@@ -66,7 +67,7 @@ func (a *autopilot) awaitSilence(ctx context.Context, backend mbox.Server, o *ou
 		if left <= 0 {
 			return true
 		}
-		if !sleep(ctx, min(left, autoEvery)) {
+		if !sleep.For(ctx, min(left, autoEvery)) {
 			return false
 		}
 	}

@@ -229,12 +229,3 @@ func (s *Service) write(ctx context.Context, kind mbox.Kind, records []mbox.Entr
 	}
 	return nil
 }
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

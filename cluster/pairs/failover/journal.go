@@ -13,6 +13,7 @@ import (
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 const (
@@ -52,7 +53,7 @@ func (s *Service) transferJournals(ctx context.Context, _ *lead.Term) {
 	}
 	attempts := map[cyrussync.Failover]attempt{}
 
-	for sleep(ctx, retryDelay) {
+	for sleep.For(ctx, retryDelay) {
 		v := s.host.State()
 		for b := range v.RegisteredBackends {
 			pair := v.Pair(b.Name)

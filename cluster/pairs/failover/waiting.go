@@ -10,6 +10,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // This file is a frontend's part in a failover: it reports the users whose logins and deliveries are waiting.
@@ -79,7 +80,7 @@ func (s *Service) reportWaiting(ctx context.Context, backend mbox.Server, w *wai
 			}
 		}
 
-		if !sleep(ctx, reportEvery) {
+		if !sleep.For(ctx, reportEvery) {
 			return
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // askOthersAfter is how long the relay that passed the last barrier has before the others are asked too.
@@ -55,7 +56,7 @@ func (s *Service) Barrier(ctx context.Context, backend mbox.Server, stored []mbo
 // barrierAt retries one relay until ctx ends. It calls failed after each attempt that fails.
 func (s *Service) barrierAt(ctx context.Context, node fsm.Node, req confirmRequest, failed func()) error {
 	cause := errNotRelayed
-	for retry := ctx.Err() == nil; retry; retry = sleep(ctx, repeatAfter) {
+	for retry := ctx.Err() == nil; retry; retry = sleep.For(ctx, repeatAfter) {
 		began := time.Now()
 		c, err := s.askRelay(ctx, node, req)
 		if err == nil && c.Lacking != "" {

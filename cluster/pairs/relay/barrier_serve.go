@@ -13,6 +13,7 @@ import (
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 const (
@@ -181,7 +182,7 @@ func (s *Service) writeBarriers(ctx context.Context, backend mbox.Server, b *bar
 		}
 
 		b.update(func() { b.failure = err })
-		sleep(ctx, repeatAfter)
+		sleep.For(ctx, repeatAfter)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"murder/internal/csync"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // A sync_client that has crashed repeats its log file, and crashes at the same command. Cyrus's master disables it after five
@@ -103,7 +104,7 @@ func (c *session) avoidCrash(r csync.Request) {
 
 	c.delayed.Store(true)
 	defer c.delayed.Store(false)
-	sleep(c.ctx, delay)
+	sleep.For(c.ctx, delay)
 }
 
 // filter returns what sync_client gets for some bytes of a response.

@@ -16,6 +16,7 @@ import (
 	"murder/fsm"
 	"murder/internal/csync"
 	"murder/internal/listen"
+	"murder/internal/sleep"
 )
 
 // Cyrus stays with the first address that accepts its connection (backend.c, backend_connect). So it connects to the agent on
@@ -260,7 +261,7 @@ func (f *Forwarder) release(r *route) {
 // watch ends a route when its relay no longer greets. Silence on a connection in use proves nothing: the command may be slow.
 func (f *Forwarder) watch(r *route, address relayAddress) {
 	defer r.end()
-	for sleep(r.ctx, checkEvery) {
+	for sleep.For(r.ctx, checkEvery) {
 		err := f.awaitGreeting(r.ctx, address)
 		if err != nil && r.ctx.Err() == nil {
 			f.host.Log.Warn("a relay has stopped responding; Cyrus reconnects to another", "relay", address.addr, "err", err)
@@ -282,7 +283,7 @@ func (f *Forwarder) awaitGreeting(ctx context.Context, address relayAddress) err
 			return nil
 		}
 
-		retry := sleep(ctx, headStart)
+		retry := sleep.For(ctx, headStart)
 		if !retry {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // With sync_rightnow_channel, a delivery waits for the replica, so a replica that hangs would stall all mail. A slow command and
@@ -89,7 +90,7 @@ func (s *Service) suspect(replica mbox.Server, confirmed bool) {
 
 // probe logs in until the attempt no longer times out. A replica that refuses connections delays nobody.
 func (s *Service) probe(ctx context.Context, replica mbox.Server, state *silence) {
-	for retry := true; retry; retry = sleep(ctx, renewEvery) {
+	for retry := true; retry; retry = sleep.For(ctx, renewEvery) {
 		result := make(chan error, 1)
 		go func() { result <- s.TryLogin(ctx, replica) }()
 

@@ -9,6 +9,7 @@ import (
 	"murder/cluster/admin"
 	"murder/internal/csync"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // When a change fails, sync_client reconnects without a pause and repeats the same log file (sync_client.c, do_daemon). No
@@ -77,7 +78,7 @@ func (c *session) backOff(f *failure) bool {
 		if pause > 0 && f.lacksKeywordSlot() {
 			c.removeOldKeywords(mbox.Name(f.Mailbox))
 		}
-		sleep(c.ctx, pause)
+		sleep.For(c.ctx, pause)
 	})
 	return c.delayed.Load()
 }

@@ -13,6 +13,7 @@ import (
 	"murder/internal/backend"
 	"murder/internal/backendcheck"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // checkLimit is how long murderctl backend check waits for the markers.
@@ -133,7 +134,7 @@ func (m *Monitor) checkCopy(ctx context.Context, active, replica mbox.Server) ba
 		if latest := m.cfg.LeaderLag(ctx, active); latest != nil {
 			lag = *latest
 		}
-		if lag.Complete && lag.Known() || time.Now().After(end) || !sleep(ctx, roundEvery/8) {
+		if lag.Complete && lag.Known() || time.Now().After(end) || !sleep.For(ctx, roundEvery/8) {
 			break
 		}
 	}

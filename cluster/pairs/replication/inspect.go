@@ -12,6 +12,7 @@ import (
 	"murder/cluster/pairs/relay"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // Inspector tells the leader whether a replica can be relied on to have what it has received. Only one Complete may run at a time.
@@ -82,7 +83,7 @@ func (i *Inspector) resume(ctx context.Context) (err error) {
 		if i.client, err = i.monitor.admin.Dial(ctx, i.replica); err == nil {
 			return i.readCounter(ctx)
 		}
-		if !sleep(ctx, roundEvery/2) {
+		if !sleep.For(ctx, roundEvery/2) {
 			return i.away(err)
 		}
 	}
@@ -158,7 +159,7 @@ func (i *Inspector) awaitMeasurement(ctx context.Context, after time.Time) error
 		}
 
 		i.monitor.hurrySweep(i.backend)
-		if !sleep(ctx, roundEvery/8) {
+		if !sleep.For(ctx, roundEvery/8) {
 			return ctx.Err()
 		}
 	}

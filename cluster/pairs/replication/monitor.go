@@ -20,6 +20,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 const (
@@ -102,7 +103,7 @@ func (m *Monitor) lead(ctx context.Context, _ *lead.Term) {
 	defer wg.Wait()
 	wg.Go(func() { m.storePoints(ctx, t) })
 	wg.Go(func() { m.watchNames(ctx, t) })
-	for sleep(ctx, roundEvery/4) {
+	for sleep.For(ctx, roundEvery/4) {
 		v := m.host.State()
 		t.mu.Lock()
 		for backend, w := range t.watchers {
@@ -229,15 +230,6 @@ func (w *watcher) measurement() *Lag {
 	return &l
 }
 
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // paused reports whether the backend is fenced. Its point then stays as it is: the failover depends on it.
 func (w *watcher) paused() bool { return w.host.State().Fenced(w.backend) }
 
@@ -300,7 +292,7 @@ func (w *watcher) needsMarkers(now time.Time) bool {
 // A contact is reported after unmeasuredAfter, and counts after MaxUnobserved. The queries before that make each node probe,
 // so none reports a dead backend as reached.
 func (w *watcher) watchUnmeasured(ctx context.Context) {
-	for sleep(ctx, roundEvery) {
+	for sleep.For(ctx, roundEvery) {
 		w.mu.Lock()
 		unmeasured := w.lag.BackendError != "" && !w.point.Seen.IsZero()
 		w.mu.Unlock()

@@ -11,6 +11,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // busyWindow is how old the activity behind relay.Observation.Busy can be.
@@ -68,7 +69,7 @@ func (p *progress) survived(node string, marked, now time.Time) bool {
 }
 
 func (w *watcher) watchProgress(ctx context.Context) {
-	for pause := time.Duration(0); sleep(ctx, pause); pause = roundEvery {
+	for pause := time.Duration(0); sleep.For(ctx, pause); pause = roundEvery {
 		seen := w.observe(ctx, w.backend)
 		agentDown := w.stalled() && w.agentDown(ctx, seen.Agent)
 		replicaAgent := w.unresponsiveReplicaAgent(ctx, seen)

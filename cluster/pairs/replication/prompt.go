@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // A restore to a state after the last marker is not noticed. Cyrus then copies lost messages back from the replica, but it
@@ -20,7 +21,7 @@ func (m *Monitor) watchNames(ctx context.Context, t *term) {
 	for index := m.host.State().Index(); ctx.Err() == nil; {
 		changes, next, err := m.host.Changes(ctx, index)
 		if err != nil { // the regular rounds cover what is skipped
-			sleep(ctx, roundEvery)
+			sleep.For(ctx, roundEvery)
 			next = m.host.State().Index()
 		}
 		index = next

@@ -15,6 +15,7 @@ import (
 	"murder/internal/cyrusadmin"
 	"murder/internal/cyrussync"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // After a restart, a server may lack the files of its newest messages (internal/cyrussync/repair.go). Every restart ends a
@@ -66,7 +67,7 @@ func (w *watcher) settle() {
 func (w *watcher) mayCheck() bool { return w.lag.responds() && !w.lag.Restored && !w.paused() }
 
 func (w *watcher) watchFiles(ctx context.Context) {
-	for pause := time.Duration(0); sleep(ctx, pause); {
+	for pause := time.Duration(0); sleep.For(ctx, pause); {
 		check, cancel := context.WithCancel(ctx)
 		w.mu.Lock()
 		due := w.mayCheck() && (w.point.Unchecked || pause == 0) // a restart can also come between two leaders
@@ -198,7 +199,7 @@ func (w *watcher) repair(ctx context.Context, pair *cyrussync.Pair, name mbox.Na
 
 // awaitFiles returns nil when each restart before a time has been noticed, and followed by a check.
 func (i *Inspector) awaitFiles(ctx context.Context, after time.Time) error {
-	for began := time.Now(); sleep(ctx, roundEvery/20); {
+	for began := time.Now(); sleep.For(ctx, roundEvery/20); {
 		w := i.monitor.watcherOf(i.backend)
 		if w == nil {
 			continue

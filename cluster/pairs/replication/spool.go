@@ -8,6 +8,7 @@ import (
 	"murder/cluster/pairs/relay"
 	"murder/internal/backendcheck"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // Markers never touch a spool, and no client uses a replica's. A fault there shows as refused changes or missing mailboxes.
@@ -44,7 +45,7 @@ func (s spoolWatch) due(current symptoms, now time.Time) bool {
 
 func (w *watcher) watchSpools(ctx context.Context) {
 	backend, replica := spoolWatch{server: w.backend}, spoolWatch{server: w.replica}
-	for sleep(ctx, roundEvery/4) {
+	for sleep.For(ctx, roundEvery/4) {
 		w.mu.Lock()
 		seen, found, lag := w.progress.seen, w.found, w.lag
 		wasClosed := !w.closure.since.IsZero() // also under the previous leader

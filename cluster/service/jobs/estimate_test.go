@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/fsm"
+	"murder/internal/sleep"
 )
 
 // The estimate is compared with the time that the job then takes.
@@ -25,7 +26,7 @@ func TestTimeLeft(t *testing.T) {
 		if err := t.ExclusiveStep("switching", ""); err != nil {
 			return err
 		}
-		return sleep(ctx, time.Second)
+		return sleep.OrError(ctx, time.Second)
 	}}
 	for name, test := range map[string]struct {
 		sizes    []uint64
@@ -47,7 +48,7 @@ func TestTimeLeft(t *testing.T) {
 				const step = 10 * time.Second
 				var estimates []time.Duration
 				for pending := true; pending; {
-					c.must(sleep(t.Context(), step))
+					c.must(sleep.OrError(t.Context(), step))
 					j, _ := c.host.State().Job(id)
 					left, _ := TimeLeft(j)
 					estimates, pending = append(estimates, left), j.Pending() > 0

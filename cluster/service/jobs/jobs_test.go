@@ -17,6 +17,7 @@ import (
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
 	"murder/fsm"
+	"murder/internal/sleep"
 )
 
 // soloCluster is a coordinator that applies commands to a real state machine without Raft, on synctest's clock.
@@ -50,7 +51,7 @@ func withCluster(t *testing.T, kind Kind, test func(*testing.T, *soloCluster)) {
 			},
 			Propose: func(ctx context.Context, cmd fsm.Command) error {
 				for c.offline.Load() {
-					if err := sleep(ctx, time.Second); err != nil {
+					if err := sleep.OrError(ctx, time.Second); err != nil {
 						return err
 					}
 				}
@@ -101,7 +102,7 @@ func (c *soloCluster) submit(limits fsm.JobLimits, names ...string) uint32 {
 // after lets time pass and compares the items of a job with "state/attempts ...".
 func (c *soloCluster) after(d time.Duration, id uint32, want string) {
 	c.t.Helper()
-	c.must(sleep(c.t.Context(), d))
+	c.must(sleep.OrError(c.t.Context(), d))
 	synctest.Wait()
 	var got []string
 	c.host.State().JobItems(fsm.ItemID{Job: id}, func(it fsm.JobItem) bool {
@@ -203,7 +204,7 @@ func TestWindow(t *testing.T) {
 
 func TestExclusiveStep(t *testing.T) {
 	kind := Kind{Run: func(ctx context.Context, t *Task) error {
-		return errors.Join(t.ExclusiveStep("switching", ""), sleep(ctx, time.Minute))
+		return errors.Join(t.ExclusiveStep("switching", ""), sleep.OrError(ctx, time.Minute))
 	}}
 	withCluster(t, kind, func(t *testing.T, c *soloCluster) {
 		id := c.submit(fsm.JobLimits{Interval: 1000}, "a", "b")
@@ -221,7 +222,7 @@ func TestWorkerStopsWithoutLease(t *testing.T) {
 		}
 		running.Store(true)
 		defer running.Store(false)
-		return errors.Join(t.Step("copying", "round 2"), sleep(ctx, time.Hour))
+		return errors.Join(t.Step("copying", "round 2"), sleep.OrError(ctx, time.Hour))
 	}}
 	withCluster(t, kind, func(t *testing.T, c *soloCluster) {
 		id := c.submit(fsm.JobLimits{}, "a")
@@ -232,7 +233,7 @@ func TestWorkerStopsWithoutLease(t *testing.T) {
 			t.Error("the handler outlives its lease")
 		}
 		c.offline.Store(false)
-		c.must(sleep(t.Context(), 5*time.Second))
+		c.must(sleep.OrError(t.Context(), 5*time.Second))
 		if j, _ := c.host.State().Job(id); j.Items[fsm.ItemDone] != 1 {
 			t.Errorf("not resumed: %+v", j)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"murder/cluster/consensus/lead"
 	"murder/fsm"
+	"murder/internal/sleep"
 )
 
 const (
@@ -23,7 +24,7 @@ func (r *Runner) watch(ctx context.Context, round func()) {
 		changed := r.host.Changed()
 		round()
 		r.awaitWork(ctx, changed)
-		if sleep(ctx, minInterval) != nil {
+		if !sleep.For(ctx, minInterval) {
 			return
 		}
 	}
@@ -41,7 +42,7 @@ func (r *Runner) awaitWork(ctx context.Context, changed <-chan struct{}) {
 		}
 
 		changed = r.host.Changed()
-		if busy || pending(r.host.State()) || sleep(ctx, idleInterval/10) != nil {
+		if busy || pending(r.host.State()) || !sleep.For(ctx, idleInterval/10) {
 			return
 		}
 	}
@@ -54,15 +55,6 @@ func pending(v *fsm.View) bool {
 		}
 	}
 	return false
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // schedule is the leader task. It keeps no state of its own: a new leader continues from the tables.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"murder/fsm"
+	"murder/internal/sleep"
 )
 
 // Task is one attempt at an item. Its methods are safe for concurrent use. A handler returns their errors.
@@ -54,7 +55,7 @@ func (t *Task) ExclusiveStep(step, data string) error {
 		if err := t.step(step, data, true, false); !errors.Is(err, errExcluded) {
 			return err
 		}
-		if err := sleep(t.ctx, exclusiveRetry); err != nil {
+		if err := sleep.OrError(t.ctx, exclusiveRetry); err != nil {
 			return err
 		}
 	}
@@ -117,7 +118,7 @@ func (t *Task) Throttle(bytes int) error {
 	t.paced = t.paced.Add(time.Duration(float64(bytes) * float64(sharers) / rate * float64(time.Second)))
 	wait := t.paced.Sub(now)
 	t.paceMu.Unlock()
-	if err := sleep(t.ctx, wait); err != nil {
+	if err := sleep.OrError(t.ctx, wait); err != nil {
 		return err
 	}
 	return t.Continue()
@@ -134,7 +135,7 @@ func (t *Task) awaitPace() (float64, error) {
 		if err := t.Continue(); err != nil || pace > 0 {
 			return pace, err
 		}
-		if err := sleep(t.ctx, idleInterval); err != nil {
+		if err := sleep.OrError(t.ctx, idleInterval); err != nil {
 			return 0, err
 		}
 	}

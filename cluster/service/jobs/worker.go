@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/fsm"
+	"murder/internal/sleep"
 )
 
 // outcomeError is a handler's error together with what becomes of the item.
@@ -83,7 +84,7 @@ func (r *Runner) attempt(ctx context.Context, j fsm.Job, it fsm.JobItem) {
 		return
 	}
 	renewing.Go(func() {
-		for sleep(ctx, r.cfg.Lease/5) == nil && t.renew() == nil {
+		for sleep.For(ctx, r.cfg.Lease/5) && t.renew() == nil {
 		}
 	})
 

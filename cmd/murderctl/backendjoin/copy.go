@@ -11,6 +11,7 @@ import (
 	"murder/fsm"
 	"murder/internal/cyrushost"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 const (
@@ -70,7 +71,7 @@ func (j *Join) awaitReplica(ctx context.Context) error {
 		}
 
 		j.progress("waiting, because %s", obstacle)
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := sleep.OrError(ctx, time.Second); err != nil {
 			return err
 		}
 	}
@@ -89,7 +90,7 @@ func awaitPacedCopy(ctx context.Context, read func(context.Context) (failover.St
 		}
 
 		progress("waiting while the leader copies the messages")
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := sleep.OrError(ctx, time.Second); err != nil {
 			return err
 		}
 	}
@@ -165,7 +166,7 @@ func (j *Join) awaitComparison(ctx context.Context) error {
 			return err
 		}
 		j.progress("waiting for the leader to compare the servers")
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := sleep.OrError(ctx, time.Second); err != nil {
 			return err
 		}
 	}
@@ -220,7 +221,7 @@ func (c *copier) sendEach(ctx context.Context, batch []mbox.Name) {
 
 func (c *copier) retry(ctx context.Context, name mbox.Name) (err error) {
 	for attempt := range copyAttempts {
-		if err := sleep(ctx, time.Duration(attempt)*c.pause); err != nil {
+		if err := sleep.OrError(ctx, time.Duration(attempt)*c.pause); err != nil {
 			return err
 		}
 		if err = c.send(ctx, []mbox.Name{name}); err == nil {

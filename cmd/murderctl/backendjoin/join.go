@@ -272,11 +272,3 @@ func (j *Join) progress(format string, args ...any) {
 		j.say("  "+format, args...)
 	}
 }
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err()
-}

@@ -16,6 +16,7 @@ import (
 	"murder/internal/config"
 	"murder/internal/cyrusconf"
 	"murder/internal/cyrushost"
+	"murder/internal/sleep"
 	"murder/internal/textfile"
 )
 
@@ -161,11 +162,11 @@ func (l *Leave) endMembership(ctx context.Context) (err error) {
 		err = l.j.o.Agent.Remove(limited, l.j.agent.Node)
 	}
 	for !exists(marker) {
-		if expired := sleep(limited, time.Second/5); expired != nil {
+		if expired := sleep.OrError(limited, time.Second/5); expired != nil {
 			return errors.Join(err, expired)
 		}
 	}
-	return sleep(ctx, confirmTime)
+	return sleep.OrError(ctx, confirmTime)
 }
 
 // deleteSecrets continues after a failure, because a secret can be on a read-only mount.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"murder/cluster/pairs/failover"
+	"murder/internal/sleep"
 )
 
 // rejoins reports whether this host replaces a server that has failed over. The cluster then copies the mail to it.
@@ -30,7 +31,7 @@ func (j *Join) awaitRejoin(ctx context.Context) error {
 		}
 
 		j.progress("%s", status)
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := sleep.OrError(ctx, time.Second); err != nil {
 			return err
 		}
 	}

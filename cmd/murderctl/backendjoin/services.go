@@ -14,6 +14,7 @@ import (
 
 	"murder/internal/cyrusconf"
 	"murder/internal/cyrushost"
+	"murder/internal/sleep"
 	"murder/internal/tlsconf"
 )
 
@@ -105,7 +106,7 @@ func (j *Join) rollBack(ctx context.Context, cause error) error {
 	}
 
 	err := restart(ctx, j.o.Unit)
-	_ = sleep(ctx, time.Second) // systemd does not wait for the master to read its files
+	sleep.For(ctx, time.Second) // systemd does not wait for the master to read its files
 	if err != nil || !isActive(ctx, j.o.Unit) {
 		return fmt.Errorf("%w\nThe old files are restored, but Cyrus is DOWN: it does not start with them either", cause)
 	}
@@ -121,7 +122,7 @@ func (j *Join) startCyrus(ctx context.Context) error {
 	}
 
 	for {
-		_ = sleep(ctx, time.Second/2)
+		sleep.For(ctx, time.Second/2)
 		err := j.greeting(ctx, "localhost")
 		if err != nil {
 			err = j.greeting(ctx, j.Site.Host)

@@ -12,6 +12,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/backends/enroll"
 	"murder/internal/cyrushost"
+	"murder/internal/sleep"
 )
 
 type step struct {
@@ -166,7 +167,7 @@ func (j *Join) awaitAdmission(ctx context.Context) error {
 			j.progress("the map has %d of %d mailboxes", known, len(j.mailboxes))
 		}
 		j.progress("waiting for the frontends")
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := sleep.OrError(ctx, time.Second); err != nil {
 			return err
 		}
 	}
