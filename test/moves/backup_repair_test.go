@@ -5,6 +5,7 @@ package moves
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -137,6 +138,24 @@ func TestRestoredBackendIsRepaired(t *testing.T) {
 		t.Errorf("after a restart and one delivery, the next UID has gone from %d to %d", next, got)
 	}
 	must[imapline.Reply](t)(open.OK("CHECK"))
+}
+
+// A repair that cannot end must not be repeated, because each would use up a million UIDs.
+func TestRepairWaitsForAWritableCounter(t *testing.T) {
+	t.Parallel()
+	s, image := startRepairSite(t, 1)
+	dir := s.lone.Dir() + "/conf/user/m"
+	s.lone.Kill()
+	noError(t, s.lone.Mount(image))
+	noError(t, os.Chmod(dir, 0o500))
+	noError(t, s.lone.Start())
+	s.wantDoctor(t, "its repair is waiting")
+
+	noError(t, os.Chmod(dir, 0o700))
+	s.awaitDelivery(t, "jane", "repaired")
+	if next := s.statusItem(t, s.lone, "jane", "INBOX", "UIDNEXT"); next != 1_000_002 {
+		t.Errorf("the next UID is %d", next)
+	}
 }
 
 // Without a quorum, one coordinator tells a restart from a restore. The repair waits for a leader.

@@ -118,7 +118,7 @@ func (g *guard) raise(ctx context.Context, c *cyrusadmin.Client, markers []mbox.
 	next := relay.Stamp{Counter: max(g.host.Now().UnixMilli(), highest+1), Index: v.Index()}
 	err := c.Subscribe(ctx, relay.MarkerUser, next.Marker(), true)
 	for _, old := range markers {
-		if err == nil && relay.LatestStamp(old).Counter > 0 {
+		if err == nil && (relay.LatestStamp(old).Counter > 0 || old == repairMarker) {
 			err = c.Subscribe(ctx, relay.MarkerUser, old, false)
 		}
 	}

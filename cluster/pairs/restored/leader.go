@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -15,6 +16,8 @@ import (
 	"murder/cluster/pairs/relay"
 	"murder/fsm"
 	"murder/internal/backend"
+	"murder/internal/cyrusadmin"
+	"murder/internal/mbox"
 )
 
 const (
@@ -22,6 +25,9 @@ const (
 	raiseEvery = 5 * time.Second
 	turnEvery  = 200 * time.Millisecond
 	clockSlack = 5 * time.Minute
+	// repairMarker is written before a repair. It shows that the counter can be raised, without which each repetition would
+	// skip another million UIDs, and afterwards that no other restore has come between.
+	repairMarker mbox.Name = "in-repair"
 )
 
 func (s *Service) lead(ctx context.Context, _ *lead.Term) {
@@ -112,9 +118,37 @@ func (g *guard) advance(ctx context.Context) {
 	}
 }
 
-// repairAndRaise keeps one connection throughout, so that another restore cannot get the new counter.
+// repairAndRaise keeps no connection during the repair, which can outlast Cyrus's idle timeout.
 func (g *guard) repairAndRaise(ctx context.Context) error {
 	v := g.host.State()
+	var backup relay.Stamp
+	err := g.withMarkers(ctx, func(c *cyrusadmin.Client, markers []mbox.Name) error {
+		backup = relay.LatestStamp(markers...)
+		if err := c.Subscribe(ctx, relay.MarkerUser, repairMarker, true); err != nil {
+			return fmt.Errorf("Cyrus cannot write %s.sub; check the owner and free space of its configdirectory: %w", relay.MarkerUser, err)
+		}
+		return nil
+	})
+	if err != nil || backup.Counter >= v.RestoreCounter(g.server) {
+		return err
+	}
+
+	// The index of a backup from an earlier cluster means nothing here. The history then begins after its time.
+	since := min(backup.Index, lineage.IndexBefore(v, time.UnixMilli(backup.Counter).Add(clockSlack)))
+	if err := g.repair(ctx, g.server, since); err != nil {
+		return err
+	}
+
+	return g.withMarkers(ctx, func(c *cyrusadmin.Client, markers []mbox.Name) error {
+		if !slices.Contains(markers, repairMarker) {
+			return errors.New("it was restored again")
+		}
+		g.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(g.server), Text: "was repaired after a restore from a backup"})
+		return g.raise(ctx, c, markers)
+	})
+}
+
+func (g *guard) withMarkers(ctx context.Context, do func(*cyrusadmin.Client, []mbox.Name) error) error {
 	c, err := g.admin.Dial(ctx, g.server)
 	if err != nil {
 		return err
@@ -122,18 +156,10 @@ func (g *guard) repairAndRaise(ctx context.Context) error {
 	defer c.Close()
 
 	markers, err := readMarkers(ctx, c)
-	backup := relay.LatestStamp(markers...)
-	if err != nil || backup.Counter >= v.RestoreCounter(g.server) {
+	if err != nil {
 		return err
 	}
-	// The index of a backup from an earlier cluster means nothing here. The history then begins after its time.
-	since := min(backup.Index, lineage.IndexBefore(v, time.UnixMilli(backup.Counter).Add(clockSlack)))
-	if err := g.repair(ctx, g.server, since); err != nil {
-		return err
-	}
-
-	g.host.Audit(admin.SiteEvent{Kind: admin.EventBackend, Subject: string(g.server), Text: "was repaired after a restore from a backup"})
-	return g.raise(ctx, c, markers)
+	return do(c, markers)
 }
 
 func (s *Service) findings() (list []admin.Finding) {
