@@ -24,6 +24,8 @@ const (
 	pollDisks = 3 * time.Second
 	// flushLimit also outlasts systemd's restart of sync-watch. After that, the host counts as one without the service.
 	flushLimit = time.Minute
+	// attributeFlush of an agent names its server, if that needs flushes. It is for a coordinator that starts while the agent is down.
+	attributeFlush = "flush"
 )
 
 // Disks lets a coordinator flush a server's file systems, through its agent and sync-watch, from cluster version 8 on.
@@ -69,7 +71,7 @@ func (d *Disks) poll(ctx context.Context) {
 			var calls sync.WaitGroup
 			for n := range v.Nodes {
 				if n.Role == fsm.RoleAgent {
-					calls.Go(func() { _, _ = d.ask(ctx, n, false, pollDisks) }) // it records the result
+					calls.Go(func() { d.refresh(ctx, n) })
 				}
 			}
 			calls.Wait()
@@ -82,6 +84,26 @@ func (d *Disks) poll(ctx context.Context) {
 		case <-time.After(pollDisks):
 		case <-ctx.Done():
 		}
+	}
+}
+
+func (d *Disks) refresh(ctx context.Context, agent fsm.Node) {
+	ctx, cancel := context.WithTimeout(ctx, pollDisks)
+	defer cancel()
+	state, err := d.ask(ctx, agent, false, pollDisks)
+	if !state.NeedsFlush {
+		state.Server = ""
+	}
+
+	stored := agent.Attributes[attributeFlush]
+	if err == nil && state.Server != stored {
+		_ = d.host.Propose(ctx, fsm.SetNodeAttribute{ID: agent.ID, Key: attributeFlush, Value: state.Server}) // the next round retries
+	}
+
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if _, known := d.reports[agent.ID]; !known && stored != "" && !errors.Is(err, hostcall.ErrUnavailable) {
+		d.reports[agent.ID] = diskReport{DiskState: hostcall.DiskState{Server: stored, NeedsFlush: true}, agent: agent, at: time.Unix(0, 0)}
 	}
 }
 

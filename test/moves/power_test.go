@@ -46,6 +46,20 @@ func TestFailedFlushDefersMail(t *testing.T) {
 	s.wantProtected(t, "flushed")
 }
 
+func TestRestartedCoordinatorStillNeedsTheFlush(t *testing.T) {
+	t.Parallel()
+	s := startPowerSite(t, "btrfs", "require", true)
+	noError(t, s.Kill("a"+s.be2.Name))
+	noError(t, s.Kill("c1"))
+	noError(t, s.Start("c1"))
+
+	pairAwait(t, "the flush fails", func() error {
+		s.deliver(t, "kim", "unflushed", 451)
+		out, _ := s.Murderctl(t.Context(), s.at, "doctor", "-o", "json") // the output decides
+		return pairCheck(strings.Contains(string(out), "cannot flush the disks of "+s.be2.Server), string(out))
+	})
+}
+
 // restart cuts a server's power, and returns when the pair is protected again. The cut must destroy some mail.
 func (s *powerSite) restart(t *testing.T, h *poweredHost) {
 	t.Helper()
