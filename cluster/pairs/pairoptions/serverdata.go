@@ -8,6 +8,7 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/hostcall"
 	"murder/internal/mbox"
 	"murder/internal/serverdata"
@@ -63,7 +64,7 @@ func (m *monitor) mergeAll(ctx context.Context) (found []admin.Finding) {
 func merge(ctx context.Context, h *service.Host, reports []*report, active, replica mbox.Server) error {
 	const failed = "cannot copy the cyr_deny entries and global Sieve scripts: %s: %v"
 	a, r := reportOf(reports, active), reportOf(reports, replica)
-	if a == nil {
+	if a == nil || h.State().ClusterVersion() < fsm.Version8 { // until then, an operator can remove the replica's obsolete items
 		return nil
 	}
 	ofActive := a.data.Agreed[string(replica)]
