@@ -51,7 +51,7 @@ func (w *watcher) suspectRestart() {
 	}
 }
 
-// settle advances Point.Settled to the point that the replica had reached settleTime ago.
+// settle advances Point.Settled to the markers that had reached the replica settleTime ago, even while a mailbox differs.
 func (w *watcher) settle() {
 	now := w.host.Now()
 	if w.point.Time.IsZero() { // the replica is being filled
@@ -59,7 +59,7 @@ func (w *watcher) settle() {
 	}
 	if !w.point.Unchecked && now.After(w.files.nextAt) {
 		w.point.Settled = cmp.Or(w.files.next, w.point.Settled)
-		w.files.next, w.files.nextAt = w.point.Time, now.Add(settleTime)
+		w.files.next, w.files.nextAt = w.marked, now.Add(settleTime)
 	}
 }
 
@@ -102,6 +102,10 @@ func (w *watcher) recordCheck(check context.Context, err error) {
 }
 
 func (w *watcher) checkFiles(ctx context.Context, since time.Time) error {
+	// A copy after the restart has lost nothing, and must not make the check read every mailbox.
+	from := since.Add(-clockMargin).Unix()
+	all := w.files.copied.Load() >= from
+
 	suspects := map[mbox.Server]bool{}
 	for _, server := range []mbox.Server{w.backend, w.replica} {
 		restarted, known := w.cfg.Backends.Disks.RestartedSince(ctx, server, since)
@@ -125,7 +129,9 @@ func (w *watcher) checkFiles(ctx context.Context, since time.Time) error {
 		lost := map[mbox.Name]cyrussync.LostFiles{}
 		for _, client := range []*cyrusadmin.Client{pair.Source, pair.Target} {
 			if err == nil && suspects[client.Conn().Server] {
-				err = w.findLost(ctx, pair, client, names, since.Add(-clockMargin).Unix(), lost)
+				err = w.findLost(ctx, pair, client, names, from, all, lost)
+			} else if err == nil {
+				err = noop(ctx, client) // a repair needs it, and the sweep can outlast Cyrus's idle timeout
 			}
 		}
 		for name, files := range lost {
@@ -140,8 +146,9 @@ func (w *watcher) checkFiles(ctx context.Context, since time.Time) error {
 	return nil
 }
 
-// findLost adds the files that one server lacks in some mailboxes.
-func (w *watcher) findLost(ctx context.Context, pair *cyrussync.Pair, c *cyrusadmin.Client, names []mbox.Name, since int64, lost map[mbox.Name]cyrussync.LostFiles) error {
+// findLost adds the files that one server lacks in some mailboxes. Without all, it skips those that have no new mail.
+func (w *watcher) findLost(ctx context.Context, pair *cyrussync.Pair, c *cyrusadmin.Client, names []mbox.Name, since int64, all bool,
+	lost map[mbox.Name]cyrussync.LostFiles) error {
 	folders, err := c.States(ctx, names)
 	if err != nil {
 		return &serverError{c.Conn().Server, err}
@@ -149,7 +156,7 @@ func (w *watcher) findLost(ctx context.Context, pair *cyrussync.Pair, c *cyrusad
 
 	mounted := false
 	for _, f := range folders {
-		if f.LastUID == 0 || max(int64(f.LastAppend()), w.files.copied.Load()) < since {
+		if f.LastUID == 0 || !all && int64(f.LastAppend()) < since {
 			continue
 		}
 		found, older, err := pair.FindLostFiles(ctx, c, f.Name, since)

@@ -38,3 +38,19 @@ func TestMailSettlesAfterItHasArrived(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise each check would read all mail since the mailbox began to differ.
+func TestMailSettlesWhileAMailboxDiffers(t *testing.T) {
+	m, start := newMonitor(t), time.Unix(1e9, 0)
+	now := start
+	m.host.Now = func() time.Time { return now }
+	w := &watcher{Monitor: m, backend: "be1", replica: "be2", point: Point{Time: start, Settled: start, Diverged: true}}
+
+	for range 3 {
+		now = now.Add(time.Hour)
+		w.arrived(Point{Time: now, Seen: now}, "")
+	}
+	if age := now.Sub(w.point.Settled); age != time.Hour {
+		t.Errorf("a check would read the mail of %v", age)
+	}
+}
