@@ -63,7 +63,7 @@ func newRig(t testing.TB, frontendLogin string) *rig {
 	registry := backends.New(h, nil, func(*fsm.View) bool { return false })
 	registry.SetAdmin(backends.AdminSettings{Authname: "mover"})
 	registry.Open(backends.Settings{Default: backend.Settings{Authname: frontendLogin}}, backend.Config{})
-	r.Register(h, Config{Backends: registry,
+	r.Register(h, Config{Backends: registry, Pairs: noPairs{},
 		Agent: func() map[string]string { return map[string]string{} },
 		Logins: func(mbox.Server) (proxy, admin cyrusconf.Login, err error) {
 			proxy = cyrusconf.Login{Name: r.proxy, Password: proxyPassword}
@@ -71,6 +71,11 @@ func newRig(t testing.TB, frontendLogin string) *rig {
 		}})
 	return r
 }
+
+// noPairs is a site without replicas.
+type noPairs struct{ Pairs }
+
+func (noPairs) Rejoining(*fsm.View, mbox.Server) bool { return false }
 
 func (r *rig) must(err error) {
 	r.t.Helper()
