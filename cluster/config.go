@@ -21,6 +21,7 @@ import (
 	"murder/cluster/peer/identity"
 	"murder/cluster/peer/transport"
 	"murder/cluster/service"
+	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/internal/network"
 )
@@ -206,7 +207,7 @@ func (c *Config) dataDir() *storage.DataDir {
 // rules are what is configured about members.
 func (c *Config) rules() membership.Rules {
 	return membership.Rules{
-		Voters: c.Voters, PromoteAfter: c.PromoteAfter, FinalizeAfter: c.finalizeAfter,
+		Voters: c.Voters, PromoteAfter: c.PromoteAfter, FinalizeAfter: c.finalizeAfter, LeastVersion: min(fsm.VersionServing, c.hooks.first),
 		CleanupDeadServers: c.CleanupDeadServers, DeadCoordinator: c.hooks.deadCoordinator, DeadLearner: c.hooks.deadLearner,
 	}
 }

@@ -83,7 +83,11 @@ func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswe
 	ctx, cancel := context.WithTimeout(n.ctx, joinLimit)
 	defer cancel()
 	for {
-		err := n.propose(ctx, fsm.SetSetting{Key: fsm.SettingClusterID, Value: id.ClusterID})
+		// The version comes first: the leader would take a cluster with an ID and a low version for an old one.
+		err := n.propose(ctx, fsm.SetClusterVersion{Version: n.cfg.hooks.first})
+		if err == nil {
+			err = n.propose(ctx, fsm.SetSetting{Key: fsm.SettingClusterID, Value: id.ClusterID})
+		}
 		if err == nil {
 			_, err = n.Barrier(ctx)
 		}
@@ -91,14 +95,8 @@ func (n *Node) Init(ctx context.Context, req admin.InitRequest) (admin.InitAnswe
 			if err := n.announce(ctx, n.engine.Load()); err != nil {
 				return answer, err
 			}
-			// Nothing older is there to go back to.
-			if first := n.cfg.hooks.first; first > n.State().ClusterVersion() {
-				err = n.propose(ctx, fsm.SetClusterVersion{Version: first})
-			}
-			if err == nil {
-				_ = n.pki.PinKey(ctx) // in time for the first token; keepUp retries
-			}
-			return answer, err
+			_ = n.pki.PinKey(ctx) // in time for the first token; keepUp retries
+			return answer, nil
 		}
 		if ctx.Err() != nil {
 			return answer, fmt.Errorf("the cluster was created, but does not respond yet: %w", err)

@@ -86,9 +86,14 @@ func (n *Node) leadOnce(ctx context.Context, e *engine) error {
 	n.log.Info("this node is now the leader", "term", t.Number)
 	t.Go(m.Keep)
 	for _, s := range n.host.Services() {
-		if s.Lead != nil {
-			t.Go(func(ctx context.Context) { s.Lead(ctx, t) })
+		if s.Lead == nil {
+			continue
 		}
+		t.Go(func(ctx context.Context) {
+			if n.host.AwaitVersion(ctx, s) {
+				s.Lead(ctx, t)
+			}
+		})
 	}
 	select {
 	case err := <-t.Broken():

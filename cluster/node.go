@@ -109,7 +109,8 @@ type engine struct {
 	feed      feed
 	*raftFeed // the same, for what only voters do; nil if the copy comes from another feed
 
-	standing atomic.Pointer[standing] // never nil
+	standing     atomic.Pointer[standing] // never nil
+	startVersion uint32                   // of the cluster, as remembered from the last run
 }
 
 type leaderHint struct {
@@ -246,7 +247,7 @@ func (n *Node) start(id *identity.Identity, check func() error) error {
 			n.log.Warn("saving the epoch failed", "err", err)
 		}
 	}
-	e := &engine{identity: id, keys: k, feed: f, raftFeed: f}
+	e := &engine{identity: id, keys: k, feed: f, raftFeed: f, startVersion: id.ClusterVersion}
 	e.standing.Store(&standing{probationEnds: id.ProbationEnds, claimedBy: id.ClaimedBy})
 	index, _ := n.replica.Applied()
 	if epoch := epochOf(n.State()); epoch < id.Epoch {
@@ -270,9 +271,14 @@ func (n *Node) start(id *identity.Identity, check func() error) error {
 		n.wg.Go(func() { n.watchLeadership(e) })
 	}
 	for _, s := range n.host.Services() {
-		if s.Run != nil {
-			n.host.Go(s.Run)
+		if s.Run == nil {
+			continue
 		}
+		n.host.Go(func(ctx context.Context) {
+			if n.host.AwaitVersion(ctx, s) {
+				s.Run(ctx)
+			}
+		})
 	}
 	n.log.Info("member of cluster", "cluster", id.ClusterID, "role", string(id.Role), "address", n.port.Advertise)
 	return nil

@@ -23,14 +23,11 @@ const (
 	// pacedTimeout is added to the heartbeat timeout of a learner that may be paced. It delays only the report that there
 	// is no leader: a new leader announces itself at once.
 	pacedTimeout = 5 * maxPaced * heartbeatPace / 2
-	// pacedVersion is the first cluster version whose learners all extend their timeout.
-	pacedVersion = 4
 )
 
 // pacer slows down the leader's requests to learners. It never delays a request, only the return from one.
 type pacer struct {
-	learners   atomic.Int64
-	heartbeats atomic.Bool // may be paced too
+	learners atomic.Int64
 
 	mu    sync.Mutex
 	peers map[raft.ServerID]*pacedPeer // frontends and agents; never a coordinator, which may be catching up to vote
@@ -60,7 +57,7 @@ func (n *Node) adjustPacing(e *engine) {
 		learners = nil
 	}
 	if !self {
-		n.pacer.follow(learners, count, state.ClusterVersion() >= pacedVersion)
+		n.pacer.follow(learners, count)
 		return
 	}
 	// The leader may begin first, but its first intervals are far below the normal timeout.
@@ -77,9 +74,8 @@ func (n *Node) adjustPacing(e *engine) {
 }
 
 // follow sets the learners to pace, at the intervals for count of them.
-func (p *pacer) follow(learners []raft.ServerID, count int, heartbeats bool) {
+func (p *pacer) follow(learners []raft.ServerID, count int) {
 	p.learners.Store(int64(min(count, maxPaced)))
-	p.heartbeats.Store(heartbeats)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peers := make(map[raft.ServerID]*pacedPeer, len(learners))
@@ -153,7 +149,7 @@ func (p *pacer) afterHeartbeat(done <-chan struct{}, id raft.ServerID, accepted 
 		peer.confirmed = time.Time{}
 	}
 	p.mu.Unlock()
-	if peer != nil && accepted && p.heartbeats.Load() {
+	if peer != nil && accepted {
 		untilTick(p.interval(heartbeatPace), nil, done)
 	}
 }

@@ -12,7 +12,7 @@ import (
 func TestPacer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p pacer
-		p.follow([]raft.ServerID{"f1"}, 200, true)
+		p.follow([]raft.ServerID{"f1"}, 200)
 		entry := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 4, Entries: []*raft.Log{{}}, LeaderCommitIndex: 5}
 		empty := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 5, LeaderCommitIndex: 5}
 		pauses := func(what string, want time.Duration, f func()) {
@@ -40,9 +40,6 @@ func TestPacer(t *testing.T) {
 		time.AfterFunc(time.Millisecond, func() { p.hurry("f1", 6) })
 		pauses("a reader begins to wait", time.Millisecond, func() { p.afterEntries(nil, "f1", entry, true, false) })
 		pauses("a reader waits", 0, func() { p.afterEntries(nil, "f1", entry, true, false) })
-
-		p.follow([]raft.ServerID{"f1"}, 200, false)
-		pauses("heartbeat in a mixed cluster", 0, func() { p.afterHeartbeat(nil, "f1", true) })
 	})
 }
 

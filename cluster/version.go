@@ -1,8 +1,12 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"time"
+
+	"murder/cluster/admin"
+	"murder/fsm"
 )
 
 // VersionError says that this binary must not take part: the cluster speaks another version. The process
@@ -27,6 +31,30 @@ func (c *Config) checkVersion(cluster uint32) error {
 		return nil
 	}
 	return &VersionError{Node: c.NodeID, Binary: c.BinaryVersion, Cluster: cluster}
+}
+
+// CheckServing says why a member must not serve yet, if its cluster is below fsm.VersionServing. A node that merely replays
+// the log of a newer cluster passes.
+func CheckServing(n *Node) error {
+	e, v := n.engine.Load(), n.State()
+	if e == nil || max(v.ClusterVersion(), e.startVersion) >= fsm.VersionServing {
+		return nil
+	}
+	if !n.Synced() {
+		return errors.New("this node's map is not complete yet: see murderctl node list")
+	}
+
+	var old []string
+	for rec := range v.Nodes {
+		if rec.MaxCluster < fsm.VersionServing {
+			old = append(old, rec.ID)
+		}
+	}
+	advice := "run murderctl cluster finalize --yes"
+	if len(old) > 0 {
+		advice = fmt.Sprintf("start %s with this release, or remove lost nodes with murderctl node remove", admin.Few(old))
+	}
+	return fmt.Errorf("this release serves from cluster version %d, and the cluster is at %d: %s", fsm.VersionServing, v.ClusterVersion(), advice)
 }
 
 // autoFinalize reads Config.AutoFinalize; a negative duration is never.

@@ -128,7 +128,7 @@ func TestAutoFinalize(t *testing.T) {
 	start := func(t *testing.T, when string, led *atomic.Int64) *rig {
 		r := newRig(t)
 		r.configure = func(c *Config) {
-			c.AutoFinalize, c.hooks.first, c.Timing = when, 1, stableTiming
+			c.AutoFinalize, c.hooks.first, c.Timing = when, fsm.VersionServing, stableTiming
 			c.hooks.led = func() time.Duration { return time.Duration(led.Load()) }
 		}
 		r.grow(3, 1)
@@ -146,7 +146,7 @@ func TestAutoFinalize(t *testing.T) {
 		f1 := r.nodes["f1"]
 		r.eventually("the beginning is noted", func() bool { return f1.State().Setting(raisable) != "" })
 		s := f1.Status(testContext(t))
-		if s.VersionPossible != maxCluster || s.VersionRaisedAt.IsZero() || s.Version != 1 {
+		if s.VersionPossible != maxCluster || s.VersionRaisedAt.IsZero() || s.Version != fsm.VersionServing {
 			t.Errorf("status: %+v", s)
 		}
 		// The note outlives its author, and a leader whose clock is a day ahead hurries nothing.
@@ -157,14 +157,14 @@ func TestAutoFinalize(t *testing.T) {
 		for range 2 {
 			r.waitTerm().Round(testContext(t))
 		}
-		if v := l.State(); v.ClusterVersion() != 1 || !strings.HasPrefix(v.Setting(raisable), fmt.Sprint(maxCluster, " ")) {
+		if v := l.State(); v.ClusterVersion() != fsm.VersionServing || !strings.HasPrefix(v.Setting(raisable), fmt.Sprint(maxCluster, " ")) {
 			t.Errorf("version %d, note %q", v.ClusterVersion(), v.Setting(raisable))
 		}
 		led.Store(int64(19 * time.Hour))
 		r.waitTerm().Round(testContext(t))
 		r.eventually("the time is kept in the log", func() bool { return f1.State().Clock() > uint64((19 * time.Hour).Milliseconds()) })
 		led.Store(0) // the next leader begins from there
-		if v := r.moveLead().State().ClusterVersion(); v != 1 {
+		if v := r.moveLead().State().ClusterVersion(); v != fsm.VersionServing {
 			t.Errorf("version %d after 19 hours", v)
 		}
 		led.Store(int64(time.Hour))
@@ -174,10 +174,10 @@ func TestAutoFinalize(t *testing.T) {
 	t.Run("by hand", func(t *testing.T) {
 		r := start(t, "never", new(atomic.Int64))
 		ctx := testContext(t)
-		if err := r.waitLeader().propose(ctx, speaker("lost", 1)); err != nil {
+		if err := r.waitLeader().propose(ctx, speaker("lost", fsm.VersionServing)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := r.nodes["c2"].Finalize(ctx); !isRefusal(err) || !strings.Contains(err.Error(), "lost (version , supports up to 1, unreachable)") {
+		if _, err := r.nodes["c2"].Finalize(ctx); !isRefusal(err) || !strings.Contains(err.Error(), "lost (version , supports up to 7, unreachable)") {
 			t.Errorf("finalized: %v", err)
 		}
 		r.eventually("the status names it", func() bool {
@@ -188,7 +188,7 @@ func TestAutoFinalize(t *testing.T) {
 			t.Fatal(err)
 		}
 		a, err := r.nodes["c3"].Finalize(ctx)
-		if err != nil || a.From != 1 || a.Version != maxCluster {
+		if err != nil || a.From != fsm.VersionServing || a.Version != maxCluster {
 			t.Errorf("%+v, %v", a, err)
 		}
 	})

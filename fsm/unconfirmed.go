@@ -10,9 +10,6 @@ import (
 // When a name that the map lacks may exist on a backend all the same. Package cluster/mailboxes/reconcile keeps these settings;
 // the machine stores them like any other.
 
-// VersionReconcile is when every node knows these settings.
-const VersionReconcile = 4
-
 const (
 	// SettingIncomplete is set until every backend has been compared with a new or restored map.
 	SettingIncomplete = "map-incomplete"

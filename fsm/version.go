@@ -19,8 +19,9 @@ package fsm
 // A binary speaks the newest and those before it that are in use, so that one can be upgraded to the next while both run.
 const MinVersion = 1
 
-// VersionMigration is when every node knows SettingMigration. The machine itself stores it like any other.
-const VersionMigration = 3
+// VersionServing is the lowest cluster version at which a node serves clients and runs its features, so those need no gate
+// for it or below. Until then a node only replays its log, elects a leader, registers, and accepts changes of membership.
+const VersionServing = Version7
 
 // Version5 is the gate of everything that release 0.4.0 added to the replicated state and its rules.
 //

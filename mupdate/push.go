@@ -216,8 +216,5 @@ func (c *conn) endPush(complete bool) {
 		case r.Removed > 0:
 			log.Info("push: records removed", "backend", server, "removed", r.Removed, "first", entries[0].Name)
 		}
-		if r.Unmarked > 0 { // below cluster version 4 no other metric shows it
-			c.srv.metrics.alarms.Inc()
-		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -194,12 +193,10 @@ func (c *Client) Conflicts(ctx context.Context) (a []Conflict, err error) {
 	return a, c.do(ctx, http.MethodGet, "/v1/conflicts", nil, &a)
 }
 
-// ConflictsBetween lists the conflicts between two servers. An older node reports only those among its first 10,000.
+// ConflictsBetween lists the conflicts between two servers.
 func (c *Client) ConflictsBetween(ctx context.Context, a, b string) (list []Conflict, err error) {
 	err = lines(ctx, c, "/v1/conflicts?"+url.Values{"between": {a, b}}.Encode(), func(all []Conflict) error { // may exceed maxAnswer
-		list = slices.DeleteFunc(all, func(k Conflict) bool {
-			return (k.Holder != a || k.Claimant != b) && (k.Holder != b || k.Claimant != a)
-		})
+		list = all
 		return nil
 	})
 	return list, err

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -114,7 +113,6 @@ func (b Backend) Health() BackendHealth {
 func (b Backend) serviceHealth(service string) ServiceHealth {
 	h := ServiceHealth{Service: service}
 	for _, s := range b.Services {
-		s.Verdict = cmp.Or(s.Verdict, verdictOfState[s.State])
 		switch {
 		case b.Fenced || s.Service != service || s.State == BackendAbsent || s.State == BackendFenced:
 		case s.Verdict == VerdictUp:

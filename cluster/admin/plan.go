@@ -40,6 +40,3 @@ func (p Plan) Digest() string {
 	}
 	return hex.EncodeToString(h.Sum(nil))
 }
-
-// VersionKeepsCopies is the first cluster version whose programs never tell ctl_mboxlist -m to delete a mailbox.
-const VersionKeepsCopies = 4

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"slices"
-	"strings"
 )
 
 // WithoutRepeats drops the findings that another one already covers. It is for people: scripts get all findings, because
@@ -15,8 +14,7 @@ func WithoutRepeats(found []Finding) []Finding {
 		if f.Outage {
 			outages[f.Subject] = &found[i]
 		}
-		olderNodeSaysSo := f.Verdict == "" && f.Kind == "node" && strings.Contains(f.Impact, "One more failure")
-		if f.Kind == "quorum" && f.CausedBy != "" || olderNodeSaysSo {
+		if f.Kind == "quorum" && f.CausedBy != "" {
 			lastVoter = true
 		}
 	}

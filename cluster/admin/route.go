@@ -116,6 +116,18 @@ func Raw(route Route, h http.HandlerFunc) Route {
 	return route
 }
 
+// Guarded returns a route that responds with status 503 while check fails.
+func (route Route) Guarded(check func() error) Route {
+	serve := route.serve
+	return Raw(route, func(w http.ResponseWriter, r *http.Request) {
+		if err := check(); err != nil {
+			writeError(w, &Error{Code: http.StatusServiceUnavailable, Message: err.Error()})
+			return
+		}
+		serve(w, r)
+	})
+}
+
 // NewHandler serves a table of routes to the Caller in each request's context; without one it serves nothing.
 // Like http.ServeMux it panics on an invalid table.
 func NewHandler(routes []Route) http.Handler { return NewAuditedHandler(routes, nil) }

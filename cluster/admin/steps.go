@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Diagnosis names the case of a finding, and says what to do. Nodes up to release 0.5.0 send only Next.
+// Diagnosis names the case of a finding, and says what to do.
 type Diagnosis struct {
 	Title   string `json:"title,omitempty"`   // what is wrong, in a few words
 	Verdict string `json:"verdict,omitempty"` // the case within the kind, for scripts, such as down or ahead

@@ -18,15 +18,6 @@ const (
 // Verdicts lists all verdicts.
 var Verdicts = []string{VerdictUp, VerdictSlow, VerdictFailing, VerdictDown, VerdictMisconfigured}
 
-// verdictOfState is for frontends up to release 0.4.0, which report only a state.
-var verdictOfState = map[string]string{
-	BackendUp:            VerdictUp,
-	BackendDown:          VerdictDown,
-	BackendRefused:       VerdictMisconfigured,
-	BackendUnusable:      VerdictFailing,
-	BackendMisconfigured: VerdictMisconfigured,
-}
-
 // Verdict is that of the oldest failure at any frontend, or else slow or up. It is "" if no frontend has tried the service.
 func (s ServiceHealth) Verdict() string {
 	switch {

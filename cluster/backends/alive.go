@@ -2,15 +2,12 @@ package backends
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 	"slices"
 	"sync"
 	"time"
 
-	"murder/cluster/backends/health"
 	"murder/cluster/peer/identity"
-	"murder/cluster/peer/outcome"
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/backend"
@@ -93,28 +90,8 @@ func (r *Registry) askToKnock(ctx context.Context, n fsm.Node, req knockRequest,
 	defer cancel()
 
 	req.Wait = wait
-	err := r.host.Call(limited, n.ID, n.Address, callKnock, req, &sign)
-	if failure, ok := errors.AsType[*outcome.Failure](err); ok && failure.Class == outcome.ClassRefused {
-		return r.askForContact(ctx, n, req.Server)
-	}
+	_ = r.host.Call(limited, n.ID, n.Address, callKnock, req, &sign) // a node that fails has seen no sign
 	return sign
-}
-
-// askForContact stands in for callKnock on release 0.4.0. Its probes take seconds to notice a power-off, so only a lasting contact counts.
-func (r *Registry) askForContact(ctx context.Context, n fsm.Node, server mbox.Server) backend.Sign {
-	for end := time.Now().Add(slowGreeting); time.Now().Before(end); {
-		var contacts []health.Contact
-		err := r.host.Call(ctx, n.ID, n.Address, health.CallContact, server, &contacts)
-		if err != nil || len(contacts) == 0 || !contacts[0].Reached {
-			return backend.NoSign
-		}
-		select {
-		case <-time.After(quickGreeting):
-		case <-ctx.Done():
-			return backend.NoSign
-		}
-	}
-	return backend.Greets
 }
 
 // knock is this node's part of Alive.

@@ -75,7 +75,7 @@ func (r *Registry) announceConfigured(ctx context.Context) {
 // nextAnnouncement updates a coordinator's own list. Only after that does it delete the lists of removed coordinators,
 // so that a recovered cluster is never without one.
 func nextAnnouncement(v *fsm.View, self string, named []mbox.Server) (change fsm.SetSetting, due bool) {
-	if _, member := v.Node(self); !member || v.ClusterVersion() < fsm.Version7 {
+	if _, member := v.Node(self); !member {
 		return change, false
 	}
 	own := fsm.SetSetting{Key: fsm.SettingConfigured + self, Value: fsm.JoinServers(named)}
@@ -151,9 +151,6 @@ func (r *Registry) withdraw(ctx context.Context, req admin.BackendRemoval) (repo
 
 func (r *Registry) checkWithdrawal(v *fsm.View, name mbox.Server) error {
 	switch _, registered := v.Backend(name); {
-	case v.ClusterVersion() < fsm.Version7:
-		return outcome.Refuse("below cluster version 7, frontends log in at every server in the map: " +
-			"upgrade every node, run murderctl cluster finalize, and repeat this command")
 	case registered:
 		return outcome.Refuse("%s is registered: see murderctl backend remove", name)
 	case v.Configured(name) || r.inOwnFile(name):

@@ -72,11 +72,6 @@ func TestWithdraw(t *testing.T) {
 		}
 	}
 
-	if err := withdraw(true); err == nil || !strings.Contains(err.Error(), "finalize") {
-		t.Errorf("before the upgrade is finalized: %v", err)
-	}
-	wantInherited(true)
-
 	propose(t, r, fsm.SetClusterVersion{Version: fsm.Version7})
 	if err := withdraw(false); err != nil {
 		t.Fatal(err)
@@ -93,15 +88,11 @@ func TestWithdraw(t *testing.T) {
 }
 
 func TestAnnouncementsReplaceThoseOfRemovedCoordinators(t *testing.T) {
-	r := newRegistry(t, fsm.Version6)
+	r := newRegistry(t, fsm.Version7)
 	propose(t, r, fsm.RegisterNode{Node: fsm.Node{ID: "c1", Role: fsm.RoleCoordinator, MaxCluster: fsm.Version7}})
 	next := func() (fsm.SetSetting, bool) { return nextAnnouncement(r.host.State(), "c1", []mbox.Server{"kept"}) }
-	if change, due := next(); due {
-		t.Fatalf("at version 6: %v", change)
-	}
 
-	propose(t, r, fsm.SetClusterVersion{Version: fsm.Version7},
-		fsm.SetSetting{Key: fsm.SettingConfigured + "c0", Value: "gone kept"})
+	propose(t, r, fsm.SetSetting{Key: fsm.SettingConfigured + "c0", Value: "gone kept"})
 	for range 2 {
 		change, _ := next()
 		propose(t, r, change)

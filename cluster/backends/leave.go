@@ -29,7 +29,7 @@ const (
 	copySearchBatch = 200
 )
 
-var leaving = Operation{Name: "requests to leave", Version: fsm.Version7}
+var leaving = Operation{Name: "requests to leave"}
 
 // requestLeavePlan runs on any node.
 func (r *Registry) requestLeavePlan(ctx context.Context, server string) (report admin.LeaveReport, err error) {

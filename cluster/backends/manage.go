@@ -38,17 +38,7 @@ func invalid(format string, args ...any) error {
 
 // current returns the latest state, or why this node cannot change the registry.
 func (r *Registry) current(ctx context.Context) (*fsm.View, error) {
-	v, err := r.Admin(ReachInService).Latest(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if !v.Enabled(fsm.PutBackend{}) {
-		return nil, &admin.Error{Code: http.StatusConflict,
-			Message: fmt.Sprintf("the backend registry needs cluster version 4, and the cluster is at version %d", v.ClusterVersion()),
-			Hint: "upgrade every node, then run murderctl cluster finalize. Until then, edit [mupdate.identities] and [backends.servers] " +
-				"in the configuration files and reload murderd"}
-	}
-	return v, nil
+	return r.Admin(ReachInService).Latest(ctx)
 }
 
 // spelling returns a typed servername as the cluster has it: locations are case-sensitive, host names are not.
@@ -314,7 +304,7 @@ func (r *Registry) remove(ctx context.Context, req admin.BackendRemoval) (report
 		if b.Login.Authname != "" {
 			report.Plan += ", and its MUPDATE password stops working"
 		}
-		staysFenced := v.ClusterVersion() >= fsm.Version5 && v.Serving(b.Name) != b.Name
+		staysFenced := v.Serving(b.Name) != b.Name
 		switch {
 		case staysFenced:
 			report.Plan += ". It stays fenced, also if it is added again, until murderctl backend return has checked its data"

@@ -54,7 +54,6 @@ func TestRefusals(t *testing.T) {
 		err  error
 		want string
 	}{
-		{add(newRegistry(t, 3), admin.BackendChange{Server: "be2"}), "murderctl cluster finalize"},
 		{add(r, admin.BackendChange{Server: "BE2"}), "registered already"},
 		{add(r, admin.BackendChange{Server: "was2"}), "--drop-name"},
 		{add(r, admin.BackendChange{Server: "be3\nadmins: x"}), "not a servername"},

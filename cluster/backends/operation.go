@@ -18,7 +18,7 @@ import (
 // Operation is a kind of work that relocates mailboxes.
 type Operation struct {
 	Name    string // a plural for messages, such as "moves"
-	Version uint32 // the cluster version that it needs
+	Version uint32 // the cluster version that it needs, if that is above fsm.VersionServing
 }
 
 // Latest returns a state with everything that is committed. It fails unless this node is a coordinator.

@@ -25,7 +25,7 @@ type pair struct {
 	FailedOver int64 `json:"failed_over,omitempty"`
 	// Cleared is set once an operator has confirmed that From has no replication settings and no log for To.
 	Cleared bool `json:"cleared,omitempty"`
-	// Waived equals FailedOver once an operator has said that To needs no replica. From cluster version 6 on.
+	// Waived equals FailedOver once an operator has said that To needs no replica.
 	Waived int64 `json:"waived,omitempty"`
 }
 
@@ -65,7 +65,7 @@ func (r *Registry) updatePairs(ctx context.Context, change func([]pair) []pair) 
 			list = change(list)
 		}
 		value, err := json.Marshal(list[max(0, len(list)-maxPairs):])
-		if err != nil || v.ClusterVersion() < fsm.Version5 || len(list) == 0 || string(value) == v.Setting(fsm.SettingPairs) {
+		if err != nil || len(list) == 0 || string(value) == v.Setting(fsm.SettingPairs) {
 			return err
 		}
 		for s := range v.Settings {

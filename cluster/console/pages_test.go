@@ -17,7 +17,8 @@ func backend(name string, users int, services ...string) admin.Backend {
 	b := admin.Backend{Server: name, Users: users, Mailboxes: 10 * users}
 	for _, s := range services {
 		f := strings.Fields(s)
-		b.Services = append(b.Services, admin.BackendStatus{Node: f[0], Service: f[1], State: f[2], LastError: "no route to host"})
+		verdict := strings.Replace(f[2], admin.BackendRefused, admin.VerdictMisconfigured, 1)
+		b.Services = append(b.Services, admin.BackendStatus{Node: f[0], Service: f[1], State: f[2], Verdict: verdict, LastError: "no route to host"})
 	}
 	return b
 }
@@ -91,7 +92,8 @@ func TestManyFindingsHideNoOutage(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, false)
 	for i := range 20 {
-		s.findings = append(s.findings, admin.Finding{Urgency: admin.UrgencyToday, Kind: "unconfirmed", Subject: fmt.Sprint("user.u", i)})
+		s.findings = append(s.findings, admin.Finding{Urgency: admin.UrgencyToday, Kind: "unconfirmed", Subject: fmt.Sprint("user.u", i),
+			Diagnosis: admin.Diagnose("missing", fmt.Sprint("user.u", i, " is not confirmed"))})
 	}
 	s.findings = append(s.findings, admin.Finding{Urgency: admin.UrgencyToday, Kind: "unconfirmed", Mailboxes: 4980},
 		admin.Finding{Urgency: admin.UrgencyNow, Kind: "backend", Subject: "b1"})
@@ -124,7 +126,6 @@ func TestOnlyWholeCommandsAreOfferedForCopying(t *testing.T) {
 		{admin.Diagnose("a", "A", admin.Run("df").On("c2"), admin.Do("wait"), admin.Run("du").When("if it is full")), "If it is full:", 2},
 		{admin.Diagnose("b", "B", admin.Do("set backup.dir")), "Next: set backup.dir", 0},
 		{admin.Diagnose("c", "C", admin.Run("df")), "Next, run:", 1},
-		{admin.Diagnosis{Next: "murderctl node remove c2, then empty it"}, "Next: murderctl node remove c2, then", 0},
 	} {
 		s := newSite(t, false)
 		s.findings = []admin.Finding{{Urgency: admin.UrgencyNote, Kind: "disk", Subject: "c2", Diagnosis: c.d}}

@@ -16,8 +16,8 @@ func TestSlowSieveLeavesBackendsUp(t *testing.T) {
 		s.backends = append(s.backends, backend(name, 5, "f1 sieve up", "f1 imap up", "f1 lmtp up"))
 	}
 	s.backends[0].Services[0].Verdict, s.backends[0].Services[0].Since = admin.VerdictSlow, s.now
-	s.backends[1].Services[0].State = admin.BackendDown
-	s.backends[2].Services[0].State = admin.BackendRefused
+	s.backends[1].Services[0].State, s.backends[1].Services[0].Verdict = admin.BackendDown, admin.VerdictDown
+	s.backends[2].Services[0].State, s.backends[2].Services[0].Verdict = admin.BackendRefused, admin.VerdictMisconfigured
 	s.findings = admin.BackendList{Backends: s.backends}.Findings()
 
 	wantAll(t, s.text("/backends"), "All 3 backends are up.", "b1 is slow for ManageSieve", "b2 is down for ManageSieve")

@@ -56,12 +56,6 @@ var kinds = map[string]struct{ many, impact string }{
 func findingTrouble(f admin.Finding, s admin.Status) trouble {
 	t := trouble{Urgency: f.Urgency, Kind: f.Kind, Subject: f.Subject, Title: f.Title, Detail: sentence(f.Detail),
 		Steps: f.Steps, Since: f.Since, Users: f.Users, Impact: f.Impact, Count: 1}
-	if t.Title == "" { // from a node up to release 0.5.0, whose advice is prose and may mention destructive commands
-		t.Title = strings.TrimSuffix("Check "+f.Kind+": "+f.Subject, ": ")
-	}
-	if len(t.Steps) == 0 && f.Next != "" {
-		t.Steps = []admin.Step{admin.Do(f.Next)}
-	}
 
 	switch {
 	case s.ClusterID == "" && f.Kind == "node":

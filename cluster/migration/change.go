@@ -162,9 +162,6 @@ func (g *Gate) planFollow(ctx context.Context, p *plan, req admin.MigrationReque
 		return outcome.Refuse("this cluster is authoritative: murderctl migrate rollback makes the old master authoritative again")
 	}
 	v := g.Copy.View()
-	if v.ClusterVersion() < MinVersion {
-		return outcome.Refuse("the cluster version is %d, but a migration needs %d: upgrade all nodes, then run murderctl cluster finalize", v.ClusterVersion(), MinVersion)
-	}
 	if without := g.Without(); len(without) > 0 {
 		return outcome.Refuse("%s could become the leader but does not know the old master: add [migration] to its configuration and restart it", strings.Join(without, ", "))
 	}
@@ -177,10 +174,8 @@ func (g *Gate) planFollow(ctx context.Context, p *plan, req admin.MigrationReque
 	p.next.Master = master
 	p.say("old master %s (%s), authenticated with %s", master, software, mechanism)
 	p.say("its map is imported and it stays authoritative; this cluster forwards backends' writes to it")
-	if v.ClusterVersion() >= fsm.Version7 {
-		p.next.Inherit = true
-		p.say("frontends will log in at the servers in that map; murderctl doctor then lists those that are not registered")
-	}
+	p.next.Inherit = true
+	p.say("frontends will log in at the servers in that map; murderctl doctor then lists those that are not registered")
 	if n := v.Len(); n > 0 {
 		p.say("the %d records in this cluster are replaced by the old master's", n)
 	}

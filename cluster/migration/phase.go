@@ -8,10 +8,6 @@ import (
 	"murder/fsm"
 )
 
-// MinVersion is the cluster version from which on all nodes know the phase. A leader that does not would decide by
-// itself.
-const MinVersion = fsm.VersionMigration
-
 // settingRepeated notes up to which index of the log the master has our changes: a new leader goes on from there.
 const settingRepeated = fsm.SettingMigration + "-repeated"
 

@@ -163,9 +163,6 @@ func nothingMissing(v *fsm.View, req ForgetRequest) error {
 	switch records, missing := v.Count(mbox.Server(req.Server)); {
 	case records == 0:
 		err.Message, err.Hint = fmt.Sprintf("the map has no mailbox on %s", req.Server), "murderctl backend list shows the server names"
-	case !v.Enabled(fsm.MarkMailbox{}):
-		err.Message = fmt.Sprintf("cluster version %d does not record missing mailboxes", v.ClusterVersion())
-		err.Hint = "finish the upgrade with murderctl cluster finalize, then let the backend push; or use murderctl mailbox remove-record"
 	case missing > 0:
 		err.Message = fmt.Sprintf("neither %s nor a mailbox below it is missing on %s", req.Name, req.Server)
 		err.Hint = "names are internal (user.jane, not user/jane): murderctl mailbox list --state missing"

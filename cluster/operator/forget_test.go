@@ -31,7 +31,6 @@ func TestPlanForget(t *testing.T) {
 		}
 	}
 	do(fsm.MailboxWrite{Write: act("user.here", "b1!p", "s1")})
-	refused(ForgetRequest{Server: "b1"}, "does not record missing mailboxes")
 	do(fsm.SetClusterVersion{Version: 4})
 	refused(ForgetRequest{Server: "b1"}, "no mailbox is missing")
 	for _, name := range []mbox.Name{"user.a", "user.a.x", "user.ab", "user.claimed"} {

@@ -10,7 +10,7 @@ import (
 )
 
 // backendsOfAgents returns the backends that run on each agent's host. A node is named after its host by default.
-// Grants come second: they cover every backend that shares a MUPDATE identity, and need cluster version 7.
+// Grants come second: they cover every backend that shares a MUPDATE identity.
 func backendsOfAgents(v *fsm.View) map[string][]string {
 	known := make(map[mbox.Server]bool)
 	for c := range v.Servers {

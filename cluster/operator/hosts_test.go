@@ -23,7 +23,7 @@ func TestDeadHostIsOneProblem(t *testing.T) {
 		}
 		var f finder
 		f.member(s.Nodes[0], s.Status)
-		be1 := admin.Backend{Server: "be1", Services: []admin.BackendStatus{{Node: "f1", Service: "imap", State: state}}}
+		be1 := admin.Backend{Server: "be1", Services: []admin.BackendStatus{{Node: "f1", Service: "imap", State: state, Verdict: state}}}
 		found := s.withImpacts(append(f.list, admin.BackendList{Backends: []admin.Backend{be1}}.Findings()...))
 
 		var problems []string

@@ -55,7 +55,7 @@ func TestImpactOfALostCoordinator(t *testing.T) {
 func TestLostZone(t *testing.T) {
 	t.Parallel()
 	outage := func(server, state string) admin.Finding {
-		f, _ := admin.Backend{Server: server, Services: []admin.BackendStatus{{Node: "f2", Service: "imap", State: state}}}.Finding()
+		f, _ := admin.Backend{Server: server, Services: []admin.BackendStatus{{Node: "f2", Service: "imap", State: state, Verdict: state}}}.Finding()
 		return f
 	}
 	for name, c := range map[string]struct {

@@ -82,10 +82,7 @@ func RepairChanges(do string, p admin.RepairPlan) admin.Plan {
 func (r *repair) decide() error {
 	switch r.req.Do {
 	case admin.DoResolve:
-		if err := r.decideResolve(); err != nil {
-			return err
-		}
-		return r.refuseWipe()
+		return r.decideResolve()
 	case admin.DoRelease:
 		return r.decideRelease()
 	case admin.DoRestore:
@@ -194,22 +191,6 @@ func (r *repair) refuseEarlierOwner(server mbox.Server) error {
 		return outcome.Refuse("the history is too short to show whether the name %s was reused, "+advice, root, server)
 	}
 	return nil
-}
-
-// refuseWipe refuses a resolve while a node of an older release is a member. The losing copy becomes a leftover, and such
-// a node tells a push to delete those.
-func (r *repair) refuseWipe() error {
-	var old []string
-	for n := range r.view.Nodes {
-		if n.MaxCluster < admin.VersionKeepsCopies {
-			old = append(old, n.ID)
-		}
-	}
-	if len(old) == 0 || r.req.Force {
-		return nil
-	}
-	return outcome.Refuse("an older node (%s) would tell the losing backend to delete its copy of %s at its next ctl_mboxlist -m: "+
-		"upgrade all nodes first, or use --force if that copy may be deleted", strings.Join(old, ", "), r.name)
 }
 
 func (r *repair) candidates(claims []fsm.Conflict) string {

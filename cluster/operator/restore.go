@@ -22,8 +22,7 @@ import (
 // difference like any other change, so that every copy, slave and history sees it. Nodes, settings
 // and reservations stay as they are; backends that were lost with their cluster come back. Without apply it only counts.
 //
-// Names that are reserved, or that change meanwhile, are left alone and reported. (Below cluster version 2 the
-// copies cannot tell that a name that is to be brought back has changed.)
+// Names that are reserved, or that change meanwhile, are left alone and reported.
 func (o *Operator) Restore(ctx context.Context, backup io.Reader, apply bool) (admin.RestoreReport, error) {
 	return o.RestoreAsOf(ctx, backup, apply, 0)
 }
@@ -103,9 +102,6 @@ func (o *Operator) restore(ctx context.Context, now, old *fsm.View, apply bool, 
 
 // markIncomplete defers mail for unknown users until the backends have been read: they are newer than the backup.
 func (o *Operator) markIncomplete(ctx context.Context, why string) error {
-	if o.node.State().ClusterVersion() < fsm.VersionReconcile {
-		return nil
-	}
 	ctx, cancel := commit.WithDeadline(ctx)
 	defer cancel()
 	return o.propose(ctx, fsm.SetSetting{Key: fsm.SettingIncomplete, Value: why})

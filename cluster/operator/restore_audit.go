@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"murder/cluster/peer/outcome"
 	"murder/fsm"
 )
 
@@ -23,9 +22,6 @@ func (o *Operator) restoreLocks(ctx context.Context, now, old *fsm.View, apply b
 	for lock := range old.UserLocks {
 		if _, locked := now.UserLock(lock.User); locked {
 			continue
-		}
-		if !now.Enabled(fsm.LockUser{}) {
-			return nil, outcome.Refuse("the backup has locked users, which need cluster version 5: upgrade every node and run murderctl cluster finalize")
 		}
 		if users = append(users, lock.User); !apply {
 			continue
@@ -56,7 +52,7 @@ func (o *Operator) restoreCredentials(ctx context.Context, now, old *fsm.View, a
 
 // restoreAudit adds the audit records of a lost cluster. It removes none. The map matters more, so a failure is only logged.
 func (o *Operator) restoreAudit(ctx context.Context, now, old *fsm.View) {
-	if sameHistory(now, old) || !now.Enabled(fsm.RecordAudit{}) {
+	if sameHistory(now, old) {
 		return
 	}
 	group, ctx := errgroup.WithContext(ctx)

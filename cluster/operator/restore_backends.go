@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"murder/cluster/peer/outcome"
 	"murder/fsm"
 	"murder/internal/mbox"
 )
@@ -20,9 +19,6 @@ func (o *Operator) restoreBackends(ctx context.Context, now, old *fsm.View, appl
 	for b := range old.RegisteredBackends {
 		if _, taken := now.BackendByAuthname(b.Login.Authname); taken || inUse(b.Name) || removedSince(now, old, b.Name) {
 			continue
-		}
-		if !now.Enabled(fsm.PutBackend{}) {
-			return nil, outcome.Refuse("the backup has registered backends, which need cluster version 4: upgrade every node and run murderctl cluster finalize")
 		}
 		b.FormerNames = slices.DeleteFunc(slices.Clone(b.FormerNames), func(name mbox.Server) bool {
 			records, _ := now.Count(name)

@@ -24,6 +24,8 @@ import (
 // Service is what one feature adds to a node. Every field but Name is optional.
 type Service struct {
 	Name string
+	// Core marks what a cluster needs to reach fsm.VersionServing. Run and Lead of all other services wait for that version.
+	Core bool
 	// Calls are the requests that the service answers on the cluster port.
 	Calls []Call
 	// Run runs on every node, from when it is a cluster member until ctx ends at shutdown.
@@ -114,6 +116,18 @@ func (h *Host) Register(s Service) {
 
 // Services returns the services in the order of their registration.
 func (h *Host) Services() []Service { return h.services }
+
+// AwaitVersion waits for the cluster version that a service's tasks need. It returns false if ctx ends first.
+func (h *Host) AwaitVersion(ctx context.Context, s Service) bool {
+	for changed := h.Changed(); !s.Core && h.State().ClusterVersion() < fsm.VersionServing; changed = h.Changed() {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
 
 // AwaitIndex waits until State has a log index, for at most limit. Unlike Barrier, it needs no leader.
 func (h *Host) AwaitIndex(ctx context.Context, index uint64, limit time.Duration) error {

@@ -104,16 +104,13 @@ type Directory interface {
 type Result struct {
 	Removed int
 	Kept    int // lacking records that stay, including those that were missing before
-	// Unmarked is how many of them could not be marked, because the cluster version is below 4.
-	Unmarked int
 }
 
 // Apply decides on a report and writes the outcome. Marks go first, so an interruption leaves the safe half done.
 func Apply(ctx context.Context, dir Directory, r Report) (Result, error) {
 	remove, keep := Decide(dir.View(), r)
 	result := Result{Kept: len(keep)}
-	marks, err := write(ctx, dir, mbox.MarkMissing, slices.DeleteFunc(keep, func(e mbox.Entry) bool { return e.Missing }), r.By)
-	result.Unmarked = marks[mbox.Unsupported]
+	_, err := write(ctx, dir, mbox.MarkMissing, slices.DeleteFunc(keep, func(e mbox.Entry) bool { return e.Missing }), r.By)
 	if err != nil {
 		return result, err
 	}

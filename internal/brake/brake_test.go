@@ -148,14 +148,6 @@ func TestChangedRecordIsLeftAlone(t *testing.T) {
 	d.apply(t, r, brake.Result{})
 }
 
-func TestWithoutMarks(t *testing.T) {
-	d := newDirectory(t, 3, "user.u", "user.u.a", "user.v", "user.v.a")
-	d.apply(t, d.report("user.u", "user.u.a", "user.v.a"), brake.Result{Removed: 1, Kept: 2, Unmarked: 2})
-	if v := d.View(); v.Len() != 3 || len(brake.Missing(v)) != 0 {
-		t.Errorf("%d records, missing: %v", v.Len(), brake.Missing(v))
-	}
-}
-
 // otherAgent is the map at the agent of another backend.
 type otherAgent struct{ directory }
 

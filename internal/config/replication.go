@@ -19,9 +19,3 @@ func (c *Config) validateReplication(k *checker) {
 		k.add("replication.listen", "remove it", "only coordinators and agents relay replication")
 	}
 }
-
-// generatesRelayCertificate reports whether a file has a relay for which releases before 0.6.0 need tls.cert_file.
-func generatesRelayCertificate(data []byte) bool {
-	c, _, err := decode(data, "")
-	return err == nil && c.Votes() && len(c.Replication.Listen) > 0 && c.TLS.CertFile == "" && !c.Replication.AllowPlaintext
-}

@@ -24,14 +24,14 @@ import (
 //go:embed versions.txt
 var released string
 
-// keysOf returns the keys that a version knows, which may be named as its packages are; nil if the version is not known here.
+// keysOf returns the keys that a version knows; nil if the version is not known here.
 func keysOf(version string) (keys []string, versions []string) {
 	version = strings.NewReplacer("-dirty", "", "+dirty", "").Replace(version)
 	for part := range strings.SplitSeq(strings.TrimSpace(released), "\n\n") {
 		lines := strings.Split(part, "\n")
 		names := strings.Fields(lines[0])
 		keys, versions = append(keys, lines[1:]...), append(versions, names[0])
-		if slices.Contains(names, strings.TrimPrefix(version, "v")) || slices.Contains(names, version[strings.LastIndexByte(version, '.')+1:]) {
+		if slices.Contains(names, strings.TrimPrefix(version, "v")) {
 			return keys, versions
 		}
 	}
@@ -74,25 +74,7 @@ func UnknownTo(version, file string) (Problems, error) {
 		problems = append(problems, Problem{File: file, Line: at.Line, Column: at.Column, Key: keyPath(path),
 			Message: "version " + version + " does not know this key and will not start with it"})
 	})
-
-	const key = "replication.listen"
-	if slices.Contains(keys, key) && !slices.Contains(versions, "0.6.0") && generatesRelayCertificate(data) {
-		problems = append(problems, Problem{File: file, Line: places[key].Line, Column: places[key].Column, Key: key,
-			Message: "version " + version + " needs a certificate for it; if the site has replicas, keep this key, and set tls.cert_file and tls.key_file"})
-	}
-	if versions[len(versions)-1] == "0.4.0" && forwardsReplication(tree) { // it knows the key, but only for coordinators
-		problems = append(problems, Problem{File: file, Line: places[key].Line, Column: places[key].Column, Key: key,
-			Message: "an agent of version " + version + " will not start with this key; point Cyrus's sync_host and sync_port at the coordinators before you remove it"})
-	}
 	return problems, nil
-}
-
-// forwardsReplication reports whether a file configures an agent with a replication port.
-func forwardsReplication(tree map[string]any) bool {
-	node, _ := tree["node"].(map[string]any)
-	replication, _ := tree["replication"].(map[string]any)
-	listen, _ := replication["listen"].([]any)
-	return node["role"] == string(Agent) && len(listen) > 0
 }
 
 // strangers finds what is not among the keys. Of a table without any known key it finds the table only.

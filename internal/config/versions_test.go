@@ -18,18 +18,18 @@ role = "frontend"
 authname = "murder"
 [backends.servers."be1.example.org"]
 imap = 1143
-nntp = 1119
+later = 1119
 [backends.servers.be2]
 socket = { owner = "x" }
-[users.ldap.staff]
+[users.later.staff]
 urls = ["ldap://127.0.0.1"]
-[nntp]
+[later]
 listen = [":119"]
 `
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for _, version := range []string{"0.1.0", "v0.1.0", "a6fdcfc", "a6fdcfc-dirty", "0~20261130115049.a6fdcfc"} {
+	for _, version := range []string{"0.6.0", "v0.6.0", "850c4fa9", "850c4fa9-dirty"} {
 		found, err := UnknownTo(version, file)
 		if err != nil {
 			t.Fatal(err)
@@ -41,11 +41,11 @@ listen = [":119"]
 				t.Errorf("%s: no place", p.Key)
 			}
 		}
-		if got, want := strings.Join(keys, " "), `backends.servers."be1.example.org".nntp backends.servers.be2.socket nntp users.ldap`; got != want {
+		if got, want := strings.Join(keys, " "), `backends.servers."be1.example.org".later backends.servers.be2.socket later users.later`; got != want {
 			t.Errorf("%s: %s, want %s", version, got, want)
 		}
 	}
-	if _, err := UnknownTo("v9", file); err == nil || !strings.Contains(err.Error(), "want 0.1.0, 0.2.0, 0.3.0") {
+	if _, err := UnknownTo("0.5.0", file); err == nil || !strings.Contains(err.Error(), "want 0.6.0") {
 		t.Errorf("unknown version: %v", err)
 	}
 }

@@ -27,7 +27,7 @@ func TestEachLimitOfACredentialNamesATest(t *testing.T) {
 var learnerCalls = map[string]string{
 	"AnyMember": `backends.callLeavePlan checkup.callCheck clone.claimCall cluster.digest cluster.member cluster.record cluster.status
 		enroll.callSite failover.callStatus grants.callClaim migration.callName pki.gossip-key pki.pinCall pki.renew
-		reconcile.callNotify reconcile.callRound relay.callBarrier service.callRelay
+		reconcile.callNotify reconcile.callRound service.callRelay
 		restored.callCheck settings.callFindings switchover.callWait userstatus.callStatus`,
 	"Frontends": `delegate.callAnnotations delegate.callCreate delegate.callLookup failover.callWaiting health.callTestSpool nearquota.callList
 		pairhistory.callRead provision.callRelease relay.callConfirm syncrep.callWitness`,

@@ -65,7 +65,7 @@ var doors = map[string]int{
 	"cluster/members/removal":     5,
 	"cluster/consensus/replica":   28,
 	"cluster/members/rollback":    9,
-	"cluster/service":             27,
+	"cluster/service":             28,
 	"cluster/operator/settings":   5,
 	"cluster/users/sessions":      9,
 	"cluster/operator/status":     15,

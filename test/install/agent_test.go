@@ -10,7 +10,7 @@ import (
 
 const manualSetup = "reference/backend-manual-setup.md"
 
-// conversionBlocks has the heading of each block that only addAgent runs.
+// conversionBlocks has the heading of each block that converts a backend of a site without agents. No test runs them.
 var conversionBlocks = []string{
 	"Register its login", "Register its login", "Point Cyrus at the agent",
 	"If an agent may not write", "If an agent may write for all backends",
@@ -23,20 +23,6 @@ func agentInstaller(g *guide, coordinator *machine, release string) func(*machin
 		backend.copyTo(release)
 		backend.run(strings.ReplaceAll(install, "TOKEN", token.FindString(coordinator.run(invite))))
 	}
-}
-
-// addAgent converts a backend whose identity is in the coordinators' files.
-func addAgent(g *guide, coordinator, backend *machine, release string) {
-	agentInstaller(g, coordinator, release)(backend)
-	coordinator.run(g.take(manualSetup, "Register its login"))
-	backend.run(g.take(manualSetup, "Register its login"))
-	backend.run(g.take(manualSetup, "Point Cyrus at the agent"))
-	coordinator.run(g.take(manualSetup, "If an agent may not write"))
-	coordinator.run(g.take(manualSetup, "If an agent may write for all backends"))
-
-	backend.until("", asMover+"'CREATE user.jane.agent'")
-	backend.run(`curl -sS localhost:7403/metrics | grep 'mupdate_commands_total.*RESERVE'`)
-	coordinator.until("problems: 0", "murderctl backend check")
 }
 
 // asMover, followed by an IMAP command, runs that on a backend.

@@ -56,6 +56,6 @@ func fenceOutsideSandbox(t *testing.T, coordinator *machine) {
 		systemd-sysusers murder.conf; systemctl start murderd`)
 	check(true)
 
-	coordinator.run(newGuide(t, "../..").take(earlierReleases, "Move the fence program's SSH keys"))
+	coordinator.run(newGuide(t, "../..").take("guides/automatic-failover.md", "Move the fence program's SSH keys"))
 	check(false)
 }

@@ -135,11 +135,12 @@ func TestSite(t *testing.T) {
 		}
 		c[0].run(change)
 		c[0].run("murderctl wait --for leader,ready,voters --timeout 1m")
-		check := strings.ReplaceAll(g.take("guides/upgrade.md", "Downgrade"), "VERSION", "a6fdcfc")
-		if said, err := frontend.try(check, ""); err == nil || !strings.Contains(said, "users.admin_scope") {
-			t.Errorf("the example's newer key is not named: %v, %s", err, said)
+		check := strings.ReplaceAll(g.take("guides/upgrade.md", "Downgrade"), "VERSION", "0.6.0")
+		frontend.run(`sed -i '/^\[node\]/a trusted_accounts = ["root"]' /etc/murder/murderd.toml`)
+		if said, err := frontend.try(check, ""); err == nil || !strings.Contains(said, "node.trusted_accounts") {
+			t.Errorf("the newer key is not named: %v, %s", err, said)
 		}
-		frontend.run("sed -i /^admin_scope/d /etc/murder/murderd.toml; " + check)
+		frontend.run("sed -i /^trusted_accounts/d /etc/murder/murderd.toml; " + check)
 		frontend.until("It works.", read, password)
 	})
 
@@ -292,11 +293,10 @@ type guide struct {
 	t     *testing.T
 	tree  string // root of the sources
 	pages map[string]*manual.Page
-	names *strings.Replacer // from the pages' hosts to the site's
 }
 
 func newGuide(t *testing.T, tree string) *guide {
-	return &guide{t: t, tree: tree, pages: map[string]*manual.Page{}, names: strings.NewReplacer()}
+	return &guide{t: t, tree: tree, pages: map[string]*manual.Page{}}
 }
 
 func (g *guide) page(name string) *manual.Page {
@@ -318,7 +318,7 @@ func (g *guide) take(page, heading string) string {
 	if err != nil {
 		g.t.Fatal(err)
 	}
-	return g.names.Replace(block)
+	return block
 }
 
 // all takes the blocks below a heading, of which there must be at least one.
@@ -330,7 +330,7 @@ func (g *guide) all(page, heading string) []string {
 		if err != nil {
 			return blocks
 		}
-		blocks = append(blocks, g.names.Replace(block))
+		blocks = append(blocks, block)
 	}
 }
 

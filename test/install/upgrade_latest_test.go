@@ -12,7 +12,7 @@ import (
 // A site with agents and a synchronous pair is installed from the packages and the manual of the latest release.
 // Under load, it is upgraded as today's manual says, finalized, and switched over. Both servers must have all mail.
 func TestUpgradeFromRelease(t *testing.T) {
-	s := &upgradeSite{site: newSite(t), from: harness.Latest(), g: guideForOldHosts(t)}
+	s := &upgradeSite{site: newSite(t), from: harness.Latest(), g: newGuide(t, "../..")}
 	s.step("packages and machines", s.prepare)
 	s.step("installation of "+s.from.Commit, func() {
 		s.installWithAgent()
@@ -49,11 +49,7 @@ func (s *upgradeSite) installWithAgent() {
 
 func (s *upgradeSite) joinReplica() {
 	next := s.old.steps("guides/replicas.md", "Set up a replica")
-	relay := next()
-	for _, m := range s.c {
-		m.run(relay)
-	}
-	invitation := s.c[0].until("", strings.ReplaceAll(next(), "replica1", "backend2"))
+	invitation := s.c[0].until("", next())
 
 	add := newGuide(s.t, s.old.tree).steps("guides/backends.md", "Add a backend")
 	_, packages, join := add(), add(), strings.TrimSpace(add())
@@ -62,11 +58,11 @@ func (s *upgradeSite) joinReplica() {
 	s.replica.succeeds(withToken(join, invitation)+" --yes", "problems: 0")
 	s.backend.succeeds(next(), "problems: 0")
 
-	s.c[0].until("", "murderctl backend replica sync backend1.example.org prefer")
+	s.c[0].until("", "murderctl backend replica sync be1.example.org prefer")
 	s.c[0].until(protected, "murderctl backend replica list")
 
 	s.agents = []*machine{s.backend, s.replica}
 	for _, m := range s.agents {
-		m.run("scp coordinator1.example.org:/etc/murder/secrets/mover /etc/cyrus/mover") // for asMover
+		m.run("scp c1.example.org:/etc/murder/secrets/mover /etc/cyrus/mover") // for asMover
 	}
 }

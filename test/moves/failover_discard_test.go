@@ -20,12 +20,7 @@ import (
 type returnSite struct{ *pairSite }
 
 func startReturnSite(t *testing.T, users ...string) returnSite {
-	return startReturnSiteWith(t, "", users...)
-}
-
-// startReturnSiteWith runs the programs in a directory, such as those of a release.
-func startReturnSiteWith(t *testing.T, programs string, users ...string) returnSite {
-	return startReturnSiteOn(t, harness.Options{Bin: programs, Coordinators: 1, Frontends: 1}, users...)
+	return startReturnSiteOn(t, harness.Options{Coordinators: 1, Frontends: 1}, users...)
 }
 
 func startReturnSiteOn(t *testing.T, nodes harness.Options, users ...string) returnSite {

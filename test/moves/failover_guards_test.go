@@ -3,9 +3,6 @@
 package moves
 
 import (
-	"bytes"
-	"os"
-	"strings"
 	"testing"
 
 	"murder/test/cyrus"
@@ -44,25 +41,4 @@ func TestFailoverChecksBothServers(t *testing.T) {
 	reconfigure(s.be1, "")
 	wantIn(t, s.ctl(t, "backend", "return", s.be1.Server, "--rejoin", "--yes"), "return done")
 	wantIn(t, s.ctl(t, "backend", "replica", "list", "-o", "plain"), s.be2.Server+"\tactive\t"+s.be1.Server)
-}
-
-// Only a frontend of 0.4.0 reaches the backend. It cannot connect on request, so its own probes count.
-func TestOlderFrontendShowsThatAServerRuns(t *testing.T) {
-	t.Parallel()
-	s := startReturnSiteWith(t, harness.Releases[3].Programs(t), "kim")
-	s.as(t, s.be1, "cyrus", "CREATE user.kim")
-	s.replay(t)
-
-	conf, err := os.ReadFile(s.Env("C1_CONFIG"))
-	noError(t, err)
-	unused := s.be1.Host[:strings.LastIndex(s.be1.Host, ".")] + ".99" // in the test's own network
-	noError(t, os.WriteFile(s.Env("C1_CONFIG"), bytes.ReplaceAll(conf, []byte(s.be1.Host), []byte(unused)), 0o600))
-	noError(t, s.Kill("c1"))
-	noError(t, s.Kill("f1"))
-	s.Use("c1", must[string](t)(harness.Binaries()))
-	noError(t, s.StartAll([]string{"c1", "f1"}))
-	s.deliver(t, "kim", "served", 250)
-
-	s.refused(t, "still responds to f1", "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
-	s.failOver(t)
 }

@@ -10,31 +10,23 @@ import (
 	"strings"
 	"testing"
 
-	"murder/fsm"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
 	"murder/test/kit/mailuser"
 )
 
-// A pair replicates through release 0.4.0. Under load it is upgraded, made synchronous and switched over.
+// A synchronous pair replicates through the latest release. Under load it is upgraded and switched over.
 // test/install does that with packages and agents, but needs Docker.
-func TestRollingUpgradeOfAPair(t *testing.T) { upgradePair(t, harness.Releases[3]) }
-
-// The same from the latest release, where the pair is synchronous during the upgrade too.
-func TestRollingUpgradeOfASynchronousPair(t *testing.T) { upgradePair(t, harness.Latest()) }
-
-func upgradePair(t *testing.T, from harness.Release) {
+func TestRollingUpgradeOfASynchronousPair(t *testing.T) {
 	t.Parallel()
 	requireBarriers(t)
 	programs := must[string](t)(harness.Binaries())
-	s := upgradingSite{modeSite{startRelaySite(t, harness.Options{Bin: from.Programs(t), Frontends: 2},
+	s := upgradingSite{modeSite{startRelaySite(t, harness.Options{Bin: harness.Latest().Programs(t), Frontends: 2},
 		cyrus.Options{NoPush: true, Users: []string{"jane"}})}, programs}
 	u, before := s.create(t, "jane")
-	if from.ClusterVersion >= fsm.Version6 {
-		s.awaitReplicated(t)
-		s.ctl(t, "backend", "replica", "sync", s.be1.Server, "prefer")
-		s.awaitSync(t, s.be1, "protected")
-	}
+	s.awaitReplicated(t)
+	s.ctl(t, "backend", "replica", "sync", s.be1.Server, "prefer")
+	s.awaitSync(t, s.be1, "protected")
 	load := u.Start(t, mailuser.Traffic{IMAP: s.Addr("f1", "imap"), LMTP: s.Addr("f2", "lmtp")})
 	load.Await(t)
 
@@ -45,7 +37,6 @@ func upgradePair(t *testing.T, from harness.Release) {
 	s.run(t, "cluster", "finalize", "--plan")
 	s.run(t, "cluster", "finalize", "--yes")
 	s.awaitReplicated(t)
-	s.run(t, "backend", "replica", "sync", s.be1.Server, "prefer")
 	s.awaitSync(t, s.be1, "protected")
 	s.run(t, "backend", "replica", "list")
 	s.run(t, "backend", "switch-over", s.be1.Server, "--now", "--yes")

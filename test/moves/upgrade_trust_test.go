@@ -126,6 +126,7 @@ type trustSetup struct {
 // trustSite runs 0.5.0 in front of two backends with STARTTLS. Each has a user under load.
 type trustSite struct {
 	upgradingSite
+	from     harness.Release
 	env      []string
 	backends []*cyrus.Node
 	users    []loadedUser
@@ -152,11 +153,11 @@ func startTrustSite(t *testing.T, setup trustSetup) *trustSite {
 		"": {"tls_server_cert: " + papers.File("server.pem"), "tls_server_key: " + papers.File("server.key")}}}
 	o.NamedByAddress = setup.known == inMapOnly
 
-	from := harness.Releases[4]
+	s.from = harness.Releases[4]
 	if setup.private {
-		from = harness.Releases[5]
+		s.from = harness.Releases[5]
 	}
-	c := harness.Start(t, harness.Options{Bin: from.Programs(t), Net: net, Frontends: 2, Env: s.env,
+	c := harness.Start(t, harness.Options{Bin: s.from.Programs(t), Net: net, Frontends: 2, Env: s.env,
 		Args: setup.clusterArgs(t, o, papers)})
 	s.relaySite = &relaySite{pairSite: &pairSite{Cluster: c, at: "c1"}}
 	o.Mupdate = c.Addr("c1", "mupdate")
@@ -227,15 +228,24 @@ func (s *trustSite) checkConfig(t *testing.T, id string) (string, error) {
 
 func (s *trustSite) configOf(id string) string { return filepath.Join(s.Dir, id, "murderd.toml") }
 
-// upgradeUnderLoad follows the manual. Mail must flow in each mixed state, and after the finalization.
+// upgradeUnderLoad follows the manual. Mail must flow before and after the finalization.
 func (s *trustSite) upgradeUnderLoad(t *testing.T) {
 	for _, id := range s.Nodes() {
 		if out, err := s.checkConfig(t, id); err != nil {
 			t.Fatalf("the check on %s: %v\n%s", id, err, out)
 		}
 	}
-	s.run(t, "cluster", "upgrade", "--plan")
-	s.upgrade(t, func() { s.awaitMail(t) })
+	if s.from.ClusterVersion >= fsm.VersionServing {
+		s.run(t, "cluster", "upgrade", "--plan")
+		s.upgrade(t, func() { s.awaitMail(t) })
+	} else {
+		for _, id := range s.Nodes() {
+			noError(t, s.Stop(id))
+			s.Use(id, s.programs)
+		}
+		noError(t, s.StartAll(s.Nodes()))
+		s.awaitMail(t)
+	}
 
 	s.run(t, "cluster", "finalize", "--yes")
 	wait.Until(t, pairPatience, "the newest cluster version", func() bool {

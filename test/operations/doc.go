@@ -21,7 +21,7 @@
 //
 // A failing script is shrunk, and printed. Any step can be removed, because a step that does not apply is skipped. To replay
 // a script, save it and set MURDER_SCRIPT; to keep it as a regression test, put it in testdata/soak. Those in
-// testdata itself must fail on 3d11829, and those in testdata/sync with a build that acknowledges early.
+// testdata/sync must fail with a build that acknowledges early.
 //
 // TestOutages, TestDurableKills, TestDurableZoneLoss and the benchmarks use the same site, under continuous load.
 package operations

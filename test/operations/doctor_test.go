@@ -28,9 +28,6 @@ func (s *site) doctor() (problems []string) {
 		}
 		text := fmt.Sprintf("%s %s %s: %s -> %s", f.Level, f.Kind, f.Subject, f.Detail, f.Next)
 		s.note("doctor: " + text)
-		if f.Verdict == "" {
-			f = fromOlderRelease(f)
-		}
 
 		s.separate(f)
 		s.repairSpool(f)
@@ -134,42 +131,6 @@ func (s *site) followJobError(f admin.Finding) {
 		s.copyByHand(n, name)
 	}
 	s.checkAndDiscard(n, cmp.Or(deletedTree.FindString(f.Detail), name))
-}
-
-var olderTwins = regexp.MustCompile(`(\S+) on \S+ and (\S+) on \S+ have the same unique ID: `)
-
-// fromOlderRelease recovers the verdict and the steps from the sentences of a release up to 0.5.0.
-func fromOlderRelease(f admin.Finding) admin.Finding {
-	f.Names = strings.Fields(f.Detail)
-	switch twins := olderTwins.FindStringSubmatch(f.Detail); {
-	case twins != nil:
-		f.Verdict, f.Names = "shared-files", twins[1:]
-	case strings.Contains(f.Next, "renamed on purpose"):
-		f.Verdict = "ahead"
-	case strings.Contains(f.Next, "#if-a-name-was-reused"), strings.Contains(f.Detail, "can stop all replication"):
-		f.Verdict = "name-reused"
-	case strings.Contains(f.Next, "check that sync_client -R -L runs"):
-		f.Verdict = "behind"
-	case strings.Contains(f.Next, "sync_client -L -A"):
-		f.Steps = []admin.Step{admin.Run(cyrustool.Command("sync_client", "-L -A")).On(f.Subject)}
-	}
-
-	next, _, _ := strings.Cut(f.Next, admin.IfLost)
-	if _, waive, ok := strings.Cut(next, "if it needs none"); ok {
-		next = waive
-	}
-	if _, stale, ok := strings.Cut(f.Detail, "on other backends now: "); ok {
-		first, _, _ := strings.Cut(stale, ", ")
-		next = strings.Replace(next, "NAME", first, 1)
-	}
-	for _, a := range recommended(next) {
-		step := admin.Run("murderctl " + strings.Join(a.args, " ")).When("always")
-		if a.conditional {
-			step.Condition = "if it applies"
-		}
-		f.Steps = append(f.Steps, step)
-	}
-	return f
 }
 
 // awaitOneProblem checks that doctor shows a dead host as the outage of its backend, and never advises removing its agent.

@@ -213,16 +213,3 @@ func TestDebugWithoutQuorum(t *testing.T) {
 	s.wantInArchive(files, "missing.txt", "nodes/c2")
 	s.wantInArchive(files, "missing.txt", "nodes/c3")
 }
-
-func TestDebugWithOlderNode(t *testing.T) {
-	t.Parallel()
-	s := registrySite{harness.Start(t, harness.Options{Coordinators: 1, Bin: harness.Releases[3].Programs(t), Args: []string{"--demo-backends", "0"}}), t}
-	s.Use("c1", filepath.Dir(binary(t)))
-	s.restartWith("c1", "namespace.defaultdomain=example.org")
-
-	files := s.debugArchive("c1")
-	s.wantNodesInArchive(files, "c1")
-	s.wantInArchive(files, "missing.txt", "older version")
-	s.wantInArchive(s.debugArchive("f1"), "status.json", "c1")
-	s.AwaitEqual(t)
-}

@@ -16,8 +16,8 @@ type planSite struct {
 	c *harness.Cluster
 }
 
-func startPlanSite(t *testing.T, programs string) planSite {
-	return planSite{t, harness.Start(t, harness.Options{Bin: programs, Coordinators: 1, Args: []string{"--demo-backends", "0"}})}
+func startPlanSite(t *testing.T) planSite {
+	return planSite{t, harness.Start(t, harness.Options{Coordinators: 1, Args: []string{"--demo-backends", "0"}})}
 }
 
 // activate sends an ACTIVATE in a session of its own. A claim on another backend's name is refused, and registered.
@@ -45,7 +45,7 @@ func (s planSite) expect(line string, code int, want string) {
 
 func TestYesAppliesOnlyWhatWasShown(t *testing.T) {
 	t.Parallel()
-	s := startPlanSite(t, "")
+	s := startPlanSite(t)
 	s.activate("user.a", "b1!one", false)
 	s.expect("mailbox remove-record user.a", 1, "on b1!one")
 	s.activate("user.a", "b1!two", false)
@@ -62,24 +62,4 @@ func TestYesAppliesOnlyWhatWasShown(t *testing.T) {
 	s.expect(resolve+" --yes -o json", 1, `"changed": true`)
 	s.expect("mailbox show user.b -o json", 0, `"server": "b1"`)
 	s.expect(resolve+" --yes", 0, "2 names given to b2")
-}
-
-func TestPlansAgainstReleasedNodes(t *testing.T) {
-	t.Parallel()
-	for _, r := range harness.Releases[:2] { // later releases cache plans
-		t.Run(r.Commit, func(t *testing.T) {
-			t.Parallel()
-			s := startPlanSite(t, r.Programs(t))
-			s.activate("user.a", "b1!one", false)
-			file := filepath.Join(t.TempDir(), "backup")
-			s.expect("backup save "+file, 0, "saved")
-			s.expect("mailbox remove-record user.a", 1, "--yes will not notice")
-			s.expect("mailbox remove-record user.a --yes", 0, "absent")
-			s.activate("user.b", "b1!one", false)
-			s.activate("user.b", "b2!one", true)
-			s.expect("mailbox resolve --against b1 --holder b2", 1, "older node (c1, f1)")
-			s.expect("mailbox resolve --against b1 --holder b2 --yes", 0, "1 name given to b2")
-			s.expect("backup restore "+file+" --yes -o json", 0, `"applied": true`)
-		})
-	}
 }

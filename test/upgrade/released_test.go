@@ -5,7 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -16,7 +19,9 @@ import (
 	"murder/fsm"
 	"murder/test/kit/harness"
 	"murder/test/kit/ledger"
+	"murder/test/kit/mupdateline"
 	"murder/test/kit/safety"
+	"murder/test/kit/wait"
 )
 
 // paced starts writers that leave CPU time to the other tests. TestEveryOrder writes at full speed.
@@ -26,44 +31,46 @@ func paced(c *harness.Cluster) *ledger.Ledger {
 	return l
 }
 
-// eachRelease runs a test with the programs of each release as the older ones.
-func eachRelease(t *testing.T, test func(*testing.T, harness.Release, programs)) {
-	t.Parallel()
-	for _, r := range harness.Releases {
-		t.Run(r.Commit, func(t *testing.T) {
-			t.Parallel()
-			test(t, r, programs{older: r.Programs(t), newer: harness.Build(t, newer)})
-		})
+// from returns a release's programs as the older ones.
+func from(t *testing.T, r harness.Release) programs {
+	return programs{older: r.Programs(t), newer: harness.Build(t, newer)}
+}
+
+// joinAgent adds an agent whose own identity writes for the server b1. number is the last part of its address.
+func joinAgent(t *testing.T, r harness.Release, c *harness.Cluster, id, number string) {
+	t.Helper()
+	host := strings.TrimSuffix(c.Addr("f1", "mupdate"), ":3905")
+	host = host[:strings.LastIndexByte(host, '.')+1] + number
+	const ownIdentity = "[mupdate.identities.local]\nrole = \"backend\"\nservers = [\"b1\"]\npassword = \"only-here\"\n"
+	must(t, c.Join(t.Context(), id, "agent", host, fmt.Sprintf("[mupdate]\nlisten = [%q]\n", host+":3905")+ownIdentity))
+
+	if r.ClusterVersion >= fsm.Version7 { // below that, the upgrade must grant it
+		_, err := c.Murderctl(t.Context(), "c1", "node", "backends", id, "b1")
+		must(t, err)
 	}
 }
 
-// One rolling upgrade under writes takes the coordinators, a frontend and an agent of a release to the newest cluster
-// version. The replicas of the mixed cluster are equal at every step. After finalization the release refuses to start.
-func TestFromRelease(t *testing.T) { eachRelease(t, fromRelease) }
-
-func fromRelease(t *testing.T, r harness.Release, p programs) {
-	c := p.start(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
-	defer cancel()
-	host := strings.TrimSuffix(c.Addr("f1", "mupdate"), ":3905")
-	host = host[:strings.LastIndexByte(host, '.')+1] + "99"
-	const ownIdentity = "[mupdate.identities.local]\nrole = \"backend\"\nservers = [\"b1\"]\npassword = \"only-here\"\n"
-	if err := c.Join(ctx, "a1", "agent", host, fmt.Sprintf("[mupdate]\nlisten = [%q]\n", host+":3905")+ownIdentity); err != nil {
-		t.Fatal(err)
+func wantOwnServer(t *testing.T, p programs, c *harness.Cluster, agent string) {
+	t.Helper()
+	if got := murderctl(t, p, c, "node", "backends", agent, "-o", "plain"); strings.TrimSpace(string(got)) != "b1" {
+		t.Errorf("the agent may write for %q, want the server of its own identity", got)
 	}
+}
+
+// One rolling upgrade under writes takes the coordinators, a frontend and an agent of the latest release to the newest cluster
+// version. The replicas of the mixed cluster are equal at every step. After finalization the release refuses to start.
+func TestFromRelease(t *testing.T) {
+	t.Parallel()
+	r := harness.Latest()
+	p := from(t, r)
+	c := p.start(t)
+	joinAgent(t, r, c, "a1", "99")
 	l := paced(c)
 	defer l.Stop()
 	goOn(t, l, 200)
 
-	// Up to 0.3.0, a node can refuse the write that it cancels when it stops.
-	atStops := 0
 	for _, id := range []string{"c1", "f1", "c2", "a1", "c3"} {
-		before, _, _ := l.Refused()
-		if err := c.Stop(id); err != nil {
-			t.Fatal(err)
-		}
-		after, _, _ := l.Refused()
-		atStops += after - before
+		must(t, c.Stop(id))
 		c.Use(id, p.newer)
 		if err := c.Start(id); err != nil {
 			t.Fatal(err)
@@ -81,19 +88,25 @@ func fromRelease(t *testing.T, r harness.Release, p programs) {
 	if s := status(t, c); s.Version != fsm.MaxVersion {
 		t.Fatalf("cluster version %d after finalization, want %d", s.Version, fsm.MaxVersion)
 	}
-	if got := murderctl(t, p, c, "node", "backends", "a1", "-o", "plain"); strings.TrimSpace(string(got)) != "b1" {
-		t.Errorf("the agent may write for %q, want the server of its own identity", got)
-	}
+	wantOwnServer(t, p, c, "a1")
 	if r.ClusterVersion < fsm.MaxVersion {
 		c.AwaitEqual(t) // f1 has stored the new cluster version
 		mustNotStart(t, c, p, "f1")
 	}
-	settle(t, c, l, atStops)
+	settle(t, c, l)
 }
 
-// All nodes end with the release and start with today's programs. The release's murderctl then says of everything what it
-// said before. So do both of a backup.
-func TestReleasedData(t *testing.T) { eachRelease(t, releasedData) }
+// All nodes of a release stop, one of them permanently, and the others start with today's programs. They serve from cluster
+// version 7. The release's murderctl then says of everything what it said before. So do both of a backup.
+func TestReleasedData(t *testing.T) {
+	t.Parallel()
+	for _, r := range harness.Releases {
+		t.Run(r.Commit, func(t *testing.T) {
+			t.Parallel()
+			releasedData(t, r, from(t, r))
+		})
+	}
+}
 
 // age matches the one field that grows while the nodes restart.
 var age = regexp.MustCompile(`"age_seconds": \d+`)
@@ -109,8 +122,11 @@ func sortRows(t *testing.T, array []byte) []byte {
 	return fmt.Appendf(nil, "%s", rows)
 }
 
-func releasedData(t *testing.T, _ harness.Release, p programs) {
+func releasedData(t *testing.T, r harness.Release, p programs) {
 	c := p.start(t)
+	joinAgent(t, r, c, "a1", "99")
+	survivors := slices.Clone(c.Nodes())
+	joinAgent(t, r, c, "lost", "98")
 	l := paced(c)
 	goOn(t, l, 300)
 	l.Stop()
@@ -134,7 +150,35 @@ func releasedData(t *testing.T, _ harness.Release, p programs) {
 		before = append(before, said(q...))
 	}
 
-	changeAll(t, c, p.newer)
+	tooOld := r.ClusterVersion < fsm.VersionServing
+	if tooOld {
+		const advice = "stop all nodes"
+		wantOutput(t, p, c, advice, "murderctl", "cluster", "upgrade", "--plan")
+		wantOutput(t, p, c, advice, "murderd", "config", "check", "--config", c.Env("C1_CONFIG"))
+	}
+
+	must(t, c.Kill("lost"))
+	for _, id := range survivors {
+		must(t, c.Stop(id))
+		c.Use(id, p.newer)
+	}
+	for _, id := range survivors {
+		must(t, c.Launch(id))
+	}
+	if tooOld {
+		wantBlocked(t, p, c, survivors)
+		murderctl(t, p, c, "node", "remove", "lost", "--yes")
+	}
+	for _, id := range survivors {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		must(t, c.AwaitReady(ctx, id))
+		cancel()
+	}
+
+	if s := status(t, c); s.Version != max(r.ClusterVersion, fsm.VersionServing) {
+		t.Errorf("cluster version %d, although auto_finalize is never", s.Version)
+	}
+	wantOwnServer(t, p, c, "a1")
 	for i, q := range questions {
 		if after := said(q...); after != before[i] {
 			t.Errorf("%s%v: the release said %.2000s, now it is %.2000s", safety.If(q[1] == "list"), q, before[i], after)
@@ -148,13 +192,52 @@ func releasedData(t *testing.T, _ harness.Release, p programs) {
 			t.Error(err)
 		}
 	}
+
+	l = paced(c)
+	defer l.Stop()
+	goOn(t, l, 20)
 }
 
-// Until the new cluster version is final, the release opens what today's programs have written: its snapshots, the log
-// behind them, and a backup.
-func TestBackToRelease(t *testing.T) { eachRelease(t, backToRelease) }
+// wantBlocked checks that no node serves, and that each names the lost one.
+func wantBlocked(t *testing.T, p programs, c *harness.Cluster, nodes []string) {
+	t.Helper()
+	const advice = "start lost with this release"
+	for _, id := range nodes {
+		wait.Until(t, patience, id+" to name the lost node", func() bool {
+			resp, err := http.Get("http://" + c.Addr(id, "http") + "/readyz")
+			if err != nil {
+				return false
+			}
+			defer resp.Body.Close()
+			body, err := io.ReadAll(resp.Body)
+			return err == nil && resp.StatusCode == http.StatusServiceUnavailable && bytes.Contains(body, []byte(advice))
+		})
+	}
 
-func backToRelease(t *testing.T, _ harness.Release, p programs) {
+	wantOutput(t, p, c, advice, "murderctl", "backend", "add", "b9")
+	for _, addr := range c.Addrs("mupdate") {
+		if m, err := mupdateline.Login(addr, user, pass); err == nil {
+			m.Close()
+			t.Errorf("%s serves MUPDATE", addr)
+		}
+	}
+}
+
+// wantOutput runs one of today's programs on c1, whatever its exit code.
+func wantOutput(t *testing.T, p programs, c *harness.Cluster, want, program string, args ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), filepath.Join(p.newer, program), args...)
+	cmd.Env = append(cmd.Environ(), "MURDER_ADMIN="+c.Env("C1_ADMIN"))
+	if out, err := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
+		t.Errorf("%s %v: want %q, got %s (%v)", program, args, want, out, err)
+	}
+}
+
+// Until the new cluster version is final, the latest release opens what today's programs have written: its snapshots, the log
+// behind them, and a backup.
+func TestBackToRelease(t *testing.T) {
+	t.Parallel()
+	p := from(t, harness.Latest())
 	c := p.start(t)
 	l := paced(c)
 	defer l.Stop()

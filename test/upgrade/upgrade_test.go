@@ -118,7 +118,7 @@ func TestEveryOrder(t *testing.T) {
 	if s := status(t, c); s.Version != fsm.MaxVersion-1 {
 		t.Errorf("cluster version %d although nobody has raised it", s.Version)
 	}
-	settle(t, c, l, 0)
+	settle(t, c, l)
 	t.Logf("%d snapshots went from the old version to the new, %d from the new to the old", crossed[0], crossed[1])
 	if crossed[0] == 0 || crossed[1] == 0 {
 		t.Error("in one direction no snapshot was tried")
@@ -279,7 +279,7 @@ func TestCommand(t *testing.T) {
 	if out := c.Logs(1 << 20); !strings.Contains(out, "install that version or a newer one") {
 		t.Error("nobody says what to do")
 	}
-	settle(t, c, l, 0)
+	settle(t, c, l)
 }
 
 // mustNotStart restarts a node of a finalized cluster with the older programs, which must exit, and then with the newer.
@@ -437,7 +437,7 @@ var ledgerName = regexp.MustCompile(`user\.w\d+\.n\d+`)
 
 // settle ends the writers: nothing that was acknowledged is lost, all copies are equal, and at no time
 // were writes refused.
-func settle(t *testing.T, c *harness.Cluster, l *ledger.Ledger, knownRefusals int) {
+func settle(t *testing.T, c *harness.Cluster, l *ledger.Ledger) {
 	t.Helper()
 	l.Stop()
 	acked, unknown, gap := l.Summary()
@@ -446,7 +446,7 @@ func settle(t *testing.T, c *harness.Cluster, l *ledger.Ledger, knownRefusals in
 		t.Errorf("no write for %s", gap)
 	}
 	refused, first, slowest := l.Refused()
-	if refused > knownRefusals {
+	if refused > 0 {
 		t.Errorf("%d writes were refused, the first: %s", refused, first)
 	}
 	if slowest > retryBudget {

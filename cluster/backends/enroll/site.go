@@ -41,7 +41,7 @@ type Site struct {
 	PartnerSMTPHost string `json:"partner_smtp_host,omitempty"`
 }
 
-var joining = backends.Operation{Name: "backend tokens and joins", Version: fsm.Version6}
+var joining = backends.Operation{Name: "backend tokens and joins"}
 
 func (s *Service) siteOfMember(ctx context.Context, _ identity.Member, server mbox.Server) (Site, error) {
 	if b, _ := s.host.State().Backend(server); b.Login.Authname == "" {
@@ -146,7 +146,7 @@ func (s *Service) placeIn(v *fsm.View, b fsm.Backend, replicaOf mbox.Server) Sit
 		return site
 	}
 
-	site.Synchronous = v.SyncMode(site.Primary) != fsm.SyncOff && v.ClusterVersion() >= fsm.Version7
+	site.Synchronous = v.SyncMode(site.Primary) != fsm.SyncOff
 	for location := range v.Survey(func(mbox.Entry) {}) {
 		if server, partition := location.Split(); server == site.Primary && partition != "" {
 			site.Partitions = append(site.Partitions, partition)

@@ -25,7 +25,6 @@ type login struct {
 	servers []mbox.Server // for which the identity may write
 
 	refusedAt time.Time
-	refusedIn uint32 // cluster version; before version 7, the leader may not have known the request
 }
 
 // LoggedIn tells an agent of a MUPDATE login that may write for the given servers.
@@ -68,8 +67,8 @@ func (s *Service) claim(ctx context.Context, identity string) error {
 	s.mu.Unlock()
 
 	v := s.host.State()
-	justRefused := time.Since(l.refusedAt) < retryRefused && l.refusedIn == v.ClusterVersion()
-	if justRefused || len(lacking(v, s.host.ID, l.servers)) == 0 || !v.Enabled(fsm.SetNodeAttribute{}) {
+	justRefused := time.Since(l.refusedAt) < retryRefused
+	if justRefused || len(lacking(v, s.host.ID, l.servers)) == 0 {
 		return nil
 	}
 
@@ -81,7 +80,7 @@ func (s *Service) claim(ctx context.Context, identity string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l = s.logins[identity]
-	l.refusedAt, l.refusedIn = time.Now(), v.ClusterVersion()
+	l.refusedAt = time.Now()
 	s.logins[identity] = l
 	return nil
 }

@@ -11,9 +11,6 @@ import (
 
 func (s *Service) findings() (list []admin.Finding) {
 	v := s.host.State()
-	if v.ClusterVersion() < fsm.Version7 {
-		return nil
-	}
 
 	// The leader reports these, because a compromised agent would not.
 	if _, err := s.host.Leading(); err == nil {
@@ -38,7 +35,7 @@ func (s *Service) refusedServers() []mbox.Server {
 
 	servers := []mbox.Server{s.refused}
 	for _, l := range s.logins {
-		if !l.refusedAt.IsZero() && l.refusedIn >= fsm.Version7 {
+		if !l.refusedAt.IsZero() {
 			servers = append(servers, l.servers...)
 		}
 	}

@@ -75,11 +75,11 @@ func newRoster(self string, nodes []fsm.Node) *roster {
 	return r
 }
 
-// currentRoster leaves out the nodes that are drained or gone, and those of releases that have no lookouts.
+// currentRoster leaves out the nodes that are drained or gone.
 func (m *Monitor) currentRoster() *roster {
 	var nodes []fsm.Node
 	for n := range m.host.State().Nodes {
-		if n.MaxCluster >= fsm.Version5 && n.State != fsm.NodeDraining && !m.host.Gone(n.ID) {
+		if n.State != fsm.NodeDraining && !m.host.Gone(n.ID) {
 			nodes = append(nodes, n)
 		}
 	}

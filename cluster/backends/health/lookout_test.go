@@ -81,7 +81,8 @@ func TestOneEventForEachChange(t *testing.T) {
 		{"up", "up", "", false}, // now it has
 	} {
 		b := admin.Backend{Server: "be1", Services: []admin.BackendStatus{
-			{Node: "f1", Service: "imap", State: step.imap, LastError: step.cause}, {Node: "f1", Service: "lmtp", State: step.lmtp, LastError: step.cause}}}
+			{Node: "f1", Service: "imap", State: step.imap, Verdict: step.imap, LastError: step.cause},
+			{Node: "f1", Service: "lmtp", State: step.lmtp, Verdict: step.lmtp, LastError: step.cause}}}
 		for range 2 {
 			if e, ok := w.event(b); ok {
 				got = append(got, e.Text)

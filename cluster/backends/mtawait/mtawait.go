@@ -33,7 +33,6 @@ type Config struct {
 type Service struct {
 	host    *service.Host
 	cfg     Config
-	started time.Time
 	lookups *lookups
 }
 
@@ -63,7 +62,7 @@ type frontend struct {
 
 // Register adds the service to a node that is being opened.
 func Register(h *service.Host, cfg Config) *Service {
-	s := &Service{host: h, cfg: cfg, started: time.Now(), lookups: openLookups(cfg.DataDir, h.Log)}
+	s := &Service{host: h, cfg: cfg, lookups: openLookups(cfg.DataDir, h.Log)}
 	h.Register(service.Service{Name: "mta-wait", Calls: []service.Call{service.Handle(callUsage, service.Coordinators, s.localUsage)}})
 	return s
 }
@@ -73,9 +72,6 @@ func (s *Service) NoteLookup() { s.lookups.note(time.Now()) }
 
 func (s *Service) localUsage(context.Context, identity.Member, service.None) (usage, error) {
 	h := s.lookups.read()
-	if s.host.State().ClusterVersion() < fsm.Version7 { // a release that ignores the file may have run in between
-		h.Since = s.started
-	}
 	return usage{Known: time.Since(h.Since), LookedUp: time.Since(h.LastLookup) < inUseFor}, nil
 }
 
@@ -124,7 +120,7 @@ func decide(settle time.Duration, frontends []frontend) Wait {
 	for _, f := range frontends {
 		switch {
 		case !f.responded:
-			return Wait{settle, f.id + " is unreachable or runs an older release, and may have served a transport map"}
+			return Wait{settle, f.id + " is unreachable, and may have served a transport map"}
 		case f.Known < settle:
 			return Wait{settle, f.id + " has just started, and may have served a transport map before"}
 		}

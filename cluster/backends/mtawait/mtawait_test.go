@@ -27,7 +27,7 @@ func TestDecide(t *testing.T) {
 		{[]frontend{idle}, Wait{}},
 		{[]frontend{idle, restarted}, Wait{settle, "f2 has just started"}},
 		{[]frontend{idle, restarted, queried}, Wait{settle, "f3 was queried"}},
-		{[]frontend{idle, {id: "f4"}}, Wait{settle, "f4 is unreachable or runs an older release"}},
+		{[]frontend{idle, {id: "f4"}}, Wait{settle, "f4 is unreachable"}},
 	} {
 		if got := decide(settle, c.frontends); got.For != c.want.For || !strings.Contains(got.Reason, c.want.Reason) {
 			t.Errorf("%+v: got %+v, want %+v", c.frontends, got, c.want)
@@ -59,7 +59,6 @@ func TestNeeded(t *testing.T) {
 			DataDir: t.TempDir(),
 		})
 		s.lookups.note(c.lookup)
-		s.started = s.started.Add(-48 * time.Hour)
 		if got := s.Needed(t.Context()); got.For != c.want {
 			t.Errorf("%s: got %+v, want %v", name, got, c.want)
 		}

@@ -74,7 +74,7 @@ func (s *Service) readPlacement(ctx context.Context, d directory, users []mbox.U
 	replies, _, err := service.Gather[frontendPlacement](ctx, s.host, callPlacement, nil)
 	hasFrontends := slices.ContainsFunc(slices.Collect(d.Nodes), func(n fsm.Node) bool { return n.Role == fsm.RoleFrontend })
 	if err == nil && len(replies) == 0 && hasFrontends {
-		err = outcome.Refuse("no frontend has sent its placement rules; they are down, or run an older release: choose a backend with --backend")
+		err = outcome.Refuse("no frontend has sent its placement rules: start one, or choose a backend with --backend")
 	}
 	if err != nil || len(replies) == 0 {
 		return placement.Snapshot{}, nil, err

@@ -229,7 +229,7 @@ func (l *leader) storeDuplicates(list []duplicate) error {
 			value = string(data)
 		}
 	}
-	if v := l.host.State(); v.ClusterVersion() < fsm.Version5 || v.Setting(settingDuplicates) == value {
+	if l.host.State().Setting(settingDuplicates) == value {
 		return nil
 	}
 	return l.host.Propose(l.ctx, fsm.SetSetting{Key: settingDuplicates, Value: value})

@@ -145,7 +145,7 @@ type notification struct {
 // from drops an agent's claim that another backend has pushed its mailboxes. After a restore, that would end the wait
 // for the backend, and mail for its users would bounce.
 func (n notification) from(v *fsm.View, node string) notification {
-	if v.ClusterVersion() >= fsm.Version7 && !v.WritesFor(node, n.Server) {
+	if !v.WritesFor(node, n.Server) {
 		n.Listed = 0
 	}
 	return n

@@ -144,9 +144,6 @@ func setting(v *fsm.View, key string) fsm.Setting {
 
 // store replaces a setting unless it has changed.
 func (l *leader) store(old fsm.Setting, value string) error {
-	if l.host.State().ClusterVersion() < fsm.VersionReconcile {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(l.ctx, writeLimit)
 	defer cancel()
 	return l.host.Propose(ctx, fsm.SetSetting{Key: old.Key, Value: value, IfIndex: old.Index})
@@ -159,11 +156,10 @@ func (s *Service) mapIsNew() bool {
 	return neverUsed && v.Len() == 0 && !v.Incomplete() && !v.Reconciled() && s.unable() == nil && s.cfg.Every() > 0
 }
 
-// holdIfNew marks a map that was new when the term began as incomplete. A cluster's first term begins at cluster version 1, so this
-// has to wait until cluster init has raised it.
+// holdIfNew marks a map that was new when the term began as incomplete.
 func (l *leader) holdIfNew() error {
 	v := l.host.State()
-	if !l.newMap.Load() || v.ClusterVersion() < fsm.VersionReconcile {
+	if !l.newMap.Load() {
 		return nil
 	}
 

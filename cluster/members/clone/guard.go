@@ -48,7 +48,7 @@ type sighting struct {
 func New(h *service.Host, n Node) *Guard {
 	g := &Guard{host: h, node: n, refused: make(map[string]sighting)}
 	h.Register(service.Service{
-		Name: "clone", Run: g.watch, Findings: g.findings,
+		Name: "clone", Core: true, Run: g.watch, Findings: g.findings,
 		Calls: []service.Call{service.Handle(claimCall, service.AnyMember, g.answer)},
 	})
 	return g

@@ -75,7 +75,7 @@ const callName = "leader-gone"
 // New registers the election service.
 func New(h *service.Host, n Node) *Watcher {
 	w := &Watcher{host: h, node: n}
-	s := service.Service{Name: "election", Calls: []service.Call{service.Handle(callName, service.Coordinators, w.mayStandIn)}}
+	s := service.Service{Name: "election", Core: true, Calls: []service.Call{service.Handle(callName, service.Coordinators, w.mayStandIn)}}
 	if h.Role == identity.Coordinator {
 		s.Run = w.watchLeaderLink
 	}

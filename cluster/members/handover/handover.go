@@ -42,7 +42,7 @@ func New(h *service.Host, n Node) *Service {
 	latency := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "murder_disk_flush_seconds", Help: "On a coordinator: median latency of its latest test flushes to the Raft log's disk; 0 just after startup.",
 	}, func() float64 { return s.Fitness().Flush.Seconds() })
-	h.Register(service.Service{Name: "handover", Run: s.run, Findings: s.findings, Metrics: latency,
+	h.Register(service.Service{Name: "handover", Core: true, Run: s.run, Findings: s.findings, Metrics: latency,
 		Describe: func(status *admin.NodeStatus) { status.TieBreaker = n.TieBreaker }})
 	return s
 }

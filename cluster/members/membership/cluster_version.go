@@ -117,7 +117,8 @@ func (o Outlook) RaisedAt(v *fsm.View, after time.Duration) time.Time {
 }
 
 // finalizeWhenDue raises the cluster version once all nodes have been able to speak a newer one for
-// Rules.FinalizeAfter, by the lease clock. Until then any of them can go back.
+// Rules.FinalizeAfter, by the lease clock. Until then any of them can go back. Below Rules.LeastVersion no node serves, so
+// that one does not wait.
 func (m *Members) finalizeWhenDue(ctx context.Context) error {
 	v := m.Copy.View()
 	o := OutlookOf(v)
@@ -130,6 +131,11 @@ func (m *Members) finalizeWhenDue(ctx context.Context) error {
 			}
 		}
 		return nil
+	case o.Version < m.rules.LeastVersion:
+		if o.Possible < m.rules.LeastVersion || v.Setting(fsm.SettingClusterID) == "" { // cluster init sets the first version
+			return nil
+		}
+		o.Possible = m.rules.LeastVersion
 	case m.rules.FinalizeAfter < 0:
 		return nil
 	case m.rules.FinalizeAfter > 0 && (noted.version != o.Possible || noted.clock > clock):

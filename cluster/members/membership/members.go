@@ -55,6 +55,7 @@ type Rules struct {
 	Voters                       int           // how many coordinators shall vote
 	PromoteAfter                 time.Duration // how long a coordinator must keep up before it votes
 	FinalizeAfter                time.Duration // after which the cluster version is raised; negative for never
+	LeastVersion                 uint32        // a lower cluster version is raised to this one without that delay
 	CleanupDeadServers           bool          // removes nodes that have been silent for long (dead_nodes.go)
 	DeadCoordinator, DeadLearner time.Duration // how long that is
 }

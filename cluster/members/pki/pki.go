@@ -44,6 +44,7 @@ func New(h *service.Host, n Node) *Manager {
 	m := &Manager{host: h, node: n}
 	h.Register(service.Service{
 		Name: "pki",
+		Core: true,
 		Calls: []service.Call{
 			service.Handle("authority", service.Coordinators, m.authorityKey),
 			service.Handle("gossip-key", service.AnyMember, m.gossipKey),
@@ -53,7 +54,7 @@ func New(h *service.Host, n Node) *Manager {
 		Findings: m.findings,
 		Run:      m.keepRoster,
 	})
-	h.Register(service.Service{Name: "revocation", Run: m.closeRevoked, Findings: m.unpinned})
+	h.Register(service.Service{Name: "revocation", Core: true, Run: m.closeRevoked, Findings: m.unpinned})
 	return m
 }
 

@@ -11,7 +11,6 @@ import (
 	"murder/cluster/members/membership"
 	"murder/cluster/members/pki"
 	"murder/cluster/peer/identity"
-	"murder/cluster/peer/outcome"
 	"murder/cluster/peer/transport"
 	"murder/cluster/service"
 	"murder/fsm"
@@ -41,8 +40,6 @@ const (
 	undecided verdict = ""
 	member    verdict = "member"
 	removed   verdict = "removed"
-	// refused is never sent. It stands for a refusal by release 0.4.0 or earlier, whose map may be too old to have the node.
-	refused verdict = "refused"
 )
 
 // ask returns the verdict of the coordinator at an address.
@@ -54,7 +51,7 @@ func ask(ctx context.Context, port *transport.Port, addr string, req request) ve
 	config.VerifyConnection = nil // it takes the response to verify the peer, and the request has no secret
 	conn, err := port.DialTLS(ctx, addr, config)
 	if err != nil {
-		return askEarlierRelease(ctx, port, addr)
+		return undecided
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.NetConn().Close() })()
@@ -72,20 +69,6 @@ func ask(ctx context.Context, port *transport.Port, addr string, req request) ve
 		return undecided
 	}
 	return resp.Verdict
-}
-
-// askEarlierRelease is for a coordinator that does not offer the protocol.
-func askEarlierRelease(ctx context.Context, port *transport.Port, addr string) verdict {
-	result := undecided
-	err := port.Probe(ctx, addr, func(l *transport.Link, _ string) {
-		if err := l.Call(ctx, "record", service.None(nil), nil); err == nil { // only the leader responds
-			result = member
-		}
-	})
-	if outcome.ClassOf(err) == outcome.ClassRefused {
-		return refused
-	}
-	return result
 }
 
 // Serve tells a present or former member whether it has been removed, and records its confirmation.

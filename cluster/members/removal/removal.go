@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,7 +40,7 @@ func (s *Service) Register(h *service.Host, dataDir string) {
 	s.host, s.marker = h, filepath.Join(dataDir, markerFile)
 	_, err := os.Stat(s.marker)
 	s.removed.Store(err == nil)
-	h.Register(service.Service{Name: "removal", Run: s.watch})
+	h.Register(service.Service{Name: "removal", Core: true, Run: s.watch})
 }
 
 // Err returns an error if this node has been removed.
@@ -102,11 +103,7 @@ func (s *Service) askAll(ctx context.Context, req request) []verdict {
 }
 
 func isRemoved(verdicts []verdict, before bool) bool {
-	count := make(map[verdict]int)
-	for _, v := range verdicts {
-		count[v]++
-	}
-	return count[member] == 0 && (before || count[removed] > 0 || 2*count[refused] > len(verdicts))
+	return !slices.Contains(verdicts, member) && (before || slices.Contains(verdicts, removed))
 }
 
 func (s *Service) set(now bool) {

@@ -15,12 +15,10 @@ func TestIsRemoved(t *testing.T) {
 		verdicts     []verdict
 		before, want bool
 	}{
-		"no quorum":                    {[]verdict{undecided, undecided, undecided}, false, false},
-		"removed":                      {[]verdict{undecided, removed, undecided}, false, true},
-		"removed, then cut off":        {[]verdict{undecided}, true, true},
-		"joined again":                 {[]verdict{removed, removed, member}, true, false},
-		"an old follower lacks a join": {[]verdict{refused, undecided, undecided}, false, false},
-		"removed by an old release":    {[]verdict{refused, refused, undecided}, false, true},
+		"no quorum":             {[]verdict{undecided, undecided, undecided}, false, false},
+		"removed":               {[]verdict{undecided, removed, undecided}, false, true},
+		"removed, then cut off": {[]verdict{undecided}, true, true},
+		"joined again":          {[]verdict{removed, removed, member}, true, false},
 	} {
 		if got := isRemoved(c.verdicts, c.before); got != c.want {
 			t.Errorf("%s: got %v", name, got)

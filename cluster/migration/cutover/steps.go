@@ -2,7 +2,6 @@ package cutover
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -98,9 +97,7 @@ func CheckDifferences(d admin.MigrationDifferences) []admin.Obstacle {
 // MayPush refuses ctl_mboxlist -m while the map may be behind the old master's.
 func MayPush(ctx context.Context, client *admin.Client) (warning string, err error) {
 	s, err := client.Migration(ctx)
-	var refusal *admin.Error
 	switch {
-	case errors.As(err, &refusal) && refusal.Code == http.StatusNotFound: // an older node
 	case err != nil:
 		warning = "it is not known whether a migration is in progress: " + err.Error()
 	case s.Phase == admin.PhaseFollow:

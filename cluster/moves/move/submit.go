@@ -30,7 +30,7 @@ type route struct {
 	partition string
 }
 
-var operation = backends.Operation{Name: "moves", Version: 4}
+var operation = backends.Operation{Name: "moves"}
 
 // Submit checks a plan, stores it and returns its number. The plan then runs without the caller.
 func (s *Service) Submit(ctx context.Context, o Options, moves []Request) (uint32, error) {

@@ -43,9 +43,9 @@ func (s *Service) Register(h *service.Host, version, pendingFile string) {
 	if err := s.outbox.load(); err != nil {
 		h.Log.Warn("uncommitted audit records could not be read; the node's log has them", "file", pendingFile, "err", err)
 	}
-	h.Register(service.Service{Name: "audit", Run: s.commitPending})
+	h.Register(service.Service{Name: "audit", Core: true, Run: s.commitPending})
 	h.Record(admin.SiteEvent{Kind: admin.EventNode, Subject: h.ID, Text: "started, version " + version})
-	h.Register(service.Service{Name: "events", Run: s.watchQuorum, Lead: s.watchNodes, Describe: s.describe, Calls: []service.Call{
+	h.Register(service.Service{Name: "events", Core: true, Run: s.watchQuorum, Lead: s.watchNodes, Describe: s.describe, Calls: []service.Call{
 		service.Handle(callList, service.Relayed, func(_ context.Context, _ identity.Member, q admin.EventQuery) ([]admin.SiteEvent, error) {
 			list := h.Recorded()
 			for _, r := range s.outbox.pending() {
@@ -87,7 +87,7 @@ func (s *Service) list(ctx context.Context, q admin.EventQuery) (list admin.Even
 		same := func(a admin.SiteEvent) bool { return a.At.Equal(e.At) && slices.Equal(a.Nodes, e.Nodes) }
 		if i := slices.IndexFunc(audited, same); i >= 0 && audited[i].Result == admin.ResultUnfinished {
 			audited[i] = e
-		} else if i < 0 && matches(e, q) { // an older node knows fewer conditions
+		} else if i < 0 {
 			audited = append(audited, e)
 		}
 	}

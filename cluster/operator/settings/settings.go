@@ -1,7 +1,7 @@
 // Package settings finds configuration keys that differ between nodes although they must agree. Package config lists them.
 //
 // Most are compared when an operator asks. Those that map addresses to mailboxes are also in each node's registry record, so a
-// frontend sees a contradiction from its first lookup on, even while the other node is down. That needs cluster version 6.
+// frontend sees a contradiction from its first lookup on, even while the other node is down.
 package settings
 
 import (

@@ -89,16 +89,6 @@ func RotationPlan(s admin.Status, tokens []admin.TokenInfo, now time.Time) (admi
 	return p, nil
 }
 
-// MayWipeCopies lists the nodes whose program makes a backend delete a copy that has lost a conflict.
-func MayWipeCopies(s admin.Status) (nodes []string) {
-	for _, n := range s.Nodes {
-		if n.MaxCluster > 0 && n.MaxCluster < admin.VersionKeepsCopies {
-			nodes = append(nodes, n.ID)
-		}
-	}
-	return nodes
-}
-
 // FinalizePlan is the plan of raising the cluster version.
 func FinalizePlan(s admin.Status) admin.Plan {
 	plan := admin.Plan{Changes: []admin.Change{{Action: "raise-cluster-version", From: fmt.Sprint(s.Version), To: fmt.Sprint(s.VersionPossible)}},

@@ -6,10 +6,23 @@ import (
 	"slices"
 
 	"murder/cluster/admin"
+	"murder/fsm"
 )
 
 // maxUpgradeLag is how far behind a node may be, in entries, and still count as caught up under writes.
 const maxUpgradeLag = 256
+
+// CheckRollingUpgrade refuses a cluster in which a node of this release would not serve.
+func CheckRollingUpgrade(s admin.Status) error {
+	switch {
+	case s.ClusterID == "" || s.Leader == "" || s.Version >= fsm.VersionServing: // without a leader, the log may not be replayed yet
+		return nil
+	case s.VersionPossible >= fsm.VersionServing:
+		return fmt.Errorf("this release does not serve at cluster version %d: first run murderctl cluster finalize --yes", s.Version)
+	}
+	return fmt.Errorf("this release does not serve at cluster version %d, so a rolling upgrade is not possible: "+
+		"stop all nodes, and then start all (docs/guides/upgrade.md#from-050-or-older)", s.Version)
+}
 
 // Wave is a set of nodes that are restarted at the same time.
 type Wave struct {

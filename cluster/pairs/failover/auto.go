@@ -168,9 +168,6 @@ func (a *autopilot) consider(ctx context.Context, backend, replica mbox.Server) 
 		return err
 	}
 	o.recorded, o.unprotected = verdict != nil, objectionOf(verdict)
-	if !o.recorded {
-		o.unprotected = a.cfg.Sync.CheckAcknowledged(ctx, backend, o.point.Time)
-	}
 	if err := o.obstacle(); err != nil && it.State == fsm.ItemFailed {
 		return fmt.Errorf("%w; the last attempt: %s", err, it.Error)
 	} else if err != nil {

@@ -174,7 +174,7 @@ func (o outage) obstacle() error {
 	switch p := o.point; {
 	case err != nil:
 		return err
-	case o.recorded && o.unprotected != nil:
+	case o.unprotected != nil:
 		return o.unprotected
 	case !o.recorded && (p.Time.IsZero() || o.now.Sub(p.Seen) > dead+maxUnobserved):
 		return errors.New("it is not known how far its replica was behind")
@@ -182,8 +182,6 @@ func (o outage) obstacle() error {
 		return errors.New("its replica lacks changes that were not in the sync log")
 	case !p.Relayed:
 		return errors.New("it does not replicate through the cluster, so it could overwrite its replica when it starts")
-	case o.unprotected != nil:
-		return o.unprotected
 	case !o.recorded && o.lag() > maxAutoLag:
 		return fmt.Errorf("its replica was up to %v behind", o.lag().Round(time.Second))
 	case o.now.Sub(o.replicaClosed) < o.wait:

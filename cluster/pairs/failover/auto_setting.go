@@ -27,7 +27,7 @@ const (
 type autoSetting struct {
 	With    mbox.Server `json:"with"`
 	Seconds int         `json:"seconds"`
-	// FenceOptional lets a protected pair fail over although the backend was not powered off. It needs cluster version 7.
+	// FenceOptional lets a protected pair fail over although the backend was not powered off.
 	FenceOptional bool `json:"fence_optional,omitempty"`
 }
 

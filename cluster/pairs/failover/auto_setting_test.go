@@ -29,7 +29,4 @@ func TestWhoNeedsAFenceProgram(t *testing.T) {
 			t.Errorf("%s: the fence is %q", name, got)
 		}
 	}
-
-	unfinalized := synchronous.apply(t, fsm.Version6).State()
-	wantRefusal(t, "version 6", checkAuto(unfinalized, "a", 20, autoFacts{relayed: true, fence: fenceOptional}), "cluster finalize")
 }

@@ -157,7 +157,7 @@ func (s *Service) submit(ctx context.Context, kind string, p params, by string) 
 
 // find returns the latest state and a backend's record in it, or why this node cannot work on it.
 func (s *Service) find(ctx context.Context, typed string) (*fsm.View, fsm.Backend, error) {
-	v, name, err := s.admin.Find(ctx, backends.Operation{Name: "replicas and failover", Version: 4}, typed)
+	v, name, err := s.admin.Find(ctx, backends.Operation{Name: "replicas and failover"}, typed)
 	if err != nil {
 		return nil, fsm.Backend{}, err
 	}

@@ -33,17 +33,6 @@ func blocksReturn(reason error) bool {
 	return reason != nil && !errors.Is(reason, cyrusadmin.ErrNoMailbox) && !errors.Is(reason, errOutOfService)
 }
 
-// journalObstacle returns why a failover must write each user's note at once, or "". See cyrussync.Journal.
-func journalObstacle(v *fsm.View, hasServerNotes bool) string {
-	if !hasServerNotes {
-		return "its Cyrus is older than 3.6"
-	}
-	if v.ClusterVersion() < fsm.Version6 {
-		return "the cluster's upgrade is not finalized"
-	}
-	return ""
-}
-
 // transferJournals is the leader's task that empties the journals of finished failovers, when that delays no user.
 func (s *Service) transferJournals(ctx context.Context, _ *lead.Term) {
 	type attempt struct {

@@ -13,7 +13,9 @@ func TestOutageOffersFailover(t *testing.T) {
 	t.Parallel()
 	began := time.Now()
 	services := func(imap, lmtp string) []admin.BackendStatus {
-		return []admin.BackendStatus{{Node: "f1", Service: "imap", State: imap, Since: began}, {Node: "f1", Service: "lmtp", State: lmtp, Since: began}}
+		verdict := strings.NewReplacer(admin.BackendRefused, admin.VerdictMisconfigured).Replace
+		return []admin.BackendStatus{{Node: "f1", Service: "imap", State: imap, Verdict: verdict(imap), Since: began},
+			{Node: "f1", Service: "lmtp", State: lmtp, Verdict: verdict(lmtp), Since: began}}
 	}
 	states := func(server int, imap, lmtp string) func(*outageFacts) {
 		return func(o *outageFacts) { o.backends.Backends[server].Services = services(imap, lmtp) }

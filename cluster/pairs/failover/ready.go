@@ -29,8 +29,8 @@ const (
 // readiness is whether a replica could serve users.
 type readiness struct {
 	readOnly   bool
-	noJournal  string // see journalObstacle
-	noBarriers error  // its release cannot replicate synchronously
+	noJournal  bool  // a failover must write each user's note at once; see cyrussync.Journal
+	noBarriers error // its release cannot replicate synchronously
 	// unmounted is a partition on which no sampled mailbox opens. Cyrus still lists those mailboxes.
 	unmounted string
 	opens     bool   // some mailbox on any partition
@@ -80,7 +80,7 @@ func (s *Service) testReplica(ctx context.Context, replica mbox.Server, records 
 		return r, err
 	}
 	defer c.Close()
-	r.noJournal = journalObstacle(s.host.State(), c.HasServerNotes())
+	r.noJournal = !c.HasServerNotes()
 	if err := c.CheckBarrierRelease(ctx); errors.Is(err, cyrusadmin.ErrNoBarriers) { // a lost connection fails below
 		r.noBarriers = err
 	}

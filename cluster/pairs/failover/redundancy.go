@@ -33,9 +33,6 @@ func rejoinFlag(v *fsm.View, st Status) string {
 
 // waiveReplica is murderctl backend replica remove for a backend that a failover has left without one.
 func (s *Service) waiveReplica(ctx context.Context, v *fsm.View, backend mbox.Server, req Request) (Report, error) {
-	if v.ClusterVersion() < fsm.Version6 {
-		return Report{}, outcome.Refuse("%s has no replica, and recording that it needs none takes cluster version 6: upgrade all nodes, then run murderctl cluster finalize", backend)
-	}
 	if mode := v.SyncMode(backend); mode != fsm.SyncOff {
 		return Report{}, outcome.Refuse("%s needs a replica for its synchronous replication (%s). If a single copy of its mail is enough, "+
 			"first run murderctl backend replica sync %[1]s off", backend, mode)

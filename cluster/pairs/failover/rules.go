@@ -168,10 +168,6 @@ func checkReturn(v *fsm.View, backend mbox.Server, req Request) error {
 		return nil
 	case pair.State == fsm.PairFailingOver:
 		return outcome.Refuse("the failover of %s is unfinished: see murderctl backend replica list", backend)
-	case req.RestoreMissing && v.ClusterVersion() < fsm.Version5:
-		return outcome.Refuse("--restore-missing needs cluster version 5: upgrade all nodes, then run murderctl cluster finalize")
-	case req.SpoolLost && v.ClusterVersion() < fsm.Version6:
-		return outcome.Refuse("--spool-lost needs cluster version 6: upgrade all nodes, then run murderctl cluster finalize")
 	case req.Rejoin && req.Discard:
 		return outcome.Refuse("a backend can either be emptied or become the replica")
 	case req.Rejoin && noRejoin != nil:
@@ -182,9 +178,9 @@ func checkReturn(v *fsm.View, backend mbox.Server, req Request) error {
 	return nil
 }
 
-// checkUnfence refuses to lift a fence that leads open moves to the successor. From version 6 on, a replica's record does that too.
+// checkUnfence refuses to lift a fence that leads open moves to the successor. A replica's record does that too.
 func checkUnfence(v *fsm.View, backend mbox.Server, rejoin bool) error {
-	if rejoin && v.ClusterVersion() >= fsm.Version6 {
+	if rejoin {
 		return nil
 	}
 	return backends.CheckNoMoves(v, backend)
@@ -213,8 +209,6 @@ type autoFacts struct {
 // checkAuto returns why the wait of a backend's automatic failover cannot be set. 0 seconds turn it off.
 func checkAuto(v *fsm.View, backend mbox.Server, seconds int, f autoFacts) error {
 	switch {
-	case v.ClusterVersion() < fsm.Version5:
-		return outcome.Refuse("automatic failover needs cluster version 5: upgrade all nodes, then run murderctl cluster finalize")
 	case v.Pair(backend).Replica() == "":
 		return errNoReplica(backend)
 	case seconds == 0:
@@ -236,10 +230,7 @@ func checkAuto(v *fsm.View, backend mbox.Server, seconds int, f autoFacts) error
 
 // optionalFenceAdvice is the next step toward automatic failover without a fence program.
 func optionalFenceAdvice(v *fsm.View, backend mbox.Server) string {
-	switch {
-	case v.ClusterVersion() < fsm.Version7:
-		return "first upgrade all nodes, and run murderctl cluster finalize"
-	case !isRecorded(v, backend):
+	if !isRecorded(v, backend) {
 		return "first run murderctl backend replica sync " + admin.ShellWord(backend) + " prefer"
 	}
 	return "use --fence optional"

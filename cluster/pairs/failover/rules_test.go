@@ -183,13 +183,10 @@ func TestRulesForOptionsAndVersions(t *testing.T) {
 		"repeated declaration":   {checkDeclare(at(6, moving(rejoined)), "b", "a"), ""},
 		"declaration, no rejoin": {checkDeclare(back, "b", "a"), "return a --rejoin"},
 
-		"rejoin and discard":      {checkReturn(back, "a", Request{Rejoin: true, Discard: true}), "either"},
-		"restore":                 {checkReturn(back, "a", Request{RestoreMissing: true}), ""},
-		"restore at version 4":    {checkReturn(at(4, returned), "a", Request{RestoreMissing: true}), "version 5"},
-		"lost spool at version 5": {checkReturn(at(5, returned), "a", Request{SpoolLost: true}), "version 6"},
-		"rejoin at version 5":     {checkReturn(at(5, returned), "a", Request{Rejoin: true}), ""},
-		"the same with a move":    {checkReturn(at(5, moving(returned)), "a", Request{Rejoin: true}), "unfinished moves"},
-		"discard within a chain":  {checkReturn(at(6, moving(failedOver.then(fenceRecord("b", fsm.Fenced, "c")))), "b", Request{Discard: true}), "unfinished moves"},
+		"rejoin and discard":     {checkReturn(back, "a", Request{Rejoin: true, Discard: true}), "either"},
+		"restore":                {checkReturn(back, "a", Request{RestoreMissing: true}), ""},
+		"rejoin with a move":     {checkReturn(at(7, moving(returned)), "a", Request{Rejoin: true}), ""},
+		"discard within a chain": {checkReturn(at(6, moving(failedOver.then(fenceRecord("b", fsm.Fenced, "c")))), "b", Request{Discard: true}), "unfinished moves"},
 
 		"relayed switchover":      {errorOf(switchover.Target(replicating(true), "a")), ""},
 		"direct switchover":       {errorOf(switchover.Target(replicating(false), "a")), "replicates directly"},
@@ -197,7 +194,6 @@ func TestRulesForOptionsAndVersions(t *testing.T) {
 		"switch to a new replica": {errorOf(switchover.Target(at(5, moving(failedOver.then(replicaRecord("c", "b")))), "b")), "unfinished moves"},
 		"test in a switchover":    {checkTestFence(at(6, active.then(openJob(fsm.SwitchoverItem("a", "b"))...)), "b"), "serves users"},
 
-		"auto at version 4":  {checkAuto(at(4, active), "a", 0, autoFacts{}), "version 5"},
 		"auto off":           {checkAuto(paired, "a", 0, autoFacts{}), ""},
 		"negative wait":      {checkAuto(paired, "a", -1, autoFacts{}), "must be between"},
 		"long wait":          {checkAuto(paired, "a", 86401, autoFacts{}), "must be between"},

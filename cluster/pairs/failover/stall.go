@@ -59,13 +59,13 @@ func (s *Service) stalledReturn(ctx context.Context, successor mbox.Server) stri
 	return ""
 }
 
-// stallWarning is the line of a failover's plan for a result of stalledBy and one of journalObstacle.
-func stallWarning(coordinators string, replica mbox.Server, noJournal string) string {
+// stallWarning is the line of a failover's plan for a result of stalledBy.
+func stallWarning(coordinators string, replica mbox.Server, noJournal bool) string {
 	switch {
 	case coordinators == "":
 		return ""
-	case noJournal != "":
-		return "\nWARNING: " + stallAdvice(coordinators, replica, "user that switches, because "+noJournal) + "."
+	case noJournal:
+		return "\nWARNING: " + stallAdvice(coordinators, replica, "user that switches, because its Cyrus is older than 3.6") + "."
 	}
 	return "\nNote: " + stallAdvice(coordinators, replica, "ACL that the failover corrects, and each later folder change") + "."
 }

@@ -76,9 +76,9 @@ func (s Status) Condition() string {
 	return s.State
 }
 
-// LacksReplica reports whether the backend should have a working replica, and has none. A leader of release 0.4.0 reports only the lag.
+// LacksReplica reports whether the backend should have a working replica, and has none.
 func (s Status) LacksReplica() bool {
-	return s.Redundancy == replication.RedundancyLost || s.Redundancy == "" && s.Lag != nil && (s.Lag.ReplicaError != "" || s.Lag.Stopped != "")
+	return s.Redundancy == replication.RedundancyLost
 }
 
 // BriefLag is DescribeLag with only the cause of an error.

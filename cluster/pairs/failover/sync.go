@@ -27,7 +27,7 @@ func (s *Service) setSync(ctx context.Context, req Request) (Report, error) {
 	if !valid {
 		return Report{}, outcome.Refuse("%q is not a mode of replication: use off, prefer or require", req.Sync)
 	}
-	v, name, err := s.admin.Find(ctx, backends.Operation{Name: "synchronous replicas", Version: fsm.Version6}, req.Backend)
+	v, name, err := s.admin.Find(ctx, backends.Operation{Name: "synchronous replicas"}, req.Backend)
 	if err != nil {
 		return Report{}, err
 	}
@@ -167,7 +167,7 @@ func (s *Status) judgeProtection(barrier error) {
 		s.UnprotectedReason = s.RedundancyReason
 	case s.syncFails, barrier != nil && s.Protection == nil:
 		s.UnprotectedReason = barrier.Error()
-	case s.Protection == nil && (s.Redundancy != replication.RedundancyOK || !s.Lag.Complete): // before cluster version 7
+	case s.Protection == nil && (s.Redundancy != replication.RedundancyOK || !s.Lag.Complete):
 		s.UnprotectedReason = comparing
 	case s.Protection != nil && s.Protection.Delay != "":
 		s.UnprotectedReason = s.Protection.Delay

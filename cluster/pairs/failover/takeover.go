@@ -209,7 +209,7 @@ func (s *Service) beginTakeover(ctx context.Context, v *fsm.View, p params) (t c
 	}
 	defer c.Close()
 
-	t.Failover, t.ToJournal = failoverOf(v, p.Backend), journalObstacle(v, c.HasServerNotes()) == ""
+	t.Failover, t.ToJournal = failoverOf(v, p.Backend), c.HasServerNotes()
 	t.Earlier, err = t.ReadJournal(ctx, c)
 	return t, err
 }

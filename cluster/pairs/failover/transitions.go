@@ -35,7 +35,7 @@ func (s *Service) liftFence(ctx context.Context, backend mbox.Server) error {
 	if err := s.cfg.Sync.Forget(ctx, backend); err != nil {
 		return err
 	}
-	return s.update(ctx, backend, s.unfence)
+	return s.update(ctx, backend, unfence)
 }
 
 // promote takes a server from replica to single, and thereby its backend from failing over to failed over.
@@ -53,7 +53,7 @@ func (s *Service) markReturned(ctx context.Context, backend mbox.Server) error {
 // markRejoined takes a backend from returned to replica.
 func (s *Service) markRejoined(ctx context.Context, backend, successor mbox.Server) error {
 	return s.update(ctx, backend, func(b *fsm.Backend) {
-		s.unfence(b)
+		unfence(b)
 		b.ReplicaOf = successor
 	})
 }
@@ -61,16 +61,11 @@ func (s *Service) markRejoined(ctx context.Context, backend, successor mbox.Serv
 // markEmptied takes a backend from returned to single, and drains it.
 func (s *Service) markEmptied(ctx context.Context, backend mbox.Server) error {
 	return s.update(ctx, backend, func(b *fsm.Backend) {
-		s.unfence(b)
+		unfence(b)
 		b.ReplicaOf, b.Drain = "", true // a switchover may have committed just before the fence
 		b.Sync = fsm.SyncOff
 	})
 }
 
-// unfence keeps FencedAt from cluster version 5 on. It then says when the backend last failed over.
-func (s *Service) unfence(b *fsm.Backend) {
-	b.Fence, b.Successor = fsm.Unfenced, ""
-	if s.host.State().ClusterVersion() < fsm.Version5 {
-		b.FencedAt = 0
-	}
-}
+// unfence keeps FencedAt, which then says when the backend last failed over.
+func unfence(b *fsm.Backend) { b.Fence, b.Successor = fsm.Unfenced, "" }

@@ -81,7 +81,7 @@ func describeVerdict(backend string, verdict syncrep.Verdict, unreachable int) s
 
 // dismiss ends the report of mail that a backend's failovers may have lost.
 func (s *Service) dismiss(ctx context.Context, req Request) (Report, error) {
-	v, name, err := s.admin.Find(ctx, backends.Operation{Name: "reports of lost mail", Version: fsm.Version7}, req.Backend)
+	v, name, err := s.admin.Find(ctx, backends.Operation{Name: "reports of lost mail"}, req.Backend)
 	if typed := mbox.Server(req.Backend); err != nil && s.host.Role == identity.Coordinator && len(syncrep.Losses(s.host.State(), typed)) > 0 {
 		v, name, err = s.host.State(), typed, nil // it has been removed since
 	}

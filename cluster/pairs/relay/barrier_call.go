@@ -58,7 +58,8 @@ func (s *Service) barrierAt(ctx context.Context, node fsm.Node, req confirmReque
 	cause := errNotRelayed
 	for retry := ctx.Err() == nil; retry; retry = sleep.For(ctx, repeatAfter) {
 		began := time.Now()
-		c, err := s.askRelay(ctx, node, req)
+		var c confirmation
+		err := s.host.Call(ctx, node.ID, node.Address, callConfirm, req, &c)
 		if err == nil && c.Lacking != "" {
 			return fmt.Errorf("%w: %s", ErrLacking, c.Lacking)
 		}
@@ -79,13 +80,4 @@ func (s *Service) barrierAt(ctx context.Context, node fsm.Node, req confirmReque
 		}
 	}
 	return cause
-}
-
-func (s *Service) askRelay(ctx context.Context, node fsm.Node, req confirmRequest) (c confirmation, err error) {
-	if s.host.State().ClusterVersion() < fsm.Version7 {
-		err = s.host.Call(ctx, node.ID, node.Address, callBarrier, req.Backend, &c.Passed)
-	} else {
-		err = s.host.Call(ctx, node.ID, node.Address, callConfirm, req, &c)
-	}
-	return c, err
 }

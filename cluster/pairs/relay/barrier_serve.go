@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"murder/cluster/peer/identity"
-	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
@@ -17,7 +16,6 @@ import (
 )
 
 const (
-	callBarrier = "replication-barrier" // until cluster version 7
 	callConfirm = "replication-confirm"
 	// BarrierLimit is how long a barrier may take.
 	BarrierLimit = 10 * time.Second
@@ -76,18 +74,10 @@ type confirmation struct {
 	Lacking string `json:"lacking,omitempty"` // why the replica may lack mail all the same
 }
 
-func (s *Service) serveBarrier(ctx context.Context, peer identity.Member, backend mbox.Server) (bool, error) {
-	c, err := s.serveConfirm(ctx, peer, confirmRequest{Backend: backend})
-	return c.Passed && c.Lacking == "", err
-}
-
 // serveConfirm responds when a barrier has passed, or at once unless this node relays for the backend.
-func (s *Service) serveConfirm(ctx context.Context, peer identity.Member, req confirmRequest) (confirmation, error) {
-	if peer.Role == identity.Agent {
-		return confirmation{}, service.RequireCoordinator(peer, callBarrier)
-	}
+func (s *Service) serveConfirm(ctx context.Context, _ identity.Member, req confirmRequest) (confirmation, error) {
 	backend := req.Backend
-	if s.host.State().ClusterVersion() < fsm.Version6 || !s.relaysFor(backend) {
+	if !s.relaysFor(backend) {
 		return confirmation{}, nil
 	}
 	if s.host.State().SyncMode(backend) == fsm.SyncRequire && slices.Contains(s.caching(), backend) {
@@ -99,9 +89,6 @@ func (s *Service) serveConfirm(ctx context.Context, peer identity.Member, req co
 	b := s.barriersOf(backend)
 	if err := s.pass(ctx, backend, b); err != nil {
 		return confirmation{}, err
-	}
-	if s.host.State().ClusterVersion() < fsm.Version7 {
-		return confirmation{Passed: true}, nil
 	}
 
 	lacking, err := s.verify(ctx, backend, b, req.Stored)

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"murder/fsm"
 	"murder/internal/cyrusadmin"
 	"murder/internal/mbox"
 )
@@ -73,10 +72,6 @@ func LatestStamp[S ~string](markers ...S) (latest Stamp) {
 // checkCounter runs at every login, because a restore ends all connections. A backend that cannot be read is refused too:
 // sync_client also runs while Cyrus is stopped.
 func (c *session) checkCounter() error {
-	if c.host.State().ClusterVersion() < fsm.Version6 {
-		return nil
-	}
-
 	// The replica is read first, because the counter may rise in between.
 	atReplica, err := c.readCounter(c.replica)
 	if err != nil || atReplica == 0 {

@@ -18,7 +18,7 @@ const (
 
 	// MarkerUser has no mailboxes. Package replication writes its markers as this user's subscriptions.
 	MarkerUser = "murder-marker"
-	// MarkerRemoval and a marker's name stand for its removal, which relays of 0.4.0 do not count.
+	// MarkerRemoval and a marker's name stand for its removal.
 	MarkerRemoval = "-"
 	// maxMarkers is how many markers a generation of the markerLog holds, and maxMarker limits the name of one.
 	maxMarkers = 4096
@@ -67,7 +67,6 @@ type Observation struct {
 	Unreachable []string `json:"-"` // those relays
 	served      bool     // the relay of its last login has connected it to the replica
 
-	// Relays of 0.4.0 report none of these.
 	Sessions int           `json:"sessions,omitempty"`  // its open connections to the replica
 	Busy     bool          `json:"busy,omitempty"`      // changes other than markers make progress
 	Stuck    bool          `json:"stuck,omitempty"`     // Refusal is about a failed change, which has a finding of its own

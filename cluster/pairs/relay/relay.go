@@ -129,7 +129,6 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 		service.Handle(callExpired, service.Coordinators, s.listExpired),
 		service.Handle(callObserve, service.Coordinators, s.observe),
 		service.Handle(callCaching, service.Coordinators, s.listCaching).NotToAgents(),
-		service.Handle(callBarrier, service.AnyMember, s.serveBarrier).Waiting(),
 		service.Handle(callConfirm, service.Frontends, s.serveConfirm).Waiting(),
 	}})
 }

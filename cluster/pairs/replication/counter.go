@@ -10,7 +10,6 @@ import (
 	"murder/cluster/backends"
 	"murder/cluster/pairs/relay"
 	"murder/cluster/service"
-	"murder/fsm"
 	"murder/internal/mbox"
 )
 
@@ -60,17 +59,12 @@ func (p *Pair) isRestored(ctx context.Context) bool {
 }
 
 func (p *Pair) resetCounter(ctx context.Context) error {
-	if !p.counts() {
-		return nil
-	}
 	present, _, err := p.readCounters(ctx)
 	if err != nil {
 		return err
 	}
 	return p.write(ctx, p.nextCounter(present))
 }
-
-func (p *Pair) counts() bool { return p.Host.State().ClusterVersion() >= fsm.Version6 }
 
 func (p *Pair) counter(markers ...string) int64 { return relay.Counter(p.Backend, markers...) }
 
@@ -86,7 +80,7 @@ func (p *Pair) readCounters(ctx context.Context) (present []string, restored boo
 	if err != nil {
 		return nil, false, err
 	}
-	return slices.Concat(onBackend, onReplica), p.counts() && p.isOlder(onBackend, onReplica, recorded), nil
+	return slices.Concat(onBackend, onReplica), p.isOlder(onBackend, onReplica, recorded), nil
 }
 
 // isOlder also covers a restore that only Raft's record reveals, unless the replica is known to be older still, or an operator

@@ -127,7 +127,7 @@ func (p *Pair) prepare(ctx context.Context) ([]string, error) {
 
 func (p *Pair) sendTwo(ctx context.Context, present []string) error {
 	spare, first := p.spare, newMarker(p.Host.Now())
-	if p.repeats && p.counts() {
+	if p.repeats {
 		first = p.nextCounter(present)
 	}
 	p.releaseSpare()

@@ -34,7 +34,7 @@ type cyrusModel struct {
 	writes       int
 	delivered    bool
 
-	synchronous, stopped, refusesMail, oldRelay bool
+	synchronous, stopped, refusesMail bool
 }
 
 func (m *cyrusModel) replicate(name string) {
@@ -44,9 +44,7 @@ func (m *cyrusModel) replicate(name string) {
 		return
 	}
 	delete(m.subs["be2"], name)
-	if !m.oldRelay {
-		m.passed[relay.MarkerRemoval+name]++
-	}
+	m.passed[relay.MarkerRemoval+name]++
 }
 
 // step finishes the current log file and begins the next, or repeats a file that fails.
@@ -141,10 +139,8 @@ func TestMarkersFollowEarlierMail(t *testing.T) {
 		model  *cyrusModel
 		writes int
 	}{
-		"rolling":            {&cyrusModel{}, 2},
-		"synchronous":        {&cyrusModel{synchronous: true}, 2},
-		"rolling, 0.4.0":     {&cyrusModel{oldRelay: true}, 2},
-		"synchronous, 0.4.0": {&cyrusModel{synchronous: true, oldRelay: true}, 4},
+		"rolling":     {&cyrusModel{}, 2},
+		"synchronous": {&cyrusModel{synchronous: true}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, p := c.model, c.model.start(t)
@@ -162,8 +158,8 @@ func TestMarkersFollowEarlierMail(t *testing.T) {
 
 			p.Close()
 			m.with(func() {
-				if len(m.subs["be1"]) > 0 {
-					t.Errorf("markers are left: %v", m.subs["be1"])
+				if left := slices.Collect(maps.Keys(m.subs["be1"])); len(left) != 1 || relay.Counter("be1", left...) == 0 {
+					t.Errorf("want only the restore counter, got %v", left)
 				}
 			})
 		})

@@ -113,13 +113,9 @@ func Last(v *fsm.View, backend, replica mbox.Server) (p Point) {
 	return p
 }
 
-// Store updates the points that latest returns, and drops those of pairs that have ended. It writes only if something has changed,
-// and not before cluster version 5.
+// Store updates the points that latest returns, and drops those of pairs that have ended. It writes only if something has changed.
 func Store(ctx context.Context, h *service.Host, latest func(backend, replica mbox.Server) (Point, bool)) error {
 	v := h.State()
-	if v.ClusterVersion() < fsm.Version5 {
-		return nil
-	}
 	millis := func(t time.Time) int64 { return max(t.UnixMilli(), 0) }
 	old, points := load(v), map[string]stored{}
 	for b := range v.RegisteredBackends {
@@ -130,13 +126,9 @@ func Store(ctx context.Context, h *service.Host, latest func(backend, replica mb
 		}
 		k := key(backend, replica)
 		if p, ok := latest(backend, replica); ok {
-			if v.ClusterVersion() < fsm.Version6 {
-				p.Closed = time.Time{}
-			}
 			if v.ClusterVersion() < fsm.Version8 {
 				p.Settled, p.Unchecked = time.Time{}, false
 			}
-			p.Interrupted = p.Interrupted && v.ClusterVersion() >= fsm.Version7
 			points[k] = stored{int64(p.Index), millis(p.Time), millis(p.Seen), int64(p.Users), int64(p.Messages), p.flags(), millis(p.Closed), millis(p.Settled)}
 		} else if s, ok := old[k]; ok {
 			points[k] = s

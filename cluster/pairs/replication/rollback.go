@@ -18,7 +18,7 @@ const rollbackMargin = 5 * time.Minute
 // restore from a backup. A server that is in service already is not tested, because its old markers are swept.
 func Verified(ctx context.Context, v *fsm.View, a *backends.Admin, backend, replica mbox.Server) (Point, error) {
 	p := Last(v, backend, replica)
-	if p.Time.IsZero() || v.ClusterVersion() < fsm.Version6 || !v.Standby(replica) {
+	if p.Time.IsZero() || !v.Standby(replica) {
 		return p, nil
 	}
 

@@ -112,7 +112,7 @@ func Routes(s *Service) []admin.Route {
 }
 
 func (s *Service) serve(ctx context.Context, req Request) (Report, error) {
-	v, from, err := s.admin.Find(ctx, backends.Operation{Name: "switchovers", Version: fsm.Version5}, req.Backend)
+	v, from, err := s.admin.Find(ctx, backends.Operation{Name: "switchovers"}, req.Backend)
 	if err != nil {
 		return Report{}, err
 	}

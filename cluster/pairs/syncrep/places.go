@@ -18,9 +18,6 @@ const (
 	witnessLimit = 2 * time.Second
 )
 
-// recording reports whether the cluster keeps records. Until then, unfinalized.go applies.
-func recording(v *fsm.View) bool { return v.ClusterVersion() >= fsm.Version7 }
-
 func (s *Service) pair(backend mbox.Server) pair {
 	return pair{backend: backend, self: s.host.ID, raft: s.inRaft, witness: s.atWitness, now: s.host.Now}
 }
@@ -34,7 +31,7 @@ func (s *Service) Doubt(ctx context.Context, backend mbox.Server, cause string) 
 // Replicate waits until a synchronous backend's replica has some mailboxes, or else records a doubt. It is for mail that a
 // backend has gained without a frontend.
 func (s *Service) Replicate(ctx context.Context, backend mbox.Server, names []mbox.Name) error {
-	if !recording(s.host.State()) || s.mode(backend) == fsm.SyncOff {
+	if s.mode(backend) == fsm.SyncOff {
 		return nil
 	}
 

@@ -3,7 +3,6 @@ package syncrep
 import (
 	"context"
 	"errors"
-	"time"
 
 	"murder/cluster/pairs/relay"
 	"murder/cluster/peer/identity"
@@ -13,8 +12,7 @@ import (
 )
 
 // In the mode require, a failed barrier changes no record, because nothing is acknowledged. The frontend suspends the backend
-// instead: it defers mail before that is stored, until a barrier passes in the background. Before cluster version 7, the mode
-// prefer does the same, and accepts the mail meanwhile.
+// instead: it defers mail before that is stored, until a barrier passes in the background.
 
 const callSuspended = "sync-suspended"
 
@@ -39,10 +37,9 @@ func (s *Service) confirmOrSuspend(ctx context.Context, server mbox.Server, stor
 	switch v := s.host.State(); { // the mode may have been relaxed meanwhile
 	case v.SyncMode(server) == fsm.SyncRequire, errors.Is(cause, errReplaced):
 		return false, cause
-	case recording(v) && v.SyncMode(server) == fsm.SyncPrefer:
+	case v.SyncMode(server) == fsm.SyncPrefer:
 		return s.acknowledge(ctx, server, stored)
 	}
-	s.locked(func() { s.unprotected[server] = time.Now() })
 	return true, nil
 }
 

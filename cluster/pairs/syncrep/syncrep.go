@@ -65,14 +65,12 @@ type Service struct {
 	notesLost   bool
 	unreachable []string // witnesses
 	watched     *watched // nil unless this node leads
-	// unprotected is when mail for each backend was last acknowledged without its replica, before cluster version 7.
-	unprotected map[mbox.Server]time.Time
 }
 
 // Register adds the service to a node that is being opened.
 func (s *Service) Register(h *service.Host, cfg Config) {
 	s.host, s.cfg, s.metrics, s.started = h, cfg, newMetrics(s.notWaiting), time.Now()
-	s.suspended, s.unprotected = map[mbox.Server]error{}, map[mbox.Server]time.Time{}
+	s.suspended = map[mbox.Server]error{}
 	s.isolated, s.reporting = map[mbox.Server]isolation{}, map[mbox.Server]bool{}
 	s.loadNotes()
 
@@ -80,7 +78,6 @@ func (s *Service) Register(h *service.Host, cfg Config) {
 		Calls: []service.Call{
 			service.Handle(callSuspended, service.Coordinators, s.listSuspended).NotToAgents(),
 			service.Handle(callUnrouted, service.Coordinators, s.listUnrouted).NotToAgents(),
-			service.Handle(callUnprotected, service.Coordinators, s.ownHistory).NotToAgents(),
 			service.Handle(callAccount, service.Coordinators, s.ownAccount).NotToAgents(),
 			service.Handle(callJudge, service.Coordinators, s.serveJudge).NotToAgents().Waiting(),
 			service.Handle(callWitness, service.Frontends, s.serveWitness),
@@ -148,7 +145,7 @@ func (s *Service) Confirm(ctx context.Context, server mbox.Server, stored []mbox
 		err = errOutdated
 	case errors.Is(roleObstacle(v, current), errReplaced):
 		err = errReplaced
-	case recording(v) && v.SyncMode(current) == fsm.SyncPrefer:
+	case v.SyncMode(current) == fsm.SyncPrefer:
 		unprotected, err = s.acknowledge(ctx, current, stored)
 	default:
 		unprotected, err = s.confirmOrSuspend(ctx, current, stored)

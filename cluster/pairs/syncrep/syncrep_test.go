@@ -74,7 +74,7 @@ func (s *site) record() fsm.Protection { return recordOf(s.view(), "a") }
 
 // rejoin does what the leader would.
 func (s *site) rejoin() {
-	if !recording(s.view()) || s.mode("a") == fsm.SyncOff {
+	if s.mode("a") == fsm.SyncOff {
 		return
 	}
 	if announced := s.record().Announced; announced != 0 {
@@ -122,11 +122,6 @@ func (s *site) deliver(ctx context.Context, server mbox.Server) string {
 }
 
 func TestModes(t *testing.T) {
-	t.Run("unfinalized", func(t *testing.T) { testModes(t, fsm.Version6) })
-	t.Run("recorded", func(t *testing.T) { testModes(t, fsm.Version7) })
-}
-
-func testModes(t *testing.T, version uint32) {
 	fence := func(s *site) { s.put(fsm.Backend{Name: "a", Fence: fsm.Fenced, Successor: "b", Sync: s.mode("a")}) }
 	steps := []struct {
 		name   string
@@ -146,7 +141,7 @@ func testModes(t *testing.T, version uint32) {
 	}
 	for i, mode := range []fsm.SyncMode{fsm.SyncOff, fsm.SyncPrefer, fsm.SyncRequire} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newSite(t, version, mode)
+			s := newSite(t, fsm.Version7, mode)
 			for _, step := range steps {
 				synctest.Wait()
 				step.change(s)

@@ -29,7 +29,6 @@ var ErrUntested = errors.New("it has not been tested yet")
 type watched struct {
 	pairs       map[mbox.Server]*pairWatch
 	suspensions []suspension
-	stopped     map[string]time.Time // see unfinalized.go
 }
 
 // Check returns nil if barriers pass for a backend, and no frontend has suspended it. Only the leader knows that.
@@ -96,16 +95,14 @@ func (s *Service) gather(ctx context.Context, all *watched) {
 	for pause := time.Duration(0); sleep(ctx, pause); pause = gatherEvery {
 		v, needed := s.host.State(), false
 		for backend := range synchronousPairs(v) {
-			needed = needed || !recording(v) || v.SyncMode(backend) == fsm.SyncRequire
+			needed = needed || v.SyncMode(backend) == fsm.SyncRequire
 		}
 
 		var suspensions []suspension
-		var missing map[string]string
 		if needed { // doctor reports a node that does not respond
-			suspensions, missing, _ = service.Gather[suspension](ctx, s.host, callSuspended, nil)
+			suspensions, _, _ = service.Gather[suspension](ctx, s.host, callSuspended, nil)
 		}
-		stopped := stoppedFrontends(s.host.Network, v, missing, all.stopped)
-		s.locked(func() { all.suspensions, all.stopped = suspensions, stopped })
+		s.locked(func() { all.suspensions = suspensions })
 	}
 }
 

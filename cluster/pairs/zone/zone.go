@@ -64,7 +64,7 @@ func Routes(registry *backends.Registry) []admin.Route {
 	route := admin.Route{Method: "POST", Path: Path, Access: admin.AccessAdmin, ReadOnly: true, Timeout: 40 * time.Second,
 		Summary: "List what each server of a zone needs for the action `fail-over`, `switch-over`, `cancel` or `return`. On a coordinator."}
 	return []admin.Route{admin.JSON(route, func(ctx context.Context, _ *http.Request, req Request) (Outline, error) {
-		v, err := registry.Admin(backends.ReachFenced).Begin(ctx, backends.Operation{Name: "operations on a zone", Version: fsm.Version6})
+		v, err := registry.Admin(backends.ReachFenced).Begin(ctx, backends.Operation{Name: "operations on a zone"})
 		if err != nil {
 			return Outline{}, err
 		}

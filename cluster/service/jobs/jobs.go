@@ -115,9 +115,6 @@ func (r *Runner) create(ctx context.Context, spec fsm.JobSpec, items int) (uint3
 			return 0, err
 		}
 		v := r.host.State()
-		if !v.Enabled(fsm.CreateJob{}) {
-			return 0, outcome.Refuse("jobs need cluster version 4: upgrade all nodes, then run murderctl cluster finalize")
-		}
 		jobs := slices.Collect(v.Jobs)
 		if err := r.makeSpace(ctx, jobs, items); err != nil {
 			return 0, err

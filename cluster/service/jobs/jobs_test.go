@@ -68,10 +68,7 @@ func withCluster(t *testing.T, kind Kind, test func(*testing.T, *soloCluster)) {
 		}
 		c.Runner = New(h, Config{})
 		c.Handle("test", kind)
-		if _, err := c.Submit(t.Context(), fsm.JobSpec{Kind: "test"}, nil); err == nil || !strings.Contains(err.Error(), "cluster version 4") {
-			t.Fatalf("before the upgrade: %v", err)
-		}
-		c.must(h.Propose(t.Context(), fsm.SetClusterVersion{Version: 4}))
+		c.must(h.Propose(t.Context(), fsm.SetClusterVersion{Version: fsm.VersionServing}))
 		go c.schedule(t.Context(), term)
 		go c.work(t.Context())
 		test(t, c)

@@ -16,10 +16,9 @@ import (
 )
 
 const (
-	setting        = "timeline"
-	clusterVersion = 4
-	checkEvery     = time.Minute
-	markEvery      = time.Hour - checkEvery
+	setting    = "timeline"
+	checkEvery = time.Minute
+	markEvery  = time.Hour - checkEvery
 	// maxBytes is below the limit of a setting. It holds about a year of marks; then the older ones are thinned out.
 	maxBytes = 60 << 10
 )
@@ -44,7 +43,7 @@ func Register(h *service.Host) {
 				return
 			}
 			v := h.State()
-			if value, due := extend(v.Setting(setting), v.Index(), h.Now()); due && v.ClusterVersion() >= clusterVersion {
+			if value, due := extend(v.Setting(setting), v.Index(), h.Now()); due {
 				// A deposed leader may overwrite its successor's mark, which only makes one interval longer.
 				if err := h.Propose(ctx, fsm.SetSetting{Key: setting, Value: value}); err != nil {
 					h.Log.Debug("timeline mark not stored", "err", err)

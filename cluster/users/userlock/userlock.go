@@ -134,11 +134,7 @@ func (s *Service) current(ctx context.Context) (*fsm.View, error) {
 	if _, err := s.host.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	v := s.host.State()
-	if !v.Enabled(fsm.LockUser{}) {
-		return nil, outcome.Refuse("locks need cluster version 5: upgrade all nodes, then run murderctl cluster finalize")
-	}
-	return v, nil
+	return s.host.State(), nil
 }
 
 func (s *Service) lock(ctx context.Context, req admin.LockRequest) (report admin.LockReport, err error) {

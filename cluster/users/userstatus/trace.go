@@ -12,7 +12,6 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/peer/identity"
 	"murder/cluster/service"
-	"murder/fsm"
 	"murder/internal/mbox"
 	"murder/internal/recent"
 )
@@ -84,9 +83,6 @@ func (s *Service) trace(ctx context.Context, q admin.TraceQuery) (admin.Trace, e
 // findBackend returns the name that records have. An empty list for a mistyped one would say that no mail is missing.
 func (s *Service) findBackend(typed string) (string, error) {
 	v := s.host.State()
-	if v.ClusterVersion() < fsm.Version7 { // an older frontend would ignore the term
-		return "", badTrace("mail with one copy is listed from cluster version 7 on: upgrade all nodes, then run murderctl cluster finalize")
-	}
 
 	for b := range v.RegisteredBackends {
 		if strings.EqualFold(string(b.Name), typed) {

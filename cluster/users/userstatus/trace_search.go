@@ -59,7 +59,7 @@ func searchInRounds(ctx context.Context, q admin.TraceQuery,
 		for _, older := range round.Items {
 			node := older.Source.Node
 			before, asked := resume[node]
-			if !asked { // release 0.5.0 ignores Resume, and repeats its report
+			if !asked { // it was not asked to continue
 				continue
 			}
 			i := slices.IndexFunc(all.Items, func(r traceReport) bool { return r.Source.Node == node })

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net/http"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -44,9 +43,6 @@ func (c *ctl) reportAction(cmd *cobra.Command, a admin.Action) (admin.SiteEvent,
 	defer cancel()
 	e, err := admin.Call[admin.SiteEvent](ctx, client, http.MethodPost, "/v1/events", a)
 	if refusal, ok := errors.AsType[*admin.Error](err); ok && refusal.Code == http.StatusNotFound {
-		if strings.HasPrefix(refusal.Message, "no such request") { // an older version, which has no audit log
-			return e, nil
-		}
 		return e, errors.New("--addr is not the node's admin socket")
 	}
 	return e, err

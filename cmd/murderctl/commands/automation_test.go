@@ -14,8 +14,8 @@ import (
 	"murder/fsm"
 )
 
-// version5Node responds to so many requests with the status of a cluster without a leader, and then hangs.
-func version5Node(t *testing.T, responses int32) string {
+// leaderlessNode responds to so many requests with the status of a cluster without a leader, and then hangs.
+func leaderlessNode(t *testing.T, responses int32) string {
 	var requests atomic.Int32
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		number := requests.Add(1)
@@ -23,31 +23,22 @@ func version5Node(t *testing.T, responses int32) string {
 			<-r.Context().Done()
 			return
 		}
-		json.NewEncoder(w).Encode(admin.Status{ClusterID: "mail", Version: fsm.Version5})
+		json.NewEncoder(w).Encode(admin.Status{ClusterID: "mail", Version: fsm.MaxVersion})
 	}))
 	t.Cleanup(node.Close)
 	return node.URL
 }
 
-func TestZoneIsNotSentToOlderNode(t *testing.T) {
-	for _, verb := range []string{"add", "set"} {
-		code, _, stderr := ctlRun(t, "", "--addr", version5Node(t, 100), "backend", verb, "be1", "--zone", "north")
-		if code != 1 || !strings.Contains(stderr, "needs cluster version 6") {
-			t.Errorf("backend %s: exit %d: %s", verb, code, stderr)
-		}
-	}
-}
-
 func TestWaitNamesOnlyUnmetConditions(t *testing.T) {
 	t.Parallel()
-	_, _, stderr := ctlRun(t, "", "--addr", version5Node(t, 1), "wait", "--for", "member,leader", "--timeout", "2s")
+	_, _, stderr := ctlRun(t, "", "--addr", leaderlessNode(t, 1), "wait", "--for", "member,leader", "--timeout", "2s")
 	if !strings.Contains(stderr, "timed out waiting for leader") {
 		t.Error(stderr)
 	}
 }
 
 func TestDebugToStandardOutput(t *testing.T) {
-	_, stdout, stderr := ctlRun(t, "", "--addr", version5Node(t, 100), "debug", "-")
+	_, stdout, stderr := ctlRun(t, "", "--addr", leaderlessNode(t, 100), "debug", "-")
 	archive, err := gzip.NewReader(strings.NewReader(stdout))
 	if err != nil {
 		t.Fatal(err, stderr)

@@ -2,7 +2,6 @@ package commands
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -53,10 +52,6 @@ func postBackend[Out, In any](c *ctl, cmd *cobra.Command, path string, in In) (o
 		out, err = admin.Call[Out](ctx, client, "POST", path, in)
 		return err
 	})
-	var refusal *admin.Error
-	if errors.As(err, &refusal) && strings.HasPrefix(refusal.Message, "no such request") {
-		refusal.Message, refusal.Hint = "this node runs a version without the backend registry", "upgrade every node, then run murderctl cluster finalize"
-	}
 	return out, err
 }
 
@@ -88,7 +83,6 @@ func newBackendAdd(c *ctl) *cobra.Command {
 	proxyFile := cmd.Flags().String("proxy-password-file", "", "`file` with the password for the proxy_password line; it is not sent to the cluster")
 	var outgoing cyrusconf.Outgoing
 	cmd.Flags().StringVar(&outgoing.SMTPHost, "smtp-host", "", "`host[:port]` of the MTA that relays Sieve's forwards and vacation replies (default: the backend's sendmail)")
-	cmd.PreRunE = c.checkZoneFlag
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if err := outgoing.Validate(); err != nil {
 			return err

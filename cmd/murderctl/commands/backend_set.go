@@ -33,7 +33,6 @@ func newBackendSet(c *ctl) *cobra.Command {
 	expected := f.String("fingerprint", "", "trust the certificate without --yes if it has this `SHA-256` fingerprint")
 	distrust := f.StringArray("distrust", nil, "stop trusting the certificate whose `fingerprint` begins like this")
 	dropNames := f.StringArray("drop-name", nil, "release a former `servername` that the backend no longer uses")
-	cmd.PreRunE = c.checkZoneFlag
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		req := change(args[0])
 		req.Distrust, req.DropNames = *distrust, *dropNames

@@ -22,7 +22,7 @@ func newConsole(c *ctl) *cobra.Command {
 			return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
 				link, err := client.ConsoleLink(ctx, operatorName())
 				if refusal := (*admin.Error)(nil); errors.As(err, &refusal) && refusal.Code == http.StatusNotFound {
-					refusal.Message, refusal.Hint = "this node does not offer login links here", "use its admin socket; an older version has no console"
+					refusal.Message, refusal.Hint = "this node does not offer login links here", "use its admin socket"
 				}
 				if err != nil {
 					return err

@@ -18,7 +18,7 @@ import (
 
 const missingFile = "missing.txt"
 
-// clusterFiles come from routes that older nodes have too.
+// clusterFiles are the routes that describe the whole cluster, by file name.
 var clusterFiles = map[string]string{
 	"status.json":   "/v1/status",
 	"findings.json": "/v1/findings",
@@ -53,7 +53,7 @@ func (d *diagnostics) collect(ctx context.Context) error {
 
 	index, err := getWithin[admin.DebugIndex](ctx, d.client, admin.PathDebug, d.timeout)
 	if err != nil {
-		d.add("nodes", nil, fmt.Errorf("%w; this needs the admin socket of a node newer than 0.4.0", err))
+		d.add("nodes", nil, fmt.Errorf("%w; this needs the admin socket", err))
 	}
 	for node, why := range index.Missing {
 		d.add("nodes/"+node, nil, errors.New(why))

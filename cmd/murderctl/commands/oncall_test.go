@@ -29,7 +29,11 @@ func TestDoctorListsADeadVoterOnce(t *testing.T) {
 		other, format string
 		listed        bool
 	}{{voter, "table", false}, {voter, "json", true}, {voter, "plain", true}, {frontend, "table", true}} {
-		node := answers(t, map[string]string{"GET /v1/findings": "[" + quorum + "," + c.other + "]"})
+		first := quorum
+		if c.other == voter {
+			first = strings.Replace(quorum, "{", `{"caused_by":"c3",`, 1)
+		}
+		node := answers(t, map[string]string{"GET /v1/findings": "[" + first + "," + c.other + "]"})
 		if code, stdout, _ := ctlRun(t, "", "--addr", node, "doctor", "-o", c.format); code != 1 || strings.Contains(stdout, "voters respond") != c.listed {
 			t.Errorf("%+v: exit %d: %s", c, code, stdout)
 		}

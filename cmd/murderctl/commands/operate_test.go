@@ -13,11 +13,14 @@ import (
 // answers is a node that knows some answers by heart, by method and path.
 func answers(t *testing.T, known map[string]string) string {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/v1/plans" || r.URL.Path == "/v1/names" { // like a node of an older release
+		if r.URL.Path == "/v1/plans" || r.URL.Path == "/v1/names" { // as on a listener other than the admin socket
 			http.NotFound(w, r)
 			return
 		}
-		a, ok := known[r.Method+" "+r.URL.Path]
+		a, ok := known[r.Method+" "+r.URL.RequestURI()]
+		if !ok {
+			a, ok = known[r.Method+" "+r.URL.Path]
+		}
 		if !ok {
 			t.Errorf("unexpected request %s %s", r.Method, r.URL)
 		}
@@ -34,11 +37,15 @@ func TestOperate(t *testing.T) {
 		"GET /v1/status":                `{"nodes":[{"id":"c1","max_cluster":4},{"id":"c2","max_cluster":3}]}`,
 		"GET /v1/sessions":              `{"sessions":[{"node":"f1","id":"ABC","protocol":"imap","user":"u1","peer":"192.0.2.1:5","backends":["b1"]}],"missing":{"f2":"no route"},"truncated":["f1"]}`,
 		"DELETE /v1/sessions/ABC":       `{"node":"f1"}`,
-		"GET /v1/backends":              `{"backends":[{"server":"b1","mailboxes":7,"services":[{"node":"f1","server":"b1","service":"imap","state":"down","connections":2,"last_error":"refused"}]}]}`,
+		"GET /v1/backends":              `{"backends":[{"server":"b1","mailboxes":7,"services":[{"node":"f1","server":"b1","service":"imap","state":"down","verdict":"down","connections":2,"last_error":"refused"}]}]}`,
 		"POST /v1/mupdate/allow-shrink": `{}`,
 		"GET /v1/conflicts":             `[{"name":"user.a","holder":"b1","claimant":"b2"},{"name":"user.b","holder":"b1","claimant":"b4"}]`,
-		"GET /v1/list":                  `{"name":"user.a","state":"active","server":"b1","location":"b1!p"}` + "\n" + `{"name":"user.b","state":"reserved","transfer":true,"server":"b1","location":"b1!p"}`,
-		"GET /v1/changes":               `{"kind":"alive","index":4}` + "\n" + `{"kind":"change","index":5,"name":"user.a","state":"active","location":"b2!p","old":"b1!p"}`,
+
+		"GET /v1/conflicts?between=b2&between=b1": `[{"name":"user.a","holder":"b1","claimant":"b2"}]`,
+		"GET /v1/conflicts?between=b2&between=b3": `[]`,
+
+		"GET /v1/list":    `{"name":"user.a","state":"active","server":"b1","location":"b1!p"}` + "\n" + `{"name":"user.b","state":"reserved","transfer":true,"server":"b1","location":"b1!p"}`,
+		"GET /v1/changes": `{"kind":"alive","index":4}` + "\n" + `{"kind":"change","index":5,"name":"user.a","state":"active","location":"b2!p","old":"b1!p"}`,
 		"GET /v1/details/user.a": `{"name":"user.a","state":"active","location":"b1!p","acl":"a\tlrs\t","index":9,
 			"claims":[{"name":"user.a","claimant":"b2","claim":"b2!p","identity":"b2","peer":"192.0.2.2:1"}]}`,
 		"POST /v1/copies": `[{"name":"user.a","server":"b1","exists":true},{"name":"user.a","server":"b2","error":"no route"}]`,
@@ -74,7 +81,6 @@ func TestOperate(t *testing.T) {
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "user.a at b1: 0 messages user.a at b2: unknown: no route"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "murderctl: nothing was done: repeat with --yes"},
 		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2", "--yes"}, 0, "user.a active b2!p"},
-		{[]string{"mailbox", "resolve", "user.a", "--holder", "b2"}, 1, "an older node (c2) DELETES"},
 		{[]string{"mailbox", "release", "user.a", "--yes"}, 0, "user.a active"},
 		{[]string{"mailbox", "restore-record", "user.a"}, 1, "--yes"},
 		{[]string{"mailbox", "remove-record", "user.a"}, 1, "--yes"},

@@ -10,7 +10,6 @@ import (
 	"murder/cluster/admin"
 	"murder/cluster/mailboxes/reconcile"
 	"murder/cluster/operator"
-	"murder/cluster/operator/status"
 	"murder/cmd/murderctl/output"
 	"murder/internal/mbox"
 )
@@ -34,7 +33,7 @@ func newMailboxResolve(c *ctl) *cobra.Command {
 	cmd.Flags().StringVar(&req.Holder, "holder", "", "`backend` that gets the mailbox")
 	cmd.Flags().StringVar(&against, "against", "", "resolve every conflict with this `backend`")
 	cmd.Flags().BoolVar(&deleted, "deleted", false, "the mailbox was deleted on purpose: stop reporting it")
-	cmd.Flags().BoolVar(&req.Force, "force", false, "even if BACKEND holds no mailboxes or has dropped its copy, its copy may be an earlier owner's, or an older node would have the losing copy deleted")
+	cmd.Flags().BoolVar(&req.Force, "force", false, "even if BACKEND holds no mailboxes or has dropped its copy, or its copy may be an earlier owner's")
 	cmd.MarkFlagsOneRequired("holder", "deleted")
 	cmd.MarkFlagsMutuallyExclusive("holder", "deleted")
 	cmd.MarkFlagsMutuallyExclusive("against", "deleted")
@@ -49,9 +48,6 @@ func newMailboxResolve(c *ctl) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if (len(args) == 1) == (against != "") {
 			return usageError{fmt.Errorf("specify either a mailbox or, with --against, another server")}
-		}
-		if !deleted {
-			c.warnOfOlderNodes(cmd)
 		}
 		if against == "" {
 			return one(cmd, args)
@@ -99,16 +95,6 @@ func contestedFolders(ctx context.Context, client *admin.Client, name string) st
 	}
 	return fmt.Sprintf("\nwarning: this leaves %s in conflict (%s): repeat the command for each; murderctl mailbox conflicts lists them",
 		admin.Count(len(folders), "folder"), admin.Few(folders))
-}
-
-func (c *ctl) warnOfOlderNodes(cmd *cobra.Command) {
-	_ = c.ask(cmd, func(ctx context.Context, client *admin.Client) error { // the plan that follows reports a node that is down
-		s, err := client.Status(ctx)
-		if old := status.MayWipeCopies(s); len(old) > 0 {
-			cmd.PrintErrf("warning: a backend that uses an older node (%s) DELETES its losing copy at its next ctl_mboxlist -m: upgrade these nodes first\n", join(old...))
-		}
-		return err
-	})
 }
 
 func (c *ctl) showBulkResult(cmd *cobra.Command, r operator.BulkResult, holder string) error {

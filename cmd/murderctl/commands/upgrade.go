@@ -66,10 +66,18 @@ func newUpgrade(c *ctl) *cobra.Command {
 			return usageError{err}
 		}
 		defer u.client.Close()
-		if *planOnly {
-			return u.show(cmd.Context())
+
+		s, err := u.status(cmd.Context())
+		if err != nil {
+			return err
 		}
-		return u.run(cmd.Context(), *finalize)
+		if err := status.CheckRollingUpgrade(s); err != nil {
+			return err
+		}
+		if *planOnly {
+			return u.show(cmd.Context(), s)
+		}
+		return u.run(cmd.Context(), s, *finalize)
 	}
 	return cmd
 }
@@ -82,11 +90,7 @@ type upgradePlan struct {
 	Notes   []string      `json:"notes,omitempty"`
 }
 
-func (u *upgrade) show(ctx context.Context) error {
-	s, err := u.status(ctx)
-	if err != nil {
-		return err
-	}
+func (u *upgrade) show(ctx context.Context, s admin.Status) error {
 	p := upgradePlan{To: u.to, Waves: u.order(ctx, s)}
 	t := output.Table{Head: []string{"STEP", "KIND", "NODES"}}
 	for i, w := range p.Waves {
@@ -107,11 +111,7 @@ func (u *upgrade) show(ctx context.Context) error {
 	return u.ctl.show(u.cmd, p, t)
 }
 
-func (u *upgrade) run(ctx context.Context, finalize bool) error {
-	s, err := u.status(ctx)
-	if err != nil {
-		return err
-	}
+func (u *upgrade) run(ctx context.Context, s admin.Status, finalize bool) (err error) {
 	for _, note := range u.notes(ctx, s) {
 		u.say("", "note", note)
 	}

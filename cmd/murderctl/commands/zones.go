@@ -1,15 +1,10 @@
 package commands
 
 import (
-	"context"
-	"fmt"
 	"slices"
-
-	"github.com/spf13/cobra"
 
 	"murder/cluster/admin"
 	"murder/cmd/murderctl/output"
-	"murder/fsm"
 )
 
 // zoneRows are the lines of murderctl status about zones, the critical ones first.
@@ -40,22 +35,4 @@ func addZoneColumn(t *output.Table, zones []string) {
 	for i, zone := range zones {
 		t.Rows[i] = append(t.Rows[i], zone)
 	}
-}
-
-// checkZoneFlag refuses --zone before cluster version 6. The node may still run 0.4.0, which would ignore it and report success.
-func (c *ctl) checkZoneFlag(cmd *cobra.Command, _ []string) error {
-	if zone, _ := cmd.Flags().GetString("zone"); zone == "" {
-		return nil
-	}
-
-	return c.ask(cmd, func(ctx context.Context, client *admin.Client) error {
-		s, err := client.Status(ctx)
-		if err != nil || s.ClusterID == "" || s.Version >= fsm.Version6 {
-			return err
-		}
-		return &admin.Error{
-			Message: fmt.Sprintf("a backend's zone needs cluster version %d, and the cluster is at version %d", fsm.Version6, s.Version),
-			Hint:    "upgrade every node, then run murderctl cluster finalize",
-		}
-	})
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -88,6 +89,17 @@ func (d *daemon) ownRoutes() []admin.Route {
 	}
 }
 
+// guardByVersion refuses changes below fsm.VersionServing, except those that an operator may need to get the cluster there.
+func (d *daemon) guardByVersion(routes []admin.Route) []admin.Route {
+	for i, r := range routes {
+		needed := strings.HasPrefix(r.Path, "/v1/cluster/") || r.Path == "/v1/plans" || r.Path == "/v1/events"
+		if r.Method != http.MethodGet && !needed {
+			routes[i] = r.Guarded(func() error { return cluster.CheckServing(d.node) })
+		}
+	}
+	return routes
+}
+
 // allRoutes is the table without a running node. Its handlers must not be called.
 func allRoutes() []admin.Route { return (&daemon{node: new(cluster.Node)}).routes() }
 
@@ -102,7 +114,7 @@ func newAdminReference() *cobra.Command {
 
 // openAdmin serves the admin API on its socket, and the unauthenticated part of it on a TCP port.
 func (d *daemon) openAdmin() error {
-	api := admin.NewAuditedHandler(d.routes(), &d.events)
+	api := admin.NewAuditedHandler(d.guardByVersion(d.routes()), &d.events)
 	if err := d.openConsole(api); err != nil {
 		return err
 	}
@@ -155,6 +167,9 @@ func (h host) Live() admin.Health { return h.daemon.live() }
 // Ready implements admin.Node. A node is ready only while its listeners are there: from the moment they are bound
 // to the moment it is told to stop.
 func (h host) Ready(ctx context.Context, q admin.ReadyQuery) admin.Health {
+	if err := cluster.CheckServing(h.Node); err != nil && h.Synced() {
+		return admin.Health{Checks: []admin.Check{{Name: "cluster version", Detail: err.Error()}}}
+	}
 	if !h.daemon.serving.Load() {
 		return admin.Health{Checks: []admin.Check{{Name: "listeners", Detail: "starting, stopping, or drained"}}}
 	}

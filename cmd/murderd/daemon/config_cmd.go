@@ -83,6 +83,7 @@ func newConfigCheck() *cobra.Command {
 		}
 		verdict := "good"
 		if *other == "" {
+			warnOfOldCluster(cmd.Context(), c, cmd.ErrOrStderr())
 			warned, err := checkBackends(cmd.Context(), c, *ask, cmd.ErrOrStderr())
 			if err := errors.Join(err, checkNewDefaults(cmd.Context(), c, *file)); err != nil {
 				return err

@@ -3,13 +3,26 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
 	"murder/cluster/admin"
+	"murder/cluster/operator/status"
 	"murder/fsm"
 	"murder/internal/config"
 )
+
+// warnOfOldCluster says if this release would not serve in the running murderd's cluster.
+func warnOfOldCluster(ctx context.Context, c *config.Config, w io.Writer) {
+	s, err := localStatus(ctx, c.Admin.Socket)
+	if err != nil { // murderd need not be running
+		return
+	}
+	if err := status.CheckRollingUpgrade(s); err != nil {
+		fmt.Fprintln(w, "warning:", err)
+	}
+}
 
 // checkNewDefaults fails during an upgrade if this node relies on a default that is no longer that of 0.6.0.
 func checkNewDefaults(ctx context.Context, c *config.Config, file string) error {

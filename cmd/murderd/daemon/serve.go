@@ -45,6 +45,7 @@ import (
 	"murder/cluster/users/sessions"
 	"murder/cluster/users/userlock"
 	"murder/cluster/users/userstatus"
+	"murder/fsm"
 	"murder/internal/auth"
 	"murder/internal/backend"
 	"murder/internal/config"
@@ -237,6 +238,9 @@ func Serve(ctx context.Context, file string, p Process) error {
 		earlyHUP = hup
 		d.tellReady("waiting to join a cluster, or for a complete map")
 		log.Info("waiting for a complete map", "hint", "murderctl cluster init, or murderctl cluster join TOKEN")
+	} else if !d.mayServe() {
+		earlyHUP = hup
+		d.tellReady("waiting for the cluster version to be raised")
 	}
 	if !d.reloadUntilMap(ctx, earlyHUP) {
 		return nil // told to stop before there was anything to serve
@@ -412,14 +416,23 @@ func (d *daemon) reloadUntilMap(ctx context.Context, hup <-chan os.Signal) bool 
 	}
 }
 
-// awaitMap waits until this node has a complete copy and, for a while, until that is known to be
+// mayServe reports whether the map is complete, and of a cluster version that the features can work with.
+func (d *daemon) mayServe() bool {
+	return d.node.Synced() && d.node.State().ClusterVersion() >= fsm.VersionServing
+}
+
+// awaitMap waits until this node may serve and, for a while, until its map is known to be
 // current. It fails only when ctx ends.
 func (d *daemon) awaitMap(ctx context.Context) error {
 	const pause = 20 * time.Millisecond
-	for !d.node.Synced() {
+	for remind := time.Tick(5 * time.Second); !d.mayServe(); {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case <-remind:
+			if err := cluster.CheckServing(d.node); err != nil && d.node.Synced() {
+				d.log.Warn("not serving yet", "err", err)
+			}
 		case <-time.After(pause):
 		}
 	}
