@@ -40,5 +40,5 @@ func (d *daemon) fenceFindings() []admin.Finding {
 	return []admin.Finding{{Level: admin.LevelNotice, Kind: "fence-keys", Subject: d.cfg.Node.ID,
 		Detail: keys + " is in the data directory: the daemon can read these SSH keys, and emptying the directory deletes them",
 		Diagnosis: admin.Diagnose("exposed", "The daemon can read the fence program's SSH keys",
-			admin.See("docs/reference/earlier-releases.md#move-the-fence-programs-ssh-keys"))}}
+			admin.See("docs/guides/automatic-failover.md#move-the-fence-programs-ssh-keys"))}}
 }
