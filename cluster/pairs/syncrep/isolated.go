@@ -12,6 +12,7 @@ import (
 
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // This file has what a frontend does in the mode prefer while it cannot reach Raft. It turns to the witness. Without that, it
@@ -72,7 +73,7 @@ func (s *Service) recover(ctx context.Context) {
 			s.agreed.Store(nil)
 			return
 		}
-		if !sleep(ctx, retryEvery) {
+		if !sleep.For(ctx, retryEvery) {
 			return
 		}
 	}
@@ -169,7 +170,7 @@ func (s *Service) startReporting(server mbox.Server) {
 	}
 	s.reporting[server] = true
 	s.host.Go(func(ctx context.Context) {
-		for done := s.report(ctx, server); !done && sleep(ctx, retryEvery); {
+		for done := s.report(ctx, server); !done && sleep.For(ctx, retryEvery); {
 			done = s.report(ctx, server)
 		}
 	})
@@ -233,7 +234,7 @@ func (s *Service) retryWitness(ctx context.Context, p pair, c fsm.ChangeProtecti
 // would store its next message on the old server, which may be the replica by then.
 func (s *Service) watchLeader(ctx context.Context) {
 	const every = 5 * time.Second // an election takes less
-	for leaderless := false; sleep(ctx, every); leaderless = s.host.Leader() == "" {
+	for leaderless := false; sleep.For(ctx, every); leaderless = s.host.Leader() == "" {
 		if !leaderless || s.host.Leader() != "" {
 			continue
 		}
@@ -262,7 +263,7 @@ func (s *Service) checkWithoutLeader(ctx context.Context, record fsm.Protection)
 // watchWitnesses finds a closed port between this frontend and a witness before the quorum is lost.
 func (s *Service) watchWitnesses(ctx context.Context) {
 	const every = 30 * time.Second
-	for before := []string(nil); sleep(ctx, every); {
+	for before := []string(nil); sleep.For(ctx, every); {
 		var failed []string
 		v := s.host.State()
 		for record := range v.Protections {

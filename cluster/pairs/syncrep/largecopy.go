@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"murder/fsm"
+	"murder/internal/sleep"
 )
 
 // Cyrus replicates a mailbox in one piece, and a joining pair's deliveries would wait behind it. So with the mode prefer, a large
@@ -46,7 +47,7 @@ func (w *pairWatch) awaitBacklog(ctx context.Context) error {
 
 		err := w.barrier(ctx)
 		w.locked(func() { w.delay = err })
-		if err == nil || !sleep(ctx, retryEvery) {
+		if err == nil || !sleep.For(ctx, retryEvery) {
 			return err
 		}
 	}

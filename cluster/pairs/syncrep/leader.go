@@ -11,6 +11,7 @@ import (
 	"murder/cluster/admin"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 const (
@@ -94,7 +95,7 @@ func (w *pairWatch) record() (fsm.Protection, bool) {
 func (w *pairWatch) guard(ctx context.Context) {
 	var judged fsm.Protection // the record of the present verdict
 	var failed, due time.Time
-	for pause := time.Duration(0); sleep(ctx, pause); pause = guardEvery {
+	for pause := time.Duration(0); sleep.For(ctx, pause); pause = guardEvery {
 		record, known := w.record()
 		if !known {
 			continue
@@ -206,7 +207,7 @@ func (w *pairWatch) review(ctx context.Context, inRaft fsm.Protection) (fsm.Prot
 func (w *pairWatch) keepRejoining(ctx context.Context) {
 	var ended time.Time // the last attempt
 	var backoff time.Duration
-	for pause := time.Duration(0); sleep(ctx, pause); {
+	for pause := time.Duration(0); sleep.For(ctx, pause); {
 		pause = retryEvery
 		record, known := w.record()
 		if !known || record.Status == fsm.ProtectionIn || record.Seal != 0 || record.Announced != 0 {
@@ -306,7 +307,7 @@ func (w *pairWatch) findings() []admin.Finding {
 }
 
 func (w *pairWatch) cancelWhenOvertaken(ctx context.Context, round uint64, cancel context.CancelCauseFunc) {
-	for sleep(ctx, retryEvery) {
+	for sleep.For(ctx, retryEvery) {
 		if record, _ := w.record(); record.Round != round || record.Status != fsm.ProtectionJoining || record.Seal != 0 {
 			cancel(errOvertaken)
 		}

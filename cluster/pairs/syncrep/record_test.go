@@ -12,6 +12,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 	"murder/test/kit/safety"
 )
 
@@ -24,7 +25,7 @@ func (s *site) wantDelivery(want string) {
 
 func (s *site) wantStatus(want fsm.ProtectionStatus) {
 	s.t.Helper()
-	sleep(s.t.Context(), time.Minute)
+	sleep.For(s.t.Context(), time.Minute)
 	if got := s.record(); got.Status != want {
 		s.t.Fatalf(safety.Violation+"got %+v, want status %d", got, want)
 	}

@@ -9,6 +9,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 // In the mode require, a failed barrier changes no record, because nothing is acknowledged. The frontend suspends the backend
@@ -68,7 +69,7 @@ func (s *Service) suspend(server mbox.Server, cause error) {
 
 // resume ends a suspension when a barrier passes, or the backend needs none any more.
 func (s *Service) resume(ctx context.Context, server mbox.Server) {
-	for retry := true; retry && needsBarriers(s.host.State(), server); retry = sleep(ctx, retryEvery) {
+	for retry := true; retry && needsBarriers(s.host.State(), server); retry = sleep.For(ctx, retryEvery) {
 		err := s.cfg.Barrier(ctx, server, nil)
 		if err == nil {
 			s.host.Log.Info("synchronous replication works again", "backend", server)

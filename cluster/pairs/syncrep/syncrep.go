@@ -225,13 +225,3 @@ func (s *Service) locked(do func()) {
 	defer s.mu.Unlock()
 	do()
 }
-
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

@@ -15,6 +15,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 const barrierLimit = 10 * time.Second
@@ -89,7 +90,7 @@ func (s *site) barrier(ctx context.Context, _ mbox.Server, _ []mbox.Stored) erro
 	if !s.stalled.Load() {
 		return nil
 	}
-	sleep(ctx, barrierLimit)
+	sleep.For(ctx, barrierLimit)
 	return errors.New("late")
 }
 
@@ -133,8 +134,8 @@ func TestModes(t *testing.T) {
 		{"stored on the replica", func(*site) {}, "b", [...]string{"ok", "deferred", "deferred"}},
 		{"dead backend", func(s *site) { s.stalled.Store(true); s.dead.Store(true) }, "a", [...]string{"ok", "late deferred", "late deferred"}},
 		{"dead replica", func(s *site) { s.dead.Store(false) }, "a", [...]string{"ok", "late ok", "late deferred"}},
-		{"an hour later", func(s *site) { sleep(s.t.Context(), time.Hour) }, "a", [...]string{"ok", "ok", "refused"}},
-		{"repaired", func(s *site) { s.stalled.Store(false); sleep(s.t.Context(), 2*barrierLimit); s.rejoin() }, "a", [...]string{"ok", "ok", "ok"}},
+		{"an hour later", func(s *site) { sleep.For(s.t.Context(), time.Hour) }, "a", [...]string{"ok", "ok", "refused"}},
+		{"repaired", func(s *site) { s.stalled.Store(false); sleep.For(s.t.Context(), 2*barrierLimit); s.rejoin() }, "a", [...]string{"ok", "ok", "ok"}},
 		{"dead again", func(s *site) { s.stalled.Store(true) }, "a", [...]string{"ok", "late ok", "late deferred"}},
 		{"fenced", fence, "a", [...]string{"ok", "deferred", "deferred"}},
 		{"taking over", func(*site) {}, "b", [...]string{"ok", "ok", "refused"}},

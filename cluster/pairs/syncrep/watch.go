@@ -14,6 +14,7 @@ import (
 	"murder/cluster/service"
 	"murder/fsm"
 	"murder/internal/mbox"
+	"murder/internal/sleep"
 )
 
 const (
@@ -61,7 +62,7 @@ func (s *Service) lead(ctx context.Context, _ *lead.Term) {
 	defer s.locked(func() { s.watched = nil })
 	tasks.Go(func() { s.gather(ctx, all) })
 
-	for pause := time.Duration(0); sleep(ctx, pause); pause = retryEvery {
+	for pause := time.Duration(0); sleep.For(ctx, pause); pause = retryEvery {
 		replicas := synchronousPairs(s.host.State())
 		s.mu.Lock()
 		for backend, w := range all.pairs {
@@ -92,7 +93,7 @@ func synchronousPairs(v *fsm.View) map[mbox.Server]mbox.Server {
 
 // gather collects the frontends' suspensions, while any pair can have one.
 func (s *Service) gather(ctx context.Context, all *watched) {
-	for pause := time.Duration(0); sleep(ctx, pause); pause = gatherEvery {
+	for pause := time.Duration(0); sleep.For(ctx, pause); pause = gatherEvery {
 		v, needed := s.host.State(), false
 		for backend := range synchronousPairs(v) {
 			needed = needed || v.SyncMode(backend) == fsm.SyncRequire
@@ -108,7 +109,7 @@ func (s *Service) gather(ctx context.Context, all *watched) {
 
 // test issues barriers, so that the status shows a fault before a client meets it.
 func (w *pairWatch) test(ctx context.Context) {
-	for pause := time.Duration(0); sleep(ctx, pause); {
+	for pause := time.Duration(0); sleep.For(ctx, pause); {
 		pause = retryEvery
 		if !needsBarriers(w.host.State(), w.backend) {
 			continue
