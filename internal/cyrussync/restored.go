@@ -1,7 +1,6 @@
 package cyrussync
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -63,7 +62,7 @@ func (fl *Floor) Repair(ctx context.Context, c *cyrusadmin.Client, acls map[mbox
 
 	for _, f := range folders {
 		goal, gap := f, fl.gap(f.LastUID)
-		goal.ACL, goal.LastUID, goal.ModSeq = cmp.Or(acls[f.Name], f.ACL), f.LastUID+gap, f.ModSeq+uint64(gap)
+		goal.ACL, goal.LastUID, goal.ModSeq = aclFor(f, acls[f.Name]), f.LastUID+gap, f.ModSeq+uint64(gap)
 		goal.CRC, goal.AnnotationCRC = 0, 0
 		switch err := c.Apply(ctx, goal, nil); {
 		case err == nil:

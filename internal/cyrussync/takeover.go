@@ -24,6 +24,14 @@ const UIDGap = 100_000
 // NoRights stands for an empty ACL, which TakeOver would not write.
 const NoRights mbox.ACL = "murder-failover\tl\t"
 
+// aclFor returns the ACL to write for a wanted one, which is empty if it is unknown.
+func aclFor(f cyrusadmin.Folder, wanted mbox.ACL) mbox.ACL {
+	if wanted == NoRights && f.ACL == "" {
+		return ""
+	}
+	return cmp.Or(wanted, f.ACL)
+}
+
 // Failover identifies one failover of a backend.
 type Failover struct {
 	Backend mbox.Server
@@ -187,7 +195,7 @@ func (t Takeover) Prepare(ctx context.Context, c *cyrusadmin.Client, root mbox.N
 	}
 	for _, f := range folders {
 		goal := f
-		goal.ACL = cmp.Or(acls[f.Name], f.ACL)
+		goal.ACL = aclFor(f, acls[f.Name])
 		if f.LastUID < marks[f.UniqueID].uid+UIDGap && !c.Namespace().IsDeleted(f.Name) {
 			if t.Floor != nil {
 				gap = max(t.Floor.gap(f.LastUID), UIDGap)

@@ -10,6 +10,7 @@ import (
 
 	"murder/internal/cyrusconf"
 	"murder/test/cyrus"
+	"murder/test/kit/harness"
 	"murder/test/kit/safety"
 	"murder/test/kit/wait"
 )
@@ -54,6 +55,25 @@ func TestNewSharedMailboxIsClosed(t *testing.T) {
 	s.wantOutput(t, "mailbox quota /lists", "be2.rig.test")
 	s.wantOutput(t, "mailbox rename /direct other --yes")
 	s.wantOutput(t, "mailbox delete /other --yes", "other be2.rig.test 2") // without the domain other.test
+}
+
+// An empty ACL is replicated and inherited, and it replaces the rights that the replica still has.
+func TestClosedMailboxStaysClosedAfterFailover(t *testing.T) {
+	t.Parallel()
+	s := startRelaySite(t, harness.Options{Coordinators: 1, Frontends: 1}, cyrus.Options{NoPush: true, Users: []string{"kim"}})
+	s.as(t, s.be1, "cyrus", "CREATE user.kim", "CREATE late", "CREATE early", "DELETEACL early anyone", "CREATE early.below")
+	s.dieAfterLosing(t, func() {}, func() { s.as(t, s.be1, "cyrus", "DELETEACL late anyone") })
+	s.ctl(t, "backend", "fail-over", s.be1.Server, "--is-off", "--yes")
+	s.AwaitEqual(t)
+
+	if acls := s.as(t, s.be2, "cyrus", "GETACL late"); strings.Contains(acls, "anyone") {
+		t.Errorf(safety.Violation+"a closed mailbox is public again: %s", acls)
+	}
+	for _, name := range []string{"early", "early.below"} {
+		if acl := s.as(t, s.be2, "cyrus", "GETACL "+name); strings.Contains(acl, " l") {
+			t.Errorf("%s has rights: %s", name, acl)
+		}
+	}
 }
 
 func TestReusedNameLosesRightsOnEveryRoute(t *testing.T) {

@@ -255,6 +255,8 @@ func currentACLs(ctx context.Context, v *fsm.View, c *cyrusadmin.Client, h linea
 		if acls[e.Name] = e.ACL; e.Transfer {
 			hold, _ := v.Hold(e.Name)
 			acls[e.Name] = hold.ACL
+		} else if _, personal := e.Name.User(); !personal && e.State == mbox.Active {
+			acls[e.Name] = cmp.Or(e.ACL, cyrussync.NoRights) // a closed shared mailbox has an empty ACL
 		}
 	}
 	return acls, limitACLs(ctx, v, c, h, acls)
