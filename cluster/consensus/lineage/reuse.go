@@ -51,19 +51,21 @@ func reusesName(e fsm.Event, deleted bool) bool {
 	return e.Kind == fsm.EventReserved && (deleted || e.Old != "")
 }
 
-// ReusedInboxes returns the inboxes that were created after a log index, under a name that a DELETE or RENAME had freed. After
-// any other removal, or none, a repair or a restore may be bringing the same mailbox back.
-func ReusedInboxes(v *fsm.View, since uint64) (names []mbox.Name) {
+// ReusedInboxes returns the inboxes that were created between two views, under a name that a DELETE or RENAME had freed. After
+// any other removal, or none, a repair or a restore may be bringing the same mailbox back. So may a write without a session, which
+// is copied from Cyrus's master during a migration.
+func ReusedInboxes(before, v *fsm.View) (names []mbox.Name) {
 	for e := range v.LatestEvents {
-		if e.Index <= since {
+		if e.Index <= before.Index() {
 			break
 		}
-		if e.Kind != fsm.EventReserved || e.Old != "" || !e.Name.IsInbox() {
+		if e.Kind != fsm.EventReserved || e.Old != "" || e.Session == "" || !e.Name.IsInbox() {
 			continue
 		}
 
-		_, tracked := v.Reuse(e.Name) // this outlasts the history
-		freed := tracked
+		_, tracked := v.Reuse(e.Name) // this and the tombstone outlast the history
+		t, buried := before.Tombstone(e.Name)
+		freed := tracked && (!buried || t.ByBackend() && !mbox.Unwitnessed(t.Session))
 		for _, other := range eventsOf(v, e.Name) {
 			if removesRecord(other) {
 				freed = tracked && other.N < e.N && followsCommand(other)

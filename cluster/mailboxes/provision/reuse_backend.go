@@ -45,14 +45,14 @@ func (s *Service) followReuses(ctx context.Context, _ *lead.Term) {
 	defer worker.Wait()
 	worker.Go(func() { s.releaseAllPending(ctx) })
 
-	for seen := s.host.State().Index(); ; {
+	for seen := s.host.State(); ; {
 		changed, v := s.host.Changed(), s.host.State()
-		for _, inbox := range lineage.ReusedInboxes(v, seen) {
+		for _, inbox := range lineage.ReusedInboxes(seen, v) {
 			if err := s.noteReuse(ctx, directory{v, s.admin.Namespace()}, inbox); err != nil {
 				s.host.Log.Warn("a reused name may keep its rights", "mailbox", inbox, "err", err)
 			}
 		}
-		seen = v.Index()
+		seen = v
 
 		select {
 		case <-ctx.Done():
