@@ -15,7 +15,8 @@ const digestIterations = 100_000
 // saltedForm matches the hashes that murderctl writes. Nothing can be guessed without their salt.
 var saltedForm = regexp.MustCompile(`^(\{SCRAM-|\{SSHA256\}|\$argon2id\$|\$2a\$)`)
 
-var errRevoked = fmt.Errorf("%w: the password was replaced on another frontend: copy its users file here", ErrRejected)
+var errRevoked = fmt.Errorf("%w: the password was replaced: copy the newest users file here, "+
+	"or undo that with murderctl user unlock USER --reset revocations", ErrRejected)
 
 // Revocations reports whether the cluster has revoked a user's line, and whether the line was removed or only replaced. It calls
 // digest, which can be slow, only for a user who has a revocation.

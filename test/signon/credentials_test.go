@@ -150,6 +150,14 @@ func TestRevokedOnAllFrontends(t *testing.T) {
 	user("f2", "old", "add", "plain", "--form", "plain")
 	r.expectLogin("f1", "plain", "old", true)
 
+	// f1 still has the removed line, so the same command replaces a line there, but not on f2.
+	user("f2", "", "remove", "jane")
+	user("f2", "again", "add", "jane")
+	user("f1", "again", "add", "jane")
+	r.AwaitEqual(t)
+	r.expectLogin("f1", "jane", "again", true)
+	r.expectLogin("f2", "jane", "again", true)
+
 	// A file that no node uses is only a draft.
 	text, err := os.ReadFile(users("f1"))
 	r.must(err)

@@ -76,6 +76,11 @@ func (s *Service) revoke(ctx context.Context, _ *http.Request, req admin.RevokeR
 	if err != nil || !slices.ContainsFunc(lines.Items, func(l line) bool { return l.SameFile }) { // then the file is a draft
 		return report, err
 	}
+
+	removed := func(c fsm.Credential) bool { return c.ID == req.Old && c.State == fsm.CredentialRemoved }
+	if req.New != "" && slices.ContainsFunc(s.host.State().Revocations(lines.Items[0].User), removed) {
+		req.Old = "" // the user is new, and may just have been added on the other frontends too
+	}
 	return admin.RevokeReport{Missing: lines.Missing}, s.commit(ctx, revocations(req, lines.Items))
 }
 

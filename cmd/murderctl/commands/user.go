@@ -253,7 +253,8 @@ func readPassword(cmd *cobra.Command, name string) (string, error) {
 func newUserRemove(c *ctl, file *string) *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove a user from the users file", Args: cobra.ExactArgs(1),
-		Long:    "All frontends refuse the user and close their sessions, without --yes. The user's mailboxes are not deleted.",
+		Long: "All frontends refuse the user and close their sessions, without --yes. The user's mailboxes are not deleted.\n" +
+			"If you restore the line from a backup, also run murderctl user unlock NAME --reset revocations.",
 		Example: "  murderctl user remove jane",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := atomicfile.Target(*file); err != nil {
