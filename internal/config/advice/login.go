@@ -39,12 +39,6 @@ func loginNotes(c *config.Config, canonical func(string) (string, error), accoun
 	if len(inactive) > 0 && (apps || certificates || len(u.OIDC) > 0 || u.Kerberos.Keytab != "" || len(proxies) > 0) {
 		note("file", "locked accounts cannot log in by app password, token, ticket, certificate or proxy either: %s; write * as the password of one that only has no password", some(inactive))
 	}
-	if domainAdmins := slices.DeleteFunc(slices.Clone(admins), func(name string) bool {
-		id, err := canonical(name)
-		return err != nil || !strings.Contains(id, "@")
-	}); len(domainAdmins) > 0 && c.Namespace.VirtDomains && u.AdminScope == "domain" {
-		note("admin_scope", `these administrators can log in only for users of their own domain: %s; "all" admits them for every user`, some(domainAdmins))
-	}
 	for _, name := range slices.Sorted(maps.Keys(u.SQL)) {
 		for _, text := range sql.Notes(u.SQL[name].Query) {
 			note("sql."+name+".query", "%s", text)
