@@ -12,7 +12,7 @@ type Caller struct {
 	Delegate bool
 	// Guard limits a caller with AccessHelpDesk, who can change nothing without one.
 	Guard Guard
-	// Refuse is set for a caller with AccessGuest, and says why it lacks AccessLocal.
+	// Refuse is set for a caller with AccessGuest, and says why it lacks AccessLocal, or returns nil to allow a request.
 	Refuse func() *Error
 }
 

@@ -143,10 +143,11 @@ func NewAuditedHandler(routes []Route, auditor Auditor) http.Handler {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			caller := CallerOf(r.Context())
 			if caller.Refuse != nil && route.Access == AccessLocal {
-				writeError(w, caller.Refuse())
-				return
-			}
-			if caller.Access < route.Access {
+				if refusal := caller.Refuse(); refusal != nil {
+					writeError(w, refusal)
+					return
+				}
+			} else if caller.Access < route.Access {
 				refuse(w, r, &Error{Code: http.StatusForbidden, Message: fmt.Sprintf("%s needs %s access", pattern, route.Access)})
 				return
 			}

@@ -27,6 +27,8 @@ var mailAccounts = []string{"postfix", "Debian-exim", "exim", "smmta", "haproxy"
 type Accounts struct {
 	Listed func() []string // further trusted accounts, by name or UID
 	Log    *slog.Logger
+	// Lenient reports whether refusals are only recorded for now. It may be nil.
+	Lenient func() bool
 
 	mu       sync.Mutex
 	refusals []Refusal // the oldest first
@@ -52,18 +54,26 @@ func (a *Accounts) Identify(peer, local netip.AddrPort) Client {
 		return Client{}
 	}
 
-	uid, open, _ := tcpOwner(peer, local) // an error leaves open false
-	if open && (uid == 0 || int(uid) == os.Getuid()) {
+	client, _ := findSocket(peer, local) // an error leaves open false
+	if client.open && (client.uid == 0 || int(client.uid) == os.Getuid()) {
 		return Client{}
 	}
-	if open {
-		name, id := accountName(uid)
+	if client.open {
+		name, id := accountName(client.uid)
 		return Client{Account: name, uid: id, of: a}
 	}
-	if _, _, err := tcpOwner(local, peer); err != nil { // not even the listener is found
+	if own, err := findSocket(local, peer); err != nil || own.established && !client.found { // no sock_diag, or the client is behind NAT
 		return Client{Account: UnknownAccount, of: a}
 	}
 	return Client{of: a}
+}
+
+// tcpSocket is what the kernel reports of one end of a connection.
+type tcpSocket struct {
+	uid         uint32
+	found       bool // perhaps only its remains, which have UID 0
+	open        bool // a process has it
+	established bool // neither end has closed
 }
 
 // Trusted follows changes of the list.
@@ -74,21 +84,26 @@ func (c Client) Trusted() bool {
 	return c.of == nil || slices.Contains(mailAccounts, c.Account) || slices.ContainsFunc(c.of.Listed(), isClient)
 }
 
-// Allow is Trusted, but also records what it refuses, and logs that the first time.
+// Allow is Trusted, unless the Accounts are lenient. It also records each refusal, and logs that the first time.
 func (c Client) Allow(what string) bool {
-	if trusted := c.Trusted(); trusted || c.Account == "" {
-		return trusted
+	if c.Trusted() {
+		return true
 	}
+	if c.Account != "" {
+		c.record(what)
+	}
+	return c.of.Lenient != nil && c.of.Lenient()
+}
 
+func (c Client) record(what string) {
 	a := c.of
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	others := slices.DeleteFunc(a.refusals, func(r Refusal) bool { return r.Client == c && r.What == what })
 	if len(others) == len(a.refusals) {
-		a.Log.Warn("local account refused", "account", c.Account, "request", what, "hint", "see node.trusted_accounts")
+		a.Log.Warn("untrusted local account", "account", c.Account, "request", what, "hint", "see node.trusted_accounts")
 	}
 	a.refusals = append(others[max(0, len(others)+1-maxRefusals):], Refusal{c, what, time.Now()})
-	return false
 }
 
 // Refusals returns the latest refusals of accounts that are still not trusted.

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 )
 
 // connectAs returns both ends of a connection whose client socket belongs to an account. Only root can choose another one.
@@ -80,6 +82,24 @@ func TestClosedConnectionIsNotTrusted(t *testing.T) {
 		if accounts.Identify(peer, local).Allow("reading") || len(accounts.Refusals()) != 0 {
 			t.Errorf("linger %d: trusted, or refusals %+v", linger, accounts.Refusals())
 		}
+	}
+}
+
+// Behind NAT the client's socket has other addresses. A socket in repair mode closes without telling its peer, which looks the same.
+func TestClientBehindNATIsReported(t *testing.T) {
+	accounts := accountsOf(new([]string))
+	client, peer, local := connectAs(t, os.Getuid(), "127.0.0.1", "127.0.0.1")
+	raw, err := client.(*net.TCPConn).SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	controlErr := raw.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_REPAIR, 1) })
+	if err := errors.Join(controlErr, err, client.Close()); err != nil {
+		t.Skip("needs CAP_NET_ADMIN:", err)
+	}
+
+	if c := accounts.Identify(peer, local); c.Allow("reading") || c.Account != UnknownAccount || len(accounts.Refusals()) != 1 {
+		t.Errorf("account %q, refusals %+v", c.Account, accounts.Refusals())
 	}
 }
 

@@ -11,6 +11,4 @@ import (
 // peerUID is known on Linux only; elsewhere a list of users lets nobody in.
 func peerUID(*net.UnixConn) (uint32, error) { return 0, errors.ErrUnsupported }
 
-func tcpOwner(_, _ netip.AddrPort) (uid uint32, open bool, err error) {
-	return 0, false, errors.ErrUnsupported
-}
+func findSocket(_, _ netip.AddrPort) (tcpSocket, error) { return tcpSocket{}, errors.ErrUnsupported }

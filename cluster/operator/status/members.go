@@ -97,5 +97,12 @@ func FinalizePlan(s admin.Status) admin.Plan {
 		plan.Changes = append(plan.Changes, admin.Change{Action: "inherit", Name: server})
 		plan.Summary += "\n" + server + " is not registered, and will keep getting the frontends' password"
 	}
+	for _, n := range s.Nodes {
+		for _, f := range n.Findings {
+			if f.Kind == "local-account" {
+				plan.Summary += "\non " + n.ID + ", " + f.Detail + ": see murderctl doctor"
+			}
+		}
+	}
 	return plan
 }

@@ -21,7 +21,9 @@ func (u *upgrade) notes(ctx context.Context, s admin.Status) []string {
 
 	// Only each node knows its own configuration.
 	notes := []string{`first run the new "murderd config check --ask" on each frontend and coordinator: ` +
-		"it names the keys that you must set, and the backends whose certificates would be refused"}
+		"it names the keys that you must set, and the backends whose certificates would be refused",
+		"if the coordinators lack move.authname, set it: reusing a user name and a MOVE between backends can need it",
+		"before you finalize, run murderctl doctor: it names the scripts, MTAs and load balancers that need node.trusted_accounts"}
 	switch public, err := u.publicMailboxes(ctx); {
 	case err != nil:
 		notes = append(notes, fmt.Sprintf("the shared mailboxes that every user can read could not be listed: %v", err))
@@ -53,6 +55,11 @@ func (u *upgrade) publicMailboxes(ctx context.Context) (names []string, _ error)
 		if page.Next == "" {
 			return names, nil
 		}
+
 		q.After = page.Next
+		if _, personal := mbox.Name(page.Next).User(); personal { // skip the domain's users, who have nearly all of the map
+			_, local := mbox.Name(page.Next).Split()
+			q.After = strings.TrimSuffix(page.Next, string(local)) + "user.\xff"
+		}
 	}
 }
