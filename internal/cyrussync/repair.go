@@ -209,12 +209,47 @@ func (p *Pair) FindDamaged(ctx context.Context, name mbox.Server, root mbox.Name
 // repairCopy repairs a folder that an earlier attempt has copied to the target.
 func (p *Pair) repairCopy(ctx context.Context, name mbox.Name) error {
 	lost, _, err := p.FindLostFiles(ctx, p.Target, name, 0)
-	if err != nil || len(lost) == 0 {
-		return err
+	if err == nil && len(lost) > 0 {
+		_, err = p.repairAtTarget(ctx, name, lost)
 	}
-	if err := p.unstage(ctx); err != nil { // Repair would do that behind this Pair's back
-		return err
-	}
-	_, err = (&Pair{Source: p.Target, Target: p.Source, TempDir: p.TempDir}).Repair(ctx, name, lost, nil)
 	return err
+}
+
+// RepairTarget repairs the messages that a folder of the source has got since a time in Unix seconds, and whose files only the
+// target has lost. It counts those that it has repaired, and those that it could not.
+func (p *Pair) RepairTarget(ctx context.Context, f cyrusadmin.Folder, since int64) (repaired, left int, _ error) {
+	if f.LastUID == 0 || int64(f.LastAppend()) < since {
+		return 0, 0, nil
+	}
+	copies, err := p.Target.States(ctx, []mbox.Name{f.Name})
+	if err != nil || len(copies) == 0 || copies[0].UniqueID != f.UniqueID {
+		return 0, 0, at(p.Target, err)
+	}
+	list, err := p.dump(ctx, p.Target, f.Name)
+	if err != nil {
+		return 0, 0, err
+	}
+	defer list.close()
+	lost, err := fileless(ctx, p.Target, list, func(r cyrusadmin.Record) bool { return r.UID <= f.LastUID && arrived(r) >= since })
+	if err != nil || len(lost) == 0 {
+		return 0, 0, err
+	}
+
+	lostToo, _, err := p.FindLostFiles(ctx, p.Source, f.Name, since)
+	if err != nil {
+		return 0, 0, err
+	}
+	maps.DeleteFunc(lost, func(uid uint32, _ string) bool { return lostToo[uid] != "" })
+	unrepaired, err := p.repairAtTarget(ctx, f.Name, lost)
+	if err != nil {
+		return 0, len(lost), err
+	}
+	return len(lost) - len(unrepaired), len(unrepaired), nil
+}
+
+func (p *Pair) repairAtTarget(ctx context.Context, name mbox.Name, lost LostFiles) (left []uint32, _ error) {
+	if err := p.unstage(ctx); err != nil { // Repair would do that behind this Pair's back
+		return nil, err
+	}
+	return (&Pair{Source: p.Target, Target: p.Source, TempDir: p.TempDir}).Repair(ctx, name, lost, nil)
 }

@@ -227,6 +227,34 @@ func TestPowerCutDuringReturn(t *testing.T) {
 	successor.wantBodies(t, mail)
 }
 
+// The replica takes over before anything has checked its files.
+func TestReturnRepairsFilesLostBeforeTheFailover(t *testing.T) {
+	t.Parallel()
+	for _, mode := range []string{"--discard", "--rejoin"} {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			s, mail := startReturnSite(t, "kim"), mailSet{"INBOX": {"replicated"}}
+			replica := onLoopDevices(t, s.be2, "metapartition", "", "", nil)
+			s.as(t, s.be1, "cyrus", "CREATE user.kim default")
+			s.replay(t)
+			replica.settle(t)
+			s.put(t, s.be1, "kim", "INBOX", "replicated")
+			s.replay(t)
+
+			s.be1.Kill()
+			replica.cutPower(t)
+			replica.powerOn(t)
+			s.failOver(t)
+			if len(replica.lacks(t, mail)) == 0 {
+				t.Error("the message is intact")
+			}
+
+			s.ctl(t, "backend", "return", s.be1.Server, mode, "--yes")
+			replica.wantBodies(t, mail)
+		})
+	}
+}
+
 // No barrier flushes an asynchronous pair.
 func TestSwitchedMailSurvivesPowerCut(t *testing.T) {
 	t.Parallel()

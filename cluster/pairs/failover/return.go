@@ -120,6 +120,8 @@ type recovery struct {
 	lost    map[mbox.Name]error        // see findLost
 	unnoted map[mbox.Name]error        // see transfer.run
 	probes  []mbox.Name                // test mailboxes that the failure has left on the old backend
+	// unsettled is the result of findUnsettled.
+	unsettled int64
 	// These spell the names in the steps of a Kept.
 	naming    cyrusadmin.Naming
 	namespace mbox.Namespace
@@ -229,6 +231,7 @@ func (r *recovery) run(ctx context.Context) error {
 			return cmp.Or(r.save(stepRecovering), err)
 		}
 	}
+	r.unsettled = r.findUnsettled(ctx, pair.Partner)
 	if err := r.users(ctx, roots); err != nil {
 		return cmp.Or(r.save(stepRecovering), err)
 	}

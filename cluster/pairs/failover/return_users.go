@@ -199,6 +199,9 @@ func lastSuccessor(v *fsm.View, server mbox.Server) mbox.Server {
 }
 
 func (w *worker) user(ctx context.Context, root mbox.Name) error {
+	if err := w.repairFiles(ctx, root); err != nil {
+		return err
+	}
 	if done, err := w.rejoinUnchanged(ctx, root); done || err != nil {
 		return err
 	}
