@@ -58,7 +58,8 @@ func TestAccountOfAConnection(t *testing.T) {
 
 			_, peer, local = connectAs(t, stranger, hosts[0], hosts[1])
 			c := accounts.Identify(peer, local)
-			if c.Allow("reading") || c.Allow("reading") || c.Account != "54321" || len(accounts.Refusals()) != 1 {
+			first, again := c.Allow("reading"), c.Allow("reading")
+			if first || again || c.Account != "54321" || len(accounts.Refusals()) != 1 {
 				t.Errorf("account %q, refusals %+v", c.Account, accounts.Refusals())
 			}
 			for _, entry := range []string{"54321", AnyAccount} {

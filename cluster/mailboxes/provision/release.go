@@ -87,12 +87,13 @@ func (s *Service) release(ctx context.Context, r release) (notes []string, err e
 				servers[i], r.user, err, reuseHelp))
 		}
 	}
+	var unsettled []error
 	for _, g := range r.grants {
 		if e, exists := d.Get(g.Mailbox); exists {
-			rights = append(rights, d.checkSettled(e))
+			unsettled = append(unsettled, d.checkSettled(e))
 		}
 	}
-	return notes, errors.Join(rights...)
+	return notes, errors.Join(slices.Concat(rights, unsettled)...)
 }
 
 func (s *Service) unbind(ctx context.Context, d directory, user mbox.UserID) error {
