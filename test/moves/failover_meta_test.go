@@ -5,6 +5,7 @@ package moves
 import (
 	"testing"
 
+	"murder/cluster/pairs/failover"
 	"murder/internal/cyrustool"
 	"murder/test/cyrus"
 	"murder/test/kit/harness"
@@ -29,9 +30,9 @@ func TestReplicaWithoutMessageFiles(t *testing.T) {
 	returnSite{s.pairSite}.put(t, s.be1, "kim", "INBOX", "early")
 	s.awaitReplicated(t)
 
-	noError(t, s.be2.Stop())
-	noError(t, s.be2.Erase(cyrus.Spool))
-	noError(t, s.be2.Start())
+	// Cyrus keeps running: after a restart, the files of mail as new as this would be repaired.
+	s.awaitLag(t, "the files have been checked", func(l failover.Lag) bool { return l.Unchecked == "" })
+	runScript(t, `find "$1/spool" -name '[0-9]*.' -delete`, s.be2.Dir())
 	returnSite{s.pairSite}.put(t, s.be1, "kim", "INBOX", "after")
 	s.awaitReplicated(t)
 

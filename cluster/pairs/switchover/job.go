@@ -139,6 +139,9 @@ func (w *worker) swap(ctx context.Context) (held time.Time, err error) {
 		err = w.sync(ctx, syncLimit) // so that the users do not wait for what complete has logged
 	}
 	if err == nil {
+		err = w.awaitFileCheck(ctx, w.From, w.To)
+	}
+	if err == nil {
 		err = pairoptions.MergeServerData(ctx, w.host, w.From, w.To)
 	}
 	if err == nil {

@@ -36,10 +36,16 @@ func (s *Service) checkFiles(ctx context.Context, replica mbox.Server) error {
 	if fault := replication.MissingFiles(ctx, s.host.Log, s.cfg.Backends.Health, c); fault != "" {
 		return errors.New(fault)
 	}
+	return nil
+}
 
-	for { // the new pair would not know of an earlier restart
+// awaitFileCheck waits for the check that follows a restart, because the new pair would not know of that.
+func (s *Service) awaitFileCheck(ctx context.Context, backend, replica mbox.Server) error {
+	ctx, cancel := context.WithTimeout(ctx, readyLimit)
+	defer cancel()
+	for {
 		changed, v := s.host.Changed(), s.host.State()
-		if !replication.Last(v, v.Pair(replica).Primary(), replica).Unchecked {
+		if !replication.Last(v, backend, replica).Unchecked {
 			return nil
 		}
 		select {
